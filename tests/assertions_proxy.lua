@@ -16,7 +16,7 @@ long recv(int, void *, size_t, int), send(int, const void *, size_t, int);
 ]]
 local C = ffi.C
 local AF_INET, SOCK_STREAM, POLLIN, WNOHANG, MSG_WAITALL, MSG_NOSIGNAL = 2, 1, 1, 1, 0x100, 0x4000
-local CHECKSUM_AT = 24 -- in a frame (docs/wire.md)
+local CHECKSUM_AT = 24 -- in a frame (docs/reference/wire.md)
 
 local function loopback(port) return ffi.new('struct proxy_address', AF_INET, { bit.rshift(port, 8), port % 256 }, { 127, 0, 0, 1 }) end
 -- An assertion id (66 hex digits) is sent as 33 bytes. Any other text is sent as it is.

@@ -54,8 +54,8 @@ while IFS= read -r line; do
     '> '*) example+=${line:1} ;;
     *) expected+=$line ;;
     esac
-done < <(sed -n '/^```console/,/^```$/{/^```/!p}' docs/http.md && echo '$ end')
-((examples > 0 && examples == $(grep -c '^\$ ' docs/http.md))) || failed "only $examples commands have run"
+done < <(sed -n '/^```console/,/^```$/{/^```/!p}' docs/reference/http.md && echo '$ end')
+((examples > 0 && examples == $(grep -c '^\$ ' docs/reference/http.md))) || failed "only $examples commands have run"
 until_says NOT_FOUND http 'keys/workers/w1?namespace=app'
 
 for mode in strong hash eventual txn; do

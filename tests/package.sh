@@ -80,7 +80,7 @@ run 0 inside dpkg --purge python3-flotilla
 run 1 inside test -e /usr/lib/python3/dist-packages/flotilla
 
 case_of 'the specs of a policy'
-run 0 inside test -f /usr/share/doc/flotilla/docs/deploy.md -a -f /usr/share/doc/flotilla/examples/c/quickstart.c
+run 0 inside test -f /usr/share/doc/flotilla/docs/reference/deploy.md -a -f /usr/share/doc/flotilla/examples/c/quickstart.c
 run 0 inside luajit -e "require 'flotilla.sim'"
 run 0 inside sh -c 'flotilla policy new /tmp/policy && flotilla policy test /tmp/policy && cd /tmp/policy && busted'
 
@@ -92,7 +92,7 @@ says 'the data stays'
 run 1 inside test -e /etc/flotilla/node.lua
 run 0 inside test -f /var/lib/flotilla/data/IDENT
 
-case_of 'the commands of docs/deploy.md'
+case_of 'the commands of docs/reference/deploy.md'
 # read_commands HEADING NAME...: sets the variables NAME... to the lines of the first code block below the heading,
 # without their comments. Exits if the block has more or fewer lines.
 read_commands() {
@@ -100,8 +100,8 @@ read_commands() {
     shift
     readarray -t lines < <(awk -v heading="## $heading" '$0 == heading { below = 1 }
         below && /^```/ { if (fences++) exit; next }
-        fences { sub(/ +#.*/, ""); print }' docs/deploy.md)
-    [ ${#lines[@]} = $# ] || die "docs/deploy.md has ${#lines[@]} commands below \"$heading\", but this test runs $#"
+        fences { sub(/ +#.*/, ""); print }' docs/reference/deploy.md)
+    [ ${#lines[@]} = $# ] || die "docs/reference/deploy.md has ${#lines[@]} commands below \"$heading\", but this test runs $#"
     for line in "${lines[@]}"; do
         printf -v "$1" %s "$line"
         shift

@@ -12,7 +12,7 @@ cpack --config "$(dirname "$flotilla")/../CPackConfig.cmake" -B "$work/packages"
     -D CPACK_DEBIAN_PACKAGE_SHLIBDEPS=OFF >cpack.log 2>&1 || die "cpack failed: $(tail -3 cpack.log)"
 dpkg -x packages/flotilla_*.deb . || die 'the package cannot be unpacked'
 PATH=$work/usr/bin:$PATH
-run_tutorial docs/policy-changes.md 8
+run_tutorial docs/reference/policy-changes.md 8
 reads=$(grep -c customer client.log)
 [ "$reads" -ge 10 ] || die "the client has read only $reads keys"
 echo "ok: $blocks blocks of the tutorial, with $reads writes and reads"

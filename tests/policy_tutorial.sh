@@ -7,7 +7,7 @@ cd "$(dirname "$0")/.." || exit 2
 need_program
 # shellcheck source=tutorial-lib.sh
 . tests/tutorial-lib.sh
-run_tutorial docs/policies.md 10
+run_tutorial docs/reference/policies.md 10
 
 # The README shows a rule with its spec.
 for file in rules/eu.lua spec/eu_spec.lua; do sed -n "\|^-- $file|,/^\`/ { /^\`/!p }" "$root/README.md" >"policy/$file"; done

@@ -21,7 +21,7 @@ node_new "$tmp/node" "storage = { ballast_bytes = 0, segment_bytes = '4MiB' }," 
 node_start || die 'the node did not start'
 
 case_of 'the manual'
-run 0 python3 -c "$(awk '/^```/ { code = /python/; next } code' docs/python-client.md)"
+run 0 python3 -c "$(awk '/^```/ { code = /python/; next } code' docs/reference/python-client.md)"
 says "put b'config/colour' b'blue'"
 
 case_of 'the tests'

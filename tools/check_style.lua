@@ -188,11 +188,11 @@ local private_words = {
 -- it. CHANGELOG.md may use each of these words.
 local exceptions = {
   ['gue' .. 'st'] = { '^bench/peers/' },
-  ['wi' .. 'sh'] = { '^proto/', '^docs/wire', '/cluster_changes%.c$', '^runtime/script/README', '/readable%.c$',
+  ['wi' .. 'sh'] = { '^proto/', '^docs/reference/wire', '/cluster_changes%.c$', '^runtime/script/README', '/readable%.c$',
     '^spec/sim/aliases_spec', '^tests/formats%.txt$' },
-  ['boo' .. 'ts'] = { '^proto/', '^docs/wire', '^runtime/storage/testing/fixture%.h$', '/snapshot/damage_test%.c$' },
-  ['unw' .. 'ell'] = { '^docs/own%-policy', '^runtime/script/policy/filter%.c$', '^runtime/script/policy/view_test%.c$' },
-  ['bor' .. 'der'] = { '%.css$', '^spec/admin_spec', '^docs/own%-policy', '^docs/internals/traps',
+  ['boo' .. 'ts'] = { '^proto/', '^docs/reference/wire', '^runtime/storage/testing/fixture%.h$', '/snapshot/damage_test%.c$' },
+  ['unw' .. 'ell'] = { '^docs/reference/own%-policy', '^runtime/script/policy/filter%.c$', '^runtime/script/policy/view_test%.c$' },
+  ['bor' .. 'der'] = { '%.css$', '^spec/admin_spec', '^docs/reference/own%-policy', '^docs/internals/traps',
     '^runtime/storage/sessions_test%.c$', '^runtime/script/policy/sources%.c$' },
 }
 
@@ -379,7 +379,7 @@ end
 -- A fault is a reason to reject an assertion; assertion.h lists each as X(number, NAME, ...). Clients get only the
 -- number, so docs/assertions.md must have a row for each fault.
 local function check_faults()
-  local page = 'docs/assertions.md'
+  local page = 'docs/reference/assertions.md'
   local text, header = read(page) or '', read 'runtime/assert/assertion.h' or ''
   for number, name in header:gmatch '\n *X%((%d+), ([%u_]+), ' do
     local row = ('\n| %s | `%s` |'):format(number, name)

@@ -4,11 +4,11 @@
 --   luajit tools/manual.lua PROGRAM           updates the pages; PROGRAM: the program `flotilla`
 --   luajit tools/manual.lua PROGRAM --check   changes nothing, and exits with 1 if a page is out of date
 --
---   page                    source of the generated part
---   docs/command-line.md    `flotilla help --markdown`
---   docs/configuration.md   config/schema.lua
---   docs/wire.md            the messages of clients in proto/*.proto
---   docs/redis.md           the commands that lua/redis declares
+--   page                              source of the generated part
+--   docs/reference/command-line.md    `flotilla help --markdown`
+--   docs/reference/configuration.md   config/schema.lua
+--   docs/reference/wire.md            the messages of clients in proto/*.proto
+--   docs/reference/redis.md           the commands that lua/redis declares
 local program, check = arg[1], arg[2] == '--check'
 local root = arg[0]:match('^(.*)/tools/[^/]*$') or '.'
 assert(program, 'usage: luajit tools/manual.lua PROGRAM [--check]')
@@ -132,7 +132,7 @@ end
 
 local stale = 0
 for page, make in pairs { ['command-line'] = commands, configuration = configuration, wire = messages, redis = redis } do
-  local path = ('%s/docs/%s.md'):format(root, page)
+  local path = ('%s/docs/reference/%s.md'):format(root, page)
   local text = read(path)
   local _, first = text:find '<!%-%- generated[^\n]*\n'
   assert(first, path .. ' has no generated part')
@@ -140,12 +140,12 @@ for page, make in pairs { ['command-line'] = commands, configuration = configura
   local new = text:sub(1, first) .. '\n' .. make() .. '\n' .. text:sub(last)
   if new ~= text and check then
     stale = stale + 1
-    print(('docs/%s.md is out of date: run luajit tools/manual.lua PROGRAM'):format(page))
+    print(('docs/reference/%s.md is out of date: run luajit tools/manual.lua PROGRAM'):format(page))
   elseif new ~= text then
     local file = assert(io.open(path, 'wb'))
     file:write(new)
     file:close()
-    print(('docs/%s.md: written'):format(page))
+    print(('docs/reference/%s.md: written'):format(page))
   end
 end
 os.exit(stale == 0 and 0 or 1)

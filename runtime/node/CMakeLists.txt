@@ -51,7 +51,7 @@ add_layer(node USES base backup assert eventual txn env fields proto decode raft
         web/web_test.c)
 target_compile_definitions(layer_node PRIVATE FLOTILLA_VERSION="${PROJECT_VERSION}")
 set_source_files_properties(calls_test.c kv/kv_test.c PROPERTIES COMPILE_OPTIONS -Wno-missing-braces)
-set_source_files_properties(http/data_test.c PROPERTIES COMPILE_DEFINITIONS OPENAPI_FILE="${PROJECT_SOURCE_DIR}/docs/openapi.json")
+set_source_files_properties(http/data_test.c PROPERTIES COMPILE_DEFINITIONS OPENAPI_FILE="${PROJECT_SOURCE_DIR}/docs/reference/openapi.json")
 file(GLOB web_files RELATIVE ${CMAKE_CURRENT_SOURCE_DIR}/web/page CONFIGURE_DEPENDS ${CMAKE_CURRENT_SOURCE_DIR}/web/page/*)
 embed_files(layer_node web_files ${CMAKE_CURRENT_SOURCE_DIR}/web/page ${web_files})
 find_program(LUAJIT_PROGRAM luajit REQUIRED)

@@ -9,7 +9,7 @@ describe('a simulated cluster with rules', function()
   after_each(function() if c then c:close() end end)
 
   it("passes the manual's first spec", function()
-    local file = assert(io.open 'docs/policy-specs.md')
+    local file = assert(io.open 'docs/reference/policy-specs.md')
     local spec = file:read('*a'):match '```lua\n(.-)```'
     file:close()
     spec = spec:gsub("policies = '%.'", ('rules = { eu = %q }'):format(in_europe))

@@ -7,7 +7,7 @@ cd "$(dirname "$0")/../.." || exit 2
 need_program
 # shellcheck source=../tutorial-lib.sh
 . tests/tutorial-lib.sh
-run_tutorial docs/redis.md 2
+run_tutorial docs/reference/redis.md 2
 
 typed=$(sed -n "s/^redis-cli /&-h $address /p" "$root/README.md")
 [ "$(eval "$typed")" = $'1\njobs\nsend mail' ] || die "the README's commands print something else: $typed"
