@@ -106,7 +106,7 @@ run_move() {
     calm=$(calm_load --op put --rate "$RATE") || exit 1
     change_regions >"$tmp/changes" &
     changes=$!
-    during=$(load --op put --rate "$RATE" --seconds "${SECONDS_EACH:-10}") || exit 1
+    during=$(load --op put --rate "$RATE" --seconds "${SECONDS_EACH:-12}") || exit 1
     [ -s "$tmp/changes" ] || echo 'bench: the move did not end during the load: raise SECONDS_EACH' >&2
     wait $changes || die 'the regions were not changed'
     read -r moved splits <"$tmp/changes"

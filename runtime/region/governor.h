@@ -7,7 +7,9 @@
  * 1. Each kind of request has a calm latency: its mean while no background work runs.
  * 2. If a kind takes half as long again, the slowdown doubles. Otherwise it falls slowly, and without requests quickly.
  * 3. If the greatest slowdown does not help, the load has changed, and the calm latency follows it.
- * 4. Work is never stopped, so it ends. Urgent work has a lower limit for its slowdown. */
+ * 4. A calm latency that was not confirmed for some time may be that of a heavier load. So the greatest slowdown is
+ *    tried again.
+ * 5. Work is never stopped, so it ends. Urgent work has a lower limit for its slowdown. */
 #pragma once
 
 #include <stdbool.h>
@@ -30,7 +32,10 @@ struct governor_input {
 /* {0} is a new one. */
 struct governor {
     struct governor_input last;
-    double calm_us[GOVERNOR_KINDS]; /* 0: not known */
+    struct governor_calm {
+        double us;    /* 0: not known */
+        uint64_t age; /* grows with each step that does not confirm it */
+    } calm[GOVERNOR_KINDS];
     double slowdown;
 };
 

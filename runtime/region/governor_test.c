@@ -47,21 +47,35 @@ TEST(each_kind_of_slow_requests_slows_work_down_until_they_end)
     }
 }
 
-/* Work at full speed adds 2 ms, so a slowdown of 4 is enough. */
+/* Work at full speed adds 2 ms, and a quarter of a millisecond at the greatest slowdown. */
 TEST(long_work_does_not_become_the_calm_latency)
 {
     struct machine m = calm_machine(GOVERNOR_WRITES);
     for (int step = 0; step < 10000; step++)
-        CHECK(run(&m, 1, 1000 + 2000 / m.slowdown, true) >= 3);
+        CHECK(run(&m, 1, 1000 + 2000 / m.slowdown, true) > 1);
+    CHECK(m.governor.calm[GOVERNOR_WRITES].us <= 1250);
 }
 
 TEST(latency_that_work_does_not_cause_becomes_the_calm_one)
 {
     struct machine m = calm_machine(GOVERNOR_WRITES);
     CHECK_EQ(run(&m, 5, 20000, true), ENV_SLOWDOWN_MAX);
-    CHECK_EQ(run(&m, 100, 20000, true), 1);
-    run(&m, 100, 1000, true);
-    CHECK_EQ(run(&m, 3, 3000, true), ENV_SLOWDOWN_MAX);
+    CHECK_EQ(run(&m, 80, 20000, true), 1);
+}
+
+/* The light load takes 1 ms, and work at full speed adds 8. */
+TEST(calm_latency_of_a_heavier_load_does_not_hide_harm_for_long)
+{
+    for (unsigned idle_steps = 0; idle_steps <= 10; idle_steps += 10) {
+        struct machine m = { .kind = GOVERNOR_WRITES };
+        run(&m, 50, 10000, false);
+        run(&m, 15, 10000, true);
+        run(&m, idle_steps, 0, true);
+        for (unsigned step = 0; step < 1000; step++) {
+            run(&m, 1, 1000 + 8000 / m.slowdown, true);
+            CHECK(m.slowdown >= 3 || (idle_steps == 0 && step < 100));
+        }
+    }
 }
 
 TEST(one_stall_does_not_hide_later_harm)
