@@ -1,7 +1,8 @@
 # shellcheck shell=bash disable=SC2154
 # Executes a tutorial of the manual with $flotilla, in an empty folder, on a loopback address of its own.
 #
-#   a block of lua       is saved under the path in its first line
+#   a block of lua       is saved under the path in its first line, and so is one of python
+#   a block of text      is only shown
 #   a block of sh        must succeed
 #   a block of console   each "$ command" is repeated until its output has the lines below it; "..." stands for any text
 root=$PWD work=$(mktemp -d) address=127.$((RANDOM % 200 + 20)).$((RANDOM % 250)).1
@@ -32,6 +33,8 @@ run_block() {
     shift
     case $kind in
     lua) printf '%s\n' "$@" >"${1#-- }" ;;
+    python) printf '%s\n' "$@" >"${1#\# }" ;;
+    text) ;;
     sh) eval "$(printf '%s\n' "$@")" </dev/null || die "this block has failed: $*" ;;
     console)
         for line in "$@" '$ '; do
@@ -44,9 +47,11 @@ run_block() {
     esac
 }
 
-# run_tutorial PAGE LEAST_BLOCKS
+# run_tutorial PAGE LEAST_BLOCKS: runs all of a guide, or the section "Tutorial" of another page
 run_tutorial() {
-    mapfile -t lines < <(sed -n "/^## Tutorial/,/^## / { s/127\.0\.0\.1/$address/g; p }" "$root/$1")
+    local part='/^## Tutorial/,/^## /'
+    [[ $1 != docs/guides/* ]] || part=
+    mapfile -t lines < <(sed -n "$part { s/127\.0\.0\.1/$address/g; p }" "$root/$1")
     local kind='' block=() text
     blocks=0
     for text in "${lines[@]}"; do
