@@ -13,6 +13,7 @@
 #include "base/container.h"
 #include "base/hlc.h"
 #include "base/must.h"
+#include "base/value.h"
 #include "env/env_ops.h"
 #include "mvcc/history.h"
 #include "pd/metadata.h"
@@ -225,12 +226,11 @@ static void start_pd(struct bench *b)
 
 /* ---- Stores ---- */
 
-/* Returns the id of the region with the i-th range of keys. Ids and keys have different orders, as in a real cluster,
- * where a region gets its id when a split creates it. Multiplying by a prime shuffles the ids. They stay unique,
- * because the prime is greater than any number of regions that fits into memory. */
-static uint64_t region_id(const struct bench *b, size_t i)
+/* Returns the id of the region with the i-th range of keys. As in a real cluster, later regions have higher ids, and
+ * neighbours have no consecutive ones. */
+static uint64_t region_id(size_t i)
 {
-    return i * UINT64_C(2654435761) % b->regions + 1;
+    return i / 1024 * 1024 + i * 389 % 1024 + 1;
 }
 
 /* Appends a report on the region with the i-th range of keys to a heartbeat. */
@@ -244,7 +244,7 @@ static void put_region(const struct bench *b, size_t i, struct buf *out)
     snprintf(start_key, sizeof start_key, "%016zu", i);
     snprintf(end_key, sizeof end_key, "%016zu", i + 1);
     r.region = (struct pd_region_view){
-        .id = region_id(b, i),
+        .id = region_id(i),
         .conf_ver = 1,
         .version = b->versions[i] + 1,
         .start_key = bytes_from(start_key, i == 0 ? 0 : KEY_SIZE),
@@ -390,6 +390,31 @@ static void start_store(struct bench *b, bool is_store, const char *what)
     pd_metadata_close(&m);
 }
 
+static void run_built_in_policy(struct bench *b)
+{
+    struct pd_stats before, now;
+    pd_set_policy(b->pd, NULL);
+    pd_stats(b->pd, &before);
+    check_ok(pd_adopt_rules(b->pd, NULL), &(struct err){ 0 }); /* asks for a plan */
+    for (now = before; now.plans == before.plans; pd_stats(b->pd, &now))
+        run_for(b, 1);
+    end_step(b, "a plan of the built-in policy");
+}
+
+/* For a command that looks at all regions. It is not part of the longest pause, but is shown after it. */
+static void describe_rules(struct bench *b)
+{
+    struct pd_view view;
+    struct value rules = { 0 };
+    struct err e = { 0 };
+    double t = loop_seconds(b);
+    check_ok(pd_get_view(b->pd, &view, &e), &e);
+    pd_describe_rules(b->pd, &view, b->rules_digest, &rules);
+    end_turn(b, t);
+    end_step(b, "not in slices: a command that describes the rules");
+    value_put_nil(&rules);
+}
+
 /* Changes the ranges of `count` regions of store 1, and lets the PD leader save that. */
 static void change_routes(struct bench *b, size_t count)
 {
@@ -406,10 +431,14 @@ static void run_queries(struct bench *b)
 {
     struct pd_view view;
     struct err e = { 0 };
-    double t = loop_seconds(b);
-    check_ok(pd_get_recent_view(b->pd, &view, &e), &e);
-    (void)region_health_count(&view, REPLICAS);
-    end_turn(b, t);
+    struct region_health_tally tally = { 0 };
+    struct region_health_counts counts;
+    double t;
+    for (bool is_done = false; !is_done; end_turn(b, t)) {
+        t = loop_seconds(b);
+        check_ok(pd_get_recent_view(b->pd, &view, &e), &e);
+        is_done = region_health_count_some(&tally, view, REGION_HEALTH_STEP, REPLICAS, &counts);
+    }
     end_step(b, "regions with problems are counted for the metrics");
     t = loop_seconds(b);
     check_ok(pd_get_partial_view(b->pd, BYTES("0000000000005000"), 10000, &view, &e), &e);
@@ -418,7 +447,7 @@ static void run_queries(struct bench *b)
     t = loop_seconds(b);
     for (size_t i = 0; i < 128 && i < b->regions; i++) {
         struct pd_proposal move = { .kind = PD_MOVE,
-                                    .region_id = region_id(b, i),
+                                    .region_id = region_id(i),
                                     .from_store = (i + 1) % b->stores + 1,
                                     .to_store = (i + REPLICAS) % b->stores + 1,
                                     .conf_ver = 1,
@@ -565,10 +594,12 @@ int main(int argc, char **argv)
     start_store(&b, /* is_store */ true, "  store");
     run_plan(&b);
     end_step(&b, "the view for a plan");
+    run_built_in_policy(&b);
     run_scripts(&b);
     run_queries(&b);
     change_pd_leader(&b);
     printf("the longest pause of the loop: %.1f ms\n", b.worst * 1e3);
+    describe_rules(&b);
     pd_stop(b.pd);
     pd_close(b.pd);
     free(b.versions);

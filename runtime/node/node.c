@@ -277,12 +277,16 @@ static void count_region_problems(struct node *n)
     uint64_t now = env_now(n->env);
     if (now - n->parts->problems_counted < COUNT_PROBLEMS_NS)
         return;
-    n->parts->region_problems = (struct region_health_counts){ 0 };
     err_t rc = n->pd != NULL ? pd_get_recent_view(n->pd, &view, &e) : ERR_NOT_LEADER;
-    if (rc == ERR_SERVER_IS_BUSY || (rc == ERR_OK && view.session_ms < PD_REPORTS_MS))
-        return; /* a new PD leader still lacks reports; the next call is a second later */
-    if (rc == ERR_OK)
-        n->parts->region_problems = region_health_count(&view, pd_default_replicas(n->pd));
+    if (rc != ERR_OK || view.session_ms < PD_REPORTS_MS) {
+        n->parts->region_problems = (struct region_health_counts){ 0 };
+        n->parts->problems_tally = (struct region_health_tally){ 0 };
+        if (rc != ERR_NOT_LEADER)
+            return; /* a new PD leader still lacks reports; the next call is a second later */
+    } else if (!region_health_count_some(&n->parts->problems_tally, view, REGION_HEALTH_STEP,
+                                         pd_default_replicas(n->pd), &n->parts->region_problems)) {
+        return;
+    }
     n->parts->problems_counted = now;
 }
 

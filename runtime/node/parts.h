@@ -46,7 +46,8 @@ struct node_parts {
     struct node_http_counts { /* written by the HTTP server, in both threads */
         _Atomic uint64_t connections, connections_max, watches, watches_max, unavailable;
     } http_counts;
-    struct buf metrics_text;                     /* for the HTTP thread: node_http_publish() */
+    struct buf metrics_text; /* for the HTTP thread: node_http_publish() */
+    struct region_health_tally problems_tally;
     struct region_health_counts region_problems; /* all 0 if another store is the PD leader */
     uint64_t problems_counted;                   /* env_now() when they were counted */
     uint64_t not_leading_at; /* env_now() when this node was last seen not to be the PD leader */

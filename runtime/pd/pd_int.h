@@ -165,6 +165,7 @@ struct pd {
     bool plan_again;     /* something has changed since the view for the plan was made */
     bool keeps_interval; /* changes do not bring the next plan forward: pd_replay_hurry() */
     uint64_t plan_id;    /* of the plan under way, or of the last one */
+    size_t repairs_from; /* index of the region at which the built-in policy goes on */
     /* the first line of the last plan's error; "": it has not failed */
     char plan_error[PD_TEXT_MAX];
     /* memory for the views of stores and regions, used again for each pd_view */

@@ -34,6 +34,7 @@ end
 
 local FOUNDING = 'founding.lua'
 local FEW_MACHINES = 64
+local JOIN_STEP = 0.02 -- seconds after which a large cluster checks again whether a store has joined
 local FOUNDERS = 3 -- stores that found the cluster; the others join it
 
 local sim = {}
@@ -107,7 +108,10 @@ local function start(self, stores)
   for id = 1, founders do
     self:wait(function() return self:has_heartbeat(id) end, nil, 'the PD leader has heartbeats of every store')
   end
+  -- Each store pings all others, so a second of a large cluster is expensive.
+  self.wait_step = #stores > FEW_MACHINES and JOIN_STEP or nil
   for i = founders + 1, #stores do self:add(stores[i]) end
+  self.wait_step = nil
   if has_other_rules then
     assert(self.core:remove(self.nodes[1], cluster.LUA_DIR .. '/' .. FOUNDING))
     self.deleted[FOUNDING] = true -- a power cut may bring the file back

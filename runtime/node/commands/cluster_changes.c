@@ -113,7 +113,7 @@ NODE_CLUSTER_COMMAND(drain)
     size_t stuck = 0;
     char note[300];
     err_t rc = set_desired_state(n, arguments, PD_STORE_DRAINING, ret, durable, e);
-    if (rc != ERR_OK || pd_get_view(n->pd, &view, e) != ERR_OK)
+    if (rc != ERR_OK || pd_get_recent_view(n->pd, &view, e) != ERR_OK)
         return rc;
     struct region_health_cluster cluster =
         region_health_cluster_of(view.stores, view.store_count, pd_default_replicas(n->pd));

@@ -147,7 +147,7 @@ static void free_a_name(struct node_drops *d)
     struct err e = { 0 };
     const struct storage_namespace *ns =
         pd_is_leader(n->pd) ? find_named(n, (struct bytes){ 0 }) : NULL;
-    if (ns == NULL || pd_get_view(n->pd, &view, &e) != ERR_OK) {
+    if (ns == NULL || pd_get_stores(n->pd, &view, &e) != ERR_OK) {
         d->ns = 0;
         return;
     }

@@ -54,19 +54,17 @@ bool region_health_cannot_leave(const struct pd_region_view *region,
 {
     unsigned wanted = region->replicas != 0 ? region->replicas : cluster->configured;
     struct pd_machines others = { 0 }; /* that keep their voter, or can get one */
-    bool is_there = false;
+    if (pd_check_find_peer(region, store) == NULL)
+        return false;
     for (size_t i = 0; i < cluster->store_count && others.count < wanted; i++)
         if (cluster->stores[i].id != store && strcmp(cluster->stores[i].state, "up") == 0)
             pd_machines_add(&others, &cluster->stores[i]);
     unsigned voters = 0, places = others.count;
-    for (size_t i = 0; i < region->peer_count; i++) {
-        const struct pd_peer_view *peer = &region->peers[i];
-        voters += !peer->learner;
-        is_there = is_there || peer->store == store;
-    }
+    for (size_t i = 0; i < region->peer_count; i++)
+        voters += !region->peers[i].learner;
     if (region->is_short && region->places < places)
         places = region->places;
-    return is_there && places < (voters < wanted ? voters : wanted);
+    return places < (voters < wanted ? voters : wanted);
 }
 
 static bool is_in_maintenance(const struct region_health_cluster *cluster, uint64_t store)
@@ -117,4 +115,22 @@ struct region_health_counts region_health_count(const struct pd_view *view, unsi
         ret.expected += h.expected;
     }
     return ret;
+}
+
+bool region_health_count_some(struct region_health_tally *tally, struct pd_view view, size_t max,
+                              unsigned configured, struct region_health_counts *ret)
+{
+    size_t left = view.region_count > tally->next ? view.region_count - tally->next : 0;
+    view.regions = left > 0 ? view.regions + tally->next : NULL;
+    view.region_count = left < max ? left : max;
+    struct region_health_counts more = region_health_count(&view, configured);
+    tally->next += max;
+    tally->counts.no_leader += more.no_leader;
+    tally->counts.degraded += more.degraded;
+    tally->counts.expected += more.expected;
+    if (left > max)
+        return false;
+    *ret = tally->counts;
+    *tally = (struct region_health_tally){ 0 };
+    return true;
 }

@@ -51,3 +51,13 @@ struct region_health_counts {
 };
 /* Counts the regions of the cluster that have problems. `configured`: the result of pd_default_replicas(). */
 struct region_health_counts region_health_count(const struct pd_view *view, unsigned configured);
+
+enum { REGION_HEALTH_STEP = 1 << 18 }; /* regions; the event loop can spare the time for so many */
+struct region_health_tally {
+    size_t next; /* index of the first region that is not counted yet */
+    struct region_health_counts counts;
+};
+/* Like region_health_count(), for at most `max` further regions. True: all are counted, `ret` is set, and `tally`
+ * is {0} again. */
+bool region_health_count_some(struct region_health_tally *tally, struct pd_view view, size_t max,
+                              unsigned configured, struct region_health_counts *ret);

@@ -49,7 +49,12 @@ TEST(region_health_expects_only_what_maintenance_explains)
     const struct pd_view view = {
         .stores = stores, .store_count = 3, .regions = regions, .region_count = 3
     };
-    struct region_health_counts counts = region_health_count(&view, /* configured */ 3);
+    struct region_health_counts counts = region_health_count(&view, /* configured */ 3), in_steps;
+    struct region_health_tally tally = { 0 };
+    for (size_t i = 1; i <= view.region_count; i++)
+        CHECK_EQ(region_health_count_some(&tally, view, /* max */ 1, /* configured */ 3, &in_steps),
+                 i == view.region_count);
+    CHECK(memcmp(&counts, &in_steps, sizeof counts) == 0 && tally.next == 0);
     CHECK(counts.degraded == 3 && counts.expected == 1);
 }
 
@@ -61,8 +66,7 @@ TEST(region_health_gives_the_right_half_of_a_split_time_to_start)
     const struct pd_peer_view peers[] = { { .store = 1, .alive = true },
                                           { .store = 2, .behind = PD_BEHIND_ALL },
                                           { .store = 3, .behind = PD_BEHIND_ALL } };
-    const struct region_health_cluster cluster =
-        region_health_cluster_of(stores, 3, /* configured */ 3);
+    struct region_health_cluster cluster = region_health_cluster_of(stores, 3, /* configured */ 3);
     for (uint64_t leader = 0; leader < 2; leader++)
         for (unsigned starting = 0; starting < 2; starting++) {
             const struct pd_region_view r = {
@@ -79,6 +83,7 @@ TEST(region_health_gives_the_right_half_of_a_split_time_to_start)
     };
     CHECK(region_health_of(&moved, &cluster).degraded);
     stores[2].state = "down";
+    cluster = region_health_cluster_of(stores, 3, /* configured */ 3);
     const struct pd_region_view r = {
         .leader_store = 1, .starting = true, .peers = peers, .peer_count = 3
     };

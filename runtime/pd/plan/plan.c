@@ -29,7 +29,8 @@
 #define DIRECTIVE_IDLE_NS (30000 * MS)
 /* After an administrator has removed a replica, the region gets no learner for this long: it merges only without. */
 #define NO_LEARNER_NS (20000 * MS)
-enum { BUILT_IN_MAX = 64 }; /* limit for the proposals in one plan of the built-in policy */
+enum { BUILT_IN_MAX = 64 };   /* limit for the proposals in one plan of the built-in policy */
+enum { BUILT_IN_SLICES = 8 }; /* and for the regions that it looks at */
 
 /* Whether damping.h applies to a proposal. */
 enum { NOT_DAMPED = false, DAMPED = true };
@@ -366,6 +367,14 @@ static void run_built_in_policy(struct pd *pd, struct pd_decision *d, bool fallb
     struct pd_view view = pd_view_for_plan(pd);
     struct err e = { 0 };
     config.fallback = fallback;
+    /* It runs on the event loop, so in a large cluster each plan takes the next part of the regions. */
+    size_t max = BUILT_IN_SLICES * pd_slice_regions(pd);
+    if (view.region_count > max) {
+        size_t first = pd->repairs_from < view.region_count ? pd->repairs_from : 0;
+        view.regions += first;
+        view.region_count = view.region_count - first < max ? view.region_count - first : max;
+        pd->repairs_from = first + max;
+    }
     size_t n = pd_repair(&view, pd->store_views, &config, proposals, BUILT_IN_MAX);
     if (n > 0 && fallback)
         snprintf(d->by, sizeof d->by, "built-in, since the policies %s",

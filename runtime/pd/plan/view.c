@@ -237,6 +237,12 @@ bool pd_view_prepare(struct pd *pd)
         v = pd->unfinished_view = &pd->sliced_views[pd->recent_view == &pd->sliced_views[0]];
         v->count = v->slices = 0;
         v->began = env_now(pd->env);
+        if (v->cap <
+            pd->regions.count + pd_slice_regions(pd)) { /* to grow later would copy all slices */
+            free(v->items);
+            v->cap = 2 * pd->regions.count;
+            v->items = must_malloc(v->cap * sizeof *v->items);
+        }
     }
     size_t first = next_index(&pd->regions, v), left = pd->regions.count - first;
     add_slice(pd, v, first, left < pd_slice_regions(pd) ? left : pd_slice_regions(pd));

@@ -13,6 +13,8 @@ local scan = assert(loadstring(core.scripts()['lib/scan.lua'], '@lib/scan.lua'))
 ---@field limits table                    the same
 ---@field began number                    when the cluster started, in seconds since 1970 on the clocks of its nodes
 ---@field clock_offset number             seconds from midnight to the start
+---@field machines integer                how many nodes it can have
+---@field wait_step number?               seconds between two checks of c:wait(), while a large cluster starts
 ---@field nodes table<integer, integer>   store id -> number of its node
 ---@field count integer                   nodes that were started so far
 ---@field sync_ms table<integer, number>  node -> delay of its syncs, from c:slow()

@@ -40,7 +40,7 @@ function cluster:wait(condition, seconds, what)
     local answer = condition(self)
     if answer then return answer end
     if self:now() >= deadline then self:_fail(('%s: not within %g s'):format(what or 'the condition is true', seconds)) end
-    self:run(STEP)
+    self:run(self.wait_step or STEP)
   end
 end
 

@@ -1,17 +1,18 @@
--- A simulated cluster of 200 stores: it spreads its regions, loses a store, and then its PD leader.
+-- A simulated cluster of 200 stores: it spreads its regions, and loses the store of the PD leader. It takes minutes.
 --
---   busted --run=sim bench/many_stores_spec.lua        STORES (200), REGIONS (100)
--- luacheck: globals it
+--   busted --run=sim spec/large        STORES (200), REGIONS (60)
 local sim = require 'flotilla.sim'
 
-local STORES, REGIONS = tonumber(os.getenv 'STORES') or 200, tonumber(os.getenv 'REGIONS') or 100
+local STORES, REGIONS = tonumber(os.getenv 'STORES') or 200, tonumber(os.getenv 'REGIONS') or 60
 
 it(('runs %d stores'):format(STORES), function()
   local stores = {}
   for i = 1, STORES do stores[i] = { zone = 'z' .. i % 5 } end
-  local c, cpu, began = sim.cluster { stores = stores }, 0, 0
+  local params = { pd = { cooldown_ms = 2000 }, placement = { max_down_ms = 15000 } } -- to save time
+  local c, cpu, began = sim.cluster { stores = stores, params = params }, 0, 0
   local function step(what)
     print(('%-32s %6.0f s in the cluster, %6.1f s of CPU'):format(what, c:now() - began, os.clock() - cpu))
+    io.stdout:flush()
     cpu, began = os.clock(), c:now()
   end
   local function most_replicas()
