@@ -30,7 +30,7 @@
 /* After an administrator has removed a replica, the region gets no learner for this long: it merges only without. */
 #define NO_LEARNER_NS (20000 * MS)
 enum { BUILT_IN_MAX = 64 };   /* limit for the proposals in one plan of the built-in policy */
-enum { BUILT_IN_SLICES = 8 }; /* and for the regions that it looks at */
+enum { BUILT_IN_SLICES = 4 }; /* and for the regions that it looks at */
 
 /* Whether damping.h applies to a proposal. */
 enum { NOT_DAMPED = false, DAMPED = true };
