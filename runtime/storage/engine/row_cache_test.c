@@ -87,10 +87,12 @@ TEST(row_read_beside_a_write_of_another_stays)
     struct row_cache *cache = cache_new();
     struct row_cache_write write = { 0 };
     row_cache_write_add(&write, ENGINE_DEFAULT, BYTES("other"), BYTES("w"));
+    struct row_cache_lookup k = lookup_of(ENGINE_DEFAULT, BYTES("k"));
     row_cache_begin_write(cache, &write);
-    CHECK(!get(cache, 1, 10));
+    CHECK(!get(cache, 1, 10) && !has(cache, &k));
     row_cache_end_write(cache, &write, true);
-    CHECK(get(cache, 1, 10));
+    row_cache_add(cache, &k, BYTES("v"));
+    CHECK(get(cache, 1, 10) && has(cache, &k));
     row_cache_write_free(&write);
     row_cache_free(cache);
 }
@@ -125,6 +127,23 @@ TEST(write_replaces_a_cached_versioned_row_or_drops_it)
         row_cache_write_free(&write);
         row_cache_free(cache);
     }
+}
+
+TEST(absent_row_is_remembered_until_it_is_written)
+{
+    static const uint8_t large[2000]; /* so the write does not keep it */
+    struct row_cache *cache = cache_new();
+    struct row_cache_lookup k = lookup_of(ENGINE_CAS, BYTES("k"));
+    struct row_cache_write write = { 0 };
+    CHECK(!has(cache, &k));
+    row_cache_add(cache, &k, BYTES(""));
+    CHECK(has(cache, &k));
+    row_cache_write_add(&write, ENGINE_CAS, k.key, bytes_from(large, sizeof large));
+    row_cache_begin_write(cache, &write);
+    row_cache_end_write(cache, &write, true);
+    CHECK(!has(cache, &k));
+    row_cache_write_free(&write);
+    row_cache_free(cache);
 }
 
 TEST(large_row_is_not_cached)

@@ -457,4 +457,18 @@ TEST(a_busy_log_keeps_freed_files_for_reuse_and_a_quiet_one_removes_them)
     model_free(model);
 }
 
+TEST(a_busy_log_gives_its_freed_files_to_a_disk_that_fills)
+{
+    struct model *model = model_new(7, FIXTURE_SEGMENT);
+    struct err e = { 0 };
+    write_until_segment(model, 12);
+    while (wal_oldest(model->wal) < 12)
+        CHECK_OK(wal_free_oldest(model->wal, &e), e);
+    sim_disk_set_capacity(model->disk, 12 * FIXTURE_SEGMENT);
+    for (bool more = true; more;)
+        CHECK_OK(wal_preallocate(model->wal, &more, &e), e);
+    CHECK_EQ(model->wal->freed_count + wal_spares(model->wal), model->config.spares + 1);
+    model_free(model);
+}
+
 TEST_MAIN()
