@@ -95,7 +95,7 @@ describe('a mistake in the options', function()
     { { polices = 'lua' }, "sim.cluster: there is no option 'polices'; use: capture, limits, log, params, policies" },
     { { stores = '3' }, 'stores must be a number or table, not a string' },
     { { stores = 251 }, 'a cluster must have 1 to 250 stores' },
-    { { stores = { { area = 'eu' } } }, "a store: there is no option 'area'; use: capacity, host, labels, zone" },
+    { { stores = { { area = 'eu' } } }, "a store: there is no option 'area'; use: capacity, host, labels, machine, zone" },
     { { limits = { memory = 1 } }, "limits: there is no option 'memory'" },
     { { time_of_day = '24:00' }, "time_of_day must be like '08:30'" },
     { { rules = { 'return {}' } }, 'rules must be paths' },
