@@ -134,6 +134,7 @@ struct catalog_table *catalog_engine_current(struct catalog_engine *en)
 
 void catalog_engine_swap(struct catalog_engine *en, struct catalog_table *table)
 {
+    catalog_table_finish(table);
     struct catalog_table *old = atomic_exchange(&en->current, table);
     old->next_retired = en->retired;
     en->retired = old;

@@ -65,13 +65,9 @@ static void fill_page(struct catalog_page *p, const struct route *routes, uint8_
     }
 }
 
-/* Returns the length of the prefix that all start keys but the first one share (the first is often the empty key). The
- * keys are sorted, so only the second and the last one are compared. */
-static size_t shared_prefix_len(const struct route *routes, size_t count)
+/* Returns the length of the prefix that two keys share. All keys between them have it too. */
+static size_t shared_prefix_len(struct bytes a, struct bytes b)
 {
-    if (count < 3)
-        return 0;
-    struct bytes a = routes[1].start, b = routes[count - 1].start;
     size_t n = 0;
     while (n < a.len && n < b.len && a.data[n] == b.data[n])
         n++;
@@ -82,11 +78,12 @@ static struct catalog_page *page_new(const struct route *routes, size_t count)
 {
     size_t per_route = sizeof(struct catalog_entry) + sizeof(uint64_t);
     size_t bytes = sizeof(struct catalog_page) + count * per_route + key_bytes(routes, count);
+    /* the first start key is left out, because it is often empty */
+    size_t shared = count < 3 ? 0 : shared_prefix_len(routes[1].start, routes[count - 1].start);
     struct catalog_page *p = must_malloc(bytes);
-    *p = (struct catalog_page){ .count = count,
-                                .bytes = bytes,
-                                .shared = shared_prefix_len(routes, count),
-                                .heads = (uint64_t *)(p->entries + count) };
+    *p = (struct catalog_page){
+        .count = count, .bytes = bytes, .shared = shared, .heads = (uint64_t *)(p->entries + count)
+    };
     fill_page(p, routes, (uint8_t *)(p->heads + count));
     for (size_t i = 0; i < count; i++)
         p->heads[i] = head_of(routes[i].start, p->shared);
@@ -125,6 +122,16 @@ struct catalog_table *catalog_table_new(const struct route *routes, size_t count
     return t;
 }
 
+void catalog_table_finish(struct catalog_table *t)
+{
+    if (t->page_count < 2)
+        return;
+    t->shared = shared_prefix_len(t->slots[1].start, t->slots[t->page_count - 1].start);
+    t->heads = must_malloc(t->page_count * sizeof *t->heads);
+    for (size_t i = 0; i < t->page_count; i++)
+        t->heads[i] = head_of(t->slots[i].start, t->shared);
+}
+
 void catalog_table_free(struct catalog_table *t)
 {
     if (t == NULL)
@@ -133,6 +140,7 @@ void catalog_table_free(struct catalog_table *t)
         if (atomic_fetch_sub(&t->slots[i].page->tables, 1) == 1)
             free(t->slots[i].page);
     free(t->slots);
+    free(t->heads);
     free(t);
 }
 
@@ -175,10 +183,19 @@ static size_t floor_index(const struct catalog_page *t, struct bytes key)
 
 size_t catalog_table_page_of(const struct catalog_table *t, struct bytes key)
 {
-    size_t low = 0, high = t->page_count;
-    while (high - low > 1) {
+    if (t->page_count < 2 || bytes_compare(key, t->slots[1].start) < 0)
+        return 0;
+    size_t low = 1, high = t->page_count - 1;
+    if (bytes_compare(key, t->slots[high].start) >= 0)
+        return high;
+    /* the key is between two that have the shared prefix, so it has that too */
+    for (uint64_t head = head_of(key, t->shared); high - low > 1;) {
         size_t middle = low + (high - low) / 2;
-        *(bytes_compare(t->slots[middle].start, key) <= 0 ? &low : &high) = middle;
+        bool at_or_before = t->heads[middle] != head
+                                ? t->heads[middle] < head
+                                : bytes_compare(t->slots[middle].start, key) <= 0;
+        low = at_or_before ? middle : low;
+        high = at_or_before ? high : middle;
     }
     return low;
 }

@@ -32,6 +32,8 @@ struct catalog_table {
         struct bytes start; /* of that route */
     } * slots;
     size_t page_count, page_cap;
+    size_t shared;   /* as in a page, for the start keys of the pages */
+    uint64_t *heads; /* likewise; NULL if there are fewer than two pages */
     _Atomic uint32_t refs;
     struct catalog_table *next_retired; /* in the list `retired` of the engine */
 };
@@ -42,6 +44,8 @@ struct catalog_table *catalog_table_new(const struct route *routes, size_t count
 /* For a table that no reader has yet: append copies of sorted routes, or a page of another table. */
 void catalog_table_append(struct catalog_table *t, const struct route *routes, size_t count);
 void catalog_table_append_page(struct catalog_table *t, struct catalog_page *page);
+/* Call it after the last append, before any search. */
+void catalog_table_finish(struct catalog_table *t);
 void catalog_table_free(struct catalog_table *t); /* it must not be in use; NULL is allowed */
 /* Returns the index of the last page that starts at or before `key`; 0 if there is none. */
 size_t catalog_table_page_of(const struct catalog_table *t, struct bytes key);
