@@ -33,14 +33,25 @@ unsigned region_background_slowdown(struct region_store *rs, unsigned most)
     return env_budget_slowdown(storage_budget(rs->store), most);
 }
 
+static uint64_t count_step(struct region_store *rs, uint64_t took_ns, uint64_t pause_ns)
+{
+    storage_budget(rs->store)->worked_ns += took_ns;
+    return pause_ns < PAUSE_MAX_NS ? pause_ns : PAUSE_MAX_NS;
+}
+
+uint64_t region_background_worked(struct region_store *rs, uint64_t took_ns)
+{
+    return count_step(rs, took_ns,
+                      took_ns * (region_background_slowdown(rs, ENV_SLOWDOWN_URGENT) - 1));
+}
+
 /* Even without a slowdown there is a pause: a leader does not wait until followers have applied a write, so the slowest
  * store would fall ever further behind, and with it the regions that it leads. */
 uint64_t region_background_written(struct region_store *rs, const struct region_write *w,
                                    unsigned slowdown)
 {
-    uint64_t took = env_now(rs->env) - w->began, pause = slowdown > 1 ? took : took / 3;
-    storage_budget(rs->store)->worked_ns += took;
+    uint64_t took = env_now(rs->env) - w->began;
     rs->maintenance.background_writes.count++;
     rs->maintenance.background_writes.us += (int64_t)(took / 1000);
-    return pause < PAUSE_MAX_NS ? pause : PAUSE_MAX_NS;
+    return count_step(rs, took, slowdown > 1 ? took : took / 3);
 }

@@ -6,6 +6,8 @@
 
 /* Returns the present slowdown, but at most `most` and at least 1. A batch has this fraction of its full size. */
 unsigned region_background_slowdown(struct region_store *rs, unsigned most);
-/* Call it in the `done` of each write that has succeeded. Returns the pause before the next one, in ns. */
+/* Counts a step that has taken this long. Returns the pause before the next one, in ns. */
+uint64_t region_background_worked(struct region_store *rs, uint64_t took_ns);
+/* The same for a step that is one write. Call it in its `done`, if it has succeeded. */
 uint64_t region_background_written(struct region_store *rs, const struct region_write *w,
                                    unsigned slowdown);

@@ -38,6 +38,7 @@ struct agenda_entry {
     enum { AGENDA_NOTHING, AGENDA_SWEEP, AGENDA_LEASE_ENDED, AGENDA_RESOLVE } action;
     struct bytes key;
     uint64_t version;
+    uint64_t started; /* env_now() when its timer was started; 0: it was not */
     struct txn_lock lock;
     struct agenda_part *part;
     struct agenda_lease *lease; /* NULL: none */

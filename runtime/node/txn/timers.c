@@ -3,6 +3,7 @@
 #include "base/duration.h"
 #include "base/hlc.h"
 #include "base/must.h"
+#include "region/background.h"
 
 enum { FULL_PAUSE_MS = 5 }; /* after run_timer has said that too many are running */
 
@@ -47,6 +48,7 @@ static bool start_first(struct txn_timers *t, struct txn_timers_part *p, uint64_
     if (is_timer && !t->txn->run_timer(t->txn->procedures, p->ns, entry->key))
         return false;
     if (is_timer && !is_full(t)) {
+        entry->started = env_now(t->txn->node->env);
         agenda_postpone(entry, again);
     } else if (!is_timer && p->agenda.reading) { /* it must outlast the page */
         txn_put_key(&p->outdated, entry->key);
@@ -82,6 +84,13 @@ void txn_timers_note(struct txn_timers_part *p, const struct txn_change *key, bo
         return;
     struct txn_change timer = { .key = key->key,
                                 .due = key->timer.due != 0 ? key->timer.due : UINT64_MAX };
+    const struct node *n = owner_of(p)->txn->node;
+    const struct agenda_entry *old = map_get(&p->agenda.keys, key->key);
+    if (!is_found && timer.due <= now && old != NULL && old->started != 0) {
+        uint64_t pause = owner_of(p)->worked(n->regions, env_now(n->env) - old->started);
+        if (pause >= MS)
+            timer.due = region_hlc(n->regions) + hlc_pack(pause / MS, 0);
+    }
     (is_found ? agenda_found : agenda_changed)(&p->agenda, &timer, now);
     reorder(owner_of(p), p);
     set_wake(owner_of(p), now);
@@ -127,7 +136,7 @@ void txn_timers_part_free(struct txn_timers_part *p)
 
 void txn_timers_init(struct txn_timers *t, struct node_txn *txn, uint64_t seed)
 {
-    *t = (struct txn_timers){ .txn = txn, .wake.fire = wake };
+    *t = (struct txn_timers){ .txn = txn, .wake.fire = wake, .worked = region_background_worked };
     agenda_init(&t->agenda, seed, txn->limits->sweep.agenda_bytes, txn->limits->sweep.soon_ms);
 }
 

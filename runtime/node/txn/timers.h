@@ -1,7 +1,10 @@
 /* Starts the timers of the sweeper's ranges when they are due. They have an agenda of their own, because a key may have
  * a timer besides all else.
  *
- * A timer's entry stays until a change removes or replaces the timer. So a run that has failed silently is repeated. */
+ * A timer's entry stays until a change removes or replaces the timer. So a run that has failed silently is repeated.
+ *
+ * A run that sets its own timer without a delay is a step of background work, such as removing the elements of a Redis
+ * key. The governor says how long the next step waits. */
 #pragma once
 
 #include "agenda.h"
@@ -13,6 +16,8 @@ struct txn_timers {
     struct heap parts; /* those with entries, by their first one */
     struct env_timer wake;
     uint64_t wake_at; /* the stamp for which `wake` is set; 0: it ends a pause */
+    /* region_background_worked(), except in tests */
+    uint64_t (*worked)(struct region_store *rs, uint64_t took_ns);
 };
 
 struct txn_timers_part {

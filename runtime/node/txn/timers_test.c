@@ -25,6 +25,12 @@ uint64_t __wrap_region_hlc(const struct region_store *rs)
     return hlc_pack(env_now(t.node.env) / MS, 0);
 }
 
+static uint64_t pause_as_long(struct region_store *rs, uint64_t took_ns)
+{
+    (void)rs;
+    return took_ns;
+}
+
 static uint64_t in_ms(uint64_t ms)
 {
     return __wrap_region_hlc(NULL) + hlc_pack(ms, 0);
@@ -52,6 +58,7 @@ static void begin(uint32_t agenda_bytes)
     t.txn = (struct node_txn){ .node = &t.node, .limits = &t.limits, .run_timer = run_timer };
     t.room = 1000;
     txn_timers_init(&t.timers, &t.txn, /* seed */ 1);
+    t.timers.worked = pause_as_long;
     for (uint32_t i = 0; i < 2; i++) {
         txn_timers_part_init(&t.parts[i], &t.timers, /* ns */ i);
         t.parts[i].agenda.rescan = UINT64_MAX;
@@ -93,6 +100,20 @@ TEST(a_timer_starts_when_it_is_due_and_each_second_until_it_is_gone)
     CHECK(runs_in(5) == 1 && t.last == 'a');
     CHECK_EQ(runs_in(990), 0);
     CHECK_EQ(runs_in(20), 1);
+    end();
+}
+
+TEST(a_timer_that_sets_itself_without_a_delay_waits_for_the_governor)
+{
+    begin(UINT32_MAX);
+    note(0, "a", in_ms(10), /* is_found */ false);
+    CHECK_EQ(runs_in(40), 1);
+    note(0, "a", in_ms(0), /* is_found */ false);
+    CHECK_EQ(runs_in(25), 0);
+    CHECK_EQ(runs_in(10), 1);
+    note(0, "a", in_ms(500), /* is_found */ false);
+    note(0, "a", in_ms(0), /* is_found */ false); /* this is no step */
+    CHECK_EQ(runs_in(2), 1);
     end();
 }
 
