@@ -60,10 +60,11 @@ struct cli_command {
     bool formats;            /* accepts -o (output format) */
     bool connects;      /* accepts --endpoint, --timeout, and the options for TLS and passwords */
     bool has_namespace; /* accepts --namespace */
+    bool sets_config;   /* accepts every option of a config as a flag: --log-level */
     int (*run)(struct cli *cli, int argc, char **argv);
 };
 
-enum { CLI_OPTIONS_MAX = 30 };
+enum { CLI_OPTIONS_MAX = 30, CLI_FLAGS_MAX = 128 };
 struct cli {
     const struct cli_command *command;
     char **words; /* the command line; borrowed */
@@ -84,6 +85,9 @@ struct cli {
     /* Arguments of the command's options, in the order of command->options. "": given without an
      * argument; NULL: not given. */
     const char *given[CLI_OPTIONS_MAX];
+    /* Of a command with `sets_config`: "NAME" or "NAME=VALUE", and the value in the next word, or NULL. */
+    const char *flags[CLI_FLAGS_MAX][2];
+    size_t flag_count;
     FILE *in, *out, *err;
     /* After this call Ctrl-C sets the returned flag instead of ending the program. With `and_sigterm` the signals
      * SIGTERM and SIGHUP do the same (main.c). */

@@ -2,10 +2,12 @@
 #include <errno.h>
 #include <stdlib.h>
 #include <string.h>
+#include <unistd.h>
 
 #include "base/must.h"
 #include "config_file.h"
 #include "config/load.h"
+#include "node/cgroup.h"
 #include "show.h"
 
 /* Reads a file, but stops soon after CONFIG_TEXT_MAX bytes, because config_load() refuses a longer text. Returns false
@@ -30,24 +32,41 @@ static bool read_text(const char *path, struct buf *ret)
     return ok;
 }
 
+static err_t load(const struct cli *cli, const char *path, struct bytes text, struct config *ret,
+                  struct buf *report, struct err *e)
+{
+    struct config_flag flags[CLI_FLAGS_MAX];
+    for (size_t i = 0; i < cli->flag_count; i++) {
+        const char *word = cli->flags[i][0], *equals = strchr(word, '=');
+        flags[i] = (struct config_flag){ bytes_from(word, strcspn(word, "=")),
+                                         equals != NULL ? equals + 1 : cli->flags[i][1] };
+    }
+    const struct config_sources sources = { .cgroup = node_cgroup(),
+                                            .text = path != NULL ? text : BYTES("return {}"),
+                                            .name = path != NULL ? path : "config",
+                                            .environment = (const char *const *)environ,
+                                            .flags = flags,
+                                            .flag_count = cli->flag_count };
+    return config_load_sources(&sources, ret, report, e);
+}
+
 int config_file_read(struct cli *cli, const char *path, struct config *ret)
 {
     struct buf text = { 0 }, report = { 0 };
     struct err e = { 0 };
-    if (!read_text(path, &text)) {
+    if (path != NULL && !read_text(path, &text)) {
         int code =
             cli_fail(cli, CLI_USAGE, "could not read the config %s: %s%s", path, strerror(errno),
                      errno == ENOENT ? "; config/node.lua in the sources shows every option" : "");
         buf_free(&text);
         return code;
     }
-    err_t rc = config_load(buf_bytes(&text), path, ret, &report, &e);
-    if (rc != ERR_OK) {
-        fflush(cli->out);
-        if (report.len == 0)
-            must_printf(&report, "%s\n", e.msg);
+    err_t rc = load(cli, path, buf_bytes(&text), ret, &report, &e);
+    if (rc != ERR_OK && report.len == 0)
+        must_printf(&report, "%s\n", e.msg);
+    fflush(cli->out);
+    if (report.len > 0)
         text_print(cli->err, buf_bytes(&report));
-    }
     buf_free(&text);
     buf_free(&report);
     return rc == ERR_OK ? CLI_OK : CLI_USAGE;
@@ -55,14 +74,14 @@ int config_file_read(struct cli *cli, const char *path, struct config *ret)
 
 static int run_check(struct cli *cli, int argc, char **argv)
 {
-    (void)argc;
     struct config config;
-    int code = config_file_read(cli, argv[0], &config);
+    const char *name = argc > 0 ? argv[0] : "config";
+    int code = config_file_read(cli, argc > 0 ? name : NULL, &config);
     if (code != CLI_OK)
         return code;
     if (config_warning(&config) != NULL)
-        fprintf(cli->err, "%s: warning: %s\n", argv[0], config_warning(&config));
-    fprintf(cli->out, "%s: sound\n", argv[0]);
+        fprintf(cli->err, "%s: warning: %s\n", name, config_warning(&config));
+    fprintf(cli->out, "%s: sound\n", name);
     return CLI_OK;
 }
 
@@ -121,13 +140,14 @@ static int run_options(struct cli *cli, int argc, char **argv)
 
 const struct cli_command cli_config_commands[] = {
     { .name = "config check",
-      .arguments = "FILE",
+      .arguments = "[FILE]",
       .summary = "check a config file",
       .detail =
-          "Prints one line per mistake: file:line: option: what is wrong; what to write. Exits with 2 if there is one.\n",
+          "Prints one line per mistake: file:line: option: what is wrong; what to write. Exits with 2 if there is one.\n"
+          "Variables and flags count as for `flotilla start`.\n",
       .examples = "flotilla config check config/dev.lua\n",
-      .least = 1,
       .most = 1,
+      .sets_config = true,
       .run = run_check },
     { .name = "config options",
       .arguments = "",

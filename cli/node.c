@@ -1,6 +1,10 @@
-/* flotilla init, join and start: create and run a node, from a config file. */
+/* flotilla init, join and start: create and run a node, from its config. */
+#include <errno.h>
 #include <stdio.h>
+#include <stdlib.h>
 #include <string.h>
+#include <sys/prctl.h>
+#include <sys/wait.h>
 #include <unistd.h>
 
 #include "config_file.h"
@@ -9,12 +13,52 @@
 
 #define DEFAULT_PORT ":7700"
 
+static bool is_start(const struct cli *cli)
+{
+    return strcmp(cli->command->name, "start") == 0;
+}
+
+static bool names_data_dir(const struct cli *cli)
+{
+    for (size_t i = 0; i < cli->flag_count; i++)
+        if (strncmp(cli->flags[i][0], "data-dir", 8) == 0)
+            return true;
+    return getenv("FLOTILLA_DATA_DIR") != NULL;
+}
+
+/* Returns the path of the node's config file; NULL: it has none. */
+static const char *config_path(const struct cli *cli)
+{
+    bool has_default =
+        !is_start(cli) && !names_data_dir(cli) && access(LOCAL_NODE_CONFIG, F_OK) == 0;
+    return cli_given(cli, "config") == NULL && has_default ? LOCAL_NODE_CONFIG
+                                                           : cli_given(cli, "config");
+}
+
 static int read_config(struct cli *cli, struct config *ret)
 {
-    const char *path = cli_given(cli, "config");
-    if (path == NULL)
-        return cli_usage(cli, "--config FILE is missing");
-    return config_file_read(cli, path, ret);
+    int code = config_file_read(cli, config_path(cli), ret);
+    if (code != CLI_OK || config_path(cli) != NULL || names_data_dir(cli))
+        return code;
+    return cli_usage(
+        cli, "--config FILE is missing%s; without a file, give --data-dir or FLOTILLA_DATA_DIR",
+        is_start(cli) ? "" : ", and there is no " LOCAL_NODE_CONFIG);
+}
+
+static int read_token_file(struct cli *cli, struct config *config)
+{
+    FILE *f = fopen(config->init.token_file, "r");
+    if (f == NULL)
+        return cli_fail(cli, CLI_USAGE, "init.token_file: could not read \"%s\": %s",
+                        config->init.token_file, strerror(errno));
+    _Static_assert(sizeof config->join_token == 128, "as in the format");
+    bool has_token = fscanf(f, "%127s", config->join_token) == 1;
+    fclose(f);
+    return has_token ? CLI_OK
+                     : cli_fail(cli, CLI_USAGE,
+                                "init.token_file: \"%s\" has no token: write the output of "
+                                "flotilla cluster token into it",
+                                config->init.token_file);
 }
 
 /* Sets config->join_token from --token. With "-" the token is read from standard input. That is safer: other users of
@@ -74,21 +118,36 @@ static int check_reachable(struct cli *cli, const char *path, const struct confi
         address, path, advertised != NULL ? "advertise_address" : "address");
 }
 
+static bool has_store(const struct config *config)
+{
+    char path[CONFIG_PATH_MAX + 16];
+    snprintf(path, sizeof path, "%s/IDENT", config->data_dir);
+    return access(path, F_OK) == 0;
+}
+
+/* Creates the data directory of `config`, which is a copy because it gets the token. */
+static int initialise(struct cli *cli, struct config config, FILE *out)
+{
+    const char *path = config_path(cli);
+    int code = read_token(cli, &config);
+    /* The token is used up, and its file may be gone. */
+    if (config.init.if_safe && has_store(&config))
+        config.join_token[0] = '\0';
+    else if (code == CLI_OK && config.join_token[0] == '\0' && config.init.token_file[0] != '\0')
+        code = read_token_file(cli, &config);
+    if (code == CLI_OK)
+        code = check_reachable(cli, path != NULL ? path : "its options", &config);
+    return code == CLI_OK ? node_machine_init(&config, out) : code;
+}
+
 /* Creates the node's data directory. `join`: endpoints of the cluster to join; NULL: those in the config, if any. */
 static int create_data_directory(struct cli *cli, const char *join)
 {
     struct config config;
-    const char *given = cli_given(cli, "config"), *path = given != NULL ? given : LOCAL_NODE_CONFIG;
-    if (given == NULL && access(path, F_OK) != 0)
-        return cli_usage(cli, "--config FILE is missing, and there is no %s", path);
-    int code = config_file_read(cli, path, &config);
+    int code = read_config(cli, &config);
     if (code == CLI_OK && join != NULL)
         code = set_join(cli, join, &config);
-    if (code == CLI_OK)
-        code = read_token(cli, &config);
-    if (code == CLI_OK)
-        code = check_reachable(cli, path, &config);
-    return code == CLI_OK ? node_machine_init(&config, cli->out) : code;
+    return code == CLI_OK ? initialise(cli, config, cli->out) : code;
 }
 
 static int run_init(struct cli *cli, int argc, char **argv)
@@ -103,6 +162,24 @@ static int run_join(struct cli *cli, int argc, char **argv)
     return create_data_directory(cli, argv[0]);
 }
 
+/* For a machine with several stores. They are forked from this process, so it must not use RocksDB: its threads would
+ * be missing in them. */
+static int initialise_in_child(struct cli *cli, const struct config *config)
+{
+    int status = 0;
+    signal(SIGCHLD, SIG_DFL); /* if it is ignored, the exit code is lost */
+    fflush(NULL);
+    pid_t parent = getpid(), child = fork();
+    if (child == 0)
+        _exit(prctl(PR_SET_PDEATHSIG, SIGKILL) == 0 && getppid() == parent
+                  ? initialise(cli, *config, cli->err)
+                  : NODE_EXIT_FAILED);
+    if (child < 0 || waitpid(child, &status, 0) != child)
+        return cli_fail(cli, NODE_EXIT_FAILED, "no process to create the stores: %s",
+                        strerror(errno));
+    return WIFEXITED(status) ? WEXITSTATUS(status) : NODE_EXIT_FAILED;
+}
+
 static int run_start(struct cli *cli, int argc, char **argv)
 {
     (void)argc, (void)argv;
@@ -110,24 +187,29 @@ static int run_start(struct cli *cli, int argc, char **argv)
     node_main_signals();
     int code = read_config(cli, &config);
     config.accept_panic = cli_given(cli, "accept-panic") != NULL;
+    if (code == CLI_OK && config.init.if_safe)
+        code = config.machine.stores > 1 ? initialise_in_child(cli, &config)
+                                         : initialise(cli, config, cli->err);
     if (code != CLI_OK)
         return code;
     return node_machine_main(&config, cli->commit, cli->out);
 }
 
 static const struct cli_option init_options[] = {
-    { "config", 'c', "FILE", "the node's config (default: " LOCAL_NODE_CONFIG ")" },
+    { "config", 'c', "FILE",
+      "the node's config (default, without --data-dir: " LOCAL_NODE_CONFIG ")" },
     { "join", 0, "HOST[:PORT],...", "nodes of the cluster to join (default port: 7700)" },
     { "token", 0, "TOKEN", "a join token, from flotilla cluster token; -: from standard input" },
     { 0 },
 };
 static const struct cli_option join_options[] = {
-    { "config", 'c', "FILE", "the node's config (default: " LOCAL_NODE_CONFIG ")" },
+    { "config", 'c', "FILE",
+      "the node's config (default, without --data-dir: " LOCAL_NODE_CONFIG ")" },
     { "token", 0, "TOKEN", "a join token, from flotilla cluster token; -: from standard input" },
     { 0 },
 };
 static const struct cli_option start_options[] = {
-    { "config", 'c', "FILE", "the node's config" },
+    { "config", 'c', "FILE", "the node's config; without one, give --data-dir" },
     { "accept-panic", 0, NULL,
       "start although the last run ended in a failed write, and remove the file PANIC" },
     { 0 },
@@ -138,9 +220,9 @@ const struct cli_command cli_node_commands[] = {
       .arguments = "",
       .summary = "create a node's data directory",
       .detail =
-          "It refuses a directory that already holds a store. `flotilla start` never creates one, so a missing disk is\n"
-          "never mistaken for an empty store. With machine.stores it also prepares the directories of the further stores that\n"
-          "lack one; they join the cluster at the next start.\n"
+          "It refuses a directory that already holds a store. `flotilla start` creates one only with init.if_safe, so a\n"
+          "missing disk is not mistaken for an empty store. With machine.stores it also prepares the directories of the further\n"
+          "stores that lack one; they join the cluster at the next start. Options are given as for `flotilla start`.\n"
           "\n"
           "With --join (or cluster.join in the config) the store joins a running cluster: the cluster gives it its number,\n"
           "and replicas follow when it is started. A cluster that encrypts with its own certificates needs --token too.\n",
@@ -148,6 +230,7 @@ const struct cli_command cli_node_commands[] = {
                   "flotilla init --config fourth.lua --join 127.0.0.1:7701,127.0.0.1:7702\n"
                   "flotilla init --join 10.0.0.1 --token TOKEN\n",
       .options = init_options,
+      .sets_config = true,
       .run = run_init },
     { .name = "join",
       .arguments = "HOST[:PORT],...",
@@ -159,12 +242,16 @@ const struct cli_command cli_node_commands[] = {
       .options = join_options,
       .least = 1,
       .most = 1,
+      .sets_config = true,
       .run = run_join },
     { .name = "start",
-      .arguments = "--config FILE",
+      .arguments = "",
       .summary = "run a node in the foreground",
       .detail =
-          "The data directory must exist (`flotilla init` makes it), except for a gateway (role = 'gateway' in the config).\n"
+          "Each option of a config is also a flag and a variable: log.level is --log-level and FLOTILLA_LOG_LEVEL. A flag wins\n"
+          "over a variable, and that over the file. `flotilla config options` lists the options.\n"
+          "\n"
+          "The data directory must exist (`flotilla init` makes it), except for a gateway, and with --init-if-safe.\n"
           "One line on standard output says when the node serves, and where. The log goes to standard error.\n"
           "SIGTERM and Ctrl-C stop the node cleanly. SIGHUP reloads the policies and opens the log file again.\n"
           "With machine.stores each store runs in a process of its own, prints its line, and is restarted if it fails.\n"
@@ -176,8 +263,10 @@ const struct cli_command cli_node_commands[] = {
           "the command line or the config; 3 the store was refused (missing, in use, damaged, or PANIC); 4 an address is in\n"
           "use; 5 a write failed.\n",
       .examples = "flotilla start --config config/dev.lua\n"
-                  "flotilla start --config /etc/flotilla/node.lua --accept-panic\n",
+                  "flotilla start --config /etc/flotilla/node.lua --accept-panic\n"
+                  "flotilla start --data-dir data --init-if-safe --log-level debug\n",
       .options = start_options,
+      .sets_config = true,
       .run = run_start },
     { 0 },
 };

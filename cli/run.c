@@ -209,6 +209,24 @@ static int print_bad_option(struct cli *cli, const struct parser *p, char **argv
     return cli_usage(cli, "there is no option --%s", name);
 }
 
+/* Keeps the long option that getopt_long() has just refused, if it may be an option of a config. */
+static bool take_flag(struct cli *cli, const struct parser *p, int argc, char **argv)
+{
+    const char *word = argv[optind - 1];
+    char name[NAME_BYTES_MAX];
+    if (cli->command == NULL || !cli->command->sets_config || optopt != 0 ||
+        strncmp(word, "--", 2) != 0 || cli->flag_count == CLI_FLAGS_MAX)
+        return false;
+    snprintf(name, sizeof name, "%.*s", (int)strcspn(word + 2, "="), word + 2);
+    for (size_t i = 0; i < p->count; i++)
+        if (nearest_distance(name, p->longs[i].name) <= 2) /* a typing error in one of these */
+            return false;
+    bool has_value = strchr(word, '=') == NULL && optind < argc && argv[optind][0] != '-';
+    cli->flags[cli->flag_count][0] = word + 2;
+    cli->flags[cli->flag_count++][1] = has_value ? argv[optind++] : NULL;
+    return true;
+}
+
 int cli_apply_global_option(struct cli *cli, int which, const char *argument, bool *help)
 {
     static const char *const formats[] = { "table", "json", "lua", "raw" };
@@ -287,6 +305,8 @@ static int parse_options(struct cli *cli, int argc, char **argv, const char *mod
         int option = getopt_long(argc, argv, p.shorts, p.longs, NULL);
         if (option == -1)
             return -1;
+        if (option == '?' && take_flag(cli, &p, argc, argv))
+            continue;
         if (option == '?' || option == ':')
             return print_bad_option(cli, &p, argv, option);
         /* a short option: replaces its letter by the number of its long name */

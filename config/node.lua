@@ -66,6 +66,13 @@ return {
     -- 32 hexadecimal digits; empty: drawn at random. With cluster.stores it must be set, the same on every node.
     -- Each new cluster needs another one, also if it replaces a lost cluster.
     cluster_id = '',
+    -- true: `flotilla start` initialises an empty data directory. It joins the cluster at cluster.join, which lists all
+    -- stores. The first of them founds the cluster, if all the others say that they are empty too.
+    if_safe = false,
+    -- A directory from `flotilla cert authority`, which becomes the cluster's CA. Stores that have it need no token.
+    ca_dir = '',
+    -- A file with a join token, instead of --token.
+    token_file = '',
   },
 
   -- The stores of the cluster.

@@ -38,7 +38,7 @@ return {
     doc = 'Allows `flotilla fault partition`, which drops messages from this node to other stores: for tests only.' },
   { name = 'memory_bytes', type = 'size', default = '512MiB', min = '64MiB', max = '16TiB',
     doc = 'Memory for caches, write buffers, requests and Lua together; the node divides it. Lua may use half of it: '
-      .. 'with the default Lua limits, set at least 256MiB.' },
+      .. 'with the default Lua limits, set at least 256MiB. In a cgroup with a limit the default is half of that.' },
   { name = 'drain_ms', type = 'duration', default = '3s', min = 0, max = 4999,
     doc = 'How long running requests may take to finish after SIGTERM.' },
 
@@ -63,6 +63,14 @@ return {
       doc = 'The number of this store in its cluster.' },
     { name = 'cluster_id', type = 'text', default = '', empty = 'drawn at random',
       doc = '32 hexadecimal digits. Required if cluster.stores is set. Each new cluster needs a new id.' },
+    { name = 'if_safe', type = 'boolean', default = false,
+      doc = '`flotilla start` initialises an empty data directory: it joins the cluster at cluster.join. The first '
+        .. 'node of that list founds one, if all the others say that they are empty too.' },
+    { name = 'ca_dir', type = 'path', default = '', empty = 'none',
+      doc = "A directory from `flotilla cert authority`, which becomes the cluster's CA. Stores that have it "
+        .. 'join without a token.' },
+    { name = 'token_file', type = 'path', default = '', empty = 'none',
+      doc = 'A file with a join token, instead of --token.' },
   } },
 
   { name = 'cluster', type = 'table', doc = 'The stores of the cluster.', options = {

@@ -1,11 +1,14 @@
 /* Config files. The first byte chooses what gets the input:
  *
  *   0  the scanner that finds the line of each option
- *   1  config_load(), which runs the file in the sandbox and checks the options
+ *   1  config_load(), which runs the file in the sandbox and checks the options; the input is also tried as a
+ *      variable, after FLOTILLA_
  *   2  the check of the options alone. They are given as JSON, because running Lua takes longer
  *
  * The result must be either a valid config or an error report. */
 #include "config/load.h"
+
+#include <stdio.h>
 
 #include "lines.h"
 #include "schema_check.h"
@@ -39,6 +42,19 @@ static void fuzz_file(struct bytes text)
     buf_free(&report);
 }
 
+static void fuzz_variable(struct bytes text)
+{
+    char variable[1024];
+    const char *environment[] = { variable, NULL };
+    struct config config;
+    struct err e = { 0 };
+    snprintf(variable, sizeof variable, "FLOTILLA_%.*s", (int)text.len, (const char *)text.data);
+    const struct config_sources sources = { .text = BYTES("return {}"),
+                                            .name = "fuzz.lua",
+                                            .environment = environment };
+    FUZZ_CHECK(config_load_sources(&sources, &config, NULL, &e) == ERR_OK || e.msg[0] != '\0');
+}
+
 /* Checks the options in the input against the schema of the config. */
 static void fuzz_options(struct bytes json)
 {
@@ -67,6 +83,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t len)
         break;
     case 1:
         fuzz_file(in);
+        fuzz_variable(in);
         break;
     case 2:
         fuzz_options(in);

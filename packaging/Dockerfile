@@ -1,6 +1,8 @@
 # A container of a node, from the packages that `make package` makes:
 #
 #   docker build -f packaging/Dockerfile -t flotilla build/release/packages
+#
+# Variables and flags set the options of the node: docs/guides/containers.md.
 FROM debian:12-slim
 # The number of the user is fixed, because it owns the files of the volume.
 RUN --mount=type=bind,target=/packages \
@@ -11,7 +13,7 @@ RUN --mount=type=bind,target=/packages \
     sed -i "s/address = '127.0.0.1:7700'/address = '0.0.0.0:7700'/" /etc/flotilla/node.lua
 USER 7700
 VOLUME /var/lib/flotilla
-EXPOSE 7700
+EXPOSE 7700 7780
 HEALTHCHECK --start-period=60s CMD ["flotilla", "-e", "127.0.0.1:7700", "status"]
 ENTRYPOINT ["flotilla"]
 CMD ["start", "--config", "/etc/flotilla/node.lua"]

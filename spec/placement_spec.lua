@@ -19,6 +19,26 @@ describe('placement.stores', function()
     return placement.stores({ region_count = 0, stores = stores }, params)[1]
   end
 
+  it('does not wait for a store that is down if a newer one runs at its address', function()
+    local function why_lost(state, successor_id, address)
+      local all = {}
+      for i, fields in ipairs { { u64(2), state, 'db1:7700' }, { u64(successor_id), 'up', address } } do
+        all[i] = { id = fields[1], state = fields[2], address = fields[3], last_heartbeat_ms = 0, labels = {},
+          capacity_bytes = 100, available_bytes = 100, incoming = 0, outgoing = 0,
+          expected = { regions = 0, leaders = 0, bytes = 0, ops_per_s = 0 } }
+      end
+      local function stores()
+        local i = 0
+        return function() i = i + 1; return all[i] end
+      end
+      return placement.stores({ region_count = 0, stores = stores }, params)[1].lost
+    end
+    assert.equal('replaced by store 4', why_lost('down', 4, 'db1:7700'))
+    assert.is_nil(why_lost('up', 4, 'db1:7700'))
+    assert.is_nil(why_lost('down', 1, 'db1:7700'))
+    assert.is_nil(why_lost('down', 4, 'db2:7700'))
+  end)
+
   it('keeps `heard` as an alias of `online`', function()
     assert.is_true(evaluate({}).heard)
     assert.is_false(evaluate({ last_heartbeat_ms = params.silent_ms }).heard)

@@ -52,17 +52,19 @@ end
 -- Adds a table of the options to `lines`, and then a section for each group of options.
 local function add_options(lines, prefix, options)
   local groups = {}
-  lines[#lines + 1] = '| option | default | values | meaning |'
-  lines[#lines + 1] = '|---|---|---|---|'
+  lines[#lines + 1] = '| option | default | values | meaning | variable, flag |'
+  lines[#lines + 1] = '|---|---|---|---|---|'
   for _, option in ipairs(options) do
     if option.type == 'table' then
       groups[#groups + 1] = option
     else
       local default = option.default == nil and 'must be set' or default_text(option.default, option)
       local doc = option.doc .. (option.live and ' Can change while the node runs.' or '')
-      lines[#lines + 1] = ('| `%s%s` | %s | %s | %s |'):format(prefix, option.name, default, values_of(option), doc)
+      local name = prefix .. option.name
+      lines[#lines + 1] = ('| `%s` | %s | %s | %s | `FLOTILLA_%s`, `--%s` |'):format(name, default, values_of(option), doc,
+        name:upper():gsub('%.', '_'), (name:gsub('[._]', '-')))
       for _, item in ipairs(option.options or {}) do
-        lines[#lines + 1] = ('| `%s%s[].%s` | must be set | %s | %s |'):format(prefix, option.name, item.name, values_of(item), item.doc)
+        lines[#lines + 1] = ('| `%s%s[].%s` | must be set | %s | %s | |'):format(prefix, option.name, item.name, values_of(item), item.doc)
       end
     end
   end

@@ -107,6 +107,12 @@ static pid_t spawn(const struct cluster *c, unsigned i, const char *command)
     int fd = open(output, O_WRONLY | O_CREAT | O_APPEND, 0600), null = open("/dev/null", O_RDONLY);
     if (fd < 0 || null < 0 || dup2(null, 0) < 0 || dup2(fd, 1) < 0 || dup2(fd, 2) < 0)
         _exit(127);
+    /* FLOTILLA_DATA_DIR and the like are meant for another node, and would win over the config. */
+    char **kept = environ;
+    for (char **at = environ; *at != NULL; at++)
+        if (strncmp(*at, "FLOTILLA_", 9) != 0)
+            *kept++ = *at;
+    *kept = NULL;
     execl(c->program, "flotilla", command, "--config", config, (char *)NULL);
     _exit(127);
 }

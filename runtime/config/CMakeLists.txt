@@ -1,8 +1,8 @@
 # A node's configuration: the schema of its options, and files that are checked against it.
-add_layer(config USES base env pd script
-  FACE budget.h config.h labels.h load.h machine.h
-  SOURCES budget.c config.c labels.c lines.c load.c machine.c schema_check.c
-  TESTS config_test.c lines_test.c load_test.c machine_test.c schema_check_test.c)
+add_layer(config USES base env pd script TEST_USES uv
+  FACE budget.h cgroup.h config.h founding.h labels.h load.h machine.h
+  SOURCES budget.c cgroup.c config.c founding.c labels.c lines.c load.c machine.c overrides.c schema_check.c
+  TESTS cgroup_test.c config_test.c lines_test.c load_test.c machine_test.c overrides_test.c schema_check_test.c)
 embed_files(layer_config config_files ${CMAKE_SOURCE_DIR}/config schema.lua)
 
 # The program generate_options writes config/options.h, with struct config, from config/schema.lua. add_layer() deletes

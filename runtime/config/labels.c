@@ -24,8 +24,10 @@ bool config_labels_read(const char *text, struct pd_store *ret)
     ret->label_count = 0;
     while (*text != '\0') {
         size_t len = strcspn(text, ",");
-        if (ret->label_count == PD_LABELS_MAX ||
-            !read_label(text, len, &ret->labels[ret->label_count++]))
+        /* "zone=" is left out: a template may have no value for it */
+        bool is_unset = len > 1 && strcspn(text, "= ") == len - 1 && text[len - 1] == '=';
+        if (!is_unset && (ret->label_count == PD_LABELS_MAX ||
+                          !read_label(text, len, &ret->labels[ret->label_count++])))
             return false;
         text += len + (text[len] == ',');
     }

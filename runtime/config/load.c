@@ -8,8 +8,10 @@
 
 #include "base/embed.h"
 #include "config/budget.h"
+#include "config/founding.h"
 #include "config/machine.h"
 #include "lines.h"
+#include "overrides.h"
 #include "schema_check.h"
 #include "script/script.h"
 
@@ -392,15 +394,51 @@ err_t config_load_schema(struct value **ret, struct err *e)
     return script_load_table_text(config_load_schema_text(), "schema.lua", ret, e);
 }
 
-/* Checks the options of a config file, and converts them to `ret`. `report` gets all faults, and `e` the first one. The
- * rules between options are checked only if each option is valid by itself. */
-static err_t check_all(const struct value *given, struct config_report *report, struct config *ret,
+static uint64_t clamp(uint64_t x, uint64_t least, uint64_t most)
+{
+    return x < least ? least : x > most ? most : x;
+}
+
+/* Fits the options for memory and threads that are not `given` to the limits of the cgroup. Half of its memory is left
+ * for the kernel's cache of files, and for what memory_bytes does not count. */
+static void follow_cgroup(struct config_cgroup limits, const struct value *given, struct config *c)
+{
+    uint64_t stores = c->machine.stores, cores = (limits.cores + stores - 1) / stores;
+    if (limits.memory_bytes != 0 && config_load_find(given, "memory_bytes") == NULL) {
+        c->memory_bytes = clamp(limits.memory_bytes / 2, stores << 26, UINT64_C(16) << 40);
+        uint64_t lua = clamp(c->memory_bytes / stores / 4, 0, c->policy.memory_bytes),
+                 session = clamp(c->memory_bytes / stores / 4, 0, c->policy.session_memory_bytes);
+        if (config_load_find(given, "policy.memory_bytes") == NULL)
+            c->policy.memory_bytes = lua;
+        if (config_load_find(given, "policy.session_memory_bytes") == NULL)
+            c->policy.session_memory_bytes = session;
+    }
+    if (cores != 0 && config_load_find(given, "storage.background_jobs") == NULL)
+        c->storage.background_jobs = (uint32_t)clamp(cores / 2, c->storage.background_jobs, 8);
+    if (cores != 0 && config_load_find(given, "procedures.threads") == NULL)
+        c->procedures.threads = (uint32_t)clamp(cores / 2, cores > 1 ? 2 : 1, 8);
+}
+
+static void check_rules(const struct config *c, struct config_report *report)
+{
+    run_check(config_founding_check, c, report);
+    if (report->count == 0)
+        run_check(config_machine_check, c, report);
+    if (report->count == 0)
+        check_stores(c, report);
+}
+
+/* Checks the options of a config file with their overrides, and converts them to `ret`. `report` gets all faults, and
+ * `e` the first one. The rules between options are checked only if each option is valid by itself. */
+static err_t check_all(const struct config_sources *sources, struct value *given,
+                       struct config_report *report, struct buf *warnings, struct config *ret,
                        struct err *e)
 {
     struct value *schema, *checked;
     err_t rc = config_load_schema(&schema, e);
     if (rc != ERR_OK)
         return err_wrap(e, rc, "the embedded schema does not load");
+    config_overrides_apply(schema, sources, given, report, warnings);
     rc = config_schema_check(schema, given, report, &checked, e);
     value_free(schema);
     if (rc != ERR_OK)
@@ -409,10 +447,17 @@ static err_t check_all(const struct value *given, struct config_report *report, 
     config_defaults(&config);
     fill("", checked, &config, report);
     value_free(checked);
+    struct config fitted = config;
+    struct config_report trial = { .file = "", .lines = report->lines };
+    follow_cgroup(sources->cgroup, given, &fitted);
     if (report->count == 0)
-        run_check(config_machine_check, &config, report);
-    if (report->count == 0)
-        check_stores(&config, report);
+        check_rules(&fitted, &trial);
+    buf_free(&trial.text);
+    /* Options that need more than the cgroup's share keep the defaults that they were chosen with. */
+    if (trial.count == 0)
+        config = fitted;
+    else
+        check_rules(&config, report);
     if (report->count > 0) {
         size_t first_line_len = strcspn((const char *)report->text.data, "\n");
         return err_set(e, ERR_INVALID_ARGUMENT, "%.*s", (int)first_line_len,
@@ -425,6 +470,15 @@ static err_t check_all(const struct value *given, struct config_report *report, 
 err_t config_load(struct bytes text, const char *name, struct config *ret, struct buf *report_text,
                   struct err *e)
 {
+    return config_load_sources(&(struct config_sources){ .text = text, .name = name }, ret,
+                               report_text, e);
+}
+
+err_t config_load_sources(const struct config_sources *sources, struct config *ret,
+                          struct buf *report_text, struct err *e)
+{
+    struct bytes text = sources->text;
+    const char *name = sources->name;
     struct err unused = { 0 };
     if (e == NULL)
         e = &unused;
@@ -442,10 +496,15 @@ err_t config_load(struct bytes text, const char *name, struct config *ret, struc
     }
     struct config_lines lines;
     config_lines_scan(&lines, text);
-    struct config_report report = { .file = name, .lines = &lines };
-    rc = check_all(given, &report, ret, e);
-    if (report_text != NULL)
-        (void)!buf_append(report_text, buf_bytes(&report.text));
+    struct config_report report = { .file = name,
+                                    .lines = &lines,
+                                    .origins = value_new(VALUE_MAP) };
+    struct buf warnings = { 0 };
+    rc = check_all(sources, given, &report, &warnings, ret, e);
+    if (report_text != NULL && buf_append(report_text, buf_bytes(&report.text)) == ERR_OK)
+        (void)!buf_append(report_text, buf_bytes(&warnings));
+    value_free(report.origins);
+    buf_free(&warnings);
     buf_free(&report.text);
     config_lines_free(&lines);
     value_free(given);

@@ -4,6 +4,7 @@
 #include "base/buf.h"
 #include "base/err.h"
 #include "base/value.h"
+#include "config/cgroup.h"
 #include "config/config.h"
 
 enum { CONFIG_TEXT_MAX = 1 << 20 }; /* bytes of a config file */
@@ -17,6 +18,24 @@ enum { CONFIG_TEXT_MAX = 1 << 20 }; /* bytes of a config file */
  * more than CONFIG_TEXT_MAX bytes, and `report` gets nothing. */
 MUST_USE err_t config_load(struct bytes text, const char *name, struct config *ret,
                            struct buf *report, struct err *e);
+
+struct config_flag {
+    struct bytes name; /* without the dashes before it */
+    const char *value; /* NULL: it has none */
+};
+
+/* All that decides the options of a node. A later field wins over an earlier one. */
+struct config_sources {
+    struct config_cgroup cgroup;    /* for the defaults of memory and threads */
+    struct bytes text;              /* of the file */
+    const char *name;               /* as for config_load() */
+    const char *const *environment; /* like environ; NULL is allowed */
+    const struct config_flag *flags;
+    size_t flag_count;
+};
+/* Like config_load(). A mistake in a variable or flag begins with its name. On success `report` gets warnings. */
+MUST_USE err_t config_load_sources(const struct config_sources *sources, struct config *ret,
+                                   struct buf *report, struct err *e);
 
 /* Changes one option in the config of a running node: config_change(c, "region.reads_max", "1000", &e). `text` is the
  * value as in a config file, but without quotes: "64MiB", "20". ERR_INVALID_ARGUMENT: there is no such option, the

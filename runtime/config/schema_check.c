@@ -52,6 +52,18 @@ static uint32_t line_of(const struct config_lines *lines, const char *path)
     return config_lines_find(lines, item);
 }
 
+/* Returns the variable or flag that has set an option, or the table that it is in; empty: none has. */
+static struct bytes origin_of(const struct value *origins, const char *path)
+{
+    for (size_t i = 0; origins != NULL && i < origins->count; i++) {
+        struct bytes option = buf_bytes(&origins->keys[i]);
+        /* strchr() also finds the NUL */
+        if (bytes_starts_with(BYTES(path), option) && strchr(".[", path[option.len]) != NULL)
+            return buf_bytes(&origins->items[i].bytes);
+    }
+    return BYTES("");
+}
+
 void config_report_add(struct config_report *report, const char *path, const char *fmt, ...)
 {
     char text[700];
@@ -61,11 +73,13 @@ void config_report_add(struct config_report *report, const char *path, const cha
     va_end(args);
     uint32_t line = report->lines != NULL ? line_of(report->lines, path) : 0;
     char where[16] = "";
-    if (line > 0)
+    struct bytes origin = origin_of(report->origins, path);
+    if (line > 0 && origin.len == 0)
         snprintf(where, sizeof where, ":%u", line);
+    origin = origin.len > 0 ? origin : BYTES(report->file);
     report->count++;
-    (void)!buf_printf(&report->text, "%s%s: %s%s%s\n", report->file, where, path,
-                      path[0] != '\0' ? ": " : "", text);
+    (void)!buf_printf(&report->text, "%.*s%s: %s%s%s\n", (int)origin.len, (const char *)origin.data,
+                      where, path, path[0] != '\0' ? ": " : "", text);
 }
 
 /* ---- Looking into the schema -------------------------------------------------------------------------------- */

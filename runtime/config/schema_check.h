@@ -15,8 +15,9 @@
 struct config_report {
     const char *file;                 /* name of the file in messages */
     const struct config_lines *lines; /* lines of the options; NULL is allowed */
-    struct buf text;                  /* one line for each mistake; the caller frees it */
-    unsigned count;                   /* number of mistakes */
+    struct value *origins; /* option -> the variable or flag that has set it; NULL is allowed */
+    struct buf text;       /* one line for each mistake; the caller frees it */
+    unsigned count;        /* number of mistakes */
 };
 
 /* Reports a mistake in option `path`, such as "limits.frame_max"; "": in the file as a whole. */

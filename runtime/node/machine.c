@@ -133,6 +133,35 @@ static err_t prepare_directories(struct machine *m, struct err *e)
     return rc;
 }
 
+/* Gives a new store the cluster's authority, with which it makes its own certificate. */
+static err_t copy_authority(struct machine *m, struct err *e)
+{
+    struct tls_directory from, to;
+    struct tls_pair authority = { 0 };
+    bool has_one = false;
+    tls_directory_paths(m->example->path, &from);
+    tls_directory_paths(m->store.data_dir, &to);
+    err_t rc = tls_directory_has_authority(m->env, &from, &has_one, e);
+    if (rc != ERR_OK || !has_one || config_has_tls(&m->store))
+        return rc;
+    rc = tls_directory_authority(m->env, &from, &authority, e);
+    if (rc == ERR_OK)
+        rc = tls_directory_save(m->env, &to, buf_bytes(&authority.certificate),
+                                buf_bytes(&authority.key), /* node */ BYTES(""), e);
+    tls_pair_free(&authority);
+    return rc;
+}
+
+static err_t prepare_return(struct machine *m, struct err *e)
+{
+    config_machine_store(m->config, 0, &m->store);
+    m->store.join_token[0] = '\0';
+    m->store.member.joins = true;
+    memcpy(m->store.member.cluster_id, m->example->ident.cluster_id, STORAGE_CLUSTER_ID);
+    err_t rc = node_init_make_directories(m->env, m->store.data_dir, e);
+    return rc == ERR_OK ? copy_authority(m, e) : rc;
+}
+
 int node_machine_init(const struct config *config, FILE *out)
 {
     if (config->machine.stores == 1)
@@ -145,6 +174,9 @@ int node_machine_init(const struct config *config, FILE *out)
         is_complete = is_complete && m->directories[i].machine != 0;
     m->first_is_new = m->directories->ident.store_id == 0;
     config_machine_store(config, 0, &m->store);
+    /* A machine that still has another store is not empty: its first store returns to that cluster. */
+    if (code == NODE_EXIT_CLEAN && config->init.if_safe && m->first_is_new && m->example != NULL)
+        code = with_directories(m, prepare_return);
     if (code == NODE_EXIT_CLEAN && (m->first_is_new || is_complete))
         code = node_init_main(&m->store, out); /* it refuses a store that exists */
     if (code == NODE_EXIT_CLEAN)
@@ -195,9 +227,10 @@ static err_t check_complete(struct machine *m, struct err *e)
     for (size_t i = 0; i < known.store_count; i++)
         if (is_left_out(m, &known, &known.stores[i]))
             left_out++, last = known.stores[i].id;
-    pd_metadata_close(&known);
+    /* A directory may replace a store if it is empty, or its own store has not registered yet. */
     for (unsigned i = 0; i < m->config->machine.stores; i++)
-        empty += m->directories[i].ident.store_id == 0;
+        empty += pd_metadata_find_store(&known, m->directories[i].ident.store_id) == NULL;
+    pd_metadata_close(&known);
     if (left_out <= empty)
         return ERR_OK;
     return err_set(e, ERR_FAILED_PRECONDITION,
@@ -205,25 +238,6 @@ static err_t check_complete(struct machine *m, struct err *e)
                    "the earlier number, run flotilla store drain %llu --wait and flotilla store "
                    "remove %llu, and then lower it",
                    m->config->machine.stores, ID(last), ID(last), ID(last));
-}
-
-/* Gives a new store the cluster's authority, with which it makes its own certificate. */
-static err_t copy_authority(const struct machine *m, struct err *e)
-{
-    struct tls_directory from, to;
-    struct tls_pair authority = { 0 };
-    bool has_one = false;
-    tls_directory_paths(m->example->path, &from);
-    tls_directory_paths(m->store.data_dir, &to);
-    err_t rc = tls_directory_has_authority(m->env, &from, &has_one, e);
-    if (rc != ERR_OK || !has_one || config_has_tls(&m->store))
-        return rc;
-    rc = tls_directory_authority(m->env, &from, &authority, e);
-    if (rc == ERR_OK)
-        rc = tls_directory_save(m->env, &to, buf_bytes(&authority.certificate),
-                                buf_bytes(&authority.key), /* node */ BYTES(""), e);
-    tls_pair_free(&authority);
-    return rc;
 }
 
 /* Sets m->store to the config with which the store m->index runs, or joins. */

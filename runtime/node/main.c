@@ -1,5 +1,5 @@
-/* The process of a node: env, log, signals, exit codes. In the runtime only this file chooses RocksDB, and only it and
- * machine.c choose libuv. */
+/* The process of a node: env, log, signals, exit codes. In the runtime only this file chooses RocksDB, and only it,
+ * machine.c and cgroup.c choose libuv. */
 #include "node/main.h"
 
 #include <dirent.h>
@@ -24,6 +24,9 @@
 #include "base/digest.h"
 #include "base/duration.h"
 #include "base/hlc.h"
+#include "config/founding.h"
+#include "empty.h"
+#include "node/cgroup.h"
 #include "node/node.h"
 #include "region/region.h"
 #include "service.h"
@@ -41,6 +44,8 @@ struct process {
     struct config own;             /* a copy: use_own_certificates() adds the certificates */
     const char *commit;            /* as in node_options */
     const struct tls_token *token; /* with which the node joins a cluster; NULL: none */
+    bool initialises;              /* the process creates the store, and does not run it */
+    bool founds;                   /* the decision of empty.h */
     bool renews_certificates;      /* the certificates in data_dir are used and renewed */
     uint64_t descriptors;          /* how many files this process may open */
     mode_t umask;                  /* with which the process was started; for the log file */
@@ -291,7 +296,7 @@ static uint64_t raise_descriptor_limit(void)
 
 static struct node_options make_options(struct process *p)
 {
-    unsigned stores = p->config->machine.stores, cores = (unsigned)sysconf(_SC_NPROCESSORS_ONLN);
+    unsigned stores = p->config->machine.stores, cores = node_cgroup_cores(p->env);
     return (struct node_options){ .env = p->env,
                                   .log = p->log,
                                   .log_lines_dropped = &p->lines.dropped,
@@ -397,6 +402,8 @@ static err_t open_tls(struct process *p, struct err *e)
 {
     const struct config *c = p->config;
     err_t rc = p->token != NULL ? node_init_check(p->env, c->data_dir, e) : ERR_OK;
+    if (rc == ERR_OK && p->initialises && p->token == NULL)
+        rc = node_empty_copy_authority(p->env, c, e);
     if (rc == ERR_OK)
         rc = use_own_certificates(p, e);
     if (rc != ERR_OK || (!config_has_tls(c) && p->token == NULL))
@@ -636,6 +643,7 @@ static int with_world(const struct config *config, const char *commit,
 {
     struct process p = { .own = *config,
                          .commit = commit,
+                         .initialises = body != run,
                          .descriptors = raise_descriptor_limit(),
                          .lines.output = { -1, -1 },
                          .code = NODE_EXIT_FAILED };
@@ -680,8 +688,8 @@ static int init_joining(struct process *p, FILE *out)
     if (p->token == NULL && config_needs_certificates(p->config)) {
         err_set(&e, ERR_INVALID_ARGUMENT,
                 "a node on another machine joins with a token: run flotilla cluster token on a "
-                "store, and add --token here. On a trusted network without encryption set "
-                "allow_remote = true");
+                "store, and add --token here; or give all stores init.ca_dir. On a trusted network "
+                "without encryption set allow_remote = true");
         return fail(p, NODE_EXIT_USAGE, &e);
     }
     node_init_join(&j.init);
@@ -757,9 +765,52 @@ static int init(struct process *p, FILE *out)
     return NODE_EXIT_CLEAN;
 }
 
+static void empty_decided(void *user, bool founds)
+{
+    struct process *p = user;
+    p->founds = founds;
+    env_stop(p->env);
+}
+
+/* Like init(), but keeps a store that exists, waits for the cluster without a limit, and founds it if that is safe. */
+static int init_if_safe(struct process *p, FILE *out)
+{
+    const struct config *c = p->config;
+    struct err e = { 0 };
+    if (node_init_check(p->env, c->data_dir, NULL) != ERR_OK)
+        return node_empty_check_store(p->env, c, &e) == ERR_OK ? NODE_EXIT_CLEAN
+                                                               : fail(p, NODE_EXIT_USAGE, &e);
+    if (node_empty_check_directory(p->env, c->data_dir, &e) != ERR_OK)
+        return fail(p, NODE_EXIT_STORE, &e);
+    if (p->tls != NULL && check_certificate(p, &e) != ERR_OK)
+        return fail(p, NODE_EXIT_USAGE, &e);
+    bool only_joins = p->token != NULL || config_is_gateway(c) || c->member.joins;
+    for (p->founds = !only_joins && config_founding_is_alone(c); !p->founds;) {
+        struct node_empty *empty = NULL;
+        if (!only_joins && !config_needs_certificates(c)) {
+            if (node_empty_open(p->env, p->log, c, empty_decided, p, &empty, &e) != ERR_OK)
+                return fail(p, NODE_EXIT_ADDRESS, &e);
+            world_run(p->world);
+            node_empty_close(empty);
+        }
+        if (p->founds)
+            break;
+        int code = init(p, out);
+        err_t rc = p->failure.code;
+        if (rc != ERR_UNAVAILABLE && rc != ERR_NOT_LEADER && rc != ERR_DEADLINE_EXCEEDED &&
+            rc != ERR_SERVER_IS_BUSY)
+            return code;
+        logger_warn(p->log, "this node could not join yet", logger_err(&p->failure));
+        p->failure = (struct err){ 0 };
+    }
+    logger_info(p->log, "no node of cluster.join has a store: this one founds a cluster");
+    p->own.cluster.join[0] = '\0';
+    return init(p, out);
+}
+
 int node_init_main(const struct config *config, FILE *out)
 {
-    return with_world(config, /* commit */ NULL, init, out);
+    return with_world(config, /* commit */ NULL, config->init.if_safe ? init_if_safe : init, out);
 }
 
 /* Returns true if the data directory of a gateway is missing or was not initialised. `flotilla start` may create it,

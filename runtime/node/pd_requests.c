@@ -8,6 +8,7 @@
 #include "access/revoked.h"
 #include "base/must.h"
 #include "cluster/pd_service.h"
+#include "config/founding.h"
 #include "decode/message.h"
 #include "proto/pdpb.h"
 #include "dispatcher/dispatcher.h"
@@ -70,6 +71,8 @@ static void handle_join(void *user, const struct node_call *call)
                          : node_check_peer(n, call->request->caller->peer, /* is_node */ true, &e);
     if (rc == ERR_OK && m->needs_version != 0)
         rc = pd_check_version(n->pd, m->needs_version, &e);
+    if (rc == ERR_OK && id == 0)
+        rc = config_founding_allows_others(&n->config, &e);
     /* A store that already has an id requests only the list of stores, which any store can send. */
     if (rc == ERR_OK && id == 0)
         rc = pd_allocate_store_id(n->pd, m->version != 0 ? m->version : PD_VERSION_FIRST, &id, &e);

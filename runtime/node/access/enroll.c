@@ -12,6 +12,7 @@
 #include "base/must.h"
 #include "base/pb.h"
 #include "cluster/pd_service.h"
+#include "config/founding.h"
 #include "fields/pdpb.h"
 #include "net/status.h"
 #include "leader_call.h"
@@ -190,7 +191,9 @@ static err_t make_token(struct node_enroll *x, const struct create_request *q,
         return err_set(e, ERR_NOT_LEADER, "another store is the PD leader");
     if (q->ttl_s == 0 || q->ttl_s > TTL_MAX_S)
         return err_set(e, ERR_INVALID_ARGUMENT, "a join token is valid for 1 s to 30 days");
-    err_t rc = read_authority(x, &authority, e);
+    err_t rc = config_founding_allows_others(&n->config, e);
+    if (rc == ERR_OK)
+        rc = read_authority(x, &authority, e);
     if (rc == ERR_OK)
         rc = find_fingerprint(&authority, &fingerprint, e);
     tls_pair_free(&authority);

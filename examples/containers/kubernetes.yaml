@@ -1,0 +1,113 @@
+# Three stores with TLS, one in each zone. They need the Secret flotilla-ca. See docs/guides/containers.md.
+apiVersion: v1
+kind: Service
+metadata:
+  name: flotilla
+spec:
+  clusterIP: None
+  publishNotReadyAddresses: true # stores become ready only after they have found each other
+  selector: { app: flotilla }
+  ports:
+    - { name: flotilla, port: 7700 }
+    - { name: https, port: 7780 }
+---
+apiVersion: policy/v1
+kind: PodDisruptionBudget
+metadata:
+  name: flotilla
+spec:
+  maxUnavailable: 1
+  selector:
+    matchLabels: { app: flotilla }
+---
+apiVersion: apps/v1
+kind: StatefulSet
+metadata:
+  name: flotilla
+spec:
+  serviceName: flotilla
+  replicas: 3
+  podManagementPolicy: Parallel # the first pod waits for the others
+  minReadySeconds: 30 # for a restarted store to catch up before the next one stops
+  selector:
+    matchLabels: { app: flotilla }
+  template:
+    metadata:
+      labels: { app: flotilla }
+    spec:
+      automountServiceAccountToken: false
+      securityContext:
+        runAsNonRoot: true
+        runAsUser: 7700
+        runAsGroup: 7700
+        fsGroup: 7700
+        fsGroupChangePolicy: OnRootMismatch
+      topologySpreadConstraints:
+        - topologyKey: topology.kubernetes.io/zone
+          maxSkew: 1
+          whenUnsatisfiable: ScheduleAnyway
+          labelSelector:
+            matchLabels: { app: flotilla }
+      affinity:
+        podAntiAffinity:
+          requiredDuringSchedulingIgnoredDuringExecution:
+            - topologyKey: kubernetes.io/hostname
+              labelSelector:
+                matchLabels: { app: flotilla }
+      containers:
+        - name: flotilla
+          image: flotilla # with the name of your registry
+          args: [start, --init-if-safe]
+          env:
+            - name: POD
+              valueFrom:
+                fieldRef: { fieldPath: metadata.name }
+            - name: ZONE # Kubernetes 1.35 copies this label from the node; in earlier versions it is empty
+              valueFrom:
+                fieldRef: { fieldPath: "metadata.labels['topology.kubernetes.io/zone']" }
+            - name: HOST
+              valueFrom:
+                fieldRef: { fieldPath: status.hostIP }
+            - { name: FLOTILLA_DATA_DIR, value: /var/lib/flotilla/data }
+            - { name: FLOTILLA_ADDRESS, value: "0.0.0.0:7700" }
+            - { name: FLOTILLA_HTTP_ADDRESS, value: "0.0.0.0:7780" }
+            - { name: FLOTILLA_ADVERTISE_ADDRESS, value: "$(POD).flotilla:7700" }
+            - { name: FLOTILLA_CLUSTER_LABELS, value: "zone=$(ZONE),host=$(HOST)" }
+            - { name: FLOTILLA_INIT_CA_DIR, value: /run/flotilla/ca }
+            - name: FLOTILLA_CLUSTER_JOIN # all stores; the first founds the cluster, if all of them are empty
+              value: flotilla-0.flotilla:7700,flotilla-1.flotilla:7700,flotilla-2.flotilla:7700
+          ports:
+            - { name: flotilla, containerPort: 7700 }
+            - { name: https, containerPort: 7780 }
+          resources:
+            requests: { cpu: "2", memory: 4Gi }
+            limits: { memory: 4Gi }
+          startupProbe: # the port opens when the node has joined, and has read its log
+            httpGet: { path: /healthz, port: https, scheme: HTTPS }
+            periodSeconds: 5
+            timeoutSeconds: 5
+            failureThreshold: 720
+          livenessProbe:
+            httpGet: { path: /healthz, port: https, scheme: HTTPS }
+            timeoutSeconds: 5
+            failureThreshold: 6
+          readinessProbe:
+            httpGet: { path: /readyz, port: https, scheme: HTTPS }
+            periodSeconds: 5
+            timeoutSeconds: 5
+          securityContext:
+            allowPrivilegeEscalation: false
+            capabilities: { drop: [ALL] }
+          volumeMounts:
+            - { name: data, mountPath: /var/lib/flotilla }
+            - { name: ca, mountPath: /run/flotilla/ca, readOnly: true }
+      volumes:
+        - name: ca
+          secret: { secretName: flotilla-ca, defaultMode: 0440 }
+  volumeClaimTemplates:
+    - metadata:
+        name: data
+      spec:
+        accessModes: [ReadWriteOnce]
+        resources:
+          requests: { storage: 50Gi }

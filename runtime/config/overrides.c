@@ -1,0 +1,190 @@
+#include "overrides.h"
+
+#include <assert.h>
+#include <ctype.h>
+#include <fnmatch.h>
+#include <stdio.h>
+#include <stdlib.h>
+
+#include "base/must.h"
+#include "base/nearest.h"
+#include "base/quoted.h"
+#include "script/script.h"
+
+#define PREFIX "FLOTILLA_"
+enum { OPTIONS_MAX = 256, NAME_BYTES = 64 };
+
+struct option {
+    char path[NAME_BYTES];
+    char names[2][NAME_BYTES]; /* by enum source, without the prefix */
+    struct bytes type;
+};
+enum source { VARIABLE, FLAG };
+static const char *const prefixes[] = { PREFIX, "--" };
+
+struct overrides {
+    struct option options[OPTIONS_MAX];
+    size_t count;
+    struct value *given;
+    struct config_report *report;
+};
+
+static void list_options(struct overrides *o, const char *group, const struct value *options)
+{
+    for (size_t i = 0; i < options->count; i++) {
+        struct bytes name = value_get_bytes(&options->items[i], "name", BYTES(""));
+        struct option x = { .type = value_get_bytes(&options->items[i], "type", BYTES("")) };
+        snprintf(x.path, sizeof x.path, "%s%s%.*s", group, group[0] != '\0' ? "." : "",
+                 (int)name.len, (const char *)name.data);
+        if (bytes_equal(x.type, BYTES("table"))) {
+            list_options(o, x.path, value_get(&options->items[i], "options"));
+            continue;
+        }
+        for (size_t k = 0; x.path[k] != '\0'; k++) {
+            bool parts = x.path[k] == '.' || x.path[k] == '_';
+            x.names[VARIABLE][k] = (char)(parts ? '_' : toupper(x.path[k]));
+            x.names[FLAG][k] = (char)(parts ? '-' : x.path[k]);
+        }
+        assert(o->count < OPTIONS_MAX);
+        o->options[o->count++] = x;
+    }
+}
+
+/* Returns the value of an option in `table`, which gets it if need be. NULL: the file has no table where one belongs,
+ * which the check of the schema reports. */
+static struct value *place_of(struct value *table, const char *path)
+{
+    if (table->kind == VALUE_NIL || (table->kind == VALUE_LIST && table->count == 0))
+        value_put_map(table);
+    if (table->kind != VALUE_MAP)
+        return NULL;
+    struct bytes key = bytes_from(path, strcspn(path, "."));
+    struct value *inner = NULL;
+    for (size_t i = 0; i < table->count; i++)
+        inner = bytes_equal(buf_bytes(&table->keys[i]), key) ? &table->items[i] : inner;
+    inner = inner != NULL ? inner : value_set_bytes(table, key);
+    return path[key.len] == '.' ? place_of(inner, path + key.len + 1) : inner;
+}
+
+static void put_table(struct overrides *o, const char *path, const char *text, struct value *to)
+{
+    struct value *table = NULL;
+    struct err e = { 0 };
+    char *chunk = must_format("return %s", text);
+    value_put_map(to);
+    if (script_load_table_text(BYTES(chunk), "value", &table, &e) == ERR_OK)
+        value_put_copy(to, table);
+    else
+        config_report_add(o->report, path, "write a Lua table, as in a config file: %s", e.msg);
+    value_free(table);
+    free(chunk);
+}
+
+/* Gives the option the value that a config file would have for `text`. */
+static void set(struct overrides *o, const struct option *x, enum source source, const char *text)
+{
+    enum { DIGITS_MAX = 19 }; /* a longer number may not fit into 64 bits */
+    struct value *to = place_of(o->given, x->path);
+    char origin[2 * NAME_BYTES];
+    size_t digits = strspn(text, "0123456789");
+    bool is_numeric = bytes_equal(x->type, BYTES("integer")) ||
+                      bytes_equal(x->type, BYTES("size")) ||
+                      bytes_equal(x->type, BYTES("duration"));
+    if (to == NULL)
+        return;
+    snprintf(origin, sizeof origin, "%s%s", prefixes[source], x->names[source]);
+    value_set_text(o->report->origins, x->path, origin);
+    if (bytes_equal(x->type, BYTES("list")) || bytes_equal(x->type, BYTES("values")))
+        put_table(o, x->path, text, to);
+    else if (is_numeric && digits > 0 && digits <= DIGITS_MAX && text[digits] == '\0')
+        value_put_u64(to, strtoull(text, NULL, 10));
+    else if (bytes_equal(x->type, BYTES("boolean")) &&
+             (strcmp(text, "true") == 0 || strcmp(text, "false") == 0))
+        value_put_bool(to, text[0] == 't');
+    else
+        value_put_text(to, text);
+}
+
+/* Sets the option that `name` stands for. `text` NULL: a flag without a value. Adds a line to `faults` if it cannot. */
+static void apply(struct overrides *o, enum source source, struct bytes name, const char *text,
+                  struct buf *faults)
+{
+    const char *known[OPTIONS_MAX];
+    char word[NAME_BYTES], shown[4 * NAME_BYTES];
+    snprintf(word, sizeof word, "%.*s", (int)name.len, (const char *)name.data);
+    for (size_t i = 0; i < o->count; i++) {
+        const struct option *x = &o->options[i];
+        known[i] = x->names[source];
+        if (strcmp(known[i], word) != 0)
+            continue;
+        if (text != NULL || bytes_equal(x->type, BYTES("boolean")))
+            set(o, x, source, text != NULL ? text : "true");
+        else
+            must_printf(faults, "--%s: a value is missing\n", word);
+        return;
+    }
+    const char *meant = nearest(word, known, o->count);
+    quoted_format(shown, sizeof shown, "\"%s%s\"", prefixes[source], word);
+    if (meant != NULL)
+        must_printf(faults, "%s is no option; did you mean %s%s?\n", shown, prefixes[source],
+                    meant);
+    else
+        must_printf(faults, "%s is no option; flotilla config options lists them\n", shown);
+}
+
+/* True if a variable, NAME=VALUE without the prefix, has another purpose than an option. */
+static bool is_foreign(const char *variable)
+{
+    static const char *const patterns[] = {
+        /* of clients, and of flotilla lock */
+        "ENDPOINT=*", "CERTS=*", "USER=*", "PASSWORD=*", "NODE_NAMES=*", "*LIBRARY=*", "LOCK=*",
+        "LOCK_TOKEN=*",
+        /* of builds and tests */
+        "VERSION=*", "PREFIX=*", "SOURCE=*", "BUILD=*", "SHARED=*", "SANITIZE=*", "COVERAGE=*",
+        "*_TEST=*",
+        /* Kubernetes sets these for each Service whose name begins with flotilla */
+        "*PORT=*://*", "*PORT_[0-9]*_*=*", "*SERVICE_HOST=*", "*SERVICE_PORT*=*"
+    };
+    for (size_t i = 0; i < sizeof patterns / sizeof *patterns; i++)
+        if (fnmatch(patterns[i], variable, 0) == 0)
+            return true;
+    return false;
+}
+
+static bool names_option(const struct overrides *o, struct bytes variable)
+{
+    for (size_t i = 0; i < o->count; i++)
+        if (bytes_equal(BYTES(o->options[i].names[VARIABLE]), variable))
+            return true;
+    return false;
+}
+
+void config_overrides_apply(const struct value *schema, const struct config_sources *sources,
+                            struct value *given, struct config_report *report, struct buf *warnings)
+{
+    struct overrides *o = must_calloc(1, sizeof *o);
+    struct buf faults = { 0 }, unknown = { 0 };
+    o->given = given;
+    o->report = report;
+    list_options(o, "", schema);
+    for (const char *const *at = sources->environment; at != NULL && *at != NULL; at++) {
+        if (strncmp(*at, PREFIX, strlen(PREFIX)) != 0)
+            continue;
+        const char *variable = *at + strlen(PREFIX);
+        struct bytes name = bytes_from(variable, strcspn(variable, "="));
+        if (variable[name.len] == '=' && (names_option(o, name) || !is_foreign(variable)))
+            apply(o, VARIABLE, name, variable + name.len + 1, &unknown);
+    }
+    for (size_t i = 0; i < sources->flag_count; i++)
+        apply(o, FLAG, sources->flags[i].name, sources->flags[i].value, &faults);
+    /* A node that has missed its cluster.join would found a cluster of its own. */
+    const struct value *init = given->kind == VALUE_MAP ? value_get(given, "init") : NULL;
+    bool is_strict =
+        init != NULL && init->kind == VALUE_MAP && value_get_bool(init, "if_safe", false);
+    must_append(is_strict ? &faults : warnings, buf_bytes(&unknown));
+    must_append(&report->text, buf_bytes(&faults));
+    report->count += faults.len > 0;
+    buf_free(&faults);
+    buf_free(&unknown);
+    free(o);
+}

@@ -1,0 +1,42 @@
+#include "node/cgroup.h"
+
+#include <sched.h>
+#include <unistd.h>
+
+#include "uv/world.h"
+
+static struct config_cgroup machine(void)
+{
+    return (struct config_cgroup){
+        (uint64_t)sysconf(_SC_PHYS_PAGES) * (uint64_t)sysconf(_SC_PAGESIZE),
+        (unsigned)sysconf(_SC_NPROCESSORS_ONLN),
+    };
+}
+
+/* A cpuset is a limit too, and shows in the affinity. */
+static struct config_cgroup limits_of(struct env *env)
+{
+    struct config_cgroup all = machine(), ret = config_cgroup_read(env, "", all);
+    cpu_set_t set;
+    if (sched_getaffinity(0, sizeof set, &set) == 0 &&
+        (unsigned)CPU_COUNT(&set) < (ret.cores != 0 ? ret.cores : all.cores))
+        ret.cores = (unsigned)CPU_COUNT(&set);
+    return ret;
+}
+
+struct config_cgroup node_cgroup(void)
+{
+    struct world *world = NULL;
+    struct config_cgroup ret = { 0 };
+    struct err ignored = { 0 }; /* the start of the node reports it */
+    if (world_open(NULL, &world, &ignored) == ERR_OK)
+        ret = limits_of(world_env(world));
+    world_close(world);
+    return ret;
+}
+
+unsigned node_cgroup_cores(struct env *env)
+{
+    unsigned cores = limits_of(env).cores;
+    return cores != 0 ? cores : machine().cores;
+}
