@@ -1,0 +1,257 @@
+-- The generated part of docs/reference/limits.md, for tools/manual.lua. Its numbers come from the sources:
+--
+--   {count NAME}, {size NAME}   the constant of that name in SOURCES, as a number or as bytes
+--   {days NAME}                 the same for a time; its name ends in _S or has _MS_
+--   {option NAME}               the default of an option in config/schema.lua, and the option's name
+--
+-- Write FILE:NAME if several sources have the name.
+-- luacheck: no max string line length
+
+local SOURCES = {
+  'lua/redis/heads.lua', 'lua/redis/lcs.lua', 'lua/redis/server.lua', 'lua/redis/stage.lua',
+  'runtime/assert/assertion.h', 'runtime/base/mode.h', 'runtime/base/password.h', 'runtime/base/txn_wire.h',
+  'runtime/config/config.h', 'runtime/net/frame.h', 'runtime/node/buckets/sharding.h', 'runtime/node/http/data_request.c',
+  'runtime/node/http/http_int.h', 'runtime/base/value.h', 'runtime/node/procedure/spread.c', 'runtime/node/redis/resp.h',
+  'runtime/node/redis/run.c', 'runtime/pd/plan/rules.h', 'runtime/pd/records/audit.h', 'runtime/pd/records/flags.h',
+  'runtime/pd/records/replica_counts.h', 'runtime/pd/records/revisions.h', 'runtime/pd/records/revoked.h',
+  'runtime/pd/records/store_record.h', 'runtime/pd/records/tokens.h', 'runtime/pd/records/user_record.h',
+  'runtime/script/app/app.c', 'runtime/script/app/app.h', 'runtime/script/app/globals.c', 'runtime/script/merge.c',
+  'runtime/script/merge.h', 'runtime/script/policy/sources.h', 'runtime/script/shard.c', 'runtime/script/shard.h',
+  'runtime/storage/command.h', 'runtime/storage/layout.h', 'runtime/storage/namespaces.h', 'runtime/txn/draft.h',
+  'runtime/txn/row.h', 'runtime/txn/step.h',
+}
+
+local TEXT = [[
+## Keys and values
+
+| what | at most |
+|---|---|
+| a key | {size COMMAND_KEY_MAX}; it may not be empty. In a `hash` namespace 2 bytes less. [Redis keys](#redis) are shorter |
+| a value | {size COMMAND_VALUE_MAX} |
+| a value in a `txn` namespace, also outside a transaction | {size TXN_VALUE_MAX} |
+| a batch | {count COMMAND_COUNT_MAX} writes and {size COMMAND_ENTRY_MAX}. In a `hash` namespace each write counts a few bytes more |
+| rows in a page of a scan | {option region.scan_rows_max} |
+| size of a page of a scan | {option region.scan_bytes_max} |
+| a request or response | {size NET_FRAME_MAX} |
+| a time to live, or the delay of a timer | {days TXN_TTL_MS_MAX} |
+
+## Namespaces
+
+| what | at most |
+|---|---|
+| namespaces of a cluster | {count NAMESPACES_MAX}; with all that were ever dropped, {count NAMESPACES_EVER_MAX} |
+| a name | {size LAYOUT_NAME_MAX} |
+| `--retention`, and so the [history](snapshots.md) | {days MODE_RETENTION_MAX_S} |
+| buckets times [slots](hash.md#slots) of a `hash` namespace | {count MODE_HASH_SLOTS_MAX} |
+| shards times slots of an `assertion` namespace | {count MODE_ASSERTION_SLOTS_MAX} |
+| namespaces with a [shard function](hash.md#shard-functions) | {count SHARDING_FUNCTIONS_MAX} |
+| a shard function | a file of {size SCRIPT_SHARD_TEXT_MAX}; for one call {count shard.c:INSTRUCTIONS} instructions and a result of {size SCRIPT_SHARD_RESULT_MAX} |
+| a [merge function](eventual.md#merge-functions) | a file of {size SCRIPT_MERGE_TEXT_MAX}, and 256 KiB for those of all namespaces; for one call {count merge.c:INSTRUCTIONS} instructions and {size merge.c:MEMORY} |
+| a merged value | 300 bytes less than any other value |
+| [pending writes](eventual.md#pending-writes) of a store | {option region.uncommitted_bytes_max} |
+| a batch in an `eventual` namespace | the same, and 12 MiB. A write counts about 65 bytes more, and a put counts with its merged value |
+| an [assertion](assertions.md) | subject {size ASSERTION_SUBJECT_MAX}, predicate {size ASSERTION_PREDICATE_MAX}, object {size ASSERTION_OBJECT_MAX}, payload {size ASSERTION_PAYLOAD_MAX}. It supersedes up to {count ASSERTION_SUPERSEDES_MAX} others |
+
+## Transactions
+
+A [transaction](transactions.md) beyond a limit gets `TOO_LARGE`. Each get, each condition and each page of a scan (up
+to 1,000 rows of one region) counts as a *check*. The lower limits hold until an upgrade from 0.3 is finalized.
+
+| what | at most | before cluster version 4 | name in `Status.limit` |
+|---|---|---|---|
+| written keys | {count TXN_WRITES_MAX} | {count TXN_OLD_COUNT_MAX} | `txn_writes_max` |
+| checks | {count TXN_CHECKS_MAX} | {count TXN_OLD_COUNT_MAX} | `txn_checks_max` |
+| the whole commit | {size TXN_BYTES_MAX} | {size TXN_OLD_BYTES_MAX} | `txn_bytes_max` |
+| the written keys, 2 more bytes for each, and the largest written value | {size TXN_KEY_BYTES_MAX} | {size TXN_OLD_KEY_BYTES_MAX}, for the keys alone | `txn_key_bytes_max` |
+| a value | [as above](#keys-and-values) | | `txn_value_max` |
+| a time to live | [as above](#keys-and-values) | | `ttl_ms_max` |
+| different leases | {count TXN_LEASES_MAX} | | `txn_leases_max` |
+| the present values of the keys that it locks, touches or gives an expiry, in one region | {size TXN_REWRITE_BYTES_MAX} | | |
+| its part for one region | one log entry: {size COMMAND_ENTRY_MAX}, or a little less than `storage.segment_bytes` | | |
+| memory of one attempt in the client | 64 MiB | | |
+| duration of one attempt | the namespace's `--retention` | | |
+
+## Procedures
+
+These hold for one call of a [procedure](procedures.md).
+
+| what | at most | error |
+|---|---|---|
+| Lua instructions; 16 allocated bytes count as one | {option procedures.instructions} | `CALL_OVER_BUDGET` |
+| CPU time without reads; not checked in specs | 10 ns for each allowed instruction, but at least 5 ms | `CALL_OVER_BUDGET` |
+| memory of the app's Lua state | {option procedures.memory_bytes} | `CALL_OVER_BUDGET` |
+| rows read | {option procedures.rows} | `CALL_OVER_BUDGET` |
+| their bytes, with the old values of written keys | half of the memory | `CALL_OVER_BUDGET` |
+| gets of different keys, and scans | {count TXN_DRAFT_READS_MAX} | `CALL_OVER_BUDGET` |
+| keys and pages of scans that are fetched: from other regions, in a snapshot, or after meeting a stuck lock or a reservation | {count FETCHES_MAX} | `CALL_OVER_BUDGET` |
+| keys written, scheduled or cancelled | {count TXN_DRAFT_KEYS_MAX} | `TOO_LARGE` |
+| these keys, 2 more bytes for each, and the largest value | {size TXN_DRAFT_KEY_BYTES_MAX} | `TOO_LARGE` |
+| bytes written, and 64 more for each key | {size TXN_DRAFT_BYTES_MAX}, and half of a log entry | `TOO_LARGE` |
+| if it writes to several regions: the old values of the written keys of one region | {size TXN_REWRITE_BYTES_MAX} | `TOO_LARGE` |
+| a timer's arguments, with its procedure's name | {size TXN_TIMER_CALL_MAX} | `TOO_LARGE` |
+| size of the arguments | {size SCRIPT_APP_VALUES_MAX} | `TOO_LARGE` |
+| number of arguments; levels of tables in them | {count ARGUMENTS_MAX}; 31 | `INVALID_ARGUMENT` |
+| size of the results; levels of tables in them | {size SCRIPT_APP_VALUES_MAX}; 31 | `CALL_FAILED` |
+| results that are kept for a repeated request | {size TXN_RESULT_MAX} | `RESULT_LOST`, if the first response is lost. The call was done |
+| lines of `log()` | {size LOG_BYTES_MAX} | none: the rest is dropped |
+| a procedure's name | {size SCRIPT_APP_NAME_MAX} | `INVALID_ARGUMENT` |
+| waiting calls on a node | {option procedures.waiters} | `RESOURCE_EXHAUSTED` |
+
+## Redis
+
+A [Redis command](redis.md) beyond a limit writes nothing, and its error names the limit.
+
+| what | at most |
+|---|---|
+| the key of a string | {size STRING_KEY_MAX} |
+| the key of any other type | {size heads.lua:KEY_MAX} |
+| an element, or an entry of a stream | {size TXN_VALUE_MAX} |
+| a string that grows by `APPEND` or `SETRANGE` | {size RESP_BULK_MAX} |
+| a command or a `MULTI` block, as it is sent | 14.5 MiB, and a quarter of `redis.memory_bytes` |
+| a reply | {size SCRIPT_APP_REDIS_VALUES_MAX}: read more in ranges, or with a scan |
+| commands in `MULTI` | {count BLOCK_COMMANDS} |
+| writes of a command, block or script | {count TXN_DRAFT_WIDE_KEYS_MAX} rows and {size TXN_DRAFT_BYTES_MAX}. A member of a set or sorted set has two rows |
+| the same, outside blocks and scripts | more for `SET`, `RENAME`, `COPY` and the `STORE` commands. Also more for `RPUSH`, `LPUSH`, `HSET` and changes of sets and sorted sets, if the key then has at most {count REWRITE_MAX} elements |
+| rows that a command, block or script reads | {count REDIS_ROWS} |
+| keys, members and pages of ranges that it reads, if it uses several regions | {count FETCHES_MAX} |
+| its Lua instructions | {count SCRIPT_APP_REDIS_INSTRUCTIONS} |
+| `LCS`: the product of the two lengths | {count CELLS_MAX} |
+| the name of a channel | {size CHANNEL_MAX} |
+| patterns of `PSUBSCRIBE` on a node | 32,768. They share 4 million comparisons of bytes for each message. The subscribers of a pattern that exceeds its share are disconnected; one like `jobs:*` costs only its length |
+| `PUBSUB CHANNELS` | 16 million comparisons on each node |
+| connections of a node | {option redis.connections_max} |
+| memory of all connections | `redis.memory_bytes`: beyond it, the one that holds most is closed |
+
+## Watches
+
+| what | at most | beyond it |
+|---|---|---|
+| waiting [watches](watch.md) on a node; a watch counts once for each of its regions that the node leads | {option watch.polls_max} | `RESOURCE_EXHAUSTED` |
+| waiting watches on one connection | half of `limits.inflight_max`; 512 from a gateway to a store | the others ask every 200 ms |
+
+## HTTP
+
+| what | at most |
+|---|---|
+| the body of a request to the [HTTP API](http.md) | {size http_int.h:BODY_MAX} |
+| the body of a transaction | {size TXN_BODY_MAX} |
+| what a transaction reads | {count data_request.c:READS_MAX} keys and ranges, and 4 MiB |
+| members of an object in the arguments of a call | {count CALL_KEYS_MAX} |
+| `wait` of a watch or a call | 60 s |
+| an `Idempotency-Key` | 255 bytes; it counts for 24 hours |
+| URL and headers | {option http.head_bytes_max} |
+| connections and watches | [depend on the memory](http.md#behind-a-load-balancer) |
+
+## Policies and apps
+
+| what | at most |
+|---|---|
+| a [policy folder](policy-folders.md) | {count SCRIPT_FILES_MAX} scripts in {count SCRIPT_FOLDERS_MAX} levels of subfolders, with {size SCRIPT_FILE_MAX} each and {size SCRIPT_BUNDLE_MAX} in all |
+| a pushed policy or [app](apps.md) | {size PD_REVISION_BYTES_MAX} |
+| revisions that are kept of each | {count PD_REVISIONS_KEPT} |
+| the table of [hard rules](policies.md) | {size PD_RULES_BYTES_MAX} |
+| Lua instructions of one run of a policy | {option policy.instructions} |
+| memory of a policy | {option policy.memory_bytes} |
+
+## Clusters
+
+No constant limits the number of stores or regions, or the amount of data.
+
+| what | at most |
+|---|---|
+| voting replicas of a region | {count PD_REPLICAS_MAX} |
+| stores that a config names as the founders of a cluster | {count CONFIG_STORES_MAX} |
+| stores on one machine (`machine.stores`) | {count CONFIG_MACHINE_STORES_MAX} |
+| labels of a store | {count PD_LABELS_MAX} |
+| flags of a store, besides `maintenance` | {count PD_FLAGS_MAX} |
+| difference between the clocks of two nodes | {option hlc.max_offset_ms} |
+| connections of a node | {option limits.connections_max} |
+| unanswered requests of a connection | {option limits.inflight_max}. [The wire protocol](wire.md#limits) says what a busy node does |
+
+## Users
+
+[Users](users.md#limits-of-memory-and-time) also says how much memory and time a node gives to each kind of peer.
+
+| what | at most |
+|---|---|
+| all users with their rights | {size PD_USERS_BYTES_MAX}: about a thousand users, or 450 with passwords |
+| rights to keys of one user | {count PD_GRANTS_MAX} |
+| a password | {size PASSWORD_MAX} |
+| join tokens | {count PD_TOKENS_MAX} |
+| certificates revoked with `flotilla cert revoke` | {count PD_REVOKED_MAX} |
+| entries that the audit log keeps | {count PD_AUDIT_KEPT} |
+]]
+
+---Returns the expression that `code`, which is C or Lua, assigns to `name`.
+---@param code string
+---@param name string
+---@return string?
+local function definition(code, name)
+  for names, values in code:gmatch '\nlocal (%u[%u_, ]*) = ([^\n]*)' do
+    local next_value = values:gsub('%-%-.*', ''):gmatch '[^,]+'
+    for each in names:gmatch '[%u_]+' do
+      local value = next_value()
+      if each == name then return value end
+    end
+  end
+  return code:match('#define ' .. name .. ' +([^\n]+)') or code:match('[%s,]' .. name .. ' =([^=,;}][^,;}]*)')
+end
+
+---@param sources table<string, string> the code of each file, by its name
+---@param reference string NAME or FILE:NAME
+---@return number
+local function constant(sources, reference)
+  local only, name = reference:match '^(.-):?([%u_]+)$'
+  local found = {}
+  for file, code in pairs(sources) do
+    if only == '' or only == file then found[#found + 1] = definition(code, name) end
+  end
+  assert(#found == 1, ('tools/limits.lua: %d of its sources define %s'):format(#found, reference))
+  local expression = found[1]:gsub('UINT64_C', ''):gsub('<<', '* 2 ^'):gsub('%u[%u_]+', function(other)
+    return ('%d'):format(constant(sources, other))
+  end)
+  return assert(loadstring('return ' .. expression))()
+end
+
+---@param number number
+---@return string
+local function count(number)
+  return (('%d'):format(number):reverse():gsub('%d%d%d', '%0,'):reverse():gsub('^,', ''))
+end
+
+---@param bytes number
+---@return string
+local function size(bytes)
+  if bytes % 2 ^ 20 == 0 then return count(bytes / 2 ^ 20) .. ' MiB' end
+  if bytes % 2 ^ 10 == 0 then return count(bytes / 2 ^ 10) .. ' KiB' end
+  return count(bytes) .. ' bytes'
+end
+
+---@param options table[] those of config/schema.lua
+---@param path string
+---@return string
+local function option(options, path)
+  ---@type table
+  local found = { options = options }
+  for name in path:gmatch '[^.]+' do
+    local child
+    for _, each in ipairs(found.options) do child = each.name == name and each or child end
+    found = assert(child, 'tools/limits.lua: there is no option ' .. path)
+  end
+  local default = found.default
+  return ('%s (`%s`)'):format(type(default) == 'number' and count(default) or default:gsub('%f[%a]', ' '), path)
+end
+
+---@param root string the source tree
+---@param read fun(path: string): string
+---@return string
+return function(root, read)
+  local sources, options = {}, dofile(root .. '/config/schema.lua')
+  for _, path in ipairs(SOURCES) do sources[path:match '[^/]*$'] = read(root .. '/' .. path):gsub('/%*.-%*/', '') end
+  return (TEXT:gsub('{(%l+) ([%w_.:]+)}', function(kind, name)
+    if kind == 'option' then return option(options, name) end
+    local value = constant(sources, name)
+    if kind == 'days' then return count(value / (name:find '_MS_' and 86400000 or 86400)) .. ' days' end
+    return ({ count = count, size = size })[kind](value)
+  end))
+end
