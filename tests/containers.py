@@ -459,12 +459,18 @@ def alone() -> None:
         config if word == installed else word
         for word in json.loads(IMAGE["ENTRYPOINT"]) + json.loads(IMAGE["CMD"])
     ]
-    c = Container("alone", argv, variables, {"/var/lib/flotilla": (TMP / "alone", False)})
+    sh(
+        f"mkdir -p '{TMP}/cgroup/memory'; cd '{TMP}/cgroup'\n"
+        f"echo {300 << 20} | tee memory.max >memory/memory.limit_in_bytes"
+    )
+    mounts = {"/var/lib/flotilla": (TMP / "alone", False), "/sys/fs/cgroup": (TMP / "cgroup", True)}
+    c = Container("alone", argv, variables, mounts)
     c.start()
     c.wait_for("ready: ")
     c.process.send_signal(signal.SIGHUP)
     until("store 7 is up", lambda: set(stores(c)) == {7})
-    assert "1234" in json.dumps(c.ask("config", "show"))
+    shown = json.dumps(c.ask("config", "show"))
+    assert "1234" in shown and re.search(f"{150 << 20}|150MiB", shown), shown
     until("no token", lambda: "must stay alone" in c.run("flotilla", "cluster", "token").stderr)
     result = c.run(
         "flotilla",
@@ -478,6 +484,10 @@ def alone() -> None:
         "/var/lib/flotilla/data/tls",
     )
     assert result.returncode == 3 and "must stay alone" in result.stderr, result
+    c.stop()
+    c.argv += ["--memory-bytes", "1GiB"]
+    c.start()
+    c.wait_for("the OOM killer may kill the node")
     c.stop()
 
 

@@ -35,8 +35,10 @@ struct config_cgroup node_cgroup(void)
     return ret;
 }
 
-unsigned node_cgroup_cores(struct env *env)
+struct config_cgroup node_cgroup_available(struct env *env)
 {
-    unsigned cores = limits_of(env).cores;
-    return cores != 0 ? cores : machine().cores;
+    struct config_cgroup limits = limits_of(env), all = machine();
+    return (struct config_cgroup){ limits.memory_bytes != 0 ? limits.memory_bytes
+                                                            : all.memory_bytes,
+                                   limits.cores != 0 ? limits.cores : all.cores };
 }

@@ -5,5 +5,5 @@
 
 /* Returns the limits of its cgroup. No thread is left afterwards. */
 struct config_cgroup node_cgroup(void);
-/* Returns how many cores it can keep busy. */
-unsigned node_cgroup_cores(struct env *env);
+/* Returns these limits, and what the machine has where there is none. */
+struct config_cgroup node_cgroup_available(struct env *env);

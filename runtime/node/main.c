@@ -296,7 +296,7 @@ static uint64_t raise_descriptor_limit(void)
 
 static struct node_options make_options(struct process *p)
 {
-    unsigned stores = p->config->machine.stores, cores = node_cgroup_cores(p->env);
+    unsigned stores = p->config->machine.stores, cores = node_cgroup_available(p->env).cores;
     return (struct node_options){ .env = p->env,
                                   .log = p->log,
                                   .log_lines_dropped = &p->lines.dropped,
@@ -488,7 +488,7 @@ static err_t check_encryption(const struct process *p, struct err *e)
 
 static void warn_about_memory_limit(const struct process *p)
 {
-    uint64_t machine_bytes = (uint64_t)sysconf(_SC_PHYS_PAGES) * (uint64_t)sysconf(_SC_PAGESIZE);
+    uint64_t machine_bytes = node_cgroup_available(p->env).memory_bytes;
     uint64_t memory_bytes = p->config->memory_bytes * p->config->machine.stores;
     if (memory_bytes > machine_bytes)
         logger_warn(
