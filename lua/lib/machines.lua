@@ -27,4 +27,43 @@ function machines.why_taken(stores, region, store, leaving)
   end
 end
 
+--- Returns true if the replica on `from` can move to `to` only after a voter on another machine has taken the lead. Else
+--- both would vote for a moment, and the region would no longer survive the loss of their machine.
+---@param region kv.Region
+---@param from kv.Standing?
+---@param to kv.Standing?
+---@return boolean
+function machines.must_hand_over(region, from, to)
+  if not from or region.leader ~= from.id or not machines.are_shared(from, to) then return false end
+  local voters = 0
+  for _, peer in ipairs(region.peers) do voters = voters + (peer.learner and 0 or 1) end
+  return voters >= 3
+end
+
+--- Returns for each store the index of the first one on its machine; nil if no two share one.
+---@param stores kv.TableStore[]
+---@return integer[]?
+function machines.first_columns(stores)
+  local first_of, columns, is_shared = {}, {}, false
+  for i, store in ipairs(stores) do
+    local machine = store.shown.labels[machines.LABEL] or tostring(store.id)
+    first_of[machine] = first_of[machine] or i
+    columns[i], is_shared = first_of[machine], is_shared or first_of[machine] ~= i
+  end
+  return is_shared and columns or nil
+end
+
+--- Returns the columns without those whose machine an earlier one has.
+---@param first? integer[]  the result of machines.first_columns()
+---@param columns integer[]
+---@return integer[]
+function machines.one_of_each(first, columns)
+  if not first then return columns end
+  local seen, some = {}, {}
+  for _, column in ipairs(columns) do
+    if not seen[first[column]] then seen[first[column]], some[#some + 1] = true, column end
+  end
+  return some
+end
+
 return machines

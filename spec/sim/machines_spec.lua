@@ -69,4 +69,58 @@ describe('machines with several stores', function()
     c:settle()
     assert_apart(1)
   end)
+
+  -- Advances time until `is_done`, and fails as soon as the loss of one machine would cost a region its majority.
+  local function watch_majorities(is_done)
+    for _ = 1, 4000 do
+      local machine_of = {}
+      for _, store in ipairs(c:stores()) do machine_of[store.id] = store.labels._machine end
+      for _, region in ipairs(c:regions()) do
+        local votes = {}
+        for _, peer in ipairs(region.peers) do
+          local machine = machine_of[peer.store]
+          if peer.role == 'voter' and votes[machine] then error('two voters on a machine\n' .. c:describe()) end
+          votes[machine] = votes[machine] or peer.role == 'voter'
+        end
+      end
+      if is_done() then return end
+      c:run(0.05)
+    end
+    error('it does not end\n' .. c:describe())
+  end
+
+  it('keep a majority off each machine while all of them drain a store', function()
+    start 'abca'
+    for _, store in ipairs { 2, 3 } do c:ask('store.drain', { id = store }) end
+    c:run(20) -- now only machine a can lead
+    c:ask('region.move', { id = c:regions_on(1)[1].id, from = 1, to = 4 })
+    c:ask('store.drain', { id = 1 })
+    local ends = c:now() + 10
+    watch_majorities(function() return c:now() > ends end)
+    c:add { machine = 'b' }
+    c:add { machine = 'c' }
+    watch_majorities(function() return #c:regions_on(1) + #c:regions_on(2) + #c:regions_on(3) == 0 end)
+    c:settle()
+    assert_apart(3)
+  end)
+
+  it("give each further machine one learner for learners = 'all'", function()
+    start 'abcabcdd'
+    c:script('rules/copies.lua', "return { scope = { prefix = 'user0001' }, learners = 'all' }")
+    c:settle()
+    c:assert_rules_hold()
+    assert.equal(4, #c:regions('user0001')[1].peers)
+  end)
+
+  it('are too few for a rule that needs more machines', function()
+    start 'abcabc'
+    for rule, problem in pairs {
+      ['voters = 5'] = '5 voters are needed, but only 3 usable stores on different machines',
+      ['learners = 1'] = '1 learners are needed, but only 0 further',
+    } do
+      c:script('rules/more.lua', ("return { scope = { prefix = 'user0001' }, %s }"):format(rule))
+      c:run(20)
+      assert.error_matches(function() c:assert_rules_hold() end, problem, 1, true)
+    end
+  end)
 end)

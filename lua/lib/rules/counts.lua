@@ -7,6 +7,8 @@
 --
 -- A maximum forbids stores. A minimum keeps a working voter in its group, and ranks the stores for a new one. So no
 -- repair waits for a minimum: if its group has no store left, the voter goes elsewhere, and returns when there is one.
+local machines = require 'lib.machines'
+
 local counts = {}
 
 -- ---- Making the table ---------------------------------------------------------------------------------------------
@@ -66,11 +68,12 @@ end
 ---@return integer places
 ---@return string? limit  in words
 function counts.places(saved, rules, columns)
-  local least, limit = #columns, nil
+  local apart = machines.one_of_each(saved.machines, columns)
+  local least, limit = #apart, #apart < #columns and 'on different machines' or nil
   for _, rule in ipairs(rules) do
     for label, most in pairs((rule.isolate or rule.max_per) and counts.limits(rule) or {}) do
       local seen, places = {}, 0
-      for _, column in ipairs(columns) do
+      for _, column in ipairs(apart) do
         local value = saved.values[label][column]
         seen[value] = (seen[value] or 0) + 1
         places = places + (seen[value] <= most and 1 or 0)

@@ -5,6 +5,7 @@
 local counts = require 'lib.rules.counts'
 local exclusive = require 'lib.rules.exclusive'
 local hooks = require 'lib.rules.hooks'
+local machines = require 'lib.machines'
 local ranges = require 'lib.rules.ranges'
 local scopes = require 'lib.rules.scopes'
 local soft = require 'lib.rules.soft'
@@ -50,6 +51,7 @@ local PEERS_MAX = 9
 ---@field places? string  for each segment a byte: the most voters that usable stores can hold for it, if that is too few
 ---@field namespaces integer  the greatest id of the namespaces that it was made for
 ---@field version? integer  of the cluster, if it needs more than 3
+---@field machines? integer[]  if stores share machines: for each store the first column of its machine
 ---@field usable? string    with `version`: a byte for each store, 1 if it is usable
 
 ---@class kv.TableStore what the table depends on
@@ -203,23 +205,25 @@ local function forbidden(rules, role)
   return columns
 end
 
--- Counts the usable stores that may have each role in a segment. `voters`: the columns of those that may vote.
--- `replicas`: the stores that may be a voter or a learner.
+-- Counts the machines with usable stores that may have each role in a segment. `voters`: the columns of all stores that
+-- may vote. `replicas`: the machines that may have a voter or a learner.
+---@param saved kv.RuleTable
 ---@param rules kv.TableRule[]  those of the segment
 ---@param stores kv.TableStore[]
 ---@return { usable: integer, voters: integer[], leaders: integer, learners: integer, replicas: integer }
-local function count_stores(rules, stores)
-  local count = { usable = 0, voters = {}, leaders = 0, learners = 0, replicas = 0 }
+local function count_stores(saved, rules, stores)
+  local usable, voters, leaders, learners, replicas = {}, {}, {}, {}, {}
   local no_voter, no_learner, no_leader = forbidden(rules, 'voter'), forbidden(rules, 'learner'), forbidden(rules, 'leader')
   for column, store in ipairs(stores) do
     if store.usable then
       local votes, learns = not no_voter[column], not no_learner[column]
-      count.voters[#count.voters + 1] = votes and column or nil
-      count.usable, count.leaders = count.usable + 1, count.leaders + (votes and not no_leader[column] and 1 or 0)
-      count.learners, count.replicas = count.learners + (learns and 1 or 0), count.replicas + ((votes or learns) and 1 or 0)
+      usable[#usable + 1], voters[#voters + 1] = column, votes and column or nil
+      leaders[#leaders + 1] = votes and not no_leader[column] and column or nil
+      learners[#learners + 1], replicas[#replicas + 1] = learns and column or nil, (votes or learns) and column or nil
     end
   end
-  return count
+  local function count(columns) return #machines.one_of_each(saved.machines, columns) end
+  return { usable = count(usable), voters = voters, leaders = #leaders, learners = count(learners), replicas = count(replicas) }
 end
 
 -- Returns why the `min_per` that counts in a segment cannot hold, and its rule. It yields to a narrower scope that has
@@ -268,8 +272,8 @@ local function find_shortage(saved, segment, count, replicas)
   elseif learners == 'all' then
     if count.learners == 0 then return 'no usable store may have a learner', 'learners', learning end
   elseif math.min(count.learners, count.replicas - voters) < learners then
-    return ('%d learners are needed, but only %d further usable stores are allowed'):format(learners,
-      math.min(count.learners, count.replicas - voters)), 'learners', learning
+    return ('%d learners are needed, but only %d further usable stores %sare allowed'):format(learners,
+      math.min(count.learners, count.replicas - voters), saved.machines and 'on different machines ' or ''), 'learners', learning
   end
 end
 
@@ -282,7 +286,7 @@ end
 ---@return string
 local function check_segment(saved, segment, stores, replicas, report)
   if not having(segment.rules, 'voter', 'leader', 'voters', 'learners', 'min_per')[1] then return string.char(ENOUGH) end
-  local count, names = count_stores(segment.rules, stores), {}
+  local count, names = count_stores(saved, segment.rules, stores), {}
   local counting, learning = table.remove(having(segment.rules, 'voters')), table.remove(having(segment.rules, 'learners'))
   local why, field, culprits, places = find_shortage(saved, segment, count, replicas)
   for k, rule in ipairs(culprits or {}) do names[k] = k <= 5 and rule.name or nil end
@@ -330,7 +334,7 @@ local function check_first_region(saved, segment, stores, report)
     if rule.from and rule.voters and not (largest and largest.voters >= rule.voters) then largest = rule end
   end
   if not (largest and limiting[1]) then return nil end
-  local places, limit = counts.places(saved, segment.rules, count_stores(segment.rules, stores).voters)
+  local places, limit = counts.places(saved, segment.rules, count_stores(saved, segment.rules, stores).voters)
   if places >= largest.voters then return nil end
   local why = 'region 1 needs %d voters, as many as rule %s, but only %d usable stores %sare allowed: add such a store, or relax a rule'
   for _, rule in ipairs(limiting) do
@@ -402,6 +406,7 @@ function hard.tabulate(rules, digest, stores, namespaces)
   end
   for _, namespace in pairs(namespaces) do saved.namespaces = math.max(saved.namespaces, namespace.id) end
   for i, store in ipairs(stores) do saved.stores[i], usable[i] = store.id, store.usable and '\1' or '\0' end
+  saved.machines = machines.first_columns(stores)
   for _, rule in ipairs(rules) do
     local covered, why = ranges_of(rule.scope)
     for i = 1, math.max(#covered, 1) do -- the hooks of a rule without a range run too, so that their errors show at once

@@ -274,22 +274,17 @@ static err_t check_add(const struct pd_view *view, const struct pd_region_view *
     return check_target(view, r, r->from, to, free_min, e);
 }
 
-/* A leader cannot become a learner. If no other voter can lead, its replacement on `to` votes beside it for a moment.
- * Only then may two voters be on one machine. */
 static err_t check_second_vote(const struct pd_view *view, const struct pd_region_view *r,
                                uint64_t from, uint64_t to, struct err *e)
 {
     const struct pd_peer_view *twin = pd_machine_find_peer(view, r, to, from);
-    if (twin == NULL || twin->learner)
+    if (twin == NULL || twin->learner ||
+        (twin->store == r->from && twin->leader && pd_machine_may_vote_twice(r)))
         return ERR_OK;
-    bool is_needed = twin->store == r->from && twin->leader;
-    for (size_t i = 0; i < r->peer_count; i++)
-        is_needed = is_needed && check_transfer(view, r, r->peers[i].store, NULL) != ERR_OK;
-    return is_needed ? ERR_OK
-                     : err_set(e, ERR_FAILED_PRECONDITION,
-                               "stores %llu and %llu are on one machine, and must not both vote: "
-                               "transfer the leadership, then swap their votes in one step",
-                               ID(twin->store), ID(to));
+    return err_set(e, ERR_FAILED_PRECONDITION,
+                   "stores %llu and %llu are on one machine, and must not both vote: transfer the "
+                   "leadership, then swap their votes in one step",
+                   ID(twin->store), ID(to));
 }
 
 /* Checks an exchange of votes: the learner on `to` becomes a voter, and the voter on `from` a learner. One of the

@@ -310,6 +310,9 @@ TEST(check_keeps_two_replicas_off_one_machine)
     expect(&r, proposal(PD_ADD, NO_STORE, 4), ERR_OK, "");
     r.peer_count = 4;
     expect(&r, proposal(PD_SWAP, NO_STORE, 4), ERR_FAILED_PRECONDITION, "must not both vote");
+    stores[1].state = stores[2].state = "draining"; /* no other voter can lead */
+    expect(&r, proposal(PD_SWAP, NO_STORE, 4), ERR_FAILED_PRECONDITION, "must not both vote");
+    stores[1].state = stores[2].state = "up";
     peers[1] = peers[3]; /* the only voter can leave in no other way */
     r.peer_count = 2;
     expect(&r, proposal(PD_SWAP, NO_STORE, 4), ERR_OK, "");

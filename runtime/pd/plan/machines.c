@@ -30,6 +30,14 @@ const struct pd_peer_view *pd_machine_find_peer(const struct pd_view *view,
     return NULL;
 }
 
+bool pd_machine_may_vote_twice(const struct pd_region_view *r)
+{
+    unsigned voters = 0;
+    for (size_t i = 0; i < r->peer_count; i++)
+        voters += !r->peers[i].learner;
+    return voters < 3;
+}
+
 void pd_machines_add(struct pd_machines *m, const struct pd_store_view *store)
 {
     if (m->count == sizeof m->ids / sizeof *m->ids)

@@ -162,6 +162,10 @@ static bool next_vote_change(const struct pd_view *view, const struct pd_region_
                  "store %llu leads, and its replica is to be removed", ID(r->from));
     } else if (source_leads && to == 0) {
         return false; /* no other replica can lead yet */
+    } else if (source_leads && !pd_machine_may_vote_twice(r) &&
+               pd_machine_find_peer(view, r, to, NO_STORE) != NULL) {
+        *ret = make_proposal(r, PD_CANCEL, NO_STORE, NO_STORE); /* a follower must move first */
+        snprintf(ret->reason, sizeof ret->reason, "no replica on another machine can lead");
     } else {
         /* If store r->from still leads, its replica cannot become a learner yet. This step then only makes the replica
          * on `to` a voter, which can lead later. After a recovery, store r->from may have no voter any more. */
@@ -281,8 +285,9 @@ static struct health check_health(const struct pd_view *view, const struct pd_re
         const struct pd_peer_view *twin = pd_machine_find_peer(view, r, p->store, NO_STORE);
         if (twin != NULL && !twin->learner && twin->alive && !p->leader)
             h.twin = p->store;
-        /* a replica on a draining store still works, so one on a lost store is replaced first */
-        if (why != NULL && (h.lost == 0 || strcmp(h.why, "draining") == 0))
+        /* a replica on a draining store still works, so one on a lost store is replaced first, the leader last */
+        bool is_last = why != NULL && p->leader && strcmp(why, "draining") == 0;
+        if (why != NULL && (h.lost == 0 || (strcmp(h.why, "draining") == 0 && !is_last)))
             h.lost = p->store, h.why = why;
         if (p->leader || s == NULL ||
             pd_rules_let_leave(view->rules, r, s, NO_STORE, NULL) != ERR_OK)

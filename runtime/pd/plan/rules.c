@@ -73,6 +73,12 @@ static bool can_serve(const struct pd_rules *t, const struct pd_segment *s, size
            (s->forbidden == NULL || (s->forbidden[column] >> duty & 1) == 0);
 }
 
+/* Returns the column of the first store on the machine of this one, which must not be ABSENT. */
+static size_t machine_of(const struct pd_rules *t, size_t column)
+{
+    return t->machines != NULL ? (size_t)t->machines->items[column].number - 1 : column;
+}
+
 /* Returns the minimum to which a voter on the store of this column counts, from 1; 0: none. */
 static unsigned group_of(const struct pd_rules *t, const struct pd_segment *s, size_t column)
 {
@@ -241,12 +247,19 @@ static void add_to_segment(const struct pd_rules *t, const struct pd_rule *rule,
 /* Sets the fields of a segment that depend on all its rules. */
 static void count_stores(const struct pd_rules *t, struct pd_segment *s)
 {
+    if (s->learners == PD_ALL_LEARNERS)
+        s->learns = must_calloc(t->stores->count, sizeof *s->learns);
     for (size_t i = 0; s->learners == PD_ALL_LEARNERS && i < t->stores->count; i++)
-        s->learner_stores += can_serve(t, s, i, PD_AS_LEARNER);
+        if (can_serve(t, s, i, PD_AS_LEARNER) && !s->learns[machine_of(t, i)])
+            s->learns[machine_of(t, i)] = true, s->learner_machines++;
+    size_t counted[PD_REPLICAS_MAX * PD_REPLICAS_MAX], count = 0; /* machines */
     for (size_t i = 0; s->minimum != NULL && i < t->stores->count; i++) {
         unsigned group = group_of(t, s, i);
-        if (group != 0 && s->needs[group - 1] < s->minimum->minimums.data[group - 1])
-            s->needs[group - 1]++;
+        bool is_new = group != 0 && s->needs[group - 1] < s->minimum->minimums.data[group - 1];
+        for (size_t k = 0; is_new && k < count; k++)
+            is_new = counted[k] != machine_of(t, i);
+        if (is_new && count < sizeof counted / sizeof *counted)
+            s->needs[group - 1]++, counted[count++] = machine_of(t, i);
     }
 }
 
@@ -281,6 +294,11 @@ static bool read_tree(struct pd_rules *t)
                 (t->usable.len == 0 || t->usable.len == t->stores->count);
     for (size_t i = 1; good && i < t->stores->count; i++)
         good = t->stores->items[i - 1].u64 < t->stores->items[i].u64;
+    t->machines = value_get(t->tree, "machines");
+    if (good && t->machines != NULL)
+        good = is_list_of(t->machines, VALUE_NUMBER) && t->machines->count == t->stores->count;
+    for (size_t i = 0; good && t->machines != NULL && i < t->machines->count; i++)
+        good = t->machines->items[i].number >= 1 && t->machines->items[i].number <= (double)i + 1;
     if (good)
         t->items = must_calloc(rules->count, sizeof *t->items);
     for (; good && t->count < rules->count; t->count++)
@@ -326,8 +344,10 @@ void pd_rules_free(struct pd_rules *t)
 {
     if (t == NULL)
         return;
-    for (size_t i = 0; i < t->segment_count; i++)
+    for (size_t i = 0; i < t->segment_count; i++) {
         free(t->segments[i].forbidden);
+        free(t->segments[i].learns);
+    }
     for (struct pd_rule *rule = t->items; rule != NULL && rule < t->items + t->count; rule++) {
         for (size_t i = 0; i < rule->gap_keys; i++)
             buf_free(&rule->gaps[i]);
@@ -394,12 +414,13 @@ static int count_learners(const struct pd_rules *t, const struct pd_segment *s,
 {
     if (s->learners != PD_ALL_LEARNERS)
         return s->learners;
-    size_t stores = s->learner_stores;
+    size_t machines = s->learner_machines;
     int room = PD_REPLICAS_MAX - (s->voters >= 0 ? s->voters : (int)r->replicas);
-    for (size_t i = 0; stores > 0 && i < r->peer_count; i++)
-        stores -=
-            !r->peers[i].learner && can_serve(t, s, column_of(t, r->peers[i].store), PD_AS_LEARNER);
-    return (int)stores < room ? (int)stores : room;
+    for (size_t i = 0; machines > 0 && i < r->peer_count; i++) {
+        size_t column = column_of(t, r->peers[i].store);
+        machines -= !r->peers[i].learner && column != ABSENT && s->learns[machine_of(t, column)];
+    }
+    return (int)machines < room ? (int)machines : room;
 }
 
 static void find_violations(const struct pd_rules *t, const struct pd_segment *s,

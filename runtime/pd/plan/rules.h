@@ -8,7 +8,8 @@
  * The row !pd|rules is a packed map (base/value.h): `digest`; `stores`, their ids in ascending order; `values`, for
  * each limited label its value on each store; and `rules`, in which a rule comes after those whose scopes contain its
  * scope. kv.TableRule in hard.lua lists the fields of a rule. A table that needs a later cluster version than
- * PD_VERSION_RULES has its `version`, and `usable`: a byte for each store, 0 if it drains or is lost.
+ * PD_VERSION_RULES has its `version`, and `usable`: a byte for each store, 0 if it drains or is lost. If stores share
+ * machines (machines.h), `machines` has for each store the column of the first one on its machine, from 1.
  *
  * A scope is [from, to) without its `gaps`. These are pairs of keys in ascending order, each written as
  *
@@ -31,7 +32,7 @@ enum {
 
 enum {
     PD_RULES_LABELS_MAX = 32,             /* items of `values` */
-    PD_ALL_LEARNERS = PD_REPLICAS_MAX + 1 /* one on each usable and allowed store without a voter */
+    PD_ALL_LEARNERS = PD_REPLICAS_MAX + 1 /* one on each allowed machine without a voter */
 };
 
 enum pd_duty { PD_AS_VOTER, PD_AS_LEARNER, PD_AS_LEADER, PD_DUTIES };
@@ -60,7 +61,9 @@ struct pd_segment {
     uint8_t max_per[PD_RULES_LABELS_MAX];
     const struct pd_rule *minimum;  /* the rule whose `min_per` counts; NULL: none */
     uint8_t needs[PD_REPLICAS_MAX]; /* its minimums, as far as there are stores for them */
-    size_t learner_stores;          /* that are usable and allowed; only with PD_ALL_LEARNERS */
+    /* Only with PD_ALL_LEARNERS: which machines have a usable and allowed store, by their first column, and how many. */
+    bool *learns;
+    size_t learner_machines;
 };
 
 /* Never changes after pd_rules_read(). Functions that take a pointer to it accept NULL for "no rules". */
@@ -69,9 +72,9 @@ struct pd_rules {
     uint64_t id;     /* hash of the row; not 0 */
     uint64_t digest; /* of the files and parameters from which it was made */
     struct value *tree;
-    uint32_t version; /* of the cluster, at least */
-    const struct value *stores, *values;
-    struct bytes usable; /* empty: all are */
+    uint32_t version;                               /* of the cluster, at least */
+    const struct value *stores, *values, *machines; /* `machines` NULL: each store has its own */
+    struct bytes usable;                            /* empty: all are */
     struct pd_rule *items;
     struct pd_segment *segments; /* in the order of their keys; the first one begins at "" */
     size_t count, segment_count;

@@ -5,6 +5,7 @@
 
 #include "base/map.h"
 #include "base/must.h"
+#include "pd/machines.h"
 #include "region/meta.h"
 
 static const char *const names[PD_LOSS_UNKNOWN] = { "nothing", "store", "host", "zone" };
@@ -26,7 +27,7 @@ static bool fail_together(const struct pd_store_view *a, const struct pd_store_v
                           enum pd_loss loss)
 {
     if (loss == PD_LOSS_STORE)
-        return a == b;
+        return pd_machine_of(a) == pd_machine_of(b);
     const char *key = loss == PD_LOSS_HOST && *label_of(a, "host") != '\0' ? "host" : "zone";
     return strcmp(label_of(a, key), label_of(b, key)) == 0 &&
            (loss == PD_LOSS_ZONE || strcmp(label_of(a, "host"), label_of(b, "host")) == 0);

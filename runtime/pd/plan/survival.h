@@ -4,7 +4,7 @@
  *   survives              zone    zone        store   nothing          "host" for a a b on three hosts
  *
  * Stores without the label "zone" may all be in one zone. Those without "host" may share a host with all others of
- * their zone. */
+ * their zone. The stores of one machine (machines.h) count as one store. */
 #pragma once
 
 #include "base/value.h"
