@@ -58,6 +58,11 @@ says 'machine'
 run 0 "$f" store drain 1 --wait
 run 0 "$f" store undrain _machine=1
 until_does "$f" region check
+run 0 "$f" store set _machine=1 maintenance=1h -o raw
+run 0 test "$(grep -c maintenance <<<"$out")" = 2
+run 0 "$f" store unset _machine=1 maintenance
+run 1 "$f" store set _machine=99 maintenance=1h
+errs 'no store has the label'
 
 case_of 'a store that fails is started again'
 first_process=$(process_of "$tmp/data")

@@ -45,6 +45,27 @@ local function list(cli)
   return code
 end
 
+--- Runs `store set` or `store unset`.
+---@param cli kv.Cli
+---@param word string  an id or a label
+---@param flags table
+---@param is_dry_run boolean?
+---@return integer exit_code
+local function set_flags(cli, word, flags, is_dry_run)
+  local given, rows = drain.arguments(cli, word), {}
+  if given.id then return dry_run.run_or_preview(cli, 'store.set', { id = given.id, flags = flags }, is_dry_run) end
+  if is_dry_run then cli.usage '--dry-run needs the id of one store' end
+  local name, value = word:match '([^=]*)=(.*)'
+  for _, one in ipairs(cli.call 'store.list') do
+    if one.state ~= 'removed' and one.state ~= 'gateway' and one.labels[name] == value then
+      rows[#rows + 1] = cli.call('store.set', { id = one.id, flags = flags })
+    end
+  end
+  if not rows[1] then cli.fail(cli.NO, 'no store has the label %s: see flotilla store list', word) end
+  cli.show(rows)
+  return cli.OK
+end
+
 --- Compacts a store, waits for the end, and adds its sizes to `rows`.
 ---@param cli kv.Cli
 ---@param id any
@@ -126,25 +147,24 @@ Without a PD leader the command fails, but still shows which stores the node is 
     args = { store, { name = 'flags', type = 'table', required = true, doc = 'values by name; an empty text unsets a flag' } },
     command = {
       {
-        arguments = 'ID NAME=VALUE...', options = { dry_run.option }, summary = 'set flags of a store, which placement obeys',
+        arguments = 'STORE NAME=VALUE...', options = { dry_run.option }, summary = 'set flags of a store, which placement obeys',
         detail = [[
 leaders=false   the store leads no region that another store can lead
 weight=2        it gets twice the replicas and leaders of a store with the default, 1
 maintenance=2h  for that time it gets no leaders and no new replicas, and may be down without being replaced
 Any other name is a flag of your own, which rules see as store.flags.NAME. Flags last until they are unset.
+STORE is an id, or a label for all stores that have it now.
 ]],
-        examples = { 'flotilla store set 3 maintenance=2h', 'flotilla store set 4 weight=2 tier=ssd' },
-        run = function(cli, arguments, rest)
-          return dry_run.run_or_preview(cli, 'store.set', { id = arguments.id, flags = cli.named(rest) }, arguments.dry_run)
-        end,
+        examples = { 'flotilla store set 3 maintenance=2h', 'flotilla store set zone=b weight=2 tier=ssd' },
+        run = function(cli, given, words) return set_flags(cli, words[1], cli.named { unpack(words, 2) }, given.dry_run) end,
       },
       {
-        name = 'store unset', arguments = 'ID NAME...', options = { dry_run.option }, summary = 'remove flags of a store',
+        name = 'store unset', arguments = 'STORE NAME...', options = { dry_run.option }, summary = 'remove flags of a store',
         examples = { 'flotilla store unset 3 maintenance' },
-        run = function(cli, arguments, rest)
+        run = function(cli, given, words)
           local flags = {}
-          for _, name in ipairs(rest) do flags[name] = '' end
-          return dry_run.run_or_preview(cli, 'store.set', { id = arguments.id, flags = flags }, arguments.dry_run)
+          for i = 2, #words do flags[words[i]] = '' end
+          return set_flags(cli, words[1], flags, given.dry_run)
         end,
       },
     },
