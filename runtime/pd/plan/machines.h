@@ -18,7 +18,7 @@ const struct pd_peer_view *pd_machine_find_peer(const struct pd_view *view,
                                                 const struct pd_region_view *region, uint64_t store,
                                                 uint64_t leaving);
 /* A leader cannot become a learner. If no other voter can lead, its replacement votes beside it for a moment. On one
- * machine that is allowed only in a region with so few voters that it does not survive the loss of the machine anyway. */
+ * machine that is allowed only in a region with so few voters that it does not survive the loss of that machine. */
 bool pd_machine_may_vote_twice(const struct pd_region_view *region);
 
 /* Counts the distinct machines of some stores. {0} is empty. */

@@ -61,7 +61,7 @@ struct pd_segment {
     uint8_t max_per[PD_RULES_LABELS_MAX];
     const struct pd_rule *minimum;  /* the rule whose `min_per` counts; NULL: none */
     uint8_t needs[PD_REPLICAS_MAX]; /* its minimums, as far as there are stores for them */
-    /* Only with PD_ALL_LEARNERS: which machines have a usable and allowed store, by their first column, and how many. */
+    /* Only with PD_ALL_LEARNERS: which machines, by their first column, have an allowed store, and how many. */
     bool *learns;
     size_t learner_machines;
 };
