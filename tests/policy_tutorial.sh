@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Executes the tutorial of docs/policies.md.
+# Executes docs/guides/placement.md.
 set -uo pipefail
 cd "$(dirname "$0")/.." || exit 2
 # shellcheck source=../scripts/lib.sh
@@ -7,7 +7,7 @@ cd "$(dirname "$0")/.." || exit 2
 need_program
 # shellcheck source=tutorial-lib.sh
 . tests/tutorial-lib.sh
-run_tutorial docs/reference/policies.md 10
+run_tutorial docs/guides/placement.md 16
 
 # The README shows a rule with its spec.
 for file in rules/eu.lua spec/eu_spec.lua; do sed -n "\|^-- $file|,/^\`/ { /^\`/!p }" "$root/README.md" >"policy/$file"; done
