@@ -299,11 +299,12 @@ run 0 "$f" backup create "$tmp/bulk"
 sed 's/"value_text":"[0-9]*"/"value_text":"new"/' "$tmp/bulk.rows" >"$tmp/new.rows"
 cluster_gateway 9
 until_does "$f" -e "127.0.0.1:${cluster_ports[9]}" kv scan
-# Set `begin` to the end of the first block with many rows. A block has a header of 36 bytes, with the uncompressed size
-# of its content at offset 20, and the stored size at offset 24.
+# Set `begin` to the end of the first blocks, which have more rows than one request of a restore. A block has a header
+# of 36 bytes, with the uncompressed size of its content at offset 20, and the stored size at offset 24.
 begin=0 size=0
-while [ $size -lt 500000 ]; do
-    size=$(od -An -tu4 -j$((begin + 20)) -N4 "$tmp/bulk")
+while [ $size -lt 750000 ]; do
+    content=$(od -An -tu4 -j$((begin + 20)) -N4 "$tmp/bulk") || die 'the backup has too few rows'
+    size=$((size + content))
     begin=$((begin + 36 + $(od -An -tu8 -j$((begin + 24)) -N8 "$tmp/bulk")))
 done
 { head -c $begin "$tmp/bulk" && read -r <"$tmp/go" && tail -c +$((begin + 1)) "$tmp/bulk"; } |
