@@ -105,4 +105,19 @@ for ((tries = 0; tries < 20; tries++)); do
 done
 until_says v "$f" kv get k
 run 0 node_stop
+
+case_of 'the disk of the first store is replaced'
+config 2 "$tmp/new"
+run 0 "$f" init --config "$tmp/node.lua"
+node_start || die 'the first store did not start beside a new one'
+until_does has_ready_lines 2
+until_does "$f" store drain 1 --wait
+run 0 node_stop
+rm -r "$tmp/data"
+run 0 "$f" init --config "$tmp/node.lua"
+says "prepared $tmp/data"
+node_start || die 'the machine did not start with an empty first directory'
+until_does has_ready_lines 2
+until_says v "$f" -e "127.0.0.1:$port" kv get k
+run 0 node_stop
 finish

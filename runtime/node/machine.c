@@ -31,9 +31,8 @@ struct machine {
     const struct config *config;
     const char *commit;
     struct env *env;                 /* only during with_directories() */
-    uint64_t id;                     /* 0: no directory is prepared */
+    uint64_t id;                     /* 0: no directory has a store */
     const struct directory *example; /* the first one with a store; NULL: none */
-    bool first_is_new;               /* this process has created the first store */
     unsigned index;                  /* of the store for prepare_store(), which sets `store` */
     struct config store;
     struct directory directories[CONFIG_MACHINE_STORES_MAX];
@@ -65,33 +64,32 @@ static void read_directory(struct machine *m, unsigned index)
     buf_free(&text);
     if (ident_read(m->env, path_in(d->path, "IDENT", path), &d->ident, &ignored) != ERR_OK)
         d->ident.store_id = 0;
-    m->id = m->id != 0 ? m->id : d->machine;
     m->example = m->example == NULL && d->ident.store_id != 0 ? d : m->example;
 }
 
-static bool is_foreign(const struct machine *m, const struct directory *d)
+/* The first store has no file MACHINE until `init` prepares further ones. 0: another store without that file. */
+static uint64_t machine_of(const struct machine *m, const struct directory *d)
 {
-    if (d->ident.store_id != 0 &&
-        memcmp(d->ident.cluster_id, m->example->ident.cluster_id, STORAGE_CLUSTER_ID) != 0)
-        return true;
-    if (d->machine != 0 || d->ident.store_id == 0)
-        return d->machine != 0 && d->machine != m->id;
-    return d != m->directories || (m->id != 0 && m->id != d->ident.store_id && !m->first_is_new);
+    return d->machine == 0 && d == m->directories ? d->ident.store_id : d->machine;
 }
 
 static err_t read_directories(struct machine *m, struct err *e)
 {
-    m->id = 0;
     m->example = NULL;
     for (unsigned i = 0; i < m->config->machine.stores; i++)
         read_directory(m, i);
-    for (unsigned i = 0; i < m->config->machine.stores; i++)
-        if (is_foreign(m, &m->directories[i]))
+    m->id = m->example != NULL ? machine_of(m, m->example) : 0;
+    for (struct directory *d = m->directories; d < m->directories + m->config->machine.stores; d++)
+        if (d->ident.store_id == 0)
+            d->machine =
+                d->machine == m->id ? m->id : 0; /* else it was prepared for other stores */
+        else if (m->id == 0 || machine_of(m, d) != m->id ||
+                 memcmp(d->ident.cluster_id, m->example->ident.cluster_id, STORAGE_CLUSTER_ID) != 0)
             return err_set(e, ERR_FAILED_PRECONDITION,
-                           "\"%s\" was not made together with the other directories of this "
-                           "machine, and may have replicas of the same regions, or belong to "
-                           "another cluster: choose an empty directory, and run flotilla init",
-                           m->directories[i].path);
+                           "the store in \"%s\" was not made together with \"%s\", and may have "
+                           "replicas of the same regions, or belong to another cluster: replace "
+                           "the wrong one by an empty directory, and run flotilla init",
+                           d->path, (d == m->example ? m->directories : m->example)->path);
     return ERR_OK;
 }
 
@@ -123,7 +121,7 @@ static int with_directories(struct machine *m, err_t (*step)(struct machine *m, 
 static err_t prepare_directories(struct machine *m, struct err *e)
 {
     char path[PATH_BYTES], text[24];
-    snprintf(text, sizeof text, "%llu\n", ID(m->id != 0 ? m->id : m->directories->ident.store_id));
+    snprintf(text, sizeof text, "%llu\n", ID(m->id));
     err_t rc = ERR_OK;
     for (unsigned i = 0; rc == ERR_OK && i < m->config->machine.stores; i++) {
         const struct directory *d = &m->directories[i];
@@ -131,35 +129,6 @@ static err_t prepare_directories(struct machine *m, struct err *e)
             rc = env_write_file(m->env, path_in(d->path, "MACHINE", path), BYTES(text), e);
     }
     return rc;
-}
-
-/* Gives a new store the cluster's authority, with which it makes its own certificate. */
-static err_t copy_authority(struct machine *m, struct err *e)
-{
-    struct tls_directory from, to;
-    struct tls_pair authority = { 0 };
-    bool has_one = false;
-    tls_directory_paths(m->example->path, &from);
-    tls_directory_paths(m->store.data_dir, &to);
-    err_t rc = tls_directory_has_authority(m->env, &from, &has_one, e);
-    if (rc != ERR_OK || !has_one || config_has_tls(&m->store))
-        return rc;
-    rc = tls_directory_authority(m->env, &from, &authority, e);
-    if (rc == ERR_OK)
-        rc = tls_directory_save(m->env, &to, buf_bytes(&authority.certificate),
-                                buf_bytes(&authority.key), /* node */ BYTES(""), e);
-    tls_pair_free(&authority);
-    return rc;
-}
-
-static err_t prepare_return(struct machine *m, struct err *e)
-{
-    config_machine_store(m->config, 0, &m->store);
-    m->store.join_token[0] = '\0';
-    m->store.member.joins = true;
-    memcpy(m->store.member.cluster_id, m->example->ident.cluster_id, STORAGE_CLUSTER_ID);
-    err_t rc = node_init_make_directories(m->env, m->store.data_dir, e);
-    return rc == ERR_OK ? copy_authority(m, e) : rc;
 }
 
 int node_machine_init(const struct config *config, FILE *out)
@@ -172,17 +141,14 @@ int node_machine_init(const struct config *config, FILE *out)
     bool is_complete = true;
     for (unsigned i = 0; i < config->machine.stores; i++)
         is_complete = is_complete && m->directories[i].machine != 0;
-    m->first_is_new = m->directories->ident.store_id == 0;
     config_machine_store(config, 0, &m->store);
-    /* A machine that still has another store is not empty: its first store returns to that cluster. */
-    if (code == NODE_EXIT_CLEAN && config->init.if_safe && m->first_is_new && m->example != NULL)
-        code = with_directories(m, prepare_return);
-    if (code == NODE_EXIT_CLEAN && (m->first_is_new || is_complete))
+    if (code == NODE_EXIT_CLEAN &&
+        (m->example == NULL || (is_complete && m->example == m->directories)))
         code = node_init_main(&m->store, out); /* it refuses a store that exists */
     if (code == NODE_EXIT_CLEAN)
         code = with_directories(m, prepare_directories);
-    for (unsigned i = 1; code == NODE_EXIT_CLEAN && i < config->machine.stores; i++)
-        if (m->directories[i].machine == 0)
+    for (unsigned i = 0; code == NODE_EXIT_CLEAN && i < config->machine.stores; i++)
+        if (machine_of(m, &m->directories[i]) == 0)
             fprintf(out, "prepared %s: its store joins the cluster at the next start\n",
                     m->directories[i].path);
     free(m);
@@ -216,7 +182,7 @@ static err_t check_complete(struct machine *m, struct err *e)
     struct err ignored = { 0 }; /* the store reports a damaged file */
     unsigned empty = 0, left_out = 0;
     uint64_t last = 0;
-    if (m->id == 0 || m->example == NULL)
+    if (m->example == NULL || m->example->machine == 0)
         return err_set(e, ERR_NOT_FOUND,
                        "\"%s\" is not prepared for machine.stores = %u: mount its disk, or run "
                        "flotilla init, which keeps the stores that exist",
@@ -240,12 +206,42 @@ static err_t check_complete(struct machine *m, struct err *e)
                    m->config->machine.stores, ID(last), ID(last), ID(last));
 }
 
+/* Gives a new store the cluster's authority, with which it makes its own certificate. */
+static err_t copy_authority(const struct machine *m, struct err *e)
+{
+    struct tls_directory from, to;
+    struct tls_pair authority = { 0 };
+    bool has_one = false;
+    tls_directory_paths(m->example->path, &from);
+    tls_directory_paths(m->store.data_dir, &to);
+    err_t rc = tls_directory_has_authority(m->env, &from, &has_one, e);
+    if (rc != ERR_OK || !has_one || config_has_tls(&m->store))
+        return rc;
+    rc = tls_directory_authority(m->env, &from, &authority, e);
+    if (rc == ERR_OK)
+        rc = tls_directory_save(m->env, &to, buf_bytes(&authority.certificate),
+                                buf_bytes(&authority.key), /* node */ BYTES(""), e);
+    tls_pair_free(&authority);
+    return rc;
+}
+
+/* While the first directory is empty, a new store asks another one of the machine for the cluster. */
+static void join_through_example(struct machine *m)
+{
+    struct config other, *c = &m->store;
+    config_machine_store(m->config, (unsigned)(m->example - m->directories), &other);
+    snprintf(c->cluster.join, sizeof c->cluster.join, "%s",
+             other.advertise_address[0] != '\0' ? other.advertise_address : other.address);
+    c->cluster.count = 0;
+    c->join_token[0] = '\0';
+}
+
 /* Sets m->store to the config with which the store m->index runs, or joins. */
 static err_t prepare_store(struct machine *m, struct err *e)
 {
     const struct directory *d = &m->directories[m->index];
     struct config *c = &m->store;
-    if (d->machine == 0 || m->example == NULL)
+    if (d->machine == 0)
         return err_set(e, ERR_NOT_FOUND,
                        "\"%s\" has no store of this machine: mount its disk, or make a new store "
                        "with flotilla init; then send SIGHUP (systemctl reload)",
@@ -259,7 +255,9 @@ static err_t prepare_store(struct machine *m, struct err *e)
     if (d->ident.store_id != 0)
         snprintf(c->member.name, sizeof c->member.name, "%llu", ID(d->ident.store_id));
     /* a store with a damaged IDENT starts, and reports that */
-    c->member.joins = m->index > 0 && node_init_check(m->env, d->path, NULL) == ERR_OK;
+    c->member.joins = node_init_check(m->env, d->path, NULL) == ERR_OK;
+    if (c->member.joins && m->example != m->directories)
+        join_through_example(m);
     memcpy(c->member.cluster_id, m->example->ident.cluster_id, STORAGE_CLUSTER_ID);
     return c->member.joins ? copy_authority(m, e) : ERR_OK;
 }

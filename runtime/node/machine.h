@@ -1,5 +1,5 @@
 /* `flotilla init` and `flotilla start` for the stores of a machine (config/machine.h). With one store they are those of
- * main.h. A directory of a further store has three states:
+ * main.h. `init` makes the first store of an empty machine. Any other directory has three states:
  *
  *   missing --init--> prepared: it has the file MACHINE --start: joins the cluster--> a store: it also has IDENT
  *
