@@ -104,6 +104,33 @@ describe('machines with several stores', function()
     assert_apart(3)
   end)
 
+  it('stay apart under random moves, drains and power cuts', function()
+    start 'abcabcdd'
+    local state, is_down = tonumber(os.getenv 'SEED') or 1, {}
+    local function random(n)
+      state = state * 48271 % 2147483647
+      return state % n + 1
+    end
+    for _ = 1, 30 do
+      local store, regions, kind = random(8), c:regions(), random(5)
+      local region = regions[random(#regions)]
+      if kind == 1 and (is_down[store] or not next(is_down)) then
+        c[is_down[store] and 'start' or 'kill'](c, store)
+        is_down[store] = not is_down[store] or nil
+      elseif kind <= 3 then
+        pcall(c.ask, c, kind == 2 and 'store.drain' or 'store.serve', { id = store })
+      else -- most of these are refused
+        pcall(c.ask, c, 'region.move', { id = region.id, from = region.peers[random(#region.peers)].store, to = store, force = true })
+      end
+      local ends = c:now() + random(20) / 10
+      watch_majorities(function() return c:now() > ends end)
+    end
+    for store in pairs(is_down) do c:start(store) end
+    for store = 1, 8 do pcall(c.ask, c, 'store.serve', { id = store }) end
+    c:settle()
+    assert_apart(3)
+  end)
+
   it("give each further machine one learner for learners = 'all'", function()
     start 'abcabcdd'
     c:script('rules/copies.lua', "return { scope = { prefix = 'user0001' }, learners = 'all' }")
