@@ -731,6 +731,7 @@ static void randomize_limits(struct machine *m)
     limits_draw_procedures(&p, config);
     m->stretch_rows = (uint32_t)limits_random(&p, 1, 8);
     m->stretch_bytes = (uint32_t)limits_random(&p, 64, 2048);
+    config->redis.timeout_ms = (uint32_t)limits_random(&p, 1000, 30000);
 }
 
 void sim_cluster_give_time(struct sim_cluster *c)
