@@ -124,6 +124,8 @@ static struct pd_heartbeat read_heartbeat(struct line *l)
                               .sync_ms = number(l, "sync_ms"),
                               .version = STORAGE_VERSION,
                               .min_version = STORAGE_VERSION };
+    if (h.capacity == 0) /* not reported yet; a real store would do so within seconds */
+        h.capacity = h.available = UINT64_C(1) << 40;
     copy_text(l, "address", text(l, "address"), h.store.address, sizeof h.store.address);
     for (size_t i = 0; i < labels->count && check(l, "labels", i < PD_LABELS_MAX); i++) {
         struct pd_store_label *label = &h.store.labels[h.store.label_count++];
