@@ -107,7 +107,8 @@ class Container:
 
     def run(self, *argv: str) -> "subprocess.CompletedProcess[str]":
         return subprocess.run(
-            self.inside(list(argv)), env=self.variables, capture_output=True, text=True, timeout=120
+            self.inside(list(argv)), env=self.variables, input="", capture_output=True, text=True,
+            timeout=120
         )
 
     def ask(self, *words: str) -> Any:
@@ -337,10 +338,32 @@ def kubernetes() -> None:
     )
     first.ask("store", "remove", "1")
     wait_until_whole(first)
+    lost = ",".join(str(i) for i, s in stores(first).items() if second.name not in s["address"])
     third.stop()  # the new store is needed for the majority now
     has_all_writes()
+
+    print("two volumes are lost: the empty pods join after flotilla recover")
     first.stop()
-    second.stop()
+    for c in (first, third):
+        shutil.rmtree(c.volume)
+    second.stop()  # it must not answer as a leader that has not noticed the loss yet
+    for c in pods:
+        c.start()
+    second.wait_for("ready: ")
+    certs = str(TMP / "ben")
+    assert second.run("flotilla", "cert", "user", "/run/flotilla/ca", certs).returncode == 0
+
+    def recovers() -> bool:
+        command = ("flotilla", "--certs", certs, "recover", "--lost", lost)
+        plan = re.search(r"This is plan (\w+)", second.run(*command).stderr)
+        return plan is not None and second.run(*command, "--yes", plan[1]).returncode == 0
+
+    until("the recovery", lambda: first.has_store() or recovers())
+    ready(*pods)
+    wait_until_whole(second)
+    has_all_writes()
+    for c in pods:
+        c.stop()
 
 
 # ---- Compose ----
