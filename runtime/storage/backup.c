@@ -195,6 +195,7 @@ static err_t read_part(const struct storage_backup *backup, const struct range *
     ops->iter_close(iter);
     err_t cursor_rc = cursor_close(&lookup, rc == ERR_OK ? e : NULL);
     buf_free(&resume_key);
+    store_pace_end(&pace, ENV_SLOWDOWN_MAX);
     return rc == ERR_OK ? cursor_rc : rc;
 }
 

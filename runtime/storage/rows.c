@@ -26,7 +26,7 @@ struct row {
 /* ---- Exporting ---- */
 
 struct storage_export {
-    struct env_pace pace; /* each call begins with a copy */
+    struct storage *store;
     const struct engine_ops *ops;
     struct range range;
     struct engine_iter *iters[RANGE_PARTS];
@@ -41,7 +41,7 @@ err_t storage_export_open(struct storage *store, const struct storage_range *ran
 {
     struct storage_export *export = must_calloc(1, sizeof *export);
     export->ops = store->ops;
-    export->pace = store_pace(store);
+    export->store = store;
     digest_begin(&export->digest);
     err_t rc = storage_health(store, e);
     if (rc == ERR_OK)
@@ -120,7 +120,7 @@ err_t storage_export_next(struct storage_export *export, size_t max_bytes, struc
                           bool *end, struct err *e)
 {
     size_t before = out->len;
-    struct env_pace pace = export->pace;
+    struct env_pace pace = store_pace(export->store);
     bool ended = false;
     err_t rc = ERR_OK;
     for (;;) {
@@ -141,6 +141,7 @@ err_t storage_export_next(struct storage_export *export, size_t max_bytes, struc
             break;
         }
     }
+    store_pace_end(&pace, ENV_SLOWDOWN_URGENT);
     if (rc != ERR_OK) {
         out->len = before;
         return rc;
@@ -191,6 +192,13 @@ static struct row_writer row_writer_begin(struct storage *store, uint64_t region
                                 .region = region,
                                 .pace = store_pace(store),
                                 .batch = store->ops->batch_new(store->engine) };
+}
+
+static void row_writer_end(struct row_writer *writer)
+{
+    writer->store->ops->batch_free(writer->batch);
+    buf_free(&writer->cas_keys);
+    store_pace_end(&writer->pace, ENV_SLOWDOWN_URGENT);
 }
 
 /* Counts a row that was added to the batch. Returns true if the batch is full. */
@@ -281,7 +289,7 @@ err_t storage_delete_range(struct storage *store, const struct storage_range *ra
     }
     buf_free(&from);
     range_free(&parts);
-    store->ops->batch_free(writer.batch);
+    row_writer_end(&writer);
     return rc == ERR_OK || err_is_shortage(rc) ? rc : store_fail(store, rc, e);
 }
 
@@ -318,7 +326,7 @@ err_t storage_trim_history(struct storage *store, uint32_t ns, uint64_t stamp, s
     ops->iter_close(iter);
     if (rc == ERR_OK)
         rc = row_writer_flush(&writer, e);
-    ops->batch_free(writer.batch);
+    row_writer_end(&writer);
     return rc;
 }
 
@@ -411,8 +419,7 @@ err_t storage_import(struct storage *store, const struct storage_range *range, s
     }
     if (rc == ERR_OK)
         rc = row_writer_flush(&writer, e);
-    store->ops->batch_free(writer.batch);
-    buf_free(&writer.cas_keys);
+    row_writer_end(&writer);
     return rc;
 }
 

@@ -5,6 +5,7 @@
 #include "mvcc/mvcc.h"
 #include "range.h"
 #include "testing/fixture.h"
+#include "storage/backup.h"
 #include "store_int.h"
 #include "uv/world.h"
 
@@ -723,6 +724,46 @@ TEST(d25_a_snapshot_is_installed_completely_after_any_crash)
     for (unsigned i = 0; i < 3; i++)
         buf_free(&snapshot.rows[i]);
     fixture_free(&from);
+}
+
+/* Returns true if background work was counted since the last call. Only counted work pauses. */
+static bool has_worked(struct storage *store)
+{
+    return atomic_exchange(&storage_budget(store)->worked_ns, 0) > 0;
+}
+
+/* A part of a snapshot or a backup may be a single large row. */
+TEST(background_work_on_a_single_row_is_paced)
+{
+    static const uint8_t value[64 << 10];
+    struct subject subject = subject_new(/* rocks */ true, 1);
+    struct storage *store = subject.store;
+    struct storage_range all = { .end_unbounded = true, .region = 1 };
+    struct buf rows = { 0 }, after = { 0 };
+    struct storage_export *export;
+    struct storage_size size;
+    struct err e = { 0 };
+    bool end;
+    CHECK_OK(storage_put_raw(store, 1, BYTES("k"), bytes_from(value, sizeof value), &e), e);
+    struct storage_backup *backup = storage_backup_open(store);
+    CHECK_OK(storage_backup_read(backup, &all, /* max_bytes */ 1, &rows, &after, &e), e);
+    storage_backup_close(backup);
+    CHECK(has_worked(store));
+    CHECK_OK(storage_measure(store, &all, &size, &e), e);
+    CHECK(has_worked(store));
+    buf_clear(&rows);
+    CHECK_OK(storage_export_open(store, &all, &export, &e), e);
+    CHECK_OK(storage_export_next(export, /* max_bytes */ 1, &rows, &end, &e), e);
+    storage_export_close(export);
+    CHECK(has_worked(store));
+    CHECK_OK(storage_delete_range(store, &all, &e), e);
+    CHECK(has_worked(store));
+    CHECK_OK(storage_import(store, &all, buf_bytes(&rows), &e), e);
+    CHECK(has_worked(store));
+    storage_size_free(&size);
+    buf_free(&rows);
+    buf_free(&after);
+    subject_free(&subject);
 }
 
 TEST_MAIN()

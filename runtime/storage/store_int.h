@@ -204,5 +204,7 @@ MUST_USE err_t store_namespace_check(const struct storage *store, uint32_t ns, s
 
 /* ---- store_space.c ---- */
 
-/* Begins a piece of background work in the calling thread. */
+/* Begin and end a piece of background work in the calling thread. The end counts the last slice of env_pace() and
+ * pauses for it: many pieces are shorter than one slice. */
 struct env_pace store_pace(struct storage *store);
+void store_pace_end(struct env_pace *pace, unsigned most);

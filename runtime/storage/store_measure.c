@@ -206,6 +206,7 @@ static err_t measure_rows(struct storage *store, const struct range *range, stru
     }
     reader_close(&reader);
     buf_free(&key);
+    store_pace_end(&pace, ENV_SLOWDOWN_MAX);
     return rc;
 }
 

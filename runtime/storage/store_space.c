@@ -34,7 +34,14 @@ struct env_budget *storage_budget(struct storage *store)
 
 struct env_pace store_pace(struct storage *store)
 {
-    return env_pace_begin(store->env, storage_budget(store));
+    struct env_pace pace = env_pace_begin(store->env, storage_budget(store));
+    env_pace(&pace, /* row_bytes */ 0, /* most */ 1); /* so that reading the first row counts */
+    return pace;
+}
+
+void store_pace_end(struct env_pace *pace, unsigned most)
+{
+    env_pace(pace, /* more than a slice */ UINT32_MAX, most);
 }
 
 void storage_release_history(struct storage *store, uint32_t ns, uint64_t stamp)
