@@ -87,7 +87,7 @@ static bool add_key(void *user, struct bytes key, bool raw, bool versioned)
         add_command(p, COMMAND_RAW_DELETE, key);
     if (versioned)
         add_command(p, COMMAND_PURGE, key);
-    return p->count + 2 <= p->count_max && p->bytes.len < BATCH_BYTES;
+    return p->count + 2 <= p->count_max && p->bytes.len < BATCH_BYTES / p->slowdown;
 }
 
 /* In the lane. */

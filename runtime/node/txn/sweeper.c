@@ -74,6 +74,7 @@ struct node_sweeper {
     uint64_t looked_at; /* env_now() */
     uint64_t now;       /* the stamp at the last tick */
     unsigned busy, lease_reads;
+    unsigned busy_behind; /* the part of `busy` that the slowdown limits */
     bool stopped;
 };
 
@@ -221,6 +222,7 @@ static struct task *task_new(struct range *r)
     t->slowdown = slowdown_of(r);
     r->busy = true;
     r->sweeper->busy++;
+    r->sweeper->busy_behind += r->is_behind;
     list_remove(&r->link);
     list_push_back(&r->sweeper->ranges, &r->link);
     return t;
@@ -248,6 +250,7 @@ static void task_end(struct task *t, bool succeeded)
     free(t);
     r->busy = false;
     s->busy--;
+    s->busy_behind -= r->is_behind;
     if (!succeeded)
         r->agenda.rescan = 0;
     if (!list_linked(&r->link))
@@ -418,7 +421,8 @@ static void work(struct range *r)
     const struct txn_limits *limits = s->txn->limits;
     size_t count = 0, bytes = 0;
     unsigned slowdown = slowdown_of(r);
-    if (r->is_behind && (env_timer_active(&s->pause) || s->busy * slowdown >= limits->sweep.busy))
+    if (r->is_behind &&
+        (env_timer_active(&s->pause) || s->busy_behind * slowdown >= limits->sweep.busy))
         return;
     while (count * slowdown < limits->sweep.batch_keys &&
            bytes * slowdown < limits->sweep.batch_bytes &&

@@ -1,0 +1,215 @@
+/* How the sweeper follows the governor. The test takes the place of the regions: region N has all of namespace N. */
+#include "sweeper.h"
+
+#include "base/codec.h"
+#include "base/duration.h"
+#include "base/hlc.h"
+#include "base/test.h"
+#include "region/background.h"
+#include "sim_world/world.h"
+#include "txn/step.h"
+#include "txn_int.h"
+
+enum { REGIONS = 2 };
+
+static struct {
+    struct sim_disk *disk;
+    struct sim_world *world;
+    struct storage_namespace namespaces[REGIONS];
+    struct pd_metadata metadata;
+    struct storage_ident ident;
+    struct node node;
+    struct node_txn txn;
+    struct node_sweeper *sweeper;
+    struct region_observer *observer;
+    struct region_write *writes[REGIONS + 1]; /* that run, by region */
+    unsigned slowdown;
+} t;
+
+#pragma GCC diagnostic ignored "-Wmissing-prototypes"
+#pragma GCC diagnostic ignored "-Wunused-parameter"
+
+uint64_t __wrap_region_hlc(const struct region_store *rs)
+{
+    return hlc_pack(env_now(t.node.env) / MS, 0);
+}
+
+void __wrap_region_each(struct region_store *rs,
+                        void (*each)(void *user, const struct region_info *info), void *user)
+{
+    for (uint32_t id = 1; id <= REGIONS; id++) {
+        uint8_t start[4], end[4];
+        store_u32_be(start, id);
+        store_u32_be(end, id + 1);
+        each(user, &(struct region_info){
+                       .id = id, .start = bytes_from(start, 4), .end = bytes_from(end, 4) });
+    }
+}
+
+bool __wrap_region_leads(const struct region_store *rs, uint64_t id, raft_term *term)
+{
+    return true;
+}
+
+void __wrap_region_observe(struct region_store *rs, struct region_observer *o)
+{
+    t.observer = o;
+}
+
+void __wrap_region_propose(struct region_store *rs, struct region_write *w)
+{
+    t.writes[w->commands->namespace_id] = w;
+}
+
+unsigned __wrap_region_background_slowdown(struct region_store *rs, unsigned most)
+{
+    return t.slowdown < most ? t.slowdown : most;
+}
+
+uint64_t __wrap_region_background_written(struct region_store *rs, const struct region_write *w,
+                                          unsigned slowdown)
+{
+    return 10 * MS;
+}
+
+const struct pd_metadata *__wrap_node_pd_client_metadata(const struct node_pd_client *a)
+{
+    return &t.metadata;
+}
+
+const struct storage_ident *__wrap_storage_ident(const struct storage *store)
+{
+    return &t.ident;
+}
+
+err_t __wrap_storage_scan(struct storage *store, const struct storage_scan *scan,
+                          err_t (*row)(void *user, struct bytes key, uint64_t version,
+                                       struct bytes value),
+                          void *user, bool *more, struct buf *next, struct err *e)
+{
+    *more = false;
+    return ERR_OK;
+}
+
+uint32_t __wrap_node_txn_history_s(const struct node_txn *txn, uint32_t ns)
+{
+    return 0;
+}
+
+void __wrap_txn_onsets_tick(struct node_txn *txn)
+{
+}
+
+static void begin(unsigned slowdown)
+{
+    memset(&t, 0, sizeof t);
+    t.slowdown = slowdown;
+    t.disk = sim_disk_new(1);
+    t.world = sim_world_new(1, t.disk);
+    for (uint32_t i = 0; i < REGIONS; i++)
+        t.namespaces[i] =
+            (struct storage_namespace){ .id = i + 1,
+                                        .mode = { .kind = MODE_TXN, .retention_s = 60 } };
+    t.metadata = (struct pd_metadata){ .namespaces = t.namespaces, .namespace_count = REGIONS };
+    t.node.env = sim_world_env(t.world);
+    t.txn = (struct node_txn){ .node = &t.node, .limits = &txn_limits_default };
+    t.sweeper = node_sweeper_new(&t.node, &t.txn);
+    sim_world_run_for(t.world, 2 * SECOND);
+}
+
+/* Ends the region's running sweep. Returns the number of its keys; 0: there is none. */
+static unsigned end_sweep(uint32_t region)
+{
+    struct region_write *w = t.writes[region];
+    struct txn_step step;
+    struct txn_op op;
+    unsigned keys = 0;
+    if (w == NULL)
+        return 0;
+    CHECK(txn_step_decode(w->commands->value, &step));
+    while (txn_take_op(&step.ops, &op))
+        keys++;
+    t.writes[region] = NULL;
+    w->hlc = __wrap_region_hlc(NULL);
+    w->done(w);
+    return keys;
+}
+
+static void end(void)
+{
+    node_sweeper_stop(t.sweeper);
+    for (uint32_t region = 1; region <= REGIONS; region++)
+        end_sweep(region);
+    node_sweeper_free(t.sweeper);
+    sim_world_close(t.world);
+    sim_disk_free(t.disk);
+}
+
+/* Lets keys expire, and waits until the sweeper has seen that. */
+static void expire(uint32_t region, uint32_t keys)
+{
+    uint64_t now = __wrap_region_hlc(NULL);
+    for (uint32_t key = 0; key < keys; key++) {
+        struct txn_change change = { .ns = region,
+                                     .key = bytes_from(&key, sizeof key),
+                                     .version = 1,
+                                     .stamp = now,
+                                     .due = now };
+        t.observer->changed(t.observer, region, &change);
+    }
+    sim_world_run_for(t.world, SECOND);
+}
+
+TEST(batches_shrink_with_the_slowdown_and_have_pauses_between_them)
+{
+    for (unsigned slowdown = 1; slowdown <= ENV_SLOWDOWN_MAX; slowdown *= 2) {
+        begin(slowdown);
+        expire(1, 2 * TXN_SWEEP_KEYS_MAX);
+        CHECK_EQ(end_sweep(1), TXN_SWEEP_KEYS_MAX / slowdown);
+        CHECK_EQ(end_sweep(1), 0);
+        sim_world_run_for(t.world, 20 * MS);
+        CHECK_EQ(end_sweep(1), TXN_SWEEP_KEYS_MAX / slowdown);
+        end();
+    }
+}
+
+TEST(batches_grow_with_each_minute_that_expiry_is_behind)
+{
+    begin(ENV_SLOWDOWN_MAX);
+    expire(1, 2 * TXN_SWEEP_KEYS_MAX);
+    sim_world_run_for(t.world, 4 * 60 * SECOND);
+    end_sweep(1);
+    sim_world_run_for(t.world, 20 * MS);
+    CHECK_EQ(end_sweep(1), TXN_SWEEP_KEYS_MAX / (ENV_SLOWDOWN_MAX - 4));
+    end();
+}
+
+TEST(range_that_is_behind_does_not_wait_for_the_small_sweeps_of_others)
+{
+    begin(ENV_SLOWDOWN_MAX);
+    expire(1, TXN_SWEEP_KEYS_MAX);
+    expire(2, 1);
+    for (int batch = 0; batch < ENV_SLOWDOWN_MAX; batch++) {
+        CHECK_EQ(end_sweep(1), TXN_SWEEP_KEYS_MAX / ENV_SLOWDOWN_MAX);
+        sim_world_run_for(t.world, 20 * MS);
+    }
+    CHECK_EQ(end_sweep(2), 1);
+    end();
+}
+
+TEST(ranges_that_are_behind_take_turns_at_the_greatest_slowdown)
+{
+    begin(ENV_SLOWDOWN_MAX);
+    expire(1, TXN_SWEEP_KEYS_MAX);
+    expire(2, TXN_SWEEP_KEYS_MAX);
+    end_sweep(1);
+    end_sweep(2);
+    for (uint32_t turn = 0; turn < 4; turn++) {
+        sim_world_run_for(t.world, 20 * MS);
+        CHECK_EQ(end_sweep(2 - turn % 2), 0);
+        CHECK(end_sweep(1 + turn % 2) > 0);
+    }
+    end();
+}
+
+TEST_MAIN()
