@@ -156,6 +156,7 @@ A [Redis command](redis.md) beyond a limit writes nothing, and its error names t
 ## Clusters
 
 No constant limits the number of stores or regions, or the amount of data.
+[Why Flotilla](../why-flotilla.md#how-it-has-been-tested) says which sizes have been tested.
 
 | what | at most |
 |---|---|

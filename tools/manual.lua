@@ -9,6 +9,7 @@
 --   docs/reference/configuration.md   config/schema.lua
 --   docs/reference/wire.md            the messages of clients in proto/*.proto
 --   docs/reference/redis.md           the commands that lua/redis declares
+--   docs/reference/limits.md          tools/limits.lua, with the constants of the sources
 local program, check = arg[1], arg[2] == '--check'
 local root = arg[0]:match('^(.*)/tools/[^/]*$') or '.'
 assert(program, 'usage: luajit tools/manual.lua PROGRAM [--check]')
@@ -132,8 +133,11 @@ end
 
 -- ---- Pages -------------------------------------------------------------------------------------------------------
 
+local function limits() return dofile(root .. '/tools/limits.lua')(root, read) end
+
+local pages = { ['command-line'] = commands, configuration = configuration, wire = messages, redis = redis, limits = limits }
 local stale = 0
-for page, make in pairs { ['command-line'] = commands, configuration = configuration, wire = messages, redis = redis } do
+for page, make in pairs(pages) do
   local path = ('%s/docs/reference/%s.md'):format(root, page)
   local text = read(path)
   local _, first = text:find '<!%-%- generated[^\n]*\n'
