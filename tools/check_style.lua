@@ -185,7 +185,7 @@ local private_words = {
   ['bor' .. 'der'] = 'boundary, or end key',
 }
 -- The files that may use such a word (Lua patterns): they keep, test or document an old name, or mean something else by
--- it. CHANGELOG.md may use each of these words.
+-- it.
 local exceptions = {
   ['gue' .. 'st'] = { '^bench/peers/' },
   ['wi' .. 'sh'] = { '^proto/', '^docs/reference/wire', '/cluster_changes%.c$', '^runtime/script/README', '/readable%.c$',
@@ -198,7 +198,7 @@ local exceptions = {
 
 local function is_exception(word, path)
   for _, place in ipairs(exceptions[word] or {}) do
-    if path:match(place) or path == 'CHANGELOG.md' then return true end
+    if path:match(place) then return true end
   end
   return false
 end
@@ -244,35 +244,67 @@ local function check_lines(file)
   end
 end
 
--- Every layer must have a README.md. The root of the project must have the files that this function lists.
+-- Every top-level folder and every layer must have a README.md. The root of the project must have the files that this
+-- function lists.
 local function check_readmes(files)
-  local have, layers = {}, {}
+  local have, folders = {}, {}
   for _, file in ipairs(files) do
     have[file.path] = true
-    local dir = file.path:match('^(runtime/[%w_]+)/') or file.path:match('^(sim/[%w_]+)/')
-    if not dir then
-      local top = file.path:match('^([%w_]+)/')
-      if top and (top == 'proto' or top == 'client' or top == 'cli' or top == 'fuzz' or top == 'bench') then dir = top end
+    for _, pattern in ipairs { '^([%w_]+)/', '^(runtime/[%w_]+)/', '^(sim/[%w_]+)/' } do
+      local dir = file.path:match(pattern)
+      if dir then folders[dir] = true end
     end
-    if dir then layers[dir] = true end
   end
-  for dir in pairs(layers) do
-    if not have[dir .. '/README.md'] then bad(dir .. '/README.md', 1, 'a layer has a README.md') end
+  for dir in pairs(folders) do
+    if not have[dir .. '/README.md'] then bad(dir .. '/README.md', 1, 'a top-level folder or a layer has a README.md') end
   end
   for _, path in ipairs { 'README.md', 'ARCHITECTURE.md', 'CONTRIBUTING.md', 'CHANGELOG.md', 'LICENSE' } do
     if not have[path] then bad(path, 1, 'is missing') end
   end
 end
 
--- Relative links in Markdown must lead to a file or folder.
+-- The index names every page of the manual, and the guides stay short enough to be read. The decisions have an index of
+-- their own.
+local guide_words_max = 15000
+local function check_manual(files)
+  local index, words = read 'docs/README.md' or '', 0
+  for _, file in ipairs(files) do
+    local page = file.path:match '^docs/(%l+/[^/]*%.md)$' or file.path:match '^docs/(%l[^/]*%.md)$'
+    local is_forward = file.text:match '^# [^\n]*\n\nThis page has moved'
+    if page and not is_forward and not index:find('(' .. page .. ')', 1, true) and not index:find('`docs/' .. page, 1, true) then
+      bad('docs/README.md', 1, ('does not name %s'):format(page))
+    end
+    if file.path:match '^docs/guides/' then words = words + select(2, file.text:gsub('%S+', '')) end
+  end
+  if words > guide_words_max then
+    bad('docs/guides', 1, ('%d words: more than %d: move details to docs/reference'):format(words, guide_words_max))
+  end
+end
+
+-- Returns the anchors of a page's headings, as a set.
+local known_anchors = {}
+local function anchors_of(text)
+  if known_anchors[text] then return known_anchors[text] end
+  local anchors = {}
+  known_anchors[text] = anchors
+  for heading in ('\n' .. text:gsub('\n```.-\n```', '')):gmatch '\n#+ ([^\n]*)' do
+    anchors[heading:lower():gsub('[^%w_ -]', ''):gsub(' ', '-')] = true
+  end
+  return anchors
+end
+
+-- Relative links in Markdown must lead to a file or folder, and to a heading if they name one.
 local function check_links(file)
   if not file.path:match('%.md$') then return end
   local dir = file.path:match('^(.*)/[^/]*$') or '.'
   for n, line in lines(file.text) do
-    for target in line:gmatch('%]%(([^)#%s]+)[^)]*%)') do
-      if not target:match('^%a+:') and not read(dir .. '/' .. target) then
+    for target, anchor in line:gmatch('%]%(([^)#%s]*)#?([^)%s]*)%)') do
+      local text = target == '' and file.text or read(dir .. '/' .. target)
+      if not target:match('^%a+:') and not text then
         local is_dir = os.execute(('test -d %q'):format(root .. '/' .. dir .. '/' .. target))
         if is_dir ~= 0 and is_dir ~= true then bad(file.path, n, ('link to "%s", which does not exist'):format(target)) end
+      elseif text and anchor ~= '' and not anchors_of(text)[anchor] then
+        bad(file.path, n, ('link to "%s#%s": there is no such heading'):format(target, anchor))
       end
     end
   end
@@ -421,6 +453,7 @@ for _, file in ipairs(files) do
   check_mutation_list(file)
 end
 check_readmes(files)
+check_manual(files)
 check_traps(files)
 check_faults()
 check_metrics(files)
