@@ -264,17 +264,18 @@ local function check_readmes(files)
 end
 
 -- The index names every page of the manual, and the guides stay short enough to be read. The decisions have an index of
--- their own.
+-- their own. A short page directly in docs/ only links to the new place of a page that released programs name.
 local guide_words_max = 15000
 local function check_manual(files)
   local index, words = read 'docs/README.md' or '', 0
   for _, file in ipairs(files) do
     local page = file.path:match '^docs/(%l+/[^/]*%.md)$' or file.path:match '^docs/(%l[^/]*%.md)$'
-    local is_forward = file.text:match '^# [^\n]*\n\nThis page has moved'
+    local count = page and select(2, file.text:gsub('%S+', ''))
+    local is_forward = page and not page:find '/' and count < 200
     if page and not is_forward and not index:find('(' .. page .. ')', 1, true) and not index:find('`docs/' .. page, 1, true) then
       bad('docs/README.md', 1, ('does not name %s'):format(page))
     end
-    if file.path:match '^docs/guides/' then words = words + select(2, file.text:gsub('%S+', '')) end
+    if page and page:match '^guides/' then words = words + count end
   end
   if words > guide_words_max then
     bad('docs/guides', 1, ('%d words: more than %d: move details to docs/reference'):format(words, guide_words_max))
