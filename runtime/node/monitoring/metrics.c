@@ -287,10 +287,10 @@ static void add_pd(const struct node *n, const struct metrics_sink *s)
     gauge(s, "flotilla_pd_is_leader", "1 on the PD leader", pd_is_leader(n->pd));
     gauge(s, "flotilla_pd_drives", "old name of flotilla_pd_is_leader", pd_is_leader(n->pd));
     counter(s, "flotilla_pd_heartbeats_total", "heartbeats of stores", p.heartbeats);
-    counter(s, "flotilla_pd_steps_total", "operators that were sent to leaders of regions",
+    counter(s, "flotilla_pd_steps_total", "steps that were sent to leaders of regions",
             p.operators);
     counter(s, "flotilla_pd_steps_failed_total",
-            "operators that became stale, timed out or were refused", p.operators_failed);
+            "steps that became stale, timed out or were refused", p.operators_failed);
     counter(s, "flotilla_pd_saves_total", "writes of the cluster's records", p.saves);
     gauge(s, "flotilla_pd_catalog_version", "version of the route catalog",
           (double)p.catalog_version);
