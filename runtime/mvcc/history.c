@@ -241,21 +241,16 @@ err_t mvcc_mem_apply(struct mvcc_mem *m, const struct mvcc_batch *batch, uint64_
     return ERR_OK;
 }
 
-/* Finds the newest version at or below `floor`, and deletes all older versions. If the found version is a tombstone,
- * deletes it too: for a reader, a tombstone is the same as no version. */
-static void trim_node(struct mvcc_mem *m, struct mvcc_node *node, uint64_t floor,
-                      void (*dropped)(void *user, struct bytes key, uint64_t commit_ts), void *user)
+/* Returns the link to the versions that a trim deletes: all that are older than the newest one at or below `floor`. If
+ * that one is a tombstone, it goes too: for a reader, a tombstone is the same as no version. */
+static struct mvcc_version **first_to_trim(struct mvcc_node *node, uint64_t floor)
 {
     struct mvcc_version **at = &node->newest;
     while (*at != NULL && (*at)->commit_ts > floor)
         at = &(*at)->older;
     if (*at != NULL && !(*at)->removed)
         at = &(*at)->older;
-    while (*at != NULL) {
-        if (dropped != NULL)
-            dropped(user, node_key(node), (*at)->commit_ts);
-        version_drop(m, node, at);
-    }
+    return at;
 }
 
 uint64_t mvcc_mem_find_commit(const struct mvcc_mem *m, uint64_t ts)
@@ -269,26 +264,40 @@ uint64_t mvcc_mem_find_commit(const struct mvcc_mem *m, uint64_t ts)
     return commit;
 }
 
+static void lock_nothing(void *user, bool enter)
+{
+    (void)user, (void)enter;
+}
+
 void mvcc_mem_trim(struct mvcc_mem *m, uint64_t before)
 {
-    mvcc_mem_trim_each(m, before, /* dropped */ NULL, /* user */ NULL);
+    mvcc_mem_trim_each(m, before, /* dropped */ NULL, lock_nothing, /* user */ NULL);
 }
 
 void mvcc_mem_trim_each(struct mvcc_mem *m, uint64_t before,
                         void (*dropped)(void *user, struct bytes key, uint64_t commit_ts),
-                        void *user)
+                        void (*lock)(void *user, bool enter), void *user)
 {
     uint64_t last = m->stats.last_commit_ts, floor = before < last ? before : last;
     if (floor <= m->stats.floor)
         return;
+    lock(user, true);
     m->stats.floor = floor;
+    lock(user, false);
     /* for each level of the skip list: the address of the pointer to the next node to trim */
     struct mvcc_node **links[MVCC_HEIGHT_MAX];
     for (unsigned level = 0; level < MVCC_HEIGHT_MAX; level++)
         links[level] = &m->head->next[level];
     for (struct mvcc_node *node = m->head->next[0], *next; node != NULL; node = next) {
         next = node->next[0];
-        trim_node(m, node, floor, dropped, user);
+        struct mvcc_version **at = first_to_trim(node, floor);
+        bool changes = *at != NULL || node->newest == NULL;
+        for (const struct mvcc_version *v = *at; v != NULL && dropped != NULL; v = v->older)
+            dropped(user, node_key(node), v->commit_ts);
+        if (changes)
+            lock(user, true);
+        while (*at != NULL)
+            version_drop(m, node, at);
         /* a node without versions is unlinked from each of its levels */
         for (unsigned level = 0; level < node->height; level++) {
             if (node->newest == NULL)
@@ -296,6 +305,8 @@ void mvcc_mem_trim_each(struct mvcc_mem *m, uint64_t before,
             else
                 links[level] = &node->next[level];
         }
+        if (changes)
+            lock(user, false);
         if (node->newest == NULL)
             free(node);
     }

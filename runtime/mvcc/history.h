@@ -32,10 +32,11 @@ MUST_USE err_t mvcc_mem_get(const struct mvcc_mem *m, struct bytes key, uint64_t
 /* Deletes versions that no reader at `before` or later can see, and raises the floor to `before`, or to the last
  * commit if that is lower. The floor never decreases. */
 void mvcc_mem_trim(struct mvcc_mem *m, uint64_t before);
-/* Like mvcc_mem_trim(), and calls `dropped` for every version that it deletes. */
+/* Like mvcc_mem_trim(), and calls `dropped` for every version that it deletes. It visits all keys, but changes `m`
+ * only between lock(user, true) and lock(user, false), one key at a time. So readers with that lock hardly wait. */
 void mvcc_mem_trim_each(struct mvcc_mem *m, uint64_t before,
                         void (*dropped)(void *user, struct bytes key, uint64_t commit_ts),
-                        void *user);
+                        void (*lock)(void *user, bool enter), void *user);
 /* Returns the highest commit timestamp of any version that is at or below `ts`, but at least the floor. Scans all
  * keys. A trim to the returned timestamp keeps everything that a reader at `ts` sees. */
 uint64_t mvcc_mem_find_commit(const struct mvcc_mem *m, uint64_t ts);

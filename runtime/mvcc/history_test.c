@@ -181,6 +181,11 @@ static void note_dropped(void *user, struct bytes key, uint64_t commit_ts)
              ERR_OK);
 }
 
+static void note_lock(void *user, bool enter)
+{
+    CHECK_EQ(buf_append(user, BYTES(enter ? "(" : ")")), ERR_OK);
+}
+
 /* runtime/storage also keeps each version as a row of its engine. A trim reports the versions that it deletes, so that
  * their rows can be deleted too. mvcc_mem_find_commit() returns how far a trim may go if reads at a given timestamp
  * must still succeed. */
@@ -203,11 +208,11 @@ TEST(mvcc_mem_reports_dropped_versions_and_finds_commits)
     static const uint64_t commits[] = { 0, 0, 10, 10, 20, 20, 30, 31, 31 };
     for (unsigned i = 0; i < COUNT(asked); i++)
         CHECK_EQ(mvcc_mem_find_commit(m, asked[i]), commits[i]);
-    mvcc_mem_trim_each(m, 30, note_dropped, &dropped);
-    CHECK_BYTES(buf_bytes(&dropped), BYTES("a10 "));
+    mvcc_mem_trim_each(m, 30, note_dropped, note_lock, &dropped);
+    CHECK_BYTES(buf_bytes(&dropped), BYTES("()a10 ()")); /* the floor, then only key a */
     CHECK_EQ(mvcc_mem_find_commit(m, 10), 30); /* below the floor the answer is the floor */
-    mvcc_mem_trim_each(m, 31, note_dropped, &dropped);
-    CHECK_BYTES(buf_bytes(&dropped), BYTES("a10 b31 b20 "));
+    mvcc_mem_trim_each(m, 31, note_dropped, note_lock, &dropped);
+    CHECK_BYTES(buf_bytes(&dropped), BYTES("()a10 ()()b31 b20 ()"));
     buf_free(&dropped);
     mvcc_mem_free(m);
 }

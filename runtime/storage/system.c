@@ -279,6 +279,15 @@ static void drop_row(void *user, struct bytes key, uint64_t commit_ts)
         system->ops->del(dropping->batch, ENGINE_SYSTEM, buf_bytes(&system->key));
 }
 
+static void lock_rows(void *user, bool enter)
+{
+    const struct dropping *dropping = user;
+    if (enter)
+        env_lock_enter(dropping->system->lock);
+    else
+        env_lock_leave(dropping->system->lock);
+}
+
 /* Deletes history that is older than SYSTEM_KEPT. `commit_ts`: timestamp of the commit that is being applied;
  * `last_commit_ts`: that of the commit before. A trim visits every key, so only the first commit of each quarter of an
  * hour causes one. All replicas trim at the same log entry. */
@@ -291,9 +300,7 @@ static err_t trim_history(struct system *system, struct engine_batch *batch,
         return ERR_OK;
     /* the new floor is the commit that was the newest one SYSTEM_KEPT ago, so its state stays readable */
     uint64_t floor = mvcc_mem_find_commit(system->mem, commit_ts - SYSTEM_KEPT);
-    env_lock_enter(system->lock);
-    mvcc_mem_trim_each(system->mem, floor, drop_row, &dropping);
-    env_lock_leave(system->lock);
+    mvcc_mem_trim_each(system->mem, floor, drop_row, lock_rows, &dropping);
     return dropping.rc;
 }
 
