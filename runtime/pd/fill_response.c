@@ -15,22 +15,34 @@
 
 /* Limits in bytes. If a response reaches one, its `more` is true, and the store requests the rest at once. */
 enum { LOCATIONS_BYTES = 256 << 10, DELTAS_BYTES = 1 << 20, PART_BYTES = 1 << 20 };
+/* A store applies a response in one turn of its loop. In a large catalog, each delta costs it a new list of pages, and
+ * each route a page. So a response has no more than this, or a single delta. */
+enum { LARGE_DELTAS_MAX = 8, LARGE_DELTAS_BYTES = 32 << 10 };
 /* Stores of earlier versions cannot receive a snapshot in parts. This is the largest snapshot that they get in one
  * piece; it must fit into a frame of 16 MiB. */
 enum { WHOLE_SNAPSHOT_MAX = 14 << 20 };
 
 /* ---- The catalog -------------------------------------------------------------------------- */
 
+static bool has_many_routes(const struct pd *pd)
+{
+    return pd->regions.count > pd_slice_regions(pd);
+}
+
 /* Appends the deltas of the catalog that follow cursor->version, up to a limit. */
 static void put_deltas(struct pd *pd, struct catalog_identity *cursor, struct pd_response *response,
                        struct buf *out)
 {
     size_t len_before = out->len;
-    for (;;) {
+    for (size_t count = 0;; count++) {
         struct bytes delta = catalog_journal_after(pd->journal, cursor->version);
         if (delta.len == 0)
             break;
-        if (out->len - len_before > DELTAS_BYTES) {
+        size_t bytes = out->len - len_before;
+        bool is_full = has_many_routes(pd)
+                           ? count == LARGE_DELTAS_MAX || bytes + delta.len > LARGE_DELTAS_BYTES
+                           : bytes > DELTAS_BYTES;
+        if (count > 0 && is_full) {
             response->more = true;
             break;
         }
@@ -42,11 +54,6 @@ static void put_deltas(struct pd *pd, struct catalog_identity *cursor, struct pd
 static size_t part_bytes(const struct pd *pd)
 {
     return pd->config.part_bytes != 0 ? pd->config.part_bytes : PART_BYTES;
-}
-
-static bool has_many_routes(const struct pd *pd)
-{
-    return pd->regions.count > pd_slice_regions(pd);
 }
 
 /* Returns true if pd->snapshot, the catalog as it was encoded last, can still be sent. A short snapshot must have the

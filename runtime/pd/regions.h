@@ -91,6 +91,7 @@ struct pd_regions {
     /* ids of regions whose range or fence may differ from the catalog; an id may occur several times */
     uint64_t *changed_routes;
     size_t changed_routes_count, changed_routes_cap;
+    size_t checked_routes; /* the first so many have no stored route with another start key */
     /* ids of regions that were merged into others, until their rows are removed */
     uint64_t *merged;
     size_t merged_count, merged_cap;

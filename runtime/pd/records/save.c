@@ -17,6 +17,8 @@
 #define SAVE_DELAY_NS (100 * MS)
 /* A write has at most this many bytes of the catalog's routes. They are added first, and leave room for regions. */
 enum { ROUTES_BYTES = PD_REGIONS_BYTES / 2 };
+/* And at most this many routes. Each one's row is read on the event loop, and hardly ever is in the CPU's cache. */
+enum { ROUTES_MAX = 512 };
 /* The latest deltas of the catalog have rows, from which the next PD leader fills its journal. Otherwise a store that
  * lacks one version would need the whole catalog. The id of a row is the version modulo DELTA_ROWS. */
 enum { DELTA_ROWS = 128, DELTA_BYTES_MAX = 32 << 10 };
@@ -54,20 +56,6 @@ static struct route route_of(const struct pd_region_view *r)
                            .end_unbounded = r->end_unbounded };
 }
 
-/* Compares the routes of all regions with the stored catalog. Sets `ret` to the changes that the catalog needs. */
-static err_t plan_all_routes(struct pd *pd, struct catalog_plan *ret, struct err *e)
-{
-    const struct pd_regions *t = &pd->regions;
-    struct route *routes = calloc(t->count + 1, sizeof *routes);
-    if (routes == NULL)
-        return err_set(e, ERR_NOMEM, "no memory for %zu routes", t->count);
-    for (size_t i = 0; i < t->count; i++)
-        routes[i] = route_of(&t->items[i]->view);
-    err_t rc = catalog_plan(&pd->catalog, pd->head.version, routes, t->count, ret, e);
-    free(routes);
-    return rc;
-}
-
 err_t pd_compare_routes(const struct mvcc *rows, struct pd_regions *t, struct err *e)
 {
     struct catalog_snapshot s;
@@ -87,95 +75,123 @@ err_t pd_compare_routes(const struct mvcc *rows, struct pd_regions *t, struct er
     return ERR_OK;
 }
 
-/* Like plan_all_routes(), but only for the regions in t->changed_routes. Their routes need no check for overlaps:
- * the known ranges of regions never overlap. Overwrites the beginning of t->changed_routes with the ids of the routes
- * to remove. */
-static err_t plan_changed_routes(struct pd *pd, struct catalog_plan *ret, struct err *e)
+struct route_change {
+    uint64_t id;
+    const struct pd_region *region; /* NULL: the route is removed */
+};
+
+static struct route_change change_at(const struct pd_regions *t, size_t i)
+{
+    const struct pd_region *r = pd_regions_find(t, t->changed_routes[i]);
+    return (struct route_change){ t->changed_routes[i], r != NULL && r->has_range ? r : NULL };
+}
+
+static size_t bytes_of_change(struct route_change c)
+{
+    struct route r = c.region != NULL ? route_of(&c.region->view) : (struct route){ 0 };
+    return RECORD_ROUTE_KEY_SIZE + (c.region != NULL ? route_encoded_size(&r) : 0);
+}
+
+static bool do_changes_fit(const struct pd_regions *t)
+{
+    size_t bytes = 0;
+    if (t->changed_routes_count > ROUTES_MAX)
+        return false;
+    for (size_t i = 0; i < t->changed_routes_count; i++)
+        bytes += bytes_of_change(change_at(t, i));
+    return bytes < ROUTES_BYTES;
+}
+
+/* Removals come first, then the other routes in the order of their keys. */
+static int compare_changes(const void *a, const void *b)
+{
+    const struct route_change *left = a, *right = b;
+    if (left->region != NULL && right->region != NULL)
+        return bytes_compare(left->region->view.start_key, right->region->view.start_key);
+    if (left->region == NULL && right->region == NULL)
+        return array_compare_u64(&left->id, &right->id);
+    return left->region == NULL ? -1 : 1;
+}
+
+/* Plans the first changes that fit into a write, and leaves the others in t->changed_routes. No routes overlap in
+ * between: a region keeps its start key, so an outdated route can only reach into the ranges to its right. */
+static err_t plan_first_changes(struct pd *pd, struct catalog_plan *ret, struct err *e)
 {
     struct pd_regions *t = &pd->regions;
-    size_t put_count = 0, removed_count = 0;
-    struct route *routes = calloc(t->changed_routes_count + 1, sizeof *routes);
-    if (routes == NULL)
-        return err_set(e, ERR_NOMEM, "no memory for %zu routes", t->changed_routes_count);
-    qsort(t->changed_routes, t->changed_routes_count, sizeof *t->changed_routes, array_compare_u64);
-    for (size_t i = 0; i < t->changed_routes_count; i++) {
-        uint64_t id = t->changed_routes[i];
-        const struct pd_region *r = pd_regions_find(t, id);
-        if (i + 1 < t->changed_routes_count && t->changed_routes[i + 1] == id)
-            continue; /* a duplicate: only its last occurrence is handled */
-        if (r != NULL && r->has_range)
-            routes[put_count++] = route_of(&r->view);
+    size_t count = t->changed_routes_count, put_count = 0, removed_count = 0, bytes = 0;
+    struct route_change *changes = must_calloc(count, sizeof *changes);
+    struct route *put = must_calloc(count < ROUTES_MAX ? count : ROUTES_MAX, sizeof *put);
+    uint64_t removed[ROUTES_MAX];
+    for (size_t i = 0; i < count; i++)
+        changes[i] = change_at(t, i);
+    qsort(changes, count, sizeof *changes, compare_changes);
+    t->changed_routes_count = 0;
+    for (const struct route_change *c = changes; c < changes + count; c++) {
+        if (c > changes && c[-1].id == c->id)
+            continue;
+        if (put_count + removed_count == ROUTES_MAX || bytes >= ROUTES_BYTES)
+            t->changed_routes[t->changed_routes_count++] = c->id;
+        else if (c->region != NULL)
+            put[put_count++] = route_of(&c->region->view);
         else
-            t->changed_routes[removed_count++] = id;
+            removed[removed_count++] = c->id;
+        bytes += bytes_of_change(*c);
     }
-    err_t rc = catalog_plan_part(&pd->catalog, pd->head.version, t->changed_routes, removed_count,
-                                 routes, put_count, ret, e);
-    free(routes);
+    t->checked_routes = t->changed_routes_count;
+    err_t rc = pd->head.version == 0
+                   ? catalog_plan(&pd->catalog, /* expected */ 0, put, put_count, ret, e)
+                   : catalog_plan_part(&pd->catalog, pd->head.version, removed, removed_count, put,
+                                       put_count, ret, e);
+    free(changes);
+    free(put);
     return rc;
 }
 
-/* Plans to remove the stored routes that `all` gives another start key, up to ROUTES_BYTES. Only a recovery changes a
- * start key. ERR_NOT_FOUND: there is no such route. */
-static err_t plan_removal_of_moved_routes(struct pd *pd, const struct catalog_delta *all,
-                                          struct catalog_plan *ret, struct err *e)
+/* Goes on to compare the changed routes with the stored ones, and sets `ret` to the ids of those that have another
+ * start key now. Only a recovery changes a start key. */
+static err_t find_moved_routes(struct pd *pd, uint64_t ret[ROUTES_MAX], size_t *ret_count,
+                               struct err *e)
 {
+    struct pd_regions *t = &pd->regions;
     const struct mvcc *rows = pd->system.rows;
-    uint64_t *ids = must_calloc(all->put_count, sizeof *ids), ts = rows->last_commit_ts(rows->self);
+    uint64_t ts = rows->last_commit_ts(rows->self);
     struct buf row = { 0 };
-    size_t count = 0;
     err_t rc = ERR_OK;
-    for (size_t i = 0;
-         rc == ERR_OK && i < all->put_count && count * RECORD_ROUTE_KEY_SIZE < ROUTES_BYTES; i++) {
+    for (size_t n = 0;
+         rc == ERR_OK && n < ROUTES_MAX && t->checked_routes < t->changed_routes_count; n++) {
+        struct route_change c = change_at(t, t->checked_routes++);
         uint8_t key[RECORD_ROUTE_KEY_SIZE];
-        struct route stored = all->put[i];
-        record_route_key(stored.id, key);
+        struct route stored;
+        record_route_key(c.id, key);
         buf_clear(&row);
-        rc = rows->get_at(rows->self, bytes_from(key, sizeof key), ts, &row, e);
-        rc = rc == ERR_OK          ? route_decode(buf_bytes(&row), &stored, e)
-             : rc == ERR_NOT_FOUND ? ERR_OK
-                                   : rc;
-        if (!bytes_equal(stored.start, all->put[i].start))
-            ids[count++] = stored.id;
+        rc = c.region != NULL ? rows->get_at(rows->self, bytes_from(key, sizeof key), ts, &row, e)
+                              : ERR_NOT_FOUND;
+        if (rc == ERR_OK)
+            rc = route_decode(buf_bytes(&row), &stored, e);
+        if (rc == ERR_OK && !bytes_equal(stored.start, c.region->view.start_key))
+            ret[(*ret_count)++] = c.id;
+        rc = rc == ERR_NOT_FOUND ? ERR_OK : rc;
     }
-    qsort(ids, count, sizeof *ids, array_compare_u64);
-    if (rc == ERR_OK)
-        rc = count == 0 ? ERR_NOT_FOUND
-                        : catalog_plan_part(&pd->catalog, pd->head.version, ids, count,
-                                            /* routes */ NULL, 0, ret, e);
-    free(ids);
     buf_free(&row);
     return rc;
 }
 
-/* If the plan has more than ROUTES_BYTES, replaces it by a plan of its first changes, and leaves the others to the next
- * write. Removals come first, then the other routes in the order of their keys. So no routes overlap in between: a
- * region keeps its start key, so an outdated route can only reach into the ranges to its right. The routes for which a
- * recovery has made that untrue are removed before all others. */
-static err_t shorten_plan(struct pd *pd, struct catalog_plan *plan, struct err *e)
+/* Plans the changes of routes for one write; perhaps none. If they need several writes, the routes with other start
+ * keys are removed first, because they could overlap the first changes. */
+static err_t plan_routes(struct pd *pd, struct catalog_plan *ret, struct err *e)
 {
-    const struct catalog_delta *all = &plan->delta;
-    size_t removed = 0, put = 0, bytes = 0;
-    for (; removed < all->removed_count && bytes < ROUTES_BYTES; removed++)
-        bytes += RECORD_ROUTE_KEY_SIZE;
-    for (; put < all->put_count && bytes < ROUTES_BYTES; put++)
-        bytes += RECORD_ROUTE_KEY_SIZE + route_encoded_size(&all->put[put]);
-    if (removed == all->removed_count && put == all->put_count)
-        return ERR_OK;
-    struct catalog_plan part = { 0 };
-    err_t rc = pd->head.version == 0
-                   ? catalog_plan(&pd->catalog, /* expected */ 0, all->put, put, &part, e)
-                   : plan_removal_of_moved_routes(pd, all, &part, e);
-    if (rc == ERR_NOT_FOUND)
-        rc = catalog_plan_part(&pd->catalog, pd->head.version, all->removed, removed, all->put, put,
-                               &part, e);
-    /* all are compared again by the next write, which finds no difference in those that this one saves */
-    for (size_t i = 0; i < all->removed_count; i++)
-        pd_regions_note_route_change(&pd->regions, all->removed[i]);
-    for (size_t i = 0; i < all->put_count; i++)
-        pd_regions_note_route_change(&pd->regions, all->put[i].id);
-    catalog_plan_free(plan);
-    *plan = part;
-    return rc;
+    const struct pd_regions *t = &pd->regions;
+    uint64_t moved[ROUTES_MAX];
+    size_t count = 0;
+    if (do_changes_fit(t))
+        return plan_first_changes(pd, ret, e);
+    err_t rc = find_moved_routes(pd, moved, &count, e);
+    if (rc == ERR_OK && count > 0)
+        return catalog_plan_part(&pd->catalog, pd->head.version, moved, count, /* routes */ NULL, 0,
+                                 ret, e);
+    return rc == ERR_OK && t->checked_routes == t->changed_routes_count
+               ? plan_first_changes(pd, ret, e)
+               : rc;
 }
 
 static void add_delta_row(const struct catalog_delta *delta, struct pd_rows *rows)
@@ -217,15 +233,10 @@ void pd_load_journal(struct pd *pd)
 static err_t add_catalog(struct pd *pd, struct pd_rows *rows, struct err *e)
 {
     struct catalog_plan *plan = &pd->save.plan;
-    if (pd->catalog_compared && pd->regions.changed_routes_count == 0)
-        return ERR_OK;
-    err_t rc = pd->catalog_compared && pd->head.version > 0 ? plan_changed_routes(pd, plan, e)
-                                                            : plan_all_routes(pd, plan, e);
-    if (rc != ERR_OK)
-        return rc;
+    err_t rc = pd->catalog_compared ? ERR_OK : pd_compare_routes(pd->system.rows, &pd->regions, e);
     pd->catalog_compared = true;
-    pd->regions.changed_routes_count = 0;
-    rc = shorten_plan(pd, plan, e);
+    if (rc == ERR_OK && pd->regions.changed_routes_count > 0)
+        rc = plan_routes(pd, plan, e);
     if (rc != ERR_OK)
         return rc;
     if (plan->delta.put_count + plan->delta.removed_count == 0) {
