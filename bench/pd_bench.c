@@ -13,6 +13,7 @@
 #include "base/container.h"
 #include "base/hlc.h"
 #include "base/must.h"
+#include "base/prng.h"
 #include "base/value.h"
 #include "env/env_ops.h"
 #include "mvcc/history.h"
@@ -45,6 +46,7 @@ struct bench {
     struct pd_cursor cursor;     /* of the next heartbeats */
     uint64_t *versions;          /* of each region */
     raft_term leader_term;       /* of the regions that store 1 leads */
+    struct prng prng;
     struct pd_policy scripts;
     uint64_t rules_digest, plans, proposals;
     void (*plan_done)(void *user, const struct pd_plan *plan); /* of the PD leader */
@@ -226,11 +228,12 @@ static void start_pd(struct bench *b)
 
 /* ---- Stores ---- */
 
-/* Returns the id of the region with the i-th range of keys. As in a real cluster, later regions have higher ids, and
- * neighbours have no consecutive ones. */
-static uint64_t region_id(size_t i)
+/* Returns the id of the region with the i-th range of keys. As after years of splits, the order of the ids has nothing
+ * to do with that of the keys. */
+static uint64_t region_id(const struct bench *b, size_t i)
 {
-    return i / 1024 * 1024 + i * 389 % 1024 + 1;
+    const uint64_t prime = 2654435761;
+    return i * prime % b->regions + 1;
 }
 
 /* Appends a report on the region with the i-th range of keys to a heartbeat. */
@@ -244,7 +247,7 @@ static void put_region(const struct bench *b, size_t i, struct buf *out)
     snprintf(start_key, sizeof start_key, "%016zu", i);
     snprintf(end_key, sizeof end_key, "%016zu", i + 1);
     r.region = (struct pd_region_view){
-        .id = region_id(i),
+        .id = region_id(b, i),
         .conf_ver = 1,
         .version = b->versions[i] + 1,
         .start_key = bytes_from(start_key, i == 0 ? 0 : KEY_SIZE),
@@ -401,18 +404,29 @@ static void run_built_in_policy(struct bench *b)
     end_step(b, "a plan of the built-in policy");
 }
 
-/* For a command that looks at all regions. It is not part of the longest pause, but is shown after it. */
+/* The overview of the web page asks for this too. */
 static void describe_rules(struct bench *b)
 {
     struct pd_view view;
     struct value rules = { 0 };
     struct err e = { 0 };
     double t = loop_seconds(b);
-    check_ok(pd_get_view(b->pd, &view, &e), &e);
+    check_ok(pd_get_recent_view(b->pd, &view, &e), &e);
     pd_describe_rules(b->pd, &view, b->rules_digest, &rules);
     end_turn(b, t);
-    end_step(b, "not in slices: a command that describes the rules");
+    end_step(b, "the rules are described");
     value_put_nil(&rules);
+}
+
+/* For a command that looks at all regions. It is not part of the longest pause, but is shown after it. */
+static void check_removal(struct bench *b)
+{
+    struct err e = { 0 };
+    double t = loop_seconds(b);
+    (void)!pd_check_removal(b->pd, /* store */ 1, &e);
+    (void)!pd_set_desired_state(b->pd, /* store */ 1, PD_STORE_REMOVED, &e); /* it is up: refused */
+    end_turn(b, t);
+    end_step(b, "not in slices: the checks before a store is removed");
 }
 
 /* Changes the ranges of `count` regions of store 1, and lets the PD leader save that. */
@@ -423,6 +437,17 @@ static void change_routes(struct bench *b, size_t count)
         b->versions[i] += i > 0 && i + 1 < b->regions;
     }
     report(b, /* first */ 0, b->regions);
+    run_until_saved(b);
+}
+
+/* Changes the ranges of `count` regions all over the key space within one save. */
+static void change_many_routes(struct bench *b, size_t count)
+{
+    for (size_t k = 0; k < count; k++) {
+        size_t i = prng_below(&b->prng, b->regions);
+        b->versions[i] += i > 0 && i + 1 < b->regions;
+        report(b, i, i + 1);
+    }
     run_until_saved(b);
 }
 
@@ -447,7 +472,7 @@ static void run_queries(struct bench *b)
     t = loop_seconds(b);
     for (size_t i = 0; i < 128 && i < b->regions; i++) {
         struct pd_proposal move = { .kind = PD_MOVE,
-                                    .region_id = region_id(i),
+                                    .region_id = region_id(b, i),
                                     .from_store = (i + 1) % b->stores + 1,
                                     .to_store = (i + REPLICAS) % b->stores + 1,
                                     .conf_ver = 1,
@@ -575,6 +600,7 @@ int main(int argc, char **argv)
     b.ops = *b.sim_ops;
     b.ops.work = work;
     b.env->ops = &b.ops;
+    prng_seed(&b.prng, 1);
     b.versions = must_calloc(b.regions, sizeof *b.versions);
     b.mem = mvcc_mem_new();
     b.rows = mvcc_mem_interface(b.mem);
@@ -590,16 +616,22 @@ int main(int argc, char **argv)
     end_step(&b, "a route changes: PD leader");
     follow(&b, &b.metadata, /* is_store */ true);
     end_step(&b, "  store");
+    b.cursor.locations = UINT64_MAX;
+    change_many_routes(&b, 3000);
+    end_step(&b, "3,000 routes change: PD leader");
+    follow(&b, &b.metadata, /* is_store */ true);
+    end_step(&b, "  store");
     start_store(&b, /* is_store */ false, "a store starts with no routes: PD leader");
     start_store(&b, /* is_store */ true, "  store");
     run_plan(&b);
     end_step(&b, "the view for a plan");
     run_built_in_policy(&b);
     run_scripts(&b);
+    describe_rules(&b);
     run_queries(&b);
     change_pd_leader(&b);
     printf("the longest pause of the loop: %.1f ms\n", b.worst * 1e3);
-    describe_rules(&b);
+    check_removal(&b);
     pd_stop(b.pd);
     pd_close(b.pd);
     free(b.versions);

@@ -136,10 +136,13 @@ MUST_USE err_t pd_adopt_rules(struct pd *pd, struct err *e);
 /* Lets policies move a region again that an administrator has placed. The change is durable after pd_wait().
  * ERR_NOT_LEADER, ERR_REGION_NOT_FOUND. */
 MUST_USE err_t pd_release(struct pd *pd, uint64_t region, struct err *e);
-/* Sets `ret` to the result of the request policy.rules. `view`: from pd_get_view(); `digest`: of this node's rules. */
+/* Sets `ret` to the result of the request policy.rules. `view`: from pd_get_recent_view() or pd_get_view(); `digest`:
+ * of this node's rules. */
 struct value;
 void pd_describe_rules(struct pd *pd, const struct pd_view *view, uint64_t digest,
                        struct value *ret);
+/* Sets `ret` to a list of at most `max` directives: `region`, `from`, `to`. */
+void pd_describe_moves(struct pd *pd, size_t max, struct value *ret);
 
 /* ---- Requests of administrators ----------------------------------------------------------- */
 

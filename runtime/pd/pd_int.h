@@ -111,7 +111,8 @@ struct pd_sliced_view {
     size_t count, cap;
     struct buf *memory; /* for each slice; kept for the next view */
     size_t slices, memory_count;
-    uint64_t began; /* env_now() */
+    uint64_t began;               /* env_now() */
+    struct pd_rules_tally *tally; /* NULL: there are no rules, or they have changed since `began` */
 };
 
 struct pd {
@@ -291,6 +292,11 @@ MUST_USE err_t pd_enforce_check(const struct pd *pd, const struct pd_view *view,
 /* Writes at most `max` proposals to `ret`, and returns how many: they cancel forbidden directives, and split regions at
  * the boundaries of scopes. The caller frees their `split_key`. */
 size_t pd_enforce_proposals(struct pd *pd, struct pd_proposal *ret, size_t max);
+/* A tally counts how regions keep view->rules. It begins with the stores of a view; NULL: there are no rules.
+ * pd_enforce_tally() adds the regions of a view, which follow those that it has. */
+struct pd_rules_tally *pd_enforce_new_tally(const struct pd_view *view);
+void pd_enforce_tally(struct pd_rules_tally *tally, const struct pd_view *view);
+void pd_enforce_drop_tally(struct pd_rules_tally **tally); /* frees it, and sets it to NULL */
 
 /* damping.c: returns true if the replica or the leader on store `from` cannot stay there. */
 bool pd_is_urgent(const struct pd *pd, const struct pd_region *r, uint64_t from);

@@ -48,21 +48,6 @@ static void put_store(struct value *v, const struct pd *pd, const struct pd_stor
         value_set_text(v, "timer_error", timers->text);
 }
 
-static void put_moves(struct value *list, const struct pd_view *view)
-{
-    value_put_list(list);
-    for (size_t i = 0; i < view->region_count && list->count < MOVES_MAX; i++) {
-        const struct pd_region_view *r = &view->regions[i];
-        if (r->from == 0 && r->to == 0) /* the region has no directive */
-            continue;
-        struct value *move = value_add(list);
-        value_put_map(move);
-        value_set_u64(move, "region", r->id);
-        value_set_u64(move, "from", r->from);
-        value_set_u64(move, "to", r->to);
-    }
-}
-
 /* Returns the index of the first region whose start key is greater than `after`; 0 if `after` is NULL. */
 static size_t first_after(const struct pd_view *view, const struct value *after)
 {
@@ -110,7 +95,7 @@ NODE_CLUSTER_COMMAND(overview)
     value_put_list(stores);
     for (size_t s = 0; s < view.store_count; s++)
         put_store(value_add(stores), n->pd, &view.stores[s]);
-    put_moves(value_set(ret, "moves"), &view);
+    pd_describe_moves(n->pd, MOVES_MAX, value_set(ret, "moves"));
     pd_describe_rules(n->pd, &view, script_host_rules_digest(n->scripts), value_set(ret, "rules"));
     script_periodic_describe(n->scripts, value_set(ret, "periodic"));
     pd_damping_describe(n->pd, PAUSED_MAX, value_set(ret, "paused"));

@@ -420,7 +420,7 @@ NODE_CLUSTER_COMMAND(rules)
 {
     struct pd_view view;
     (void)durable;
-    err_t rc = pd_get_view(n->pd, &view, e);
+    err_t rc = pd_get_recent_view(n->pd, &view, e);
     if (rc == ERR_OK)
         pd_describe_rules(n->pd, &view, script_host_rules_digest(n->scripts), ret);
     if (rc == ERR_OK && value_get_bool(arguments, "by_key", false))

@@ -7,16 +7,19 @@ struct region_health_cluster region_health_cluster_of(const struct pd_store_view
                                                       size_t store_count, unsigned configured)
 {
     struct pd_machines usable = { 0 };
-    bool has_down = false, has_draining = false;
+    struct region_health_cluster ret = { .stores = stores,
+                                         .store_count = store_count,
+                                         .configured = configured };
     for (size_t i = 0; i < store_count; i++) {
-        has_down = has_down || strcmp(stores[i].state, "down") == 0;
-        has_draining = has_draining || strcmp(stores[i].state, "draining") == 0;
+        size_t hint = stores[i].id % REGION_HEALTH_HINTS;
+        ret.may_be_down[hint] |= strcmp(stores[i].state, "down") == 0;
+        ret.may_drain[hint] |= strcmp(stores[i].state, "draining") == 0;
     }
     for (size_t i = 0; i < store_count; i++)
         if (strcmp(stores[i].state, "removed") != 0 && strcmp(stores[i].state, "gateway") != 0)
             pd_machines_add(&usable, &stores[i]);
-    return (struct region_health_cluster){ stores,     store_count, usable.count,
-                                           configured, has_down,    has_draining };
+    ret.usable = usable.count;
+    return ret;
 }
 
 unsigned region_health_wanted(const struct pd_region_view *region,
@@ -37,8 +40,9 @@ const struct pd_store_view *region_health_find_store(const struct region_health_
 
 static bool is_down(const struct region_health_cluster *cluster, uint64_t store)
 {
-    const struct pd_store_view *s =
-        cluster->has_down ? region_health_find_store(cluster, store) : NULL;
+    const struct pd_store_view *s = cluster->may_be_down[store % REGION_HEALTH_HINTS]
+                                        ? region_health_find_store(cluster, store)
+                                        : NULL;
     return s != NULL && strcmp(s->state, "down") == 0;
 }
 

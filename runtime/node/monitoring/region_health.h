@@ -3,6 +3,8 @@
 
 #include "pd/policy.h"
 
+enum { REGION_HEALTH_HINTS = 256 };
+
 /* What region_health_of() needs to know of the cluster. */
 struct region_health_cluster {
     const struct pd_store_view
@@ -10,7 +12,8 @@ struct region_health_cluster {
     size_t store_count;
     unsigned usable;     /* number of machines with stores, without gateways and removed ones */
     unsigned configured; /* replicas of a region, unless its namespace sets another number */
-    bool has_down, has_draining; /* stores; if not, no region needs to look for them */
+    /* By store id modulo their size: a store may be down, or draining. If not, no region needs to search for it. */
+    bool may_be_down[REGION_HEALTH_HINTS], may_drain[REGION_HEALTH_HINTS];
 };
 /* `configured`: the result of pd_default_replicas(). */
 struct region_health_cluster region_health_cluster_of(const struct pd_store_view *stores,

@@ -30,7 +30,9 @@ static bool check_region(void *user, const struct pd_region_view *r)
         [DEGRADED] = h.degraded && !h.expected,
         [GAPS] = !bytes_equal(r->start_key, buf_bytes(&all->end)) && !r->starting,
     };
-    for (size_t i = 0; all->cluster.has_draining && i < r->peer_count && !has[STUCK]; i++) {
+    for (size_t i = 0; i < r->peer_count && !has[STUCK]; i++) {
+        if (!all->cluster.may_drain[r->peers[i].store % REGION_HEALTH_HINTS])
+            continue;
         const struct pd_store_view *s = region_health_find_store(&all->cluster, r->peers[i].store);
         has[STUCK] = s != NULL && strcmp(s->state, "draining") == 0 &&
                      region_health_cannot_leave(r, &all->cluster, s->id);

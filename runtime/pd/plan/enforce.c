@@ -123,6 +123,8 @@ bool pd_enforce_offer(struct pd *pd, struct bytes row)
         return false;
     }
     note_allowed_directives(pd);
+    pd_enforce_drop_tally(&pd->sliced_views[0].tally);
+    pd_enforce_drop_tally(&pd->sliced_views[1].tally);
     pd_rules_free(s->table);
     s->table = table;
     s->unsaved = true;
@@ -321,19 +323,40 @@ static size_t first_ending_after(const struct pd_view *view, struct bytes key)
     return low;
 }
 
-/* Describes a rule, with the number of regions that break it, and the first of them. `losses`: what each
- * region survives. */
-static void describe_rule(const struct pd *pd, const struct pd_view *view, const uint8_t *losses,
-                          const struct pd_rule *rule, struct value *ret)
+struct pd_rules_tally {
+    struct pd_survival *survival;
+    struct rule_tally {
+        size_t broken, forced; /* regions */
+        uint64_t example;      /* the first one that breaks the rule */
+        enum pd_loss survives;
+    } rules[];
+};
+
+struct pd_rules_tally *pd_enforce_new_tally(const struct pd_view *view)
 {
-    static const char *const copied[] = { "name",         "scope",   "problem",
-                                          "prefers_none", "warning", "params" };
+    if (view->rules == NULL)
+        return NULL;
+    struct pd_rules_tally *tally =
+        must_calloc(1, sizeof *tally + view->rules->count * sizeof *tally->rules);
+    tally->survival = pd_survival_new(view);
+    for (size_t i = 0; i < view->rules->count; i++)
+        tally->rules[i].survives = PD_LOSS_UNKNOWN;
+    return tally;
+}
+
+void pd_enforce_drop_tally(struct pd_rules_tally **tally)
+{
+    if (*tally != NULL)
+        pd_survival_free((*tally)->survival);
+    free(*tally);
+    *tally = NULL;
+}
+
+/* `losses`: what each region survives. */
+static void tally_rule(struct rule_tally *tally, const struct pd_view *view, const uint8_t *losses,
+                       const struct pd_rule *rule)
+{
     const struct pd_rules *t = view->rules;
-    const struct pd_region *first =
-        pd_regions_find_by_key(&pd->regions, t->segments[rule->first].from);
-    uint64_t example = first != NULL && rule->end > 0 ? first->view.id : 0;
-    size_t broken = 0, forced = 0;
-    enum pd_loss survives = PD_LOSS_UNKNOWN;
     for (size_t i = first_ending_after(view, t->segments[rule->first].from);
          rule->end > 0 && i < view->region_count; i++) {
         const struct pd_region_view *r = &view->regions[i];
@@ -342,23 +365,48 @@ static void describe_rule(const struct pd *pd, const struct pd_view *view, const
             break;
         if (!is_in_scope(t, rule, r))
             continue;
-        survives = losses[i] < survives ? losses[i] : survives;
+        tally->survives = losses[i] < tally->survives ? losses[i] : tally->survives;
         if (pd_rules_are_kept(t, rule, r))
             continue;
-        forced += r->forced;
-        example = broken++ == 0 ? r->id : example;
+        tally->forced += r->forced;
+        tally->example = tally->broken++ == 0 ? r->id : tally->example;
     }
+}
+
+void pd_enforce_tally(struct pd_rules_tally *tally, const struct pd_view *view)
+{
+    if (tally == NULL)
+        return;
+    uint8_t *losses = must_calloc(view->region_count, 1);
+    for (size_t i = 0; i < view->region_count; i++)
+        losses[i] = (uint8_t)pd_survival_of(tally->survival, &view->regions[i]);
+    for (size_t i = 0; i < view->rules->count; i++)
+        tally_rule(&tally->rules[i], view, losses, &view->rules->items[i]);
+    free(losses);
+}
+
+/* Describes a rule, with the number of regions that break it, and the first of them. */
+static void describe_rule(const struct pd *pd, const struct pd_rule *rule,
+                          const struct rule_tally *tally, struct value *ret)
+{
+    static const char *const copied[] = { "name",         "scope",   "problem",
+                                          "prefers_none", "warning", "params" };
+    const struct pd_region *first =
+        pd_regions_find_by_key(&pd->regions, pd->rules.table->segments[rule->first].from);
+    uint64_t example = tally->broken > 0                ? tally->example
+                       : first != NULL && rule->end > 0 ? first->view.id
+                                                        : 0;
     value_put_map(ret);
     for (size_t i = 0; i < sizeof copied / sizeof *copied; i++)
         if (value_get(rule->fields, copied[i]) != NULL)
             value_put_copy(value_set(ret, copied[i]), value_get(rule->fields, copied[i]));
-    bool holds = broken == 0 && value_get(rule->fields, "problem") == NULL;
+    bool holds = tally->broken == 0 && value_get(rule->fields, "problem") == NULL;
     value_set_bool(ret, "holds", holds);
-    value_set_number(ret, "regions", (double)broken);
-    value_set_number(ret, "forced", (double)forced);
+    value_set_number(ret, "regions", (double)tally->broken);
+    value_set_number(ret, "forced", (double)tally->forced);
     if (!holds && example != 0)
         value_set_u64(ret, "example", example);
-    pd_survival_set(ret, survives);
+    pd_survival_set(ret, tally->survives);
 }
 
 void pd_describe_rules(struct pd *pd, const struct pd_view *view, uint64_t digest,
@@ -366,16 +414,21 @@ void pd_describe_rules(struct pd *pd, const struct pd_view *view, uint64_t diges
 {
     const struct pd_rules_state *s = &pd->rules;
     uint64_t in_force = digest_of_table(s->table);
+    struct pd_rules_tally *own = view->has_stable_regions ? NULL : pd_enforce_new_tally(view);
+    pd_enforce_tally(own, view);
+    const struct pd_rules_tally *tally = view->has_stable_regions ? pd->recent_view->tally : own;
+    /* a view in slices that is older than the table says nothing about it */
+    bool awaits_plan = pd->revisions.awaits_plan || (s->table != NULL && tally == NULL);
     value_put_map(ret);
     value_set_bool(ret, "in_force",
-                   digest == in_force && s->held[0] == '\0' && !s->unsaved &&
-                       !pd->revisions.awaits_plan && (s->offered || s->table == NULL));
+                   digest == in_force && s->held[0] == '\0' && !s->unsaved && !awaits_plan &&
+                       (s->offered || s->table == NULL));
     /* The table covers all namespaces if it was made for the newest one. */
     double newest = view->namespace_count > 0 ? view->namespaces[view->namespace_count - 1].id : 0;
     value_set_number(ret, "namespaces",
                      s->table != NULL ? value_get_number(s->table->tree, "namespaces", 0) : newest);
     value_set_number(ret, "namespaces_now", newest);
-    if (pd->revisions.awaits_plan)
+    if (awaits_plan)
         value_set_bool(ret, "awaits_plan", true);
     if (s->held[0] != '\0')
         value_set_text(ret, "held", s->held);
@@ -396,8 +449,7 @@ void pd_describe_rules(struct pd *pd, const struct pd_view *view, uint64_t diges
             value_put_u64(value_add(list), pd->stores.items[i]->store.id);
     list = value_set(ret, "rules");
     value_put_list(list);
-    uint8_t *losses = s->table != NULL ? pd_survival_of_regions(view) : NULL;
-    for (size_t i = 0; s->table != NULL && i < s->table->count; i++)
-        describe_rule(pd, view, losses, &s->table->items[i], value_add(list));
-    free(losses);
+    for (size_t i = 0; s->table != NULL && tally != NULL && i < s->table->count; i++)
+        describe_rule(pd, &s->table->items[i], &tally->rules[i], value_add(list));
+    pd_enforce_drop_tally(&own);
 }

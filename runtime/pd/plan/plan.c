@@ -563,8 +563,11 @@ err_t pd_check_removal(struct pd *pd, uint64_t store_id, struct err *e)
     for (size_t i = 0; i < pd->regions.count; i++) {
         const struct pd_region_view *r = &pd->regions.items[i]->view;
         const struct pd_peer_view *peer = pd_check_find_peer(r, store_id);
+        pd_regions_prefetch(&pd->regions, i);
+        if (peer == NULL || peer->learner)
+            continue;
         unsigned up, voters = count_voters(pd, r, store_id, &up);
-        if (peer != NULL && !peer->learner && 2 * up <= voters)
+        if (2 * up <= voters)
             return err_set(
                 e, ERR_FAILED_PRECONDITION,
                 "without store %llu region %llu has only %u of %u voters, and could never "
@@ -581,8 +584,10 @@ err_t pd_check_desired_state(struct pd *pd, uint64_t store_id, enum pd_desired_s
         return err_set(e, ERR_NOT_LEADER, "another store is the PD leader");
     const struct pd_store_status *store = pd_stores_find(&pd->stores, store_id);
     size_t replicas = 0;
-    for (size_t i = 0; state == PD_STORE_REMOVED && store != NULL && i < pd->regions.count; i++)
+    for (size_t i = 0; state == PD_STORE_REMOVED && store != NULL && i < pd->regions.count; i++) {
+        pd_regions_prefetch(&pd->regions, i);
         replicas += pd_check_find_peer(&pd->regions.items[i]->view, store_id) != NULL;
+    }
     /* A store that is up is removed only if it holds nothing any more. The next four checks are for that case. */
     if (state == PD_STORE_REMOVED && replicas > 0 && pd_stores_is_up(store, env_now(pd->env)))
         return err_set(

@@ -15,6 +15,11 @@ struct place {
     size_t in[PD_LOSS_UNKNOWN];
 };
 
+struct pd_survival {
+    struct map running; /* store id -> its item of `places` */
+    struct place places[];
+};
+
 static const char *label_of(const struct pd_store_view *s, const char *key)
 {
     for (size_t i = 0; i < s->label_count; i++)
@@ -33,15 +38,14 @@ static bool fail_together(const struct pd_store_view *a, const struct pd_store_v
            (loss == PD_LOSS_ZONE || strcmp(label_of(a, "host"), label_of(b, "host")) == 0);
 }
 
-/* `running`: store id -> struct place. */
-static enum pd_loss survival_of(const struct pd_region_view *r, const struct map *running)
+enum pd_loss pd_survival_of(const struct pd_survival *survival, const struct pd_region_view *r)
 {
     const struct place *live[RAFT_MAX_PEERS];
     size_t voters = 0, count = 0;
     for (size_t i = 0; i < r->peer_count; i++)
         if (!r->peers[i].learner) {
             voters++;
-            live[count] = map_get_u64(running, r->peers[i].store);
+            live[count] = map_get_u64(&survival->running, r->peers[i].store);
             count += live[count] != NULL;
         }
     for (enum pd_loss loss = PD_LOSS_STORE; loss <= PD_LOSS_ZONE; loss++)
@@ -55,12 +59,12 @@ static enum pd_loss survival_of(const struct pd_region_view *r, const struct map
     return voters == 0 ? PD_LOSS_UNKNOWN : count == 0 ? PD_LOSS_NOTHING : PD_LOSS_ZONE;
 }
 
-uint8_t *pd_survival_of_regions(const struct pd_view *view)
+struct pd_survival *pd_survival_new(const struct pd_view *view)
 {
-    struct place *places = must_calloc(view->store_count, sizeof *places);
-    uint8_t *losses = must_calloc(view->region_count, 1);
-    struct map running;
-    map_init(&running, /* seed */ 0);
+    struct pd_survival *survival =
+        must_calloc(1, sizeof *survival + view->store_count * sizeof(struct place));
+    struct place *places = survival->places;
+    map_init(&survival->running, /* seed */ 0);
     for (size_t i = 0; i < view->store_count; i++) {
         const struct pd_store_view *s = &view->stores[i];
         for (enum pd_loss loss = PD_LOSS_STORE; loss <= PD_LOSS_ZONE; loss++)
@@ -68,13 +72,15 @@ uint8_t *pd_survival_of_regions(const struct pd_view *view)
                 places[i].in[loss]++;
         if (strcmp(s->state, "up") == 0 ||
             (strcmp(s->state, "draining") == 0 && s->heartbeat_age_ms < PD_DOWN_MS))
-            must(map_put_u64(&running, s->id, &places[i], NULL));
+            must(map_put_u64(&survival->running, s->id, &places[i], NULL));
     }
-    for (size_t i = 0; i < view->region_count; i++)
-        losses[i] = (uint8_t)survival_of(&view->regions[i], &running);
-    map_free(&running);
-    free(places);
-    return losses;
+    return survival;
+}
+
+void pd_survival_free(struct pd_survival *survival)
+{
+    map_free(&survival->running);
+    free(survival);
 }
 
 void pd_survival_set(struct value *map, enum pd_loss loss)
@@ -85,15 +91,18 @@ void pd_survival_set(struct value *map, enum pd_loss loss)
 
 void pd_survival_by_key(const struct pd_view *view, struct value *ret)
 {
-    uint8_t *losses = pd_survival_of_regions(view), last = PD_LOSS_UNKNOWN;
+    struct pd_survival *survival = pd_survival_new(view);
+    enum pd_loss last = PD_LOSS_UNKNOWN;
     value_put_map(ret);
     value_put_list(value_set(ret, "keys"));
     value_put_list(value_set(ret, "losses"));
-    for (size_t i = 0; i < view->region_count; i++)
-        if (losses[i] != PD_LOSS_UNKNOWN && losses[i] != last) {
-            last = losses[i];
+    for (size_t i = 0; i < view->region_count; i++) {
+        enum pd_loss loss = pd_survival_of(survival, &view->regions[i]);
+        if (loss != PD_LOSS_UNKNOWN && loss != last) {
+            last = loss;
             value_put_bytes(value_add(&ret->items[0]), view->regions[i].start_key);
             value_put_text(value_add(&ret->items[1]), names[last]);
         }
-    free(losses);
+    }
+    pd_survival_free(survival);
 }

@@ -13,8 +13,11 @@
 /* Each includes those before it. */
 enum pd_loss { PD_LOSS_NOTHING, PD_LOSS_STORE, PD_LOSS_HOST, PD_LOSS_ZONE, PD_LOSS_UNKNOWN };
 
-/* Returns an enum pd_loss for each region of the view; unknown before its first report. The caller frees the result. */
-uint8_t *pd_survival_of_regions(const struct pd_view *view);
+/* Finds out which stores of the view run, and which fail together. The result does not point into the view. */
+struct pd_survival *pd_survival_new(const struct pd_view *view);
+void pd_survival_free(struct pd_survival *survival);
+/* It is unknown before the region's first report. */
+enum pd_loss pd_survival_of(const struct pd_survival *survival, const struct pd_region_view *r);
 /* Sets the key "survives" of a map to "nothing", "store", "host" or "zone", unless it is unknown. */
 void pd_survival_set(struct value *map, enum pd_loss loss);
 /* Sets `ret` to a map of two lists: from `keys`[i] up to the next key, all regions survive `losses`[i]. */

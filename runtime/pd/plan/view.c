@@ -187,6 +187,21 @@ err_t pd_get_stores(struct pd *pd, struct pd_view *ret, struct err *e)
     return pd_get_partial_view(pd, BYTES(""), /* max */ 0, ret, e);
 }
 
+void pd_describe_moves(struct pd *pd, size_t max, struct value *ret)
+{
+    value_put_list(ret);
+    list_for_each(node, &pd->directives.items) {
+        const struct pd_directive *d = container_of(node, struct pd_directive, node);
+        if (d->state == PD_DIRECTIVE_ENDED || ret->count == max)
+            continue;
+        struct value *move = value_add(ret);
+        value_put_map(move);
+        value_set_u64(move, "region", d->region);
+        value_set_u64(move, "from", d->from);
+        value_set_u64(move, "to", d->to);
+    }
+}
+
 /* ---- Views in slices ---------------------------------------------------------------------- */
 
 static bool is_large(const struct pd *pd)
@@ -211,6 +226,9 @@ static void add_slice(struct pd *pd, struct pd_sliced_view *v, size_t first, siz
     must_grow(v->items, v->cap, v->count + count);
     struct pd_region_view *slice = v->items + v->count;
     view_regions(pd, slice, first, count);
+    pd_enforce_tally(
+        v->tally,
+        &(struct pd_view){ .regions = slice, .region_count = count, .rules = pd->rules.table });
     v->count += count;
     if (v->slices == v->memory_count) {
         v->memory = must_realloc(v->memory, ++v->memory_count * sizeof *v->memory);
@@ -237,6 +255,9 @@ bool pd_view_prepare(struct pd *pd)
         v = pd->unfinished_view = &pd->sliced_views[pd->recent_view == &pd->sliced_views[0]];
         v->count = v->slices = 0;
         v->began = env_now(pd->env);
+        struct pd_view stores = pd_view_of_stores(pd, WITHOUT_GATEWAYS, WITH_MOVES);
+        pd_enforce_drop_tally(&v->tally);
+        v->tally = pd_enforce_new_tally(&stores);
         if (v->cap <
             pd->regions.count + pd_slice_regions(pd)) { /* to grow later would copy all slices */
             free(v->items);
@@ -289,6 +310,7 @@ void pd_views_free(struct pd *pd)
     for (struct pd_sliced_view *v = pd->sliced_views; v < pd->sliced_views + 2; v++) {
         while (v->memory_count > 0)
             buf_free(&v->memory[--v->memory_count]);
+        pd_enforce_drop_tally(&v->tally);
         free(v->memory);
         free(v->items);
     }
