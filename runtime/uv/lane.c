@@ -10,7 +10,6 @@
 #include "world_int.h"
 
 #include <assert.h>
-#include <sched.h>
 #include <semaphore.h>
 #include <signal.h>
 #include <stdlib.h>
