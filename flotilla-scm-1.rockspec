@@ -1,4 +1,4 @@
--- The LuaJIT client (docs/lua-client.md). This file is at the root so that `luarocks make` finds it in a clone.
+-- The LuaJIT client (docs/reference/lua-client.md). This file is at the root so that `luarocks make` finds it in a clone.
 rockspec_format = '3.0'
 package = 'flotilla'
 version = 'scm-1'

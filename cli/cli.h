@@ -17,7 +17,7 @@
 
 #include "flotilla/client.h"
 
-/* Exit codes, documented in `flotilla help` and docs/command-line.md. `flotilla start` has other
+/* Exit codes, documented in `flotilla help` and docs/reference/command-line.md. `flotilla start` has other
  * exit codes (node/main.h). */
 enum cli_exit {
     CLI_OK = 0,

@@ -8,8 +8,8 @@
  *                                        only if the write is not doubtful
  *
  * 1. A number must be greater than the earlier numbers of its client id, than the newest stamp seen, and than the
- *    server's clock (docs/wire.md). So it is assigned after the server was chosen. The clock is in the server's hello
- *    response.
+ *    server's clock (docs/reference/wire.md). So it is assigned after the server was chosen. The clock is in the
+ *    server's hello response.
  * 2. Only its region knows whether a doubtful write was done, and only responses from the region have a stamp. An error
  *    without a stamp says just that the last attempt was not done; an earlier one may have been. So a doubtful write
  *    that ends without a stamp is UNDETERMINED.

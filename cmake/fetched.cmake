@@ -1,5 +1,5 @@
 # Flotilla inside another CMake project, by FetchContent or add_subdirectory: its client libraries alone, under the names
-# that they have after find_package(flotilla). docs/c-client.md shows how.
+# that they have after find_package(flotilla). docs/reference/c-client.md shows how.
 include(GNUInstallDirs)
 foreach(dir runtime/base runtime/assert runtime/env proto runtime/net client)
   add_subdirectory(${dir} EXCLUDE_FROM_ALL)

@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Tests a completely full disk and the procedure of docs/operations.md: the node does not start; after its ballast
+# Tests a completely full disk and the procedure of docs/reference/troubleshooting.md: the node does not start; after its ballast
 # file is removed it starts, serves reads and deletes, and refuses writes until there is space. Exits with 77 where
 # the test cannot mount a file system.
 # shellcheck source=setup.sh

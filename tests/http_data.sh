@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Tests the HTTP API: runs the commands of docs/http.md, and then what the page only describes. https.sh tests users.
+# Tests the HTTP API: runs the commands of docs/reference/http.md, and then what the page only describes. https.sh tests users.
 # shellcheck source=setup.sh
 . "$(dirname "$0")/setup.sh"
 export no_proxy='*' PATH=${f%/*}:$PATH

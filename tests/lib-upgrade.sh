@@ -72,7 +72,7 @@ leads_nothing() {
 
 # replace PROGRAM NODE NAME: stops the node cleanly and starts PROGRAM on its data. Meanwhile regions change, the rows
 # NAME/... are written, and steady-client.lua runs. Exits if this client sees an error or a long pause.
-# If $drain_first is true, drains the store before the stop, and undoes this after the start (docs/operations.md). The
+# If $drain_first is true, drains the store before the stop, and undoes this after the start (docs/reference/operations.md). The
 # first release needs this, because it does not transfer its leaderships when it stops.
 drain_first=false pause_max_ms=${PAUSE_MAX_MS:-1000}
 replace() {

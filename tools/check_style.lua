@@ -410,7 +410,7 @@ local function check_traps(files)
 end
 
 -- A fault is a reason to reject an assertion; assertion.h lists each as X(number, NAME, ...). Clients get only the
--- number, so docs/assertions.md must have a row for each fault.
+-- number, so docs/reference/assertions.md must have a row for each fault.
 local function check_faults()
   local page = 'docs/reference/assertions.md'
   local text, header = read(page) or '', read 'runtime/assert/assertion.h' or ''

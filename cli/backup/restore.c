@@ -9,9 +9,9 @@
  * 3. The temporary names depend only on the backup and the final names. So an interrupted restore that is run again
  *    continues with the same namespaces. A row that is written twice changes nothing. If the first restore still runs,
  *    it reads the new mark and stops (restore_stop_if_replaced()).
- * 4. Raw rows are exactly-once writes (docs/wire.md). So a request that arrives after the end of the restore changes
- *    nothing: its sequence number is old. This also holds for requests of an earlier attempt: the repeated restore
- *    takes the client id of that attempt from the mark, and continues with greater numbers.
+ * 4. Raw rows are exactly-once writes (docs/reference/wire.md). So a request that arrives after the end of the restore
+ *    changes nothing: its sequence number is old. This also holds for requests of an earlier attempt: the repeated
+ *    restore takes the client id of that attempt from the mark, and continues with greater numbers.
  * 5. No row of a backup replaces a newer tombstone. So a temporary namespace in which keys were deleted never gets its
  *    final name: the next attempt fills another one (replace_incomplete()).
  * 6. If an empty namespace has the final name, that one gets the rows instead (restore_fill.c). */

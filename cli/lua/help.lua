@@ -162,7 +162,7 @@ function help.man()
     each(EXIT_CODES, function(e) return ('.TP\n%d\n%s\n'):format(e[1], roff(e[2])) end))
 end
 
--- ---- Markdown, for docs/command-line.md ----
+-- ---- Markdown, for docs/reference/command-line.md ----
 
 ---@param o kv.Option
 ---@return string

@@ -50,7 +50,7 @@ groups:
         labels: { severity: critical }
         annotations:
           summary: "The disk of {{ $labels.instance }} is nearly full: writes are refused."
-          help: "Free space, or add a store (docs/troubleshooting.md)."
+          help: "Free space, or add a store (docs/reference/troubleshooting.md)."
       - alert: FlotillaDiskFills
         expr: flotilla_disk_available_bytes / flotilla_disk_total_bytes < 0.1
         for: 10m
@@ -83,7 +83,7 @@ groups:
         labels: { severity: critical }
         annotations:
           summary: "Replicas hold other data than their leader on {{ $labels.instance }}."
-          help: "flotilla region check names the regions (docs/troubleshooting.md, replicas that differ)."
+          help: "flotilla region check names the regions (docs/reference/troubleshooting.md, replicas that differ)."
       - alert: FlotillaPolicyFails
         expr: increase(flotilla_policy_plans_failed_total[10m]) > 0 or increase(flotilla_script_budget_breaches_total[10m]) > 0
         for: 5m
@@ -141,7 +141,7 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: "The authority of the certificates expires in {{ $value | humanizeDuration }}. Then nodes and users refuse each other."
-          help: "Replace it before (docs/deploy.md, encryption)."
+          help: "Replace it before (docs/guides/certificates.md)."
       - alert: FlotillaClientCertificateExpires
         expr: flotilla_client_certificate_expiry_timestamp_seconds - time() < 30 * 86400
         labels: { severity: warning }
@@ -160,7 +160,7 @@ groups:
         labels: { severity: critical }
         annotations:
           summary: "Another cluster keeps calling {{ $labels.instance }}."
-          help: "Stores whose disks were replaced have founded a cluster of their own. Stop them, keep all data directories, and see docs/troubleshooting.md."
+          help: "Stores whose disks were replaced have founded a cluster of their own. Stop them, keep all data directories, and see docs/reference/troubleshooting.md."
       - alert: FlotillaPendingWritesWait
         expr: flotilla_eventual_pending_age_seconds > 300
         labels: { severity: warning }
@@ -179,4 +179,4 @@ groups:
         labels: { severity: critical }
         annotations:
           summary: "A merge function could not join {{ $value }} values."
-          help: "Correct the function (docs/eventual.md)."
+          help: "Correct the function (docs/reference/eventual.md)."

@@ -39,7 +39,8 @@ return {
       detail = [[
 All nodes refuse the certificates with this name that were made until now, within about a second, and end their
 connections. A new one with the same name is accepted. What a store of the cluster uses cannot be revoked:
-remove the store first. A gateway is cut off, and joins again with a new token. docs/deploy.md says what to do with a stolen one.
+remove the store first. A gateway is cut off, and joins again with a new token.
+docs/guides/certificates.md says what to do with a stolen one.
 If no store, gateway or user has the name, it is revoked all the same, but the command says so and exits with 1.
 ]],
       examples = { 'flotilla cert revoke anna', 'flotilla cert revoke 10.0.0.3:7700', 'flotilla cert revoke --serial 3A52C1' },

@@ -21,7 +21,7 @@ return {
     command = {
       summary = 'change an option of the node until it stops',
       detail = [[
-Only some options can change while a node runs; docs/configuration.md marks them. VALUE is written as in
+Only some options can change while a node runs; docs/reference/configuration.md marks them. VALUE is written as in
 a config file, without quotes. To keep the value, write it into the config file too.
 ]],
     },

@@ -18,7 +18,7 @@ local right_options = {
 local RIGHTS = [[
 RIGHT is read or write, for the keys of a namespace (-n NAME; -n '*': all namespaces, also later ones);
 call or push, for the procedures of a namespace; or policy, operate, audit, backup or admin, for the whole cluster.
-docs/users.md says what each allows.
+docs/reference/users.md says what each allows.
 ]]
 
 --- Returns the `run` of `user grant` or `user revoke`. With a right over the whole cluster, -n is a mistake: it is sent anyway, so

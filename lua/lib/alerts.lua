@@ -70,7 +70,7 @@ local function check_certificates(add, node)
   end
   check(node.certificate_expires_ms, 'The certificate of this node', 'Make a new one, and replace the files:', 'help cert node')
   check(node.authority_expires_ms, 'The authority of the certificates',
-    'After that, all TLS connections fail. Replace it in time (see docs/deploy.md):', 'help cert authority')
+    'After that, all TLS connections fail. Replace it in time (see docs/guides/certificates.md):', 'help cert authority')
   check(node.client_certificate_expires_ms, ('The certificate of the client "%s"'):format(node.client_certificate or ''),
     'Then it cannot connect any more. Make a new one with the same name, and replace its files:', 'help cert user')
 end
@@ -89,7 +89,8 @@ local function check_node(add, node)
   if node.called_by_other_cluster then
     add('error', 'Another cluster keeps calling this node. The log has its addresses.',
       'Stores whose disks were replaced have founded a cluster of their own, and what clients write there is missing in the real '
-      .. 'one. Save that, stop those stores, and keep all data directories (docs/troubleshooting.md). Then let them join:', 'help join')
+      .. 'one. Save that, stop those stores, and keep all data directories (docs/reference/troubleshooting.md). Then let them join:',
+      'help join')
   end
   if is_set(node.user_as_node) then
     add('error', ([[The certificate of the user "%s" counts as a node's, so the user's rights do not limit it.]]):format(node.user_as_node),
@@ -168,7 +169,7 @@ local REGION_PROBLEMS = {
     help = 'Missing replicas are replaced when there is a store for them:', command = 'policy decisions' },
   { group = 'stuck', severity = 'warning', one = 'cannot leave a store that is being drained',
     many = 'cannot leave a store that is being drained', command = 'store list',
-    help = 'Too few other stores are up. Add one, or lower the number of replicas (see docs/operations.md):' },
+    help = 'Too few other stores are up. Add one, or lower the number of replicas (see docs/reference/operations.md):' },
   { group = 'gaps', severity = 'warning', one = 'does not begin where the one before it ends',
     many = 'do not begin where the one before them ends', help = AFTER_SPLIT, command = 'region check' },
 }

@@ -31,7 +31,8 @@ return function(count, facts_of, record)
       add(id, '%d replicas are voters, %d of them are alive and caught up; %d are configured', voters, caught_up, replicas)
     end
     if differing > 0 then
-      add(id, '%d of its replicas have other data than the leader: back it up, then replace them (docs/operations.md)', differing)
+      add(id, '%d of its replicas have other data than the leader: back it up, then replace them (docs/reference/troubleshooting.md)',
+        differing)
     end
     covers_last_keys = is_unbounded
   end

@@ -1,4 +1,4 @@
--- The rules of a user's folder (docs/policies.md), for the node and for the passes of a plan.
+-- The rules of a user's folder (docs/reference/policies.md), for the node and for the passes of a plan.
 --
 --   the node   rules.load() and rules.try() when it loads the scripts; rules.table() before each plan, and
 --              rules.failures() after it

@@ -1,4 +1,4 @@
--- Says why the policy leaves a region where it is (docs/why.md). It has no opinion of its own: it asks the passes, with
+-- Says why the policy leaves a region where it is (docs/reference/region-why.md). It has no opinion of its own: it asks the passes, with
 -- a copy of their state, and shows them only a part of the cluster.
 --
 --   what does the policy want?   the passes of its last plan run again, and find only this region

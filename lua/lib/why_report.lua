@@ -34,7 +34,7 @@ local function list_notes(facts, host)
   for _, text in ipairs(facts.notes) do add(text) end
   for _, text in ipairs(policy.notes) do add(text) end
   if policy.has_reasons == false and not facts.plan_error then
-    add 'the policy gives no reasons: it has no function why(), and does not use lib/round.lua (docs/why.md)'
+    add 'the policy gives no reasons: it has no function why(), and does not use lib/round.lua (docs/reference/region-why.md)'
     for line in ((host.call 'plan.last' or {}).notes or ''):gmatch '[^\n]+' do
       local about = line:match '^region (%d+)'
       if not about or about == tostring(facts.region.id) then add(line, 'its last plan noted: ') end

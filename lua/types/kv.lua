@@ -166,7 +166,7 @@ function view:regions(filter) end
 ---@return kv.Region?
 function view:region(id) end
 
----@class kv.Proposal docs/policies.md explains each kind
+---@class kv.Proposal docs/reference/own-policy.md explains each kind
 ---@field kind 'split'|'move'|'merge'|'transfer_leader'|'add'|'swap'|'remove'|'cancel'
 ---@field region kv.U64|number|kv.Region
 ---@field key? string split: strictly inside the region

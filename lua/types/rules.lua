@@ -21,7 +21,7 @@
 ---@alias kv.Allows fun(store: kv.RuleStore, params: table): any, string? true if the store is allowed; else a reason may follow
 ---@alias kv.Prefers fun(store: kv.RuleStore, params: table, context: kv.RuleContext): number|boolean|nil a score: higher is better
 
----@class kv.Rule what a file of rules/ returns, alone or in a list (docs/policies.md)
+---@class kv.Rule what a file of rules/ returns, alone or in a list (docs/reference/policies.md)
 ---@field name? string default: the name of the file; required in a list
 ---@field scope? kv.RuleScope|kv.RuleScope[] nil: the whole cluster
 ---@field except? kv.RuleScope|kv.RuleScope[] keys that are left out of the scope

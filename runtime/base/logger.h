@@ -5,7 +5,7 @@
  *     ts=2026-01-02T03:04:05.678Z level=info msg="region split" region=12 cut="k\x00"
  *
  * A line is built on the caller's stack and passed to `write` in one piece, with its newline. Any
- * thread may log. No lock is taken, so a thread with idle priority never makes the event loop wait.
+ * thread may log. No lock is taken, so a thread with low priority never makes the event loop wait.
  *
  * Repeated lines are rate-limited: only `burst` lines of one kind are written in a second. Lines are of one kind if
  * they have the same level, message, and values of the fields marked with logger_per_value(). The first line of that

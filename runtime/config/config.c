@@ -76,7 +76,7 @@ const char *config_warning(const struct config *c)
                ? "allow_remote is set: other machines may still connect without encryption and "
                  "certificates. Remove it when all nodes and clients have certificates"
                : "allow_remote is set: other machines connect without encryption and certificates. "
-                 "To enable TLS on a running cluster, see docs/deploy.md";
+                 "To enable TLS on a running cluster, see docs/reference/deploy.md";
 }
 
 bool config_is_any_address(const char *address)

@@ -1,5 +1,5 @@
 /* Frames: the format of requests and responses on a connection. Server and client use this file;
- * docs/wire.md is the specification.
+ * docs/reference/wire.md is the specification.
  *
  *   0        4     5      6        8             12            20         24       28
  *   | length | ver | kind | method | deadline_ms | request id  | body_len | crc32c | body | raw value |

@@ -40,7 +40,7 @@ TEST(net_frame_has_golden_bytes)
     buf_free(&want);
 }
 
-/* The example in docs/wire.md. */
+/* The example in docs/reference/wire.md. */
 TEST(net_frame_agrees_with_the_documentation)
 {
     static const char documented[] = "1d00000001010201e8030000010000000000000005000000"

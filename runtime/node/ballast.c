@@ -12,7 +12,7 @@ enum { CHUNK = 256 << 10 };
 /* The first lines of the file, for people who open it. */
 static const char note[] =
     "This file holds room in reserve. If the disk is full: remove it, start the node, delete keys or\n"
-    "make room in another way. The next start with room makes it again. More: docs/operations.md\n";
+    "make room in another way. The next start with room makes it again. More: docs/reference/troubleshooting.md\n";
 
 /* Writes `note`, and then random bytes: equal bytes would reserve no space on a file system that compresses or
  * deduplicates. */

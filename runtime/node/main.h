@@ -1,6 +1,6 @@
 /* `flotilla init` and `flotilla start`, after the config is read.
  *
- * The exit codes are a contract with service managers and scripts (docs/operations.md). */
+ * The exit codes are a contract with service managers and scripts (docs/reference/troubleshooting.md). */
 #pragma once
 
 #include <stdio.h>

@@ -633,7 +633,7 @@ static void set_ahead_and_back(struct cluster *c, unsigned count, uint64_t ns)
 
 /* The stores 1 and 2 share a region only with store 3. Their clocks are ahead for a while, so they keep their stamps
  * ahead. Store 3 also shares a region with two other stores, and refuses these stamps. Both remedies in
- * docs/troubleshooting.md must end that. */
+ * docs/reference/troubleshooting.md must end that. */
 TEST(clock_stamps_that_stay_ahead_on_two_stores_have_a_remedy)
 {
     const uint64_t ahead_ns = 20 * SECOND;

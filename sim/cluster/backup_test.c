@@ -542,7 +542,7 @@ static err_t restore_raw(struct run *r, const char *key, const char *value, uint
 TEST(late_duplicates_of_restored_rows_do_not_replace_newer_values)
 {
     struct run r = start(/* seed */ 4);
-    /* like a client, takes the sequence number from the clock (docs/wire.md) */
+    /* like a client, takes the sequence number from the clock (docs/reference/wire.md) */
     uint64_t number = region_hlc(node_regions(sim_cluster_node(r.c, 0)));
     CHECK_EQ(restore_raw(&r, "k", "restored", /* number */ 0), ERR_INVALID_ARGUMENT);
     CHECK_EQ(restore_raw(&r, "k", "restored", number), ERR_OK);

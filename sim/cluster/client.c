@@ -231,9 +231,9 @@ static void conn_send(struct conn *conn, const struct net_frame *f)
     env_stream_write(conn->stream, &iov, 1, &o->write);
 }
 
-/* Gives a write a sequence number if the client sends exactly-once writes; a retry keeps its number. As docs/wire.md
- * requires, the number is greater than all earlier numbers of the client and than the newest stamp received. A batch
- * takes one number for each command. */
+/* Gives a write a sequence number if the client sends exactly-once writes; a retry keeps its number. As
+ * docs/reference/wire.md requires, the number is greater than all earlier numbers of the client and than the newest
+ * stamp received. A batch takes one number for each command. */
 static void assign_number(struct sim_client *c, struct sim_client_op *op)
 {
     if (c->client_id == 0 || op->seq != 0 || !sim_client_kind_writes(op->kind))

@@ -1,8 +1,8 @@
 /* The wall clocks of the machines.
  *
- * One fault has an effect that outlasts it (docs/troubleshooting.md, "Clocks"). A store starts with a clock that is far
- * ahead, and reaches no other store. After 3 s it trusts its clock. If it has the only voter of a region, it then
- * commits entries with stamps of the future. Other stores may refuse its messages until that time has come.
+ * One fault has an effect that outlasts it (docs/reference/troubleshooting.md, "Clocks"). A store starts with a clock
+ * that is far ahead, and reaches no other store. After 3 s it trusts its clock. If it has the only voter of a region,
+ * it then commits entries with stamps of the future. Other stores may refuse its messages until that time has come.
  *
  * A run cannot wait so long. So in this case, and in no other, it sets all clocks ahead to that time when the faults
  * have ended. From then on the stores must pass all checks. */

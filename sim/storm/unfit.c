@@ -3,7 +3,7 @@
  *
  *   storm ── stores become unfit ── regions change ──> fit stores lead and acknowledge writes ── the stores recover
  *
- * docs/troubleshooting.md promises this ("Clocks", "A disk hangs"). is_excused() has the exceptions. */
+ * docs/reference/troubleshooting.md promises this ("Clocks", "A disk hangs"). is_excused() has the exceptions. */
 #include "scene_parts.h"
 
 #include <stdlib.h>

@@ -72,8 +72,8 @@ struct flotilla;
 
 /* ---- Codes and errors ---- */
 
-/* The numbers are those of Status on the wire (docs/wire.md). Later versions may add codes: treat an unknown one by its
- * flotilla_error_class(). */
+/* The numbers are those of Status on the wire (docs/reference/wire.md). Later versions may add codes: treat an unknown
+ * one by its flotilla_error_class(). */
 enum flotilla_code {
     FLOTILLA_OK = 0,
     FLOTILLA_CANCELLED = 1,
@@ -251,7 +251,7 @@ FLOTILLA_API void flotilla_set_seen(struct flotilla *db, uint64_t stamp);
 /* Switches exactly-once writes on or off. Such a write has a sequence number, and the cluster does it once, however
  * often it is sent. So the library sends an unanswered write again until its deadline, and returns the result of the
  * attempt that reached the region first. A CONFLICT has no current value if the key has changed since that attempt.
- * UNDETERMINED becomes rare: it means that no response has shown whether the write was done (docs/wire.md).
+ * UNDETERMINED becomes rare: it means that no response has shown whether the write was done (docs/reference/wire.md).
  *
  * Costs: the sequence numbers take about 20 bytes for each write of a batch, so a batch that is nearly full may be
  * TOO_LARGE when it is committed. Each region that gets such writes stores one row to remember the handle's results. */
@@ -442,7 +442,7 @@ FLOTILLA_API int flotilla_get_tso(struct flotilla *db, uint32_t count, uint64_t 
 FLOTILLA_API int flotilla_admin(struct flotilla *db, const char *verb, const char *arguments,
                                 char **result, struct flotilla_error *error);
 
-/* ---- Signed assertions: statements that never change (docs/assertions.md) ---- */
+/* ---- Signed assertions: statements that never change (docs/reference/assertions.md) ---- */
 
 /* A namespace for assertions is created with a mode such as "assertion:64", where 64 is the number
  * of shards. */
@@ -456,7 +456,7 @@ struct flotilla_appended {
     uint32_t shard;
     /* The assertion was stored before, perhaps by an earlier attempt of this call. */
     bool duplicate;
-    /* what is wrong with the record, as a number (docs/assertions.md); 0: nothing */
+    /* what is wrong with the record, as a number (docs/reference/assertions.md); 0: nothing */
     uint32_t fault;
     char message[160];
 };

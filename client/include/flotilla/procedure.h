@@ -1,4 +1,4 @@
-/* Calls of procedures: Lua functions of a namespace's app, which run next to the data (docs/procedures.md).
+/* Calls of procedures: Lua functions of a namespace's app, which run next to the data (docs/reference/procedures.md).
  *
  *     struct flotilla_token item = flotilla_string(FLOTILLA_TEXT("apple"));
  *     struct flotilla_value arguments, results;

@@ -1,5 +1,6 @@
-/* Snapshots: reads of many keys as they were at one moment, and the history of a key (docs/snapshots.md). They need a
- * namespace of the mode "txn" that keeps a history. The rules of client.h for threads, results and memory apply.
+/* Snapshots: reads of many keys as they were at one moment, and the history of a key (docs/reference/snapshots.md).
+ * They need a namespace of the mode "txn" that keeps a history. The rules of client.h for threads, results and memory
+ * apply.
  *
  *     if (flotilla_snapshot(db, ns, 0, 0, &stamp, &error) != FLOTILLA_OK ||
  *         flotilla_snapshot_scan(db, ns, stamp, &accounts, false, &scan, &error) != FLOTILLA_OK)

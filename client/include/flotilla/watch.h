@@ -1,4 +1,4 @@
-/* Watches: the changes of a range of keys, in a namespace of the mode "txn" (docs/watch.md).
+/* Watches: the changes of a range of keys, in a namespace of the mode "txn" (docs/reference/watch.md).
  *
  *     flotilla_watch_open(db, ns, &range, 0, 0, &watch, &error);
  *     while (flotilla_watch_next(watch, -1, &event, &error))

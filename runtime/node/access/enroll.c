@@ -26,7 +26,7 @@
 #define TIMEOUT_NS (5 * SECOND)
 /* Interval of the checks whether a certificate must be renewed. The node uses the new certificate within half a
  * minute after the renewal. This delay and the interval together must be less than a minute: an administrator who
- * replaces the authority waits that long between two steps (docs/deploy.md). */
+ * replaces the authority waits that long between two steps (docs/guides/certificates.md). */
 #define RENEW_NS (20 * SECOND)
 #define WARN_NS  (600 * SECOND) /* interval of the warnings that a renewal has failed */
 #define FIRST_NS (2 * SECOND)   /* to the first check; also while no PD leader is known */
@@ -69,8 +69,8 @@ static void add_audit_record(const struct node *n, const char *command, const st
 /* Reads the authority: its certificate and its key. If this store cannot, the error says what to do instead.
  *
  * Returns SERVER_IS_BUSY while this store still trusts another authority. The reason: an authority is replaced at once
- * when its key is stolen (docs/deploy.md). While the store still trusts the old authority, the thief may be connected,
- * and must not get a token, a certificate or the key of the new authority. */
+ * when its key is stolen (docs/guides/certificates.md). While the store still trusts the old authority, the thief may
+ * be connected, and must not get a token, a certificate or the key of the new authority. */
 static err_t read_authority(struct node_enroll *x, struct tls_pair *ret, struct err *e)
 {
     const struct config *c = &x->node->config;

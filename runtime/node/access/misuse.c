@@ -56,7 +56,7 @@ void node_misuse_tick(struct node *n)
         logger_error(
             n->log,
             "another cluster keeps calling this node: stop the stores whose disks were "
-            "replaced, and see \"The cluster was founded twice\" in docs/troubleshooting.md");
+            "replaced, and see \"The cluster was founded twice\" in docs/reference/troubleshooting.md");
 }
 
 /* ---- Users with certificates of nodes ---- */

@@ -78,8 +78,9 @@ NODE_CLUSTER_COMMAND(token_revoke)
     *durable = true;
     put_token(ret, &token, "revoked");
     if (token.store != 0)
-        value_set_text(ret, "note",
-                       "a node has joined with it already, and stays in the cluster. A store has "
-                       "the authority's key: docs/deploy.md says what to do if it is not yours");
+        value_set_text(
+            ret, "note",
+            "a node has joined with it already, and stays in the cluster. A store has "
+            "the authority's key: docs/guides/certificates.md says what to do if it is not yours");
     return ERR_OK;
 }

@@ -373,7 +373,7 @@ static void set_authorities(const struct machine *m, const struct buf *one, cons
     buf_free(&both);
 }
 
-/* Replaces the authority in the steps of docs/deploy.md, a minute apart. */
+/* Replaces the authority in the steps of docs/guides/certificates.md, a minute apart. */
 TEST(gateway_stays_when_the_authority_is_replaced)
 {
     struct cluster *c = cluster_new();

@@ -122,7 +122,7 @@ NODE_CLUSTER_COMMAND(drain)
                                             value_get_u64(arguments, "id", 0));
     snprintf(note, sizeof note,
              "the drain cannot end yet: too few other stores are up to take %zu of its replicas. "
-             "Add a store, or lower the number of replicas (docs/operations.md)",
+             "Add a store, or lower the number of replicas (docs/reference/operations.md)",
              stuck);
     if (stuck > 0)
         value_set_text(ret, "note", note);

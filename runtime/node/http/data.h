@@ -1,5 +1,6 @@
-/* Keys, transactions, watches and calls over HTTP (docs/http.md, docs/openapi.json). Each request becomes some of the
- * wire protocol, whose handlers check rights and limits. These functions only convert, and may run on any thread.
+/* Keys, transactions, watches and calls over HTTP (docs/reference/http.md, docs/reference/openapi.json). Each request
+ * becomes some of the wire protocol, whose handlers check rights and limits. These functions only convert, and may run
+ * on any thread.
  *
  *   URL, body --data_request.c--> message --steps.h, the handlers--> response --data_answer.c--> JSON */
 #pragma once

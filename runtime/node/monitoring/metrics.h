@@ -1,7 +1,7 @@
 /* Collects the node's metrics. They are written as text for Prometheus, or passed to scripts as values.
  *
- * Users rely on the names of the metrics, so they must not change (docs/monitoring.md). Times are in seconds, sizes in
- * bytes; the names of counters end in _total. */
+ * Users rely on the names of the metrics, so they must not change (docs/reference/monitoring.md). Times are in seconds,
+ * sizes in bytes; the names of counters end in _total. */
 #pragma once
 
 #include "base/buf.h"

@@ -6,7 +6,7 @@
 #include "node_int.h"
 #include "status.h"
 
-/* If a sync of the log takes longer than this, the disk counts as hung (docs/troubleshooting.md). */
+/* If a sync of the log takes longer than this, the disk counts as hung (docs/reference/troubleshooting.md). */
 #define HUNG_NS (5000 * MS)
 /* The node is not ready if the PD leader has answered no heartbeat for this long. An election takes less. */
 #define SILENT_NS (10000 * MS)

@@ -1,4 +1,4 @@
-/* The method Watch: a long poll for the changes of a range after a mark (docs/watch.md).
+/* The method Watch: a long poll for the changes of a range after a mark (docs/reference/watch.md).
  *
  *   applied entries --> ring.c <-- poll.c: the leader answers for one region <-- whole.c: any node asks all regions
  *                         '------> wait.c: polls without events wait for some

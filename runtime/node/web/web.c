@@ -148,7 +148,7 @@ static unsigned answer_api(struct web *w, const char *path, const struct value *
         code = 404;
         err_set(
             &e, ERR_NOT_FOUND,
-            "unknown path: use /api/cluster, /api/regions, /api/decisions or /api/heat, or a verb below /api/verbs/ that docs/monitoring.md lists");
+            "unknown path: use /api/cluster, /api/regions, /api/decisions or /api/heat, or a verb below /api/verbs/ that docs/reference/monitoring.md lists");
     }
     if (code != 200)
         put_error(ret, err_name(e.code), e.msg);

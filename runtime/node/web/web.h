@@ -1,5 +1,5 @@
 /* Serves the web page of a node: the files of page/, and the data that they show, as JSON under /api/
- * (docs/monitoring.md).
+ * (docs/reference/monitoring.md).
  *
  *   loop --web_put()--> the newest values (under a lock) --> HTTP thread: web_answer()
  *

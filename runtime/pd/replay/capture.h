@@ -1,4 +1,4 @@
-/* A capture: what the PD leader knows of the cluster, as JSON Lines. docs/policy-preview.md lists the fields.
+/* A capture: what the PD leader knows of the cluster, as JSON Lines. docs/reference/policy-preview.md lists the fields.
  *
  *   capture   namespace ...   store ...   file ...   region ...   end          the `type` of each line
  *

@@ -649,7 +649,7 @@ err_t script_app_check(struct script_app_files *files, const struct script_app_l
         if (rc == ERR_OK && script_lint_with(text, is_global, &found))
             rc = err_set(e, ERR_SCRIPT,
                          "%s:%u: global '%s' does not exist for procedures (declare it local, or "
-                         "see docs/procedures.md for what there is)",
+                         "see docs/reference/procedures.md for what there is)",
                          files->list[i].name, found.line, found.name);
     }
     if (rc == ERR_OK && !has_procedure)

@@ -1,4 +1,4 @@
-/* An app: the procedures of one namespace, loaded into a Lua state. docs/procedures.md has what they can do.
+/* An app: the procedures of one namespace, loaded into a Lua state. docs/reference/procedures.md has what they can do.
  *
  * A call reads and writes only through its draft, and leaves nothing in the state that a later call can see. So it may
  * run any number of times, in any state with the same files. One thread at a time may use an app. */

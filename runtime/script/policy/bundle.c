@@ -173,7 +173,7 @@ static err_t lint_own(struct script_bundle *b, struct err *e)
         const uint8_t *source = line_at(text, f.line, &len);
         return err_set(e, ERR_SCRIPT,
                        "%s:%u: global '%s' does not exist for scripts (declare it local, or see "
-                       "docs/policies.md for what there is)\n  %u | %.*s",
+                       "docs/reference/policies.md for what there is)\n  %u | %.*s",
                        script_sources_name(b->sources, i), f.line, f.name, f.line,
                        (int)(len < 200 ? len : 200), (const char *)source);
     }
