@@ -193,6 +193,15 @@ def test_multi_merges_the_replies_of_both_sides() -> None:
     same(c("DEL many"), 1)
 
 
+def test_watch_notices_a_key_that_one_call_creates_and_deletes() -> None:
+    c, other = Client(), Client()
+    same(c("WATCH brief"), "OK")
+    same(other.pipeline("MULTI", "SET brief 1", "DEL brief", "EXEC")[-1], ["OK", 1])
+    same(c.pipeline("MULTI", "GET brief", "EXEC")[-1], None)
+    c.close()
+    other.close()
+
+
 def test_blocked_clients() -> None:
     for node in (1, 2, 3):  # the leader, and the others
         c, gone, first, second = (Client(node) for _ in range(4))

@@ -56,6 +56,11 @@ void txn_draft_begin(struct txn_draft *d, const struct txn_draft_call *call)
     d->used.rows = d->used.read_bytes = 0;
 }
 
+void txn_draft_leave_tombstones(struct txn_draft *d)
+{
+    d->leaves_tombstones = true;
+}
+
 const struct txn_draft_call *txn_draft_call(const struct txn_draft *d)
 {
     return &d->call;
@@ -138,7 +143,7 @@ static err_t begin_edit(struct txn_draft *d, const struct txn_op *op, struct txn
     d->used.write_bytes = total;
     struct txn_edit *edit = &d->edits[entry->edit - 1];
     edit->sets_timer = edit->sets_timer || op->sets_timer;
-    edit->was_put = edit->was_put || (d->call.is_wide && op->write == TXN_WRITE_PUT);
+    edit->was_put = edit->was_put || (d->leaves_tombstones && op->write == TXN_WRITE_PUT);
     if (op->write < TXN_WRITE_TOUCH || edit->write == TXN_WRITE_KEEP)
         edit->write = op->write;
     return ERR_OK;
@@ -377,9 +382,12 @@ uint64_t txn_draft_keep(struct txn_draft *d)
     for (uint32_t i = 0; i < d->edit_count; i++)
         if (d->edits[i].before.version >= version)
             version = d->edits[i].before.version + 1;
-    for (uint32_t i = 0; i < d->edit_count; i++)
-        if (d->edits[i].write < TXN_WRITE_TOUCH)
-            d->edits[i].entry->row.version = version;
+    for (uint32_t i = 0; i < d->edit_count; i++) {
+        const struct txn_edit *edit = &d->edits[i];
+        bool has_effect = edit->write == TXN_WRITE_PUT || edit->before.live || edit->was_put;
+        if (edit->write < TXN_WRITE_TOUCH && has_effect)
+            edit->entry->row.version = version;
+    }
     forget_edits(d);
     d->has_kept = true;
     return version;

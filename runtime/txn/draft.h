@@ -60,6 +60,8 @@ void txn_draft_begin(struct txn_draft *d, const struct txn_draft_call *call);
 /* Lets this call read at least so much. Then only the rows limit its gets and scans, and it may write
  * TXN_DRAFT_WIDE_KEYS_MAX keys. Values that it overwrites itself count as read, not as written. */
 void txn_draft_widen(struct txn_draft *d, uint32_t rows, size_t bytes);
+/* From now on, a key that one call creates and deletes gets a tombstone. WATCH of Redis needs its version. */
+void txn_draft_leave_tombstones(struct txn_draft *d);
 const struct txn_draft_call *txn_draft_call(const struct txn_draft *d); /* `number` grows */
 
 /* The functions below fail without effect, and their messages are for the author of the procedure:

@@ -9,8 +9,7 @@ struct txn_edit {
     struct txn_entry *entry;
     struct txn_row before;
     bool was_known, sets_timer;
-    bool
-        was_put; /* by a wide call. WATCH of Redis must notice that, even if the key is deleted again */
+    bool was_put; /* only with `leaves_tombstones` */
     enum txn_write_kind write;
 };
 
@@ -18,7 +17,7 @@ struct txn_draft {
     struct txn_source source;
     struct txn_table table;
     struct arena written; /* by calls; one over regions writes it again in each of its runs */
-    bool has_kept;
+    bool has_kept, leaves_tombstones;
     struct txn_draft_call call;
     struct txn_edit *edits;
     struct txn_span *reads;

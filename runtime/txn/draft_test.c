@@ -283,7 +283,8 @@ static void run_call(struct model *m)
     uint64_t version = txn_draft_keep(m->draft);
     for (size_t k = 0; k < KEYS; k++) {
         CHECK(!m->is_replaced[k] || version > m->before[k].version);
-        m->now[k].version = m->is_replaced[k] ? version : m->now[k].version;
+        if (m->is_replaced[k] && (m->is_put[k] || m->before[k].live))
+            m->now[k].version = version;
     }
     memcpy(m->before, m->now, sizeof m->before);
 }
@@ -365,6 +366,21 @@ TEST(key_with_the_last_version_cannot_be_written)
     txn_draft_add(d, key_of(0), &(struct txn_row){ .version = UINT64_MAX }, /* is_whole */ true);
     txn_draft_begin(d, &(struct txn_draft_call){ .now = 1, .write_bytes_max = 2000 });
     CHECK_EQ(txn_draft_delete(d, key_of(0), NULL), ERR_OVERFLOW);
+    txn_draft_free(d);
+}
+
+TEST(delete_of_an_absent_key_keeps_its_version_as_apply_does)
+{
+    struct txn_draft *d = txn_draft_new((struct txn_source){ 0 });
+    const struct txn_draft_call call = { .now = 9, .rows_max = 9, .write_bytes_max = 2000 };
+    uint64_t version;
+    txn_draft_add(d, key_of(0), &(struct txn_row){ .version = 5 }, /* is_whole */ true);
+    txn_draft_begin(d, &call);
+    CHECK_EQ(txn_draft_delete(d, key_of(0), NULL), ERR_OK);
+    txn_draft_keep(d);
+    txn_draft_begin(d, &call);
+    CHECK_EQ(txn_draft_last_version(d, key_of(0), &version, NULL), ERR_OK);
+    CHECK_EQ(version, 5);
     txn_draft_free(d);
 }
 

@@ -166,6 +166,16 @@ describe('a procedure in a namespace of the mode redis', function()
     assert.equal('$3 old', send(nil, { 'GET', 'k' }))
   end)
 
+  it('cannot hide from WATCH that it has created and deleted a key', function()
+    local send, _, app = open { ['procedures/brief.lua'] = [[return function(_, key)
+      redis.call('SET', key, 'v')
+      redis.call('DEL', key)
+    end]] }
+    local _, _, more = app:call('.redis', nil, { 'WATCH', 'k' })
+    app:call('brief', 'k')
+    assert.equal('*-1', send({ multi = true, watched = more.watch }, { { 'GET', 'k' } }))
+  end)
+
   it('scans in pages although it is read-only', function()
     local send, _, app = open { ['procedures/count.lua'] = [[return { read_only = true, run = function(_, name, key)
       local cursor, count = '0', 0

@@ -426,6 +426,8 @@ err_t script_app_call(struct script_app *app, struct script_app_call *call)
         .call = call, .rc = ERR_CALL_FAILED, .is_builtin = is_builtin, .is_trusted = is_builtin
     };
     set_budgets(app, is_builtin);
+    if (call->is_redis)
+        txn_draft_leave_tombstones(call->draft);
     if (is_builtin)
         txn_draft_widen(call->draft, REDIS_ROWS, REDIS_MEMORY_BYTES / 2);
     app->place[0] = '\0';
