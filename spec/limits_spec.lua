@@ -4,11 +4,11 @@ local limits_of = require 'lib.limits'
 local pd = require 'pd'
 local repair = require 'repair'
 
--- Returns a cluster whose 300 regions are all on the first three of its stores.
-local function crowded(stores)
+-- Returns a cluster whose regions, by default 300, are all on the first three of its stores.
+local function crowded(stores, regions)
   local zones = {}
   for i = 1, stores do zones[i] = ({ 'a', 'b', 'c' })[(i - 1) % 3 + 1] end
-  return cluster.new(zones, 300)
+  return cluster.new(zones, regions or 300)
 end
 
 -- Returns how many proposals of a kind the next plan has.
@@ -38,6 +38,16 @@ describe('limits', function()
       for _, region in ipairs(c.regions) do region.peers[3] = nil end
       assert.equal(case.moves, count(c, 'move'))
     end
+  end)
+
+  it('leave moves that only balance to the next plan before the instructions run out', function()
+    local c = crowded(1000, --[[ regions ]] 1500)
+    for i, region in ipairs(c.regions) do -- 600 stores have them
+      for k, peer in ipairs(region.peers) do peer.store = c.stores[i % 200 * 3 + k].id end
+      region.leader = region.peers[1].store
+    end
+    local moves = count(c, 'move')
+    assert.is_true(moves > 0 and moves <= 32, moves .. ' moves')
   end)
 
   it('let a plan for a large cluster have more proposals, unless a number is set', function()

@@ -7,6 +7,7 @@
 -- Parameters: `tolerance`, `moves_max` and `regions_per_pass` of balance.lua. No state.
 
 local balance = require 'balance'
+local effort = require 'lib.effort'
 local parting = require 'lib.parting'
 
 local pass = { name = 'replicas', params = balance.params }
@@ -15,8 +16,8 @@ local pass = { name = 'replicas', params = balance.params }
 ---@param params table
 function pass.run(round, params)
   if parting.why_balance_waits(round) then return end
-  local function must_wait(region) return round:must_wait(region) end
-  while round.directives < params.moves_max and not round:is_full() do
+  local must_wait, is_spent = effort(round)
+  while round.directives < params.moves_max and not round:is_full() and not is_spent() do
     local region, move = balance.next_replica(round.view, round.stores, params, must_wait)
     if not region then return end
     round:take(region, move)
