@@ -84,7 +84,8 @@ static err_t check_store(const struct net_conn *c, const struct hello *h, char *
     else if (h->node_id == s->node_id)
         snprintf(
             why, size,
-            "you say that you are store %llu, which is this node; was a data directory copied?",
+            "you say that you are store %llu, which is this node: it has the address of a lost "
+            "store that is not removed yet, or a data directory was copied",
             (unsigned long long)h->node_id);
     else if (s->check_store == NULL || s->check_store(s->check_store_user, &store, &e) == ERR_OK)
         return ERR_OK;

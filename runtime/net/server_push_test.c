@@ -212,7 +212,8 @@ TEST(net_server_refuses_invalid_store_hellos)
         const char *why;
     } rows[] = {
         { 0, 9, "store 9 does not say to which cluster" },
-        { 16, 7, "store 7, which is this node" },
+        { 16, 7, "store 7, which is this node: it has the address of a lost store" },
+        { 16, 7, "or a data directory was copied" },
         { 15, 9, "check the address" },
     };
     begin(4, usual_limits());
