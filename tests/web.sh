@@ -193,6 +193,15 @@ run 0 browser_js "return import('/heat.js').then((heat) => {
     return [opacity(0.98, 0.25), opacity(0.98, 0.75), opacity(0.5, 0.25), document.querySelector('#heat-cell').innerText].join()
 })"
 is '"100,50,0,Hottest now: 400 writes/s, 00:10 UTC, keys from the first key to m"'
+# Each label is printed with the percent of the map that is above it. There is no room for that of the thin row m.
+run 0 browser_js "return import('/heat.js').then((heat) => {
+    const rows = [{ start: '', part: 0.24 }, { start: 'm', part: 0.02 }, { start: 'n', part: 0.14 }, { start: 't', part: 0.6 }];
+    heat.showHeat({ of: 'writes', step_ms: 30000, columns: [{ at_ms: 600000, loads: [1, 1, 1, 1] }], rows });
+    const map = document.querySelector('#heat').getBoundingClientRect();
+    const above = (label) => Math.round((label.getBoundingClientRect().top - map.top) / map.height * 100);
+    return [...document.querySelectorAll('#heat-keys span')].filter((s) => s.textContent).map((s) => s.textContent + ' ' + above(s)).join()
+})"
+is '"the first key 0,n 26,t 40"'
 
 case_of 'policy, rules, zones and namespaces in a browser'
 until_says "The scripts in $tmp/policy" text_of '#policy'

@@ -3,7 +3,8 @@
 // for the regions of the chosen cell.
 import { bytes, minute, rate } from './units.js'
 
-const SLOTS_MIN = 20, SLOTS_MAX = 120, LABELS = 12
+const SLOTS_MIN = 20, SLOTS_MAX = 120
+const LABEL_HEIGHT = 0.06 // as a part of the map's height
 const canvas = document.getElementById('heat')
 const readout = document.getElementById('heat-cell')
 let map, chosen // map: the result of arrange(); chosen: { row, slot }
@@ -79,27 +80,30 @@ function describe() {
     `${at} UTC, keys ${range}`
 }
 
-// Writes labels in a row or a column, evenly spaced.
-function label(id, texts) {
-  document.getElementById(id).replaceChildren(...texts.map((text) => {
-    const mark = document.createElement('span')
-    mark.textContent = text
-    return mark
-  }))
+function label(text) {
+  const mark = document.createElement('span')
+  mark.textContent = text
+  return mark
 }
 
-// Label i names the tallest row that begins in its part of the map. If no row begins there, the label is empty.
-function labelAt(i) {
-  const begins = (row, k) => map.tops[k] >= i / LABELS - 0.001 && map.tops[k] < (i + 1) / LABELS - 0.001
-  const tallest = map.rows.filter(begins).reduce((a, b) => a?.part >= b.part ? a : b, undefined)
-  return tallest ? tallest.start || 'the first key' : ''
+// Returns the labels of the rows, each placed where its row begins. Of two that would overlap, the taller row's stays.
+function rowLabels() {
+  const named = []
+  for (const row of [...map.rows.keys()].sort((a, b) => map.rows[b].part - map.rows[a].part)) {
+    if (named.every((other) => Math.abs(map.tops[other] - map.tops[row]) >= LABEL_HEIGHT)) named.push(row)
+  }
+  return named.sort((a, b) => a - b).map((row) => {
+    const mark = label(map.rows[row].start || 'the first key')
+    mark.style.top = `${map.tops[row] * 100}%`
+    return mark
+  })
 }
 
 function labelAxes() {
-  const steps = [0, 1, 2, 3, 4]
+  const steps = map.columns.length > 0 ? [0, 1, 2, 3, 4] : []
   const start = map.end - map.slots.length * map.step_ms
-  label('heat-times', map.columns.length > 0 ? steps.map((i) => minute(start + i / 4 * (map.end - start))) : [])
-  label('heat-keys', map.rows.length > 0 ? Array.from({ length: LABELS }, (_, i) => labelAt(i)) : [])
+  document.getElementById('heat-times').replaceChildren(...steps.map((i) => label(minute(start + i / 4 * (map.end - start)))))
+  document.getElementById('heat-keys').replaceChildren(...rowLabels())
   document.getElementById('heat-most').textContent = map.most > 0 ? `full colour: ${unitOf[map.of](map.most)}` : 'no load so far'
 }
 
