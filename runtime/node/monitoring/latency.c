@@ -8,9 +8,11 @@ static unsigned kind_of(const struct node_method *method)
     enum node_need need = method->need;
     if (method->is_long_poll)
         return LATENCY_KINDS;
-    if (need == NEEDS_READ_KEY || need == NEEDS_READ_RANGE || need == NEEDS_READ_ALL)
+    if (need == NEEDS_READ_KEY || need == NEEDS_READ_KEYS || need == NEEDS_READ_RANGE ||
+        need == NEEDS_READ_ALL)
         return LATENCY_READS;
-    if (need == NEEDS_WRITE_KEY || need == NEEDS_WRITE_BATCH || need == NEEDS_WRITE_ALL)
+    if (need == NEEDS_WRITE_KEY || need == NEEDS_WRITE_BATCH || need == NEEDS_WRITE_ALL ||
+        need == NEEDS_TXN)
         return LATENCY_WRITES;
     return LATENCY_KINDS;
 }

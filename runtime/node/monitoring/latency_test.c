@@ -25,4 +25,18 @@ TEST(each_step_has_its_own_requests_and_is_kept_for_an_hour)
     value_put_nil(&steps);
 }
 
+TEST(the_reads_and_commits_of_transactions_count)
+{
+    static const struct node_method page = { .need = NEEDS_READ_KEYS },
+                                    commit = { .need = NEEDS_TXN };
+    struct node_calls calls = { .count = 2,
+                                .served = { { .method = &page }, { .method = &commit } } };
+    struct node_latency l = { 0 };
+    histogram_add(&calls.served[0].latency_us, 3);
+    histogram_add(&calls.served[1].latency_us, 3);
+    node_latency_tick(&l, &calls, /* now_ms */ 0);
+    CHECK_EQ(l.steps[0].buckets[LATENCY_READS][2], 1);
+    CHECK_EQ(l.steps[0].buckets[LATENCY_WRITES][2], 1);
+}
+
 TEST_MAIN()
