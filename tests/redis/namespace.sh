@@ -13,6 +13,9 @@ rows_of() { "$f" kv scan -n copy --prefix "$1" -o raw | wc -c; }
 
 mkdir -p "$tmp/app/procedures"
 echo "return function(_, key) return redis.call('RPOP', key) end" >"$tmp/app/procedures/take.lua"
+until_does "$f" namespace create jobs
+until_says 'drop it and create it with --mode redis' old get text
+run 0 "$f" namespace drop jobs --yes
 until_does "$f" namespace create jobs --mode redis
 run 0 "$f" app push "$tmp/app" -n jobs
 until_says OK old set text hello ex 1000

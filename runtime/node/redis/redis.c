@@ -71,7 +71,8 @@ err_t redis_find_database(struct node_redis *r, uint32_t number, uint32_t *ret, 
                        RESP_QUOTE(d->name));
     if (rc == ERR_OK)
         return err_set(e, ERR_FAILED_PRECONDITION,
-                       "ERR the namespace %.*s does not have the mode redis: name another in the "
+                       "ERR the namespace %.*s does not have the mode redis: if its keys are not "
+                       "needed, drop it and create it with --mode redis; else name another in the "
                        "option redis.databases",
                        RESP_QUOTE(d->name));
     return err_set(e, rc,
