@@ -9,8 +9,13 @@ need_program
 . tests/tutorial-lib.sh
 run_tutorial docs/guides/placement.md 16
 
+# The guide's last spec is for its rule in another namespace.
+rm policy/rules/copies.lua policy/spec/eu_spec.lua
+sed -i "s/'default'/'crm'/" policy/rules/eu.lua
+prints 'flotilla policy test policy' '1 success / 0 failures / 0 errors'
+rm policy/spec/crm_spec.lua
+
 # The README shows a rule with its spec.
 for file in rules/eu.lua spec/eu_spec.lua; do sed -n "\|^-- $file|,/^\`/ { /^\`/!p }" "$root/README.md" >"policy/$file"; done
-rm policy/rules/copies.lua
 prints 'flotilla policy test policy' '1 success / 0 failures / 0 errors'
 echo "ok: $blocks blocks of the tutorial"
