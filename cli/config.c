@@ -57,7 +57,7 @@ int config_file_read(struct cli *cli, const char *path, struct config *ret)
     if (path != NULL && !read_text(path, &text)) {
         int code =
             cli_fail(cli, CLI_USAGE, "could not read the config %s: %s%s", path, strerror(errno),
-                     errno == ENOENT ? "; config/node.lua in the sources shows every option" : "");
+                     errno == ENOENT ? "; flotilla config options lists what it can say" : "");
         buf_free(&text);
         return code;
     }

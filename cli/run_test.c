@@ -84,7 +84,8 @@ TEST(cli_errors_name_the_mistake_in_a_command_line)
         { "region at", "flotilla region find: an argument is missing" },
         { "store serve", "flotilla store undrain: an argument is missing" },
         { "init --config /nowhere/n.lua",
-          "could not read the config /nowhere/n.lua: No such file or directory" },
+          "could not read the config /nowhere/n.lua: No such file or directory; "
+          "flotilla config options lists" },
         { "console -o raw", "the console has no raw output" },
         { "help frob", "there is no command \"frob\"" },
     };
