@@ -118,10 +118,10 @@ static int check_reachable(struct cli *cli, const char *path, const struct confi
         address, path, advertised != NULL ? "advertise_address" : "address");
 }
 
-static bool has_store(const struct config *config)
+static bool has_file(const struct config *config, const char *name)
 {
     char path[CONFIG_PATH_MAX + 16];
-    snprintf(path, sizeof path, "%s/IDENT", config->data_dir);
+    snprintf(path, sizeof path, "%s/%s", config->data_dir, name);
     return access(path, F_OK) == 0;
 }
 
@@ -130,8 +130,8 @@ static int initialise(struct cli *cli, struct config config, FILE *out)
 {
     const char *path = config_path(cli);
     int code = read_token(cli, &config);
-    /* The token is used up, and its file may be gone. */
-    if (config.init.if_safe && has_store(&config))
+    /* The token is used up, and its file may be gone. The certificates that it gave are saved before the store. */
+    if (config.init.if_safe && (has_file(&config, "IDENT") || has_file(&config, "tls/ca.crt")))
         config.join_token[0] = '\0';
     else if (code == CLI_OK && config.join_token[0] == '\0' && config.init.token_file[0] != '\0')
         code = read_token_file(cli, &config);

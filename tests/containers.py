@@ -83,6 +83,9 @@ class Container:
 
     def start(self, ip: str = "") -> None:
         """Like a pod, it gets a new address at each start. Only then its name resolves."""
+        for directory, _ in self.mounts.values():
+            if directory.suffix == ".emptyDir":
+                shutil.rmtree(directory, ignore_errors=True)
         self.ip = names[self.name] = ip or f"10.9.0.{next(numbers)}"
         sh(
             f"ip -n {self.network} address flush eth0\n"
@@ -171,7 +174,7 @@ def pod(spec: Any, index: int) -> Container:
             else re.sub(r"\$\((\w+)\)", lambda m: variables[m[1]], v["value"])
         )
     volumes = {
-        v["name"]: TMP / v["secret"]["secretName"]
+        v["name"]: TMP / (v["secret"]["secretName"] if "secret" in v else f"{name}.emptyDir")
         for v in spec["spec"]["template"]["spec"]["volumes"]
     }
     volumes.update(
@@ -189,6 +192,8 @@ def pod(spec: Any, index: int) -> Container:
 
 
 def probe(container: Any, kind: str, c: Container) -> bool:
+    if "exec" in container[kind]:
+        return c.run(*container[kind]["exec"]["command"]).returncode == 0
     get = container[kind]["httpGet"]
     (port,) = (p["containerPort"] for p in container["ports"] if p["name"] == get["port"])
     assert get["scheme"] == "HTTPS" and c.process.poll() is None, f"{c.name} has ended"
@@ -289,8 +294,9 @@ def kubernetes() -> None:
     )
     founds_nothing("differs")
     third.start()
+    ready(first)
+    assert min(len(r["stores"]) for r in first.ask("region", "list")) == 3
     ready(*pods)
-    wait_until_whole(first)
     assert "zone=a" in json.dumps(stores(first)[1]["labels"]).replace('": "', "=")
 
     print("a rolling restart under load")
@@ -437,11 +443,13 @@ def compose() -> None:
         "a token",
         lambda: token.write_text(second.run("flotilla", "cluster", "token", "--gateway").stdout),
     )
-    for _ in range(2):
+    for is_interrupted in (True, False, False):
         gateway.start()
         gateway.wait_for("ready: ")
         gateway.stop()
         token.unlink(missing_ok=True)
+        if is_interrupted:  # as after a kill between the certificates and the store
+            sh(f"cd '{gateway.volume}/data'; ls | grep -vx tls | xargs rm -r")
 
     print("a machine with two stores loses the disk of the first")
     machine = Container(
@@ -455,6 +463,29 @@ def compose() -> None:
         machine.wait_for(created + "(?s:.*ready: .*ready: )")
         machine.stop()
         shutil.rmtree(machine.volume / "data")
+
+    print("the listed stores lose their volumes, but the cluster has another store")
+    for c in (first, third):
+        c.stop()
+        shutil.rmtree(c.volume)
+    second.stop()
+    third.start()
+    first.argv = first.argv + ["--cluster-join=store1:7700,store3:7700"]
+    third.wait_for("this node is empty")
+    first.start()
+    first.wait_for("its cluster.join differs")
+    for c in (first, third):
+        c.stop()
+    second.start()
+    second.wait_for("ready: ")
+    third.argv = first.argv
+    third.start()
+    until(
+        "a call", lambda: "has called" in third.run("flotilla", "status", "--timeout", "500").stderr
+    )
+    first.start()
+    first.wait_for("has called that empty node")
+    assert not first.has_store()
 
     print("a store of a cluster must not lose its list, and a damaged one is not empty")
     for c in made.values():
@@ -490,6 +521,8 @@ def alone() -> None:
     c = Container("alone", argv, variables, mounts)
     c.start()
     c.wait_for("ready: ")
+    made = [(c.volume / "data" / name).stat().st_mtime_ns for name in ("tls/ca.crt", "IDENT")]
+    assert made == sorted(made), "a kill must not leave a store without its CA"
     c.process.send_signal(signal.SIGHUP)
     until("store 7 is up", lambda: set(stores(c)) == {7})
     shown = json.dumps(c.ask("config", "show"))

@@ -91,8 +91,17 @@ spec:
             httpGet: { path: /healthz, port: https, scheme: HTTPS }
             timeoutSeconds: 5
             failureThreshold: 6
-          readinessProbe:
-            httpGet: { path: /readyz, port: https, scheme: HTTPS }
+          readinessProbe: # a new pod waits until all regions have three copies: only then may another pod stop
+            exec:
+              command:
+                - sh
+                - -ec
+                - |
+                  flotilla status -o json | grep -q '"ready": *true'
+                  test ! -e /run/flotilla/probe/whole || exit 0
+                  test "$(flotilla store list -o raw | grep -cw up)" -ge 3
+                  flotilla region check
+                  touch /run/flotilla/probe/whole
             periodSeconds: 5
             timeoutSeconds: 5
           securityContext:
@@ -101,7 +110,9 @@ spec:
           volumeMounts:
             - { name: data, mountPath: /var/lib/flotilla }
             - { name: ca, mountPath: /run/flotilla/ca, readOnly: true }
+            - { name: probe, mountPath: /run/flotilla/probe }
       volumes:
+        - { name: probe, emptyDir: {} }
         - name: ca
           secret: { secretName: flotilla-ca, defaultMode: 0440 }
   volumeClaimTemplates:

@@ -60,6 +60,14 @@ err_t config_founding_check(const struct config *c, struct err *e)
         return err_set(e, ERR_INVALID_ARGUMENT,
                        "init.if_safe with machine.stores needs other machines in cluster.join: "
                        "list them, or leave it out and run flotilla init once");
+    /* Joining would try only the first address of "a:1 b:1". */
+    for (const char *at = c->cluster.join; *at != '\0';) {
+        at += strspn(at, " ,");
+        at += strcspn(at, " ,");
+        at += strspn(at, " ");
+        if (*at != ',' && *at != '\0')
+            return err_set(e, ERR_INVALID_ARGUMENT, "cluster.join lacks a comma before \"%s\"", at);
+    }
     for (unsigned i = 0; config_founding_address(c, i, address); i++)
         if (strchr(address, ':') == NULL || address[strlen(address) - 1] == ']')
             return err_set(e, ERR_INVALID_ARGUMENT,

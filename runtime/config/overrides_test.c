@@ -86,6 +86,8 @@ TEST(config_overrides_name_the_source_of_a_mistake)
           "n.lua:1: init.if_safe: cannot be used with" },
         { "FLOTILLA_CLUSTER_JOIN=a:1,b",
           "FLOTILLA_CLUSTER_JOIN: cluster.join: has \"b\" without a port" },
+        { "FLOTILLA_CLUSTER_JOIN= a:1 , b:1 c:1",
+          "FLOTILLA_CLUSTER_JOIN: cluster.join: lacks a comma before \"c:1\"" },
         { "FLOTILLA_CLUSTER_JION=a:1",
           "\"FLOTILLA_CLUSTER_JION\" is no option; did you mean FLOTILLA_CLUSTER_JOIN?" },
     };

@@ -21,7 +21,9 @@
 #define ASK_NS   (10 * SECOND) /* with the time to resolve a name */
 #define PAUSE_NS (SECOND / 2)  /* between two rounds */
 #define LOG_NS   (10 * SECOND)
-enum { ANSWER_BYTES = 2 * CONFIG_ADDRESS_MAX };
+/* Before founding: longer than a store pauses between two attempts to connect (net/peers.h). */
+#define LISTEN_NS (4 * SECOND)
+enum { ANSWER_BYTES = 80 };
 
 struct node_empty {
     struct env *env;
@@ -39,13 +41,20 @@ struct node_empty {
     bool all_empty; /* so far in this round */
     bool logs;      /* this round */
     uint64_t next_log_at;
+    uint64_t round_at, listened_at; /* the round has begun; LISTEN_NS are over */
+    uint64_t caller;                /* a store that has connected; 0: none */
 };
 
-/* A hash stands for the two addresses, because a refusal is cut at 200 bytes. */
+/* A hash stands for the name and the list, because a refusal is cut at 200 bytes. */
 static const char *answer_of(const struct node_empty *n, const char *name, char ret[ANSWER_BYTES])
 {
-    snprintf(ret, ANSWER_BYTES, "%s %s", name, n->founder);
-    struct digest d = digest_of(BYTES(ret));
+    char address[CONFIG_ADDRESS_MAX];
+    struct buf text = { 0 };
+    must_printf(&text, "%s", name);
+    for (unsigned i = 0; config_founding_address(n->config, i, address); i++)
+        must_printf(&text, " %s", address);
+    struct digest d = digest_of(buf_bytes(&text));
+    buf_free(&text);
     snprintf(ret, ANSWER_BYTES, "this node is empty (%016llx), and waits for its cluster",
              (unsigned long long)load_u64(d.bytes));
     return ret;
@@ -53,9 +62,14 @@ static const char *answer_of(const struct node_empty *n, const char *name, char 
 
 static err_t refuse(void *user, const struct env_peer *peer, uint64_t store, struct err *e)
 {
-    const struct node_empty *n = user;
+    struct node_empty *n = user;
     char answer[ANSWER_BYTES];
-    (void)peer, (void)store;
+    (void)peer;
+    n->caller = store != 0 ? store : n->caller;
+    if (n->caller != 0)
+        return err_set(e, ERR_UNAVAILABLE,
+                       "store %llu of an existing cluster has called that empty node",
+                       (unsigned long long)n->caller);
     return err_set(e, ERR_UNAVAILABLE, "%s", answer_of(n, config_founding_name(n->config), answer));
 }
 
@@ -72,13 +86,13 @@ static void answered(struct net_ask *ask, err_t rc, struct bytes body)
     bool differs = !is_empty && strstr(ask->error.msg, "this node is empty") != NULL;
     n->all_empty = n->all_empty && is_empty;
     if (n->logs)
-        logger_info(
-            n->log, "this node is empty, and waits for its cluster",
-            logger_text("founder", n->founder), logger_per_value(logger_text("asked", n->address)),
-            logger_text("answer", is_empty  ? "it is empty too"
-                                  : differs ? "it is empty, but its advertise_address or "
-                                              "the first address in its cluster.join differs"
-                                            : ask->error.msg));
+        logger_info(n->log, "this node is empty, and waits for its cluster",
+                    logger_text("founder", n->founder),
+                    logger_per_value(logger_text("asked", n->address)),
+                    logger_text("answer", is_empty  ? "it is empty too"
+                                          : differs ? "it is empty, but its advertise_address or "
+                                                      "its cluster.join differs"
+                                                    : ask->error.msg));
     env_timer_start(n->env, &n->timer, 0);
 }
 
@@ -88,6 +102,7 @@ static void ask_next(struct env_timer *timer)
     const char *self = config_founding_name(n->config);
     if (n->next == 0) {
         n->all_empty = true;
+        n->round_at = env_now(n->env);
         n->logs = env_now(n->env) >= n->next_log_at;
         n->next_log_at = n->logs ? env_now(n->env) + LOG_NS : n->next_log_at;
     }
@@ -103,7 +118,13 @@ static void ask_next(struct env_timer *timer)
         return;
     }
     n->next = 0;
-    if (n->all_empty && strcmp(n->founder, self) == 0)
+    if (n->logs && n->caller != 0)
+        logger_warn(n->log,
+                    "a store of an existing cluster has called this empty node: "
+                    "add it to cluster.join, or stop it for good and restart the empty nodes",
+                    logger_u64("store", n->caller));
+    if (n->all_empty && n->caller == 0 && n->round_at >= n->listened_at &&
+        strcmp(n->founder, self) == 0)
         n->decided(n->user, /* founds */ true);
     else
         env_timer_start(n->env, &n->timer, PAUSE_NS);
@@ -115,6 +136,7 @@ err_t node_empty_open(struct env *env, struct logger *log, const struct config *
 {
     struct node_empty *n = must_calloc(1, sizeof *n);
     *n = (struct node_empty){ env, log, config, decided, user, .timer.fire = ask_next };
+    n->listened_at = env_now(env) + LISTEN_NS;
     (void)config_founding_address(config, 0, n->founder);
     /* With a store id, the request asks only for the list of stores. */
     PB_ENCODE(&n->request, PB(JoinRequest, .store_id = 1));

@@ -8,7 +8,10 @@
  *   else                                               --> ask again
  *
  * The answer names the node that gives it, because an outdated address may lead to another empty node. It also names
- * the founder, so nodes whose lists differ cannot both found a cluster with the same third node. */
+ * the whole list: a node with a longer one may be waiting for a store that has the data.
+ *
+ * The cluster may have grown beyond the list. Its other stores then call their old members, so the founder listens for
+ * a while first. A node that a store has called founds nothing, and no longer says that it is empty. */
 #pragma once
 
 #include "base/logger.h"

@@ -26,6 +26,7 @@
 #include "base/hlc.h"
 #include "config/founding.h"
 #include "empty.h"
+#include "init.h"
 #include "node/cgroup.h"
 #include "node/node.h"
 #include "region/region.h"
@@ -784,7 +785,8 @@ static int init_if_safe(struct process *p, FILE *out)
         return fail(p, NODE_EXIT_STORE, &e);
     if (p->tls != NULL && check_certificate(p, &e) != ERR_OK)
         return fail(p, NODE_EXIT_USAGE, &e);
-    bool only_joins = p->token != NULL || config_is_gateway(c) || c->member.joins;
+    bool only_joins = p->token != NULL || c->init.token_file[0] != '\0' || config_is_gateway(c) ||
+                      c->member.joins;
     for (p->founds = !only_joins && config_founding_is_alone(c); !p->founds;) {
         struct node_empty *empty = NULL;
         if (!only_joins && !config_needs_certificates(c)) {
@@ -805,6 +807,10 @@ static int init_if_safe(struct process *p, FILE *out)
     }
     logger_info(p->log, "no node of cluster.join has a store: this one founds a cluster");
     p->own.cluster.join[0] = '\0';
+    /* The authority comes first: after a kill between the two, a store without one would never start. */
+    if (node_init_make_directories(p->env, c->data_dir, &e) != ERR_OK ||
+        make_authority_if_needed(p, out, &e) != ERR_OK || use_own_certificates(p, &e) != ERR_OK)
+        return fail(p, NODE_EXIT_STORE, &e);
     return init(p, out);
 }
 
