@@ -88,13 +88,6 @@ return {
       doc = "The location of this store, the largest unit first: 'zone=a,host=r7'. Replicas of a region are spread over locations." },
   } },
 
-  { name = 'machine', type = 'table', doc = 'Several stores on this machine, for its many cores.', options = {
-    { name = 'stores', type = 'integer', default = 1, min = 1, max = 64,
-      doc = 'How many stores run here. They share memory_bytes, and each further one listens on the next ports.' },
-    { name = 'data_dirs', type = 'text', default = '', empty = 'store-2, store-3, ... in data_dir',
-      doc = 'Comma-separated directories of the second and the following stores, such as one on each disk.' },
-  } },
-
   { name = 'console', type = 'table', doc = 'The Lua prompt on the running node: `flotilla console`.', options = {
     { name = 'address', type = 'address', default = '', empty = 'console.sock in data_dir',
       choices = { 'off' },
@@ -265,5 +258,12 @@ return {
       doc = 'The part of memory_bytes for connections, their commands and replies, and cached scripts. 0: an eighth.' },
     { name = 'timeout_ms', type = 'duration', default = '30s', min = 100, max = '10m',
       doc = 'How long a command is tried again while its keys have no leader.' },
+  } },
+
+  { name = 'machine', type = 'table', doc = 'Several stores on this machine, for its many cores.', options = {
+    { name = 'stores', type = 'integer', default = 1, min = 1, max = 64,
+      doc = 'How many stores run here. They share memory_bytes, and each further one listens on the next ports.' },
+    { name = 'data_dirs', type = 'text', default = '', empty = 'store-2, store-3, ... in data_dir',
+      doc = 'Comma-separated directories of the second and the following stores, such as one on each disk.' },
   } },
 }
