@@ -81,6 +81,9 @@ static int run_check(struct cli *cli, int argc, char **argv)
         return code;
     if (config_warning(&config) != NULL)
         fprintf(cli->err, "%s: warning: %s\n", name, config_warning(&config));
+    if (argc == 0)
+        fputs("only variables and flags were checked; for a file: flotilla config check FILE\n",
+              cli->err);
     fprintf(cli->out, "%s: sound\n", name);
     return CLI_OK;
 }

@@ -42,7 +42,7 @@ static int read_config(struct cli *cli, struct config *ret)
         return code;
     return cli_usage(
         cli, "--config FILE is missing%s; without a file, give --data-dir or FLOTILLA_DATA_DIR",
-        is_start(cli) ? "" : ", and there is no " LOCAL_NODE_CONFIG);
+        is_start(cli) ? ", such as " LOCAL_NODE_CONFIG : ", and there is no " LOCAL_NODE_CONFIG);
 }
 
 static int read_token_file(struct cli *cli, struct config *config)

@@ -79,7 +79,7 @@ TEST(cli_errors_name_the_mistake_in_a_command_line)
         { "start --log-levle warn", "did you mean --log-level?" },
         { "start --allow-remote --drain-ms=1 --memory-bytes 1MiB",
           "--memory-bytes: memory_bytes: 1MiB" },
-        { "start", "flotilla start: --config FILE is missing" },
+        { "start", "flotilla start: --config FILE is missing, such as /etc/flotilla/node.lua" },
         { "region at-key", "flotilla region find: an argument is missing" },
         { "region at", "flotilla region find: an argument is missing" },
         { "store serve", "flotilla store undrain: an argument is missing" },

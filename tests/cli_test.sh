@@ -496,6 +496,8 @@ run 0 "$f" policy reload
 case_of 'config'
 run 0 "$f" config check config/dev.lua
 says 'config/dev.lua: sound'
+run 0 "$f" config check
+errs 'only variables and flags were checked'
 run 0 "$f" config check config/node.lua
 printf 'return {\n  adress = "x",\n  log = { level = "loud" },\n}\n' >"$tmp/bad.lua"
 run 2 "$f" config check "$tmp/bad.lua"
