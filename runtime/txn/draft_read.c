@@ -164,8 +164,8 @@ err_t txn_draft_last_version(struct txn_draft *d, struct bytes key, uint64_t *re
     err_t rc = txn_draft_read(d, key, /* whole */ false, &entry, e);
     if (rc == ERR_OK && !entry->is_whole) /* a scan passes tombstones */
         rc = txn_draft_read(d, key, /* whole */ true, &entry, e);
-    if (rc == ERR_OK)
-        *ret = entry->row.version;
+    if (rc == ERR_OK) /* apply gives the version 1 to a row that exists only for its timer */
+        *ret = entry->row.live || entry->row.version > 1 ? entry->row.version : 0;
     return rc;
 }
 

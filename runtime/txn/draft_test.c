@@ -1,8 +1,10 @@
-/* Random calls on a draft, compared with a plain array of rows. The source gives pages of one to three rows. */
+/* Random calls on a draft, compared with a plain array of rows, and with apply. The source gives pages of one to three
+ * rows. */
 #include "base/hlc.h"
 #include "base/must.h"
 #include "base/prng.h"
 #include "base/test.h"
+#include "txn/batch.h"
 #include "txn/draft.h"
 
 enum { KEYS = 12, SEEDS = 3000, CALLS = 8, STEPS = 6 };
@@ -29,6 +31,9 @@ struct model {
     bool is_missing;
     struct txn_span missing;
     uint64_t stamp;
+    struct txn_batch *applied; /* has the calls that were kept */
+    struct buf steps[CALLS], row;
+    size_t step_count;
 };
 
 static struct bytes key_of(size_t k)
@@ -50,14 +55,32 @@ static size_t below(struct model *m, size_t n)
     return prng_below(&m->prng, n);
 }
 
+static struct txn_row row_of(const struct cell *c)
+{
+    return (struct txn_row){ .version = c->version,
+                             .changed = c->version > 1 ? c->version : 0,
+                             .live = c->live,
+                             .expires = c->expires,
+                             .value = BYTES(c->value),
+                             .timer.id = c->has_timer };
+}
+
+static err_t read_stored(void *self, struct txn_stored *ret, struct err *e)
+{
+    struct model *m = self;
+    struct txn_row row = row_of(&m->stored[number_of(ret->key)]);
+    (void)e;
+    buf_clear(&m->row);
+    if (row.version != 0)
+        txn_row_encode(&row, &m->row);
+    ret->version = row.version;
+    ret->bytes = buf_bytes(&m->row);
+    return ERR_OK;
+}
+
 static void add_stored(struct model *m, size_t k, bool is_whole)
 {
-    const struct cell *c = &m->stored[k];
-    struct txn_row row = { .version = c->version,
-                           .live = c->live,
-                           .expires = c->expires,
-                           .value = BYTES(c->value),
-                           .timer.id = c->has_timer };
+    struct txn_row row = row_of(&m->stored[k]);
     txn_draft_add(m->draft, key_of(k), &row, is_whole);
 }
 
@@ -249,13 +272,66 @@ static void check_reads(struct model *m)
     }
 }
 
+static void begin(struct model *m, struct txn_draft *d)
+{
+    txn_draft_begin(d, &(struct txn_draft_call){ .now = m->stamp,
+                                                 .rows_max = 1000,
+                                                 .read_bytes_max = 1 << 20,
+                                                 .write_bytes_max = 1 << 20 });
+}
+
+/* A call must see the same on the old draft as on a new one, which has the applied row. */
+static void check_applied(struct model *m, struct bytes key)
+{
+    struct txn_draft *drafts[] = { m->draft, txn_draft_new((struct txn_source){ 0 }) };
+    struct txn_item items[2];
+    struct txn_timer timers[2];
+    uint64_t versions[2];
+    txn_draft_add(drafts[1], key, txn_batch_row(m->applied, 1, key, SIZE_MAX), /* is_whole */ true);
+    for (size_t i = 0; i < 2; i++) {
+        begin(m, drafts[i]);
+        CHECK_EQ(txn_draft_get(drafts[i], key, /* before */ false, &items[i], NULL), ERR_OK);
+        CHECK_EQ(txn_draft_timer(drafts[i], key, &timers[i], NULL), ERR_OK);
+        CHECK_EQ(txn_draft_last_version(drafts[i], key, &versions[i], NULL), ERR_OK);
+    }
+    CHECK_EQ(items[0].found, items[1].found);
+    CHECK_BYTES(items[0].value, items[1].value);
+    CHECK_EQ(items[0].expires, items[1].expires);
+    CHECK_EQ(versions[0], versions[1]);
+    CHECK_EQ(timers[0].id, timers[1].id);
+    CHECK_EQ(timers[0].due, timers[1].due);
+    CHECK_BYTES(timers[0].call, timers[1].call);
+    txn_draft_free(drafts[1]);
+}
+
+/* Returns the version of the call's writes. */
+static uint64_t keep_and_apply(struct model *m)
+{
+    struct buf encoded = { 0 }, *out = &m->steps[m->step_count++];
+    uint32_t count;
+    const struct txn_op *ops = txn_draft_ops(m->draft, &count);
+    for (uint32_t i = 0; i < count; i++)
+        txn_put_op(&encoded, &ops[i]);
+    struct txn_step call = { .kind = TXN_CALL,
+                             .retention_s = 1,
+                             .number = m->stamp,
+                             .version = txn_draft_keep(m->draft),
+                             .ops = buf_bytes(&encoded) };
+    txn_step_encode(&call, out);
+    buf_free(&encoded);
+    /* by then the values of the call have expired */
+    CHECK_EQ(txn_batch_apply(m->applied, 1, buf_bytes(out), m->stamp + hlc_pack(500, 0)).rc,
+             ERR_OK);
+    for (size_t k = 0; k < KEYS; k++)
+        if (m->is_written[k])
+            check_applied(m, key_of(k));
+    return call.version;
+}
+
 static void run_steps(struct model *m)
 {
     m->is_missing = false;
-    txn_draft_begin(m->draft, &(struct txn_draft_call){ .now = m->stamp,
-                                                        .rows_max = 1000,
-                                                        .read_bytes_max = 1 << 20,
-                                                        .write_bytes_max = 1 << 20 });
+    begin(m, m->draft);
     memcpy(m->now, m->before, sizeof m->now);
     for (size_t k = 0; k < KEYS; k++)
         m->is_written[k] = m->is_put[k] = m->is_replaced[k] = m->is_seen[k] = false;
@@ -280,7 +356,7 @@ static void run_call(struct model *m)
         txn_draft_undo(m->draft);
         return;
     }
-    uint64_t version = txn_draft_keep(m->draft);
+    uint64_t version = keep_and_apply(m);
     for (size_t k = 0; k < KEYS; k++) {
         CHECK(!m->is_replaced[k] || version > m->before[k].version);
         if (m->is_replaced[k] && (m->is_put[k] || m->before[k].live))
@@ -303,12 +379,22 @@ static void run_seeds(bool loads_for_writes)
             c->expires = c->live && below(&m, 2) ? hlc_pack(1150, 0) : 0;
             if (c->live)
                 snprintf(c->value, sizeof c->value, "%zu", k);
+            else if (below(&m, 2) == 0) /* no tombstone: a row exists only for a timer */
+                c->version = c->has_timer;
         }
         memcpy(m.before, m.stored, sizeof m.before);
         m.draft = txn_draft_new(loads_for_writes ? (struct txn_source){ load, will_write, &m }
                                                  : (struct txn_source){ note_missing, NULL, &m });
+        m.applied =
+            txn_batch_new((struct txn_rows){ .read = read_stored, .self = &m }, 0, SIZE_MAX);
+        if (seed % 2 == 0)
+            txn_draft_leave_tombstones(m.draft);
         for (int i = 0; i < CALLS; i++)
             run_call(&m);
+        txn_batch_free(m.applied);
+        while (m.step_count > 0)
+            buf_free(&m.steps[--m.step_count]);
+        buf_free(&m.row);
         txn_draft_free(m.draft);
     }
 }
