@@ -336,6 +336,24 @@ def test_a_gateway_serves_subscribers() -> None:
     same(inside.read(), ["message", "three", "again"])
 
 
+def test_a_gateway_gives_no_message_from_before_the_subscription() -> None:
+    publisher, first, late = Client(1), Client(GATEWAY), Client(GATEWAY)
+    until(lambda: first("SUBSCRIBE late") == ["subscribe", "late", 1])
+    same(late("PING"), "PONG")
+    os.kill(GATEWAY_PID, signal.SIGSTOP)
+    try:
+        publisher.pipeline(*["PUBLISH late before"] * 3)
+        late.send("SUBSCRIBE late")
+    finally:
+        os.kill(GATEWAY_PID, signal.SIGCONT)
+    if late.read() != ["subscribe", "late", 1]:  # on a slow machine the gateway may give up
+        late = Client(GATEWAY)
+        until(lambda: late("SUBSCRIBE late") == ["subscribe", "late", 1])
+    publisher("PUBLISH late after")
+    reply = late.read()
+    assert reply in (["message", "late", "after"], CLOSED), reply
+
+
 def test_bad_input() -> None:
     errors = {b"*1\r\n$x\r\n": "invalid bulk length", b"POST / HTTP/1.1\r\n": "not HTTP"}
     for text, error in errors.items():

@@ -13,8 +13,7 @@
 #include "net/status.h"
 
 enum { BACKLOG_BYTES = 1 << 20 }; /* a store keeps at least so many, and at most twice as many */
-#define FROM_NOW  UINT64_MAX
-#define WAIT_NS   SECOND /* of a poll that finds nothing */
+#define WAIT_NS   SECOND          /* of a poll that finds nothing */
 #define WANTED_NS (10 * SECOND)
 
 /* ---- A store ---- */
@@ -73,14 +72,14 @@ void redis_feed_add(struct node_redis *r, struct bytes request)
 void redis_feed_serve(struct node_redis *r, const struct node_call *call, uint64_t position)
 {
     struct redis_feed *f = &r->feed;
-    uint64_t offset = position == FROM_NOW ? f->backlog.len : position - 1 - f->position;
+    uint64_t offset = position == REDIS_FROM_NOW ? f->backlog.len : position - 1 - f->position;
     if (offset > f->backlog.len || r->state != REDIS_SERVING ||
         config_is_gateway(&r->node->config)) {
         node_call_fail(call, ERR_UNAVAILABLE, "this node does not have these messages", 0);
         return;
     }
     f->wanted_until = env_now(r->env) + WANTED_NS;
-    if (position == FROM_NOW || offset < f->backlog.len) {
+    if (position == REDIS_FROM_NOW || offset < f->backlog.len) {
         answer(f, call, offset);
         return;
     }
@@ -143,7 +142,8 @@ static void poll(struct node_redis *r)
 {
     struct redis_feed *f = &r->feed;
     struct buf request = { 0 };
-    pb_append_u64(&request, PB_PUB_SUB_REQUEST_POSITION, f->position != 0 ? f->position : FROM_NOW);
+    pb_append_u64(&request, PB_PUB_SUB_REQUEST_POSITION,
+                  f->position != 0 ? f->position : REDIS_FROM_NOW);
     f->poll = (struct net_peer_call){ .method = NET_PUBSUB,
                                       .body = buf_bytes(&request),
                                       .deadline = env_now(r->env) + WANTED_NS,

@@ -170,12 +170,14 @@ static void put_count(struct redis_conn *c, enum redis_topic_kind kind)
                                                 : counts[REDIS_CHANNEL] + counts[REDIS_PATTERN]);
 }
 
+static bool has_caught_up(struct redis_conn *c);
+
 void redis_subscribe(struct redis_conn *c, struct resp_command args)
 {
     struct node_redis *r = c->owner;
     enum redis_topic_kind kind = kind_of(args, "subscribe");
-    if (config_is_gateway(&r->node->config) && !redis_feed_open(r)) {
-        if (!redis_stall(c))
+    if (config_is_gateway(&r->node->config) && !has_caught_up(c)) {
+        if (!c->is_busy && !redis_stall(c))
             resp_put_error(redis_reply(c), "TRYAGAIN no store gives this gateway its messages");
         return;
     }
@@ -424,16 +426,13 @@ static struct buf begin_request(const struct redis_conn *c, enum redis_topic_kin
     return request;
 }
 
-/* Frees `request`. With `keeps_responses`, they are all in `progress.outcome` when the connection is not busy. */
-static void ask_all(struct redis_conn *c, struct buf *request, bool keeps_responses)
+/* With `keeps_responses`, they are all in `progress.outcome` when the connection is not busy. */
+static void ask(struct redis_conn *c, const uint64_t *stores, size_t count,
+                const struct buf *request, bool keeps_responses)
 {
     struct node *n = c->owner->node;
-    const struct pd_metadata *m = node_pd_client_metadata(n->pd_client);
-    struct round *round = must_malloc(sizeof *round + m->store_count * sizeof *round->calls);
-    uint64_t *stores = must_calloc(m->store_count, sizeof *stores);
-    *round =
-        (struct round){ c, keeps_responses,
-                        pd_metadata_stores_after(m, n->node_id, stores, (unsigned)m->store_count) };
+    struct round *round = must_malloc(sizeof *round + count * sizeof *round->calls);
+    *round = (struct round){ c, keeps_responses, count };
     for (size_t i = 0; i < round->running; i++) {
         round->calls[i] = (struct round_call){ { .method = NET_PUBSUB,
                                                  .body = buf_bytes(request),
@@ -447,8 +446,38 @@ static void ask_all(struct redis_conn *c, struct buf *request, bool keeps_respon
     if (!c->is_busy)
         free(round);
     buf_clear(&c->progress.outcome);
-    receive(c->owner, buf_bytes(request), &c->progress.outcome);
     c->progress.has_outcome = keeps_responses;
+}
+
+/* Returns true if a gateway has handled all messages that its store had when the command began. A new subscriber must
+ * not get these. False: the connection is busy, or has to ask again soon. */
+static bool has_caught_up(struct redis_conn *c)
+{
+    const struct redis_feed *f = &c->owner->feed;
+    struct redis_progress *p = &c->progress;
+    bool is_open = redis_feed_open(c->owner);
+    if (!is_open || p->has_outcome) {
+        uint64_t end = find_field(buf_bytes(&p->outcome), PB_PUB_SUB_RESPONSE_POSITION).value;
+        p->has_outcome = is_open && end != 0 && p->feed_store == f->store;
+        return p->has_outcome && f->position >= end;
+    }
+    struct buf request = { 0 };
+    pb_append_u64(&request, PB_PUB_SUB_REQUEST_POSITION, REDIS_FROM_NOW);
+    p->feed_store = f->store;
+    ask(c, &f->store, 1, &request, /* keeps_responses */ true);
+    buf_free(&request);
+    return false;
+}
+
+/* Asks this node too, and frees `request`. */
+static void ask_all(struct redis_conn *c, struct buf *request, bool keeps_responses)
+{
+    struct node *n = c->owner->node;
+    const struct pd_metadata *m = node_pd_client_metadata(n->pd_client);
+    uint64_t *stores = must_calloc(m->store_count, sizeof *stores);
+    ask(c, stores, pd_metadata_stores_after(m, n->node_id, stores, (unsigned)m->store_count),
+        request, keeps_responses);
+    receive(c->owner, buf_bytes(request), &c->progress.outcome);
     if (!keeps_responses)
         buf_clear(&c->progress.outcome);
     free(stores);

@@ -128,6 +128,7 @@ struct redis_conn {
         bool
             has_outcome; /* what a command of commands.c or pubsub.c has waited for is in `outcome` */
         struct buf outcome;
+        uint64_t feed_store; /* SUBSCRIBE on a gateway: the store whose position that is */
         enum {
             REDIS_GET_UNTRIED,
             REDIS_GET_UNUSUAL,
@@ -322,6 +323,8 @@ static inline bool redis_is_subscribed(const struct redis_conn *c)
 }
 
 /* ---- feed.c ---- */
+
+#define REDIS_FROM_NOW UINT64_MAX /* as PubSubRequest.position */
 
 /* On a store: passes a PubSubRequest with messages on to the gateways. */
 void redis_feed_add(struct node_redis *r, struct bytes request);
