@@ -56,12 +56,12 @@ until_does "$f" region move 1 1 "$second" --dry-run
 run 0 "$f" region why 1
 says 'machine'
 run 0 "$f" store drain 1 --wait
-run 0 "$f" store undrain _machine=1
+run 0 "$f" store undrain 'machine id=1'
 until_does "$f" region check
-run 0 "$f" store set _machine=1 maintenance=1h -o raw
+run 0 "$f" store set 'machine id=1' maintenance=1h -o raw
 run 0 test "$(grep -c maintenance <<<"$out")" = 2
-run 0 "$f" store unset _machine=1 maintenance
-run 1 "$f" store set _machine=99 maintenance=1h
+run 0 "$f" store unset 'machine id=1' maintenance
+run 1 "$f" store set 'machine id=99' maintenance=1h
 errs 'no store has the label'
 
 case_of 'a store that fails is started again'

@@ -3,7 +3,7 @@
 -- Stores that run on one machine fail together, so a region has at most one replica on them. Their label has the id of
 -- the machine's first store, which may lack the label. The placement driver refuses what breaks this rule.
 
-local machines = { LABEL = '_machine' }
+local machines = { LABEL = 'machine id' }
 
 ---@param a kv.Standing?
 ---@param b kv.Standing?

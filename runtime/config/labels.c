@@ -3,15 +3,19 @@
 #include <stdio.h>
 #include <string.h>
 
-/* Reads one "name=value" of `len` bytes. False: the name or the value is empty or too long, or there is a space or a
- * second "=". */
+#include "pd/machines.h"
+
+/* Reads one "name=value" of `len` bytes. False: the name or the value is empty or too long, or there is a second "=",
+ * or a space outside the name PD_MACHINE_LABEL. */
 static bool read_label(const char *text, size_t len, struct pd_store_label *ret)
 {
     const char *equals = memchr(text, '=', len);
     size_t key_len = equals != NULL ? (size_t)(equals - text) : 0;
     size_t value_len = key_len > 0 ? len - key_len - 1 : 0;
+    size_t reserved =
+        strncmp(text, PD_MACHINE_LABEL "=", sizeof PD_MACHINE_LABEL) == 0 ? key_len : 0;
     if (key_len == 0 || value_len == 0 || key_len >= sizeof ret->key ||
-        value_len >= sizeof ret->value || memchr(text, ' ', len) != NULL ||
+        value_len >= sizeof ret->value || memchr(text + reserved, ' ', len - reserved) != NULL ||
         memchr(equals + 1, '=', value_len) != NULL)
         return false;
     snprintf(ret->key, sizeof ret->key, "%.*s", (int)key_len, text);

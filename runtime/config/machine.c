@@ -7,7 +7,7 @@
 #include "config/labels.h"
 #include "pd/machines.h"
 
-enum { LABEL_BYTES = 32 }; /* of ",_machine=ID" */
+enum { LABEL_BYTES = sizeof PD_MACHINE_LABEL + 21 }; /* with a comma, "=" and an id */
 
 /* Makes `address` that of the store with this index. False: there is no such address. */
 static bool shift(char address[CONFIG_ADDRESS_MAX], unsigned index)
@@ -100,8 +100,8 @@ err_t config_machine_check(const struct config *c, struct err *e)
     (void)!config_labels_read(c->cluster.labels, &labelled); /* config_check() reports mistakes */
     if (config_labels_find(&labelled, PD_MACHINE_LABEL).len > 0)
         return err_set(e, ERR_INVALID_ARGUMENT,
-                       "cluster.labels has " PD_MACHINE_LABEL ", which the stores of a machine set "
-                       "by themselves: choose another name");
+                       "cluster.labels has \"" PD_MACHINE_LABEL "\", which the stores of a machine "
+                       "set by themselves: choose another name");
     if (item_of(c->machine.data_dirs, stores - 1).len > 0)
         return err_set(e, ERR_INVALID_ARGUMENT,
                        "machine.data_dirs has more directories than there are stores after the "

@@ -43,7 +43,7 @@ TEST(config_machine_refuses_what_several_stores_cannot_use)
         { "machine = { stores = 2 }, redis = { address = '127.0.0.1:7779' }", "at least 2 apart" },
         { "machine = { stores = 2 }, role = 'gateway'", "a gateway has no stores" },
         { "machine = { stores = 2 }, cluster = { labels = ('a=b,'):rep(8) }", "leaves no room" },
-        { "cluster = { labels = '_machine=1' }", "choose another name" },
+        { "cluster = { labels = 'machine id=1' }", "choose another name" },
     };
     for (size_t i = 0; i < sizeof mistakes / sizeof *mistakes; i++) {
         struct config c;
@@ -53,6 +53,15 @@ TEST(config_machine_refuses_what_several_stores_cannot_use)
         CHECK_EQ(config_load(BYTES(text), "n.lua", &c, NULL, &e), ERR_INVALID_ARGUMENT);
         CHECK_CONTAINS(e.msg, mistakes[i][1]);
     }
+}
+
+TEST(config_machine_leaves_all_names_without_a_space_to_the_user)
+{
+    struct config c;
+    struct err e = { 0 };
+    CHECK_OK(
+        config_load(BYTES("return { cluster = { labels = '_machine=a' } }"), "n.lua", &c, NULL, &e),
+        e);
 }
 
 TEST_MAIN()

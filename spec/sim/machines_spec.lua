@@ -7,7 +7,7 @@ describe('machines with several stores', function()
   -- Fails unless every region has `count` replicas, each on a machine of its own.
   local function assert_apart(count)
     local machine_of = {}
-    for _, store in ipairs(c:stores()) do machine_of[store.id] = store.labels._machine end
+    for _, store in ipairs(c:stores()) do machine_of[store.id] = store.labels['machine id'] end
     for _, region in ipairs(c:regions()) do
       local seen = {}
       for _, peer in ipairs(region.peers) do
@@ -28,6 +28,13 @@ describe('machines with several stores', function()
   end
 
   after_each(function() c:close() end)
+
+  it('are not declared by a label that a config can have', function()
+    local store = { labels = { _machine = 'large' } }
+    c = small { stores = { store, store, store } }
+    c:run(30)
+    assert.equal(3, #c:regions()[1].peers, c:describe())
+  end)
 
   it('keep one replica on a single machine, and spread the regions', function()
     start 'aa'
@@ -74,7 +81,7 @@ describe('machines with several stores', function()
   local function watch_majorities(is_done)
     for _ = 1, 4000 do
       local machine_of = {}
-      for _, store in ipairs(c:stores()) do machine_of[store.id] = store.labels._machine end
+      for _, store in ipairs(c:stores()) do machine_of[store.id] = store.labels['machine id'] end
       for _, region in ipairs(c:regions()) do
         local votes = {}
         for _, peer in ipairs(region.peers) do

@@ -1,7 +1,7 @@
 /* Stores that run on one machine (node/machine.h) fail together, so a region has at most one replica on them.
  *
- *   store 1   _machine=1 \ one machine       The label has the id of the machine's first store. A store without it is
- *   store 7   _machine=1 /                   the first of its machine. So the rule holds even before that store has
+ *   store 1   machine id=1 \ one machine     The label has the id of the machine's first store. A store without it is
+ *   store 7   machine id=1 /                 the first of its machine. So the rule holds even before that store has
  *   store 2                                  reported its label.
  *
  * lua/lib/machines.lua has the same rule for policies. */
@@ -9,7 +9,8 @@
 
 #include "pd/policy.h"
 
-#define PD_MACHINE_LABEL "_machine"
+/* No label of a config has a space, in any release, so none is mistaken for this one. */
+#define PD_MACHINE_LABEL "machine id"
 
 uint64_t pd_machine_of(const struct pd_store_view *store);
 /* Returns a replica of the region on another store of the machine of `store`; NULL: there is none. The replica on the

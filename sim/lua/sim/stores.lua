@@ -18,7 +18,7 @@ cluster.STORE_OPTIONS = {
 
 local FIRST_MACHINE = 1000000000 -- above the ids of stores: a store without the label is the machine with its own id
 
--- Returns the value of the label `_machine` for the option `machine` of a store; nil if that is not set.
+-- Returns the value of the label `machine id` for the option `machine` of a store; nil if that is not set.
 function cluster:_machine_of(store)
   if not store.machine then return nil end
   local name = tostring(store.machine)
@@ -46,7 +46,7 @@ local function labels_text(store, node, machine)
   local zone = store.zone or labels.zone
   local list = { zone and 'zone=' .. zone }
   list[#list + 1] = 'host=' .. (store.host or labels.host or store.machine or (zone or 'host') .. node)
-  list[#list + 1] = machine and '_machine=' .. machine
+  list[#list + 1] = machine and 'machine id=' .. machine
   for _, name in ipairs(tables.sorted_keys(labels)) do
     if name ~= 'zone' and name ~= 'host' then list[#list + 1] = name .. '=' .. tostring(labels[name]) end
   end
