@@ -7,6 +7,7 @@
 #include <sys/wait.h>
 #include <unistd.h>
 
+#include "config/machine.h"
 #include "config_file.h"
 #include "local_node.h"
 #include "node/machine.h"
@@ -125,13 +126,24 @@ static bool has_file(const struct config *config, const char *name)
     return access(path, F_OK) == 0;
 }
 
+/* True if a store of the machine has joined. The certificates that a token gives are saved before the store. */
+static bool has_used_token(const struct config *config)
+{
+    struct config store;
+    for (unsigned i = 0; i < config->machine.stores; i++) {
+        config_machine_store(config, i, &store);
+        if (has_file(&store, "IDENT"))
+            return true;
+    }
+    return has_file(config, "tls/ca.crt");
+}
+
 /* Creates the data directory of `config`, which is a copy because it gets the token. */
 static int initialise(struct cli *cli, struct config config, FILE *out)
 {
     const char *path = config_path(cli);
     int code = read_token(cli, &config);
-    /* The token is used up, and its file may be gone. The certificates that it gave are saved before the store. */
-    if (config.init.if_safe && (has_file(&config, "IDENT") || has_file(&config, "tls/ca.crt")))
+    if (config.init.if_safe && has_used_token(&config)) /* its file may be gone */
         config.join_token[0] = '\0';
     else if (code == CLI_OK && config.join_token[0] == '\0' && config.init.token_file[0] != '\0')
         code = read_token_file(cli, &config);

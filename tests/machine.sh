@@ -1,7 +1,6 @@
 #!/usr/bin/env bash
 # One config and one process that start several stores: raising their number, signals, a store that fails, a disk that
 # is missing, and lowering the number. The stores have certificates of the cluster's own authority.
-# shellcheck disable=SC2119 # node_start needs no arguments
 set -uo pipefail
 cd "$(dirname "$0")/.." || exit 2
 # shellcheck source=../scripts/lib.sh
@@ -93,7 +92,13 @@ errs "leaves out store $second"
 config 2 "$tmp/disk"
 node_start || die 'two stores did not start again'
 until_does "$f" store drain "$second" --wait
+# The removed store ends with 3. The supervisor sees that only after the signal, and has still stopped as asked.
+removed_process=$(process_of "$tmp/disk")
+kill -STOP "$pid"
 run 0 "$f" store remove "$second"
+until_does has_ended "$removed_process"
+kill -TERM "$pid"
+kill -CONT "$pid"
 # The first store learns of the removal with a heartbeat. Until it has saved that, the lower number is refused.
 for ((tries = 0; tries < 20; tries++)); do
     sleep "$tries"
@@ -119,5 +124,13 @@ says "prepared $tmp/data"
 node_start || die 'the machine did not start with an empty first directory'
 until_does has_ready_lines 2
 until_says v "$f" -e "127.0.0.1:$port" kv get k
+run 0 node_stop
+
+case_of 'with init.if_safe, a broken disk and a used token keep no other store from starting'
+rm -r "$tmp/data" # for the second time, and store 1 was not removed
+ln -s "$tmp/unmounted/data" "$tmp/data"
+safe=(--init-if-safe --cluster-join "127.0.0.1:$port,127.0.0.1:$((port + 1))" --init-token-file "$tmp/used")
+node_start "${safe[@]}" || die 'the second store did not start alone'
+until_says v "$f" kv get k
 run 0 node_stop
 finish

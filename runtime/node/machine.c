@@ -30,6 +30,7 @@ struct directory {
 struct machine {
     const struct config *config;
     const char *commit;
+    FILE *out;                       /* of `init` */
     struct env *env;                 /* only during with_directories() */
     uint64_t id;                     /* 0: no directory has a store */
     const struct directory *example; /* the first one with a store; NULL: none */
@@ -122,13 +123,22 @@ static err_t prepare_directories(struct machine *m, struct err *e)
 {
     char path[PATH_BYTES], text[24];
     snprintf(text, sizeof text, "%llu\n", ID(m->id));
-    err_t rc = ERR_OK;
-    for (unsigned i = 0; rc == ERR_OK && i < m->config->machine.stores; i++) {
+    for (unsigned i = 0; i < m->config->machine.stores; i++) {
         const struct directory *d = &m->directories[i];
-        if (d->machine == 0 && (rc = node_init_make_directories(m->env, d->path, e)) == ERR_OK)
+        if (d->machine != 0)
+            continue;
+        err_t rc = node_init_make_directories(m->env, d->path, e);
+        if (rc == ERR_OK)
             rc = env_write_file(m->env, path_in(d->path, "MACHINE", path), BYTES(text), e);
+        if (rc != ERR_OK && !m->config->init.if_safe)
+            return rc;
+        if (rc != ERR_OK) /* at each start: one disk must not keep the other stores down */
+            node_service_print(stderr, "flotilla: %s\n", e->msg);
+        else if (d->ident.store_id == 0)
+            fprintf(m->out, "prepared %s: its store joins the cluster at the next start\n",
+                    d->path);
     }
-    return rc;
+    return ERR_OK;
 }
 
 int node_machine_init(const struct config *config, FILE *out)
@@ -137,6 +147,7 @@ int node_machine_init(const struct config *config, FILE *out)
         return node_init_main(config, out);
     struct machine *m = must_calloc(1, sizeof *m);
     m->config = config;
+    m->out = out;
     int code = with_directories(m, NULL);
     bool is_complete = true;
     for (unsigned i = 0; i < config->machine.stores; i++)
@@ -147,28 +158,39 @@ int node_machine_init(const struct config *config, FILE *out)
         code = node_init_main(&m->store, out); /* it refuses a store that exists */
     if (code == NODE_EXIT_CLEAN)
         code = with_directories(m, prepare_directories);
-    for (unsigned i = 0; code == NODE_EXIT_CLEAN && i < config->machine.stores; i++)
-        if (machine_of(m, &m->directories[i]) == 0)
-            fprintf(out, "prepared %s: its store joins the cluster at the next start\n",
-                    m->directories[i].path);
     free(m);
     return code;
 }
 
 /* ---- flotilla start ------------------------------------------------------------------------ */
 
-/* True for a store of this machine that no directory has, and that no other store has replaced at its address. */
+static bool is_member(const struct machine *m, const struct pd_store *s)
+{
+    struct bytes label = config_labels_find(s, PD_MACHINE_LABEL);
+    return s->desired_state != PD_STORE_REMOVED && label.len > 0 &&
+           strtoull((const char *)label.data, NULL, 10) == m->id;
+}
+
+/* The port tells the place of a store in its machine, also after the machine has got another IP address. */
+static bool have_same_port(const struct pd_store *a, const struct pd_store *b)
+{
+    const char *of_a = strrchr(a->address, ':'), *of_b = strrchr(b->address, ':');
+    return of_a != NULL && of_b != NULL && strcmp(of_a, of_b) == 0;
+}
+
+/* True for a store of this machine that no directory has, and that no other store has replaced at its port. */
 static bool is_left_out(const struct machine *m, const struct pd_metadata *known,
                         const struct pd_store *s)
 {
-    struct bytes label = config_labels_find(s, PD_MACHINE_LABEL);
-    if (s->desired_state == PD_STORE_REMOVED || label.len == 0 ||
-        strtoull((const char *)label.data, NULL, 10) != m->id)
+    if (!is_member(m, s))
         return false;
+    for (const struct pd_store *o = known->stores; o < known->stores + known->store_count; o++)
+        if (o->id > s->id && is_member(m, o) && have_same_port(o, s))
+            return false;
     for (unsigned i = 0; i < m->config->machine.stores; i++) {
         const struct pd_store *runs =
             pd_metadata_find_store(known, m->directories[i].ident.store_id);
-        if (runs != NULL && strcmp(runs->address, s->address) == 0)
+        if (runs != NULL && have_same_port(runs, s))
             return false;
     }
     return true;

@@ -3,7 +3,8 @@
  *
  *   missing --init--> prepared: it has the file MACHINE --start: joins the cluster--> a store: it also has IDENT
  *
- * 1. Only `init` makes directories, so a disk that is not mounted is never taken for an empty store.
+ * 1. Only `init` makes directories, so a disk that is not mounted is never taken for an empty store. With
+ *    init.if_safe each start does so, and a directory that cannot be made keeps only its own store from starting.
  * 2. MACHINE has the value of the store's label (pd/machines.h), and never changes. A store that has run
  *    without it cannot be added to a machine, so its replicas never come to share one.
  * 3. A start is refused if the config leaves out a store of the machine that was not removed from the cluster. */

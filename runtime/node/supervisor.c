@@ -113,7 +113,8 @@ static void child_ended(struct supervisor *s, struct child *c, int status)
     c->has_ended = true;
     if (!s->stops && !s->is_ready && (code == NODE_EXIT_USAGE || code == NODE_EXIT_ADDRESS))
         signal_children(s, SIGTERM);
-    if (s->stops && s->code == NODE_EXIT_CLEAN)
+    /* A refused store does not decide the exit code, whether it ends before the signal or after it. */
+    if (s->stops && s->code == NODE_EXIT_CLEAN && code != NODE_EXIT_STORE)
         s->code = code;
     if (s->stops && code == NODE_EXIT_CLEAN)
         return;
