@@ -75,7 +75,8 @@ function captured:start(store) self.core:change('replay.change_store', { id = st
 function captured:add(store)
   store = tables.check_options('a store', store or {}, cluster.STORE_OPTIONS)
   self.count = self.count + 1
-  local labels, capacity = { host = 'new' .. (store.machine or self.count), ['machine id'] = self:_machine_of(store) }, store.capacity or CAPACITY
+  local labels = { host = 'new' .. (store.machine or self.count), ['machine id'] = self:_machine_of(store) }
+  local capacity = store.capacity or CAPACITY
   for _, given in ipairs { store.labels or {}, { zone = store.zone, host = store.host } } do
     for name, value in pairs(given) do labels[name] = tostring(value) end
   end
