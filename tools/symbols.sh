@@ -34,6 +34,8 @@ for layer in $layers; do
         node/conn.c.o/recv) ;;         # peeks at libmicrohttpd's sockets
         node/conn.c.o/send) ;;         # refuses a request on one of them
         node/main.c.o/*) ;;            # handles signals and other matters of the whole process
+        node/service.c.o/*) ;;         # tells the service manager about the process
+        node/supervisor.c.o/*) ;;      # starts the processes of nodes, and has no node or env itself
         base/logger.c.o/write) ;;      # writes the log to standard error by default
         storage/engine_rocks.c.o/*) ;; # RocksDB uses the system directly
         *) say "$layer: $object calls $name() past env" ;;
