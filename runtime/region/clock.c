@@ -353,18 +353,32 @@ void region_clock_save_again(struct region_store *rs)
     rs->clock.bound_to_save = bound > 0 ? bound : 1; /* 0 would mean: nothing to save */
 }
 
+/* Returns the bound to save before a stamp of the time `now`, or 0 if the last bound is enough.
+ *
+ * The window of hlc_window_ms begins at the wall clock, even if stamps continue from a later time. The next run begins
+ * above the bound, and other stores may follow its stamps. So a window from the time of the stamps would move them
+ * further ahead with each crash. */
+static uint64_t wanted_bound_ms(const struct region_store *rs, uint64_t now)
+{
+    const struct hlc *hlc = &rs->clock.hlc;
+    uint64_t wall_ms = wall_clock_ms(rs);
+    uint64_t bound = hlc_bound_wanted(hlc, wall_ms < now ? wall_ms : now);
+    bool is_too_low = bound <= now && atomic_load(&hlc->bound) <= now;
+    return is_too_low && hlc->config.bound_ahead_ms != 0 ? now + 2 : bound;
+}
+
 bool region_clock_stamp(struct region_store *rs, uint64_t *ret)
 {
     if (region_doubts_clock(rs))
         return false;
-    uint64_t now = stamp_clock_ms(rs), bound = hlc_bound_wanted(&rs->clock.hlc, now);
+    uint64_t now = limit_clock_ms(rs), bound = wanted_bound_ms(rs, now);
     if (bound != 0) {
         /* The bound may count as saved already: region_log_start_write() writes it together with the entry that gets
          * this stamp. */
         hlc_bound_saved(&rs->clock.hlc, bound);
         rs->clock.bound_to_save = bound;
     }
-    return hlc_now(&rs->clock.hlc, limit_clock_ms(rs), ret) == ERR_OK;
+    return hlc_now(&rs->clock.hlc, now, ret) == ERR_OK;
 }
 
 void region_clock_observe(struct region_store *rs, uint64_t stamp)

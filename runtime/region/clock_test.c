@@ -573,6 +573,26 @@ TEST(clock_messages_of_a_store_are_accepted_after_a_crash_although_its_window_is
     cluster_free(c);
 }
 
+/* The stores continue from stamps that are ahead of their wall clocks. A crash must not move the stamps further ahead.
+ * Otherwise the others follow them, and each crash adds hlc.window_ms (storm seed 96200000443). */
+TEST(clock_crash_adds_nothing_to_stamps_that_are_ahead_of_the_wall_clock)
+{
+    enum { BACK_MS = 2000, ROUNDING_MS = 5 };
+    struct cluster *c = cluster_new(23);
+    run_for(c, 3 * SECOND);
+    for (unsigned i = 0; i < MEMBERS; i++)
+        step_clock(&c->machines[i], -BACK_MS * (int64_t)MS);
+    run_for(c, 3 * SECOND);
+    struct machine *m = leader(c);
+    CHECK_EQ(put_now(c, m, "k", "v"), ERR_OK);
+    CHECK(stamps_are_ahead(m));
+    uint64_t written = hlc_physical(region_hlc(m->regions));
+    restart_with_clock(m, -BACK_MS * (int64_t)MS);
+    CHECK(stamps_are_ahead(m));
+    CHECK(hlc_physical(region_hlc(m->regions)) <= written + ROUNDING_MS);
+    cluster_free(c);
+}
+
 /* Store 2 shares a region only with store 3, so no majority tells it that its clock drifts ahead. Then the clock is
  * corrected. Store 3 does not follow the stamps of store 2, because it also compares its clock with store 1. So store 2
  * must return to its wall clock, or store 3 would refuse its messages for ever (storm seed 8600002119). */
