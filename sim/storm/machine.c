@@ -42,14 +42,18 @@ static uint64_t log_time(void *user)
     return storm_now(((const struct storm_machine *)user)->storm);
 }
 
-/* Writes a line of the store's log to the trace, without its time and level. */
+/* Writes a line of the store's log to the trace, without its time and level. A store may leave out history only if it
+ * warns of that, so the checks learn of it here. */
 static void log_line(void *user, struct bytes line)
 {
-    const struct storm_machine *m = user;
+    static const char cut[] = "no room for the whole history";
+    struct storm_machine *m = user;
     char who[8];
     const char *text = memmem(line.data, line.len, "msg=", 4);
     if (text == NULL || m->dead)
         return;
+    if (m->storm->txns != NULL && memmem(line.data, line.len, cut, sizeof cut - 1) != NULL)
+        storm_txns_history_is_cut(m);
     size_t len = line.len - (size_t)(text - (const char *)line.data) - 1; /* without the newline */
     snprintf(who, sizeof who, "s%u", (unsigned)m->id);
     storm_trace(m->storm, who, "log %.*s", (int)len - 4, text + 4);
@@ -203,10 +207,11 @@ void storm_machine_create(struct storm *s, unsigned i)
     /* A store that takes a shortage for damage must leave a trace, although it has no inode or descriptor. */
     sim_disk_spare(m->disk, "PANIC");
     sim_disk_set_stall_ns(m->disk, s->draw.disk_stall_ns);
+    enum logger_level level = s->trace != NULL ? LOGGER_INFO : LOGGER_WARN;
     struct logger_config config = {
-        .level = LOGGER_INFO, .wall = log_time, .write = log_line, .user = m
+        .level = level, .wall = log_time, .write = log_line, .user = m
     };
-    m->log = s->trace != NULL ? logger_new(&config) : NULL;
+    m->log = must_have(logger_new(&config));
     boot(m);
     init_store(m);
     (void)open_store(m);

@@ -140,7 +140,7 @@ struct storm_machine {
     struct txn_limits txn_limits;
     uint64_t revision;  /* of its node's app */
     unsigned cut_links; /* a bit for each store to which its node's link is blocked */
-    struct logger *log; /* NULL without a trace */
+    struct logger *log; /* without a trace only for warnings and errors */
     struct env_timer wake;
     struct env_timer resume; /* ends a pause of its writes (service.c) */
     bool dead;               /* it has crashed or is down: its responses and messages are lost */
@@ -496,6 +496,8 @@ void storm_txns_begin(struct storm *s);
 void storm_txns_push(struct storm_machine *m);
 /* Tells the node the present mode of the namespace, as the response to a heartbeat would. */
 void storm_txns_heartbeat(struct storm_machine *m);
+/* The store has warned that it takes a region without its whole history. Reads of earlier stamps may fail. */
+void storm_txns_history_is_cut(struct storm_machine *m);
 /* Makes a store report the changes that it applies. */
 void storm_txns_observe(struct storm *s, struct storage_config *config);
 /* Ends the load, and checks it. All faults must have ended. */

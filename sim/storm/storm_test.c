@@ -65,6 +65,12 @@ TEST(storm_with_transactions_commits_and_is_the_same_with_a_trace)
     CHECK(r.counts.calls > 100 && r.counts.timers > 0 && r.counts.snapshot_reads > 100);
 }
 
+/* In this run a store with a full disk takes a region without its history, and then refuses an older snapshot. */
+TEST(storm_allows_for_a_history_that_had_no_room)
+{
+    CHECK(result_of(96200000429, /* traced */ false).counts.snapshot_reads > 0);
+}
+
 TEST(storm_damages_and_delays_snapshot_files)
 {
     struct storm_counts counts = result_of(27, /* traced */ false).counts;

@@ -21,6 +21,8 @@ struct sim_txn_host {
     struct prng *prng;
     uint32_t ns, retention_s, history_s;
     bool switches_history; /* it is off at times, so it may have gaps anywhere */
+    /* The stamp at which a store has last taken a region without its whole history, for lack of room. NULL: never. */
+    const uint64_t *history_cut;
     uint64_t buffer_bytes; /* the greatest watch.buffer_bytes of a node; 0: not known */
     /* Sends a request to any node, and takes ownership of `body`. The answer comes later, with the same `item`. Its
      * `rc` is the code of the response's status; UNDETERMINED if there is no response. */

@@ -24,9 +24,10 @@
 /* True if the event has the kind, version and value of the state. */
 bool sim_txn_is_change(const PbWatchEvent *event, const struct tracker_state *s);
 
-/* True if no node can take this stamp for older than the history. */
+/* True if no node can take this stamp for older than the history, or lack the history from it on. */
 static inline bool sim_txn_is_in_history(const struct sim_txn_host *host, uint64_t stamp)
 {
     return host->clock != NULL && host->history_s != 0 && !host->switches_history &&
+           (host->history_cut == NULL || stamp > *host->history_cut) &&
            stamp > txn_floor(host->clock(host->self), host->history_s);
 }
