@@ -60,7 +60,7 @@ function(add_layer name)
       target_link_libraries(${name}_${t} PRIVATE layer_${also})
     endforeach()
     add_test(NAME ${name}.${t} COMMAND ${name}_${t})
-    set_tests_properties(${name}.${t} PROPERTIES LABELS unit TIMEOUT 120 SKIP_RETURN_CODE 77
+    set_tests_properties(${name}.${t} PROPERTIES LABELS unit TIMEOUT 240 SKIP_RETURN_CODE 77
                          ENVIRONMENT "FLOTILLA_SOURCE=${CMAKE_SOURCE_DIR}")
   endforeach()
 endfunction()

@@ -23,4 +23,4 @@ target_link_libraries(storage_contract PUBLIC layer_storage layer_test)
 
 # The thread sanitizer runs with the memory engine: RocksDB is not built for it.
 add_thread_tests(storage.engine_row_cache_test storage.engine_mem_threads_test storage.store_threads_test storage.system_threads_test)
-set_tests_properties(storage.engine_rocks_test storage.engine_shortage_test storage.store_shortage_test PROPERTIES TIMEOUT 240)
+add_long_tests(storage.engine_rocks_space_test)
