@@ -288,7 +288,7 @@ static void warn_of_expiry(struct tls *tls)
         snprintf(client, sizeof client, "client %s", expiring->name);
     bool of_node = warn_if_expires_soon(tls, tls_expiry(tls), "this node", "flotilla cert node"),
          of_authority = warn_if_expires_soon(tls, tls_authority_expiry(tls), "the authority",
-                                             "docs/reference/deploy.md"),
+                                             "docs/guides/certificates.md"),
          of_client =
              expiring != NULL &&
              warn_if_expires_soon(tls, (struct tls_expiry){ expiring->expires, expiring->since },

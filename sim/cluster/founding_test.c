@@ -96,7 +96,7 @@ static void check_two_foundings(const char *first, const char *second, const cha
     CHECK(fflush(file) == 0);
     CHECK_CONTAINS(log,
                    "it refuses us: the cluster was founded twice, with two directories of store 2: "
-                   "keep all directories, and see docs/reference/troubleshooting.md");
+                   "keep them, and see docs/reference/troubleshooting.md");
     CHECK_CONTAINS(log, "another cluster keeps calling this node");
     sim_cluster_free(c);
     fclose(file);

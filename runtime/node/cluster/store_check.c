@@ -79,7 +79,7 @@ static err_t check_founding(struct node_store_check *w, uint64_t store, uint64_t
     /* The text is short, so that the refused store logs all of it (net_peer_status.why). */
     return err_set(
         e, ERR_FAILED_PRECONDITION,
-        "the cluster was founded twice, with two directories of store %llu: keep all directories, and see docs/reference/troubleshooting.md",
+        "the cluster was founded twice, with two directories of store %llu: keep them, and see docs/reference/troubleshooting.md",
         (unsigned long long)store);
 }
 
