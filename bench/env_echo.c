@@ -2,7 +2,7 @@
  *
  *   env_echo env|uv PORT        runs until SIGTERM; use any client that sends 64-byte messages
  *
- * Compare throughput and system calls (strace -c -p) at 1 and 64 connections; docs/benchmarks.md has the figures. */
+ * Compare throughput and system calls (strace -c -p) at 1 and 64 connections; bench/README.md has the figures. */
 #include <netinet/in.h>
 #include <signal.h>
 #include <stdio.h>

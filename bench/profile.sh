@@ -5,7 +5,7 @@
 #   bench/profile.sh [put|get|scan]...      default: all three
 #
 # SECONDS_EACH: how long to sample each operation (default 4). KEEP=FILE: keeps the last samples for `perf report`.
-# Needs perf (make deps-bench) and the permission to use it. docs/benchmarks.md explains the output.
+# Needs perf (make deps-bench) and the permission to use it. bench/README.md explains the output.
 set -uo pipefail
 # shellcheck source=../scripts/lib.sh
 . "$(dirname "$0")/../scripts/lib.sh"
