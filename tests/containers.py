@@ -345,6 +345,7 @@ def kubernetes() -> None:
     first.ask("store", "remove", "1")
     wait_until_whole(first)
     lost = ",".join(str(i) for i, s in stores(first).items() if second.name not in s["address"])
+    lost += ",1"  # the second pod may stop before it has learned of that removal
     third.stop()  # the new store is needed for the majority now
     has_all_writes()
 
