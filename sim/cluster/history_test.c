@@ -369,6 +369,24 @@ TEST(a_write_that_began_without_history_leaves_a_gap_and_no_wrong_answer)
     end_with("a=3 ");
 }
 
+TEST(a_list_that_ends_at_a_gap_before_a_touch_has_the_value)
+{
+    start_with_history(30);
+    commit(TXN(PUT("a", "1", TTL(50000)), PUT("b", "1", TTL(50000))), ERR_OK);
+    CHECK_EQ(alter("namespace.history", 0), ERR_OK);
+    trap = (struct trap){ .kind = TXN_COMMIT, .key = "a" };
+    struct bytes *response =
+        begin(NET_TXN, TXN(WRITE(TOUCH, "a", TTL(60000)), WRITE(TOUCH, "b", TTL(60000))));
+    CHECK_EQ(alter("namespace.history", 30), ERR_OK);
+    pass_step();
+    CHECK_EQ(code_of(response), ERR_OK);
+    commit(TXN(PUT("a", "2"), PUT("b", "2")), ERR_OK);
+    commit(TXN(PUT("b", "3")), ERR_OK);
+    check_text(history_of("a"), "2 1 "); /* the touch is the last row of a page */
+    check_text(history_of("b"), "3 2 1 ");
+    end_with("a=2 b=3 ");
+}
+
 /* Ends an attempt whose LOCK of "a" is trapped. Returns true if the region of its range has then logged a later stamp:
  * otherwise a snapshot that has read "a" before the lock could see a later write into the range. */
 static bool range_passes_lock(const struct bytes *response)

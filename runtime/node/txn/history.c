@@ -43,29 +43,30 @@ static void add_change(struct listing *l, const struct txn_row *row)
     PB_ENCODE(&l->reply, m);
 }
 
-/* `is_listed`: `row` is only the cursor. */
+/* A page ends only before a row that exists: at a gap the list ends instead, which may need the value of a touch. */
 static err_t walk(struct listing *l, struct storage_history *h, struct bytes key,
-                  struct txn_row row, bool is_listed)
+                  struct txn_row row)
 {
     size_t bytes = 0;
-    for (uint32_t rows = 0;; is_listed = false) {
-        uint64_t since = txn_row_since(&row);
-        bool is_last = since <= l->floor;
-        if (!is_listed && (is_last ? row.live : !row.touched))
+    for (uint32_t rows = 0; !l->more;) {
+        const struct txn_row newer = row; /* the next seek frees its value */
+        size_t listed = l->reply.len;
+        bool is_last = txn_row_since(&row) <= l->floor;
+        if (!is_last || row.live)
             add_change(l, &row);
-        bytes += row.value.len;
-        l->more = !is_last && row.ordinal != 0 && !is_listed &&
-                  (++rows >= l->limit || bytes >= l->bytes_max);
-        store_u64(l->cursor, row.committed);
-        store_u64(l->cursor + sizeof row.committed, row.ordinal);
-        if (is_last || l->more)
-            return ERR_OK;
-        err_t rc = storage_history_before(h, l->read.args.ns, key, &row);
+        err_t rc = is_last ? ERR_OK : storage_history_before(h, l->read.args.ns, key, &row);
         if (rc == ERR_SNAPSHOT_EXPIRED)
-            l->floor = since;
-        if (rc != ERR_OK)
+            l->floor = txn_row_since(&newer);
+        if (is_last || rc != ERR_OK)
             return rc == ERR_SNAPSHOT_EXPIRED ? ERR_OK : rc;
+        if (newer.touched)
+            l->reply.len = listed;
+        bytes += newer.value.len;
+        l->more = newer.ordinal != 0 && (++rows >= l->limit || bytes >= l->bytes_max);
+        store_u64(l->cursor, newer.committed);
+        store_u64(l->cursor + sizeof newer.committed, newer.ordinal);
     }
+    return ERR_OK;
 }
 
 /* In the READ lane. */
@@ -76,9 +77,12 @@ static err_t list_changes(struct txn_read *r, struct bytes key, const struct txn
     struct txn_row row = *present;
     bool continues = take_u64(&cursor, &row.committed) && take_u64(&cursor, &row.ordinal);
     struct storage_history *h = storage_history_open(l->txn->node->store);
-    err_t rc = walk(l, h, key, row, continues);
+    err_t rc = continues ? storage_history_before(h, r->args.ns, key, &row) : ERR_OK;
+    r->has_gap = rc == ERR_SNAPSHOT_EXPIRED; /* the replica of the last page had more history */
+    if (rc == ERR_OK)
+        rc = walk(l, h, key, row);
     storage_history_close(h);
-    return rc;
+    return r->has_gap ? ERR_OK : rc;
 }
 
 static void listing_free(struct listing *l)

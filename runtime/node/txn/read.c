@@ -192,9 +192,9 @@ static void rows_taken(struct txn_read *r, err_t rc, uint64_t applied, struct er
     if (rc == ERR_OK && r->has_gap)
         rc = err_set(
             e, ERR_SNAPSHOT_EXPIRED,
-            "the history of a key does not reach back to the snapshot, because the namespace's "
+            "the history of a key does not reach back far enough, because the namespace's "
             "--history has just been set, a store had no room for it, or a clock has jumped: begin a "
-            "new snapshot");
+            "new snapshot or listing");
     r->stamp = r->snapshot != 0 ? r->snapshot : applied > r->stamp ? applied : r->stamp;
     if ((rc == ERR_OK && applied < r->reach) ||
         (rc == ERR_HLC_REFUSED && r->snapshot > r->context.hlc))

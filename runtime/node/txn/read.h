@@ -34,6 +34,8 @@ struct txn_read {
         next; /* where the next page begins; empty: the range has ended. The caller frees it */
     uint64_t stamp; /* the read stamp */
     uint32_t retention_s;
+    bool
+        has_gap; /* the history lacks a row, so the read fails with ERR_SNAPSHOT_EXPIRED. `row` may set it too */
 
     /* the rest is private */
     struct node_txn *txn;
@@ -41,7 +43,7 @@ struct txn_read {
     uint32_t passed, live, overdue, sweeps; /* numbers of rows, and of TXN_SWEEP steps */
     uint64_t now;                           /* the stamp at the last start */
     size_t bytes;                           /* of the keys and values that were shown */
-    bool is_cut, has_ticked, has_gap;
+    bool is_cut, has_ticked;
     bool scans; /* also for one key, if its side row or history may have to be read from the disk */
     struct buf value, side, overdue_keys, locked_key;
     struct txn_op *overdue_ops;
