@@ -4,7 +4,8 @@
 
 #include "region/region.h"
 
-/* Returns the present slowdown, but at most `most` and at least 1. A batch has this fraction of its full size. */
+/* Returns the present slowdown, but at most `most` and at least 1. A batch has this fraction of its full size.
+ * Every replica applies a write, so this is the greatest slowdown of this store and of those that send it messages. */
 unsigned region_background_slowdown(struct region_store *rs, unsigned most);
 /* Counts a step that has taken this long. Returns the pause before the next one, in ns. */
 uint64_t region_background_worked(struct region_store *rs, uint64_t took_ns);

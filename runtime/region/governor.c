@@ -33,14 +33,15 @@ static bool is_slow(struct governor_calm *calm, double us, bool is_calm)
 
 unsigned governor_step(struct governor *g, const struct governor_input *now)
 {
-    bool has_worked = now->worked_ns != g->last.worked_ns, has_requests = false, suffers = false,
-         is_old = false;
+    bool has_worked = now->worked_ns != g->last.worked_ns || now->others_write;
+    bool has_requests = false, suffers = false, is_old = false;
     struct governor_requests own = minus(now->own_writes, g->last.own_writes);
+    bool syncs_for_work = own.count > 0 || now->others_write;
     for (unsigned i = 0; i < GOVERNOR_KINDS; i++) {
         struct governor_requests r = minus(now->requests[i], g->last.requests[i]);
         if (i == GOVERNOR_WRITES)
             r = minus(r, own);
-        if (r.count <= 0 || r.us < 0 || (i == GOVERNOR_SYNCS && own.count > 0)) {
+        if (r.count <= 0 || r.us < 0 || (i == GOVERNOR_SYNCS && syncs_for_work)) {
             g->calm[i].age += AGE_OF_IDLE_STEP;
             continue;
         }

@@ -9,7 +9,9 @@
  * 3. If the greatest slowdown does not help, the load has changed, and the calm latency follows it.
  * 4. A calm latency that was not confirmed for some time may be that of a heavier load. So the greatest slowdown is
  *    tried again.
- * 5. Work is never stopped, so it ends. Urgent work has a lower limit for its slowdown. */
+ * 5. Work is never stopped, so it ends. Urgent work has a lower limit for its slowdown.
+ * 6. Background work that writes through the log burdens every replica. So it counts as work on the other stores too,
+ *    and follows their slowdowns (background.c). */
 #pragma once
 
 #include <stdbool.h>
@@ -25,6 +27,7 @@ struct governor_requests {
 struct governor_input {
     struct governor_requests requests[GOVERNOR_KINDS];
     struct governor_requests own_writes; /* the part of the writes that is background work */
+    bool others_write;                   /* in this step, other stores have proposed such writes */
     uint64_t worked_ns;                  /* by background work */
     bool disk_full;                      /* background work frees space, so nothing slows it down */
 };

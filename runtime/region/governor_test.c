@@ -97,6 +97,14 @@ TEST(writes_of_background_work_and_their_syncs_are_no_requests)
     CHECK_EQ(m.slowdown, 1);
 }
 
+TEST(background_writes_of_other_stores_count_as_work_here)
+{
+    struct machine serving = calm_machine(GOVERNOR_WRITES), idle = calm_machine(GOVERNOR_SYNCS);
+    serving.totals.others_write = idle.totals.others_write = true;
+    CHECK_EQ(run(&serving, 3, 3000, false), ENV_SLOWDOWN_MAX);
+    CHECK_EQ(run(&idle, 3, 9000, false), 1);
+}
+
 TEST(nothing_slows_down_on_a_full_disk)
 {
     struct machine m = calm_machine(GOVERNOR_WRITES);

@@ -6,6 +6,7 @@
 #include "region/region.h"
 
 struct region;
+struct region_store_status;
 
 /* The job that maintains the storage every second, in the LOG lane. */
 struct region_maintenance {
@@ -23,6 +24,11 @@ struct region_maintenance {
 
     struct governor governor;
     struct governor_requests background_writes; /* region_background_written() */
+    /* What has happened in this tick, and in the one before. */
+    struct region_background_activity {
+        uint64_t others_slowdown;  /* the greatest that another store has reported */
+        bool others_write, writes; /* background writes of another store, and of this one */
+    } activity, last_activity;
 };
 
 /* The job that creates log segments in advance, in the BULK lane. */
@@ -40,6 +46,9 @@ void region_maintenance_start(struct region_store *rs);
 void region_maintenance_stop(struct region_store *rs);
 /* Called at each tick: sets the slowdown of background work (background.c). */
 void region_background_tick(struct region_store *rs);
+/* Stores tell each other about their background work in the status of each batch. */
+void region_background_report(struct region_store *rs, struct region_store_status *status);
+void region_background_received(struct region_store *rs, const struct region_store_status *status);
 
 /* Called when a region gets work. From now on the store checks the region every second, until nothing is left to do. */
 void region_mark_busy(struct region *r);

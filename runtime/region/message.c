@@ -228,7 +228,9 @@ err_t region_batch_end(struct buf *out, const struct region_store_status *status
                   pb_u64_size(PB_RAFT_BATCH_SYNCED, status->synced) +
                   pb_fixed64_size(PB_RAFT_BATCH_CERTAIN_HLC, status->certain_hlc) +
                   pb_u64_size(PB_RAFT_BATCH_ASKS_TIME, status->asks_time) +
-                  pb_u64_size(PB_RAFT_BATCH_STARTS, status->starts);
+                  pb_u64_size(PB_RAFT_BATCH_STARTS, status->starts) +
+                  pb_u64_size(PB_RAFT_BATCH_SLOWDOWN, status->slowdown) +
+                  pb_u64_size(PB_RAFT_BATCH_BACKGROUND_WRITES, status->background_writes);
     uint8_t *at = buf_reserve(out, size);
     if (at == NULL)
         return ERR_NOMEM;
@@ -238,6 +240,8 @@ err_t region_batch_end(struct buf *out, const struct region_store_status *status
     pb_put_fixed64(&at, PB_RAFT_BATCH_CERTAIN_HLC, status->certain_hlc);
     pb_put_u64(&at, PB_RAFT_BATCH_ASKS_TIME, status->asks_time);
     pb_put_u64(&at, PB_RAFT_BATCH_STARTS, status->starts);
+    pb_put_u64(&at, PB_RAFT_BATCH_SLOWDOWN, status->slowdown);
+    pb_put_u64(&at, PB_RAFT_BATCH_BACKGROUND_WRITES, status->background_writes);
     out->len += size;
     return ERR_OK;
 }
@@ -545,7 +549,11 @@ static bool take_field(struct region_batch_reader *r, const struct pb_field *f)
         r->status.asks_time = f->value != 0;
     else if (f->number == PB_RAFT_BATCH_STARTS)
         r->status.starts = f->value;
-    return f->number > PB_RAFT_BATCH_STARTS || f->type == want;
+    else if (f->number == PB_RAFT_BATCH_SLOWDOWN)
+        r->status.slowdown = f->value;
+    else if (f->number == PB_RAFT_BATCH_BACKGROUND_WRITES)
+        r->status.background_writes = f->value != 0;
+    return f->number > PB_RAFT_BATCH_BACKGROUND_WRITES || f->type == want;
 }
 
 err_t region_batch_open(struct region_batch_reader *r, struct bytes in, struct err *e)

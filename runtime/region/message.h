@@ -86,7 +86,9 @@ struct region_store_status {
     uint64_t certain_hlc;
     /* the sender compares its clock with the receiver's, which may send it no heartbeats: it needs a batch in return */
     bool asks_time;
-    uint64_t starts; /* how many times the sender was started */
+    uint64_t starts;        /* how many times the sender was started */
+    uint64_t slowdown;      /* of the sender's background work (governor.h) */
+    bool background_writes; /* the sender has just proposed some */
 };
 /* Ends a batch with the status. Even a full batch has room for it. After ERR_NOMEM the batch can be sent without a
  * status. */

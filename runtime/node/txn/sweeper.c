@@ -23,7 +23,7 @@
 enum {
     OP_BYTES = 20, /* of an op, besides its key */
     RESOLVE_AGAIN_MS = 500,
-    LATE_MS = 60000, /* each time that a range is so much further behind, it slows down less */
+    LATE_MS = 20000, /* each time that a range is so much further behind, it slows down less */
 };
 
 /* The keys of one namespace in one region, while term and epoch stay the same. */
@@ -36,10 +36,11 @@ struct range {
     struct buf start, end; /* user keys; an empty end: none */
     struct agenda_part agenda;
     struct txn_timers_part timers;
-    uint64_t until; /* entries that are due up to this stamp are being swept */
-    bool busy;      /* with a struct task */
-    bool is_behind; /* its last batch was full */
-    bool scanning;  /* `next` is where the scan continues */
+    uint64_t until;     /* entries that are due up to this stamp are being swept */
+    uint64_t caught_up; /* the last stamp at which nothing was due, and no scan was running */
+    bool busy;          /* with a struct task */
+    bool is_behind;     /* its last batch was full */
+    bool scanning;      /* `next` is where the scan continues */
     struct buf next;
     uint64_t scan_at; /* env_now() before which no scan begins */
 };
@@ -209,8 +210,8 @@ static void changed(struct region_observer *o, uint64_t region, const struct txn
 static unsigned slowdown_of(const struct range *r)
 {
     const struct node_sweeper *s = r->sweeper;
-    uint64_t late =
-        r->is_behind && s->now > r->until ? hlc_physical(s->now - r->until) / LATE_MS : 0;
+    bool is_late = r->is_behind && s->now > r->caught_up;
+    uint64_t late = is_late ? hlc_physical(s->now - r->caught_up) / LATE_MS : 0;
     return region_background_slowdown(
         s->node->regions, late < ENV_SLOWDOWN_MAX ? ENV_SLOWDOWN_MAX - (unsigned)late : 1);
 }
@@ -444,6 +445,7 @@ static void work(struct range *r)
         return;
     }
     r->until = s->now;
+    r->caught_up = r->scanning ? r->caught_up : s->now;
     scan_if_needed(r, s->now);
 }
 

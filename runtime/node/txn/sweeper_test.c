@@ -24,6 +24,7 @@ static struct {
     struct region_observer *observer;
     struct region_write *writes[REGIONS + 1]; /* that run, by region */
     unsigned slowdown;
+    uint32_t stored, found; /* overdue keys of region 1 that only a scan finds */
 } t;
 
 #pragma GCC diagnostic ignored "-Wmissing-prototypes"
@@ -87,7 +88,14 @@ err_t __wrap_storage_scan(struct storage *store, const struct storage_scan *scan
                                        struct bytes value),
                           void *user, bool *more, struct buf *next, struct err *e)
 {
-    *more = false;
+    struct buf side = { 0 };
+    txn_side_encode(
+        &(struct txn_side){ .row = { .version = 1, .changed = 1, .expires = 1, .live = true } },
+        &side);
+    for (int i = 0; i < TXN_SWEEP_KEYS_MAX && scan->ns == 1 && t.found < t.stored; i++, t.found++)
+        CHECK_EQ(row(user, bytes_from(&t.found, sizeof t.found), 0, buf_bytes(&side)), ERR_OK);
+    buf_free(&side);
+    *more = scan->ns == 1 && t.found < t.stored;
     return ERR_OK;
 }
 
@@ -100,9 +108,10 @@ void __wrap_txn_onsets_tick(struct node_txn *txn)
 {
 }
 
-static void begin(unsigned slowdown)
+static void begin_with_rows(unsigned slowdown, uint32_t stored)
 {
     memset(&t, 0, sizeof t);
+    t.stored = stored;
     t.slowdown = slowdown;
     t.disk = sim_disk_new(1);
     t.world = sim_world_new(1, t.disk);
@@ -115,6 +124,11 @@ static void begin(unsigned slowdown)
     t.txn = (struct node_txn){ .node = &t.node, .limits = &txn_limits_default };
     t.sweeper = node_sweeper_new(&t.node, &t.txn);
     sim_world_run_for(t.world, 2 * SECOND);
+}
+
+static void begin(unsigned slowdown)
+{
+    begin_with_rows(slowdown, /* stored */ 0);
 }
 
 /* Ends the region's running sweep. Returns the number of its keys; 0: there is none. */
@@ -173,14 +187,27 @@ TEST(batches_shrink_with_the_slowdown_and_have_pauses_between_them)
     }
 }
 
-TEST(batches_grow_with_each_minute_that_expiry_is_behind)
+TEST(batches_grow_while_expiry_is_behind)
 {
     begin(ENV_SLOWDOWN_MAX);
     expire(1, 2 * TXN_SWEEP_KEYS_MAX);
-    sim_world_run_for(t.world, 4 * 60 * SECOND);
+    sim_world_run_for(t.world, 4 * 20 * SECOND);
     end_sweep(1);
     sim_world_run_for(t.world, 20 * MS);
     CHECK_EQ(end_sweep(1), TXN_SWEEP_KEYS_MAX / (ENV_SLOWDOWN_MAX - 4));
+    end();
+}
+
+TEST(batches_grow_also_while_a_scan_keeps_finding_overdue_keys)
+{
+    unsigned most = 0;
+    begin_with_rows(ENV_SLOWDOWN_MAX, /* stored */ UINT32_MAX);
+    for (int step = 0; step < 90 * 4; step++) {
+        unsigned keys = end_sweep(1);
+        most = keys > most ? keys : most;
+        sim_world_run_for(t.world, 250 * MS);
+    }
+    CHECK_EQ(most, TXN_SWEEP_KEYS_MAX / (ENV_SLOWDOWN_MAX - 4));
     end();
 }
 
