@@ -85,6 +85,9 @@ foreach(below base env raft mvcc catalog storage region pd script sim_world)
   target_include_directories(pd_bench PRIVATE ${face})
 endforeach()
 target_link_libraries(pd_bench PRIVATE layer_script layer_pd layer_sim_world)
+if(NOT FLOTILLA_SANITIZE) # the allocator of a node: that of the C library has long pauses of its own
+  target_link_libraries(pd_bench PRIVATE PkgConfig::jemalloc)
+endif()
 
 # Signed assertions, compared with signature checks alone.
 add_executable(assertion_bench assertion_bench.c)

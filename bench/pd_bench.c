@@ -24,6 +24,9 @@
 #include "sim_world/world.h"
 #include "storage/store.h"
 
+/* as in cli/main.c */
+__attribute__((visibility("default"))) const char *malloc_conf = "thp:always,narenas:4";
+
 enum { REPLICAS = 3, REPORTS_PER_HEARTBEAT = 1000, KEY_SIZE = 16 };
 
 struct bench {

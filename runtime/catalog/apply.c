@@ -310,17 +310,15 @@ static void merge_page(struct merge *m, const struct catalog_page *page)
     }
 }
 
-/* Appends m->routes to the table, and then `page` unless it is NULL. Keeps the first error in `*rc`. */
-static void flush(struct merge *m, struct catalog_table *t, struct catalog_page *page, err_t *rc,
+/* Appends m->routes to the table, and checks that `next` may follow them, unless it is NULL. Keeps the first error in
+ * `*rc`. */
+static void flush(struct merge *m, struct catalog_table *t, const struct route *next, err_t *rc,
                   struct err *e)
 {
-    add_put_routes(m, page != NULL ? &page->entries[0].route : NULL);
     if (*rc == ERR_OK)
         *rc = append_checked(t, m->routes, m->count, e);
-    if (*rc == ERR_OK && page != NULL && m->count > 0)
-        *rc = check_follows(catalog_table_last(t), &page->entries[0].route, e);
-    if (page != NULL)
-        catalog_table_append_page(t, page);
+    if (*rc == ERR_OK && next != NULL && m->count > 0)
+        *rc = check_follows(catalog_table_last(t), next, e);
     m->count = 0;
 }
 
@@ -332,12 +330,20 @@ static err_t merge_pages(struct merge *m, struct catalog_table **ret, struct err
     m->hash = m->old->identity.version > 0 ? m->old->identity.hash : catalog_hash_empty();
     m->put_done = 0;
     for (size_t i = 0; i < m->page_count; i++) {
+        struct catalog_page *page = m->old->slots[i].page;
         bool would_be_small = m->count > 0 && m->count < CATALOG_PAGE_ROUTES / 4;
-        if (m->is_affected[i] || would_be_small)
-            merge_page(m, m->old->slots[i].page);
-        else
-            flush(m, t, m->old->slots[i].page, &rc, e);
+        if (would_be_small) {
+            merge_page(m, page);
+        } else if (m->is_affected[i]) {
+            flush(m, t, NULL, &rc, e); /* so that m->routes stays in the CPU's cache */
+            merge_page(m, page);
+        } else {
+            add_put_routes(m, &page->entries[0].route);
+            flush(m, t, &page->entries[0].route, &rc, e);
+            catalog_table_append_page(t, page);
+        }
     }
+    add_put_routes(m, NULL);
     flush(m, t, NULL, &rc, e);
     /* the merged routes must have the hash that the delta names */
     struct catalog_identity computed = m->delta->identity;

@@ -5,7 +5,7 @@
 
 #include "catalog/table.h"
 
-enum { CATALOG_PAGE_ROUTES = 512 }; /* at most */
+enum { CATALOG_PAGE_ROUTES = 256 }; /* at most */
 
 struct catalog_entry {
     struct route route;

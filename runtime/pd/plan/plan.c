@@ -558,9 +558,15 @@ static unsigned count_voters(struct pd *pd, const struct pd_region_view *r, uint
     return voters;
 }
 
+/* A drained store has no replicas to search for. */
+static size_t regions_to_search(const struct pd *pd, uint64_t store_id)
+{
+    return pd_regions_store_load(&pd->regions, store_id).regions > 0 ? pd->regions.count : 0;
+}
+
 err_t pd_check_removal(struct pd *pd, uint64_t store_id, struct err *e)
 {
-    for (size_t i = 0; i < pd->regions.count; i++) {
+    for (size_t i = 0, count = regions_to_search(pd, store_id); i < count; i++) {
         const struct pd_region_view *r = &pd->regions.items[i]->view;
         const struct pd_peer_view *peer = pd_check_find_peer(r, store_id);
         pd_regions_prefetch(&pd->regions, i);
@@ -583,8 +589,8 @@ err_t pd_check_desired_state(struct pd *pd, uint64_t store_id, enum pd_desired_s
     if (!pd_is_leader(pd))
         return err_set(e, ERR_NOT_LEADER, "another store is the PD leader");
     const struct pd_store_status *store = pd_stores_find(&pd->stores, store_id);
-    size_t replicas = 0;
-    for (size_t i = 0; state == PD_STORE_REMOVED && store != NULL && i < pd->regions.count; i++) {
+    size_t replicas = 0, count = state == PD_STORE_REMOVED ? regions_to_search(pd, store_id) : 0;
+    for (size_t i = 0; store != NULL && i < count; i++) {
         pd_regions_prefetch(&pd->regions, i);
         replicas += pd_check_find_peer(&pd->regions.items[i]->view, store_id) != NULL;
     }
