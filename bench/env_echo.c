@@ -90,7 +90,7 @@ static int serve_env(const char *port)
     struct err e = { 0 };
     char address[64];
     snprintf(address, sizeof address, "127.0.0.1:%s", port);
-    if (world_open(NULL, &world, &e) != ERR_OK ||
+    if (world_open(&world, &e) != ERR_OK ||
         env_listen(world_env(world), address, on_accept, NULL, &listener, &e) != ERR_OK ||
         world_on_signal(world, SIGTERM, on_term, world, &e) != ERR_OK) {
         fprintf(stderr, "%s\n", e.msg);

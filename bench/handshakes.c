@@ -126,7 +126,7 @@ int main(int argc, char **argv)
         return 2;
     }
     storm.address = argv[1];
-    if (world_open(NULL, &world, &e) != ERR_OK) {
+    if (world_open(&world, &e) != ERR_OK) {
         fprintf(stderr, "handshakes: %s\n", e.msg);
         return 1;
     }

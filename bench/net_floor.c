@@ -67,7 +67,7 @@ int main(int argc, char **argv)
     struct world *world;
     struct net_server *server = NULL;
     struct err e = { 0 };
-    if (world_open(NULL, &world, &e) != ERR_OK) {
+    if (world_open(&world, &e) != ERR_OK) {
         fprintf(stderr, "net_floor: %s\n", e.msg);
         return 1;
     }

@@ -233,7 +233,7 @@ int main(int argc, char **argv)
         fprintf(stderr, "usage: route_bench [ROUTES]\n");
         return 2;
     }
-    check_ok(world_open(NULL, &b.world, &e), &e);
+    check_ok(world_open(&b.world, &e), &e);
     check_ok(
         catalog_engine_new(world_env(b.world), &(struct catalog_engine_config){ 0 }, &b.engine, &e),
         &e);

@@ -170,7 +170,7 @@ int main(int argc, char **argv)
     }
     struct storage_config config = { .path = argv[1], .engine = &engine_rocks };
     struct storage_ident ident = { .store_id = 1, .incarnation = 1 };
-    check_ok(world_open(NULL, &world, &e), &e);
+    check_ok(world_open(&world, &e), &e);
     static struct bench b;
     b.env = world_env(world);
     b.rows = argc > 2 ? strtoull(argv[2], NULL, 10) : 1000000;

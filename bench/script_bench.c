@@ -131,7 +131,7 @@ int main(void)
     struct bytes samples[SAMPLES];
     struct pd_peer_view *peers = calloc(REGIONS_MAX * REPLICAS, sizeof *peers);
     struct bench *b = calloc(1, sizeof *b);
-    if (b == NULL || peers == NULL || world_open(NULL, &world, &e) != ERR_OK ||
+    if (b == NULL || peers == NULL || world_open(&world, &e) != ERR_OK ||
         script_host_open(world_env(world), NULL, &config, &host, &e) != ERR_OK) {
         fprintf(stderr, "script_bench: %s\n", e.msg);
         return 1;

@@ -391,7 +391,7 @@ void bench_ours(const struct bench_case *spec, const char *dir, double seconds,
     struct storage_config config = { .path = path, .engine = &engine_rocks, .without_raft = true };
     struct storage_ident ident = { .store_id = 1, .incarnation = 1 };
     ours.versions = calloc(BENCH_KEYS, sizeof ours.versions[0]);
-    err_t rc = world_open(NULL, &world, &e);
+    err_t rc = world_open(&world, &e);
     if (rc == ERR_OK)
         rc = storage_init(world_env(world), &config, &ident, NULL, &e);
     if (rc == ERR_OK)

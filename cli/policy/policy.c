@@ -19,7 +19,7 @@ static int check(struct cli *cli, const char *path, const struct config *config)
     struct world *world;
     struct err e = { 0 };
     struct buf report = { 0 };
-    if (world_open(/* config */ NULL, &world, &e) != ERR_OK)
+    if (world_open(&world, &e) != ERR_OK)
         return cli_fail(cli, CLI_FAILED, "%s", e.msg);
     struct value *params = config_load_params(config);
     err_t rc = script_check(world_env(world), path, &limits, params, &report, &e);

@@ -18,7 +18,7 @@ int policy_files_read(struct cli *cli, const char *folder, struct value *ret)
 {
     struct world *world;
     struct err e = { 0 };
-    if (world_open(/* config */ NULL, &world, &e) != ERR_OK)
+    if (world_open(&world, &e) != ERR_OK)
         return cli_fail(cli, CLI_FAILED, "%s", e.msg);
     err_t rc = script_read_files(world_env(world), folder, ret, &e);
     world_close(world);

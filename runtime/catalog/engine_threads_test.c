@@ -27,7 +27,7 @@ static void thread_test_open(struct thread_test *s, struct catalog_engine_config
     struct err e = { 0 };
     *s = (struct thread_test){ 0 };
     config.user = s;
-    CHECK_OK(world_open(NULL, &s->world, &e), e);
+    CHECK_OK(world_open(&s->world, &e), e);
     CHECK_OK(catalog_engine_new(world_env(s->world), &config, &s->engine, &e), e);
 }
 

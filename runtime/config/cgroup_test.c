@@ -12,7 +12,7 @@ static struct config_cgroup read_from(const char *const *files)
     struct world *world;
     struct err e = { 0 };
     char *root = test_dir(), path[1024];
-    CHECK_OK(world_open(NULL, &world, &e), e);
+    CHECK_OK(world_open(&world, &e), e);
     for (; *files != NULL; files += 2) {
         snprintf(path, sizeof path, "%s/%s", root, files[0]);
         for (char *slash = path + strlen(root); (slash = strchr(slash + 1, '/')) != NULL;

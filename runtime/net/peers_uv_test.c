@@ -29,7 +29,7 @@ static struct env *the_env(void)
 static void begin(unsigned n)
 {
     struct err e = { 0 };
-    CHECK_OK(world_open(NULL, &world, &e), e);
+    CHECK_OK(world_open(&world, &e), e);
     for (unsigned i = 1; i <= n; i++)
         node_open(&nodes[i], world_env(world), i);
 }

@@ -85,7 +85,7 @@ TEST(net_server_allocates_nothing_on_the_hot_path)
     enum { PIPELINED = 16 };
     struct err e = { 0 };
     struct buf hello = { 0 }, echo_once = { 0 }, burst = { 0 };
-    CHECK_OK(world_open(NULL, &world, &e), e);
+    CHECK_OK(world_open(&world, &e), e);
     fixture_open(f, usual_limits());
     int fd = dial();
     /* the body of the hello: protocol_min 1, protocol_max 1 */

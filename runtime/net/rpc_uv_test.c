@@ -32,7 +32,7 @@ static struct env *the_env(void)
 static void open_world(void)
 {
     struct err e = { 0 };
-    CHECK_OK(world_open(NULL, &world, &e), e);
+    CHECK_OK(world_open(&world, &e), e);
 }
 
 static void begin(struct net_limits limits)

@@ -29,7 +29,7 @@ struct config_cgroup node_cgroup(void)
     struct world *world = NULL;
     struct config_cgroup ret = { 0 };
     struct err ignored = { 0 }; /* the start of the node reports it */
-    if (world_open(NULL, &world, &ignored) == ERR_OK)
+    if (world_open(&world, &ignored) == ERR_OK)
         ret = limits_of(world_env(world));
     world_close(world);
     return ret;

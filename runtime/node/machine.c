@@ -103,7 +103,7 @@ static int with_directories(struct machine *m, err_t (*step)(struct machine *m, 
     mode_t mask = umask(077);
     err_t rc = node_main_check_owner(m->config, &e);
     int code = rc != ERR_OK ? NODE_EXIT_USAGE : NODE_EXIT_STORE;
-    if (rc == ERR_OK && (rc = world_open(NULL, &world, &e)) == ERR_OK) {
+    if (rc == ERR_OK && (rc = world_open(&world, &e)) == ERR_OK) {
         m->env = world_env(world);
         rc = read_directories(m, &e);
         if (rc == ERR_OK && step != NULL)

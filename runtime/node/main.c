@@ -622,7 +622,7 @@ static int run_in_world(struct process *p, int (*body)(struct process *p, FILE *
                 "libsodium could not be initialised: the kernel provides no random numbers");
         return fail(p, NODE_EXIT_FAILED, &e);
     }
-    if (world_open(NULL, &p->world, &e) != ERR_OK)
+    if (world_open(&p->world, &e) != ERR_OK)
         return fail(p, NODE_EXIT_FAILED, &e);
     p->env = world_env(p->world);
     p->token = config->join_token[0] != 0 ? &token : NULL;

@@ -197,7 +197,7 @@ TEST(node_on_libuv_serves_many_client_threads_and_drains)
     config.storage.segment_bytes = 1 << 20;
     config.storage.ballast_bytes = 1 << 20;
     config.policy.interval_ms = 50; /* so that policies run during the test */
-    CHECK_OK(world_open(NULL, &f.world, &e), e);
+    CHECK_OK(world_open(&f.world, &e), e);
     f.env = world_env(f.world);
     struct node_options o = { .env = f.env,
                               .engine = &engine_mem,

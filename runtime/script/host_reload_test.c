@@ -80,7 +80,7 @@ static struct fixture *fixture_new(void)
     struct fixture *f = calloc(1, sizeof *f);
     struct err e = { 0 };
     f->dir = test_dir();
-    CHECK_OK(world_open(NULL, &f->world, &e), e);
+    CHECK_OK(world_open(&f->world, &e), e);
     f->env = world_env(f->world);
     f->tick.fire = on_tick;
     env_timer_start(f->env, &f->tick, 1000000);

@@ -69,7 +69,7 @@ int main(int argc, char **argv)
     struct world *world = NULL;
     struct script_host *host = NULL;
     struct bytes split_text = { 0 };
-    if (mkdtemp(dir) == NULL || world_open(NULL, &world, &e) != ERR_OK)
+    if (mkdtemp(dir) == NULL || world_open(&world, &e) != ERR_OK)
         return 2;
     struct script_sources *sources = script_sources_embedded(NULL, (struct bytes){ 0 });
     if (!script_sources_find(sources, "split.lua", &split_text))

@@ -34,7 +34,7 @@ static struct subject subject_new(bool rocks, uint64_t seed)
     struct storage_config config = {
         .path = subject.dir, .engine = &engine_rocks, .segment_bytes = 1 << 20, .without_raft = true
     };
-    CHECK_OK(world_open(NULL, &subject.world, &e), e);
+    CHECK_OK(world_open(&subject.world, &e), e);
     CHECK_OK(storage_init(world_env(subject.world), &config, &ident, NULL, &e), e);
     CHECK_OK(storage_open(world_env(subject.world), &config, &subject.store, &e), e);
     return subject;

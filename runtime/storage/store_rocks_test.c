@@ -47,7 +47,7 @@ static struct machine machine_new(void)
     struct machine machine = { .dir = test_dir() };
     struct storage_ident ident = { .store_id = 1, .incarnation = 2 };
     struct err e = { 0 };
-    CHECK_OK(world_open(NULL, &machine.world, &e), e);
+    CHECK_OK(world_open(&machine.world, &e), e);
     machine.config = (struct storage_config){ .path = machine.dir,
                                               .engine = &engine_rocks,
                                               .engine_config = { .memtable_bytes = 1 << 20 },

@@ -28,7 +28,7 @@ static struct fixture fixture_new(void)
 {
     struct fixture fixture = { .dir = test_dir() };
     struct err e = { 0 };
-    CHECK_OK(world_open(NULL, &fixture.world, &e), e);
+    CHECK_OK(world_open(&fixture.world, &e), e);
     fixture.env = world_env(fixture.world);
     fixture.config = (struct storage_config){
         .path = fixture.dir, .engine = &engine_mem, .segment_bytes = 1 << 20, .without_raft = true

@@ -351,7 +351,7 @@ TEST(rocksdb_passes_tombstones_and_its_own_markers_once)
     struct bench b = { .stamp = hlc_pack(5000, 0) };
     struct err e = { 0 };
     struct world *world;
-    CHECK_OK(world_open(NULL, &world, &e), e);
+    CHECK_OK(world_open(&world, &e), e);
     CHECK_OK(storage_init(world_env(world), &config, &ident, NULL, &e), e);
     CHECK_OK(storage_open(world_env(world), &config, &b.store, &e), e);
     b.apply = storage_apply_new(b.store);

@@ -154,7 +154,7 @@ TEST(rows_move_and_readers_see_whole_changes_beside_the_applier)
     char *dir = test_dir();
     struct storage_config config = { .path = dir, .engine = &engine_mem, .segment_bytes = 1 << 20 };
     struct storage_ident ident = { .store_id = 1, .incarnation = 2 };
-    CHECK_OK(world_open(NULL, &world, &e), e);
+    CHECK_OK(world_open(&world, &e), e);
     CHECK_OK(storage_init(world_env(world), &config, &ident, NULL, &e), e);
     CHECK_OK(storage_open(world_env(world), &config, &shared.store, &e), e);
     static void *(*const runs[])(void *) = { apply_changes, move_rows, read_rows, read_rows };

@@ -389,7 +389,7 @@ TEST(many_handshakes_leave_time_for_other_work)
     struct env_listener *listener;
     struct buf first = { 0 };
     struct err e = { 0 };
-    CHECK_OK(world_open(NULL, &world, &e), e);
+    CHECK_OK(world_open(&world, &e), e);
     c.env = world_env(world);
     make_authority(c.env);
     char *dir = test_dir();

@@ -32,7 +32,7 @@ static struct env *contract_open(struct env_contract *c)
     struct env *env;
     struct err e = { 0 };
     if (c->threads) {
-        CHECK_OK(world_open(NULL, &w->machine, &e), e);
+        CHECK_OK(world_open(&w->machine, &e), e);
         env = world_env(w->machine);
         c->dir = test_dir();
         c->uid = (uint32_t)getuid();

@@ -39,7 +39,7 @@ TEST(a_sync_without_disk_space_is_a_failure_not_a_shortage)
     struct env_file *file = NULL;
     struct err e = { 0 };
     char *dir = test_dir(), path[600];
-    CHECK_OK(world_open(NULL, &world, &e), e);
+    CHECK_OK(world_open(&world, &e), e);
     struct env *env = world_env(world);
     snprintf(path, sizeof path, "%s/f", dir);
     CHECK_OK(env_file_open(env, path, ENV_OPEN_WRITE | ENV_OPEN_CREATE, &file, &e), e);

@@ -5,8 +5,8 @@
  * The system may interrupt the lane's thread at any instruction, and the loop must not wait until it continues. So the
  * queues `added` and `finished` have no locks.
  *
- * Every commit waits for the LOG and APPLY lanes, so their threads may spin for the next job before they sleep. BULK
- * and SCRIPT have a high nice value and the lowest I/O priority. SCHED_IDLE would starve them on a busy machine. */
+ * BULK and SCRIPT have a high nice value and the lowest I/O priority. SCHED_IDLE would starve them on a busy
+ * machine. */
 #include "world_int.h"
 
 #include <assert.h>
@@ -19,13 +19,7 @@
 
 #include "base/must.h"
 
-enum {
-    SPIN_SKIPS_MAX = 1023, /* a thread sleeps at most this often in a row without spinning first */
-    BULK_NICE = 10,
-    IOPRIO_WHO_PROCESS = 1,
-    IOPRIO_CLASS_BE = 2,
-    IOPRIO_LOWEST = 7
-};
+enum { BULK_NICE = 10, IOPRIO_WHO_PROCESS = 1, IOPRIO_CLASS_BE = 2, IOPRIO_LOWEST = 7 };
 
 struct lane {
     struct env_lane base;
@@ -42,46 +36,9 @@ struct lane {
     atomic_bool asleep;
     sem_t woken;
     atomic_bool ending;
-    /* These two are used only by the lane's thread. They are an exponential backoff for spin(). `spin_skips`: how many
-     * more times the thread goes to sleep without spinning first. `last_spin_skips`: the length of the last backoff. It
-     * about doubles after each spin that finds no job, and is reset by a spin that finds one. */
-    unsigned spin_skips, last_spin_skips;
 };
 
 /* ---- The thread ---- */
-
-static void cpu_relax(void)
-{
-#if defined(__x86_64__) || defined(__i386__)
-    __builtin_ia32_pause();
-#endif
-}
-
-/* In a LOG or APPLY lane: busy-waits a short time for a new job. If none comes, the loop thread is probably idle or is
- * waiting for a CPU. Spinning is then wasted, so the next calls skip it (`spin_skips`). */
-static void spin(struct lane *lane)
-{
-    uint64_t ns = lane->world->config.spin_ns;
-    if (ns == 0 || lane->kind > ENV_LANE_APPLY)
-        return;
-    if (lane->spin_skips > 0) {
-        lane->spin_skips--;
-        return;
-    }
-    uint64_t until = world_clock(CLOCK_MONOTONIC) + ns;
-    bool found = false;
-    do
-        for (unsigned i = 0; i < 32 && !found; i++) { /* 32 polls per reading of the clock */
-            cpu_relax();
-            found = atomic_load_explicit(&lane->added, memory_order_relaxed) != NULL;
-        }
-    while (!found && world_clock(CLOCK_MONOTONIC) < until);
-    unsigned previous_skips = lane->last_spin_skips;
-    lane->last_spin_skips = found                             ? 1
-                            : previous_skips < SPIN_SKIPS_MAX ? 2 * previous_skips + 1
-                                                              : SPIN_SKIPS_MAX;
-    lane->spin_skips = found ? 0 : lane->last_spin_skips;
-}
 
 static bool has_nothing_to_do(struct lane *lane)
 {
@@ -110,8 +67,6 @@ static void sleep_until_woken(struct lane *lane)
 /* Waits until there are jobs, and takes them all from the queue. Returns NULL if the lane is being closed. */
 static struct env_job *wait_for_jobs(struct lane *lane)
 {
-    if (has_nothing_to_do(lane))
-        spin(lane);
     while (has_nothing_to_do(lane))
         sleep_until_woken(lane);
     return world_queue_take(&lane->added);

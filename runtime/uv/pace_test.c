@@ -36,7 +36,7 @@ static long paused_ms(struct work work)
     struct err e = { 0 };
     struct env_budget budget = { .slowdown = work.slowdown };
     thread = (struct thread){ .now_ms = 1, .cpu_ms = 99 };
-    CHECK_OK(world_open(NULL, &world, &e), e);
+    CHECK_OK(world_open(&world, &e), e);
     struct env_pace pace = env_pace_begin(world_env(world), &budget);
     world_close(world);
     env_pace(&pace, 0, work.most);

@@ -376,11 +376,9 @@ static const struct env_ops ops = {
     .watch_stop = world_watch_stop,
 };
 
-err_t world_open(const struct world_config *config, struct world **ret, struct err *e)
+err_t world_open(struct world **ret, struct err *e)
 {
     struct world *world = must_calloc(1, sizeof *world);
-    if (config != NULL)
-        world->config = *config;
     world->env.ops = &ops;
     world->thread = pthread_self();
     world->timer_due = UINT64_MAX;

@@ -1,6 +1,6 @@
 /* Implements env.h with libuv: one event loop, a thread for each lane, real files.
  *
- *   world_open(NULL, &world, &e);
+ *   world_open(&world, &e);
  *   struct env *env = world_env(world);
  *   ... node_start(env, ...) ...             all other code uses env/env.h
  *   world_run(world);                        until env_stop(env)
@@ -13,14 +13,7 @@
 
 struct world;
 
-struct world_config {
-    /* How long the thread of a LOG or APPLY lane spins for a new job before it sleeps. It spins less often if
-     * spinning rarely brings a job. Spinning is useful on machines with an idle core. 0: never spin. */
-    uint64_t spin_ns;
-};
-
-/* `config` NULL: the defaults (no spinning). */
-MUST_USE err_t world_open(const struct world_config *config, struct world **ret, struct err *e);
+MUST_USE err_t world_open(struct world **ret, struct err *e);
 struct env *world_env(struct world *world);
 /* Runs the loop until env_stop(). May be called again. */
 void world_run(struct world *world);

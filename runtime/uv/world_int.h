@@ -16,7 +16,6 @@ typedef _Atomic(struct env_job *) world_queue;
 
 struct world {
     struct env env;
-    struct world_config config;
     uv_loop_t loop;
     /* the loop's thread: first the one that has opened the world, later the one that runs it */
     pthread_t thread;

@@ -26,7 +26,7 @@ static struct env *machine_open(struct env_contract *c)
 {
     struct world *world = NULL;
     struct err e = { 0 };
-    CHECK_OK(world_open(NULL, &world, &e), e);
+    CHECK_OK(world_open(&world, &e), e);
     c->world = world;
     c->dir = c->unix_dir = test_dir();
     c->uid = (uint32_t)getuid();
@@ -55,29 +55,6 @@ static struct env_contract machine = {
     }
 ENV_CONTRACT(ADD)
 ENV_CONTRACT_THREADS(ADD)
-
-/* Opens a world whose lanes spin. Some tests of env_contract.h run again in it. */
-static struct env *spinning_open(struct env_contract *c)
-{
-    static const struct world_config config = { .spin_ns = 20000 };
-    struct world *world = NULL;
-    struct err e = { 0 };
-    CHECK_OK(world_open(&config, &world, &e), e);
-    c->world = world;
-    c->dir = c->unix_dir = test_dir();
-    return world_env(world);
-}
-
-static struct env_contract spinning = {
-    .open = spinning_open, .run = machine_run, .close = machine_close, .threads = true
-};
-
-TEST(spinning_lanes)
-{
-    env_contract_lane_is_a_fifo(&spinning);
-    env_contract_lane_done_queues_more(&spinning);
-    env_contract_lane_close_serves_everything(&spinning);
-}
 
 /* ---- The threads of lanes: priorities, signals, names ---- */
 
@@ -230,7 +207,7 @@ TEST(lanes_start_in_an_ordinary_process_of_low_priority)
         CHECK(setpriority(PRIO_PROCESS, 0, 15) == 0);
         /* root becomes the user `nobody` */
         CHECK(geteuid() != 0 || setresuid(65534, 65534, 65534) == 0);
-        CHECK(world_open(NULL, &world, NULL) == ERR_OK);
+        CHECK(world_open(&world, NULL) == ERR_OK);
         CHECK_EQ(thread_state_of(world_env(world), ENV_LANE_BULK).nice, 15);
         CHECK_EQ(thread_state_of(world_env(world), ENV_LANE_SCRIPT).nice, 15);
         world_close(world);
@@ -507,7 +484,7 @@ TEST(names_are_resolved)
     struct env_listener *listener;
     struct err e = { 0 };
     char text[WORLD_ADDRESS_MAX];
-    CHECK_OK(world_open(NULL, &world, &e), e);
+    CHECK_OK(world_open(&world, &e), e);
     struct name_test n = { .env = world_env(world), .connect.done = note_connect_result };
     CHECK_OK(env_listen(n.env, "localhost:0", note_accepted, &n, &listener, &e), e);
     const char *numeric = env_listener_address(listener);

@@ -442,7 +442,7 @@ int main(int argc, char **argv)
     struct world *world = NULL;
     struct storage *store = NULL;
     struct err e = { 0 };
-    if (world_open(NULL, &world, &e) != ERR_OK) {
+    if (world_open(&world, &e) != ERR_OK) {
         fprintf(stderr, "power_store: %s\n", e.msg);
         return EXIT_BROKEN;
     }

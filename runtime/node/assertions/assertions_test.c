@@ -319,7 +319,7 @@ TEST(assertions_are_stored_once_or_refused_with_a_fault)
     strcpy(config.address, "127.0.0.1:0");
     config.http.address[0] = 0;
     strcpy(config.console.address, "off");
-    CHECK_OK(world_open(NULL, &f.world, &e), e);
+    CHECK_OK(world_open(&f.world, &e), e);
     f.env = world_env(f.world);
     struct node_options options = { .env = f.env,
                                     .engine = &engine_mem,

@@ -26,7 +26,7 @@ static struct fixture fixture_new(void)
     struct tls_directory d;
     struct err e = { 0 };
     char *dir = test_dir();
-    CHECK_OK(world_open(NULL, &f.world, &e), e);
+    CHECK_OK(world_open(&f.world, &e), e);
     struct env *env = world_env(f.world);
     tls_directory_paths(dir, &d);
     CHECK_OK(tls_directory_create(env, &d, &e), e);

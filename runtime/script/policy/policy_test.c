@@ -39,7 +39,7 @@ TEST(policy_check_accepts_all_examples)
 {
     struct err e = { 0 };
     struct world *world = NULL;
-    CHECK_OK(world_open(NULL, &world, &e), e);
+    CHECK_OK(world_open(&world, &e), e);
     CHECK(check_folder(world_env(world), "examples/policies") >= 3);
     CHECK(check_folder(world_env(world), "lua") >= 10);
     world_close(world);
@@ -51,7 +51,7 @@ TEST(policy_check_refuses_broken_scripts)
     struct world *world = NULL;
     struct buf report = { 0 };
     char *dir = test_dir(), path[600];
-    CHECK_OK(world_open(NULL, &world, &e), e);
+    CHECK_OK(world_open(&world, &e), e);
     snprintf(path, sizeof path, "%s/mine.lua", dir);
     CHECK_OK(
         env_write_file(world_env(world), path,

@@ -6,7 +6,7 @@ TEST(readers_see_whole_batches)
 {
     struct world *world = NULL;
     struct err e = { 0 };
-    CHECK_OK(world_open(NULL, &world, &e), e);
+    CHECK_OK(world_open(&world, &e), e);
     char *dir = test_dir();
     struct engine_subject subject = {
         .ops = &engine_mem, .env = world_env(world), .dir = dir, .memtable_bytes = 64 << 10

@@ -43,7 +43,7 @@ static struct db db_new(void)
     struct err e = { 0 };
     free_bytes = UINT64_C(1) << 40;
     prng_seed(&db.prng, 1);
-    CHECK_OK(world_open(NULL, &db.world, &e), e);
+    CHECK_OK(world_open(&db.world, &e), e);
     db_open(&db);
     return db;
 }

@@ -18,7 +18,7 @@ static struct env *shared_env(void)
     static struct world *world;
     struct err e = { 0 };
     if (world == NULL)
-        CHECK_OK(world_open(NULL, &world, &e), e);
+        CHECK_OK(world_open(&world, &e), e);
     return world_env(world);
 }
 

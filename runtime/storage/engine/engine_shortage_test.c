@@ -91,7 +91,7 @@ static struct engine_subject subject_new(void)
     static struct world *world; /* shared by all tests, never closed */
     struct err e = { 0 };
     if (world == NULL)
-        CHECK_OK(world_open(NULL, &world, &e), e);
+        CHECK_OK(world_open(&world, &e), e);
     shortage = NO_SHORTAGE;
     refused = 0;
     return (struct engine_subject){ .ops = &engine_rocks,

@@ -15,7 +15,7 @@ static struct row_cache *cache_new(void)
     struct row_cache *cache = NULL;
     struct err e = { 0 };
     if (world == NULL)
-        CHECK_OK(world_open(NULL, &world, &e), e);
+        CHECK_OK(world_open(&world, &e), e);
     CHECK_OK(row_cache_new(world_env(world), CACHE_BYTES, &cache, &e), e);
     return cache;
 }
