@@ -17,7 +17,7 @@
 enum { LOCATIONS_BYTES = 256 << 10, DELTAS_BYTES = 1 << 20, PART_BYTES = 1 << 20 };
 /* A store applies a response in one turn of its loop. In a large catalog, each delta costs it a new list of pages, and
  * each route a page. So a response has no more than this, or a single delta. */
-enum { LARGE_DELTAS_MAX = 8, LARGE_DELTAS_BYTES = 32 << 10 };
+enum { LARGE_DELTAS_MAX = 8, LARGE_DELTAS_BYTES = 16 << 10 };
 /* Stores of earlier versions cannot receive a snapshot in parts. This is the largest snapshot that they get in one
  * piece; it must fit into a frame of 16 MiB. */
 enum { WHOLE_SNAPSHOT_MAX = 14 << 20 };

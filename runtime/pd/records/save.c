@@ -18,7 +18,7 @@
 /* A write has at most this many bytes of the catalog's routes. They are added first, and leave room for regions. */
 enum { ROUTES_BYTES = PD_REGIONS_BYTES / 2 };
 /* And at most this many routes. Each one's row is read on the event loop, and hardly ever is in the CPU's cache. */
-enum { ROUTES_MAX = 512 };
+enum { ROUTES_MAX = 256 };
 /* The latest deltas of the catalog have rows, from which the next PD leader fills its journal. Otherwise a store that
  * lacks one version would need the whole catalog. The id of a row is the version modulo DELTA_ROWS. */
 enum { DELTA_ROWS = 128, DELTA_BYTES_MAX = 32 << 10 };
