@@ -50,6 +50,7 @@ err_t apply_open(const struct engine_ops *ops, struct engine *engine, struct nam
     apply->stretches = stretches;
     apply->rows_first = rows;
     arena_init(&apply->rows, SIZE_MAX, rows, ROWS_FIRST);
+    arena_init(&apply->replaced.memory, SIZE_MAX, NULL, 0);
     apply->batch = ops->batch_new(engine);
     apply->history = ops->batch_new(engine);
     map_init(&apply->overlay, seed);
@@ -99,6 +100,8 @@ void apply_close(struct apply *apply)
     free(apply->next.regions);
     free(apply->next.states);
     free(apply->raw.items);
+    free(apply->replaced.items);
+    arena_free(&apply->replaced.memory);
     buf_free(&apply->key);
     buf_free(&apply->value);
     buf_free(&apply->read);
@@ -124,8 +127,8 @@ void apply_begin(struct apply *apply, uint32_t versioned, bool fills, struct txn
     apply->begun = true;
     apply->single_versioned = versioned <= 1;
     apply->batch_id++;
-    apply->conflict_bytes = apply->history_bytes = 0;
-    apply->next.count = apply->raw.count = 0;
+    apply->conflict_bytes = apply->replaced.bytes = 0;
+    apply->next.count = apply->raw.count = apply->replaced.count = 0;
     apply->ops->batch_clear(apply->batch);
     buf_clear(&apply->txn_keys);
     clear_overlay(apply);
@@ -270,8 +273,7 @@ err_t apply_commit(struct apply *apply, struct err *e)
     apply->begun = false;
     if (rc == ERR_OK && apply->steps != NULL)
         rc = txn_batch_flush(apply->steps, e);
-    if (rc == ERR_OK && apply->history_bytes > HISTORY_BYTES_MAX)
-        rc = apply_write_history(apply, e);
+    apply_put_history(apply, apply->batch);
     if (rc == ERR_OK)
         rc = sessions_flush(apply->sessions, apply->batch, e);
     stretches_begin_write(apply->stretches, buf_bytes(&apply->txn_keys));

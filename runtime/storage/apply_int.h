@@ -30,6 +30,17 @@ struct raw_writes {
     uint32_t count, cap;
 };
 
+/* The rows that the current batch adds to the history. They are sorted too. */
+struct replaced_rows {
+    struct replaced_row {
+        struct bytes key, value;
+        uint32_t order;
+    } * items;
+    uint32_t count, cap;
+    size_t bytes;
+    struct arena memory;
+};
+
 struct apply {
     const struct engine_ops *ops;
     struct engine *engine;
@@ -56,8 +67,8 @@ struct apply {
     bool single_versioned;   /* the batch has at most one versioned command: no overlay is needed */
     bool begun;              /* between apply_begin() and apply_commit() */
     size_t conflict_bytes;   /* size of the current values that this batch's conflicts return */
-    size_t history_bytes;    /* that this batch keeps */
-    struct engine_batch *history; /* what exceeds HISTORY_BYTES_MAX of that */
+    struct replaced_rows replaced;
+    struct engine_batch *history; /* writes them ahead when they exceed HISTORY_BYTES_MAX */
     struct buf key, value, read;  /* reused: an encoded key, an encoded value, and what was read */
 };
 
@@ -83,7 +94,7 @@ err_t apply_raw(struct apply *apply, const struct command *command, struct err *
 err_t apply_purge(struct apply *apply, const struct command *command, struct err *e);
 
 /* apply_steps.c */
-err_t apply_write_history(struct apply *apply, struct err *e); /* the rows in `history` */
+void apply_put_history(struct apply *apply, struct engine_batch *batch); /* empties `replaced` */
 err_t apply_step(struct apply *apply, const struct command *command, uint64_t hlc,
                  struct storage_result *result, struct err *e);
 /* Completes the recorded result of a repeated step. */

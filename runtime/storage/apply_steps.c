@@ -58,12 +58,36 @@ static err_t write_for_step(void *self, const struct txn_stored *row, struct err
     return ERR_OK;
 }
 
-err_t apply_write_history(struct apply *apply, struct err *e)
+static int compare_replaced(const void *left, const void *right)
 {
-    err_t rc = apply->ops->write(apply->engine, apply->history, apply->number + 1, e);
-    apply->number += rc == ERR_OK;
-    apply->ops->batch_clear(apply->history);
-    return rc;
+    const struct replaced_row *a = left, *b = right;
+    int by_key = bytes_compare(a->key, b->key);
+    return by_key != 0 ? by_key : (a->order > b->order) - (a->order < b->order);
+}
+
+void apply_put_history(struct apply *apply, struct engine_batch *batch)
+{
+    struct replaced_rows *rows = &apply->replaced;
+    if (rows->count > 1)
+        qsort(rows->items, rows->count, sizeof *rows->items, compare_replaced);
+    for (uint32_t i = 0; i < rows->count; i++)
+        apply->ops->put(batch, ENGINE_HISTORY, rows->items[i].key, rows->items[i].value);
+    rows->count = rows->bytes = 0;
+    arena_reset(&rows->memory);
+}
+
+static void add_replaced(struct replaced_rows *rows, struct bytes key, struct bytes value)
+{
+    uint8_t *copy = must_have(arena_alloc(&rows->memory, key.len + value.len));
+    must_grow(rows->items, rows->cap, rows->count + 1);
+    rows->items[rows->count] =
+        (struct replaced_row){ .key = bytes_from(copy, key.len),
+                               .value = bytes_from(copy + key.len, value.len),
+                               .order = rows->count };
+    rows->count++;
+    rows->bytes += key.len + value.len;
+    put_bytes(&copy, key);
+    put_bytes(&copy, value);
 }
 
 /* A small step can replace thousands of large values. So their history may be written ahead, in batches of its own:
@@ -77,13 +101,14 @@ static err_t keep_for_step(void *self, const struct txn_stored *row, const struc
     layout_history_key(row->ns, row->key, next->committed, next->ordinal, &apply->key);
     if (layout_cas_value(row->version, row->bytes, &apply->value) != ERR_OK)
         return err_set(e, ERR_NOMEM, "no memory to apply a command");
-    apply->history_bytes += apply->key.len + apply->value.len;
-    bool is_ahead = apply->history_bytes > HISTORY_BYTES_MAX;
-    apply->ops->put(is_ahead ? apply->history : apply->batch, ENGINE_HISTORY,
-                    buf_bytes(&apply->key), buf_bytes(&apply->value));
-    return is_ahead && apply->ops->batch_bytes(apply->history) > HISTORY_BYTES_MAX
-               ? apply_write_history(apply, e)
-               : ERR_OK;
+    add_replaced(&apply->replaced, buf_bytes(&apply->key), buf_bytes(&apply->value));
+    if (apply->replaced.bytes <= HISTORY_BYTES_MAX)
+        return ERR_OK;
+    apply_put_history(apply, apply->history);
+    err_t rc = apply->ops->write(apply->engine, apply->history, apply->number + 1, e);
+    apply->number += rc == ERR_OK;
+    apply->ops->batch_clear(apply->history);
+    return rc;
 }
 
 struct txn_batch *apply_new_steps(struct apply *apply, size_t keep_bytes)

@@ -110,7 +110,8 @@ struct rocks_options {
     /* `default`, `cas` and `meta`: these get most reads of single keys, and most of the keys are in no memtable. Bloom
      * filters save the search in each memtable, which is a third of the CPU time of a get. */
     rocksdb_options_t *filtered;
-    rocksdb_options_t *history; /* like `plain`, with a compaction filter of its own */
+    /* like `filtered`, but without those filters, and with a compaction filter of its own */
+    rocksdb_options_t *history;
 };
 
 /* Sets the options of all families. `atomic`: a flush writes the memtables of all families together. */

@@ -178,7 +178,7 @@ err_t engine_rocks_options_init(struct rocks_options *all, const struct engine_c
         engine_rocks_options_free(all);
         return ERR_INTERNAL;
     }
-    all->history = must_have(rocksdb_options_create_copy(all->plain));
+    all->history = must_have(rocksdb_options_create_copy(all->filtered));
     all->tick = must_have(rocksdb_options_create_copy(all->plain));
     rocksdb_options_set_write_buffer_size(all->tick, ROCKS_TICK_BYTES);
     rocksdb_options_set_memtable_prefix_bloom_size_ratio(all->filtered, FILTER_SHARE);
