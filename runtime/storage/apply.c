@@ -127,8 +127,8 @@ void apply_begin(struct apply *apply, uint32_t versioned, bool fills, struct txn
     apply->begun = true;
     apply->single_versioned = versioned <= 1;
     apply->batch_id++;
-    apply->conflict_bytes = apply->replaced.bytes = 0;
-    apply->next.count = apply->raw.count = apply->replaced.count = 0;
+    apply->conflict_bytes = 0;
+    apply->next.count = apply->raw.count = 0;
     apply->ops->batch_clear(apply->batch);
     buf_clear(&apply->txn_keys);
     clear_overlay(apply);

@@ -68,12 +68,14 @@ static int compare_replaced(const void *left, const void *right)
 void apply_put_history(struct apply *apply, struct engine_batch *batch)
 {
     struct replaced_rows *rows = &apply->replaced;
-    if (rows->count > 1)
-        qsort(rows->items, rows->count, sizeof *rows->items, compare_replaced);
+    if (rows->count == 0)
+        return;
+    qsort(rows->items, rows->count, sizeof *rows->items, compare_replaced);
     for (uint32_t i = 0; i < rows->count; i++)
         apply->ops->put(batch, ENGINE_HISTORY, rows->items[i].key, rows->items[i].value);
-    rows->count = rows->bytes = 0;
+    free(rows->items);
     arena_reset(&rows->memory);
+    *rows = (struct replaced_rows){ .memory = rows->memory };
 }
 
 static void add_replaced(struct replaced_rows *rows, struct bytes key, struct bytes value)

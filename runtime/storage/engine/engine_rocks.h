@@ -110,7 +110,7 @@ struct rocks_options {
     /* `default`, `cas` and `meta`: these get most reads of single keys, and most of the keys are in no memtable. Bloom
      * filters save the search in each memtable, which is a third of the CPU time of a get. */
     rocksdb_options_t *filtered;
-    /* like `filtered`, but without those filters, and with a compaction filter of its own */
+    /* gets sorted batches like those, but no reads of single keys; has a compaction filter of its own */
     rocksdb_options_t *history;
 };
 

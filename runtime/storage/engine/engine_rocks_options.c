@@ -173,14 +173,14 @@ err_t engine_rocks_options_init(struct rocks_options *all, const struct engine_c
     if (all->plain == NULL)
         return ERR_INTERNAL;
     all->hinted = options_with(all->plain, INSERT_HINTS(9), e);
-    all->filtered = options_with(all->plain, INSERT_HINTS(1), e); /* for sorted batches */
-    if (all->hinted == NULL || all->filtered == NULL) {
+    all->history = options_with(all->plain, INSERT_HINTS(1), e); /* for sorted batches */
+    if (all->hinted == NULL || all->history == NULL) {
         engine_rocks_options_free(all);
         return ERR_INTERNAL;
     }
-    all->history = must_have(rocksdb_options_create_copy(all->filtered));
     all->tick = must_have(rocksdb_options_create_copy(all->plain));
     rocksdb_options_set_write_buffer_size(all->tick, ROCKS_TICK_BYTES);
+    all->filtered = must_have(rocksdb_options_create_copy(all->history));
     rocksdb_options_set_memtable_prefix_bloom_size_ratio(all->filtered, FILTER_SHARE);
     return ERR_OK;
 }
