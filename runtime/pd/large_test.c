@@ -337,10 +337,10 @@ TEST(a_write_reads_few_routes_however_many_have_changed)
                              .get_at = counted_get,
                              .last_commit_ts = counted_last_commit_ts };
     report_many(f, COUNT, /* shift */ 1, /* version */ 2);
-    for (int i = 0; i < 100; i++) {
+    for (int i = 0; i < 200; i++) {
         counted.reads = 0;
-        sim_world_run_for(f->world, SECOND / 20);
-        CHECK(counted.reads < 1100);
+        sim_world_run_for(f->world, SECOND / 40);
+        CHECK(counted.reads < 550);
     }
     f->rows = counted.rows;
     fixture_run(f, 3 * SECOND); /* checks that the store accepts each delta */

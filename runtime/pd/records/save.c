@@ -264,7 +264,9 @@ void pd_schedule_save(struct pd *pd)
         return;
     /* Without ids no store can join and no replica can be added, so a higher bound for ids is saved at once. */
     bool urgent = pd->ids.next == pd->ids.end;
-    env_timer_start(pd->env, &pd->save.timer, urgent ? 0 : SAVE_DELAY_NS);
+    bool is_full = pd->regions.changed_routes_count >= ROUTES_MAX;
+    uint64_t delay = is_full ? SAVE_DELAY_NS / 2 : SAVE_DELAY_NS;
+    env_timer_start(pd->env, &pd->save.timer, urgent ? 0 : delay);
 }
 
 /* Adds the saved changes of the catalog to the journal, from which stores get them. */
