@@ -24,8 +24,9 @@ enum { PD_STARTING_MS = 5000 };
 enum { PD_SHARDS = 64 };
 static inline size_t pd_shard_of(uint64_t region)
 {
-    return region / 4096 %
-           PD_SHARDS; /* runs of ids, so that the shards do not all grow at the same time */
+    /* Shards get unequal numbers of runs of ids, so that they do not all grow at the same time. */
+    uint64_t run = region / 4096;
+    return map_hash_bytes(bytes_from(&run, sizeof run), /* seed */ 0) % PD_SHARDS;
 }
 
 struct pd_region {

@@ -37,7 +37,7 @@ static void check_loads(const struct pd_regions *t)
 {
     for (uint64_t store = 1; store <= 5; store++) {
         size_t regions = 0, leaders = 0;
-        map_for_each(entry, &t->by_id[0]) /* it has all low ids */ {
+        map_for_each(entry, &t->by_id[pd_shard_of(1)]) /* it has all low ids */ {
             const struct pd_region_view *r = &((const struct pd_region *)entry->value)->view;
             for (size_t i = 0; i < r->peer_count; i++)
                 regions += r->peers[i].store == store;

@@ -12,7 +12,7 @@ static const char *const names[PD_LOSS_UNKNOWN] = { "nothing", "store", "host", 
 
 /* For each loss, a number that the stores share which it takes together. */
 struct place {
-    size_t in[PD_LOSS_UNKNOWN];
+    uint64_t in[PD_LOSS_UNKNOWN];
 };
 
 struct pd_survival {
@@ -28,14 +28,14 @@ static const char *label_of(const struct pd_store_view *s, const char *key)
     return "";
 }
 
-static bool fail_together(const struct pd_store_view *a, const struct pd_store_view *b,
-                          enum pd_loss loss)
+/* Returns the id of the first store that has come with this label. */
+static uint64_t first_with(struct map *firsts, const char *label, const struct pd_store_view *s)
 {
-    if (loss == PD_LOSS_STORE)
-        return pd_machine_of(a) == pd_machine_of(b);
-    const char *key = loss == PD_LOSS_HOST && *label_of(a, "host") != '\0' ? "host" : "zone";
-    return strcmp(label_of(a, key), label_of(b, key)) == 0 &&
-           (loss == PD_LOSS_ZONE || strcmp(label_of(a, "host"), label_of(b, "host")) == 0);
+    const struct pd_store_view *first = map_get(firsts, BYTES(label));
+    if (first != NULL)
+        return first->id;
+    must(map_put(firsts, BYTES(label), (void *)(uintptr_t)s, NULL));
+    return s->id;
 }
 
 enum pd_loss pd_survival_of(const struct pd_survival *survival, const struct pd_region_view *r)
@@ -64,16 +64,23 @@ struct pd_survival *pd_survival_new(const struct pd_view *view)
     struct pd_survival *survival =
         must_calloc(1, sizeof *survival + view->store_count * sizeof(struct place));
     struct place *places = survival->places;
+    /* The stores of a zone that name no host may all have the same one. */
+    struct map hosts = { 0 }, unnamed_hosts = { 0 }, zones = { 0 };
     map_init(&survival->running, /* seed */ 0);
     for (size_t i = 0; i < view->store_count; i++) {
         const struct pd_store_view *s = &view->stores[i];
-        for (enum pd_loss loss = PD_LOSS_STORE; loss <= PD_LOSS_ZONE; loss++)
-            while (!fail_together(s, &view->stores[places[i].in[loss]], loss))
-                places[i].in[loss]++;
+        const char *host = label_of(s, "host"), *zone = label_of(s, "zone");
+        places[i].in[PD_LOSS_STORE] = pd_machine_of(s);
+        places[i].in[PD_LOSS_HOST] =
+            *host != '\0' ? first_with(&hosts, host, s) : first_with(&unnamed_hosts, zone, s);
+        places[i].in[PD_LOSS_ZONE] = first_with(&zones, zone, s);
         if (strcmp(s->state, "up") == 0 ||
             (strcmp(s->state, "draining") == 0 && s->heartbeat_age_ms < PD_DOWN_MS))
             must(map_put_u64(&survival->running, s->id, &places[i], NULL));
     }
+    map_free(&hosts);
+    map_free(&unnamed_hosts);
+    map_free(&zones);
     return survival;
 }
 
