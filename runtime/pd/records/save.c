@@ -14,7 +14,7 @@
 #include "base/must.h"
 #include "catalog/hash.h"
 
-#define SAVE_DELAY_NS (100 * MS)
+#define SAVE_DELAY_NS (100 * MS) /* half of it if the changed routes already fill a write */
 /* A write has at most this many bytes of the catalog's routes. They are added first, and leave room for regions. */
 enum { ROUTES_BYTES = PD_REGIONS_BYTES / 2 };
 /* And at most this many routes. Each one's row is read on the event loop, and hardly ever is in the CPU's cache. */
