@@ -8,5 +8,5 @@ add_layer(pd USES base env fields proto decode raft mvcc catalog storage region
           plan/align.c plan/machines.c plan/survival.c replay/capture.c replay/replay.c replay/replay_load.c replay/replay_regions.c
           records/revisions.c records/revision_record.c
   TEST_USES sim_world
-  TESTS plan/check_proposal_test.c plan/damping_test.c plan/decisions_test.c records/flags_test.c records/ids_test.c large_test.c metadata_test.c pd_test.c plan/plan_test.c records/records_test.c regions_test.c plan/repair_test.c records/replica_counts_test.c records/revisions_test.c records/revoked_test.c plan/rules_test.c stores_test.c records/tokens_test.c tso_test.c records/user_record_test.c records/users_test.c records/version_test.c heartbeat_wire_test.c)
+  TESTS plan/check_proposal_test.c plan/damping_test.c plan/decisions_test.c records/flags_test.c records/ids_test.c large_test.c metadata_test.c pd_test.c plan/plan_test.c records/records_test.c regions_test.c plan/repair_test.c plan/survival_test.c records/replica_counts_test.c records/revisions_test.c records/revoked_test.c plan/rules_test.c stores_test.c records/tokens_test.c tso_test.c records/user_record_test.c records/users_test.c records/version_test.c heartbeat_wire_test.c)
 set_source_files_properties(heartbeat_wire_test.c PROPERTIES COMPILE_OPTIONS -Wno-missing-braces)

@@ -351,4 +351,17 @@ TEST(a_write_reads_few_routes_however_many_have_changed)
     fixture_free(f);
 }
 
+TEST(a_backlog_of_routes_is_saved_at_twice_the_usual_pace)
+{
+    struct fixture *f = fixture_new(/* seed */ 1, /* stores */ 1);
+    struct pd_stats before, after;
+    f->region_count = 0;
+    report_many(f, /* count */ 6000, /* shift */ 0, /* version */ 1);
+    pd_stats(f->pd, &before);
+    fixture_run(f, 3 * SECOND);
+    pd_stats(f->pd, &after);
+    CHECK(after.catalog_version - before.catalog_version >= 5); /* at the usual pace: none yet */
+    fixture_free(f);
+}
+
 TEST_MAIN()

@@ -24,9 +24,9 @@ enum { PD_STARTING_MS = 5000 };
 enum { PD_SHARDS = 64 };
 static inline size_t pd_shard_of(uint64_t region)
 {
-    /* Shards get unequal numbers of runs of ids, so that they do not all grow at the same time. */
-    uint64_t run = region / 4096;
-    return map_hash_bytes(bytes_from(&run, sizeof run), /* seed */ 0) % PD_SHARDS;
+    /* Blocks of 4,096 ids go to random shards. So the shards differ in size, and do not all grow at the same time. */
+    uint64_t block = region / 4096;
+    return map_hash_bytes(bytes_from(&block, sizeof block), /* seed */ 0) % PD_SHARDS;
 }
 
 struct pd_region {

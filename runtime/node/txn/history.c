@@ -43,7 +43,8 @@ static void add_change(struct listing *l, const struct txn_row *row)
     PB_ENCODE(&l->reply, m);
 }
 
-/* A page ends only before a row that exists: at a gap the list ends instead, which may need the value of a touch. */
+/* Lists `row` and the rows before it. A touch is no change, and is listed only if the list ends with it: then it gives
+ * the value. A gap in the history also ends the list, so each row's predecessor is read before the page may end. */
 static err_t walk(struct listing *l, struct storage_history *h, struct bytes key,
                   struct txn_row row)
 {

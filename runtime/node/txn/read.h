@@ -34,8 +34,8 @@ struct txn_read {
         next; /* where the next page begins; empty: the range has ended. The caller frees it */
     uint64_t stamp; /* the read stamp */
     uint32_t retention_s;
-    bool
-        has_gap; /* the history lacks a row, so the read fails with ERR_SNAPSHOT_EXPIRED. `row` may set it too */
+    /* The history lacks a row, so the read fails with ERR_SNAPSHOT_EXPIRED. The callback `row` may set this too. */
+    bool has_gap;
 
     /* the rest is private */
     struct node_txn *txn;

@@ -64,7 +64,6 @@ struct pd_survival *pd_survival_new(const struct pd_view *view)
     struct pd_survival *survival =
         must_calloc(1, sizeof *survival + view->store_count * sizeof(struct place));
     struct place *places = survival->places;
-    /* The stores of a zone that name no host may all have the same one. */
     struct map hosts = { 0 }, unnamed_hosts = { 0 }, zones = { 0 };
     map_init(&survival->running, /* seed */ 0);
     for (size_t i = 0; i < view->store_count; i++) {

@@ -3,8 +3,8 @@
  *   voters in the zones   a b c   a a b b c   a a b   a b (c is down)
  *   survives              zone    zone        store   nothing          "host" for a a b on three hosts
  *
- * Stores without the label "zone" may all be in one zone. Those without "host" may share a host with all others of
- * their zone. The stores of one machine (machines.h) count as one store. */
+ * Stores without the label "zone" may all be in one zone. Those of a zone without "host" may all be on one host.
+ * The stores of one machine (machines.h) count as one store. */
 #pragma once
 
 #include "base/value.h"

@@ -110,7 +110,7 @@ struct rocks_options {
     /* `default`, `cas` and `meta`: these get most reads of single keys, and most of the keys are in no memtable. Bloom
      * filters save the search in each memtable, which is a third of the CPU time of a get. */
     rocksdb_options_t *filtered;
-    /* gets sorted batches like those, but no reads of single keys; has a compaction filter of its own */
+    /* `history`: it is only scanned, so its memtable has no bloom filter. Its compactions drop old rows. */
     rocksdb_options_t *history;
 };
 
