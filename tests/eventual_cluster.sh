@@ -109,8 +109,8 @@ slow() { # NODE COMMAND...: in the namespace "slow", whose merge function takes 
 slow_rows() { for ((i = 0; i < 700; i++)); do printf '{"key_text":"%03d","value_text":"%s"}\n' $i "$1"; done; } # VALUE
 until_does slow 3 put 000 a
 slow_rows a | slow 3 load - 2>/dev/null || failed 'the load'
-# true if node 1 has the value "slow" (c2xvdw== in base64) in all 700 rows
-merged() { [ "$(slow 1 dump | grep -c '"value":"c2xvdw=="')" = 700 ]; }
+# merged ROWS: true if node 1 has the value "slow" (c2xvdw== in base64) in at least so many rows
+merged() { [ "$(slow 1 dump | grep -c '"value":"c2xvdw=="')" -ge "$1" ]; }
 
 case_of 'the last node accepts writes, and shows them'
 cluster_kill 1
@@ -155,6 +155,6 @@ for i in 1 2; do
     run 1 at $i get from-2
 done
 # The merge function is too slow for all 700 values in one request between stores. Later requests must merge the rest.
-until_does merged
+for rows in {100..700..100}; do until_does merged "$rows"; done
 
 finish

@@ -429,6 +429,57 @@ TEST(merge_skips_writes_after_their_deadline)
     sim_cluster_free(c);
 }
 
+/* Puts or gets the key "k" of a namespace through a node. Returns true if a get has found it. */
+static bool use_key_of(struct sim_cluster *c, unsigned node, uint32_t ns, enum sim_client_kind kind)
+{
+    struct call call = { .op = { .kind = kind,
+                                 .ns = ns,
+                                 .key = BYTES("k"),
+                                 .value = BYTES("v"),
+                                 .timeout_ns = SECOND,
+                                 .done = call_done } };
+    sim_client_set_leader(sim_cluster_client(c, node), node);
+    sim_client_send(sim_cluster_client(c, node), &call.op);
+    while (!call.done)
+        sim_cluster_run(c, MS);
+    CHECK_EQ(call.op.outcome, SIM_CLIENT_DONE);
+    buf_free(&call.op.result);
+    return call.op.found;
+}
+
+/* The leader needs a minute to merge the pending writes of a store. Later writes of other namespaces in the same region
+ * must not wait for all of them. */
+TEST(merge_that_is_slow_lets_other_namespaces_pass)
+{
+    enum { KEYS = 30, SIZE = 100000, PLAIN = NS + 1, MERGING = NS + 2 };
+    struct sim_cluster *c = start_with_merge_function(11, NODES, "union");
+    char *large = calloc(1, SIZE), keys[KEYS][8];
+    memset(large, 'x', SIZE - 1);
+    create_namespace(c, PLAIN, "plain", "eventual");
+    create_namespace(c, MERGING, "merging", "eventual+merge\nreturn function(a) return a end");
+    unsigned leader = wait_for_leader(c), store = (leader + 1) % NODES,
+             other = (leader + 2) % NODES;
+    /* With these values each pass of the leader has room for one row, and takes 2 s. */
+    for (unsigned i = 0; i < KEYS; i++) {
+        snprintf(keys[i], sizeof keys[i], "%u", i);
+        CHECK_EQ(put(c, leader, keys[i], large), ERR_OK);
+    }
+    heal(c);
+    sim_world_set_lane_time(sim_cluster_world(c, leader), ENV_LANE_READ, 2 * SECOND, 2 * SECOND);
+    for (unsigned i = 0; i < KEYS; i++)
+        CHECK_EQ(put(c, store, keys[i], "a"), ERR_OK);
+    (void)use_key_of(c, store, PLAIN, SIM_CLIENT_PUT);
+    (void)use_key_of(c, store, MERGING, SIM_CLIENT_PUT);
+    sim_cluster_run(c, 10 * SECOND);
+    CHECK(node_pending_writes(sim_cluster_node(c, store)) > KEYS / 2);
+    CHECK(use_key_of(c, other, PLAIN, SIM_CLIENT_GET));
+    CHECK(use_key_of(c, other, MERGING, SIM_CLIENT_GET));
+    sim_cluster_run(c, 60 * SECOND);
+    check_nothing_pending(c);
+    free(large);
+    sim_cluster_free(c);
+}
+
 /* A region commits nothing for some seconds, so a store sends its pending write to the leader a second time. When the
  * leader merges this second copy, it has applied the first one, so no row changes. After the leader's response the
  * store must still keep the write pending, until its own replica has applied the first copy: otherwise reads on this

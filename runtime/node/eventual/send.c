@@ -209,16 +209,34 @@ static void flight_failed(struct flight *f, err_t rc)
     flight_free(f);
 }
 
+/* Moves the unsent writes of a namespace behind all others, and keeps their order. */
+static void send_last(struct node_eventual *v, uint32_t ns)
+{
+    struct list last;
+    list_init(&last);
+    list_for_each_safe(node, &v->unsent)
+        if (load_u32_be(container_of(node, struct eventual_write, link)->key.data) == ns) {
+            list_remove(node);
+            list_push_back(&last, node);
+        }
+    list_splice(&v->unsent, &last);
+}
+
 /* Called when the leader has merged the first `merged_count` writes into its rows. Takes the others, if there are any,
- * out of the flight, so that they are sent again. */
+ * out of the flight, so that they are sent again. A slow merge function may need minutes for them, so the other
+ * namespaces get a turn first. */
 static void requeue_unmerged(struct flight *f, uint32_t merged_count)
 {
+    if (merged_count == f->count)
+        return;
+    uint32_t slow_ns = load_u32_be(f->writes[merged_count]->key.data);
     while (f->count > merged_count) {
         struct eventual_write *w = f->writes[--f->count];
         if (w->current)
             list_push_front(&f->owner->unsent, &w->link);
         eventual_pending_release(w);
     }
+    send_last(f->owner, slow_ns);
 }
 
 static void flight_end(struct flight *f, err_t rc, uint64_t hlc)
