@@ -267,7 +267,7 @@ is 403
 
 case_of 'each request of a burst gets a status'
 run 0 as admin -Z --parallel-immediate --parallel-max 300 -X PUT -o "$tmp/burst#1" -w '%{http_code}\n' -H 'Connection: close' \
-    "$url/v1/keys/burst/[1-400]?namespace=app"
+    --no-progress-meter --max-time 240 "$url/v1/keys/burst/[1-400]?namespace=app"
 [ "$(grep -cE '^(200|503)$' <<<"$out")" = 400 ] || failed "the statuses are $(sort <<<"$out" | uniq -c)"
 
 case_of 'handshakes that never end do not keep others out'

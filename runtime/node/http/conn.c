@@ -8,7 +8,9 @@
  * 2. A connection is evicted only if another needs its room, and it has been unused for seconds. It gets 503 too,
  *    in case a request is on its way. A client in a handshake cannot get that 503, and one with many connections may
  *    need long for them all. So after a TLS hello only http.idle_s limits the wait for the first request.
- * 3. While places are short, each connection ends after its response, so that all clients get a turn. */
+ * 3. While places are short, each connection ends after its response, so that all clients get a turn.
+ * 4. A connection stays in the backlog until it can have a tunnel. libmicrohttpd cannot wait for that, so it does not
+ *    accept connections itself. */
 #include "http_int.h"
 
 #include <arpa/inet.h>
@@ -190,6 +192,32 @@ bool http_conn_is_last_response(const struct http_conn *conn)
            (!conn->has_place && h->conns.open > h->conns.places_max);
 }
 
+static bool has_room(struct node_http *h)
+{
+    /* this number includes the evicted connections that are not closed yet */
+    if (MHD_get_daemon_info(h->daemon, MHD_DAEMON_INFO_CURRENT_CONNECTIONS)->num_connections >=
+        h->conns.open_max)
+        return false;
+    /* Only the loop closes tunnels. If it hangs, plain probes must still pass. */
+    return !http_tunnel_set_is_full(h->tunnels) || http_loop_silence(h) > HTTP_STALE_NS;
+}
+
+bool http_conns_accept(struct node_http *h)
+{
+    enum { AT_A_TIME = 16 }; /* then the open connections get a turn */
+    for (unsigned i = 0; i < AT_A_TIME; i++) {
+        struct sockaddr_storage client;
+        socklen_t len = sizeof client;
+        if (!has_room(h))
+            return false;
+        int fd = accept4(h->listener, (struct sockaddr *)&client, &len, SOCK_CLOEXEC);
+        if (fd < 0)
+            return errno == EAGAIN;
+        (void)MHD_add_connection(h->daemon, fd, (struct sockaddr *)&client, len); /* it owns `fd` */
+    }
+    return true;
+}
+
 static struct http_conn *conn_new(struct node_http *h, struct MHD_Connection *c)
 {
     struct http_conn *conn = must_calloc(1, sizeof *conn);
@@ -215,9 +243,6 @@ void http_conn_notify(void *user, struct MHD_Connection *c, void **context,
         *context = conn_new(user, c);
         return;
     }
-    if (conn->http->conns.open + 32 >= conn->http->conns.open_max || conn->is_evicted)
-        http_wake(
-            conn->http); /* after its limit libmicrohttpd listens again only in the next run */
     forget_connection(conn);
     http_tunnel_release(conn->tunnel);
     buf_free(&conn->path);

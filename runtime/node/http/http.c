@@ -19,8 +19,6 @@
 #include "parts.h"
 #include "verbs.h"
 
-/* If the loop has published nothing for STALE_NS, /metrics, /healthz and /readyz fail. */
-#define STALE_NS (10 * SECOND)
 /* If the loop has published nothing for SILENT_NS, the web page shows old values, and does not wait for new ones. */
 #define SILENT_NS (3 * SECOND)
 enum {
@@ -184,7 +182,7 @@ static enum MHD_Result answer_monitor(struct node_http *h, struct MHD_Connection
     enum MHD_Result ok;
     env_lock_enter(h->lock);
     uint64_t age = env_now(h->env) - h->published;
-    if (age > STALE_NS) {
+    if (age > HTTP_STALE_NS) {
         snprintf(text, sizeof text, "the loop has been silent for %llu s\n",
                  (unsigned long long)(age / 1000000000));
         ok = answer(c, MHD_HTTP_SERVICE_UNAVAILABLE, plain_text, BYTES(text));
@@ -264,10 +262,7 @@ static enum MHD_Result answer_page(struct MHD_Connection *c, const struct web_re
 
 static bool is_loop_silent(struct node_http *h)
 {
-    env_lock_enter(h->lock);
-    uint64_t age = env_now(h->env) - h->published;
-    env_lock_leave(h->lock);
-    return age > SILENT_NS;
+    return http_loop_silence(h) > SILENT_NS;
 }
 
 /* Answers a request for the web page. If the page's data is old, lets the loop replace it first. */
@@ -606,26 +601,26 @@ static void remember_address(struct node_http *h, const char *configured)
              info != NULL ? (unsigned)info->port : (unsigned)atoi(colon + 1));
 }
 
-/* Waits until libmicrohttpd has something to do, and lets it do that. */
+/* Waits until libmicrohttpd has something to do, and lets it do that. Then accepts new connections. */
 static void take_turn(struct node_http *h, unsigned wait_ms_max)
 {
     struct pollfd fds[] = {
         { .fd = MHD_get_daemon_info(h->daemon, MHD_DAEMON_INFO_EPOLL_FD)->epoll_fd,
           .events = POLLIN },
         { .fd = h->wake_fd, .events = POLLIN },
+        { .fd = h->is_full ? -1 : h->listener, .events = POLLIN },
     };
     MHD_UNSIGNED_LONG_LONG ms = wait_ms_max;
     eventfd_t wakes;
     (void)MHD_get_timeout(h->daemon, &ms);
-    if (poll(fds, 2, (int)(ms < wait_ms_max ? ms : wait_ms_max)) > 0 && fds[1].revents != 0) {
+    if (poll(fds, 3, (int)(ms < wait_ms_max ? ms : wait_ms_max)) > 0 && fds[1].revents != 0) {
         (void)eventfd_read(h->wake_fd, &wakes);
         h->is_woken = false;
     }
-    /* A run accepts up to 11 connections. The wait is limited, because plain probes must pass while the loop hangs. */
-    for (unsigned i = 0; i < 200 && http_tunnel_set_is_full(h->tunnels); i++)
-        (void)poll(NULL, 0, 1);
     http_conns_make_room(&h->conns);
     MHD_run(h->daemon);
+    if (h->is_full || fds[2].revents != 0)
+        h->is_full = !http_conns_accept(h);
 }
 
 /* The HTTP thread. libmicrohttpd's own is not used, because when epoll reports exactly 128 events, that of version
@@ -635,7 +630,7 @@ static void *serve(void *server)
     struct node_http *h = server;
     pthread_setname_np(pthread_self(), "http");
     while (!h->stops)
-        take_turn(h, 1000);
+        take_turn(h, h->is_full ? 10 : 1000); /* nothing reports when there is room again */
     /* sends the refusals of http_calls_stop() */
     for (uint64_t until = env_now(h->env) + 200 * MS; h->call_count > 0 && env_now(h->env) < until;)
         take_turn(h, 10);
@@ -671,6 +666,7 @@ static struct node_http *server_new(struct node *n, const char *address,
     h->env = n->env;
     h->node = n;
     h->pages = *pages;
+    h->listener = -1;
     set_limits(h, n);
     if (n->options.tls != NULL)
         h->tunnels = http_tunnel_set_new(n->env, n->options.tls, h->conns.open_max);
@@ -725,7 +721,8 @@ err_t node_http_open(struct node *n, const char *address, const struct node_http
                        "http.address (\"\" turns it off)",
                        address, start_errno != 0 ? strerror(start_errno) : "address in use");
     }
-    http_conns_accept_late(MHD_get_daemon_info(h->daemon, MHD_DAEMON_INFO_LISTEN_FD)->listen_fd);
+    h->listener = MHD_quiesce_daemon(h->daemon);
+    http_conns_accept_late(h->listener);
     remember_address(h, address);
     if (pthread_create(&h->thread, NULL, serve, h) != 0) {
         MHD_stop_daemon(h->daemon);
@@ -780,6 +777,8 @@ void node_http_close(struct node_http *h)
         pthread_join(h->thread, NULL);
         MHD_stop_daemon(h->daemon);
     }
+    if (h->listener >= 0)
+        close(h->listener);
     if (h->wake_fd >= 0)
         close(h->wake_fd);
     env_timer_stop(h->env, &h->loop.drain_timer);

@@ -8,6 +8,7 @@
 #include <microhttpd.h>
 #include <sys/eventfd.h>
 
+#include "base/duration.h"
 #include "base/list.h"
 #include "config/config.h"
 #include "http.h"
@@ -20,6 +21,8 @@
 
 /* A connection is closed if a request or its response makes no progress for this time. */
 enum { TIMEOUT_S = 10 };
+/* If the loop has published nothing for this time, /metrics, /healthz and /readyz fail. */
+#define HTTP_STALE_NS (10 * SECOND)
 
 /* Limits of a request's body, in bytes. A longer one than BODY_MAX gets 413 as soon as that is known. The server then
  * discards it up to DISCARDED_MAX before it closes the connection, because many clients read no response until they
@@ -46,7 +49,8 @@ struct node_http {
     char host_names[CONFIG_PATH_MAX];
     pthread_t thread; /* runs `daemon` until `stops` is set */
     atomic_bool stops, is_woken;
-    int wake_fd;
+    int wake_fd, listener;
+    bool is_full; /* new connections have to wait in the backlog; used only by the HTTP thread */
     struct node_http_counts *counts;
     struct http_conns conns; /* used only by the HTTP thread, like the next two */
     unsigned call_count;
@@ -83,6 +87,15 @@ static inline void http_wake(struct node_http *h)
         (void)eventfd_write(h->wake_fd, 1);
 }
 
+/* Returns the time since the last node_http_publish(). */
+static inline uint64_t http_loop_silence(struct node_http *h)
+{
+    env_lock_enter(h->lock);
+    uint64_t ns = env_now(h->env) - h->published;
+    env_lock_leave(h->lock);
+    return ns;
+}
+
 /* Returns a header of the request; NULL: it has none of that name. */
 static inline const char *http_header(struct MHD_Connection *c, const char *name)
 {
@@ -108,6 +121,8 @@ void http_conns_init(struct http_conns *all, unsigned places, unsigned idle_s);
 /* Lets the kernel hold back new connections until their first bytes arrive. Silent ones then cost nothing, and the HTTP
  * thread can tell at once that a client does not encrypt, and serves it without the loop. */
 void http_conns_accept_late(int listener);
+/* Passes new connections to libmicrohttpd. Returns false if there is no room or no file descriptor for more. */
+bool http_conns_accept(struct node_http *h);
 /* Closes stalled connections if there are so many that hardly another one can be accepted. */
 void http_conns_make_room(struct http_conns *all);
 /* Returns false if the connection has no place, and gets none. */

@@ -24,6 +24,8 @@
 
 #define DRAIN_NS (10 * SECOND) /* time for a client to read the rest of a response */
 #define SLOW_NS  SECOND        /* the same if others need its tunnel, or it has sent no request */
+/* These times are counted in ticks of a timer. So a client is not taken for slow if the loop itself is late. */
+#define TICK_NS (200 * MS)
 enum {
     BUFFER_BYTES = 32 << 10,
     /* http_tunnel_open() refuses more than so many above `kept`. */
@@ -58,7 +60,7 @@ struct http_tunnel {
     struct list link; /* in all->open or all->draining; not linked: closed, or not open yet */
     struct env_job open_job, release_job;
     struct env_timer drain_timer;
-    uint64_t released_at; /* env_now() */
+    uint64_t drained_ns;  /* TICK_NS for each time that `drain_timer` has fired */
     unsigned references;  /* the HTTP thread, and each started stream */
     struct env_peer peer; /* does not change once `has_peer` is set */
     atomic_bool has_peer; /* the client has sent a byte of a request */
@@ -97,21 +99,31 @@ static void close_oldest(struct list *tunnels)
     close_tunnel(container_of(tunnels->next, struct http_tunnel, link));
 }
 
+static bool is_crowded(struct http_tunnel_set *all)
+{
+    return atomic_load(&all->count) > all->kept;
+}
+
 static void make_room(struct http_tunnel_set *all)
 {
     list_for_each_safe(link, &all->draining) {
         struct http_tunnel *t = container_of(link, struct http_tunnel, link);
-        if (atomic_load(&all->count) <= all->kept)
+        if (!is_crowded(all))
             return;
-        if ((t->server.has_ended && !t->server.is_writing) ||
-            env_now(all->env) - t->released_at > SLOW_NS)
+        if (t->server.has_ended && !t->server.is_writing)
             close_tunnel(t);
     }
 }
 
 static void drain_timer_fired(struct env_timer *timer)
 {
-    close_tunnel(container_of(timer, struct http_tunnel, drain_timer));
+    struct http_tunnel *t = container_of(timer, struct http_tunnel, drain_timer);
+    uint64_t limit = atomic_load(&t->has_peer) && !is_crowded(t->all) ? DRAIN_NS : SLOW_NS;
+    t->drained_ns += TICK_NS;
+    if (t->drained_ns >= limit)
+        close_tunnel(t);
+    else
+        env_timer_start(t->all->env, timer, TICK_NS);
 }
 
 static void begin_draining(struct http_tunnel *t)
@@ -119,9 +131,8 @@ static void begin_draining(struct http_tunnel *t)
     struct http_tunnel_set *all = t->all;
     list_remove(&t->link);
     list_push_back(&all->draining, &t->link);
-    t->released_at = env_now(all->env);
     t->drain_timer.fire = drain_timer_fired;
-    env_timer_start(all->env, &t->drain_timer, atomic_load(&t->has_peer) ? DRAIN_NS : SLOW_NS);
+    env_timer_start(all->env, &t->drain_timer, TICK_NS);
     make_room(all);
 }
 
@@ -261,13 +272,12 @@ static bool replace_socket(int fd, int *client, int *server)
 
 bool http_tunnel_set_is_full(struct http_tunnel_set *all)
 {
-    return all != NULL && atomic_load(&all->count) > all->kept + UNCLOSED_MAX / 2;
+    return all != NULL && atomic_load(&all->count) >= all->kept + UNCLOSED_MAX;
 }
 
 struct http_tunnel *http_tunnel_open(struct http_tunnel_set *all, int fd)
 {
-    struct http_tunnel *t =
-        atomic_load(&all->count) < all->kept + UNCLOSED_MAX ? calloc(1, sizeof *t) : NULL;
+    struct http_tunnel *t = http_tunnel_set_is_full(all) ? NULL : calloc(1, sizeof *t);
     if (t == NULL || !replace_socket(fd, &t->client.fd, &t->server.fd)) {
         free(t);
         return NULL;

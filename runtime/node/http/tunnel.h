@@ -3,7 +3,7 @@
  *   client <--TCP--> [ TLS stream | tunnel ] <--socket pair--> libmicrohttpd
  *                             loop                              HTTP thread
  *
- * libmicrohttpd accepts every connection. If the client encrypts, http_tunnel_open() takes the TCP socket away from it,
+ * libmicrohttpd gets every connection. If the client encrypts, http_tunnel_open() takes the TCP socket away from it,
  * and puts one end of a socket pair under the same file descriptor. So libmicrohttpd's timeouts and connection limit
  * also apply to TLS handshakes, and certificates are renewed and revoked as on the node's main port. */
 #pragma once
@@ -24,7 +24,7 @@ void http_tunnel_set_close(struct http_tunnel_set *all);
 
 /* ---- In the HTTP thread ---- */
 
-/* Returns true if few more tunnels can be opened until the loop has closed some. NULL is allowed. */
+/* Returns true if no more tunnels can be opened until the loop has closed some. NULL is allowed. */
 bool http_tunnel_set_is_full(struct http_tunnel_set *all);
 /* Moves the new connection `fd` into a tunnel. From now on `fd` reads and writes decrypted bytes. NULL: there are too
  * many tunnels, or no file descriptors, and `fd` is unchanged. */

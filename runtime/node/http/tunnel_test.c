@@ -2,10 +2,12 @@
  * between turns of the loop. The clients do not encrypt, which makes no difference to a tunnel. */
 #include "base/test.h"
 
+#include <netinet/in.h>
 #include <sys/socket.h>
 #include <unistd.h>
 
-#include "tunnel.h"
+#include "http_int.h"
+#include "parts.h"
 #include "tls/own_certificate.h"
 #include "uv/world.h"
 
@@ -104,6 +106,26 @@ TEST(many_responses_at_once_all_arrive)
     fixture_free(&f);
 }
 
+/* The loop is busy for seconds between reading the responses and writing them. The clients must not count as slow. */
+TEST(responses_arrive_although_the_loop_is_late)
+{
+    struct fixture f = fixture_new();
+    struct connection c[180];
+    for (size_t i = 0; i < sizeof c / sizeof *c; i++)
+        c[i] = ask(&f);
+    for (size_t i = 0; i < sizeof c / sizeof *c; i++)
+        respond(&c[i]);
+    env_stop(world_env(f.world));
+    world_run(f.world);
+    usleep(2100000);
+    run(&f);
+    for (size_t i = 0; i < sizeof c / sizeof *c; i++) {
+        check_received(c[i].client, "response");
+        close(c[i].client);
+    }
+    fixture_free(&f);
+}
+
 TEST(clients_that_never_close_do_not_keep_others_out)
 {
     struct fixture f = fixture_new();
@@ -131,6 +153,63 @@ TEST(a_client_that_has_ended_its_direction_gets_the_response)
     check_received(c.client, "response");
     check_received(c.client, "");
     close(c.client);
+    fixture_free(&f);
+}
+
+/* Connects to the server, and sends `text`. */
+static int send_to(const struct node_http *http, const char *text)
+{
+    struct sockaddr_in to;
+    socklen_t len = sizeof to;
+    const struct timeval limit = { .tv_sec = 60 };
+    int fd = socket(AF_INET, SOCK_STREAM, 0);
+    CHECK_EQ(getsockname(http->listener, (struct sockaddr *)&to, &len), 0);
+    CHECK_EQ(setsockopt(fd, SOL_SOCKET, SO_RCVTIMEO, &limit, sizeof limit), 0);
+    CHECK_EQ(connect(fd, (struct sockaddr *)&to, len), 0);
+    CHECK_EQ(write(fd, text, strlen(text)), strlen(text));
+    return fd;
+}
+
+/* The loop does not run, so it closes no tunnels. Further clients must wait, and not be disconnected. Only when the
+ * loop counts as hanging must they make way for a plain probe. */
+TEST(clients_wait_for_a_tunnel_unless_the_loop_hangs)
+{
+    static struct node node;
+    static struct node_parts parts;
+    struct fixture f = fixture_new();
+    struct node_http_pages pages = { .names = { "", "", "" } };
+    struct node_http *http;
+    struct buf metrics = { 0 };
+    struct err e = { 0 };
+    int clients[100];
+    char text[14] = "";
+    node.parts = &parts;
+    node.env = world_env(f.world);
+    node.options.tls = f.tls;
+    config_defaults(&node.config);
+    node.config.http.connections_max = 8;
+    node.config.http.idle_s = 1;
+    CHECK_OK(node_http_open(&node, "127.0.0.1:0", &pages, &http, &e), e);
+    for (size_t i = 0; i < 100; i++)
+        clients[i] = send_to(http, "\x16\x03\x01");
+    while (!http_tunnel_set_is_full(http->tunnels)) {
+        node_http_publish(http, &metrics, /* not_ready */ "");
+        usleep(10000);
+    }
+    usleep(500000);
+    for (size_t i = 0; i < 100; i++)
+        CHECK(!http_conn_has_ended(clients[i]));
+
+    int probe = send_to(http, "GET /healthz HTTP/1.0\r\n\r\n");
+    env_lock_enter(http->lock);
+    http->published -= HTTP_STALE_NS;
+    env_lock_leave(http->lock);
+    CHECK_EQ(recv(probe, text, 13, MSG_WAITALL), 13);
+    CHECK_STR(text, "HTTP/1.1 503 ");
+    close(probe);
+    for (size_t i = 0; i < 100; i++)
+        close(clients[i]);
+    node_http_close(http);
     fixture_free(&f);
 }
 
