@@ -429,13 +429,14 @@ TEST(merge_skips_writes_after_their_deadline)
     sim_cluster_free(c);
 }
 
-/* Puts or gets the key "k" of a namespace through a node. Returns true if a get has found it. */
-static bool use_key_of(struct sim_cluster *c, unsigned node, uint32_t ns, enum sim_client_kind kind)
+/* Puts a value through a node; `value` NULL: gets the key, and returns true if it exists. */
+static bool use_key(struct sim_cluster *c, unsigned node, uint32_t ns, const char *key,
+                    const char *value)
 {
-    struct call call = { .op = { .kind = kind,
+    struct call call = { .op = { .kind = value != NULL ? SIM_CLIENT_PUT : SIM_CLIENT_GET,
                                  .ns = ns,
-                                 .key = BYTES("k"),
-                                 .value = BYTES("v"),
+                                 .key = BYTES(key),
+                                 .value = BYTES(value != NULL ? value : ""),
                                  .timeout_ns = SECOND,
                                  .done = call_done } };
     sim_client_set_leader(sim_cluster_client(c, node), node);
@@ -447,33 +448,36 @@ static bool use_key_of(struct sim_cluster *c, unsigned node, uint32_t ns, enum s
     return call.op.found;
 }
 
-/* The leader needs a minute to merge the pending writes of a store. Later writes of other namespaces in the same region
- * must not wait for all of them. */
+/* The leader needs a minute to merge the pending writes of two namespaces. Later writes of other namespaces in the same
+ * region must not wait for all of them. */
 TEST(merge_that_is_slow_lets_other_namespaces_pass)
 {
-    enum { KEYS = 30, SIZE = 100000, PLAIN = NS + 1, MERGING = NS + 2 };
-    struct sim_cluster *c = start_with_merge_function(11, NODES, "union");
+    enum { KEYS = 30, SIZE = 100000, MERGING = NS + 2, PLAIN = NS + 3 };
+    static const char mode[] = "eventual+merge\nreturn function(a, b) return a > b and a or b end";
+    struct sim_cluster *c = start_mode(11, NODES, /* pending_max */ 0, mode);
     char *large = calloc(1, SIZE), keys[KEYS][8];
     memset(large, 'x', SIZE - 1);
+    create_namespace(c, NS + 1, "second", mode);
+    create_namespace(c, MERGING, "merging", mode);
     create_namespace(c, PLAIN, "plain", "eventual");
-    create_namespace(c, MERGING, "merging", "eventual+merge\nreturn function(a) return a end");
+    sim_cluster_run(c, 2 * SECOND);
     unsigned leader = wait_for_leader(c), store = (leader + 1) % NODES,
              other = (leader + 2) % NODES;
     /* With these values each pass of the leader has room for one row, and takes 2 s. */
     for (unsigned i = 0; i < KEYS; i++) {
         snprintf(keys[i], sizeof keys[i], "%u", i);
-        CHECK_EQ(put(c, leader, keys[i], large), ERR_OK);
+        (void)use_key(c, leader, NS + i % 2, keys[i], large);
     }
     heal(c);
     sim_world_set_lane_time(sim_cluster_world(c, leader), ENV_LANE_READ, 2 * SECOND, 2 * SECOND);
     for (unsigned i = 0; i < KEYS; i++)
-        CHECK_EQ(put(c, store, keys[i], "a"), ERR_OK);
-    (void)use_key_of(c, store, PLAIN, SIM_CLIENT_PUT);
-    (void)use_key_of(c, store, MERGING, SIM_CLIENT_PUT);
+        (void)use_key(c, store, NS + i % 2, keys[i], "a");
+    (void)use_key(c, store, MERGING, "k", "v");
+    (void)use_key(c, store, PLAIN, "k", "v");
     sim_cluster_run(c, 10 * SECOND);
     CHECK(node_pending_writes(sim_cluster_node(c, store)) > KEYS / 2);
-    CHECK(use_key_of(c, other, PLAIN, SIM_CLIENT_GET));
-    CHECK(use_key_of(c, other, MERGING, SIM_CLIENT_GET));
+    CHECK(use_key(c, other, MERGING, "k", NULL));
+    CHECK(use_key(c, other, PLAIN, "k", NULL));
     sim_cluster_run(c, 60 * SECOND);
     check_nothing_pending(c);
     free(large);

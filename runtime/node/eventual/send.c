@@ -33,6 +33,9 @@
 /* A backup waits until the pending writes have reached their leaders. If no leader accepts a write for this long, the
  * backup is made without the remaining ones. */
 #define GIVE_UP_NS (2000 * MS)
+/* A slow merge function may need minutes for the writes of its namespace. So after a flight that has taken this long,
+ * the other namespaces get a turn. */
+#define SLOW_MERGE_NS (200 * MS)
 enum {
     FLIGHTS_MAX = 8,        /* flights at a time */
     FLIGHT_BYTES = 1 << 20, /* limits of one flight */
@@ -50,13 +53,14 @@ struct flight {
     uint64_t region, store;
     struct buf start, end; /* range of the region when the flight began; `end` empty: it has none */
     uint32_t writes_max;   /* limit of `count` */
-    bool merges;           /* all writes are of namespaces with a merge function; false: none is */
+    uint32_t merge_ns;     /* merge_ns_of() of all its writes */
+    uint64_t started_at;   /* env_now() */
     struct eventual_write **writes; /* references */
     uint32_t count, cap;
     size_t bytes;
     /* used if this store leads the region */
     struct region_write write;
-    struct eventual_leader_merge merge; /* with `merges` */
+    struct eventual_leader_merge merge; /* with `merge_ns` */
     struct command *commands;
     struct bytes *bodies;
     /* used if another store leads the region */
@@ -92,6 +96,12 @@ static bool has_key(const struct flight *f, struct bytes key)
 {
     return bytes_compare(key, buf_bytes(&f->start)) >= 0 &&
            (f->end.len == 0 || bytes_compare(key, buf_bytes(&f->end)) < 0);
+}
+
+/* Returns the write's namespace if that has a merge function, and else 0. */
+static uint32_t merge_ns_of(const struct eventual_write *w)
+{
+    return w->row.merges ? load_u32_be(w->key.data) : 0;
 }
 
 /* ---- Limits -------------------------------------------------------------------------------- */
@@ -209,39 +219,36 @@ static void flight_failed(struct flight *f, err_t rc)
     flight_free(f);
 }
 
-/* Moves the unsent writes of a namespace behind all others, and keeps their order. */
-static void send_last(struct node_eventual *v, uint32_t ns)
-{
-    struct list last;
-    list_init(&last);
-    list_for_each_safe(node, &v->unsent)
-        if (load_u32_be(container_of(node, struct eventual_write, link)->key.data) == ns) {
-            list_remove(node);
-            list_push_back(&last, node);
-        }
-    list_splice(&v->unsent, &last);
-}
-
 /* Called when the leader has merged the first `merged_count` writes into its rows. Takes the others, if there are any,
- * out of the flight, so that they are sent again. A slow merge function may need minutes for them, so the other
- * namespaces get a turn first. */
+ * out of the flight, so that they are sent again. */
 static void requeue_unmerged(struct flight *f, uint32_t merged_count)
 {
-    if (merged_count == f->count)
-        return;
-    uint32_t slow_ns = load_u32_be(f->writes[merged_count]->key.data);
     while (f->count > merged_count) {
         struct eventual_write *w = f->writes[--f->count];
         if (w->current)
             list_push_front(&f->owner->unsent, &w->link);
         eventual_pending_release(w);
     }
-    send_last(f->owner, slow_ns);
+}
+
+/* Moves the unsent writes of a namespace behind all others, and keeps their order. */
+static void send_last(struct node_eventual *v, uint32_t merge_ns)
+{
+    struct list last;
+    list_init(&last);
+    list_for_each_safe(node, &v->unsent)
+        if (merge_ns_of(container_of(node, struct eventual_write, link)) == merge_ns) {
+            list_remove(node);
+            list_push_back(&last, node);
+        }
+    list_splice(&v->unsent, &last);
 }
 
 static void flight_end(struct flight *f, err_t rc, uint64_t hlc)
 {
     f->owner->flight_count--;
+    if (f->merge_ns != 0 && env_now(f->owner->node->env) - f->started_at >= SLOW_MERGE_NS)
+        send_last(f->owner, f->merge_ns);
     if (rc == ERR_OK)
         flight_acknowledged(f, hlc);
     else
@@ -303,7 +310,7 @@ static void send_here(struct flight *f)
     f->bodies = must_calloc(f->count, sizeof *f->bodies);
     for (uint32_t i = 0; i < f->count; i++)
         f->bodies[i] = f->writes[i]->body;
-    if (f->merges) {
+    if (f->merge_ns != 0) {
         f->merge = (struct eventual_leader_merge){ .owner = f->owner,
                                                    .bodies = f->bodies,
                                                    .count = f->count,
@@ -358,13 +365,14 @@ static void flight_start(struct flight *f)
     list_remove(&f->link);
     list_push_back(&v->flights, &f->link);
     v->flight_count++;
+    f->started_at = env_now(v->node->env);
     if (f->store == v->node->node_id) {
         send_here(f);
         return;
     }
     for (uint32_t i = 0; i < f->count; i++)
         pb_append_item(&body, PB_EVENTUAL_WRITES_REQUEST_WRITES, f->writes[i]->body);
-    pb_append_u64(&body, PB_EVENTUAL_WRITES_REQUEST_ACCEPTS_PARTIAL, f->merges);
+    pb_append_u64(&body, PB_EVENTUAL_WRITES_REQUEST_ACCEPTS_PARTIAL, f->merge_ns != 0);
     f->call.peer = (struct net_peer_call){ .method = NET_EVENTUAL_WRITES,
                                            .body = buf_bytes(&body),
                                            .deadline = env_now(v->node->env) + LEADER_CALL_NS };
@@ -402,7 +410,7 @@ static size_t flight_bytes_max(const struct node_eventual *v)
 /* Returns the flight that takes this write: one of `forming`, which are about to start, or a new one. NULL: the write
  * has to wait, for one of these reasons:
  * - Its region has a flight under way.
- * - The region's flight in `forming` is full, or has the other kind of writes (with or without a merge function).
+ * - The region's flight in `forming` is full, or has another `merge_ns`.
  * - There are FLIGHTS_MAX flights.
  * - No leader is known. */
 static struct flight *flight_for(struct node_eventual *v, struct list *forming,
@@ -417,7 +425,7 @@ static struct flight *flight_for(struct node_eventual *v, struct list *forming,
         flights += f->store != 0;
         leaderless += f->store == 0;
         if (has_key(f, w->key))
-            return f->store != 0 && f->merges == w->row.merges && f->count < f->writes_max &&
+            return f->store != 0 && f->merge_ns == merge_ns_of(w) && f->count < f->writes_max &&
                            f->bytes + w->body.len <= flight_bytes_max(v)
                        ? f
                        : NULL;
@@ -426,7 +434,7 @@ static struct flight *flight_for(struct node_eventual *v, struct list *forming,
         return NULL;
     struct flight *f = must_calloc(1, sizeof *f);
     f->owner = v;
-    f->merges = w->row.merges;
+    f->merge_ns = merge_ns_of(w);
     list_init(&f->link);
     bool has_leader = find_leader(v->node, w->key, f);
     /* A region without a leader gets an empty flight in `forming`, so that it is not looked up again in this round.
@@ -586,8 +594,9 @@ void eventual_send_turn(struct node_eventual *v)
                                       : leader_call_pause_ns(v->repetitions, PAUSE_MAX_NS));
 }
 
-/* The result is an estimate. `v->unsent` is not sorted by stamp: refused writes go to its end, and so do writes that
- * have to wait, if there are very many. Only the first writes are compared, which are usually the oldest. */
+/* The result is an estimate. `v->unsent` is not sorted by stamp: refused writes go to its end, and so do those of a
+ * slow merge function, and writes that have to wait, if there are very many. Only the first writes are compared, which
+ * are usually the oldest. */
 uint64_t eventual_oldest_stamp(const struct node_eventual *v)
 {
     enum { COMPARED = 4096 };
