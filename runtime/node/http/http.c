@@ -173,7 +173,7 @@ static const char *why_forbidden(const struct node_http *h, struct MHD_Connectio
 
 /* ---- Metrics and health -------------------------------------------------------------------- */
 
-/* Answers /metrics, /healthz or /readyz. All fail if the loop has published nothing for STALE_NS: otherwise a node
+/* Answers /metrics, /healthz or /readyz. All fail if the loop has published nothing for HTTP_STALE_NS: otherwise a node
  * whose loop hangs would still look healthy. /readyz also fails while the node is not ready. */
 static enum MHD_Result answer_monitor(struct node_http *h, struct MHD_Connection *c,
                                       const char *path)
