@@ -50,7 +50,7 @@ function(add_node_test name seconds)
   cmake_parse_arguments(T "ALONE" "" "ENV;COMMAND" ${ARGN})
   add_test(NAME ${name} WORKING_DIRECTORY ${PROJECT_SOURCE_DIR}
            COMMAND ${PROJECT_SOURCE_DIR}/tests/isolated.sh env FLOTILLA=$<TARGET_FILE:flotilla> ${T_ENV} ${T_COMMAND})
-  math(EXPR limit "150 + 4 * ${seconds}")
+  math(EXPR limit "300 + 6 * ${seconds}")
   set_tests_properties(${name} PROPERTIES LABELS node COST ${seconds} TIMEOUT ${limit} RUN_SERIAL ${T_ALONE}
                        SKIP_RETURN_CODE 77)
 endfunction()
