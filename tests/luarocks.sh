@@ -23,6 +23,8 @@ run 0 diff -r client/lua "$tmp/other/share/lua/5.1"
 case_of 'the installed client'
 FLOTILLA_LIBRARY=$tmp/none.so run 1 lua "require 'flotilla'"
 errs 'install the package libflotilla0'
+FLOTILLA_ASSERTION_LIBRARY=$tmp/none.so run 1 lua "require 'flotilla_assertion'"
+errs 'set FLOTILLA_ASSERTION_LIBRARY'
 node_new "$tmp/node" "storage = { ballast_bytes = 0, segment_bytes = '4MiB' }," || die 'init failed'
 # shellcheck disable=SC2119
 node_start || die 'the node did not start'

@@ -116,6 +116,8 @@ says 'no option "histroy"'
 says 'a batch cannot give a key an expiry'
 run 0 "$f" namespace list -o raw
 says $'long\ttxn:900'
+run 3 "$f" -n long kv get k --at -1h
+errs 'a new namespace with a longer --history' # this one has as much as its retention allows
 run 1 console "db:snapshot { at = 'noon' }"
 errs STAMP_TOO_OLD
 run 1 console "db:snapshot { ago_ms = '30s' }"
@@ -165,6 +167,7 @@ run 0 "$f" restore "$tmp/backup" --namespace app --as copy
 run 3 "$f" -n copy kv get ada --at "$first"
 errs 'older than the history'
 errs ' s ago, at the stamp'
+errs 'namespace alter copy --history'
 stamp=$("$f" -n copy kv put other 1 --stamp)
 run 0 "$f" -n copy txn put ada 1 put zoe 1
 run 0 "$f" -n copy kv get ada --at "$stamp"

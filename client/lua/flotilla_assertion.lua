@@ -27,7 +27,10 @@ void free(void *memory);
 ]]
 
 -- $FLOTILLA_ASSERTION_LIBRARY is the path of another library file, for tests of a build tree.
-local lib = ffi.load(os.getenv 'FLOTILLA_ASSERTION_LIBRARY' or 'libflotilla_assertion.so.0')
+local is_loaded, lib = pcall(ffi.load, os.getenv 'FLOTILLA_ASSERTION_LIBRARY' or 'libflotilla_assertion.so.0')
+if not is_loaded then
+  error(lib .. ': install the package libflotilla0, run `make install`, or set FLOTILLA_ASSERTION_LIBRARY', 0)
+end
 local bytes_t = ffi.typeof 'flotilla_bytes_t'
 
 local function bytes_of(s) return bytes_t(s or '', #(s or '')) end

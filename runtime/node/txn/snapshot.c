@@ -76,15 +76,20 @@ static err_t check_kept(const struct node_txn *t, uint32_t id, uint64_t stamp, e
                        ns->name, ns->name, retention_s < 300 ? retention_s : 300);
     uint64_t now = region_hlc(t->node->regions);
     uint64_t age_s = now > floor ? hlc_physical(now - floor) / 1000 : 0;
+    char more[256];
+    if (ns->mode.history_s < retention_s)
+        snprintf(more, sizeof more,
+                 "from now on with flotilla namespace alter %s --history TIME (at most its "
+                 "retention, %" PRIu32 " s)",
+                 ns->name, retention_s);
+    else
+        snprintf(more, sizeof more, "in a new namespace with a longer --history");
     return err_set(e, too_old,
                    "the %s older than the history of namespace \"%s\", which is kept for %" PRIu32
-                   " s and begins %" PRIu64 " s ago, at the stamp %" PRIu64 ": %s, or keep more "
-                   "from now on with flotilla namespace alter %s --history TIME (at most its "
-                   "retention, %" PRIu32 " s)",
+                   " s and begins %" PRIu64 " s ago, at the stamp %" PRIu64 ": %s, or keep more %s",
                    too_old == ERR_STAMP_TOO_OLD ? "stamp is" : "snapshot has become", ns->name,
                    ns->mode.history_s, age_s, floor,
-                   too_old == ERR_STAMP_TOO_OLD ? "choose a later one" : "begin a new one",
-                   ns->name, retention_s);
+                   too_old == ERR_STAMP_TOO_OLD ? "choose a later one" : "begin a new one", more);
 }
 
 err_t node_txn_check_snapshot(const struct node_txn *t, uint32_t ns, uint64_t stamp, struct err *e)
@@ -100,7 +105,7 @@ err_t txn_check_reached(const struct node_txn *t, uint64_t stamp, struct err *e)
     return err_set(e, ERR_STAMP_IN_FUTURE,
                    "the stamp is %" PRIu64
                    " ms ahead of the node's clock: use one that this cluster "
-                   "has returned, or a time before now, such as --at -30s",
+                   "has returned, or an earlier time",
                    hlc_physical(stamp) - now_ms);
 }
 
