@@ -434,15 +434,9 @@ static bool use_key(struct sim_cluster *c, unsigned node, uint32_t ns, const cha
                     const char *value)
 {
     struct call call = { .op = { .kind = value != NULL ? SIM_CLIENT_PUT : SIM_CLIENT_GET,
-                                 .ns = ns,
                                  .key = BYTES(key),
-                                 .value = BYTES(value != NULL ? value : ""),
-                                 .timeout_ns = SECOND,
-                                 .done = call_done } };
-    sim_client_set_leader(sim_cluster_client(c, node), node);
-    sim_client_send(sim_cluster_client(c, node), &call.op);
-    while (!call.done)
-        sim_cluster_run(c, MS);
+                                 .value = BYTES(value != NULL ? value : "") } };
+    ask_in(c, node, ns, &call);
     CHECK_EQ(call.op.outcome, SIM_CLIENT_DONE);
     buf_free(&call.op.result);
     return call.op.found;

@@ -410,7 +410,7 @@ static size_t flight_bytes_max(const struct node_eventual *v)
 /* Returns the flight that takes this write: one of `forming`, which are about to start, or a new one. NULL: the write
  * has to wait, for one of these reasons:
  * - Its region has a flight under way.
- * - The region's flight in `forming` is full, or has another `merge_ns`.
+ * - The region's flight in `forming` is full, or its writes have another merge function (or none).
  * - There are FLIGHTS_MAX flights.
  * - No leader is known. */
 static struct flight *flight_for(struct node_eventual *v, struct list *forming,

@@ -9,8 +9,8 @@
  *    in case a request is on its way. A client in a handshake cannot get that 503, and one with many connections may
  *    need long for them all. So after a TLS hello only http.idle_s limits the wait for the first request.
  * 3. While places are short, each connection ends after its response, so that all clients get a turn.
- * 4. A connection stays in the backlog until it can have a tunnel. libmicrohttpd cannot wait for that, so it does not
- *    accept connections itself. */
+ * 4. While no tunnel is free, new connections stay in the backlog. libmicrohttpd would accept them, and they would have
+ *    to be closed. So http_conns_accept() accepts in its place. */
 #include "http_int.h"
 
 #include <arpa/inet.h>

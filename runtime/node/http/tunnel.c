@@ -24,7 +24,8 @@
 
 #define DRAIN_NS (10 * SECOND) /* time for a client to read the rest of a response */
 #define SLOW_NS  SECOND        /* the same if others need its tunnel, or it has sent no request */
-/* These times are counted in ticks of a timer. So a client is not taken for slow if the loop itself is late. */
+/* A busy loop may need over SLOW_NS to write a response, and the client would then seem slow. So the two times above
+ * are not read from the clock: a timer adds TICK_NS each time that it fires, however late. */
 #define TICK_NS (200 * MS)
 enum {
     BUFFER_BYTES = 32 << 10,

@@ -83,15 +83,20 @@ static inline void call_done(struct sim_client_op *op)
 }
 
 /* Sends a request, first to `node`, and waits until it has ended. The caller frees `result` and `next` of call->op. */
-static inline void ask(struct sim_cluster *c, unsigned node, struct call *call)
+static inline void ask_in(struct sim_cluster *c, unsigned node, uint32_t ns, struct call *call)
 {
-    call->op.ns = NS;
+    call->op.ns = ns;
     call->op.timeout_ns = 10 * SECOND;
     call->op.done = call_done;
     sim_client_set_leader(sim_cluster_client(c, node), node);
     sim_client_send(sim_cluster_client(c, node), &call->op);
     while (!call->done)
         sim_cluster_run(c, MS);
+}
+
+static inline void ask(struct sim_cluster *c, unsigned node, struct call *call)
+{
+    ask_in(c, node, NS, call);
 }
 
 /* Puts a value through a node; `value` NULL: deletes the key. Returns ERR_OK, or the code of the response. */
