@@ -2,7 +2,7 @@
 #
 # Layers are added from the bottom up; each names the layers below that it may see (cmake/layers.cmake).
 cmake_minimum_required(VERSION 3.25)
-project(flotilla VERSION 0.4.0 LANGUAGES C ASM)
+project(flotilla VERSION 0.5.0 LANGUAGES C ASM)
 
 set(CMAKE_C_STANDARD 11)
 set(CMAKE_C_STANDARD_REQUIRED ON)

@@ -46,6 +46,7 @@ enum {
     PD_VERSION_REDIS = 4,      /* namespaces of the mode "redis" */
     PD_VERSION_MACHINES = 4,   /* earlier PD leaders put replicas of a region on one machine */
     PD_VERSION_COUNTS = 4, /* earlier PD leaders ignore `min_per`, `gaps` and the like in rules */
+    PD_VERSION_LARGE_CALLS = 5, /* calls that commit in parts, and their large replies */
 };
 
 /* Returns ERR_OK if the cluster has at least this version. ERR_UPGRADE_REQUIRED: an administrator must upgrade a store,
