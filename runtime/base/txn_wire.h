@@ -13,6 +13,7 @@ enum txn_check_kind {
     TXN_CHECK_UNCHANGED = 6,
     TXN_CHECK_TIMER = 7, /* only in steps */
     TXN_CHECK_EXPIRY = 8,
+    TXN_CHECK_ENDED = 9, /* only in steps */
 };
 /* As the `version` of a check with a read stamp: that stamp is from a read of these keys, and is no mark of a watch. */
 enum { TXN_STAMP_OF_READ = 1 };

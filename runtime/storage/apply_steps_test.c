@@ -317,6 +317,49 @@ TEST(an_attempt_is_over_after_its_deadline_and_not_before)
     replica_close(&r);
 }
 
+TEST(only_the_deadline_of_a_locked_primary_counts_and_only_that_can_be_extended)
+{
+    struct replica r = replica_open();
+    struct txn_step extend = step_of(TXN_EXTEND, 1);
+    extend.lock.deadline += hlc_pack(1000, 0);
+    CHECK_EQ(RUN(&r, extend, { KEY("a") }).rc, ERR_ABORTED);
+    RUN(&r, step_of(TXN_LOCK, 1), { PUT("a", "1") });
+    CHECK_EQ(RUN(&r, extend, { KEY("a") }).rc, ERR_OK);
+    r.ms = DEADLINE_MS + 500;
+    CHECK_EQ(RUN(&r, step_of(TXN_RESOLVE, 1), { KEY("a") }).rc, ERR_KEY_LOCKED);
+    CHECK(RUN(&r, step_of(TXN_DECIDE, 1), { KEY("a") }).committed);
+    struct storage_result result = RUN(&r, step_of(TXN_RESOLVE, 1), { KEY("a") });
+    CHECK_BYTES(buf_bytes(&result.value), BYTES("\1a\1b"));
+    r.ms = DEADLINE_MS + 1500;
+    CHECK_EQ(RUN(&r, extend, { KEY("a") }).rc, ERR_ABORTED);
+    RUN(&r, step_of(TXN_FINISH, 1), { KEY("a") });
+    CHECK_BYTES(row_of(&r, "a").value, BYTES("1"));
+    replica_close(&r);
+}
+
+TEST(values_expire_as_a_call_has_seen_them)
+{
+    struct replica r = replica_open();
+    uint8_t expires[8];
+    uint64_t version = COMMIT(&r, { PUT("a", "1"), .ttl_ms = 10 }, { PUT("b", "1") }).version;
+    const struct txn_step of_call = { .kind = TXN_COMMIT, .version = version + 1 };
+    struct txn_op ended = { KEY("a"), .check = TXN_CHECK_ENDED, .number = version,
+                            .expected = bytes_from(expires, sizeof expires) };
+    store_u64(expires, 0);
+    r.ms += 100;
+    CHECK_EQ(RUN(&r, of_call, ended).rc, ERR_CONFLICT); /* it has another expiry */
+    CHECK(row_of(&r, "a").live);
+    ended.key = BYTES("b");
+    for (int times = 0; times < 2; times++)
+        CHECK_EQ(RUN(&r, of_call, ended).rc, ERR_OK);
+    CHECK(row_of(&r, "b").expired);
+    COMMIT(&r, { PUT("b", "2"), .ttl_ms = 1 });
+    SWEEP(&r, { KEY("b") });
+    CHECK(row_of(&r, "b").expired);
+    CHECK_EQ(RUN(&r, of_call, ended).rc, ERR_CONFLICT);
+    replica_close(&r);
+}
+
 TEST(a_second_attempt_gets_the_result_of_the_first_and_does_not_commit)
 {
     struct replica r = replica_open();

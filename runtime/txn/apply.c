@@ -277,6 +277,13 @@ static struct verdict test_writes(const struct run *r)
     return v;
 }
 
+/* True if a call has seen this value expired. Its reason may be inside the value, where only Lua can read it. */
+static bool is_to_end(const struct txn_op *op, const struct txn_row *row)
+{
+    return op->check == TXN_CHECK_ENDED && row->live && row->version == op->number &&
+           op->expected.len == sizeof row->expires && load_u64(op->expected.data) == row->expires;
+}
+
 /* Changes nothing, except that overdue values expire. */
 static struct verdict test_step(const struct run *r)
 {
@@ -284,7 +291,10 @@ static struct verdict test_step(const struct run *r)
     if (v.rc != ERR_OK)
         return v;
     for (struct cursor c = ops_of(r); next_op(r, &c);) {
-        if (txn_row_is_overdue(&c.slot->row, r->stamp))
+        if (is_to_end(&c.op, &c.slot->row))
+            expire(r, c.slot, /* gives it the next version */ 0);
+        else if (txn_row_is_overdue(&c.slot->row,
+                                    r->step.version != 0 ? r->step.version : r->stamp))
             expire(r, c.slot, r->stamp);
         if (!check_holds(r, &c) && (v.rc == ERR_OK || c.op.index < v.index))
             v = (struct verdict){ .rc = ERR_CONFLICT, .index = c.op.index };
@@ -421,6 +431,20 @@ static struct txn_result apply_decide(const struct run *r)
                                 .committed = is_committed(r, s) };
 }
 
+static struct txn_result apply_extend(const struct run *r)
+{
+    struct txn_slot *s = first_op(r).slot;
+    if (!is_held(r, s) || r->stamp > s->row.lock.deadline)
+        return (struct txn_result){ .rc = ERR_ABORTED };
+    txn_slot_load_side(r->batch, s);
+    struct txn_side side = { s->row, s->pending, s->keys };
+    side.row.lock.deadline = greater(side.row.lock.deadline, r->step.lock.deadline);
+    set_row(r, s, TXN_CHANGE_SILENT, side.row);
+    s->pending = side.pending;
+    s->keys = side.keys;
+    return (struct txn_result){ 0 };
+}
+
 static struct txn_result apply_finish(const struct run *r)
 {
     struct txn_op write;
@@ -457,9 +481,9 @@ static struct txn_result apply_resolve(const struct run *r)
     struct txn_slot *s = first_op(r).slot;
     if (s->damaged)
         return (struct txn_result){ .rc = ERR_CORRUPTION };
+    uint64_t deadline = is_held(r, s) ? s->row.lock.deadline : r->step.lock.deadline;
     if (!is_committed(r, s))
-        return r->stamp > r->step.lock.deadline ? apply_release(r)
-                                                : (struct txn_result){ .rc = ERR_KEY_LOCKED };
+        return r->stamp > deadline ? apply_release(r) : (struct txn_result){ .rc = ERR_KEY_LOCKED };
     txn_slot_load_side(r->batch, s);
     if (s->pending.len == 0)
         return (struct txn_result){ .rc = ERR_CORRUPTION };
@@ -484,7 +508,7 @@ struct txn_result txn_batch_apply(struct txn_batch *b, uint32_t ns, struct bytes
         [TXN_RAW] = apply_plain,       [TXN_CAS] = apply_plain,       [TXN_COMMIT] = apply_commit,
         [TXN_LOCK] = apply_lock,       [TXN_DECIDE] = apply_decide,   [TXN_FINISH] = apply_finish,
         [TXN_RELEASE] = apply_release, [TXN_RESOLVE] = apply_resolve, [TXN_SWEEP] = apply_sweep,
-        [TXN_CALL] = apply_call,
+        [TXN_CALL] = apply_call,       [TXN_EXTEND] = apply_extend,
     };
     struct run r = run_of(b, ns, step, stamp);
     return r.step.kind == TXN_TICK ? (struct txn_result){ 0 } : steps[r.step.kind](&r);

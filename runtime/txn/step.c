@@ -39,7 +39,7 @@ bool txn_take_op(struct bytes *ops, struct txn_op *ret)
     uint8_t check, write, flags = 0;
     *ret = (struct txn_op){ 0 };
     if (!txn_take_sized(ops, KEYS_LEN_MAX, &ret->key) || !take_varint(ops, &index) ||
-        index > UINT32_MAX || !take_u8(ops, &check) || check > TXN_CHECK_EXPIRY ||
+        index > UINT32_MAX || !take_u8(ops, &check) || check > TXN_CHECK_ENDED ||
         check == TXN_CHECK_RANGE || !take_u8(ops, &write) || write == IS_LONG ||
         (write & ~IS_LONG) > TXN_WRITE_EXPIRE)
         return false;
@@ -86,7 +86,7 @@ bool txn_step_decode(struct bytes in, struct txn_step *ret)
     uint64_t retention_s;
     *ret = (struct txn_step){ 0 };
     if (!take_u8(&in, &kind) || (kind & KIND_BITS) < TXN_RAW ||
-        (kind & ~(IS_LONG | KEEPS_HISTORY)) > TXN_CALL || !take_varint(&in, &retention_s) ||
+        (kind & ~(IS_LONG | KEEPS_HISTORY)) > TXN_EXTEND || !take_varint(&in, &retention_s) ||
         retention_s > UINT32_MAX || !txn_take_lock(&in, &ret->lock) ||
         !txn_take_sized(&in, TXN_KEY_BYTES_MAX, &ret->keys) || !take_u8(&in, &outcome) ||
         !err_is_wire(outcome) || !take_varint(&in, &ret->number))
@@ -118,6 +118,7 @@ static bool is_complete(const struct txn_step *step, unsigned count)
     case TXN_RELEASE:
         return lock->attempt != 0;
     case TXN_RESOLVE:
+    case TXN_EXTEND:
         return count == 1 && lock->deadline != 0;
     default:
         return count == 1 || step->kind == TXN_COMMIT || step->kind == TXN_SWEEP ||
@@ -176,6 +177,8 @@ bool txn_check_holds(const struct txn_op *op, const struct txn_row *row, uint64_
         return row->timer.id == op->number;
     case TXN_CHECK_EXPIRY:
         return row->expires == op->number;
+    case TXN_CHECK_ENDED:
+        return row->expired && row->version - 1 == op->number;
     default:
         return op->check == 0;
     }

@@ -46,7 +46,7 @@ enum txn_step_kind {
     TXN_RELEASE = 7, /* removes the locks of `lock.attempt`, except a committed one */
     /* One op: the primary. Needs `lock.attempt` and `lock.deadline`. OK and `committed`: the number is the version, and
      * `value` has the written keys. OK otherwise: the attempt is over for good, and the primary is released.
-     * KEY_LOCKED: the deadline has not passed. */
+     * KEY_LOCKED: the deadline has not passed. While the primary is locked, only its own deadline counts. */
     TXN_RESOLVE = 8,
     /* Expires overdue values and removes old tombstones; skips locked keys. An op with a check also expires the
      * value if that holds: its lease has ended. */
@@ -57,6 +57,9 @@ enum txn_step_kind {
      * its `value`. The calls of a batch are one request, and depend on each other: if one of them is a repeat, the new
      * ones get ERR_ABORTED and do nothing. Cluster version 4. */
     TXN_CALL = 11,
+    /* One op: the primary. Postpones the deadline of its lock to `lock.deadline`. ABORTED: the lock is gone, or its
+     * deadline has passed. Cluster version 5. */
+    TXN_EXTEND = 12,
 };
 
 /* A check of a key, a write, or both.
@@ -64,6 +67,8 @@ enum txn_step_kind {
  *   TXN_CHECK_UNCHANGED   also fails if the key has no row and the read stamp is below the floor
  *   TXN_CHECK_TIMER       the id of the key's timer is `number`
  *   TXN_CHECK_EXPIRY      the key's expiry is `number`. No other check notices a TOUCH. Both need cluster version 4
+ *   TXN_CHECK_ENDED       the value with the version `number` has expired, and nothing has followed. If the key still has
+ *                         that value, and the expiry in `expected` (a little-endian u64), it expires now. Cluster version 5
  *   TXN_WRITE_KEEP        leaves the value as it is: to lock the key, or to change only its timer
  *   TXN_WRITE_PUT         replaces value, expiry and lease
  *   TXN_WRITE_ADD         keeps expiry and lease, unless the op has one of them
@@ -86,6 +91,8 @@ struct txn_op {
         keeps_expiry; /* a key with a value keeps expiry and lease; those of the op are for a new key */
     bool leaves_tombstone; /* a DELETE, also of a key that is absent */
     bool sets_timer;
+    uint32_t
+        old_bytes; /* of the value that a lock writes again; only for txn_send(), and not encoded */
     struct txn_timer timer;
 };
 
@@ -98,7 +105,9 @@ struct txn_step {
     struct bytes keys; /* LOCK: all written keys of the attempt (txn_put_key()) */
     err_t outcome;     /* DECIDE, CALL: a code of the wire */
     uint64_t number;   /* COMMIT, DECIDE, CALL */
-    uint64_t version;  /* CALL */
+    /* CALL: see there. COMMIT, LOCK: if not 0, the time of their call, at which values are overdue or not, however late
+     * the entry is stamped. Cluster version 5 */
+    uint64_t version;
     /* CALL, and DECIDE of a call: the `value` of the result, which is recorded for repeats. Cluster version 4 */
     struct bytes result;
     struct bytes ops; /* txn_put_op() */
