@@ -40,6 +40,12 @@ function native.place() end
 --- Drops all writes of the call.
 function native.undo() end
 
+--- Returns how much this call may write.
+---@return integer rows
+---@return integer bytes
+---@return boolean has_version_5 the cluster has
+function native.limits() end
+
 --- Runs a procedure of the namespace's app. Its errors end the call, whatever catches them.
 ---@param name string
 ---@param is_read_only boolean only one that is declared so may run

@@ -114,6 +114,15 @@ static int l_undo(lua_State *L)
     return 0;
 }
 
+static int l_limits(lua_State *L)
+{
+    lua_pushinteger(L, TXN_DRAFT_WIDE_KEYS_MAX);
+    lua_pushinteger(
+        L, (lua_Integer)txn_draft_call(script_app_of(L)->run.call->draft)->write_bytes_max);
+    lua_pushboolean(L, false);
+    return 3;
+}
+
 /* The procedure has the rights that it has in a call of its own. Its errors end the call. */
 static int l_procedure(lua_State *L)
 {
@@ -226,6 +235,7 @@ int script_app_redis_load(lua_State *L)
                                        { "next", l_next },
                                        { "place", l_place },
                                        { "undo", l_undo },
+                                       { "limits", l_limits },
                                        { "procedure", l_procedure },
                                        { 0 } };
     struct script_app *app = script_app_of(L);
