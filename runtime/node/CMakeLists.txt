@@ -36,7 +36,7 @@ add_layer(node USES base backup assert eventual txn env fields proto decode raft
           watch/poll.c watch/ring.c watch/wait.c watch/watch.c watch/whole.c commands/watch_command.c
           web/alerts.c web/cluster.c web/decisions.c web/guard.c web/heat.c web/keys.c web/regions.c web/web.c
   TEST_USES sim_world client
-  TESTS ballast_test.c txn/agenda_test.c txn/sweeper_test.c txn/timers_test.c calls_test.c leader_call_test.c namespaces_test.c node_sim_test.c node_uv_test.c
+  TESTS ballast_test.c txn/agenda_test.c txn/sweeper_test.c txn/timers_test.c calls_test.c leader_call_test.c namespaces_test.c node_sim_test.c node_uv_test.c node_uv_calls_test.c
         access/access_test.c access/attempts_test.c access/commands_test.c access/login_test.c
         assertions/assertions_test.c assertions/read_test.c
         cluster/join_test.c drop/purge_test.c
@@ -66,6 +66,7 @@ if(PROJECT_IS_TOP_LEVEL)
   add_test(NAME tidy.node_order COMMAND ${PROJECT_SOURCE_DIR}/tools/node_order.sh $<TARGET_OBJECTS:layer_node> COMMAND_EXPAND_LISTS)
   set_tests_properties(tidy.node_order PROPERTIES LABELS tidy TIMEOUT 60)
 endif()
+add_thread_tests(node.node_uv_test node.node_uv_calls_test)
 target_link_options(node_cluster_join_test PRIVATE -Wl,--wrap=arena_free)
 foreach(function region_hlc region_each region_leads region_observe region_propose region_background_slowdown
                  region_background_written node_pd_client_metadata storage_ident storage_scan node_txn_history_s txn_onsets_tick)
