@@ -266,8 +266,8 @@ static bool split_into_parts(struct flotilla *f, struct client_op *op)
     list_for_each(node, &parts)
         split->parts++;
     uint64_t deadline = op->deadline;
-    op->doubtful = false; /* make_part() has copied this flag to the parts */
-    if (split->op != op)  /* frees a part, but not the operation of the whole batch */
+    op->once = (struct net_once){ 0 }; /* make_part() has copied it to the parts */
+    if (split->op != op)               /* frees a part, but not the operation of the whole batch */
         client_op_free(op);
     while (!list_empty(&parts)) {
         struct client_op *part = container_of(list_pop_front(&parts), struct client_op, link);
@@ -429,7 +429,7 @@ bool client_split_expired(struct flotilla *f, struct client_op *op,
     /* make_part() has copied the refused sequence number. Clears it, so that the part gets new numbers when it is
      * sent. */
     list_remove(&part->exactly_once);
-    part->seq = 0;
+    net_once_drop_number(&part->once);
     part->redirects++;
     part->whole = split;
     part->id = ++f->next_id;

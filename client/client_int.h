@@ -26,6 +26,7 @@
 #include "base/prng.h"
 #include "flotilla/client.h"
 #include "net/frame.h"
+#include "net/once.h"
 #include "net/status.h"
 #include "net/trace.h"
 #include "net/zone.h"
@@ -90,9 +91,6 @@ enum client_keys {
     CLIENT_KEYS_MANY,  /* a batch: split by region */
 };
 
-/* Where the key of a call comes from. The last two are final. */
-enum client_home { CLIENT_HOME_NONE, CLIENT_HOME_GUESSED, CLIENT_HOME_NAMED, CLIENT_HOME_FOUND };
-
 /* A region's id and epoch. Id 0: the region is not known, and the server finds it. */
 struct client_epoch {
     uint64_t id, conf_ver, version;
@@ -131,17 +129,14 @@ struct client_op {
     /* reads: the handle's settings of the same names, as they were when the get or the scan began */
     uint32_t stale_ms;
     uint64_t read_at;
-    /* EXACTLY_ONCE: client id and sequence number (MANY: that of the first write); 0: not assigned yet */
-    uint64_t client, seq;
+    struct net_once once; /* EXACTLY_ONCE; MANY: with the number of the first write */
     /* EXACTLY_ONCE: node in the handle's list `exactly_once`, while the write has a number and no result */
     struct list exactly_once;
-    bool doubtful;    /* EXACTLY_ONCE: an earlier attempt may have been done */
     struct bytes end; /* RANGE: end key, in the memory of the scan; NULL: none */
     bool clipped;     /* RANGE: the request covers only the keys up to its region's end */
     struct {
-        enum client_home home;
+        bool is_home_found;  /* a node has named it */
         uint64_t wait_until; /* 0: the call has not waited yet */
-        uint64_t place;      /* in the line of waiters; 0: none */
     } call;
     /* Called once with the result. The library frees the operation afterwards. */
     void (*finish)(struct client_op *op, const struct client_reply *reply);
@@ -455,16 +450,19 @@ bool client_once_block(struct flotilla *f, struct client_op *op);
 bool client_once_can_unblock(const struct flotilla *f);
 /* Sends the writes in `blocked` that need not wait any longer. */
 void client_once_unblock(struct flotilla *f);
-/* Copies the client id, the lowest sequence number and `doubtful` from a batch to a part of it. */
+/* Copies the client id, the lowest sequence number and the doubt from a batch to a part of it. */
 void client_once_inherit(struct client_op *part, struct client_op *from);
 /* Increases f->seen_stamp if the response has a newer stamp. */
 void client_once_note_stamp(struct flotilla *f, const struct client_op *op,
                             const struct client_reply *reply);
-/* Handles the response to an exactly-once write. True: the write will be sent again. */
+/* Passes a response to the state machine of an exactly-once write or call. */
+enum net_once_next client_once_take(struct flotilla *f, struct client_op *op,
+                                    const struct net_once_response *r);
+/* Does what client_once_take() has returned, except for homes and waits. True: the operation will be sent again. */
+bool client_once_follow(struct flotilla *f, struct client_op *op, enum net_once_next next,
+                        const struct client_reply *reply);
+/* Both of these, for a write. */
 bool client_once_retry(struct flotilla *f, struct client_op *op, const struct client_reply *reply);
-/* Returns true if the response is the definite result of the write. False: an earlier attempt may have done the write,
- * and the response does not show whether it has. */
-bool client_once_is_definite(const struct client_op *op, const struct client_reply *reply);
 
 /* ---- procedure.c ---- */
 
@@ -473,8 +471,7 @@ struct client_op *client_call_request(struct flotilla *f, const struct flotilla_
                                       struct flotilla_error *error);
 /* Called for each call that is about to be sent. */
 void client_call_encode_tail(struct client_op *op, uint64_t now);
-/* Handles the responses that only calls have. True: the call was sent again, or has ended. May change the
- * code of `reply`. */
+/* Handles the response to a call. True: the call will be sent again, or has ended. May change the code of `reply`. */
 bool client_call_continue(struct flotilla *f, struct client_op *op, struct client_reply *reply);
 /* Called for any operation, not in `in_flight`, that the region of its key does not serve now. True: that key was the
  * guess of a call, which now has none, and must be routed again. */
@@ -526,7 +523,7 @@ void client_ask_tick(struct flotilla *f, uint64_t now);
  * later. False: the caller sends the whole batch, because all keys are in one region or no server can name their
  * regions now. */
 bool client_split(struct flotilla *f, struct client_op *op);
-/* Handles the response to an exactly-once batch that no earlier attempt can have done (not `doubtful`). If the sequence
+/* Handles the response to an exactly-once batch that no earlier attempt can have done (not in doubt). If the sequence
  * numbers of some writes were refused as too old, sends these writes again with new numbers. Returns false if there are
  * no such writes, if they cannot be sent again, or if the response is malformed. (In a namespace of mode `hash`, a
  * server may refuse some numbers of a batch and accept the others: it splits the batch, and each region checks the

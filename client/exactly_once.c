@@ -1,18 +1,10 @@
-/* Exactly-once writes: they have a sequence number, and are sent until they are answered.
- *
- *   submitted ──> before it is sent: gets a number ──> answered: the result
- *                     ^                                       │
- *                     '── same number ── the connection was lost, or the response is UNDETERMINED: from now on the
- *                     │                  write is doubtful
- *                     '── new number  ── the region refuses the number as too old, or as ahead of its clock;
- *                                        only if the write is not doubtful
+/* Exactly-once writes: they have a sequence number, and are sent until they are answered. net/once.h decides when; a
+ * write that it has in doubt is *doubtful*.
  *
  * 1. A number must be greater than the earlier numbers of its client id, than the newest stamp seen, and than the
  *    server's clock (docs/reference/wire.md). So it is assigned after the server was chosen. The clock is in the
  *    server's hello response.
- * 2. Only its region knows whether a doubtful write was done, and only responses from the region have a stamp. An error
- *    without a stamp says just that the last attempt was not done; an earlier one may have been. So a doubtful write
- *    that ends without a stamp is UNDETERMINED.
+ * 2. A write that is not doubtful also gets a new number if a server refuses its number as ahead of the clock.
  * 3. A region remembers the last few hundred results of a client. While a write to a region is doubtful, no new writes
  *    are sent there: their results could displace the result of the doubtful write.
  * 4. Each command of a batch has its number in its own context, so it keeps the number however the batch is split. */
@@ -115,10 +107,10 @@ static void number_commands(struct client_op *op)
 {
     struct bytes in = body_of(op);
     struct command c;
-    for (uint64_t seq = op->seq; next_command(&in, &c); seq++) {
+    for (uint64_t seq = op->once.seq; next_command(&in, &c); seq++) {
         /* The request begins with its context. The expression is c.request.data without the const. */
         uint8_t *context = client_op_body(op) + (c.request.data - client_op_body(op));
-        store_u64(context + CLIENT_AT, op->client);
+        store_u64(context + CLIENT_AT, op->once.client);
         store_u64(context + SEQ_AT, seq);
     }
 }
@@ -147,14 +139,11 @@ static uint64_t newest_stamp(const struct flotilla *f, const struct client_op *o
 
 void client_once_assign_seq(struct flotilla *f, struct client_op *op)
 {
-    if (!(op->flags & CLIENT_EXACTLY_ONCE) || op->seq != 0)
+    if (!(op->flags & CLIENT_EXACTLY_ONCE) || op->once.seq != 0)
         return;
     if (f->client_id == 0)
         renew_client_id(f);
-    uint64_t stamp = newest_stamp(f, op);
-    op->client = f->client_id;
-    op->seq = (stamp > f->seq ? stamp : f->seq) + 1;
-    f->seq = op->seq;
+    net_once_number(&op->once, f->client_id, &f->seq, newest_stamp(f, op));
     list_push_back(&f->exactly_once, &op->exactly_once);
     if (op->keys == CLIENT_KEYS_MANY) {
         f->seq += op->count - 1; /* each write of the batch takes one number */
@@ -168,8 +157,8 @@ uint64_t client_once_lowest_pending(const struct flotilla *f, uint64_t client)
 {
     list_for_each(node, &f->exactly_once) {
         const struct client_op *op = container_of(node, struct client_op, exactly_once);
-        if (op->client == client)
-            return op->seq;
+        if (op->once.client == client)
+            return op->once.seq;
     }
     return 0;
 }
@@ -177,11 +166,9 @@ uint64_t client_once_lowest_pending(const struct flotilla *f, uint64_t client)
 void client_once_inherit(struct client_op *part, struct client_op *from)
 {
     part->flags |= from->flags & CLIENT_EXACTLY_ONCE;
-    part->client = from->client;
     /* The first write of the part may have a higher number. A lower bound is enough for
      * client_once_lowest_pending(). */
-    part->seq = from->seq;
-    part->doubtful = from->doubtful;
+    part->once = from->once;
     /* inserts the part before `from`: the list stays in the order of the numbers */
     if (list_linked(&from->exactly_once))
         list_push_back(&from->exactly_once, &part->exactly_once);
@@ -191,8 +178,8 @@ void client_once_inherit(struct client_op *part, struct client_op *from)
 
 void client_once_mark_doubtful(struct flotilla *f, struct client_op *op)
 {
-    if (op->flags & CLIENT_WRITE) /* a call without a home is none */
-        op->doubtful = f->in_doubt = true;
+    net_once_doubt(&op->once);
+    f->in_doubt = f->in_doubt || net_once_is_in_doubt(&op->once);
     client_call_forget_guess(f, op);
 }
 
@@ -204,7 +191,7 @@ static bool must_wait_for_doubtful(struct flotilla *f, struct client_op *op)
     bool in_doubt = false;
     list_for_each(node, &f->exactly_once) {
         struct client_op *other = container_of(node, struct client_op, exactly_once);
-        if (!other->doubtful)
+        if (!net_once_is_in_doubt(&other->once))
             continue;
         if (r == NULL || client_regions_holds(r, other->ns, client_op_key(other)))
             return true;
@@ -216,7 +203,7 @@ static bool must_wait_for_doubtful(struct flotilla *f, struct client_op *op)
 
 bool client_once_block(struct flotilla *f, struct client_op *op)
 {
-    if (!f->in_doubt || !(op->flags & CLIENT_EXACTLY_ONCE) || op->seq != 0 ||
+    if (!f->in_doubt || !(op->flags & CLIENT_EXACTLY_ONCE) || op->once.seq != 0 ||
         op->keys == CLIENT_KEYS_NONE || !must_wait_for_doubtful(f, op))
         return false;
     if (client_call_drop_guess(f, op))
@@ -288,43 +275,44 @@ void client_once_note_stamp(struct flotilla *f, const struct client_op *op,
  * changed since the write got its number. */
 static bool switch_to_lower_numbers(struct flotilla *f, const struct client_op *op)
 {
-    if (newest_stamp(f, op) + 1 >= op->seq)
+    if (newest_stamp(f, op) + 1 >= op->once.seq)
         return false;
-    if (op->client == f->client_id)
+    if (op->once.client == f->client_id)
         renew_client_id(f);
     return true;
 }
 
-/* Returns true if the write was not done, and has to be sent again with a new number. May change the client id. */
-static bool needs_new_number(struct flotilla *f, const struct client_op *op, int code)
+enum net_once_next client_once_take(struct flotilla *f, struct client_op *op,
+                                    const struct net_once_response *r)
 {
-    if (op->doubtful)
-        return false;
-    if (code == FLOTILLA_SESSION_EXPIRED)
-        return op->redirects < CLIENT_REDIRECTS_MAX;
-    return code == FLOTILLA_HLC_REFUSED && switch_to_lower_numbers(f, op);
+    bool was_doubtful = net_once_is_in_doubt(&op->once);
+    bool is_too_high =
+        r->code == ERR_HLC_REFUSED && !was_doubtful && switch_to_lower_numbers(f, op);
+    enum net_once_next next = net_once_take(&op->once, r);
+    if (is_too_high) {
+        net_once_drop_number(&op->once);
+        next = NET_ONCE_RENEW;
+    }
+    f->doubt_ended = f->doubt_ended || (was_doubtful && !net_once_is_in_doubt(&op->once));
+    if (op->once.seq == 0)
+        list_remove(&op->exactly_once);
+    return next;
 }
 
-bool client_once_retry(struct flotilla *f, struct client_op *op, const struct client_reply *reply)
+bool client_once_follow(struct flotilla *f, struct client_op *op, enum net_once_next next,
+                        const struct client_reply *reply)
 {
-    if (!(op->flags & CLIENT_EXACTLY_ONCE))
-        return false;
-    /* In a batch that is OK as a whole, single writes may have the result SESSION_EXPIRED (number too old).
-     * client_split_expired() finds these writes and sends them again. */
-    if (op->keys == CLIENT_KEYS_MANY && reply->code == FLOTILLA_OK)
-        return needs_new_number(f, op, FLOTILLA_SESSION_EXPIRED) &&
-               client_split_expired(f, op, reply);
-    if (needs_new_number(f, op, reply->code)) {
+    if (next == NET_ONCE_RENEW &&
+        (op->redirects < CLIENT_REDIRECTS_MAX || reply->code == FLOTILLA_HLC_REFUSED)) {
         op->redirects++;
-        op->seq = 0; /* client_once_assign_seq() gives it a new number */
-        list_remove(&op->exactly_once);
         list_remove(&op->link);
         client_route(f, op);
         return true;
     }
-    /* After UNDETERMINED the write is sent again with the same number, after a pause. */
-    if (reply->code != FLOTILLA_UNDETERMINED)
+    if (next != NET_ONCE_AGAIN)
         return false;
+    if (reply->code != FLOTILLA_UNDETERMINED)
+        return client_retry(f, op, reply);
     client_once_mark_doubtful(f, op);
     uint64_t due = client_now() + client_op_pause(f, op->attempts, CLIENT_ROUTE_LEAST_MS,
                                                   CLIENT_ROUTE_MOST_MS, reply->backoff_ms);
@@ -335,9 +323,14 @@ bool client_once_retry(struct flotilla *f, struct client_op *op, const struct cl
     return true;
 }
 
-bool client_once_is_definite(const struct client_op *op, const struct client_reply *reply)
+bool client_once_retry(struct flotilla *f, struct client_op *op, const struct client_reply *reply)
 {
-    /* Only the region knows whether an earlier attempt has done the write, and only its responses have a stamp. With
-     * SESSION_EXPIRED not even the region knows: it has forgotten the result. */
-    return !op->doubtful || (reply->code != FLOTILLA_SESSION_EXPIRED && stamp_of(op, reply) != 0);
+    /* In a batch that is OK as a whole, single writes may have the result SESSION_EXPIRED (number too old).
+     * client_split_expired() finds these writes and sends them again. */
+    if (op->keys == CLIENT_KEYS_MANY && reply->code == FLOTILLA_OK &&
+        !net_once_is_in_doubt(&op->once) && op->redirects < CLIENT_REDIRECTS_MAX &&
+        client_split_expired(f, op, reply))
+        return true;
+    const struct net_once_response r = { .code = (err_t)reply->code, .stamp = stamp_of(op, reply) };
+    return client_once_follow(f, op, client_once_take(f, op, &r), reply);
 }

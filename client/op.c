@@ -158,7 +158,7 @@ static bool is_settled(const struct client_op *op, const struct client_reply *re
     if (op->flags & CLIENT_REPEATABLE)
         return !op->unanswered || reply->code == FLOTILLA_OK ||
                reply->code == FLOTILLA_UNDETERMINED;
-    return client_once_is_definite(op, reply);
+    return !net_once_is_in_doubt(&op->once);
 }
 
 /* Delivers the result of an operation: `reply`, or UNDETERMINED if `reply` does not show whether an earlier
@@ -179,7 +179,7 @@ static void finish(struct flotilla *f, struct client_op *op, const struct client
     if (reply->body.len == 0)
         client_call_forget_guess(f, op);
     list_remove(&op->exactly_once);
-    f->doubt_ended = f->doubt_ended || op->doubtful;
+    f->doubt_ended = f->doubt_ended || net_once_is_in_doubt(&op->once);
     if (!(op->flags & CLIENT_INNER)) {
         f->pending--;
         f->pending_bytes -= op->size;
@@ -292,9 +292,10 @@ void client_op_handle_response(struct flotilla *f, struct client_op *op,
                  (const char *)s->message.data);
         reply.message = text[0] != '\0' ? text : flotilla_code_name(reply.code);
     }
-    if ((op->method == NET_CALL && client_call_continue(f, op, &reply)) ||
-        client_once_retry(f, op, &reply) ||
-        (reply.code != FLOTILLA_OK && client_retry(f, op, &reply)))
+    if (op->method == NET_CALL ? client_call_continue(f, op, &reply)
+        : op->flags & CLIENT_EXACTLY_ONCE
+            ? client_once_retry(f, op, &reply)
+            : reply.code != FLOTILLA_OK && client_retry(f, op, &reply))
         return;
     finish(f, op, &reply, FREE_OP);
 }

@@ -4,8 +4,7 @@
  *      '-- CALL_ELSEWHERE --> final: named by the caller or a node <-- CALL_ELSEWHERE --'
  *
  * 1. Without a home a request has no effect, so it is no CLIENT_WRITE, and is repeated like a read.
- * 2. A doubtful call keeps its home and its number, and sends the home as final. It does not wait in tx:wait(), because
- *    it holds up other writes (exactly_once.c).
+ * 2. A doubtful call does not wait in tx:wait(), because it holds up other writes (exactly_once.c).
  * 3. A wait is a series of requests, each with a new number: a pending number keeps the regions from forgetting later
  *    results.
  *
@@ -34,6 +33,8 @@ enum {
     GRACE_MS = 2000, /* after the timeout of a wait, for the response that says so */
     ENDED = 1,       /* `wait_until` after flotilla_end_waits() */
 };
+
+_Static_assert((int)NET_ONCE_HOME_MAX == CLIENT_KEY_MAX, "a home is a key");
 
 /* ---- Guesses ---- */
 
@@ -152,11 +153,11 @@ static void remember_home(struct flotilla *f, struct client_op *op)
 
 /* ---- Requests ---- */
 
-static void set_home(struct client_op *op, enum client_home how, struct bytes home)
+static void set_home(struct client_op *op, enum net_once_home how, struct bytes home)
 {
     uint8_t *at = client_op_tail(op);
     pb_put_bytes(&at, PB_CALL_REQUEST_KEY, home);
-    op->call.home = how;
+    op->once.home = how;
     op->key_len = (uint32_t)home.len;
     op->key_at = (uint32_t)(at - client_op_body(op)) - op->key_len;
     op->keys = home.len > 0 ? CLIENT_KEYS_ONE : CLIENT_KEYS_NONE;
@@ -207,9 +208,9 @@ struct client_op *client_call_request(struct flotilla *f, const struct flotilla_
     op->kind = FLOTILLA_OP_CALL;
     op->ns = call->ns;
     set_home(op,
-             call->key.len > 0 ? CLIENT_HOME_NAMED
-             : home.len > 0    ? CLIENT_HOME_GUESSED
-                               : CLIENT_HOME_NONE,
+             call->key.len > 0 ? NET_ONCE_FINAL
+             : home.len > 0    ? NET_ONCE_GUESSED
+                               : NET_ONCE_NO_HOME,
              home);
     return op;
 }
@@ -218,49 +219,32 @@ void client_call_encode_tail(struct client_op *op, uint64_t now)
 {
     /* Until the call is known to wait, half of its time is kept for the response. */
     uint64_t until = op->call.wait_until != 0 ? op->call.wait_until : (now + op->deadline) / 2;
-    uint64_t wait_ms = op->doubtful || until <= now ? 0 : (until - now + MS - 1) / MS;
+    uint64_t wait_ms = until <= now ? 0 : (until - now + MS - 1) / MS;
     uint8_t *at = client_op_body(op) + op->key_at + op->key_len;
-    pb_put_u64(&at, PB_CALL_REQUEST_HOME_IS_FINAL,
-               op->doubtful || op->call.home > CLIENT_HOME_GUESSED);
-    pb_put_u64(&at, PB_CALL_REQUEST_WAIT_MS, wait_ms < SLICE_MS ? wait_ms : SLICE_MS);
-    pb_put_u64(&at, PB_CALL_REQUEST_PLACE, op->call.place);
-    pb_put_u64(&at, PB_CALL_REQUEST_IS_REPEAT, op->doubtful);
+    net_once_put_call(&op->once, wait_ms < SLICE_MS ? (uint32_t)wait_ms : SLICE_MS, &at);
     op->tail_len = (uint32_t)(at - client_op_tail(op));
 }
 
 /* ---- Sending again ---- */
 
-static void drop_number(struct client_op *op)
-{
-    op->seq = 0;
-    list_remove(&op->exactly_once);
-}
-
 void client_call_forget_guess(struct flotilla *f, struct client_op *op)
 {
-    if (op->call.home == CLIENT_HOME_GUESSED)
+    if (op->once.home == NET_ONCE_GUESSED)
         forget_guess(f, op);
 }
 
 bool client_call_drop_guess(struct flotilla *f, struct client_op *op)
 {
     client_call_forget_guess(f, op);
-    if (op->call.home != CLIENT_HOME_GUESSED || op->doubtful)
+    if (!net_once_drop_guess(&op->once))
         return false;
-    drop_number(op);
-    set_home(op, CLIENT_HOME_NONE, BYTES(""));
+    list_remove(&op->exactly_once);
+    set_home(op, NET_ONCE_NO_HOME, BYTES(""));
     return true;
 }
 
 static void go_home(struct flotilla *f, struct client_op *op, struct bytes home)
 {
-    if (op->call.home > CLIENT_HOME_GUESSED || op->doubtful || home.len == 0 ||
-        home.len > CLIENT_KEY_MAX) {
-        client_op_fail(f, op, FLOTILLA_INTERNAL, CLIENT_NO_BACKOFF,
-                       "the server names a home that the call cannot have");
-        return;
-    }
-    drop_number(op);
     struct client_op *moved =
         home.len > HOME_ROOM ? client_op_grow(op, home.len + TAIL_FIELDS) : op;
     if (moved == NULL) {
@@ -268,51 +252,49 @@ static void go_home(struct flotilla *f, struct client_op *op, struct bytes home)
                        "no memory for the call's home; nothing was done");
         return;
     }
-    set_home(moved, CLIENT_HOME_FOUND, home);
+    set_home(moved, NET_ONCE_FINAL, home);
+    moved->call.is_home_found = true;
     moved->attempts = moved->redirects = 0;
     client_route(f, moved);
 }
 
-/* `is_recorded`: the region has recorded the result, so no earlier attempt was done, or will be. */
-static void go_on_waiting(struct flotilla *f, struct client_op *op, bool is_recorded,
-                          uint32_t backoff_ms)
+static void go_on_waiting(struct flotilla *f, struct client_op *op, uint32_t backoff_ms)
 {
     uint64_t now = client_now(), due = now + backoff_ms * MS;
     if (op->call.wait_until == 0) {
         op->call.wait_until = op->deadline;
         op->deadline += GRACE_MS * MS;
     }
-    if (op->doubtful && !is_recorded) {
+    if (net_once_is_in_doubt(&op->once)) {
         client_op_delay(f, op, due + CLIENT_ROUTE_MOST_MS * MS);
         return;
     }
-    f->doubt_ended = f->doubt_ended || op->doubtful;
-    op->doubtful = op->unanswered = false;
     if (now >= op->call.wait_until) {
         client_op_fail(f, op, FLOTILLA_CALL_WAITS, CLIENT_NO_BACKOFF,
                        "the procedure was still waiting when its time was over: nothing was done");
         return;
     }
-    drop_number(op);
     client_op_delay(f, op, due < op->call.wait_until ? due : op->call.wait_until);
     op->attempts = op->redirects = 0;
 }
 
 bool client_call_continue(struct flotilla *f, struct client_op *op, struct client_reply *reply)
 {
-    if (reply->code == FLOTILLA_UNDETERMINED && op->call.home == CLIENT_HOME_NONE)
+    if (reply->code == FLOTILLA_UNDETERMINED && op->once.home == NET_ONCE_NO_HOME)
         reply->code = FLOTILLA_UNAVAILABLE;
     if (reply->code == FLOTILLA_CANCELLED && op->call.wait_until == ENDED)
         reply->code = FLOTILLA_CALL_WAITS;
-    bool has_stamp = client_message_u64(reply->body, PB_CALL_RESPONSE_HLC) != 0;
-    uint64_t place = client_message_u64(reply->body, PB_CALL_RESPONSE_PLACE);
-    op->call.place = place != 0 ? place : op->call.place;
-    if (has_stamp && op->call.home == CLIENT_HOME_FOUND)
+    const struct net_once_response r = net_once_read_call((err_t)reply->code, reply->body);
+    enum net_once_next next = client_once_take(f, op, &r);
+    if (r.stamp != 0 && op->call.is_home_found)
         remember_home(f, op);
-    if (reply->code == FLOTILLA_CALL_ELSEWHERE) {
-        go_home(f, op, client_message_bytes(reply->body, PB_CALL_RESPONSE_HOME));
-    } else if (reply->code == FLOTILLA_CALL_WAITS) {
-        go_on_waiting(f, op, has_stamp, reply->backoff_ms);
+    if (next == NET_ONCE_GO_HOME) {
+        go_home(f, op, r.home);
+    } else if (next == NET_ONCE_WAITS || next == NET_ONCE_IN_LINE) {
+        go_on_waiting(f, op, reply->backoff_ms);
+    } else if (reply->code == FLOTILLA_CALL_ELSEWHERE) {
+        client_op_fail(f, op, FLOTILLA_INTERNAL, CLIENT_NO_BACKOFF,
+                       "the server names a home that the call cannot have");
     } else if (reply->code == FLOTILLA_UNIMPLEMENTED) {
         client_op_fail(f, op, reply->code, CLIENT_NO_BACKOFF,
                        "%s is too old to run procedures (%s): nothing was done; upgrade all nodes, "
@@ -321,7 +303,7 @@ bool client_call_continue(struct flotilla *f, struct client_op *op, struct clien
     } else if (reply->code == FLOTILLA_DEADLINE_EXCEEDED && client_call_drop_guess(f, op)) {
         client_route(f, op);
     } else {
-        return false;
+        return client_once_follow(f, op, next, reply);
     }
     return true;
 }

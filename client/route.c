@@ -80,16 +80,16 @@ static void put_context(const struct flotilla *f, struct client_op *op, struct c
     size_t size = pb_u64_size(PB_CONTEXT_HLC, seen) + pb_u64_size(PB_CONTEXT_STALE_MS, stale_ms) +
                   pb_u64_size(PB_CONTEXT_AT, at_stamp);
     /* Only for a single write: a batch has its sequence numbers in the contexts of its commands. */
-    bool exactly_once = op->seq != 0 && op->keys != CLIENT_KEYS_MANY;
+    bool exactly_once = op->once.seq != 0 && op->keys != CLIENT_KEYS_MANY;
     /* Sent as `answered`: tells the server that the client has the results of all writes with a lower number. */
-    uint64_t lowest_pending = exactly_once ? client_once_lowest_pending(f, op->client) : 0;
+    uint64_t lowest_pending = exactly_once ? client_once_lowest_pending(f, op->once.client) : 0;
     if (region.id != 0)
         size += pb_u64_size(PB_CONTEXT_REGION_ID, region.id) +
                 pb_u64_size(PB_CONTEXT_CONF_VER, region.conf_ver) +
                 pb_u64_size(PB_CONTEXT_VERSION, region.version);
     if (exactly_once)
-        size += pb_fixed64_size(PB_CONTEXT_CLIENT_ID, op->client) +
-                pb_fixed64_size(PB_CONTEXT_SEQ, op->seq) +
+        size += pb_fixed64_size(PB_CONTEXT_CLIENT_ID, op->once.client) +
+                pb_fixed64_size(PB_CONTEXT_SEQ, op->once.seq) +
                 pb_fixed64_size(PB_CONTEXT_ANSWERED, lowest_pending);
     op->region = region;
     op->context_len = size == 0 ? 0 : (uint32_t)pb_item_size(PB_KEY_REQUEST_CONTEXT, size);
@@ -107,8 +107,8 @@ static void put_context(const struct flotilla *f, struct client_op *op, struct c
     pb_put_u64(&at, PB_CONTEXT_STALE_MS, stale_ms);
     pb_put_u64(&at, PB_CONTEXT_AT, at_stamp);
     if (exactly_once) {
-        pb_put_fixed64(&at, PB_CONTEXT_CLIENT_ID, op->client);
-        pb_put_fixed64(&at, PB_CONTEXT_SEQ, op->seq);
+        pb_put_fixed64(&at, PB_CONTEXT_CLIENT_ID, op->once.client);
+        pb_put_fixed64(&at, PB_CONTEXT_SEQ, op->once.seq);
         pb_put_fixed64(&at, PB_CONTEXT_ANSWERED, lowest_pending);
     }
 }

@@ -6,7 +6,7 @@
 
 static void take_steps(struct http_data *d, struct bytes request, struct bytes in)
 {
-    struct http_numbers numbers = { 0 };
+    struct net_once_ids numbers = { 0 };
     const struct http_moment now = { &numbers, .stamp = 1, .may_retry = true, .is_awaited = true };
     struct http_steps s = { .data = d, .request = request };
     struct buf message = { 0 };

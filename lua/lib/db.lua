@@ -133,7 +133,8 @@ return function(host, namespace)
     local answer
     repeat
       local wait_ms = math.ceil(math.min(left, CALL_SLICE_MS))
-      answer = call('txn.call', { procedure = options[1], home = options.home, tokens = tokens, wait_ms = wait_ms })
+      local place = answer and answer.place
+      answer = call('txn.call', { procedure = options[1], home = options.home, tokens = tokens, wait_ms = wait_ms, place = place })
       left = left - CALL_SLICE_MS
     until answer.code ~= 'CALL_WAITS' or left <= 0
     if answer.code == 'OK' then return results(nil, unpack(answer.values, 1, answer.count)) end

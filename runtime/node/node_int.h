@@ -5,6 +5,7 @@
 #include "calls.h"
 #include "cluster/pd_client.h"
 #include "cluster/routes.h"
+#include "net/once.h"
 #include "net/peers.h"
 #include "node/node.h"
 #include "pd/pd.h"
@@ -60,6 +61,7 @@ struct node {
     struct script_host *scripts;
 
     struct node_calls calls;
+    struct net_once_ids console_ids; /* for the calls of procedures that scripts make */
 
     /* The lowest parts, which most others use. Each struct is private to its part. */
     struct node_pd_client *pd_client;

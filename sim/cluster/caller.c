@@ -13,13 +13,13 @@ static void answered(struct net_ask *ask, err_t rc, struct bytes response)
     struct sim_call *call = &c->call;
     buf_free(&c->body);
     rc = rc == ERR_OK ? net_status_of(response).code : ERR_UNDETERMINED;
-    enum sim_call_next next = sim_call_take(call, rc, response);
-    if (next == SIM_CALL_ENDS || env_now(c->env) >= c->deadline) {
-        call->rc = next == SIM_CALL_REPEATS && call->is_doubtful ? ERR_UNDETERMINED : call->rc;
+    enum net_once_next next = sim_call_take(call, rc, response);
+    if (next == NET_ONCE_END || next == NET_ONCE_UNKNOWN || env_now(c->env) >= c->deadline) {
+        call->rc = net_once_is_in_doubt(&call->once) ? ERR_UNDETERMINED : call->rc;
         c->done(c);
         return;
     }
-    if (next == SIM_CALL_REPEATS && rc != ERR_CALL_ELSEWHERE)
+    if (next == NET_ONCE_AGAIN)
         c->node = (c->node + 1) % sim_cluster_config(c->cluster)->nodes;
     env_timer_start(c->env, &c->pause, call->backoff_ms * MS);
 }
@@ -49,6 +49,7 @@ void sim_caller_start(struct sim_cluster *c, unsigned client, struct sim_caller 
     if (caller->session.id == 0)
         caller->session.id = env_random_u64(caller->env) | 1;
     caller->call.session = &caller->session;
+    caller->call.once.home = caller->call.home.len > 0 ? NET_ONCE_GUESSED : NET_ONCE_NO_HOME;
     caller->deadline = env_now(caller->env) + caller->timeout_ns;
     caller->pause.fire = send;
     send(&caller->pause);

@@ -7,7 +7,7 @@
 
 /* The owner sets the first fields, and zeroes the others. It frees `call` with sim_call_free(). */
 struct sim_caller {
-    struct sim_call call;       /* without `session` and `wait_ms` */
+    struct sim_call call;       /* without `session`, `wait_ms` and `once` */
     uint64_t timeout_ns;        /* for repeats and for tx:wait() */
     unsigned node;              /* that is asked first; the next one follows after an error */
     struct sim_session session; /* {0}: a new one; else that of a call that has ended */

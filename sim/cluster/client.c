@@ -98,9 +98,8 @@ const struct sim_client_counts *sim_client_counts(const struct sim_client *c)
 static void op_end(struct sim_client_op *op, enum sim_client_outcome outcome)
 {
     /* The last attempt was not done, but an earlier one may have been. */
-    if (op->maybe_done && outcome == SIM_CLIENT_NOT_DONE)
+    if (net_once_is_in_doubt(&op->once))
         outcome = SIM_CLIENT_UNDETERMINED;
-    op->client->counts.settled += op->maybe_done && outcome == SIM_CLIENT_DONE;
     list_remove(&op->exactly_once);
     list_remove(&op->link);
     env_timer_stop(op->client->env, &op->deadline);
@@ -132,8 +131,10 @@ static void op_retry(struct sim_client_op *op, uint64_t min_ns, uint64_t max_ns)
  * and exactly-once writes; ends other writes as undetermined. */
 static void op_retry_if_safe(struct sim_client_op *op)
 {
-    op->maybe_done = op->seq != 0; /* it is an exactly-once write */
-    if (op->maybe_done || !sim_client_kind_writes(op->kind))
+    const struct net_once_response none = { .code = ERR_UNDETERMINED };
+    enum net_once_next next = net_once_take(&op->once, &none);
+    op->maybe_done = net_once_is_in_doubt(&op->once);
+    if (next == NET_ONCE_AGAIN)
         op_retry(op, 1 * MS, 20 * MS);
     else
         op_end_undetermined(op);
@@ -236,10 +237,10 @@ static void conn_send(struct conn *conn, const struct net_frame *f)
  * stamp received. A batch takes one number for each command. */
 static void assign_number(struct sim_client *c, struct sim_client_op *op)
 {
-    if (c->client_id == 0 || op->seq != 0 || !sim_client_kind_writes(op->kind))
+    if (!net_once_needs_number(&op->once))
         return;
-    op->seq = (c->last_seq > c->seq_above ? c->last_seq : c->seq_above) + 1;
-    c->last_seq = op->seq + (op->kind == SIM_CLIENT_BATCH ? op->count - 1 : 0);
+    net_once_number(&op->once, c->client_id, &c->last_seq, c->seq_above);
+    c->last_seq += op->kind == SIM_CLIENT_BATCH ? op->count - 1 : 0;
     list_push_back(&c->exactly_once, &op->exactly_once);
 }
 
@@ -252,12 +253,12 @@ static void send_op(struct conn *conn, struct sim_client_op *op)
     struct message_context context = {
         .stamp = sim_client_kind_writes(op->kind) ? c->stamp : 0,
         .client_id = c->client_id,
-        .seq = op->seq,
+        .seq = op->once.seq,
     };
     /* `answered` is the sequence number of the oldest unfinished write: all writes with lower numbers have ended */
-    if (op->seq != 0)
+    if (op->once.seq != 0)
         context.answered =
-            container_of(c->exactly_once.next, struct sim_client_op, exactly_once)->seq;
+            container_of(c->exactly_once.next, struct sim_client_op, exactly_once)->once.seq;
     message_encode(op, &context, &body);
     op->id = ++c->next_id;
     op->sent = true;
@@ -311,6 +312,22 @@ static void handle_status(struct conn *conn, struct sim_client_op *op,
 {
     op->code = s->code;
     conn->client->counts.codes[s->code < 64 ? s->code : 63]++;
+    if (s->code == ERR_UNDETERMINED) {
+        op_retry_if_safe(op);
+        return;
+    }
+    /* This client waits for room on a full disk. */
+    const struct net_once_response r = { .code =
+                                             s->code == ERR_DISK_FULL ? ERR_UNAVAILABLE : s->code,
+                                         .stamp = op->hlc };
+    enum net_once_next next = net_once_take(&op->once, &r);
+    conn->client->counts.settled += op->maybe_done && next == NET_ONCE_END;
+    if (op->once.seq == 0)
+        list_remove(&op->exactly_once);
+    if (next == NET_ONCE_RENEW) {
+        op_retry(op, 0, 5 * MS);
+        return;
+    }
     switch (s->code) {
     case ERR_CONFLICT:
         op->version = s->version;
@@ -354,20 +371,6 @@ static void handle_status(struct conn *conn, struct sim_client_op *op,
     case ERR_OVERFLOW:
         op_end(op, SIM_CLIENT_NOT_DONE);
         break;
-    case ERR_SESSION_EXPIRED:
-        /* The sequence number is older than what the server remembers. A retry with a new number is safe unless an
-         * earlier attempt may have been done. */
-        if (op->maybe_done) {
-            op_end_undetermined(op);
-            break;
-        }
-        op->seq = 0;
-        list_remove(&op->exactly_once);
-        op_retry(op, 0, 5 * MS);
-        break;
-    case ERR_UNDETERMINED:
-        op_retry_if_safe(op);
-        break;
     default: /* every other code leaves a write undetermined */
         op_end_undetermined(op);
     }
@@ -392,6 +395,7 @@ static void handle_response(struct conn *conn, const struct net_frame *frame)
     buf_clear(&op->next);
     op->more = false;
     op->results = 0;
+    op->hlc = 0;
     bool is_valid = true, has_status = false;
     while (is_valid && pb_next(&in, &f)) {
         if (f.number == PB_RESPONSE_STATUS) {
@@ -569,7 +573,9 @@ void sim_client_send(struct sim_client *c, struct sim_client_op *op)
     op->next_endpoint = 0;
     if (op->stale_ms != 0 || op->at != 0) /* any server may answer */
         op->next_endpoint = 1 + (unsigned)prng_below(&c->prng, c->count);
-    op->seq = 0;
+    op->once = (struct net_once){ .kind = !sim_client_kind_writes(op->kind) ? NET_ONCE_AT_LEAST
+                                          : c->client_id != 0               ? NET_ONCE_EXACTLY
+                                                                            : NET_ONCE_AT_MOST };
     op->maybe_done = false;
     list_init(&op->exactly_once);
     op->deadline_ns = env_now(c->env) + op->timeout_ns;

@@ -14,6 +14,7 @@
 #include "base/list.h"
 #include "base/prng.h"
 #include "env/env.h"
+#include "net/once.h"
 
 enum { SIM_CLIENT_ENDPOINTS_MAX = 250, SIM_CLIENT_ADDRESS_MAX = 64 };
 
@@ -99,11 +100,11 @@ struct sim_client_op {
     struct list link; /* in client->waiting or conn->sent; in no list during a pause */
     struct env_timer deadline, pause;
     uint64_t id, deadline_ns, sent_at;
-    bool sent;    /* an attempt was sent, and has no response yet */
-    uint64_t seq; /* number of an exactly-once write; 0: none */
-    /* in client->exactly_once, from the assignment of `seq` until the operation ends */
+    bool sent; /* an attempt was sent, and has no response yet */
+    struct net_once once;
+    bool maybe_done; /* `once` is in doubt, or has been */
+    /* in client->exactly_once, while it has a number */
     struct list exactly_once;
-    bool maybe_done; /* an earlier attempt of this exactly-once write may have been done */
     /* server for the next attempt: its endpoint + 1; 0: the one that is believed to lead */
     unsigned next_endpoint;
 };

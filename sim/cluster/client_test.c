@@ -55,6 +55,8 @@ static void fake_handle(void *user, struct net_call *call)
         pb_append_u64(&body, 2, 1);
         pb_append_bytes(&body, 3, BYTES("here"));
     }
+    if (net_call_request(call)->method == NET_RAW_PUT && status.len == 0)
+        pb_append_u64(&body, 2, 1); /* `hlc`, as from its region */
     net_call_reply(call, &body);
     buf_free(&status);
     buf_free(&body);

@@ -249,7 +249,7 @@ static void end_write(struct slot *s, const struct key_op *p, const struct key_r
     bool took_effect = done && result->code != ERR_CONFLICT && result->code != ERR_NOT_FOUND;
     /* In a hash namespace the node repeats exactly-once writes, and a batch has the newest stamp of its regions. */
     bool is_hashed = s->w->plan.hash_ns != 0;
-    bool is_repeated = s->op.maybe_done || (is_hashed && s->op.seq != 0);
+    bool is_repeated = s->op.maybe_done || (is_hashed && s->op.once.kind == NET_ONCE_EXACTLY);
     bool has_stamp = done && !(is_hashed && s->op.kind == SIM_CLIENT_BATCH);
     enum writes_outcome outcome = result->outcome == SIM_CLIENT_UNDETERMINED ? WRITES_UNDETERMINED
                                   : !took_effect                             ? WRITES_NOT_DONE

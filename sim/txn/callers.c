@@ -56,6 +56,11 @@ static unsigned draw(struct sim_txn_callers *t, unsigned below)
 
 /* ---- Requests ---- */
 
+static bool has_final_home(const struct sim_call *call)
+{
+    return call->once.home == NET_ONCE_FINAL || net_once_is_in_doubt(&call->once);
+}
+
 static void send_twin(struct sim_txn_callers *t)
 {
     struct twin *twin = &t->twin;
@@ -63,7 +68,8 @@ static void send_twin(struct sim_txn_callers *t)
         return;
     twin->runs = true;
     for (struct caller *c = t->callers; c < t->callers + t->count; c++)
-        c->call.is_doubtful |= c->request == twin->request && c->call.seq == twin->seq;
+        if (c->request == twin->request && c->call.once.seq == twin->seq)
+            net_once_doubt(&c->call.once);
     host_trace(t->host, "calls: a twin of request %zu", twin->request);
     tracker_repeat(t->tracker, twin->request);
     t->host->send(t->host->self, TWIN, NET_CALL, &twin->body);
@@ -75,13 +81,13 @@ static void ask(struct sim_txn_callers *t, struct caller *c)
     struct buf body = { 0 };
     sim_call_encode(&c->call, &body);
     host_trace(t->host, "calls %td: request %zu, number %" PRIu64 ", home \"%.*s\"%s, waits %u ms",
-               c - t->callers, c->request, c->call.seq, (int)c->call.home.len,
+               c - t->callers, c->request, c->call.once.seq, (int)c->call.home.len,
                c->call.home.len > 0 ? (const char *)c->call.home.data : "",
-               c->call.home_is_final ? " is final" : "", c->call.wait_ms);
-    if (t->stage == FAULTS && c->call.seq != 0 && c->call.home_is_final && !c->is_read_only &&
-        !twin->runs && draw(t, twin->body.len > 0 ? 16 : 3) == 0) {
+               has_final_home(&c->call) ? " is final" : "", c->call.wait_ms);
+    if (t->stage == FAULTS && c->call.once.seq != 0 && has_final_home(&c->call) &&
+        !c->is_read_only && !twin->runs && draw(t, twin->body.len > 0 ? 16 : 3) == 0) {
         buf_free(&twin->body);
-        *twin = (struct twin){ .request = c->request, .seq = c->call.seq, .tags = c->tags };
+        *twin = (struct twin){ .request = c->request, .seq = c->call.once.seq, .tags = c->tags };
         must_append(&twin->body, buf_bytes(&body));
         if (draw(t, 2) == 0)
             send_twin(t);
@@ -106,9 +112,13 @@ static void begin(struct sim_txn_callers *t, struct caller *c, struct plan *p)
                                  .procedure = BYTES(p->is_read_only ? "look" : "plan"),
                                  .arguments = buf_bytes(&c->arguments),
                                  .wait_ms = wait_ms - 4 };
+    c->call.once =
+        (struct net_once){ .kind = c->call.session != NULL ? NET_ONCE_EXACTLY : NET_ONCE_AT_MOST,
+                           .home = NET_ONCE_NO_HOME,
+                           .waits_in_doubt = guess % 2 == 0 };
     if (guess < 6) {
         must_append(&c->call.home, tracker_name(key));
-        c->call.home_is_final = draw(t, 2) == 0;
+        c->call.once.home = draw(t, 2) == 0 ? NET_ONCE_FINAL : NET_ONCE_GUESSED;
     }
     c->request = tracker_call(t->tracker, &p->request);
     t->tracker->requests[c->request].running = 0; /* ask() counts each copy */
@@ -162,9 +172,9 @@ static void take_result(struct sim_txn_callers *t, size_t request, const struct 
     err_t rc = call->rc == ERR_RESULT_LOST ? ERR_OK : call->rc;
     uint64_t hash = report.len > 0 ? map_hash_bytes(report, 0) : 0;
     bool is_conflict = rc == ERR_CONFLICT || rc == ERR_LEASE_EXPIRED;
-    if (q->call.ended != 0 ? q->call.ended != call->seq || q->call.rc != rc ||
+    if (q->call.ended != 0 ? q->call.ended != call->once.seq || q->call.rc != rc ||
                                  (hash != 0 && q->call.report != 0 && hash != q->call.report)
-                           : call->seq != 0 && call->seq == q->call.waited)
+                           : call->once.seq != 0 && call->once.seq == q->call.waited)
         tracker_fail(t->tracker, "two copies of call %zu get different results", request);
     else if (is_conflict ? q->call.ended == 0 && !has_cause(t->tracker, q)
                          : rc != q->call.expected || (call->rc == ERR_OK && hash == 0))
@@ -175,7 +185,7 @@ static void take_result(struct sim_txn_callers *t, size_t request, const struct 
         plan_take_report(t->tracker, request, report, tags);
     }
     *t->host->checked += q->call.ended == 0;
-    q->call.ended = call->seq;
+    q->call.ended = call->once.seq;
     q->call.rc = rc;
     q->call.writes_nothing = rc != ERR_OK;
     q->stamp = q->stamp == 0 && rc == ERR_OK ? call->hlc : q->stamp;
@@ -192,10 +202,10 @@ static void take_response(struct sim_txn_callers *t, size_t request, const struc
                             : buf_bytes(&call->result);
     host_trace(t->host, "calls: request %zu gets %s %.*s", request, err_name(rc), (int)text.len,
                text.len > 0 ? (const char *)text.data : "");
-    if (rc == ERR_CALL_WAITS && call->seq != 0 && call->seq == q->call.ended)
+    if (rc == ERR_CALL_WAITS && call->once.seq != 0 && call->once.seq == q->call.ended)
         tracker_fail(t->tracker, "two copies of call %zu get different results", request);
     if (rc == ERR_CALL_WAITS)
-        q->call.waited = call->seq;
+        q->call.waited = call->once.seq;
     if (rc == ERR_TOO_LARGE || rc == ERR_CORRUPTION || rc == ERR_ABORTED)
         tracker_fail(t->tracker, "call %zu was answered with %s", request, err_name(rc));
     if (is_result(rc))
@@ -206,9 +216,9 @@ static void take_response(struct sim_txn_callers *t, size_t request, const struc
 
 static void twin_answered(struct sim_txn_callers *t, err_t rc, struct bytes response)
 {
-    struct sim_call call = { 0 };
+    struct sim_call call = { .once.kind = NET_ONCE_AT_MOST };
     sim_call_take(&call, rc, response);
-    call.seq = t->twin.seq;
+    call.once.seq = t->twin.seq;
     take_response(t, t->twin.request, &call, t->twin.tags);
     t->twin.runs = false;
     sim_call_free(&call);
@@ -227,19 +237,19 @@ void sim_txn_callers_answer(struct sim_txn_callers *t, size_t item, err_t rc, st
         return;
     }
     struct sim_call *call = &c->call;
-    uint64_t seq = call->seq;
-    if (rc == ERR_CALL_ELSEWHERE && call->home_is_final)
+    uint64_t seq = call->once.seq;
+    if (rc == ERR_CALL_ELSEWHERE && has_final_home(call))
         tracker_fail(t->tracker, "call %zu is sent away from its final home", c->request);
     if (call->home.len > 0)
         t->tracker->requests[c->request].call.home = tracker_key_at(buf_bytes(&call->home));
-    enum sim_call_next next = sim_call_take(call, rc, response);
+    enum net_once_next next = sim_call_take(call, rc, response);
     take_response(
         t, c->request,
-        &(struct sim_call){ .seq = seq, .rc = rc, .result = call->result, .hlc = call->hlc },
+        &(struct sim_call){ .once.seq = seq, .rc = rc, .result = call->result, .hlc = call->hlc },
         c->tags);
     bool gives_up = t->stage <= DRAINING &&
-                    (--c->requests_left == 0 || (next == SIM_CALL_WAITS && --c->slices_left == 0));
-    c->state = next == SIM_CALL_ENDS || gives_up ? IDLE : PAUSING;
+                    (--c->requests_left == 0 || (next == NET_ONCE_WAITS && --c->slices_left == 0));
+    c->state = next == NET_ONCE_END || next == NET_ONCE_UNKNOWN || gives_up ? IDLE : PAUSING;
     if (c->state == PAUSING && (call->backoff_ms == 0 || (t->stage == FAULTS && draw(t, 2) == 0)))
         ask(t, c);
     else if (c->state == IDLE &&

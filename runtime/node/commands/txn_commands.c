@@ -4,13 +4,19 @@
 #include <stdio.h>
 
 #include "access/access.h"
+#include "base/container.h"
 #include "base/decimal.h"
 #include "base/duration.h"
+#include "base/hlc.h"
 #include "base/msgpack.h"
+#include "base/must.h"
+#include "base/pb.h"
 #include "base/value_msgpack.h"
 #include "cluster/pd_client.h"
 #include "decode/message.h"
 #include "dispatcher/dispatcher.h"
+#include "fields/txnpb.h"
+#include "leader_call.h"
 #include "node_int.h"
 #include "proto/txnpb.h"
 #include "watch_command.h"
@@ -258,24 +264,89 @@ void node_txn_command_commit(struct node *n, const struct value *arguments,
 
 /* ---- txn.call ---- */
 
-static void call_answered(void *user, struct bytes response)
+struct call {
+    struct node *node;
+    const struct value *arguments;
+    struct node_cluster_request *request; /* its `error` is that of the last response */
+    struct net_once once;
+    struct buf fields; /* of the CallRequest, with the home; `once` has the others */
+    struct node_cluster_delay pause;
+    uint64_t began;
+    unsigned attempts;
+};
+
+static void end_call(struct call *c, struct bytes packed)
 {
-    struct node_cluster_request *request = user;
-    struct arena arena = { 0 };
+    struct node_cluster_request *request = c->request;
     struct value *result = NULL, *values = NULL;
-    const PbCallResponse *r = PB_DECODE(CallResponse, response, &arena, NULL);
-    err_t rc = pb_status(r != NULL ? r->status : NULL, &request->error);
-    if (r != NULL && (rc == ERR_OK || rc == ERR_CALL_REFUSED || rc == ERR_CALL_WAITS)) {
+    err_t rc = request->error.code;
+    if (net_once_is_in_doubt(&c->once)) {
+        const struct err last = request->error;
+        rc = err_set(&request->error, ERR_UNDETERMINED,
+                     "the call may have been done (%s): read its keys before you call again",
+                     last.msg);
+    } else if (rc == ERR_OK || rc == ERR_CALL_REFUSED || rc == ERR_CALL_WAITS) {
         result = value_new(VALUE_MAP);
         value_set_text(result, "code", err_name(rc));
-        if (value_msgpack_decode(from_pb(r->result), &values, NULL) == ERR_OK) {
+        value_set_u64(result, "place", c->once.place);
+        if (value_msgpack_decode(packed, &values, NULL) == ERR_OK) {
             value_set_number(result, "count", (double)values->count);
             value_put_copy(value_set(result, "values"), values);
         }
     }
     value_free(values);
-    arena_free(&arena);
+    buf_free(&c->fields);
+    free(c);
     end(request, result != NULL ? ERR_OK : rc, result);
+}
+
+static void call_answered(void *user, struct bytes response)
+{
+    struct call *c = user;
+    const struct net_status status = net_status_of(response);
+    const struct net_once_response r = net_once_read_call(status.code, response);
+    enum net_once_next next = net_once_take(&c->once, &r);
+    uint64_t pause_ns =
+        next == NET_ONCE_GO_HOME ? 0 : leader_call_pause_ns(c->attempts++, 200 * MS);
+    struct net_once_ids *ids = &c->node->console_ids;
+    ids->last = r.stamp > ids->last ? r.stamp : ids->last;
+    c->request->error = (struct err){ 0 };
+    if (r.code != ERR_OK)
+        err_set(&c->request->error, r.code, "%.*s", (int)status.message.len,
+                (const char *)status.message.data);
+    if (next == NET_ONCE_GO_HOME)
+        pb_append_item(&c->fields, PB_CALL_REQUEST_KEY, r.home);
+    if (next == NET_ONCE_END || next == NET_ONCE_UNKNOWN || next == NET_ONCE_WAITS ||
+        node_cluster_is_stopped(c->node) ||
+        env_now(c->node->env) + 2 * pause_ns >= c->began + TIMEOUT_NS)
+        end_call(c, r.result);
+    else
+        node_cluster_delay(c->node, &c->pause, pause_ns);
+}
+
+static void send_call(struct env_timer *timer)
+{
+    struct call *c = container_of(timer, struct call, pause.timer);
+    struct node *n = c->node;
+    uint64_t waited_ms = (env_now(n->env) - c->began) / MS;
+    uint32_t wait_ms = u32_of(c->arguments, "wait_ms");
+    uint8_t fields[NET_ONCE_CONTEXT_BYTES + NET_ONCE_CALL_BYTES], *at = fields;
+    struct buf body = { 0 };
+    list_remove(&c->pause.link);
+    if (node_cluster_is_stopped(n)) {
+        err_set(&c->request->error, ERR_UNAVAILABLE, "the node is stopping");
+        end_call(c, BYTES(""));
+        return;
+    }
+    if (n->console_ids.random == 0)
+        n->console_ids.random = env_random_u64(n->env);
+    if (net_once_needs_number(&c->once))
+        net_once_draw(&c->once, &n->console_ids, hlc_pack(env_wall(n->env) / MS, 0));
+    net_once_put_context(&c->once, /* answered */ 0, &at);
+    net_once_put_call(&c->once, waited_ms < wait_ms ? wait_ms - (uint32_t)waited_ms : 0, &at);
+    must_append(&body, bytes_from(fields, (size_t)(at - fields)));
+    must_append(&body, buf_bytes(&c->fields));
+    node_access_ask(n, c->arguments, NET_CALL, &body, c->began + TIMEOUT_NS, call_answered, c);
 }
 
 /* The arguments come as tokens, because a value tree from Lua has no nil in lists and no numbers as keys. The handler
@@ -301,19 +372,26 @@ static err_t pack(const struct value *tokens, struct buf *out, struct err *e)
 void node_txn_command_call(struct node *n, const struct value *arguments,
                            struct node_cluster_request *request)
 {
-    struct buf packed = { 0 }, body = { 0 };
-    PbCallRequest *q =
-        PB(CallRequest, .key = bytes_of(arguments, "home"),
-           .procedure = bytes_of(arguments, "procedure"), .wait_ms = u32_of(arguments, "wait_ms"));
+    struct buf packed = { 0 };
+    PbCallRequest *q = PB(CallRequest, .key = bytes_of(arguments, "home"),
+                          .procedure = bytes_of(arguments, "procedure"));
     if (!find_namespace(n, arguments, &q->namespace_id, request))
         return;
     err_t rc = pack(value_get(arguments, "tokens"), &packed, &request->error);
-    q->home_is_final = q->key.len > 0;
     q->arguments = to_pb(buf_bytes(&packed));
     if (rc == ERR_OK) {
-        PB_ENCODE(&body, q);
-        node_access_ask(n, arguments, NET_CALL, &body, env_now(n->env) + TIMEOUT_NS, call_answered,
-                        request);
+        struct call *c = must_malloc(sizeof *c);
+        *c = (struct call){ .node = n,
+                            .arguments = arguments,
+                            .request = request,
+                            .once = { .home = q->key.len > 0 ? NET_ONCE_FINAL : NET_ONCE_NO_HOME,
+                                      .waits_in_doubt = true,
+                                      .place = value_get_u64(arguments, "place", 0) },
+                            .pause.timer.fire = send_call,
+                            .began = env_now(n->env) };
+        list_init(&c->pause.link);
+        PB_ENCODE(&c->fields, q);
+        send_call(&c->pause.timer);
     } else {
         end(request, rc, NULL);
     }

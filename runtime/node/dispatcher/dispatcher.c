@@ -26,7 +26,8 @@ struct node_dispatcher {
     struct list forwarded; /* commands that were forwarded to another store */
     struct list
         waiting_steps; /* commands that wait for their change of a region, or to run again */
-    bool stopped;      /* nothing is forwarded any more */
+    struct list pauses;
+    bool stopped; /* nothing is forwarded any more */
 };
 
 struct node_dispatcher *node_dispatcher_new(void)
@@ -34,6 +35,7 @@ struct node_dispatcher *node_dispatcher_new(void)
     struct node_dispatcher *d = must_calloc(1, sizeof *d);
     list_init(&d->forwarded);
     list_init(&d->waiting_steps);
+    list_init(&d->pauses);
     return d;
 }
 
@@ -483,9 +485,26 @@ void node_cluster_run(struct node *n, const char *name, const struct value *argu
     node_cluster_run_here(n, BYTES(name), p->arguments, &p->here);
 }
 
+void node_cluster_delay(struct node *n, struct node_cluster_delay *pause, uint64_t ns)
+{
+    assert(!n->dispatcher->stopped);
+    list_push_back(&n->dispatcher->pauses, &pause->link);
+    env_timer_start(n->env, &pause->timer, ns);
+}
+
+bool node_cluster_is_stopped(const struct node *n)
+{
+    return n->dispatcher->stopped;
+}
+
 void node_cluster_stop(struct node *n)
 {
     n->dispatcher->stopped = true;
+    list_for_each_safe(node, &n->dispatcher->pauses) {
+        struct env_timer *timer = &container_of(node, struct node_cluster_delay, link)->timer;
+        env_timer_stop(n->env, timer);
+        timer->fire(timer);
+    }
     while (!list_empty(&n->dispatcher->waiting_steps)) {
         struct node_cluster_request *request =
             container_of(n->dispatcher->waiting_steps.next, struct node_cluster_request, link);

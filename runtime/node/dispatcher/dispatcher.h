@@ -44,6 +44,14 @@ void node_cluster_run(struct node *n, const char *name, const struct value *argu
                       struct node_cluster_request *request);
 /* For the function of a command: ends the request. Unless `rc` is ERR_OK, frees its result. */
 void node_cluster_end(struct node_cluster_request *request, err_t rc);
+/* For the function of a command that tries again by itself. `timer.fire` is called after the pause, or earlier if the
+ * node stops. */
+struct node_cluster_delay {
+    struct env_timer timer;
+    struct list link; /* `timer.fire` removes it */
+};
+void node_cluster_delay(struct node *n, struct node_cluster_delay *pause, uint64_t ns);
+bool node_cluster_is_stopped(const struct node *n); /* then there is no pause */
 /* Ends all forwarded and waiting commands: with UNDETERMINED if they may still change something, else with
  * UNAVAILABLE. */
 void node_cluster_stop(struct node *n);

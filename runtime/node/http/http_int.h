@@ -61,7 +61,7 @@ struct node_http {
     struct {                      /* used only by the loop */
         unsigned running;         /* requests for /v1 that have a turn */
         struct list turns;        /* calls that wait for one, the oldest first */
-        struct http_numbers numbers;
+        struct net_once_ids numbers;
         struct env_timer drain_timer;
         void (*drain_again)(struct node *n);
     } loop;

@@ -17,7 +17,6 @@ enum {
     DELETE_RANGE_MS_MAX = 30000,
     READ_BYTES_MAX = 4 << 20, /* of one transaction */
     RECORD_TTL_MS = 24 * 3600 * 1000,
-    CLIENT_IDS = 16, /* of a node; a region remembers the last 256 results of each */
 };
 
 /* The fields of a record. They are stored: never reuse a number. */
@@ -82,28 +81,30 @@ static void wrap_error(struct http_steps *s, err_t rc, const char *what, struct 
 
 /* ---- Beginning an attempt ---- */
 
-static void take_number(struct http_steps *s, const struct http_moment *now)
-{
-    struct http_numbers *n = now->numbers;
-    n->last = now->stamp > n->last ? now->stamp : n->last + 1;
-    s->record.client = (n->random | CLIENT_IDS) ^ (n->count++ % CLIENT_IDS);
-    s->record.seq = n->last;
-    s->record.is_shared = s->is_in_doubt = false;
-}
-
 static bool has_home(const struct http_steps *s)
 {
     return s->extra.len > 0 || field_of(s->request, PB_CALL_REQUEST_KEY).bytes.len > 0;
 }
 
+static void begin_once(struct http_steps *s)
+{
+    bool lacks_home = s->data->op == DATA_CALL && !has_home(s);
+    s->once = (struct net_once){ .kind = has_key(s) ? NET_ONCE_EXACTLY : NET_ONCE_AT_MOST,
+                                 .home = lacks_home ? NET_ONCE_NO_HOME : NET_ONCE_FINAL,
+                                 .waits_in_doubt = true,
+                                 .place = s->once.place };
+}
+
 /* Call it when `extra` is complete. */
 static void prepare_send(struct http_steps *s, const struct http_moment *now)
 {
-    s->state = !has_key(s)                                ? STEP_SEND
-               : s->data->op == DATA_CALL && !has_home(s) ? STEP_FIND_HOME
-                                                          : STEP_CLAIM;
+    begin_once(s);
+    s->state = !has_key(s)                        ? STEP_SEND
+               : s->once.home == NET_ONCE_NO_HOME ? STEP_FIND_HOME
+                                                  : STEP_CLAIM;
+    s->record.is_shared = s->is_in_doubt = false;
     if (has_key(s))
-        take_number(s, now);
+        net_once_draw(&s->once, now->numbers, now->stamp);
 }
 
 static void begin_attempt(struct http_steps *s, const struct http_moment *now)
@@ -130,6 +131,7 @@ static void begin_attempt(struct http_steps *s, const struct http_moment *now)
 void http_steps_begin(struct http_steps *s, const struct http_moment *now)
 {
     s->state = STEP_LOOK;
+    begin_once(s);
     if (!has_key(s))
         begin_attempt(s, now);
 }
@@ -315,8 +317,8 @@ static void put_record(const struct http_steps *s, struct buf *out)
     bool has_result = s->state == STEP_RECORD && !s->record.is_void;
     struct buf value = { 0 };
     pb_append_bytes(&value, FINGERPRINT, bytes_from(fingerprint.bytes, DIGEST_SIZE));
-    pb_append_fixed64(&value, CLIENT, s->record.client);
-    pb_append_fixed64(&value, SEQ, s->record.seq);
+    pb_append_fixed64(&value, CLIENT, s->once.client);
+    pb_append_fixed64(&value, SEQ, s->once.seq);
     pb_append_u64(&value, IS_SHARED, s->record.is_shared);
     pb_append_bytes(&value, has_result ? RESPONSE : EXTRA,
                     buf_bytes(has_result ? &s->response : &s->extra));
@@ -359,11 +361,20 @@ static enum http_step take_record(struct http_steps *s, const struct http_moment
     set_buf(&s->response, field_of(record, RESPONSE).bytes);
     set_buf(&s->data->results, field_of(record, RESULTS).bytes);
     s->data->deleted = field_of(record, DELETED).value;
-    s->record.client = field_of(record, CLIENT).value;
-    s->record.seq = field_of(record, SEQ).value;
+    if (s->response.len > 0)
+        return HTTP_STEP_DONE;
+    uint64_t before = field_of(record, SEQ).value - 1, client = field_of(record, CLIENT).value;
+    if (client == 0 || before == UINT64_MAX) {
+        set_error(s, ERR_CORRUPTION,
+                  "the record of this Idempotency-Key is damaged: take a new key");
+        return HTTP_STEP_DONE;
+    }
+    begin_once(s);
+    net_once_number(&s->once, client, &before, /* stamp */ 0);
+    net_once_doubt(&s->once);
     s->record.is_shared = true;
     s->state = field_of(record, IS_SHARED).value != 0 ? STEP_SEND : STEP_CLAIM;
-    return s->response.len > 0 ? HTTP_STEP_DONE : HTTP_STEP_NEXT;
+    return HTTP_STEP_NEXT;
 }
 
 static enum http_step answer_for_record(struct http_steps *s, const struct http_moment *now,
@@ -404,20 +415,21 @@ static bool is_quiet(struct bytes response)
     return true;
 }
 
-/* Returns true if the region has recorded this result, so that no other copy of the write can take effect. */
-static bool is_settled(const struct http_steps *s, err_t rc, struct bytes response)
+static struct net_once_response read_response(const struct http_steps *s, err_t rc,
+                                              struct bytes response)
 {
     bool is_cas = s->data->method == NET_CAS || s->data->method == NET_CAS_DELETE;
-    return rc != ERR_SESSION_EXPIRED && rc != ERR_UNDETERMINED &&
-           field_of(response, is_cas ? PB_CAS_RESPONSE_HLC : PB_TXN_RESPONSE_HLC).value != 0;
+    if (s->data->op == DATA_CALL)
+        return net_once_read_call(rc, response);
+    return (struct net_once_response){
+        .code = rc,
+        .stamp = field_of(response, is_cas ? PB_CAS_RESPONSE_HLC : PB_TXN_RESPONSE_HLC).value
+    };
 }
 
-/* Handles the response to a write whose number another copy may have used. */
-static enum http_step answer_in_doubt(struct http_steps *s, const struct http_moment *now, err_t rc,
-                                      struct bytes response)
+/* Ends a write whose number another copy may have used. */
+static enum http_step end_in_doubt(struct http_steps *s, err_t rc, struct bytes response)
 {
-    if ((http_data_is_temporary(rc) || rc == ERR_UNDETERMINED) && now->may_retry)
-        return HTTP_STEP_RETRY;
     if (rc == ERR_SESSION_EXPIRED)
         set_error(
             s, ERR_UNDETERMINED,
@@ -434,44 +446,42 @@ static enum http_step answer_for_request(struct http_steps *s, const struct http
 {
     const struct http_data *d = s->data;
     err_t rc = net_status_of(response).code;
-    bool has_number = has_key(s) && s->state == STEP_SEND,
-         settled = has_number && is_settled(s, rc, response);
     set_buf(&s->response, response);
-    s->is_in_doubt |= has_number && rc == ERR_UNDETERMINED;
-    if (has_number && !settled && (s->is_in_doubt || s->record.is_shared))
-        return answer_in_doubt(s, now, rc, response);
     if (d->op == DATA_WATCH && rc == ERR_OK && wait_left_ms(s, now) > 0 && is_quiet(response)) {
-        s->position = field_of(response, PB_WATCH_RESPONSE_MARK).value;
+        s->mark = field_of(response, PB_WATCH_RESPONSE_MARK).value;
         return HTTP_STEP_ROUND;
     }
-    if (d->op == DATA_CALL && s->position == 0)
-        s->position = field_of(response, PB_CALL_RESPONSE_PLACE).value;
-    if (s->state == STEP_FIND_HOME && rc == ERR_CALL_ELSEWHERE) {
-        pb_append_item(&s->extra, PB_CALL_REQUEST_KEY,
-                       field_of(response, PB_CALL_RESPONSE_HOME).bytes);
-        pb_append_u64(&s->extra, PB_CALL_REQUEST_HOME_IS_FINAL, true);
+    if (!http_data_writes(d->op))
+        return http_data_is_temporary(rc) && now->may_retry ? HTTP_STEP_RETRY : HTTP_STEP_DONE;
+    const struct net_once_response r = read_response(s, rc, response);
+    enum net_once_next next = net_once_take(&s->once, &r);
+    bool has_stale_reads = next == NET_ONCE_END && rc == ERR_CONFLICT && d->reads.len > 0 &&
+                           field_of(response, PB_TXN_RESPONSE_FAILED_CHECK).value >= d->check_count;
+    bool waits = (next == NET_ONCE_WAITS || next == NET_ONCE_IN_LINE) && wait_left_ms(s, now) > 0;
+    bool may_succeed = has_stale_reads || next == NET_ONCE_AGAIN || next == NET_ONCE_RENEW ||
+                       next == NET_ONCE_IN_LINE;
+    s->is_in_doubt |= rc == ERR_UNDETERMINED && net_once_is_in_doubt(&s->once);
+    if (next == NET_ONCE_GO_HOME) {
+        pb_append_item(&s->extra, PB_CALL_REQUEST_KEY, r.home);
+        pb_append_u64(&s->extra, PB_CALL_REQUEST_HOME_IS_FINAL, true); /* for nodes of 0.4 */
         prepare_send(s, now);
         return HTTP_STEP_NEXT;
     }
-    if (rc == ERR_CALL_WAITS && wait_left_ms(s, now) > 0) {
-        prepare_send(s, now);
-        return HTTP_STEP_ROUND;
-    }
-    bool has_stale_reads = rc == ERR_CONFLICT && d->reads.len > 0 &&
-                           field_of(response, PB_TXN_RESPONSE_FAILED_CHECK).value >= d->check_count;
-    bool may_succeed = has_stale_reads || rc == ERR_SESSION_EXPIRED || http_data_is_temporary(rc);
-    if (may_succeed && now->may_retry) {
+    if (waits || (may_succeed && now->may_retry)) {
         if (has_stale_reads)
             begin_attempt(s, now);
-        else if (settled || rc == ERR_SESSION_EXPIRED)
+        else if (net_once_needs_number(&s->once))
             prepare_send(s, now);
-        return HTTP_STEP_RETRY;
+        return waits ? HTTP_STEP_ROUND : HTTP_STEP_RETRY;
     }
-    if (has_stale_reads || rc == ERR_SESSION_EXPIRED)
+    if (net_once_is_in_doubt(&s->once))
+        return end_in_doubt(s, rc, response);
+    if (has_stale_reads || next == NET_ONCE_RENEW)
         set_error(
             s, ERR_SERVER_IS_BUSY,
             "others kept changing the keys; nothing was done: try again, or use a snapshot or a procedure");
-    if (!settled || may_succeed || rc == ERR_CALL_WAITS)
+    if (s->state != STEP_SEND || !has_key(s) || r.stamp == 0 || may_succeed ||
+        next == NET_ONCE_WAITS)
         return give_up(s);
     s->state = STEP_RECORD;
     return HTTP_STEP_NEXT;
@@ -499,19 +509,19 @@ enum net_method http_steps_message(const struct http_steps *s, const struct http
         arena_free(&arena);
         return d->read_method;
     }
-    if (has_key(s))
-        PB_ENCODE(out, PB(KeyRequest, .context = PB(Context, .client_id = s->record.client,
-                                                    .seq = s->record.seq)));
+    uint64_t left_ms = wait_left_ms(s, now);
+    uint32_t wait_ms = left_ms < WAIT_STEP_MS ? (uint32_t)left_ms : WAIT_STEP_MS;
+    uint8_t fields[NET_ONCE_CONTEXT_BYTES + NET_ONCE_CALL_BYTES], *at = fields;
+    net_once_put_context(&s->once, /* answered */ 0, &at);
+    if (d->op == DATA_CALL)
+        net_once_put_call(&s->once, wait_ms, &at);
+    must_append(out, bytes_from(fields, (size_t)(at - fields)));
     must_append(out, s->request);
     must_append(out, buf_bytes(&s->extra));
-    /* of two fields with one number, the last counts */
-    bool is_watch = d->op == DATA_WATCH;
-    uint64_t wait_ms = wait_left_ms(s, now);
-    pb_append_u64(out, is_watch ? PB_WATCH_REQUEST_MARK : PB_CALL_REQUEST_PLACE, s->position);
-    pb_append_u64(out, is_watch ? PB_WATCH_REQUEST_WAIT_MS : PB_CALL_REQUEST_WAIT_MS,
-                  wait_ms < WAIT_STEP_MS ? wait_ms : WAIT_STEP_MS);
-    pb_append_u64(out, PB_CALL_REQUEST_IS_REPEAT,
-                  d->op == DATA_CALL && (s->is_in_doubt || s->record.is_shared));
+    if (d->op == DATA_WATCH) { /* of two fields with one number, the last counts */
+        pb_append_u64(out, PB_WATCH_REQUEST_MARK, s->mark);
+        pb_append_u64(out, PB_WATCH_REQUEST_WAIT_MS, wait_ms);
+    }
     return d->method;
 }
 

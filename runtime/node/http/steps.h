@@ -7,7 +7,7 @@
  *     '-- it has a number: -----------------------------------------> CLAIM --'
  *
  * Most requests have only SEND. LOOK, FIND_HOME, CLAIM and RECORD are for writes with an idempotency key. Its *record*
- * is a row of NODE_IDEMPOTENCY_NAMESPACE, with the number of an exactly-once write (storage/sessions.h), then the
+ * is a row of NODE_IDEMPOTENCY_NAMESPACE, with the number of an exactly-once write (net/once.h), then the
  * result.
  *
  * 1. A write is sent only with the number, and the keys that were read, that are in the record. So all copies of it are
@@ -20,18 +20,14 @@
 #include "base/arena.h"
 #include "base/map.h"
 #include "data.h"
-
-/* Numbers for exactly-once writes, shared by all requests of a node. */
-struct http_numbers {
-    uint64_t random, count, last;
-};
+#include "net/once.h"
 
 struct http_moment {
-    struct http_numbers *numbers;
-    uint64_t stamp;      /* the node's clock */
-    uint64_t elapsed_ms; /* since the request has arrived */
-    bool may_retry;      /* there is time for another attempt */
-    bool is_awaited;     /* the client is still connected, and the node is not stopping */
+    struct net_once_ids *numbers; /* shared by all requests of a node */
+    uint64_t stamp;               /* the node's clock */
+    uint64_t elapsed_ms;          /* since the request has arrived */
+    bool may_retry;               /* there is time for another attempt */
+    bool is_awaited;              /* the client is still connected, and the node is not stopping */
 };
 
 struct http_steps {
@@ -42,10 +38,11 @@ struct http_steps {
     uint32_t record_ns;
 
     enum { STEP_LOOK, STEP_READ, STEP_FIND_HOME, STEP_CLAIM, STEP_SEND, STEP_RECORD } state;
-    struct buf extra;    /* further fields of `request`: checks of the reads, deletes, the home */
-    struct buf response; /* for http_data_answer(), after HTTP_STEP_DONE */
-    uint64_t position;   /* the mark of a watch; the place of a call in its line */
-    bool is_in_doubt;    /* a copy that this request has sent may have taken effect */
+    struct buf extra;     /* further fields of `request`: checks of the reads, deletes, the home */
+    struct buf response;  /* for http_data_answer(), after HTTP_STEP_DONE */
+    uint64_t mark;        /* of a watch */
+    struct net_once once; /* of SEND; a shared number is in doubt */
+    bool is_in_doubt;     /* a copy that this request has sent may have taken effect */
     struct {
         struct bytes left;   /* of data->reads, from the current one on */
         struct buf next_key; /* empty: its first page */
@@ -56,7 +53,6 @@ struct http_steps {
     } read;
     struct {
         uint64_t version; /* 0: there is none */
-        uint64_t client, seq;
         bool is_shared;
         bool is_void; /* RECORD deletes it */
     } record;

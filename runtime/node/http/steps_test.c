@@ -125,7 +125,7 @@ static unsigned race(uint64_t seed)
 {
     struct prng p;
     struct cluster c = { .clock = 10, .value_version = 10 };
-    struct http_numbers numbers = { 0 };
+    struct net_once_ids numbers = { 0 };
     struct http_moment now = { &numbers, .is_awaited = true };
     struct client clients[CLIENTS] = { 0 };
     struct buf late[LATE_MAX] = { 0 }, message = { 0 }, response = { 0 };
@@ -176,6 +176,40 @@ TEST(requests_with_one_key_have_one_effect_and_one_result)
     for (uint64_t seed = 1; seed <= 3000; seed++)
         answered += race(seed) > 1;
     CHECK(answered > 1000); /* in the others the region has forgotten a number in doubt */
+}
+
+/* Answers the next message of a call with CALL_WAITS. Returns the step, and in `place` what the message had. */
+static enum http_step answer_call(struct client *k, const struct http_moment *now, bool is_in_line,
+                                  uint64_t *place)
+{
+    struct arena arena = { 0 };
+    struct buf message = { 0 }, response = { 0 };
+    CHECK_EQ(http_steps_message(&k->steps, now, &message), NET_CALL);
+    *place = PB_DECODE(CallRequest, buf_bytes(&message), &arena, NULL)->place;
+    PB_ENCODE(&response, PB(CallResponse, .status = PB(Status, .code = ERR_CALL_WAITS),
+                            .is_in_line = is_in_line, .place = 33));
+    enum http_step step = http_steps_answer(&k->steps, now, buf_bytes(&response));
+    arena_free(&arena);
+    buf_free(&message);
+    buf_free(&response);
+    return step;
+}
+
+TEST(call_without_a_wait_stays_in_line_until_its_time_is_over_but_not_in_a_wait)
+{
+    for (int has_run = 0; has_run < 2; has_run++) {
+        struct http_moment now = { .may_retry = true, .is_awaited = true };
+        struct client k = { .data = { .op = DATA_CALL, .method = NET_CALL },
+                            .steps.data = &k.data };
+        uint64_t place;
+        http_steps_begin(&k.steps, &now);
+        CHECK_EQ(answer_call(&k, &now, /* is_in_line */ true, &place), HTTP_STEP_RETRY);
+        now.may_retry = has_run;
+        CHECK_EQ(answer_call(&k, &now, /* is_in_line */ !has_run, &place), HTTP_STEP_DONE);
+        CHECK_EQ(place, 33);
+        CHECK_EQ(net_status_of(buf_bytes(&k.steps.response)).code, ERR_CALL_WAITS);
+        client_free(&k);
+    }
 }
 
 TEST_MAIN()

@@ -2,7 +2,6 @@
 
 #include "base/must.h"
 #include "base/pb.h"
-#include "fields/kvrpc.h"
 #include "fields/txnpb.h"
 #include "group.h"
 #include "node_int.h"
@@ -12,10 +11,16 @@
 
 enum {
     WINDOW = 200,
+    RENEWALS_MAX =
+        2, /* of the timeout, so that a long call also ends if another region stays away */
     /* of the length of the arguments, which is padded because it is known last */
     LENGTH_BYTES = REDIS_CALL_HEAD_BYTES - 1,
 };
 #define PAUSE_MAX_NS (200 * MS)
+/* The deadline of an attempt. It fails much earlier without a leader, because each of its steps has a short one. */
+#define ATTEMPT_NS (600 * SECOND)
+#define RAN_NS     (10 * SECOND) /* an attempt that has lasted longer was running, or in line */
+#define WATCH_NS   (1 * SECOND)
 
 void redis_caller_init(struct redis_caller *caller, struct node *n,
                        struct node_procedures *procedures)
@@ -56,11 +61,9 @@ static void take_number(struct redis_call *c)
         i++;
     if (caller->random == 0)
         caller->random = env_random_u64(n->env) >> 1 | 1;
-    caller->last_seq = (stamp > caller->last_seq ? stamp : caller->last_seq) + 1;
+    net_once_number(&c->once, caller->random + i, &caller->last_seq, stamp);
     c->number.id = &caller->ids[i];
     c->number.index = c->number.id->calls++;
-    c->number.client = caller->random + i;
-    c->number.seq = caller->last_seq;
     list_push_back(&c->number.id->pending, &c->number.link);
 }
 
@@ -71,15 +74,10 @@ static void drop_number(struct redis_call *c)
     c->number.id = NULL;
 }
 
-static void put_context(struct redis_call *c)
+static uint64_t lowest_pending(const struct redis_call *c)
 {
-    const struct redis_call *oldest = oldest_of(c->number.id);
-    uint64_t answered = oldest->number.client == c->number.client ? oldest->number.seq : 0;
-    uint8_t context[3 * 9], *at = context;
-    pb_put_fixed64(&at, PB_CONTEXT_CLIENT_ID, c->number.client);
-    pb_put_fixed64(&at, PB_CONTEXT_SEQ, c->number.seq);
-    pb_put_fixed64(&at, PB_CONTEXT_ANSWERED, answered);
-    pb_append_item(&c->body, PB_CALL_REQUEST_CONTEXT, bytes_from(context, (size_t)(at - context)));
+    const struct net_once *oldest = c->number.id != NULL ? &oldest_of(c->number.id)->once : NULL;
+    return oldest != NULL && oldest->client == c->once.client ? oldest->seq : 0;
 }
 
 /* ---- Responses ---- */
@@ -102,17 +100,22 @@ static void attempt_after(struct redis_call *c, uint64_t pause_ns)
 
 static void try_again(struct redis_call *c, const struct net_status *status, bool knows_where)
 {
+    uint64_t now = env_now(c->caller->node->env);
     uint64_t pause_ns = leader_call_pause_ns(c->attempts / 2, PAUSE_MAX_NS);
     pause_ns = knows_where && c->attempts < 3       ? 0
                : status->backoff_ms * MS > pause_ns ? status->backoff_ms * MS
                                                     : pause_ns;
     c->attempts++;
     c->leader = status->leader_store;
-    if (!c->is_in_doubt)
+    net_once_drop_number(&c->once); /* or it would stop its id during the pause */
+    bool is_in_doubt = net_once_is_in_doubt(&c->once);
+    if (!is_in_doubt)
         drop_number(c);
-    if (c->is_abandoned || env_now(c->caller->node->env) + pause_ns >= c->deadline)
-        end(c, c->is_in_doubt ? ERR_UNDETERMINED : ERR_UNAVAILABLE, status->message);
-    else if (c->tries_once && !c->is_in_doubt)
+    if (now - c->sent > RAN_NS && c->renewals++ < RENEWALS_MAX)
+        c->deadline = now + c->caller->node->config.redis.timeout_ms * MS;
+    if (c->is_abandoned || now + pause_ns >= c->deadline)
+        end(c, is_in_doubt ? ERR_UNDETERMINED : ERR_UNAVAILABLE, status->message);
+    else if (c->tries_once && !is_in_doubt)
         end(c, ERR_ABORTED, status->message);
     else
         attempt_after(c, pause_ns);
@@ -130,39 +133,28 @@ static void handle_response(struct redis_call *c, const struct net_status *statu
                             struct bytes response)
 {
     struct redis_caller *caller = c->caller;
-    struct bytes result = BYTES(""), home = BYTES("");
-    uint64_t stamp = 0;
-    err_t rc = status->code;
-    for (struct pb_field f; pb_next(&response, &f);) {
-        stamp = f.number == PB_CALL_RESPONSE_HLC ? f.value : stamp;
-        result = f.number == PB_CALL_RESPONSE_RESULT ? f.bytes : result;
-        home = f.number == PB_CALL_RESPONSE_HOME ? f.bytes : home;
-        c->place = f.number == PB_CALL_RESPONSE_PLACE ? f.value : c->place;
-    }
-    caller->last_seq = stamp > caller->last_seq ? stamp : caller->last_seq;
-    /* Only a result that the region has recorded has a stamp. Any other says nothing about earlier attempts. */
-    if (c->writes && rc == ERR_UNDETERMINED)
-        c->is_in_doubt = c->home_is_final = true;
-    else if (stamp != 0 && rc != ERR_SESSION_EXPIRED)
-        c->is_in_doubt = false;
-
-    if (rc == ERR_RESULT_LOST || (c->is_in_doubt && rc == ERR_SESSION_EXPIRED)) {
-        end(c, c->writes ? ERR_UNDETERMINED : ERR_TOO_LARGE, status->message);
-    } else if (c->is_in_doubt || leader_call_may_repeat(rc) || rc == ERR_SESSION_EXPIRED) {
-        try_again(c, status, status->leader_store != 0 || rc == ERR_SESSION_EXPIRED);
-    } else if (rc == ERR_HLC_REFUSED) {
+    const struct net_once_response r = net_once_read_call(status->code, response);
+    enum net_once_next next = net_once_take(&c->once, &r);
+    bool is_in_doubt = net_once_is_in_doubt(&c->once);
+    err_t rc = r.code;
+    caller->last_seq = r.stamp > caller->last_seq ? r.stamp : caller->last_seq;
+    if (rc == ERR_HLC_REFUSED && !is_in_doubt)
         caller->random = caller->last_seq = 0; /* lower numbers need other ids */
-        try_again(c, status, /* knows_where */ false);
-    } else if (rc == ERR_CALL_ELSEWHERE) {
+    if (next == NET_ONCE_GO_HOME) {
         buf_clear(&c->home);
-        must_append(&c->home, home);
-        c->home_is_final = true;
-        try_again(c, status, /* knows_where */ true);
-    } else if (rc == ERR_CALL_WAITS || rc == ERR_CANCELLED) {
-        end_round(c, status);
-    } else {
-        end(c, rc, rc == ERR_OK ? result : status->message);
+        must_append(&c->home, r.home);
     }
+    /* The protocol of Redis cannot say that a command was done without its reply. For the same reason a doubt costs the
+     * connection, so it is worth repeats whatever the response. */
+    if (rc == ERR_RESULT_LOST || (is_in_doubt && rc == ERR_SESSION_EXPIRED))
+        end(c, c->writes ? ERR_UNDETERMINED : ERR_TOO_LARGE, status->message);
+    else if (!is_in_doubt && (rc == ERR_CALL_WAITS || rc == ERR_CANCELLED))
+        end_round(c, status);
+    else if (next == NET_ONCE_END)
+        end(c, rc, rc == ERR_OK ? r.result : status->message);
+    else
+        try_again(c, status,
+                  status->leader_store != 0 || next == NET_ONCE_RENEW || next == NET_ONCE_GO_HOME);
 }
 
 static void local_done(const struct node_call *call, struct buf *response)
@@ -175,7 +167,9 @@ static void local_done(const struct node_call *call, struct buf *response)
 static void remote_done(struct leader_call *call, const struct net_status *status,
                         struct bytes response)
 {
-    handle_response(container_of(call, struct redis_call, remote), status, response);
+    struct redis_call *c = container_of(call, struct redis_call, remote);
+    env_timer_stop(c->caller->node->env, &c->pause);
+    handle_response(c, status, response);
 }
 
 /* ---- Attempts ---- */
@@ -203,33 +197,43 @@ static uint64_t leader_of(const struct redis_call *c)
     return redis_call_route(c, &route) ? route.leader_store : c->caller->node->node_id;
 }
 
+/* A silent store ends the attempt by itself. This is for one that still answers pings, but no longer leads. */
+static void watch_leader(struct env_timer *pause)
+{
+    struct redis_call *c = container_of(pause, struct redis_call, pause);
+    if (leader_of(c) == c->leader)
+        env_timer_start(c->caller->node->env, pause, WATCH_NS);
+    else
+        leader_call_cancel(&c->remote);
+}
+
 static void attempt(struct env_timer *pause)
 {
     struct redis_call *c = container_of(pause, struct redis_call, pause);
     struct node *n = c->caller->node;
-    uint64_t store = c->leader != 0 ? c->leader : leader_of(c), now = env_now(n->env);
-    uint64_t waited_ms = (now - c->began) / MS;
+    uint64_t store = c->leader = c->leader != 0 ? c->leader : leader_of(c);
+    uint64_t now = c->sent = env_now(n->env), waited_ms = (now - c->began) / MS;
+    uint8_t fields[NET_ONCE_CONTEXT_BYTES + NET_ONCE_CALL_BYTES], *at = fields;
     c->body.len = c->arguments_end;
-    if (c->writes && c->number.id == NULL)
+    if (net_once_needs_number(&c->once))
         take_number(c);
-    if (c->writes)
-        put_context(c);
+    net_once_put_context(&c->once, lowest_pending(c), &at);
+    net_once_put_call(&c->once, waited_ms > c->wait_ms ? 0 : c->wait_ms - (uint32_t)waited_ms, &at);
+    must_append(&c->body, bytes_from(fields, (size_t)(at - fields)));
     pb_append_u64(&c->body, PB_CALL_REQUEST_NAMESPACE_ID, c->ns);
     pb_append_bytes(&c->body, PB_CALL_REQUEST_KEY, buf_bytes(&c->home));
     pb_append_bytes(&c->body, PB_CALL_REQUEST_PROCEDURE, BYTES(SCRIPT_APP_REDIS));
-    pb_append_u64(&c->body, PB_CALL_REQUEST_HOME_IS_FINAL, c->home_is_final);
-    pb_append_u64(&c->body, PB_CALL_REQUEST_WAIT_MS,
-                  c->is_in_doubt || waited_ms > c->wait_ms ? 0 : c->wait_ms - waited_ms);
     pb_append_bytes(&c->body, PB_CALL_REQUEST_USER, BYTES(c->user));
-    pb_append_u64(&c->body, PB_CALL_REQUEST_PLACE, c->place);
-    pb_append_u64(&c->body, PB_CALL_REQUEST_IS_REPEAT, c->is_in_doubt);
     if (store != n->node_id) {
         c->state = REDIS_CALL_REMOTE;
         c->remote.done = remote_done;
         c->remote.peer = (struct net_peer_call){ .method = NET_CALL,
                                                  .body = buf_bytes(&c->body),
-                                                 .deadline = c->deadline,
+                                                 .deadline = now + ATTEMPT_NS,
                                                  .impatient = true };
+        c->pause.fire = watch_leader;
+        env_timer_start(n->env, &c->pause,
+                        c->deadline > now + WATCH_NS ? c->deadline - now : WATCH_NS);
         leader_call_start(n->peers, store, &c->remote);
         return;
     }
@@ -237,7 +241,7 @@ static void attempt(struct env_timer *pause)
     c->request = (struct net_request){ .method = NET_CALL,
                                        .caller = &c->caller->as_node,
                                        .body = buf_bytes(&c->body),
-                                       .deadline = c->deadline };
+                                       .deadline = now + ATTEMPT_NS };
     struct node_call call = { .served = node_calls_find(&n->calls, NET_CALL),
                               .request = &c->request,
                               .reply = local_done,
@@ -272,8 +276,10 @@ void redis_call_start_at(struct redis_caller *caller, struct redis_call *c, uint
     c->arguments_end = c->body.len;
     c->began = began;
     c->deadline = c->began + ((uint64_t)c->wait_ms + caller->node->config.redis.timeout_ms) * MS;
-    c->pause_ns = c->leader = c->attempts = 0;
-    c->home_is_final = c->is_in_doubt = false;
+    c->pause_ns = c->leader = c->attempts = c->renewals = 0;
+    c->once = (struct net_once){ .kind = c->writes ? NET_ONCE_EXACTLY : NET_ONCE_AT_LEAST,
+                                 .home = NET_ONCE_GUESSED,
+                                 .place = c->once.place };
     if (pause_ns > 0)
         attempt_after(c, pause_ns);
     else

@@ -1,8 +1,6 @@
-/* Makes a call of the procedure `.redis`, wherever its home is led, and repeats it until its outcome is known.
+/* Makes a call of the procedure `.redis`, wherever its home is led, and repeats it as net/once.h says.
  *
- *   start --> attempt, with a new number --a result--------------------------------------------> done
- *              ^  |  '--no response--> in doubt: attempts with that number and home --recorded--^
- *              '--' not done                            '--time is over, or forgotten--> done, with UNDETERMINED
+ * redis.timeout_ms limits the time without a leader. A call that is in line at its leader, or runs there, has longer.
  *
  * A region remembers the last 256 results of a client id, and writes a row for each id in each entry. So the calls of a
  * node share as few ids as possible, and an id gets no further call while one that is WINDOW calls older has no
@@ -12,6 +10,7 @@
 #include "base/list.h"
 #include "calls.h"
 #include "leader_call.h"
+#include "net/once.h"
 
 enum { REDIS_CLIENT_IDS = 128, REDIS_CALL_HEAD_BYTES = 5 /* of `body`, before the arguments */ };
 
@@ -42,24 +41,25 @@ struct redis_call {
     bool tries_once; /* an attempt that was not done ends it, with ERR_ABORTED */
     struct buf home;
     const char *user;
-    uint64_t place; /* in the line of waiters; 0: none yet */
+    struct net_once once; /* only its `place` lasts until the next start */
     /* Called once for each start, perhaps inside it. It may start the call again, or free it. `result` is borrowed:
      * with ERR_OK the results of the procedure, else a message. ERR_UNDETERMINED: the call may have been done. After
-     * other errors it was not; ERR_UNAVAILABLE: its time is over; ERR_CALL_WAITS: `wait_ms` have passed. */
+     * other errors it was not; ERR_UNAVAILABLE: its time is over; ERR_CALL_WAITS: `wait_ms` have passed, or it
+     * is still in line. */
     void (*done)(struct redis_call *call, err_t rc, struct bytes result);
 
     struct redis_caller *caller;
     struct buf body; /* a CallRequest: the arguments, then what each attempt sets */
     size_t arguments_end;
-    uint64_t began, deadline; /* env_now() */
-    uint64_t pause_ns;        /* before the first attempt of the next start */
-    uint64_t leader;          /* the store that a refusal has named; 0: none */
-    unsigned attempts;
-    bool home_is_final, is_in_doubt, is_abandoned;
+    uint64_t began, deadline, sent; /* env_now() */
+    uint64_t pause_ns;              /* before the first attempt of the next start */
+    uint64_t leader; /* the store of the attempt, then the one that its refusal names; 0: none */
+    unsigned attempts, renewals;
+    bool is_abandoned;
     struct {
         struct list link;
         struct redis_client_id *id;
-        uint64_t index, client, seq;
+        uint64_t index;
     } number;
     enum {
         REDIS_CALL_IDLE,
@@ -73,7 +73,7 @@ struct redis_call {
         struct redis_group *group; /* NULL: it is only gathered */
         size_t command_bytes;
     } member;
-    struct env_timer pause;
+    struct env_timer pause; /* while it is REMOTE, for watch_leader() */
     struct net_request request;
     struct procedure_call *local;
     struct leader_call remote;

@@ -66,11 +66,13 @@ static void group_done(struct redis_call *call, err_t rc, struct bytes result)
     struct redis_group *g = container_of(call, struct redis_group, call);
     struct msgpack_token list, replies = { 0 }, done = { 0 }, more = { 0 };
     struct buf results = { 0 };
+    uint64_t timeout_ns = call->caller->node->config.redis.timeout_ms * MS;
     if (rc == ERR_OK && msgpack_next(&result, &list) && msgpack_next(&result, &replies) &&
         msgpack_next(&result, &done))
         (void)!msgpack_next(&(struct bytes){ result.data, result.len }, &more);
     for (uint64_t i = 0; !list_empty(&g->members); i++) {
         struct redis_call *c = take_out(member_at(g->members.next));
+        c->once.place = rc == ERR_CALL_WAITS ? call->once.place : 0;
         if (i < done.u64)
             answer(c, resp_take_reply(&replies.bytes), BYTES(""), &results);
         else if (i == done.u64 && more.kind == MSGPACK_MAP) /* it has begun, and goes on in steps */
@@ -79,8 +81,10 @@ static void group_done(struct redis_call *call, err_t rc, struct bytes result)
             c->done(c, rc, result);
         else if (c->is_abandoned)
             c->done(c, ERR_UNAVAILABLE, BYTES(""));
+        else if (rc == ERR_CALL_WAITS)
+            redis_call_start(c->caller, c);
         else
-            redis_call_start_at(c->caller, c, call->began);
+            redis_call_start_at(c->caller, c, call->deadline - timeout_ns);
     }
     buf_free(&results);
     buf_free(&call->body);
@@ -170,7 +174,7 @@ static void turn_ended(struct env_timer *timer)
 
 void redis_group_join(struct redis_caller *caller, struct redis_call *c, size_t command_bytes)
 {
-    if (c->body.len > MEMBER_BYTES_MAX) {
+    if (c->body.len > MEMBER_BYTES_MAX || c->once.place != 0) {
         redis_call_start(caller, c);
         return;
     }

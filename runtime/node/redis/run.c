@@ -77,7 +77,7 @@ static void finish(struct redis_conn *c, uint32_t count)
     c->owner->stats.commands += count;
     c->owner->stats.blocked -= c->progress.blocked_until != 0;
     c->session.skips -= c->session.skips > 0;
-    c->call.place = 0;
+    c->call.once.place = 0;
     buf_free(&c->progress.again);
     buf_free(&c->progress.outcome);
     c->progress = (struct redis_progress){ 0 };

@@ -1,0 +1,135 @@
+#include "net/once.h"
+
+#include <assert.h>
+
+#include "base/pb.h"
+#include "fields/kvrpc.h"
+#include "fields/txnpb.h"
+
+enum { SHARED_IDS = 16 }; /* a region remembers the last 256 results of each */
+
+static void set_state(struct net_once *o, enum net_once_state next)
+{
+    static const unsigned allowed_next[] = {
+        [NET_ONCE_UNNUMBERED] = 1 << NET_ONCE_NUMBERED | 1 << NET_ONCE_ENDED,
+        [NET_ONCE_NUMBERED] = 1 << NET_ONCE_UNNUMBERED | 1 << NET_ONCE_IN_DOUBT,
+        [NET_ONCE_IN_DOUBT] = 1 << NET_ONCE_IN_DOUBT | 1 << NET_ONCE_NUMBERED,
+        [NET_ONCE_ENDED] = 0,
+    };
+    assert(allowed_next[o->state] & 1u << next);
+    o->state = next;
+    if (next == NET_ONCE_UNNUMBERED || next == NET_ONCE_ENDED)
+        o->seq = 0;
+    else
+        assert(o->kind == NET_ONCE_EXACTLY && o->client != 0 && o->seq != 0);
+}
+
+void net_once_number(struct net_once *o, uint64_t client, uint64_t *last, uint64_t stamp)
+{
+    assert(net_once_needs_number(o));
+    o->client = client;
+    o->seq = *last = (stamp > *last ? stamp : *last) + 1;
+    set_state(o, NET_ONCE_NUMBERED);
+}
+
+void net_once_draw(struct net_once *o, struct net_once_ids *ids, uint64_t stamp)
+{
+    net_once_number(o, (ids->random | SHARED_IDS) ^ (ids->count++ % SHARED_IDS), &ids->last, stamp);
+}
+
+void net_once_drop_number(struct net_once *o)
+{
+    if (o->state == NET_ONCE_NUMBERED)
+        set_state(o, NET_ONCE_UNNUMBERED);
+}
+
+bool net_once_drop_guess(struct net_once *o)
+{
+    if (o->home != NET_ONCE_GUESSED || net_once_is_in_doubt(o))
+        return false;
+    net_once_drop_number(o);
+    o->home = NET_ONCE_NO_HOME;
+    return true;
+}
+
+void net_once_doubt(struct net_once *o)
+{
+    if (o->home != NET_ONCE_NO_HOME)
+        set_state(o, NET_ONCE_IN_DOUBT);
+}
+
+void net_once_put_context(const struct net_once *o, uint64_t answered, uint8_t **at)
+{
+    assert(!net_once_needs_number(o) && o->state != NET_ONCE_ENDED && answered <= o->seq);
+    if (o->seq == 0)
+        return;
+    pb_put_head(at, PB_KEY_REQUEST_CONTEXT, answered != 0 ? 3 * 9 : 2 * 9);
+    pb_put_fixed64(at, PB_CONTEXT_CLIENT_ID, o->client);
+    pb_put_fixed64(at, PB_CONTEXT_SEQ, o->seq);
+    pb_put_fixed64(at, PB_CONTEXT_ANSWERED, answered);
+}
+
+void net_once_put_call(const struct net_once *o, uint32_t wait_ms, uint8_t **at)
+{
+    bool is_repeat = net_once_is_in_doubt(o);
+    pb_put_u64(at, PB_CALL_REQUEST_HOME_IS_FINAL, is_repeat || o->home == NET_ONCE_FINAL);
+    pb_put_u64(at, PB_CALL_REQUEST_WAIT_MS, is_repeat && !o->waits_in_doubt ? 0 : wait_ms);
+    pb_put_u64(at, PB_CALL_REQUEST_PLACE, o->place);
+    pb_put_u64(at, PB_CALL_REQUEST_IS_REPEAT, is_repeat);
+}
+
+struct net_once_response net_once_read_call(err_t code, struct bytes call_response)
+{
+    struct net_once_response r = { .code = code, .home = BYTES(""), .result = BYTES("") };
+    for (struct pb_field f; pb_next(&call_response, &f);) {
+        if (f.type == PB_BYTES) {
+            r.result = f.number == PB_CALL_RESPONSE_RESULT ? f.bytes : r.result;
+            r.home = f.number == PB_CALL_RESPONSE_HOME ? f.bytes : r.home;
+        } else {
+            r.stamp = f.number == PB_CALL_RESPONSE_HLC ? f.value : r.stamp;
+            r.place = f.number == PB_CALL_RESPONSE_PLACE ? f.value : r.place;
+            r.is_in_line = f.number == PB_CALL_RESPONSE_IS_IN_LINE ? f.value != 0 : r.is_in_line;
+        }
+    }
+    return r;
+}
+
+static bool is_temporary(err_t rc)
+{
+    return rc == ERR_NOT_LEADER || rc == ERR_EPOCH_NOT_MATCH || rc == ERR_REGION_NOT_FOUND ||
+           rc == ERR_SERVER_IS_BUSY || rc == ERR_UNAVAILABLE || rc == ERR_WRITE_FENCED ||
+           rc == ERR_KEY_LOCKED || rc == ERR_DEADLINE_EXCEEDED || rc == ERR_HLC_REFUSED;
+}
+
+enum net_once_next net_once_take(struct net_once *o, const struct net_once_response *r)
+{
+    assert(!net_once_needs_number(o) && o->state != NET_ONCE_ENDED);
+    err_t rc = r->code;
+    o->place = r->place != 0 ? r->place : o->place;
+    if (rc == ERR_UNDETERMINED && o->kind != NET_ONCE_AT_MOST) {
+        if (o->kind == NET_ONCE_EXACTLY)
+            net_once_doubt(o);
+        return NET_ONCE_AGAIN;
+    }
+    /* With SESSION_EXPIRED not even the region knows. RESULT_LOST says that it was done, whoever sends it. */
+    bool is_recorded = (r->stamp != 0 && rc != ERR_SESSION_EXPIRED) || rc == ERR_RESULT_LOST;
+    if (net_once_is_in_doubt(o) && is_recorded)
+        set_state(o, NET_ONCE_NUMBERED);
+    if (is_recorded || !is_temporary(rc))
+        net_once_drop_number(o);
+    if (is_temporary(rc))
+        return NET_ONCE_AGAIN;
+    if (rc == ERR_CALL_WAITS)
+        return r->is_in_line ? NET_ONCE_IN_LINE : NET_ONCE_WAITS;
+    if (net_once_is_in_doubt(o))
+        return NET_ONCE_UNKNOWN;
+    if (rc == ERR_SESSION_EXPIRED)
+        return NET_ONCE_RENEW;
+    if (rc == ERR_CALL_ELSEWHERE && o->home != NET_ONCE_FINAL && r->home.len > 0 &&
+        r->home.len <= NET_ONCE_HOME_MAX) {
+        o->home = NET_ONCE_FINAL;
+        return NET_ONCE_GO_HOME;
+    }
+    set_state(o, NET_ONCE_ENDED);
+    return NET_ONCE_END;
+}

@@ -1,0 +1,254 @@
+/* The callers inside a node, Redis and the console, beside leaders that are slow, lost or cut off. */
+#include "sim_cluster/cluster.h"
+
+#include "base/must.h"
+#include "base/pb.h"
+#include "base/test.h"
+#include "command.h"
+#include "region/region.h"
+#include "sim_cluster/replicas.h"
+
+#include "testing/namespace_fixture.inc"
+
+enum { STORES = 3, TIMEOUT_S = 12 };
+
+static struct sim_cluster *cluster;
+static unsigned leader, other;
+
+static void find_leader(void)
+{
+    struct region_info info;
+    leader = leader_of(cluster, bytes_from("\0\0\0\2c\0\0", 7), &info);
+    other = (leader + 1) % STORES;
+    CHECK(leader != NO_NODE);
+}
+
+static void start(const char *mode)
+{
+    cluster = sim_cluster_new(
+        &(struct sim_cluster_config){ .seed = 1, .nodes = STORES, .clients = 1, .redis = true });
+    for (unsigned i = 0; i < STORES; i++) {
+        strcpy(sim_cluster_node_config(cluster, i)->redis.databases, "tested");
+        sim_cluster_node_config(cluster, i)->redis.timeout_ms = TIMEOUT_S * 1000;
+    }
+    start_nodes(cluster, mode);
+    sim_cluster_run(cluster, 3 * SECOND);
+    find_leader();
+}
+
+static void cut_off(unsigned node)
+{
+    for (unsigned i = 0; i < STORES; i++) {
+        if (i == node)
+            continue;
+        sim_cluster_cut_link(cluster, node, i);
+        sim_cluster_cut_link(cluster, i, node);
+    }
+}
+
+/* Its calls seem to run for so long. */
+static void stall_workers(unsigned node, uint64_t ns)
+{
+    sim_world_stall_lane(sim_cluster_world(cluster, node), ENV_LANE_READ, ns);
+}
+
+/* ---- Redis ---- */
+
+static struct connection {
+    struct env_connect connect;
+    struct env_stream *stream;
+    struct env_write write;
+    char reply[256];
+    size_t len;
+    bool has_ended;
+} connection;
+
+static struct env_room give_room(void *user, size_t suggested)
+{
+    (void)user, (void)suggested;
+    return (struct env_room){ (uint8_t *)connection.reply + connection.len,
+                              sizeof connection.reply - 1 - connection.len };
+}
+
+static void was_read(void *user, size_t len, err_t rc)
+{
+    (void)user;
+    connection.len += len;
+    connection.has_ended = rc != ERR_OK || len == 0 || strchr(connection.reply, '\n') != NULL;
+}
+
+static void closed(void *user)
+{
+    (void)user;
+}
+
+static void written(struct env_write *write, err_t rc)
+{
+    (void)write;
+    CHECK_EQ(rc, ERR_OK);
+}
+
+static void connected(struct env_connect *connect, err_t rc, struct env_stream *stream)
+{
+    static const struct env_stream_ops ops = { give_room, was_read, closed };
+    const struct bytes command = BYTES("INCR c\r\n");
+    (void)connect;
+    CHECK_EQ(rc, ERR_OK);
+    env_stream_start(connection.stream = stream, &ops, NULL);
+    env_stream_write(stream, &command, 1, &connection.write);
+}
+
+static void begin_incr(unsigned node)
+{
+    connection = (struct connection){ .connect.done = connected, .write.done = written };
+    must(env_connect(sim_cluster_client_env(cluster, 0),
+                     sim_cluster_node_config(cluster, node)->redis.address, &connection.connect,
+                     NULL));
+}
+
+/* Returns the reply; "": the connection was closed without one. */
+static const char *end_incr(unsigned within_s)
+{
+    for (unsigned i = 0; i < 10 * within_s && !connection.has_ended; i++)
+        sim_cluster_run(cluster, 100 * MS);
+    CHECK(connection.has_ended);
+    env_stream_close(connection.stream);
+    sim_cluster_run(cluster, 100 * MS);
+    return connection.reply;
+}
+
+static void start_redis(void)
+{
+    start("redis:30");
+    begin_incr(leader);
+    CHECK_STR(end_incr(5), ":1\r\n");
+}
+
+TEST(redis_command_may_run_for_longer_than_the_timeout)
+{
+    start_redis();
+    for (int is_remote = 0; is_remote < 2; is_remote++) {
+        stall_workers(leader, 3 * TIMEOUT_S * SECOND);
+        begin_incr(is_remote ? other : leader);
+        sim_cluster_run(cluster, 2 * TIMEOUT_S * SECOND);
+        CHECK(!connection.has_ended);
+        CHECK_STR(end_incr(2 * TIMEOUT_S), is_remote ? ":3\r\n" : ":2\r\n");
+    }
+    sim_cluster_free(cluster);
+}
+
+TEST(redis_command_outlives_a_leader_at_which_it_has_run_for_long)
+{
+    for (int crashes = 0; crashes < 2; crashes++) {
+        struct region_info info;
+        start_redis();
+        stall_workers(leader, 300 * SECOND);
+        begin_incr(other);
+        sim_cluster_run(cluster, 2 * TIMEOUT_S * SECOND);
+        CHECK_EQ(leader_of(cluster, bytes_from("\0\0\0\2c\0\0", 7), &info), leader);
+        sim_cluster_keep_down(cluster, leader);
+        if (crashes)
+            sim_cluster_crash(cluster, leader, SIM_CRASH_KILL, SECOND);
+        else /* it answers pings, but not the call */
+            CHECK_EQ(region_transfer(node_regions(sim_cluster_node(cluster, leader)), info.id,
+                                     info.leader_store % STORES + 1, NULL),
+                     ERR_OK);
+        CHECK_STR(end_incr(TIMEOUT_S), ":2\r\n");
+        sim_cluster_free(cluster);
+    }
+}
+
+TEST(redis_command_ends_in_time_on_a_node_that_is_cut_off)
+{
+    for (int leads = 0; leads < 2; leads++) {
+        start_redis();
+        cut_off(leads ? leader : other);
+        begin_incr(leads ? leader : other);
+        const char *reply = end_incr(TIMEOUT_S + 1);
+        CHECK(reply[0] == '\0' || strncmp(reply, "-TRYAGAIN", 9) == 0);
+        sim_cluster_free(cluster);
+    }
+}
+
+/* ---- The console ---- */
+
+static struct sim_command *begin_command(unsigned node, const char *name, struct value *arguments)
+{
+    value_set_text(arguments, "namespace", "tested");
+    return sim_command_start(cluster, node, name, arguments);
+}
+
+/* Returns the first result of a call, or minus the code of an error. */
+static int end_command(struct sim_command *command)
+{
+    while (!sim_command_has_ended(command))
+        sim_cluster_run(cluster, 10 * MS);
+    const struct value *values =
+        command->result != NULL ? value_get(command->result, "values") : NULL;
+    int ret = values != NULL ? (int)values->items[0].number : -(int)command->rc;
+    sim_command_free(command);
+    return ret;
+}
+
+static struct sim_command *begin_count(unsigned node)
+{
+    struct value *arguments = value_new(VALUE_MAP);
+    value_set_text(arguments, "procedure", "count");
+    return begin_command(node, "txn.call", arguments);
+}
+
+/* Begins the second call. The leader does it, but its response does not arrive. */
+static struct sim_command *lose_response(void)
+{
+    start("txn:30");
+    struct value *arguments = value_new(VALUE_MAP), *files = value_set(arguments, "files"), *file;
+    value_put_list(files);
+    value_put_map(file = value_add(files));
+    value_set_text(file, "name", "procedures/count.lua");
+    value_set_text(file, "text", "return function(tx) return tx:add('c', 1) end");
+    CHECK_EQ(end_command(begin_command(0, "app.push", arguments)), ERR_OK);
+    sim_cluster_run(cluster, 2 * SECOND);
+    CHECK_EQ(end_command(begin_count(other)), 1);
+    stall_workers(leader, 200 * MS);
+    struct sim_command *command = begin_count(other);
+    sim_cluster_run(cluster, 100 * MS);
+    sim_cluster_cut_link(cluster, leader, other);
+    sim_cluster_run(cluster, 300 * MS);
+    CHECK_EQ(end_command(begin_count(leader)), 3);
+    CHECK(!sim_command_has_ended(command));
+    return command;
+}
+
+TEST(call_of_the_console_gets_the_result_that_was_lost)
+{
+    struct sim_command *command = lose_response();
+    sim_cluster_keep_down(cluster, leader);
+    sim_cluster_crash(cluster, leader, SIM_CRASH_KILL, SECOND);
+    CHECK_EQ(end_command(command), 2);
+    CHECK_EQ(end_command(begin_count(other)), 4);
+    sim_cluster_free(cluster);
+}
+
+TEST(call_of_the_console_that_stays_in_doubt_says_so)
+{
+    struct sim_command *command = lose_response();
+    cut_off(other);
+    while (!sim_command_has_ended(command))
+        sim_cluster_run(cluster, 10 * MS);
+    CHECK_CONTAINS(command->error, "the call may have been done");
+    CHECK_EQ(end_command(command), -ERR_UNDETERMINED);
+    sim_cluster_free(cluster);
+}
+
+TEST(call_of_the_console_ends_with_its_node)
+{
+    struct sim_command *command = lose_response();
+    cut_off(other);
+    sim_cluster_run(cluster, 4 * SECOND);
+    CHECK(!command->answered);
+    sim_cluster_free(cluster);
+    CHECK(command->answered);
+    sim_command_free(command);
+}
+
+TEST_MAIN()
