@@ -852,14 +852,12 @@ static err_t apply_new(struct apply *apply, uint64_t region, struct command_with
     err_t rc = c->command.continues ? apply_recall(apply, region, c, e) : ERR_OK;
     if (rc != ERR_OK || (!c->is_new && c->result.rc != ERR_SESSION_EXPIRED))
         return rc;
+    if (c->command.client_id != 0 && c->command.kind == COMMAND_TXN)
+        return apply_step_once(apply, region, c, hlc, e);
     rc = apply_command(apply, &c->command, hlc, &c->result, e);
-    bool is_final = c->result.rc != ERR_KEY_LOCKED && c->result.rc != ERR_ABORTED;
-    if (rc != ERR_OK || c->command.client_id == 0 || !is_final)
+    if (rc != ERR_OK || c->command.client_id == 0)
         return rc;
-    rc = sessions_record(apply->sessions, region, &c->command, &c->result, apply->batch, e);
-    if (rc == ERR_OK && c->command.kind == COMMAND_TXN)
-        rc = apply_step_record(apply, region, &c->command, hlc, e);
-    return rc;
+    return sessions_record(apply->sessions, region, &c->command, &c->result, apply->batch, e);
 }
 
 err_t apply_request(struct apply *apply, uint64_t region, struct command_with_result *commands,

@@ -100,9 +100,9 @@ err_t apply_step(struct apply *apply, const struct command *command, uint64_t hl
 /* Completes the recorded result of a repeated step. */
 err_t apply_step_recall(struct apply *apply, uint64_t region, struct command_with_result *c,
                         struct err *e);
-/* Records the bytes that a step has returned, if it has any. */
-err_t apply_step_record(struct apply *apply, uint64_t region, const struct command *command,
-                        uint64_t hlc, struct err *e);
+/* Applies a step that is a new exactly-once write, and records its result. */
+err_t apply_step_once(struct apply *apply, uint64_t region, struct command_with_result *c,
+                      uint64_t hlc, struct err *e);
 /* apply_request() for a request that begins with a TXN_CALL. */
 err_t apply_calls(struct apply *apply, uint64_t region, struct command_with_result *commands,
                   uint32_t count, uint64_t hlc, struct err *e);

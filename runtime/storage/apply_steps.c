@@ -5,6 +5,7 @@
 #include "apply_int.h"
 
 #include "base/codec.h"
+#include "base/hlc.h"
 #include "base/must.h"
 #include "results.h"
 #include "txn/batch.h"
@@ -147,7 +148,9 @@ err_t apply_step(struct apply *apply, const struct command *command, uint64_t hl
     return ERR_OK;
 }
 
-/* ---- Calls of procedures ---- */
+/* ---- The results of calls ---- */
+
+enum { SMALL_RESULT = 1024 }; /* bytes */
 
 /* Returns {0} for any other command. */
 static struct txn_step step_of(const struct command *command)
@@ -161,40 +164,125 @@ static struct txn_step step_of(const struct command *command)
 err_t apply_step_recall(struct apply *apply, uint64_t region, struct command_with_result *c,
                         struct err *e)
 {
-    struct bytes recorded;
+    const struct command *command = &c->command;
     c->result.committed =
-        txn_batch_is_committed(apply->steps, c->command.namespace_id, c->command.value);
-    add_value(apply, &c->command, &c->result);
-    err_t rc = sessions_recorded_bytes(apply->sessions, region, &c->command, &recorded, e);
-    if (rc != ERR_OK || recorded.len == 0 || c->result.has_value ||
-        c->result.rc == ERR_SESSION_EXPIRED)
-        return rc;
-    c->result.no_room = apply->conflict_bytes + recorded.len > CONFLICT_BYTES_MAX;
-    c->result.has_value = !c->result.no_room;
-    if (c->result.has_value) {
-        apply->conflict_bytes += recorded.len;
-        must_append(&c->result.value, recorded);
-    }
-    return ERR_OK;
+        txn_batch_is_committed(apply->steps, command->namespace_id, command->value);
+    add_value(apply, command, &c->result);
+    if (c->result.has_value || c->result.no_room || c->result.rc == ERR_SESSION_EXPIRED)
+        return ERR_OK;
+    err_t rc =
+        results_find(sessions_results(apply->sessions, region),
+                     sessions_pins(apply->sessions, region, command), command->client_id,
+                     command->seq, CONFLICT_BYTES_MAX - apply->conflict_bytes, &c->result, e);
+    apply->conflict_bytes += c->result.value.len;
+    return rc;
 }
 
-err_t apply_step_record(struct apply *apply, uint64_t region, const struct command *command,
-                        uint64_t hlc, struct err *e)
+static uint64_t kept_until(struct txn_keep keep, uint64_t hlc)
 {
-    struct bytes result = step_of(command).result;
-    if (result.len == 0)
-        return ERR_OK;
+    return keep.seconds != 0 ? hlc + hlc_pack((uint64_t)keep.seconds * 1000, 0) : 0;
+}
+
+static bool fits(const struct results *r, size_t bytes, uint64_t room)
+{
+    return r->weight + bytes <= room || r->count == 0;
+}
+
+/* True if the region can keep a result of `bytes`, after others of the same request. If room is short, it first deletes
+ * what the command acknowledges, and what is beyond its time.
+ *
+ * Small results get a quarter more room, so that they pass large ones. So does a client's oldest call, because the
+ * client cannot acknowledge later results before it. */
+static bool find_room(struct apply *apply, uint64_t region, const struct command *command,
+                      struct txn_keep keep, size_t bytes, size_t others, uint64_t hlc)
+{
+    struct results *r = sessions_results(apply->sessions, region);
+    uint64_t room = (uint64_t)keep.room_kib << 10;
+    if (keep.seconds == 0 || bytes == 0 || fits(r, others + bytes, room))
+        return true;
+    must(sessions_acknowledge(apply->sessions, region, command, /* adds */ false, apply->batch,
+                              NULL));
+    results_trim(r, 0, 0, hlc, apply->batch);
+    bool is_favoured =
+        bytes <= SMALL_RESULT || (command->seq == command->answered &&
+                                  sessions_pins(apply->sessions, region, command)->count > 0);
+    return fits(r, others + bytes, is_favoured ? room + room / 4 : room);
+}
+
+/* Adds a row with the step's result, with a part of it, or with the end of its parts. */
+static err_t record_step(struct apply *apply, uint64_t region, const struct command *command,
+                         const struct txn_step *step, uint64_t hlc, struct err *e)
+{
+    uint32_t total = step->keep.reply_bytes;
     buf_clear(&apply->value);
-    results_put(&apply->value, command->client_id, command->seq, result);
+    results_put_head(
+        &apply->value,
+        &(struct results_head){ .until = kept_until(step->keep, hlc),
+                                .attempt = total != 0 ? step->lock.attempt : 0,
+                                .offset = step->kind == TXN_REPLY ? (uint32_t)step->number : total,
+                                .total = total });
+    results_put(&apply->value, command->client_id, command->seq, step->result);
     return sessions_record_bytes(apply->sessions, region, hlc, buf_bytes(&apply->value),
                                  apply->batch, e);
 }
+
+static err_t apply_reply(struct apply *apply, uint64_t region, struct command_with_result *c,
+                         const struct txn_step *step, uint64_t hlc, struct err *e)
+{
+    const struct command *command = &c->command;
+    struct heap *pins = sessions_pins(apply->sessions, region, command);
+    size_t end = results_parts_end(pins, command->seq, step->lock.attempt);
+    c->result = (struct storage_result){ .rc = step->number > end ? ERR_ABORTED : ERR_OK };
+    if (step->number != end)
+        return ERR_OK;
+    if (end == 0) {
+        results_drop_parts(sessions_results(apply->sessions, region), pins, command->seq,
+                           apply->batch);
+        if (!find_room(apply, region, command, step->keep, step->keep.reply_bytes, 0, hlc)) {
+            c->result.rc = ERR_SERVER_IS_BUSY;
+            return ERR_OK;
+        }
+    }
+    err_t rc =
+        sessions_acknowledge(apply->sessions, region, command, /* adds */ true, apply->batch, e);
+    return rc == ERR_OK ? record_step(apply, region, command, step, hlc, e) : rc;
+}
+
+err_t apply_step_once(struct apply *apply, uint64_t region, struct command_with_result *c,
+                      uint64_t hlc, struct err *e)
+{
+    const struct command *command = &c->command;
+    struct txn_step step = step_of(command);
+    uint32_t total = step.keep.reply_bytes;
+    if (step.kind == TXN_REPLY)
+        return apply_reply(apply, region, c, &step, hlc, e);
+    if (total != 0 && results_parts_end(sessions_pins(apply->sessions, region, command),
+                                        command->seq, step.lock.attempt) != total) {
+        c->result = (struct storage_result){ .rc = ERR_ABORTED };
+        return ERR_OK;
+    }
+    if (step.result.len > 0 &&
+        !find_room(apply, region, command, step.keep, step.result.len, 0, hlc)) {
+        c->result = (struct storage_result){ .rc = ERR_SERVER_IS_BUSY };
+        return ERR_OK;
+    }
+    err_t rc = apply_step(apply, command, hlc, &c->result, e);
+    if (rc != ERR_OK || c->result.rc == ERR_KEY_LOCKED || c->result.rc == ERR_ABORTED)
+        return rc;
+    rc = sessions_record(apply->sessions, region, command, &c->result, apply->batch, e);
+    return rc == ERR_OK && (step.result.len > 0 || total != 0)
+               ? record_step(apply, region, command, &step, hlc, e)
+               : rc;
+}
+
+/* ---- Batches of calls ---- */
 
 /* A call whose result is to be recorded. */
 struct final_call {
     uint64_t client, seq;
     struct bytes result;
-    const struct command_with_result *c;
+    struct txn_keep keep;
+    struct command_with_result *c;
 };
 
 static int compare_calls(const void *left, const void *right)
@@ -213,18 +301,40 @@ static bool ascend(const struct final_call *calls, uint32_t count)
     return true;
 }
 
+/* Gives ERR_SERVER_IS_BUSY to the calls whose results find no room. False: there is such a call. */
+static bool find_room_for_calls(struct apply *apply, uint64_t region,
+                                const struct final_call *calls, uint32_t count, uint64_t hlc)
+{
+    size_t bytes = 0;
+    bool has_room = true;
+    for (const struct final_call *f = calls; f < calls + count; f++) {
+        if (find_room(apply, region, &f->c->command, f->keep, f->result.len, bytes, hlc)) {
+            bytes += f->result.len;
+        } else {
+            f->c->result.rc = ERR_SERVER_IS_BUSY;
+            has_room = false;
+        }
+    }
+    return has_room;
+}
+
 static err_t record_calls(struct apply *apply, uint64_t region, const struct final_call *calls,
                           uint32_t count, uint64_t hlc, struct err *e)
 {
+    struct txn_keep longest = { 0 };
     err_t rc = ERR_OK;
+    for (const struct final_call *f = calls; f < calls + count; f++)
+        longest = f->keep.seconds > longest.seconds ? f->keep : longest;
     buf_clear(&apply->value);
+    results_put_head(&apply->value, &(struct results_head){ .until = kept_until(longest, hlc) });
+    size_t head_len = apply->value.len;
     for (const struct final_call *f = calls; f < calls + count && rc == ERR_OK; f++) {
         rc = sessions_record(apply->sessions, region, &f->c->command, &f->c->result, apply->batch,
                              e);
         if (f->result.len > 0)
             results_put(&apply->value, f->client, f->seq, f->result);
     }
-    if (rc != ERR_OK || apply->value.len == 0)
+    if (rc != ERR_OK || apply->value.len == head_len)
         return rc;
     return sessions_record_bytes(apply->sessions, region, hlc, buf_bytes(&apply->value),
                                  apply->batch, e);
@@ -243,22 +353,27 @@ err_t apply_calls(struct apply *apply, uint64_t region, struct command_with_resu
         struct txn_step step = step_of(command);
         rc = apply_recall(apply, region, c, e);
         has_repeat = has_repeat || !c->is_new;
+        if (c->is_new)
+            c->result = (struct storage_result){ 0 };
         is_blocked = is_blocked || step.kind != TXN_CALL ||
                      txn_batch_is_blocked(apply->steps, command->namespace_id, command->value);
         if (command->client_id != 0 && step.outcome != ERR_ABORTED)
             finals[final_count++] =
-                (struct final_call){ command->client_id, command->seq, step.result, c };
+                (struct final_call){ command->client_id, command->seq, step.result, step.keep, c };
     }
     if (!ascend(finals, final_count)) {
         qsort(finals, final_count, sizeof *finals, compare_calls);
         is_blocked = is_blocked || !ascend(finals, final_count); /* a number has two results */
     }
     err_t refusal = has_repeat ? ERR_ABORTED : is_blocked ? ERR_KEY_LOCKED : ERR_OK;
+    if (rc == ERR_OK && refusal == ERR_OK &&
+        !find_room_for_calls(apply, region, finals, final_count, hlc))
+        refusal = ERR_ABORTED;
     for (struct command_with_result *c = commands; c < commands + count && rc == ERR_OK; c++) {
         if (refusal == ERR_OK)
             rc = apply_step(apply, &c->command, hlc, &c->result, e);
-        else if (c->is_new)
-            c->result = (struct storage_result){ .rc = refusal };
+        else if (c->is_new && c->result.rc == ERR_OK)
+            c->result.rc = refusal;
     }
     if (rc == ERR_OK && refusal == ERR_OK)
         rc = record_calls(apply, region, finals, final_count, hlc, e);

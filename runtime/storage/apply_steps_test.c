@@ -1,122 +1,11 @@
 /* Applies the steps of transactions to a store. */
 #include "testing/fixture.h"
 
-#include "base/hlc.h"
-#include "base/must.h"
 #include "base/prng.h"
 #include "storage/rows.h"
-#include "store_int.h"
 #include "txn/change.h"
-#include "txn/step.h"
 
-enum { REGION = 5, NS = 1, RETENTION_S = 1 };
-
-struct replica {
-    struct fixture fixture;
-    struct storage_apply *apply;
-    unsigned side;       /* entries are for the region REGION + `side` */
-    raft_index index[2]; /* by side */
-    uint64_t ms;         /* of the next entry's stamp */
-    uint64_t seq;        /* of the next command; 0: it is no exactly-once write */
-    struct buf entry, read;
-    bool with_meta; /* each batch also sets metadata of the region */
-};
-
-static struct replica replica_open(void)
-{
-    struct err e = { 0 };
-    struct replica r = { .fixture = fixture_new(1), .ms = 5000 };
-    r.fixture.config.without_raft = false;
-    r.fixture.config.engine_config.memtable_bytes = 64 << 20;
-    CHECK_OK(fixture_init(&r.fixture, &e), e);
-    CHECK_OK(fixture_open(&r.fixture, &e), e);
-    r.apply = storage_apply_new(r.fixture.store);
-    return r;
-}
-
-static void replica_close(struct replica *r)
-{
-    storage_apply_free(r->apply);
-    buf_free(&r->entry);
-    buf_free(&r->read);
-    fixture_free(&r->fixture);
-}
-
-static void apply_entries(struct replica *r, const struct buf *entries, uint32_t count)
-{
-    struct err e = { 0 };
-    storage_apply_reset(r->apply);
-    for (uint32_t i = 0, slot; i < count; i++) {
-        struct raft_ent ent = { .term = 1,
-                                .index = ++r->index[r->side],
-                                .len = (uint32_t)entries[i].len,
-                                .type = RAFT_ENT_NORMAL,
-                                .data = entries[i].data };
-        must(storage_apply_entry(r->apply, REGION + r->side, &ent, /* version */ 1, &slot));
-    }
-    if (r->with_meta)
-        must(storage_apply_meta(r->apply, REGION, BYTES("meta")));
-    CHECK_OK(storage_apply_run(r->fixture.store, r->apply, &e), e);
-}
-
-static void begin_entry(struct replica *r)
-{
-    storage_apply_reset(r->apply);
-    buf_clear(&r->entry);
-    must(storage_entry_begin(&r->entry, hlc_pack(r->ms++, 0), /* version */ 1));
-}
-
-static struct storage_result end_entry(struct replica *r, uint16_t count)
-{
-    storage_entry_end(&r->entry, count);
-    apply_entries(r, &r->entry, 1);
-    r->seq = 0;
-    return *storage_apply_result(r->apply, 0, 0, NULL);
-}
-
-/* `ops` end with one that has no key. */
-static err_t add_step(struct replica *r, struct txn_step step, const struct txn_op *ops)
-{
-    struct command c = { .namespace_id = NS, .client_id = r->seq != 0, .seq = r->seq };
-    struct buf encoded = { 0 }, body = { 0 };
-    for (; ops->key.len > 0; ops++)
-        txn_put_op(&encoded, ops);
-    step.ops = buf_bytes(&encoded);
-    step.retention_s = RETENTION_S;
-    err_t rc = command_make_txn(&c, &step, &body, NULL);
-    if (rc == ERR_OK)
-        fixture_add(&r->entry, &c);
-    buf_free(&encoded);
-    buf_free(&body);
-    return rc;
-}
-
-static struct storage_result run(struct replica *r, struct txn_step step, const struct txn_op *ops)
-{
-    begin_entry(r);
-    err_t rc = add_step(r, step, ops);
-    return rc == ERR_OK ? end_entry(r, 1) : (struct storage_result){ .rc = rc };
-}
-
-#define RUN(r, step, ...) run(r, step, (struct txn_op[]){ __VA_ARGS__, { .index = 0 } })
-#define COMMIT(r, ...)    RUN(r, (struct txn_step){ .kind = TXN_COMMIT }, __VA_ARGS__)
-#define SWEEP(r, ...)     RUN(r, (struct txn_step){ .kind = TXN_SWEEP }, __VA_ARGS__)
-#define KEY(k)            .key = BYTES(k)
-#define PUT(k, v)         KEY(k), .write = TXN_WRITE_PUT, .value = BYTES(v)
-#define ADD(k, n)         KEY(k), .write = TXN_WRITE_ADD, .delta = (n)
-#define DEADLINE_MS       6000
-#define VERSION           hlc_pack(DEADLINE_MS, 7)
-
-static struct txn_step step_of(enum txn_step_kind kind, uint64_t attempt)
-{
-    return (struct txn_step){
-        .kind = kind,
-        .lock = { attempt, hlc_pack(DEADLINE_MS, 0), kind == TXN_LOCK ? 0 : VERSION,
-                  .primary = BYTES("a") },
-        .keys = BYTES("\1a\1b"),
-        .number = attempt,
-    };
-}
+#include "testing/steps_fixture.inc"
 
 /* Applies raw or versioned writes as one request. */
 static struct storage_result plain(struct replica *r, const struct command *commands,
@@ -133,19 +22,6 @@ static struct storage_result plain(struct replica *r, const struct command *comm
     }
     buf_free(&body);
     return end_entry(r, count);
-}
-
-/* Also checks that the key has a side row exactly if it needs one. */
-static struct txn_row row_of(struct replica *r, const char *key)
-{
-    struct txn_row row = { 0 };
-    uint64_t version;
-    bool has_side = storage_get_raw(r->fixture.store, NS, BYTES(key), &r->read, NULL) == ERR_OK;
-    buf_clear(&r->read);
-    if (storage_get_cas(r->fixture.store, NS, BYTES(key), &version, &r->read, NULL) == ERR_OK)
-        CHECK(txn_row_decode(version, buf_bytes(&r->read), &row));
-    CHECK_EQ(has_side, txn_row_has_side(&row));
-    return row;
 }
 
 TEST(a_transaction_does_all_or_nothing)
@@ -467,197 +343,6 @@ TEST(values_expire_at_the_time_of_a_call_and_not_of_its_entry)
     replica_close(&r);
 }
 
-struct call {
-    uint64_t seq;
-    const char *result, *key;  /* NULL: a probe; it writes nothing */
-    uint64_t answered, client; /* the client's id is one more */
-};
-
-static void add_calls(struct replica *r, const struct call *calls, uint16_t count)
-{
-    struct buf ops = { 0 }, body = { 0 };
-    for (const struct call *call = calls; call < calls + count; call++) {
-        struct command c = { .namespace_id = NS,
-                             .client_id = call->client + 1,
-                             .seq = call->seq,
-                             .answered = call->answered };
-        buf_clear(&ops);
-        txn_put_op(&ops, call->key != NULL ? &(struct txn_op){ ADD(call->key, 1) }
-                                           : &(struct txn_op){ KEY("home") });
-        struct txn_step step = { .kind = TXN_CALL,
-                                 .retention_s = RETENTION_S,
-                                 .outcome = call->result != NULL ? ERR_OK : ERR_ABORTED,
-                                 .result = BYTES(call->result != NULL ? call->result : ""),
-                                 .ops = buf_bytes(&ops) };
-        must(command_make_txn(&c, &step, &body, NULL));
-        must((call == calls ? storage_entry_add : storage_entry_continue)(&r->entry, c.kind,
-                                                                          buf_bytes(&body)));
-    }
-    buf_free(&ops);
-    buf_free(&body);
-}
-
-/* Returns a letter for each code, and for a repeat "=" and its bytes. */
-static const char *run_calls(struct replica *r, const struct call *calls, uint16_t count)
-{
-    begin_entry(r);
-    add_calls(r, calls, count);
-    end_entry(r, count);
-    buf_clear(&r->read);
-    for (uint32_t i = 0; i < count; i++) {
-        const struct storage_result *result = storage_apply_result(r->apply, 0, i, NULL);
-        err_t rc = result->rc;
-        must_printf(&r->read, "%s%s",
-                    rc == ERR_OK                ? "O"
-                    : rc == ERR_ABORTED         ? "A"
-                    : rc == ERR_KEY_LOCKED      ? "L"
-                    : rc == ERR_SESSION_EXPIRED ? "E"
-                                                : "?",
-                    result->is_repeat ? "=" : "");
-        must_append(&r->read, buf_bytes(&result->value));
-    }
-    must_append(&r->read, bytes_from("", 1));
-    return (const char *)r->read.data;
-}
-
-#define CALLS(r, ...)                                                                              \
-    run_calls(r, (struct call[]){ __VA_ARGS__ },                                                   \
-              sizeof(struct call[]){ __VA_ARGS__ } / sizeof(struct call))
-
-static unsigned rows_of_results(struct replica *r)
-{
-    const struct engine_ops *ops = r->fixture.store->ops;
-    struct engine_iter *iter;
-    struct bytes key, value;
-    unsigned count = 0;
-    must(ops->scan(r->fixture.store->engine, ENGINE_SESSIONS, BYTES(""), (struct bytes){ 0 }, &iter,
-                   NULL));
-    while (ops->iter_next(iter, &key, &value))
-        count += key.len > SESSIONS_KEY;
-    must(ops->iter_error(iter, NULL));
-    ops->iter_close(iter);
-    return count;
-}
-
-TEST(a_batch_of_calls_is_applied_whole_or_not_at_all)
-{
-    struct replica r = replica_open();
-    CHECK_STR(CALLS(&r, { .seq = 5 }, { 6, "six", "a", .answered = 4 }, { 5, "five", .key = "a" },
-                    { .seq = 7 }),
-              "AOOA");
-    CHECK_STR(CALLS(&r, { 7, "x", .key = "a" }, { .seq = 5 }, { 6, "x", .key = "a" }),
-              "AO=fiveO=six");
-    CHECK_STR(CALLS(&r, { 7, "x", .key = "a" }, { 3, "x", .key = "a" }), "AE=");
-    CHECK_STR(CALLS(&r, { 7, "x", .key = "a" }, { 7, "y", .key = "a" }), "LL");
-    RUN(&r, step_of(TXN_LOCK, 1), { PUT("b", "1") });
-    CHECK_STR(CALLS(&r, { 7, "x", .key = "a" }, { 8, "x", .key = "b" }), "LL");
-    begin_entry(&r);
-    fixture_add(&r.entry, &(struct command){ .kind = COMMAND_ROW,
-                                             .namespace_id = NS,
-                                             KEY("c"),
-                                             .expected_version = 1,
-                                             .value = BYTES("damaged") });
-    end_entry(&r, 1);
-    CHECK_STR(CALLS(&r, { 7, "x", .key = "a" }, { 8, "x", .key = "c" }), "LL");
-    CHECK_STR(CALLS(&r, { 8, "x", .key = "c" }), "L");
-    CHECK_BYTES(row_of(&r, "a").value, BYTES("2"));
-    CHECK_STR(CALLS(&r, { 7, "seven", .key = "a" }, { 8, .result = "" }), "OO");
-    CHECK_STR(CALLS(&r, { .seq = 7 }, { .seq = 8 }), "O=sevenO=");
-    replica_close(&r);
-}
-
-TEST(a_thousand_calls_in_any_order_keep_their_results_until_they_are_answered)
-{
-    enum { COUNT = 1000 };
-    struct replica r = replica_open();
-    struct call calls[COUNT];
-    char texts[COUNT][8], want[16];
-    for (unsigned i = 0; i < COUNT; i++) {
-        calls[i] = (struct call){ COUNT - i * 7 % COUNT, texts[i], .key = "a" };
-        snprintf(texts[i], sizeof texts[i], "%u", (unsigned)calls[i].seq);
-    }
-    CHECK_EQ(strspn(run_calls(&r, calls, COUNT), "O"), COUNT);
-    for (unsigned i = 0; i < COUNT; i += 9) {
-        snprintf(want, sizeof want, "O=%s", texts[i]);
-        CHECK_STR(CALLS(&r, { .seq = calls[i].seq }), want);
-    }
-    CALLS(&r, { COUNT + 1, "", .answered = COUNT });
-    CHECK_EQ(rows_of_results(&r), 1);
-    CALLS(&r, { COUNT + 2, "", .answered = COUNT + 1 });
-    CHECK_EQ(rows_of_results(&r), 0);
-    replica_close(&r);
-}
-
-TEST(a_region_drops_its_oldest_results)
-{
-    struct replica r = replica_open();
-    char *large = memset(must_calloc(1, SESSIONS_RESULT_BYTES), 'v', SESSIONS_RESULT_BYTES - 30);
-    apply_set_sessions_max(r.fixture.store->apply, 1, 0);
-    for (uint64_t seq = 1; seq <= SESSIONS_RESULT_ROWS + 1; seq++)
-        CALLS(&r, { seq, .result = "r" });
-    CHECK_STR(CALLS(&r, { .seq = 1 }, { .seq = 2 }), "O=O=r");
-    CALLS(&r, { 9, .result = large });
-    CHECK_EQ(rows_of_results(&r), 1);
-    CHECK_STR(CALLS(&r, { .seq = 9 }) + 2, large);
-    free(large);
-    replica_close(&r);
-}
-
-TEST(a_repeat_gets_the_bytes_of_a_decision)
-{
-    struct replica r = replica_open();
-    struct txn_step step = step_of(TXN_DECIDE, 1);
-    RUN(&r, step_of(TXN_LOCK, 1), { PUT("a", "1") });
-    step.result = BYTES("first");
-    for (int times = 0; times < 2; times++, step.result = BYTES("second")) {
-        r.seq = 3;
-        struct storage_result result = RUN(&r, step, { KEY("a") });
-        CHECK_EQ(result.is_repeat, times == 1);
-        CHECK_BYTES(buf_bytes(&result.value), BYTES(times == 1 ? "first" : ""));
-    }
-    CHECK_STR(CALLS(&r, { 3, "third", .key = "a" }), "O=first");
-    replica_close(&r);
-}
-
-/* Applies the split of `right` from the replica's region, or its merge. */
-static void split_or_merge(struct replica *r, uint64_t right, bool merges)
-{
-    struct err e = { 0 };
-    struct raft_ent ent = { .term = 1, .index = ++r->index[r->side], .type = RAFT_ENT_NORMAL };
-    uint32_t slot;
-    storage_apply_reset(r->apply);
-    must(storage_apply_entry(r->apply, REGION + r->side, &ent, /* version */ 1, &slot));
-    (merges ? storage_apply_merge : storage_apply_split)(r->apply, right);
-    CHECK_OK(storage_apply_run(r->fixture.store, r->apply, &e), e);
-}
-
-TEST(results_follow_splits_merges_and_snapshots)
-{
-    struct replica r = replica_open(), copy = replica_open();
-    struct storage_range range = { .region = REGION, .start = BYTES("\1"), .end_unbounded = true };
-    struct storage_export *export;
-    struct buf chunk = { 0 };
-    bool has_ended;
-    CALLS(&r, { 1, .result = "both" });
-    split_or_merge(&r, REGION + 1, /* merges */ false);
-    CALLS(&r, { 2, .result = "left" });
-    r.side = 1;
-    r.ms--; /* the same stamp */
-    CALLS(&r, { 3, .result = "right" });
-    CHECK_STR(CALLS(&r, { .seq = 1 }, { .seq = 2 }), "O=bothA");
-    r.side = 0;
-    split_or_merge(&r, REGION + 1, /* merges */ true);
-    CHECK_EQ(rows_of_results(&r), 3);
-    must(storage_export_open(r.fixture.store, &range, &export, NULL));
-    must(storage_export_next(export, SIZE_MAX, &chunk, &has_ended, NULL));
-    must(storage_import(copy.fixture.store, &range, buf_bytes(&chunk), NULL));
-    CHECK_STR(CALLS(&copy, { .seq = 1 }, { .seq = 2 }, { .seq = 3 }), "O=bothO=leftO=right");
-    storage_export_close(export);
-    buf_free(&chunk);
-    replica_close(&r);
-    replica_close(&copy);
-}
-
 /* ---- Batch sizes ---- */
 
 static struct txn_op random_op(struct prng *p, const char *key, uint64_t ms)
@@ -693,16 +378,23 @@ static bool add_random_command(struct replica *r, struct prng *p)
     if (prng_chance(p, 1, 3)) {
         struct call call = { r->ms / 100 + prng_below(p, 9), key, key,
                              r->ms / 100 - prng_below(p, 40), prng_below(p, 4) };
+        r->keep = (struct txn_keep){ (uint32_t)prng_below(p, 3), (uint32_t)prng_below(p, 16), 0 };
         add_calls(r, &call, 1);
         return true;
     }
     struct txn_step step = step_of(prng_range(p, TXN_RAW, TXN_CALL), 1);
     step.result = BYTES(step.kind == TXN_DECIDE ? key : "");
+    if (prng_chance(p, 1, 4)) {
+        step = step_of(prng_chance(p, 3, 4) ? TXN_REPLY : TXN_DECIDE, prng_range(p, 1, 2));
+        step.keep = (struct txn_keep){ 1, 8, 2 };
+        step.number = prng_below(p, 2);
+        step.result = BYTES(step.kind == TXN_REPLY ? key : "");
+    }
     struct txn_op ops[3] = { random_op(p, key, r->ms) };
     if (prng_chance(p, 1, 2))
         ops[1] = random_op(p, "c", r->ms);
     step.lock.deadline = hlc_pack(r->ms - 500 + prng_below(p, 2000), 0);
-    r->seq = prng_chance(p, 1, 4) ? r->ms / 300 : 0;
+    r->seq = prng_chance(p, 1, 4) || step.keep.seconds != 0 ? r->ms / 300 : 0;
     return add_step(r, step, ops) == ERR_OK;
 }
 

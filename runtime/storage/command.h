@@ -119,7 +119,7 @@ struct storage_result {
     /* CONFLICT, NOT_FOUND: the key has no value; `version` is that of its tombstone, or 0 */
     bool absent;
     bool has_value; /* `value` is set; it may be empty */
-    /* CONFLICT with want_current: `value` was left out, because of the limit on such values per batch (apply.c) */
+    /* CONFLICT with want_current, or the repeat of a call: `value` was left out, by a limit per batch (apply.c) */
     bool no_room;
     bool
         is_repeat; /* an exactly-once write that was not new: this is its recorded result, or SESSION_EXPIRED */

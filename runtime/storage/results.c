@@ -3,12 +3,15 @@
 #include "base/codec.h"
 #include "base/must.h"
 
+enum { HELD_BYTES_MAX = 64 << 10 }; /* a larger row is read again for each repeat */
+
 struct row {
     struct list link, pins, held;
     uint8_t key[RESULTS_KEY];
-    size_t len;
-    struct buf value; /* while the row is held */
-    bool is_stored;   /* in the engine */
+    struct results_head head;
+    size_t len, part_len; /* of the value; of the bytes of a part, else 0 */
+    struct buf value;     /* while the row is held */
+    bool is_stored;       /* in the engine */
 };
 
 struct pin {
@@ -34,6 +37,18 @@ void results_put(struct buf *value, uint64_t client, uint64_t seq, struct bytes 
     value->len = (size_t)(at - value->data);
 }
 
+void results_put_head(struct buf *value, const struct results_head *head)
+{
+    uint8_t part[16], *at = part;
+    if (head->attempt != 0) {
+        put_u64_be(&at, head->attempt);
+        put_u32_be(&at, head->offset);
+        put_u32_be(&at, head->total);
+    }
+    if (head->until != 0)
+        results_put(value, /* client */ 0, head->until, bytes_from(part, (size_t)(at - part)));
+}
+
 /* Advances `value` only past a whole result. */
 static bool take_result(struct bytes *value, struct result *ret)
 {
@@ -46,7 +61,29 @@ static bool take_result(struct bytes *value, struct result *ret)
     return true;
 }
 
-/* ---- Adding and reading ---- */
+/* Advances `value` only past a whole head. */
+static struct results_head take_head(struct bytes *value)
+{
+    struct bytes in = *value;
+    struct result first;
+    if (!take_result(&in, &first) || first.client != 0)
+        return (struct results_head){ 0 };
+    struct results_head head = { .until = first.seq };
+    if (!take_u64_be(&first.bytes, &head.attempt) || !take_u32_be(&first.bytes, &head.offset) ||
+        !take_u32_be(&first.bytes, &head.total))
+        head.attempt = 0;
+    *value = in;
+    return head;
+}
+
+/* ---- Adding ---- */
+
+static size_t weight_of(const struct row *row)
+{
+    if (row->part_len > 0)
+        return row->head.offset == 0 ? row->head.total : 0;
+    return row->len > RESULTS_WEIGHT_MIN ? row->len : RESULTS_WEIGHT_MIN;
+}
 
 static struct row *row_at(struct list *node)
 {
@@ -63,6 +100,7 @@ static struct row *insert(struct results *r, struct list *next, uint64_t stamp, 
 {
     struct row *row = must_malloc(sizeof *row);
     *row = (struct row){ .len = value->len };
+    row->head = take_head(value);
     store_u64_be(row->key, r->region);
     store_u64_be(row->key + 8, UINT64_MAX);
     store_u64_be(row->key + 16, stamp);
@@ -74,6 +112,7 @@ static struct row *insert(struct results *r, struct list *next, uint64_t stamp, 
     r->store->objects++;
     for (struct result first, other; take_result(value, &first);) {
         uint64_t last = first.seq;
+        row->part_len = row->head.attempt != 0 ? first.bytes.len : 0;
         for (struct bytes rest = *value; take_result(&rest, &other) && other.client == first.client;
              *value = rest)
             last = other.seq;
@@ -86,6 +125,7 @@ static struct row *insert(struct results *r, struct list *next, uint64_t stamp, 
         must(heap_push(heap, &pin->node));
         r->store->objects++;
     }
+    r->weight += weight_of(row);
     return row;
 }
 
@@ -125,6 +165,15 @@ static err_t hold(struct results_store *store, struct row *row, struct err *e)
     return rc == ERR_NOT_FOUND ? err_set(e, ERR_CORRUPTION, "a row of results is missing") : rc;
 }
 
+/* A region may have much more than should be in memory twice. */
+static void let_go(struct row *row)
+{
+    if (!row->is_stored)
+        return;
+    list_remove(&row->held);
+    buf_free(&row->value);
+}
+
 /* The halves of a split have equal rows. Different ones rarely have the same stamp; the copy then gets a later one. */
 err_t results_copy(struct results *r, struct results *from, struct err *e)
 {
@@ -141,33 +190,103 @@ err_t results_copy(struct results *r, struct results *from, struct err *e)
                 continue;
             rc = hold(r->store, row_at(next), e);
             is_known = bytes_equal(buf_bytes(&row_at(next)->value), buf_bytes(&row->value));
+            let_go(row_at(next));
             stamp++;
         }
         if (rc != ERR_OK)
             return rc;
         if (!is_known)
             insert_new(r, next, stamp++, buf_bytes(&row->value));
+        let_go(row);
     }
     return ERR_OK;
 }
 
-err_t results_find(struct results *r, const struct heap *pins, uint64_t client, uint64_t seq,
-                   struct bytes *ret, struct err *e)
+/* ---- Reading ---- */
+
+static struct pin *pin_at(const struct heap *pins, size_t i)
 {
-    *ret = BYTES("");
-    for (size_t i = 0; i < pins->count && ret->len == 0; i++) {
-        struct pin *pin = container_of(pins->nodes[i], struct pin, node);
-        struct result result;
-        if (seq < pin->first || seq > pin->node.due)
-            continue;
-        err_t rc = hold(r->store, pin->row, e);
-        if (rc != ERR_OK)
-            return rc;
-        for (struct bytes in = buf_bytes(&pin->row->value); take_result(&in, &result);)
-            if (result.client == client && result.seq == seq)
-                *ret = result.bytes;
+    return container_of(pins->nodes[i], struct pin, node);
+}
+
+uint64_t results_newest(const struct heap *pins)
+{
+    uint64_t newest = 0;
+    for (size_t i = 0; i < pins->count; i++)
+        newest = pins->nodes[i]->due > newest ? pins->nodes[i]->due : newest;
+    return newest;
+}
+
+static struct row *find_part(const struct heap *pins, uint64_t seq, uint64_t attempt, size_t offset)
+{
+    for (size_t i = 0; i < pins->count; i++) {
+        struct row *row = pin_at(pins, i)->row;
+        if (pin_at(pins, i)->first == seq && row->part_len > 0 && row->head.attempt == attempt &&
+            row->head.offset == offset)
+            return row;
     }
-    return ERR_OK;
+    return NULL;
+}
+
+size_t results_parts_end(const struct heap *pins, uint64_t seq, uint64_t attempt)
+{
+    size_t end = 0;
+    for (const struct row *row; (row = find_part(pins, seq, attempt, end)) != NULL;)
+        end += row->part_len;
+    return end;
+}
+
+/* Appends what the row has for a call, unless `ret` would get more than `bytes_max`. */
+static err_t read_row(struct results *r, struct row *row, uint64_t client, uint64_t seq,
+                      size_t bytes_max, struct storage_result *ret, struct err *e)
+{
+    struct result result;
+    err_t rc = hold(r->store, row, e);
+    for (struct bytes in = buf_bytes(&row->value); rc == ERR_OK && take_result(&in, &result);) {
+        if (result.client != client || result.seq != seq)
+            continue;
+        ret->no_room = ret->value.len + result.bytes.len > bytes_max;
+        ret->has_value = !ret->no_room;
+        if (ret->has_value)
+            must_append(&ret->value, result.bytes);
+    }
+    if (row->len > HELD_BYTES_MAX)
+        let_go(row);
+    return rc;
+}
+
+static err_t read_parts(struct results *r, const struct heap *pins, const struct results_head *last,
+                        uint64_t client, uint64_t seq, size_t bytes_max, struct storage_result *ret,
+                        struct err *e)
+{
+    err_t rc = ERR_OK;
+    if (results_parts_end(pins, seq, last->attempt) != last->total)
+        return ERR_OK;
+    ret->no_room = last->total > bytes_max;
+    if (!ret->no_room)
+        must_have(buf_reserve(&ret->value, last->total));
+    for (size_t at = 0; rc == ERR_OK && !ret->no_room && at < last->total;) {
+        struct row *part = find_part(pins, seq, last->attempt, at);
+        rc = read_row(r, part, client, seq, bytes_max, ret, e);
+        at += part->part_len;
+    }
+    return rc;
+}
+
+err_t results_find(struct results *r, const struct heap *pins, uint64_t client, uint64_t seq,
+                   size_t bytes_max, struct storage_result *ret, struct err *e)
+{
+    err_t rc = ERR_OK;
+    for (size_t i = 0; i < pins->count && rc == ERR_OK && !ret->has_value && !ret->no_room; i++) {
+        const struct pin *pin = pin_at(pins, i);
+        struct row *row = pin->row;
+        if (seq < pin->first || seq > pin->node.due || row->part_len > 0)
+            continue;
+        rc = row->head.attempt != 0
+                 ? read_parts(r, pins, &row->head, client, seq, bytes_max, ret, e)
+                 : read_row(r, row, client, seq, bytes_max, ret, e);
+    }
+    return rc;
 }
 
 /* ---- Deleting and writing ---- */
@@ -188,6 +307,7 @@ static void delete_row(struct results *r, struct row *row, struct engine_batch *
         unpin(r, container_of(node, struct pin, link));
     r->count--;
     r->bytes -= row->len;
+    r->weight -= weight_of(row);
     r->store->objects--;
     list_remove(&row->link);
     list_remove(&row->held);
@@ -207,9 +327,23 @@ void results_release(struct results *r, struct heap *pins, uint64_t floor,
     }
 }
 
-void results_trim(struct results *r, size_t count_max, size_t bytes_max, struct engine_batch *batch)
+void results_drop_parts(struct results *r, struct heap *pins, uint64_t seq,
+                        struct engine_batch *batch)
 {
-    while (r->count > count_max || r->bytes > bytes_max)
+    for (size_t i = 0; i < pins->count;) {
+        struct pin *pin = pin_at(pins, i++);
+        if (pin->first == seq && pin->row->part_len > 0) {
+            delete_row(r, pin->row, batch);
+            i = 0; /* the heap has another order now */
+        }
+    }
+}
+
+void results_trim(struct results *r, size_t count_max, size_t bytes_max, uint64_t now,
+                  struct engine_batch *batch)
+{
+    while ((r->count > count_max || r->bytes > bytes_max) &&
+           row_at(r->rows.next)->head.until <= now)
         delete_row(r, row_at(list_pop_front(&r->rows)), batch);
 }
 

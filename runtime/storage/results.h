@@ -1,19 +1,31 @@
 /* The bytes that calls of procedures have returned, for their repeats. They are apart from the records (session.h),
  * which are written again in every engine batch. The results of one request are one row, which is written once:
  *
- *   sessions   region u64 | 2^64 - 1 u64 | stamp u64   ->   result result ...
+ *   sessions   region u64 | 2^64 - 1 u64 | stamp u64   ->   [head] result result ...
  *   result     client u64 | seq u64 | length varint | bytes
+ *   head            0 u64 | until u64 | length varint | [attempt u64 | offset u32 | total u32]
  *
  * A client *pins* each row in which it has a result above its floor. A row is deleted when it has no pins, or when it
- * is the oldest of a region that has too many. So the rows depend only on the log. Memory has the pins, and the bytes
- * of a row only until the next flush. Rows need cluster version 4. */
+ * is the oldest of a region that has too many, and its `until` has passed. So the rows depend only on the log. Memory
+ * has the pins, and the bytes of a row only until the next flush.
+ *
+ * A large result has a row for each part, and a last one without bytes, at the offset `total`. That says whose parts
+ * count: a merge may bring back those of another attempt. Rows need cluster version 4, and heads version 5. */
 #pragma once
 
 #include "base/heap.h"
 #include "base/list.h"
+#include "storage/command.h"
 #include "storage/engine.h"
 
 enum { RESULTS_KEY = 24 };
+enum { RESULTS_WEIGHT_MIN = 1024 }; /* of a row, so that a limit on the weight also limits memory */
+
+struct results_head {
+    uint64_t until;   /* a stamp */
+    uint64_t attempt; /* 0: the row has whole results */
+    uint32_t offset, total;
+};
 
 /* What all regions share. */
 struct results_store {
@@ -31,8 +43,11 @@ struct results {
     struct heap *(*pins_of)(struct results *r, uint64_t client, uint64_t seq);
     struct list rows; /* the oldest is first */
     size_t count, bytes;
+    size_t weight; /* like `bytes`, but the first part of a result stands for all of them */
 };
 
+/* Begins the value of a row. Appends nothing if `until` is 0. */
+void results_put_head(struct buf *value, const struct results_head *head);
 /* Appends a result to the value of a row. Those of one client should be together, and must then ascend. */
 void results_put(struct buf *value, uint64_t client, uint64_t seq, struct bytes result);
 /* Adds a row as the newest one. */
@@ -41,14 +56,23 @@ void results_add(struct results *r, uint64_t stamp, struct bytes value);
 MUST_USE bool results_load(struct results *r, struct bytes key, struct bytes value);
 /* Adds the rows of `from` that `r` does not have. Errors, here and in results_find(): a failed read. */
 MUST_USE err_t results_copy(struct results *r, struct results *from, struct err *e);
-/* `*ret` is valid until a row is deleted or flushed; empty: there is no such result. */
+/* Sets the value of `ret`, if there is such a result; or `no_room`, if it has more than `bytes_max`. */
 MUST_USE err_t results_find(struct results *r, const struct heap *pins, uint64_t client,
-                            uint64_t seq, struct bytes *ret, struct err *e);
+                            uint64_t seq, size_t bytes_max, struct storage_result *ret,
+                            struct err *e);
+/* Returns the offset of the first part of an attempt that is missing. */
+size_t results_parts_end(const struct heap *pins, uint64_t seq, uint64_t attempt);
+/* Returns the highest pinned number; 0: none. */
+uint64_t results_newest(const struct heap *pins);
 
+/* Deletes the parts that any attempt has stored for a call that is not recorded. */
+void results_drop_parts(struct results *r, struct heap *pins, uint64_t seq,
+                        struct engine_batch *batch);
 /* Removes the pins of a client up to its floor. Call it whenever that may have risen. */
 void results_release(struct results *r, struct heap *pins, uint64_t floor,
                      struct engine_batch *batch);
-/* Deletes the oldest rows until the others are within both limits. `batch` NULL: only from memory. */
-void results_trim(struct results *r, size_t count_max, size_t bytes_max,
+/* Deletes the oldest rows until the others are within both limits, or the oldest is kept beyond the stamp `now`.
+ * `batch` NULL: only from memory. */
+void results_trim(struct results *r, size_t count_max, size_t bytes_max, uint64_t now,
                   struct engine_batch *batch);
 void results_flush(struct results_store *store, struct engine_batch *batch);

@@ -10,7 +10,6 @@
 #include "base/list.h"
 #include "base/map.h"
 #include "base/must.h"
-#include "results.h"
 
 /* The most records in memory, of all regions together. If there are more, all of them are dropped, and read again when
  * they are needed. */
@@ -84,10 +83,11 @@ static struct heap *pins_of(struct results *r, uint64_t client, uint64_t seq)
     return row != NULL && seq > row->session.floor ? &row->pins : NULL;
 }
 
-static void trim_results(const struct sessions *s, struct table *t, struct engine_batch *batch)
+static void trim_results(const struct sessions *s, struct table *t, uint64_t now,
+                         struct engine_batch *batch)
 {
     results_trim(&t->results, (size_t)s->max * SESSIONS_RESULT_ROWS,
-                 (size_t)s->max * SESSIONS_RESULT_BYTES, batch);
+                 (size_t)s->max * SESSIONS_RESULT_BYTES, now, batch);
 }
 
 /* Returns the first record: its floor is that of all clients without a record. */
@@ -116,6 +116,15 @@ static struct row *add_record(struct sessions *s, struct table *t, uint64_t clie
     return row;
 }
 
+/* NULL: out of memory. */
+static struct row *find_or_add_record(struct sessions *s, struct table *t, uint64_t client)
+{
+    struct row *row = find_record(t, client);
+    if (row == NULL && (row = add_record(s, t, client)) != NULL)
+        row->session.floor = floor_record(t)->floor;
+    return row;
+}
+
 /* Removes a record from memory, but not from the engine. */
 static void remove_at(struct sessions *s, struct table *t, uint32_t at)
 {
@@ -139,7 +148,7 @@ static void table_free(struct sessions *s, struct table *t)
 {
     if (t == NULL)
         return;
-    results_trim(&t->results, 0, 0, /* only from memory */ NULL);
+    results_trim(&t->results, 0, 0, UINT64_MAX, /* only from memory */ NULL);
     while (t->count > 0)
         remove_at(s, t, t->count - 1);
     free(t->rows);
@@ -246,15 +255,26 @@ err_t sessions_check(struct sessions *s, uint64_t region, const struct command *
     return ERR_OK;
 }
 
+/* The parts of a result are stored before its write is recorded. */
+static uint64_t newest_of(const struct row *row)
+{
+    uint64_t recorded = session_newest(&row->session), pinned = results_newest(&row->pins);
+    return pinned > recorded ? pinned : recorded;
+}
+
 /* While the region has too many records, deletes the one whose newest write has the lowest number. Raises
  * the region's floor to this number, so that no write of this client is applied again. */
 static void evict_oldest(struct sessions *s, struct table *t, struct engine_batch *batch)
 {
     while (t->count - 1 > s->max) { /* rows[0] is the floor record, not a client */
         uint32_t oldest = 1;
-        for (uint32_t i = 2; i < t->count; i++)
-            if (session_newest(&t->rows[i]->session) < session_newest(&t->rows[oldest]->session))
+        uint64_t lowest = newest_of(t->rows[1]);
+        for (uint32_t i = 2; i < t->count; i++) {
+            if (session_newest(&t->rows[i]->session) < lowest && newest_of(t->rows[i]) < lowest) {
                 oldest = i;
+                lowest = newest_of(t->rows[i]);
+            }
+        }
         uint64_t newest = session_newest(&t->rows[oldest]->session);
         struct session *floor = floor_record(t);
         floor->floor = newest > floor->floor ? newest : floor->floor;
@@ -271,12 +291,9 @@ err_t sessions_record(struct sessions *s, uint64_t region, const struct command 
     err_t rc = find_or_load_table(s, region, &t, e);
     if (rc != ERR_OK)
         return rc;
-    struct row *row = find_record(t, command->client_id);
-    bool is_new_client = row == NULL;
-    if (is_new_client && (row = add_record(s, t, command->client_id)) == NULL)
+    struct row *row = find_or_add_record(s, t, command->client_id);
+    if (row == NULL)
         return no_memory(e);
-    if (is_new_client)
-        row->session.floor = floor_record(t)->floor;
     struct session_run run = { .seq = command->seq,
                                .count = 1,
                                .version = result->version,
@@ -288,8 +305,7 @@ err_t sessions_record(struct sessions *s, uint64_t region, const struct command 
         return no_memory(e);
     mark_dirty(s, row);
     results_release(&t->results, &row->pins, row->session.floor, batch);
-    if (is_new_client)
-        evict_oldest(s, t, batch);
+    evict_oldest(s, t, batch);
     return ERR_OK;
 }
 
@@ -301,20 +317,44 @@ err_t sessions_record_bytes(struct sessions *s, uint64_t region, uint64_t stamp,
     if (rc != ERR_OK)
         return rc;
     results_add(&t->results, stamp, results);
-    trim_results(s, t, batch);
+    trim_results(s, t, stamp, batch);
+    evict_oldest(s, t, batch);
     return ERR_OK;
 }
 
-err_t sessions_recorded_bytes(struct sessions *s, uint64_t region, const struct command *command,
-                              struct bytes *ret, struct err *e)
+static struct table *loaded_table(const struct sessions *s, uint64_t region)
 {
-    struct table *t;
-    err_t rc = find_or_load_table(s, region, &t, e);
-    const struct row *row = rc == ERR_OK ? find_record(t, command->client_id) : NULL;
-    *ret = BYTES("");
-    return row != NULL
-               ? results_find(&t->results, &row->pins, command->client_id, command->seq, ret, e)
-               : rc;
+    struct table *t = map_get_u64(&s->tables, region);
+    assert(t != NULL);
+    return t;
+}
+
+struct results *sessions_results(struct sessions *s, uint64_t region)
+{
+    return &loaded_table(s, region)->results;
+}
+
+struct heap *sessions_pins(struct sessions *s, uint64_t region, const struct command *command)
+{
+    struct table *t = loaded_table(s, region);
+    struct row *row = find_record(t, command->client_id);
+    return &(row != NULL ? row : t->rows[0])->pins;
+}
+
+/* The runs stay: if the record is evicted, its newest one says which writes must not be applied again. */
+err_t sessions_acknowledge(struct sessions *s, uint64_t region, const struct command *command,
+                           bool adds, struct engine_batch *batch, struct err *e)
+{
+    struct table *t = loaded_table(s, region);
+    struct row *row =
+        adds ? find_or_add_record(s, t, command->client_id) : find_record(t, command->client_id);
+    if (row == NULL)
+        return adds ? no_memory(e) : ERR_OK;
+    if (command->answered > row->session.floor)
+        row->session.floor = command->answered - 1;
+    mark_dirty(s, row);
+    results_release(&t->results, &row->pins, row->session.floor, batch);
+    return ERR_OK;
 }
 
 /* ---- Splits and merges ---- */
@@ -335,9 +375,7 @@ static err_t merge_tables(struct sessions *s, struct table *t, struct table *fro
     }
     for (uint32_t i = 1; i < from->count; i++) {
         const struct session *other = &from->rows[i]->session;
-        struct row *row = find_record(t, other->client);
-        if (row == NULL && (row = add_record(s, t, other->client)) != NULL)
-            row->session.floor = ours->floor;
+        struct row *row = find_or_add_record(s, t, other->client);
         if (row == NULL || session_merge(&row->session, other) != ERR_OK)
             return no_memory(e);
         mark_dirty(s, row);
@@ -355,7 +393,7 @@ static err_t merge_tables(struct sessions *s, struct table *t, struct table *fro
 static void delete_all_records(struct sessions *s, struct table *t, struct engine_batch *batch)
 {
     uint8_t key[SESSIONS_KEY];
-    results_trim(&t->results, 0, 0, batch);
+    results_trim(&t->results, 0, 0, UINT64_MAX, batch);
     while (t->count > 1)
         delete_record(s, t, t->count - 1, batch);
     floor_record(t)->floor = 0;
@@ -393,7 +431,7 @@ err_t sessions_merge(struct sessions *s, uint64_t region, uint64_t right_id,
     if (rc != ERR_OK)
         return rc;
     evict_oldest(s, left, batch);
-    trim_results(s, left, batch);
+    trim_results(s, left, /* now */ 0, batch);
     delete_all_records(s, right, batch);
     return ERR_OK;
 }

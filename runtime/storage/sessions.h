@@ -17,19 +17,21 @@
  *    region that has its key.
  * 4. The floors are looked at once for each request, before its first write (apply_request()). So a batch is never
  *    applied in part, wherever its numbers lie, and whichever records its own writes displace.
- * 5. The bytes that calls have returned are in further rows (results.h). They may be gone before the rest of a result.
+ * 5. The bytes that calls have returned are in further rows (results.h). They may be gone before the rest of a result,
+ *    but not before the time that their step has asked for (struct txn_keep), unless the whole record is deleted.
  *
  * A region's records are read at its first exactly-once write. They stay in memory until all regions together have too
  * many. Changes are written with the engine batch that causes them. Only the apply thread may call these functions. */
 #pragma once
 
+#include "results.h"
 #include "session.h"
 #include "storage/command.h"
 #include "storage/engine.h"
 
 /* the most clients of which a region keeps records */
 enum { SESSIONS_MAX = 1024 };
-/* For each of them a region may have so many rows and bytes of results.h: 4,096 rows and 8 MiB in all. */
+/* For each of them a region keeps so many rows and bytes of results beyond their time: 4,096 rows and 8 MiB in all. */
 enum { SESSIONS_RESULT_ROWS = 4, SESSIONS_RESULT_BYTES = 8 << 10 };
 
 struct sessions;
@@ -54,10 +56,19 @@ MUST_USE err_t sessions_record(struct sessions *sessions, uint64_t region,
 MUST_USE err_t sessions_record_bytes(struct sessions *sessions, uint64_t region, uint64_t stamp,
                                      struct bytes results, struct engine_batch *batch,
                                      struct err *e);
-/* Gets these bytes, which are valid until the next call; empty: there are none, or no longer. */
-MUST_USE err_t sessions_recorded_bytes(struct sessions *sessions, uint64_t region,
-                                       const struct command *command, struct bytes *ret,
-                                       struct err *e);
+
+/* The next three need the region's records in memory, as after sessions_check(). */
+
+struct results *sessions_results(struct sessions *sessions, uint64_t region);
+/* Returns the pins of the command's client, which are valid until a record is added; an empty heap if it has none. */
+struct heap *sessions_pins(struct sessions *sessions, uint64_t region,
+                           const struct command *command);
+/* Takes the `answered` of a command that is not recorded. With `adds`, a client without a record gets one; the caller
+ * must then record bytes for it. */
+MUST_USE err_t sessions_acknowledge(struct sessions *sessions, uint64_t region,
+                                    const struct command *command, bool adds,
+                                    struct engine_batch *batch, struct err *e);
+
 /* Copies all records of `region` to `right`. */
 MUST_USE err_t sessions_split(struct sessions *sessions, uint64_t region, uint64_t right,
                               struct engine_batch *batch, struct err *e);

@@ -63,11 +63,11 @@ static uint64_t last_commit(struct storage *store)
 }
 
 /* What to do with the results of applied entries: store them in `entries`, or compare them with the stored ones. */
-enum results { STORE_RESULTS, COMPARE_RESULTS };
+enum use_of_results { STORE_RESULTS, COMPARE_RESULTS };
 
 /* Applies entries first ... first + n - 1 in one batch. */
 static err_t apply_some(struct fixture *fixture, struct entry *entries, raft_index first,
-                        uint32_t n, enum results results, struct err *e)
+                        uint32_t n, enum use_of_results results, struct err *e)
 {
     struct storage_apply *apply = storage_apply_new(fixture->store);
     uint32_t slot = 0;
@@ -94,7 +94,7 @@ static err_t apply_some(struct fixture *fixture, struct entry *entries, raft_ind
 
 /* Like apply_some(), but also writes the entries to the log, in one record. */
 static err_t log_and_apply(struct fixture *fixture, struct entry *entries, raft_index first,
-                           uint32_t n, enum results results, struct err *e)
+                           uint32_t n, enum use_of_results results, struct err *e)
 {
     struct raft_ent ents[16];
     struct raft_hs hs = { .term = 1, .vote = 1, .commit = first - 1 };

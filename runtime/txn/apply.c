@@ -511,7 +511,8 @@ struct txn_result txn_batch_apply(struct txn_batch *b, uint32_t ns, struct bytes
         [TXN_CALL] = apply_call,       [TXN_EXTEND] = apply_extend,
     };
     struct run r = run_of(b, ns, step, stamp);
-    return r.step.kind == TXN_TICK ? (struct txn_result){ 0 } : steps[r.step.kind](&r);
+    bool uses_rows = r.step.kind != TXN_TICK && r.step.kind != TXN_REPLY;
+    return uses_rows ? steps[r.step.kind](&r) : (struct txn_result){ 0 };
 }
 
 bool txn_batch_is_blocked(struct txn_batch *b, uint32_t ns, struct bytes step)

@@ -5,6 +5,7 @@
 #include <stdint.h>
 
 enum { TXN_SWEEP_KEYS_MAX = 1024 };
+enum { TXN_KEEP_S = 30, TXN_KEEP_BYTES = 64 << 20 }; /* the defaults of `reply` */
 
 struct txn_limits {
     uint32_t lock_ms;  /* from the start of an attempt to the deadline of its locks */
@@ -36,6 +37,10 @@ struct txn_limits {
         uint32_t woken_bytes;
         uint32_t extra_rounds; /* of a catch-up over several regions */
     } watch;
+    struct {
+        uint32_t keep_s, room_kib; /* as in struct txn_keep */
+        uint32_t part_bytes; /* a larger reply is stored in parts; at most TXN_KEPT_RESULT_MAX */
+    } reply;
     struct {
         /* A batch takes no further call when it has reached one of these four. */
         uint32_t batch_calls, batch_instructions, batch_entry_bytes, batch_memory_bytes;

@@ -4,6 +4,7 @@
 
 /* in the kind of a step or write: the fields of cluster version 4 follow the others */
 enum { IS_LONG = 0x40 };
+enum { HAS_KEEP = 0x40 }; /* in the outcome of a step: `keep` follows its number */
 enum { KEEPS_HISTORY = 0x20, KIND_BITS = KEEPS_HISTORY - 1 };    /* in the kind of a step */
 enum { SETS_TIMER = 1, KEEPS_EXPIRY = 2, LEAVES_TOMBSTONE = 4 }; /* the flags of a long write */
 
@@ -71,13 +72,29 @@ void txn_step_encode(const struct txn_step *step, struct buf *out)
     txn_put_number(out, step->retention_s);
     txn_put_lock(out, &step->lock);
     txn_put_sized(out, step->keys);
-    txn_put_number(out, step->outcome);
+    txn_put_number(out, step->outcome | (step->keep.seconds != 0 ? HAS_KEEP : 0));
     txn_put_number(out, step->number);
+    if (step->keep.seconds != 0) {
+        txn_put_number(out, step->keep.seconds);
+        txn_put_number(out, step->keep.room_kib);
+        txn_put_number(out, step->keep.reply_bytes);
+    }
     if (is_long) {
         txn_put_number(out, step->version);
         txn_put_sized(out, step->result);
     }
     must_append(out, step->ops);
+}
+
+static bool take_keep(struct bytes *in, struct txn_keep *ret)
+{
+    uint64_t seconds, room_kib, reply_bytes;
+    if (!take_varint(in, &seconds) || seconds == 0 || seconds > UINT32_MAX ||
+        !take_varint(in, &room_kib) || room_kib > UINT32_MAX || !take_varint(in, &reply_bytes) ||
+        reply_bytes > TXN_REPLY_MAX)
+        return false;
+    *ret = (struct txn_keep){ (uint32_t)seconds, (uint32_t)room_kib, (uint32_t)reply_bytes };
+    return true;
 }
 
 bool txn_step_decode(struct bytes in, struct txn_step *ret)
@@ -86,18 +103,20 @@ bool txn_step_decode(struct bytes in, struct txn_step *ret)
     uint64_t retention_s;
     *ret = (struct txn_step){ 0 };
     if (!take_u8(&in, &kind) || (kind & KIND_BITS) < TXN_RAW ||
-        (kind & ~(IS_LONG | KEEPS_HISTORY)) > TXN_EXTEND || !take_varint(&in, &retention_s) ||
+        (kind & ~(IS_LONG | KEEPS_HISTORY)) > TXN_REPLY || !take_varint(&in, &retention_s) ||
         retention_s > UINT32_MAX || !txn_take_lock(&in, &ret->lock) ||
         !txn_take_sized(&in, TXN_KEY_BYTES_MAX, &ret->keys) || !take_u8(&in, &outcome) ||
-        !err_is_wire(outcome) || !take_varint(&in, &ret->number))
+        !err_is_wire(outcome & ~HAS_KEEP) || !take_varint(&in, &ret->number) ||
+        ((outcome & HAS_KEEP) != 0 && !take_keep(&in, &ret->keep)))
         return false;
+    size_t result_max = ret->keep.seconds != 0 ? TXN_KEPT_RESULT_MAX : TXN_RESULT_MAX;
     if ((kind & IS_LONG) != 0 &&
-        !(take_varint(&in, &ret->version) && txn_take_sized(&in, TXN_RESULT_MAX, &ret->result)))
+        !(take_varint(&in, &ret->version) && txn_take_sized(&in, result_max, &ret->result)))
         return false;
     ret->kind = kind & KIND_BITS;
     ret->keeps_history = (kind & KEEPS_HISTORY) != 0;
     ret->retention_s = (uint32_t)retention_s;
-    ret->outcome = outcome;
+    ret->outcome = outcome & ~HAS_KEEP;
     ret->ops = in;
     return true;
 }
@@ -108,7 +127,14 @@ static bool is_complete(const struct txn_step *step, unsigned count)
     const struct txn_lock *lock = &step->lock;
     if (step->retention_s == 0 && step->kind != TXN_TICK)
         return false;
+    if (step->keep.reply_bytes != 0 && step->kind != TXN_REPLY &&
+        (step->kind != TXN_DECIDE || lock->attempt == 0 || step->result.len > 0))
+        return false;
     switch (step->kind) {
+    case TXN_REPLY:
+        return count == 1 && lock->attempt != 0 && step->result.len > 0 &&
+               step->number < step->keep.reply_bytes &&
+               step->number + step->result.len <= step->keep.reply_bytes;
     case TXN_LOCK:
         return lock->primary.len > 0 && lock->deadline != 0 && lock->commit == 0;
     case TXN_DECIDE:

@@ -14,14 +14,16 @@ enum {
     TXN_OLD_OPS_MAX = 4096, /* before cluster version 4 */
     /* bytes of the present values of the keys that one step locks, touches or expires: these rows are written again */
     TXN_REWRITE_BYTES_MAX = 4 << 20,
-    TXN_RESULT_MAX = 64 << 10, /* bytes of a call's result that are recorded */
+    TXN_RESULT_MAX = 64 << 10,     /* bytes of a step's `result` */
+    TXN_KEPT_RESULT_MAX = 1 << 20, /* the same with `keep` */
+    TXN_REPLY_MAX = 16 << 20,      /* bytes of a result in parts */
 };
 
 /* The numbers are on disk.
  *
  * Results are a struct storage_result, whose `version` is called *the number* here. RAW, CAS, COMMIT and LOCK do all or
  * nothing, and get ERR_KEY_LOCKED if one of their keys has a lock; so do all commands of the same request. That and
- * ERR_ABORTED are never recorded for an exactly-once write. Only RAW, CAS, COMMIT, DECIDE and CALL may be one. */
+ * ERR_ABORTED are never recorded for an exactly-once write. Only RAW, CAS, COMMIT, DECIDE, CALL, REPLY may be one. */
 enum txn_step_kind {
     TXN_RAW = 1, /* one op, with the result of a raw put or delete */
     TXN_CAS = 2, /* one op, with the result of a versioned put or delete */
@@ -60,6 +62,20 @@ enum txn_step_kind {
     /* One op: the primary. Postpones the deadline of its lock to `lock.deadline`. ABORTED: the lock is gone, or its
      * deadline has passed. Cluster version 5. */
     TXN_EXTEND = 12,
+    /* One op: the primary. Stores `result` as the part at the offset `number` of the result that the DECIDE of
+     * `lock.attempt` will record. It has the client and number of that DECIDE, and may find them recorded, but does not
+     * record them. The first part removes those of earlier attempts. ABORTED: the part before it is missing. Needs
+     * `keep`. May be repeated. */
+    TXN_REPLY = 13,
+};
+
+/* The region keeps the result of such a step until its client has acknowledged it, or for `seconds`. If it has no room,
+ * the step gets ERR_SERVER_IS_BUSY, which is not recorded, and does nothing. Cluster version 5. */
+struct txn_keep {
+    uint32_t seconds;  /* 0: the result may give way to later ones at any time */
+    uint32_t room_kib; /* for all results of the region */
+    /* REPLY, DECIDE: the size of a result in parts; 0: it is in `result`. DECIDE gets ABORTED if a part is missing. */
+    uint32_t reply_bytes;
 };
 
 /* A check of a key, a write, or both.
@@ -67,8 +83,8 @@ enum txn_step_kind {
  *   TXN_CHECK_UNCHANGED   also fails if the key has no row and the read stamp is below the floor
  *   TXN_CHECK_TIMER       the id of the key's timer is `number`
  *   TXN_CHECK_EXPIRY      the key's expiry is `number`. No other check notices a TOUCH. Both need cluster version 4
- *   TXN_CHECK_ENDED       the value with the version `number` has expired, and nothing has followed. If the key still has
- *                         that value, and the expiry in `expected` (a little-endian u64), it expires now. Cluster version 5
+ *   TXN_CHECK_ENDED       the value with the version `number` has expired, and nothing has followed. If the key still
+ *                         has it, and the expiry in `expected` (a little-endian u64), it expires now. Cluster version 5
  *   TXN_WRITE_KEEP        leaves the value as it is: to lock the key, or to change only its timer
  *   TXN_WRITE_PUT         replaces value, expiry and lease
  *   TXN_WRITE_ADD         keeps expiry and lease, unless the op has one of them
@@ -110,6 +126,7 @@ struct txn_step {
     uint64_t version;
     /* CALL, and DECIDE of a call: the `value` of the result, which is recorded for repeats. Cluster version 4 */
     struct bytes result;
+    struct txn_keep keep;
     struct bytes ops; /* txn_put_op() */
 };
 
