@@ -67,7 +67,8 @@ err_t node_init(const struct node_options *o, struct err *e)
     if (rc != ERR_OK)
         return rc;
     struct storage_ident ident = { .store_id = o->config->init.store_id,
-                                   .incarnation = env_random_u64(o->env) };
+                                   .incarnation = env_random_u64(o->env),
+                                   .min_version = o->min_version };
     const char *hex = o->config->init.cluster_id;
     if (hex[0] == 0)
         env_random(o->env, ident.cluster_id, sizeof ident.cluster_id);

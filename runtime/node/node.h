@@ -36,6 +36,7 @@ struct node_options {
     /* 0: a share of memory_bytes. Simulations set small sizes, so that flushes and evictions are frequent. */
     uint64_t memtable_bytes, block_cache_bytes;
     void (*applies_change)(void *user, const struct txn_change *change); /* as in storage_config */
+    uint32_t min_version;      /* of a new cluster; 0: the newest. Simulations set an earlier one */
     uint32_t sessions_max;     /* storage_config.sessions_max. Simulations set a small one */
     uint32_t step_value_bytes; /* storage_config.step_value_bytes; likewise */
     uint32_t stretch_rows, stretch_bytes; /* of struct storage_limits; likewise */

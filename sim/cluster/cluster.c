@@ -341,6 +341,7 @@ static struct node_options make_node_options(struct machine *m)
                                   .step_value_bytes = m->step_value_bytes,
                                   .stretch_rows = m->stretch_rows,
                                   .stretch_bytes = m->stretch_bytes,
+                                  .min_version = m->cluster->config.version,
                                   .sessions_max = m->cluster->config.sessions_max,
                                   .limits = &m->limits,
                                   .txn_limits = &m->txn_limits,

@@ -33,6 +33,7 @@ struct sim_cluster_config {
     /* nodes accept only small frames from clients, but at least SIM_CLUSTER_FRAME_MIN bytes; needs `random_limits` */
     bool small_frames;
     uint32_t sessions_max; /* exactly-once clients that a region remembers; 0: the default */
+    uint32_t version;      /* of the cluster, until its upgrade is finalized; 0: the newest */
     bool scripts;          /* nodes run the Lua policies; false: the built-in policy */
     bool redis;            /* nodes serve the namespace "redis" with that protocol */
     FILE *trace;           /* receives a line per action and the nodes' logs; NULL: none */

@@ -77,18 +77,23 @@ static bool is_long_list(struct bytes keys)
     return count > TXN_OLD_COUNT_MAX || bytes > TXN_OLD_KEY_BYTES_MAX;
 }
 
-/* True if the row has a timer, a commit stamp, or a lock that nodes before cluster version 4 cannot read. */
-static bool is_of_version_4(struct node *n, const struct command *c)
+/* Returns the cluster version that a row of a txn namespace needs; 0: any that has such namespaces. */
+static uint32_t version_of_row(struct node *n, const struct command *c)
 {
     const struct storage_namespace *ns =
         node_pd_client_namespace_by_id(n->pd_client, c->namespace_id);
     struct txn_side side;
     struct txn_op op;
-    return ns != NULL && ns->mode.kind == MODE_TXN && decode_txn_row(c, &side) &&
-           (side.row.timer.id != 0 || is_long_list(side.keys) || side.row.committed != 0 ||
-            side.row.lock.stamp != 0 ||
-            (txn_take_op(&side.pending, &op) &&
-             (op.sets_timer || op.expires != 0 || op.keeps_expiry || op.write >= TXN_WRITE_KEEP)));
+    if (ns == NULL || ns->mode.kind != MODE_TXN || !decode_txn_row(c, &side))
+        return 0;
+    if (side.keys.len > 0 && side.keys.data[0] == 0) /* an empty key: the lock lists ranges */
+        return PD_VERSION_LARGE_CALLS;
+    bool is_of_version_4 =
+        side.row.timer.id != 0 || is_long_list(side.keys) || side.row.committed != 0 ||
+        side.row.lock.stamp != 0 ||
+        (txn_take_op(&side.pending, &op) &&
+         (op.sets_timer || op.expires != 0 || op.keeps_expiry || op.write >= TXN_WRITE_KEEP));
+    return is_of_version_4 ? PD_VERSION_PROCEDURES : 0;
 }
 
 void node_restore_write(void *self, struct region_write *w)
@@ -100,12 +105,11 @@ void node_restore_write(void *self, struct region_write *w)
         version = w->commands[i].fill != COMMAND_FILL_NONE ? PD_VERSION_FILL : version;
     /* RestoreBegin tells the client the version, but a client may skip that request */
     w->rc = node_pd_client_check_version(n->pd_client, version, "restore", &w->error);
-    bool is_old = node_pd_client_version(n->pd_client) < PD_VERSION_PROCEDURES;
-    for (uint32_t i = 0; is_old && i < w->count && w->rc == ERR_OK; i++)
-        if (is_of_version_4(n, &w->commands[i]))
-            w->rc = node_pd_client_check_version(n->pd_client, PD_VERSION_PROCEDURES,
-                                                 "the timers, calls or commits in this backup",
-                                                 &w->error);
+    uint32_t present = node_pd_client_version(n->pd_client);
+    for (uint32_t i = 0; present < PD_VERSION_LARGE_CALLS && i < w->count && w->rc == ERR_OK; i++)
+        if ((version = version_of_row(n, &w->commands[i])) > present)
+            w->rc = node_pd_client_check_version(
+                n->pd_client, version, "the timers, calls or commits in this backup", &w->error);
     if (w->rc == ERR_OK) {
         node_hashed_write_rows(modes->self[MODE_HASH], w);
         return;
