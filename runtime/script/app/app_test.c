@@ -564,6 +564,49 @@ TEST(functions_with_many_arguments_pay_for_each_string_of_digits)
     finish(&f);
 }
 
+/* Without a clock, only the instructions can end these loops. Their results exist already, so they allocate nothing. */
+TEST(c_functions_charge_for_long_input)
+{
+    static const char *const loops[] = {
+        "('x'):sub(one)",
+        "('x'):sub(1, one)",
+        "('x'):byte(one)",
+        "('x'):rep(one)",
+        "('x'):find('x', one)",
+        "('x'):gsub('x', '', one)",
+        "('x'):find(one)",
+        "('0'):match(set)",
+        "('x'):gsub('x', { x = one })",
+        "table.remove({}, one)",
+        "table.insert({}, one, 1)",
+        "table.concat({ 1 }, '', one)",
+        "unpack({}, one)",
+        "table.sort({ one, two })",
+        "next({ [one] = 1 })",
+        "tonumber('1', two)",
+        "math.random(one)",
+        "pcall(error, 'x', one)",
+        "u64(one)",
+        "local _ = one .. u64(1)",
+        "local _ = one .. i64(-1)",
+    };
+    struct fixture f = { 0 };
+    struct buf body = { 0 };
+    for (size_t i = 0; i < sizeof loops / sizeof loops[0]; i++) {
+        buf_clear(&body);
+        must_printf(&body,
+                    "local zeros = ('0'):rep(1000):rep(500) "
+                    "local one, two, set = zeros .. 1, zeros .. 2, '[' .. zeros .. ']' "
+                    "local kept = { one .. 1, one .. -1 } for i = 1, 2500 do %s end",
+                    loops[i]);
+        expect(&f, text_of(&body), ERR_CALL_OVER_BUDGET, "instructions");
+    }
+    ok(&f, "local text, at = ('line\\n'):rep(20000), 0 "
+           "repeat at = text:find('\\n', at + 1, true) until not at");
+    buf_free(&body);
+    finish(&f);
+}
+
 TEST(check_names_file_and_line)
 {
     static const char *const cases[][3] = {

@@ -4,6 +4,7 @@
 #include "app_int.h"
 
 #include "base/decimal.h"
+#include "sandbox/sandbox.h"
 #include "sandbox/u64.h"
 
 static bool is_exact(script_integer x)
@@ -113,6 +114,7 @@ static int l_text(lua_State *L)
         lua_replace(L, i);
     }
     lua_concat(L, count);
+    script_sandbox_charge(L, lua_objlen(L, -1) / SCRIPT_COPIED_BYTES);
     return 1;
 }
 

@@ -44,6 +44,7 @@ static struct key read_key(lua_State *L, int index)
     case LUA_TSTRING:
         key.rank = RANK_STRING;
         key.s = lua_tolstring(L, index, &key.len);
+        script_sandbox_charge(L, key.len / SCRIPT_COPIED_BYTES);
         return key;
     case LUA_TBOOLEAN:
         key.rank = RANK_BOOLEAN;

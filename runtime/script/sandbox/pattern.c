@@ -10,10 +10,11 @@
 
 enum {
     CAPTURES_MAX = 32,
-    DEPTH_MAX = 180, /* limit of nested calls of match(), because each needs a C frame */
-    OPEN = -1,       /* `len` of a capture whose ")" was not reached yet */
-    POSITION = -2,   /* `len` of "()", which captures a position and no text */
-    STEPS = 64,      /* this many steps are charged at once */
+    DEPTH_MAX = 180,    /* limit of nested calls of match(), because each needs a C frame */
+    OPEN = -1,          /* `len` of a capture whose ")" was not reached yet */
+    POSITION = -2,      /* `len` of "()", which captures a position and no text */
+    STEPS = 64,         /* this many steps are charged at once */
+    PATTERN_BYTES = 64, /* reading so many bytes of a pattern costs one instruction */
 };
 
 /* The state of a search. Its pointers are borrowed from strings that stay on Lua's stack. */
@@ -43,6 +44,7 @@ static void count_step(struct matcher *m)
 /* Returns the position after the "]" of a set. `p` is the position after its "[". */
 static const char *end_of_set(struct matcher *m, const char *p)
 {
+    const char *begin = p;
     if (p < m->pattern_end && *p == '^')
         p++;
     do { /* a "]" that comes first is an ordinary character of the set */
@@ -52,6 +54,7 @@ static const char *end_of_set(struct matcher *m, const char *p)
             luaL_error(m->L, "malformed pattern: a set without \"]\"");
         p++;
     } while (p >= m->pattern_end || *p != ']');
+    script_sandbox_charge(m->L, (uint64_t)(p - begin) / PATTERN_BYTES);
     return p + 1;
 }
 
@@ -383,9 +386,11 @@ static bool is_plain(const char *p, const char *end)
 static int find_plain(struct matcher *m, const char *from, const char *p)
 {
     size_t len = (size_t)(m->pattern_end - p);
-    /* searching 8 bytes costs one instruction */
-    script_limit_charge(m->L, (uint64_t)(m->end - from) / 8);
     const char *at = len == 0 ? from : memmem(from, (size_t)(m->end - from), p, len);
+    /* Searching 8 bytes costs one instruction. An app does not pay for the text behind the match. */
+    const char *paid = at != NULL && script_state_of(m->L)->app != NULL ? at + len : m->end;
+    if (paid - from >= 8)
+        script_limit_charge(m->L, (uint64_t)(paid - from) / 8);
     if (at == NULL) {
         lua_pushnil(m->L);
         return 1;
@@ -401,6 +406,8 @@ static int search(lua_State *L, bool find)
 {
     struct matcher m;
     const char *p = matcher_open(&m, L, 1, 2);
+    script_sandbox_charge_numbers(L, 3, 3);
+    script_sandbox_charge(L, (uint64_t)(m.pattern_end - p) / PATTERN_BYTES);
     ptrdiff_t len = m.end - m.begin, start = luaL_optinteger(L, 3, 1);
     /* Lua counts from 1, and negative positions from the end */
     start = start < 0 ? len + start : start - 1;
@@ -533,6 +540,7 @@ static int l_gsub(lua_State *L)
                   3, "a string, function or table is expected");
     if (type == LUA_TNUMBER) /* replaces the argument by its text, once for all matches */
         lua_tostring(L, 3);
+    script_sandbox_charge_numbers(L, 4, 4);
     lua_Number replacements_max = luaL_optnumber(L, 4, (lua_Number)(m.end - m.begin + 1));
     script_limit_check_depth(L);
     script_limit_charge_bytes(L, (size_t)(m.end - m.begin));
@@ -559,6 +567,7 @@ static int l_gsub(lua_State *L)
     }
     luaL_addlstring(&out, s, (size_t)(m.end - s));
     luaL_pushresult(&out);
+    script_sandbox_charge(L, lua_objlen(L, -1) / SCRIPT_COPIED_BYTES);
     lua_pushinteger(L, count);
     return 2;
 }

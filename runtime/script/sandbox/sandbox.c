@@ -96,6 +96,7 @@ static int l_tonumber(lua_State *L)
     uint64_t x;
     size_t len;
     luaL_checkany(L, 1);
+    script_sandbox_charge_numbers(L, 2, 2);
     int base = luaL_optint(L, 2, 10);
     if (script_u64_is(L, 1, &x)) {
         if (x <= SCRIPT_U64_EXACT)
@@ -135,10 +136,12 @@ enum { SCRIPT_ERROR_COST = 200 };
 
 static int l_error(lua_State *L)
 {
+    script_sandbox_charge_numbers(L, 2, 2);
     int level = luaL_optint(L, 2, 1);
     lua_settop(L, 1);
     script_limit_charge(L, SCRIPT_ERROR_COST);
     if (lua_type(L, 1) == LUA_TSTRING && level > 0) {
+        script_sandbox_charge(L, lua_objlen(L, 1) / SCRIPT_COPIED_BYTES);
         luaL_where(L, level);
         lua_pushvalue(L, 1);
         lua_concat(L, 2);
@@ -242,6 +245,7 @@ static int l_random(lua_State *L)
         lua_pushnumber(L, prng_unit(prng));
         return 1;
     }
+    script_sandbox_charge_numbers(L, 1, 2);
     lua_Number lo = arg_count > 1 ? luaL_checknumber(L, 1) : 1,
                hi = luaL_checknumber(L, arg_count > 1 ? 2 : 1);
     const lua_Number max = (lua_Number)SCRIPT_U64_EXACT;

@@ -31,11 +31,13 @@ static int l_sub(lua_State *L)
 {
     size_t len;
     const char *s = luaL_checklstring(L, 1, &len);
+    script_sandbox_charge_numbers(L, 2, 3);
     size_t from = position(luaL_checkinteger(L, 2), len),
            to = position(luaL_optinteger(L, 3, -1), len);
     from = from < 1 ? 1 : from;
     to = to > len ? len : to;
-    script_limit_charge_bytes(L, from <= to ? to - from + 1 : 0);
+    if (from + SCRIPT_BYTES_PER_INSTRUCTION <= to + 1)
+        script_limit_charge_bytes(L, to - from + 1);
     lua_pushlstring(L, from <= to ? s + from - 1 : "", from <= to ? to - from + 1 : 0);
     return 1;
 }
@@ -44,6 +46,7 @@ static int l_byte(lua_State *L)
 {
     size_t len;
     const char *s = luaL_checklstring(L, 1, &len);
+    script_sandbox_charge_numbers(L, 2, 3);
     lua_Integer first = luaL_optinteger(L, 2, 1);
     size_t from = position(first, len), to = position(luaL_optinteger(L, 3, first), len);
     from = from < 1 ? 1 : from;
@@ -51,6 +54,7 @@ static int l_byte(lua_State *L)
     if (from > to)
         return 0;
     luaL_argcheck(L, to - from < 4096, 3, "at most 4096 bytes at once");
+    script_sandbox_charge(L, (to - from) / 16);
     luaL_checkstack(L, (int)(to - from + 1), "too many bytes");
     for (size_t i = from; i <= to; i++)
         lua_pushinteger(L, (unsigned char)s[i - 1]);
@@ -85,6 +89,7 @@ static int l_rep(lua_State *L)
 {
     size_t len, separator_len;
     const char *s = luaL_checklstring(L, 1, &len);
+    script_sandbox_charge_numbers(L, 2, 2);
     lua_Number n = luaL_checknumber(L, 2);
     const char *separator = luaL_optlstring(L, 3, "", &separator_len);
     /* clamped to 1e15, so that the conversion to an integer cannot overflow */
@@ -211,9 +216,7 @@ static void add_fraction(lua_State *L, luaL_Buffer *out, const struct format_ite
 {
     enum { COST = 30 };
     uint64_t x;
-    /* not in merge functions, whose budget must end at the same instruction in every release */
-    if (script_state_of(L)->app != NULL)
-        script_limit_charge(L, COST);
+    script_sandbox_charge(L, COST);
     add_printed(out, item, "",
                 script_u64_is(L, index, &x) ? (lua_Number)x : luaL_checknumber(L, index));
 }
@@ -260,6 +263,7 @@ static int l_format(lua_State *L)
     int top = lua_gettop(L), index = 1;
     luaL_Buffer out;
     script_limit_charge_bytes(L, len);
+    script_sandbox_charge(L, top > 16 ? 2 * (uint64_t)top : 0);
     /* tables, nil and the like become text first, so that no __tostring runs while `out` is in use */
     for (int i = 2; i <= top; i++)
         if (lua_type(L, i) != LUA_TNUMBER && lua_type(L, i) != LUA_TSTRING) {

@@ -15,6 +15,7 @@ static int l_insert(lua_State *L)
     luaL_argcheck(L, lua_gettop(L) == 2 || lua_gettop(L) == 3, 2,
                   "insert expects (table, [position,] value)");
     if (lua_gettop(L) == 3) {
+        script_sandbox_charge_numbers(L, 2, 2);
         at = luaL_checkint(L, 2);
         luaL_argcheck(L, at >= 1 && at <= n + 1, 2, "the position is outside of the list");
         script_limit_charge(L, (uint64_t)(n + 1 - at));
@@ -29,6 +30,7 @@ static int l_insert(lua_State *L)
 
 static int l_remove(lua_State *L)
 {
+    script_sandbox_charge_numbers(L, 2, 2);
     int n = length(L, 1), at = luaL_optint(L, 2, n);
     if (n == 0 && lua_isnoneornil(L, 2))
         return 0;
@@ -51,6 +53,7 @@ static int l_concat(lua_State *L)
     size_t separator_len;
     int n = length(L, 1);
     const char *separator = luaL_optlstring(L, 2, "", &separator_len);
+    script_sandbox_charge_numbers(L, 3, 4);
     int first = luaL_optint(L, 3, 1), last = luaL_optint(L, 4, n);
     luaL_Buffer out;
     luaL_buffinit(L, &out);
@@ -72,6 +75,7 @@ static int l_concat(lua_State *L)
 
 static int l_unpack(lua_State *L)
 {
+    script_sandbox_charge_numbers(L, 2, 3);
     int n = length(L, 1), first = luaL_optint(L, 2, 1), last = luaL_optint(L, 3, n);
     if (first > last)
         return 0;
@@ -91,8 +95,11 @@ static int l_unpack(lua_State *L)
  * 2; if that is nil, `<` compares. */
 static bool before(lua_State *L, int a, int b)
 {
-    if (lua_isnil(L, 2))
+    if (lua_isnil(L, 2)) {
+        if (lua_type(L, a) == LUA_TSTRING)
+            script_sandbox_charge(L, lua_objlen(L, a) / SCRIPT_COPIED_BYTES);
         return lua_lessthan(L, a, b) == 1;
+    }
     lua_pushvalue(L, 2);
     lua_pushvalue(L, a);
     lua_pushvalue(L, b);

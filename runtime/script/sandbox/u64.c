@@ -150,6 +150,7 @@ static int l_concat(lua_State *L)
         }
     }
     lua_concat(L, 2);
+    script_sandbox_charge(L, lua_objlen(L, -1) / SCRIPT_COPIED_BYTES);
     return 1;
 }
 
@@ -162,6 +163,7 @@ static int l_new(lua_State *L)
         script_u64_push(L, script_u64_check(L, 1));
         return 1;
     }
+    script_sandbox_charge_numbers(L, 1, 1);
     const char *s = lua_tolstring(L, 1, &len);
     luaL_argcheck(L, units_decimal(bytes_from(s, len), &x), 1,
                   "decimal digits of a number up to 2^64 - 1 are expected");
