@@ -262,10 +262,11 @@ return {
   },
 
   procedures = {
-    -- Limits of one call: Lua instructions, which end endless loops, and the rows that it reads. Other writes of its
-    -- region wait while it runs.
+    -- Limits of one call: Lua instructions, which end endless loops, the rows that it reads, and what it writes.
     instructions = 1000000,
     rows = 10000,
+    writes = 10000,
+    write_bytes = '2MiB',
     -- Memory for the Lua state of an app. A call may read half as many bytes.
     memory_bytes = '32MiB',
     -- Calls that may be in tx:wait() on this node.

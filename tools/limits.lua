@@ -11,7 +11,7 @@ local SOURCES = {
   'lua/redis/heads.lua', 'lua/redis/lcs.lua', 'lua/redis/server.lua', 'lua/redis/stage.lua',
   'runtime/assert/assertion.h', 'runtime/base/mode.h', 'runtime/base/password.h', 'runtime/base/txn_wire.h',
   'runtime/config/config.h', 'runtime/net/frame.h', 'runtime/node/buckets/sharding.h', 'runtime/node/http/data_request.c',
-  'runtime/node/http/http_int.h', 'runtime/base/value.h', 'runtime/node/procedure/spread.c', 'runtime/node/redis/resp.h',
+  'runtime/node/http/http_int.h', 'runtime/base/value.h', 'runtime/node/redis/resp.h',
   'runtime/node/redis/run.c', 'runtime/pd/plan/rules.h', 'runtime/pd/records/audit.h', 'runtime/pd/records/flags.h',
   'runtime/pd/records/replica_counts.h', 'runtime/pd/records/revisions.h', 'runtime/pd/records/revoked.h',
   'runtime/pd/records/store_record.h', 'runtime/pd/records/tokens.h', 'runtime/pd/records/user_record.h',
@@ -78,16 +78,13 @@ These hold for one call of a [procedure](procedures.md).
 | what | at most | error |
 |---|---|---|
 | Lua instructions; 16 allocated bytes count as one | {option procedures.instructions} | `CALL_OVER_BUDGET` |
-| CPU time without reads; not checked in specs | 10 ns for each allowed instruction, but at least 5 ms | `CALL_OVER_BUDGET` |
+| CPU time without reads; not checked in specs | {count INSTRUCTION_NS} ns for each allowed instruction, but at least 1 s | `CALL_OVER_BUDGET` |
 | memory of the app's Lua state | {option procedures.memory_bytes} | `CALL_OVER_BUDGET` |
 | rows read | {option procedures.rows} | `CALL_OVER_BUDGET` |
 | their bytes, with the old values of written keys | half of the memory | `CALL_OVER_BUDGET` |
-| gets of different keys, and scans | {count TXN_DRAFT_READS_MAX} | `CALL_OVER_BUDGET` |
-| keys and pages of scans that are fetched: from other regions, in a snapshot, or after meeting a stuck lock or a reservation | {count FETCHES_MAX} | `CALL_OVER_BUDGET` |
-| keys written, scheduled or cancelled | {count TXN_DRAFT_KEYS_MAX} | `TOO_LARGE` |
-| these keys, 2 more bytes for each, and the largest value | {size TXN_DRAFT_KEY_BYTES_MAX} | `TOO_LARGE` |
-| bytes written, and 64 more for each key | {size TXN_DRAFT_BYTES_MAX}, and half of a log entry | `TOO_LARGE` |
-| if it writes to several regions: the old values of the written keys of one region | {size TXN_REWRITE_BYTES_MAX} | `TOO_LARGE` |
+| keys written, scheduled or cancelled | {option procedures.writes} | `TOO_LARGE` |
+| bytes written, and 64 more for each key | {option procedures.write_bytes} | `TOO_LARGE` |
+| before cluster version 5: the written keys, 2 more bytes for each, and the largest value | {size TXN_DRAFT_KEY_BYTES_MAX} | `TOO_LARGE` |
 | a timer's arguments, with its procedure's name | {size TXN_TIMER_CALL_MAX} | `TOO_LARGE` |
 | size of the arguments | {size SCRIPT_APP_VALUES_MAX} | `TOO_LARGE` |
 | number of arguments; levels of tables in them | {count ARGUMENTS_MAX}; 31 | `INVALID_ARGUMENT` |
@@ -110,17 +107,31 @@ A [Redis command](redis.md) beyond a limit writes nothing, and its error names t
 | a command or a `MULTI` block, as it is sent | 14.5 MiB, and a quarter of `redis.memory_bytes` |
 | a reply | {size SCRIPT_APP_REDIS_VALUES_MAX}: read more in ranges, or with a scan |
 | commands in `MULTI` | {count BLOCK_COMMANDS} |
-| writes of a command, block or script | {count TXN_DRAFT_WIDE_KEYS_MAX} rows and {size TXN_DRAFT_BYTES_MAX}. A member of a set or sorted set has two rows |
+| the work of a command, block or script | its [budget](#budget-of-a-redis-command) |
 | the same, outside blocks and scripts | more for `SET`, `RENAME`, `COPY` and the `STORE` commands. Also more for `RPUSH`, `LPUSH`, `HSET` and changes of sets and sorted sets, if the key then has at most {count REWRITE_MAX} elements |
-| rows that a command, block or script reads | {count REDIS_ROWS} |
-| keys, members and pages of ranges that it reads, if it uses several regions | {count FETCHES_MAX} |
-| its Lua instructions | {count SCRIPT_APP_REDIS_INSTRUCTIONS} |
 | `LCS`: the product of the two lengths | {count CELLS_MAX} |
 | the name of a channel | {size CHANNEL_MAX} |
 | patterns of `PSUBSCRIBE` on a node | 32,768. They share 4 million comparisons of bytes for each message. The subscribers of a pattern that exceeds its share are disconnected; one like `jobs:*` costs only its length |
 | `PUBSUB CHANNELS` | 16 million comparisons on each node |
 | connections of a node | {option redis.connections_max} |
 | memory of all connections | `redis.memory_bytes`: beyond it, the one that holds most is closed |
+
+### Budget of a Redis command
+
+A command, a `MULTI` block, a script and the procedure of an `FCALL` have this budget, in one region or many. It grows in
+proportion with the node's `memory_bytes`, up to 4 GiB. Where an option for [procedures](#procedures) allows more, that
+counts.
+
+| `memory_bytes` | 64 MiB | 512 MiB, the default | 4 GiB and more |
+|---|---|---|---|
+| rows written. A member of a set or sorted set has two rows | 12,500 | {count SCRIPT_APP_REDIS_WRITES} | 1,000,000 |
+| their bytes, with keys and 64 more for each | 21 MiB | 32 MiB | 142 MiB |
+| rows read | 250,000 | {count SCRIPT_APP_REDIS_READS} | 5,000,000 |
+| their bytes, with the old values of written rows | 16 MiB | 95 MiB | 953 MiB |
+| Lua instructions | 100,000,000 | {count SCRIPT_APP_REDIS_INSTRUCTIONS} | 3,000,000,000 |
+| memory of Lua | 32 MiB | 128 MiB | 1 GiB |
+
+Before cluster version 5 it writes at most {count TXN_DRAFT_KEYS_MAX} rows and {size TXN_DRAFT_BYTES_MAX}.
 
 ## Watches
 

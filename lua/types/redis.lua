@@ -46,6 +46,16 @@ function native.undo() end
 ---@return boolean has_version_5 the cluster has
 function native.limits() end
 
+--- Deletes a row whose value says that its time is over. That is logged whatever becomes of the call, also of one that
+--- only reads, so no other call finds the value alive afterwards.
+---@param row string
+function native.end_value(row) end
+
+--- Names the condition for which the call is about to wait. If a waiter finds nothing, the others that have the same
+--- condition and have read the same rows sleep on.
+---@param condition string
+function native.wait_for(condition) end
+
 --- Runs a procedure of the namespace's app. Its errors end the call, whatever catches them.
 ---@param name string
 ---@param is_read_only boolean only one that is declared so may run

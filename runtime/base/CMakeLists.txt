@@ -15,6 +15,7 @@ add_layer(base
     duration.h
     embed.h
     err.h
+    fiber.h
     heap.h
     hex.h
     histogram.h
@@ -52,6 +53,7 @@ add_layer(base
     crc32c.c
     digest.c
     err.c
+    fiber.c
     heap.c
     hex.c
     histogram.c

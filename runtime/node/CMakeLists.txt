@@ -28,8 +28,8 @@ add_layer(node USES base backup assert eventual txn env fields proto decode raft
           kv/backend.c kv/batch.c kv/forward.c kv/kv.c kv/route.c kv/scan.c
           monitoring/heat.c monitoring/latency.c monitoring/metrics.c monitoring/procedures.c monitoring/readiness.c
           monitoring/region_health.c monitoring/status.c
-          procedure/apps.c procedure/batch.c procedure/habits.c procedure/procedures.c procedure/queue.c procedure/request.c procedure/rows.c
-          procedure/run.c procedure/spread.c procedure/stats.c procedure/waiters.c procedure/workers.c
+          procedure/alone.c procedure/apps.c procedure/batch.c procedure/claims.c procedure/habits.c procedure/procedures.c procedure/queue.c procedure/request.c procedure/rows.c
+          procedure/polls.c procedure/run.c procedure/runners.c procedure/stats.c procedure/view.c procedure/waiters.c procedure/workers.c
           redis/caller.c redis/client.c redis/commands.c redis/conn.c redis/get.c redis/group.c redis/pubsub.c redis/redis.c redis/resp.c redis/run.c
           redis/counts.c redis/feed.c redis/scripts.c redis/session.c
           txn/agenda.c txn/attempt.c txn/commit.c txn/fetch.c txn/finish.c txn/history.c txn/page.c txn/plain.c txn/queues.c txn/range.c txn/read.c txn/recheck.c txn/request.c txn/reserve.c txn/send.c txn/snapshot.c txn/stuck.c txn/sweeper.c txn/timers.c txn/trim.c txn/txn.c

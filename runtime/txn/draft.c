@@ -1,5 +1,6 @@
 #include "draft_int.h"
 
+#include <assert.h>
 #include <inttypes.h>
 
 #include "base/decimal.h"
@@ -28,6 +29,8 @@ void txn_draft_free(struct txn_draft *d)
     free(d->reads);
     free(d->items);
     free(d->ops);
+    free(d->ended.ops);
+    free(d->marked);
     free(d);
 }
 
@@ -49,11 +52,36 @@ void txn_draft_begin(struct txn_draft *d, const struct txn_draft_call *call)
     txn_draft_undo(d);
     if (!d->has_kept)
         arena_reset(&d->written);
+    assert(call->now >= d->call.now && d->table.passing_count == 0);
     d->call = *call;
-    d->calls++;
     d->first = NULL;
-    d->read_count = 0;
+    while (d->marked_count > 0) {
+        struct txn_entry *entry = d->marked[--d->marked_count];
+        entry->read = entry->ended = 0;
+    }
+    d->read_count = d->ended.count = 0;
     d->used.rows = d->used.read_bytes = 0;
+}
+
+static size_t greater(size_t a, size_t b)
+{
+    return a > b ? a : b;
+}
+
+void txn_draft_widen(struct txn_draft *d, const struct txn_size *wide)
+{
+    struct txn_size *max = &d->call.max;
+    max->reads = (uint32_t)greater(max->reads, wide->reads);
+    max->read_bytes = greater(max->read_bytes, wide->read_bytes);
+    max->writes =
+        (uint32_t)greater(max->writes, d->call.has_parts ? wide->writes : TXN_DRAFT_KEYS_MAX);
+    max->write_bytes = greater(max->write_bytes, d->call.has_parts ? wide->write_bytes : 0);
+    d->call.is_wide = true;
+}
+
+err_t txn_draft_check_room(size_t used, size_t room, struct err *e)
+{
+    return room == 0 || used <= room ? ERR_OK : err_set(e, ERR_BUDGET, "the call is large");
 }
 
 void txn_draft_leave_tombstones(struct txn_draft *d)
@@ -75,27 +103,33 @@ struct bytes txn_draft_unique(struct txn_draft *d, char room[TXN_UNIQUE_ROOM])
 
 /* ---- Writes ---- */
 
-static err_t check_room(const struct txn_draft *d, const struct txn_op *op, bool is_new,
+static const char *remedy_for_writes(const struct txn_draft *d, const char *for_procedures)
+{
+    return !d->call.has_parts ? ": write less at once, or finalize the upgrade of the cluster"
+           : d->call.is_wide  ? ": write less at once, or give the nodes more memory_bytes"
+                              : for_procedures;
+}
+
+static err_t check_size(const struct txn_draft *d, const struct txn_op *op, bool is_new,
                         size_t write_bytes, struct err *e)
 {
-    uint32_t keys_max = d->call.is_wide ? TXN_DRAFT_WIDE_KEYS_MAX : TXN_DRAFT_KEYS_MAX;
-    if (is_new && d->edit_count >= keys_max)
+    const struct txn_draft_call *call = &d->call;
+    if (d->edit_count + is_new > call->max.writes)
+        return err_set(e, ERR_TOO_LARGE, "too many %s: a call writes at most %u keys and timers%s",
+                       op->sets_timer ? "timers" : "writes", call->max.writes,
+                       remedy_for_writes(d, " (procedures.writes); continue in another call"));
+    size_t key_bytes = d->used.key_bytes + (is_new ? op->key.len + TXN_KEY_OVERHEAD : 0);
+    if (!call->has_parts &&
+        key_bytes + greater(op->value.len, d->used.largest_value) > TXN_DRAFT_KEY_BYTES_MAX)
         return err_set(e, ERR_TOO_LARGE,
-                       "too many %s: a call writes at most %u keys and timers; continue in "
-                       "another call",
-                       op->sets_timer ? "timers" : "writes", keys_max);
-    size_t largest = op->value.len > d->used.largest_value ? op->value.len : d->used.largest_value;
-    if (d->used.key_bytes + (is_new ? op->key.len + TXN_KEY_OVERHEAD : 0) + largest >
-        TXN_DRAFT_KEY_BYTES_MAX)
-        return err_set(
-            e, ERR_TOO_LARGE,
-            "the written keys and the largest value have more than %d bytes together: write fewer in one call",
-            TXN_DRAFT_KEY_BYTES_MAX);
-    if (write_bytes > d->call.write_bytes_max)
-        return err_set(e, ERR_TOO_LARGE,
-                       "the call writes more than %zu bytes: continue in another call",
-                       d->call.write_bytes_max);
-    return ERR_OK;
+                       "the written keys and the largest value have more than %d bytes together%s",
+                       TXN_DRAFT_KEY_BYTES_MAX, remedy_for_writes(d, ""));
+    if (write_bytes > call->max.write_bytes)
+        return err_set(e, ERR_TOO_LARGE, "the call writes more than %zu bytes%s",
+                       call->max.write_bytes,
+                       remedy_for_writes(d, " (procedures.write_bytes): continue in another call"));
+    err_t rc = txn_draft_check_room(d->edit_count + is_new, call->room.writes, e);
+    return rc == ERR_OK ? txn_draft_check_room(write_bytes, call->room.write_bytes, e) : rc;
 }
 
 /* Checks that the call may do this write, and notes it. The caller then changes the row. */
@@ -106,7 +140,7 @@ static err_t begin_edit(struct txn_draft *d, const struct txn_op *op, struct txn
     if (rc != ERR_OK)
         return rc;
     struct txn_entry *entry = *ret = txn_draft_entry(d, op->key);
-    bool is_new = entry->edit == 0, was_seen = entry->is_known;
+    bool is_new = entry->edit == 0, was_seen = entry->is_known || !is_new;
     size_t bytes = op->value.len + op->lease.key.len + op->timer.call.len +
                    (is_new ? OP_BYTES + op->key.len : 0);
     /* A value that the call overwrites itself takes memory, but no room in the log. */
@@ -116,7 +150,7 @@ static err_t begin_edit(struct txn_draft *d, const struct txn_op *op, struct txn
            total = d->used.write_bytes + bytes - dropped;
     struct txn_op write = *op;
     write.key = entry->key;
-    rc = check_room(d, op, is_new, total, e);
+    rc = check_size(d, op, is_new, total, e);
     if (rc == ERR_OK && overwrites)
         rc = txn_draft_charge_bytes(d, dropped, e);
     if (rc == ERR_OK && d->source.will_write != NULL)
@@ -124,7 +158,7 @@ static err_t begin_edit(struct txn_draft *d, const struct txn_op *op, struct txn
     else if (rc == ERR_OK && d->source.load == NULL)
         entry->is_known = entry->is_whole = true;
     if (rc == ERR_OK)
-        rc = txn_draft_check_lock(d, entry, e);
+        rc = txn_draft_settle(d, entry, e);
     if (rc == ERR_OK && entry->row.version == UINT64_MAX) /* apply would refuse the whole batch */
         rc = err_set(e, ERR_OVERFLOW, "the key's next version does not fit into 64 bits");
     if (rc == ERR_OK && !was_seen) /* for a timer, every replica also writes the value again */
@@ -134,7 +168,8 @@ static err_t begin_edit(struct txn_draft *d, const struct txn_op *op, struct txn
     if (is_new) {
         must_grow(d->edits, d->edit_cap, d->edit_count + 1);
         d->edits[d->edit_count] =
-            (struct txn_edit){ entry, entry->row, entry->is_known, .write = TXN_WRITE_KEEP };
+            (struct txn_edit){ entry, entry->row, entry->is_known, .is_blind = !entry->is_known,
+                               .write = TXN_WRITE_KEEP };
         entry->edit = ++d->edit_count;
         d->used.key_bytes += op->key.len + TXN_KEY_OVERHEAD;
     }
@@ -142,7 +177,6 @@ static err_t begin_edit(struct txn_draft *d, const struct txn_op *op, struct txn
         d->used.largest_value = op->value.len;
     d->used.write_bytes = total;
     struct txn_edit *edit = &d->edits[entry->edit - 1];
-    edit->sets_timer = edit->sets_timer || op->sets_timer;
     edit->was_put = edit->was_put || (d->leaves_tombstones && op->write == TXN_WRITE_PUT);
     if (op->write < TXN_WRITE_TOUCH || edit->write == TXN_WRITE_KEEP)
         edit->write = op->write;
@@ -152,9 +186,11 @@ static err_t begin_edit(struct txn_draft *d, const struct txn_op *op, struct txn
 static err_t replace(struct txn_draft *d, const struct txn_op *op, struct err *e)
 {
     struct txn_entry *entry;
-    if (op->value.len > TXN_VALUE_MAX)
-        return err_set(e, ERR_TOO_LARGE, "a value has %zu bytes: at most %d", op->value.len,
-                       TXN_VALUE_MAX);
+    size_t max =
+        d->call.value_bytes_max - 1 < TXN_VALUE_MAX ? d->call.value_bytes_max : TXN_VALUE_MAX;
+    if (op->value.len > max)
+        return err_set(e, ERR_TOO_LARGE, "a value has %zu bytes: at most %zu%s", op->value.len, max,
+                       max < TXN_VALUE_MAX ? "; raise storage.segment_bytes" : "");
     err_t rc = begin_edit(d, op, &entry, e);
     if (rc != ERR_OK)
         return rc;
@@ -274,15 +310,20 @@ err_t txn_draft_touch(struct txn_draft *d, struct bytes key, uint64_t ttl_ms, st
 
 /* ---- Timers ---- */
 
+static void replace_timer(struct txn_draft *d, struct txn_entry *entry, struct txn_timer timer)
+{
+    txn_draft_edit_of(d, entry)->sets_timer = true;
+    entry->row.timer = timer;
+    entry->row.timer.call = txn_draft_copy(d, timer.call);
+}
+
 static err_t set_timer(struct txn_draft *d, struct bytes key, struct txn_timer timer, struct err *e)
 {
     struct txn_entry *entry;
     struct txn_op op = { .key = key, .write = TXN_WRITE_KEEP, .sets_timer = true, .timer = timer };
     err_t rc = begin_edit(d, &op, &entry, e);
-    if (rc == ERR_OK) {
-        entry->row.timer = timer;
-        entry->row.timer.call = txn_draft_copy(d, timer.call);
-    }
+    if (rc == ERR_OK)
+        replace_timer(d, entry, timer);
     return rc;
 }
 
@@ -333,36 +374,60 @@ err_t txn_draft_cancel(struct txn_draft *d, struct bytes key, bool *existed, str
         rc = txn_draft_read(d, key, /* whole */ true, &entry, e);
     *existed = rc == ERR_OK && entry->row.timer.id != 0;
     if (rc == ERR_OK)
-        entry->row.timer = op.timer;
+        replace_timer(d, entry, op.timer);
     return rc;
 }
 
 /* ---- The end of a call ---- */
+
+/* A commit divides its parts by the sizes of old values, and takes an unknown one for the largest. */
+err_t txn_draft_load_written(struct txn_draft *d, struct err *e)
+{
+    enum { FEW = 4, AHEAD = 64 };
+    uint32_t unknown = 0, announced = 0;
+    err_t rc = ERR_OK;
+    for (uint32_t i = 0; i < d->edit_count; i++)
+        unknown += !d->edits[i].was_known;
+    for (uint32_t i = 0; i < d->edit_count && unknown > FEW && rc == ERR_OK; i++) {
+        struct txn_edit *edit = &d->edits[i];
+        for (; announced < d->edit_count && announced < i + AHEAD; announced++)
+            if (!d->edits[announced].was_known && d->source.will_read != NULL)
+                d->source.will_read(d->source.self, d->edits[announced].entry->key);
+        if (!edit->was_known)
+            rc = d->source.load(d->source.self, d,
+                                &(struct txn_span){ edit->entry->key, .is_key = true }, e);
+        if (rc == ERR_OK && edit->is_blind)
+            rc = txn_draft_charge_bytes(d, edit->before.value.len, e);
+        if (rc == ERR_OK)
+            rc = txn_draft_settle(d, edit->entry, e);
+    }
+    return rc;
+}
 
 static int compare_ops(const void *left, const void *right)
 {
     return bytes_compare(((const struct txn_op *)left)->key, ((const struct txn_op *)right)->key);
 }
 
+struct txn_op txn_draft_op_of(const struct txn_edit *edit)
+{
+    const struct txn_row *row = &edit->entry->row;
+    bool puts = edit->write == TXN_WRITE_PUT;
+    return (struct txn_op){ .key = edit->entry->key,
+                            .write = edit->write,
+                            .value = puts ? row->value : BYTES(""),
+                            .lease = puts ? row->lease : (struct txn_lease){ 0 },
+                            .expires = edit->write != TXN_WRITE_KEEP ? row->expires : 0,
+                            .leaves_tombstone = edit->was_put && !puts,
+                            .sets_timer = edit->sets_timer,
+                            .timer = edit->sets_timer ? row->timer : (struct txn_timer){ 0 } };
+}
+
 const struct txn_op *txn_draft_ops(struct txn_draft *d, uint32_t *count)
 {
     must_grow(d->ops, d->op_cap, d->edit_count);
-    for (uint32_t i = 0; i < d->edit_count; i++) {
-        const struct txn_edit *edit = &d->edits[i];
-        const struct txn_row *row = &edit->entry->row;
-        bool puts = edit->write == TXN_WRITE_PUT;
-        d->ops[i] =
-            (struct txn_op){ .key = edit->entry->key,
-                             .check = edit->before.expires != 0 ? TXN_CHECK_EXPIRY : 0,
-                             .number = edit->before.expires,
-                             .write = edit->write,
-                             .value = puts ? row->value : BYTES(""),
-                             .lease = puts ? row->lease : (struct txn_lease){ 0 },
-                             .expires = edit->write != TXN_WRITE_KEEP ? row->expires : 0,
-                             .leaves_tombstone = edit->was_put && !puts,
-                             .sets_timer = edit->sets_timer,
-                             .timer = edit->sets_timer ? row->timer : (struct txn_timer){ 0 } };
-    }
+    for (uint32_t i = 0; i < d->edit_count; i++)
+        d->ops[i] = txn_draft_op_of(&d->edits[i]);
     if (d->edit_count > 1)
         qsort(d->ops, d->edit_count, sizeof *d->ops, compare_ops);
     *count = d->edit_count;
@@ -384,6 +449,7 @@ uint64_t txn_draft_keep(struct txn_draft *d)
             version = d->edits[i].before.version + 1;
     for (uint32_t i = 0; i < d->edit_count; i++) {
         const struct txn_edit *edit = &d->edits[i];
+        assert(edit->was_known); /* or its next version would not be */
         bool has_effect = edit->write == TXN_WRITE_PUT || edit->before.live || edit->was_put;
         if (edit->write < TXN_WRITE_TOUCH && has_effect)
             edit->entry->row.version = version;

@@ -2,7 +2,10 @@
  *
  *   txn_draft_begin --> get, scan, put ... --> txn_draft_ops --> txn_draft_keep: the next call sees the changes
  *                          | a row is missing               '--> txn_draft_undo
- *                          '--> the source: the engine, or rows that were fetched from other regions
+ *                          '--> the source: the engine, or other stores
+ *
+ * The call's time decides which values have expired. A call sees none of these, and the draft lists them, so that their
+ * end is logged before anybody learns of it.
  *
  * A draft has no I/O and no clock. One thread at a time may use it. Bytes that it returns are valid until the next
  * call begins, and it copies what it is given. */
@@ -11,24 +14,25 @@
 #include "txn/span.h"
 #include "txn/step.h"
 
+/* What a call may write before cluster version 5, and in a batch. */
 enum {
-    TXN_DRAFT_KEYS_MAX = TXN_WRITES_MAX, /* that a call writes, with those of its timers */
-    TXN_DRAFT_WIDE_KEYS_MAX =
-        12000, /* with two ops for each, and its reads, they fit into a step */
-    /* Of these keys and the largest value. An attempt also locks the home. */
+    TXN_DRAFT_KEYS_MAX = 12000,    /* with those of its timers */
+    TXN_DRAFT_BYTES_MAX = 2 << 20, /* half of the largest log entry */
+    /* Only before version 5: of these keys and the largest value. An attempt also locks the home. */
     TXN_DRAFT_KEY_BYTES_MAX = TXN_KEY_BYTES_MAX - (5 << 10),
-    TXN_DRAFT_BYTES_MAX = 2 << 20, /* that it writes: half of the largest log entry */
-    TXN_DRAFT_READS_MAX = 10000,   /* different keys that a call gets, and its scans */
 };
 
 struct txn_draft;
+/* An error of a source is returned by the function that needed it; see txn_draft_must_leave(). Each may be NULL. */
 struct txn_source {
-    /* Adds the key with txn_draft_add(), or a page of the range and then txn_draft_cover(). An error is returned by the
-     * function that needed the rows; see txn_draft_must_leave(). */
+    /* Adds the key with txn_draft_add(), or a page of the range and then txn_draft_cover(). */
     err_t (*load)(void *self, struct txn_draft *d, const struct txn_span *span, struct err *e);
     /* Called before a call writes a key. May add its row. `op` has the key, the kind of write and the lease. */
     err_t (*will_write)(void *self, struct txn_draft *d, const struct txn_op *op, bool is_loaded,
                         struct err *e);
+    /* Called before a value ends. May raise the version of its tombstone. NULL: values do not expire. */
+    err_t (*will_end)(void *self, struct bytes key, uint64_t *version, struct err *e);
+    void (*will_read)(void *self, struct bytes key); /* soon; the key lasts as long as the draft */
     void *self;
 };
 
@@ -37,29 +41,40 @@ struct txn_draft *txn_draft_new(struct txn_source source);
 void txn_draft_free(struct txn_draft *d);          /* NULL is allowed */
 size_t txn_draft_bytes(const struct txn_draft *d); /* of memory */
 
-/* ---- For sources. Rows that the draft has already are not replaced. ---- */
+/* ---- For sources. Rows that the draft has already are not replaced. Later changes are above `stamp`. ---- */
 
-/* `is_whole`: the row was read by its key, so it is right also without a value, and has its timer. */
-void txn_draft_add(struct txn_draft *d, struct bytes key, const struct txn_row *row, bool is_whole);
-/* All rows of the range that have a value or a lock were added. */
-void txn_draft_cover(struct txn_draft *d, struct bytes start, struct bytes end);
+/* The row has no lock. `is_whole`: it was read by its key, so it is right also without a value, and has its timer. */
+void txn_draft_add(struct txn_draft *d, struct bytes key, const struct txn_row *row, bool is_whole,
+                   uint64_t stamp);
+/* All rows of the range that have a value were added. */
+void txn_draft_cover(struct txn_draft *d, struct bytes start, struct bytes end, uint64_t stamp);
+
+bool txn_draft_has(const struct txn_draft *d, struct bytes key); /* its stored value */
 
 /* ---- A call ---- */
+
+struct txn_size {
+    uint32_t reads, writes;         /* rows */
+    size_t read_bytes, write_bytes; /* the first with the old values of written keys */
+};
 
 struct txn_draft_call {
     uint64_t now;    /* a stamp that this store uses for no other draft */
     uint64_t store;  /* for txn_draft_unique() */
     uint32_t number; /* of ids that earlier calls with this stamp have taken */
-    uint32_t
-        ahead_ms; /* is added to times to live and delays: how far the fastest clock is ahead */
-    uint32_t rows_max;
-    size_t read_bytes_max, write_bytes_max;
-    bool is_wide; /* set by txn_draft_widen() */
+    /* Is added to times to live and delays: how far the fastest clock is ahead. */
+    uint32_t ahead_ms;
+    struct txn_size max;  /* its budget */
+    struct txn_size room; /* {0}: none. Between this and `max` it must run elsewhere: ERR_BUDGET */
+    size_t value_bytes_max; /* counts if it is not 0, and below TXN_VALUE_MAX */
+    size_t kept_bytes;      /* if not 0, a draft of this size keeps no further rows of long scans */
+    bool has_parts;         /* it can commit in parts: the cluster has version 5 */
+    bool is_wide;           /* set by txn_draft_widen() */
 };
 void txn_draft_begin(struct txn_draft *d, const struct txn_draft_call *call);
-/* Lets this call read at least so much. Then only the rows limit its gets and scans, and it may write
- * TXN_DRAFT_WIDE_KEYS_MAX keys. Values that it overwrites itself count as read, not as written. */
-void txn_draft_widen(struct txn_draft *d, uint32_t rows, size_t bytes);
+/* Raises the budget to that of Redis commands, as far as the call could commit. Values that it overwrites itself then
+ * count as read, not as written. */
+void txn_draft_widen(struct txn_draft *d, const struct txn_size *max);
 /* From now on, a key that one call creates and deletes gets a tombstone. WATCH of Redis needs its version. */
 void txn_draft_leave_tombstones(struct txn_draft *d);
 const struct txn_draft_call *txn_draft_call(const struct txn_draft *d); /* `number` grows */
@@ -83,6 +98,10 @@ struct txn_item {
 /* `before`: as the key was before the call's own writes. */
 MUST_USE err_t txn_draft_get(struct txn_draft *d, struct bytes key, bool before,
                              struct txn_item *ret, struct err *e);
+/* Lets the source fetch the key together with the next missing row. */
+void txn_draft_will_read(struct txn_draft *d, struct bytes key);
+/* Ends a value that says itself that its time is over. That is no write of the call, and is not undone. */
+MUST_USE err_t txn_draft_end_value(struct txn_draft *d, struct bytes key, struct err *e);
 /* Like the `expires` of a get, but also noted as read: a touch changes it without a new version. A key with a lease has
  * the lease's expiry. */
 MUST_USE err_t txn_draft_expiry(struct txn_draft *d, struct bytes key, uint64_t *ret,
@@ -132,6 +151,10 @@ struct bytes txn_draft_unique(struct txn_draft *d, char room[TXN_UNIQUE_ROOM]);
 
 /* ---- The end of a call ---- */
 
+/* Loads the keys that the call has written unread, unless they are few. Their old values count as read. */
+MUST_USE err_t txn_draft_load_written(struct txn_draft *d, struct err *e);
+/* Returns a check for each value that has ended during the call, in no order. */
+const struct txn_op *txn_draft_ended(const struct txn_draft *d, uint32_t *count);
 /* Returns the call's writes in the order of their keys, valid until the next call begins. */
 const struct txn_op *txn_draft_ops(struct txn_draft *d, uint32_t *count);
 /* Gives the written keys their version, and returns it. */
@@ -139,9 +162,25 @@ uint64_t txn_draft_keep(struct txn_draft *d);
 void txn_draft_undo(struct txn_draft *d); /* the call may go on */
 /* Returns what the call has read, valid until the next one begins. A range ends behind the last row that was needed. */
 const struct txn_span *txn_draft_reads(const struct txn_draft *d, uint32_t *count);
-/* Returns a hash of these spans and of their rows. Call it after txn_draft_undo(). */
-uint64_t txn_draft_digest(const struct txn_draft *d, uint64_t seed);
+/* Returns a hash of the span's rows; 0: the draft lacks some. Call it between calls, or after txn_draft_undo(). */
+uint64_t txn_draft_digest(const struct txn_draft *d, const struct txn_span *span);
+/* True if the call has used only keys of the range. */
+bool txn_draft_is_within(const struct txn_draft *d, const struct txn_span *range);
 /* Returns the first key that the call has used, or the start of that range. Data NULL: none. */
 struct bytes txn_draft_first_key(const struct txn_draft *d);
-/* Returns the key whose lock has caused ERR_KEY_LOCKED. */
-struct bytes txn_draft_locked_key(const struct txn_draft *d, struct txn_lock *lock);
+
+struct txn_op_list {
+    struct txn_op *ops;
+    uint32_t count, cap;
+};
+/* The ops of the attempt that commits a call, each list in the order of the keys. With the ranges that the call has
+ * read, they check that no row which it has used has changed since it was read, or after the call's time. */
+struct txn_draft_attempt {
+    struct txn_op_list
+        ended; /* sent first, so that these values end even if the call writes nothing */
+    struct txn_op_list
+        written; /* the keys to lock, with their checks; `home` too, if there are any */
+    struct txn_op_list unwritten; /* the checks of other keys */
+};
+/* The caller frees the arrays. Their bytes are the draft's. */
+void txn_draft_prepare(struct txn_draft *d, struct bytes home, struct txn_draft_attempt *ret);

@@ -1,4 +1,4 @@
-/* Shared by the reads (draft_read.c) and the writes (draft.c) of a draft. */
+/* Shared by the reads (draft_read.c), the writes (draft.c) and the checks (draft_attempt.c) of a draft. */
 #pragma once
 
 #include "table.h"
@@ -8,7 +8,9 @@
 struct txn_edit {
     struct txn_entry *entry;
     struct txn_row before;
-    bool was_known, sets_timer;
+    bool was_known; /* `before` */
+    bool is_blind;  /* it was not, at the first write */
+    bool sets_timer;
     bool was_put; /* only with `leaves_tombstones` */
     enum txn_write_kind write;
 };
@@ -16,29 +18,39 @@ struct txn_edit {
 struct txn_draft {
     struct txn_source source;
     struct txn_table table;
-    struct arena written; /* by calls; one over regions writes it again in each of its runs */
+    struct arena written; /* by calls */
     bool has_kept, leaves_tombstones;
+    bool is_passing; /* the page that is being loaded */
     struct txn_draft_call call;
     struct txn_edit *edits;
     struct txn_span *reads;
     struct txn_item *items;
     struct txn_op *ops;
-    uint32_t edit_count, edit_cap, read_count, read_cap, item_cap, op_cap;
+    struct txn_op_list ended;
+    struct txn_entry **marked; /* those whose `read` or `ended` is set */
+    uint32_t edit_count, edit_cap, read_count, read_cap, marked_count, marked_cap, item_cap, op_cap;
     struct {
         size_t rows, read_bytes, key_bytes, largest_value, write_bytes;
     } used; /* by the running call */
-    uint32_t calls;
-    const struct txn_entry *first, *locked;
+    const struct txn_entry *first;
 };
+
+static inline struct txn_edit *txn_draft_edit_of(const struct txn_draft *d,
+                                                 const struct txn_entry *entry)
+{
+    return entry->edit != 0 ? &d->edits[entry->edit - 1] : NULL;
+}
+struct txn_op txn_draft_op_of(const struct txn_edit *edit);
+/* ERR_BUDGET if `used` is above `room`, and that is not 0. */
+MUST_USE err_t txn_draft_check_room(size_t used, size_t room, struct err *e);
 
 /* Returns a copy that lasts until the next call begins, or to the draft's end if any call was kept. */
 struct bytes txn_draft_copy(struct txn_draft *d, struct bytes bytes);
 /* Returns the entry of a key that the call uses. */
 struct txn_entry *txn_draft_entry(struct txn_draft *d, struct bytes key);
 MUST_USE err_t txn_draft_check_key(struct bytes key, struct err *e);
-/* ERR_KEY_LOCKED. */
-MUST_USE err_t txn_draft_check_lock(struct txn_draft *d, const struct txn_entry *entry,
-                                    struct err *e);
+/* Ends the entry's stored value if it is overdue. */
+MUST_USE err_t txn_draft_settle(struct txn_draft *d, struct txn_entry *entry, struct err *e);
 /* Counts bytes that the call has read. ERR_CALL_OVER_BUDGET. */
 MUST_USE err_t txn_draft_charge_bytes(struct txn_draft *d, size_t bytes, struct err *e);
 /* Finds the entry of a key, with its value or, if `whole`, with all of its row. Counts as a read. */

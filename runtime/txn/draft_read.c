@@ -2,6 +2,7 @@
 
 #include <assert.h>
 
+#include "base/codec.h"
 #include "base/hlc.h"
 #include "base/keys.h"
 #include "base/map.h"
@@ -9,30 +10,64 @@
 
 /* ---- Rows of the source ---- */
 
-void txn_draft_add(struct txn_draft *d, struct bytes key, const struct txn_row *row, bool is_whole)
+static void note_stamp(struct txn_entry *entry, uint64_t stamp)
 {
-    struct txn_table *t = &d->table;
-    struct txn_entry *entry = txn_table_at(t, txn_table_place(t, key));
-    if (entry->is_whole || (entry->is_known && !is_whole))
-        return;
-    assert(entry->edit ==
-           0); /* a source that lets a call write unread keys adds rows only between runs */
-    entry->is_known = true;
-    entry->is_whole = is_whole;
-    entry->row = *row;
-    entry->row.value = txn_table_copy(t, row->value);
-    entry->row.lease.key = txn_table_copy(t, row->lease.key);
-    entry->row.lock.primary = txn_table_copy(t, row->lock.primary);
-    entry->row.timer.call = txn_table_copy(t, row->timer.call);
+    entry->stamp = stamp < entry->stamp ? stamp : entry->stamp;
 }
 
-void txn_draft_cover(struct txn_draft *d, struct bytes start, struct bytes end)
+/* Replaces the stored row of an entry, below whatever the call has written. */
+static void set_stored(struct txn_draft *d, struct txn_entry *entry, const struct txn_row *row)
+{
+    struct txn_edit *edit = txn_draft_edit_of(d, entry);
+    struct txn_timer timer = edit != NULL && edit->sets_timer ? entry->row.timer : row->timer;
+    if (edit == NULL || edit->write == TXN_WRITE_KEEP)
+        entry->row = *row;
+    entry->row.version = row->version;
+    entry->row.timer = timer;
+    entry->is_known = true;
+    if (edit != NULL) {
+        edit->before = *row;
+        edit->was_known = true;
+    }
+}
+
+void txn_draft_add(struct txn_draft *d, struct bytes key, const struct txn_row *row, bool is_whole,
+                   uint64_t stamp)
 {
     struct txn_table *t = &d->table;
-    size_t from = txn_table_place(t, start);
-    size_t to = end.data != NULL ? txn_table_place(t, end) : t->count;
-    for (size_t i = from; i < to; i++)
-        txn_table_at(t, i)->is_known = txn_table_at(t, i)->covers = true;
+    bool is_passing = d->is_passing && !txn_row_is_overdue(row, d->call.now);
+    struct txn_entry *entry = txn_table_place(t, key, is_passing);
+    const struct txn_edit *edit = txn_draft_edit_of(d, entry);
+    assert(row->lock.attempt == 0);
+    if (entry->is_whole || ((edit != NULL ? edit->was_known : entry->is_known) && !is_whole))
+        return;
+    struct txn_row copy = *row;
+    copy.value = txn_table_copy(t, entry, row->value);
+    copy.lease.key = txn_table_copy(t, entry, row->lease.key);
+    copy.timer.call = txn_table_copy(t, entry, row->timer.call);
+    set_stored(d, entry, &copy);
+    entry->is_whole = is_whole;
+    note_stamp(entry, stamp);
+}
+
+void txn_draft_cover(struct txn_draft *d, struct bytes start, struct bytes end, uint64_t stamp)
+{
+    const struct txn_entry *to = end.data != NULL ? txn_table_place(&d->table, end, false) : NULL;
+    for (struct txn_entry *at = txn_table_place(&d->table, start, false); at != to;
+         at = at->next[0]) {
+        struct txn_edit *edit = txn_draft_edit_of(d, at);
+        if (edit != NULL)
+            edit->was_known = true;
+        at->is_known = at->covers = true;
+        note_stamp(at, stamp);
+    }
+}
+
+bool txn_draft_has(const struct txn_draft *d, struct bytes key)
+{
+    const struct txn_entry *at = txn_table_floor(&d->table, key);
+    const struct txn_edit *edit = txn_draft_edit_of(d, at);
+    return bytes_equal(at->key, key) && (edit != NULL ? edit->was_known : at->is_known);
 }
 
 static err_t load(struct txn_draft *d, const struct txn_span *span, struct err *e)
@@ -40,9 +75,9 @@ static err_t load(struct txn_draft *d, const struct txn_span *span, struct err *
     if (d->source.load != NULL)
         return d->source.load(d->source.self, d, span, e);
     if (span->is_key)
-        txn_draft_add(d, span->start, &(struct txn_row){ 0 }, /* is_whole */ true);
+        txn_draft_add(d, span->start, &(struct txn_row){ 0 }, /* is_whole */ true, /* stamp */ 0);
     else
-        txn_draft_cover(d, span->start, span->end);
+        txn_draft_cover(d, span->start, span->end, /* stamp */ 0);
     return ERR_OK;
 }
 
@@ -50,7 +85,7 @@ static err_t load(struct txn_draft *d, const struct txn_span *span, struct err *
 
 struct txn_entry *txn_draft_entry(struct txn_draft *d, struct bytes key)
 {
-    struct txn_entry *entry = txn_table_at(&d->table, txn_table_place(&d->table, key));
+    struct txn_entry *entry = txn_table_place(&d->table, key, false);
     d->first = d->first != NULL ? d->first : entry;
     return entry;
 }
@@ -62,56 +97,120 @@ err_t txn_draft_check_key(struct bytes key, struct err *e)
     return key.len > 0 ? ERR_OK : err_set(e, ERR_INVALID_ARGUMENT, "the key is empty");
 }
 
-err_t txn_draft_check_lock(struct txn_draft *d, const struct txn_entry *entry, struct err *e)
+static const char *remedy_for_reads(const struct txn_draft *d, const char *for_procedures)
 {
-    if (entry->row.lock.attempt == 0)
-        return ERR_OK;
-    d->locked = entry;
-    return err_set(e, ERR_KEY_LOCKED, "a transaction has locked a key");
-}
-
-struct bytes txn_draft_locked_key(const struct txn_draft *d, struct txn_lock *lock)
-{
-    *lock = d->locked->row.lock;
-    return d->locked->key;
-}
-
-void txn_draft_widen(struct txn_draft *d, uint32_t rows, size_t bytes)
-{
-    d->call.rows_max = rows > d->call.rows_max ? rows : d->call.rows_max;
-    d->call.read_bytes_max = bytes > d->call.read_bytes_max ? bytes : d->call.read_bytes_max;
-    d->call.is_wide = true;
+    return d->call.is_wide
+               ? ": use smaller collections or ranges, or give the nodes more memory_bytes"
+               : for_procedures;
 }
 
 err_t txn_draft_charge_bytes(struct txn_draft *d, size_t bytes, struct err *e)
 {
     d->used.read_bytes += bytes;
-    if (d->used.read_bytes > d->call.read_bytes_max)
-        return err_set(e, ERR_CALL_OVER_BUDGET,
-                       "the call has read more than %zu bytes (half of procedures.memory_bytes), "
-                       "with the old values of written keys: use fewer rows",
-                       d->call.read_bytes_max);
-    return ERR_OK;
+    if (d->used.read_bytes > d->call.max.read_bytes)
+        return err_set(
+            e, ERR_CALL_OVER_BUDGET,
+            "the call has read more than %zu bytes, with the old values of written keys%s",
+            d->call.max.read_bytes,
+            remedy_for_reads(d, " (half of procedures.memory_bytes): use fewer rows"));
+    return txn_draft_check_room(d->used.read_bytes, d->call.room.read_bytes, e);
+}
+
+static err_t check_rows(const struct txn_draft *d, size_t rows, struct err *e)
+{
+    if (rows > d->call.max.reads)
+        return err_set(e, ERR_CALL_OVER_BUDGET, "the call has read more than %u rows%s",
+                       d->call.max.reads,
+                       remedy_for_reads(d, " (procedures.rows): give its scans a limit, and "
+                                           "continue in another call"));
+    return txn_draft_check_room(rows, d->call.room.reads, e);
 }
 
 static err_t charge(struct txn_draft *d, size_t bytes, struct err *e)
 {
-    if (++d->used.rows > d->call.rows_max)
-        return err_set(e, ERR_CALL_OVER_BUDGET,
-                       "the call has read more than %u rows (procedures.rows): give its scans a "
-                       "limit, and continue in another call",
-                       d->call.rows_max);
-    if (d->read_count > TXN_DRAFT_READS_MAX && !d->call.is_wide)
-        return err_set(e, ERR_CALL_OVER_BUDGET,
-                       "the call has made more than %d gets and scans: continue in another call",
-                       TXN_DRAFT_READS_MAX);
-    return txn_draft_charge_bytes(d, bytes, e);
+    err_t rc = check_rows(d, ++d->used.rows, e);
+    return rc == ERR_OK ? txn_draft_charge_bytes(d, bytes, e) : rc;
 }
 
-static void note_read(struct txn_draft *d, struct txn_span span)
+static struct txn_span *note_read(struct txn_draft *d, struct txn_span span)
 {
     must_grow(d->reads, d->read_cap, d->read_count + 1);
-    d->reads[d->read_count++] = span;
+    d->reads[d->read_count] = span;
+    return &d->reads[d->read_count++];
+}
+
+/* Call it before `read` or `ended` is set. */
+static void mark(struct txn_draft *d, struct txn_entry *entry)
+{
+    if (entry->read != 0 || entry->ended != 0)
+        return;
+    must_grow(d->marked, d->marked_cap, d->marked_count + 1);
+    d->marked[d->marked_count++] = entry;
+}
+
+static struct txn_span *note_key(struct txn_draft *d, struct txn_entry *entry)
+{
+    if (entry->read == 0) {
+        mark(d, entry);
+        note_read(d, (struct txn_span){ .start = entry->key, .is_key = true });
+        entry->read = d->read_count;
+    }
+    return &d->reads[entry->read - 1];
+}
+
+/* ---- Values whose time is over ---- */
+
+static const struct txn_row *stored_row(const struct txn_draft *d, const struct txn_entry *entry)
+{
+    return entry->edit != 0 ? &txn_draft_edit_of(d, entry)->before : &entry->row;
+}
+
+/* Before cluster version 5, and if the row has changed after the call's time, it gets ordinary checks. These let an
+ * overdue value expire, and then fail. */
+static err_t end_value(struct txn_draft *d, struct txn_entry *entry, struct err *e)
+{
+    const struct txn_row *row = stored_row(d, entry);
+    struct txn_row tombstone = { .version = row->version + 1, .timer = row->timer };
+    uint8_t expires[sizeof row->expires];
+    err_t rc = d->source.will_end(d->source.self, entry->key, &tombstone.version, e);
+    if (rc != ERR_OK)
+        return rc;
+    store_u64(expires, row->expires);
+    struct txn_op op = { .key = entry->key,
+                         .check = TXN_CHECK_ENDED,
+                         .number = row->version,
+                         .expected = txn_draft_copy(d, bytes_from(expires, sizeof expires)) };
+    if (row->changed > d->call.now || !d->call.has_parts)
+        op = (struct txn_op){ entry->key, .check = TXN_CHECK_EXPIRY, .number = row->expires };
+    mark(d, entry);
+    must_grow(d->ended.ops, d->ended.cap, d->ended.count + 1);
+    d->ended.ops[d->ended.count++] = op;
+    entry->ended = d->ended.count;
+    set_stored(d, entry, &tombstone);
+    return ERR_OK;
+}
+
+err_t txn_draft_settle(struct txn_draft *d, struct txn_entry *entry, struct err *e)
+{
+    bool is_over =
+        d->source.will_end != NULL && txn_row_is_overdue(stored_row(d, entry), d->call.now);
+    return is_over ? end_value(d, entry, e) : ERR_OK;
+}
+
+err_t txn_draft_end_value(struct txn_draft *d, struct bytes key, struct err *e)
+{
+    struct txn_entry *entry;
+    err_t rc = txn_draft_read(d, key, /* whole */ false, &entry, e);
+    if (rc != ERR_OK || d->source.will_end == NULL || !entry->row.live)
+        return rc;
+    bool is_own = entry->edit != 0 && txn_draft_edit_of(d, entry)->write != TXN_WRITE_KEEP;
+    return is_own ? ERR_OK : end_value(d, entry, e);
+}
+
+const struct txn_op *txn_draft_ended(const struct txn_draft *d, uint32_t *count)
+{
+    *count = d->ended.count;
+    return d->ended.ops;
 }
 
 /* ---- Keys ---- */
@@ -119,7 +218,7 @@ static void note_read(struct txn_draft *d, struct txn_span span)
 static struct txn_item item_of(const struct txn_draft *d, const struct txn_entry *entry,
                                bool before)
 {
-    const struct txn_edit *edit = entry->edit != 0 ? &d->edits[entry->edit - 1] : NULL;
+    const struct txn_edit *edit = txn_draft_edit_of(d, entry);
     const struct txn_row *row = edit != NULL && before ? &edit->before : &entry->row;
     bool is_own = edit != NULL && !before && edit->write == TXN_WRITE_PUT;
     if (!row->live)
@@ -135,14 +234,12 @@ err_t txn_draft_read(struct txn_draft *d, struct bytes key, bool whole, struct t
     if (rc != ERR_OK)
         return rc;
     struct txn_entry *entry = *ret = txn_draft_entry(d, key);
-    struct txn_span span = { .start = entry->key, .is_key = true, .is_whole = whole };
-    if (whole || entry->read_by != d->calls)
-        note_read(d, span);
-    entry->read_by = d->calls;
+    note_key(d, entry)->is_whole |= whole;
     if (!(whole ? entry->is_whole : entry->is_known))
-        rc = load(d, &span, e);
+        rc = load(d, &(struct txn_span){ .start = entry->key, .is_key = true }, e);
+    note_key(d, entry)->stamp = entry->stamp;
     if (rc == ERR_OK)
-        rc = txn_draft_check_lock(d, entry, e);
+        rc = txn_draft_settle(d, entry, e);
     return rc == ERR_OK ? charge(d, entry->row.value.len, e) : rc;
 }
 
@@ -156,6 +253,15 @@ err_t txn_draft_get(struct txn_draft *d, struct bytes key, bool before, struct t
     if (rc == ERR_OK)
         *ret = item_of(d, entry, before);
     return rc;
+}
+
+void txn_draft_will_read(struct txn_draft *d, struct bytes key)
+{
+    if (d->source.will_read == NULL || txn_draft_check_key(key, NULL) != ERR_OK)
+        return;
+    const struct txn_entry *entry = txn_table_place(&d->table, key, false);
+    if (!entry->is_known)
+        d->source.will_read(d->source.self, entry->key);
 }
 
 err_t txn_draft_last_version(struct txn_draft *d, struct bytes key, uint64_t *ret, struct err *e)
@@ -178,10 +284,7 @@ err_t txn_draft_expiry(struct txn_draft *d, struct bytes key, uint64_t *ret, str
         err_t rc = txn_draft_read(d, next.key, /* whole */ false, &entry, e);
         if (rc != ERR_OK)
             return rc;
-        struct txn_span *read = &d->reads[d->read_count - 1];
-        while (!read->is_key || read->start.data != entry->key.data)
-            read--;
-        read->expires = item_of(d, entry, /* before */ true).expires;
+        note_key(d, entry)->expires = item_of(d, entry, /* before */ true).expires;
         struct txn_item item = item_of(d, entry, /* before */ false);
         bool has_ended = next.version != 0 && item.version != next.version;
         *ret = has_ended ? d->call.now + hlc_pack(1, 0) : item.expires;
@@ -192,78 +295,128 @@ err_t txn_draft_expiry(struct txn_draft *d, struct bytes key, uint64_t *ret, str
 
 /* ---- Ranges ---- */
 
-/* Adds the rows of `rest` to the items, until there are `rest->limit` of them, or rows are missing. Shortens `rest` by
- * what it has passed; if its bytes are used up, its limit becomes the count. ERR_SHORT: rows are missing. */
-static err_t walk(struct txn_draft *d, struct txn_span *rest, size_t *count, struct err *e)
+struct scan {
+    struct txn_span rest;  /* what is left of the range, and of its bytes */
+    struct txn_span *read; /* the last part that was noted as read; NULL: none can grow */
+    size_t count;
+    bool is_done;
+};
+
+/* Notes that the scan has passed the entry, and the gap up to `end`. One check serves rows with the same read stamp,
+ * and cannot serve a value that the call itself ends. */
+static void note_passed(struct txn_draft *d, struct scan *s, struct txn_entry *entry,
+                        struct bytes end)
 {
-    struct txn_table *t = &d->table;
-    size_t from = txn_table_place(t, rest->start);
-    size_t to = rest->end.data != NULL ? txn_table_place(t, rest->end) : t->count;
-    for (size_t passed = 0; from + passed < to; passed++) {
-        const struct txn_entry *entry =
-            txn_table_at(t, rest->down ? to - 1 - passed : from + passed);
-        if (!rest->down)
-            rest->start = entry->key;
-        if (!entry->is_known || (rest->down && !entry->covers))
-            return ERR_SHORT;
-        size_t bytes = entry->key.len + entry->row.value.len;
-        bool is_full = rest->bytes != 0 && bytes >= rest->bytes;
-        bool is_last = entry->row.live && (*count + 1 == rest->limit || is_full);
-        if (!entry->covers && !is_last)
-            return ERR_SHORT;
-        err_t rc = txn_draft_check_lock(d, entry, e);
-        if (rc == ERR_OK && entry->row.live) {
-            must_grow(d->items, d->item_cap, *count + 1);
-            d->items[(*count)++] = item_of(d, entry, /* before */ false);
-            rc = charge(d, bytes, e);
-            if (is_full)
-                rest->limit = (uint32_t)*count;
-            else if (rest->bytes != 0)
-                rest->bytes -= (uint32_t)bytes;
+    uint8_t room[KEYS_LEN_MAX];
+    struct txn_span part = { entry->key, end,
+                             .stamp = entry->stamp < d->call.now ? entry->stamp : d->call.now };
+    if (entry->ended != 0) {
+        note_key(d, entry)->stamp = entry->stamp;
+        part.start = keys_after(entry->key, room);
+        if (part.start.data != NULL && (end.data == NULL || bytes_compare(part.start, end) < 0)) {
+            part.start = txn_draft_copy(d, part.start);
+            note_read(d, part);
         }
-        if (rest->down)
-            rest->end = entry->key;
-        if (rc != ERR_OK || is_last)
-            return rc;
+        s->read = NULL;
+    } else if (s->read == NULL || s->read->stamp != part.stamp) {
+        s->read = note_read(d, part);
+    } else if (s->rest.down) {
+        s->read->start = part.start;
+    } else {
+        s->read->end = part.end;
     }
-    return ERR_OK;
 }
 
+/* Passes the next entry of the range and the gap behind it, unless it returns with `*is_missing`. */
+static err_t pass(struct txn_draft *d, struct scan *s, struct txn_entry *entry, bool *is_missing,
+                  struct err *e)
+{
+    struct txn_span *rest = &s->rest;
+    uint8_t room[KEYS_LEN_MAX];
+    *is_missing = !entry->is_known || (rest->down && !entry->covers);
+    err_t rc = *is_missing ? ERR_OK : txn_draft_settle(d, entry, e);
+    size_t bytes = entry->key.len + entry->row.value.len;
+    bool is_full = rest->bytes != 0 && bytes >= rest->bytes;
+    bool is_last = entry->row.live && (s->count + 1 == rest->limit || is_full);
+    *is_missing = *is_missing || (!entry->covers && !is_last);
+    if (rc != ERR_OK || *is_missing)
+        return rc;
+    struct bytes end = entry->next[0] != NULL ? entry->next[0]->key : (struct bytes){ 0 };
+    if (is_last && !rest->down && (end = keys_after(entry->key, room)).data != NULL)
+        end = txn_draft_copy(d, end);
+    note_passed(d, s, entry, end);
+    *(rest->down ? &rest->end : &rest->start) = rest->down ? entry->key : end;
+    s->is_done = is_last || rest->start.data == NULL || rest->start.data == rest->end.data;
+    if (!entry->row.live)
+        return ERR_OK;
+    must_grow(d->items, d->item_cap, s->count + 1);
+    d->items[s->count++] = item_of(d, entry, /* before */ false);
+    rest->bytes -= rest->bytes != 0 && !is_full ? (uint32_t)bytes : 0;
+    return charge(d, bytes, e);
+}
+
+/* `at` is the first entry that the scan cannot pass. */
+static err_t load_page(struct txn_draft *d, const struct scan *s, const struct txn_entry *at,
+                       struct err *e)
+{
+    enum { LONG = 256 }; /* rows */
+    struct txn_span page = s->rest;
+    /* one row beyond the budget shows that it is exceeded */
+    size_t affordable = d->call.max.reads - d->used.rows + 1, needed = page.limit - s->count;
+    page.limit = (uint32_t)(page.limit != 0 && needed < affordable ? needed : affordable);
+    const struct txn_entry *before = page.down ? at->next[0] : at->prev;
+    page.goes_on = before != NULL && before->covers;
+    d->is_passing =
+        page.limit >= LONG && d->call.kept_bytes != 0 && txn_draft_bytes(d) >= d->call.kept_bytes;
+    err_t rc = load(d, &page, e);
+    d->is_passing = false;
+    return rc;
+}
+
+/* The ranges from the read `first` on may end at passing entries. */
+static void drop_passing(struct txn_draft *d, uint32_t first)
+{
+    for (struct txn_span *read = d->reads + first; read < d->reads + d->read_count; read++) {
+        read->start = txn_draft_copy(d, read->start);
+        read->end = read->end.data != NULL ? txn_draft_copy(d, read->end) : read->end;
+    }
+    txn_table_drop_passing(&d->table);
+}
+
+/* Both ends of the rest are always keys of entries. A scan counts as one row, unless it finds some. */
 err_t txn_draft_scan(struct txn_draft *d, const struct txn_span *range, const struct txn_item **ret,
                      size_t *count, struct err *e)
 {
-    uint8_t room[KEYS_LEN_MAX];
-    struct txn_span rest = *range, read = *range;
-    bool has_end = range->end.data != NULL;
+    struct scan s = { .rest = *range };
+    uint32_t first = d->read_count;
+    bool has_end = range->end.data != NULL, is_missing = true;
     if (range->start.len > KEYS_LEN_MAX || range->end.len > KEYS_LEN_MAX)
         return txn_draft_check_key(range->start.len > KEYS_LEN_MAX ? range->start : range->end, e);
     int order = has_end ? bytes_compare(range->start, range->end) : -1;
     if (order > 0)
         return err_set(e, ERR_INVALID_ARGUMENT, "the range ends before it starts: swap the keys");
-    *count = 0;
-    rest.start = read.start = txn_draft_entry(d, range->start)->key;
+    arena_reset(&d->table.passing_memory);
+    s.is_done = order == 0;
+    s.rest.start = txn_draft_entry(d, range->start)->key;
     if (has_end)
-        rest.end = read.end = txn_draft_entry(d, range->end)->key;
-    err_t rc = charge(d, range->start.len + range->end.len, e);
-    while (rc == ERR_OK && (rc = walk(d, &rest, count, e)) == ERR_SHORT) {
-        struct txn_span page = rest;
-        /* one row beyond the budget shows that it is exceeded */
-        size_t affordable = d->call.rows_max - d->used.rows + 1, needed = rest.limit - *count;
-        page.limit = (uint32_t)(rest.limit != 0 && needed < affordable ? needed : affordable);
-        rc = load(d, &page, e);
+        s.rest.end = txn_draft_entry(d, range->end)->key;
+    err_t rc = txn_draft_charge_bytes(d, range->start.len + range->end.len, e);
+    for (struct txn_entry *at = NULL; rc == ERR_OK && !s.is_done;) {
+        if (!is_missing)
+            at = range->down ? at->prev : at->next[0];
+        else if (!range->down || s.rest.end.data == NULL)
+            at = txn_table_floor(&d->table, range->down ? s.rest.end : s.rest.start);
+        else
+            at = txn_table_floor(&d->table, s.rest.end)->prev;
+        rc = pass(d, &s, at, &is_missing, e);
+        if (rc == ERR_OK && is_missing)
+            rc = load_page(d, &s, at, e);
     }
+    if (d->table.passing_count > 0)
+        drop_passing(d, first);
     *ret = d->items;
-    if (rc == ERR_OK && *count > 0 && *count == rest.limit) {
-        struct bytes last = d->items[*count - 1].key;
-        struct bytes after = keys_after(last, room);
-        if (range->down)
-            read.start = last;
-        else if (after.data != NULL)
-            read.end = txn_draft_copy(d, after);
-    }
-    if (order != 0)
-        note_read(d, read);
-    return rc;
+    *count = s.count;
+    return rc == ERR_OK && s.count == 0 ? charge(d, 0, e) : rc;
 }
 
 /* ---- What a call has read ---- */
@@ -279,23 +432,34 @@ struct bytes txn_draft_first_key(const struct txn_draft *d)
     return d->first != NULL ? d->first->key : (struct bytes){ 0 };
 }
 
-uint64_t txn_draft_digest(const struct txn_draft *d, uint64_t seed)
+uint64_t txn_draft_digest(const struct txn_draft *d, const struct txn_span *span)
 {
-    const struct txn_table *t = &d->table;
-    for (uint32_t k = 0; k < d->read_count; k++) {
-        const struct txn_span *s = &d->reads[k];
-        size_t from = txn_table_find(t, s->start), to = s->is_key ? from + 1 : t->count;
-        if (s->end.data != NULL)
-            to = txn_table_find(t, s->end);
-        seed = map_hash_bytes(s->end, map_hash_bytes(s->start, seed) + s->is_key);
-        for (size_t i = from; i < to; i++) {
-            const struct txn_entry *entry = txn_table_at(t, i);
-            const struct txn_row *row = &entry->row;
-            uint64_t state[] = { row->live ? row->version : 0, row->expires, row->timer.id };
-            if (row->live || s->is_key)
-                seed = map_hash_bytes(bytes_from(state, sizeof state),
-                                      map_hash_bytes(entry->key, seed));
-        }
+    const struct txn_entry *at = txn_table_floor(&d->table, span->start);
+    uint64_t digest = 0;
+    assert(d->edit_count == 0);
+    if (!at->covers && !(span->is_key && at->is_known && bytes_equal(at->key, span->start)))
+        return 0;
+    at = bytes_equal(at->key, span->start) ? at : at->next[0];
+    for (; at != NULL && txn_span_has(span, at->key); at = at->next[0]) {
+        const struct txn_row *row = &at->row;
+        uint64_t state[] = { row->live ? row->version : 0, row->expires,
+                             span->is_whole ? row->timer.id : 0 };
+        if (span->is_key ? span->is_whole && !at->is_whole : !at->covers)
+            return 0;
+        if (row->live || span->is_whole)
+            digest =
+                map_hash_bytes(bytes_from(state, sizeof state), map_hash_bytes(at->key, digest));
     }
-    return seed;
+    return digest | 1;
+}
+
+bool txn_draft_is_within(const struct txn_draft *d, const struct txn_span *range)
+{
+    for (const struct txn_span *s = d->reads; s < d->reads + d->read_count; s++)
+        if (!txn_span_contains(range, s))
+            return false;
+    for (uint32_t i = 0; i < d->edit_count; i++)
+        if (!txn_span_has(range, d->edits[i].entry->key))
+            return false;
+    return true;
 }

@@ -1,5 +1,6 @@
 /* Random calls on a draft, compared with a plain array of rows, and with apply. The source gives pages of one to three
  * rows. */
+#include "base/codec.h"
 #include "base/hlc.h"
 #include "base/must.h"
 #include "base/prng.h"
@@ -26,12 +27,9 @@ struct model {
     struct txn_draft *draft;
     struct cell stored[KEYS], before[KEYS], now[KEYS]; /* in the source; before and in the call */
     bool is_written[KEYS], is_put[KEYS], is_replaced[KEYS], is_seen[KEYS];
-    /* like a batch; else like a call over regions, which runs again after each fetch */
-    bool loads_for_writes;
-    bool is_missing;
-    struct txn_span missing;
-    uint64_t stamp;
-    struct txn_batch *applied; /* has the calls that were kept */
+    bool loads_for_writes;      /* like a batch; else like a call that runs alone */
+    uint64_t stamp, read_stamp; /* the second changes from load to load */
+    struct txn_batch *applied;  /* has the calls that were kept */
     struct buf steps[CALLS], row;
     size_t step_count;
 };
@@ -81,7 +79,7 @@ static err_t read_stored(void *self, struct txn_stored *ret, struct err *e)
 static void add_stored(struct model *m, size_t k, bool is_whole)
 {
     struct txn_row row = row_of(&m->stored[k]);
-    txn_draft_add(m->draft, key_of(k), &row, is_whole);
+    txn_draft_add(m->draft, key_of(k), &row, is_whole, m->read_stamp);
 }
 
 static err_t load(void *self, struct txn_draft *d, const struct txn_span *span, struct err *e)
@@ -90,6 +88,7 @@ static err_t load(void *self, struct txn_draft *d, const struct txn_span *span, 
     struct txn_span page = *span;
     size_t left = 1 + below(m, 3);
     (void)e;
+    m->read_stamp = m->stamp - 1 + below(m, 3);
     if (span->is_key) {
         add_stored(m, number_of(span->start), /* is_whole */ true);
         return ERR_OK;
@@ -114,7 +113,7 @@ static err_t load(void *self, struct txn_draft *d, const struct txn_span *span, 
             break;
         }
     }
-    txn_draft_cover(d, page.start, page.end);
+    txn_draft_cover(d, page.start, page.end, m->read_stamp);
     return ERR_OK;
 }
 
@@ -127,24 +126,6 @@ static err_t will_write(void *self, struct txn_draft *d, const struct txn_op *op
         add_stored(m, number_of(op->key), /* is_whole */ true);
     return ERR_OK;
 }
-
-static err_t note_missing(void *self, struct txn_draft *d, const struct txn_span *span,
-                          struct err *e)
-{
-    struct model *m = self;
-    (void)d, (void)e;
-    m->missing = *span;
-    m->is_missing = true;
-    return ERR_CALL_ELSEWHERE;
-}
-
-#define TRY(call, want)                                                                            \
-    do {                                                                                           \
-        err_t rc = (call);                                                                         \
-        CHECK_EQ(rc, m->is_missing ? ERR_CALL_ELSEWHERE : (want));                                 \
-        if (m->is_missing)                                                                         \
-            return;                                                                                \
-    } while (0)
 
 static void check_item(struct model *m, const struct txn_item *item, size_t k, bool before)
 {
@@ -165,7 +146,7 @@ static void scan(struct model *m)
                               .limit = (uint32_t)below(m, 5) };
     const struct txn_item *items;
     struct err e;
-    TRY(txn_draft_scan(m->draft, &range, &items, &count, &e), ERR_OK);
+    CHECK_EQ(txn_draft_scan(m->draft, &range, &items, &count, &e), ERR_OK);
     for (size_t i = from; i < to && (range.limit == 0 || found < range.limit); i++) {
         size_t k = range.down ? to - 1 - (i - from) : i;
         m->is_seen[k] = true;
@@ -197,39 +178,41 @@ static void step(struct model *m)
     switch (below(m, 10)) {
     case 0:
     case 1:
-        TRY(txn_draft_get(m->draft, key_of(k), flag, &item, &e), ERR_OK);
+        CHECK_EQ(txn_draft_get(m->draft, key_of(k), flag, &item, &e), ERR_OK);
         check_item(m, &item, k, flag);
         m->is_seen[k] = true;
         break;
     case 2:
         write_cell(m, k, true, (long)below(m, 1000), flag && c->live ? c->expires : expires);
-        TRY(txn_draft_put(m->draft, key_of(k), BYTES(c->value),
-                          &(struct txn_expiry){ .ttl_ms = ttl_ms, .is_kept = flag }, &e),
-            ERR_OK);
+        CHECK_EQ(txn_draft_put(m->draft, key_of(k), BYTES(c->value),
+                               &(struct txn_expiry){ .ttl_ms = ttl_ms, .is_kept = flag }, &e),
+                 ERR_OK);
         break;
     case 3:
         write_cell(m, k, false, 0, 0);
-        TRY(txn_draft_delete(m->draft, key_of(k), &e), ERR_OK);
+        CHECK_EQ(txn_draft_delete(m->draft, key_of(k), &e), ERR_OK);
         break;
     case 4:
         write_cell(m, k, true, (c->live ? atol(c->value) : 0) + 3,
                    c->live && (flag || ttl_ms == 0) ? c->expires : expires);
-        TRY(txn_draft_add_to(m->draft, key_of(k), 3,
-                             &(struct txn_expiry){ .ttl_ms = ttl_ms, .is_kept = flag }, &sum, &e),
-            ERR_OK);
+        CHECK_EQ(txn_draft_add_to(m->draft, key_of(k), 3,
+                                  &(struct txn_expiry){ .ttl_ms = ttl_ms, .is_kept = flag }, &sum,
+                                  &e),
+                 ERR_OK);
         CHECK_EQ(sum, atol(c->value));
         break;
     case 5:
-        TRY(txn_draft_touch(m->draft, key_of(k), ttl_ms, &e), c->live ? ERR_OK : ERR_NOT_FOUND);
+        CHECK_EQ(txn_draft_touch(m->draft, key_of(k), ttl_ms, &e),
+                 c->live ? ERR_OK : ERR_NOT_FOUND);
         if (c->expires != 0 && c->expires < expires)
             c->expires = expires, m->is_written[k] = true;
         break;
     case 6:
-        TRY(txn_draft_schedule(m->draft, key_of(k), 5, BYTES("p"), BYTES(""), 0, &e), ERR_OK);
+        CHECK_EQ(txn_draft_schedule(m->draft, key_of(k), 5, BYTES("p"), BYTES(""), 0, &e), ERR_OK);
         c->has_timer = m->is_written[k] = true;
         break;
     case 7:
-        TRY(txn_draft_cancel(m->draft, key_of(k), &flag, &e), ERR_OK);
+        CHECK_EQ(txn_draft_cancel(m->draft, key_of(k), &flag, &e), ERR_OK);
         CHECK_EQ(flag, c->has_timer);
         m->is_written[k] = true;
         c->has_timer = false;
@@ -272,12 +255,40 @@ static void check_reads(struct model *m)
     }
 }
 
+/* Each key that was used has a check, with a stamp that is not after the call's time. */
+static void check_attempt(struct model *m)
+{
+    struct txn_draft_attempt a;
+    bool is_checked[KEYS] = { 0 }, is_locked[KEYS] = { 0 };
+    uint32_t count;
+    const struct txn_span *reads = txn_draft_reads(m->draft, &count);
+    txn_draft_prepare(m->draft, key_of(0), &a);
+    for (const struct txn_op_list *list = &a.written; list <= &a.unwritten; list++)
+        for (const struct txn_op *op = list->ops; op < list->ops + list->count; op++) {
+            size_t k = number_of(op->key);
+            CHECK(op == list->ops || bytes_compare(op[-1].key, op->key) < (op->write == 0));
+            is_checked[k] |= op->check == TXN_CHECK_UNCHANGED && op->number <= m->stamp;
+            is_locked[k] |= op->write != 0;
+            CHECK_EQ(is_locked[k], list == &a.written);
+        }
+    for (size_t k = 0; k < KEYS; k++) {
+        for (const struct txn_span *s = reads; s < reads + count; s++)
+            is_checked[k] |= !s->is_key && txn_span_has(s, key_of(k)) && s->stamp <= m->stamp;
+        CHECK(is_checked[k] || !(m->is_seen[k] || m->is_written[k]));
+        CHECK(!m->is_written[k] || (is_locked[k] && is_locked[0]));
+    }
+    free(a.written.ops);
+    free(a.unwritten.ops);
+}
+
+static const struct txn_size AMPLE = { 1000, 1000, 1 << 20, 1 << 20 };
+
 static void begin(struct model *m, struct txn_draft *d)
 {
-    txn_draft_begin(d, &(struct txn_draft_call){ .now = m->stamp,
-                                                 .rows_max = 1000,
-                                                 .read_bytes_max = 1 << 20,
-                                                 .write_bytes_max = 1 << 20 });
+    txn_draft_begin(
+        d, &(struct txn_draft_call){ .now = m->stamp,
+                                     .max = AMPLE,
+                                     .kept_bytes = m->loads_for_writes ? 0 : below(m, 2) });
 }
 
 /* A call must see the same on the old draft as on a new one, which has the applied row. */
@@ -287,7 +298,8 @@ static void check_applied(struct model *m, struct bytes key)
     struct txn_item items[2];
     struct txn_timer timers[2];
     uint64_t versions[2];
-    txn_draft_add(drafts[1], key, txn_batch_row(m->applied, 1, key, SIZE_MAX), /* is_whole */ true);
+    txn_draft_add(drafts[1], key, txn_batch_row(m->applied, 1, key, SIZE_MAX), /* is_whole */ true,
+                  /* stamp */ 0);
     for (size_t i = 0; i < 2; i++) {
         begin(m, drafts[i]);
         CHECK_EQ(txn_draft_get(drafts[i], key, /* before */ false, &items[i], NULL), ERR_OK);
@@ -328,28 +340,17 @@ static uint64_t keep_and_apply(struct model *m)
     return call.version;
 }
 
-static void run_steps(struct model *m)
+static void run_call(struct model *m)
 {
-    m->is_missing = false;
+    m->stamp += hlc_pack(1, 0);
     begin(m, m->draft);
     memcpy(m->now, m->before, sizeof m->now);
     for (size_t k = 0; k < KEYS; k++)
         m->is_written[k] = m->is_put[k] = m->is_replaced[k] = m->is_seen[k] = false;
-    for (size_t i = below(m, STEPS); i < STEPS && !m->is_missing; i++)
+    for (size_t i = below(m, STEPS); i < STEPS; i++)
         step(m);
-}
-
-static void run_call(struct model *m)
-{
-    struct prng choices = m->prng;
-    int runs = 0;
-    m->stamp += hlc_pack(1, 0);
-    for (run_steps(m); m->is_missing; run_steps(m)) {
-        CHECK(++runs <= 4 * KEYS); /* each fetch is progress */
-        txn_draft_undo(m->draft);
-        CHECK_EQ(load(m, m->draft, &m->missing, NULL), ERR_OK);
-        m->prng = choices;
-    }
+    CHECK_EQ(txn_draft_load_written(m->draft, NULL), ERR_OK);
+    check_attempt(m);
     check_ops(m);
     check_reads(m);
     if (!m->loads_for_writes || below(m, 3) == 0) {
@@ -383,8 +384,8 @@ static void run_seeds(bool loads_for_writes)
                 c->version = c->has_timer;
         }
         memcpy(m.before, m.stored, sizeof m.before);
-        m.draft = txn_draft_new(loads_for_writes ? (struct txn_source){ load, will_write, &m }
-                                                 : (struct txn_source){ note_missing, NULL, &m });
+        m.draft = txn_draft_new(
+            (struct txn_source){ load, loads_for_writes ? will_write : NULL, .self = &m });
         m.applied =
             txn_batch_new((struct txn_rows){ .read = read_stored, .self = &m }, 0, SIZE_MAX);
         if (seed % 2 == 0)
@@ -415,15 +416,14 @@ static err_t add_large(void *self, struct txn_draft *d, const struct txn_op *op,
     static const uint8_t value[1000];
     struct txn_row row = { .version = 1, .live = true, .value = bytes_from(value, sizeof value) };
     (void)self, (void)is_loaded, (void)e;
-    txn_draft_add(d, op->key, &row, /* is_whole */ true);
+    txn_draft_add(d, op->key, &row, /* is_whole */ true, /* stamp */ 0);
     return ERR_OK;
 }
 
 TEST(values_that_writes_load_count_as_read)
 {
     struct txn_draft *d = txn_draft_new((struct txn_source){ .will_write = add_large });
-    txn_draft_begin(
-        d, &(struct txn_draft_call){ .now = 1, .read_bytes_max = 2000, .write_bytes_max = 2000 });
+    txn_draft_begin(d, &(struct txn_draft_call){ .now = 1, .max = { 0, 9, 2000, 2000 } });
     for (size_t i = 0; i < 5; i++)
         CHECK_EQ(txn_draft_schedule(d, key_of(i / 2), 1, BYTES("p"), BYTES(""), 0, NULL),
                  i < 4 ? ERR_OK : ERR_CALL_OVER_BUDGET);
@@ -434,8 +434,8 @@ TEST(values_that_a_wide_call_overwrites_count_as_read)
 {
     static const uint8_t value[1000];
     struct txn_draft *d = txn_draft_new((struct txn_source){ 0 });
-    txn_draft_begin(d, &(struct txn_draft_call){ .now = 1, .write_bytes_max = 2000 });
-    txn_draft_widen(d, 0, 5000);
+    txn_draft_begin(d, &(struct txn_draft_call){ .now = 1, .max.write_bytes = 2000 });
+    txn_draft_widen(d, &(struct txn_size){ .read_bytes = 5000 });
     for (int i = 0; i < 7; i++)
         CHECK_EQ(txn_draft_put(d, key_of(0), bytes_from(value, sizeof value),
                                &(struct txn_expiry){ 0 }, NULL),
@@ -449,8 +449,9 @@ TEST(values_that_a_wide_call_overwrites_count_as_read)
 TEST(key_with_the_last_version_cannot_be_written)
 {
     struct txn_draft *d = txn_draft_new((struct txn_source){ 0 });
-    txn_draft_add(d, key_of(0), &(struct txn_row){ .version = UINT64_MAX }, /* is_whole */ true);
-    txn_draft_begin(d, &(struct txn_draft_call){ .now = 1, .write_bytes_max = 2000 });
+    txn_draft_add(d, key_of(0), &(struct txn_row){ .version = UINT64_MAX }, /* is_whole */ true,
+                  /* stamp */ 0);
+    txn_draft_begin(d, &(struct txn_draft_call){ .now = 1, .max = AMPLE });
     CHECK_EQ(txn_draft_delete(d, key_of(0), NULL), ERR_OVERFLOW);
     txn_draft_free(d);
 }
@@ -458,9 +459,10 @@ TEST(key_with_the_last_version_cannot_be_written)
 TEST(delete_of_an_absent_key_keeps_its_version_as_apply_does)
 {
     struct txn_draft *d = txn_draft_new((struct txn_source){ 0 });
-    const struct txn_draft_call call = { .now = 9, .rows_max = 9, .write_bytes_max = 2000 };
+    const struct txn_draft_call call = { .now = 9, .max = AMPLE };
     uint64_t version;
-    txn_draft_add(d, key_of(0), &(struct txn_row){ .version = 5 }, /* is_whole */ true);
+    txn_draft_add(d, key_of(0), &(struct txn_row){ .version = 5 }, /* is_whole */ true,
+                  /* stamp */ 0);
     txn_draft_begin(d, &call);
     CHECK_EQ(txn_draft_delete(d, key_of(0), NULL), ERR_OK);
     txn_draft_keep(d);
@@ -475,12 +477,109 @@ TEST(runs_that_are_undone_leave_no_memory_behind)
     static const uint8_t value[1000];
     struct txn_draft *d = txn_draft_new((struct txn_source){ 0 });
     for (int run = 0; run < 10; run++) {
-        txn_draft_begin(d, &(struct txn_draft_call){ .now = 1, .write_bytes_max = 2000 });
+        txn_draft_begin(d, &(struct txn_draft_call){ .now = 1, .max = AMPLE });
         CHECK_EQ(txn_draft_put(d, key_of(0), bytes_from(value, sizeof value),
                                &(struct txn_expiry){ 0 }, NULL),
                  ERR_OK);
     }
     CHECK(txn_draft_bytes(d) > sizeof value && txn_draft_bytes(d) < 2 * sizeof value);
+    txn_draft_free(d);
+}
+
+static err_t allow_end(void *self, struct bytes key, uint64_t *version, struct err *e)
+{
+    (void)self, (void)key, (void)version, (void)e;
+    return ERR_OK;
+}
+
+TEST(the_time_of_the_call_decides_what_has_expired)
+{
+    struct txn_draft *d = txn_draft_new((struct txn_source){ .will_end = allow_end });
+    struct txn_draft_attempt a;
+    const struct txn_item *items;
+    size_t count;
+    int64_t sum;
+    for (size_t k = 3; k < 9; k++) {
+        struct txn_row row = {
+            .version = 5, .changed = 5, .expires = 5 + k, .live = true, .value = BYTES("7")
+        };
+        txn_draft_add(d, key_of(k), &row, /* is_whole */ true, /* stamp */ 6);
+    }
+    txn_draft_cover(d, BYTES(""), (struct bytes){ 0 }, /* stamp */ 6);
+    txn_draft_begin(d, &(struct txn_draft_call){ .now = 9, .max = AMPLE, .has_parts = true });
+    CHECK_EQ(txn_draft_add_to(d, key_of(3), 1, &(struct txn_expiry){ 0 }, &sum, NULL), ERR_OK);
+    CHECK_EQ(sum, 1);
+    CHECK_EQ(txn_draft_end_value(d, key_of(7), NULL), ERR_OK);
+    CHECK_EQ(txn_draft_scan(d, &(struct txn_span){ .start = BYTES("") }, &items, &count, NULL),
+             ERR_OK);
+    CHECK(count == 4 && bytes_equal(items[0].value, BYTES("1")) && number_of(items[1].key) == 5);
+    txn_draft_undo(d);
+    txn_draft_prepare(d, key_of(0), &a);
+    CHECK(a.ended.count == 3 && a.written.count == 0 && a.unwritten.count == 3);
+    uint32_t read_count;
+    const struct txn_span *reads = txn_draft_reads(d, &read_count);
+    for (size_t k = 0; k < KEYS;
+         k++) { /* the check of a range would fail at the call's own expiry */
+        unsigned ranges = 0;
+        for (uint32_t i = 0; i < read_count; i++)
+            ranges += !reads[i].is_key && txn_span_has(&reads[i], key_of(k));
+        CHECK_EQ(ranges, k != 3 && k != 4 && k != 7);
+    }
+    free(a.ended.ops);
+    free(a.unwritten.ops);
+    txn_draft_free(d);
+}
+
+TEST(a_scan_may_read_exactly_the_allowed_rows_and_beyond_its_room_a_call_is_large)
+{
+    struct txn_draft *d = txn_draft_new((struct txn_source){ 0 });
+    const struct txn_item *items;
+    size_t count;
+    for (size_t k = 0; k < KEYS; k++)
+        txn_draft_add(d, key_of(k), &(struct txn_row){ .version = 5, .live = true },
+                      /* is_whole */ true, /* stamp */ 0);
+    for (uint32_t room = 0; room <= 4; room += 4)
+        for (uint32_t limit = 4; limit <= 6; limit++) {
+            txn_draft_begin(d, &(struct txn_draft_call){
+                                   .now = 9, .max = { 5, .read_bytes = 999 }, .room.reads = room });
+            CHECK_EQ(txn_draft_scan(d, &(struct txn_span){ BYTES(""), .limit = limit }, &items,
+                                    &count, NULL),
+                     limit > 4 && room != 0 ? ERR_BUDGET
+                     : limit > 5            ? ERR_CALL_OVER_BUDGET
+                                            : ERR_OK);
+        }
+    txn_draft_free(d);
+}
+
+static err_t load_numbers(void *self, struct txn_draft *d, const struct txn_span *span,
+                          struct err *e)
+{
+    uint8_t key[4];
+    uint32_t number = load_u32_be(span->start.data), end = number + span->limit;
+    (void)self, (void)e;
+    for (; store_u32_be(key, number), number < end; number++)
+        txn_draft_add(d, bytes_from(key, 4), &(struct txn_row){ .version = 5, .live = true },
+                      /* is_whole */ false, /* stamp */ 0);
+    txn_draft_cover(d, span->start, bytes_from(key, 4), /* stamp */ 0);
+    return ERR_OK;
+}
+
+TEST(a_large_call_keeps_no_rows_of_long_scans)
+{
+    struct txn_draft *d = txn_draft_new((struct txn_source){ .load = load_numbers });
+    const struct txn_item *items;
+    size_t count;
+    uint8_t key[4];
+    txn_draft_begin(d, &(struct txn_draft_call){
+                           .now = 9, .max = { 100000, .read_bytes = 1 << 20 }, .kept_bytes = 1 });
+    for (uint32_t from = 0; from < 100000; from += 1000) {
+        store_u32_be(key, from);
+        CHECK_EQ(txn_draft_scan(d, &(struct txn_span){ bytes_from(key, 4), .limit = 1000 }, &items,
+                                &count, NULL),
+                 ERR_OK);
+        CHECK(count == 1000 && load_u32_be(items[999].key.data) == from + 999);
+    }
+    CHECK(txn_draft_bytes(d) < 100000);
     txn_draft_free(d);
 }
 

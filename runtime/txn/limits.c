@@ -1,6 +1,6 @@
 #include "txn/limits.h"
 
-#include "txn/step.h"
+#include "txn/draft.h"
 
 const struct txn_limits txn_limits_default = {
     .lock_ms = 5000,
@@ -10,6 +10,7 @@ const struct txn_limits txn_limits_default = {
     .tries_without_turn = 6,
     .resolving = 1024,
     .store_leases = 50000,
+    .part = { .ops = 4096, .bytes = 1 << 20, .listed_bytes = 24 << 10, .ranges = 64 },
     .read = { .tombstones = 16384,
               .overdue = TXN_OLD_OPS_MAX,
               .range_rows = 16384,
@@ -30,6 +31,13 @@ const struct txn_limits txn_limits_default = {
               .batch_instructions = 500000,
               .batch_entry_bytes = 1 << 20,
               .batch_memory_bytes = 8 << 20,
+              .small_instructions = 4000000,
+              .small_reads = 20000,
+              .small_writes = TXN_DRAFT_KEYS_MAX,
+              .kept_bytes = 4 << 20,
+              .runners = 64,
+              .replicas = 64,
+              .claimed_keys = 64,
               .page_rows = 8,
               .conflicts = 2,
               .reserve_ms = 1000,

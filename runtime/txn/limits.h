@@ -16,6 +16,11 @@ struct txn_limits {
     uint32_t resolving;          /* attempts that a store resolves at a time */
     uint32_t store_leases;       /* different leases of the keys of a store */
     struct {
+        uint32_t ops, bytes;   /* of one step, when a call commits or an attempt is finished */
+        uint32_t listed_bytes; /* of written keys; the primary of a call with more lists ranges */
+        uint32_t ranges;       /* that an attempt checks at a time */
+    } part;
+    struct {
         uint32_t tombstones; /* that a page passes in addition to its limit */
         uint32_t overdue;    /* keys that a read sweeps at once; at most TXN_OLD_OPS_MAX */
         uint32_t range_rows, range_bytes; /* of a page in the check of a range */
@@ -44,8 +49,15 @@ struct txn_limits {
     struct {
         /* A batch takes no further call when it has reached one of these four. */
         uint32_t batch_calls, batch_instructions, batch_entry_bytes, batch_memory_bytes;
-        uint32_t page_rows;  /* of the first page that a batch reads from the engine */
-        uint32_t conflicts;  /* after which a call over regions reserves what it reads */
+        /* A call that needs more than one of these is large. */
+        uint32_t small_instructions, small_reads, small_writes;
+        uint32_t kept_bytes; /* from this size on, a large call keeps no rows of long scans */
+        uint32_t runners;    /* calls that run alone at a time, for each 512 MiB of memory_bytes */
+        uint32_t replicas;   /* of this store, from which such a call guesses rows. May be 0 */
+        uint32_t claimed_keys; /* that it reserves one by one; for more it reserves their regions */
+        uint32_t page_rows;    /* of the first page that a call reads */
+        uint32_t
+            conflicts; /* after which a call reserves its keys; after twice as many, their regions */
         uint32_t reserve_ms; /* for which a reservation lasts without a further request */
         uint32_t polls; /* of calls that wait over regions; further ones look again after a pause */
         uint32_t timers;      /* that a store runs at a time */

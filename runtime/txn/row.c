@@ -129,6 +129,12 @@ void txn_put_key(struct buf *list, struct bytes key)
     txn_put_sized(list, key);
 }
 
+bool txn_take_ranges_mark(struct bytes *list)
+{
+    uint8_t len;
+    return list->len > 0 && list->data[0] == 0 && take_u8(list, &len);
+}
+
 bool txn_take_key(struct bytes *list, struct bytes *key)
 {
     return txn_take_sized(list, KEYS_LEN_MAX, key) && key->len > 0;

@@ -59,7 +59,8 @@ struct txn_row {
 struct txn_side {
     struct txn_row row;   /* without its value */
     struct bytes pending; /* with a lock: one encoded struct txn_op (step.h) */
-    struct bytes keys; /* with the primary's lock: the attempt's written keys, for txn_take_key() */
+    struct bytes
+        keys; /* with the primary's lock: the attempt's written keys, or ranges that have them */
 };
 
 /* `version`, `stored`: as a read of the versioned key returns them. False: the row is malformed. */
@@ -90,3 +91,6 @@ MUST_USE bool txn_timer_call(const struct txn_timer *timer, struct bytes *proced
 /* A list of keys. txn_take_key() advances `list`; false: it has ended, or is malformed. */
 void txn_put_key(struct buf *list, struct bytes key);
 MUST_USE bool txn_take_key(struct bytes *list, struct bytes *key);
+/* A list that begins with an empty key has the first and the last key of each of some ranges. Cluster version 5.
+ * Returns true for such a list, and advances it to its keys. */
+bool txn_take_ranges_mark(struct bytes *list);

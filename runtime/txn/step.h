@@ -78,6 +78,9 @@ struct txn_keep {
     uint32_t reply_bytes;
 };
 
+/* As `expected` of a TXN_CHECK_UNCHANGED, which apply ignores: TXN_STAMP_OF_READ. */
+#define TXN_SEEN_BY_READ BYTES("r")
+
 /* A check of a key, a write, or both.
  *
  *   TXN_CHECK_UNCHANGED   also fails if the key has no row and the read stamp is below the floor

@@ -31,10 +31,11 @@ static const char *const app[][2] = {
                               "  tx:add(key, 1)\n"
                               "  return tx:expiry('z') > tx.now + 10000 and 'long' or 'short'\n"
                               "end" },
-    { "procedures/cancels.lua", "return function(tx, key)\n"
-                                "  tx:get(key)\n"
-                                "  for i = 1, 260 do tx:cancel(('z'):rep(4000) .. i) end\n"
-                                "end" },
+    { "procedures/cancels.lua",
+      "return function(tx, key)\n"
+      "  tx:get(key)\n"
+      "  local z = ('z'):rep(4000) for i = 1, 520 do tx:cancel(z .. i) end\n"
+      "end" },
     { "procedures/soon.lua",
       "return function(tx, name) tx:schedule('c', 1, name) return 'set' end" },
     { "procedures/heavy.lua", "return function(tx) for i = 1, 21 do tx:delete('z' .. i) end end" },
@@ -764,7 +765,7 @@ static void run_timer_of(const char *procedure, uint64_t ns)
     sim_cluster_run(cluster, ns);
 }
 
-TEST(timer_whose_commit_is_refused_runs_again_with_growing_pauses)
+TEST(call_over_regions_replaces_more_bytes_than_one_step_locks)
 {
     start_with_app();
     for (int i = 1; i <= 21; i++) { /* one more than a step locks */
@@ -772,11 +773,7 @@ TEST(timer_whose_commit_is_refused_runs_again_with_growing_pauses)
         snprintf(key, sizeof key, "z%d", i);
         put_zeros(key, TXN_REWRITE_BYTES_MAX / 20);
     }
-    run_timer_of("heavy", 11 * SECOND); /* after pauses of 1, 2 and 4 seconds, one of 8 */
-    commit(TXN(WRITE(DELETE, "z1")), ERR_OK);
-    sim_cluster_run(cluster, 3 * SECOND);
-    commit(TXN(WHEN(EXISTS, "z2")), ERR_OK);
-    sim_cluster_run(cluster, 8 * SECOND);
+    run_timer_of("heavy", 2 * SECOND);
     end_with("");
 }
 

@@ -203,15 +203,17 @@ int app_new(lua_State *L)
     struct config *config = lua_newuserdata(L, sizeof *config);
     config_defaults(config);
     struct script_app_limits limits = { .instructions = config->procedures.instructions,
-                                        .memory_bytes = config->procedures.memory_bytes };
+                                        .memory_bytes = config->procedures.memory_bytes,
+                                        .redis = script_app_redis_budget(config->memory_bytes) };
     struct lua_app *self = lua_newuserdata(L, sizeof *self);
     *self = (struct lua_app){ .draft = txn_draft_new((struct txn_source){ 0 }),
                               .limits = limits,
                               .is_redis = is_redis,
                               .call = { .store = seed,
-                                        .rows_max = config->procedures.rows,
-                                        .read_bytes_max = limits.memory_bytes / 2,
-                                        .write_bytes_max = TXN_DRAFT_BYTES_MAX } };
+                                        .max = { config->procedures.rows, config->procedures.writes,
+                                                 limits.memory_bytes / 2,
+                                                 config->procedures.write_bytes },
+                                        .has_parts = true } };
     luaL_newmetatable(L, META);
     luaL_register(L, NULL, methods);
     lua_pushvalue(L, -1);

@@ -102,6 +102,20 @@ void limits_draw_txn(struct prng *prng, struct txn_limits *ret)
     draw(&p, &ret->call.retry_ms, 4, 1000);
     draw(&p, &ret->call.worker_apps, 1, 2);
     draw(&p, &ret->call.gather_ms, 1, 200);
+    ret->call.small_instructions = prng_chance(&p, 1, 16) ? 1 : UINT32_MAX;
+    if (prng_chance(&p, 1, 2)) { /* else few calls would stay in batches */
+        draw(&p, &ret->call.small_reads, 2, 32);
+        draw(&p, &ret->call.small_writes, 1, 8);
+    }
+    draw(&p, &ret->call.kept_bytes, 1, 4096);
+    draw(&p, &ret->call.runners, 1, 8);
+    ret->call.replicas =
+        prng_chance(&p, 1, 2) ? (uint32_t)prng_range(&p, 0, 2) : ret->call.replicas;
+    draw(&p, &ret->call.claimed_keys, 1, 8);
+    draw(&p, &ret->part.ops, 1, 4);
+    draw(&p, &ret->part.bytes, 64, 1024);
+    draw(&p, &ret->part.listed_bytes, 1, 8);
+    draw(&p, &ret->part.ranges, 1, 4);
 }
 
 void limits_draw_procedures(struct prng *prng, struct config *config)

@@ -50,8 +50,9 @@ static const struct {
 static double figure_of(const struct node *n, const struct procedure_counts *c, enum figure f)
 {
     uint64_t budget = n->config.procedures.instructions;
-    if (script_app_is_builtin(c->name) && budget < SCRIPT_APP_REDIS_INSTRUCTIONS)
-        budget = SCRIPT_APP_REDIS_INSTRUCTIONS;
+    uint64_t of_redis = script_app_redis_budget(n->config.memory_bytes).instructions;
+    if (script_app_is_builtin(c->name) && budget < of_redis)
+        budget = of_redis;
     const double all[FIGURES] = {
         [OVER_REGIONS] = (double)c->over_regions,
         [RUNS] = (double)c->runs,

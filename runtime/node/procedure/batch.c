@@ -1,5 +1,7 @@
 #include "batch.h"
 
+#include <assert.h>
+
 #include "base/container.h"
 #include "base/must.h"
 #include "storage/log.h"
@@ -8,7 +10,7 @@
 
 enum {
     COMMAND_BYTES = 160, /* of a command, besides its key, ops and result */
-    KEEP_BYTES = 16,     /* of an op that only names its key, besides that */
+    DELETE_BYTES = 16,   /* of such an op, besides its key */
 };
 
 void procedure_batch_init(struct procedure_batch *b, struct procedure_waiters *waiters,
@@ -101,7 +103,7 @@ static bool prepare(struct procedure_batch *b, const struct txn_op *ops, uint32_
     return b->used.bytes + COMMAND_BYTES + ops[0].key.len + b->ops.len + result.len <= b->bytes_max;
 }
 
-/* Adds the command with the call's result, and keeps its writes. False: there is no room. */
+/* Adds the command with the call's result, and keeps its writes, unless its reply needs parts. False: no room. */
 static bool record(struct procedure_batch *b, struct procedure_call *c)
 {
     uint32_t count;
@@ -109,40 +111,44 @@ static bool record(struct procedure_batch *b, struct procedure_call *c)
     struct txn_step step = { .outcome = c->last.rc, .result = procedure_recorded_result(c) };
     if (count == 0 && (c->id[0] == 0 || c->last.is_read_only))
         return true;
+    if (count > 0 && c->id[0] != 0 && step.result.len < c->last.result.len &&
+        b->stage.limits.has_parts) {
+        c->last.kind = PROCEDURE_ALONE;
+        return true;
+    }
     if (!prepare(b, count > 0 ? ops : &home, count > 0 ? count : 1, step.result))
         return false;
     if (count > 0)
         step.version = txn_draft_keep(b->stage.draft);
     add_command(b, c, step);
-    for (uint32_t i = 0; i < count; i++) {
-        procedure_rows_note_expiry(&b->rows, ops[i].expires);
+    for (uint32_t i = 0; i < count; i++)
         procedure_waiters_wake(b->waiters, ops[i].key);
-    }
     return true;
 }
 
-/* What a call has found overdue expires in its entry. Otherwise a read that has begun earlier could still show it,
- * beside the call's writes. False: some keys are left to the next batch, so the call must run again. */
-static bool expire_overdue(struct procedure_batch *b)
+/* The values that a call has ended are deleted in its entry. Otherwise a read that has begun earlier could still show
+ * them, beside the call's writes. False: some are left to the next batch, so the call must run again. */
+static bool delete_ended(struct procedure_batch *b)
 {
     uint32_t found, count;
     size_t bytes = b->used.bytes + COMMAND_BYTES + KEYS_LEN_MAX;
-    if (b->rows.overdue.len == 0)
+    const struct txn_op *ended = txn_draft_ended(b->stage.draft, &found);
+    if (found == 0)
         return true;
-    struct txn_op *ops = txn_ops_of_keys(buf_bytes(&b->rows.overdue), &found);
+    struct txn_op *ops = must_calloc(found, sizeof *ops);
     for (count = 0; count < found && count < TXN_DRAFT_KEYS_MAX; count++) {
-        bytes += ops[count].key.len + KEEP_BYTES;
+        bytes += ended[count].key.len + DELETE_BYTES;
         if (count > 0 && bytes > b->bytes_max)
             break;
-        ops[count].write = TXN_WRITE_KEEP;
+        ops[count] = (struct txn_op){ .key = ended[count].key, .write = TXN_WRITE_DELETE };
     }
+    txn_ops_sort(ops, count);
     bool fits = prepare(b, ops, count, BYTES(""));
     if (fits)
-        add_command(b, NULL, (struct txn_step){ 0 });
+        add_command(b, NULL, (struct txn_step){ .version = b->stage.limits.now });
     for (uint32_t i = count; fits && i > 0; i--)
         procedure_waiters_wake(b->waiters, ops[i - 1].key);
     free(ops);
-    buf_clear(&b->rows.overdue);
     return fits && count == found;
 }
 
@@ -164,57 +170,51 @@ static void move_to(struct list *list, struct procedure_call *c)
     list_push_back(list, &c->link);
 }
 
-/* Notes where a call goes that has no result. */
+/* Completes the outcome of a call that has no result. */
 static void leave(struct procedure_batch *b, struct procedure_call *c)
 {
-    const struct txn_draft *d = b->stage.draft;
-    struct bytes key = BYTES(""), first = txn_draft_first_key(d);
-    struct txn_lock lock = { 0 };
-    buf_clear(&c->locked_key);
-    if (c->last.rc == ERR_KEY_LOCKED && !b->rows.has_met_reservation)
-        key = txn_draft_locked_key(d, &lock);
-    if (c->last.rc == ERR_KEY_LOCKED && !txn_is_stuck(c->owner->txn, &lock, b->stage.limits.now)) {
-        must_append(&c->locked_key, key);
-    } else if (c->last.rc == ERR_CALL_ELSEWHERE && !c->home_is_final && c->wait.began == 0 &&
-               c->command == 0 && !c->last.wants_snapshot && !procedure_is_home(c, first)) {
-        must_append(&c->locked_key, first);
-    } else if (c->last.rc == ERR_CALL_ELSEWHERE || c->last.rc == ERR_KEY_LOCKED) {
-        c->last.rc = ERR_SHORT; /* a fetch also sees through a stuck key */
-        procedure_note_keys(d, &c->locked_key);
+    struct procedure_outcome *last = &c->last;
+    struct bytes first = txn_draft_first_key(b->stage.draft);
+    bool may_move = !c->home_is_final && c->wait.began == 0 && c->command == 0;
+    if (last->kind == PROCEDURE_LOCKED &&
+        txn_is_stuck(c->owner->txn, &b->rows.lock, b->stage.limits.now)) {
+        last->kind = PROCEDURE_ALONE; /* a fetch sees through it */
+    } else if (last->kind == PROCEDURE_LOCKED) {
+        buf_clear(&last->locked_key);
+        must_append(&last->locked_key, buf_bytes(&b->rows.locked_key));
+    } else if (last->rc == ERR_CALL_ELSEWHERE && last->kind == PROCEDURE_ALONE && may_move &&
+               !procedure_is_home(c, first)) {
+        procedure_set_wrong_home(c, first);
     }
+    if (last->kind == PROCEDURE_ALONE || last->kind == PROCEDURE_LARGE ||
+        last->kind == PROCEDURE_SNAPSHOT)
+        procedure_note_keys(c, b->stage.draft);
 }
 
-/* Returns the digest of what the call has read. */
-static uint64_t fall_asleep(struct procedure_batch *b, struct procedure_call *c)
+/* False: the entry is full, and the call has to run again. */
+static bool take_turn(struct procedure_batch *b, struct procedure_call *c)
 {
-    uint32_t count;
-    const struct txn_span *reads = txn_draft_reads(b->stage.draft, &count);
-    uint64_t digest = txn_draft_digest(b->stage.draft, b->by_id.seed) | 1;
-    if (digest != c->wait.digest)
-        procedure_waiters_add(b->waiters, c, reads, count);
-    probe(b, c);
-    return c->wait.digest = digest;
-}
-
-/* False: the entry is full, and the call has to run again. `*present` is a digest of rows as they are now, or 0. */
-static bool take_turn(struct procedure_batch *b, struct procedure_call *c, uint64_t *present)
-{
-    bool sleeps = c->last.rc == ERR_CALL_WAITS && b->began < c->wait.until;
-    *present = sleeps ? fall_asleep(b, c) : 0;
-    if (!sleeps && procedure_is_result(c->last.rc) && !record(b, c)) {
+    struct procedure_outcome *last = &c->last;
+    if (last->kind == PROCEDURE_RESULT && last->has_read_time && b->is_ordering)
+        last->kind = PROCEDURE_RESERVED;
+    bool sleeps =
+        last->kind == PROCEDURE_RESULT && last->rc == ERR_CALL_WAITS && b->began < c->wait.until;
+    if (!sleeps && last->kind == PROCEDURE_RESULT && !record(b, c)) {
         if (b->entry->count > 0)
             return false;
-        procedure_set_error(c, ERR_RESOURCE_EXHAUSTED,
-                            "the call does not fit into a log entry: nothing was done");
+        last->kind = PROCEDURE_ALONE;
     }
-    if (!procedure_is_result(c->last.rc))
+    txn_draft_undo(b->stage.draft);
+    if (last->kind != PROCEDURE_RESULT)
         leave(b, c);
-    if (!sleeps) {
+    if (sleeps) {
+        procedure_waiters_add(b->waiters, c, b->stage.draft);
+        probe(b, c);
+    } else {
         procedure_waiters_remove(b->waiters, c);
-        heap_remove(b->waiters->turns, &c->turn); /* its own writes may have woken it */
-        c->wait.digest = 0;
     }
-    move_to(procedure_is_result(c->last.rc) ? &b->entry->ran : &b->left, c);
+    heap_remove(b->waiters->turns, &c->turn); /* its own writes may have woken it */
+    move_to(last->kind == PROCEDURE_RESULT ? &b->entry->ran : &b->left, c);
     return true;
 }
 
@@ -228,10 +228,11 @@ static bool has_room(const struct procedure_batch *b)
                                memory_bytes < b->limits->call.batch_memory_bytes);
 }
 
-void procedure_batch_run(struct procedure_batch *b, struct procedure_worker *w)
+void procedure_batch_run(struct procedure_batch *b, struct procedure_states *states)
 {
     struct heap *turns = b->waiters->turns;
-    uint64_t present = 0;
+    assert(list_empty(&b->left) || b->stage.draft != NULL);
+    b->waiters->unmet = 0;
     if (b->stage.draft == NULL)
         b->stage.draft = txn_draft_new(procedure_rows_source(&b->rows));
     while (turns->count > 0 && has_room(b)) {
@@ -240,24 +241,26 @@ void procedure_batch_run(struct procedure_batch *b, struct procedure_worker *w)
         if (twin != NULL && twin != c)
             break; /* a repeat, which the next batch finds in the records */
         heap_pop(turns);
-        /* Of many waiters for one item, only the first two run: the second shows that it is gone again. */
-        if (present != 0 && c->wait.digest == present)
+        if (procedure_waiters_sleeps_on(b->waiters, c, b->stage.draft))
             continue;
+        bool has_ended_values = true;
         b->used.runs++;
         b->rows.call = c;
-        b->rows.has_met_reservation = false;
+        b->rows.ended_bytes = 0;
         if (c->deadline <= b->began) {
             procedure_set_error(c, ERR_DEADLINE_EXCEEDED,
                                 "the deadline passed before the call has run: nothing was done");
         } else if (!txn_span_has(&b->rows.range, c->home)) {
             procedure_set_error(c, ERR_EPOCH_NOT_MATCH, "the region was split");
         } else {
-            b->used.instructions += procedure_run(w, &b->stage, c);
+            b->used.instructions += procedure_run(states, &b->stage, c);
             b->used.result_bytes += c->last.result.len;
             b->stage.limits.number = txn_draft_call(b->stage.draft)->number;
+            has_ended_values = delete_ended(b);
         }
-        if (!expire_overdue(b) || !take_turn(b, c, &present)) {
-            c->wait.digest = 0;
+        if (!has_ended_values || !take_turn(b, c)) {
+            txn_draft_undo(b->stage.draft);
+            c->wait.condition = 0;
             heap_remove(turns, &c->turn);
             must(heap_push(turns, &c->turn));
             break;

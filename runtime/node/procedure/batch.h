@@ -2,7 +2,7 @@
  *
  *   turns, the oldest call first --> run --a result--> `ran`, with its command
  *     ^                               |----tx:wait()--> `ran`, and the waiters
- *     '-- waiters that a write wakes  '----a lock, another region, an error of the store--> `left`
+ *     '-- waiters that a write wakes  '----any other outcome--> `left`
  *
  * A waiter is older than the calls that arrive after it, so it runs directly after the write that wakes it.
  *
@@ -32,12 +32,11 @@ struct procedure_batch {
     const struct txn_limits *limits;
     uint32_t retention_s;
     bool keeps_history;
+    bool is_ordering; /* procedure_is_ordering() */
     size_t bytes_max;
     uint64_t began; /* env_now() of this round */
 
-    /* Set by the run. Calls in `left` have done nothing, and their `locked_key` says where they go next: it is the
-     * locked key, or empty for a reserved one; or the new home after ERR_CALL_ELSEWHERE; or keys for procedure_spread()
-     * after ERR_SHORT. */
+    /* Set by the run. These calls have done nothing, and their outcome says where they go next. */
     struct list left;
 
     struct buf ops; /* the rest is private */
@@ -54,7 +53,7 @@ void procedure_batch_init(struct procedure_batch *b, struct procedure_waiters *w
 /* Begins a batch, which fills an empty entry. */
 void procedure_batch_begin(struct procedure_batch *b, struct procedure_entry *entry);
 /* One round. If it leaves turns, the batch is full. */
-void procedure_batch_run(struct procedure_batch *b, struct procedure_worker *w);
+void procedure_batch_run(struct procedure_batch *b, struct procedure_states *states);
 /* Drops the draft: the next round reads all rows from the engine. */
 void procedure_batch_close(struct procedure_batch *b);
 void procedure_batch_free(struct procedure_batch *b);

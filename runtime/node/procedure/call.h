@@ -7,12 +7,14 @@
 #include "habits.h"
 #include "procedures.h"
 #include "proto/txnpb.h"
+#include "runners.h"
 #include "stats.h"
 #include "txn/txn_int.h"
 #include "workers.h"
 
 /* the home of a call whose first read has no lower bound */
 #define PROCEDURE_FIRST_HOME bytes_from("", 1)
+#define PROCEDURE_NO_KEYS    ((struct txn_span){ PROCEDURE_FIRST_HOME, .end = PROCEDURE_FIRST_HOME })
 
 struct node_procedures {
     struct node *node;
@@ -20,10 +22,11 @@ struct node_procedures {
     struct node_apps *apps;
     struct procedure_stats *stats;
     struct procedure_workers workers;
-    struct map queues;       /* of queue.c, by region and namespace */
-    struct list queue_order; /* the same */
-    struct list spreads;     /* of spread.c: those that wait */
-    struct list paused;      /* calls of procedures that keep exceeding their budget */
+    struct procedure_runners runners;
+    struct map queues;         /* of queue.c, by region and namespace */
+    struct list queue_order;   /* the same */
+    struct list waiting_alone; /* of alone.c: calls in tx:wait() */
+    struct list paused;        /* calls of procedures that keep exceeding their budget */
     struct procedure_habits habits;
     struct map timers; /* the calls that timers have made, by namespace and key */
     struct region_observer observer;
@@ -31,6 +34,27 @@ struct node_procedures {
     uint64_t last_place;
     uint32_t waiters, polls;
     bool stopped;
+};
+
+/* How a run has ended. Only the first leaves anything in the draft. */
+struct procedure_outcome {
+    enum procedure_outcome_kind {
+        PROCEDURE_RESULT,  /* the procedure has caused `rc`, so that is recorded */
+        PROCEDURE_FAILURE, /* the store has: `rc` is answered, but not recorded */
+        PROCEDURE_ALONE, /* it needs a key of another region, a stuck key, or room for its reply */
+        PROCEDURE_LARGE, /* it needs more room than a small call has */
+        PROCEDURE_SNAPSHOT,   /* it needs one, and has not run */
+        PROCEDURE_LOCKED,     /* it has met the lock of `locked_key` */
+        PROCEDURE_RESERVED,   /* it must let an older call go first */
+        PROCEDURE_WRONG_HOME, /* its first key is `home` */
+        PROCEDURE_AGAIN,      /* it runs in a later batch, perhaps of another region */
+        PROCEDURE_NO_TIMER,   /* its timer is gone, or not due */
+    } kind;
+    err_t rc;
+    struct buf result, log; /* as in struct script_app_call, like the fields below */
+    bool is_read_only, is_snapshot, has_read_time;
+    uint64_t waits_for;
+    struct buf locked_key, home;
 };
 
 /* While a worker has the call, the loop uses only `arrival`, `timer` and `is_cancelled`. */
@@ -46,21 +70,12 @@ struct procedure_call {
     uint64_t since;    /* the stamp at its arrival */
     uint64_t deadline; /* env_now() */
 
-    struct procedure_outcome { /* of its last run */
-        err_t rc;
-        struct buf result, log; /* as in struct script_app_call */
-        bool is_read_only;
-        bool wants_snapshot; /* so it has not run */
-    } last;
+    struct procedure_outcome last;
+    struct buf keys; /* the first ones that its last run has read (txn_put_key()) */
     struct procedure_report report;
-    struct procedure_timer { /* that has made it */
-        uint64_t id;
-        err_t rc; /* it has failed outside of Lua, so the next run only sets the timer again */
-        const char *why;
-    } timer;
 
     struct procedure_queue *queue; /* NULL: it is in none */
-    struct spread *spread;         /* NULL: spread.c does not have it */
+    struct procedure_alone *alone; /* NULL: it does not run alone */
     struct heap_node
         turn; /* `due` is its place in line: about `since`, so other leaders can use it */
     struct list arrival, link; /* in lists of its queue; of its batch */
@@ -68,17 +83,17 @@ struct procedure_call {
 
     struct procedure_wait {
         uint64_t until, began;           /* env_now(); `began` 0: it is not counted as a waiter */
-        uint64_t digest;                 /* of what it has read; 0: it must run again */
+        uint64_t condition;              /* a hash of what it waits for; 0: it must run again */
         struct procedure_counts *counts; /* NULL until `began` is set */
         struct procedure_place *places;
         struct env_timer timer;
         uint32_t backoff_ms;
-        bool is_probed; /* the log has shown that it is no repeat */
+        bool is_probed;  /* the log has shown that it is no repeat */
+        bool is_in_line; /* behind large calls, and not in tx:wait() */
     } wait;
     bool is_cancelled;
 
     struct txn_pause pause; /* after it has met a lock */
-    struct buf locked_key;
     struct arena arena;
     _Alignas(16) uint8_t room[512];
 };
@@ -100,8 +115,9 @@ static inline bool procedure_is_home(const struct procedure_call *c, struct byte
 {
     return bytes_equal(c->home, first_key.len > 0 ? first_key : PROCEDURE_FIRST_HOME);
 }
-/* Returns false if this store does not have the region of the call's home. */
-bool procedure_home_region(const struct procedure_call *c, struct region_info *ret);
+/* Returns false if this store does not have the region of the key. */
+bool procedure_region_at(const struct node *n, uint32_t ns, struct bytes key,
+                         struct region_info *ret);
 
 /* ---- request.c: these end the call, and free it ---- */
 
@@ -112,8 +128,7 @@ void procedure_answer(struct procedure_call *c, uint64_t hlc);
 void procedure_answer_repeat(struct procedure_call *c, err_t rc, struct bytes result, uint64_t hlc);
 /* Without a result. May name the right store, or pass the request on to it. */
 void procedure_refuse(struct procedure_call *c, err_t rc, const char *why, struct region_hint hint);
-/* Its first key is `home`, which is not in the region that has got it. */
-void procedure_send_home(struct procedure_call *c, struct bytes home);
+void procedure_send_home(struct procedure_call *c); /* after PROCEDURE_WRONG_HOME */
 
 /* ---- run.c ---- */
 
@@ -123,26 +138,28 @@ struct procedure_stage {
     struct script_app_files *files; /* NULL: `no_files` says why, and only SCRIPT_APP_REDIS runs */
     struct err no_files;
     bool is_redis;
-    const struct txn_span *region; /* of its batch; NULL: it is of none */
+    const struct txn_span *region; /* the keys of the region of the calls' homes */
     struct txn_draft *draft;
     struct txn_draft_call limits;
+    struct script_app_room room;
+    bool is_large; /* the room does not count */
+    bool has_snapshot;
     uint64_t seed;
-    uint64_t snapshot; /* the stamp at which the draft's rows are fetched; 0: the present */
 };
-/* Sets all but the draft. Errors as for node_apps_find(), unless the mode is redis. */
+/* Sets all but the draft and the region, with the room of a batch. Errors as for node_apps_find(), unless the mode is
+ * redis. */
 MUST_USE err_t procedure_stage_open(struct node_procedures *p, uint32_t ns,
                                     struct procedure_stage *ret, struct err *e);
 void procedure_stage_close(struct procedure_stage *stage); /* {0} is allowed */
 /* On a worker: runs the call, and sets `c->last`. Afterwards the draft has what the call wants to write. Returns the
- * number of instructions. ERR_CANCELLED: its timer is gone, or not due. */
-uint64_t procedure_run(struct procedure_worker *w, const struct procedure_stage *stage,
+ * number of instructions. */
+uint64_t procedure_run(struct procedure_states *states, const struct procedure_stage *stage,
                        struct procedure_call *c);
-/* True if the procedure has caused this end of a run, so that it is a result of the call. Others are caused by the
- * place or time of the run. */
-bool procedure_is_result(err_t rc);
 /* Returns the part of the last result that is recorded for repeats: all or nothing. */
 struct bytes procedure_recorded_result(const struct procedure_call *c);
 void procedure_set_error(struct procedure_call *c, err_t rc, const char *why);
+void procedure_set_wrong_home(struct procedure_call *c, struct bytes first_key);
+void procedure_note_keys(struct procedure_call *c, const struct txn_draft *draft); /* sets `keys` */
 
 /* ---- queue.c ---- */
 
@@ -151,11 +168,11 @@ void procedure_enqueue(struct procedure_call *c);
 void procedure_queues_open(struct node_procedures *p);
 void procedure_queues_stop(struct node_procedures *p);
 
-/* ---- spread.c ---- */
+/* ---- alone.c ---- */
 
-/* Continues a call outside of batches. `keys` (txn_put_key()) are fetched at once. A call without a home only finds
- * that. `is_guess`: it may stay in its region; it then goes to a batch after all. */
-void procedure_spread(struct procedure_call *c, struct bytes keys, bool is_guess);
-/* Appends the single keys that the draft's call has read, for procedure_spread(). */
-void procedure_note_keys(const struct txn_draft *draft, struct buf *keys);
-void procedure_spreads_stop(struct node_procedures *p);
+/* Continues a call outside of batches. One without a home only finds that. `is_guess`: it may stay in its region; it
+ * then goes to a batch after all. */
+void procedure_run_alone(struct procedure_call *c, bool is_guess);
+/* True while a call inside the region runs alone, and has asked for its time. No other may get a later time first. */
+bool procedure_is_ordering(const struct node_procedures *p, uint64_t region, uint32_t ns);
+void procedure_alone_stop(struct node_procedures *p);

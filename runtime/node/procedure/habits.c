@@ -3,7 +3,7 @@
 #include "base/duration.h"
 #include "base/map.h"
 
-#define RUN_NS_MAX (10 * MS) /* of a run that counts: a busy machine makes it seem longer */
+#define RUN_NS_MAX (100 * MS) /* of a run that counts: no longer one holds its region */
 
 enum {
     IN_A_ROW = 4, /* calls that make a habit */

@@ -8,8 +8,8 @@
 #include "base/must.h"
 #include "txn/queues.h"
 
-enum { NO_ROOM_BACKOFF_MS = 100 };
-#define TIMER_NS (10 * SECOND) /* deadline of a timer's call */
+enum { NO_ROOM_BACKOFF_MS = 100, RUNNERS_MAX = 4096 };
+#define TIMER_NS (60 * SECOND) /* deadline of a timer's call */
 
 #define PAUSE_NS (2 * SECOND) /* the longest of a call whose procedure keeps exceeding its budget */
 
@@ -37,7 +37,8 @@ static struct bytes timer_name(const struct procedure_call *c)
 void procedure_call_free(struct procedure_call *c)
 {
     struct node_procedures *p = c->owner;
-    assert(c->queue == NULL && c->wait.places == NULL && !list_linked(&c->link));
+    assert(c->queue == NULL && c->alone == NULL && c->wait.places == NULL &&
+           !list_linked(&c->link));
     if (c->request.request == NULL)
         map_remove(&p->timers, timer_name(c));
     if (c->wait.counts != NULL) {
@@ -48,7 +49,9 @@ void procedure_call_free(struct procedure_call *c)
     txn_waiter_remove(p->txn, &c->pause);
     buf_free(&c->last.result);
     buf_free(&c->last.log);
-    buf_free(&c->locked_key);
+    buf_free(&c->last.locked_key);
+    buf_free(&c->last.home);
+    buf_free(&c->keys);
     arena_free(&c->arena);
     free(c);
 }
@@ -59,13 +62,13 @@ err_t procedure_hold_memory(const struct procedure_call *c, size_t bytes, struct
     return bytes > NET_ANSWER_SMALL ? node_call_hold(&c->request, bytes, e) : ERR_OK;
 }
 
-bool procedure_home_region(const struct procedure_call *c, struct region_info *ret)
+bool procedure_region_at(const struct node *n, uint32_t ns, struct bytes key,
+                         struct region_info *ret)
 {
     uint8_t room[REGION_KEY_MAX], *at = room;
-    put_u32_be(&at, c->ns);
-    put_bytes(&at, c->home);
-    return region_info_at(c->owner->node->regions, bytes_from(room, (size_t)(at - room)), ret) ==
-           ERR_OK;
+    put_u32_be(&at, ns);
+    put_bytes(&at, key);
+    return region_info_at(n->regions, bytes_from(room, (size_t)(at - room)), ret) == ERR_OK;
 }
 
 /* ---- Habits ---- */
@@ -95,9 +98,9 @@ bool procedure_follows_habit(struct procedure_call *c)
         c->wait.timer.fire = pause_ended;
         env_timer_start(p->node->env, &c->wait.timer, pause_ns);
     } else if (procedure_habit_spreads(habit)) {
-        buf_clear(&c->locked_key);
-        txn_put_key(&c->locked_key, c->home);
-        procedure_spread(c, buf_bytes(&c->locked_key), /* is_guess */ true);
+        buf_clear(&c->keys);
+        txn_put_key(&c->keys, c->home);
+        procedure_run_alone(c, /* is_guess */ true);
     } else {
         return false;
     }
@@ -194,10 +197,14 @@ struct node_procedures *node_procedures_new(struct node *n, struct node_txn *txn
     struct node_procedures *p = must_malloc(sizeof *p);
     *p = (struct node_procedures){ .node = n, .txn = txn, .apps = apps, .stats = stats };
     map_init(&p->timers, storage_ident(n->store)->incarnation); /* unknown to clients */
-    list_init(&p->spreads);
+    list_init(&p->waiting_alone);
     list_init(&p->paused);
     p->habits.seed = p->timers.seed;
     procedure_workers_init(&p->workers, n, txn->limits->call.worker_apps);
+    uint64_t runners = txn->limits->call.runners * n->config.memory_bytes / (512 << 20);
+    procedure_runners_init(&p->runners, &p->workers,
+                           runners < RUNNERS_MAX ? (uint32_t)runners + (runners == 0)
+                                                 : RUNNERS_MAX);
     procedure_queues_open(p);
     txn->run_timer = run_timer;
     txn->procedures = p;
@@ -212,7 +219,7 @@ void node_procedures_stop(struct node_procedures *p)
     p->stopped = true;
     procedure_workers_close(&p->workers);
     procedure_queues_stop(p);
-    procedure_spreads_stop(p);
+    procedure_alone_stop(p);
     while (!list_empty(&p->paused))
         pause_ended(&container_of(p->paused.next, struct procedure_call, link)->wait.timer);
 }
@@ -222,6 +229,7 @@ void node_procedures_free(struct node_procedures *p)
     if (p == NULL)
         return;
     assert(p->queues.count == 0 && p->timers.count == 0 && p->waiters == 0);
+    procedure_runners_free(&p->runners);
     map_free(&p->queues);
     map_free(&p->timers);
     free(p);

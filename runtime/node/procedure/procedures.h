@@ -2,7 +2,7 @@
  *
  *   request.c, a timer --> batch.c: the calls of one region, which has no other writes meanwhile --> one log entry
  *                            |  '--> waiters.c: until a key changes
- *                            '--> spread.c: a call over regions fetches rows, and commits by an attempt (txn/commit.h)
+ *                            '--> alone.c: a call that is large, or has keys elsewhere, commits by an attempt
  *
  * Both run the Lua code by run.c, on the threads of workers.c. */
 #pragma once

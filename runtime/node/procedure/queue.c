@@ -8,6 +8,8 @@
  * nothing, so does all that its calls and later ones have seen: they run again, and so do all waiters. */
 #include "batch.h"
 
+#include <assert.h>
+
 #include "base/container.h"
 #include "base/duration.h"
 #include "base/must.h"
@@ -73,12 +75,13 @@ static struct procedure_queue *find(struct node_procedures *p, uint64_t region, 
 static struct procedure_call *take_out(struct procedure_call *c)
 {
     struct procedure_queue *q = c->queue;
+    assert(q != NULL && q->calls > 0 && c->alone == NULL);
     heap_remove(&q->turns, &c->turn);
     procedure_waiters_remove(&q->waiters, c);
     list_remove(&c->arrival);
     list_remove(&c->link);
     env_timer_stop(q->owner->node->env, &c->wait.timer);
-    c->wait.digest = c->command = 0;
+    c->command = 0;
     c->queue = NULL;
     q->calls--;
     return c;
@@ -91,7 +94,7 @@ static struct procedure_call *first_of(const struct list *calls)
 
 static void give_turn(struct procedure_call *c)
 {
-    c->wait.digest = 0;
+    c->wait.condition = 0;
     if (!heap_linked(&c->turn))
         must(heap_push(&c->queue->turns, &c->turn));
 }
@@ -127,8 +130,8 @@ static void refuse_all(struct procedure_queue *q, const struct err *e, struct re
 static void unlocked(struct txn_pause *pause)
 {
     struct procedure_call *c = container_of(pause, struct procedure_call, pause);
-    if (c->locked_key.len > 0)
-        txn_waiter_keep(c->owner->txn, pause, c->ns, buf_bytes(&c->locked_key));
+    if (c->last.kind == PROCEDURE_LOCKED)
+        txn_waiter_keep(c->owner->txn, pause, c->ns, buf_bytes(&c->last.locked_key));
     procedure_enqueue(c);
 }
 
@@ -136,34 +139,47 @@ static void unlocked(struct txn_pause *pause)
 static void wait_for_lock(struct procedure_call *c)
 {
     struct node_txn *t = c->owner->txn;
+    bool is_locked = c->last.kind == PROCEDURE_LOCKED;
     struct err e;
     c->pause.resume = unlocked;
     c->pause.awaits_release = true;
     if (txn_pause(t, &c->pause, c->deadline, &e) == ERR_OK) {
-        if (c->locked_key.len > 0)
-            txn_waiter_add(&c->pause, c->ns, buf_bytes(&c->locked_key));
+        if (is_locked)
+            txn_waiter_add(&c->pause, c->ns, buf_bytes(&c->last.locked_key));
         return;
     }
-    if (e.code == ERR_SERVER_IS_BUSY && c->locked_key.len > 0)
-        txn_explain_lock(t, c->ns, buf_bytes(&c->locked_key), &e);
+    if (e.code == ERR_SERVER_IS_BUSY && is_locked)
+        txn_explain_lock(t, c->ns, buf_bytes(&c->last.locked_key), &e);
     procedure_refuse(c, e.code, e.msg, (struct region_hint){ 0 });
 }
 
 static void send_on(struct procedure_call *c)
 {
     txn_waiter_remove(c->owner->txn, &c->pause);
-    if (c->last.rc == ERR_KEY_LOCKED) {
+    switch (c->last.kind) {
+    case PROCEDURE_LOCKED:
+    case PROCEDURE_RESERVED:
         wait_for_lock(c);
-    } else if (c->last.rc == ERR_CALL_ELSEWHERE) {
-        procedure_send_home(c, buf_bytes(&c->locked_key));
-    } else if (c->last.rc == ERR_SHORT) {
-        procedure_spread(c, buf_bytes(&c->locked_key), /* is_guess */ false);
-    } else if (c->last.rc == ERR_EPOCH_NOT_MATCH) {
+        break;
+    case PROCEDURE_WRONG_HOME:
+        procedure_send_home(c);
+        break;
+    case PROCEDURE_ALONE:
+    case PROCEDURE_LARGE:
+    case PROCEDURE_SNAPSHOT:
+        procedure_run_alone(c, /* is_guess */ false);
+        break;
+    case PROCEDURE_AGAIN:
         procedure_enqueue(c);
-    } else if (c->last.rc == ERR_CANCELLED) {
+        break;
+    case PROCEDURE_NO_TIMER:
         procedure_call_free(c);
-    } else {
+        break;
+    case PROCEDURE_FAILURE:
         procedure_answer(c, /* hlc */ 0);
+        break;
+    case PROCEDURE_RESULT:
+        assert(!"a result is answered at the end of its batch");
     }
 }
 
@@ -181,6 +197,8 @@ static void wait_ended(struct env_timer *timer)
 
 static void end_batch(struct procedure_queue *q)
 {
+    assert(q->state != IDLE && q->state != AHEAD && q->sent == NULL && !q->is_held);
+    assert(list_empty(&q->next->entry.ran) && list_empty(&q->batch.left));
     procedure_entry_clear(&q->next->entry);
     q->state = IDLE;
     advance(q);
@@ -243,6 +261,7 @@ static void sent_ended(struct procedure_queue *q, const struct region_write *w)
 {
     struct procedure_entry *entry = &q->sent->entry;
     bool has_effect = w->rc == ERR_OK;
+    assert(q->state == IDLE || q->state == RUNNING || q->state == AHEAD);
     for (uint32_t i = 0; has_effect && i < w->count; i++) {
         const struct storage_result *r = region_write_result(w, i);
         has_effect = !r->is_repeat && r->rc != ERR_KEY_LOCKED;
@@ -283,6 +302,7 @@ static void confirmed(struct region_barrier *b)
                                     .hint = b->hint,
                                     .error = b->error };
     uint64_t now = q->batch.stage.limits.now; /* may be from before the entry that it has read */
+    assert(q->state == CONFIRMING && q->next->entry.count == 0);
     if (b->rc == ERR_OK && b->term == q->basis.term)
         succeed(&q->next->entry.ran, now > q->committed ? now : q->committed);
     else
@@ -292,9 +312,9 @@ static void confirmed(struct region_barrier *b)
 
 /* ---- A batch ---- */
 
-static void run(struct procedure_job *job, struct procedure_worker *w)
+static void run(struct procedure_job *job, struct procedure_states *states)
 {
-    procedure_batch_run(&container_of(job, struct procedure_queue, job)->batch, w);
+    procedure_batch_run(&container_of(job, struct procedure_queue, job)->batch, states);
 }
 
 /* Refuses the calls whose results find no memory. False: the others may have read the writes of such a call. */
@@ -327,6 +347,7 @@ static void propose(struct procedure_queue *q)
 {
     struct commit *commit = q->next;
     struct region_write *w = &commit->hold.write;
+    assert(q->sent == NULL && q->is_held && commit->entry.count > 0);
     w->commands = commit->entry.commands;
     w->bodies = commit->entry.bodies;
     w->count = commit->entry.count;
@@ -344,6 +365,7 @@ static void conclude(struct procedure_queue *q)
 {
     struct procedure_entry *entry = &q->next->entry;
     struct node *n = q->owner->node;
+    assert(q->state == AHEAD && q->sent == NULL);
     q->state = RUNNING; /* nothing else begins meanwhile */
     for (struct procedure_call *c; (c = first_of(&q->batch.left)) != NULL;)
         send_on(take_out(c));
@@ -377,6 +399,7 @@ static void conclude(struct procedure_queue *q)
 static void ran(struct procedure_job *job)
 {
     struct procedure_queue *q = container_of(job, struct procedure_queue, job);
+    assert(q->state == RUNNING);
     q->state = AHEAD;
     q->may_run_ahead = q->may_run_ahead && q->turns.count == 0;
     q->sent == NULL ? conclude(q) : advance(q);
@@ -405,8 +428,7 @@ static bool has_namespace(const struct region_info *region, uint32_t ns)
            (region->end_unbounded || storage_key_compare(ns, BYTES(""), region->end) < 0);
 }
 
-/* Gives the batch a new stamp and the present app, for a round on its draft. ERR_EPOCH_NOT_MATCH: a row of that draft
- * has expired by now. */
+/* Gives the batch a new stamp and the present app, for a round on its draft. */
 static err_t renew_stage(struct procedure_queue *q, struct err *e)
 {
     struct node_procedures *p = q->owner;
@@ -417,10 +439,6 @@ static err_t renew_stage(struct procedure_queue *q, struct err *e)
     if (node_txn_check_namespace(p->txn, ns, &b->retention_s, e) != ERR_OK ||
         procedure_stage_open(p, ns, &stage, e) != ERR_OK)
         return e->code;
-    if (b->rows.first_expiry != 0 && b->rows.first_expiry <= stage.limits.now) {
-        procedure_stage_close(&stage);
-        return err_set(e, ERR_EPOCH_NOT_MATCH, "a value has expired");
-    }
     stage.draft = b->stage.draft;
     b->stage.draft = NULL;
     procedure_stage_close(&b->stage);
@@ -434,14 +452,16 @@ static void begin_round(struct procedure_queue *q)
     struct procedure_batch *b = &q->batch;
     uint32_t ns = (uint32_t)q->id[1];
     struct region_info region;
+    assert(q->is_held && q->state != RUNNING && q->state != CONFIRMING);
     q->state = RUNNING;
     if (!q->runs_again)
         admit_arrivals(q);
     check_basis(q, &region);
     procedure_rows_open(&b->rows, p->txn, ns, &region, b->stage.limits.now);
     if (!has_namespace(&region, ns))
-        b->rows.range = (struct txn_span){ PROCEDURE_FIRST_HOME, .end = PROCEDURE_FIRST_HOME };
+        b->rows.range = PROCEDURE_NO_KEYS;
     b->stage.region = &b->rows.range;
+    b->is_ordering = procedure_is_ordering(p, q->id[0], ns);
     b->bytes_max = q->next->hold.bytes_max;
     b->began = env_now(p->node->env);
     procedure_work(&p->workers, &q->job);
@@ -451,6 +471,7 @@ static void granted(struct region_hold *h)
 {
     struct procedure_queue *q = container_of(h, struct commit, hold)->queue;
     struct err e;
+    assert(q->state == HOLDING && q->sent == NULL && q->batch.stage.draft == NULL);
     if (renew_stage(q, &e) == ERR_OK) {
         begin_round(q);
         return;
@@ -582,7 +603,7 @@ static err_t find_region(struct procedure_call *c, struct region_info *ret, stru
     const PbContext *context = c->message != NULL ? c->message->context : PB(Context);
     if (c->owner->stopped)
         return err_set(e, ERR_UNAVAILABLE, "the node is stopping: try another");
-    if (!procedure_home_region(c, ret))
+    if (!procedure_region_at(c->owner->node, c->ns, c->home, ret))
         return err_set(e, ERR_REGION_NOT_FOUND,
                        "no region of this store has the key: refresh the routes");
     if (!ret->leads && context->region_id != 0 && context->region_id != ret->id)
@@ -595,6 +616,7 @@ void procedure_enqueue(struct procedure_call *c)
 {
     struct region_info region;
     struct err e;
+    assert(c->queue == NULL && c->alone == NULL);
     if (find_region(c, &region, &e) != ERR_OK) {
         procedure_refuse(c, e.code, e.msg, (struct region_hint){ 0 });
         return;

@@ -1,6 +1,8 @@
 /* A CallRequest becomes a call; the end of a call becomes a CallResponse. */
 #include "call.h"
 
+#include <assert.h>
+
 #include "answer.h"
 #include "base/codec.h"
 #include "base/duration.h"
@@ -9,8 +11,8 @@
 #include "pd/version.h"
 #include "txn/read.h"
 
-#define CALL_NS (60 * SECOND) /* the longest that a node works on one request */
-enum { OTHER_BYTES = 32 };    /* of a response, besides its result */
+#define CALL_NS (600 * SECOND) /* the longest that a node works on one request */
+enum { OTHER_BYTES = 32 };     /* of a response, besides its result */
 
 /* ---- Responses ---- */
 
@@ -35,6 +37,7 @@ static void reply(struct procedure_call *c, err_t rc, struct bytes result, uint6
     PbCallResponse *m = PB(CallResponse, .status = PB_STATUS(rc, message), .hlc = hlc,
                            .result = to_pb(has_values ? result : BYTES("")));
     m->place = rc == ERR_CALL_WAITS || rc == ERR_SESSION_EXPIRED ? c->turn.due : 0;
+    m->is_in_line = rc == ERR_CALL_WAITS && c->wait.is_in_line;
     if (rc == ERR_CALL_WAITS && c->wait.backoff_ms != 0) {
         m->status->detail_case = FLOTILLA__KV__STATUS__DETAIL_BACKOFF_MS;
         m->status->backoff_ms = c->wait.backoff_ms;
@@ -141,9 +144,10 @@ void procedure_refuse(struct procedure_call *c, err_t rc, const char *why, struc
     procedure_call_free(c);
 }
 
-void procedure_send_home(struct procedure_call *c, struct bytes home)
+void procedure_send_home(struct procedure_call *c)
 {
-    home = home.len > 0 ? home : PROCEDURE_FIRST_HOME;
+    struct bytes home = buf_bytes(&c->last.home);
+    assert(c->last.kind == PROCEDURE_WRONG_HOME);
     if (c->id[0] == 0 && c->message->key.len == 0) {
         uint8_t *at = must_have(arena_alloc(&c->arena, home.len));
         c->home = bytes_from(at, home.len);
@@ -246,7 +250,7 @@ void node_procedures_call(struct node_procedures *p, const struct node_call *cal
     }
     take_request(c, q);
     if (c->home.len == 0 && !config_is_gateway(&n->config))
-        procedure_spread(c, BYTES(""), /* is_guess */ false);
+        procedure_run_alone(c, /* is_guess */ false);
     else
         procedure_enqueue(c);
 }

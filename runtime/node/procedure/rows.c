@@ -9,35 +9,44 @@
 
 enum { PAGE_ROWS_MAX = 1024, PAGE_BYTES = 256 << 10 };
 
-/* Returns the user key of a region's boundary; data NULL: that is not in the namespace. */
-static struct bytes boundary_in(struct bytes boundary, uint32_t ns)
+struct bytes procedure_boundary_in(struct bytes boundary, uint32_t ns)
 {
     uint32_t id;
     return take_u32_be(&boundary, &id) && id == ns ? boundary : (struct bytes){ 0 };
 }
 
-static struct txn_span copy_span(struct procedure_rows *rows, const struct txn_span *span)
+static struct txn_span copy_span(struct arena *memory, const struct txn_span *span)
 {
-    return txn_span_copy(span,
-                         must_have(arena_alloc(&rows->memory, span->start.len + span->end.len)));
+    return txn_span_copy(span, must_have(arena_alloc(memory, span->start.len + span->end.len)));
+}
+
+struct txn_span procedure_range_of(const struct region_info *region, uint32_t ns,
+                                   struct arena *memory)
+{
+    struct txn_span range = { .start = procedure_boundary_in(region->start, ns) };
+    if (!region->end_unbounded)
+        range.end = procedure_boundary_in(region->end, ns);
+    return copy_span(memory, &range);
+}
+
+void procedure_rows_init(struct procedure_rows *rows, struct node_txn *t, uint32_t ns)
+{
+    rows->store = t->node->store;
+    rows->ns = ns;
+    rows->limits = t->limits;
+    arena_free(&rows->memory);
+    arena_init(&rows->memory, SIZE_MAX, NULL, 0);
 }
 
 void procedure_rows_open(struct procedure_rows *rows, struct node_txn *t, uint32_t ns,
                          const struct region_info *region, uint64_t now)
 {
-    struct txn_span range = { .start = boundary_in(region->start, ns) };
-    if (!region->end_unbounded)
-        range.end = boundary_in(region->end, ns);
-    rows->store = t->node->store;
-    rows->ns = ns;
+    procedure_rows_init(rows, t, ns);
     rows->now = now;
     rows->applied = region->applied_hlc;
-    rows->limits = t->limits;
     rows->is_disk_full = region_stats(t->node->regions)->disk_full;
     rows->has_many_leases = t->agenda->leases.count >= t->limits->store_leases;
-    arena_free(&rows->memory);
-    arena_init(&rows->memory, SIZE_MAX, NULL, 0);
-    rows->range = copy_span(rows, &range);
+    rows->range = procedure_range_of(region, ns, &rows->memory);
     list_init(&rows->reservations);
     txn_release_expired(t);
     list_for_each(node, &t->reservations) {
@@ -45,7 +54,9 @@ void procedure_rows_open(struct procedure_rows *rows, struct node_txn *t, uint32
         if (r->ns != ns)
             continue;
         struct txn_reservation *copy = must_have(arena_alloc(&rows->memory, sizeof *copy));
-        *copy = (struct txn_reservation){ .since = r->since, .span = copy_span(rows, &r->span) };
+        *copy = (struct txn_reservation){ .ns = ns,
+                                          .since = r->since,
+                                          .span = copy_span(&rows->memory, &r->span) };
         list_init(&copy->link);
         list_push_back(&rows->reservations, &copy->link);
     }
@@ -55,8 +66,7 @@ void procedure_rows_close(struct procedure_rows *rows)
 {
     arena_free(&rows->memory);
     buf_free(&rows->stored);
-    buf_free(&rows->overdue);
-    buf_free(&rows->page_edge);
+    buf_free(&rows->locked_key);
     *rows = (struct procedure_rows){ 0 };
 }
 
@@ -74,7 +84,6 @@ struct loading {
     struct err *error;
 };
 
-/* An overdue value is shown as the tombstone that the batch leaves for it. */
 static err_t add_row(void *user, struct bytes key, uint64_t version, struct bytes stored)
 {
     struct loading *l = user;
@@ -82,14 +91,14 @@ static err_t add_row(void *user, struct bytes key, uint64_t version, struct byte
     if (!txn_row_decode(version, stored, &row))
         return err_set(l->error, ERR_CORRUPTION,
                        "the stored row of a key is damaged: restore it from a backup");
-    procedure_rows_note_expiry(l->rows, row.expires);
-    if (row.lock.attempt == 0 && txn_row_is_overdue(&row, l->rows->now)) {
-        txn_put_key(&l->rows->overdue, key);
-        row = (struct txn_row){ .version = version < l->rows->now ? l->rows->now : version + 1,
-                                .timer = row.timer };
+    if (row.lock.attempt != 0) {
+        l->rows->lock = (struct txn_lock){ row.lock.attempt, .commit = row.lock.commit };
+        buf_clear(&l->rows->locked_key);
+        must_append(&l->rows->locked_key, key);
+        return ERR_KEY_LOCKED;
     }
-    if (l->is_key || row.live || row.lock.attempt != 0)
-        txn_draft_add(l->draft, key, &row, /* is_whole */ true);
+    if (l->is_key || row.live)
+        txn_draft_add(l->draft, key, &row, /* is_whole */ true, l->rows->applied);
     return ERR_OK;
 }
 
@@ -107,18 +116,17 @@ static err_t load_key(struct procedure_rows *rows, struct txn_draft *d, struct b
                        buf_bytes(&rows->stored));
     if (rc != ERR_NOT_FOUND)
         return rc;
-    txn_draft_add(d, key, &(struct txn_row){ 0 }, /* is_whole */ true);
+    txn_draft_add(d, key, &(struct txn_row){ 0 }, /* is_whole */ true, rows->applied);
     return ERR_OK;
 }
 
-/* Returns the number of rows to read. Pages grow while each goes on where the last has ended, as in a queue. */
-static uint32_t size_page(struct procedure_rows *rows, const struct txn_draft *d,
-                          const struct txn_span *span)
+uint32_t procedure_rows_size_page(struct procedure_rows *rows, const struct txn_draft *d,
+                                  const struct txn_span *span)
 {
-    struct bytes edge = buf_bytes(&rows->page_edge);
-    bool goes_on = edge.len > 0 && bytes_equal(span->down ? span->end : span->start, edge);
-    uint32_t ahead = goes_on ? 2 * rows->page_rows : rows->limits->call.page_rows;
-    if (txn_draft_bytes(d) >= rows->limits->call.batch_memory_bytes)
+    uint32_t ahead =
+        span->goes_on && rows->page_rows > 0 ? 2 * rows->page_rows : rows->limits->call.page_rows;
+    if (txn_draft_bytes(d) >= rows->limits->call.batch_memory_bytes &&
+        txn_draft_call(d)->room.reads != 0)
         ahead = 1;
     uint32_t limit = span->limit > ahead ? span->limit : ahead;
     return rows->page_rows = limit < PAGE_ROWS_MAX ? limit : PAGE_ROWS_MAX;
@@ -136,12 +144,10 @@ static err_t load_page(struct procedure_rows *rows, struct txn_draft *d,
                                  .ns = rows->ns,
                                  .start = span->start,
                                  .end = span->end,
-                                 .limit = size_page(rows, d, span),
+                                 .limit = procedure_rows_size_page(rows, d, span),
                                  .limit_bytes = PAGE_BYTES,
                                  .down = span->down,
                                  .deleted = &deleted };
-    if (rows->overdue.len > TXN_OLD_KEY_BYTES_MAX) /* the call goes on in the next batch */
-        return err_set(e, ERR_EPOCH_NOT_MATCH, "many values have to expire first");
     if (!txn_span_has(region, region_scan_key(&scan, room)))
         return elsewhere(e);
     if (bytes_compare(scan.start, region->start) < 0)
@@ -153,38 +159,60 @@ static err_t load_page(struct procedure_rows *rows, struct txn_draft *d,
     buf_clear(&rows->stored);
     err_t rc = storage_scan(rows->store, &scan, add_row, &(struct loading){ rows, d, false, e },
                             &more, &rows->stored, e);
-    if (rc != ERR_OK)
+    if (rc != ERR_OK && rc != ERR_KEY_LOCKED)
         return rc != ERR_NOT_FOUND ? rc : ERR_UNAVAILABLE; /* the namespace was dropped */
-    if (more)
-        *(scan.down ? &scan.start : &scan.end) =
-            keys_position(scan.down, buf_bytes(&rows->stored), room);
-    txn_draft_cover(d, scan.start, scan.end);
-    buf_clear(&rows->page_edge);
-    must_append(&rows->page_edge, scan.down ? scan.start : scan.end);
+    if (more || rc == ERR_KEY_LOCKED)
+        *(scan.down ? &scan.start : &scan.end) = keys_position(
+            scan.down, buf_bytes(rc == ERR_OK ? &rows->stored : &rows->locked_key), room);
+    if (rc == ERR_KEY_LOCKED &&
+        (scan.start.data == NULL ||
+         (scan.end.data != NULL && bytes_compare(scan.start, scan.end) >= 0)))
+        return rc;
+    txn_draft_cover(d, scan.start, scan.end, rows->applied);
     return ERR_OK;
+}
+
+err_t procedure_rows_load(struct procedure_rows *rows, struct txn_draft *d,
+                          const struct txn_span *span, struct err *e)
+{
+    err_t rc = span->is_key ? load_key(rows, d, span->start, e) : load_page(rows, d, span, e);
+    return rc == ERR_KEY_LOCKED ? err_set(e, rc, "a transaction has locked a key") : rc;
 }
 
 static err_t load(void *self, struct txn_draft *d, const struct txn_span *span, struct err *e)
 {
-    return span->is_key ? load_key(self, d, span->start, e) : load_page(self, d, span, e);
+    return procedure_rows_load(self, d, span, e);
 }
 
 /* ---- Writing ---- */
+
+static err_t check_reservations(const struct procedure_rows *rows, struct bytes key, struct err *e)
+{
+    return txn_key_is_reserved(&rows->reservations, rows->ns, key, rows->call->since)
+               ? err_set(e, ERR_WRITE_FENCED, "another call has reserved a key")
+               : ERR_OK;
+}
+
+/* The batch deletes the value in its entry, where it gets this version. */
+static err_t will_end(void *self, struct bytes key, uint64_t *version, struct err *e)
+{
+    struct procedure_rows *rows = self;
+    if (rows->ended_bytes > TXN_OLD_KEY_BYTES_MAX) /* the call goes on in the next batch */
+        return err_set(e, ERR_EPOCH_NOT_MATCH, "many values have to expire first");
+    rows->ended_bytes += key.len;
+    *version = *version > rows->now ? *version : rows->now;
+    return check_reservations(rows, key, e);
+}
 
 static err_t will_write(void *self, struct txn_draft *d, const struct txn_op *op, bool is_loaded,
                         struct err *e)
 {
     struct procedure_rows *rows = self;
-    err_t rc = is_loaded ? ERR_OK : load_key(rows, d, op->key, e);
+    err_t rc = is_loaded ? ERR_OK : load(rows, d, &(struct txn_span){ op->key, .is_key = true }, e);
+    if (rc == ERR_OK)
+        rc = check_reservations(rows, op->key, e);
     if (rc != ERR_OK)
         return rc;
-    list_for_each(node, &rows->reservations) {
-        const struct txn_reservation *r = container_of(node, struct txn_reservation, link);
-        if (r->since < rows->call->since && txn_span_has(&r->span, op->key)) {
-            rows->has_met_reservation = true;
-            return err_set(e, ERR_KEY_LOCKED, "another call has reserved a key");
-        }
-    }
     if (rows->is_disk_full && txn_ops_need_space(op, 1))
         return err_set(e, ERR_DISK_FULL,
                        "the disk is nearly full: nothing was done; delete keys, or free space in "
@@ -198,5 +226,5 @@ static err_t will_write(void *self, struct txn_draft *d, const struct txn_op *op
 
 struct txn_source procedure_rows_source(struct procedure_rows *rows)
 {
-    return (struct txn_source){ load, will_write, rows };
+    return (struct txn_source){ load, will_write, will_end, .self = rows };
 }

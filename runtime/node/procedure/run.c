@@ -1,10 +1,14 @@
-/* One run of a call on a draft: the same in a batch and over regions. */
+/* One run of a call on a draft: the same in a batch and alone. */
 #include "call.h"
 
 #include "base/codec.h"
+#include "base/duration.h"
 #include "base/must.h"
 
 enum { RETRY_DOUBLINGS = 8 }; /* of the pause after a timer has failed */
+/* The room of a batch, besides that in struct txn_limits. It suffices for the default budget of procedures. */
+enum { SMALL_MEMORY_BYTES = 32 << 20, SMALL_READ_BYTES = 16 << 20 };
+#define SMALL_CPU_NS (100 * MS)
 
 err_t procedure_stage_open(struct node_procedures *p, uint32_t ns, struct procedure_stage *ret,
                            struct err *e)
@@ -23,20 +27,31 @@ err_t procedure_stage_open(struct node_procedures *p, uint32_t ns, struct proced
     if (!region_hlc_next(n->regions, &now))
         return err_set(e, ERR_SERVER_IS_BUSY,
                        "the store's clock gives no time now: try again soon");
+    const struct txn_limits *limits = p->txn->limits;
+    const struct config *config = &n->config;
     size_t half_entry = storage_entry_max(n->store) / 2;
-    *ret = (struct procedure_stage){
-        .env = n->env,
-        .files = script_app_files_retain(app.files),
-        .is_redis = is_redis,
-        .limits = { .now = now,
-                    .store = n->node_id,
-                    .ahead_ms = txn_ahead_ms(p->txn),
-                    .rows_max = n->config.procedures.rows,
-                    .read_bytes_max = n->config.procedures.memory_bytes / 2,
-                    .write_bytes_max =
-                        half_entry < TXN_DRAFT_BYTES_MAX ? half_entry : TXN_DRAFT_BYTES_MAX },
-        .seed = env_random_u64(n->env)
-    };
+    struct txn_size room = { limits->call.small_reads, limits->call.small_writes, SMALL_READ_BYTES,
+                             half_entry < TXN_DRAFT_BYTES_MAX ? half_entry : TXN_DRAFT_BYTES_MAX };
+    struct txn_size max = { config->procedures.rows, config->procedures.writes,
+                            config->procedures.memory_bytes / 2, config->procedures.write_bytes };
+    bool has_parts = txn_has_parts(p->txn);
+    if (!has_parts) {
+        max.writes = max.writes < TXN_DRAFT_KEYS_MAX ? max.writes : TXN_DRAFT_KEYS_MAX;
+        max.write_bytes = room.write_bytes;
+    }
+    *ret = (struct procedure_stage){ .env = n->env,
+                                     .files = script_app_files_retain(app.files),
+                                     .is_redis = is_redis,
+                                     .limits = { .now = now,
+                                                 .store = n->node_id,
+                                                 .ahead_ms = txn_ahead_ms(p->txn),
+                                                 .max = max,
+                                                 .room = room,
+                                                 .value_bytes_max = half_entry,
+                                                 .has_parts = has_parts },
+                                     .room = { limits->call.small_instructions, SMALL_CPU_NS,
+                                               SMALL_MEMORY_BYTES },
+                                     .seed = env_random_u64(n->env) };
     if (rc != ERR_OK)
         ret->no_files = *e;
     return ERR_OK;
@@ -49,10 +64,30 @@ void procedure_stage_close(struct procedure_stage *stage)
     *stage = (struct procedure_stage){ 0 };
 }
 
-bool procedure_is_result(err_t rc)
+static enum procedure_outcome_kind kind_of(err_t rc)
 {
-    return !txn_draft_must_leave(rc) || rc == ERR_CONFLICT || rc == ERR_CALL_REFUSED ||
-           rc == ERR_CALL_FAILED || rc == ERR_CALL_OVER_BUDGET || rc == ERR_CALL_WAITS;
+    switch (rc) {
+    case ERR_CALL_ELSEWHERE:
+        return PROCEDURE_ALONE;
+    case ERR_BUDGET:
+        return PROCEDURE_LARGE;
+    case ERR_KEY_LOCKED:
+        return PROCEDURE_LOCKED;
+    case ERR_WRITE_FENCED:
+        return PROCEDURE_RESERVED;
+    case ERR_EPOCH_NOT_MATCH:
+        return PROCEDURE_AGAIN;
+    case ERR_CANCELLED:
+        return PROCEDURE_NO_TIMER;
+    case ERR_CONFLICT:
+    case ERR_CALL_REFUSED:
+    case ERR_CALL_FAILED:
+    case ERR_CALL_OVER_BUDGET:
+    case ERR_CALL_WAITS:
+        return PROCEDURE_RESULT;
+    default:
+        return txn_draft_must_leave(rc) ? PROCEDURE_FAILURE : PROCEDURE_RESULT;
+    }
 }
 
 struct bytes procedure_recorded_result(const struct procedure_call *c)
@@ -64,12 +99,31 @@ struct bytes procedure_recorded_result(const struct procedure_call *c)
 
 void procedure_set_error(struct procedure_call *c, err_t rc, const char *why)
 {
+    c->last.kind = kind_of(rc);
     c->last.rc = rc;
     buf_clear(&c->last.result);
     must_append(&c->last.result, BYTES(why));
 }
 
-static uint64_t run_procedure(struct procedure_worker *w, const struct procedure_stage *stage,
+void procedure_set_wrong_home(struct procedure_call *c, struct bytes first_key)
+{
+    c->last.kind = PROCEDURE_WRONG_HOME;
+    buf_clear(&c->last.home);
+    must_append(&c->last.home, first_key.len > 0 ? first_key : PROCEDURE_FIRST_HOME);
+}
+
+void procedure_note_keys(struct procedure_call *c, const struct txn_draft *draft)
+{
+    enum { READS_MAX = 64 };
+    uint32_t count;
+    const struct txn_span *reads = txn_draft_reads(draft, &count);
+    buf_clear(&c->keys);
+    for (uint32_t i = 0; i < count && i < READS_MAX && c->home.len > 0; i++)
+        if (reads[i].is_key)
+            txn_put_key(&c->keys, reads[i].start);
+}
+
+static uint64_t run_procedure(struct procedure_states *states, const struct procedure_stage *stage,
                               struct procedure_call *c, struct bytes arguments)
 {
     struct script_app *app;
@@ -85,19 +139,27 @@ static uint64_t run_procedure(struct procedure_worker *w, const struct procedure
                                     .log = &c->last.log,
                                     .is_redis = stage->is_redis,
                                     .region = stage->region,
+                                    .room = stage->is_large ? NULL : &stage->room,
+                                    .stop = stage->is_large ? &states->workers->stop : NULL,
                                     .no_files = stage->files == NULL ? &stage->no_files : NULL,
                                     .lacks_snapshot =
-                                        stage->snapshot == 0 && c->message != NULL && !is_repeat };
-    if (procedure_worker_app(w, c->ns, stage->files, &app, &e) == ERR_OK) {
+                                        !stage->has_snapshot && c->message != NULL && !is_repeat };
+    if (procedure_states_get(states, c->ns, stage->files, &app, &e) == ERR_OK) {
         c->last.rc = script_app_call(app, &call);
+        c->last.kind = kind_of(c->last.rc);
     } else {
         err_wrap(&e, ERR_CALL_FAILED, "the app does not load on this node");
         procedure_set_error(c, ERR_CALL_FAILED, e.msg);
     }
     /* The original of a repeat may have run another revision, in which the procedure writes. */
     c->last.is_read_only = call.is_read_only && !is_repeat;
-    c->last.wants_snapshot =
-        call.is_snapshot && call.lacks_snapshot && c->last.rc == ERR_CALL_ELSEWHERE;
+    c->last.is_snapshot = call.is_snapshot;
+    c->last.has_read_time = call.has_read_time;
+    c->last.waits_for = call.waits_for;
+    if (call.is_snapshot && call.lacks_snapshot && c->last.kind == PROCEDURE_ALONE)
+        c->last.kind = PROCEDURE_SNAPSHOT;
+    if (c->last.rc == ERR_OK && txn_draft_load_written(stage->draft, &e) != ERR_OK)
+        procedure_set_error(c, e.code, e.msg);
     c->report.is_known = call.is_known;
     if (c->last.rc != ERR_OK)
         txn_draft_undo(stage->draft);
@@ -105,7 +167,7 @@ static uint64_t run_procedure(struct procedure_worker *w, const struct procedure
 }
 
 /* The timer goes in the commit of its call. If that has failed, the timer is set again instead. */
-static uint64_t run_timer(struct procedure_worker *w, const struct procedure_stage *stage,
+static uint64_t run_timer(struct procedure_states *states, const struct procedure_stage *stage,
                           struct procedure_call *c)
 {
     struct txn_draft *d = stage->draft;
@@ -128,22 +190,14 @@ static uint64_t run_timer(struct procedure_worker *w, const struct procedure_sta
         c->report.procedure = bytes_from(at, procedure.len);
         put_bytes(&at, procedure);
     }
-    uint64_t instructions = 0;
-    if (c->timer.id != timer.id)
-        c->timer = (struct procedure_timer){ .id = timer.id };
-    if (c->timer.rc == ERR_OK) {
-        instructions = run_procedure(w, stage, c, arguments);
-    } else {
-        procedure_set_error(c, c->timer.rc, c->timer.why);
-        txn_draft_undo(d);
-    }
+    uint64_t instructions = run_procedure(states, stage, c, arguments);
     if (c->last.rc == ERR_CALL_WAITS)
         procedure_set_error(c, ERR_CALL_FAILED,
                             "a timer cannot return tx:wait(): let it schedule itself again");
     c->report.failures = 0;
     if (c->last.rc == ERR_CALL_REFUSED) {
         rc = txn_draft_drop_timer(d, c->home, &e);
-    } else if (c->last.rc != ERR_OK && procedure_is_result(c->last.rc)) {
+    } else if (c->last.rc != ERR_OK && c->last.kind == PROCEDURE_RESULT) {
         uint32_t doublings = timer.failures < RETRY_DOUBLINGS ? timer.failures : RETRY_DOUBLINGS;
         uint64_t pause_ms = (uint64_t)c->owner->txn->limits->call.retry_ms << doublings;
         c->report.failures = timer.failures + 1;
@@ -155,16 +209,17 @@ static uint64_t run_timer(struct procedure_worker *w, const struct procedure_sta
     return instructions;
 }
 
-uint64_t procedure_run(struct procedure_worker *w, const struct procedure_stage *stage,
+uint64_t procedure_run(struct procedure_states *states, const struct procedure_stage *stage,
                        struct procedure_call *c)
 {
     struct procedure_report *report = &c->report;
     uint64_t began = env_now(stage->env);
     buf_clear(&c->last.log);
+    c->last.has_read_time = false;
     txn_draft_begin(stage->draft, &stage->limits);
     uint64_t instructions = c->message != NULL
-                                ? run_procedure(w, stage, c, from_pb(c->message->arguments))
-                                : run_timer(w, stage, c);
+                                ? run_procedure(states, stage, c, from_pb(c->message->arguments))
+                                : run_timer(states, stage, c);
     report->run_ns += env_now(stage->env) - began;
     report->instructions =
         instructions > report->instructions ? instructions : report->instructions;

@@ -20,6 +20,8 @@ struct procedure_place {
     struct procedure_call *call;
     struct procedure_place *next; /* of the same call */
     struct txn_span span;
+    uint64_t digest; /* of its rows as the call has seen them; 0: not known */
+    bool has_changed;
 };
 
 void procedure_waiters_init(struct procedure_waiters *all, struct heap *turns, uint64_t seed)
@@ -57,35 +59,70 @@ static struct prefix *prefix_of(struct procedure_waiters *all, const struct txn_
 }
 
 static void add_place(struct procedure_waiters *all, struct procedure_call *c,
-                      const struct txn_span *span)
+                      const struct txn_span *span, uint64_t digest)
 {
     struct procedure_place *place = must_malloc(sizeof *place + span->start.len + span->end.len);
     uint8_t *at = (uint8_t *)(place + 1);
     *place = (struct procedure_place){ .prefix = prefix_of(all, span),
                                        .call = c,
                                        .next = c->wait.places,
-                                       .span = txn_span_copy(span, at) };
+                                       .span = txn_span_copy(span, at),
+                                       .digest = digest };
     list_init(&place->link);
     list_push_back(&place->prefix->places, &place->link);
     c->wait.places = place;
 }
 
-void procedure_waiters_add(struct procedure_waiters *all, struct procedure_call *c,
-                           const struct txn_span *spans, uint32_t count)
+/* Calls that have the same code, arguments and user do the same with the same rows. */
+static uint64_t condition_of(const struct procedure_waiters *all, const struct procedure_call *c)
 {
-    const struct txn_span everything = { .start = BYTES("") };
+    uint64_t hash = all->by_prefix.seed + c->last.waits_for;
+    if (c->last.waits_for != 0)
+        return hash;
+    hash = map_hash_bytes(c->user, map_hash_bytes(c->report.procedure, hash));
+    return map_hash_bytes(from_pb(c->message->arguments), hash);
+}
+
+void procedure_waiters_add(struct procedure_waiters *all, struct procedure_call *c,
+                           const struct txn_draft *draft)
+{
+    uint32_t count;
+    const struct txn_span *spans = txn_draft_reads(draft, &count),
+                          everything = { .start = BYTES("") };
+    uint64_t condition = condition_of(all, c);
     size_t bytes = 0;
-    for (uint32_t i = 0; i < count; i++)
-        bytes += sizeof(struct procedure_place) + spans[i].start.len + spans[i].end.len;
+    for (const struct txn_span *s = spans; s < spans + count; s++) {
+        bytes += sizeof(struct procedure_place) + s->start.len + s->end.len;
+        condition = map_hash_bytes(s->end, map_hash_bytes(s->start, condition) + s->is_key);
+    }
     procedure_waiters_remove(all, c);
     if (bytes > PLACES_BYTES_MAX || count == 0)
-        add_place(all, c, &everything);
+        add_place(all, c, &everything, /* digest */ 0);
     for (uint32_t i = 0; i < count && bytes <= PLACES_BYTES_MAX; i++)
-        add_place(all, c, &spans[i]);
+        add_place(all, c, &spans[i], txn_draft_digest(draft, &spans[i]));
+    all->unmet = c->wait.condition = condition | 1;
+}
+
+bool procedure_waiters_sleeps_on(const struct procedure_waiters *all, struct procedure_call *c,
+                                 const struct txn_draft *draft)
+{
+    bool is_unmet = c->wait.condition == all->unmet;
+    if (c->wait.condition == 0)
+        return false;
+    for (struct procedure_place *place = c->wait.places; place != NULL; place = place->next) {
+        if (place->has_changed && is_unmet)
+            place->digest = 0;
+        else if (place->has_changed &&
+                 (place->digest == 0 || place->digest != txn_draft_digest(draft, &place->span)))
+            return false;
+        place->has_changed = false;
+    }
+    return true;
 }
 
 void procedure_waiters_remove(struct procedure_waiters *all, struct procedure_call *c)
 {
+    c->wait.condition = 0;
     while (c->wait.places != NULL) {
         struct procedure_place *place = c->wait.places;
         struct prefix *p = place->prefix;
@@ -108,6 +145,7 @@ static void wake(struct procedure_waiters *all, struct procedure_call *c)
 
 void procedure_waiters_wake(struct procedure_waiters *all, struct bytes key)
 {
+    all->unmet = 0;
     if (all->by_prefix.count == 0)
         return;
     for (size_t len = 0; len <= key.len && len <= PROCEDURE_PREFIX_MAX; len++) {
@@ -117,8 +155,10 @@ void procedure_waiters_wake(struct procedure_waiters *all, struct bytes key)
             continue;
         list_for_each(node, &p->places) {
             struct procedure_place *place = container_of(node, struct procedure_place, link);
-            if (txn_span_has(&place->span, key))
-                wake(all, place->call);
+            if (!txn_span_has(&place->span, key))
+                continue;
+            place->has_changed = true;
+            wake(all, place->call);
         }
     }
 }
@@ -128,7 +168,7 @@ void procedure_waiters_wake_all(struct procedure_waiters *all)
     list_for_each(outer, &all->prefixes)
         list_for_each(node, &container_of(outer, struct prefix, link)->places) {
             struct procedure_call *c = container_of(node, struct procedure_place, link)->call;
-            c->wait.digest = 0;
+            c->wait.condition = 0;
             wake(all, c);
         }
 }

@@ -1,5 +1,7 @@
 #include "workers.h"
 
+#include <assert.h>
+
 #include "base/container.h"
 #include "base/must.h"
 #include "node_int.h"
@@ -18,7 +20,7 @@ struct procedure_worker {
     struct env_lane *lane;
     struct env_job job;
     struct list jobs; /* empty: it is idle */
-    struct list apps;
+    struct procedure_states states;
 };
 
 /* ---- Apps ---- */
@@ -30,28 +32,47 @@ static void unload(struct loaded_app *a)
     free(a);
 }
 
-err_t procedure_worker_app(struct procedure_worker *w, uint32_t ns, struct script_app_files *files,
-                           struct script_app **ret, struct err *e)
+void procedure_states_init(struct procedure_states *states, const struct procedure_workers *workers,
+                           uint32_t apps_max)
+{
+    *states = (struct procedure_states){ workers, apps_max, .apps = { 0 } };
+    list_init(&states->apps);
+}
+
+void procedure_states_free(struct procedure_states *states)
+{
+    list_for_each_safe(node, &states->apps)
+        unload(container_of(node, struct loaded_app, link));
+}
+
+void procedure_states_resume(struct procedure_states *states)
+{
+    if (!list_empty(&states->apps))
+        script_app_resume(container_of(states->apps.next, struct loaded_app, link)->app);
+}
+
+err_t procedure_states_get(struct procedure_states *states, uint32_t ns,
+                           struct script_app_files *files, struct script_app **ret, struct err *e)
 {
     uint32_t others = 0;
-    list_for_each_safe(node, &w->apps) {
+    list_for_each_safe(node, &states->apps) {
         struct loaded_app *a = container_of(node, struct loaded_app, link);
         if (a->files == files && a->ns == ns) {
             list_remove(node);
-            list_push_front(&w->apps, node);
+            list_push_front(&states->apps, node);
             *ret = a->app;
             return ERR_OK;
         }
-        if (a->ns == ns || (++others >= w->all->apps_max && node->next == &w->apps))
+        if (a->ns == ns || (++others >= states->apps_max && node->next == &states->apps))
             unload(a);
     }
-    err_t rc = script_app_open(files, &w->all->limits, ret, e);
+    err_t rc = script_app_open(files, &states->workers->limits, ret, e);
     if (rc != ERR_OK)
         return rc;
     struct loaded_app *a = must_malloc(sizeof *a);
     *a = (struct loaded_app){ .ns = ns, .files = files, .app = *ret };
     list_init(&a->link);
-    list_push_front(&w->apps, &a->link);
+    list_push_front(&states->apps, &a->link);
     return ERR_OK;
 }
 
@@ -75,7 +96,7 @@ static void run_jobs(struct env_job *job)
     struct procedure_worker *w = container_of(job, struct procedure_worker, job);
     list_for_each(node, &w->jobs) {
         struct procedure_job *next = container_of(node, struct procedure_job, link);
-        next->run(next, w);
+        next->run(next, &w->states);
     }
 }
 
@@ -95,7 +116,14 @@ static void jobs_done(struct env_job *job)
 
 void procedure_work(struct procedure_workers *all, struct procedure_job *job)
 {
+    struct procedure_worker *of_long = &all->all[all->count];
     list_init(&job->link);
+    if (job->is_long) {
+        assert(list_empty(&of_long->jobs));
+        list_push_back(&of_long->jobs, &job->link);
+        env_work(of_long->lane, &of_long->job);
+        return;
+    }
     list_push_back(&all->waiting, &job->link);
     all->waiting_count++;
     hand_out(all);
@@ -109,6 +137,8 @@ void procedure_workers_init(struct procedure_workers *all, const struct node *n,
     *all = (struct procedure_workers){ .env = n->env,
                                        .limits = { .instructions = config->procedures.instructions,
                                                    .memory_bytes = config->procedures.memory_bytes,
+                                                   .redis = script_app_redis_budget(
+                                                       config->memory_bytes),
                                                    .env = n->env },
                                        .apps_max = apps_max,
                                        .count = config->procedures.threads };
@@ -120,27 +150,28 @@ err_t procedure_workers_start(struct procedure_workers *all, struct err *e)
     err_t rc = ERR_OK;
     if (all->all != NULL)
         return ERR_OK;
-    all->all = must_calloc(all->count, sizeof *all->all);
-    for (struct procedure_worker *w = all->all; w < all->all + all->count; w++) {
+    all->all = must_calloc(all->count + 1, sizeof *all->all);
+    for (struct procedure_worker *w = all->all; w <= all->all + all->count; w++) {
         *w = (struct procedure_worker){ .all = all, .job = { .run = run_jobs, .done = jobs_done } };
         list_init(&w->jobs);
-        list_init(&w->apps);
+        procedure_states_init(&w->states, all, all->apps_max);
         if (rc == ERR_OK)
             rc = env_lane_open(all->env, ENV_LANE_READ, "procedures", &w->lane, e);
     }
     if (rc != ERR_OK)
         procedure_workers_close(all);
+    atomic_store(&all->stop.reason, 0);
     return rc;
 }
 
 void procedure_workers_close(struct procedure_workers *all)
 {
-    for (uint32_t i = 0; all->all != NULL && i < all->count; i++) {
+    atomic_store(&all->stop.reason, ERR_CANCELLED);
+    for (uint32_t i = 0; all->all != NULL && i <= all->count; i++) {
         struct procedure_worker *w = &all->all[i];
         env_lane_close(w->lane);
         w->lane = NULL;
-        list_for_each_safe(node, &w->apps)
-            unload(container_of(node, struct loaded_app, link));
+        procedure_states_free(&w->states);
     }
     free(all->all);
     all->all = NULL;

@@ -1,5 +1,5 @@
 /* The threads that run procedures, each with its own Lua state for each app. A thread that becomes idle takes its share
- * of the waiting jobs, so a long job holds up few others. */
+ * of the waiting jobs, so a slow job holds up few others. A further thread runs the node's large call. */
 #pragma once
 
 #include "base/list.h"
@@ -9,17 +9,26 @@
 struct node;
 struct procedure_worker;
 
+/* The Lua states of the apps that were used last. One thread at a time may use them. */
+struct procedure_states {
+    const struct procedure_workers *workers;
+    uint32_t apps_max;
+    struct list apps;
+};
+
 struct procedure_job {
-    void (*run)(struct procedure_job *job, struct procedure_worker *w); /* on a thread */
-    void (*done)(struct procedure_job *job);                            /* on the loop */
+    void (*run)(struct procedure_job *job, struct procedure_states *of_worker); /* on a thread */
+    void (*done)(struct procedure_job *job);                                    /* on the loop */
+    bool is_long; /* only one such job may exist */
     struct list link;
 };
 
 struct procedure_workers {
     struct env *env;
     struct script_app_limits limits;
+    struct script_stop stop; /* for the run of the large call */
     uint32_t apps_max;
-    struct procedure_worker *all; /* NULL until there is a job */
+    struct procedure_worker *all; /* `count`, and that for long jobs. NULL until there is a job */
     uint32_t count, waiting_count;
     struct list waiting;
 };
@@ -31,7 +40,12 @@ MUST_USE err_t procedure_workers_start(struct procedure_workers *all, struct err
 void procedure_workers_close(struct procedure_workers *all);
 void procedure_work(struct procedure_workers *all, struct procedure_job *job);
 
-/* On the worker's thread: returns its state with these files. Errors as for script_app_open(). */
-MUST_USE err_t procedure_worker_app(struct procedure_worker *w, uint32_t ns,
+void procedure_states_init(struct procedure_states *states, const struct procedure_workers *workers,
+                           uint32_t apps_max);
+void procedure_states_free(struct procedure_states *states);
+/* Returns the state with these files. Errors as for script_app_open(). */
+MUST_USE err_t procedure_states_get(struct procedure_states *states, uint32_t ns,
                                     struct script_app_files *files, struct script_app **ret,
                                     struct err *e);
+/* Call it before a run that has paused goes on. */
+void procedure_states_resume(struct procedure_states *states);

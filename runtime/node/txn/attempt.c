@@ -12,50 +12,74 @@
  * With a history, the order of commit stamps must be the serial order. The attempt's is the greatest stamp of its
  * locks. So each region that is only read logs a stamp above it, and no row that is read may be newer.
  *
- * A call of a procedure runs again after a failed check, so only its final result is recorded.
+ * A call of a procedure runs again after a failed check, so only its final result is recorded. Its pins let values
+ * expire. Its steps go in parts, which may take longer than a lock lasts. So the primary is locked first, and its
+ * deadline is extended until the decision.
  *
  * Single keys are tested by a TXN_COMMIT without writes: one log entry for all keys of a region. */
 #include "commit.h"
 
+#include <assert.h>
+
 #include "base/codec.h"
 #include "base/container.h"
+#include "base/duration.h"
 #include "base/hlc.h"
 #include "base/must.h"
+#include "cluster/routes.h"
 #include "finish.h"
 #include "range.h"
 
 enum { PINNED_INDEX = TXN_CHECKS_MAX + TXN_WRITES_MAX }; /* of the ops that replace pinned checks */
 
-struct op_list {
-    struct txn_op *ops;
-    uint32_t count;
-};
-
 struct attempt {
-    struct txn_commit *commit;
-    struct txn_lock lock;             /* `commit` stays 0 until that is decided */
-    struct op_list written;           /* the writes, and the checks of their keys */
-    struct op_list pinned, unwritten; /* checks of other keys */
-    struct buf keys;                  /* the written keys; empty: nothing is locked */
+    struct txn_commit *commit; /* may be freed before the attempt */
+    struct env *env;
+    enum { PINNING, LOCKING_PRIMARY, LOCKING, VALIDATING, DECIDING } stage;
+    struct txn_lock lock;                 /* `commit` stays 0 until that is decided */
+    struct txn_op_list written;           /* the writes, and the checks of their keys */
+    struct txn_op_list pinned, unwritten; /* checks of other keys */
+    struct buf keys;                      /* the written keys; empty: nothing is locked */
+    struct buf ranges;                    /* that have them, if they are too many for the primary */
+    uint32_t primary_ops;                 /* at the front of `written`, if they are locked first */
+    struct env_timer extension;
     uint64_t version, sum;
     bool keeps_history;
     uint64_t committed;            /* its commit stamp, once it has its locks; 0: it needs none */
     uint64_t reach;                /* the stamp that the regions of its ranges must log; 0: none */
     const struct txn_op *last_add; /* in `written`; its result is `sum` */
     uint64_t deadline;             /* env_now() by which the checks must have ended */
-    uint32_t range_index;          /* in the request's checks */
+    uint32_t range_index;          /* in the request's checks: the next one */
+    uint32_t ranges_running;
+    bool starts_ranges;
+    struct err range_error;
     bool must_retry;
     err_t failure; /* the final result, if it is not ERR_OK */
     uint64_t failed_index;
     struct txn_op primary;
     struct txn_result decision;
     struct buf recorded; /* its `value` */
-    union {
-        struct txn_send send;
-        struct txn_range range;
-    };
-    struct txn_op room[]; /* of the three lists */
+    struct txn_send send;
+    struct txn_op room[]; /* of the three lists, unless a call has brought them */
 };
+
+struct range_check {
+    struct txn_range range;
+    struct attempt *attempt;
+    uint32_t index;
+};
+
+static void enter(struct attempt *a, unsigned stage)
+{
+    assert(stage > a->stage && a->lock.commit == 0 && a->ranges_running == 0);
+    a->stage = stage;
+}
+
+/* True if the attempt is of a call, and may use what cluster version 5 has brought. */
+static bool has_parts(const struct attempt *a)
+{
+    return a->commit->procedure != NULL && a->commit->procedure->has_parts;
+}
 
 static struct attempt *attempt_of(struct txn_send *s)
 {
@@ -66,7 +90,10 @@ static struct attempt *attempt_of(struct txn_send *s)
 static struct txn_commit *attempt_free(struct attempt *a)
 {
     struct txn_commit *c = a->commit;
+    assert(a->ranges_running == 0);
+    env_timer_stop(a->env, &a->extension);
     buf_free(&a->keys);
+    buf_free(&a->ranges);
     buf_free(&a->recorded);
     free(a);
     return c;
@@ -125,7 +152,7 @@ static bool note_result(struct txn_send *s, const struct fan_out_part *part,
 }
 
 /* Prepares a step for txn_send(). */
-static struct txn_send *step(struct attempt *a, enum txn_step_kind kind, struct op_list list,
+static struct txn_send *step(struct attempt *a, enum txn_step_kind kind, struct txn_op_list list,
                              void (*done)(struct txn_send *s, err_t rc))
 {
     const struct txn_commit *c = a->commit;
@@ -138,9 +165,12 @@ static struct txn_send *step(struct attempt *a, enum txn_step_kind kind, struct 
         .since = c->since,
         .deadline = a->deadline,
         .trace = c->call.request->trace,
+        .in_parts = c->procedure != NULL,
         .applied = note_result,
         .done = done
     };
+    if (has_parts(a) && (kind == TXN_COMMIT || kind == TXN_LOCK))
+        a->send.step.version = c->procedure->now;
     return &a->send;
 }
 
@@ -188,7 +218,10 @@ static void decide(struct attempt *a)
 {
     struct txn_commit *c = a->commit;
     const PbContext *context = c->request.message->context;
-    const struct txn_call *call = c->procedure;
+    struct txn_call *call = c->procedure;
+    enter(a, DECIDING);
+    if (call != NULL && a->failure == ERR_OK && !call->may_commit(call))
+        a->failure = ERR_CONFLICT;
     if (call != NULL && a->failure != ERR_OK) {
         unlock(a);
         txn_commit_fail(c, a->failure, NULL);
@@ -209,7 +242,7 @@ static void decide(struct attempt *a)
     }
     a->primary.key = a->lock.primary;
     enum txn_step_kind kind = call != NULL && a->keys.len == 0 ? TXN_CALL : TXN_DECIDE;
-    struct txn_send *s = step(a, kind, (struct op_list){ &a->primary, 1 }, decided);
+    struct txn_send *s = step(a, kind, (struct txn_op_list){ &a->primary, .count = 1 }, decided);
     if (call != NULL)
         s->step.result = call->result;
     s->step.lock = a->lock;
@@ -250,40 +283,58 @@ static void validate_ranges(struct attempt *a);
 
 static void range_validated(struct txn_range *r, err_t rc)
 {
-    struct attempt *a = container_of(r, struct attempt, range);
+    struct range_check *check = container_of(r, struct range_check, range);
+    struct attempt *a = check->attempt;
     if (r->newest > a->commit->newest)
         a->commit->newest = r->newest;
-    if (rc == ERR_OK && a->committed != 0 && r->newest > a->committed)
+    if (rc == ERR_OK && a->committed != 0 && r->newest > a->committed) {
         a->must_retry = true;
-    else if (rc == ERR_CONFLICT)
-        note_failure(a, rc, a->range_index);
-    else if (rc != ERR_OK)
+    } else if (rc == ERR_CONFLICT) {
+        note_failure(a, rc, check->index);
+    } else if (rc != ERR_OK) {
         a->commit->blocked_by = r->region;
-    a->range_index++;
-    if (has_passed(a, rc, r->fan.why))
+        err_set(&a->range_error, rc, "%s", r->fan.why);
+    }
+    free(check);
+    a->ranges_running--;
+    if (!a->starts_ranges)
         validate_ranges(a);
+}
+
+static void validate_range(struct attempt *a, uint32_t index)
+{
+    const PbTxnRequest *q = a->commit->request.message;
+    const PbTxnCheck *asked = q->checks[index];
+    struct range_check *check = must_malloc(sizeof *check);
+    *check = (struct range_check){ { .ns = q->namespace_id,
+                                     .start = from_pb(asked->key),
+                                     .end = from_pb(asked->end_key),
+                                     .read_stamp = asked->read_stamp,
+                                     .stamp_of_read = asked->version == TXN_STAMP_OF_READ,
+                                     .attempt = a->lock.attempt,
+                                     .committed = a->reach,
+                                     .keeps_overdue = has_parts(a),
+                                     .deadline = a->deadline,
+                                     .done = range_validated },
+                                   a,
+                                   index };
+    a->ranges_running++;
+    txn_range_check(a->commit->txn, &check->range);
 }
 
 static void validate_ranges(struct attempt *a)
 {
     const PbTxnRequest *q = a->commit->request.message;
-    while (a->range_index < q->n_checks && q->checks[a->range_index]->kind != TXN_CHECK_RANGE)
-        a->range_index++;
-    if (a->range_index == q->n_checks) {
+    a->starts_ranges = true;
+    for (;
+         a->range_index < q->n_checks && a->ranges_running < a->commit->txn->limits->part.ranges &&
+         a->failure != ERR_CONFLICT && !a->must_retry && a->range_error.code == ERR_OK;
+         a->range_index++)
+        if (q->checks[a->range_index]->kind == TXN_CHECK_RANGE)
+            validate_range(a, a->range_index);
+    a->starts_ranges = false;
+    if (a->ranges_running == 0 && has_passed(a, a->range_error.code, a->range_error.msg))
         decide(a);
-        return;
-    }
-    const PbTxnCheck *check = q->checks[a->range_index];
-    a->range = (struct txn_range){ .ns = q->namespace_id,
-                                   .start = from_pb(check->key),
-                                   .end = from_pb(check->end_key),
-                                   .read_stamp = check->read_stamp,
-                                   .stamp_of_read = check->version == TXN_STAMP_OF_READ,
-                                   .attempt = a->lock.attempt,
-                                   .committed = a->reach,
-                                   .deadline = a->deadline,
-                                   .done = range_validated };
-    txn_range_check(a->commit->txn, &a->range);
 }
 
 static void keys_validated(struct txn_send *s, err_t rc)
@@ -320,9 +371,9 @@ static void choose_commit_stamp(struct attempt *a)
 static void locked(struct txn_send *s, err_t rc)
 {
     struct attempt *a = attempt_of(s);
-    txn_ops_sort(a->unwritten.ops, a->unwritten.count);
     if (!step_has_passed(s, rc))
         return;
+    enter(a, VALIDATING);
     if (a->keeps_history && a->keys.len > 0)
         choose_commit_stamp(a);
     if (a->keys.len > 0 && txn_may_have_snapshots(a->commit->txn, s->ns))
@@ -335,7 +386,7 @@ static void locked(struct txn_send *s, err_t rc)
 static bool note_pinned(struct txn_send *s, const struct fan_out_part *part,
                         const struct txn_result *r)
 {
-    struct op_list *list = &attempt_of(s)->unwritten;
+    struct txn_op_list *list = &attempt_of(s)->unwritten;
     for (uint32_t i = 0; i < part->count; i++)
         /* below the entry's stamp, because a later command of the same entry may change the key */
         list->ops[list->count++] = (struct txn_op){ .key = s->ops[part->items[i]].key,
@@ -346,19 +397,100 @@ static bool note_pinned(struct txn_send *s, const struct fan_out_part *part,
     return note_result(s, part, r);
 }
 
-static void pinned(struct txn_send *s, err_t rc)
+/* A lock that is taken later gets the later deadline too, or it would be refused. That is safe, because the primary is
+ * locked by now: RESOLVE goes by its deadline. */
+static void extend(struct env_timer *timer)
+{
+    struct attempt *a = container_of(timer, struct attempt, extension);
+    struct node_txn *t = a->commit->txn;
+    if (a->stage == VALIDATING || (a->stage == LOCKING && a->primary_ops > 0)) {
+        a->lock.deadline = region_hlc_certain(t->node->regions) + hlc_pack(t->limits->lock_ms, 0);
+        if (a->stage == LOCKING && a->lock.deadline > a->send.step.lock.deadline)
+            a->send.step.lock.deadline = a->lock.deadline;
+        txn_extend(t, a->send.ns, &a->lock);
+    }
+    env_timer_start(a->env, timer, t->limits->lock_ms * MS / 4);
+}
+
+static void lock(struct attempt *a, struct txn_op_list list,
+                 void (*done)(struct txn_send *s, err_t rc))
+{
+    struct txn_send *s = step(a, TXN_LOCK, list, done);
+    s->step.lock = a->lock;
+    s->step.keys = buf_bytes(a->ranges.len > 0 ? &a->ranges : &a->keys);
+    s->applied = note_locked;
+    txn_send(a->commit->txn, s);
+}
+
+static void primary_locked(struct txn_send *s, err_t rc)
 {
     struct attempt *a = attempt_of(s);
     if (!step_has_passed(s, rc))
         return;
-    for (uint32_t i = 0; i < a->written.count; i++)
-        if (a->written.ops[i].write != 0)
-            txn_put_key(&a->keys, a->written.ops[i].key);
-    s = step(a, TXN_LOCK, a->written, locked);
-    s->step.lock = a->lock;
-    s->step.keys = buf_bytes(&a->keys);
-    s->applied = note_locked;
-    txn_send(a->commit->txn, s);
+    enter(a, LOCKING);
+    lock(a,
+         (struct txn_op_list){ a->written.ops + a->primary_ops,
+                               .count = a->written.count - a->primary_ops },
+         locked);
+}
+
+/* Moves the ops of the primary before all others, and returns their number. */
+static uint32_t move_primary_first(struct txn_op *ops, uint32_t count, struct bytes primary)
+{
+    uint32_t moved = 0;
+    for (uint32_t i = 0; i < count; i++) {
+        struct txn_op op = ops[i];
+        if (!bytes_equal(op.key, primary))
+            continue;
+        memmove(ops + moved + 1, ops + moved, (i - moved) * sizeof op);
+        ops[moved++] = op;
+    }
+    return moved;
+}
+
+/* Lists a range for the keys of each region. The last one that has room takes all the rest. */
+static void list_ranges(struct attempt *a)
+{
+    const struct txn_op *op = a->written.ops + a->primary_ops,
+                        *end = a->written.ops + a->written.count;
+    uint32_t ns = a->send.ns;
+    struct kv_route route;
+    txn_put_key(&a->ranges, BYTES(""));
+    while (op < end) {
+        bool is_last = a->ranges.len + 2 * KEYS_LEN_MAX > txn_limits_default.part.listed_bytes ||
+                       !node_routes_find_row(a->commit->txn->node, ns, op->key, &route) ||
+                       route.end.len == 0;
+        txn_put_key(&a->ranges, op->key);
+        do
+            op++;
+        while (op < end && (is_last || storage_key_compare(ns, op->key, route.end) < 0));
+        txn_put_key(&a->ranges, op[-1].key);
+    }
+}
+
+static void pinned(struct txn_send *s, err_t rc)
+{
+    struct attempt *a = attempt_of(s);
+    struct txn_op_list *written = &a->written;
+    struct node_txn *t = a->commit->txn;
+    if (!step_has_passed(s, rc))
+        return;
+    if (a->commit->procedure == NULL)
+        txn_ops_sort(a->unwritten.ops, a->unwritten.count);
+    for (uint32_t i = 0; i < written->count; i++)
+        if (written->ops[i].write != 0)
+            txn_put_key(&a->keys, written->ops[i].key);
+    if (has_parts(a) && txn_part_count(t, written->ops, written->count) < written->count)
+        a->primary_ops = move_primary_first(written->ops, written->count, a->lock.primary);
+    if (has_parts(a) && a->keys.len > t->limits->part.listed_bytes)
+        list_ranges(a);
+    if (has_parts(a) && a->keys.len > 0)
+        env_timer_start(a->env, &a->extension, t->limits->lock_ms * MS / 4);
+    enter(a, LOCKING_PRIMARY);
+    if (a->primary_ops > 0)
+        lock(a, (struct txn_op_list){ written->ops, .count = a->primary_ops }, primary_locked);
+    else
+        primary_locked(s, ERR_OK);
 }
 
 /* ---- Beginning ---------------------------------------------------------------------------- */
@@ -374,9 +506,9 @@ static void divide_ops(struct attempt *a, const struct txn_request *r)
             written = op->key;
         bool stays_false = op->check == TXN_CHECK_VERSION || op->check == TXN_CHECK_UNCHANGED ||
                            op->check == TXN_CHECK_EXPIRY;
-        struct op_list *list = bytes_equal(op->key, written) ? &a->written
-                               : stays_false                 ? &a->unwritten
-                                                             : &a->pinned;
+        struct txn_op_list *list = bytes_equal(op->key, written) ? &a->written
+                                   : stays_false                 ? &a->unwritten
+                                                                 : &a->pinned;
         if (op->write == TXN_WRITE_ADD)
             a->last_add = &list->ops[list->count];
         list->ops[list->count++] = *op;
@@ -386,18 +518,29 @@ static void divide_ops(struct attempt *a, const struct txn_request *r)
 void txn_attempt(struct txn_commit *c)
 {
     const struct node *n = c->txn->node;
-    struct attempt *a = must_calloc(1, sizeof *a + 3 * sizeof *a->room * c->request.count);
+    const struct txn_call *call = c->procedure;
+    struct attempt *a =
+        must_calloc(1, sizeof *a + (call == NULL ? 3 * sizeof *a->room * c->request.count : 0));
     uint64_t now = region_hlc_certain(n->regions), latest = env_now(n->env) + TXN_SEND_NS;
     c->txn->stats.attempts++;
     c->newest = now > c->newest ? now : c->newest;
     a->commit = c;
+    a->env = n->env;
+    a->extension.fire = extend;
     a->keeps_history = node_txn_history_s(c->txn, c->request.message->namespace_id) != 0;
-    a->deadline = c->call.request->deadline < latest ? c->call.request->deadline : latest;
+    a->deadline =
+        c->call.request->deadline < latest || call != NULL ? c->call.request->deadline : latest;
     a->lock = (struct txn_lock){ .attempt = env_random_u64(n->env) | 1,
                                  .deadline = c->newest + hlc_pack(c->txn->limits->lock_ms, 0),
                                  .primary = c->request.primary };
-    divide_ops(a, &c->request);
+    if (call != NULL) {
+        a->pinned = call->ops.ended;
+        a->written = call->ops.written;
+        a->unwritten = call->ops.unwritten;
+    } else {
+        divide_ops(a, &c->request);
+    }
     struct txn_send *s = step(a, TXN_COMMIT, a->pinned, pinned);
-    s->applied = note_pinned;
+    s->applied = call != NULL ? note_result : note_pinned;
     txn_send(c->txn, s);
 }

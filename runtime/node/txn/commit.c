@@ -103,7 +103,7 @@ static void give_up(struct txn_commit *c, struct err *e)
     const struct txn_request *r = &c->request;
     uint32_t ns = r->message->namespace_id;
     bool is_explained = e->code != ERR_SERVER_IS_BUSY;
-    for (uint32_t i = 0; i < r->count && !is_explained; i++)
+    for (uint32_t i = 0; i < r->count && i < TXN_OPS_MAX && !is_explained; i++)
         is_explained = txn_explain_lock(c->txn, ns, r->ops[i].key, e);
     if (!is_explained && c->blocked_by != 0)
         txn_explain_region(c->blocked_by, e);
@@ -224,7 +224,8 @@ static void attempt_in_turn(struct txn_commit *c)
 {
     struct err e;
     bool has_checks = c->request.message->n_checks > 0 || c->procedure != NULL;
-    if ((has_checks && c->pause.count < c->txn->limits->tries_without_turn) ||
+    bool is_large = c->procedure != NULL && c->request.count > c->txn->limits->part.ops;
+    if ((has_checks && c->pause.count < c->txn->limits->tries_without_turn) || is_large ||
         txn_turn_take(c->txn, &c->request, &c->pause, &c->turn))
         txn_attempt(c);
     else if (txn_pause_long(c->txn, &c->pause, c->call.request->deadline, &e) != ERR_OK)
@@ -324,9 +325,12 @@ void txn_commit_call(struct node_txn *t, struct txn_call *call, uint32_t retenti
                               .call.request = call->origin,
                               .procedure = call,
                               .since = call->since,
-                              .request = call->request,
+                              .request = { .message = call->message,
+                                           .ops = call->ops.written.ops,
+                                           .count = call->ops.written.count,
+                                           .primary = call->home },
                               .retention_s = retention_s,
-                              .newest = call->newest,
+                              .newest = call->now,
                               .pause = { .resume = try_call, .awaits_release = true } };
     attempt_in_turn(c);
 }

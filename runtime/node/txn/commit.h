@@ -5,22 +5,25 @@
 #pragma once
 
 #include "request.h"
+#include "txn/draft.h"
 #include "txn_int.h"
 
 struct txn_result;
 
-/* The effect of a procedure that has read from several regions. The caller owns it, and all that it points to, until
- * `ended`. */
+/* The effect of a call that has run alone. The caller owns it, and all that it points to, until `ended`. */
 struct txn_call {
-    /* `ops` has the writes and the checks of single keys, and `message` those of ranges. The primary is the call's
-     * home, and must be locked if any key is. */
-    struct txn_request request;
+    struct txn_draft_attempt ops;
+    PbTxnRequest *message; /* has the namespace, the context, and the checks of ranges */
+    struct bytes home;
     const struct net_request *origin; /* its deadline and trace id count */
-    uint64_t since, newest;           /* as below */
+    uint64_t since;                   /* as below */
+    uint64_t now;                     /* its time */
+    bool has_parts;                   /* as in struct txn_draft_call */
     bool
         is_patient; /* false: a lock is a conflict too, because its holder probably changes what was read */
     err_t outcome; /* these two are recorded if the checks hold */
     struct bytes result;
+    bool (*may_commit)(struct txn_call *call); /* a last check, while all locks are held */
     /* `recorded` NULL: this request has recorded nothing, unless `rc` is ERR_UNDETERMINED. ERR_CONFLICT: a check has
      * failed. */
     void (*ended)(struct txn_call *call, const struct txn_result *recorded, err_t rc,

@@ -123,12 +123,13 @@ void txn_handle_fetch(void *self, const struct node_call *call)
                   .down = q->reverse },
         .one_key = q->one_key,
         .snapshot = q->snapshot,
+        .keeps_overdue = q->keeps_overdue,
         .deadline = call->request->deadline,
         .row = add_row,
         .done = rows_read
     };
-    if (q->release) {
-        txn_release(s->txn, q->since);
+    if (q->release || q->renew) {
+        (q->release ? txn_release : txn_renew)(s->txn, q->since);
         begin_reply(s);
         served_end(s, ERR_OK, NULL);
     } else if (q->since != 0) {
@@ -156,35 +157,30 @@ static void encode_request(const struct fan_out_part *part, struct buf *body)
     PB_ENCODE(body, PB(TxnFetchRequest, .namespace_id = f->ns, .key = to_pb(span->start),
                        .end_key = to_pb(span->end), .one_key = span->is_key, .limit = span->limit,
                        .reverse = span->down, .since = f->since, .snapshot = f->snapshot,
-                       .release = f->draft == NULL));
-}
-
-struct txn_span txn_fetch_covered(const struct txn_fetch *f)
-{
-    struct txn_span span = f->span;
-    if (f->next.len > 0 && !span.is_key)
-        *(span.down ? &span.start : &span.end) = buf_bytes(&f->next);
-    return span;
+                       .keeps_overdue = f->keeps_overdue, .renew = f->kind == TXN_FETCH_RENEW,
+                       .release = f->kind == TXN_FETCH_RELEASE));
 }
 
 static bool take_page(struct txn_fetch *f, const PbTxnFetchResponse *m)
 {
     struct txn_row row = { 0 };
-    must_append(&f->next, from_pb(m->next_key));
-    struct txn_span covered = txn_fetch_covered(f);
+    struct txn_span covered = f->span;
+    if (m->next_key.len > 0 && !covered.is_key)
+        *(covered.down ? &covered.start : &covered.end) = from_pb(m->next_key);
+    if (covered.end.data != NULL && bytes_compare(covered.start, covered.end) > 0)
+        return false;
     for (size_t i = 0; i < m->n_rows; i++) {
         struct bytes key = from_pb(m->rows[i]->key);
         if (!txn_span_has(&covered, key) ||
-            !txn_row_decode(m->rows[i]->version, from_pb(m->rows[i]->value), &row))
+            !txn_row_decode(m->rows[i]->version, from_pb(m->rows[i]->value), &row) ||
+            row.lock.attempt != 0)
             return false;
-        txn_draft_add(f->draft, key, &row, covered.is_key);
+        txn_draft_add(f->draft, key, &row, covered.is_key, m->read_stamp);
     }
     if (covered.is_key)
-        txn_draft_add(f->draft, covered.start, &row, /* is_whole */ true);
+        txn_draft_add(f->draft, covered.start, &row, /* is_whole */ true, m->read_stamp);
     else
-        txn_draft_cover(f->draft, covered.start, covered.end);
-    f->read_stamp = m->read_stamp;
-    f->timer = row.timer.id;
+        txn_draft_cover(f->draft, covered.start, covered.end, m->read_stamp);
     return true;
 }
 
@@ -195,6 +191,11 @@ static void decode_response(const struct fan_out_part *part, struct bytes respon
     const PbTxnFetchResponse *m = PB_DECODE(TxnFetchResponse, response, &arena, NULL);
     bool is_valid =
         m != NULL && m->next_key.len <= COMMAND_KEY_MAX && (f->draft == NULL || take_page(f, m));
+    if (is_valid) { /* so that the call's next time is not before the changes of these rows */
+        f->read_stamp = m->read_stamp;
+        (void)!region_hlc_observe(f->fan.node->regions, f->snapshot == 0 ? m->read_stamp : 0,
+                                  &(struct err){ 0 });
+    }
     fan_out_record(part, is_valid ? ERR_OK : ERR_CORRUPTION);
     arena_free(&arena);
 }
@@ -222,6 +223,7 @@ void txn_fetch(struct node_txn *t, struct txn_fetch *f)
                                             .decode_response = decode_response,
                                             .gives_up = gives_up,
                                             .ended = ended };
+    f->keeps_overdue = txn_has_parts(t);
     f->fan = (struct fan_out){ .ops = &ops, .ns = f->ns, .count = 1, .deadline = f->deadline };
     txn_fan_out(t, &f->fan);
 }

@@ -3,6 +3,7 @@
 #include "base/container.h"
 #include "base/must.h"
 #include "queues.h"
+#include "range.h"
 #include "send.h"
 
 struct finish {
@@ -12,7 +13,13 @@ struct finish {
     struct txn_send send;
     struct buf primary, keys;
     struct txn_op primary_op;
-    struct txn_op *ops; /* of `keys`; NULL until the outcome is known */
+    struct bytes rest;  /* of `keys`: they are not sent yet */
+    struct txn_op *ops; /* of the part that is */
+    struct buf ranges;
+    struct bytes later_ranges;
+    struct txn_range range;
+    struct buf range_end;
+    err_t failure; /* of any part. The others go on: their regions may work */
     bool is_resolved;
 };
 
@@ -25,6 +32,8 @@ static void finish_free(struct txn_send *s, err_t rc)
     list_remove(&f->link);
     buf_free(&f->primary);
     buf_free(&f->keys);
+    buf_free(&f->ranges);
+    buf_free(&f->range_end);
     free(f->ops);
     txn_turn_free(f->turn);
     free(f);
@@ -71,29 +80,38 @@ static bool note_unlocked(struct txn_send *s, const struct fan_out_part *part,
     return true;
 }
 
-static void finish_primary(struct txn_send *s, err_t rc)
+static void unlock_part(struct txn_send *s, err_t rc)
 {
     struct finish *f = container_of(s, struct finish, send);
-    if (rc == ERR_OK)
+    bool commits = s->step.lock.commit != 0;
+    struct bytes part = f->rest, key;
+    uint32_t count = 0, others = 0;
+    f->failure = rc != ERR_OK ? rc : f->failure;
+    size_t share = storage_entry_max(f->txn->node->store) / 4;
+    while (count < f->txn->limits->part.ops && part.len - f->rest.len < share &&
+           txn_take_key(&f->rest, &key))
+        count++;
+    if (count == 0 && f->rest.len > 0)
+        f->failure = ERR_CORRUPTION;
+    if (count == 0 && commits && f->failure == ERR_OK) {
         send_step(f, TXN_FINISH, &f->primary_op, 1, finish_free);
-    else
-        finish_free(s, rc);
+    } else if (count == 0 || f->txn->stopped) {
+        finish_free(s, f->failure);
+    } else {
+        free(f->ops);
+        f->ops = txn_ops_of_keys(bytes_from(part.data, part.len - f->rest.len), &count);
+        for (uint32_t i = 0; i < count; i++)
+            if (!commits || !bytes_equal(f->ops[i].key, f->primary_op.key))
+                f->ops[others++] = f->ops[i];
+        send_step(f, commits ? TXN_FINISH : TXN_RELEASE, f->ops, others, unlock_part);
+    }
 }
 
 static void unlock(struct finish *f)
 {
-    uint32_t count, others = 0;
-    f->ops = txn_ops_of_keys(buf_bytes(&f->keys), &count);
-    for (uint32_t i = 0; i < count && f->send.step.lock.commit != 0; i++)
-        if (!bytes_equal(f->ops[i].key, f->primary_op.key))
-            f->ops[others++] = f->ops[i];
+    f->rest = buf_bytes(&f->keys);
     f->send.applied = note_unlocked;
-    if (count == 0)
-        finish_free(&f->send, ERR_CORRUPTION);
-    else if (f->send.step.lock.commit != 0)
-        send_step(f, TXN_FINISH, f->ops, others, finish_primary);
-    else
-        send_step(f, TXN_RELEASE, f->ops, count, finish_free);
+    unlock_part(&f->send, ERR_OK);
 }
 
 void txn_finish(struct node_txn *t, uint32_t ns, const struct txn_lock *lock, struct bytes keys,
@@ -128,13 +146,38 @@ static bool note_outcome(struct txn_send *s, const struct fan_out_part *part,
     return true;
 }
 
+static void list_locks(struct txn_range *r, err_t rc)
+{
+    struct finish *f = container_of(r, struct finish, range);
+    struct bytes first, last;
+    f->failure = rc != ERR_OK ? rc : f->failure;
+    if (!txn_take_key(&f->later_ranges, &first) || !txn_take_key(&f->later_ranges, &last)) {
+        unlock(f);
+        return;
+    }
+    *r = (struct txn_range){ .ns = f->send.ns,
+                             .start = first,
+                             .end = keys_after(last,
+                                               must_have(buf_reserve(&f->range_end, KEYS_LEN_MAX))),
+                             .attempt = f->send.step.lock.attempt,
+                             .keeps_overdue = true,
+                             .locked = &f->keys,
+                             .done = list_locks };
+    txn_range_check(f->txn, r);
+}
+
 static void resolved(struct txn_send *s, err_t rc)
 {
     struct finish *f = container_of(s, struct finish, send);
-    if (f->is_resolved)
+    f->later_ranges = buf_bytes(&f->keys);
+    if (!f->is_resolved || f->keys.len == 0) {
+        finish_free(s, f->is_resolved ? ERR_CORRUPTION : rc);
+    } else if (txn_take_ranges_mark(&f->later_ranges)) {
+        f->ranges = buf_take(&f->keys);
+        list_locks(&f->range, ERR_OK);
+    } else {
         unlock(f);
-    else
-        finish_free(s, rc);
+    }
 }
 
 /* Nobody knows the keys of an aborted attempt, so those that are reported during its RESOLVE are collected. The
@@ -149,6 +192,9 @@ void node_txn_resolve(struct node_txn *t, uint32_t ns, struct bytes key,
                       const struct txn_lock *lock)
 {
     unsigned count = 0;
+    list_for_each(node, &t->finishing)
+        if (container_of(node, struct finish, link)->send.step.lock.attempt == lock->attempt)
+            return;
     list_for_each(node, &t->resolving) {
         struct finish *f = container_of(node, struct finish, link);
         if (f->send.ns == ns && f->send.step.lock.attempt == lock->attempt) {

@@ -3,7 +3,8 @@
  *   the attempt, or RESOLVE --committed--> FINISH the other keys --> FINISH the primary
  *                           --aborted----> RELEASE
  *
- * The primary is last, because its lock is the only record of the commit. */
+ * The primary is last, because its lock is the only record of the commit. If it lists ranges, their leaders first say
+ * which keys are still locked. Many keys go in parts. */
 #pragma once
 
 #include "txn/row.h"

@@ -13,13 +13,15 @@ struct tested {
     struct region_store *regions;
     struct arena arena;
     uint64_t read_stamp, newest;
+    struct buf locked;
     struct txn_read read;
 };
 
 static err_t test_row(struct txn_read *r, struct bytes key, const struct txn_row *row)
 {
     struct tested *t = container_of(r, struct tested, read);
-    (void)key;
+    if (r->passes_locks && row->lock.attempt == r->attempt)
+        txn_put_key(&t->locked, key);
     t->newest = row->changed > t->newest ? row->changed : t->newest;
     return row->changed > t->read_stamp ? ERR_CONFLICT : ERR_OK;
 }
@@ -34,10 +36,12 @@ static void page_tested(struct txn_read *r, err_t rc, const struct err *e,
         rc = ERR_CONFLICT;
     if (rc == ERR_OK)
         NODE_ANSWER(&t->call, TxnRangeResponse, .next_key = to_pb(buf_bytes(&r->next)),
+                    .locked_keys = to_pb(buf_bytes(&t->locked)),
                     .newest = r->deleted.newest > t->newest ? r->deleted.newest : t->newest);
     else
         node_call_fail(&t->call, rc, e->msg, txn_backoff_ms(rc));
     buf_free(&r->next);
+    buf_free(&t->locked);
     arena_free(&t->arena);
     free(t);
 }
@@ -54,20 +58,24 @@ void txn_handle_range(void *self, const struct node_call *call)
                     &(struct err){ .msg = "the range is malformed" }, NULL);
         return;
     }
-    t->read_stamp = q->read_stamp;
-    t->read = (struct txn_read){ .args = { .ns = q->namespace_id,
-                                           .start = from_pb(q->key),
-                                           .end = q->end_key.len > 0 ? from_pb(q->end_key)
-                                                                     : (struct bytes){ 0 },
-                                           .limit = txn->limits->read.range_rows,
-                                           .limit_bytes = txn->limits->read.range_bytes },
-                                 .attempt = q->attempt,
-                                 .reach = q->committed,
-                                 .is_for_mark = !q->stamp_of_read,
-                                 .unchanged_since = &t->read_stamp,
-                                 .deadline = call->request->deadline,
-                                 .row = test_row,
-                                 .done = page_tested };
+    t->read_stamp = q->lists_locks ? UINT64_MAX : q->read_stamp;
+    t->read = (struct txn_read){
+        .args = { .ns = q->namespace_id,
+                  .start = from_pb(q->key),
+                  .end = q->end_key.len > 0 ? from_pb(q->end_key) : (struct bytes){ 0 },
+                  .limit = txn->limits->read.range_rows,
+                  .limit_bytes =
+                      q->lists_locks ? txn->limits->part.bytes : txn->limits->read.range_bytes },
+        .attempt = q->attempt,
+        .reach = q->committed,
+        .is_for_mark = !q->stamp_of_read,
+        .keeps_overdue = q->keeps_overdue,
+        .passes_locks = q->lists_locks,
+        .unchanged_since = &t->read_stamp,
+        .deadline = call->request->deadline,
+        .row = test_row,
+        .done = page_tested
+    };
     txn_read(txn, &t->read);
 }
 
@@ -87,7 +95,8 @@ static void encode_request(const struct fan_out_part *part, struct buf *body)
     const struct txn_range *r = container_of(part->owner, struct txn_range, fan);
     PB_ENCODE(body, PB(TxnRangeRequest, .namespace_id = r->ns, .key = to_pb(r->start),
                        .end_key = to_pb(r->end), .read_stamp = r->read_stamp, .attempt = r->attempt,
-                       .committed = r->committed, .stamp_of_read = r->stamp_of_read));
+                       .committed = r->committed, .stamp_of_read = r->stamp_of_read,
+                       .keeps_overdue = r->keeps_overdue, .lists_locks = r->locked != NULL));
 }
 
 static void decode_response(const struct fan_out_part *part, struct bytes response)
@@ -101,6 +110,8 @@ static void decode_response(const struct fan_out_part *part, struct bytes respon
         must_append(&r->next, from_pb(m->next_key));
         r->start = buf_bytes(&r->next);
         r->newest = m->newest > r->newest ? m->newest : r->newest;
+        if (r->locked != NULL)
+            must_append(r->locked, from_pb(m->locked_keys));
     }
     fan_out_record(part, is_valid ? ERR_OK : ERR_UNAVAILABLE);
     arena_free(&arena);

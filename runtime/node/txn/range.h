@@ -11,6 +11,9 @@ struct txn_range {
     bool stamp_of_read; /* TXN_STAMP_OF_READ */
     uint64_t attempt;   /* whose locks do not count */
     uint64_t committed; /* if not 0, later changes of the range get greater stamps */
+    bool keeps_overdue; /* as in struct txn_read */
+    struct buf
+        *locked; /* if not NULL, nothing is tested: it gets the keys that `attempt` has locked */
     uint64_t deadline;
     /* ERR_CONFLICT: a key has changed, or the stamp is too old to tell. ERR_KEY_LOCKED. After other errors `fan.why`
      * may have the reason. */

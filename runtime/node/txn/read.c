@@ -136,7 +136,8 @@ static err_t take_row(void *user, struct bytes key, uint64_t version, struct byt
         return cut(r);
     uint64_t changed = row.changed;
     bool is_now = r->snapshot == 0;
-    bool is_overdue = is_now && row.lock.attempt == 0 && txn_row_is_overdue(&row, r->began);
+    bool is_overdue =
+        is_now && !r->keeps_overdue && row.lock.attempt == 0 && txn_row_is_overdue(&row, r->began);
     bool is_stuck = is_now && !r->is_for_mark && txn_is_stuck(r->txn, &row.lock, r->now);
     if (!r->scans && (is_now ? is_stuck : txn_row_since(&row) > r->snapshot)) {
         r->scans = true;
@@ -149,7 +150,7 @@ static err_t take_row(void *user, struct bytes key, uint64_t version, struct byt
         return r->has_gap ? cut(r) : rc;
     if (is_stuck)
         see_through(r, key, &row, sum);
-    bool is_locked = row.lock.attempt != 0 && row.lock.attempt != r->attempt;
+    bool is_locked = row.lock.attempt != 0 && row.lock.attempt != r->attempt && !r->passes_locks;
     r->bytes += key.len + row.value.len; /* the region's scan does not count pending writes */
     bool is_full = (row.live && r->live == r->args.limit) || r->bytes > r->args.limit_bytes;
     if (r->passed > 0 && (is_locked || is_overdue || is_full)) {
@@ -320,6 +321,5 @@ void txn_read(struct node_txn *t, struct txn_read *r)
 
 bool txn_read_stamp_is_old(const struct txn_read *r)
 {
-    uint64_t now_ms = hlc_physical(region_hlc(r->txn->node->regions));
-    return r->snapshot == 0 && hlc_physical(r->stamp) + r->retention_s * UINT64_C(100) < now_ms;
+    return r->snapshot == 0 && txn_stamp_is_old(r->txn, r->stamp, r->retention_s);
 }

@@ -18,6 +18,8 @@ struct txn_read {
     bool one_key;     /* only args.start is read */
     uint64_t attempt; /* if not 0, its locks do not count, and any other gives ERR_KEY_LOCKED */
     bool is_for_mark; /* stuck keys count as locked: a watcher does not get their pending writes */
+    bool keeps_overdue; /* overdue values are shown, to a call that decides by its own time */
+    bool passes_locks;  /* locked rows are shown as they are */
     /* If not NULL, the read fails with ERR_CONFLICT at a tombstone that is newer than this stamp. */
     const uint64_t *unchanged_since;
     uint64_t snapshot; /* if not 0, the rows are shown as they were at this stamp */
@@ -57,8 +59,7 @@ struct txn_read {
     };
 };
 void txn_read(struct node_txn *t, struct txn_read *r);
-/* A check fails once its stamp is older than the retention, so a read should leave it nine tenths of that time. True if
- * this one does not: read again after node_txn_tick(). */
+/* True if the read's stamp is old (txn_stamp_is_old()): read again after node_txn_tick(). */
 bool txn_read_stamp_is_old(const struct txn_read *r);
 
 /* Returns the pause that a client should make after this error. */

@@ -46,6 +46,7 @@ void txn_recheck(struct node_txn *t, struct txn_recheck *c)
                                      .one_key = true,
                                      .attempt = NOBODY,
                                      .is_for_mark = is_for_mark,
+                                     .keeps_overdue = c->keeps_overdue,
                                      .deadline = c->deadline,
                                      .row = test_row,
                                      .done = was_read };

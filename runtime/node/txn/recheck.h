@@ -12,6 +12,7 @@ struct txn_recheck {
     uint32_t ns;
     struct bytes ops;   /* encoded */
     uint64_t committed; /* the `number` of the step */
+    bool keeps_overdue; /* the step is of a call */
     uint64_t deadline;
     /* ERR_OK; ERR_CONFLICT with the lowest `index` of a failed check; ERR_KEY_LOCKED: it cannot tell, or
      * a key is newer than `committed`. */

@@ -13,9 +13,6 @@ static inline uint32_t txn_lease_index(const PbTxnRequest *q)
     return q->n_checks > TXN_OLD_COUNT_MAX ? (uint32_t)q->n_checks : TXN_OLD_COUNT_MAX;
 }
 
-/* As `expected` of a TXN_CHECK_UNCHANGED, which apply ignores: TXN_STAMP_OF_READ. */
-#define TXN_SEEN_BY_READ BYTES("r")
-
 struct txn_request {
     const PbTxnRequest *message; /* its context is never NULL */
     /* One for each write, lease, and check of a single key, as txn_ops_sort() orders them. `index` is the position in

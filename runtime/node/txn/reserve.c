@@ -35,6 +35,15 @@ void txn_release_expired(struct node_txn *t)
     txn_release(t, 0);
 }
 
+void txn_renew(struct node_txn *t, uint64_t since)
+{
+    list_for_each(node, &t->reservations) {
+        struct txn_reservation *r = container_of(node, struct txn_reservation, link);
+        if (r->since == since)
+            r->until = env_now(t->node->env) + t->limits->call.reserve_ms * MS;
+    }
+}
+
 bool txn_reserve(struct node_txn *t, uint32_t ns, const struct txn_span *span, uint64_t since)
 {
     uint64_t until = env_now(t->node->env) + t->limits->call.reserve_ms * MS;
@@ -61,20 +70,29 @@ bool txn_reserve(struct node_txn *t, uint32_t ns, const struct txn_span *span, u
     return is_first;
 }
 
+bool txn_key_is_reserved(const struct list *reservations, uint32_t ns, struct bytes key,
+                         uint64_t since)
+{
+    list_for_each(node, reservations) {
+        const struct txn_reservation *r = container_of(node, struct txn_reservation, link);
+        if ((r->since < since || since == 0) && r->ns == ns && txn_span_has(&r->span, key))
+            return true;
+    }
+    return false;
+}
+
+/* Before cluster version 5 a call's own fetches sweep. */
 bool txn_is_reserved(struct node_txn *t, const struct command *command, uint64_t since)
 {
     struct txn_step step;
     struct txn_op op;
-    if (list_empty(&t->reservations) || !txn_step_decode(command->value, &step) ||
-        step.kind > TXN_LOCK)
+    if (list_empty(&t->reservations) || !txn_step_decode(command->value, &step))
         return false;
+    bool sweeps = step.kind == TXN_SWEEP && txn_has_parts(t);
     txn_release_expired(t);
-    while (txn_take_op(&step.ops, &op))
-        list_for_each(node, &t->reservations) {
-            const struct txn_reservation *r = container_of(node, struct txn_reservation, link);
-            if (op.write != 0 && (r->since < since || since == 0) &&
-                r->ns == command->namespace_id && txn_span_has(&r->span, op.key))
-                return true;
-        }
+    while ((step.kind <= TXN_LOCK || sweeps) && txn_take_op(&step.ops, &op))
+        if ((op.write != 0 || op.check == TXN_CHECK_ENDED || sweeps) &&
+            txn_key_is_reserved(&t->reservations, command->namespace_id, op.key, since))
+            return true;
     return false;
 }

@@ -45,6 +45,21 @@ struct txn_op *txn_ops_of_keys(struct bytes keys, uint32_t *count)
     return ops;
 }
 
+uint32_t txn_part_count(const struct node_txn *t, const struct txn_op *ops, uint32_t count)
+{
+    enum { OP_BYTES = 64 };
+    size_t share = storage_entry_max(t->node->store) / 4, bytes = 0, old_bytes = 0;
+    for (const struct txn_op *op = ops; op < ops + count; op++) {
+        bytes += OP_BYTES + op->key.len + op->value.len + op->lease.key.len + op->timer.call.len;
+        old_bytes += op->old_bytes;
+        bool is_full = op - ops >= t->limits->part.ops || bytes > t->limits->part.bytes ||
+                       bytes > share || old_bytes > TXN_REWRITE_BYTES_MAX;
+        if (is_full && op > ops && !bytes_equal(op->key, op[-1].key))
+            return (uint32_t)(op - ops);
+    }
+    return count;
+}
+
 /* The timers of the Redis commands delete the elements of deleted keys, so a full disk must take them. */
 static bool is_new_work(const struct txn_timer *timer)
 {
@@ -97,6 +112,7 @@ static void proposed_ended(struct region_write *w)
         p->recheck = (struct txn_recheck){ .ns = p->command.namespace_id,
                                            .ops = step.ops,
                                            .committed = step.number,
+                                           .keeps_overdue = step.version != 0,
                                            .deadline = w->deadline,
                                            .done = rechecked };
         txn_recheck(p->txn, &p->recheck);
@@ -246,6 +262,8 @@ static bool gives_up(struct fan_out *fan)
     return s->is_needless || (is_before_decision && fan_out_should_give_up(fan->rounds));
 }
 
+static void send_part(struct txn_send *s);
+
 static void ended(struct fan_out *fan)
 {
     struct txn_send *s = container_of(fan, struct txn_send, fan);
@@ -257,10 +275,15 @@ static void ended(struct fan_out *fan)
         s->doubtful = s->doubtful || fan_out_is_doubtful(fan, i);
     }
     fan_out_free(fan);
-    s->done(s, rc);
+    if (rc != ERR_OK || s->is_needless || s->later == 0) {
+        s->done(s, rc);
+        return;
+    }
+    s->ops += s->count;
+    send_part(s);
 }
 
-void txn_send(struct node_txn *t, struct txn_send *s)
+static void send_part(struct txn_send *s)
 {
     static const struct fan_out_ops ops = { .method = NET_TXN_STEP,
                                             .writes = true,
@@ -272,8 +295,8 @@ void txn_send(struct node_txn *t, struct txn_send *s)
                                             .decode_response = decode_response,
                                             .gives_up = gives_up,
                                             .ended = ended };
-    s->doubtful = s->is_needless = false;
-    s->failed_region = 0;
+    s->count = s->in_parts ? txn_part_count(s->txn, s->ops, s->later) : s->later;
+    s->later -= s->count;
     s->fan = (struct fan_out){ .ops = &ops,
                                .ns = s->ns,
                                .count = s->count,
@@ -281,12 +304,21 @@ void txn_send(struct node_txn *t, struct txn_send *s)
                                .trace = s->trace,
                                .at_most_once = s->step.kind == TXN_LOCK };
     if (s->count > 0)
-        txn_fan_out(t, &s->fan);
+        txn_fan_out(s->txn, &s->fan);
     else
         s->done(s, ERR_OK);
 }
 
-/* ---- Ticks -------------------------------------------------------------------------------- */
+void txn_send(struct node_txn *t, struct txn_send *s)
+{
+    s->doubtful = s->is_needless = false;
+    s->failed_region = 0;
+    s->later = s->count;
+    s->txn = t;
+    send_part(s);
+}
+
+/* ---- Steps that only name a key ----------------------------------------------------------- */
 
 struct tick {
     struct txn_send send;
@@ -299,29 +331,40 @@ struct tick {
 static void tick_ended(struct txn_send *s, err_t rc)
 {
     struct tick *tick = container_of(s, struct tick, send);
-    tick->done(tick->user, rc);
+    if (tick->done != NULL)
+        tick->done(tick->user, rc);
     buf_free(&tick->key);
     free(tick);
+}
+
+static void send_tick(struct node_txn *t, struct txn_send send, struct bytes key,
+                      void (*done)(void *user, err_t rc), void *user)
+{
+    struct tick *tick = must_malloc(sizeof *tick);
+    *tick = (struct tick){ .send = send, .done = done, .user = user };
+    must_append(&tick->key, key);
+    tick->send.step.lock.primary = tick->op.key = buf_bytes(&tick->key);
+    tick->send.ops = &tick->op;
+    tick->send.count = 1;
+    tick->send.done = tick_ended;
+    err_t rc = node_txn_check_namespace(t, send.ns, &tick->send.step.retention_s, NULL);
+    if (rc == ERR_OK)
+        txn_send(t, &tick->send);
+    else
+        tick_ended(&tick->send, rc);
 }
 
 void node_txn_tick(struct node_txn *t, uint32_t ns, struct bytes key, uint64_t above,
                    uint64_t deadline, void (*done)(void *user, err_t rc), void *user)
 {
-    struct tick *tick = must_malloc(sizeof *tick);
-    *tick = (struct tick){ .send = { .ns = ns,
-                                     .step.kind = TXN_TICK,
-                                     .ops = &tick->op,
-                                     .count = 1,
-                                     .above = above,
-                                     .deadline = deadline,
-                                     .done = tick_ended },
-                           .done = done,
-                           .user = user };
-    must_append(&tick->key, key);
-    tick->op.key = buf_bytes(&tick->key);
-    err_t rc = node_txn_check_namespace(t, ns, &tick->send.step.retention_s, NULL);
-    if (rc == ERR_OK)
-        txn_send(t, &tick->send);
-    else
-        tick_ended(&tick->send, rc);
+    send_tick(
+        t,
+        (struct txn_send){ .ns = ns, .step.kind = TXN_TICK, .above = above, .deadline = deadline },
+        key, done, user);
+}
+
+void txn_extend(struct node_txn *t, uint32_t ns, const struct txn_lock *lock)
+{
+    send_tick(t, (struct txn_send){ .ns = ns, .step = { TXN_EXTEND, .lock = *lock } },
+              lock->primary, NULL, NULL);
 }

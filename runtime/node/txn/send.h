@@ -29,6 +29,8 @@ struct txn_send {
     uint64_t since;                    /* for reserve.h */
     uint64_t deadline;                 /* 0, or later than TXN_SEND_NS from now: that limit */
     struct bytes trace;
+    /* The ops go in parts, one after the other. `ops`, `count` and the time limit are then those of the present one. */
+    bool in_parts;
     /* A region has applied the ops part->items. Returns false if the other ops are no longer needed. May be NULL. */
     bool (*applied)(struct txn_send *s, const struct fan_out_part *part,
                     const struct txn_result *r);
@@ -39,12 +41,19 @@ struct txn_send {
         doubtful; /* set before `done`: a response was lost, so ops may have been applied unnoticed */
     uint64_t
         failed_region; /* set before `done`: of the first op that was not applied; 0: none is known */
-    bool is_needless; /* private */
+    bool is_needless; /* the rest is private */
+    uint32_t later;   /* ops behind the present part */
+    struct node_txn *txn;
     struct fan_out fan;
 };
 /* Repeats what is refused or lost, except a TXN_LOCK that may have been applied: its copy could arrive after the
  * TXN_FINISH, and write a second time. */
 void txn_send(struct node_txn *t, struct txn_send *s);
+
+/* Returns how many of the ops the first part has. */
+uint32_t txn_part_count(const struct node_txn *t, const struct txn_op *ops, uint32_t count);
+/* Sends TXN_EXTEND. If that fails, so will TXN_DECIDE. */
+void txn_extend(struct node_txn *t, uint32_t ns, const struct txn_lock *lock);
 
 /* Returns an op that only names it for each different key of a list (txn_put_key()), in ascending order.
  * The caller frees them. */

@@ -49,6 +49,7 @@ static unsigned list_regions(const struct node_txn *t, uint32_t ns, struct bytes
 {
     struct bytes key;
     unsigned count = 0;
+    txn_take_ranges_mark(&keys);
     for (uint64_t last = 0; count <= NAMED_MAX && txn_take_key(&keys, &key);) {
         uint64_t region = region_of(t, ns, key);
         if (region == 0 || region == own || region == last)

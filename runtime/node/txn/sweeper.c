@@ -14,6 +14,7 @@
 #include "proto/txnpb.h"
 #include "region/background.h"
 #include "region/changes.h"
+#include "reserve.h"
 #include "timers.h"
 #include "trim.h"
 #include "txn/step.h"
@@ -433,6 +434,8 @@ static void work(struct range *r)
             node_txn_resolve(s->txn, r->ns, entry->key, &entry->lock);
         } else if (entry->action == AGENDA_NOTHING) {
             free(agenda_take(entry));
+        } else if (txn_key_is_reserved(&s->txn->reservations, r->ns, entry->key, /* since */ 0)) {
+            agenda_postpone(entry, r->until + hlc_pack(RESOLVE_AGAIN_MS, 0));
         } else {
             bytes += entry->key.len + OP_BYTES;
             batch[count++] = agenda_take(entry);
@@ -494,6 +497,7 @@ static void tick(struct env_timer *timer)
         txn_onsets_tick(s->txn);
     }
     s->now = region_hlc(s->node->regions);
+    txn_release_expired(s->txn);
     read_leases(s);
     work_all(s);
     env_timer_start(env, timer, pause_ns(s) / (list_empty(&s->ranges) ? 2 : 10));

@@ -122,6 +122,7 @@ static void begin_with_rows(unsigned slowdown, uint32_t stored)
     t.metadata = (struct pd_metadata){ .namespaces = t.namespaces, .namespace_count = REGIONS };
     t.node.env = sim_world_env(t.world);
     t.txn = (struct node_txn){ .node = &t.node, .limits = &txn_limits_default };
+    list_init(&t.txn.reservations);
     t.sweeper = node_sweeper_new(&t.node, &t.txn);
     sim_world_run_for(t.world, 2 * SECOND);
 }

@@ -4,9 +4,11 @@
 
 #include "agenda.h"
 #include "base/container.h"
+#include "base/hlc.h"
 #include "base/must.h"
 #include "base/restore_mark.h"
 #include "buckets/fan_out.h"
+#include "pd/version.h"
 #include "queues.h"
 #include "reserve.h"
 
@@ -80,7 +82,18 @@ err_t txn_check_leases(const struct node_txn *t, const struct command *command, 
     return ERR_OK;
 }
 
+bool txn_has_parts(const struct node_txn *t)
+{
+    return node_pd_client_version(t->node->pd_client) >= PD_VERSION_LARGE_CALLS;
+}
+
 /* ---- Time --------------------------------------------------------------------------------- */
+
+bool txn_stamp_is_old(const struct node_txn *t, uint64_t stamp, uint32_t retention_s)
+{
+    return hlc_physical(stamp) + retention_s * UINT64_C(100) <
+           hlc_physical(region_hlc(t->node->regions));
+}
 
 static void note_offset(void *user, const struct region_offset *offset)
 {

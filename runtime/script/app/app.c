@@ -14,17 +14,9 @@
 #include "policy/sources.h"
 #include "sandbox/sandbox.h"
 
-enum { PATH_BYTES = 200, ARGUMENTS_MAX = 4000, MESSAGE_MAX = 900 };
-#if defined(__SANITIZE_ADDRESS__) || defined(__SANITIZE_THREAD__)
-enum { INSTRUCTION_NS = 100 };
-#else
-enum { INSTRUCTION_NS = 10 };
-#endif
-enum {
-    TIMED_MIN = 500000
-}; /* a smaller budget has the CPU time of this one, because of the collector */
-/* The budgets of SCRIPT_APP_REDIS, unless a procedure's are larger. As in Redis, large commands hold up others. */
-enum { REDIS_ROWS = 250000, REDIS_MEMORY_BYTES = 128 << 20 };
+enum { PATH_BYTES = 200, ARGUMENTS_MAX = 4000, MESSAGE_MAX = 900, GARBAGE_BYTES_MAX = 4 << 20 };
+/* The clock ends only what counting cannot, so it allows ten times what honest instructions take on a slow machine. */
+enum { INSTRUCTION_NS = 100, TIMED_MIN = 10000000 }; /* a smaller budget has the time of this one */
 #define COMPILE_NS (250 * MS) /* of CPU time, for all files of an app that is checked */
 enum { HANDLER = 1, RUN, COLLECT, DESCRIBE }; /* the stack between calls */
 /* a list for each procedure; it has the function only if the file need not run again */
@@ -310,6 +302,17 @@ static bool is_error_of_store(err_t rc)
            rc != ERR_CALL_OVER_BUDGET;
 }
 
+static bool has_outgrown_room(const struct script_app *app)
+{
+    const struct script_state *s = app->state;
+    const struct script_app_room *budget = &app->run.budget;
+    return !app->run.has_left &&
+           (s->breach == ERR_NOMEM ? s->memory_max < budget->memory_bytes
+            : s->breach == ERR_BUDGET
+                ? s->budget < budget->instructions
+                : s->breach != ERR_OK && s->clock.cpu_max_ns < budget->cpu_ns);
+}
+
 /* Sets the message of a call that has not returned, or has exceeded a limit. The error is on top of the stack. */
 static err_t explain(struct script_app *app, int status)
 {
@@ -327,14 +330,17 @@ static err_t explain(struct script_app *app, int status)
         if (lua_type(s->L, -1) == LUA_TSTRING)
             text = script_app_bytes(s->L, -1);
     }
+    if (has_outgrown_room(app))
+        return ERR_BUDGET;
     err_t rc = app->run.rc;
     if (app->run.has_left) {
         text = BYTES(app->error.msg);
     } else if (s->breach != ERR_OK) {
         rc = ERR_CALL_OVER_BUDGET;
         text = BYTES(script_limit_text(s, limit, sizeof limit));
-        advice = s->breach == ERR_NOMEM ? " (procedures.memory_bytes): hold less data at once"
-                                        : " (procedures.instructions): do less in one call";
+        advice = app->run.is_builtin      ? ": do less at once, or give the nodes more memory_bytes"
+                 : s->breach == ERR_NOMEM ? " (procedures.memory_bytes): hold less data at once"
+                                          : " (procedures.instructions): do less in one call";
     } else if (ends_with(text, "stack overflow") || ends_with(text, "calls are nested too deep")) {
         rc = ERR_CALL_OVER_BUDGET;
         advice = ": does a function call itself without end?";
@@ -373,18 +379,38 @@ static int l_collect(lua_State *L)
     return 0;
 }
 
-static void set_budgets(struct script_app *app, bool is_builtin)
+static uint64_t greater(uint64_t a, uint64_t b)
+{
+    return a > b ? a : b;
+}
+
+static uint64_t lesser(uint64_t a, uint64_t b)
+{
+    return a < b ? a : b;
+}
+
+static void set_budgets(struct script_app *app, bool is_builtin, const struct script_app_room *room)
 {
     struct script_state *s = app->state;
-    s->budget = app->limits.instructions;
-    s->memory_max = app->limits.memory_bytes + (app->refs.redis != 0 ? app->loaded_bytes : 0);
-    if (is_builtin) {
-        s->budget =
-            s->budget > SCRIPT_APP_REDIS_INSTRUCTIONS ? s->budget : SCRIPT_APP_REDIS_INSTRUCTIONS;
-        s->memory_max = s->memory_max > REDIS_MEMORY_BYTES ? s->memory_max : REDIS_MEMORY_BYTES;
-    }
-    s->clock.env = app->limits.env;
-    s->clock.cpu_max_ns = INSTRUCTION_NS * (s->budget > TIMED_MIN ? s->budget : TIMED_MIN);
+    const struct script_app_limits *limits = &app->limits;
+    struct script_app_room *budget = &app->run.budget;
+    budget->instructions =
+        greater(limits->instructions, is_builtin ? limits->redis.instructions : 0);
+    budget->memory_bytes =
+        greater(limits->memory_bytes, is_builtin ? limits->redis.memory_bytes : 0) +
+        (app->refs.redis != 0 ? app->loaded_bytes : 0);
+    budget->cpu_ns = INSTRUCTION_NS * greater(budget->instructions, TIMED_MIN);
+    room = room != NULL ? room : budget;
+    s->budget = lesser(budget->instructions, room->instructions);
+    s->memory_max = lesser(budget->memory_bytes, app->loaded_bytes + room->memory_bytes);
+    s->memory_elsewhere = budget->memory_bytes;
+    s->clock.cpu_max_ns = lesser(budget->cpu_ns, room->cpu_ns);
+    s->clock.env = limits->env;
+}
+
+void script_app_resume(struct script_app *app)
+{
+    app->state->clock.cpu_at = 0;
 }
 
 /* Sets up the stack between calls. */
@@ -402,8 +428,7 @@ static err_t load_redis(struct script_app *app, struct buf *why)
 {
     struct script_state *s = app->state;
     app->run = (struct script_app_run){ 0 };
-    set_budgets(app, /* is_builtin */ true);
-    s->budget = UINT64_MAX;
+    s->budget = s->memory_max = UINT32_MAX;
     s->clock.env = NULL;
     err_t rc = script_state_run(s, NULL, script_app_redis_load, NULL, &app->error);
     if (rc == ERR_OK)
@@ -411,7 +436,6 @@ static err_t load_redis(struct script_app *app, struct buf *why)
     if (rc != ERR_OK)
         must_printf(why, "the Redis commands do not load: %s", app->error.msg);
     begin_serving(app);
-    lua_gc(s->L, LUA_GCSETPAUSE, 300); /* a call may keep a third of its memory */
     return rc;
 }
 
@@ -425,16 +449,20 @@ err_t script_app_call(struct script_app *app, struct script_app_call *call)
     app->run = (struct script_app_run){
         .call = call, .rc = ERR_CALL_FAILED, .is_builtin = is_builtin, .is_trusted = is_builtin
     };
-    set_budgets(app, is_builtin);
-    if (call->is_redis)
+    set_budgets(app, is_builtin, call->room);
+    if (call->is_redis) {
         txn_draft_leave_tombstones(call->draft);
+        /* Garbage counts for the limit. A small call may keep a third of its memory, a large one most of it. */
+        lua_gc(s->L, LUA_GCSETPAUSE, call->room != NULL ? 300 : 130);
+    }
     if (is_builtin)
-        txn_draft_widen(call->draft, REDIS_ROWS, REDIS_MEMORY_BYTES / 2);
+        txn_draft_widen(call->draft, &app->limits.redis.size);
     app->place[0] = '\0';
-    call->is_known = call->is_read_only = call->is_snapshot = false;
+    call->is_known = call->is_read_only = call->is_snapshot = call->has_read_time = false;
+    call->waits_for = 0;
     prng_seed(&s->prng, call->seed);
     lua_pushvalue(s->L, RUN);
-    int status = script_state_call(s, HANDLER);
+    int status = script_state_call(s, call->stop, HANDLER);
     err_t rc = app->run.rc;
     if (status != 0 || s->breach != ERR_OK || app->run.has_left)
         rc = explain(app, status);
@@ -446,7 +474,8 @@ err_t script_app_call(struct script_app *app, struct script_app_call *call)
     app->run.call = NULL;
     /* garbage counts for the limit, so the next call must not find much */
     uint64_t room = app->limits.memory_bytes - (call->is_redis ? 0 : app->loaded_bytes);
-    if (s->memory > app->loaded_bytes + room / 8 || s->heavy || s->breach == ERR_NOMEM) {
+    if (s->memory > app->loaded_bytes + lesser(room / 8, GARBAGE_BYTES_MAX) || s->heavy ||
+        s->breach == ERR_NOMEM) {
         lua_pushvalue(s->L, COLLECT);
         (void)lua_pcall(s->L, 0, 0, 0);
         lua_settop(s->L, DESCRIBE);
@@ -568,7 +597,7 @@ static err_t load(struct script_app *app, const struct script_app_limits *limits
     s->app = app;
     err_t rc = script_state_run(s, NULL, l_prepare, NULL, e);
     app->limits = *limits;
-    set_budgets(app, /* is_builtin */ false);
+    set_budgets(app, /* is_builtin */ false, /* room */ NULL);
     for (size_t i = 0; rc == ERR_OK && i < app->files->count; i++) {
         struct file *file = &app->files->list[i];
         rc = script_state_run(s, NULL, l_load, file, e);

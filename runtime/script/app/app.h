@@ -5,6 +5,7 @@
 #pragma once
 
 #include "base/value.h"
+#include "script/stop.h"
 #include "txn/draft.h"
 
 enum {
@@ -12,7 +13,10 @@ enum {
     SCRIPT_APP_VALUES_MAX = 1 << 20, /* bytes of the arguments of a call, and of its results */
     SCRIPT_APP_REDIS_VALUES_MAX = 15
                                   << 20, /* the same for SCRIPT_APP_REDIS; they fit into a frame */
-    SCRIPT_APP_REDIS_INSTRUCTIONS = 100000000, /* its budget, unless that of procedures is larger */
+    /* Its budget on a node with 512 MiB. */
+    SCRIPT_APP_REDIS_INSTRUCTIONS = 300000000,
+    SCRIPT_APP_REDIS_READS = 500000,
+    SCRIPT_APP_REDIS_WRITES = 100000,
     SCRIPT_APP_SHA1_ROOM = 41
 };
 
@@ -39,12 +43,26 @@ MUST_USE err_t script_app_files_new(const struct value *files, struct script_app
 struct script_app_files *script_app_files_retain(struct script_app_files *files);
 void script_app_files_release(struct script_app_files *files); /* NULL is allowed, in both */
 
+struct script_app_budget {
+    uint64_t instructions, memory_bytes;
+    struct txn_size size;
+};
+/* Returns the budget of SCRIPT_APP_REDIS. Where that of procedures is larger, it has that. */
+struct script_app_budget script_app_redis_budget(uint64_t node_memory_bytes);
+
 struct env;
 struct script_app_limits {
     uint64_t instructions; /* of one run of a call */
     uint64_t memory_bytes; /* of the state */
-    struct env *
-        env; /* if set, a run also ends after 10 ns of CPU time for each instruction; reads do not count */
+    struct script_app_budget redis;
+    /* If set, a run also ends after much more CPU time than its instructions should take. Reads do not count. */
+    struct env *env;
+};
+
+/* What a run may use where others wait for it. A run that needs more, within its budget, ends with ERR_BUDGET. */
+struct script_app_room {
+    uint64_t instructions, cpu_ns;
+    uint64_t memory_bytes; /* in addition to what the state has between calls */
 };
 
 struct script_app;
@@ -69,12 +87,18 @@ struct script_app_call {
     struct buf *log;         /* lines are appended, up to a limit; each ends with a newline */
     bool lacks_snapshot;     /* a procedure that wants one does not run: ERR_CALL_ELSEWHERE */
     bool is_redis;           /* the mode of the namespace; the same in all calls of an app */
-    const struct txn_span *region; /* for tx:is_near(); NULL: the call is in no batch */
-    const struct err *no_files;    /* why only SCRIPT_APP_REDIS can run; NULL: all can */
+    const struct txn_span *region;      /* of its home, for tx:is_near(); NULL: it has none */
+    const struct script_app_room *room; /* NULL: only the budget counts */
+    const struct script_stop
+        *stop;                  /* may be NULL. The outcome of a run that it ends means nothing */
+    const struct err *no_files; /* why only SCRIPT_APP_REDIS can run; NULL: all can */
 
-    bool is_known;     /* set by the call: the app has this procedure */
-    bool is_read_only; /* the procedure is declared so */
-    bool is_snapshot;  /* the same; it is also read-only */
+    bool is_known;      /* set by the call: the app has this procedure */
+    bool is_read_only;  /* the procedure is declared so */
+    bool is_snapshot;   /* the same; it is also read-only */
+    bool has_read_time; /* a procedure has used tx.now or tx:unique() */
+    uint64_t
+        waits_for; /* a hash that is equal for calls with the same condition; 0: the arguments decide */
     uint64_t instructions;
 };
 /* Runs a procedure. After ERR_OK and ERR_CALL_REFUSED `result` is a MessagePack array: the results, or the reason.
@@ -90,3 +114,5 @@ struct script_app_call {
  *   any other              an error of the draft that the procedure has not caught, or txn_draft_must_leave(). Its
  *                          ERR_INVALID_ARGUMENT and ERR_NOT_FOUND become ERR_CALL_FAILED */
 MUST_USE err_t script_app_call(struct script_app *app, struct script_app_call *call);
+/* Call it when the draft's source has paused the run: it may be in another thread now. */
+void script_app_resume(struct script_app *app);

@@ -27,9 +27,10 @@ struct script_app {
         err_t rc;                     /* the outcome, also of a Lua error that is on its way */
         bool has_left;                /* it has ended with `rc`, and the message in `error` */
         bool has_modules, waits, has_begun, has_returned;
-        bool is_builtin; /* the call is of SCRIPT_APP_REDIS */
-        bool is_trusted; /* lua/redis has `tx` now, and no procedure */
-        int line;        /* where the procedure's function begins */
+        bool is_builtin;               /* the call is of SCRIPT_APP_REDIS */
+        bool is_trusted;               /* lua/redis has `tx` now, and no procedure */
+        struct script_app_room budget; /* its `memory_bytes` are all of the state */
+        int line;                      /* where the procedure's function begins */
         size_t logged_bytes;
         uint64_t paused_at; /* script_limit_pause(), while the draft works */
     } run;
@@ -82,6 +83,8 @@ _Noreturn void script_app_raise(lua_State *L, const char *format, ...) PRINTF_LI
 void script_app_tx_open(lua_State *L, struct script_app *app); /* pushes `tx` */
 /* Ends the call with `rc` and the message in app->error. pcall() cannot catch that. */
 void script_app_leave(lua_State *L, struct script_app *app, err_t rc);
+/* Ends the call, or raises an error table, unless `rc` is ERR_OK. The message is in app->error. */
+void script_app_check_draft(lua_State *L, struct script_app *app, err_t rc);
 /* Returns the code of the error table at `index` if a method of `tx` has raised it, else ERR_CALL_FAILED. */
 err_t script_app_tx_code(lua_State *L, int index);
 

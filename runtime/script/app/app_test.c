@@ -29,6 +29,7 @@ struct fixture {
     uint64_t calls;
     uint32_t writes;
     bool is_redis;
+    const struct script_app_room *room;
 };
 
 /* `texts`: names and contents, up to a NULL. */
@@ -79,11 +80,9 @@ static void load(struct fixture *f, const char *const *texts)
 static err_t call(struct fixture *f, const char *procedure, struct bytes arguments)
 {
     txn_draft_begin(f->draft,
-                    &(struct txn_draft_call){ .now = hlc_pack(NOW_MS, 0) + ++f->calls % 60000,
+                    &(struct txn_draft_call){ .now = hlc_pack(NOW_MS, 0) + ++f->calls,
                                               .store = 1,
-                                              .rows_max = 10000,
-                                              .read_bytes_max = 16 << 20,
-                                              .write_bytes_max = 4 << 20 });
+                                              .max = { 10000, 10000, 16 << 20, 4 << 20 } });
     f->call = (struct script_app_call){ .procedure = BYTES(procedure),
                                         .arguments = arguments,
                                         .user = BYTES("ann"),
@@ -91,7 +90,8 @@ static err_t call(struct fixture *f, const char *procedure, struct bytes argumen
                                         .seed = 7,
                                         .result = &f->result,
                                         .log = &f->log,
-                                        .is_redis = f->is_redis };
+                                        .is_redis = f->is_redis,
+                                        .room = f->room };
     err_t rc = script_app_call(f->app, &f->call);
     if (rc != ERR_OK)
         txn_draft_undo(f->draft);
@@ -323,7 +323,8 @@ static err_t refuse_load(void *self, struct txn_draft *d, const struct txn_span 
 TEST(pcall_cannot_catch_a_missing_row)
 {
     int loads = 0;
-    struct fixture f = { .draft = txn_draft_new((struct txn_source){ refuse_load, NULL, &loads }) };
+    struct fixture f = { .draft =
+                             txn_draft_new((struct txn_source){ refuse_load, .self = &loads }) };
     expect(&f, "while true do pcall(tx.get, tx, 'a') end", ERR_CALL_ELSEWHERE, "another region");
     expect(&f, "return pcall(tx.scan, tx)", ERR_CALL_ELSEWHERE, "another region");
     expect(&f, "coroutine.resume(coroutine.create(tx.get), tx, 'a') tx:get('b')",
@@ -341,7 +342,8 @@ static err_t refuse_write(void *self, struct txn_draft *d, const struct txn_op *
 
 TEST(error_of_the_store_names_no_place_in_the_code)
 {
-    struct fixture f = { .draft = txn_draft_new((struct txn_source){ NULL, refuse_write, NULL }) };
+    struct fixture f = { .draft =
+                             txn_draft_new((struct txn_source){ .will_write = refuse_write }) };
     CHECK_EQ(run_with(&f, "tx:put('a', '1')", BYTES("")), ERR_DISK_FULL);
     CHECK_STR(text_of(&f.result), "no room");
     f.is_redis = true;
@@ -673,7 +675,7 @@ static err_t load_slowly(void *self, struct txn_draft *d, const struct txn_span 
     (void)self, (void)e;
     for (uint64_t end = cpu_ns(NULL) + 500000; cpu_ns(NULL) < end;)
         continue;
-    txn_draft_add(d, span->start, &(struct txn_row){ 0 }, /* is_whole */ true);
+    txn_draft_add(d, span->start, &(struct txn_row){ 0 }, /* is_whole */ true, /* stamp */ 0);
     return ERR_OK;
 }
 
@@ -690,6 +692,22 @@ TEST(cpu_time_is_limited_but_reads_do_not_count)
     CHECK_CONTAINS(text_of(&f.result), "ms of CPU time");
     CHECK_CONTAINS(text_of(&f.result), "procedures/p.lua:2:");
     CHECK_EQ(call(&f, "q", BYTES("")), ERR_OK);
+    finish(&f);
+}
+
+TEST(a_run_that_outgrows_its_room_is_not_over_its_budget)
+{
+    static const struct script_app_room rooms[] = { { 50000, UINT64_MAX, 1 << 30 },
+                                                    { UINT64_MAX, UINT64_MAX, 1 << 20 } };
+    struct fixture f = { 0 };
+    for (f.room = rooms; f.room < rooms + 2; f.room++) {
+        ok(&f, "local _ = ('x'):rep(1000):rep(10)");
+        CHECK_EQ(run_with(&f, "pcall(function() return ('x'):rep(1000):rep(2000) end) tx:get 'a'",
+                          BYTES("")),
+                 ERR_BUDGET);
+    }
+    f.room = rooms + 1;
+    expect(&f, "while true do end", ERR_CALL_OVER_BUDGET, "instructions");
     finish(&f);
 }
 

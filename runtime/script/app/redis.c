@@ -15,6 +15,7 @@
 
 #include "base/digest.h"
 #include "base/embed.h"
+#include "base/map.h"
 #include "policy/sources.h"
 
 extern const struct embedded_file redis_files[];
@@ -116,11 +117,27 @@ static int l_undo(lua_State *L)
 
 static int l_limits(lua_State *L)
 {
-    lua_pushinteger(L, TXN_DRAFT_WIDE_KEYS_MAX);
-    lua_pushinteger(
-        L, (lua_Integer)txn_draft_call(script_app_of(L)->run.call->draft)->write_bytes_max);
-    lua_pushboolean(L, false);
+    const struct txn_draft_call *call = txn_draft_call(script_app_of(L)->run.call->draft);
+    lua_pushinteger(L, call->max.writes);
+    lua_pushinteger(L, (lua_Integer)call->max.write_bytes);
+    lua_pushboolean(L, call->has_parts);
     return 3;
+}
+
+static int l_end_value(lua_State *L)
+{
+    struct script_app *app = script_app_of(L);
+    luaL_checkstring(L, 1);
+    script_app_check_draft(
+        L, app, txn_draft_end_value(app->run.call->draft, script_app_bytes(L, 1), &app->error));
+    return 0;
+}
+
+static int l_wait_for(lua_State *L)
+{
+    luaL_checkstring(L, 1);
+    script_app_of(L)->run.call->waits_for = map_hash_bytes(script_app_bytes(L, 1), 0) | 1;
+    return 0;
 }
 
 /* The procedure has the rights that it has in a call of its own. Its errors end the call. */
@@ -236,6 +253,8 @@ int script_app_redis_load(lua_State *L)
                                        { "place", l_place },
                                        { "undo", l_undo },
                                        { "limits", l_limits },
+                                       { "end_value", l_end_value },
+                                       { "wait_for", l_wait_for },
                                        { "procedure", l_procedure },
                                        { 0 } };
     struct script_app *app = script_app_of(L);

@@ -40,9 +40,8 @@ static struct txn_draft *draft_of(struct script_app *app)
     return app->run.call->draft;
 }
 
-static void raise_unless_ok(lua_State *L, struct script_app *app, err_t rc)
+void script_app_check_draft(lua_State *L, struct script_app *app, err_t rc)
 {
-    script_limit_resume(app->state, app->run.paused_at);
     if (rc == ERR_OK)
         return;
     if (txn_draft_must_leave(rc))
@@ -60,6 +59,12 @@ static void raise_unless_ok(lua_State *L, struct script_app *app, err_t rc)
     lua_setfield(L, -2, "__tostring");
     lua_setmetatable(L, -2);
     lua_error(L);
+}
+
+static void raise_unless_ok(lua_State *L, struct script_app *app, err_t rc)
+{
+    script_limit_resume(app->state, app->run.paused_at);
+    script_app_check_draft(L, app, rc);
 }
 
 err_t script_app_tx_code(lua_State *L, int index)
@@ -208,17 +213,18 @@ static int l_cas_get(lua_State *L)
     return 2;
 }
 
-/* After a key of another region: asks for the next ones too, so that they are fetched together. */
-static void read_ahead(lua_State *L, struct txn_draft *draft, int keys, int from)
+enum { AHEAD = 64 }; /* keys that are fetched together */
+
+static void announce_keys(lua_State *L, struct txn_draft *draft, int keys, int from)
 {
-    enum { AHEAD = 63 };
-    struct txn_item item;
-    struct err ignored; /* the next run meets it again */
-    for (int i = from; i < from + AHEAD; i++, lua_pop(L, 1)) {
+    for (int i = from; i < from + AHEAD; i++) {
         lua_rawgeti(L, keys, i);
-        if (lua_type(L, -1) == LUA_TSTRING)
-            (void)!txn_draft_get(draft, script_app_bytes(L, -1), /* before */ false, &item,
-                                 &ignored);
+        bool is_key = lua_type(L, -1) == LUA_TSTRING;
+        if (is_key)
+            txn_draft_will_read(draft, script_app_bytes(L, -1));
+        lua_pop(L, 1);
+        if (!is_key)
+            return;
     }
 }
 
@@ -232,13 +238,10 @@ static int l_get_many(lua_State *L)
     lua_newtable(L);
     for (int i = 1, count = (int)lua_objlen(L, KEYS); i <= count; i++) {
         script_limit_charge(L, METHOD_COST / 4); /* the budget of rows limits these reads too */
+        if (i % AHEAD == 1)
+            announce_keys(L, app->run.call->draft, KEYS, i);
         lua_rawgeti(L, KEYS, i);
-        struct bytes key = text_at(L, KEY, "key");
-        struct txn_item item;
-        err_t rc = txn_draft_get(draft_of(app), key, /* before */ false, &item, &app->error);
-        if (rc == ERR_CALL_ELSEWHERE)
-            read_ahead(L, app->run.call->draft, KEYS, i + 1);
-        raise_unless_ok(L, app, rc);
+        struct txn_item item = read_key(L, app, text_at(L, KEY, "key"), /* before */ false);
         item.found ? script_app_push_bytes(L, item.value) : lua_pushnil(L);
         lua_rawset(L, VALUES);
     }
@@ -497,10 +500,17 @@ static int l_wait(lua_State *L)
     return 1;
 }
 
+/* Returns the draft, to a procedure that asks for its time. */
+static struct txn_draft *draft_for_time(struct script_app *app)
+{
+    app->run.call->has_read_time |= !app->run.is_trusted;
+    return app->run.call->draft;
+}
+
 static int l_unique(lua_State *L)
 {
     char room[TXN_UNIQUE_ROOM];
-    script_app_push_bytes(L, txn_draft_unique(begin(L)->run.call->draft, room));
+    script_app_push_bytes(L, txn_draft_unique(draft_for_time(begin(L)), room));
     return 1;
 }
 
@@ -517,7 +527,7 @@ static int l_field(lua_State *L)
     const struct script_app_call *call = script_app_of(L)->run.call;
     struct bytes name = script_app_bytes(L, 2);
     if (bytes_equal(name, BYTES("now")))
-        script_integer_push(L, hlc_physical(txn_draft_call(call->draft)->now));
+        script_integer_push(L, hlc_physical(txn_draft_call(draft_for_time(script_app_of(L)))->now));
     else if (bytes_equal(name, BYTES("user")) && call->user.len > 0)
         script_app_push_bytes(L, call->user);
     else

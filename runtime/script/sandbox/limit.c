@@ -46,10 +46,10 @@ static void set_hook(struct script_state *s, int count)
     lua_sethook(s->L, check_limits, LUA_MASKCOUNT, count);
 }
 
-/* A run that may take a second need not notice its end within milliseconds. */
+/* The clock is only a backstop, so a run that has one need not notice its end within milliseconds. */
 static bool needs_close_watch(const struct script_state *s)
 {
-    return s->heavy && s->clock.cpu_max_ns < SECOND;
+    return s->heavy && s->clock.cpu_max_ns == 0;
 }
 
 static int hook_interval(const struct script_state *s)
@@ -136,7 +136,7 @@ const char *script_limit_text(const struct script_state *s, char *out, size_t si
 static bool is_out_of_time(struct script_state *s)
 {
     struct script_clock *c = &s->clock;
-    if (c->env == NULL || (!needs_close_watch(s) && s->instructions < c->next_look + LOOK_INTERVAL))
+    if (c->env == NULL || s->instructions < c->next_look + LOOK_INTERVAL)
         return false;
     c->next_look = s->instructions;
     uint64_t now = env_now(c->env), due = c->next_reading;
@@ -146,19 +146,20 @@ static bool is_out_of_time(struct script_state *s)
     if (due == 0)
         return false;
     uint64_t cpu = env_thread_cpu(c->env);
-    c->cpu_end = c->cpu_end != 0 ? c->cpu_end : cpu + c->cpu_max_ns;
-    return cpu > c->cpu_end;
+    c->used_ns += c->cpu_at != 0 ? (int64_t)(cpu - c->cpu_at) : 0;
+    c->cpu_at = cpu;
+    return c->used_ns > (int64_t)c->cpu_max_ns;
 }
 
 uint64_t script_limit_pause(const struct script_state *s)
 {
-    return s->clock.cpu_end != 0 ? env_now(s->clock.env) : 0;
+    return s->clock.cpu_at != 0 ? env_now(s->clock.env) : 0;
 }
 
 void script_limit_resume(struct script_state *s, uint64_t paused_at)
 {
-    if (paused_at != 0)
-        s->clock.cpu_end += env_now(s->clock.env) - paused_at;
+    if (paused_at != 0 && s->clock.cpu_at != 0)
+        s->clock.cpu_at += env_now(s->clock.env) - paused_at;
 }
 
 /* Charges `n` instructions to the budget. If s->charges_memory, also charges the bytes allocated since the last call.

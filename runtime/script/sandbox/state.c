@@ -211,7 +211,8 @@ static void renew_budget(struct script_state *s, const struct script_stop *stop)
     s->unchecked_bytes = 0;
     s->breach = ERR_OK;
     s->stop = stop;
-    s->clock.next_look = s->clock.next_reading = s->clock.cpu_end = 0;
+    s->clock.next_look = s->clock.next_reading = s->clock.cpu_at = 0;
+    s->clock.used_ns = 0;
 }
 
 err_t script_state_run(struct script_state *s, const struct script_stop *stop, lua_CFunction body,
@@ -221,9 +222,9 @@ err_t script_state_run(struct script_state *s, const struct script_stop *stop, l
     return script_state_continue(s, body, arg, e);
 }
 
-int script_state_call(struct script_state *s, int handler)
+int script_state_call(struct script_state *s, const struct script_stop *stop, int handler)
 {
-    renew_budget(s, NULL);
+    renew_budget(s, stop);
     s->stack = __builtin_frame_address(0);
     script_limit_begin(s);
     return lua_pcall(s->L, 0, 0, handler);

@@ -10,8 +10,6 @@
  * ERR_DEADLINE_EXCEEDED whatever Lua does. */
 #pragma once
 
-#include <stdatomic.h>
-
 #include <lauxlib.h>
 #include <lua.h>
 #include <lualib.h>
@@ -20,12 +18,7 @@
 #include "base/err.h"
 #include "base/prng.h"
 #include "base/value.h"
-
-/* Ends a run from another thread. */
-struct script_stop {
-    /* 0: the run continues; ERR_CANCELLED, ERR_DEADLINE_EXCEEDED: it ends with this code */
-    atomic_int reason;
-};
+#include "script/stop.h"
 
 struct env;
 struct script_sources; /* sources.h */
@@ -40,7 +33,8 @@ struct script_clock {
     uint64_t cpu_max_ns;
     uint64_t next_look;    /* at this count of instructions */
     uint64_t next_reading; /* of the CPU time, at this env_now(); 0: the run has not looked yet */
-    uint64_t cpu_end;      /* 0: the CPU time has not been read yet */
+    uint64_t cpu_at;       /* the last reading in this thread; 0: there is none */
+    int64_t used_ns;
 };
 
 /* A Lua state with its limits; used by one thread at a time. C functions that Lua calls get it with script_state_of().
@@ -52,6 +46,8 @@ struct script_state {
     lua_Alloc alloc; /* LuaJIT's own allocator and its argument */
     void *alloc_user;
     uint64_t memory, memory_peak, memory_max, allocations;
+    uint64_t
+        memory_elsewhere; /* if above memory_max: the run could have this, so it must not catch a lack of less */
     uint64_t fail_at; /* for tests: this allocation and all later ones fail; 0: none */
     bool heavy;       /* had a large block of memory, so a single instruction may be slow */
     /* instructions */
@@ -111,7 +107,7 @@ MUST_USE err_t script_state_continue(struct script_state *s, lua_CFunction body,
 /* For many short runs: calls the function on top of the stack with a new budget. It has no arguments. Returns
  * the status of lua_pcall(), whose message handler is at `handler`. The caller must look at s->breach, describe
  * errors, and collect garbage. */
-int script_state_call(struct script_state *s, int handler);
+int script_state_call(struct script_state *s, const struct script_stop *stop, int handler);
 
 /* ---- For C functions called from Lua -------------------------------------------------------- */
 

@@ -80,7 +80,10 @@ static int l_char(lua_State *L)
  * allocated. */
 static void charge_result(lua_State *L, uint64_t len)
 {
-    if (len > script_state_of(L)->memory_max / 2)
+    struct script_state *s = script_state_of(L);
+    if (len > s->memory_max / 2 && len <= s->memory_elsewhere / 2)
+        s->breach = ERR_NOMEM;
+    if (len > s->memory_max / 2)
         luaL_error(L, "the resulting string would be too large (%.0f bytes)", (lua_Number)len);
     script_limit_charge_bytes(L, len);
 }

@@ -1,0 +1,640 @@
+/* A call that does not fit into a batch: it has keys elsewhere, or is large. It makes tries until one commits.
+ *
+ *   IN_LINE --> PREPARING --> NEEDS_RUNNER --> RUNNING --a result--> COMMITTING: an attempt checks and records it
+ *   for the     claims, and   then it takes     ^  |  '--tx:wait()--> PROBING --> WAITING
+ *   turn        known keys    its time        FETCHING
+ *
+ * A try runs the call once, on its own draft. An error counts only after the checks too: its cause may be rows that
+ * were never true together. A procedure that is declared `snapshot` needs no home, no checks and no commit.
+ *
+ * Time must not go back among the calls inside one region. So if such a call asks for its time, it is *ordered*: it has
+ * the turn, and the batches of its region meanwhile hold back other calls that ask. */
+#include "call.h"
+
+#include <assert.h>
+
+#include "base/container.h"
+#include "base/duration.h"
+#include "base/must.h"
+#include "claims.h"
+#include "polls.h"
+#include "txn/commit.h"
+#include "txn/send.h"
+
+enum {
+    SMALL_MEMORY_BYTES = 12 << 20, /* less than in a batch, because many may have paused */
+    SMALL_READ_BYTES = 4 << 20,
+    UNSOUND_MAX = 2, /* tries whose replicas have changed; then it guesses no more */
+};
+
+enum state {
+    BETWEEN_TRIES,
+    IN_LINE,
+    PREPARING,
+    NEEDS_RUNNER,
+    RUNNING,
+    FETCHING,
+    COMMITTING,
+    PROBING,
+    WAITING
+};
+
+struct procedure_alone {
+    struct procedure_call *call;
+    enum state state;
+    struct list link; /* while it is WAITING */
+    uint32_t conflicts, unsound;
+    bool is_guess; /* its habit has sent it here, and it has not left its region yet */
+    bool is_large, is_ordered, wants_snapshot;
+    struct procedure_ticket ticket;
+    struct env_timer line_end;
+    struct procedure_claims claims;
+    struct procedure_polls polls;
+
+    /* A try. */
+    struct procedure_view view;
+    struct procedure_stage stage; /* without a draft of its own */
+    struct arena memory;
+    struct txn_span home_range;
+    struct procedure_epoch {
+        uint64_t region, term, version; /* of its home, which this store leads; else 0 */
+    } epoch;
+    bool has_stayed; /* in that region */
+    struct procedure_job job;
+    struct txn_call commit;
+    struct net_request origin;
+};
+
+static void begin_try(struct procedure_alone *a);
+
+static void enter(struct procedure_alone *a, enum state next)
+{
+    static const unsigned allowed_next[] = {
+        [BETWEEN_TRIES] = 1u << IN_LINE | 1u << PREPARING,
+        [IN_LINE] = 1u << PREPARING | 1u << COMMITTING,
+        [PREPARING] = 1u << NEEDS_RUNNER,
+        [NEEDS_RUNNER] = 1u << RUNNING,
+        [RUNNING] = 1u << FETCHING | 1u << COMMITTING | 1u << PROBING | 1u << WAITING,
+        [FETCHING] = 1u << RUNNING,
+        [PROBING] = 1u << WAITING,
+        [WAITING] = 0,
+    };
+    assert((allowed_next[a->state] & 1u << next) != 0);
+    a->state = next;
+}
+
+static struct env *env_of(const struct procedure_alone *a)
+{
+    return a->call->owner->node->env;
+}
+
+/* ---- The end of a try ---- */
+
+static void drop_rows(struct procedure_alone *a)
+{
+    struct txn_draft_attempt *ops = &a->commit.ops;
+    procedure_return_runner(&a->call->owner->runners, &a->ticket);
+    free(ops->ended.ops);
+    free(ops->written.ops);
+    free(ops->unwritten.ops);
+    *ops = (struct txn_draft_attempt){ 0 };
+    a->stage.draft = NULL;
+    procedure_stage_close(&a->stage);
+    procedure_view_close(&a->view);
+    arena_reset(&a->memory);
+    a->epoch = (struct procedure_epoch){ 0 };
+    a->has_stayed = false;
+}
+
+/* Frees `a`, and returns its call. */
+static struct procedure_call *alone_end(struct procedure_alone *a)
+{
+    struct procedure_call *c = a->call;
+    assert(a->state != WAITING && !list_linked(&a->link));
+    drop_rows(a);
+    procedure_claims_free(&a->claims);
+    procedure_return_turn(&c->owner->runners, &a->ticket);
+    env_timer_stop(env_of(a), &a->line_end);
+    env_timer_stop(env_of(a), &c->wait.timer);
+    c->alone = NULL;
+    free(a);
+    return c;
+}
+
+/* An error of another region must not look as if the client had asked the wrong store. */
+static void fail(struct procedure_alone *a, err_t rc, const char *why)
+{
+    struct err e;
+    bool is_passing = rc != ERR_UNDETERMINED && rc != ERR_UNAVAILABLE && leader_call_may_repeat(rc);
+    err_set(&e, is_passing ? ERR_SERVER_IS_BUSY : rc, "%s",
+            why[0] != '\0' ? why : "a region of the call does not answer: nothing was done");
+    procedure_refuse(alone_end(a), e.code, e.msg, (struct region_hint){ 0 });
+}
+
+/* Sets the view's failure if the call cannot go on. Returns true if that is set. */
+static bool has_failed(struct procedure_alone *a)
+{
+    const struct procedure_call *c = a->call;
+    struct err *e = &a->view.failure;
+    if (c->owner->stopped)
+        err_set(e, ERR_UNAVAILABLE, "the node is stopping: try another");
+    else if (c->is_cancelled)
+        err_set(e, ERR_CANCELLED, "nothing was done");
+    else if (c->deadline <= env_now(env_of(a)))
+        err_set(e, ERR_DEADLINE_EXCEEDED,
+                "the deadline passed before the call could commit: nothing was done");
+    return e->code != ERR_OK;
+}
+
+/* False: the call has ended. */
+static bool goes_on(struct procedure_alone *a)
+{
+    if (!has_failed(a))
+        return true;
+    fail(a, a->view.failure.code, a->view.failure.msg);
+    return false;
+}
+
+static void end_try(struct procedure_alone *a)
+{
+    if (a->view.draft != NULL)
+        procedure_note_keys(a->call, a->view.draft);
+    drop_rows(a);
+    a->state = BETWEEN_TRIES;
+}
+
+static void try_again(struct procedure_alone *a)
+{
+    end_try(a);
+    begin_try(a);
+}
+
+/* ---- Committing ---- */
+
+/* A large call cannot afford many tries. */
+static void claim_rows(struct procedure_alone *a)
+{
+    const struct txn_draft_attempt *ops = &a->commit.ops;
+    const struct txn_op_list lists[] = { ops->written, ops->unwritten };
+    uint32_t count, limit = a->call->owner->txn->limits->call.conflicts;
+    const struct txn_span *reads = txn_draft_reads(a->view.draft, &count);
+    bool whole = a->is_large || a->conflicts >= 2 * limit;
+    if (!whole && a->conflicts < limit)
+        return;
+    for (const struct txn_op_list *list = lists; list < lists + 2; list++)
+        for (uint32_t i = 0; i < list->count; i++)
+            procedure_claim(&a->claims, &(struct txn_span){ list->ops[i].key, .is_key = true },
+                            whole);
+    for (uint32_t i = 0; i < count; i++)
+        if (!reads[i].is_key)
+            procedure_claim(&a->claims, &reads[i], whole);
+}
+
+static void committed(struct txn_call *commit, const struct txn_result *recorded, err_t rc,
+                      const char *why)
+{
+    struct procedure_alone *a = container_of(commit, struct procedure_alone, commit);
+    assert(a->state == COMMITTING);
+    if (recorded != NULL && recorded->is_repeat) {
+        procedure_answer_repeat(alone_end(a), rc, recorded->value, recorded->hlc);
+    } else if (recorded != NULL) {
+        procedure_answer(alone_end(a), recorded->hlc);
+    } else if (rc == ERR_CONFLICT) {
+        a->conflicts++;
+        if (a->view.draft != NULL)
+            claim_rows(a);
+        try_again(a);
+    } else {
+        fail(a, rc, why);
+    }
+}
+
+static struct procedure_epoch epoch_of(const struct procedure_call *c, struct region_info *region)
+{
+    bool leads = c->home.len > 0 && procedure_region_at(c->owner->node, c->ns, c->home, region) &&
+                 region->leads;
+    return leads ? (struct procedure_epoch){ region->id, region->term, region->version }
+                 : (struct procedure_epoch){ 0 };
+}
+
+/* The batches of another leader, or of the other half of a split, have not held anything back. */
+static bool may_commit(struct txn_call *commit)
+{
+    struct procedure_alone *a = container_of(commit, struct procedure_alone, commit);
+    struct procedure_epoch now = epoch_of(a->call, &(struct region_info){ 0 });
+    return !a->is_ordered || !a->has_stayed || memcmp(&now, &a->epoch, sizeof now) == 0;
+}
+
+bool procedure_is_ordering(const struct node_procedures *p, uint64_t region, uint32_t ns)
+{
+    const struct procedure_alone *a =
+        p->runners.large != NULL ? container_of(p->runners.large, struct procedure_alone, ticket)
+                                 : NULL;
+    return a != NULL && a->is_ordered && a->epoch.region == region && a->call->ns == ns;
+}
+
+/* On the worker, because it takes long for many rows. */
+static void prepare_commit(struct procedure_alone *a)
+{
+    uint32_t count;
+    const struct txn_span *reads = txn_draft_reads(a->view.draft, &count);
+    PbTxnRequest *m = PB_NEW(&a->memory, TxnRequest);
+    m->checks = must_have(arena_alloc(&a->memory, count * sizeof(void *)));
+    for (const struct txn_span *read = reads; read < reads + count; read++) {
+        if (read->is_key)
+            continue;
+        PbTxnCheck *check = m->checks[m->n_checks++] = PB_NEW(&a->memory, TxnCheck);
+        check->kind = TXN_CHECK_RANGE;
+        check->key = to_pb(read->start);
+        check->end_key = to_pb(read->end);
+        check->read_stamp = read->stamp;
+        check->version = TXN_STAMP_OF_READ;
+    }
+    a->commit.message = m;
+    txn_draft_prepare(a->view.draft, a->call->home, &a->commit.ops);
+}
+
+static void commit(struct procedure_alone *a)
+{
+    struct procedure_call *c = a->call;
+    PbTxnRequest *m = a->commit.message;
+    enter(a, COMMITTING);
+    m->namespace_id = c->ns;
+    m->context =
+        c->id[0] != 0 && !c->last.is_read_only ? c->message->context : PB_NEW(&a->memory, Context);
+    a->origin = (struct net_request){ .deadline = c->deadline };
+    if (c->message != NULL)
+        a->origin.trace = c->request.request->trace;
+    a->commit = (struct txn_call){ .ops = a->commit.ops,
+                                   .message = m,
+                                   .home = c->home,
+                                   .origin = &a->origin,
+                                   .since = c->since,
+                                   .now = a->stage.limits.now,
+                                   .has_parts = a->stage.limits.has_parts,
+                                   .is_patient = a->claims.count > 0,
+                                   .outcome = c->message != NULL
+                                                  ? c->last.rc
+                                                  : ERR_OK, /* a timer that fails writes too */
+                                   .result = procedure_recorded_result(c),
+                                   .may_commit = may_commit,
+                                   .ended = committed };
+    txn_commit_call(c->owner->txn, &a->commit, c->retention_s);
+}
+
+/* ---- Waiting ---- */
+
+static void wake(struct procedure_alone *a)
+{
+    assert(a->state == WAITING);
+    procedure_polls_stop(&a->polls);
+    list_remove(&a->link);
+    try_again(a);
+}
+
+static void changed(struct env_timer *timer)
+{
+    wake(container_of(timer, struct procedure_alone, polls.changed));
+}
+
+static void wait_ended(struct env_timer *timer)
+{
+    struct procedure_alone *a = container_of(timer, struct procedure_call, wait.timer)->alone;
+    if (a != NULL && a->state == WAITING)
+        wake(a);
+}
+
+static void wait_for_change(struct procedure_alone *a)
+{
+    struct procedure_call *c = a->call;
+    uint32_t count;
+    const struct txn_span *reads = txn_draft_reads(a->view.draft, &count);
+    if (!procedure_begin_wait(c, wait_ended)) {
+        procedure_answer(alone_end(a), /* hlc */ 0);
+        return;
+    }
+    enter(a, WAITING);
+    procedure_claims_release(&a->claims);
+    procedure_return_turn(&c->owner->runners, &a->ticket);
+    list_push_back(&c->owner->waiting_alone, &a->link);
+    procedure_polls_start(&a->polls, c->ns, reads, count);
+    procedure_note_keys(c, a->view.draft);
+    drop_rows(a);
+}
+
+struct probe {
+    struct procedure_alone *alone;
+    struct txn_send send;
+    struct txn_op home;
+    struct txn_result result; /* its `value` is in the call's last result */
+};
+
+static bool note_probed(struct txn_send *send, const struct fan_out_part *part,
+                        const struct txn_result *r)
+{
+    struct probe *probe = container_of(send, struct probe, send);
+    struct buf *value = &probe->alone->call->last.result;
+    (void)part;
+    probe->result = *r;
+    buf_clear(value);
+    must_append(value, r->value);
+    return true;
+}
+
+static void probed(struct txn_send *send, err_t rc)
+{
+    struct probe *probe = container_of(send, struct probe, send);
+    struct procedure_alone *a = probe->alone;
+    struct procedure_call *c = a->call;
+    struct txn_result r = probe->result;
+    free(probe);
+    c->wait.is_probed = true;
+    if (rc != ERR_OK || c->owner->stopped)
+        fail(a, ERR_SERVER_IS_BUSY, "");
+    else if (r.is_repeat)
+        procedure_answer_repeat(alone_end(a), r.rc, buf_bytes(&c->last.result), r.hlc);
+    else
+        wait_for_change(a);
+}
+
+/* As in a batch, a repeat must not wait for what its original has taken. */
+static void probe(struct procedure_alone *a)
+{
+    const struct procedure_call *c = a->call;
+    struct probe *probe = must_malloc(sizeof *probe);
+    enter(a, PROBING);
+    *probe = (struct probe){
+        a,
+        { .ns = c->ns,
+          .step = { .kind = TXN_CALL, .retention_s = c->retention_s, .outcome = ERR_ABORTED },
+          .ops = &probe->home,
+          .count = 1,
+          .client_id = c->id[0],
+          .seq = c->id[1],
+          .answered = c->message->context->answered,
+          .deadline = c->deadline,
+          .applied = note_probed,
+          .done = probed },
+        .home.key = c->home
+    };
+    txn_send(c->owner->txn, &probe->send);
+}
+
+void procedure_alone_stop(struct node_procedures *p)
+{
+    procedure_runners_stop(&p->runners);
+    while (!list_empty(&p->waiting_alone))
+        wake(container_of(p->waiting_alone.next, struct procedure_alone, link));
+}
+
+/* ---- Running ---- */
+
+/* In the runner's fiber. */
+static void run(void *alone)
+{
+    struct procedure_alone *a = alone;
+    struct procedure_call *c = a->call;
+    procedure_run(&a->ticket.runner->states, &a->stage, c);
+    a->has_stayed = txn_draft_is_within(a->view.draft, &a->home_range);
+    if (c->last.kind == PROCEDURE_RESULT && c->home.len > 0 && a->view.snapshot == 0)
+        prepare_commit(a);
+}
+
+static void resume(struct procedure_job *job, struct procedure_states *of_worker)
+{
+    struct procedure_runner *runner = container_of(job, struct procedure_alone, job)->ticket.runner;
+    (void)of_worker;
+    procedure_states_resume(&runner->states);
+    fiber_run(runner->fiber);
+}
+
+/* Returns true if the run has shown that the call needs another kind of try, and notes which. */
+static bool needs_other_try(struct procedure_alone *a)
+{
+    const struct procedure_outcome *last = &a->call->last;
+    bool had_snapshot = a->wants_snapshot, was_ordered = a->is_ordered;
+    bool is_sound = procedure_view_is_sound(&a->view);
+    a->unsound += !is_sound;
+    a->wants_snapshot = last->kind == PROCEDURE_SNAPSHOT || (had_snapshot && last->is_snapshot);
+    a->is_ordered = last->has_read_time && !a->wants_snapshot && a->epoch.region != 0 &&
+                    (was_ordered || a->has_stayed);
+    a->is_large = a->is_large || a->is_ordered || last->kind == PROCEDURE_LARGE;
+    return !is_sound || a->wants_snapshot != had_snapshot || (a->is_ordered && !was_ordered) ||
+           last->kind == PROCEDURE_LARGE;
+}
+
+static void conclude(struct procedure_alone *a)
+{
+    struct procedure_call *c = a->call;
+    enum procedure_outcome_kind kind = c->last.kind;
+    struct bytes first = txn_draft_first_key(a->view.draft);
+    uint64_t snapshot = a->view.snapshot;
+    bool has_wrong_home =
+        kind == PROCEDURE_ALONE ||
+        (a->is_guess && !c->home_is_final && first.data != NULL && !procedure_is_home(c, first));
+    assert(kind != PROCEDURE_ALONE || c->home.len == 0);
+    a->is_guess = a->is_guess && a->has_stayed && kind != PROCEDURE_SNAPSHOT;
+    c->report.is_over_regions =
+        c->home.len > 0 && !has_wrong_home && (!a->has_stayed || snapshot != 0);
+    size_t draft_bytes = a->is_large ? 0 : txn_draft_bytes(a->view.draft);
+    if (kind == PROCEDURE_NO_TIMER) {
+        fail(a, ERR_CANCELLED, "nothing was done");
+    } else if (has_wrong_home) {
+        procedure_set_wrong_home(c, first);
+        procedure_send_home(alone_end(a));
+    } else if (a->is_guess) {
+        procedure_enqueue(alone_end(a));
+    } else if (needs_other_try(a)) {
+        try_again(a);
+    } else if (c->last.rc == ERR_CALL_WAITS && env_now(env_of(a)) < c->wait.until) {
+        bool may_be_repeat = c->id[0] != 0 && c->home.len > 0 && !c->last.is_read_only;
+        (may_be_repeat && !c->wait.is_probed ? probe : wait_for_change)(a);
+    } else if (procedure_hold_memory(c, draft_bytes, &a->view.failure) != ERR_OK) {
+        fail(a, a->view.failure.code, a->view.failure.msg);
+    } else if (c->home.len == 0 || kind != PROCEDURE_RESULT || snapshot != 0) {
+        procedure_answer(alone_end(a), /* hlc */ snapshot);
+    } else {
+        commit(a);
+    }
+}
+
+static void work(struct procedure_alone *a);
+
+static void paused_or_ended(struct procedure_job *job)
+{
+    struct procedure_alone *a = container_of(job, struct procedure_alone, job);
+    assert(a->state == RUNNING);
+    if (!fiber_has_function(a->ticket.runner->fiber)) {
+        procedure_return_runner(&a->call->owner->runners, &a->ticket);
+        if (goes_on(a))
+            conclude(a);
+        return;
+    }
+    enter(a, FETCHING);
+    has_failed(a) ? work(a) : procedure_view_serve(&a->view);
+}
+
+/* After a failure the run goes on too, and ends at once. It then needs no worker, which a node that stops lacks. */
+static void work(struct procedure_alone *a)
+{
+    struct node_procedures *p = a->call->owner;
+    enter(a, RUNNING);
+    a->job = (struct procedure_job){ resume, paused_or_ended, .is_long = a->is_large };
+    if (has_failed(a) && p->stopped) {
+        resume(&a->job, NULL);
+        paused_or_ended(&a->job);
+    } else {
+        procedure_work(&p->workers, &a->job);
+    }
+}
+
+/* The call takes its time only now, after all that it has waited for. */
+static void begin_run(struct procedure_ticket *ticket)
+{
+    struct procedure_alone *a = container_of(ticket, struct procedure_alone, ticket);
+    struct procedure_call *c = a->call;
+    struct procedure_stage *stage = &a->stage;
+    struct region_info region;
+    if (ticket->runner == NULL)
+        err_set(&a->view.failure, ERR_SERVER_IS_BUSY, "there is no memory for the call's stack");
+    if (!goes_on(a) ||
+        (procedure_stage_open(c->owner, c->ns, stage, &a->view.failure) != ERR_OK && !goes_on(a)))
+        return;
+    a->view.failure.code = ERR_OK; /* a namespace of Redis needs no app */
+    a->epoch = epoch_of(c, &region);
+    if (a->epoch.region == 0 && c->home.len > 0 && !a->wants_snapshot) {
+        procedure_enqueue(alone_end(a));
+        return;
+    }
+    a->home_range =
+        a->epoch.region != 0 ? procedure_range_of(&region, c->ns, &a->memory) : PROCEDURE_NO_KEYS;
+    stage->region = &a->home_range;
+    stage->draft = a->view.draft;
+    stage->has_snapshot = a->wants_snapshot;
+    stage->room.memory_bytes = SMALL_MEMORY_BYTES;
+    stage->limits.room.read_bytes = SMALL_READ_BYTES;
+    if (a->is_large) {
+        stage->limits.room = (struct txn_size){ 0 };
+        stage->limits.kept_bytes = c->owner->txn->limits->call.kept_bytes;
+        stage->is_large = true;
+    }
+    procedure_view_begin(&a->view, ticket->runner->fiber);
+    fiber_assign(ticket->runner->fiber, run, a);
+    work(a);
+}
+
+/* ---- The beginning of a try ---- */
+
+static void rows_ready(struct procedure_view *view)
+{
+    struct procedure_alone *a = container_of(view, struct procedure_alone, view);
+    if (a->state == FETCHING) {
+        work(a);
+        return;
+    }
+    enter(a, NEEDS_RUNNER);
+    a->ticket.granted = begin_run;
+    if (goes_on(a) && procedure_take_runner(&a->call->owner->runners, &a->ticket))
+        begin_run(&a->ticket);
+}
+
+static void open_view(void *alone, uint64_t snapshot, const struct err *e)
+{
+    struct procedure_alone *a = alone;
+    struct procedure_call *c = a->call;
+    struct bytes keys = buf_bytes(&c->keys), key;
+    if (a->wants_snapshot && snapshot == 0) {
+        fail(a, e->code, e->msg);
+        return;
+    }
+    a->view = (struct procedure_view){ .txn = c->owner->txn,
+                                       .ns = c->ns,
+                                       .deadline = c->deadline,
+                                       .snapshot = snapshot,
+                                       .may_guess = a->unsound < UNSOUND_MAX,
+                                       .is_closed = c->home.len == 0 && snapshot == 0,
+                                       .ready = rows_ready };
+    procedure_view_open(&a->view);
+    if (snapshot == 0)
+        procedure_claims_reserve(&a->claims, &a->view);
+    while (a->claims.count == 0 && txn_take_key(&keys, &key))
+        procedure_view_prefetch(&a->view, key);
+    procedure_view_wait(&a->view);
+}
+
+static void prepare(struct procedure_ticket *ticket)
+{
+    struct procedure_alone *a = container_of(ticket, struct procedure_alone, ticket);
+    const struct procedure_call *c = a->call;
+    env_timer_stop(env_of(a), &a->line_end);
+    if (!goes_on(a))
+        return;
+    enter(a, PREPARING);
+    if (a->wants_snapshot)
+        node_txn_snapshot(c->owner->txn, c->ns, /* hlc */ 0, c->deadline, open_view, a);
+    else
+        open_view(a, /* snapshot */ 0, NULL);
+}
+
+/* A call must keep enough of its time to run. So it ends like a wait, and its caller brings it back. */
+static void line_ended(struct env_timer *timer)
+{
+    struct procedure_alone *a = container_of(timer, struct procedure_alone, line_end);
+    struct procedure_call *c = a->call;
+    procedure_return_turn(&c->owner->runners, &a->ticket);
+    procedure_set_error(c, ERR_CALL_WAITS,
+                        "the call waits behind other large calls, and has done nothing");
+    c->last.is_read_only = false;
+    c->wait.is_in_line = true;
+    a->commit.message = PB_NEW(&a->memory, TxnRequest);
+    if (c->message == NULL)
+        fail(a, ERR_CANCELLED, "");
+    else if (c->id[0] == 0 || c->home.len == 0)
+        procedure_answer(alone_end(a), /* hlc */ 0);
+    else
+        commit(a);
+}
+
+/* A call in line has no reservations, because the one with the turn might wait for them. */
+static void begin_try(struct procedure_alone *a)
+{
+    struct procedure_call *c = a->call;
+    a->ticket.granted = prepare;
+    if (!goes_on(a))
+        return;
+    if (!a->is_large || procedure_take_turn(&c->owner->runners, &a->ticket)) {
+        prepare(&a->ticket);
+        return;
+    }
+    enter(a, IN_LINE);
+    procedure_claims_release(&a->claims);
+    env_timer_start(env_of(a), &a->line_end, (c->deadline - env_now(env_of(a))) / 3);
+}
+
+void procedure_run_alone(struct procedure_call *c, bool is_guess)
+{
+    struct procedure_alone *a = c->alone = must_malloc(sizeof *a);
+    struct node_procedures *p = c->owner;
+    assert(c->queue == NULL);
+    *a = (struct procedure_alone){ .call = c,
+                                   .is_guess = is_guess,
+                                   .is_large = c->last.kind == PROCEDURE_LARGE,
+                                   .is_ordered =
+                                       c->last.kind == PROCEDURE_LARGE && c->last.has_read_time,
+                                   .wants_snapshot = c->last.kind == PROCEDURE_SNAPSHOT,
+                                   .ticket.place.due = c->turn.due,
+                                   .line_end.fire = line_ended,
+                                   .claims = { .txn = p->txn, .ns = c->ns, .since = c->since },
+                                   .polls = { p, .changed.fire = changed } };
+    list_init(&a->link);
+    arena_init(&a->memory, SIZE_MAX, NULL, 0);
+    /* Its new number must not become too old too. */
+    if (c->message != NULL && c->message->place != 0 && !a->is_large) {
+        struct bytes keys = buf_bytes(&c->keys), key;
+        a->conflicts = p->txn->limits->call.conflicts;
+        while (txn_take_key(&keys, &key))
+            procedure_claim(&a->claims, &(struct txn_span){ key, .is_key = true },
+                            /* whole */ false);
+    }
+    begin_try(a);
+}

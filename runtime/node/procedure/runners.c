@@ -1,0 +1,114 @@
+#include "runners.h"
+
+#include <assert.h>
+
+#include "base/container.h"
+#include "base/must.h"
+
+/* The runner that was used last is first, so few of them have a Lua state. False: the ticket must wait. */
+static bool give_runner(struct procedure_runners *all, struct procedure_ticket *ticket)
+{
+    struct fiber *fiber;
+    assert(ticket->runner == NULL);
+    if (!list_empty(&all->idle)) {
+        ticket->runner = container_of(list_pop_front(&all->idle), struct procedure_runner, link);
+    } else if (all->count < all->max && (fiber = fiber_open()) != NULL) {
+        ticket->runner = must_calloc(1, sizeof *ticket->runner);
+        ticket->runner->fiber = fiber;
+        list_init(&ticket->runner->link);
+        procedure_states_init(&ticket->runner->states, all->workers, /* apps_max */ 2);
+        all->count++;
+    }
+    return ticket->runner != NULL || all->count == 0 || all->stopped;
+}
+
+static struct procedure_ticket *first_of(const struct heap *line)
+{
+    return line->count > 0 ? container_of(heap_top(line), struct procedure_ticket, place) : NULL;
+}
+
+static void serve_lines(struct env_timer *timer)
+{
+    struct procedure_runners *all = container_of(timer, struct procedure_runners, timer);
+    struct procedure_ticket *next;
+    while ((all->large == NULL || all->stopped) && (next = first_of(&all->for_turn)) != NULL) {
+        heap_pop(&all->for_turn);
+        all->large = all->stopped ? all->large : next;
+        next->granted(next);
+    }
+    while ((next = first_of(&all->for_runner)) != NULL && give_runner(all, next)) {
+        heap_pop(&all->for_runner);
+        next->granted(next);
+    }
+}
+
+static void serve_soon(struct procedure_runners *all)
+{
+    if (all->for_runner.count + all->for_turn.count > 0)
+        env_timer_start(all->workers->env, &all->timer, 0);
+}
+
+bool procedure_take_runner(struct procedure_runners *all, struct procedure_ticket *ticket)
+{
+    if (all->for_runner.count == 0 && give_runner(all, ticket))
+        return true;
+    must(heap_push(&all->for_runner, &ticket->place));
+    return false;
+}
+
+bool procedure_take_turn(struct procedure_runners *all, struct procedure_ticket *ticket)
+{
+    assert(!all->stopped);
+    if (all->large == NULL && all->for_turn.count == 0)
+        all->large = ticket;
+    if (all->large != ticket)
+        must(heap_push(&all->for_turn, &ticket->place));
+    return all->large == ticket;
+}
+
+void procedure_return_runner(struct procedure_runners *all, struct procedure_ticket *ticket)
+{
+    if (ticket->runner == NULL)
+        return;
+    assert(!fiber_has_function(ticket->runner->fiber));
+    list_push_front(&all->idle, &ticket->runner->link);
+    ticket->runner = NULL;
+    serve_soon(all);
+}
+
+void procedure_return_turn(struct procedure_runners *all, struct procedure_ticket *ticket)
+{
+    heap_remove(&all->for_turn, &ticket->place);
+    if (all->large != ticket)
+        return;
+    all->large = NULL;
+    serve_soon(all);
+}
+
+void procedure_runners_init(struct procedure_runners *all, struct procedure_workers *workers,
+                            uint32_t max)
+{
+    *all = (struct procedure_runners){ .workers = workers, .max = max, .timer.fire = serve_lines };
+    list_init(&all->idle);
+}
+
+void procedure_runners_stop(struct procedure_runners *all)
+{
+    all->stopped = true;
+    serve_lines(&all->timer);
+    env_timer_stop(all->workers->env, &all->timer);
+}
+
+void procedure_runners_free(struct procedure_runners *all)
+{
+    for (; !list_empty(&all->idle); all->count--) {
+        struct procedure_runner *r =
+            container_of(list_pop_front(&all->idle), struct procedure_runner, link);
+        procedure_states_free(&r->states);
+        fiber_close(r->fiber);
+        free(r);
+    }
+    assert(all->count == 0 && all->large == NULL);
+    heap_free(&all->for_runner);
+    heap_free(&all->for_turn);
+}
