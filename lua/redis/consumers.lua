@@ -4,6 +4,7 @@ local commands = require 'redis.commands'
 local elements = require 'redis.elements'
 local groups = require 'redis.groups'
 local ids = require 'redis.ids'
+local native = require 'redis.native'
 local parse = require 'redis.parse'
 local resp = require 'redis.resp'
 local streams = require 'redis.streams'
@@ -194,6 +195,7 @@ command('xreadgroup', { arity = -7, flags = 'write blocking', keys = { find = ke
       found[#found + 1], found[#found + 2] = bulk(key), streams.reply(call, entries)
     end
   end
+  native.wait_for(read.group) -- whichever of its consumers asks
   return finish(call, read, found)
 end)
 

@@ -12,6 +12,8 @@
 --    replaces a collection of any size.
 -- 3. A generation whose rows may become garbage has a timer, which removes them in steps: heads.reclaim().
 -- 4. Every change of a key writes its head, so the head's version is all that WATCH needs.
+-- 5. Whoever finds a head expired deletes it. Else a slower call, whose time is earlier, could still renew it.
+local native = require 'redis.native'
 local resp = require 'redis.resp'
 local rows = require 'redis.rows'
 
@@ -87,6 +89,7 @@ function heads.decode(call, row, text)
   if not text then return nil end
   local head = decode(row, text)
   if head.value or head.expires == 0 or head.expires > call.tx.now then return head end
+  native.end_value(row)
 end
 
 --- Returns the head of a key, or nil. Fails the command if the key is not of the given type.
@@ -274,15 +277,16 @@ function heads.reclaim(call, row, generation, position, was_alive)
   sweep(call, ended, { {} }, not was_alive and position or '')
 end
 
---- Returns a text that changes whenever the key does: the version of its head, or a minus and that of its tombstone or
---- expired head. The call must not have written the key.
+--- Returns a text that changes whenever the key does: the version of its head, or a minus and that of its tombstone.
+--- The call must not have written the key.
 ---@param call redis.Call
 ---@param row string of its head
 ---@return string
 function heads.token(call, row)
-  local text, version = call.tx:cas_get(row)
+  local exists = heads.decode(call, row, call.tx:get(row))
+  local _, version = call.tx:cas_get(row)
   local digits = type(version) == 'number' and format('%d', version) or tostring(version)
-  return heads.decode(call, row, text) and digits or '-' .. digits
+  return exists and digits or '-' .. digits
 end
 
 ---@param call redis.Call
