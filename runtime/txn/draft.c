@@ -195,12 +195,15 @@ static err_t replace(struct txn_draft *d, const struct txn_op *op, struct err *e
     if (rc != ERR_OK)
         return rc;
     entry->is_known = true;
-    entry->row = (struct txn_row){ .version = entry->row.version,
-                                   .live = op->write == TXN_WRITE_PUT,
-                                   .value = txn_draft_copy(d, op->value),
-                                   .expires = op->expires,
-                                   .lease = { txn_draft_copy(d, op->lease.key), op->lease.version },
-                                   .timer = entry->row.timer };
+    struct txn_lease lease = { txn_draft_copy(d, op->lease.key), op->lease.version };
+    entry->row = (struct txn_cell){ .version = entry->row.version,
+                                    .live = op->write == TXN_WRITE_PUT,
+                                    .value = txn_draft_copy(d, op->value),
+                                    .expires = op->expires,
+                                    .lease = txn_no_cell.lease,
+                                    .timer = entry->row.timer };
+    if (lease.key.len > 0)
+        entry->row.lease = (const void *)txn_draft_copy(d, bytes_from(&lease, sizeof lease)).data;
     return ERR_OK;
 }
 
@@ -227,7 +230,7 @@ static err_t check_lease(struct txn_draft *d, const struct txn_op *op, struct er
 
 /* `kept`: the row whose expiry and lease count instead of `expiry`, if it has a value; may be NULL. */
 static err_t put(struct txn_draft *d, struct bytes key, struct bytes value,
-                 const struct txn_expiry *expiry, const struct txn_row *kept, struct err *e)
+                 const struct txn_expiry *expiry, const struct txn_cell *kept, struct err *e)
 {
     struct txn_op op = { .key = key,
                          .write = TXN_WRITE_PUT,
@@ -241,7 +244,7 @@ static err_t put(struct txn_draft *d, struct bytes key, struct bytes value,
         rc = check_lease(d, &op, e);
     if (kept != NULL && kept->live) {
         op.expires = kept->expires;
-        op.lease = kept->lease;
+        op.lease = *kept->lease;
     }
     if (op.expires != 0 && op.expires <= d->call.now && rc == ERR_OK)
         return txn_draft_delete(d, key, e);
@@ -280,7 +283,7 @@ err_t txn_draft_add_to(struct txn_draft *d, struct bytes key, int64_t delta,
     err_t rc = txn_draft_read(d, key, /* whole */ false, &entry, e);
     if (rc != ERR_OK)
         return rc;
-    const struct txn_row *row = &entry->row;
+    const struct txn_cell *row = &entry->row;
     if (row->live && (row->value.len >= TXN_SUM_ROOM || !decimal_parse(row->value, &old)))
         return err_set(e, ERR_NOT_A_NUMBER,
                        "the key's value is not a decimal number of 64 bits: put a number first");
@@ -313,8 +316,8 @@ err_t txn_draft_touch(struct txn_draft *d, struct bytes key, uint64_t ttl_ms, st
 static void replace_timer(struct txn_draft *d, struct txn_entry *entry, struct txn_timer timer)
 {
     txn_draft_edit_of(d, entry)->sets_timer = true;
-    entry->row.timer = timer;
-    entry->row.timer.call = txn_draft_copy(d, timer.call);
+    timer.call = txn_draft_copy(d, timer.call);
+    entry->row.timer = (const void *)txn_draft_copy(d, bytes_from(&timer, sizeof timer)).data;
 }
 
 static err_t set_timer(struct txn_draft *d, struct bytes key, struct txn_timer timer, struct err *e)
@@ -332,7 +335,7 @@ err_t txn_draft_timer(struct txn_draft *d, struct bytes key, struct txn_timer *r
     struct txn_entry *entry;
     err_t rc = txn_draft_read(d, key, /* whole */ true, &entry, e);
     if (rc == ERR_OK)
-        *ret = entry->row.timer;
+        *ret = *entry->row.timer;
     return rc;
 }
 
@@ -372,7 +375,7 @@ err_t txn_draft_cancel(struct txn_draft *d, struct bytes key, bool *existed, str
     err_t rc = begin_edit(d, &op, &entry, e);
     if (rc == ERR_OK)
         rc = txn_draft_read(d, key, /* whole */ true, &entry, e);
-    *existed = rc == ERR_OK && entry->row.timer.id != 0;
+    *existed = rc == ERR_OK && entry->row.timer->id != 0;
     if (rc == ERR_OK)
         replace_timer(d, entry, op.timer);
     return rc;
@@ -411,16 +414,16 @@ static int compare_ops(const void *left, const void *right)
 
 struct txn_op txn_draft_op_of(const struct txn_edit *edit)
 {
-    const struct txn_row *row = &edit->entry->row;
+    const struct txn_cell *row = &edit->entry->row;
     bool puts = edit->write == TXN_WRITE_PUT;
     return (struct txn_op){ .key = edit->entry->key,
                             .write = edit->write,
                             .value = puts ? row->value : BYTES(""),
-                            .lease = puts ? row->lease : (struct txn_lease){ 0 },
+                            .lease = puts ? *row->lease : (struct txn_lease){ 0 },
                             .expires = edit->write != TXN_WRITE_KEEP ? row->expires : 0,
                             .leaves_tombstone = edit->was_put && !puts,
                             .sets_timer = edit->sets_timer,
-                            .timer = edit->sets_timer ? row->timer : (struct txn_timer){ 0 } };
+                            .timer = edit->sets_timer ? *row->timer : (struct txn_timer){ 0 } };
 }
 
 const struct txn_op *txn_draft_ops(struct txn_draft *d, uint32_t *count)

@@ -180,7 +180,11 @@ struct txn_draft_attempt {
         ended; /* sent first, so that these values end even if the call writes nothing */
     struct txn_op_list
         written; /* the keys to lock, with their checks; `home` too, if there are any */
-    struct txn_op_list unwritten; /* the checks of other keys */
 };
 /* The caller frees the arrays. Their bytes are the draft's. */
 void txn_draft_prepare(struct txn_draft *d, struct bytes home, struct txn_draft_attempt *ret);
+/* Replaces the ops of the list with the checks of the next few keys that are not locked; none: they have ended. They
+ * are too many to make at once. `*place` is NULL at first. */
+struct txn_entry;
+void txn_draft_next_checks(const struct txn_draft *d, const struct txn_entry **place,
+                           uint32_t count, struct txn_op_list *list);

@@ -16,13 +16,12 @@ static bool needs_lock(const struct txn_draft *d, const struct txn_entry *entry)
 }
 
 static void add_ops(const struct txn_draft *d, const struct txn_entry *entry, bool locks,
-                    struct txn_draft_attempt *a)
+                    struct txn_op_list *list)
 {
     const struct txn_edit *edit = txn_draft_edit_of(d, entry);
     const struct txn_span *read = entry->read != 0 ? &d->reads[entry->read - 1] : NULL;
     const struct txn_op *ended = entry->ended != 0 ? &d->ended.ops[entry->ended - 1] : NULL;
-    const struct txn_row *before = edit != NULL ? &edit->before : &entry->row;
-    struct txn_op_list *list = locks ? &a->written : &a->unwritten;
+    const struct txn_cell *before = edit != NULL ? &edit->before : &entry->row;
     struct txn_op op = { .key = entry->key, .write = locks ? TXN_WRITE_KEEP : 0 };
     if (edit != NULL)
         op = txn_draft_op_of(edit);
@@ -31,7 +30,6 @@ static void add_ops(const struct txn_draft *d, const struct txn_entry *entry, bo
                            ? (uint32_t)before->value.len
                            : TXN_VALUE_MAX;
     if (ended != NULL && ended->check == TXN_CHECK_ENDED) {
-        add(&a->ended, *ended);
         op.check = ended->check;
         op.number = ended->number;
         op.expected = ended->expected;
@@ -48,7 +46,7 @@ static void add_ops(const struct txn_draft *d, const struct txn_entry *entry, bo
             (struct txn_op){ entry->key, .check = TXN_CHECK_EXPIRY, .number = before->expires });
     if (read != NULL && read->is_whole)
         add(list,
-            (struct txn_op){ entry->key, .check = TXN_CHECK_TIMER, .number = before->timer.id });
+            (struct txn_op){ entry->key, .check = TXN_CHECK_TIMER, .number = before->timer->id });
 }
 
 void txn_draft_prepare(struct txn_draft *d, struct bytes home, struct txn_draft_attempt *ret)
@@ -56,11 +54,25 @@ void txn_draft_prepare(struct txn_draft *d, struct bytes home, struct txn_draft_
     bool has_locks = d->edit_count > 0;
     for (uint32_t i = 0; i < d->marked_count; i++)
         has_locks = has_locks || needs_lock(d, d->marked[i]);
-    const struct txn_entry *primary = has_locks ? txn_table_place(&d->table, home, false) : NULL;
+    d->primary = has_locks ? txn_table_place(&d->table, home, false) : NULL;
     *ret = (struct txn_draft_attempt){ 0 };
     for (const struct txn_entry *at = d->table.head->next[0]; at != NULL; at = at->next[0]) {
-        bool locks = at == primary || needs_lock(d, at);
-        if (locks || at->read != 0 || at->ended != 0)
-            add_ops(d, at, locks, ret);
+        if (at->ended != 0 && d->ended.ops[at->ended - 1].check == TXN_CHECK_ENDED)
+            add(&ret->ended, d->ended.ops[at->ended - 1]);
+        if (at == d->primary || needs_lock(d, at))
+            add_ops(d, at, /* locks */ true, &ret->written);
     }
+}
+
+void txn_draft_next_checks(const struct txn_draft *d, const struct txn_entry **place,
+                           uint32_t count, struct txn_op_list *list)
+{
+    const struct txn_entry *at = *place != NULL ? *place : d->table.head;
+    list->count = 0;
+    while (list->count < count && at->next[0] != NULL) {
+        at = at->next[0];
+        if ((at->read != 0 || at->ended != 0) && at != d->primary && !needs_lock(d, at))
+            add_ops(d, at, /* locks */ false, list);
+    }
+    *place = at;
 }

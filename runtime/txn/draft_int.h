@@ -7,7 +7,7 @@
 /* What the running call has done to a key. */
 struct txn_edit {
     struct txn_entry *entry;
-    struct txn_row before;
+    struct txn_cell before;
     bool was_known; /* `before` */
     bool is_blind;  /* it was not, at the first write */
     bool sets_timer;
@@ -32,7 +32,7 @@ struct txn_draft {
     struct {
         size_t rows, read_bytes, key_bytes, largest_value, write_bytes;
     } used; /* by the running call */
-    const struct txn_entry *first;
+    const struct txn_entry *first, *primary;
 };
 
 static inline struct txn_edit *txn_draft_edit_of(const struct txn_draft *d,

@@ -16,10 +16,11 @@ static void note_stamp(struct txn_entry *entry, uint64_t stamp)
 }
 
 /* Replaces the stored row of an entry, below whatever the call has written. */
-static void set_stored(struct txn_draft *d, struct txn_entry *entry, const struct txn_row *row)
+static void set_stored(struct txn_draft *d, struct txn_entry *entry, const struct txn_cell *row)
 {
     struct txn_edit *edit = txn_draft_edit_of(d, entry);
-    struct txn_timer timer = edit != NULL && edit->sets_timer ? entry->row.timer : row->timer;
+    const struct txn_timer *timer =
+        edit != NULL && edit->sets_timer ? entry->row.timer : row->timer;
     if (edit == NULL || edit->write == TXN_WRITE_KEEP)
         entry->row = *row;
     entry->row.version = row->version;
@@ -29,6 +30,24 @@ static void set_stored(struct txn_draft *d, struct txn_entry *entry, const struc
         edit->before = *row;
         edit->was_known = true;
     }
+}
+
+static struct txn_cell cell_of(struct txn_table *t, const struct txn_entry *entry,
+                               struct txn_row row)
+{
+    struct txn_cell cell = { row.version,       row.changed,
+                             row.expires,       txn_table_copy(t, entry, row.value),
+                             txn_no_cell.lease, txn_no_cell.timer,
+                             row.live };
+    row.lease.key = txn_table_copy(t, entry, row.lease.key);
+    row.timer.call = txn_table_copy(t, entry, row.timer.call);
+    if (row.lease.key.len > 0)
+        cell.lease =
+            (const void *)txn_table_copy(t, entry, bytes_from(&row.lease, sizeof row.lease)).data;
+    if (row.timer.id != 0)
+        cell.timer =
+            (const void *)txn_table_copy(t, entry, bytes_from(&row.timer, sizeof row.timer)).data;
+    return cell;
 }
 
 void txn_draft_add(struct txn_draft *d, struct bytes key, const struct txn_row *row, bool is_whole,
@@ -41,10 +60,7 @@ void txn_draft_add(struct txn_draft *d, struct bytes key, const struct txn_row *
     assert(row->lock.attempt == 0);
     if (entry->is_whole || ((edit != NULL ? edit->was_known : entry->is_known) && !is_whole))
         return;
-    struct txn_row copy = *row;
-    copy.value = txn_table_copy(t, entry, row->value);
-    copy.lease.key = txn_table_copy(t, entry, row->lease.key);
-    copy.timer.call = txn_table_copy(t, entry, row->timer.call);
+    struct txn_cell copy = cell_of(t, entry, *row);
     set_stored(d, entry, &copy);
     entry->is_whole = is_whole;
     note_stamp(entry, stamp);
@@ -160,7 +176,7 @@ static struct txn_span *note_key(struct txn_draft *d, struct txn_entry *entry)
 
 /* ---- Values whose time is over ---- */
 
-static const struct txn_row *stored_row(const struct txn_draft *d, const struct txn_entry *entry)
+static const struct txn_cell *stored_row(const struct txn_draft *d, const struct txn_entry *entry)
 {
     return entry->edit != 0 ? &txn_draft_edit_of(d, entry)->before : &entry->row;
 }
@@ -169,8 +185,10 @@ static const struct txn_row *stored_row(const struct txn_draft *d, const struct 
  * overdue value expire, and then fail. */
 static err_t end_value(struct txn_draft *d, struct txn_entry *entry, struct err *e)
 {
-    const struct txn_row *row = stored_row(d, entry);
-    struct txn_row tombstone = { .version = row->version + 1, .timer = row->timer };
+    const struct txn_cell *row = stored_row(d, entry);
+    struct txn_cell tombstone = { .version = row->version + 1,
+                                  .lease = txn_no_cell.lease,
+                                  .timer = row->timer };
     uint8_t expires[sizeof row->expires];
     err_t rc = d->source.will_end(d->source.self, entry->key, &tombstone.version, e);
     if (rc != ERR_OK)
@@ -192,8 +210,9 @@ static err_t end_value(struct txn_draft *d, struct txn_entry *entry, struct err 
 
 err_t txn_draft_settle(struct txn_draft *d, struct txn_entry *entry, struct err *e)
 {
+    const struct txn_cell *row = stored_row(d, entry);
     bool is_over =
-        d->source.will_end != NULL && txn_row_is_overdue(stored_row(d, entry), d->call.now);
+        d->source.will_end != NULL && row->live && row->expires != 0 && row->expires <= d->call.now;
     return is_over ? end_value(d, entry, e) : ERR_OK;
 }
 
@@ -219,7 +238,7 @@ static struct txn_item item_of(const struct txn_draft *d, const struct txn_entry
                                bool before)
 {
     const struct txn_edit *edit = txn_draft_edit_of(d, entry);
-    const struct txn_row *row = edit != NULL && before ? &edit->before : &entry->row;
+    const struct txn_cell *row = edit != NULL && before ? &edit->before : &entry->row;
     bool is_own = edit != NULL && !before && edit->write == TXN_WRITE_PUT;
     if (!row->live)
         return (struct txn_item){ .key = entry->key, .value = BYTES("") };
@@ -288,7 +307,7 @@ err_t txn_draft_expiry(struct txn_draft *d, struct bytes key, uint64_t *ret, str
         struct txn_item item = item_of(d, entry, /* before */ false);
         bool has_ended = next.version != 0 && item.version != next.version;
         *ret = has_ended ? d->call.now + hlc_pack(1, 0) : item.expires;
-        next = item.found && !has_ended ? entry->row.lease : (struct txn_lease){ 0 };
+        next = item.found && !has_ended ? *entry->row.lease : (struct txn_lease){ 0 };
     } while (next.key.len > 0);
     return ERR_OK;
 }
@@ -441,9 +460,9 @@ uint64_t txn_draft_digest(const struct txn_draft *d, const struct txn_span *span
         return 0;
     at = bytes_equal(at->key, span->start) ? at : at->next[0];
     for (; at != NULL && txn_span_has(span, at->key); at = at->next[0]) {
-        const struct txn_row *row = &at->row;
+        const struct txn_cell *row = &at->row;
         uint64_t state[] = { row->live ? row->version : 0, row->expires,
-                             span->is_whole ? row->timer.id : 0 };
+                             span->is_whole ? row->timer->id : 0 };
         if (span->is_key ? span->is_whole && !at->is_whole : !at->covers)
             return 0;
         if (row->live || span->is_whole)

@@ -263,13 +263,15 @@ static void check_attempt(struct model *m)
     uint32_t count;
     const struct txn_span *reads = txn_draft_reads(m->draft, &count);
     txn_draft_prepare(m->draft, key_of(0), &a);
-    for (const struct txn_op_list *list = &a.written; list <= &a.unwritten; list++)
+    struct txn_op_list lists[2] = { a.written };
+    txn_draft_next_checks(m->draft, &(const struct txn_entry *){ NULL }, UINT32_MAX, &lists[1]);
+    for (const struct txn_op_list *list = lists; list < lists + 2; list++)
         for (const struct txn_op *op = list->ops; op < list->ops + list->count; op++) {
             size_t k = number_of(op->key);
             CHECK(op == list->ops || bytes_compare(op[-1].key, op->key) < (op->write == 0));
             is_checked[k] |= op->check == TXN_CHECK_UNCHANGED && op->number <= m->stamp;
             is_locked[k] |= op->write != 0;
-            CHECK_EQ(is_locked[k], list == &a.written);
+            CHECK_EQ(is_locked[k], list == lists);
         }
     for (size_t k = 0; k < KEYS; k++) {
         for (const struct txn_span *s = reads; s < reads + count; s++)
@@ -277,8 +279,8 @@ static void check_attempt(struct model *m)
         CHECK(is_checked[k] || !(m->is_seen[k] || m->is_written[k]));
         CHECK(!m->is_written[k] || (is_locked[k] && is_locked[0]));
     }
-    free(a.written.ops);
-    free(a.unwritten.ops);
+    free(lists[0].ops);
+    free(lists[1].ops);
 }
 
 static const struct txn_size AMPLE = { 1000, 1000, 1 << 20, 1 << 20 };
@@ -515,7 +517,12 @@ TEST(the_time_of_the_call_decides_what_has_expired)
     CHECK(count == 4 && bytes_equal(items[0].value, BYTES("1")) && number_of(items[1].key) == 5);
     txn_draft_undo(d);
     txn_draft_prepare(d, key_of(0), &a);
-    CHECK(a.ended.count == 3 && a.written.count == 0 && a.unwritten.count == 3);
+    CHECK(a.ended.count == 3 && a.written.count == 0);
+    const struct txn_entry *place = NULL;
+    for (uint32_t left = 3; left > 0; left--) {
+        txn_draft_next_checks(d, &place, 1, &a.written);
+        CHECK(a.written.count == 1 && a.written.ops->check == TXN_CHECK_ENDED);
+    }
     uint32_t read_count;
     const struct txn_span *reads = txn_draft_reads(d, &read_count);
     for (size_t k = 0; k < KEYS;
@@ -526,7 +533,7 @@ TEST(the_time_of_the_call_decides_what_has_expired)
         CHECK_EQ(ranges, k != 3 && k != 4 && k != 7);
     }
     free(a.ended.ops);
-    free(a.unwritten.ops);
+    free(a.written.ops);
     txn_draft_free(d);
 }
 

@@ -4,6 +4,9 @@
 
 #include "base/must.h"
 
+const struct txn_cell txn_no_cell = { .lease = &(const struct txn_lease){ 0 },
+                                      .timer = &(const struct txn_timer){ 0 } };
+
 void txn_table_init(struct txn_table *t)
 {
     *t = (struct txn_table){ 0 };
@@ -73,7 +76,8 @@ struct txn_entry *txn_table_place(struct txn_table *t, struct bytes key, bool is
     struct txn_entry *entry =
         must_have(arena_alloc(is_passing ? &t->passing_memory : &t->memory,
                               sizeof *entry + (size_t)height * sizeof(void *)));
-    *entry = (struct txn_entry){ .stamp = before->covers ? before->stamp : UINT64_MAX,
+    *entry = (struct txn_entry){ .row = txn_no_cell,
+                                 .stamp = before->covers ? before->stamp : UINT64_MAX,
                                  .is_known = before->covers,
                                  .covers = before->covers,
                                  .is_passing = is_passing,

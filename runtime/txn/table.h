@@ -12,9 +12,19 @@
 
 enum { TXN_TABLE_LEVELS = 12 };
 
+/* What a draft needs of a row. A call may have millions, and few have a lease or a timer. */
+struct txn_cell {
+    uint64_t version, changed, expires;
+    struct bytes value;
+    const struct txn_lease *lease; /* these two are never NULL */
+    const struct txn_timer *timer;
+    bool live;
+};
+extern const struct txn_cell txn_no_cell;
+
 struct txn_entry {
     struct bytes key;
-    struct txn_row row;
+    struct txn_cell row;
     uint64_t stamp; /* the oldest read stamp at which the row or the gap behind it was seen */
     bool is_known;  /* `row` has the key's value, or says that it has none */
     bool is_whole;  /* it also has its timer, and the version of its tombstone */

@@ -96,7 +96,6 @@ static void drop_rows(struct procedure_alone *a)
     procedure_return_runner(&a->call->owner->runners, &a->ticket);
     free(ops->ended.ops);
     free(ops->written.ops);
-    free(ops->unwritten.ops);
     *ops = (struct txn_draft_attempt){ 0 };
     a->stage.draft = NULL;
     procedure_stage_close(&a->stage);
@@ -171,20 +170,29 @@ static void try_again(struct procedure_alone *a)
 
 /* ---- Committing ---- */
 
+static void claim_keys(struct procedure_alone *a, const struct txn_op_list *list, bool whole)
+{
+    for (const struct txn_op *op = list->ops; op < list->ops + list->count; op++)
+        procedure_claim(&a->claims, &(struct txn_span){ op->key, .is_key = true }, whole);
+}
+
 /* A large call cannot afford many tries. */
 static void claim_rows(struct procedure_alone *a)
 {
-    const struct txn_draft_attempt *ops = &a->commit.ops;
-    const struct txn_op_list lists[] = { ops->written, ops->unwritten };
-    uint32_t count, limit = a->call->owner->txn->limits->call.conflicts;
+    const struct txn_limits *limits = a->call->owner->txn->limits;
+    struct txn_op_list checks = { 0 };
+    const struct txn_entry *place = NULL;
+    uint32_t count;
     const struct txn_span *reads = txn_draft_reads(a->view.draft, &count);
-    bool whole = a->is_large || a->conflicts >= 2 * limit;
-    if (!whole && a->conflicts < limit)
+    bool whole = a->is_large || a->conflicts >= 2 * limits->call.conflicts;
+    if (!whole && a->conflicts < limits->call.conflicts)
         return;
-    for (const struct txn_op_list *list = lists; list < lists + 2; list++)
-        for (uint32_t i = 0; i < list->count; i++)
-            procedure_claim(&a->claims, &(struct txn_span){ list->ops[i].key, .is_key = true },
-                            whole);
+    claim_keys(a, &a->commit.ops.written, whole);
+    do {
+        txn_draft_next_checks(a->view.draft, &place, limits->part.ops, &checks);
+        claim_keys(a, &checks, whole);
+    } while (checks.count > 0);
+    free(checks.ops);
     for (uint32_t i = 0; i < count; i++)
         if (!reads[i].is_key)
             procedure_claim(&a->claims, &reads[i], whole);
@@ -266,6 +274,7 @@ static void commit(struct procedure_alone *a)
     if (c->message != NULL)
         a->origin.trace = c->request.request->trace;
     a->commit = (struct txn_call){ .ops = a->commit.ops,
+                                   .draft = a->view.draft,
                                    .message = m,
                                    .home = c->home,
                                    .origin = &a->origin,

@@ -41,7 +41,7 @@ struct attempt {
     struct txn_op_list pinned, unwritten; /* checks of other keys */
     struct buf keys;                      /* the written keys; empty: nothing is locked */
     struct buf ranges;                    /* that have them, if they are too many for the primary */
-    uint32_t primary_ops;                 /* at the front of `written`, if they are locked first */
+    const struct txn_entry *checked;      /* of a call: `unwritten` has its checks up to here */
     struct env_timer extension;
     uint64_t version, sum;
     bool keeps_history;
@@ -93,6 +93,7 @@ static struct txn_commit *attempt_free(struct attempt *a)
     assert(a->ranges_running == 0);
     env_timer_stop(a->env, &a->extension);
     buf_free(&a->keys);
+    free(a->unwritten.cap > 0 ? a->unwritten.ops : NULL);
     buf_free(&a->ranges);
     buf_free(&a->recorded);
     free(a);
@@ -337,10 +338,28 @@ static void validate_ranges(struct attempt *a)
         decide(a);
 }
 
+static void keys_validated(struct txn_send *s, err_t rc);
+
+static void validate_keys(struct attempt *a)
+{
+    const struct txn_commit *c = a->commit;
+    if (c->procedure != NULL && c->procedure->draft != NULL)
+        txn_draft_next_checks(c->procedure->draft, &a->checked, c->txn->limits->part.ops,
+                              &a->unwritten);
+    if (a->unwritten.count == 0) {
+        validate_ranges(a);
+        return;
+    }
+    struct txn_send *s = step(a, TXN_COMMIT, a->unwritten, keys_validated);
+    s->step.number = a->committed;
+    a->unwritten.count = 0;
+    txn_send(c->txn, s);
+}
+
 static void keys_validated(struct txn_send *s, err_t rc)
 {
     if (step_has_passed(s, rc))
-        validate_ranges(attempt_of(s));
+        validate_keys(attempt_of(s));
 }
 
 /* ---- Locking ------------------------------------------------------------------------------ */
@@ -378,9 +397,7 @@ static void locked(struct txn_send *s, err_t rc)
         choose_commit_stamp(a);
     if (a->keys.len > 0 && txn_may_have_snapshots(a->commit->txn, s->ns))
         a->reach = a->commit->newest;
-    s = step(a, TXN_COMMIT, a->unwritten, keys_validated);
-    s->step.number = a->committed;
-    txn_send(a->commit->txn, s);
+    validate_keys(a);
 }
 
 static bool note_pinned(struct txn_send *s, const struct fan_out_part *part,
@@ -403,7 +420,7 @@ static void extend(struct env_timer *timer)
 {
     struct attempt *a = container_of(timer, struct attempt, extension);
     struct node_txn *t = a->commit->txn;
-    if (a->stage == VALIDATING || (a->stage == LOCKING && a->primary_ops > 0)) {
+    if (a->stage == VALIDATING || (a->stage == LOCKING && a->commit->primary_ops > 0)) {
         a->lock.deadline = region_hlc_certain(t->node->regions) + hlc_pack(t->limits->lock_ms, 0);
         if (a->stage == LOCKING && a->lock.deadline > a->send.step.lock.deadline)
             a->send.step.lock.deadline = a->lock.deadline;
@@ -429,8 +446,8 @@ static void primary_locked(struct txn_send *s, err_t rc)
         return;
     enter(a, LOCKING);
     lock(a,
-         (struct txn_op_list){ a->written.ops + a->primary_ops,
-                               .count = a->written.count - a->primary_ops },
+         (struct txn_op_list){ a->written.ops + a->commit->primary_ops,
+                               .count = a->written.count - a->commit->primary_ops },
          locked);
 }
 
@@ -451,7 +468,7 @@ static uint32_t move_primary_first(struct txn_op *ops, uint32_t count, struct by
 /* Lists a range for the keys of each region. The last one that has room takes all the rest. */
 static void list_ranges(struct attempt *a)
 {
-    const struct txn_op *op = a->written.ops + a->primary_ops,
+    const struct txn_op *op = a->written.ops + a->commit->primary_ops,
                         *end = a->written.ops + a->written.count;
     uint32_t ns = a->send.ns;
     struct kv_route route;
@@ -481,14 +498,15 @@ static void pinned(struct txn_send *s, err_t rc)
         if (written->ops[i].write != 0)
             txn_put_key(&a->keys, written->ops[i].key);
     if (has_parts(a) && txn_part_count(t, written->ops, written->count) < written->count)
-        a->primary_ops = move_primary_first(written->ops, written->count, a->lock.primary);
+        a->commit->primary_ops = move_primary_first(written->ops, written->count, a->lock.primary);
     if (has_parts(a) && a->keys.len > t->limits->part.listed_bytes)
         list_ranges(a);
     if (has_parts(a) && a->keys.len > 0)
         env_timer_start(a->env, &a->extension, t->limits->lock_ms * MS / 4);
     enter(a, LOCKING_PRIMARY);
-    if (a->primary_ops > 0)
-        lock(a, (struct txn_op_list){ written->ops, .count = a->primary_ops }, primary_locked);
+    if (a->commit->primary_ops > 0)
+        lock(a, (struct txn_op_list){ written->ops, .count = a->commit->primary_ops },
+             primary_locked);
     else
         primary_locked(s, ERR_OK);
 }
@@ -536,7 +554,6 @@ void txn_attempt(struct txn_commit *c)
     if (call != NULL) {
         a->pinned = call->ops.ended;
         a->written = call->ops.written;
-        a->unwritten = call->ops.unwritten;
     } else {
         divide_ops(a, &c->request);
     }

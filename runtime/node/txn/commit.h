@@ -13,7 +13,8 @@ struct txn_result;
 /* The effect of a call that has run alone. The caller owns it, and all that it points to, until `ended`. */
 struct txn_call {
     struct txn_draft_attempt ops;
-    PbTxnRequest *message; /* has the namespace, the context, and the checks of ranges */
+    const struct txn_draft *draft; /* for its other checks; may be NULL */
+    PbTxnRequest *message;         /* has the namespace, the context, and the checks of ranges */
     struct bytes home;
     const struct net_request *origin; /* its deadline and trace id count */
     uint64_t since;                   /* as below */
@@ -40,7 +41,9 @@ struct txn_commit {
     uint32_t retention_s;
     uint64_t newest;       /* the greatest stamp of the client, and of all steps so far */
     struct txn_turn *turn; /* NULL: none */
-    uint64_t blocked_by;   /* the region that has last made an attempt fail; 0: none */
+    uint32_t
+        primary_ops; /* an attempt has moved so many to the front of its writes, to lock them first */
+    uint64_t blocked_by; /* the region that has last made an attempt fail; 0: none */
 
     struct txn_pause pause; /* this field and the following ones are private to commit.c */
     bool checks_stuck_key;
