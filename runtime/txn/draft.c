@@ -115,8 +115,9 @@ static err_t check_size(const struct txn_draft *d, const struct txn_op *op, bool
 {
     const struct txn_draft_call *call = &d->call;
     if (d->edit_count + is_new > call->max.writes)
-        return err_set(e, ERR_TOO_LARGE, "too many %s: a call writes at most %u keys and timers%s",
+        return err_set(e, ERR_TOO_LARGE, "too many %s: a call writes at most %u %s%s",
                        op->sets_timer ? "timers" : "writes", call->max.writes,
+                       call->is_wide ? "rows" : "keys and timers",
                        remedy_for_writes(d, " (procedures.writes); continue in another call"));
     size_t key_bytes = d->used.key_bytes + (is_new ? op->key.len + TXN_KEY_OVERHEAD : 0);
     if (!call->has_parts &&

@@ -80,6 +80,8 @@ static void enter(struct procedure_alone *a, enum state next)
         [WAITING] = 0,
     };
     assert((allowed_next[a->state] & 1u << next) != 0);
+    if (next == FETCHING || a->state == FETCHING)
+        procedure_runner_pauses(&a->call->owner->runners, next == FETCHING);
     a->state = next;
 }
 

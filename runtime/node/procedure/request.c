@@ -12,6 +12,7 @@
 #include "txn/read.h"
 
 #define CALL_NS (600 * SECOND) /* the longest that a node works on one request */
+#define WAIT_NS (60 * SECOND)  /* that it lets one wait */
 enum { OTHER_BYTES = 32 };     /* of a response, besides its result */
 
 /* ---- Responses ---- */
@@ -224,6 +225,7 @@ static void take_request(struct procedure_call *c, const PbCallRequest *q)
     c->id[1] = q->context->seq;
     c->deadline = deadline < began + CALL_NS ? deadline : began + CALL_NS;
     uint64_t left_ns = c->deadline > began ? c->deadline - began : 0, wait_ns = q->wait_ms * MS;
+    wait_ns = wait_ns < WAIT_NS ? wait_ns : WAIT_NS;
     left_ns -= left_ns / 4 < SECOND ? left_ns / 4 : SECOND; /* to record the end of the wait */
     c->wait.until = began + (wait_ns < left_ns ? wait_ns : left_ns);
 }

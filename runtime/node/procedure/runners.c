@@ -5,12 +5,31 @@
 #include "base/container.h"
 #include "base/must.h"
 
+static uint32_t running_max(const struct procedure_runners *all)
+{
+    return 4 * all->workers->count;
+}
+
+static void free_runner(struct procedure_runners *all, struct list *link)
+{
+    struct procedure_runner *r = container_of(link, struct procedure_runner, link);
+    list_remove(link);
+    procedure_states_free(&r->states);
+    fiber_close(r->fiber);
+    free(r);
+    all->idle_count--;
+    all->count--;
+}
+
 /* The runner that was used last is first, so few of them have a Lua state. False: the ticket must wait. */
 static bool give_runner(struct procedure_runners *all, struct procedure_ticket *ticket)
 {
     struct fiber *fiber;
     assert(ticket->runner == NULL);
-    if (!list_empty(&all->idle)) {
+    if (all->count - all->idle_count - all->paused >= running_max(all))
+        return all->stopped;
+    if (all->idle_count > 0) {
+        all->idle_count--;
         ticket->runner = container_of(list_pop_front(&all->idle), struct procedure_runner, link);
     } else if (all->count < all->max && (fiber = fiber_open()) != NULL) {
         ticket->runner = must_calloc(1, sizeof *ticket->runner);
@@ -66,6 +85,13 @@ bool procedure_take_turn(struct procedure_runners *all, struct procedure_ticket 
     return all->large == ticket;
 }
 
+void procedure_runner_pauses(struct procedure_runners *all, bool pauses)
+{
+    all->paused = pauses ? all->paused + 1 : all->paused - 1;
+    if (pauses)
+        serve_soon(all);
+}
+
 void procedure_return_runner(struct procedure_runners *all, struct procedure_ticket *ticket)
 {
     if (ticket->runner == NULL)
@@ -73,6 +99,8 @@ void procedure_return_runner(struct procedure_runners *all, struct procedure_tic
     assert(!fiber_has_function(ticket->runner->fiber));
     list_push_front(&all->idle, &ticket->runner->link);
     ticket->runner = NULL;
+    if (++all->idle_count > 2 * running_max(all))
+        free_runner(all, all->idle.prev);
     serve_soon(all);
 }
 
@@ -101,13 +129,8 @@ void procedure_runners_stop(struct procedure_runners *all)
 
 void procedure_runners_free(struct procedure_runners *all)
 {
-    for (; !list_empty(&all->idle); all->count--) {
-        struct procedure_runner *r =
-            container_of(list_pop_front(&all->idle), struct procedure_runner, link);
-        procedure_states_free(&r->states);
-        fiber_close(r->fiber);
-        free(r);
-    }
+    while (all->idle_count > 0)
+        free_runner(all, all->idle.next);
     assert(all->count == 0 && all->large == NULL);
     heap_free(&all->for_runner);
     heap_free(&all->for_turn);

@@ -23,7 +23,7 @@ struct procedure_ticket {
 
 struct procedure_runners {
     struct procedure_workers *workers;
-    uint32_t count, max;
+    uint32_t count, max, idle_count, paused;
     struct list idle;
     struct heap for_runner, for_turn;
     struct procedure_ticket *large; /* has the turn */
@@ -39,6 +39,8 @@ void procedure_runners_free(struct procedure_runners *all);
 /* These two return true, or call `granted` later. */
 bool procedure_take_runner(struct procedure_runners *all, struct procedure_ticket *ticket);
 bool procedure_take_turn(struct procedure_runners *all, struct procedure_ticket *ticket);
+/* Tells whether a runner waits for rows. Few are handed out besides those, because the threads are few. */
+void procedure_runner_pauses(struct procedure_runners *all, bool pauses);
 /* These two do nothing if the ticket does not have it. The second also takes it out of the line for the turn. */
 void procedure_return_runner(struct procedure_runners *all, struct procedure_ticket *ticket);
 void procedure_return_turn(struct procedure_runners *all, struct procedure_ticket *ticket);
