@@ -164,8 +164,13 @@ void script_limit_resume(struct script_state *s, uint64_t paused_at)
 
 /* Charges `n` instructions to the budget. If s->charges_memory, also charges the bytes allocated since the last call.
  * Returns false if a limit is exceeded, or another thread has ended the run. */
-static bool spend(struct script_state *s, uint64_t n)
+static bool spend(lua_State *L, struct script_state *s, uint64_t n)
 {
+    /* LuaJIT's collector takes one small step after an allocation, however large. So it falls behind a few copies of a
+     * long string, and their garbage would exceed the limit. */
+    if (s->charges_memory && s->unchecked_bytes > s->memory_max / 32 &&
+        s->memory > s->memory_max / 2)
+        lua_gc(L, LUA_GCCOLLECT, 0);
     if (s->charges_memory)
         n += s->unchecked_bytes / SCRIPT_BYTES_PER_INSTRUCTION;
     s->unchecked_bytes = 0;
@@ -186,7 +191,7 @@ static void check_limits(lua_State *L, lua_Debug *ar)
 {
     struct script_state *s = script_state_of(L);
     char text[96];
-    if (spend(s, s->hook_instructions)) {
+    if (spend(L, s, s->hook_instructions)) {
         set_hook(s, hook_interval(s));
         return;
     }
@@ -203,7 +208,7 @@ void script_limit_charge(lua_State *L, uint64_t n)
 {
     struct script_state *s = script_state_of(L);
     char text[96];
-    if (spend(s, n))
+    if (spend(L, s, n))
         return;
     set_hook(s, 1);
     luaL_error(L, "%s", script_limit_text(s, text, sizeof text));
