@@ -187,7 +187,7 @@ def test_multi_merges_the_replies_of_both_sides() -> None:
     same(Client(3)("SET w 1"), "OK")
     same(c.pipeline("MULTI", "CLIENT SETNAME lost", "EXEC"), ["OK", "QUEUED", None])
     same(c("CLIENT GETNAME"), None)
-    has(c.pipeline("MULTI", *["INCR many"] * 50001, "EXEC")[-2:], "at most 50000 commands")
+    has(c.pipeline("MULTI", *["SET many " + "x" * 500000] * 5, "EXEC")[-2:], "bytes: divide it")
     same(c("GET many"), None)
     same(len(c.pipeline("MULTI", *["XADD many * a b"] * 10000, "EXEC")[-1]), 10000)
     same(c("DEL many"), 1)

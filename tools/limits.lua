@@ -106,7 +106,6 @@ A [Redis command](redis.md) beyond a limit writes nothing, and its error names t
 | a string that grows by `APPEND` or `SETRANGE` | {size RESP_BULK_MAX} |
 | a command or a `MULTI` block, as it is sent | 14.5 MiB, and a quarter of `redis.memory_bytes` |
 | a reply | {size SCRIPT_APP_REDIS_VALUES_MAX}: read more in ranges, or with a scan |
-| commands in `MULTI` | {count BLOCK_COMMANDS} |
 | the work of a command, block or script | its [budget](#budget-of-a-redis-command) |
 | the same, outside blocks and scripts | more for `SET`, `RENAME`, `COPY` and the `STORE` commands. Also more for `RPUSH`, `LPUSH`, `HSET` and changes of sets and sorted sets, if the key then has at most {count REWRITE_MAX} elements |
 | `LCS`: the product of the two lengths | {count CELLS_MAX} |

@@ -16,8 +16,7 @@ enum {
         256, /* of a pipeline in one call; more would hold up the region's other clients */
     CALL_BYTES = 256 << 10,  /* of these */
     SCATTERED_COMMANDS = 32, /* Lua must see so many to make them one call over regions */
-    BLOCK_COMMANDS = 50000,
-    UNREAD_MAX = 4 << 20, /* bytes of replies after which commands wait */
+    UNREAD_MAX = 4 << 20,    /* bytes of replies after which commands wait */
     ROUND_MS = 3000, /* of a wait; then the call needs a new number, and rights are checked again */
 };
 #define STALL_NS (20 * MS)
@@ -395,11 +394,9 @@ static err_t enqueue(struct redis_conn *c, const struct redis_command *command,
         return e->code;
     if (command->run == redis_script_flush && redis_check_script_flush(c, e) != ERR_OK)
         return e->code;
-    if (m->lua_count == BLOCK_COMMANDS ||
-        m->commands.len + m->watched.len + args.encoded.len > c->io.parser.command_max)
-        return err_set(e, ERR_TOO_LARGE,
-                       "ERR a transaction has at most %d commands and %zu bytes: divide it",
-                       BLOCK_COMMANDS, c->io.parser.command_max);
+    if (m->commands.len + m->watched.len + args.encoded.len > c->io.parser.command_max)
+        return err_set(e, ERR_TOO_LARGE, "ERR a transaction has at most %zu bytes: divide it",
+                       c->io.parser.command_max);
     if (m->state == REDIS_QUEUING) {
         must_append(&m->commands, args.encoded);
         m->count++;
