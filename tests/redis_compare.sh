@@ -7,7 +7,7 @@
 # shellcheck source=setup.sh
 . "$(dirname "$0")/setup.sh"
 rounds=${1:-150} seeds=("${@:2}") redis_pid=''
-[ ${#seeds[@]} -gt 0 ] || seeds=(1 2)
+[ ${#seeds[@]} -gt 0 ] || seeds=(1 2 1000)
 if ! command -v redis-server >/dev/null || [[ $(redis-server --version) != *' v=7.0.'* ]]; then
     echo 'SKIP: there is no redis-server 7.0 (scripts/deps.sh test)'
     exit 77

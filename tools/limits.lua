@@ -102,12 +102,12 @@ A [Redis command](redis.md) beyond a limit writes nothing, and its error names t
 |---|---|
 | the key of a string | {size STRING_KEY_MAX} |
 | the key of any other type | {size heads.lua:KEY_MAX} |
-| an element, or an entry of a stream | {size TXN_VALUE_MAX} |
+| an element, or an entry of a stream | 14 MiB. Before cluster version 5: {size TXN_VALUE_MAX} |
 | a string that grows by `APPEND` or `SETRANGE` | {size RESP_BULK_MAX} |
 | a command or a `MULTI` block, as it is sent | 14.5 MiB, and a quarter of `redis.memory_bytes` |
 | a reply | {size SCRIPT_APP_REDIS_VALUES_MAX}: read more in ranges, or with a scan |
 | the work of a command, block or script | its [budget](#budget-of-a-redis-command) |
-| the same, outside blocks and scripts | more for `SET`, `RENAME`, `COPY` and the `STORE` commands. Also more for `RPUSH`, `LPUSH`, `HSET` and changes of sets and sorted sets, if the key then has at most {count REWRITE_MAX} elements |
+| its writes, outside blocks and scripts | more, [in steps](redis.md#what-costs-more), for `SET`, `RENAME`, `COPY`, `LREM`, `LTRIM` and the `STORE` commands. Also for `RPUSH`, `LPUSH`, `HSET` and changes of sets and sorted sets, if the key then has at most {count REWRITE_MAX} elements |
 | `LCS`: the product of the two lengths | {count CELLS_MAX} |
 | the name of a channel | {size CHANNEL_MAX} |
 | patterns of `PSUBSCRIBE` on a node | 32,768. They share 4 million comparisons of bytes for each message. The subscribers of a pattern that exceeds its share are disconnected; one like `jobs:*` costs only its length |

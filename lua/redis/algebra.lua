@@ -12,15 +12,16 @@ local zsets = require 'redis.zsets'
 local fail, lower = resp.fail, string.lower
 
 local ROWS_PER_GET = 32 -- a scan of so many rows costs about as much as a get
+local SCAN_MAX = 100000 -- but it also counts more against the rows that a call may read
 
 ---@class redis.Source
 ---@field head? redis.Head nil: the key is absent
 ---@field count integer
 ---@field weight number
 
----@alias redis.Scored { member: string, score: number, place?: string }
 ---@alias redis.Aggregate fun(a: number, b: number): number
----@alias redis.Operation fun(call: redis.Call, sources: redis.Source[], aggregate: redis.Aggregate): redis.Scored[]
+---@alias redis.ScoreOf table<string, number> by member. That takes much less memory than a table for each
+---@alias redis.Operation fun(call: redis.Call, sources: redis.Source[], aggregate: redis.Aggregate): string[], redis.ScoreOf
 
 ---@param x number
 ---@return number x or 0 for NaN, which is what infinity times 0 gives
@@ -35,37 +36,34 @@ local AGGREGATES = {
 
 ---@param call redis.Call
 ---@param source redis.Source
----@return redis.Scored[]
-local function read(call, source)
-  local head, list = source.head, {}
+---@param visit fun(member: string, score: number)
+local function walk(call, source, visit)
+  local head = source.head
   if head and head.type == 'set' then
-    for i, member in ipairs(sets.members(call, head)) do list[i] = { member = member, score = 1 } end
+    sets.walk(call, head, function(member) visit(member, 1) end)
   elseif head then
-    ranking.walk(call, ranking.of(head), {}, false, math.huge, function(element, i)
-      list[i] = { member = element.member, score = ranking.decode(element.place) }
+    ranking.walk(call, ranking.of(head), {}, false, math.huge, function(element)
+      visit(element.member, ranking.decode(element.place))
     end)
   end
-  return list
 end
 
---- Returns a function that gives the score of a member, or nil. A source is read whole unless it is much larger than the
---- number of questions.
+--- Returns the scores that a source has for some members. It is read whole unless it is much larger than their number.
 ---@param call redis.Call
 ---@param source redis.Source
----@param questions integer
----@return fun(member: string): number?
-local function lookup(call, source, questions)
-  local head = source.head
-  if not head or source.count <= questions * ROWS_PER_GET then
-    local scores = {}
-    for _, one in ipairs(read(call, source)) do scores[one.member] = one.score end
-    return function(member) return scores[member] end
+---@param members string[]
+---@param is_member redis.ScoreOf has at least these
+---@return redis.ScoreOf
+local function look_up(call, source, members, is_member)
+  local head, found = source.head, {}
+  if not head or not head.large and source.count <= math.min(#members * ROWS_PER_GET, #members + SCAN_MAX) then
+    walk(call, source, function(member, score) if is_member[member] then found[member] = score end end)
+    return found
   end
-  return function(member)
-    if head.type == 'set' then return sets.has(call, head, member) and 1 or nil end
-    local code = ranking.code(call, head, member)
-    return code and ranking.decode(code)
+  for i, stored in ipairs(elements.get_all(call.tx, head.prefix .. 'm', members, 1, 1)) do
+    if stored then found[members[i]] = head.type == 'set' and 1 or ranking.decode(stored) end
   end
+  return found
 end
 
 --- Besides saving work, this is the order in which Redis adds scores, so sums are rounded alike.
@@ -74,48 +72,45 @@ local function smallest_first(sources) table.sort(sources, function(a, b) return
 
 ---@type redis.Operation
 local function union(call, sources, aggregate)
-  local result, by_member = {}, {}
+  local members, scores = {}, {}
   smallest_first(sources)
   for _, source in ipairs(sources) do
-    for _, one in ipairs(read(call, source)) do
-      local score, known = defined(one.score * source.weight), by_member[one.member]
-      if known then
-        known.score = aggregate(known.score, score)
-      else
-        one.score, by_member[one.member], result[#result + 1] = score, one, one
-      end
-    end
+    walk(call, source, function(member, score)
+      local weighted, known = defined(score * source.weight), scores[member]
+      if not known then members[#members + 1] = member end
+      scores[member] = known and aggregate(known, weighted) or weighted
+    end)
   end
-  return result
+  return members, scores
 end
 
 ---@type redis.Operation
 local function intersection(call, sources, aggregate)
   smallest_first(sources)
-  local result = read(call, sources[1])
-  for _, one in ipairs(result) do one.score = defined(one.score * sources[1].weight) end
+  local members, scores = union(call, { sources[1] }, aggregate)
   for i = 2, #sources do
-    local score_of, kept = lookup(call, sources[i], #result), {}
-    for _, one in ipairs(result) do
-      local score = score_of(one.member)
-      if score then one.score, kept[#kept + 1] = aggregate(one.score, score * sources[i].weight), one end
+    local found, kept = look_up(call, sources[i], members, scores), {}
+    for _, member in ipairs(members) do
+      if found[member] then
+        scores[member], kept[#kept + 1] = aggregate(scores[member], found[member] * sources[i].weight), member
+      end
     end
-    result = kept
+    members = kept
   end
-  return result
+  return members, scores
 end
 
 ---@type redis.Operation
-local function difference(call, sources)
-  local result = read(call, sources[1])
+local function difference(call, sources, aggregate)
+  local members, scores = union(call, { sources[1] }, aggregate)
   for i = 2, #sources do
-    local score_of, kept = lookup(call, sources[i], #result), {}
-    for _, one in ipairs(result) do
-      if not score_of(one.member) then kept[#kept + 1] = one end
+    local found, kept = look_up(call, sources[i], members, scores), {}
+    for _, member in ipairs(members) do
+      if not found[member] then kept[#kept + 1] = member end
     end
-    result = kept
+    members = kept
   end
-  return result
+  return members, scores
 end
 
 --- Finds the keys from args[first] to args[last].
@@ -139,10 +134,10 @@ end
 ---@return integer limit 0: none
 local function parse_limit(text) return parse.at_least(text, 0, "ERR LIMIT can't be negative") end
 
----@param result redis.Scored[]
+---@param members string[]
 ---@param limit integer
 ---@return string
-local function cardinality(result, limit) return resp.integer(limit > 0 and math.min(#result, limit) or #result) end
+local function cardinality(members, limit) return resp.integer(limit > 0 and math.min(#members, limit) or #members) end
 
 -- Sets ----------------------------------------------------------------------------------------------------------------
 
@@ -152,11 +147,7 @@ local command = commands.group 'set'
 ---@param operation redis.Operation
 local function declare_for_sets(name, operation)
   local function members(call, args, first)
-    local list = {}
-    for i, one in ipairs(operation(call, find_sources(call, args, first, #args, 'set'), AGGREGATES.sum)) do
-      list[i] = one.member
-    end
-    return list
+    return (operation(call, find_sources(call, args, first, #args, 'set'), AGGREGATES.sum))
   end
   command(name, { arity = -2, flags = 'readonly', keys = { 1, -1, 1 } }, function(call, args)
     return call.resp.bulk_set(members(call, args, 2))
@@ -191,7 +182,8 @@ command = commands.group 'sorted-set'
 ---@param at integer
 ---@param operation redis.Operation
 ---@param allowed table<string, boolean> options
----@return redis.Scored[]
+---@return string[] members
+---@return redis.ScoreOf
 ---@return { withscores?: boolean, limit: integer }
 local function combine(call, args, at, operation, allowed)
   local count = parse.integer(args[at])
@@ -214,28 +206,28 @@ local function combine(call, args, at, operation, allowed)
     end
     i = i + 1 + values
   end
-  return operation(call, sources, aggregate), options
+  local members, scores = operation(call, sources, aggregate)
+  return members, scores, options
 end
-
----@param a redis.Scored
----@param b redis.Scored
----@return boolean
-local function precedes(a, b) return a.score < b.score or a.score == b.score and a.member < b.member end
 
 ---@param name string
 ---@param operation redis.Operation
 local function declare_for_zsets(name, operation)
   local weighs = operation ~= difference
   command(name, { arity = -3, flags = 'readonly', keys = { count = 1 } }, function(call, args)
-    local result, options = combine(call, args, 2, operation, { weights = weighs, aggregate = weighs, withscores = true })
-    table.sort(result, precedes)
-    return zsets.reply(call, result, options.withscores and zsets.with_scores(call))
+    local list, scores, options = combine(call, args, 2, operation, { weights = weighs, aggregate = weighs, withscores = true })
+    local shape = options.withscores and zsets.with_scores(call)
+    local reply_of = zsets.element_reply(call, shape)
+    table.sort(list, function(a, b) return scores[a] < scores[b] or scores[a] == scores[b] and a < b end)
+    for i, member in ipairs(list) do list[i] = reply_of { member = member, score = scores[member] } end
+    return zsets.join(list, shape)
   end)
   local keys = { 1, 1, 1, count = 2, written = 1 }
   command(name .. 'store', { arity = -4, flags = 'write denyoom', keys = keys }, function(call, args)
-    local result = combine(call, args, 3, operation, { weights = weighs, aggregate = weighs })
-    for _, one in ipairs(result) do one.place = ranking.encode(one.score) .. elements.name(one.member) end
-    return ranking.store(call, args, args[2], result, resp.integer(#result))
+    local members, scores = combine(call, args, 3, operation, { weights = weighs, aggregate = weighs })
+    local list = {}
+    for i, member in ipairs(members) do list[i] = { member = member, place = ranking.encode(scores[member]) .. elements.name(member) } end
+    return ranking.store(call, args, args[2], list, resp.integer(#list))
   end)
 end
 
@@ -244,8 +236,8 @@ declare_for_zsets('zinter', intersection)
 declare_for_zsets('zdiff', difference)
 
 command('zintercard', { arity = -3, flags = 'readonly', keys = { count = 1 } }, function(call, args)
-  local result, options = combine(call, args, 2, intersection, { limit = true })
-  return cardinality(result, options.limit)
+  local members, _, options = combine(call, args, 2, intersection, { limit = true })
+  return cardinality(members, options.limit)
 end)
 
 return {}

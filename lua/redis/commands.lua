@@ -10,6 +10,7 @@
 --   resp.fail(message)    an error reply. It undoes nothing, so check all arguments and types before the first write
 --   return nil, more      not finished: the front end sends it again, as the first command of a call (redis.More)
 local heads = require 'redis.heads'
+local native = require 'redis.native'
 local resp = require 'redis.resp'
 local rights = require 'redis.rights'
 
@@ -79,7 +80,8 @@ function commands.keys_of(command, args)
   return keys
 end
 
---- Runs a command. What resp.fail() raises becomes its reply; any other error, such as a limit's, fails the call.
+--- Runs a command. What resp.fail() raises becomes its reply; any other error, such as a limit's, fails the call. But a
+--- command that has written too much may begin anew, and take several calls: see stage.is_needed().
 ---@param call redis.Call
 ---@param command? redis.Command
 ---@param args string[]
@@ -92,7 +94,13 @@ function commands.execute(call, command, args)
   local refusal = call.session.rights and rights.refusal(call.session.rights, command, commands.keys_of(command, args))
   if refusal then return resp.error(refusal) end
   local ok, reply, unfinished = pcall(command.run, call, args)
-  if not ok and (type(reply) ~= 'string' or byte(reply) ~= 45) then call.failure = call.failure or reply end -- 45: '-'
+  if not ok and (type(reply) ~= 'string' or byte(reply) ~= 45) then -- 45: '-'
+    if call.fallback and call.is_first and type(reply) == 'table' and reply.code == 'TOO_LARGE' then
+      native.undo()
+      return commands.resume(args, unpack(call.fallback))
+    end
+    call.failure = call.failure or reply
+  end
   if call.failure then error(call.failure, 0) end
   return reply, unfinished
 end

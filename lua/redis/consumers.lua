@@ -43,6 +43,7 @@ end
 ---@field group string
 ---@field consumer string
 ---@field noack? boolean
+---@field bytes integer of the entries that it has taken
 
 --- The ids are the last arguments, one for each key.
 ---@param call redis.Call
@@ -50,7 +51,7 @@ end
 ---@param in_group boolean
 ---@return redis.Read
 local function parse_read(call, args, in_group)
-  local read, i = { count = huge }, 2
+  local read, i = { count = huge, bytes = 0 }, 2
   while not read.keys do
     local option = lower(args[i] or '')
     if not VALUES[option] or i + VALUES[option] > #args then fail(parse.SYNTAX) end
@@ -79,13 +80,30 @@ local function parse_read(call, args, in_group)
   return read
 end
 
+--- Whether an entry still fits into the reply. The first one always does. A reader gets the others with its next command.
+---@param call redis.Call
+---@param taken { bytes: integer }
+---@param entry redis.Entry
+---@return boolean
+local function take(call, taken, entry)
+  local bytes = taken.bytes + streams.entry_bytes(call, entry)
+  if taken.bytes > 0 and bytes > resp.FULL_BYTES then return false end
+  taken.bytes = bytes
+  return true
+end
+
+--- Iterates over the entries after an id.
 ---@param call redis.Call
 ---@param stream redis.Stream
 ---@param id redis.Id
----@param count number
----@return redis.Entry[]
-local function entries_after(call, stream, id, count)
-  return id < stream.last and streams.range(call, stream, assert(ids.next(id)), ids.MAX, count) or {}
+---@param read redis.Read
+---@return fun(): redis.Entry?
+local function entries_after(call, stream, id, read)
+  local next_entry = id < stream.last and streams.range(call, stream, assert(ids.next(id)), ids.MAX, read.count)
+  return function()
+    local entry = next_entry and next_entry()
+    return entry and take(call, read, entry) and entry or nil
+  end
 end
 
 --- Replies with what was found, or blocks.
@@ -114,8 +132,8 @@ command('xread', { arity = -4, flags = 'readonly blocking', keys = { find = keys
     end
     local id = args[at] ~= '$' and ids.parse(args[at]) or stream and stream.last or ids.ZERO
     again[at] = ids.text(id) -- a command that waits must keep what `$` means now
-    local entries = stream and entries_after(call, stream, id, read.count) or {}
-    if #entries > 0 then found[#found + 1], found[#found + 2] = bulk(key), streams.reply(call, entries) end
+    local reply = stream and id < stream.last and streams.reply(call, entries_after(call, stream, id, read))
+    if reply and reply ~= resp.EMPTY then found[#found + 1], found[#found + 2] = bulk(key), reply end
   end
   return finish(call, read, found, again)
 end)
@@ -126,7 +144,8 @@ end)
 ---@param read redis.Read
 ---@return redis.Entry[]
 local function deliver_new(call, group, read)
-  local entries, now = entries_after(call, group.stream, group.last, read.count), call.tx.now
+  local entries, now = {}, call.tx.now
+  for entry in entries_after(call, group.stream, group.last, read) do entries[#entries + 1] = entry end
   local taken = {} -- after XGROUP SETID, some of them may be pending
   if entries[1] and not read.noack then
     for old in groups.pending(call, group, nil, entries[1].id, entries[#entries].id) do taken[old.id] = old end
@@ -151,6 +170,7 @@ local function deliver_again(call, group, read, id)
   if not start then return entries end
   for pending in groups.pending(call, group, read.consumer, start, ids.MAX, read.count) do
     local entry = streams.entry(call, group.stream, pending.id)
+    if not take(call, read, entry) and entries[1] then break end -- no entries would say that none are pending
     if entry.fields then
       pending.time, pending.deliveries = call.tx.now, pending.deliveries + 1
       groups.assign(call, group, pending, pending)
@@ -192,7 +212,9 @@ command('xreadgroup', { arity = -7, flags = 'write blocking', keys = { find = ke
     if after[i] or #entries > 0 then
       groups.open_consumer(call, group, read.consumer).seen = call.tx.now
       groups.save(call, group)
-      found[#found + 1], found[#found + 2] = bulk(key), streams.reply(call, entries)
+      local replies = {}
+      for k, entry in ipairs(entries) do replies[k] = streams.entry_reply(call, entry) end
+      found[#found + 1], found[#found + 2] = bulk(key), resp.array(replies)
     end
   end
   native.wait_for(read.group) -- whichever of its consumers asks
@@ -254,6 +276,7 @@ end)
 ---@field force? boolean
 ---@field justid? boolean
 ---@field lastid? redis.Id
+---@field bytes? integer of XAUTOCLAIM: of the entries that it has taken
 
 --- Gives an entry to another consumer if it has waited for long enough. Forgets one that the stream no longer has.
 ---@param call redis.Call
@@ -262,14 +285,15 @@ end)
 ---@param id redis.Id
 ---@param old? redis.Pending
 ---@return string? reply nil: not claimed
----@return boolean? is_deleted
+---@return string? why not: 'deleted', or the reply is 'full'
 local function claim_entry(call, group, claim, id, old)
   local entry, now = streams.entry(call, group.stream, id), call.tx.now
   if not entry.fields then
     if old then groups.release(call, group, old) end
-    return nil, true
+    return nil, 'deleted'
   end
   if old and math.max(now - old.time, 0) < claim.min_idle or not old and not claim.force then return nil end
+  if claim.bytes and not claim.justid and not take(call, claim, entry) then return nil, 'full' end
   local deliveries = claim.retrycount or (old and old.deliveries or 1) + (claim.justid and 0 or 1)
   groups.assign(call, group, { id = id, owner = claim.owner, time = claim.time, deliveries = deliveries }, old)
   groups.open_consumer(call, group, claim.owner).seen = now
@@ -318,7 +342,7 @@ end)
 
 command('xautoclaim', { arity = -6, flags = 'write fast' }, function(call, args)
   local min_idle = parse.integer(args[5], 'ERR Invalid min-idle-time argument for XAUTOCLAIM')
-  local claim = { owner = args[4], min_idle = min_idle, time = call.tx.now }
+  local claim = { owner = args[4], min_idle = min_idle, time = call.tx.now, bytes = 0 }
   local start, count, i = ids.parse_start(args[6]), 100, 7
   while args[i] do
     if lower(args[i]) == 'count' and args[i + 1] then
@@ -335,13 +359,15 @@ command('xautoclaim', { arity = -6, flags = 'write fast' }, function(call, args)
   local group, claimed, deleted, cursor = need_group(call, args), {}, {}, ids.ZERO
   local attempts = 10 * count
   for pending in groups.pending(call, group, nil, start, ids.MAX, attempts + 1) do
-    if attempts == 0 or #claimed + #deleted == count then
+    local reply, why
+    local is_done = attempts == 0 or #claimed + #deleted == count
+    if not is_done then reply, why = claim_entry(call, group, claim, pending.id, pending) end
+    if is_done or why == 'full' then
       cursor = pending.id
       break
     end
-    local reply, is_deleted = claim_entry(call, group, claim, pending.id, pending)
     claimed[#claimed + 1], attempts = reply, attempts - 1
-    if is_deleted then deleted[#deleted + 1] = ids.reply(pending.id) end
+    if why == 'deleted' then deleted[#deleted + 1] = ids.reply(pending.id) end
   end
   if next(group.changed) then groups.save(call, group) end
   return resp.array { ids.reply(cursor), resp.array(claimed), resp.array(deleted) }

@@ -37,16 +37,18 @@ local function read(text, at)
   local kind, stop = byte(text, at), find(text, '\r\n', at, true)
   local line = sub(text, at + 1, stop - 1)
   at = stop + 2
+  if kind == BULK and line ~= '-1' then
+    local after = at + line
+    return sub(text, at, after - 1), after + 2
+  end
   if kind == INTEGER then return tonumber(line), at end
   if kind == STATUS then return { ok = line }, at end
   if kind == ERROR then return { err = line }, at end
   if kind == DOUBLE then return { double = tonumber(line) }, at end
   if line == '' then return nil, at end
   if line == '-1' then return false, at end
-  local count = line + 0
-  if kind == BULK then return sub(text, at, at + count - 1), at + count + 2 end
   local items = {}
-  for i = 1, count do
+  for i = 1, line + 0 do
     local item
     item, at = read(text, at)
     if kind == ARRAY then

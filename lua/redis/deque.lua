@@ -12,6 +12,7 @@
 -- luacheck: read globals bit
 local heads = require 'redis.heads'
 local rows = require 'redis.rows'
+local values = require 'redis.values'
 
 local sub, tohex, tonumber = string.sub, bit.tohex, tonumber
 
@@ -45,9 +46,9 @@ end
 local function set_ends(head, first, last, is_sparse) head.extra = is_sparse and name(first) .. name(last) or name(first) end
 
 ---@param head redis.Head
----@param row flotilla.TxRow
+---@param row string
 ---@return integer
-local function position_of(head, row) return tonumber(sub(row.key, #head.prefix + 1, #head.prefix + DIGITS), 16) end
+local function position_of(head, row) return tonumber(sub(row, #head.prefix + 1, #head.prefix + DIGITS), 16) end
 
 ---@param head redis.Head
 ---@param from_right boolean
@@ -71,58 +72,83 @@ end
 ---@return fun(): flotilla.TxRow?
 function deque.each(call, head, from_right) return rows.each(call.tx, range_of(head, from_right), head.count) end
 
---- Returns the rows from one index to another. Both are inside the list.
+--- Iterates over the pages of so many rows from one end.
+---@param call redis.Call
+---@param head redis.Head
+---@param from_right boolean
+---@param count integer
+---@return fun(): flotilla.TxRow[]?, boolean
+function deque.outermost(call, head, from_right, count) return rows.pages(call.tx, range_of(head, from_right), count) end
+
+--- Iterates over the pages of the rows from one index to another. Both are inside the list.
 ---@param call redis.Call
 ---@param head redis.Head
 ---@param start integer
 ---@param stop integer
----@return flotilla.TxRow[]
-function deque.slice(call, head, start, stop)
-  local range, slice = range_of(head, false), {}
+---@return fun(): flotilla.TxRow[]?, boolean
+function deque.pages(call, head, start, stop)
+  local range = range_of(head, false)
   if #head.extra == DIGITS then
-    range.from, range.limit = head.prefix .. name(ends(head) + start), stop - start + 1
-    return call.tx:scan(range)
+    range.from = head.prefix .. name(ends(head) + start)
+  elseif start > 0 then
+    range.from = deque.at(call, head, start).key
   end
-  range.reverse = head.count - start <= stop -- count from the nearer end
-  range.limit = range.reverse and head.count - start or stop + 1
-  local found = call.tx:scan(range)
-  for index = start, stop do slice[#slice + 1] = found[range.reverse and head.count - index or index + 1] end
-  return slice
+  return rows.pages(call.tx, range, stop - start + 1)
 end
 
+--- Returns the row at an index inside the list.
+---@param call redis.Call
+---@param head redis.Head
+---@param index integer
+---@return flotilla.TxRow
+function deque.at(call, head, index)
+  if #head.extra == DIGITS then
+    local key = head.prefix .. name(ends(head) + index)
+    return { key = key, value = call.tx:get(key) }
+  end
+  local from_right, found = head.count - index <= index, nil -- count from the nearer end
+  for page in deque.outermost(call, head, from_right, from_right and head.count - index or index + 1) do found = page[#page] end
+  return found
+end
+
+--- Returns the elements from one index to another.
 ---@param call redis.Call
 ---@param head redis.Head
 ---@param start integer
 ---@param stop integer
 ---@return string[]
+---@return integer bytes of them
 function deque.values(call, head, start, stop)
-  local values = {}
-  for i, row in ipairs(start <= stop and deque.slice(call, head, start, stop) or {}) do values[i] = row.value end
-  return values
+  local list, bytes = {}, 0
+  if start > stop then return list, bytes end
+  for page in deque.pages(call, head, start, stop) do
+    for _, text in ipairs(values.read_page(call, head, page)) do list[#list + 1], bytes = text, bytes + #text end
+  end
+  return list, bytes
 end
 
 -- ---- The ends ----
 
---- Pushes values[from] and all that follow it.
+--- Pushes texts[from] and all that follow it.
 ---@param call redis.Call
 ---@param head redis.Head
 ---@param is_right boolean
----@param values string[]
+---@param texts string[]
 ---@param from integer
-function deque.push(call, head, is_right, values, from)
-  local tx, prefix, first, last = call.tx, head.prefix, ends(head)
+function deque.push(call, head, is_right, texts, from)
+  local put, prefix, first, last = values.put, head.prefix, ends(head)
   local position, direction, suffix = is_right and last or first, is_right and 1 or -1, ''
-  for i = from, #values do
+  for i = from, #texts do
     position = position + direction
     suffix = name(position)
-    tx:put(prefix .. suffix, values[i])
+    put(call, head, prefix .. suffix, texts[i])
   end
   if #head.extra > DIGITS then
     head.extra = is_right and name(first) .. suffix or suffix .. name(last)
   elseif not is_right or head.extra == '' then
     head.extra = is_right and name(first) or suffix
   end
-  head.count = head.count + #values - from + 1
+  head.count = head.count + #texts - from + 1
 end
 
 --- Removes elements from one end.
@@ -135,15 +161,21 @@ function deque.drop(call, head, is_right, count)
   local tx, is_sparse, first, last = call.tx, #head.extra > DIGITS, ends(head)
   local edge = is_right and last - count or first + count
   if is_sparse then
-    local range = range_of(head, is_right)
-    range.limit = count
-    local found = tx:scan(range)
-    for _, row in ipairs(found) do tx:delete(row.key) end
-    edge = position_of(head, found[count])
-  elseif count > DROP_AT_ONCE then
-    heads.reclaim_in(call, head, 0)
+    for page in deque.outermost(call, head, is_right, count) do
+      for _, row in ipairs(page) do
+        if row.value == '' then values.release(call, head, row.key) end
+        tx:delete(row.key)
+      end
+      edge = position_of(head, page[#page].key)
+    end
   else
-    for i = 0, count - 1 do tx:delete(head.prefix .. name(is_right and last - i or first + i)) end
+    local low = is_right and edge + 1 or first
+    if head.large then values.release_range(call, head, head.prefix .. name(low), head.prefix .. name(low + count)) end
+    if count > DROP_AT_ONCE then
+      heads.reclaim_in(call, head, 0)
+    else
+      for position = low, low + count - 1 do tx:delete(head.prefix .. name(position)) end
+    end
   end
   head.count = head.count - count
   set_ends(head, is_right and first or edge, is_right and edge or last, is_sparse)
@@ -156,14 +188,18 @@ end
 ---@return string
 function deque.pop(call, head, is_right)
   if #head.extra > DIGITS then
-    local index = is_right and head.count - 1 or 0
-    local value = deque.slice(call, head, index, index)[1].value
+    local row = deque.at(call, head, is_right and head.count - 1 or 0)
+    local value = values.read(call, head, row.key, row.value)
     deque.drop(call, head, is_right, 1)
     return value
   end
   local tx, first, last = call.tx, ends(head)
   local row = head.prefix .. (is_right and name(last) or head.extra)
   local value = tx:get(row) --[[@as string]]
+  if value == '' then
+    value = values.read(call, head, row, value)
+    values.release(call, head, row)
+  end
   tx:delete(row)
   head.count = head.count - 1
   if not is_right then head.extra = name(first + 1) end
@@ -175,13 +211,14 @@ end
 --- Removes elements.
 ---@param call redis.Call
 ---@param head redis.Head
----@param removed flotilla.TxRow[]
----@param outermost flotilla.TxRow the first or last element
+---@param removed string[] their rows
+---@param outermost string the row of the first or last element
 ---@param is_right boolean which of the two
 function deque.remove(call, head, removed, outermost, is_right)
   local is_sparse, is_removed, first, last = #head.extra > DIGITS, {}, ends(head)
   for _, row in ipairs(removed) do
-    call.tx:delete(row.key)
+    values.release(call, head, row)
+    call.tx:delete(row)
     is_removed[position_of(head, row)] = true
   end
   head.count = head.count - #removed
@@ -222,7 +259,7 @@ function deque.insert(call, head, left, right, value)
   local suffix = between(sub(left.key, #head.prefix + 1), sub(right.key, #head.prefix + 1))
   if #suffix > DIGITS + FRACTION_MAX then return false end
   local first, last = ends(head)
-  call.tx:put(head.prefix .. suffix, value)
+  values.put(call, head, head.prefix .. suffix, value)
   head.count = head.count + 1
   set_ends(head, first, last, true)
   return true

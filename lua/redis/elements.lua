@@ -9,6 +9,7 @@ local rows = require 'redis.rows'
 local random, sub = math.random, string.sub
 
 local NAME_MAX = 256
+local ROWS_AT_ONCE = 4096
 local SAMPLE_ALL = 128 -- a collection of this size is read whole for a sample, which makes that uniform
 local SAMPLE_RUNS = 16 -- a larger one gives runs of neighbours, from so many random places
 
@@ -23,17 +24,34 @@ function elements.name(member)
   return sub(member, 1, NAME_MAX) .. native.digest(member)
 end
 
---- A call over regions runs again for each row that it has to fetch. So this fetches the rows of many members at once.
+--- Reads the rows of many members. Those of another region are fetched together, and not with a round trip each.
 ---@param tx flotilla.Tx
 ---@param prefix string of the rows, before the names
 ---@param args string[]
 ---@param first integer the index of the first member
 ---@param step integer
+---@return (string|false)[] stored for each member
+function elements.get_all(tx, prefix, args, first, step)
+  local stored, wanted = {}, {}
+  for i = first, #args, step do
+    wanted[#wanted + 1] = prefix .. elements.name(args[i])
+    if #wanted == ROWS_AT_ONCE or not args[i + step] then
+      local found = tx:get_many(wanted)
+      for k = 1, #wanted do stored[#stored + 1] = found[wanted[k]] or false end
+      wanted = {}
+    end
+  end
+  return stored
+end
+
+--- Saves those round trips for a command that reads and changes one member after the other.
+---@param tx flotilla.Tx
+---@param prefix string
+---@param args string[]
+---@param first integer
+---@param step integer
 function elements.prefetch(tx, prefix, args, first, step)
-  if not args[first + step] or tx:is_near(prefix) then return end
-  local wanted = {}
-  for i = first, #args, step do wanted[#wanted + 1] = prefix .. elements.name(args[i]) end
-  tx:get_many(wanted)
+  if args[first + step] and not tx:is_near(prefix) then elements.get_all(tx, prefix, args, first, step) end
 end
 
 --- HSCAN, SSCAN and ZSCAN.
@@ -41,7 +59,7 @@ end
 ---@param args string[]
 ---@param head? redis.Head
 ---@param prefix? string of the rows, before the names
----@param decode fun(name: string, value: string): string, string? returns the member, and what follows it in the reply
+---@param decode fun(name: string, value: string): string, string returns the member, and what follows it in the reply
 ---@return string reply
 function elements.scan(call, args, head, prefix, decode)
   cursors.check(args[3], call.cannot_write)
@@ -49,8 +67,12 @@ function elements.scan(call, args, head, prefix, decode)
   local scan, place, found = cursors.options(args, 4), head.row .. '~', {}
   local range = { prefix = prefix .. sub(scan.prefix, 1, NAME_MAX), from = prefix .. cursors.position(call, place, args[3]) }
   local page, is_last = rows.page(call.tx, range, scan.count)
-  for _, row in ipairs(page) do
-    local member, value = decode(sub(row.key, #prefix + 1), row.value)
+  local bytes = 0
+  for i, row in ipairs(page) do
+    local name = sub(row.key, #prefix + 1)
+    local member, value = decode(name, row.value)
+    bytes = bytes + #member + #value
+    if bytes > resp.FULL_BYTES and i > 1 then return cursors.reply(call, place, name, found) end
     if scan.matches(member) then
       found[#found + 1] = member
       found[#found + 1] = value
@@ -101,10 +123,21 @@ function elements.sample(call, head, prefix, count)
   local wanted = math.abs(count)
   if wanted == 0 then return {} end
   if head.count > SAMPLE_ALL and wanted * 4 < head.count then return draw(sample_runs(call.tx, prefix, wanted), wanted) end
-  local all = call.tx:scan { prefix = prefix, limit = head.count }
-  if count > 0 then return draw(all, count) end
-  local sample = {}
-  for i = 1, wanted do sample[i] = all[random(#all)] end
+  local sample, by_rank, rank = {}, {}, 0
+  if count > 0 then
+    for i = 1, head.count do sample[i] = i end
+    draw(sample, count)
+  else
+    for i = 1, wanted do sample[i] = random(head.count) end
+  end
+  for _, drawn in ipairs(sample) do by_rank[drawn] = true end
+  for page in rows.pages(call.tx, { prefix = prefix }, head.count) do
+    for i = 1, #page do
+      if by_rank[rank + i] then by_rank[rank + i] = { key = page[i].key, value = page[i].value } end
+    end
+    rank = rank + #page
+  end
+  for i, drawn in ipairs(sample) do sample[i] = by_rank[drawn] end
   return sample
 end
 

@@ -8,8 +8,10 @@ local elements = require 'redis.elements'
 local heads = require 'redis.heads'
 local parse = require 'redis.parse'
 local resp = require 'redis.resp'
+local rows = require 'redis.rows'
 local stage = require 'redis.stage'
 local sums = require 'redis.sums'
+local values = require 'redis.values'
 local command = commands.group 'hash'
 
 local NAME_MAX, name_of, sub = elements.NAME_MAX, elements.name, string.sub
@@ -23,11 +25,14 @@ local function encode(field, value)
   return name_of(field), #field .. ':' .. field .. value
 end
 
+---@param call redis.Call
+---@param head redis.Head
 ---@param name string
 ---@param stored string
 ---@return string field
 ---@return string value
-local function decode(name, stored)
+local function decode(call, head, name, stored)
+  if stored == '' then stored = values.read(call, head, head.prefix .. name, stored) end
   if #name <= NAME_MAX then return name, stored end
   local length, at = stored:match '^(%d+):()'
   return sub(stored, at, at + length - 1), sub(stored, at + length)
@@ -40,32 +45,31 @@ end
 local function get(call, head, field)
   local name = name_of(field)
   local stored = head and call.tx:get(head.prefix .. name)
-  return stored and (select(2, decode(name, stored)))
+  if not (head and stored) or stored ~= '' and #name <= NAME_MAX then return stored end
+  return (select(2, decode(call, head, name, stored)))
 end
 
+---@param call redis.Call
+---@param head? redis.Head
+---@param field string
+---@return boolean
+local function has(call, head, field) return head ~= nil and call.tx:get(head.prefix .. name_of(field)) ~= nil end
+
 --- The caller saves the head.
----@param tx flotilla.Tx
+---@param call redis.Call
 ---@param head redis.Head
 ---@param field string
 ---@param value string
-local function set(tx, head, field, value)
-  local name, stored = encode(field, value)
+local function set(call, head, field, value)
+  local name, text = encode(field, value)
   local row = head.prefix .. name
-  if head.count == 0 or not tx:get(row) then head.count = head.count + 1 end
-  tx:put(row, stored)
+  local old = head.count > 0 and call.tx:get(row)
+  if not old then head.count = head.count + 1 end
+  if old == '' then values.release(call, head, row) end
+  values.put(call, head, row, text)
 end
 
 -- ---- Writing ----
-
----@param call redis.Call
----@param args string[]
----@param head redis.Head
----@return boolean
-local function needs_steps(call, args, head)
-  local count, bytes = #args / 2 - 1, 0
-  for i = 3, #args do bytes = bytes + #args[i] end
-  return stage.is_needed(call, head, count, bytes, head.count + count)
-end
 
 --- Sets more fields than one call can write, by storing the whole hash.
 ---@param call redis.Call
@@ -74,15 +78,17 @@ end
 ---@param reply? string by default the number of new fields
 ---@return string?, redis.More?
 local function set_in_steps(call, args, old, reply)
-  local head, names, values, index_of = heads.new(call, args[2], 'hash'), {}, {}, {}
-  local function put(name, stored)
+  local head, names, texts, index_of = heads.new(call, args[2], 'hash'), {}, {}, {}
+  local function put(name, text)
     local index = index_of[name] or #names + 1
-    index_of[name], names[index], values[index] = index, name, stored
+    index_of[name], names[index], texts[index] = index, name, text
   end
-  for _, row in ipairs(old.count > 0 and call.tx:scan { prefix = old.prefix } or {}) do put(sub(row.key, #old.prefix + 1), row.value) end
+  for row in rows.each(call.tx, { prefix = old.prefix }, old.count) do
+    put(sub(row.key, #old.prefix + 1), values.read(call, old, row.key, row.value))
+  end
   for i = 3, #args, 2 do put(encode(args[i], args[i + 1])) end
   head.count, head.expires = #names, old.expires
-  return stage.store(call, args, args[2], head, names, values, reply or resp.integer(head.count - old.count))
+  return stage.store(call, args, args[2], head, names, texts, reply or resp.integer(head.count - old.count))
 end
 
 ---@param call redis.Call
@@ -92,10 +98,10 @@ end
 local function set_all(call, args, reply)
   if #args % 2 == 1 then resp.fail(resp.wrong_arity(args[1])) end
   local head = heads.open(call, args[2], 'hash')
-  if args[5] and needs_steps(call, args, head) then return set_in_steps(call, args, head, reply) end
+  if args[5] and stage.is_needed(call, head.count + #args / 2 - 1) then return set_in_steps(call, args, head, reply) end
   if args[5] then elements.prefetch(call.tx, head.prefix, args, 3, 2) end
   local before = head.count
-  for i = 3, #args, 2 do set(call.tx, head, args[i], args[i + 1]) end
+  for i = 3, #args, 2 do set(call, head, args[i], args[i + 1]) end
   heads.save(call, head)
   return reply or resp.integer(head.count - before)
 end
@@ -107,7 +113,7 @@ command('hmset', { arity = -4, flags = 'write denyoom fast' }, function(call, ar
 end)
 
 command('hsetnx', { arity = 4, flags = 'write denyoom fast' }, function(call, args)
-  if get(call, heads.find(call, args[2], 'hash'), args[3]) then return resp.ZERO end
+  if has(call, heads.find(call, args[2], 'hash'), args[3]) then return resp.ZERO end
   return set_all(call, args)
 end)
 
@@ -118,7 +124,9 @@ command('hdel', { arity = -3, flags = 'write fast' }, function(call, args)
   local before = head.count
   for i = 3, #args do
     local row = head.prefix .. name_of(args[i])
-    if tx:get(row) then
+    local old = tx:get(row)
+    if old == '' then values.release(call, head, row) end
+    if old then
       tx:delete(row)
       head.count = head.count - 1
     end
@@ -133,7 +141,7 @@ command('hincrby', { arity = 4, flags = 'write denyoom fast' }, function(call, a
   local old = get(call, head, args[3]) or '0'
   parse.integer(old, 'ERR hash value is not an integer')
   local sum = sums.integers(old, args[4])
-  set(call.tx, head, args[3], sum)
+  set(call, head, args[3], sum)
   heads.save(call, head)
   return ':' .. sum .. '\r\n'
 end)
@@ -145,7 +153,7 @@ command('hincrbyfloat', { arity = 4, flags = 'write denyoom fast' }, function(ca
   local old = get(call, head, args[3]) or '0'
   if not sums.is_float(old) then resp.fail 'ERR hash value is not a float' end
   local sum = sums.floats(old, args[4])
-  set(call.tx, head, args[3], sum)
+  set(call, head, args[3], sum)
   heads.save(call, head)
   return resp.bulk(sum)
 end)
@@ -159,16 +167,19 @@ end)
 
 command('hmget', { arity = -3, flags = 'readonly fast' }, function(call, args)
   local head, replies = heads.find(call, args[2], 'hash'), {}
-  if head then elements.prefetch(call.tx, head.prefix, args, 3, 1) end
-  for i = 3, #args do
-    local value = get(call, head, args[i])
-    replies[i - 2] = value and resp.bulk(value) or call.resp.null
+  local stored = head and elements.get_all(call.tx, head.prefix, args, 3, 1) or {}
+  for i = 1, #args - 2 do
+    local value = stored[i]
+    if head and value and (value == '' or #args[i + 2] > NAME_MAX) then
+      value = select(2, decode(call, head, name_of(args[i + 2]), value))
+    end
+    replies[i] = value and resp.bulk(value) or call.resp.null
   end
   return resp.array(replies)
 end)
 
 command('hexists', { arity = 3, flags = 'readonly fast' }, function(call, args)
-  return get(call, heads.find(call, args[2], 'hash'), args[3]) and resp.ONE or resp.ZERO
+  return has(call, heads.find(call, args[2], 'hash'), args[3]) and resp.ONE or resp.ZERO
 end)
 
 command('hstrlen', { arity = 3, flags = 'readonly fast' }, function(call, args)
@@ -177,53 +188,52 @@ end)
 
 command('hlen', { arity = 2, flags = 'readonly fast' }, commands.length 'hash')
 
+---@param call redis.Call
 ---@param head redis.Head
----@param rows flotilla.TxRow[]
+---@param page flotilla.TxRow[]
 ---@param with_fields boolean
 ---@param with_values boolean
 ---@return string[]
-local function texts_of(head, rows, with_fields, with_values)
+local function texts_of(call, head, page, with_fields, with_values)
   local texts, name_at = {}, #head.prefix + 1
-  for i = 1, #rows do
-    local field, value = decode(sub(rows[i].key, name_at), rows[i].value)
+  for i = 1, #page do
+    local field, value = sub(page[i].key, name_at), page[i].value
+    if #field > NAME_MAX or value == '' and with_values then field, value = decode(call, head, field, value) end
     if with_fields then texts[#texts + 1] = field end
     if with_values then texts[#texts + 1] = value end
   end
   return texts
 end
 
----@param call redis.Call
----@param key string
 ---@param with_fields boolean
 ---@param with_values boolean
----@return string[]
-local function read_all(call, key, with_fields, with_values)
-  local head = heads.find(call, key, 'hash')
-  return head and texts_of(head, call.tx:scan { prefix = head.prefix, limit = head.count }, with_fields, with_values) or {}
+---@return redis.Run
+local function read_all(with_fields, with_values)
+  local function page_texts(call, head, page) return texts_of(call, head, page, with_fields, with_values) end
+  return function(call, args)
+    local head = heads.find(call, args[2], 'hash')
+    local header = with_fields and with_values and call.resp.map_header or resp.array_header
+    if not head then return header(0) end
+    return resp.paged(header(head.count), call, head, rows.pages(call.tx, { prefix = head.prefix }, head.count), page_texts)
+  end
 end
 
-command('hgetall', { arity = 2, flags = 'readonly' }, function(call, args)
-  return call.resp.bulk_map(read_all(call, args[2], true, true))
-end)
-
-command('hkeys', { arity = 2, flags = 'readonly' }, function(call, args)
-  return resp.bulks(read_all(call, args[2], true, false))
-end)
-
-command('hvals', { arity = 2, flags = 'readonly' }, function(call, args)
-  return resp.bulks(read_all(call, args[2], false, true))
-end)
+command('hgetall', { arity = 2, flags = 'readonly' }, read_all(true, true))
+command('hkeys', { arity = 2, flags = 'readonly' }, read_all(true, false))
+command('hvals', { arity = 2, flags = 'readonly' }, read_all(false, true))
 
 command('hscan', { arity = -3, flags = 'readonly', has_cursor = true }, function(call, args)
   local head = heads.find(call, args[2], 'hash')
-  return elements.scan(call, args, head, head and head.prefix, decode)
+  return elements.scan(call, args, head, head and head.prefix, function(name, stored)
+    return decode(call, head --[[@as redis.Head]], name, stored)
+  end)
 end)
 
 command('hrandfield', { arity = -2, flags = 'readonly' }, function(call, args)
   local count, with_values = 1, false
   if args[3] then count, with_values = elements.random_count(args, 'withvalues') end
   local head = heads.find(call, args[2], 'hash')
-  local texts = head and texts_of(head, elements.sample(call, head, head.prefix, count), true, with_values) or {}
+  local texts = head and texts_of(call, head, elements.sample(call, head, head.prefix, count), true, with_values) or {}
   if not args[3] then return texts[1] and resp.bulk(texts[1]) or call.resp.null end
   if not with_values or call.resp.version == 2 then return resp.bulks(texts) end
   local replies = {}

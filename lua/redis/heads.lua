@@ -13,9 +13,11 @@
 -- 3. A generation whose rows may become garbage has a timer, which removes them in steps: heads.reclaim().
 -- 4. Every change of a key writes its head, so the head's version is all that WATCH needs.
 -- 5. Whoever finds a head expired deletes it. Else a slower call, whose time is earlier, could still renew it.
+-- 6. If elements are larger than a row (values.lua), the head has COUNT+LARGE in place of COUNT.
 local native = require 'redis.native'
 local resp = require 'redis.resp'
 local rows = require 'redis.rows'
+local values = require 'redis.values'
 
 local byte, find, format, gsub, match, sub = string.byte, string.find, string.format, string.gsub, string.match, string.sub
 local tonumber = tonumber
@@ -31,6 +33,7 @@ local heads = {}
 ---@field prefix string of the rows of its elements
 ---@field expires integer milliseconds since 1970; 0: never
 ---@field count integer of its elements
+---@field large? integer how many of them are large; nil: none
 ---@field extra string any bytes that the type needs
 ---@field value? string of a plain string. Its head has only `row` and `type` besides, and its row has the expiry
 
@@ -40,6 +43,7 @@ local TYPES = { s = 'string', h = 'hash', l = 'list', e = 'set', z = 'zset', x =
 local FEW, FEW_BYTES, FEW_KEYS = 32, 16 * 1024, 16 -- so many elements are deleted with their head, for so many keys
 local STRING_KEY_MAX, KEY_MAX = 4000, 3700 -- bytes, escaped. The rest of a row is for a generation and an element
 local STEP = 500 -- rows that a timer deletes at once
+local KEYS_AT_ONCE = 4096 -- of a command with many keys
 local SAVED_MAX = 1024 -- bytes of a head that is remembered
 
 heads.MARK = MARK
@@ -70,6 +74,8 @@ local function decode(row, text)
   end
   if byte(text) ~= MARK then return { row = row, type = 'string', value = text } end
   local tag, generation, expires, count, extra = match(text, '^.(.)(%x+) (%d+) (%d+) (.*)')
+  local large
+  if not tag then tag, generation, expires, count, large, extra = match(text, '^.(.)(%x+) (%d+) (%d+)%+(%d+) (.*)') end
   return {
     row = row,
     type = TYPES[tag],
@@ -77,6 +83,7 @@ local function decode(row, text)
     prefix = row .. generation .. ':',
     expires = expires == '0' and 0 or tonumber(expires),
     count = tonumber(count),
+    large = large and tonumber(large),
     extra = extra,
   }
 end
@@ -104,18 +111,38 @@ function heads.find(call, key, type)
   return head
 end
 
---- Returns the heads of several keys of any type, and false for those that are absent.
+--- Reads the heads of several keys together.
+---@param call redis.Call
+---@param args string[]
+---@param first integer the index of the first key
+---@param last integer
+---@param step integer
+---@return (redis.Head|false)[]
+local function find_all(call, args, first, last, step)
+  local wanted, found = {}, {}
+  for i = first, last, step do wanted[#wanted + 1] = row_of(args[i]) end
+  local stored = call.tx:get_many(wanted)
+  for i, row in ipairs(wanted) do found[i] = heads.decode(call, row, stored[row]) or false end
+  return found
+end
+
+--- Iterates like ipairs() over the heads of several keys of any type, which are false for those that are absent.
 ---@param call redis.Call
 ---@param args string[]
 ---@param first integer the index of the first key
 ---@param step integer
----@return (redis.Head|false)[]
-function heads.find_all(call, args, first, step)
-  local wanted, found = {}, {}
-  for i = first, #args, step do wanted[#wanted + 1] = row_of(args[i]) end
-  local stored = call.tx:get_many(wanted)
-  for i, row in ipairs(wanted) do found[i] = heads.decode(call, row, stored[row]) or false end
-  return found
+---@return fun(list: any, number: integer): integer?, redis.Head|false|nil
+---@return any
+---@return integer
+function heads.each(call, args, first, step)
+  if #args <= KEYS_AT_ONCE then return ipairs(find_all(call, args, first, #args, step)) end
+  local page = {}
+  return function(_, done)
+    local at, place = first + done * step, done % KEYS_AT_ONCE + 1
+    if at > #args then return nil end
+    if place == 1 then page = find_all(call, args, at, math.min(at + (KEYS_AT_ONCE - 1) * step, #args), step) end
+    return done + 1, page[place]
+  end, nil, 0
 end
 
 ---@param call redis.Call
@@ -162,8 +189,9 @@ function heads.save(call, head)
   if head.count > 0 or type == 'stream' or type == 'string' then
     local when = expires == 0 and ' 0 ' or format(' %d ', expires)
     local row, generation, count, extra = head.row, head.generation, head.count, head.extra
-    local text = '\255' .. TAGS[type] .. generation .. when .. count .. ' ' .. extra
-    if expires == 0 and #text <= SAVED_MAX then
+    local large = head.large
+    local text = '\255' .. TAGS[type] .. generation .. when .. count .. (large and '+' .. large .. ' ' or ' ') .. extra
+    if expires == 0 and not large and #text <= SAVED_MAX then
       saved.text = nil
       saved.row, saved.type, saved.generation, saved.prefix, saved.count, saved.extra = row, type, generation, head.prefix, count, extra
       saved.text = text
@@ -192,7 +220,7 @@ function heads.discard(call, head)
   if head.value then return end
   if head.type ~= 'string' or head.count > 0 then -- else it has no elements
     call.discarded = (call.discarded or 0) + 1
-    local is_cheap = head.count <= FEW and call.discarded <= FEW_KEYS
+    local is_cheap = head.count <= FEW and not head.large and call.discarded <= FEW_KEYS
     if not (is_cheap and delete_few(call.tx, head.prefix)) then return heads.reclaim_in(call, head, 0) end
   end
   if head.expires ~= 0 then call.tx:cancel(head.prefix) end
@@ -274,6 +302,11 @@ function heads.reclaim(call, row, generation, position, was_alive)
   end
   if tx:get(marker) then tx:delete(marker) end
   local ended = { row = row, generation = generation, prefix = marker .. ':' }
+  if was_alive or not position then -- the first step after its end
+    local notes, is_last = rows.page(tx, { prefix = values.notes(ended) }, STEP)
+    for _, note in ipairs(notes) do values.delete_note(call, ended, note.key, note.value) end
+    if not is_last then return heads.reclaim_in(call, ended, 0) end
+  end
   sweep(call, ended, { {} }, not was_alive and position or '')
 end
 

@@ -38,6 +38,7 @@ local concat, select = table.concat, select
 ---@field is_script? boolean
 ---@field cannot_write? boolean in a read-only procedure, where `tx` refuses even a cursor's row
 ---@field resumed? string[] see commands.resume()
+---@field fallback? string[] with which the first command is resumed if it writes too much
 ---@field more? redis.More
 ---@field discarded? integer how many collections it has deleted
 ---@field failure? any an error that must fail the call, even if a script has caught it

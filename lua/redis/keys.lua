@@ -6,13 +6,14 @@ local resp = require 'redis.resp'
 local rows = require 'redis.rows'
 local stage = require 'redis.stage'
 local texts = require 'redis.texts'
+local values = require 'redis.values'
 local commands = require 'redis.commands'
 local command = commands.group 'generic'
 
 ---@type redis.Run
 local function delete(call, args)
   local is_deleted, count = {}, 0
-  for _, head in ipairs(heads.find_all(call, args, 2, 1)) do
+  for _, head in heads.each(call, args, 2, 1) do
     if head and not is_deleted[head.row] then
       heads.delete(call, head)
       is_deleted[head.row], count = true, count + 1
@@ -27,7 +28,7 @@ command('unlink', { arity = -2, flags = 'write fast', keys = { 1, -1, 1 } }, del
 ---@type redis.Run
 local function exists(call, args)
   local count = 0
-  for _, head in ipairs(heads.find_all(call, args, 2, 1)) do count = count + (head and 1 or 0) end
+  for _, head in heads.each(call, args, 2, 1) do count = count + (head and 1 or 0) end
   return resp.integer(count)
 end
 
@@ -61,7 +62,7 @@ local function size_of(call, head)
   if head.type == 'string' then return #head.row + texts.length(head) end
   local page, is_last = rows.page(call.tx, { prefix = head.prefix }, 100)
   local bytes, rows_each = 0, (head.type == 'set' or head.type == 'zset') and 2 or 1
-  for _, row in ipairs(page) do bytes = bytes + #row.key + #row.value end
+  for _, row in ipairs(page) do bytes = bytes + #row.key + values.length(call, head, row.key, row.value) end
   return #head.prefix + #head.extra + (is_last and bytes or math.ceil(bytes / #page * head.count * rows_each))
 end
 

@@ -18,6 +18,7 @@ local command, server_command = commands.group 'generic', commands.group 'server
 
 local READ_STEP, DELETE_STEP = 5000, 1000 -- rows
 local STEP_BYTES = 400 * 1024 -- FLUSHDB may write two keys for each row
+local CARRIED_BYTES = 512 * 1024 -- for so much that KEYS brings along from call to call, each takes one more step
 local FIRST_PAGE = 16 -- rows
 local CURSORS = '\0\1cursor:'
 local NO_KEYS = {}
@@ -74,10 +75,12 @@ end
 ---@param prefix string
 ---@param budget integer
 ---@param visit fun(key: string, head: redis.Head)
+---@param more_steps? number
 ---@return string? from
-local function walk(call, prefix, budget, visit)
+local function walk(call, prefix, budget, visit, more_steps)
   local from = step(call, prefix, call.resumed and call.resumed[1] or '', budget, visit)
-  while from and call.is_atomic do from = step(call, prefix, from, budget, visit) end
+  local left = call.is_atomic and math.huge or more_steps or 0
+  while from and left >= 1 do from, left = step(call, prefix, from, budget, visit), left - 1 end
   return from
 end
 
@@ -96,7 +99,7 @@ command('keys', { arity = 2, flags = 'readonly', keys = NO_KEYS }, function(call
   local count, found = tonumber(earlier[2]), { earlier[3] }
   local from = walk(call, prefix, READ_STEP, function(key)
     if matches(key) then count, found[#found + 1] = count + 1, resp.bulk(key) end
-  end)
+  end, #earlier[3] / CARRIED_BYTES)
   if from then return commands.resume(args, from, tostring(count), table.concat(found)) end
   return '*' .. count .. '\r\n' .. table.concat(found)
 end)

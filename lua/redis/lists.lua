@@ -6,11 +6,12 @@ local heads = require 'redis.heads'
 local parse = require 'redis.parse'
 local resp = require 'redis.resp'
 local stage = require 'redis.stage'
+local values = require 'redis.values'
 local command = commands.group 'list'
 
 local LEFT, RIGHT = false, true
 local SIDES = { left = LEFT, right = RIGHT }
-local DELETES_MAX = 4000 -- to remove more rows from a list, a command writes the others anew
+local FEW = 100 -- so many elements are always removed in one call
 
 ---@param word string
 ---@return boolean is_right
@@ -24,31 +25,38 @@ end
 ---@param call redis.Call
 ---@param args string[]
 ---@param old redis.Head
----@param values string[]
+---@param list string[]
 ---@param reply string
 ---@return string?, redis.More?
-local function rewrite(call, args, old, values, reply)
+local function rewrite(call, args, old, list, reply)
   local head = heads.new(call, args[2], 'list')
   head.expires = old.expires
-  return stage.store(call, args, args[2], head, deque.lay_out(head, #values), values, reply)
+  return stage.store(call, args, args[2], head, deque.lay_out(head, #list), list, reply)
+end
+
+---@param call redis.Call
+---@param head redis.Head
+---@param count integer
+---@param next_page fun(): flotilla.TxRow[]?, boolean
+---@return string
+local function elements_reply(call, head, count, next_page)
+  return resp.paged(resp.array_header(count), call, head, next_page, values.read_page)
 end
 
 -- ---- Pushing and popping ----
 
---- Pushes more than one call can write, by storing the whole list. Returns false if there is no need, or it is too long.
+--- Pushes more than one call can write, by storing the whole list.
 ---@param call redis.Call
 ---@param args string[]
 ---@param head redis.Head
 ---@param side boolean
----@return string|false|nil, redis.More?
+---@return string?, redis.More?
 local function push_in_steps(call, args, head, side)
-  local count, bytes, values = #args - 2, 0, {}
-  for i = 3, #args do bytes = bytes + 16 + #args[i] end
-  if not stage.is_needed(call, head, count, bytes, head.count + count) then return false end
-  for i = 1, side == LEFT and count or 0 do values[i] = args[#args + 1 - i] end
-  for _, value in ipairs(deque.values(call, head, 0, head.count - 1)) do values[#values + 1] = value end
-  for i = 1, side == RIGHT and count or 0 do values[head.count + i] = args[i + 2] end
-  return rewrite(call, args, head, values, resp.integer(#values))
+  local count, list = #args - 2, {}
+  for i = 1, side == LEFT and count or 0 do list[i] = args[#args + 1 - i] end
+  for _, value in ipairs(deque.values(call, head, 0, head.count - 1)) do list[#list + 1] = value end
+  for i = 1, side == RIGHT and count or 0 do list[head.count + i] = args[i + 2] end
+  return rewrite(call, args, head, list, resp.integer(#list))
 end
 
 ---@param side boolean
@@ -58,10 +66,7 @@ local function push(side, find)
   return function(call, args)
     local head = find(call, args[2], 'list')
     if not head then return resp.ZERO end
-    if args[4] then
-      local reply, unfinished = push_in_steps(call, args, head, side)
-      if reply ~= false then return reply, unfinished end
-    end
+    if args[4] and stage.is_needed(call, head.count + #args - 2) then return push_in_steps(call, args, head, side) end
     deque.push(call, head, side, args, 3)
     heads.save(call, head)
     return resp.integer(head.count)
@@ -91,12 +96,10 @@ end
 local function pop_many(call, head, side, count)
   if count == 0 then return resp.EMPTY end
   count = math.min(count, head.count)
-  local start, replies = side == RIGHT and head.count - count or 0, {}
-  local values = deque.values(call, head, start, start + count - 1)
-  for i = 1, count do replies[i] = resp.bulk(values[side == RIGHT and count + 1 - i or i]) end
+  local reply = elements_reply(call, head, count, deque.outermost(call, head, side, count))
   deque.drop(call, head, side, count)
   heads.save(call, head)
-  return resp.array(replies)
+  return reply
 end
 
 ---@param side boolean
@@ -203,13 +206,13 @@ command('llen', { arity = 2, flags = 'readonly fast' }, commands.length 'list')
 local function row_at(call, head, text)
   local index = parse.integer(text)
   if index < 0 then index = index + head.count end
-  if index >= 0 and index < head.count then return deque.slice(call, head, index, index)[1] end
+  if index >= 0 and index < head.count then return deque.at(call, head, index) end
 end
 
 command('lindex', { arity = 3, flags = 'readonly' }, function(call, args)
   local head = heads.find(call, args[2], 'list')
   local row = head and row_at(call, head, args[3])
-  return row and resp.bulk(row.value) or call.resp.null
+  return head and row and resp.bulk(values.read(call, head, row.key, row.value)) or call.resp.null
 end)
 
 command('lset', { arity = 4, flags = 'write denyoom' }, function(call, args)
@@ -217,7 +220,8 @@ command('lset', { arity = 4, flags = 'write denyoom' }, function(call, args)
   if not head then return resp.error 'ERR no such key' end
   local row = row_at(call, head, args[3])
   if not row then return resp.error 'ERR index out of range' end
-  call.tx:put(row.key, args[4])
+  if row.value == '' then values.release(call, head, row.key) end
+  values.put(call, head, row.key, args[4])
   heads.save(call, head)
   return resp.OK
 end)
@@ -225,7 +229,9 @@ end)
 command('lrange', { arity = 4, flags = 'readonly' }, function(call, args)
   local start, stop = parse.integer(args[3]), parse.integer(args[4])
   local head = heads.find(call, args[2], 'list')
-  return head and resp.bulks(deque.values(call, head, parse.range(start, stop, head.count))) or resp.EMPTY
+  if not head then return resp.EMPTY end
+  start, stop = parse.range(start, stop, head.count)
+  return start <= stop and elements_reply(call, head, stop - start + 1, deque.pages(call, head, start, stop)) or resp.EMPTY
 end)
 
 command('ltrim', { arity = 4, flags = 'write' }, function(call, args)
@@ -233,64 +239,87 @@ command('ltrim', { arity = 4, flags = 'write' }, function(call, args)
   local head = heads.find(call, args[2], 'list')
   if not head then return resp.OK end
   start, stop = parse.range(start, stop, head.count)
-  local behind = head.count - 1 - stop
   if start > stop then
     heads.delete(call, head)
-  elseif deque.is_sparse(head) and start + behind > DELETES_MAX then
-    return rewrite(call, args, head, deque.values(call, head, start, stop), resp.OK)
-  else
-    deque.drop(call, head, LEFT, start)
-    deque.drop(call, head, RIGHT, behind)
-    heads.save(call, head)
+    return resp.OK
   end
+  local behind = head.count - 1 - stop
+  if deque.is_sparse(head) and start + behind > FEW then -- a dense list leaves its rows to the timer
+    local others = stage.survivors(call, head, start + behind, 0, stop - start + 1, function()
+      return deque.values(call, head, start, stop)
+    end)
+    if others then return rewrite(call, args, head, others, resp.OK) end
+  end
+  deque.drop(call, head, LEFT, start)
+  deque.drop(call, head, RIGHT, behind)
+  heads.save(call, head)
   return resp.OK
 end)
 
 -- ---- By value ----
 
 command('linsert', { arity = 5, flags = 'write denyoom' }, function(call, args)
-  local place, pivot, value = args[3]:lower(), args[4], args[5]
+  local place, value = args[3]:lower(), args[5]
   if place ~= 'before' and place ~= 'after' then resp.fail(parse.SYNTAX) end
   local head = heads.find(call, args[2], 'list')
   if not head then return resp.ZERO end
-  local next_row = deque.each(call, head, LEFT)
+  local next_row, pivot, confirm = deque.each(call, head, LEFT), values.search(call, head, args[4])
   local left, right, index = nil, next_row(), 0 -- the neighbours of the new element, and its index
-  while right and right.value ~= pivot do left, right, index = right, next_row(), index + 1 end
+  while right and (right.value ~= pivot or confirm and not confirm(right.key)) do
+    left, right, index = right, next_row(), index + 1
+  end
   if not right then return resp.integer(-1) end
   if place == 'after' then left, right, index = right, next_row(), index + 1 end
 
   if not left or not right then
     deque.push(call, head, not right, args, 5)
   elseif not deque.insert(call, head, left, right, value) then
-    local values = deque.values(call, head, 0, head.count - 1)
-    table.insert(values, index + 1, value)
-    return rewrite(call, args, head, values, resp.integer(#values))
+    local list = deque.values(call, head, 0, head.count - 1)
+    table.insert(list, index + 1, value)
+    return rewrite(call, args, head, list, resp.integer(#list))
   end
   heads.save(call, head)
   return resp.integer(head.count)
 end)
 
+--- Returns the elements of a list but those in some rows.
+---@param call redis.Call
+---@param head redis.Head
+---@param unwanted string[]
+---@return string[]
+---@return integer bytes
+local function elements_without(call, head, unwanted)
+  local is_unwanted, list, bytes = {}, {}, 0
+  for _, row in ipairs(unwanted) do is_unwanted[row] = true end
+  for row in deque.each(call, head, LEFT) do
+    if not is_unwanted[row.key] then
+      list[#list + 1] = values.read(call, head, row.key, row.value)
+      bytes = bytes + #list[#list]
+    end
+  end
+  return list, bytes
+end
+
 command('lrem', { arity = 4, flags = 'write' }, function(call, args)
-  local count, value = parse.integer(args[3]), args[4]
+  local count = parse.integer(args[3])
   local head = heads.find(call, args[2], 'list')
   if not head then return resp.ZERO end
   local side, wanted, found, outermost = count < 0, math.abs(count), {}, nil
+  local sought, confirm = values.search(call, head, args[4])
   for row in deque.each(call, head, side) do
-    outermost = outermost or row
-    if row.value == value then
-      found[#found + 1] = row
+    outermost = outermost or row.key
+    if row.value == sought and (not confirm or confirm(row.key)) then
+      found[#found + 1] = row.key
       if #found == wanted then break end
     end
   end
-  if #found > DELETES_MAX then
-    local is_found, kept = {}, {}
-    for _, row in ipairs(found) do is_found[row.key] = true end
-    for row in deque.each(call, head, LEFT) do kept[#kept + 1] = not is_found[row.key] and row.value or nil end
-    return rewrite(call, args, head, kept, resp.integer(#found))
-  elseif found[1] then
-    deque.remove(call, head, found, outermost --[[@as flotilla.TxRow]], side)
-    heads.save(call, head)
-  end
+  if #found == 0 then return resp.ZERO end
+  local others = #found > FEW and stage.survivors(call, head, #found, 0, head.count - #found, function()
+    return elements_without(call, head, found)
+  end)
+  if others then return rewrite(call, args, head, others, resp.integer(#found)) end
+  deque.remove(call, head, found, outermost --[[@as string]], side)
+  heads.save(call, head)
   return resp.integer(#found)
 end)
 
@@ -324,10 +353,12 @@ command('lpos', { arity = -3, flags = 'readonly' }, function(call, args)
   local head, found = heads.find(call, args[2], 'list'), {}
   if head then
     local side, skips, passed = rank < 0, math.abs(rank) - 1, 0
+    local sought, confirm = values.search(call, head, args[3])
     for row in deque.each(call, head, side) do
-      if row.value == args[3] and skips > 0 then
+      local matches = row.value == sought and (not confirm or confirm(row.key))
+      if matches and skips > 0 then
         skips = skips - 1
-      elseif row.value == args[3] then
+      elseif matches then
         found[#found + 1] = resp.integer(side == RIGHT and head.count - 1 - passed or passed)
         if #found == (count or 1) then break end
       end

@@ -14,6 +14,7 @@ local elements = require 'redis.elements'
 local heads = require 'redis.heads'
 local rows = require 'redis.rows'
 local stage = require 'redis.stage'
+local values = require 'redis.values'
 
 local byte, char, sub = string.byte, string.char, string.sub
 local floor, frexp, ldexp, huge = math.floor, math.frexp, math.ldexp, math.huge
@@ -34,7 +35,7 @@ local PAGE = 1000 -- rows that one scan reads at most
 
 ---@class redis.Element
 ---@field place string
----@field member string
+---@field member string a large one is read when this field is first used
 
 ---@class redis.Span a part of a sorted set. Its ends do not cut a run
 ---@field from? string the lowest place
@@ -140,7 +141,9 @@ function ranking.code(call, zset, member) return call.tx:get(zset.prefix .. 'm' 
 ---@param zset redis.Zset
 ---@param place string
 local function vacate(call, zset, place)
-  call.tx:delete(zset.prefix .. 's' .. place)
+  local row = zset.prefix .. 's' .. place
+  if #place > RUN_BYTES then values.release(call, zset, row) end
+  call.tx:delete(row)
   if place == zset.first then zset.lost_first = true end
   if place == zset.last then zset.lost_last = true end
 end
@@ -156,7 +159,7 @@ function ranking.put(call, zset, member, code, old)
   local place = code .. name
   if old then vacate(call, zset, old .. name) else zset.count = zset.count + 1 end
   tx:put(prefix .. 'm' .. name, code)
-  tx:put(prefix .. 's' .. place, #name > NAME_MAX and member or '')
+  if #name > NAME_MAX then values.put(call, zset, prefix .. 's' .. place, member) else tx:put(prefix .. 's' .. place, '') end
   if place <= zset.first then zset.first, zset.lost_first = place, nil end
   if place >= zset.last then zset.last, zset.lost_last = place, nil end
 end
@@ -178,7 +181,8 @@ end
 ---@return string member
 ---@return number score
 function ranking.named(call, zset, name, code)
-  return #name > NAME_MAX and call.tx:get(zset.prefix .. 's' .. code .. name) or name, ranking.decode(code)
+  local row = #name > NAME_MAX and zset.prefix .. 's' .. code .. name
+  return row and values.read(call, zset, row, assert(call.tx:get(row))) or name, ranking.decode(code)
 end
 
 --- Replaces a key by a sorted set.
@@ -190,16 +194,16 @@ end
 ---@param expires? integer
 ---@return string?, redis.More?
 function ranking.store(call, args, key, list, reply, expires)
-  local zset, suffixes, values = ranking.of(heads.new(call, key, 'zset')), {}, {}
+  local zset, suffixes, texts = ranking.of(heads.new(call, key, 'zset')), {}, {}
   for i, element in ipairs(list) do
     local place = element.place
-    suffixes[2 * i - 1], values[2 * i - 1] = 'm' .. sub(place, CODE_BYTES + 1), sub(place, 1, CODE_BYTES)
-    suffixes[2 * i], values[2 * i] = 's' .. place, #place > RUN_BYTES and element.member or ''
+    suffixes[2 * i - 1], texts[2 * i - 1] = 'm' .. sub(place, CODE_BYTES + 1), sub(place, 1, CODE_BYTES)
+    suffixes[2 * i], texts[2 * i] = 's' .. place, #place > RUN_BYTES and element.member or ''
     if place < zset.first then zset.first = place end
     if place > zset.last then zset.last = place end
   end
   zset.count, zset.expires, zset.extra = #list, expires or 0, pack_ends(zset.first, zset.last)
-  return stage.store(call, args, key, zset, suffixes, values, reply)
+  return stage.store(call, args, key, zset, suffixes, texts, reply)
 end
 
 -- Spans ---------------------------------------------------------------------------------------------------------------
@@ -249,14 +253,28 @@ local function precedes(a, b)
   return a.member < b.member
 end
 
+--- Returns the element of a large member. Much can be done with its place alone, so the member is read only on demand.
+---@param call redis.Call
+---@param zset redis.Zset
+---@param place string
+---@return redis.Element
+local function large_element(call, zset, place)
+  local function read_member(element, field)
+    if field == 'member' then element.member = values.read(call, zset, zset.prefix .. 's' .. place, '') end
+    return rawget(element, field)
+  end
+  return setmetatable({ place = place }, { __index = read_member })
+end
+
 --- Reads about `limit` elements from one end of `range`, and takes them out of it.
 ---@param call redis.Call
+---@param zset redis.Zset
 ---@param base string what the rows have before their places
 ---@param range flotilla.TxRange
 ---@param limit integer
 ---@return redis.Element[]
 ---@return boolean is_last
-local function read_page(call, base, range, limit)
+local function read_page(call, zset, base, range, limit)
   local found, is_last = rows.page(call.tx, range, limit)
   local reverse, start = range.reverse, #base + 1
   if not is_last then
@@ -273,11 +291,35 @@ local function read_page(call, base, range, limit)
   local page, long = {}, 0
   for i = 1, #found do
     local place, member = sub(found[i].key, start), found[i].value
-    if member == '' then member = sub(place, CODE_BYTES + 1) else long = long + 1 end
-    page[i] = { place = place, member = member }
+    if #place > RUN_BYTES then long = long + 1 else member = sub(place, CODE_BYTES + 1) end
+    page[i] = member == '' and #place > RUN_BYTES and large_element(call, zset, place) or { place = place, member = member }
   end
   if long > 1 then table.sort(page, reverse and function(a, b) return precedes(b, a) end or precedes) end
   return page, is_last
+end
+
+--- Returns the rows of a span. They are none if `from` is not below `to`.
+---@param zset redis.Zset
+---@param span redis.Span
+---@param reverse? boolean
+---@return flotilla.TxRange
+local function range_of(zset, span, reverse)
+  local from, to = zset.first, zset.last .. '\0'
+  if span.from and span.from > from then from = span.from end
+  if span.to and span.to < to then to = span.to end
+  return { from = zset.prefix .. 's' .. from, to = zset.prefix .. 's' .. to, reverse = reverse }
+end
+
+--- Iterates over the pages of a span's rows. That is cheaper than its elements, but ignores `accepts` and the order in runs.
+---@param call redis.Call
+---@param zset redis.Zset
+---@param span redis.Span
+---@param reverse? boolean
+---@param size? integer of the first page
+---@return fun(): flotilla.TxRow[]?, boolean
+local function pages(call, zset, span, reverse, size)
+  local range = range_of(zset, span, reverse)
+  return rows.pages(call.tx, range, range.from < range.to and huge or 0, size)
 end
 
 --- Calls `visit` with the elements of a span in their order, until it has had `limit`. Returns how many it had.
@@ -289,14 +331,10 @@ end
 ---@param visit? fun(element: redis.Element, number: integer)
 ---@return integer
 function ranking.walk(call, zset, span, reverse, limit, visit)
-  local from, to, accepts = zset.first, zset.last .. '\0', span.accepts
-  if span.from and span.from > from then from = span.from end
-  if span.to and span.to < to then to = span.to end
-  local base = zset.prefix .. 's'
-  local range, count = { from = base .. from, to = base .. to, reverse = reverse }, 0
+  local base, range, accepts, count = zset.prefix .. 's', range_of(zset, span, reverse), span.accepts, 0
   local size = limit + 1 -- with the row that ranking.save() asks for after a pop
   while count < limit and range.from < range.to do
-    local page, is_last = read_page(call, base, range, math.min(size, PAGE))
+    local page, is_last = read_page(call, zset, base, range, math.min(size, PAGE))
     for i = 1, #page do
       if not accepts or accepts(page[i].member) then
         count = count + 1
@@ -310,6 +348,22 @@ function ranking.walk(call, zset, span, reverse, limit, visit)
   return count
 end
 
+---@param call redis.Call
+---@param zset redis.Zset
+---@param span redis.Span
+---@return integer count of its elements
+function ranking.count(call, zset, span)
+  if ranking.covers(zset, span) then return zset.count end
+  if span.accepts then return ranking.walk(call, zset, span, false, huge) end
+  local count = 0
+  for page in pages(call, zset, span) do count = count + #page end
+  return count
+end
+
+---@param element redis.Element
+---@return string
+function ranking.place(element) return element.place end
+
 --- Returns the elements of a span.
 ---@param call redis.Call
 ---@param zset redis.Zset
@@ -317,13 +371,28 @@ end
 ---@param reverse? boolean
 ---@param offset? integer so many are skipped
 ---@param limit? number
----@return redis.Element[]
-function ranking.list(call, zset, span, reverse, offset, limit)
+---@param convert? fun(element: redis.Element): any what is kept of each. A string takes much less memory than an element
+---@return any[]
+function ranking.list(call, zset, span, reverse, offset, limit, convert)
   local list, skipped = {}, offset or 0
   ranking.walk(call, zset, span, reverse, skipped + (limit or huge), function(element, number)
-    if number > skipped then list[number - skipped] = element end
+    if number > skipped then list[number - skipped] = convert and convert(element) or element end
   end)
   return list
+end
+
+--- Returns the places of a span's elements, in any order.
+---@param call redis.Call
+---@param zset redis.Zset
+---@param span redis.Span
+---@return string[]
+function ranking.places(call, zset, span)
+  if span.accepts then return ranking.list(call, zset, span, false, 0, huge, ranking.place) end
+  local places, start = {}, #zset.prefix + 2
+  for page in pages(call, zset, span) do
+    for i = 1, #page do places[#places + 1] = sub(page[i].key, start) end
+  end
+  return places
 end
 
 --- Returns the elements with the ranks from `first` to `last`, which count from 0.
@@ -332,12 +401,13 @@ end
 ---@param first integer
 ---@param last integer below the count
 ---@param reverse? boolean
----@return redis.Element[]
-function ranking.slice(call, zset, first, last, reverse)
+---@param convert? fun(element: redis.Element): any
+---@return any[]
+function ranking.slice(call, zset, first, last, reverse, convert)
   local count, behind = last - first + 1, zset.count - 1 - last
   if count <= 0 then return {} end
-  if first <= behind then return ranking.list(call, zset, {}, reverse, first, count) end
-  local list = ranking.list(call, zset, {}, not reverse, behind, count)
+  if first <= behind then return ranking.list(call, zset, {}, reverse, first, count, convert) end
+  local list = ranking.list(call, zset, {}, not reverse, behind, count, convert)
   for i = 1, count / 2 do list[i], list[count + 1 - i] = list[count + 1 - i], list[i] end
   return list
 end
@@ -356,13 +426,15 @@ function ranking.rank(call, zset, member, code)
     local span = { from = edge, to = beyond(run), accepts = function(other) return other < member end }
     in_run = ranking.walk(call, zset, span, false, huge)
   end
-  local below, above, limit = { to = edge }, { from = edge }, 64
-  while true do -- nobody knows which end is nearer, so both are tried
-    local count = ranking.walk(call, zset, below, false, limit)
-    if count < limit then return count + in_run end
-    count = ranking.walk(call, zset, above, true, limit)
-    if count < limit then return zset.count - count + in_run end
-    limit = limit * 4
+  local next_below, next_above = pages(call, zset, { to = edge }, false, 64), pages(call, zset, { from = edge }, true, 64)
+  local below, above = 0, 0
+  while true do -- nobody knows which end is nearer, so both are counted in turn
+    local page, is_last = next_below()
+    below = below + (page and #page or 0)
+    if is_last then return below + in_run end
+    page, is_last = next_above()
+    above = above + (page and #page or 0)
+    if is_last then return zset.count - above + in_run end
   end
 end
 

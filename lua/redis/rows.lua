@@ -5,6 +5,8 @@ local byte, random, sub = string.byte, math.random, string.sub
 local rows = {}
 
 local PAGE_BYTES = 512 * 1024 -- a call can delete or copy a page, even if one more large value ends it
+local PAGE_ROWS = 4096
+local NO_ROWS = {}
 
 --- Returns the first rows of a range: at most `limit`, and fewer if they are large.
 ---@param tx flotilla.Tx
@@ -14,27 +16,42 @@ local PAGE_BYTES = 512 * 1024 -- a call can delete or copy a page, even if one m
 ---@return flotilla.TxRow[]
 ---@return boolean is_last no rows follow them
 function rows.page(tx, range, limit, bytes)
-  range.limit, range.bytes = limit, bytes or PAGE_BYTES
-  local page, is_cut = tx:scan(range)
+  local page, is_cut = tx:scan { -- a new table is cheaper than two more fields
+    prefix = range.prefix, from = range.from, to = range.to, reverse = range.reverse, limit = limit, bytes = bytes or PAGE_BYTES,
+  }
   return page, #page < limit and not is_cut
 end
 
---- Iterates over the rows of a range. The pages begin small, because most loops end early.
+--- Iterates over the pages of a range, none of which is empty. So a command need not hold all rows at once.
 ---@param tx flotilla.Tx
 ---@param range flotilla.TxRange is changed
----@param count? integer at most so many
+---@param count? number at most so many rows
+---@param size? integer of the first page, for a loop that may end early. The following ones grow
+---@return fun(): flotilla.TxRow[]?, boolean returns a page, and whether it is the last
+function rows.pages(tx, range, count, size)
+  local left = count or math.huge
+  size = size or PAGE_ROWS
+  return function()
+    if left == 0 then return nil, true end
+    local page, is_last = rows.page(tx, range, left < size and left or size)
+    left = is_last and 0 or left - #page
+    if left == 0 then return page[1] and page, true end
+    size = math.min(size * 8, PAGE_ROWS)
+    if range.reverse then range.to = page[#page].key else range.from = page[#page].key .. '\0' end
+    return page, false
+  end
+end
+
+--- Iterates over the rows of a range. The pages begin small, because most loops end early. A row keeps its whole page in
+--- memory, so do not collect rows.
+---@param tx flotilla.Tx
+---@param range flotilla.TxRange is changed
+---@param count? number at most so many
 ---@return fun(): flotilla.TxRow?
 function rows.each(tx, range, count)
-  local page, at, size, left = {}, 0, 8, count or math.huge
+  local next_page, page, at = rows.pages(tx, range, count, 8), NO_ROWS, 0
   return function()
-    if at == #page then
-      if left == 0 then return nil end
-      if at > 0 and range.reverse then range.to = page[at].key end
-      if at > 0 and not range.reverse then range.from = page[at].key .. '\0' end
-      local is_last
-      page, is_last = rows.page(tx, range, math.min(size, left))
-      at, size, left = 0, math.min(size * 8, 4096), is_last and 0 or left - #page
-    end
+    if at >= #page then page, at = next_page() or NO_ROWS, 0 end
     at = at + 1
     return page[at]
   end

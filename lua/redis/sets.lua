@@ -15,6 +15,7 @@ local parse = require 'redis.parse'
 local resp = require 'redis.resp'
 local rows = require 'redis.rows'
 local stage = require 'redis.stage'
+local values = require 'redis.values'
 local command = commands.group 'set'
 
 local format, name_of = string.format, elements.name
@@ -22,26 +23,38 @@ local format, name_of = string.format, elements.name
 local sets = {}
 
 local FEW = 100 -- so many members are always popped in one call
+local DRAW_ALL_MAX = 100000 -- a larger set is never read whole for a sample
 
 ---@param slot integer
 ---@return string suffix of its row. These are in the order of the slots
 local function slot_row(slot) return format('s%09x', slot) end
 
+--- Iterates over the pages of a set's slots.
 ---@param call redis.Call
 ---@param head redis.Head
----@param first integer
----@param last integer
----@return string[] members of these slots
-local function read_slots(call, head, first, last)
-  local members, range = {}, { from = head.prefix .. slot_row(first), to = head.prefix .. slot_row(last + 1) }
-  for row in rows.each(call.tx, range, last - first + 1) do members[#members + 1] = row.value end
-  return members
+---@return fun(): flotilla.TxRow[]?, boolean
+local function slot_pages(call, head)
+  return rows.pages(call.tx, { from = head.prefix .. slot_row(1), to = head.prefix .. slot_row(head.count + 1) }, head.count)
+end
+
+--- Calls `visit` with each member.
+---@param call redis.Call
+---@param head redis.Head
+---@param visit fun(member: string)
+function sets.walk(call, head, visit)
+  for page in slot_pages(call, head) do
+    for _, member in ipairs(values.read_page(call, head, page)) do visit(member) end
+  end
 end
 
 ---@param call redis.Call
 ---@param head redis.Head
 ---@return string[]
-function sets.members(call, head) return read_slots(call, head, 1, head.count) end
+function sets.members(call, head)
+  local members = {}
+  sets.walk(call, head, function(member) members[#members + 1] = member end)
+  return members
+end
 
 ---@param call redis.Call
 ---@param head? redis.Head
@@ -58,42 +71,43 @@ function sets.has(call, head, member) return head ~= nil and call.tx:get(head.pr
 ---@param expires? integer
 ---@return string?, redis.More?
 function sets.store(call, args, key, members, reply, expires)
-  local head, suffixes, values = heads.new(call, key, 'set'), {}, {}
+  local head, suffixes, texts = heads.new(call, key, 'set'), {}, {}
   head.count, head.expires = #members, expires or 0
   for slot, member in ipairs(members) do
-    suffixes[2 * slot - 1], values[2 * slot - 1] = 'm' .. name_of(member), tostring(slot)
-    suffixes[2 * slot], values[2 * slot] = slot_row(slot), member
+    suffixes[2 * slot - 1], texts[2 * slot - 1] = 'm' .. name_of(member), tostring(slot)
+    suffixes[2 * slot], texts[2 * slot] = slot_row(slot), member
   end
-  return stage.store(call, args, key, head, suffixes, values, reply)
+  return stage.store(call, args, key, head, suffixes, texts, reply)
 end
 
----@param tx flotilla.Tx
+---@param call redis.Call
 ---@param head redis.Head
 ---@param member string
 ---@return boolean is_new
-local function add(tx, head, member)
-  local row = head.prefix .. 'm' .. name_of(member)
+local function add(call, head, member)
+  local tx, row = call.tx, head.prefix .. 'm' .. name_of(member)
   if tx:get(row) then return false end
   head.count = head.count + 1
   tx:put(row, head.count)
-  tx:put(head.prefix .. slot_row(head.count), member)
+  values.put(call, head, head.prefix .. slot_row(head.count), member)
   return true
 end
 
----@param tx flotilla.Tx
+---@param call redis.Call
 ---@param head redis.Head
 ---@param member string
 ---@return boolean existed
-local function remove(tx, head, member)
-  local prefix = head.prefix
+local function remove(call, head, member)
+  local tx, prefix = call.tx, head.prefix
   local row = prefix .. 'm' .. name_of(member)
   local slot = tonumber(tx:get(row) or '')
   if not slot then return false end
+  if #member > values.WHOLE_MAX then values.release(call, head, prefix .. slot_row(slot)) end
   local last_row = prefix .. slot_row(head.count)
   if slot < head.count then
     local moved = assert(tx:get(last_row))
-    tx:put(prefix .. slot_row(slot), moved)
-    tx:put(prefix .. 'm' .. name_of(moved), slot)
+    tx:put(prefix .. 'm' .. values.name(call, head, last_row, moved), slot)
+    values.move(call, head, last_row, prefix .. slot_row(slot), moved)
   end
   tx:delete(row)
   tx:delete(last_row)
@@ -101,34 +115,30 @@ local function remove(tx, head, member)
   return true
 end
 
----@param texts string[]
----@param first integer
----@return integer bytes of the texts from this one on
-local function bytes_of(texts, first)
-  local bytes = 0
-  for i = first, #texts do bytes = bytes + #texts[i] end
-  return bytes
-end
-
---- Returns the members of a set, but not these.
+--- Returns the members that stay, if a command had better store these than remove the others: see stage.survivors().
 ---@param call redis.Call
 ---@param head redis.Head
 ---@param unwanted string[]
 ---@param first integer where they begin
----@return string[]
-local function members_without(call, head, unwanted, first)
-  local is_unwanted, members = {}, {}
-  for i = first, #unwanted do is_unwanted[unwanted[i]] = true end
-  for _, member in ipairs(sets.members(call, head)) do
-    if not is_unwanted[member] then members[#members + 1] = member end
-  end
-  return members
+---@param kept integer at most so many stay
+---@return string[]?
+local function survivors(call, head, unwanted, first, kept)
+  local removed_bytes = 0
+  for i = first, #unwanted do removed_bytes = removed_bytes + #unwanted[i] end
+  return stage.survivors(call, head, 4 * #unwanted, 3 * removed_bytes, kept, function()
+    local is_unwanted, members, bytes = {}, {}, 0
+    for i = first, #unwanted do is_unwanted[unwanted[i]] = true end
+    sets.walk(call, head, function(member)
+      if not is_unwanted[member] then members[#members + 1], bytes = member, bytes + #member end
+    end)
+    return members, bytes
+  end)
 end
 
 command('sadd', { arity = -3, flags = 'write denyoom fast' }, function(call, args)
   local head = heads.open(call, args[2], 'set')
   local before = head.count
-  if stage.is_needed(call, head, 2 * #args, 2 * bytes_of(args, 3), before + #args) then
+  if args[4] and stage.is_needed(call, before + #args - 2) then
     local members, is_added = sets.members(call, head), {} -- they keep their slots, for the cursors
     for _, member in ipairs(members) do is_added[member] = true end
     for i = 3, #args do
@@ -138,7 +148,7 @@ command('sadd', { arity = -3, flags = 'write denyoom fast' }, function(call, arg
     return sets.store(call, args, args[2], members, resp.integer(#members - before), head.expires)
   end
   if args[4] then elements.prefetch(call.tx, head.prefix .. 'm', args, 3, 1) end
-  for i = 3, #args do add(call.tx, head, args[i]) end
+  for i = 3, #args do add(call, head, args[i]) end
   if head.count > before then heads.save(call, head) end
   return resp.integer(head.count - before)
 end)
@@ -147,13 +157,11 @@ command('srem', { arity = -3, flags = 'write fast' }, function(call, args)
   local head = heads.find(call, args[2], 'set')
   if not head then return resp.ZERO end
   local before = head.count
-  if stage.is_needed(call, head, 4 * #args, 3 * bytes_of(args, 3), before) then
-    local rest = members_without(call, head, args, 3)
-    if #rest == before then return resp.ZERO end
-    return sets.store(call, args, args[2], rest, resp.integer(before - #rest), head.expires)
-  end
+  local others = args[4] and survivors(call, head, args, 3, before)
+  if others and #others == before then return resp.ZERO end
+  if others then return sets.store(call, args, args[2], others, resp.integer(before - #others), head.expires) end
   elements.prefetch(call.tx, head.prefix .. 'm', args, 3, 1)
-  for i = 3, #args do remove(call.tx, head, args[i]) end
+  for i = 3, #args do remove(call, head, args[i]) end
   if head.count < before then heads.save(call, head) end
   return resp.integer(before - head.count)
 end)
@@ -163,9 +171,9 @@ command('smove', { arity = 4, flags = 'write fast', keys = { 1, 2, 1 } }, functi
   if not source then return resp.ZERO end
   if args[2] == args[3] then return sets.has(call, source, member) and resp.ONE or resp.ZERO end
   local target = heads.open(call, args[3], 'set')
-  if not remove(call.tx, source, member) then return resp.ZERO end
+  if not remove(call, source, member) then return resp.ZERO end
   heads.save(call, source)
-  if add(call.tx, target, member) then heads.save(call, target) end
+  if add(call, target, member) then heads.save(call, target) end
   return resp.ONE
 end)
 
@@ -177,30 +185,45 @@ end)
 
 command('smismember', { arity = -3, flags = 'readonly fast' }, function(call, args)
   local head, replies = heads.find(call, args[2], 'set'), {}
-  if head then elements.prefetch(call.tx, head.prefix .. 'm', args, 3, 1) end
-  for i = 3, #args do replies[i - 2] = sets.has(call, head, args[i]) and resp.ONE or resp.ZERO end
+  local slots = head and elements.get_all(call.tx, head.prefix .. 'm', args, 3, 1) or {}
+  for i = 1, #args - 2 do replies[i] = slots[i] and resp.ONE or resp.ZERO end
   return resp.array(replies)
 end)
 
 command('smembers', { arity = 2, flags = 'readonly' }, function(call, args)
   local head = heads.find(call, args[2], 'set')
-  return call.resp.bulk_set(head and sets.members(call, head) or {})
+  if not head then return call.resp.set_header(0) end
+  return resp.paged(call.resp.set_header(head.count), call, head, slot_pages(call, head), values.read_page)
 end)
 
 -- The cursor is the highest slot that is still to be read.
 command('sscan', { arity = -3, flags = 'readonly' }, function(call, args)
   local cursor, head = cursors.check(args[3]), heads.find(call, args[2], 'set')
   if not head then return resp.array { resp.bulk '0', resp.EMPTY } end
-  local options, found = cursors.options(args, 4), {}
-  local last = cursor > 0 and math.min(cursor, head.count) or head.count
-  local first = math.max(last - options.count + 1, 1)
-  for _, member in ipairs(read_slots(call, head, first, last)) do
+  local options, found, bytes = cursors.options(args, 4), {}, 0
+  local slot = cursor > 0 and math.min(cursor, head.count) or head.count
+  local range = { from = head.prefix .. slot_row(1), to = head.prefix .. slot_row(slot + 1), reverse = true }
+  for row in rows.each(call.tx, range, math.min(options.count, slot)) do
+    local length = values.length(call, head, row.key, row.value)
+    if bytes > 0 and bytes + length > resp.FULL_BYTES then break end
+    local member = values.read(call, head, row.key, row.value)
     if options.matches(member) then found[#found + 1] = member end
+    slot, bytes = slot - 1, bytes + length
   end
-  return resp.array { resp.bulk(tostring(first - 1)), resp.bulks(found) }
+  for i = 1, #found / 2 do found[i], found[#found + 1 - i] = found[#found + 1 - i], found[i] end -- as in SMEMBERS
+  return resp.array { resp.bulk(tostring(slot)), resp.bulks(found) }
 end)
 
 -- Random members ------------------------------------------------------------------------------------------------------
+
+---@param call redis.Call
+---@param head redis.Head
+---@param slot integer
+---@return string
+local function member_at(call, head, slot)
+  local row = head.prefix .. slot_row(slot)
+  return values.read(call, head, row, assert(call.tx:get(row)))
+end
 
 --- Returns `count` different members, or all. For a negative count, returns so many that may repeat.
 ---@param call redis.Call
@@ -212,7 +235,8 @@ local function draw(call, head, count, random)
   local size = head.count
   if count >= size then return sets.members(call, head) end
   local wanted = math.abs(count)
-  local all = wanted > 1 and wanted > size / 16 and sets.members(call, head) -- a scan is cheaper than so many gets
+  local is_scan_cheaper = wanted > 1 and wanted > size / 16 and not head.large and (size <= DRAW_ALL_MAX or wanted > size / 2)
+  local all = is_scan_cheaper and sets.members(call, head)
   local drawn, swapped = {}, {}
   for i = 1, wanted do
     local slot = random(count < 0 and 1 or i, size)
@@ -220,7 +244,7 @@ local function draw(call, head, count, random)
       local at = slot
       slot, swapped[at] = swapped[at] or at, swapped[i] or i
     end
-    drawn[i] = all and all[slot] or call.tx:get(head.prefix .. slot_row(slot))
+    drawn[i] = all and all[slot] or member_at(call, head, slot)
   end
   return drawn
 end
@@ -232,8 +256,8 @@ command('srandmember', { arity = -2, flags = 'readonly' }, function(call, args)
   return head and resp.bulk(draw(call, head, 1, math.random)[1]) or call.resp.null
 end)
 
---- Like math.random(), but its numbers are the same for as long as the set keeps its generation and size. A large SPOP
---- runs in several calls, which must all choose the same members.
+--- Like math.random(), but its numbers are the same for as long as the set keeps its generation and size. A very large
+--- SPOP takes several calls, which must all choose the same members.
 ---@param head redis.Head
 ---@return fun(min: integer, max: integer): integer
 local function steady_random(head)
@@ -252,12 +276,12 @@ command('spop', { arity = -2, flags = 'write fast' }, function(call, args)
   if not head or count == 0 then return count and call.resp.bulk_set {} or call.resp.null end
   local popped = draw(call, head, count or 1, count and count > FEW and steady_random(head) or math.random)
   local reply, kept = count and call.resp.bulk_set(popped) or resp.bulk(popped[1]), head.count - #popped
+  local others = kept > 0 and #popped > FEW and survivors(call, head, popped, 1, kept)
+  if others then return sets.store(call, args, args[2], others, reply, head.expires) end
   if kept == 0 then
     heads.delete(call, head)
-  elseif #popped > FEW and stage.is_needed(call, head, 4 * #popped, 3 * bytes_of(popped, 1), kept) then
-    return sets.store(call, args, args[2], members_without(call, head, popped, 1), reply, head.expires)
   else
-    for _, member in ipairs(popped) do remove(call.tx, head, member) end
+    for _, member in ipairs(popped) do remove(call, head, member) end
     heads.save(call, head)
   end
   return reply

@@ -62,21 +62,24 @@ local function look_up(call, pattern, elements)
     return found
   end
   local rest, field = after:match '^(.-)%->(.+)'
-  local keys, owners, field_rows, owner_of = {}, {}, {}, {}
+  local keys, owners, field_rows, owner_of, head_of = {}, {}, {}, {}, {}
   for _, element in ipairs(elements) do
     local key = before .. element .. (rest or after)
     if call.session.rights and not rights.cover(call.session.rights.read, key) then resp.fail(rights.DENIED) end
     if #heads.row(key) <= heads.ROW_MAX then keys[#keys + 1], owners[#keys + 1] = key, element end
   end
-  for i, head in ipairs(heads.find_all(call, keys, 1, 1)) do
+  for i, head in heads.each(call, keys, 1, 1) do
     if head and head.type == 'string' and not field then
       found[owners[i]] = texts.read(call, head)
     elseif head and head.type == 'hash' and field then
-      field_rows[#field_rows + 1], owner_of[#field_rows + 1] = head.prefix .. name_of(field), owners[i]
+      local at = #field_rows + 1
+      field_rows[at], owner_of[at], head_of[at] = head.prefix .. name_of(field), owners[i], head
     end
   end
   local stored = call.tx:get_many(field_rows)
-  for i, row in ipairs(field_rows) do found[owner_of[i]] = stored[row] and select(2, hashes.decode(name_of(field), stored[row])) end
+  for i, row in ipairs(field_rows) do
+    found[owner_of[i]] = stored[row] and select(2, hashes.decode(call, head_of[i], name_of(field), stored[row]))
+  end
   return found
 end
 
@@ -87,7 +90,7 @@ end
 local function elements_of(call, key)
   local head = heads.find(call, key)
   if not head then return {} end
-  if head.type == 'list' then return deque.values(call, head, 0, head.count - 1), head.type end
+  if head.type == 'list' then return (deque.values(call, head, 0, head.count - 1)), head.type end
   if head.type ~= 'set' and head.type ~= 'zset' then resp.fail(heads.WRONG_TYPE) end
   return (head.type == 'set' and sets or zsets).members(call, head), head.type
 end

@@ -7,22 +7,25 @@
 -- runs anew, and a fingerprint shows whether the rows of the earlier calls are still right. If the client goes away, the
 -- generation's timer removes them.
 --
--- In MULTI or a script there is only one call, and its limits apply.
+-- That is slow, and fails if the source keeps changing. So a command first just writes its change, and comes here only
+-- when that has proved too large. In MULTI or a script there is only one call, and its limits apply.
 local commands = require 'redis.commands'
 local heads = require 'redis.heads'
 local native = require 'redis.native'
 local resp = require 'redis.resp'
 local rows = require 'redis.rows'
+local values = require 'redis.values'
 
 local stage = {}
 
-local STEP_ROWS, STEP_BYTES = 4000, 700 * 1024
-local CALL_ROWS, CALL_BYTES = 9000, 900 * 1024 -- a call cannot write many more
-local REWRITE_MAX = 100000 -- elements; one call has to read them all
+local REWRITE_MAX = 100000 -- elements; one call has to hold them all
+local MANY_ROWS, MANY_OF_LIST, MANY_BYTES = 9000, 4000, 900 * 1024 -- see stage.survivors()
+local SURVIVORS_BYTES = 2 * 1024 * 1024
 local GENERATION_BYTES = 32 -- about
 local ABANDONED_MS = 60 * 1000
 local ATTEMPTS = 3
 local CARRY_BYTES = 6 * 1024 * 1024 -- of an unfinished command, with the rows that it brings for its next calls
+local NOT_BEGUN = { '0', '', '', '0' } -- `call.resumed` before the first attempt
 
 ---@class redis.Stage
 ---@field head redis.Head
@@ -61,16 +64,42 @@ local function continue_later(call, args, staged)
   return commands.resume(args, head.generation, staged.position, staged.fingerprint, tostring(staged.attempt))
 end
 
---- Whether a command had better store the whole collection anew, because one call cannot write its change.
+--- Whether the running command has proved too large for one call, and must store its whole key with stage.store(). If
+--- not, it writes its change. Should that be too large, commands.execute() undoes it, and begins the command anew.
+---@param call redis.Call
+---@param count? integer at most so many elements will the key have. Very many cannot be stored anew
+---@return boolean
+function stage.is_needed(call, count)
+  if call.resumed then return true end
+  if call.is_first and not call.is_atomic and (count or 0) <= REWRITE_MAX then call.fallback = NOT_BEGUN end
+  return false
+end
+
+--- For a command that removes elements: returns the others, if it must store those instead. In MULTI or a script nothing
+--- can be undone, so there it does that if they are few and small, and the removed ones many.
+---@generic T
 ---@param call redis.Call
 ---@param head redis.Head
----@param row_count integer that the change writes or deletes
+---@param row_count integer that removing writes
 ---@param bytes integer of these rows, without the head's prefix
----@param kept integer how many elements the collection will have, at most
----@return boolean
-function stage.is_needed(call, head, row_count, bytes, kept)
-  if row_count <= CALL_ROWS and bytes + row_count * #head.prefix <= CALL_BYTES then return false end
-  return kept <= (call.is_atomic and row_count / 4 or REWRITE_MAX)
+---@param kept integer at most so many elements stay
+---@param read_others fun(): T[], integer also returns their bytes
+---@return T[]?
+function stage.survivors(call, head, row_count, bytes, kept, read_others)
+  local is_list = head.type == 'list' -- which has only one row for each element
+  if stage.is_needed(call, not is_list and kept or nil) then return (read_others()) end
+  local is_many = row_count > (is_list and MANY_OF_LIST or MANY_ROWS) or bytes + row_count * #head.prefix > MANY_BYTES
+  if not (call.is_atomic and is_many and kept <= (is_list and row_count or row_count / 4)) or head.large then return nil end
+  local others, other_bytes = read_others()
+  return other_bytes <= SURVIVORS_BYTES and others or nil
+end
+
+--- Returns how much a step writes. The rest of a call's limits is for what each row costs besides its bytes.
+---@return integer rows
+---@return integer bytes
+local function step_size()
+  local rows_max, bytes_max = native.limits()
+  return math.floor(rows_max / 3), math.floor(bytes_max / 3)
 end
 
 -- ---- Rows that a command has computed ----
@@ -78,16 +107,16 @@ end
 --- Divides rows among calls. Returns the rows of each call but the last as one text, and the first row of the last one.
 ---@param head redis.Head
 ---@param suffixes string[]
----@param values string[]
+---@param texts string[] their values
 ---@return string[] batches
 ---@return integer rest
-local function divide(head, suffixes, values)
-  local batches, first, bytes = {}, 1, 0
+local function divide(head, suffixes, texts)
+  local batches, first, bytes, step_rows, step_bytes = {}, 1, 0, step_size()
   for i = 1, #suffixes do
-    local size = #head.row + GENERATION_BYTES + #suffixes[i] + #values[i]
-    if i > first and (i - first == STEP_ROWS or bytes + size > STEP_BYTES) then
+    local size = #head.row + GENERATION_BYTES + #suffixes[i] + #texts[i]
+    if i > first and (i - first == step_rows or bytes + size > step_bytes) then
       local parts = {}
-      for j = first, i - 1 do parts[#parts + 1] = #suffixes[j] .. ' ' .. #values[j] .. ' ' .. suffixes[j] .. values[j] end
+      for j = first, i - 1 do parts[#parts + 1] = #suffixes[j] .. ' ' .. #texts[j] .. ' ' .. suffixes[j] .. texts[j] end
       batches[#batches + 1], first, bytes = table.concat(parts), i, 0
     end
     bytes = bytes + size
@@ -95,16 +124,16 @@ local function divide(head, suffixes, values)
   return batches, first
 end
 
----@param tx flotilla.Tx
----@param prefix string
+---@param call redis.Call
+---@param head redis.Head
 ---@param batch string
-local function write_batch(tx, prefix, batch)
+local function write_batch(call, head, batch)
   local at = 1
   while at <= #batch do
     local suffix_bytes, value_bytes, suffix_at = batch:match('^(%d+) (%d+) ()', at)
     local value_at = suffix_at + suffix_bytes
     at = value_at + value_bytes
-    tx:put(prefix .. batch:sub(suffix_at, value_at - 1), batch:sub(value_at, at - 1))
+    values.put(call, head, head.prefix .. batch:sub(suffix_at, value_at - 1), batch:sub(value_at, at - 1))
   end
 end
 
@@ -114,8 +143,8 @@ commands.group 'generic'('.batches', { arity = -6, flags = '', keys = {} }, func
   local row, generation, count = args[2], args[3], tonumber(args[4])
   local marker, again = heads.marker(row, generation), { '.batches', row, generation, tostring(count - 1) }
   if call.tx:get(marker) then
-    write_batch(call.tx, marker .. ':', args[5])
     local head = { row = row, generation = generation, prefix = marker .. ':' }
+    write_batch(call, head, args[5])
     heads.reclaim_in(call, head, ABANDONED_MS)
   end
   if count == 1 then again = {} end
@@ -132,12 +161,12 @@ end)
 local function write_batches(call, args, staged, batches)
   local head, first, bytes = staged.head, (tonumber(staged.position) or 0) + 1, 0
   for i = 1, #args do bytes = bytes + #args[i] end
-  write_batch(call.tx, head.prefix, batches[first])
+  write_batch(call, head, batches[first])
   local again, last = { '.batches', head.row, head.generation, '' }, first
   while batches[last + 1] and bytes + #batches[last + 1] <= CARRY_BYTES do
     last, bytes, again[#again + 1] = last + 1, bytes + #batches[last + 1], batches[last + 1]
   end
-  for i = first, last do staged.fingerprint = native.digest(staged.fingerprint .. batches[i]) end
+  for i = first, last do staged.fingerprint = native.digest(staged.fingerprint .. native.digest(batches[i])) end
   staged.position, again[4] = tostring(last), tostring(last - first)
   local _, more = continue_later(call, args, staged)
   if last == first then return nil, more end
@@ -151,25 +180,49 @@ end
 ---@param key string
 ---@param head redis.Head from heads.new(), complete. An empty one deletes the key
 ---@param suffixes string[] of the rows, after the head's prefix
----@param values string[]
+---@param texts string[] their values
 ---@param reply string
 ---@return string?, redis.More?
-function stage.store(call, args, key, head, suffixes, values, reply)
+function stage.store(call, args, key, head, suffixes, texts, reply)
   local batches, rest = {}, 1
-  if not call.is_atomic then batches, rest = divide(head, suffixes, values) end
+  if stage.is_needed(call) then batches, rest = divide(head, suffixes, texts) end
   local staged = begin(call, head, function(position, fingerprint)
     if tonumber(position) ~= #batches then return tonumber(position) < #batches end -- only the last call has to know
     local expected = ''
-    for _, batch in ipairs(batches) do expected = native.digest(expected .. batch) end
+    for _, batch in ipairs(batches) do expected = native.digest(expected .. native.digest(batch)) end
     return expected == fingerprint
   end)
   if (tonumber(staged.position) or 0) < #batches then return write_batches(call, args, staged, batches) end
-  for i = rest, #suffixes do call.tx:put(head.prefix .. suffixes[i], values[i]) end
+  for i = 1, rest - 1 do
+    if #texts[i] > values.WHOLE_MAX then head.large = (head.large or 0) + 1 end -- the earlier calls have written it
+  end
+  for i = rest, #suffixes do values.put(call, head, head.prefix .. suffixes[i], texts[i]) end
   heads.replace(call, heads.find(call, key), head)
   return reply
 end
 
 -- ---- Rows of another key ----
+
+--- Copies rows, until there are no more, or the next one does not fit.
+---@param call redis.Call
+---@param source redis.Head
+---@param staged redis.Stage
+---@param rows_max number
+---@param bytes_max number
+---@return boolean is_done
+local function copy_rows(call, source, staged, rows_max, bytes_max)
+  local head, count, bytes = staged.head, 0, 0
+  for row in rows.each(call.tx, { prefix = source.prefix, from = source.prefix .. staged.position }) do
+    local suffix = row.key:sub(#source.prefix + 1)
+    count, bytes = count + 1, bytes + #head.prefix + #suffix + values.length(call, source, row.key, row.value)
+    if count > 1 and (count > rows_max or bytes > bytes_max) then
+      staged.position = suffix
+      return false
+    end
+    values.put(call, head, head.prefix .. suffix, values.read(call, source, row.key, row.value))
+  end
+  return true
+end
 
 --- Replaces a key with a copy of a collection. The command must not have written anything.
 ---@param call redis.Call
@@ -179,21 +232,15 @@ end
 ---@return boolean? is_done if not, the command returns both results
 ---@return redis.More?
 function stage.copy(call, args, source, key)
-  -- The source's version is its fingerprint, and is not known before the end of a call that has written it.
-  if not call.is_first and not call.is_atomic then return nil end
-  local tx, head = call.tx, heads.new(call, key, source.type)
-  head.expires, head.count, head.extra = source.expires, source.count, source.extra
+  local head = heads.new(call, key, source.type)
   local staged = begin(call, head, function(_, token) return token == heads.token(call, source.row) end)
-  -- Each row of the copy is longer by this much, which the page must leave room for.
-  local limit = math.min(STEP_ROWS, math.floor(STEP_BYTES / 4 / #head.prefix))
-  staged.fingerprint = heads.token(call, source.row)
-  while true do
-    local page, is_last = rows.page(tx, { prefix = source.prefix, from = source.prefix .. staged.position }, limit)
-    for _, row in ipairs(page) do tx:put(head.prefix .. row.key:sub(#source.prefix + 1), row.value) end
-    if is_last then break end
-    staged.position = page[#page].key:sub(#source.prefix + 1) .. '\0'
-    if not call.is_atomic then return continue_later(call, args, staged) end
+  if not stage.is_needed(call) then
+    copy_rows(call, source, staged, math.huge, math.huge)
+  elseif not copy_rows(call, source, staged, step_size()) then
+    staged.fingerprint = heads.token(call, source.row)
+    return continue_later(call, args, staged)
   end
+  head.expires, head.count, head.extra, head.large = source.expires, source.count, source.extra, source.large
   heads.replace(call, heads.find(call, key), head)
   if heads.garbage[head.type] then heads.reclaim_in(call, head, 0) end -- that was copied too
   return true

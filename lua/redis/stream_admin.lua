@@ -227,7 +227,7 @@ local function show_stream(call, args)
     })
   end
   local function edge(reverse)
-    local entry = streams.range(call, stream, ids.ZERO, ids.MAX, 1, reverse)[1]
+    local entry = streams.range(call, stream, ids.ZERO, ids.MAX, 1, reverse)()
     return entry and streams.entry_reply(call, entry) or call.resp.null
   end
   return record(call, common, { 'groups', integer(#groups.list(call, stream)), 'first-entry', edge(false), 'last-entry', edge(true) })

@@ -11,6 +11,7 @@ local ids = require 'redis.ids'
 local parse = require 'redis.parse'
 local resp = require 'redis.resp'
 local rows = require 'redis.rows'
+local values = require 'redis.values'
 local command = commands.group 'stream'
 
 local fail, format, lower, sub, huge = resp.fail, string.format, string.lower, string.sub, math.huge
@@ -35,7 +36,8 @@ function streams.block(call) return call.session.stream_block or BLOCK end
 
 ---@class redis.Entry
 ---@field id redis.Id
----@field fields? string RESP; nil: the entry has been deleted
+---@field fields? string RESP, or empty if that is large; nil: the entry has been deleted
+---@field stream? redis.Stream of a large one
 
 local EMPTY = format('%s %s %s 0 0', ids.ZERO, ids.ZERO, ids.ZERO)
 
@@ -76,39 +78,12 @@ end
 
 -- Reading -------------------------------------------------------------------------------------------------------------
 
---- Iterates over the ids and fields of the entries from `start` to `stop`.
----@param call redis.Call
 ---@param stream redis.Stream
----@param start redis.Id
----@param stop redis.Id
----@param limit? number
----@param reverse? boolean
----@return fun(): redis.Id?, string?
-local function each_entry(call, stream, start, stop, limit, reverse)
-  if start < stream.first then start = stream.first end
-  if stop > stream.last then stop = stream.last end
-  if start > stop or stream.count == 0 then return function() end end
-  local base = stream.prefix .. 'e'
-  local next_row = rows.each(call.tx, { from = base .. start, to = base .. stop .. '\0', reverse = reverse }, limit)
-  return function()
-    local row = next_row()
-    if row then return sub(row.key, #base + 1), row.value end
-  end
-end
-
----@param call redis.Call
----@param stream redis.Stream
----@param start redis.Id
----@param stop redis.Id
----@param limit? number
----@param reverse? boolean
----@return redis.Entry[]
-function streams.range(call, stream, start, stop, limit, reverse)
-  local entries = {}
-  for id, fields in each_entry(call, stream, start, stop, limit, reverse) do
-    entries[#entries + 1] = { id = id, fields = fields }
-  end
-  return entries
+---@param id redis.Id
+---@param fields? string
+---@return redis.Entry
+local function entry_of(stream, id, fields)
+  return fields == '' and { id = id, fields = fields, stream = stream } or { id = id, fields = fields }
 end
 
 ---@param call redis.Call
@@ -116,20 +91,62 @@ end
 ---@param id redis.Id
 ---@return redis.Entry
 function streams.entry(call, stream, id)
-  return { id = id, fields = stream.count > 0 and id >= stream.first and call.tx:get(stream.prefix .. 'e' .. id) or nil }
+  return entry_of(stream, id, stream.count > 0 and id >= stream.first and call.tx:get(stream.prefix .. 'e' .. id) or nil)
+end
+
+--- Returns about how many bytes the reply of an entry has.
+---@param call redis.Call
+---@param entry redis.Entry
+---@return integer
+function streams.entry_bytes(call, entry)
+  local stream, fields = entry.stream, entry.fields or ''
+  return #entry.id + 12 + (stream and values.length(call, stream, stream.prefix .. 'e' .. entry.id, fields) or #fields)
 end
 
 ---@param call redis.Call
 ---@param entry redis.Entry
 ---@return string
-function streams.entry_reply(call, entry) return '*2\r\n' .. ids.reply(entry.id) .. (entry.fields or call.resp.null_array) end
+function streams.entry_reply(call, entry)
+  local stream, fields = entry.stream, entry.fields or call.resp.null_array
+  if stream then fields = values.read(call, stream, stream.prefix .. 'e' .. entry.id, fields) end
+  return '*2\r\n' .. ids.reply(entry.id) .. fields
+end
+
+--- Iterates over the entries from `start` to `stop`.
+---@param call redis.Call
+---@param stream redis.Stream
+---@param start redis.Id
+---@param stop redis.Id
+---@param limit? number
+---@param reverse? boolean
+---@return fun(): redis.Entry?
+function streams.range(call, stream, start, stop, limit, reverse)
+  if start < stream.first then start = stream.first end
+  if stop > stream.last then stop = stream.last end
+  if start > stop or stream.count == 0 then return function() end end
+  local base = stream.prefix .. 'e'
+  local next_row = rows.each(call.tx, { from = base .. start, to = base .. stop .. '\0', reverse = reverse }, limit)
+  return function()
+    local row = next_row()
+    return row and entry_of(stream, sub(row.key, #base + 1), row.value)
+  end
+end
 
 ---@param call redis.Call
----@param entries redis.Entry[]
+---@param stream redis.Stream
+---@param is_last boolean
+---@return redis.Id id of its first or last entry; 0-0 if it has none
+local function outermost_id(call, stream, is_last)
+  local entry = streams.range(call, stream, ids.ZERO, ids.MAX, 1, is_last)()
+  return entry and entry.id or ids.ZERO
+end
+
+---@param call redis.Call
+---@param next_entry fun(): redis.Entry?
 ---@return string
-function streams.reply(call, entries)
+function streams.reply(call, next_entry)
   local replies = {}
-  for i, entry in ipairs(entries) do replies[i] = streams.entry_reply(call, entry) end
+  for entry in next_entry do replies[#replies + 1] = streams.entry_reply(call, entry) end
   return resp.array(replies)
 end
 
@@ -212,7 +229,7 @@ local function excess(call, stream, options)
   if options.minid and options.minid > stream.last then
     count = stream.count
   elseif options.minid and options.minid > stream.first then
-    for _ in each_entry(call, stream, ids.ZERO, assert(ids.previous(options.minid)), limit) do count = count + 1 end
+    for _ in streams.range(call, stream, ids.ZERO, assert(ids.previous(options.minid)), limit) do count = count + 1 end
   end
   count = math.min(count, limit)
   if options.is_rough and count < stream.count then
@@ -229,10 +246,11 @@ local function drop_oldest(call, stream, count)
   local kept, first, is_lazy = stream.count - count, ids.ZERO, count > DELETES_MAX
   local from_end = is_lazy and kept <= count -- the new first entry is nearer to the end
   local seen = 0
-  for id in each_entry(call, stream, ids.ZERO, ids.MAX, from_end and kept or count + 1, from_end) do
-    first, seen = id, seen + 1
-    if not is_lazy and seen <= count then call.tx:delete(stream.prefix .. 'e' .. id) end
+  for entry in streams.range(call, stream, ids.ZERO, ids.MAX, from_end and kept or count + 1, from_end) do
+    first, seen = entry.id, seen + 1
+    if not is_lazy and seen <= count then call.tx:delete(stream.prefix .. 'e' .. first) end
   end
+  if stream.large then values.release_range(call, stream, stream.prefix .. 'e', stream.prefix .. (kept > 0 and 'e' .. first or 'f')) end
   stream.count, stream.first = kept, kept > 0 and first or ids.ZERO
   if is_lazy then heads.reclaim_in(call, stream, 0) end
 end
@@ -283,7 +301,7 @@ command('xadd', { arity = -5, flags = 'write denyoom fast' }, function(call, arg
 
   local fields = {}
   for i = at + 1, #args do fields[i - at] = args[i] end
-  call.tx:put(stream.prefix .. 'e' .. id, resp.bulks(fields))
+  values.put(call, stream, stream.prefix .. 'e' .. id, resp.bulks(fields))
   if stream.count == 0 then stream.first = id end
   stream.last, stream.count, stream.added = id, stream.count + 1, stream.added + 1
   local count = excess(call, stream, options)
@@ -299,13 +317,15 @@ command('xdel', { arity = -3, flags = 'write fast' }, function(call, args)
   elements.prefetch(call.tx, stream.prefix .. 'e', list, 1, 1)
   local before, lost_first = stream.count, false
   for _, id in ipairs(list) do
-    if streams.entry(call, stream, id).fields then
+    local fields = streams.entry(call, stream, id).fields
+    if fields == '' then values.release(call, stream, stream.prefix .. 'e' .. id) end
+    if fields then
       call.tx:delete(stream.prefix .. 'e' .. id)
       stream.count, lost_first = stream.count - 1, lost_first or id == stream.first
       if id > stream.deleted then stream.deleted = id end
     end
   end
-  if lost_first then stream.first = each_entry(call, stream, ids.ZERO, ids.MAX, 1)() or ids.ZERO end
+  if lost_first then stream.first = outermost_id(call, stream, false) end
   if stream.count < before then streams.save(call, stream) end
   return resp.integer(before - stream.count)
 end)
@@ -325,7 +345,7 @@ command('xsetid', { arity = -3, flags = 'write denyoom fast' }, function(call, a
     end
   end
   local stream = streams.find(call, args[2]) or fail 'ERR no such key' --[[@as redis.Stream]]
-  if id < (each_entry(call, stream, ids.ZERO, ids.MAX, 1, true)() or ids.ZERO) then
+  if id < outermost_id(call, stream, true) then
     fail 'ERR The ID specified in XSETID is smaller than the target stream top item'
   end
   if added and added < stream.count then

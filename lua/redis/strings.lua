@@ -118,7 +118,7 @@ end)
 
 command('mget', { arity = -2, flags = 'readonly fast', keys = { 1, -1, 1 } }, function(call, args)
   local replies = {}
-  for i, head in ipairs(heads.find_all(call, args, 2, 1)) do
+  for i, head in heads.each(call, args, 2, 1) do
     replies[i] = value_reply(call, head and head.type == 'string' and head or nil)
   end
   return resp.array(replies)
@@ -130,7 +130,7 @@ end)
 ---@return boolean is_done
 local function set_all(call, args, only_new)
   if #args % 2 == 0 then resp.fail(resp.wrong_arity(args[1])) end
-  for _, head in ipairs(heads.find_all(call, args, 2, 2)) do
+  for _, head in heads.each(call, args, 2, 2) do
     if head and only_new then return false end
   end
   local was_atomic = call.is_atomic

@@ -119,14 +119,14 @@ end
 ---@param reply string
 ---@return string?, redis.More?
 function texts.overwrite(call, args, head, offset, part, reply)
-  local is_short = #part <= 2 * WHOLE_MAX
-  if is_short and head and not head.value and head.count > 0 then
+  local in_place = #part <= 2 * WHOLE_MAX or not stage.is_needed(call)
+  if in_place and head and not head.value and head.count > 0 then
     write_chunks(call, head, offset, part)
     heads.save(call, head)
     return reply
   end
   local key, value, expires = args[2], head and texts.read(call, head) or '', heads.expiry(call, head)
-  if offset + #part <= WHOLE_MAX or not is_short then
+  if offset + #part <= WHOLE_MAX or not in_place then
     return texts.store(call, args, key, head, overwritten(value, offset, part), expires, reply)
   end
   local large = heads.new(call, key, 'string')

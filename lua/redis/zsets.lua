@@ -14,6 +14,8 @@ local decode, encode = ranking.decode, ranking.encode
 
 local zsets = {}
 
+local FEW = 100 -- so many members are always removed in one call
+
 ---@param call redis.Call
 ---@param head redis.Head
 ---@return string[] members in their order
@@ -29,19 +31,24 @@ end
 ---@return redis.Scores shape that WITHSCORES has in the caller's protocol
 function zsets.with_scores(call) return call.resp.version == 3 and 'pairs' or 'flat' end
 
+---@param element { member: string }
+---@return string
+local function member_reply(element) return bulk(element.member) end
+
+--- Returns a function that makes the reply for one element.
 ---@param call redis.Call
----@param list { member: string, place?: string, score?: number }[]
+---@param scores? redis.Scores|false
+---@return fun(element: { member: string, place?: string, score?: number }): string
+function zsets.element_reply(call, scores)
+  if not scores then return member_reply end
+  local opening, double = scores == 'pairs' and '*2\r\n' or '', call.resp.double
+  return function(element) return opening .. bulk(element.member) .. double(element.score or decode(element.place)) end
+end
+
+---@param replies string[] of elements
 ---@param scores? redis.Scores|false
 ---@return string
-function zsets.reply(call, list, scores)
-  local parts, double = { '*' .. (scores == 'flat' and 2 * #list or #list) .. '\r\n' }, call.resp.double
-  local opening = scores == 'pairs' and '*2\r\n' or ''
-  for i, element in ipairs(list) do
-    local member = bulk(element.member)
-    parts[i + 1] = scores and opening .. member .. double(element.score or decode(element.place)) or member
-  end
-  return table.concat(parts)
-end
+function zsets.join(replies, scores) return resp.array(replies, scores == 'flat' and 2 * #replies or #replies) end
 
 -- Single members ------------------------------------------------------------------------------------------------------
 
@@ -94,11 +101,11 @@ end
 ---@param options table<string, boolean>
 ---@return string?, redis.More?
 local function add(call, args, start, options)
-  local scores, bytes = {}, 0
-  for i = start, #args, 2 do scores[i], bytes = parse.float(args[i]), bytes + #args[i + 1] end
+  local scores = {}
+  for i = start, #args, 2 do scores[i] = parse.float(args[i]) end
   local zset = ranking.of(heads.open(call, args[2], 'zset'))
   local before, changed, score = zset.count, 0, nil
-  if #args > start + 1 and stage.is_needed(call, zset, #args * (before > 0 and 1.5 or 1), 3 * bytes, before + #args / 2) then
+  if #args > start + 1 and stage.is_needed(call, before + (#args - start + 1) / 2) then
     return add_many(call, args, zset, scores, start, options)
   end
   if #args > start + 1 then elements.prefetch(call.tx, zset.prefix .. 'm', args, start + 1, 2) end
@@ -137,59 +144,67 @@ command('zincrby', { arity = 4, flags = 'write denyoom fast' }, function(call, a
   return add(call, args, 3, { incr = true })
 end)
 
---- Removes elements, and ends the command with `reply`. If they are too many, it stores the others instead.
+--- Returns the elements that stay, if a command had better store these than remove the others: see stage.survivors().
+---@param call redis.Call
+---@param zset redis.Zset
+---@param places string[] of the removed ones
+---@return redis.Element[]?
+local function survivors(call, zset, places)
+  local removed_bytes = 0
+  for i = 1, #places do removed_bytes = removed_bytes + #places[i] end
+  return stage.survivors(call, zset, 2 * #places, 2 * removed_bytes, zset.count - #places, function()
+    local is_removed, others, bytes = {}, {}, 0
+    for _, place in ipairs(places) do is_removed[place] = true end
+    ranking.walk(call, zset, {}, false, huge, function(element)
+      if not is_removed[element.place] then others[#others + 1], bytes = element, bytes + #element.member end
+    end)
+    return others, bytes
+  end)
+end
+
+--- Removes elements, and ends the command with `reply`.
 ---@param call redis.Call
 ---@param args string[]
 ---@param key string
 ---@param zset redis.Zset
----@param list redis.Element[]
+---@param places string[]
 ---@param reply string
 ---@return string?, redis.More?
-local function remove(call, args, key, zset, list, reply)
-  local bytes = 0
-  for i = 1, #list do bytes = bytes + #list[i].place end
-  if stage.is_needed(call, zset, 2 * #list, 2 * bytes, zset.count - #list) then
-    local is_removed = {}
-    for _, element in ipairs(list) do is_removed[element.member] = true end
-    local others = { accepts = function(member) return not is_removed[member] end }
-    return ranking.store(call, args, key, ranking.list(call, zset, others), reply, zset.expires)
-  end
-  for i = 1, #list do ranking.remove(call, zset, list[i].place) end
-  if #list > 0 then ranking.save(call, zset) end
+local function remove(call, args, key, zset, places, reply)
+  local others = #places > FEW and survivors(call, zset, places)
+  if others then return ranking.store(call, args, key, others, reply, zset.expires) end
+  for i = 1, #places do ranking.remove(call, zset, places[i]) end
+  if #places > 0 then ranking.save(call, zset) end
   return reply
 end
 
 command('zrem', { arity = -3, flags = 'write fast' }, function(call, args)
-  local zset, list, is_listed = ranking.find(call, args[2]), {}, {}
+  local zset, places, is_listed = ranking.find(call, args[2]), {}, {}
   if not zset then return resp.ZERO end
   elements.prefetch(call.tx, zset.prefix .. 'm', args, 3, 1)
   for i = 3, #args do
     local member = args[i]
     local code = not is_listed[member] and ranking.code(call, zset, member)
-    if code then list[#list + 1], is_listed[member] = { member = member, place = code .. elements.name(member) }, true end
+    if code then places[#places + 1], is_listed[member] = code .. elements.name(member), true end
   end
-  return remove(call, args, args[2], zset, list, resp.integer(#list))
+  return remove(call, args, args[2], zset, places, resp.integer(#places))
 end)
 
 command('zcard', { arity = 2, flags = 'readonly fast' }, commands.length 'zset')
 
----@param call redis.Call
----@param head? redis.Head
----@param member string
----@return string
-local function score_reply(call, head, member)
-  local code = head and ranking.code(call, head, member)
-  return code and call.resp.double(decode(code)) or call.resp.null
-end
-
 command('zscore', { arity = 3, flags = 'readonly fast' }, function(call, args)
-  return score_reply(call, heads.find(call, args[2], 'zset'), args[3])
+  local head = heads.find(call, args[2], 'zset')
+  local code = head and ranking.code(call, head, args[3])
+  return code and call.resp.double(decode(code)) or call.resp.null
 end)
 
 command('zmscore', { arity = -3, flags = 'readonly fast' }, function(call, args)
   local head, replies = heads.find(call, args[2], 'zset'), {}
-  if head then elements.prefetch(call.tx, head.prefix .. 'm', args, 3, 1) end
-  for i = 3, #args do replies[i - 2] = score_reply(call, head, args[i]) end
+  local codes = head and elements.get_all(call.tx, head.prefix .. 'm', args, 3, 1) or {}
+  for i = 1, #args - 2 do
+    local code = codes[i]
+    replies[i] = code and call.resp.double(decode(code)) or call.resp.null
+  end
   return resp.array(replies)
 end)
 
@@ -219,14 +234,14 @@ end)
 command('zrandmember', { arity = -2, flags = 'readonly' }, function(call, args)
   local count, with_scores = 1, false
   if args[3] then count, with_scores = elements.random_count(args, 'withscores') end
-  local head, list = heads.find(call, args[2], 'zset'), {}
+  local head, replies, scores = heads.find(call, args[2], 'zset'), {}, with_scores and zsets.with_scores(call)
   if not head then return args[3] and resp.EMPTY or call.resp.null end
-  local prefix = head.prefix .. 'm'
+  local prefix, reply_of = head.prefix .. 'm', zsets.element_reply(call, scores)
   for i, row in ipairs(elements.sample(call, head, prefix, count)) do
     local member, score = ranking.named(call, head, row.key:sub(#prefix + 1), row.value)
-    list[i] = { member = member, score = score }
+    replies[i] = reply_of { member = member, score = score }
   end
-  return args[3] and zsets.reply(call, list, with_scores and zsets.with_scores(call)) or bulk(list[1].member)
+  return args[3] and zsets.join(replies, scores) or replies[1]
 end)
 
 -- Ranges --------------------------------------------------------------------------------------------------------------
@@ -292,8 +307,8 @@ end
 ---@param at integer where the key is. The range and the options follow it
 ---@param by? redis.By
 ---@param reverse? boolean
----@return redis.Element[]
----@return boolean with_scores
+---@return any[] list of elements for ZRANGESTORE, whose key is the second one; else of their replies
+---@return redis.Scores|false scores
 local function select_range(call, args, at, by, reverse)
   local with_scores, offset, limit = false, 0, -1
   local i = at + 3
@@ -313,17 +328,18 @@ local function select_range(call, args, at, by, reverse)
     i = i + 1
   end
 
-  local min, max = args[at + 1], args[at + 2]
+  local min, max, scores = args[at + 1], args[at + 2], with_scores and zsets.with_scores(call)
+  local convert = at == 2 and zsets.element_reply(call, scores) or nil
   if not by or by == 'rank' then
     if limit ~= -1 then fail 'ERR syntax error, LIMIT is only supported in combination with either BYSCORE or BYLEX' end
     local zset, first, last = find_ranks(call, args[at], min, max)
-    return zset and ranking.slice(call, zset, first, last, reverse) or {}, with_scores
+    return zset and ranking.slice(call, zset, first, last, reverse, convert) or {}, scores
   end
   if with_scores and by == 'lex' then fail 'ERR syntax error, WITHSCORES not supported in combination with BYLEX' end
   if reverse then min, max = max, min end
   local zset, span = find_span(call, args[at], by, min, max)
-  if not zset or offset < 0 or offset >= zset.count then return {}, with_scores end
-  return ranking.list(call, zset, span, reverse, offset, limit < 0 and huge or limit), with_scores
+  if not zset or offset < 0 or offset >= zset.count then return {}, scores end
+  return ranking.list(call, zset, span, reverse, offset, limit < 0 and huge or limit, convert), scores
 end
 
 ---@param by? redis.By
@@ -331,8 +347,7 @@ end
 ---@return redis.Run
 local function range(by, reverse)
   return function(call, args)
-    local list, with_scores = select_range(call, args, 2, by, reverse)
-    return zsets.reply(call, list, with_scores and zsets.with_scores(call))
+    return zsets.join(select_range(call, args, 2, by, reverse))
   end
 end
 
@@ -354,7 +369,7 @@ local function count_range(by)
   return function(call, args)
     local zset, span = find_span(call, args[2], by, args[3], args[4])
     if not zset then return resp.ZERO end
-    return resp.integer(ranking.covers(zset, span) and zset.count or ranking.walk(call, zset, span, false, huge))
+    return resp.integer(ranking.count(call, zset, span))
   end
 end
 
@@ -375,8 +390,8 @@ command('zremrangebyrank', { arity = 4, flags = 'write' }, function(call, args)
   local zset, first, last = find_ranks(call, args[2], args[3], args[4])
   if not zset then return resp.ZERO end
   if last - first + 1 == zset.count then return remove_all(call, zset) end
-  local list = ranking.slice(call, zset, first, last)
-  return remove(call, args, args[2], zset, list, resp.integer(#list))
+  local places = ranking.slice(call, zset, first, last, false, ranking.place)
+  return remove(call, args, args[2], zset, places, resp.integer(#places))
 end)
 
 ---@param by redis.By
@@ -386,8 +401,8 @@ local function remove_range(by)
     local zset, span = find_span(call, args[2], by, args[3], args[4])
     if not zset then return resp.ZERO end
     if ranking.covers(zset, span) then return remove_all(call, zset) end
-    local list = ranking.list(call, zset, span)
-    return remove(call, args, args[2], zset, list, resp.integer(#list))
+    local places = ranking.places(call, zset, span)
+    return remove(call, args, args[2], zset, places, resp.integer(#places))
   end
 end
 
@@ -395,6 +410,20 @@ command('zremrangebyscore', { arity = 4, flags = 'write' }, remove_range 'score'
 command('zremrangebylex', { arity = 4, flags = 'write' }, remove_range 'lex')
 
 -- Pops ----------------------------------------------------------------------------------------------------------------
+
+--- Returns the places of the first or last elements, and the reply for these.
+---@param call redis.Call
+---@param zset redis.Zset
+---@param reverse boolean
+---@param count integer
+---@param scores redis.Scores
+---@return string[] places
+---@return string reply
+local function outermost(call, zset, reverse, count, scores)
+  local places, replies, reply_of = {}, {}, zsets.element_reply(call, scores)
+  ranking.walk(call, zset, {}, reverse, count, function(element, i) places[i], replies[i] = element.place, reply_of(element) end)
+  return places, zsets.join(replies, scores)
+end
 
 ---@param reverse boolean
 ---@return redis.Run
@@ -404,8 +433,7 @@ local function pop(reverse)
     local count = args[3] and parse.count(args[3])
     local zset = ranking.find(call, args[2])
     if not zset then return resp.EMPTY end
-    local list = ranking.list(call, zset, {}, reverse, 0, count or 1)
-    return remove(call, args, args[2], zset, list, zsets.reply(call, list, count and zsets.with_scores(call) or 'flat'))
+    return remove(call, args, args[2], zset, outermost(call, zset, reverse, count or 1, count and zsets.with_scores(call) or 'flat'))
   end
 end
 
@@ -423,7 +451,7 @@ local function blocking_pop(reverse)
         local zset = ranking.of(head)
         local list = ranking.list(call, zset, {}, reverse, 0, 1)
         local reply = resp.array { bulk(args[i]), bulk(list[1].member), call.resp.double(decode(list[1].place)) }
-        return remove(call, args, args[i], zset, list, reply)
+        return remove(call, args, args[i], zset, { list[1].place }, reply)
       end
     end
     return commands.block(call, timeout_ms, call.resp.null_array)
@@ -444,8 +472,8 @@ local function multi_pop(blocks)
       local head = commands.find_awaited(call, key, 'zset')
       if head then
         local zset = ranking.of(head)
-        local list = ranking.list(call, zset, {}, side == 'max', 0, count)
-        return remove(call, args, key, zset, list, resp.array { bulk(key), zsets.reply(call, list, 'pairs') })
+        local places, reply = outermost(call, zset, side == 'max', count, 'pairs')
+        return remove(call, args, key, zset, places, resp.array { bulk(key), reply })
       end
     end
     if not timeout_ms then return call.resp.null_array end

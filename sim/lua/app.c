@@ -199,7 +199,7 @@ int app_new(lua_State *L)
                                         { "__gc", l_close },
                                         { 0 } };
     uint64_t seed = (uint64_t)luaL_checknumber(L, 1);
-    bool is_redis = lua_toboolean(L, 2);
+    bool is_redis = lua_toboolean(L, 2), has_parts = luaL_optinteger(L, 3, 5) >= 5;
     struct config *config = lua_newuserdata(L, sizeof *config);
     config_defaults(config);
     struct script_app_limits limits = { .instructions = config->procedures.instructions,
@@ -213,7 +213,7 @@ int app_new(lua_State *L)
                                         .max = { config->procedures.rows, config->procedures.writes,
                                                  limits.memory_bytes / 2,
                                                  config->procedures.write_bytes },
-                                        .has_parts = true } };
+                                        .has_parts = has_parts } };
     luaL_newmetatable(L, META);
     luaL_register(L, NULL, methods);
     lua_pushvalue(L, -1);

@@ -39,9 +39,11 @@ end
 
 function client:__call(...) return self:finish { ... } end
 
-function client:exec(watched, ...)
-  return (decode(self.app:call('.redis', { multi = true, watched = watched }, { ... }), 1))
+function client:exec_list(watched, block)
+  return (decode(self.app:call('.redis', { multi = true, watched = watched }, block), 1))
 end
+
+function client:exec(watched, ...) return self:exec_list(watched, { ... }) end
 
 -- Lets the timers work, and counts the rows that are left.
 function client:rows(seconds)
@@ -51,4 +53,6 @@ function client:rows(seconds)
   return count
 end
 
-return function() return setmetatable({ app = sim.app({}, { mode = 'redis' }), calls = 0 }, client) end
+return function(options)
+  return setmetatable({ app = sim.app({}, { mode = 'redis', cluster_version = options and options.cluster_version }), calls = 0 }, client)
+end

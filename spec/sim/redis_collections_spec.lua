@@ -56,6 +56,7 @@ describe('a set', function()
   end)
 
   it('pops more than a call can write, and keeps its expiry', function()
+    r = connect { cluster_version = 4 } -- whose limits are reached sooner
     fill('SADD', 's', 9000)
     r('EXPIRE', 's', 100)
     local popped = r('SPOP', 's', 6000)
@@ -110,6 +111,7 @@ describe('a sorted set', function()
   end)
 
   it('loses a range that is too large for a call at one moment', function()
+    r = connect { cluster_version = 4 }
     fill('ZADD', 'z', 9000)
     local reply, command = r:step { 'ZREMRANGEBYSCORE', 'z', 1, 6000 }
     assert.same({ nil, 9000 }, { reply, r('ZCARD', 'z') })
@@ -122,6 +124,7 @@ end)
 describe('a change with more bytes than a call can write', function()
   for _, letter in ipairs { 'S', 'Z' } do
     it('is made by ' .. letter .. 'ADD and ' .. letter .. 'REM', function()
+      r = connect { cluster_version = 4 }
       local add, remove = { letter .. 'ADD', 'k' }, { letter .. 'REM', 'k', 'absent' }
       for i = 1, 1700 do
         local member = i % 1600 .. ('x'):rep(300)

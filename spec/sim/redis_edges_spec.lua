@@ -35,9 +35,10 @@ it('deletes as many strings that look like heads as others', function()
 end)
 
 it('misses no member in a scan of a set that a large SADD stores anew', function()
+  r = connect { cluster_version = 4 }
   with_numbers({ 'SADD', 's' }, 1, 300)
   local reply, seen = r('SSCAN', 's', '0'), {}
-  assert.equal(4700, with_numbers({ 'SADD', 's' }, 5000, 1))
+  assert.equal(6700, with_numbers({ 'SADD', 's' }, 7000, 1))
   for _, page in ipairs { reply, r('SSCAN', 's', reply[1], 'COUNT', 1000) } do
     for _, member in ipairs(page[2]) do seen[member] = true end
   end

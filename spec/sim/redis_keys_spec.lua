@@ -97,6 +97,10 @@ end)
 
 describe('a write that is too large for one call', function()
   local large = ('0123456789'):rep(300000)
+  before_each(function() r = connect { cluster_version = 4 } end) -- whose limits are reached sooner
+
+  -- The first call finds out that the command is too large, and writes nothing.
+  local function begin(command) return select(2, r:step(select(2, r:step(command)))) end
 
   it('shows the old value until its last step', function()
     r('SET', 'a', 'old')
@@ -110,9 +114,10 @@ describe('a write that is too large for one call', function()
   end)
 
   it('leaves nothing if its client goes away, and begins anew if that comes back', function()
-    local _, command = r:step { 'SET', 'a', large }
+    local command = begin { 'SET', 'a', large }
+    assert(r:rows(0) > 0)
     assert.equal(0, r:rows(61))
-    _, command = r:step(command)
+    command = select(2, r:step(command))
     assert.equal(0, r:rows())
     assert.equal('OK', r:finish(command))
     assert(r('GET', 'a') == large)
@@ -120,13 +125,13 @@ describe('a write that is too large for one call', function()
 
   it('may add to a key that exists', function()
     local push, set = { 'LPUSH', 'l' }, { 'HSET', 'h' }
-    for i = 1, 11000 do push[i + 2], set[2 * i + 1], set[2 * i + 2] = i, i % 10500, i end
+    for i = 1, 13000 do push[i + 2], set[2 * i + 1], set[2 * i + 2] = i, i % 12500, i end
     r('RPUSH', 'l', 'old')
     r('HSET', 'h', 'old', 'kept', 1, 'replaced')
     r('SET', 'a', 'old', 'EX', 100)
-    assert.same({ 11001, 10499, #large + 3 }, { r:finish(push), r:finish(set), r('APPEND', 'a', large) })
+    assert.same({ 13001, 12499, #large + 3 }, { r:finish(push), r:finish(set), r('APPEND', 'a', large) })
     assert.same({ '1', 'old' }, r('LRANGE', 'l', -2, -1))
-    assert.same({ 'kept', '10501' }, r('HMGET', 'h', 'old', 1))
+    assert.same({ 'kept', '12501' }, r('HMGET', 'h', 'old', 1))
     assert(r('GET', 'a') == 'old' .. large and r('TTL', 'a') == 100)
   end)
 
@@ -140,25 +145,25 @@ describe('a write that is too large for one call', function()
   it('has the changes that its source has had between the steps', function()
     for _, command in ipairs { { 'RENAME', 'from', 'to' }, { 'SORT', 'from', 'STORE', 'to' } } do
       r('FLUSHDB')
-      fill('from', 5000)
-      local _, rest = r:step(command)
+      fill('from', 13000)
+      local rest = begin(command)
       r('LSET', 'from', 0, '0')
       r:finish(rest)
-      assert.same({ 5000, '0', '5000' }, { r('LLEN', 'to'), r('LINDEX', 'to', 0), r('LINDEX', 'to', -1) })
+      assert.same({ 13000, '0', '13000' }, { r('LLEN', 'to'), r('LINDEX', 'to', 0), r('LINDEX', 'to', -1) })
       r('DEL', 'from')
-      assert.equal(5001, r:rows(61))
+      assert.equal(13001, r:rows(61))
     end
   end)
 
   it('gives up if its source keeps changing', function()
-    fill('from', 5000)
+    fill('from', 13000)
     local reply, command = nil, { 'COPY', 'from', 'to' }
     while not reply do
       reply, command = r:step(command)
       r('LSET', 'from', 0, '0')
     end
     assert.matches('^TRYAGAIN', reply.err)
-    assert.equal(5001, r:rows(61))
+    assert.equal(13001, r:rows(61))
   end)
 end)
 
@@ -228,12 +233,13 @@ describe('a list', function()
   end)
 
   it('loses more elements at once than a call can write', function()
-    fill('l', 12000)
+    r = connect { cluster_version = 4 }
+    fill('l', 13000)
     r('LREM', 'l', 1, '11000')
     r('LTRIM', 'l', -3, -2)
     for _ = 1, 12 do r('RPUSH', 'l', unpack { ('x'):rep(1000):byte(1, -1) }) end
     assert.equal(12000, r('LREM', 'l', 0, ('x'):byte()))
-    assert.same({ '11998', '11999' }, r('LRANGE', 'l', 0, -1))
+    assert.same({ '12998', '12999' }, r('LRANGE', 'l', 0, -1))
     assert.equal(3, r:rows())
   end)
 

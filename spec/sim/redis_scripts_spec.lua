@@ -76,7 +76,7 @@ describe('a script', function()
     local send, eval = open()
     assert.matches('on @user_script:2.', eval 'redis.call("set", "a", 1)\nredis.call("hset", "a", 1, 2)', 1, true)
     fails('instructions is used up', eval, 'redis.call("set", "a", 2) while true do pcall(function() while true do end end) end')
-    fails('TOO_LARGE', eval, 'redis.call("set", "a", 3) for i = 1, 13000 do pcall(redis.call, "hset", "h", i, i) end')
+    fails('TOO_LARGE', eval, 'redis.call("set", "a", 3) for i = 1, 101000 do pcall(redis.call, "hset", "h", i, i) end')
     fails('not enough memory', eval, 'local t, s = {}, ("x"):rep(1e6) for i = 1, 1000 do t[i] = s .. i end')
     assert.equal('$1 1', send(nil, { 'GET', 'a' }))
   end)
@@ -134,7 +134,7 @@ describe('a procedure in a namespace of the mode redis', function()
       if ending == 'later' then tx:schedule('timer', '1s', 'set', key, 'late') end
       if ending == 'raw' then tx:put(key, value) end
       if ending == 'wait' then return tx:wait() end
-      if ending == 'much' then for i = 1, 13000 do pcall(redis.call, 'SET', i, i) end end
+      if ending == 'much' then for i = 1, 101000 do pcall(redis.call, 'SET', i, i) end end
     end]],
     ['procedures/look.lua'] = [[return { read_only = true, run = function(_, key)
       return { value = redis.call('GET', key), half = 0.5 }, i64 '9007199254740993', redis.pcall('DEL', key).err:sub(1, 9)

@@ -4,7 +4,8 @@
 
 Both servers are emptied first. The commands come from the patterns in commands.txt that match
 REGEX; some get a wrong argument. A round sends a few of them: as a pipeline, in MULTI, or from a
-script. Odd seeds speak RESP3. Seed 0 also compares some very large commands.
+script. Odd seeds speak RESP3. Seed 0 also compares some very large commands. From seed 1000 on,
+some elements are larger than a row.
 """
 import fnmatch
 import random
@@ -19,6 +20,7 @@ Command = List[bytes]
 rng = random.Random()
 TYPES = ['string', 'hash', 'list', 'set', 'zset', 'stream']
 LONG = 'long' * 1200  # more than a row's key can hold
+HUGE = 'huge' * 250000  # more than a row can hold
 MEMBERS = ['', 'a', 'c\0', 'ab', 'b', 'b\r\n', 'd', '\xff', '1', '2', '10', '-3',
            LONG, LONG + 'a', LONG + 'b', LONG + 'c']
 INTEGERS = ['0', '1', '-1', '7', '100', '9007199254740993', '9223372036854775807',
@@ -171,7 +173,7 @@ def show(thing: Any) -> str:
         return thing.kind + show(thing.value)
     if isinstance(thing, list):
         return '[' + ' '.join(map(show, thing[:100])) + ']'
-    return repr(thing).lstrip('b').replace(LONG, '<long>')
+    return repr(thing).lstrip('b').replace(LONG, '<long>').replace(HUGE, '<huge>')
 
 
 class Servers:
@@ -294,6 +296,9 @@ def main() -> None:
     flotilla_port, redis_port, seed, rounds = map(int, sys.argv[1:5])
     patterns = read_patterns(sys.argv[5] if len(sys.argv) > 5 else '')
     rng.seed(seed)
+    if seed >= 1000:
+        MEMBERS[4:4] = [HUGE, HUGE + 'a']
+        patterns = [pattern for pattern in patterns if pattern[0] != 'LCS']
     servers = Servers(flotilla_port, redis_port)
     for connection in servers.flotilla, servers.redis:
         connection.call('HELLO', 2 + seed % 2)
