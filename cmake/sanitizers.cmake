@@ -10,6 +10,10 @@ endif()
 if(FLOTILLA_SANITIZE)
   add_compile_options(-fsanitize=${FLOTILLA_SANITIZE} -fno-sanitize-recover=all)
   add_link_options(-fsanitize=${FLOTILLA_SANITIZE} ${FAST_LINKER})
+  # An error of Lua unwinds C frames. Without this they would stay on the thread sanitizer's own stack.
+  if(FLOTILLA_SANITIZE MATCHES "thread")
+    add_compile_options($<$<COMPILE_LANGUAGE:C>:-fexceptions>)
+  endif()
   # clang's check of pointer arithmetic also reports NULL + 0, which an empty `struct bytes` does everywhere and which
   # C2y (N3322) defines; gcc's, in the preset dev, checks the rest.
   if(CMAKE_C_COMPILER_ID STREQUAL "Clang" AND FLOTILLA_SANITIZE MATCHES "undefined")

@@ -67,6 +67,7 @@ if(PROJECT_IS_TOP_LEVEL)
   set_tests_properties(tidy.node_order PROPERTIES LABELS tidy TIMEOUT 60)
 endif()
 add_thread_tests(node.node_uv_test node.node_uv_calls_test)
+set_tests_properties(node.node_uv_calls_test PROPERTIES TIMEOUT 600)
 target_link_options(node_cluster_join_test PRIVATE -Wl,--wrap=arena_free)
 foreach(function region_hlc region_each region_leads region_observe region_propose region_background_slowdown
                  region_background_written node_pd_client_metadata storage_ident storage_scan node_txn_history_s txn_onsets_tick)

@@ -132,12 +132,23 @@ static int begin_post(const char *procedure, const char *body, unsigned key)
                     procedure, key != 0 ? "Idempotency-Key" : "Unused", key, strlen(body), body));
 }
 
-static void end_http(int fd, const char *status)
+/* False: nothing was done, and the client has to try again. */
+static bool end_http(int fd)
 {
     char text[REPLY_MAX];
     receive(fd, NULL, text);
-    CHECK_CONTAINS(text, status);
     close(fd);
+    if (strstr(text, "HTTP/1.1 503 ") != NULL)
+        return false;
+    CHECK_CONTAINS(text, " 200 ");
+    return true;
+}
+
+static void post(const char *procedure, const char *body, unsigned key)
+{
+    for (unsigned tries = 1; !end_http(begin_post(procedure, body, key)); tries++) {
+        CHECK(tries < 10);
+    }
 }
 
 /* Returns the number in the last line of the replies, which must have no error. */
@@ -219,11 +230,11 @@ static void *count_by_library(void *unused)
 static void *count_by_http(void *unused)
 {
     for (unsigned i = 0; goes_on(i); i++) {
-        end_http(begin_post("add", "[\"a\"]", 0), " 200 ");
-        end_http(begin_post("add", "[\"z\", \"a\"]", 1 + count_up(&f.rounds)), " 200 ");
+        post("add", "[\"a\"]", 0);
+        post("add", "[\"z\", \"a\"]", 1 + count_up(&f.rounds));
         if (i % 8 == 0)
-            end_http(send_text(connect_to(f.http), must_format("GET /metrics HTTP/1.0\r\n\r\n")),
-                     " 200 ");
+            CHECK(end_http(
+                send_text(connect_to(f.http), must_format("GET /metrics HTTP/1.0\r\n\r\n"))));
     }
     return unused;
 }
@@ -254,7 +265,7 @@ static void *take_by_library(void *unused)
 static void *take_by_http(void *unused)
 {
     for (unsigned i = 0; i < JOBS; i++)
-        end_http(begin_post("take", i % 2 ? "[\"j\"]" : "[\"j\", \"x\"]", 0), " 200 ");
+        post("take", i % 2 ? "[\"j\"]" : "[\"j\", \"x\"]", 0);
     return unused;
 }
 
@@ -265,6 +276,18 @@ static void *take_by_redis(void *unused)
         CHECK_EQ(redis(fd, i % 2 ? "BLPOP j 0" : "BLPOP x j 0"), i);
     close(fd);
     return unused;
+}
+
+/* It pauses, and goes on in other threads. */
+static void write_many_rows(int fd)
+{
+    CHECK_EQ(
+        redis(
+            fd,
+            "EVAL \"for i = 1, 15000 do redis.call('SADD', 'c', i) redis.call('SADD', 'w', i) end "
+            "return redis.call('SINTERCARD', 2, 'c', 'w')\" 1 c"),
+        15000);
+    CHECK_EQ(redis(fd, "SCARD w"), 15000);
 }
 
 /* ---- The director ---- */
@@ -348,6 +371,7 @@ static void *direct(void *unused)
     command("region.split", "redis", "key", text_value("m"));
     push(db, 2);
     feed(db, fd, JOBS / 2, JOBS);
+    write_many_rows(fd);
     atomic_store_explicit(&f.goes_on, false, memory_order_relaxed);
     for (size_t i = 0; i < sizeof threads / sizeof *threads; i++)
         pthread_join(threads[i], NULL);

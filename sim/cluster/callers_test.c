@@ -158,6 +158,21 @@ TEST(redis_command_outlives_a_leader_at_which_it_has_run_for_long)
     }
 }
 
+TEST(redis_command_gets_the_result_that_was_lost)
+{
+    start_redis();
+    stall_workers(leader, 200 * MS);
+    begin_incr(other);
+    sim_cluster_run(cluster, 100 * MS);
+    sim_cluster_cut_link(cluster, leader, other);
+    sim_cluster_run(cluster, 300 * MS);
+    CHECK(!connection.has_ended);
+    sim_cluster_keep_down(cluster, leader);
+    sim_cluster_crash(cluster, leader, SIM_CRASH_KILL, SECOND);
+    CHECK_STR(end_incr(TIMEOUT_S), ":2\r\n");
+    sim_cluster_free(cluster);
+}
+
 TEST(redis_command_ends_in_time_on_a_node_that_is_cut_off)
 {
     for (int leads = 0; leads < 2; leads++) {

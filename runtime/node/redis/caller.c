@@ -11,8 +11,8 @@
 
 enum {
     WINDOW = 200,
-    RENEWALS_MAX =
-        2, /* of the timeout, so that a long call also ends if another region stays away */
+    /* of the timeout: a long call must also end if another region stays without a leader */
+    RENEWALS_MAX = 2,
     /* of the length of the arguments, which is padded because it is known last */
     LENGTH_BYTES = REDIS_CALL_HEAD_BYTES - 1,
 };
