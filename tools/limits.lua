@@ -18,7 +18,7 @@ local SOURCES = {
   'runtime/script/app/app.c', 'runtime/script/app/app.h', 'runtime/script/app/globals.c', 'runtime/script/merge.c',
   'runtime/script/merge.h', 'runtime/script/policy/sources.h', 'runtime/script/shard.c', 'runtime/script/shard.h',
   'runtime/storage/command.h', 'runtime/storage/layout.h', 'runtime/storage/namespaces.h', 'runtime/txn/draft.h',
-  'runtime/txn/row.h', 'runtime/txn/step.h',
+  'runtime/txn/row.h', 'runtime/txn/step.h', 'runtime/txn/limits.h', 'runtime/storage/results.h',
 }
 
 local TEXT = [[
@@ -89,7 +89,9 @@ These hold for one call of a [procedure](procedures.md).
 | size of the arguments | {size SCRIPT_APP_VALUES_MAX} | `TOO_LARGE` |
 | number of arguments; levels of tables in them | {count ARGUMENTS_MAX}; 31 | `INVALID_ARGUMENT` |
 | size of the results; levels of tables in them | {size SCRIPT_APP_VALUES_MAX}; 31 | `CALL_FAILED` |
-| results that are kept for a repeated request | {size TXN_RESULT_MAX} | `RESULT_LOST`, if the first response is lost. The call was done |
+| time for which results are [kept for a repeat](procedures.md#guarantees), unless the client acknowledges them | {count TXN_KEEP_S} s | `RESULT_LOST` is possible after that. The call was done |
+| results that a region keeps at a time, each counted as at least {size RESULTS_WEIGHT_MIN} | {size TXN_KEEP_BYTES}, and a quarter more for small ones | `SERVER_IS_BUSY`: nothing was done, and the client tries again |
+| results that are kept of a call that writes nothing, and of any call before cluster version 5 | {size TXN_RESULT_MAX} | `RESULT_LOST`, if the first response is lost |
 | lines of `log()` | {size LOG_BYTES_MAX} | none: the rest is dropped |
 | a procedure's name | {size SCRIPT_APP_NAME_MAX} | `INVALID_ARGUMENT` |
 | waiting calls on a node | {option procedures.waiters} | `RESOURCE_EXHAUSTED` |

@@ -245,6 +245,11 @@ struct config *sim_cluster_node_config(struct sim_cluster *c, unsigned node)
     return &c->machines[node].config;
 }
 
+struct txn_limits *sim_cluster_txn_limits(struct sim_cluster *c, unsigned node)
+{
+    return &c->machines[node].txn_limits;
+}
+
 const char *sim_cluster_start_error(const struct sim_cluster *c, unsigned node)
 {
     return c->machines[node].start_error;

@@ -90,6 +90,7 @@ struct sim_disk *sim_cluster_disk(struct sim_cluster *c, unsigned node);
 const char *sim_cluster_address(const struct sim_cluster *c, unsigned node);
 /* Returns the config for the node's next start. Change it only while the node is down. */
 struct config *sim_cluster_node_config(struct sim_cluster *c, unsigned node);
+struct txn_limits *sim_cluster_txn_limits(struct sim_cluster *c, unsigned node);
 /* Writes a file to the node's disk and creates missing folders. The node may be up or down. */
 err_t sim_cluster_write_file(struct sim_cluster *c, unsigned node, const char *path,
                              struct bytes text, struct err *e);

@@ -53,16 +53,18 @@ struct sim_txn_host side_txn_host(struct side_load *load,
                                   void (*sends)(void *load, size_t item, uint16_t method,
                                                 struct buf *body))
 {
-    return (struct sim_txn_host){ .tracker = &load->all->tracker,
-                                  .prng = &load->prng,
-                                  .ns = SIDE_NS_TXN,
-                                  .retention_s = load->all->retention_s,
-                                  .history_s = load->all->history_s,
-                                  .send = sends,
-                                  .trace = sim_cluster_config(load->cluster)->trace != NULL ? trace
-                                                                                            : NULL,
-                                  .self = load,
-                                  .checked = &load->checked };
+    return (struct sim_txn_host){
+        .tracker = &load->all->tracker,
+        .prng = &load->prng,
+        .ns = SIDE_NS_TXN,
+        .retention_s = load->all->retention_s,
+        .history_s = load->all->history_s,
+        .forgets_clients = sim_cluster_config(load->cluster)->sessions_max != 0,
+        .send = sends,
+        .trace = sim_cluster_config(load->cluster)->trace != NULL ? trace : NULL,
+        .self = load,
+        .checked = &load->checked
+    };
 }
 
 static struct hosted *hosted_of(struct side_load *load)

@@ -116,6 +116,10 @@ void limits_draw_txn(struct prng *prng, struct txn_limits *ret)
     draw(&p, &ret->part.bytes, 64, 1024);
     draw(&p, &ret->part.listed_bytes, 1, 8);
     draw(&p, &ret->part.ranges, 1, 4);
+    draw(&p, &ret->reply.keep_s, 15, 30); /* sim/txn/callers.c relies on the lowest */
+    draw(&p, &ret->reply.part_bytes, 128, 4096);
+    if (prng_chance(&p, 1, 4))
+        draw(&p, &ret->reply.room_kib, 4, 256);
 }
 
 void limits_draw_procedures(struct prng *prng, struct config *config)
@@ -132,4 +136,5 @@ void limits_give_time(struct txn_limits *limits)
     limits->lock_ms = txn_limits_default.lock_ms;
     limits->wait_ms = txn_limits_default.wait_ms;
     limits->call.reserve_ms = txn_limits_default.call.reserve_ms;
+    limits->reply.room_kib = txn_limits_default.reply.room_kib;
 }

@@ -343,6 +343,7 @@ void storm_txns_begin(struct storm *s)
                                             .retention_s = s->draw.txn.retention_s,
                                             .history_s = s->draw.txn.history_s,
                                             .switches_history = s->draw.txn.switches_history,
+                                            .forgets_clients = s->draw.sessions_max != 0,
                                             .history_cut = &t->history_cut,
                                             .send = client_sends,
                                             .clock = latest_stamp,

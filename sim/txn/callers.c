@@ -7,12 +7,14 @@
 #include "plan.h"
 
 #include "base/duration.h"
+#include "base/hlc.h"
 #include "base/map.h"
 #include "sim_txn/call.h"
 
 enum { ROUNDS_MAX = 4, REQUESTS_MAX = 12, SLICES_MAX = 2 };
 enum { TWIN = SIM_TXN_CLIENTS_MAX };               /* as the item of a request */
 enum { WAITING_ROUNDS = 4, CALLS_BESIDE_HOT = 4 }; /* after the faults */
+enum { KEPT_MS = 10000 }; /* for which every region keeps a reply, whatever the clocks say */
 
 #define PATIENCE_NS (10 * SECOND)
 
@@ -214,6 +216,17 @@ static void take_response(struct sim_txn_callers *t, size_t request, const struc
         tracker_answer(t->tracker, request, rc);
 }
 
+/* The caller has not acknowledged the reply, and its number is about the time of its first request. A frame that is too
+ * small has another message. */
+static bool has_lost_reply(const struct sim_txn_callers *t, const struct caller *c, uint64_t seq)
+{
+    const struct tracker_request *q = &t->tracker->requests[c->request];
+    const struct buf *text = &c->call.result;
+    return c->call.rc == ERR_RESULT_LOST && (q->puts | q->adds) != 0 && !t->host->forgets_clients &&
+           c->call.hlc < seq + hlc_pack(KEPT_MS, 0) &&
+           memmem(text->data, text->len, "frame", 5) == NULL;
+}
+
 static void twin_answered(struct sim_txn_callers *t, err_t rc, struct bytes response)
 {
     struct sim_call call = { .once.kind = NET_ONCE_AT_MOST };
@@ -243,6 +256,8 @@ void sim_txn_callers_answer(struct sim_txn_callers *t, size_t item, err_t rc, st
     if (call->home.len > 0)
         t->tracker->requests[c->request].call.home = tracker_key_at(buf_bytes(&call->home));
     enum net_once_next next = sim_call_take(call, rc, response);
+    if (has_lost_reply(t, c, seq))
+        tracker_fail(t->tracker, "call %zu has written, and its reply is lost", c->request);
     take_response(
         t, c->request,
         &(struct sim_call){ .once.seq = seq, .rc = rc, .result = call->result, .hlc = call->hlc },

@@ -20,6 +20,7 @@ struct sim_txn_host {
     struct tracker *tracker;
     struct prng *prng;
     uint32_t ns, retention_s, history_s;
+    bool forgets_clients;  /* regions have records of only a few, so they may lose any reply */
     bool switches_history; /* it is off at times, so it may have gaps anywhere */
     /* The stamp at which a store has last taken a region without its whole history, for lack of room. NULL: never. */
     const uint64_t *history_cut;

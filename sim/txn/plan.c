@@ -209,8 +209,8 @@ static void draw_ending(struct plan *p)
     if (kind < sizeof endings / sizeof *endings) {
         p->request.call.expected = endings[kind].rc;
         STEP(p, endings[kind].name, TRACKER_KEYS);
-    } else if (kind == 8) {
-        uint64_t bytes = draw(p, 8) == 0 ? TXN_RESULT_MAX - draw(p, 200) : draw(p, 4000);
+    } else if (kind >= 8 && kind < 16) {
+        uint64_t bytes = draw(p, 32) == 0 ? TXN_RESULT_MAX + 200 - draw(p, 400) : draw(p, 4000);
         STEP(p, "pad", bytes);
     }
 }

@@ -268,10 +268,18 @@ static void commit(struct procedure_alone *a)
 {
     struct procedure_call *c = a->call;
     PbTxnRequest *m = a->commit.message;
+    bool may_take_parts = a->stage.limits.has_parts && c->id[0] != 0 && c->last.rc == ERR_OK &&
+                          a->commit.ops.written.count > 0 && !c->last.is_read_only;
+    struct bytes result = may_take_parts
+                              ? buf_bytes(&c->last.result)
+                              : procedure_recorded_result(&a->stage, c, /* writes */ false);
     enter(a, COMMITTING);
     m->namespace_id = c->ns;
     m->context =
         c->id[0] != 0 && !c->last.is_read_only ? c->message->context : PB_NEW(&a->memory, Context);
+    const struct procedure_answered *latest = &c->owner->answered[c->id[0] % PROCEDURE_ANSWERED];
+    if (latest->client == m->context->client_id && latest->answered > m->context->answered)
+        m->context->answered = latest->answered < c->id[1] ? latest->answered : c->id[1];
     a->origin = (struct net_request){ .deadline = c->deadline };
     if (c->message != NULL)
         a->origin.trace = c->request.request->trace;
@@ -287,7 +295,7 @@ static void commit(struct procedure_alone *a)
                                    .outcome = c->message != NULL
                                                   ? c->last.rc
                                                   : ERR_OK, /* a timer that fails writes too */
-                                   .result = procedure_recorded_result(c),
+                                   .result = result,
                                    .may_commit = may_commit,
                                    .ended = committed };
     txn_commit_call(c->owner->txn, &a->commit, c->retention_s);

@@ -9,7 +9,7 @@
 #include "txn/stuck.h"
 
 enum {
-    COMMAND_BYTES = 160, /* of a command, besides its key, ops and result */
+    COMMAND_BYTES = 176, /* of a command, besides its key, ops and result */
     DELETE_BYTES = 16,   /* of such an op, besides its key */
 };
 
@@ -85,6 +85,8 @@ static void add_command(struct procedure_batch *b, struct procedure_call *c, str
     step.retention_s = b->retention_s;
     step.keeps_history = b->keeps_history;
     step.number = b->stage.limits.now;
+    if (step.result.len > 0)
+        step.keep = b->stage.keep;
     step.ops = buf_bytes(&b->ops);
     must(command_make_txn(command, &step, encoded, NULL));
     entry->bodies[entry->count++] = buf_bytes(encoded);
@@ -108,7 +110,8 @@ static bool record(struct procedure_batch *b, struct procedure_call *c)
 {
     uint32_t count;
     const struct txn_op *ops = txn_draft_ops(b->stage.draft, &count), home = { .key = c->home };
-    struct txn_step step = { .outcome = c->last.rc, .result = procedure_recorded_result(c) };
+    struct txn_step step = { .outcome = c->last.rc,
+                             .result = procedure_recorded_result(&b->stage, c, count > 0) };
     if (count == 0 && (c->id[0] == 0 || c->last.is_read_only))
         return true;
     if (count > 0 && c->id[0] != 0 && step.result.len < c->last.result.len &&

@@ -9,12 +9,14 @@
 #include "proto/txnpb.h"
 #include "runners.h"
 #include "stats.h"
-#include "txn/txn_int.h"
+#include "txn/reply.h"
 #include "workers.h"
 
 /* the home of a call whose first read has no lower bound */
 #define PROCEDURE_FIRST_HOME bytes_from("", 1)
 #define PROCEDURE_NO_KEYS    ((struct txn_span){ PROCEDURE_FIRST_HOME, .end = PROCEDURE_FIRST_HOME })
+
+enum { PROCEDURE_ANSWERED = 64 };
 
 struct node_procedures {
     struct node *node;
@@ -32,6 +34,10 @@ struct node_procedures {
     struct region_observer observer;
     struct env_timer tick;
     uint64_t last_place;
+    /* The latest `answered` of some clients. A call that has waited in line uses it to make room for its reply. */
+    struct procedure_answered {
+        uint64_t client, answered;
+    } answered[PROCEDURE_ANSWERED];
     uint32_t waiters, polls;
     bool stopped;
 };
@@ -141,6 +147,7 @@ struct procedure_stage {
     const struct txn_span *region; /* the keys of the region of the calls' homes */
     struct txn_draft *draft;
     struct txn_draft_call limits;
+    struct txn_keep keep;
     struct script_app_room room;
     bool is_large; /* the room does not count */
     bool has_snapshot;
@@ -155,8 +162,10 @@ void procedure_stage_close(struct procedure_stage *stage); /* {0} is allowed */
  * number of instructions. */
 uint64_t procedure_run(struct procedure_states *states, const struct procedure_stage *stage,
                        struct procedure_call *c);
-/* Returns the part of the last result that is recorded for repeats: all or nothing. */
-struct bytes procedure_recorded_result(const struct procedure_call *c);
+/* Returns the part of the last result that one step records for repeats: all or nothing. Only a call that writes gets
+ * the room of the stage's `keep`. */
+struct bytes procedure_recorded_result(const struct procedure_stage *stage,
+                                       const struct procedure_call *c, bool writes);
 void procedure_set_error(struct procedure_call *c, err_t rc, const char *why);
 void procedure_set_wrong_home(struct procedure_call *c, struct bytes first_key);
 void procedure_note_keys(struct procedure_call *c, const struct txn_draft *draft); /* sets `keys` */

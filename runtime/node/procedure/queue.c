@@ -228,8 +228,10 @@ static void come_to_nothing(struct procedure_queue *q, struct list *ran,
         const struct storage_result *r =
             is_applied && c->command != 0 ? region_write_result(w, c->command - 1) : NULL;
         bool is_innocent = w->rc == ERR_UNDETERMINED && (c->command == 0 || c->wait.places != NULL);
-        if (r != NULL && r->is_repeat) {
+        if (r != NULL && r->is_repeat && !r->no_room) {
             procedure_answer_repeat(take_out(c), r->rc, buf_bytes(&r->value), w->hlc);
+        } else if (r != NULL && r->rc == ERR_SERVER_IS_BUSY) {
+            procedure_refuse(take_out(c), r->rc, TXN_NO_ROOM_FOR_REPLY, (struct region_hint){ 0 });
         } else if (runs_again || is_innocent) {
             list_remove(&c->link);
             list_push_back(&q->again, &c->link);
@@ -264,7 +266,7 @@ static void sent_ended(struct procedure_queue *q, const struct region_write *w)
     assert(q->state == IDLE || q->state == RUNNING || q->state == AHEAD);
     for (uint32_t i = 0; has_effect && i < w->count; i++) {
         const struct storage_result *r = region_write_result(w, i);
-        has_effect = !r->is_repeat && r->rc != ERR_KEY_LOCKED;
+        has_effect = !r->is_repeat && r->rc != ERR_KEY_LOCKED && r->rc != ERR_SERVER_IS_BUSY;
     }
     if (has_effect) {
         q->committed = w->hlc;

@@ -223,6 +223,9 @@ static void take_request(struct procedure_call *c, const PbCallRequest *q)
     c->report.procedure = from_pb(q->procedure);
     c->id[0] = q->context->client_id;
     c->id[1] = q->context->seq;
+    if (c->id[0] != 0)
+        c->owner->answered[c->id[0] % PROCEDURE_ANSWERED] =
+            (struct procedure_answered){ c->id[0], q->context->answered };
     c->deadline = deadline < began + CALL_NS ? deadline : began + CALL_NS;
     uint64_t left_ns = c->deadline > began ? c->deadline - began : 0, wait_ns = q->wait_ms * MS;
     wait_ns = wait_ns < WAIT_NS ? wait_ns : WAIT_NS;

@@ -49,6 +49,7 @@ err_t procedure_stage_open(struct node_procedures *p, uint32_t ns, struct proced
                                                  .room = room,
                                                  .value_bytes_max = half_entry,
                                                  .has_parts = has_parts },
+                                     .keep = txn_reply_keep(p->txn),
                                      .room = { limits->call.small_instructions, SMALL_CPU_NS,
                                                SMALL_MEMORY_BYTES },
                                      .seed = env_random_u64(n->env) };
@@ -90,10 +91,11 @@ static enum procedure_outcome_kind kind_of(err_t rc)
     }
 }
 
-struct bytes procedure_recorded_result(const struct procedure_call *c)
+struct bytes procedure_recorded_result(const struct procedure_stage *stage,
+                                       const struct procedure_call *c, bool writes)
 {
-    size_t len = c->last.result.len;
-    bool fits = len <= TXN_RESULT_MAX && len <= storage_entry_max(c->owner->node->store) / 4;
+    struct txn_keep keep = writes ? stage->keep : (struct txn_keep){ 0 };
+    bool fits = c->last.result.len <= txn_reply_step_max(c->owner->txn, keep);
     return c->id[0] != 0 && fits ? buf_bytes(&c->last.result) : BYTES("");
 }
 

@@ -29,6 +29,7 @@
 #include "cluster/routes.h"
 #include "finish.h"
 #include "range.h"
+#include "reply.h"
 
 enum { PINNED_INDEX = TXN_CHECKS_MAX + TXN_WRITES_MAX }; /* of the ops that replace pinned checks */
 
@@ -200,12 +201,16 @@ static void decided(struct txn_send *s, err_t rc)
         r.is_repeat = false;
     }
     /* The lost DECIDE may still commit, or has done so, and a sweeper has removed the locks since. */
-    if (s->doubtful && (rc != ERR_OK || r.rc == ERR_ABORTED || r.rc == ERR_SESSION_EXPIRED)) {
+    if (s->doubtful && (rc != ERR_OK || r.rc == ERR_ABORTED || r.rc == ERR_SESSION_EXPIRED ||
+                        r.rc == ERR_SERVER_IS_BUSY)) {
         txn_commit_fail(
             attempt_free(a), ERR_UNDETERMINED,
             "a region has not answered in time: the transaction may or may not be done");
     } else if (rc != ERR_OK || r.rc == ERR_ABORTED) {
         abandon(a, rc != ERR_OK ? rc : r.rc, s->fan.why);
+    } else if (r.rc == ERR_SERVER_IS_BUSY) { /* only a new request can acknowledge more */
+        unlock(a);
+        txn_commit_fail(attempt_free(a), r.rc, TXN_NO_ROOM_FOR_REPLY);
     } else {
         unlock(a);
         txn_commit_answer(a->commit, &r);
@@ -255,7 +260,7 @@ static void decide(struct attempt *a)
     s->answered = context->answered;
     s->deadline = 0; /* also after the client has given up: doubt would keep the keys locked */
     s->applied = note_decision;
-    txn_send(c->txn, s);
+    txn_reply_send(c->txn, s);
 }
 
 /* Returns true if a stage has passed. Otherwise the attempt goes to its end, and may be freed already.
@@ -420,7 +425,8 @@ static void extend(struct env_timer *timer)
 {
     struct attempt *a = container_of(timer, struct attempt, extension);
     struct node_txn *t = a->commit->txn;
-    if (a->stage == VALIDATING || (a->stage == LOCKING && a->commit->primary_ops > 0)) {
+    if (a->stage == VALIDATING || (a->stage == LOCKING && a->commit->primary_ops > 0) ||
+        a->send.step.keep.reply_bytes != 0) {
         a->lock.deadline = region_hlc_certain(t->node->regions) + hlc_pack(t->limits->lock_ms, 0);
         if (a->stage == LOCKING && a->lock.deadline > a->send.step.lock.deadline)
             a->send.step.lock.deadline = a->lock.deadline;

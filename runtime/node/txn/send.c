@@ -118,7 +118,10 @@ static void proposed_ended(struct region_write *w)
         txn_recheck(p->txn, &p->recheck);
         return;
     }
-    if (r != NULL) {
+    if (r != NULL && r->no_room && !r->committed) {
+        node_call_fail(&p->call, ERR_SERVER_IS_BUSY,
+                       "too many large replies are being repeated: try again soon", TXN_BACKOFF_MS);
+    } else if (r != NULL) {
         NODE_ANSWER(&p->call, TxnStepResponse, .hlc = w->hlc, .code = err_to_wire(r->rc),
                     .number = r->version, .committed = r->committed, .is_repeat = r->is_repeat,
                     .value = to_pb(buf_bytes(&r->value)));
