@@ -4,7 +4,10 @@
  *          '-------'-----> also INCR m and RPUSH z, so m is always the length of z
  *
  * No job is lost, moved twice or popped twice, and the lists keep the order of the pushes. An error reply means that
- * nothing was done. Only a connection that ends leaves its commands in doubt. */
+ * nothing was done. Only a connection that ends leaves its commands in doubt.
+ *
+ * At times they all turn to the hash l, which lives for some milliseconds unless a script renews it. If that finds it
+ * gone, it makes the next one, and counts them in n. A hash that was seen expired must not come back. */
 #include "side_int.h"
 
 #include <inttypes.h>
@@ -13,14 +16,19 @@
 #include "base/decimal.h"
 #include "base/must.h"
 #include "sim_cluster/replicas.h"
+#include "sim_storm/limits.h"
 
 enum { CONNECTIONS = 5, PIPELINE_MAX = 3 };
 #define ROUND_NS (45 * SECOND) /* then a client gives up */
 #define SCRIPT                                                                                     \
     "return { redis.call('INCR', 'm'), redis.call('RPUSH', 'a', ARGV[1]), "                        \
     "redis.call('RPUSH', 'z', ARGV[1]) }"
+#define RENEWAL                                                                                    \
+    "local number = redis.call('HGET', 'l', 'number') or redis.call('INCR', 'n') "                 \
+    "redis.call('HSET', 'l', 'number', number) redis.call('PEXPIRE', 'l', ARGV[1]) "               \
+    "redis.call('GET', 'n') return number"
 
-enum round { PUSH, BLOCK, EVAL, MOVE, POP, LOOK, GET, LIST_ALL };
+enum round { PUSH, BLOCK, EVAL, MOVE, POP, LOOK, GET, LIST_ALL, RENEW, PEEK };
 
 struct job {
     uint32_t first_of_pipeline;
@@ -34,7 +42,8 @@ struct redis {
     struct connection *connections[CONNECTIONS];
     struct job *jobs; /* by number, from 1 */
     size_t job_count, job_cap;
-    int64_t highest_m;      /* in any reply */
+    int64_t highest_m; /* in any reply */
+    int64_t lease;     /* twice the highest number of l in any reply, plus 1 once it was gone */
     uint32_t doubtful_pops; /* each may have taken a job with it */
 };
 
@@ -50,9 +59,9 @@ struct connection {
     struct buf in;
 
     enum round round;
-    unsigned sent, answered; /* commands of the round */
-    uint32_t job;            /* its first one */
-    int64_t highest_m;       /* at its start */
+    unsigned sent, answered;  /* commands of the round */
+    uint32_t job;             /* its first one */
+    int64_t highest_m, lease; /* at its start */
     uint8_t room[1024];
 };
 
@@ -127,6 +136,16 @@ static void check_m(struct connection *c, int64_t m, int64_t length)
     s->highest_m = m > s->highest_m ? m : s->highest_m;
 }
 
+/* `number` -1: l is absent. */
+static void check_lease(struct connection *c, int64_t number)
+{
+    struct redis *s = c->owner;
+    int64_t lease = number < 0 ? c->lease | 1 : 2 * number;
+    if (lease < c->lease)
+        side_fail(&s->load, "hash %" PRId64 " was seen expired, and has come back", number);
+    s->lease = lease > s->lease ? lease : s->lease;
+}
+
 /* `at`: the lists t, a and z, and then m. */
 static void check_lists(struct connection *c, const int64_t *at)
 {
@@ -184,6 +203,8 @@ static void check_reply(struct connection *c, const struct reply *r)
         check_m(c, last < 0 ? 0 : last, last < 0 ? 0 : last);
     else if (c->round == LIST_ALL)
         check_lists(c, n + 1);
+    else if (c->round >= RENEW)
+        check_lease(c, last);
 }
 
 /* ---- Connections ---- */
@@ -231,12 +252,16 @@ static void put_commands(struct connection *c, struct buf *out)
         must_printf(out, "MULTI\nINCR m\nRPUSH a %u\nRPUSH z %u\nEXEC\n", c->job, c->job);
     } else if (c->round == EVAL) {
         must_printf(out, "EVAL \"%s\" 1 m %u\n", SCRIPT, c->job);
+    } else if (c->round == RENEW) {
+        must_printf(out, "EVAL \"%s\" 1 %s %" PRIu64 "\n", RENEWAL, variant > 0 ? "n" : "l",
+                    limits_random(&s->load.prng, 1, 64));
     } else {
         const char *const commands[] = {
             [MOVE] = variant > 0 ? "BLMOVE a t LEFT RIGHT 0.5\n" : "LMOVE a t LEFT RIGHT\n",
             [POP] = variant > 0 ? "BLPOP y t 0.2\n" : "LPOP t\n",
             [LOOK] = "MULTI\nGET m\nLLEN z\nEXEC\n",
             [GET] = "GET m\n",
+            [PEEK] = "HGET l number\n",
             [LIST_ALL] = "MULTI\nLRANGE t 0 -1\nLRANGE a 0 -1\nLRANGE z 0 -1\nGET m\nEXEC\n"
         };
         must_append(out, BYTES(commands[c->round]));
@@ -251,11 +276,12 @@ static void begin_round(struct connection *c)
         return;
     }
     struct sending *sending = must_calloc(1, sizeof *sending);
-    if (c->round != LIST_ALL && !c->is_in_burst)
+    if (c->round < LIST_ALL && !c->is_in_burst)
         c->round = (enum round)prng_below(&s->load.prng, LIST_ALL);
     put_commands(c, &sending->bytes);
     c->is_in_burst = false;
     c->highest_m = s->highest_m;
+    c->lease = s->lease;
     c->sent = c->answered = 0;
     for (size_t i = 0; i < sending->bytes.len; i++)
         c->sent += sending->bytes.data[i] == '\n';
@@ -362,12 +388,25 @@ struct bytes side_redis_split_key(struct prng *prng, uint8_t room[16])
                       number < 4 ? 5 : 8); /* the last is between the head of a and its jobs */
 }
 
+static void race_for_lease(struct redis *s)
+{
+    unsigned renewals = s->load.all->is_dense ? 16 : 4;
+    for (unsigned i = 0; i < 3; i++)
+        if (s->connections[i] == NULL)
+            open_connection(s, i, side_random_node(&s->load), i == 0 ? RENEW : PEEK,
+                            i == 0 ? renewals : 4 * renewals);
+}
+
 static void act(struct side_load *load)
 {
     struct redis *s = redis_of(load);
     uint8_t room[16];
     if (prng_chance(&load->prng, 1, 20))
         (void)replicas_split_at(load->cluster, side_redis_split_key(&load->prng, room));
+    if (prng_chance(&load->prng, 1, 4)) {
+        race_for_lease(s);
+        return;
+    }
     bool is_burst = prng_chance(&load->prng, 1, 2);
     unsigned node = side_random_node(load);
     for (unsigned i = 0; i < (load->all->is_dense ? CONNECTIONS : 2); i++) {

@@ -12,8 +12,8 @@
 #include "sim_txn/call.h"
 
 enum { ROUNDS_MAX = 4, REQUESTS_MAX = 12, SLICES_MAX = 2 };
-enum { TWIN = SIM_TXN_CLIENTS_MAX };               /* as the item of a request */
-enum { WAITING_ROUNDS = 4, CALLS_BESIDE_HOT = 4 }; /* after the faults */
+enum { TWIN = SIM_TXN_CLIENTS_MAX }; /* as the item of a request */
+enum { WAITING_ROUNDS = 4, CALLS_BESIDE_HOT = 4, CALLS_BESIDE_CHURN = 4 }; /* after the faults */
 enum { KEPT_MS = 10000 }; /* for which every region keeps a reply, whatever the clocks say */
 
 #define PATIENCE_NS (10 * SECOND)
@@ -44,7 +44,8 @@ struct sim_txn_callers {
     } twin;
 
     enum { FAULTS, DRAINING, WAITING, HOT, TIMERS } stage;
-    unsigned left, hot_key; /* `left`: rounds of the stage */
+    unsigned left;    /* rounds of the stage */
+    unsigned hot_key; /* TRACKER_KEYS: all keys keep changing and expiring */
     struct {
         size_t count;
         uint64_t since;
@@ -136,10 +137,14 @@ static void begin(struct sim_txn_callers *t, struct caller *c, struct plan *p)
 static void begin_next(struct sim_txn_callers *t, struct caller *c)
 {
     struct plan p = plan_new(t->host);
-    if (t->stage == HOT)
-        plan_add(&p, t->hot_key);
-    else
+    if (t->stage != HOT) {
         plan_draw(&p);
+    } else if (t->hot_key < TRACKER_KEYS) {
+        plan_add(&p, t->hot_key);
+    } else {
+        p.request.ttl_ms = 1 + p.request.ttl_ms % 64;
+        plan_put_briefly(&p, p.from);
+    }
     begin(t, c, &p);
 }
 
@@ -380,7 +385,7 @@ static void serve_waiters(struct sim_txn_callers *t)
         }
     } else if (awaited == 0) {
         t->stage = HOT;
-        t->left = CALLS_BESIDE_HOT;
+        t->left = CALLS_BESIDE_HOT + CALLS_BESIDE_CHURN;
         t->hot_key = key;
         for (struct caller *c = t->callers + 1; c < t->callers + t->count; c++)
             begin_next(t, c);
@@ -390,10 +395,6 @@ static void serve_waiters(struct sim_txn_callers *t)
 /* The others change one key without a pause. */
 static void call_beside_hot_key(struct sim_txn_callers *t)
 {
-    if (t->left-- == 0) {
-        t->stage = TIMERS;
-        return;
-    }
     struct plan p = plan_new(t->host);
     unsigned far = (t->hot_key + TRACKER_KEYS / 2) % TRACKER_KEYS, way = draw(t, 3);
     plan_put(&p, far);
@@ -403,6 +404,22 @@ static void call_beside_hot_key(struct sim_txn_callers *t)
         plan_scan(&p, 0, TRACKER_KEYS, TRACKER_KEYS);
     else
         plan_add(&p, t->hot_key);
+    begin(t, t->callers, &p);
+}
+
+/* The others put any key without a pause, for a few milliseconds. This call uses all keys, one after the other. */
+static void call_beside_churn(struct sim_txn_callers *t)
+{
+    struct plan p = plan_new(t->host);
+    bool scans = draw(t, 3) == 0;
+    t->hot_key = TRACKER_KEYS;
+    if (scans)
+        plan_scan(&p, 0, TRACKER_KEYS, TRACKER_KEYS);
+    for (unsigned i = 0; i < TRACKER_KEYS && !scans; i++)
+        plan_get(&p, (p.from + 3 * i) % TRACKER_KEYS);
+    for (unsigned key = 0; key < TRACKER_KEYS; key++)
+        if (draw(t, 3) == 0)
+            plan_put(&p, key);
     begin(t, t->callers, &p);
 }
 
@@ -423,7 +440,10 @@ bool sim_txn_callers_finish(struct sim_txn_callers *t, uint64_t now_ns)
     } else if (t->stage == WAITING) {
         serve_waiters(t);
     } else if (t->stage == HOT && t->callers->state == IDLE) {
-        call_beside_hot_key(t);
+        if (t->left == 0)
+            t->stage = TIMERS;
+        else
+            (t->left-- > CALLS_BESIDE_CHURN ? call_beside_hot_key : call_beside_churn)(t);
     }
     return t->tracker->error.code != ERR_OK || (t->stage == TIMERS && !is_busy && !has_timer);
 }

@@ -65,7 +65,7 @@ void sim_txn_callers_allow(struct sim_txn_callers *t, unsigned tags);
 void sim_txn_caller_act(struct sim_txn_callers *t, unsigned caller);
 void sim_txn_callers_answer(struct sim_txn_callers *t, size_t item, err_t rc,
                             struct bytes response);
-/* Checks that waiters wake, that no call starves beside a hot key, and that timers run. Call it about every 50 ms until
+/* Checks that waiters wake, that no call starves beside busy keys, and that timers run. Call it about every 50 ms until
  * it returns true. All faults must have ended, requests must have a minute, and locks their default time. */
 bool sim_txn_callers_finish(struct sim_txn_callers *t, uint64_t now_ns);
 

@@ -1,6 +1,5 @@
 #include "plan.h"
 
-#include "base/map.h"
 #include "base/msgpack.h"
 #include "sim_check/serial.h"
 #include "txn/step.h"
@@ -83,6 +82,14 @@ void plan_put(struct plan *p, unsigned key)
     STEP(p, "put", key, p->request.number);
 }
 
+void plan_put_briefly(struct plan *p, unsigned key)
+{
+    p->request.puts |= 1u << key;
+    p->request.mortal |= 1u << key;
+    p->used |= 1u << key;
+    STEP(p, "put", key, p->request.number, p->request.ttl_ms);
+}
+
 void plan_add(struct plan *p, unsigned key)
 {
     p->request.adds = 1u << key;
@@ -137,9 +144,7 @@ static void draw_write(struct plan *p)
         p->used |= 1u << lease;
         STEP(p, "attach", key, q->number, lease, s->version);
     } else if (kind == 5) {
-        q->puts |= bit;
-        q->mortal |= bit;
-        STEP(p, "put", key, q->number, q->ttl_ms);
+        plan_put_briefly(p, key);
     } else {
         plan_put(p, key);
     }
@@ -278,7 +283,9 @@ void plan_take_report(struct tracker *tr, size_t request, struct bytes report, u
     else if (!(tags >> tag & 1))
         tracker_fail(tr, "call %zu has run a revision that was not in force", request);
     q->touched_after = q->call.now = hlc_pack(tracker_number(next_word(&report)), 0);
-    q->call.unique = map_hash_bytes(next_word(&report), 0);
+    struct bytes unique = next_word(&report);
+    snprintf(q->call.unique, sizeof q->call.unique, "%.*s", (int)unique.len, unique.data);
+    q->call.region = (unsigned)tracker_number(next_word(&report));
     q->call.may_delete = q->call.may_cancel = 0;
     while (report.len > 0) {
         uint8_t kind = next_word(&report).data[0];

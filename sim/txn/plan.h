@@ -25,6 +25,7 @@ void plan_take_arguments(struct plan *p, struct buf *ret);
 void plan_draw(struct plan *p);      /* of every kind */
 void plan_draw_wait(struct plan *p); /* it takes a value, and waits for one */
 void plan_put(struct plan *p, unsigned key);
+void plan_put_briefly(struct plan *p, unsigned key); /* it lives for `request.ttl_ms` */
 void plan_add(struct plan *p, unsigned key);
 void plan_get(struct plan *p, unsigned key);
 void plan_scan(struct plan *p, unsigned from, unsigned to, unsigned limit);

@@ -58,8 +58,10 @@ struct tracker_call {
     bool writes_nothing;         /* it has ended in a refusal or an error, or must do so */
     err_t expected, rc;
     uint64_t ended, waited; /* the client's numbers that have got `rc`, and ERR_CALL_WAITS */
-    uint64_t report, unique,
-        now; /* hashes of its report and of its id; a stamp before its time. 0: not known */
+    /* From its report. 0 or empty: not known. */
+    uint64_t report, now; /* a hash of it; a stamp before its time */
+    char unique[48];
+    unsigned region; /* the keys of its region, if it has used no other region */
 };
 
 /* A transaction or a plain request, with all its repetitions. Sets of keys have a bit for each. */

@@ -2,8 +2,9 @@
 #include "sim_txn/tracker.h"
 
 #include <inttypes.h>
+#include <stdlib.h>
+#include <string.h>
 
-#include "base/array.h"
 #include "base/hlc.h"
 #include "base/must.h"
 #include "sim_check/serial.h"
@@ -178,9 +179,52 @@ static uint64_t ordered_by(const struct tracker *tr, const struct tracker_reques
     return time;
 }
 
+static int compare_ids(const void *a, const void *b)
+{
+    return strcmp((*(const struct tracker_request *const *)a)->call.unique,
+                  (*(const struct tracker_request *const *)b)->call.unique);
+}
+
+/* The serial order must have the writing calls of a region in the order of their ids. Regions change, so each counts
+ * as a write of TRACKER_KEYS + k, for each key k of its region. */
+static void order_calls(struct tracker *tr, struct serial *serial)
+{
+    const struct tracker_request **calls = must_calloc(tr->count + 1, sizeof(void *));
+    size_t count = 0;
+    for (const struct tracker_request *q = tr->requests; q < tr->requests + tr->count; q++)
+        if (q->call.unique[0] != '\0')
+            calls[count++] = q;
+    qsort(calls, count, sizeof(void *), compare_ids);
+    for (size_t i = 0; i < count; i++) {
+        size_t request = (size_t)(calls[i] - tr->requests);
+        if (i > 0 && compare_ids(&calls[i - 1], &calls[i]) == 0)
+            tracker_fail(tr, "tx:unique() has given call %zu the id of another one", request);
+        if (i > 0 && calls[i - 1]->call.now > calls[i]->call.now)
+            tracker_fail(tr, "call %zu has a later id than another one, but an earlier tx.now",
+                         request);
+        for (unsigned key = 0; key < TRACKER_KEYS; key++)
+            if ((calls[i]->call.region >> key & 1) && tracker_has_written(calls[i]))
+                serial_write(serial, request, TRACKER_KEYS + key, 1);
+    }
+    free(calls);
+}
+
+static void check_ids_of_writers(struct tracker *tr, unsigned key)
+{
+    const struct tracker_key *k = &tr->keys[key];
+    const char *newest = "";
+    for (const struct tracker_state *s = k->states + 1; s < k->states + k->count; s++) {
+        const char *id = s->request != TRACKER_NONE ? tr->requests[s->request].call.unique : "";
+        if (id[0] != '\0' && strcmp(id, newest) < 0)
+            tracker_fail(tr, "call %zu has written key %u after a call with a later tx:unique()",
+                         s->request, key);
+        newest = id[0] != '\0' ? id : newest;
+    }
+}
+
 static void check_order(struct tracker *tr)
 {
-    struct serial *serial = serial_new(TRACKER_KEYS);
+    struct serial *serial = serial_new(2 * TRACKER_KEYS);
     struct buf why = { 0 };
     for (const struct tracker_request *q = tr->requests; q < tr->requests + tr->count; q++) {
         size_t txn = serial_add(serial, q->called, ordered_by(tr, q));
@@ -197,6 +241,7 @@ static void check_order(struct tracker *tr)
                 s->request != TRACKER_NONE ? s->request : serial_add(serial, 0, s->applied);
             serial_write(serial, txn, key, s->kind == TXN_CHANGE_PUT ? s->value : 0);
         }
+    order_calls(tr, serial);
     if (!serial_check(serial, &why))
         tracker_fail(tr, "%.*s", (int)why.len, (const char *)why.data);
     buf_free(&why);
@@ -209,20 +254,6 @@ static bool has_come_true(const struct tracker *tr, const struct tracker_preview
     const struct tracker_state *s = &k->states[p->state];
     return p->state < k->count && s->kind != TXN_CHANGE_EXPIRE && s->value == p->value &&
            (p->version == 0 || p->version == s->version);
-}
-
-static void check_unique_ids(struct tracker *tr)
-{
-    uint64_t *ids = must_calloc(tr->count + 1, sizeof *ids);
-    size_t count = 0;
-    for (const struct tracker_request *q = tr->requests; q < tr->requests + tr->count; q++)
-        if (q->call.unique != 0)
-            ids[count++] = q->call.unique;
-    qsort(ids, count, sizeof *ids, array_compare_u64);
-    for (size_t i = 1; i < count; i++)
-        if (ids[i] == ids[i - 1])
-            tracker_fail(tr, "tx:unique() has given two calls the same id");
-    free(ids);
 }
 
 void tracker_check(struct tracker *tr)
@@ -239,7 +270,7 @@ void tracker_check(struct tracker *tr)
     for (unsigned key = 0; key < TRACKER_KEYS; key++) {
         check_causes(tr, key);
         tracker_check_timers(tr, key);
+        check_ids_of_writers(tr, key);
     }
-    check_unique_ids(tr);
     check_order(tr);
 }
