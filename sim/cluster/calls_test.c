@@ -31,6 +31,18 @@ static const char *const app[][2] = {
                               "  tx:add(key, 1)\n"
                               "  return tx:expiry('z') > tx.now + 10000 and 'long' or 'short'\n"
                               "end" },
+    { "procedures/record.lua", "return function(tx, key)\n"
+                               "  local id = tx.now .. ' ' .. tx:unique()\n"
+                               "  tx:put('c', id)\n"
+                               "  tx:get(key)\n"
+                               "  return id\n"
+                               "end" },
+    { "procedures/own.lua", "return function(tx, key)\n"
+                            "  local _, sum = tx:get(key), tx:add('z', 1)\n"
+                            "  tx:get('d')\n"
+                            "  assert(tx:get('z') == tostring(sum))\n"
+                            "  return sum == 1 and 'anew' or nil, 'alive'\n"
+                            "end" },
     { "procedures/cancels.lua",
       "return function(tx, key)\n"
       "  tx:get(key)\n"
@@ -569,6 +581,42 @@ TEST(call_over_regions_does_not_undo_a_touch)
     CHECK_RESULT(response, "2");
     sim_cluster_run(cluster, 5 * SECOND);
     end_with("c=1 z=2 ");
+}
+
+TEST(time_and_ids_of_the_calls_that_write_a_key_do_not_go_back)
+{
+    struct region_info info;
+    char expected[80];
+    start_with_app();
+    PbCallRequest *far = request("record", "z", 1);
+    far->key = PB_TEXT("c");
+    trap = (struct trap){ .kind = TXN_LOCK, .key = "c" };
+    struct bytes *slow = begin(NET_CALL, far);
+    const char *first = result_of(send_to(leader_at('c', &info), request("record", "c", 2)));
+    pass_step();
+    const char *second = result_of(slow);
+    CHECK(strcmp(first, second) < 0 && strcmp(strchr(first, ' '), strchr(second, ' ')) < 0);
+    snprintf(expected, sizeof expected, "c=%s ", second);
+    end_with(expected);
+}
+
+/* "z" is overdue at the call's time, but not yet on the clock of its own leader. There a touch saves it, while the call
+ * waits for "d". */
+TEST(call_over_regions_sees_its_addition_to_a_key_that_is_about_to_expire)
+{
+    struct region_info info;
+    start_with_app();
+    trap = (struct trap){ .kind = TXN_DECIDE, .key = "d" };
+    begin(NET_TXN, TXN(PUT("d", "1"), PUT("p", "1")));
+    commit(TXN(PUT("z", "5", TTL(100))), ERR_OK);
+    unsigned home = leader_at('c', &info);
+    sim_cluster_set_wall_offset(cluster, home, 200 * MS);
+    struct bytes *response = send_to(home, request("own", "c", 1));
+    sim_cluster_run(cluster, 10 * MS);
+    bool is_saved = code_of(begin(NET_TXN, TXN(WRITE(TOUCH, "z", TTL(60000))))) == ERR_OK;
+    pass_step();
+    CHECK_RESULT(response, is_saved ? "CALL_REFUSED" : "anew");
+    end_with(is_saved ? "d=1 p=1 z=5 " : "d=1 p=1 z=1 ");
 }
 
 /* Else a scan that has begun before its time could show it beside what later calls have written. */

@@ -25,6 +25,7 @@ static struct arena arena;
 static struct trap {
     enum txn_step_kind kind; /* 0: it has sprung */
     const char *key;         /* the lowest of the step */
+    bool is_prefix;          /* of that key */
     bool after_apply;        /* holds the result instead of the step */
     struct region_store *store;
     struct region_write *write;
@@ -54,7 +55,8 @@ void __wrap_region_propose(struct region_store *rs, struct region_write *w)
         w->done(w);
         return;
     }
-    if (is_step && step.kind == trap.kind && bytes_equal(w->commands->key, BYTES(trap.key))) {
+    if (is_step && step.kind == trap.kind &&
+        (trap.is_prefix ? bytes_starts_with : bytes_equal)(w->commands->key, BYTES(trap.key))) {
         trap = (struct trap){
             .after_apply = trap.after_apply, .store = rs, .write = w, .done = w->done
         };
@@ -168,12 +170,28 @@ static inline const char *content(void)
     return copy;
 }
 
-/* The log segments limit the size of an entry. 0: as in other simulations. */
-static inline void start_with_segments(uint64_t segment_bytes)
+/* Splits the namespace at "m", and gives the two regions different leaders. */
+static inline void part_leaders(unsigned *first, unsigned *second)
 {
     const struct bytes low = bytes_from("\0\0\0\2a", 5), high = bytes_from("\0\0\0\2m", 5);
     struct region_info info;
     struct err e = { 0 };
+    CHECK(replicas_split_at(cluster, high));
+    sim_cluster_run(cluster, 3 * SECOND);
+    *first = leader_of(cluster, low, &info);
+    if (leader_of(cluster, high, &info) == *first)
+        CHECK_OK(region_transfer(node_regions(sim_cluster_node(cluster, *first)), info.id,
+                                 info.leader_store % STORES + 1, &e),
+                 e);
+    sim_cluster_run(cluster, 3 * SECOND);
+    *second = leader_of(cluster, high, &info);
+    CHECK(*second != *first);
+}
+
+/* The log segments limit the size of an entry. 0: as in other simulations. */
+static inline void start_with_segments(uint64_t segment_bytes)
+{
+    unsigned first, second;
     trap = (struct trap){ 0 };
     arena_init(&arena, PB_ARENA_BYTES_MAX, NULL, 0);
     cluster = sim_cluster_new(
@@ -182,15 +200,7 @@ static inline void start_with_segments(uint64_t segment_bytes)
     for (unsigned i = 0; i < STORES && segment_bytes != 0; i++)
         sim_cluster_node_config(cluster, i)->storage.segment_bytes = segment_bytes;
     start_nodes(cluster, "txn:30");
-    CHECK(replicas_split_at(cluster, high));
-    sim_cluster_run(cluster, 3 * SECOND);
-    unsigned first = leader_of(cluster, low, &info);
-    if (leader_of(cluster, high, &info) == first)
-        CHECK_OK(region_transfer(node_regions(sim_cluster_node(cluster, first)), info.id,
-                                 info.leader_store % STORES + 1, &e),
-                 e);
-    sim_cluster_run(cluster, 3 * SECOND);
-    CHECK(leader_of(cluster, high, &info) != first);
+    part_leaders(&first, &second);
 }
 
 static inline void start(void)

@@ -1,0 +1,251 @@
+/* Calls over regions and large calls, sent as a Redis client sends them. The keys before "m" and the others are in two
+ * regions with different leaders. */
+#include "base/container.h"
+#include "storage/store.h"
+
+#include "testing/txn_fixture.inc"
+
+/* ---- Commands ---- */
+
+/* One command on a connection of its own. */
+struct sent {
+    struct env_connect connect;
+    struct env_write write;
+    struct env_stream *stream;
+    struct bytes command;
+    char reply[512];
+    size_t len;
+    bool has_ended;
+};
+
+static struct env_room give_room(void *user, size_t suggested)
+{
+    struct sent *s = user;
+    (void)suggested;
+    return (struct env_room){ (uint8_t *)s->reply + s->len, sizeof s->reply - 1 - s->len };
+}
+
+/* All replies here are one line. */
+static void was_read(void *user, size_t len, err_t rc)
+{
+    struct sent *s = user;
+    s->len += len;
+    if (rc != ERR_OK || len == 0 || s->reply[s->len - 1] == '\n') {
+        s->reply[strcspn(s->reply, "\r")] = '\0';
+        env_stream_close(s->stream);
+    }
+}
+
+static void closed(void *user)
+{
+    ((struct sent *)user)->has_ended = true;
+}
+
+static void written(struct env_write *write, err_t rc)
+{
+    (void)write;
+    CHECK_EQ(rc, ERR_OK);
+}
+
+static void connected(struct env_connect *connect, err_t rc, struct env_stream *stream)
+{
+    static const struct env_stream_ops ops = { give_room, was_read, closed };
+    struct sent *s = container_of(connect, struct sent, connect);
+    CHECK_EQ(rc, ERR_OK);
+    s->stream = stream;
+    env_stream_start(stream, &ops, s);
+    env_stream_write(stream, &s->command, 1, &s->write);
+}
+
+static struct sent *send_to(unsigned node, const char *command)
+{
+    struct sent *s = must_have(arena_zalloc(&arena, 1, sizeof *s));
+    *s = (struct sent){ .connect.done = connected,
+                        .write.done = written,
+                        .command = BYTES(command) };
+    must(env_connect(sim_cluster_client_env(cluster, 0),
+                     sim_cluster_node_config(cluster, node)->redis.address, &s->connect, NULL));
+    return s;
+}
+
+static const char *reply_of(const struct sent *s)
+{
+    for (int ms = 0; ms < 60000 && !s->has_ended; ms++)
+        sim_cluster_run(cluster, MS);
+    CHECK(s->has_ended);
+    return s->reply;
+}
+
+#define CHECK_REPLY(sent, expected)                                                                \
+    do {                                                                                           \
+        const char *reply = reply_of(sent);                                                        \
+        CHECK_STR(reply, expected);                                                                \
+    } while (0)
+#define EVAL(script, key) "EVAL \"" script "\" 1 " key "\n"
+
+/* ---- The cluster ---- */
+
+static unsigned low, high; /* the leaders at the start */
+
+static void start_with_redis(void)
+{
+    trap = (struct trap){ 0 };
+    arena_init(&arena, PB_ARENA_BYTES_MAX, NULL, 0);
+    cluster = sim_cluster_new(
+        &(struct sim_cluster_config){ .seed = 1, .nodes = STORES, .clients = 1, .redis = true });
+    for (unsigned i = 0; i < STORES; i++) {
+        struct config *config = sim_cluster_node_config(cluster, i);
+        config->storage.segment_bytes = 4 << 20;
+        strcpy(config->redis.databases, "tested");
+    }
+    start_nodes(cluster, "redis:30");
+    part_leaders(&low, &high);
+}
+
+static void end(void)
+{
+    wait_until_equal(cluster);
+    sim_cluster_free(cluster);
+    arena_free(&arena);
+}
+
+static void await_step(enum txn_step_kind kind, const char *prefix, const struct sent *of)
+{
+    trap = (struct trap){ .kind = kind, .key = prefix, .is_prefix = true };
+    for (int i = 0; i < 300000 && trap.write == NULL && of->reply[0] != '-'; i++)
+        sim_cluster_run(cluster, MS / 10);
+    CHECK_STR(of->reply[0] == '-' ? of->reply : "", "");
+    CHECK(trap.write != NULL);
+}
+
+/* ---- Expiry ---- */
+
+/* The clock leaps, so the reader comes before the timer that removes the hash. */
+TEST(hash_that_was_seen_expired_stays_gone)
+{
+    start_with_redis();
+    CHECK_REPLY(send_to(high, "HSET x owner ada\n"), ":1");
+    CHECK_REPLY(send_to(high, "PEXPIRE x 150\n"), ":1");
+    struct sent *renewal =
+        send_to(low, EVAL("redis.call('INCR', 'c') return redis.call('PEXPIRE', 'x', 60000)", "c"));
+    await_step(TXN_LOCK, "x", renewal);
+    sim_cluster_set_wall_offset(cluster, high, 200 * MS);
+    struct sent *reader = send_to(high, "EXISTS x\n");
+    sim_cluster_run(cluster, 10 * MS);
+    pass_step();
+    CHECK_REPLY(reader, ":0");
+    CHECK_REPLY(renewal, ":0");
+    CHECK_REPLY(send_to(high, "EXISTS x\n"), ":0");
+    end();
+}
+
+/* ---- Large calls ---- */
+
+enum { LARGE_ROWS = 14000 };
+#define WRITE_ALL                                                                                  \
+    "for i = 10000, 16999 do redis.call('SET', 'c' .. i, i) redis.call('SET', 'x' .. i, i) end "
+
+struct census {
+    size_t values, locks;
+};
+
+static err_t count_row(void *user, struct bytes key, uint64_t version, struct bytes value)
+{
+    struct census *census = user;
+    struct txn_row row;
+    (void)key;
+    CHECK(txn_row_decode(version, value, &row));
+    census->values += row.live;
+    census->locks += row.lock.attempt != 0;
+    return ERR_OK;
+}
+
+static struct census census_of(unsigned node)
+{
+    struct storage_scan all = {
+        .cas = true, .ns = NS, .limit = UINT32_MAX, .limit_bytes = SIZE_MAX
+    };
+    struct census census = { 0 };
+    struct buf next = { 0 };
+    bool more = false;
+    CHECK_EQ(storage_scan(node_storage(sim_cluster_node(cluster, node)), &all, count_row, &census,
+                          &more, &next, NULL),
+             ERR_OK);
+    CHECK(!more);
+    return census;
+}
+
+/* The client is connected to the coordinator, so nobody repeats the call. The held step stays in that node. */
+static void kill_coordinator_at(enum txn_step_kind kind, const char *prefix, bool is_decided)
+{
+    static const char *const reads[] = { "EXISTS c10000\n", "EXISTS c13500\n", "EXISTS c16999\n",
+                                         "EXISTS x10000\n", "EXISTS x13500\n", "EXISTS x16999\n" };
+    enum { READS = sizeof reads / sizeof *reads };
+    start_with_redis();
+    unsigned survivor = STORES - low - high;
+    struct sent *call = send_to(low, EVAL(WRITE_ALL, "c10000")), *readers[READS];
+    await_step(kind, prefix, call);
+    for (unsigned i = 0; i < STORES; i++)
+        if (i != low)
+            sim_cluster_cut_link(cluster, low, i);
+    pass_step();
+    sim_cluster_keep_down(cluster, low);
+    sim_cluster_crash(cluster, low, SIM_CRASH_KILL, SECOND);
+
+    for (size_t i = 0; i < READS; i++)
+        readers[i] = send_to(survivor, reads[i]);
+    struct sent *all = send_to(high, "EXISTS c10001 c16998 x10001 x16998\n");
+    for (size_t i = 0; i < READS; i++)
+        CHECK_REPLY(readers[i], is_decided ? ":1" : ":0");
+    CHECK_REPLY(all, is_decided ? ":4" : ":0");
+
+    sim_cluster_run(cluster, 20 * SECOND);
+    struct census census = census_of(survivor);
+    CHECK_EQ(census.locks, 0);
+    CHECK_EQ(census.values, is_decided ? LARGE_ROWS : 0);
+    sim_cluster_restore_links(cluster);
+    sim_cluster_allow_restart(cluster, low);
+    end();
+}
+
+TEST(large_commit_does_nothing_if_its_coordinator_dies_while_it_locks)
+{
+    kill_coordinator_at(TXN_LOCK, "x", /* is_decided */ false);
+}
+
+TEST(large_commit_does_nothing_if_its_coordinator_dies_before_the_decision)
+{
+    kill_coordinator_at(TXN_DECIDE, "c", /* is_decided */ false);
+}
+
+TEST(large_commit_is_finished_if_its_coordinator_dies_after_the_decision)
+{
+    kill_coordinator_at(TXN_FINISH, "x", /* is_decided */ true);
+}
+
+/* Each addition ends too, and none is lost. */
+TEST(large_call_ends_beside_a_hot_key)
+{
+    struct sent *adders[4] = { 0 };
+    unsigned added = 0;
+    char sum[16];
+    start_with_redis();
+    struct sent *call =
+        send_to(low, EVAL("redis.call('INCR', 'y') " WRITE_ALL "return redis.status_reply('OK')",
+                          "c10000"));
+    for (int ms = 0; ms < 20000 && !call->has_ended; ms++, sim_cluster_run(cluster, MS))
+        for (size_t i = 0; i < 4; i++)
+            if (adders[i] == NULL || adders[i]->has_ended) {
+                CHECK(adders[i] == NULL || adders[i]->reply[0] == ':');
+                adders[i] = send_to(high, "INCR y\n");
+                added++;
+            }
+    CHECK_STR(call->reply, "+OK");
+    for (size_t i = 0; i < 4; i++)
+        CHECK_EQ(reply_of(adders[i])[0], ':');
+    snprintf(sum, sizeof sum, ":%u", added + 1);
+    CHECK_REPLY(send_to(high, "INCRBY y 0\n"), sum);
+    end();
+}
+
+TEST_MAIN()
