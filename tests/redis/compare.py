@@ -177,6 +177,8 @@ def show(thing: Any) -> str:
 
 
 class Servers:
+    names = 'Flotilla:', 'Redis:   '
+
     def __init__(self, flotilla_port: int, redis_port: int) -> None:
         self.flotilla, self.redis = Connection(flotilla_port), Connection(redis_port)
         self.history: List[Command] = []
@@ -186,7 +188,11 @@ class Servers:
         if not holds:
             related = [c for c in self.history if set(c[1:4]) & set(command[1:3])]
             print('Earlier commands:', *map(show, related[-20:]), sep='\n  ')
-            sys.exit(f'{show(command)}\n  Flotilla: {show(ours)}\n  Redis:    {show(theirs)}')
+            sys.exit(f'{show(command)}\n  {self.names[0]} {show(ours)}'
+                     f'\n  {self.names[1]} {show(theirs)}')
+
+    def agree(self, command: Command, ours: Reply, theirs: Reply) -> bool:
+        return agree(command, ours, theirs)
 
     def compare(self, commands: List[Command], way: str = 'pipeline') -> List[Reply]:
         """Returns Redis's replies."""
@@ -202,7 +208,7 @@ class Servers:
             commands = sent
         self.expect(len(ours) == len(theirs), [b'EXEC'], ours, theirs)
         for command, a, b in zip(commands, ours, theirs):
-            self.expect(agree(command, a, b), command, a, b)
+            self.expect(self.agree(command, a, b), command, a, b)
             self.history.append(command)
             self.errors += b.kind == '-'
         return theirs

@@ -3,12 +3,15 @@
 # `make test`, because the suite is no part of this project.
 #
 #   tests/redis/suite.sh [FOLDER [UNIT]...]      UNIT: such as type/hash or multi; default: all below
+#   SPLITS=10 tests/redis/suite.sh ...           while a unit runs, splits the namespace at up to so many of its rows
 #
 # FOLDER is the source of Redis 7.0.15, which need not be built; default: redis-7.0.15 in $FLOTILLA_SHARED or ../shared.
 # Needs tclsh. The output of each unit is kept in build/redis-suite. Exits with 1 if less than 95 % pass.
 suite=${1:+$(realpath -m "$1")}
 # shellcheck source=../setup.sh
 . "$(dirname "$0")/../setup.sh"
+# shellcheck source=../python-lib.sh
+. tests/python-lib.sh
 suite=${suite:-$(realpath -m "${FLOTILLA_SHARED:-../shared}/redis-7.0.15")}
 if [ ! -f "$suite/tests/test_helper.tcl" ]; then
     echo "SKIP: there is no $suite/tests/test_helper.tcl; name the folder with the source of Redis 7.0.15"
@@ -27,12 +30,12 @@ for unit in "${units[@]}"; do
     [ -n "${passed_by_redis[$unit]:-}" ] || die "there is no unit \"$unit\"; there are: ${!passed_by_redis[*]}"
 done
 
-logs=$PWD/build/redis-suite
+logs=$PWD/build/redis-suite${SPLITS:+/split}
 mkdir -p "$logs" "$tmp/suite/tests/tmp"
 cp -r "$suite/tests" "$tmp/suite" # it writes into its folder
 # This unit first runs 78 tests as functions, which Flotilla lacks, and would hang there. They count as not passed.
 sed -i '1s/is_eval {0 1}/is_eval {1}/' "$tmp/suite/tests/unit/scripting.tcl"
-node_new "$tmp/node" "redis = { address = '127.0.0.1:0' }, storage = { ballast_bytes = 0 }," || die 'init failed'
+node_new "$tmp/node" "redis = { address = '127.0.0.1:0' }, storage = { ballast_bytes = 0 }, policy = { interval_ms = 0 }," || die 'init failed'
 node_start || die 'the node did not start'
 port=$(sed -n 's/^ready.* redis on [^:]*:\([0-9]*\).*/\1/p' "$tmp/node/ready")
 until_does "$f" namespace create redis --mode redis
@@ -41,8 +44,12 @@ until_says 0 redis-cli -p "$port" dbsize
 passed=0 expected=0
 for unit in "${units[@]}"; do
     log=$logs/${unit//\//-}.log
+    start splits.log tests/redis/splits.py redis "${SPLITS:-0}"
+    splitter=$!
     (cd "$tmp/suite" && TERM=dumb tclsh tests/test_helper.tcl --host 127.0.0.1 --port "$port" --baseport "$(free_port)" \
         "${options[@]}" --single "unit/$unit") >"$log" 2>&1
+    ends $splitter TERM
+    [ ! -s "$tmp/splits.log" ] || die "a split has failed: $(tail -3 "$tmp/splits.log")"
     count=$(grep -ac '^\[ok\]' "$log")
     echo "$unit: $count of ${passed_by_redis[$unit]}"
     [ "$unit" != scripting ] || echo '    [not run]: 78 tests that need FUNCTION LOAD'
@@ -50,5 +57,5 @@ for unit in "${units[@]}"; do
     kill -0 "${pid:?}" 2>/dev/null || die "the node has ended: $(tail -5 "$tmp/node/log")"
     passed=$((passed + count)) expected=$((expected + ${passed_by_redis[$unit]}))
 done
-echo "passed $passed of $expected"
+echo "passed $passed of $expected; regions at the end: $("$f" region list -o json | jq length)"
 ((passed * 100 >= expected * 95))
