@@ -1,0 +1,61 @@
+#!/usr/bin/env bash
+# Measures calls over regions and large calls on three nodes, and compares the results with their goals.
+# docs/benchmarks.md has the method.
+#
+#   bench/calls.sh [split|wait|memory]...      default: all, in about three minutes
+#
+# REPS (3) runs for each row of `split` and `wait`. SCALE=0.1 makes all calls smaller, to try the script.
+set -uo pipefail
+cd "$(dirname "$0")/.." || exit 2
+# shellcheck source=../scripts/lib.sh
+. scripts/lib.sh
+need_program
+parts=("$@")
+[ $# -gt 0 ] || parts=(split wait memory)
+for part in "${parts[@]}"; do
+    [[ $part = @(split|wait|memory) ]] || die "unknown part \"$part\" (split, wait, memory)"
+done
+dir=$(mktemp -d "${TMPDIR:-/tmp}/flotilla-bench-XXXXXX")
+trap 'cluster_kill_all; rm -rf "$dir"' EXIT
+trap 'exit 130' INT TERM
+
+retry() {
+    local tries
+    for ((tries = 0; tries < 100; tries++)); do
+        "$@" >/dev/null 2>"$dir/error" && return
+        sleep 0.1
+    done
+    die "$* has failed: $(cat "$dir/error")"
+}
+
+# lead STORE NAMESPACE KEY: succeeds if that store leads the key's region, and else asks for that.
+lead() {
+    local region
+    region=$("$flotilla" region find -n "$2" "$3" -o json) && [ "$(jq .leader <<<"$region")" = "$1" ] && return
+    "$flotilla" region transfer-leader "$(jq .id <<<"$region")" "$1"
+    return 1
+}
+
+# Store 1 leads the namespace `whole`, and the keys of `parts` before "m". Store 2 leads the others. The policies do not
+# run, so that stays.
+start_nodes() {
+    local name
+    cluster_run "$dir/$1" 3 "policy = { interval_ms = 0 }, storage = { ballast_bytes = 0 },
+  redis = { address = '127.0.0.1:0', databases = { 'whole', 'parts' } },"
+    for name in whole parts; do
+        retry "$flotilla" namespace create $name --mode redis
+        retry "$flotilla" region split -n $name a
+        retry lead 1 $name a
+    done
+    retry "$flotilla" region split -n parts m
+    retry lead 2 parts m
+}
+
+for part in "${parts[@]}"; do
+    start_nodes "$part"
+    PYTHONPATH=tests/redis python3 -B bench/calls_load.py "$part" "${REPS:-3}" "${SCALE:-1}" \
+        "$(sed -n 's/^ready.* redis on [^:]*:\([0-9]*\).*/\1/p' "$cluster_dir/1.ready")" "${cluster_pids[@]}" ||
+        die "the part $part has failed"
+    cluster_kill_all
+    rm -rf "$cluster_dir"
+done
