@@ -15,7 +15,7 @@ cd "$(dirname "$0")/.."
 minutes=${1:-60}
 shift || true
 all_kinds=(raft-seeds node-seeds region-seeds storms sim-seeds sim-compilers kill-rounds power-cuts node-faults shards bank-rounds queue-rounds
-    redis-programs redis-seeds redis-million
+    redis-programs redis-backlog redis-seeds split-seeds redis-million
     fsyncgate upgrades upgrade-kills released-specs rule-seeds why-cases previews flush-cuts fuzz-seconds fuzz-mutants reloads sanitized-seeds sanitized-specs)
 kinds=${*:-${all_kinds[*]}}
 case $minutes in '' | *[!0-9]*)
@@ -35,7 +35,7 @@ rm -f $logs/*.all.log
 failed=0
 declare -A rounds=() skipped=() void=()
 
-[[ " $kinds " != *" redis-programs "* ]] || scripts/deps.sh npm || exit
+[[ " $kinds " != *" redis-"@(programs|backlog)" "* ]] || scripts/deps.sh npm || exit
 for preset in release fuzz dev; do
     echo "deep: building preset $preset"
     { cmake --preset $preset && cmake --build --preset $preset -j"$jobs"; } >"$logs/build-$preset.log" 2>&1 || {
@@ -123,6 +123,9 @@ while $has_work && [ $SECONDS -lt $ends ] && [ $failed -eq 0 ]; do
     run_kind queue-rounds 6 env QUEUE_ROUNDS=6 QUEUE_PAUSE=0.001 QUEUE_SEED="$seed" tests/work_queue.sh
     run_kind redis-programs 3 env PROGRAMS_ROUNDS=3 PROGRAMS_SEED="$seed" tests/redis/programs.sh
     run_kind redis-seeds 3 tests/redis_compare.sh 500 0 "$seed" $((seed + 1))
+    run_kind split-seeds 1 tests/redis/regions.sh 600 "$seed"
+    run_kind split-seeds 1 env SEED="$seed" busted --run=sim spec/sim/calls_anywhere_spec.lua
+    [ -n "${rounds[redis-backlog]:-}" ] || run_kind redis-backlog 1 env PROGRAMS_BACKLOG=50000 PROGRAMS_SEED="$seed" tests/redis/programs.sh
     [ -n "${rounds[redis-million]:-}" ] || run_kind redis-million 1 tests/redis_million.sh
     run_kind fsyncgate 1 tests/power/fsyncgate.sh
     run_kind upgrades 1 tests/gate-upgrade.sh

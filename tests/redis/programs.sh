@@ -4,6 +4,7 @@
 #
 #   PROGRAMS_ROUNDS=1 PROGRAMS_SEED=1 tests/redis/programs.sh [PROGRAM]...      default: all six
 #   PROGRAMS_ON_REDIS=1 ...    on redis-server, without faults: shows whether a failure is Flotilla's
+#   PROGRAMS_BACKLOG=50000 tests/redis/programs.sh      another test: see remove_backlogs
 #
 # A program's producer (programs/) reads the numbers of jobs, and prints each when it is acknowledged. Whoever does a job
 # appends its number to the file `done`. Every fifth job is delayed, and every seventh fails once.
@@ -26,6 +27,7 @@ declare -A split_keys=([bullmq]='bull:jobs:job-5 bull:jobs:f bull:jobs:p' [sidek
     [redlock]='lock:m lock')
 programs=("$@")
 [ $# -gt 0 ] || programs=(bullmq sidekiq celery rq django redlock)
+[ -z "${PROGRAMS_BACKLOG:-}" ] || programs=(bullmq)
 for program in "${programs[@]}"; do
     [ -n "${hot_key[$program]:-}" ] || die "there is no program \"$program\"; there are: ${!hot_key[*]}"
 done
@@ -89,17 +91,17 @@ programs_go_on() {
     done
 }
 
+# start_cluster NODES [OPTIONS [OPTIONS OF POLICY]]
 start_cluster() {
     local i ports=()
-    cluster_new "$tmp" 4 "storage = { ballast_bytes = 0, segment_bytes = '4MiB' }, policy = { interval_ms = 500 },
+    cluster_new "$tmp" "$1" "${2:-} storage = { ballast_bytes = 0, segment_bytes = '4MiB' }, policy = { interval_ms = 500, ${3:-} },
   redis = { address = '127.0.0.1:0', databases = { 'jobs', 'pages' }, timeout_ms = '2m' }," || die 'init failed'
-    for i in 1 2 3 4; do
+    for ((i = 1; i <= $1; i++)); do
         ports[i]=$(free_port) || die 'there is no free port'
         sed -i "/redis =/s/:0/:${ports[i]}/" "$tmp/$i.lua"
         cluster_start "$i" || die "node $i did not start"
     done
-    export REDIS_PORT=${ports[4]} SENTINEL_PORTS="${ports[*]:1:3}"
-    until_does "$f" policy pause # it would merge the small regions
+    export REDIS_PORT=${ports[$1]} SENTINEL_PORTS="${ports[*]:1:3}"
     until_does "$f" namespace create jobs --mode redis
     until_does "$f" namespace create pages --mode redis
 }
@@ -139,13 +141,47 @@ disturb() {
     kill_leader
 }
 
-if [ -n "${PROGRAMS_ON_REDIS:-}" ]; then
+jobs_have_split() { [ "$("$f" -n jobs region find bull:jobs:job-0 -o json | jq .id)" != "$("$f" -n jobs region find bull:jobs:wait -o json | jq .id)" ]; }
+
+# BullMQ drains, cleans and obliterates so many jobs of 4 kB, on three nodes with 4 GiB. Their regions split by themselves,
+# and the leader of the queue is killed during each step. With fewer jobs than 50,000, regions are smaller too.
+remove_backlogs() {
+    local step began
+    start_cluster 3 "memory_bytes = '4GiB'," "params = { split = { max_bytes = $(((64 << 20) * $1 / 50000)), min_bytes = 1000 } }"
+    until_says 0 redis-cli -p "$REDIS_PORT" exists nothing
+    mkdir "$tmp/bullmq"
+    for step in drain clean obliterate; do
+        case_of "$step"
+        timeout 1200 node "$sources/backlog.cjs" add "$1" >"$tmp/bullmq/add.log" 2>&1 || give_up bullmq 'the jobs are not added'
+        until_does jobs_have_split
+        find_region bull:jobs:wait
+        began=$SECONDS
+        setsid timeout 1200 node "$sources/backlog.cjs" $step "$1" >"$tmp/bullmq/$step.log" 2>&1 &
+        workers[bullmq]=$!
+        until_does grep -q begins "$tmp/bullmq/$step.log"
+        sleep "$((RANDOM % 3 * $1 / 50000))"
+        kill -0 "${workers[bullmq]}" || give_up bullmq 'it has ended before the kill'
+        cluster_kill "$leader"
+        wait "${workers[bullmq]}" || give_up bullmq 'it has failed'
+        workers=()
+        echo "$step: $1 jobs in $((SECONDS - began)) s; regions: $("$f" region list -o json | jq length)"
+        cluster_start "$leader" || die "node $leader did not start again"
+    done
+    run 0 cluster_stop
+}
+
+if [ -n "${PROGRAMS_BACKLOG:-}" ]; then
+    remove_backlogs "$PROGRAMS_BACKLOG"
+    finish
+    exit
+elif [ -n "${PROGRAMS_ON_REDIS:-}" ]; then
     REDIS_PORT=$(free_port) && export REDIS_PORT
     setsid redis-server --bind 127.0.0.1 --port "$REDIS_PORT" --dir "$tmp" --save '' >"$tmp/redis.log" &
     workers[redis]=$!
     disturb() { programs_go_on; }
 else
-    start_cluster
+    start_cluster 4
+    until_does "$f" policy pause # it would merge the small regions
 fi
 until_says 0 redis-cli -p "$REDIS_PORT" -n 1 exists nothing
 
