@@ -96,7 +96,7 @@ function heads.decode(call, row, text)
   if not text then return nil end
   local head = decode(row, text)
   if head.value or head.expires == 0 or head.expires > call.tx.now then return head end
-  native.end_value(row)
+  native.end_value(row, text)
 end
 
 --- Returns the head of a key, or nil. Fails the command if the key is not of the given type.

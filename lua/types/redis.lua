@@ -49,7 +49,8 @@ function native.limits() end
 --- Deletes a row whose value says that its time is over. That is logged whatever becomes of the call, also of one that
 --- only reads, so no other call finds the value alive afterwards.
 ---@param row string
-function native.end_value(row) end
+---@param value string if the row has another one by now, nothing happens
+function native.end_value(row, value) end
 
 --- Names the condition for which the call is about to wait. If a waiter finds nothing, the others that have the same
 --- condition and have read the same rows sleep on.

@@ -100,8 +100,10 @@ MUST_USE err_t txn_draft_get(struct txn_draft *d, struct bytes key, bool before,
                              struct txn_item *ret, struct err *e);
 /* Lets the source fetch the key together with the next missing row. */
 void txn_draft_will_read(struct txn_draft *d, struct bytes key);
-/* Ends a value that says itself that its time is over. That is no write of the call, and is not undone. */
-MUST_USE err_t txn_draft_end_value(struct txn_draft *d, struct bytes key, struct err *e);
+/* Ends a value that says itself that its time is over, if the key still has it. That is no write of the call, and is
+ * not undone. */
+MUST_USE err_t txn_draft_end_value(struct txn_draft *d, struct bytes key, struct bytes value,
+                                   struct err *e);
 /* Like the `expires` of a get, but also noted as read: a touch changes it without a new version. A key with a lease has
  * the lease's expiry. */
 MUST_USE err_t txn_draft_expiry(struct txn_draft *d, struct bytes key, uint64_t *ret,
@@ -173,13 +175,15 @@ struct txn_op_list {
     struct txn_op *ops;
     uint32_t count, cap;
 };
-/* The ops of the attempt that commits a call, each list in the order of the keys. With the ranges that the call has
- * read, they check that no row which it has used has changed since it was read, or after the call's time. */
+/* The ops of the attempt that commits a call, each list in the order of the keys, and its ranges. They
+ * check that no row which it has used has changed since it was read, or after the call's time. */
 struct txn_draft_attempt {
     struct txn_op_list
         ended; /* sent first, so that these values end even if the call writes nothing */
     struct txn_op_list
         written; /* the keys to lock, with their checks; `home` too, if there are any */
+    struct txn_span *ranges;
+    uint32_t range_count, range_cap;
 };
 /* The caller frees the arrays. Their bytes are the draft's. */
 void txn_draft_prepare(struct txn_draft *d, struct bytes home, struct txn_draft_attempt *ret);

@@ -1,6 +1,7 @@
 /* The ops with which an attempt commits a call. One walk through the table yields them in order. */
 #include "draft_int.h"
 
+#include "base/keys.h"
 #include "base/must.h"
 
 static void add(struct txn_op_list *list, struct txn_op op)
@@ -9,10 +10,18 @@ static void add(struct txn_op_list *list, struct txn_op op)
     list->ops[list->count++] = op;
 }
 
+/* Before cluster version 5 no check can end a value that has no expiry of its own. */
+static bool deletes_ended(const struct txn_draft *d, const struct txn_entry *entry)
+{
+    const struct txn_op *ended = entry->ended != 0 ? &d->ended.ops[entry->ended - 1] : NULL;
+    return ended != NULL && ended->check == TXN_CHECK_EXPIRY && ended->number == 0;
+}
+
 /* A timer can come and go without a trace, so one that was read is checked under a lock. */
 static bool needs_lock(const struct txn_draft *d, const struct txn_entry *entry)
 {
-    return entry->edit != 0 || (entry->read != 0 && d->reads[entry->read - 1].is_whole);
+    return entry->edit != 0 || deletes_ended(d, entry) ||
+           (entry->read != 0 && d->reads[entry->read - 1].is_whole);
 }
 
 static void add_ops(const struct txn_draft *d, const struct txn_entry *entry, bool locks,
@@ -25,6 +34,8 @@ static void add_ops(const struct txn_draft *d, const struct txn_entry *entry, bo
     struct txn_op op = { .key = entry->key, .write = locks ? TXN_WRITE_KEEP : 0 };
     if (edit != NULL)
         op = txn_draft_op_of(edit);
+    if (op.write == TXN_WRITE_KEEP && deletes_ended(d, entry))
+        op.write = TXN_WRITE_DELETE;
     if (locks)
         op.old_bytes = (edit != NULL ? edit->was_known : entry->is_known)
                            ? (uint32_t)before->value.len
@@ -49,6 +60,33 @@ static void add_ops(const struct txn_draft *d, const struct txn_entry *entry, bo
             (struct txn_op){ entry->key, .check = TXN_CHECK_TIMER, .number = before->timer->id });
 }
 
+static void add_range(struct txn_draft_attempt *a, struct txn_span range)
+{
+    if (range.start.data == NULL ||
+        (range.end.data != NULL && bytes_compare(range.start, range.end) >= 0))
+        return;
+    must_grow(a->ranges, a->range_cap, a->range_count + 1);
+    a->ranges[a->range_count++] = range;
+}
+
+/* The check of a range would fail at a value that the attempt itself has ended. Such a key has a check of its own. */
+static void add_around_ended(struct txn_draft *d, struct txn_draft_attempt *a, struct txn_span rest)
+{
+    uint8_t room[KEYS_LEN_MAX];
+    const struct txn_op *at = a->ended.ops, *end = at + a->ended.count;
+    for (const struct txn_op *above = end, *middle; at < above;)
+        if (middle = at + (above - at) / 2, bytes_compare(middle->key, rest.start) < 0)
+            at = middle + 1;
+        else
+            above = middle;
+    for (; at < end && txn_span_has(&rest, at->key); at++) {
+        struct bytes after = keys_after(at->key, room);
+        add_range(a, (struct txn_span){ rest.start, at->key, .stamp = rest.stamp });
+        rest.start = after.data != NULL ? txn_draft_copy(d, after) : after;
+    }
+    add_range(a, rest);
+}
+
 void txn_draft_prepare(struct txn_draft *d, struct bytes home, struct txn_draft_attempt *ret)
 {
     bool has_locks = d->edit_count > 0;
@@ -62,6 +100,9 @@ void txn_draft_prepare(struct txn_draft *d, struct bytes home, struct txn_draft_
         if (at == d->primary || needs_lock(d, at))
             add_ops(d, at, /* locks */ true, &ret->written);
     }
+    for (uint32_t i = 0; i < d->read_count; i++)
+        if (!d->reads[i].is_key)
+            add_around_ended(d, ret, d->reads[i]);
 }
 
 void txn_draft_next_checks(const struct txn_draft *d, const struct txn_entry **place,

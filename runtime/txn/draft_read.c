@@ -15,6 +15,11 @@ static void note_stamp(struct txn_entry *entry, uint64_t stamp)
     entry->stamp = stamp < entry->stamp ? stamp : entry->stamp;
 }
 
+static const struct txn_cell *stored_row(const struct txn_draft *d, const struct txn_entry *entry)
+{
+    return entry->edit != 0 ? &txn_draft_edit_of(d, entry)->before : &entry->row;
+}
+
 /* Replaces the stored row of an entry, below whatever the call has written. */
 static void set_stored(struct txn_draft *d, struct txn_entry *entry, const struct txn_cell *row)
 {
@@ -58,10 +63,15 @@ void txn_draft_add(struct txn_draft *d, struct bytes key, const struct txn_row *
     struct txn_entry *entry = txn_table_place(t, key, is_passing);
     const struct txn_edit *edit = txn_draft_edit_of(d, entry);
     assert(row->lock.attempt == 0);
-    if (entry->is_whole || ((edit != NULL ? edit->was_known : entry->is_known) && !is_whole))
+    bool is_known = edit != NULL ? edit->was_known : entry->is_known;
+    if (entry->is_whole || (is_known && !is_whole))
         return;
-    struct txn_cell copy = cell_of(t, entry, *row);
-    set_stored(d, entry, &copy);
+    struct txn_cell cell = cell_of(t, entry, *row), seen = *stored_row(d, entry);
+    if (is_known) { /* the checks must test what the call has seen, also if a touch has changed it since */
+        seen.version = seen.version != 0 ? seen.version : cell.version;
+        seen.timer = cell.timer;
+    }
+    set_stored(d, entry, is_known ? &seen : &cell);
     entry->is_whole = is_whole;
     note_stamp(entry, stamp);
 }
@@ -176,11 +186,6 @@ static struct txn_span *note_key(struct txn_draft *d, struct txn_entry *entry)
 
 /* ---- Values whose time is over ---- */
 
-static const struct txn_cell *stored_row(const struct txn_draft *d, const struct txn_entry *entry)
-{
-    return entry->edit != 0 ? &txn_draft_edit_of(d, entry)->before : &entry->row;
-}
-
 /* Before cluster version 5, and if the row has changed after the call's time, it gets ordinary checks. These let an
  * overdue value expire, and then fail. */
 static err_t end_value(struct txn_draft *d, struct txn_entry *entry, struct err *e)
@@ -216,11 +221,12 @@ err_t txn_draft_settle(struct txn_draft *d, struct txn_entry *entry, struct err 
     return is_over ? end_value(d, entry, e) : ERR_OK;
 }
 
-err_t txn_draft_end_value(struct txn_draft *d, struct bytes key, struct err *e)
+err_t txn_draft_end_value(struct txn_draft *d, struct bytes key, struct bytes value, struct err *e)
 {
     struct txn_entry *entry;
     err_t rc = txn_draft_read(d, key, /* whole */ false, &entry, e);
-    if (rc != ERR_OK || d->source.will_end == NULL || !entry->row.live)
+    if (rc != ERR_OK || d->source.will_end == NULL || !entry->row.live ||
+        !bytes_equal(entry->row.value, value))
         return rc;
     bool is_own = entry->edit != 0 && txn_draft_edit_of(d, entry)->write != TXN_WRITE_KEEP;
     return is_own ? ERR_OK : end_value(d, entry, e);
@@ -316,34 +322,23 @@ err_t txn_draft_expiry(struct txn_draft *d, struct bytes key, uint64_t *ret, str
 
 struct scan {
     struct txn_span rest;  /* what is left of the range, and of its bytes */
-    struct txn_span *read; /* the last part that was noted as read; NULL: none can grow */
+    struct txn_span *read; /* the last part that was noted as read; NULL: none */
     size_t count;
     bool is_done;
 };
 
-/* Notes that the scan has passed the entry, and the gap up to `end`. One check serves rows with the same read stamp,
- * and cannot serve a value that the call itself ends. */
-static void note_passed(struct txn_draft *d, struct scan *s, struct txn_entry *entry,
+/* Notes that the scan has passed the entry, and the gap up to `end`. One check serves rows with the same read stamp. */
+static void note_passed(struct txn_draft *d, struct scan *s, const struct txn_entry *entry,
                         struct bytes end)
 {
-    uint8_t room[KEYS_LEN_MAX];
     struct txn_span part = { entry->key, end,
                              .stamp = entry->stamp < d->call.now ? entry->stamp : d->call.now };
-    if (entry->ended != 0) {
-        note_key(d, entry)->stamp = entry->stamp;
-        part.start = keys_after(entry->key, room);
-        if (part.start.data != NULL && (end.data == NULL || bytes_compare(part.start, end) < 0)) {
-            part.start = txn_draft_copy(d, part.start);
-            note_read(d, part);
-        }
-        s->read = NULL;
-    } else if (s->read == NULL || s->read->stamp != part.stamp) {
+    if (s->read == NULL || s->read->stamp != part.stamp)
         s->read = note_read(d, part);
-    } else if (s->rest.down) {
+    else if (s->rest.down)
         s->read->start = part.start;
-    } else {
+    else
         s->read->end = part.end;
-    }
 }
 
 /* Passes the next entry of the range and the gap behind it, unless it returns with `*is_missing`. */

@@ -281,6 +281,7 @@ static void check_attempt(struct model *m)
     }
     free(lists[0].ops);
     free(lists[1].ops);
+    free(a.ranges);
 }
 
 static const struct txn_size AMPLE = { 1000, 1000, 1 << 20, 1 << 20 };
@@ -511,10 +512,11 @@ TEST(the_time_of_the_call_decides_what_has_expired)
     txn_draft_begin(d, &(struct txn_draft_call){ .now = 9, .max = AMPLE, .has_parts = true });
     CHECK_EQ(txn_draft_add_to(d, key_of(3), 1, &(struct txn_expiry){ 0 }, &sum, NULL), ERR_OK);
     CHECK_EQ(sum, 1);
-    CHECK_EQ(txn_draft_end_value(d, key_of(7), NULL), ERR_OK);
     CHECK_EQ(txn_draft_scan(d, &(struct txn_span){ .start = BYTES("") }, &items, &count, NULL),
              ERR_OK);
-    CHECK(count == 4 && bytes_equal(items[0].value, BYTES("1")) && number_of(items[1].key) == 5);
+    CHECK_EQ(txn_draft_end_value(d, key_of(7), BYTES("7"), NULL), ERR_OK);
+    CHECK_EQ(txn_draft_end_value(d, key_of(8), BYTES("an earlier value"), NULL), ERR_OK);
+    CHECK(count == 5 && bytes_equal(items[0].value, BYTES("1")) && number_of(items[1].key) == 5);
     txn_draft_undo(d);
     txn_draft_prepare(d, key_of(0), &a);
     CHECK(a.ended.count == 3 && a.written.count == 0);
@@ -523,16 +525,54 @@ TEST(the_time_of_the_call_decides_what_has_expired)
         txn_draft_next_checks(d, &place, 1, &a.written);
         CHECK(a.written.count == 1 && a.written.ops->check == TXN_CHECK_ENDED);
     }
-    uint32_t read_count;
-    const struct txn_span *reads = txn_draft_reads(d, &read_count);
     for (size_t k = 0; k < KEYS;
          k++) { /* the check of a range would fail at the call's own expiry */
         unsigned ranges = 0;
-        for (uint32_t i = 0; i < read_count; i++)
-            ranges += !reads[i].is_key && txn_span_has(&reads[i], key_of(k));
+        for (uint32_t i = 0; i < a.range_count; i++)
+            ranges += txn_span_has(&a.ranges[i], key_of(k));
         CHECK_EQ(ranges, k != 3 && k != 4 && k != 7);
     }
     free(a.ended.ops);
+    free(a.ranges);
+    free(a.written.ops);
+    txn_draft_free(d);
+}
+
+static err_t add_touched(void *self, struct txn_draft *d, const struct txn_op *op, bool is_loaded,
+                         struct err *e)
+{
+    struct txn_row row = { .version = 5, .expires = 2000, .live = true, .value = BYTES("7") };
+    (void)self, (void)is_loaded, (void)e;
+    txn_draft_add(d, op->key, &row, /* is_whole */ true, /* stamp */ 8);
+    return ERR_OK;
+}
+
+TEST(a_write_that_keeps_an_expiry_checks_the_one_that_it_has_seen)
+{
+    struct txn_draft *d = txn_draft_new((struct txn_source){ .will_write = add_touched });
+    struct txn_row row = { .version = 5, .expires = 1000, .live = true, .value = BYTES("7") };
+    struct txn_draft_attempt a;
+    txn_draft_add(d, key_of(0), &row, /* is_whole */ false, /* stamp */ 6);
+    txn_draft_begin(d, &(struct txn_draft_call){ .now = 9, .max = AMPLE });
+    CHECK_EQ(txn_draft_add_to(d, key_of(0), 1, &(struct txn_expiry){ 0 }, &(int64_t){ 0 }, NULL),
+             ERR_OK);
+    txn_draft_prepare(d, key_of(0), &a);
+    CHECK(a.written.count == 2 && a.written.ops[1].check == TXN_CHECK_EXPIRY);
+    CHECK_EQ(a.written.ops[1].number, a.written.ops[0].expires);
+    free(a.written.ops);
+    txn_draft_free(d);
+}
+
+TEST(before_version_5_an_attempt_deletes_the_values_that_lua_has_ended)
+{
+    struct txn_draft *d = txn_draft_new((struct txn_source){ .will_end = allow_end });
+    struct txn_row row = { .version = 5, .live = true, .value = BYTES("7") };
+    struct txn_draft_attempt a;
+    txn_draft_add(d, key_of(0), &row, /* is_whole */ true, /* stamp */ 6);
+    txn_draft_begin(d, &(struct txn_draft_call){ .now = 9, .max = AMPLE });
+    CHECK_EQ(txn_draft_end_value(d, key_of(0), row.value, NULL), ERR_OK);
+    txn_draft_prepare(d, key_of(0), &a);
+    CHECK(a.ended.count == 0 && a.written.count > 0 && a.written.ops[0].write == TXN_WRITE_DELETE);
     free(a.written.ops);
     txn_draft_free(d);
 }

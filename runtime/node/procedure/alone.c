@@ -98,6 +98,7 @@ static void drop_rows(struct procedure_alone *a)
     procedure_return_runner(&a->call->owner->runners, &a->ticket);
     free(ops->ended.ops);
     free(ops->written.ops);
+    free(ops->ranges);
     *ops = (struct txn_draft_attempt){ 0 };
     a->stage.draft = NULL;
     procedure_stage_close(&a->stage);
@@ -246,13 +247,11 @@ bool procedure_is_ordering(const struct node_procedures *p, uint64_t region, uin
 /* On the worker, because it takes long for many rows. */
 static void prepare_commit(struct procedure_alone *a)
 {
-    uint32_t count;
-    const struct txn_span *reads = txn_draft_reads(a->view.draft, &count);
-    PbTxnRequest *m = PB_NEW(&a->memory, TxnRequest);
-    m->checks = must_have(arena_alloc(&a->memory, count * sizeof(void *)));
-    for (const struct txn_span *read = reads; read < reads + count; read++) {
-        if (read->is_key)
-            continue;
+    struct txn_draft_attempt *ops = &a->commit.ops;
+    PbTxnRequest *m = a->commit.message = PB_NEW(&a->memory, TxnRequest);
+    txn_draft_prepare(a->view.draft, a->call->home, ops);
+    m->checks = must_have(arena_alloc(&a->memory, ops->range_count * sizeof(void *)));
+    for (const struct txn_span *read = ops->ranges; read < ops->ranges + ops->range_count; read++) {
         PbTxnCheck *check = m->checks[m->n_checks++] = PB_NEW(&a->memory, TxnCheck);
         check->kind = TXN_CHECK_RANGE;
         check->key = to_pb(read->start);
@@ -260,8 +259,6 @@ static void prepare_commit(struct procedure_alone *a)
         check->read_stamp = read->stamp;
         check->version = TXN_STAMP_OF_READ;
     }
-    a->commit.message = m;
-    txn_draft_prepare(a->view.draft, a->call->home, &a->commit.ops);
 }
 
 static void commit(struct procedure_alone *a)

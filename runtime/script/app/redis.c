@@ -128,8 +128,10 @@ static int l_end_value(lua_State *L)
 {
     struct script_app *app = script_app_of(L);
     luaL_checkstring(L, 1);
-    script_app_check_draft(
-        L, app, txn_draft_end_value(app->run.call->draft, script_app_bytes(L, 1), &app->error));
+    luaL_checkstring(L, 2);
+    script_app_check_draft(L, app,
+                           txn_draft_end_value(app->run.call->draft, script_app_bytes(L, 1),
+                                               script_app_bytes(L, 2), &app->error));
     return 0;
 }
 
