@@ -53,6 +53,6 @@ MUST_USE err_t txn_draft_check_key(struct bytes key, struct err *e);
 MUST_USE err_t txn_draft_settle(struct txn_draft *d, struct txn_entry *entry, struct err *e);
 /* Counts bytes that the call has read. ERR_CALL_OVER_BUDGET. */
 MUST_USE err_t txn_draft_charge_bytes(struct txn_draft *d, size_t bytes, struct err *e);
-/* Finds the entry of a key, with its value or, if `whole`, with all of its row. Counts as a read. */
+/* Finds the entry of a key, with its value or, if `whole`, with all of its row. Counts as a read, once in a call. */
 MUST_USE err_t txn_draft_read(struct txn_draft *d, struct bytes key, bool whole,
                               struct txn_entry **ret, struct err *e);

@@ -259,13 +259,14 @@ err_t txn_draft_read(struct txn_draft *d, struct bytes key, bool whole, struct t
     if (rc != ERR_OK)
         return rc;
     struct txn_entry *entry = *ret = txn_draft_entry(d, key);
+    bool is_counted = entry->read != 0;
     note_key(d, entry)->is_whole |= whole;
     if (!(whole ? entry->is_whole : entry->is_known))
         rc = load(d, &(struct txn_span){ .start = entry->key, .is_key = true }, e);
     note_key(d, entry)->stamp = entry->stamp;
     if (rc == ERR_OK)
         rc = txn_draft_settle(d, entry, e);
-    return rc == ERR_OK ? charge(d, entry->row.value.len, e) : rc;
+    return rc == ERR_OK && !is_counted ? charge(d, entry->row.value.len, e) : rc;
 }
 
 err_t txn_draft_get(struct txn_draft *d, struct bytes key, bool before, struct txn_item *ret,
@@ -300,13 +301,16 @@ err_t txn_draft_last_version(struct txn_draft *d, struct bytes key, uint64_t *re
     return rc;
 }
 
-/* The budget of rows ends a chain of leases. */
+/* The budget of rows also ends a circle of leases. */
 err_t txn_draft_expiry(struct txn_draft *d, struct bytes key, uint64_t *ret, struct err *e)
 {
     struct txn_lease next = { .key = key };
     struct txn_entry *entry;
+    size_t length = 0;
     do {
         err_t rc = txn_draft_read(d, next.key, /* whole */ false, &entry, e);
+        if (rc == ERR_OK)
+            rc = check_rows(d, ++length, e);
         if (rc != ERR_OK)
             return rc;
         note_key(d, entry)->expires = item_of(d, entry, /* before */ true).expires;

@@ -54,7 +54,7 @@ static const char *const app[][2] = {
     { "procedures/reads.lua", "return function(tx)\n"
                               "  local count = tonumber(tx:get('d'))\n"
                               "  if count == 0 then return tx:put('d', 'again') end\n"
-                              "  for i = 2, count do tx:get('d') end\n"
+                              "  for i = 2, count do tx:get('d' .. i) end\n"
                               "  return nil, 'no'\n"
                               "end" },
     { "procedures/later.lua",

@@ -183,6 +183,7 @@ static struct txn_item read_key(lua_State *L, struct script_app *app, struct byt
 {
     struct txn_item item;
     raise_unless_ok(L, app, txn_draft_get(draft_of(app), key, before, &item, &app->error));
+    script_limit_charge(L, item.value.len / 256); /* the budget of rows counts each key only once */
     return item;
 }
 
