@@ -24,6 +24,7 @@
 enum {
     SMALL_MEMORY_BYTES = 12 << 20, /* less than in a batch, because many may have paused */
     SMALL_READ_BYTES = 4 << 20,
+    ITEM_PAUSES = 32,
     UNSOUND_MAX = 2, /* tries whose replicas have changed; then it guesses no more */
 };
 
@@ -44,7 +45,8 @@ struct procedure_alone {
     enum state state;
     struct list link; /* while it is WAITING */
     uint32_t conflicts, unsound;
-    bool is_guess; /* its habit has sent it here, and it has not left its region yet */
+    bool is_guess;     /* its habit has sent it here, and it has not left its region yet */
+    bool was_for_room; /* it has left its batch for the room that an item needs */
     bool is_large, is_ordered, wants_snapshot;
     struct procedure_ticket ticket;
     struct env_timer line_end;
@@ -209,6 +211,7 @@ static void committed(struct txn_call *commit, const struct txn_result *recorded
     if (recorded != NULL && recorded->is_repeat) {
         procedure_answer_repeat(alone_end(a), rc, recorded->value, recorded->hlc);
     } else if (recorded != NULL) {
+        a->call->wait.is_ahead &= a->commit.ops.written.count == 0; /* else its writes wake them */
         procedure_answer(alone_end(a), recorded->hlc);
     } else if (rc == ERR_CONFLICT) {
         a->conflicts++;
@@ -261,6 +264,13 @@ static void prepare_commit(struct procedure_alone *a)
     }
 }
 
+/* The calls that wait at the keys of a large item probably want the next one. If they may run, they get in line. */
+static uint32_t patience_of(const struct procedure_alone *a)
+{
+    bool has_few_rows = a->commit.ops.written.count <= a->call->owner->txn->limits->part.ops;
+    return a->claims.count > 0 ? UINT32_MAX : a->is_large && has_few_rows ? ITEM_PAUSES : 0;
+}
+
 static void commit(struct procedure_alone *a)
 {
     struct procedure_call *c = a->call;
@@ -288,7 +298,7 @@ static void commit(struct procedure_alone *a)
                                    .since = c->since,
                                    .now = a->stage.limits.now,
                                    .has_parts = a->stage.limits.has_parts,
-                                   .is_patient = a->claims.count > 0,
+                                   .patience = patience_of(a),
                                    .outcome = c->message != NULL
                                                   ? c->last.rc
                                                   : ERR_OK, /* a timer that fails writes too */
@@ -464,7 +474,12 @@ static void conclude(struct procedure_alone *a)
         try_again(a);
     } else if (c->last.rc == ERR_CALL_WAITS && env_now(env_of(a)) < c->wait.until) {
         bool may_be_repeat = c->id[0] != 0 && c->home.len > 0 && !c->last.is_read_only;
-        (may_be_repeat && !c->wait.is_probed ? probe : wait_for_change)(a);
+        c->wait.is_ahead = false;
+        /* Another call has taken its large item, so it fits into a batch again. */
+        if (a->has_stayed && a->was_for_room)
+            procedure_enqueue(alone_end(a));
+        else
+            (may_be_repeat && !c->wait.is_probed ? probe : wait_for_change)(a);
     } else if (procedure_hold_memory(c, draft_bytes, &a->view.failure) != ERR_OK) {
         fail(a, a->view.failure.code, a->view.failure.msg);
     } else if (c->home.len == 0 || kind != PROCEDURE_RESULT || snapshot != 0) {
@@ -632,16 +647,19 @@ void procedure_run_alone(struct procedure_call *c, bool is_guess)
     struct procedure_alone *a = c->alone = must_malloc(sizeof *a);
     struct node_procedures *p = c->owner;
     assert(c->queue == NULL);
-    *a = (struct procedure_alone){ .call = c,
-                                   .is_guess = is_guess,
-                                   .is_large = c->last.kind == PROCEDURE_LARGE,
-                                   .is_ordered =
-                                       c->last.kind == PROCEDURE_LARGE && c->last.has_read_time,
-                                   .wants_snapshot = c->last.kind == PROCEDURE_SNAPSHOT,
-                                   .ticket.place.due = c->turn.due,
-                                   .line_end.fire = line_ended,
-                                   .claims = { .txn = p->txn, .ns = c->ns, .since = c->since },
-                                   .polls = { p, .changed.fire = changed } };
+    *a = (struct procedure_alone){
+        .call = c,
+        .is_guess = is_guess,
+        .was_for_room =
+            c->wait.is_ahead || (c->last.kind == PROCEDURE_LARGE && c->last.rc == ERR_OK),
+        .is_large = c->last.kind == PROCEDURE_LARGE,
+        .is_ordered = c->last.kind == PROCEDURE_LARGE && c->last.has_read_time,
+        .wants_snapshot = c->last.kind == PROCEDURE_SNAPSHOT,
+        .ticket.place.due = c->turn.due,
+        .line_end.fire = line_ended,
+        .claims = { .txn = p->txn, .ns = c->ns, .since = c->since },
+        .polls = { p, .changed.fire = changed }
+    };
     list_init(&a->link);
     arena_init(&a->memory, SIZE_MAX, NULL, 0);
     /* Its new number must not become too old too. */

@@ -116,7 +116,7 @@ static bool record(struct procedure_batch *b, struct procedure_call *c)
         return true;
     if (count > 0 && c->id[0] != 0 && step.result.len < c->last.result.len &&
         b->stage.limits.has_parts) {
-        c->last.kind = PROCEDURE_ALONE;
+        c->last.kind = PROCEDURE_LARGE;
         return true;
     }
     if (!prepare(b, count > 0 ? ops : &home, count > 0 ? count : 1, step.result))
@@ -124,6 +124,7 @@ static bool record(struct procedure_batch *b, struct procedure_call *c)
     if (count > 0)
         step.version = txn_draft_keep(b->stage.draft);
     add_command(b, c, step);
+    c->wait.is_ahead &= count == 0;
     for (uint32_t i = 0; i < count; i++)
         procedure_waiters_wake(b->waiters, ops[i].key);
     return true;
@@ -182,12 +183,20 @@ static void leave(struct procedure_batch *b, struct procedure_call *c)
     if (last->kind == PROCEDURE_LOCKED &&
         txn_is_stuck(c->owner->txn, &b->rows.lock, b->stage.limits.now)) {
         last->kind = PROCEDURE_ALONE; /* a fetch sees through it */
-    } else if (last->kind == PROCEDURE_LOCKED) {
+    } else if (last->kind == PROCEDURE_LOCKED || last->rc == ERR_WRITE_FENCED) {
         buf_clear(&last->locked_key);
         must_append(&last->locked_key, buf_bytes(&b->rows.locked_key));
     } else if (last->rc == ERR_CALL_ELSEWHERE && last->kind == PROCEDURE_ALONE && may_move &&
                !procedure_is_home(c, first)) {
         procedure_set_wrong_home(c, first);
+    }
+    /* Other blocked Redis commands with its condition would follow it, and race for one item. If it writes at all, it
+     * writes a key that they wait for. */
+    bool is_delayed = last->kind == PROCEDURE_LARGE || last->kind == PROCEDURE_LOCKED ||
+                      last->kind == PROCEDURE_RESERVED;
+    if (is_delayed && c->wait.condition != 0 && script_app_is_builtin(c->report.procedure)) {
+        c->wait.is_ahead = true;
+        b->waiters->unmet = c->wait.condition;
     }
     if (last->kind == PROCEDURE_ALONE || last->kind == PROCEDURE_LARGE ||
         last->kind == PROCEDURE_SNAPSHOT)
@@ -205,12 +214,13 @@ static bool take_turn(struct procedure_batch *b, struct procedure_call *c)
     if (!sleeps && last->kind == PROCEDURE_RESULT && !record(b, c)) {
         if (b->entry->count > 0)
             return false;
-        last->kind = PROCEDURE_ALONE;
+        last->kind = PROCEDURE_LARGE;
     }
     txn_draft_undo(b->stage.draft);
     if (last->kind != PROCEDURE_RESULT)
         leave(b, c);
     if (sleeps) {
+        c->wait.is_ahead = false;
         procedure_waiters_add(b->waiters, c, b->stage.draft);
         probe(b, c);
     } else {
@@ -238,13 +248,16 @@ void procedure_batch_run(struct procedure_batch *b, struct procedure_states *sta
     b->waiters->unmet = 0;
     if (b->stage.draft == NULL)
         b->stage.draft = txn_draft_new(procedure_rows_source(&b->rows));
-    while (turns->count > 0 && has_room(b)) {
+    while (turns->count > 0) {
         struct procedure_call *c = container_of(heap_top(turns), struct procedure_call, turn);
         const struct procedure_call *twin = c->id[0] != 0 ? map_get(&b->by_id, id_of(c)) : NULL;
         if (twin != NULL && twin != c)
             break; /* a repeat, which the next batch finds in the records */
+        bool sleeps_on = procedure_waiters_sleeps_on(b->waiters, c, b->stage.draft);
+        if (!sleeps_on && !has_room(b))
+            break;
         heap_pop(turns);
-        if (procedure_waiters_sleeps_on(b->waiters, c, b->stage.draft))
+        if (sleeps_on)
             continue;
         bool has_ended_values = true;
         b->used.runs++;

@@ -45,13 +45,13 @@ struct node_procedures {
 /* How a run has ended. Only the first leaves anything in the draft. */
 struct procedure_outcome {
     enum procedure_outcome_kind {
-        PROCEDURE_RESULT,  /* the procedure has caused `rc`, so that is recorded */
-        PROCEDURE_FAILURE, /* the store has: `rc` is answered, but not recorded */
-        PROCEDURE_ALONE, /* it needs a key of another region, a stuck key, or room for its reply */
-        PROCEDURE_LARGE, /* it needs more room than a small call has */
+        PROCEDURE_RESULT,     /* the procedure has caused `rc`, so that is recorded */
+        PROCEDURE_FAILURE,    /* the store has: `rc` is answered, but not recorded */
+        PROCEDURE_ALONE,      /* it needs a key of another region, or a stuck key */
+        PROCEDURE_LARGE,      /* it needs more room than a small call has; ERR_OK: only to commit */
         PROCEDURE_SNAPSHOT,   /* it needs one, and has not run */
         PROCEDURE_LOCKED,     /* it has met the lock of `locked_key` */
-        PROCEDURE_RESERVED,   /* it must let an older call go first */
+        PROCEDURE_RESERVED,   /* another call goes first: at `locked_key`, or with its time */
         PROCEDURE_WRONG_HOME, /* its first key is `home` */
         PROCEDURE_AGAIN,      /* it runs in a later batch, perhaps of another region */
         PROCEDURE_NO_TIMER,   /* its timer is gone, or not due */
@@ -95,6 +95,7 @@ struct procedure_call {
         struct env_timer timer;
         uint32_t backoff_ms;
         bool is_probed;  /* the log has shown that it is no repeat */
+        bool is_ahead;   /* of others with its condition, who sleep until it is back */
         bool is_in_line; /* behind large calls, and not in tx:wait() */
     } wait;
     bool is_cancelled;
@@ -174,6 +175,8 @@ void procedure_note_keys(struct procedure_call *c, const struct txn_draft *draft
 
 /* Queues the call in the region of its home, or refuses it. */
 void procedure_enqueue(struct procedure_call *c);
+/* Lets the waiters in the region of the call's home run again soon. */
+void procedure_wake_waiters(const struct procedure_call *c);
 void procedure_queues_open(struct node_procedures *p);
 void procedure_queues_stop(struct node_procedures *p);
 

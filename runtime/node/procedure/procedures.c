@@ -41,6 +41,8 @@ void procedure_call_free(struct procedure_call *c)
            !list_linked(&c->link));
     if (c->request.request == NULL)
         map_remove(&p->timers, timer_name(c));
+    if (c->wait.is_ahead && !p->stopped)
+        procedure_wake_waiters(c);
     if (c->wait.counts != NULL) {
         p->waiters--;
         c->wait.counts->waiters--;

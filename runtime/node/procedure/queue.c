@@ -16,6 +16,7 @@
 #include "region/hold.h"
 #include "storage/state.h"
 #include "txn/queues.h"
+#include "txn/reserve.h"
 #include "txn/stuck.h"
 
 #define HOLD_NS (5 * SECOND)
@@ -43,6 +44,7 @@ struct procedure_queue {
     struct queue_basis { /* of what the waiters have read */
         uint64_t term, version, revision;
     } basis;
+    bool has_missed; /* they may have slept through a change */
 
     struct procedure_batch batch;
     struct commit commits[2], *next, *sent; /* the last is NULL if no batch is being committed */
@@ -127,12 +129,29 @@ static void refuse_all(struct procedure_queue *q, const struct err *e, struct re
     }
 }
 
+static bool is_held_back(const struct procedure_call *c)
+{
+    struct node_txn *t = c->owner->txn;
+    struct region_info region;
+    if (c->last.rc != ERR_WRITE_FENCED)
+        return procedure_region_at(t->node, c->ns, c->home, &region) &&
+               procedure_is_ordering(c->owner, region.id, c->ns);
+    txn_release_expired(t);
+    return txn_key_is_reserved(&t->reservations, c->ns, buf_bytes(&c->last.locked_key), c->since);
+}
+
+static void wait_for_lock(struct procedure_call *c);
+
+/* Runs in vain would hold the region, and so delay the call that they wait for. */
 static void unlocked(struct txn_pause *pause)
 {
     struct procedure_call *c = container_of(pause, struct procedure_call, pause);
     if (c->last.kind == PROCEDURE_LOCKED)
         txn_waiter_keep(c->owner->txn, pause, c->ns, buf_bytes(&c->last.locked_key));
-    procedure_enqueue(c);
+    if (c->last.kind == PROCEDURE_RESERVED && !c->is_cancelled && is_held_back(c))
+        wait_for_lock(c);
+    else
+        procedure_enqueue(c);
 }
 
 /* A call that waits for a reservation takes no place at the key: that would keep its holder from locking it. */
@@ -418,8 +437,9 @@ static void check_basis(struct procedure_queue *q, struct region_info *region)
         (node_apps_find(q->owner->apps, ns, &app, NULL) == ERR_OK ||
          node_txn_is_redis(q->owner->txn, ns)))
         now = (struct queue_basis){ region->term, region->version, app.revision };
-    if (now.term == 0 || memcmp(&now, &q->basis, sizeof now) != 0)
+    if (now.term == 0 || q->has_missed || memcmp(&now, &q->basis, sizeof now) != 0)
         procedure_waiters_wake_all(&q->waiters);
+    q->has_missed = false;
     q->basis = now;
 }
 
@@ -651,11 +671,24 @@ static void changed(struct region_observer *o, uint64_t region, const struct txn
         env_timer_start(p->node->env, &p->tick, 0);
 }
 
+void procedure_wake_waiters(const struct procedure_call *c)
+{
+    struct region_info region;
+    bool is_here = procedure_region_at(c->owner->node, c->ns, c->home, &region);
+    struct procedure_queue *q = is_here ? find(c->owner, region.id, c->ns) : NULL;
+    if (q == NULL)
+        return;
+    q->has_missed = true;
+    env_timer_start(c->owner->node->env, &c->owner->tick, 0);
+}
+
 static void end_waits(struct procedure_queue *q)
 {
     procedure_waiters_wake_all(&q->waiters);
-    for (size_t i = 0; i < q->turns.count; i++)
-        container_of(q->turns.nodes[i], struct procedure_call, turn)->wait.until = 0;
+    for (size_t i = 0; i < q->turns.count; i++) {
+        struct procedure_call *c = container_of(q->turns.nodes[i], struct procedure_call, turn);
+        c->wait.until = c->wait.condition = 0;
+    }
 }
 
 static void tick(struct env_timer *timer)

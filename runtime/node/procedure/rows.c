@@ -186,11 +186,13 @@ static err_t load(void *self, struct txn_draft *d, const struct txn_span *span, 
 
 /* ---- Writing ---- */
 
-static err_t check_reservations(const struct procedure_rows *rows, struct bytes key, struct err *e)
+static err_t check_reservations(struct procedure_rows *rows, struct bytes key, struct err *e)
 {
-    return txn_key_is_reserved(&rows->reservations, rows->ns, key, rows->call->since)
-               ? err_set(e, ERR_WRITE_FENCED, "another call has reserved a key")
-               : ERR_OK;
+    if (!txn_key_is_reserved(&rows->reservations, rows->ns, key, rows->call->since))
+        return ERR_OK;
+    buf_clear(&rows->locked_key);
+    must_append(&rows->locked_key, key);
+    return err_set(e, ERR_WRITE_FENCED, "another call has reserved a key");
 }
 
 /* The batch deletes the value in its entry, where it gets this version. */

@@ -19,8 +19,9 @@ struct procedure_rows {
     struct arena memory;
     struct buf stored;
 
-    struct buf locked_key; /* these two are set with ERR_KEY_LOCKED */
-    struct txn_lock lock;  /* without its primary */
+    struct buf
+        locked_key; /* these two are set with ERR_KEY_LOCKED; the first also with a reservation */
+    struct txn_lock lock; /* without its primary */
 
     const struct procedure_call *call; /* that is running */
     size_t ended_bytes;                /* of the keys whose values it has ended */

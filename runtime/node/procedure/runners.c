@@ -35,7 +35,7 @@ static bool give_runner(struct procedure_runners *all, struct procedure_ticket *
         ticket->runner = must_calloc(1, sizeof *ticket->runner);
         ticket->runner->fiber = fiber;
         list_init(&ticket->runner->link);
-        procedure_states_init(&ticket->runner->states, all->workers, /* apps_max */ 2);
+        procedure_states_init(&ticket->runner->states, all->workers);
         all->count++;
     }
     return ticket->runner != NULL || all->count == 0 || all->stopped;

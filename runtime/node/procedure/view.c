@@ -7,6 +7,9 @@
 #include "base/must.h"
 #include "txn/fetch.h"
 
+/* The size of a draft before its run. It is small, because any number of calls may wait for a runner. */
+enum { AHEAD_BYTES = 32 << 10 };
+
 struct procedure_replica {
     uint64_t region, serial, version;
     uint64_t needed; /* its leader's read stamp at the first fetch */
@@ -142,7 +145,9 @@ static void request_ended(struct txn_fetch *f, err_t rc)
     procedure_view_wait(v);
 }
 
-static void request(struct procedure_view *v, const struct txn_span *span, uint64_t since)
+/* `bytes_max`: of the draft, for rows that the run does not need yet; 0: it does. */
+static void request(struct procedure_view *v, const struct txn_span *span, uint64_t since,
+                    size_t bytes_max)
 {
     struct request *q = must_malloc(sizeof *q + span->start.len + span->end.len);
     assert(v->requests > 0);
@@ -151,6 +156,7 @@ static void request(struct procedure_view *v, const struct txn_span *span, uint6
                              .since = since,
                              .snapshot = v->snapshot,
                              .draft = since == 0 || span->is_key ? v->draft : NULL,
+                             .draft_bytes_max = bytes_max,
                              .deadline = v->deadline,
                              .done = request_ended },
                            v };
@@ -160,12 +166,12 @@ static void request(struct procedure_view *v, const struct txn_span *span, uint6
 
 void procedure_view_prefetch(struct procedure_view *v, struct bytes key)
 {
-    request(v, &(struct txn_span){ key, .is_key = true }, /* since */ 0);
+    request(v, &(struct txn_span){ key, .is_key = true }, /* since */ 0, AHEAD_BYTES);
 }
 
 void procedure_view_reserve(struct procedure_view *v, const struct txn_span *span, uint64_t since)
 {
-    request(v, span, since);
+    request(v, span, since, AHEAD_BYTES);
 }
 
 void procedure_view_serve(struct procedure_view *v)
@@ -178,11 +184,12 @@ void procedure_view_serve(struct procedure_view *v)
     if (v->was_fetched && !span.is_key)
         span.limit = procedure_rows_size_page(&v->rows, v->draft, &span);
     if (v->was_fetched)
-        request(v, &span, /* since */ 0);
+        request(v, &span, /* since */ 0, /* bytes_max */ 0);
     for (const struct bytes *key = v->wanted; key < v->wanted + v->wanted_count; key++)
         if ((!span.is_key || key->data != span.start.data) && !txn_draft_has(v->draft, *key) &&
             replica_at(v, *key) == NULL && !use_replica(v, *key, /* needed */ 0))
-            procedure_view_prefetch(v, *key);
+            request(v, &(struct txn_span){ *key, .is_key = true }, /* since */ 0,
+                    txn_draft_call(v->draft)->room.read_bytes);
     v->wanted_count = 0;
     procedure_view_wait(v);
 }

@@ -167,8 +167,9 @@ void procedure_waiters_wake_all(struct procedure_waiters *all)
 {
     list_for_each(outer, &all->prefixes)
         list_for_each(node, &container_of(outer, struct prefix, link)->places) {
-            struct procedure_call *c = container_of(node, struct procedure_place, link)->call;
-            c->wait.condition = 0;
-            wake(all, c);
+            struct procedure_place *place = container_of(node, struct procedure_place, link);
+            place->has_changed = true;
+            place->digest = 0;
+            wake(all, place->call);
         }
 }

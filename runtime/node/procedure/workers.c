@@ -32,10 +32,9 @@ static void unload(struct loaded_app *a)
     free(a);
 }
 
-void procedure_states_init(struct procedure_states *states, const struct procedure_workers *workers,
-                           uint32_t apps_max)
+void procedure_states_init(struct procedure_states *states, const struct procedure_workers *workers)
 {
-    *states = (struct procedure_states){ workers, apps_max, .apps = { 0 } };
+    states->workers = workers;
     list_init(&states->apps);
 }
 
@@ -63,7 +62,7 @@ err_t procedure_states_get(struct procedure_states *states, uint32_t ns,
             *ret = a->app;
             return ERR_OK;
         }
-        if (a->ns == ns || (++others >= states->apps_max && node->next == &states->apps))
+        if (a->ns == ns || (++others >= states->workers->apps_max && node->next == &states->apps))
             unload(a);
     }
     err_t rc = script_app_open(files, &states->workers->limits, ret, e);
@@ -154,7 +153,7 @@ err_t procedure_workers_start(struct procedure_workers *all, struct err *e)
     for (struct procedure_worker *w = all->all; w <= all->all + all->count; w++) {
         *w = (struct procedure_worker){ .all = all, .job = { .run = run_jobs, .done = jobs_done } };
         list_init(&w->jobs);
-        procedure_states_init(&w->states, all, all->apps_max);
+        procedure_states_init(&w->states, all);
         if (rc == ERR_OK)
             rc = env_lane_open(all->env, ENV_LANE_READ, "procedures", &w->lane, e);
     }

@@ -12,7 +12,6 @@ struct procedure_worker;
 /* The Lua states of the apps that were used last. One thread at a time may use them. */
 struct procedure_states {
     const struct procedure_workers *workers;
-    uint32_t apps_max;
     struct list apps;
 };
 
@@ -40,8 +39,8 @@ MUST_USE err_t procedure_workers_start(struct procedure_workers *all, struct err
 void procedure_workers_close(struct procedure_workers *all);
 void procedure_work(struct procedure_workers *all, struct procedure_job *job);
 
-void procedure_states_init(struct procedure_states *states, const struct procedure_workers *workers,
-                           uint32_t apps_max);
+void procedure_states_init(struct procedure_states *states,
+                           const struct procedure_workers *workers);
 void procedure_states_free(struct procedure_states *states);
 /* Returns the state with these files. Errors as for script_app_open(). */
 MUST_USE err_t procedure_states_get(struct procedure_states *states, uint32_t ns,

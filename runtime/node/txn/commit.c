@@ -113,7 +113,7 @@ static void give_up(struct txn_commit *c, struct err *e)
 void txn_commit_retry(struct txn_commit *c)
 {
     struct err e;
-    if (c->procedure != NULL && !c->procedure->is_patient)
+    if (c->procedure != NULL && c->pause.count >= c->procedure->patience)
         txn_commit_fail(c, ERR_CONFLICT, NULL);
     else if (txn_pause(c->txn, &c->pause, c->call.request->deadline, &e) != ERR_OK)
         give_up(c, &e);

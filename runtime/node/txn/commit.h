@@ -20,8 +20,8 @@ struct txn_call {
     uint64_t since;                   /* as below */
     uint64_t now;                     /* its time */
     bool has_parts;                   /* as in struct txn_draft_call */
-    bool
-        is_patient; /* false: a lock is a conflict too, because its holder probably changes what was read */
+    /* After this many pauses a lock is a conflict too, because its holder probably changes what was read. */
+    uint32_t patience;
     err_t outcome; /* these two are recorded if the checks hold */
     struct bytes result;
     bool (*may_commit)(struct txn_call *call); /* a last check, while all locks are held */

@@ -189,8 +189,10 @@ static void decode_response(const struct fan_out_part *part, struct bytes respon
     struct txn_fetch *f = container_of(part->owner, struct txn_fetch, fan);
     struct arena arena = { 0 };
     const PbTxnFetchResponse *m = PB_DECODE(TxnFetchResponse, response, &arena, NULL);
-    bool is_valid =
-        m != NULL && m->next_key.len <= COMMAND_KEY_MAX && (f->draft == NULL || take_page(f, m));
+    bool drops =
+        f->draft == NULL ||
+        (f->draft_bytes_max != 0 && txn_draft_bytes(f->draft) + response.len > f->draft_bytes_max);
+    bool is_valid = m != NULL && m->next_key.len <= COMMAND_KEY_MAX && (drops || take_page(f, m));
     if (is_valid) { /* so that the call's next time is not before the changes of these rows */
         f->read_stamp = m->read_stamp;
         (void)!region_hlc_observe(f->fan.node->regions, f->snapshot == 0 ? m->read_stamp : 0,

@@ -16,6 +16,7 @@ struct txn_fetch {
         TXN_FETCH_RELEASE
     } kind;                  /* the last two: only its reservations on that leader */
     struct txn_draft *draft; /* NULL: the rows are dropped */
+    size_t draft_bytes_max;  /* if not 0, so are rows that would make the draft larger */
     uint64_t deadline;
     void (*done)(struct txn_fetch *f, err_t rc); /* after an error `fan.why` may have the reason */
 

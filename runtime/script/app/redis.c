@@ -138,7 +138,9 @@ static int l_end_value(lua_State *L)
 static int l_wait_for(lua_State *L)
 {
     luaL_checkstring(L, 1);
-    script_app_of(L)->run.call->waits_for = map_hash_bytes(script_app_bytes(L, 1), 0) | 1;
+    struct script_app_run *run = &script_app_of(L)->run;
+    if (run->is_builtin) /* a procedure may wait for more than its command does */
+        run->call->waits_for = map_hash_bytes(script_app_bytes(L, 1), 0) | 1;
     return 0;
 }
 
