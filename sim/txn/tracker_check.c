@@ -185,8 +185,8 @@ static int compare_ids(const void *a, const void *b)
                   (*(const struct tracker_request *const *)b)->call.unique);
 }
 
-/* The serial order must have the writing calls of a region in the order of their ids. Regions change, so each counts
- * as a write of TRACKER_KEYS + k, for each key k of its region. */
+/* The serial order must have the calls of a region in the order of their ids. Regions change, so each call counts as a
+ * write of TRACKER_KEYS + k, for each key k of its region. */
 static void order_calls(struct tracker *tr, struct serial *serial)
 {
     const struct tracker_request **calls = must_calloc(tr->count + 1, sizeof(void *));
@@ -203,7 +203,7 @@ static void order_calls(struct tracker *tr, struct serial *serial)
             tracker_fail(tr, "call %zu has a later id than another one, but an earlier tx.now",
                          request);
         for (unsigned key = 0; key < TRACKER_KEYS; key++)
-            if ((calls[i]->call.region >> key & 1) && tracker_has_written(calls[i]))
+            if (calls[i]->call.region >> key & 1)
                 serial_write(serial, request, TRACKER_KEYS + key, 1);
     }
     free(calls);

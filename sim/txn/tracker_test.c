@@ -65,4 +65,20 @@ TEST(read_may_show_an_old_value_only_if_it_has_returned)
     }
 }
 
+TEST(ids_may_go_back_only_between_calls_of_different_regions)
+{
+    for (unsigned region = 2; region <= 4; region += 2) {
+        struct tracker tr;
+        struct tracker_request q = tracker_blank();
+        tracker_init(&tr);
+        q.call = (struct tracker_call){ .is_call = true, .unique = "b", .region = 3 };
+        tracker_answer(&tr, tracker_call(&tr, &q), ERR_OK);
+        q.call = (struct tracker_call){ .is_call = true, .unique = "a", .region = region };
+        tracker_answer(&tr, tracker_call(&tr, &q), ERR_OK);
+        tracker_check(&tr);
+        CHECK_EQ(tr.error.code == ERR_OK, region == 4);
+        tracker_free(&tr);
+    }
+}
+
 TEST_MAIN()
