@@ -298,6 +298,7 @@ static void commit(struct procedure_alone *a)
                                    .since = c->since,
                                    .now = a->stage.limits.now,
                                    .has_parts = a->stage.limits.has_parts,
+                                   .is_ordered = a->is_ordered,
                                    .patience = patience_of(a),
                                    .outcome = c->message != NULL
                                                   ? c->last.rc

@@ -402,7 +402,14 @@ static void locked(struct txn_send *s, err_t rc)
         choose_commit_stamp(a);
     if (a->keys.len > 0 && txn_may_have_snapshots(a->commit->txn, s->ns))
         a->reach = a->commit->newest;
-    validate_keys(a);
+    /* A batch that is not applied yet holds up any step, but not the check of a range. */
+    a->primary.key = a->lock.primary;
+    if (a->keys.len == 0 && a->commit->procedure != NULL && a->commit->procedure->is_ordered)
+        txn_send(
+            a->commit->txn,
+            step(a, TXN_COMMIT, (struct txn_op_list){ &a->primary, .count = 1 }, keys_validated));
+    else
+        validate_keys(a);
 }
 
 static bool note_pinned(struct txn_send *s, const struct fan_out_part *part,

@@ -20,6 +20,7 @@ struct txn_call {
     uint64_t since;                   /* as below */
     uint64_t now;                     /* its time */
     bool has_parts;                   /* as in struct txn_draft_call */
+    bool is_ordered; /* it must see the batches of its region that have an earlier time */
     /* After this many pauses a lock is a conflict too, because its holder probably changes what was read. */
     uint32_t patience;
     err_t outcome; /* these two are recorded if the checks hold */
