@@ -276,6 +276,16 @@ static bool may_add_script(struct redis_conn *c)
            pd_user_may_use_some(user, ns);
 }
 
+/* Returns the place of the first key, or 0. It is only a guess: a call with a wrong home is sent on. */
+static uint32_t first_key_of(const struct redis_command *command, struct resp_command args)
+{
+    bool reads_streams = command->first_key == 0 && strncmp(command->name, "xread", 5) == 0;
+    for (uint32_t i = 1; reads_streams && i < args.count && i < 10; i++)
+        if (resp_is(resp_argument(args, i), "streams"))
+            return i + 1;
+    return command->first_key;
+}
+
 static void add_to_batch(struct redis_conn *c, struct batch *b, const struct redis_command *command,
                          struct resp_command args)
 {
@@ -284,8 +294,9 @@ static void add_to_batch(struct redis_conn *c, struct batch *b, const struct red
     b->bytes += args.encoded.len;
     b->flags |= command->flags;
     b->writes = b->writes || (command->flags & REDIS_READS) == 0;
-    if (c->call.home.len == 0 && command->first_key != 0 && command->first_key < args.count)
-        redis_set_home(&c->call.home, resp_argument(args, command->first_key));
+    uint32_t first_key = c->call.home.len == 0 ? first_key_of(command, args) : 0;
+    if (first_key != 0 && first_key < args.count)
+        redis_set_home(&c->call.home, resp_argument(args, first_key));
     if ((command->flags & REDIS_HAS_SOURCE) != 0 && may_add_script(c))
         redis_script_add(c->owner, resp_argument(args, command->first_key != 0 ? 1 : 2));
 }
