@@ -1,6 +1,7 @@
 /* Calls over regions and large calls, sent as a Redis client sends them. The keys before "m" and the others are in two
  * regions with different leaders. */
 #include "base/container.h"
+#include "script/app.h"
 #include "storage/store.h"
 
 #include "testing/txn_fixture.inc"
@@ -25,12 +26,12 @@ static struct env_room give_room(void *user, size_t suggested)
     return (struct env_room){ (uint8_t *)s->reply + s->len, sizeof s->reply - 1 - s->len };
 }
 
-/* All replies here are one line. */
+/* Only the first line of a reply is kept. */
 static void was_read(void *user, size_t len, err_t rc)
 {
     struct sent *s = user;
     s->len += len;
-    if (rc != ERR_OK || len == 0 || s->reply[s->len - 1] == '\n') {
+    if (rc != ERR_OK || len == 0 || strchr(s->reply, '\n') != NULL) {
         s->reply[strcspn(s->reply, "\r")] = '\0';
         env_stream_close(s->stream);
     }
@@ -87,7 +88,8 @@ static const char *reply_of(const struct sent *s)
 
 static unsigned low, high; /* the leaders at the start */
 
-static void start_with_redis(void)
+/* `timeout_ms` is for the first node. 0: the default. */
+static void start_with_timeout(uint32_t timeout_ms)
 {
     trap = (struct trap){ 0 };
     arena_init(&arena, PB_ARENA_BYTES_MAX, NULL, 0);
@@ -97,9 +99,16 @@ static void start_with_redis(void)
         struct config *config = sim_cluster_node_config(cluster, i);
         config->storage.segment_bytes = 4 << 20;
         strcpy(config->redis.databases, "tested");
+        if (i == 0 && timeout_ms != 0)
+            config->redis.timeout_ms = timeout_ms;
     }
     start_nodes(cluster, "redis:30");
     part_leaders(&low, &high);
+}
+
+static void start_with_redis(void)
+{
+    start_with_timeout(0);
 }
 
 static void end(void)
@@ -245,6 +254,77 @@ TEST(large_call_ends_beside_a_hot_key)
         CHECK_EQ(reply_of(adders[i])[0], ':');
     snprintf(sum, sizeof sum, ":%u", added + 1);
     CHECK_REPLY(send_to(high, "INCRBY y 0\n"), sum);
+    end();
+}
+
+/* ---- Many calls for large items ---- */
+
+static unsigned runs;
+
+err_t __real_script_app_call(struct script_app *app, struct script_app_call *call);
+err_t __wrap_script_app_call(struct script_app *app, struct script_app_call *call);
+err_t __wrap_script_app_call(struct script_app *app, struct script_app_call *call)
+{
+    runs++;
+    return __real_script_app_call(app, call);
+}
+
+enum { WAITERS = 40 };
+
+/* Sends `push` three times. Each item must go to the next waiter, with far fewer runs than there are waiters. */
+static void check_waiters(const char *format, const char *push, const char *first_line)
+{
+    struct sent *waiters[WAITERS];
+    for (int i = 0; i < WAITERS; i++) {
+        char *command = must_have(arena_alloc(&arena, 80));
+        snprintf(command, 80, format, i);
+        waiters[i] = send_to(low, command);
+        sim_cluster_run(cluster, 20 * MS);
+    }
+    for (int i = 0; i < 3; i++) {
+        runs = 0;
+        CHECK_REPLY(send_to(low, push), "+OK");
+        CHECK_REPLY(waiters[i], first_line);
+        sim_cluster_run(cluster, 200 * MS);
+        CHECK(!waiters[i + 1]->has_ended);
+        CHECK(runs < WAITERS / 2);
+    }
+    for (int i = 3; i < WAITERS; i++)
+        env_stream_close(waiters[i]->stream);
+}
+
+#define THEN_OK " return redis.status_reply('OK')"
+
+TEST(large_item_runs_few_of_its_waiters)
+{
+    start_with_redis();
+    check_waiters("BLPOP c 0\n", EVAL("redis.call('RPUSH', 'c', ('x'):rep(3e6))" THEN_OK, "c"),
+                  "*2");
+    end();
+}
+
+TEST(entry_of_a_stream_runs_few_consumers_of_a_group)
+{
+    start_with_redis();
+    CHECK_REPLY(send_to(low, "XGROUP CREATE c g $ MKSTREAM\n"), "+OK");
+    check_waiters("XREADGROUP GROUP g consumer%d BLOCK 0 STREAMS c >\n",
+                  EVAL("redis.call('XADD', 'c', '*', 'f', 'v')" THEN_OK, "c"), "*1");
+    end();
+}
+
+TEST(call_outlasts_its_timeout_in_the_line_of_large_calls)
+{
+    start_with_timeout(1000);
+    struct sent *first = send_to(1, EVAL("redis.call('INCR', 'c') return ('r'):rep(2e6)", "c"));
+    await_step(TXN_LOCK, "c", first);
+    struct sent *second = send_to(0, EVAL("redis.call('INCR', 'd') return ('r'):rep(2e6)", "d"));
+    sim_cluster_run(cluster, 2500 * MS);
+    CHECK(!second->has_ended);
+    pass_step();
+    CHECK_REPLY(first, "$2000000");
+    CHECK_REPLY(second, "$2000000");
+    CHECK_REPLY(send_to(low, "INCRBY c 0\n"), ":1");
+    CHECK_REPLY(send_to(low, "INCRBY d 0\n"), ":1");
     end();
 }
 
