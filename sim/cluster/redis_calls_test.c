@@ -312,6 +312,22 @@ TEST(entry_of_a_stream_runs_few_consumers_of_a_group)
     end();
 }
 
+TEST(waiter_gets_the_item_that_the_one_ahead_has_left)
+{
+    start_with_redis();
+    struct sent *first = send_to(low, "BLPOP c d 0\n"), *second = send_to(low, "BLPOP c d 0\n");
+    sim_cluster_run(cluster, 100 * MS);
+    struct sent *push =
+        send_to(low, EVAL("redis.call('RPUSH', 'c', 1) return redis.call('INCR', 'x')", "c"));
+    await_step(TXN_DECIDE, "c", push);
+    CHECK_REPLY(send_to(low, "RPUSH d 2\n"), ":1");
+    sim_cluster_run(cluster, 100 * MS);
+    pass_step();
+    sim_cluster_run(cluster, 500 * MS);
+    CHECK(push->has_ended && first->has_ended && second->has_ended);
+    end();
+}
+
 TEST(call_outlasts_its_timeout_in_the_line_of_large_calls)
 {
     start_with_timeout(1000);
