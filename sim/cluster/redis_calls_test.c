@@ -344,4 +344,26 @@ TEST(call_outlasts_its_timeout_in_the_line_of_large_calls)
     end();
 }
 
+/* After large replies a store expects more of them, and reserves memory for each call of another store. */
+TEST(calls_in_line_leave_room_for_others_of_their_store)
+{
+    struct sent *line[12];
+    start_with_redis();
+    for (int i = 0; i < 10; i++)
+        CHECK_REPLY(send_to(high, EVAL("return ('r'):rep(14e6)", "c")), "$14000000");
+    for (int i = 0; i < 12; i++) {
+        line[i] = send_to(high, EVAL("redis.call('INCR', 'c') return ('r'):rep(11e5)", "c"));
+        if (i == 0)
+            await_step(TXN_LOCK, "c", line[0]);
+        sim_cluster_run(cluster, 50 * MS);
+    }
+    struct sent *small = send_to(high, "INCR d\n");
+    sim_cluster_run(cluster, 100 * MS);
+    CHECK_STR(small->reply, ":1");
+    pass_step();
+    for (int i = 0; i < 12; i++)
+        CHECK_REPLY(line[i], "$1100000");
+    end();
+}
+
 TEST_MAIN()

@@ -634,6 +634,8 @@ static void begin_try(struct procedure_alone *a)
     a->ticket.granted = prepare;
     if (!goes_on(a))
         return;
+    if (a->is_large && c->request.net != NULL) /* only one at a time needs memory for a response */
+        net_call_park(c->request.net);
     if (!a->is_large || procedure_take_turn(&c->owner->runners, &a->ticket)) {
         prepare(&a->ticket);
         return;
