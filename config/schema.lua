@@ -234,7 +234,7 @@ return {
     { name = 'instructions', type = 'integer', default = 1000000, min = 10000, max = 4000000000,
       doc = 'Maximum Lua instructions of one call.' },
     { name = 'memory_bytes', type = 'size', default = '32MiB', min = '1MiB', max = '1GiB',
-      doc = 'Memory limit for the Lua state of an app, and for the rows that one call reads.' },
+      doc = 'Memory limit for the Lua state of an app, and half of it for the rows that one call reads.' },
     { name = 'rows', type = 'integer', default = 10000, min = 10, max = 5000000,
       doc = 'Maximum rows that one call reads.' },
     { name = 'writes', type = 'integer', default = 10000, min = 10, max = 1000000,

@@ -73,11 +73,12 @@ to 1,000 rows of one region) counts as a *check*. The lower limits hold until an
 
 ## Procedures
 
-These hold for one call of a [procedure](procedures.md).
+These hold for one call of a [procedure](procedures.md). With `FCALL` it has the [budget](#budget-of-a-redis-command), the
+arguments and the reply of a Redis command instead.
 
 | what | at most | error |
 |---|---|---|
-| Lua instructions; 16 allocated bytes count as one | {option procedures.instructions} | `CALL_OVER_BUDGET` |
+| Lua instructions; 16 allocated bytes count as one, and built-in functions count their work | {option procedures.instructions} | `CALL_OVER_BUDGET` |
 | CPU time without reads; not checked in specs | {count INSTRUCTION_NS} ns for each allowed instruction, but at least 1 s | `CALL_OVER_BUDGET` |
 | memory of the app's Lua state | {option procedures.memory_bytes} | `CALL_OVER_BUDGET` |
 | rows read | {option procedures.rows} | `CALL_OVER_BUDGET` |
@@ -104,12 +105,12 @@ A [Redis command](redis.md) beyond a limit writes nothing, and its error names t
 |---|---|
 | the key of a string | {size STRING_KEY_MAX} |
 | the key of any other type | {size heads.lua:KEY_MAX} |
-| an element, or an entry of a stream | 14 MiB. Before cluster version 5: {size TXN_VALUE_MAX} |
+| an element, or an entry of a stream | 14.5 MiB. Before cluster version 5: {size TXN_VALUE_MAX} |
 | a string that grows by `APPEND` or `SETRANGE` | {size RESP_BULK_MAX} |
 | a command or a `MULTI` block, as it is sent | 14.5 MiB, and a quarter of `redis.memory_bytes` |
 | a reply | {size SCRIPT_APP_REDIS_VALUES_MAX}: read more in ranges, or with a scan |
 | the work of a command, block or script | its [budget](#budget-of-a-redis-command) |
-| its writes, outside blocks and scripts | more, [in steps](redis.md#what-costs-more), for `SET`, `RENAME`, `COPY`, `LREM`, `LTRIM` and the `STORE` commands. Also for `RPUSH`, `LPUSH`, `HSET` and changes of sets and sorted sets, if the key then has at most {count REWRITE_MAX} elements |
+| the writes of a command outside of blocks and scripts | more than its budget, because it works [in steps](redis.md#what-costs-more), for `SET`, `RENAME`, `COPY`, `LREM`, `LTRIM` and the `STORE` commands. Also for `RPUSH`, `LPUSH`, `HSET` and changes of sets and sorted sets, if the key then has at most {count REWRITE_MAX} elements |
 | `LCS`: the product of the two lengths | {count CELLS_MAX} |
 | the name of a channel | {size CHANNEL_MAX} |
 | patterns of `PSUBSCRIBE` on a node | 32,768. They share 4 million comparisons of bytes for each message. The subscribers of a pattern that exceeds its share are disconnected; one like `jobs:*` costs only its length |

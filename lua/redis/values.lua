@@ -19,6 +19,7 @@ local native = require 'redis.native'
 local concat, format, match, sub = table.concat, string.format, string.match, string.sub
 
 local WHOLE_MAX = 960 * 1024 -- bytes of a row's value
+local VALUE_MAX = 14.5 * 1024 * 1024 -- as in a command. A script could make one that no reply has room for
 local PART = 256 * 1024
 
 local values = { WHOLE_MAX = WHOLE_MAX }
@@ -116,6 +117,7 @@ function values.put(call, head, row, value)
   if not select(3, native.limits()) then
     error(format('an element has %d bytes: at most %d until the upgrade to cluster version 5 is finalized', #value, WHOLE_MAX), 0)
   end
+  if #value > VALUE_MAX then error(format('an element has %d bytes: at most %d; store it in pieces', #value, VALUE_MAX), 0) end
   local generation = tx:unique()
   for i = 0, (#value - 1) / PART do
     tx:put(head.row .. generation .. format(':%04x', i), sub(value, i * PART + 1, (i + 1) * PART))

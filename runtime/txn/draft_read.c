@@ -147,8 +147,8 @@ static err_t check_rows(const struct txn_draft *d, size_t rows, struct err *e)
     if (rows > d->call.max.reads)
         return err_set(e, ERR_CALL_OVER_BUDGET, "the call has read more than %u rows%s",
                        d->call.max.reads,
-                       remedy_for_reads(d, " (procedures.rows): give its scans a limit, and "
-                                           "continue in another call"));
+                       remedy_for_reads(d, " (procedures.rows): read fewer and continue in "
+                                           "another call, or raise the option"));
     return txn_draft_check_room(rows, d->call.room.reads, e);
 }
 

@@ -35,6 +35,12 @@ def test_a_large_element_moves_to_another_region() -> None:
     same(client.call('DEL', 'a', 'z'), b'1')
 
 
+def test_no_element_is_too_large_for_a_reply() -> None:
+    reply = client.call('EVAL', "return redis.call('RPUSH', 'huge', ('x'):rep(1024):rep(20 * 1024))", 0)
+    assert reply.kind == '-' and b'store it in pieces' in reply.value, reply
+    same(client.call('EXISTS', 'huge'), b'0')
+
+
 def test_bulk_pushes_to_a_busy_queue() -> None:
     stop, popped = threading.Event(), []
 
@@ -59,5 +65,5 @@ def test_bulk_pushes_to_a_busy_queue() -> None:
 
 
 for test in (test_many_keys, test_a_large_element_moves_to_another_region,
-             test_bulk_pushes_to_a_busy_queue):
+             test_no_element_is_too_large_for_a_reply, test_bulk_pushes_to_a_busy_queue):
     test()

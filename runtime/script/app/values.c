@@ -161,8 +161,14 @@ static void pack(lua_State *L, struct packer *p, int index, int depth)
     else if (type != LUA_TSTRING)
         script_app_raise(L, "a %s is not data: use nil, booleans, numbers, i64, strings and tables",
                          luaL_typename(L, index));
-    if (len > p->bytes_max || p->w.out->len > p->bytes_max || p->w.rc != ERR_OK)
-        script_app_raise(L, "the values have more than %zu bytes", p->bytes_max);
+    if (len <= p->bytes_max && p->w.out->len <= p->bytes_max && p->w.rc == ERR_OK)
+        return;
+    if (script_app_of(L)->run.is_trusted)
+        script_app_raise(
+            L,
+            "the reply has more than %zu bytes: ask for fewer elements, or for a range of a string",
+            p->bytes_max);
+    script_app_raise(L, "the values have more than %zu bytes: pass or return less", p->bytes_max);
 }
 
 void script_app_pack(lua_State *L, int first, int count, struct buf *out)
