@@ -132,7 +132,7 @@ it('has the limits of the manual', function()
     { 'for i = 1, 10001 do tx:get("k" .. i) end', 'CALL_OVER_BUDGET: .* 10000 ' },
     { 'for i = 1, 500 do tx:put("k" .. i, "") end; for _ = 1, 21 do tx:scan() end', 'CALL_OVER_BUDGET: .* 10000 rows' },
     { 'for i = 1, 10001 do tx:put("k" .. i, "") end', 'TOO_LARGE: .* 10000 ' },
-    { 'local k = ("k"):rep(4000); for i = 1, 254 do tx:put(k .. i, "") end', 'TOO_LARGE: .* 1012736 ' },
+    { 'local k = ("k"):rep(4000); for i = 1, 520 do tx:put(k .. i, "") end', 'TOO_LARGE: .* 2097152 ' },
     { 'local v = ("x"):rep(1024):rep(900); for i = 1, 3 do tx:put("k" .. i, v) end', 'TOO_LARGE: .* 2097152 ' },
     { 'tx:put("k", ("x"):rep(1024):rep(961))', 'TOO_LARGE: .* 983040' },
     { 'tx:schedule("k", 1, "p", ("x"):rep(8192))', 'TOO_LARGE' },
