@@ -52,13 +52,15 @@ run 6 call pop --timeout 1000
 errs 'nothing was done'
 run 130 timeout --foreground --preserve-status -s INT 1 "$f" call -n shop pop --timeout 60000
 
-case_of 'a call reads and writes 10,000 keys of one region, and fewer of several'
+case_of 'a call reads and writes 10,000 keys, in one region or several'
 for sum in 10000 20000; do
     run 0 call raise b 10000 --timeout 60000
     is $sum
 done
-run 3 call raise b 3000 z --timeout 60000
-errs 'more than 2064 keys and pages of scans, the limit over several regions'
+run 0 call raise b 9999 z --timeout 60000
+is 29997
+run 3 call raise b 10000 z --timeout 60000
+errs 'more than 10000 rows'
 
 case_of 'C'
 run 0 cc tests/call/calls.c -I client/include "$FLOTILLA_LIBRARY" "-Wl,-rpath,${FLOTILLA_LIBRARY%/*}" -o "$tmp/calls"

@@ -106,7 +106,8 @@ def flotilla(*words: str) -> str:
 
 def has_ended(pid: int) -> bool:
     try:
-        return "State:\tZ" in Path(f"/proc/{pid}/status").read_text()
+        status = Path(f"/proc/{pid}/status").read_text()
+        return "State:\tZ" in status and "Threads:\t1\n" in status  # the last thread closes the files
     except (FileNotFoundError, ProcessLookupError):
         return True
 
