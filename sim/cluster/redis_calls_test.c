@@ -3,6 +3,7 @@
 #include "base/container.h"
 #include "script/app.h"
 #include "storage/store.h"
+#include "txn/limits.h"
 
 #include "testing/txn_fixture.inc"
 
@@ -71,7 +72,7 @@ static struct sent *send_to(unsigned node, const char *command)
 
 static const char *reply_of(const struct sent *s)
 {
-    for (int ms = 0; ms < 60000 && !s->has_ended; ms++)
+    for (int ms = 0; ms < 300000 && !s->has_ended; ms++)
         sim_cluster_run(cluster, MS);
     CHECK(s->has_ended);
     return s->reply;
@@ -89,7 +90,7 @@ static const char *reply_of(const struct sent *s)
 static unsigned low, high; /* the leaders at the start */
 
 /* `timeout_ms` is for the first node. 0: the default. */
-static void start_with_timeout(uint32_t timeout_ms)
+static void start_with(const char *mode, uint32_t timeout_ms)
 {
     trap = (struct trap){ 0 };
     arena_init(&arena, PB_ARENA_BYTES_MAX, NULL, 0);
@@ -102,13 +103,13 @@ static void start_with_timeout(uint32_t timeout_ms)
         if (i == 0 && timeout_ms != 0)
             config->redis.timeout_ms = timeout_ms;
     }
-    start_nodes(cluster, "redis:30");
+    start_nodes(cluster, mode);
     part_leaders(&low, &high);
 }
 
 static void start_with_redis(void)
 {
-    start_with_timeout(0);
+    start_with("redis:30", 0);
 }
 
 static void end(void)
@@ -330,7 +331,7 @@ TEST(waiter_gets_the_item_that_the_one_ahead_has_left)
 
 TEST(call_outlasts_its_timeout_in_the_line_of_large_calls)
 {
-    start_with_timeout(1000);
+    start_with("redis:30", 1000);
     struct sent *first = send_to(1, EVAL("redis.call('INCR', 'c') return ('r'):rep(2e6)", "c"));
     await_step(TXN_LOCK, "c", first);
     struct sent *second = send_to(0, EVAL("redis.call('INCR', 'd') return ('r'):rep(2e6)", "d"));
@@ -363,6 +364,19 @@ TEST(calls_in_line_leave_room_for_others_of_their_store)
     pass_step();
     for (int i = 0; i < 12; i++)
         CHECK_REPLY(line[i], "$1100000");
+    end();
+}
+
+TEST(call_that_outlasts_the_retention_says_so)
+{
+    start_with("redis:1", 0);
+    CHECK_REPLY(
+        send_to(high, EVAL("for i = 1, 6000 do redis.call('RPUSH', 'x', i) end" THEN_OK, "x")),
+        "+OK");
+    sim_cluster_txn_limits(cluster, high)->read.range_rows = 1;
+    const char *reply = reply_of(
+        send_to(low, EVAL("redis.call('GET', 'c') return #redis.call('LRANGE', 'x', 0, -1)", "c")));
+    CHECK_STR(strstr(reply, "a longer --retention") != NULL ? "" : reply, "");
     end();
 }
 

@@ -423,8 +423,14 @@ static void list_all(struct side_load *load, size_t item)
     open_connection(redis_of(load), 0, side_random_node(load), LIST_ALL, 1);
 }
 
+/* A call must be checked within the retention, which may be one second. Drawn pages are too small for all the jobs. */
 static void finish(struct side_load *load)
 {
+    for (unsigned i = 0; i < sim_cluster_config(load->cluster)->nodes; i++) {
+        struct txn_limits *limits = sim_cluster_txn_limits(load->cluster, i);
+        limits->read.range_rows = txn_limits_default.read.range_rows;
+        limits->read.range_bytes = txn_limits_default.read.range_bytes;
+    }
     if (!side_insist(load, list_all, 0))
         side_fail(load, "after all faults ended, the lists cannot be read");
 }

@@ -203,6 +203,14 @@ static void claim_rows(struct procedure_alone *a)
             procedure_claim(&a->claims, &reads[i], whole);
 }
 
+/* Then its checks fail, because tombstones may be gone. Further tries would probably take as long. */
+static bool has_outlasted_retention(const struct procedure_alone *a)
+{
+    const struct procedure_call *c = a->call;
+    return a->view.draft != NULL &&
+           a->stage.limits.now < txn_floor(region_hlc(c->owner->node->regions), c->retention_s);
+}
+
 static void committed(struct txn_call *commit, const struct txn_result *recorded, err_t rc,
                       const char *why)
 {
@@ -213,6 +221,10 @@ static void committed(struct txn_call *commit, const struct txn_result *recorded
     } else if (recorded != NULL) {
         a->call->wait.is_ahead &= a->commit.ops.written.count == 0; /* else its writes wake them */
         procedure_answer(alone_end(a), recorded->hlc);
+    } else if (rc == ERR_CONFLICT && a->claims.count > 0 && has_outlasted_retention(a)) {
+        fail(
+            a, ERR_SERVER_IS_BUSY,
+            "the call takes longer than the retention of its namespace: nothing was done; let it read less, or use a namespace with a longer --retention");
     } else if (rc == ERR_CONFLICT) {
         a->conflicts++;
         if (a->view.draft != NULL)
