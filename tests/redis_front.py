@@ -106,8 +106,8 @@ def flotilla(*words: str) -> str:
 
 def has_ended(pid: int) -> bool:
     try:
-        status = Path(f"/proc/{pid}/status").read_text()
-        return "State:\tZ" in status and "Threads:\t1\n" in status  # the last thread closes the files
+        status = Path(f"/proc/{pid}/status").read_text()  # only the last thread closes the files
+        return "State:\tZ" in status and "Threads:\t1\n" in status
     except (FileNotFoundError, ProcessLookupError):
         return True
 

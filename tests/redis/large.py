@@ -36,7 +36,8 @@ def test_a_large_element_moves_to_another_region() -> None:
 
 
 def test_no_element_is_too_large_for_a_reply() -> None:
-    reply = client.call('EVAL', "return redis.call('RPUSH', 'huge', ('x'):rep(1024):rep(20 * 1024))", 0)
+    script = "return redis.call('RPUSH', 'huge', ('x'):rep(1024):rep(20 * 1024))"
+    reply = client.call('EVAL', script, 0)
     assert reply.kind == '-' and b'store it in pieces' in reply.value, reply
     same(client.call('EXISTS', 'huge'), b'0')
 
