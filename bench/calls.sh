@@ -2,7 +2,7 @@
 # Measures calls over regions and large calls on three nodes, and compares the results with their goals.
 # docs/benchmarks.md has the method.
 #
-#   bench/calls.sh [split|wait|memory]...      default: all, in about three minutes
+#   bench/calls.sh [split|wait|memory]...      default: all; `memory` takes more than five minutes
 #
 # REPS (3) runs for each row of `split` and `wait`. SCALE=0.1 makes all calls smaller, to try the script.
 set -uo pipefail

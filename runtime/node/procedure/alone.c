@@ -203,7 +203,7 @@ static void claim_rows(struct procedure_alone *a)
             procedure_claim(&a->claims, &reads[i], whole);
 }
 
-/* Then its checks fail, because tombstones may be gone. Further tries would probably take as long. */
+/* A try that outlasts the retention fails its checks, because tombstones may be gone. The next would take as long. */
 static bool has_outlasted_retention(const struct procedure_alone *a)
 {
     const struct procedure_call *c = a->call;
@@ -219,7 +219,7 @@ static void committed(struct txn_call *commit, const struct txn_result *recorded
     if (recorded != NULL && recorded->is_repeat) {
         procedure_answer_repeat(alone_end(a), rc, recorded->value, recorded->hlc);
     } else if (recorded != NULL) {
-        a->call->wait.is_ahead &= a->commit.ops.written.count == 0; /* else its writes wake them */
+        a->call->wait.is_ahead &= a->commit.ops.written.count == 0; /* writes wake the waiters */
         procedure_answer(alone_end(a), recorded->hlc);
     } else if (rc == ERR_CONFLICT && a->claims.count > 0 && has_outlasted_retention(a)) {
         fail(
@@ -488,7 +488,7 @@ static void conclude(struct procedure_alone *a)
     } else if (c->last.rc == ERR_CALL_WAITS && env_now(env_of(a)) < c->wait.until) {
         bool may_be_repeat = c->id[0] != 0 && c->home.len > 0 && !c->last.is_read_only;
         c->wait.is_ahead = false;
-        /* Another call has taken its large item, so it fits into a batch again. */
+        /* Another call has taken the large item, so this call fits into a batch again. */
         if (a->has_stayed && a->was_for_room)
             procedure_enqueue(alone_end(a));
         else

@@ -44,7 +44,7 @@ struct procedure_queue {
     struct queue_basis { /* of what the waiters have read */
         uint64_t term, version, revision;
     } basis;
-    bool has_missed; /* they may have slept through a change */
+    bool has_missed; /* the waiters may have slept through a change */
 
     struct procedure_batch batch;
     struct commit commits[2], *next, *sent; /* the last is NULL if no batch is being committed */

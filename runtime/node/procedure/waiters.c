@@ -110,7 +110,7 @@ bool procedure_waiters_sleeps_on(const struct procedure_waiters *all, struct pro
     if (c->wait.condition == 0)
         return false;
     for (struct procedure_place *place = c->wait.places; place != NULL; place = place->next) {
-        if (is_unmet) /* a call that is ahead may leave an item at any of them */
+        if (is_unmet) /* a call that is ahead may leave an item at any place */
             place->digest = 0;
         else if (place->has_changed &&
                  (place->digest == 0 || place->digest != txn_draft_digest(draft, &place->span)))
