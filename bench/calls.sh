@@ -19,15 +19,6 @@ dir=$(mktemp -d "${TMPDIR:-/tmp}/flotilla-bench-XXXXXX")
 trap 'cluster_kill_all; rm -rf "$dir"' EXIT
 trap 'exit 130' INT TERM
 
-retry() {
-    local tries
-    for ((tries = 0; tries < 100; tries++)); do
-        "$@" >/dev/null 2>"$dir/error" && return
-        sleep 0.1
-    done
-    die "$* has failed: $(cat "$dir/error")"
-}
-
 # lead STORE NAMESPACE KEY: succeeds if that store leads the key's region, and else asks for that.
 lead() {
     local region

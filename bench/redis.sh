@@ -39,14 +39,6 @@ clean_up() {
 trap clean_up EXIT
 trap 'exit 130' INT TERM
 
-retry() {
-    local tries
-    for ((tries = 0; tries < 100; tries++)); do
-        "$@" >/dev/null 2>"$dir/error" && return
-        sleep 0.1
-    done
-    die "$* has failed: $(cat "$dir/error")"
-}
 is_led_by_first() {
     local region
     region=$("$flotilla" region find -n redis a -o json) && [ "$(jq .leader <<<"$region")" = 1 ] && return

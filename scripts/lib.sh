@@ -264,3 +264,13 @@ cluster_stop() {
     done
     return $code
 }
+
+# retry COMMAND...: repeats the command for ten seconds, then dies with its error. Needs a folder in $dir.
+retry() {
+    local tries
+    for ((tries = 0; tries < 100; tries++)); do
+        "$@" >/dev/null 2>"$dir/error" && return
+        sleep 0.1
+    done
+    die "$* has failed: $(cat "$dir/error")"
+}
