@@ -1,7 +1,8 @@
 # Thin names over CMake presets and scripts. On a fresh Debian 12, `make demo` and `make test` need nothing else.
-.PHONY: deps deps-test deps-bench build build-all build-dev check demo test test-deep test-mutations bench install uninstall package lint format clean help
+.PHONY: deps deps-test deps-bench build build-all build-dev check demo test test-deep soak test-mutations bench install uninstall package lint format clean help
 JOBS ?= $(shell nproc)
 MINUTES ?= 60
+HOURS ?= 1
 PREFIX ?= /usr/local
 
 help:
@@ -10,6 +11,7 @@ help:
 	@echo "make build       the release build: build/release/bin/flotilla"
 	@echo "make check       what every commit passes: the quick tests with ASan and UBSan, and the checks of the source"
 	@echo "make test-deep   MINUTES=60: kills, power cuts, seeds, fuzzing, for as long as told"
+	@echo "make soak        HOURS=1: fresh seeds of the simulators on all cores; keeps those that fail"
 	@echo "make test-mutations  known bugs, compiled in one by one: who notices"
 	@echo "make bench       benchmarks beside their peers, interleaved (make deps-bench first)"
 	@echo "make install     PREFIX=/usr/local: the program, the client library, the Lua scripts; make uninstall removes them"
@@ -46,6 +48,9 @@ test: deps-test
 
 test-deep: deps-test
 	@scripts/test-deep.sh $(MINUTES)
+
+soak: deps
+	@JOBS=$(JOBS) scripts/soak.sh $(HOURS)
 
 test-mutations: deps-test
 	@JOBS=$(JOBS) scripts/test-mutations.sh

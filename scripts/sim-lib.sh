@@ -1,6 +1,6 @@
 # shellcheck shell=bash
-# Shared by sim-coverage.sh and random-mutations.sh. Both replace a few objects of the release build, and run seeds of
-# both simulators for some CPU time. They work in the root of the source tree.
+# Shared by soak.sh, sim-coverage.sh and random-mutations.sh, which run seeds of both simulators for some time. The last
+# two first replace a few objects of the release build. All work in the root of the source tree.
 
 # The code of transactions, watches and hard rules.
 # shellcheck disable=SC2034 # for the scripts that source this file

@@ -1,13 +1,13 @@
 #!/usr/bin/env bash
-# Checks that test.sh, test-deep.sh and test-mutations.sh let no wrong result pass. They run on a small project whose
-# programs are shell scripts.
+# Checks that test.sh, test-deep.sh, soak.sh and test-mutations.sh let no wrong result pass. They run on a small project
+# whose programs are shell scripts.
 set -uo pipefail
 cd "$(dirname "$0")/.." || exit 2
 . tests/expect.sh
 trap 'rm -rf "$tmp"' EXIT
 unset "${!GIT_@}" # in a git hook they name the real repository
 mkdir -p "$tmp"/project/{runtime/sum/mutations,sim/storm,sim/cluster,docs/internals}
-cp --parents scripts/test{,-deep,-mutations}.sh tests/{isolated.sh,slow.txt} tools/{mutate.lua,check_changed.sh} CMakePresets.json "$tmp/project"
+cp --parents scripts/{test{,-deep,-mutations},soak,sim-lib}.sh tests/{isolated.sh,slow.txt} tools/{mutate.lua,check_changed.sh} CMakePresets.json "$tmp/project"
 cd "$tmp/project" || exit 2
 cat >CMakeLists.txt <<'END'
 cmake_minimum_required(VERSION 3.24)
@@ -72,6 +72,38 @@ case_of 'a deep run ends when nothing is left to do'
 program_is true
 run 0 timeout 60 scripts/test-deep.sh 60 reloads sanitized-specs
 says 'sanitized-specs 1 |'
+
+case_of 'a soak keeps a failing seed with its command, and counts it when it is continued'
+soak() { JOBS=2 FLOTILLA=./program scripts/soak.sh "$1"; }
+# shellcheck disable=SC2016 # the program expands it
+program_is '[ -e healed ] || { touch healed; echo "FAILED: $*"; exit 1; }; sleep 0.1'
+run 1 soak 0.0005
+failure=$(echo build/soak/*/failed-*.log | cut -d' ' -f1)
+says "repeat: $(head -1 "$failure")"
+runs=$(wc -l <"${failure%/*}/runs")
+run 1 soak 0.0005
+run 0 test "$(cut -d' ' -f3 "${failure%/*}/runs" | sort -u | wc -l)" -gt "$runs"
+rm healed
+run 1 sh -c "$(head -1 "$failure")"
+is "$(tail -1 "$failure")"
+
+case_of 'a soak fails if all seeds are void'
+program_is 'sleep 0.1; exit 3'
+run 1 soak 0.0005
+says '0 passed, 0 failed'
+run 2 soak 1h
+
+case_of 'a soak that is stopped ends its runs, and does not count them'
+program_is '[ ! -e passed ] || { touch waits; exec sleep 600; }; touch passed'
+JOBS=1 FLOTILLA=./program scripts/soak.sh 1 >soak.out &
+until_does test -e waits
+kill $!
+wait $!
+run 0 test $? = 0
+run 0 cat soak.out
+says '1 passed, 0 failed, 0 void'
+rm passed waits soak.out healed
+program_is true
 
 case_of 'a mutation is detected only by a test that passes without it'
 run 1 scripts/test-mutations.sh

@@ -1,0 +1,94 @@
+#!/usr/bin/env bash
+# Runs fresh seeds of the simulators on all cores, and keeps those that fail.
+#
+#   scripts/soak.sh HOURS       such as 8 or 0.25; JOBS=N uses N cores; FLOTILLA=PROGRAM is run instead of the release build
+#
+# Runs that have begun when the time is over are finished; Ctrl-C drops them. Each run is recorded when it ends, so the
+# next call continues: the summary counts all runs of the same program. The exit code is 1 if one of them has failed,
+# or if none has passed. The files are in build/soak (SOAK_DIR), in a folder for each program:
+#
+#   flotilla             a copy, because a seed means another run after a change of the code
+#   runs                 a line for each run: verdict, CPU time in hundredths of a second, seed, options
+#   failed-SEED.log      the command that repeats the run, and its output
+set -uo pipefail
+cd "$(dirname "$0")/.." || exit 2
+. scripts/sim-lib.sh
+
+# The share of the CPU time, and the options of `flotilla sim`.
+kinds=(
+    '4 --storm'
+    '2 --minutes 2 --no-shrink'
+    '1 --minutes 2 --nodes 5 --joiners 2 --no-shrink'
+)
+
+jobs=${JOBS:-$(nproc)}
+if [[ $# != 1 || ! $1 =~ ^([0-9]+\.?[0-9]*|\.[0-9]+)$ || ! $jobs =~ ^[1-9][0-9]*$ ]]; then
+    echo 'usage: [JOBS=N] scripts/soak.sh HOURS, such as 8 or 0.25' >&2
+    exit 2
+fi
+[ -n "${FLOTILLA:-}" ] || build_release flotilla
+program=${FLOTILLA:-build/release/bin/flotilla}
+sum=$(sha256sum <"$program") || exit 2
+dir=${SOAK_DIR:-build/soak}/${sum:0:12}
+mkdir -p "$dir" && touch "$dir/runs" || exit 2
+cmp -s "$program" "$dir/flotilla" || install "$program" "$dir/flotilla" || exit 2
+
+# run_seed OPTIONS: runs a fresh seed, and records it. Sets `used` to its CPU time.
+run_seed() {
+    local seed=$((SRANDOM << 16 ^ SRANDOM)) log=$dir/running-$BASHPID command verdict began ticks
+    read -ra command <<<"$dir/flotilla sim $1 --seed $seed"
+    echo "${command[*]}" >"$log"
+    read_ticks && began=$ticks
+    "${command[@]}" >>"$log" 2>&1
+    case $? in
+    0) verdict=passed ;;
+    3) verdict=void ;;
+    *) verdict=failed ;;
+    esac
+    read_ticks && used=$((ticks - began))
+    if [ $verdict = failed ]; then
+        mv "$log" "$dir/failed-$seed.log"
+        printf 'soak: FAILED: %s\n      %s\n' "${command[*]}" "$(reason "$dir/failed-$seed.log")"
+    fi
+    echo "$verdict $used $seed $1" >>"$dir/runs"
+}
+
+# work: always runs the kind that is furthest behind its share.
+work() {
+    local spent=() next i used
+    trap 'rm -f "$dir/running-$BASHPID"' EXIT
+    ulimit -c 0
+    while ((SECONDS < ends)); do
+        next=0
+        for i in "${!kinds[@]}"; do
+            ((spent[i] * ${kinds[next]%% *} >= spent[next] * ${kinds[i]%% *})) || next=$i
+        done
+        run_seed "${kinds[next]#* }"
+        spent[next]=$((spent[next] + used + 1))
+    done
+}
+
+ends=$((SECONDS + $(awk -v hours="$1" 'BEGIN { printf "%d", hours * 3600 + 0.999 }')))
+echo "soak: $1 hours on $jobs cores, in $dir"
+workers=()
+trap 'kill -- "${workers[@]}" 2>/dev/null' INT TERM HUP
+set -m # a process group for each worker, so that a signal also ends its run
+for ((job = 0; job < jobs; job++)); do
+    work </dev/null &
+    workers+=("-$!")
+done
+set +m
+until wait; do :; done
+
+awk '{
+        kind = $4; for (i = 5; i <= NF; i++) kind = kind " " $i
+        seeds[kind]++; ticks[kind] += $2; all += $2; verdicts[$1]++
+    }
+    END {
+        for (kind in seeds) printf "%8d seeds %8.0f CPU seconds  %s\n", seeds[kind], ticks[kind] / 100, kind
+        printf "soak: %.2f CPU hours: %d passed, %d failed, %d void\n", all / 360000, verdicts["passed"], verdicts["failed"], verdicts["void"]
+    }' "$dir/runs"
+for log in "$dir"/failed-*.log; do
+    [ ! -e "$log" ] || echo "repeat: $(head -1 "$log")"
+done
+grep -q ^passed "$dir/runs" && ! grep -q ^failed "$dir/runs"
