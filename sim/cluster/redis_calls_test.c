@@ -149,6 +149,21 @@ TEST(hash_that_was_seen_expired_stays_gone)
     end();
 }
 
+/* ---- Failures ---- */
+
+/* A store whose disk has failed refuses all steps until it has ended, and another one leads. */
+TEST(command_is_repeated_after_a_store_has_failed)
+{
+    start_with_redis();
+    struct sent *call =
+        send_to(high, EVAL("redis.call('INCR', 'c') return redis.call('INCR', 'x')", "c"));
+    await_step(TXN_LOCK, "c", call);
+    fail_step(ERR_IO);
+    CHECK_REPLY(call, ":1");
+    CHECK_REPLY(send_to(high, "INCR c\n"), ":2");
+    end();
+}
+
 /* ---- Large calls ---- */
 
 enum { LARGE_ROWS = 14000 };

@@ -133,7 +133,9 @@ static void handle_response(struct redis_call *c, const struct net_status *statu
                             struct bytes response)
 {
     struct redis_caller *caller = c->caller;
-    const struct net_once_response r = net_once_read_call(status->code, response);
+    /* A store whose disk has failed says INTERNAL until it has ended. Then another one leads. */
+    const struct net_once_response r =
+        net_once_read_call(status->code == ERR_INTERNAL ? ERR_UNAVAILABLE : status->code, response);
     enum net_once_next next = net_once_take(&c->once, &r);
     bool is_in_doubt = net_once_is_in_doubt(&c->once);
     err_t rc = r.code;
