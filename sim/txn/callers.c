@@ -183,7 +183,7 @@ static void take_result(struct sim_txn_callers *t, size_t request, const struct 
                                  (hash != 0 && q->call.report != 0 && hash != q->call.report)
                            : call->once.seq != 0 && call->once.seq == q->call.waited)
         tracker_fail(t->tracker, "two copies of call %zu get different results", request);
-    else if (is_conflict ? q->call.ended == 0 && !has_cause(t->tracker, q)
+    else if (is_conflict ? q->call.ended == 0 && rc != q->call.expected && !has_cause(t->tracker, q)
                          : rc != q->call.expected || (call->rc == ERR_OK && hash == 0))
         tracker_fail(t->tracker, "call %zu gets %s without a cause: %.*s", request, err_name(rc),
                      (int)result.len, (const char *)result.data);

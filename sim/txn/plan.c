@@ -72,7 +72,8 @@ void plan_get(struct plan *p, unsigned key)
 void plan_scan(struct plan *p, unsigned from, unsigned to, unsigned limit)
 {
     bool reverse = draw(p, 2) == 0;
-    STEP(p, "scan", from, to, limit, reverse);
+    unsigned way = draw(p, 3);
+    STEP(p, "scan", from, to, limit, reverse, way);
 }
 
 void plan_put(struct plan *p, unsigned key)
@@ -111,10 +112,14 @@ static const struct tracker_state *rely_on(struct plan *p, unsigned key, bool ne
 
 static void draw_read(struct plan *p)
 {
-    unsigned key = draw_key(p), kind = draw(p, 8);
+    unsigned key = draw_key(p), kind = draw(p, 11), way = draw(p, 4), other = draw_key(p);
     const struct tracker_state *s = kind == 0 ? rely_on(p, key, /* needs_expiry */ false) : NULL;
     if (s != NULL) {
-        STEP(p, "check", key, s->version);
+        STEP(p, "check", key, s->version, s->value, way);
+    } else if (kind == 10) {
+        STEP(p, "values", key, other);
+    } else if (kind >= 8) {
+        STEP(p, "expiry", key, way);
     } else if (kind < 4) {
         unsigned to = key + 1 + draw(p, p->to - key);
         plan_scan(p, key, to, 1 + draw(p, to - key + 1));
@@ -132,7 +137,8 @@ static void draw_write(struct plan *p)
         return;
     p->used |= bit;
     if (kind == 0) {
-        STEP(p, "touch", key, q->ttl_ms);
+        unsigned way = draw(p, 3);
+        STEP(p, "touch", key, q->ttl_ms, way);
     } else if (kind == 1) {
         q->call.may_delete |= bit;
         STEP(p, "delete", key);
@@ -214,6 +220,9 @@ static void draw_ending(struct plan *p)
     if (kind < sizeof endings / sizeof *endings) {
         p->request.call.expected = endings[kind].rc;
         STEP(p, endings[kind].name, TRACKER_KEYS);
+    } else if (kind >= 16 && kind < 20 && !(p->used >> p->from & 1)) {
+        p->request.call.expected = ERR_CONFLICT;
+        STEP(p, "deny", p->from, kind - 16);
     } else if (kind >= 8 && kind < 16) {
         uint64_t bytes = draw(p, 32) == 0 ? TXN_RESULT_MAX + 200 - draw(p, 400) : draw(p, 4000);
         STEP(p, "pad", bytes);
@@ -270,8 +279,18 @@ static void take_read(struct tracker *tr, size_t request, unsigned key, struct b
         tracker_see(tr, request, key, version, value);
     else
         q->seen[key] = SERIAL_ABSENT;
-    if (before != TRACKER_NONE && before != q->seen[key])
+    if (before != TRACKER_NONE && before != SERIAL_PRESENT && before != q->seen[key])
         tracker_fail(tr, "call %zu has seen two states of key %u", request, key);
+}
+
+/* The procedure itself compares the values that it reads of one key. */
+static void take_value(struct tracker *tr, size_t request, unsigned key, struct bytes value)
+{
+    struct tracker_request *q = &tr->requests[request];
+    if (q->seen[key] == TRACKER_NONE && tracker_number(value) != 0)
+        tracker_see(tr, request, key, /* version */ 0, value);
+    else if (q->seen[key] == TRACKER_NONE)
+        q->seen[key] = SERIAL_ABSENT;
 }
 
 void plan_take_report(struct tracker *tr, size_t request, struct bytes report, unsigned tags)
@@ -292,6 +311,11 @@ void plan_take_report(struct tracker *tr, size_t request, struct bytes report, u
         unsigned key = tracker_key_at(next_word(&report));
         if (kind == 'r')
             take_read(tr, request, key, &report);
+        else if (kind == 'v')
+            take_value(tr, request, key, next_word(&report));
+        else if (kind == 'e' || kind == 'E')
+            (kind == 'e' ? q->call.until_ms : q->call.touched_until_ms)[key] =
+                tracker_number(next_word(&report));
         else
             *(kind == 'd'   ? &q->deletes
               : kind == 't' ? &q->touches

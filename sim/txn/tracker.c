@@ -28,6 +28,7 @@ void tracker_free(struct tracker *tr)
     for (unsigned key = 0; key < TRACKER_KEYS; key++) {
         free(tr->keys[key].states);
         free(tr->keys[key].timers);
+        free(tr->keys[key].lives);
     }
     free(tr->requests);
     free(tr->open);
@@ -210,6 +211,7 @@ void tracker_apply(struct tracker *tr, const struct txn_change *change)
     if ((s.version == 0 || has_only_timer) && s.stamp > k->dropped)
         k->dropped = s.stamp;
     tracker_apply_timer(tr, key, change);
+    tracker_apply_expiry(tr, key, change);
     if (change->lock.attempt != 0 && bytes_equal(change->lock.primary, change->key)) {
         struct tracker_state *locked = &k->states[state_at(k, s.stamp)];
         locked->locked = locked->locked != 0 ? locked->locked : s.applied;
@@ -231,6 +233,7 @@ void tracker_apply(struct tracker *tr, const struct txn_change *change)
     if (s.kind == TXN_CHANGE_PUT)
         trace_put(tr, key, &s, change->due);
     add_state(k, s);
+    tracker_apply_expiry(tr, key, change);
 }
 
 /* ---- What clients see ---------------------------------------------------------------------------------------- */

@@ -36,6 +36,12 @@ struct tracker_timer {
     uint32_t failures;
 };
 
+/* When a value expires. Each touch gives it another life. */
+struct tracker_life {
+    size_t state;
+    uint64_t until_ms, applied; /* the first is HLC_PHYSICAL_MAX for never */
+};
+
 struct tracker_key {
     struct tracker_state *states;
     size_t count, cap;
@@ -43,6 +49,8 @@ struct tracker_key {
     uint64_t dropped; /* stamp of the newest entry that has left the key without a row */
     struct tracker_timer *timers;
     size_t timer_count, timer_cap;
+    struct tracker_life *lives;
+    size_t life_count, life_cap;
     uint64_t newest; /* stamp of its last change, also a silent one */
 };
 
@@ -62,6 +70,7 @@ struct tracker_call {
     uint64_t report, now; /* a hash of it; a stamp before its time */
     char unique[48];
     unsigned region; /* the keys of its region, if it has used no other region */
+    uint64_t until_ms[TRACKER_KEYS], touched_until_ms[TRACKER_KEYS]; /* as in a tracker_life */
 };
 
 /* A transaction or a plain request, with all its repetitions. Sets of keys have a bit for each. */
@@ -150,6 +159,11 @@ bool tracker_has_written(const struct tracker_request *q);
 /* tracker_timers.c: the parts of tracker_apply() and tracker_check() that concern timers. */
 void tracker_apply_timer(struct tracker *tr, unsigned key, const struct txn_change *change);
 void tracker_check_timers(struct tracker *tr, unsigned key);
+
+/* tracker_expiry.c: the same for the times of expiry, which are the states of `as_key` in the serial order. */
+struct serial;
+void tracker_apply_expiry(struct tracker *tr, unsigned key, const struct txn_change *change);
+void tracker_order_expiry(struct tracker *tr, unsigned key, struct serial *serial, unsigned as_key);
 
 /* The final checks (tracker_check.c). Call it once, when no key is locked. */
 void tracker_check(struct tracker *tr);

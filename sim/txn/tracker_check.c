@@ -224,7 +224,7 @@ static void check_ids_of_writers(struct tracker *tr, unsigned key)
 
 static void check_order(struct tracker *tr)
 {
-    struct serial *serial = serial_new(2 * TRACKER_KEYS);
+    struct serial *serial = serial_new(3 * TRACKER_KEYS);
     struct buf why = { 0 };
     for (const struct tracker_request *q = tr->requests; q < tr->requests + tr->count; q++) {
         size_t txn = serial_add(serial, q->called, ordered_by(tr, q));
@@ -242,6 +242,8 @@ static void check_order(struct tracker *tr)
             serial_write(serial, txn, key, s->kind == TXN_CHANGE_PUT ? s->value : 0);
         }
     order_calls(tr, serial);
+    for (unsigned key = 0; key < TRACKER_KEYS; key++)
+        tracker_order_expiry(tr, key, serial, 2 * TRACKER_KEYS + key);
     if (!serial_check(serial, &why))
         tracker_fail(tr, "%.*s", (int)why.len, (const char *)why.data);
     buf_free(&why);
