@@ -21,7 +21,7 @@ enum { KEYS = 16, KEY_BYTES = 4 + 4, REPLICAS_MAX = 512, WRITES_MAX = 1 << 16, W
 struct fate {
     bool has_replica; /* when the first plan was shown */
     bool may_be_lost;
-    bool may_expire; /* because its lease may be lost, or may expire */
+    bool may_expire; /* it is a tombstone, or its lease may be lost or may expire */
 };
 
 struct row {
@@ -128,14 +128,16 @@ struct row_reader {
     struct rows *rows;
 };
 
-static void note_lease(struct row *row, struct bytes key, struct bytes stored)
+static void note_expiry(struct row *row, struct bytes key, struct bytes stored)
 {
     struct txn_side side;
     uint32_t ns = load_u32_be(key.data);
-    if ((ns == SIDE_NS_SOLO || ns == SIDE_NS_TXN) &&
-        (row->versioned ? txn_row_decode(row->version, stored, &side.row)
-                        : txn_side_decode(stored, &side)) &&
-        side.row.lease.key.len > 0) {
+    if (ns < SIDE_NS_SOLO || ns > SIDE_NS_REDIS ||
+        !(row->versioned ? txn_row_decode(row->version, stored, &side.row)
+                         : txn_side_decode(stored, &side)))
+        return;
+    row->fate.may_expire = ns == SIDE_NS_REDIS && !side.row.live;
+    if (side.row.lease.key.len > 0) {
         must_append(&row->lease, bytes_from(key.data, 4));
         must_append(&row->lease, side.row.lease.key);
     }
@@ -148,7 +150,7 @@ static void add_row(struct row_reader *reader, struct bytes key, bool versioned)
     struct buf value = { 0 };
     if (read_row(reader->store, key, versioned, &row.version, &value))
         row.value = digest_of(buf_bytes(&value));
-    note_lease(&row, key, buf_bytes(&value));
+    note_expiry(&row, key, buf_bytes(&value));
     buf_free(&value);
     rows->items = must_realloc(rows->items, (rows->count + 1) * sizeof row);
     must_append(&row.key, key);

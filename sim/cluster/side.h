@@ -17,7 +17,7 @@
  *   sweeps       no lock or overdue key remains, and a restore leaves whole transactions       side_sweeps.c
  *   backups      a backup has the rows of one moment, and a restore brings all of them back    side_backup.c
  *   snapshots    each is a state of the serial order; a key's history has exactly its changes  side_txn.c
- *   redis        no job in a list is lost or popped twice; MULTI and scripts are atomic        side_redis.c
+ *   redis        a serial run of all commands on a model of Redis gives the same replies       side_redis.c
  *
  * Each load pauses, sends some requests to random nodes, checks the responses, and pauses again. */
 #pragma once

@@ -1,73 +1,46 @@
-/* Clients of the Redis protocol pass numbered jobs through lists, which often lie in different regions.
- *
- *   RPUSH, MULTI, EVAL --> a --LMOVE, BLMOVE--> t --LPOP, BLPOP--> gone
- *          '-------'-----> also INCR m and RPUSH z, so m is always the length of z
- *
- * No job is lost, moved twice or popped twice, and the lists keep the order of the pushes. An error reply means that
- * nothing was done. Only a connection that ends leaves its commands in doubt.
- *
- * At times they all turn to the hash l, which lives for some milliseconds unless a script renews it. If that finds it
- * gone, it makes the next one, and counts them in n. A hash that was seen expired must not come back. */
+/* Runs the Redis clients of sim/redis, which decide what to send and check the replies. This file is their `host`
+ * (clients.lua): it gives them connections and the clocks, and pushes their procedure. */
 #include "side_int.h"
 
-#include <inttypes.h>
+#include <lauxlib.h>
+#include <lualib.h>
 #include <stdlib.h>
 
-#include "base/decimal.h"
+#include "base/embed.h"
+#include "base/hlc.h"
 #include "base/must.h"
+#include "command.h"
+#include "region/region.h"
 #include "sim_cluster/replicas.h"
 #include "sim_storm/limits.h"
 
-enum { CONNECTIONS = 5, PIPELINE_MAX = 3 };
-#define ROUND_NS (45 * SECOND) /* then a client gives up */
-#define SCRIPT                                                                                     \
-    "return { redis.call('INCR', 'm'), redis.call('RPUSH', 'a', ARGV[1]), "                        \
-    "redis.call('RPUSH', 'z', ARGV[1]) }"
-#define RENEWAL                                                                                    \
-    "local number = redis.call('HGET', 'l', 'number') or redis.call('INCR', 'n') "                 \
-    "redis.call('HSET', 'l', 'number', number) redis.call('PEXPIRE', 'l', ARGV[1]) "               \
-    "redis.call('GET', 'n') return number"
+enum { SLOTS = 5, FINAL_STEPS_MAX = 120 };
+enum { CLIENTS = 1 }; /* their place on Lua's stack */
 
-enum round { PUSH, BLOCK, EVAL, MOVE, POP, LOOK, GET, LIST_ALL, RENEW, PEEK };
-
-struct job {
-    uint32_t first_of_pipeline;
-    uint32_t later; /* the first job that was sent after this one was acknowledged; 0: it was not */
-    int64_t place_in_z; /* from 1; 0: not known */
-    bool is_refused, is_moved, is_popped, is_listed;
-};
+extern const struct embedded_file sim_redis_files[];
+extern const size_t sim_redis_files_count;
 
 struct redis {
     struct side_load load;
-    struct connection *connections[CONNECTIONS];
-    struct job *jobs; /* by number, from 1 */
-    size_t job_count, job_cap;
-    int64_t highest_m; /* in any reply */
-    int64_t lease;     /* twice the highest number of l in any reply, plus 1 once it was gone */
-    uint32_t doubtful_pops; /* each may have taken a job with it */
+    lua_State *L;
+    struct connection *connections[SLOTS + 1];
+    struct sim_command *push;
 };
 
 /* It frees itself. */
 struct connection {
     struct redis *owner; /* NULL: it is closing */
-    unsigned number, rounds_left;
-    bool is_in_burst; /* its round is one push, which may share a call with those of the others */
+    int slot;
     struct env *env;
     struct env_connect connect;
     struct env_stream *stream;
     struct env_timer timer;
-    struct buf in;
-
-    enum round round;
-    unsigned sent, answered;  /* commands of the round */
-    uint32_t job;             /* its first one */
-    int64_t highest_m, lease; /* at its start */
-    uint8_t room[1024];
+    uint8_t room[4096];
 };
 
 struct sending {
     struct env_write write;
-    struct buf bytes;
+    uint8_t bytes[];
 };
 
 static struct redis *redis_of(struct side_load *load)
@@ -75,148 +48,27 @@ static struct redis *redis_of(struct side_load *load)
     return container_of(load, struct redis, load);
 }
 
-/* ---- Replies ---- */
-
-/* A reply as numbers: an array is its length and its items, nil is -1, and other text 0. */
-struct reply {
-    int64_t *numbers;
-    size_t count, cap;
-    struct bytes error; /* the first one in it */
-};
-
-static bool take_reply(struct bytes *in, struct reply *r)
+/* Calls a method of the clients with `number`, and with `bytes` unless their data is NULL. Returns its result, which
+ * lasts until the next call; NULL: it is no text. */
+static const char *call(struct redis *s, const char *method, int number, struct bytes bytes)
 {
-    const uint8_t *end = in->len > 0 ? memchr(in->data, '\n', in->len) : NULL;
-    if (end == NULL)
-        return false;
-    uint8_t kind = in->data[0];
-    struct bytes line = bytes_from(in->data + 1, (size_t)(end - in->data) - 2);
-    int64_t n;
-    *in = bytes_from(end + 1, in->len - line.len - 3);
-    n = decimal_parse(line, &n) ? n : 0;
-    if (kind == '$' && n >= 0) {
-        if (!take_bytes(in, (size_t)n + 2, &line))
-            return false;
-        n = decimal_parse(bytes_from(line.data, line.len - 2), &n) ? n : 0;
-    }
-    if (kind == '-' && r->error.len == 0)
-        r->error = line;
-    must_grow(r->numbers, r->cap, r->count + 1);
-    r->numbers[r->count++] = n;
-    while (kind == '*' && n-- > 0)
-        if (!take_reply(in, r))
-            return false;
-    return true;
-}
-
-/* ---- Checks ---- */
-
-static struct job *job_of(struct redis *s, int64_t number)
-{
-    if (number < 1 || (size_t)number >= s->job_count || s->jobs[number].is_refused) {
-        side_fail(&s->load, "job %" PRId64 " is there, but was not pushed", number);
-        return &s->jobs[0];
-    }
-    return &s->jobs[number];
-}
-
-static void mark_once(struct redis *s, bool *mark, int64_t number, const char *what)
-{
-    if (*mark)
-        side_fail(&s->load, "job %" PRId64 " is %s twice", number, what);
-    *mark = true;
-}
-
-static void check_m(struct connection *c, int64_t m, int64_t length)
-{
-    struct redis *s = c->owner;
-    if (m != length || m < c->highest_m)
-        side_fail(&s->load, "m is %" PRId64 " after %" PRId64 ", and z has %" PRId64 " jobs", m,
-                  c->highest_m, length);
-    s->highest_m = m > s->highest_m ? m : s->highest_m;
-}
-
-/* `number` -1: l is absent. */
-static void check_lease(struct connection *c, int64_t number)
-{
-    struct redis *s = c->owner;
-    int64_t lease = number < 0 ? c->lease | 1 : 2 * number;
-    if (lease < c->lease)
-        side_fail(&s->load, "hash %" PRId64 " was seen expired, and has come back", number);
-    s->lease = lease > s->lease ? lease : s->lease;
-}
-
-/* `at`: the lists t, a and z, and then m. */
-static void check_lists(struct connection *c, const int64_t *at)
-{
-    struct redis *s = c->owner;
-    uint32_t newest = 0, missing = 0;
-    for (int list = 0; list < 2; list++) {
-        for (int64_t left = *at++; left > 0; left--, at++) {
-            struct job *job = job_of(s, *at);
-            mark_once(s, &job->is_listed, *at, "in the lists");
-            if (job->is_popped || (job->is_moved && list == 1))
-                side_fail(&s->load, "job %" PRId64 " is back in a list that it has left", *at);
-            if (*at < newest && ((job->later != 0 && job->later <= newest) ||
-                                 job->first_of_pipeline == s->jobs[newest].first_of_pipeline))
-                side_fail(&s->load, "job %u has overtaken job %" PRId64, newest, *at);
-            newest = job != s->jobs && *at > newest ? (uint32_t)*at : newest;
-        }
-    }
-    for (size_t i = 1; i < s->job_count; i++) {
-        const struct job *job = &s->jobs[i];
-        missing += (job->later != 0 || job->is_moved) && !job->is_listed && !job->is_popped;
-        if (job->place_in_z != 0 && (job->place_in_z > *at || at[job->place_in_z] != (int64_t)i))
-            side_fail(&s->load, "job %zu is not where its push has put it in z", i);
-    }
-    if (missing > s->doubtful_pops)
-        side_fail(&s->load, "%u jobs are lost; only %u pops had no reply", missing,
-                  s->doubtful_pops);
-    check_m(c, at[*at + 1] < 0 ? 0 : at[*at + 1], *at);
-}
-
-/* For each push, and for the last reply of other rounds. */
-static void check_reply(struct connection *c, const struct reply *r)
-{
-    struct redis *s = c->owner;
-    const int64_t *n = r->numbers, last = n[r->count - 1];
-    uint32_t pushed = c->job + (c->round == PUSH ? c->answered : 0);
-    if (r->error.len > 0) {
-        if (r->count > 1 || memmem(r->error.data, r->error.len, "script", 6) != NULL ||
-            memmem(r->error.data, r->error.len, ".lua", 4) != NULL)
-            side_fail(&s->load, "a reply has the error %.*s", (int)r->error.len, r->error.data);
-        s->jobs[pushed].is_refused = c->round <= EVAL;
-        return;
-    }
-    s->load.checked++;
-    if (c->round <= EVAL)
-        s->jobs[pushed].later = (uint32_t)s->job_count;
-    if (c->round == BLOCK || c->round == EVAL)
-        check_m(c, n[1], s->jobs[pushed].place_in_z = last);
-    else if (c->round == MOVE && last >= 0)
-        mark_once(s, &job_of(s, last)->is_moved, last, "moved");
-    else if (c->round == POP && last >= 0)
-        mark_once(s, &job_of(s, last)->is_popped, last, "popped");
-    else if (c->round == LOOK)
-        check_m(c, n[1] < 0 ? 0 : n[1], last);
-    else if (c->round == GET)
-        check_m(c, last < 0 ? 0 : last, last < 0 ? 0 : last);
-    else if (c->round == LIST_ALL)
-        check_lists(c, n + 1);
-    else if (c->round >= RENEW)
-        check_lease(c, last);
+    lua_State *L = s->L;
+    lua_settop(L, CLIENTS);
+    lua_getfield(L, CLIENTS, method);
+    lua_pushvalue(L, CLIENTS);
+    lua_pushinteger(L, number);
+    bytes.data != NULL ? lua_pushlstring(L, (const char *)bytes.data, bytes.len) : lua_pushnil(L);
+    if (lua_pcall(L, 3, 1, 0) != 0)
+        side_fail(&s->load, "%s", lua_tostring(L, -1));
+    return lua_tostring(L, -1);
 }
 
 /* ---- Connections ---- */
 
 static void end(struct connection *c)
 {
-    struct redis *s = c->owner;
-    if (s == NULL)
-        return;
-    s->doubtful_pops += c->round == POP && c->answered < c->sent;
-    s->connections[c->number] = NULL;
-    s->load.running--;
+    c->owner->connections[c->slot] = NULL;
+    c->owner->load.running--;
     c->owner = NULL;
     env_timer_stop(c->env, &c->timer);
     if (c->stream != NULL)
@@ -225,72 +77,13 @@ static void end(struct connection *c)
         env_connect_cancel(c->env, &c->connect);
 }
 
-static void written(struct env_write *write, err_t rc)
-{
-    struct sending *sending = container_of(write, struct sending, write);
-    (void)rc; /* the read fails too */
-    buf_free(&sending->bytes);
-    free(sending);
-}
-
-static uint32_t add_job(struct redis *s, uint32_t first_of_pipeline)
-{
-    must_grow(s->jobs, s->job_cap, s->job_count + 1);
-    s->jobs[s->job_count] = (struct job){ .first_of_pipeline = first_of_pipeline };
-    return (uint32_t)s->job_count++;
-}
-
-static void put_commands(struct connection *c, struct buf *out)
+static void lose(struct connection *c)
 {
     struct redis *s = c->owner;
-    unsigned variant = c->is_in_burst ? 0 : (unsigned)prng_below(&s->load.prng, PIPELINE_MAX);
-    c->job = c->round <= EVAL ? add_job(s, (uint32_t)s->job_count) : 0;
-    if (c->round == PUSH) {
-        for (unsigned i = 0; i <= variant; i++)
-            must_printf(out, "RPUSH a %u\n", i == 0 ? c->job : add_job(s, c->job));
-    } else if (c->round == BLOCK) {
-        must_printf(out, "MULTI\nINCR m\nRPUSH a %u\nRPUSH z %u\nEXEC\n", c->job, c->job);
-    } else if (c->round == EVAL) {
-        must_printf(out, "EVAL \"%s\" 1 m %u\n", SCRIPT, c->job);
-    } else if (c->round == RENEW) {
-        must_printf(out, "EVAL \"%s\" 1 %s %" PRIu64 "\n", RENEWAL, variant > 0 ? "n" : "l",
-                    limits_random(&s->load.prng, 1, 64));
-    } else {
-        const char *const commands[] = {
-            [MOVE] = variant > 0 ? "BLMOVE a t LEFT RIGHT 0.5\n" : "LMOVE a t LEFT RIGHT\n",
-            [POP] = variant > 0 ? "BLPOP y t 0.2\n" : "LPOP t\n",
-            [LOOK] = "MULTI\nGET m\nLLEN z\nEXEC\n",
-            [GET] = "GET m\n",
-            [PEEK] = "HGET l number\n",
-            [LIST_ALL] = "MULTI\nLRANGE t 0 -1\nLRANGE a 0 -1\nLRANGE z 0 -1\nGET m\nEXEC\n"
-        };
-        must_append(out, BYTES(commands[c->round]));
-    }
-}
-
-static void begin_round(struct connection *c)
-{
-    struct redis *s = c->owner;
-    if (c->rounds_left-- == 0) {
-        end(c);
+    if (s == NULL)
         return;
-    }
-    struct sending *sending = must_calloc(1, sizeof *sending);
-    if (c->round < LIST_ALL && !c->is_in_burst)
-        c->round = (enum round)prng_below(&s->load.prng, LIST_ALL);
-    put_commands(c, &sending->bytes);
-    c->is_in_burst = false;
-    c->highest_m = s->highest_m;
-    c->lease = s->lease;
-    c->sent = c->answered = 0;
-    for (size_t i = 0; i < sending->bytes.len; i++)
-        c->sent += sending->bytes.data[i] == '\n';
-    struct bytes commands = buf_bytes(&sending->bytes);
-    sim_cluster_trace(s->load.cluster, "side", "redis %u: round %d with job %u", c->number,
-                      c->round, c->job);
-    sending->write.done = written;
-    env_stream_write(c->stream, &commands, 1, &sending->write);
-    env_timer_start(c->env, &c->timer, ROUND_NS);
+    end(c);
+    call(s, "take", c->slot, (struct bytes){ 0 });
 }
 
 static struct env_room give_room(void *user, size_t suggested)
@@ -303,145 +96,229 @@ static struct env_room give_room(void *user, size_t suggested)
 static void was_read(void *user, size_t len, err_t rc)
 {
     struct connection *c = user;
-    struct reply r = { 0 };
-    if (rc != ERR_OK || len == 0) {
-        end(c);
-        return;
-    }
-    must_append(&c->in, bytes_from(c->room, len));
-    for (struct bytes in = buf_bytes(&c->in); c->owner != NULL && take_reply(&in, &r);
-         in = buf_bytes(&c->in)) {
-        sim_cluster_trace(c->owner->load.cluster, "side", "redis %u: reply %" PRId64 " %.*s",
-                          c->number, r.numbers[r.count - 1], (int)r.error.len,
-                          r.error.len > 0 ? (const char *)r.error.data : "");
-        if (c->round == PUSH || c->answered + 1 == c->sent)
-            check_reply(c, &r);
-        else if (r.error.len > 0) /* MULTI has failed, so its commands may run singly */
-            side_fail(&c->owner->load, "a command is not queued: %.*s", (int)r.error.len,
-                      r.error.data);
-        memmove(c->in.data, in.data, in.len);
-        c->in.len = in.len;
-        r.count = r.error.len = 0;
-        if (++c->answered == c->sent)
-            begin_round(c);
-    }
-    free(r.numbers);
-}
-
-static void closed(void *user)
-{
-    struct connection *c = user;
-    buf_free(&c->in);
-    free(c);
+    if (rc != ERR_OK || len == 0)
+        lose(c);
+    else if (c->owner != NULL)
+        call(c->owner, "take", c->slot, bytes_from(c->room, len));
 }
 
 static void connected(struct env_connect *connect, err_t rc, struct env_stream *stream)
 {
-    static const struct env_stream_ops ops = { give_room, was_read, closed };
+    static const struct env_stream_ops ops = { give_room, was_read, free };
     struct connection *c = container_of(connect, struct connection, connect);
     if (rc != ERR_OK) {
-        end(c); /* `connect` has ended, so nothing else refers to it */
+        lose(c); /* `connect` has ended, so nothing else refers to it */
         free(c);
         return;
     }
     c->stream = stream;
     env_stream_start(stream, &ops, c);
-    begin_round(c);
+    call(c->owner, "take", c->slot, BYTES(""));
 }
 
 static void timed_out(struct env_timer *timer)
 {
-    end(container_of(timer, struct connection, timer));
+    lose(container_of(timer, struct connection, timer));
 }
 
-static struct connection *open_connection(struct redis *s, unsigned number, unsigned node,
-                                          enum round round, unsigned rounds)
+static void written(struct env_write *write, err_t rc)
 {
+    (void)rc; /* the read fails too */
+    free(container_of(write, struct sending, write));
+}
+
+/* ---- The host ---- */
+
+static struct redis *self(lua_State *L)
+{
+    return lua_touserdata(L, lua_upvalueindex(1));
+}
+
+static int l_open(lua_State *L)
+{
+    struct redis *s = self(L);
     struct sim_cluster *cluster = s->load.cluster;
+    int slot = (int)lua_tointeger(L, 1);
+    unsigned node = (unsigned)lua_tointeger(L, 2) - 1;
     unsigned client = (unsigned)prng_below(&s->load.prng, sim_cluster_config(cluster)->clients);
-    const struct config *config = sim_cluster_node_config(cluster, node);
-    struct connection *c = s->connections[number] = must_malloc(sizeof *c);
+    struct connection *c = s->connections[slot] = must_malloc(sizeof *c);
     *c = (struct connection){ .owner = s,
-                              .number = number,
-                              .rounds_left = rounds,
-                              .round = round,
+                              .slot = slot,
                               .env = sim_cluster_client_env(cluster, client),
                               .connect.done = connected,
                               .timer.fire = timed_out };
-    if (s->job_count == 0)
-        add_job(s, 0);
     s->load.running++;
-    must(env_connect(c->env, config->redis.address, &c->connect, NULL));
-    env_timer_start(c->env, &c->timer, 5 * SECOND);
-    return c;
+    must(env_connect(c->env, sim_cluster_node_config(cluster, node)->redis.address, &c->connect,
+                     NULL));
+    env_timer_start(c->env, &c->timer, 2 * SECOND);
+    return 0;
+}
+
+static int l_send(lua_State *L)
+{
+    struct connection *c = self(L)->connections[lua_tointeger(L, 1)];
+    size_t len;
+    const char *text = lua_tolstring(L, 2, &len);
+    struct sending *sending = must_malloc(sizeof *sending + len);
+    struct bytes bytes = bytes_from(memcpy(sending->bytes, text, len), len);
+    sending->write = (struct env_write){ .done = written };
+    env_stream_write(c->stream, &bytes, 1, &sending->write);
+    env_timer_start(c->env, &c->timer, (uint64_t)lua_tointeger(L, 3) * MS);
+    return 0;
+}
+
+static int l_close(lua_State *L)
+{
+    struct connection *c = self(L)->connections[lua_tointeger(L, 1)];
+    if (c != NULL)
+        end(c);
+    return 0;
+}
+
+static int l_clocks(lua_State *L)
+{
+    struct sim_cluster *c = self(L)->load.cluster;
+    uint64_t lowest = UINT64_MAX, highest = 0;
+    for (unsigned i = 0; i < sim_cluster_config(c)->nodes; i++) {
+        if (!sim_cluster_is_up(c, i))
+            continue;
+        uint64_t wall = env_wall(sim_world_env(sim_cluster_world(c, i))) / MS,
+                 hlc = hlc_physical(region_hlc(node_regions(sim_cluster_node(c, i))));
+        lowest = wall < lowest ? wall : lowest;
+        highest = hlc > highest ? hlc : highest;
+    }
+    lua_pushnumber(L, (double)sim_cluster_now(c) / MS);
+    lua_pushnumber(L, (double)lowest);
+    lua_pushnumber(L, (double)highest);
+    return 3;
+}
+
+static int l_split(lua_State *L)
+{
+    uint8_t key[64], *at = key;
+    put_u32_be(&at, SIDE_NS_REDIS);
+    put_bytes(&at, bytes_from(lua_tostring(L, 1), lua_objlen(L, 1)));
+    (void)replicas_split_at(self(L)->load.cluster, bytes_from(key, (size_t)(at - key)));
+    return 0;
+}
+
+static int l_count(lua_State *L)
+{
+    self(L)->load.checked += (uint64_t)lua_tointeger(L, 1);
+    return 0;
+}
+
+static int l_trace(lua_State *L)
+{
+    sim_cluster_trace(self(L)->load.cluster, "side", "redis %s", lua_tostring(L, 1));
+    return 0;
+}
+
+static void set_number(lua_State *L, const char *name, uint32_t number)
+{
+    lua_pushnumber(L, number);
+    lua_setfield(L, -2, name);
+}
+
+static void open_clients(struct redis *s)
+{
+    static const luaL_Reg host[] = { { "open", l_open },   { "send", l_send },
+                                     { "close", l_close }, { "clocks", l_clocks },
+                                     { "split", l_split }, { "count", l_count },
+                                     { "trace", l_trace }, { 0 } };
+    const struct sim_cluster_config *config = sim_cluster_config(s->load.cluster);
+    lua_State *L = s->L = must_have(luaL_newstate());
+    luaL_openlibs(L);
+    luaL_findtable(L, LUA_GLOBALSINDEX, "package.preload", 0);
+    for (const struct embedded_file *f = sim_redis_files;
+         f < sim_redis_files + sim_redis_files_count; f++) {
+        luaL_gsub(L, luaL_gsub(L, f->name, ".lua", ""), "/", ".");
+        if (luaL_loadbuffer(L, f->begin, (size_t)(f->end - f->begin), f->name) != 0)
+            lua_error(L);
+        lua_settable(L, 1);
+        lua_settop(L, 1);
+    }
+    lua_settop(L, 0);
+    luaL_loadstring(L, "return require('sim.redis.clients').new(...)");
+    lua_newtable(L);
+    lua_pushlightuserdata(L, s);
+    luaL_setfuncs(L, host, 1);
+    set_number(L, "slots", SLOTS);
+    set_number(L, "nodes", config->nodes);
+    set_number(L, "seed", (uint32_t)prng_u64(&s->load.prng));
+    set_number(L, "retention_ms", 1000 * s->load.all->retention_s);
+    lua_pushboolean(L, config->trace != NULL);
+    lua_setfield(L, -2, "is_traced");
+    lua_call(L, 1, 1);
 }
 
 /* ---- The load ---- */
 
 struct bytes side_redis_split_key(struct prng *prng, uint8_t room[16])
 {
-    unsigned number = (unsigned)prng_below(prng, 5);
     store_u32_be(room, SIDE_NS_REDIS);
-    memcpy(room + 4, number < 4 ? &"amtz"[number] : "a", 1);
-    memset(room + 5, 0, 3);
-    return bytes_from(room,
-                      number < 4 ? 5 : 8); /* the last is between the head of a and its jobs */
+    room[4] = (uint8_t)prng_range(prng, 'a', 'f'); /* as the keys of draw.lua begin */
+    return bytes_from(room, 5);
 }
 
-static void race_for_lease(struct redis *s)
+static void push_procedure(struct redis *s)
 {
-    unsigned renewals = s->load.all->is_dense ? 16 : 4;
-    for (unsigned i = 0; i < 3; i++)
-        if (s->connections[i] == NULL)
-            open_connection(s, i, side_random_node(&s->load), i == 0 ? RENEW : PEEK,
-                            i == 0 ? renewals : 4 * renewals);
+    if (s->push != NULL && (!sim_command_has_ended(s->push) || s->push->rc == ERR_OK))
+        return;
+    struct value *arguments = value_new(VALUE_MAP), *files = value_set(arguments, "files");
+    value_put_list(files);
+    struct value *file = value_add(files);
+    value_put_map(file);
+    value_set_text(file, "name", "procedures/run.lua");
+    lua_getfield(s->L, CLIENTS, "PROCEDURE");
+    value_set_text(file, "text", lua_tostring(s->L, -1));
+    value_set_text(arguments, "namespace", "redis");
+    sim_command_free(s->push);
+    s->push = sim_command_start(s->load.cluster, side_random_node(&s->load), "app.push", arguments);
 }
 
 static void act(struct side_load *load)
 {
     struct redis *s = redis_of(load);
-    uint8_t room[16];
-    if (prng_chance(&load->prng, 1, 20))
-        (void)replicas_split_at(load->cluster, side_redis_split_key(&load->prng, room));
-    if (prng_chance(&load->prng, 1, 4)) {
-        race_for_lease(s);
-        return;
-    }
-    bool is_burst = prng_chance(&load->prng, 1, 2);
-    unsigned node = side_random_node(load);
-    for (unsigned i = 0; i < (load->all->is_dense ? CONNECTIONS : 2); i++) {
-        unsigned rounds = (unsigned)prng_range(&load->prng, 1, load->all->is_dense ? 24 : 4);
-        node = is_burst ? node : side_random_node(load);
-        if (s->connections[i] == NULL)
-            open_connection(s, i, node, PUSH, rounds)->is_in_burst = is_burst;
-    }
+    if (s->L == NULL)
+        open_clients(s);
+    push_procedure(s);
+    call(s, "act", (int)limits_random(&load->prng, 4, load->all->is_dense ? 256 : 32), BYTES(""));
 }
 
-static void list_all(struct side_load *load, size_t item)
-{
-    (void)item;
-    open_connection(redis_of(load), 0, side_random_node(load), LIST_ALL, 1);
-}
-
-/* A call must be checked within the retention, which may be one second. Drawn pages are too small for all the jobs. */
+/* A call must be checked within the retention, which may be one second. Drawn pages are too small for all rows. */
 static void finish(struct side_load *load)
 {
+    struct redis *s = redis_of(load);
+    if (s->L == NULL)
+        return;
+    sim_cluster_give_time(load->cluster);
     for (unsigned i = 0; i < sim_cluster_config(load->cluster)->nodes; i++) {
         struct txn_limits *limits = sim_cluster_txn_limits(load->cluster, i);
         limits->read.range_rows = txn_limits_default.read.range_rows;
         limits->read.range_bytes = txn_limits_default.read.range_bytes;
     }
-    if (!side_insist(load, list_all, 0))
-        side_fail(load, "after all faults ended, the lists cannot be read");
+    for (unsigned step = 0; load->all->error[0] == '\0'; step++) {
+        push_procedure(s);
+        const char *missing = call(s, "finish", 0, BYTES(""));
+        if (missing == NULL)
+            return;
+        if (step == FINAL_STEPS_MAX)
+            side_fail(load, "after all faults ended, %s", missing);
+        side_wait(load);
+        sim_cluster_run(load->cluster, step * 10 * MS);
+    }
 }
 
 static void free_redis(struct side_load *load)
 {
     struct redis *s = redis_of(load);
-    for (unsigned i = 0; i < CONNECTIONS; i++)
+    for (unsigned i = 1; i <= SLOTS; i++)
         if (s->connections[i] != NULL)
             end(s->connections[i]);
-    free(s->jobs);
+    sim_command_free(s->push);
+    if (s->L != NULL)
+        lua_close(s->L);
 }
 
 const struct side_ops side_redis = { .size = sizeof(struct redis),

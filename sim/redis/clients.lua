@@ -1,0 +1,307 @@
+-- The clients of a simulated cluster, one coroutine for each connection. sim/cluster/side_redis.c carries their bytes.
+--
+--   an episode: a new mix --> bursts of rounds --> all keys are read --> order.exists() --> the keys are deleted
+--
+-- An operation without a reply may take effect at any later time. So the next episode then has keys with other names.
+local draw = require 'sim.redis.draw'
+local model = require 'sim.redis.model'
+local order = require 'sim.redis.order'
+
+local random = math.random
+
+local OPERATIONS_MAX, DOUBTS_MAX = 120, 3 -- of an episode; about
+local QUICK_MS = 100 -- for so long the clocks are known from their readings before and after
+local CALM_EPISODES = 2 -- after the faults
+
+---@class sim.Host
+---@field slots integer for connections
+---@field nodes integer
+---@field seed number
+---@field retention_ms integer
+---@field open fun(slot: integer, node: integer)
+---@field send fun(slot: integer, bytes: string, patience_ms: number) closes the connection unless more is sent in that time
+---@field close fun(slot: integer)
+---@field clocks fun(): number, number, number the true time, and the lowest and the highest clock of a node; ms
+---@field split fun(row: string)
+---@field is_traced boolean
+---@field trace fun(text: string)
+---@field count fun(operations: integer) that were checked
+
+---@class sim.Episode
+---@field mix sim.Mix
+---@field connections sim.Operation[][]
+---@field count integer of its operations
+---@field doubts integer connections that have ended without a reply
+---@field is_read boolean all its keys, at its end
+
+---@class sim.Clients
+---@field host sim.Host
+---@field episode? sim.Episode
+---@field threads table<integer, thread> by slot
+---@field rounds integer that the burst may still send
+---@field suffix integer of the keys
+---@field garbage table<string, boolean> keys of earlier episodes that may be left
+---@field flushes sim.Operation[] that have had no reply
+---@field calm_left? integer episodes; nil: there are still faults
+---@field left? any the first row after all keys were deleted; 'none'
+local clients = { PROCEDURE = draw.PROCEDURE }
+clients.__index = clients
+
+-- ---- One connection ----
+
+---@class sim.Connection
+---@field slot integer
+---@field number integer in its episode
+---@field input string
+---@field operations sim.Operation[]
+---@field watched_since number
+---@field sent number what host.clocks() has said when it last sent
+---@field earliest number
+---@field latest number
+
+--- Waits for the next reply. Returns nil if the connection ends first.
+---@param c sim.Connection
+---@return any
+local function receive(c)
+  local function need(is_there)
+    while not is_there() do c.input = c.input .. (coroutine.yield() or error(c)) end
+  end
+  local at = 1
+  local function parse()
+    need(function() return c.input:find('\r\n', at, true) end)
+    local kind, line, after = c.input:match('^(.)([^\r]*)\r\n()', at)
+    local number, list = tonumber(line), {}
+    at = after
+    if kind == '+' or kind == '-' or kind == ':' then return kind == '+' and line or kind == '-' and { err = line } or number end
+    if number == -1 then return false end
+    if kind == '$' then
+      at = after + number + 2
+      need(function() return #c.input >= at - 1 end)
+      return c.input:sub(after, at - 3)
+    end
+    for i = 1, number do list[i] = parse() end
+    return list
+  end
+  local ok, reply = pcall(parse)
+  if not ok then return reply ~= c and error(reply, 0) or nil end
+  c.input = c.input:sub(at)
+  return reply
+end
+
+---@param c sim.Connection
+---@param requests sim.Request[]
+function clients:send(c, requests)
+  local parts = {}
+  c.sent, c.earliest, c.latest = self.host.clocks()
+  for _, request in ipairs(requests) do
+    request.sent = c.sent
+    for _, args in ipairs(request.wire) do
+      parts[#parts + 1] = '*' .. #args .. '\r\n'
+      for _, word in ipairs(args) do parts[#parts + 1] = '$' .. #word .. '\r\n' .. word .. '\r\n' end
+    end
+    if self.host.is_traced then self.host.trace(('%d sends %s %s'):format(c.slot, request.form, order.show(request.commands))) end
+  end
+  self.host.send(c.slot, table.concat(parts), not self.calm_left and random(200) == 1 and random(20) or random(8000, 45000))
+end
+
+--- Waits for the reply of a request, and completes it. Returns false if the connection ends first.
+---@param c sim.Connection
+---@param request sim.Request
+---@return boolean
+function clients:await(c, request)
+  for _ = 1, #request.wire do
+    request.reply = receive(c)
+    if request.reply == nil or draw.is_refusal(request.reply) then break end
+  end
+  if self.host.is_traced then self.host.trace(('%d gets %s'):format(c.slot, order.show(request.reply))) end
+  if request.reply == nil then return false end
+  local now, earliest, latest = self.host.clocks()
+  request.answered = now
+  if now - c.sent <= QUICK_MS then
+    local passed = math.ceil(1.1 * (now - c.sent)) -- on the fastest clock
+    request.earliest, request.latest = math.min(c.earliest, earliest - passed), math.max(c.latest + passed, latest)
+  end
+  if request.commands[1][1] == 'WATCH' then c.watched_since = math.min(c.watched_since, request.earliest) end
+  request.may_forget = request.latest - c.watched_since >= self.host.retention_ms
+  if request.form == 'multi' then c.watched_since = math.huge end
+  return true
+end
+
+---@param c sim.Connection
+---@param request sim.Request
+function clients:record(c, request)
+  local episode, args = assert(self.episode), request.commands[1]
+  local previous = c.operations[#c.operations]
+  if not previous then c.number, episode.connections[#episode.connections + 1] = #episode.connections + 1, c.operations end
+  request.connection, request.has_strays = c.number, self.suffix > 1
+  request.began = self.calm_left and math.max(request.sent, previous and previous.answered or 0)
+  if request.form == 'plain' and args[1] == 'XREAD' and args[#args] == '$' then
+    local first = model.copy(request)
+    first.commands, first.reply = { { '$', args[#args - 1] } }, nil
+    if first.began then first.answered = math.min(first.answered, first.began + 1000) end
+    c.operations[#c.operations + 1] = first
+  end
+  c.operations[#c.operations + 1], episode.count = request, episode.count + 1
+  for _, command in ipairs(request.reply == nil and request.commands or {}) do
+    if command[1]:find '^FLUSH' then self.flushes[#self.flushes + 1] = draw.plain(command) end
+  end
+  draw.learn(episode.mix, request)
+end
+
+--- Sends requests together, and records what may have been done. Returns false if the connection has ended.
+---@param c sim.Connection
+---@param requests sim.Request[]
+---@return boolean
+function clients:exchange(c, requests)
+  local is_open = true
+  self:send(c, requests)
+  for _, request in ipairs(requests) do
+    is_open = is_open and self:await(c, request)
+    if not draw.is_refusal(request.reply) then
+      self:record(c, request)
+    elseif request.reply.err:find '^TRYAGAIN' then
+      return false -- the node must do none of the others
+    end
+  end
+  self.episode.doubts = self.episode.doubts + (is_open and 0 or 1)
+  return is_open
+end
+
+--- Returns the reply of a request that is not recorded; nil: it has none.
+---@param c sim.Connection
+---@param request sim.Request
+---@return any
+function clients:ask(c, request)
+  self:send(c, { request })
+  self:await(c, request)
+  if not draw.is_refusal(request.reply) then return request.reply end
+end
+
+-- ---- Episodes ----
+
+---@return boolean
+function clients:is_ending() return self.episode.count >= OPERATIONS_MAX or self.episode.doubts >= DOUBTS_MAX end
+
+--- Each flush without a reply burdens all later searches, so there are few.
+function clients:begin_episode()
+  local mix
+  repeat mix = draw.mix(':' .. self.suffix, self.calm_left ~= nil) until not (self.flushes[2] and table.concat(mix.forms):find 'FLUSH')
+  self.episode = { mix = mix, count = 0, doubts = 0, is_read = false,
+    connections = model.map(self.flushes, 1, function(flush) return { flush } end) }
+  for _, key in ipairs(mix.keys) do self.garbage[key] = true end
+end
+
+---@param c sim.Connection
+function clients:work(c)
+  local episode = assert(self.episode)
+  while self.rounds > 0 and not self:is_ending() do
+    self.rounds, episode.mix.clock = self.rounds - 1, select(3, self.host.clocks())
+    local requests = draw.round(episode.mix)
+    local watch = requests[1].commands[1][1] == 'WATCH' and random(4) > 1 and table.remove(requests, 1)
+    if watch and not self:exchange(c, { watch }) or not self:exchange(c, requests) then return end
+  end
+end
+
+---@param c sim.Connection
+function clients:end_episode(c)
+  local episode = assert(self.episode)
+  if not episode.is_read then
+    local dump = draw.dump(episode.mix.keys)
+    if self:ask(c, dump) == nil then return end
+    self:record(c, dump)
+    local exists, why = order.exists(episode.connections)
+    if exists == false then error(why, 0) end
+    self.host.count(exists and episode.count or 0)
+    episode.is_read = true
+  end
+  if self:ask(c, draw.plain { 'DEL', unpack(model.sorted_keys(self.garbage)) }) == nil then
+    episode.doubts = episode.doubts + 1
+  else
+    self.garbage = {}
+  end
+  self.episode, self.suffix = nil, self.suffix + (episode.doubts > 0 and 1 or 0)
+end
+
+--- Timers remove the elements of deleted keys, so in the end no row must be left.
+---@param c sim.Connection
+function clients:clean(c)
+  self.left = self:ask(c, draw.plain { 'FLUSHDB' }) and self:ask(c, draw.plain { 'FCALL', 'run', '1', 'a', 'rows' })
+end
+
+---@param slot integer
+---@param node integer
+---@param job fun(self: sim.Clients, c: sim.Connection)
+function clients:connect(slot, node, job)
+  self.host.open(slot, node)
+  self.threads[slot] = coroutine.create(function(is_open)
+    local c = { slot = slot, number = 0, input = '', operations = {}, watched_since = math.huge, sent = 0, earliest = 0, latest = 0 }
+    if is_open then job(self, c) end
+    return is_open
+  end)
+end
+
+--- Opens the connections that the episode needs now. Those to one node may share a call.
+function clients:go_on()
+  local host = self.host
+  if not self.episode then self:begin_episode() end
+  local node = random(2) == 1 and random(host.nodes)
+  if not self:is_ending() then
+    for slot = 1, random(2, host.slots) do
+      if not self.threads[slot] then self:connect(slot, node or random(host.nodes), self.work) end
+    end
+  elseif not next(self.threads) then
+    self:connect(1, random(host.nodes), self.end_episode)
+  end
+end
+
+-- ---- For the host ----
+
+---@param host sim.Host
+---@return sim.Clients
+function clients.new(host)
+  jit.off() -- compiling code with so many branches takes longer than it saves
+  math.randomseed(host.seed)
+  return setmetatable({ host = host, threads = {}, rounds = 0, suffix = 1, garbage = {}, flushes = {} }, clients)
+end
+
+--- Begins a burst. At times a region is split before a key, or between its head and its elements.
+---@param rounds integer
+function clients:act(rounds)
+  self.rounds = rounds
+  self:go_on()
+  local keys = self.episode.mix.keys
+  if random(20) == 1 then self.host.split(keys[random(#keys)]:gsub('%z', '\0\255') .. (random(3) == 1 and '\0\0\0' or '')) end
+end
+
+--- Takes what has arrived: '' when the connection is made, and nil when it has ended. Raises an error if a check fails.
+---@param slot integer
+---@param bytes? string
+function clients:take(slot, bytes)
+  local ok, was_open = coroutine.resume(self.threads[slot], bytes)
+  if not ok then error(was_open, 0) end
+  if coroutine.status(self.threads[slot]) ~= 'dead' then return end
+  self.threads[slot] = nil
+  self.host.close(slot)
+  if was_open and bytes and self.rounds > 0 and not next(self.threads) then self:go_on() end
+end
+
+--- Takes the next step after the faults, while no connection is open. Returns what is still missing, or nil.
+---@return string?
+function clients:finish()
+  self.rounds = 0
+  if self.episode then
+    self.episode.doubts = DOUBTS_MAX
+    self:go_on()
+    return 'the keys cannot be read'
+  end
+  self.calm_left = (self.calm_left or CALM_EPISODES) - 1
+  if self.calm_left >= 0 then
+    self:act(OPERATIONS_MAX / 4)
+    return 'the keys cannot be used'
+  end
+  if self.left == 'none' then return nil end
+  self:connect(1, random(self.host.nodes), self.clean)
+  return self.left and 'a row is left: ' .. order.show(self.left) or 'the keys cannot be deleted'
+end
+
+return clients

@@ -1,0 +1,304 @@
+-- Draws what clients send. A *mix* has a few keys of a few types, and a random part of their commands, so that these meet
+-- often. The arguments of a command come from the patterns beside its model:
+--
+--   $name   a random word, see WORDS      (a|b)   one of them      [a|b]   one of them, or nothing      {a}   once or more
+local model = require 'sim.redis.model'
+for _, file in ipairs { 'keys', 'strings', 'hashes', 'lists', 'sets', 'zsets', 'streams' } do require('sim.redis.' .. file) end
+
+local draw = {}
+local random = math.random
+
+local LETTERS = 'abcdef' -- with which keys begin
+
+local TYPES = { 'string', 'string', 'hash', 'list', 'list', 'set', 'zset', 'zset', 'stream', 'stream' }
+local NEEDED = { SET = 2, HSET = 3, RPUSH = 2, LPUSH = 2, SADD = 3, ZADD = 3, XADD = 3, XGROUP = 1, XREADGROUP = 2, PEXPIRE = 2 }
+local REFUSALS = { '^TRYAGAIN', '^NOSCRIPT', '^ERR Function not found', 'as planned', 'nothing was done' }
+local LONG = ('m'):rep(300) -- more than a row's key has of a member
+
+-- The body of the script and of the procedure. `words`: for each command the number of its words, and these.
+local RUN = [[
+local function run(call, words)
+  local replies, at = {}, 2
+  while words[at] do
+    local reply = call(unpack(words, at + 1, at + words[at]))
+    replies[#replies + 1], at = type(reply) == 'table' and reply.err or reply, at + words[at] + 1
+  end
+  return replies
+end
+]]
+local SCRIPT = RUN .. 'return run(redis[ARGV[1]], ARGV)'
+draw.PROCEDURE = RUN .. [[
+return function(tx, _, ending, ...)
+  if ending == 'rows' then return (tx:scan { limit = 1 }[1] or {}).key or 'none' end
+  local replies = run(redis.pcall, { ending, ... })
+  if ending == 'refuse' then return nil, 'as planned' end
+  if ending == 'fail' then error 'as planned' end
+  return replies
+end]]
+
+---@class sim.Mix
+---@field keys string[]
+---@field by_type table<string, string[]>
+---@field suffix string of its keys
+---@field forms string[] patterns of whole commands; some are there several times
+---@field shapes function[] see SHAPES; the same
+---@field members string[]
+---@field is_large boolean some commands have many elements
+---@field is_flat boolean all scores are equal
+---@field large_values integer how many more values may be larger than a row
+---@field ttl_ms integer about the longest
+---@field wait_ms integer the same
+---@field new_id string what XADD gets
+---@field ids string[] of the latest entries of streams
+---@field sha1? string of the script
+---@field count integer for words that do not repeat
+---@field clock number about the time of the nodes; the caller keeps it up to date
+
+---@generic T
+---@param list T[]
+---@return T
+local function any(list) return list[random(#list)] end
+
+---@param max number
+---@return integer from 1 to max, mostly small
+local function scaled(max) return math.floor((max + 1) ^ random()) end
+
+-- ---- Commands ----
+
+---@type table<string, fun(mix: sim.Mix): string|number>
+local WORDS = {
+  key = function(mix) return any(mix.keys) end,
+  type = function() return any(TYPES) end,
+  pattern = function(mix) return '*' .. mix.suffix end,
+  member = function(mix) return any(mix.members) end,
+  group = function() return random(6) == 1 and 'h' or 'g' end,
+  consumer = function() return any { 'x', 'y' } end,
+  count = function() return random(0, 3) end,
+  integer = function() return random(-3, 4) end,
+  float = function() return random(-6, 8) / 2 end,
+  index = function(mix) return mix.is_large and random(-20, 20) or random(-4, 4) end,
+  offset = function(mix) return random(0, 6) + (mix.large_values > 0 and random(0, 3) * 262140 or 0) end,
+  score = function(mix) return mix.is_flat and 0 or random(30) == 1 and 'inf' or random(-4, 6) / 2 end,
+  limit = function() return any { '(', '' } .. random(-4, 6) / 2 end,
+  word = function(mix) return any { '(', '[' } .. any(mix.members) end,
+  id = function(mix) return mix.ids[#mix.ids + 1 - scaled(math.min(#mix.ids, 12))] end,
+  EX = function(mix) return math.ceil(scaled(mix.ttl_ms) / 1000) end,
+  PX = function(mix) return math.ceil(mix.ttl_ms / scaled(16)) end,
+  EXAT = function(mix) return math.floor((mix.clock + scaled(mix.ttl_ms)) / 1000) + random(0, 1) end,
+  PXAT = function(mix) return math.floor(mix.clock + mix.ttl_ms / scaled(16) * any { 1, 1, 1, 1, 1, -0.001 }) end,
+  ms = function(mix) return math.ceil(mix.wait_ms / any { 1, 1, 10 }) end,
+}
+
+function WORDS.seconds(mix) return WORDS.ms(mix) / 1000 end
+
+function WORDS.text(mix)
+  mix.count = mix.count + 1
+  return 'v' .. mix.count
+end
+
+function WORDS.value(mix)
+  local kind = random(24)
+  if kind <= 3 and mix.large_values > 0 then
+    mix.large_values = mix.large_values - 1
+    return WORDS.text(mix) .. ('x'):rep(any { 600000, 1000000 }) .. mix.count
+  end
+  return kind <= 8 and random(-2, 20) or kind == 9 and '' or (kind <= 11 and '\255' or '') .. WORDS.text(mix)
+end
+
+function WORDS.item(mix) return random(2) == 1 and WORDS.member(mix) or WORDS.value(mix) end
+
+function WORDS.new(mix)
+  mix.count = mix.count + 1
+  return mix.new_id == '*' and '*' or mix.new_id == '-*' and math.ceil(mix.count / 8) .. '-*' or mix.count .. '-' .. random(0, 1)
+end
+
+for _, type in ipairs(TYPES) do
+  WORDS[type] = function(mix) return any(random(12) > 1 and mix.by_type[type] or mix.keys) end
+end
+
+---@param brackets string
+---@param text string
+---@return string
+local function choose(brackets, text)
+  local choices = {}
+  for choice in (text .. '|'):gmatch '(.-)|' do choices[#choices + 1] = choice end
+  return brackets == '[' and random(2) == 1 and '' or any(choices)
+end
+
+---@param mix sim.Mix
+---@param form string
+---@return string[]
+function draw.command(mix, form)
+  form = form:gsub('{(.-)}', function(part) return (part .. ' '):rep(mix.is_large and random(3) == 1 and random(40) or scaled(3)) end)
+  local args, count = {}, 1
+  while count > 0 do form, count = form:gsub('([(%[])([^][()]*)[])]', choose) end
+  for word in form:gmatch '%S+' do
+    local name = word:match '^%$(.+)'
+    args[#args + 1] = name and tostring(WORDS[name](mix)) or word
+  end
+  return args
+end
+
+-- ---- Operations ----
+
+---@class sim.Request: sim.Operation
+---@field wire string[][] what the client sends. The last one gets the reply of the operation
+
+--- Returns a request that has no reply yet.
+---@param form sim.Form
+---@param commands string[][]
+---@param wire string[][]
+---@return sim.Request
+local function request(form, commands, wire)
+  return { form = form, commands = commands, wire = wire, connection = 0, sent = 0, answered = math.huge, earliest = 0,
+    latest = math.huge, may_forget = true }
+end
+
+---@param args string[]
+---@return sim.Request
+function draw.plain(args) return request('plain', { args }, { args }) end
+
+---@param commands string[][]
+---@return sim.Request
+local function multi(commands)
+  local wire = { { 'MULTI' }, unpack(commands) }
+  wire[#wire + 1] = { 'EXEC' }
+  return request('multi', commands, wire)
+end
+
+--- Most blocks begin with TIME, which tells the model their time exactly.
+---@param mix sim.Mix
+---@param is_script? boolean
+---@return string[][]
+local function block(mix, is_script)
+  local commands = { random(4) > 1 and { 'TIME' } or nil }
+  for _ = 0, scaled(8) do
+    local form = any(mix.forms)
+    if not (is_script and (form:find '^B' or form:find 'BLOCK')) then commands[#commands + 1] = draw.command(mix, form) end
+  end
+  return commands[1] and commands or { { 'TIME' } }
+end
+
+---@param mix sim.Mix
+---@param name string
+---@param script string
+---@param ending string
+---@return sim.Request
+local function scripted(mix, name, script, ending)
+  local commands, args = block(mix, true), { name, script, '1', any(mix.keys), ending }
+  for _, command in ipairs(commands) do
+    args[#args + 1] = tostring(#command)
+    for _, word in ipairs(command) do args[#args + 1] = word end
+  end
+  return request(ending == 'call' and 'strict script' or 'script', commands, { args })
+end
+
+local WHOLE = { { 'PEXPIRETIME' }, { 'GET' }, { 'HGETALL' }, { 'LRANGE', '0', '-1' }, { 'SMEMBERS' }, { 'ZRANGE', '0', '-1', 'WITHSCORES' },
+  { 'XRANGE', '-', '+' }, { 'XPENDING', 'g', '-', '+', '100' } }
+
+--- Returns an operation that reads all that some keys have.
+---@param keys string[]
+---@return sim.Request
+function draw.dump(keys)
+  local commands = { { 'TIME' } }
+  for _, key in ipairs(keys) do
+    for _, words in ipairs(WHOLE) do commands[#commands + 1] = { words[1], key, unpack(words, 2) } end
+  end
+  return multi(commands)
+end
+
+---@param mix sim.Mix
+---@return sim.Request
+local function single(mix) return draw.plain(draw.command(mix, any(mix.forms))) end
+
+--- Each returns operations. A client sends them together, but may wait for the reply of a WATCH.
+---@type (fun(mix: sim.Mix): sim.Request[])[]
+local SHAPES = {
+  function(mix) return { single(mix) } end,
+  function(mix) return { single(mix) } end,
+  function(mix)
+    local pipeline = {}
+    for i = 1, random(40) == 1 and 40 or 1 + scaled(6) do pipeline[i] = single(mix) end
+    return pipeline
+  end,
+  function(mix) return { multi(block(mix)) } end,
+  function(mix)
+    local operations = { draw.plain(draw.command(mix, 'WATCH $key [$key]')) }
+    if random(2) == 1 then operations[2] = random(6) == 1 and draw.plain(draw.command(mix, '(UNWATCH|WATCH $key)')) or single(mix) end
+    operations[#operations + 1] = multi(block(mix))
+    return operations
+  end,
+  function(mix) return { scripted(mix, 'EVAL', SCRIPT, any { 'pcall', 'pcall', 'call' }) } end,
+  function(mix)
+    if random(4) > 1 then return { single(mix), scripted(mix, 'FCALL', 'run', any { 'return', 'return', 'refuse', 'fail' }) } end
+    return { mix.sha1 and scripted(mix, 'EVALSHA', mix.sha1, 'pcall') or draw.plain { 'SCRIPT', 'LOAD', SCRIPT } }
+  end,
+}
+
+---@param mix sim.Mix
+---@return sim.Request[]
+function draw.round(mix) return random(24) == 1 and { draw.dump { any(mix.keys) } } or any(mix.shapes)(mix) end
+
+--- Lets later commands name the entry that an XADD has made, or the script.
+---@param mix sim.Mix
+---@param operation sim.Operation with its reply
+function draw.learn(mix, operation)
+  local replies = operation.form == 'plain' and { operation.reply } or operation.reply or {}
+  for i, args in ipairs(operation.commands) do
+    mix.ids[#mix.ids + 1] = args[1] == 'XADD' and tostring(replies[i]):match '^%d+%-%d+$' or nil
+    if args[1] == 'SCRIPT' then mix.sha1 = replies[i] end
+  end
+end
+
+--- True if the reply says that the operation has done nothing, for a reason that the model does not know.
+---@param reply any
+---@return boolean
+function draw.is_refusal(reply)
+  local text = type(reply) == 'table' and reply.err or ''
+  return model.map(REFUSALS, 1, function(pattern) return text:find(pattern) end)[1] ~= nil
+end
+
+-- ---- Mixes ----
+
+---@param mix sim.Mix
+---@param is_used table<string, boolean> by the `type` of commands
+---@param favours_waits? boolean
+local function draw_forms(mix, is_used, favours_waits)
+  local share = any { 0.15, 0.3, 0.6 }
+  for _, command in ipairs(model.commands) do
+    local weight = random() < share * (command.type == 'key' and 0.7 or 1) and scaled(3) or 0
+    if favours_waits and (command.name:find '^B' or command.name:find '^XREAD') then weight = 2 end
+    weight = is_used[command.type] and weight + math.ceil((NEEDED[command.name] or 0) * share * 3) or 0
+    for _ = 1, weight do
+      for _, form in ipairs(command.forms) do mix.forms[#mix.forms + 1] = command.name .. ' ' .. form end
+    end
+  end
+end
+
+---@param suffix string
+---@param waits? boolean most commands that can block do so, and for long
+---@return sim.Mix
+function draw.mix(suffix, waits)
+  local mix = { keys = {}, by_type = {}, suffix = suffix, forms = {}, shapes = { SHAPES[1] }, members = {}, ids = { '1-0' }, count = 0,
+    is_large = not waits and random(6) == 1, is_flat = random(4) == 1, large_values = 0, ttl_ms = any { 16, 64, 64, 500, 4000, 1e6, 1e12 },
+    wait_ms = waits and 2500 or any { 10, 50, 300, 4000 }, new_id = any { '*', '-*', '' }, clock = 0 }
+  local types, letters = {}, LETTERS
+  local is_used = { key = true, expiry = random(2) == 1, keyspace = random(6) == 1 }
+  for i = 1, any { 1, 1, 2, 3 } do types[i] = any(waits and { 'list', 'list', 'zset', 'stream' } or TYPES) end
+  for i = 1, random(#types, #types + 3) do
+    local type, letter = types[i] or any(types), random(#letters)
+    mix.keys[i] = letters:sub(letter, letter) .. (letter == 1 and '\0' or '') .. suffix
+    letters = letters:sub(1, letter - 1) .. letters:sub(letter + 1)
+    is_used[type], mix.by_type[type] = true, { mix.keys[i], unpack(mix.by_type[type] or {}) }
+  end
+  is_used.lex, is_used.group = is_used.zset and mix.is_flat, is_used.stream and random(3) > 1
+  local prefixes = any { { '' }, { 'm' }, { 'm' }, { 'm', 'm\0', '\255', LONG } }
+  for i = 1, mix.is_large and 60 or any { 2, 4, 8 } do mix.members[i] = any(prefixes) .. i end
+  for _, shape in ipairs(SHAPES) do
+    for _ = 1, waits and random(0, 1) or any { 0, 1, 1, 3 } do mix.shapes[#mix.shapes + 1] = shape end
+  end
+  draw_forms(mix, is_used, waits)
+  return mix
+end
+
+return draw

@@ -1,0 +1,106 @@
+-- The Redis load of the simulator (sim/redis), without a cluster: it has every command that writes, its model agrees with
+-- lua/redis, and its search rejects what no serial order explains.
+local draw = require 'sim.redis.draw'
+local model = require 'sim.redis.model'
+local order = require 'sim.redis.order'
+local sim = require 'flotilla.sim'
+local connect = require 'spec.sim.redis_client'
+
+local MIXES = tonumber(os.getenv 'MIXES') or 150
+
+-- Does what the front end does with a request.
+local function reply_to(redis, request, watched)
+  local args = request.wire[1]
+  if request.form == 'multi' then return redis:exec_list(watched, request.commands) end
+  if args[1] == 'UNWATCH' then return 'OK' end
+  local ok, reply
+  while reply == nil do
+    ok, reply, args = pcall(redis.step, redis, args)
+    redis.session = { timed_out = reply == nil and redis.more.wait_ms ~= nil }
+  end
+  return not ok and { err = tostring(reply) } or reply
+end
+
+-- Runs the rounds of a mix, and returns their operations.
+local function run_mix(redis, mix, rounds)
+  local operations, watched = {}, {}
+  for round = 1, rounds do
+    mix.clock = redis.app.ms
+    for _, request in ipairs(round < rounds and draw.round(mix) or { draw.dump(mix.keys) }) do
+      local name = request.wire[1][1]
+      request.reply = reply_to(redis, request, watched)
+      request.connection, request.earliest, request.latest = 1, redis.app.ms, redis.app.ms
+      request.sent, request.answered = #operations * 1e4, (#operations + 1) * 1e4
+      for _, word in ipairs(name == 'WATCH' and redis.more.watch or {}) do watched[#watched + 1] = word end
+      if name == 'MULTI' or name == 'UNWATCH' then watched = {} end
+      if not draw.is_refusal(request.reply) then
+        operations[#operations + 1] = request
+        draw.learn(mix, request)
+      end
+      if math.random(4) == 1 then redis.app:run(math.random(20) / 1000) end
+    end
+  end
+  return operations
+end
+
+describe('the Redis load', function()
+  it('has every command that writes, and its model agrees with lua/redis', function()
+    local redis, has_worked, unknown = connect(), {}, 0
+    redis.app = sim.app({ ['procedures/run.lua'] = draw.PROCEDURE }, { mode = 'redis' })
+    math.randomseed(tonumber(os.getenv 'SEED') or 1)
+    for number = 1, MIXES do
+      local mix = draw.mix(':1')
+      mix.large_values = number % 10 == 0 and 3 or 0
+      local operations = run_mix(redis, mix, 50)
+      local exists, why = order.exists { operations }
+      assert(exists ~= false, why)
+      unknown = unknown + (exists and 0 or 1)
+      for _, request in ipairs(operations) do
+        local reply = request.reply
+        if reply and reply ~= 0 and not (type(reply) == 'table' and reply.err) then has_worked[request.wire[1][1]] = true end
+      end
+      redis 'FLUSHDB'
+      assert.equal(0, redis:rows())
+    end
+    assert(unknown <= MIXES / 20, unknown)
+
+    package.loaded['redis.native'] = {} -- only a node has it, and no declaration needs it
+    require 'redis.catalog'
+    for _, command in ipairs(require('redis.commands').list) do
+      local writes = command.is.write or command.is.blocking or command.name == 'eval' or command.name == 'fcall'
+      assert(has_worked[command.name:upper()] or not writes or command.group == 'unsupported',
+        command.name .. ' is in no load: declare it in sim/redis')
+    end
+  end)
+
+  -- Takes for each connection a list of { sent, answered, reply, command ... }.
+  local function exists(...)
+    return (order.exists(model.map({ ... }, 1, function(connection, number)
+      return model.map(connection, 1, function(row)
+        return { form = 'plain', connection = number, sent = row[1], answered = row[2], reply = row[3],
+          commands = { { unpack(row, 4, table.maxn(row)) } }, earliest = row[1], latest = row[2] }
+      end)
+    end)))
+  end
+
+  it('orders concurrent operations freely, and others by their times', function()
+    assert.is_true(exists({ { 1, 4, 2, 'INCR', 'a' } }, { { 2, 3, 1, 'INCR', 'a' } }))
+    assert.is_false(exists({ { 1, 2, 2, 'INCR', 'a' } }, { { 3, 4, 1, 'INCR', 'a' } }))
+    assert.is_false(exists { { 1, 4, 2, 'INCR', 'a' }, { 1, 4, 1, 'INCR', 'a' } })
+  end)
+
+  it('takes an operation without a reply at most once, at any later time', function()
+    local lost = { { 1, math.huge, nil, 'INCR', 'a' } }
+    assert.is_true(exists(lost, { { 2, 3, false, 'GET', 'a' } }))
+    assert.is_true(exists(lost, { { 2, 3, false, 'GET', 'a' }, { 4, 5, '1', 'GET', 'a' } }))
+    assert.is_false(exists(lost, { { 2, 3, '2', 'GET', 'a' } }))
+  end)
+
+  it('lets a key expire neither early nor late, and never come back', function()
+    local set = { 0, 10, 'OK', 'PSETEX', 'a', '100', 'v' }
+    assert.is_false(exists { set, { 20, 99, false, 'GET', 'a' } })
+    assert.is_false(exists { set, { 110, 120, 'v', 'GET', 'a' } })
+    assert.is_true(exists { set, { 101, 102, 'v', 'GET', 'a' }, { 103, 104, false, 'GET', 'a' } })
+    assert.is_false(exists { set, { 101, 102, false, 'GET', 'a' }, { 103, 104, 'v', 'GET', 'a' } })
+  end)
+end)
