@@ -10,8 +10,9 @@ local random = math.random
 
 local LETTERS = 'abcdef' -- with which keys begin
 
-local TYPES = { 'string', 'string', 'hash', 'list', 'list', 'set', 'zset', 'zset', 'stream', 'stream' }
-local NEEDED = { SET = 2, HSET = 3, RPUSH = 2, LPUSH = 2, SADD = 3, ZADD = 3, XADD = 3, XGROUP = 1, XREADGROUP = 2, PEXPIRE = 2 }
+local TYPES = { 'string', 'string', 'hash', 'list', 'list', 'set', 'set', 'zset', 'zset', 'stream', 'stream', 'stream' }
+local NEEDED = { SET = 2, HSET = 3, RPUSH = 2, LPUSH = 2, SADD = 3, ZADD = 3, XADD = 5, XGROUP = 1, XREADGROUP = 3, XACK = 1,
+  XCLAIM = 1, PEXPIRE = 2 }
 local REFUSALS = { '^TRYAGAIN', '^NOSCRIPT', '^ERR Function not found', 'as planned', 'nothing was done' }
 local LONG = ('m'):rep(300) -- more than a row's key has of a member
 
@@ -29,7 +30,7 @@ end
 local SCRIPT = RUN .. 'return run(redis[ARGV[1]], ARGV)'
 draw.PROCEDURE = RUN .. [[
 return function(tx, _, ending, ...)
-  if ending == 'rows' then return (tx:scan { limit = 1 }[1] or {}).key or 'none' end
+  if ending == 'rows' then return (tx:scan { from = 'a', limit = 1 }[1] or {}).key or 'none' end -- not those of cursors
   local replies = run(redis.pcall, { ending, ... })
   if ending == 'refuse' then return nil, 'as planned' end
   if ending == 'fail' then error 'as planned' end
@@ -172,7 +173,7 @@ end
 ---@return string[][]
 local function block(mix, is_script)
   local commands = { random(4) > 1 and { 'TIME' } or nil }
-  for _ = 0, scaled(8) do
+  for _ = 0, scaled(12) do
     local form = any(mix.forms)
     if not (is_script and (form:find '^B' or form:find 'BLOCK')) then commands[#commands + 1] = draw.command(mix, form) end
   end
@@ -239,13 +240,17 @@ local SHAPES = {
 ---@return sim.Request[]
 function draw.round(mix) return random(24) == 1 and { draw.dump { any(mix.keys) } } or any(mix.shapes)(mix) end
 
---- Lets later commands name the entry that an XADD has made, or the script.
+--- Lets later commands name the script, and the entries that were added or delivered.
 ---@param mix sim.Mix
 ---@param operation sim.Operation with its reply
 function draw.learn(mix, operation)
   local replies = operation.form == 'plain' and { operation.reply } or operation.reply or {}
+  local function take_ids(reply)
+    if type(reply) == 'table' then model.map(reply, 1, take_ids) end
+    mix.ids[#mix.ids + 1] = type(reply) == 'string' and reply:match '^%d+%-%d+$' or nil
+  end
   for i, args in ipairs(operation.commands) do
-    mix.ids[#mix.ids + 1] = args[1] == 'XADD' and tostring(replies[i]):match '^%d+%-%d+$' or nil
+    if args[1] == 'XADD' or args[1] == 'XREADGROUP' then take_ids(replies[i]) end
     if args[1] == 'SCRIPT' then mix.sha1 = replies[i] end
   end
 end
@@ -268,6 +273,7 @@ local function draw_forms(mix, is_used, favours_waits)
   for _, command in ipairs(model.commands) do
     local weight = random() < share * (command.type == 'key' and 0.7 or 1) and scaled(3) or 0
     if favours_waits and (command.name:find '^B' or command.name:find '^XREAD') then weight = 2 end
+    if command.type == 'lex' then weight = 2 end
     weight = is_used[command.type] and weight + math.ceil((NEEDED[command.name] or 0) * share * 3) or 0
     for _ = 1, weight do
       for _, form in ipairs(command.forms) do mix.forms[#mix.forms + 1] = command.name .. ' ' .. form end
@@ -280,7 +286,7 @@ end
 ---@return sim.Mix
 function draw.mix(suffix, waits)
   local mix = { keys = {}, by_type = {}, suffix = suffix, forms = {}, shapes = { SHAPES[1] }, members = {}, ids = { '1-0' }, count = 0,
-    is_large = not waits and random(6) == 1, is_flat = random(4) == 1, large_values = 0, ttl_ms = any { 16, 64, 64, 500, 4000, 1e6, 1e12 },
+    is_large = not waits and random(6) == 1, is_flat = random(3) == 1, large_values = 0, ttl_ms = any { 16, 64, 64, 500, 4000, 1e6, 1e12 },
     wait_ms = waits and 2500 or any { 10, 50, 300, 4000 }, new_id = any { '*', '-*', '' }, clock = 0 }
   local types, letters = {}, LETTERS
   local is_used = { key = true, expiry = random(2) == 1, keyspace = random(6) == 1 }

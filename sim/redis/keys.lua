@@ -98,7 +98,10 @@ local function keys(run, type)
 end
 
 command('KEYS', '$pattern', function(run) return keys(run) end)
-command('SCAN', '0 MATCH $pattern COUNT 1000 [TYPE $type]', function(run, _, options) return { '0', keys(run, options.TYPE) } end)
+command('SCAN', '0 MATCH $pattern COUNT 1000 [TYPE $type]', function(run, _, options)
+  local is_cut = type(run.reply) == 'table' and run.reply[1] ~= '0' -- large values fill a page
+  return is_cut and { model.between(1, math.huge), model.anything } or { '0', keys(run, options.TYPE) }
+end)
 command('DBSIZE', '', function(run)
   local size = #keys(run)
   return model.between(size, run.operation.has_strays and math.huge or size)

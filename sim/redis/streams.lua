@@ -212,7 +212,7 @@ command('XREADGROUP', { 'GROUP $group $consumer ' .. READ .. ' [NOACK] STREAMS (
   end)
 end)
 
-command('XACK', '$stream $group $id [$id]', function(run, args)
+command('XACK', '$stream $group $id {$id}', function(run, args)
   return remove(((edit(run, args[2]) or { groups = {} }).groups[args[3]] or { pending = {} }).pending, args, 4)
 end)
 

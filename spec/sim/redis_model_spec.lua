@@ -43,6 +43,16 @@ local function run_mix(redis, mix, rounds)
   return operations
 end
 
+-- Counts the commands whose replies are neither an error, nor nothing.
+local function note_success(counts, request)
+  local function note(name, reply)
+    local has_failed = type(reply) == 'table' and (reply.err or reply[1] == nil) or tostring(reply):find '^%u+ '
+    if reply and reply ~= 0 and not has_failed then counts[name] = (counts[name] or 0) + 1 end
+  end
+  note(request.wire[1][1], request.reply)
+  for i, args in ipairs(request.form ~= 'plain' and request.reply and request.commands or {}) do note(args[1], request.reply[i]) end
+end
+
 describe('the Redis load', function()
   it('has every command that writes, and its model agrees with lua/redis', function()
     local redis, has_worked, unknown = connect(), {}, 0
@@ -55,12 +65,10 @@ describe('the Redis load', function()
       local exists, why = order.exists { operations }
       assert(exists ~= false, why)
       unknown = unknown + (exists and 0 or 1)
-      for _, request in ipairs(operations) do
-        local reply = request.reply
-        if reply and reply ~= 0 and not (type(reply) == 'table' and reply.err) then has_worked[request.wire[1][1]] = true end
-      end
+      for _, request in ipairs(operations) do note_success(has_worked, request) end
       redis 'FLUSHDB'
-      assert.equal(0, redis:rows())
+      redis.app:run(1)
+      assert.equal('none', redis('FCALL', 'run', 1, 'a', 'rows'))
     end
     assert(unknown <= MIXES / 20, unknown)
 
@@ -69,7 +77,7 @@ describe('the Redis load', function()
     for _, command in ipairs(require('redis.commands').list) do
       local writes = command.is.write or command.is.blocking or command.name == 'eval' or command.name == 'fcall'
       assert(has_worked[command.name:upper()] or not writes or command.group == 'unsupported',
-        command.name .. ' is in no load: declare it in sim/redis')
+        command.name .. ' has never succeeded in the load: declare it in sim/redis')
     end
   end)
 
