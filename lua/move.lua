@@ -39,7 +39,7 @@ end
 local function keeps_majority(region, from, to)
   local voters, alive = 0, 0
   for _, peer in ipairs(region.peers) do
-    if peer ~= from and (not peer.learner or peer == to) then
+    if peer.store ~= from.store and (not peer.learner or to and peer.store == to.store) then
       voters = voters + 1
       if peer.alive then alive = alive + 1 end
     end
@@ -86,14 +86,13 @@ local function next_step(region, stores)
       and not machines.are_shared(stores.by_id[region.from], stores.by_id[region.to])
       and placement.compare(placement.leader_rank(stores, region, stores.by_id[region.to]), rank) < 0
     if new_leader and not newcomer_is_better then return step('transfer_leader', nil, new_leader.id, why) end
-    if not to_lacks_vote then return nil, 'no other replica can lead it' end
-    if machines.must_hand_over(region, stores.by_id[region.from], stores.by_id[region.to]) then
-      why = 'no replica on another machine can lead it'
+    if not to_lacks_vote or machines.must_hand_over(region, stores.by_id[region.from], stores.by_id[region.to]) then
+      why = to_lacks_vote and 'no replica on another machine can lead it' or 'no other replica can lead it'
       for _, peer in ipairs(region.peers) do
         local store = stores.by_id[peer.store]
-        if peer ~= from and not peer.learner and store and not store.lost then return nil, why end
+        if peer.store ~= from.store and not peer.learner and store and not store.lost then return nil, why end
       end
-      return step('cancel', nil, nil, why) -- one of them must be replaced first
+      return step('cancel', nil, nil, why) -- the other voters must be replaced first, and no repair begins beside a directive
     end
     -- a swap without `from` only makes the new replica a voter
     return step('swap', nil, region.to, 'it becomes a voter, so that another replica can lead')

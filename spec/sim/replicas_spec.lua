@@ -80,3 +80,26 @@ describe('a region', function()
     c:close()
   end)
 end)
+
+it('a drain ends although its store was about to get the only replica of a region', function()
+  local c = small { stores = 3, params = { repair = { replicas = 1 }, balance = { moves_max = 0 } } }
+  local id = c:split('k').id
+  c:settle()
+  local shipped = c.scripts['passes/steps.lua']
+  c:script('passes/steps.lua', [[-- flotilla: passes/steps.lua
+    return { name = 'steps', run = function(round) -- as the shipped one, but it transfers no leader
+      for region in round.view:regions { moving = true } do
+        local step = require('move').step(region, round.stores, { patience_ms = math.huge }, 0)
+        round.result:add(region, step and step.kind ~= 'transfer_leader' and step or nil, 'waits')
+      end
+    end }]])
+  local from = c:leaders('k')[1]
+  local to = from % 3 + 1
+  c:admin('region.move', { id = id, from = from, to = to })
+  c:wait(function() return voters(c:regions('k')[1]) == 2 end)
+  c:admin('store.drain', { id = to })
+  c:script('passes/steps.lua', shipped)
+  c:wait(function() return #c:regions_on(to) == 0 end, 30, 'the store is empty')
+  assert.same({ from }, c:holders 'k')
+  c:close()
+end)

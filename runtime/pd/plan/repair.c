@@ -220,6 +220,18 @@ static bool is_stuck(const struct pd_region_view *r, const struct pd_repair_conf
            r->report_age_ms >= config->down_ms;
 }
 
+/* Returns true if a voter other than that on r->from can stay, and so may lead some day. A recovery or a drain can
+ * leave none. The directive must then end, because no repair begins beside it. */
+static bool has_successor(const struct pd_view *view, const struct pd_region_view *r,
+                          const struct pd_repair_config *config)
+{
+    for (const struct pd_peer_view *p = r->peers; p < r->peers + r->peer_count; p++)
+        if (p->store != r->from && !p->learner &&
+            replace_reason(pd_check_find_store(view, p->store), config->down_ms) == NULL)
+            return true;
+    return false;
+}
+
 bool pd_repair_step(const struct pd_view *view, const struct pd_region_view *r,
                     const struct pd_repair_config *config, struct pd_proposal *ret)
 {
@@ -238,9 +250,9 @@ bool pd_repair_step(const struct pd_view *view, const struct pd_region_view *r,
         return next_target_step(view, r, config, ret);
     if (source_peer == NULL)
         return false; /* the directive is done: the PD leader ends it with the region's next report */
-    if (!source_peer->learner && r->peer_count == 1) { /* a recovery has chosen this replica */
+    if (r->leader_store == r->from && !has_successor(view, r, config)) {
         *ret = make_proposal(r, PD_CANCEL, NO_STORE, NO_STORE);
-        snprintf(ret->reason, sizeof ret->reason, "store %llu has the only replica", ID(r->from));
+        snprintf(ret->reason, sizeof ret->reason, "no other replica can lead it");
         return true;
     }
     if (!source_peer->learner)

@@ -307,6 +307,19 @@ TEST(repair_gives_up_the_removal_of_the_only_replica)
     free(m);
 }
 
+/* The leader's replica was about to be removed when the store of the only other voter began to drain. */
+TEST(repair_gives_up_the_removal_of_a_leader_whose_successor_drains)
+{
+    struct model *m = model_new(/* stores */ 3, /* regions */ 1, /* replicas */ 2);
+    uint64_t drained = m->regions[0].peers[1].store;
+    m->config.replicas = 1;
+    m->regions[0].from = m->regions[0].peers[0].store;
+    store_of(m, drained)->state = "draining";
+    settle(m);
+    check_replicas(m, 1, /* except */ drained);
+    free(m);
+}
+
 /* A replica was about to be moved when its store was lost, and `flotilla recover` has left only another one. */
 TEST(repair_finishes_a_move_whose_source_is_gone)
 {
