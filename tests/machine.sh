@@ -72,6 +72,19 @@ is "$first_process"
 until_says v "$f" kv get k
 run 0 node_stop
 
+case_of "with systemd's watchdog, a store that is frozen is started again"
+WATCHDOG_USEC=10000000 node_start || die 'two stores did not start with a watchdog'
+until_does has_ready_lines 2
+first_process=$(process_of "$tmp/data") frozen=$(process_of "$tmp/disk")
+kill -STOP "$frozen"
+until_does has_ready_lines 3
+run 0 has_ended "$frozen"
+run 0 grep -q "a store hangs.*$tmp/disk" "$tmp/log"
+run 0 process_of "$tmp/data"
+is "$first_process"
+until_says v "$f" kv get k
+run 0 node_stop
+
 case_of 'a missing disk keeps only its own store from starting'
 mv "$tmp/disk" "$tmp/away"
 node_start || die 'the first store did not start alone'

@@ -50,10 +50,10 @@ struct config_params {
 
 /* What a store knows as one of several on a machine (node/machine.h). {0} for any other node. */
 struct config_member {
-    char name[24];        /* in each line of its log */
-    uint32_t disk_stores; /* how many stores share its disk */
-    uint32_t watchdog_s;  /* as in struct node_supervised */
-    bool joins;           /* it has no id yet, and must get one from the cluster `cluster_id` */
+    char name[24];           /* in each line of its log */
+    uint32_t disk_stores;    /* how many stores share its disk */
+    _Atomic uint64_t *turns; /* as in struct node_supervised */
+    bool joins;              /* it has no id yet, and must get one from the cluster `cluster_id` */
     uint8_t cluster_id[16];
 };
 

@@ -323,8 +323,8 @@ static void set_watchdog(const struct process *p, bool runs)
              runs ? (unsigned long long)p->watchdog_us : 0);
     if (p->watchdog_us != 0)
         node_service_notify(message, MSG_DONTWAIT);
-    if (!runs && p->config->member.watchdog_s != 0)
-        alarm(0);
+    if (!runs && p->config->member.turns != NULL)
+        *p->config->member.turns = 0;
 }
 
 static void each_second(struct env_timer *timer)
@@ -333,8 +333,8 @@ static void each_second(struct env_timer *timer)
     bool is_sooner = p->watchdog_us != 0 && p->watchdog_us < 4 * SECOND / 1000;
     if (p->watchdog_us != 0)
         node_service_notify("WATCHDOG=1", MSG_DONTWAIT);
-    if (p->config->member.watchdog_s != 0)
-        alarm(p->config->member.watchdog_s + 1);
+    if (p->config->member.turns != NULL)
+        ++*p->config->member.turns;
     log_dropped_lines(p);
     env_timer_start(p->env, timer, is_sooner ? p->watchdog_us * 1000 / 4 : SECOND);
 }

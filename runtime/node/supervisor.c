@@ -6,6 +6,7 @@
 #include <signal.h>
 #include <stdlib.h>
 #include <string.h>
+#include <sys/mman.h>
 #include <sys/prctl.h>
 #include <sys/signalfd.h>
 #include <sys/socket.h>
@@ -19,15 +20,18 @@
 #include "config/machine.h"
 #include "service.h"
 
-enum { TURN_MS = 250 }; /* the longest sleep */
+enum { TURN_MS = 250 };    /* the longest sleep */
+enum { ABORT_MS = 10000 }; /* for a store that hangs to write its core file; then it is killed */
 
 struct child {
     enum { WAITING, RUNNING, REFUSED } state;
     uint64_t start_at; /* WAITING: on the monotonic clock */
     pid_t pid;
-    bool has_ended;  /* at least once */
-    int pipe[2];     /* for its line "ready: ..." */
-    char line[1024]; /* that line, until it is printed */
+    bool has_ended;    /* at least once */
+    int pipe[2];       /* for its line "ready: ..." */
+    char line[1024];   /* that line, until it is printed */
+    uint64_t turns;    /* of its loop, when the supervisor last looked */
+    uint64_t still_ms; /* for how long they have not changed */
 };
 
 struct supervisor {
@@ -41,6 +45,8 @@ struct supervisor {
     int code;
     unsigned count;
     struct child children[CONFIG_MACHINE_STORES_MAX];
+    _Atomic uint64_t *turns; /* for each child, in memory that it shares */
+    uint64_t watched_at;     /* on the monotonic clock */
 };
 
 static uint64_t clock_ns(clockid_t clock)
@@ -65,16 +71,11 @@ static void log_write(void *user, struct bytes line)
         (void)!write(out.fd, line.data, line.len);
 }
 
-static void on_alarm(int signum)
-{
-    (void)signum;
-    abort();
-}
-
 static void start_child(struct supervisor *s, struct child *c)
 {
     pid_t parent = getpid();
-    uint32_t watchdog_s = (uint32_t)((node_service_watchdog_us() + 999999) / 1000000);
+    unsigned index = (unsigned)(c - s->children);
+    s->turns[index] = 0;
     fflush(NULL);
     c->pid = fork();
     c->state = c->pid > 0 ? RUNNING : WAITING;
@@ -83,12 +84,11 @@ static void start_child(struct supervisor *s, struct child *c)
         logger_error(s->log, "no process for a store", logger_text("reason", strerror(errno)));
     if (c->pid != 0)
         return;
-    struct node_supervised child = { (unsigned)(c - s->children), c->has_ended, watchdog_s,
+    struct node_supervised child = { index, c->has_ended, &s->turns[index],
                                      fdopen(c->pipe[1], "w") };
     if (prctl(PR_SET_PDEATHSIG, SIGKILL) != 0 || getppid() != parent || child.ready == NULL)
         _exit(NODE_EXIT_FAILED);
     unsetenv("NOTIFY_SOCKET");
-    signal(SIGALRM, on_alarm);
     close(s->signals);
     sigprocmask(SIG_SETMASK, &s->earlier_mask, NULL);
     _exit(s->run(s->user, &child));
@@ -148,6 +148,34 @@ static void handle_events(struct supervisor *s)
     }
 }
 
+/* Ends the stores that hang. A store cannot do that itself: a stopped process handles no signal. The time in which the
+ * supervisor did not run either does not count. */
+static void watch_children(struct supervisor *s, uint64_t watchdog_ms)
+{
+    uint64_t now = clock_ns(CLOCK_MONOTONIC), limit_ms = watchdog_ms + /* between two turns */ 1000;
+    if (now - s->watched_at < TURN_MS * MS)
+        return;
+    uint64_t passed_ms = now - s->watched_at < SECOND ? (now - s->watched_at) / MS : TURN_MS;
+    s->watched_at = now;
+    for (unsigned i = 0; i < s->count; i++) {
+        struct child *c = &s->children[i];
+        struct config config;
+        uint64_t turns = s->turns[i], before_ms = c->still_ms;
+        bool is_still = c->state == RUNNING && turns != 0 && turns == c->turns;
+        c->still_ms = is_still ? before_ms + passed_ms : 0;
+        c->turns = turns;
+        if (c->still_ms >= limit_ms + ABORT_MS)
+            kill(c->pid, SIGKILL);
+        if (c->still_ms < limit_ms || before_ms >= limit_ms)
+            continue;
+        config_machine_store(s->config, i, &config);
+        logger_error(s->log, "a store hangs, and is aborted",
+                     logger_text("data_dir", config.data_dir), logger_u64("ms", c->still_ms));
+        kill(c->pid, SIGABRT);
+        kill(c->pid, SIGCONT);
+    }
+}
+
 static void print_ready(struct supervisor *s, FILE *ready)
 {
     struct buf lines = { 0 };
@@ -181,6 +209,8 @@ static int supervise(struct supervisor *s, FILE *ready)
         handle_events(s);
         if (!s->stops)
             print_ready(s, ready);
+        if (node_service_watchdog_us() != 0)
+            watch_children(s, node_service_watchdog_us() / 1000);
         if (s->is_ready && node_service_watchdog_us() != 0)
             node_service_notify("WATCHDOG=1", MSG_DONTWAIT);
     }
@@ -207,7 +237,9 @@ int node_supervisor_run(const struct config *config,
     signal(SIGPIPE, SIG_IGN);
     sigprocmask(SIG_BLOCK, &handled, &s->earlier_mask);
     s->signals = signalfd(-1, &handled, SFD_NONBLOCK | SFD_CLOEXEC);
-    while (s->signals >= 0 && s->count < config->machine.stores &&
+    s->turns = mmap(NULL, CONFIG_MACHINE_STORES_MAX * sizeof *s->turns, PROT_READ | PROT_WRITE,
+                    MAP_SHARED | MAP_ANONYMOUS, /* fd */ -1, /* offset */ 0);
+    while (s->signals >= 0 && s->turns != MAP_FAILED && s->count < config->machine.stores &&
            pipe2(s->children[s->count].pipe, O_NONBLOCK | O_CLOEXEC) == 0)
         s->count++;
     if (s->count < config->machine.stores)
@@ -215,6 +247,6 @@ int node_supervisor_run(const struct config *config,
                            strerror(errno));
     int code = s->count == config->machine.stores ? supervise(s, ready) : NODE_EXIT_FAILED;
     logger_free(s->log);
-    free(s); /* the descriptors and the blocked signals stay: the process ends */
+    free(s); /* the descriptors, `turns` and the blocked signals stay: the process ends */
     return code;
 }

@@ -6,7 +6,8 @@
  *
  * 1. The machine is ready when one store is, and every other one is ready or has ended once.
  * 2. Until then, a mistake in the config or an address in use stops all stores.
- * 3. SIGTERM, SIGINT and SIGHUP are passed on. The stores do not outlive the supervisor, nor it the last of them. */
+ * 3. SIGTERM, SIGINT and SIGHUP are passed on. The stores do not outlive the supervisor, nor it the last of them.
+ * 4. systemd's watchdog watches the supervisor, which ends a store whose loop stands still for as long. */
 #pragma once
 
 #include "node/main.h"
@@ -14,8 +15,8 @@
 struct node_supervised {
     unsigned index; /* from 0 */
     bool is_restart;
-    /* The process must call alarm() with this time again and again, or it is aborted. 0: there is no watchdog. */
-    uint32_t watchdog_s;
+    /* Shared with the supervisor. The process raises it each second, and sets it to 0 while its loop does not run. */
+    _Atomic uint64_t *turns;
     FILE *ready; /* as for node_main() */
 };
 
