@@ -222,7 +222,7 @@ return {
     { name = 'instructions', type = 'integer', default = 50000000, min = 10000, max = 1000000000000,
       doc = 'Maximum Lua instructions in one run of the policies.' },
     { name = 'deadline_ms', type = 'duration', default = '10s', min = '10ms', max = '10m',
-      doc = 'Time limit for one run of the policies. They run when a core is idle, so a busy machine takes longer.' },
+      doc = 'Time limit for one run of the policies. On a busy machine they take longer.' },
     { name = 'session_memory_bytes', type = 'size', default = '64MiB', min = '1MiB', max = '4GiB',
       doc = 'Memory limit for the Lua state of a console or an admin verb.' },
     { name = 'session_instructions', type = 'integer', default = 500000000, min = 10000, max = 1000000000000,

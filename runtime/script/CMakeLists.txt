@@ -28,7 +28,7 @@ if(CMAKE_BUILD_TYPE STREQUAL "Release")
   add_node_test(script.reload_soak 15 COMMAND $<TARGET_FILE:script_reload_soak> 600 256)
 else()
   add_test(NAME script.reload_soak COMMAND script_reload_soak 30 0)
-  # Scripts run at low priority, so other tests could leave them little CPU time.
+  # Its scripts have deadlines, and other tests could leave them little CPU time.
   set_tests_properties(script.reload_soak PROPERTIES LABELS unit TIMEOUT 120 RUN_SERIAL TRUE)
 endif()
 # The scripts' own specs, outside of the sandbox: pure functions over plain tables.

@@ -1,6 +1,6 @@
 /* Lua on a node: policies, admin verbs, console sessions.
  *
- *      loop thread                                script threads (low priority)
+ *      loop thread                                script threads
  *   plan: a copy of the view ----------------->  lua_State of the active bundle
  *        proposals <--------------------------
  *   script_session_eval / script_admin ------->  a lua_State per console, or per admin verb

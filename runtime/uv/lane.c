@@ -5,8 +5,8 @@
  * The system may interrupt the lane's thread at any instruction, and the loop must not wait until it continues. So the
  * queues `added` and `finished` have no locks.
  *
- * BULK and SCRIPT have a high nice value and the lowest I/O priority. SCHED_IDLE would starve them on a busy
- * machine. */
+ * BULK has a high nice value and the lowest I/O priority. SCHED_IDLE would starve it on a busy machine. Even so it gets
+ * a tenth of what other threads get there, so it is not for work with a deadline. */
 #include "world_int.h"
 
 #include <assert.h>
@@ -93,7 +93,7 @@ static void *run_lane(void *arg)
 {
     struct lane *lane = arg;
     struct env_job *jobs;
-    if (lane->kind == ENV_LANE_BULK || lane->kind == ENV_LANE_SCRIPT)
+    if (lane->kind == ENV_LANE_BULK)
         lower_priority();
     while ((jobs = wait_for_jobs(lane)) != NULL) {
         while (jobs != NULL) {

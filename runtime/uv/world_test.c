@@ -104,11 +104,10 @@ TEST(lane_threads_have_their_priority)
     CHECK(thread.blocks_sigterm && !thread.blocks_sigsegv);
     CHECK_STR(thread.name, "fifteen letters");
     thread = thread_state_of(env, ENV_LANE_BULK);
-    CHECK_EQ(thread.policy, SCHED_OTHER);
+    CHECK_EQ(thread.policy, SCHED_OTHER); /* with SCHED_IDLE, it would starve on a busy machine */
     CHECK(thread.nice >= 10);
-    thread = thread_state_of(env, ENV_LANE_SCRIPT);
-    CHECK_EQ(thread.policy, SCHED_OTHER); /* with SCHED_IDLE, scripts starve on a busy machine */
-    CHECK(thread.nice >= 10);
+    /* admin commands and plans have deadlines */
+    CHECK_EQ(thread_state_of(env, ENV_LANE_SCRIPT).nice, own_nice);
     CHECK_EQ(getpriority(PRIO_PROCESS, 0), own_nice); /* the loop's thread keeps its own priority */
     CHECK_EQ(sched_getscheduler(0), SCHED_OTHER);
     machine_close(&machine);
@@ -209,7 +208,6 @@ TEST(lanes_start_in_an_ordinary_process_of_low_priority)
         CHECK(geteuid() != 0 || setresuid(65534, 65534, 65534) == 0);
         CHECK(world_open(&world, NULL) == ERR_OK);
         CHECK_EQ(thread_state_of(world_env(world), ENV_LANE_BULK).nice, 15);
-        CHECK_EQ(thread_state_of(world_env(world), ENV_LANE_SCRIPT).nice, 15);
         world_close(world);
         _exit(0);
     }
