@@ -1,7 +1,8 @@
 -- Moves leaders and replicas to the stores that rules prefer (`prefer_leader`, `prefer_replica`), spreads the
--- regions of a scope evenly (`scatter`), and obeys `together`, `apart_from` and `max_leaders`. Each move leads to a better
+-- regions of a scope evenly (`scatter`), and obeys `together`, `apart_from` and the caps. Each move leads to a better
 -- rank (placement.lua), so moves end when the scores are steady, and no other pass undoes them.
 
+local caps = require 'lib.rules.caps'
 local choose = require 'lib.choose'
 local placement = require 'placement'
 local ranges = require 'lib.rules.ranges'
@@ -90,7 +91,7 @@ function prefer.replica(region, stores)
       if hook == 'prefer_replica' or not rule.given.prefer_replica then rules[#rules + 1] = rule end
     end
   end
-  local counts = prefs.scatter or prefs.related and (prefs.related.together or prefs.related.apart[1])
+  local counts = prefs.scatter or prefs.related and (prefs.related.together or prefs.related.apart[1] or (prefs.related.capped or {})[1])
   if not (rules[1] or counts) or not is_movable(region, stores) or not placement.is_whole(region) then return nil end
   if relations.why_no_move(stores, region) then return nil end
   local best, best_rank, worst_now
@@ -139,10 +140,12 @@ function prefer.regions(view, stores, params, preferred)
   local first, limit = count < #rules and math.random(#rules) or 1, math.ceil((params.regions_per_pass - #regions) / math.max(count, 1))
   for i = first, first + count - 1 do
     local rule = rules[(i - 1) % #rules + 1]
-    local from, to = ranges.any_piece(rule)
-    for region in view:regions { start_key = from, end_key = to, moving = false, quorum = true, sampled = true, limit = limit } do
-      add(region)
-    end
+    -- A store that is above its cap may have only a small part of the scope, so every other sample is from such a store.
+    local excess = caps.find_excess(stores.rules, rule)
+    local filter = excess[1] and excess[math.random(2 * #excess)] or {}
+    filter.start_key, filter.end_key = ranges.any_piece(rule)
+    filter.moving, filter.quorum, filter.sampled, filter.limit = false, true, true, limit
+    for region in view:regions(filter) do add(region) end
   end
   local i = 0
   return function()

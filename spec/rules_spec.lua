@@ -30,6 +30,9 @@ describe('a file of rules/', function()
     ['prefixes must be a list of one or more keys of 1 to 1024 bytes, not a table'] = { scope = { prefixes = { 'a', nil, 'b' } } },
     ['the scope is empty: except leaves none of its keys'] = { scope = { prefix = 'ab' }, except = { prefix = 'a' } },
     ['split_key needs a scope in one namespace'] = { scope = { { namespace = 'a' }, { namespace = 'b' } }, split_key = print },
+    ['max_replicas must be a whole number from 0 to 1000000, or a function, not -1'] = { max_replicas = -1 },
+    ['max_leaders must be a whole number from 1 to 1000000, or labels with such counts, such as { host = 4 }, not { host = 0 }'] =
+      { max_leaders = { host = 0 } },
     ['together contradicts scatter'] = { together = true, scatter = true },
     ['apart_from names the rule "xx", which does not exist: did you mean "x"?'] = { { name = 'x' }, { name = 'other', apart_from = 'xx' } },
     ['apart_from names the rule "a", but their scopes overlap: leave the shared keys out with `except`'] = { apart_from = 'a' },
@@ -49,6 +52,12 @@ describe('a file of rules/', function()
     for _, other in ipairs { voters(3, 'b', 'd'), voters(5, 'c', 'd'), voters(5, 'b', 'c'), voters(5, 'a'), { voters = 5 } } do
       assert.equal(2, #check(voters(3, 'a', 'c'), other))
     end
+  end)
+
+  it('is compared with another one by the counts of its max_leaders', function()
+    assert.equal(5, check({ max_leaders = { host = 2 } }, { max_leaders = { host = 2 } })[2].version)
+    assert.error_matches(function() check({ max_leaders = { host = 2 } }, { max_leaders = 2 }) end,
+      'max_leaders = 2 contradicts max_leaders = { host = 2 }')
   end)
 
   it('may disagree with one whose scope lies in its gaps, but not with one that reaches into them', function()

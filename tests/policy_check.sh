@@ -94,6 +94,14 @@ if git cat-file -e 8ff4508a 2>/dev/null; then
     check 1 'max_per = { zone = 1 }'
     errs 'rules/eu.lua:1: your lib/rules/hard.lua'
 
+    for file in lib/rules/hard lib/rules/relations lib/rules lib/ranks; do
+        rm -r "${own:?}/lib" && mkdir -p "$own/lib/rules"
+        git show "e2913320:lua/$file.lua" >"$own/$file.lua"
+        check 0 'together = true, max_leaders = 2'
+        check 1 'max_replicas = 2'
+        errs "rules/eu.lua:1: your $file.lua"
+    done
+
     case_of 'the advice for a full copy'
     for release in c9a489a 48b6aeb3 8ff4508a; do
         rm -r "$own" && mkdir "$own" && git archive $release:lua | tar -x -C "$own"

@@ -9,7 +9,7 @@ cd "$(dirname "$0")/.." || exit 2
 . tests/expect.sh
 need_program
 trap 'node_kill; rm -rf "$tmp"' EXIT
-f=$flotilla own=$tmp/own new=$tmp/new storage="storage = { ballast_bytes = 0, segment_bytes = '4MiB' },"
+f=$flotilla own=$tmp/own new=$tmp/new common="storage = { ballast_bytes = 0, segment_bytes = '4MiB' }, cluster = { labels = 'zone=fra' },"
 
 start() {
     node_start || die 'the node did not start'
@@ -20,7 +20,7 @@ mkdir -p "$own/rules" "$new/rules" "$new/verbs"
 rule number 1 >"$own/rules/own.lua"
 rule list '{}' >"$new/rules/new.lua"
 echo "return { doc = 'Greets.', run = function() return 'hello' end }" >"$new/verbs/greet.lua"
-node_new "$tmp/node" "$storage policy = { lua_dir = '$own', params = { ['rules.own'] = { x = 2 }, split = { max_bytes = 7654321 } } }," ||
+node_new "$tmp/node" "$common policy = { lua_dir = '$own', params = { ['rules.own'] = { x = 2 }, split = { max_bytes = 7654321 } } }," ||
     die 'init failed'
 start
 
@@ -81,7 +81,7 @@ says 'rollback to 4'
 
 case_of 'a backup has the policy'
 node_kill
-node_new "$tmp/second" "$storage" || die 'init failed'
+node_new "$tmp/second" "$common" || die 'init failed'
 start
 run 0 "$f" restore "$tmp/backup" --policy
 run 1 "$f" policy diff
@@ -96,6 +96,21 @@ run 0 "$f" policy set rules.all.open false
 errs 'rule all cannot hold'
 run 0 "$f" restore "$tmp/backup"
 errs 'rows may reach stores that a rule forbids'
+
+case_of 'warnings of a misspelt zone or label'
+run 0 "$f" policy set rules.all.open true
+echo "return { params = { scores = { type = 'map', default = { fra = 1 }, doc = 'x' } },
+  prefer_leader = function(store, params) return params.scores[store.labels.zone] end }" >"$tmp/pulled/rules/near.lua"
+run 0 "$f" policy push "$tmp/pulled" --no-preview
+run 0 "$f" policy set rules.near.scores '{"fra":2}'
+run 1 grep -E 'no (allowed )?store' <<<"$err"
+run 0 "$f" policy set rules.near.scores '{"fra":2,"asm":1}'
+errs 'no store has the zone "asm"; they have: fra'
+run 0 "$f" policy set rules.near.scores '{"far":2}'
+errs 'no store has the zone "far"'
+errs 'prefer_leader gives no allowed store a score above 0'
+run 0 "$f" policy set placement.labels zoen
+errs 'no store has the label "zoen"; they have: zone'
 
 case_of 'a warning of a plan that fails'
 echo "return { api = 1, name = 'pd', version = '1', kind = 'placement',

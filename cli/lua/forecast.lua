@@ -202,6 +202,8 @@ local function check_rules(call, report)
       table.insert(report.warnings, ('rule %s is overridden for %s: `region release` ends that'):format(rule.name, regions(rule.forced)))
     elseif rule.prefers_none then
       table.insert(report.warnings, ('rule %s: %s gives no allowed store a score above 0'):format(rule.name, rule.prefers_none))
+    elseif rule.unmet then
+      table.insert(report.warnings, ('rule %s is not met: %s'):format(rule.name, rule.unmet))
     end
     if rule.warning then
       local first = report.warnings[1] -- the check of the scripts may have found the same

@@ -2,6 +2,7 @@
 
 local cli = require 'cli'
 local history = require 'history'
+local param_labels = require 'param_labels'
 local parse_value = require 'param_value'
 local revisions = require 'lib.revisions'
 
@@ -50,6 +51,9 @@ local function check_rules(polls, known)
   local works = true
   for _, rule in ipairs(rules) do
     if rule.problem and not waiting then cli.warn('rule %s cannot hold: %s', rule.name, rule.problem) end
+    if rule.prefers_none and not waiting then
+      cli.warn('rule %s: %s gives no allowed store a score above 0: compare it with `flotilla store list`', rule.name, rule.prefers_none)
+    end
     if rule.warning and not waiting then cli.warn('rule %s: %s', rule.name, rule.warning) end
     if failure_of(rule) then
       cli.warn('%s%s', rule.name == '(policy)' and '' or ('rule %s: '):format(rule.name), failure_of(rule))
@@ -140,10 +144,26 @@ local function outcome_of(arguments)
   end
 end
 
+--- Returns warnings about texts in the new value of a parameter that should be labels of stores, but are not.
+---@param script string
+---@param name string
+---@param value any
+---@return string[]
+local function find_misspelt(script, name, value)
+  local stores, old = cli.ask 'store.list', nil
+  if not stores or script == 'repair' then return {} end
+  if script == 'placement' then return param_labels.check_names(stores, tostring(value)) end
+  for _, rule in ipairs(cli.ask 'policy.rules' or {}) do
+    if 'rules.' .. rule.name == script and rule.params then old = rule.params[name] end
+  end
+  return param_labels.check_values(stores, old, value)
+end
+
 ---@param given table
 function changes.set(given)
   local value, script, name = parse_value(given.name, given.value), given.name:match '^(.+)%.([^.]+)$'
   if script and places_replicas(given.name) then
+    for _, text in ipairs(find_misspelt(script, name, value)) do cli.warn('%s: %s', given.name, text) end
     confirm_survival(given, function() return { params = { [script] = { [name] = value } } } end, 'Set this on %s?', 'set')
   end
   commit('policy.set', { name = given.name, value = value, message = given.message })

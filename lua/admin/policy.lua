@@ -8,6 +8,9 @@ local function status_of(rule)
     return ('holds, but %s gives no allowed store a score above 0: compare it with `flotilla store list` and the hard rules')
       :format(rule.prefers_none)
   end
+  if rule.holds and rule.unmet then
+    return ('not met: %s. If that lasts, stores are missing or another goal comes first: see `flotilla region why`'):format(rule.unmet)
+  end
   if rule.holds then return 'holds' end
   local example = rule.example and (' (region %s)'):format(tostring(rule.example)) or ''
   if rule.problem then return ('cannot hold%s: %s'):format(example, rule.problem) end

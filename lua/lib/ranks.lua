@@ -7,7 +7,9 @@
 -- To add a criterion, add an entry to its list below, and a number at the same place in placement.lua. Copies of
 -- earlier scripts count on two things: `forbidden` and `no_leader` come first, `score` and `scatter` last.
 
-local ranks = {}
+local caps = require 'lib.rules.caps'
+
+local ranks = { version = 5 } -- as in lib/rules/hard.lua
 
 ---@alias kv.Rank number[]
 
@@ -82,9 +84,14 @@ local crowd = { name = 'crowd', why = function(c, number, other_number)
   return ('store %s is nearer to the other replicas than store %s'):format(id, other_id)
 end }
 
---- How many regions it holds of the scopes that `apart_from` keeps this one from.
+--- How many replicas it would hold beyond `max_replicas`, times caps.WEIGHT, plus how many regions it holds of the scopes that
+--- `apart_from` keeps this one from.
 ---@type kv.Criterion
 local near = { name = 'near', why = function(c, number, other_number)
+  if math.floor(number / caps.WEIGHT) > math.floor(other_number / caps.WEIGHT) then
+    return assert(caps.why_no_replica(c.stores.rules, c.region, c.store.id))
+  end
+  number, other_number = number % caps.WEIGHT, other_number % caps.WEIGHT
   return ('it is to stay apart from rule %s: of its regions, store %s has %d, store %s has %d'):format(
     c.stores.rules:at(c.region).prefs.related.apart[1].name, tostring(c.store.id), math.floor(number), tostring(c.other.id),
     math.floor(other_number))
@@ -92,10 +99,10 @@ end }
 
 --- How many regions of the scope it would lead beyond `max_leaders`.
 ---@type kv.Criterion
-local excess = { name = 'excess', why = function(c, number)
+local excess = { name = 'excess', why = function(c)
   local rule = assert(c.stores.rules:at(c.region).prefs.related.max_leaders)
-  return ('rule %s has max_leaders = %d: with this region, store %s leads %d'):format(rule.name, rule.given.max_leaders,
-    tostring(c.store.id), rule.given.max_leaders + number)
+  local _, name, most, leads = caps.leaders_over(c.stores.rules, rule, c.store.id, c.region.leader)
+  return ('rule %s has max_leaders = %d: with this region, %s leads %d'):format(rule.name, most, name, leads)
 end }
 
 --- How many other regions of a scope with `scatter` it holds, or leads. With `together`, minus that number.

@@ -1,10 +1,11 @@
 -- The rules of a user's folder (docs/reference/policies.md), for the node and for the passes of a plan.
 --
 --   the node   rules.load() and rules.try() when it loads the scripts; rules.table() before each plan, and
---              rules.failures() after it
+--              rules.unmet() and rules.failures() after it
 --   passes     rules.of(view), which placement.lua asks for them
 --
 -- Passes obey the hard rules that are in force, which are the same on every node, and the soft rules of this node.
+local caps = require 'lib.rules.caps'
 local counts = require 'lib.rules.counts'
 local files = require 'lib.rules.files'
 local hard = require 'lib.rules.hard'
@@ -15,8 +16,9 @@ local redis_splits = require 'lib.redis_splits'
 local relations = require 'lib.rules.relations'
 local scopes = require 'lib.rules.scopes'
 local soft = require 'lib.rules.soft'
+local unmet = require 'lib.rules.unmet'
 
-local rules = {}
+local rules = { version = 5 } -- as in lib/rules/hard.lua
 
 local checked = {} ---@type kv.CheckedRule[]
 
@@ -109,6 +111,14 @@ end
 
 rules.failures = hooks.finish
 
+--- Returns for each soft rule that is not met a text that says in what; nil if all are met.
+---@param view kv.View
+---@return table<string, string>?
+function rules.unmet(view)
+  local of_view = rules.of(view)
+  return of_view.soft and unmet.find(of_view, cached('verdicts', of_view.soft, function() return {} end))
+end
+
 --- Calls every hook of every rule, also if the view has no region in its scope. Raises the first error.
 ---@param view kv.View  the made-up one of the dry run
 ---@return string? warning
@@ -126,6 +136,7 @@ function rules.try(view)
     context.region.from_key, context.region.to_key = scope.from, scope.to
     for _, store in ipairs(stores) do
       if given.may_hold then hooks.allows(rule.checked, 'may_hold', store, rule.params) end -- `isolate` may have kept it from the table
+      if given.max_replicas then caps.max_replicas(rule, store) end
       for _, hook in ipairs { 'prefer_replica', 'prefer_leader' } do
         if given[hook] then soft.score({ rule }, hook, store, context) end
       end
@@ -150,8 +161,10 @@ end
 ---@field regions table<kv.U64, kv.RegionRules>
 ---@field shown table<kv.U64, kv.RuleStore>
 ---@field counts table<kv.PlacedRule, table<kv.U64, kv.Counts>>
----@field related table<kv.PlacedRule, table<kv.U64, kv.Counts>>  for lib/rules/relations.lua, like the next one
+---@field related table<kv.PlacedRule, table<kv.U64, kv.Counts>>  for lib/rules/relations.lua, like the next three
 ---@field moving? table<kv.CheckedRule, integer>
+---@field aims? table<kv.PlacedRule, { what: string, from: kv.U64, to: kv.U64 }>
+---@field sharers? table<string, table<kv.U64, kv.Sharers>>
 ---@field moves table<kv.PlacedRule, number>
 ---@field split_at? table<string, string>
 local of_plan = {}
@@ -214,6 +227,14 @@ function of_plan:why_too_close(terms, id, others)
   end
 end
 
+-- Returns a store as hooks see it.
+---@param id kv.U64
+---@return kv.RuleStore
+function of_plan:show(id)
+  self.shown[id] = self.shown[id] or show(assert(self.view:store(id)))
+  return self.shown[id]
+end
+
 -- Returns a table with the sum of the scores that the region's rules give each store; nil if no rule has this hook. The
 -- table asks the hooks when a score is first needed.
 ---@param region kv.Region
@@ -224,8 +245,7 @@ function of_plan:scores(region, hook)
   if at[hook] or not at.prefs[hook][1] then return at[hook] end
   at.context = at.context or soft.context(self.view.now, region)
   at[hook] = setmetatable({}, { __index = function(known, id)
-    self.shown[id] = self.shown[id] or show(assert(self.view:store(id)))
-    known[id] = soft.score(at.prefs[hook], hook, self.shown[id], at.context)
+    known[id] = soft.score(at.prefs[hook], hook, self:show(id), at.context)
     return known[id]
   end })
   return at[hook]

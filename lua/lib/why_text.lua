@@ -26,8 +26,9 @@ end
 ---@param rule table
 local function add_rule(lines, rule)
   local says = rule.says and ('; it sets %s'):format(rule.says) or ''
-  add_wrapped(lines, '  - ', ('%s (%s) %s%s'):format(rule.name, rule.scope, rule.holds and 'holds' or 'DOES NOT HOLD', says))
-  if rule.problem then add_wrapped(lines, '    ', rule.problem) end
+  local status = not rule.holds and 'DOES NOT HOLD' or rule.unmet and 'is not met' or 'holds'
+  add_wrapped(lines, '  - ', ('%s (%s) %s%s'):format(rule.name, rule.scope, status, says))
+  if rule.problem or rule.unmet then add_wrapped(lines, '    ', rule.problem or rule.unmet) end
 end
 
 ---@param lines string[]

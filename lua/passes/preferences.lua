@@ -8,6 +8,7 @@
 -- Parameters: those of prefer.lua, and `moves_max` of balance.lua.
 
 local balance = require 'balance'
+local groups = require 'lib.groups'
 local limits_of = require 'lib.limits'
 local load = require 'load'
 local parting = require 'lib.parting'
@@ -59,6 +60,7 @@ end
 function pass.run(round, params, state)
   local now, since, moves_max = round.view.now, state.since or {}, limits_of(balance.params, round.stores).moves_max
   state.since = since
+  groups.follow(round)
   local regions = {}
   for region in prefer.regions(round.view, round.stores, params, since) do regions[#regions + 1] = region end
   for _, region in ipairs(scatter.idlest_first(regions)) do

@@ -45,5 +45,6 @@
 ---@field scatter? boolean
 ---@field together? boolean its regions share their stores and their leader
 ---@field apart_from? string the name of a rule: the two scopes avoid each other's stores
----@field max_leaders? integer of its regions, on one store
+---@field max_replicas? integer|(fun(store: kv.RuleStore, params: table): number?) of its regions, on one store; nil: any number
+---@field max_leaders? integer|table<string, integer> of its regions, on one store; or for each value of labels, such as { host = 4 }
 ---@field moves? fun(params: table, context: kv.RuleContext): number? how many of its replicas may move at a time; nil: any number

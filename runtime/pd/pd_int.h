@@ -55,7 +55,8 @@ struct pd_rules_state {
     bool offered; /* a plan of this session has brought the table of this node's scripts */
     bool
         adopt; /* the next one that a plan brings replaces `table`, whatever the other stores have */
-    char held[256]; /* why the last one that a plan has brought is not in force; "": it is */
+    char held[256];     /* why the last one that a plan has brought is not in force; "": it is */
+    struct value unmet; /* pd_plan.unmet_rules of the last plan, if that has brought `table` */
 };
 
 /* The revisions of the policy, or of an app (revisions.h). */
@@ -292,6 +293,8 @@ MUST_USE err_t pd_enforce_check(const struct pd *pd, const struct pd_view *view,
 /* Writes at most `max` proposals to `ret`, and returns how many: they cancel forbidden directives, and split regions at
  * the boundaries of scopes. The caller frees their `split_key`. */
 size_t pd_enforce_proposals(struct pd *pd, struct pd_proposal *ret, size_t max);
+/* Adds `unmet` to the description of a rule, if the last plan has found that it is not met. */
+void pd_enforce_describe_unmet(const struct pd *pd, const struct pd_rule *rule, struct value *ret);
 /* A tally counts how regions keep view->rules. It begins with the stores of a view; NULL: there are no rules.
  * pd_enforce_tally() adds the regions of a view, which follow those that it has. */
 struct pd_rules_tally *pd_enforce_new_tally(const struct pd_view *view);

@@ -44,6 +44,7 @@ struct rules {
     uint64_t seen_decision; /* id of the newest one at the time of `seen` */
     struct pd_proposal forced_next;
     uint64_t revision; /* of the last plan that had a table */
+    uint64_t unmet;    /* bit i: the last plan has found that rule i is not met */
     uint64_t forced;   /* bit id % 64 of each region for which a rule was ever overridden */
 };
 
@@ -351,6 +352,35 @@ static void check_enforcement(struct rules *s, struct pd *pd, uint64_t since,
         }
 }
 
+/* Draws the soft rules that a plan finds not met. The text of each is its name. */
+static void draw_unmet(struct rules *s, struct value *ret)
+{
+    s->unmet = draw(s, 1 << MODEL_RULES_MAX);
+    value_put_map(ret);
+    for (unsigned i = 0; i < MODEL_RULES_MAX; i++) {
+        const char name[] = { (char)('a' + i), '\0' };
+        if (s->unmet >> i & 1)
+            value_set_text(ret, name, name);
+    }
+}
+
+/* The rules in force are described with what a plan has found only if that plan has brought their table. */
+static void check_unmet(struct rules *s, struct pd *pd, bool has_table)
+{
+    struct pd_view view = view_of(pd);
+    struct value said = { 0 };
+    pd_describe_rules(pd, &view, table_of(s, &view)->digest, &said);
+    const struct value *rules = value_get(&said, "rules");
+    bool is_shown = has_table && value_get(&said, "held") == NULL;
+    for (size_t i = 0; i < rules->count; i++) {
+        struct bytes none = BYTES(""), name = value_get_bytes(&rules->items[i], "name", none);
+        if (!bytes_equal(value_get_bytes(&rules->items[i], "unmet", none),
+                         is_shown && s->unmet >> i & 1 ? name : none))
+            side_fail(&s->load, "the description of rule %zu errs in whether it is met", i);
+    }
+    value_put_nil(&said);
+}
+
 static bool fails(const struct rules *s)
 {
     return sim_cluster_now(s->load.cluster) < s->fails_until;
@@ -376,7 +406,9 @@ static void plan(void *self, const struct pd_view *view,
 {
     struct rules *s = self;
     struct pd *pd = node_pd(sim_cluster_node(s->load.cluster, s->planner));
-    struct pd_plan result = { .revision = pd_revision_stamp(pd_revisions_in_force(pd)) };
+    struct value unmet = { 0 };
+    struct pd_plan result = { .revision = pd_revision_stamp(pd_revisions_in_force(pd)),
+                              .unmet_rules = &unmet };
     struct pd_proposal proposal;
     struct buf row = { 0 };
     enum fate fate = EITHER;
@@ -402,12 +434,16 @@ static void plan(void *self, const struct pd_view *view,
     for (size_t i = 0; i < count; i++)
         before[i] = view->regions[i];
     s->revision = result.rules != NULL ? result.revision : s->revision;
+    draw_unmet(s, &unmet);
     pd_revisions_try_with(pd, &(struct pd_policy){ .plan = try_revision });
     done(user, &result);
     pd_revisions_try_with(pd, &(struct pd_policy){ 0 });
     if (offers && pd_is_leader(pd))
         check_offer(s, pd, row.len == 0, fate);
+    if (pd_is_leader(pd))
+        check_unmet(s, pd, result.rules != NULL);
     check_enforcement(s, pd, view->decision_id, before, count);
+    value_put_nil(&unmet);
     free(before);
     buf_free(&row);
 }

@@ -8,9 +8,10 @@ local AREAS = { fra = 'eu', ams = 'eu', par = 'eu', mad = 'eu', nyc = 'us', sfo 
 local ORDERS_MIN = { fra = 2, ams = 2, par = 1 }
 local RULES = { 'pin_prefix', 'preferred_leaders', 'whole_tenants', 'freeze', 'strict_zones', 'scatter', 'read_replicas',
   'follow_requests', 'follow_the_sun', 'two_two_one', 'no_zone_majority', 'dedicated', 'everywhere', 'tenant_lists',
-  'together', 'apart', 'few_leaders', 'quiet_hours', 'split_before_peak' }
+  'together', 'apart', 'few_leaders', 'quiet_hours', 'tenant_groups', 'host_leaders', 'small_store', 'split_before_peak' }
 local PREFIXES = { 'eu/', 'shop/', 'tenant/a/', 'tenant/b/', 'invoice/2025/', 'catalog/', 'ticket/',
-  'orders/', 'pay/', 'vip/', 'settings/', 'customer/anna/', 'customer/bob/', 'account/', 'checkout/', 'report/', 'queue/', 'trade/' }
+  'orders/', 'pay/', 'vip/', 'settings/', 'customer/anna/', 'customer/bob/', 'account/', 'checkout/', 'report/', 'queue/', 'trade/',
+  'rows/ada', 'index/ben', 'feed/' }
 
 local function store_in(zone, tenant) return { zone = zone, labels = { area = AREAS[zone], tenant = tenant } } end
 
@@ -107,6 +108,7 @@ local function combination(seed)
   c:load { prefix = 'e', namespace = 'events', keys = 300, seconds = 3 }
   c:load { prefix = 'session/', keys = 5, rate = 1, reads = 0.8, zone = any(ZONES), seconds = math.huge, background = true }
   if math.random(2) == 1 then c:admin('store.set', { id = any(c:stores()).id, flags = { weight = 2 } }) end
+  if chosen.small_store then c:admin('store.set', { id = any(c:stores()).id, flags = { max_replicas = math.random(0, 20) } }) end
   local evicted = math.random(2) == 1 and any(c:stores()).id
   if evicted then c:admin('store.set', { id = evicted, flags = { leaders = false } }) end
   for turn = 1, 2 do

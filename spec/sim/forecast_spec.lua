@@ -98,6 +98,13 @@ it('a preview warns once of a hook that returns a number', function()
   c:close()
 end)
 
+it('a preview warns of a soft rule that stays unmet', function()
+  local c = sim.cluster {}
+  local report = predict(c, (rule_change(c, "return { scope = { prefix = 'a' }, max_replicas = 0 }")))
+  assert.same({ 'rule new is not met: rules/new.lua:1: max_replicas: store 1 holds 1 of its regions, and may hold 0' }, report.warnings)
+  c:close()
+end)
+
 describe('a preview is within 20 %, or two moves, of what happens:', function()
   for seed = FIRST, FIRST + SEEDS - 1 do
     local what, make = unpack(changes[seed % #changes + 1])

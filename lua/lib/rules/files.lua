@@ -9,6 +9,8 @@ local RULES_MAX, KEY_BYTES_MAX, PEERS_MAX = 2000, 1024, 9
 local PIECES_MAX = 20000 -- ranges of keys in the scopes of all rules
 local COUNTED_PIECES_MAX = 100 -- in a scope whose regions each plan counts
 local VERSION_4_FIELDS = { 'min_per', 'max_per', 'exclusive', 'except', 'together', 'apart_from', 'max_leaders', 'moves' }
+-- For the fields of each cluster version: the modules that must know them. Any of these may be a user's copy of an earlier one.
+local OBEYED_BY = { [4] = { 'lib.rules.hard' }, [5] = { 'lib.rules.hard', 'lib.rules.relations', 'lib.rules', 'lib.ranks' } }
 
 ---@class kv.Scope a checked scope
 ---@field namespace? string  nil: the whole cluster
@@ -91,6 +93,7 @@ local function is_map(value, max, fits)
 end
 
 local voters, learners = number(1, PEERS_MAX), number(0, PEERS_MAX - 1)
+local leaders, replicas = number(1, 1000000), number(0, 1000000)
 local hook, switch, key = of_type('function', 'a function'), of_type('boolean', 'true or false'), text(KEY_BYTES_MAX, 'a key')
 local FIELDS = {
   name = text(100, 'a text'), scope = of_type('table', "a table such as { prefix = 'eu/' }"), params = of_type('table', 'a schema'),
@@ -102,7 +105,10 @@ local FIELDS = {
     fits = function(value) return is_map(value, 1, function(of_value) return is_map(of_value, PEERS_MAX, voters.fits) end) end },
   max_per = { what = 'labels with counts from 1 to 9, such as { zone = 2 }',
     fits = function(value) return is_map(value, 8, voters.fits) end },
-  together = switch, apart_from = text(100, "a rule's name"), max_leaders = number(1, 1000000), moves = hook,
+  together = switch, apart_from = text(100, "a rule's name"), moves = hook,
+  max_leaders = { what = leaders.what .. ', or labels with such counts, such as { host = 4 }',
+    fits = function(value) return leaders.fits(value) or is_map(value, 8, leaders.fits) end },
+  max_replicas = { what = replicas.what .. ', or a function', fits = function(value) return replicas.fits(value) or hook.fits(value) end },
   merge = switch, balance = switch, scatter = switch,
   split = { what = 'false, or a table such as { max_bytes = 1e8 }',
     fits = function(value) return value == false or type(value) == 'table' end },
@@ -207,7 +213,7 @@ local function check_combinations(rule)
   check(not given.exclusive or given.may_hold and (given.scope or given.except), 'exclusive',
     'exclusive needs a scope, and may_hold to say which stores are reserved for it')
   check(not (given.together and given.scatter), 'together', 'together contradicts scatter')
-  for _, field in ipairs { 'scatter', 'together', 'max_leaders', 'apart_from' } do
+  for _, field in ipairs { 'scatter', 'together', 'max_leaders', 'max_replicas', 'apart_from' } do
     check(not given[field] or #scope.bounds <= 2 * COUNTED_PIECES_MAX, field, '%s needs a scope of at most %d ranges', field,
       COUNTED_PIECES_MAX)
   end
@@ -243,6 +249,12 @@ function files.settings(given)
     scatter = given.scatter, max_bytes = limits.max_bytes, max_ops = limits.max_ops, together = given.together,
     max_leaders = given.max_leaders }
   if given.split ~= nil then settings.split = given.split ~= false end
+  if type(given.max_leaders) == 'table' then
+    local texts = {}
+    for label, most in pairs(given.max_leaders --[[@as table]]) do texts[#texts + 1] = ('%s = %d'):format(label, most) end
+    table.sort(texts)
+    settings.max_leaders = ('{ %s }'):format(table.concat(texts, ', '))
+  end
   if given.min_per then
     local names, minimums = counts.minimums(given.min_per)
     for i, name in ipairs(names) do names[i] = ('%d in %s'):format(minimums[i], name) end
@@ -251,14 +263,15 @@ function files.settings(given)
   return settings
 end
 
--- Returns true if a rule has a field that programs of cluster version 3 do not know.
+-- Returns the cluster version whose programs know all fields of a rule; nil if those of version 3 do.
 ---@param given kv.Rule
----@return boolean
-local function is_of_version_4(given)
+---@return integer?
+local function version_of(given)
+  if given.max_replicas or type(given.max_leaders) == 'table' then return 5 end
   for _, field in ipairs(VERSION_4_FIELDS) do
-    if given[field] ~= nil then return true end
+    if given[field] ~= nil then return 4 end
   end
-  return given.learners == 'all' or given.scope ~= nil and (given.scope.prefixes or given.scope[1]) ~= nil
+  return (given.learners == 'all' or given.scope and (given.scope.prefixes or given.scope[1])) and 4 or nil
 end
 
 -- Orders scopes so that one comes after all that contain it.
@@ -316,7 +329,6 @@ end
 ---@return kv.CheckedRule[]
 function files.check(modules, line_of)
   local rules, by_name, pieces = {}, {}, 0
-  local obeyed = require('lib.rules.hard').version or 3 -- any other file may be a user's copy of an earlier one
   for module, returned in pairs(modules) do
     local file, are_several = module:gsub('%.', '/') .. '.lua', returned[1] ~= nil
     for i, given in pairs(are_several and returned or { returned }) do
@@ -326,9 +338,12 @@ function files.check(modules, line_of)
       local twin = by_name[rule.name]
       if twin then files.fail(rule, 'name', ('there is a rule "%s" already, in %s'):format(rule.name, twin.where 'name')) end
       if #rules == RULES_MAX then files.fail(rule, '', ('there are more than %d rules'):format(RULES_MAX)) end
-      pieces, rule.version = pieces + #rule.scope.bounds / 2, is_of_version_4(given) and 4 or nil
-      if (rule.version or 0) > obeyed then
-        files.fail(rule, '', "your lib/rules/hard.lua would ignore a newer field of this rule: delete it, or begin with a copy of today's")
+      pieces, rule.version = pieces + #rule.scope.bounds / 2, version_of(given)
+      for _, name in ipairs(OBEYED_BY[rule.version] or {}) do
+        if (require(name).version or 3) < rule.version then
+          files.fail(rule, '', ("your %s.lua would ignore a newer field of this rule: delete it, or begin with a copy of today's")
+            :format((name:gsub('%.', '/'))))
+        end
       end
       if pieces > PIECES_MAX then files.fail(rule, 'scope', ('the scopes of all rules have more than %d ranges'):format(PIECES_MAX)) end
       rules[#rules + 1], by_name[rule.name] = rule, rule

@@ -2,16 +2,18 @@
 -- leader saves it, and checks every proposal against it, also while scripts fail (runtime/pd/plan/rules.h has the format).
 --
 --   rules/*.lua --hard.tabulate()--> table --> region 1 --> view.rules --hard.read()--> what the passes obey
+local caps = require 'lib.rules.caps'
 local counts = require 'lib.rules.counts'
 local exclusive = require 'lib.rules.exclusive'
 local hooks = require 'lib.rules.hooks'
 local machines = require 'lib.machines'
+local mistakes = require 'lib.rules.mistakes'
 local ranges = require 'lib.rules.ranges'
 local scopes = require 'lib.rules.scopes'
 local soft = require 'lib.rules.soft'
 local values_of = require 'lib.values'
 
-local hard = { version = 4 } -- of the cluster: it knows the fields of rules up to that
+local hard = { version = 5 } -- of the cluster: it knows the fields of rules up to that
 
 local REASONS_MAX, REASON_BYTES_MAX = 255, 120 -- for one rule: an answer is one byte
 local PROBLEMS_MAX = 20 -- that are spelt out, so that the loss of a store hardly lengthens the table
@@ -277,6 +279,27 @@ local function find_shortage(saved, segment, count, replicas)
   end
 end
 
+-- Returns the remedy for a rule that forbids usable stores because they lack a label that it limits; nil if none does.
+---@param rule kv.TableRule
+---@param stores kv.TableStore[]
+---@return string? remedy
+---@return string? field
+local function find_unlabelled(rule, stores)
+  for label in pairs(counts.limits(rule)) do
+    local field, lacking, is_known, others = label == rule.isolate and 'isolate' or 'max_per', nil, false, {}
+    for _, store in ipairs(stores) do
+      is_known, lacking = is_known or store.shown.labels[label] ~= nil, lacking or store.usable and not store.shown.labels[label] and store
+    end
+    if lacking and is_known then
+      return ('%s forbids stores without the label "%s", such as store %s: give them one'):format(field, label, tostring(lacking.id)), field
+    elseif lacking then
+      for name in pairs(lacking.shown.labels) do others[#others + 1] = name end
+      return ('%s names the label "%s", which no store has%s: correct it, or give the stores this label'):format(field, label,
+        others[1] and (' (store %s has %s)'):format(tostring(lacking.id), table.concat(others, ', ')) or ''), field
+    end
+  end
+end
+
 -- Reports the rules of a segment that cannot hold. Returns its byte of `places`.
 ---@param saved kv.RuleTable
 ---@param segment kv.Segment
@@ -293,8 +316,10 @@ local function check_segment(saved, segment, stores, replicas, report)
   local together = names[2] and (' by the rules %s together%s'):format(table.concat(names, ', '),
     places and counting and (' (voters = %d is in rule %s)'):format(counting.voters, counting.name) or '')
   for _, rule in ipairs(culprits or {}) do
-    report(rule, assert(field), ('%s%s: add such a store, or relax %s'):format(why, together or '',
-      together and 'one of them' or 'the rule'))
+    local remedy, at_fault
+    if places then remedy, at_fault = find_unlabelled(rule, stores) end
+    report(rule, at_fault or assert(field), ('%s%s: %s'):format(why, together or '',
+      remedy or ('add such a store, or relax %s'):format(together and 'one of them' or 'the rule')))
   end
   local why_missed, minimum = find_missed_minimum(saved, segment.rules, count.voters, replicas)
   if why_missed and minimum then report(minimum, 'min_per', why_missed) end
@@ -386,6 +411,21 @@ local function check_preferences(row, rule, segments, stores)
   end
 end
 
+-- Reads the labels and flags that `min_per` and the caps of a rule need, so that lib/rules/mistakes.lua finds misspelt ones.
+---@param rule kv.CheckedRule
+---@param stores kv.TableStore[]
+local function read_labels(rule, stores)
+  local given = rule.given
+  for field, labels in pairs { min_per = given.min_per, max_leaders = given.max_leaders and caps.max_leaders(given) } do
+    for label in pairs(stores[1] and labels or {}) do
+      if field == 'min_per' or label ~= caps.STORE then mistakes.watch(rule, field, function() return stores[1].shown.labels[label] end) end
+    end
+  end
+  for _, store in ipairs(type(given.max_replicas) == 'function' and stores or {}) do
+    hooks.prober(rule, 'max_replicas')(given.max_replicas --[[@as function]], store.shown, values_of(given.params))
+  end
+end
+
 --- Runs the hard hooks of all rules on all stores.
 ---@param rules kv.CheckedRule[]
 ---@param digest kv.U64
@@ -424,7 +464,8 @@ function hard.tabulate(rules, digest, stores, namespaces)
         for k, store in ipairs(stores) do saved.values[label][k] = store.shown.labels[label] or '' end
       end
     end
-    saved.version = rule.version or saved.version
+    saved.version = rule.version and math.max(rule.version, saved.version or 0) or saved.version
+    read_labels(rule, stores)
   end
   saved.usable = saved.version and table.concat(usable)
   local segments = ranges.index(saved.rules)

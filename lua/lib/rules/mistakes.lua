@@ -89,8 +89,10 @@ local function describe_absent(read, names)
       if distance < least and distance <= math.max(1, math.min(2, #name / 2)) then best, least = kind .. '.' .. name, distance end
     end
   end
-  return ('%s: %s reads the %s "%s", which no store has: %s'):format(read.rule.where(read.hook), read.hook, SINGULAR[read.kind],
-    (read.name:gsub('[%c"]', '?')), best and ('did you mean store.%s?'):format(best) or 'see `flotilla store list`')
+  local is_hook = type(read.rule.given[read.hook]) == 'function' -- else a field such as `min_per` names the label
+  local meant = best and (is_hook and 'store.' .. best or best:match '^labels%.(.*)')
+  return ('%s: %s %s the %s "%s", which no store has: %s'):format(read.rule.where(read.hook), read.hook, is_hook and 'reads' or 'names',
+    SINGULAR[read.kind], (read.name:gsub('[%c"]', '?')), meant and ('did you mean %s?'):format(meant) or 'see `flotilla store list`')
 end
 
 --- Makes a table of hard rules with `tabulate`, which asks hooks about these stores, and sets `warning` in its rows.

@@ -169,6 +169,7 @@ static void save_rules(struct pd *pd, struct pd_rows *rows)
 static void end_rules(struct pd *pd)
 {
     pd_rules_free(pd->rules.table);
+    value_put_nil(&pd->rules.unmet);
     pd->rules = (struct pd_rules_state){ 0 };
 }
 
@@ -385,6 +386,15 @@ void pd_enforce_tally(struct pd_rules_tally *tally, const struct pd_view *view)
     free(losses);
 }
 
+void pd_enforce_describe_unmet(const struct pd *pd, const struct pd_rule *rule, struct value *ret)
+{
+    const struct value *all = &pd->rules.unmet;
+    struct bytes name = value_get_bytes(rule->fields, "name", BYTES(""));
+    for (size_t i = 0; all->kind == VALUE_MAP && i < all->count; i++)
+        if (bytes_equal(buf_bytes(&all->keys[i]), name))
+            value_put_copy(value_set(ret, "unmet"), &all->items[i]);
+}
+
 /* Describes a rule, with the number of regions that break it, and the first of them. */
 static void describe_rule(const struct pd *pd, const struct pd_rule *rule,
                           const struct rule_tally *tally, struct value *ret)
@@ -406,6 +416,7 @@ static void describe_rule(const struct pd *pd, const struct pd_rule *rule,
     value_set_number(ret, "forced", (double)tally->forced);
     if (!holds && example != 0)
         value_set_u64(ret, "example", example);
+    pd_enforce_describe_unmet(pd, rule, ret);
     pd_survival_set(ret, tally->survives);
 }
 

@@ -460,6 +460,10 @@ static void plan_done(void *user, const struct pd_plan *plan)
     bool is_outdated = plan->rules != NULL && pd_enforce_offer(pd, buf_bytes(plan->rules));
     if (plan->rules == NULL)
         pd->rules.held[0] = '\0'; /* no table waits */
+    /* The soft rules of a plan whose table is not in force are other rules, even if they have the same names. */
+    bool knows_unmet =
+        plan->unmet_rules != NULL && plan->rules != NULL && pd->rules.held[0] == '\0';
+    value_put_copy(&pd->rules.unmet, knows_unmet ? plan->unmet_rules : &(struct value){ 0 });
     enforce_rules(pd);
     struct pd_decision *d = pd_decisions_new(pd, pd->plan_id, "policies");
     d->rc = plan->rc;

@@ -208,6 +208,8 @@ struct pd_plan {
     uint64_t revision; /* the stamp of the revision with which it was made (revisions.h) */
     /* If only hooks of rules have failed, a map from the names of these rules to their errors. Otherwise NULL. */
     const struct value *failed_rules;
+    /* A map from the names of the soft rules that are not met to texts that say in what. NULL or nil: none. */
+    const struct value *unmet_rules;
 };
 
 struct pd_policy {

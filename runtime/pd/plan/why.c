@@ -125,6 +125,7 @@ static void describe_rules(const struct question *q, struct value *ret)
             if (value_get(rule->fields, copied[i]) != NULL)
                 value_put_copy(value_set(v, copied[i]), value_get(rule->fields, copied[i]));
         value_set_bool(v, "holds", pd_rules_are_kept(t, rule, q->region));
+        pd_enforce_describe_unmet(q->pd, rule, v);
     }
 }
 

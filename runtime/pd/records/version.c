@@ -150,9 +150,9 @@ err_t pd_check_version_of_rules(struct pd *pd, uint32_t version, struct err *e)
     return rc == ERR_OK
                ? rc
                : err_wrap(
-                     e, rc,
-                     "a rule has a field that needs cluster version %u, such as min_per, exclusive or except",
-                     version);
+                     e, rc, "a rule has a field that needs cluster version %u, such as %s", version,
+                     version == PD_VERSION_COUNTS ? "min_per, exclusive or except"
+                                                  : "max_replicas, or max_leaders with labels");
 }
 
 static err_t check_is_upgraded(const struct pd *pd, const struct pd_store_status *s,

@@ -281,6 +281,7 @@ static int call_plan(lua_State *L)
     /* stack: 1 the policy, 2 the proposals, 3 the notes */
     read_proposals(L, 2, p);
     read_notes(L, 3, p);
+    p->plan->unmet_rules = script_rules_find_unmet(L, p->bundle);
     script_rules_raise_failure(L, p->bundle, &p->plan->failed_rules);
     return 0;
 }
@@ -320,7 +321,8 @@ void script_policy_plan(struct script_bundle *b, const struct script_stop *stop,
                                 .notes = terminate_text(&ret->notes),
                                 .instructions = s->instructions,
                                 .rules = ret->has_rules ? &ret->rules : NULL,
-                                .failed_rules = ret->failed_rules };
+                                .failed_rules = ret->failed_rules,
+                                .unmet_rules = ret->unmet_rules };
 }
 
 void script_policy_free(struct script_plan *plan)
@@ -332,5 +334,6 @@ void script_policy_free(struct script_plan *plan)
     buf_free(&plan->error);
     buf_free(&plan->rules);
     value_free(plan->failed_rules);
+    value_free(plan->unmet_rules);
     *plan = (struct script_plan){ 0 };
 }

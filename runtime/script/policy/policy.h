@@ -15,7 +15,7 @@ struct script_plan {
     struct buf notes, error;
     struct buf rules; /* a copy, because the bundle may be freed before the plan is handled */
     bool has_rules;
-    struct value *failed_rules;
+    struct value *failed_rules, *unmet_rules;
 };
 
 /* Runs the policy. Sets all fields of `ret` except pd.elapsed_ns. The caller frees `ret` with script_policy_free(). */

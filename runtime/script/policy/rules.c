@@ -151,6 +151,19 @@ bool script_rules_tabulate(lua_State *L, struct script_bundle *b)
     return true;
 }
 
+struct value *script_rules_find_unmet(lua_State *L, struct script_bundle *b)
+{
+    if (b->rules_digest == 0)
+        return NULL;
+    push_function(L, "unmet");
+    if (!lua_isfunction(L, -1))
+        return NULL; /* the folder has an earlier copy of lib/rules.lua */
+    script_object_push_view(L);
+    lua_call(L, 1, 1);
+    script_marshal_read(L, lua_gettop(L), SCRIPT_MARSHAL_STRICT);
+    return script_marshal_take(b->state);
+}
+
 void script_rules_raise_failure(lua_State *L, struct script_bundle *b, struct value **ret)
 {
     if (b->rules_digest == 0)

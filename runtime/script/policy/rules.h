@@ -13,6 +13,8 @@ uint64_t script_rules_digest(const struct script_sources *sources, const struct 
 int script_rules_try(lua_State *L);
 /* Brings b->rules up to date for the running plan. False: a hook fails, and the table in force must stay. */
 bool script_rules_tabulate(lua_State *L, struct script_bundle *b);
+/* Returns pd_plan.unmet_rules of the running plan, which the caller frees. */
+struct value *script_rules_find_unmet(lua_State *L, struct script_bundle *b);
 /* Ends the plan. If hooks have failed, sets `ret` to pd_plan.failed_rules, which the caller frees, and raises one of
  * their errors. */
 void script_rules_raise_failure(lua_State *L, struct script_bundle *b, struct value **ret);

@@ -29,8 +29,9 @@ function draw({ region, rules, notes, stores, decisions }) {
     { text: rule.name },
     { text: rule.scope, className: 'key', title: rule.scope },
     { text: rule.says ?? '', className: 'prose wide' },
-    { text: rule.problem ? `cannot hold: ${rule.problem}` : rule.holds ? 'holds' : 'does not hold yet',
-      className: 'prose ' + (rule.problem ? 'bad' : rule.holds ? 'good' : 'weak') },
+    { text: rule.problem ? `cannot hold: ${rule.problem}` : !rule.holds ? 'does not hold yet'
+      : rule.unmet ? `not met: ${rule.unmet}` : 'holds',
+      className: 'prose ' + (rule.problem ? 'bad' : rule.holds && !rule.unmet ? 'good' : 'weak') },
   ])
   fillTable($('why-decisions'), decisions, (d) => [
     { text: d.time }, { text: d.what }, { text: d.reason, className: 'prose' }, { text: d.result, className: 'prose' },

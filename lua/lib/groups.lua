@@ -1,0 +1,327 @@
+-- flotilla: lib/groups.lua
+--
+-- The regions of a scope with `together` are a group. Their ranks keep each of them with the others, so no pass can move
+-- one alone. This file balances whole groups:
+--
+--   stores   1   2   3   4                                1   2   3   4
+--   group a  oo  oo  oo         a: from 1 to 4 -->            oo  oo  oo
+--   group b  oo  oo  oo                                   oo  oo  oo
+--
+-- 1. Groups are balanced among themselves, by their regions, bytes and load. The other regions then fill the gaps. If all
+--    counted together, those would take every free place first, and the groups would never move.
+-- 2. A shift moves all replicas of a group on one store, or its leaders, to another. While it lasts, the ranks count it as
+--    done. So no pass pulls back the regions that have moved, and passes/preferences.lua would end it too.
+-- 3. A shift makes no rank worse, and either unites a group or makes two stores more equal. So shifts end.
+
+local load = require 'load'
+local placement = require 'placement'
+local ranges = require 'lib.rules.ranges'
+local relations = require 'lib.rules.relations'
+local scatter = require 'lib.scatter'
+
+local groups = {}
+
+local GROUP_REGIONS_MAX = 1000 -- a larger group stays where it is
+local RULES_MAX, REGIONS_MAX, TRIES_MAX = 256, 8000, 2000 -- that one plan weighs, and the stores that it tries for them
+local MARGIN = 0.75       -- of its weight, a group must fit into half the difference of two stores. Above 0.5 it does not return
+local STALLED_MS = 300000 -- a shift that moves nothing for this long is given up
+local PD_REGION = u64(1)  -- its leader is the PD leader, and stays
+
+---@alias kv.Part 'regions'|'leaders'  what is balanced: replicas or leaders
+
+---@class kv.Shift kept in `round.shared.shifts`, by key_of() its rule
+---@field what kv.Part
+---@field from string  a store
+---@field to string
+---@field reason string
+---@field at number    time at which a region last moved for it
+
+---@class kv.Group
+---@field rule kv.PlacedRule
+---@field regions kv.Region[]
+---@field weight number
+---@field bytes number
+---@field on table<kv.Standing, integer>  how many of its regions a store will hold, or lead, when all moves are done
+---@field holders kv.Standing[]           these stores
+
+---@param rule kv.PlacedRule
+---@return string
+local function key_of(rule) return rule.name .. ' ' .. rule.from end
+
+--- Returns the regions of a group that match the filter; more than GROUP_REGIONS_MAX only if it is too large.
+---@param round kv.Round
+---@param rule kv.PlacedRule
+---@param filter kv.RegionFilter
+---@return kv.Region[]
+local function regions_of(round, rule, filter)
+  local bounds, regions = ranges.bounds(rule), {}
+  for i = 1, #bounds, 2 do
+    filter.start_key, filter.end_key = bounds[i], bounds[i + 1] ~= ranges.END and bounds[i + 1] or nil
+    filter.limit = GROUP_REGIONS_MAX + 1 - #regions
+    for region in round.view:regions(filter) do
+      local related = round.stores.rules:at(region).prefs.related
+      regions[#regions + 1] = related and related.together == rule and region or nil
+    end
+  end
+  return regions
+end
+
+--- Returns the rules with `together`; none if the folder has an earlier copy of lib/rules/relations.lua.
+---@param round kv.Round
+---@return kv.PlacedRule[]
+local function rules_of(round)
+  local rules = {}
+  for _, rule in ipairs(relations.aim and round.stores.rules:list() or {}) do rules[#rules + 1] = rule.given.together and rule or nil end
+  return rules
+end
+
+-- ---- Shifts -------------------------------------------------------------------------------------------------------
+
+--- Returns a list of one store with the fields of the whole list.
+---@param stores kv.Stores
+---@param store kv.Standing
+---@return kv.Stores
+local function only(stores, store)
+  return setmetatable({ store }, { __index = function(_, name) return type(name) == 'string' and stores[name] or nil end })
+end
+
+--- Returns true if only its group speaks against a move of the region's replica, or of its leader, and it can begin now.
+---@param stores kv.Stores
+---@param region kv.Region
+---@param what kv.Part
+---@param from kv.Standing
+---@param to kv.Standing
+---@return boolean
+local function may_go(stores, region, what, from, to)
+  if region.from or region.to or to.slow or placement.leaderless(stores, region) or not placement.may_balance(stores, region) then
+    return false
+  end
+  if what == 'leaders' then
+    return region.id ~= PD_REGION and not to.late and placement.has_room_to_lead(to)
+      and placement.leader(stores, region, from.id, function(store) return store == to end) ~= nil
+      and scatter.is_otherwise_as_good(placement.leader_rank(stores, region, to), placement.leader_rank(stores, region, from))
+  end
+  local rank_of = placement.replica_ranks(stores, region, from.id)
+  return scatter.is_otherwise_as_good(rank_of(to), (rank_of(from))) and placement.is_whole(region) and not placement.is_busy(stores, from)
+    and not relations.why_no_move(stores, region)
+    and placement.best(only(stores, to), region, from.id, --[[ keep_reserve ]] true) ~= nil
+end
+
+---@param what kv.Part
+---@param store kv.Standing
+---@return kv.RegionFilter  for what the store has
+local function on_store(what, store) return { [what == 'regions' and 'on' or 'store'] = store.id } end
+
+---@param round kv.Round
+---@param what kv.Part
+---@param params table  of balance.lua
+---@return boolean      the plan may propose another move or transfer
+local function has_room(round, what, params) return not round:is_full() and (what == 'leaders' or round.directives < params.moves_max) end
+
+--- Proposes as much of a shift as the plan allows.
+---@param round kv.Round
+---@param rule kv.PlacedRule
+---@param shift kv.Shift
+---@param params table
+local function advance(round, rule, shift, params)
+  local stores, what = round.stores, shift.what
+  local from, to = stores.by_id[u64(shift.from)], stores.by_id[u64(shift.to)]
+  relations.aim(stores.rules, rule, what, from.id, to.id)
+  for _, region in ipairs(regions_of(round, rule, on_store(what, from))) do
+    if not has_room(round, what, params) then return end
+    if not round.result:has(region) and may_go(stores, region, what, from, to) then
+      round:take(region, what == 'regions' and placement.move(region, from, to, shift.reason)
+        or { kind = 'transfer_leader', to = to.id, reason = shift.reason })
+    end
+  end
+end
+
+--- Ends the shifts that are done or stuck, and makes the ranks count the others as done.
+---@param round kv.Round
+function groups.follow(round)
+  local earlier, shifts, stores, now = round.shared.shifts, {}, round.stores, round.view.now
+  if not earlier then return end
+  for _, rule in ipairs(rules_of(round)) do
+    local shift = earlier[key_of(rule)]
+    local from, to = shift and stores.by_id[u64(shift.from)], shift and stores.by_id[u64(shift.to)]
+    local left = from and to and not to.closed and regions_of(round, rule, on_store(shift.what, from)) or {}
+    for _, region in ipairs(left) do shift.at = region.to == to.id and now or shift.at end
+    if left[1] and now - shift.at < STALLED_MS then
+      shifts[key_of(rule)] = shift
+      relations.aim(stores.rules, rule, shift.what, from.id, to.id)
+    end
+  end
+  round.shared.shifts = next(shifts) and shifts or nil
+end
+
+-- ---- Weighing -----------------------------------------------------------------------------------------------------
+
+--- Returns the stores that will hold or lead a region when its directive and the shift of its group are done.
+---@param region kv.Region
+---@param what kv.Part
+---@param shift? kv.Shift
+---@return table<kv.U64, true>
+local function places_of(region, what, shift)
+  local places = {}
+  for _, peer in ipairs(region.peers) do
+    local stays = what == 'regions' and peer.store ~= region.from or what == 'leaders' and peer.store == region.leader
+    places[peer.store] = stays or nil
+  end
+  if what == 'regions' and region.to then places[region.to] = true end
+  if shift and shift.what == what and places[u64(shift.from)] then places[u64(shift.from)], places[u64(shift.to)] = nil, true end
+  return places
+end
+
+--- Returns the weight of a replica of the region, or of leading it, with its load.
+---@param stores kv.Stores
+---@param region kv.Region
+---@param what kv.Part
+---@return number
+local function weight_of(stores, region, what)
+  local reads, writes, ops = region.reads_per_s, region.writes_per_s, stores.params.weigh_ops
+  if stores.load then ops, reads, writes = stores.load.least, load.of(stores, region) end
+  return what == 'regions' and placement.weigh(stores, region) + writes / ops or 1 + (reads + writes) / ops
+end
+
+--- Returns the groups of this plan, and the weight of those on each store. Many rules take turns, always in the same sets.
+---@param round kv.Round
+---@param rules kv.PlacedRule[]
+---@param what kv.Part
+---@return kv.Group[]
+---@return table<kv.Standing, number>
+local function weigh(round, rules, what)
+  local stores, list, weights, count, sets = round.stores, {}, {}, 0, math.ceil(#rules / RULES_MAX)
+  for _, store in ipairs(stores) do weights[store] = 0 end
+  for i = round.state.plans % sets + 1, #rules, sets do
+    if count >= REGIONS_MAX then break end
+    local group = { rule = rules[i], regions = regions_of(round, rules[i], {}), weight = 0, bytes = 0, on = {}, holders = {} }
+    local shift = round.shared.shifts and round.shared.shifts[key_of(group.rule)]
+    for _, region in ipairs(group.regions) do
+      local weight = weight_of(stores, region, what)
+      group.weight, group.bytes = group.weight + weight, group.bytes + region.bytes
+      for id in pairs(places_of(region, what, shift)) do
+        local store = stores.by_id[id]
+        if store and not group.on[store] then table.insert(group.holders, store) end
+        if store then group.on[store], weights[store] = (group.on[store] or 0) + 1, weights[store] + weight end
+      end
+    end
+    count = count + #group.regions
+    list[#list + 1] = not shift and group.regions[1] and #group.regions <= GROUP_REGIONS_MAX and group or nil
+  end
+  return list, weights
+end
+
+-- ---- Choosing -----------------------------------------------------------------------------------------------------
+
+--- Returns true if all that a store has of a group may go to another. Caps count the regions that have gone before.
+---@param round kv.Round
+---@param group kv.Group
+---@param what kv.Part
+---@param from kv.Standing
+---@param to kv.Standing
+---@return boolean
+local function may_shift(round, group, what, from, to)
+  local stores, gone = round.stores, {}
+  if what == 'regions' and group.bytes > to.room - to.reserve then return false end
+  for _, region in ipairs(group.regions) do
+    if places_of(region, what)[from.id] then
+      if not may_go(stores, region, what, from, to) then break end
+      gone[#gone + 1] = stores.rules:at(region).prefs.related
+      relations.shift(stores.rules, gone[#gone], what, from.id, to.id)
+    end
+  end
+  for _, related in ipairs(gone) do relations.shift(stores.rules, related, what, to.id, from.id) end
+  return #gone == group.on[from]
+end
+
+---@class kv.Scales the groups of one plan
+---@field what kv.Part
+---@field weights table<kv.Standing, number>
+---@field takers kv.Standing[]
+---@field slack number  stores that differ by less count as balanced
+---@field tries integer
+
+---@param store kv.Standing
+---@param what kv.Part
+---@return number  by which its weight is divided
+local function size_of(store, what) return what == 'regions' and store.size or store.share end
+
+--- Says why a shift would be good; nil if it would not.
+---@param scales kv.Scales
+---@param group kv.Group
+---@param from kv.Standing
+---@param to kv.Standing
+---@return string?
+local function why_shift(scales, group, from, to)
+  local all, from_size, to_size = #group.regions, size_of(from, scales.what), size_of(to, scales.what)
+  if group.on[from] < all then
+    return from ~= to and (group.on[to] or all) < all and 'store %s cannot have them all, and store %s can' or nil
+  end
+  local heavy, light, margin = scales.weights[from] / from_size, scales.weights[to] / to_size, MARGIN * group.weight
+  return not group.on[to] and heavy - light > scales.slack and heavy - margin / from_size >= light + margin / to_size
+    and 'the groups on store %s weigh ' .. ('%.1f'):format(heavy) .. ', those on store %s ' .. ('%.1f'):format(light) or nil
+end
+
+--- Returns a shift of the group from its heaviest store that can give it to the lightest that can take it; nil if none.
+---@param round kv.Round
+---@param scales kv.Scales
+---@param group kv.Group
+---@return kv.Shift?
+local function find_shift(round, scales, group)
+  local what, weights = scales.what, scales.weights
+  for _, region in ipairs(group.regions) do
+    if round:must_wait(region) or region.from or region.to then return nil end
+  end
+  table.sort(group.holders, function(a, b) return weights[a] / size_of(a, what) > weights[b] / size_of(b, what) end)
+  for _, from in ipairs(group.holders) do
+    for _, to in ipairs(from.online and not from.lost and scales.takers or {}) do
+      local why = why_shift(scales, group, from, to)
+      scales.tries = scales.tries + (why and 1 or 1 / 16)
+      if why and may_shift(round, group, what, from, to) then
+        local moved, ids = group.weight * group.on[from] / #group.regions, { tostring(from.id), tostring(to.id) }
+        weights[from], weights[to] = weights[from] - moved, weights[to] + moved
+        return { what = what, from = ids[1], to = ids[2], at = round.view.now,
+          reason = ('rule %s moves its regions together: %s'):format(group.rule.name, why:format(ids[1], ids[2])) }
+      end
+    end
+  end
+end
+
+--- Continues the shifts of replicas or of leaders, and begins new ones.
+---@param round kv.Round
+---@param what kv.Part
+---@param params table  of balance.lua
+function groups.balance(round, what, params)
+  local rules = rules_of(round)
+  if not rules[1] then return end
+  groups.follow(round)
+  for _, rule in ipairs(round.shared.shifts and rules or {}) do
+    local shift = round.shared.shifts[key_of(rule)]
+    if shift and shift.what == what then advance(round, rule, shift, params) end
+  end
+  if round.stores.unsure > 0 or not has_room(round, what, params) then return end
+  local list, weights = weigh(round, rules, what)
+  local takers, sum = {}, 0
+  for _, store in ipairs(round.stores) do
+    takers[#takers + 1], sum = not store.closed and store or nil, sum + weights[store] / size_of(store, what)
+  end
+  local function sort_takers()
+    table.sort(takers, function(a, b) return weights[a] / size_of(a, what) < weights[b] / size_of(b, what) end)
+  end
+  local slack = (what == 'regions' and params.tolerance or params.lead_tolerance) * sum / math.max(#takers, 1)
+  local scales, first = { what = what, weights = weights, takers = takers, slack = slack, tries = 0 }, math.random(#list + 1)
+  sort_takers()
+  for i = first, first + #list - 1 do
+    if scales.tries >= TRIES_MAX or not has_room(round, what, params) then return end
+    local group = list[i % #list + 1]
+    local shift = find_shift(round, scales, group)
+    if shift then
+      round.shared.shifts = round.shared.shifts or {}
+      round.shared.shifts[key_of(group.rule)] = shift
+      advance(round, group.rule, shift, params)
+      sort_takers()
+    end
+  end
+end
+
+return groups
