@@ -63,7 +63,7 @@ for mode in strong hash eventual txn; do
     n=namespace=$mode
     run 0 "$f" namespace create $mode --mode $mode
     for key in a b c d e; do gets 200 "keys/$key?$n" -X PUT -d "value $key"; done
-    [ $mode = hash ] || until_does splits "$f" -n $mode region split c
+    [ $mode = hash ] || until_does "$f" -n $mode region split c
     gets 200 "keys/b?$n" -X DELETE
     gets 404 "keys/b?$n&raw"
     gets 200 "keys/d?$n&raw"
@@ -77,9 +77,22 @@ for mode in strong hash eventual txn; do
     is '{"deleted":4}'
     until_says ade keys_of "$n"
     if [ $mode = eventual ]; then
-        gets 400 "keys/c?$n" -X PUT -H 'Idempotency-Key: c'
+        for value in first second; do # the header is ignored
+            gets 200 "keys/c?$n" -X PUT -H 'Idempotency-Key: c' -d $value
+            gets 200 "keys/c?$n&raw"
+            is $value
+        done
+        gets 200 "keys/c?$n" -X DELETE -H 'Idempotency-Key: c'
+        gets 404 "keys/c?$n&raw"
         continue
     fi
+    for value in first second; do gets 200 "keys/e?$n" -X PUT -H 'Idempotency-Key;' -d $value; done # it is empty
+    long=$(printf %05000d 0)
+    gets 200 "keys/e?$n" -X PUT -H "Idempotency-Key: ${long}1" -d first
+    gets 200 "keys/e?$n" -X PUT -H "Idempotency-Key: ${long}2" -d second
+    gets 200 "keys/e?$n" -X PUT -H "Idempotency-Key: ${long}1" -d first
+    gets 200 "keys/e?$n&raw"
+    is second
     for request in "PUT keys/c?$n" "PUT keys/v?$n&expect=0" "DELETE keys/v?$n&cas"; do
         gets 200 "${request#* }" -X "${request% *}" -H "Idempotency-Key: $request"
         first=$out

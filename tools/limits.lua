@@ -151,7 +151,7 @@ Before cluster version 5 it writes at most {count TXN_DRAFT_KEYS_MAX} rows and {
 | what a transaction reads | {count data_request.c:READS_MAX} keys and ranges, and 4 MiB |
 | members of an object in the arguments of a call | {count CALL_KEYS_MAX} |
 | `wait` of a watch or a call | 60 s |
-| an `Idempotency-Key` | 255 bytes; it counts for 24 hours |
+| an `Idempotency-Key` | counts for 24 hours |
 | URL and headers | {option http.head_bytes_max} |
 | connections and watches | [depend on the memory](http.md#behind-a-load-balancer) |
 

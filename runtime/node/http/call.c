@@ -20,7 +20,9 @@
 #include "access/access.h"
 #include "base/base64.h"
 #include "base/container.h"
+#include "base/digest.h"
 #include "base/duration.h"
+#include "base/hex.h"
 #include "base/hlc.h"
 #include "base/must.h"
 #include "base/pb.h"
@@ -219,7 +221,14 @@ void http_call_end(struct http_call *call)
 /* Keys of different namespaces and users are independent. No header can contain a line feed. */
 void http_call_set_idempotency_key(struct http_call *call, const char *key)
 {
-    must_printf(&call->steps.record_key, "%s\n%u\n", key, call->data.ns);
+    enum { PLAIN_MAX = 255 }; /* a longer key is stored as its digest */
+    const struct digest digest = digest_of(BYTES(key));
+    struct buf *out = &call->steps.record_key;
+    if (strlen(key) <= PLAIN_MAX)
+        must_append(out, BYTES(key));
+    else
+        must(hex_encode(bytes_from(digest.bytes, DIGEST_SIZE), out));
+    must_printf(out, "\n%u\n", call->data.ns);
     http_access_append_name(&call->caller, &call->steps.record_key);
 }
 
@@ -585,6 +594,7 @@ static void admit(struct http_call *call)
     } else if (call->state == CHECKING) {
         call->data.ns = ns.id;
         call->data.is_txn_mode = ns.mode.kind == MODE_TXN;
+        call->is_eventual = ns.mode.kind == MODE_EVENTUAL;
         call->retries = 0;
         hand_back(call, /* code: not refused */ 0, ERR_OK, "");
     } else if (call->endpoint == HTTP_DATA) {

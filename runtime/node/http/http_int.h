@@ -198,6 +198,7 @@ struct http_call {
     uint8_t trace[NET_TRACE_BYTES]; /* the trace id in the header `traceparent` */
 
     bool is_local, is_encrypted;
+    bool is_eventual;       /* the namespace of a request for /v1; known after the check */
     bool was_checked;       /* http_call_check() was called */
     struct env_timer retry; /* runs between two attempts */
     unsigned retries;
