@@ -208,8 +208,14 @@ is none
 run 2 "$f" -n sums kv load --base64 --text "$tmp/sums.jsonl"
 run 0 "$f" -n sums kv dump
 grep '"key":"d41d' "$tmp/out" >"$tmp/one-sum.jsonl"
-run 0 "$f" -n sums kv load "$tmp/one-sum.jsonl"
-errs 'are decoded as base64'
+run 0 "$f" namespace create sum
+run 3 "$f" -n sum kv load "$tmp/one-sum.jsonl"
+errs '--text if they are text, --base64'
+run 0 "$f" -n sum kv dump
+is ''
+run 0 "$f" -n sum kv load --base64 "$tmp/one-sum.jsonl"
+"$f" -n sum kv dump >"$tmp/sum.dump" || failed 'a dump of a checksum'
+run 0 "$f" -n sum kv load "$tmp/sum.dump"
 run 0 "$f" namespace create words
 printf '{"key": "user", "value": "name"}\n' >"$tmp/words.jsonl"
 run 3 "$f" -n words kv load "$tmp/words.jsonl"

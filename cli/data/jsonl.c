@@ -297,14 +297,19 @@ static bool may_be_numbers(const struct jsonl_guess *guess)
     return !guess->has_other_values && guess->proven_keys == 0 && !guess->is_marked;
 }
 
+/* With fewer checksums, the order of text may be that of a dump by chance. */
+enum { ORDERED_CHECKSUMS = 16 };
+
 enum jsonl_coding jsonl_guess_coding(const struct jsonl_guess *guess)
 {
     /* In a dump the keys ascend. Up to 1 in 8 keys may be out of order all the same, because the file may be several
      * dumps joined together. In unsorted text about every second key is out of order. */
     bool is_dump = !guess->differs_from_dump && guess->out_of_order <= guess->rows / 8;
     /* Real base64 practically never looks like hexadecimal checksums. But if checksums were once loaded as base64,
-     * their dump shows them again. Only the order tells it from sorted text: it has letters before digits. */
-    if (guess->keys > 0 && guess->checksums == guess->keys && (!is_dump || guess->out_of_order > 0))
+     * their dump shows them again. Only its mark or its order tells it from text: it has letters before digits. */
+    bool is_surely_dump = is_dump && guess->out_of_order == 0 &&
+                          (guess->is_marked || guess->keys >= ORDERED_CHECKSUMS);
+    if (guess->keys > 0 && guess->checksums == guess->keys && !is_surely_dump)
         return is_dump ? JSONL_UNSURE : JSONL_TEXT;
     if (is_dump && may_be_numbers(guess) && guess->value_bytes >= NUMBER_DIGITS)
         return JSONL_UNSURE;

@@ -149,8 +149,9 @@ TEST(jsonl_guess_tells_text_from_base64)
           JSONL_TEXT },
         { { "{\"key\":\"d41d8cd98f00b204e9800998ecf8427e\",\"value\":\"none\"}",
             "{\"key\":\"900150983cd24fb0d6963f7d28e17f72\",\"value\":\"abcd\"}" },
-          JSONL_BASE64 },
-        { { "{\"key\":\"900150983cd24fb0d6963f7d28e17f72\",\"value\":\"\"}" }, JSONL_BASE64 },
+          JSONL_UNSURE },
+        { { "{\"key\":\"900150983cd24fb0d6963f7d28e17f72\",\"value\":\"\"}" }, JSONL_UNSURE },
+        { { "", "{\"key\":\"900150983cd24fb0d6963f7d28e17f72\",\"value\":\"\"}" }, JSONL_BASE64 },
         { { "{\"key\": \"900150983CD24FB0D6963F7D28E17F72\", \"value\": \"a b\"}" }, JSONL_TEXT },
         /* Text that may be base64 too, in files that are not dumps: the first has spaces, the second has its fields in
          * another order, the third has keys that do not ascend, the fourth has a key that is not valid base64. */
@@ -343,9 +344,9 @@ TEST(jsonl_guess_takes_checksums_for_base64_only_in_the_order_of_a_dump)
     prng_seed(&prng, 7);
     for (int file = 0; file < 1000; file++) {
         size_t n = 1 + prng_below(&prng, 64);
-        CHECK_EQ(coding_of_checksums(&prng, n, /* sorted_as_text */ false), JSONL_BASE64);
-        /* few keys may be in both orders by chance */
-        CHECK(n < 24 || coding_of_checksums(&prng, n, /* sorted_as_text */ true) != JSONL_BASE64);
+        CHECK_EQ(coding_of_checksums(&prng, n, /* sorted_as_text */ false),
+                 n < 16 ? JSONL_UNSURE : JSONL_BASE64);
+        CHECK(coding_of_checksums(&prng, n, /* sorted_as_text */ true) != JSONL_BASE64);
     }
 }
 
