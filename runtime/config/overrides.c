@@ -80,13 +80,35 @@ static void put_table(struct overrides *o, const char *path, const char *text, s
     free(chunk);
 }
 
-/* Gives the option the value that a config file would have for `text`. */
-static void set(struct overrides *o, const struct option *x, enum source source, const char *text)
+/* Docker's --env-file and the lists of Compose keep quotes that a shell would remove. Returns a copy of `text` without
+ * those around all of it. With `in_parts`, also without those around an item of a list, or around the value of a label.
+ * The caller frees it. */
+static char *without_quotes(const char *text, bool in_parts)
+{
+    char *ret = must_strdup(text), *out = ret;
+    for (const char *at = text; *at != '\0'; at++) {
+        bool opens = strchr("\"'", *at) != NULL &&
+                     (at == text || (in_parts && strchr("=, ", at[-1]) != NULL));
+        const char *end = !opens ? NULL : in_parts ? strchr(at + 1, *at) : strrchr(at + 1, *at);
+        if (end != NULL && (end[1] == '\0' || (in_parts && end[1] == ','))) {
+            out = mempcpy(out, at + 1, (size_t)(end - at - 1));
+            at = end;
+        } else {
+            *out++ = *at;
+        }
+    }
+    *out = '\0';
+    return ret;
+}
+
+/* Gives the option the value that a config file would have for `written`. */
+static void set(struct overrides *o, const struct option *x, enum source source,
+                const char *written)
 {
     enum { DIGITS_MAX = 19 }; /* a longer number may not fit into 64 bits */
     struct value *to = place_of(o->given, x->path);
     char origin[2 * NAME_BYTES];
-    size_t digits = strspn(text, "0123456789");
+    bool is_table = bytes_equal(x->type, BYTES("list")) || bytes_equal(x->type, BYTES("values"));
     bool is_numeric = bytes_equal(x->type, BYTES("integer")) ||
                       bytes_equal(x->type, BYTES("size")) ||
                       bytes_equal(x->type, BYTES("duration"));
@@ -94,7 +116,14 @@ static void set(struct overrides *o, const struct option *x, enum source source,
         return;
     snprintf(origin, sizeof origin, "%s%s", prefixes[source], x->names[source]);
     value_set_text(o->report->origins, x->path, origin);
-    if (bytes_equal(x->type, BYTES("list")) || bytes_equal(x->type, BYTES("values")))
+    char *text = without_quotes(written, /* in_parts */ !is_table);
+    size_t digits = strspn(text, "0123456789");
+    /* A node may have made its store at the path with the quotes. Without them it would find none, and start anew. */
+    if (strstr(x->path, "data_dir") != NULL && strcmp(text, written) != 0)
+        config_report_add(o->report, x->path,
+                          "its quotes would be part of the path: leave them out. If a node has run "
+                          "with them, first move its data out of the folder with the quote");
+    if (is_table)
         put_table(o, x->path, text, to);
     else if (is_numeric && digits > 0 && digits <= DIGITS_MAX && text[digits] == '\0')
         value_put_u64(to, strtoull(text, NULL, 10));
@@ -103,6 +132,7 @@ static void set(struct overrides *o, const struct option *x, enum source source,
         value_put_bool(to, text[0] == 't');
     else
         value_put_text(to, text);
+    free(text);
 }
 
 /* Sets the option that `name` stands for. `text` NULL: a flag without a value. Adds a line to `faults` if it cannot. */

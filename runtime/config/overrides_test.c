@@ -53,6 +53,27 @@ TEST(config_overrides_prefer_flags_to_variables_to_the_file)
     CHECK(l.c.allow_remote && !l.c.policy.watch && config_own_store(&l.c) != NULL);
 }
 
+TEST(config_overrides_remove_the_quotes_that_a_shell_would)
+{
+    static const char *const labels[] = { "FLOTILLA_CLUSTER_LABELS=\"zone=a,host=b\"",
+                                          "FLOTILLA_CLUSTER_LABELS='zone=a,host=b'",
+                                          "FLOTILLA_CLUSTER_LABELS=zone=\"a\",host='b'",
+                                          "FLOTILLA_CLUSTER_LABELS=\"zone=a\",\"host=b\"" };
+    for (size_t i = 0; i < sizeof labels / sizeof *labels; i++) {
+        struct loaded l = LOAD(
+            "return {}",
+            VARIABLES(labels[i], "FLOTILLA_DRAIN_MS=\"20\"", "FLOTILLA_HTTP_ADDRESS=\"\"",
+                      "FLOTILLA_POLICY_PARAMS=\"{ repair = { replicas = 5 }, a = { b = 'c', } }\"",
+                      "FLOTILLA_LOG_FILE='/var/log/a b'", "FLOTILLA_DATA_DIR=/o'neil/d'"));
+        CHECK_STR(l.report, "");
+        CHECK_STR(l.c.cluster.labels, "zone=a,host=b");
+        CHECK_STR(l.c.http.address, "");
+        CHECK_STR(l.c.log.file, "/var/log/a b");
+        CHECK_STR(l.c.data_dir, "/o'neil/d'");
+        CHECK(l.c.drain_ms == 20 && config_replicas(&l.c) == 5);
+    }
+}
+
 /* Also shows that no two options have the same variable. */
 TEST(config_overrides_reach_every_option)
 {
@@ -76,6 +97,9 @@ TEST(config_overrides_name_the_source_of_a_mistake)
 {
     static const char *const cases[][2] = {
         { "FLOTILLA_MEMORY_BYTES=1MiB", "FLOTILLA_MEMORY_BYTES: memory_bytes: 1MiB is too small" },
+        { "FLOTILLA_DATA_DIR=\"/data\"", "FLOTILLA_DATA_DIR: data_dir: its quotes would be" },
+        { "FLOTILLA_MACHINE_DATA_DIRS=/a,'/b'",
+          "FLOTILLA_MACHINE_DATA_DIRS: machine.data_dirs: its quotes would be" },
         { "FLOTILLA_ADVERTISE_ADDRESS=0.0.0.0:1",
           "FLOTILLA_ADVERTISE_ADDRESS: advertise_address: " },
         { "FLOTILLA_CLUSTER_STORES={ { id = 1 } }",
