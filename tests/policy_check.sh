@@ -74,13 +74,16 @@ find "$own" -name '*.lua' -exec sed -i '$a -- changed' {} +
 run 0 "$flotilla" policy check "$own"
 [[ $out != *'do not replace'* ]] || failed "a shipped file lacks its mark (lua/README.md): $out"
 
-if git cat-file -e 8ff4508a 2>/dev/null; then
-    case_of "each policy file of 8ff4508a, among today's others"
-    for file in {pd,placement,move,repair,prefer,balance,load,slow}.lua lib/{round,shed}.lua; do
-        rm -r "$own" && mkdir -p "$own/lib"
-        { git show "8ff4508a:lua/$file" && echo '-- changed'; } >"$own/$file"
-        run 0 "$flotilla" policy check "$own"
-        says "differ from them: $file"
+if git cat-file -e e2913320 2>/dev/null; then
+    case_of "each file of a release, among today's others"
+    for release in c9a489a 48b6aeb3 8ff4508a e2913320; do
+        for file in $(git diff --name-only --diff-filter=M --relative=lua $release -- lua ':!lua/types' ':!lua/redis' ':!*.md'); do
+            rm -r "$own" && mkdir -p "$own/$(dirname "$file")"
+            { git show "$release:lua/$file" && echo '-- changed'; } >"$own/$file"
+            run 0 "$flotilla" policy check "$own"
+            [[ $file == lib/args.lua && $release =~ c9a489a|48b6aeb3 ]] || says "differ from them: $file"
+            [[ $out != *warning:* ]] || failed "$out"
+        done
     done
 
     case_of 'a copy that would ignore a newer field of a rule'

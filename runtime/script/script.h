@@ -104,6 +104,8 @@ MUST_USE err_t script_read_files(struct env *env, const char *dir, struct value 
                                  struct err *e);
 /* Returns name ("lib/args.lua") and text of embedded file number `i`. False: there is no such file. */
 bool script_embedded(size_t i, const char **name, struct bytes *text);
+/* Returns true if an own file is meant to replace the shipped one of its name. */
+bool script_is_replacement(const char *name, struct bytes text);
 /* Checks a folder or one file as a node would, without a node (`flotilla policy check`). `params` may be NULL. Blocks.
  * Appends the result to `report`, as text for people. */
 MUST_USE err_t script_check(struct env *env, const char *path, const struct script_limits *limits,

@@ -662,6 +662,15 @@ static int l_scripts(lua_State *L)
     return 1;
 }
 
+/* replaces(name, text): true if a user's file replaces the shipped one of that name. */
+static int l_replaces(lua_State *L)
+{
+    size_t len;
+    const char *text = luaL_checklstring(L, 2, &len);
+    lua_pushboolean(L, script_is_replacement(luaL_checkstring(L, 1), bytes_from(text, len)));
+    return 1;
+}
+
 static const luaL_Reg methods[] = {
     { "run", l_run },
     { "now", l_now },
@@ -711,6 +720,8 @@ int luaopen_flotilla_simcore(lua_State *L)
     lua_setfield(L, -2, "app");
     lua_pushcfunction(L, l_scripts);
     lua_setfield(L, -2, "scripts");
+    lua_pushcfunction(L, l_replaces);
+    lua_setfield(L, -2, "replaces");
     lua_pushinteger(L, SIM_CLUSTER_NODES_MAX);
     lua_setfield(L, -2, "nodes_max");
     return 1;

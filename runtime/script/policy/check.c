@@ -101,7 +101,7 @@ static bool is_misplaced_rule(const struct script_bundle *b, size_t i)
     const char *name = script_sources_name(s, i);
     char module[PATH_BYTES];
     bool found = false;
-    if (role_of(s, i) != MODULE || info_of(b, name) != NULL)
+    if (!script_sources_is_own(s, i) || role_of(s, i) != MODULE || info_of(b, name) != NULL)
         return false;
     for (size_t k = 0; !found && k < sizeof fields / sizeof *fields; k++)
         found = has_phrase(script_sources_text(s, i), fields[k], " ", "=");

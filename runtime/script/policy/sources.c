@@ -36,13 +36,20 @@ enum { MAIN_FILES = sizeof main_files / sizeof *main_files };
 
 /* The folder of the shipped files that have a namesake. */
 #define ASIDE "(shipped)"
+/* The folder of the shipped files from which a replacement inherits. */
+#define BASE "(base)"
+
+/* The modules whose replacements inherit. */
+static const char *const bases[] = { "balance.lua",   "load.lua",       "merge.lua",    "move.lua",
+                                     "placement.lua", "prefer.lua",     "repair.lua",   "slow.lua",
+                                     "split.lua",     "lib/answer.lua", "lib/round.lua" };
 
 /* ---- Replacements and namesakes ------------------------------------------------------------ */
 
 /* The shipped files from before the mark, by the beginnings of their names. These lists never grow. */
 static const char *const replaced_by_name =
     "admin.lua admin/ balance.lua console.lua merge.lua move.lua pd.lua placement.lua repair.lua "
-    "split.lua lib/answer.lua lib/args.lua lib/border.lua lib/decisions.lua lib/readable_key.lua "
+    "split.lua lib/answer.lua lib/border.lua lib/decisions.lua lib/readable_key.lua "
     "lib/region_check.lua lib/region_pages.lua lib/round.lua lib/values.lua "
     "lib/rules/files.lua lib/rules/hard.lua lib/rules/scopes.lua lib/rules/soft.lua "
     "lib/verb_files.lua lib/why_report.lua lib/why_text.lua ";
@@ -55,6 +62,7 @@ static const struct {
     { "prefer.lua", { "regions", "leader", "replica" } },
     { "slow.lua", { "measure", "leader", "lasting_ms" } },
     { "lib/align.lua", { "step", "command" } },
+    { "lib/args.lua", { "'a table'" } },
     { "lib/db.lua", { "host", "function" } },
     { "lib/diff.lua", { "@@" } },
     { "lib/drain.lua", { "check_removal" } },
@@ -76,9 +84,9 @@ static bool has_text(struct bytes text, const char *part)
     return text.len > 0 && memmem(text.data, text.len, part, strlen(part)) != NULL;
 }
 
-/* Returns true if an own file is meant to replace the shipped one of its name: it has the mark "-- flotilla: NAME",
- * with which every newer shipped file begins. A file that is older than the shipped one cannot have it. */
-static bool is_replacement(const char *name, struct bytes text)
+/* A replacement has the mark "-- flotilla: NAME", with which every newer shipped file begins. A file that is older than
+ * the shipped one cannot have it. */
+bool script_is_replacement(const char *name, struct bytes text)
 {
     char mark[PATH_BYTES + sizeof "-- flotilla: "];
     snprintf(mark, sizeof mark, "-- flotilla: %s", name);
@@ -129,16 +137,26 @@ static bool has_file(const struct script_sources *s, const char *name)
     return find_unsorted(s, name) != NULL;
 }
 
-/* Adds a shipped file, unless an own one replaces it. */
+static bool is_base(const char *name)
+{
+    for (size_t i = 0; i < sizeof bases / sizeof *bases; i++)
+        if (strcmp(name, bases[i]) == 0)
+            return true;
+    return false;
+}
+
+/* Adds a shipped file; under another name, or not at all, if there is an own one. */
 static void add_shipped(struct script_sources *s, const char *name, struct bytes text)
 {
     char aside[PATH_BYTES];
     const struct file *own = find_unsorted(s, name);
-    snprintf(aside, sizeof aside, ASIDE "/%s", name);
     if (own == NULL)
         add_file(s, name, text, /* is_own */ false);
-    else if (!bytes_equal(buf_bytes(&own->text), text) &&
-             !is_replacement(name, buf_bytes(&own->text)) && !has_file(s, aside))
+    if (own == NULL || bytes_equal(buf_bytes(&own->text), text))
+        return;
+    bool replaces = script_is_replacement(name, buf_bytes(&own->text));
+    snprintf(aside, sizeof aside, "%s/%s", replaces ? BASE : ASIDE, name);
+    if ((!replaces || is_base(name)) && !has_file(s, aside))
         add_file(s, aside, text, /* is_own */ false);
 }
 
@@ -548,6 +566,17 @@ const char *script_sources_push_shipped(const struct script_sources *s, lua_Stat
     char name[PATH_BYTES];
     file_of(module, name);
     return lua_pushfstring(L, script_sources_is_namesake(s, name) ? ASIDE ".%s" : "%s", module);
+}
+
+bool script_sources_push_base(const struct script_sources *s, lua_State *L, const char *module)
+{
+    char name[PATH_BYTES];
+    struct bytes unused;
+    file_of(lua_pushfstring(L, BASE ".%s", module), name);
+    bool has_base = script_sources_find(s, name, &unused);
+    if (!has_base)
+        lua_pop(L, 1);
+    return has_base;
 }
 
 bool script_sources_is_shipped_caller(const struct script_sources *s, lua_State *L)

@@ -5,9 +5,15 @@
  *   sources    rules/eu.lua   split.lua   pd.lua   lib/round.lua ...      an own file replaces the shipped one
  *
  * An own file may have a shipped name by accident: it was written before that file was shipped. So it replaces the
- * shipped one only if it is meant to (is_replacement()). Otherwise both stay, and each side loads its own:
+ * shipped one only if it is meant to (script_is_replacement()). Otherwise both stay, and each side loads
+ * its own:
  *
  *   sources    slow.lua   (shipped)/slow.lua ...
+ *
+ * A replacement may be a copy from an earlier release. For the modules that decide, the shipped file stays too, and the
+ * own one inherits from it what it lacks (lua/lib/inherit.lua):
+ *
+ *   sources    split.lua   (base)/split.lua ...
  *
  * A full copy has its own pd.lua, admin.lua and console.lua. It gets no shipped files: it may be of another version.
  *
@@ -78,6 +84,9 @@ bool script_sources_find(const struct script_sources *s, const char *name, struc
  * file is a namesake. `s` may be NULL. */
 const char *script_sources_push_shipped(const struct script_sources *s, lua_State *L,
                                         const char *module);
+/* Pushes the name of the shipped module from which the own `module` inherits. False: there is none, and nothing is
+ * pushed. `s` may be NULL. */
+bool script_sources_push_base(const struct script_sources *s, lua_State *L, const char *module);
 /* Returns true if the Lua function that has called the running C function is in a shipped file. */
 bool script_sources_is_shipped_caller(const struct script_sources *s, lua_State *L);
 /* Compiles a module: "lib.args" is the file lib/args.lua. Pushes the compiled function and returns 0; or pushes an

@@ -297,6 +297,16 @@ static int l_require(lua_State *L)
         lua_pushfstring(L, "%s.lua: a module must return a table", luaL_gsub(L, name, ".", "/"));
         return lua_error(L);
     }
+    if (script_sources_push_base(s->sources, L, name)) { /* stack: 3 the module, 4 its base */
+        lua_pushcfunction(L, l_require);
+        script_sources_push_shipped(s->sources, L, "lib.inherit");
+        lua_call(L, 1, 1);
+        lua_pushvalue(L, 1);
+        lua_pushvalue(L, 3);
+        lua_pushvalue(L, 4);
+        lua_call(L, 3, 0);
+        lua_settop(L, 3);
+    }
     lua_pushvalue(L, 1);
     lua_pushvalue(L, -2);
     lua_rawset(L, 2);

@@ -74,18 +74,24 @@ end
 -- Returns the require() for verbs and jobs. A verb waits for its requests, and a simulated node
 -- has no thread that could wait. So verbs run in the spec's Lua state, with stand-ins for the globals of the sandbox.
 local function loader_of(files)
-  local scope, loaded = setmetatable({ u64 = to_id, keys = { INF = {} } }, { __index = _G }), {}
-  function scope.require(name)
+  local scope, shipped, loaded = setmetatable({ u64 = to_id, keys = { INF = {} } }, { __index = _G }), core.scripts(), {}
+  local shipped_scope = setmetatable({}, { __index = scope })
+  -- As on a node, a shipped script does not get a user's file that has a shipped name by accident.
+  local function require_in(caller, name)
     local path = name:gsub('%.', '/') .. '.lua'
-    if loaded[name] == nil then
-      local text = files[path] or error(("there is no module '%s'"):format(name), 2)
-      loaded[name] = setfenv(assert(loadstring(text, '@' .. path)), scope)(name)
-    end
-    return loaded[name]
+    local text = files[path] or error(("there is no module '%s'"):format(name), 3)
+    if caller == shipped_scope and shipped[path] and not core.replaces(path, text) then text = shipped[path] end
+    local env = text == shipped[path] and shipped_scope or scope
+    local key = env == scope and name or 'shipped ' .. name
+    if loaded[key] == nil then loaded[key] = setfenv(assert(loadstring(text, '@' .. path)), env)(name) end
+    return loaded[key]
+  end
+  for _, each in ipairs { scope, shipped_scope } do
+    each.require = function(name) return (require_in(each, name)) end
   end
   function scope.modules(folder)
     local names = {}
-    for _, some in ipairs { core.scripts(), files } do
+    for _, some in ipairs { shipped, files } do
       for path in pairs(some) do
         if path:sub(1, #folder + 1) == folder .. '/' then names[path:gsub('%.lua$', ''):gsub('/', '.')] = true end
       end
