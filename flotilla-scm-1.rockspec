@@ -10,9 +10,9 @@ description = {
 supported_platforms = { 'linux' }
 dependencies = { 'lua == 5.1' } -- Debian's LuaRocks does not list LuaJIT as a rock
 build = {
-  type = 'builtin',
+  type = 'none', -- 'builtin' would also install the folder lua/, which has the server's scripts
   copy_directories = {},
-  modules = {
+  install = { lua = {
     flotilla = 'client/lua/flotilla.lua',
     flotilla_assertion = 'client/lua/flotilla_assertion.lua',
     ['flotilla.lease'] = 'client/lua/flotilla/lease.lua',
@@ -22,5 +22,5 @@ build = {
     ['flotilla.txn'] = 'client/lua/flotilla/txn.lua',
     ['flotilla.wait'] = 'client/lua/flotilla/wait.lua',
     ['flotilla.watch'] = 'client/lua/flotilla/watch.lua',
-  },
+  } },
 }

@@ -9,12 +9,13 @@ export FLOTILLA_LIBRARY=${f%/bin/*}/lib/libflotilla.so
 
 case_of 'from a git URL'
 git init -q "$tmp/repository" # a clone would lack the changes that are not committed
-cp -r --parents flotilla-scm-1.rockspec LICENSE client/lua "$tmp/repository"
+# LuaRocks gives some folders at the root a meaning of their own.
+cp -r --parents flotilla-scm-1.rockspec LICENSE client/lua lua docs spec "$tmp/repository"
 git -C "$tmp/repository" add .
 git -C "$tmp/repository" -c user.name=test -c user.email=test@localhost -c commit.gpgsign=false commit -q -m client
 run 0 rocks_in "$tmp" new_version repository/flotilla-scm-1.rockspec scm "git+file://$tmp/repository"
 run 0 rocks install --tree "$tmp/tree" "$tmp/flotilla-scm-1.rockspec"
-run 0 diff -r client/lua "$tmp/tree/share/lua/5.1" # else the rockspec lacks a module
+run 0 diff -r client/lua "$tmp/tree/share/lua/5.1" # no module is missing, and none is foreign
 
 case_of 'from a clone'
 run 0 rocks_in "$tmp/repository" make --tree "$tmp/other"
