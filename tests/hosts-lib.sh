@@ -64,15 +64,20 @@ host_new() {
     cp "$tmp"/packages/*.deb "$root/root/"
 }
 
-# host_start N: starts the node with the user and the command of the installed unit, as systemd would.
+# host_start N: starts the node with the user and the command of the installed unit, as systemd would. With PROTECT=1 it
+# can write only where the unit allows that.
 host_start() {
-    local unit=$tmp/host$1/usr/lib/systemd/system/flotilla.service user start
+    local unit=$tmp/host$1/usr/lib/systemd/system/flotilla.service user start writable protect=()
+    writable=$(sed -n 's,^StateDirectory=,/var/lib/,p; s,^LogsDirectory=,/var/log/,p; s,^ReadWritePaths=-\?,,p' "$unit")
+    # shellcheck disable=SC2016
+    [ -z "${PROTECT:-}" ] || protect=(unshare --mount sh -ec 'for path in $1; do mount --bind "$0$path" "$0$path"; done
+        mount -o remount,bind,ro "$0"; shift; exec "$@"' "$tmp/host$1" "$writable")
     user=$(sed -n 's/^User=//p' "$unit")
     read -ra start < <(sed -n 's/^ExecStart=//p' "$unit")
     : >"$tmp/ready$1"
     # setpriv replaces itself with the node. So $! is the node, and `wait` returns the exit code of the node.
-    ip netns exec "host$1" chroot "$tmp/host$1" setpriv --reuid "$user" --regid "$user" --clear-groups "${start[@]}" \
-        >"$tmp/ready$1" 2>>"$tmp/log$1" &
+    "${protect[@]}" ip netns exec "host$1" chroot "$tmp/host$1" setpriv --reuid "$user" --regid "$user" --clear-groups \
+        "${start[@]}" >"$tmp/ready$1" 2>>"$tmp/log$1" &
     host_pids[$1]=$!
     until_says 'ready: listening on' cat "$tmp/ready$1"
 }

@@ -66,6 +66,16 @@ until_says v inside flotilla kv get k
 
 run 0 host_stop 9
 
+case_of 'a log file, with the protection of the unit'
+run 2 as_flotilla flotilla start --config /etc/flotilla/node.lua --log-file /var/log/flotilla.log
+errs 'such as /var/log/flotilla'
+run 0 inside install -o flotilla /dev/null /var/log/flotilla.log
+for log in /var/log/flotilla/node.log /var/log/flotilla.log; do
+    FLOTILLA_LOG_FILE=$log PROTECT=1 host_start 9
+    run 0 host_stop 9
+    run 0 inside grep -q level=info $log
+done
+
 run_guide quickstart
 
 case_of 'removal'

@@ -137,6 +137,11 @@ static err_t log_open(struct process *p, struct err *e)
         if (fd >= 0)
             fchmod(fd, 0640 & ~p->umask);
     }
+    if (fd < 0 && (errno == EROFS || errno == EACCES))
+        return err_errno(e, errno,
+                         "could not open the log \"%s\" (choose a folder in which the node may "
+                         "write, such as /var/log/flotilla for the package's service)",
+                         path);
     if (fd < 0)
         return err_errno(e, errno, "could not open the log \"%s\"", path);
     struct stat file = { 0 };
