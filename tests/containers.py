@@ -9,6 +9,7 @@ import os
 import re
 import shutil
 import signal
+import socket
 import ssl
 import subprocess
 import sys
@@ -232,6 +233,63 @@ class Writer(threading.Thread):
         until("writes are acknowledged", lambda: len(self.acknowledged) >= count + 20)
 
 
+def roll(pods: list[Container], is_ready: Callable[[Container], bool]) -> None:
+    """Runs roll.sh. Its kubectl shows a file and records evictions, which this function grants as
+    the disruption budget would."""
+    listing, evictions, kubectl = TMP / "pods", TMP / "evictions", TMP / "bin/kubectl"
+    kubectl.parent.mkdir()
+    kubectl.write_text(
+        f"#!/bin/sh\ncase $1 in get) cat '{listing}' ;; create) cat >>'{evictions}' ;; esac\n"
+    )
+    kubectl.chmod(0o755)
+    old, script = {c.process.pid for c in pods}, None
+
+    def step() -> bool:
+        nonlocal script
+        has_ended = script is not None and script.poll() is not None
+        ready = {c: is_ready(c) for c in pods}
+        (TMP / "next").write_text(
+            "".join(f"{c.name} default {c.process.pid} {ready[c]}\n" for c in pods)
+        )
+        (TMP / "next").rename(listing)
+        script = script or subprocess.Popen(
+            ["sh", EXAMPLES / "roll.sh"], env={"PATH": f"{kubectl.parent}:{BASE['PATH']}"}
+        )
+        asked = {
+            int(json.loads(line)["deleteOptions"]["preconditions"]["uid"])
+            for line in evictions.read_text().splitlines()
+        }
+        assert asked <= old
+        if has_ended:
+            assert script.returncode == 0 and all(ready.values())
+            assert old.isdisjoint(c.process.pid for c in pods)
+        for c in pods:
+            if c.process.pid in asked and all(ready[other] for other in pods if other != c):
+                c.stop()
+                c.start()
+                break
+        return has_ended
+
+    evictions.touch()
+    until("roll.sh has ended", step)
+
+
+def speaks_redis(c: Container, port: int) -> None:
+    certs = str(TMP / f"{c.name}-user")
+    assert c.run("flotilla", "cert", "user", "/run/flotilla/ca", certs).returncode == 0
+    c.ask("namespace", "create", "redis", "--mode", "redis")
+    context = ssl.create_default_context(cafile=f"{certs}/ca.crt")
+    context.load_cert_chain(f"{certs}/user.crt", f"{certs}/user.key")
+
+    def sets() -> bool:
+        plain = socket.create_connection((c.name, port), timeout=60)
+        with context.wrap_socket(plain, server_hostname=c.name) as connection:
+            connection.sendall(b"SET k v\r\n")
+            return connection.recv(100) == b"+OK\r\n"
+
+    until("a Redis command", sets)
+
+
 def kubernetes() -> None:
     files = {d["kind"]: d for d in yaml.safe_load_all((EXAMPLES / "kubernetes.yaml").read_text())}
     spec, service, budget = (
@@ -241,7 +299,8 @@ def kubernetes() -> None:
     )
     template = spec["spec"]["template"]
     # What this test assumes of Kubernetes: pods start together, have names before they are ready,
-    # and stop one by one.
+    # and stop only by evictions.
+    assert spec["spec"]["updateStrategy"] == {"type": "OnDelete"}
     assert (
         spec["spec"]["podManagementPolicy"] == "Parallel"
         and service["spec"]["publishNotReadyAddresses"]
@@ -299,18 +358,30 @@ def kubernetes() -> None:
     ready(*pods)
     assert "zone=a" in json.dumps(stores(first)[1]["labels"]).replace('": "', "=")
 
-    print("a rolling restart under load")
+    print("the Redis port")
+    (container,) = template["spec"]["containers"]
+    ports = {p["name"]: p["port"] for p in service["spec"]["ports"]}
+    assert ports == {p["name"]: p["containerPort"] for p in container["ports"]}
+    speaks_redis(second, ports["redis"])
+
+    print("roll.sh under load")
     writer = Writer(connect)
     writer.start()
-    for c in reversed(pods):
-        writer.goes_on()
-        c.stop()
-        c.start()
-        ready(c)
+    writer.goes_on()
+    roll(pods, lambda c: probe(container, "readinessProbe", c))
     writer.goes_on()
     writer.stops = True
     writer.join()
     has_all_writes()
+
+    print("a pod is replaced while another one is down")
+    third.stop(signal.SIGKILL)
+    second.stop()
+    second.start()
+    ready(second)
+    assert not list(TMP.glob(f"{second.name.split('.')[0]}.emptyDir/*")), "it must check again"
+    third.start()
+    ready(*pods)
 
     print("all pods exchange their addresses")
     for c in pods:
@@ -409,6 +480,8 @@ def compose() -> None:
         "a write", lambda: first.run("flotilla", "kv", "put", "greeting", "hello").returncode == 0
     )
 
+    speaks_redis(second, 6379)
+
     print("a lost volume")
     first.stop(signal.SIGKILL)
     shutil.rmtree(first.volume)
@@ -498,6 +571,22 @@ def compose() -> None:
     assert result.returncode == 3 and "parts of a store" in result.stderr, result
 
 
+def image() -> None:
+    print("the image's user and group are those of the StatefulSet")
+    etc = TMP / "image/etc"
+    etc.mkdir(parents=True)
+    for name in ("passwd", "group", "shadow", "gshadow"):
+        (etc / name).touch()
+    for tool, arguments in re.findall(r"(groupadd|useradd) ([^&]*)", DOCKERFILE):
+        sh(f"{tool} --prefix '{etc.parent}' {arguments}")
+    (user,) = re.findall(r"^flotilla:x:(\d+:\d+):", (etc / "passwd").read_text(), re.M)
+    *_, spec = yaml.safe_load_all((EXAMPLES / "kubernetes.yaml").read_text())
+    context = spec["spec"]["template"]["spec"]["securityContext"]
+    assert user == f"{context['runAsUser']}:{context['runAsGroup']}", user
+    assert f"flotilla:x:{context['fsGroup']}:" in (etc / "group").read_text()
+    assert f"\nUSER {user}\n" in DOCKERFILE
+
+
 def alone() -> None:
     print(
         "the image's command: a node alone keeps its options at a reload, and stays alone"
@@ -560,7 +649,7 @@ def main() -> None:
         "ip address add 10.9.0.1/24 dev bridge0; ip link set bridge0 up"
     )
     try:
-        for case in (alone, compose, kubernetes):
+        for case in (image, alone, compose, kubernetes):
             if case.__name__ in sys.argv[3:] or len(sys.argv) == 3:
                 case()
     except BaseException:

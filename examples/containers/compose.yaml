@@ -16,6 +16,7 @@ x-store: &store
 x-options: &options
   FLOTILLA_DATA_DIR: /var/lib/flotilla/data
   FLOTILLA_ADDRESS: 0.0.0.0:7700
+  FLOTILLA_REDIS_ADDRESS: 0.0.0.0:6379
   # All stores, in the same order for each. The first founds the cluster, if all of them are empty.
   FLOTILLA_CLUSTER_JOIN: store1:7700,store2:7700,store3:7700
   FLOTILLA_INIT_CA_DIR: /run/flotilla/ca

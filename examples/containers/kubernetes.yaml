@@ -9,6 +9,7 @@ spec:
   selector: { app: flotilla }
   ports:
     - { name: flotilla, port: 7700 }
+    - { name: redis, port: 6379 }
     - { name: https, port: 7780 }
 ---
 apiVersion: policy/v1
@@ -28,7 +29,8 @@ spec:
   serviceName: flotilla
   replicas: 3
   podManagementPolicy: Parallel # the first pod waits for the others
-  minReadySeconds: 30 # for a restarted store to catch up before the next one stops
+  # A rolling update of parallel pods stops one although another is not ready, which costs the majority. Use roll.sh.
+  updateStrategy: { type: OnDelete }
   selector:
     matchLabels: { app: flotilla }
   template:
@@ -70,6 +72,7 @@ spec:
                 fieldRef: { fieldPath: status.hostIP }
             - { name: FLOTILLA_DATA_DIR, value: /var/lib/flotilla/data }
             - { name: FLOTILLA_ADDRESS, value: "0.0.0.0:7700" }
+            - { name: FLOTILLA_REDIS_ADDRESS, value: "0.0.0.0:6379" }
             - { name: FLOTILLA_HTTP_ADDRESS, value: "0.0.0.0:7780" }
             - { name: FLOTILLA_ADVERTISE_ADDRESS, value: "$(POD).flotilla:7700" }
             - { name: FLOTILLA_CLUSTER_LABELS, value: "zone=$(ZONE),host=$(HOST)" }
@@ -78,6 +81,7 @@ spec:
               value: flotilla-0.flotilla:7700,flotilla-1.flotilla:7700,flotilla-2.flotilla:7700
           ports:
             - { name: flotilla, containerPort: 7700 }
+            - { name: redis, containerPort: 6379 }
             - { name: https, containerPort: 7780 }
           resources:
             requests: { cpu: "2", memory: 4Gi }
@@ -99,7 +103,12 @@ spec:
                 - |
                   flotilla status -o json | grep -q '"ready": *true'
                   test ! -e /run/flotilla/probe/whole || exit 0
-                  test "$(flotilla store list -o raw | grep -cw up)" -ge 3
+                  stores=$(flotilla store list -o raw)
+                  # While another pod is down, waiting is in vain, and that pod holds evictions back.
+                  for other in $(echo "$FLOTILLA_CLUSTER_JOIN" | tr , '\n' | grep -vxF "$FLOTILLA_ADVERTISE_ADDRESS"); do
+                    test "$(echo "$stores" | grep -wF "$other" | cut -f 3 | grep -vx removed | sort -u)" != down || exit 0
+                  done
+                  test "$(echo "$stores" | cut -f 3 | grep -cx up)" -ge 3
                   flotilla region check
                   touch /run/flotilla/probe/whole
             periodSeconds: 5
