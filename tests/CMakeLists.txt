@@ -99,7 +99,7 @@ if(NOT FLOTILLA_SANITIZE) # programs without sanitizers could not load libraries
 endif()
 
 add_sim_test(sim.seeds 40 tests/sim-seeds.sh)
-add_sim_test(sim.released_specs 15 tests/released_specs.sh)
+add_sim_test(sim.released_specs 30 tests/released_specs.sh)
 add_sim_test(sim.policy_examples 15 flotilla policy test examples/placement)
 add_sim_test(sim.operations_examples 3 flotilla policy test examples/operations)
 foreach(app inventory limiter queue table)
