@@ -11,7 +11,7 @@ apps=examples/python
 for file in "$apps"/*.py; do run 0 test "$(wc -l <"$file")" -lt 50; done
 cluster_run "$tmp" 1 "storage = { ballast_bytes = 0, segment_bytes = '4MiB' },"
 until_does "$f" namespace create app --mode txn
-until_does splits "$f" -n app region split account/b
+until_does "$f" -n app region split account/b
 
 case_of 'of four transfers at once, the balance covers three'
 run 0 kv put account/ada 100

@@ -29,7 +29,7 @@ choose_region() { choose_account && find_region "$account"; }
 cluster_run "$tmp" 4 "storage = { ballast_bytes = 0, segment_bytes = '4MiB' }, policy = { interval_ms = 500 },"
 until_does "$f" policy pause # it would merge the small regions
 until_does "$f" namespace create bank --mode txn --history 5m
-for i in {1..7}; do until_does splits "$f" -n bank region split "$(printf 'account/%06d' $((i * BANK_ACCOUNTS / 8)))"; done
+for i in {1..7}; do until_does "$f" -n bank region split "$(printf 'account/%06d' $((i * BANK_ACCOUNTS / 8)))"; done
 run 0 python3 tests/bank.py open
 : >"$tmp/clients"
 start clients tests/bank.py run "$RANDOM" "${BANK_PAUSE:-0.02}"
@@ -51,7 +51,7 @@ for ((round = 1; round <= ${BANK_ROUNDS:-1}; round++)); do
 
     case_of "round $round, split"
     choose_account
-    until_does splits "$f" -n bank region split "$account/$round"
+    until_does "$f" -n bank region split "$account/$round"
     back_up
 
     case_of "round $round, pause"

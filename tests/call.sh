@@ -22,7 +22,7 @@ sed -i 's/http = {/& data_api = true,/' "$tmp/node.lua"
 node_start || die 'the node did not start'
 address=$(sed 's/.*http on //' "$tmp/ready")
 run 0 "$f" app push tests/call/app -n shop
-splits "$f" -n shop region split m || failed 'could not split' # "job" and "stock/" get different regions
+"$f" -n shop region split m >/dev/null || failed 'could not split' # "job" and "stock/" get different regions
 
 case_of 'the command line'
 puts stock/apple 3

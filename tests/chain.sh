@@ -32,13 +32,7 @@ chain_grow() {
     chain_until 'the chain grows' chain_reaches $((end + 32))
 }
 
-# Splits the chain at key $1. The error "not after the region's start" counts as success: it means that a region already
-# begins at this key, because an earlier try took effect although it reported a failure.
-chain_try_split() {
-    local said
-    said=$("$flotilla" -n chain region split "$1" 2>&1) || [[ $said == *"not after the region's start"* ]]
-}
-chain_split() { chain_until "the chain is split at $1" chain_try_split "$1"; }
+chain_split() { chain_until "the chain is split at $1" "$flotilla" -n chain region split "$1"; }
 
 chain_start() {
     local key

@@ -11,7 +11,7 @@ run 0 "$f" policy list
 says 'except repairs'
 pause_seconds() { for i in 1 2 3; do "$f" metrics -e "127.0.0.1:${cluster_ports[i]}"; done | grep pause_seconds; }
 until_says ' 7' pause_seconds
-until_does splits "$f" region split m
+until_does "$f" region split m
 run 0 "$f" kv put n kept
 
 case_of 'a drain that cannot end'

@@ -6,7 +6,6 @@
 #   is TEXT                      checks that $out is exactly TEXT
 #   until_says TEXT COMMAND...   repeats the command until its output contains TEXT, up to 300 times; sets $out
 #   until_does COMMAND...        repeats the command until it succeeds, up to 300 times; sets $out
-#   splits COMMAND...            runs a command that splits a region; also succeeds if a region already begins there
 #   failed TEXT                  reports a failed check
 #   finish                       prints the totals; fails if a check failed
 failures=0 checks=0 about=''
@@ -68,12 +67,6 @@ until_does() {
         sleep 0.2
     done
     run 0 "$@"
-}
-# splits COMMAND...: runs a command that splits a region. The error below counts as success: it means that a region
-# already begins at the key. A retry gets it if the first try split the region, but failed at a change of PD leader.
-splits() {
-    local answer
-    answer=$("$@" 2>&1) || [[ $answer == *"not after the region's start"* ]]
 }
 
 finish() {

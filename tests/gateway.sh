@@ -23,7 +23,7 @@ export FLOTILLA_ENDPOINT=127.0.0.1:${cluster_ports[4]}
 until_says gateway "$f" store list
 
 case_of 'it serves every key, and its clients connect to no store'
-until_does splits "$f" region split k5
+until_does "$f" region split k5
 before=$(accepted)
 for i in {1..9}; do run 0 "$f" kv put "k$i" "v$i"; done
 run 0 "$f" kv get k7

@@ -32,7 +32,7 @@ run 0 "$f" kv put old 1
 
 case_of 'splits in a healthy cluster'
 for key in b c d e; do
-    splits "$f" region split $key &
+    "$f" region split $key >/dev/null &
     split=$!
     while kill -0 $split 2>/dev/null; do
         run 0 "$f" region check

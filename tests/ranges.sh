@@ -20,7 +20,7 @@ for mode in strong hash eventual; do
     until_does "$f" namespace create $mode --mode $mode
     run 0 kv load "$tmp/rows"
     for key in job job0 $'\xff'; do run 0 kv put "$key" v; done
-    for key in job/2000 job/3499; do until_does splits "$f" region split -n $mode $key; done
+    for key in job/2000 job/3499; do until_does "$f" region split -n $mode $key; done
     until_says 'job/3499 job/3498' keys --prefix job/ --reverse --limit 2
     until_says 'job/2001 job/2000 job/1999' keys --from job/1999 --to job/2002 --reverse
     run 0 keys --hex --reverse --limit 1

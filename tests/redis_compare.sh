@@ -30,7 +30,7 @@ for seed in "${seeds[@]}"; do
     python3 -B tests/redis/compare.py "$port" "$redis_port" "$seed" "$rounds" || failed "repeat it with: $0 $rounds ${seeds[*]}"
     [ "$seed" = "${seeds[0]}" ] || continue
     for key in list1 set1 stream1 zset zset1; do
-        splits "$f" -n db region split "$key" || failed "could not split at $key"
+        "$f" -n db region split "$key" >/dev/null || failed "could not split at $key"
     done
 done
 finish

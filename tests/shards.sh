@@ -55,7 +55,7 @@ cluster_gateway 9
 gateway=127.0.0.1:${cluster_ports[9]}
 run 0 "$f" assert keygen "$tmp/key"
 run 0 "$f" namespace create facts --mode assertion --buckets $shards
-for ((i = 1; i < shards; i++)); do until_does splits "$f" admin region.split namespace=facts "key=$(key_of $i)"; done
+for ((i = 1; i < shards; i++)); do until_does "$f" admin region.split namespace=facts "key=$(key_of $i)"; done
 until_calm
 until_does new first of all
 run 0 "$bench" "$gateway" facts 1 100 $subjects

@@ -14,7 +14,7 @@ newest_stamp() { app kv history "$1" -o raw | awk 'NR == 1 { print $1 }'; }
 cluster_run "$tmp" 1 "storage = { ballast_bytes = 0, segment_bytes = '4MiB' }, watch = { buffer_bytes = '64KiB' },"
 until_does "$f" namespace create app --mode txn --history 5m
 until_does "$f" namespace create plain --mode txn
-until_does splits app region split m
+until_does app region split m
 run 0 app txn put ada 100 put zoe 0 put gone x
 first=$(newest_stamp ada)
 run 0 app txn subtract ada 30 add zoe 30 delete gone put new y

@@ -31,7 +31,8 @@ until_does "$f" region split k2000 -o json
 says '"new_region"'
 run 0 "$f" region list # the split is visible at once to the client that requested it
 says '1:k2000'
-run 1 "$f" region split k2000
+run 0 "$f" region split k2000 -o json # a region begins there
+says '"new_region"'
 run 0 "$f" region split k2500 # must succeed even if a policy moves replicas of the new region meanwhile
 until_says '"ok": true' "$f" region check -o json
 says '"regions": 3'

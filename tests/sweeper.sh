@@ -18,7 +18,7 @@ run 0 "$f" -n app kv put short 4 --ttl 2s
 run 0 "$f" backup create "$tmp/backup"
 cluster_kill 1
 cluster_start 1
-until_does splits "$f" -n app region split c
+until_does "$f" -n app region split c
 until_does has_rows 5
 
 case_of 'a restore does not fill a namespace of this mode'

@@ -10,7 +10,7 @@ clean_up() { jobs -pr | xargs -r kill; }
 
 cluster_run "$tmp" 1 "storage = { ballast_bytes = 0, segment_bytes = '4MiB' },"
 until_does "$f" namespace create app --mode txn
-until_does splits app region split m
+until_does app region split m
 
 case_of transactions
 run 0 app txn if-absent ada put ada 100 put zoe 0

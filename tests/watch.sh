@@ -65,7 +65,7 @@ case_of 'every change, once, while regions change; with more regions than a conn
 round() { for key in k1 k3 k7; do put $key "$1"; done; }
 begin k --every-change --count 15
 round 1
-for key in k2 k4 k5 k6; do until_does splits "$f" region split -n app $key; done
+for key in k2 k4 k5 k6; do until_does "$f" region split -n app $key; done
 round 2
 until_does "$f" region merge "$(region_of k3)"
 round 3

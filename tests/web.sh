@@ -43,7 +43,7 @@ for i in 1 2 3; do
     cluster_start $i || die "node $i did not start"
 done
 markup="<img src=x onerror=document.title='run'>"
-until_does splits "$f" region split "$markup"
+until_does "$f" region split "$markup"
 run 0 "$f" kv put "$markup" v
 
 case_of 'every node shows the whole cluster'

@@ -41,7 +41,7 @@ for ((round = 1; round <= ${QUEUE_ROUNDS:-1}; round++)); do
     kill_leader
 
     case_of "round $round, split"
-    for part in ready taken; do until_does splits "$f" -n work region split "$(key_of_now $part)"; done
+    for part in ready taken; do until_does "$f" -n work region split "$(key_of_now $part)"; done
     clients_go_on
 
     case_of "round $round, move"

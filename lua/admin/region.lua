@@ -140,7 +140,8 @@ return {
     run = dry_run.either('region.split', dry_run.proposal 'split'),
     command = {
       summary = 'split a region; the key begins the new one', run = with_key 'region.split',
-      detail = 'Waits until the split is done, for 4 seconds at most, and names the new region.\n',
+      detail = 'Waits until the split is done, for 4 seconds at most, and names the new region.\n'
+        .. 'If a region begins at the key already, it succeeds and names that one.\n',
       examples = { 'flotilla region split user:5', 'flotilla region split -n facts shard=sensor:7' },
     },
   },

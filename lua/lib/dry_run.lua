@@ -44,6 +44,7 @@ function dry_run.proposal(kind)
     local verdict = host.call('region.try', p)
     if not verdict.accepted then error(('%s: %s'):format(verdict.code, verdict.why), 0) end
     p.id = verdict.region
+    if verdict.is_done then return { region = p.id, would = ('do nothing: region %s begins there'):format(tostring(p.id)) } end
     return { region = p.id, would = dry_run.describe(p), overrides = verdict.overrides,
       copy_bytes = kind == 'move' and p.to and verdict.bytes or nil }
   end

@@ -9,7 +9,7 @@ node_start || die 'the node did not start'
 port=$(sed 's/.*redis on [^:]*:\([0-9]*\).*/\1/' "$tmp/ready")
 run 0 "$f" namespace create redis --mode redis
 for key in key:050000 m; do
-    splits "$f" -n redis region split "$key" || failed "could not split at $key"
+    "$f" -n redis region split "$key" >/dev/null || failed "could not split at $key"
 done
 run 0 python3 -B tests/redis/large.py "$port"
 finish

@@ -52,7 +52,7 @@ until_does has_no_rows
 case_of 'a long pipeline with scattered keys takes few calls, and keeps its order'
 calls() { "$f" app status -n copy -o json | jq '.. | objects | select(.procedure == ".redis").calls'; }
 load() { for i in $(seq "$1"); do printf 'SET a%s 1\r\nRPUSH order %s\r\nINCR z\r\n' "$i" "$i"; done | new --pipe; }
-splits "$f" -n copy region split m || failed 'could not split'
+"$f" -n copy region split m >/dev/null || failed 'could not split'
 before=$(calls)
 run 0 load 1000
 says 'errors: 0, replies: 3000'

@@ -127,7 +127,7 @@ disturb() {
     case_of "round $1, split"
     for program in "${programs[@]}"; do
         read -ra keys <<<"${split_keys[$program]}"
-        until_does splits "$f" -n jobs region split "${keys[($1 - 1) % ${#keys[@]}]}"
+        until_does "$f" -n jobs region split "${keys[($1 - 1) % ${#keys[@]}]}"
     done
     programs_go_on
 

@@ -21,12 +21,10 @@ def split_at_random_row(db: flotilla.Client, namespace: str, rng: random.Random,
     text = re.split(b'[\x80-\xff]', key)[0].decode()  # JSON has no bytes
     if not text:
         return False
-    try:
-        region = db.admin('region.split', namespace=namespace, key=text)['new_region']
-    except flotilla.InvalidArgument as error:
-        if "not after the region's start" in str(error):
-            return False
-        raise
+    before = db.admin('region.find', namespace=namespace, key=text)['id']
+    region = db.admin('region.split', namespace=namespace, key=text)['new_region']
+    if region == before:  # it began there already
+        return False
     shown = db.admin('region.show', id=region)
     leader = shown['peers'][int(store * len(shown['peers']))]['store']
     if leader != shown['leader'] and len(shown['peers']) > 1:

@@ -162,6 +162,20 @@ NODE_CLUSTER_COMMAND(finalize)
 
 /* ---- Regions ------------------------------------------------------------------------------ */
 
+/* A busy region is refused here, although pd_propose() would refuse it too. pd_propose() records a decision for each
+ * call, so a caller that keeps retrying would fill the list of decisions. */
+static err_t check_at_rest(const struct pd_region_view *r, struct err *e)
+{
+    if (r->busy)
+        return err_set(e, ERR_SERVER_IS_BUSY,
+                       "another change of region %llu is running: try again later",
+                       (unsigned long long)r->id);
+    if (r->leader_store == 0 || r->report_age_ms > PD_REPORT_AGE_MAX_MS)
+        return err_set(e, ERR_UNAVAILABLE, "the leader of region %llu is not known",
+                       (unsigned long long)r->id);
+    return ERR_OK;
+}
+
 /* Proposes a change of a region to the PD, in the name of the command's sender. */
 static err_t propose(struct node *n, const struct value *arguments, struct pd_proposal *p,
                      struct value *ret, bool *durable, struct err *e)
@@ -170,18 +184,10 @@ static err_t propose(struct node *n, const struct value *arguments, struct pd_pr
     char by[48];
     struct bytes who = value_get_bytes(arguments, "who", BYTES("somebody"));
     err_t rc = node_cluster_find_by_id(n, p->region_id, &r, e);
+    if (rc == ERR_OK && p->kind != PD_CANCEL)
+        rc = check_at_rest(&r, e);
     if (rc != ERR_OK)
         return rc;
-    /* A busy region is refused here, although pd_propose() would refuse it too. pd_propose() records a decision for
-     * each call, so a caller that keeps retrying would fill the list of decisions. */
-    if (r.busy && p->kind != PD_CANCEL)
-        return err_set(e, ERR_SERVER_IS_BUSY,
-                       "another change of region %llu is running: try again later",
-                       (unsigned long long)p->region_id);
-    bool has_known_leader = r.leader_store != 0 && r.report_age_ms <= PD_REPORT_AGE_MAX_MS;
-    if (!has_known_leader && p->kind != PD_CANCEL)
-        return err_set(e, ERR_UNAVAILABLE, "the leader of region %llu is not known",
-                       (unsigned long long)p->region_id);
     p->conf_ver = r.conf_ver;
     p->version = r.version;
     snprintf(by, sizeof by, "%.*s", (int)(who.len < 47 ? who.len : 47), (const char *)who.data);
@@ -202,18 +208,43 @@ static err_t propose(struct node *n, const struct value *arguments, struct pd_pr
     return rc;
 }
 
-/* Splits the region `id` at a key. Without `id`, splits the region that has the key. */
+/* Gives the result of the split that has made the region `right`. */
+static err_t put_done_split(struct node *n, const struct pd_region_view *right, struct value *ret,
+                            struct err *e)
+{
+    struct pd_region_view left;
+    err_t rc = check_at_rest(right, e); /* else a merge may have removed the boundary */
+    if (rc != ERR_OK)
+        return rc;
+    if (!pd_find_region_before(n->pd, right->start_key, &left))
+        return err_set(e, ERR_UNAVAILABLE,
+                       "the region before that key is not known yet: try again soon");
+    value_put_map(ret);
+    value_set_u64(ret, "region", left.id);
+    value_set_bool(ret, "accepted", true);
+    value_set_u64(ret, "new_region", right->id);
+    value_set_text(ret, "outcome", "done");
+    return ERR_OK;
+}
+
+/* Makes a region begin at a key. A repeat (dispatcher.c) has the encoded key in `cut`. */
 NODE_CLUSTER_COMMAND(split)
 {
     struct pd_region_view r;
-    struct pd_proposal p = { .kind = PD_SPLIT, .region_id = value_get_u64(arguments, "id", 0) };
-    err_t rc = node_cluster_key(n, arguments, &p.split_key, e);
-    if (rc == ERR_OK && p.region_id == 0)
-        rc = node_cluster_find(n, buf_bytes(&p.split_key), &r, e);
-    if (rc == ERR_OK && p.region_id == 0)
-        p.region_id = r.id;
+    struct pd_proposal p = { .kind = PD_SPLIT };
+    struct bytes cut = value_get_bytes(arguments, "cut", BYTES(""));
+    err_t rc = cut.len > 0 && cut.len <= COMMAND_KEY_MAX
+                   ? buf_append(&p.split_key, cut)
+                   : node_cluster_key(n, arguments, &p.split_key, e);
     if (rc == ERR_OK)
+        rc = node_cluster_find(n, buf_bytes(&p.split_key), &r, e);
+    if (rc == ERR_OK && bytes_equal(r.start_key, buf_bytes(&p.split_key))) {
+        rc = put_done_split(n, &r, ret, e);
+    } else if (rc == ERR_OK) {
+        p.region_id = value_get_u64(arguments, "id", r.id);
+        pd_find_cut(n->pd, &r, &p.split_key); /* so that the decision has the key for a repeat */
         rc = propose(n, arguments, &p, ret, durable, e);
+    }
     buf_free(&p.split_key);
     return rc;
 }

@@ -67,8 +67,12 @@ NODE_CLUSTER_COMMAND(try_region)
     if (rc == ERR_OK && value_get(arguments, "peers") != NULL)
         rc = read_assumed(arguments, &r, peers, &assumed, e);
     if (rc == ERR_OK) {
-        err_t verdict = pd_dry_run(n->pd, &p, assumed.peers != NULL ? &assumed : NULL, &why);
+        bool is_done = p.kind == PD_SPLIT && bytes_equal(r.start_key, buf_bytes(&p.split_key));
+        err_t verdict =
+            is_done ? ERR_OK : pd_dry_run(n->pd, &p, assumed.peers != NULL ? &assumed : NULL, &why);
         value_put_map(ret);
+        if (is_done)
+            value_set_bool(ret, "is_done", true);
         value_set_u64(ret, "region", r.id);
         value_set_bool(ret, "accepted", verdict == ERR_OK);
         value_set_number(ret, "bytes", (double)r.approx_bytes);

@@ -93,9 +93,50 @@ static void step_succeeded(struct node_cluster_request *request)
     end_step(request, ERR_OK);
 }
 
-/* Called when this store has lost the PD leadership: ends the command with an error. The exception is a command that
- * transfers the leadership of region 1, because the loss is its intended effect. That command succeeds when its target
- * leads, and waits while region 1 has no leader. */
+static err_t set_undetermined(struct node_cluster_request *request)
+{
+    return err_set(&request->error, ERR_UNDETERMINED,
+                   "another store has become the PD leader: check whether it was done");
+}
+
+/* A PD leader that is deposed during a split or a leader transfer does not learn the result. But each of these names a
+ * state, not a step, so the next PD leader is asked for the same state. It finds that reached, or brings it about. */
+struct repeat {
+    struct node_cluster_request again, *first;
+    struct value *arguments;
+};
+
+static void repeat_ended(struct node_cluster_request *again)
+{
+    struct repeat *r = container_of(again, struct repeat, again);
+    value_free(r->first->result);
+    r->first->result = again->result;
+    /* an error of the repeat says nothing of the first attempt */
+    node_cluster_end(r->first, again->rc == ERR_OK ? ERR_OK : set_undetermined(r->first));
+    value_free(r->arguments);
+    free(r);
+}
+
+static void repeat_step(struct node_cluster_request *request,
+                        const struct pd_proposal_record *proposal)
+{
+    struct repeat *r = must_calloc(1, sizeof *r);
+    r->again.done = repeat_ended;
+    r->first = request;
+    r->arguments = value_new(VALUE_NIL);
+    value_put_copy(r->arguments, request->arguments);
+    value_set_bool(r->arguments, "is_repeat", true);
+    /* Where a split inside a bucket cuts depends on the regions, so `key` might give a second cut. The decision has the
+     * first one, unless that is long. */
+    if (proposal->kind == PD_SPLIT && proposal->split_key_len < sizeof proposal->split_key)
+        value_put_bytes(value_set(r->arguments, "cut"),
+                        bytes_from(proposal->split_key, proposal->split_key_len));
+    list_remove(&request->link);
+    node_cluster_run(request->node, request->command->name, r->arguments, &r->again);
+}
+
+/* Called when this store has lost the PD leadership. For a transfer of the leadership of region 1 that is the intended
+ * effect: it succeeds when its target leads, and waits while region 1 has no leader. */
 static void handle_lost_pd_leadership(struct node_cluster_request *request,
                                       const struct pd_proposal_record *proposal)
 {
@@ -115,20 +156,21 @@ static void handle_lost_pd_leadership(struct node_cluster_request *request,
         step_succeeded(request);
     else if (transfers_pd_leadership && info.leader_store == 0 && env_now(n->env) < request->until)
         env_timer_start(n->env, &request->timer, POLL_NS);
+    else if (proposal != NULL && proposal->kind != PD_MERGE && !transfers_pd_leadership)
+        repeat_step(request, proposal);
     else
-        end_step(request,
-                 err_set(&request->error, ERR_UNDETERMINED,
-                         "another store has become the PD leader: check whether it was done"));
+        end_step(request, set_undetermined(request));
 }
 
-/* Returns true if a leader transfer that was reported as failed has succeeded later: the new store leads the region
- * now. */
+/* Returns true if an earlier attempt of a leader transfer, which seemed to fail, has succeeded: the new store leads the
+ * region now. */
 static bool took_effect_late(struct node_cluster_request *request)
 {
     struct pd_region_view r;
-    return request->transfer_has_failed &&
+    return (request->transfer_has_failed ||
+            value_get_bool(request->arguments, "is_repeat", false)) &&
            pd_find_region(request->node->pd, value_get_u64(request->arguments, "id", 0), &r) &&
-           r.leader_store == value_get_u64(request->arguments, "store", 0);
+           r.leader_store == value_get_u64(request->arguments, "store", UINT64_MAX);
 }
 
 /* Starts the command's split, merge or leader transfer. Returns false if it was not started: then the command has
@@ -142,17 +184,20 @@ static bool begin_step(struct node_cluster_request *request)
     request->error = (struct err){ 0 };
     err_t rc =
         request->command->answer(n, request->arguments, request->result, &durable, &request->error);
-    if (rc == ERR_OK)
+    bool has_begun = rc == ERR_OK && value_get(request->result, "outcome") == NULL;
+    if (has_begun)
         request->decision = pd_decision(n->pd, 0)->id; /* the newest decision is this command's */
     else if (took_effect_late(request)) {
-        value_put_bool(value_set(request->result, "accepted"), true);
+        value_put_map(request->result);
+        value_set_u64(request->result, "region", value_get_u64(request->arguments, "id", 0));
+        value_set_bool(request->result, "accepted", true);
         step_succeeded(request);
     } else if ((rc == ERR_SERVER_IS_BUSY || rc == ERR_UNAVAILABLE) &&
                env_now(n->env) < request->until)
         env_timer_start(n->env, &request->timer, RETRY_NS);
     else
         end_step(request, rc);
-    return rc == ERR_OK;
+    return has_begun;
 }
 
 /* Drives a command of NODE_RUNS_ON_PD_UNTIL_DONE: starts its change of a region, unless it was started before, and ends
@@ -461,7 +506,9 @@ void node_cluster_run(struct node *n, const char *name, const struct value *argu
     struct buf packed = { 0 };
     const struct node_command *c = node_command_find(n->commands, BYTES(name));
     assert(c != NULL && c->place != NODE_RUNS_HERE);
-    if (c->place != NODE_RUNS_ON_LEADER && pd_is_leader(n->pd)) {
+    /* a command that waits for its region may have to follow the PD leadership */
+    if (c->place != NODE_RUNS_ON_LEADER && c->place != NODE_RUNS_ON_PD_UNTIL_DONE &&
+        pd_is_leader(n->pd)) {
         node_cluster_run_here(n, BYTES(name), arguments, request);
         return;
     }

@@ -38,7 +38,8 @@ struct node_command {
         NODE_RUNS_ON_PD, /* on the PD leader: `answer` or `start` */
         /* on the PD leader, which calls `answer` again after ERR_SERVER_IS_BUSY, not only during a start */
         NODE_RUNS_ON_PD_UNTIL_FREE,
-        /* on the PD leader: `answer` proposes a change of a region, and the response waits until that is done */
+        /* on the PD leader: `answer` proposes a change of a region, and the response waits until that is done. A
+         * result with an `outcome` says that nothing is left to do */
         NODE_RUNS_ON_PD_UNTIL_DONE,
     } place;
     node_command_answer *answer;

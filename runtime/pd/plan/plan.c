@@ -194,6 +194,12 @@ bool pd_is_split_key(struct pd *pd, const struct pd_region_view *r, struct bytes
     return is_inside;
 }
 
+void pd_find_cut(struct pd *pd, const struct pd_region_view *r, struct buf *key)
+{
+    if (pd->config.align_split != NULL && pd_is_split_key(pd, r, buf_bytes(key)))
+        (void)align_split(pd, r, key);
+}
+
 struct split_refusal {
     uint32_t ns;
     bool is_upgraded;

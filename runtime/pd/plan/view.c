@@ -335,6 +335,14 @@ bool pd_may_lack_regions(const struct pd *pd)
     return env_now(pd->env) - pd->session_began < 2 * SECOND;
 }
 
+bool pd_find_region_before(struct pd *pd, struct bytes key, struct pd_region_view *ret)
+{
+    size_t next = pd_is_leader(pd) ? pd_regions_seek(&pd->regions, key) : 0;
+    if (next > 0)
+        *ret = pd_view_region(pd, pd->regions.items[next - 1]);
+    return next > 0 && bytes_equal(ret->end_key, key);
+}
+
 bool pd_find_region_by_key(struct pd *pd, struct bytes key, struct pd_region_view *ret)
 {
     const struct pd_region *r = pd_is_leader(pd) ? pd_regions_find_by_key(&pd->regions, key) : NULL;

@@ -1,0 +1,65 @@
+-- Splits and leader transfers by an administrator: a repeat succeeds, and a change of the PD leader is no error.
+local small = require 'spec.sim.small'
+
+describe('a change of a region', function()
+  ---@type Sim.Cluster
+  local c
+
+  before_each(function()
+    c = small { stores = 3, params = { merge = { merges_max = 0 } } }
+    c:namespace('users', { mode = 'hash' })
+    c:settle()
+    c:admin('policy.pause')
+    c:split 'a'
+  end)
+  after_each(function() c:close() end)
+
+  local function leader_of(id) return c:admin('region.show', { id = id }).leader end
+
+  -- Begins to transfer the leadership of region 1, and lets some time pass, so that it ends during the next command.
+  local function depose(round)
+    c:run(2 + round * 0.13)
+    c:admin('region.transfer_leader', { id = 1, store = leader_of(1) % 3 + 1, wait_ms = 0 })
+    c:run(round % 4 * 0.01)
+  end
+
+  it('gives a split at a boundary the result of the split that has made it', function()
+    local first = c:admin('region.split', { key = 'm' })
+    local regions, proposals = #c:regions(), #c:proposals {}
+    assert.same(first, c:admin('region.split', { key = 'm' }))
+    local dry_run = c:admin('region.split', { key = 'm', dry_run = true })
+    assert.equal(('do nothing: region %d begins there'):format(first.new_region), dry_run.would)
+    assert.same({ regions, proposals }, { #c:regions(), #c:proposals {} })
+  end)
+
+  it('answers a split during which the PD leader changes', function()
+    for round = 1, 12 do
+      local key = ('k%02d'):format(round)
+      depose(round)
+      local result = c:admin('region.split', { key = key })
+      assert.same({ 'done', result.new_region }, { result.outcome, c:split(key).id })
+    end
+  end)
+
+  it('cuts only once in a hash namespace', function()
+    c:split('', 'users')
+    for round = 1, 12 do
+      local before = #c:admin 'region.list'
+      depose(round)
+      assert.equal('done', c:admin('region.split', { key = 'k' .. round, namespace = 'users' }).outcome)
+      c:run(3)
+      assert.equal(before + 1, #c:admin 'region.list')
+    end
+  end)
+
+  it('answers a leader transfer during which the PD leader changes', function()
+    local id = c:split('a').id
+    for round = 1, 12 do
+      local to = leader_of(id) % 3 + 1
+      depose(round)
+      assert.same({ region = id, accepted = true, outcome = 'done' }, c:admin('region.transfer_leader', { id = id, store = to }))
+      c:run(2)
+      assert.equal(to, leader_of(id))
+    end
+  end)
+end)
