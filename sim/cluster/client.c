@@ -196,6 +196,12 @@ static void conn_drop(struct conn *conn, bool not_done)
     send_waiting(c);
 }
 
+void sim_client_resend(struct sim_client_op *op)
+{
+    assert(op->sent);
+    conn_drop(&op->client->conns[op->endpoint], /* not_done */ true);
+}
+
 /* Called when a connect or a HELLO has taken too long, or when the pause after a failure is over. */
 static void conn_timer(struct env_timer *timer)
 {

@@ -142,5 +142,7 @@ void sim_client_send(struct sim_client *c, struct sim_client_op *op);
 unsigned sim_client_leader(const struct sim_client *c);
 /* Makes the client send its next request to this endpoint first. */
 void sim_client_set_leader(struct sim_client *c, unsigned endpoint);
+/* For an operation that was sent to a server without power: closes that connection, and sends it again. */
+void sim_client_resend(struct sim_client_op *op);
 const struct sim_client_counts *sim_client_counts(const struct sim_client *c);
 const char *sim_client_kind_name(enum sim_client_kind kind);

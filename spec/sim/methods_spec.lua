@@ -77,6 +77,21 @@ describe('a simulated cluster', function()
     assert.near(c:now(), decision.at, 5)
   end)
 
+  it('reads and writes at once after the leader was killed', function()
+    for seed = 1, 5 do
+      if seed > 1 then c:close() end
+      c = sim.cluster { seed = seed }
+      c:put('k', '0')
+      for round = 1, 3 do
+        local leader = c:leaders('k')[1]
+        c:kill(leader)
+        if round == 2 then c:put('k', '2') else assert.equal(tostring(round - 1), c:get 'k') end
+        c:start(leader)
+        c:run(3)
+      end
+    end
+  end)
+
   it('has 30 stores', function()
     c = sim.cluster { stores = 30, zones = 5 }
     c:admin('region.move', { id = 1, from = 3, to = 30 })
