@@ -11,7 +11,7 @@ local random = math.random
 
 local OPERATIONS_MAX, DOUBTS_MAX = 120, 3 -- of an episode; about
 local QUICK_MS = 100 -- for so long the clocks are known from their readings before and after
-local CALM_EPISODES = 2 -- after the faults
+local CALM_EPISODES, CALM_ROUNDS = 3, 6 -- after the faults; the rounds are of each connection
 
 ---@class sim.Host
 ---@field slots integer for connections
@@ -194,8 +194,9 @@ end
 ---@param c sim.Connection
 function clients:work(c)
   local episode = assert(self.episode)
-  while self.rounds > 0 and not self:is_ending() do
-    self.rounds, episode.mix.clock = self.rounds - 1, select(3, self.host.clocks())
+  local burst = self.calm_left and { rounds = CALM_ROUNDS } or self -- so that some go on after a long wait
+  while burst.rounds > 0 and not self:is_ending() do
+    burst.rounds, episode.mix.clock = burst.rounds - 1, select(3, self.host.clocks())
     local requests = draw.round(episode.mix)
     local watch = requests[1].commands[1][1] == 'WATCH' and random(4) > 1 and table.remove(requests, 1)
     if watch and not self:exchange(c, { watch }) or not self:exchange(c, requests) then return end
@@ -296,7 +297,7 @@ function clients:finish()
   end
   self.calm_left = (self.calm_left or CALM_EPISODES) - 1
   if self.calm_left >= 0 then
-    self:act(OPERATIONS_MAX / 4)
+    self:act(0)
     return 'the keys cannot be used'
   end
   if self.left == 'none' then return nil end

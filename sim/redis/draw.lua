@@ -11,9 +11,9 @@ local random = math.random
 local LETTERS = 'abcdef' -- with which keys begin
 
 local TYPES = { 'string', 'string', 'hash', 'list', 'list', 'set', 'set', 'zset', 'zset', 'stream', 'stream', 'stream' }
-local NEEDED = { SET = 2, HSET = 3, RPUSH = 2, LPUSH = 2, SADD = 3, ZADD = 3, XADD = 5, XGROUP = 1, XREADGROUP = 3, XACK = 1,
-  XCLAIM = 1, PEXPIRE = 2 }
-local REFUSALS = { '^TRYAGAIN', '^NOSCRIPT', '^ERR Function not found', 'as planned', 'nothing was done' }
+local NEEDED = { SET = 2, HSET = 3, RPUSH = 2, LPUSH = 2, SADD = 3, ZADD = 3, XADD = 6, XGROUP = 2, XREADGROUP = 4, XACK = 1,
+  XCLAIM = 1, DEL = 1, PEXPIRE = 2 }
+local REFUSALS = { '^TRYAGAIN', '^NOSCRIPT', '^ERR Function not found', 'as planned', 'nothing was done', 'of the disk is free' }
 local LONG = ('m'):rep(300) -- more than a row's key has of a member
 
 -- The body of the script and of the procedure. `words`: for each command the number of its words, and these.
@@ -45,6 +45,7 @@ end]]
 ---@field shapes function[] see SHAPES; the same
 ---@field members string[]
 ---@field is_large boolean some commands have many elements
+---@field block_max integer commands. Long blocks cost the cluster little more than short ones
 ---@field is_flat boolean all scores are equal
 ---@field large_values integer how many more values may be larger than a row
 ---@field ttl_ms integer about the longest
@@ -87,7 +88,7 @@ local WORDS = {
   PX = function(mix) return math.ceil(mix.ttl_ms / scaled(16)) end,
   EXAT = function(mix) return math.floor((mix.clock + scaled(mix.ttl_ms)) / 1000) + random(0, 1) end,
   PXAT = function(mix) return math.floor(mix.clock + mix.ttl_ms / scaled(16) * any { 1, 1, 1, 1, 1, -0.001 }) end,
-  ms = function(mix) return math.ceil(mix.wait_ms / any { 1, 1, 10 }) end,
+  ms = function(mix) return math.ceil(mix.wait_ms / any { 1, 1, 2, 10 }) end,
 }
 
 function WORDS.seconds(mix) return WORDS.ms(mix) / 1000 end
@@ -167,16 +168,26 @@ local function multi(commands)
   return request('multi', commands, wire)
 end
 
+local WHOLE = { { 'PEXPIRETIME' }, { 'GET' }, { 'HGETALL' }, { 'HLEN' }, { 'LRANGE', '0', '-1' }, { 'SMEMBERS' }, { 'SCARD' },
+  { 'ZRANGE', '0', '-1', 'WITHSCORES' }, { 'XRANGE', '-', '+' }, { 'XLEN' }, { 'XPENDING', 'g' }, { 'XPENDING', 'g', '-', '+', '100' } }
+
+---@param key string
+---@param commands string[][] to which those are added that read all that the key has
+local function read_whole(key, commands)
+  for _, words in ipairs(WHOLE) do commands[#commands + 1] = { words[1], key, unpack(words, 2) } end
+end
+
 --- Most blocks begin with TIME, which tells the model their time exactly.
 ---@param mix sim.Mix
 ---@param is_script? boolean
 ---@return string[][]
 local function block(mix, is_script)
   local commands = { random(4) > 1 and { 'TIME' } or nil }
-  for _ = 0, scaled(12) do
+  for _ = 0, scaled(mix.block_max) do
     local form = any(mix.forms)
     if not (is_script and (form:find '^B' or form:find 'BLOCK')) then commands[#commands + 1] = draw.command(mix, form) end
   end
+  if random(6) == 1 then read_whole(any(mix.keys), commands) end
   return commands[1] and commands or { { 'TIME' } }
 end
 
@@ -194,17 +205,12 @@ local function scripted(mix, name, script, ending)
   return request(ending == 'call' and 'strict script' or 'script', commands, { args })
 end
 
-local WHOLE = { { 'PEXPIRETIME' }, { 'GET' }, { 'HGETALL' }, { 'LRANGE', '0', '-1' }, { 'SMEMBERS' }, { 'ZRANGE', '0', '-1', 'WITHSCORES' },
-  { 'XRANGE', '-', '+' }, { 'XPENDING', 'g', '-', '+', '100' } }
-
 --- Returns an operation that reads all that some keys have.
 ---@param keys string[]
 ---@return sim.Request
 function draw.dump(keys)
   local commands = { { 'TIME' } }
-  for _, key in ipairs(keys) do
-    for _, words in ipairs(WHOLE) do commands[#commands + 1] = { words[1], key, unpack(words, 2) } end
-  end
+  for _, key in ipairs(keys) do read_whole(key, commands) end
   return multi(commands)
 end
 
@@ -225,7 +231,9 @@ local SHAPES = {
   function(mix) return { multi(block(mix)) } end,
   function(mix)
     local operations = { draw.plain(draw.command(mix, 'WATCH $key [$key]')) }
-    if random(2) == 1 then operations[2] = random(6) == 1 and draw.plain(draw.command(mix, '(UNWATCH|WATCH $key)')) or single(mix) end
+    local between = random(8)
+    operations[2] = between == 1 and draw.plain(draw.command(mix, '(UNWATCH|WATCH $key)')) or between <= 3 and single(mix)
+      or between <= 5 and scripted(mix, 'EVAL', SCRIPT, 'pcall') or nil
     operations[#operations + 1] = multi(block(mix))
     return operations
   end,
@@ -269,10 +277,10 @@ end
 ---@param is_used table<string, boolean> by the `type` of commands
 ---@param favours_waits? boolean
 local function draw_forms(mix, is_used, favours_waits)
-  local share = any { 0.15, 0.3, 0.6 }
+  local share = favours_waits and 0.1 or any { 0.15, 0.3, 0.6, 1 }
   for _, command in ipairs(model.commands) do
-    local weight = random() < share * (command.type == 'key' and 0.7 or 1) and scaled(3) or 0
-    if favours_waits and (command.name:find '^B' or command.name:find '^XREAD') then weight = 2 end
+    local weight = random() < share * (command.type == 'key' and 0.5 or 1) and scaled(3) or 0
+    if favours_waits and (command.name:find '^B' or command.name:find '^XREAD') then weight = 1 end
     if command.type == 'lex' then weight = 2 end
     weight = is_used[command.type] and weight + math.ceil((NEEDED[command.name] or 0) * share * 3) or 0
     for _ = 1, weight do
@@ -287,20 +295,22 @@ end
 function draw.mix(suffix, waits)
   local mix = { keys = {}, by_type = {}, suffix = suffix, forms = {}, shapes = { SHAPES[1] }, members = {}, ids = { '1-0' }, count = 0,
     is_large = not waits and random(6) == 1, is_flat = random(3) == 1, large_values = 0, ttl_ms = any { 16, 64, 64, 500, 4000, 1e6, 1e12 },
-    wait_ms = waits and 2500 or any { 10, 50, 300, 4000 }, new_id = any { '*', '-*', '' }, clock = 0 }
+    wait_ms = waits and 2500 or any { 10, 50, 300, 4000 }, new_id = any { '*', '-*', '' }, clock = 0,
+    block_max = any { 4, 12, 100 } }
+  if mix.is_large then mix.block_max = 4 end
   local types, letters = {}, LETTERS
-  local is_used = { key = true, expiry = random(2) == 1, keyspace = random(6) == 1 }
-  for i = 1, any { 1, 1, 2, 3 } do types[i] = any(waits and { 'list', 'list', 'zset', 'stream' } or TYPES) end
+  local is_used = { key = random(3) > 1, expiry = random(2) == 1, keyspace = random(6) == 1 }
+  for i = 1, any { 1, 1, 2, 3 } do types[i] = any(waits and { 'list', 'zset', 'stream' } or TYPES) end
   for i = 1, random(#types, #types + 3) do
     local type, letter = types[i] or any(types), random(#letters)
     mix.keys[i] = letters:sub(letter, letter) .. (letter == 1 and '\0' or '') .. suffix
     letters = letters:sub(1, letter - 1) .. letters:sub(letter + 1)
     is_used[type], mix.by_type[type] = true, { mix.keys[i], unpack(mix.by_type[type] or {}) }
   end
-  is_used.lex, is_used.group = is_used.zset and mix.is_flat, is_used.stream and random(3) > 1
+  is_used.lex, is_used.group = is_used.zset and mix.is_flat, is_used.stream and random(5) > 1
   local prefixes = any { { '' }, { 'm' }, { 'm' }, { 'm', 'm\0', '\255', LONG } }
   for i = 1, mix.is_large and 60 or any { 2, 4, 8 } do mix.members[i] = any(prefixes) .. i end
-  for _, shape in ipairs(SHAPES) do
+  for _, shape in ipairs(random(4) > 1 and SHAPES or {}) do -- else all are single commands, which may share calls
     for _ = 1, waits and random(0, 1) or any { 0, 1, 1, 3 } do mix.shapes[#mix.shapes + 1] = shape end
   end
   draw_forms(mix, is_used, waits)

@@ -40,7 +40,7 @@ local model = {}
 
 ---@class sim.Command
 ---@field name string
----@field type string the seeds that use this type draw it; 'key': all
+---@field type string only mixes that use this type or subject draw it
 ---@field forms string[] patterns of its arguments (draw.lua)
 ---@field run fun(run: sim.Run, args: string[], options: table<string, string>): any
 

@@ -7,7 +7,7 @@ local model = require 'sim.redis.model'
 
 local order = {}
 
-local RUNS_MAX = 100000 -- of operations; then the search gives up
+local RUNS_MAX = 50000 -- of commands; then the search gives up
 
 --- Returns a command or a reply as short text.
 ---@param x any
@@ -54,7 +54,7 @@ function order.exists(connections)
       local operation = connections[i][done[i] + 1]
       done[i] = done[i] + 1
       for after, args, expected, reply in model.outcomes(state, operation) do
-        runs = runs + 1
+        runs = runs + #operation.commands
         if runs > RUNS_MAX then error(model.UNKNOWN) end
         if after and search(after, depth + (operation.answered < math.huge and 1 or 0)) then return true end
         if not after and depth > deepest then deepest, failure = depth, { operation, args, expected, reply } end

@@ -157,8 +157,8 @@ end)
 
 command = model.group 'group'
 
-command('XGROUP', { 'CREATE $stream $group (0|$|$id) [MKSTREAM]', 'CREATE $stream $group 0 MKSTREAM',
-  '(SETID $stream $group (0|$|$id)|DESTROY $stream $group|(CREATECONSUMER|DELCONSUMER) $stream $group $consumer)' },
+command('XGROUP', { 'CREATE $stream $group (0|0|$|$id) (MKSTREAM|[MKSTREAM])',
+  '(SETID $stream $group (0|$|$id)|(DESTROY $stream $group|(CREATECONSUMER|DELCONSUMER|DELCONSUMER) $stream $group $consumer))' },
 function(run, args, options)
   local stream, verb, name = edit(run, args[3], options.MKSTREAM ~= nil) or model.fail(), args[2], args[4]
   if verb == 'DESTROY' then

@@ -35,6 +35,7 @@ struct sim_txn_callers {
     struct tracker *tracker;
     struct caller callers[SIM_TXN_CLIENTS_MAX];
     unsigned count, tags;
+    unsigned lives; /* of 16 plans, so many are only about times to live */
     struct twin {
         struct buf body; /* empty: there is none */
         size_t request;
@@ -138,7 +139,7 @@ static void begin_next(struct sim_txn_callers *t, struct caller *c)
 {
     struct plan p = plan_new(t->host);
     if (t->stage != HOT) {
-        plan_draw(&p);
+        (draw(t, 16) < t->lives ? plan_draw_lives : plan_draw)(&p);
     } else if (t->hot_key < TRACKER_KEYS) {
         plan_add(&p, t->hot_key);
     } else {
@@ -454,6 +455,7 @@ struct sim_txn_callers *sim_txn_callers_new(const struct sim_txn_host *host, uns
     t->host = host;
     t->tracker = host->tracker;
     t->count = count;
+    t->lives = draw(t, 4) == 0 ? 10 : 1;
     return t;
 }
 

@@ -207,6 +207,19 @@ void plan_draw_wait(struct plan *p)
         plan_put(p, key);
 }
 
+void plan_draw_lives(struct plan *p)
+{
+    unsigned place = draw(p, 3), key = 3 * place, other = 3 * ((place + 1 + draw(p, 2)) % 3);
+    unsigned way = draw(p, 3);
+    const struct tracker_key *k = &p->host->tracker->keys[key];
+    p->request.ttl_ms = 1000; /* the same in all, so that a later touch has an effect */
+    if (k->states[k->count - 1].expires == 0 || draw(p, 8) == 0)
+        plan_put_briefly(p, key);
+    else
+        STEP(p, "touch", key, p->request.ttl_ms, way);
+    STEP(p, "expiry", other, way);
+}
+
 static void draw_ending(struct plan *p)
 {
     static const struct {
