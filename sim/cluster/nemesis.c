@@ -5,6 +5,7 @@
 #include "base/must.h"
 #include "sim_cluster/replicas.h"
 #include "sim_storm/limits.h"
+#include "sim_txn/tracker.h"
 
 #include <assert.h>
 #include <stdlib.h>
@@ -728,7 +729,10 @@ static void step_active(struct nemesis *n)
         if (!(n->active_set >> stepped_kinds[i].kind & 1) ||
             sim_cluster_now(n->c) < a->next_step_at)
             continue;
+        uint64_t count = n->counts[stepped_kinds[i].kind];
         stepped_kinds[i].step(n, a);
+        if (n->counts[stepped_kinds[i].kind] > count)
+            tracker_disturb(side_loads_tracker(n->side));
         a->next_step_at =
             sim_cluster_now(n->c) + random_between(a, 20 * MS, stepped_kinds[i].pause_max_ns);
     }
@@ -785,7 +789,10 @@ static void begin_attack(struct nemesis *n)
         n->active_set |= UINT64_C(1) << kind;
     n->active[kind] = a;
     trace_attack(n, &a, kinds[kind].name);
-    n->counts[kind] += kinds[kind].begin(n, &n->active[kind]);
+    bool counts = kinds[kind].begin(n, &n->active[kind]);
+    n->counts[kind] += counts;
+    if (counts || kinds[kind].fault >= 0)
+        tracker_disturb(side_loads_tracker(n->side));
 }
 
 /* Begins a storm, or ends it and begins a calm phase. */

@@ -3,6 +3,7 @@
 
 #include "base/duration.h"
 #include "sim_cluster/replicas.h"
+#include "sim_txn/tracker.h"
 
 #include <inttypes.h>
 #include <stdarg.h>
@@ -298,6 +299,7 @@ static void collect(struct run *r)
     ret->swarm = nemesis_swarm(r->nemesis);
     workload_counts(r->load, &ret->ops);
     side_loads_counts(r->side, ret->side);
+    ret->disturbed_commits = side_loads_tracker(r->side)->disturbed_commits;
     nemesis_counts(r->nemesis, ret->faults);
 }
 

@@ -33,7 +33,8 @@ struct run_result {
     uint64_t virtual_ns, wall_ns; /* duration of the whole run; seeds.c sets wall_ns */
     uint64_t hash, events;        /* hash over all events, and their number */
     struct workload_counts ops;
-    uint64_t side[SIDE_KINDS]; /* checked results of each side load */
+    uint64_t side[SIDE_KINDS];  /* checked results of each side load */
+    uint64_t disturbed_commits; /* as in sim_txn/tracker.h */
     struct disaster_counts disaster;
     struct sim_cluster_counts nodes;
     uint64_t faults[NEMESIS_KINDS]; /* how many times each kind of attack took effect */

@@ -204,12 +204,13 @@ static void print_ops(const struct workload_counts *c, FILE *out)
     fputc('\n', out);
 }
 
-static void print_side_loads(const uint64_t checked[SIDE_KINDS], FILE *out)
+static void print_side_loads(const struct run_result *r, FILE *out)
 {
     fprintf(out, "  checked by side loads:");
     for (unsigned kind = 0; kind < SIDE_KINDS; kind++)
-        fprintf(out, " %s %" PRIu64, side_kind_name(kind), checked[kind]);
-    fputc('\n', out);
+        fprintf(out, " %s %" PRIu64, side_kind_name(kind), r->side[kind]);
+    fprintf(out, "\n  commits that meet a fault or a region change %" PRIu64 "\n",
+            r->disturbed_commits);
 }
 
 static void print_nodes(const struct sim_cluster_counts *c, FILE *out)
@@ -253,7 +254,7 @@ static void print_result(const struct run_plan *p, const struct run_result *r, b
             r->attacks, r->hash, verdict_name(r->verdict));
     if (only_run) {
         print_ops(&r->ops, out);
-        print_side_loads(r->side, out);
+        print_side_loads(r, out);
         print_disasters(&r->disaster, out);
         print_nodes(&r->nodes, out);
         print_faults(r->faults, out);
@@ -284,6 +285,7 @@ static void sum_add(struct sum *s, const struct run_result *r)
     add_counts(s->all.side, r->side, sizeof r->side);
     add_counts(s->all.faults, r->faults, sizeof r->faults);
     s->all.virtual_ns += r->virtual_ns;
+    s->all.disturbed_commits += r->disturbed_commits;
     s->all.events += r->events;
     *(r->verdict == RUN_PASSED   ? &s->passed
       : r->verdict == RUN_FAILED ? &s->failed
@@ -422,7 +424,7 @@ static int print_summary(const struct seeds_plan *plan, struct sum *s, FILE *out
                 s->passed + s->failed + s->void_runs, s->all.virtual_ns / 60000000000u,
                 s->all.events);
         print_ops(&s->all.ops, out);
-        print_side_loads(s->all.side, out);
+        print_side_loads(&s->all, out);
         print_disasters(&s->all.disaster, out);
         print_nodes(&s->all.nodes, out);
         print_faults(s->all.faults, out);

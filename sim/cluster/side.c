@@ -297,6 +297,11 @@ void side_loads_before_fault(struct side_loads *s)
     sim_cluster_run(load->cluster, prng_below(&load->prng, 10 * MS));
 }
 
+struct tracker *side_loads_tracker(struct side_loads *s)
+{
+    return &s->tracker;
+}
+
 void side_loads_finish(struct side_loads *s, struct workload *workload)
 {
     s->workload = workload;

@@ -59,6 +59,7 @@ enum side_kind {
 const char *side_kind_name(enum side_kind kind);
 
 struct side_loads;
+struct tracker;
 /* Runs the cluster until it has the namespaces. SIDE_NS_HASH is for the workload. `is_dense`: transactions,
  * watches and rules take most of the run's CPU time. */
 struct side_loads *side_loads_new(struct sim_cluster *c, uint64_t seed, bool is_dense);
@@ -67,6 +68,8 @@ struct side_loads *side_loads_new(struct sim_cluster *c, uint64_t seed, bool is_
 void side_loads_step(struct side_loads *s, struct workload *workload);
 /* Call it before a fault. It may begin transactions, and run the cluster until they are under way. */
 void side_loads_before_fault(struct side_loads *s);
+/* Returns the tracker of SIDE_NS_TXN. */
+struct tracker *side_loads_tracker(struct side_loads *s);
 /* Runs the final checks. Call it when all faults have ended, and no client writes. */
 void side_loads_finish(struct side_loads *s, struct workload *workload);
 /* Returns the first error so far, or NULL. */

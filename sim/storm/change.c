@@ -61,9 +61,10 @@ static struct region_epoch epoch_of(const struct region_info *info)
 
 /* ---- Single steps ---------------------------------------------------------------------------- */
 
-static void trace_step(const struct storm_leader *l, const char *what, uint64_t id)
+static void record_step(const struct storm_leader *l, const char *what, uint64_t id)
 {
     char who[8];
+    storm_txns_disturb(l->machine->storm);
     snprintf(who, sizeof who, "s%u", (unsigned)l->machine->id);
     storm_trace(l->machine->storm, who, "change region %llu: %s %llu",
                 (unsigned long long)l->info.id, what, (unsigned long long)id);
@@ -90,7 +91,7 @@ bool storm_change_split_at(struct storm *s, const struct storm_leader *l, struct
     if (region_split(l->machine->regions, l->info.id, epoch_of(&l->info), key, s->last_region + 1,
                      peers, (unsigned)l->info.peer_count, NULL) != ERR_OK)
         return false;
-    trace_step(l, "split, the right half is", ++s->last_region);
+    record_step(l, "split, the right half is", ++s->last_region);
     return true;
 }
 
@@ -158,7 +159,7 @@ static void merge(struct storm *s, const struct storm_leader *l)
     if (region_merge(l->machine->regions, l->info.id, epoch_of(&l->info), epoch_of(&right->info),
                      NULL) != ERR_OK)
         return;
-    trace_step(l, "merge with", right->info.id);
+    record_step(l, "merge with", right->info.id);
     s->merged.region = l->info.id;
     s->merged.until_ns = storm_now(s) + 10 * SECOND;
     s->merged.key_len = right->info.start.len;
@@ -173,7 +174,7 @@ static void merge(struct storm *s, const struct storm_leader *l)
 static void transfer(const struct storm_leader *l, uint64_t store)
 {
     if (region_transfer(l->machine->regions, l->info.id, store, NULL) == ERR_OK)
-        trace_step(l, "transfer the lead to store", store);
+        record_step(l, "transfer the lead to store", store);
 }
 
 struct peer_changes {
@@ -210,11 +211,11 @@ static void change_peers(const struct storm_leader *l, const struct peer_changes
         return;
     if (c->count > 0 && region_change_peers(l->machine->regions, l->info.id, epoch_of(&l->info),
                                             c->all, c->count, NULL) == ERR_OK)
-        trace_step(l,
-                   c->all[0].kind == RAFT_CC_VOTER    ? "a voter is now peer"
-                   : c->all[0].kind == RAFT_CC_REMOVE ? "remove peer"
-                                                      : "a learner is now peer",
-                   c->all[0].peer);
+        record_step(l,
+                    c->all[0].kind == RAFT_CC_VOTER    ? "a voter is now peer"
+                    : c->all[0].kind == RAFT_CC_REMOVE ? "remove peer"
+                                                       : "a learner is now peer",
+                    c->all[0].peer);
 }
 
 /* ---- Moves ----------------------------------------------------------------------------------- */

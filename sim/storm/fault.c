@@ -162,6 +162,8 @@ static void inject(struct storm *s, enum storm_fault fault, struct storm_machine
         start_alone_and_ahead(s, m);
         return;
     }
+    if (fault != STORM_CRASH_AT_EFFECT) /* that one comes later */
+        storm_txns_disturb(s);
     switch (fault) {
     case STORM_CRASH:
         storm_fault_crash(m, lasts_ns);

@@ -295,6 +295,7 @@ static void close_regions(struct storm_machine *m, bool clean)
 void storm_machine_crash(struct storm_machine *m, enum sim_crash how)
 {
     m->dead = true;
+    storm_txns_disturb(m->storm);
     prepare_stop(m);
     storm_wire_down(m, how == SIM_CRASH_KILL);
     sim_world_crash(m->world, how);

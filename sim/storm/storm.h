@@ -48,10 +48,11 @@ struct storm_counts { /* only uint64_t fields, because seeds.c adds them up as a
     uint64_t system_writes; /* acknowledged writes of system.c */
     /* txn.c: commits; responses to polls and their events; values that have expired, or lost their lease */
     uint64_t transactions, watched, snapshot_reads, expiries, ended_leases;
-    uint64_t calls, timers; /* txn.c: results of procedures; timers that have run */
-    uint64_t losses;        /* stores that were lost and replaced (lose.c) */
-    uint64_t unfit_stores;  /* stores that were unfit to lead for long (unfit.c) */
-    uint64_t time_skips;    /* how many times all clocks were set ahead (clock.c) */
+    uint64_t calls, timers;     /* txn.c: results of procedures; timers that have run */
+    uint64_t disturbed_commits; /* as in sim_txn/tracker.h */
+    uint64_t losses;            /* stores that were lost and replaced (lose.c) */
+    uint64_t unfit_stores;      /* stores that were unfit to lead for long (unfit.c) */
+    uint64_t time_skips;        /* how many times all clocks were set ahead (clock.c) */
     /* damage.c: snapshot files that were damaged; starts after which such files could not be opened for a while */
     uint64_t damaged_snapshots, delayed_snapshots;
 };

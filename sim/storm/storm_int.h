@@ -498,6 +498,8 @@ void storm_txns_push(struct storm_machine *m);
 void storm_txns_heartbeat(struct storm_machine *m);
 /* The store has warned that it takes a region without its whole history. Reads of earlier stamps may fail. */
 void storm_txns_history_is_cut(struct storm_machine *m);
+/* Called when a fault begins, or a change of a region. Does nothing in a run without transactions. */
+void storm_txns_disturb(struct storm *s);
 /* Makes a store report the changes that it applies. */
 void storm_txns_observe(struct storm *s, struct storage_config *config);
 /* Ends the load, and checks it. All faults must have ended. */

@@ -312,6 +312,12 @@ static void tick(struct env_timer *timer)
     env_timer_start(sim_world_env(s->home), timer, acts ? s->draw.txn.think_max_ns / 2 : 100 * MS);
 }
 
+void storm_txns_disturb(struct storm *s)
+{
+    if (s->txns != NULL)
+        tracker_disturb(&s->txns->tracker);
+}
+
 static void record_change(void *tracker, const struct txn_change *change)
 {
     tracker_apply(tracker, change);
@@ -402,6 +408,7 @@ static void count_changes(const struct tracker *tr, struct storm_counts *counts)
                 ++*(state[-1].lease_state != 0 ? &counts->ended_leases : &counts->expiries);
     for (const struct tracker_request *q = tr->requests; q < tr->requests + tr->count; q++)
         counts->timers += q->call.is_timer && tracker_has_written(q);
+    counts->disturbed_commits = tr->disturbed_commits;
 }
 
 /* Sweepers can leave something behind only after the last write of a key. So a run has several last writes. */

@@ -133,14 +133,30 @@ void tracker_repeat(struct tracker *tr, size_t request)
     tr->requests[request].running++;
 }
 
+void tracker_disturb(struct tracker *tr)
+{
+    tr->disturbed = ++tr->now;
+}
+
+/* A request is under way until its first OK and the last of its puts. A timer is recorded long before its run. */
+static void count_if_disturbed(struct tracker *tr, struct tracker_request *q)
+{
+    if (q->is_disturbed || q->called > tr->disturbed || q->call.is_timer || !tracker_has_written(q))
+        return;
+    q->is_disturbed = true;
+    tr->disturbed_commits++;
+}
+
 void tracker_answer(struct tracker *tr, size_t request, err_t rc)
 {
     struct tracker_request *q = &tr->requests[request];
     q->running--;
     q->doubtful |= rc == ERR_UNDETERMINED;
     q->conflicts |= rc == ERR_CONFLICT || rc == ERR_LEASE_EXPIRED;
-    if (rc == ERR_OK && q->returned == 0)
+    if (rc == ERR_OK && q->returned == 0) {
         q->returned = ++tr->now;
+        count_if_disturbed(tr, q);
+    }
     if (rc == ERR_INVALID_ARGUMENT || rc == ERR_KEY_LOCKED || rc == ERR_NOT_A_NUMBER)
         tracker_fail(tr, "request %zu was answered with %s", request, err_name(rc));
 }
@@ -163,6 +179,7 @@ static void trace_put(struct tracker *tr, unsigned key, struct tracker_state *s,
             tracker_fail(tr, "request %zu has written key %u twice", i, key);
         q->made[key] = k->count;
         s->request = i;
+        count_if_disturbed(tr, q);
         if (adds) {
             s->expires = old->expires;
             s->lease_key = old->lease_key;

@@ -79,6 +79,7 @@ struct tracker_request {
     unsigned running;                  /* copies that were sent and have not ended */
     bool doubtful;                     /* a response is missing, or was UNDETERMINED */
     bool conflicts;                    /* a response said that a check has failed */
+    bool is_disturbed;                 /* it is counted in tracker.disturbed_commits */
     size_t seen[TRACKER_KEYS];         /* a state, TRACKER_NONE, SERIAL_ABSENT or SERIAL_PRESENT */
     uint64_t seen_value[TRACKER_KEYS]; /* with SERIAL_PRESENT; 0: any */
     size_t made[TRACKER_KEYS];         /* a state; 0: none */
@@ -107,8 +108,10 @@ struct tracker {
         open_cap; /* requests that may still put a value, and some that were such */
     struct tracker_preview *previews;
     size_t preview_count, preview_cap;
-    uint64_t now;     /* logical time */
-    struct err error; /* the first one */
+    /* Requests that have put a value, and were under way when a fault began or a region was changed. */
+    uint64_t disturbed_commits;
+    uint64_t now, disturbed; /* logical times; `disturbed`: of the last tracker_disturb() */
+    struct err error;        /* the first one */
 };
 
 void tracker_init(struct tracker *tr);
@@ -137,6 +140,8 @@ size_t tracker_call(struct tracker *tr, const struct tracker_request *request);
 void tracker_repeat(struct tracker *tr, size_t request);
 /* Records the status of one of its responses. */
 void tracker_answer(struct tracker *tr, size_t request, err_t rc);
+/* Records that a fault begins, or a change of a region. */
+void tracker_disturb(struct tracker *tr);
 /* Records a change that a replica has applied. */
 void tracker_apply(struct tracker *tr, const struct txn_change *change);
 
