@@ -42,18 +42,14 @@ static uint64_t log_time(void *user)
     return storm_now(((const struct storm_machine *)user)->storm);
 }
 
-/* Writes a line of the store's log to the trace, without its time and level. A store may leave out history only if it
- * warns of that, so the checks learn of it here. */
+/* Writes a line of the store's log to the trace, without its time and level. */
 static void log_line(void *user, struct bytes line)
 {
-    static const char cut[] = "no room for the whole history";
-    struct storm_machine *m = user;
+    const struct storm_machine *m = user;
     char who[8];
     const char *text = memmem(line.data, line.len, "msg=", 4);
     if (text == NULL || m->dead)
         return;
-    if (m->storm->txns != NULL && memmem(line.data, line.len, cut, sizeof cut - 1) != NULL)
-        storm_txns_history_is_cut(m);
     size_t len = line.len - (size_t)(text - (const char *)line.data) - 1; /* without the newline */
     snprintf(who, sizeof who, "s%u", (unsigned)m->id);
     storm_trace(m->storm, who, "log %.*s", (int)len - 4, text + 4);
@@ -93,6 +89,8 @@ void storm_disk_exhaust(struct storm_machine *m, enum sim_fault kind, uint64_t r
         sim_disk_set_fault_rate(m->disk, kind, 1000000);
     else if (env_disk_free(m->env, "/", &available, &total, &e) == ERR_OK)
         sim_disk_set_capacity(m->disk, total - available + room);
+    m->is_full |= kind == SIM_FAULT_FULL;
+    storm_copies_lose_room(m);
 }
 
 void storm_disk_add_errors(struct storm_machine *m, enum sim_fault kind, uint32_t per_million,
@@ -207,11 +205,10 @@ void storm_machine_create(struct storm *s, unsigned i)
     /* A store that takes a shortage for damage must leave a trace, although it has no inode or descriptor. */
     sim_disk_spare(m->disk, "PANIC");
     sim_disk_set_stall_ns(m->disk, s->draw.disk_stall_ns);
-    enum logger_level level = s->trace != NULL ? LOGGER_INFO : LOGGER_WARN;
     struct logger_config config = {
-        .level = level, .wall = log_time, .write = log_line, .user = m
+        .level = LOGGER_INFO, .wall = log_time, .write = log_line, .user = m
     };
-    m->log = must_have(logger_new(&config));
+    m->log = s->trace != NULL ? logger_new(&config) : NULL;
     boot(m);
     init_store(m);
     (void)open_store(m);
@@ -358,6 +355,7 @@ static void end_faults(struct storm_machine *m)
     const struct storm *s = m->storm;
     if (m->shortage_until != 0 && is_over(s, &m->shortage_until)) {
         sim_disk_set_capacity(m->disk, /* the default */ 0);
+        m->is_full = false;
         clear_fault_rates(m->disk, shortages, 2);
     }
     if (m->io_errors_until != 0 && is_over(s, &m->io_errors_until))

@@ -25,6 +25,7 @@ struct promises {
     /* In the last batch a member acknowledged entries that are newer than a snapshot from an earlier leader. The member
      * may still be fetching that snapshot. */
     bool overtaken;
+    bool copies;             /* the last batch had an offer or a part of any snapshot */
     uint64_t largest_append; /* the most bytes of entries that one message has had */
 };
 

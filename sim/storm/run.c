@@ -52,6 +52,7 @@ static void begin(struct storm *s)
     s->history = history_new();
     s->writes = writes_new();
     promises_init(&s->promises);
+    map_init(&s->copies.by_id, /* seed */ 1);
     s->last_region = REGION_SYSTEM;
     s->last_peer = 100; /* the first peers have the ids of their stores */
     for (unsigned i = 0; i < STORM_CLIENTS_MAX; i++)
@@ -158,6 +159,7 @@ static void free_run(struct storm *s)
     writes_free(s->writes);
     free(s->stamps);
     promises_free(&s->promises);
+    storm_copies_free(s);
 }
 
 void storm_run(uint64_t seed, FILE *trace, struct storm_result *ret)

@@ -13,6 +13,7 @@
  *   exactly_once.c  exactly-once writes, several at a time, some of them sent more than once
  *   system.c    writes to region 1: system rows, timestamps, namespaces
  *   txn.c       in some runs transactions, leases and watches; node.c gives the stores the code that serves them
+ *   copies.c    which keys may have lost their history, because a disk was full while a region was copied to it
  *   change.c    splits, merges, moves and transfers
  *   scene.c     sequences of events that random steps rarely cause
  *   fault.c     crashes, stalls and cuts, often right after a change
@@ -50,9 +51,10 @@ struct storm_counts { /* only uint64_t fields, because seeds.c adds them up as a
     uint64_t transactions, watched, snapshot_reads, expiries, ended_leases;
     uint64_t calls, timers;     /* txn.c: results of procedures; timers that have run */
     uint64_t disturbed_commits; /* as in sim_txn/tracker.h */
-    uint64_t losses;            /* stores that were lost and replaced (lose.c) */
-    uint64_t unfit_stores;      /* stores that were unfit to lead for long (unfit.c) */
-    uint64_t time_skips;        /* how many times all clocks were set ahead (clock.c) */
+    uint64_t cut_histories; /* how many times a full disk may have cost a key its past (copies.c) */
+    uint64_t losses;        /* stores that were lost and replaced (lose.c) */
+    uint64_t unfit_stores;  /* stores that were unfit to lead for long (unfit.c) */
+    uint64_t time_skips;    /* how many times all clocks were set ahead (clock.c) */
     /* damage.c: snapshot files that were damaged; starts after which such files could not be opened for a while */
     uint64_t damaged_snapshots, delayed_snapshots;
 };

@@ -140,13 +140,14 @@ struct storm_machine {
     struct txn_limits txn_limits;
     uint64_t revision;  /* of its node's app */
     unsigned cut_links; /* a bit for each store to which its node's link is blocked */
-    struct logger *log; /* without a trace only for warnings and errors */
+    struct logger *log; /* NULL without a trace */
     struct env_timer wake;
     struct env_timer resume; /* ends a pause of its writes (service.c) */
     bool dead;               /* it has crashed or is down: its responses and messages are lost */
     uint64_t up_at_ns;       /* when it starts again, if it is down */
     /* until when its disk lacks space, inodes or descriptors; 0: it has lacked nothing lately */
     uint64_t shortage_until;
+    bool is_full;             /* its disk has a small capacity now */
     bool full_noticed;        /* its store has reported this shortage */
     uint64_t io_errors_until; /* until when its disk has errors; 0: it has had none lately */
     /* the store has stopped because of the shortage or an error of the disk, and will be restarted */
@@ -314,7 +315,11 @@ struct storm {
     uint64_t last_seq; /* number of the newest write of exactly_once.c */
     struct storm_system system;
     struct storm_txns *txns; /* NULL: the run has no transactions */
-    bool has_nodes;          /* stores that start get a node */
+    struct {
+        struct map by_id;
+        uint64_t history_cut[TRACKER_KEYS]; /* as in sim_txn_host */
+    } copies;
+    bool has_nodes; /* stores that start get a node */
     /* The first key that clients use now, and how many they use. Often these are only a part of all keys, so that the
      * regions of the other keys get no requests and hibernate. */
     unsigned first_key, key_count;
@@ -496,8 +501,6 @@ void storm_txns_begin(struct storm *s);
 void storm_txns_push(struct storm_machine *m);
 /* Tells the node the present mode of the namespace, as the response to a heartbeat would. */
 void storm_txns_heartbeat(struct storm_machine *m);
-/* The store has warned that it takes a region without its whole history. Reads of earlier stamps may fail. */
-void storm_txns_history_is_cut(struct storm_machine *m);
 /* Called when a fault begins, or a change of a region. Does nothing in a run without transactions. */
 void storm_txns_disturb(struct storm *s);
 /* Makes a store report the changes that it applies. */
@@ -506,6 +509,14 @@ void storm_txns_observe(struct storm *s, struct storage_config *config);
 void storm_txns_finish(struct storm *s);
 /* Checks what the stores have applied again since then, and frees the load. The stores must be down. */
 void storm_txns_end(struct storm *s);
+
+/* ---- copies.c ---- */
+
+/* Called when a valid batch with an offer or a part of a snapshot arrives at the store. */
+void storm_copies_arrive(struct storm_machine *m, struct bytes batch);
+/* Called when the disk has become full. */
+void storm_copies_lose_room(struct storm_machine *m);
+void storm_copies_free(struct storm *s);
 
 /* ---- history.c ---- */
 

@@ -36,8 +36,7 @@ struct storm_txns {
     struct mode mode;   /* of the namespace; nodes may still have an earlier one */
     uint64_t switch_ns; /* when the history is next turned on or off */
     uint64_t revision;  /* the newest one of the app */
-    uint64_t history_cut;
-    unsigned requests; /* that their senders wait for */
+    unsigned requests;  /* that their senders wait for */
 };
 
 struct request {
@@ -227,14 +226,6 @@ void storm_txns_heartbeat(struct storm_machine *m)
     m->heartbeat_ns = storm_now(s) + storm_random(s, 0, is_cut_off ? 15 * SECOND : SECOND);
 }
 
-/* The sender's messages have raised the store's clock above all stamps in the copy. */
-void storm_txns_history_is_cut(struct storm_machine *m)
-{
-    struct storm_txns *t = m->storm->txns;
-    uint64_t now = region_hlc(m->regions);
-    t->history_cut = now > t->history_cut ? now : t->history_cut;
-}
-
 /* After the faults the history stays on. */
 static void change_modes(struct storm_txns *t)
 {
@@ -350,7 +341,7 @@ void storm_txns_begin(struct storm *s)
                                             .history_s = s->draw.txn.history_s,
                                             .switches_history = s->draw.txn.switches_history,
                                             .forgets_clients = s->draw.sessions_max != 0,
-                                            .history_cut = &t->history_cut,
+                                            .history_cut = s->copies.history_cut,
                                             .send = client_sends,
                                             .clock = latest_stamp,
                                             .trace = s->trace != NULL ? trace : NULL,

@@ -12,8 +12,9 @@ struct message {
     struct env_timer timer; /* runs on the receiver's machine */
     uint64_t from, to;
     struct buf body;
-    bool reset; /* not a batch: reports to the receiver that the sender's connections have ended */
-    bool held;  /* waits, because the receiver is down */
+    bool reset;  /* not a batch: reports to the receiver that the sender's connections have ended */
+    bool copies; /* as in struct promises */
+    bool held;   /* waits, because the receiver is down */
 };
 
 static struct storm_machine *machine_of(struct storm *s, uint64_t store)
@@ -39,6 +40,8 @@ static void arrive(struct env_timer *timer)
         region_store_unreachable(receiver->regions, m->from);
     } else if (storm_now(s) >= s->cut_until[m->from][m->to]) {
         storm_clock_end_time_alone(receiver);
+        if (m->copies && s->draw.txn.history_s != 0)
+            storm_copies_arrive(receiver, buf_bytes(&m->body));
         if (region_store_receive(receiver->regions, m->from, buf_bytes(&m->body), &e) != ERR_OK)
             storm_fail(s, "store %u refuses a batch of store %u: %s", (unsigned)m->to,
                        (unsigned)m->from, e.msg);
@@ -54,6 +57,7 @@ static void send(struct storm *s, uint64_t from, uint64_t to, struct buf *body)
     m->from = from;
     m->to = to;
     m->reset = body == NULL;
+    m->copies = s->promises.copies;
     if (body != NULL)
         m->body = buf_take(body);
     m->timer.fire = arrive;

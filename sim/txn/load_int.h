@@ -24,10 +24,13 @@
 /* True if the event has the kind, version and value of the state. */
 bool sim_txn_is_change(const PbWatchEvent *event, const struct tracker_state *s);
 
-/* True if no node can take this stamp for older than the history, or lack the history from it on. */
-static inline bool sim_txn_is_in_history(const struct sim_txn_host *host, uint64_t stamp)
+/* True if no node can take this stamp for older than the history, or lack the history of the keys [from, to) from it on. */
+static inline bool sim_txn_is_in_history(const struct sim_txn_host *host, unsigned from,
+                                         unsigned to, uint64_t stamp)
 {
+    for (unsigned key = from; host->history_cut != NULL && key < to; key++)
+        if (stamp <= host->history_cut[key])
+            return false;
     return host->clock != NULL && host->history_s != 0 && !host->switches_history &&
-           (host->history_cut == NULL || stamp > *host->history_cut) &&
            stamp > txn_floor(host->clock(host->self), host->history_s);
 }

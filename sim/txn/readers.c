@@ -225,7 +225,7 @@ static bool take_end(struct sim_txn_readers *t, const struct reader *r, uint64_t
     while (is_empty && state + 1 < k->count && k->states[state].kind == TXN_CHANGE_PUT)
         state++;
     add_bound(t, (struct bound){ r->from, state, 0, since });
-    return !sim_txn_is_in_history(t->host, since) &&
+    return !sim_txn_is_in_history(t->host, r->from, r->from + 1, since) &&
            (k->states[state].kind != TXN_CHANGE_PUT || (!is_empty && r->last_commit <= since));
 }
 
@@ -264,7 +264,8 @@ static void check_refusal(struct sim_txn_readers *t, struct reader *r, uint16_t 
     bool is_too_old = rc == ERR_STAMP_TOO_OLD || rc == ERR_SNAPSHOT_EXPIRED;
     if (rc == ERR_INVALID_ARGUMENT || rc == ERR_KEY_LOCKED || rc == ERR_CALL_FAILED ||
         (rc == ERR_NO_HISTORY && t->host->history_s != 0 && !t->host->switches_history) ||
-        (is_too_old && sim_txn_is_in_history(t->host, stamp)))
+        (is_too_old &&
+         sim_txn_is_in_history(t->host, r->from, method == NET_TXN_READ ? r->to : r->from, stamp)))
         tracker_fail(t->tracker, "method 0x%04x at %" PRIu64 " gets %s without a cause", method,
                      stamp, err_name(rc));
     if (is_too_old || rc == ERR_STAMP_IN_FUTURE)

@@ -142,11 +142,11 @@ static void check_response(const struct sim_txn_host *host, struct watcher *w,
 /* A change is logged long after its commit if its key was stuck. Its version tells that stamp. */
 static bool has_all_in_history(const struct sim_txn_host *host, const struct watcher *w)
 {
-    bool has_all = may_use_history(host, w) && sim_txn_is_in_history(host, w->mark);
+    bool has_all = may_use_history(host, w) && sim_txn_is_in_history(host, w->from, w->to, w->mark);
     for (const struct tracker_key *k = host->tracker->keys + w->from;
          k < host->tracker->keys + w->to; k++)
         for (size_t i = k->count - 1; has_all && k->states[i].stamp > w->mark; i--)
-            has_all = sim_txn_is_in_history(host, k->states[i].version);
+            has_all = sim_txn_is_in_history(host, w->from, w->to, k->states[i].version);
     return has_all;
 }
 
