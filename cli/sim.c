@@ -25,7 +25,10 @@ static const char detail[] =
     "--list names the faults; a seed has some of them.\n"
     "\n"
     "--storm runs stores without nodes, while their regions are split, merged and moved at a high rate and every limit is\n"
-    "drawn from the seed. It accepts --seed, --seeds, --jobs and --trace. A seed takes about a second.\n";
+    "drawn from the seed. It accepts --seed, --seeds, --short, --jobs and --trace. A seed takes about a second.\n"
+    "\n"
+    "--short gives a seed a random subset of the loads, and aims faults and changes of regions between the steps of their\n"
+    "commits. Such runs find most mistakes of transactions, procedures and Redis commands sooner.\n";
 
 /* Parses the number in the argument of an option. If the option was not given, `*ret` keeps its value. False: an error
  * was printed, and `*code` is the exit code. */
@@ -96,6 +99,7 @@ static int run_storm(struct cli *cli, const struct seeds_plan *plan)
                              cluster_options[i]);
     struct storm_plan storm = { .seed = plan->first.seed,
                                 .count = plan->count,
+                                .is_short = plan->first.is_short,
                                 .jobs = plan->jobs,
                                 .trace = plan->output.trace };
     return storm_seeds(&storm, cli->out);
@@ -126,6 +130,9 @@ static int run_sim(struct cli *cli, int argc, char **argv)
         (code = open_outputs(cli, &plan.output)) != CLI_OK)
         return code;
     plan.first.seed = seed;
+    plan.first.is_short = cli_given(cli, "short") != NULL;
+    if (plan.first.is_short && seconds == 0 && cli_given(cli, "minutes") == NULL)
+        seconds = RUN_SECONDS_SHORT;
     plan.first.nodes = (unsigned)nodes;
     plan.first.joiners = (unsigned)joiners;
     plan.first.seconds = seconds != 0 ? seconds : minutes * 60;
@@ -147,6 +154,7 @@ static const struct cli_option options[] = {
       "all (default), none, kill,cut,...: only these; -clock,...: all but these" },
     { "skip", 0, "LIST", "attacks that are left out, by number: 3,17,20-25" },
     { "storm", 0, NULL, "stores whose regions change all the time, instead of whole nodes" },
+    { "short", 0, NULL, "a few seconds with some of the loads, full of aimed faults" },
     { "jobs", 0, "N", "seeds at a time (default: 1)" },
     { "trace", 0, NULL, "a line for everything that nodes, clients and nemesis do" },
     { "log", 0, "LEVEL", "the same, with what nodes log from that level on (default: warn)" },

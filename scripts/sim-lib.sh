@@ -45,18 +45,19 @@ fails() {
 }
 
 # simulate_for SECONDS PROGRAM LOG ON_FAILURE: runs seeds from SEED (1) on, and gives each simulator half of the CPU time.
-# Clusters run for one virtual minute, a third of them with five nodes; storms are those with transactions. After a
-# failure it calls ON_FAILURE with the run's options, and ends if that succeeds. Sets `used_ticks` and `runs`.
+# Fifteen seeds of sixteen are short. The others run a cluster for one virtual minute, or a storm with transactions. After
+# a failure it calls ON_FAILURE with the run's options, and ends if that succeeds. Sets `used_ticks` and `runs`.
 simulate_for() {
     local cluster=${SEED:-1} storm=${SEED:-1} spent=(0 0) which options began has_failed ticks
     for ((used_ticks = 0, runs = 1; used_ticks < 100 * $1; runs++)); do
         which=$((spent[1] < spent[0]))
         if ((which == 0)); then
-            options=(--seed "$cluster" --minutes 1 --no-shrink)
-            ((cluster++ / 3 % 3 != 1)) || options+=(--nodes 5 --joiners 2)
+            options=(--seed "$cluster" --short --no-shrink)
+            ((cluster % 16 != 15)) || options=(--seed "$cluster" --minutes 1 --no-shrink)
+            ((cluster++ / 3 % 5 != 1)) || options+=(--nodes 5 --joiners 2)
         else
-            while ((storm % 7 >= 3)); do storm=$((storm + 1)); done
-            options=(--storm --seed $((storm++)))
+            options=(--storm --short --seed "$storm")
+            ((storm++ % 16 != 15)) || options=(--storm --seed $((storm - storm % 7)))
         fi
         read_ticks && began=$ticks has_failed=''
         if fails "$2" "$3" "${options[@]}"; then has_failed=yes; fi

@@ -16,8 +16,11 @@ cd "$(dirname "$0")/.." || exit 2
 
 # The share of the CPU time, and the options of `flotilla sim`.
 kinds=(
+    '5 --storm --short'
+    '6 --short --no-shrink'
+    '1 --short --nodes 5 --joiners 2 --no-shrink'
     '4 --storm'
-    '2 --minutes 2 --no-shrink'
+    '3 --minutes 2 --no-shrink'
     '1 --minutes 2 --nodes 5 --joiners 2 --no-shrink'
 )
 

@@ -112,6 +112,8 @@ while $has_work && [ $SECONDS -lt $ends ] && [ $failed -eq 0 ]; do
     run_kind node-seeds 100 build/release/bin/node_node_sim_test --seeds "$seed" 100
     run_kind region-seeds 500 env CHANGE_SEED="$seed" CHANGE_SEEDS=500 build/release/bin/region_region_chaos_test
     run_kind storms 50 build/release/bin/flotilla sim --storm --seed "$seed" --seeds 50 --jobs "$jobs"
+    run_kind storms 200 build/release/bin/flotilla sim --storm --short --seed "$seed" --seeds 200 --jobs "$jobs"
+    run_kind sim-seeds 50 build/release/bin/flotilla sim --short --seed "$seed" --seeds 50 --jobs "$jobs"
     run_kind sim-seeds 20 build/release/bin/flotilla sim --seed "$seed" --seeds 20 --jobs "$jobs"
     run_kind sanitized-seeds 4 build/dev/bin/flotilla sim --seed $((seed + 20)) --seeds 4 --jobs "$jobs"
     run_kind sim-compilers 3 tests/sim-compilers.sh "$seed" 3

@@ -1,7 +1,7 @@
 # Complete nodes in virtual time: machines, clients, faults, verdicts. Uses node and everything below it.
 add_layer(sim_cluster USES assert backup recover base env fields proto decode net raft mvcc catalog txn storage region pd config node sim_world sim_check sim_process sim_txn sim_storm
   FACE caller.h disaster.h side.h seeds.h run.h nemesis.h admin.h replicas.h workload.h cluster.h client.h
-  SOURCES client.c message.c cluster.c workload.c record.c oracle.c admin.c nemesis.c replicas.c run.c seeds.c
+  SOURCES client.c message.c cluster.c workload.c record.c oracle.c admin.c nemesis.c nemesis_kinds.c replicas.c run.c seeds.c
           caller.c command.c disaster.c disaster_rows.c rule_model.c
           side.c side_assertions.c side_backup.c side_batches.c side_calls.c side_drops.c side_edges.c side_eventual.c side_policy.c side_redis.c side_rules.c side_settings.c side_solo.c side_sweeps.c side_txn.c side_users.c side_waits.c
   LINKS PkgConfig::luajit

@@ -287,7 +287,7 @@ static void check_page(struct slot *s, const uint64_t numbers[KEY_OPS_MAX])
 }
 
 /* Checks that timestamps are not far ahead of the true time. One wrong clock must not move them. All clocks together
- * may: they run up to 4 % too fast (nemesis.c), and timestamps keep that lead when the clocks are corrected. The margin
+ * may: they run up to 4 % too fast (nemesis.h), and timestamps keep that lead when the clocks are corrected. The margin
  * covers the windows that are saved ahead, and the error that stores tolerate. With fewer than three nodes, no majority
  * can show that a clock is wrong. */
 static void check_timestamp_time(struct slot *s)

@@ -308,25 +308,54 @@ static void find_right(void *user, const struct region_info *info)
         n->right = *info;
 }
 
-/* Picks a random region that `node` leads, and merges its right neighbour into it. If another node leads the neighbour,
+/* Merges the right neighbour into a region that `node` leads. If another node leads the neighbour,
  * only asks for a transfer of this leadership to `node`, and returns false. A later call can merge them. */
-bool replicas_merge(struct sim_cluster *c, unsigned node, struct prng *prng)
+static bool merge(struct sim_cluster *c, unsigned node, const struct region_info *left)
 {
-    struct region_info left;
-    struct neighbours n = { .left = &left };
-    if (!random_led_region(c, node, prng, &left))
-        return false;
+    struct neighbours n = { .left = left };
     region_each(node_regions(sim_cluster_node(c, node)), find_right, &n);
     uint64_t leader = n.right.leader_store, own_store = node + 1;
     if (n.right.id == 0 || leader == 0) /* no neighbour on this node, or its leader is unknown */
         return false;
     if (leader == own_store)
-        return region_merge(node_regions(sim_cluster_node(c, node)), left.id, epoch_of(&left),
+        return region_merge(node_regions(sim_cluster_node(c, node)), left->id, epoch_of(left),
                             epoch_of(&n.right), NULL) == ERR_OK;
     struct node *other = sim_cluster_node(c, (unsigned)leader - 1);
     if (other != NULL)
         (void)!region_transfer(node_regions(other), n.right.id, own_store, NULL);
     return false;
+}
+
+bool replicas_merge(struct sim_cluster *c, unsigned node, struct prng *prng)
+{
+    struct region_info left;
+    return random_led_region(c, node, prng, &left) && merge(c, node, &left);
+}
+
+/* Sets `node` to the leader of the region that has the key, and `ret` to that region. Returns false if it has none. */
+static bool find_region(struct sim_cluster *c, struct bytes key, unsigned *node,
+                        struct region_info *ret)
+{
+    return replicas_find_leader(c, key, node) &&
+           region_info_at(node_regions(sim_cluster_node(c, *node)), key, ret) == ERR_OK;
+}
+
+bool replicas_merge_at(struct sim_cluster *c, struct bytes key)
+{
+    struct region_info left;
+    unsigned node;
+    return find_region(c, key, &node, &left) && merge(c, node, &left);
+}
+
+bool replicas_transfer_leader_at(struct sim_cluster *c, struct bytes key, struct prng *prng)
+{
+    struct region_info info;
+    unsigned node;
+    if (!find_region(c, key, &node, &info))
+        return false;
+    uint64_t store = info.peers[prng_below(prng, info.peer_count)].store;
+    return store != node + 1 &&
+           region_transfer(node_regions(sim_cluster_node(c, node)), info.id, store, NULL) == ERR_OK;
 }
 
 bool replicas_transfer_leader(struct sim_cluster *c, unsigned node, struct prng *prng)

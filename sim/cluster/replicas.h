@@ -33,3 +33,6 @@ bool replicas_add_learner(struct sim_cluster *c, struct bytes key, unsigned lead
 /* Splits the region that has this encoded key, so that the new region begins at the key. Returns false if that is not
  * possible now. */
 bool replicas_split_at(struct sim_cluster *c, struct bytes key);
+/* Like replicas_merge() and replicas_transfer_leader(), for the region that has this encoded key. */
+bool replicas_merge_at(struct sim_cluster *c, struct bytes key);
+bool replicas_transfer_leader_at(struct sim_cluster *c, struct bytes key, struct prng *prng);

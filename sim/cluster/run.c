@@ -70,7 +70,10 @@ static bool failed(struct run *r)
 /* Creates the side loads, and splits their namespaces into some regions. */
 static void add_side_loads(struct run *r, struct prng prng)
 {
-    r->side = side_loads_new(r->cluster, prng_u64(&prng), /* is_dense */ r->plan->seed % 13 >= 8);
+    enum side_pace pace = r->plan->is_short         ? SIDE_SHORT
+                          : r->plan->seed % 13 >= 8 ? SIDE_DENSE
+                                                    : SIDE_SPARSE;
+    r->side = side_loads_new(r->cluster, prng_u64(&prng), pace);
     for (uint64_t splits = prng_below(&prng, 5); splits > 0; splits--) {
         uint8_t room[16];
         (void)replicas_split_at(r->cluster, side_split_key(r->side, &prng, room));
@@ -120,9 +123,12 @@ static void set_up(struct run *r)
     add_side_loads(r, prng_fork(&prng, 1));
     r->load = workload_new(r->cluster, prng_u64(&prng), &load);
     r->admin = admin_new(r->cluster);
-    struct nemesis_targets targets = {
-        .cluster = r->cluster, .load = r->load, .side = r->side, .admin = r->admin, .pd = attacks_pd
-    };
+    struct nemesis_targets targets = { .cluster = r->cluster,
+                                       .load = r->load,
+                                       .side = r->side,
+                                       .admin = r->admin,
+                                       .pd = attacks_pd,
+                                       .is_short = r->plan->is_short };
     r->nemesis = nemesis_new(&targets, prng_u64(&prng), &r->plan->faults);
 }
 
@@ -224,7 +230,7 @@ static void check_after_faults(struct run *r)
     }
     if (!wait_until_undrained(r))
         fail(r, "after all faults ended, a store cannot be undrained");
-    sim_cluster_run(r->cluster, settle_ns);
+    sim_cluster_run(r->cluster, r->plan->is_short ? settle_ns / 4 : settle_ns);
     workload_stop(r->load);
     if (!wait_until_idle(r))
         fail(r, "after all faults ended, %u operations do not end", workload_in_flight(r->load));
@@ -238,12 +244,12 @@ static void check_after_faults(struct run *r)
         check_batches(r);
 }
 
-/* In three seeds of seven, the run ends with the loss of stores and a recovery. */
+/* In three seeds of seven, a long run ends with the loss of stores and a recovery. */
 static void check_disaster(struct run *r)
 {
     struct err e = { 0 };
     sim_cluster_check_promises(r->cluster, false); /* a recovery gives up terms and entries */
-    if (r->plan->seed % 7 >= 4 && r->plan->nodes >= 2 &&
+    if (!r->plan->is_short && r->plan->seed % 7 >= 4 && r->plan->nodes >= 2 &&
         disaster_run(r->cluster, r->plan->seed, &r->ret->disaster, &e) != ERR_OK)
         fail(r, "after the loss of stores: %s", e.msg);
 }
@@ -275,10 +281,13 @@ static void check_void(struct run *r)
         faults += ret->faults[i];
     if (ret->verdict != RUN_PASSED)
         return;
-    if (ret->ops.acknowledged < required)
+    uint64_t acknowledged = ret->ops.acknowledged;
+    for (unsigned kind = 0; r->plan->is_short && kind < SIDE_KINDS; kind++)
+        acknowledged += ret->side[kind];
+    if (acknowledged < required)
         snprintf(ret->why, sizeof ret->why,
-                 "%" PRIu64 " operations were acknowledged, fewer than %" PRIu64,
-                 ret->ops.acknowledged, required);
+                 "%" PRIu64 " operations were acknowledged, fewer than %" PRIu64, acknowledged,
+                 required);
     else if (faults == 0 && (r->plan->faults.allowed & ret->swarm) != 0) /* faults were planned */
         snprintf(ret->why, sizeof ret->why, "no fault took effect");
     else

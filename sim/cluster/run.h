@@ -13,13 +13,19 @@
 #include "sim_cluster/nemesis.h"
 #include "sim_cluster/workload.h"
 
-enum { RUN_NODES_DEFAULT = 3, RUN_SECONDS_DEFAULT = 600, RUN_ACKNOWLEDGED_PER_MINUTE = 100 };
+enum {
+    RUN_NODES_DEFAULT = 3,
+    RUN_SECONDS_DEFAULT = 600,
+    RUN_SECONDS_SHORT = 10,
+    RUN_ACKNOWLEDGED_PER_MINUTE = 100
+};
 
 struct run_plan {
     uint64_t seed;
     unsigned nodes, joiners; /* the last `joiners` nodes join the others (cluster.h) */
     /* virtual time under load and faults; the final checks come after it */
     uint64_t seconds;
+    bool is_short; /* it has only some side loads, and many brief attacks that are aimed at them */
     struct nemesis_plan faults;
 };
 

@@ -161,4 +161,24 @@ TEST(run_with_a_skipped_attack_keeps_the_others)
     free(fewer);
 }
 
+TEST(run_that_is_short_repeats_and_disturbs_many_commits)
+{
+    uint64_t disturbed = 0, commits = 0;
+    for (uint64_t seed = 1; commits < 200; seed++) {
+        struct run_plan plan = make_plan(seed, /* nodes */ 3, /* seconds */ 4, "all");
+        struct run_result a, b;
+        plan.is_short = true;
+        run_one(&plan, &silent, &a);
+        if (a.verdict == RUN_FAILED || seed > 20)
+            fail_msg("flotilla sim --seed %lu --short --seconds 4: %s", (unsigned long)seed, a.why);
+        disturbed += a.disturbed_commits;
+        commits += a.side[SIDE_TXN] + a.side[SIDE_CALLS];
+        if (seed == 1) {
+            run_one(&plan, &silent, &b);
+            CHECK(a.hash == b.hash);
+        }
+    }
+    CHECK(disturbed > commits / 16);
+}
+
 TEST_MAIN()

@@ -172,9 +172,12 @@ static void print_command(const struct run_plan *p, FILE *out)
         fprintf(out, " --nodes %u", p->nodes);
     if (p->joiners != 0)
         fprintf(out, " --joiners %u", p->joiners);
-    if (p->seconds % 60 == 0 && p->seconds != RUN_SECONDS_DEFAULT)
+    if (p->is_short)
+        fprintf(out, " --short");
+    bool is_default = p->seconds == (p->is_short ? RUN_SECONDS_SHORT : RUN_SECONDS_DEFAULT);
+    if (!is_default && p->seconds % 60 == 0)
         fprintf(out, " --minutes %" PRIu64, p->seconds / 60);
-    else if (p->seconds % 60 != 0)
+    else if (!is_default)
         fprintf(out, " --seconds %" PRIu64, p->seconds);
     print_allowed(p->faults.allowed, out);
     print_skipped(&p->faults, out);

@@ -234,11 +234,35 @@ struct bytes side_split_key(const struct side_loads *s, struct prng *prng, uint8
 
 static void record_change(void *user, const struct txn_change *change)
 {
+    struct side_loads *s = user;
     if (change->ns == SIDE_NS_TXN)
-        tracker_apply(user, change);
+        tracker_apply(&s->tracker, change);
+    if (change->stamp <= s->steps.stamp || change->ns > SIDE_NS_REDIS)
+        return;
+    uint8_t *at = s->steps.key;
+    size_t room = sizeof s->steps.key - 4;
+    put_u32_be(&at, change->ns);
+    put_bytes(&at, bytes_from(change->key.data, change->key.len < room ? change->key.len : room));
+    s->steps.key_len = (size_t)(at - s->steps.key);
+    s->steps.stamp = change->stamp;
+    s->steps.count++;
 }
 
-struct side_loads *side_loads_new(struct sim_cluster *c, uint64_t seed, bool is_dense)
+/* Leaves a short run one of the loads at which attacks are aimed, and a few others. */
+static void choose_loads(struct side_loads *s, struct prng *prng)
+{
+    static const enum side_kind subjects[] = { SIDE_TXN, SIDE_CALLS, SIDE_REDIS, SIDE_REDIS };
+    for (unsigned kind = 0; kind < SIDE_KINDS; kind++) {
+        bool reads_subject = kind == SIDE_WATCH || kind == SIDE_SNAPSHOTS;
+        s->absent |= (uint32_t)!prng_chance(prng, 1, reads_subject ? 3 : 8) << kind;
+    }
+    enum side_kind subject = subjects[prng_below(prng, sizeof subjects / sizeof *subjects)];
+    s->absent &= ~(1u << subject | 1u << SIDE_SWEEPS); /* that one checks the tracker */
+    s->has_calls = true;
+    s->retention_s = 1u << prng_below(prng, 3); /* the run ends when the tombstones are gone */
+}
+
+struct side_loads *side_loads_new(struct sim_cluster *c, uint64_t seed, enum side_pace pace)
 {
     static const struct side_ops *const ops[] = { &side_batches, &side_eventual,  &side_assertions,
                                                   &side_drops,   &side_settings,  &side_users,
@@ -249,7 +273,8 @@ struct side_loads *side_loads_new(struct sim_cluster *c, uint64_t seed, bool is_
     struct side_loads *s = must_calloc(1, sizeof *s);
     struct prng prng;
     prng_seed(&prng, seed);
-    s->is_dense = is_dense;
+    s->is_dense = pace != SIDE_SPARSE;
+    s->is_short = pace == SIDE_SHORT;
     s->hashes_batches = prng_chance(&prng, 1, 2);
     for (unsigned kind = 0; kind < SIDE_KINDS; kind++) {
         struct side_load *load = s->loads[kind] = must_calloc(1, ops[kind]->size);
@@ -261,9 +286,11 @@ struct side_loads *side_loads_new(struct sim_cluster *c, uint64_t seed, bool is_
         prng_chance(&prng, 1, 3) ? (struct slots){ SIDE_BUCKETS, 0 } : (struct slots){ 2, 2 };
     s->retention_s = 1u << prng_below(&prng, 7);
     s->has_calls = prng_chance(&prng, 3, 4);
+    if (s->is_short)
+        choose_loads(s, &prng);
     s->history_s = prng_chance(&prng, 2, 3) ? (uint32_t)prng_range(&prng, 1, s->retention_s) : 0;
     tracker_init(&s->tracker);
-    sim_cluster_observe(c, record_change, &s->tracker);
+    sim_cluster_observe(c, record_change, s);
     if (!side_create_namespaces(s, c, /* restoring */ false))
         snprintf(s->error, sizeof s->error, "a new cluster without faults creates no namespaces");
     return s;
@@ -271,7 +298,8 @@ struct side_loads *side_loads_new(struct sim_cluster *c, uint64_t seed, bool is_
 
 void side_hurry(struct side_load *load)
 {
-    if ((load->running > 0 && !load->ops->overlaps) || load->ops->act == NULL)
+    if ((load->running > 0 && !load->ops->overlaps) || load->ops->act == NULL ||
+        (load->all->absent >> load->kind & 1))
         return;
     uint64_t pause_ns = load->all->is_dense && load->ops->dense_pause_ns != 0
                             ? load->ops->dense_pause_ns
@@ -288,13 +316,21 @@ void side_loads_step(struct side_loads *s, struct workload *workload)
             side_hurry(s->loads[kind]);
 }
 
-void side_loads_before_fault(struct side_loads *s)
+struct bytes side_loads_before_fault(struct side_loads *s)
 {
     struct side_load *load = s->loads[SIDE_TXN];
     side_hurry(load);
     side_hurry(s->loads[SIDE_CALLS]);
     side_hurry(s->loads[SIDE_REDIS]);
-    sim_cluster_run(load->cluster, prng_below(&load->prng, 10 * MS));
+    if (!s->is_short) {
+        sim_cluster_run(load->cluster, prng_below(&load->prng, 10 * MS));
+        return BYTES("");
+    }
+    uint64_t count = s->steps.count + prng_range(&load->prng, 1, 8);
+    uint64_t until = sim_cluster_now(load->cluster) + 40 * MS;
+    while (s->steps.count < count && sim_cluster_now(load->cluster) < until)
+        sim_cluster_run(load->cluster, MS / 20); /* less than most messages take */
+    return bytes_from(s->steps.key, s->steps.key_len);
 }
 
 struct tracker *side_loads_tracker(struct side_loads *s)
@@ -308,7 +344,7 @@ void side_loads_finish(struct side_loads *s, struct workload *workload)
     for (unsigned kind = 0; kind < SIDE_KINDS; kind++)
         side_wait(s->loads[kind]);
     for (unsigned kind = 0; kind < SIDE_KINDS && side_loads_error(s) == NULL; kind++)
-        if (s->loads[kind]->ops->finish != NULL)
+        if (s->loads[kind]->ops->finish != NULL && !(s->absent >> kind & 1))
             s->loads[kind]->ops->finish(s->loads[kind]);
 }
 

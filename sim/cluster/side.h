@@ -58,16 +58,23 @@ enum side_kind {
 };
 const char *side_kind_name(enum side_kind kind);
 
+enum side_pace {
+    SIDE_SPARSE,
+    SIDE_DENSE, /* transactions, watches and rules take most of the run's CPU time */
+    SIDE_SHORT, /* as SIDE_DENSE, but with a random subset of the loads, and brief bursts */
+};
+
 struct side_loads;
 struct tracker;
-/* Runs the cluster until it has the namespaces. SIDE_NS_HASH is for the workload. `is_dense`: transactions,
- * watches and rules take most of the run's CPU time. */
-struct side_loads *side_loads_new(struct sim_cluster *c, uint64_t seed, bool is_dense);
+/* Runs the cluster until it has the namespaces. SIDE_NS_HASH is for the workload. */
+struct side_loads *side_loads_new(struct sim_cluster *c, uint64_t seed, enum side_pace pace);
 /* Sends the requests that are due. Call it every few milliseconds of virtual time. Backups are compared with the writes
  * of `workload` too. */
 void side_loads_step(struct side_loads *s, struct workload *workload);
-/* Call it before a fault. It may begin transactions, and run the cluster until they are under way. */
-void side_loads_before_fault(struct side_loads *s);
+/* Call it before a fault. It may begin transactions, and run the cluster until they are under way. In a
+ * short run it stops just after one of their steps, and returns the encoded key of that, which is valid until the
+ * cluster runs again. Otherwise the result is empty. */
+struct bytes side_loads_before_fault(struct side_loads *s);
 /* Returns the tracker of SIDE_NS_TXN. */
 struct tracker *side_loads_tracker(struct side_loads *s);
 /* Runs the final checks. Call it when all faults have ended, and no client writes. */

@@ -47,6 +47,7 @@ static void open_callers(struct calls *s)
     s->count =
         load->all->is_dense ? (unsigned)prng_range(&load->prng, 3, SIDE_REQUESTS_MAX - 1) : 3;
     s->burst = load->all->is_dense ? (unsigned)limits_random(&load->prng, 64, 1024) : 1;
+    s->burst = load->all->is_short ? SIDE_SHORT_BURST : s->burst;
     s->callers = sim_txn_callers_new(&s->host, s->count);
 }
 

@@ -13,6 +13,7 @@
 #include "sim_txn/load.h"
 
 enum { SIDE_REQUESTS_MAX = 8 }; /* of one load at a time */
+enum { SIDE_SHORT_BURST = 16 }; /* requests; a short run has a burst for each attack */
 
 struct side_load;
 
@@ -66,7 +67,13 @@ struct side_load {
 struct side_loads {
     struct side_load *loads[SIDE_KINDS];
     struct workload *workload;
-    bool is_dense, has_calls;
+    bool is_dense, is_short, has_calls;
+    uint32_t absent; /* a bit for each kind of load that the run leaves out */
+    struct { /* steps of transactions and calls; each counts when its first replica applies it */
+        uint64_t count, stamp;
+        uint8_t key[64]; /* of the last one, encoded; a longer one is cut */
+        size_t key_len;
+    } steps;
     bool
         hashes_batches; /* SIDE_NS_BATCHES is a hash namespace with a shard function; else it is strong */
     struct slots slots;              /* of that hash namespace, and of SIDE_NS_ASSERTIONS */

@@ -60,6 +60,7 @@ struct sim_txn_host side_txn_host(struct side_load *load,
         .retention_s = load->all->retention_s,
         .history_s = load->all->history_s,
         .forgets_clients = sim_cluster_config(load->cluster)->sessions_max != 0,
+        .skips_waits = load->all->is_short && (load->all->absent >> SIDE_WAITS & 1),
         .send = sends,
         .trace = sim_cluster_config(load->cluster)->trace != NULL ? trace : NULL,
         .self = load,
@@ -85,6 +86,8 @@ static struct hosted *hosted_of(struct side_load *load)
         h->count = load->kind == SIDE_TXN ? 3 : 2;
         h->burst = 1;
     }
+    if (load->all->is_short && h->burst > SIDE_SHORT_BURST)
+        h->burst = SIDE_SHORT_BURST;
     if (load->kind == SIDE_TXN)
         h->clients = sim_txn_clients_new(&h->host, (unsigned)prng_below(&load->prng, 4));
     else

@@ -64,6 +64,7 @@ static struct region_epoch epoch_of(const struct region_info *info)
 static void record_step(const struct storm_leader *l, const char *what, uint64_t id)
 {
     char who[8];
+    l->machine->storm->changes++;
     storm_txns_disturb(l->machine->storm);
     snprintf(who, sizeof who, "s%u", (unsigned)l->machine->id);
     storm_trace(l->machine->storm, who, "change region %llu: %s %llu",
@@ -470,6 +471,39 @@ void storm_change_leaders(struct storm *s, uint64_t store)
         storm_machine_wake(s->leaders[i].machine);
     }
     storm_run_for(s, SECOND);
+}
+
+bool storm_change_at(struct storm *s, unsigned key)
+{
+    const struct storm_leader *l = NULL, *left = NULL;
+    uint8_t room[5];
+    struct bytes encoded = tracker_encoded_key(STORM_TXN_NS, key, room);
+    storm_leaders_find(s);
+    for (const struct storm_leader *x = s->leaders; x < s->leaders + s->leader_count; x++)
+        if (bytes_compare(x->info.start, encoded) <= 0 &&
+            (x->info.end_unbounded || bytes_compare(encoded, x->info.end) < 0))
+            l = x;
+    for (const struct storm_leader *x = s->leaders; l != NULL && x < s->leaders + s->leader_count;
+         x++)
+        if (right_neighbour_of(s, x) == l)
+            left = x;
+    if (l == NULL)
+        return false;
+    uint64_t percent = storm_random(s, 0, 99), changes = s->changes;
+    if (percent < 30) { /* before the key, or after it */
+        split_at(s, l, tracker_encoded_key(STORM_TXN_NS, key + percent % 2, room));
+    } else if (percent < 50) {
+        l = left != NULL && percent % 2 == 0 ? left : l;
+        storm_change_merge(s, l);
+    } else if (percent < 90) {
+        uint64_t store = l->info.peers[storm_random(s, 0, l->info.peer_count - 1)].store;
+        if (store != l->machine->id)
+            transfer(l, store);
+    } else {
+        change_peers_at_random(s, l);
+    }
+    storm_machine_wake(l->machine);
+    return s->changes > changes;
 }
 
 void storm_change_step(struct storm *s)

@@ -1,5 +1,6 @@
 /* A store may leave out the end of a region's history if it has no room for it (docs/internals/history.md). This file
- * tells from messages and disks where that can have happened. It takes no store's word for it.
+ * tells from messages and disks where that can have happened. It takes no store's word for it. A short
+ * storm often fills a disk at just that moment.
  *
  *   offer: the keys of the copy --> parts with rows --> parts with history --> the last part
  *                                                        '-- the disk is full: these keys may lack their past */
@@ -54,18 +55,31 @@ static void excuse_if_full(struct storm_machine *m, const struct copy *copy)
         }
 }
 
+static void perhaps_fill_disk(struct storm_machine *m)
+{
+    struct storm *s = m->storm;
+    if (m->is_full || !storm_chance(s, 25 * PERCENT))
+        return;
+    storm_trace(s, "fault", "s%u has no room for a history", (unsigned)m->id);
+    s->result->counts.shortages++;
+    storm_disk_exhaust(m, SIM_FAULT_FULL, storm_random_scaled(s, 1 << 10, 16 << 10), 100 * MS);
+}
+
 void storm_copies_arrive(struct storm_machine *m, struct bytes batch)
 {
+    struct storm *s = m->storm;
     struct region_batch_reader reader = { 0 };
     struct region_message one;
     err_t rc = region_batch_open(&reader, batch, NULL);
     while (rc == ERR_OK && (rc = region_batch_next(&reader, &one, NULL)) == ERR_OK)
         if (one.raft.snap != NULL) {
-            take_offer(m->storm, one.snap_data);
+            take_offer(s, one.snap_data);
         } else if (one.raft.type == REGION_MSG_PART && !one.raft.reject) {
-            struct copy *copy = copy_of(m->storm, one.part.snapshot_id);
+            struct copy *copy = copy_of(s, one.part.snapshot_id);
             if (one.part.last || storage_chunk_is_history(one.part.rows))
                 copy->amid_history[m->id] = one.part.last ? 0 : reader.hlc;
+            if (s->is_short && !s->calm && copy->amid_history[m->id] != 0)
+                perhaps_fill_disk(m);
             excuse_if_full(m, copy);
         }
     region_batch_reader_free(&reader);

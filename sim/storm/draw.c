@@ -264,7 +264,7 @@ static void draw_transactions(struct storm *s)
         d->txn.callers = (unsigned)storm_random(s, 3, SIM_TXN_CLIENTS_MAX);
         d->txn.clients = (unsigned)storm_random(s, 1, 1 + d->txn.clients / 2);
     }
-    if (storm_chance(s, 85 * PERCENT))
+    if (storm_chance(s, 85 * PERCENT) || s->is_short)
         draw_short_faults(s);
     d->clients = 3;
     d->think_max_ns = SECOND;
@@ -273,10 +273,72 @@ static void draw_transactions(struct storm *s)
     d->system_write_every_ns *= 10;
 }
 
+static void draw_long(struct storm *s)
+{
+    if (s->seed % 10 == 1) /* derived from the seed, like `single_replicas` */
+        draw_backlogs(s);
+    if (storm_chance(s, 6 * PERCENT))
+        draw_slow_snapshots(s);
+    else if (s->seed % 7 < 2) /* with their records of clients, slow snapshots take too long */
+        draw_transactions(s);
+    if (s->seed % 5 ==
+        2) /* derived from the seed, like `single_replicas`, and never together with it */
+        draw_damage(s);
+}
+
+/* Chooses the load of a short run. Each feature is in only some of them. More clients would mostly wait for locks. */
+static void draw_short_load(struct storm *s)
+{
+    struct storm_draw *d = &s->draw;
+    d->txn.callers = storm_chance(s, 50 * PERCENT) ? (unsigned)storm_random(s, 3, 6) : 0;
+    d->txn.clients = (unsigned)(d->txn.callers > 0 ? storm_random(s, 1, 2) : storm_random(s, 3, 6));
+    d->txn.think_max_ns = storm_random_scaled(s, 4 * MS, 16 * MS);
+    if (storm_chance(s, 60 * PERCENT))
+        d->txn.watchers = 0;
+    if (storm_chance(s, 50 * PERCENT))
+        d->txn.readers = 0;
+    if (storm_chance(s, 75 * PERCENT))
+        d->system_write_every_ns = 0;
+    d->value_max = 64;
+}
+
+/* Most faults and changes of a short run are aimed (aim.c). The others are rare, and outages end soon. */
+static void draw_short(struct storm *s)
+{
+    struct storm_draw *d = &s->draw;
+    draw_transactions(s);
+    draw_short_load(s);
+    d->length_ns = storm_random(s, 3 * SECOND, 8 * SECOND);
+    d->loses_a_store = d->unfit_stores = d->starts_ahead = false;
+    for (unsigned i = 0; i < STORM_MOMENTS; i++)
+        d->aim.moment_ppm[i] = (uint32_t)random_or_zero(s, 85 * PERCENT, 250000, 1000000);
+    d->aim.faults = (unsigned)storm_random(s, 1, (2u << STORM_DISK_ERROR) - 1);
+    d->aim.fault_ppm = (uint32_t)storm_random_scaled(s, 2000, 60000);
+    d->aim.change_ppm = (uint32_t)storm_random_scaled(s, 100000, 800000);
+    d->aim.unanswered_ppm = (uint32_t)random_or_zero(s, 75 * PERCENT, 10000, 100000);
+    d->aim_ppm = 0;
+    d->change_every_ns = SECOND;
+    d->wire.tail_ppm /= 10;
+    d->wire.loss_ppm /= 10;
+    d->disk_stall_ppm /= 10;
+    for (unsigned i = 0; i < STORM_LANES; i++)
+        d->lanes[i].late_ppm /= 10;
+    if (d->txn.readers > 0) { /* members soon need a copy, whose history has several parts */
+        d->region.behind_max = storm_random_scaled(s, 2, 30);
+        d->region.limits.part_bytes = storm_random_scaled(s, 128, 1024);
+    }
+    d->region.election_ticks = (uint32_t)storm_random(s, 5, 7);
+    d->region.heartbeat_ticks = d->region.election_ticks / 3;
+    limit(&d->fault_max_ns, 300 * MS);
+    limit(&d->down_max_ns, 100 * MS);
+}
+
 void storm_draw(struct storm *s)
 {
     struct storm_draw *d = &s->draw;
     d->stores = (unsigned)storm_random(s, STORM_FIRST_STORES, STORM_STORES_MAX);
+    if (s->is_short && storm_chance(s, 60 * PERCENT))
+        d->stores = STORM_FIRST_STORES;
     d->moves = d->stores > STORM_FIRST_STORES;
     d->loses_a_store = d->moves && storm_chance(s, 40 * PERCENT);
     /* derived from the seed, not drawn: another random number would change all later choices of every seed */
@@ -307,15 +369,7 @@ void storm_draw(struct storm *s)
     draw_faults(s);
     draw_services(s);
     draw_scenes(s);
-    if (s->seed % 10 == 1) /* derived from the seed, like `single_replicas` */
-        draw_backlogs(s);
-    if (storm_chance(s, 6 * PERCENT))
-        draw_slow_snapshots(s);
-    else if (s->seed % 7 < 2) /* with their records of clients, slow snapshots take too long */
-        draw_transactions(s);
-    if (s->seed % 5 ==
-        2) /* derived from the seed, like `single_replicas`, and never together with it */
-        draw_damage(s);
+    (s->is_short ? draw_short : draw_long)(s);
     storm_trace(s, "draw",
                 "%u stores, %u clients, %u keys; tick %u ms, election %u, heartbeat %u; "
                 "message delay up to %.1f ms, lost %u ppm%s; %s limits",

@@ -151,9 +151,8 @@ static void start_alone_and_ahead(struct storm *s, struct storm_machine *m)
     storm_fault_crash(m, /* lasts_ns */ 5 * MS);
 }
 
-/* Causes a fault on the machine, unless the machine is down. `lasts_ns` 0: the fault lasts for a random time. */
-static void inject(struct storm *s, enum storm_fault fault, struct storm_machine *m,
-                   uint64_t lasts_ns)
+void storm_fault_inject(struct storm *s, enum storm_fault fault, struct storm_machine *m,
+                        uint64_t lasts_ns)
 {
     uint64_t ns = lasts_ns != 0 ? lasts_ns : storm_random_scaled(s, 5 * MS, s->draw.fault_max_ns);
     if (m == NULL || !storm_machine_is_up(m))
@@ -230,13 +229,14 @@ void storm_fault_step(struct storm *s, uint64_t step_ns)
     for (unsigned i = 0; i < STORM_FAULTS; i++)
         if (s->draw.fault_every_ns[i] != 0 &&
             prng_below(&s->prng, s->draw.fault_every_ns[i]) < step_ns)
-            inject(s, (enum storm_fault)i, storm_machine_random(s), /* lasts_ns */ 0);
+            storm_fault_inject(s, (enum storm_fault)i, storm_machine_random(s), /* lasts_ns */ 0);
     for (unsigned i = 0; i < STORM_PLANNED_MAX; i++)
         if (s->planned_faults[i].at_ns != 0 && s->planned_faults[i].at_ns <= storm_now(s)) {
             struct storm_machine *m = s->planned_faults[i].machine;
             s->planned_faults[i].at_ns = 0;
-            inject(s, s->planned_faults[i].fault, m != NULL ? m : storm_machine_random(s),
-                   s->planned_faults[i].lasts_ns);
+            storm_fault_inject(s, s->planned_faults[i].fault,
+                               m != NULL ? m : storm_machine_random(s),
+                               s->planned_faults[i].lasts_ns);
         }
 }
 

@@ -190,7 +190,7 @@ void storm_machine_create(struct storm *s, unsigned i)
             -(int64_t)storm_random(s, 0, s->draw.region.max_offset_ms * MS / 4);
     storm_draw_storage(s, &m->config);
     if (s->txns != NULL)
-        storm_txns_observe(s, &m->config);
+        storm_txns_observe(m);
     /* The fragile store rarely flushes, so its starts need snapshot files. The others flush often, so that they can
      * shorten their logs and have to send snapshots. */
     if (s->draw.damaged_store != 0)

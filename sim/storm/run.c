@@ -7,7 +7,8 @@
 #include "base/logger.h"
 #include "base/must.h"
 
-enum { ACKNOWLEDGED_MIN = 100 }; /* a run with fewer acknowledged operations proves nothing */
+/* A run with fewer acknowledged operations proves nothing. */
+enum { ACKNOWLEDGED_MIN = 100, SHORT_COMMITS_MIN = 20 };
 
 uint64_t storm_now(const struct storm *s)
 {
@@ -80,6 +81,8 @@ static void run_storm(struct storm *s)
         uint64_t step_ns = storm_random_scaled(s, 20000, 2 * MS);
         storm_run_for(s, step_ns);
         storm_machines_update(s);
+        if (s->is_short)
+            storm_aim_step(s);
         storm_fault_step(s, step_ns);
         storm_service_step(s, step_ns);
         if (prng_below(&s->prng, s->draw.change_every_ns) < step_ns)
@@ -137,47 +140,8 @@ static void restart_all(struct storm *s)
     storm_machines_update(s);
 }
 
-/* Sets the result's virtual time, hash and number of events. */
-static void collect_result(struct storm *s)
+static void end_long(struct storm *s)
 {
-    s->result->virtual_ns = storm_now(s);
-    s->result->hash = sim_world_hash(s->home);
-    s->result->events = sim_world_events(s->home);
-}
-
-/* Stops the stores, and frees them and what the run has recorded. */
-static void free_run(struct storm *s)
-{
-    for (unsigned i = 0; i < s->draw.stores; i++) {
-        storm_machine_crash(&s->machines[i], SIM_CRASH_KILL);
-        logger_free(s->machines[i].log);
-        sim_disk_free(s->machines[i].disk);
-    }
-    if (s->txns != NULL)
-        storm_txns_end(s);
-    history_free(s->history);
-    writes_free(s->writes);
-    free(s->stamps);
-    promises_free(&s->promises);
-    storm_copies_free(s);
-}
-
-void storm_run(uint64_t seed, FILE *trace, struct storm_result *ret)
-{
-    struct storm *s = must_calloc(1, sizeof *s);
-    memset(ret, 0, sizeof *ret);
-    s->seed = seed;
-    s->trace = trace;
-    s->result = ret;
-    s->home = sim_world_new(seed, /* disk */ NULL);
-    prng_seed(&s->prng, seed);
-    if (setjmp(s->failed) != 0) { /* storm_fail() was called: the memory of the run is not freed */
-        ret->verdict = STORM_FAILED;
-        collect_result(s);
-        return;
-    }
-    begin(s);
-    run_storm(s);
     if (s->draw.loses_a_store)
         storm_lose_store(s, /* any */ NULL);
     storm_fault_end_all(s);
@@ -204,11 +168,73 @@ void storm_run(uint64_t seed, FILE *trace, struct storm_result *ret)
     storm_check_settles(s, "after a restart of one store");
     restart_all(s);
     check_everything(s, "after a restart of all stores");
+}
+
+static void end_short(struct storm *s)
+{
+    storm_fault_end_all(s);
+    storm_check_settles(s, "after the transactions");
+    storm_txns_finish(s);
+    if (storm_chance(s, 25 * PERCENT))
+        restart_all(s);
+    storm_check_settles(s, "after the storm");
+    storm_clients_finish(s);
+    storm_system_check(s);
+    storm_check_settles(s, "after the storm");
+    storm_check_replicas(s, "after the storm");
+}
+
+/* Sets the result's virtual time, hash and number of events. */
+static void collect_result(struct storm *s)
+{
+    s->result->virtual_ns = storm_now(s);
+    s->result->hash = sim_world_hash(s->home);
+    s->result->events = sim_world_events(s->home);
+}
+
+/* Stops the stores, and frees them and what the run has recorded. */
+static void free_run(struct storm *s)
+{
+    for (unsigned i = 0; i < s->draw.stores; i++) {
+        storm_machine_crash(&s->machines[i], SIM_CRASH_KILL);
+        logger_free(s->machines[i].log);
+        sim_disk_free(s->machines[i].disk);
+    }
+    if (s->txns != NULL)
+        storm_txns_end(s);
+    history_free(s->history);
+    writes_free(s->writes);
+    free(s->stamps);
+    promises_free(&s->promises);
+    storm_copies_free(s);
+}
+
+void storm_run(uint64_t seed, bool is_short, FILE *trace, struct storm_result *ret)
+{
+    struct storm *s = must_calloc(1, sizeof *s);
+    memset(ret, 0, sizeof *ret);
+    s->seed = seed;
+    s->is_short = is_short;
+    s->trace = trace;
+    s->result = ret;
+    s->home = sim_world_new(seed, /* disk */ NULL);
+    prng_seed(&s->prng, seed);
+    if (setjmp(s->failed) != 0) { /* storm_fail() was called: the memory of the run is not freed */
+        ret->verdict = STORM_FAILED;
+        collect_result(s);
+        return;
+    }
+    begin(s);
+    run_storm(s);
+    (s->is_short ? end_short : end_long)(s);
     storm_history_check(s);
-    if (ret->verdict == STORM_PASSED && ret->counts.acknowledged < ACKNOWLEDGED_MIN) {
+    uint64_t acknowledged =
+        is_short ? ret->counts.transactions + ret->counts.calls : ret->counts.acknowledged;
+    if (ret->verdict == STORM_PASSED &&
+        acknowledged < (is_short ? SHORT_COMMITS_MIN : ACKNOWLEDGED_MIN)) {
         ret->verdict = STORM_VOID;
         snprintf(ret->why, sizeof ret->why, "only %llu operations were acknowledged",
-                 (unsigned long long)ret->counts.acknowledged);
+                 (unsigned long long)acknowledged);
     }
     collect_result(s);
     free_run(s);

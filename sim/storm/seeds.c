@@ -16,6 +16,7 @@ enum {
 
 struct job {
     uint64_t seed;
+    bool is_short;
     FILE *trace;
     struct sim_process process;
 };
@@ -27,7 +28,7 @@ static void run(void *arg, void *result)
     if (job->trace != NULL)
         /* write each line at once: a process that an assertion aborts does not flush its buffers */
         setvbuf(job->trace, NULL, _IOLBF, 1 << 16);
-    storm_run(job->seed, job->trace, result);
+    storm_run(job->seed, job->is_short, job->trace, result);
 }
 
 static void start(struct job *job)
@@ -49,7 +50,7 @@ static void finish(struct job *job, struct storm_result *ret)
  * the first, `ret` becomes a failure. */
 static void check_deterministic(const struct job *job, struct storm_result *ret)
 {
-    struct job again = { .seed = job->seed };
+    struct job again = { .seed = job->seed, .is_short = job->is_short };
     struct storm_result other;
     if (ret->verdict == STORM_FAILED)
         return;
@@ -105,7 +106,8 @@ static void print_result(const struct job *job, const struct storm_result *r, bo
         fprintf(out, "seed %" PRIu64 " %s: %s\n", job->seed,
                 r->verdict == STORM_FAILED ? "FAILED" : "VOID", r->why);
     if (r->verdict == STORM_FAILED && job->trace == NULL)
-        fprintf(out, "  repeat:  flotilla sim --storm --seed %" PRIu64 " --trace\n", job->seed);
+        fprintf(out, "  repeat:  flotilla sim --storm%s --seed %" PRIu64 " --trace\n",
+                job->is_short ? " --short" : "", job->seed);
     fflush(out);
 }
 
@@ -147,7 +149,9 @@ int storm_seeds(const struct storm_plan *plan, FILE *out)
     for (uint64_t started = 0; sum.ended < plan->count;) {
         for (; started < plan->count && started < sum.ended + at_once; started++) {
             struct job *job = &jobs[started % at_once];
-            *job = (struct job){ .seed = plan->seed + started, .trace = plan->trace };
+            *job = (struct job){ .seed = plan->seed + started,
+                                 .is_short = plan->is_short,
+                                 .trace = plan->trace };
             start(job);
         }
         struct job *job = &jobs[sum.ended % at_once];

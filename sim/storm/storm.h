@@ -17,6 +17,7 @@
  *   change.c    splits, merges, moves and transfers
  *   scene.c     sequences of events that random steps rarely cause
  *   fault.c     crashes, stalls and cuts, often right after a change
+ *   aim.c       in short storms: faults and changes between two steps of a commit, a repeat or a split
  *   damage.c    files of received snapshots that a start finds damaged, or cannot open
  *   service.c   calls that concern a whole store: pauses, transfers of all leaderships, other limits
  *   lose.c      a store that is lost; others replace it
@@ -26,6 +27,7 @@
  *   seeds.c     runs many storms */
 #pragma once
 
+#include <stdbool.h>
 #include <stdint.h>
 #include <stdio.h>
 
@@ -68,13 +70,17 @@ struct storm_result { /* no pointers, because it is sent from one process to ano
 };
 
 /* Runs the storm of a seed. Writes faults, changes of regions and the stores' logs to `trace`; NULL: no trace. After a
- * failure the memory of the run is not freed, so the process should end. */
-void storm_run(uint64_t seed, FILE *trace, struct storm_result *ret);
+ * failure the memory of the run is not freed, so the process should end.
+ *
+ * A short storm always has transactions, with a random subset of their features, for a few seconds full of aimed
+ * faults. It has no scenes, and loses no store. */
+void storm_run(uint64_t seed, bool is_short, FILE *trace, struct storm_result *ret);
 
 struct storm_plan {
     uint64_t seed, count; /* the first seed, and how many */
-    unsigned jobs;        /* how many runs at the same time */
-    FILE *trace;          /* NULL: none */
+    bool is_short;
+    unsigned jobs; /* how many runs at the same time */
+    FILE *trace;   /* NULL: none */
 };
 /* Runs each seed in its own process. Prints each failure with the command that repeats it, and the sums of the counts.
  * Returns the exit code: STORM_FAILED if a run has failed, otherwise STORM_VOID if one is void. */

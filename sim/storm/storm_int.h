@@ -56,6 +56,17 @@ enum storm_service {
     STORM_SERVICES
 };
 
+/* What has just happened on a store (aim.c). */
+enum storm_moment {
+    STORM_LOCKED,
+    STORM_COMMITTED,  /* a primary key is marked as committed, and other keys are still locked */
+    STORM_WRITTEN,    /* a key has changed, and the response or other keys may follow */
+    STORM_ASKED,      /* a request has arrived */
+    STORM_UNANSWERED, /* a response is lost, so its request may be repeated */
+    STORM_RESHAPED,   /* a split or a merge is applied */
+    STORM_MOMENTS
+};
+
 /* Why a store cannot lead for a long time (unfit.c). */
 enum storm_fitness { STORM_FIT, STORM_CLOCK_AHEAD, STORM_ENGINE_HANGS };
 
@@ -109,6 +120,13 @@ struct storm_draw {
     uint64_t fault_every_ns[STORM_FAULTS];
     uint64_t service_every_ns[STORM_SERVICES]; /* the same for the calls of service.c */
     uint32_t aim_ppm; /* probability that a fault is planned to hit a region while it changes */
+    struct {          /* only in short storms (aim.c) */
+        uint32_t moment_ppm[STORM_MOMENTS]; /* probability of a strike */
+        uint32_t fault_ppm;                 /* that it is a fault of `faults` */
+        uint32_t change_ppm;                /* that it changes a region otherwise */
+        unsigned faults;                    /* a bit for each kind */
+        uint32_t unanswered_ppm;            /* that a client loses a response */
+    } aim;
     /* the longest time that a fault lasts, and the longest time that a machine is down */
     uint64_t fault_max_ns, down_max_ns;
     /* probability that a machine is down for 2 to 12 s, whatever down_max_ns is */
@@ -174,7 +192,8 @@ struct storm_machine {
     uint64_t clock_until;   /* when the clock is corrected; 0: it is right */
     uint64_t reached_ms;    /* the latest time to which a wrong clock may have raised its stamps */
     uint64_t booted_ns;
-    bool is_alone; /* its store has received no message since `booted_ns` */
+    uint64_t reshapes; /* splits and merges of its store that aim.c has noticed */
+    bool is_alone;     /* its store has received no message since `booted_ns` */
     enum storm_fitness unfit;
     /* what storm_check_memory() has seen last */
     struct {
@@ -278,6 +297,7 @@ struct storm_filter {
 
 struct storm {
     uint64_t seed;
+    bool is_short;
     FILE *trace;
     struct storm_result *result;
     jmp_buf failed; /* storm_fail() jumps there */
@@ -343,6 +363,7 @@ struct storm {
     struct storm_leader leaders[STORM_REGIONS_MAX]; /* as of the last storm_leaders_find() */
     unsigned leader_count;
     uint64_t last_region, last_peer; /* the highest ids that were given to a region and a peer */
+    uint64_t changes;                /* that have begun */
     uint64_t scene_ns;               /* when the next scene begins */
     /* what many steps of change.c work towards, until `until_ns` */
     struct {
@@ -367,6 +388,13 @@ struct storm {
         struct storm_machine *machine; /* NULL: any */
         uint64_t lasts_ns;             /* 0: random */
     } planned_faults[STORM_PLANNED_MAX];
+    struct storm_aim {                 /* the next strike */
+        struct storm_machine *machine; /* where its moment was; NULL: none is planned */
+        enum storm_moment moment;
+        unsigned key;
+        uint64_t at_ns;
+        bool has_resumed; /* a store has applied a step since the last one */
+    } aim;
 };
 
 /* ---- run.c ---- */
@@ -504,7 +532,7 @@ void storm_txns_heartbeat(struct storm_machine *m);
 /* Called when a fault begins, or a change of a region. Does nothing in a run without transactions. */
 void storm_txns_disturb(struct storm *s);
 /* Makes a store report the changes that it applies. */
-void storm_txns_observe(struct storm *s, struct storage_config *config);
+void storm_txns_observe(struct storm_machine *m);
 /* Ends the load, and checks it. All faults must have ended. */
 void storm_txns_finish(struct storm *s);
 /* Checks what the stores have applied again since then, and frees the load. The stores must be down. */
@@ -543,6 +571,8 @@ void storm_leaders_find(struct storm *s);
 unsigned storm_stores_of(const struct region_info *info);
 /* Changes a region, or plays a scene. */
 void storm_change_step(struct storm *s);
+/* Changes the region that has this key of the tracker. Returns false if no change has begun. */
+bool storm_change_at(struct storm *s, unsigned key);
 /* Proposes a split of the region at the key. Returns false if that is refused. */
 bool storm_change_split_at(struct storm *s, const struct storm_leader *l, struct bytes key);
 /* The same, at one of the keys that clients use. */
@@ -617,6 +647,9 @@ void storm_scene_fill_disk(struct storm *s, const struct storm_leader *l);
 /* Causes the planned faults that are due, and now and then a random one. `step_ns`: time since the last call; the
  * longer, the more likely a random fault. */
 void storm_fault_step(struct storm *s, uint64_t step_ns);
+/* Causes a fault on the machine, unless it is NULL or down. `lasts_ns` 0: the fault lasts for a random time. */
+void storm_fault_inject(struct storm *s, enum storm_fault fault, struct storm_machine *m,
+                        uint64_t lasts_ns);
 /* Crashes a machine that is not down. It starts again after `down_ns`; 0: after a random time. */
 void storm_fault_crash(struct storm_machine *m, uint64_t down_ns);
 /* Called when a change of the region begins. Sometimes plans faults for the next `lasts_ns`, so that they interrupt the
@@ -627,6 +660,13 @@ void storm_fault_after_change(struct storm *s, const struct region_info *region,
 void storm_fault_after_offer(struct storm_machine *from, uint64_t to);
 /* Ends all faults and begins the calm phase. */
 void storm_fault_end_all(struct storm *s);
+
+/* ---- aim.c ---- */
+
+/* Called at each moment. `key`: of the tracker; TRACKER_KEYS: not known. It may end the current storm_run_for(). */
+void storm_aim_moment(struct storm_machine *m, enum storm_moment moment, unsigned key);
+/* Strikes if that is due. */
+void storm_aim_step(struct storm *s);
 
 /* ---- damage.c ---- */
 

@@ -8,28 +8,33 @@
 
 struct run_args {
     uint64_t seed;
-    bool traced;
+    bool is_short, traced;
 };
 
 static void run(void *arg, void *result)
 {
     const struct run_args *args = arg;
     FILE *trace = args->traced ? fopen("/dev/null", "w") : NULL;
-    storm_run(args->seed, trace, result);
+    storm_run(args->seed, args->is_short, trace, result);
 }
 
-/* Runs the storm of a seed in a process of its own. The storm must pass. */
-static struct storm_result result_of(uint64_t seed, bool traced)
+/* Runs the storm of a seed in a process of its own. The storm must pass; a short one may be void. */
+static struct storm_result result_with(struct run_args args)
 {
-    struct run_args args = { seed, traced };
+    const char *option = args.is_short ? " --short" : "";
     struct storm_result r;
     char why[200];
     struct sim_process p = sim_process_start(run, &args, sizeof r, /* seconds_max */ 250);
     if (!sim_process_end(&p, &r, sizeof r, why, sizeof why))
-        fail_msg("flotilla sim --storm --seed %lu: %s", (unsigned long)seed, why);
-    if (r.verdict != STORM_PASSED)
-        fail_msg("flotilla sim --storm --seed %lu: %s", (unsigned long)seed, r.why);
+        fail_msg("flotilla sim --storm%s --seed %lu: %s", option, (unsigned long)args.seed, why);
+    if (r.verdict != STORM_PASSED && !(args.is_short && r.verdict == STORM_VOID))
+        fail_msg("flotilla sim --storm%s --seed %lu: %s", option, (unsigned long)args.seed, r.why);
     return r;
+}
+
+static struct storm_result result_of(uint64_t seed, bool traced)
+{
+    return result_with((struct run_args){ .seed = seed, .traced = traced });
 }
 
 TEST(storm_with_a_trace_is_the_same)
@@ -65,10 +70,26 @@ TEST(storm_with_transactions_commits_and_is_the_same_with_a_trace)
     CHECK(r.counts.calls > 100 && r.counts.timers > 0 && r.counts.snapshot_reads > 100);
 }
 
-/* In this run a store with a full disk takes a region without its history, and then refuses an older snapshot. */
+TEST(storm_that_is_short_disturbs_many_commits_and_is_the_same_with_a_trace)
+{
+    uint64_t disturbed = 0, commits = 0;
+    for (uint64_t seed = 1; seed <= 4; seed++) {
+        struct storm_result r = result_with((struct run_args){ seed, .is_short = true });
+        CHECK(r.hash ==
+              result_with((struct run_args){ seed, .is_short = true, .traced = true }).hash);
+        disturbed += r.counts.disturbed_commits;
+        commits += r.counts.transactions + r.counts.calls;
+    }
+    CHECK(disturbed > commits / 6);
+}
+
+/* In about one short run of fifteen a store with a full disk takes a region without its history. */
 TEST(storm_allows_for_a_history_that_had_no_room)
 {
-    CHECK(result_of(96200000429, /* traced */ false).counts.snapshot_reads > 0);
+    unsigned runs = 0;
+    for (uint64_t seed = 5; seed < 200 && runs < 2; seed++)
+        runs += result_with((struct run_args){ seed, .is_short = true }).counts.cut_histories > 0;
+    CHECK_EQ(runs, 2);
 }
 
 TEST(storm_damages_and_delays_snapshot_files)

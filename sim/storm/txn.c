@@ -56,9 +56,13 @@ struct request {
 static void after_delay(struct request *q, void (*fire)(struct env_timer *timer))
 {
     struct storm *s = q->owner->storm;
+    /* like a client's backoff: a short run must not spend its time on refusals */
+    bool is_outage =
+        q->rc == ERR_NOT_LEADER || q->rc == ERR_UNAVAILABLE || q->rc == ERR_WRITE_FENCED;
+    uint64_t backoff_ns = s->is_short && is_outage ? storm_random(s, 0, 60 * MS) : 0;
     q->timer.fire = fire;
     env_timer_start(sim_world_env(s->home), &q->timer,
-                    storm_random_scaled(s, 20000, s->draw.wire.delay_max_ns));
+                    backoff_ns + storm_random_scaled(s, 20000, s->draw.wire.delay_max_ns));
 }
 
 static void answer(struct request *q, err_t rc, struct bytes response)
@@ -106,7 +110,11 @@ static void node_responds(void *request, struct bytes response)
         request_free(q);
         return;
     }
-    bool is_lost = q->machine->dead || (!s->calm && storm_chance(s, s->draw.wire.loss_ppm));
+    bool is_lost =
+        q->machine->dead ||
+        (!s->calm && storm_chance(s, s->draw.wire.loss_ppm + s->draw.aim.unanswered_ppm));
+    if (is_lost && !q->machine->dead)
+        storm_aim_moment(q->machine, STORM_UNANSWERED, /* any key */ TRACKER_KEYS);
     q->rc = is_lost ? ERR_UNDETERMINED : net_status_of(response).code;
     if (!is_lost)
         must_append(&q->body, response);
@@ -131,6 +139,7 @@ static void request_arrives(struct env_timer *timer)
     uint64_t deadline = env_now(m->env) + storm_random_scaled(s, min_ns, 2 * max_ns);
     q->timer.fire = times_out;
     env_timer_start(sim_world_env(s->home), &q->timer, storm_random_scaled(s, min_ns, max_ns));
+    storm_aim_moment(m, STORM_ASKED, /* any key */ TRACKER_KEYS);
     node_bare_ask(m->node, q->method, &q->body, deadline, node_responds, q);
     storm_machine_wake(m);
 }
@@ -309,15 +318,25 @@ void storm_txns_disturb(struct storm *s)
         tracker_disturb(&s->txns->tracker);
 }
 
-static void record_change(void *tracker, const struct txn_change *change)
+static void record_change(void *machine, const struct txn_change *change)
 {
+    struct storm_machine *m = machine;
+    struct tracker *tracker = &m->storm->txns->tracker;
+    unsigned key = tracker_key_at(change->key);
+    if (key < TRACKER_KEYS &&
+        change->stamp > tracker->keys[key].newest) /* no other replica has it yet */
+        storm_aim_moment(m,
+                         change->lock.commit != 0    ? STORM_COMMITTED
+                         : change->lock.attempt != 0 ? STORM_LOCKED
+                                                     : STORM_WRITTEN,
+                         key);
     tracker_apply(tracker, change);
 }
 
-void storm_txns_observe(struct storm *s, struct storage_config *config)
+void storm_txns_observe(struct storm_machine *m)
 {
-    config->applies_change = record_change;
-    config->user = &s->txns->tracker;
+    m->config.applies_change = record_change;
+    m->config.user = m;
 }
 
 void storm_txns_begin(struct storm *s)
@@ -330,7 +349,8 @@ void storm_txns_begin(struct storm *s)
     t->storm = s;
     t->mode = mode_make_txn(s->draw.txn.retention_s);
     if (s->draw.txn.switches_history)
-        t->switch_ns = storm_now(s) + storm_random(s, 2 * SECOND, 8 * SECOND);
+        t->switch_ns =
+            storm_now(s) + storm_random(s, 2 * SECOND, s->is_short ? 3 * SECOND : 8 * SECOND);
     else if (s->draw.txn.history_s != 0)
         t->mode = mode_with_history(&t->mode, s->draw.txn.history_s, /* from its creation */ 0);
     tracker_init(&t->tracker);
@@ -341,6 +361,7 @@ void storm_txns_begin(struct storm *s)
                                             .history_s = s->draw.txn.history_s,
                                             .switches_history = s->draw.txn.switches_history,
                                             .forgets_clients = s->draw.sessions_max != 0,
+                                            .skips_waits = s->is_short && s->seed % 8 != 0,
                                             .history_cut = s->copies.history_cut,
                                             .send = client_sends,
                                             .clock = latest_stamp,
@@ -442,10 +463,11 @@ void storm_txns_finish(struct storm *s)
     if (s->draw.txn.callers > 0)
         finish_calls(s);
     wait_for_sweepers(s);
-    for (unsigned i = 0; i < LAST_WRITES; i++)
+    for (unsigned i = 0; i < (s->is_short ? 1 : LAST_WRITES); i++)
         write_and_sweep(s);
     uint64_t until_ns = storm_now(s) + WAIT_MAX_NS;
-    while ((key = sim_txn_watcher_lags_at(t->watchers, 0)) < TRACKER_KEYS) {
+    while (s->draw.txn.watchers > 0 &&
+           (key = sim_txn_watcher_lags_at(t->watchers, 0)) < TRACKER_KEYS) {
         sim_txn_watcher_poll(t->watchers, 0);
         if (!run_on(s, until_ns))
             storm_fail(s, "after all faults ended, a watcher's mark of key %u stays behind", key);

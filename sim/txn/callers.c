@@ -436,7 +436,7 @@ bool sim_txn_callers_finish(struct sim_txn_callers *t, uint64_t now_ns)
     if (t->stage != DRAINING)
         check_calls(t, now_ns);
     if (t->stage == DRAINING && !is_busy) {
-        t->stage = WAITING;
+        t->stage = t->host->skips_waits ? TIMERS : WAITING;
         t->left = WAITING_ROUNDS;
     } else if (t->stage == WAITING) {
         serve_waiters(t);

@@ -24,7 +24,7 @@
 /* True if the event has the kind, version and value of the state. */
 bool sim_txn_is_change(const PbWatchEvent *event, const struct tracker_state *s);
 
-/* True if no node can take this stamp for older than the history, or lack the history of the keys [from, to) from it on. */
+/* True if no node can take this stamp for older than the history, or lack that of the keys [from, to) from it on. */
 static inline bool sim_txn_is_in_history(const struct sim_txn_host *host, unsigned from,
                                          unsigned to, uint64_t stamp)
 {

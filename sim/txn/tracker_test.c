@@ -47,6 +47,26 @@ TEST(value_is_free_when_no_request_can_put_it_any_more)
     tracker_free(&tr);
 }
 
+TEST(commit_is_disturbed_only_by_what_happens_while_it_is_under_way)
+{
+    struct tracker tr;
+    tracker_init(&tr);
+    tracker_disturb(&tr);
+    put(&tr, 0, "1");
+    CHECK_EQ(tr.disturbed_commits, 0);
+    size_t refused = call_put(&tr, 1, 2), torn = call_put(&tr, 6, 3), late = call_put(&tr, 8, 4);
+    apply_put(&tr, 1, "3");
+    apply_put(&tr, 3, "4");
+    tracker_disturb(&tr);
+    tracker_answer(&tr, refused, ERR_CONFLICT);
+    apply_put(&tr, 2, "3");
+    CHECK_EQ(tr.disturbed_commits, 1);
+    tracker_answer(&tr, torn, ERR_OK);
+    tracker_answer(&tr, late, ERR_OK);
+    CHECK_EQ(tr.disturbed_commits, 2);
+    tracker_free(&tr);
+}
+
 TEST(read_may_show_an_old_value_only_if_it_has_returned)
 {
     for (int returns = 0; returns < 2; returns++) {
