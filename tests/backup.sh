@@ -30,7 +30,7 @@ facts=$out
 "$f" region split k100 >/dev/null 2>&1
 # users may choose names that look like those of unfinished restores
 run 0 "$f" namespace create restoring-orders
-until_does "$f" namespace create restoring-totals --mode eventual --merge max
+run 0 "$f" namespace create restoring-totals --mode eventual --merge max
 until_does "$f" -n restoring-orders kv put k 'not being restored'
 
 case_of 'a backup'

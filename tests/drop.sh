@@ -68,7 +68,7 @@ run 0 "$f" namespace list -o json
 is "$namespaces"
 
 case_of 'a restore fills a namespace with a merge function'
-until_does "$f" namespace create sets --mode eventual --merge union
+run 0 "$f" namespace create sets --mode eventual --merge union
 until_does "$f" -n sets kv put k a
 run 0 "$f" backup create "$tmp/sets"
 run 0 "$f" -n sets kv delete k

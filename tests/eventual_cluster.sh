@@ -29,7 +29,7 @@ errs 'merge(b, a) = "'
 run 0 "$f" admin namespace.create name=old-sets mode=eventual merge="$(cat "$tmp/longest.lua")" restoring=true
 run 2 "$f" namespace create sets --mode eventual --merge unions
 errs 'counts, max, min, union'
-until_does "$f" namespace create sets --mode eventual --merge union
+run 0 "$f" namespace create sets --mode eventual --merge union
 sets() { # NODE COMMAND...: in the namespace "sets", whose merge function is union
     local node=$1
     shift
@@ -100,7 +100,7 @@ return function(a, b) -- takes long if one of the values is 'slow'
   return a > b and a or b
 end
 LUA
-until_does "$f" namespace create slow --mode eventual --merge "$tmp/slow.lua"
+run 0 "$f" namespace create slow --mode eventual --merge "$tmp/slow.lua"
 slow() { # NODE COMMAND...: in the namespace "slow", whose merge function takes long
     local node=$1
     shift

@@ -56,14 +56,11 @@ until_says() {
     done
     says "$text"
 }
-# A try that exits with 5 may have created something. Then the error that this exists counts as success.
 until_does() {
-    local tries may_exist='' errors=$tmp/try-$BASHPID.err
+    local tries
     command="$*"
     for ((tries = 0; tries < 300; tries++)); do
-        out=$("$@" 2>"$errors") && return
-        (($? != 5)) || may_exist=yes
-        [ -n "$may_exist" ] && grep -q '" exists' "$errors" && return
+        ! out=$("$@" 2>/dev/null) || return
         sleep 0.2
     done
     run 0 "$@"
