@@ -324,7 +324,8 @@ static void check_calls(struct sim_txn_callers *t, uint64_t now)
     }
 }
 
-/* Returns true if a key has a timer. The longest delay and the pauses after failures are well below the limit. */
+/* Returns true if a key has a timer. The longest delay is well below the limit. The pause after a failure may not be:
+ * it doubles from at most a second, also if the earlier failures were on a node whose pauses are much shorter. */
 static bool check_timers(struct sim_txn_callers *t, uint64_t now)
 {
     bool has_timer = false;
@@ -336,7 +337,8 @@ static bool check_timers(struct sim_txn_callers *t, uint64_t now)
         if (t->timers[key].count != k->timer_count)
             t->timers[key].since = now;
         t->timers[key].count = k->timer_count;
-        if (now > t->timers[key].since + 3 * PATIENCE_NS)
+        uint64_t pause_ns = (SECOND << k->timers[k->timer_count - 1].failures) / 2;
+        if (now > t->timers[key].since + pause_ns + 3 * PATIENCE_NS)
             tracker_fail(t->tracker, "after all faults ended, the timer of key %u does not run",
                          key);
     }
