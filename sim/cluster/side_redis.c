@@ -283,7 +283,8 @@ static void act(struct side_load *load)
     if (s->L == NULL)
         open_clients(s);
     push_procedure(s);
-    call(s, "act", (int)limits_random(&load->prng, 4, load->all->is_dense ? 256 : 32), BYTES(""));
+    unsigned most = load->all->is_short ? SIDE_SHORT_BURST : load->all->is_dense ? 256 : 32;
+    call(s, "act", (int)limits_random(&load->prng, 4, most), BYTES(""));
 }
 
 /* A call must be checked within the retention, which may be one second. Drawn pages are too small for all rows. */
