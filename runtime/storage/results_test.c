@@ -264,6 +264,16 @@ TEST(a_merge_does_not_mix_the_parts_of_two_attempts)
     replica_close(&r);
 }
 
+/* After ERR_ABORTED the call would try again with the same number, for as long as no other client writes. */
+TEST(a_call_whose_parts_are_evicted_needs_a_new_number)
+{
+    struct replica r = replica_that_keeps(1);
+    CHECK_STR(CALLS(&r, { 9, "newer", .client = 1 }), "O");
+    reply_step(&r, 1, 0, "ab");
+    CHECK_EQ(reply_step(&r, 1, 2, "cd").rc, ERR_SESSION_EXPIRED);
+    replica_close(&r);
+}
+
 TEST(the_first_part_takes_room_for_all_and_keeps_its_client_from_eviction)
 {
     struct replica r = replica_that_keeps(1);

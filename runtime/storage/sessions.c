@@ -263,7 +263,8 @@ static uint64_t newest_of(const struct row *row)
 }
 
 /* While the region has too many records, deletes the one whose newest write has the lowest number. Raises
- * the region's floor to this number, so that no write of this client is applied again. */
+ * the region's floor to this number, so that no write of this client is applied again. A call that has lost the parts
+ * of its result is refused too: with that number it could never store them. */
 static void evict_oldest(struct sessions *s, struct table *t, struct engine_batch *batch)
 {
     while (t->count - 1 > s->max) { /* rows[0] is the floor record, not a client */
@@ -275,9 +276,8 @@ static void evict_oldest(struct sessions *s, struct table *t, struct engine_batc
                 lowest = newest_of(t->rows[i]);
             }
         }
-        uint64_t newest = session_newest(&t->rows[oldest]->session);
         struct session *floor = floor_record(t);
-        floor->floor = newest > floor->floor ? newest : floor->floor;
+        floor->floor = lowest > floor->floor ? lowest : floor->floor;
         mark_dirty(s, t->rows[0]);
         delete_record(s, t, oldest, batch);
     }
