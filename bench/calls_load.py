@@ -14,6 +14,7 @@ from resp import Connection, Word
 
 WHOLE, PARTS = 0, 1  # databases
 MEMORY_MIB, MARGIN_MIB = 512, 100  # the default memory_bytes, and what a node may need beyond it
+CALM_MS = 10  # of CPU time, which idle nodes stay below in 0.2 s
 
 # Each row names the next one. The first is near the home, and the others are after "m".
 CHAIN = '''local key, count = KEYS[1], 0
@@ -61,6 +62,17 @@ def verdict(value: float, goal: float) -> str:
 
 # ---- split ----
 
+def calm_cpu_ms() -> float:
+    """Waits until the nodes have nothing left to do: followers apply, and locks are finished,
+    after the reply."""
+    for _ in range(300):
+        before = cpu_ms()
+        time.sleep(0.2)
+        if cpu_ms() - before < CALM_MS:
+            return before
+    sys.exit('calls_load.py: the nodes are still busy a minute after the last call')
+
+
 def chain_cpu_ms(connection: Connection, name: str, rows: int, calls: int) -> float:
     """Returns the CPU time of one call. Its rows are in no order."""
     for call in range(calls):
@@ -69,14 +81,11 @@ def chain_cpu_ms(connection: Connection, name: str, rows: int, calls: int) -> fl
         for at in range(0, rows, 1000):
             links = zip(keys[at:at + 1000], keys[at + 1:])
             expect(connection, 'OK', 'MSET', *(word for link in links for word in link))
-    time.sleep(0.3)  # the followers apply that
+    calm_cpu_ms()
     before = cpu_ms()
     for call in range(calls):
         expect(connection, rows, 'EVAL', CHAIN, 1, f'chain:{name}:{call}')
-    time.sleep(0.3)  # locks are finished after the reply
-    used, before = cpu_ms() - before, cpu_ms()
-    time.sleep(0.3)
-    return (used - (cpu_ms() - before)) / calls
+    return (calm_cpu_ms() - before) / calls
 
 
 def split_part() -> None:
@@ -85,7 +94,7 @@ def split_part() -> None:
     medians: List[List[float]] = []
     print('dependent reads and deletes: CPU ms of a call in one region, and after a split')
     for rows in sizes:
-        runs = [[chain_cpu_ms(c, f'{rows}:{rep}', rows, min(sizes[-1] // rows, 30))
+        runs = [[chain_cpu_ms(c, f'{rows}:{rep}', rows, min(3 * sizes[-1] // rows, 100))
                  for c in connections] for rep in range(reps)]
         whole, parts = (median(column) for column in zip(*runs))
         print(f'{rows:>8} rows {whole:9.2f} {parts:9.2f}   ratio {parts / whole:5.2f}, '
@@ -163,7 +172,8 @@ def memory_part() -> None:
     for key in 'c', 'z':
         for length in range(1000, read + 1, 1000):
             expect(connection, length, 'RPUSH', key, *range(1000))
-    twenty_at_once(f'{2 * read} rows read', 2 * read, READ, 'c z', read)
+        expect(connection, 999, 'RPOP', key)  # its head is a row too
+    twenty_at_once(f'{2 * read} rows read', 2 * read - 2, READ, 'c z', read)
 
 
 {'split': split_part, 'wait': wait_part, 'memory': memory_part}[part]()

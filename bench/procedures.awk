@@ -54,6 +54,10 @@ END {
     for (k = 1; k <= 5; k += 2)
         compare("p99 of " w[k] "s beside an endless procedure, over that without", "endless " w[k] "-beside " w[k + 1],
             "endless " w[k] "-alone " w[k + 1], P99, 0, 2)
+    split("1 256", w, " ")
+    for (k = 1; k <= 2; k++)
+        compare("calls per second on one key, " w[k] " callers, over those of 0.4", "released hot-current " w[k],
+            "released hot-released " w[k], RATE, 1)
     split("put get txn-put txn-get", w, " ")
     for (k = 1; k <= 4; k++)
         compare(w[k] "s per second, over the last release's", "plain " w[k] "-current 256", "plain " w[k] "-released 256", RATE, 0.95)

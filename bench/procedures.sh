@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
 # Measures procedures on three nodes, and compares the results with their goals. docs/benchmarks.md has the method.
 #
-#   bench/procedures.sh [hot|transfer|queue|endless|plain]...      default: all, in about five minutes
+#   bench/procedures.sh [hot|transfer|queue|endless|plain|released]...      default: all, in about five minutes
 #
 # REPS (3) runs of SECONDS_EACH (1.5) for each row. CALLERS ("1 16 64 256"; for transfers "1 256"). SYSTEMS: the rows of
 # the part hot. POPS (1000000): the age of the old queue. PROFILE=FILE: perf records the nodes during each run of a
@@ -21,7 +21,7 @@ current=$flotilla bin=$(dirname "$flotilla")
 [[ -x $bin/loadgen && -x $bin/callgen ]] || die "$bin lacks the benchmarks: run make build-all first"
 reps=${REPS:-3} each=${SECONDS_EACH:-1.5} warm=0.3 release=8ff4508a rows=$bin/../bench-procedures.rows
 parts=("$@")
-[ ${#parts[@]} -gt 0 ] || parts=(hot transfer queue endless plain)
+[ ${#parts[@]} -gt 0 ] || parts=(hot transfer queue endless plain released)
 dir=$(mktemp -d "${TMPDIR:-/tmp}/flotilla-bench-XXXXXX")
 declare -A pids=() # of peers, and of loads in the background
 # The policies do not run, so regions and their leaders stay where a part has put them.
@@ -39,16 +39,6 @@ stop_all() {
 }
 trap 'stop_all; rm -rf "$dir"' EXIT
 trap 'exit 130' INT TERM
-
-# retry COMMAND...: for commands that a cluster refuses while it starts, or while a region changes.
-retry() {
-    local tries
-    for ((tries = 0; tries < 100; tries++)); do
-        "$@" >/dev/null 2>"$dir/error" && return
-        sleep 0.1
-    done
-    die "${*#"$bin/"} has failed: $(cat "$dir/error")"
-}
 
 # region_field NAMESPACE KEY FIELD
 region_field() { "$flotilla" region find -n "$1" "$2" -o json | jq -r ".$3"; }
@@ -69,8 +59,11 @@ split_for() {
 # start_with_app NAMESPACE...: starts a cluster in which each of these namespaces begins a region, and has bench/app.
 # Store 1 leads all regions.
 start_with_app() {
-    local name
     start_cluster current "$current" "$dir/current" 3 "$config"
+    add_apps "$@"
+}
+add_apps() {
+    local name
     retry lead 1 default a
     for name; do
         retry "$flotilla" namespace create "$name" --mode txn
@@ -200,8 +193,24 @@ plain_part() {
     done
 }
 
+# The hot key beside release 0.4. The two take turns, because a machine's speed drifts by more than they differ.
+released_part() {
+    local name callers rep order=(released current) released commit=e2913320
+    git cat-file -e $commit 2>/dev/null || { echo "bench: commit $commit is not in this clone: measured without it"; return; }
+    build_released $commit
+    start_with_app hot
+    start_cluster released "$released" "$dir/released" 3 "$config"
+    add_apps hot
+    for callers in ${CALLERS:-1 256}; do
+        for ((rep = 0; rep < reps; rep++)); do
+            for name in "${order[@]}"; do on "$name" measure released "hot-$name" call "$callers" hot increment; done
+            order=("${order[1]}" "${order[0]}")
+        done
+    done
+}
+
 for part in "${parts[@]}"; do
-    declare -F "${part}_part" >/dev/null || die "unknown part \"$part\" (hot, transfer, queue, endless, plain)"
+    declare -F "${part}_part" >/dev/null || die "unknown part \"$part\" (hot, transfer, queue, endless, plain, released)"
 done
 : >"$rows"
 for part in "${parts[@]}"; do
