@@ -37,6 +37,13 @@ void net_once_draw(struct net_once *o, struct net_once_ids *ids, uint64_t stamp)
     net_once_number(o, (ids->random | SHARED_IDS) ^ (ids->count++ % SHARED_IDS), &ids->last, stamp);
 }
 
+void net_once_lower(struct net_once *o, struct net_once_ids *ids)
+{
+    net_once_drop_number(o);
+    ids->random += 2 * SHARED_IDS; /* the numbers of one id must only grow */
+    ids->last = 0;
+}
+
 void net_once_drop_number(struct net_once *o)
 {
     if (o->state == NET_ONCE_NUMBERED)

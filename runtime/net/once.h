@@ -63,6 +63,8 @@ struct net_once_ids {
     uint64_t random, count, last;
 };
 void net_once_draw(struct net_once *o, struct net_once_ids *ids, uint64_t stamp);
+/* For ERR_HLC_REFUSED: the numbers may be from a clock that was ahead. Later ones follow the owner's stamps again. */
+void net_once_lower(struct net_once *o, struct net_once_ids *ids);
 /* Gives up the number, unless it is in doubt. */
 void net_once_drop_number(struct net_once *o);
 /* Gives up a guessed home and its number. False: the request must keep its home. */

@@ -212,18 +212,23 @@ static struct sim_command *begin_count(unsigned node)
     return begin_command(node, "txn.call", arguments);
 }
 
-/* Begins the second call. The leader does it, but its response does not arrive. */
-static struct sim_command *lose_response(void)
+static void start_with_count(const char *source)
 {
     start("txn:30");
     struct value *arguments = value_new(VALUE_MAP), *files = value_set(arguments, "files"), *file;
     value_put_list(files);
     value_put_map(file = value_add(files));
     value_set_text(file, "name", "procedures/count.lua");
-    value_set_text(file, "text", "return function(tx) return tx:add('c', 1) end");
+    value_set_text(file, "text", source);
     CHECK_EQ(end_command(begin_command(0, "app.push", arguments)), ERR_OK);
     sim_cluster_run(cluster, 2 * SECOND);
     CHECK_EQ(end_command(begin_count(other)), 1);
+}
+
+/* Begins the second call. The leader does it, but its response does not arrive. */
+static struct sim_command *lose_response(void)
+{
+    start_with_count("return function(tx) return tx:add('c', 1) end");
     stall_workers(leader, 200 * MS);
     struct sim_command *command = begin_count(other);
     sim_cluster_run(cluster, 100 * MS);
@@ -264,6 +269,18 @@ TEST(call_of_the_console_ends_with_its_node)
     sim_cluster_free(cluster);
     CHECK(command->answered);
     sim_command_free(command);
+}
+
+TEST(console_calls_again_when_its_clock_is_right_again)
+{
+    start_with_count("return function(tx) return tx:add('c', 1) end");
+    sim_cluster_set_wall_offset(cluster, other, 3600 * SECOND);
+    int count = end_command(begin_count(other)) == 2 ? 2 : 1;
+    sim_cluster_set_wall_offset(cluster, other, 0);
+    sim_cluster_run(cluster, 30 * SECOND);
+    CHECK_EQ(end_command(begin_count(leader)), count + 1);
+    CHECK_EQ(end_command(begin_count(other)), count + 2);
+    sim_cluster_free(cluster);
 }
 
 TEST_MAIN()

@@ -310,6 +310,8 @@ static void call_answered(void *user, struct bytes response)
         next == NET_ONCE_GO_HOME ? 0 : leader_call_pause_ns(c->attempts++, 200 * MS);
     struct net_once_ids *ids = &c->node->console_ids;
     ids->last = r.stamp > ids->last ? r.stamp : ids->last;
+    if (r.code == ERR_HLC_REFUSED)
+        net_once_lower(&c->once, ids);
     c->request->error = (struct err){ 0 };
     if (r.code != ERR_OK)
         err_set(&c->request->error, r.code, "%.*s", (int)status.message.len,

@@ -455,6 +455,8 @@ static enum http_step answer_for_request(struct http_steps *s, const struct http
         return http_data_is_temporary(rc) && now->may_retry ? HTTP_STEP_RETRY : HTTP_STEP_DONE;
     const struct net_once_response r = read_response(s, rc, response);
     enum net_once_next next = net_once_take(&s->once, &r);
+    if (rc == ERR_HLC_REFUSED && has_key(s))
+        net_once_lower(&s->once, now->numbers);
     bool has_stale_reads = next == NET_ONCE_END && rc == ERR_CONFLICT && d->reads.len > 0 &&
                            field_of(response, PB_TXN_RESPONSE_FAILED_CHECK).value >= d->check_count;
     bool waits = (next == NET_ONCE_WAITS || next == NET_ONCE_IN_LINE) && wait_left_ms(s, now) > 0;

@@ -178,6 +178,33 @@ TEST(requests_with_one_key_have_one_effect_and_one_result)
     CHECK(answered > 1000); /* in the others the region has forgotten a number in doubt */
 }
 
+TEST(number_from_a_wrong_clock_is_given_up)
+{
+    struct cluster c = { .clock = 10, .value_version = 10 };
+    struct net_once_ids numbers = { .last = NUMBERS_MAX };
+    struct http_moment now = { &numbers, .may_retry = true, .is_awaited = true };
+    struct client k = { 0 };
+    struct buf message = { 0 }, response = { 0 };
+    enum http_step step = HTTP_STEP_NEXT;
+    client_begin(&k, &now);
+    for (int turn = 0; turn < 20 && step != HTTP_STEP_DONE; turn++) {
+        buf_clear(&message);
+        buf_clear(&response);
+        enum net_method method = http_steps_message(&k.steps, &now, &message);
+        if (k.steps.state == STEP_SEND && k.steps.once.seq >= NUMBERS_MAX)
+            must(net_status_append(&response, ERR_HLC_REFUSED, NULL, 0));
+        else
+            handle(&c, method, buf_bytes(&message), &response);
+        step = http_steps_answer(&k.steps, &now, buf_bytes(&response));
+    }
+    CHECK_EQ(c.effects, 1);
+    CHECK_EQ(check_response(&c, &k), 200);
+    client_free(&k);
+    buf_free(&message);
+    buf_free(&response);
+    buf_free(&c.record);
+}
+
 /* Answers the next message of a call with CALL_WAITS. Returns the step, and in `place` what the message had. */
 static enum http_step answer_call(struct client *k, const struct http_moment *now, bool is_in_line,
                                   uint64_t *place)
