@@ -153,6 +153,7 @@ is '[["12","13"]]'
 case_of 'calls with an idempotency key'
 mkdir -p "$tmp/app/procedures"
 echo "return function(tx) if not tx:get('a/item') then return tx:wait() end return tx:add('taken', 1) end" >"$tmp/app/procedures/take.lua"
+echo "return function(tx) tx:add('jobs', 1) return ('j'):rep(900):rep(1000) end" >"$tmp/app/procedures/job.lua"
 run 0 "$f" -n txn app push "$tmp/app"
 until_says CALL_WAITS http "call/take?$n" --json '[]' -H 'Idempotency-Key: take'
 http "call/take?$n&wait=60s" --json '[]' -H 'Idempotency-Key: take' >"$tmp/taken" &
@@ -163,6 +164,9 @@ is '{"results":[1]}'
 wait $!
 run 0 cat "$tmp/taken"
 is '{"results":[1]}'
+
+case_of 'results that were delivered leave room for further calls' # a region keeps 64 MiB
+for i in {1..80}; do gets 200 "call/job?$n" --json '[]' -H "Idempotency-Key: job$i" -o /dev/null; done
 
 case_of 'expiry'
 ttl_is() { gets 200 "keys/rate/anna?namespace=app" && picks "$1" && is true; }

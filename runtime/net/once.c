@@ -2,6 +2,7 @@
 
 #include <assert.h>
 
+#include "base/must.h"
 #include "base/pb.h"
 #include "fields/kvrpc.h"
 #include "fields/txnpb.h"
@@ -37,10 +38,38 @@ void net_once_draw(struct net_once *o, struct net_once_ids *ids, uint64_t stamp)
     net_once_number(o, (ids->random | SHARED_IDS) ^ (ids->count++ % SHARED_IDS), &ids->last, stamp);
 }
 
+static void take_new_ids(struct net_once_ids *ids)
+{
+    ids->random += 2 * (uint64_t)SHARED_IDS;
+}
+
+void net_once_hold(struct net_once_ids *ids, struct net_once_hold *h, uint64_t seq)
+{
+    heap_remove(&ids->holds, &h->number);
+    *h = (struct net_once_hold){ .number.due = seq, .random = ids->random };
+    must(heap_push(&ids->holds, &h->number));
+}
+
+void net_once_release(struct net_once_ids *ids, struct net_once_hold *h, bool is_needed)
+{
+    if (heap_linked(&h->number) && is_needed && h->random == ids->random)
+        take_new_ids(ids);
+    heap_remove(&ids->holds, &h->number);
+    if (ids->holds.count == 0)
+        heap_free(&ids->holds);
+}
+
+uint64_t net_once_answered(const struct net_once_ids *ids, const struct net_once *o)
+{
+    const struct heap_node *lowest = heap_top(&ids->holds);
+    bool is_present_id = (o->client ^ (ids->random | SHARED_IDS)) < SHARED_IDS;
+    return is_present_id && lowest != NULL && lowest->due <= o->seq ? lowest->due : 0;
+}
+
 void net_once_lower(struct net_once *o, struct net_once_ids *ids)
 {
     net_once_drop_number(o);
-    ids->random += 2 * SHARED_IDS; /* the numbers of one id must only grow */
+    take_new_ids(ids); /* the numbers of one id must only grow */
     ids->last = 0;
 }
 

@@ -1,5 +1,5 @@
 /* The sender's side of an exactly-once write or call: whether it is sent again, and with which number and home. A
- * state machine without I/O, clock or allocation. Its owner carries the requests, pauses, and decides when to give up.
+ * state machine without I/O or clock. Its owner carries the requests, pauses, and decides when to give up.
  *
  *          .---------- the number cannot take effect, and the request goes on ------------.
  *          v                       |                                                      |
@@ -14,6 +14,7 @@
 
 #include "base/buf.h"
 #include "base/err.h"
+#include "base/heap.h"
 
 enum {
     NET_ONCE_HOME_MAX = 4096,
@@ -58,11 +59,25 @@ static inline bool net_once_is_in_doubt(const struct net_once *o)
 
 /* Gives it a number above `*last` and `stamp`, the newest that the owner knows, and sets `*last` to that number. */
 void net_once_number(struct net_once *o, uint64_t client, uint64_t *last, uint64_t stamp);
-/* For senders that share client ids, and do not say which results they have. The owner sets `random`. */
+/* For senders that share client ids. The owner sets `random`.
+ *
+ * A region keeps results until they are acknowledged, and has limited room. So a sender *holds* its number while a
+ * repeat may need the result, and all numbers below the lowest hold are acknowledged. */
 struct net_once_ids {
     uint64_t random, count, last;
+    struct heap holds;
+};
+struct net_once_hold {
+    struct heap_node number;
+    uint64_t random; /* of the ids, when it was last set */
 };
 void net_once_draw(struct net_once *o, struct net_once_ids *ids, uint64_t stamp);
+/* Holds this number and all later ones, in place of what `h` has held. */
+void net_once_hold(struct net_once_ids *ids, struct net_once_hold *h, uint64_t seq);
+/* Ends a hold, if there is one. `is_needed`: somebody may still repeat its request, so its ids are used no more. */
+void net_once_release(struct net_once_ids *ids, struct net_once_hold *h, bool is_needed);
+/* Returns `answered` for net_once_put_context(). */
+uint64_t net_once_answered(const struct net_once_ids *ids, const struct net_once *o);
 /* For ERR_HLC_REFUSED: the numbers may be from a clock that was ahead. Later ones follow the owner's stamps again. */
 void net_once_lower(struct net_once *o, struct net_once_ids *ids);
 /* Gives up the number, unless it is in doubt. */

@@ -7,6 +7,7 @@
 #include "command.h"
 #include "region/region.h"
 #include "sim_cluster/replicas.h"
+#include "txn/limits.h"
 
 #include "testing/namespace_fixture.inc"
 
@@ -280,6 +281,15 @@ TEST(console_calls_again_when_its_clock_is_right_again)
     sim_cluster_run(cluster, 30 * SECOND);
     CHECK_EQ(end_command(begin_count(leader)), count + 1);
     CHECK_EQ(end_command(begin_count(other)), count + 2);
+    sim_cluster_free(cluster);
+}
+
+TEST(console_acknowledges_its_results)
+{
+    start_with_count("return function(tx) return tx:add('c', 1), ('r'):rep(10000) end");
+    sim_cluster_txn_limits(cluster, leader)->reply.room_kib = 256;
+    for (int count = 2; count < 60; count++)
+        CHECK_EQ(end_command(begin_count(other)), count);
     sim_cluster_free(cluster);
 }
 

@@ -269,6 +269,7 @@ struct call {
     const struct value *arguments;
     struct node_cluster_request *request; /* its `error` is that of the last response */
     struct net_once once;
+    struct net_once_hold hold;
     struct buf fields; /* of the CallRequest, with the home; `once` has the others */
     struct node_cluster_delay pause;
     uint64_t began;
@@ -295,6 +296,7 @@ static void end_call(struct call *c, struct bytes packed)
         }
     }
     value_free(values);
+    net_once_release(&c->node->console_ids, &c->hold, /* is_needed */ false);
     buf_free(&c->fields);
     free(c);
     end(request, result != NULL ? ERR_OK : rc, result);
@@ -342,9 +344,11 @@ static void send_call(struct env_timer *timer)
     }
     if (n->console_ids.random == 0)
         n->console_ids.random = env_random_u64(n->env);
-    if (net_once_needs_number(&c->once))
+    if (net_once_needs_number(&c->once)) {
         net_once_draw(&c->once, &n->console_ids, hlc_pack(env_wall(n->env) / MS, 0));
-    net_once_put_context(&c->once, /* answered */ 0, &at);
+        net_once_hold(&n->console_ids, &c->hold, c->once.seq);
+    }
+    net_once_put_context(&c->once, net_once_answered(&n->console_ids, &c->once), &at);
     net_once_put_call(&c->once, waited_ms < wait_ms ? wait_ms - (uint32_t)waited_ms : 0, &at);
     must_append(&body, bytes_from(fields, (size_t)(at - fields)));
     must_append(&body, buf_bytes(&c->fields));

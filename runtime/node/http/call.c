@@ -391,6 +391,7 @@ static void hand_back(struct http_call *call, unsigned code, err_t rc, const cha
     struct node_http *h = call->http;
     if (!call->shared->closed) {
         end_turn(call);
+        http_steps_end(&call->steps, &h->loop.numbers);
         env_lock_enter(h->lock);
         if (code != 0)
             refuse(call, code, rc, why);
@@ -740,6 +741,7 @@ void http_calls_init(struct node_http *h)
 void http_calls_stop(struct node_http *h)
 {
     h->shared->closed = true;
+    heap_free(&h->loop.numbers.holds);
     env_lock_enter(h->lock);
     h->closing = true;
     list_splice(&h->suspended, &h->queued);

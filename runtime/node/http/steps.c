@@ -79,6 +79,20 @@ static void wrap_error(struct http_steps *s, err_t rc, const char *what, struct 
     free(message);
 }
 
+/* Ends a write whose number another copy may have used. */
+static enum http_step end_in_doubt(struct http_steps *s, err_t rc, struct bytes response)
+{
+    if (rc == ERR_SESSION_EXPIRED)
+        set_error(
+            s, ERR_UNDETERMINED,
+            "an earlier attempt may have been done, and its result is no longer known: read the keys");
+    else if (s->is_in_doubt || http_data_status(rc) > 404)
+        wrap_error(s, ERR_UNDETERMINED,
+                   "the write may have happened: repeat it with the same Idempotency-Key",
+                   response);
+    return HTTP_STEP_DONE;
+}
+
 /* ---- Beginning an attempt ---- */
 
 static bool has_home(const struct http_steps *s)
@@ -105,6 +119,9 @@ static void prepare_send(struct http_steps *s, const struct http_moment *now)
     s->record.is_shared = s->is_in_doubt = false;
     if (has_key(s))
         net_once_draw(&s->once, now->numbers, now->stamp);
+    bool holds_older = heap_linked(&s->hold.number) && s->hold.number.due < s->once.seq;
+    if (s->state == STEP_CLAIM)
+        net_once_hold(now->numbers, &s->hold, holds_older ? s->hold.number.due : s->once.seq);
 }
 
 static void begin_attempt(struct http_steps *s, const struct http_moment *now)
@@ -361,8 +378,10 @@ static enum http_step take_record(struct http_steps *s, const struct http_moment
     set_buf(&s->response, field_of(record, RESPONSE).bytes);
     set_buf(&s->data->results, field_of(record, RESULTS).bytes);
     s->data->deleted = field_of(record, DELETED).value;
-    if (s->response.len > 0)
+    if (s->response.len > 0) {
+        net_once_release(now->numbers, &s->hold, /* is_needed */ false);
         return HTTP_STEP_DONE;
+    }
     uint64_t before = field_of(record, SEQ).value - 1, client = field_of(record, CLIENT).value;
     if (client == 0 || before == UINT64_MAX) {
         set_error(s, ERR_CORRUPTION,
@@ -386,8 +405,12 @@ static enum http_step answer_for_record(struct http_steps *s, const struct http_
         s->state = must_look ? STEP_LOOK : s->state;
         return HTTP_STEP_RETRY;
     }
-    if (s->state == STEP_RECORD) /* if that has failed, a repeat asks the write's region */
+    if (s->state == STEP_RECORD) { /* if that has failed, a repeat asks the write's region */
+        net_once_release(now->numbers, &s->hold, /* is_needed */ rc != ERR_OK);
         return HTTP_STEP_DONE;
+    }
+    if (rc != ERR_OK && s->is_in_doubt)
+        return end_in_doubt(s, rc, response);
     if (rc != ERR_OK) {
         wrap_error(
             s, rc == ERR_TOO_LARGE || rc == ERR_DISK_FULL ? rc : ERR_UNAVAILABLE,
@@ -399,6 +422,8 @@ static enum http_step answer_for_record(struct http_steps *s, const struct http_
     if (s->state == STEP_LOOK)
         return take_record(s, now, field_of(response, PB_TXN_READ_RESPONSE_ROWS).bytes);
     s->record.version = field_of(response, PB_TXN_RESPONSE_VERSION).value;
+    if (!s->record.is_shared)
+        net_once_hold(now->numbers, &s->hold, s->once.seq);
     s->state = STEP_SEND;
     return HTTP_STEP_NEXT;
 }
@@ -425,20 +450,6 @@ static struct net_once_response read_response(const struct http_steps *s, err_t 
         .code = rc,
         .stamp = field_of(response, is_cas ? PB_CAS_RESPONSE_HLC : PB_TXN_RESPONSE_HLC).value
     };
-}
-
-/* Ends a write whose number another copy may have used. */
-static enum http_step end_in_doubt(struct http_steps *s, err_t rc, struct bytes response)
-{
-    if (rc == ERR_SESSION_EXPIRED)
-        set_error(
-            s, ERR_UNDETERMINED,
-            "an earlier attempt may have been done, and its result is no longer known: read the keys");
-    else if (s->is_in_doubt || http_data_status(rc) > 404)
-        wrap_error(s, ERR_UNDETERMINED,
-                   "the write may have happened: repeat it with the same Idempotency-Key",
-                   response);
-    return HTTP_STEP_DONE;
 }
 
 static enum http_step answer_for_request(struct http_steps *s, const struct http_moment *now,
@@ -475,6 +486,11 @@ static enum http_step answer_for_request(struct http_steps *s, const struct http
         else if (net_once_needs_number(&s->once))
             prepare_send(s, now);
         return waits ? HTTP_STEP_ROUND : HTTP_STEP_RETRY;
+    }
+    if (rc == ERR_SESSION_EXPIRED && s->record.is_shared && s->expired != s->once.seq) {
+        s->expired = s->once.seq;
+        s->state = STEP_LOOK;
+        return HTTP_STEP_NEXT;
     }
     if (net_once_is_in_doubt(&s->once))
         return end_in_doubt(s, rc, response);
@@ -514,7 +530,7 @@ enum net_method http_steps_message(const struct http_steps *s, const struct http
     uint64_t left_ms = wait_left_ms(s, now);
     uint32_t wait_ms = left_ms < WAIT_STEP_MS ? (uint32_t)left_ms : WAIT_STEP_MS;
     uint8_t fields[NET_ONCE_CONTEXT_BYTES + NET_ONCE_CALL_BYTES], *at = fields;
-    net_once_put_context(&s->once, /* answered */ 0, &at);
+    net_once_put_context(&s->once, has_key(s) ? net_once_answered(now->numbers, &s->once) : 0, &at);
     if (d->op == DATA_CALL)
         net_once_put_call(&s->once, wait_ms, &at);
     must_append(out, bytes_from(fields, (size_t)(at - fields)));
@@ -557,6 +573,11 @@ enum http_step http_steps_answer(struct http_steps *s, const struct http_moment 
                                                         : answer_for_request(s, now, response);
     arena_free(&arena);
     return step;
+}
+
+void http_steps_end(struct http_steps *s, struct net_once_ids *numbers)
+{
+    net_once_release(numbers, &s->hold, /* is_needed */ true);
 }
 
 void http_steps_free(struct http_steps *s)

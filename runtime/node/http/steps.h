@@ -14,7 +14,8 @@
  *    equal, and its region does one of them.
  * 2. A repeat marks the record as shared before it sends a copy.
  * 3. A number is given up, by a compare-and-set of the record, only if it cannot take effect: the region has recorded
- *    that it did nothing, or it is not shared and all its copies were refused. */
+ *    that it did nothing, or it is not shared and all its copies were refused.
+ * 4. A number is acknowledged only when it has left the record. So a copy that finds it expired looks there again. */
 #pragma once
 
 #include "base/arena.h"
@@ -42,7 +43,9 @@ struct http_steps {
     struct buf response;  /* for http_data_answer(), after HTTP_STEP_DONE */
     uint64_t mark;        /* of a watch */
     struct net_once once; /* of SEND; a shared number is in doubt */
-    bool is_in_doubt;     /* a copy that this request has sent may have taken effect */
+    struct net_once_hold hold; /* from the oldest of its own numbers that the record may have */
+    uint64_t expired;          /* the last number that was refused as expired */
+    bool is_in_doubt;          /* a copy that this request has sent may have taken effect */
     struct {
         struct bytes left;   /* of data->reads, from the current one on */
         struct buf next_key; /* empty: its first page */
@@ -71,6 +74,8 @@ enum net_method http_steps_message(const struct http_steps *s, const struct http
                                    struct buf *out);
 enum http_step http_steps_answer(struct http_steps *s, const struct http_moment *now,
                                  struct bytes response);
+/* Call it when the request ends, also before HTTP_STEP_DONE, on the thread of `numbers`. */
+void http_steps_end(struct http_steps *s, struct net_once_ids *numbers);
 void http_steps_free(struct http_steps *s); /* {0} is allowed */
 
 /* True if the message is about the record, so that it needs the node's rights instead of the client's. */

@@ -11,13 +11,14 @@
 #include "net/status.h"
 #include "proto/txnpb.h"
 
-enum { DATA_NS = 1, RECORD_NS = 2, CLIENTS = 3, NUMBERS_MAX = 256, LATE_MAX = 8 };
+enum { DATA_NS = 1, RECORD_NS = 2, CLIENTS = 3, NUMBERS_MAX = 256, LATE_MAX = 8, IDS_MAX = 4096 };
 
 struct cluster {
     struct buf record;
     uint64_t record_version, clock;
     uint64_t value_version;        /* of the key that the transaction reads */
     uint64_t floor;                /* numbers up to it are forgotten */
+    uint64_t answered[IDS_MAX];    /* by client id: so are those below it */
     uint64_t results[NUMBERS_MAX]; /* by number: the version, 1 for a conflict, 0 for none */
     unsigned effects;
     uint64_t version, version_read; /* of the effect, and what it has checked */
@@ -46,9 +47,11 @@ static void write_record(struct cluster *c, const PbTxnRequest *q, struct buf *o
 
 static void write_data(struct cluster *c, const PbTxnRequest *q, struct buf *out)
 {
-    uint64_t seq = q->context->seq;
-    CHECK(seq > 0 && seq < NUMBERS_MAX);
-    if (seq > c->floor && c->results[seq] == 0) {
+    uint64_t seq = q->context->seq, *answered = &c->answered[q->context->client_id];
+    CHECK(seq > 0 && seq < NUMBERS_MAX && q->context->client_id < IDS_MAX);
+    *answered = q->context->answered > *answered ? q->context->answered : *answered;
+    bool is_expired = seq <= c->floor || seq < *answered;
+    if (!is_expired && c->results[seq] == 0) {
         c->results[seq] = 1;
         if (q->checks[0]->version == c->value_version) {
             c->effects++;
@@ -56,7 +59,7 @@ static void write_data(struct cluster *c, const PbTxnRequest *q, struct buf *out
             c->results[seq] = c->version = c->value_version = ++c->clock;
         }
     }
-    err_t rc = seq <= c->floor ? ERR_SESSION_EXPIRED : c->results[seq] == 1 ? ERR_CONFLICT : ERR_OK;
+    err_t rc = is_expired ? ERR_SESSION_EXPIRED : c->results[seq] == 1 ? ERR_CONFLICT : ERR_OK;
     PB_ENCODE(out, PB(TxnResponse, .status = PB(Status, .code = rc), .hlc = 1,
                       .version = rc == ERR_OK ? c->results[seq] : 0));
 }
@@ -79,8 +82,10 @@ struct client {
     struct buf request;
 };
 
-static void client_free(struct client *k)
+static void client_free(struct client *k, struct net_once_ids *numbers)
 {
+    if (numbers != NULL)
+        http_steps_end(&k->steps, numbers);
     http_steps_free(&k->steps);
     http_data_free(&k->data);
     buf_free(&k->request);
@@ -90,7 +95,7 @@ static void client_begin(struct client *k, const struct http_moment *now)
 {
     const struct value none = { .kind = VALUE_MAP };
     struct err e;
-    client_free(k);
+    client_free(k, now->numbers);
     *k = (struct client){ .data = { .op = DATA_TXN, .ns = DATA_NS } };
     CHECK_OK(
         http_data_make_request(&k->data, BYTES(""), &none,
@@ -120,6 +125,20 @@ static unsigned check_response(const struct cluster *c, const struct client *k)
     return status;
 }
 
+/* A request with another key, and so with another number, acknowledges what it may for all ids. */
+static void acknowledge(struct cluster *c, struct net_once_ids *numbers)
+{
+    struct net_once other = { 0 };
+    struct net_once_hold hold = { 0 };
+    net_once_draw(&other, numbers, /* stamp */ 0);
+    net_once_hold(numbers, &hold, other.seq);
+    for (other.client = 0; other.client < IDS_MAX; other.client++) {
+        uint64_t answered = net_once_answered(numbers, &other);
+        c->answered[other.client] = answered != 0 ? answered : c->answered[other.client];
+    }
+    net_once_release(numbers, &hold, /* is_needed */ false);
+}
+
 /* Returns how many requests got 200. */
 static unsigned race(uint64_t seed)
 {
@@ -138,6 +157,8 @@ static unsigned race(uint64_t seed)
         now.may_retry = prng_below(&p, 4) != 0;
         c.value_version = prng_below(&p, 6) == 0 ? ++c.clock : c.value_version;
         c.floor = prng_below(&p, 30) == 0 ? numbers.last : c.floor;
+        if (prng_below(&p, 8) == 0)
+            acknowledge(&c, &numbers);
         if (copy->len > 0)
             handle(&c, NET_TXN, buf_bytes(copy), &response);
         buf_clear(copy);
@@ -156,12 +177,17 @@ static unsigned race(uint64_t seed)
         }
         if (http_steps_answer(&k->steps, &now, buf_bytes(&response)) == HTTP_STEP_DONE) {
             successes += check_response(&c, k) == 200;
+            /* the result of an effect is lost only if the region has forgotten it by itself */
+            struct bytes why = net_status_of(buf_bytes(&k->steps.response)).message;
+            CHECK(!bytes_starts_with(why, BYTES("an earlier attempt")) || c.effects == 0 ||
+                  k->steps.once.seq <= c.floor);
+            http_steps_end(&k->steps, &numbers);
             k->steps.data = NULL;
         }
         CHECK(c.effects <= 1);
     }
     for (unsigned i = 0; i < CLIENTS; i++)
-        client_free(&clients[i]);
+        client_free(&clients[i], &numbers);
     for (unsigned i = 0; i < LATE_MAX; i++)
         buf_free(&late[i]);
     buf_free(&message);
@@ -176,6 +202,31 @@ TEST(requests_with_one_key_have_one_effect_and_one_result)
     for (uint64_t seed = 1; seed <= 3000; seed++)
         answered += race(seed) > 1;
     CHECK(answered > 1000); /* in the others the region has forgotten a number in doubt */
+}
+
+TEST(number_is_acknowledged_when_its_result_is_in_the_record)
+{
+    struct cluster c = { .clock = 10, .value_version = 10 };
+    struct net_once_ids numbers = { 0 };
+    struct http_moment now = { &numbers, .may_retry = true, .is_awaited = true };
+    struct client k = { 0 };
+    struct buf message = { 0 }, response = { 0 };
+    client_begin(&k, &now);
+    for (enum http_step step = HTTP_STEP_NEXT; step != HTTP_STEP_DONE;) {
+        buf_clear(&message);
+        buf_clear(&response);
+        enum net_method method = http_steps_message(&k.steps, &now, &message);
+        handle(&c, method, buf_bytes(&message), &response);
+        step = http_steps_answer(&k.steps, &now, buf_bytes(&response));
+    }
+    uint64_t client = k.steps.once.client, seq = numbers.last;
+    CHECK_EQ(c.answered[client], seq);
+    client_free(&k, &numbers);
+    acknowledge(&c, &numbers);
+    CHECK(c.answered[client] > seq);
+    buf_free(&message);
+    buf_free(&response);
+    buf_free(&c.record);
 }
 
 TEST(number_from_a_wrong_clock_is_given_up)
@@ -199,7 +250,7 @@ TEST(number_from_a_wrong_clock_is_given_up)
     }
     CHECK_EQ(c.effects, 1);
     CHECK_EQ(check_response(&c, &k), 200);
-    client_free(&k);
+    client_free(&k, &numbers);
     buf_free(&message);
     buf_free(&response);
     buf_free(&c.record);
@@ -235,7 +286,7 @@ TEST(call_without_a_wait_stays_in_line_until_its_time_is_over_but_not_in_a_wait)
         CHECK_EQ(answer_call(&k, &now, /* is_in_line */ !has_run, &place), HTTP_STEP_DONE);
         CHECK_EQ(place, 33);
         CHECK_EQ(net_status_of(buf_bytes(&k.steps.response)).code, ERR_CALL_WAITS);
-        client_free(&k);
+        client_free(&k, NULL);
     }
 }
 
