@@ -94,7 +94,7 @@ arguments and the reply of a Redis command instead.
 | results that a region keeps at a time, each counted as at least {size RESULTS_WEIGHT_MIN} | {size TXN_KEEP_BYTES}, and a quarter more for small ones | `SERVER_IS_BUSY`: nothing was done, and the client tries again |
 | results that are kept of a call that writes nothing, and of any call before cluster version 5 | {size TXN_RESULT_MAX} | `RESULT_LOST`, if the first response is lost |
 | lines of `log()` | {size LOG_BYTES_MAX} | none: the rest is dropped |
-| duration of one try of a large call, or of one over regions | the namespace's `--retention` | `SERVER_IS_BUSY`: the client tries again until its timeout |
+| duration of one try of a large call, or of one over regions | the namespace's `--retention` | `RESOURCE_EXHAUSTED`, after three such tries |
 | a procedure's name | {size SCRIPT_APP_NAME_MAX} | `INVALID_ARGUMENT` |
 | waiting calls on a node | {option procedures.waiters} | `RESOURCE_EXHAUSTED` |
 

@@ -72,7 +72,7 @@ static struct sent *send_to(unsigned node, const char *command)
 
 static const char *reply_of(const struct sent *s)
 {
-    for (int ms = 0; ms < 300000 && !s->has_ended; ms++)
+    for (int ms = 0; ms < 60000 && !s->has_ended; ms++)
         sim_cluster_run(cluster, MS);
     CHECK(s->has_ended);
     return s->reply;
@@ -392,6 +392,7 @@ TEST(call_that_outlasts_the_retention_says_so)
     const char *reply = reply_of(
         send_to(low, EVAL("redis.call('GET', 'c') return #redis.call('LRANGE', 'x', 0, -1)", "c")));
     CHECK_STR(strstr(reply, "a longer --retention") != NULL ? "" : reply, "");
+    CHECK_STR(strncmp(reply, "-ERR", 4) == 0 ? "" : reply, ""); /* not after all repeats */
     end();
 }
 

@@ -25,7 +25,8 @@ enum {
     SMALL_MEMORY_BYTES = 12 << 20, /* less than in a batch, because many may have paused */
     SMALL_READ_BYTES = 4 << 20,
     ITEM_PAUSES = 32,
-    UNSOUND_MAX = 2, /* tries whose replicas have changed; then it guesses no more */
+    UNSOUND_MAX = 2,   /* tries whose replicas have changed; then it guesses no more */
+    OUTLASTED_MAX = 3, /* tries that were longer than the retention; one may have met a stall */
 };
 
 enum state {
@@ -44,7 +45,7 @@ struct procedure_alone {
     struct procedure_call *call;
     enum state state;
     struct list link; /* while it is WAITING */
-    uint32_t conflicts, unsound;
+    uint32_t conflicts, unsound, outlasted;
     bool is_guess;     /* its habit has sent it here, and it has not left its region yet */
     bool was_for_room; /* it has left its batch for the room that an item needs */
     bool is_large, is_ordered, wants_snapshot;
@@ -203,12 +204,13 @@ static void claim_rows(struct procedure_alone *a)
             procedure_claim(&a->claims, &reads[i], whole);
 }
 
-/* A try that outlasts the retention fails its checks, because tombstones may be gone. The next would take as long. */
+/* A try that outlasts the retention fails its checks, because tombstones may be gone. Its read stamps may
+ * have used up a tenth of that time before it began. */
 static bool has_outlasted_retention(const struct procedure_alone *a)
 {
     const struct procedure_call *c = a->call;
     return a->view.draft != NULL &&
-           a->stage.limits.now < txn_floor(region_hlc(c->owner->node->regions), c->retention_s);
+           txn_stamp_is_old(c->owner->txn, a->stage.limits.now, 9 * c->retention_s);
 }
 
 static void committed(struct txn_call *commit, const struct txn_result *recorded, err_t rc,
@@ -221,9 +223,10 @@ static void committed(struct txn_call *commit, const struct txn_result *recorded
     } else if (recorded != NULL) {
         a->call->wait.is_ahead &= a->commit.ops.written.count == 0; /* writes wake the waiters */
         procedure_answer(alone_end(a), recorded->hlc);
-    } else if (rc == ERR_CONFLICT && a->claims.count > 0 && has_outlasted_retention(a)) {
+    } else if (rc == ERR_CONFLICT && has_outlasted_retention(a) &&
+               ++a->outlasted == OUTLASTED_MAX) {
         fail(
-            a, ERR_SERVER_IS_BUSY,
+            a, ERR_RESOURCE_EXHAUSTED,
             "the call takes longer than the retention of its namespace: nothing was done; let it read less, or use a namespace with a longer --retention");
     } else if (rc == ERR_CONFLICT) {
         a->conflicts++;
