@@ -328,6 +328,60 @@ TEST(entry_of_a_stream_runs_few_consumers_of_a_group)
     end();
 }
 
+TEST(item_runs_few_of_the_waiters_over_regions)
+{
+    start_with_redis();
+    check_waiters("BLPOP c x 0\n", EVAL("redis.call('RPUSH', 'x', 1)" THEN_OK, "x"), "*2");
+    end();
+}
+
+/* One after the other, many calls then take long. */
+static void start_with_slow_links(void)
+{
+    struct sim_net slow = sim_world_net_default();
+    slow.latency_min_ns = slow.latency_max_ns = 5 * MS;
+    start_with_redis();
+    sim_world_set_net(sim_cluster_base_world(cluster), &slow);
+}
+
+/* Their waits end after some seconds, and they all come back at once. Their timeouts give them different conditions. */
+TEST(waiters_over_regions_do_not_keep_out_the_write_that_they_wait_for)
+{
+    struct sent *waiters[300];
+    unsigned served = 0;
+    start_with_slow_links();
+    for (int i = 0; i < 300; i++) {
+        char *command = must_have(arena_alloc(&arena, 80));
+        snprintf(command, 80, "BLPOP c x %d\n", 100 + i % 3);
+        waiters[i] = send_to(low, command);
+    }
+    sim_cluster_run(cluster, 7 * SECOND);
+    struct sent *push = send_to(low, "RPUSH x 1 2 3 4 5\n");
+    sim_cluster_run(cluster, SECOND);
+    CHECK_STR(push->reply, ":5");
+    for (int i = 0; i < 300; i++) {
+        served += waiters[i]->has_ended && strcmp(waiters[i]->reply, "*2") == 0;
+        if (!waiters[i]->has_ended)
+            env_stream_close(waiters[i]->stream);
+    }
+    CHECK_EQ(served, 5);
+    end();
+}
+
+TEST(entry_of_a_stream_reaches_all_its_readers_over_regions)
+{
+    struct sent *readers[WAITERS];
+    start_with_slow_links();
+    for (int i = 0; i < WAITERS; i++)
+        readers[i] = send_to(low, "XREAD BLOCK 0 STREAMS c x 0 0\n");
+    sim_cluster_run(cluster, SECOND);
+    CHECK_REPLY(send_to(low, "XADD x 1-1 f v\n"), "$3");
+    sim_cluster_run(cluster, 200 * MS);
+    for (int i = 0; i < WAITERS; i++)
+        CHECK_STR(readers[i]->reply, "*1");
+    end();
+}
+
 TEST(waiter_gets_the_item_that_the_one_ahead_has_left)
 {
     start_with_redis();

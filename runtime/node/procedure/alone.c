@@ -80,7 +80,7 @@ static void enter(struct procedure_alone *a, enum state next)
         [RUNNING] = 1u << FETCHING | 1u << COMMITTING | 1u << PROBING | 1u << WAITING,
         [FETCHING] = 1u << RUNNING,
         [PROBING] = 1u << WAITING,
-        [WAITING] = 0,
+        [WAITING] = 1u << COMMITTING,
     };
     assert((allowed_next[a->state] & 1u << next) != 0);
     if (next == FETCHING || a->state == FETCHING)
@@ -116,6 +116,8 @@ static struct procedure_call *alone_end(struct procedure_alone *a)
 {
     struct procedure_call *c = a->call;
     assert(a->state != WAITING && !list_linked(&a->link));
+    procedure_polls_leave(&a->polls, a->state == COMMITTING && c->last.rc != ERR_CALL_WAITS &&
+                                         a->commit.ops.written.count == 0);
     drop_rows(a);
     procedure_claims_free(&a->claims);
     procedure_return_turn(&c->owner->runners, &a->ticket);
@@ -295,7 +297,7 @@ static void commit(struct procedure_alone *a)
     struct bytes result = may_take_parts
                               ? buf_bytes(&c->last.result)
                               : procedure_recorded_result(&a->stage, c, /* writes */ false);
-    enter(a, COMMITTING);
+    assert(a->state == COMMITTING);
     m->namespace_id = c->ns;
     m->context =
         c->id[0] != 0 && !c->last.is_read_only ? c->message->context : PB_NEW(&a->memory, Context);
@@ -324,6 +326,21 @@ static void commit(struct procedure_alone *a)
     txn_commit_call(c->owner->txn, &a->commit, c->retention_s);
 }
 
+/* Ends a call between two tries like a wait, so its caller may bring it back. That needs no checks. */
+static void send_back(struct procedure_alone *a, const char *why)
+{
+    struct procedure_call *c = a->call;
+    procedure_set_error(c, ERR_CALL_WAITS, why);
+    a->commit.message = PB_NEW(&a->memory, TxnRequest);
+    enter(a, COMMITTING);
+    if (c->message == NULL)
+        fail(a, ERR_CANCELLED, "");
+    else if (c->id[0] == 0 || c->home.len == 0)
+        procedure_answer(alone_end(a), /* hlc */ 0);
+    else
+        commit(a);
+}
+
 /* ---- Waiting ---- */
 
 static void wake(struct procedure_alone *a)
@@ -331,7 +348,13 @@ static void wake(struct procedure_alone *a)
     assert(a->state == WAITING);
     procedure_polls_stop(&a->polls);
     list_remove(&a->link);
-    try_again(a);
+    bool is_behind = procedure_polls_is_behind(&a->polls);
+    if (is_behind)
+        procedure_polls_leave(&a->polls, /* wakes_all */ false);
+    if (is_behind && !has_failed(a))
+        send_back(a, "the procedure waits, and has done nothing");
+    else
+        try_again(a);
 }
 
 static void changed(struct env_timer *timer)
@@ -349,17 +372,16 @@ static void wait_ended(struct env_timer *timer)
 static void wait_for_change(struct procedure_alone *a)
 {
     struct procedure_call *c = a->call;
-    uint32_t count;
-    const struct txn_span *reads = txn_draft_reads(a->view.draft, &count);
     if (!procedure_begin_wait(c, wait_ended)) {
         procedure_answer(alone_end(a), /* hlc */ 0);
         return;
     }
     enter(a, WAITING);
-    procedure_claims_release(&a->claims);
+    a->conflicts = 0;
+    procedure_claims_free(&a->claims);
     procedure_return_turn(&c->owner->runners, &a->ticket);
     list_push_back(&c->owner->waiting_alone, &a->link);
-    procedure_polls_start(&a->polls, c->ns, reads, count);
+    procedure_polls_start(&a->polls, c, a->view.draft);
     procedure_note_keys(c, a->view.draft);
     drop_rows(a);
 }
@@ -501,6 +523,7 @@ static void conclude(struct procedure_alone *a)
     } else if (c->home.len == 0 || kind != PROCEDURE_RESULT || snapshot != 0) {
         procedure_answer(alone_end(a), /* hlc */ snapshot);
     } else {
+        enter(a, COMMITTING);
         commit(a);
     }
 }
@@ -623,23 +646,15 @@ static void prepare(struct procedure_ticket *ticket)
         open_view(a, /* snapshot */ 0, NULL);
 }
 
-/* A call must keep enough of its time to run. So it ends like a wait, and its caller brings it back. */
+/* A call must keep enough of its time to run. */
 static void line_ended(struct env_timer *timer)
 {
     struct procedure_alone *a = container_of(timer, struct procedure_alone, line_end);
     struct procedure_call *c = a->call;
     procedure_return_turn(&c->owner->runners, &a->ticket);
-    procedure_set_error(c, ERR_CALL_WAITS,
-                        "the call waits behind other large calls, and has done nothing");
     c->last.is_read_only = false;
     c->wait.is_in_line = true;
-    a->commit.message = PB_NEW(&a->memory, TxnRequest);
-    if (c->message == NULL)
-        fail(a, ERR_CANCELLED, "");
-    else if (c->id[0] == 0 || c->home.len == 0)
-        procedure_answer(alone_end(a), /* hlc */ 0);
-    else
-        commit(a);
+    send_back(a, "the call waits behind other large calls, and has done nothing");
 }
 
 /* A call in line has no reservations, because the one with the turn might wait for them. */
@@ -676,17 +691,13 @@ void procedure_run_alone(struct procedure_call *c, bool is_guess)
         .ticket.place.due = c->turn.due,
         .line_end.fire = line_ended,
         .claims = { .txn = p->txn, .ns = c->ns, .since = c->since },
-        .polls = { p, .changed.fire = changed }
+        .polls = { p, .changed.fire = changed, .place.due = c->turn.due }
     };
     list_init(&a->link);
     arena_init(&a->memory, SIZE_MAX, NULL, 0);
-    /* Its new number must not become too old too. */
-    if (c->message != NULL && c->message->place != 0 && !a->is_large) {
-        struct bytes keys = buf_bytes(&c->keys), key;
-        a->conflicts = p->txn->limits->call.conflicts;
-        while (txn_take_key(&keys, &key))
-            procedure_claim(&a->claims, &(struct txn_span){ key, .is_key = true },
-                            /* whole */ false);
-    }
+    /* A call that comes back reserves after one conflict, because its new number must not become too old too. It does
+     * not do so at once: most are waiters, whose reservations would keep out the write that they wait for. */
+    if (c->message != NULL && c->message->place != 0)
+        a->conflicts = p->txn->limits->call.conflicts - 1;
     begin_try(a);
 }

@@ -28,6 +28,7 @@ struct node_procedures {
     struct map queues;         /* of queue.c, by region and namespace */
     struct list queue_order;   /* the same */
     struct list waiting_alone; /* of alone.c: calls in tx:wait() */
+    struct map lines;          /* of polls.c: the same, by their conditions */
     struct list paused;        /* calls of procedures that keep exceeding their budget */
     struct procedure_habits habits;
     struct map timers; /* the calls that timers have made, by namespace and key */

@@ -134,4 +134,6 @@ void procedure_claims_free(struct procedure_claims *claims)
     procedure_claims_release(claims);
     arena_free(&claims->memory);
     free(claims->spans);
+    *claims =
+        (struct procedure_claims){ .txn = claims->txn, .ns = claims->ns, .since = claims->since };
 }

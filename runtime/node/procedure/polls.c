@@ -1,12 +1,19 @@
 #include "polls.h"
 
 #include "access/access.h"
+#include "base/container.h"
 #include "base/duration.h"
 #include "base/must.h"
 #include "net/status.h"
+#include "waiters.h"
 
 enum { WATCHES_MAX = 64, POLL_MS = 1000 }; /* the first: of one call */
 #define PAUSE_NS (100 * MS)                /* before a waiter without watches looks again */
+
+struct procedure_line {
+    uint64_t condition;
+    struct heap behind; /* its first one */
+};
 
 /* Their requests cannot be cancelled, so they may outlive their wait. */
 struct procedure_watches {
@@ -55,10 +62,55 @@ static void poll(struct procedure_watches *watches, uint32_t ns, const struct tx
     node_access_ask(n, NULL, NET_WATCH, &body, env_now(n->env) + 2 * POLL_MS * MS, polled, watches);
 }
 
-void procedure_polls_start(struct procedure_polls *polls, uint32_t ns, const struct txn_span *reads,
-                           uint32_t count)
+void procedure_polls_leave(struct procedure_polls *polls, bool wakes_all)
+{
+    struct procedure_line *line = polls->line;
+    polls->line = NULL;
+    if (line == NULL)
+        return;
+    if (procedure_polls_is_behind(polls)) {
+        heap_remove(&line->behind, &polls->place);
+        return;
+    }
+    while (line->behind.count > 0) {
+        struct procedure_polls *next =
+            container_of(heap_pop(&line->behind), struct procedure_polls, place);
+        env_timer_start(polls->owner->node->env, &next->changed, 0);
+        if (!wakes_all)
+            return;
+        next->line = NULL;
+    }
+    map_remove(&polls->owner->lines, bytes_from(&line->condition, sizeof line->condition));
+    heap_free(&line->behind);
+    free(line);
+}
+
+static void join(struct procedure_polls *polls, uint64_t condition)
+{
+    struct map *lines = &polls->owner->lines;
+    if (polls->line != NULL && polls->line->condition == condition)
+        return;
+    procedure_polls_leave(polls, /* wakes_all */ false);
+    struct procedure_line *line = map_get(lines, bytes_from(&condition, sizeof condition));
+    if (line != NULL) {
+        must(heap_push(&line->behind, &polls->place));
+    } else {
+        line = must_calloc(1, sizeof *line);
+        line->condition = condition;
+        must(map_put(lines, bytes_from(&line->condition, sizeof condition), line, NULL));
+    }
+    polls->line = line;
+}
+
+void procedure_polls_start(struct procedure_polls *polls, const struct procedure_call *c,
+                           const struct txn_draft *draft)
 {
     struct node_procedures *p = polls->owner;
+    uint32_t count;
+    const struct txn_span *reads = txn_draft_reads(draft, &count);
+    join(polls, procedure_condition(c, draft, p->lines.seed + c->ns));
+    if (procedure_polls_is_behind(polls))
+        return;
     if (count == 0 || count > WATCHES_MAX || p->polls + count > p->txn->limits->call.polls) {
         env_timer_start(p->node->env, &polls->changed, PAUSE_NS);
         return;
@@ -67,5 +119,5 @@ void procedure_polls_start(struct procedure_polls *polls, uint32_t ns, const str
     *watches = (struct procedure_watches){ p, polls, count };
     p->polls += count;
     for (uint32_t i = 0; i < count; i++)
-        poll(watches, ns, &reads[i]);
+        poll(watches, c->ns, &reads[i]);
 }

@@ -199,6 +199,7 @@ struct node_procedures *node_procedures_new(struct node *n, struct node_txn *txn
     struct node_procedures *p = must_malloc(sizeof *p);
     *p = (struct node_procedures){ .node = n, .txn = txn, .apps = apps, .stats = stats };
     map_init(&p->timers, storage_ident(n->store)->incarnation); /* unknown to clients */
+    map_init(&p->lines, p->timers.seed);
     list_init(&p->waiting_alone);
     list_init(&p->paused);
     p->habits.seed = p->timers.seed;
@@ -230,9 +231,10 @@ void node_procedures_free(struct node_procedures *p)
 {
     if (p == NULL)
         return;
-    assert(p->queues.count == 0 && p->timers.count == 0 && p->waiters == 0);
+    assert(p->queues.count == 0 && p->timers.count == 0 && p->waiters == 0 && p->lines.count == 0);
     procedure_runners_free(&p->runners);
     map_free(&p->queues);
     map_free(&p->timers);
+    map_free(&p->lines);
     free(p);
 }

@@ -74,13 +74,19 @@ static void add_place(struct procedure_waiters *all, struct procedure_call *c,
 }
 
 /* Calls that have the same code, arguments and user do the same with the same rows. */
-static uint64_t condition_of(const struct procedure_waiters *all, const struct procedure_call *c)
+uint64_t procedure_condition(const struct procedure_call *c, const struct txn_draft *draft,
+                             uint64_t seed)
 {
-    uint64_t hash = all->by_prefix.seed + c->last.waits_for;
-    if (c->last.waits_for != 0)
-        return hash;
-    hash = map_hash_bytes(c->user, map_hash_bytes(c->report.procedure, hash));
-    return map_hash_bytes(from_pb(c->message->arguments), hash);
+    uint32_t count;
+    const struct txn_span *spans = txn_draft_reads(draft, &count);
+    uint64_t hash = seed + c->last.waits_for;
+    if (c->last.waits_for == 0) {
+        hash = map_hash_bytes(c->user, map_hash_bytes(c->report.procedure, hash));
+        hash = map_hash_bytes(from_pb(c->message->arguments), hash);
+    }
+    for (const struct txn_span *s = spans; s < spans + count; s++)
+        hash = map_hash_bytes(s->end, map_hash_bytes(s->start, hash) + s->is_key);
+    return hash | 1;
 }
 
 void procedure_waiters_add(struct procedure_waiters *all, struct procedure_call *c,
@@ -89,18 +95,15 @@ void procedure_waiters_add(struct procedure_waiters *all, struct procedure_call 
     uint32_t count;
     const struct txn_span *spans = txn_draft_reads(draft, &count),
                           everything = { .start = BYTES("") };
-    uint64_t condition = condition_of(all, c);
     size_t bytes = 0;
-    for (const struct txn_span *s = spans; s < spans + count; s++) {
+    for (const struct txn_span *s = spans; s < spans + count; s++)
         bytes += sizeof(struct procedure_place) + s->start.len + s->end.len;
-        condition = map_hash_bytes(s->end, map_hash_bytes(s->start, condition) + s->is_key);
-    }
     procedure_waiters_remove(all, c);
     if (bytes > PLACES_BYTES_MAX || count == 0)
         add_place(all, c, &everything, /* digest */ 0);
     for (uint32_t i = 0; i < count && bytes <= PLACES_BYTES_MAX; i++)
         add_place(all, c, &spans[i], txn_draft_digest(draft, &spans[i]));
-    all->unmet = c->wait.condition = condition | 1;
+    all->unmet = c->wait.condition = procedure_condition(c, draft, all->by_prefix.seed);
 }
 
 bool procedure_waiters_sleeps_on(const struct procedure_waiters *all, struct procedure_call *c,

@@ -23,6 +23,9 @@ struct procedure_waiters {
 void procedure_waiters_init(struct procedure_waiters *all, struct heap *turns, uint64_t seed);
 void procedure_waiters_free(struct procedure_waiters *all); /* it must be empty */
 
+/* Returns a hash of what the call waits for, after its run on this draft. It is never 0. */
+uint64_t procedure_condition(const struct procedure_call *c, const struct txn_draft *draft,
+                             uint64_t seed);
 /* Lets the call wait for what it has just read in the draft. */
 void procedure_waiters_add(struct procedure_waiters *all, struct procedure_call *c,
                            const struct txn_draft *draft);
