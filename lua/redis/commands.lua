@@ -163,4 +163,15 @@ function commands.block(call, timeout_ms, nothing, again)
   return nil, { wait_ms = timeout_ms, again = again }
 end
 
+--- Like block(), for a command that takes from the first of its keys that exists. If one such command finds nothing, so
+--- do all that have the same keys, whatever their other arguments are.
+---@param call redis.Call
+---@param wanted redis.Type
+---@param timeout_ms number
+---@return string?, redis.More?
+function commands.block_for(call, wanted, timeout_ms)
+  native.wait_for(wanted)
+  return commands.block(call, timeout_ms, call.resp.null_array)
+end
+
 return commands

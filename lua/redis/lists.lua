@@ -126,7 +126,7 @@ local function blocking_pop(side)
       local head = commands.find_awaited(call, args[i], 'list')
       if head then return resp.array { resp.bulk(args[i]), pop_one(call, head, side) } end
     end
-    return commands.block(call, timeout_ms, call.resp.null_array)
+    return commands.block_for(call, 'list', timeout_ms)
   end
 end
 
@@ -154,7 +154,7 @@ command('blmpop', { arity = -5, flags = 'write blocking movablekeys', keys = { c
   local timeout_ms = parse.timeout(args[2])
   local reply = pop_first(call, keys, side, count)
   if reply then return reply end
-  return commands.block(call, timeout_ms, call.resp.null_array)
+  return commands.block_for(call, 'list', timeout_ms)
 end)
 
 --- Moves an element from the list args[2] to the list args[3].
@@ -167,7 +167,7 @@ end)
 local function move(call, args, from, to, timeout)
   local timeout_ms = timeout and parse.timeout(timeout)
   local source = commands.find_awaited(call, args[2], 'list')
-  if not source and timeout_ms and not call.is_atomic then return commands.block(call, timeout_ms, call.resp.null_array) end
+  if not source and timeout_ms and not call.is_atomic then return commands.block_for(call, 'list', timeout_ms) end
   if not source then return call.resp.null end
   local target = args[3] == args[2] and source or heads.open(call, args[3], 'list')
   local value = deque.pop(call, source, from)

@@ -454,7 +454,7 @@ local function blocking_pop(reverse)
         return remove(call, args, args[i], zset, { list[1].place }, reply)
       end
     end
-    return commands.block(call, timeout_ms, call.resp.null_array)
+    return commands.block_for(call, 'zset', timeout_ms)
   end
 end
 
@@ -477,7 +477,7 @@ local function multi_pop(blocks)
       end
     end
     if not timeout_ms then return call.resp.null_array end
-    return commands.block(call, timeout_ms, call.resp.null_array)
+    return commands.block_for(call, 'zset', timeout_ms)
   end
 end
 

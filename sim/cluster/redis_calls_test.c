@@ -335,6 +335,14 @@ TEST(item_runs_few_of_the_waiters_over_regions)
     end();
 }
 
+TEST(item_runs_few_of_the_waiters_that_move_it_to_another_region)
+{
+    start_with_redis();
+    check_waiters("BLMOVE c x%d LEFT LEFT 0\n", EVAL("redis.call('RPUSH', 'c', 1)" THEN_OK, "c"),
+                  "$1");
+    end();
+}
+
 /* One after the other, many calls then take long. */
 static void start_with_slow_links(void)
 {
@@ -344,7 +352,7 @@ static void start_with_slow_links(void)
     sim_world_set_net(sim_cluster_base_world(cluster), &slow);
 }
 
-/* Their waits end after some seconds, and they all come back at once. Their timeouts give them different conditions. */
+/* Their waits end after some seconds, and they all come back at once. They have three conditions. */
 TEST(waiters_over_regions_do_not_keep_out_the_write_that_they_wait_for)
 {
     struct sent *waiters[300];
@@ -352,7 +360,7 @@ TEST(waiters_over_regions_do_not_keep_out_the_write_that_they_wait_for)
     start_with_slow_links();
     for (int i = 0; i < 300; i++) {
         char *command = must_have(arena_alloc(&arena, 80));
-        snprintf(command, 80, "BLPOP c x %d\n", 100 + i % 3);
+        snprintf(command, 80, "BLPOP c x y%d 0\n", i % 3);
         waiters[i] = send_to(low, command);
     }
     sim_cluster_run(cluster, 7 * SECOND);

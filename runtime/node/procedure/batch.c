@@ -193,7 +193,8 @@ static void leave(struct procedure_batch *b, struct procedure_call *c)
     /* Other blocked Redis commands with its condition would follow it, and race for one item. If it writes at all, it
      * writes a key that they wait for. */
     bool is_delayed = last->kind == PROCEDURE_LARGE || last->kind == PROCEDURE_LOCKED ||
-                      last->kind == PROCEDURE_RESERVED;
+                      last->kind == PROCEDURE_RESERVED ||
+                      (last->kind == PROCEDURE_ALONE && procedure_waits_within(c, &b->rows.range));
     if (is_delayed && c->wait.condition != 0 && script_app_is_builtin(c->report.procedure)) {
         c->wait.is_ahead = true;
         b->waiters->unmet = c->wait.condition;

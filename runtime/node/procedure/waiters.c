@@ -84,9 +84,10 @@ uint64_t procedure_condition(const struct procedure_call *c, const struct txn_dr
         hash = map_hash_bytes(c->user, map_hash_bytes(c->report.procedure, hash));
         hash = map_hash_bytes(from_pb(c->message->arguments), hash);
     }
+    uint64_t sum = hash; /* so the order of the reads does not count */
     for (const struct txn_span *s = spans; s < spans + count; s++)
-        hash = map_hash_bytes(s->end, map_hash_bytes(s->start, hash) + s->is_key);
-    return hash | 1;
+        sum += map_hash_bytes(s->end, map_hash_bytes(s->start, hash) + s->is_key);
+    return sum | 1;
 }
 
 void procedure_waiters_add(struct procedure_waiters *all, struct procedure_call *c,
@@ -121,6 +122,14 @@ bool procedure_waiters_sleeps_on(const struct procedure_waiters *all, struct pro
         place->has_changed = false;
     }
     return true;
+}
+
+bool procedure_waits_within(const struct procedure_call *c, const struct txn_span *range)
+{
+    const struct procedure_place *place = c->wait.places;
+    while (place != NULL && txn_span_contains(range, &place->span))
+        place = place->next;
+    return place == NULL;
 }
 
 void procedure_waiters_remove(struct procedure_waiters *all, struct procedure_call *c)

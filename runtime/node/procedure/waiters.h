@@ -30,6 +30,8 @@ uint64_t procedure_condition(const struct procedure_call *c, const struct txn_dr
 void procedure_waiters_add(struct procedure_waiters *all, struct procedure_call *c,
                            const struct txn_draft *draft);
 void procedure_waiters_remove(struct procedure_waiters *all, struct procedure_call *c);
+/* False if a split has taken some of what the waiter has read out of this range. */
+bool procedure_waits_within(const struct procedure_call *c, const struct txn_span *range);
 
 /* A call that wakes stays a waiter until it is removed. */
 void procedure_waiters_wake(struct procedure_waiters *all, struct bytes key);
