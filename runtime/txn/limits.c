@@ -40,6 +40,7 @@ const struct txn_limits txn_limits_default = {
               .claimed_keys = 64,
               .page_rows = 8,
               .conflicts = 2,
+              .reserving = 8,
               .reserve_ms = 1000,
               .polls = 1024,
               .timers = 1024,

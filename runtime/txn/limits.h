@@ -58,6 +58,7 @@ struct txn_limits {
         uint32_t page_rows;    /* of the first page that a call reads */
         uint32_t
             conflicts; /* after which a call reserves its keys; after twice as many, their regions */
+        uint32_t reserving;  /* calls of a node, besides the large one, that reserve at a time */
         uint32_t reserve_ms; /* for which a reservation lasts without a further request */
         uint32_t polls; /* of calls that wait over regions; further ones look again after a pause */
         uint32_t timers;      /* that a store runs at a time */

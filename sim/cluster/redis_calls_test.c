@@ -390,6 +390,41 @@ TEST(entry_of_a_stream_reaches_all_its_readers_over_regions)
     end();
 }
 
+struct node_txn;
+struct txn_span;
+static unsigned tries_to_reserve;
+
+bool __real_txn_reserve(struct node_txn *t, uint32_t ns, const struct txn_span *span,
+                        uint64_t since);
+bool __wrap_txn_reserve(struct node_txn *t, uint32_t ns, const struct txn_span *span,
+                        uint64_t since);
+bool __wrap_txn_reserve(struct node_txn *t, uint32_t ns, const struct txn_span *span,
+                        uint64_t since)
+{
+    tries_to_reserve++;
+    return __real_txn_reserve(t, ns, span, since);
+}
+
+/* Each try looks at all reservations, and the end of one makes all that wait try again. */
+TEST(many_callers_of_a_far_key_cost_its_leader_little_each)
+{
+    enum { CALLERS = 300 };
+    struct sent *callers[CALLERS];
+    start_with_redis();
+    tries_to_reserve = 0;
+    for (int i = 0; i < CALLERS; i++) {
+        char *command = must_have(arena_alloc(&arena, 120));
+        snprintf(command, 120,
+                 EVAL("redis.call('INCR', KEYS[1]) return redis.call('INCR', 'x')", "c%d"), i);
+        callers[i] = send_to(low, command);
+    }
+    for (int i = 0; i < CALLERS; i++)
+        CHECK_EQ(reply_of(callers[i])[0], ':');
+    CHECK_REPLY(send_to(low, "INCRBY x 0\n"), ":300");
+    CHECK(tries_to_reserve > 0 && tries_to_reserve < 50 * CALLERS);
+    end();
+}
+
 TEST(waiter_gets_the_item_that_the_one_ahead_has_left)
 {
     start_with_redis();

@@ -109,6 +109,7 @@ void limits_draw_txn(struct prng *prng, struct txn_limits *ret)
     }
     draw(&p, &ret->call.kept_bytes, 1, 4096);
     draw(&p, &ret->call.runners, 1, 8);
+    ret->call.reserving = 1 + ret->call.runners % 3;
     ret->call.replicas =
         prng_chance(&p, 1, 2) ? (uint32_t)prng_range(&p, 0, 2) : ret->call.replicas;
     draw(&p, &ret->call.claimed_keys, 1, 8);

@@ -1,7 +1,7 @@
 /* A call that does not fit into a batch: it has keys elsewhere, or is large. It makes tries until one commits.
  *
  *   IN_LINE --> PREPARING --> NEEDS_RUNNER --> RUNNING --a result--> COMMITTING: an attempt checks and records it
- *   for the     claims, and   then it takes     ^  |  '--tx:wait()--> PROBING --> WAITING
+ *   for a       claims, and   then it takes     ^  |  '--tx:wait()--> PROBING --> WAITING
  *   turn        known keys    its time        FETCHING
  *
  * A try runs the call once, on its own draft. An error counts only after the checks too: its cause may be rows that
@@ -258,9 +258,9 @@ static bool may_commit(struct txn_call *commit)
 
 bool procedure_is_ordering(const struct node_procedures *p, uint64_t region, uint32_t ns)
 {
+    struct procedure_ticket *large = p->runners.large.last;
     const struct procedure_alone *a =
-        p->runners.large != NULL ? container_of(p->runners.large, struct procedure_alone, ticket)
-                                 : NULL;
+        large != NULL ? container_of(large, struct procedure_alone, ticket) : NULL;
     return a != NULL && a->is_ordered && a->epoch.region == region && a->call->ns == ns;
 }
 
@@ -654,10 +654,12 @@ static void line_ended(struct env_timer *timer)
     procedure_return_turn(&c->owner->runners, &a->ticket);
     c->last.is_read_only = false;
     c->wait.is_in_line = true;
-    send_back(a, "the call waits behind other large calls, and has done nothing");
+    send_back(a, a->is_large
+                     ? "the call waits behind other large calls, and has done nothing"
+                     : "the call waits behind others that use busy keys, and has done nothing");
 }
 
-/* A call in line has no reservations, because the one with the turn might wait for them. */
+/* A call in line has no reservations, because one with a turn might wait for them. */
 static void begin_try(struct procedure_alone *a)
 {
     struct procedure_call *c = a->call;
@@ -666,7 +668,11 @@ static void begin_try(struct procedure_alone *a)
         return;
     if (a->is_large && c->request.net != NULL) /* only one at a time needs memory for a response */
         net_call_park(c->request.net);
-    if (!a->is_large || procedure_take_turn(&c->owner->runners, &a->ticket)) {
+    struct procedure_runners *all = &c->owner->runners;
+    struct procedure_turns *turns = a->is_large           ? &all->large
+                                    : a->claims.count > 0 ? &all->reserving
+                                                          : NULL;
+    if (turns == NULL || procedure_take_turn(all, turns, &a->ticket)) {
         prepare(&a->ticket);
         return;
     }

@@ -97,7 +97,7 @@ struct procedure_call {
         uint32_t backoff_ms;
         bool is_probed;  /* the log has shown that it is no repeat */
         bool is_ahead;   /* of others with its condition, who sleep until it is back */
-        bool is_in_line; /* behind large calls, and not in tx:wait() */
+        bool is_in_line; /* for a turn (runners.h), and not in tx:wait() */
     } wait;
     bool is_cancelled;
 

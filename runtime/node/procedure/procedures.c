@@ -206,8 +206,8 @@ struct node_procedures *node_procedures_new(struct node *n, struct node_txn *txn
     procedure_workers_init(&p->workers, n, txn->limits->call.worker_apps);
     uint64_t runners = txn->limits->call.runners * n->config.memory_bytes / (512 << 20);
     procedure_runners_init(&p->runners, &p->workers,
-                           runners < RUNNERS_MAX ? (uint32_t)runners + (runners == 0)
-                                                 : RUNNERS_MAX);
+                           runners < RUNNERS_MAX ? (uint32_t)runners + (runners == 0) : RUNNERS_MAX,
+                           txn->limits->call.reserving);
     procedure_queues_open(p);
     txn->run_timer = run_timer;
     txn->procedures = p;

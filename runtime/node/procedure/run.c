@@ -8,7 +8,8 @@
 enum { RETRY_DOUBLINGS = 8 }; /* of the pause after a timer has failed */
 /* The room of a batch, besides that in struct txn_limits. It suffices for the default budget of procedures. */
 enum { SMALL_MEMORY_BYTES = 32 << 20, SMALL_READ_BYTES = 16 << 20 };
-#define SMALL_CPU_NS (400 * MS) /* only a backstop: its instructions take half of that on a slow machine */
+#define SMALL_CPU_NS                                                                               \
+    (400 * MS) /* only a backstop: its instructions take half of that on a slow machine */
 
 err_t procedure_stage_open(struct node_procedures *p, uint32_t ns, struct procedure_stage *ret,
                            struct err *e)

@@ -46,15 +46,27 @@ static struct procedure_ticket *first_of(const struct heap *line)
     return line->count > 0 ? container_of(heap_top(line), struct procedure_ticket, place) : NULL;
 }
 
+static void serve_turns(struct procedure_runners *all, struct procedure_turns *turns)
+{
+    struct procedure_ticket *next;
+    while ((turns->free > 0 || all->stopped) && (next = first_of(&turns->line)) != NULL) {
+        heap_pop(&turns->line);
+        if (all->stopped) {
+            next->turns = NULL;
+        } else {
+            turns->free--;
+            turns->last = next;
+        }
+        next->granted(next);
+    }
+}
+
 static void serve_lines(struct env_timer *timer)
 {
     struct procedure_runners *all = container_of(timer, struct procedure_runners, timer);
     struct procedure_ticket *next;
-    while ((all->large == NULL || all->stopped) && (next = first_of(&all->for_turn)) != NULL) {
-        heap_pop(&all->for_turn);
-        all->large = all->stopped ? all->large : next;
-        next->granted(next);
-    }
+    serve_turns(all, &all->large);
+    serve_turns(all, &all->reserving);
     while ((next = first_of(&all->for_runner)) != NULL && give_runner(all, next)) {
         heap_pop(&all->for_runner);
         next->granted(next);
@@ -63,7 +75,7 @@ static void serve_lines(struct env_timer *timer)
 
 static void serve_soon(struct procedure_runners *all)
 {
-    if (all->for_runner.count + all->for_turn.count > 0)
+    if (all->for_runner.count + all->large.line.count + all->reserving.line.count > 0)
         env_timer_start(all->workers->env, &all->timer, 0);
 }
 
@@ -75,14 +87,21 @@ bool procedure_take_runner(struct procedure_runners *all, struct procedure_ticke
     return false;
 }
 
-bool procedure_take_turn(struct procedure_runners *all, struct procedure_ticket *ticket)
+bool procedure_take_turn(struct procedure_runners *all, struct procedure_turns *turns,
+                         struct procedure_ticket *ticket)
 {
-    assert(!all->stopped);
-    if (all->large == NULL && all->for_turn.count == 0)
-        all->large = ticket;
-    if (all->large != ticket)
-        must(heap_push(&all->for_turn, &ticket->place));
-    return all->large == ticket;
+    assert(!all->stopped && !heap_linked(&ticket->place));
+    if (ticket->turns == turns)
+        return true;
+    procedure_return_turn(all, ticket);
+    ticket->turns = turns;
+    if (turns->free == 0 || turns->line.count > 0) {
+        must(heap_push(&turns->line, &ticket->place));
+        return false;
+    }
+    turns->free--;
+    turns->last = ticket;
+    return true;
 }
 
 void procedure_runner_pauses(struct procedure_runners *all, bool pauses)
@@ -106,17 +125,24 @@ void procedure_return_runner(struct procedure_runners *all, struct procedure_tic
 
 void procedure_return_turn(struct procedure_runners *all, struct procedure_ticket *ticket)
 {
-    heap_remove(&all->for_turn, &ticket->place);
-    if (all->large != ticket)
+    struct procedure_turns *turns = ticket->turns;
+    if (turns == NULL)
         return;
-    all->large = NULL;
+    turns->free += !heap_linked(&ticket->place);
+    turns->last = turns->last != ticket ? turns->last : NULL;
+    heap_remove(&turns->line, &ticket->place);
+    ticket->turns = NULL;
     serve_soon(all);
 }
 
 void procedure_runners_init(struct procedure_runners *all, struct procedure_workers *workers,
-                            uint32_t max)
+                            uint32_t max, uint32_t reserving)
 {
-    *all = (struct procedure_runners){ .workers = workers, .max = max, .timer.fire = serve_lines };
+    *all = (struct procedure_runners){ .workers = workers,
+                                       .max = max,
+                                       .large.free = 1,
+                                       .reserving.free = reserving,
+                                       .timer.fire = serve_lines };
     list_init(&all->idle);
 }
 
@@ -131,7 +157,8 @@ void procedure_runners_free(struct procedure_runners *all)
 {
     while (all->idle_count > 0)
         free_runner(all, all->idle.next);
-    assert(all->count == 0 && all->large == NULL);
+    assert(all->count == 0 && all->large.free == 1);
     heap_free(&all->for_runner);
-    heap_free(&all->for_turn);
+    heap_free(&all->large.line);
+    heap_free(&all->reserving.line);
 }
