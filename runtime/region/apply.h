@@ -22,6 +22,7 @@ struct region_apply_task {
     bool is_last;
     bool admin;      /* the task is one administrative entry (admin.h) */
     bool ends_batch; /* no later entry of the region may be in the same batch */
+    uint64_t bytes;  /* of its entries, once it is in the store's queue */
     uint32_t slot;   /* the task's first entry has this position in the batch */
 };
 
@@ -30,6 +31,7 @@ struct region_apply_state {
     /* struct region_apply_task, in log order. The first task waits until its entries are read from the log, or until it
      * is allowed to be applied. The others wait for the first. */
     struct list blocked;
+    uint64_t queued_bytes; /* of its tasks in the store's queue, or in the running batch */
     unsigned tasks;        /* number of tasks that are not applied yet */
     raft_index recover_to; /* entries up to here are applied before the store serves (startup.h) */
     /* number of the engine batch with the last administrative entry that has changed this region */
