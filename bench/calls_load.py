@@ -93,9 +93,10 @@ def split_part() -> None:
     sizes = [max(int(rows * scale), 2) for rows in (100, 1000, 10000)]
     medians: List[List[float]] = []
     print('dependent reads and deletes: CPU ms of a call in one region, and after a split')
-    for rows in sizes:
-        runs = [[chain_cpu_ms(c, f'{rows}:{rep}', rows, min(3 * sizes[-1] // rows, 100))
-                 for c in connections] for rep in range(reps)]
+    # The sizes take turns, because a row costs more as the stores grow.
+    rounds = [[[chain_cpu_ms(c, f'{rows}:{rep}', rows, min(3 * sizes[-1] // rows, 100))
+                for c in connections] for rows in sizes] for rep in range(reps)]
+    for rows, runs in zip(sizes, zip(*rounds)):
         whole, parts = (median(column) for column in zip(*runs))
         print(f'{rows:>8} rows {whole:9.2f} {parts:9.2f}   ratio {parts / whole:5.2f}, '
               f'{verdict(parts / whole, 4)}', flush=True)
@@ -110,14 +111,14 @@ def split_part() -> None:
 
 def longest_wait(database: int, rep: int, rows: int) -> Tuple[float, float, float]:
     """Returns the longest wait of a write over the time of the call, and both in seconds. The
-    writes go on for half of that time after the reply, because locks are finished then."""
+    writes go on for as long again after the reply, because locks are finished then."""
     writer, caller = connect(database), connect(database)
 
     def call() -> float:
         began = time.monotonic()
         expect(caller, rows, 'EVAL', WRITE, 2, f'large:{rep}:', f'row:{rep}:', rows, 16)
         took = time.monotonic() - began
-        time.sleep(took / 2)
+        time.sleep(took)
         return took
 
     expect(writer, 'OK', 'SET', 'beside', 1)
