@@ -240,7 +240,8 @@ static void record_change(void *user, const struct txn_change *change)
     if (change->stamp <= s->steps.stamp || change->ns > SIDE_NS_REDIS)
         return;
     uint8_t *at = s->steps.key;
-    size_t room = sizeof s->steps.key - 4;
+    /* An attack may split at this key, and no region may end inside a group of side_solo.c. */
+    size_t room = change->ns == SIDE_NS_SOLO ? 1 : sizeof s->steps.key - 4;
     put_u32_be(&at, change->ns);
     put_bytes(&at, bytes_from(change->key.data, change->key.len < room ? change->key.len : room));
     s->steps.key_len = (size_t)(at - s->steps.key);

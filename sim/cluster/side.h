@@ -73,7 +73,7 @@ struct side_loads *side_loads_new(struct sim_cluster *c, uint64_t seed, enum sid
 void side_loads_step(struct side_loads *s, struct workload *workload);
 /* Call it before a fault. It may begin transactions, and run the cluster until they are under way. In a
  * short run it stops just after one of their steps, and returns the encoded key of that, which is valid until the
- * cluster runs again. Otherwise the result is empty. */
+ * cluster runs again. In SIDE_NS_SOLO it is the start of the key's group. In a long run the result is empty. */
 struct bytes side_loads_before_fault(struct side_loads *s);
 /* Returns the tracker of SIDE_NS_TXN. */
 struct tracker *side_loads_tracker(struct side_loads *s);

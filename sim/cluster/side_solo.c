@@ -1,7 +1,7 @@
 /* One client has keys of a transactional namespace to itself, so it knows the exact result of every request. It sends
  * what the tracker (sim_txn/tracker.h) could not follow: false checks, any value, any write to any key.
  *
- *   key = group | generation | name        regions are split between the groups
+ *   key = group | generation | name        regions are split only between the groups
  *
  * When it no longer knows the rows, because a write is undetermined or a lease has ended, it deletes its keys and takes
  * those of the next generation. */
