@@ -493,4 +493,49 @@ TEST(call_that_outlasts_the_retention_says_so)
     end();
 }
 
+/* Each store then has room for only one of the reads that a call sends together, and its cache is empty. */
+static void restart_with_room_for_one_read(void)
+{
+    wait_until_equal(cluster);
+    for (unsigned i = 0; i < STORES; i++) {
+        sim_cluster_node_config(cluster, i)->region.reads_max = 1;
+        sim_cluster_txn_limits(cluster, i)->call.replicas = 0; /* so all rows are fetched */
+        sim_cluster_stop_gracefully(cluster, i);
+    }
+    sim_cluster_run(cluster, 20 * SECOND);
+    sim_cluster_restart_soon(cluster);
+    sim_cluster_run(cluster, 20 * SECOND);
+}
+
+TEST(call_checks_more_ranges_than_a_store_reads_at_a_time)
+{
+    start_with_redis();
+    CHECK_REPLY(send_to(high, "ZADD x 0 a 1000 b\n"), ":2");
+    restart_with_room_for_one_read();
+    CHECK_REPLY(send_to(high, EVAL("for i = 1, 60 do redis.call('ZCOUNT', 'x', 2 * i, 2 * i) end "
+                                   "return redis.call('INCR', 'c')",
+                                   "x")),
+                ":1");
+    end();
+}
+
+#define MANY_KEYS "local keys = {} for i = 1, 60 do keys[i] = 'x' .. i end "
+
+/* A call that fails leaves some keys in the cache, so its repeats would get through in the end. */
+TEST(call_fetches_more_keys_than_a_store_reads_at_a_time)
+{
+    start_with_redis();
+    CHECK_REPLY(
+        send_to(high,
+                EVAL(MANY_KEYS "for i = 1, 60 do redis.call('SET', keys[i], i) end" THEN_OK, "x")),
+        "+OK");
+    restart_with_room_for_one_read();
+    struct sent *call = send_to(
+        high,
+        EVAL(MANY_KEYS "redis.call('GET', 'c') return redis.call('EXISTS', unpack(keys))", "x"));
+    sim_cluster_run(cluster, 300 * MS);
+    CHECK_STR(call->reply, ":60");
+    end();
+}
+
 TEST_MAIN()

@@ -71,6 +71,7 @@ void txn_handle_range(void *self, const struct node_call *call)
         .is_for_mark = !q->stamp_of_read,
         .keeps_overdue = q->keeps_overdue,
         .passes_locks = q->lists_locks,
+        .waits_for_room = true,
         .unchanged_since = &t->read_stamp,
         .deadline = call->request->deadline,
         .row = test_row,

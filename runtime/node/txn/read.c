@@ -176,10 +176,19 @@ static err_t take_row(void *user, struct bytes key, uint64_t version, struct byt
     return r->row(r, key, &row);
 }
 
+/* The pauses are random, so reads that were refused together come back one by one. */
+static bool pauses_for_room(struct txn_read *r, err_t rc)
+{
+    return rc == ERR_SERVER_IS_BUSY && r->waits_for_room &&
+           txn_pause(r->txn, &r->pause, r->deadline, &(struct err){ 0 }) == ERR_OK;
+}
+
 /* `applied`: the region's stamp before the rows were read. */
 static void rows_taken(struct txn_read *r, err_t rc, uint64_t applied, struct err *e,
                        struct region_hint hint)
 {
+    if (pauses_for_room(r, rc))
+        return;
     if (rc == STOP && r->is_cut)
         rc = ERR_OK;
     if (rc == ERR_CORRUPTION && e->code != rc)

@@ -20,6 +20,9 @@ struct txn_read {
     bool is_for_mark; /* stuck keys count as locked: a watcher does not get their pending writes */
     bool keeps_overdue; /* overdue values are shown, to a call that decides by its own time */
     bool passes_locks;  /* locked rows are shown as they are */
+    /* A coordinator sends many reads together, so a refusal by `region.reads_max` would repeat with each attempt. Such
+     * a read waits instead, as for a lock. */
+    bool waits_for_room;
     /* If not NULL, the read fails with ERR_CONFLICT at a tombstone that is newer than this stamp. */
     const uint64_t *unchanged_since;
     uint64_t snapshot; /* if not 0, the rows are shown as they were at this stamp */
