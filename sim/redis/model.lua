@@ -49,6 +49,7 @@ model.commands = {}
 ---@type table<string, sim.Command>
 model.by_name = {}
 model.UNKNOWN = {} -- raised if the model cannot tell what follows
+model.LATE = 'an earlier reply' -- what a command should have got that has waited for too long
 local LATE_MS = 1500 -- see `began`; a waiter runs again after three seconds anyway
 
 --- Returns the function that declares the commands of a type. A command returns its reply, or a function that judges one.
@@ -336,7 +337,7 @@ function run:block(seconds, body)
   local reply = body()
   if not reply and operation.answered - operation.sent < 900 * seconds then return 'no reply before the timeout' end
   if reply and operation.began and operation.answered > math.max(operation.began, self.newest) + LATE_MS then
-    return 'an earlier reply'
+    return model.LATE
   end
   return reply or false
 end

@@ -45,6 +45,7 @@ end
 ---@return string? why it does not: what has failed after the longest order that fits
 function order.exists(connections)
   local done, visited, runs, deepest, failure = model.map(connections, 1, function() return 0 end), {}, 0, -1, {}
+  local late -- a wrong order may get further than the right one, in which this operation is late
 
   local function search(state, depth)
     local place, next_ones = model.id(state) .. ' ' .. table.concat(done, ' '), candidates(connections, done)
@@ -58,6 +59,7 @@ function order.exists(connections)
         if runs > RUNS_MAX then error(model.UNKNOWN) end
         if after and search(after, depth + (operation.answered < math.huge and 1 or 0)) then return true end
         if not after and depth > deepest then deepest, failure = depth, { operation, args, expected, reply } end
+        if expected == model.LATE then late = operation end
       end
       done[i] = done[i] - 1
     end
@@ -68,7 +70,8 @@ function order.exists(connections)
   if not ok and exists ~= model.UNKNOWN then error(exists, 0) end
   if not ok or exists then return ok or nil end
   local operation, args, expected, reply = unpack(failure, 1, 4)
-  return false, ('no serial order fits. %s, sent at %.6f s, gets %s; after the longest order that would be %s'):format(
+  local hint = late and (' In one order the command that was sent at %.6f s waits for too long.'):format(late.sent / 1000) or ''
+  return false, ('no serial order fits.%s %s, sent at %.6f s, gets %s; after the longest order that would be %s'):format(hint,
     order.show(args), operation.sent / 1000, order.show(reply):sub(1, 70), order.show(expected))
 end
 
