@@ -365,6 +365,7 @@ static void feed(struct sim_txn_callers *t, struct caller *c, unsigned key)
     PB_ENCODE(&body, PB(RawPutRequest, .namespace_id = t->host->ns, .key = to_pb(tracker_name(key)),
                         .value = PB_TEXT(value)));
     c->request = tracker_call(t->tracker, &p.request);
+    c->awaited = 0;
     c->state = PUTTING;
     t->host->send(t->host->self, (size_t)(c - t->callers), NET_RAW_PUT, &body);
 }
