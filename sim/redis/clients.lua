@@ -161,6 +161,9 @@ function clients:exchange(c, requests)
       self:record(c, request)
     elseif request.reply.err:find '^TRYAGAIN' then
       return false -- the node must do none of the others
+    elseif request.form == 'multi' then -- a refused block still ends the watches
+      request.form, request.commands, request.reply = 'plain', { { 'UNWATCH' } }, 'OK'
+      self:record(c, request)
     end
   end
   self.episode.doubts = self.episode.doubts + (is_open and 0 or 1)
