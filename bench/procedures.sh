@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
 # Measures procedures on three nodes, and compares the results with their goals. docs/benchmarks.md has the method.
 #
-#   bench/procedures.sh [hot|transfer|queue|endless|plain|released]...      default: all, in about five minutes
+#   bench/procedures.sh [hot|transfer|queue|endless|plain|released]...      default: all, in about six minutes
 #
 # REPS (3) runs of SECONDS_EACH (1.5) for each row. CALLERS ("1 16 64 256"; for transfers "1 256"). SYSTEMS: the rows of
 # the part hot. POPS (1000000): the age of the old queue. PROFILE=FILE: perf records the nodes during each run of a
