@@ -107,7 +107,7 @@ enum net_once_next {
     NET_ONCE_AGAIN,   /* a repeat may succeed: after a pause, or at another node */
     NET_ONCE_RENEW,   /* the number was too old: repeat it at once */
     NET_ONCE_GO_HOME, /* repeat it at once, with the response's home */
-    NET_ONCE_IN_LINE, /* it is behind large calls: repeat it, whether or not it may wait in tx:wait() */
-    NET_ONCE_WAITS, /* it is in tx:wait(): repeat it to wait longer */
+    NET_ONCE_IN_LINE, /* the call awaits a turn: repeat it, whether or not it may wait in tx:wait() */
+    NET_ONCE_WAITS,   /* it is in tx:wait(): repeat it to wait longer */
 };
 enum net_once_next net_once_take(struct net_once *o, const struct net_once_response *r);

@@ -21,7 +21,8 @@ void procedure_polls_start(struct procedure_polls *polls, const struct procedure
                            const struct txn_draft *draft);
 /* Before the call runs again. The first of a line stays that. */
 void procedure_polls_stop(struct procedure_polls *polls);
-/* Wakes the next one of its line. `wakes_all`: it has found something, and has left that to the others. */
+/* If the call was the first of its line, wakes the next one. `wakes_all`: the call has found something, and has not
+ * taken it. */
 void procedure_polls_leave(struct procedure_polls *polls, bool wakes_all);
 
 static inline bool procedure_polls_is_behind(const struct procedure_polls *polls)

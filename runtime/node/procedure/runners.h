@@ -20,7 +20,7 @@ struct procedure_runner {
 struct procedure_turns {
     uint32_t free;
     struct heap line;
-    struct procedure_ticket *last; /* that has got one, while it has it */
+    struct procedure_ticket *last; /* the latest holder; NULL once its turn has ended */
 };
 
 struct procedure_ticket {
