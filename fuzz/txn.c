@@ -97,9 +97,11 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t len)
             FUZZ_CHECK(txn_row_has_side(&side.row) || txn_row_due(&side.row, 1) == UINT64_MAX);
         if (txn_step_check(step, &first, &last, NULL) != ERR_OK)
             continue;
-        bool call_fails = txn_step_is_call(step) && txn_batch_is_blocked(whole, 1, step);
-        struct txn_result a = txn_batch_apply(whole, 1, step, hlc_pack(ms, 0));
-        struct txn_result b = txn_batch_apply(single, 1, step, hlc_pack(ms, 0));
+        struct txn_step decoded;
+        FUZZ_CHECK(txn_step_decode(step, &decoded));
+        bool call_fails = decoded.kind == TXN_CALL && txn_batch_is_blocked(whole, 1, &decoded);
+        struct txn_result a = txn_batch_apply(whole, 1, &decoded, hlc_pack(ms, 0));
+        struct txn_result b = txn_batch_apply(single, 1, &decoded, hlc_pack(ms, 0));
         FUZZ_CHECK(a.rc == b.rc && a.rc != ERR_CORRUPTION && a.number == b.number &&
                    a.committed == b.committed && bytes_equal(a.value, b.value));
         FUZZ_CHECK(!call_fails || a.rc == ERR_KEY_LOCKED);

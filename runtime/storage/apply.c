@@ -781,8 +781,10 @@ err_t apply_command(struct apply *apply, const struct command *command, uint64_t
 {
     assert(apply->begun);
     *result = (struct storage_result){ 0 };
-    if (command->kind == COMMAND_TXN)
-        return apply_step(apply, command, hlc, result, e);
+    if (command->kind == COMMAND_TXN) {
+        struct txn_step step = apply_step_of(command);
+        return apply_step(apply, command, &step, hlc, result, e);
+    }
     if (apply->steps != NULL)
         txn_batch_evict(apply->steps, command->namespace_id, command->key);
     if (command->kind == COMMAND_NAMESPACE)
@@ -865,14 +867,16 @@ err_t apply_request(struct apply *apply, uint64_t region, struct command_with_re
 {
     bool expired = false, blocked = false;
     err_t rc = ERR_OK;
-    if (commands->command.kind == COMMAND_TXN && txn_step_is_call(commands->command.value))
+    if (apply_step_of(&commands->command).kind == TXN_CALL)
         return apply_calls(apply, region, commands, count, hlc, e);
     for (uint32_t i = 0; i < count && rc == ERR_OK; i++) {
         rc = apply_recall(apply, region, &commands[i], e);
         expired = expired || (!commands[i].is_new && commands[i].result.rc == ERR_SESSION_EXPIRED);
         const struct command *command = &commands[i].command;
-        if (command->kind == COMMAND_TXN && count > 1 && commands[i].is_new && !blocked)
-            blocked = txn_batch_is_blocked(apply->steps, command->namespace_id, command->value);
+        if (command->kind == COMMAND_TXN && count > 1 && commands[i].is_new && !blocked) {
+            struct txn_step step = apply_step_of(command);
+            blocked = txn_batch_is_blocked(apply->steps, command->namespace_id, &step);
+        }
     }
     for (uint32_t i = 0; i < count && rc == ERR_OK; i++) {
         if (commands[i].is_new && expired)

@@ -4,6 +4,7 @@
 #include "apply.h"
 #include "base/arena.h"
 #include "base/map.h"
+#include "txn/step.h"
 
 enum {
     ROWS_FIRST = 64 << 10, /* bytes of `rows_first`: enough for the overlay of most batches */
@@ -95,8 +96,9 @@ err_t apply_purge(struct apply *apply, const struct command *command, struct err
 
 /* apply_steps.c */
 void apply_put_history(struct apply *apply, struct engine_batch *batch); /* empties `replaced` */
-err_t apply_step(struct apply *apply, const struct command *command, uint64_t hlc,
-                 struct storage_result *result, struct err *e);
+struct txn_step apply_step_of(const struct command *command); /* {0} for any other command */
+err_t apply_step(struct apply *apply, const struct command *command, const struct txn_step *step,
+                 uint64_t hlc, struct storage_result *result, struct err *e);
 /* Completes the recorded result of a repeated step. */
 err_t apply_step_recall(struct apply *apply, uint64_t region, struct command_with_result *c,
                         struct err *e);

@@ -133,10 +133,18 @@ static void add_value(struct apply *apply, const struct command *command,
                            result);
 }
 
-err_t apply_step(struct apply *apply, const struct command *command, uint64_t hlc,
-                 struct storage_result *result, struct err *e)
+struct txn_step apply_step_of(const struct command *command)
 {
-    struct txn_result r = txn_batch_apply(apply->steps, command->namespace_id, command->value, hlc);
+    struct txn_step step;
+    return command->kind == COMMAND_TXN && txn_step_decode(command->value, &step)
+               ? step
+               : (struct txn_step){ 0 };
+}
+
+err_t apply_step(struct apply *apply, const struct command *command, const struct txn_step *step,
+                 uint64_t hlc, struct storage_result *result, struct err *e)
+{
+    struct txn_result r = txn_batch_apply(apply->steps, command->namespace_id, step, hlc);
     *result = (struct storage_result){ .rc = r.rc,
                                        .version = r.number,
                                        .absent = r.absent,
@@ -152,21 +160,12 @@ err_t apply_step(struct apply *apply, const struct command *command, uint64_t hl
 
 enum { SMALL_RESULT = 1024 }; /* bytes */
 
-/* Returns {0} for any other command. */
-static struct txn_step step_of(const struct command *command)
-{
-    struct txn_step step;
-    return command->kind == COMMAND_TXN && txn_step_decode(command->value, &step)
-               ? step
-               : (struct txn_step){ 0 };
-}
-
 err_t apply_step_recall(struct apply *apply, uint64_t region, struct command_with_result *c,
                         struct err *e)
 {
     const struct command *command = &c->command;
-    c->result.committed =
-        txn_batch_is_committed(apply->steps, command->namespace_id, command->value);
+    struct txn_step step = apply_step_of(command);
+    c->result.committed = txn_batch_is_committed(apply->steps, command->namespace_id, &step);
     add_value(apply, command, &c->result);
     if (c->result.has_value || c->result.no_room || c->result.rc == ERR_SESSION_EXPIRED)
         return ERR_OK;
@@ -252,7 +251,7 @@ err_t apply_step_once(struct apply *apply, uint64_t region, struct command_with_
                       uint64_t hlc, struct err *e)
 {
     const struct command *command = &c->command;
-    struct txn_step step = step_of(command);
+    struct txn_step step = apply_step_of(command);
     uint32_t total = step.keep.reply_bytes;
     if (step.kind == TXN_REPLY)
         return apply_reply(apply, region, c, &step, hlc, e);
@@ -266,7 +265,7 @@ err_t apply_step_once(struct apply *apply, uint64_t region, struct command_with_
         c->result = (struct storage_result){ .rc = ERR_SERVER_IS_BUSY };
         return ERR_OK;
     }
-    err_t rc = apply_step(apply, command, hlc, &c->result, e);
+    err_t rc = apply_step(apply, command, &step, hlc, &c->result, e);
     if (rc != ERR_OK || c->result.rc == ERR_KEY_LOCKED || c->result.rc == ERR_ABORTED)
         return rc;
     rc = sessions_record(apply->sessions, region, command, &c->result, apply->batch, e);
@@ -345,18 +344,19 @@ err_t apply_calls(struct apply *apply, uint64_t region, struct command_with_resu
                   uint32_t count, uint64_t hlc, struct err *e)
 {
     struct final_call *finals = must_calloc(count, sizeof *finals);
+    struct txn_step *steps = must_malloc(count * sizeof *steps);
     uint32_t final_count = 0;
     bool has_repeat = false, is_blocked = false;
     err_t rc = ERR_OK;
     for (struct command_with_result *c = commands; c < commands + count && rc == ERR_OK; c++) {
         const struct command *command = &c->command;
-        struct txn_step step = step_of(command);
+        struct txn_step step = steps[c - commands] = apply_step_of(command);
         rc = apply_recall(apply, region, c, e);
         has_repeat = has_repeat || !c->is_new;
         if (c->is_new)
             c->result = (struct storage_result){ 0 };
         is_blocked = is_blocked || step.kind != TXN_CALL ||
-                     txn_batch_is_blocked(apply->steps, command->namespace_id, command->value);
+                     txn_batch_is_blocked(apply->steps, command->namespace_id, &step);
         if (command->client_id != 0 && step.outcome != ERR_ABORTED)
             finals[final_count++] =
                 (struct final_call){ command->client_id, command->seq, step.result, step.keep, c };
@@ -371,12 +371,13 @@ err_t apply_calls(struct apply *apply, uint64_t region, struct command_with_resu
         refusal = ERR_ABORTED;
     for (struct command_with_result *c = commands; c < commands + count && rc == ERR_OK; c++) {
         if (refusal == ERR_OK)
-            rc = apply_step(apply, &c->command, hlc, &c->result, e);
+            rc = apply_step(apply, &c->command, &steps[c - commands], hlc, &c->result, e);
         else if (c->is_new && c->result.rc == ERR_OK)
             c->result.rc = refusal;
     }
     if (rc == ERR_OK && refusal == ERR_OK)
         rc = record_calls(apply, region, finals, final_count, hlc, e);
+    free(steps);
     free(finals);
     return rc;
 }

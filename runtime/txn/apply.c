@@ -492,16 +492,16 @@ static struct txn_result apply_resolve(const struct run *r)
 
 /* ---- Any step ---- */
 
-static struct run run_of(struct txn_batch *b, uint32_t ns, struct bytes step, uint64_t stamp)
+static struct run run_of(struct txn_batch *b, uint32_t ns, const struct txn_step *step,
+                         uint64_t stamp)
 {
-    struct run r = { .batch = b, .ns = ns, .stamp = stamp };
-    bool is_well_formed = txn_step_decode(step, &r.step);
-    assert(is_well_formed);
+    struct run r = { .batch = b, .ns = ns, .stamp = stamp, .step = *step };
+    assert(step->kind != 0);
     r.committed = r.step.keeps_history ? stamp : 0;
     return r;
 }
 
-struct txn_result txn_batch_apply(struct txn_batch *b, uint32_t ns, struct bytes step,
+struct txn_result txn_batch_apply(struct txn_batch *b, uint32_t ns, const struct txn_step *step,
                                   uint64_t stamp)
 {
     static struct txn_result (*const steps[])(const struct run *) = {
@@ -515,7 +515,7 @@ struct txn_result txn_batch_apply(struct txn_batch *b, uint32_t ns, struct bytes
     return uses_rows ? steps[r.step.kind](&r) : (struct txn_result){ 0 };
 }
 
-bool txn_batch_is_blocked(struct txn_batch *b, uint32_t ns, struct bytes step)
+bool txn_batch_is_blocked(struct txn_batch *b, uint32_t ns, const struct txn_step *step)
 {
     struct run r = run_of(b, ns, step, 0);
     if (r.step.kind == TXN_CALL)
@@ -523,12 +523,7 @@ bool txn_batch_is_blocked(struct txn_batch *b, uint32_t ns, struct bytes step)
     return r.step.kind <= TXN_LOCK && test_locks(&r) == ERR_KEY_LOCKED;
 }
 
-bool txn_step_is_call(struct bytes step)
-{
-    return run_of(NULL, 0, step, 0).step.kind == TXN_CALL;
-}
-
-bool txn_batch_is_committed(struct txn_batch *b, uint32_t ns, struct bytes step)
+bool txn_batch_is_committed(struct txn_batch *b, uint32_t ns, const struct txn_step *step)
 {
     struct run r = run_of(b, ns, step, 0);
     return r.step.kind == TXN_DECIDE && is_committed(&r, first_op(&r).slot);

@@ -46,15 +46,14 @@ struct txn_batch *txn_batch_new(struct txn_rows rows, uint64_t seed, size_t keep
 void txn_batch_free(struct txn_batch *b); /* NULL is allowed */
 void txn_batch_reset(struct txn_batch *b);
 
-/* These take a step that has passed txn_step_check(). After an error of `rows` their results mean nothing, and
+/* These take a step whose bytes have passed txn_step_check(). After an error of `rows` their results mean nothing, and
  * txn_batch_flush() returns that error. */
-struct txn_result txn_batch_apply(struct txn_batch *b, uint32_t ns, struct bytes step,
+struct txn_result txn_batch_apply(struct txn_batch *b, uint32_t ns, const struct txn_step *step,
                                   uint64_t stamp);
 /* True if applying the step would give ERR_KEY_LOCKED because of a lock, or if it is a TXN_CALL that would fail. */
-bool txn_batch_is_blocked(struct txn_batch *b, uint32_t ns, struct bytes step);
-bool txn_step_is_call(struct bytes step);
+bool txn_batch_is_blocked(struct txn_batch *b, uint32_t ns, const struct txn_step *step);
 /* True if the step is a TXN_DECIDE whose attempt has a committed lock. */
-bool txn_batch_is_committed(struct txn_batch *b, uint32_t ns, struct bytes step);
+bool txn_batch_is_committed(struct txn_batch *b, uint32_t ns, const struct txn_step *step);
 
 /* Writes the rows of one key, and forgets it. Call it before anything else uses these rows. */
 void txn_batch_evict(struct txn_batch *b, uint32_t ns, struct bytes key);

@@ -334,9 +334,9 @@ static uint64_t keep_and_apply(struct model *m)
                              .ops = buf_bytes(&encoded) };
     txn_step_encode(&call, out);
     buf_free(&encoded);
+    CHECK(txn_step_decode(buf_bytes(out), &call));
     /* by then the values of the call have expired */
-    CHECK_EQ(txn_batch_apply(m->applied, 1, buf_bytes(out), m->stamp + hlc_pack(500, 0)).rc,
-             ERR_OK);
+    CHECK_EQ(txn_batch_apply(m->applied, 1, &call, m->stamp + hlc_pack(500, 0)).rc, ERR_OK);
     for (size_t k = 0; k < KEYS; k++)
         if (m->is_written[k])
             check_applied(m, key_of(k));
