@@ -4,11 +4,13 @@
 #
 #   bench/calls.sh [split|wait|memory]...      default: all; `memory` takes more than five minutes
 #
-# REPS (3) runs for each row of `split` and `wait`. SCALE=0.1 makes all calls smaller, to try the script.
+# REPS (5) runs for each row of `split` and `wait`. SCALE=0.1 makes all calls smaller, to try the script.
 set -uo pipefail
 cd "$(dirname "$0")/.." || exit 2
 # shellcheck source=../scripts/lib.sh
 . scripts/lib.sh
+# shellcheck source=clusters.sh
+. bench/clusters.sh
 need_program
 parts=("$@")
 [ $# -gt 0 ] || parts=(split wait memory)
@@ -16,7 +18,7 @@ for part in "${parts[@]}"; do
     [[ $part = @(split|wait|memory) ]] || die "unknown part \"$part\" (split, wait, memory)"
 done
 dir=$(mktemp -d "${TMPDIR:-/tmp}/flotilla-bench-XXXXXX")
-trap 'cluster_kill_all; rm -rf "$dir"' EXIT
+trap 'kill_clusters; rm -rf "$dir"' EXIT
 trap 'exit 130' INT TERM
 
 # lead STORE NAMESPACE KEY: succeeds if that store leads the key's region, and else asks for that.
@@ -31,7 +33,7 @@ lead() {
 # run, so that stays.
 start_nodes() {
     local name
-    cluster_run "$dir/$1" 3 "policy = { interval_ms = 0 }, storage = { ballast_bytes = 0 },
+    start_cluster "$1" "$flotilla" "$dir/$1" 3 "policy = { interval_ms = 0 }, storage = { ballast_bytes = 0 },
   redis = { address = '127.0.0.1:0', databases = { 'whole', 'parts' } },"
     for name in whole parts; do
         retry "$flotilla" namespace create $name --mode redis
@@ -43,10 +45,13 @@ start_nodes() {
 }
 
 for part in "${parts[@]}"; do
-    start_nodes "$part"
-    PYTHONPATH=tests/redis python3 -B bench/calls_load.py "$part" "${REPS:-3}" "${SCALE:-1}" \
-        "$(sed -n 's/^ready.* redis on [^:]*:\([0-9]*\).*/\1/p' "$cluster_dir/1.ready")" "${cluster_pids[@]}" ||
+    names=("$part") clusters=()
+    [ "$part" != split ] || names=(small medium large)
+    for name in "${names[@]}"; do
+        start_nodes "$name"
+        clusters+=("$(sed -n 's/^ready.* redis on [^:]*:\([0-9]*\).*/\1/p' "$cluster_dir/1.ready") ${cluster_pids[*]}")
+    done
+    PYTHONPATH=tests/redis python3 -B bench/calls_load.py "$part" "${REPS:-5}" "${SCALE:-1}" "${clusters[@]}" ||
         die "the part $part has failed"
-    cluster_kill_all
-    rm -rf "$cluster_dir"
+    kill_clusters
 done

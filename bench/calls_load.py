@@ -1,6 +1,6 @@
 """The loads of calls.sh, which describes the regions. All go to the node that leads their home.
 
-    calls_load.py PART REPS SCALE PORT PID...
+    calls_load.py PART REPS SCALE 'PORT PID...'...      a cluster; for `split`, one for each size
 """
 import re
 import sys
@@ -8,7 +8,7 @@ import time
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 from statistics import median
-from typing import List, Tuple
+from typing import List, NamedTuple, Tuple
 
 from resp import Connection, Word
 
@@ -34,12 +34,18 @@ for first = 0, ARGV[1] - 1, 1000 do
 end
 return count'''
 
-part, reps, scale, port = sys.argv[1], int(sys.argv[2]), float(sys.argv[3]), int(sys.argv[4])
-pids = sys.argv[5:]
+
+class Cluster(NamedTuple):
+    port: int
+    pids: List[int]
 
 
-def connect(database: int) -> Connection:
-    connection = Connection(port)
+part, reps, scale = sys.argv[1], int(sys.argv[2]), float(sys.argv[3])
+clusters = [Cluster(port, pids) for port, *pids in (map(int, arg.split()) for arg in sys.argv[4:])]
+
+
+def connect(database: int, cluster: Cluster = clusters[0]) -> Connection:
+    connection = Connection(cluster.port)
     connection.socket.settimeout(600)
     connection.call('SELECT', database)
     return connection
@@ -51,9 +57,9 @@ def expect(connection: Connection, expected: object, *command: Word) -> None:
         sys.exit(f'calls_load.py: {command[0]!s} gives {reply.value!r:.300}, not {expected}')
 
 
-def cpu_ms() -> float:
+def cpu_ms(cluster: Cluster) -> float:
     """Of all threads of all nodes. /proc/PID/stat counts only in steps of 10 ms."""
-    return sum(time.clock_gettime(~int(pid) << 3 | 2) for pid in pids) * 1000
+    return sum(time.clock_gettime(~pid << 3 | 2) for pid in cluster.pids) * 1000
 
 
 def verdict(value: float, goal: float) -> str:
@@ -62,40 +68,43 @@ def verdict(value: float, goal: float) -> str:
 
 # ---- split ----
 
-def calm_cpu_ms() -> float:
+def calm_cpu_ms(cluster: Cluster) -> float:
     """Waits until the nodes have nothing left to do: followers apply, and locks are finished,
     after the reply."""
     for _ in range(300):
-        before = cpu_ms()
+        before = cpu_ms(cluster)
         time.sleep(0.2)
-        if cpu_ms() - before < CALM_MS:
+        if cpu_ms(cluster) - before < CALM_MS:
             return before
     sys.exit('calls_load.py: the nodes are still busy a minute after the last call')
 
 
-def chain_cpu_ms(connection: Connection, name: str, rows: int, calls: int) -> float:
+def chain_cpu_ms(cluster: Cluster, database: int, name: str, rows: int, calls: int) -> float:
     """Returns the CPU time of one call. Its rows are in no order."""
+    connection = connect(database, cluster)
     for call in range(calls):
         keys = [f'chain:{name}:{call}']
         keys += [f'row:{name}:{call}:{i * 7919 % 100003}' for i in range(1, rows)] + ['end']
         for at in range(0, rows, 1000):
             links = zip(keys[at:at + 1000], keys[at + 1:])
             expect(connection, 'OK', 'MSET', *(word for link in links for word in link))
-    calm_cpu_ms()
-    before = cpu_ms()
+    calm_cpu_ms(cluster)
+    before = cpu_ms(cluster)
     for call in range(calls):
         expect(connection, rows, 'EVAL', CHAIN, 1, f'chain:{name}:{call}')
-    return (calm_cpu_ms() - before) / calls
+    return (calm_cpu_ms(cluster) - before) / calls
 
 
 def split_part() -> None:
-    connections = connect(WHOLE), connect(PARTS)
     sizes = [max(int(rows * scale), 2) for rows in (100, 1000, 10000)]
     medians: List[List[float]] = []
     print('dependent reads and deletes: CPU ms of a call in one region, and after a split')
-    # The sizes take turns, because a row costs more as the stores grow.
-    rounds = [[[chain_cpu_ms(c, f'{rows}:{rep}', rows, min(3 * sizes[-1] // rows, 100))
-                for c in connections] for rows in sizes] for rep in range(reps)]
+    # A row costs more as a store grows, and a compaction rewrites what earlier calls have written.
+    # So each size has its own cluster, and all get the same number of rows. They take turns,
+    # because a machine's speed drifts.
+    rounds = [[[chain_cpu_ms(cluster, database, str(rep), rows, 3 * sizes[-1] // rows)
+                for database in (WHOLE, PARTS)] for rows, cluster in zip(sizes, clusters)]
+              for rep in range(reps)]
     for rows, runs in zip(sizes, zip(*rounds)):
         whole, parts = (median(column) for column in zip(*runs))
         print(f'{rows:>8} rows {whole:9.2f} {parts:9.2f}   ratio {parts / whole:5.2f}, '
@@ -145,7 +154,7 @@ def wait_part() -> None:
 # ---- memory ----
 
 def peak_mib() -> float:
-    texts = (Path(f'/proc/{pid}/status').read_text() for pid in pids)
+    texts = (Path(f'/proc/{pid}/status').read_text() for pid in clusters[0].pids)
     return max(int(re.findall(r'VmHWM:\s*(\d+)', text)[0]) for text in texts) / 1024
 
 
@@ -154,7 +163,7 @@ def twenty_at_once(name: str, result: int, script: str, keys: str, *arguments: i
     def call(number: int) -> None:
         expect(connect(PARTS), result, 'EVAL', script, 2, *keys.format(number).split(), *arguments)
 
-    for pid in pids:
+    for pid in clusters[0].pids:
         Path(f'/proc/{pid}/clear_refs').write_text('5')  # resets the peak
     began = time.monotonic()
     with ThreadPoolExecutor(20) as pool:
