@@ -150,7 +150,7 @@ local function declare_for_sets(name, operation)
     return (operation(call, find_sources(call, args, first, #args, 'set'), AGGREGATES.sum))
   end
   command(name, { arity = -2, flags = 'readonly', keys = { 1, -1, 1 } }, function(call, args)
-    return call.resp.bulk_set(members(call, args, 2))
+    return call.resp.set(members(call, args, 2))
   end)
   command(name .. 'store', { arity = -3, flags = 'write denyoom', keys = { 1, -1, 1, written = 1 } }, function(call, args)
     local list = members(call, args, 3)

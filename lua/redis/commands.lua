@@ -6,7 +6,7 @@
 --
 -- The function gets the command as it was sent, so args[2] is usually the key. It ends in one of three ways:
 --
---   return reply          finished RESP (resp.lua)
+--   return reply          see resp.lua
 --   resp.fail(message)    an error reply. It undoes nothing, so check all arguments and types before the first write
 --   return nil, more      not finished: the front end sends it again, as the first command of a call (redis.More)
 local heads = require 'redis.heads'
@@ -14,11 +14,11 @@ local native = require 'redis.native'
 local resp = require 'redis.resp'
 local rights = require 'redis.rights'
 
-local byte, lower, pcall, type = string.byte, string.lower, pcall, type
+local lower, pcall, type = string.lower, pcall, type
 
 local commands = {}
 
----@alias redis.Run fun(call: redis.Call, args: string[]): string?, redis.More?
+---@alias redis.Run fun(call: redis.Call, args: string[]): redis.Reply?, redis.More?
 
 --- Where the keys are. As in the reply of COMMAND, the name has place 0, and the last argument -1.
 ---@class redis.Keys
@@ -37,7 +37,8 @@ local commands = {}
 ---@field has_cursor? boolean it is `readonly` for its user, but may write a cursor's row
 
 ---@class redis.Command: redis.Declaration
----@field name string in lower case. It begins with a dot if only `again` can name it
+---@field name string in lower case
+---@field is_internal boolean its name begins with a dot: only `again` can name it
 ---@field group string
 ---@field keys redis.Keys
 ---@field is table<string, boolean> its flags
@@ -57,6 +58,7 @@ function commands.group(group)
   return function(name, declaration, run)
     local command = declaration --[[@as redis.Command]]
     command.name, command.group, command.run, command.keys, command.is = name, group, run, command.keys or ONE_KEY, {}
+    command.is_internal = name:sub(1, 1) == '.'
     for flag in command.flags:gmatch '%S+' do command.is[flag] = true end
     commands.list[#commands.list + 1] = command
     commands.by_name[name], commands.by_name[name:upper()] = command, command
@@ -85,7 +87,7 @@ end
 ---@param call redis.Call
 ---@param command? redis.Command
 ---@param args string[]
----@return string? reply never nil if `call.is_atomic`
+---@return redis.Reply? reply never nil if `call.is_atomic`
 ---@return redis.More?
 function commands.execute(call, command, args)
   if not command then return resp.error(("ERR unknown command '%s'"):format(args[1]:sub(1, 128))) end
@@ -94,7 +96,7 @@ function commands.execute(call, command, args)
   local refusal = call.session.rights and rights.refusal(call.session.rights, command, commands.keys_of(command, args))
   if refusal then return resp.error(refusal) end
   local ok, reply, unfinished = pcall(command.run, call, args)
-  if not ok and (type(reply) ~= 'string' or byte(reply) ~= 45) then -- 45: '-'
+  if not ok and not resp.is_error(reply) then
     if call.fallback and call.is_first and type(reply) == 'table' and reply.code == 'TOO_LARGE' then
       native.undo()
       return commands.resume(args, unpack(call.fallback))
@@ -155,9 +157,9 @@ end
 --- changes.
 ---@param call redis.Call
 ---@param timeout_ms number 0: for ever
----@param nothing string the reply if it cannot wait any longer
+---@param nothing redis.Reply the reply if it cannot wait any longer
 ---@param again? string[] the command that waits in its place
----@return string?, redis.More?
+---@return redis.Reply?, redis.More?
 function commands.block(call, timeout_ms, nothing, again)
   if call.is_atomic or call.is_first and call.session.timed_out then return nothing end
   return nil, { wait_ms = timeout_ms, again = again }
@@ -168,7 +170,7 @@ end
 ---@param call redis.Call
 ---@param wanted redis.Type
 ---@param timeout_ms number
----@return string?, redis.More?
+---@return redis.Reply?, redis.More?
 function commands.block_for(call, wanted, timeout_ms)
   native.wait_for(wanted)
   return commands.block(call, timeout_ms, call.resp.null_array)

@@ -111,7 +111,7 @@ end
 ---@param read redis.Read
 ---@param found string[] replies: key, entries, key, entries ...
 ---@param again? string[]
----@return string?, redis.More?
+---@return redis.Reply?, redis.More?
 local function finish(call, read, found, again)
   if #found == 0 and read.timeout_ms then return commands.block(call, read.timeout_ms, call.resp.null_array, again) end
   if #found == 0 then return call.resp.null_array end
@@ -133,7 +133,7 @@ command('xread', { arity = -4, flags = 'readonly blocking', keys = { find = keys
     local id = args[at] ~= '$' and ids.parse(args[at]) or stream and stream.last or ids.ZERO
     again[at] = ids.text(id) -- a command that waits must keep what `$` means now
     local reply = stream and id < stream.last and streams.reply(call, entries_after(call, stream, id, read))
-    if reply and reply ~= resp.EMPTY then found[#found + 1], found[#found + 2] = bulk(key), reply end
+    if reply and #reply > 0 then found[#found + 1], found[#found + 2] = bulk(key), reply end
   end
   return finish(call, read, found, again)
 end)
@@ -284,7 +284,7 @@ end)
 ---@param claim redis.Claim
 ---@param id redis.Id
 ---@param old? redis.Pending
----@return string? reply nil: not claimed
+---@return redis.Reply? reply nil: not claimed
 ---@return string? why not: 'deleted', or the reply is 'full'
 local function claim_entry(call, group, claim, id, old)
   local entry, now = streams.entry(call, group.stream, id), call.tx.now

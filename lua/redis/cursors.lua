@@ -68,7 +68,7 @@ end
 ---@param place string
 ---@param position? string nil: the scan is complete
 ---@param found string[]
----@return string reply
+---@return redis.Reply
 function cursors.reply(call, place, position, found)
   local cursor = '0'
   if position and call.cannot_write then

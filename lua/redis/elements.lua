@@ -60,7 +60,7 @@ end
 ---@param head? redis.Head
 ---@param prefix? string of the rows, before the names
 ---@param decode fun(name: string, value: string): string, string returns the member, and what follows it in the reply
----@return string reply
+---@return redis.Reply
 function elements.scan(call, args, head, prefix, decode)
   cursors.check(args[3], call.cannot_write)
   if not head then return cursors.reply(call, '', nil, {}) end

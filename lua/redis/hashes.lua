@@ -75,8 +75,8 @@ end
 ---@param call redis.Call
 ---@param args string[]
 ---@param old redis.Head
----@param reply? string by default the number of new fields
----@return string?, redis.More?
+---@param reply? redis.Reply by default the number of new fields
+---@return redis.Reply?, redis.More?
 local function set_in_steps(call, args, old, reply)
   local head, names, texts, index_of = heads.new(call, args[2], 'hash'), {}, {}, {}
   local function put(name, text)
@@ -93,8 +93,8 @@ end
 
 ---@param call redis.Call
 ---@param args string[]
----@param reply? string by default the number of new fields
----@return string?, redis.More?
+---@param reply? redis.Reply by default the number of new fields
+---@return redis.Reply?, redis.More?
 local function set_all(call, args, reply)
   if #args % 2 == 1 then resp.fail(resp.wrong_arity(args[1])) end
   local head = heads.open(call, args[2], 'hash')
@@ -143,7 +143,7 @@ command('hincrby', { arity = 4, flags = 'write denyoom fast' }, function(call, a
   local sum = sums.integers(old, args[4])
   set(call, head, args[3], sum)
   heads.save(call, head)
-  return ':' .. sum .. '\r\n'
+  return resp.long(sum)
 end)
 
 command('hincrbyfloat', { arity = 4, flags = 'write denyoom fast' }, function(call, args)
@@ -212,9 +212,8 @@ local function read_all(with_fields, with_values)
   local function page_texts(call, head, page) return texts_of(call, head, page, with_fields, with_values) end
   return function(call, args)
     local head = heads.find(call, args[2], 'hash')
-    local header = with_fields and with_values and call.resp.map_header or resp.array_header
-    if not head then return header(0) end
-    return resp.paged(header(head.count), call, head, rows.pages(call.tx, { prefix = head.prefix }, head.count), page_texts)
+    local texts = head and resp.paged(call, head, rows.pages(call.tx, { prefix = head.prefix }, head.count), page_texts) or {}
+    return with_fields and with_values and call.resp.map(texts) or resp.bulks(texts)
   end
 end
 

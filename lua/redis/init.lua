@@ -13,7 +13,7 @@ local resp = require 'redis.resp'
 local rights = require 'redis.rights'
 local execute, keys_of = require('redis.commands').execute, require('redis.commands').keys_of
 
-local concat, select = table.concat, select
+local concat, select, write = table.concat, select, resp.write
 
 ---@class redis.Session nil stands for an empty one
 ---@field protocol? 2|3 by default 2
@@ -49,7 +49,7 @@ local SCATTERED_MIN, SCATTERED_MAX = 32, 64 -- commands: see fetch_scattered()
 
 ---@param call redis.Call
 ---@param block string[][]
----@return string
+---@return redis.Reply
 local function exec(call, block)
   local granted = call.session.rights
   for i = 1, granted and #block or 0 do -- a user who lacks a right for one command runs none
@@ -58,10 +58,10 @@ local function exec(call, block)
     if refusal then return resp.error('EXECABORT Transaction discarded because of: ' .. refusal) end
   end
   if heads.have_changed(call, call.session.watched or {}) then return call.resp.null_array end
-  local replies = {}
+  local replies = { '*' .. #block .. '\r\n' } -- as RESP, which takes less memory
   call.is_atomic = true
-  for i = 1, #block do replies[i] = execute(call, commands[block[i][1]], block[i]) end
-  return resp.array(replies)
+  for i = 1, #block do replies[i + 1] = write(execute(call, commands[block[i][1]], block[i]) --[[@as redis.Reply]]) end
+  return resp.written(concat(replies))
 end
 
 ---@param call redis.Call
@@ -110,7 +110,7 @@ return function(tx, session, ...)
   session = session or NO_SESSION
   local call = { tx = tx, resp = resp[session.protocol or 2], session = session, is_first = true }
   local args, count = ..., select('#', ...)
-  if session.multi then return exec(call, args), #args, call.more end
+  if session.multi then return write(exec(call, args)), #args, call.more end
 
   local fetched = count >= SCATTERED_MIN and fetch_scattered(tx, { ... }) or 0
   local reply, unfinished = execute(call, commands[args[1]], args)
@@ -118,9 +118,10 @@ return function(tx, session, ...)
     if session.may_wait and unfinished and unfinished.wait_ms then return tx:wait() end
     return '', 0, merge_more(call, unfinished)
   end
-  if count == 1 then return reply, 1, call.more end
+  if count == 1 then return write(reply), 1, call.more end
 
-  local pipeline, replies, bytes = { ... }, { reply }, #reply
+  local pipeline, replies = { ... }, { write(reply) }
+  local bytes = #replies[1]
   call.is_first = false
   for i = 2, fetched > 0 and fetched or count do
     args = pipeline[i]
@@ -128,7 +129,8 @@ return function(tx, session, ...)
     if bytes >= REPLY_BYTES or fetched == 0 and command and is_far(tx, command, args) then break end
     reply, unfinished = execute(call, command, args)
     if not reply then break end
-    replies[i], bytes = reply, bytes + #reply
+    replies[i] = write(reply)
+    bytes = bytes + #replies[i]
   end
   return concat(replies), #replies, merge_more(call, unfinished)
 end

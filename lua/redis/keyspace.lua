@@ -98,10 +98,10 @@ command('keys', { arity = 2, flags = 'readonly', keys = NO_KEYS }, function(call
   local earlier = call.resumed or { '', '0', '' }
   local count, found = tonumber(earlier[2]), { earlier[3] }
   local from = walk(call, prefix, READ_STEP, function(key)
-    if matches(key) then count, found[#found + 1] = count + 1, resp.bulk(key) end
+    if matches(key) then count, found[#found + 1] = count + 1, resp.write(resp.bulk(key)) end
   end, #earlier[3] / CARRIED_BYTES)
   if from then return commands.resume(args, from, tostring(count), table.concat(found)) end
-  return '*' .. count .. '\r\n' .. table.concat(found)
+  return resp.written('*' .. count .. '\r\n' .. table.concat(found))
 end)
 
 server_command('dbsize', { arity = 1, flags = 'readonly', keys = NO_KEYS }, function(call, args)

@@ -26,8 +26,8 @@ end
 ---@param args string[]
 ---@param old redis.Head
 ---@param list string[]
----@param reply string
----@return string?, redis.More?
+---@param reply redis.Reply
+---@return redis.Reply?, redis.More?
 local function rewrite(call, args, old, list, reply)
   local head = heads.new(call, args[2], 'list')
   head.expires = old.expires
@@ -36,12 +36,9 @@ end
 
 ---@param call redis.Call
 ---@param head redis.Head
----@param count integer
 ---@param next_page fun(): flotilla.TxRow[]?, boolean
----@return string
-local function elements_reply(call, head, count, next_page)
-  return resp.paged(resp.array_header(count), call, head, next_page, values.read_page)
-end
+---@return redis.Reply
+local function elements_reply(call, head, next_page) return resp.bulks(resp.paged(call, head, next_page, values.read_page)) end
 
 -- ---- Pushing and popping ----
 
@@ -50,7 +47,7 @@ end
 ---@param args string[]
 ---@param head redis.Head
 ---@param side boolean
----@return string?, redis.More?
+---@return redis.Reply?, redis.More?
 local function push_in_steps(call, args, head, side)
   local count, list = #args - 2, {}
   for i = 1, side == LEFT and count or 0 do list[i] = args[#args + 1 - i] end
@@ -81,7 +78,7 @@ command('rpushx', { arity = -3, flags = 'write denyoom fast' }, push(RIGHT, head
 ---@param call redis.Call
 ---@param head redis.Head
 ---@param side boolean
----@return string reply
+---@return redis.Reply
 local function pop_one(call, head, side)
   local value = deque.pop(call, head, side)
   heads.save(call, head)
@@ -92,11 +89,11 @@ end
 ---@param head redis.Head
 ---@param side boolean
 ---@param count integer
----@return string reply
+---@return redis.Reply
 local function pop_many(call, head, side, count)
   if count == 0 then return resp.EMPTY end
   count = math.min(count, head.count)
-  local reply = elements_reply(call, head, count, deque.outermost(call, head, side, count))
+  local reply = elements_reply(call, head, deque.outermost(call, head, side, count))
   deque.drop(call, head, side, count)
   heads.save(call, head)
   return reply
@@ -137,7 +134,7 @@ command('brpop', { arity = -3, flags = 'write noscript blocking', keys = { 1, -2
 ---@param keys string[]
 ---@param side boolean
 ---@param count integer
----@return string? reply
+---@return redis.Reply? reply
 local function pop_first(call, keys, side, count)
   for _, key in ipairs(keys) do
     local head = commands.find_awaited(call, key, 'list')
@@ -163,7 +160,7 @@ end)
 ---@param from boolean
 ---@param to boolean
 ---@param timeout? string
----@return string?, redis.More?
+---@return redis.Reply?, redis.More?
 local function move(call, args, from, to, timeout)
   local timeout_ms = timeout and parse.timeout(timeout)
   local source = commands.find_awaited(call, args[2], 'list')
@@ -231,7 +228,7 @@ command('lrange', { arity = 4, flags = 'readonly' }, function(call, args)
   local head = heads.find(call, args[2], 'list')
   if not head then return resp.EMPTY end
   start, stop = parse.range(start, stop, head.count)
-  return start <= stop and elements_reply(call, head, stop - start + 1, deque.pages(call, head, start, stop)) or resp.EMPTY
+  return start <= stop and elements_reply(call, head, deque.pages(call, head, start, stop)) or resp.EMPTY
 end)
 
 command('ltrim', { arity = 4, flags = 'write' }, function(call, args)

@@ -190,9 +190,9 @@ end
 ---@param args string[] the running command
 ---@param key string
 ---@param list redis.Element[] of different members, in any order
----@param reply string
+---@param reply redis.Reply
 ---@param expires? integer
----@return string?, redis.More?
+---@return redis.Reply?, redis.More?
 function ranking.store(call, args, key, list, reply, expires)
   local zset, suffixes, texts = ranking.of(heads.new(call, key, 'zset')), {}, {}
   for i, element in ipairs(list) do

@@ -13,6 +13,7 @@ local resp = require 'redis.resp'
 local rights = require 'redis.rights'
 
 local error, pcall, rawget, select, type = error, pcall, rawget, select, type
+local to_strings = native.to_strings
 
 local sandbox = {}
 
@@ -50,21 +51,21 @@ local redis = {
 }
 
 function redis.call(...)
-  local result, why = convert.call(running.call, running.is_read_only, select('#', ...), { ... })
+  local result, why = convert.call(running.call, running.is_read_only, to_strings(...))
   if why then raise_reply(why) end
   return result
 end
 
 function redis.pcall(...)
-  local result, why = convert.call(running.call, running.is_read_only, select('#', ...), { ... })
+  local result, why = convert.call(running.call, running.is_read_only, to_strings(...))
   if why then return { err = why } end
   return result
 end
 
 function redis.acl_check_cmd(...)
-  local args, granted = { ... }, running.call.session.rights
-  local command = convert.command(select('#', ...), args)
-  if not command then return raise_reply 'ERR Invalid command passed to redis.acl_check_cmd()' end
+  local args, granted = to_strings(...), running.call.session.rights
+  local command = convert.command(args)
+  if not (args and command) then return raise_reply 'ERR Invalid command passed to redis.acl_check_cmd()' end
   return not granted or not rights.refusal(granted, command, commands.keys_of(command, args))
 end
 
@@ -217,7 +218,7 @@ end
 ---@param is_read_only boolean
 ---@param keys string[]
 ---@param argv string[]
----@return string? reply nil: it has raised an error
+---@return redis.Reply? reply nil: it has raised an error
 ---@return string? message
 ---@return string? place
 function sandbox.run(script, call, is_read_only, keys, argv)

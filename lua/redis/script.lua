@@ -166,7 +166,7 @@ end
 ---@return string? error to raise
 function script.call_from_procedure(tx, name, is_read_only, ...)
   local call = { tx = tx, resp = resp[2], session = {}, is_atomic = true, cannot_write = is_read_only }
-  local result, why = convert.call(call, is_read_only, select('#', ...), { ... })
+  local result, why = convert.call(call, is_read_only, native.to_strings(...))
   if call.more then result, why = nil, 'ERR a procedure cannot publish: write to a stream instead' end
   if why and name == 'pcall' then return { err = why } end
   return result, why

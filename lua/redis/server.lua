@@ -66,7 +66,7 @@ local function container(command, name, subcommands, bare)
   end)
 end
 
----@param reply string
+---@param reply redis.Reply
 ---@return redis.Run
 local function always(reply)
   return function() return reply end
@@ -226,7 +226,7 @@ local function config_get(call, args)
   end
   table.sort(names)
   for i, name in ipairs(names) do texts[2 * i - 1], texts[2 * i] = name, options[name] end
-  return call.resp.bulk_map(texts)
+  return call.resp.map(texts)
 end
 
 --- Returns where a command notes a change of its node, which all users share.
@@ -355,7 +355,7 @@ end)
 local function master(call)
   local node = assert(call.session.node)
   local host, port = host_and_port(node)
-  return call.resp.bulk_map {
+  return call.resp.map {
     'name', node.master_name, 'ip', host, 'port', port, 'runid', run_id(node), 'flags', 'master',
     'role-reported', 'master', 'num-slaves', '0', 'num-other-sentinels', '0', 'quorum', '1',
   }

@@ -67,9 +67,9 @@ function sets.has(call, head, member) return head ~= nil and call.tx:get(head.pr
 ---@param args string[] the running command
 ---@param key string
 ---@param members string[] all different
----@param reply string
+---@param reply redis.Reply
 ---@param expires? integer
----@return string?, redis.More?
+---@return redis.Reply?, redis.More?
 function sets.store(call, args, key, members, reply, expires)
   local head, suffixes, texts = heads.new(call, key, 'set'), {}, {}
   head.count, head.expires = #members, expires or 0
@@ -192,8 +192,7 @@ end)
 
 command('smembers', { arity = 2, flags = 'readonly' }, function(call, args)
   local head = heads.find(call, args[2], 'set')
-  if not head then return call.resp.set_header(0) end
-  return resp.paged(call.resp.set_header(head.count), call, head, slot_pages(call, head), values.read_page)
+  return call.resp.set(head and resp.paged(call, head, slot_pages(call, head), values.read_page) or {})
 end)
 
 -- The cursor is the highest slot that is still to be read.
@@ -273,9 +272,9 @@ command('spop', { arity = -2, flags = 'write fast' }, function(call, args)
   if #args > 3 then resp.fail(parse.SYNTAX) end
   local count = args[3] and parse.count(args[3])
   local head = heads.find(call, args[2], 'set')
-  if not head or count == 0 then return count and call.resp.bulk_set {} or call.resp.null end
+  if not head or count == 0 then return count and call.resp.set {} or call.resp.null end
   local popped = draw(call, head, count or 1, count and count > FEW and steady_random(head) or math.random)
-  local reply, kept = count and call.resp.bulk_set(popped) or resp.bulk(popped[1]), head.count - #popped
+  local reply, kept = count and call.resp.set(popped) or resp.bulk(popped[1]), head.count - #popped
   local others = kept > 0 and #popped > FEW and survivors(call, head, popped, 1, kept)
   if others then return sets.store(call, args, args[2], others, reply, head.expires) end
   if kept == 0 then

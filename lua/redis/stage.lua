@@ -181,8 +181,8 @@ end
 ---@param head redis.Head from heads.new(), complete. An empty one deletes the key
 ---@param suffixes string[] of the rows, after the head's prefix
 ---@param texts string[] their values
----@param reply string
----@return string?, redis.More?
+---@param reply redis.Reply
+---@return redis.Reply?, redis.More?
 function stage.store(call, args, key, head, suffixes, texts, reply)
   local batches, rest = {}, 1
   if stage.is_needed(call) then batches, rest = divide(head, suffixes, texts) end

@@ -107,9 +107,9 @@ end
 ---@param entry redis.Entry
 ---@return string
 function streams.entry_reply(call, entry)
-  local stream, fields = entry.stream, entry.fields or call.resp.null_array
-  if stream then fields = values.read(call, stream, stream.prefix .. 'e' .. entry.id, fields) end
-  return '*2\r\n' .. ids.reply(entry.id) .. fields
+  local stream, fields = entry.stream, entry.fields
+  if stream and fields then fields = values.read(call, stream, stream.prefix .. 'e' .. entry.id, fields) end
+  return resp.array { ids.reply(entry.id), fields and resp.written(fields) or call.resp.null_array }
 end
 
 --- Iterates over the entries from `start` to `stop`.
@@ -301,7 +301,7 @@ command('xadd', { arity = -5, flags = 'write denyoom fast' }, function(call, arg
 
   local fields = {}
   for i = at + 1, #args do fields[i - at] = args[i] end
-  values.put(call, stream, stream.prefix .. 'e' .. id, resp.bulks(fields))
+  values.put(call, stream, stream.prefix .. 'e' .. id, resp.write(resp.bulks(fields)))
   if stream.count == 0 then stream.first = id end
   stream.last, stream.count, stream.added = id, stream.count + 1, stream.added + 1
   local count = excess(call, stream, options)

@@ -15,7 +15,7 @@ local KEEP = { keep = true }
 
 ---@param call redis.Call
 ---@param head? redis.Head
----@return string reply
+---@return redis.Reply
 local function value_reply(call, head) return head and resp.bulk(texts.read(call, head)) or call.resp.null end
 
 -- ---- Whole values ----
@@ -23,7 +23,7 @@ local function value_reply(call, head) return head and resp.bulk(texts.read(call
 command('get', { arity = 2, flags = 'readonly fast' }, function(call, args)
   local value = call.tx:get(row_of(args[2]))
   if not value then return call.resp.null end
-  if byte(value) ~= MARK then return '$' .. #value .. '\r\n' .. value .. '\r\n' end
+  if byte(value) ~= MARK then return resp.bulk(value) end
   return value_reply(call, heads.find(call, args[2], 'string'))
 end)
 
@@ -57,7 +57,7 @@ local GETEX_WORDS = { persist = 'life' }
 ---@param args string[]
 ---@param value string
 ---@param options redis.SetOptions
----@return string?, redis.More?
+---@return redis.Reply?, redis.More?
 local function set(call, args, value, options)
   local expires = options.time and expiry.time(call, args[1], options.time, UNITS[options.life], 1) or 0
   local old = heads.find(call, args[2], options.get and 'string' or nil)
@@ -188,22 +188,22 @@ local function add_float(old, delta)
 end
 
 command('incr', { arity = 2, flags = 'write denyoom fast' }, function(call, args)
-  return ':' .. count(call, args[2], add_integer, '1') .. '\r\n'
+  return resp.long(count(call, args[2], add_integer, '1'))
 end)
 
 command('decr', { arity = 2, flags = 'write denyoom fast' }, function(call, args)
-  return ':' .. count(call, args[2], add_integer, '-1') .. '\r\n'
+  return resp.long(count(call, args[2], add_integer, '-1'))
 end)
 
 command('incrby', { arity = 3, flags = 'write denyoom fast' }, function(call, args)
   parse.integer(args[3])
-  return ':' .. count(call, args[2], add_integer, args[3]) .. '\r\n'
+  return resp.long(count(call, args[2], add_integer, args[3]))
 end)
 
 command('decrby', { arity = 3, flags = 'write denyoom fast' }, function(call, args)
   local delta = parse.integer(args[3])
   if args[3] == '-9223372036854775808' then resp.fail 'ERR decrement would overflow' end
-  return ':' .. count(call, args[2], add_integer, delta > 0 and '-' .. args[3] or args[3]:match '%d+') .. '\r\n'
+  return resp.long(count(call, args[2], add_integer, delta > 0 and '-' .. args[3] or args[3]:match '%d+'))
 end)
 
 command('incrbyfloat', { arity = 3, flags = 'write denyoom fast' }, function(call, args)
@@ -235,7 +235,7 @@ command('substr', { arity = 4, flags = 'readonly' }, get_range)
 ---@param head? redis.Head
 ---@param offset integer
 ---@param part string
----@return string?, redis.More?
+---@return redis.Reply?, redis.More?
 local function overwrite(call, args, head, offset, part)
   if offset + #part > LENGTH_MAX then resp.fail 'ERR string exceeds maximum allowed size (proto-max-bulk-len)' end
   local length = math.max(texts.length(head), offset + #part)

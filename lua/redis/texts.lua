@@ -83,8 +83,8 @@ end
 ---@param old? redis.Head
 ---@param value string
 ---@param expires integer
----@param reply string
----@return string?, redis.More?
+---@param reply redis.Reply
+---@return redis.Reply?, redis.More?
 function texts.store(call, args, key, old, value, expires, reply)
   if #value <= WHOLE_MAX then
     texts.put(call, key, old, value, expires)
@@ -116,8 +116,8 @@ end
 ---@param head? redis.Head
 ---@param offset integer
 ---@param part string
----@param reply string
----@return string?, redis.More?
+---@param reply redis.Reply
+---@return redis.Reply?, redis.More?
 function texts.overwrite(call, args, head, offset, part, reply)
   local in_place = #part <= 2 * WHOLE_MAX or not stage.is_needed(call)
   if in_place and head and not head.value and head.count > 0 then

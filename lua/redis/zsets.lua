@@ -41,14 +41,19 @@ local function member_reply(element) return bulk(element.member) end
 ---@return fun(element: { member: string, place?: string, score?: number }): string
 function zsets.element_reply(call, scores)
   if not scores then return member_reply end
-  local opening, double = scores == 'pairs' and '*2\r\n' or '', call.resp.double
-  return function(element) return opening .. bulk(element.member) .. double(element.score or decode(element.place)) end
+  local double = call.resp.double
+  return function(element) return resp.array { bulk(element.member), double(element.score or decode(element.place)) } end
 end
 
 ---@param replies string[] of elements
 ---@param scores? redis.Scores|false
 ---@return string
-function zsets.join(replies, scores) return resp.array(replies, scores == 'flat' and 2 * #replies or #replies) end
+function zsets.join(replies, scores)
+  if scores ~= 'flat' then return resp.array(replies) end
+  local flat = {}
+  for i = 1, #replies do flat[2 * i - 1], flat[2 * i] = replies[i][1], replies[i][2] end
+  return resp.array(flat)
+end
 
 -- Single members ------------------------------------------------------------------------------------------------------
 
@@ -77,7 +82,7 @@ end
 ---@param scores table<integer, number> by the index of their argument
 ---@param start integer
 ---@param options table<string, boolean>
----@return string?, redis.More?
+---@return redis.Reply?, redis.More?
 local function add_many(call, args, zset, scores, start, options)
   local list, index, changed = ranking.list(call, zset, {}), {}, 0
   for at, element in ipairs(list) do index[element.member] = at end
@@ -99,7 +104,7 @@ end
 ---@param args string[]
 ---@param start integer
 ---@param options table<string, boolean>
----@return string?, redis.More?
+---@return redis.Reply?, redis.More?
 local function add(call, args, start, options)
   local scores = {}
   for i = start, #args, 2 do scores[i] = parse.float(args[i]) end
@@ -168,8 +173,8 @@ end
 ---@param key string
 ---@param zset redis.Zset
 ---@param places string[]
----@param reply string
----@return string?, redis.More?
+---@param reply redis.Reply
+---@return redis.Reply?, redis.More?
 local function remove(call, args, key, zset, places, reply)
   local others = #places > FEW and survivors(call, zset, places)
   if others then return ranking.store(call, args, key, others, reply, zset.expires) end
@@ -418,7 +423,7 @@ command('zremrangebylex', { arity = 4, flags = 'write' }, remove_range 'lex')
 ---@param count integer
 ---@param scores redis.Scores
 ---@return string[] places
----@return string reply
+---@return redis.Reply
 local function outermost(call, zset, reverse, count, scores)
   local places, replies, reply_of = {}, {}, zsets.element_reply(call, scores)
   ranking.walk(call, zset, {}, reverse, count, function(element, i) places[i], replies[i] = element.place, reply_of(element) end)

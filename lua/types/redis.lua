@@ -2,6 +2,15 @@
 -- Type annotations of the module 'redis.native' (runtime/script/app/redis.c). Only lua/redis can require it.
 local native = {}
 
+---@param reply redis.Reply
+---@return string resp
+function native.write_reply(reply) end
+
+--- Turns the arguments of redis.call() into strings.
+---@param ... any
+---@return string[]? args nil: one is no string, number or i64
+function native.to_strings(...) end
+
 ---@param text string
 ---@return string hex 40 digits
 function native.sha1(text) end

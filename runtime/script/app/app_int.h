@@ -67,6 +67,11 @@ void script_app_call_or_leave(lua_State *L, struct script_app *app, int argument
 void script_app_redis_open(lua_State *L); /* pushes the table `redis` */
 int script_app_redis_load(lua_State *L);  /* sets refs.redis and refs.redis_call */
 
+/* ---- replies.c: functions of 'redis.native' ---- */
+
+int script_app_write_reply(lua_State *L);
+int script_app_to_strings(lua_State *L);
+
 /* ---- globals.c ---- */
 
 /* Replaces the sandbox's globals with the read-only ones of an app. */

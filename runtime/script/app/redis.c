@@ -248,7 +248,9 @@ static int l_require(lua_State *L)
 int script_app_redis_load(lua_State *L)
 {
     enum { MODULES = 1, GLOBALS, REQUIRE };
-    static const luaL_Reg native[] = { { "sha1", l_sha1 },
+    static const luaL_Reg native[] = { { "write_reply", script_app_write_reply },
+                                       { "to_strings", script_app_to_strings },
+                                       { "sha1", l_sha1 },
                                        { "digest", l_digest },
                                        { "add_floats", l_add_floats },
                                        { "compile", l_compile },
