@@ -28,6 +28,20 @@ err_t storage_read(struct storage *store, bool cas, uint32_t ns, struct bytes ke
     return live ? ERR_OK : err_set(e, ERR_NOT_FOUND, "the key is absent");
 }
 
+err_t storage_read_txn_row(struct storage *store, uint32_t ns, struct bytes key, struct buf *room,
+                           uint64_t *version, struct bytes *ret, struct err *e)
+{
+    buf_clear(room);
+    err_t rc = storage_health(store, e);
+    if (rc == ERR_OK)
+        rc = apply_read_row(store->ops, store->engine, ENGINE_CAS, ns, key, ENGINE_READ_DISK, room,
+                            e);
+    if (rc == ERR_OK && layout_take_cas_value(buf_bytes(room), version, ret) != ERR_OK)
+        return err_set(e, ERR_CORRUPTION, "the record of a versioned key is damaged (%zu bytes)",
+                       room->len);
+    return rc;
+}
+
 err_t storage_get_raw(struct storage *store, uint32_t ns, struct bytes key, struct buf *ret,
                       struct err *e)
 {

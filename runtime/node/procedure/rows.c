@@ -106,14 +106,13 @@ static err_t load_key(struct procedure_rows *rows, struct txn_draft *d, struct b
                       struct err *e)
 {
     uint64_t version;
+    struct bytes stored;
     if (!txn_span_has(&rows->range, key))
         return elsewhere(e);
-    buf_clear(&rows->stored);
-    err_t rc = storage_read(rows->store, /* cas */ true, rows->ns, key, ENGINE_READ_DISK, &version,
-                            &rows->stored, e);
+    err_t rc =
+        storage_read_txn_row(rows->store, rows->ns, key, &rows->stored, &version, &stored, e);
     if (rc == ERR_OK)
-        return add_row(&(struct loading){ rows, d, true, e }, key, version,
-                       buf_bytes(&rows->stored));
+        return add_row(&(struct loading){ rows, d, true, e }, key, version, stored);
     if (rc != ERR_NOT_FOUND)
         return rc;
     txn_draft_add(d, key, &(struct txn_row){ 0 }, /* is_whole */ true, rows->applied);
