@@ -234,15 +234,23 @@ class Writer(threading.Thread):
 
 
 def roll(pods: list[Container], is_ready: Callable[[Container], bool]) -> None:
-    """Runs roll.sh. Its kubectl shows a file and records evictions, which this function grants as
-    the disruption budget would."""
+    """Runs roll.sh. Its kubectl shows a file for each kind and records evictions, which this
+    function grants as the disruption budget would."""
     listing, evictions, kubectl = TMP / "pods", TMP / "evictions", TMP / "bin/kubectl"
     kubectl.parent.mkdir()
     kubectl.write_text(
-        f"#!/bin/sh\ncase $1 in get) cat '{listing}' ;; create) cat >>'{evictions}' ;; esac\n"
+        f"#!/bin/sh\ncase $1 in get) cat \"{TMP}/$2\" ;; create) cat >>'{evictions}' ;; esac\n"
     )
     kubectl.chmod(0o755)
+    command = ["sh", str(EXAMPLES / "roll.sh")]
+    variables = {"PATH": f"{kubectl.parent}:{BASE['PATH']}"}
     old, script = {c.process.pid for c in pods}, None
+
+    listing.write_text("flotilla-0 default 1 True\n")
+    refusal = subprocess.run(command, env=variables, capture_output=True, text=True, timeout=60)
+    assert refusal.returncode == 1 and "without the disruption budget" in refusal.stderr, refusal
+    assert not evictions.exists()
+    (TMP / "poddisruptionbudget").touch()
 
     def step() -> bool:
         nonlocal script
@@ -252,9 +260,7 @@ def roll(pods: list[Container], is_ready: Callable[[Container], bool]) -> None:
             "".join(f"{c.name} default {c.process.pid} {ready[c]}\n" for c in pods)
         )
         (TMP / "next").rename(listing)
-        script = script or subprocess.Popen(
-            ["sh", EXAMPLES / "roll.sh"], env={"PATH": f"{kubectl.parent}:{BASE['PATH']}"}
-        )
+        script = script or subprocess.Popen(command, env=variables)
         asked = {
             int(json.loads(line)["deleteOptions"]["preconditions"]["uid"])
             for line in evictions.read_text().splitlines()
@@ -300,7 +306,7 @@ def kubernetes() -> None:
     template = spec["spec"]["template"]
     # What this test assumes of Kubernetes: pods start together, have names before they are ready,
     # and stop only by evictions.
-    assert spec["spec"]["updateStrategy"] == {"type": "OnDelete"}
+    assert spec["spec"]["updateStrategy"] == {"type": "OnDelete", "rollingUpdate": None}
     assert (
         spec["spec"]["podManagementPolicy"] == "Parallel"
         and service["spec"]["publishNotReadyAddresses"]

@@ -30,7 +30,8 @@ spec:
   replicas: 3
   podManagementPolicy: Parallel # the first pod waits for the others
   # A rolling update of parallel pods stops one although another is not ready, which costs the majority. Use roll.sh.
-  updateStrategy: { type: OnDelete }
+  # The null removes what a StatefulSet that had such updates keeps of them: with that, Kubernetes refuses the file.
+  updateStrategy: { type: OnDelete, rollingUpdate: null }
   selector:
     matchLabels: { app: flotilla }
   template:

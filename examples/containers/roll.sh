@@ -13,6 +13,8 @@ pods() {
 
 old=$(pods "$@")
 [ -n "$old" ] || { echo 'there are no pods of Flotilla: give --namespace' >&2 && exit 1; }
+kubectl "$@" get poddisruptionbudget flotilla >/dev/null ||
+    { echo 'without the disruption budget of kubernetes.yaml all pods would stop at once: apply it first' >&2 && exit 1; }
 count=$(echo "$old" | wc -l)
 while :; do
     now=$(pods "$@") replaced=0
