@@ -190,8 +190,9 @@ bool pd_find_region(struct pd *pd, uint64_t id, struct pd_region_view *ret);
 bool pd_find_region_by_key(struct pd *pd, struct bytes key, struct pd_region_view *ret);
 /* Finds the region whose end key is `key`. */
 bool pd_find_region_before(struct pd *pd, struct bytes key, struct pd_region_view *ret);
-/* Moves `key` to where a split of the region would cut. Leaves a key at which the split would be refused. */
-void pd_find_cut(struct pd *pd, const struct pd_region_view *r, struct buf *key);
+/* Returns the boundary that the running split or merge of a region makes or removes; empty if there is none. It is
+ * valid until the next call into the PD. */
+struct bytes pd_find_cut(const struct pd *pd, uint64_t region);
 /* Returns true in the first two seconds of a PD session, when some regions may be missing from the table: a region that
  * the former PD leader has not saved is unknown until its leader's first heartbeat. */
 bool pd_may_lack_regions(const struct pd *pd);

@@ -1,4 +1,4 @@
--- Splits and leader transfers by an administrator: a repeat succeeds, and a change of the PD leader is no error.
+-- Splits, merges and leader transfers by an administrator: a repeat succeeds, and a change of the PD leader is no error.
 local small = require 'spec.sim.small'
 
 describe('a change of a region', function()
@@ -49,6 +49,18 @@ describe('a change of a region', function()
       assert.equal('done', c:admin('region.split', { key = 'k' .. round, namespace = 'users' }).outcome)
       c:run(3)
       assert.equal(before + 1, #c:admin 'region.list')
+    end
+  end)
+
+  it('answers a merge during which the PD leader changes, and merges only one neighbour', function()
+    local id, long = c:split('a').id, ('k'):rep(100)
+    for round = 1, 13 do c:split(('%s%02d'):format(long, round)) end
+    for round = 1, 12 do
+      local before = #c:admin 'region.list'
+      depose(round)
+      assert.same({ region = id, accepted = true, outcome = 'done' }, c:admin('region.merge', { id = id }))
+      c:run(3)
+      assert.equal(before - 1, #c:admin 'region.list')
     end
   end)
 

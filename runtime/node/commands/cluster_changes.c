@@ -208,6 +208,17 @@ static err_t propose(struct node *n, const struct value *arguments, struct pd_pr
     return rc;
 }
 
+/* Gives the result of a split or merge that is done already. `new_region`: 0 for a merge. */
+static void put_done(uint64_t region, uint64_t new_region, struct value *ret)
+{
+    value_put_map(ret);
+    value_set_u64(ret, "region", region);
+    value_set_bool(ret, "accepted", true);
+    if (new_region != 0)
+        value_set_u64(ret, "new_region", new_region);
+    value_set_text(ret, "outcome", "done");
+}
+
 /* Gives the result of the split that has made the region `right`. */
 static err_t put_done_split(struct node *n, const struct pd_region_view *right, struct value *ret,
                             struct err *e)
@@ -219,11 +230,7 @@ static err_t put_done_split(struct node *n, const struct pd_region_view *right, 
     if (!pd_find_region_before(n->pd, right->start_key, &left))
         return err_set(e, ERR_UNAVAILABLE,
                        "the region before that key is not known yet: try again soon");
-    value_put_map(ret);
-    value_set_u64(ret, "region", left.id);
-    value_set_bool(ret, "accepted", true);
-    value_set_u64(ret, "new_region", right->id);
-    value_set_text(ret, "outcome", "done");
+    put_done(left.id, right->id, ret);
     return ERR_OK;
 }
 
@@ -242,7 +249,6 @@ NODE_CLUSTER_COMMAND(split)
         rc = put_done_split(n, &r, ret, e);
     } else if (rc == ERR_OK) {
         p.region_id = value_get_u64(arguments, "id", r.id);
-        pd_find_cut(n->pd, &r, &p.split_key); /* so that the decision has the key for a repeat */
         rc = propose(n, arguments, &p, ret, durable, e);
     }
     buf_free(&p.split_key);
@@ -259,11 +265,23 @@ NODE_CLUSTER_COMMAND(move)
     return propose(n, arguments, &p, ret, durable, e);
 }
 
-/* Merges a region with its right neighbour, whose keys it takes over. With `right`, only if that is the neighbour. */
+/* Merges a region with its right neighbour, whose keys it takes over. With `right`, only if that is the neighbour.
+ * A repeat (dispatcher.c) has the encoded key between the two in `cut`, and no `id`. */
 NODE_CLUSTER_COMMAND(merge)
 {
     struct pd_proposal p = { .kind = PD_MERGE, .region_id = value_get_u64(arguments, "id", 0) };
     struct pd_region_view left, right;
+    struct bytes cut = value_get_bytes(arguments, "cut", BYTES(""));
+    if (cut.len > 0 && pd_find_region_before(n->pd, cut, &left)) {
+        p.region_id = left.id;
+    } else if (cut.len > 0) {
+        err_t rc = node_cluster_find(n, cut, &left, e);
+        if (rc == ERR_OK && bytes_equal(left.start_key, cut))
+            rc = err_set(e, ERR_UNAVAILABLE, "the region before that key is not known yet");
+        if (rc == ERR_OK && (rc = check_at_rest(&left, e)) == ERR_OK)
+            put_done(left.id, /* new_region */ 0, ret);
+        return rc;
+    }
     if (pd_find_region(n->pd, p.region_id, &left) && !left.end_unbounded &&
         pd_find_region_by_key(n->pd, left.end_key, &right) &&
         right.id != value_get_u64(arguments, "right", right.id))

@@ -84,6 +84,7 @@ static void end_step(struct node_cluster_request *request, err_t rc)
 {
     env_timer_stop(request->node->env, &request->timer);
     list_remove(&request->link);
+    buf_free(&request->cut);
     node_cluster_end(request, rc);
 }
 
@@ -99,8 +100,9 @@ static err_t set_undetermined(struct node_cluster_request *request)
                    "another store has become the PD leader: check whether it was done");
 }
 
-/* A PD leader that is deposed during a split or a leader transfer does not learn the result. But each of these names a
- * state, not a step, so the next PD leader is asked for the same state. It finds that reached, or brings it about. */
+/* A PD leader that is deposed during a split, merge or leader transfer does not learn the result. So the next PD leader
+ * is asked for the state to which that leads: a region begins at a key, none does, or a store leads. It finds that
+ * reached, or brings it about. */
 struct repeat {
     struct node_cluster_request again, *first;
     struct value *arguments;
@@ -112,7 +114,7 @@ static void repeat_ended(struct node_cluster_request *again)
     value_free(r->first->result);
     r->first->result = again->result;
     /* an error of the repeat says nothing of the first attempt */
-    node_cluster_end(r->first, again->rc == ERR_OK ? ERR_OK : set_undetermined(r->first));
+    end_step(r->first, again->rc == ERR_OK ? ERR_OK : set_undetermined(r->first));
     value_free(r->arguments);
     free(r);
 }
@@ -126,11 +128,10 @@ static void repeat_step(struct node_cluster_request *request,
     r->arguments = value_new(VALUE_NIL);
     value_put_copy(r->arguments, request->arguments);
     value_set_bool(r->arguments, "is_repeat", true);
-    /* Where a split inside a bucket cuts depends on the regions, so `key` might give a second cut. The decision has the
-     * first one, unless that is long. */
-    if (proposal->kind == PD_SPLIT && proposal->split_key_len < sizeof proposal->split_key)
-        value_put_bytes(value_set(r->arguments, "cut"),
-                        bytes_from(proposal->split_key, proposal->split_key_len));
+    /* The first arguments might mean another boundary by now: a second cut inside a bucket, or the next neighbour. */
+    value_put_bytes(value_set(r->arguments, "cut"), buf_bytes(&request->cut));
+    if (proposal->kind == PD_MERGE) /* an earlier release ignores `cut`, and must merge nothing */
+        value_set_u64(r->arguments, "id", 0);
     list_remove(&request->link);
     node_cluster_run(request->node, request->command->name, r->arguments, &r->again);
 }
@@ -156,7 +157,7 @@ static void handle_lost_pd_leadership(struct node_cluster_request *request,
         step_succeeded(request);
     else if (transfers_pd_leadership && info.leader_store == 0 && env_now(n->env) < request->until)
         env_timer_start(n->env, &request->timer, POLL_NS);
-    else if (proposal != NULL && proposal->kind != PD_MERGE && !transfers_pd_leadership)
+    else if (proposal != NULL && !transfers_pd_leadership)
         repeat_step(request, proposal);
     else
         end_step(request, set_undetermined(request));
@@ -185,9 +186,12 @@ static bool begin_step(struct node_cluster_request *request)
     err_t rc =
         request->command->answer(n, request->arguments, request->result, &durable, &request->error);
     bool has_begun = rc == ERR_OK && value_get(request->result, "outcome") == NULL;
-    if (has_begun)
-        request->decision = pd_decision(n->pd, 0)->id; /* the newest decision is this command's */
-    else if (took_effect_late(request)) {
+    if (has_begun) {
+        const struct pd_decision *own = pd_decision(n->pd, 0); /* the newest one */
+        request->decision = own->id;
+        buf_clear(&request->cut);
+        must_append(&request->cut, pd_find_cut(n->pd, own->proposals[0].region_id));
+    } else if (took_effect_late(request)) {
         value_put_map(request->result);
         value_set_u64(request->result, "region", value_get_u64(request->arguments, "id", 0));
         value_set_bool(request->result, "accepted", true);

@@ -30,6 +30,7 @@ struct node_cluster_request {
     struct env_timer timer;
     /* id of the PD's decision; 0: the change is not started yet, or has failed and will be tried again */
     uint64_t decision;
+    struct buf cut;           /* the boundary that this split or merge makes or removes */
     uint64_t until;           /* env_now() at which the command stops waiting */
     bool transfer_has_failed; /* an earlier attempt of this leader transfer has failed */
 };

@@ -194,10 +194,10 @@ bool pd_is_split_key(struct pd *pd, const struct pd_region_view *r, struct bytes
     return is_inside;
 }
 
-void pd_find_cut(struct pd *pd, const struct pd_region_view *r, struct buf *key)
+struct bytes pd_find_cut(const struct pd *pd, uint64_t region)
 {
-    if (pd->config.align_split != NULL && pd_is_split_key(pd, r, buf_bytes(key)))
-        (void)align_split(pd, r, key);
+    const struct pd_running_operator *running = pd_operators_find(&pd->operators, region);
+    return running != NULL ? running->op.key : BYTES("");
 }
 
 struct split_refusal {
