@@ -12,6 +12,7 @@
 -- 2. A shift moves all replicas of a group on one store, or its leaders, to another. While it lasts, the ranks count it as
 --    done. So no pass pulls back the regions that have moved, and passes/preferences.lua would end it too.
 -- 3. A shift makes no rank worse, and either unites a group or makes two stores more equal. So shifts end.
+-- 4. Only what no other pass moves is shifted. So a scope of one region is no group: balance moves it like any other.
 
 local load = require 'load'
 local placement = require 'placement'
@@ -22,7 +23,8 @@ local scatter = require 'lib.scatter'
 local groups = {}
 
 local GROUP_REGIONS_MAX = 1000 -- a larger group stays where it is
-local RULES_MAX, REGIONS_MAX, TRIES_MAX = 256, 8000, 2000 -- that one plan weighs, and the stores that it tries for them
+local RULES_MAX, REGIONS_MAX = 256, 8000 -- that one plan weighs
+local TRIES_MAX = 2000    -- of one plan: to ask whether a region may go to a store is 1
 local MARGIN = 0.75       -- of its weight, a group must fit into half the difference of two stores. Above 0.5 it does not return
 local STALLED_MS = 300000 -- a shift that moves nothing for this long is given up
 local PD_REGION = u64(1)  -- its leader is the PD leader, and stays
@@ -53,17 +55,18 @@ local function key_of(rule) return rule.name .. ' ' .. rule.from end
 ---@param rule kv.PlacedRule
 ---@param filter kv.RegionFilter
 ---@return kv.Region[]
+---@return integer  how many regions of the scope it has seen, also those that a narrower rule takes out of the group
 local function regions_of(round, rule, filter)
-  local bounds, regions = ranges.bounds(rule), {}
+  local bounds, regions, seen = ranges.bounds(rule), {}, 0
   for i = 1, #bounds, 2 do
     filter.start_key, filter.end_key = bounds[i], bounds[i + 1] ~= ranges.END and bounds[i + 1] or nil
-    filter.limit = GROUP_REGIONS_MAX + 1 - #regions
+    filter.limit = GROUP_REGIONS_MAX + 1 - seen
     for region in round.view:regions(filter) do
       local related = round.stores.rules:at(region).prefs.related
-      regions[#regions + 1] = related and related.together == rule and region or nil
+      regions[#regions + 1], seen = related and related.together == rule and region or nil, seen + 1
     end
   end
-  return regions
+  return regions, seen
 end
 
 --- Returns the rules with `together`; none if the folder has an earlier copy of lib/rules/relations.lua.
@@ -101,8 +104,9 @@ local function may_go(stores, region, what, from, to)
       and placement.leader(stores, region, from.id, function(store) return store == to end) ~= nil
       and scatter.is_otherwise_as_good(placement.leader_rank(stores, region, to), placement.leader_rank(stores, region, from))
   end
+  if placement.is_busy(stores, from) or placement.is_busy(stores, to) then return false end
   local rank_of = placement.replica_ranks(stores, region, from.id)
-  return scatter.is_otherwise_as_good(rank_of(to), (rank_of(from))) and placement.is_whole(region) and not placement.is_busy(stores, from)
+  return scatter.is_otherwise_as_good(rank_of(to), (rank_of(from))) and placement.is_whole(region)
     and not relations.why_no_move(stores, region)
     and placement.best(only(stores, to), region, from.id, --[[ keep_reserve ]] true) ~= nil
 end
@@ -140,6 +144,7 @@ end
 ---@param round kv.Round
 function groups.follow(round)
   local earlier, shifts, stores, now = round.shared.shifts, {}, round.stores, round.view.now
+  round.follows_shifts = true
   if not earlier then return end
   for _, rule in ipairs(rules_of(round)) do
     local shift = earlier[key_of(rule)]
@@ -184,17 +189,23 @@ local function weight_of(stores, region, what)
 end
 
 --- Returns the groups of this plan, and the weight of those on each store. Many rules take turns, always in the same sets.
+--- If a set has too many regions for a plan, it returns no groups, and the next plans have twice as many sets.
 ---@param round kv.Round
 ---@param rules kv.PlacedRule[]
 ---@param what kv.Part
 ---@return kv.Group[]
 ---@return table<kv.Standing, number>
 local function weigh(round, rules, what)
-  local stores, list, weights, count, sets = round.stores, {}, {}, 0, math.ceil(#rules / RULES_MAX)
+  local stores, list, weights, count = round.stores, {}, {}, 0
+  local sets = math.max(math.ceil(#rules / RULES_MAX), round.view.region_count > REGIONS_MAX and round.shared.group_sets or 1)
   for _, store in ipairs(stores) do weights[store] = 0 end
   for i = round.state.plans % sets + 1, #rules, sets do
-    if count >= REGIONS_MAX then break end
-    local group = { rule = rules[i], regions = regions_of(round, rules[i], {}), weight = 0, bytes = 0, on = {}, holders = {} }
+    if count >= REGIONS_MAX then
+      round.shared.group_sets = 2 * sets
+      return {}, weights
+    end
+    local regions, seen = regions_of(round, rules[i], {})
+    local group = { rule = rules[i], regions = #regions > 1 and regions or {}, weight = 0, bytes = 0, on = {}, holders = {} }
     local shift = round.shared.shifts and round.shared.shifts[key_of(group.rule)]
     for _, region in ipairs(group.regions) do
       local weight = weight_of(stores, region, what)
@@ -205,8 +216,9 @@ local function weigh(round, rules, what)
         if store then group.on[store], weights[store] = (group.on[store] or 0) + 1, weights[store] + weight end
       end
     end
-    count = count + #group.regions
-    list[#list + 1] = not shift and group.regions[1] and #group.regions <= GROUP_REGIONS_MAX and group or nil
+    count = count + (regions[1] and seen or 1)
+    -- The ranks count all regions of the scope, so those that a shift leaves behind would pull the group back.
+    list[#list + 1] = not shift and #group.regions == seen and seen > 1 and seen <= GROUP_REGIONS_MAX and group or nil
   end
   return list, weights
 end
@@ -220,9 +232,10 @@ end
 ---@param from kv.Standing
 ---@param to kv.Standing
 ---@return boolean
+---@return integer  how many of its regions may go
 local function may_shift(round, group, what, from, to)
   local stores, gone = round.stores, {}
-  if what == 'regions' and group.bytes > to.room - to.reserve then return false end
+  if what == 'regions' and group.bytes > to.room - to.reserve then return false, 0 end
   for _, region in ipairs(group.regions) do
     if places_of(region, what)[from.id] then
       if not may_go(stores, region, what, from, to) then break end
@@ -231,7 +244,7 @@ local function may_shift(round, group, what, from, to)
     end
   end
   for _, related in ipairs(gone) do relations.shift(stores.rules, related, what, to.id, from.id) end
-  return #gone == group.on[from]
+  return #gone == group.on[from], #gone
 end
 
 ---@class kv.Scales the groups of one plan
@@ -239,7 +252,7 @@ end
 ---@field weights table<kv.Standing, number>
 ---@field takers kv.Standing[]
 ---@field slack number  stores that differ by less count as balanced
----@field tries integer
+---@field tries number
 
 ---@param store kv.Standing
 ---@param what kv.Part
@@ -275,9 +288,11 @@ local function find_shift(round, scales, group)
   table.sort(group.holders, function(a, b) return weights[a] / size_of(a, what) > weights[b] / size_of(b, what) end)
   for _, from in ipairs(group.holders) do
     for _, to in ipairs(from.online and not from.lost and scales.takers or {}) do
-      local why = why_shift(scales, group, from, to)
-      scales.tries = scales.tries + (why and 1 or 1 / 16)
-      if why and may_shift(round, group, what, from, to) then
+      if scales.tries >= TRIES_MAX then return nil end
+      local why, may, asked = why_shift(scales, group, from, to), false, 0
+      if why then may, asked = may_shift(round, group, what, from, to) end
+      scales.tries = scales.tries + (why and 1 + asked or 1 / 16)
+      if why and may then
         local moved, ids = group.weight * group.on[from] / #group.regions, { tostring(from.id), tostring(to.id) }
         weights[from], weights[to] = weights[from] - moved, weights[to] + moved
         return { what = what, from = ids[1], to = ids[2], at = round.view.now,
@@ -293,7 +308,8 @@ end
 ---@param params table  of balance.lua
 function groups.balance(round, what, params)
   local rules = rules_of(round)
-  if not rules[1] then return end
+  -- an earlier copy of passes/preferences.lua knows no shifts, and would pull back the regions that have moved
+  if not rules[1] or round.has_run.preferences and not round.follows_shifts then return end
   groups.follow(round)
   for _, rule in ipairs(round.shared.shifts and rules or {}) do
     local shift = round.shared.shifts[key_of(rule)]

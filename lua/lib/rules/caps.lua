@@ -133,7 +133,7 @@ end
 function caps.find_excess(rules, rule)
   local given, found = rule.given, {}
   for id, count in pairs((given.max_replicas or given.max_leaders) and caps.counts(rules, rule) or {}) do
-    if given.max_replicas and caps.replicas_over(rules, rule, id, 1) > 0 then found[#found + 1] = { on = id } end
+    if given.max_replicas and count.regions > 0 and caps.replicas_over(rules, rule, id, 1) > 0 then found[#found + 1] = { on = id } end
     if given.max_leaders and count.leaders > 0 and caps.leaders_over(rules, rule, id, id) > 0 then found[#found + 1] = { store = id } end
   end
   return found

@@ -14,10 +14,11 @@ local WORK_MAX = 8000    -- of one plan: a store that is counted for a range, or
 local REGIONS_SCORED = 8 -- of one scope
 local UNEVEN = 2         -- shares that differ by so many regions could be more equal
 local LASTING_MS = 30000 -- scores may waver, so the passes wait before they follow one. For so long that is not reported
-local TEXTS_MAX = 50     -- that are spelt out
+local TEXTS_MAX = 50     -- that are spelt out; the others name only their field
 
 ---@class kv.Inquiry what the checks of one plan share
 ---@field rules kv.Rules
+---@field by_name table<string, kv.PlacedRule[]>
 ---@field stores kv.Store[]  those that neither drain nor were removed
 ---@field score_step number
 ---@field zone string        the widest label over which replicas are spread
@@ -87,8 +88,8 @@ end
 
 ---@type kv.SoftCheck
 local function apart_from(inquiry, rule)
-  for _, other in ipairs(inquiry.rules:list()) do
-    for id, count in pairs(other.name == rule.given.apart_from and counts_of(inquiry, other) or {}) do
+  for _, other in ipairs(inquiry.by_name[rule.given.apart_from] or {}) do
+    for id, count in pairs(counts_of(inquiry, other)) do
       local own = counts_of(inquiry, rule)[id].regions
       if own > 0 and count.regions > 0 then
         return ('store %s holds %d of its regions, and %d of rule %s'):format(tostring(id), own, count.regions, other.name)
@@ -100,16 +101,20 @@ end
 ---@type kv.SoftCheck
 local function max_replicas(inquiry, rule)
   for id, count in pairs(counts_of(inquiry, rule)) do
-    local excess, most = caps.replicas_over(inquiry.rules, rule, id, 1)
-    if excess > 0 then return ('store %s holds %d of its regions, and may hold %d'):format(tostring(id), count.regions, most) end
+    if count.regions > 0 then
+      local excess, most = caps.replicas_over(inquiry.rules, rule, id, 1)
+      if excess > 0 then return ('store %s holds %d of its regions, and may hold %d'):format(tostring(id), count.regions, most) end
+    end
   end
 end
 
 ---@type kv.SoftCheck
 local function max_leaders(inquiry, rule)
   for id, count in pairs(counts_of(inquiry, rule)) do
-    local _, name, most, leads = caps.leaders_over(inquiry.rules, rule, id, id)
-    if name and count.leaders > 0 then return ('%s leads %d of its regions, and may lead %d'):format(name, leads, most) end
+    if count.leaders > 0 then
+      local _, name, most, leads = caps.leaders_over(inquiry.rules, rule, id, id)
+      if name then return ('%s leads %d of its regions, and may lead %d'):format(name, leads, most) end
+    end
   end
 end
 
@@ -177,6 +182,7 @@ local CHECKS = {
 }
 
 ---@class kv.Verdict a rule is not met
+---@field field string
 ---@field text string
 ---@field shown_at number  time from which that is reported
 
@@ -188,7 +194,7 @@ local function examine(inquiry, rule, earlier)
   for _, each in ipairs(CHECKS) do
     local what = rule.given[each.field] and each.check(inquiry, rule)
     if what then
-      return { text = ('%s: %s: %s'):format(rule.checked.where(each.field), each.field, what),
+      return { field = each.field, text = ('%s: %s: %s'):format(rule.checked.where(each.field), each.field, what),
         shown_at = math.min(inquiry.rules.view.now + (each.lasting_ms or 0), earlier and earlier.shown_at or math.huge) }
     end
   end
@@ -207,7 +213,11 @@ end
 function unmet.find(rules, verdicts)
   local list, params, texts, count = rules:list(), values_of(require('placement').params), {}, 0
   local inquiry = { rules = rules, stores = {}, score_step = params.score_step or 0.1, zone = (params.labels or ''):match '[^%s,]+' or '',
-    work = 0 }
+    by_name = {}, work = 0 }
+  for _, rule in ipairs(list) do
+    inquiry.by_name[rule.name] = inquiry.by_name[rule.name] or {}
+    table.insert(inquiry.by_name[rule.name], rule)
+  end
   for store in rules.view:stores() do
     if store.state ~= 'draining' and store.state ~= 'removed' then table.insert(inquiry.stores, store) end
   end
@@ -220,7 +230,7 @@ function unmet.find(rules, verdicts)
     local verdict = verdicts[i]
     if verdict and verdict.shown_at <= rules.view.now and not texts[rule.name] then
       count = count + 1
-      texts[rule.name] = count <= TEXTS_MAX and verdict.text or 'see above'
+      texts[rule.name] = count <= TEXTS_MAX and verdict.text or verdict.field
     end
   end
   return count > 0 and texts or nil
