@@ -61,6 +61,7 @@ ENV_CONTRACT_THREADS(ADD)
 struct thread_state {
     struct env_job job;
     int policy, nice;
+    long io_priority;
     bool blocks_sigterm, blocks_sigsegv, done;
     char name[16];
 };
@@ -71,6 +72,7 @@ static void read_thread_state(struct env_job *job)
     sigset_t blocked;
     thread->policy = sched_getscheduler(0);
     thread->nice = getpriority(PRIO_PROCESS, (id_t)syscall(SYS_gettid));
+    thread->io_priority = syscall(SYS_ioprio_get, /* IOPRIO_WHO_PROCESS */ 1, /* this thread */ 0);
     pthread_sigmask(SIG_BLOCK, NULL, &blocked);
     thread->blocks_sigterm = sigismember(&blocked, SIGTERM);
     thread->blocks_sigsegv = sigismember(&blocked, SIGSEGV);
@@ -106,8 +108,10 @@ TEST(lane_threads_have_their_priority)
     thread = thread_state_of(env, ENV_LANE_BULK);
     CHECK_EQ(thread.policy, SCHED_OTHER); /* with SCHED_IDLE, it would starve on a busy machine */
     CHECK(thread.nice >= 10);
-    /* admin commands and plans have deadlines */
-    CHECK_EQ(thread_state_of(env, ENV_LANE_SCRIPT).nice, own_nice);
+    /* Admin commands and plans have deadlines. Under `nice`, only the I/O priority shows a difference. */
+    thread = thread_state_of(env, ENV_LANE_SCRIPT);
+    CHECK_EQ(thread.nice, own_nice);
+    CHECK_EQ(thread.io_priority, thread_state_of(env, ENV_LANE_LOG).io_priority);
     CHECK_EQ(getpriority(PRIO_PROCESS, 0), own_nice); /* the loop's thread keeps its own priority */
     CHECK_EQ(sched_getscheduler(0), SCHED_OTHER);
     machine_close(&machine);
