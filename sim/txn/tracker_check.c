@@ -185,6 +185,21 @@ static int compare_ids(const void *a, const void *b)
                   (*(const struct tracker_request *const *)b)->call.unique);
 }
 
+/* Returns the keys of the call's region; 0: it may have used another one. A procedure knows only the keys that it
+ * names, but tx:expiry() and tx:ttl() also read the leases of a value. */
+static unsigned region_of(const struct tracker *tr, const struct tracker_request *q)
+{
+    for (unsigned key = 0; key < TRACKER_KEYS; key++)
+        for (size_t at = key, state = q->seen[key]; state != 0 && state < tr->keys[at].count;) {
+            const struct tracker_state *s = &tr->keys[at].states[state];
+            at = s->lease_key;
+            state = s->lease_state;
+            if (state != 0 && !(q->call.region >> at & 1))
+                return 0;
+        }
+    return q->call.region;
+}
+
 /* The serial order must have the calls of a region in the order of their ids. Regions change, so each call counts as a
  * write of TRACKER_KEYS + k, for each key k of its region. */
 static void order_calls(struct tracker *tr, struct serial *serial)
@@ -202,8 +217,8 @@ static void order_calls(struct tracker *tr, struct serial *serial)
         if (i > 0 && calls[i - 1]->call.now > calls[i]->call.now)
             tracker_fail(tr, "call %zu has a later id than another one, but an earlier tx.now",
                          request);
-        for (unsigned key = 0; key < TRACKER_KEYS; key++)
-            if (calls[i]->call.region >> key & 1)
+        for (unsigned key = 0, region = region_of(tr, calls[i]); key < TRACKER_KEYS; key++)
+            if (region >> key & 1)
                 serial_write(serial, request, TRACKER_KEYS + key, 1);
     }
     free(calls);
