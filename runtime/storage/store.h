@@ -159,8 +159,8 @@ MUST_USE err_t storage_create_namespace(struct storage *store, uint32_t id, stru
 MUST_USE err_t storage_read(struct storage *store, bool cas, uint32_t ns, struct bytes key,
                             bool cached_only, uint64_t *version, struct buf *ret, struct err *e);
 
-/* Reads the record of a key in a txn namespace into `room`, to which `ret` then points. ERR_NOT_FOUND, without a message:
- * there is none. The tombstones of such keys are ordinary rows, so this takes one get where storage_read() takes two. */
+/* Reads the record of a key in a txn namespace into `room`, to which `ret` then points. ERR_NOT_FOUND, without a
+ * message: there is none. Tombstones are ordinary rows there, so this takes one get where storage_read() takes two. */
 MUST_USE err_t storage_read_txn_row(struct storage *store, uint32_t ns, struct bytes key,
                                     struct buf *room, uint64_t *version, struct bytes *ret,
                                     struct err *e);
