@@ -98,6 +98,7 @@ end
 ---@field null redis.Reply in place of a string
 ---@field null_array redis.Reply in place of an array
 ---@field double fun(x: number): redis.Reply
+---@field decimal fun(text: string): redis.Reply a double that the command has printed
 ---@field map fun(replies: redis.Reply[]): redis.Reply name, value, name, value ...
 ---@field set fun(replies: redis.Reply[]): redis.Reply
 
@@ -107,6 +108,7 @@ resp[2] = {
   null = { kind = '$', line = '-1' },
   null_array = { kind = '*', line = '-1' },
   double = resp.double_text,
+  decimal = resp.bulk,
   map = resp.array,
   set = resp.array,
 }
@@ -117,6 +119,7 @@ resp[3] = {
   null = { kind = '_', line = '' },
   null_array = { kind = '_', line = '' },
   double = function(x) return { kind = ',', line = resp.double_text(x) } end,
+  decimal = function(text) return { kind = ',', line = text } end,
   map = aggregate '%',
   set = aggregate '~',
 }

@@ -3,33 +3,26 @@
 --
 --   plain    the head's row has the value as it is, and the expiry. Nearly all strings have this form
 --   inline   a head with the value as its `extra`: if the value begins like a head, or expires after many years
---   chunks   a head whose `count` is the length, and a row for each 256 KiB. What a row lacks, or a missing row, is zeros
+--   chunks   a head whose `count` is the length, and rows with its parts: see chunks.lua
+local chunks = require 'redis.chunks'
 local heads = require 'redis.heads'
 local stage = require 'redis.stage'
 
-local MARK, byte, floor, format, sub = heads.MARK, string.byte, math.floor, string.format, string.sub
+local MARK, byte, floor, sub = heads.MARK, string.byte, math.floor, string.sub
+local CHUNK, PAGE, overwritten, padded = chunks.CHUNK, chunks.PAGE, chunks.overwritten, chunks.padded
 
-local CHUNK = 256 * 1024
 local WHOLE_MAX = 2 * CHUNK -- a longer value has chunks
+local BITMAP_WHOLE_MAX = 2 * PAGE -- a longer one gets them when its bits are changed
 
 local texts = { WHOLE_MAX = WHOLE_MAX }
 
----@param number integer
----@return string
-local function suffix(number) return format('%04x', number) end
+---@param head? redis.Head
+---@return redis.Head? head if it has chunks
+local function chunked(head) return head and not head.value and head.count > 0 and head or nil end
 
----@param text string
----@param length integer
----@return string
-local function padded(text, length) return #text < length and text .. ('\0'):rep(length - #text) or text end
-
----@param text string
----@param offset integer
----@param part string
----@return string
-local function overwritten(text, offset, part)
-  return sub(padded(text, offset), 1, offset) .. part .. sub(text, offset + #part + 1)
-end
+---@param head? redis.Head without chunks
+---@return string value
+local function whole(head) return head and (head.value or head.extra) or '' end
 
 ---@param head? redis.Head
 ---@return integer
@@ -45,12 +38,12 @@ end
 ---@param last integer
 ---@return string
 function texts.slice(call, head, first, last)
-  if head.value or head.count == 0 then return sub(head.value or head.extra, first + 1, last + 1) end
+  if not chunked(head) then return sub(whole(head), first + 1, last + 1) end
   local parts = {}
   for number = floor(first / CHUNK), floor(last / CHUNK) do
     local start = number * CHUNK
     local stop = math.min(last - start + 1, CHUNK)
-    parts[#parts + 1] = sub(padded(call.tx:get(head.prefix .. suffix(number)) or '', stop), math.max(first - start, 0) + 1, stop)
+    parts[#parts + 1] = sub(padded(chunks.read(call, head, number), stop), math.max(first - start, 0) + 1, stop)
   end
   return table.concat(parts)
 end
@@ -59,6 +52,31 @@ end
 ---@param head redis.Head
 ---@return string
 function texts.read(call, head) return head.value or texts.slice(call, head, 0, texts.length(head) - 1) end
+
+--- Returns a chunk of a value of any form. Zeros at its end may be missing.
+---@param call redis.Call
+---@param head? redis.Head
+---@param number integer from 0
+---@return string
+function texts.chunk(call, head, number)
+  local large = chunked(head)
+  return large and chunks.read(call, large, number) or sub(whole(head), number * CHUNK + 1, (number + 1) * CHUNK)
+end
+
+--- The same for a page.
+---@param call redis.Call
+---@param head? redis.Head
+---@param number integer
+---@return string
+function texts.page(call, head, number)
+  local large = chunked(head)
+  return large and chunks.read_page(call, large, number) or sub(whole(head), number * PAGE + 1, (number + 1) * PAGE)
+end
+
+---@param head redis.Head
+---@param number integer of a chunk
+---@return integer? ones among its bits; nil: only reading it tells
+function texts.ones(head, number) return chunked(head) and chunks.ones(head, number) end
 
 --- Replaces a key of any type with a value of at most WHOLE_MAX bytes.
 ---@param call redis.Call
@@ -90,10 +108,35 @@ function texts.store(call, args, key, old, value, expires, reply)
     texts.put(call, key, old, value, expires)
     return reply
   end
-  local head, suffixes, chunks = heads.new(call, key, 'string'), {}, {}
-  head.count, head.expires = #value, expires
-  for i = 1, math.ceil(#value / CHUNK) do suffixes[i], chunks[i] = suffix(i - 1), sub(value, (i - 1) * CHUNK + 1, i * CHUNK) end
-  return stage.store(call, args, key, head, suffixes, chunks, reply)
+  local parts = {}
+  for number = 0, floor((#value - 1) / CHUNK) do parts[number] = sub(value, number * CHUNK + 1, (number + 1) * CHUNK) end
+  return texts.store_chunks(call, args, key, old, parts, #value, expires, reply)
+end
+
+--- Like texts.store(), for a value that is given as chunks.
+---@param call redis.Call
+---@param args string[]
+---@param key string
+---@param old? redis.Head
+---@param parts table<integer, string> by their numbers. The others are zeros
+---@param length integer
+---@param expires integer
+---@param reply redis.Reply
+---@return redis.Reply?, redis.More?
+function texts.store_chunks(call, args, key, old, parts, length, expires, reply)
+  if length <= WHOLE_MAX then
+    local value = padded(padded(parts[0] or '', math.min(length, CHUNK)) .. (parts[1] or ''), length)
+    return texts.store(call, args, key, old, value, expires, reply)
+  end
+  local head, suffixes, stored = heads.new(call, key, 'string'), {}, {}
+  head.count, head.expires = length, expires
+  for number = 0, floor((length - 1) / CHUNK) do
+    if parts[number] then
+      suffixes[#suffixes + 1], stored[#stored + 1] = chunks.suffix(number), parts[number]
+      chunks.note_whole(head, number, parts[number])
+    end
+  end
+  return stage.store(call, args, key, head, suffixes, stored, reply)
 end
 
 ---@param call redis.Call
@@ -102,9 +145,9 @@ end
 ---@param part string
 local function write_chunks(call, head, offset, part)
   for number = floor(offset / CHUNK), floor((offset + #part - 1) / CHUNK) do
-    local row, start = head.prefix .. suffix(number), number * CHUNK - offset -- where the chunk begins in `part`
+    local start = number * CHUNK - offset -- where the chunk begins in `part`
     local piece = sub(part, math.max(start, 0) + 1, start + CHUNK)
-    call.tx:put(row, overwritten(call.tx:get(row) or '', math.max(-start, 0), piece))
+    chunks.write(call, head, number, overwritten(chunks.read(call, head, number), math.max(-start, 0), piece))
   end
   head.count = math.max(head.count, offset + #part)
 end
@@ -120,7 +163,7 @@ end
 ---@return redis.Reply?, redis.More?
 function texts.overwrite(call, args, head, offset, part, reply)
   local in_place = #part <= 2 * WHOLE_MAX or not stage.is_needed(call)
-  if in_place and head and not head.value and head.count > 0 then
+  if in_place and head and chunked(head) then
     write_chunks(call, head, offset, part)
     heads.save(call, head)
     return reply
@@ -135,6 +178,29 @@ function texts.overwrite(call, args, head, offset, part, reply)
   write_chunks(call, large, offset, part)
   heads.replace(call, head, large)
   return reply
+end
+
+--- Replaces some pages of a string of any form, which keeps its expiry.
+---@param call redis.Call
+---@param key string
+---@param head? redis.Head
+---@param pages table<integer, string> by their numbers; none is shorter than before
+---@param length integer not less than before
+function texts.patch(call, key, head, pages, length)
+  local large = chunked(head)
+  if not large and (length <= BITMAP_WHOLE_MAX or length <= WHOLE_MAX and not chunks.may_note()) then
+    local value = whole(head)
+    for number, page in pairs(pages) do value = overwritten(value, number * PAGE, page) end
+    return texts.put(call, key, head, padded(value, length), heads.expiry(call, head))
+  end
+  if not large then
+    large = heads.new(call, key, 'string')
+    large.expires = heads.expiry(call, head)
+    write_chunks(call, large, 0, whole(head))
+  end
+  for number, page in pairs(pages) do chunks.write_page(call, large, number, page) end
+  large.count = length
+  if large == head then heads.save(call, large) else heads.replace(call, head, large) end
 end
 
 return texts

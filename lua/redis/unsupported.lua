@@ -7,12 +7,7 @@ local command = commands.group 'unsupported'
 local ADMIN = 'readonly admin noscript'
 
 local MISSING = {
-  { 'setbit getbit bitcount bitpos bitop bitfield bitfield_ro', 'Flotilla has no bitmaps; use a set' },
-  { 'pfadd pfcount pfmerge pfdebug pfselftest', 'Flotilla has no HyperLogLog; use a set, which may be larger than memory' },
-  {
-    'geoadd geodist geohash geopos georadius georadius_ro georadiusbymember georadiusbymember_ro geosearch geosearchstore',
-    'Flotilla has no geo indexes',
-  },
+  { 'pfdebug pfselftest', "it is for testing Redis's own code; GET returns the bytes of a HyperLogLog", ADMIN },
   { 'dump restore restore-asking migrate', 'use `flotilla redis import` or `flotilla backup`' },
   { 'move swapdb', 'each database is a namespace, and a command uses only one' },
   { 'module', 'Flotilla has no modules; push an app, and call its procedures with FCALL', ADMIN },

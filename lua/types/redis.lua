@@ -25,6 +25,52 @@ function native.digest(text) end
 ---@return string? sum nil: it is NaN or infinite
 function native.add_floats(a, b) end
 
+-- ---- bits.c. Bit 0 is the highest of the first byte, and zeros follow the end of a text ----
+
+---@param text string
+---@param first integer
+---@param last integer
+---@return integer ones
+function native.count_bits(text, first, last) end
+
+---@param text string
+---@param first integer
+---@param last integer
+---@param wanted integer 0 or 1
+---@return integer? offset of the first such bit
+function native.find_bit(text, first, last, wanted) end
+
+--- Combines two texts byte by byte. Zeros at the end of the result may be missing.
+---@param operation string 'and', 'or', 'xor' or 'max'
+---@param a string
+---@param b string
+---@return string
+function native.combine(operation, a, b) end
+
+-- ---- hyperloglog.c. `registers` has a byte for each ----
+
+---@param encoded string without the header
+---@param is_dense boolean
+---@return string? registers nil: it is damaged
+function native.hll_decode(encoded, is_dense) end
+
+---@param registers string
+---@param sparse_max integer bytes; beyond them the result is dense
+---@return string encoded
+function native.hll_encode(registers, sparse_max) end
+
+---@param registers string
+---@param elements string[]
+---@param first integer the index of the first one to add
+---@return string registers
+function native.hll_add(registers, elements, first) end
+
+---@param registers string
+---@return table<integer, integer> counts of the registers with each value from 0 to 63
+function native.hll_histogram(registers) end
+
+-- ---- Code and calls ----
+
 ---@param source string text; bytecode is refused
 ---@param name string
 ---@param globals table
@@ -60,6 +106,9 @@ function native.limits() end
 ---@param row string
 ---@param value string if the row has another one by now, nothing happens
 function native.end_value(row, value) end
+
+---@return integer bytes that this call may read
+function native.read_bytes_max() end
 
 --- Names the condition for which the call is about to wait. If a waiter finds nothing, the others that have the same
 --- condition and have read the same rows sleep on.

@@ -4,6 +4,7 @@
 --   $name   a random word, see WORDS      (a|b)   one of them      [a|b]   one of them, or nothing      {a}   once or more
 local model = require 'sim.redis.model'
 for _, file in ipairs { 'keys', 'strings', 'hashes', 'lists', 'sets', 'zsets', 'streams' } do require('sim.redis.' .. file) end
+for _, file in ipairs { 'bitmaps', 'hyperloglog', 'geo' } do require('sim.redis.' .. file) end
 
 local draw = {}
 local random = math.random
@@ -81,6 +82,8 @@ local WORDS = {
   index = function(mix) return mix.is_large and random(-20, 20) or random(-4, 4) end,
   offset = function(mix) return random(0, 6) + (mix.large_values > 0 and random(0, 3) * 262140 or 0) end,
   score = function(mix) return mix.is_flat and 0 or random(30) == 1 and 'inf' or random(-4, 6) / 2 end,
+  longitude = function(mix) return not mix.is_flat and random(2) == 1 and '-179.999992' or '-180' end,
+  latitude = function(mix) return not mix.is_flat and random(2) == 1 and '-85.051125' or '-85.05112878' end,
   limit = function() return any { '(', '' } .. random(-4, 6) / 2 end,
   word = function(mix) return any { '(', '[' } .. any(mix.members) end,
   id = function(mix) return mix.ids[#mix.ids + 1 - scaled(math.min(#mix.ids, 12))] end,
@@ -92,6 +95,8 @@ local WORDS = {
 }
 
 function WORDS.seconds(mix) return WORDS.ms(mix) / 1000 end
+
+function WORDS.bit(mix) return 8 * (WORDS.offset(mix) + (mix.is_large and random(0, 3) * 4093 or 0)) + random(0, 7) end
 
 function WORDS.text(mix)
   mix.count = mix.count + 1
@@ -185,7 +190,7 @@ local function block(mix, is_script)
   local commands = { random(4) > 1 and { 'TIME' } or nil }
   for _ = 0, scaled(mix.block_max) do
     local form = any(mix.forms)
-    if not (is_script and (form:find '^B' or form:find 'BLOCK')) then commands[#commands + 1] = draw.command(mix, form) end
+    if not (is_script and (form:find '^B[LRZ]' or form:find 'BLOCK')) then commands[#commands + 1] = draw.command(mix, form) end
   end
   if random(6) == 1 then read_whole(any(mix.keys), commands) end
   return commands[1] and commands or { { 'TIME' } }
@@ -280,7 +285,7 @@ local function draw_forms(mix, is_used, favours_waits)
   local share = favours_waits and 0.1 or any { 0.15, 0.3, 0.6, 1 }
   for _, command in ipairs(model.commands) do
     local weight = random() < share * (command.type == 'key' and 0.5 or 1) and scaled(3) or 0
-    if favours_waits and (command.name:find '^B' or command.name:find '^XREAD') then weight = 1 end
+    if favours_waits and (command.name:find '^B[LRZ]' or command.name:find '^XREAD') then weight = 1 end
     if command.type == 'lex' then weight = 2 end
     weight = is_used[command.type] and weight + math.ceil((NEEDED[command.name] or 0) * share * 3) or 0
     for _ = 1, weight do

@@ -27,6 +27,7 @@ INTEGERS = ['0', '1', '-1', '7', '100', '9007199254740993', '9223372036854775807
             '-9223372036854775808']
 SCORES = ['0', '1', '1', '2', '3', '-1', '-2.5', '0.1', '1e-320', '1e300', '-1e300', 'inf', '-inf',
           '1700000000000.25', '9007199254740993']
+FAR_BITS = [2**15 - 50, 2**16 - 50, 2**21 - 50, 2**22 - 50, 2**23]  # where rows of a string end
 WRONG = ['', 'x', '-1', '1.5', ' 1', '01x', 'nan', '(', '9223372036854775808', 'COUNT', 'LIMIT']
 SCRIPT = b'return redis.pcall(unpack(ARGV))'
 stream_ms = 1  # of the newest id
@@ -45,6 +46,11 @@ def new_id() -> str:
 
 def old_id() -> str:
     return str(max(0, stream_ms - rng.randrange(8))) + rng.choice(['', '-0', '-1', '-2'])
+
+
+def near(angle: float, limit: float) -> float:
+    return limit - abs(limit - abs(angle + rng.uniform(-1, 1) * 10**rng.uniform(-3, 1.5))) \
+        if angle >= 0 else -near(-angle, limit)
 
 
 WORDS: Dict[str, Callable[[], object]] = {
@@ -68,6 +74,20 @@ WORDS: Dict[str, Callable[[], object]] = {
     'id_limit': lambda: rng.choice(['-', '+', old_id(), '(' + old_id()]),
     'group': lambda: rng.choice(['g', 'g', 'g', 'g\0h']),
     'consumer': lambda: rng.choice(['ada', 'ad', 'bob']),
+    'bit': lambda: rng.randrange(100) + (rng.choice(FAR_BITS) if rng.random() < 0.02 else 0),
+    'bit_index': lambda: rng.randint(-70, 70),
+    'field': lambda: rng.choice('iu') + str(rng.choice([1, 8, 32, 33, 63, 64, rng.randint(1, 64)])),
+    'field_value': lambda: rng.choice([-1, 1]) * 2**rng.randrange(63) + rng.randint(-1, 1),
+    # Only their own commands use these keys: Redis caches a count in a HyperLogLog's bytes, and a
+    # score that is no position means nothing.
+    'hll': lambda: rng.choice(['hll', 'hll1', 'hll2']),
+    'geo': lambda: rng.choice(['geo', 'geo1']),
+    'element': lambda: rng.randbytes(rng.randrange(20)).decode('latin-1'),
+    'place': lambda: rng.choice(MEMBERS) if rng.random() < 0.3 else f'p{rng.randrange(100)}',
+    'longitude': lambda: near(rng.choice([13, 13, -180, 0, 180]), 180),
+    'latitude': lambda: near(rng.choice([52, 52, -85, -70, 0, 82]), 85.05),
+    'length': lambda: rng.choice([0, 'inf']) if rng.random() < 0.05 else 10**rng.uniform(-1, 5),
+    'unit': lambda: rng.choice(['m', 'km', 'km', 'KM', 'ft', 'mi']),
 }
 
 
@@ -110,7 +130,7 @@ def read_patterns(regex: str) -> List[List[str]]:
 
 
 def blocks(command: Command) -> bool:
-    return command[0].startswith(b'B') or b'BLOCK' in command
+    return command[0].startswith((b'BL', b'BR', b'BZ')) or b'BLOCK' in command
 
 
 def draw(patterns: List[List[str]], way: str) -> Command:
@@ -161,6 +181,8 @@ def agree(command: Command, ours: Reply, theirs: Reply) -> bool:
         return min(a, b) > 0 and abs(a - b) < (100000 if name[0] == 'P' else 100)
     if name in ('XINFO', 'XPENDING'):
         return without_times(ours) == without_times(theirs)
+    if name == 'GET' and theirs.value.startswith(b'HYLL'):  # except for the cached count
+        return bool(ours.value[:8] + ours.value[16:] == theirs.value[:8] + theirs.value[16:])
     if name == 'HGETALL':
         return sorted(pairs(ours.value)) == sorted(pairs(theirs.value))
     if name in 'KEYS HKEYS HVALS SMEMBERS SINTER SUNION SDIFF'.split():
@@ -289,6 +311,19 @@ def compare_large(servers: Servers) -> None:
         'XGROUP DESTROY y g', 'XGROUP CREATE y g 0', 'XINFO STREAM y FULL', 'DEL z s t u x y')
 
 
+def compare_estimates(servers: Servers) -> None:
+    """HyperLogLogs that grow from sparse to dense, and that each server gets from the other."""
+    servers.compare([[b'DEL', b'hll', b'hll1']])
+    for count in 10, 300, 1000, 1000, 5000, 50000:
+        elements = [rng.randbytes(rng.randrange(4, 20)) for _ in range(count)]
+        servers.compare([[b'PFADD', b'hll', *elements], [b'GET', b'hll'], [b'PFCOUNT', b'hll']])
+        ours, theirs = servers.flotilla.call('GET', 'hll'), servers.redis.call('GET', 'hll')
+        servers.flotilla.call('SET', 'hll1', theirs.value)
+        servers.redis.call('SET', 'hll1', ours.value)
+        servers.compare([[b'PFCOUNT', b'hll1'], [b'PFADD', b'hll1', *elements]])
+    servers.compare([[b'DEL', b'hll', b'hll1']])
+
+
 def compare_watch(servers: Servers) -> None:
     """Watches an absent key, alone and with one that may be in another region."""
     for watch in [b'WATCH', b'zz'], [b'WATCH', b'aa', b'zz']:
@@ -315,6 +350,7 @@ def main() -> None:
         if number % 50 == 0 or number == rounds:
             servers.compare_contents()
     compare_watch(servers)
+    compare_estimates(servers)
     if seed == 0:
         compare_large(servers)
     print(f'seed {seed}: {len(servers.history)} replies agree, {servers.errors} of them errors')

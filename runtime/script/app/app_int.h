@@ -72,6 +72,11 @@ int script_app_redis_load(lua_State *L);  /* sets refs.redis and refs.redis_call
 int script_app_write_reply(lua_State *L);
 int script_app_to_strings(lua_State *L);
 
+/* ---- bits.c, hyperloglog.c: add their functions to 'redis.native', which is on top of the stack ---- */
+
+void script_app_bits_open(lua_State *L);
+void script_app_hyperloglog_open(lua_State *L);
+
 /* ---- globals.c ---- */
 
 /* Replaces the sandbox's globals with the read-only ones of an app. */

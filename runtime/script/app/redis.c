@@ -135,6 +135,13 @@ static int l_end_value(lua_State *L)
     return 0;
 }
 
+static int l_read_bytes_max(lua_State *L)
+{
+    const struct txn_draft_call *call = txn_draft_call(script_app_of(L)->run.call->draft);
+    lua_pushinteger(L, (lua_Integer)call->max.read_bytes);
+    return 1;
+}
+
 static int l_wait_for(lua_State *L)
 {
     luaL_checkstring(L, 1);
@@ -260,6 +267,7 @@ int script_app_redis_load(lua_State *L)
                                        { "undo", l_undo },
                                        { "limits", l_limits },
                                        { "end_value", l_end_value },
+                                       { "read_bytes_max", l_read_bytes_max },
                                        { "wait_for", l_wait_for },
                                        { "procedure", l_procedure },
                                        { 0 } };
@@ -268,6 +276,8 @@ int script_app_redis_load(lua_State *L)
     lua_newtable(L);
     lua_newtable(L);
     luaL_setfuncs(L, native, 0);
+    script_app_bits_open(L);
+    script_app_hyperloglog_open(L);
     lua_setfield(L, MODULES, "redis.native");
     lua_rawgeti(L, LUA_REGISTRYINDEX, app->refs.trusted_globals);
     lua_pushvalue(L, MODULES);
