@@ -1,10 +1,11 @@
 -- cli/lua/redis_import.lua with a scripted source, for what tests/redis/import.sh cannot make a redis-server do.
 describe('`flotilla redis import`', function()
-  --- Returns the commands that the target has got, and the warnings. `replies` has the source's, by command.
-  local function import(replies)
+  --- Returns the commands that the target has got, and the warnings. `replies` has the source's, by command, and
+  --- `own` some of the target's, by the beginning of the command.
+  local function import(replies, own, match)
     local written, warnings = {}, {}
     local function nothing() end
-    local cli = { OK = 0, progress = nothing, show = nothing, record = nothing }
+    local cli = { OK = 0, NO = 1, progress = nothing, show = nothing, record = nothing }
     function cli.primitive(name) return name == 'login' and {} or nil end
     function cli.fail(_, ...) error(string.format(...), 0) end
     function cli.warn(...) warnings[#warnings + 1] = string.format(...) end
@@ -17,11 +18,12 @@ describe('`flotilla redis import`', function()
     function modules.redis_client:send(words)
       local is_target = self.address == 'new:1'
       if is_target then written[#written + 1] = table.concat(words, ' ') end
-      table.insert(self.output, is_target and '\nflotilla_version:1' or replies[words[1]] or 'OK')
+      local reply = is_target and ((own or {})[words[1] .. ' ' .. tostring(words[2])] or '\nflotilla_version:1') or replies[words[1]]
+      table.insert(self.output, reply or (words[1] == 'FUNCTION' or words[1] == 'CONFIG') and {} or 'OK')
     end
     function modules.redis_client:receive() return table.remove(self.output, 1) end
-    modules.redis_import.run({ to = 'new:1' }, 'old:1')
-    return written, warnings
+    local code = modules.redis_import.run({ to = 'new:1', match = match }, 'old:1')
+    return written, warnings, code
   end
 
   it('goes on after a stream that expires while it is copied', function()
@@ -35,11 +37,38 @@ describe('`flotilla redis import`', function()
     assert.error_matches(function() import(replies) end, 'refuses XINFO for "s": NOPERM')
   end)
 
-  it('says that fields of hashes lose their expiry', function()
-    local function warnings(count)
-      return (select(2, import { INFO = '\ndb0:keys=1,expires=0,avg_ttl=0,subexpiry=' .. count, SCAN = { '0', {} } }))
+  it('copies the expiry of fields, and no field that has expired meanwhile', function()
+    for _, count in ipairs { 'subexpiry=1', 'keys_with_volatile_items=1' } do
+      local written = import {
+        INFO = '\ndb0:keys=1,expires=0,avg_ttl=0,' .. count, SCAN = { '0', { 'h' } }, TYPE = 'hash', PEXPIRETIME = '-1',
+        HSCAN = { '0', { 'a', '1', 'b', '2', 'c', '3' } }, HPEXPIRETIME = { '-1', '1900000000000', '-2' },
+      }
+      assert.same({ 'HSET h a 1 b 2 c 3', 'HPEXPIREAT h 1900000000000 FIELDS 1 b', 'HDEL h c' }, { unpack(written, #written - 2) })
     end
-    assert.same({}, warnings(0))
-    assert.matches('never expire', warnings(1)[1])
+  end)
+
+  local WITH_REST = {
+    INFO = '\ndb0:keys=1\ndb2:keys=1', SCAN = { '0', {} }, CONFIG = { 'notify-keyspace-events', 'xE' },
+    FUNCTION = { { 'library_name', 'shop', 'library_code', 'code' } },
+  }
+
+  it('loads a library into each database, and adds to the notifications of the target', function()
+    local written, warnings, code = import(WITH_REST, { ['CONFIG GET'] = { 'notify-keyspace-events', 'K$' } })
+    assert.same({ 'SELECT 0', 'FUNCTION LOAD REPLACE code', 'SELECT 2', 'FUNCTION LOAD REPLACE code', 'CONFIG GET notify-keyspace-events',
+      'CONFIG SET notify-keyspace-events K$xE' }, { unpack(written, #written - 5) })
+    assert.same({ {}, 0 }, { warnings, code })
+  end)
+
+  it('says what the target refuses, what the source hides, and what --match leaves out', function()
+    local refusal = { error = 'NOPERM' }
+    local function says(expected_code, about_libraries, about_events, written, warnings, code)
+      assert.equal(expected_code, code)
+      assert.matches(about_libraries, table.concat(warnings))
+      assert.matches(about_events, table.concat(warnings))
+      assert(expected_code == 1 or not table.concat(written):find 'FUNCTION' and not table.concat(written):find 'CONFIG')
+    end
+    says(1, '"shop" is not copied', '"xE" is not copied', import(WITH_REST, { ['FUNCTION LOAD'] = refusal, ['CONFIG SET'] = refusal }))
+    says(0, 'has libraries of functions', 'does not show that option', import { INFO = '', FUNCTION = refusal, CONFIG = refusal })
+    says(0, 'no libraries of functions', 'run CONFIG SET', import(WITH_REST, nil, 'a*'))
   end)
 end)

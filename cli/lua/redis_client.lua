@@ -99,6 +99,14 @@ function client:receive() return self:parse(1) end
 ---@return string?
 function client.error_of(reply) return type(reply) == 'table' and reply.error or nil end
 
+---@param list any[] name, value, name, value ...
+---@return table<string, any>
+function client.fields_of(list)
+  local fields = {}
+  for i = 1, #list, 2 do fields[list[i]] = list[i + 1] end
+  return fields
+end
+
 --- Runs one command, when no reply is outstanding.
 ---@param words (string|integer)[]
 ---@return any

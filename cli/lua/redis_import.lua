@@ -1,6 +1,8 @@
 -- `flotilla redis import`: a client of two servers.
 --
 --   Redis --SCAN; the types of a batch of keys; their first pages and expiry--> here --one pipeline--> a node's Redis port
+--
+-- The libraries of functions and notify-keyspace-events follow the keys, so the copying itself is not announced.
 
 local cli = require 'cli'
 local client = require 'redis_client'
@@ -13,17 +15,20 @@ local SOURCE, TARGET = 0, 1 -- numbers of streams
 local SCAN_KEYS, BATCH_KEYS = 2000, 100
 local PIPELINE_COMMANDS, PIPELINE_BYTES = 1000, 1024 * 1024
 local REFUSED_MAX = 20
+local EVENTS = 'notify-keyspace-events'
 local GONE = {} -- raised for a key that has expired while it was read
 
 ---@class kv.RedisImport
 ---@field source kv.RedisClient
 ---@field target kv.RedisClient
 ---@field has_expiry_time boolean the source has PEXPIRETIME, as Redis has since 7.0
+---@field fields_may_expire boolean it has hashes whose fields do
 ---@field written { key: string, is_last: boolean? }[] for each command whose reply is outstanding
 ---@field refusal? string the first error of the key whose replies are being read
 ---@field refused string[] keys that the target has only in part
 ---@field foreign table<string, boolean> types of modules that were met
 ---@field keys integer
+---@field libraries integer
 ---@field bytes integer
 ---@field skipped integer
 
@@ -77,7 +82,8 @@ local function copy_key(run, found)
     return run.source:check(words[1] .. ' for ' .. quoted(key), reply)
   end
   write { 'DEL', key }
-  local is_copied, why = pcall(found.type.copy, { key = key, read = read, write = write }, found.page)
+  local copy = { key = key, read = read, write = write, fields_may_expire = run.fields_may_expire }
+  local is_copied, why = pcall(found.type.copy, copy, found.page)
   if why == GONE then
     write { 'DEL', key }
   elseif not is_copied then
@@ -152,6 +158,75 @@ local function copy_database(run, pattern)
   until cursor == '0'
 end
 
+-- ---- What is no key ----
+
+---@param run kv.RedisImport
+---@return table<string, any>[] libraries of the source, as in FUNCTION LIST
+local function read_libraries(run)
+  local reply, libraries = run.source:ask { 'FUNCTION', 'LIST', 'WITHCODE' }, {}
+  local refusal = client.error_of(reply)
+  if refusal and run.has_expiry_time then -- else it is older than functions
+    cli.warn('if %s has libraries of functions, they are not copied: load them with FUNCTION LOAD. It says: %s',
+      run.source.address, refusal)
+  end
+  for i, library in ipairs(refusal and {} or reply) do libraries[i] = client.fields_of(library) end
+  return libraries
+end
+
+--- Redis has one set of libraries, and Flotilla one for each database.
+---@param run kv.RedisImport
+---@param libraries table<string, any>[]
+---@param databases { to: string }[]
+local function copy_libraries(run, libraries, databases)
+  for _, library in ipairs(libraries) do
+    local refusal
+    for _, database in ipairs(databases[1] and databases or { { to = '0' } }) do
+      run.target:call { 'SELECT', database.to }
+      refusal = client.error_of(run.target:ask { 'FUNCTION', 'LOAD', 'REPLACE', library.library_code })
+      if refusal then
+        skip(run, 'the library of functions %s is not copied to database %s: %s', quoted(library.library_name), database.to, refusal)
+        break
+      end
+    end
+    if not refusal then run.libraries = run.libraries + 1 end
+  end
+end
+
+---@param server kv.RedisClient
+---@return string classes of the events that it announces
+---@return string? refusal
+local function read_events(server)
+  local reply = server:ask { 'CONFIG', 'GET', EVENTS }
+  return reply[2] or '', client.error_of(reply)
+end
+
+--- The target goes on announcing what it did before: other programs may rely on that.
+---@param run kv.RedisImport
+---@param classes string
+local function copy_events(run, classes)
+  local refusal = client.error_of(run.target:ask { 'CONFIG', 'SET', EVENTS, read_events(run.target) .. classes })
+  if refusal then skip(run, '%s %s is not copied: %s', EVENTS, quoted(classes), refusal) end
+end
+
+---@param run kv.RedisImport
+---@param databases { to: string }[]
+---@param only_keys boolean it only says what it leaves out
+local function copy_rest(run, databases, only_keys)
+  cli.progress()
+  local libraries, classes, refusal = read_libraries(run), read_events(run.source)
+  if refusal then
+    cli.warn('if programs need keyspace notifications, turn them on with CONFIG SET %s: %s does not show that option. It says: %s',
+      EVENTS, run.source.address, refusal)
+  end
+  if only_keys then
+    if libraries[1] then cli.warn('--match copies only keys, and no libraries of functions: load them with FUNCTION LOAD') end
+    if classes ~= '' then cli.warn('--match copies only keys: for notifications, run CONFIG SET %s %s', EVENTS, quoted(classes)) end
+    return
+  end
+  copy_libraries(run, libraries, databases)
+  if classes ~= '' then copy_events(run, classes) end
+end
+
 -- ---- The two servers ----
 
 ---@param what string
@@ -202,9 +277,6 @@ local function open_source(address, given)
   end
   if info:find '\nredis_mode:sentinel' then cli.fail(FAILED, '%s is a Sentinel, and has no keys: name its master', address) end
   if info:find '\nredis_mode:cluster' then cli.warn('%s is a node of a Redis Cluster: import each master', address) end
-  if info:find ',subexpiry=[1-9]' or info:find ',keys_with_volatile_items=[1-9]' then -- Redis; Valkey
-    cli.warn('%s has fields of hashes with their own expiry: their copies never expire, so delete them yourself', address)
-  end
   return source, info
 end
 
@@ -272,7 +344,8 @@ function import.run(given, address)
   ---@type kv.RedisImport
   local run = {
     source = source, target = target, has_expiry_time = not client.error_of(source:ask { 'PEXPIRETIME', '' }),
-    written = {}, refused = {}, foreign = {}, keys = 0, bytes = 0, skipped = 0,
+    fields_may_expire = (info:find ',subexpiry=[1-9]' or info:find ',keys_with_volatile_items=[1-9]') ~= nil, -- Redis; Valkey
+    written = {}, refused = {}, foreign = {}, keys = 0, libraries = 0, bytes = 0, skipped = 0,
   }
   local code = cli.attempt(function()
     for _, database in ipairs(databases) do
@@ -280,13 +353,15 @@ function import.run(given, address)
       target:call { 'SELECT', database.to }
       copy_database(run, given.match or '*')
     end
+    copy_rest(run, databases, given.match ~= nil)
   end)
   cli.progress()
   if code ~= cli.OK then
     cli.fail(code, '%s after %d keys. Further keys may be incomplete, or lack their expiry: the same command replaces them',
       code == cli.INTERRUPTED and 'interrupted' or 'stopped', run.keys)
   end
-  cli.show(cli.record('keys skipped databases', { keys = run.keys, skipped = run.skipped, databases = #databases }))
+  cli.show(cli.record('keys skipped databases libraries',
+    { keys = run.keys, skipped = run.skipped, databases = #databases, libraries = run.libraries }))
   return run.skipped > 0 and cli.NO or cli.OK
 end
 

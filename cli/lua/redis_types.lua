@@ -1,9 +1,12 @@
 -- How `flotilla redis import` copies a key of each type: in pages, with ordinary commands.
 
+local fields_of = require('redis_client').fields_of
+
 ---@alias kv.RedisWords (string|integer)[]
 
 ---@class kv.RedisCopy
 ---@field key string
+---@field fields_may_expire boolean the source has hashes whose fields do
 ---@field read fun(words: kv.RedisWords): any asks the source
 ---@field write fun(words: kv.RedisWords) adds to the pipeline of the target
 
@@ -72,7 +75,22 @@ local function scanned(scan, write)
   }
 end
 
-types.hash = scanned('HSCAN', function(c, items) write_elements(c, 'HSET', items, 2) end)
+types.hash = scanned('HSCAN', function(c, items)
+  write_elements(c, 'HSET', items, 2)
+  if not (c.fields_may_expire and items[1]) then return end
+  local question = { 'HPEXPIRETIME', c.key, 'FIELDS', #items / 2 }
+  for i = 1, #items, 2 do question[#question + 1] = items[i] end
+  local times = c.read(question)
+  for i = 1, #items / 2 do
+    local field, ms = items[2 * i - 1], times[i] or '-2'
+    if ms == '-2' then -- it has expired since the scan
+      c.write { 'HDEL', c.key, field }
+    elseif ms ~= '-1' then
+      c.write { 'HPEXPIREAT', c.key, ms, 'FIELDS', 1, field }
+    end
+  end
+end)
+
 types.set = scanned('SSCAN', function(c, items) write_elements(c, 'SADD', items, 1) end)
 types.zset = scanned('ZSCAN', function(c, items)
   for i = 1, #items, 2 do items[i], items[i + 1] = items[i + 1], items[i] end
@@ -80,14 +98,6 @@ types.zset = scanned('ZSCAN', function(c, items)
 end)
 
 -- ---- Streams ----
-
----@param list any[] name, value, name, value ...
----@return table<string, any>
-local function fields_of(list)
-  local fields = {}
-  for i = 1, #list, 2 do fields[list[i]] = list[i + 1] end
-  return fields
-end
 
 --- Visits the rows of a command that lists them by their ids. Before Redis 6.2, a range cannot exclude its start.
 ---@param page any[][]
