@@ -42,6 +42,20 @@ run 0 import "$from"
 says '"keys": 2539'
 run 0 python3 tests/redis/import_data.py compare "${from#*:}" "${to#*:}"
 
+case_of 'a HyperLogLog, a library and notifications'
+run 0 old -n 5 pfadd visitors anna ben
+run 0 old function load $'#!lua name=shop\nredis.register_function("one", function() return 1 end)'
+run 0 old config set notify-keyspace-events Ex
+run 0 import "$from" --db 5 --to-db 1
+says '"libraries": 1'
+until_says 2 new -n 1 pfcount visitors
+until_says 1 new -n 1 fcall one 0
+until_says xE new config get notify-keyspace-events
+run 0 old -n 5 flushdb
+run 0 old function flush
+run 0 old config set notify-keyspace-events ''
+run 0 new config set notify-keyspace-events ''
+
 case_of 'a part'
 run 0 import "$from" --db 0 --to-db 1 --match 'small:99*' --to "$to"
 says '"keys": 11'
