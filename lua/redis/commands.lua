@@ -101,6 +101,10 @@ function commands.execute(call, command, args)
       native.undo()
       return commands.resume(args, unpack(call.fallback))
     end
+    if type(reply) == 'table' and reply.before then
+      for i = 1, #args do reply.before[#reply.before + 1] = args[i] end
+      return nil, { again = reply.before }
+    end
     call.failure = call.failure or reply
   end
   if call.failure then error(call.failure, 0) end
@@ -116,6 +120,11 @@ function commands.resume(args, ...)
   for i = 1, #args do again[#again + 1] = args[i] end
   return nil, { again = again }
 end
+
+--- Ends the running command from any depth, and keeps what it has written. It begins anew in another call, as the last
+--- arguments of the given command, if there is one. Not if `call.is_atomic`.
+---@param ... string
+function commands.postpone(...) error { before = { ... } } end
 
 commands.group 'generic'('.resume', { arity = -3, flags = '', keys = {} }, function(call, again)
   local last, args = 2 + tonumber(again[2]), {}

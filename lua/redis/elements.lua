@@ -98,8 +98,9 @@ end
 ---@param tx flotilla.Tx
 ---@param prefix string
 ---@param count integer much less than there are rows
+---@param pick? fun(): string
 ---@return flotilla.TxRow[]
-local function sample_runs(tx, prefix, count)
+local function sample_runs(tx, prefix, count, pick)
   local sample, is_taken = {}, {}
   local function take(from, goal)
     for row in rows.each(tx, { prefix = prefix, from = from }, count) do
@@ -108,7 +109,7 @@ local function sample_runs(tx, prefix, count)
     end
   end
   local runs = math.min(count, SAMPLE_RUNS)
-  for run = 1, runs do take(assert(rows.random(tx, prefix)).key, math.floor(count * run / runs)) end
+  for run = 1, runs do take(pick and pick() or assert(rows.random(tx, prefix)).key, math.floor(count * run / runs)) end
   if #sample < count then take(prefix, count) end -- the last run has reached the end
   return sample
 end
@@ -118,11 +119,12 @@ end
 ---@param head redis.Head
 ---@param prefix string of one row for each element
 ---@param count integer at most so many different rows; if negative, exactly so many, which may repeat
+---@param pick? fun(): string returns one of these rows, each with the same chance
 ---@return flotilla.TxRow[]
-function elements.sample(call, head, prefix, count)
+function elements.sample(call, head, prefix, count, pick)
   local wanted = math.abs(count)
   if wanted == 0 then return {} end
-  if head.count > SAMPLE_ALL and wanted * 4 < head.count then return draw(sample_runs(call.tx, prefix, wanted), wanted) end
+  if head.count > SAMPLE_ALL and wanted * 4 < head.count then return draw(sample_runs(call.tx, prefix, wanted, pick), wanted) end
   local sample, by_rank, rank = {}, {}, 0
   if count > 0 then
     for i = 1, head.count do sample[i] = i end

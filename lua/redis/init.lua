@@ -6,8 +6,9 @@
 -- A command is a list of strings, its name first. `replies` is one string of RESP. `done` counts the commands that have
 -- ended: the front end sends the others again. `more` is usually nil. A call that fails has written nothing.
 --
--- A timer calls with ('reclaim', row, generation, ...) instead: see heads.lua.
+-- A timer calls with ('reclaim', row, generation, ...) instead: see heads.lua; or with ('count', ...): see counts.lua.
 local commands = require 'redis.catalog'
+local counts = require 'redis.counts'
 local heads = require 'redis.heads'
 local resp = require 'redis.resp'
 local rights = require 'redis.rights'
@@ -104,9 +105,10 @@ local function fetch_scattered(tx, pipeline)
 end
 
 ---@param tx flotilla.Tx
----@param session? redis.Session|'reclaim'
+---@param session? redis.Session|'reclaim'|'count'
 return function(tx, session, ...)
   if session == 'reclaim' then return heads.reclaim({ tx = tx, resp = resp[2], session = NO_SESSION }, ...) end
+  if session == 'count' then return counts.step({ tx = tx, resp = resp[2], session = NO_SESSION }, ...) end
   session = session or NO_SESSION
   local call = { tx = tx, resp = resp[session.protocol or 2], session = session, is_first = true }
   local args, count = ..., select('#', ...)

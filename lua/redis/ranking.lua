@@ -8,10 +8,13 @@
 --    over the deleted rows of all earlier pops.
 -- 2. The name of a long member ends with a hash (elements.name). So long members with the same score and beginning are
 --    neighbours, but in no order. Such a *run* is always read whole, and sorted here.
--- 3. No row knows its rank. Finding a rank means counting, from the nearer end.
+-- 3. No row knows its rank. A large set has a tree that counts its rows (counts.lua); others are counted from the nearer end.
 -- luacheck: read globals bit
+local blocks = require 'redis.blocks'
+local counts = require 'redis.counts'
 local elements = require 'redis.elements'
 local heads = require 'redis.heads'
+local native = require 'redis.native'
 local rows = require 'redis.rows'
 local stage = require 'redis.stage'
 local values = require 'redis.values'
@@ -27,12 +30,6 @@ local CODE_BYTES = 8
 local RUN_BYTES = CODE_BYTES + NAME_MAX -- the places of a run share so many bytes, and have more
 local PAGE = 1000 -- rows that one scan reads at most
 
----@class redis.Zset: redis.Head
----@field first string no place is below it
----@field last string no place is above it
----@field lost_first? boolean the member at `first` has been removed
----@field lost_last? boolean
-
 ---@class redis.Element
 ---@field place string
 ---@field member string a large one is read when this field is first used
@@ -41,6 +38,7 @@ local PAGE = 1000 -- rows that one scan reads at most
 ---@field from? string the lowest place
 ---@field to? string the first place beyond it
 ---@field accepts? fun(member: string): boolean leaves out members that the ends cannot
+---@field edges? { code: string, min?: redis.Limit, max?: redis.Limit } if it does that only in the runs at the ends
 
 -- Scores --------------------------------------------------------------------------------------------------------------
 
@@ -87,19 +85,7 @@ end
 
 -- Heads ---------------------------------------------------------------------------------------------------------------
 
----@param head redis.Head
----@return redis.Zset
-function ranking.of(head)
-  local zset, extra = head --[[@as redis.Zset]], head.extra
-  if extra == '' then
-    zset.first, zset.last = '\255\255', ''
-  else
-    local high, low = byte(extra, 1, 2)
-    local stop = 2 + high * 256 + low
-    zset.first, zset.last = sub(extra, 3, stop), sub(extra, stop + 1)
-  end
-  return zset
-end
+ranking.of = counts.unpack
 
 ---@param call redis.Call
 ---@param key string
@@ -108,11 +94,6 @@ function ranking.find(call, key)
   local head = heads.find(call, key, 'zset')
   return head and ranking.of(head)
 end
-
----@param first string
----@param last string
----@return string extra
-local function pack_ends(first, last) return char(rshift(#first, 8), #first % 256) .. first .. last end
 
 --- Ends a change: finds the ends that have moved, and writes the head.
 ---@param call redis.Call
@@ -125,7 +106,7 @@ function ranking.save(call, zset)
     range.reverse = true
     if zset.lost_last then zset.last = sub(call.tx:scan(range)[1].key, #base + 1) end
   end
-  zset.extra = pack_ends(zset.first, zset.last)
+  counts.save(call, zset)
   heads.save(call, zset)
 end
 
@@ -144,6 +125,7 @@ local function vacate(call, zset, place)
   local row = zset.prefix .. 's' .. place
   if #place > RUN_BYTES then values.release(call, zset, row) end
   call.tx:delete(row)
+  if zset.width then counts.note(zset, place) end
   if place == zset.first then zset.lost_first = true end
   if place == zset.last then zset.lost_last = true end
 end
@@ -160,6 +142,7 @@ function ranking.put(call, zset, member, code, old)
   if old then vacate(call, zset, old .. name) else zset.count = zset.count + 1 end
   tx:put(prefix .. 'm' .. name, code)
   if #name > NAME_MAX then values.put(call, zset, prefix .. 's' .. place, member) else tx:put(prefix .. 's' .. place, '') end
+  if zset.width then counts.note(zset, place, member) end
   if place <= zset.first then zset.first, zset.lost_first = place, nil end
   if place >= zset.last then zset.last, zset.lost_last = place, nil end
 end
@@ -202,7 +185,8 @@ function ranking.store(call, args, key, list, reply, expires)
     if place < zset.first then zset.first = place end
     if place > zset.last then zset.last = place end
   end
-  zset.count, zset.expires, zset.extra = #list, expires or 0, pack_ends(zset.first, zset.last)
+  zset.count, zset.expires = #list, expires or 0
+  counts.store(call, zset, list, suffixes, texts)
   return stage.store(call, args, key, zset, suffixes, texts, reply)
 end
 
@@ -220,21 +204,34 @@ function ranking.by_score(min, max)
   return { from = min.is_open and beyond(from) or from, to = max.is_open and to or beyond(to) }
 end
 
+--- Returns the run to which a place belongs, if that is longer than RUN_BYTES.
+---@param place string or a code and a whole member
+---@return redis.Span
+local function run_of(place)
+  local run = sub(place, 1, RUN_BYTES)
+  return { from = run .. '\0', to = beyond(run) }
+end
+
 ---@param zset redis.Zset
 ---@param min? redis.Limit nil: from the first member
 ---@param max? redis.Limit
 ---@return redis.Span
 function ranking.by_member(zset, min, max)
   local span, code = {}, sub(zset.first, 1, CODE_BYTES)
-  function span.accepts(member)
-    return (not min or member > min.value or member == min.value and not min.is_open)
-      and (not max or member < max.value or member == max.value and not max.is_open)
+  local is_flat = code == sub(zset.last, 1, CODE_BYTES) -- else the scores differ, and such members may be anywhere
+  local long_min, long_max = min and #min.value > NAME_MAX and min or nil, max and #max.value > NAME_MAX and max or nil
+  if is_flat then
+    span.from = min and (long_min and run_of(code .. min.value).from or code .. min.value .. (min.is_open and '\0' or ''))
+    span.to = max and (long_max and run_of(code .. max.value).to or code .. max.value .. (max.is_open and '' or '\0'))
+    span.edges = { code = code, min = long_min, max = long_max }
   end
-  if code == sub(zset.last, 1, CODE_BYTES) then -- else the scores differ, and such members may be anywhere
-    span.from = min and code .. sub(min.value, 1, NAME_MAX)
-    span.to = max and (#max.value > NAME_MAX and beyond(code .. sub(max.value, 1, NAME_MAX)) or code .. max.value .. '\0')
+  if long_min or long_max or not is_flat and (min or max) then
+    function span.accepts(member)
+      return (not min or member > min.value or member == min.value and not min.is_open)
+        and (not max or member < max.value or member == max.value and not max.is_open)
+    end
   end
-  return (min or max) and span or {}
+  return span
 end
 
 ---@param zset redis.Zset
@@ -253,49 +250,67 @@ local function precedes(a, b)
   return a.member < b.member
 end
 
---- Returns the element of a large member. Much can be done with its place alone, so the member is read only on demand.
+--- Returns the element of a row `s PLACE`. Much can be done with its place alone, so a large member is read only on demand.
 ---@param call redis.Call
 ---@param zset redis.Zset
----@param place string
+---@param row flotilla.TxRow
 ---@return redis.Element
-local function large_element(call, zset, place)
+local function element_of(call, zset, row)
+  local key, member = row.key, row.value
+  local place = sub(key, #zset.prefix + 2)
+  if #place <= RUN_BYTES then return { place = place, member = sub(place, CODE_BYTES + 1) } end
+  if member ~= '' then return { place = place, member = member } end
   local function read_member(element, field)
-    if field == 'member' then element.member = values.read(call, zset, zset.prefix .. 's' .. place, '') end
+    if field == 'member' then element.member = values.read(call, zset, key, '') end
     return rawget(element, field)
   end
   return setmetatable({ place = place }, { __index = read_member })
 end
 
---- Reads about `limit` elements from one end of `range`, and takes them out of it.
+--- Returns the elements of a page of rows, in their order.
 ---@param call redis.Call
 ---@param zset redis.Zset
----@param base string what the rows have before their places
+---@param found flotilla.TxRow[]
+---@param reverse? boolean
+---@return redis.Element[]
+local function elements_of(call, zset, found, reverse)
+  local page, has_run, previous = {}, false, nil
+  for i = 1, #found do
+    page[i] = element_of(call, zset, found[i])
+    local run = sub(page[i].place, 1, RUN_BYTES)
+    has_run, previous = has_run or run == previous, run
+  end
+  if has_run then table.sort(page, reverse and function(a, b) return precedes(b, a) end or precedes) end
+  return page
+end
+
+--- Reads about `limit` rows from one end of `range`, and takes them out of it. A page does not cut a run.
+---@param call redis.Call
+---@param zset redis.Zset
 ---@param range flotilla.TxRange
 ---@param limit integer
----@return redis.Element[]
----@return boolean is_last
-local function read_page(call, zset, base, range, limit)
+---@return flotilla.TxRow[]
+---@return redis.Element[]? elements of these rows in their order, if there are long members. Else the rows have that order
+local function read_page(call, zset, range, limit)
   local found, is_last = rows.page(call.tx, range, limit)
-  local reverse, start = range.reverse, #base + 1
-  if not is_last then
+  local reverse, longest = range.reverse, #zset.prefix + 1 + RUN_BYTES
+  if is_last then
+    range.from = range.to
+  else
     local edge = found[#found].key
     local from, to = edge, edge .. '\0'
-    if #edge - #base > RUN_BYTES then -- the page has cut a run
-      local run = sub(edge, 1, #base + RUN_BYTES)
+    if #edge > longest then -- the page has cut a run
+      local run = sub(edge, 1, longest)
       from, to = run .. '\0', beyond(run)
       local rest = reverse and { from = from, to = edge, reverse = true } or { from = edge .. '\0', to = to }
       for _, row in ipairs(call.tx:scan(rest)) do found[#found + 1] = row end
     end
     if reverse then range.to = from else range.from = to end
   end
-  local page, long = {}, 0
   for i = 1, #found do
-    local place, member = sub(found[i].key, start), found[i].value
-    if #place > RUN_BYTES then long = long + 1 else member = sub(place, CODE_BYTES + 1) end
-    page[i] = member == '' and #place > RUN_BYTES and large_element(call, zset, place) or { place = place, member = member }
+    if #found[i].key > longest then return found, elements_of(call, zset, found, reverse) end
   end
-  if long > 1 then table.sort(page, reverse and function(a, b) return precedes(b, a) end or precedes) end
-  return page, is_last
+  return found
 end
 
 --- Returns the rows of a span. They are none if `from` is not below `to`.
@@ -331,21 +346,96 @@ end
 ---@param visit? fun(element: redis.Element, number: integer)
 ---@return integer
 function ranking.walk(call, zset, span, reverse, limit, visit)
-  local base, range, accepts, count = zset.prefix .. 's', range_of(zset, span, reverse), span.accepts, 0
+  local range, accepts, count = range_of(zset, span, reverse), span.accepts, 0
   local size = limit + 1 -- with the row that ranking.save() asks for after a pop
   while count < limit and range.from < range.to do
-    local page, is_last = read_page(call, zset, base, range, math.min(size, PAGE))
-    for i = 1, #page do
-      if not accepts or accepts(page[i].member) then
+    local found, page = read_page(call, zset, range, math.min(size, PAGE))
+    for i = 1, #found do
+      local element = page and page[i] or element_of(call, zset, found[i])
+      if not accepts or accepts(element.member) then
         count = count + 1
-        if visit then visit(page[i], count) end
+        if visit then visit(element, count) end
         if count == limit then break end
       end
     end
-    if is_last then break end
     size = accepts and size * 4 or limit - count + 1
   end
   return count
+end
+
+-- Ranks ---------------------------------------------------------------------------------------------------------------
+
+---@return integer rows that are cheaper to pass than to look up in a tree
+local function near() return floor(select(4, native.limits()) / 4) + 1 end
+
+--- Returns how many rows are below a place, by counting them.
+---@param call redis.Call
+---@param zset redis.Zset
+---@param place string
+---@return integer
+local function count_below(call, zset, place)
+  local next_below, next_above = pages(call, zset, { to = place }, false, near()), pages(call, zset, { from = place }, true, near())
+  local below, above = 0, 0
+  while true do -- nobody knows which end is nearer, so both are counted in turn
+    local page, is_last = next_below()
+    below = below + (page and #page or 0)
+    if is_last then return below end
+    page, is_last = next_above()
+    above = above + (page and #page or 0)
+    if is_last then return zset.count - above end
+    counts.await(call, zset, below + above)
+  end
+end
+
+--- Returns how many members come before one with this code and text. The set need not have it.
+---@param call redis.Call
+---@param zset redis.Zset
+---@param tree? redis.Tree
+---@param code string
+---@param member string
+---@return integer
+local function members_below(call, zset, tree, code, member)
+  local edge, in_run = code .. member, 0
+  if #member > NAME_MAX then
+    local run = run_of(edge)
+    function run.accepts(other) return other < member end
+    edge, in_run = assert(run.from), ranking.walk(call, zset, run, false, huge)
+  end
+  return in_run + (tree and blocks.below(tree, edge) or count_below(call, zset, edge))
+end
+
+--- Returns how many members come before this one.
+---@param call redis.Call
+---@param zset redis.Zset
+---@param member string
+---@param code string
+---@return integer
+function ranking.rank(call, zset, member, code) return members_below(call, zset, counts.find(call, zset), code, member) end
+
+--- Returns the tree of a set, if that can tell the ranks of a span.
+---@param call redis.Call
+---@param zset redis.Zset
+---@param span redis.Span
+---@param passed integer rows that the command must pass without it
+---@return redis.Tree?
+local function tree_for(call, zset, span, passed)
+  if not zset.width or span.accepts and not span.edges or passed < near() then return nil end
+  return counts.find(call, zset) or counts.await(call, zset, passed)
+end
+
+--- Returns the rank of a span's first element, and the one after its last. If it has none, the second may be lower.
+---@param call redis.Call
+---@param zset redis.Zset
+---@param tree redis.Tree
+---@param span redis.Span
+---@return integer first
+---@return integer stop
+local function ranks_of(call, zset, tree, span)
+  local code, min, max = '', nil, nil
+  if span.edges then code, min, max = span.edges.code, span.edges.min, span.edges.max end
+  local first = min and members_below(call, zset, tree, code, min.is_open and min.value .. '\0' or min.value)
+  local stop = max and members_below(call, zset, tree, code, max.is_open and max.value or max.value .. '\0')
+  return first or blocks.below(tree, span.from or ''), stop or span.to and blocks.below(tree, span.to) or zset.count
 end
 
 ---@param call redis.Call
@@ -354,30 +444,106 @@ end
 ---@return integer count of its elements
 function ranking.count(call, zset, span)
   if ranking.covers(zset, span) then return zset.count end
-  if span.accepts then return ranking.walk(call, zset, span, false, huge) end
-  local count = 0
-  for page in pages(call, zset, span) do count = count + #page end
-  return count
+  local passed, tree = 0, nil
+  if span.accepts then
+    tree = tree_for(call, zset, span, zset.count)
+    if not tree then return ranking.walk(call, zset, span, false, huge) end
+  else
+    for page, is_last in pages(call, zset, span, false, zset.width and near()) do
+      passed = passed + #page
+      tree = not is_last and tree_for(call, zset, span, passed)
+      if tree then break end
+    end
+    if not tree then return passed end
+  end
+  local first, stop = ranks_of(call, zset, tree, span)
+  return math.max(stop - first, 0)
 end
+
+--- Turns a selection into one of the same elements that skips none but those of a run, if the set has a tree.
+---@param call redis.Call
+---@param zset redis.Zset
+---@param span redis.Span
+---@param reverse boolean?
+---@param offset integer
+---@param limit number
+---@return redis.Span
+---@return integer offset
+---@return number limit
+local function seek(call, zset, span, reverse, offset, limit)
+  local tree = offset > 0 and tree_for(call, zset, span, offset)
+  if not tree then return span, offset, limit end
+  local first, stop = ranks_of(call, zset, tree, span)
+  if offset >= stop - first then return span, 0, 0 end
+  local rank = reverse and stop - 1 - offset or first + offset
+  local place, skipped = blocks.place(tree, rank), 0
+  local from, to = place, place .. '\0'
+  if #place > RUN_BYTES then
+    local run = run_of(place)
+    from, to = assert(run.from), assert(run.to)
+    skipped = reverse and blocks.below(tree, to) - 1 - rank or rank - blocks.below(tree, from)
+  end
+  return reverse and { to = to } or { from = from }, skipped, math.min(limit, stop - first - offset)
+end
+
+--- Returns a function that draws the row `m NAME` of a member, each with the same chance; nil: that would cost too much.
+---@param call redis.Call
+---@param zset redis.Zset
+---@return (fun(): string)?
+function ranking.picker(call, zset)
+  local tree, prefix = counts.find(call, zset), zset.prefix .. 'm'
+  if not tree and zset.width then return nil end
+  return function()
+    local number = math.random(zset.count)
+    if tree then return prefix .. sub(blocks.place(tree, number - 1), CODE_BYTES + 1) end
+    return call.tx:scan({ prefix = prefix, limit = number })[number].key
+  end
+end
+
+-- Lists ---------------------------------------------------------------------------------------------------------------
 
 ---@param element redis.Element
 ---@return string
 function ranking.place(element) return element.place end
+
+---@param element redis.Element
+---@return string
+function ranking.member(element) return element.member end
 
 --- Returns the elements of a span.
 ---@param call redis.Call
 ---@param zset redis.Zset
 ---@param span redis.Span
 ---@param reverse? boolean
----@param offset? integer so many are skipped
+---@param offset? integer so many are skipped. If any are, the command must not have written anything
 ---@param limit? number
 ---@param convert? fun(element: redis.Element): any what is kept of each. A string takes much less memory than an element
 ---@return any[]
 function ranking.list(call, zset, span, reverse, offset, limit, convert)
-  local list, skipped = {}, offset or 0
-  ranking.walk(call, zset, span, reverse, skipped + (limit or huge), function(element, number)
-    if number > skipped then list[number - skipped] = convert and convert(element) or element end
-  end)
+  local part, skipped, wanted = seek(call, zset, span, reverse, offset or 0, limit or huge)
+  local list = {}
+  if part.accepts then
+    ranking.walk(call, zset, part, reverse, skipped + wanted, function(element, number)
+      if number > skipped then list[number - skipped] = convert and convert(element) or element end
+    end)
+    return list
+  end
+  -- A place or a short member is just the end of its row's key, and needs no element.
+  local start = convert == ranking.place and #zset.prefix + 2 or convert == ranking.member and #zset.prefix + 2 + CODE_BYTES
+  local range, done = range_of(zset, part, reverse), -skipped
+  while done < wanted and range.from < range.to do
+    local found, page = read_page(call, zset, range, math.min(wanted - done + 1, PAGE))
+    local first, last = math.max(1 - done, 1), math.min(#found, wanted - done)
+    if start and not page then
+      for i = first, last do list[done + i] = sub(found[i].key, start) end
+    else
+      for i = first, last do
+        local element = page and page[i] or element_of(call, zset, found[i])
+        list[done + i] = convert and convert(element) or element
+      end
+    end
+    done = done + #found
+  end
   return list
 end
 
@@ -410,32 +576,6 @@ function ranking.slice(call, zset, first, last, reverse, convert)
   local list = ranking.list(call, zset, {}, not reverse, behind, count, convert)
   for i = 1, count / 2 do list[i], list[count + 1 - i] = list[count + 1 - i], list[i] end
   return list
-end
-
---- Returns how many members come before this one.
----@param call redis.Call
----@param zset redis.Zset
----@param member string
----@param code string
----@return integer
-function ranking.rank(call, zset, member, code)
-  local edge, in_run = code .. member, 0
-  if #member > NAME_MAX then
-    local run = sub(edge, 1, RUN_BYTES)
-    edge = run .. '\0'
-    local span = { from = edge, to = beyond(run), accepts = function(other) return other < member end }
-    in_run = ranking.walk(call, zset, span, false, huge)
-  end
-  local next_below, next_above = pages(call, zset, { to = edge }, false, 64), pages(call, zset, { from = edge }, true, 64)
-  local below, above = 0, 0
-  while true do -- nobody knows which end is nearer, so both are counted in turn
-    local page, is_last = next_below()
-    below = below + (page and #page or 0)
-    if is_last then return below + in_run end
-    page, is_last = next_above()
-    above = above + (page and #page or 0)
-    if is_last then return zset.count - above + in_run end
-  end
 end
 
 return ranking

@@ -203,6 +203,11 @@ end
 
 -- ---- Rows of another key ----
 
+--- For a type with rows that change without a write of the head, and so cannot be copied in steps: returns the row from
+--- which on the copy leaves them out, or nil. It sees to it that the copy gets its own.
+---@type table<redis.Type, fun(call: redis.Call, source: redis.Head, copy: redis.Head): string?>
+stage.leave_out = {}
+
 --- Copies rows, until there are no more, or the next one does not fit.
 ---@param call redis.Call
 ---@param source redis.Head
@@ -212,7 +217,8 @@ end
 ---@return boolean is_done
 local function copy_rows(call, source, staged, rows_max, bytes_max)
   local head, count, bytes = staged.head, 0, 0
-  for row in rows.each(call.tx, { prefix = source.prefix, from = source.prefix .. staged.position }) do
+  local to = stage.leave_out[head.type] and stage.leave_out[head.type](call, source, head)
+  for row in rows.each(call.tx, { prefix = source.prefix, from = source.prefix .. staged.position, to = to }) do
     local suffix = row.key:sub(#source.prefix + 1)
     count, bytes = count + 1, bytes + #head.prefix + #suffix + values.length(call, source, row.key, row.value)
     if count > 1 and (count > rows_max or bytes > bytes_max) then

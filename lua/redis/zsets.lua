@@ -19,11 +19,7 @@ local FEW = 100 -- so many members are always removed in one call
 ---@param call redis.Call
 ---@param head redis.Head
 ---@return string[] members in their order
-function zsets.members(call, head)
-  local members = {}
-  ranking.walk(call, ranking.of(head), {}, false, huge, function(element, i) members[i] = element.member end)
-  return members
-end
+function zsets.members(call, head) return ranking.list(call, ranking.of(head), {}, false, 0, huge, ranking.member) end
 
 ---@alias redis.Scores 'flat'|'pairs' how a reply has the scores: each after its member, or in a list with it
 
@@ -242,7 +238,7 @@ command('zrandmember', { arity = -2, flags = 'readonly' }, function(call, args)
   local head, replies, scores = heads.find(call, args[2], 'zset'), {}, with_scores and zsets.with_scores(call)
   if not head then return args[3] and resp.EMPTY or call.resp.null end
   local prefix, reply_of = head.prefix .. 'm', zsets.element_reply(call, scores)
-  for i, row in ipairs(elements.sample(call, head, prefix, count)) do
+  for i, row in ipairs(elements.sample(call, head, prefix, count, ranking.picker(call, ranking.of(head)))) do
     local member, score = ranking.named(call, head, row.key:sub(#prefix + 1), row.value)
     replies[i] = reply_of { member = member, score = score }
   end
@@ -312,7 +308,7 @@ end
 ---@param at integer where the key is. The range and the options follow it
 ---@param by? redis.By
 ---@param reverse? boolean
----@return any[] list of elements for ZRANGESTORE, whose key is the second one; else of their replies
+---@return any[] list of elements for ZRANGESTORE, whose key is the second one; else of their replies if they have scores, or of members
 ---@return redis.Scores|false scores
 local function select_range(call, args, at, by, reverse)
   local with_scores, offset, limit = false, 0, -1
@@ -334,7 +330,7 @@ local function select_range(call, args, at, by, reverse)
   end
 
   local min, max, scores = args[at + 1], args[at + 2], with_scores and zsets.with_scores(call)
-  local convert = at == 2 and zsets.element_reply(call, scores) or nil
+  local convert = scores and zsets.element_reply(call, scores) or at == 2 and ranking.member or nil
   if not by or by == 'rank' then
     if limit ~= -1 then fail 'ERR syntax error, LIMIT is only supported in combination with either BYSCORE or BYLEX' end
     local zset, first, last = find_ranks(call, args[at], min, max)
@@ -352,7 +348,8 @@ end
 ---@return redis.Run
 local function range(by, reverse)
   return function(call, args)
-    return zsets.join(select_range(call, args, 2, by, reverse))
+    local list, scores = select_range(call, args, 2, by, reverse)
+    return scores and zsets.join(list, scores) or resp.bulks(list)
   end
 end
 

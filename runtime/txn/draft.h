@@ -58,6 +58,8 @@ struct txn_size {
     size_t read_bytes, write_bytes; /* the first with the old values of written keys */
 };
 
+enum { TXN_BLOCK_ROWS = 256 };
+
 struct txn_draft_call {
     uint64_t now;    /* a stamp that this store uses for no other draft */
     uint64_t store;  /* for txn_draft_unique() */
@@ -68,6 +70,7 @@ struct txn_draft_call {
     struct txn_size room; /* {0}: none. Between this and `max` it must run elsewhere: ERR_BUDGET */
     size_t value_bytes_max; /* counts if it is not 0, and below TXN_VALUE_MAX */
     size_t kept_bytes;      /* if not 0, a draft of this size keeps no further rows of long scans */
+    uint32_t block_rows;    /* of a sorted set that share one count; from 2. 0: TXN_BLOCK_ROWS */
     bool has_parts;         /* it can commit in parts: the cluster has version 5 */
     bool is_wide;           /* set by txn_draft_widen() */
 };

@@ -45,5 +45,6 @@ const struct txn_limits txn_limits_default = {
               .polls = 1024,
               .timers = 1024,
               .retry_ms = 1000,
-              .worker_apps = 16 },
+              .worker_apps = 16,
+              .block_rows = TXN_BLOCK_ROWS },
 };

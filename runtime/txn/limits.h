@@ -65,6 +65,7 @@ struct txn_limits {
         uint32_t retry_ms;    /* after the first failure of a timer */
         uint32_t worker_apps; /* that a worker keeps loaded */
         uint32_t gather_ms;   /* for which Redis commands wait to share a call; 0: one turn */
+        uint32_t block_rows;  /* as in struct txn_draft_call */
     } call;
 };
 extern const struct txn_limits txn_limits_default;

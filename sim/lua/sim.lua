@@ -153,12 +153,13 @@ end
 
 --- Loads an app without a cluster: its procedures run in their sandbox, on keys in memory and in virtual time.
 ---@param source string|table<string, string>  a folder, or its files
----@param options? { mode?: 'txn'|'redis', cluster_version?: 4|5 }  with the mode 'redis' it needs no files
+---@param options? { mode?: 'txn'|'redis', cluster_version?: 4|5, block_rows?: integer }  with the mode 'redis' it needs no
+--- files. `block_rows` is for the specs of Flotilla's own sorted sets
 ---@return Sim.App
 function sim.app(source, options)
   local mode = options and options.mode or 'txn'
   if mode ~= 'txn' and mode ~= 'redis' then error("the mode of an app's namespace is 'txn' or 'redis'", 2) end
-  return open_alone(source, default_seed(), mode == 'redis', options and options.cluster_version)
+  return open_alone(source, default_seed(), mode == 'redis', options or {})
 end
 
 --- Frees the cluster. Then raises an error if a script was refused or a plan has failed, and the spec has not looked at

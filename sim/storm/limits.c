@@ -121,6 +121,8 @@ void limits_draw_txn(struct prng *prng, struct txn_limits *ret)
     draw(&p, &ret->reply.part_bytes, 128, 4096);
     if (prng_chance(&p, 1, 4))
         draw(&p, &ret->reply.room_kib, 4, 256);
+    if (prng_chance(&p, 7, 8)) /* most sorted sets of the load have fewer than ten members */
+        ret->call.block_rows = (uint32_t)prng_range(&p, 2, 5);
 }
 
 void limits_draw_procedures(struct prng *prng, struct config *config)

@@ -54,5 +54,7 @@ function client:rows(seconds)
 end
 
 return function(options)
-  return setmetatable({ app = sim.app({}, { mode = 'redis', cluster_version = options and options.cluster_version }), calls = 0 }, client)
+  options = options or {}
+  options.mode = 'redis'
+  return setmetatable({ app = sim.app({}, options), calls = 0 }, client)
 end

@@ -7,6 +7,7 @@ local sim = require 'flotilla.sim'
 local connect = require 'spec.sim.redis_client'
 
 local MIXES = tonumber(os.getenv 'MIXES') or 150
+local SEED = tonumber(os.getenv 'SEED') or 1
 
 -- Does what the front end does with a request.
 local function reply_to(redis, request, watched)
@@ -56,8 +57,8 @@ end
 describe('the Redis load', function()
   it('has every command that writes, and its model agrees with lua/redis', function()
     local redis, has_worked, unknown = connect(), {}, 0
-    redis.app = sim.app({ ['procedures/run.lua'] = draw.PROCEDURE }, { mode = 'redis' })
-    math.randomseed(tonumber(os.getenv 'SEED') or 1)
+    redis.app = sim.app({ ['procedures/run.lua'] = draw.PROCEDURE }, { mode = 'redis', block_rows = 2 + SEED % 4 })
+    math.randomseed(SEED)
     for number = 1, MIXES do
       local mix = draw.mix(':1')
       mix.large_values = number % 10 == 0 and 3 or 0

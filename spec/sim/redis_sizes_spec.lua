@@ -2,6 +2,7 @@
 local connect = dofile 'spec/sim/redis_client.lua'
 
 local WRITES, READS = 100000, 500000
+local MEMBERS = WRITES / 2 - 10 -- of a sorted set, whose counts take a few rows too
 
 local r
 before_each(function() r = connect() end)
@@ -50,8 +51,8 @@ describe('one call', function()
       with_numbers({ 'HSET', 'h' }, 1, WRITES - 1, '#', 'v'),
       with_numbers({ 'SADD', 's' }, 1, WRITES / 2 - 1, '#'),
       with_numbers({ 'SREM', 's' }, 1, WRITES / 4, '#'),
-      with_numbers({ 'ZADD', 'z' }, 1, WRITES / 2 - 1, '#', 'm#'),
-      with_numbers({ 'ZADD', 'z' }, WRITES + 1, WRITES * 1.5 - 1, '#', 'm#'),
+      with_numbers({ 'ZADD', 'z' }, 1, MEMBERS, '#', 'm#'),
+      with_numbers({ 'ZADD', 'z' }, WRITES + 1, WRITES + MEMBERS, '#', 'm#'),
       { 'ZREMRANGEBYSCORE', 'z', '-inf', WRITES },
     } do
       local before = r.app:get(command[2] .. '\0\0')

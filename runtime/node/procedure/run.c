@@ -49,6 +49,7 @@ err_t procedure_stage_open(struct node_procedures *p, uint32_t ns, struct proced
                                                  .max = max,
                                                  .room = room,
                                                  .value_bytes_max = half_entry,
+                                                 .block_rows = limits->call.block_rows,
                                                  .has_parts = has_parts },
                                      .keep = txn_reply_keep(p->txn),
                                      .room = { limits->call.small_instructions, SMALL_CPU_NS,

@@ -1,0 +1,360 @@
+-- flotilla: redis/blocks.lua
+-- A B-tree that counts rows, so that the way from a row to its number, and back, takes a few reads. The rows are not in
+-- the tree: they are those of a sorted set, in the order of their places. counts.lua says which sets have one.
+--
+--   t        the root       [ '' 310 ]              [ k 290, not yet passed on: +m -q ]
+--   t ID     nodes          [ '' 130 ][ d 180 ]     [ k 140 ][ p 150 ]
+--   s PLACE  blocks of rows  a b c ..  d e f ..      k l m ..  p r s ..
+--
+-- 1. A node lists *parts*: other nodes, or blocks. A part has a *fence*, at which its places begin, and their count.
+-- 2. A change waits beside a part until there are enough to pay for a write of its node. Whoever opens that node passes
+--    them on, a reader only in memory. So an open node is exact, and a block is cut by just reading its rows.
+-- 3. A block of any size gives right answers. So cutting can stop at any time, and a set without a tree is one block.
+-- 4. A row *weighs* 1, and 1 more for each KiB. Blocks are cut by weight, so large members make short blocks.
+-- 5. A part ends with its last row. Parts are never merged: the height follows the largest size that the set has had.
+-- luacheck: read globals bit
+local native = require 'redis.native'
+local rows = require 'redis.rows'
+
+local byte, char, concat, sub = string.byte, string.char, table.concat, string.sub
+local ceil, floor, max, min = math.ceil, math.floor, math.max, math.min
+local rshift = bit.rshift
+
+local blocks = {}
+
+local WEIGHT_BYTES, WEIGHT_MAX = 1024, 255
+local UNKNOWN = 2 ^ 32 - 1 -- the weight of a block that nobody has read
+local LOAD_BYTES, LOAD_MAX = 16, 32 -- see blocks.change()
+local PART_BYTES = 17 -- in a node's row, before the part's fence and changes
+local CHOICES = 8 -- of places for a fence; the shortest one wins
+
+---@class redis.Part its list has the changes that wait for its node, as one or more texts
+---@field fence string no place of the part is below it, and all of earlier parts are
+---@field count integer of its rows
+---@field weight integer of a block: at least that of its rows. Of a node: that of its heaviest block
+---@field id integer of a node; 0: it is a block
+---@field load integer of the waiting changes
+---@field node? redis.Part[] once it is open
+
+---@class redis.Tree
+---@field tx flotilla.Tx
+---@field zset redis.Zset
+---@field root redis.Part[]
+---@field last_id integer
+---@field width integer no fence that tells two parts apart is longer
+---@field block_max integer the weight of a block, beyond which it is cut
+---@field allowance number the weight that may still be read to cut blocks
+---@field put fun(name: string, text: string) writes the row of a node
+
+-- Changes -------------------------------------------------------------------------------------------------------------
+
+---@param bytes integer of a member
+---@return integer
+function blocks.weight(bytes) return bytes < WEIGHT_BYTES and 1 or min(1 + floor(bytes / WEIGHT_BYTES), WEIGHT_MAX) end
+
+--- Returns the text of a change, and its *load*, which limits both the bytes that wait and the weight that they hide.
+---@param place string or as much of it as the tree's width
+---@param weight integer of a new row; 0: the row is gone
+---@return string
+---@return integer load
+function blocks.change(place, weight)
+  return char(weight, rshift(#place, 8), #place % 256) .. place, (weight > 0 and weight or 1) + floor(#place / LOAD_BYTES)
+end
+
+---@param block_max integer
+---@return integer load that may wait in one place
+function blocks.load_max(block_max) return block_max < LOAD_MAX and block_max or LOAD_MAX end
+
+---@param node redis.Part[]
+---@param place string
+---@return integer index of the part to which it belongs
+local function locate(node, place)
+  local low, high = 1, #node
+  while low < high do
+    local middle = rshift(low + high + 1, 1)
+    if place < node[middle].fence then high = middle - 1 else low = middle end
+  end
+  return low
+end
+
+---@param node redis.Part[]
+---@param changes string
+---@param at integer where the first one begins
+local function pass_on(node, changes, at)
+  while at < #changes do
+    local weight, high, low = byte(changes, at, at + 2)
+    local stop = at + 2 + high * 256 + low
+    local place = sub(changes, at + 3, stop)
+    local part = node[locate(node, place)]
+    if place < part.fence then part.fence = place end
+    part.count = part.count + (weight > 0 and 1 or -1)
+    if part.id == 0 then
+      part.weight = part.weight + (weight > 0 and weight or -1)
+    else
+      part[#part + 1], part.load = sub(changes, at, stop), part.load + (weight > 0 and weight or 1) + floor(#place / LOAD_BYTES)
+    end
+    at = stop + 1
+  end
+end
+
+-- The rows of nodes ---------------------------------------------------------------------------------------------------
+
+---@param node redis.Part[]
+---@return string
+local function encode(node)
+  local texts = {}
+  for i, part in ipairs(node) do
+    local count, weight, id, fence, changes = part.count, min(part.weight, UNKNOWN), part.id, part.fence, part[1] and concat(part) or ''
+    texts[i] = char(rshift(count, 24), rshift(count, 16) % 256, rshift(count, 8) % 256, count % 256,
+      rshift(weight, 24), rshift(weight, 16) % 256, rshift(weight, 8) % 256, weight % 256,
+      rshift(id, 24), rshift(id, 16) % 256, rshift(id, 8) % 256, id % 256,
+      part.load, rshift(#fence, 8), #fence % 256, rshift(#changes, 8), #changes % 256) .. fence .. changes
+  end
+  return concat(texts)
+end
+
+---@param text string
+---@param at integer
+---@return redis.Part[]
+local function decode(text, at)
+  local node = {}
+  while at < #text do
+    local c1, c2, c3, c4, w1, w2, w3, w4, i1, i2, i3, i4, load, f1, f2, n1, n2 = byte(text, at, at + PART_BYTES - 1)
+    local changes_at = at + PART_BYTES + f1 * 256 + f2
+    local part = { fence = sub(text, at + PART_BYTES, changes_at - 1), load = load, count = ((c1 * 256 + c2) * 256 + c3) * 256 + c4,
+      weight = ((w1 * 256 + w2) * 256 + w3) * 256 + w4, id = ((i1 * 256 + i2) * 256 + i3) * 256 + i4 }
+    at = changes_at + n1 * 256 + n2
+    if load > 0 then part[1] = sub(text, changes_at, at - 1) end
+    node[#node + 1] = part
+  end
+  return node
+end
+
+---@param tree redis.Tree
+---@param part redis.Part
+---@return redis.Part[] node with the changes that have waited for it
+local function open(tree, part)
+  if not part.node then
+    part.node = decode(assert(tree.tx:get(tree.zset.prefix .. 't' .. part.id)), 1)
+    pass_on(part.node, concat(part), 1)
+  end
+  return part.node
+end
+
+--- Returns a tree that has all rows of a set in one block.
+---@param tx flotilla.Tx
+---@param zset redis.Zset
+---@return redis.Tree
+function blocks.new(tx, zset)
+  return { tx = tx, zset = zset, root = { { fence = '', count = zset.count, weight = UNKNOWN, id = 0, load = 0 } }, last_id = 0,
+    width = 1, block_max = select(4, native.limits()), allowance = 0,
+    put = function(name, text) tx:put(zset.prefix .. name, text) end }
+end
+
+--- Returns the stored tree of a set, or nil.
+---@param tx flotilla.Tx
+---@param zset redis.Zset
+---@param changes string that wait in its head
+---@return redis.Tree?
+function blocks.find(tx, zset, changes)
+  local text = tx:get(zset.prefix .. 't')
+  if not text then return nil end
+  local tree, last_id, width, taken, at = blocks.new(tx, zset), text:match '^(%d+) (%d+) (%d+) ()'
+  tree.root, tree.last_id, tree.width = decode(text, at), assert(tonumber(last_id)), assert(tonumber(width))
+  pass_on(tree.root, changes, taken + 1)
+  return tree
+end
+
+-- Reading -------------------------------------------------------------------------------------------------------------
+
+--- Returns the rows from the beginning of a block on. A scan stays between the ends of the set: see ranking.lua.
+---@param tree redis.Tree
+---@param block redis.Part
+---@return flotilla.TxRange
+local function rows_from(tree, block)
+  local zset = tree.zset
+  local from = block.fence > zset.first and block.fence or zset.first
+  return { from = zset.prefix .. 's' .. from, to = zset.prefix .. 's' .. zset.last .. '\0' }
+end
+
+--- Returns how many rows are below a place, which need not have one.
+---@param tree redis.Tree
+---@param place string
+---@return integer
+function blocks.below(tree, place)
+  if place <= tree.zset.first then return 0 end
+  if place > tree.zset.last then return tree.zset.count end
+  local node, count = tree.root, 0
+  while true do
+    local index = locate(node, place)
+    for i = 1, index - 1 do count = count + node[i].count end
+    local part = node[index]
+    if part.id == 0 then
+      local range = rows_from(tree, part)
+      range.to = tree.zset.prefix .. 's' .. place
+      for page in rows.pages(tree.tx, range, range.from < range.to and part.count or 0) do count = count + #page end
+      return count
+    end
+    node = open(tree, part)
+  end
+end
+
+--- Returns the place of the row that has so many below it.
+---@param tree redis.Tree
+---@param below integer less than the set's count
+---@return string
+function blocks.place(tree, below)
+  local node, index = tree.root, 1
+  while below >= node[index].count or node[index].id ~= 0 do
+    local part = node[index]
+    if below >= part.count then below, index = below - part.count, index + 1 else node, index = open(tree, part), 1 end
+  end
+  local row
+  for page in rows.pages(tree.tx, rows_from(tree, node[index]), below + 1) do row = page[#page].key end
+  return sub(row, #tree.zset.prefix + 2)
+end
+
+---@param node redis.Part[]
+---@return integer weight of the heaviest block under it
+function blocks.heaviest(node)
+  local weight = 0
+  for i = 1, #node do weight = node[i].weight > weight and node[i].weight or weight end
+  return weight
+end
+
+-- Writing -------------------------------------------------------------------------------------------------------------
+
+--- Returns the shortest text that is above one place, and not above the next one.
+---@param place string
+---@param following? string nil: it is not known
+---@return string
+local function fence_after(place, following)
+  if not following then return place .. '\0' end
+  local at = 1
+  while byte(place, at) == byte(following, at) do at = at + 1 end
+  return sub(following, 1, at)
+end
+
+--- Makes a block that is about half full, from places[first] on.
+---@param tree redis.Tree
+---@param fence string
+---@param places string[] in their order
+---@param first integer
+---@param weights table<string, integer> by place; nil: 1
+---@return redis.Part block
+---@return string fence of the rows after it
+local function take_block(tree, fence, places, first, weights)
+  local last, weight = first, weights[places[first]] or 1
+  while places[last + 1] and weight + (weights[places[last + 1]] or 1) <= tree.block_max / 2 do
+    last, weight = last + 1, weight + (weights[places[last + 1]] or 1)
+  end
+  local stop, next_fence = last, fence_after(places[last], places[last + 1])
+  for i = last - 1, places[last + 1] and max(last - CHOICES + 1, ceil((first + last) / 2)) or last, -1 do
+    local other = fence_after(places[i], places[i + 1])
+    if #other < #next_fence then stop, next_fence = i, other end
+  end
+  for i = stop + 1, last do weight = weight - (weights[places[i]] or 1) end
+  return { fence = fence, count = stop - first + 1, weight = min(weight, tree.block_max), id = 0, load = 0 }, next_fence
+end
+
+--- Appends a block to `parts`. If it is too heavy, smaller ones are cut from its front, as far as the allowance goes.
+---@param tree redis.Tree
+---@param parts redis.Part[]
+---@param block redis.Part
+local function cut(tree, parts, block)
+  local start, block_max = #tree.zset.prefix + 2, tree.block_max
+  while block.weight > block_max and tree.allowance > 0 do
+    local places, weights = {}, {}
+    local page = rows.page(tree.tx, rows_from(tree, block), min(block.count, floor(block_max / 2) + 1), block_max * WEIGHT_BYTES)
+    for i, row in ipairs(page) do
+      places[i] = sub(row.key, start)
+      if #row.value >= WEIGHT_BYTES then weights[places[i]] = blocks.weight(#row.value) end
+      tree.allowance = tree.allowance - 1 - #row.value / WEIGHT_BYTES
+    end
+    local front, fence = take_block(tree, block.fence, places, 1, weights)
+    parts[#parts + 1] = front
+    local count = block.count - front.count
+    if count == 0 then return end
+    tree.width = max(tree.width, #fence)
+    block = { fence = fence, count = count, weight = max(block.weight - front.weight, count), id = 0, load = 0 }
+  end
+  parts[#parts + 1] = block
+end
+
+---@param tree redis.Tree
+---@return integer parts of a node, at most
+local function node_max(tree) return max(floor(tree.block_max / 4), 3) end
+
+--- Writes a list of parts as one or more nodes, and appends these to `parts`.
+---@param tree redis.Tree
+---@param parts redis.Part[]
+---@param list redis.Part[] not empty
+---@param old? redis.Part whose place the first node takes
+---@return redis.Part[] parts
+local function write_nodes(tree, parts, list, old)
+  local nodes = ceil(#list / node_max(tree))
+  for number = 1, nodes do
+    local node, count = { unpack(list, floor(#list * (number - 1) / nodes) + 1, floor(#list * number / nodes)) }, 0
+    for i = 1, #node do count = count + node[i].count end
+    local part = { fence = node[1].fence, count = count, weight = blocks.heaviest(node), id = tree.last_id + 1, load = 0 }
+    if old and number == 1 then part.fence, part.id = old.fence, old.id else tree.last_id = part.id end
+    tree.put('t' .. part.id, encode(node))
+    parts[#parts + 1] = part
+  end
+  return parts
+end
+
+--- Returns what becomes of the parts of an open node. The nodes below it that need it are written, or deleted.
+---@param tree redis.Tree
+---@param node redis.Part[]
+---@return redis.Part[]
+local function settle(tree, node)
+  local parts, load_max = {}, blocks.load_max(tree.block_max)
+  for _, part in ipairs(node) do
+    local must_cut = part.weight > tree.block_max and tree.allowance > 0
+    if part.count > 0 and part.load <= load_max and not must_cut then
+      parts[#parts + 1] = part
+    elseif part.id ~= 0 then
+      local list = settle(tree, open(tree, part))
+      if list[1] then write_nodes(tree, parts, list, part) else tree.tx:delete(tree.zset.prefix .. 't' .. part.id) end
+    elseif part.count > 0 then
+      cut(tree, parts, part)
+    end
+  end
+  return parts
+end
+
+--- Writes a tree. Its set is not empty, and its rows and ends are as its changes say.
+---@param tree redis.Tree
+---@param taken integer bytes of changes that stay in the head, although the tree has them
+---@param allowance number
+---@return boolean is_cut no block is too heavy
+function blocks.save(tree, taken, allowance)
+  tree.allowance = allowance
+  local root = settle(tree, tree.root)
+  while #root == 1 and root[1].id ~= 0 do
+    local node = open(tree, root[1])
+    tree.tx:delete(tree.zset.prefix .. 't' .. root[1].id)
+    root = settle(tree, node)
+  end
+  while #root > node_max(tree) do root = write_nodes(tree, {}, root) end
+  tree.root = root
+  tree.put('t', tree.last_id .. ' ' .. tree.width .. ' ' .. taken .. ' ' .. encode(root))
+  return blocks.heaviest(root) <= tree.block_max
+end
+
+--- Cuts the block of a new tree without reading any rows.
+---@param tree redis.Tree
+---@param places string[] all of the set, in their order
+---@param weights table<string, integer> by place; nil: 1
+function blocks.fill(tree, places, weights)
+  local first, fence = 1, ''
+  tree.root = {}
+  while places[first] do
+    local block, next_fence = take_block(tree, fence, places, first, weights)
+    tree.root[#tree.root + 1], tree.width = block, max(tree.width, #fence)
+    first, fence = first + block.count, next_fence
+  end
+end
+
+return blocks
