@@ -26,9 +26,6 @@ local counts = {}
 
 local MARK = 255 -- begins the `extra` of a head with a width
 local OLD_MIN = 257 -- members of an old set. This is part of the format: a smaller one with such a head has no tree
-local STEP_BLOCKS = 16 -- that the timer reads at once
-local FAR_BLOCKS = 64 -- see counts.await()
-local USABLE_BLOCKS = 256 -- a tree with a block that is heavier than so many is of no use yet
 
 ---@class redis.Zset: redis.Head
 ---@field first string no place is below it
@@ -40,6 +37,11 @@ local USABLE_BLOCKS = 256 -- a tree with a block that is heavier than so many is
 ---@field fresh? string[] later ones
 ---@field load integer of them all
 ---@field is_old? boolean
+
+--- Returns how many rows are much to read for a command. The small blocks of simulators make that small too.
+---@param block_max integer
+---@return number
+local function many(block_max) return block_max * block_max / 4 end
 
 -- The head ------------------------------------------------------------------------------------------------------------
 --
@@ -86,14 +88,14 @@ local function set_timer(call, head) call.tx:schedule(head.prefix .. 't', 0, '.r
 
 ---@param tree redis.Tree
 ---@return boolean
-local function is_usable(tree) return tree.zset.width ~= 0 or blocks.heaviest(tree.root) <= USABLE_BLOCKS * tree.block_max end
+local function is_usable(tree) return tree.zset.width ~= 0 or blocks.heaviest(tree.root) <= 4 * many(tree.block_max) end
 
 --- Cuts some blocks of a rough or old set, and writes no head.
 ---@param call redis.Call
 ---@param tree redis.Tree
----@param count integer of blocks
-local function cut_some(call, tree, count)
-  if not blocks.save(tree, #tree.zset.changes, count * tree.block_max) then set_timer(call, tree.zset) end
+---@param allowance number
+local function cut_some(call, tree, allowance)
+  if not blocks.save(tree, #tree.zset.changes, allowance) then set_timer(call, tree.zset) end
 end
 
 --- The timer. It may run at any time.
@@ -106,7 +108,7 @@ function counts.step(call, row, generation)
   local zset = head and head.generation == generation and counts.unpack(head)
   if not zset or zset.width ~= 0 then return true end
   local tree = blocks.find(call.tx, zset, zset.changes) or blocks.new(call.tx, zset)
-  cut_some(call, tree, STEP_BLOCKS)
+  cut_some(call, tree, many(tree.block_max) / 4)
   return is_usable(tree)
 end
 
@@ -139,7 +141,7 @@ function counts.find(call, zset)
   if not call.is_atomic then commands.postpone() end -- and keeps the timer if the command then exceeds its budget
 end
 
---- For a command to which counts.find() has given no tree, and that must pass so many rows. If they are very many, it
+--- For a command to which counts.find() has given no tree, and that must pass so many rows. If they are many, it
 --- begins anew when the tree is there, unless it cannot wait.
 ---@param call redis.Call
 ---@param zset redis.Zset
@@ -147,7 +149,7 @@ end
 function counts.await(call, zset, passed)
   if zset.width ~= 0 or call.is_atomic then return end
   local _, _, has_version_5, block_max = limits()
-  if has_version_5 and passed > FAR_BLOCKS * block_max then commands.postpone('.count', zset.row, zset.generation) end
+  if has_version_5 and passed > many(block_max) then commands.postpone('.count', zset.row, zset.generation) end
 end
 
 -- Writing -------------------------------------------------------------------------------------------------------------
@@ -165,10 +167,10 @@ end
 --- Moves the changes from the head to the tree.
 ---@param call redis.Call
 ---@param zset redis.Zset
----@param allowance number for cutting
+---@param allowance number for cutting, if the call can afford it
 local function flush(call, zset, allowance)
   local tree = zset.width and blocks.find(call.tx, zset, zset.changes) or blocks.new(call.tx, zset)
-  local is_cut = blocks.save(tree, 0, allowance)
+  local is_cut = blocks.save(tree, 0, math.min(allowance, many(tree.block_max), limits() / 8))
   if not is_cut then set_timer(call, zset) end
   zset.width, zset.load, zset.changes, zset.is_old = is_cut and tree.width or 0, 0, '', nil
 end
@@ -177,17 +179,17 @@ end
 ---@param call redis.Call
 ---@param zset redis.Zset
 function counts.save(call, zset)
-  local rows_max, _, has_version_5, block_max = limits()
+  local _, _, has_version_5, block_max = limits()
   if zset.fresh then zset.changes, zset.fresh = zset.changes .. concat(zset.fresh), nil end
   if not zset.width then
-    if zset.count > block_max and has_version_5 then flush(call, zset, rows_max / 8) end
+    if zset.count > block_max and has_version_5 then flush(call, zset, math.huge) end
   elseif zset.is_old and not has_version_5 and not call.tx:get(zset.prefix .. 't') then -- another node may know more
     zset.width, zset.is_old = nil, nil
   elseif zset.count <= block_max / 2 then
     for _, row in ipairs(call.tx:scan { prefix = zset.prefix .. 't' }) do call.tx:delete(row.key) end
     zset.width, zset.is_old = nil, nil
   elseif zset.is_old or zset.load > blocks.load_max(block_max) then
-    flush(call, zset, math.min(2 * zset.load + (zset.width == 0 and 0 or 4 * block_max), rows_max / 8))
+    flush(call, zset, 2 * zset.load + (zset.width == 0 and 0 or 4 * block_max))
   end
   zset.extra = pack(zset)
 end

@@ -232,7 +232,7 @@ it('a sorted set agrees with a sorted list, and its tree with its rows', functio
       if step % 4 == 0 then heights[check_tree(r, 'z')] = true end
     end
     assert.same(sorted(set.scores), r('ZRANGE', 'z', 0, -1))
-    r.app:run(1)
+    r.app:run(5)
     local height, most_rows = check_tree(r, 'z')
     assert(height == 0 or most_rows <= (height + 1) * block_rows, most_rows)
     r('ZPOPMIN', 'z', set.size)
@@ -311,12 +311,12 @@ end)
 describe('an old sorted set', function()
   local old, r
   setup(function()
-    old = connect { cluster_version = 4, block_rows = 8 }
+    old = connect { cluster_version = 4, block_rows = 16 }
     fill(old, 'z', 1, 3000)
   end)
-  before_each(function() r = moved(old, { block_rows = 8 }) end)
+  before_each(function() r = moved(old, { block_rows = 16 }) end)
 
-  local function is_cut(key) return (select(2, check_tree(r, key)) or math.huge) <= 8 end
+  local function is_cut(key) return (select(2, check_tree(r, key)) or math.huge) <= 16 end
 
   it('stays as it is until the upgrade is finalized', function()
     assert.same({ 1499, 1 }, { old('ZRANK', 'z', 'm1500'), old('COPY', 'z', 'y') })
@@ -331,17 +331,17 @@ describe('an old sorted set', function()
     local watched = r.more.watch
     assert.equal(2, r('ZREVRANK', 'z', 'm2998'))
     assert.is_false(is_cut 'z')
-    r.app:run(1)
+    r.app:run(5)
     assert.same({ true, {}, { 1499 } }, { is_cut 'z', r.app:timers(), r:exec(watched, { 'ZRANK', 'z', 'm1500' }) })
   end)
 
   it('is converted if only scripts read it, or if it is only written', function()
     assert.equal(1499, r('EVAL_RO', "return redis.call('ZRANK', 'z', 'm1500')", 0))
-    r.app:run(1)
+    r.app:run(5)
     assert.is_true(is_cut 'z')
-    r = moved(old, { block_rows = 8 })
+    r = moved(old, { block_rows = 16 })
     r('ZREM', 'z', 'm7')
-    r.app:run(1)
+    r.app:run(5)
     assert.is_true(is_cut 'z')
   end)
 
@@ -354,35 +354,35 @@ describe('an old sorted set', function()
     for _, case in ipairs {
       { 1499, 'ZRANK', 'z', 'm1500' }, { { 'm1501' }, 'ZRANGE', 'z', 1500, 1500 }, { 2998, 'ZCOUNT', 'z', 2, 2999 },
     } do
-      r = moved(old, { block_rows = 4 })
+      r = moved(old, { block_rows = 16 })
       assert.same({ case[1], true }, { r(unpack(case, 2)), is_cut 'z' })
     end
   end)
 
   it('keeps its counts right on a node that has not yet heard of the new version', function()
     r('ZRANK', 'z', 'm1')
-    r.app:run(1)
-    r = moved(r, { cluster_version = 4, block_rows = 8 })
+    r.app:run(5)
+    r = moved(r, { cluster_version = 4, block_rows = 16 })
     r('ZREM', 'z', 'm7')
     assert.same({ 1498, true }, { r('ZRANK', 'z', 'm1500'), is_cut 'z' })
   end)
 
   it('is copied in steps while it is converted', function()
-    local large = connect { cluster_version = 4, block_rows = 8 }
+    local large = connect { cluster_version = 4, block_rows = 16 }
     fill(large, 'z', 1, 7000)
-    r = moved(large, { block_rows = 8 })
+    r = moved(large, { block_rows = 16 })
     r('ZRANK', 'z', 'm1')
     r.app:run(0.02)
-    r = moved(r, { cluster_version = 4, block_rows = 8 }) -- whose steps are smaller
+    r = moved(r, { cluster_version = 4, block_rows = 16 }) -- whose steps are smaller
     local reply, command = nil, { 'COPY', 'z', 'y' }
     while not reply do
       reply, command = r:step(command)
       r.app:call('.redis', 'count', 'z\0\0', r.app:get('z\0\0'):match '^.z(%x+)')
     end
     assert(reply == 1 and r.calls > 2 and check_tree(r, 'y') == 0)
-    r = moved(r, { block_rows = 8 })
+    r = moved(r, { block_rows = 16 })
     r('RENAME', 'z', 'x')
-    r.app:run(1)
+    r.app:run(5)
     assert.same({ true, 3499, true }, { is_cut 'x', r('ZRANK', 'y', 'm3500'), is_cut 'y' })
   end)
 end)
