@@ -128,6 +128,14 @@ end
 
 -- Reading -------------------------------------------------------------------------------------------------------------
 
+--- Whether a command that only reads may write a tree. It must also be served if the disk is full.
+---@param call redis.Call
+---@return boolean
+local function may_convert(call)
+  local _, _, has_version_5, _, is_disk_full = limits()
+  return has_version_5 and not is_disk_full and not call.cannot_write
+end
+
 --- Returns the tree of a set. Without one, the caller counts rows. The command must not have written anything.
 ---@param call redis.Call
 ---@param zset redis.Zset
@@ -136,7 +144,7 @@ function counts.find(call, zset)
   if not zset.width then return nil end
   local tree = blocks.find(call.tx, zset, zset.changes)
   if tree then return is_usable(tree) and tree or nil end
-  if call.cannot_write or not select(3, limits()) then return nil end
+  if not may_convert(call) then return nil end
   cut_some(call, blocks.new(call.tx, zset), 0) -- a set that is only read gets its tree too
   if not call.is_atomic then commands.postpone() end -- and keeps the timer if the command then exceeds its budget
 end
@@ -147,9 +155,8 @@ end
 ---@param zset redis.Zset
 ---@param passed integer
 function counts.await(call, zset, passed)
-  if zset.width ~= 0 or call.is_atomic then return end
-  local _, _, has_version_5, block_max = limits()
-  if has_version_5 and passed > many(block_max) then commands.postpone('.count', zset.row, zset.generation) end
+  if zset.width ~= 0 or call.is_atomic or not may_convert(call) then return end
+  if passed > many((select(4, limits()))) then commands.postpone('.count', zset.row, zset.generation) end
 end
 
 -- Writing -------------------------------------------------------------------------------------------------------------

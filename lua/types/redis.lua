@@ -100,6 +100,7 @@ function native.undo() end
 ---@return integer bytes
 ---@return boolean has_version_5 the cluster has
 ---@return integer block_rows of a sorted set that share one count (counts.lua)
+---@return boolean is_disk_full so a put would fail the call
 function native.limits() end
 
 --- Deletes a row whose value says that its time is over. That is logged whatever becomes of the call, also of one that

@@ -72,6 +72,7 @@ struct txn_draft_call {
     size_t kept_bytes;      /* if not 0, a draft of this size keeps no further rows of long scans */
     uint32_t block_rows;    /* of a sorted set that share one count; from 2. 0: TXN_BLOCK_ROWS */
     bool has_parts;         /* it can commit in parts: the cluster has version 5 */
+    bool is_disk_full;      /* so a put would fail it */
     bool is_wide;           /* set by txn_draft_widen() */
 };
 void txn_draft_begin(struct txn_draft *d, const struct txn_draft_call *call);

@@ -201,6 +201,7 @@ int app_new(lua_State *L)
     uint64_t seed = (uint64_t)luaL_checknumber(L, 1);
     bool is_redis = lua_toboolean(L, 2), has_parts = luaL_optinteger(L, 3, 5) >= 5;
     uint32_t block_rows = (uint32_t)luaL_optinteger(L, 4, 0);
+    bool is_disk_full = lua_toboolean(L, 5);
     struct config *config = lua_newuserdata(L, sizeof *config);
     config_defaults(config);
     struct script_app_limits limits = { .instructions = config->procedures.instructions,
@@ -215,6 +216,7 @@ int app_new(lua_State *L)
                                                  limits.memory_bytes / 2,
                                                  config->procedures.write_bytes },
                                         .block_rows = block_rows,
+                                        .is_disk_full = is_disk_full,
                                         .has_parts = has_parts } };
     luaL_newmetatable(L, META);
     luaL_register(L, NULL, methods);

@@ -350,6 +350,11 @@ describe('an old sorted set', function()
     assert.same({ 899, {} }, { r.app:call 'rank', r.app:timers() })
   end)
 
+  it('answers without a write while the disk is full', function()
+    r = moved(old, { block_rows = 16, is_disk_full = true })
+    assert.equal(0, (cost(r, function() assert.equal(1499, r('ZRANK', 'z', 'm1500')) end)))
+  end)
+
   it('is converted by a command that would else count very many rows', function()
     for _, case in ipairs {
       { 1499, 'ZRANK', 'z', 'm1500' }, { { 'm1501' }, 'ZRANGE', 'z', 1500, 1500 }, { 2998, 'ZCOUNT', 'z', 2, 2999 },

@@ -35,7 +35,7 @@ err_t procedure_stage_open(struct node_procedures *p, uint32_t ns, struct proced
                              half_entry < TXN_DRAFT_BYTES_MAX ? half_entry : TXN_DRAFT_BYTES_MAX };
     struct txn_size max = { config->procedures.rows, config->procedures.writes,
                             config->procedures.memory_bytes / 2, config->procedures.write_bytes };
-    bool has_parts = txn_has_parts(p->txn);
+    bool has_parts = txn_has_parts(p->txn), is_disk_full = region_stats(n->regions)->disk_full;
     if (!has_parts) {
         max.writes = max.writes < TXN_DRAFT_KEYS_MAX ? max.writes : TXN_DRAFT_KEYS_MAX;
         max.write_bytes = room.write_bytes;
@@ -50,6 +50,7 @@ err_t procedure_stage_open(struct node_procedures *p, uint32_t ns, struct proced
                                                  .room = room,
                                                  .value_bytes_max = half_entry,
                                                  .block_rows = limits->call.block_rows,
+                                                 .is_disk_full = is_disk_full,
                                                  .has_parts = has_parts },
                                      .keep = txn_reply_keep(p->txn),
                                      .room = { limits->call.small_instructions, SMALL_CPU_NS,

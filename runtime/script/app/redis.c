@@ -122,7 +122,8 @@ static int l_limits(lua_State *L)
     lua_pushinteger(L, (lua_Integer)call->max.write_bytes);
     lua_pushboolean(L, call->has_parts);
     lua_pushinteger(L, call->block_rows != 0 ? call->block_rows : TXN_BLOCK_ROWS);
-    return 4;
+    lua_pushboolean(L, call->is_disk_full);
+    return 5;
 }
 
 static int l_end_value(lua_State *L)

@@ -152,10 +152,10 @@ end
 ---@param source string|table<string, string>
 ---@param seed integer
 ---@param is_redis boolean
----@param options { cluster_version?: integer, block_rows?: integer }
+---@param options { cluster_version?: integer, block_rows?: integer, is_disk_full?: boolean }
 ---@return Sim.App
 return function(source, seed, is_redis, options)
-  local its_core = core.app(seed, is_redis, options.cluster_version, options.block_rows)
+  local its_core = core.app(seed, is_redis, options.cluster_version, options.block_rows, options.is_disk_full)
   local self = setmetatable({ core = its_core, ms = BEGAN_MS, log = {}, values = {}, expiries = {},
     leases = {}, due = {}, procedures = {}, is_redis = is_redis, waiters = {} }, alone)
   self.scheduler = scheduler.new(function() return (self.ms - BEGAN_MS) / 1000 end, function(seconds) advance(self, seconds) end)
