@@ -6,7 +6,7 @@ files['lua'] = { read_globals = sandbox, std = 'lua51' }
 files['lua/types'] = { ignore = { '' } }
 files['examples'] = { read_globals = sandbox, std = 'lua51' }
 files['examples/lua'] = { std = 'luajit' }
-files['examples/apps'] = { read_globals = { 'json', 'log', 'i64' } }
+files['examples/apps'] = { read_globals = { 'json', 'msgpack', 'log', 'i64' } }
 files['examples/apps/*/spec'] = { std = 'luajit+busted' }
 files['examples/placement/spec'] = { std = 'luajit+busted' }
 files['examples/operations/spec'] = { std = 'luajit+busted' }

@@ -183,7 +183,7 @@ local globals = {
   redis = seal(redis),
   cjson = seal(cjson.library),
   cmsgpack = seal(require 'redis.cmsgpack'),
-  struct = seal(require('redis.struct').library),
+  struct = seal(require 'redis.struct'),
 }
 globals._G = seal(globals)
 setmetatable(globals, {

@@ -1,5 +1,5 @@
 -- flotilla: redis/struct.lua
--- The `struct` of scripts, and numbers as bytes for cmsgpack.lua. These functions have the highest byte first.
+-- The `struct` of scripts.
 local native = require 'redis.native'
 
 local byte, char, sub = string.byte, string.char, string.sub
@@ -9,12 +9,12 @@ local struct = {}
 
 local function raise(message) error(native.place() .. message, 0) end
 
--- ---- Numbers ----
+-- ---- Numbers, with the highest byte first ----
 
 ---@param n integer negative ones become their two's complement
 ---@param size integer
 ---@return string
-function struct.integer_bytes(n, size)
+local function integer_bytes(n, size)
   local text = ''
   for _ = 1, size do text, n = char(n % 256) .. text, floor(n / 256) end
   return text
@@ -25,7 +25,7 @@ end
 ---@param size integer
 ---@param is_signed? boolean
 ---@return integer
-function struct.read_integer(text, at, size, is_signed)
+local function read_integer(text, at, size, is_signed)
   local n = byte(text, at)
   if is_signed and n >= 128 then n = n - 256 end
   for i = at + 1, at + size - 1 do n = n * 256 + byte(text, i) end
@@ -38,7 +38,7 @@ local FLOATS = { [4] = { bits = 23, bias = 127, spare = 128 }, [8] = { bits = 52
 ---@param x number
 ---@param size 4|8
 ---@return string
-function struct.float_bytes(x, size)
+local function float_bytes(x, size)
   local format = FLOATS[size]
   local one, top = 2 ^ format.bits, 2 * format.bias + 1
   local sign, exponent, fraction = (x < 0 or 1 / x < 0) and 0x8000 or 0, top, x ~= x and one / 2 or 0
@@ -52,17 +52,17 @@ function struct.float_bytes(x, size)
     if exponent >= top then exponent, fraction = top, 0 end
   end
   local rest = one / format.spare
-  return struct.integer_bytes(sign + exponent * format.spare + floor(fraction / rest), 2) .. struct.integer_bytes(fraction % rest, size - 2)
+  return integer_bytes(sign + exponent * format.spare + floor(fraction / rest), 2) .. integer_bytes(fraction % rest, size - 2)
 end
 
 ---@param text string
 ---@param at integer
 ---@param size 4|8
 ---@return number
-function struct.read_float(text, at, size)
-  local format, first = FLOATS[size], struct.read_integer(text, at, 2)
+local function read_float(text, at, size)
+  local format, first = FLOATS[size], read_integer(text, at, 2)
   local one, exponent = 2 ^ format.bits, floor(first % 0x8000 / format.spare)
-  local fraction = first % format.spare * one / format.spare + struct.read_integer(text, at + 2, size - 2)
+  local fraction = first % format.spare * one / format.spare + read_integer(text, at + 2, size - 2)
   local x
   if exponent == 2 * format.bias + 1 then
     x = fraction == 0 and huge or 0 / 0
@@ -102,10 +102,7 @@ local function walk(format, offset, visit)
   return offset
 end
 
-local library = {}
-struct.library = library
-
-function library.pack(format, ...)
+function struct.pack(format, ...)
   local values, count, parts, length = { ... }, 0, {}, 0
   walk(format, 0, function(letter, size, offset, is_little)
     count = count + (letter == 'x' and 0 or 1)
@@ -119,7 +116,7 @@ function library.pack(format, ...)
     elseif letter ~= 'x' then
       if not tonumber(value) then raise(("bad argument #%d to 'pack' (number expected)"):format(count + 1)) end
       value = value + 0
-      text = (letter == 'f' or letter == 'd') and struct.float_bytes(value, size) or struct.integer_bytes(math.modf(value), size)
+      text = (letter == 'f' or letter == 'd') and float_bytes(value, size) or integer_bytes(math.modf(value), size)
       text = is_little and text:reverse() or text
     end
     parts[#parts + 1], length = ('\0'):rep(offset - length) .. text, offset + #text
@@ -128,7 +125,7 @@ function library.pack(format, ...)
   return table.concat(parts)
 end
 
-function library.unpack(format, data, at)
+function struct.unpack(format, data, at)
   local values = {}
   if (at or 1) < 1 then raise "bad argument #3 to 'unpack' (offset must be 1 or greater)" end
   local after = walk(format, (at or 1) - 1, function(letter, size, offset, is_little)
@@ -143,8 +140,8 @@ function library.unpack(format, data, at)
       values[#values + 1] = letter == 's' and sub(text, 1, -2) or text
     elseif letter ~= 'x' then
       text = is_little and text:reverse() or text
-      values[#values + 1] = (letter == 'f' or letter == 'd') and struct.read_float(text, 1, size)
-        or struct.read_integer(text, 1, size, letter == letter:lower())
+      values[#values + 1] = (letter == 'f' or letter == 'd') and read_float(text, 1, size)
+        or read_integer(text, 1, size, letter == letter:lower())
     end
     return offset + size
   end)
@@ -152,7 +149,7 @@ function library.unpack(format, data, at)
   return unpack(values)
 end
 
-function library.size(format)
+function struct.size(format)
   return walk(format, 0, function(letter, size, offset)
     if size == 0 then raise(("option '%s' has no fixed size"):format(letter == 's' and 's' or 'c0')) end
     return offset + size

@@ -28,6 +28,12 @@ function log(...) end
 ---@field decode fun(text: string): any
 json = {}
 
+--- Has the rules of arguments and results. Unlike JSON it takes strings of any bytes.
+---@class flotilla.MessagePack
+---@field encode fun(value: any): string
+---@field decode fun(bytes: string): any
+msgpack = {}
+
 --- Runs the commands of Redis, in a namespace of the mode redis. Arguments and results are as in its scripts.
 ---@class flotilla.Redis
 ---@field call fun(command: string, ...: string|number|flotilla.I64): any raises an error reply

@@ -71,6 +71,33 @@ function native.hll_histogram(registers) end
 
 -- ---- Code and calls ----
 
+--- cmsgpack.pack()
+---@param ... any
+---@return string
+function native.pack_msgpack(...) end
+
+--- cmsgpack.unpack_limit(), whose arguments are checked.
+---@param text string
+---@param limit number
+---@param offset integer
+---@return integer offset
+---@return any ...
+function native.unpack_msgpack(text, limit, offset) end
+
+---@param value any
+---@param depth_limit integer
+---@param has_all_digits boolean a finite number is written like tostring() does
+---@param number_text fun(x: number): string for all other numbers
+---@param sparse_length fun(highest: integer, count: integer): integer for a list with holes; 0: it becomes an object
+---@return string
+function native.encode_json(value, depth_limit, has_all_digits, number_text, sparse_length) end
+
+---@param text string
+---@param depth_limit integer
+---@param takes_any_number any also hexadecimal ones, inf and nan
+---@return any
+function native.decode_json(text, depth_limit, takes_any_number) end
+
 ---@param source string text; bytecode is refused
 ---@param name string
 ---@param globals table

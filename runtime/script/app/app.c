@@ -472,6 +472,8 @@ err_t script_app_call(struct script_app *app, struct script_app_call *call)
     lua_settop(s->L, DESCRIBE);
     forget_modules(app);
     app->run.call = NULL;
+    if (app->text.cap > SCRIPT_APP_VALUES_MAX)
+        buf_free(&app->text);
     /* garbage counts for the limit, so the next call must not find much */
     uint64_t room = app->limits.memory_bytes - (call->is_redis ? 0 : app->loaded_bytes);
     if (s->memory > app->loaded_bytes + lesser(room / 8, GARBAGE_BYTES_MAX) || s->heavy ||
@@ -656,9 +658,8 @@ void script_app_close(struct script_app *app)
 
 static bool is_global(struct bytes name)
 {
-    static const char *const changed[] = {
-        "json", "log", "i64", "redis", "host", "modules", "keys"
-    };
+    static const char *const changed[] = { "json",  "msgpack", "log",     "i64",
+                                           "redis", "host",    "modules", "keys" };
     bool is_changed = false;
     for (size_t i = 0; i < sizeof changed / sizeof changed[0]; i++)
         is_changed = is_changed || bytes_equal(name, BYTES(changed[i]));

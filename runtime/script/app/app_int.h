@@ -112,6 +112,16 @@ struct bytes script_integer_text(script_integer x, char room[SCRIPT_INTEGER_ROOM
 
 /* ---- values.c. All may raise Lua errors ---- */
 
+struct script_app_keys {
+    size_t count;
+    lua_Number highest; /* infinite unless all are whole numbers from 1 */
+    int odd_type; /* of one that is no number or string, and if possible no boolean; or LUA_TNIL */
+};
+struct script_app_keys script_app_survey(lua_State *L, int index); /* the keys of a table */
+void script_app_push_pairs(lua_State *L, int index);               /* the iterator of pairs() */
+/* Charges `n` instructions, and `len` bytes that app->text is about to get. It may not outgrow the state's memory. */
+void script_app_charge_text(lua_State *L, uint64_t n, size_t len);
+void script_app_msgpack_open(lua_State *L); /* pushes the table `msgpack` */
 /* Replaces `out` with the MessagePack array of the `count` values from the index `first` on. */
 void script_app_pack(lua_State *L, int first, int count, struct buf *out);
 /* Pushes the first value of `in`, which msgpack_skip() has accepted, and advances `in`. */
@@ -128,3 +138,10 @@ void script_app_complete_row(lua_State *L, int index);
 void script_app_json_open(lua_State *L); /* pushes the table `json` */
 /* Appends a finite number as text that is read back as the same number. */
 void script_app_number_text(double x, struct buf *out);
+
+/* ---- cjson.c, cmsgpack.c: functions of 'redis.native' ---- */
+
+int script_app_cjson_encode(lua_State *L);
+int script_app_cjson_decode(lua_State *L);
+int script_app_cmsgpack_pack(lua_State *L);
+int script_app_cmsgpack_unpack(lua_State *L);

@@ -1,4 +1,4 @@
-/* The globals of an app: those of the sandbox without the ones for policies, and json, i64, log and redis.
+/* The globals of an app: those of the sandbox without the ones for policies, and json, msgpack, i64, log and redis.
  *
  * Nothing that outlives a call can be changed by it. The globals and the libraries are sealed, and require() runs a
  * module's compiled file again in each call that needs it. */
@@ -184,7 +184,7 @@ static int l_log(lua_State *L)
 
 void script_app_globals_open(lua_State *L, struct script_app *app)
 {
-    static const char *const libraries[] = { "bit",   "coroutine", "json",  "math",
+    static const char *const libraries[] = { "bit",   "coroutine", "json",  "math", "msgpack",
                                              "redis", "string",    "table", "_G" };
     static const luaL_Reg functions[] = {
         { "require", l_require }, { "pcall", l_pcall }, { "log", l_log }, { "print", l_log }, { 0 }
@@ -201,6 +201,8 @@ void script_app_globals_open(lua_State *L, struct script_app *app)
     script_integer_open(L, app);
     script_app_json_open(L);
     lua_setglobal(L, "json");
+    script_app_msgpack_open(L);
+    lua_setglobal(L, "msgpack");
     lua_pushnil(L);
     lua_setglobal(L, "modules");
     lua_pushnil(L);

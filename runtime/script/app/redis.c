@@ -272,6 +272,10 @@ int script_app_redis_load(lua_State *L)
                                        { "read_bytes_max", l_read_bytes_max },
                                        { "wait_for", l_wait_for },
                                        { "procedure", l_procedure },
+                                       { "pack_msgpack", script_app_cmsgpack_pack },
+                                       { "unpack_msgpack", script_app_cmsgpack_unpack },
+                                       { "encode_json", script_app_cjson_encode },
+                                       { "decode_json", script_app_cjson_decode },
                                        { 0 } };
     struct script_app *app = script_app_of(L);
     lua_settop(L, 0);

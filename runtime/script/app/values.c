@@ -89,22 +89,45 @@ struct packer {
 
 static void pack(lua_State *L, struct packer *p, int index, int depth);
 
+struct script_app_keys script_app_survey(lua_State *L, int index)
+{
+    struct script_app_keys keys = { .odd_type = LUA_TNIL };
+    for (lua_pushnil(L); lua_next(L, index) != 0; lua_pop(L, 1), keys.count++) {
+        int type = lua_type(L, -2);
+        lua_Number key = type == LUA_TNUMBER ? lua_tonumber(L, -2) : 0;
+        keys.highest = key >= 1 && key == floor(key) ? fmax(keys.highest, key) : INFINITY;
+        if (type != LUA_TNUMBER && type != LUA_TSTRING && type > keys.odd_type)
+            keys.odd_type = type;
+    }
+    script_limit_charge(L, keys.count);
+    return keys;
+}
+
+void script_app_push_pairs(lua_State *L, int index)
+{
+    lua_getfield(L, LUA_REGISTRYINDEX, "script.pairs");
+    lua_pushvalue(L, index);
+    lua_call(L, 1, 1);
+}
+
+void script_app_charge_text(lua_State *L, uint64_t n, size_t len)
+{
+    struct script_state *s = script_state_of(L);
+    if (s->breach == ERR_OK && s->app->text.len + len > s->memory_max)
+        s->breach = ERR_NOMEM;
+    script_limit_charge(L, n + len / SCRIPT_BYTES_PER_INSTRUCTION);
+}
+
 /* Returns the length of a list, or the number of keys of a map. */
 static size_t survey(lua_State *L, int index, bool *is_list)
 {
     int top = lua_gettop(L);
-    size_t count = 0;
-    lua_Number highest = 0;
     script_app_complete_row(L, index);
-    for (lua_pushnil(L); lua_next(L, index) != 0; lua_pop(L, 1), count++) {
-        lua_Number key = lua_type(L, -2) == LUA_TNUMBER ? lua_tonumber(L, -2) : 0;
-        highest = key >= 1 && key == floor(key) ? fmax(highest, key) : INFINITY;
-    }
-    *is_list =
-        highest <= (lua_Number)(2 * count + HOLES_MORE) && !luaL_getmetafield(L, index, "__map");
+    struct script_app_keys keys = script_app_survey(L, index);
+    *is_list = keys.highest <= (lua_Number)(2 * keys.count + HOLES_MORE) &&
+               !luaL_getmetafield(L, index, "__map");
     lua_settop(L, top);
-    script_limit_charge(L, count);
-    return *is_list ? (size_t)highest : count;
+    return *is_list ? (size_t)keys.highest : keys.count;
 }
 
 static void pack_table(lua_State *L, struct packer *p, int index, int depth)
@@ -128,9 +151,7 @@ static void pack_table(lua_State *L, struct packer *p, int index, int depth)
         return;
     }
     msgpack_put_map(&p->w, count);
-    lua_getfield(L, LUA_REGISTRYINDEX, "script.pairs");
-    lua_pushvalue(L, index);
-    lua_call(L, 1, 1);
+    script_app_push_pairs(L, index);
     for (size_t i = 0; i < count; i++, lua_settop(L, top + 1)) {
         lua_pushvalue(L, top + 1);
         lua_call(L, 0, 2);
@@ -245,4 +266,37 @@ void script_app_unpack(lua_State *L, struct bytes *in)
         unpack_table(L, in, t.kind == MSGPACK_MAP, t.count);
         break;
     }
+}
+
+/* ---- The global `msgpack` ---- */
+
+static int l_encode(lua_State *L)
+{
+    struct buf *packed = &script_app_of(L)->packed;
+    lua_settop(L, 1);
+    script_app_pack(L, 1, 1, packed);
+    script_app_push_bytes(L, bytes_from(packed->data + 1, packed->len - 1)); /* inside the array */
+    return 1;
+}
+
+static int l_decode(lua_State *L)
+{
+    struct err *e = &script_app_of(L)->error;
+    if (lua_type(L, 1) != LUA_TSTRING)
+        script_app_raise(L, "msgpack.decode takes a string, not %s", luaL_typename(L, 1));
+    struct bytes in = script_app_bytes(L, 1), rest = in;
+    script_limit_charge(L, in.len); /* each byte may be a token */
+    if (msgpack_skip(&rest, e) != ERR_OK)
+        script_app_raise(L, "msgpack.decode: %.200s", e->msg);
+    if (rest.len > 0)
+        script_app_raise(L, "msgpack.decode: %zu bytes follow the value", rest.len);
+    script_app_unpack(L, &in);
+    return 1;
+}
+
+void script_app_msgpack_open(lua_State *L)
+{
+    lua_newtable(L);
+    luaL_setfuncs(L, (const luaL_Reg[]){ { "encode", l_encode }, { "decode", l_decode }, { 0 } },
+                  0);
 }
