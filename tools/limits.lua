@@ -9,6 +9,7 @@
 
 local SOURCES = {
   'lua/redis/heads.lua', 'lua/redis/lcs.lua', 'lua/redis/server.lua', 'lua/redis/stage.lua', 'lua/redis/bits.lua',
+  'lua/redis/functions.lua', 'lua/redis/library.lua', 'lua/redis/questions.lua',
   'runtime/assert/assertion.h', 'runtime/base/mode.h', 'runtime/base/password.h', 'runtime/base/txn_wire.h',
   'runtime/config/config.h', 'runtime/net/frame.h', 'runtime/node/buckets/sharding.h', 'runtime/node/http/data_request.c',
   'runtime/node/http/http_int.h', 'runtime/base/value.h', 'runtime/node/redis/resp.h',
@@ -114,6 +115,9 @@ A [Redis command](redis.md) beyond a limit writes nothing, and its error names t
 | the writes of a command outside of blocks and scripts | more than its budget, because it works [in steps](redis.md#what-costs-more), for `SET`, `RENAME`, `COPY`, `LREM`, `LTRIM` and the `STORE` commands. Also for `RPUSH`, `LPUSH`, `HSET` and changes of sets and sorted sets, if the key then has at most {count REWRITE_MAX} elements |
 | the offset of a bit | {count OFFSET_MAX} |
 | the sources of `BITOP` together; the members that a geo search reads, whatever its radius | what the [budget](#budget-of-a-redis-command) lets it read |
+| a library of functions, with their names and descriptions; one such name | {size LIBRARY_BYTES_MAX}; {size FUNCTION_NAME_MAX} |
+| the libraries of a database | {size LIBRARIES_BYTES_MAX}, and {count FUNCTIONS_MAX} functions |
+| different calls of `PUBSUB` in a script | {count QUESTIONS_MAX} |
 | `LCS`: the product of the two lengths | {count CELLS_MAX} |
 | the name of a channel | {size CHANNEL_MAX} |
 | patterns of `PSUBSCRIBE` on a node | 32,768. They share 4 million comparisons of bytes for each message. The subscribers of a pattern that exceeds its share are disconnected; one like `jobs:*` costs only its length |

@@ -27,7 +27,7 @@ local concat, select, write = table.concat, select, resp.write
 ---@class redis.More
 ---@field again? string[] stands for the first command that has not ended, from now on
 ---@field wait_ms? number that command blocks (0: for ever): send it alone with `may_wait`, and later with `timed_out`
----@field publish? string[] channel, message, channel, message ...: to publish now that the call is committed
+---@field publish? (string|true)[] channel, message ...: to publish now that the call is committed. `true`: a shard channel follows
 ---@field watch? string[] key, token, key, token ...: to add to `watched`
 
 ---@class redis.Call what a command gets besides its arguments
@@ -61,7 +61,10 @@ local function exec(call, block)
   if heads.have_changed(call, call.session.watched or {}) then return call.resp.null_array end
   local replies = { '*' .. #block .. '\r\n' } -- as RESP, which takes less memory
   call.is_atomic = true
-  for i = 1, #block do replies[i + 1] = write(execute(call, commands[block[i][1]], block[i]) --[[@as redis.Reply]]) end
+  for i = 1, #block do
+    replies[i + 1] = write(execute(call, commands[block[i][1]], block[i]) --[[@as redis.Reply]])
+    if call.question then break end
+  end
   return resp.written(concat(replies))
 end
 

@@ -1,5 +1,5 @@
 -- flotilla: redis/sandbox.lua
--- What the script of an EVAL sees: Lua 5.1 with the libraries of Redis.
+-- What a script or a function sees: Lua 5.1 with the libraries of Redis.
 --
 -- 1. A script reaches no table that outlives it. Globals and libraries are userdata, which even rawset() cannot change.
 -- 2. All that it can set (KEYS, ARGV, the options of cjson, the seed) is set anew by sandbox.run().
@@ -8,6 +8,7 @@
 local cjson = require 'redis.cjson'
 local commands = require 'redis.commands'
 local convert = require 'redis.convert'
+local dialect = require 'redis.dialect'
 local native = require 'redis.native'
 local resp = require 'redis.resp'
 local rights = require 'redis.rights'
@@ -20,6 +21,7 @@ local sandbox = {}
 ---@class redis.Running
 ---@field call redis.Call
 ---@field is_read_only boolean
+---@field register? function while a library is loaded, which has no `call`
 ---@field random? integer after math.randomseed()
 ---@field place? string of the last redis.call() that has raised an error
 local running
@@ -92,7 +94,7 @@ end
 function redis.log(level, ...)
   if select('#', ...) == 0 then raise_reply 'ERR redis.log() requires two arguments or more.' end
   if type(level) ~= 'number' or level < 0 or level > redis.LOG_WARNING then raise_reply 'ERR Invalid debug level.' end
-  if level >= redis.LOG_NOTICE then log(...) end
+  if level >= redis.LOG_NOTICE and not running.register then log(...) end
 end
 
 -- Replicas always get the effects of a script, and all of them.
@@ -167,6 +169,7 @@ end
 
 local globals = {
   _VERSION = 'Lua 5.1',
+  __arg = dialect.arg,
   assert = assert, error = error, getmetatable = getmetatable, ipairs = ipairs, rawequal = rawequal, rawget = rawget,
   select = select, tonumber = tonumber, tostring = tostring, type = type, unpack = unpack, xpcall = xpcall,
   next = native.next,
@@ -178,7 +181,7 @@ local globals = {
   bit = seal(bit),
   coroutine = seal(coroutine),
   math = seal(math, maths),
-  string = seal(string),
+  string = seal(string, { gfind = string.gmatch }),
   table = seal(table, tables),
   redis = seal(redis),
   cjson = seal(cjson.library),
@@ -186,12 +189,24 @@ local globals = {
   struct = seal(require 'redis.struct'),
 }
 globals._G = seal(globals)
-setmetatable(globals, {
+local STRICT = {
   __index = function(_, name) raise(("Script attempted to access nonexistent global variable '%s'"):format(tostring(name))) end,
-})
+}
+setmetatable(globals, STRICT)
 
--- It must be a table, but no script can get hold of it.
-local ENVIRONMENT = setmetatable({}, { __index = globals, __newindex = refuse_change })
+-- The globals at the top of a library.
+local loading = { log = redis.log }
+for name, value in pairs(redis) do loading[name] = (name:find '^LOG_' or name:find '^REDIS_') and value or loading[name] end
+
+function loading.register_function(...)
+  if not running.register then raise_reply 'ERR redis.register_function can only be called on FUNCTION LOAD command' end
+  running.register(...)
+end
+loading = setmetatable({ redis = seal(setmetatable(loading, STRICT)), __arg = dialect.arg }, STRICT)
+
+-- It must be a table, but no script can get hold of it. Each run chooses its __index.
+local ACCESS = { __index = globals, __newindex = refuse_change }
+local ENVIRONMENT = setmetatable({}, ACCESS)
 
 -- ---- Running ----
 
@@ -199,18 +214,30 @@ local ENVIRONMENT = setmetatable({}, { __index = globals, __newindex = refuse_ch
 ---@param name string
 ---@return function?
 ---@return string? error
-function sandbox.compile(source, name) return native.compile(source, name, ENVIRONMENT) end
+function sandbox.compile(source, name) return native.compile(dialect.translate(source), name, ENVIRONMENT) end
 
 ---@param problem any what a script has raised
+---@param chunk string the name of its source
 ---@return string message
 ---@return string place
-local function describe(problem)
+local function describe(problem, chunk)
+  local line = '^' .. chunk .. ':%d+'
   if type(problem) == 'table' then
     local message = rawget(problem, 'err')
-    return type(message) == 'string' and message or 'ERR unknown error', (running.place or ''):match '^user_script:%d+' or 'user_script'
+    return type(message) == 'string' and message or 'ERR unknown error', (running.place or ''):match(line) or chunk
   end
   local text = tostring(problem)
-  return 'ERR ' .. text, text:match '^user_script:%d+' or 'user_script'
+  return 'ERR ' .. text, text:match(line) or chunk
+end
+
+--- Runs the top of a library.
+---@param chunk function
+---@param register function stands for redis.register_function()
+---@return string? error
+function sandbox.load(chunk, register)
+  running, ACCESS.__index = { register = register } --[[@as redis.Running]], loading
+  local ok, problem = pcall(chunk)
+  return not ok and describe(problem, 'user_function') or nil
 end
 
 ---@param script function
@@ -218,19 +245,27 @@ end
 ---@param is_read_only boolean
 ---@param keys string[]
 ---@param argv string[]
+---@param is_function? boolean it gets these as arguments, and not as globals
 ---@return redis.Reply? reply nil: it has raised an error
 ---@return string? message
 ---@return string? place
-function sandbox.run(script, call, is_read_only, keys, argv)
+function sandbox.run(script, call, is_read_only, keys, argv, is_function)
   local client, was_atomic = call.resp, call.is_atomic
-  running, globals.KEYS, globals.ARGV = { call = call, is_read_only = is_read_only }, keys, argv
+  running, ACCESS.__index = { call = call, is_read_only = is_read_only }, globals
   call.resp, call.is_atomic, call.is_script = resp[2], true, true
   cjson.reset()
-  local ok, result = pcall(script)
+  local ok, result
+  if is_function then
+    globals.KEYS, globals.ARGV = nil, nil
+    ok, result = pcall(script, keys, argv)
+  else
+    globals.KEYS, globals.ARGV = keys, argv
+    ok, result = pcall(script)
+  end
   local has_booleans = call.resp.version == 3
   call.resp, call.is_atomic, call.is_script = client, was_atomic, nil
   globals.KEYS, globals.ARGV = false, false
-  if not ok then return nil, describe(result) end
+  if not ok then return nil, describe(result, is_function and 'user_function' or 'user_script') end
   return convert.from_script(result, client, has_booleans, 0)
 end
 

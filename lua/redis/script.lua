@@ -1,13 +1,14 @@
 -- flotilla: redis/script.lua
--- Lua of users: scripts (EVAL), and the procedures of the namespace's app (FCALL).
+-- Lua of users: scripts (EVAL), and the functions of libraries or the procedures of the namespace's app (FCALL).
 --
---   EVAL --> the script --> redis.call() --> commands.execute(), with the rights of the connection
+--   EVAL, FCALL --> the script or function --> redis.call() --> commands.execute(), with the rights of the connection
 --   FCALL, a client of Flotilla, a timer --> a procedure --> redis.call() --> the same, with all rights
 --
 -- As in Redis, the error of a script keeps its earlier writes. A procedure that fails or refuses writes nothing.
 -- luacheck: read globals json
 local commands = require 'redis.commands'
 local convert = require 'redis.convert'
+local functions = require 'redis.functions'
 local native = require 'redis.native'
 local parse = require 'redis.parse'
 local resp = require 'redis.resp'
@@ -75,9 +76,10 @@ local function has_keys(granted) return granted.read[1] ~= nil end
 local function may_call(granted) return granted.call end
 
 ---@param args string[] of EVAL or FCALL
+---@param malformed? string the error
 ---@return integer
-local function count_keys(args)
-  local count = parse.integer(args[3])
+local function count_keys(args, malformed)
+  local count = parse.integer(args[3], malformed)
   if count > #args - 3 then fail "ERR Number of keys can't be greater than number of args" end
   if count < 0 then fail "ERR Number of keys can't be negative" end
   return count
@@ -93,6 +95,15 @@ local function slice(args, first, last)
   return part
 end
 
+--- Ends a script that has asked a question: see questions.lua.
+---@param call redis.Call
+---@return redis.Reply?
+local function put_off(call)
+  native.undo()
+  call.more = { question = call.question }
+  return call.is_atomic and resp.ZERO or nil
+end
+
 ---@param name string
 ---@param is_read_only boolean
 ---@param find_source fun(call: redis.Call, given: string): string
@@ -104,6 +115,7 @@ local function declare_eval(name, is_read_only, find_source)
     local entry = compile(source)
     local reply, why, place = require('redis.sandbox').run(entry.run, call, is_read_only or entry.is_read_only,
       slice(args, 4, last_key), slice(args, last_key + 1, #args))
+    if call.question then return put_off(call) end
     return reply or resp.error(('%s script: %s, on @%s.'):format(why, native.sha1(source), place))
   end)
 end
@@ -127,7 +139,28 @@ command('script', { arity = -2, flags = 'noscript', keys = {}, needs = has_keys 
   return resp.bulk(native.sha1(args[3]))
 end)
 
--- ---- Procedures ----
+-- ---- Functions and procedures ----
+
+local WOULD_WRITE = 'ERR Can not execute a script with write flag using *_ro command.'
+
+---@param call redis.Call
+---@param args string[]
+---@param last_key integer
+---@param is_read_only boolean
+---@return redis.Reply?
+---@return redis.More?
+local function call_function(call, args, last_key, is_read_only)
+  local library, unfinished = functions.find(call, args)
+  if not library then return nil, unfinished end
+  local number = library.numbers[args[2]:lower()]
+  local it = library.functions[number]
+  local writes = it.flags[1] ~= 'no-writes'
+  if is_read_only and writes then fail(WOULD_WRITE) end
+  local reply, why, place = require('redis.sandbox').run(require('redis.library').callback(library, number), call, not writes,
+    slice(args, 4, last_key), slice(args, last_key + 1, #args), true)
+  if call.question then return put_off(call) end
+  return reply or resp.error(('%s script: %s, on @%s.'):format(why, it.name, place))
+end
 
 --- Returns the reply of FCALL for what native.procedure() has returned.
 ---@param call redis.Call
@@ -135,9 +168,7 @@ end)
 ---@return string
 local function conclude(call, has_run, ...)
   local result, reason = ...
-  if not has_run then
-    fail(result and 'ERR Can not execute a script with write flag using *_ro command.' or 'ERR Function not found')
-  end
+  if not has_run then fail(WOULD_WRITE) end
   if result or reason == nil then
     local count = select('#', ...)
     if count > 1 then return convert.from_results({ ... }, count, call.resp) end
@@ -152,7 +183,8 @@ end
 for name, is_read_only in pairs { fcall = false, fcall_ro = true } do
   local flags = (is_read_only and 'readonly ' or '') .. 'noscript stale no_mandatory_keys movablekeys'
   command(name, { arity = -3, flags = flags, keys = { count = 2 }, needs = may_call }, function(call, args)
-    count_keys(args)
+    local last_key = 3 + count_keys(args, 'ERR Bad number of keys provided')
+    if not native.has_procedure(args[2]) then return call_function(call, args, last_key, is_read_only) end
     if not call.is_first then return nil end -- so that a refusal undoes no other command
     return (conclude(call, native.procedure(args[2], is_read_only, slice(args, 4, #args))))
   end)

@@ -3,6 +3,7 @@
 -- single server that is a master.
 local commands = require 'redis.commands'
 local parse = require 'redis.parse'
+local questions = require 'redis.questions'
 local resp = require 'redis.resp'
 local rights = require 'redis.rights'
 local glob = require 'redis.glob'
@@ -57,7 +58,8 @@ end
 ---@param subcommands table<string, { [1]: integer, [2]: redis.Run }> the arity, and the function
 ---@param bare? redis.Run for the command without a second word
 local function container(command, name, subcommands, bare)
-  command(name, { arity = bare and -1 or -2, flags = 'noscript loading stale', keys = {} }, function(call, args)
+  local flags = name == 'command' and 'loading stale' or 'noscript loading stale'
+  command(name, { arity = bare and -1 or -2, flags = flags, keys = {} }, function(call, args)
     if bare and #args == 1 then return bare(call, args) end
     local word = args[2]:lower()
     local arity, run = unpack(subcommands[word] or unknown_subcommand(args))
@@ -75,11 +77,10 @@ end
 -- ---- Commands that the front end runs: runtime/node/redis/commands.c ----
 
 for group, arities in pairs {
-  connection = { auth = -2, hello = -1, select = 2, quit = -1, reset = 1, client = -2 },
+  connection = { auth = -2, hello = -1, quit = -1, reset = 1, client = -2 },
   transactions = { multi = 1, exec = 1, discard = 1, unwatch = 1 },
   pubsub = {
     subscribe = -2, psubscribe = -2, ssubscribe = -2, unsubscribe = -1, punsubscribe = -1, sunsubscribe = -1,
-    spublish = 3, pubsub = -2,
   },
 } do
   for name, arity in pairs(arities) do
@@ -89,7 +90,7 @@ for group, arities in pairs {
   end
 end
 
--- It runs PING and PUBLISH too, unless a script calls them.
+-- It runs PING, PUBLISH and SPUBLISH too, unless a script calls them.
 local connection = commands.group 'connection'
 
 connection('ping', { arity = -1, flags = 'fast', keys = {} }, function(_, args)
@@ -100,17 +101,25 @@ end)
 connection('echo', { arity = 2, flags = 'fast', keys = {} }, function(_, args) return bulk(args[2]) end)
 
 -- The message leaves after the commit, so its receivers cannot be counted here.
-commands.group 'pubsub'('publish', { arity = 3, flags = 'pubsub fast may_replicate', keys = {} }, function(call, args)
+---@type redis.Run
+local function publish(call, args)
+  local is_shard = args[1]:lower() == 'spublish'
+  if is_shard then questions.need_version_5() end
   if #args[2] > CHANNEL_MAX then fail(('ERR a channel has at most %d bytes'):format(CHANNEL_MAX)) end
   if call.session.channels and not rights.cover(call.session.channels, args[2]) then
     fail 'NOPERM this user has no permissions to access one of the channels used as arguments'
   end
   call.more = call.more or {}
   local messages = call.more.publish or {}
+  messages[#messages + 1] = is_shard or nil
   messages[#messages + 1], messages[#messages + 2] = args[2], args[3]
   call.more.publish = messages
   return resp.ZERO
-end)
+end
+
+for _, name in ipairs { 'publish', 'spublish' } do
+  commands.group 'pubsub'(name, { arity = 3, flags = 'pubsub fast may_replicate', keys = {} }, publish)
+end
 
 -- ---- INFO ----
 
@@ -161,10 +170,10 @@ local function sections_of(node)
   }
 end
 
-command('info', { arity = -1, flags = 'noscript loading stale', keys = {} }, function(call, args)
+command('info', { arity = -1, flags = 'loading stale', keys = {} }, function(call, args)
   local wanted, texts = { default = #args == 1 }, {}
   for i = 2, #args do wanted[args[i]:lower()] = true end
-  for _, section in ipairs(sections_of(assert(call.session.node))) do
+  for _, section in ipairs(sections_of(call.session.node or questions.ask(call, { 'info' }))) do
     if wanted.all or wanted.default and not section.is_long or wanted.everything or wanted[section[1]:lower()] then
       local lines = { '# ' .. section[1] }
       for i = 2, #section, 2 do lines[#lines + 1] = section[i] .. ':' .. section[i + 1] end
@@ -332,13 +341,6 @@ container(command, 'command', {
 -- ---- What has one answer ----
 
 container(command, 'acl', { whoami = { 2, function(call) return bulk(call.tx.user or 'default') end } })
-
--- There are never any libraries of functions.
-container(commands.group 'scripting', 'function', {
-  flush = { -2, always(resp.OK) },
-  list = { -2, always(resp.EMPTY) },
-  load = { -3, always(resp.error 'ERR FUNCTION LOAD is not supported: push an app, and call its procedures with FCALL') },
-})
 
 -- A write is on a majority of its replicas before it is answered, so there is nothing to wait for.
 commands.group 'generic'('wait', { arity = 3, flags = 'noscript', keys = {} }, function(_, args)

@@ -144,12 +144,16 @@ function native.read_bytes_max() end
 ---@param condition string
 function native.wait_for(condition) end
 
+---@param name string
+---@return boolean exists in the namespace's app
+function native.has_procedure(name) end
+
 --- Runs a procedure of the namespace's app. Its errors end the call, whatever catches them.
 ---@param name string
 ---@param is_read_only boolean only one that is declared so may run
 ---@param arguments string[]
 ---@return boolean has_run
----@return any ... its results; if it has not run, whether it exists
+---@return any ... its results
 function native.procedure(name, is_read_only, arguments) end
 
 return native

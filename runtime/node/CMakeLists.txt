@@ -31,6 +31,7 @@ add_layer(node USES base backup assert eventual txn env fields proto decode raft
           procedure/alone.c procedure/apps.c procedure/batch.c procedure/claims.c procedure/habits.c procedure/procedures.c procedure/queue.c procedure/request.c procedure/rows.c
           procedure/polls.c procedure/run.c procedure/runners.c procedure/stats.c procedure/view.c procedure/waiters.c procedure/workers.c
           redis/caller.c redis/client.c redis/commands.c redis/conn.c redis/get.c redis/group.c redis/pubsub.c redis/redis.c redis/resp.c redis/run.c
+          redis/functions.c redis/questions.c
           redis/counts.c redis/feed.c redis/scripts.c redis/session.c
           txn/agenda.c txn/attempt.c txn/commit.c txn/fetch.c txn/finish.c txn/history.c txn/page.c txn/plain.c txn/queues.c txn/range.c txn/read.c txn/recheck.c txn/reply.c txn/request.c txn/reserve.c txn/send.c txn/snapshot.c txn/stuck.c txn/sweeper.c txn/timers.c txn/trim.c txn/txn.c
           watch/poll.c watch/ring.c watch/wait.c watch/watch.c watch/whole.c commands/watch_command.c

@@ -29,6 +29,12 @@ local function run(call, words)
 end
 ]]
 local SCRIPT = RUN .. 'return run(redis[ARGV[1]], ARGV)'
+-- A function. Its first argument is the number of the last FUNCTION LOAD that was answered before it was sent.
+local LIBRARY = '#!lua name=%s\n' .. RUN .. [[
+redis.register_function('%s', function(_, words)
+  if tonumber(words[1]) > %d then return redis.error_reply 'STALE library' end
+  return run(redis.pcall, words)
+end)]]
 draw.PROCEDURE = RUN .. [[
 return function(tx, _, ending, ...)
   if ending == 'rows' then return (tx:scan { from = 'a', limit = 1 }[1] or {}).key or 'none' end -- not those of cursors
@@ -54,6 +60,8 @@ end]]
 ---@field new_id string what XADD gets
 ---@field ids string[] of the latest entries of streams
 ---@field sha1? string of the script
+---@field loads integer of its library that were sent. The next one waits for the answer
+---@field loaded integer that were answered
 ---@field count integer for words that do not repeat
 ---@field clock number about the time of the nodes; the caller keeps it up to date
 
@@ -247,6 +255,14 @@ local SHAPES = {
     if random(4) > 1 then return { single(mix), scripted(mix, 'FCALL', 'run', any { 'return', 'return', 'refuse', 'fail' }) } end
     return { mix.sha1 and scripted(mix, 'EVALSHA', mix.sha1, 'pcall') or draw.plain { 'SCRIPT', 'LOAD', SCRIPT } }
   end,
+  function(mix)
+    local name = 'f' .. mix.suffix:sub(2)
+    if mix.loads == mix.loaded and (mix.loads == 0 or random(6) == 1) then
+      mix.loads = mix.loads + 1
+      return { draw.plain { 'FUNCTION', 'LOAD', 'REPLACE', LIBRARY:format(name, name, mix.loads) } }
+    end
+    return { mix.loaded > 0 and scripted(mix, 'FCALL', name, tostring(mix.loaded)) or single(mix) }
+  end,
 }
 
 ---@param mix sim.Mix
@@ -264,6 +280,7 @@ function draw.learn(mix, operation)
   end
   for i, args in ipairs(operation.commands) do
     if args[1] == 'XADD' or args[1] == 'XREADGROUP' then take_ids(replies[i]) end
+    if args[1] == 'FUNCTION' and type(replies[i]) == 'string' then mix.loaded = mix.loads end
     if args[1] == 'SCRIPT' then mix.sha1 = replies[i] end
   end
 end
@@ -301,7 +318,7 @@ function draw.mix(suffix, waits)
   local mix = { keys = {}, by_type = {}, suffix = suffix, forms = {}, shapes = { SHAPES[1] }, members = {}, ids = { '1-0' }, count = 0,
     is_large = not waits and random(6) == 1, is_flat = random(3) == 1, large_values = 0, ttl_ms = any { 16, 64, 64, 500, 4000, 1e6, 1e12 },
     wait_ms = waits and 2500 or any { 10, 50, 300, 4000 }, new_id = any { '*', '-*', '' }, clock = 0,
-    block_max = any { 4, 12, 100 } }
+    loads = 0, loaded = 0, block_max = any { 4, 12, 100 } }
   if mix.is_large then mix.block_max = 4 end
   local types, letters = {}, LETTERS
   local is_used = { key = random(3) > 1, expiry = random(2) == 1, keyspace = random(6) == 1 }

@@ -118,7 +118,7 @@ end
 
 command = model.group 'none'
 
-for _, name in ipairs { 'TIME', 'SCRIPT' } do command(name, '', function() return model.anything end) end
+for _, name in ipairs { 'TIME', 'SCRIPT', 'FUNCTION' } do command(name, '', function() return model.anything end) end
 
 command('WATCH', '$key [$key]', function(run, args)
   for i = 2, #args do

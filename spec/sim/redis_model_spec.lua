@@ -77,6 +77,7 @@ describe('the Redis load', function()
     require 'redis.catalog'
     for _, command in ipairs(require('redis.commands').list) do
       local writes = command.is.write or command.is.blocking or command.name == 'eval' or command.name == 'fcall'
+        or command.name == 'function'
       assert(has_worked[command.name:upper()] or not writes or command.group == 'unsupported',
         command.name .. ' has never succeeded in the load: declare it in sim/redis')
     end

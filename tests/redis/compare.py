@@ -333,6 +333,29 @@ def compare_watch(servers: Servers) -> None:
             servers.compare([[b'MULTI'], [b'DEL', b'aa'], [b'EXEC']])
 
 
+def compare_functions(servers: Servers) -> None:
+    """Each library has one function, and is listed alone, since Redis has no order for them."""
+    register = '#!lua name=b\nredis.register_function'
+    libraries = [
+        'return 1', '#!lua name=b', '#!lua\n', '#!lua name=b name=c\n', '#!lua x=b\n',
+        '#!x name=b\n', '#!lua name=b\nreturn', '#!lua name=b\nlocal x = pairs',
+        register + '()', register + '(1)', register + '{ 1 }', register + '("f", 1)',
+        register + '("", function() end)', register + '{ function_name = "f" }',
+        register + '("f", function() error "mine" end)',
+        register + '("f", function(...) return { arg.n, "\\x41\\-" } end)',
+        register + '("f", function(keys, args) return (redis.call("SET", keys[1], args[1])) end)',
+        register + '{ function_name = "F", flags = { "no-cluster", "no-writes" },'
+        ' description = "d", callback = function(keys) return (redis.call("DEL", keys[1])) end }']
+    uses = [b'FCALL f 1 zz v', b'FCALL_RO F 1 zz v', b'FUNCTION LIST WITHCODE', b'FUNCTION STATS']
+    for library in libraries:
+        load = [b'FUNCTION', b'LOAD', b'REPLACE', library.encode()]
+        servers.compare([load, *[use.split() for use in uses]], rng.choice(['pipeline', 'multi']))
+    for line in (b'FCALL f x', b'FCALL f 2 zz', b'FUNCTION LIST x', b'FUNCTION KILL', b'FUNCTION x',
+                 b'FUNCTION LOAD', b'FUNCTION FLUSH x', b'FUNCTION DELETE B', b'FUNCTION DELETE b',
+                 b'FUNCTION FLUSH', b'DEL zz'):
+        servers.compare([line.split()])
+
+
 def main() -> None:
     flotilla_port, redis_port, seed, rounds = map(int, sys.argv[1:5])
     patterns = read_patterns(sys.argv[5] if len(sys.argv) > 5 else '')
@@ -351,6 +374,7 @@ def main() -> None:
             servers.compare_contents()
     compare_watch(servers)
     compare_estimates(servers)
+    compare_functions(servers)
     if seed == 0:
         compare_large(servers)
     print(f'seed {seed}: {len(servers.history)} replies agree, {servers.errors} of them errors')

@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# A namespace of the mode redis is restored with its keys, their expiry, the timers that reclaim rows, and its app.
+# A namespace of the mode redis is restored with its keys, their expiry, the timers that reclaim rows, its app and its functions.
 # It takes a bulk load over several regions.
 # shellcheck source=../setup.sh
 . "$(dirname "$0")/../setup.sh"
@@ -22,6 +22,7 @@ until_says OK old set text hello ex 1000
 run 0 old rpush list a b c
 run 0 old zadd ranks 2 two 1 one
 run 0 old xadd stream 1-1 field value
+run 0 old function load $'#!lua name=lib\nredis.register_function("greet", function(keys) return redis.call("GET", keys[1]) end)'
 run 0 old sadd brief {1..100}
 run 0 old pexpire brief 2000
 run 0 "$f" backup create "$tmp/backup"
@@ -40,6 +41,8 @@ case_of 'the mode and the app'
 run 3 "$f" kv put -n copy k v
 errs 'has the mode redis'
 until_says c new fcall take 1 list
+run 0 new fcall greet 1 text
+is hello
 run 0 new lrange list 0 -1
 is $'a\nb'
 

@@ -33,8 +33,6 @@ done
 logs=$PWD/build/redis-suite${SPLITS:+/split}
 mkdir -p "$logs" "$tmp/suite/tests/tmp"
 cp -r "$suite/tests" "$tmp/suite" # it writes into its folder
-# This unit first runs 78 tests as functions, which Flotilla lacks, and would hang there. They count as not passed.
-sed -i '1s/is_eval {0 1}/is_eval {1}/' "$tmp/suite/tests/unit/scripting.tcl"
 node_new "$tmp/node" "redis = { address = '127.0.0.1:0' }, storage = { ballast_bytes = 0 }, policy = { interval_ms = 0 }," || die 'init failed'
 node_start || die 'the node did not start'
 port=$(sed -n 's/^ready.* redis on [^:]*:\([0-9]*\).*/\1/p' "$tmp/node/ready")
@@ -52,7 +50,6 @@ for unit in "${units[@]}"; do
     [ ! -s "$tmp/splits.log" ] || die "a split has failed: $(tail -3 "$tmp/splits.log")"
     count=$(grep -ac '^\[ok\]' "$log")
     echo "$unit: $count of ${passed_by_redis[$unit]}"
-    [ "$unit" != scripting ] || echo '    [not run]: 78 tests that need FUNCTION LOAD'
     sed '/^ *The End$/q' "$log" | grep -aE '^\[(err|exception|TIMEOUT)\]' | sed 's/ in tests\/.*//; s/^/    /' | cut -c 1-200
     kill -0 "${pid:?}" 2>/dev/null || die "the node has ended: $(tail -5 "$tmp/node/log")"
     passed=$((passed + count)) expected=$((expected + ${passed_by_redis[$unit]}))

@@ -84,7 +84,7 @@ static uint64_t sum_buffers(struct redis_conn *c, size_t (*each)(struct buf *b))
            each(&c->session.name) + each(&c->progress.again) + each(&c->progress.outcome) +
            each(&c->call.body) + each(&c->call.home) + each(&c->multi.commands) +
            each(&c->multi.replies) + each(&c->multi.watched) + each(&c->multi.pushes) +
-           each(&c->unpublished.strings);
+           each(&c->unpublished.strings) + each(&c->progress.question) + each(&c->progress.answers);
 }
 
 static size_t free_buffer(struct buf *b)

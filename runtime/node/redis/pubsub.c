@@ -503,6 +503,16 @@ void redis_publish(struct redis_conn *c, struct resp_command args)
         resp_put_number(redis_reply(c), ':', (int64_t)receivers);
 }
 
+/* A message of SPUBLISH has `true` before its channel. */
+static bool take_shard_mark(struct bytes *strings)
+{
+    struct bytes rest = *strings;
+    struct msgpack_token token;
+    bool is_there = msgpack_next(&rest, &token) && token.kind == MSGPACK_BOOL;
+    *strings = is_there ? rest : *strings;
+    return is_there;
+}
+
 void redis_publish_for_script(struct redis_conn *c)
 {
     if (waits_for_credit(c))
@@ -510,16 +520,17 @@ void redis_publish_for_script(struct redis_conn *c)
     struct buf *all = &c->unpublished.strings;
     struct bytes strings =
         bytes_from(all->data + c->unpublished.done, all->len - c->unpublished.done);
-    struct buf request = begin_request(c, REDIS_CHANNEL);
+    bool is_shard = take_shard_mark(&(struct bytes){ strings.data, strings.len });
+    struct buf request = begin_request(c, is_shard ? REDIS_SHARD_CHANNEL : REDIS_CHANNEL);
     struct msgpack_token channel, message;
-    int count = 0;
-    for (; count < REQUEST_MESSAGES && msgpack_next(&strings, &channel) &&
-           msgpack_next(&strings, &message);
-         count++) {
+    struct bytes rest = strings;
+    for (int count = 0; count < REQUEST_MESSAGES && take_shard_mark(&rest) == is_shard &&
+                        msgpack_next(&rest, &channel) && msgpack_next(&rest, &message);
+         count++, strings = rest) {
         pb_append_item(&request, PB_PUB_SUB_REQUEST_CHANNELS, channel.bytes);
         pb_append_item(&request, PB_PUB_SUB_REQUEST_MESSAGES, message.bytes);
     }
-    c->unpublished.done = count == REQUEST_MESSAGES && strings.len > 0 ? all->len - strings.len : 0;
+    c->unpublished.done = strings.len > 0 ? all->len - strings.len : 0;
     if (c->unpublished.done == 0)
         buf_free(all);
     ask_all(c, &request, /* keeps_responses */ false);

@@ -32,6 +32,12 @@ struct node_redis {
     struct redis_database {
         struct bytes name; /* in the node's config */
         uint32_t ns;       /* 0: not looked up yet */
+        struct redis_functions {
+            uint32_t ns;
+            char version[48];
+            uint64_t until, renew_at,
+                settled_at; /* env_now(); the last: all earlier leases have ended */
+        } functions;
     } databases[REDIS_DATABASES_MAX];
     uint32_t database_count;
     struct map commands; /* struct redis_command, by name */
@@ -128,7 +134,9 @@ struct redis_conn {
         bool
             has_outcome; /* what a command of commands.c or pubsub.c has waited for is in `outcome` */
         struct buf outcome;
-        uint64_t feed_store; /* SUBSCRIBE on a gateway: the store whose position that is */
+        uint64_t feed_store;          /* SUBSCRIBE on a gateway: the store whose position that is */
+        struct buf question, answers; /* of a script: a parsed command; `session.answers` */
+        uint32_t answer_count, asked_flags;
         enum {
             REDIS_GET_UNTRIED,
             REDIS_GET_UNUSUAL,
@@ -218,6 +226,18 @@ void redis_set_home(struct buf *home, struct bytes key);
 void redis_end_multi(struct redis_conn *c); /* also forgets the watched keys */
 void redis_exec(struct redis_conn *c, struct resp_command args);
 
+/* ---- functions.c ---- */
+
+/* Returns the version of the libraries for the connection's next call. Empty: the call must read it. */
+struct bytes redis_functions_version(struct redis_conn *c);
+/* Takes a lease on the version that its call has returned. Returns how long nodes may still use an earlier one. */
+uint64_t redis_functions_note(struct redis_conn *c, struct bytes version);
+
+/* ---- questions.c ---- */
+
+/* Moves `progress.question` to the answers. If it leaves the connection busy, it is called again afterwards. */
+void redis_answer_question(struct redis_conn *c);
+
 /* ---- get.c ---- */
 
 /* Like the `run` of a command. False: a call must do it. `is_last`: no command is queued behind it. */
@@ -241,6 +261,7 @@ enum redis_flag {
     REDIS_IN_PARTS = 2048,     /* each of its calls has an effect that others see */
     REDIS_MAY_SHARE = 1 << 14, /* a call with the commands of other connections */
     REDIS_IS_GET = 1 << 15,
+    REDIS_IS_FCALL = 1 << 24,
 };
 struct redis_command {
     const char *name;

@@ -79,6 +79,8 @@ static void finish(struct redis_conn *c, uint32_t count)
     c->call.once.place = 0;
     buf_free(&c->progress.again);
     buf_free(&c->progress.outcome);
+    buf_free(&c->progress.question);
+    buf_free(&c->progress.answers);
     c->progress = (struct redis_progress){ 0 };
 }
 
@@ -133,16 +135,21 @@ static bool find_entry(struct bytes more, const char *name, struct bytes *ret)
     return false;
 }
 
+/* Replaces `ret` with the parsed form of a list of strings. */
+static void take_command(struct bytes list, struct buf *ret)
+{
+    uint32_t count = next_token(&list).count;
+    buf_clear(ret);
+    resp_begin_command(ret, count);
+    while (count-- > 0)
+        resp_add_argument(ret, next_token(&list).bytes);
+}
+
 static void take_more(struct redis_conn *c, struct bytes more)
 {
     struct bytes value;
-    if (find_entry(more, "again", &value)) {
-        uint32_t count = next_token(&value).count;
-        buf_clear(&c->progress.again);
-        resp_begin_command(&c->progress.again, count);
-        while (count-- > 0)
-            resp_add_argument(&c->progress.again, next_token(&value).bytes);
-    }
+    if (find_entry(more, "again", &value))
+        take_command(value, &c->progress.again);
     if (find_entry(more, "wait_ms", &value) && c->progress.blocked_until == 0) {
         uint64_t ms = next_number(&value), now = env_now(c->owner->env);
         c->progress.blocked_until =
@@ -211,6 +218,41 @@ static void take_results(struct redis_conn *c, struct bytes results)
         take_more(c, results);
 }
 
+static void leases_ended(struct env_timer *timer)
+{
+    struct redis_conn *c = container_of(timer, struct redis_conn, timer);
+    struct buf results = buf_take(&c->progress.outcome);
+    c->is_busy = false;
+    c->is_advancing = true;
+    take_results(c, buf_bytes(&results));
+    c->is_advancing = false;
+    buf_free(&results);
+    redis_advance(c);
+}
+
+/* Returns true if the results are no replies yet: a script has a question, or the libraries have changed. */
+static bool defer_results(struct redis_conn *c, struct bytes results)
+{
+    struct bytes more = results, value;
+    for (int i = 0; i < 3; i++) /* the list, `replies` and `done` */
+        next_token(&more);
+    if (find_entry(more, "question", &value)) {
+        take_command(value, &c->progress.question);
+        c->call_max = 1; /* answers last only for the first command */
+        return true;
+    }
+    if (!find_entry(more, "functions", &value))
+        return false;
+    uint64_t ns = redis_functions_note(c, next_token(&value).bytes);
+    if (ns == 0 || !find_entry(more, "outlasts_leases", &value))
+        return false;
+    buf_clear(&c->progress.outcome);
+    must_append(&c->progress.outcome, results);
+    redis_pause(c, ns);
+    c->timer.fire = leases_ended;
+    return true;
+}
+
 static void call_done(struct redis_call *call, err_t rc, struct bytes result)
 {
     struct redis_conn *c = container_of(call, struct redis_conn, call);
@@ -220,7 +262,8 @@ static void call_done(struct redis_call *call, err_t rc, struct bytes result)
     if (c->state != REDIS_OPEN) {
         /* nobody waits for it */
     } else if (rc == ERR_OK) {
-        take_results(c, result);
+        if (!defer_results(c, result))
+            take_results(c, result);
     } else if (rc == ERR_UNDETERMINED) { /* an error reply would say that nothing was done */
         logger_warn(
             c->owner->node->log,
@@ -346,7 +389,7 @@ static void start_call(struct redis_conn *c, const struct batch *b, struct bytes
         must_append(&call->home, bytes_from("", 1));
     struct buf *out = redis_call_arguments(call);
     resp_begin_command(out, is_in_block(c) ? 2 : 1 + b->count);
-    redis_put_session(c, commands, b->flags, out);
+    redis_put_session(c, commands, b->flags | c->progress.asked_flags, out);
     if (is_in_block(c)) /* one list, because a call has at most 4,000 arguments */
         resp_begin_command(out, b->count);
     must_append(out, commands);
@@ -550,6 +593,10 @@ static void step(struct redis_conn *c, struct bytes queued)
         return;
     }
     c->session.last = command;
+    if (c->progress.question.len > 0) {
+        redis_answer_question(c);
+        return;
+    }
     if (m->state != REDIS_NO_MULTI && (command->flags & REDIS_WATCHES) != 0) {
         resp_put_error(redis_reply(c), "ERR WATCH inside MULTI is not allowed");
     } else if (m->state != REDIS_NO_MULTI && (command->flags & REDIS_NOT_QUEUED) == 0) {

@@ -142,11 +142,20 @@ void redis_put_session(struct redis_conn *c, struct bytes commands, unsigned fla
     if (c->progress.blocked_until != 0)
         msgpack_put_bool(add_entry(&session, c->call.wait_ms > 0 ? "may_wait" : "timed_out"), true);
     put_rights(&session, redis_user(c), c->call.ns);
-    if ((flags & (REDIS_HAS_SOURCE | REDIS_HAS_SHA1)) != 0)
+    if ((flags & (REDIS_HAS_SOURCE | REDIS_HAS_SHA1 | REDIS_IS_FCALL)) != 0)
         put_channels(&session, c->owner, redis_user(c));
-    if ((flags & (REDIS_HAS_SOURCE | REDIS_HAS_SHA1 | REDIS_ALL_DATABASES)) != 0 &&
-        c->owner->database_count > 1)
+    if ((flags & (REDIS_HAS_SOURCE | REDIS_HAS_SHA1 | REDIS_IS_FCALL | REDIS_ALL_DATABASES)) != 0 &&
+        c->owner->database_count > 1) {
         msgpack_put_bool(add_entry(&session, "other_databases"), true);
+        msgpack_put_uint(add_entry(&session, "database"), c->session.database);
+    }
+    struct bytes version = (flags & REDIS_IS_FCALL) != 0 ? redis_functions_version(c) : BYTES("");
+    if (version.len > 0)
+        msgpack_put_str(add_entry(&session, "functions"), version);
+    if (c->progress.answer_count > 0) {
+        msgpack_put_list(add_entry(&session, "answers"), 2 * (size_t)c->progress.answer_count);
+        msgpack_put_raw(&w, buf_bytes(&c->progress.answers));
+    }
     if ((flags & REDIS_HAS_SHA1) != 0)
         put_scripts(add_entry(&session, "scripts"), c->owner, commands);
     if ((flags & REDIS_NEEDS_FACTS) != 0)

@@ -153,6 +153,27 @@ static int l_wait_for(lua_State *L)
     return 0;
 }
 
+/* Ends the call if it cannot tell which procedures there are. */
+static void need_files(lua_State *L, struct script_app *app)
+{
+    const struct err *no_files = app->run.call->no_files;
+    if (no_files != NULL && no_files->code != ERR_NOT_FOUND) {
+        app->error = *no_files;
+        script_app_leave(L, app, app->error.code);
+    }
+}
+
+static int l_has_procedure(lua_State *L)
+{
+    struct script_app *app = script_app_of(L);
+    need_files(L, app);
+    lua_rawgeti(L, LUA_REGISTRYINDEX, app->refs.procedures);
+    lua_pushvalue(L, 1);
+    lua_rawget(L, -2);
+    lua_pushboolean(L, !lua_isnil(L, -1));
+    return 1;
+}
+
 /* The procedure has the rights that it has in a call of its own. Its errors end the call. */
 static int l_procedure(lua_State *L)
 {
@@ -162,16 +183,11 @@ static int l_procedure(lua_State *L)
     luaL_checkstring(L, NAME);
     luaL_checktype(L, ARGUMENTS, LUA_TTABLE);
     inner.procedure = script_app_bytes(L, NAME);
-    if (outer->no_files != NULL && outer->no_files->code != ERR_NOT_FOUND) {
-        app->error = *outer->no_files;
-        script_app_leave(L, app, app->error.code);
-    }
     int count = (int)lua_objlen(L, ARGUMENTS);
     if (!script_app_push_procedure(L, app, &inner) ||
         (lua_toboolean(L, READ_ONLY) && !inner.is_read_only)) {
         lua_pushboolean(L, false);
-        lua_pushboolean(L, inner.is_known);
-        return 2;
+        return 1;
     }
     luaL_checkstack(L, count + 1, "too many arguments");
     lua_rawgeti(L, LUA_REGISTRYINDEX, app->refs.tx);
@@ -271,6 +287,7 @@ int script_app_redis_load(lua_State *L)
                                        { "end_value", l_end_value },
                                        { "read_bytes_max", l_read_bytes_max },
                                        { "wait_for", l_wait_for },
+                                       { "has_procedure", l_has_procedure },
                                        { "procedure", l_procedure },
                                        { "pack_msgpack", script_app_cmsgpack_pack },
                                        { "unpack_msgpack", script_app_cmsgpack_unpack },
