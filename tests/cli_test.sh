@@ -215,7 +215,9 @@ run 0 "$f" -n sum kv dump
 is ''
 run 0 "$f" -n sum kv load --base64 "$tmp/one-sum.jsonl"
 "$f" -n sum kv dump >"$tmp/sum.dump" || failed 'a dump of a checksum'
-run 0 "$f" -n sum kv load "$tmp/sum.dump"
+run 3 "$f" -n sum kv load "$tmp/sum.dump"
+{ echo && cat "$tmp/one-sum.jsonl"; } >"$tmp/spaced.jsonl"
+run 3 "$f" -n sum kv load "$tmp/spaced.jsonl"
 run 0 "$f" namespace create words
 printf '{"key": "user", "value": "name"}\n' >"$tmp/words.jsonl"
 run 3 "$f" -n words kv load "$tmp/words.jsonl"

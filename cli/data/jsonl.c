@@ -306,9 +306,8 @@ enum jsonl_coding jsonl_guess_coding(const struct jsonl_guess *guess)
      * dumps joined together. In unsorted text about every second key is out of order. */
     bool is_dump = !guess->differs_from_dump && guess->out_of_order <= guess->rows / 8;
     /* Real base64 practically never looks like hexadecimal checksums. But if checksums were once loaded as base64,
-     * their dump shows them again. Only its mark or its order tells it from text: it has letters before digits. */
-    bool is_surely_dump = is_dump && guess->out_of_order == 0 &&
-                          (guess->is_marked || guess->keys >= ORDERED_CHECKSUMS);
+     * their dump shows them again. Only the order tells it from sorted text: it has letters before digits. */
+    bool is_surely_dump = is_dump && guess->out_of_order == 0 && guess->keys >= ORDERED_CHECKSUMS;
     if (guess->keys > 0 && guess->checksums == guess->keys && !is_surely_dump)
         return is_dump ? JSONL_UNSURE : JSONL_TEXT;
     if (is_dump && may_be_numbers(guess) && guess->value_bytes >= NUMBER_DIGITS)
@@ -321,7 +320,8 @@ err_t jsonl_mark(struct jsonl_guess *guess, struct buf *out, size_t line_at)
     if (!may_be_numbers(guess))
         return ERR_OK;
     err_t rc = jsonl_guess_add(guess, bytes_from(out->data + line_at, out->len - line_at - 1));
-    if (rc != ERR_OK || jsonl_guess_coding(guess) == JSONL_BASE64)
+    if (rc != ERR_OK || guess->checksums == guess->keys ||
+        jsonl_guess_coding(guess) == JSONL_BASE64)
         return rc;
     guess->is_marked = true;
     if (buf_reserve(out, 1) == NULL)

@@ -11,8 +11,9 @@
  * Files from other programs may have plain text in "key" and "value". Some text is valid base64 too: "abcd", or any
  * hexadecimal checksum. So struct jsonl_guess guesses whether a file has base64 or text. A dump always has base64. A
  * dump has no header, so it is recognised by two signs: its lines are formatted exactly as above, and its keys ascend.
- * Such a file is base64, although text can have both signs too. The exceptions are a table of numbers, such as
- * {"key":"A100","value":"1990"}, and a few checksums; a dump that looks so begins with an empty line (jsonl_mark()).
+ * Such a file is base64, although text can have both signs too. The exceptions are a few checksums, and a table
+ * of numbers, such as {"key":"A100","value":"1990"}. A dump that looks like such a table begins with an empty line
+ * (jsonl_mark()).
  * If the guess is unsure, the user has to choose (kv load --text or --base64). */
 #pragma once
 
@@ -64,7 +65,7 @@ enum jsonl_coding jsonl_guess_coding(const struct jsonl_guess *guess);
 /* For JSONL_BASE64. False: it is only the more likely coding, so the user must be told of it. */
 bool jsonl_guess_is_proven(const struct jsonl_guess *guess);
 /* For kv dump, after each jsonl_write(), whose line begins at `line_at` in `out`. If the rows so far would be refused
- * as numbers or checksums, puts an empty line before them, which all releases skip. That happens only within the first
+ * as a table of numbers, puts an empty line before them, which all releases skip. That happens only within the first
  * three rows, of which the earlier ones are short: `out` must still have them. Returns ERR_OK or ERR_NOMEM. */
 MUST_USE err_t jsonl_mark(struct jsonl_guess *guess, struct buf *out, size_t line_at);
 void jsonl_guess_free(struct jsonl_guess *guess);

@@ -151,7 +151,7 @@ TEST(jsonl_guess_tells_text_from_base64)
             "{\"key\":\"900150983cd24fb0d6963f7d28e17f72\",\"value\":\"abcd\"}" },
           JSONL_UNSURE },
         { { "{\"key\":\"900150983cd24fb0d6963f7d28e17f72\",\"value\":\"\"}" }, JSONL_UNSURE },
-        { { "", "{\"key\":\"900150983cd24fb0d6963f7d28e17f72\",\"value\":\"\"}" }, JSONL_BASE64 },
+        { { "", "{\"key\":\"900150983cd24fb0d6963f7d28e17f72\",\"value\":\"\"}" }, JSONL_UNSURE },
         { { "{\"key\": \"900150983CD24FB0D6963F7D28E17F72\", \"value\": \"a b\"}" }, JSONL_TEXT },
         /* Text that may be base64 too, in files that are not dumps: the first has spaces, the second has its fields in
          * another order, the third has keys that do not ascend, the fourth has a key that is not valid base64. */
