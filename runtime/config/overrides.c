@@ -119,10 +119,14 @@ static void set(struct overrides *o, const struct option *x, enum source source,
     char *text = without_quotes(written, /* in_parts */ !is_table);
     size_t digits = strspn(text, "0123456789");
     /* A node may have made its store at the path with the quotes. Without them it would find none, and start anew. */
-    if (strstr(x->path, "data_dir") != NULL && strcmp(text, written) != 0)
+    bool keeps_quote = text[0] == '"' || text[0] == '\'';
+    if (strstr(x->path, "data_dir") != NULL && (keeps_quote || strcmp(text, written) != 0))
         config_report_add(o->report, x->path,
                           "its quotes would be part of the path: leave them out. If a node has run "
                           "with them, first move its data out of the folder with the quote");
+    else if (keeps_quote && strcmp(x->path, "cluster.labels") == 0)
+        config_report_add(o->report, x->path,
+                          "its quote is not closed, or text follows it: leave the quotes out");
     if (is_table)
         put_table(o, x->path, text, to);
     else if (is_numeric && digits > 0 && digits <= DIGITS_MAX && text[digits] == '\0')

@@ -98,6 +98,9 @@ TEST(config_overrides_name_the_source_of_a_mistake)
     static const char *const cases[][2] = {
         { "FLOTILLA_MEMORY_BYTES=1MiB", "FLOTILLA_MEMORY_BYTES: memory_bytes: 1MiB is too small" },
         { "FLOTILLA_DATA_DIR=\"/data\"", "FLOTILLA_DATA_DIR: data_dir: its quotes would be" },
+        { "FLOTILLA_DATA_DIR=\"x\" # data", "FLOTILLA_DATA_DIR: data_dir: its quotes would be" },
+        { "FLOTILLA_CLUSTER_LABELS=\"zone=a",
+          "FLOTILLA_CLUSTER_LABELS: cluster.labels: its quote is not closed" },
         { "FLOTILLA_MACHINE_DATA_DIRS=/a,'/b'",
           "FLOTILLA_MACHINE_DATA_DIRS: machine.data_dirs: its quotes would be" },
         { "FLOTILLA_ADVERTISE_ADDRESS=0.0.0.0:1",
