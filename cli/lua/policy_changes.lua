@@ -152,7 +152,7 @@ end
 local function find_misspelt(script, name, value)
   local stores, old = cli.ask 'store.list', nil
   if not stores or script == 'repair' then return {} end
-  if script == 'placement' then return param_labels.check_names(stores, tostring(value)) end
+  if script == 'placement' then return type(value) == 'string' and param_labels.check_names(stores, value) or {} end
   for _, rule in ipairs(cli.ask 'policy.rules' or {}) do
     if 'rules.' .. rule.name == script and rule.params then old = rule.params[name] end
   end
