@@ -10,6 +10,7 @@
 local SOURCES = {
   'lua/redis/heads.lua', 'lua/redis/lcs.lua', 'lua/redis/server.lua', 'lua/redis/stage.lua', 'lua/redis/bits.lua',
   'lua/redis/functions.lua', 'lua/redis/library.lua', 'lua/redis/questions.lua',
+  'lua/redis/packed.lua',
   'runtime/assert/assertion.h', 'runtime/base/mode.h', 'runtime/base/password.h', 'runtime/base/txn_wire.h',
   'runtime/config/config.h', 'runtime/net/frame.h', 'runtime/node/buckets/sharding.h', 'runtime/node/http/data_request.c',
   'runtime/node/http/http_int.h', 'runtime/base/value.h', 'runtime/node/redis/resp.h',
@@ -108,6 +109,7 @@ A [Redis command](redis.md) beyond a limit writes nothing, and its error names t
 | the key of a string | {size STRING_KEY_MAX} |
 | the key of any other type | {size heads.lua:KEY_MAX} |
 | an element, or an entry of a stream | 14.5 MiB. Before cluster version 5: {size TXN_VALUE_MAX} |
+| a hash or set that is [one row](redis.md#what-costs-more) | {count PACKED_COUNT_MAX} elements and {size PACKED_BYTES_MAX}, with 2 bytes more for each. Fields of up to 256 bytes. The bytes 254 and 255, which UTF-8 lacks, need rows |
 | a string that grows by `APPEND` or `SETRANGE` | {size RESP_BULK_MAX} |
 | a command or a `MULTI` block, as it is sent | 14.5 MiB, and a quarter of `redis.memory_bytes` |
 | a reply | {size SCRIPT_APP_REDIS_VALUES_MAX}: read more in ranges, or with a scan |
@@ -133,7 +135,7 @@ counts.
 
 | `memory_bytes` | 64 MiB | 512 MiB, the default | 4 GiB and more |
 |---|---|---|---|
-| rows written. A member of a set or sorted set has two rows, and each collection one of its own. A large sorted set has a few for its counts | 12,500 | {count SCRIPT_APP_REDIS_WRITES} | 1,000,000 |
+| rows written. A member of a sorted set or a larger set has two rows, and each collection one of its own. A large sorted set has a few for its counts | 12,500 | {count SCRIPT_APP_REDIS_WRITES} | 1,000,000 |
 | their bytes, with keys and 64 more for each | 21 MiB | 32 MiB | 142 MiB |
 | rows read | 250,000 | {count SCRIPT_APP_REDIS_READS} | 5,000,000 |
 | their bytes, with the old values of written rows | 16 MiB | 95 MiB | 953 MiB |

@@ -3,6 +3,7 @@
 local commands = require 'redis.commands'
 local elements = require 'redis.elements'
 local heads = require 'redis.heads'
+local packed = require 'redis.packed'
 local parse = require 'redis.parse'
 local ranking = require 'redis.ranking'
 local resp = require 'redis.resp'
@@ -56,7 +57,7 @@ end
 ---@return redis.ScoreOf
 local function look_up(call, source, members, is_member)
   local head, found = source.head, {}
-  if not head or not head.large and source.count <= math.min(#members * ROWS_PER_GET, #members + SCAN_MAX) then
+  if not head or packed.holds(head) or not head.large and source.count <= math.min(#members * ROWS_PER_GET, #members + SCAN_MAX) then
     walk(call, source, function(member, score) if is_member[member] then found[member] = score end end)
     return found
   end

@@ -60,14 +60,15 @@ end
 ---@param head? redis.Head
 ---@param prefix? string of the rows, before the names
 ---@param decode fun(name: string, value: string): string, string returns the member, and what follows it in the reply
+---@param all? flotilla.TxRow[] of a packed collection, which is one page whatever the cursor
 ---@return redis.Reply
-function elements.scan(call, args, head, prefix, decode)
+function elements.scan(call, args, head, prefix, decode, all)
   cursors.check(args[3], call.cannot_write)
   if not head then return cursors.reply(call, '', nil, {}) end
   local scan, place, found = cursors.options(args, 4), head.row .. '~', {}
   local range = { prefix = prefix .. sub(scan.prefix, 1, NAME_MAX), from = prefix .. cursors.position(call, place, args[3]) }
-  local page, is_last = rows.page(call.tx, range, scan.count)
-  local bytes = 0
+  local page, is_last, bytes = all or {}, true, 0
+  if not all then page, is_last = rows.page(call.tx, range, scan.count) end
   for i, row in ipairs(page) do
     local name = sub(row.key, #prefix + 1)
     local member, value = decode(name, row.value)
@@ -140,6 +141,17 @@ function elements.sample(call, head, prefix, count, pick)
     rank = rank + #page
   end
   for i, drawn in ipairs(sample) do sample[i] = by_rank[drawn] end
+  return sample
+end
+
+--- Like elements.sample(), for rows that are at hand.
+---@param all flotilla.TxRow[] is changed
+---@param count integer
+---@return flotilla.TxRow[]
+function elements.choose(all, count)
+  if count >= 0 then return draw(all, count) end
+  local sample = {}
+  for i = 1, -count do sample[i] = all[random(#all)] end
   return sample
 end
 

@@ -3,9 +3,12 @@
 --
 --   PREFIX field              value
 --   PREFIX name of a field    LENGTH : field value         if the field is long: see elements.name()
+--
+-- A small hash has no such rows: see packed.lua.
 local commands = require 'redis.commands'
 local elements = require 'redis.elements'
 local heads = require 'redis.heads'
+local packed = require 'redis.packed'
 local parse = require 'redis.parse'
 local resp = require 'redis.resp'
 local rows = require 'redis.rows'
@@ -14,7 +17,9 @@ local sums = require 'redis.sums'
 local values = require 'redis.values'
 local command = commands.group 'hash'
 
-local NAME_MAX, name_of, sub = elements.NAME_MAX, elements.name, string.sub
+local NAME_MAX, is_packed, name_of, sub = elements.NAME_MAX, packed.holds, elements.name, string.sub
+
+-- ---- Fields, wherever they are ----
 
 ---@param field string
 ---@param value string
@@ -38,13 +43,23 @@ local function decode(call, head, name, stored)
   return sub(stored, at, at + length - 1), sub(stored, at + length)
 end
 
+--- Returns what decode() takes, if the hash has a field of this name.
+---@param call redis.Call
+---@param head redis.Head
+---@param name string
+---@return string? stored
+local function look_up(call, head, name)
+  if is_packed(head) then return packed.get(head, name) end
+  return head.count > 0 and call.tx:get(head.prefix .. name) or nil
+end
+
 ---@param call redis.Call
 ---@param head? redis.Head
 ---@param field string
 ---@return string?
 local function get(call, head, field)
   local name = name_of(field)
-  local stored = head and call.tx:get(head.prefix .. name)
+  local stored = head and look_up(call, head, name)
   if not (head and stored) or stored ~= '' and #name <= NAME_MAX then return stored end
   return (select(2, decode(call, head, name, stored)))
 end
@@ -53,7 +68,44 @@ end
 ---@param head? redis.Head
 ---@param field string
 ---@return boolean
-local function has(call, head, field) return head ~= nil and call.tx:get(head.prefix .. name_of(field)) ~= nil end
+local function has(call, head, field) return head ~= nil and look_up(call, head, name_of(field)) ~= nil end
+
+--- For a command that looks at the fields from args[first] on: see elements.prefetch().
+---@param call redis.Call
+---@param head redis.Head
+---@param args string[]
+---@param first integer
+local function prefetch(call, head, args, first)
+  if not is_packed(head) then elements.prefetch(call.tx, head.prefix, args, first, 1) end
+end
+
+--- Returns the rows that a packed hash would have.
+---@param head redis.Head
+---@return flotilla.TxRow[]
+local function packed_rows(head)
+  local page, fields, value_of = {}, packed.list(head)
+  table.sort(fields)
+  for i, field in ipairs(fields) do page[i] = { key = head.prefix .. field, value = value_of[field] } end
+  return page
+end
+
+--- Returns all fields as rows, in their order.
+---@param call redis.Call
+---@param head redis.Head
+---@return fun(): flotilla.TxRow[]?, boolean next_page see rows.pages()
+local function all_rows(call, head)
+  if is_packed(head) then return rows.only(packed_rows(head)) end
+  return rows.pages(call.tx, { prefix = head.prefix }, head.count)
+end
+
+--- Gives each field of a packed hash its row. The caller saves the head.
+---@param call redis.Call
+---@param head redis.Head
+local function spread(call, head)
+  local fields, value_of = packed.take(head)
+  for _, field in ipairs(fields) do call.tx:put(head.prefix .. field, value_of[field]) end
+  head.count = #fields
+end
 
 --- The caller saves the head.
 ---@param call redis.Call
@@ -61,12 +113,29 @@ local function has(call, head, field) return head ~= nil and call.tx:get(head.pr
 ---@param field string
 ---@param value string
 local function set(call, head, field, value)
+  if packed.put(head, field, value) then return end
+  if is_packed(head) then spread(call, head) end
   local name, text = encode(field, value)
   local row = head.prefix .. name
   local old = head.count > 0 and call.tx:get(row)
   if not old then head.count = head.count + 1 end
   if old == '' then values.release(call, head, row) end
   values.put(call, head, row, text)
+end
+
+--- The caller saves the head.
+---@param call redis.Call
+---@param head redis.Head
+---@param name string
+---@return boolean existed
+local function remove(call, head, name)
+  if is_packed(head) then return packed.remove(head, name) end
+  local old, row = look_up(call, head, name), head.prefix .. name
+  if not old then return false end
+  if old == '' then values.release(call, head, row) end
+  call.tx:delete(row)
+  head.count = head.count - 1
+  return true
 end
 
 -- ---- Writing ----
@@ -83,8 +152,8 @@ local function set_in_steps(call, args, old, reply)
     local index = index_of[name] or #names + 1
     index_of[name], names[index], texts[index] = index, name, text
   end
-  for row in rows.each(call.tx, { prefix = old.prefix }, old.count) do
-    put(sub(row.key, #old.prefix + 1), values.read(call, old, row.key, row.value))
+  for page in all_rows(call, old) do
+    for _, row in ipairs(page) do put(sub(row.key, #old.prefix + 1), values.read(call, old, row.key, row.value)) end
   end
   for i = 3, #args, 2 do put(encode(args[i], args[i + 1])) end
   head.count, head.expires = #names, old.expires
@@ -118,19 +187,11 @@ command('hsetnx', { arity = 4, flags = 'write denyoom fast' }, function(call, ar
 end)
 
 command('hdel', { arity = -3, flags = 'write fast' }, function(call, args)
-  local tx, head = call.tx, heads.find(call, args[2], 'hash')
+  local head = heads.find(call, args[2], 'hash')
   if not head then return resp.ZERO end
-  elements.prefetch(tx, head.prefix, args, 3, 1)
+  prefetch(call, head, args, 3)
   local before = head.count
-  for i = 3, #args do
-    local row = head.prefix .. name_of(args[i])
-    local old = tx:get(row)
-    if old == '' then values.release(call, head, row) end
-    if old then
-      tx:delete(row)
-      head.count = head.count - 1
-    end
-  end
+  for i = 3, #args do remove(call, head, name_of(args[i])) end
   if head.count < before then heads.save(call, head) end
   return resp.integer(before - head.count)
 end)
@@ -167,12 +228,9 @@ end)
 
 command('hmget', { arity = -3, flags = 'readonly fast' }, function(call, args)
   local head, replies = heads.find(call, args[2], 'hash'), {}
-  local stored = head and elements.get_all(call.tx, head.prefix, args, 3, 1) or {}
+  if head then prefetch(call, head, args, 3) end
   for i = 1, #args - 2 do
-    local value = stored[i]
-    if head and value and (value == '' or #args[i + 2] > NAME_MAX) then
-      value = select(2, decode(call, head, name_of(args[i + 2]), value))
-    end
+    local value = get(call, head, args[i + 2])
     replies[i] = value and resp.bulk(value) or call.resp.null
   end
   return resp.array(replies)
@@ -212,7 +270,7 @@ local function read_all(with_fields, with_values)
   local function page_texts(call, head, page) return texts_of(call, head, page, with_fields, with_values) end
   return function(call, args)
     local head = heads.find(call, args[2], 'hash')
-    local texts = head and resp.paged(call, head, rows.pages(call.tx, { prefix = head.prefix }, head.count), page_texts) or {}
+    local texts = head and resp.paged(call, head, all_rows(call, head), page_texts) or {}
     return with_fields and with_values and call.resp.map(texts) or resp.bulks(texts)
   end
 end
@@ -225,14 +283,23 @@ command('hscan', { arity = -3, flags = 'readonly', has_cursor = true }, function
   local head = heads.find(call, args[2], 'hash')
   return elements.scan(call, args, head, head and head.prefix, function(name, stored)
     return decode(call, head --[[@as redis.Head]], name, stored)
-  end)
+  end, head and is_packed(head) and packed_rows(head) or nil)
 end)
+
+---@param call redis.Call
+---@param head redis.Head
+---@param count integer
+---@return flotilla.TxRow[]
+local function sample(call, head, count)
+  if is_packed(head) then return elements.choose(packed_rows(head), count) end
+  return elements.sample(call, head, head.prefix, count)
+end
 
 command('hrandfield', { arity = -2, flags = 'readonly' }, function(call, args)
   local count, with_values = 1, false
   if args[3] then count, with_values = elements.random_count(args, 'withvalues') end
   local head = heads.find(call, args[2], 'hash')
-  local texts = head and texts_of(call, head, elements.sample(call, head, head.prefix, count), true, with_values) or {}
+  local texts = head and texts_of(call, head, sample(call, head, count), true, with_values) or {}
   if not args[3] then return texts[1] and resp.bulk(texts[1]) or call.resp.null end
   if not with_values or call.resp.version == 2 then return resp.bulks(texts) end
   local replies = {}
@@ -240,4 +307,4 @@ command('hrandfield', { arity = -2, flags = 'readonly' }, function(call, args)
   return resp.array(replies)
 end)
 
-return { decode = decode }
+return { get = get }

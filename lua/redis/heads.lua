@@ -14,7 +14,9 @@
 -- 4. Every change of a key writes its head, so the head's version is all that WATCH needs.
 -- 5. Whoever finds a head expired deletes it. Else a slower call, whose time is earlier, could still renew it.
 -- 6. If elements are larger than a row (values.lua), the head has COUNT+LARGE in place of COUNT.
+-- 7. A small hash or set has its elements in EXTRA, and no other rows (packed.lua).
 local native = require 'redis.native'
+local packed = require 'redis.packed'
 local resp = require 'redis.resp'
 local rows = require 'redis.rows'
 local values = require 'redis.values'
@@ -73,9 +75,9 @@ local function decode(row, text)
       count = saved.count, extra = saved.extra }
   end
   if byte(text) ~= MARK then return { row = row, type = 'string', value = text } end
-  local tag, generation, expires, count, extra = match(text, '^.(.)(%x+) (%d+) (%d+) (.*)')
+  local tag, generation, expires, count, at = match(text, '^.(.)(%x+) (%d+) (%d+) ()')
   local large
-  if not tag then tag, generation, expires, count, large, extra = match(text, '^.(.)(%x+) (%d+) (%d+)%+(%d+) (.*)') end
+  if not tag then tag, generation, expires, count, large, at = match(text, '^.(.)(%x+) (%d+) (%d+)%+(%d+) ()') end
   return {
     row = row,
     type = TYPES[tag],
@@ -84,7 +86,7 @@ local function decode(row, text)
     expires = expires == '0' and 0 or tonumber(expires),
     count = tonumber(count),
     large = large and tonumber(large),
-    extra = extra,
+    extra = sub(text, at),
   }
 end
 
@@ -218,7 +220,7 @@ end
 ---@param head redis.Head
 function heads.discard(call, head)
   if head.value then return end
-  if head.type ~= 'string' or head.count > 0 then -- else it has no elements
+  if (head.type ~= 'string' or head.count > 0) and not packed.holds(head) then -- else it has no other rows
     call.discarded = (call.discarded or 0) + 1
     local is_cheap = head.count <= FEW and not head.large and call.discarded <= FEW_KEYS
     if not (is_cheap and delete_few(call.tx, head.prefix)) then return heads.reclaim_in(call, head, 0) end

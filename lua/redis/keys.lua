@@ -1,6 +1,7 @@
 -- flotilla: redis/keys.lua
 -- Commands for keys of any type.
 local heads = require 'redis.heads'
+local packed = require 'redis.packed'
 local parse = require 'redis.parse'
 local resp = require 'redis.resp'
 local rows = require 'redis.rows'
@@ -40,7 +41,7 @@ command('type', { arity = 2, flags = 'readonly fast' }, function(call, args)
   return resp.status(head and head.type or 'none')
 end)
 
--- Each type has one encoding here. It gets the name of the one that Redis uses for large keys.
+-- A key with rows gets the name of the encoding that Redis uses for large keys.
 local ENCODINGS = { string = 'raw', hash = 'hashtable', list = 'quicklist', set = 'hashtable', zset = 'skiplist', stream = 'stream' }
 
 command('object', { arity = -2, flags = 'readonly', keys = { 2, 2, 1 } }, function(call, args)
@@ -51,7 +52,7 @@ command('object', { arity = -2, flags = 'readonly', keys = { 2, 2, 1 } }, functi
   if #args ~= 3 then resp.fail(resp.wrong_arity('object|' .. question)) end
   local head = heads.find(call, args[3])
   if not head then return call.resp.null end
-  return question == 'encoding' and resp.bulk(ENCODINGS[head.type]) or resp.ONE
+  return question == 'encoding' and resp.bulk(packed.holds(head) and 'listpack' or ENCODINGS[head.type]) or resp.ONE
 end)
 
 --- Returns about how many bytes the rows of a key have, judging by its first elements.

@@ -42,6 +42,17 @@ function rows.pages(tx, range, count, size)
   end
 end
 
+--- Like rows.pages(), for rows that are at hand.
+---@param page? flotilla.TxRow[]
+---@return fun(): flotilla.TxRow[]?, boolean
+function rows.only(page)
+  return function()
+    local first = page
+    page = nil
+    return first, true
+  end
+end
+
 --- Iterates over the rows of a range. The pages begin small, because most loops end early. A row keeps its whole page in
 --- memory, so do not collect rows.
 ---@param tx flotilla.Tx

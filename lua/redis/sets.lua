@@ -6,11 +6,14 @@
 --
 -- The member of the last slot moves into the gap that another one leaves. So a random member costs one read, whatever
 -- the set's size. And members only move down, so a cursor that goes down misses none.
+--
+-- A small set has no such rows: see packed.lua. There, the members after a gap all move down by one slot.
 local commands = require 'redis.commands'
 local cursors = require 'redis.cursors'
 local elements = require 'redis.elements'
 local heads = require 'redis.heads'
 local native = require 'redis.native'
+local packed = require 'redis.packed'
 local parse = require 'redis.parse'
 local resp = require 'redis.resp'
 local rows = require 'redis.rows'
@@ -18,7 +21,7 @@ local stage = require 'redis.stage'
 local values = require 'redis.values'
 local command = commands.group 'set'
 
-local format, name_of = string.format, elements.name
+local format, is_packed, name_of = string.format, packed.holds, elements.name
 
 local sets = {}
 
@@ -34,7 +37,12 @@ local function slot_row(slot) return format('s%09x', slot) end
 ---@param head redis.Head
 ---@return fun(): flotilla.TxRow[]?, boolean
 local function slot_pages(call, head)
-  return rows.pages(call.tx, { from = head.prefix .. slot_row(1), to = head.prefix .. slot_row(head.count + 1) }, head.count)
+  if not is_packed(head) then
+    return rows.pages(call.tx, { from = head.prefix .. slot_row(1), to = head.prefix .. slot_row(head.count + 1) }, head.count)
+  end
+  local page = {}
+  for slot, member in ipairs((packed.list(head))) do page[slot] = { value = member } end
+  return rows.only(page)
 end
 
 --- Calls `visit` with each member.
@@ -60,7 +68,18 @@ end
 ---@param head? redis.Head
 ---@param member string
 ---@return boolean
-function sets.has(call, head, member) return head ~= nil and call.tx:get(head.prefix .. 'm' .. name_of(member)) ~= nil end
+function sets.has(call, head, member)
+  if head and is_packed(head) then return packed.get(head, member) ~= nil end
+  return head ~= nil and call.tx:get(head.prefix .. 'm' .. name_of(member)) ~= nil
+end
+
+--- For a command that looks at the members from args[3] on: see elements.prefetch().
+---@param call redis.Call
+---@param head redis.Head
+---@param args string[]
+local function prefetch(call, head, args)
+  if not is_packed(head) then elements.prefetch(call.tx, head.prefix .. 'm', args, 3, 1) end
+end
 
 --- Replaces a key by a set.
 ---@param call redis.Call
@@ -72,7 +91,12 @@ function sets.has(call, head, member) return head ~= nil and call.tx:get(head.pr
 ---@return redis.Reply?, redis.More?
 function sets.store(call, args, key, members, reply, expires)
   local head, suffixes, texts = heads.new(call, key, 'set'), {}, {}
-  head.count, head.expires = #members, expires or 0
+  head.expires = expires or 0
+  for _, member in ipairs(members) do
+    if not packed.put(head, member, '') then break end
+  end
+  if head.count == #members then return stage.store(call, args, key, head, {}, {}, reply) end
+  head.count, head.extra = #members, ''
   for slot, member in ipairs(members) do
     suffixes[2 * slot - 1], texts[2 * slot - 1] = 'm' .. name_of(member), tostring(slot)
     suffixes[2 * slot], texts[2 * slot] = slot_row(slot), member
@@ -83,13 +107,26 @@ end
 ---@param call redis.Call
 ---@param head redis.Head
 ---@param member string
+---@param row string that is named by the member
+local function append(call, head, member, row)
+  head.count = head.count + 1
+  call.tx:put(row, head.count)
+  values.put(call, head, head.prefix .. slot_row(head.count), member)
+end
+
+---@param call redis.Call
+---@param head redis.Head
+---@param member string
 ---@return boolean is_new
 local function add(call, head, member)
-  local tx, row = call.tx, head.prefix .. 'm' .. name_of(member)
-  if tx:get(row) then return false end
-  head.count = head.count + 1
-  tx:put(row, head.count)
-  values.put(call, head, head.prefix .. slot_row(head.count), member)
+  local before = head.count
+  if packed.put(head, member, '') then return head.count > before end
+  if is_packed(head) then
+    for _, other in ipairs((packed.take(head))) do append(call, head, other, head.prefix .. 'm' .. other) end
+  end
+  local row = head.prefix .. 'm' .. name_of(member)
+  if call.tx:get(row) then return false end
+  append(call, head, member, row)
   return true
 end
 
@@ -98,6 +135,7 @@ end
 ---@param member string
 ---@return boolean existed
 local function remove(call, head, member)
+  if is_packed(head) then return packed.remove(head, member) end
   local tx, prefix = call.tx, head.prefix
   local row = prefix .. 'm' .. name_of(member)
   local slot = tonumber(tx:get(row) or '')
@@ -160,7 +198,7 @@ command('srem', { arity = -3, flags = 'write fast' }, function(call, args)
   local others = args[4] and survivors(call, head, args, 3, before)
   if others and #others == before then return resp.ZERO end
   if others then return sets.store(call, args, args[2], others, resp.integer(before - #others), head.expires) end
-  elements.prefetch(call.tx, head.prefix .. 'm', args, 3, 1)
+  prefetch(call, head, args)
   for i = 3, #args do remove(call, head, args[i]) end
   if head.count < before then heads.save(call, head) end
   return resp.integer(before - head.count)
@@ -185,8 +223,8 @@ end)
 
 command('smismember', { arity = -3, flags = 'readonly fast' }, function(call, args)
   local head, replies = heads.find(call, args[2], 'set'), {}
-  local slots = head and elements.get_all(call.tx, head.prefix .. 'm', args, 3, 1) or {}
-  for i = 1, #args - 2 do replies[i] = slots[i] and resp.ONE or resp.ZERO end
+  if head then prefetch(call, head, args) end
+  for i = 1, #args - 2 do replies[i] = sets.has(call, head, args[i + 2]) and resp.ONE or resp.ZERO end
   return resp.array(replies)
 end)
 
@@ -200,6 +238,10 @@ command('sscan', { arity = -3, flags = 'readonly' }, function(call, args)
   local cursor, head = cursors.check(args[3]), heads.find(call, args[2], 'set')
   if not head then return resp.array { resp.bulk '0', resp.EMPTY } end
   local options, found, bytes = cursors.options(args, 4), {}, 0
+  if is_packed(head) then -- it is one page
+    sets.walk(call, head, function(member) found[#found + 1] = options.matches(member) and member or nil end)
+    return resp.array { resp.bulk '0', resp.bulks(found) }
+  end
   local slot = cursor > 0 and math.min(cursor, head.count) or head.count
   local range = { from = head.prefix .. slot_row(1), to = head.prefix .. slot_row(slot + 1), reverse = true }
   for row in rows.each(call.tx, range, math.min(options.count, slot)) do
@@ -235,7 +277,7 @@ local function draw(call, head, count, random)
   if count >= size then return sets.members(call, head) end
   local wanted = math.abs(count)
   local is_scan_cheaper = wanted > 1 and wanted > size / 16 and not head.large and (size <= DRAW_ALL_MAX or wanted > size / 2)
-  local all = is_scan_cheaper and sets.members(call, head)
+  local all = (is_scan_cheaper or is_packed(head)) and sets.members(call, head)
   local drawn, swapped = {}, {}
   for i = 1, wanted do
     local slot = random(count < 0 and 1 or i, size)

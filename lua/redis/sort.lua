@@ -4,6 +4,7 @@ local deque = require 'redis.deque'
 local name_of = require('redis.elements').name
 local hashes = require 'redis.hashes'
 local heads = require 'redis.heads'
+local packed = require 'redis.packed'
 local parse = require 'redis.parse'
 local resp = require 'redis.resp'
 local rights = require 'redis.rights'
@@ -72,14 +73,12 @@ local function look_up(call, pattern, elements)
     if head and head.type == 'string' and not field then
       found[owners[i]] = texts.read(call, head)
     elseif head and head.type == 'hash' and field then
-      local at = #field_rows + 1
-      field_rows[at], owner_of[at], head_of[at] = head.prefix .. name_of(field), owners[i], head
+      owner_of[#owner_of + 1], head_of[#head_of + 1] = owners[i], head
+      if not packed.holds(head) then field_rows[#field_rows + 1] = head.prefix .. name_of(field) end
     end
   end
-  local stored = call.tx:get_many(field_rows)
-  for i, row in ipairs(field_rows) do
-    found[owner_of[i]] = stored[row] and select(2, hashes.decode(call, head_of[i], name_of(field), stored[row]))
-  end
+  call.tx:get_many(field_rows)
+  for i, head in ipairs(head_of) do found[owner_of[i]] = hashes.get(call, head, field) end
   return found
 end
 

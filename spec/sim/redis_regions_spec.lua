@@ -48,9 +48,9 @@ describe('a namespace of the mode redis', function()
     finally(function() c:close() end)
     c:script('rules/eu.lua', [[return { scope = { namespace = 'jobs', prefix = 'eu:' },
       may_hold = function(store) return store.labels.zone == 'eu' end }]])
-    fill(app, 'eu:', 2)
-    fill(app, 'eu:ada', 2)
-    fill(app, 'eu', 2)
+    fill(app, 'eu:', 2, 600)
+    fill(app, 'eu:ada', 2, 600)
+    fill(app, 'eu', 2, 600)
     c:settle()
     assert.same({ 'eu' }, c:holders('eu:', 'zone', 'jobs'))
     local rows = 0
