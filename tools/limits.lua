@@ -114,12 +114,13 @@ A [Redis command](redis.md) beyond a limit writes nothing, and its error names t
 | a command or a `MULTI` block, as it is sent | 14.5 MiB, and a quarter of `redis.memory_bytes` |
 | a reply | {size SCRIPT_APP_REDIS_VALUES_MAX}: read more in ranges, or with a scan |
 | the work of a command, block or script | its [budget](#budget-of-a-redis-command) |
-| the writes of a command outside of blocks and scripts | more than its budget, because it works [in steps](redis.md#what-costs-more), for `SET`, `RENAME`, `COPY`, `LREM`, `LTRIM` and the `STORE` commands. Also for `RPUSH`, `LPUSH`, `HSET` and changes of sets and sorted sets, if the key then has at most {count REWRITE_MAX} elements |
+| the writes of a command outside of blocks and scripts | more than its budget, because it works [in steps](redis.md#what-costs-more), for `SET`, `RENAME`, `COPY`, `LREM`, `LTRIM` and the `STORE` commands. Also for `RPUSH`, `LPUSH`, `HSET` and changes of sets and sorted sets, if the key then has at most {count REWRITE_MAX} elements, and no fields that expire |
 | the offset of a bit | {count OFFSET_MAX} |
 | the sources of `BITOP` together; the members that a geo search reads, whatever its radius | what the [budget](#budget-of-a-redis-command) lets it read |
 | a library of functions, with their names and descriptions; one such name | {size LIBRARY_BYTES_MAX}; {size FUNCTION_NAME_MAX} |
 | the libraries of a database | {size LIBRARIES_BYTES_MAX}, and {count FUNCTIONS_MAX} functions |
 | different calls of `PUBSUB` in a script | {count QUESTIONS_MAX} |
+| the time at which a field of a hash expires | 2^46 - 1 milliseconds since 1970, as in Redis |
 | `LCS`: the product of the two lengths | {count CELLS_MAX} |
 | the name of a channel | {size CHANNEL_MAX} |
 | patterns of `PSUBSCRIBE` on a node | 32,768. They share 4 million comparisons of bytes for each message. The subscribers of a pattern that exceeds its share are disconnected; one like `jobs:*` costs only its length |
@@ -135,7 +136,7 @@ counts.
 
 | `memory_bytes` | 64 MiB | 512 MiB, the default | 4 GiB and more |
 |---|---|---|---|
-| rows written. A member of a sorted set or a larger set has two rows, and each collection one of its own. A large sorted set has a few for its counts | 12,500 | {count SCRIPT_APP_REDIS_WRITES} | 1,000,000 |
+| rows written. A member of a sorted set or a larger set has two rows, a field that expires three, and each collection one of its own. A large sorted set has a few for its counts | 12,500 | {count SCRIPT_APP_REDIS_WRITES} | 1,000,000 |
 | their bytes, with keys and 64 more for each | 21 MiB | 32 MiB | 142 MiB |
 | rows read | 250,000 | {count SCRIPT_APP_REDIS_READS} | 5,000,000 |
 | their bytes, with the old values of written rows | 16 MiB | 95 MiB | 953 MiB |

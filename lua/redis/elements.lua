@@ -59,7 +59,7 @@ end
 ---@param args string[]
 ---@param head? redis.Head
 ---@param prefix? string of the rows, before the names
----@param decode fun(name: string, value: string): string, string returns the member, and what follows it in the reply
+---@param decode fun(name: string, value: string): string?, string returns the member (nil: hidden), and what follows it
 ---@param all? flotilla.TxRow[] of a packed collection, which is one page whatever the cursor
 ---@return redis.Reply
 function elements.scan(call, args, head, prefix, decode, all)
@@ -72,9 +72,9 @@ function elements.scan(call, args, head, prefix, decode, all)
   for i, row in ipairs(page) do
     local name = sub(row.key, #prefix + 1)
     local member, value = decode(name, row.value)
-    bytes = bytes + #member + #value
+    bytes = bytes + #(member or '') + #value
     if bytes > resp.FULL_BYTES and i > 1 then return cursors.reply(call, place, name, found) end
-    if scan.matches(member) then
+    if member and scan.matches(member) then
       found[#found + 1] = member
       found[#found + 1] = value
     end

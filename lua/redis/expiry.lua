@@ -51,7 +51,8 @@ function expiry.set(call, key, head, expires)
   -- A timer that comes too early sets itself again. So a session that is extended all the time writes only its head.
   if expires == 0 or before ~= 0 and expires >= before then return end
   local may_be_sweeping = heads.garbage[head.type] and call.tx:cancel(head.prefix) -- trimmed rows must not wait
-  heads.reclaim_in(call, head, may_be_sweeping and 0 or expires - now)
+  if may_be_sweeping then return heads.reclaim_in(call, head, 0) end
+  heads.reclaim_on_time(call, head)
 end
 
 ---@param args string[]

@@ -4,8 +4,10 @@
 --   PREFIX field              value
 --   PREFIX name of a field    LENGTH : field value         if the field is long: see elements.name()
 --
--- A small hash has no such rows: see packed.lua.
+-- A small hash has no such rows: see packed.lua. Fields that expire have more: see deadlines.lua. Both use the head's
+-- `extra`, which is empty otherwise.
 local commands = require 'redis.commands'
+local deadlines = require 'redis.deadlines'
 local elements = require 'redis.elements'
 local heads = require 'redis.heads'
 local packed = require 'redis.packed'
@@ -20,6 +22,31 @@ local command = commands.group 'hash'
 local NAME_MAX, is_packed, name_of, sub = elements.NAME_MAX, packed.holds, elements.name, string.sub
 
 -- ---- Fields, wherever they are ----
+
+---@param call redis.Call
+---@param key string
+---@return redis.Head?
+local function find(call, key)
+  local head = heads.find(call, key, 'hash')
+  if head and head.extra ~= '' and deadlines.exist(head) then deadlines.advance(call, head) end
+  return head
+end
+
+---@param call redis.Call
+---@param key string
+---@return redis.Head
+local function open(call, key) return find(call, key) or heads.new(call, key, 'hash') end
+
+--- Like heads.save(), but a hash also ends if all fields that are left have expired.
+---@param call redis.Call
+---@param head redis.Head
+local function save(call, head)
+  if head.extra ~= '' and deadlines.exist(head) then
+    deadlines.tighten(call, head)
+    if deadlines.is_over(head, call.tx.now) then return heads.delete(call, head) end
+  end
+  return heads.save(call, head)
+end
 
 ---@param field string
 ---@param value string
@@ -49,7 +76,10 @@ end
 ---@param name string
 ---@return string? stored
 local function look_up(call, head, name)
-  if is_packed(head) then return packed.get(head, name) end
+  if head.extra ~= '' then
+    if is_packed(head) then return packed.get(head, name) end
+    if deadlines.has_expired(call, head, name) then return nil end
+  end
   return head.count > 0 and call.tx:get(head.prefix .. name) or nil
 end
 
@@ -77,6 +107,7 @@ local function has(call, head, field) return head ~= nil and look_up(call, head,
 ---@param first integer
 local function prefetch(call, head, args, first)
   if not is_packed(head) then elements.prefetch(call.tx, head.prefix, args, first, 1) end
+  if deadlines.exist(head) then elements.prefetch(call.tx, deadlines.by_name(head), args, first, 1) end
 end
 
 --- Returns the rows that a packed hash would have.
@@ -95,13 +126,15 @@ end
 ---@return fun(): flotilla.TxRow[]?, boolean next_page see rows.pages()
 local function all_rows(call, head)
   if is_packed(head) then return rows.only(packed_rows(head)) end
+  if deadlines.hide(head) then return rows.only(deadlines.live_rows(call, head)) end
   return rows.pages(call.tx, { prefix = head.prefix }, head.count)
 end
 
---- Gives each field of a packed hash its row. The caller saves the head.
+--- Gives each field its row, if the hash is packed. The caller saves the head.
 ---@param call redis.Call
 ---@param head redis.Head
 local function spread(call, head)
+  if not is_packed(head) then return end
   local fields, value_of = packed.take(head)
   for _, field in ipairs(fields) do call.tx:put(head.prefix .. field, value_of[field]) end
   head.count = #fields
@@ -112,15 +145,23 @@ end
 ---@param head redis.Head
 ---@param field string
 ---@param value string
-local function set(call, head, field, value)
-  if packed.put(head, field, value) then return end
-  if is_packed(head) then spread(call, head) end
+---@param keeps_deadline? boolean
+---@return boolean is_new
+local function set(call, head, field, value, keeps_deadline)
+  local before = head.count
+  if packed.put(head, field, value) then return head.count > before end
   local name, text = encode(field, value)
+  if head.extra ~= '' then
+    spread(call, head)
+    if deadlines.has_expired(call, head, name) then deadlines.delete_field(call, head, name) end
+    if not keeps_deadline then deadlines.set(call, head, name, nil) end
+  end
   local row = head.prefix .. name
   local old = head.count > 0 and call.tx:get(row)
   if not old then head.count = head.count + 1 end
   if old == '' then values.release(call, head, row) end
   values.put(call, head, row, text)
+  return not old
 end
 
 --- The caller saves the head.
@@ -130,11 +171,8 @@ end
 ---@return boolean existed
 local function remove(call, head, name)
   if is_packed(head) then return packed.remove(head, name) end
-  local old, row = look_up(call, head, name), head.prefix .. name
-  if not old then return false end
-  if old == '' then values.release(call, head, row) end
-  call.tx:delete(row)
-  head.count = head.count - 1
+  if not look_up(call, head, name) then return false end
+  deadlines.delete_field(call, head, name)
   return true
 end
 
@@ -166,13 +204,19 @@ end
 ---@return redis.Reply?, redis.More?
 local function set_all(call, args, reply)
   if #args % 2 == 1 then resp.fail(resp.wrong_arity(args[1])) end
-  local head = heads.open(call, args[2], 'hash')
-  if args[5] and stage.is_needed(call, head.count + #args / 2 - 1) then return set_in_steps(call, args, head, reply) end
-  if args[5] then elements.prefetch(call.tx, head.prefix, args, 3, 2) end
-  local before = head.count
-  for i = 3, #args, 2 do set(call, head, args[i], args[i + 1]) end
-  heads.save(call, head)
-  return reply or resp.integer(head.count - before)
+  local head = open(call, args[2])
+  if args[5] then
+    local has_deadlines = deadlines.exist(head)
+    if not has_deadlines and stage.is_needed(call, head.count + #args / 2 - 1) then return set_in_steps(call, args, head, reply) end
+    elements.prefetch(call.tx, head.prefix, args, 3, 2)
+    if has_deadlines then elements.prefetch(call.tx, deadlines.by_name(head), args, 3, 2) end
+  end
+  local added = 0
+  for i = 3, #args, 2 do
+    if set(call, head, args[i], args[i + 1]) then added = added + 1 end
+  end
+  save(call, head)
+  return reply or resp.integer(added)
 end
 
 command('hset', { arity = -4, flags = 'write denyoom fast' }, set_all)
@@ -182,52 +226,52 @@ command('hmset', { arity = -4, flags = 'write denyoom fast' }, function(call, ar
 end)
 
 command('hsetnx', { arity = 4, flags = 'write denyoom fast' }, function(call, args)
-  if has(call, heads.find(call, args[2], 'hash'), args[3]) then return resp.ZERO end
+  if has(call, find(call, args[2]), args[3]) then return resp.ZERO end
   return set_all(call, args)
 end)
 
 command('hdel', { arity = -3, flags = 'write fast' }, function(call, args)
-  local head = heads.find(call, args[2], 'hash')
+  local head = find(call, args[2])
   if not head then return resp.ZERO end
   prefetch(call, head, args, 3)
   local before = head.count
   for i = 3, #args do remove(call, head, name_of(args[i])) end
-  if head.count < before then heads.save(call, head) end
+  if head.count < before then save(call, head) end
   return resp.integer(before - head.count)
 end)
 
 command('hincrby', { arity = 4, flags = 'write denyoom fast' }, function(call, args)
   parse.integer(args[4])
-  local head = heads.open(call, args[2], 'hash')
+  local head = open(call, args[2])
   local old = get(call, head, args[3]) or '0'
   parse.integer(old, 'ERR hash value is not an integer')
   local sum = sums.integers(old, args[4])
-  set(call, head, args[3], sum)
-  heads.save(call, head)
+  set(call, head, args[3], sum, true)
+  save(call, head)
   return resp.long(sum)
 end)
 
 command('hincrbyfloat', { arity = 4, flags = 'write denyoom fast' }, function(call, args)
   if not sums.is_float(args[4]) then resp.fail(parse.NOT_FLOAT) end
   if args[4]:find '[iI]' then resp.fail 'ERR value is NaN or Infinity' end
-  local head = heads.open(call, args[2], 'hash')
+  local head = open(call, args[2])
   local old = get(call, head, args[3]) or '0'
   if not sums.is_float(old) then resp.fail 'ERR hash value is not a float' end
   local sum = sums.floats(old, args[4])
-  set(call, head, args[3], sum)
-  heads.save(call, head)
+  set(call, head, args[3], sum, true)
+  save(call, head)
   return resp.bulk(sum)
 end)
 
 -- ---- Reading ----
 
 command('hget', { arity = 3, flags = 'readonly fast' }, function(call, args)
-  local value = get(call, heads.find(call, args[2], 'hash'), args[3])
+  local value = get(call, find(call, args[2]), args[3])
   return value and resp.bulk(value) or call.resp.null
 end)
 
 command('hmget', { arity = -3, flags = 'readonly fast' }, function(call, args)
-  local head, replies = heads.find(call, args[2], 'hash'), {}
+  local head, replies = find(call, args[2]), {}
   if head then prefetch(call, head, args, 3) end
   for i = 1, #args - 2 do
     local value = get(call, head, args[i + 2])
@@ -237,14 +281,17 @@ command('hmget', { arity = -3, flags = 'readonly fast' }, function(call, args)
 end)
 
 command('hexists', { arity = 3, flags = 'readonly fast' }, function(call, args)
-  return has(call, heads.find(call, args[2], 'hash'), args[3]) and resp.ONE or resp.ZERO
+  return has(call, find(call, args[2]), args[3]) and resp.ONE or resp.ZERO
 end)
 
 command('hstrlen', { arity = 3, flags = 'readonly fast' }, function(call, args)
-  return resp.integer(#(get(call, heads.find(call, args[2], 'hash'), args[3]) or ''))
+  return resp.integer(#(get(call, find(call, args[2]), args[3]) or ''))
 end)
 
-command('hlen', { arity = 2, flags = 'readonly fast' }, commands.length 'hash')
+command('hlen', { arity = 2, flags = 'readonly fast' }, function(call, args)
+  local head = find(call, args[2])
+  return resp.integer(head and head.count - deadlines.count_expired(call, head) or 0)
+end)
 
 ---@param call redis.Call
 ---@param head redis.Head
@@ -269,7 +316,7 @@ end
 local function read_all(with_fields, with_values)
   local function page_texts(call, head, page) return texts_of(call, head, page, with_fields, with_values) end
   return function(call, args)
-    local head = heads.find(call, args[2], 'hash')
+    local head = find(call, args[2])
     local texts = head and resp.paged(call, head, all_rows(call, head), page_texts) or {}
     return with_fields and with_values and call.resp.map(texts) or resp.bulks(texts)
   end
@@ -280,9 +327,11 @@ command('hkeys', { arity = 2, flags = 'readonly' }, read_all(true, false))
 command('hvals', { arity = 2, flags = 'readonly' }, read_all(false, true))
 
 command('hscan', { arity = -3, flags = 'readonly', has_cursor = true }, function(call, args)
-  local head = heads.find(call, args[2], 'hash')
+  local head = find(call, args[2])
   return elements.scan(call, args, head, head and head.prefix, function(name, stored)
-    return decode(call, head --[[@as redis.Head]], name, stored)
+    ---@cast head redis.Head
+    if head.extra ~= '' and deadlines.has_expired(call, head, name) then return nil, '' end
+    return decode(call, head, name, stored)
   end, head and is_packed(head) and packed_rows(head) or nil)
 end)
 
@@ -292,13 +341,20 @@ end)
 ---@return flotilla.TxRow[]
 local function sample(call, head, count)
   if is_packed(head) then return elements.choose(packed_rows(head), count) end
-  return elements.sample(call, head, head.prefix, count)
+  if not deadlines.hide(head) then return elements.sample(call, head, head.prefix, count) end
+  local wanted, live = math.abs(count), {}
+  if head.count > 16 * (wanted + 8) then -- a few more are usually enough, and spare reading a large hash
+    for _, row in ipairs(elements.sample(call, head, head.prefix, 2 * wanted + 8)) do
+      if not deadlines.has_expired(call, head, sub(row.key, #head.prefix + 1)) then live[#live + 1] = row end
+    end
+  end
+  return elements.choose(#live >= wanted and live or deadlines.live_rows(call, head), count)
 end
 
 command('hrandfield', { arity = -2, flags = 'readonly' }, function(call, args)
   local count, with_values = 1, false
   if args[3] then count, with_values = elements.random_count(args, 'withvalues') end
-  local head = heads.find(call, args[2], 'hash')
+  local head = find(call, args[2])
   local texts = head and texts_of(call, head, sample(call, head, count), true, with_values) or {}
   if not args[3] then return texts[1] and resp.bulk(texts[1]) or call.resp.null end
   if not with_values or call.resp.version == 2 then return resp.bulks(texts) end
@@ -307,4 +363,4 @@ command('hrandfield', { arity = -2, flags = 'readonly' }, function(call, args)
   return resp.array(replies)
 end)
 
-return { get = get }
+return { find = find, get = get, look_up = look_up, prefetch = prefetch, remove = remove, save = save, spread = spread }

@@ -15,6 +15,8 @@
 -- 5. Whoever finds a head expired deletes it. Else a slower call, whose time is earlier, could still renew it.
 -- 6. If elements are larger than a row (values.lua), the head has COUNT+LARGE in place of COUNT.
 -- 7. A small hash or set has its elements in EXTRA, and no other rows (packed.lua).
+-- 8. A hash whose fields expire (deadlines.lua) has expired with the last of them. Its timer also removes those fields.
+local deadlines = require 'redis.deadlines'
 local native = require 'redis.native'
 local packed = require 'redis.packed'
 local resp = require 'redis.resp'
@@ -91,13 +93,21 @@ local function decode(row, text)
 end
 
 ---@param call redis.Call
+---@param head redis.Head not of a plain string
+---@return boolean
+local function has_expired(call, head)
+  if head.expires ~= 0 and head.expires <= call.tx.now then return true end
+  return head.extra ~= '' and deadlines.exist(head) and deadlines.is_over(head, call.tx.now)
+end
+
+---@param call redis.Call
 ---@param row string
 ---@param text? string the row's value
 ---@return redis.Head? head nil if the key is absent or has expired
 function heads.decode(call, row, text)
   if not text then return nil end
   local head = decode(row, text)
-  if head.value or head.expires == 0 or head.expires > call.tx.now then return head end
+  if head.value or head.expires == 0 and head.type ~= 'hash' or not has_expired(call, head) then return head end
   native.end_value(row, text)
 end
 
@@ -182,6 +192,15 @@ function heads.reclaim_in(call, head, delay_ms)
   call.tx:schedule(head.prefix, math.min(delay_ms, heads.DELAY_MAX), '.redis', 'reclaim', head.row, head.generation)
 end
 
+--- Sets that timer for when the key or one of its fields expires, if any does.
+---@param call redis.Call
+---@param head redis.Head
+function heads.reclaim_on_time(call, head)
+  local time = head.expires
+  if deadlines.exist(head) and (time == 0 or deadlines.first(head) < time) then time = deadlines.first(head) end
+  if time ~= 0 then heads.reclaim_in(call, head, math.max(time - call.tx.now, 0)) end
+end
+
 --- Writes a head, as every change of its elements must. A list, hash, set or sorted set ends with its last element,
 --- whose rows the caller has deleted.
 ---@param call redis.Call
@@ -222,7 +241,7 @@ function heads.discard(call, head)
   if head.value then return end
   if (head.type ~= 'string' or head.count > 0) and not packed.holds(head) then -- else it has no other rows
     call.discarded = (call.discarded or 0) + 1
-    local is_cheap = head.count <= FEW and not head.large and call.discarded <= FEW_KEYS
+    local is_cheap = head.count <= FEW and not head.large and call.discarded <= FEW_KEYS and not deadlines.exist(head)
     if not (is_cheap and delete_few(call.tx, head.prefix)) then return heads.reclaim_in(call, head, 0) end
   end
   if head.expires ~= 0 then call.tx:cancel(head.prefix) end
@@ -235,7 +254,7 @@ end
 function heads.replace(call, old, head)
   if old then heads.discard(call, old) end
   heads.save(call, head)
-  if head.expires ~= 0 then heads.reclaim_in(call, head, math.max(head.expires - call.tx.now, 0)) end
+  heads.reclaim_on_time(call, head)
 end
 
 ---@param call redis.Call
@@ -294,10 +313,15 @@ function heads.reclaim(call, row, generation, position, was_alive)
   local text = tx:get(row)
   local head = text and decode(row, text)
   if head and head.generation == generation then
-    if head.expires == 0 or head.expires > tx.now then
+    if deadlines.exist(head) then deadlines.advance(call, head) end
+    if not has_expired(call, head) then
+      if deadlines.hide(head) then
+        deadlines.sweep(call, head)
+        heads.save(call, head)
+      end
       local garbage = heads.garbage[head.type]
       local is_done = sweep(call, head, garbage and garbage(head, call) or {}, position or '')
-      if is_done and head.expires ~= 0 then heads.reclaim_in(call, head, head.expires - tx.now) end
+      if is_done then heads.reclaim_on_time(call, head) end
       return
     end
     tx:delete(row)
@@ -308,12 +332,14 @@ function heads.reclaim(call, row, generation, position, was_alive)
     local notes, is_last = rows.page(tx, { prefix = values.notes(ended) }, STEP)
     for _, note in ipairs(notes) do values.delete_note(call, ended, note.key, note.value) end
     if not is_last then return heads.reclaim_in(call, ended, 0) end
+    local of_deadlines = deadlines.rows_of(ended)
+    if tx:scan({ prefix = of_deadlines.prefix, limit = 1 })[1] then heads.reclaim_in(call, of_deadlines, 0) end
   end
   sweep(call, ended, { {} }, not was_alive and position or '')
 end
 
 --- Returns a text that changes whenever the key does: the version of its head, or a minus and that of its tombstone.
---- The call must not have written the key.
+--- A field expires without a write, so its deadline is added. The call must not have written the key.
 ---@param call redis.Call
 ---@param row string of its head
 ---@return string
@@ -321,6 +347,7 @@ function heads.token(call, row)
   local exists = heads.decode(call, row, call.tx:get(row))
   local _, version = call.tx:cas_get(row)
   local digits = type(version) == 'number' and format('%d', version) or tostring(version)
+  if exists and deadlines.exist(exists) then return digits .. '+' .. deadlines.advance(call, exists) end
   return exists and digits or '-' .. digits
 end
 

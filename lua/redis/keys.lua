@@ -1,5 +1,6 @@
 -- flotilla: redis/keys.lua
 -- Commands for keys of any type.
+local deadlines = require 'redis.deadlines'
 local heads = require 'redis.heads'
 local packed = require 'redis.packed'
 local parse = require 'redis.parse'
@@ -64,7 +65,7 @@ local function size_of(call, head)
   local page, is_last = rows.page(call.tx, { prefix = head.prefix }, 100)
   local bytes, rows_each = 0, (head.type == 'set' or head.type == 'zset') and 2 or 1
   for _, row in ipairs(page) do bytes = bytes + #row.key + values.length(call, head, row.key, row.value) end
-  return #head.prefix + #head.extra + (is_last and bytes or math.ceil(bytes / #page * head.count * rows_each))
+  return #head.prefix + #head.extra + deadlines.bytes(head) + (is_last and bytes or math.ceil(bytes / #page * head.count * rows_each))
 end
 
 command('memory', { arity = -2, flags = 'readonly', keys = { 2, 2, 1 } }, function(call, args)

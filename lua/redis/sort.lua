@@ -1,5 +1,6 @@
 -- flotilla: redis/sort.lua
 -- SORT: the elements of a list, set or sorted set, ordered by themselves or by the keys that they name.
+local deadlines = require 'redis.deadlines'
 local deque = require 'redis.deque'
 local name_of = require('redis.elements').name
 local hashes = require 'redis.hashes'
@@ -78,7 +79,10 @@ local function look_up(call, pattern, elements)
     end
   end
   call.tx:get_many(field_rows)
-  for i, head in ipairs(head_of) do found[owner_of[i]] = hashes.get(call, head, field) end
+  for i, head in ipairs(head_of) do
+    if deadlines.exist(head) then deadlines.advance(call, head) end
+    found[owner_of[i]] = hashes.get(call, head, field)
+  end
   return found
 end
 

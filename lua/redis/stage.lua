@@ -10,6 +10,7 @@
 -- That is slow, and fails if the source keeps changing. So a command first just writes its change, and comes here only
 -- when that has proved too large. In MULTI or a script there is only one call, and its limits apply.
 local commands = require 'redis.commands'
+local deadlines = require 'redis.deadlines'
 local heads = require 'redis.heads'
 local native = require 'redis.native'
 local resp = require 'redis.resp'
@@ -230,6 +231,24 @@ local function copy_rows(call, source, staged, rows_max, bytes_max)
   return true
 end
 
+--- Like copy_rows(), for a hash with deadlines. The position begins with `f` among its fields, and `d` among those.
+---@param call redis.Call
+---@param source redis.Head
+---@param staged redis.Stage
+---@param rows_max number
+---@param bytes_max number
+---@return boolean is_done
+local function copy_with_deadlines(call, source, staged, rows_max, bytes_max)
+  deadlines.advance(call, source)
+  local letter = staged.position:sub(1, 1) == 'd' and 'd' or 'f'
+  local part = { head = staged.head, position = staged.position:sub(2) } --[[@as redis.Stage]]
+  if letter == 'f' and copy_rows(call, source, part, rows_max / 2, bytes_max / 2) then letter, part.position = 'd', '' end
+  part.head = deadlines.rows_of(staged.head)
+  if letter == 'd' and copy_rows(call, deadlines.rows_of(source), part, rows_max / 2, bytes_max / 2) then return true end
+  staged.position = letter .. part.position
+  return false
+end
+
 --- Replaces a key with a copy of a collection. The command must not have written anything.
 ---@param call redis.Call
 ---@param args string[]
@@ -240,9 +259,10 @@ end
 function stage.copy(call, args, source, key)
   local head = heads.new(call, key, source.type)
   local staged = begin(call, head, function(_, token) return token == heads.token(call, source.row) end)
+  local copy = deadlines.exist(source) and copy_with_deadlines or copy_rows
   if not stage.is_needed(call) then
-    copy_rows(call, source, staged, math.huge, math.huge)
-  elseif not copy_rows(call, source, staged, step_size()) then
+    copy(call, source, staged, math.huge, math.huge)
+  elseif not copy(call, source, staged, step_size()) then
     staged.fingerprint = heads.token(call, source.row)
     return continue_later(call, args, staged)
   end

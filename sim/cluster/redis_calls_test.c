@@ -149,6 +149,29 @@ TEST(hash_that_was_seen_expired_stays_gone)
     end();
 }
 
+/* The reader only counts, and the field that is renewed is neither the first of its time nor of the hash. */
+TEST(field_that_was_seen_expired_stays_gone)
+{
+    start_with_redis();
+    CHECK_REPLY(send_to(high, "HSET x a 1 b 2 c 3 owner ada\n"), ":4");
+    CHECK_REPLY(send_to(high, EVAL("redis.call('HPEXPIRE', 'x', 140, 'FIELDS', 1, 'a') return "
+                                   "redis.call('HPEXPIRE', 'x', 150, 'FIELDS', 2, 'b', 'c')[1]",
+                                   "x")),
+                ":1");
+    struct sent *renewal = send_to(
+        low, EVAL("redis.call('INCR', 'c') return redis.call('HPERSIST', 'x', 'FIELDS', 1, 'c')[1]",
+                  "c"));
+    await_step(TXN_LOCK, "x", renewal);
+    sim_cluster_set_wall_offset(cluster, high, 200 * MS);
+    struct sent *reader = send_to(high, "HLEN x\n");
+    sim_cluster_run(cluster, 10 * MS);
+    pass_step();
+    CHECK_REPLY(reader, ":1");
+    CHECK_REPLY(renewal, ":-2");
+    CHECK_REPLY(send_to(high, "HLEN x\n"), ":1");
+    end();
+}
+
 /* ---- Failures ---- */
 
 /* A store whose disk has failed refuses all steps until it has ended, and another one leads. */

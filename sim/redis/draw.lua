@@ -13,7 +13,7 @@ local LETTERS = 'abcdef' -- with which keys begin
 
 local TYPES = { 'string', 'string', 'hash', 'list', 'list', 'set', 'set', 'zset', 'zset', 'stream', 'stream', 'stream' }
 local NEEDED = { SET = 2, HSET = 3, RPUSH = 2, LPUSH = 2, SADD = 3, ZADD = 3, XADD = 6, XGROUP = 2, XREADGROUP = 4, XACK = 1,
-  XCLAIM = 1, DEL = 1, PEXPIRE = 2 }
+  XCLAIM = 1, DEL = 1, PEXPIRE = 2, HPEXPIRE = 2 }
 local REFUSALS = { '^TRYAGAIN', '^NOSCRIPT', '^ERR Function not found', 'as planned', 'nothing was done', 'of the disk is free' }
 local LONG = ('m'):rep(300) -- more than a row's key has of a member
 
@@ -330,6 +330,7 @@ function draw.mix(suffix, waits)
     is_used[type], mix.by_type[type] = true, { mix.keys[i], unpack(mix.by_type[type] or {}) }
   end
   is_used.lex, is_used.group = is_used.zset and mix.is_flat, is_used.stream and random(5) > 1
+  is_used.deadline = is_used.hash and random(3) > 1
   local prefixes = any { { '' }, { 'm' }, { 'm' }, { 'm', 'm\0', '\255', LONG } }
   for i = 1, mix.is_large and 60 or any { 2, 4, 8 } do mix.members[i] = any(prefixes) .. i end
   for _, shape in ipairs(random(4) > 1 and SHAPES or {}) do -- else all are single commands, which may share calls

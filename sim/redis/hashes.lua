@@ -1,11 +1,34 @@
 -- The model of hashes.
 local model = require 'sim.redis.model'
-local command, map, sorted_keys = model.group 'hash', model.map, model.sorted_keys
+local map, sorted_keys = model.map, model.sorted_keys
+
+--- Like model.group(), but a command first lets the fields of its hash expire.
+---@param type string
+---@return fun(name: string, form: string, body: fun(run: sim.Run, args: string[], options: table<string, string>): any)
+local function group(type)
+  return function(name, form, body)
+    model.group(type)(name, form, function(run, args, options)
+      run:expire_fields(args[2])
+      return body(run, args, options)
+    end)
+  end
+end
+
+local command = group 'hash'
+
+---@param entry sim.Entry
+---@param field string
+local function persist(entry, field)
+  if entry.deadlines then entry.deadlines[field] = nil end
+end
 
 for _, name in ipairs { 'HSET', 'HMSET' } do
   command(name, '$hash {$member $value}', function(run, args)
-    local hash, added = run:edit(args[2], 'hash').value, 0
-    for i = 3, #args, 2 do added, hash[args[i]] = added + (hash[args[i]] and 0 or 1), args[i + 1] end
+    local entry, added = run:edit(args[2], 'hash'), 0
+    for i = 3, #args, 2 do
+      added, entry.value[args[i]] = added + (entry.value[args[i]] and 0 or 1), args[i + 1]
+      persist(entry, args[i])
+    end
     return name == 'HSET' and added or 'OK'
   end)
 end
@@ -16,7 +39,10 @@ command('HSETNX', '$hash $member $value', function(run, args)
   return 1
 end)
 
-command('HDEL', '$hash {$member}', function(run, args) return model.remove(run, args, 'hash') end)
+command('HDEL', '$hash {$member}', function(run, args)
+  for i = 3, #args do persist(run:edit(args[2], 'hash'), args[i]) end
+  return model.remove(run, args, 'hash')
+end)
 
 for _, row in ipairs { { 'HINCRBY', '$integer' }, { 'HINCRBYFLOAT', '$float' } } do
   command(row[1], '$hash $member ' .. row[2], function(run, args)
@@ -62,5 +88,59 @@ for _, name in ipairs { 'HKEYS', 'HVALS', 'HGETALL' } do
     return function(reply)
       return type(reply) == 'table' and not reply.err and #reply == #list and unordered(reply, size) == unordered(list, size)
     end
+  end)
+end
+
+-- ---- Fields that expire ----
+
+command = group 'deadline'
+
+local FIELDS = 'FIELDS (1 $member|2 $member $member|4 $member $member $member $member)'
+
+--- Returns a reply for each field of a command.
+---@param run sim.Run
+---@param args string[]
+---@param reply fun(field: string, deadline: number[]?): any for one that exists
+---@return any[]
+local function for_fields(run, args, reply)
+  local at = 3
+  while args[at] ~= 'FIELDS' do at = at + 1 end
+  return map(args, at + 2, function(field)
+    local entry = run:find(args[2], 'hash')
+    return entry and entry.value[field] and reply(field, (entry.deadlines or {})[field]) or -2
+  end)
+end
+
+for name, unit in ('HEXPIRE EX HPEXPIRE PX HEXPIREAT EXAT HPEXPIREAT PXAT'):gmatch '(%u+) (%u+)' do
+  command(name, ('$hash $%s [[NX|XX|GT|LT]] %s'):format(unit, FIELDS), function(run, args, options)
+    local new, has_passed = run:time(unit, args[3]), nil
+    new[3] = new[1] == new[2] and 0 or run:number()
+    return for_fields(run, args, function(field, old)
+      if old and options.NX or not old and (options.XX or options.GT) then return 0 end
+      if old and options.GT and not run:decide(new[1] > old[2], new[2] > old[1]) then return 0 end
+      if old and options.LT and not run:decide(new[2] < old[1], new[1] < old[2]) then return 0 end
+      if has_passed == nil then has_passed = run:has_passed(new) end
+      local entry = run:edit(args[2], 'hash')
+      entry.deadlines = entry.deadlines or {}
+      entry.deadlines[field] = not has_passed and new or nil
+      if has_passed then entry.value[field] = nil end
+      return has_passed and 2 or 1
+    end)
+  end)
+end
+
+command('HPERSIST', '$hash ' .. FIELDS, function(run, args)
+  return for_fields(run, args, function(field, deadline)
+    if deadline then persist(run:edit(args[2], 'hash'), field) end
+    return deadline and 1 or -1
+  end)
+end)
+
+for _, name in ipairs { 'HTTL', 'HPTTL', 'HEXPIRETIME', 'HPEXPIRETIME' } do
+  command(name, '$hash ' .. FIELDS, function(run, args)
+    local now, unit = name:find 'TTL' and run.now or { 0, 0 }, name:find '^HP' and 1 or 1000
+    return for_fields(run, args, function(_, time)
+      return time and model.between(math.ceil(math.max(time[1] - now[2], 1) / unit), math.ceil((time[2] - now[1]) / unit)) or -1
+    end)
   end)
 end

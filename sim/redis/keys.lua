@@ -122,6 +122,7 @@ for _, name in ipairs { 'TIME', 'SCRIPT', 'FUNCTION' } do command(name, '', func
 
 command('WATCH', '$key [$key]', function(run, args)
   for i = 2, #args do
+    run:expire_fields(args[i])
     local was_absent, session = not run:find(args[i]), run:session()
     session.watched = session.watched or {}
     session.watched[args[i]] = session.watched[args[i]] or { was_absent = was_absent }

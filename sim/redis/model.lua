@@ -11,6 +11,7 @@ local model = {}
 ---@field type string
 ---@field value any
 ---@field expires? number[] its earliest and its latest time
+---@field deadlines? table<string, number[]> of fields: like `expires`, and a number that is equal if the times surely are
 ---@field changed? number only after the faults: when its last change was acknowledged
 ---@field id? integer equal for equal entries
 
@@ -212,6 +213,7 @@ end
 ---@field choices { taken: integer, count: integer }[]
 ---@field chosen integer how many of them it has used
 ---@field is_alive table<string, boolean> keys whose expiry it has looked at
+---@field is_passed table<string, boolean> deadlines of fields that it has looked at
 ---@field written table<string, sim.Entry|false> by the running command: what the keys had before
 ---@field is_replaced table<string, boolean>
 ---@field newest number the greatest `changed` that it has seen
@@ -225,6 +227,16 @@ function run:choose(count)
   self.chosen = self.chosen + 1
   self.choices[self.chosen] = self.choices[self.chosen] or { taken = 1, count = count }
   return self.choices[self.chosen].taken
+end
+
+---@return integer that no other operation has
+function run:number()
+  local ids = self.ids
+  if not ids[self.operation] then
+    ids[ids] = (ids[ids] or 0) + 1
+    ids[self.operation] = ids[ids]
+  end
+  return ids[self.operation]
 end
 
 ---@param must boolean?
@@ -250,15 +262,34 @@ function run:tell_watchers(key, mark)
   end
 end
 
---- Another call, whose time is later, may have ended the key. So it is not only this operation's time that counts.
+--- Another call, whose time is later, may have ended a key or field. So it is not only this operation's time that counts.
+---@param time? number[]
+---@return boolean
+function run:has_passed(time)
+  return time ~= nil and self:decide(time[2] <= self.now[1], time[1] <= math.max(self.operation.latest, self.now[2]))
+end
+
+---@param entry sim.Entry
+---@return number[]? time at which the last field of a hash expires
+local function last_deadline(entry)
+  if not entry.deadlines then return nil end
+  local last = { 0, 0 }
+  for field in pairs(entry.value) do
+    local time = entry.deadlines[field]
+    if not time then return nil end
+    last = { math.max(last[1], time[1]), math.max(last[2], time[2]) }
+  end
+  return last
+end
+
 ---@param key string
 ---@param type? string
 ---@return sim.Entry?
 function run:find(key, type)
   local entry = self.entries[key]
-  if entry and entry.expires and not self.is_alive[key] then
+  if entry and (entry.expires or entry.deadlines) and not self.is_alive[key] then
     self.is_alive[key] = true
-    if self:decide(entry.expires[2] <= self.now[1], entry.expires[1] <= math.max(self.operation.latest, self.now[2])) then
+    if self:has_passed(entry.expires) or self:has_passed(last_deadline(entry)) then
       self.entries[key] = nil
       self:tell_watchers(key, 'is_changed')
       return nil
@@ -267,6 +298,26 @@ function run:find(key, type)
   if entry and type and entry.type ~= type then model.fail 'WRONGTYPE' end
   self.newest = math.max(self.newest, entry and entry.changed or 0)
   return entry
+end
+
+--- Lets the fields of a hash expire, for a command that looks at them. Call it before the command changes the key.
+---@param key string
+function run:expire_fields(key)
+  local entry = self:find(key)
+  if not (entry and entry.deadlines) then return end
+  local left ---@type sim.Entry?
+  for _, field in ipairs(model.sorted_keys(entry.deadlines)) do
+    local time = table.concat(entry.deadlines[field], ' ')
+    if self.is_passed[time] == nil then self.is_passed[time] = self:has_passed(entry.deadlines[field]) end
+    if self.is_passed[time] then
+      left = left or model.copy(entry)
+      left.value[field], left.deadlines[field], left.id = nil, nil, nil
+    end
+  end
+  if not left then return end
+  left.id = id_of(self.ids, left)
+  self.entries[key] = next(left.value) and left or nil
+  self:tell_watchers(key, 'is_changed')
 end
 
 --- Returns the value of a collection, which is empty if the key is absent.
@@ -281,7 +332,8 @@ function run:read(key, type) return (self:find(key, type) or { value = {} }).val
 function run:put(key, entry)
   if self.written[key] == nil then self.written[key] = self:find(key) or false end
   self.is_alive[key], self.is_replaced[key] = true, true
-  self.entries[key] = entry and { type = entry.type, value = model.copy(entry.value), expires = entry.expires }
+  self.entries[key] = entry and { type = entry.type, value = model.copy(entry.value), expires = entry.expires,
+    deadlines = model.copy(entry.deadlines) }
 end
 
 --- Returns an entry that the command may change. An absent key gets the value `empty`.
@@ -358,8 +410,8 @@ function run:settle()
     end
     if new and old and not self.is_replaced[key] and next(self.sessions) then
       local field = new.type == 'stream' and 'items'
-      is_changed = id_of(self.ids, { old.expires, field and old.value[field] or old.value })
-        ~= id_of(self.ids, { new.expires, field and new.value[field] or new.value })
+      is_changed = id_of(self.ids, { old.expires, field and old.value[field] or old.value, old.deadlines })
+        ~= id_of(self.ids, { new.expires, field and new.value[field] or new.value, new.deadlines })
     end
     self:tell_watchers(key, is_changed and 'is_changed' or 'may_be_changed')
   end
@@ -379,16 +431,17 @@ function run:execute(args, reply)
   return expected
 end
 
---- Ends the watches of the connection. A consumer that waits may write its stream.
+--- Ends the watches of the connection. A consumer that waits may write its stream, and a timer a hash with deadlines.
 ---@return boolean has_changed
 function run:unwatch()
   local session, must, may = self.sessions[self.operation.connection], false, false
   if not (session and session.watched) then return false end
   for _, key in ipairs(model.sorted_keys(session.watched)) do
+    self:expire_fields(key)
     local entry = self:find(key)
     local watch = self.sessions[self.operation.connection].watched[key]
     must = must or watch.is_changed and not (watch.was_absent and not entry and self.operation.may_forget) or false
-    may = may or watch.is_changed or watch.may_be_changed or entry and entry.type == 'stream' or false
+    may = may or watch.is_changed or watch.may_be_changed or entry and (entry.type == 'stream' or entry.deadlines ~= nil) or false
   end
   self:session().watched = nil
   return self:decide(must, may)
@@ -496,7 +549,7 @@ function model.outcomes(state, operation)
     if choices[1] then choices[#choices].taken = choices[#choices].taken + 1 elseif not is_first then return nil end
     is_first = false
     local self = setmetatable({ entries = shallow(state.entries), sessions = state.sessions, ids = state.ids, operation = operation,
-      now = { operation.earliest, operation.latest }, choices = choices, chosen = 0, is_alive = {}, newest = 0 }, run)
+      now = { operation.earliest, operation.latest }, choices = choices, chosen = 0, is_alive = {}, is_passed = {}, newest = 0 }, run)
     local args, expected, reply = self:perform()
     return not args and { entries = self.entries, sessions = self.sessions, ids = self.ids }, args, expected, reply
   end
