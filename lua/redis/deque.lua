@@ -80,20 +80,19 @@ function deque.each(call, head, from_right) return rows.each(call.tx, range_of(h
 ---@return fun(): flotilla.TxRow[]?, boolean
 function deque.outermost(call, head, from_right, count) return rows.pages(call.tx, range_of(head, from_right), count) end
 
---- Iterates over the pages of the rows from one index to another. Both are inside the list.
+--- Returns the rows from an index on, which is inside the list.
 ---@param call redis.Call
 ---@param head redis.Head
 ---@param start integer
----@param stop integer
----@return fun(): flotilla.TxRow[]?, boolean
-function deque.pages(call, head, start, stop)
+---@return flotilla.TxRange
+function deque.from(call, head, start)
   local range = range_of(head, false)
   if #head.extra == DIGITS then
     range.from = head.prefix .. name(ends(head) + start)
   elseif start > 0 then
     range.from = deque.at(call, head, start).key
   end
-  return rows.pages(call.tx, range, stop - start + 1)
+  return range
 end
 
 --- Returns the row at an index inside the list.
@@ -121,7 +120,7 @@ end
 function deque.values(call, head, start, stop)
   local list, bytes = {}, 0
   if start > stop then return list, bytes end
-  for page in deque.pages(call, head, start, stop) do
+  for page in rows.pages(call.tx, deque.from(call, head, start), stop - start + 1) do
     for _, text in ipairs(values.read_page(call, head, page)) do list[#list + 1], bytes = text, bytes + #text end
   end
   return list, bytes

@@ -6,6 +6,7 @@
 --
 -- A small hash has no such rows: see packed.lua. Fields that expire have more: see deadlines.lua. Both use the head's
 -- `extra`, which is empty otherwise.
+local columns = require 'redis.columns'
 local commands = require 'redis.commands'
 local deadlines = require 'redis.deadlines'
 local elements = require 'redis.elements'
@@ -317,8 +318,13 @@ local function read_all(with_fields, with_values)
   local function page_texts(call, head, page) return texts_of(call, head, page, with_fields, with_values) end
   return function(call, args)
     local head = find(call, args[2])
-    local texts = head and resp.paged(call, head, all_rows(call, head), page_texts) or {}
-    return with_fields and with_values and call.resp.map(texts) or resp.bulks(texts)
+    local shape = with_fields and with_values and call.resp.map or resp.bulks
+    if not head then return shape {} end
+    if head.extra ~= '' then return shape(resp.paged(call, head, all_rows(call, head), page_texts)) end
+    local range = { prefix = head.prefix }
+    local written, left = nil, head.count
+    if with_fields then written, left = columns.write(call, head, range, left, #head.prefix, with_values and 'value' or nil) end
+    return resp.after(written, shape(resp.paged(call, head, rows.pages(call.tx, range, left), page_texts)))
   end
 end
 

@@ -1,10 +1,12 @@
 -- flotilla: redis/lists.lua
 -- The commands for lists. deque.lua has their rows.
+local columns = require 'redis.columns'
 local commands = require 'redis.commands'
 local deque = require 'redis.deque'
 local heads = require 'redis.heads'
 local parse = require 'redis.parse'
 local resp = require 'redis.resp'
+local rows = require 'redis.rows'
 local stage = require 'redis.stage'
 local values = require 'redis.values'
 local command = commands.group 'list'
@@ -33,12 +35,6 @@ local function rewrite(call, args, old, list, reply)
   head.expires = old.expires
   return stage.store(call, args, args[2], head, deque.lay_out(head, #list), list, reply)
 end
-
----@param call redis.Call
----@param head redis.Head
----@param next_page fun(): flotilla.TxRow[]?, boolean
----@return redis.Reply
-local function elements_reply(call, head, next_page) return resp.bulks(resp.paged(call, head, next_page, values.read_page)) end
 
 -- ---- Pushing and popping ----
 
@@ -93,7 +89,7 @@ end
 local function pop_many(call, head, side, count)
   if count == 0 then return resp.EMPTY end
   count = math.min(count, head.count)
-  local reply = elements_reply(call, head, deque.outermost(call, head, side, count))
+  local reply = resp.bulks(resp.paged(call, head, deque.outermost(call, head, side, count), values.read_page))
   deque.drop(call, head, side, count)
   heads.save(call, head)
   return reply
@@ -228,7 +224,10 @@ command('lrange', { arity = 4, flags = 'readonly' }, function(call, args)
   local head = heads.find(call, args[2], 'list')
   if not head then return resp.EMPTY end
   start, stop = parse.range(start, stop, head.count)
-  return start <= stop and elements_reply(call, head, deque.pages(call, head, start, stop)) or resp.EMPTY
+  if start > stop then return resp.EMPTY end
+  local range = deque.from(call, head, start)
+  local written, left = columns.write(call, head, range, stop - start + 1, nil, 'value')
+  return resp.after(written, resp.bulks(resp.paged(call, head, rows.pages(call.tx, range, left), values.read_page)))
 end)
 
 command('ltrim', { arity = 4, flags = 'write' }, function(call, args)

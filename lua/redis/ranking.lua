@@ -11,6 +11,7 @@
 -- 3. No row knows its rank. A large set has a tree that counts its rows (counts.lua); others are counted from the nearer end.
 -- luacheck: read globals bit
 local blocks = require 'redis.blocks'
+local columns = require 'redis.columns'
 local counts = require 'redis.counts'
 local elements = require 'redis.elements'
 local heads = require 'redis.heads'
@@ -518,8 +519,10 @@ function ranking.member(element) return element.member end
 ---@param offset? integer so many are skipped. If any are, the command must not have written anything
 ---@param limit? number
 ---@param convert? fun(element: redis.Element): any what is kept of each. A string takes much less memory than an element
+---@param second? redis.Second for a reply with these columns
 ---@return any[]
-function ranking.list(call, zset, span, reverse, offset, limit, convert)
+---@return redis.Written? first only with `second`: elements that come before the others
+function ranking.list(call, zset, span, reverse, offset, limit, convert, second)
   local part, skipped, wanted = seek(call, zset, span, reverse, offset or 0, limit or huge)
   local list = {}
   if part.accepts then
@@ -530,7 +533,10 @@ function ranking.list(call, zset, span, reverse, offset, limit, convert)
   end
   -- A place or a short member is just the end of its row's key, and needs no element.
   local start = convert == ranking.place and #zset.prefix + 2 or convert == ranking.member and #zset.prefix + 2 + CODE_BYTES
-  local range, done = range_of(zset, part, reverse), -skipped
+  local range, done, written = range_of(zset, part, reverse), -skipped, nil
+  if second and skipped == 0 and range.from < range.to then
+    written, wanted = columns.write(call, zset, range, wanted, #zset.prefix + 1 + CODE_BYTES, second)
+  end
   while done < wanted and range.from < range.to do
     local found, page = read_page(call, zset, range, math.min(wanted - done + 1, PAGE))
     local first, last = math.max(1 - done, 1), math.min(#found, wanted - done)
@@ -544,7 +550,7 @@ function ranking.list(call, zset, span, reverse, offset, limit, convert)
     end
     done = done + #found
   end
-  return list
+  return list, written
 end
 
 --- Returns the places of a span's elements, in any order.
@@ -568,11 +574,13 @@ end
 ---@param last integer below the count
 ---@param reverse? boolean
 ---@param convert? fun(element: redis.Element): any
+---@param second? redis.Second see ranking.list()
 ---@return any[]
-function ranking.slice(call, zset, first, last, reverse, convert)
+---@return redis.Written?
+function ranking.slice(call, zset, first, last, reverse, convert, second)
   local count, behind = last - first + 1, zset.count - 1 - last
   if count <= 0 then return {} end
-  if first <= behind then return ranking.list(call, zset, {}, reverse, first, count, convert) end
+  if first <= behind then return ranking.list(call, zset, {}, reverse, first, count, convert, second) end
   local list = ranking.list(call, zset, {}, not reverse, behind, count, convert)
   for i = 1, count / 2 do list[i], list[count + 1 - i] = list[count + 1 - i], list[i] end
   return list

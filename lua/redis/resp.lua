@@ -64,14 +64,23 @@ resp.bulks = resp.array
 ---@return redis.Reply
 function resp.written(text) return { text = text } end
 
+--- Puts elements that are written already before those of an array, map or set.
+---@param written? redis.Written
+---@param reply redis.Reply
+---@return redis.Reply
+function resp.after(written, reply)
+  if written then reply.text, reply.count = written.text, written.count end
+  return reply
+end
+
 --- Returns the elements of a collection, which are read a page at a time.
 ---@param call redis.Call
 ---@param head redis.Head
----@param next_page fun(): flotilla.TxRow[]?, boolean see rows.pages(). There is at least one
+---@param next_page fun(): flotilla.TxRow[]?, boolean see rows.pages()
 ---@param texts_of fun(call: redis.Call, head: redis.Head, page: flotilla.TxRow[]): string[]
 ---@return string[]
 function resp.paged(call, head, next_page, texts_of)
-  local all = texts_of(call, head, (assert(next_page())))
+  local all = texts_of(call, head, next_page() or {})
   for page in next_page do
     local texts, count = texts_of(call, head, page), #all
     for i = 1, #texts do all[count + i] = texts[i] end

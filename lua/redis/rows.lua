@@ -8,6 +8,8 @@ local PAGE_BYTES = 512 * 1024 -- a call can delete or copy a page, even if one m
 local PAGE_ROWS = 4096
 local NO_ROWS = {}
 
+rows.PAGE_BYTES, rows.PAGE_ROWS = PAGE_BYTES, PAGE_ROWS
+
 --- Returns the first rows of a range: at most `limit`, and fewer if they are large.
 ---@param tx flotilla.Tx
 ---@param range flotilla.TxRange

@@ -8,6 +8,7 @@
 -- the set's size. And members only move down, so a cursor that goes down misses none.
 --
 -- A small set has no such rows: see packed.lua. There, the members after a gap all move down by one slot.
+local columns = require 'redis.columns'
 local commands = require 'redis.commands'
 local cursors = require 'redis.cursors'
 local elements = require 'redis.elements'
@@ -32,14 +33,16 @@ local DRAW_ALL_MAX = 100000 -- a larger set is never read whole for a sample
 ---@return string suffix of its row. These are in the order of the slots
 local function slot_row(slot) return format('s%09x', slot) end
 
+---@param head redis.Head
+---@return flotilla.TxRange
+local function slot_range(head) return { from = head.prefix .. slot_row(1), to = head.prefix .. slot_row(head.count + 1) } end
+
 --- Iterates over the pages of a set's slots.
 ---@param call redis.Call
 ---@param head redis.Head
 ---@return fun(): flotilla.TxRow[]?, boolean
 local function slot_pages(call, head)
-  if not is_packed(head) then
-    return rows.pages(call.tx, { from = head.prefix .. slot_row(1), to = head.prefix .. slot_row(head.count + 1) }, head.count)
-  end
+  if not is_packed(head) then return rows.pages(call.tx, slot_range(head), head.count) end
   local page = {}
   for slot, member in ipairs((packed.list(head))) do page[slot] = { value = member } end
   return rows.only(page)
@@ -230,7 +233,11 @@ end)
 
 command('smembers', { arity = 2, flags = 'readonly' }, function(call, args)
   local head = heads.find(call, args[2], 'set')
-  return call.resp.set(head and resp.paged(call, head, slot_pages(call, head), values.read_page) or {})
+  if not head then return call.resp.set {} end
+  if is_packed(head) then return call.resp.set((packed.list(head))) end
+  local range = slot_range(head)
+  local written, left = columns.write(call, head, range, head.count, nil, 'value')
+  return resp.after(written, call.resp.set(resp.paged(call, head, rows.pages(call.tx, range, left), values.read_page)))
 end)
 
 -- The cursor is the highest slot that is still to be read.

@@ -310,6 +310,7 @@ end
 ---@param reverse? boolean
 ---@return any[] list of elements for ZRANGESTORE, whose key is the second one; else of their replies if they have scores, or of members
 ---@return redis.Scores|false scores
+---@return redis.Written? written elements before the list
 local function select_range(call, args, at, by, reverse)
   local with_scores, offset, limit = false, 0, -1
   local i = at + 3
@@ -331,16 +332,20 @@ local function select_range(call, args, at, by, reverse)
 
   local min, max, scores = args[at + 1], args[at + 2], with_scores and zsets.with_scores(call)
   local convert = scores and zsets.element_reply(call, scores) or at == 2 and ranking.member or nil
+  local second = at == 2 and (scores == 'flat' and 'score' or scores and 'pair' or 'none') or nil
   if not by or by == 'rank' then
     if limit ~= -1 then fail 'ERR syntax error, LIMIT is only supported in combination with either BYSCORE or BYLEX' end
     local zset, first, last = find_ranks(call, args[at], min, max)
-    return zset and ranking.slice(call, zset, first, last, reverse, convert) or {}, scores
+    if not zset then return {}, scores end
+    local list, written = ranking.slice(call, zset, first, last, reverse, convert, second)
+    return list, scores, written
   end
   if with_scores and by == 'lex' then fail 'ERR syntax error, WITHSCORES not supported in combination with BYLEX' end
   if reverse then min, max = max, min end
   local zset, span = find_span(call, args[at], by, min, max)
   if not zset or offset < 0 or offset >= zset.count then return {}, scores end
-  return ranking.list(call, zset, span, reverse, offset, limit < 0 and huge or limit, convert), scores
+  local list, written = ranking.list(call, zset, span, reverse, offset, limit < 0 and huge or limit, convert, second)
+  return list, scores, written
 end
 
 ---@param by? redis.By
@@ -348,8 +353,8 @@ end
 ---@return redis.Run
 local function range(by, reverse)
   return function(call, args)
-    local list, scores = select_range(call, args, 2, by, reverse)
-    return scores and zsets.join(list, scores) or resp.bulks(list)
+    local list, scores, written = select_range(call, args, 2, by, reverse)
+    return resp.after(written, zsets.join(list, scores))
   end
 end
 

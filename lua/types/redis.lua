@@ -6,6 +6,18 @@ local native = {}
 ---@return string resp
 function native.write_reply(reply) end
 
+--- Scans a page like tx:scan(), and writes its rows as RESP. Returns nothing if a name is too long.
+---@param tx flotilla.Tx
+---@param range flotilla.TxRange
+---@param skipped? integer bytes of a row's key before its name; nil: no names are written
+---@param name_max integer
+---@param second? redis.Second
+---@return string? text
+---@return integer count of the rows
+---@return string key of the last one
+---@return boolean is_cut
+function native.write_rows(tx, range, skipped, name_max, second) end
+
 --- Turns the arguments of redis.call() into strings.
 ---@param ... any
 ---@return string[]? args nil: one is no string, number or i64

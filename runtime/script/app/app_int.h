@@ -70,6 +70,7 @@ int script_app_redis_load(lua_State *L);  /* sets refs.redis and refs.redis_call
 /* ---- replies.c: functions of 'redis.native' ---- */
 
 int script_app_write_reply(lua_State *L);
+int script_app_write_rows(lua_State *L);
 int script_app_to_strings(lua_State *L);
 
 /* ---- bits.c, hyperloglog.c: add their functions to 'redis.native', which is on top of the stack ---- */
@@ -91,6 +92,13 @@ _Noreturn void script_app_raise(lua_State *L, const char *format, ...) PRINTF_LI
 /* ---- tx.c ---- */
 
 void script_app_tx_open(lua_State *L, struct script_app *app); /* pushes `tx` */
+struct script_app_page {
+    const struct txn_item *items; /* valid until the call next uses its draft */
+    size_t count;
+    bool has_bytes_max, is_cut; /* the range has `bytes`; they were reached */
+};
+/* Does the scan of tx:scan(), whose two arguments are on the stack. Drops all others. */
+struct script_app_page script_app_scan(lua_State *L);
 /* Ends the call with `rc` and the message in app->error. pcall() cannot catch that. */
 void script_app_leave(lua_State *L, struct script_app *app, err_t rc);
 /* Ends the call, or raises an error table, unless `rc` is ERR_OK. The message is in app->error. */

@@ -274,6 +274,7 @@ int script_app_redis_load(lua_State *L)
 {
     enum { MODULES = 1, GLOBALS, REQUIRE };
     static const luaL_Reg native[] = { { "write_reply", script_app_write_reply },
+                                       { "write_rows", script_app_write_rows },
                                        { "to_strings", script_app_to_strings },
                                        { "sha1", l_sha1 },
                                        { "digest", l_digest },

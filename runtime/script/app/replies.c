@@ -1,14 +1,16 @@
-/* The two hot conversions of lua/redis: a reply becomes RESP, and the arguments of redis.call() become strings.
- * lua/redis/resp.lua describes replies. */
+/* The hot conversions of lua/redis: a reply or a page of rows becomes RESP, and the arguments of redis.call() become
+ * strings. lua/redis/resp.lua describes replies. */
 #include "app_int.h"
 
+#include <assert.h>
 #include <math.h>
 #include <stdio.h>
 
 #include "base/must.h"
 
-enum { ELEMENT_COST = 4, TEXT_KEPT = 64 << 10 };
-enum { REPLY = 1, KIND, LINE, TEXT }; /* the stack of script_app_write_reply() */
+enum { ELEMENT_COST = 4, FRACTION_COST = 100 }; /* instructions */
+enum { TEXT_KEPT = 64 << 10, NUMBER_ROOM = 32 };
+enum { REPLY = 1, KIND, LINE, TEXT, COUNT }; /* the stack of script_app_write_reply() */
 
 static void put(lua_State *L, struct buf *out, struct bytes text)
 {
@@ -30,6 +32,32 @@ static void put_number(lua_State *L, struct buf *out, char kind, int64_t number)
     put(L, out, bytes_from(line, 1 + digits.len + 2));
 }
 
+static void put_bulk(lua_State *L, struct buf *out, struct bytes text)
+{
+    put_number(L, out, '$', (int64_t)text.len);
+    put(L, out, text);
+    put(L, out, BYTES("\r\n"));
+}
+
+static void push_written(lua_State *L, struct buf *out)
+{
+    script_app_push_bytes(L, buf_bytes(out));
+    if (out->cap > TEXT_KEPT)
+        buf_free(out);
+}
+
+/* Returns a number as Redis prints it. */
+static struct bytes number_text(lua_State *L, lua_Number x, char room[NUMBER_ROOM])
+{
+    if (fabs(x) <= 0x1p53 && x == floor(x) && (x != 0 || !signbit(x)))
+        return script_integer_text((int64_t)x, room);
+    script_limit_charge(L, FRACTION_COST);
+    snprintf(room, NUMBER_ROOM, "%.17g", isnan(x) ? fabs(x) : x);
+    return BYTES(room);
+}
+
+/* ---- Replies ---- */
+
 /* Returns a string of the table at `index`, which keeps it alive. Its data is NULL if there is none. */
 static struct bytes field_of(lua_State *L, int index, int name)
 {
@@ -47,7 +75,11 @@ static void put_table(lua_State *L, struct buf *out, int index)
     luaL_checkstack(L, 2, "a reply");
     struct bytes kind = field_of(L, index, KIND), line = field_of(L, index, LINE),
                  text = field_of(L, index, TEXT);
-    if (text.data != NULL) {
+    lua_pushvalue(L, COUNT);
+    lua_rawget(L, index);
+    int64_t written = lua_tointeger(L, -1);
+    lua_pop(L, 1);
+    if (text.data != NULL && written == 0) {
         put(L, out, text);
     } else if (line.data != NULL) {
         put(L, out, kind);
@@ -57,7 +89,8 @@ static void put_table(lua_State *L, struct buf *out, int index)
         int count = (int)lua_objlen(L, index);
         char first = kind.len > 0 ? (char)kind.data[0] : '*';
         script_limit_charge(L, ELEMENT_COST * (uint64_t)count);
-        put_number(L, out, first, first == '%' ? count / 2 : count);
+        put_number(L, out, first, (written + count) / (first == '%' ? 2 : 1));
+        put(L, out, text);
         for (int i = 1; i <= count; i++, lua_pop(L, 1)) {
             lua_rawgeti(L, index, i);
             put_reply(L, out, lua_gettop(L));
@@ -69,10 +102,7 @@ static void put_reply(lua_State *L, struct buf *out, int index)
 {
     int type = lua_type(L, index);
     if (type == LUA_TSTRING) {
-        struct bytes text = script_app_bytes(L, index);
-        put_number(L, out, '$', (int64_t)text.len);
-        put(L, out, text);
-        put(L, out, BYTES("\r\n"));
+        put_bulk(L, out, script_app_bytes(L, index));
     } else if (type == LUA_TNUMBER) {
         lua_Number x = lua_tonumber(L, index);
         put_number(L, out, ':', x > -0x1p63 && x < 0x1p63 ? (int64_t)x : INT64_MIN);
@@ -90,37 +120,83 @@ int script_app_write_reply(lua_State *L)
         lua_pushliteral(L, "kind");
         lua_pushliteral(L, "line");
         lua_pushliteral(L, "text");
+        lua_pushliteral(L, "count");
     }
     buf_clear(out);
     put_reply(L, out, REPLY);
-    script_app_push_bytes(L, buf_bytes(out));
-    if (out->cap > TEXT_KEPT)
-        buf_free(out);
+    push_written(L, out);
     return 1;
 }
+
+/* ---- Rows ---- */
+
+/* The inverse of ranking.encode(). */
+static double score_of(const uint8_t *code)
+{
+    uint64_t bits = 0, sign = UINT64_C(1) << 63;
+    double score;
+    for (size_t i = 0; i < sizeof bits; i++)
+        bits = bits << 8 | code[i];
+    bits = (bits & sign) != 0 ? bits ^ sign : ~bits;
+    memcpy(&score, &bits, sizeof score);
+    return score;
+}
+
+int script_app_write_rows(lua_State *L)
+{
+    static const char *const seconds[] = { "none", "value", "score", "pair", NULL };
+    enum { NONE, VALUE, SCORE, PAIR } second = luaL_checkoption(L, 5, "none", seconds);
+    size_t skipped = (size_t)luaL_optinteger(L, 3, 0), name_max = (size_t)luaL_checkinteger(L, 4);
+    struct script_app_page page = script_app_scan(L);
+    struct buf *out = &script_app_of(L)->text;
+    char room[NUMBER_ROOM];
+    assert(second < SCORE || skipped >= sizeof(double));
+    script_limit_charge(L, ELEMENT_COST * page.count);
+    buf_clear(out);
+    for (const struct txn_item *row = page.items; row < page.items + page.count; row++) {
+        if (skipped > 0 && (row->key.len < skipped || row->key.len - skipped > name_max))
+            return 0;
+        if (second == PAIR)
+            put_number(L, out, '*', 2);
+        if (skipped > 0)
+            put_bulk(L, out, bytes_from(row->key.data + skipped, row->key.len - skipped));
+        struct bytes text = row->value;
+        if (second >= SCORE)
+            text = number_text(L, score_of(row->key.data + skipped - sizeof(double)), room);
+        if (second == PAIR) {
+            put(L, out, BYTES(","));
+            put(L, out, text);
+            put(L, out, BYTES("\r\n"));
+        } else if (second != NONE) {
+            put_bulk(L, out, text);
+        }
+    }
+    push_written(L, out);
+    lua_pushinteger(L, (lua_Integer)page.count);
+    script_app_push_bytes(L, page.count > 0 ? page.items[page.count - 1].key : BYTES(""));
+    lua_pushboolean(L, page.is_cut);
+    return 4;
+}
+
+/* ---- Arguments ---- */
 
 int script_app_to_strings(lua_State *L)
 {
     int count = lua_gettop(L);
-    char room[32];
+    char room[NUMBER_ROOM];
     script_integer whole;
     script_limit_charge(L, ELEMENT_COST * (uint64_t)count);
     lua_createtable(L, count, 0);
     for (int i = 1; i <= count; i++) {
         int type = lua_type(L, i);
-        if (type == LUA_TSTRING) {
+        if (type == LUA_TSTRING)
             lua_pushvalue(L, i);
-        } else if (script_integer_from(L, i, &whole) &&
-                   (whole != 0 || !signbit(lua_tonumber(L, i)))) {
+        else if (type == LUA_TNUMBER)
+            script_app_push_bytes(L, number_text(L, lua_tonumber(L, i), room));
+        else if (script_integer_from(L, i, &whole))
             script_app_push_bytes(L, script_integer_text(whole, room));
-        } else if (type == LUA_TNUMBER) {
-            lua_Number x = lua_tonumber(L, i);
-            script_limit_charge(L, 100);
-            snprintf(room, sizeof room, "%.17g", isnan(x) ? fabs(x) : x);
-            lua_pushstring(L, room);
-        } else {
+        else
             return 0;
-        }
         lua_rawseti(L, -2, i);
     }
     return 1;

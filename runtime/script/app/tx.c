@@ -288,7 +288,7 @@ static void narrow_to_prefix(struct txn_span *range, struct bytes prefix, uint8_
         range->start = range->end;
 }
 
-static int l_scan(lua_State *L)
+struct script_app_page script_app_scan(lua_State *L)
 {
     enum { PREFIX = 3, FROM, TO, LIMIT, REVERSE, BYTES_MAX };
     struct script_app *app = begin(L);
@@ -309,16 +309,23 @@ static int l_scan(lua_State *L)
     if (!lua_isnil(L, BYTES_MAX))
         range.bytes = (uint32_t)fmin((double)unsigned_at(L, BYTES_MAX, "bytes"), UINT32_MAX);
     raise_unless_ok(L, app, txn_draft_scan(draft_of(app), &range, &items, &count, &app->error));
-    uint64_t paused_at = script_limit_pause(app->state); /* rows have their own limit */
-    script_app_push_rows(L, items, count);
-    script_limit_resume(app->state, paused_at);
     script_limit_charge(L, count);
-    if (range.bytes == 0)
-        return 1;
     size_t bytes = 0;
     for (size_t i = 0; i < count; i++)
         bytes += items[i].key.len + items[i].value.len;
-    lua_pushboolean(L, bytes >= range.bytes);
+    return (struct script_app_page){ items, count, range.bytes != 0, bytes >= range.bytes };
+}
+
+static int l_scan(lua_State *L)
+{
+    struct script_state *state = script_state_of(L);
+    struct script_app_page page = script_app_scan(L);
+    uint64_t paused_at = script_limit_pause(state); /* rows have their own limit */
+    script_app_push_rows(L, page.items, page.count);
+    script_limit_resume(state, paused_at);
+    if (!page.has_bytes_max)
+        return 1;
+    lua_pushboolean(L, page.is_cut);
     return 2;
 }
 
