@@ -232,7 +232,9 @@ def test_messages_reach_all_nodes_in_order() -> None:
     same(pattern.read(), ["pmessage", "jobs:*", "jobs:2", "from a script"])
     has(c("EVAL", "redis.call('PUBLISH', ARGV[1], '')", 0, "x" * 4097), "at most 4096 bytes")
     same(c.pipeline("PUBSUB CHANNELS j*", "PUBSUB NUMPAT"), [["jobs:1"], 1])
-    same(c("PUBSUB NUMSUB jobs:1 x"), ["jobs:1", 1, "x", 0])
+    same(c("PUBSUB NUMSUB jobs:1 x jobs:1"), ["jobs:1", 1, "x", 0, "jobs:1", 1])
+    same(c("PUBSUB NUMSUB", *["x" * 4000] * 20, "jobs:1")[-1], 1)
+    same(c("PUBSUB NUMSUB"), [])
     exact.close()
     until(lambda: c("PUBLISH jobs:1 x") == 1)
 
@@ -261,7 +263,7 @@ def test_scripts_are_cached_within_a_limit() -> None:
     name = c("SCRIPT LOAD", "return 7")
     same(c.pipeline(f"EVALSHA {name} 0", f"EVALSHA {name.upper()} 0"), [7, 7])
     for i in range(5):
-        same(c("EVAL", f"return {i} --" + "x" * 500_000, 0), i)
+        same(c("EVALSHA", c("SCRIPT LOAD", f"return {i} --" + "x" * 500_000), 0), i)
     has(c("EVALSHA", name, 0), "-NOSCRIPT")
     same(c("SCRIPT FLUSH"), "OK")
 
@@ -404,12 +406,16 @@ def test_a_subscriber_that_does_not_read_is_disconnected() -> None:
     until(lambda: counted in opener.open(metrics).read())
 
 
-def test_the_copies_of_a_message_stay_within_the_memory() -> None:
-    c, subscribers = Client(), [Client() for _ in range(40)]
+def test_a_publisher_is_charged_for_the_work_of_other_nodes() -> None:
+    c, subscribers = Client(1), [Client(2) for _ in range(40)]
     for subscriber in subscribers:
         subscriber("SUBSCRIBE crowd")
-    copies = c("PUBLISH crowd", "x" * 900_000)
-    assert 2 <= copies <= 9, copies
+    began = time.monotonic()
+    same([c("PUBLISH crowd", "x" * 900_000) for _ in range(2)], [40, 40])
+    assert time.monotonic() - began > 0.3  # 36 MB, at 2 MiB for each 20 ms
+    for subscriber in subscribers:
+        same([len(subscriber.read()[2]) for _ in range(2)], [900_000] * 2)
+        subscriber.close()
 
 
 def test_a_blocked_client_is_read_while_memory_is_short() -> None:

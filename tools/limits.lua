@@ -123,10 +123,11 @@ A [Redis command](redis.md) beyond a limit writes nothing, and its error names t
 | the time at which a field of a hash expires | 2^46 - 1 milliseconds since 1970, as in Redis |
 | `LCS`: the product of the two lengths | {count CELLS_MAX} |
 | the name of a channel | {size CHANNEL_MAX} |
-| patterns of `PSUBSCRIBE` on a node | 32,768. They share 4 million comparisons of bytes for each message. The subscribers of a pattern that exceeds its share are disconnected; one like `jobs:*` costs only its length |
+| patterns of `PSUBSCRIBE`, of one user on a node | 32,768. They share 4 million comparisons of bytes for each message. The subscribers of a pattern that exceeds its share are disconnected; one like `jobs:*` costs only its length |
 | `PUBSUB CHANNELS` | 16 million comparisons on each node |
 | connections of a node | {option redis.connections_max} |
-| memory of all connections | `redis.memory_bytes`: beyond it, the one that holds most is closed |
+| memory of all connections | `redis.memory_bytes`, which [users share](redis.md#many-clients-and-users) |
+| cached scripts | a quarter of `redis.memory_bytes` |
 
 ### Budget of a Redis command
 

@@ -10,13 +10,26 @@ local glob = {}
 ---@return string pattern of Lua that matches it
 local function quote(c) return c == '\0' and '%z' or find(c, '%p') and '%' .. c or c end
 
+local ENDS_NO_RANGE = { [0] = true, [byte '%'] = true, [byte '-'] = true, [byte ']'] = true, [byte '^'] = true }
+
+--- Translates the bytes from `low` to `high`. Lua cannot quote the ends of a range, so such bytes stand alone.
+---@param low integer
+---@param high integer
+---@return string members of a set
+local function range(low, high)
+  if low > high then return '' end
+  if low == high or ENDS_NO_RANGE[low] then return quote(char(low)) .. range(low + 1, high) end
+  if ENDS_NO_RANGE[high] then return range(low, high - 1) .. quote(char(high)) end
+  return char(low) .. '-' .. char(high)
+end
+
 --- Translates a set. One that is not closed ends with the pattern.
 ---@param pattern string
 ---@param at integer after the [
 ---@return string class
 ---@return integer at after the ]
 local function read_set(pattern, at)
-  local is_negated, has = sub(pattern, at, at) == '^', {}
+  local is_negated, members = sub(pattern, at, at) == '^', {}
   if is_negated then at = at + 1 end
   while at <= #pattern and sub(pattern, at, at) ~= ']' do
     local low, high = byte(pattern, at), byte(pattern, at)
@@ -25,14 +38,10 @@ local function read_set(pattern, at)
     elseif sub(pattern, at + 1, at + 1) == '-' and at + 2 <= #pattern then
       high, at = byte(pattern, at + 2), at + 2
     end
-    for code = math.min(low, high), math.max(low, high) do has[code] = true end
-    at = at + 1
+    members[#members + 1], at = range(math.min(low, high), math.max(low, high)), at + 1
   end
-  local members = {}
-  for code = 0, 255 do
-    if (has[code] or false) ~= is_negated then members[#members + 1] = quote(char(code)) end
-  end
-  return members[1] and '[' .. concat(members) .. ']' or '[^%z\1-\255]', at + 1
+  if not members[1] then is_negated, members = not is_negated, { range(0, 255) } end -- Lua has no empty set
+  return (is_negated and '[^' or '[') .. concat(members) .. ']', at + 1
 end
 
 ---@param pattern string

@@ -12,6 +12,7 @@ local counts = require 'redis.counts'
 local heads = require 'redis.heads'
 local resp = require 'redis.resp'
 local rights = require 'redis.rights'
+local sources = require 'redis.sources'
 local execute, keys_of = require('redis.commands').execute, require('redis.commands').keys_of
 
 local concat, select, write = table.concat, select, resp.write
@@ -113,6 +114,7 @@ return function(tx, session, ...)
   if session == 'reclaim' then return heads.reclaim({ tx = tx, resp = resp[2], session = NO_SESSION }, ...) end
   if session == 'count' then return counts.step({ tx = tx, resp = resp[2], session = NO_SESSION }, ...) end
   session = session or NO_SESSION
+  if session.scripts and not sources.complete(session.scripts) then return '', 0, { needs_sources = true } end
   local call = { tx = tx, resp = resp[session.protocol or 2], session = session, is_first = true }
   local args, count = ..., select('#', ...)
   if session.multi then return write(exec(call, args)), #args, call.more end

@@ -280,6 +280,8 @@ describe('going through all keys', function()
     for pattern, keys in pairs {
       ['a?'] = { 'a*', 'ab' }, ['a\\*'] = { 'a*' }, ['ab*ba'] = {}, ['*b*a'] = { 'aba' }, ['[^a]*'] = { '%', 'b]' },
       ['[c-b][\\]]'] = { 'b]' }, ['[]*'] = {}, ['a[ab'] = { 'ab' }, ['%'] = { '%' }, [('a*'):rep(50) .. 'b'] = {},
+      ['[%-%]'] = { '%' }, ['?[Z-^]'] = { 'b]' }, ['?[^^-b]'] = { 'a*', 'b]' }, ['[^]'] = { '%', 'a' },
+      [('[^a]'):rep(30000)] = {},
     } do
       assert.same(keys, r('KEYS', pattern), pattern)
     end

@@ -72,6 +72,17 @@ describe('a script', function()
     assert.matches('^%-NOSCRIPT', send(nil, { 'EVALSHA', sha1, '0' }))
   end)
 
+  it('is remembered, so that later calls only name it', function()
+    local send, eval = open()
+    local source, sha1 = 'return redis.call("incr", "n")', ('7'):rep(40)
+    local function evalsha(given) return send({ scripts = { [sha1] = given } }, { 'EVALSHA', sha1, '0' }) end
+    assert.same({ '', ':1', ':2' }, { evalsha(true), (evalsha(source)), (evalsha(true)) })
+    assert.matches('^%-NOSCRIPT', send(nil, { 'EVALSHA', sha1, '0' }))
+    for i = 1, 3 do send({ scripts = { [tostring(i)] = ('x'):rep(900000) } }, { 'PING' }) end
+    assert.equal('', (evalsha(true)))
+    assert.equal(':3', (eval(source)))
+  end)
+
   it('keeps its writes after an error, but not after a limit, even one that it catches', function()
     local send, eval = open()
     assert.matches('on @user_script:2.', eval 'redis.call("set", "a", 1)\nredis.call("hset", "a", 1, 2)', 1, true)

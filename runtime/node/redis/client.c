@@ -73,36 +73,50 @@ static bool is_visible(struct redis_conn *c, const struct redis_conn *other)
             strcmp(redis_user_name(c), redis_user_name(other)) == 0);
 }
 
-static bool has_id(const struct redis_conn *c, struct bytes text)
+/* For the commands that look at all connections. */
+static void charge(struct redis_conn *c, uint64_t began)
 {
-    int64_t id;
-    return decimal_parse(text, &id) && (uint64_t)id == c->id;
+    redis_charge(c, redis_work_since(c->owner, began));
 }
 
-/* Returns 1 if `other` passes all filters, such as TYPE pubsub; -1: they are malformed. */
-static int passes(const struct redis_conn *c, const struct redis_conn *other, struct bytes filters,
-                  bool skips_me)
+struct filters {
+    struct bytes id, address, user, type; /* with NULL as `data`: not given */
+    int64_t number;                       /* that `id` has, or -1 */
+    bool skips_me;
+};
+
+/* Reads filters such as TYPE pubsub. The last one of a name counts. False: the error is replied. */
+static bool read_filters(struct redis_conn *c, struct bytes words, struct filters *f)
 {
-    bool passes_all = true;
-    while (filters.len > 0) {
-        struct bytes name = resp_take_argument(&filters), value;
-        if (filters.len == 0)
-            return -1;
-        value = resp_take_argument(&filters);
-        if (resp_is(name, "id"))
-            passes_all &= has_id(other, value);
-        else if (resp_is(name, "addr"))
-            passes_all &= resp_is(value, other->session.peer.address);
-        else if (resp_is(name, "user"))
-            passes_all &= bytes_equal(value, BYTES(shown_user(other)));
-        else if (resp_is(name, "type"))
-            passes_all &= resp_is(value, redis_is_subscribed(other) ? "pubsub" : "normal");
-        else if (resp_is(name, "skipme"))
-            skips_me = resp_is(value, "yes");
+    while (words.len > 0) {
+        struct bytes name = resp_take_argument(&words);
+        struct bytes *value = resp_is(name, "id")     ? &f->id
+                              : resp_is(name, "addr") ? &f->address
+                              : resp_is(name, "user") ? &f->user
+                              : resp_is(name, "type") ? &f->type
+                                                      : NULL;
+        if (words.len == 0 || (value == NULL && !resp_is(name, "skipme"))) {
+            resp_put_error(redis_reply(c), "ERR syntax error");
+            return false;
+        }
+        if (value != NULL)
+            *value = resp_take_argument(&words);
         else
-            return -1;
+            f->skips_me = resp_is(resp_take_argument(&words), "yes");
     }
-    return passes_all && !(skips_me && other == c);
+    if (f->id.data != NULL && !decimal_parse(f->id, &f->number))
+        f->number = -1;
+    return true;
+}
+
+static bool passes(struct redis_conn *c, const struct redis_conn *other, const struct filters *f)
+{
+    return is_visible(c, other) && !(f->skips_me && other == c) &&
+           (f->id.data == NULL || (uint64_t)f->number == other->id) &&
+           (f->address.data == NULL || resp_is(f->address, other->session.peer.address)) &&
+           (f->user.data == NULL || bytes_equal(f->user, BYTES(shown_user(other)))) &&
+           (f->type.data == NULL ||
+            resp_is(f->type, redis_is_subscribed(other) ? "pubsub" : "normal"));
 }
 
 /* Appends a line of CLIENT LIST. Clients expect all fields of Redis, so those without a meaning here are constant. */
@@ -127,7 +141,7 @@ static void describe(const struct redis_conn *c, struct buf *out)
                                                : "N",
                 s->database, subscribed[REDIS_CHANNEL], subscribed[REDIS_PATTERN],
                 subscribed[REDIS_SHARD_CHANNEL], is_multi ? (int)c->multi.count : -1,
-                c->io.queue.len - c->io.first, c->io.out.len + c->io.sending.len,
+                c->io.queue.len - c->io.first, redis_output_unsent(c),
                 (unsigned long long)c->counted, s->last != NULL ? s->last->name : "NULL",
                 shown_user(c), s->protocol);
 }
@@ -143,41 +157,42 @@ void redis_client_info(struct redis_conn *c, struct resp_command args)
 
 void redis_client_list(struct redis_conn *c, struct resp_command args)
 {
-    struct bytes filters = resp_arguments(args, 2);
+    struct filters filters = { 0 };
     struct buf text = { 0 };
-    if (passes(c, c, filters, /* skips_me */ false) < 0) {
-        resp_put_error(redis_reply(c), "ERR syntax error");
+    uint64_t began = env_now(c->owner->env);
+    if (redis_waits_for_credit(c) || !read_filters(c, resp_arguments(args, 2), &filters))
         return;
-    }
     list_for_each(node, &c->owner->conns.all) {
         const struct redis_conn *other = container_of(node, struct redis_conn, link);
-        if (is_visible(c, other) && passes(c, other, filters, /* skips_me */ false) > 0)
+        if (passes(c, other, &filters))
             describe(other, &text);
     }
+    charge(c, began);
     resp_put_bulk(redis_reply(c), buf_bytes(&text));
     buf_free(&text);
 }
 
 void redis_client_kill(struct redis_conn *c, struct resp_command args)
 {
-    struct bytes filters = resp_arguments(args, 2);
     bool is_old_form = args.count == 3, kills_itself = false; /* only an address */
+    struct filters filters = { .skips_me = !is_old_form };
     int64_t killed = 0;
-    if (!is_old_form && passes(c, c, filters, /* skips_me */ true) < 0) {
-        resp_put_error(redis_reply(c), "ERR syntax error");
+    uint64_t began = env_now(c->owner->env);
+    if (is_old_form)
+        filters.address = resp_argument(args, 2);
+    if (redis_waits_for_credit(c) ||
+        (!is_old_form && !read_filters(c, resp_arguments(args, 2), &filters)))
         return;
-    }
     list_for_each(node, &c->owner->conns.all) {
         struct redis_conn *other = container_of(node, struct redis_conn, link);
-        if (!is_visible(c, other) ||
-            (is_old_form ? !resp_is(resp_argument(args, 2), other->session.peer.address)
-                         : passes(c, other, filters, /* skips_me */ true) == 0))
+        if (!passes(c, other, &filters))
             continue;
         killed++;
         kills_itself = kills_itself || other == c;
         if (other != c)
             redis_conn_close(other);
     }
+    charge(c, began);
     if (is_old_form)
         must_append(redis_reply(c), BYTES(killed > 0 ? "+OK\r\n" : "-ERR No such client\r\n"));
     else
@@ -200,11 +215,15 @@ void redis_client_unblock(struct redis_conn *c, struct resp_command args)
         resp_put_error(redis_reply(c), "ERR value is not an integer or out of range");
         return;
     }
+    uint64_t began = env_now(c->owner->env);
+    if (redis_waits_for_credit(c))
+        return;
     list_for_each(node, &c->owner->conns.all) {
         struct redis_conn *other = container_of(node, struct redis_conn, link);
         if (other->id == (uint64_t)id && other->progress.blocked_until > 1 && is_visible(c, other))
             blocked = other;
     }
+    charge(c, began);
     resp_put_number(redis_reply(c), ':', blocked != NULL);
     if (blocked == NULL)
         return;

@@ -25,6 +25,7 @@ static void login_done(struct node_login *login, err_t rc, const char *why)
         s->peer.has_certificate = true;
         s->peer.is_node = s->peer.is_gateway = s->peer.is_stranger = false;
         s->caller = (struct net_caller){ .peer = &s->peer, .login = login->password_id };
+        redis_account_choose(c);
     }
     explicit_bzero(outcome->data, outcome->len);
     buf_clear(outcome);

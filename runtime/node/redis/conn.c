@@ -1,12 +1,7 @@
-/* Connections: their bytes, their number, and their memory.
+/* Connections: their input, their number, and their end.
  *
- * 1. All buffers count against one limit. Above it the connection with the most is closed; strangers go first.
- * 2. Memory is *short* when buffers use a quarter of what idle connections and scripts leave. The rest is for the
- *    commands that have begun: one needs twice its size while it runs. Large commands and the replies of large reads
- *    then take turns, and the input of the others waits in the kernel. If no turn ends for PATIENCE_NS, the connection
- *    with the most is closed.
- * 3. A client that does not read gets no further replies (run.c), but is still read from: many clients write a whole
- *    pipeline before they read. */
+ * A client that does not read gets no further replies (run.c), but is still read from: many clients write a whole
+ * pipeline before they read. */
 #include "redis_int.h"
 
 #include "access/enroll.h"
@@ -19,29 +14,9 @@ enum {
     KEPT_BYTES = 256,          /* of an empty buffer */
     SESSION_BYTES = 512 << 10, /* of a call's arguments are left for its session */
 };
-#define PATIENCE_NS (5 * SECOND)
-#define LINGER_NS   (10 * SECOND) /* for a client to read its last replies */
+#define LINGER_NS (10 * SECOND) /* for a client to read its last replies */
 
 /* ---- Ending ---- */
-
-static void set_counted(struct redis_conn *c, uint64_t bytes)
-{
-    struct node_redis *r = c->owner;
-    if (bytes < c->counted && !list_empty(&r->memory.starved))
-        env_timer_start(r->env, &r->memory.wake, 0);
-    r->stats.memory_bytes += bytes - c->counted;
-    c->counted = bytes;
-}
-
-static void end_favour(struct redis_conn *c)
-{
-    struct node_redis *r = c->owner;
-    if (r->memory.favoured != c)
-        return;
-    r->memory.favoured = NULL;
-    env_timer_stop(r->env, &r->memory.patience);
-    env_timer_start(r->env, &r->memory.wake, 0);
-}
 
 void redis_conn_close(struct redis_conn *c)
 {
@@ -54,8 +29,9 @@ void redis_conn_close(struct redis_conn *c)
     r->conns.members -= !list_linked(&c->stranger);
     list_remove(&c->stranger);
     list_remove(&c->starved);
-    end_favour(c);
-    set_counted(c, 0);
+    redis_memory_end_turn(c);
+    r->memory.leaving += c->counted;
+    redis_output_close(c);
     c->is_busy = c->is_busy && !env_timer_active(&c->timer);
     env_timer_stop(r->env, &c->timer);
     env_stream_close(c->io.stream);
@@ -84,7 +60,8 @@ static uint64_t sum_buffers(struct redis_conn *c, size_t (*each)(struct buf *b))
            each(&c->session.name) + each(&c->progress.again) + each(&c->progress.outcome) +
            each(&c->call.body) + each(&c->call.home) + each(&c->multi.commands) +
            each(&c->multi.replies) + each(&c->multi.watched) + each(&c->multi.pushes) +
-           each(&c->unpublished.strings) + each(&c->progress.question) + each(&c->progress.answers);
+           each(&c->unpublished.strings) + each(&c->progress.question) + each(&c->progress.answers) +
+           each(&c->io.inserts) + each(&c->io.sending_inserts);
 }
 
 static size_t free_buffer(struct buf *b)
@@ -97,107 +74,16 @@ static void conn_free(struct redis_conn *c)
 {
     struct node_redis *r = c->owner;
     redis_unsubscribe_all(c);
-    sum_buffers(c, free_buffer);
+    r->memory.leaving -= c->counted;
+    redis_memory_count(c, sum_buffers(c, free_buffer));
+    redis_account_set(c, NULL);
     list_remove(&c->link);
     free(c->io.last_error);
     free(c);
     redis_check_end(r);
 }
 
-/* ---- Memory ---- */
-
-static void disconnect(struct redis_conn *c)
-{
-    struct node_redis *r = c->owner;
-    logger_warn(r->node->log,
-                "a Redis client was disconnected to free memory: it should read its replies and "
-                "send less at once, or raise redis.memory_bytes",
-                logger_text("client", c->session.peer.address), logger_u64("bytes", c->counted));
-    r->stats.evicted++;
-    r->memory.has_evicted = true;
-    redis_conn_close(c);
-}
-
-static void evict(struct node_redis *r)
-{
-    struct redis_conn *worst = NULL;
-    uint64_t most = 0;
-    list_for_each(node, &r->conns.all) {
-        struct redis_conn *c = container_of(node, struct redis_conn, link);
-        bool goes_first = list_linked(&c->stranger) && c->counted > 2 * r->memory.per_conn;
-        uint64_t weight = c->counted + (goes_first ? r->memory.max : 0);
-        worst = weight > most ? c : worst;
-        most = weight > most ? weight : most;
-    }
-    disconnect(worst);
-}
-
-/* One message can have thousands of subscribers. Evicting them one by one would free nothing before it has them all. */
-bool redis_memory_admit(struct redis_conn *c, size_t bytes)
-{
-    const struct node_redis *r = c->owner;
-    if (r->memory.has_evicted && r->stats.memory_bytes + 2 * bytes > r->memory.max)
-        disconnect(c);
-    return c->state == REDIS_OPEN;
-}
-
-/* Returns true if buffers use more than so many eighths of what idle connections and scripts leave. */
-static bool uses_eighths(const struct node_redis *r, uint64_t eighths)
-{
-    uint64_t fixed = r->stats.connections * r->memory.per_conn + r->scripts.bytes;
-    return 8 * r->stats.memory_bytes > eighths * r->memory.max + (8 - eighths) * fixed;
-}
-
-bool redis_memory_is_short(const struct node_redis *r)
-{
-    return uses_eighths(r, 2);
-}
-
-/* Returns the bytes of input that count as large. Very many connections could fill the memory with smaller ones. */
-static size_t large_input(const struct node_redis *r)
-{
-    return uses_eighths(r, 3) ? REDIS_LARGE / 16 : REDIS_LARGE;
-}
-
-bool redis_memory_take_turn(struct redis_conn *c)
-{
-    struct node_redis *r = c->owner;
-    if (!redis_memory_is_short(r))
-        return true;
-    if (r->memory.favoured == NULL) {
-        r->memory.favoured = c;
-        r->memory.is_served = false;
-    }
-    return r->memory.favoured == c;
-}
-
-static void wake_starved(struct env_timer *timer)
-{
-    struct node_redis *r = container_of(timer, struct node_redis, memory.wake);
-    struct list starved;
-    list_init(&starved);
-    list_splice(&starved, &r->memory.starved);
-    while (!list_empty(&starved))
-        redis_advance(container_of(list_pop_front(&starved), struct redis_conn, starved));
-    if (list_empty(&r->memory.starved))
-        env_timer_stop(r->env, &r->memory.patience);
-}
-
-static void patience_ended(struct env_timer *timer)
-{
-    struct node_redis *r = container_of(timer, struct node_redis, memory.patience);
-    if (r->memory.favoured != NULL && r->memory.favoured->is_busy)
-        env_timer_start(r->env, timer, PATIENCE_NS);
-    else if (!list_empty(&r->memory.starved) && redis_memory_is_short(r))
-        evict(r);
-}
-
-void redis_memory_init(struct node_redis *r)
-{
-    list_init(&r->memory.starved);
-    r->memory.wake.fire = wake_starved;
-    r->memory.patience.fire = patience_ended;
-}
+/* ---- Buffers ---- */
 
 static size_t capacity_of(struct buf *b)
 {
@@ -211,43 +97,11 @@ static size_t trim_buffer(struct buf *b)
     return b->cap;
 }
 
-static bool may_read(struct redis_conn *c)
-{
-    struct node_redis *r = c->owner;
-    size_t queued = redis_conn_queued(c).len;
-    bool is_blocked = c->progress.blocked_until != 0 && c->is_busy;
-    /* A blocked client is always read from. Otherwise it could take an element after it has left. */
-    bool is_large =
-        !is_blocked && queued + c->io.parser.partial >= large_input(r) && redis_memory_is_short(r);
-    if (is_blocked || (r->memory.is_served && c->io.out.len + c->io.sending.len < REDIS_LARGE))
-        end_favour(c);
-    bool is_ahead = c->is_busy && !is_blocked &&
-                    (is_large || queued >= READ_AHEAD || list_linked(&c->stranger));
-    bool is_starved = c->progress.needs_turn ||
-                      (is_large && !is_ahead && !(queued == 0 && redis_memory_take_turn(c)));
-    if (!is_starved)
-        list_remove(&c->starved);
-    else if (!list_linked(&c->starved))
-        list_push_back(&r->memory.starved, &c->starved);
-    if (is_starved && !env_timer_active(&r->memory.patience))
-        env_timer_start(r->env, &r->memory.patience, PATIENCE_NS);
-    return !is_ahead && !is_starved;
-}
-
 void redis_conn_consume(struct redis_conn *c, size_t bytes)
 {
     c->io.first += bytes;
+    c->pace.slow_ticks = 0;
     c->owner->memory.is_served |= c->owner->memory.favoured == c;
-}
-
-/* ---- Output ---- */
-
-static void written(struct env_write *write, err_t rc)
-{
-    struct redis_conn *c = container_of(write, struct redis_conn, io.write);
-    buf_clear(&c->io.sending);
-    c->io.has_ended = c->io.has_ended || rc != ERR_OK;
-    redis_advance(c);
 }
 
 static void flush(struct redis_conn *c)
@@ -259,11 +113,7 @@ static void flush(struct redis_conn *c)
     if (io->sending.len > 0 || is_exec)
         return;
     if (io->out.len > 0) {
-        struct buf empty = io->sending;
-        io->sending = io->out;
-        io->out = empty;
-        env_stream_write(io->stream, &(struct bytes){ io->sending.data, io->sending.len }, 1,
-                         &io->write);
+        redis_output_send(c);
     } else if (c->state == REDIS_ENDING && io->has_ended) {
         redis_conn_close(c);
     } else if (c->state == REDIS_ENDING && !io->is_shut) {
@@ -298,6 +148,9 @@ void redis_conn_settle(struct redis_conn *c)
     if (c->state == REDIS_ENDING && !is_in_use) { /* its other commands will never run */
         c->io.first = c->io.queue.len;
         c->io.parser.partial = 0;
+        c->progress.needs_turn = false;
+        list_remove(&c->starved);
+        redis_memory_end_turn(c);
     }
     if (c->state < REDIS_CLOSING && !is_in_use) {
         compact_queue(&c->io);
@@ -305,14 +158,14 @@ void redis_conn_settle(struct redis_conn *c)
     }
     if (c->state >= REDIS_CLOSING)
         return;
-    set_counted(c, r->memory.per_conn + c->subscriber.bytes +
-                       sum_buffers(c, is_in_use ? capacity_of : trim_buffer));
-    if (c->state == REDIS_ENDING || may_read(c))
+    redis_memory_count(c, r->memory.per_conn + c->subscriber.bytes +
+                              sum_buffers(c, is_in_use ? capacity_of : trim_buffer));
+    bool is_ahead = redis_conn_queued(c).len >= READ_AHEAD || list_linked(&c->stranger);
+    if (c->state == REDIS_ENDING || redis_memory_may_read(c, is_ahead))
         env_stream_resume(c->io.stream);
     else
         env_stream_pause(c->io.stream);
-    while (r->stats.memory_bytes > r->memory.max && r->stats.connections > 0)
-        evict(r);
+    redis_memory_keep_limit(r);
     if (r->state == REDIS_DRAINING)
         redis_check_end(r);
 }
@@ -321,10 +174,9 @@ void redis_conn_settle(struct redis_conn *c)
 
 static struct env_room give_room(void *conn, size_t suggested)
 {
-    const struct node_redis *r = ((const struct redis_conn *)conn)->owner;
+    const struct redis_conn *c = conn;
     (void)suggested;
-    return (struct env_room){ r->conns.room,
-                              r->memory.favoured == conn ? REDIS_LARGE : large_input(r) };
+    return (struct env_room){ c->owner->conns.room, redis_memory_large_input(c) };
 }
 
 /* Returns false if the client may not stay. Who it is shows only with its first bytes. */
@@ -333,6 +185,7 @@ static bool meet(struct redis_conn *c)
     struct err e;
     c->io.has_peer = true;
     env_stream_peer(c->io.stream, &c->session.peer);
+    redis_account_choose(c);
     if (node_check_peer(c->owner->node, &c->session.peer, /* is_node */ false, &e) == ERR_OK)
         return true;
     c->owner->stats.refused++;
@@ -361,6 +214,7 @@ static void received(void *conn, size_t len, err_t rc)
 {
     struct redis_conn *c = conn;
     c->used = env_now(c->owner->env);
+    c->pace.moved += len;
     c->io.has_ended = c->io.has_ended || len == 0;
     bool is_revoked = rc == ERR_PERMISSION_DENIED; /* its certificate */
     if (is_revoked || (len == 0 && c->progress.blocked_until != 0))
@@ -375,7 +229,6 @@ static void closed(void *conn)
 {
     struct redis_conn *c = conn;
     c->state = REDIS_CLOSED;
-    c->owner->memory.has_evicted = false;
     redis_conn_settle(c);
 }
 
@@ -387,11 +240,11 @@ void redis_conn_accept(void *redis, struct env_stream *stream)
     /* A command is in memory twice while it runs, in buffers that grow by doubling. */
     size_t fitting = r->memory.max / 4, most = SCRIPT_APP_REDIS_VALUES_MAX - SESSION_BYTES;
     c->owner = r;
+    redis_account_set(c, r->accounts.unknown);
     c->id = (r->node->node_id % 1000000) * 1000000000 + ++r->stats.accepted;
     c->opened = c->used = env_now(r->env);
     c->io.stream = stream;
     c->io.parser.command_max = fitting < most ? fitting : most;
-    c->io.write.done = written;
     c->session.caller.peer = &c->session.peer;
     c->session.protocol = 2;
     list_init(&c->starved);

@@ -8,8 +8,10 @@
  * 2. A publisher waits for the responses, so its messages arrive in their order, and no faster than they are handled.
  * 3. As in Redis, all databases share the channels. A user has the rights to a channel that it has to the key of that
  *    name in database 0.
- * 4. Patterns are matched on the loop thread, and one match can take the product of two lengths. So a node's patterns
- *    share MESSAGE_STEPS for each message, and publishers pause when matching has had its share of the time. */
+ * 4. Each response says what the request has cost, and its user is charged for that (accounts.c). So publishers fill
+ *    the subscribers' buffers no faster than a node empties them.
+ * 5. Patterns are matched on the loop thread, and one match can take the product of two lengths. So the patterns of a
+ *    user share MESSAGE_STEPS for each message. They get none for a channel that their user may not read. */
 #include "redis_int.h"
 
 #include <ctype.h>
@@ -20,21 +22,24 @@
 
 enum {
     TOPIC_NAME_MAX = COMMAND_KEY_MAX,
-    SUBSCRIPTION_BYTES = 384, /* with a topic and the entries of maps, without the name */
-    PATTERNS_MAX = 1 << 15,
+    SUBSCRIPTION_BYTES = 384,           /* with a topic and the entries of maps, without the name */
+    PATTERNS_MAX = 1 << 15,             /* of a user */
     MESSAGE_STEPS = 128 * PATTERNS_MAX, /* of resp_matches() */
     REQUEST_MESSAGES = 4,
     REQUEST_STEPS = REQUEST_MESSAGES * MESSAGE_STEPS,
-    STEP_NS = 8, /* about twice what a step takes */
+    /* A message is shared if it has so many bytes, once its copies would have REDIS_LARGE. */
+    SHARED_MIN = 256,
 };
-#define CREDIT_NS (20 * MS)
 #define ANSWER_NS (2 * SECOND)
 
 struct topic { /* a channel or a pattern */
     struct list link, subscriptions;
     uint32_t count;
-    struct bytes name;
+    struct bytes name, key;        /* the key of a pattern is its name, and then `account` */
+    struct redis_account *account; /* of a pattern, because each user has its own */
+    struct list of_account;
 };
+enum { KEY_ROOM = TOPIC_NAME_MAX + sizeof(struct redis_account *) };
 
 struct subscription {
     struct subscription_key {
@@ -44,13 +49,18 @@ struct subscription {
     struct list of_topic, of_conn;
 };
 
-static bool may_use(struct redis_conn *c, struct bytes channel, bool write)
+static bool user_may_use(struct node_redis *r, const struct pd_user *user, struct bytes channel,
+                         bool write)
 {
-    const struct pd_user *user = redis_user(c);
     uint32_t ns = 0;
     if (user != NULL && (user->rights & PD_RIGHT_ADMIN) == 0)
-        (void)!redis_find_database(c->owner, 0, &ns, &(struct err){ 0 });
+        (void)!redis_find_database(r, 0, &ns, &(struct err){ 0 });
     return user != NULL && pd_user_may_use_key(user, ns, channel, write);
+}
+
+static bool may_use(struct redis_conn *c, struct bytes channel, bool write)
+{
+    return user_may_use(c->owner, redis_user(c), channel, write);
 }
 
 static err_t check_name(struct redis_conn *c, enum redis_topic_kind kind, struct bytes name,
@@ -95,24 +105,46 @@ static struct buf *begin_push(struct redis_conn *c, int count, enum redis_topic_
 
 /* ---- Subscriptions ---- */
 
+static struct bytes key_of(const struct redis_conn *c, enum redis_topic_kind kind,
+                           struct bytes name, uint8_t room[KEY_ROOM])
+{
+    if (kind != REDIS_PATTERN || name.len > TOPIC_NAME_MAX)
+        return name;
+    memcpy(room, name.data, name.len);
+    memcpy(room + name.len, &c->account, KEY_ROOM - TOPIC_NAME_MAX);
+    return bytes_from(room, name.len + KEY_ROOM - TOPIC_NAME_MAX);
+}
+
 static struct subscription *find_subscription(struct redis_conn *c, enum redis_topic_kind kind,
                                               struct bytes name)
 {
-    struct subscription_key key = { map_get(&c->owner->topics.by_name[kind], name), c };
+    uint8_t room[KEY_ROOM];
+    struct subscription_key key = {
+        map_get(&c->owner->topics.by_name[kind], key_of(c, kind, name, room)), c
+    };
     return map_get(&c->owner->topics.subscriptions, bytes_from(&key, sizeof key));
 }
 
 static void add_subscription(struct redis_conn *c, enum redis_topic_kind kind, struct bytes name)
 {
     struct node_redis *r = c->owner;
-    struct topic *t = map_get(&r->topics.by_name[kind], name);
+    uint8_t room[KEY_ROOM];
+    struct bytes key = key_of(c, kind, name, room);
+    struct topic *t = map_get(&r->topics.by_name[kind], key);
     struct subscription *s = must_malloc(sizeof *s);
     if (t == NULL) {
-        t = must_malloc(sizeof *t + name.len);
-        *t = (struct topic){ .name = bytes_from(memcpy(t + 1, name.data, name.len), name.len) };
+        t = must_malloc(sizeof *t + key.len);
+        *t = (struct topic){ .name = bytes_from(t + 1, name.len),
+                             .key = bytes_from(memcpy(t + 1, key.data, key.len), key.len) };
         list_init(&t->subscriptions);
         list_push_back(&r->topics.of_kind[kind], &t->link);
-        must(map_put(&r->topics.by_name[kind], t->name, t, NULL));
+        must(map_put(&r->topics.by_name[kind], t->key, t, NULL));
+    }
+    if (kind == REDIS_PATTERN && t->account == NULL) {
+        t->account = c->account;
+        list_push_back(&t->account->patterns.all, &t->of_account);
+        if (t->account->patterns.count++ == 0)
+            list_push_back(&r->topics.with_patterns, &t->account->patterns.link);
     }
     s->key = (struct subscription_key){ t, c };
     list_push_back(&t->subscriptions, &s->of_topic);
@@ -135,8 +167,13 @@ static void remove_subscription(struct subscription *s, enum redis_topic_kind ki
     c->subscriber.bytes -= SUBSCRIPTION_BYTES + t->name.len;
     if (--t->count > 0)
         return;
-    map_remove(&c->owner->topics.by_name[kind], t->name);
+    map_remove(&c->owner->topics.by_name[kind], t->key);
     list_remove(&t->link);
+    if (kind == REDIS_PATTERN) {
+        list_remove(&t->of_account);
+        if (--t->account->patterns.count == 0)
+            list_remove(&t->account->patterns.link);
+    }
     free(t);
 }
 
@@ -151,6 +188,15 @@ void redis_unsubscribe_all(struct redis_conn *c)
     for (enum redis_topic_kind kind = 0; kind < REDIS_TOPIC_KINDS; kind++)
         for (struct subscription *s; (s = first_subscription(c, kind)) != NULL;)
             remove_subscription(s, kind);
+}
+
+void redis_move_patterns(struct redis_conn *c)
+{
+    for (uint32_t left = c->subscriber.counts[REDIS_PATTERN]; left > 0; left--) {
+        struct subscription *oldest = first_subscription(c, REDIS_PATTERN);
+        add_subscription(c, REDIS_PATTERN, oldest->key.topic->name);
+        remove_subscription(oldest, REDIS_PATTERN);
+    }
 }
 
 /* By the letter that the command's name has before `word`, if any. */
@@ -185,10 +231,11 @@ void redis_subscribe(struct redis_conn *c, struct resp_command args)
         resp_put_error(redis_reply(c), "ERR too many subscriptions: raise redis.memory_bytes");
         return;
     }
-    if (kind == REDIS_PATTERN && r->topics.by_name[kind].count + args.count - 1 > PATTERNS_MAX) {
-        resp_put_error(redis_reply(c),
-                       "ERR a node has at most %d patterns: use SUBSCRIBE, or another node",
-                       PATTERNS_MAX);
+    if (kind == REDIS_PATTERN && c->account->patterns.count + args.count - 1 > PATTERNS_MAX) {
+        resp_put_error(
+            redis_reply(c),
+            "ERR a user has at most %d patterns on a node: use SUBSCRIBE, or another node",
+            PATTERNS_MAX);
         return;
     }
     for (struct bytes names = resp_arguments(args, 1); names.len > 0;)
@@ -224,39 +271,53 @@ void redis_unsubscribe(struct redis_conn *c, struct resp_command args)
 
 /* ---- What each node does with a request ---- */
 
-/* Returns the number of receivers. No subscription ends meanwhile, because a closed connection is freed later. */
-static uint64_t deliver_to(const struct topic *t, enum redis_topic_kind kind, struct bytes channel,
-                           struct bytes message)
+struct delivery { /* of one message */
+    struct bytes channel, text;
+    struct redis_message *message; /* both, as RESP; NULL: nobody has needed it yet */
+    uint64_t receivers, work_ns;
+};
+
+static void push_message(struct redis_conn *c, const struct topic *t, enum redis_topic_kind kind,
+                         struct delivery *d)
 {
-    uint64_t receivers = 0;
-    list_for_each(node, &t->subscriptions) {
-        struct redis_conn *c = container_of(node, struct subscription, of_topic)->key.conn;
-        if (c->state != REDIS_OPEN || !may_use(c, channel, /* write */ false) ||
-            !redis_memory_admit(c, message.len))
-            continue;
-        struct buf *out = begin_push(c, kind == REDIS_PATTERN ? 4 : 3, kind, "message");
-        if (kind == REDIS_PATTERN)
-            resp_put_bulk(out, t->name);
-        resp_put_bulk(out, channel);
-        resp_put_bulk(out, message);
-        redis_conn_settle(c);
-        receivers++;
-    }
-    return receivers;
+    struct buf *out = begin_push(c, kind == REDIS_PATTERN ? 4 : 3, kind, "message");
+    size_t len = d->message->bytes.len, before = out->len;
+    bool is_shared = ++d->receivers * len >= REDIS_LARGE && len >= SHARED_MIN && out == &c->io.out;
+    if (kind == REDIS_PATTERN)
+        resp_put_bulk(out, t->name);
+    if (is_shared)
+        redis_output_share(c, d->message);
+    else
+        must_append(out, buf_bytes(&d->message->bytes));
+    /* A user's credit buys copies for a sixteenth of the memory. Those of the kernel cost a quarter as much. */
+    size_t copied = out->len - before + (!is_shared ? 0 : redis_is_encrypted(c) ? len : len / 4);
+    d->work_ns += copied * 16 * REDIS_CREDIT_NS / c->owner->memory.max;
+    redis_conn_settle(c);
 }
 
-static void pay(struct node_redis *r, int64_t steps)
+/* No subscription ends meanwhile, because a closed connection is freed later. */
+static void deliver_to(const struct topic *t, enum redis_topic_kind kind, struct delivery *d)
 {
-    uint64_t now = env_now(r->env), *until = &r->topics.paid_until;
-    *until = (*until > now ? *until : now) + (uint64_t)steps * STEP_NS;
+    if (d->message == NULL) {
+        d->message = must_malloc(sizeof *d->message);
+        *d->message = (struct redis_message){ .references = 1 };
+        resp_put_bulk(&d->message->bytes, d->channel);
+        resp_put_bulk(&d->message->bytes, d->text);
+    }
+    d->message->audience += t->count;
+    list_for_each(node, &t->subscriptions) {
+        struct redis_conn *c = container_of(node, struct subscription, of_topic)->key.conn;
+        if (c->state == REDIS_OPEN && may_use(c, d->channel, /* write */ false))
+            push_message(c, t, kind, d);
+    }
 }
 
 /* The subscribers of a pattern that has run out of steps may have missed the message. Only a close tells them. */
-static void disconnect_subscribers(const struct topic *t, struct bytes channel)
+static void disconnect_subscribers(const struct topic *t)
 {
     list_for_each(node, &t->subscriptions) {
         struct redis_conn *c = container_of(node, struct subscription, of_topic)->key.conn;
-        if (c->state != REDIS_OPEN || !may_use(c, channel, /* write */ false))
+        if (c->state != REDIS_OPEN)
             continue;
         logger_warn(
             c->owner->node->log,
@@ -268,33 +329,48 @@ static void disconnect_subscribers(const struct topic *t, struct bytes channel)
 }
 
 /* Each pattern gets an equal share of the steps that are left, so costly ones cannot take those of the others. */
-static uint64_t deliver_to_patterns(struct node_redis *r, struct bytes channel,
-                                    struct bytes message)
+static void deliver_to_patterns(const struct redis_account *a, struct delivery *d)
 {
-    int64_t left = MESSAGE_STEPS, patterns = (int64_t)r->topics.by_name[REDIS_PATTERN].count;
-    uint64_t receivers = 0;
-    list_for_each(node, &r->topics.of_kind[REDIS_PATTERN]) {
-        const struct topic *t = container_of(node, struct topic, link);
+    int64_t left = MESSAGE_STEPS, patterns = a->patterns.count;
+    list_for_each(node, &a->patterns.all) {
+        const struct topic *t = container_of(node, struct topic, of_account);
         int64_t share = left / patterns--, steps = share;
-        if (resp_matches(t->name, channel, &steps))
-            receivers += deliver_to(t, REDIS_PATTERN, channel, message);
+        if (resp_matches(t->name, d->channel, &steps))
+            deliver_to(t, REDIS_PATTERN, d);
         else if (steps < 0)
-            disconnect_subscribers(t, channel);
+            disconnect_subscribers(t);
         left -= steps < 0 ? share : share - steps;
     }
-    pay(r, MESSAGE_STEPS - left);
-    return receivers;
 }
 
-static uint64_t deliver(struct node_redis *r, enum redis_topic_kind kind, struct bytes channel,
-                        struct bytes message)
+/* False: none of the account's connections may read the channel. */
+static bool may_hear(struct node_redis *r, const struct redis_account *a, struct bytes channel)
 {
-    const struct topic *t = map_get(&r->topics.by_name[kind], channel);
-    uint64_t receivers = t != NULL ? deliver_to(t, kind, channel, message) : 0;
-    if (kind == REDIS_CHANNEL)
-        receivers += deliver_to_patterns(r, channel, message);
-    r->stats.messages += receivers;
-    return receivers;
+    const struct pd_users *users = &node_pd_client_metadata(r->node->pd_client)->users;
+    return a->name[0] == '\0' || users->count == 0 ||
+           user_may_use(r, pd_users_find(users, BYTES(a->name)), channel, /* write */ false);
+}
+
+static void deliver(struct node_redis *r, enum redis_topic_kind kind, struct delivery *d)
+{
+    const struct topic *t = map_get(&r->topics.by_name[kind], d->channel);
+    if (t != NULL)
+        deliver_to(t, kind, d);
+    list_for_each(node, &r->topics.with_patterns) {
+        const struct redis_account *a = container_of(node, struct redis_account, patterns.link);
+        if (kind == REDIS_CHANNEL && may_hear(r, a, d->channel))
+            deliver_to_patterns(a, d);
+    }
+    r->stats.messages += d->receivers;
+    redis_message_release(d->message);
+}
+
+static void put_topic(const struct topic *t, struct buf *response)
+{
+    if (t == NULL)
+        return;
+    pb_append_item(response, PB_PUB_SUB_RESPONSE_NAMES, t->name);
+    pb_append_u64(response, PB_PUB_SUB_RESPONSE_SUBSCRIBERS, t->count);
 }
 
 static void list_topics(struct node_redis *r, enum redis_topic_kind kind, struct bytes pattern,
@@ -303,12 +379,9 @@ static void list_topics(struct node_redis *r, enum redis_topic_kind kind, struct
     int64_t steps = REQUEST_STEPS;
     list_for_each(node, &r->topics.of_kind[kind]) {
         const struct topic *t = container_of(node, struct topic, link);
-        if (steps < 0 || !resp_matches(pattern, t->name, &steps))
-            continue;
-        pb_append_item(response, PB_PUB_SUB_RESPONSE_NAMES, t->name);
-        pb_append_u64(response, PB_PUB_SUB_RESPONSE_SUBSCRIBERS, t->count);
+        if (steps >= 0 && resp_matches(pattern, t->name, &steps))
+            put_topic(t, response);
     }
-    pay(r, REQUEST_STEPS - steps);
     if (steps >= 0)
         return;
     buf_clear(response);
@@ -321,7 +394,8 @@ void redis_handle_request(struct node_redis *r, struct bytes request, struct buf
 {
     enum redis_topic_kind kind = REDIS_CHANNEL;
     struct bytes channel = BYTES("");
-    uint64_t receivers = 0;
+    uint64_t receivers = 0, work_ns = 0, began = env_now(r->env);
+    bool has_names = false;
     struct pb_field f;
     if (!pb_next(&request, &f) || !bytes_equal(f.bytes, r->databases[0].name))
         return;
@@ -331,12 +405,19 @@ void redis_handle_request(struct node_redis *r, struct bytes request, struct buf
         } else if (f.number == PB_PUB_SUB_REQUEST_CHANNELS) {
             channel = f.bytes;
         } else if (f.number == PB_PUB_SUB_REQUEST_MESSAGES) {
-            receivers += deliver(r, kind, channel, f.bytes);
-        } else if (f.number == PB_PUB_SUB_REQUEST_PATTERNS) {
+            struct delivery d = { .channel = channel, .text = f.bytes };
+            deliver(r, kind, &d);
+            receivers += d.receivers;
+            work_ns += d.work_ns;
+        } else if (f.number == PB_PUB_SUB_REQUEST_NAMES) {
+            put_topic(map_get(&r->topics.by_name[kind], f.bytes), response);
+            has_names = true;
+        } else if (f.number == PB_PUB_SUB_REQUEST_PATTERNS && !has_names) {
             list_topics(r, kind, f.bytes, response);
         }
     }
     pb_append_u64(response, PB_PUB_SUB_RESPONSE_RECEIVERS, receivers);
+    pb_append_u64(response, PB_PUB_SUB_RESPONSE_WORK_NS, work_ns + redis_work_since(r, began));
 }
 
 /* Returns the first field with this number; if there is none, a varint of 0. */
@@ -382,6 +463,7 @@ void redis_pubsub_init(struct node_redis *r)
         map_init(&r->topics.by_name[kind], r->scripts.by_name.seed);
         list_init(&r->topics.of_kind[kind]);
     }
+    list_init(&r->topics.with_patterns);
     NODE_CALLS_ADD(&r->node->calls, methods, r);
 }
 
@@ -397,25 +479,23 @@ struct round {
     } calls[];
 };
 
+static void charge_for(struct redis_conn *c, struct bytes response)
+{
+    redis_charge(c, find_field(response, PB_PUB_SUB_RESPONSE_WORK_NS).value);
+}
+
 static void store_answered(struct net_peer_call *peer, err_t rc, struct bytes response)
 {
     struct round *round = container_of(peer, struct round_call, peer)->round;
     struct redis_conn *c = round->conn;
+    if (rc == ERR_OK)
+        charge_for(c, response);
     if (rc == ERR_OK && round->keeps_responses)
         must_append(&c->progress.outcome, response);
     if (--round->running > 0)
         return;
     free(round);
     redis_resume(c);
-}
-
-/* Returns true if the connection has to wait before it asks, and is busy. */
-static bool waits_for_credit(struct redis_conn *c)
-{
-    uint64_t until = c->owner->topics.paid_until, now = env_now(c->owner->env);
-    if (until > now + CREDIT_NS)
-        redis_pause(c, until - now - CREDIT_NS / 2);
-    return c->is_busy;
 }
 
 static struct buf begin_request(const struct redis_conn *c, enum redis_topic_kind kind)
@@ -478,6 +558,7 @@ static void ask_all(struct redis_conn *c, struct buf *request, bool keeps_respon
     ask(c, stores, pd_metadata_stores_after(m, n->node_id, stores, (unsigned)m->store_count),
         request, keeps_responses);
     receive(c->owner, buf_bytes(request), &c->progress.outcome);
+    charge_for(c, buf_bytes(&c->progress.outcome));
     if (!keeps_responses)
         buf_clear(&c->progress.outcome);
     free(stores);
@@ -489,7 +570,8 @@ void redis_publish(struct redis_conn *c, struct resp_command args)
     enum redis_topic_kind kind = kind_of(args, "publish");
     uint64_t receivers = 0;
     if (!c->progress.has_outcome) {
-        if (!accept_name(c, kind, resp_argument(args, 1), /* write */ true) || waits_for_credit(c))
+        if (!accept_name(c, kind, resp_argument(args, 1), /* write */ true) ||
+            redis_waits_for_credit(c))
             return;
         struct buf request = begin_request(c, kind);
         pb_append_item(&request, PB_PUB_SUB_REQUEST_CHANNELS, resp_argument(args, 1));
@@ -515,7 +597,7 @@ static bool take_shard_mark(struct bytes *strings)
 
 void redis_publish_for_script(struct redis_conn *c)
 {
-    if (waits_for_credit(c))
+    if (redis_waits_for_credit(c))
         return;
     struct buf *all = &c->unpublished.strings;
     struct bytes strings =
@@ -569,6 +651,21 @@ static bool has_run_out_of_steps(struct bytes responses)
     return false;
 }
 
+/* Asks for each of the names once. */
+static void put_names(struct redis_conn *c, struct bytes names, struct buf *request)
+{
+    struct map seen;
+    map_init(&seen, c->owner->scripts.by_name.seed);
+    do { /* without names it asks for the empty one, rather than for all */
+        struct bytes name = resp_take_argument(&names);
+        void *earlier;
+        must(map_put(&seen, name, c, &earlier));
+        if (earlier == NULL)
+            pb_append_item(request, PB_PUB_SUB_REQUEST_NAMES, name);
+    } while (names.len > 0);
+    map_free(&seen);
+}
+
 void redis_pubsub(struct redis_conn *c, struct resp_command args)
 {
     struct bytes what = resp_argument(args, 1), rest = resp_arguments(args, 2);
@@ -578,9 +675,11 @@ void redis_pubsub(struct redis_conn *c, struct resp_command args)
                                                                 : REDIS_CHANNEL;
     if (!c->progress.has_outcome) {
         struct bytes pattern = !counts && args.count > 2 ? resp_argument(args, 2) : BYTES("*");
-        if (!accept_name(c, REDIS_PATTERN, pattern, /* write */ false) || waits_for_credit(c))
+        if (!accept_name(c, REDIS_PATTERN, pattern, /* write */ false) || redis_waits_for_credit(c))
             return;
         struct buf request = begin_request(c, kind);
+        if (counts && rest.len <= REDIS_LARGE) /* more might not fit in a frame */
+            put_names(c, rest, &request);
         pb_append_item(&request, PB_PUB_SUB_REQUEST_PATTERNS, pattern);
         ask_all(c, &request, /* keeps_responses */ true);
     }
@@ -591,8 +690,10 @@ void redis_pubsub(struct redis_conn *c, struct resp_command args)
                        "ERR the pattern takes too long to match: use less text after a *");
         return;
     }
+    uint64_t began = env_now(c->owner->env);
     struct buf names = { 0 }, *out = redis_reply(c);
     struct map sums = merge_topics(c, &names);
+    redis_charge(c, redis_work_since(c->owner, began));
     resp_put_number(out, kind == REDIS_PATTERN ? ':' : '*',
                     counts ? 2 * ((int64_t)args.count - 2) : (int64_t)sums.count);
     while (counts && rest.len > 0) {

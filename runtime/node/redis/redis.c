@@ -17,12 +17,12 @@ struct node_redis *node_redis_new(struct node *n, struct node_txn *txn,
     }
     list_init(&r->conns.all);
     list_init(&r->conns.strangers);
-    list_init(&r->scripts.by_use);
     map_init(&r->scripts.by_name, storage_ident(n->store)->incarnation); /* unknown to clients */
     r->conns.max = config_divide_descriptors(&n->config, n->options.descriptors).redis;
     r->memory.max = config_divide_memory(&n->config).redis;
     r->memory.per_conn = config_redis_connection_bytes(&n->config);
     redis_memory_init(r);
+    redis_accounts_init(r);
     redis_caller_init(&r->caller, n, procedures);
     redis_pubsub_init(r);
     return r;
@@ -103,6 +103,7 @@ void redis_check_end(struct node_redis *r)
     if (r->state != REDIS_FREED || !list_empty(&r->conns.all))
         return;
     redis_scripts_clear(r);
+    redis_accounts_free(r);
     free(r->counts);
     map_free(&r->scripts.by_name);
     map_free(&r->commands);
@@ -145,7 +146,7 @@ void node_redis_stop(struct node_redis *r)
     }
     redis_feed_stop(r);
     env_timer_stop(r->env, &r->memory.wake);
-    env_timer_stop(r->env, &r->memory.patience);
+    env_timer_stop(r->env, &r->memory.tick);
 }
 
 void node_redis_free(struct node_redis *r)

@@ -16,6 +16,7 @@ enum {
     REDIS_STRANGER_BYTES = 16 << 10, /* of a command, and of unread replies, before the login */
     REDIS_DATABASES_MAX = 256        /* more than the option has room for */
 };
+#define REDIS_CREDIT_NS (20 * MS) /* see accounts.c */
 enum redis_topic_kind { REDIS_CHANNEL, REDIS_PATTERN, REDIS_SHARD_CHANNEL, REDIS_TOPIC_KINDS };
 
 struct node_redis {
@@ -54,22 +55,27 @@ struct node_redis {
     } conns;
     struct {
         uint64_t max, per_conn;
+        uint64_t leaving;            /* counted bytes of closed connections */
         struct list starved;         /* connections that wait for memory */
         struct redis_conn *favoured; /* has the turn */
         bool is_served;              /* its command has ended */
-        bool has_evicted;            /* a connection that no longer counts, but is not freed yet */
-        struct env_timer wake, patience;
+        uint64_t turns;
+        struct env_timer wake, tick;
     } memory;
     struct {
+        struct list all;
         struct map by_name;
-        struct list by_use; /* the least recently used first */
+        struct redis_account *unknown; /* of the connections that have shown no user */
+        uint32_t connected;            /* accounts with connections */
+    } accounts;
+    struct {
+        struct map by_name;
         uint64_t bytes;
     } scripts;
     struct {
         struct map by_name[REDIS_TOPIC_KINDS], subscriptions;
         struct list of_kind[REDIS_TOPIC_KINDS];
-        uint64_t
-            paid_until; /* env_now() at which the matching so far has had its share of the time */
+        struct list with_patterns; /* struct redis_account */
     } topics;
     struct redis_feed {
         uint64_t wanted_until; /* env_now() */
@@ -84,8 +90,29 @@ struct node_redis {
     struct buf unheard; /* takes the replies that CLIENT REPLY has turned off */
 };
 
+/* What one user has of this node. It lasts as long as the node. */
+struct redis_account {
+    struct list link;
+    char name[sizeof((struct env_peer *)NULL)->name]; /* "": programs that need no user */
+    uint32_t conns;
+    uint64_t bytes,
+        blamed_bytes; /* of these; the second only while memory.c looks for one to close */
+    uint64_t last_turn;
+    uint64_t paid_until; /* env_now() at which its work so far has had its time */
+    struct {
+        struct map by_name;
+        struct list evaluated, loaded; /* the least recently used first */
+        uint64_t bytes;
+    } scripts;
+    struct {
+        struct list link, all;
+        uint32_t count;
+    } patterns;
+};
+
 struct redis_conn {
     struct node_redis *owner;
+    struct redis_account *account;
     struct list link, stranger, starved;
     uint64_t id, opened, used; /* the last two are env_now() */
     /* ENDING: its last replies are on their way. CLOSING: it waits for its stream. CLOSED: for `is_busy` to end. */
@@ -95,6 +122,11 @@ struct redis_conn {
     bool is_advancing; /* redis_advance() is on the stack */
     struct env_timer timer;
     uint64_t counted; /* its part of stats.memory_bytes */
+    struct {
+        uint64_t moved; /* bytes that it has received, or given to its stream */
+        int64_t at_tick;
+        uint32_t slow_ticks;
+    } pace;
 
     struct redis_io {
         struct env_stream *stream;
@@ -102,6 +134,8 @@ struct redis_conn {
         struct buf queue; /* parsed commands, from `first` on */
         size_t first;
         struct buf out, sending;
+        struct buf inserts, sending_inserts; /* the shared messages in these two (output.c) */
+        size_t shared_bytes, part, part_sent;
         struct env_write write;
         char
             *last_error; /* the reply after the queue, with which the connection ends; NULL: none */
@@ -129,8 +163,9 @@ struct redis_conn {
         uint64_t stalled;       /* env_now() since when it waits for the node; 0: it does not */
         uint64_t blocked_until; /* env_now(); 0: it is not blocked */
         bool is_unblocked_with_error;
-        bool needs_turn;   /* its reply was dropped for lack of memory */
-        uint32_t database; /* FLUSHALL: the one that it empties now */
+        bool needs_turn;    /* for lack of memory, its reply was dropped or its call not begun */
+        bool needs_sources; /* the leader lacks one of its scripts */
+        uint32_t database;  /* FLUSHALL: the one that it empties now */
         bool
             has_outcome; /* what a command of commands.c or pubsub.c has waited for is in `outcome` */
         struct buf outcome;
@@ -188,12 +223,61 @@ static inline struct bytes redis_conn_queued(const struct redis_conn *c)
     size_t len = c->io.queue.len - c->io.first - c->io.parser.partial;
     return len > 0 ? bytes_from(c->io.queue.data + c->io.first, len) : BYTES("");
 }
-bool redis_memory_is_short(const struct node_redis *r);
+
+/* ---- output.c ---- */
+
+/* The end of a push, for all its receivers. Its maker has the first reference. */
+struct redis_message {
+    struct buf bytes;
+    uint32_t references, readers; /* the second counts those of open connections */
+    uint32_t audience;            /* about so many will get it */
+};
+void redis_message_release(struct redis_message *m); /* NULL is allowed */
+/* Appends a message to `io.out` without a copy. The head of its push must be there. */
+void redis_output_share(struct redis_conn *c, struct redis_message *m);
+/* Begins to write `io.out`, which must have bytes while `io.sending` has none. */
+void redis_output_send(struct redis_conn *c);
+void redis_output_close(struct redis_conn *c);
+static inline size_t redis_output_unsent(const struct redis_conn *c)
+{
+    return c->io.out.len + c->io.sending.len + c->io.shared_bytes;
+}
+static inline bool redis_is_encrypted(const struct redis_conn *c)
+{
+    return c->session.peer.has_certificate || c->session.peer.is_stranger;
+}
+
+/* ---- memory.c ---- */
+
+void redis_memory_init(struct node_redis *r);
+void redis_memory_add(struct node_redis *r, int64_t bytes);    /* that no single connection has */
+void redis_memory_count(struct redis_conn *c, uint64_t bytes); /* all that this one has now */
+bool redis_memory_is_short(const struct redis_conn *c);
+/* Returns the bytes of input that count as large. */
+size_t redis_memory_large_input(const struct redis_conn *c);
 /* Returns true if the connection may use much memory now, until its first command is answered. */
 bool redis_memory_take_turn(struct redis_conn *c);
-/* Call it before a message is copied to a subscriber. False: there is no room, and the connection is closed. */
-bool redis_memory_admit(struct redis_conn *c, size_t bytes);
-void redis_memory_init(struct node_redis *r);
+void redis_memory_end_turn(struct redis_conn *c); /* if it has the turn */
+/* False: its input must wait. `is_ahead`: it has enough commands behind a running one. */
+bool redis_memory_may_read(struct redis_conn *c, bool is_ahead);
+/* Closes connections while too much is counted. */
+void redis_memory_keep_limit(struct node_redis *r);
+
+/* ---- accounts.c ---- */
+
+void redis_accounts_init(struct node_redis *r);
+void redis_accounts_free(struct node_redis *r);
+void redis_account_set(struct redis_conn *c, struct redis_account *a); /* NULL: it is freed */
+/* Call it when the connection may have got another user. */
+void redis_account_choose(struct redis_conn *c);
+void redis_charge(struct redis_conn *c, uint64_t ns);
+/* Returns the charge for what the loop has done since then. So one user gets at most half of its time. */
+static inline uint64_t redis_work_since(const struct node_redis *r, uint64_t began)
+{
+    return 2 * (env_now(r->env) - began);
+}
+/* Call it before work that will be charged. True: the connection is busy, and its command begins again later. */
+bool redis_waits_for_credit(struct redis_conn *c);
 
 /* ---- redis.c ---- */
 
@@ -313,10 +397,13 @@ void redis_reset_counts(struct node_redis *r);
 
 /* ---- scripts.c ---- */
 
-void redis_script_add(struct node_redis *r, struct bytes source);
-/* Appends the name and the source of a script as MessagePack strings, unless it is unknown, or was appended with the
+/* `is_loaded`: by SCRIPT LOAD. */
+void redis_script_add(struct redis_conn *c, struct bytes source, bool is_loaded);
+/* Returns true if the next call must carry the sources of its scripts, and not only their names. */
+bool redis_sends_sources(const struct redis_conn *c);
+/* Appends an entry of session.scripts (lua/redis/sources.lua), unless the script is unknown, or was appended with the
  * same `mark` before. Returns whether it did. */
-bool redis_script_put(struct node_redis *r, struct bytes sha1, uint64_t mark, struct buf *out);
+bool redis_script_put(struct redis_conn *c, struct bytes sha1, uint64_t mark, struct buf *out);
 void redis_scripts_clear(struct node_redis *r);
 void redis_script_exists(struct redis_conn *c, struct resp_command args);
 /* Checks the right to SCRIPT FLUSH. `e` gets the error reply. */
@@ -330,6 +417,8 @@ void redis_subscribe(struct redis_conn *c,
                      struct resp_command args); /* of all kinds, by the command's name */
 void redis_unsubscribe(struct redis_conn *c, struct resp_command args); /* likewise */
 void redis_unsubscribe_all(struct redis_conn *c);
+/* Gives the connection's patterns to its new account. */
+void redis_move_patterns(struct redis_conn *c);
 void redis_publish(struct redis_conn *c, struct resp_command args);
 /* Checks the channel of PUBLISH or SPUBLISH. `e` gets the error reply. */
 MUST_USE err_t redis_check_publish(struct redis_conn *c, struct resp_command args, struct err *e);

@@ -20,6 +20,9 @@ enum {
     ROUND_MS = 3000, /* of a wait; then the call needs a new number, and rights are checked again */
 };
 #define STALL_NS (20 * MS)
+/* What a user without a right to the database is charged for each command of a call, and for each byte. */
+#define GUEST_COMMAND_NS (1 * MS)
+#define GUEST_BYTE_NS    UINT64_C(4000)
 
 struct buf *redis_reply(struct redis_conn *c)
 {
@@ -200,6 +203,11 @@ static void take_results(struct redis_conn *c, struct bytes results)
         !c->call.writes && replies.len > REDIS_LARGE && !redis_memory_take_turn(c);
     if (c->progress.needs_turn)
         return;
+    if (done == 0 && results.len > 0 &&
+        find_entry(results, "needs_sources", &(struct bytes){ 0 })) {
+        c->progress.needs_sources = true;
+        return;
+    }
     if (is_in_block(c)) {
         take_block_reply(c, replies);
     } else if (done > 0 && (c->session.last->flags & REDIS_ALL_DATABASES) != 0 &&
@@ -309,14 +317,14 @@ void redis_set_home(struct buf *home, struct bytes key)
     home->len = len <= COMMAND_KEY_MAX ? len : 0;
 }
 
-/* A user who may run no script must not push those of others out of the cache. */
-static bool may_add_script(struct redis_conn *c)
+/* A guest has no right to its database. So it runs no scripts, and must not hold up those who have rights. */
+static bool is_guest(struct redis_conn *c)
 {
     const struct pd_user *user = redis_user(c);
     uint32_t ns;
-    return user != NULL &&
-           redis_find_database(c->owner, c->session.database, &ns, &(struct err){ 0 }) == ERR_OK &&
-           pd_user_may_use_some(user, ns);
+    return user == NULL ||
+           redis_find_database(c->owner, c->session.database, &ns, &(struct err){ 0 }) != ERR_OK ||
+           !pd_user_may_use_some(user, ns);
 }
 
 /* Returns the place of the first key, or 0. It is only a guess: a call with a wrong home is sent on. */
@@ -340,8 +348,10 @@ static void add_to_batch(struct redis_conn *c, struct batch *b, const struct red
     uint32_t first_key = c->call.home.len == 0 ? first_key_of(command, args) : 0;
     if (first_key != 0 && first_key < args.count)
         redis_set_home(&c->call.home, resp_argument(args, first_key));
-    if ((command->flags & REDIS_HAS_SOURCE) != 0 && may_add_script(c))
-        redis_script_add(c->owner, resp_argument(args, command->first_key != 0 ? 1 : 2));
+    if ((command->flags & REDIS_HAS_SOURCE) != 0 && !is_guest(c)) {
+        bool is_loaded = command->first_key == 0;
+        redis_script_add(c, resp_argument(args, is_loaded ? 2 : 1), is_loaded);
+    }
 }
 
 /* FLUSHALL begins only if it may empty all databases. */
@@ -357,6 +367,19 @@ static err_t check_all_databases(struct redis_conn *c, struct err *e)
                            i);
     }
     return ERR_OK;
+}
+
+/* Returns true if the call must wait for its user's credit, or for the memory of its scripts. */
+static bool must_wait(struct redis_conn *c, const struct batch *b)
+{
+    if (is_guest(c)) {
+        if (redis_waits_for_credit(c))
+            return true;
+        redis_charge(c, b->count * GUEST_COMMAND_NS + b->bytes * GUEST_BYTE_NS);
+    }
+    c->progress.needs_turn =
+        (b->flags & REDIS_HAS_SHA1) != 0 && redis_sends_sources(c) && !redis_memory_take_turn(c);
+    return c->progress.needs_turn;
 }
 
 static void start_call(struct redis_conn *c, const struct batch *b, struct bytes commands)
@@ -379,6 +402,8 @@ static void start_call(struct redis_conn *c, const struct batch *b, struct bytes
             redis_conn_end(c);
         return;
     }
+    if (must_wait(c, b))
+        return;
     call->wait_ms = until <= now                  ? 0
                     : until - now > ROUND_MS * MS ? ROUND_MS
                                                   : (uint32_t)((until - now + MS - 1) / MS);
@@ -528,6 +553,19 @@ void redis_exec(struct redis_conn *c, struct resp_command args)
 
 /* ---- One step ---- */
 
+/* Closes the oldest connection of a guest. False: there is none. */
+static bool close_guest(struct node_redis *r)
+{
+    list_for_each(node, &r->conns.all) {
+        struct redis_conn *c = container_of(node, struct redis_conn, link);
+        if (c->state == REDIS_OPEN && !list_linked(&c->stranger) && is_guest(c)) {
+            redis_conn_close(c);
+            return true;
+        }
+    }
+    return false;
+}
+
 /* Checks that the connection may send the command now. */
 static err_t admit(struct redis_conn *c, const struct redis_command *command, struct err *e)
 {
@@ -543,12 +581,13 @@ static err_t admit(struct redis_conn *c, const struct redis_command *command, st
             e, rc,
             "NOAUTH Authentication required. Send AUTH with the name and password of a user, or show a user's certificate");
     if (rc == ERR_OK && list_linked(&c->stranger)) {
-        if (r->conns.members >= r->conns.max) {
+        if (r->conns.members >= r->conns.max && (is_guest(c) || !close_guest(r))) {
             r->stats.refused++;
             return err_set(e, ERR_CLOSED, "ERR max number of clients reached");
         }
         r->conns.members++;
         list_remove(&c->stranger);
+        redis_account_choose(c);
     }
     if (redis_is_subscribed(c) && c->session.protocol == 2 &&
         (command->flags & REDIS_WHILE_SUBSCRIBED) == 0)
@@ -631,7 +670,7 @@ void redis_advance(struct redis_conn *c)
     while (c->state == REDIS_OPEN && !c->is_busy) {
         struct bytes queued = redis_conn_queued(c);
         bool has_left = c->io.has_ended && (queued.len == 0 || c->progress.blocked_until != 0);
-        size_t unread = c->io.out.len + c->io.sending.len;
+        size_t unread = redis_output_unsent(c);
         bool is_unwanted =
             list_linked(&c->stranger) && unread > REDIS_STRANGER_BYTES && redis_user(c) == NULL;
         if (c->unpublished.strings.len > 0) {
@@ -644,7 +683,7 @@ void redis_advance(struct redis_conn *c)
         } else if (has_left || is_unwanted || r->state != REDIS_SERVING) {
             redis_conn_end(c);
         } else if (queued.len > 0 &&
-                   unread < (redis_memory_is_short(r) ? REDIS_LARGE : UNREAD_MAX)) {
+                   unread < (redis_memory_is_short(c) ? REDIS_LARGE : UNREAD_MAX)) {
             if (c->progress.needs_turn && !redis_memory_take_turn(c))
                 break;
             c->progress.needs_turn = false;

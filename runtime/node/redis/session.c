@@ -64,15 +64,16 @@ static void put_channels(struct group *session, struct node_redis *r, const stru
         put_prefixes(add_entry(session, "channels"), user, ns, /* write */ true);
 }
 
-static void put_scripts(struct msgpack_writer *w, struct node_redis *r, struct bytes commands)
+static void put_scripts(struct msgpack_writer *w, struct redis_conn *c, struct bytes commands)
 {
+    const struct node_redis *r = c->owner;
     struct group scripts = begin_group(w, MAP_32);
     struct err e;
     while (commands.len > 0) {
         struct resp_command args = resp_take_command(&commands);
         const struct redis_command *command = redis_find_command(r, args, &e);
         if (command != NULL && (command->flags & REDIS_HAS_SHA1) != 0 &&
-            redis_script_put(r, resp_argument(args, 1), r->stats.calls + 1, w->out))
+            redis_script_put(c, resp_argument(args, 1), r->stats.calls + 1, w->out))
             add_item(&scripts);
     }
 }
@@ -157,7 +158,7 @@ void redis_put_session(struct redis_conn *c, struct bytes commands, unsigned fla
         msgpack_put_raw(&w, buf_bytes(&c->progress.answers));
     }
     if ((flags & REDIS_HAS_SHA1) != 0)
-        put_scripts(add_entry(&session, "scripts"), c->owner, commands);
+        put_scripts(add_entry(&session, "scripts"), c, commands);
     if ((flags & REDIS_NEEDS_FACTS) != 0)
         put_facts(add_entry(&session, "node"), c->owner, redis_user(c));
     if (c->owner->stream_block != 0)

@@ -1,0 +1,79 @@
+/* What each user has of this node, so that a user who takes too much of something harms only itself.
+ *
+ *   memory (memory.c), cached scripts (scripts.c), patterns (pubsub.c), and the time of the loop (here)
+ *
+ * Some commands cost far more than it takes to read them. That work is charged to their user as a time. A user who owes
+ * more than CREDIT_NS waits before the next such command, and the loop serves the others meanwhile. */
+#include "redis_int.h"
+
+static struct redis_account *add_account(struct node_redis *r, const char *name)
+{
+    struct redis_account *a = must_calloc(1, sizeof *a);
+    snprintf(a->name, sizeof a->name, "%s", name);
+    list_init(&a->patterns.all);
+    list_init(&a->patterns.link);
+    list_init(&a->scripts.evaluated);
+    list_init(&a->scripts.loaded);
+    map_init(&a->scripts.by_name, r->scripts.by_name.seed);
+    list_push_back(&r->accounts.all, &a->link);
+    return a;
+}
+
+void redis_accounts_init(struct node_redis *r)
+{
+    list_init(&r->accounts.all);
+    map_init(&r->accounts.by_name, r->scripts.by_name.seed);
+    r->accounts.unknown = add_account(r, "");
+}
+
+void redis_accounts_free(struct node_redis *r)
+{
+    list_for_each_safe(node, &r->accounts.all) {
+        struct redis_account *a = container_of(node, struct redis_account, link);
+        map_free(&a->scripts.by_name);
+        free(a);
+    }
+    map_free(&r->accounts.by_name);
+}
+
+void redis_account_set(struct redis_conn *c, struct redis_account *a)
+{
+    struct redis_account *old = c->account;
+    if (old != NULL) {
+        old->bytes -= c->counted;
+        c->owner->accounts.connected -= --old->conns == 0;
+    }
+    if (a != NULL) {
+        a->bytes += c->counted;
+        c->owner->accounts.connected += a->conns++ == 0;
+    }
+    c->account = a;
+}
+
+void redis_account_choose(struct redis_conn *c)
+{
+    struct node_redis *r = c->owner;
+    struct redis_account *a = map_get(&r->accounts.by_name, BYTES(redis_user_name(c)));
+    if (c->state != REDIS_OPEN || a == c->account || redis_user(c) == NULL)
+        return;
+    if (a == NULL) {
+        a = add_account(r, redis_user_name(c));
+        must(map_put(&r->accounts.by_name, BYTES(a->name), a, NULL));
+    }
+    redis_account_set(c, a);
+    redis_move_patterns(c);
+}
+
+void redis_charge(struct redis_conn *c, uint64_t ns)
+{
+    uint64_t now = env_now(c->owner->env), *until = &c->account->paid_until;
+    *until = (*until > now ? *until : now) + ns;
+}
+
+bool redis_waits_for_credit(struct redis_conn *c)
+{
+    uint64_t until = c->account->paid_until, now = env_now(c->owner->env);
+    if (until > now + REDIS_CREDIT_NS)
+        redis_pause(c, until - now - REDIS_CREDIT_NS / 2);
+    return c->is_busy;
+}
