@@ -258,6 +258,16 @@ def test_patterns_have_a_budget() -> None:
     until(lambda: c("PUBSUB NUMPAT") == 0)
 
 
+def test_the_limit_of_patterns_is_that_of_one_user() -> None:
+    greedy, other = Client(GATEWAY, user="bob"), Client(GATEWAY, user="anna")
+    greedy("PSUBSCRIBE", *range(32768))
+    same([greedy.read() for _ in range(32767)][-1][2], 32768)
+    has(greedy("PSUBSCRIBE more"), "at most 32768 patterns")
+    same(other("PSUBSCRIBE more")[2], 1)
+    greedy.close()
+    other.close()
+
+
 def test_scripts_are_cached_within_a_limit() -> None:
     c = Client()
     name = c("SCRIPT LOAD", "return 7")

@@ -3,7 +3,7 @@
     fair.py PORT NODE_PID FOLDER [TEST...]
 
 The node has 8 MiB for its connections. The user "shop" may write all keys, "reader" may read those
-that begin with "news:", and "guest" has no right.
+that begin with "feed:", and "outsider" and "debtor" have no right.
 """
 import contextlib
 import functools
@@ -63,7 +63,7 @@ def subscribers(count: int) -> list[Connection]:
     """Every second one uses TLS."""
     clients = [connect('reader' if i % 2 else '') for i in range(count)]
     for c in clients:
-        ask(c, 'SUBSCRIBE', 'news:all')
+        ask(c, 'SUBSCRIBE', 'feed:all')
     return clients
 
 
@@ -110,7 +110,7 @@ def test_a_script_that_the_leader_lacks_runs_once() -> None:
 def test_large_messages_reach_all_subscribers() -> None:
     clients, texts = subscribers(60), [os.urandom(n) for n in (900_000, 1, 5000, 70_000, 2)]
     for text in texts:
-        assert ask(observer, 'PUBLISH', 'news:all', text) == b'60'
+        assert ask(observer, 'PUBLISH', 'feed:all', text) == b'60'
     for c in clients:
         assert [c.read().value[2].value for _ in texts] == texts
         assert ask(c, 'PING')[0].value == b'pong'
@@ -120,16 +120,16 @@ def test_large_messages_reach_all_subscribers() -> None:
 
 def test_a_publisher_does_not_outrun_the_node() -> None:
     clients, text = subscribers(100), 'x' * 200
-    replies = observer.pipeline([['PUBLISH', 'news:all', text]] * 500)
+    replies = observer.pipeline([['PUBLISH', 'feed:all', text]] * 500)
     assert {reply.value for reply in replies} == {b'100'}
-    pushes = encode(['message', 'news:all', text]) * 500
+    pushes = encode(['message', 'feed:all', text]) * 500
     assert all(c.input.read(len(pushes)) == pushes for c in clients)
 
 
 def test_only_the_subscribers_that_do_not_read_are_closed() -> None:
     clients, text = subscribers(8), b'x' * 400_000
     for _ in range(200):
-        receivers = ask(observer, 'PUBLISH', 'news:all', text)
+        receivers = ask(observer, 'PUBLISH', 'feed:all', text)
         assert all(c.read().value[2].value == text for c in clients[:4])
         if receivers == b'4':
             return
@@ -137,10 +137,10 @@ def test_only_the_subscribers_that_do_not_read_are_closed() -> None:
 
 
 def test_the_user_who_holds_most_is_closed_first() -> None:
-    shop, guests = connect('shop'), [connect('guest') for _ in range(40)]
+    shop, outsiders = connect('shop'), [connect('outsider') for _ in range(40)]
     shop.pipeline([['MULTI'], ['SET', 'held', 'x' * 900_000]])
     evicted = info('evicted_clients')
-    for i, c in enumerate(guests):
+    for i, c in enumerate(outsiders):
         with contextlib.suppress(OSError):
             c.pipeline([['PSUBSCRIBE', f'{i}:{n}:' + 'x' * 3000] for n in range(80)])
     assert info('evicted_clients') > evicted
@@ -150,21 +150,34 @@ def test_the_user_who_holds_most_is_closed_first() -> None:
 # ---- Users take turns ----
 
 def test_a_user_has_a_share_of_the_memory() -> None:
-    stall_uploads('guest', 6)
+    stall_uploads('outsider', 6)
     evicted = info('evicted_clients')
     assert ask(connect('shop'), 'SET', 'page', 'x' * 100_000) == b'OK'
     assert info('evicted_clients') == evicted
 
 
 def test_users_take_turns_with_large_commands() -> None:
-    stall_uploads('guest', 40)
+    stall_uploads('outsider', 40)
     assert ask(connect('shop'), 'SET', 'page', 'x' * 1_500_000) == b'OK'
-    assert ask(observer, 'CLIENT', 'LIST').count(b'user=guest') > 20
+    assert ask(observer, 'CLIENT', 'LIST').count(b'user=outsider') > 20
 
 
 def test_stalled_uploads_give_way_to_their_own_user() -> None:
     stall_uploads('shop', 6)
     assert ask(connect('shop'), 'SET', 'page', 'x' * 1_500_000) == b'OK'
+
+
+def test_a_user_in_debt_does_not_keep_the_turn() -> None:
+    def send(c: Connection) -> None:
+        with contextlib.suppress(OSError):
+            c.socket.sendall(encode(['SET', 'a', 'x' * 1_900_000]))
+
+    ask(observer, 'CONFIG', 'RESETSTAT')
+    for c in [connect('debtor') for _ in range(3)]:  # each command costs eight seconds
+        threading.Thread(target=send, args=(c,), daemon=True).start()
+    until(lambda: info('errorstat_NOPERM:count') == 1)
+    assert ask(connect('shop'), 'SET', 'page', 'x' * 1_500_000) == b'OK'
+    assert info('errorstat_NOPERM:count') == 1  # the others still wait
 
 
 def test_a_user_evicts_only_its_own_scripts() -> None:
@@ -180,18 +193,18 @@ def test_a_user_evicts_only_its_own_scripts() -> None:
 
 
 def test_each_user_has_its_own_patterns() -> None:
-    guest, shop = connect('guest'), connect('shop')
+    outsider, shop = connect('outsider'), connect('shop')
     for i in range(20):
-        ask(guest, 'PSUBSCRIBE', '*' + 'a' * 2000 + str(i))
-    ask(guest, 'PSUBSCRIBE', 'a*')
+        ask(outsider, 'PSUBSCRIBE', '*' + 'a' * 2000 + str(i))
+    ask(outsider, 'PSUBSCRIBE', 'a*')
     ask(shop, 'PSUBSCRIBE', 'a*')
     assert ask(observer, 'PUBSUB', 'NUMPAT') == b'21'
     assert ask(observer, 'PUBLISH', 'a' * 4000, 'x') == b'1'
-    assert ask(guest, 'PING')[0].value == b'pong'  # matching would have exceeded their share
+    assert ask(outsider, 'PING')[0].value == b'pong'  # matching would have exceeded their share
 
 
 def test_patterns_follow_a_login() -> None:
-    c = connect('guest')
+    c = connect('outsider')
     ask(c, 'HELLO', 3)
     c.socket.sendall(encode(['PSUBSCRIBE', 'jobs:*']) + encode(['AUTH', 'shop', 'secret']))
     while c.input.readline() != b'+OK\r\n':
@@ -201,23 +214,24 @@ def test_patterns_follow_a_login() -> None:
     until(lambda: ask(observer, 'PUBLISH', 'jobs:1', 'x') == b'0')
 
 
-def test_guests_make_room_for_users_with_rights() -> None:
-    guests = [connect('guest') for _ in range(CONNECTIONS_MAX)]
-    assert [ask(c, 'PING') for c in guests][-2:] == [b'PONG', b'ERR max number of clients reached']
+def test_outsiders_make_room_for_users_with_rights() -> None:
+    outsiders = [connect('outsider') for _ in range(CONNECTIONS_MAX)]
+    replies = [ask(c, 'PING') for c in outsiders]
+    assert replies[-2:] == [b'PONG', b'ERR max number of clients reached']
     assert ask(connect('shop'), 'PING') == b'PONG'
-    assert guests[0].input.read() == b''
+    assert outsiders[0].input.read() == b''
 
 
 # ---- Work is charged to the user who causes it ----
 
-def test_the_calls_of_a_guest_wait_for_its_credit() -> None:
-    guests, shop = [connect('guest') for _ in range(40)], connect('shop')
-    assert all(ask(c, 'PING') == b'PONG' for c in guests)
-    for c in guests:
+def test_the_calls_of_a_outsider_wait_for_its_credit() -> None:
+    outsiders, shop = [connect('outsider') for _ in range(40)], connect('shop')
+    assert all(ask(c, 'PING') == b'PONG' for c in outsiders)
+    for c in outsiders:
         c.socket.sendall(encode(['KEYS', '[^a]' * 10_000]))
     until(lambda: info('cmdstat_keys:calls') > 0)
     assert ask(shop, 'SET', 'a', 1) == b'OK'
-    assert info('cmdstat_keys:calls') < len(guests)
+    assert info('cmdstat_keys:calls') < len(outsiders)
 
 
 def test_lists_of_clients_leave_time_for_others() -> None:
@@ -230,7 +244,7 @@ def test_lists_of_clients_leave_time_for_others() -> None:
 
 def test_the_last_filter_of_a_name_counts() -> None:
     victim = connect()
-    filters: list[Word] = ['ID', 1] * 1000 + ['ID', ask(victim, 'CLIENT', 'ID')]
+    filters = ['ID', '1'] * 1000 + ['ID', ask(victim, 'CLIENT', 'ID')]
     assert ask(observer, 'CLIENT', 'KILL', *filters, 'TYPE') == b'ERR syntax error'
     assert ask(observer, 'CLIENT', 'KILL', *filters, 'TYPE', 'pubsub') == b'0'
     assert ask(observer, 'CLIENT', 'KILL', *filters) == b'1'

@@ -3,7 +3,7 @@
  *   memory (memory.c), cached scripts (scripts.c), patterns (pubsub.c), and the time of the loop (here)
  *
  * Some commands cost far more than it takes to read them. That work is charged to their user as a time. A user who owes
- * more than CREDIT_NS waits before the next such command, and the loop serves the others meanwhile. */
+ * more than REDIS_CREDIT_NS is *in debt*: its next such command waits, and the loop serves the others meanwhile. */
 #include "redis_int.h"
 
 static struct redis_account *add_account(struct node_redis *r, const char *name)
@@ -70,10 +70,17 @@ void redis_charge(struct redis_conn *c, uint64_t ns)
     *until = (*until > now ? *until : now) + ns;
 }
 
+bool redis_is_in_debt(const struct redis_conn *c)
+{
+    return c->account->paid_until > env_now(c->owner->env) + REDIS_CREDIT_NS;
+}
+
 bool redis_waits_for_credit(struct redis_conn *c)
 {
-    uint64_t until = c->account->paid_until, now = env_now(c->owner->env);
-    if (until > now + REDIS_CREDIT_NS)
-        redis_pause(c, until - now - REDIS_CREDIT_NS / 2);
-    return c->is_busy;
+    uint64_t now = env_now(c->owner->env);
+    if (!redis_is_in_debt(c))
+        return false;
+    redis_memory_end_turn(c);
+    redis_pause(c, c->account->paid_until - now - REDIS_CREDIT_NS / 2);
+    return true;
 }

@@ -1,12 +1,12 @@
 /* The memory of connections, messages and scripts, which has one limit.
  *
- *   | idle connections, scripts | buffers: 2/8 of the rest | 1/8: the users' shares | for the command that has the turn |
+ *   | idle connections, scripts | buffers: 2/8 of the rest | 1/8: the users' shares | the command with the turn |
  *
  * 1. Bytes count once, and until they are freed: a message for all its subscribers, a call after its client has left.
  * 2. Memory is *short* for a user when the buffers have used their part, and the user its share. The user's large
  *    commands and the replies of its large reads then take turns, and their input waits in the kernel. A command needs
  *    twice its size while it runs.
- * 3. The next turn goes to the user whose last one is longest ago.
+ * 3. The next turn goes to the user whose last one is longest ago. A user who waits for credit has none.
  * 4. Only clients for which the node waits are closed to make room: those that are slow while no turn ends, and above
  *    the limit those of the user who holds most. */
 #include "redis_int.h"
@@ -75,7 +75,7 @@ bool redis_memory_take_turn(struct redis_conn *c)
 {
     if (!redis_memory_is_short(c))
         return true;
-    if (c->owner->memory.favoured == NULL)
+    if (c->owner->memory.favoured == NULL && !redis_is_in_debt(c))
         give_turn(c);
     return c->owner->memory.favoured == c;
 }
@@ -88,7 +88,8 @@ void redis_memory_end_turn(struct redis_conn *c)
         return;
     list_for_each(node, &r->memory.starved) {
         struct redis_conn *other = container_of(node, struct redis_conn, starved);
-        bool can_use_it = other->progress.needs_turn || redis_conn_queued(other).len == 0;
+        bool can_use_it = (other->progress.needs_turn || redis_conn_queued(other).len == 0) &&
+                          !redis_is_in_debt(other);
         if (can_use_it && (next == NULL || other->account->last_turn < next->account->last_turn))
             next = other;
     }
@@ -160,6 +161,7 @@ static void close_slow(struct env_timer *timer)
     if (list_empty(&r->memory.starved))
         return;
     env_timer_start(r->env, timer, TICK_NS);
+    env_timer_start(r->env, &r->memory.wake, 0); /* a debt may have ended */
     if (r->memory.favoured != NULL && r->memory.favoured->is_busy)
         return;
     list_for_each(node, &r->conns.all) {

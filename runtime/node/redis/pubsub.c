@@ -344,7 +344,7 @@ static void deliver_to_patterns(const struct redis_account *a, struct delivery *
 }
 
 /* False: none of the account's connections may read the channel. */
-static bool may_hear(struct node_redis *r, const struct redis_account *a, struct bytes channel)
+static bool may_receive(struct node_redis *r, const struct redis_account *a, struct bytes channel)
 {
     const struct pd_users *users = &node_pd_client_metadata(r->node->pd_client)->users;
     return a->name[0] == '\0' || users->count == 0 ||
@@ -358,7 +358,7 @@ static void deliver(struct node_redis *r, enum redis_topic_kind kind, struct del
         deliver_to(t, kind, d);
     list_for_each(node, &r->topics.with_patterns) {
         const struct redis_account *a = container_of(node, struct redis_account, patterns.link);
-        if (kind == REDIS_CHANNEL && may_hear(r, a, d->channel))
+        if (kind == REDIS_CHANNEL && may_receive(r, a, d->channel))
             deliver_to_patterns(a, d);
     }
     r->stats.messages += d->receivers;

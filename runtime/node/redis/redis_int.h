@@ -276,6 +276,7 @@ static inline uint64_t redis_work_since(const struct node_redis *r, uint64_t beg
 {
     return 2 * (env_now(r->env) - began);
 }
+bool redis_is_in_debt(const struct redis_conn *c);
 /* Call it before work that will be charged. True: the connection is busy, and its command begins again later. */
 bool redis_waits_for_credit(struct redis_conn *c);
 

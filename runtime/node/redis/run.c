@@ -21,8 +21,8 @@ enum {
 };
 #define STALL_NS (20 * MS)
 /* What a user without a right to the database is charged for each command of a call, and for each byte. */
-#define GUEST_COMMAND_NS (1 * MS)
-#define GUEST_BYTE_NS    UINT64_C(4000)
+#define OUTSIDER_COMMAND_NS (1 * MS)
+#define OUTSIDER_BYTE_NS    UINT64_C(4000)
 
 struct buf *redis_reply(struct redis_conn *c)
 {
@@ -317,8 +317,8 @@ void redis_set_home(struct buf *home, struct bytes key)
     home->len = len <= COMMAND_KEY_MAX ? len : 0;
 }
 
-/* A guest has no right to its database. So it runs no scripts, and must not hold up those who have rights. */
-static bool is_guest(struct redis_conn *c)
+/* An outsider has no right to its database. So it runs no scripts, and must not hold up those who have rights. */
+static bool is_outsider(struct redis_conn *c)
 {
     const struct pd_user *user = redis_user(c);
     uint32_t ns;
@@ -348,7 +348,7 @@ static void add_to_batch(struct redis_conn *c, struct batch *b, const struct red
     uint32_t first_key = c->call.home.len == 0 ? first_key_of(command, args) : 0;
     if (first_key != 0 && first_key < args.count)
         redis_set_home(&c->call.home, resp_argument(args, first_key));
-    if ((command->flags & REDIS_HAS_SOURCE) != 0 && !is_guest(c)) {
+    if ((command->flags & REDIS_HAS_SOURCE) != 0 && !is_outsider(c)) {
         bool is_loaded = command->first_key == 0;
         redis_script_add(c, resp_argument(args, is_loaded ? 2 : 1), is_loaded);
     }
@@ -372,10 +372,10 @@ static err_t check_all_databases(struct redis_conn *c, struct err *e)
 /* Returns true if the call must wait for its user's credit, or for the memory of its scripts. */
 static bool must_wait(struct redis_conn *c, const struct batch *b)
 {
-    if (is_guest(c)) {
+    if (is_outsider(c)) {
         if (redis_waits_for_credit(c))
             return true;
-        redis_charge(c, b->count * GUEST_COMMAND_NS + b->bytes * GUEST_BYTE_NS);
+        redis_charge(c, b->count * OUTSIDER_COMMAND_NS + b->bytes * OUTSIDER_BYTE_NS);
     }
     c->progress.needs_turn =
         (b->flags & REDIS_HAS_SHA1) != 0 && redis_sends_sources(c) && !redis_memory_take_turn(c);
@@ -553,12 +553,12 @@ void redis_exec(struct redis_conn *c, struct resp_command args)
 
 /* ---- One step ---- */
 
-/* Closes the oldest connection of a guest. False: there is none. */
-static bool close_guest(struct node_redis *r)
+/* Closes the oldest connection of an outsider. False: there is none. */
+static bool close_outsider(struct node_redis *r)
 {
     list_for_each(node, &r->conns.all) {
         struct redis_conn *c = container_of(node, struct redis_conn, link);
-        if (c->state == REDIS_OPEN && !list_linked(&c->stranger) && is_guest(c)) {
+        if (c->state == REDIS_OPEN && !list_linked(&c->stranger) && is_outsider(c)) {
             redis_conn_close(c);
             return true;
         }
@@ -581,7 +581,7 @@ static err_t admit(struct redis_conn *c, const struct redis_command *command, st
             e, rc,
             "NOAUTH Authentication required. Send AUTH with the name and password of a user, or show a user's certificate");
     if (rc == ERR_OK && list_linked(&c->stranger)) {
-        if (r->conns.members >= r->conns.max && (is_guest(c) || !close_guest(r))) {
+        if (r->conns.members >= r->conns.max && (is_outsider(c) || !close_outsider(r))) {
             r->stats.refused++;
             return err_set(e, ERR_CLOSED, "ERR max number of clients reached");
         }

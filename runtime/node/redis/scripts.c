@@ -3,8 +3,8 @@
  *   account --> claim --.
  *   account --> claim --+--> script: stays while a user who has sent it claims it
  *
- * Scripts may use a quarter of the memory. Then the user who claims most loses the script that it has not used for the
- * longest time: one of EVAL, and only if there is none, one of SCRIPT LOAD. Its clients send it again after NOSCRIPT. */
+ * Scripts may use a quarter of the memory. Then the user who claims most loses its least recently used one: of EVAL,
+ * and only if there is none, of SCRIPT LOAD. Its clients send it again after NOSCRIPT. */
 #include "redis_int.h"
 
 #include <ctype.h>
