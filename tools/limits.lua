@@ -125,7 +125,7 @@ A [Redis command](redis.md) beyond a limit writes nothing, and its error names t
 | the name of a channel | {size CHANNEL_MAX} |
 | patterns of `PSUBSCRIBE`, of one user on a node | 32,768. They share 4 million comparisons of bytes for each message. The subscribers of a pattern that exceeds its share are disconnected; one like `jobs:*` costs only its length |
 | `PUBSUB CHANNELS` | 16 million comparisons on each node |
-| connections of a node | {option redis.connections_max} |
+| connections of a node | {option redis.connections_max}, if the memory and the open files [suffice](redis.md#many-clients-and-users) |
 | memory of all connections | `redis.memory_bytes`, which [users share](redis.md#many-clients-and-users) |
 | cached scripts | a quarter of `redis.memory_bytes` |
 
