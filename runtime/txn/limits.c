@@ -2,6 +2,9 @@
 
 #include "txn/draft.h"
 
+/* The store that divides a step does not know the leader's storage.segment_bytes. So a part fits into the smallest. */
+enum { PART_BYTES = 960 << 10 };
+
 const struct txn_limits txn_limits_default = {
     .lock_ms = 5000,
     .wait_ms = 2000,
@@ -10,7 +13,7 @@ const struct txn_limits txn_limits_default = {
     .tries_without_turn = 6,
     .resolving = 1024,
     .store_leases = 50000,
-    .part = { .ops = 2048, .bytes = 1 << 20, .listed_bytes = 24 << 10, .ranges = 64 },
+    .part = { .ops = 2048, .bytes = PART_BYTES, .listed_bytes = 24 << 10, .ranges = 64 },
     .read = { .tombstones = 16384,
               .overdue = TXN_OLD_OPS_MAX,
               .range_rows = 16384,
@@ -23,9 +26,7 @@ const struct txn_limits txn_limits_default = {
                .busy = 8,
                .lease_reads = 512,
                .pause_ms = 1000 },
-    .reply = { .keep_s = TXN_KEEP_S,
-               .room_kib = TXN_KEEP_BYTES >> 10,
-               .part_bytes = TXN_KEPT_RESULT_MAX },
+    .reply = { .keep_s = TXN_KEEP_S, .room_kib = TXN_KEEP_BYTES >> 10, .part_bytes = PART_BYTES },
     .watch = { .page_bytes = 256 << 10, .woken_bytes = 32 << 10, .extra_rounds = 8 },
     .call = { .batch_calls = 1024,
               .batch_instructions = 500000,

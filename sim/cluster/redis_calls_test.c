@@ -87,7 +87,8 @@ static const char *reply_of(const struct sent *s)
 
 /* ---- The cluster ---- */
 
-static unsigned low, high; /* the leaders at the start */
+static unsigned low, high;           /* the leaders at the start */
+static unsigned small_node = STORES; /* has the smallest segments that a config allows */
 
 /* `timeout_ms` is for the first node. 0: the default. */
 static void start_with(const char *mode, uint32_t timeout_ms)
@@ -98,7 +99,7 @@ static void start_with(const char *mode, uint32_t timeout_ms)
         &(struct sim_cluster_config){ .seed = 1, .nodes = STORES, .clients = 1, .redis = true });
     for (unsigned i = 0; i < STORES; i++) {
         struct config *config = sim_cluster_node_config(cluster, i);
-        config->storage.segment_bytes = 4 << 20;
+        config->storage.segment_bytes = i == small_node ? 1 << 20 : 4 << 20;
         strcpy(config->redis.databases, "tested");
         if (i == 0 && timeout_ms != 0)
             config->redis.timeout_ms = timeout_ms;
@@ -188,6 +189,18 @@ TEST(command_is_repeated_after_a_store_has_failed)
 }
 
 /* ---- Large calls ---- */
+
+TEST(parts_fit_into_the_segments_of_any_leader)
+{
+    for (small_node = 0; small_node < STORES; small_node++) {
+        start_with_redis();
+        CHECK_REPLY(send_to(low, EVAL("local n = redis.call('INCR', 'c') for i = 10, 29 do "
+                                      "redis.call('SET', 'x' .. i, ('v'):rep(104600)) end return n",
+                                      "c")),
+                    ":1");
+        end();
+    }
+}
 
 enum { LARGE_ROWS = 14000 };
 #define WRITE_ALL                                                                                  \

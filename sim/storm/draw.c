@@ -5,6 +5,7 @@
 #include "sim_storm/limits.h"
 #include "sim_txn/load.h"
 #include "storage/engine_mem.h"
+#include "txn/step.h"
 
 uint64_t storm_random(struct storm *s, uint64_t lo, uint64_t hi)
 {
@@ -37,6 +38,9 @@ void storm_draw_storage(struct storm *s, struct storage_config *ret)
     /* most segments are small, because filling large ones takes the simulator much time */
     bool large = storm_chance(s, 10 * PERCENT);
     ret->segment_bytes = storm_random_scaled(s, 64 << 10, large ? 1 << 20 : 128 << 10);
+    if (ret->segment_bytes <
+        TXN_RESULT_MAX + (8 << 10)) /* as any real one, it has room for a result */
+        ret->segment_bytes = TXN_RESULT_MAX + (8 << 10);
     /* a generator of its own, so that all other choices of the seed stay the same */
     struct prng p = prng_fork(&s->prng, /* stream */ 0);
     ret->engine_config.block_cache_bytes = limits_random(&p, 256, 256 << 10);

@@ -7,6 +7,7 @@
 #include "config/config.h"
 #include "node/bare.h"
 #include "sim_storm/limits.h"
+#include "txn/step.h"
 
 static bool locate(void *machine, struct bytes key, struct region_info *ret)
 {
@@ -55,6 +56,8 @@ void storm_node_open(struct storm_machine *m)
     config.region.scan_rows_max = (uint32_t)storm_random_scaled(s, 1, 32);
     limits_draw_txn(&s->prng, &m->txn_limits);
     limits_draw_procedures(&s->prng, &config);
+    if (m->txn_limits.reply.part_bytes > TXN_RESULT_MAX) /* it must fit into the smallest segment */
+        m->txn_limits.reply.part_bytes = TXN_RESULT_MAX;
     m->txn_limits.watch.page_bytes = s->draw.txn.watch_page_bytes;
     /* keys are overwritten so soon that few would see the end of their lease otherwise */
     m->txn_limits.sweep.pause_ms = (uint32_t)storm_random_scaled(s, 30, 1000);
