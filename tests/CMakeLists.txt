@@ -72,6 +72,7 @@ add_node_test(node.redis_programs 30 COMMAND tests/redis/programs.sh sidekiq cel
 add_node_test(node.redis_regions 25 COMMAND tests/redis/regions.sh)
 add_node_test(node.redis_replies 15 COMMAND tests/redis/replies.sh)
 add_node_test(node.redis_tutorial 15 COMMAND tests/redis/tutorial.sh)
+add_node_test(node.redis_watching 20 COMMAND tests/redis/watching.sh)
 add_node_test(node.cli 20 COMMAND tests/cli_test.sh)
 add_node_test(node.console 20 COMMAND tests/console_test.sh)
 add_node_test(node.demo 85 COMMAND tests/demo_test.sh)

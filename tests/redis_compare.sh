@@ -33,4 +33,6 @@ for seed in "${seeds[@]}"; do
         "$f" -n db region split "$key" >/dev/null || failed "could not split at $key"
     done
 done
+case_of 'keyspace notifications'
+python3 -B tests/redis/events.py "$port" "$redis_port" "${seeds[0]}" $((10 * rounds)) || failed "repeat it with: $0 $rounds ${seeds[*]}"
 finish

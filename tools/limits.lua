@@ -14,6 +14,7 @@ local SOURCES = {
   'runtime/assert/assertion.h', 'runtime/base/mode.h', 'runtime/base/password.h', 'runtime/base/txn_wire.h',
   'runtime/config/config.h', 'runtime/net/frame.h', 'runtime/node/buckets/sharding.h', 'runtime/node/http/data_request.c',
   'runtime/node/http/http_int.h', 'runtime/base/value.h', 'runtime/node/redis/resp.h',
+  'runtime/node/redis/census.c', 'runtime/node/redis/events.c', 'runtime/node/redis/trace.c', 'runtime/node/redis/pubsub.c',
   'runtime/node/redis/run.c', 'runtime/pd/plan/rules.h', 'runtime/pd/records/audit.h', 'runtime/pd/records/flags.h',
   'runtime/pd/records/replica_counts.h', 'runtime/pd/records/revisions.h', 'runtime/pd/records/revoked.h',
   'runtime/pd/records/store_record.h', 'runtime/pd/records/tokens.h', 'runtime/pd/records/user_record.h',
@@ -125,6 +126,11 @@ A [Redis command](redis.md) beyond a limit writes nothing, and its error names t
 | the name of a channel | {size CHANNEL_MAX} |
 | patterns of `PSUBSCRIBE`, of one user on a node | 32,768. They share 4 million comparisons of bytes for each message. The subscribers of a pattern that exceeds its share are disconnected; one like `jobs:*` costs only its length |
 | `PUBSUB CHANNELS` | 16 million comparisons on each node |
+| keyspace notifications | {size SCRIPT_APP_EVENTS_BYTES} of keys and names for a command, block or script; {size EVENTS_BUFFER_BYTES} that wait for one node. Further ones are dropped, but the writes are done |
+| the patterns of a user, for keyspace notifications | {count EVENT_FREE_STEPS} comparisons for each, and 15 million more a second; beyond that their subscribers are disconnected |
+| rows that a store reads for the keys in `INFO` | {count CENSUS_ROWS} at once, and {count CENSUS_ROWS_PER_S} a second |
+| `SLOWLOG` | {count SLOWLOG_MAX} entries, with {count SLOW_ARGUMENTS} arguments of {size SLOW_ARGUMENT_BYTES} |
+| a line of `MONITOR` | {count MONITOR_ARGUMENTS} arguments of {size MONITOR_ARGUMENT_BYTES} |
 | connections of a node | {option redis.connections_max}, if the memory and the open files [suffice](redis.md#many-clients-and-users) |
 | memory of all connections | `redis.memory_bytes`, which [users share](redis.md#many-clients-and-users) |
 | cached scripts | a quarter of `redis.memory_bytes` |

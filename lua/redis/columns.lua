@@ -7,6 +7,7 @@
 --
 -- That ends at the first page with a long name, whose row does not have all of it. The caller reads the rest as usual.
 local NAME_MAX = require('redis.elements').NAME_MAX
+local events = require 'redis.events'
 local native = require 'redis.native'
 local rows = require 'redis.rows'
 
@@ -34,7 +35,7 @@ function columns.write(call, head, range, count, skipped, second)
   local page = { prefix = range.prefix, reverse = range.reverse, bytes = rows.PAGE_BYTES }
   while done < count do
     page.from, page.to, page.limit = range.from, range.to, math.min(count - done, rows.PAGE_ROWS)
-    local text, found, key, is_cut = native.write_rows(call.tx, page, skipped, NAME_MAX, second)
+    local text, found, key, is_cut = native.write_rows(events.bare_tx(call), page, skipped, NAME_MAX, second)
     if not text then break end
     texts[#texts + 1], done = text, done + found
     if found < page.limit and not is_cut then count = done end

@@ -9,6 +9,7 @@
 --   return reply          see resp.lua
 --   resp.fail(message)    an error reply. It undoes nothing, so check all arguments and types before the first write
 --   return nil, more      not finished: the front end sends it again, as the first command of a call (redis.More)
+local events = require 'redis.events'
 local heads = require 'redis.heads'
 local native = require 'redis.native'
 local resp = require 'redis.resp'
@@ -95,7 +96,7 @@ function commands.execute(call, command, args)
   if #args ~= arity and (arity > 0 or #args < -arity) then return resp.error(resp.wrong_arity(command.name)) end
   local refusal = call.session.rights and rights.refusal(call.session.rights, command, commands.keys_of(command, args))
   if refusal then return resp.error(refusal) end
-  local ok, reply, unfinished = pcall(command.run, call, args)
+  local ok, reply, unfinished = pcall(native.announces() and events.wrap(command) or command.run, call, args)
   if not ok and not resp.is_error(reply) then
     if call.fallback and call.is_first and type(reply) == 'table' and reply.code == 'TOO_LARGE' then
       native.undo()

@@ -8,6 +8,7 @@
 --
 -- A stream uses no number twice. So one write destroys a group, and the timer deletes the rows of its number.
 local elements = require 'redis.elements'
+local events = require 'redis.events'
 local heads = require 'redis.heads'
 local ids = require 'redis.ids'
 local rows = require 'redis.rows'
@@ -206,7 +207,11 @@ end
 ---@return redis.Consumer
 function groups.open_consumer(call, group, name)
   local changed = group.changed
-  changed[name] = changed[name] or groups.find_consumer(call, group, name) or { name = name, seen = call.tx.now, pending = 0 }
+  changed[name] = changed[name] or groups.find_consumer(call, group, name)
+  if not changed[name] then
+    changed[name] = { name = name, seen = call.tx.now, pending = 0 }
+    events.announce('t', 'xgroup-createconsumer', (assert(heads.key_of(group.stream.row))))
+  end
   return changed[name]
 end
 

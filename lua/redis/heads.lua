@@ -318,13 +318,15 @@ function heads.reclaim(call, row, generation, position, was_alive)
       if deadlines.hide(head) then
         deadlines.sweep(call, head)
         heads.save(call, head)
+        native.announce('h', 'hexpired', (assert(heads.key_of(row))))
       end
       local garbage = heads.garbage[head.type]
       local is_done = sweep(call, head, garbage and garbage(head, call) or {}, position or '')
       if is_done then heads.reclaim_on_time(call, head) end
       return
     end
-    tx:delete(row)
+    native.end_value(row, text) -- the log then shows an expiry, which the leader announces
+    if tx:get(row) then tx:delete(row) end -- the rows of a spec have no log
   end
   if tx:get(marker) then tx:delete(marker) end
   local ended = { row = row, generation = generation, prefix = marker .. ':' }

@@ -2,6 +2,8 @@
 -- Commands about the server: what clients ask when they connect, and Sentinel's questions. Every node answers as a
 -- single server that is a master.
 local commands = require 'redis.commands'
+local events = require 'redis.events'
+local native = require 'redis.native'
 local parse = require 'redis.parse'
 local questions = require 'redis.questions'
 local resp = require 'redis.resp'
@@ -21,6 +23,10 @@ local CHANNEL_MAX = 4096 -- bytes
 ---@class redis.More
 ---@field stream_block? integer for the node to keep; 0: the default
 ---@field reset_counts? boolean those of INFO commandstats and errorstats
+---@field slowlog_us? integer for the node to keep, as in redis.Node; likewise the next one
+---@field slowlog_max? integer
+---@field count_keys? boolean an errand for the first command that has not ended: runtime/node/redis/errands.c
+---@field event_classes? string another errand: to set these for all nodes
 
 --- Facts about the node that has the connection.
 ---@class redis.Node
@@ -45,6 +51,21 @@ local CHANNEL_MAX = 4096 -- bytes
 ---@field errors integer replies, since CONFIG RESETSTAT; likewise the next two
 ---@field command_lines string of INFO
 ---@field error_lines string
+---@field hits integer
+---@field misses integer
+---@field commands_per_s integer
+---@field bytes_in integer
+---@field bytes_out integer
+---@field expired integer keys of the regions that it has led
+---@field channels integer that have subscribers; likewise the next one
+---@field patterns integer
+---@field resident_bytes integer of the process; likewise the next one
+---@field cpu_us integer
+---@field keyspace_lines string of INFO, as the last errand has counted them
+---@field slowlog_us integer 1 + slowlog-log-slower-than
+---@field slowlog_max integer
+---@field event_classes string see events.parse()
+---@field has_run_errand 0|1 for the first command
 ---@field may_operate 0|1 the connection's user
 
 ---@param args string[]
@@ -78,6 +99,7 @@ end
 
 for group, arities in pairs {
   connection = { auth = -2, hello = -1, quit = -1, reset = 1, client = -2 },
+  server = { monitor = 1, slowlog = -2 },
   transactions = { multi = 1, exec = 1, discard = 1, unwatch = 1 },
   pubsub = {
     subscribe = -2, psubscribe = -2, ssubscribe = -2, unsubscribe = -1, punsubscribe = -1, sunsubscribe = -1,
@@ -125,6 +147,22 @@ end
 
 local command = commands.group 'server'
 
+--- Returns where a command notes what the front end has to do.
+---@param call redis.Call
+---@return redis.More
+local function more_of(call)
+  call.more = call.more or {}
+  return call.more
+end
+
+---@param call redis.Call
+---@return boolean? has_run the errand that the running command has asked for
+local function has_run_errand(call) return call.is_first and assert(call.session.node).has_run_errand == 1 end
+
+---@param bytes integer
+---@return string
+local function human(bytes) return ('%.2fM'):format(bytes / 2 ^ 20) end
+
 ---@param node redis.Node
 ---@return string host
 ---@return string port
@@ -152,21 +190,30 @@ local function sections_of(node)
       'blocked_clients', node.blocked,
     },
     {
-      'Memory', 'used_memory', node.memory_bytes, 'used_memory_human', ('%.2fM'):format(node.memory_bytes / 2 ^ 20),
+      'Memory', 'used_memory', node.memory_bytes, 'used_memory_human', human(node.memory_bytes),
+      'used_memory_rss', node.resident_bytes, 'used_memory_rss_human', human(node.resident_bytes),
       'number_of_cached_scripts', node.scripts, 'maxmemory', 0, 'maxmemory_policy', 'noeviction',
       'mem_allocator', node.allocator,
     },
-    { 'Persistence', 'loading', 0, 'rdb_bgsave_in_progress', 0, 'aof_enabled', 1, 'aof_rewrite_in_progress', 0 },
+    {
+      'Persistence', 'loading', 0, 'rdb_changes_since_last_save', 0, 'rdb_bgsave_in_progress', 0,
+      'aof_enabled', 1, 'aof_rewrite_in_progress', 0, 'aof_last_write_status', 'ok',
+    },
     {
       'Stats', 'total_connections_received', node.accepted, 'total_commands_processed', node.commands,
-      'rejected_connections', node.refused, 'evicted_keys', 0, 'evicted_clients', node.evicted,
+      'instantaneous_ops_per_sec', node.commands_per_s,
+      'total_net_input_bytes', ('%d'):format(node.bytes_in), 'total_net_output_bytes', ('%d'):format(node.bytes_out),
+      'rejected_connections', node.refused, 'expired_keys', node.expired, 'evicted_keys', 0, 'evicted_clients', node.evicted,
+      'keyspace_hits', node.hits, 'keyspace_misses', node.misses,
+      'pubsub_channels', node.channels, 'pubsub_patterns', node.patterns,
       'total_error_replies', node.errors,
     },
     { 'Replication', 'role', 'master', 'connected_slaves', 0 },
+    { 'CPU', 'used_cpu_sys', '0.000000', 'used_cpu_user', ('%.6f'):format(node.cpu_us / 1e6) },
     { 'Commandstats', lines = node.command_lines, is_long = true },
     { 'Errorstats', lines = node.error_lines },
     { 'Cluster', 'cluster_enabled', 0 },
-    { 'Keyspace' }, -- only a scan could count the keys
+    { 'Keyspace', lines = node.keyspace_lines },
   }
 end
 
@@ -175,6 +222,10 @@ command('info', { arity = -1, flags = 'loading stale', keys = {} }, function(cal
   for i = 2, #args do wanted[args[i]:lower()] = true end
   for _, section in ipairs(sections_of(call.session.node or questions.ask(call, { 'info' }))) do
     if wanted.all or wanted.default and not section.is_long or wanted.everything or wanted[section[1]:lower()] then
+      if section[1] == 'Keyspace' and not call.is_atomic and not has_run_errand(call) then
+        more_of(call).count_keys = true
+        return nil
+      end
       local lines = { '# ' .. section[1] }
       for i = 2, #section, 2 do lines[#lines + 1] = section[i] .. ':' .. section[i + 1] end
       texts[#texts + 1] = concat(lines, '\r\n') .. '\r\n' .. (section.lines or '')
@@ -208,7 +259,15 @@ for _, encoding in ipairs { 'listpack', 'ziplist' } do
   end
 end
 
-local STREAM_BLOCK = 'stream-node-max-entries'
+local STREAM_BLOCK, EVENTS = 'stream-node-max-entries', 'notify-keyspace-events'
+local SLOWLOG_MAX = 1024 -- entries
+
+--- The numbers that a node keeps until it stops: their field in redis.More, their range, and what is added to them there.
+local NUMBERS = {
+  [STREAM_BLOCK] = { field = 'stream_block', min = 0, max = 1000000, shift = 0 },
+  ['slowlog-log-slower-than'] = { field = 'slowlog_us', min = -1, max = 1e13, shift = 1 },
+  ['slowlog-max-len'] = { field = 'slowlog_max', min = 0, max = SLOWLOG_MAX, shift = 0 },
+}
 
 ---@param call redis.Call
 ---@return table<string, string>
@@ -216,9 +275,11 @@ local function options_of(call)
   local node = assert(call.session.node)
   local options = {
     appendonly = 'yes', appendfsync = 'always', save = '', timeout = '0', maxmemory = '0',
-    ['maxmemory-policy'] = 'noeviction', ['notify-keyspace-events'] = '', ['cluster-enabled'] = 'no',
+    ['maxmemory-policy'] = 'noeviction', [EVENTS] = events.format(node.event_classes), ['cluster-enabled'] = 'no',
+    ['latency-monitor-threshold'] = '0', ['latency-tracking'] = 'no',
     databases = tostring(node.databases), maxclients = tostring(node.connections_max),
     [STREAM_BLOCK] = tostring(streams.block(call)),
+    ['slowlog-log-slower-than'] = tostring(node.slowlog_us - 1), ['slowlog-max-len'] = tostring(node.slowlog_max),
   }
   for name, default in pairs(IGNORED) do options[name] = default end
   return options
@@ -243,27 +304,44 @@ end
 ---@return redis.More
 local function change_node(call)
   if assert(call.session.node).may_operate == 0 then fail 'NOPERM this changes the node for all users, so it needs the right operate' end
-  call.more = call.more or {}
-  return call.more
+  return more_of(call)
 end
 
+---@param name string of an option
+---@param why string
+---@return string
+local function refusal(name, why)
+  return ("ERR CONFIG SET failed (possibly related to argument '%s') - %s"):format(name:sub(1, 128), why)
+end
+
+-- The value that an option has already needs no right, since programs set their events whenever they start.
 ---@type redis.Run
 local function config_set(call, args)
   if #args % 2 ~= 0 then fail(parse.SYNTAX) end
-  local options, block = options_of(call), nil
+  local options, numbers, classes = options_of(call), {}, nil
   for i = 3, #args, 2 do
     local name = args[i]:lower()
-    if name == STREAM_BLOCK then
-      local why = ("ERR CONFIG SET failed (possibly related to argument '%s') - it must be from 0 to 1000000"):format(name)
-      block = parse.integer(args[i + 1], why)
-      if block < 0 or block > 1000000 then fail(why) end
+    local kept = NUMBERS[name]
+    if kept then
+      local why = refusal(name, ('it must be from %d to %d'):format(kept.min, kept.max))
+      local number = parse.integer(args[i + 1], why)
+      if number < kept.min or number > kept.max then fail(why) end
+      numbers[kept.field] = number + kept.shift
+    elseif name == EVENTS then
+      classes = events.parse(args[i + 1]) or fail(refusal(name, "Invalid event class character. Use 'Ag$lshzxeKEtmdn'."))
     elseif not IGNORED[name] and options[name] ~= args[i + 1] then
-      fail(("ERR CONFIG SET failed (possibly related to argument '%s') - %s"):format(name:sub(1, 128),
-        name == 'notify-keyspace-events' and 'keyspace notifications are not supported; PUBLISH the changes'
-          or "Flotilla's options are in its config file"))
+      fail(refusal(name, "Flotilla's options are in its config file"))
     end
   end
-  if block then change_node(call).stream_block = block end
+  if classes and classes ~= assert(call.session.node).event_classes and not has_run_errand(call) then
+    if call.is_atomic then fail(refusal(EVENTS, 'it changes all nodes, which a transaction cannot: send it alone')) end
+    if not select(3, native.limits()) then
+      fail(refusal(EVENTS, 'it needs cluster version 5: upgrade all stores, then run flotilla cluster finalize'))
+    end
+    change_node(call).event_classes = classes
+    return nil
+  end
+  for field, number in pairs(numbers) do change_node(call)[field] = number end
   return resp.OK
 end
 
@@ -341,6 +419,14 @@ container(command, 'command', {
 -- ---- What has one answer ----
 
 container(command, 'acl', { whoami = { 2, function(call) return bulk(call.tx.user or 'default') end } })
+
+-- As in a Redis whose latency monitor and tracking are off. The metrics of the node have the latencies.
+container(command, 'latency', {
+  latest = { 2, always(resp.EMPTY) },
+  history = { 3, always(resp.EMPTY) },
+  histogram = { -2, function(call) return call.resp.map {} end },
+  reset = { -2, always(resp.ZERO) },
+})
 
 -- A write is on a majority of its replicas before it is answered, so there is nothing to wait for.
 commands.group 'generic'('wait', { arity = 3, flags = 'noscript', keys = {} }, function(_, args)

@@ -15,7 +15,6 @@ local MISSING = {
   { 'replicaof slaveof sync psync replconf failover', 'Flotilla replicates by itself', ADMIN },
   { 'save bgsave bgrewriteaof lastsave', 'every write is on disk when it is answered; `flotilla backup create` makes a copy', ADMIN },
   { 'shutdown', 'send SIGTERM to the node', ADMIN },
-  { 'monitor slowlog latency', 'see `flotilla app status` and the metrics', ADMIN },
 }
 
 for _, missing in ipairs(MISSING) do

@@ -131,8 +131,19 @@ function native.next(t, key) end
 ---@return string place of the innermost line of a user's code, such as 'user_script:3: '; or ''
 function native.place() end
 
---- Drops all writes of the call.
+--- Drops all writes and events of the call.
 function native.undo() end
+
+--- Whether keyspace notifications are on.
+---@param class? string a letter of notify-keyspace-events; nil: any
+---@return boolean
+function native.announces(class) end
+
+--- Adds a keyspace notification, which leaves when the call has committed. Does nothing if its class is off.
+---@param class string
+---@param name string
+---@param key string
+function native.announce(class, name, key) end
 
 --- Returns how much this call may write.
 ---@return integer rows

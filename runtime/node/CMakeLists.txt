@@ -12,7 +12,7 @@ add_layer(node USES base backup assert eventual txn env fields proto decode raft
           buckets/cores.c buckets/fan_out.c buckets/local_read.c buckets/sharding.c
           cluster/join.c cluster/other_stores.c cluster/pd_client.c cluster/pd_service.c cluster/reports.c cluster/routes.c
           cluster/run_operators.c cluster/store_check.c cluster/stores_file.c
-          commands/txn_commands.c commands/cluster_decisions.c commands/cluster_dry_runs.c commands/cluster_pause.c
+          commands/txn_commands.c commands/cluster_decisions.c commands/cluster_dry_runs.c commands/cluster_pause.c commands/cluster_redis.c
           commands/admin.c commands/capture.c commands/cluster_changes.c commands/cluster_overview.c
           commands/cluster_queries.c commands/key_commands.c commands/node_info.c commands/recover_commands.c
           commands/script_api.c commands/script_assertions.c commands/store_commands.c commands/table.c commands/region_why.c
@@ -34,6 +34,7 @@ add_layer(node USES base backup assert eventual txn env fields proto decode raft
           redis/caller.c redis/client.c redis/commands.c redis/conn.c redis/get.c redis/group.c redis/pubsub.c redis/redis.c redis/resp.c redis/run.c
           redis/functions.c redis/questions.c
           redis/counts.c redis/feed.c redis/scripts.c redis/session.c
+          redis/census.c redis/errands.c redis/events.c redis/trace.c
           txn/agenda.c txn/attempt.c txn/commit.c txn/fetch.c txn/finish.c txn/history.c txn/page.c txn/plain.c txn/queues.c txn/range.c txn/read.c txn/recheck.c txn/reply.c txn/request.c txn/reserve.c txn/send.c txn/snapshot.c txn/stuck.c txn/sweeper.c txn/timers.c txn/trim.c txn/txn.c
           watch/poll.c watch/ring.c watch/wait.c watch/watch.c watch/whole.c commands/watch_command.c
           web/alerts.c web/cluster.c web/decisions.c web/guard.c web/heat.c web/keys.c web/regions.c web/web.c

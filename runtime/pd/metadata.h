@@ -5,6 +5,7 @@
  *   namespaces    id -> name, mode. Only region 1 has their rows, and not every store has a replica of it
  *   users         name -> password, rights
  *   revoked       certificates that this node refuses
+ *   redis         the options of Redis that hold for all nodes
  *   revision      the pushed scripts, and the parameters that were set (revisions.h)
  *   apps          namespace -> the revision of its app, without the files. They are not saved
  *   catalog       key -> region, versioned (catalog/engine.h)
@@ -18,6 +19,7 @@
 
 #include "base/map.h"
 #include "catalog/engine.h"
+#include "pd/redis_options.h"
 #include "pd/regions.h"
 #include "pd/response.h"
 #include "pd/revoked.h"
@@ -43,6 +45,7 @@ struct pd_metadata {
     /* Grows whenever `users` is replaced. Pointers to the former users are invalid then. */
     uint64_t users_changes;
     struct pd_revoked revoked;
+    struct pd_redis_options redis;
     struct value *revision; /* NULL: none has arrived */
     struct pd_app *apps;
     size_t app_count;

@@ -11,6 +11,7 @@
 #include "pd/pause.h"
 #include "pd/pd.h"
 #include "pd/records.h"
+#include "pd/redis_options.h"
 #include "pd/replica_counts.h"
 #include "pd/revisions.h"
 #include "pd/revoked.h"
@@ -145,6 +146,7 @@ struct pd {
     bool pause_unsaved;
     struct pd_tokens tokens;
     struct pd_revoked revoked;
+    struct pd_redis_options redis;
     struct pd_replicas replicas;
     struct pd_rules_state rules;
     struct pd_revisions revisions;

@@ -374,7 +374,8 @@ static struct txn_result apply_call(const struct run *r)
     if (is_call_blocked(r))
         return (struct txn_result){ .rc = ERR_KEY_LOCKED };
     for (struct cursor c = ops_of(r); next_op(r, &c);) {
-        if (txn_row_is_overdue(&c.slot->row, r->step.number))
+        if (txn_row_is_overdue(&c.slot->row, r->step.number) ||
+            (c.op.check == TXN_CHECK_ENDED && c.op.write == TXN_WRITE_DELETE && c.slot->row.live))
             expire(r, c.slot, r->step.number);
         write_key(r, c.slot, &c.op, greater(r->step.version, c.slot->row.version + 1));
     }

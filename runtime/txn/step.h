@@ -57,7 +57,8 @@ enum txn_step_kind {
     /* The effect of a procedure that has run at the stamp `number`, on the rows as they are now. Its writes get
      * `version`. Without writes it has one op, which only names the region. The result is `outcome`, with `result` as
      * its `value`. The calls of a batch are one request, and depend on each other: if one of them is a repeat, the new
-     * ones get ERR_ABORTED and do nothing. Cluster version 4. */
+     * ones get ERR_ABORTED and do nothing. Cluster version 4. From version 5 on, a delete with TXN_CHECK_ENDED is an
+     * expiry. */
     TXN_CALL = 11,
     /* One op: the primary. Postpones the deadline of its lock to `lock.deadline`. ABORTED: the lock is gone, or its
      * deadline has passed. Cluster version 5. */

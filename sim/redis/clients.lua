@@ -12,6 +12,9 @@ local random = math.random
 local OPERATIONS_MAX, DOUBTS_MAX = 120, 3 -- of an episode; about
 local QUICK_MS = 100 -- for so long the clocks are known from their readings before and after
 local CALM_EPISODES, CALM_ROUNDS = 3, 6 -- after the faults; the rounds are of each connection
+local ASIDES = { -- must change no reply of the other commands
+  { 'INFO', 'keyspace' }, { 'CONFIG', 'SET', 'notify-keyspace-events', 'KEAnm' }, { 'CONFIG', 'SET', 'notify-keyspace-events', '' },
+}
 
 ---@class sim.Host
 ---@field slots integer for connections
@@ -198,6 +201,8 @@ end
 function clients:work(c)
   local episode = assert(self.episode)
   local burst = self.calm_left and { rounds = CALM_ROUNDS } or self -- so that some go on after a long wait
+  local aside = not self.calm_left and random(20) == 1 and ASIDES[random(#ASIDES)]
+  if aside and self:ask(c, draw.plain(aside)) == nil then return end
   while burst.rounds > 0 and not self:is_ending() do
     burst.rounds, episode.mix.clock = burst.rounds - 1, select(3, self.host.clocks())
     local requests = draw.round(episode.mix)

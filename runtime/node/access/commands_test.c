@@ -99,6 +99,7 @@ static const struct {
     { "policy.resume", "ao" },
     { "policy.paused", "awrpoyub" },
     { "region.release", "ao" },
+    { "redis.notify", "ao" },
     { "policy.rules", "aoy" },
     { "policy.adopt", "ay" },
     { "region.cancel", "ao" },

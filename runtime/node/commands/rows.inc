@@ -105,6 +105,9 @@ COMMAND("app.history",        ON_PD,            answer,   node_cluster_app_histo
 COMMAND("app.revision",       ON_PD,            answer,   node_cluster_app_revision,    PUSH,      NEVER,       AGAIN)
 COMMAND("app.export",         ON_PD,            answer,   node_cluster_app_export,      BACKUP,    NEVER,       AGAIN)
 
+/* Redis */
+COMMAND("redis.notify",       ON_PD,            answer,   node_cluster_notify,          OPERATE,   ALWAYS,      AGAIN)
+
 /* users, certificates, join tokens and the audit log */
 COMMAND("user.list",          ON_PD,            answer,   node_cluster_users,           ADMIN,     NEVER,       AGAIN)
 COMMAND("user.export",        ON_PD,            answer,   node_cluster_user_export,     BACKUP,    ALWAYS,      AGAIN)

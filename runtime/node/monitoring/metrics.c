@@ -459,6 +459,8 @@ static void add_redis(const struct node *n, const struct metrics_sink *s)
     counter(s, "flotilla_redis_commands_total", "Redis commands that have ended", r->commands);
     counter(s, "flotilla_redis_calls_total", "calls of the procedure for them", r->calls);
     counter(s, "flotilla_redis_messages_total", "messages given to subscribers", r->messages);
+    counter(s, "flotilla_redis_notification_losses_total",
+            "times that keyspace notifications were dropped", r->events_lost);
     s->sample(s->user, &closed, "reason=\"refused\"", (double)r->refused);
     s->sample(s->user, &closed, "reason=\"memory\"", (double)r->evicted);
     s->sample(s->user, &closed, "reason=\"undetermined\"", (double)r->undetermined);

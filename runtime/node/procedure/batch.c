@@ -10,7 +10,7 @@
 
 enum {
     COMMAND_BYTES = 176, /* of a command, besides its key, ops and result */
-    DELETE_BYTES = 16,   /* of such an op, besides its key */
+    DELETE_BYTES = 18,   /* of such an op, besides its key */
 };
 
 void procedure_batch_init(struct procedure_batch *b, struct procedure_waiters *waiters,
@@ -145,6 +145,7 @@ static bool delete_ended(struct procedure_batch *b)
         if (count > 0 && bytes > b->bytes_max)
             break;
         ops[count] = (struct txn_op){ .key = ended[count].key, .write = TXN_WRITE_DELETE };
+        ops[count].check = b->stage.limits.has_parts ? TXN_CHECK_ENDED : 0;
     }
     txn_ops_sort(ops, count);
     bool fits = prepare(b, ops, count, BYTES(""));
@@ -271,7 +272,7 @@ void procedure_batch_run(struct procedure_batch *b, struct procedure_states *sta
             procedure_set_error(c, ERR_EPOCH_NOT_MATCH, "the region was split");
         } else {
             b->used.instructions += procedure_run(states, &b->stage, c);
-            b->used.result_bytes += c->last.result.len;
+            b->used.result_bytes += c->last.result.len + c->last.events.len;
             b->stage.limits.number = txn_draft_call(b->stage.draft)->number;
             has_ended_values = delete_ended(b);
         }

@@ -5,6 +5,7 @@
 #include "base/heap.h"
 #include "decode/message.h"
 #include "habits.h"
+#include "pd/redis_options.h"
 #include "procedures.h"
 #include "proto/txnpb.h"
 #include "runners.h"
@@ -40,6 +41,8 @@ struct node_procedures {
         uint64_t client, answered;
     } answered[PROCEDURE_ANSWERED];
     uint32_t waiters, polls;
+    procedure_events_fn *on_events; /* NULL: they are dropped */
+    void *events_user;
     bool stopped;
 };
 
@@ -58,7 +61,7 @@ struct procedure_outcome {
         PROCEDURE_NO_TIMER,   /* its timer is gone, or not due */
     } kind;
     err_t rc;
-    struct buf result, log; /* as in struct script_app_call, like the fields below */
+    struct buf result, log, events; /* as in struct script_app_call, like the fields below */
     bool is_read_only, is_snapshot, has_read_time;
     uint64_t waits_for;
     struct buf locked_key, home;
@@ -146,6 +149,7 @@ struct procedure_stage {
     struct script_app_files *files; /* NULL: `no_files` says why, and only SCRIPT_APP_REDIS runs */
     struct err no_files;
     bool is_redis;
+    char event_classes[PD_REDIS_CLASSES_ROOM];
     const struct txn_span *region; /* the keys of the region of the calls' homes */
     struct txn_draft *draft;
     struct txn_draft_call limits;

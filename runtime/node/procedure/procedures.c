@@ -51,6 +51,7 @@ void procedure_call_free(struct procedure_call *c)
     txn_waiter_remove(p->txn, &c->pause);
     buf_free(&c->last.result);
     buf_free(&c->last.log);
+    buf_free(&c->last.events);
     buf_free(&c->last.locked_key);
     buf_free(&c->last.home);
     buf_free(&c->keys);
@@ -213,6 +214,12 @@ struct node_procedures *node_procedures_new(struct node *n, struct node_txn *txn
     txn->procedures = p;
     NODE_CALLS_ADD(&n->calls, methods, p);
     return p;
+}
+
+void node_procedures_on_events(struct node_procedures *p, procedure_events_fn *take, void *user)
+{
+    p->on_events = take;
+    p->events_user = user;
 }
 
 void node_procedures_stop(struct node_procedures *p)

@@ -7,6 +7,8 @@
  * Both run the Lua code by run.c, on the threads of workers.c. */
 #pragma once
 
+#include "base/buf.h"
+
 struct node;
 struct node_apps;
 struct node_txn;
@@ -18,6 +20,10 @@ struct node_procedures *node_procedures_new(struct node *n, struct node_txn *txn
 /* Call it before node_txn_stop() and region_store_stop(), which end the last calls. NULL is allowed, here and below. */
 void node_procedures_stop(struct node_procedures *p);
 void node_procedures_free(struct node_procedures *p);
+
+/* Sets who gets the keyspace notifications of each call that has committed. They are for script_app_take_event(). */
+typedef void procedure_events_fn(void *user, uint32_t ns, struct bytes events);
+void node_procedures_on_events(struct node_procedures *p, procedure_events_fn *take, void *user);
 
 struct node_call;
 struct procedure_call;

@@ -66,6 +66,8 @@ void procedure_answer(struct procedure_call *c, uint64_t hlc)
     if (c->message != NULL && report->is_known && !script_app_is_builtin(report->procedure))
         procedure_habit_note(procedure_habit_of(&c->owner->habits, c->ns, report->procedure),
                              report->is_over_regions, rc == ERR_CALL_OVER_BUDGET, report->run_ns);
+    if (rc == ERR_OK && c->last.events.len > 0 && c->owner->on_events != NULL)
+        c->owner->on_events(c->owner->events_user, c->ns, buf_bytes(&c->last.events));
     if (c->message != NULL)
         reply(c, rc, buf_bytes(&c->last.result), hlc);
     procedure_call_free(c);

@@ -58,6 +58,9 @@ err_t procedure_stage_open(struct node_procedures *p, uint32_t ns, struct proced
                                      .seed = env_random_u64(n->env) };
     if (rc != ERR_OK)
         ret->no_files = *e;
+    const char *classes = node_pd_client_metadata(n->pd_client)->redis.event_classes;
+    if (strpbrk(classes, "KE") != NULL) /* else they have no channel */
+        memcpy(ret->event_classes, classes, sizeof ret->event_classes);
     return ERR_OK;
 }
 
@@ -135,20 +138,23 @@ static uint64_t run_procedure(struct procedure_states *states, const struct proc
     struct err e;
     /* A timer, and a repeat that may find a recorded result, need a commit. Its checks make their reads consistent. */
     bool is_repeat = c->message != NULL && c->message->is_repeat;
-    struct script_app_call call = { .procedure = c->report.procedure,
-                                    .arguments = arguments,
-                                    .user = c->user,
-                                    .draft = stage->draft,
-                                    .seed = stage->seed + c->turn.due,
-                                    .result = &c->last.result,
-                                    .log = &c->last.log,
-                                    .is_redis = stage->is_redis,
-                                    .region = stage->region,
-                                    .room = stage->is_large ? NULL : &stage->room,
-                                    .stop = stage->is_large ? &states->workers->stop : NULL,
-                                    .no_files = stage->files == NULL ? &stage->no_files : NULL,
-                                    .lacks_snapshot =
-                                        !stage->has_snapshot && c->message != NULL && !is_repeat };
+    struct script_app_call call = {
+        .procedure = c->report.procedure,
+        .arguments = arguments,
+        .user = c->user,
+        .draft = stage->draft,
+        .seed = stage->seed + c->turn.due,
+        .result = &c->last.result,
+        .log = &c->last.log,
+        .event_classes = stage->event_classes[0] != '\0' ? stage->event_classes : NULL,
+        .events = &c->last.events,
+        .is_redis = stage->is_redis,
+        .region = stage->region,
+        .room = stage->is_large ? NULL : &stage->room,
+        .stop = stage->is_large ? &states->workers->stop : NULL,
+        .no_files = stage->files == NULL ? &stage->no_files : NULL,
+        .lacks_snapshot = !stage->has_snapshot && c->message != NULL && !is_repeat
+    };
     if (procedure_states_get(states, c->ns, stage->files, &app, &e) == ERR_OK) {
         c->last.rc = script_app_call(app, &call);
         c->last.kind = kind_of(c->last.rc);
@@ -220,6 +226,7 @@ uint64_t procedure_run(struct procedure_states *states, const struct procedure_s
     struct procedure_report *report = &c->report;
     uint64_t began = env_now(stage->env);
     buf_clear(&c->last.log);
+    buf_clear(&c->last.events);
     c->last.has_read_time = false;
     txn_draft_begin(stage->draft, &stage->limits);
     uint64_t instructions = c->message != NULL

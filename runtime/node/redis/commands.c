@@ -171,6 +171,7 @@ static void reset(struct redis_conn *c, struct resp_command args)
     (void)args;
     redis_end_multi(c);
     redis_unsubscribe_all(c);
+    list_remove(&c->monitor);
     buf_free(&s->name);
     *s = (struct redis_session){ .caller.peer = &s->peer, .protocol = 2, .last = s->last };
     env_stream_peer(c->io.stream, &s->peer);
@@ -282,6 +283,11 @@ static const struct redis_command own[] = {
     OWN("pubsub|numsub", -2, 0, redis_pubsub),
     OWN("pubsub|shardnumsub", -2, 0, redis_pubsub),
     OWN("pubsub|numpat", 2, 0, redis_pubsub),
+    OWN("monitor", 1, REDIS_NOT_IN_MULTI, redis_monitor),
+    OWN("slowlog", -2, REDIS_HAS_SUBCOMMANDS, NULL),
+    OWN("slowlog|get", -2, 0, redis_slowlog),
+    OWN("slowlog|len", 2, 0, redis_slowlog),
+    OWN("slowlog|reset", 2, 0, redis_slowlog),
     OWN("flushdb", 0, REDIS_IN_PARTS, NULL),
     OWN("flushall", 0, REDIS_IN_PARTS | REDIS_ALL_DATABASES, NULL),
     OWN("save", 0, REDIS_NOT_IN_MULTI, NULL),

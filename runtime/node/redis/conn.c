@@ -60,8 +60,8 @@ static uint64_t sum_buffers(struct redis_conn *c, size_t (*each)(struct buf *b))
            each(&c->session.name) + each(&c->progress.again) + each(&c->progress.outcome) +
            each(&c->call.body) + each(&c->call.home) + each(&c->multi.commands) +
            each(&c->multi.replies) + each(&c->multi.watched) + each(&c->multi.pushes) +
-           each(&c->unpublished.strings) + each(&c->progress.question) + each(&c->progress.answers) +
-           each(&c->io.inserts) + each(&c->io.sending_inserts);
+           each(&c->unpublished.strings) + each(&c->progress.question) +
+           each(&c->progress.answers) + each(&c->io.inserts) + each(&c->io.sending_inserts);
 }
 
 static size_t free_buffer(struct buf *b)
@@ -74,6 +74,7 @@ static void conn_free(struct redis_conn *c)
 {
     struct node_redis *r = c->owner;
     redis_unsubscribe_all(c);
+    list_remove(&c->monitor);
     r->memory.leaving -= c->counted;
     redis_memory_count(c, sum_buffers(c, free_buffer));
     redis_account_set(c, NULL);
@@ -215,6 +216,7 @@ static void received(void *conn, size_t len, err_t rc)
     struct redis_conn *c = conn;
     c->used = env_now(c->owner->env);
     c->pace.moved += len;
+    c->owner->stats.bytes_in += len;
     c->io.has_ended = c->io.has_ended || len == 0;
     bool is_revoked = rc == ERR_PERMISSION_DENIED; /* its certificate */
     if (is_revoked || (len == 0 && c->progress.blocked_until != 0))
@@ -248,6 +250,7 @@ void redis_conn_accept(void *redis, struct env_stream *stream)
     c->session.caller.peer = &c->session.peer;
     c->session.protocol = 2;
     list_init(&c->starved);
+    list_init(&c->monitor);
     for (int kind = 0; kind < REDIS_TOPIC_KINDS; kind++)
         list_init(&c->subscriber.of_kind[kind]);
     list_push_back(&r->conns.all, &c->link);

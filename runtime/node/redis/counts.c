@@ -1,4 +1,4 @@
-/* The counts of INFO commandstats and errorstats. A command in MULTI counts when it is queued. */
+/* The counts of INFO: commandstats, errorstats, hits and the rate. A command in MULTI counts when it is queued. */
 #include "redis_int.h"
 
 #include <ctype.h>
@@ -7,7 +7,9 @@
 enum { CODES_MAX = 128, CODE_ROOM = 32 }; /* scripts can invent codes */
 
 struct redis_counts {
-    uint64_t errors;
+    uint64_t errors, hits, misses;
+    uint64_t second,
+        per_second[2]; /* the commands of this second of env_now(), and of the one before */
     struct {
         char code[CODE_ROOM];
         uint64_t count;
@@ -32,16 +34,43 @@ static void count_error(struct redis_counts *all, struct bytes reply)
     }
 }
 
+/* Only the reply tells whether a read has found something. */
+static void count_read(struct redis_counts *all, struct bytes reply)
+{
+    bool is_nothing = reply.data[0] == '_' ||
+                      (strchr("$*", reply.data[0]) && reply.data[1] == '-') ||
+                      (strchr("*%~", reply.data[0]) && reply.data[1] == '0');
+    all->misses += is_nothing;
+    all->hits += !is_nothing;
+}
+
+static void advance_second(struct redis_counts *all, uint64_t now)
+{
+    if (now / SECOND == all->second)
+        return;
+    all->per_second[1] = now / SECOND == all->second + 1 ? all->per_second[0] : 0;
+    all->per_second[0] = 0;
+    all->second = now / SECOND;
+}
+
+struct redis_rates redis_count_rates(const struct node_redis *r)
+{
+    advance_second(r->counts, env_now(r->env));
+    return (struct redis_rates){ r->counts->hits, r->counts->misses, r->counts->per_second[1] };
+}
+
 struct bytes redis_count(struct redis_conn *c, struct bytes commands, uint32_t count)
 {
     struct node_redis *r = c->owner;
-    const struct redis_progress *p = &c->progress;
+    struct redis_progress *p = &c->progress;
     const struct buf *out = &c->io.out;
     struct bytes replies = p->reply_at != 0 && p->reply_at <= out->len
                                ? bytes_from(out->data + p->reply_at - 1, out->len + 1 - p->reply_at)
                                : BYTES("");
-    uint64_t ns = (env_now(r->env) - p->began) / count;
+    uint64_t now = env_now(r->env), ns = (p->took_ns = now - p->began) / count;
     struct err e;
+    advance_second(r->counts, now);
+    r->counts->per_second[0] += count;
     while (count-- > 0) {
         struct resp_command args = resp_take_command(&commands);
         struct bytes reply = count > 0 ? resp_take_reply(&replies) : replies;
@@ -52,6 +81,9 @@ struct bytes redis_count(struct redis_conn *c, struct bytes commands, uint32_t c
             count_error(r->counts, reply);
         if (command == NULL)
             continue;
+        if ((command->flags & REDIS_READS) != 0 && command->first_key == 1 && reply.len > 2 &&
+            !is_error && c->multi.state == REDIS_NO_MULTI)
+            count_read(r->counts, reply);
         struct command_count *its = &r->counts->commands[command - r->command_memory];
         its->rejected += p->is_rejected;
         its->calls += !p->is_rejected;

@@ -6,7 +6,6 @@
 
 #include "txn/txn.h"
 
-enum { HEAD_MARK = 255 }; /* the first byte of other heads */
 #define READ_NS (1 * SECOND)
 
 struct get {
@@ -22,8 +21,10 @@ static void was_read(struct region_read *q)
     struct buf *value = q->value;
     bool is_absent = q->rc == ERR_NOT_FOUND && q->error.msg[0] == '\0'; /* else the namespace is */
     bool is_plain = q->rc == ERR_OK && value->len <= REDIS_LARGE &&
-                    (value->len == 0 || value->data[0] != HEAD_MARK);
+                    (value->len == 0 || value->data[0] != REDIS_HEAD_MARK);
     c->progress.get = is_absent ? REDIS_GET_ABSENT : is_plain ? REDIS_GET_FOUND : REDIS_GET_UNUSUAL;
+    if (is_absent && c->state == REDIS_OPEN && strchr(redis_event_classes(c->owner), 'm') != NULL)
+        c->progress.get = REDIS_GET_UNUSUAL; /* a call announces the miss */
     buf_free(&c->progress.outcome);
     if (is_plain)
         c->progress.outcome = buf_take(value);

@@ -103,6 +103,7 @@ static void write_more(struct redis_conn *c)
         pieces[count++] = bytes_from(part.data + io->part_sent, len);
         room -= len;
         c->pace.moved += len;
+        c->owner->stats.bytes_out += len;
         io->part_sent = io->part_sent + len < part.len ? io->part_sent + len : 0;
         io->part += io->part_sent == 0;
     }

@@ -27,6 +27,8 @@ enum {
     MESSAGE_STEPS = 128 * PATTERNS_MAX, /* of resp_matches() */
     REQUEST_MESSAGES = 4,
     REQUEST_STEPS = REQUEST_MESSAGES * MESSAGE_STEPS,
+    EVENT_STEP_NS = 64,      /* a step takes about 4 */
+    EVENT_FREE_STEPS = 1024, /* for each keyspace notification */
     /* A message is shared if it has so many bytes, once its copies would have REDIS_LARGE. */
     SHARED_MIN = 256,
 };
@@ -69,7 +71,8 @@ static err_t check_name(struct redis_conn *c, enum redis_topic_kind kind, struct
     if (name.len > TOPIC_NAME_MAX)
         return err_set(e, ERR_TOO_LARGE, "ERR a channel or a pattern has at most %d bytes",
                        TOPIC_NAME_MAX);
-    if (kind != REDIS_PATTERN && !may_use(c, name, write))
+    if (kind != REDIS_PATTERN && !may_use(c, name, write) &&
+        (write || kind != REDIS_CHANNEL || !redis_may_get_events(c, name)))
         return err_set(e, ERR_PERMISSION_DENIED,
                        "NOPERM this user has no permissions to access one of the channels used as "
                        "arguments");
@@ -92,12 +95,23 @@ static bool accept_name(struct redis_conn *c, enum redis_topic_kind kind, struct
     return false;
 }
 
-/* Begins a push, which CLIENT REPLY does not turn off. */
+/* CLIENT REPLY does not turn pushes off. */
+static struct buf *pushes_of(struct redis_conn *c)
+{
+    return c->multi.state == REDIS_ANSWERING ? &c->multi.pushes : &c->io.out;
+}
+
+void redis_push(struct redis_conn *c, struct bytes text)
+{
+    must_append(pushes_of(c), text);
+    redis_conn_settle(c);
+}
+
 static struct buf *begin_push(struct redis_conn *c, int count, enum redis_topic_kind kind,
                               const char *word)
 {
     static const char *const prefixes[] = { "", "p", "s" };
-    struct buf *out = c->multi.state == REDIS_ANSWERING ? &c->multi.pushes : &c->io.out;
+    struct buf *out = pushes_of(c);
     must_printf(out, "%c%d\r\n$%zu\r\n%s%s\r\n", c->session.protocol == 3 ? '>' : '*', count,
                 strlen(prefixes[kind]) + strlen(word), prefixes[kind], word);
     return out;
@@ -273,9 +287,18 @@ void redis_unsubscribe(struct redis_conn *c, struct resp_command args)
 
 struct delivery { /* of one message */
     struct bytes channel, text;
-    struct redis_message *message; /* both, as RESP; NULL: nobody has needed it yet */
+    const struct redis_subject *subject; /* NULL: it is no keyspace notification */
+    struct redis_message *message;       /* both, as RESP; NULL: nobody has needed it yet */
     uint64_t receivers, work_ns;
 };
+
+static bool may_get(struct node_redis *r, const struct pd_user *user, const struct delivery *d)
+{
+    if (d->subject == NULL)
+        return user_may_use(r, user, d->channel, /* write */ false);
+    return user != NULL &&
+           pd_user_may_use_key(user, d->subject->ns, d->subject->key, /* write */ false);
+}
 
 static void push_message(struct redis_conn *c, const struct topic *t, enum redis_topic_kind kind,
                          struct delivery *d)
@@ -307,7 +330,7 @@ static void deliver_to(const struct topic *t, enum redis_topic_kind kind, struct
     d->message->audience += t->count;
     list_for_each(node, &t->subscriptions) {
         struct redis_conn *c = container_of(node, struct subscription, of_topic)->key.conn;
-        if (c->state == REDIS_OPEN && may_use(c, d->channel, /* write */ false))
+        if (c->state == REDIS_OPEN && may_get(c->owner, redis_user(c), d))
             push_message(c, t, kind, d);
     }
 }
@@ -328,10 +351,12 @@ static void disconnect_subscribers(const struct topic *t)
     }
 }
 
-/* Each pattern gets an equal share of the steps that are left, so costly ones cannot take those of the others. */
-static void deliver_to_patterns(const struct redis_account *a, struct delivery *d)
+/* Each pattern gets an equal share of the steps that are left, so costly ones cannot take those of the others.
+ * Returns the steps that they have taken. */
+static int64_t deliver_to_patterns(const struct redis_account *a, struct delivery *d,
+                                   int64_t budget)
 {
-    int64_t left = MESSAGE_STEPS, patterns = a->patterns.count;
+    int64_t left = budget, patterns = a->patterns.count;
     list_for_each(node, &a->patterns.all) {
         const struct topic *t = container_of(node, struct topic, of_account);
         int64_t share = left / patterns--, steps = share;
@@ -341,14 +366,27 @@ static void deliver_to_patterns(const struct redis_account *a, struct delivery *
             disconnect_subscribers(t);
         left -= steps < 0 ? share : share - steps;
     }
+    return budget - left;
 }
 
-/* False: none of the account's connections may read the channel. */
-static bool may_receive(struct node_redis *r, const struct redis_account *a, struct bytes channel)
+/* A keyspace notification has no publisher that could wait, and holds up those behind it. So a user's patterns get
+ * their steps by the clock, and save up at most MESSAGE_STEPS. */
+static void deliver_event_to_patterns(struct redis_account *a, struct delivery *d, uint64_t now)
+{
+    uint64_t earned = (now - a->patterns.owed_at) / EVENT_STEP_NS, *owed = &a->patterns.owed_steps;
+    a->patterns.owed_at += earned * EVENT_STEP_NS;
+    *owed -= earned < *owed ? earned : *owed;
+    int64_t taken = deliver_to_patterns(a, d, MESSAGE_STEPS - (int64_t)*owed);
+    *owed += taken > EVENT_FREE_STEPS ? (uint64_t)taken - EVENT_FREE_STEPS : 0;
+}
+
+/* False: none of the account's connections may get the message. */
+static bool may_receive(struct node_redis *r, const struct redis_account *a,
+                        const struct delivery *d)
 {
     const struct pd_users *users = &node_pd_client_metadata(r->node->pd_client)->users;
     return a->name[0] == '\0' || users->count == 0 ||
-           user_may_use(r, pd_users_find(users, BYTES(a->name)), channel, /* write */ false);
+           may_get(r, pd_users_find(users, BYTES(a->name)), d);
 }
 
 static void deliver(struct node_redis *r, enum redis_topic_kind kind, struct delivery *d)
@@ -357,12 +395,23 @@ static void deliver(struct node_redis *r, enum redis_topic_kind kind, struct del
     if (t != NULL)
         deliver_to(t, kind, d);
     list_for_each(node, &r->topics.with_patterns) {
-        const struct redis_account *a = container_of(node, struct redis_account, patterns.link);
-        if (kind == REDIS_CHANNEL && may_receive(r, a, d->channel))
-            deliver_to_patterns(a, d);
+        struct redis_account *a = container_of(node, struct redis_account, patterns.link);
+        if (kind != REDIS_CHANNEL || !may_receive(r, a, d))
+            continue;
+        if (d->subject != NULL)
+            deliver_event_to_patterns(a, d, env_now(r->env));
+        else
+            deliver_to_patterns(a, d, MESSAGE_STEPS);
     }
     r->stats.messages += d->receivers;
     redis_message_release(d->message);
+}
+
+void redis_deliver_event(struct node_redis *r, const struct redis_subject *subject,
+                         struct bytes channel, struct bytes message)
+{
+    deliver(r, REDIS_CHANNEL,
+            &(struct delivery){ .channel = channel, .text = message, .subject = subject });
 }
 
 static void put_topic(const struct topic *t, struct buf *response)
@@ -414,24 +463,30 @@ void redis_handle_request(struct node_redis *r, struct bytes request, struct buf
             has_names = true;
         } else if (f.number == PB_PUB_SUB_REQUEST_PATTERNS && !has_names) {
             list_topics(r, kind, f.bytes, response);
+        } else if (f.number == PB_PUB_SUB_REQUEST_EVENTS) {
+            redis_receive_event(r, f.bytes);
+        } else if (f.number == PB_PUB_SUB_REQUEST_CENSUS) {
+            redis_census_answer(r, f.value == REDIS_CENSUS_NEW, response);
+        } else if (f.number == PB_PUB_SUB_REQUEST_OPTIONS_VERSION) {
+            redis_answer_options(r, f.value, response);
         }
     }
     pb_append_u64(response, PB_PUB_SUB_RESPONSE_RECEIVERS, receivers);
     pb_append_u64(response, PB_PUB_SUB_RESPONSE_WORK_NS, work_ns + redis_work_since(r, began));
 }
 
-/* Returns the first field with this number; if there is none, a varint of 0. */
-static struct pb_field find_field(struct bytes request, uint32_t number)
+struct pb_field redis_find_field(struct bytes message, uint32_t number)
 {
-    for (struct pb_field f; pb_next(&request, &f);)
+    for (struct pb_field f; pb_next(&message, &f);)
         if (f.number == number)
             return f;
     return (struct pb_field){ 0 };
 }
 
-static void receive(struct node_redis *r, struct bytes request, struct buf *response)
+void redis_receive(struct node_redis *r, struct bytes request, struct buf *response)
 {
-    if (find_field(request, PB_PUB_SUB_REQUEST_MESSAGES).type == PB_BYTES) {
+    if (redis_find_field(request, PB_PUB_SUB_REQUEST_MESSAGES).type == PB_BYTES ||
+        redis_find_field(request, PB_PUB_SUB_REQUEST_EVENTS).type == PB_BYTES) {
         if (config_is_gateway(&r->node->config)) /* its own messages come back with the others */
             return;
         redis_feed_add(r, request);
@@ -442,13 +497,13 @@ static void receive(struct node_redis *r, struct bytes request, struct buf *resp
 static void handle_pubsub(void *redis, const struct node_call *call)
 {
     struct buf response = { 0 };
-    uint64_t position = find_field(call->request->body, PB_PUB_SUB_REQUEST_POSITION).value;
+    uint64_t position = redis_find_field(call->request->body, PB_PUB_SUB_REQUEST_POSITION).value;
     if (position != 0) {
         redis_feed_serve(redis, call, position);
         return;
     }
     node_put_status(&response, PB_PUB_SUB_RESPONSE_STATUS, ERR_OK, BYTES(""), /* backoff_ms */ 0);
-    receive(redis, call->request->body, &response);
+    redis_receive(redis, call->request->body, &response);
     node_call_reply(call, ERR_OK, &response);
     buf_free(&response);
 }
@@ -481,7 +536,7 @@ struct round {
 
 static void charge_for(struct redis_conn *c, struct bytes response)
 {
-    redis_charge(c, find_field(response, PB_PUB_SUB_RESPONSE_WORK_NS).value);
+    redis_charge(c, redis_find_field(response, PB_PUB_SUB_RESPONSE_WORK_NS).value);
 }
 
 static void store_answered(struct net_peer_call *peer, err_t rc, struct bytes response)
@@ -498,10 +553,10 @@ static void store_answered(struct net_peer_call *peer, err_t rc, struct bytes re
     redis_resume(c);
 }
 
-static struct buf begin_request(const struct redis_conn *c, enum redis_topic_kind kind)
+struct buf redis_begin_request(const struct node_redis *r, enum redis_topic_kind kind)
 {
     struct buf request = { 0 };
-    pb_append_item(&request, PB_PUB_SUB_REQUEST_DATABASE, c->owner->databases[0].name);
+    pb_append_item(&request, PB_PUB_SUB_REQUEST_DATABASE, r->databases[0].name);
     pb_append_u64(&request, PB_PUB_SUB_REQUEST_KIND, kind);
     return request;
 }
@@ -537,7 +592,7 @@ static bool has_caught_up(struct redis_conn *c)
     struct redis_progress *p = &c->progress;
     bool is_open = redis_feed_open(c->owner);
     if (!is_open || p->has_outcome) {
-        uint64_t end = find_field(buf_bytes(&p->outcome), PB_PUB_SUB_RESPONSE_POSITION).value;
+        uint64_t end = redis_find_field(buf_bytes(&p->outcome), PB_PUB_SUB_RESPONSE_POSITION).value;
         p->has_outcome = is_open && end != 0 && p->feed_store == f->store;
         return p->has_outcome && f->position >= end;
     }
@@ -549,15 +604,14 @@ static bool has_caught_up(struct redis_conn *c)
     return false;
 }
 
-/* Asks this node too, and frees `request`. */
-static void ask_all(struct redis_conn *c, struct buf *request, bool keeps_responses)
+void redis_ask_all(struct redis_conn *c, struct buf *request, bool keeps_responses)
 {
     struct node *n = c->owner->node;
     const struct pd_metadata *m = node_pd_client_metadata(n->pd_client);
     uint64_t *stores = must_calloc(m->store_count, sizeof *stores);
     ask(c, stores, pd_metadata_stores_after(m, n->node_id, stores, (unsigned)m->store_count),
         request, keeps_responses);
-    receive(c->owner, buf_bytes(request), &c->progress.outcome);
+    redis_receive(c->owner, buf_bytes(request), &c->progress.outcome);
     charge_for(c, buf_bytes(&c->progress.outcome));
     if (!keeps_responses)
         buf_clear(&c->progress.outcome);
@@ -573,10 +627,10 @@ void redis_publish(struct redis_conn *c, struct resp_command args)
         if (!accept_name(c, kind, resp_argument(args, 1), /* write */ true) ||
             redis_waits_for_credit(c))
             return;
-        struct buf request = begin_request(c, kind);
+        struct buf request = redis_begin_request(c->owner, kind);
         pb_append_item(&request, PB_PUB_SUB_REQUEST_CHANNELS, resp_argument(args, 1));
         pb_append_item(&request, PB_PUB_SUB_REQUEST_MESSAGES, resp_argument(args, 2));
-        ask_all(c, &request, /* keeps_responses */ true);
+        redis_ask_all(c, &request, /* keeps_responses */ true);
     }
     struct bytes responses = buf_bytes(&c->progress.outcome);
     for (struct pb_field f; pb_next(&responses, &f);)
@@ -603,7 +657,8 @@ void redis_publish_for_script(struct redis_conn *c)
     struct bytes strings =
         bytes_from(all->data + c->unpublished.done, all->len - c->unpublished.done);
     bool is_shard = take_shard_mark(&(struct bytes){ strings.data, strings.len });
-    struct buf request = begin_request(c, is_shard ? REDIS_SHARD_CHANNEL : REDIS_CHANNEL);
+    struct buf request =
+        redis_begin_request(c->owner, is_shard ? REDIS_SHARD_CHANNEL : REDIS_CHANNEL);
     struct msgpack_token channel, message;
     struct bytes rest = strings;
     for (int count = 0; count < REQUEST_MESSAGES && take_shard_mark(&rest) == is_shard &&
@@ -615,7 +670,7 @@ void redis_publish_for_script(struct redis_conn *c)
     c->unpublished.done = strings.len > 0 ? all->len - strings.len : 0;
     if (c->unpublished.done == 0)
         buf_free(all);
-    ask_all(c, &request, /* keeps_responses */ false);
+    redis_ask_all(c, &request, /* keeps_responses */ false);
 }
 
 /* ---- PUBSUB ---- */
@@ -677,11 +732,11 @@ void redis_pubsub(struct redis_conn *c, struct resp_command args)
         struct bytes pattern = !counts && args.count > 2 ? resp_argument(args, 2) : BYTES("*");
         if (!accept_name(c, REDIS_PATTERN, pattern, /* write */ false) || redis_waits_for_credit(c))
             return;
-        struct buf request = begin_request(c, kind);
+        struct buf request = redis_begin_request(c->owner, kind);
         if (counts && rest.len <= REDIS_LARGE) /* more might not fit in a frame */
             put_names(c, rest, &request);
         pb_append_item(&request, PB_PUB_SUB_REQUEST_PATTERNS, pattern);
-        ask_all(c, &request, /* keeps_responses */ true);
+        redis_ask_all(c, &request, /* keeps_responses */ true);
     }
     if (c->is_busy)
         return;

@@ -25,6 +25,11 @@ struct node_redis *node_redis_new(struct node *n, struct node_txn *txn,
     redis_accounts_init(r);
     redis_caller_init(&r->caller, n, procedures);
     redis_pubsub_init(r);
+    redis_events_init(r, procedures);
+    list_init(&r->trace.monitors);
+    list_init(&r->trace.slow);
+    r->trace.slow_us = 10000; /* the defaults of Redis */
+    r->trace.slow_max = 128;
     return r;
 }
 
@@ -104,6 +109,8 @@ void redis_check_end(struct node_redis *r)
         return;
     redis_scripts_clear(r);
     redis_accounts_free(r);
+    redis_trim_slowlog(r, 0);
+    buf_free(&r->key_counts);
     free(r->counts);
     map_free(&r->scripts.by_name);
     map_free(&r->commands);
@@ -145,6 +152,8 @@ void node_redis_stop(struct node_redis *r)
         redis_conn_close(container_of(node, struct redis_conn, link));
     }
     redis_feed_stop(r);
+    redis_events_stop(r);
+    redis_census_stop(r);
     env_timer_stop(r->env, &r->memory.wake);
     env_timer_stop(r->env, &r->memory.tick);
 }

@@ -4,9 +4,11 @@
 #include "access/login.h"
 #include "base/map.h"
 #include "base/must.h"
+#include "base/pb.h"
 #include "caller.h"
 #include "node_int.h"
 #include "redis.h"
+#include "region/changes.h"
 #include "resp.h"
 
 #define REDIS_VERSION "7.0.15" /* whose commands these are */
@@ -14,6 +16,7 @@
 enum {
     REDIS_LARGE = 64 << 10,          /* bytes of input or output that wait while memory is short */
     REDIS_STRANGER_BYTES = 16 << 10, /* of a command, and of unread replies, before the login */
+    REDIS_HEAD_MARK = 255,           /* the first byte of every head but a plain string's */
     REDIS_DATABASES_MAX = 256        /* more than the option has room for */
 };
 #define REDIS_CREDIT_NS (20 * MS) /* see accounts.c */
@@ -88,6 +91,24 @@ struct node_redis {
         bool is_polling;
     } feed;
     struct buf unheard; /* takes the replies that CLIENT REPLY has turned off */
+    struct redis_events {
+        struct region_observer observer;
+        struct redis_event_queue {
+            struct buf fields; /* PubSubRequest.events, from `first` on */
+            size_t first;
+        } fresh, inbox;
+        struct list outboxes;
+        struct env_timer turn_end, delivery;
+        struct buf scratch;
+        uint64_t quiet_until; /* env_now() before which no further loss is logged */
+    } events;
+    struct redis_census *census; /* NULL: nobody has asked for it yet */
+    struct buf key_counts;       /* the stores' responses to the last INFO of this node */
+    struct {
+        struct list monitors, slow; /* the second: the oldest first */
+        uint32_t slow_count, slow_max;
+        uint64_t slow_id, slow_us; /* of the next entry; from which a command is slow */
+    } trace;
 };
 
 /* What one user has of this node. It lasts as long as the node. */
@@ -107,13 +128,14 @@ struct redis_account {
     struct {
         struct list link, all;
         uint32_t count;
+        uint64_t owed_steps, owed_at; /* for keyspace notifications; env_now() */
     } patterns;
 };
 
 struct redis_conn {
     struct node_redis *owner;
     struct redis_account *account;
-    struct list link, stranger, starved;
+    struct list link, stranger, starved, monitor;
     uint64_t id, opened, used; /* the last two are env_now() */
     /* ENDING: its last replies are on their way. CLOSING: it waits for its stream. CLOSED: for `is_busy` to end. */
     enum { REDIS_OPEN, REDIS_ENDING, REDIS_CLOSING, REDIS_CLOSED } state;
@@ -158,7 +180,21 @@ struct redis_conn {
     struct redis_progress { /* of the first command in the queue */
         struct buf again;   /* a command that Lua has put in its place */
         uint64_t began;     /* env_now() */
-        size_t reply_at;    /* 1 + where its reply begins in io.out; 0: nowhere */
+        uint64_t took_ns;   /* once it has ended, with the others of its call */
+        struct redis_errand {
+            enum {
+                REDIS_NO_ERRAND,
+                REDIS_COUNT_KEYS,
+                REDIS_SAVE_OPTIONS,
+                REDIS_SPREAD_OPTIONS,
+                REDIS_ERRAND_FAILED /* `outcome` has the reply */
+            } kind;
+            bool is_done;
+            uint8_t asks;
+            uint64_t version; /* of the options */
+            char classes[PD_REDIS_CLASSES_ROOM];
+        } errand;
+        size_t reply_at; /* 1 + where its reply begins in io.out; 0: nowhere */
         bool is_rejected;
         uint64_t stalled;       /* env_now() since when it waits for the node; 0: it does not */
         uint64_t blocked_until; /* env_now(); 0: it is not blocked */
@@ -306,6 +342,12 @@ static inline void redis_reply_ok(struct redis_conn *c)
 }
 /* Returns the connection's user, valid during this turn; NULL: it has none. */
 const struct pd_user *redis_user(struct redis_conn *c);
+static inline bool redis_may_operate(const struct pd_user *user)
+{
+    return user != NULL && (user->rights & (PD_RIGHT_ADMIN | PD_RIGHT_OPERATE)) != 0;
+}
+/* Returns the length of the head's row with which a row begins; 0: it belongs to no key. */
+size_t redis_head_length(struct bytes row);
 /* Sets `home` to the row of a key's head; empty: the key is too long. */
 void redis_set_home(struct buf *home, struct bytes key);
 void redis_end_multi(struct redis_conn *c); /* also forgets the watched keys */
@@ -395,6 +437,41 @@ struct bytes redis_count(struct redis_conn *c, struct bytes commands, uint32_t c
 /* Appends the lines of INFO commandstats and errorstats. Returns the number of error replies. */
 uint64_t redis_print_counts(const struct node_redis *r, struct buf *commands, struct buf *errors);
 void redis_reset_counts(struct node_redis *r);
+struct redis_rates {
+    uint64_t hits, misses, commands_per_s;
+};
+struct redis_rates redis_count_rates(const struct node_redis *r);
+
+/* ---- trace.c ---- */
+
+/* Call it for the first `count` of the parsed commands, which have just ended. */
+void redis_trace(struct redis_conn *c, struct bytes commands, uint32_t count);
+void redis_slowlog(struct redis_conn *c, struct resp_command args);
+void redis_trim_slowlog(struct node_redis *r, uint32_t count); /* keeps so many entries */
+void redis_monitor(struct redis_conn *c, struct resp_command args);
+
+/* ---- errands.c ---- */
+
+/* Takes the next step of `progress.errand`. May leave the connection busy. */
+void redis_run_errand(struct redis_conn *c);
+void redis_answer_options(struct node_redis *r, uint64_t version, struct buf *response);
+/* Appends the lines of INFO keyspace, for the databases of which the user may know. */
+void redis_print_keyspace(struct node_redis *r, const struct pd_user *user, struct buf *out);
+
+/* ---- census.c ---- */
+
+enum { REDIS_CENSUS_NEW = 1, REDIS_CENSUS_LAST }; /* PubSubRequest.census */
+void redis_census_answer(struct node_redis *r, bool is_new, struct buf *response);
+void redis_census_stop(struct node_redis *r);
+
+/* ---- events.c ---- */
+
+void redis_events_init(struct node_redis *r, struct node_procedures *procedures);
+void redis_events_stop(struct node_redis *r);
+const char *redis_event_classes(const struct node_redis *r);        /* as in pd/redis_options.h */
+void redis_receive_event(struct node_redis *r, struct bytes event); /* a KeyEvent */
+/* Returns true for a channel on which the connection's user may get keyspace notifications. */
+bool redis_may_get_events(struct redis_conn *c, struct bytes channel);
 
 /* ---- scripts.c ---- */
 
@@ -426,6 +503,23 @@ MUST_USE err_t redis_check_publish(struct redis_conn *c, struct resp_command arg
 /* Publishes the next few messages of `unpublished`. May leave the connection busy. */
 void redis_publish_for_script(struct redis_conn *c);
 void redis_pubsub(struct redis_conn *c, struct resp_command args);
+/* The key that a keyspace notification is about. The right to read it counts instead of that to the channel. */
+struct redis_subject {
+    uint32_t ns;
+    struct bytes key;
+};
+void redis_deliver_event(struct node_redis *r, const struct redis_subject *subject,
+                         struct bytes channel, struct bytes message);
+/* Sends RESP that is no reply. May close the connection. */
+void redis_push(struct redis_conn *c, struct bytes text);
+/* Returns the first field with this number; if there is none, a varint of 0. */
+struct pb_field redis_find_field(struct bytes message, uint32_t number);
+struct buf redis_begin_request(const struct node_redis *r, enum redis_topic_kind kind);
+/* Sends a PubSubRequest to all stores and this node, and frees it. With `keeps_responses`, they are all in
+ * `progress.outcome` when the connection is not busy. */
+void redis_ask_all(struct redis_conn *c, struct buf *request, bool keeps_responses);
+/* Like redis_handle_request(), but a store also passes messages on to the gateways. */
+void redis_receive(struct node_redis *r, struct bytes request, struct buf *response);
 /* Does what a PubSubRequest asks of this node's subscribers. */
 void redis_handle_request(struct node_redis *r, struct bytes request, struct buf *response);
 static inline bool redis_is_subscribed(const struct redis_conn *c)

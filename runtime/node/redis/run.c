@@ -75,7 +75,11 @@ static void finish(struct redis_conn *c, uint32_t count)
     struct bytes queued = redis_conn_queued(c);
     if (count == 0 || c->state >= REDIS_CLOSING)
         return;
-    redis_conn_consume(c, queued.len - redis_count(c, queued, count).len);
+    size_t bytes = queued.len - redis_count(c, queued, count).len;
+    redis_trace(c, queued, count);
+    if (c->state >= REDIS_CLOSING) /* by a monitor's lack of memory */
+        return;
+    redis_conn_consume(c, bytes);
     c->owner->stats.commands += count;
     c->owner->stats.blocked -= c->progress.blocked_until != 0;
     c->session.skips -= c->session.skips > 0;
@@ -171,6 +175,19 @@ static void take_more(struct redis_conn *c, struct bytes more)
         c->owner->stream_block = (uint32_t)next_number(&value);
     if (find_entry(more, "reset_counts", &value))
         redis_reset_counts(c->owner);
+    if (find_entry(more, "slowlog_us", &value))
+        c->owner->trace.slow_us = next_number(&value) - 1;
+    if (find_entry(more, "slowlog_max", &value)) {
+        c->owner->trace.slow_max = (uint32_t)next_number(&value);
+        redis_trim_slowlog(c->owner, c->owner->trace.slow_max);
+    }
+    if (find_entry(more, "count_keys", &value))
+        c->progress.errand = (struct redis_errand){ .kind = REDIS_COUNT_KEYS };
+    if (find_entry(more, "event_classes", &value)) {
+        struct bytes classes = next_token(&value).bytes;
+        c->progress.errand = (struct redis_errand){ .kind = REDIS_SAVE_OPTIONS };
+        snprintf(c->progress.errand.classes, PD_REDIS_CLASSES_ROOM, "%.*s", RESP_QUOTE(classes));
+    }
     if (find_entry(more, "publish", &value)) {
         next_token(&value);
         must_append(&c->unpublished.strings, value);
@@ -315,6 +332,14 @@ void redis_set_home(struct buf *home, struct bytes key)
     at[0] = at[1] = 0;
     size_t len = (size_t)(at + 2 - home->data);
     home->len = len <= COMMAND_KEY_MAX ? len : 0;
+}
+
+size_t redis_head_length(struct bytes row)
+{
+    for (size_t i = 0; i + 1 < row.len; i++)
+        if (row.data[i] == 0 && row.data[i + 1] != 255)
+            return row.data[i + 1] == 0 ? i + 2 : 0;
+    return 0;
 }
 
 /* An outsider has no right to its database. So it runs no scripts, and must not hold up those who have rights. */
@@ -621,7 +646,8 @@ static void step(struct redis_conn *c, struct bytes queued)
     struct redis_multi *m = &c->multi;
     struct resp_command args = resp_take_command(&queued);
     struct err e;
-    c->progress.began = env_now(c->owner->env);
+    if (c->progress.began == 0 || c->progress.blocked_until != 0)
+        c->progress.began = env_now(c->owner->env);
     if (args.count == 0)
         err_set(&e, ERR_TOO_LARGE, "ERR a command has at most %zu bytes: divide its data",
                 c->io.parser.command_max);
@@ -649,6 +675,11 @@ static void step(struct redis_conn *c, struct bytes queued)
         return;
     } else if (c->progress.is_unblocked_with_error) {
         resp_put_error(redis_reply(c), "UNBLOCKED client unblocked via CLIENT UNBLOCK");
+    } else if (c->progress.errand.kind == REDIS_ERRAND_FAILED) {
+        must_append(redis_reply(c), buf_bytes(&c->progress.outcome));
+    } else if (c->progress.errand.kind != REDIS_NO_ERRAND) {
+        redis_run_errand(c);
+        return;
     } else if (command->run == NULL) {
         if ((command->flags & REDIS_IS_GET) == 0 || !redis_get(c, args, queued.len == 0)) {
             call_pipeline(c, command, args, queued);

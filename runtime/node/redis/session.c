@@ -78,11 +78,25 @@ static void put_scripts(struct msgpack_writer *w, struct redis_conn *c, struct b
     }
 }
 
-/* lua/redis/server.lua describes them. */
-static void put_facts(struct msgpack_writer *w, const struct node_redis *r,
-                      const struct pd_user *user)
+/* Returns 0 without jemalloc. */
+static uint64_t resident_bytes(void)
 {
-    struct buf commands = { 0 }, errors = { 0 };
+    uint64_t epoch = 1;
+    size_t bytes = 0, len = sizeof bytes;
+    if (mallctl != NULL && mallctl("epoch", NULL, NULL, &epoch, sizeof epoch) == 0)
+        mallctl("stats.resident", &bytes, &len, NULL, 0);
+    return bytes;
+}
+
+/* lua/redis/server.lua describes them. */
+static void put_facts(struct msgpack_writer *w, struct redis_conn *c)
+{
+    struct node_redis *r = c->owner;
+    const struct pd_user *user = redis_user(c);
+    struct redis_rates rates = redis_count_rates(r);
+    struct buf commands = { 0 }, errors = { 0 }, keyspace = { 0 };
+    redis_print_keyspace(r, user, &keyspace);
+    must_append(&keyspace, bytes_from("", 1));
     uint64_t error_count = redis_print_counts(r, &commands, &errors);
     must_append(&commands, bytes_from("", 1));
     must_append(&errors, bytes_from("", 1));
@@ -113,7 +127,22 @@ static void put_facts(struct msgpack_writer *w, const struct node_redis *r,
         { "errors", .number = error_count },
         { "command_lines", .text = (const char *)commands.data },
         { "error_lines", .text = (const char *)errors.data },
-        { "may_operate", .number = (user->rights & (PD_RIGHT_ADMIN | PD_RIGHT_OPERATE)) != 0 },
+        { "keyspace_lines", .text = (const char *)keyspace.data },
+        { "hits", .number = rates.hits },
+        { "misses", .number = rates.misses },
+        { "commands_per_s", .number = rates.commands_per_s },
+        { "bytes_in", .number = r->stats.bytes_in },
+        { "bytes_out", .number = r->stats.bytes_out },
+        { "expired", .number = r->stats.expired },
+        { "channels", .number = r->topics.by_name[REDIS_CHANNEL].count },
+        { "patterns", .number = r->topics.by_name[REDIS_PATTERN].count },
+        { "resident_bytes", .number = resident_bytes() },
+        { "cpu_us", .number = env_cpu(r->env) / 1000 },
+        { "slowlog_us", .number = r->trace.slow_us + 1 },
+        { "slowlog_max", .number = r->trace.slow_max },
+        { "event_classes", .text = redis_event_classes(r) },
+        { "has_run_errand", .number = c->progress.errand.is_done },
+        { "may_operate", .number = redis_may_operate(user) },
     };
     msgpack_put_map(w, sizeof all / sizeof *all);
     for (size_t i = 0; i < sizeof all / sizeof *all; i++) {
@@ -125,6 +154,7 @@ static void put_facts(struct msgpack_writer *w, const struct node_redis *r,
     }
     buf_free(&commands);
     buf_free(&errors);
+    buf_free(&keyspace);
 }
 
 void redis_put_session(struct redis_conn *c, struct bytes commands, unsigned flags, struct buf *out)
@@ -160,7 +190,7 @@ void redis_put_session(struct redis_conn *c, struct bytes commands, unsigned fla
     if ((flags & REDIS_HAS_SHA1) != 0)
         put_scripts(add_entry(&session, "scripts"), c, commands);
     if ((flags & REDIS_NEEDS_FACTS) != 0)
-        put_facts(add_entry(&session, "node"), c->owner, redis_user(c));
+        put_facts(add_entry(&session, "node"), c);
     if (c->owner->stream_block != 0)
         msgpack_put_uint(add_entry(&session, "stream_block"), c->owner->stream_block);
     if (session.count == 0) { /* saves Lua a table */

@@ -23,6 +23,7 @@
     X(PD_RECORD_NAMESPACES, pd_namespace_record)                                                   \
     X(PD_RECORD_USERS, pd_user_record)                                                             \
     X(PD_RECORD_REVOKED, pd_revoked_record)                                                        \
+    X(PD_RECORD_REDIS, pd_redis_record)                                                            \
     X(PD_RECORD_REPLICAS, pd_replicas_record)                                                      \
     X(PD_RECORD_RULES, pd_enforce_record)                                                          \
     X(PD_RECORD_REVISIONS, pd_revision_record)                                                     \

@@ -17,6 +17,7 @@ enum {
     SCRIPT_APP_REDIS_INSTRUCTIONS = 300000000,
     SCRIPT_APP_REDIS_READS = 500000,
     SCRIPT_APP_REDIS_WRITES = 100000,
+    SCRIPT_APP_EVENTS_BYTES = 4 << 20, /* a call that has so many announces no more */
     SCRIPT_APP_SHA1_ROOM = 41
 };
 
@@ -33,6 +34,9 @@ static inline size_t script_app_values_max(struct bytes procedure)
 }
 /* Returns the name of a Redis script: 40 hex digits. */
 void script_app_sha1(struct bytes text, char ret[SCRIPT_APP_SHA1_ROOM]);
+
+/* Returns the first keyspace notification in `script_app_call.events`, and advances. False: there is none. */
+bool script_app_take_event(struct bytes *events, struct bytes *name, struct bytes *key);
 
 /* The files of an app, which never change. Any thread may use them; the last release frees them. */
 struct script_app_files;
@@ -92,6 +96,9 @@ struct script_app_call {
     const struct script_stop
         *stop;                  /* may be NULL. The outcome of a run that it ends means nothing */
     const struct err *no_files; /* why only SCRIPT_APP_REDIS can run; NULL: all can */
+    /* Keyspace notifications of these classes are appended to `events`. NULL: none are. */
+    const char *event_classes;
+    struct buf *events;
 
     bool is_known;      /* set by the call: the app has this procedure */
     bool is_read_only;  /* the procedure is declared so */

@@ -16,6 +16,7 @@
 #include "base/digest.h"
 #include "base/embed.h"
 #include "base/map.h"
+#include "base/must.h"
 #include "policy/sources.h"
 
 extern const struct embedded_file redis_files[];
@@ -111,8 +112,49 @@ static int l_place(lua_State *L)
 
 static int l_undo(lua_State *L)
 {
-    txn_draft_undo(script_app_of(L)->run.call->draft);
+    const struct script_app_call *call = script_app_of(L)->run.call;
+    txn_draft_undo(call->draft);
+    if (call->event_classes != NULL)
+        buf_clear(call->events);
     return 0;
+}
+
+/* The first argument is a class; nil: any. */
+static bool announces(lua_State *L)
+{
+    const char *classes = script_app_of(L)->run.call->event_classes;
+    return classes != NULL && strstr(classes, luaL_optstring(L, 1, "")) != NULL;
+}
+
+static int l_announces(lua_State *L)
+{
+    lua_pushboolean(L, announces(L));
+    return 1;
+}
+
+static int l_announce(lua_State *L)
+{
+    enum { NAME = 2, KEY };
+    struct buf *events = script_app_of(L)->run.call->events;
+    luaL_checkstring(L, NAME);
+    luaL_checkstring(L, KEY);
+    if (announces(L) && events->len < SCRIPT_APP_EVENTS_BYTES) {
+        struct msgpack_writer w = { events, ERR_OK };
+        msgpack_put_bin(&w, script_app_bytes(L, NAME));
+        msgpack_put_bin(&w, script_app_bytes(L, KEY));
+        must(w.rc);
+    }
+    return 0;
+}
+
+bool script_app_take_event(struct bytes *events, struct bytes *name, struct bytes *key)
+{
+    struct msgpack_token first, second;
+    if (!msgpack_next(events, &first) || !msgpack_next(events, &second))
+        return false;
+    *name = first.bytes;
+    *key = second.bytes;
+    return true;
 }
 
 static int l_limits(lua_State *L)
@@ -284,6 +326,8 @@ int script_app_redis_load(lua_State *L)
                                        { "next", l_next },
                                        { "place", l_place },
                                        { "undo", l_undo },
+                                       { "announces", l_announces },
+                                       { "announce", l_announce },
                                        { "limits", l_limits },
                                        { "end_value", l_end_value },
                                        { "read_bytes_max", l_read_bytes_max },
