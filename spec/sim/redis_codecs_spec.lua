@@ -42,6 +42,18 @@ describe('cjson and cmsgpack', function()
     assert.equal('\130\144\1\144\1', eval 'return cmsgpack.pack { [{}] = 1, [{}] = 1 }')
   end)
 
+  it('pack a weak table that the collector empties meanwhile', function()
+    assert.equal(1, eval [[
+      local map = {}
+      for i = 1, 500 do map['k' .. i] = i end
+      for _ = 1, 5 do
+        local weak = setmetatable({}, { __mode = 'k' })
+        for _ = 1, 300 do weak[{ map }] = 0.1 end
+        cmsgpack.pack(weak)
+      end
+      return 1]])
+  end)
+
   it('end at the limits of the call', function()
     local HUGE = 'local t = ("x"):rep(1e5) for _ = 1, 15 do t = { t, t, t, t } end '
     fails('not enough memory', eval, HUGE .. 'pcall(cmsgpack.pack, t)')

@@ -49,7 +49,12 @@ static void pack_table(lua_State *L, struct msgpack_writer *w, int index, int de
     bool has_order = keys.odd_type == LUA_TNIL || keys.odd_type == LUA_TBOOLEAN;
     has_order ? script_app_push_pairs(L, index) : lua_pushnil(L);
     for (size_t i = 0; i < keys.count; i++, lua_settop(L, top + 1)) {
-        has_order ? (lua_pushvalue(L, top + 1), lua_call(L, 0, 2)) : (void)lua_next(L, index);
+        if (has_order) {
+            lua_pushvalue(L, top + 1);
+            lua_call(L, 0, 2);
+        } else if (lua_next(L, index) == 0) { /* the collector has taken entries of a weak table */
+            lua_settop(L, top + 2);
+        }
         pack(L, w, lua_gettop(L) - 1, depth + 1);
         pack(L, w, lua_gettop(L), depth + 1);
     }
