@@ -52,16 +52,18 @@ end
 
 -- ---- FCALL ----
 
--- `libraries` is by a version and the name of a function, `fetched_at` by that name.
-local kept = { libraries = {}, fetched_at = {}, bytes = 0 }
+-- `libraries` is by a version and the name of a function, `fetched_at` by that name. The limits are those of a database,
+-- so all of one version fits.
+local function nothing_kept() return { libraries = {}, fetched_at = {}, bytes = 0, functions = 0 } end
+local kept = nothing_kept()
 
 ---@param version string
 ---@param source string
 ---@return redis.Library
 local function keep(version, source)
   local opened = require('redis.library').open(source)
-  if kept.bytes + #source > LIBRARIES_BYTES_MAX then kept = { libraries = {}, fetched_at = {}, bytes = 0 } end
-  kept.bytes = kept.bytes + #source
+  if kept.bytes + opened.bytes > LIBRARIES_BYTES_MAX or kept.functions + #opened.functions > FUNCTIONS_MAX then kept = nothing_kept() end
+  kept.bytes, kept.functions = kept.bytes + opened.bytes, kept.functions + #opened.functions
   for name in pairs(opened.numbers) do kept.libraries[version .. ' ' .. name] = opened end
   return opened
 end
@@ -138,7 +140,7 @@ end
 
 --- Returns the library that a new one replaces, if there is room.
 ---@param tx flotilla.Tx
----@param new redis.StoredLibrary
+---@param new redis.Library
 ---@return redis.StoredLibrary?
 local function make_room(tx, new)
   local bytes, count, old = new.bytes, #new.functions, nil
@@ -173,8 +175,7 @@ local function load(call, args)
     return #args > 3 and bulk(name) or fail(("ERR Library '%s' already exists"):format(name))
   end
 
-  local new = { name = name, functions = library.open(source).functions }
-  new.bytes = #source + #cmsgpack.pack(new.functions)
+  local new = library.open(source)
   check_size(new.bytes)
   local old = make_room(tx, new)
   for _, it in ipairs(new.functions) do

@@ -7,6 +7,7 @@
 --
 -- Each FCALL runs the library from the top, and so gets new upvalues. There it sees nothing that could differ between two
 -- runs (sandbox.load), so it registers the same functions each time.
+local cmsgpack = require 'redis.cmsgpack'
 local resp = require 'redis.resp'
 local sandbox = require 'redis.sandbox'
 
@@ -22,6 +23,7 @@ local library = {}
 ---@class redis.Library
 ---@field name string
 ---@field chunk function
+---@field bytes integer of its code, and of the names and descriptions of its functions
 ---@field functions redis.Function[] in the order of their registration
 ---@field numbers table<string, integer> their indexes, by their names in lower case
 
@@ -123,7 +125,7 @@ function library.open(source)
   end)
   if why then fail('ERR Error registering functions: ' .. why) end
   if not functions[1] then fail 'ERR No functions registered' end
-  return { name = name, chunk = chunk, functions = functions, numbers = numbers }
+  return { name = name, chunk = chunk, bytes = #source + #cmsgpack.pack(functions), functions = functions, numbers = numbers }
 end
 
 --- Runs a library again, and returns one of its functions.

@@ -78,6 +78,22 @@ describe('a library', function()
     assert.same({ { 1, { 'c' } }, { 1, { 'd' } } }, redis:exec(nil, { 'FCALL', 'f', '0', 'c' }, { 'FCALL', 'f', '0', 'd' }))
   end)
 
+  it('does not stay compiled for ever, however short its code is', function()
+    local MANY = 'for i = 1, 2500 do redis.register_function("f" .. i, function() end) end'
+    local LONG = 'redis.register_function { function_name = "f1", callback = function() end, description = ("x"):rep(5e5) }'
+    for body, count in pairs { [MANY] = 2, [LONG] = 5 } do
+      local other, first = connect(), nil
+      for i = 1, count do
+        other('FUNCTION', 'LOAD', 'REPLACE', code('lib', body .. ' -- ' .. i))
+        first = first or other.more.functions
+        other('FCALL', 'f1', 0)
+      end
+      other.session = { functions = first }
+      other('FCALL', 'f1', 0)
+      assert.is_table(other.more) -- it has read the version, because it no longer has the first one
+    end
+  end)
+
   it('is not read by an FCALL that has the lease, except after a change in the same call', function()
     redis('FUNCTION', 'LOAD', returning('f', 1))
     assert.is_true(redis.more.outlasts_leases)
