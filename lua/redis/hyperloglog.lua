@@ -6,6 +6,7 @@
 --
 -- Redis's PFCOUNT writes the cached count. Here that would make a read wait for the disks. So it is never used, and always
 -- written as outdated.
+local chunks = require 'redis.chunks'
 local heads = require 'redis.heads'
 local native = require 'redis.native'
 local resp = require 'redis.resp'
@@ -34,7 +35,7 @@ local function read(call, head)
   if not (kind == DENSE and bytes == DENSE_BYTES or kind == SPARSE and bytes >= 0) then
     resp.fail 'WRONGTYPE Key is not a valid HyperLogLog string value.'
   end
-  local registers = bytes <= SPARSE_MAX and native.hll_decode(text:sub(HEADER_BYTES + 1), kind == DENSE)
+  local registers = bytes <= SPARSE_MAX and native.hll_decode(chunks.padded(text:sub(HEADER_BYTES + 1), bytes), kind == DENSE)
   return registers or resp.fail(DAMAGED) --[[@as string]], kind == DENSE
 end
 

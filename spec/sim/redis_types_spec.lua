@@ -125,6 +125,12 @@ describe('a HyperLogLog', function()
     refused('WRONGTYPE Key is not a valid HyperLogLog string value.', 'PFCOUNT', 'h')
   end)
 
+  it('is whole in pages, which leave out its last zeros', function()
+    r('SET', 'h', 'HYLL' .. ('\0'):rep(12 + 12288))
+    r('SETBIT', 'h', 16 * 8 + 7, 1)
+    assert.equal(1, r('PFCOUNT', 'h'))
+  end)
+
   it('keeps its expiry, and is not written by a count', function()
     r('PFADD', 'h', 'a')
     r('EXPIRE', 'h', 100)
