@@ -47,6 +47,20 @@ describe('`flotilla redis import`', function()
     end
   end)
 
+  it('copies hashes without the expiry of their fields if a server refuses that, and says so once', function()
+    local refusal = { error = 'ERR not yet' }
+    for _, case in ipairs { { { '1900000000000' }, { ['HPEXPIREAT g'] = refusal, ['HPEXPIREAT h'] = refusal } }, { refusal } } do
+      local written, warnings, code = import({
+        INFO = '\ndb0:keys=2,subexpiry=2', SCAN = { '0', { 'g', 'h' } }, TYPE = 'hash', PEXPIRETIME = '-1',
+        HSCAN = { '0', { 'a', '1' } }, HPEXPIRETIME = case[1],
+      }, case[2])
+      assert.same({ 0, 1 }, { code, #warnings })
+      assert.matches('such as "g".*never expire.*ERR not yet', warnings[1])
+      assert.matches('HSET h a 1', table.concat(written, '\n'))
+      assert.not_matches('HSET h.*DEL', table.concat(written, '\n'))
+    end
+  end)
+
   local WITH_REST = {
     INFO = '\ndb0:keys=1\ndb2:keys=1', SCAN = { '0', {} }, CONFIG = { 'notify-keyspace-events', 'xE' },
     FUNCTION = { { 'library_name', 'shop', 'library_code', 'code' } },
@@ -61,14 +75,14 @@ describe('`flotilla redis import`', function()
 
   it('says what the target refuses, what the source hides, and what --match leaves out', function()
     local refusal = { error = 'NOPERM' }
-    local function says(expected_code, about_libraries, about_events, written, warnings, code)
-      assert.equal(expected_code, code)
+    local function says(has_tried, about_libraries, about_events, written, warnings, code)
+      assert.equal(0, code)
       assert.matches(about_libraries, table.concat(warnings))
       assert.matches(about_events, table.concat(warnings))
-      assert(expected_code == 1 or not table.concat(written):find 'FUNCTION' and not table.concat(written):find 'CONFIG')
+      assert(has_tried or not table.concat(written):find 'FUNCTION' and not table.concat(written):find 'CONFIG')
     end
-    says(1, '"shop" is not copied', '"xE" is not copied', import(WITH_REST, { ['FUNCTION LOAD'] = refusal, ['CONFIG SET'] = refusal }))
-    says(0, 'has libraries of functions', 'does not show that option', import { INFO = '', FUNCTION = refusal, CONFIG = refusal })
-    says(0, 'no libraries of functions', 'run CONFIG SET', import(WITH_REST, nil, 'a*'))
+    says(true, '"shop" is not copied', '"xE" is not copied', import(WITH_REST, { ['FUNCTION LOAD'] = refusal, ['CONFIG SET'] = refusal }))
+    says(false, 'has libraries of functions', 'does not show that option', import { INFO = '', FUNCTION = refusal, CONFIG = refusal })
+    says(false, 'no libraries of functions', 'run CONFIG SET', import(WITH_REST, nil, 'a*'))
   end)
 end)

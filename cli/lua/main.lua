@@ -57,7 +57,7 @@ commands.add {
 Copies each database into the database with the same number, through the Redis port of the node.
 A key that exists is replaced. The copy is no snapshot: stop the programs that write first.
 Without --match it also copies the libraries of functions, and notify-keyspace-events.
-Exits with 1 if it has skipped something, and names the reason.
+Exits with 1 if it has skipped a key, and names the reason.
 ]],
   options = {
     { name = 'db', argument = 'N', doc = 'copy only this database' },

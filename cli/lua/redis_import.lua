@@ -23,14 +23,15 @@ local GONE = {} -- raised for a key that has expired while it was read
 ---@field target kv.RedisClient
 ---@field has_expiry_time boolean the source has PEXPIRETIME, as Redis has since 7.0
 ---@field fields_may_expire boolean it has hashes whose fields do
----@field written { key: string, is_last: boolean? }[] for each command whose reply is outstanding
+---@field has_lost_expiry? boolean of a field
+---@field written { key: string, is_expiry: boolean?, is_last: boolean? }[] for each command whose reply is outstanding
 ---@field refusal? string the first error of the key whose replies are being read
 ---@field refused string[] keys that the target has only in part
 ---@field foreign table<string, boolean> types of modules that were met
 ---@field keys integer
 ---@field libraries integer
 ---@field bytes integer
----@field skipped integer
+---@field skipped integer keys
 
 ---@param key string
 ---@return string
@@ -46,6 +47,18 @@ local function skip(run, ...)
   run.skipped = run.skipped + 1
 end
 
+---@param run kv.RedisImport
+---@param key string
+---@param server kv.RedisClient
+---@param refusal string
+local function lose_expiry(run, key, server, refusal)
+  if run.has_lost_expiry then return end
+  run.has_lost_expiry = true
+  cli.progress()
+  cli.warn('hashes such as %s have fields with their own expiry, but their copies never expire: delete them yourself, or import ' ..
+    'again when this is put right. %s says: %s', quoted(key), server.address, refusal)
+end
+
 -- ---- Copying ----
 
 --- Sends the pipeline, and reads its replies.
@@ -54,7 +67,11 @@ local function flush(run)
   run.bytes = run.bytes + run.target.output_bytes
   for _, command in ipairs(run.written) do
     local refusal = client.error_of(run.target:receive())
-    run.refusal = run.refusal or refusal
+    if not command.is_expiry then
+      run.refusal = run.refusal or refusal
+    elseif refusal and not run.refusal then
+      lose_expiry(run, command.key, run.target, refusal)
+    end
     if command.is_last and run.refusal then
       skip(run, '%s is not copied: %s', quoted(command.key), run.refusal)
       run.refused[#run.refused + 1], run.refusal = command.key, nil
@@ -71,13 +88,14 @@ end
 ---@param found { key: string, type: kv.RedisType, page: any, expires: string? }
 local function copy_key(run, found)
   local key = found.key
-  local function write(words)
+  local function write(words, is_expiry)
     if #run.written >= PIPELINE_COMMANDS or run.target.output_bytes >= PIPELINE_BYTES then flush(run) end
     run.target:send(words)
-    run.written[#run.written + 1] = { key = key }
+    run.written[#run.written + 1] = { key = key, is_expiry = is_expiry }
   end
-  local function read(words)
+  local function read(words, is_expiry)
     local reply = run.source:ask(words)
+    if is_expiry and client.error_of(reply) then return lose_expiry(run, key, run.source, reply.error) end
     if client.error_of(reply) and run.source:ask { 'EXISTS', key } == '0' then error(GONE) end
     return run.source:check(words[1] .. ' for ' .. quoted(key), reply)
   end
@@ -184,7 +202,7 @@ local function copy_libraries(run, libraries, databases)
       run.target:call { 'SELECT', database.to }
       refusal = client.error_of(run.target:ask { 'FUNCTION', 'LOAD', 'REPLACE', library.library_code })
       if refusal then
-        skip(run, 'the library of functions %s is not copied to database %s: %s', quoted(library.library_name), database.to, refusal)
+        cli.warn('the library of functions %s is not copied to database %s: %s', quoted(library.library_name), database.to, refusal)
         break
       end
     end
@@ -205,7 +223,7 @@ end
 ---@param classes string
 local function copy_events(run, classes)
   local refusal = client.error_of(run.target:ask { 'CONFIG', 'SET', EVENTS, read_events(run.target) .. classes })
-  if refusal then skip(run, '%s %s is not copied: %s', EVENTS, quoted(classes), refusal) end
+  if refusal then cli.warn('%s %s is not copied: %s', EVENTS, quoted(classes), refusal) end
 end
 
 ---@param run kv.RedisImport

@@ -7,8 +7,9 @@ local fields_of = require('redis_client').fields_of
 ---@class kv.RedisCopy
 ---@field key string
 ---@field fields_may_expire boolean the source has hashes whose fields do
----@field read fun(words: kv.RedisWords): any asks the source
----@field write fun(words: kv.RedisWords) adds to the pipeline of the target
+---@field read fun(words: kv.RedisWords, is_expiry: boolean?): any asks the source
+---@field write fun(words: kv.RedisWords, is_expiry: boolean?) adds to the pipeline of the target
+--- If a server refuses a command about the expiry of fields, the key is copied without it, and `read` returns nil.
 
 ---@class kv.RedisType
 ---@field first fun(key: string): kv.RedisWords reads the first page; these commands of many keys are sent together
@@ -80,13 +81,13 @@ types.hash = scanned('HSCAN', function(c, items)
   if not (c.fields_may_expire and items[1]) then return end
   local question = { 'HPEXPIRETIME', c.key, 'FIELDS', #items / 2 }
   for i = 1, #items, 2 do question[#question + 1] = items[i] end
-  local times = c.read(question)
-  for i = 1, #items / 2 do
+  local times = c.read(question, true)
+  for i = 1, times and #items / 2 or 0 do
     local field, ms = items[2 * i - 1], times[i] or '-2'
     if ms == '-2' then -- it has expired since the scan
       c.write { 'HDEL', c.key, field }
     elseif ms ~= '-1' then
-      c.write { 'HPEXPIREAT', c.key, ms, 'FIELDS', 1, field }
+      c.write({ 'HPEXPIREAT', c.key, ms, 'FIELDS', 1, field }, true)
     end
   end
 end)
