@@ -287,15 +287,13 @@ local SUBCOMMANDS = {
 ---@return boolean
 local function may_change(granted) return rights.cover(granted.read, '') and rights.cover(granted.write, '') end
 
----@param granted redis.Rights
-local function may_look(granted) return granted.call or may_change(granted) end
-
-commands.group 'scripting'('function', { arity = -2, flags = 'noscript', keys = {}, needs = may_look }, function(call, args)
+commands.group 'scripting'('function', { arity = -2, flags = 'noscript', keys = {} }, function(call, args)
   local word, granted = args[2]:lower(), call.session.rights
   local it = SUBCOMMANDS[word] or fail(("ERR unknown subcommand '%s'. Try FUNCTION HELP."):format(args[2]:sub(1, 128)))
   if #args ~= it[1] and (it[1] > 0 or #args < -it[1]) then fail(resp.wrong_arity('function|' .. word)) end
-  if it.changes and granted and not may_change(granted) then
-    fail(('NOPERM FUNCTION %s needs the right to write all keys of the database'):format(word:upper()))
+  local is_allowed = not granted or may_change(granted) or granted.call and not it.changes
+  if not is_allowed and (word == 'load' or call.tx:scan { prefix = LIBRARY, limit = 1 }[1]) then -- else there is nothing to protect
+    fail(('NOPERM FUNCTION %s needs the right %s'):format(word:upper(), it.changes and 'to write all keys of the database' or 'call'))
   end
   return it[2](call, args)
 end)

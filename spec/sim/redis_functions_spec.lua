@@ -118,6 +118,12 @@ describe('a library', function()
     refuses('NOPERM', redis('FUNCTION', 'LIST'))
   end)
 
+  it('may be listed and flushed by anyone while there is none', function()
+    redis.session = { rights = { read = { 'a' }, write = { 'a' } } }
+    assert.same({ {}, 'OK' }, { redis('FUNCTION', 'LIST'), redis('FUNCTION', 'FLUSH') })
+    refuses('NOPERM', redis('FUNCTION', 'LOAD', returning('f', 1)))
+  end)
+
   it('hides no procedure', function()
     redis.app = sim.app({ ['procedures/p.lua'] = "return function() return 'procedure' end" }, { mode = 'redis' })
     refuses('already exists as a procedure', redis('FUNCTION', 'LOAD', returning('p', 1)))
