@@ -79,6 +79,10 @@ step() {
     counting $(($2 % 4 + 1)) replace "$@"
     large_script "$2" >"$gate_dir/said" 2>&1 && die 'a large script has written before the upgrade is final'
     [ "$(redis "$2" exists z:large)" = 0 ] || die "a refused script has written: $(cat "$gate_dir/said")"
+    for node in 1 2 3 4; do # the leader that runs these may have the other release
+        { redis $node info && redis $node config get '*'; } >"$gate_dir/said" 2>&1 ||
+            die "node $node does not describe itself: $(tail -1 "$gate_dir/said")"
+    done
 }
 readarray -t order < <(shuf -i 1-4)
 step "$current" "${order[0]}" upgraded1

@@ -5,7 +5,6 @@
 --   the front end (runtime/node/redis/questions.c) finds the answer, and makes the same call again
 local cmsgpack = require 'redis.cmsgpack'
 local commands = require 'redis.commands'
-local native = require 'redis.native'
 local parse = require 'redis.parse'
 local resp = require 'redis.resp'
 
@@ -24,9 +23,10 @@ local questions = {}
 local QUESTIONS_MAX = 64
 local NOT_ALLOWED = 'ERR This Redis command is not allowed from script'
 
---- Refuses a command whose results the front end of an earlier release would misread.
-function questions.need_version_5()
-  if not select(3, native.limits()) then resp.fail(NOT_ALLOWED .. ' until the upgrade to cluster version 5 is finalized') end
+--- Refuses a command whose results the front end of release 0.4 would misread.
+---@param call redis.Call
+function questions.need_new_front_end(call)
+  if not call.session.version then resp.fail(NOT_ALLOWED .. ' on a node of release 0.4: upgrade it') end
 end
 
 --- Ends the running command. It runs again when the session has its answer, or the facts that it needs.
@@ -35,7 +35,7 @@ end
 ---@return any
 function questions.ask(call, args)
   if not call.is_script then resp.fail(NOT_ALLOWED) end
-  questions.need_version_5()
+  questions.need_new_front_end(call)
   if #(call.session.answers or {}) >= 2 * QUESTIONS_MAX then
     resp.fail(('ERR a script may make at most %d different calls of PUBSUB: name more channels in each'):format(QUESTIONS_MAX))
   end

@@ -68,6 +68,18 @@ local CHANNEL_MAX = 4096 -- bytes
 ---@field has_run_errand 0|1 for the first command
 ---@field may_operate 0|1 the connection's user
 
+--- Stands in for the facts that a node of release 0.4 does not send.
+local NEWER_FACTS = {
+  __index = {
+    hits = 0, misses = 0, commands_per_s = 0, bytes_in = 0, bytes_out = 0, expired = 0, channels = 0, patterns = 0,
+    resident_bytes = 0, cpu_us = 0, slowlog_us = 0, slowlog_max = 0, event_classes = '',
+  },
+}
+
+---@param call redis.Call
+---@return redis.Node
+local function node_of(call) return setmetatable(call.session.node or questions.ask(call, { 'info' }), NEWER_FACTS) end
+
 ---@param args string[]
 local function unknown_subcommand(args)
   fail(("ERR unknown subcommand '%s': Flotilla's %s lacks it"):format(args[2]:sub(1, 128), args[1]:upper()))
@@ -126,7 +138,7 @@ connection('echo', { arity = 2, flags = 'fast', keys = {} }, function(_, args) r
 ---@type redis.Run
 local function publish(call, args)
   local is_shard = args[1]:lower() == 'spublish'
-  if is_shard then questions.need_version_5() end
+  if is_shard then questions.need_new_front_end(call) end
   if #args[2] > CHANNEL_MAX then fail(('ERR a channel has at most %d bytes'):format(CHANNEL_MAX)) end
   if call.session.channels and not rights.cover(call.session.channels, args[2]) then
     fail 'NOPERM this user has no permissions to access one of the channels used as arguments'
@@ -220,9 +232,9 @@ end
 command('info', { arity = -1, flags = 'loading stale', keys = {} }, function(call, args)
   local wanted, texts = { default = #args == 1 }, {}
   for i = 2, #args do wanted[args[i]:lower()] = true end
-  for _, section in ipairs(sections_of(call.session.node or questions.ask(call, { 'info' }))) do
+  for _, section in ipairs(sections_of(node_of(call))) do
     if wanted.all or wanted.default and not section.is_long or wanted.everything or wanted[section[1]:lower()] then
-      if section[1] == 'Keyspace' and not call.is_atomic and not has_run_errand(call) then
+      if section[1] == 'Keyspace' and call.session.version and not call.is_atomic and not has_run_errand(call) then
         more_of(call).count_keys = true
         return nil
       end
@@ -272,7 +284,7 @@ local NUMBERS = {
 ---@param call redis.Call
 ---@return table<string, string>
 local function options_of(call)
-  local node = assert(call.session.node)
+  local node = node_of(call)
   local options = {
     appendonly = 'yes', appendfsync = 'always', save = '', timeout = '0', maxmemory = '0',
     ['maxmemory-policy'] = 'noeviction', [EVENTS] = events.format(node.event_classes), ['cluster-enabled'] = 'no',
@@ -333,10 +345,10 @@ local function config_set(call, args)
       fail(refusal(name, "Flotilla's options are in its config file"))
     end
   end
-  if classes and classes ~= assert(call.session.node).event_classes and not has_run_errand(call) then
+  if classes and classes ~= node_of(call).event_classes and not has_run_errand(call) then
     if call.is_atomic then fail(refusal(EVENTS, 'it changes all nodes, which a transaction cannot: send it alone')) end
-    if not select(3, native.limits()) then
-      fail(refusal(EVENTS, 'it needs cluster version 5: upgrade all stores, then run flotilla cluster finalize'))
+    if not (call.session.version and select(3, native.limits())) then
+      fail(refusal(EVENTS, 'it needs cluster version 5: upgrade all stores and gateways, then run flotilla cluster finalize'))
     end
     change_node(call).event_classes = classes
     return nil

@@ -161,10 +161,37 @@ describe('a script', function()
 
   it('writes nothing until its question is answered', function()
     local ASK = { 'EVAL', 'redis.call("INCR", "n") return redis.pcall("PUBSUB", "NUMSUB", "a")', '0' }
-    local _, _, more = redis.app:call('.redis', { multi = true }, { { 'INCR', 'n' }, ASK, { 'INCR', 'n' } })
+    local _, _, more = redis.app:call('.redis', { multi = true, version = 5 }, { { 'INCR', 'n' }, ASK, { 'INCR', 'n' } })
     assert.same({ question = { 'PUBSUB', 'NUMSUB', 'a' } }, more)
     redis.session = { answers = { more.question, '*2\r\n$1\r\na\r\n:3\r\n' } }
     assert.same({ { 'a', 3 }, '1' }, { redis(unpack(ASK)), redis('GET', 'n') })
-    refuses('not allowed from script', connect { cluster_version = 4 }(unpack(ASK)))
   end)
+end)
+
+describe('a node of release 0.4, before and after the upgrade is final,', function()
+  for _, version in ipairs { 4, 5 } do
+    it('gets no question, and no shard message', function()
+      local redis = connect { cluster_version = version }
+      for _, call in ipairs { '"PUBSUB", "NUMPAT"', '"INFO"', '"SPUBLISH", "a", "b"' } do
+        local replies = redis:exec(nil, { 'INCR', 'n' }, { 'EVAL', ('return redis.pcall(%s)'):format(call), '0' })
+        assert.equal(replies[1], tonumber(redis('GET', 'n')))
+        refuses('not allowed from script', replies[2])
+      end
+    end)
+
+    it('gets INFO and CONFIG for the facts that it sends', function()
+      local redis = connect { cluster_version = version }
+      local node = {
+        redis_version = '7.0.15', version = '0.4.0', address = 'a:1', node_address = 'a:2', master_name = 'm', id = 1,
+        uptime_s = 1, databases = 1, connections = 3, connections_max = 9, blocked = 0, accepted = 3, refused = 0,
+        evicted = 0, commands = 0, memory_bytes = 0, scripts = 0, allocator = 'libc', errors = 0, command_lines = '',
+        error_lines = '', may_operate = 1,
+      }
+      redis.session = { node = node }
+      assert.matches('connected_clients:3\r\n.*# Keyspace', (redis:step { 'INFO' }))
+      assert.same({ 'maxclients', '9' }, redis('CONFIG', 'GET', 'maxclients'))
+      assert.equal('OK', redis('CONFIG', 'SET', 'notify-keyspace-events', ''))
+      refuses('upgrade all stores and gateways', (redis:step { 'CONFIG', 'SET', 'notify-keyspace-events', 'KEA' }))
+    end)
+  end
 end)

@@ -159,6 +159,7 @@ static void put_facts(struct msgpack_writer *w, struct redis_conn *c)
 
 void redis_put_session(struct redis_conn *c, struct bytes commands, unsigned flags, struct buf *out)
 {
+    enum { RUNS_SCRIPTS = REDIS_HAS_SOURCE | REDIS_HAS_SHA1 | REDIS_IS_FCALL };
     struct msgpack_writer w = { out, ERR_OK };
     size_t start = out->len;
     struct group session = begin_group(&w, MAP_32);
@@ -173,10 +174,11 @@ void redis_put_session(struct redis_conn *c, struct bytes commands, unsigned fla
     if (c->progress.blocked_until != 0)
         msgpack_put_bool(add_entry(&session, c->call.wait_ms > 0 ? "may_wait" : "timed_out"), true);
     put_rights(&session, redis_user(c), c->call.ns);
-    if ((flags & (REDIS_HAS_SOURCE | REDIS_HAS_SHA1 | REDIS_IS_FCALL)) != 0)
+    if ((flags & (RUNS_SCRIPTS | REDIS_NEEDS_FACTS)) != 0)
+        msgpack_put_uint(add_entry(&session, "version"), STORAGE_VERSION);
+    if ((flags & RUNS_SCRIPTS) != 0)
         put_channels(&session, c->owner, redis_user(c));
-    if ((flags & (REDIS_HAS_SOURCE | REDIS_HAS_SHA1 | REDIS_IS_FCALL | REDIS_ALL_DATABASES)) != 0 &&
-        c->owner->database_count > 1) {
+    if ((flags & (RUNS_SCRIPTS | REDIS_ALL_DATABASES)) != 0 && c->owner->database_count > 1) {
         msgpack_put_bool(add_entry(&session, "other_databases"), true);
         msgpack_put_uint(add_entry(&session, "database"), c->session.database);
     }
