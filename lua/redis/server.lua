@@ -353,7 +353,10 @@ local function config_set(call, args)
     change_node(call).event_classes = classes
     return nil
   end
-  for field, number in pairs(numbers) do change_node(call)[field] = number end
+  for field, number in pairs(numbers) do -- the session is for the commands behind it in this call
+    change_node(call)[field], node_of(call)[field] = number, number
+  end
+  if numbers.stream_block then call.session.stream_block = numbers.stream_block > 0 and numbers.stream_block or nil end
   return resp.OK
 end
 

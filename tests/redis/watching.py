@@ -18,7 +18,7 @@ from typing import Any, Callable, Dict, Iterator, List
 from resp import Connection, Reply, Word
 
 PROGRAM, FOLDER = sys.argv[1], Path(sys.argv[2])
-GATEWAY = 4
+GATEWAY, GATEWAY_OF_TWO = 4, 5  # the second has only the namespace of database 1
 EVENTS = 'notify-keyspace-events'
 
 
@@ -119,6 +119,14 @@ def test_the_option_holds_on_all_nodes_at_once() -> None:
     has(c('CONFIG SET', EVENTS, 'KEy'), 'Invalid event class character')
     block = c.pipeline([['MULTI'], ['CONFIG', 'SET', EVENTS, ''], ['EXEC']])
     has(plain(block[2]), 'send it alone')
+
+
+def test_a_gateway_with_databases_of_its_own_watches_them() -> None:
+    c, events = begin('E$'), listener(GATEWAY_OF_TWO, '*')
+    c.pipeline([['SET', 'a', 1], ['PUBLISH', 'not:theirs', 1], ['SELECT', 1], ['SET', 'b', 1]])
+    until(lambda: Client(1).info('keyspace').get('db1', '').startswith('keys=1,'))
+    has(Client(GATEWAY_OF_TWO).info('keyspace'), "'db0': 'keys=1,")
+    same(plain(events.read())[2:], ['__keyevent@0__:set', 'b'])
 
 
 def test_only_the_chosen_classes_are_announced() -> None:
@@ -222,7 +230,10 @@ def test_slow_commands_are_logged() -> None:
     same(address, '%s:%d' % c.socket.getsockname())
     same(words[2:], ['x' * 128 + '... (1 more bytes)', *map(str, range(28)),
                      '... (12 more arguments)'])
-    c('CONFIG SET slowlog-max-len 2')
+    options = {'slowlog-max-len': '2', 'stream-node-max-entries': '7'}
+    for name, value in options.items():
+        replies = c.pipeline([['CONFIG', 'SET', name, value], ['CONFIG', 'GET', name]])
+        same(plain(replies[1]), [name, value])
     same((c('SLOWLOG LEN'), len(c('SLOWLOG GET -1')), len(c('SLOWLOG GET 1'))), (2, 2, 1))
     has(c('CONFIG SET slowlog-max-len 1025'), 'from 0 to 1024')
     c('CONFIG SET slowlog-log-slower-than -1 slowlog-max-len 128')

@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
-# Keyspace notifications, INFO, SLOWLOG and MONITOR on three stores and a gateway, also with the Prometheus exporter and
-# Traefik (watching.py).
+# Keyspace notifications, INFO, SLOWLOG and MONITOR on three stores and two gateways, also with the Prometheus exporter
+# and Traefik (watching.py).
 #
 #   tests/redis/watching.sh [TEST]...
 # shellcheck source=../setup.sh
@@ -18,7 +18,8 @@ options_of() {
 cluster_run "$tmp" 3 "storage = { ballast_bytes = 0, segment_bytes = '4MiB' }, $(options_of node)"
 echo "return { role = 'gateway', data_dir = '$tmp/4', address = '127.0.0.1:0', http = { address = '' },
   cluster = { join = '$FLOTILLA_ENDPOINT' }, $(options_of gateway) }" >"$tmp/4.lua"
-cluster_start 4 || die 'the gateway did not start'
+sed "s|$tmp/4|$tmp/5|; s|'one', 'two'|'two'|" "$tmp/4.lua" >"$tmp/5.lua"
+for i in 4 5; do cluster_start $i || die "gateway $i did not start"; done
 until_does "$f" policy pause # it would merge the small regions
 for name in one two; do until_does "$f" namespace create $name --mode redis; done
 python3 -B tests/redis/watching.py "$f" "$tmp" "$@" || failed 'see above'

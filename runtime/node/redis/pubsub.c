@@ -446,10 +446,17 @@ void redis_handle_request(struct node_redis *r, struct bytes request, struct buf
     uint64_t receivers = 0, work_ns = 0, began = env_now(r->env);
     bool has_names = false;
     struct pb_field f;
-    if (!pb_next(&request, &f) || !bytes_equal(f.bytes, r->databases[0].name))
-        return;
+    bool shares_channels = pb_next(&request, &f) && bytes_equal(f.bytes, r->databases[0].name);
     while (pb_next(&request, &f)) {
-        if (f.number == PB_PUB_SUB_REQUEST_KIND && f.value < REDIS_TOPIC_KINDS) {
+        if (f.number == PB_PUB_SUB_REQUEST_EVENTS) {
+            redis_receive_event(r, f.bytes);
+        } else if (f.number == PB_PUB_SUB_REQUEST_CENSUS) {
+            redis_census_answer(r, f.value == REDIS_CENSUS_NEW, response);
+        } else if (f.number == PB_PUB_SUB_REQUEST_OPTIONS_VERSION) {
+            redis_answer_options(r, f.value, response);
+        } else if (!shares_channels) {
+            continue;
+        } else if (f.number == PB_PUB_SUB_REQUEST_KIND && f.value < REDIS_TOPIC_KINDS) {
             kind = (enum redis_topic_kind)f.value;
         } else if (f.number == PB_PUB_SUB_REQUEST_CHANNELS) {
             channel = f.bytes;
@@ -463,12 +470,6 @@ void redis_handle_request(struct node_redis *r, struct bytes request, struct buf
             has_names = true;
         } else if (f.number == PB_PUB_SUB_REQUEST_PATTERNS && !has_names) {
             list_topics(r, kind, f.bytes, response);
-        } else if (f.number == PB_PUB_SUB_REQUEST_EVENTS) {
-            redis_receive_event(r, f.bytes);
-        } else if (f.number == PB_PUB_SUB_REQUEST_CENSUS) {
-            redis_census_answer(r, f.value == REDIS_CENSUS_NEW, response);
-        } else if (f.number == PB_PUB_SUB_REQUEST_OPTIONS_VERSION) {
-            redis_answer_options(r, f.value, response);
         }
     }
     pb_append_u64(response, PB_PUB_SUB_RESPONSE_RECEIVERS, receivers);
