@@ -12,8 +12,10 @@
 -- 1. Any number of fields may expire at once. So they are only hidden, and `head.count` includes them, until the timer of
 --    the generation has removed them in steps.
 -- 2. A field that was seen expired must not be alive for a slower call, whose time is earlier. But a reader cannot write;
---    it can only end a value (native.end_value). So it ends that of the first field of each millisecond that has passed,
+--    it can only end a value (native.end_value). So it ends that of the first field of a millisecond that has passed,
 --    its *sentinel*. A call that misses a sentinel knows that this millisecond is over.
+-- 3. A call ends only the sentinels that its search passes. That search depends only on the head and on what it finds, so
+--    a slower call takes the same way, and gets at least as far. Whoever changes a deadline saves `seen` with it.
 --
 -- A command first calls deadlines.advance(). The functions here change the head, and their caller saves it.
 local native = require 'redis.native'
@@ -23,7 +25,6 @@ local values = require 'redis.values'
 local byte, format, match, sub, tonumber = string.byte, string.format, string.match, string.sub, tonumber
 
 local DIGITS = 14 -- of a time
-local SENTINELS_MAX = 1000 -- that a command ends. It takes the latest, which cover at least a second
 local STEP = 150 -- fields that a timer removes at once
 
 local deadlines = { TIME_MAX = 2 ^ 46 - 1 }
@@ -58,7 +59,7 @@ function deadlines.by_name(head) return head.row .. head.generation .. 't:n' end
 ---@return string prefix of the rows by place
 local function by_place(head) return head.row .. head.generation .. 't:o' end
 
----@param time integer
+---@param time number
 ---@return string
 local function digits(time) return format('%014d', time) end
 
@@ -109,53 +110,36 @@ end
 
 -- ---- What has expired ----
 
---- Returns the sentinel of the first deadline after a time.
+--- Returns the first deadline from a time on, and its sentinel.
 ---@param call redis.Call
 ---@param head redis.Head
 ---@param all redis.Deadlines
----@param time integer
+---@param time number
 ---@return integer? deadline nil: there is none
 ---@return string row
----@return string? stored nil: it has been ended
-local function sentinel_after(call, head, all, time)
-  local place = time < time_of(all.first) and all.first or find_place(call, head, digits(time + 1), all.last .. '\0')
-  if not place then return nil, '' end
-  local row = head.prefix .. sub(place, DIGITS + 1)
-  return time_of(place), row, call.tx:get(row)
+local function sentinel_from(call, head, all, time)
+  if time > time_of(all.last) then return nil, '' end
+  local place = time <= time_of(all.first) and all.first or assert(find_place(call, head, digits(time), all.last .. '\0'))
+  return time_of(place), head.prefix .. sub(place, DIGITS + 1)
 end
 
---- Ends the sentinels whose time has come, back to one that another call has ended.
----@param call redis.Call
----@param head redis.Head
----@param all redis.Deadlines
----@return integer latest deadline that has passed
-local function end_sentinels(call, head, all)
-  local from = all.seen < time_of(all.first) and all.first or digits(all.seen + 1)
-  local due, before, latest = {}, call.tx.now + 1, all.seen
-  while #due < SENTINELS_MAX do
-    local place = find_place(call, head, from, digits(before), true)
-    if not place then break end
-    before = time_of(place)
-    latest = math.max(latest, before)
-    local _, row, stored = sentinel_after(call, head, all, before - 1)
-    if not stored then break end
-    due[#due + 1] = { row, stored }
-  end
-  for i = #due, 1, -1 do native.end_value(due[i][1], due[i][2]) end -- the oldest first, should only some be logged
-  return latest
-end
-
---- Finds out which fields have expired, by the time of this call or of a faster one.
+--- Finds out which fields have expired, by the time of this call or of a faster one. The steps double while they reach
+--- deadlines that have passed, and halve otherwise, so a backlog of any length takes a few dozen reads.
 ---@param call redis.Call
 ---@param head redis.Head with deadlines
 ---@return integer seen fields with a deadline up to this have expired
 function deadlines.advance(call, head)
   local all = decode(head)
-  local seen = end_sentinels(call, head, all)
-  local deadline, _, stored = sentinel_after(call, head, all, seen)
-  while deadline and not stored do
-    seen = deadline
-    deadline, _, stored = sentinel_after(call, head, all, seen)
+  local seen, step = all.seen, 1
+  while step >= 1 do
+    local deadline, row = sentinel_from(call, head, all, seen + step)
+    local stored = deadline and call.tx:get(row)
+    if deadline and (not stored or deadline <= call.tx.now) then
+      if stored then native.end_value(row, stored) end
+      seen, step = deadline, step * 2
+    else
+      step = step / 2
+    end
   end
   if seen > all.seen then
     all.seen = seen
