@@ -583,10 +583,24 @@ static int check_files(struct restore *r)
 }
 
 /* Restores the namespaces, and prints the result. After a failure, requests may still run. */
+/* Returns CLI_OK if the cluster can read the rows of all targets, or else prints an error and returns the exit code. */
+static int check_cluster_version(struct restore *r)
+{
+    for (const struct target *t = r->targets; t < r->targets + r->target_count; t++)
+        if (t->source->cluster_version > r->cluster_version)
+            return r->code = cli_fail(r->cli, CLI_NO,
+                                      "the rows of \"%.*s\" need cluster version %" PRIu32
+                                      ": upgrade all stores and run flotilla cluster finalize",
+                                      (int)t->source->name.len, (const char *)t->source->name.data,
+                                      t->source->cluster_version);
+    return CLI_OK;
+}
+
 static void restore_namespaces(struct restore *r)
 {
     struct buf nothing = { 0 };
-    if (call_and_wait(r, NET_RESTORE_BEGIN, &nothing) != CLI_OK)
+    if (call_and_wait(r, NET_RESTORE_BEGIN, &nothing) != CLI_OK ||
+        check_cluster_version(r) != CLI_OK)
         return;
     prepare_namespaces(r);
     for (size_t i = 0; i < r->target_count && r->code == CLI_OK && !r->all_written; i++)

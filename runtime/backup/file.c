@@ -27,7 +27,8 @@ struct backup_namespace backup_namespace_from(const PbBackupNamespace *m)
                                       .name = from_pb(m->name),
                                       .mode = from_pb(m->mode),
                                       .function = from_pb(m->function),
-                                      .replicas = m->replicas };
+                                      .replicas = m->replicas,
+                                      .cluster_version = m->cluster_version };
 }
 
 /* What was written or read so far. */
@@ -118,6 +119,7 @@ static err_t count_rows(struct contents *c, struct bytes rows, struct err *e)
 static void put_head(struct buf *b, const struct backup_head *head)
 {
     struct arena arena = { 0 };
+    bool has_versions = false;
     PbBackupFileHead *m = PB(BackupFileHead, .stamp = head->stamp, .created_ms = head->created_ms,
                              .cluster = to_pb(head->cluster), .program = to_pb(head->program),
                              .sums_key = to_pb(head->sums_key), .since = head->since,
@@ -129,10 +131,13 @@ static void put_head(struct buf *b, const struct backup_head *head)
         PB_ADD(&arena, m, namespaces,
                PB_NEW(&arena, BackupNamespace, .id = ns->id, .name = to_pb(ns->name),
                       .mode = to_pb(ns->mode), .function = to_pb(ns->function),
-                      .replicas = ns->replicas));
+                      .replicas = ns->replicas, .cluster_version = ns->cluster_version));
         m->apps += ns->app.len > 0;
+        has_versions |= ns->cluster_version != 0;
     }
-    m->format = m->apps > 0 ? BACKUP_FORMAT : BACKUP_FORMAT_WITHOUT_APPS;
+    m->format = has_versions  ? BACKUP_FORMAT
+                : m->apps > 0 ? BACKUP_FORMAT_WITHOUT_VERSIONS
+                              : BACKUP_FORMAT_WITHOUT_APPS;
     PB_ENCODE(b, m);
     arena_free(&arena);
 }

@@ -12,7 +12,8 @@
  * changed since the previous backup. It has all rows of these groups, and they replace the groups' earlier rows.
  *
  * APP has the id of a namespace (u32) and its app. Only a file with such blocks has format 3, so that an earlier
- * version restores no namespace without its app.
+ * version restores no namespace without its app. Likewise, only a file with a namespace that needs a cluster version
+ * has format 4.
  *
  * HEAD and END are protobuf messages (proto/backuppb.proto); ROWS has rows (row.h). SUMS has the checksums of all
  * rows of the cluster, also of those that an incremental backup leaves out; a file of format 1 has no SUMS. END has the
@@ -24,7 +25,8 @@
 #include "backup/row_sums.h"
 
 enum {
-    BACKUP_FORMAT = 3,
+    BACKUP_FORMAT = 4,
+    BACKUP_FORMAT_WITHOUT_VERSIONS = 3,
     BACKUP_FORMAT_WITHOUT_APPS = 2,
     BACKUP_APP_MAX = 4 << 20,
     /* bytes of a block's content before the compression; afterwards it may be a little longer */
@@ -39,6 +41,8 @@ struct backup_namespace {
     struct bytes function; /* the merge or shard function in Lua; empty: none */
     uint32_t replicas;     /* of its regions; 0: as many as the cluster's config says */
     struct bytes app;      /* JSON: what the command app.export has returned; empty: it has none */
+    /* that a restore needs, because an earlier one would misread the rows; 0: any */
+    uint32_t cluster_version;
     /* of the rows written or read so far: their number by kind, and the bytes of their keys and values */
     uint64_t raw, versioned, deleted, bytes;
 };

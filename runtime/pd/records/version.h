@@ -48,6 +48,7 @@ enum {
     PD_VERSION_COUNTS = 4, /* earlier PD leaders ignore `min_per`, `gaps` and the like in rules */
     PD_VERSION_LARGE_CALLS = 5, /* calls that commit in parts, and their large replies */
     PD_VERSION_KEY_EVENTS = 5,  /* keyspace notifications of Redis, and their option */
+    PD_VERSION_REDIS_ROWS = 5,  /* packed keys, counts of sorted sets, deadlines, pages */
 };
 
 /* Returns ERR_OK if the cluster has at least this version. ERR_UPGRADE_REQUIRED: an administrator must upgrade a store,
