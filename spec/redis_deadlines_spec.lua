@@ -17,10 +17,7 @@ local function hash_with(times)
     return { found }
   end
   stored = {}
-  for i, time in ipairs(times) do
-    tx:put(head.prefix .. i, '')
-    deadlines.set({ tx = tx }, head, tostring(i), time)
-  end
+  for i, time in ipairs(times) do deadlines.set({ tx = tx }, head, tostring(i), time) end
   for row in pairs(stored) do places[#places + 1] = row:match '^k1t:o.*' end
   table.sort(places)
   return function(now)

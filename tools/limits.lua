@@ -143,7 +143,7 @@ counts.
 
 | `memory_bytes` | 64 MiB | 512 MiB, the default | 4 GiB and more |
 |---|---|---|---|
-| rows written. A member of a sorted set or a larger set has two rows, a field that expires three, and each collection one of its own. A large sorted set has a few for its counts | 12,500 | {count SCRIPT_APP_REDIS_WRITES} | 1,000,000 |
+| rows written. A member of a sorted set or a larger set has two rows, a field that expires four, and each collection one of its own. A large sorted set has a few for its counts | 12,500 | {count SCRIPT_APP_REDIS_WRITES} | 1,000,000 |
 | their bytes, with keys and 64 more for each | 21 MiB | 32 MiB | 142 MiB |
 | rows read | 250,000 | {count SCRIPT_APP_REDIS_READS} | 5,000,000 |
 | their bytes, with the old values of written rows | 16 MiB | 95 MiB | 953 MiB |

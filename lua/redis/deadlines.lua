@@ -1,10 +1,11 @@
 -- flotilla: redis/deadlines.lua
--- The *deadlines* of a hash: the times at which single fields expire. Such a field has two more rows:
+-- The *deadlines* of a hash: the times at which single fields expire. Such a field has three more rows:
 --
 --   row                                       value
 --   user:7 \0\0 GENERATION : token            8c1f        the field
 --   user:7 \0\0 GENERATION t: n token         TIME        for HTTL
 --   user:7 \0\0 GENERATION t: o TIME token                in the order of time. `TIME token` is the field's *place*
+--   user:7 \0\0 GENERATION t: s TIME token                its *sentinel*
 --
 -- The head's `extra` has their count, the first and the last place, and `seen`: see redis.Deadlines. A hash without
 -- deadlines has none of this, and one with them is not packed.
@@ -12,9 +13,10 @@
 -- 1. Any number of fields may expire at once. So they are only hidden, and `head.count` includes them, until the timer of
 --    the generation has removed them in steps.
 -- 2. A field that was seen expired must not be alive for a slower call, whose time is earlier. But a reader cannot write;
---    it can only end a value (native.end_value). So it ends that of the first field of a millisecond that has passed,
---    its *sentinel*. A call that misses a sentinel knows that this millisecond is over.
--- 3. A call ends only the sentinels that its search passes. That search depends only on the head and on what it finds, so
+--    it can only end a value (native.end_value). So it ends the sentinel. A call that misses one knows that its time is over.
+-- 3. A value is ended before the call's reads are checked, so the field may have been renewed meanwhile. Therefore the
+--    sentinel is a row of its own, and has the time in its key.
+-- 4. A call ends only the sentinels that its search passes. That search depends only on the head and on what it finds, so
 --    a slower call takes the same way, and gets at least as far. Whoever changes a deadline saves `seen` with it.
 --
 -- A command first calls deadlines.advance(). The functions here change the head, and their caller saves it.
@@ -59,6 +61,11 @@ function deadlines.by_name(head) return head.row .. head.generation .. 't:n' end
 ---@return string prefix of the rows by place
 local function by_place(head) return head.row .. head.generation .. 't:o' end
 
+---@param head redis.Head
+---@param place string
+---@return string row
+local function sentinel(head, place) return head.row .. head.generation .. 't:s' .. place end
+
 ---@param time number
 ---@return string
 local function digits(time) return format('%014d', time) end
@@ -92,7 +99,7 @@ end
 function deadlines.bytes(head)
   if not deadlines.exist(head) then return 0 end
   local all = decode(head)
-  return 2 * all.count * (#by_place(head) + #all.first)
+  return 3 * all.count * (#by_place(head) + #all.first)
 end
 
 --- Returns the first or last place of a range of places.
@@ -110,17 +117,15 @@ end
 
 -- ---- What has expired ----
 
---- Returns the first deadline from a time on, and its sentinel.
+--- Whether the time of a place has passed, for this call or a faster one. If so, it has for all later calls that ask.
 ---@param call redis.Call
 ---@param head redis.Head
----@param all redis.Deadlines
----@param time number
----@return integer? deadline nil: there is none
----@return string row
-local function sentinel_from(call, head, all, time)
-  if time > time_of(all.last) then return nil, '' end
-  local place = time <= time_of(all.first) and all.first or assert(find_place(call, head, digits(time), all.last .. '\0'))
-  return time_of(place), head.prefix .. sub(place, DIGITS + 1)
+---@param place string
+---@return boolean
+local function has_passed(call, head, place)
+  local row = sentinel(head, place)
+  if time_of(place) <= call.tx.now then native.end_value(row, '') end
+  return time_of(place) <= call.tx.now or not call.tx:get(row)
 end
 
 --- Finds out which fields have expired, by the time of this call or of a faster one. The steps double while they reach
@@ -130,15 +135,14 @@ end
 ---@return integer seen fields with a deadline up to this have expired
 function deadlines.advance(call, head)
   local all = decode(head)
-  local seen, step = all.seen, 1
+  local seen, step, beyond = all.seen, 1, time_of(all.last) + 1
   while step >= 1 do
-    local deadline, row = sentinel_from(call, head, all, seen + step)
-    local stored = deadline and call.tx:get(row)
-    if deadline and (not stored or deadline <= call.tx.now) then
-      if stored then native.end_value(row, stored) end
-      seen, step = deadline, step * 2
+    local time = seen + step
+    local place = time < beyond and (time <= time_of(all.first) and all.first or find_place(call, head, digits(time), all.last .. '\0'))
+    if place and has_passed(call, head, place) then
+      seen, step = time_of(place), step * 2
     else
-      step = step / 2
+      beyond, step = math.min(time, beyond), step / 2
     end
   end
   if seen > all.seen then
@@ -247,10 +251,14 @@ function deadlines.set(call, head, name, time)
   local tx, old = call.tx, deadlines.get(call, head, name)
   if old == time then return end
   local all = deadlines.exist(head) and decode(head) or { count = 0, seen = 0, first = '\255', last = '' }
-  if old then tx:delete(by_place(head) .. digits(old) .. name) end
+  if old then
+    tx:delete(by_place(head) .. digits(old) .. name)
+    tx:delete(sentinel(head, digits(old) .. name))
+  end
   if time then
     local place = digits(time) .. name
     tx:put(by_place(head) .. place, '')
+    tx:put(sentinel(head, place), '')
     tx:put(deadlines.by_name(head) .. name, digits(time))
     all.first, all.last = place < all.first and place or all.first, place > all.last and place or all.last
   else

@@ -173,6 +173,34 @@ TEST(field_that_was_seen_expired_stays_gone)
     end();
 }
 
+/* The reader ends a value before it checks what it has read. By then the field no longer has that deadline. */
+TEST(field_that_was_renewed_outlasts_a_reader_of_its_old_deadline)
+{
+    start_with_redis();
+    CHECK_REPLY(send_to(high, "HSET x a 1 owner ada\n"), ":2");
+    CHECK_REPLY(
+        send_to(high, EVAL("return redis.call('HPEXPIRE', 'x', 150, 'FIELDS', 1, 'a')[1]", "x")),
+        ":1");
+    struct sent *renewal = send_to(
+        low, EVAL("redis.call('INCR', 'c') return redis.call('HPERSIST', 'x', 'FIELDS', 1, 'a')[1]",
+                  "c"));
+    await_step(TXN_LOCK, "x", renewal);
+    struct trap lock = trap;
+    sim_cluster_set_wall_offset(cluster, low, 200 * MS);
+    struct sent *reader =
+        send_to(low, EVAL("redis.call('GET', 'd') return redis.call('HEXISTS', 'x', 'a')", "d"));
+    await_step(TXN_COMMIT, "x", reader);
+    struct trap pin = trap;
+    trap = lock;
+    pass_step();
+    CHECK_REPLY(renewal, ":1");
+    trap = pin;
+    pass_step();
+    CHECK_REPLY(reader, ":1");
+    CHECK_REPLY(send_to(high, "HEXISTS x a\n"), ":1");
+    end();
+}
+
 /* ---- Failures ---- */
 
 /* A store whose disk has failed refuses all steps until it has ended, and another one leads. */

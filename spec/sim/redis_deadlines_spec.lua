@@ -97,7 +97,7 @@ describe('a field with a deadline', function()
     run 'EXPIRE k 100'
     run 'RENAME k other'
     run 'EXPIRE other 50'
-    assert.same({ 8, 2, 0 }, { r:rows(1), r:rows(1), r:rows(50) })
+    assert.same({ 10, 2, 0 }, { r:rows(1), r:rows(1), r:rows(50) })
   end)
 
   it('leaves no rows, however its key ends', function()
@@ -123,7 +123,7 @@ describe('a field with a deadline', function()
 
   it('stays gone for a call with an earlier time', function()
     for row in pairs(r.app:keys()) do
-      if row:find '%x:a$' then r.app:delete(row) end -- as a reader does on a node
+      if row:find 't:s%d+a$' then r.app:delete(row) end -- as a reader does on a node
     end
     assert.same({ false, 1, { 2 }, 0 }, { run 'HGET k b', run 'HLEN k', run 'HPEXPIRE k 1000 FIELDS 1 c', run 'EXISTS k' })
   end)
@@ -137,7 +137,7 @@ describe('many fields with deadlines', function()
     leap(10)
     assert.same({ 3, { '1001', '1002', '1003' }, 3 }, { run 'HLEN k', run 'HKEYS k', #run 'HRANDFIELD k 5' })
     assert.is_true(r:rows(0.002) > 1000)
-    assert.same({ 3, 8, 2 }, { run 'HLEN k', r:rows(), r:rows(5) })
+    assert.same({ 3, 10, 2 }, { run 'HLEN k', r:rows(), r:rows(5) })
   end)
 
   it('are left out of a sample of a large hash', function()
