@@ -218,18 +218,6 @@ TEST(command_is_repeated_after_a_store_has_failed)
 
 /* ---- Large calls ---- */
 
-TEST(parts_fit_into_the_segments_of_any_leader)
-{
-    for (small_node = 0; small_node < STORES; small_node++) {
-        start_with_redis();
-        CHECK_REPLY(send_to(low, EVAL("local n = redis.call('INCR', 'c') for i = 10, 29 do "
-                                      "redis.call('SET', 'x' .. i, ('v'):rep(104600)) end return n",
-                                      "c")),
-                    ":1");
-        end();
-    }
-}
-
 enum { LARGE_ROWS = 14000 };
 #define WRITE_ALL                                                                                  \
     "for i = 10000, 16999 do redis.call('SET', 'c' .. i, i) redis.call('SET', 'x' .. i, i) end "
@@ -262,6 +250,25 @@ static struct census census_of(unsigned node)
              ERR_OK);
     CHECK(!more);
     return census;
+}
+
+/* Long values fill the parts that lock, long keys also those that finish. */
+TEST(parts_fit_into_the_segments_of_any_leader)
+{
+    for (small_node = 0; small_node < STORES; small_node++) {
+        start_with_redis();
+        CHECK_REPLY(send_to(low, EVAL("local n = redis.call('INCR', 'c') for i = 10, 29 do "
+                                      "redis.call('SET', 'x' .. i, ('v'):rep(104600)) end return n",
+                                      "c")),
+                    ":1");
+        CHECK_REPLY(send_to(low, EVAL("local n = redis.call('INCR', 'c') for i = 1, 1200 do "
+                                      "redis.call('SET', ('x'):rep(1000) .. i, i) end return n",
+                                      "c")),
+                    ":2");
+        sim_cluster_run(cluster, SECOND);
+        CHECK_EQ(census_of(high).locks, 0);
+        end();
+    }
 }
 
 /* The client is connected to the coordinator, so nobody repeats the call. The held step stays in that node. */

@@ -87,7 +87,7 @@ static void unlock_part(struct txn_send *s, err_t rc)
     struct bytes part = f->rest, key;
     uint32_t count = 0, others = 0;
     f->failure = rc != ERR_OK ? rc : f->failure;
-    size_t share = storage_entry_max(f->txn->node->store) / 4;
+    size_t share = txn_part_bytes(f->txn);
     while (count < f->txn->limits->part.ops && part.len - f->rest.len < share &&
            txn_take_key(&f->rest, &key))
         count++;

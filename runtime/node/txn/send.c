@@ -45,15 +45,21 @@ struct txn_op *txn_ops_of_keys(struct bytes keys, uint32_t *count)
     return ops;
 }
 
+size_t txn_part_bytes(const struct node_txn *t)
+{
+    size_t share = storage_entry_max(t->node->store) / 4;
+    return share < t->limits->part.bytes ? share : t->limits->part.bytes;
+}
+
 uint32_t txn_part_count(const struct node_txn *t, const struct txn_op *ops, uint32_t count)
 {
     enum { OP_BYTES = 64 };
-    size_t share = storage_entry_max(t->node->store) / 4, bytes = 0, old_bytes = 0;
+    size_t share = txn_part_bytes(t), bytes = 0, old_bytes = 0;
     for (const struct txn_op *op = ops; op < ops + count; op++) {
         bytes += OP_BYTES + op->key.len + op->value.len + op->lease.key.len + op->timer.call.len;
         old_bytes += op->old_bytes;
-        bool is_full = op - ops >= t->limits->part.ops || bytes > t->limits->part.bytes ||
-                       bytes > share || old_bytes > TXN_REWRITE_BYTES_MAX;
+        bool is_full =
+            op - ops >= t->limits->part.ops || bytes > share || old_bytes > TXN_REWRITE_BYTES_MAX;
         if (is_full && op > ops && !bytes_equal(op->key, op[-1].key))
             return (uint32_t)(op - ops);
     }

@@ -50,6 +50,8 @@ struct txn_send {
  * TXN_FINISH, and write a second time. */
 void txn_send(struct node_txn *t, struct txn_send *s);
 
+/* Returns the size of a full part. With one more key it fits into an entry of any leader. */
+size_t txn_part_bytes(const struct node_txn *t);
 /* Returns how many of the ops the first part has. */
 uint32_t txn_part_count(const struct node_txn *t, const struct txn_op *ops, uint32_t count);
 /* Sends TXN_EXTEND. If that fails, so will TXN_DECIDE. */
