@@ -320,8 +320,7 @@ err_t jsonl_mark(struct jsonl_guess *guess, struct buf *out, size_t line_at)
     if (!may_be_numbers(guess))
         return ERR_OK;
     err_t rc = jsonl_guess_add(guess, bytes_from(out->data + line_at, out->len - line_at - 1));
-    if (rc != ERR_OK || guess->checksums == guess->keys ||
-        jsonl_guess_coding(guess) == JSONL_BASE64)
+    if (rc != ERR_OK || !may_be_numbers(guess) || guess->value_bytes < NUMBER_DIGITS)
         return rc;
     guess->is_marked = true;
     if (buf_reserve(out, 1) == NULL)

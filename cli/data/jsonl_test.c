@@ -241,6 +241,28 @@ TEST(jsonl_marks_only_a_dump_that_looks_like_a_table_of_numbers)
     CHECK_EQ(coding_of((const char *const[]){ row, "", NULL }), JSONL_UNSURE);
 }
 
+TEST(jsonl_marks_a_dump_of_many_checksums_with_numbers)
+{
+    struct jsonl_guess written = { 0 }, read = { 0 };
+    struct buf out = { 0 };
+    for (int row = 10; row < 30; row++) {
+        size_t at = out.len;
+        CHECK_EQ(buf_printf(&out,
+                            "{\"key\":\"900150983cd24fb0d6963f7d28e17f%d\",\"value\":\"1990\"}\n",
+                            row),
+                 ERR_OK);
+        CHECK_EQ(jsonl_mark(&written, &out, at), ERR_OK);
+    }
+    for (uint8_t *at = out.data, *end; at < out.data + out.len; at = end + 1) {
+        end = memchr(at, '\n', (size_t)(out.data + out.len - at));
+        CHECK_EQ(jsonl_guess_add(&read, bytes_from(at, (size_t)(end - at))), ERR_OK);
+    }
+    CHECK_EQ(jsonl_guess_coding(&read), JSONL_BASE64);
+    jsonl_guess_free(&written);
+    jsonl_guess_free(&read);
+    buf_free(&out);
+}
+
 TEST(jsonl_guess_is_proven_only_by_the_keys)
 {
     const char *const keys[] = { "azE=", "YWJj", /* these may be text: */ "A100", "xK9pQ2aZ" };
