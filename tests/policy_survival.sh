@@ -22,6 +22,10 @@ for option in '' --folders --to=1; do
     errs 'the keys from 1:cache/ to 1:cache0 would survive no loss'
     errs 'nothing was rolled back'
 done
+run 1 "$f" policy set rules.cash.zone a --strict
+errs 'there is no such rule'
+run 1 "$f" policy rollback --to 77 --strict
+errs 'there is no revision 77'
 run 0 "$f" policy set split.max_ops 5000
 says 'Revision 3 '
 run 0 "$f" policy rollback --strict

@@ -121,8 +121,9 @@ end
 ---@param done string      as in "nothing was set"
 local function confirm_survival(given, candidate, question, done)
   if given.no_preview and not given.strict then return end
-  local report = cli.quietly(function() return require('preview').run(candidate()) end)
-  if given.strict and not (report and report.at_rest) then cli.fail(cli.NO, UNKNOWN_SURVIVAL, done) end
+  local function preview() return require('preview').run(candidate()) end
+  local report = given.strict and preview() or cli.quietly(preview)
+  if given.strict and not report.at_rest then cli.fail(cli.NO, UNKNOWN_SURVIVAL, done) end
   if not (report and report.lowered[1]) then return end
   for _, text in ipairs(report.lowered) do cli.warn('%s', text) end
   if given.strict then cli.fail(cli.NO, LOWER_SURVIVAL, done) end
