@@ -102,6 +102,10 @@ end }
 local excess = { name = 'excess', why = function(c)
   local rule = assert(c.stores.rules:at(c.region).prefs.related.max_leaders)
   local _, name, most, leads = caps.leaders_over(c.stores.rules, rule, c.store.id, c.region.leader)
+  if not name then -- a copy from 0.4 does not tell lib/rules/relations.lua which store leads now
+    return ("rule %s has max_leaders for a label, and your placement.lua counts this region twice: begin with a copy of today's")
+      :format(rule.name)
+  end
   return ('rule %s has max_leaders = %d: with this region, %s leads %d'):format(rule.name, most, name, leads)
 end }
 

@@ -95,6 +95,18 @@ it('max_leaders counts the stores of a host together', function()
   c:close()
 end)
 
+it('region why names an earlier copy of placement.lua that miscounts max_leaders for a label', function()
+  local stores = {}
+  for i, zone in ipairs { 'a', 'b', 'c' } do stores[i] = { zone = zone, labels = { site = 'x' } } end
+  local c = cluster(stores, '', { k = "return { scope = { prefix = 'k' }, max_leaders = { site = 1 } }" })
+  local earlier, count = require('flotilla.sim.folder').read('lua/placement.lua'):gsub('own, region%.leader%)', 'own)')
+  assert.equal(1, count)
+  c:script('placement.lua', earlier)
+  c:settle()
+  assert.matches('rule k has max_leaders for a label, and your placement.lua counts this region twice', reasons_of(c, 'k'))
+  c:close()
+end)
+
 describe('a soft rule is shown as not met', function()
   it('while there are too few stores for apart_from', function()
     local c = cluster(3, '', { a = "return { scope = { prefix = 'a' } }", b = "return { scope = { prefix = 'b' },\n apart_from = 'a' }" })
@@ -135,10 +147,11 @@ it('a label that stores lack is named, with the remedy', function()
   local function rule(prefix, field) return ("return { scope = { prefix = '%s' },\n %s }"):format(prefix, field) end
   local c = sim.cluster { stores = { { zone = 'a', labels = { rack = '1' } }, { zone = 'b', labels = { rack = '2' } }, { zone = 'c' } },
     rules = { a = rule('a', 'max_per = { zoen = 2 }'), b = rule('b', "isolate = 'rack'"), c = rule('c', 'min_per = { zoen = { a = 1 } }'),
-      d = rule('d', 'max_leaders = { hots = 9, store = 9 }'), e = rule('e', 'max_replicas = function(s) return s.labels.rakc and 9 end') } }
+      d = rule('d', 'max_leaders = { hots = 9, store = 9 }'), e = rule('e', 'max_replicas = function(s) return s.labels.rakc and 9 end'),
+      f = rule('f', "isolate = 'aisle'") } }
   c:run(15)
-  assert.matches('rules/a.lua:2: .* max_per names the label "zoen", which no store has %(store 1 has host, rack, zone%): correct it',
-    status_of(c, 'a'))
+  assert.matches('rules/a.lua:2: .* max_per names the label "zoen", which no store has: did you mean zone%?$', status_of(c, 'a'))
+  assert.matches('isolate names the label "aisle", which no store has %(store 1 has host, rack, zone%): correct it', status_of(c, 'f'))
   assert.matches('rules/b.lua:2: .* isolate forbids stores without the label "rack", such as store 3: give them one$', status_of(c, 'b'))
   assert.matches('rules/c.lua:2: min_per names the label "zoen", which no store has: did you mean zone%?$', status_of(c, 'c'))
   assert.equal('holds; warning: rules/d.lua:2: max_leaders names the label "hots", which no store has: did you mean host?',

@@ -5,6 +5,7 @@
 local caps = require 'lib.rules.caps'
 local counts = require 'lib.rules.counts'
 local exclusive = require 'lib.rules.exclusive'
+local files = require 'lib.rules.files'
 local hooks = require 'lib.rules.hooks'
 local machines = require 'lib.machines'
 local mistakes = require 'lib.rules.mistakes'
@@ -293,7 +294,12 @@ local function find_unlabelled(rule, stores)
     if lacking and is_known then
       return ('%s forbids stores without the label "%s", such as store %s: give them one'):format(field, label, tostring(lacking.id)), field
     elseif lacking then
-      for name in pairs(lacking.shown.labels) do others[#others + 1] = name end
+      for name in pairs(lacking.shown.labels) do
+        if files.distance(label:lower(), name:lower()) <= math.min(2, #name / 2) then
+          return ('%s names the label "%s", which no store has: did you mean %s?'):format(field, label, name), field
+        end
+        others[#others + 1] = name
+      end
       return ('%s names the label "%s", which no store has%s: correct it, or give the stores this label'):format(field, label,
         others[1] and (' (store %s has %s)'):format(tostring(lacking.id), table.concat(others, ', ')) or ''), field
     end
