@@ -265,6 +265,15 @@ static void print_failure(const struct err *e)
 
 #pragma weak mallctl /* NULL in tests, and with sanitizers */
 
+static uint64_t resident_bytes(void)
+{
+    uint64_t epoch = 1;
+    size_t bytes = 0, len = sizeof bytes;
+    if (mallctl != NULL && mallctl("epoch", NULL, NULL, &epoch, sizeof epoch) == 0)
+        (void)mallctl("stats.resident", &bytes, &len, NULL, 0);
+    return bytes;
+}
+
 /* Timer callback. When the node has become idle, returns the freed memory to the system, which jemalloc does only
  * while it is called. A busy node keeps this memory, because getting the pages from the system again would be the
  * slowest part of a request with a large value. */
@@ -314,6 +323,7 @@ static struct node_options make_options(struct process *p)
                                   .tls = p->tls,
                                   .cores = (cores + stores - 1) / stores,
                                   .numeric = world_numeric_address,
+                                  .resident_bytes = resident_bytes,
                                   .stopped = on_stopped,
                                   .user = p };
 }

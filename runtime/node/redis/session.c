@@ -1,12 +1,8 @@
 /* The first argument of a call: what Lua must know about the connection, its user and this node. */
 #include "redis_int.h"
 
-#include <jemalloc/jemalloc.h>
-
 #include "base/codec.h"
 #include "base/msgpack.h"
-
-#pragma weak mallctl /* NULL in tests, and with sanitizers */
 
 /* A list or a map whose count is known only at its end. */
 struct group {
@@ -78,16 +74,6 @@ static void put_scripts(struct msgpack_writer *w, struct redis_conn *c, struct b
     }
 }
 
-/* Returns 0 without jemalloc. */
-static uint64_t resident_bytes(void)
-{
-    uint64_t epoch = 1;
-    size_t bytes = 0, len = sizeof bytes;
-    if (mallctl != NULL && mallctl("epoch", NULL, NULL, &epoch, sizeof epoch) == 0)
-        mallctl("stats.resident", &bytes, &len, NULL, 0);
-    return bytes;
-}
-
 /* lua/redis/server.lua describes them. */
 static void put_facts(struct msgpack_writer *w, struct redis_conn *c)
 {
@@ -101,6 +87,7 @@ static void put_facts(struct msgpack_writer *w, struct redis_conn *c)
     must_append(&commands, bytes_from("", 1));
     must_append(&errors, bytes_from("", 1));
     const struct node *n = r->node;
+    uint64_t resident = n->options.resident_bytes != NULL ? n->options.resident_bytes() : 0;
     const char *configured = n->config.redis.advertise_address;
     const struct {
         const char *name, *text;
@@ -123,7 +110,7 @@ static void put_facts(struct msgpack_writer *w, struct redis_conn *c)
         { "commands", .number = r->stats.commands },
         { "memory_bytes", .number = r->stats.memory_bytes },
         { "scripts", .number = r->scripts.by_name.count },
-        { "allocator", .text = mallctl != NULL ? "jemalloc" : "libc" },
+        { "allocator", .text = resident != 0 ? "jemalloc" : "libc" },
         { "errors", .number = error_count },
         { "command_lines", .text = (const char *)commands.data },
         { "error_lines", .text = (const char *)errors.data },
@@ -136,7 +123,7 @@ static void put_facts(struct msgpack_writer *w, struct redis_conn *c)
         { "expired", .number = r->stats.expired },
         { "channels", .number = r->topics.by_name[REDIS_CHANNEL].count },
         { "patterns", .number = r->topics.by_name[REDIS_PATTERN].count },
-        { "resident_bytes", .number = resident_bytes() },
+        { "resident_bytes", .number = resident },
         { "cpu_us", .number = env_cpu(r->env) / 1000 },
         { "slowlog_us", .number = r->trace.slow_us + 1 },
         { "slowlog_max", .number = r->trace.slow_max },
