@@ -361,7 +361,7 @@ void storm_txns_begin(struct storm *s)
                                             .history_s = s->draw.txn.history_s,
                                             .switches_history = s->draw.txn.switches_history,
                                             .forgets_clients = s->draw.sessions_max != 0,
-                                            .skips_waits = s->is_short && s->seed % 8 != 0,
+                                            .skips_busy_keys = s->is_short && s->seed % 8 != 0,
                                             .history_cut = s->copies.history_cut,
                                             .send = client_sends,
                                             .clock = latest_stamp,

@@ -13,7 +13,12 @@
 
 enum { ROUNDS_MAX = 4, REQUESTS_MAX = 12, SLICES_MAX = 2 };
 enum { TWIN = SIM_TXN_CLIENTS_MAX }; /* as the item of a request */
-enum { WAITING_ROUNDS = 4, CALLS_BESIDE_HOT = 4, CALLS_BESIDE_CHURN = 4 }; /* after the faults */
+enum {
+    WAITING_ROUNDS = 4,
+    RACES = 12,
+    CALLS_BESIDE_HOT = 4,
+    CALLS_BESIDE_CHURN = 4
+};                        /* after the faults */
 enum { KEPT_MS = 10000 }; /* for which every region keeps a reply, whatever the clocks say */
 
 #define PATIENCE_NS (10 * SECOND)
@@ -35,7 +40,7 @@ struct sim_txn_callers {
     struct tracker *tracker;
     struct caller callers[SIM_TXN_CLIENTS_MAX];
     unsigned count, tags;
-    unsigned lives; /* of 16 plans, so many are only about times to live */
+    unsigned lives, transfers; /* of 16 plans, so many are of these kinds */
     struct twin {
         struct buf body; /* empty: there is none */
         size_t request;
@@ -103,7 +108,9 @@ static void ask(struct sim_txn_callers *t, struct caller *c)
 
 static void begin(struct sim_txn_callers *t, struct caller *c, struct plan *p)
 {
-    unsigned guess = draw(t, 8), key = guess < 2 ? draw(t, TRACKER_KEYS) : p->first_key;
+    bool is_race = t->stage == WAITING && t->left < RACES; /* a detour would lose it */
+    unsigned guess = is_race ? 2 + draw(t, 2) : draw(t, 8);
+    unsigned key = guess < 2 ? draw(t, TRACKER_KEYS) : p->first_key;
     unsigned wait_ms = t->stage == FAULTS ? 4u << draw(t, 10) : 3 * PATIENCE_NS / MS;
     if (c->session.id == 0 || draw(t, 30) == 0)
         c->session.id = prng_u64(t->host->prng) | 1;
@@ -139,7 +146,10 @@ static void begin_next(struct sim_txn_callers *t, struct caller *c)
 {
     struct plan p = plan_new(t->host);
     if (t->stage != HOT) {
-        (draw(t, 16) < t->lives ? plan_draw_lives : plan_draw)(&p);
+        unsigned kind = draw(t, 16);
+        (kind < t->lives                  ? plan_draw_lives
+         : kind < t->lives + t->transfers ? plan_draw_transfer
+                                          : plan_draw)(&p);
     } else if (t->hot_key < TRACKER_KEYS) {
         plan_add(&p, t->hot_key);
     } else {
@@ -349,7 +359,7 @@ static bool check_timers(struct sim_txn_callers *t, uint64_t now)
 static void feed(struct sim_txn_callers *t, struct caller *c, unsigned key)
 {
     struct plan p = plan_new(t->host);
-    unsigned way = draw(t, 3);
+    unsigned way = draw(t, 5);
     if (way != 0) {
         plan_put(&p, key);
         if (way == 2)
@@ -370,27 +380,57 @@ static void feed(struct sim_txn_callers *t, struct caller *c, unsigned key)
     t->host->send(t->host->self, (size_t)(c - t->callers), NET_RAW_PUT, &body);
 }
 
+/* Returns one of these keys. There must be one. */
+static unsigned draw_among(struct sim_txn_callers *t, unsigned keys)
+{
+    unsigned key;
+    do
+        key = draw(t, TRACKER_KEYS);
+    while (!(keys >> key & 1));
+    return key;
+}
+
+static void begin_waits(struct sim_txn_callers *t)
+{
+    for (struct caller *c = t->callers + 1; c < t->callers + t->count; c++) {
+        struct plan p = plan_new(t->host);
+        plan_draw_wait(&p);
+        begin(t, c, &p);
+    }
+}
+
+/* Like the workers of a queue, some callers wait with the same condition. A write is sent with them, so it may come
+ * while they fall asleep. */
+static void begin_race(struct sim_txn_callers *t)
+{
+    unsigned key = t->hot_key, from = key - draw(t, key > 0 ? 2 : 1), waiters = 1 + draw(t, 3);
+    bool reverse = draw(t, 3) == 0;
+    for (unsigned i = 1; i <= waiters && i < t->count; i++) {
+        struct plan p = plan_new(t->host);
+        plan_take(&p, from, key + 1, reverse);
+        begin(t, &t->callers[i], &p);
+    }
+    feed(t, t->callers, key);
+}
+
 /* A further write could hide a missed wake-up. So the first caller writes only while no other one can end. */
 static void serve_waiters(struct sim_txn_callers *t)
 {
-    unsigned awaited = 0, key = draw(t, TRACKER_KEYS);
+    unsigned awaited = 0;
     for (const struct caller *c = t->callers; c < t->callers + t->count; c++) {
         if (c->state != IDLE && can_end(t, c))
             return;
         awaited |= c->state != IDLE ? c->awaited : 0;
     }
-    if (awaited >> key & 1) {
-        feed(t, t->callers, key);
-    } else if (awaited == 0 && t->left-- > 0) {
-        for (struct caller *c = t->callers + 1; c < t->callers + t->count; c++) {
-            struct plan p = plan_new(t->host);
-            plan_draw_wait(&p);
-            begin(t, c, &p);
-        }
-    } else if (awaited == 0) {
+    if (awaited != 0) {
+        feed(t, t->callers, draw_among(t, awaited));
+    } else if (t->left > 0) {
+        (t->left-- > RACES ? begin_waits : begin_race)(t);
+    } else if (t->host->skips_busy_keys) {
+        t->stage = TIMERS;
+    } else {
         t->stage = HOT;
         t->left = CALLS_BESIDE_HOT + CALLS_BESIDE_CHURN;
-        t->hot_key = key;
         for (struct caller *c = t->callers + 1; c < t->callers + t->count; c++)
             begin_next(t, c);
     }
@@ -408,6 +448,7 @@ static void call_beside_hot_key(struct sim_txn_callers *t)
         plan_scan(&p, 0, TRACKER_KEYS, TRACKER_KEYS);
     else
         plan_add(&p, t->hot_key);
+    plan_draw_review(&p);
     begin(t, t->callers, &p);
 }
 
@@ -424,6 +465,7 @@ static void call_beside_churn(struct sim_txn_callers *t)
     for (unsigned key = 0; key < TRACKER_KEYS; key++)
         if (draw(t, 3) == 0)
             plan_put(&p, key);
+    plan_draw_review(&p);
     begin(t, t->callers, &p);
 }
 
@@ -439,8 +481,9 @@ bool sim_txn_callers_finish(struct sim_txn_callers *t, uint64_t now_ns)
     if (t->stage != DRAINING)
         check_calls(t, now_ns);
     if (t->stage == DRAINING && !is_busy) {
-        t->stage = t->host->skips_waits ? TIMERS : WAITING;
-        t->left = WAITING_ROUNDS;
+        t->stage = WAITING;
+        t->left = RACES + (t->host->skips_busy_keys ? 1 : WAITING_ROUNDS);
+        t->hot_key = draw(t, TRACKER_KEYS);
     } else if (t->stage == WAITING) {
         serve_waiters(t);
     } else if (t->stage == HOT && t->callers->state == IDLE) {
@@ -458,7 +501,9 @@ struct sim_txn_callers *sim_txn_callers_new(const struct sim_txn_host *host, uns
     t->host = host;
     t->tracker = host->tracker;
     t->count = count;
-    t->lives = draw(t, 4) == 0 ? 10 : 1;
+    unsigned focus = draw(t, 4);
+    t->lives = focus == 0 ? 10 : 1;
+    t->transfers = focus == 1 ? 10 : 1;
     return t;
 }
 

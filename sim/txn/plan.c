@@ -195,13 +195,17 @@ static void draw_timer(struct plan *p)
     STEP(p, "schedule", first, key, delay_ms, runs, fails_ms, refuses, adds, target, number);
 }
 
+void plan_take(struct plan *p, unsigned from, unsigned to, bool reverse)
+{
+    p->used = p->awaited = p->request.call.may_delete = (1u << to) - (1u << from);
+    STEP(p, "take", from, to, reverse);
+}
+
 void plan_draw_wait(struct plan *p)
 {
     bool reverse = draw(p, 3) == 0;
     unsigned from = draw_key(p), width = p->to - from < 3 ? p->to - from : 3;
-    unsigned to = from + 1 + draw(p, width);
-    p->used = p->awaited = p->request.call.may_delete = (1u << to) - (1u << from);
-    STEP(p, "take", from, to, reverse);
+    plan_take(p, from, from + 1 + draw(p, width), reverse);
     unsigned key = draw_key(p);
     if (draw(p, 2) == 0 && !(p->used >> key & 1))
         plan_put(p, key);
@@ -218,6 +222,25 @@ void plan_draw_lives(struct plan *p)
     else
         STEP(p, "touch", key, p->request.ttl_ms, way);
     STEP(p, "expiry", other, way);
+}
+
+/* Rows then come to the draft several times, in different ways and with different stamps. */
+void plan_draw_review(struct plan *p)
+{
+    unsigned first = draw_key(p), scans = draw(p, 4) != 0;
+    if (p->count > 0 && draw(p, 3) != 0)
+        STEP(p, "review", first, scans);
+}
+
+void plan_draw_transfer(struct plan *p)
+{
+    unsigned first = draw(p, 3), count = 2 + draw(p, 2), step = 1 + draw(p, 2);
+    for (unsigned i = 0; i < count; i++)
+        plan_get(p, 3 * ((first + i * step) % 3));
+    for (unsigned i = 0; i < count; i++)
+        if (draw(p, 3) != 0)
+            plan_put(p, 3 * ((first + i * step) % 3));
+    plan_draw_review(p);
 }
 
 static void draw_ending(struct plan *p)
@@ -256,6 +279,8 @@ void plan_draw(struct plan *p)
         steps++;
     while (steps-- > 0)
         (p->is_read_only || draw(p, 2) == 0 ? draw_read : draw_write)(p);
+    if (draw(p, 2) == 0)
+        plan_draw_review(p);
     draw_ending(p);
 }
 

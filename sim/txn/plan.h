@@ -22,12 +22,15 @@ struct plan plan_new(const struct sim_txn_host *host);
 void plan_take_arguments(struct plan *p, struct buf *ret);
 
 /* These append steps. */
-void plan_draw(struct plan *p);       /* of every kind */
-void plan_draw_wait(struct plan *p);  /* it takes a value, and waits for one */
-void plan_draw_lives(struct plan *p); /* it extends lives, and reads those of other keys */
+void plan_draw(struct plan *p);          /* of every kind */
+void plan_draw_wait(struct plan *p);     /* it takes a value, and waits for one */
+void plan_draw_lives(struct plan *p);    /* it extends lives, and reads those of other keys */
+void plan_draw_transfer(struct plan *p); /* it reads keys that are far apart, and writes some */
+void plan_draw_review(struct plan *p);   /* it may read all its keys once more */
 void plan_put(struct plan *p, unsigned key);
 void plan_put_briefly(struct plan *p, unsigned key); /* it lives for `request.ttl_ms` */
 void plan_add(struct plan *p, unsigned key);
+void plan_take(struct plan *p, unsigned from, unsigned to, bool reverse); /* or waits */
 void plan_get(struct plan *p, unsigned key);
 void plan_scan(struct plan *p, unsigned from, unsigned to, unsigned limit);
 
