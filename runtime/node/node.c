@@ -74,6 +74,11 @@ const char *node_address(const struct node *n)
     return n->address;
 }
 
+struct config *node_config(struct node *n)
+{
+    return &n->config;
+}
+
 struct region_store *node_regions(struct node *n)
 {
     return n->regions;

@@ -98,6 +98,7 @@ err_t node_close(struct node *n);
 void node_abandon(struct node *n);
 
 /* The node's parts, for simulations. */
+struct config *node_config(struct node *n); /* simulations change what is read at each use */
 struct region_store *node_regions(struct node *n);
 struct storage *node_storage(struct node *n);
 struct pd *node_pd(struct node *n);

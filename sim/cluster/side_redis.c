@@ -202,6 +202,17 @@ static int l_split(lua_State *L)
     return 0;
 }
 
+static int l_set_times(lua_State *L)
+{
+    struct sim_cluster *c = self(L)->load.cluster;
+    for (unsigned i = 0; i < sim_cluster_config(c)->nodes; i++) {
+        if (sim_cluster_is_up(c, i))
+            node_config(sim_cluster_node(c, i))->redis.timeout_ms = (uint32_t)lua_tointeger(L, 1);
+        sim_cluster_txn_limits(c, i)->call.gather_ms = (uint32_t)lua_tointeger(L, 2);
+    }
+    return 0;
+}
+
 static int l_count(lua_State *L)
 {
     self(L)->load.checked += (uint64_t)lua_tointeger(L, 1);
@@ -222,10 +233,11 @@ static void set_number(lua_State *L, const char *name, uint32_t number)
 
 static void open_clients(struct redis *s)
 {
-    static const luaL_Reg host[] = { { "open", l_open },   { "send", l_send },
-                                     { "close", l_close }, { "clocks", l_clocks },
-                                     { "split", l_split }, { "count", l_count },
-                                     { "trace", l_trace }, { 0 } };
+    static const luaL_Reg host[] = {
+        { "open", l_open },     { "send", l_send },           { "close", l_close },
+        { "clocks", l_clocks }, { "split", l_split },         { "count", l_count },
+        { "trace", l_trace },   { "set_times", l_set_times }, { 0 }
+    };
     const struct sim_cluster_config *config = sim_cluster_config(s->load.cluster);
     lua_State *L = s->L = must_have(luaL_newstate());
     luaL_openlibs(L);
@@ -249,6 +261,8 @@ static void open_clients(struct redis *s)
     set_number(L, "retention_ms", 1000 * s->load.all->retention_s);
     lua_pushboolean(L, config->trace != NULL);
     lua_setfield(L, -2, "is_traced");
+    lua_pushboolean(L, s->load.all->is_short);
+    lua_setfield(L, -2, "is_short");
     lua_call(L, 1, 1);
 }
 
@@ -277,6 +291,23 @@ static void push_procedure(struct redis *s)
     s->push = sim_command_start(s->load.cluster, side_random_node(&s->load), "app.push", arguments);
 }
 
+/* Waits until a leader has applied a write, and resets its connections while the response is on its way. Attacks seldom
+ * hit that moment. */
+static void lose_response(struct redis *s)
+{
+    struct sim_cluster *c = s->load.cluster;
+    const struct side_loads *all = s->load.all;
+    uint64_t count = all->steps.count, until = sim_cluster_now(c) + 20 * MS;
+    unsigned leader;
+    while (all->steps.count == count && sim_cluster_now(c) < until)
+        sim_cluster_run(c, MS / 50);
+    if (all->steps.count == count || load_u32_be(all->steps.key) != SIDE_NS_REDIS ||
+        !replicas_find_leader(c, bytes_from(all->steps.key, all->steps.key_len), &leader))
+        return;
+    sim_cluster_trace(c, "side", "redis resets the connections of n%u", leader + 1);
+    sim_world_reset_streams(sim_cluster_world(c, leader));
+}
+
 static void act(struct side_load *load)
 {
     struct redis *s = redis_of(load);
@@ -284,7 +315,8 @@ static void act(struct side_load *load)
         open_clients(s);
     push_procedure(s);
     unsigned most = load->all->is_short ? SIDE_SHORT_BURST : load->all->is_dense ? 256 : 32;
-    call(s, "act", (int)limits_random(&load->prng, 4, most), BYTES(""));
+    if (call(s, "act", (int)limits_random(&load->prng, 4, most), BYTES("")) != NULL)
+        lose_response(s);
 }
 
 /* A call must be checked within the retention, which may be one second. Drawn pages are too small for all rows. */

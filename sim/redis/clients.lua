@@ -4,17 +4,21 @@
 --
 -- An operation without a reply may take effect at any later time. So the next episode then has keys with other names.
 local draw = require 'sim.redis.draw'
+local front = require 'sim.redis.front'
 local model = require 'sim.redis.model'
 local order = require 'sim.redis.order'
+local tour = require 'sim.redis.tour'
 
 local random = math.random
 
 local OPERATIONS_MAX, DOUBTS_MAX = 120, 3 -- of an episode; about
 local QUICK_MS = 100 -- for so long the clocks are known from their readings before and after
-local CALM_EPISODES, CALM_ROUNDS = 3, 6 -- after the faults; the rounds are of each connection
 local ASIDES = { -- must change no reply of the other commands
   { 'INFO', 'keyspace' }, { 'CONFIG', 'SET', 'notify-keyspace-events', 'KEAnm' }, { 'CONFIG', 'SET', 'notify-keyspace-events', '' },
 }
+local CALM_EPISODES, CALM_ROUNDS, TOURS = 3, 6, 3 -- after the faults; the rounds are of each connection
+local CALM_PATIENCE_MS = 150000 -- more than all waits of a pipeline
+local TIMEOUT_MS, GATHER_MS_MAX = 30000, 200 -- see host.set_times()
 
 ---@class sim.Host
 ---@field slots integer for connections
@@ -26,6 +30,8 @@ local ASIDES = { -- must change no reply of the other commands
 ---@field close fun(slot: integer)
 ---@field clocks fun(): number, number, number the true time, and the lowest and the highest clock of a node; ms
 ---@field split fun(row: string)
+---@field set_times fun(timeout_ms: integer, gather_ms: integer) for which the nodes repeat a command, and let it wait for others
+---@field is_short boolean the run
 ---@field is_traced boolean
 ---@field trace fun(text: string)
 ---@field count fun(operations: integer) that were checked
@@ -36,6 +42,9 @@ local ASIDES = { -- must change no reply of the other commands
 ---@field count integer of its operations
 ---@field doubts integer connections that have ended without a reply
 ---@field is_read boolean all its keys, at its end
+---@field needs_look? boolean the keys are read next, before a write hides what an operation without a result has done
+---@field resp3_share number of its connections
+---@field crowded_node? integer to which all connections send single commands, so that these share calls
 
 ---@class sim.Clients
 ---@field host sim.Host
@@ -45,7 +54,8 @@ local ASIDES = { -- must change no reply of the other commands
 ---@field suffix integer of the keys
 ---@field garbage table<string, boolean> keys of earlier episodes that may be left
 ---@field flushes sim.Operation[] that have had no reply
----@field calm_left? integer episodes; nil: there are still faults
+---@field calm_left? integer episodes, of which the last are tours; nil: there are still faults
+---@field was_watched table<string, boolean> see tour.rounds()
 ---@field left? any the first row after all keys were deleted; 'none'
 local clients = { PROCEDURE = draw.PROCEDURE }
 clients.__index = clients
@@ -55,6 +65,7 @@ clients.__index = clients
 ---@class sim.Connection
 ---@field slot integer
 ---@field number integer in its episode
+---@field protocol 2|3
 ---@field input string
 ---@field operations sim.Operation[]
 ---@field watched_since number
@@ -70,22 +81,12 @@ local function receive(c)
     while not is_there() do c.input = c.input .. (coroutine.yield() or error(c)) end
   end
   local at = 1
-  local function parse()
-    need(function() return c.input:find('\r\n', at, true) end)
-    local kind, line, after = c.input:match('^(.)([^\r]*)\r\n()', at)
-    local number, list = tonumber(line), {}
-    at = after
-    if kind == '+' or kind == '-' or kind == ':' then return kind == '+' and line or kind == '-' and { err = line } or number end
-    if number == -1 then return false end
-    if kind == '$' then
-      at = after + number + 2
-      need(function() return #c.input >= at - 1 end)
-      return c.input:sub(after, at - 3)
-    end
-    for i = 1, number do list[i] = parse() end
-    return list
-  end
-  local ok, reply = pcall(parse)
+  local ok, reply = pcall(front.parse, c.protocol, function(bytes)
+    local from = at
+    need(function() return c.input:find('\r\n', from + (bytes or 0), true) end)
+    at = c.input:find('\r\n', from + (bytes or 0), true) + 2
+    return c.input:sub(from, at - 3)
+  end)
   if not ok then return reply ~= c and error(reply, 0) or nil end
   c.input = c.input:sub(at)
   return reply
@@ -104,7 +105,8 @@ function clients:send(c, requests)
     end
     if self.host.is_traced then self.host.trace(('%d sends %s %s'):format(c.slot, request.form, order.show(request.commands))) end
   end
-  self.host.send(c.slot, table.concat(parts), not self.calm_left and random(200) == 1 and random(20) or random(8000, 45000))
+  local patience_ms = self.calm_left and 2 * CALM_PATIENCE_MS or random(200) == 1 and random(20) or random(8000, 45000)
+  self.host.send(c.slot, table.concat(parts), patience_ms)
 end
 
 --- Waits for the reply of a request, and completes it. Returns false if the connection ends first.
@@ -117,8 +119,12 @@ function clients:await(c, request)
     if request.reply == nil or draw.is_refusal(request.reply) then break end
   end
   if self.host.is_traced then self.host.trace(('%d gets %s'):format(c.slot, order.show(request.reply))) end
-  if request.reply == nil then return false end
   local now, earliest, latest = self.host.clocks()
+  if self.calm_left and (now - c.sent > CALM_PATIENCE_MS or order.show(request.reply):find '^TRYAGAIN') then
+    error(('after all faults ended, %s gets %s'):format(order.show(request.commands[1]), order.show(request.reply or 'nothing in time')), 0)
+  end
+  if request.reply == nil then return false end
+  if c.protocol == 3 then request.reply = front.as_resp2(request) end
   request.answered = now
   if now - c.sent <= QUICK_MS then
     local passed = math.ceil(1.1 * (now - c.sent)) -- on the fastest clock
@@ -163,13 +169,14 @@ function clients:exchange(c, requests)
     if not draw.is_refusal(request.reply) then
       self:record(c, request)
     elseif request.reply.err:find '^TRYAGAIN' then
+      self.episode.needs_look = true
       return false -- the node must do none of the others
     elseif request.form == 'multi' then -- a refused block still ends the watches
       request.form, request.commands, request.reply = 'plain', { { 'UNWATCH' } }, 'OK'
       self:record(c, request)
     end
   end
-  self.episode.doubts = self.episode.doubts + (is_open and 0 or 1)
+  if not is_open then self.episode.doubts, self.episode.needs_look = self.episode.doubts + 1, true end
   return is_open
 end
 
@@ -190,24 +197,52 @@ function clients:is_ending() return self.episode.count >= OPERATIONS_MAX or self
 
 --- Each flush without a reply burdens all later searches, so there are few.
 function clients:begin_episode()
+  local crowded_node = not self.calm_left and random(3) == 1 and random(self.host.nodes) or nil
   local mix
-  repeat mix = draw.mix(':' .. self.suffix, self.calm_left ~= nil) until not (self.flushes[2] and table.concat(mix.forms):find 'FLUSH')
-  self.episode = { mix = mix, count = 0, doubts = 0, is_read = false,
+  repeat
+    mix = draw.mix(':' .. self.suffix, (self.calm_left or 0) >= TOURS)
+  until not (self.flushes[2] and table.concat(mix.forms):find 'FLUSH' or crowded_node and mix.keys[3])
+  if crowded_node then mix.shapes = { mix.shapes[1] } end
+  if self.host.is_short and not self.calm_left then mix.wait_ms = math.min(mix.wait_ms, 100) end
+  self.episode = { mix = mix, count = 0, doubts = 0, is_read = false, crowded_node = crowded_node,
+    resp3_share = math.max(random(-1, 2) / 2, 0),
     connections = model.map(self.flushes, 1, function(flush) return { flush } end) }
   for _, key in ipairs(mix.keys) do self.garbage[key] = true end
+end
+
+--- Chooses the protocol. Returns false if the connection has ended.
+---@param c sim.Connection
+---@return boolean
+function clients:greet(c)
+  c.protocol = random() < self.episode.resp3_share and 3 or 2
+  return c.protocol == 2 or self:ask(c, draw.plain { 'HELLO', '3' }) ~= nil
 end
 
 ---@param c sim.Connection
 function clients:work(c)
   local episode = assert(self.episode)
+  if not self:greet(c) then return end
   local burst = self.calm_left and { rounds = CALM_ROUNDS } or self -- so that some go on after a long wait
   local aside = not self.calm_left and random(20) == 1 and ASIDES[random(#ASIDES)]
   if aside and self:ask(c, draw.plain(aside)) == nil then return end
   while burst.rounds > 0 and not self:is_ending() do
     burst.rounds, episode.mix.clock = burst.rounds - 1, select(3, self.host.clocks())
-    local requests = draw.round(episode.mix)
+    if episode.needs_look and not self:exchange(c, { draw.dump(episode.mix.keys) }) then return end
+    episode.needs_look = false
+    local requests = front.vary(episode.mix, draw.round(episode.mix))
     local watch = requests[1].commands[1][1] == 'WATCH' and random(4) > 1 and table.remove(requests, 1)
     if watch and not self:exchange(c, { watch }) or not self:exchange(c, requests) then return end
+  end
+end
+
+---@param c sim.Connection
+function clients:make_tour(c)
+  local mix = self.episode.mix
+  mix.clock, mix.wait_ms = select(3, self.host.clocks()), 10
+  if not self:greet(c) then return end
+  for requests in tour.rounds(mix, self.was_watched) do
+    if not self:exchange(c, requests) then return end
+    mix.clock = select(3, self.host.clocks())
   end
 end
 
@@ -243,7 +278,8 @@ end
 function clients:connect(slot, node, job)
   self.host.open(slot, node)
   self.threads[slot] = coroutine.create(function(is_open)
-    local c = { slot = slot, number = 0, input = '', operations = {}, watched_since = math.huge, sent = 0, earliest = 0, latest = 0 }
+    local c = { slot = slot, number = 0, protocol = 2, input = '', operations = {}, watched_since = math.huge, sent = 0, earliest = 0,
+      latest = 0 }
     if is_open then job(self, c) end
     return is_open
   end)
@@ -253,9 +289,10 @@ end
 function clients:go_on()
   local host = self.host
   if not self.episode then self:begin_episode() end
-  local node = random(2) == 1 and random(host.nodes)
+  local crowded_node = self.episode.crowded_node
+  local node = crowded_node or random(2) == 1 and random(host.nodes)
   if not self:is_ending() then
-    for slot = 1, random(2, host.slots) do
+    for slot = 1, crowded_node and host.slots or random(2, host.slots) do
       if not self.threads[slot] then self:connect(slot, node or random(host.nodes), self.work) end
     end
   elseif not next(self.threads) then
@@ -270,16 +307,27 @@ end
 function clients.new(host)
   jit.off() -- compiling code with so many branches takes longer than it saves
   math.randomseed(host.seed)
-  return setmetatable({ host = host, threads = {}, rounds = 0, suffix = 1, garbage = {}, flushes = {} }, clients)
+  return setmetatable({ host = host, threads = {}, rounds = 0, suffix = 1, garbage = {}, flushes = {}, was_watched = {} }, clients)
+end
+
+--- Draws the nodes' times for a burst. Most faults are brief, so only a node with hardly any patience gives up, or leaves an
+--- outcome unknown.
+function clients:draw_times()
+  local is_crowd = self.episode.crowded_node ~= nil
+  local timeout_ms = random(4) <= (is_crowd and 3 or 1) and 1 or math.ceil(TIMEOUT_MS ^ random())
+  self.host.set_times(timeout_ms, is_crowd and random(3) or random(0, 1) * math.floor(GATHER_MS_MAX ^ random() ^ 2))
 end
 
 --- Begins a burst. At times a region is split before a key, or between its head and its elements.
 ---@param rounds integer
+---@return 'lose a response'? what the host must do next
 function clients:act(rounds)
   self.rounds = rounds
   self:go_on()
+  if not self.calm_left then self:draw_times() end
   local keys = self.episode.mix.keys
   if random(20) == 1 then self.host.split(keys[random(#keys)]:gsub('%z', '\0\255') .. (random(3) == 1 and '\0\0\0' or '')) end
+  return random(self.episode.crowded_node and 2 or 32) == 1 and 'lose a response' or nil
 end
 
 --- Takes what has arrived: '' when the connection is made, and nil when it has ended. Raises an error if a check fails.
@@ -298,16 +346,20 @@ end
 ---@return string?
 function clients:finish()
   self.rounds = 0
+  self.host.set_times(TIMEOUT_MS, random(0, 1))
   if self.episode then
     self.episode.doubts = DOUBTS_MAX
     self:go_on()
     return 'the keys cannot be read'
   end
-  self.calm_left = (self.calm_left or CALM_EPISODES) - 1
-  if self.calm_left >= 0 then
+  self.calm_left = (self.calm_left or CALM_EPISODES + TOURS) - 1
+  if self.calm_left >= TOURS then
     self:act(0)
-    return 'the keys cannot be used'
+  elseif self.calm_left >= 0 then
+    self:begin_episode()
+    self:connect(1, random(self.host.nodes), self.make_tour)
   end
+  if self.episode then return 'the keys cannot be used' end
   if self.left == 'none' then return nil end
   self:connect(1, random(self.host.nodes), self.clean)
   return self.left and 'a row is left: ' .. order.show(self.left) or 'the keys cannot be deleted'

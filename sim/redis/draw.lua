@@ -180,6 +180,7 @@ local function multi(commands)
   wire[#wire + 1] = { 'EXEC' }
   return request('multi', commands, wire)
 end
+draw.multi = multi
 
 local WHOLE = { { 'PEXPIRETIME' }, { 'GET' }, { 'HGETALL' }, { 'HLEN' }, { 'LRANGE', '0', '-1' }, { 'SMEMBERS' }, { 'SCARD' },
   { 'ZRANGE', '0', '-1', 'WITHSCORES' }, { 'XRANGE', '-', '+' }, { 'XLEN' }, { 'XPENDING', 'g' }, { 'XPENDING', 'g', '-', '+', '100' } }

@@ -7,7 +7,6 @@
 #include "node_int.h"
 #include "procedure/procedures.h"
 #include "script/app.h"
-#include "txn/limits.h"
 
 enum {
     WINDOW = 200,
@@ -30,7 +29,6 @@ void redis_caller_init(struct redis_caller *caller, struct node *n,
     *caller = (struct redis_caller){
         .node = n,
         .procedures = procedures,
-        .gather_ns = n->options.txn_limits != NULL ? n->options.txn_limits->call.gather_ms * MS : 0,
         .as_node = { .peer = &this_node, .store = n->node_id, .response_max = SIZE_MAX }
     };
     list_init(&caller->gathered);

@@ -30,7 +30,6 @@ struct redis_caller {
         uint64_t calls;
     } ids[REDIS_CLIENT_IDS];
     struct list gathered; /* the rest is of group.c */
-    uint64_t gather_ns;
     struct env_timer turn_end;
 };
 

@@ -13,6 +13,7 @@
 #include "kv/kv.h"
 #include "node_int.h"
 #include "resp.h"
+#include "txn/limits.h"
 
 enum { MEMBERS_MAX = 64, MEMBER_BYTES_MAX = 4 << 10 };
 
@@ -179,8 +180,10 @@ void redis_group_join(struct redis_caller *caller, struct redis_call *c, size_t 
         return;
     }
     if (list_empty(&caller->gathered)) {
+        const struct txn_limits *limits = caller->node->options.txn_limits;
         caller->turn_end.fire = turn_ended;
-        env_timer_start(caller->node->env, &caller->turn_end, caller->gather_ns);
+        env_timer_start(caller->node->env, &caller->turn_end,
+                        limits != NULL ? limits->call.gather_ms * MS : 0);
     }
     c->caller = caller;
     c->state = REDIS_CALL_JOINED;
