@@ -10,8 +10,6 @@
 #include "base/duration.h"
 #include "storage/rows.h"
 
-#define TICK_NS SECOND
-
 /* Runs in the LOG lane every second: maintains the store, and measures the free disk space. maintenance_done() uses the
  * results. */
 static void maintenance_run(struct env_job *job)
@@ -102,7 +100,7 @@ static void maintenance_done(struct env_job *job)
     region_load_tick(rs);
     region_idle_tick(rs);
     start_preallocation(rs);
-    env_timer_start(rs->env, &rs->maintenance.timer, TICK_NS);
+    env_timer_start(rs->env, &rs->maintenance.timer, rs->config.limits.maintenance_ms * MS);
 }
 
 static void tick_fire(struct env_timer *timer)

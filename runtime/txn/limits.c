@@ -7,6 +7,7 @@ enum { PART_BYTES = 960 << 10 };
 
 const struct txn_limits txn_limits_default = {
     .lock_ms = 5000,
+    .step_ms = 5000,
     .wait_ms = 2000,
     .stuck_ms = 1000,
     .turn_ms = 100,

@@ -9,6 +9,7 @@ enum { TXN_KEEP_S = 30, TXN_KEEP_BYTES = 64 << 20 }; /* the defaults of `reply` 
 
 struct txn_limits {
     uint32_t lock_ms;  /* from the start of an attempt to the deadline of its locks */
+    uint32_t step_ms;  /* after which a step gives up on the regions that have not applied it */
     uint32_t wait_ms;  /* of one request for locks; its client then sends it again */
     uint32_t stuck_ms; /* age of a committed lock from which reads no longer wait for it */
     uint32_t turn_ms;  /* for which a transaction holds back its rivals on one node */

@@ -552,7 +552,8 @@ void txn_attempt(struct txn_commit *c)
     const struct txn_call *call = c->procedure;
     struct attempt *a =
         must_calloc(1, sizeof *a + (call == NULL ? 3 * sizeof *a->room * c->request.count : 0));
-    uint64_t now = region_hlc_certain(n->regions), latest = env_now(n->env) + TXN_SEND_NS;
+    uint64_t now = region_hlc_certain(n->regions);
+    uint64_t latest = env_now(n->env) + c->txn->limits->step_ms * MS;
     c->txn->stats.attempts++;
     c->newest = now > c->newest ? now : c->newest;
     a->commit = c;

@@ -198,7 +198,7 @@ void txn_ask_this_store(struct fan_out_part *part)
 
 void txn_fan_out(struct node_txn *t, struct fan_out *fan)
 {
-    uint64_t latest = env_now(t->node->env) + TXN_SEND_NS;
+    uint64_t latest = env_now(t->node->env) + t->limits->step_ms * MS;
     if (fan->deadline == 0 || fan->deadline > latest)
         fan->deadline = latest;
     fan->node = t->node;

@@ -7,8 +7,6 @@
 #include "txn/step.h"
 #include "txn_int.h"
 
-#define TXN_SEND_NS (5 * SECOND) /* time limit of a step */
-
 struct txn_result {
     err_t rc; /* these four are those of txn/step.h */
     uint64_t number;
@@ -27,7 +25,7 @@ struct txn_send {
     uint64_t client_id, seq, answered; /* of an exactly-once write */
     uint64_t above;                    /* the log entries get greater stamps */
     uint64_t since;                    /* for reserve.h */
-    uint64_t deadline;                 /* 0, or later than TXN_SEND_NS from now: that limit */
+    uint64_t deadline;                 /* 0, or later than `step_ms` from now: that limit */
     struct bytes trace;
     /* The ops go in parts, one after the other. `ops`, `count` and the time limit are then those of the present one. */
     bool in_parts;
