@@ -169,6 +169,8 @@ static void send_segment(struct sim_stream_end *from, enum kind kind, struct byt
     to->in_flight += data.len;
     from->connection->refs++;
     uint64_t at = sim->now + sim_random(sim, sim->net.latency_min_ns, sim->net.latency_max_ns);
+    if (sim->net.late_per_million != 0 && sim_random(sim, 0, 999999) < sim->net.late_per_million)
+        at += sim_random(sim, 0, sim->net.late_max_ns);
     to->last_due = at > to->last_due ? at : to->last_due;
     sim_schedule(sim, &s->event, to->last_due);
 }

@@ -266,6 +266,23 @@ TEST(sim_streams_work_with_one_byte_segments)
     load_free(l);
 }
 
+TEST(sim_late_segments_delay_their_stream)
+{
+    uint64_t took[2];
+    for (int is_late = 0; is_late < 2; is_late++) {
+        struct load *l = load_new(3);
+        struct sim_net net = sim_world_net_default();
+        net.late_per_million = is_late ? 100000 : 0;
+        net.late_max_ns = 100000000000;
+        sim_world_set_net(l->server.world, &net);
+        sim_world_run(l->server.world);
+        CHECK_EQ(l->server.received, ALL_BYTES);
+        took[is_late] = sim_world_true_now(l->server.world);
+        load_free(l);
+    }
+    CHECK(took[1] > took[0] + 10000000000);
+}
+
 TEST(sim_blocked_link_delays_bytes)
 {
     struct load *l = load_new(4);
