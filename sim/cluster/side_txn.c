@@ -121,7 +121,9 @@ static void act(struct side_load *load)
     }
     if (prng_chance(&load->prng, 1, 10)) {
         unsigned keys = (unsigned)prng_below(&load->prng, 2 << TRACKER_KEYS);
-        sim_txn_clients_focus(hosted_of(load)->clients, keys >> TRACKER_KEYS ? 0 : keys);
+        unsigned habit = (unsigned)prng_below(&load->prng, 2 * SIM_TXN_HABITS);
+        sim_txn_clients_focus(hosted_of(load)->clients, keys >> TRACKER_KEYS ? 0 : keys,
+                              habit < SIM_TXN_HABITS ? habit : SIM_TXN_MIXED);
     }
     begin_burst(load);
     side_hurry(load->all->loads[SIDE_WATCH]);

@@ -12,7 +12,7 @@ void storm_aim_moment(struct storm_machine *m, enum storm_moment moment, unsigne
     struct storm *s = m->storm;
     s->aim.has_resumed |= moment != STORM_ASKED && moment != STORM_UNANSWERED;
     if (!s->is_short || s->calm || s->aim.machine != NULL || !s->aim.has_resumed ||
-        !storm_chance(s, s->draw.aim.moment_ppm[moment]))
+        !storm_chance(s, s->draw.aim.moment_ppm[moment] / (s->is_race ? 16 : 1)))
         return;
     s->aim = (struct storm_aim){ .moment = moment, .machine = m, .at_ns = storm_now(s) };
     s->aim.key = key < TRACKER_KEYS ? key : (unsigned)storm_random(s, 0, TRACKER_KEYS - 1);

@@ -96,6 +96,16 @@ bool storm_change_split_at(struct storm *s, const struct storm_leader *l, struct
     return true;
 }
 
+/* Lets another store learn late of the change that `l` has proposed. Its node goes on with the old routes. */
+static void delay_other_store(struct storm *s, const struct storm_leader *l)
+{
+    uint64_t store =
+        1 + (l->machine->id - 1 + storm_random(s, 1, s->draw.stores - 1)) % s->draw.stores;
+    s->congested_until[store] = storm_now(s) + storm_random(s, 0, 300 * MS);
+    storm_trace(s, "fault", "messages to s%u wait until %.3f", (unsigned)store,
+                (double)s->congested_until[store] / 1e9);
+}
+
 /* Splits the region at the key, unless there are `regions_max` regions already. Sometimes plans faults that
  * interrupt the split, and sometimes lets the new region move to other stores. */
 static void split_at(struct storm *s, const struct storm_leader *l, struct bytes key)
@@ -103,6 +113,8 @@ static void split_at(struct storm *s, const struct storm_leader *l, struct bytes
     if (s->leader_count >= s->draw.regions_max || !storm_change_split_at(s, l, key))
         return;
     storm_fault_after_change(s, &l->info, 2 * SECOND);
+    if (s->is_short && !s->calm)
+        delay_other_store(s, l);
     if (s->draw.moves && storm_chance(s, 50 * PERCENT))
         set_goal_for_new_region(s, l);
 }

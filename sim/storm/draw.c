@@ -264,6 +264,7 @@ static void draw_transactions(struct storm *s)
     d->txn.think_max_ns = storm_random_scaled(s, 2 * MS, 30 * MS);
     d->txn.watch_page_bytes = (uint32_t)storm_random_scaled(s, 16, 4096);
     d->txn.timeout_max_ns = 5 * SECOND;
+    d->txn.sweep_max_ms = s->is_short ? (uint32_t)storm_random_scaled(s, 12, 400) : 1000;
     if (s->seed / 7 % 4 != 3) { /* they take the places of some of the clients */
         d->txn.callers = (unsigned)storm_random(s, 3, SIM_TXN_CLIENTS_MAX);
         d->txn.clients = (unsigned)storm_random(s, 1, 1 + d->txn.clients / 2);
@@ -297,10 +298,10 @@ static void draw_short_load(struct storm *s)
     d->txn.callers = storm_chance(s, 50 * PERCENT) ? (unsigned)storm_random(s, 3, 6) : 0;
     d->txn.clients = (unsigned)(d->txn.callers > 0 ? storm_random(s, 1, 2) : storm_random(s, 3, 6));
     d->txn.think_max_ns = storm_random_scaled(s, 4 * MS, 16 * MS);
-    if (storm_chance(s, 60 * PERCENT))
-        d->txn.watchers = 0;
-    if (storm_chance(s, 50 * PERCENT))
-        d->txn.readers = 0;
+    d->txn.watchers =
+        storm_chance(s, 55 * PERCENT) ? (unsigned)storm_random(s, 2, SIM_TXN_WATCHERS_MAX) : 0;
+    if (d->txn.readers > 0)
+        d->txn.readers = storm_chance(s, 75 * PERCENT) ? SIM_TXN_READERS_MAX : 0;
     if (storm_chance(s, 75 * PERCENT))
         d->system_write_every_ns = 0;
     d->value_max = 64;
@@ -320,6 +321,9 @@ static void draw_short(struct storm *s)
     d->aim.fault_ppm = (uint32_t)storm_random_scaled(s, 2000, 60000);
     d->aim.change_ppm = (uint32_t)storm_random_scaled(s, 100000, 800000);
     d->aim.unanswered_ppm = (uint32_t)random_or_zero(s, 75 * PERCENT, 10000, 100000);
+    /* The whole namespace is split and merged in turn, so no other region makes up for a mistake in these two. */
+    if (storm_chance(s, d->txn.readers > 0 ? 50 * PERCENT : 10 * PERCENT))
+        d->regions_max = 2;
     d->aim_ppm = 0;
     d->change_every_ns = SECOND;
     d->wire.tail_ppm /= 10;
@@ -331,6 +335,8 @@ static void draw_short(struct storm *s)
         d->region.behind_max = storm_random_scaled(s, 2, 30);
         d->region.limits.part_bytes = storm_random_scaled(s, 128, 1024);
     }
+    /* With a step every second, most merges would time out, and keep their regions fenced for half of the run. */
+    d->region.limits.maintenance_ms = (uint32_t)storm_random_scaled(s, 40, 400);
     d->region.election_ticks = (uint32_t)storm_random(s, 5, 7);
     d->region.heartbeat_ticks = d->region.election_ticks / 3;
     limit(&d->fault_max_ns, 300 * MS);

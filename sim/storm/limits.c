@@ -137,6 +137,7 @@ void limits_draw_procedures(struct prng *prng, struct config *config)
 void limits_give_time(struct txn_limits *limits)
 {
     limits->lock_ms = txn_limits_default.lock_ms;
+    limits->step_ms = txn_limits_default.step_ms;
     limits->wait_ms = txn_limits_default.wait_ms;
     limits->call.reserve_ms = txn_limits_default.call.reserve_ms;
     limits->reply.room_kib = txn_limits_default.reply.room_kib;

@@ -23,6 +23,6 @@ void limits_draw_storage(struct prng *prng, struct storage_limits *ret);
 void limits_draw_txn(struct prng *prng, struct txn_limits *ret);
 struct config;
 void limits_draw_procedures(struct prng *prng, struct config *config);
-/* Gives locks, reservations and waits for them their default times, and replies their room. With less a call may never
- * get through. */
+/* Gives steps, locks, reservations and waits for them their default times, and replies their room. With less a request
+ * may never get through. */
 void limits_give_time(struct txn_limits *limits);

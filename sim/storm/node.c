@@ -1,17 +1,19 @@
 /* In runs with transactions each store has a bare node (node/bare.h): the product's coordinator, sweeper and watches.
  *
  * Nodes call each other over the simulated network, whose links are blocked together with those of wire.c. A node
- * takes the route of a key that it has no replica of from another store, which may lag behind. */
+ * takes the route of a key that it has no replica of from another store, and keeps it for a while. */
 #include "storm_int.h"
 
+#include <assert.h>
+
+#include "base/codec.h"
 #include "config/config.h"
 #include "node/bare.h"
 #include "sim_storm/limits.h"
 #include "txn/step.h"
 
-static bool locate(void *machine, struct bytes key, struct region_info *ret)
+static bool ask_for_route(struct storm *s, struct bytes key, struct region_info *ret)
 {
-    struct storm *s = ((struct storm_machine *)machine)->storm;
     uint64_t first = storm_random(s, 0, s->draw.stores - 1);
     for (unsigned i = 0; i < s->draw.stores; i++) {
         const struct storm_machine *m = &s->machines[(first + i) % s->draw.stores];
@@ -20,6 +22,40 @@ static bool locate(void *machine, struct bytes key, struct region_info *ret)
             return true;
     }
     return false;
+}
+
+static struct bytes keep_key(uint8_t room[8], struct bytes key)
+{
+    uint8_t *at = room;
+    assert(key.len <= 8);
+    put_bytes(&at, key);
+    return bytes_from(room, key.len);
+}
+
+static bool locate(void *machine, struct bytes key, struct region_info *ret)
+{
+    struct storm_machine *m = machine;
+    struct storm *s = m->storm;
+    struct storm_route *oldest = m->routes;
+    for (struct storm_route *r = m->routes; r < m->routes + STORM_REGIONS_MAX; r++) {
+        if (storm_now(s) < r->until_ns && bytes_compare(r->info.start, key) <= 0 &&
+            (r->info.end_unbounded || bytes_compare(key, r->info.end) < 0)) {
+            *ret = r->info;
+            return true;
+        }
+        oldest = r->until_ns < oldest->until_ns ? r : oldest;
+    }
+    if (!ask_for_route(s, key, ret))
+        return false;
+    if (s->calm || ret->leader_store == 0)
+        return true;
+    oldest->info = *ret;
+    oldest->info.start = keep_key(oldest->start, ret->start);
+    oldest->info.end = keep_key(oldest->end, ret->end);
+    oldest->info.middle = BYTES("");
+    oldest->info.zones = NULL;
+    oldest->until_ns = storm_now(s) + storm_random(s, 0, 500 * MS);
+    return true;
 }
 
 static void set_config(const struct storm_machine *m, struct config *config)
@@ -60,7 +96,9 @@ void storm_node_open(struct storm_machine *m)
         m->txn_limits.reply.part_bytes = TXN_RESULT_MAX;
     m->txn_limits.watch.page_bytes = s->draw.txn.watch_page_bytes;
     /* keys are overwritten so soon that few would see the end of their lease otherwise */
-    m->txn_limits.sweep.pause_ms = (uint32_t)storm_random_scaled(s, 30, 1000);
+    m->txn_limits.sweep.pause_ms = (uint32_t)storm_random_scaled(s, 10, s->draw.txn.sweep_max_ms);
+    if (storm_chance(s, 40 * PERCENT)) /* most faults are over long before the default */
+        m->txn_limits.step_ms = (uint32_t)storm_random_scaled(s, 10, 1000);
     if (node_bare_open(&options, &m->node, &e) != ERR_OK)
         storm_fail(s, "the node of store %u does not start: %s", (unsigned)m->id, e.msg);
     storm_txns_heartbeat(m);

@@ -140,6 +140,7 @@ struct storm_draw {
         bool switches_history;     /* it is off at first, and is turned on and off */
         uint32_t watch_page_bytes; /* the same on all nodes (limits.h) */
         uint64_t think_max_ns, timeout_max_ns;
+        uint32_t sweep_max_ms; /* the longest `sweep.pause_ms` of a node */
     } txn;
 };
 
@@ -156,7 +157,13 @@ struct storm_machine {
     struct region_store *regions;
     struct node *node; /* NULL: it has none (node.c) */
     struct txn_limits txn_limits;
-    uint64_t revision;  /* of its node's app */
+    uint64_t revision; /* of its node's app */
+    /* What its node has been told of regions without a replica here. */
+    struct storm_route {
+        struct region_info info;
+        uint8_t start[8], end[8];
+        uint64_t until_ns;
+    } routes[STORM_REGIONS_MAX];
     unsigned cut_links; /* a bit for each store to which its node's link is blocked */
     struct logger *log; /* NULL without a trace */
     struct env_timer wake;
@@ -313,7 +320,8 @@ struct storm {
 
     struct storm_machine machines[STORM_STORES_MAX];
     struct storm_machine *lost; /* stays down until its replicas are replaced; NULL: none */
-    struct list messages;       /* messages between stores that have not arrived yet */
+    bool is_race;         /* the clients of txn.c race with each other, and strikes are rare */
+    struct list messages; /* messages between stores that have not arrived yet */
     /* for each probe of unfit.c: a fit store has acknowledged it */
     bool probed[STORM_KEYS_MAX + 1 + TRACKER_KEYS];
     struct promises promises;

@@ -4,7 +4,8 @@
  *                                       '--timeout, crash, loss--> answered with UNDETERMINED; the node may go on
  *
  * A timer drives them, so they also work during scenes. Often they write only some of the keys for a while, or
- * none: then values expire, leases end, tombstones go, and regions hibernate. */
+ * none: then values expire, leases end, tombstones go, and regions hibernate. Or they race: many clients have one
+ * habit, strikes are rare, and messages between nodes are often late. */
 #include "storm_int.h"
 
 #include "base/container.h"
@@ -14,12 +15,15 @@
 #include "base/pb.h"
 #include "base/value.h"
 #include "fields/pdpb.h"
+#include "net/method.h"
 #include "net/status.h"
 #include "node/bare.h"
 #include "sim_storm/limits.h"
 #include "sim_txn/load.h"
 
 #define WAIT_MAX_NS (240 * SECOND) /* for each of the final checks */
+
+enum { RACERS = 8 }; /* clients, while storm.is_race */
 
 struct storm_txns {
     struct storm *storm;
@@ -36,6 +40,7 @@ struct storm_txns {
     struct mode mode;   /* of the namespace; nodes may still have an earlier one */
     uint64_t switch_ns; /* when the history is next turned on or off */
     uint64_t revision;  /* the newest one of the app */
+    bool is_healthy;    /* no fault or change of a region is to come, and limits leave time */
     unsigned requests;  /* that their senders wait for */
 };
 
@@ -45,7 +50,8 @@ struct request {
     enum sender { CLIENT, CALLER, WATCHER, READER } sender;
     size_t item;
     uint16_t method;
-    struct buf body; /* of the request, then of the response */
+    struct buf body, response;
+    unsigned tries;
     err_t rc;
     struct storm_machine *machine;
     bool timed_out;
@@ -85,13 +91,14 @@ static void answer(struct request *q, err_t rc, struct bytes response)
 static void request_free(struct request *q)
 {
     buf_free(&q->body);
+    buf_free(&q->response);
     free(q);
 }
 
 static void response_arrives(struct env_timer *timer)
 {
     struct request *q = container_of(timer, struct request, timer);
-    answer(q, q->rc, buf_bytes(&q->body));
+    answer(q, q->rc, buf_bytes(&q->response));
     request_free(q);
 }
 
@@ -100,6 +107,26 @@ static void times_out(struct env_timer *timer)
     struct request *q = container_of(timer, struct request, timer);
     q->timed_out = true;
     answer(q, ERR_UNDETERMINED, BYTES(""));
+}
+
+static void request_arrives(struct env_timer *timer);
+
+/* True if the status asks the client to try again. A batch over two regions has to be divided first. */
+static bool is_transient(const struct request *q)
+{
+    return q->rc == ERR_NOT_LEADER || q->rc == ERR_REGION_NOT_FOUND || q->rc == ERR_UNAVAILABLE ||
+           q->rc == ERR_SERVER_IS_BUSY || q->rc == ERR_WRITE_FENCED ||
+           (q->rc == ERR_EPOCH_NOT_MATCH && q->method != NET_BATCH);
+}
+
+/* In a healthy cluster each request must get through. Only one node of five may have its region. */
+static void try_again(struct request *q)
+{
+    enum { TRIES_MAX = 100 };
+    if (++q->tries == TRIES_MAX)
+        tracker_fail(&q->owner->tracker, "after all faults ended, method 0x%04x keeps getting %s",
+                     q->method, err_name(q->rc));
+    after_delay(q, request_arrives);
 }
 
 static void node_responds(void *request, struct bytes response)
@@ -116,9 +143,13 @@ static void node_responds(void *request, struct bytes response)
     if (is_lost && !q->machine->dead)
         storm_aim_moment(q->machine, STORM_UNANSWERED, /* any key */ TRACKER_KEYS);
     q->rc = is_lost ? ERR_UNDETERMINED : net_status_of(response).code;
-    if (!is_lost)
-        must_append(&q->body, response);
     env_timer_stop(sim_world_env(s->home), &q->timer);
+    if (q->owner->is_healthy && is_transient(q)) {
+        try_again(q);
+        return;
+    }
+    if (!is_lost)
+        must_append(&q->response, response);
     after_delay(q, response_arrives);
 }
 
@@ -129,18 +160,20 @@ static void request_arrives(struct env_timer *timer)
     struct storm *s = q->owner->storm;
     struct storm_machine *m = q->machine = storm_machine_random(s);
     if (m == NULL) {
-        buf_clear(&q->body);
         q->rc = ERR_UNAVAILABLE;
         after_delay(q, response_arrives);
         return;
     }
     uint64_t max_ns = s->calm ? 60 * SECOND : s->draw.txn.timeout_max_ns;
-    uint64_t min_ns = s->calm && q->sender == CALLER ? max_ns : max_ns / 32;
+    uint64_t min_ns =
+        s->calm && (q->sender == CALLER || q->owner->is_healthy) ? max_ns : max_ns / 32;
     uint64_t deadline = env_now(m->env) + storm_random_scaled(s, min_ns, 2 * max_ns);
     q->timer.fire = times_out;
     env_timer_start(sim_world_env(s->home), &q->timer, storm_random_scaled(s, min_ns, max_ns));
     storm_aim_moment(m, STORM_ASKED, /* any key */ TRACKER_KEYS);
-    node_bare_ask(m->node, q->method, &q->body, deadline, node_responds, q);
+    struct buf body = { 0 };
+    must_append(&body, buf_bytes(&q->body));
+    node_bare_ask(m->node, q->method, &body, deadline, node_responds, q);
     storm_machine_wake(m);
 }
 
@@ -195,7 +228,7 @@ void storm_txns_push(struct storm_machine *m)
     struct storm *s = m->storm;
     struct value files = { 0 };
     unsigned tags = 0;
-    if (s->draw.txn.callers == 0)
+    if (s->draw.txn.callers + s->draw.txn.readers == 0)
         return;
     m->revision = s->txns->revision;
     sim_txn_app_files((unsigned)(m->revision % SIM_TXN_TAGS), &files);
@@ -271,13 +304,33 @@ static bool is_due(struct storm *s, uint64_t *wake_ns)
     return true;
 }
 
+/* `late_ppm`: probability that a message between nodes is so late that whole transactions overtake it. */
+static void set_net(struct storm *s, uint32_t late_ppm)
+{
+    struct sim_net net = sim_world_net_default();
+    net.latency_max_ns = s->draw.wire.delay_max_ns;
+    net.reset_per_million = s->draw.wire.loss_ppm / 20;
+    net.late_per_million = late_ppm;
+    net.late_max_ns = 40 * MS;
+    sim_world_set_net(s->home, &net);
+}
+
 static void choose_keys(struct storm_txns *t)
 {
     struct storm *s = t->storm;
-    t->focus_until_ns = storm_now(s) + storm_random_scaled(s, 200 * MS, 4 * SECOND);
+    /* the locks of calls would slow a race down */
+    uint64_t percent = storm_random(s, s->draw.txn.callers > 0 ? 60 : 0, 99);
+    enum sim_txn_habit habit = percent < 50   ? SIM_TXN_GUESSES
+                               : percent < 68 ? SIM_TXN_LEASES
+                                              : SIM_TXN_MIXED;
+    s->is_race = habit != SIM_TXN_MIXED;
+    t->focus_until_ns =
+        storm_now(s) + storm_random_scaled(s, 200 * MS, s->is_race ? SECOND : 4 * SECOND);
     unsigned keys = (unsigned)storm_random(s, 0, (1u << TRACKER_KEYS) - 1);
-    sim_txn_clients_focus(t->clients, storm_chance(s, 60 * PERCENT) ? keys : 0);
-    bool all_pause = storm_chance(s, 10 * PERCENT);
+    sim_txn_clients_focus(t->clients, storm_chance(s, 60 * PERCENT) ? keys : 0, habit);
+    set_net(s, (uint32_t)storm_random_scaled(s, s->is_race ? 50000 : 1000,
+                                             s->is_race ? 200000 : 50000));
+    bool all_pause = !s->is_race && storm_chance(s, 10 * PERCENT);
     bool callers_pause = all_pause || storm_chance(s, 15 * PERCENT); /* they have no focus */
     for (unsigned i = 0; i < SIM_TXN_CLIENTS_MAX; i++) {
         t->wake_ns[i] = all_pause ? t->focus_until_ns : t->wake_ns[i];
@@ -295,7 +348,7 @@ static void tick(struct env_timer *timer)
     change_modes(t);
     if (acts && storm_now(s) >= t->focus_until_ns)
         choose_keys(t);
-    for (unsigned i = 0; acts && i < s->draw.txn.clients; i++)
+    for (unsigned i = 0; acts && i < (s->is_race ? RACERS : s->draw.txn.clients); i++)
         if (is_due(s, &t->wake_ns[i]))
             sim_txn_client_act(t->clients, i);
     if (acts)
@@ -342,10 +395,7 @@ void storm_txns_observe(struct storm_machine *m)
 void storm_txns_begin(struct storm *s)
 {
     struct storm_txns *t = s->txns = must_calloc(1, sizeof *t);
-    struct sim_net net = sim_world_net_default();
-    net.latency_max_ns = s->draw.wire.delay_max_ns;
-    net.reset_per_million = s->draw.wire.loss_ppm / 20;
-    sim_world_set_net(s->home, &net);
+    set_net(s, /* late_ppm */ 0);
     t->storm = s;
     t->mode = mode_make_txn(s->draw.txn.retention_s);
     if (s->draw.txn.switches_history)
@@ -427,7 +477,7 @@ static void count_changes(const struct tracker *tr, struct storm_counts *counts)
 static void write_and_sweep(struct storm *s)
 {
     uint64_t until_ns = storm_now(s) + WAIT_MAX_NS, committed = s->result->counts.transactions;
-    sim_txn_clients_focus(s->txns->clients, /* all keys */ 0);
+    sim_txn_clients_focus(s->txns->clients, /* all keys */ 0, SIM_TXN_MIXED);
     while (s->result->counts.transactions < committed + TRACKER_KEYS) {
         for (unsigned i = 0; i < s->draw.txn.clients; i++)
             sim_txn_client_act(s->txns->clients, i);
@@ -441,8 +491,6 @@ static void write_and_sweep(struct storm *s)
 static void finish_calls(struct storm *s)
 {
     s->draw.scene_every_ns = s->draw.aim_ppm = 0; /* these bring faults with the changes */
-    for (unsigned i = 0; i < s->draw.stores; i++)
-        limits_give_time(&s->machines[i].txn_limits);
     while (!sim_txn_callers_finish(s->txns->callers, storm_now(s))) {
         if (storm_chance(s, 10 * PERCENT))
             storm_change_step(s);
@@ -460,8 +508,14 @@ void storm_txns_finish(struct storm *s)
     struct sim_net net = sim_world_net_default();
     unsigned key;
     sim_world_set_net(s->home, &net);
+    for (struct storm_machine *m = s->machines; m < s->machines + s->draw.stores; m++) {
+        limits_give_time(&m->txn_limits);
+        if (m->txn_limits.sweep.pause_ms < 200) /* its ticks would take most of the time */
+            m->txn_limits.sweep.pause_ms = 200;
+    }
     if (s->draw.txn.callers > 0)
         finish_calls(s);
+    t->is_healthy = true;
     wait_for_sweepers(s);
     for (unsigned i = 0; i < (s->is_short ? 1 : LAST_WRITES); i++)
         write_and_sweep(s);

@@ -1,12 +1,17 @@
 /* Clients use the few keys of the transactional namespace at the same time, and tell the tracker (tracker.h).
  *
  *   begin --> reads of keys and ranges --> a transaction, or a plain write --> perhaps repetitions --> begin
- *         \-> a plain get or scan      \-> sleeps until it may act again, so that its reads get old */
+ *         \-> a plain get or scan      \-> sleeps until it may act again, so that its reads get old
+ *
+ * Some checks are guessed in place of a read. Clients look into the tracker to choose keys and values that race. */
 #include "load_int.h"
 
 #include "sim_check/serial.h"
 
 enum { ROUNDS_MAX = 3, READS_MAX = 3, REPETITIONS_MAX = 3 };
+
+/* If a key has a value twice during a transaction, the checks cannot tell which of these it has seen. */
+enum { GUESSED_VALUES = 32, GUESSED_KEYS = 3 };
 
 enum { TWIN = SIM_TXN_CLIENTS_MAX }; /* as the item of a request */
 
@@ -21,6 +26,7 @@ struct draft {
     struct basis {
         unsigned from, to;
         uint64_t read_stamp;
+        bool is_false;  /* a guess that did not hold when it was made */
     } bases[READS_MAX]; /* of each check */
     unsigned reads_left, repetitions;
 };
@@ -47,6 +53,7 @@ struct sim_txn_clients {
     struct tracker *tracker;
     struct client clients[SIM_TXN_CLIENTS_MAX];
     unsigned values, focus;
+    enum sim_txn_habit habit;
     uint64_t stamp; /* the last read stamp */
     size_t twin;    /* the request of which a copy runs beside its client's; TRACKER_NONE: none */
 };
@@ -94,11 +101,47 @@ static ProtobufCBinaryData text_of(struct draft *d, uint64_t number)
 
 /* ---- Reads --------------------------------------------------------------------------------------------------- */
 
+/* Returns a random key of the set; of all keys if it is empty. */
+static unsigned draw_key(struct sim_txn_clients *t, unsigned set)
+{
+    unsigned key = draw(t, TRACKER_KEYS);
+    while (set != 0 && !(set >> key & 1))
+        key = (key + 1) % TRACKER_KEYS;
+    return key;
+}
+
+/* Returns those of the keys that clients write now. */
+static unsigned writable(const struct sim_txn_clients *t, unsigned keys)
+{
+    return t->focus != 0 ? keys & t->focus : keys;
+}
+
+/* Returns the keys whose values have a time to live. */
+static unsigned mortal_keys(const struct tracker *tr)
+{
+    unsigned keys = 0;
+    for (unsigned key = 0; key < TRACKER_KEYS; key++)
+        keys |= (unsigned)(tracker_newest(tr, key)->expires != 0) << key;
+    return keys;
+}
+
+/* Returns the keys that a sweeper is about to expire, because their leases have ended. */
+static unsigned orphaned_keys(const struct tracker *tr)
+{
+    unsigned keys = 0;
+    for (unsigned key = 0; key < TRACKER_KEYS; key++) {
+        const struct tracker_state *s = tracker_newest(tr, key);
+        if (s->lease_state != 0 && s->lease_state + 1 < tr->keys[s->lease_key].count)
+            keys |= 1u << key;
+    }
+    return keys;
+}
+
 /* Draws the keys of a read. Returns false if it is for a single key. */
 static bool draw_range(struct sim_txn_clients *t, struct client *c)
 {
-    bool is_range = draw(t, 3) == 0;
-    c->from = draw(t, TRACKER_KEYS);
+    bool is_range = draw(t, t->habit == SIM_TXN_MIXED ? 3 : 12) == 0;
+    c->from = draw_key(t, t->habit == SIM_TXN_LEASES ? mortal_keys(t->tracker) : 0);
     c->to = c->from + 1 + (is_range ? draw(t, TRACKER_KEYS - c->from) : 0);
     c->reverse = is_range && draw(t, 3) == 0;
     return is_range;
@@ -178,7 +221,8 @@ static enum txn_check_kind add_check(struct sim_txn_clients *t, struct client *c
           TXN_CHECK_EXISTS },
     };
     enum txn_check_kind kind =
-        c->to > c->from + 1 ? TXN_CHECK_RANGE : kinds[row != NULL][draw(t, 5)];
+        c->to > c->from + 1 ? TXN_CHECK_RANGE
+                            : kinds[row != NULL][draw(t, t->habit == SIM_TXN_LEASES ? 3 : 5)];
     PbTxnCheck *check =
         PB_NEW(&c->draft.arena, TxnCheck, .kind = kind, .key = to_pb(tracker_name(c->from)));
     if (kind == TXN_CHECK_RANGE && c->to < TRACKER_KEYS)
@@ -191,7 +235,8 @@ static enum txn_check_kind add_check(struct sim_txn_clients *t, struct client *c
         check->version = row->version;
     if (row != NULL && kind == TXN_CHECK_VALUE)
         check->value = row->value;
-    c->draft.bases[c->draft.message->n_checks] = (struct basis){ c->from, c->to, t->stamp };
+    c->draft.bases[c->draft.message->n_checks] =
+        (struct basis){ c->from, c->to, .read_stamp = t->stamp };
     PB_ADD(&c->draft.arena, c->draft.message, checks, check);
     return kind;
 }
@@ -292,7 +337,7 @@ static void was_polled(struct sim_txn_clients *t, struct client *c, err_t rc, st
                .key = to_pb(tracker_name(c->from)), .read_stamp = r->mark);
     if (is_range)
         check->end_key = to_pb(tracker_name(c->to));
-    d->bases[d->message->n_checks] = (struct basis){ c->from, c->to, r->mark };
+    d->bases[d->message->n_checks] = (struct basis){ c->from, c->to, .read_stamp = r->mark };
     PB_ADD(&d->arena, d->message, checks, check);
     for (unsigned key = c->from; key < c->to; key++)
         if (d->request.seen[key] == TRACKER_NONE)
@@ -311,29 +356,95 @@ static void poll_keys(struct sim_txn_clients *t, struct client *c)
     call(t, c, &q, was_polled);
 }
 
-/* ---- Writes -------------------------------------------------------------------------------------------------- */
-
-/* Returns a random key of the set; of all keys if it is empty. */
-static unsigned draw_key(struct sim_txn_clients *t, unsigned set)
+/* Adds a check without a read: of the state that the key has, or of one that it may get soon. Such a check can become
+ * true while its transaction runs, and another one false. */
+static void guess(struct sim_txn_clients *t, struct draft *d)
 {
-    unsigned key = draw(t, TRACKER_KEYS);
-    while (set != 0 && !(set >> key & 1))
-        key = (key + 1) % TRACKER_KEYS;
-    return key;
+    unsigned unseen = 0;
+    for (unsigned key = 0; key < TRACKER_KEYS; key++)
+        unseen |= (unsigned)(d->request.seen[key] == TRACKER_NONE) << key;
+    unsigned key = draw_key(t, writable(t, unseen));
+    const struct tracker_state *now = tracker_newest(t->tracker, key);
+    uint64_t value = now->value;
+    d->reads_left--;
+    if (d->request.seen[key] != TRACKER_NONE)
+        return;
+    if (draw(t, 8) < (d->reads_left == 0 ? 7 : 1))
+        value = draw(t, 8) == 0
+                    ? 0
+                    : tracker_free_value(t->tracker, 1u << key, draw(t, GUESSED_VALUES));
+    enum txn_check_kind kind = value == 0        ? TXN_CHECK_ABSENT
+                               : draw(t, 8) == 0 ? TXN_CHECK_EXISTS
+                                                 : TXN_CHECK_VALUE;
+    PbTxnCheck *check = PB_NEW(&d->arena, TxnCheck, .kind = kind, .key = to_pb(tracker_name(key)));
+    if (kind == TXN_CHECK_VALUE) {
+        check->value = text_of(d, value);
+        d->request.seen_value[key] = value;
+    }
+    d->request.seen[key] = value != 0 ? SERIAL_PRESENT : SERIAL_ABSENT;
+    bool is_false = kind == TXN_CHECK_EXISTS ? now->value == 0 : now->value != value;
+    d->bases[d->message->n_checks] = (struct basis){ key, key + 1, now->stamp, is_false };
+    PB_ADD(&d->arena, d->message, checks, check);
 }
 
-/* Returns those of the keys that clients write now. */
-static unsigned writable(const struct sim_txn_clients *t, unsigned keys)
+/* ---- Writes -------------------------------------------------------------------------------------------------- */
+
+/* Returns a check of a slow transaction whose key should be written next, so that each check holds at some time, but
+ * never all at once: first one that holds, then a wrong guess. Sets `value` to that guess, or 0. NULL: none. */
+static const struct basis *find_contested(const struct sim_txn_clients *t, uint64_t *value)
 {
-    return t->focus != 0 ? keys & t->focus : keys;
+    enum { SLOW = 6 }; /* logical time */
+    struct tracker *tr = t->tracker;
+    for (const struct client *c = t->clients; c < t->clients + SIM_TXN_CLIENTS_MAX; c++) {
+        const struct basis *right = NULL, *wrong = NULL;
+        bool has_failed = false;
+        if (c->done == NULL || c->method != NET_TXN ||
+            tr->requests[c->request].called + SLOW > tr->now)
+            continue;
+        for (const struct basis *b = c->draft.bases;
+             b < c->draft.bases + c->draft.message->n_checks; b++) {
+            const struct tracker_state *s = tracker_newest(tr, b->from);
+            uint64_t guessed = c->draft.request.seen_value[b->from];
+            if (b->is_false && guessed != 0 && guessed != s->value &&
+                tracker_free_value(tr, 1u << b->from, guessed - 1) == guessed)
+                wrong = b;
+            else if (!b->is_false)
+                right = b;
+            has_failed |= !b->is_false && s->stamp > b->read_stamp;
+        }
+        if (right != NULL && wrong != NULL) {
+            *value = has_failed ? c->draft.request.seen_value[wrong->from] : 0;
+            return has_failed ? wrong : right;
+        }
+    }
+    return NULL;
+}
+
+/* Returns a key to write: often one that was read, or one at which the write races with a check or a sweeper. */
+static unsigned draw_written(struct sim_txn_clients *t, unsigned live)
+{
+    uint64_t value;
+    const struct basis *contested = find_contested(t, &value);
+    unsigned orphans = writable(t, orphaned_keys(t->tracker));
+    if (contested != NULL && writable(t, 1u << contested->from) != 0 && draw(t, 8) != 0)
+        return contested->from;
+    if (orphans != 0 && draw(t, 2) == 0)
+        return draw_key(t, orphans);
+    return draw_key(t, live != 0 && draw(t, t->habit == SIM_TXN_LEASES ? 8 : 2) == 0 ? live
+                                                                                     : t->focus);
 }
 
 /* Returns a value for puts of these keys. */
 static uint64_t draw_value(struct sim_txn_clients *t, unsigned keys)
 {
-    if (t->values == 0)
+    uint64_t guessed;
+    const struct basis *contested = find_contested(t, &guessed);
+    if (contested != NULL && guessed != 0 && (keys >> contested->from & 1))
+        return tracker_free_value(t->tracker, keys, guessed - 1);
+    unsigned values = t->habit == SIM_TXN_GUESSES ? GUESSED_VALUES : t->values;
+    if (values == 0)
         return prng_range(t->host->prng, 1, UINT64_C(1) << 52);
-    return tracker_free_value(t->tracker, keys, draw(t, t->values));
+    return tracker_free_value(t->tracker, keys, draw(t, values));
 }
 
 static void add_write(struct sim_txn_clients *t, struct draft *d, unsigned key, bool may_attach)
@@ -357,7 +468,7 @@ static void add_write(struct sim_txn_clients *t, struct draft *d, unsigned key, 
         w->kind = TXN_WRITE_PUT;
         w->value = text_of(d, q->number);
         q->puts |= bit;
-        if (draw(t, may_attach ? 8 : 2) != 0)
+        if (draw(t, may_attach || t->habit == SIM_TXN_LEASES ? 8 : 2) != 0)
             *(may_attach ? &q->attached : &q->mortal) |= bit;
     }
     if ((q->touches | q->mortal) & bit) {
@@ -375,11 +486,14 @@ static void encode_transaction(struct sim_txn_clients *t, struct client *c, PbCo
 {
     struct draft *d = &c->draft;
     unsigned live = writable(t, d->live), keys = 0,
-             count = d->message->n_checks > 0 && draw(t, 6) == 0 ? 0 : 1 + draw(t, 3);
+             count = t->habit == SIM_TXN_MIXED || draw(t, 8) == 0 ? 1 + draw(t, 3) : 1;
+    if (d->message->n_checks > 0 && draw(t, 6) < (t->habit == SIM_TXN_GUESSES ? 5 : 1))
+        count = 0;
     for (unsigned i = 0; i < count; i++)
-        keys |= 1u << draw_key(t, live != 0 && draw(t, 2) == 0 ? live : t->focus);
+        keys |= 1u << draw_written(t, live);
     d->request.number = draw_value(t, keys);
-    d->request.ttl_ms = 1 + draw(t, 8u << draw(t, 11));
+    d->request.ttl_ms =
+        1 + draw(t, t->habit == SIM_TXN_LEASES ? 32u << draw(t, 4) : 8u << draw(t, 11));
     d->request.lease_key = draw_key(t, d->mortal & ~keys);
     for (unsigned key = TRACKER_KEYS; key-- > 0;)
         if (keys >> key & 1)
@@ -412,7 +526,7 @@ static void add_to_batch(struct sim_txn_clients *t, struct client *c, unsigned k
 static void encode_plain_write(struct sim_txn_clients *t, struct client *c, PbContext *context)
 {
     struct draft *d = &c->draft;
-    unsigned live = writable(t, d->live), key = draw_key(t, live != 0 ? live : t->focus);
+    unsigned live = writable(t, d->live), key = live != 0 ? draw_key(t, live) : draw_written(t, 0);
     size_t seen = d->request.seen[key];
     uint64_t version = live != 0 ? d->versions[key] : 0;
     struct tracker_request *q = &d->request;
@@ -452,7 +566,7 @@ static bool has_changed(const struct tracker *tr, struct basis b)
     return false;
 }
 
-/* Every check was true when it was made. So one that fails needs a change, or a read stamp below the floor. */
+/* A check that was true when it was made fails only after a change, or with a read stamp below the floor. */
 static bool has_cause(const struct sim_txn_clients *t, const struct draft *d, err_t rc,
                       const PbTxnResponse *r)
 {
@@ -462,11 +576,13 @@ static bool has_cause(const struct sim_txn_clients *t, const struct draft *d, er
     unsigned lease = d->request.lease_key;
     if (rc == ERR_LEASE_EXPIRED)
         return d->request.attached != 0 &&
-               has_changed(t->tracker, (struct basis){ lease, lease + 1, d->read_stamps[lease] });
+               has_changed(t->tracker,
+                           (struct basis){ lease, lease + 1, .read_stamp = d->read_stamps[lease] });
     if (r->failed_check >= d->message->n_checks)
         return false;
     const PbTxnCheck *check = d->message->checks[r->failed_check];
-    return has_changed(t->tracker, d->bases[r->failed_check]) ||
+    return d->bases[r->failed_check].is_false ||
+           has_changed(t->tracker, d->bases[r->failed_check]) ||
            ((check->kind == TXN_CHECK_RANGE || check->kind == TXN_CHECK_UNCHANGED) &&
             check->read_stamp < txn_floor(r->hlc + hlc_pack(LATER_MS, 0), t->host->retention_s));
 }
@@ -506,7 +622,7 @@ static void write_keys(struct sim_txn_clients *t, struct client *c)
     PbContext *context = draw(t, 4) != 0
                              ? PB(Context, .client_id = c->id, .seq = c->seq, .answered = c->seq)
                              : PB(Context);
-    if (draw(t, 6) == 0)
+    if (draw(t, 6) == 0 && (t->habit == SIM_TXN_MIXED || c->draft.message->n_checks == 0))
         encode_plain_write(t, c, context);
     else
         encode_transaction(t, c, context);
@@ -521,6 +637,14 @@ static void write_keys(struct sim_txn_clients *t, struct client *c)
 
 /* ---- Rounds -------------------------------------------------------------------------------------------------- */
 
+static unsigned draw_checks(struct sim_txn_clients *t)
+{
+    uint64_t value;
+    if (t->habit != SIM_TXN_GUESSES)
+        return draw(t, t->habit == SIM_TXN_MIXED ? READS_MAX + 1 : 2);
+    return find_contested(t, &value) != NULL || draw(t, 6) == 0 ? 0 : 2 + (draw(t, 4) == 0);
+}
+
 static void go_on(struct sim_txn_clients *t, struct client *c)
 {
     struct draft *d = &c->draft;
@@ -529,9 +653,13 @@ static void go_on(struct sim_txn_clients *t, struct client *c)
     if (begins) {
         d->message = PB_NEW(&d->arena, TxnRequest, .namespace_id = t->host->ns);
         d->request = tracker_blank();
-        d->reads_left = draw(t, READS_MAX + 1);
+        d->reads_left = draw_checks(t);
     }
-    if (begins && draw(t, 4) == 0)
+    bool reads_plainly = begins && draw(t, t->habit == SIM_TXN_MIXED ? 4 : 16) == 0;
+    while (!reads_plainly && d->reads_left > 0 &&
+           draw(t, 16) < (t->habit == SIM_TXN_GUESSES ? 14 : 1))
+        guess(t, d);
+    if (reads_plainly)
         read_plainly(t, c);
     else if (d->reads_left > 0)
         (draw(t, 6) == 0 ? poll_keys : read_keys)(t, c);
@@ -544,14 +672,17 @@ void sim_txn_client_act(struct sim_txn_clients *t, unsigned client)
     struct client *c = &t->clients[client];
     if (c->done != NULL)
         return;
-    c->rounds_left = 1 + draw(t, ROUNDS_MAX);
+    c->rounds_left = 1 + draw(t, t->habit == SIM_TXN_GUESSES ? 4 * ROUNDS_MAX : ROUNDS_MAX);
     if (c->draft.message == NULL || draw(t, 2) == 0)
         go_on(t, c);
 }
 
-void sim_txn_clients_focus(struct sim_txn_clients *t, unsigned keys)
+void sim_txn_clients_focus(struct sim_txn_clients *t, unsigned keys, enum sim_txn_habit habit)
 {
-    t->focus = keys;
+    t->habit = habit;
+    t->focus = habit == SIM_TXN_GUESSES ? 0 : keys;
+    for (unsigned i = 0; habit == SIM_TXN_GUESSES && i < GUESSED_KEYS; i++)
+        t->focus |= 1u << draw_key(t, ~t->focus);
 }
 
 void sim_txn_clients_answer(struct sim_txn_clients *t, size_t item, err_t rc, struct bytes response)

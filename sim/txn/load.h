@@ -45,8 +45,15 @@ void sim_txn_clients_free(struct sim_txn_clients *t);
 /* Lets a client do a few rounds, unless it has a running request. It may stop in the middle of a round until a later
  * call, so that its reads get old. One more request than there are clients may run at a time. */
 void sim_txn_client_act(struct sim_txn_clients *t, unsigned client);
+/* What most rounds do. An even mix of all requests rarely repeats one race often enough. */
+enum sim_txn_habit {
+    SIM_TXN_MIXED,
+    SIM_TXN_GUESSES, /* checks of values without a read, beside blind writes of three keys of its own choice */
+    SIM_TXN_LEASES, /* short leases, and keys that are attached to them */
+    SIM_TXN_HABITS
+};
 /* From now on clients write only these keys, a bit for each; 0: all. The others have time to expire. */
-void sim_txn_clients_focus(struct sim_txn_clients *t, unsigned keys);
+void sim_txn_clients_focus(struct sim_txn_clients *t, unsigned keys, enum sim_txn_habit habit);
 void sim_txn_clients_answer(struct sim_txn_clients *t, size_t item, err_t rc,
                             struct bytes response);
 
@@ -76,7 +83,7 @@ struct sim_txn_watchers;
 struct sim_txn_watchers *sim_txn_watchers_new(const struct sim_txn_host *host);
 void sim_txn_watchers_free(struct sim_txn_watchers *all);
 /* Lets a watcher poll, unless it has a running request. Even ones continue at their marks. Odd ones go back to the
- * stamp of a recent change, which the node may no longer have. */
+ * stamp of a change, which the node may no longer have. */
 void sim_txn_watcher_poll(struct sim_txn_watchers *all, unsigned number);
 void sim_txn_watchers_answer(struct sim_txn_watchers *all, size_t item, err_t rc,
                              struct bytes response);

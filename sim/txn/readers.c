@@ -1,6 +1,6 @@
 /* Readers take snapshots, read them in pieces, and list the histories of keys.
  *
- *   stamp --> keys and pages, until all keys are read; it may sleep in between
+ *   stamp --> keys and pages, mostly until all keys are read; it may sleep in between
  *   a key --> pages of its history
  *   a call of the procedure `report`, which reads all keys in a snapshot
  *
@@ -35,6 +35,7 @@ struct reader {
     unsigned rounds_left;
     uint64_t called, at;
     size_t snapshot; /* TRACKER_NONE: it has none */
+    unsigned recent; /* the key that was written last before it asked for the stamp */
     unsigned from, to;
     bool reverse;
     /* a listing of the key `from` */
@@ -110,6 +111,10 @@ static void ask_for_stamp(struct sim_txn_readers *t, struct reader *r, bool is_f
     uint64_t ago_ms = !is_fresh && draw(t, 8) == 0 ? 1 + draw(t, 1000 * t->host->retention_s) : 0;
     r->at = is_fresh || ago_ms != 0 ? 0 : draw_stamp(t);
     r->called = r->at == 0 && ago_ms == 0 ? ++t->tracker->now : 0;
+    for (unsigned key = 0; key < TRACKER_KEYS; key++)
+        if (tracker_newest(t->tracker, key)->applied >
+            tracker_newest(t->tracker, r->recent)->applied)
+            r->recent = key;
     PB_ENCODE(&body,
               PB(SnapshotRequest, .namespace_id = t->host->ns, .at = r->at, .ago_ms = ago_ms));
     send(t, r, NET_SNAPSHOT, &body);
@@ -120,9 +125,9 @@ static void ask_for_rows(struct sim_txn_readers *t, struct reader *r)
     const struct snapshot *s = &t->snapshots[r->snapshot];
     struct buf body = { 0 };
     bool is_range = draw(t, 3) != 0;
-    do
+    r->from = s->called != 0 && s->read == 0 ? r->recent : draw(t, TRACKER_KEYS);
+    while (s->read >> r->from & 1)
         r->from = draw(t, TRACKER_KEYS);
-    while (s->read >> r->from & 1);
     r->to = r->from + 1;
     r->reverse = is_range && draw(t, 3) == 0;
     if (r->reverse)
@@ -141,6 +146,8 @@ static void take_rows(struct sim_txn_readers *t, struct reader *r, const PbTxnRe
 {
     struct snapshot *s = &t->snapshots[r->snapshot];
     size_t taken = 0;
+    /* a fresh stamp that is too old mostly shows in the first page */
+    bool is_enough = s->called != 0 && s->read == 0 && draw(t, 3) != 0;
     if (page->more)
         *(r->reverse ? &r->from : &r->to) = tracker_key_at(from_pb(page->next_key));
     for (unsigned i = r->from; i < r->to; i++) {
@@ -153,7 +160,7 @@ static void take_rows(struct sim_txn_readers *t, struct reader *r, const PbTxnRe
     if (taken != page->n_rows || page->snapshot != s->stamp)
         tracker_fail(t->tracker, "a page at %" PRIu64 " has a row too many, or another stamp",
                      s->stamp);
-    if (s->read == ALL_KEYS)
+    if (s->read == ALL_KEYS || is_enough)
         r->snapshot = TRACKER_NONE;
 }
 
@@ -245,7 +252,7 @@ static void take_changes(struct sim_txn_readers *t, struct reader *r, const PbHi
 
 static void go_on(struct sim_txn_readers *t, struct reader *r)
 {
-    unsigned kind = draw(t, 8);
+    unsigned kind = draw(t, 12);
     if (r->snapshot != TRACKER_NONE)
         ask_for_rows(t, r);
     else if (kind == 0)
@@ -253,7 +260,7 @@ static void go_on(struct sim_txn_readers *t, struct reader *r)
     else if (kind == 1)
         ask_for_report(t, r);
     else
-        ask_for_stamp(t, r, /* is_fresh */ kind % 2 == 0);
+        ask_for_stamp(t, r, /* is_fresh */ kind >= 5);
 }
 
 static void check_refusal(struct sim_txn_readers *t, struct reader *r, uint16_t method, err_t rc)

@@ -255,6 +255,11 @@ void tracker_apply(struct tracker *tr, const struct txn_change *change)
 
 /* ---- What clients see ---------------------------------------------------------------------------------------- */
 
+const struct tracker_state *tracker_newest(const struct tracker *tr, unsigned key)
+{
+    return &tr->keys[key].states[tr->keys[key].count - 1];
+}
+
 size_t tracker_seal(struct tracker *tr, unsigned key, uint64_t stamp)
 {
     struct tracker_key *k = &tr->keys[key];

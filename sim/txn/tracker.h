@@ -145,6 +145,7 @@ void tracker_disturb(struct tracker *tr);
 /* Records a change that a replica has applied. */
 void tracker_apply(struct tracker *tr, const struct txn_change *change);
 
+const struct tracker_state *tracker_newest(const struct tracker *tr, unsigned key);
 /* Returns the key's state at this stamp. From now on, a new change up to the stamp is an error. */
 size_t tracker_seal(struct tracker *tr, unsigned key, uint64_t stamp);
 /* Records that a request has seen this value; `version` 0: it does not know which version. If the key never had it,

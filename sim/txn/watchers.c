@@ -10,6 +10,7 @@
 
 struct watcher {
     uint64_t marks[TRACKER_KEYS]; /* 0: none */
+    size_t depth;                 /* about as many changes as the nodes have in their buffers */
     bool is_polling;
     /* the running poll */
     unsigned from, to;
@@ -17,6 +18,7 @@ struct watcher {
     size_t known[TRACKER_KEYS]; /* the last state of each key when it was sent */
     uint32_t wait_ms;
     bool every_change, want_previous, whole_range, takes_pages;
+    bool is_at_depth;   /* its mark is `depth` changes old */
     bool key_goes_on;   /* as its response says */
     bool resumes;       /* its mark is UNFINISHED */
     bool is_unfinished; /* its response says that the catch-up goes on */
@@ -169,6 +171,11 @@ void sim_txn_watchers_answer(struct sim_txn_watchers *all, size_t item, err_t rc
     if ((r->catch_up || rc == ERR_CHANGES_MISSED) && !w->resumes && has_all_in_history(host, w))
         tracker_fail(host->tracker,
                      "a poll misses changes, although the history has its mark %" PRIu64, w->mark);
+    if (w->is_at_depth && (r->catch_up || rc == ERR_CHANGES_MISSED || rc == ERR_MARK_TOO_OLD))
+        w->depth -= (w->depth + 7) / 8;
+    else if (w->is_at_depth && rc == ERR_OK && !may_use_history(host, w))
+        w->depth += 1 + w->depth / 8;
+    w->is_at_depth = false;
     if (r->is_page && !w->takes_pages)
         tracker_fail(host->tracker, "a poll has got a page that it did not allow");
     if (rc == ERR_INVALID_ARGUMENT || (rc == ERR_CHANGES_MISSED && !w->every_change) ||
@@ -216,16 +223,42 @@ static void poll_range(const struct sim_txn_host *host, struct watcher *w, unsig
     host->send(host->self, number, NET_WATCH, &body);
 }
 
-/* Sets the marks to the stamp of a recent change, or to "now". Returns false if that is surely too old. */
+/* Returns the stamp of the change that `depth` newer ones follow. If there are fewer, lowers `depth`. */
+static uint64_t stamp_at_depth(const struct tracker *tr, size_t *depth)
+{
+    const struct tracker_state *at[TRACKER_KEYS];
+    uint64_t stamp = 0;
+    for (unsigned key = 0; key < TRACKER_KEYS; key++)
+        at[key] = tracker_newest(tr, key);
+    for (size_t i = 0; i <= *depth; i++) {
+        unsigned newest = 0;
+        for (unsigned key = 1; key < TRACKER_KEYS; key++)
+            newest = at[key]->stamp > at[newest]->stamp ? key : newest;
+        if (at[newest]->stamp == 0)
+            *depth = i;
+        else
+            stamp = (at[newest]--)->stamp;
+    }
+    return stamp;
+}
+
+/* Sets the marks to "now", to the stamp of a recent change, or to one near the end of a node's buffer: there the node
+ * must know exactly what it lacks. Returns false if that is surely too old. */
 static bool go_back(const struct sim_txn_host *host, struct watcher *w)
 {
     unsigned from = (unsigned)prng_below(host->prng, TRACKER_KEYS);
     const struct tracker_key *k = &host->tracker->keys[prng_below(host->prng, TRACKER_KEYS)];
     size_t state = prng_range(host->prng, k->count > 3 ? k->count - 3 : 0, k->count - 1);
     uint64_t stamp = prng_chance(host->prng, 1, 8) ? 0 : k->states[state].stamp;
+    w->is_at_depth = prng_chance(host->prng, 2, 3);
+    if (w->is_at_depth)
+        stamp = stamp_at_depth(host->tracker, &w->depth);
     for (unsigned key = 0; key < TRACKER_KEYS; key++)
         w->marks[key] = key >= from ? stamp : UINT64_MAX;
-    return stamp == 0 || stamp + hlc_pack(host->retention_s * UINT64_C(1000), 0) > k->sealed;
+    if (stamp == 0 || stamp + hlc_pack(host->retention_s * UINT64_C(1000), 0) > k->sealed)
+        return true;
+    w->depth /= 2;
+    return false;
 }
 
 void sim_txn_watcher_poll(struct sim_txn_watchers *all, unsigned number)
