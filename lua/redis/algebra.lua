@@ -137,7 +137,7 @@ local function parse_limit(text) return parse.at_least(text, 0, "ERR LIMIT can't
 
 ---@param members string[]
 ---@param limit integer
----@return string
+---@return redis.Reply
 local function cardinality(members, limit) return resp.integer(limit > 0 and math.min(#members, limit) or #members) end
 
 -- Sets ----------------------------------------------------------------------------------------------------------------
@@ -220,8 +220,9 @@ local function declare_for_zsets(name, operation)
     local shape = options.withscores and zsets.with_scores(call)
     local reply_of = zsets.element_reply(call, shape)
     table.sort(list, function(a, b) return scores[a] < scores[b] or scores[a] == scores[b] and a < b end)
-    for i, member in ipairs(list) do list[i] = reply_of { member = member, score = scores[member] } end
-    return zsets.join(list, shape)
+    local replies = {}
+    for i, member in ipairs(list) do replies[i] = reply_of { member = member, score = scores[member] } end
+    return zsets.join(replies, shape)
   end)
   local keys = { 1, 1, 1, count = 2, written = 1 }
   command(name .. 'store', { arity = -4, flags = 'write denyoom', keys = keys }, function(call, args)

@@ -109,7 +109,7 @@ end
 --- Replies with what was found, or blocks.
 ---@param call redis.Call
 ---@param read redis.Read
----@param found string[] replies: key, entries, key, entries ...
+---@param found redis.Reply[] replies: key, entries, key, entries ...
 ---@param again? string[]
 ---@return redis.Reply?, redis.More?
 local function finish(call, read, found, again)
@@ -239,7 +239,7 @@ end)
 
 ---@param call redis.Call
 ---@param group redis.Group
----@return string
+---@return redis.Reply
 local function pending_summary(call, group)
   if group.pending == 0 then return resp.array { resp.ZERO, call.resp.null, call.resp.null, call.resp.null_array } end
   local newest, owners = assert(groups.pending(call, group, nil, ids.ZERO, ids.MAX, 1, true)()), {}

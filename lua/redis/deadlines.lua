@@ -47,10 +47,11 @@ function deadlines.exist(head) return head.type == 'hash' and head.extra ~= '' a
 
 --- Returns a head for the rows of the deadlines. They are copied and reclaimed like a generation of their own.
 ---@param head redis.Head
----@return redis.Head
+---@return redis.Head head with only `row`, `generation` and `prefix`
 function deadlines.rows_of(head)
   local generation = head.generation .. 't'
-  return { row = head.row, generation = generation, prefix = head.row .. generation .. ':' } --[[@as redis.Head]]
+  local of_deadlines = { row = head.row, generation = generation, prefix = head.row .. generation .. ':' }
+  return of_deadlines
 end
 
 ---@param head redis.Head
@@ -81,7 +82,7 @@ local function decode(head)
   if all and all.text == text then return all end
   local count, seen, length, at = match(text, '^(%d+) (%d+) (%d+) ()')
   local first, last = sub(text, at, at + length - 1), sub(text, at + length)
-  all = { count = tonumber(count), seen = tonumber(seen), first = first, last = last, text = text }
+  all = { count = tonumber(count) --[[@as integer]], seen = tonumber(seen) --[[@as integer]], first = first, last = last, text = text }
   head.deadlines = all
   return all
 end

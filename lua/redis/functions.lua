@@ -266,8 +266,9 @@ end
 local function help()
   local lines = { 'FUNCTION has these subcommands:', 'LOAD [REPLACE] code', 'DELETE library', 'FLUSH [SYNC|ASYNC]',
     'LIST [LIBRARYNAME pattern] [WITHCODE]', 'STATS', 'KILL' }
-  for i, line in ipairs(lines) do lines[i] = resp.status(line) end
-  return resp.array(lines)
+  local replies = {}
+  for i, line in ipairs(lines) do replies[i] = resp.status(line) end
+  return resp.array(replies)
 end
 
 ---@type redis.Run

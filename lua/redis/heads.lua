@@ -325,7 +325,7 @@ function heads.reclaim(call, row, generation, position, was_alive)
       if is_done then heads.reclaim_on_time(call, head) end
       return
     end
-    native.end_value(row, text) -- the log then shows an expiry, which the leader announces
+    native.end_value(row, text --[[@as string]]) -- the log then shows an expiry, which the leader announces
     if tx:get(row) then tx:delete(row) end -- the rows of a spec have no log
   end
   if tx:get(marker) then tx:delete(marker) end

@@ -34,7 +34,7 @@ function ids.text(id)
 end
 
 ---@param id redis.Id
----@return string
+---@return redis.Reply
 function ids.reply(id) return resp.bulk(ids.text(id)) end
 
 ---@param digits string

@@ -91,8 +91,8 @@ local function copy(call, args, source)
 end
 
 ---@param may_replace boolean
----@param done string the reply if the key has the new name
----@param same string the reply if it had it before
+---@param done redis.Reply the reply if the key has the new name
+---@param same redis.Reply the reply if it had it before
 ---@return redis.Run
 local function rename(may_replace, done, same)
   return function(call, args)

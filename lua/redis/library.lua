@@ -53,7 +53,8 @@ function library.name(source)
     if name then fail 'ERR Invalid metadata value, name argument was given multiple times' end
     name = option:sub(6)
   end
-  local why = check_name(name or fail 'ERR Library name was not given')
+  if not name then fail 'ERR Library name was not given' end
+  local why = check_name(name)
   if why then fail(why) end
   if engine:lower() ~= 'lua' then fail(("ERR Engine '%s' not found"):format(engine:sub(1, 128))) end
   return name
@@ -117,7 +118,9 @@ end
 function library.open(source)
   local name, functions, numbers = library.name(source), {}, {}
   local chunk, why = sandbox.compile(source, '@user_function')
-  why = sandbox.load(chunk or fail('ERR Error compiling function: ' .. why), function(...)
+  if not chunk then fail('ERR Error compiling function: ' .. why) end
+  ---@cast chunk -nil
+  why = sandbox.load(chunk, function(...)
     local it = read_arguments(...)
     local problem = check_name(it.name) or numbers[it.name:lower()] and 'ERR Function already exists in the library'
     if problem then error { err = problem } end

@@ -195,6 +195,7 @@ local STRICT = {
 setmetatable(globals, STRICT)
 
 -- The globals at the top of a library.
+---@type table<string, any>
 local loading = { log = redis.log }
 for name, value in pairs(redis) do loading[name] = (name:find '^LOG_' or name:find '^REDIS_') and value or loading[name] end
 
@@ -235,7 +236,8 @@ end
 ---@param register function stands for redis.register_function()
 ---@return string? error
 function sandbox.load(chunk, register)
-  running, ACCESS.__index = { register = register } --[[@as redis.Running]], loading
+  local without_call = { register = register }
+  running, ACCESS.__index = without_call, loading
   local ok, problem = pcall(chunk)
   return not ok and describe(problem, 'user_function') or nil
 end

@@ -165,7 +165,7 @@ end
 --- Returns the reply of FCALL for what native.procedure() has returned.
 ---@param call redis.Call
 ---@param has_run boolean
----@return string
+---@return redis.Reply
 local function conclude(call, has_run, ...)
   local result, reason = ...
   if not has_run then fail(WOULD_WRITE) end

@@ -381,7 +381,7 @@ local function command_names()
 end
 
 ---@param it redis.Command
----@return string
+---@return redis.Reply
 local function describe_one(it)
   local flags = {}
   for flag in it.flags:gmatch '%S+' do flags[#flags + 1] = resp.status(flag) end
@@ -394,7 +394,7 @@ end
 
 ---@param call redis.Call
 ---@param names string[]
----@return string
+---@return redis.Reply
 local function describe(call, names)
   local replies = {}
   for i, name in ipairs(names) do
@@ -454,7 +454,7 @@ end)
 -- A node names itself as the master. It is alive, and it reaches a leader, or this code would not run.
 
 ---@param call redis.Call
----@return string
+---@return redis.Reply
 local function master(call)
   local node = assert(call.session.node)
   local host, port = host_and_port(node)

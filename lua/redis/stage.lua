@@ -212,7 +212,7 @@ stage.leave_out = {}
 --- Copies rows, until there are no more, or the next one does not fit.
 ---@param call redis.Call
 ---@param source redis.Head
----@param staged redis.Stage
+---@param staged { head: redis.Head, position: string }
 ---@param rows_max number
 ---@param bytes_max number
 ---@return boolean is_done
@@ -241,7 +241,7 @@ end
 local function copy_with_deadlines(call, source, staged, rows_max, bytes_max)
   deadlines.advance(call, source)
   local letter = staged.position:sub(1, 1) == 'd' and 'd' or 'f'
-  local part = { head = staged.head, position = staged.position:sub(2) } --[[@as redis.Stage]]
+  local part = { head = staged.head, position = staged.position:sub(2) }
   if letter == 'f' and copy_rows(call, source, part, rows_max / 2, bytes_max / 2) then letter, part.position = 'd', '' end
   part.head = deadlines.rows_of(staged.head)
   if letter == 'd' and copy_rows(call, deadlines.rows_of(source), part, rows_max / 2, bytes_max / 2) then return true end

@@ -140,12 +140,12 @@ declare('xgroup', 'write', {
 
 --- Returns a map.
 ---@param call redis.Call
----@param ... string[] lists of a name, a reply, a name, a reply ...
----@return string
+---@param ... redis.Reply[] lists of a name, a reply, a name, a reply ...
+---@return redis.Reply
 local function record(call, ...)
   local replies = {}
   for _, fields in ipairs { ... } do
-    for i, field in ipairs(fields) do replies[#replies + 1] = i % 2 == 1 and bulk(field) or field end
+    for _, field in ipairs(fields) do replies[#replies + 1] = field end
   end
   return call.resp.map(replies)
 end
@@ -153,8 +153,8 @@ end
 --- Returns an array with a reply for each item.
 ---@generic T
 ---@param items T[]
----@param describe fun(item: T): string
----@return string
+---@param describe fun(item: T): redis.Reply
+---@return redis.Reply
 local function array_of(items, describe)
   local replies = {}
   for i, item in ipairs(items) do replies[i] = describe(item) end
@@ -168,7 +168,7 @@ local function stream_to_show(call, args) return streams.find(call, args[3]) or 
 
 ---@param call redis.Call
 ---@param group redis.Group
----@return string[] fields
+---@return redis.Reply[] fields
 local function progress(call, group)
   local lag = groups.lag(group)
   return {
@@ -181,7 +181,7 @@ end
 ---@param call redis.Call
 ---@param group redis.Group
 ---@param limit number of pending entries in each list
----@return string
+---@return redis.Reply
 local function full_group(call, group, limit)
   local function pending_of(owner)
     local replies = {}

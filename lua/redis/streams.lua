@@ -105,7 +105,7 @@ end
 
 ---@param call redis.Call
 ---@param entry redis.Entry
----@return string
+---@return redis.Reply
 function streams.entry_reply(call, entry)
   local stream, fields = entry.stream, entry.fields
   if stream and fields then fields = values.read(call, stream, stream.prefix .. 'e' .. entry.id, fields) end
@@ -143,7 +143,7 @@ end
 
 ---@param call redis.Call
 ---@param next_entry fun(): redis.Entry?
----@return string
+---@return redis.Reply
 function streams.reply(call, next_entry)
   local replies = {}
   for entry in next_entry do replies[#replies + 1] = streams.entry_reply(call, entry) end

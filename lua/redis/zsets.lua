@@ -28,22 +28,22 @@ function zsets.members(call, head) return ranking.list(call, ranking.of(head), {
 function zsets.with_scores(call) return call.resp.version == 3 and 'pairs' or 'flat' end
 
 ---@param element { member: string }
----@return string
+---@return redis.Reply
 local function member_reply(element) return bulk(element.member) end
 
 --- Returns a function that makes the reply for one element.
 ---@param call redis.Call
 ---@param scores? redis.Scores|false
----@return fun(element: { member: string, place?: string, score?: number }): string
+---@return fun(element: { member: string, place?: string, score?: number }): redis.Reply
 function zsets.element_reply(call, scores)
   if not scores then return member_reply end
   local double = call.resp.double
   return function(element) return resp.array { bulk(element.member), double(element.score or decode(element.place)) } end
 end
 
----@param replies string[] of elements
+---@param replies redis.Reply[] of elements
 ---@param scores? redis.Scores|false
----@return string
+---@return redis.Reply
 function zsets.join(replies, scores)
   if scores ~= 'flat' then return resp.array(replies) end
   local flat = {}
@@ -387,7 +387,7 @@ command('zlexcount', { arity = 4, flags = 'readonly fast' }, count_range 'lex')
 
 ---@param call redis.Call
 ---@param zset redis.Zset
----@return string
+---@return redis.Reply
 local function remove_all(call, zset)
   heads.delete(call, zset)
   return resp.integer(zset.count)

@@ -136,7 +136,7 @@ end
 function model.number(text, is_float)
   local number = tonumber(text)
   if number and #text < 14 and (is_float and text:find '^%-?%d+%.?%d*$' or text == '0' or text:find '^%-?[1-9]%d*$') then return number end
-  return error(number and (is_float or #text >= 14) and model.UNKNOWN or { err = 'ERR' }) -- changed bits may spell it in any way
+  error(number and (is_float or #text >= 14) and model.UNKNOWN or { err = 'ERR' }) -- changed bits may spell it in any way
 end
 
 ---@param code? string
