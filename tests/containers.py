@@ -382,6 +382,7 @@ def kubernetes() -> None:
 
     print("a pod is replaced while another one is down")
     third.stop(signal.SIGKILL)
+    until("the third store is seen down", lambda: stores(first, "down"))
     second.stop()
     second.start()
     ready(second)

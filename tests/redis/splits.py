@@ -25,7 +25,8 @@ def split_at_random_row(db: flotilla.Client, namespace: str, rng: random.Random,
     region = db.admin('region.split', namespace=namespace, key=text)['new_region']
     if region == before:  # it began there already
         return False
-    shown = db.admin('region.show', id=region)
+    while not (shown := db.admin('region.show', id=region)).get('leader'):
+        time.sleep(0.01)  # its first heartbeat has not arrived
     leader = shown['peers'][int(store * len(shown['peers']))]['store']
     if leader != shown['leader'] and len(shown['peers']) > 1:
         db.admin('region.transfer_leader', id=region, store=leader)
