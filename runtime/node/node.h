@@ -51,7 +51,7 @@ struct node_options {
      * only to IP addresses. NULL: the address is used unchanged. */
     err_t (*numeric)(const char *address, char ret[128], struct err *e);
     uint64_t (*resident_bytes)(void); /* of the process, as jemalloc counts them. May be NULL */
-    bool without_scripts; /* no Lua, no policies, no console: for simulations */
+    bool without_scripts;             /* no Lua, no policies, no console: for simulations */
     /* Called with each batch of Raft messages that the node sends. May be NULL. Simulations check the votes in it. */
     void (*sends_batch)(void *user, struct bytes batch);
     /* Called once, on the loop, when the node is drained or has failed. The owner then stops the loop and calls
