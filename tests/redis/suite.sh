@@ -6,7 +6,7 @@
 #   SPLITS=10 tests/redis/suite.sh ...           while a unit runs, splits the namespace at up to so many of its rows
 #
 # FOLDER is the source of Redis 7.0.15, which need not be built; default: redis-7.0.15 in $FLOTILLA_SHARED or ../shared.
-# Needs tclsh. The output of each unit is kept in build/redis-suite. Exits with 1 if less than 95 % pass.
+# Needs tclsh. The output of each unit is kept in build/redis-suite. Exits with 1 if less than 97 % pass.
 suite=${1:+$(realpath -m "$1")}
 # shellcheck source=../setup.sh
 . "$(dirname "$0")/../setup.sh"
@@ -55,4 +55,4 @@ for unit in "${units[@]}"; do
     passed=$((passed + count)) expected=$((expected + ${passed_by_redis[$unit]}))
 done
 echo "passed $passed of $expected; regions at the end: $("$f" region list -o json | jq length)"
-((passed * 100 >= expected * 95))
+((passed * 100 >= expected * 97))
