@@ -275,7 +275,17 @@ bool resp_matches(struct bytes pattern, struct bytes text, int64_t *steps)
 
 void resp_put_number(struct buf *out, char type, int64_t number)
 {
-    must_printf(out, "%c%lld\r\n", type, (long long)number);
+    char line[sizeof ":-9223372036854775808\r\n"], *end = line + sizeof line, *at = end - 2;
+    uint64_t rest = number < 0 ? 0 - (uint64_t)number : (uint64_t)number;
+    at[0] = '\r';
+    at[1] = '\n';
+    do /* printf() would be a tenth of the loop's work for a pipeline */
+        *--at = (char)('0' + rest % 10);
+    while ((rest /= 10) > 0);
+    if (number < 0)
+        *--at = '-';
+    *--at = type;
+    must_append(out, bytes_from(at, (size_t)(end - at)));
 }
 
 void resp_put_bulk(struct buf *out, struct bytes text)
