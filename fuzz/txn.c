@@ -82,6 +82,15 @@ static void free_keys(struct map *keys)
     map_free(keys);
 }
 
+/* Apply relies on the leader for `has_no_row`. */
+static bool is_truthful(struct bytes ops, struct map *keys)
+{
+    for (struct txn_op op; ops.len > 0 && txn_take_op(&ops, &op);)
+        if (op.has_no_row && key_of(keys, op.key)->version != 0)
+            return false;
+    return true;
+}
+
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t len)
 {
     struct map keys[2] = { 0 };
@@ -99,6 +108,8 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t len)
             continue;
         struct txn_step decoded;
         FUZZ_CHECK(txn_step_decode(step, &decoded));
+        if (!is_truthful(decoded.ops, &keys[1]))
+            continue;
         bool call_fails = decoded.kind == TXN_CALL && txn_batch_is_blocked(whole, 1, &decoded);
         struct txn_result a = txn_batch_apply(whole, 1, &decoded, hlc_pack(ms, 0));
         struct txn_result b = txn_batch_apply(single, 1, &decoded, hlc_pack(ms, 0));

@@ -46,7 +46,7 @@ static bool next_op(const struct run *r, struct cursor *c)
 {
     if (c->rest.len == 0 || !txn_take_op(&c->rest, &c->op))
         return false;
-    c->slot = txn_slot_of(r->batch, r->ns, c->op.key);
+    c->slot = txn_slot_of(r->batch, r->ns, c->op.key, c->op.has_no_row);
     return true;
 }
 

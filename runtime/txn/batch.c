@@ -129,7 +129,7 @@ static struct bytes name_of(uint32_t ns, struct bytes key, uint8_t out[NS_BYTES 
     return bytes_from(out, NS_BYTES + key.len);
 }
 
-struct txn_slot *txn_slot_of(struct txn_batch *b, uint32_t ns, struct bytes key)
+struct txn_slot *txn_slot_of(struct txn_batch *b, uint32_t ns, struct bytes key, bool has_no_row)
 {
     uint8_t room[NS_BYTES + KEYS_LEN_MAX];
     struct bytes name = name_of(ns, key, room);
@@ -143,6 +143,8 @@ struct txn_slot *txn_slot_of(struct txn_batch *b, uint32_t ns, struct bytes key)
     must(map_put(&b->slots, name, s, NULL));
     *b->last = s;
     b->last = &s->next;
+    if (has_no_row)
+        return s;
 
     s->row = read_row(b, s);
     s->row.lease.key = txn_batch_copy(b, s->row.lease.key);
@@ -173,7 +175,7 @@ void txn_slot_load_side(struct txn_batch *b, struct txn_slot *s)
 const struct txn_row *txn_batch_row(struct txn_batch *b, uint32_t ns, struct bytes key,
                                     size_t len_max)
 {
-    struct txn_slot *s = txn_slot_of(b, ns, key);
+    struct txn_slot *s = txn_slot_of(b, ns, key, /* has_no_row */ false);
     if (s->row.value.len <= len_max)
         txn_slot_load_value(b, s);
     return &s->row;

@@ -15,7 +15,8 @@ struct txn_slot {
     struct txn_slot *next;
 };
 
-struct txn_slot *txn_slot_of(struct txn_batch *b, uint32_t ns, struct bytes key);
+/* Reads the key's row when the batch first meets it, unless it is known to have none. */
+struct txn_slot *txn_slot_of(struct txn_batch *b, uint32_t ns, struct bytes key, bool has_no_row);
 void txn_slot_mark_changed(struct txn_batch *b, struct txn_slot *s); /* its `row` */
 void txn_slot_load_value(struct txn_batch *b, struct txn_slot *s);
 void txn_slot_load_side(struct txn_batch *b, struct txn_slot *s); /* of a locked key */

@@ -430,8 +430,12 @@ struct txn_op txn_draft_op_of(const struct txn_edit *edit)
 const struct txn_op *txn_draft_ops(struct txn_draft *d, uint32_t *count)
 {
     must_grow(d->ops, d->op_cap, d->edit_count);
-    for (uint32_t i = 0; i < d->edit_count; i++)
-        d->ops[i] = txn_draft_op_of(&d->edits[i]);
+    for (uint32_t i = 0; i < d->edit_count; i++) {
+        const struct txn_edit *edit = &d->edits[i];
+        d->ops[i] = txn_draft_op_of(edit);
+        d->ops[i].has_no_row = d->call.has_parts && edit->entry->is_whole &&
+                               edit->before.version == 0 && edit->before.timer->id == 0;
+    }
     if (d->edit_count > 1)
         qsort(d->ops, d->edit_count, sizeof *d->ops, compare_ops);
     *count = d->edit_count;

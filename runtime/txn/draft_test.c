@@ -291,6 +291,7 @@ static void begin(struct model *m, struct txn_draft *d)
     txn_draft_begin(
         d, &(struct txn_draft_call){ .now = m->stamp,
                                      .max = AMPLE,
+                                     .has_parts = m->loads_for_writes,
                                      .kept_bytes = m->loads_for_writes ? 0 : below(m, 2) });
 }
 
@@ -325,8 +326,11 @@ static uint64_t keep_and_apply(struct model *m)
     struct buf encoded = { 0 }, *out = &m->steps[m->step_count++];
     uint32_t count;
     const struct txn_op *ops = txn_draft_ops(m->draft, &count);
-    for (uint32_t i = 0; i < count; i++)
+    for (uint32_t i = 0; i < count; i++) {
         txn_put_op(&encoded, &ops[i]);
+        if (ops[i].has_no_row)
+            CHECK_EQ(txn_batch_row(m->applied, 1, ops[i].key, 0)->version, 0);
+    }
     struct txn_step call = { .kind = TXN_CALL,
                              .retention_s = 1,
                              .number = m->stamp,
@@ -473,6 +477,34 @@ TEST(delete_of_an_absent_key_keeps_its_version_as_apply_does)
     CHECK_EQ(txn_draft_last_version(d, key_of(0), &version, NULL), ERR_OK);
     CHECK_EQ(version, 5);
     txn_draft_free(d);
+}
+
+static err_t count_read(void *self, struct txn_stored *ret, struct err *e)
+{
+    (void)ret, (void)e;
+    ++*(int *)self;
+    return ERR_OK;
+}
+
+TEST(from_version_5_on_apply_does_not_search_the_row_of_a_new_key)
+{
+    for (int has_parts = 0; has_parts < 2; has_parts++) {
+        int reads = 0;
+        uint32_t count;
+        struct buf ops = { 0 };
+        struct txn_batch *b = txn_batch_new((struct txn_rows){ count_read, .self = &reads }, 0, 0);
+        struct txn_draft *d = txn_draft_new((struct txn_source){ 0 });
+        txn_draft_begin(d, &(struct txn_draft_call){ 9, .max = AMPLE, .has_parts = has_parts });
+        CHECK_EQ(txn_draft_put(d, key_of(0), BYTES("v"), &(struct txn_expiry){ 0 }, NULL), ERR_OK);
+        txn_put_op(&ops, txn_draft_ops(d, &count));
+        struct txn_step call = { .kind = TXN_CALL, .version = 9, .ops = buf_bytes(&ops) };
+        CHECK_EQ(txn_batch_apply(b, 1, &call, 9).rc, ERR_OK);
+        CHECK_BYTES(txn_batch_row(b, 1, key_of(0), SIZE_MAX)->value, BYTES("v"));
+        CHECK_EQ(reads, !has_parts);
+        txn_draft_free(d);
+        txn_batch_free(b);
+        buf_free(&ops);
+    }
 }
 
 TEST(runs_that_are_undone_leave_no_memory_behind)

@@ -4,6 +4,7 @@
 
 /* in the kind of a step or write: the fields of cluster version 4 follow the others */
 enum { IS_LONG = 0x40 };
+enum { HAS_NO_ROW = 0x20, WRITE_BITS = HAS_NO_ROW - 1 }; /* in the kind of a write */
 enum { HAS_KEEP = 0x40 }; /* in the outcome of a step: `keep` follows its number */
 enum { KEEPS_HISTORY = 0x20, KIND_BITS = KEEPS_HISTORY - 1 };    /* in the kind of a step */
 enum { SETS_TIMER = 1, KEEPS_EXPIRY = 2, LEAVES_TOMBSTONE = 4 }; /* the flags of a long write */
@@ -16,7 +17,7 @@ void txn_put_op(struct buf *ops, const struct txn_op *op)
     txn_put_sized(ops, op->key);
     txn_put_number(ops, op->index);
     txn_put_number(ops, op->check);
-    txn_put_number(ops, is_long ? op->write | IS_LONG : op->write);
+    txn_put_number(ops, op->write | (is_long ? IS_LONG : 0) | (op->has_no_row ? HAS_NO_ROW : 0));
     if (op->check != 0) {
         txn_put_number(ops, op->number);
         txn_put_sized(ops, op->expected);
@@ -41,8 +42,9 @@ bool txn_take_op(struct bytes *ops, struct txn_op *ret)
     *ret = (struct txn_op){ 0 };
     if (!txn_take_sized(ops, KEYS_LEN_MAX, &ret->key) || !take_varint(ops, &index) ||
         index > UINT32_MAX || !take_u8(ops, &check) || check > TXN_CHECK_ENDED ||
-        check == TXN_CHECK_RANGE || !take_u8(ops, &write) || write == IS_LONG ||
-        (write & ~IS_LONG) > TXN_WRITE_EXPIRE)
+        check == TXN_CHECK_RANGE || !take_u8(ops, &write) ||
+        (write != 0 && (write & WRITE_BITS) == 0) ||
+        (write & ~(IS_LONG | HAS_NO_ROW)) > TXN_WRITE_EXPIRE)
         return false;
     if (check != 0 &&
         !(take_varint(ops, &ret->number) && txn_take_sized(ops, SIZE_MAX, &ret->expected)))
@@ -58,7 +60,8 @@ bool txn_take_op(struct bytes *ops, struct txn_op *ret)
     ret->leaves_tombstone = (flags & LEAVES_TOMBSTONE) != 0;
     ret->index = (uint32_t)index;
     ret->check = check;
-    ret->write = write & (IS_LONG - 1);
+    ret->write = write & WRITE_BITS;
+    ret->has_no_row = (write & HAS_NO_ROW) != 0;
     ret->delta = (int64_t)delta;
     return ret->ttl_ms <= TXN_TTL_MS_MAX &&
            (ret->write != TXN_WRITE_TOUCH || ret->ttl_ms != 0 || ret->expires != 0);
@@ -168,7 +171,8 @@ err_t txn_step_check(struct bytes in, struct bytes *first, struct bytes *last, s
     do {
         if (!txn_take_op(&step.ops, &op) || ++count > TXN_OPS_MAX ||
             (op.key.len == 0 && step.kind != TXN_TICK) || bytes_compare(op.key, highest) < 0 ||
-            (op.write != 0 && bytes_equal(op.key, written)))
+            (op.write != 0 && bytes_equal(op.key, written)) ||
+            (op.has_no_row && step.kind != TXN_CALL))
             return malformed(e);
         if (op.value.len > TXN_VALUE_MAX)
             return err_set(

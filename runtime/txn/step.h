@@ -111,6 +111,8 @@ struct txn_op {
         keeps_expiry; /* a key with a value keeps expiry and lease; those of the op are for a new key */
     bool leaves_tombstone; /* a DELETE, also of a key that is absent */
     bool sets_timer;
+    /* Only in a TXN_CALL, whose leader has seen that the key has no row: apply does not search it. Cluster version 5 */
+    bool has_no_row;
     uint32_t
         old_bytes; /* of the value that a lock writes again; only for txn_send(), and not encoded */
     struct txn_timer timer;
