@@ -292,12 +292,17 @@ function deadlines.tighten(call, head)
   encode(head, all)
 end
 
---- A step of the timer: removes some of the expired fields.
+--- A step of the timer: removes some of the expired fields. Their values count as read, so it takes fewer large ones.
 ---@param call redis.Call
 ---@param head redis.Head that has such fields
 function deadlines.sweep(call, head)
-  local name_at = #by_place(head) + DIGITS + 1
-  for _, row in ipairs((rows.page(call.tx, expired_range(head), STEP))) do deadlines.delete_field(call, head, sub(row.key, name_at)) end
+  local name_at, bytes = #by_place(head) + DIGITS + 1, 0
+  for _, row in ipairs((rows.page(call.tx, expired_range(head), STEP))) do
+    local name = sub(row.key, name_at)
+    bytes = bytes + #assert(call.tx:get(head.prefix .. name))
+    deadlines.delete_field(call, head, name)
+    if bytes >= rows.PAGE_BYTES then break end
+  end
   if deadlines.exist(head) then deadlines.tighten(call, head) end
 end
 

@@ -140,6 +140,16 @@ describe('many fields with deadlines', function()
     assert.same({ 3, 10, 2 }, { run 'HLEN k', r:rows(), r:rows(5) })
   end)
 
+  it('are removed in shorter steps if they are large, since a call may read only so many bytes', function()
+    fill(0, 0)
+    for field = 1, 10 do
+      r('HSET', 'k', field, ('v'):rep(300000))
+      r('HPEXPIRE', 'k', 10, 'FIELDS', 1, field)
+    end
+    leap(10)
+    assert.same({ 2 + 4 * 8, 2 }, { r:rows(0.001), r:rows() })
+  end)
+
   it('are left out of a sample of a large hash', function()
     fill(1, 300, 10)
     fill(301, 1000)
