@@ -27,7 +27,7 @@ local values = require 'redis.values'
 local byte, format, match, sub, tonumber = string.byte, string.format, string.match, string.sub, tonumber
 
 local DIGITS = 14 -- of a time
-local STEP = 150 -- fields that a timer removes at once
+local STEP = 1000 -- fields that a timer removes at once. It runs some 20 times a second, and must keep up with the writers
 
 local deadlines = { TIME_MAX = 2 ^ 46 - 1 }
 
