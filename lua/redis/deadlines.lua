@@ -28,6 +28,7 @@ local byte, format, match, sub, tonumber = string.byte, string.format, string.ma
 
 local DIGITS = 14 -- of a time
 local STEP = 1000 -- fields that a timer removes at once. It runs some 20 times a second, and must keep up with the writers
+local FETCHED = 8 -- of these in one round trip, if they are in another region. So many whole rows fit into any budget
 
 local deadlines = { TIME_MAX = 2 ^ 46 - 1 }
 
@@ -296,11 +297,18 @@ end
 ---@param call redis.Call
 ---@param head redis.Head that has such fields
 function deadlines.sweep(call, head)
-  local name_at, bytes = #by_place(head) + DIGITS + 1, 0
-  for _, row in ipairs((rows.page(call.tx, expired_range(head), STEP))) do
-    local name = sub(row.key, name_at)
-    bytes = bytes + #assert(call.tx:get(head.prefix .. name))
-    deadlines.delete_field(call, head, name)
+  local places, name_at, bytes = rows.page(call.tx, expired_range(head), STEP), #by_place(head) + DIGITS + 1, 0
+  for first = 1, #places, FETCHED do
+    local names, wanted = {}, {}
+    for i = first, math.min(first + FETCHED - 1, #places) do
+      local name = sub(places[i].key, name_at)
+      names[#names + 1], wanted[#wanted + 1], wanted[#wanted + 2] = name, head.prefix .. name, deadlines.by_name(head) .. name
+    end
+    local found = call.tx:get_many(wanted)
+    for _, name in ipairs(names) do
+      bytes = bytes + #found[head.prefix .. name]
+      deadlines.delete_field(call, head, name)
+    end
     if bytes >= rows.PAGE_BYTES then break end
   end
   if deadlines.exist(head) then deadlines.tighten(call, head) end

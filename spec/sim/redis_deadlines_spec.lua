@@ -142,12 +142,12 @@ describe('many fields with deadlines', function()
 
   it('are removed in shorter steps if they are large, since a call may read only so many bytes', function()
     fill(0, 0)
-    for field = 1, 10 do
-      r('HSET', 'k', field, ('v'):rep(300000))
+    for field = 1, 20 do
+      r('HSET', 'k', field, ('v'):rep(100000))
       r('HPEXPIRE', 'k', 10, 'FIELDS', 1, field)
     end
     leap(10)
-    assert.same({ 2 + 4 * 8, 2 }, { r:rows(0.001), r:rows() })
+    assert.same({ 2 + 4 * 12, 2 }, { r:rows(0.001), r:rows() })
   end)
 
   it('are left out of a sample of a large hash', function()
