@@ -582,7 +582,6 @@ static int check_files(struct restore *r)
     return code == CLI_OK ? backup_chain_rewind(r->chain) : code;
 }
 
-/* Restores the namespaces, and prints the result. After a failure, requests may still run. */
 /* Returns CLI_OK if the cluster can read the rows of all targets, or else prints an error and returns the exit code. */
 static int check_cluster_version(struct restore *r)
 {
@@ -596,6 +595,7 @@ static int check_cluster_version(struct restore *r)
     return CLI_OK;
 }
 
+/* Restores the namespaces, and prints the result. After a failure, requests may still run. */
 static void restore_namespaces(struct restore *r)
 {
     struct buf nothing = { 0 };
