@@ -2,7 +2,7 @@
 # Measures the memory of Redis clients with TLS and certificates: idle, and while they all get one message.
 #
 #   CLIENTS=1000 bench/redis_clients.sh        with the default config
-#   CLIENTS=10000 REDIS_MEMORY=560MiB bench/redis_clients.sh
+#   CLIENTS=10000 REDIS_MEMORY=512MiB bench/redis_clients.sh
 set -uo pipefail
 # shellcheck source=../scripts/lib.sh
 . "$(dirname "$0")/../scripts/lib.sh"

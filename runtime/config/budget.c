@@ -10,7 +10,7 @@ uint64_t config_watch_memory(const struct config *config)
 
 /* So many HTTP connections are not counted: their memory and descriptors belong to the process itself. */
 enum { HTTP_LEAST = 128 };
-enum { TLS_BYTES = 26 << 10 }; /* of a connection */
+enum { TLS_BYTES = 24 << 10 }; /* of a connection */
 
 static bool encrypts(const struct config *config)
 {

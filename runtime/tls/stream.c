@@ -435,6 +435,15 @@ static void leave_handshakes(struct tls_stream *s)
     list_remove(&s->handshake);
 }
 
+/* OpenSSL keeps all certificates that the peer has shown, at 4 KiB each. Most peers add their root authority, of which
+ * the verified chain has our own copy. That chain has references to the others. */
+static void drop_shown_chain(const SSL *ssl)
+{
+    STACK_OF(X509) *shown = SSL_get_peer_cert_chain(ssl);
+    while (sk_X509_num(shown) > 0)
+        X509_free(sk_X509_pop(shown));
+}
+
 /* Continues the handshake as far as the received bytes allow. */
 static void step_handshake(struct tls_stream *s)
 {
@@ -445,6 +454,7 @@ static void step_handshake(struct tls_stream *s)
             s->tls->refusal[0] = '\0'; /* forgets why an earlier server was refused */
         send_tls_messages(s);
         s->state = OPEN;
+        drop_shown_chain(s->ssl);
         note_client(s);
         send_waiting(s);
         /* The handshake has used the authorities that were trusted when it began. If the certificate files were

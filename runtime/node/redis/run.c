@@ -608,6 +608,10 @@ static err_t admit(struct redis_conn *c, const struct redis_command *command, st
     if (rc == ERR_OK && list_linked(&c->stranger)) {
         if (r->conns.members >= r->conns.max && (is_outsider(c) || !close_outsider(r))) {
             r->stats.refused++;
+            logger_warn(r->node->log,
+                        "a Redis client was refused because the node has as many as fit: raise "
+                        "redis.memory_bytes, redis.connections_max or the limit of open files",
+                        logger_u64("connections_max", r->conns.max));
             return err_set(e, ERR_CLOSED, "ERR max number of clients reached");
         }
         r->conns.members++;
