@@ -50,6 +50,12 @@ local function read_version(call)
   return version
 end
 
+--- The front end of release 0.4 would wait for no lease, and tells a function nothing of its user's channels.
+---@param call redis.Call
+local function need_new_front_end(call)
+  if not call.session.version then fail 'ERR functions are not supported on a node of release 0.4: upgrade it' end
+end
+
 -- ---- FCALL ----
 
 -- `libraries` is by a version and the name of a function, `fetched_at` by that name. The limits are those of a database,
@@ -90,6 +96,7 @@ function functions.find(call, args)
   if not (step or call.is_atomic or tx:is_near(VERSION)) then return commands.resume(args, 'look') end
 
   local library_name = #name < 1000 and tx:get(FUNCTION .. name) or fail(NOT_FOUND)
+  need_new_front_end(call)
   version = assert(read_version(call))
   if step == 'look' then return commands.resume(args, 'run', version) end
   if step == 'fetch' then return commands.resume(args, 'run', version, tx:get(CODE .. library_name)) end
@@ -296,6 +303,7 @@ commands.group 'scripting'('function', { arity = -2, flags = 'noscript', keys = 
   if not is_allowed and (word == 'load' or call.tx:scan { prefix = LIBRARY, limit = 1 }[1]) then -- else there is nothing to protect
     fail(('NOPERM FUNCTION %s needs the right %s'):format(word:upper(), it.changes and 'to write all keys of the database' or 'call'))
   end
+  if it.changes and (word == 'load' or call.tx:get(VERSION)) then need_new_front_end(call) end
   return it[2](call, args)
 end)
 

@@ -153,6 +153,10 @@ function native.announce(class, name, key) end
 ---@return boolean is_disk_full so a put would fail the call
 function native.limits() end
 
+--- Whether the front end has taken all commands of this call for reads. It then repeats the call if it gets no response.
+---@return boolean
+function native.may_repeat() end
+
 --- Deletes a row whose value says that its time is over. That is logged whatever becomes of the call, also of one that
 --- only reads, so no other call finds the value alive afterwards.
 ---@param row string

@@ -140,6 +140,37 @@ TEST(repeat_gets_a_large_reply_from_the_next_leader)
     end();
 }
 
+/* Returns the reply to a BITFIELD that counts. */
+static struct bytes count_bits(bool has_number)
+{
+    static const char *const words[] = { "bitfield", "c", "incrby", "u8", "0", "1" };
+    struct buf arguments = { 0 };
+    struct msgpack_writer w = { .out = &arguments };
+    struct msgpack_token list, reply;
+    PbCallRequest *q = request(1, 0);
+    msgpack_put_list(&w, 2);
+    msgpack_put_nil(&w);
+    msgpack_put_list(&w, 6);
+    for (unsigned i = 0; i < 6; i++)
+        msgpack_put_str(&w, BYTES(words[i]));
+    q->arguments = pb_copy(&arena, buf_bytes(&arguments));
+    buf_free(&arguments);
+    if (!has_number)
+        q->context->client_id = q->context->seq = q->context->answered = 0;
+    const PbCallResponse *m = PB_DECODE(CallResponse, wait_for(send(q)), &arena, NULL);
+    struct bytes result = from_pb(m->result);
+    CHECK(msgpack_next(&result, &list) && msgpack_next(&result, &reply));
+    return reply.bytes;
+}
+
+TEST(write_that_release_4_takes_for_a_read_is_refused)
+{
+    start_redis(0, 0);
+    CHECK(bytes_starts_with(count_bits(false), BYTES("-ERR BITFIELD is not supported on a node")));
+    CHECK(bytes_equal(count_bits(true), BYTES("*1\r\n:1\r\n")));
+    end();
+}
+
 TEST(repeats_get_more_replies_than_a_region_keeps_beyond_their_time)
 {
     enum { CALLS = 300, BYTES_EACH = 60000 };

@@ -1,6 +1,12 @@
 -- FUNCTION and FCALL, and what scripts may use. tests/redis/functions.sh has what needs several nodes.
 local sim = require 'flotilla.sim'
-local connect = require 'spec.sim.redis_client'
+local connect_old = require 'spec.sim.redis_client'
+
+local function connect(options)
+  local redis = connect_old(options)
+  redis.version = 5
+  return redis
+end
 
 local function code(name, body) return ('#!lua name=%s\n%s'):format(name, body) end
 
@@ -102,7 +108,8 @@ describe('a library', function()
     assert.equal(1, (redis:step { 'FCALL', 'f', 0 }))
     assert.is_nil(redis.more)
     local block = { { 'FUNCTION', 'LOAD', 'REPLACE', returning('f', 2) }, { 'FCALL', 'f', '0' } }
-    assert.equal('*2\r\n$1\r\nf\r\n:2\r\n', (redis.app:call('.redis', { multi = true, functions = redis.session.functions }, block)))
+    redis.session.multi = true
+    assert.equal('*2\r\n$1\r\nf\r\n:2\r\n', (redis.app:call('.redis', redis.session, block)))
   end)
 
   it('runs with the rights of its caller, and is changed only by who has all keys', function()
@@ -171,7 +178,7 @@ end)
 describe('a node of release 0.4, before and after the upgrade is final,', function()
   for _, version in ipairs { 4, 5 } do
     it('gets no question, and no shard message', function()
-      local redis = connect { cluster_version = version }
+      local redis = connect_old { cluster_version = version }
       for _, call in ipairs { '"PUBSUB", "NUMPAT"', '"INFO"', '"SPUBLISH", "a", "b"' } do
         local replies = redis:exec(nil, { 'INCR', 'n' }, { 'EVAL', ('return redis.pcall(%s)'):format(call), '0' })
         assert.equal(replies[1], tonumber(redis('GET', 'n')))
@@ -180,7 +187,7 @@ describe('a node of release 0.4, before and after the upgrade is final,', functi
     end)
 
     it('gets INFO and CONFIG for the facts that it sends', function()
-      local redis = connect { cluster_version = version }
+      local redis = connect_old { cluster_version = version }
       local node = {
         redis_version = '7.0.15', version = '0.4.0', address = 'a:1', node_address = 'a:2', master_name = 'm', id = 1,
         uptime_s = 1, databases = 1, connections = 3, connections_max = 9, blocked = 0, accepted = 3, refused = 0,
@@ -194,4 +201,19 @@ describe('a node of release 0.4, before and after the upgrade is final,', functi
       refuses('upgrade all stores and gateways', (redis:step { 'CONFIG', 'SET', 'notify-keyspace-events', 'KEA' }))
     end)
   end
+
+  it('neither changes nor calls a function, and flushes while there has been none', function()
+    local new, old = connect(), connect_old()
+    old.app = new.app
+    assert.equal('OK', old('FUNCTION', 'FLUSH'))
+    refuses('release 0.4', old('FUNCTION', 'LOAD', returning('f', 1)))
+    new('FUNCTION', 'LOAD', returning('f', 1))
+    assert.equal(1, new('FCALL', 'f', 0))
+    for _, words in ipairs { { 'LOAD', 'REPLACE', returning('f', 2) }, { 'DELETE', 'f' }, { 'FLUSH' } } do
+      refuses('release 0.4', old('FUNCTION', unpack(words)))
+    end
+    refuses('release 0.4', old('FCALL', 'f', 0))
+    refuses('Function not found', old('FCALL', 'g', 0))
+    assert.equal(1, new('FCALL', 'f', 0))
+  end)
 end)

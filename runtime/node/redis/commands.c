@@ -300,6 +300,7 @@ static const struct redis_command own[] = {
     OWN("echo", 0, REDIS_READS, NULL),
     OWN("time", 0, REDIS_READS, NULL),
     OWN("acl", 0, REDIS_READS, NULL),
+    OWN("function", 0, REDIS_NEEDS_VERSION, NULL),
     OWN("fcall", 0, REDIS_IS_FCALL, NULL),
     OWN("fcall_ro", 0, REDIS_IS_FCALL, NULL),
     OWN("wait", 0, REDIS_READS, NULL),

@@ -385,8 +385,9 @@ enum redis_flag {
     REDIS_HAS_SHA1 = 256,
     REDIS_ALL_DATABASES = 512,
     REDIS_WATCHES = 1024,
-    REDIS_IN_PARTS = 2048,     /* each of its calls has an effect that others see */
-    REDIS_MAY_SHARE = 1 << 14, /* a call with the commands of other connections */
+    REDIS_IN_PARTS = 2048,      /* each of its calls has an effect that others see */
+    REDIS_NEEDS_VERSION = 4096, /* session.version, which scripts and facts have anyway */
+    REDIS_MAY_SHARE = 1 << 14,  /* a call with the commands of other connections */
     REDIS_IS_GET = 1 << 15,
     REDIS_IS_FCALL = 1 << 24,
 };

@@ -161,7 +161,7 @@ void redis_put_session(struct redis_conn *c, struct bytes commands, unsigned fla
     if (c->progress.blocked_until != 0)
         msgpack_put_bool(add_entry(&session, c->call.wait_ms > 0 ? "may_wait" : "timed_out"), true);
     put_rights(&session, redis_user(c), c->call.ns);
-    if ((flags & (RUNS_SCRIPTS | REDIS_NEEDS_FACTS)) != 0)
+    if ((flags & (RUNS_SCRIPTS | REDIS_NEEDS_FACTS | REDIS_NEEDS_VERSION)) != 0)
         msgpack_put_uint(add_entry(&session, "version"), STORAGE_VERSION);
     if ((flags & RUNS_SCRIPTS) != 0)
         put_channels(&session, c->owner, redis_user(c));

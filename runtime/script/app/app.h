@@ -90,6 +90,7 @@ struct script_app_call {
     struct buf *result;      /* is replaced */
     struct buf *log;         /* lines are appended, up to a limit; each ends with a newline */
     bool lacks_snapshot;     /* a procedure that wants one does not run: ERR_CALL_ELSEWHERE */
+    bool may_repeat;         /* of SCRIPT_APP_REDIS: it has no number, and may take effect twice */
     bool is_redis;           /* the mode of the namespace; the same in all calls of an app */
     const struct txn_span *region;      /* of its home, for tx:is_near(); NULL: it has none */
     const struct script_app_room *room; /* NULL: only the budget counts */
