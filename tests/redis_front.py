@@ -338,7 +338,7 @@ def test_a_gateway_serves_subscribers() -> None:
             same([int(inside.read()[-1]) for _ in range(50)], list(range(i - 49, i + 1)))
     os.kill(GATEWAY_PID, signal.SIGSTOP)  # it falls behind, and must not hide the gap
     try:
-        for _ in range(8):
+        for _ in range(40):
             publishers[0]("PUBLISH three", "x" * 500_000)
     finally:
         os.kill(GATEWAY_PID, signal.SIGCONT)

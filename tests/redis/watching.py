@@ -188,6 +188,14 @@ def test_many_events_keep_their_order() -> None:
     events.receives(*(f'{name} {key}' for name in ('set', 'del') for key in keys))
 
 
+def test_a_burst_of_events_reaches_a_gateway() -> None:
+    c, events = begin('E$'), listener(GATEWAY)
+    for first in 'az':
+        keys = [f'{first}:{i:01000}' for i in range(3500)]
+        c('MSET', *(word for key in keys for word in (key, '')))
+        events.receives(*(f'set {key}' for key in keys))
+
+
 def test_a_long_reply_is_whole_while_events_are_on() -> None:
     c, items = begin('El'), [str(i) for i in range(2000)]
     block = c.pipeline([['MULTI'], ['RPUSH', 'a', *items], ['LRANGE', 'a', 0, -1], ['EXEC']])

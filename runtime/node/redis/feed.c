@@ -3,7 +3,8 @@
  *   publishers --> every store: [ backlog ] <-- polls of a gateway that has subscribers --> its subscribers
  *
  * 1. Every store gets every message, so a gateway polls only one. A position counts the bytes of that store's backlog.
- * 2. A store keeps a backlog only while it is polled, and never waits for a gateway.
+ * 2. A store keeps a backlog only while it is polled, and never waits for a gateway. One write can cause megabytes of
+ *    keyspace notifications before the next poll arrives, so all of the last second stays, up to BURST_BYTES.
  * 3. If a poll fails, or its position has left the backlog, the gateway's subscribers may have missed a message. Only a
  *    close tells them. The next subscription tries the next store. */
 #include "redis_int.h"
@@ -12,8 +13,9 @@
 #include "fields/storepb.h"
 #include "net/status.h"
 
-enum { BACKLOG_BYTES = 1 << 20 }; /* a store keeps at least so many, and at most twice as many */
-#define WAIT_NS   SECOND          /* of a poll that finds nothing */
+/* A store keeps at least the first, and at most twice the second. A response ends once it has the first. */
+enum { BACKLOG_BYTES = 1 << 20, BURST_BYTES = 8 << 20 };
+#define WAIT_NS   SECOND /* of a poll that finds nothing */
 #define WANTED_NS (10 * SECOND)
 
 /* ---- A store ---- */
@@ -21,10 +23,14 @@ enum { BACKLOG_BYTES = 1 << 20 }; /* a store keeps at least so many, and at most
 static void answer(const struct redis_feed *f, const struct node_call *call, size_t offset)
 {
     struct buf response = { 0 };
+    size_t len = f->backlog.len - offset;
+    struct bytes all = len > 0 ? bytes_from(f->backlog.data + offset, len) : BYTES(""), rest = all;
+    for (struct pb_field field; len - rest.len < BACKLOG_BYTES && pb_next(&rest, &field);)
+        continue;
+    len -= rest.len;
     node_put_status(&response, PB_PUB_SUB_RESPONSE_STATUS, ERR_OK, BYTES(""), /* backoff_ms */ 0);
-    pb_append_u64(&response, PB_PUB_SUB_RESPONSE_POSITION, 1 + f->position + f->backlog.len);
-    if (offset < f->backlog.len)
-        must_append(&response, bytes_from(f->backlog.data + offset, f->backlog.len - offset));
+    pb_append_u64(&response, PB_PUB_SUB_RESPONSE_POSITION, 1 + f->position + offset + len);
+    must_append(&response, bytes_from(all.data, len));
     node_call_reply(call, ERR_OK, &response);
     buf_free(&response);
 }
@@ -38,12 +44,6 @@ static void answer_waiting(struct redis_feed *f, size_t offset)
     buf_free(&waiting);
 }
 
-static void wait_ended(struct env_timer *timer)
-{
-    struct redis_feed *f = container_of(timer, struct redis_feed, tick);
-    answer_waiting(f, f->backlog.len);
-}
-
 static void keep_last(struct redis_feed *f, size_t bytes)
 {
     struct buf old = f->backlog;
@@ -54,19 +54,41 @@ static void keep_last(struct redis_feed *f, size_t bytes)
     buf_free(&old);
 }
 
+/* Call it before anything is added. */
+static void trim(struct node_redis *r)
+{
+    struct redis_feed *f = &r->feed;
+    uint64_t now = env_now(r->env), end = f->position + f->backlog.len;
+    if (now - f->marked_at >= SECOND) {
+        f->marks[0] = f->marks[1];
+        f->marks[1] = end;
+        f->marked_at = now;
+    }
+    uint64_t kept = end - f->marks[0] < BURST_BYTES ? end - f->marks[0] : BURST_BYTES;
+    kept = kept > BACKLOG_BYTES ? kept : BACKLOG_BYTES;
+    if (f->backlog.len > 2 * kept)
+        keep_last(f, kept);
+}
+
+static void wait_ended(struct env_timer *timer)
+{
+    struct node_redis *r = container_of(timer, struct node_redis, feed.tick);
+    trim(r);
+    answer_waiting(&r->feed, r->feed.backlog.len);
+}
+
 void redis_feed_add(struct node_redis *r, struct bytes request)
 {
     struct redis_feed *f = &r->feed;
-    size_t offset = f->backlog.len;
     if (env_now(r->env) >= f->wanted_until && f->waiting.len == 0) {
         keep_last(f, 0);
         f->position++; /* no earlier position is valid */
         return;
     }
+    trim(r);
+    size_t offset = f->backlog.len;
     pb_append_item(&f->backlog, PB_PUB_SUB_RESPONSE_REQUESTS, request);
     answer_waiting(f, offset);
-    if (f->backlog.len > 2 * BACKLOG_BYTES)
-        keep_last(f, BACKLOG_BYTES);
 }
 
 void redis_feed_serve(struct node_redis *r, const struct node_call *call, uint64_t position)

@@ -26,6 +26,7 @@ struct node_redis *node_redis_new(struct node *n, struct node_txn *txn,
     redis_caller_init(&r->caller, n, procedures);
     redis_pubsub_init(r);
     redis_events_init(r, procedures);
+    r->feed.position = env_wall(r->env); /* no position from before a restart is valid */
     list_init(&r->trace.monitors);
     list_init(&r->trace.slow);
     r->trace.slow_us = 10000; /* the defaults of Redis */

@@ -84,7 +84,8 @@ struct node_redis {
         uint64_t wanted_until; /* env_now() */
         uint64_t
             position; /* where `backlog` begins, less 1; on a gateway: its next one, 0: none yet */
-        struct buf backlog, waiting; /* of a store: PubSubResponse.requests; struct node_call */
+        struct buf backlog, waiting;  /* of a store: PubSubResponse.requests; struct node_call */
+        uint64_t marks[2], marked_at; /* ends of `backlog`, a second or more apart; env_now() */
         struct env_timer tick;
         struct net_peer_call poll; /* of a gateway, to `store` */
         uint64_t store;
