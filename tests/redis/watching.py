@@ -153,6 +153,27 @@ def test_keys_that_nobody_touches_expire_once() -> None:
     events.receives('expired last')
 
 
+def test_a_key_expires_once_while_it_is_used_and_its_leader_changes() -> None:
+    c, events, keys = begin('Ex'), listener(), [f'{"az"[i % 2]}:{i}' for i in range(600)]
+    makers: List[List[Word]] = [['SET', 1], ['SET', b'\xff'], ['HSET', 1, 1], ['RPUSH', *range(40)]]
+    for i, key in enumerate(keys):
+        name, *words = makers[i // 2 % 4]
+        c.pipeline([[name, key, *words], ['PEXPIRE', key, 1000 + 3 * i]])
+    moves = 0
+    while c('EXISTS', *keys[::3]) > 0:  # one call over both regions
+        c.pipeline([['SET', key, 2, 'XX', 'KEEPTTL'] for key in keys[::8]])
+        moves += 1
+        region = json.loads(flotilla('region', 'find', 'a', '-n', 'one', '-o', 'json'))['id']
+        subprocess.run([PROGRAM, 'region', 'transfer-leader', str(region), str(moves % 3 + 1)],
+                       stdout=subprocess.DEVNULL)
+    until(lambda: is_led_by(1, 'a') and c('EXISTS', *keys) == 0)
+    c.pipeline([['SET', 'a:last', 1, 'PX', 1000], ['SET', 'z:last', 1, 'PX', 1000]])
+    expired: List[str] = []
+    while 'a:last' not in expired or 'z:last' not in expired:
+        expired.append(plain(events.read())[3])
+    assert len(set(expired)) == len(expired) >= len(keys) / 2, sorted(expired)
+
+
 def test_fields_that_expire_are_announced() -> None:
     c, events = begin('Eh'), listener()
     for command in ('HSET h a 1 b 1 c 1', 'HEXPIRE h 100 FIELDS 1 a', 'HPERSIST h FIELDS 1 a',
