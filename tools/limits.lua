@@ -126,8 +126,8 @@ A [Redis command](redis.md) beyond a limit writes nothing, and its error names t
 | the name of a channel | {size CHANNEL_MAX} |
 | patterns of `PSUBSCRIBE`, of one user on a node | 32,768. They share 4 million comparisons of bytes for each message. The subscribers of a pattern that exceeds its share are disconnected; one like `jobs:*` costs only its length |
 | `PUBSUB CHANNELS` | 16 million comparisons on each node |
-| keyspace notifications | {size SCRIPT_APP_EVENTS_BYTES} of keys and names for a command, block or script; {size EVENTS_BUFFER_BYTES} that wait for one node. Further ones are dropped, but the writes are done |
-| the patterns of a user, for keyspace notifications | {count EVENT_FREE_STEPS} comparisons for each, and 15 million more a second; beyond that their subscribers are disconnected |
+| keyspace notifications | {size SCRIPT_APP_EVENTS_BYTES} of keys and names for a command, block or script; {size EVENTS_BUFFER_BYTES} that wait for one node, or there for the subscribers of one user. Beyond that some are dropped, but the writes are done |
+| a pattern, for a keyspace notification | its share, and at most {count EVENT_STEPS} comparisons; beyond that its subscribers are disconnected |
 | rows that a store reads for the keys in `INFO` | {count CENSUS_ROWS} at once, and {count CENSUS_ROWS_PER_S} a second |
 | `SLOWLOG` | {count SLOWLOG_MAX} entries, with {count SLOW_ARGUMENTS} arguments of {size SLOW_ARGUMENT_BYTES} |
 | a line of `MONITOR` | {count MONITOR_ARGUMENTS} arguments of {size MONITOR_ARGUMENT_BYTES} |

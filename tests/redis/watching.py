@@ -231,6 +231,19 @@ def test_a_costly_pattern_is_disconnected_before_it_holds_up_events() -> None:
     events.receives(*['a' * 3000 + ' set'] * 100)
 
 
+def test_a_user_with_many_patterns_falls_behind_and_stays() -> None:
+    c, many = begin('K$'), Client(1)  # the leader, which gets all events in one turn
+    patterns = [f'__keyspace@0__:a:{i}:*' for i in range(1000)]
+    many.pipeline([['PSUBSCRIBE', pattern] for pattern in patterns])
+    keys = [f'a:{i % 1000}:{i}' for i in range(5000)]
+    c('MSET', *(word for key in keys for word in (key, '')))
+    many.receives(f'{keys[0]} set')
+    late = listener(1, '__keyspace@0__:*')
+    c('SET a:0:last 1')
+    many.receives(*(f'{key} set' for key in keys[1:] + ['a:0:last']))
+    late.receives('a:0:last set')
+
+
 def test_info_counts_the_keys_of_all_stores() -> None:
     c = begin('')
     c.pipeline([['SET', 'a', 1, 'EX', 1000], ['SADD', 'b', *range(2000)], ['EXPIRE', 'b', 3000],
@@ -391,6 +404,23 @@ def test_users_learn_only_of_keys_that_they_may_read() -> None:
     c('GET hidden')
     assert 'hidden' in str(c('SLOWLOG GET')) and 'hidden' not in str(operator('SLOWLOG GET'))
     same(shown(monitor), '"SLOWLOG" "GET"')
+
+
+def test_the_events_of_a_user_do_not_wait_for_another() -> None:
+    c, slow = begin('K$'), Client(3, 'reader')
+    slow.call('PSUBSCRIBE', '*', *(f'*:{i}:none' for i in range(20000)))
+    for _ in range(20000):
+        slow.read()
+    events, keys = listener(pattern='*'), [f'mine:{i}' for i in range(5000)]
+    c('MSET', *(word for key in keys for word in (key, '')))
+    events.receives(*(f'{key} set' for key in keys))
+    slow.receives('mine:0 set')
+    slow.socket.sendall(b'PING\r\n')
+    received = 1
+    while plain(slow.read())[0] != 'pong':
+        received += 1
+    assert received < len(keys)
+    slow.socket.shutdown(socket.SHUT_RDWR)
 
 
 spread_regions()

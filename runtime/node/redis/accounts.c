@@ -1,6 +1,6 @@
 /* What each user has of this node, so that a user who takes too much of something harms only itself.
  *
- *   memory (memory.c), cached scripts (scripts.c), patterns (pubsub.c), and the time of the loop (here)
+ *   memory (memory.c), scripts (scripts.c), patterns (pubsub.c), notifications (events.c), the loop's time (here)
  *
  * Some commands cost far more than it takes to read them. That work is charged to their user as a time. A user who owes
  * more than REDIS_CREDIT_NS is *in debt*: its next such command waits, and the loop serves the others meanwhile. */
@@ -60,8 +60,9 @@ void redis_account_choose(struct redis_conn *c)
         a = add_account(r, redis_user_name(c));
         must(map_put(&r->accounts.by_name, BYTES(a->name), a, NULL));
     }
+    struct redis_account *old = c->account;
     redis_account_set(c, a);
-    redis_move_patterns(c);
+    redis_move_subscriptions(c, old);
 }
 
 void redis_charge(struct redis_conn *c, uint64_t ns)

@@ -5,8 +5,10 @@
  *   the log lets a head expire -------------'              '--> this store ----------------------'
  *
  * 1. An outbox has one request on its way, and repeats none. So an event arrives at most once, and in its order.
- * 2. No write waits for an event. One that finds its buffer full is dropped.
- * 3. Whoever may read a key may get its events. */
+ * 2. No write waits for an event. One that finds its buffer full is dropped; the inbox drops its oldest instead.
+ * 3. Each user has a position in the inbox, and gets at most half of the loop's time. So one with many patterns or
+ *    subscribers falls behind, and in the end loses events, while the others go on.
+ * 4. Whoever may read a key may get its events. */
 #include "redis_int.h"
 
 #include "base/pb.h"
@@ -202,10 +204,12 @@ static void row_changed(struct region_observer *o, uint64_t region, const struct
 
 /* ---- Receiving ---- */
 
-static void deliver(struct node_redis *r, struct bytes event)
+static void deliver(struct node_redis *r, const struct redis_account *a, struct bytes event)
 {
     struct bytes name = redis_find_field(event, PB_KEY_EVENT_NAME).bytes;
     struct redis_subject subject = {
+        .account = a,
+        .position = a->events.position,
         .ns = (uint32_t)redis_find_field(event, PB_KEY_EVENT_NAMESPACE_ID).value,
         .key = redis_find_field(event, PB_KEY_EVENT_KEY).bytes,
     };
@@ -228,26 +232,65 @@ static void deliver(struct node_redis *r, struct bytes event)
     }
 }
 
+/* Returns the end of the inbox, from the user's position on. */
+static struct bytes unread_by(const struct node_redis *r, const struct redis_account *a)
+{
+    struct bytes all = rest_of(&r->events.inbox);
+    uint64_t len = a->subscriptions > 0 ? r->events.received - a->events.position : 0;
+    return len < all.len ? bytes_from(all.data + all.len - len, len) : all;
+}
+
+static void give_slice(struct node_redis *r, struct redis_account *a, uint64_t until)
+{
+    uint64_t began = env_now(r->env);
+    struct bytes rest = unread_by(r, a);
+    if (rest.len == 0 || began < a->events.due || began >= until)
+        return;
+    a->events.position = r->events.received - rest.len;
+    for (struct pb_field f; env_now(r->env) < until && pb_next(&rest, &f);) {
+        deliver(r, a, f.bytes);
+        a->events.position = r->events.received - rest.len;
+    }
+    a->events.due = began + redis_work_since(r, began);
+    if (env_now(r->env) >= until) { /* the others come first next time */
+        list_remove(&a->link);
+        list_push_back(&r->accounts.all, &a->link);
+    }
+}
+
 static void deliver_some(struct env_timer *timer)
 {
     struct node_redis *r = container_of(timer, struct node_redis, events.delivery);
-    uint64_t until = env_now(r->env) + SLICE_NS;
-    struct bytes rest = rest_of(&r->events.inbox);
-    for (struct pb_field f; env_now(r->env) < until && pb_next(&rest, &f);)
-        deliver(r, f.bytes);
-    keep_only(&r->events.inbox, rest);
-    if (r->events.inbox.fields.len > 0)
-        env_timer_start(r->env, timer, 0);
+    uint64_t until = env_now(r->env) + SLICE_NS, due = UINT64_MAX;
+    struct bytes kept = BYTES("");
+    list_for_each_safe(node, &r->accounts.all) {
+        struct redis_account *a = container_of(node, struct redis_account, link);
+        give_slice(r, a, until);
+        struct bytes unread = unread_by(r, a);
+        kept = unread.len > kept.len ? unread : kept;
+        due = unread.len > 0 && a->events.due < due ? a->events.due : due;
+    }
+    keep_only(&r->events.inbox, kept);
+    uint64_t now = env_now(r->env);
+    if (due != UINT64_MAX)
+        env_timer_start(r->env, timer, due > now ? due - now : 0);
 }
 
 void redis_receive_event(struct node_redis *r, struct bytes event)
 {
     struct redis_events *e = &r->events;
-    if (r->topics.subscriptions.count == 0 || r->state >= REDIS_STOPPED || !has_room(r, &e->inbox))
+    struct pb_field oldest;
+    if (r->topics.subscriptions.count == 0 || r->state >= REDIS_STOPPED)
         return;
-    if (e->inbox.fields.len == 0)
-        env_timer_start(r->env, &e->delivery, 0);
+    while (!has_room(r, &e->inbox)) {
+        struct bytes rest = rest_of(&e->inbox);
+        (void)!pb_next(&rest, &oldest);
+        keep_only(&e->inbox, rest);
+    }
+    size_t before = e->inbox.fields.len;
     pb_append_item(&e->inbox.fields, PB_PUB_SUB_REQUEST_EVENTS, event);
+    e->received += e->inbox.fields.len - before;
+    env_timer_start(r->env, &e->delivery, 0);
 }
 
 bool redis_may_get_events(struct redis_conn *c, struct bytes channel)

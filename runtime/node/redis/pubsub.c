@@ -27,8 +27,8 @@ enum {
     MESSAGE_STEPS = 128 * PATTERNS_MAX, /* of resp_matches() */
     REQUEST_MESSAGES = 4,
     REQUEST_STEPS = REQUEST_MESSAGES * MESSAGE_STEPS,
-    EVENT_STEP_NS = 64,      /* a step takes about 4 */
-    EVENT_FREE_STEPS = 1024, /* for each keyspace notification */
+    /* Of one pattern. A keyspace notification has no publisher that could wait, and holds up those behind it. */
+    EVENT_STEPS = 128 << 10,
     /* A message is shared if it has so many bytes, once its copies would have REDIS_LARGE. */
     SHARED_MIN = 256,
 };
@@ -49,6 +49,7 @@ struct subscription {
         struct redis_conn *conn;
     } key;
     struct list of_topic, of_conn;
+    uint64_t since; /* it gets the keyspace notifications from this position on */
 };
 
 static bool user_may_use(struct node_redis *r, const struct pd_user *user, struct bytes channel,
@@ -160,11 +161,12 @@ static void add_subscription(struct redis_conn *c, enum redis_topic_kind kind, s
         if (t->account->patterns.count++ == 0)
             list_push_back(&r->topics.with_patterns, &t->account->patterns.link);
     }
-    s->key = (struct subscription_key){ t, c };
+    *s = (struct subscription){ .key = { t, c }, .since = r->events.received };
     list_push_back(&t->subscriptions, &s->of_topic);
     list_push_back(&c->subscriber.of_kind[kind], &s->of_conn);
     must(map_put(&r->topics.subscriptions, bytes_from(&s->key, sizeof s->key), s, NULL));
     t->count++;
+    c->account->subscriptions++;
     c->subscriber.counts[kind]++;
     c->subscriber.bytes += SUBSCRIPTION_BYTES + name.len;
 }
@@ -177,6 +179,7 @@ static void remove_subscription(struct subscription *s, enum redis_topic_kind ki
     list_remove(&s->of_topic);
     list_remove(&s->of_conn);
     free(s);
+    c->account->subscriptions--;
     c->subscriber.counts[kind]--;
     c->subscriber.bytes -= SUBSCRIPTION_BYTES + t->name.len;
     if (--t->count > 0)
@@ -204,8 +207,14 @@ void redis_unsubscribe_all(struct redis_conn *c)
             remove_subscription(s, kind);
 }
 
-void redis_move_patterns(struct redis_conn *c)
+void redis_move_subscriptions(struct redis_conn *c, struct redis_account *from)
 {
+    for (enum redis_topic_kind kind = 0; kind < REDIS_TOPIC_KINDS; kind++) {
+        from->subscriptions -= c->subscriber.counts[kind];
+        c->account->subscriptions += c->subscriber.counts[kind];
+        list_for_each(node, &c->subscriber.of_kind[kind]) /* the new user may be further behind */
+            container_of(node, struct subscription, of_conn)->since = c->owner->events.received;
+    }
     for (uint32_t left = c->subscriber.counts[REDIS_PATTERN]; left > 0; left--) {
         struct subscription *oldest = first_subscription(c, REDIS_PATTERN);
         add_subscription(c, REDIS_PATTERN, oldest->key.topic->name);
@@ -318,6 +327,13 @@ static void push_message(struct redis_conn *c, const struct topic *t, enum redis
     redis_conn_settle(c);
 }
 
+static bool is_meant(const struct subscription *s, const struct delivery *d)
+{
+    const struct redis_conn *c = s->key.conn;
+    return c->state == REDIS_OPEN && (d->subject == NULL || (c->account == d->subject->account &&
+                                                             s->since <= d->subject->position));
+}
+
 /* No subscription ends meanwhile, because a closed connection is freed later. */
 static void deliver_to(const struct topic *t, enum redis_topic_kind kind, struct delivery *d)
 {
@@ -329,8 +345,9 @@ static void deliver_to(const struct topic *t, enum redis_topic_kind kind, struct
     }
     d->message->audience += t->count;
     list_for_each(node, &t->subscriptions) {
-        struct redis_conn *c = container_of(node, struct subscription, of_topic)->key.conn;
-        if (c->state == REDIS_OPEN && may_get(c->owner, redis_user(c), d))
+        const struct subscription *s = container_of(node, struct subscription, of_topic);
+        struct redis_conn *c = s->key.conn;
+        if (is_meant(s, d) && may_get(c->owner, redis_user(c), d))
             push_message(c, t, kind, d);
     }
 }
@@ -351,35 +368,6 @@ static void disconnect_subscribers(const struct topic *t)
     }
 }
 
-/* Each pattern gets an equal share of the steps that are left, so costly ones cannot take those of the others.
- * Returns the steps that they have taken. */
-static int64_t deliver_to_patterns(const struct redis_account *a, struct delivery *d,
-                                   int64_t budget)
-{
-    int64_t left = budget, patterns = a->patterns.count;
-    list_for_each(node, &a->patterns.all) {
-        const struct topic *t = container_of(node, struct topic, of_account);
-        int64_t share = left / patterns--, steps = share;
-        if (resp_matches(t->name, d->channel, &steps))
-            deliver_to(t, REDIS_PATTERN, d);
-        else if (steps < 0)
-            disconnect_subscribers(t);
-        left -= steps < 0 ? share : share - steps;
-    }
-    return budget - left;
-}
-
-/* A keyspace notification has no publisher that could wait, and holds up those behind it. So a user's patterns get
- * their steps by the clock, and save up at most MESSAGE_STEPS. */
-static void deliver_event_to_patterns(struct redis_account *a, struct delivery *d, uint64_t now)
-{
-    uint64_t earned = (now - a->patterns.owed_at) / EVENT_STEP_NS, *owed = &a->patterns.owed_steps;
-    a->patterns.owed_at += earned * EVENT_STEP_NS;
-    *owed -= earned < *owed ? earned : *owed;
-    int64_t taken = deliver_to_patterns(a, d, MESSAGE_STEPS - (int64_t)*owed);
-    *owed += taken > EVENT_FREE_STEPS ? (uint64_t)taken - EVENT_FREE_STEPS : 0;
-}
-
 /* False: none of the account's connections may get the message. */
 static bool may_receive(struct node_redis *r, const struct redis_account *a,
                         const struct delivery *d)
@@ -389,19 +377,36 @@ static bool may_receive(struct node_redis *r, const struct redis_account *a,
            may_get(r, pd_users_find(users, BYTES(a->name)), d);
 }
 
+/* Each pattern gets an equal share of the steps that are left, so costly ones cannot take those of the others. */
+static void deliver_to_patterns(struct node_redis *r, const struct redis_account *a,
+                                struct delivery *d)
+{
+    int64_t left = MESSAGE_STEPS, patterns = a->patterns.count;
+    if (patterns == 0 || !may_receive(r, a, d))
+        return;
+    list_for_each(node, &a->patterns.all) {
+        const struct topic *t = container_of(node, struct topic, of_account);
+        int64_t share = left / patterns--;
+        share = d->subject != NULL && share > EVENT_STEPS ? EVENT_STEPS : share;
+        int64_t steps = share;
+        if (resp_matches(t->name, d->channel, &steps))
+            deliver_to(t, REDIS_PATTERN, d);
+        else if (steps < 0)
+            disconnect_subscribers(t);
+        left -= steps < 0 ? share : share - steps;
+    }
+}
+
 static void deliver(struct node_redis *r, enum redis_topic_kind kind, struct delivery *d)
 {
     const struct topic *t = map_get(&r->topics.by_name[kind], d->channel);
     if (t != NULL)
         deliver_to(t, kind, d);
-    list_for_each(node, &r->topics.with_patterns) {
-        struct redis_account *a = container_of(node, struct redis_account, patterns.link);
-        if (kind != REDIS_CHANNEL || !may_receive(r, a, d))
-            continue;
-        if (d->subject != NULL)
-            deliver_event_to_patterns(a, d, env_now(r->env));
-        else
-            deliver_to_patterns(a, d, MESSAGE_STEPS);
+    if (d->subject != NULL) {
+        deliver_to_patterns(r, d->subject->account, d);
+    } else if (kind == REDIS_CHANNEL) {
+        list_for_each(node, &r->topics.with_patterns)
+            deliver_to_patterns(r, container_of(node, struct redis_account, patterns.link), d);
     }
     r->stats.messages += d->receivers;
     redis_message_release(d->message);

@@ -98,6 +98,7 @@ struct node_redis {
             struct buf fields; /* PubSubRequest.events, from `first` on */
             size_t first;
         } fresh, inbox;
+        uint64_t received; /* the position of the inbox's end: all bytes that it has got */
         struct list outboxes;
         struct env_timer turn_end, delivery;
         struct buf scratch;
@@ -129,8 +130,11 @@ struct redis_account {
     struct {
         struct list link, all;
         uint32_t count;
-        uint64_t owed_steps, owed_at; /* for keyspace notifications; env_now() */
     } patterns;
+    uint32_t subscriptions; /* of its connections, of all kinds */
+    struct {
+        uint64_t position, due; /* of its next one in the inbox; env_now() of its next slice */
+    } events;
 };
 
 struct redis_conn {
@@ -497,16 +501,19 @@ void redis_subscribe(struct redis_conn *c,
                      struct resp_command args); /* of all kinds, by the command's name */
 void redis_unsubscribe(struct redis_conn *c, struct resp_command args); /* likewise */
 void redis_unsubscribe_all(struct redis_conn *c);
-/* Gives the connection's patterns to its new account. */
-void redis_move_patterns(struct redis_conn *c);
+/* Gives the connection's subscriptions to its new account. */
+void redis_move_subscriptions(struct redis_conn *c, struct redis_account *from);
 void redis_publish(struct redis_conn *c, struct resp_command args);
 /* Checks the channel of PUBLISH or SPUBLISH. `e` gets the error reply. */
 MUST_USE err_t redis_check_publish(struct redis_conn *c, struct resp_command args, struct err *e);
 /* Publishes the next few messages of `unpublished`. May leave the connection busy. */
 void redis_publish_for_script(struct redis_conn *c);
 void redis_pubsub(struct redis_conn *c, struct resp_command args);
-/* The key that a keyspace notification is about. The right to read it counts instead of that to the channel. */
+/* A keyspace notification for the subscribers of one user. The right to read its key counts instead of that to the
+ * channel. */
 struct redis_subject {
+    const struct redis_account *account;
+    uint64_t position; /* in the inbox */
     uint32_t ns;
     struct bytes key;
 };
