@@ -158,13 +158,13 @@ err_t pd_check_version_of_rules(struct pd *pd, uint32_t version, struct err *e)
 static err_t check_is_upgraded(const struct pd *pd, const struct pd_store_status *s,
                                uint32_t target, struct err *e)
 {
-    if (s->version == 0 || !pd_stores_is_up(s, env_now(pd->env)))
+    if (!pd_stores_is_up(s, env_now(pd->env)))
         return err_set(
             e, ERR_FAILED_PRECONDITION,
             "store %llu sends no heartbeats, so it may run an earlier version: start it, "
             "or remove it with flotilla store remove",
             ID(s->store.id));
-    if (s->version < target)
+    if (s->version != 0 && s->version < target)
         return err_set(e, ERR_UPGRADE_REQUIRED,
                        "store %llu runs an earlier version (%u of %u): upgrade it first",
                        ID(s->store.id), s->version, target);
@@ -183,10 +183,15 @@ err_t pd_finalize(struct pd *pd, struct pd_finalization *ret, struct err *e)
     *ret = (struct pd_finalization){ .version = pd->version.saved, .target = target };
     if (pd->version.saved >= target)
         return ERR_OK;
-    for (size_t i = 0; rc == ERR_OK && i < pd->stores.count; i++)
-        if (limits_version(pd->stores.items[i]))
-            rc = check_is_upgraded(pd, pd->stores.items[i], target, e);
-    if (rc != ERR_OK)
+    for (size_t i = 0; rc == ERR_OK && i < pd->stores.count; i++) {
+        const struct pd_store_status *s = pd->stores.items[i];
+        if (!limits_version(s))
+            continue;
+        rc = check_is_upgraded(pd, s, target, e);
+        if (s->version == 0) /* a new leader has not heard it yet */
+            ret->waits_for = s->store.id;
+    }
+    if (rc != ERR_OK || ret->waits_for != 0)
         return rc;
     /* the responses to their next heartbeats make the stores raise their min_version */
     pd->version.required = target;

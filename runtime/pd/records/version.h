@@ -64,7 +64,7 @@ uint32_t pd_version_with_gateways(struct pd *pd);
 
 struct pd_finalization {
     uint32_t version, target; /* cluster version now and after the upgrade; equal: it is final */
-    uint64_t waits_for;       /* a store that has not raised its min_version yet; 0: none */
+    uint64_t waits_for;       /* a store that has not reported the new min_version yet; 0: none */
 };
 /* Makes all stores raise their min_version to the newest version that any of them knows. Call it again until the
  * upgrade is final. ERR_UPGRADE_REQUIRED: a store does not know that version; ERR_FAILED_PRECONDITION: a store is

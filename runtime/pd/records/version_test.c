@@ -50,6 +50,31 @@ TEST(pd_version_grows_when_an_upgrade_is_finalized)
     fixture_free(r);
 }
 
+/* The last restart of an upgrade often changes the PD leader, and the new one has not heard all stores yet. */
+TEST(pd_version_is_finalized_by_a_new_leader_when_it_has_heard_all_stores)
+{
+    struct fixture *r = fixture_new(/* seed */ 3, /* stores */ 3);
+    struct pd_finalization f;
+    struct err e = { 0 };
+    r->min_version = 1;
+    fixture_run(r, 2 * SECOND);
+    fixture_stop(r);
+    r->stores[2].up = false;
+    fixture_start(r);
+    fixture_run(r, 2 * SECOND);
+    CHECK_OK(pd_finalize(r->pd, &f, &e), e);
+    CHECK(f.version < f.target && f.waits_for == 3);
+    fixture_run(r, 9 * SECOND);
+    CHECK_EQ(r->stores[1].require_version, 0); /* store 3 may run an earlier version */
+    CHECK_EQ(pd_finalize(r->pd, &f, &e), ERR_FAILED_PRECONDITION);
+    r->stores[2].up = true;
+    fixture_run(r, SECOND);
+    CHECK_OK(pd_finalize(r->pd, &f, &e), e);
+    fixture_run(r, SECOND);
+    CHECK_EQ(r->stores[1].require_version, STORAGE_VERSION);
+    fixture_free(r);
+}
+
 TEST(pd_version_is_the_newest_one_in_a_new_cluster)
 {
     struct fixture *r = fixture_new(/* seed */ 3, /* stores */ 3);
