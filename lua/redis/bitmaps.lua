@@ -138,6 +138,7 @@ command('bitop', { arity = -4, flags = 'write denyoom', keys = { 2, -1, 1, writt
     if head and head.type ~= 'string' then fail(heads.WRONG_TYPE) end
     sources[i], length = head, max(length, texts.length(head or nil))
   end
+  if operation == 'not' then texts.check_fits(length) end -- the others keep zeros without rows
   local old, parts = heads.find(call, args[3]), {}
   if length == 0 then
     if old then heads.delete(call, old) end

@@ -2,6 +2,7 @@
 -- The commands for strings. texts.lua has their rows.
 local expiry = require 'redis.expiry'
 local heads = require 'redis.heads'
+local native = require 'redis.native'
 local parse = require 'redis.parse'
 local resp = require 'redis.resp'
 local sums = require 'redis.sums'
@@ -14,9 +15,13 @@ local LENGTH_MAX = 512 * 1024 * 1024
 local KEEP = { keep = true }
 
 ---@param call redis.Call
+---@return integer? bytes nil: the reply goes to a script, which may take more than a client
+local function reply_max(call) return not call.is_script and native.REPLY_BYTES_MAX or nil end
+
+---@param call redis.Call
 ---@param head? redis.Head
 ---@return redis.Reply
-local function value_reply(call, head) return head and resp.bulk(texts.read(call, head)) or call.resp.null end
+local function value_reply(call, head) return head and resp.bulk(texts.read(call, head, reply_max(call))) or call.resp.null end
 
 -- ---- Whole values ----
 
@@ -224,7 +229,7 @@ local function get_range(call, args)
   local first, last = parse.range(start, stop, length)
   last = math.max(last, 0) -- unlike in a list, an end before the beginning means the first byte
   if not head or length == 0 or first > last or stop < 0 and start < 0 and start > stop then return resp.bulk '' end
-  return resp.bulk(texts.slice(call, head, first, last))
+  return resp.bulk(texts.slice(call, head, first, last, reply_max(call)))
 end
 
 command('getrange', { arity = 4, flags = 'readonly' }, get_range)

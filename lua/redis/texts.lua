@@ -6,6 +6,7 @@
 --   chunks   a head whose `count` is the length, and rows with its parts: see chunks.lua
 local chunks = require 'redis.chunks'
 local heads = require 'redis.heads'
+local native = require 'redis.native'
 local stage = require 'redis.stage'
 
 local MARK, byte, floor, sub = heads.MARK, string.byte, math.floor, string.sub
@@ -31,14 +32,26 @@ function texts.length(head)
   return head.value and #head.value or head.count > 0 and head.count or #head.extra
 end
 
+--- Fails the call if a command would hold too much of a string. Its zeros need no rows, so the limits of reading would not
+--- stop it before it has used up its instructions.
+---@param bytes integer
+---@param most? integer by default what the call may read
+function texts.check_fits(bytes, most)
+  most = most or native.read_bytes_max()
+  if bytes <= most then return end
+  error(('this command takes at most %d bytes of a string, not %d: work on ranges, as with GETRANGE'):format(most, bytes), 0)
+end
+
 --- Returns the bytes from one offset to another, which are both inside the value.
 ---@param call redis.Call
 ---@param head redis.Head
 ---@param first integer
 ---@param last integer
+---@param most? integer see texts.check_fits()
 ---@return string
-function texts.slice(call, head, first, last)
+function texts.slice(call, head, first, last, most)
   if not chunked(head) then return sub(whole(head), first + 1, last + 1) end
+  texts.check_fits(last - first + 1, most)
   local parts = {}
   for number = floor(first / CHUNK), floor(last / CHUNK) do
     local start = number * CHUNK
@@ -50,8 +63,9 @@ end
 
 ---@param call redis.Call
 ---@param head redis.Head
+---@param most? integer see texts.check_fits()
 ---@return string
-function texts.read(call, head) return head.value or texts.slice(call, head, 0, texts.length(head) - 1) end
+function texts.read(call, head, most) return head.value or texts.slice(call, head, 0, texts.length(head) - 1, most) end
 
 --- Returns a chunk of a value of any form. Zeros at its end may be missing.
 ---@param call redis.Call

@@ -2,6 +2,9 @@
 -- Type annotations of the module 'redis.native' (runtime/script/app/redis.c). Only lua/redis can require it.
 local native = {}
 
+---@type integer
+native.REPLY_BYTES_MAX = 0
+
 ---@param reply redis.Reply
 ---@return string resp
 function native.write_reply(reply) end

@@ -101,6 +101,24 @@ describe('a bitmap', function()
     assert.same({ 20 * CHUNK, 8 * 20 * CHUNK - 1 }, { r('BITOP', 'NOT', 'b', 'b'), r('BITCOUNT', 'b') })
   end)
 
+  it('is refused at once where a command would have to hold all its zeros', function()
+    r('SETBIT', 'b', LAST_BIT, 1)
+    local function exceeds(most, ...)
+      local _, why = pcall(r, ...)
+      assert.matches(('at most %s bytes of a string, not %%d+: work on ranges'):format(most), tostring(why))
+    end
+    local reply_max = 15 * 1024 * 1024
+    exceeds(reply_max, 'GET', 'b')
+    exceeds(reply_max, 'GETDEL', 'b')
+    exceeds(reply_max, 'SET', 'b', 'small', 'GET')
+    exceeds(reply_max, 'GETRANGE', 'b', 0, reply_max)
+    exceeds('%d+', 'BITOP', 'NOT', 'b', 'b')
+    exceeds('%d+', 'LCS', 'b', 'b')
+    exceeds('%d+', 'EVAL', 'return #redis.call("get", "b")', 0)
+    assert.equal('\0\1', r('GETRANGE', 'b', -2, -1))
+    assert.equal(reply_max + 1, r('EVAL', 'return #redis.call("getrange", "b", 0, ARGV[1])', 0, reply_max))
+  end)
+
   it('refuses an offset beyond the limit, and writes no earlier field', function()
     local message = 'ERR bit offset is not an integer or out of range'
     refused(message, 'SETBIT', 'b', LAST_BIT + 1, 1)

@@ -351,6 +351,8 @@ int script_app_redis_load(lua_State *L)
     lua_newtable(L);
     lua_newtable(L);
     luaL_setfuncs(L, native, 0);
+    lua_pushinteger(L, SCRIPT_APP_REDIS_VALUES_MAX);
+    lua_setfield(L, -2, "REPLY_BYTES_MAX");
     script_app_bits_open(L);
     script_app_hyperloglog_open(L);
     lua_setfield(L, MODULES, "redis.native");
