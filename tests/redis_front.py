@@ -299,6 +299,11 @@ def test_what_clients_ask_at_the_start() -> None:
     same(c("CONFIG GET maxmemory-*"), ["maxmemory-policy", "noeviction"])
     same(c("CONFIG SET list-max-ziplist-size 5"), "OK")
     has(c("CONFIG SET maxmemory 1"), "-ERR CONFIG SET failed")
+    for eviction in "maxmemory 100mb", "maxmemory-policy allkeys-lru":
+        has(c("CONFIG SET " + eviction), "eviction is not supported")
+    for tracking in "TRACKING on", "CACHING yes", "GETREDIR", "TRACKINGINFO":
+        has(c("CLIENT " + tracking), "-ERR client tracking is not supported")
+    has(c("client pause 1"), "Flotilla's CLIENT lacks it")
     c.send("CLIENT REPLY SKIP", "ECHO unheard")
     same(c.pipeline("ECHO heard", "RESET", "CLIENT GETNAME"), ["heard", "RESET", None])
 

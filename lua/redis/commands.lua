@@ -34,7 +34,7 @@ local commands = {}
 ---@field arity integer the number of arguments with the name; negative: at least so many
 ---@field flags string as in the reply of COMMAND
 ---@field keys? redis.Keys by default { 1, 1, 1 }
----@field needs? fun(granted: redis.Rights): boolean? what its user must have besides the rights to its keys
+---@field needs? fun(granted: redis.Rights): string|false names the right that its user lacks, besides those to its keys
 ---@field has_cursor? boolean it is `readonly` for its user, but may write a cursor's row
 
 ---@class redis.Command: redis.Declaration

@@ -173,7 +173,7 @@ local function load(call, args)
   for i = 3, #args - 1 do
     if args[i]:lower() ~= 'replace' then fail('ERR Unknown option given: ' .. args[i]:sub(1, 128)) end
   end
-  if not select(3, native.limits()) then fail 'ERR FUNCTION LOAD needs cluster version 5: finalize the upgrade' end
+  if not select(3, native.limits()) then fail 'ERR FUNCTION LOAD needs cluster version 5: run `flotilla cluster finalize`' end
   check_size(#source)
   local name = library.name(source)
   local old_source = tx:get(CODE .. name)

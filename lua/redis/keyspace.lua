@@ -136,10 +136,10 @@ local function flush(call, args)
 end
 
 ---@param granted redis.Rights
-local function may_write_all(granted) return rights.cover(granted.write, '') end
+local function needs_all(granted) return not rights.cover(granted.write, '') and 'the right to write all keys of the database' end
 
 -- The front end sends FLUSHALL to each database.
-server_command('flushdb', { arity = -1, flags = 'write', keys = NO_KEYS, needs = may_write_all }, flush)
-server_command('flushall', { arity = -1, flags = 'write', keys = NO_KEYS, needs = may_write_all }, flush)
+server_command('flushdb', { arity = -1, flags = 'write', keys = NO_KEYS, needs = needs_all }, flush)
+server_command('flushall', { arity = -1, flags = 'write', keys = NO_KEYS, needs = needs_all }, flush)
 
 return {}

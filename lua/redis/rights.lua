@@ -25,8 +25,9 @@ end
 ---@param keys string[]
 ---@return string? error nil: the command is allowed
 function rights.refusal(granted, command, keys)
-  if command.needs and not command.needs(granted) then
-    return ("NOPERM this user has no permissions to run the '%s' command"):format(command.name)
+  local missing = command.needs and command.needs(granted)
+  if missing then
+    return ("NOPERM this user has no permissions to run the '%s' command: it needs %s"):format(command.name, missing)
   end
   local written = command.keys.written
   for i, key in ipairs(keys) do

@@ -70,10 +70,10 @@ end
 
 --- A script holds up the users of its region.
 ---@param granted redis.Rights
-local function has_keys(granted) return granted.read[1] ~= nil end
+local function needs_keys(granted) return not granted.read[1] and 'a right to some key of the database' end
 
 ---@param granted redis.Rights
-local function may_call(granted) return granted.call end
+local function needs_call(granted) return not granted.call and 'the right call' end
 
 ---@param args string[] of EVAL or FCALL
 ---@param malformed? string the error
@@ -109,7 +109,7 @@ end
 ---@param find_source fun(call: redis.Call, given: string): string
 local function declare_eval(name, is_read_only, find_source)
   local flags = (is_read_only and 'readonly ' or '') .. 'noscript stale no_mandatory_keys movablekeys'
-  command(name, { arity = -3, flags = flags, keys = { count = 2 }, needs = has_keys }, function(call, args)
+  command(name, { arity = -3, flags = flags, keys = { count = 2 }, needs = needs_keys }, function(call, args)
     local last_key = 3 + count_keys(args)
     local source = find_source(call, args[2])
     local entry = compile(source)
@@ -133,7 +133,7 @@ declare_eval('evalsha', false, by_sha1)
 declare_eval('evalsha_ro', true, by_sha1)
 
 -- The front end keeps the sources, and answers the other subcommands.
-command('script', { arity = -2, flags = 'noscript', keys = {}, needs = has_keys }, function(_, args)
+command('script', { arity = -2, flags = 'noscript', keys = {}, needs = needs_keys }, function(_, args)
   if args[2]:lower() ~= 'load' or #args ~= 3 then fail(parse.SYNTAX) end
   compile(args[3])
   return resp.bulk(native.sha1(args[3]))
@@ -182,7 +182,7 @@ end
 
 for name, is_read_only in pairs { fcall = false, fcall_ro = true } do
   local flags = (is_read_only and 'readonly ' or '') .. 'noscript stale no_mandatory_keys movablekeys'
-  command(name, { arity = -3, flags = flags, keys = { count = 2 }, needs = may_call }, function(call, args)
+  command(name, { arity = -3, flags = flags, keys = { count = 2 }, needs = needs_call }, function(call, args)
     local last_key = 3 + count_keys(args, 'ERR Bad number of keys provided')
     if not native.has_procedure(args[2]) then return call_function(call, args, last_key, is_read_only) end
     if not call.is_first then return nil end -- so that a refusal undoes no other command

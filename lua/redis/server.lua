@@ -271,6 +271,9 @@ for _, encoding in ipairs { 'listpack', 'ziplist' } do
   end
 end
 
+local EVICTION = { maxmemory = true, ['maxmemory-policy'] = true, ['maxmemory-samples'] = true }
+local NO_EVICTION = "eviction is not supported, since the keys are on disk: give a cache's keys an expiry"
+
 local STREAM_BLOCK, EVENTS = 'stream-node-max-entries', 'notify-keyspace-events'
 local SLOWLOG_MAX = 1024 -- entries
 
@@ -342,7 +345,7 @@ local function config_set(call, args)
     elseif name == EVENTS then
       classes = events.parse(args[i + 1]) or fail(refusal(name, "Invalid event class character. Use 'Ag$lshzxeKEtmdn'."))
     elseif not IGNORED[name] and options[name] ~= args[i + 1] then
-      fail(refusal(name, "Flotilla's options are in its config file"))
+      fail(refusal(name, EVICTION[name] and NO_EVICTION or "Flotilla's options are in its config file"))
     end
   end
   if classes and classes ~= node_of(call).event_classes and not has_run_errand(call) then

@@ -216,6 +216,13 @@ static void script_kill(struct redis_conn *c, struct resp_command args)
     resp_put_error(redis_reply(c), "NOTBUSY No scripts in execution right now.");
 }
 
+static void no_tracking(struct redis_conn *c, struct resp_command args)
+{
+    (void)args;
+    resp_put_error(redis_reply(c), "ERR client tracking is not supported: turn the client's cache "
+                                   "off, or clear it on keyspace notifications");
+}
+
 /* ---- The table ---- */
 
 enum {
@@ -260,6 +267,10 @@ static const struct redis_command own[] = {
     OWN("client|list", -2, 0, redis_client_list),
     OWN("client|kill", -3, 0, redis_client_kill),
     OWN("client|unblock", -3, 0, redis_client_unblock),
+    OWN("client|tracking", -2, 0, no_tracking),
+    OWN("client|trackinginfo", -2, 0, no_tracking),
+    OWN("client|caching", -2, 0, no_tracking),
+    OWN("client|getredir", -2, 0, no_tracking),
     OWN("script", -2, REDIS_HAS_SUBCOMMANDS, NULL),
     OWN("script|load", 3, REDIS_READS | REDIS_HAS_SOURCE, NULL),
     OWN("script|exists", -3, 0, redis_script_exists),
@@ -364,8 +375,10 @@ const struct redis_command *redis_find_command(const struct node_redis *r, struc
         struct bytes second = resp_take_argument(&rest);
         name[first.len] = '|';
         if ((c = find(r, name, first.len + 1, second)) == NULL) {
+            for (size_t i = 0; i < first.len; i++)
+                name[i] = (uint8_t)toupper(name[i]);
             err_set(e, ERR_NOT_FOUND, "ERR unknown subcommand '%.*s': Flotilla's %.*s lacks it",
-                    RESP_QUOTE(second), RESP_QUOTE(first));
+                    RESP_QUOTE(second), (int)first.len, (const char *)name);
             return NULL;
         }
     }
