@@ -61,6 +61,7 @@ add_fuzz(client_txn MUTANTS 20000 USES client net env INCLUDES ${CMAKE_SOURCE_DI
   LINKS -Wl,--wrap=client_op_run,--wrap=client_op_submit,--wrap=client_op_cancel,--wrap=flotilla_wait)
 add_fuzz(raft_step MUTANTS 5000 USES raft)
 add_fuzz(raft_batch MUTANTS 10000 USES proto decode env raft storage region INCLUDES ${CMAKE_SOURCE_DIR}/runtime/region)
+add_fuzz(region_size MUTANTS 20000 USES env raft storage region)
 add_fuzz(mvcc MUTANTS 15000 USES mvcc)
 add_fuzz(catalog MUTANTS 30000 USES env mvcc catalog)
 add_fuzz(capture MUTANTS 1000 USES env raft mvcc catalog storage region pd sim_world)

@@ -78,5 +78,5 @@ void region_apply_continue(struct region *r);
 /* Starts the next batch, if none is being applied. Returns true if the batch was applied during this call. */
 bool region_apply_pump(struct region_store *rs);
 void region_apply_close(struct region_store *rs);
-/* Passes the changes of an entry of the applied batch to the observers (changes.c). Returns their number. */
-uint32_t region_changes_report(struct region *r, uint32_t slot);
+/* Passes the changes of an entry of the applied batch to the observers (changes.c). */
+void region_changes_report(struct region *r, uint32_t slot);

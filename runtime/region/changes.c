@@ -13,7 +13,7 @@ void region_observe(struct region_store *rs, struct region_observer *o)
     }
 }
 
-uint32_t region_changes_report(struct region *r, uint32_t slot)
+void region_changes_report(struct region *r, uint32_t slot)
 {
     uint32_t count;
     const struct txn_change *changes =
@@ -21,7 +21,6 @@ uint32_t region_changes_report(struct region *r, uint32_t slot)
     for (uint32_t i = 0; i < count; i++)
         for (struct region_observer *o = r->rs->applier.observers; o != NULL; o = o->next)
             o->changed(o, r->meta.id, &changes[i]);
-    return count;
 }
 
 err_t region_changes_at(struct region_store *rs, const struct region_context *context, uint32_t ns,

@@ -658,7 +658,7 @@ TEST(clock_stamps_that_stay_ahead_on_two_stores_have_a_remedy)
 {
     const uint64_t ahead_ns = 20 * SECOND;
     for (unsigned stops = 0; stops < 2; stops++) {
-        struct cluster *c = cluster_of(25, /* stores */ 5, /* behind_max */ 0);
+        struct cluster *c = cluster_of(26, /* stores */ 5, /* behind_max */ 0);
         split_at(c, 1, "k5", 20);
         hand_over(c, 1, machine(c, 3));
         for (unsigned i = 1; i <= 2; i++)

@@ -42,7 +42,7 @@ static bool has_released_all(const struct region *r)
 static bool may_idle(const struct region *r)
 {
     return !list_linked(&r->awake) && r->meta.fence.by == 0 && list_empty(&r->apply.blocked) &&
-           !has_windows(r) && has_released_all(r);
+           !has_windows(r) && has_released_all(r) && !region_kept_size_is_outdated(r);
 }
 
 /* Returns true if a restart needs the region's commit index, and the log was not given that index yet. */

@@ -27,7 +27,7 @@ static const uint8_t type_of_wire[] = {
     [13] = RAFT_MSG_READ,        [14] = RAFT_MSG_READ_RESP,
     [15] = RAFT_MSG_SLEEP,       [16] = REGION_MSG_FETCH,
     [17] = REGION_MSG_PART,      [18] = REGION_MSG_REMOVED,
-    [19] = REGION_MSG_MEMBER,
+    [19] = REGION_MSG_MEMBER,    [20] = REGION_MSG_SIZE,
 };
 enum { TYPES = sizeof type_of_wire / sizeof *type_of_wire };
 
@@ -43,6 +43,11 @@ static unsigned wire_type(uint8_t type)
 static bool has_entries(uint8_t type)
 {
     return type == RAFT_MSG_APP || type == RAFT_MSG_PROP;
+}
+
+static bool has_rows(uint8_t type)
+{
+    return type == REGION_MSG_PART || type == REGION_MSG_SIZE;
 }
 
 /* ---- Writing ----------------------------------------------------------------------------------------------------- */
@@ -157,7 +162,7 @@ static void assert_valid(const struct region_message *m)
     const struct raft_msg *r = &m->raft;
     assert(m->region_id != 0 && r->from != RAFT_NONE && r->to != RAFT_NONE);
     assert((r->type == RAFT_MSG_SNAP) == (r->snap != NULL));
-    assert(m->part.rows.len == 0 || r->type == REGION_MSG_PART);
+    assert(m->part.rows.len == 0 || has_rows(r->type));
     assert(r->nents == 0 || (has_entries(r->type) && r->ents != NULL));
     assert(r->nents <= REGION_MESSAGE_ENTRIES_MAX);
     for (uint32_t i = 0; i < r->nents; i++) {
@@ -436,7 +441,7 @@ static err_t check_numbers(const struct found *found, struct err *e)
     uint8_t type = type_of_wire[v[PB_RAFT_MESSAGE_TYPE]];
     if ((type == RAFT_MSG_SNAP) != has_snap)
         return MALFORMED(e, "a snapshot is missing, or is in a message that must have none");
-    if (found->rows.len > 0 && type != REGION_MSG_PART)
+    if (found->rows.len > 0 && !has_rows(type))
         return MALFORMED(e, "rows in a message of type %llu",
                          (unsigned long long)v[PB_RAFT_MESSAGE_TYPE]);
     if (entries > 0 && !has_entries(type))

@@ -13,7 +13,8 @@
  * 2. All numbers except `ctx` and `snapshot_id` are below 2^63, and so is the index of the last entry. So Raft can add
  *    to them without overflow.
  * 3. Only appends and proposals have entries. A snapshot message has a snapshot, and no other message has one. The
- *    snapshot's index is not 0, and its configuration is valid and has a voter. Only REGION_MSG_PART has rows.
+ *    snapshot's index is not 0, and its configuration is valid and has a voter. Only REGION_MSG_PART and
+ *    REGION_MSG_SIZE have `rows`.
  * 4. A count is compared with its limit before memory is allocated for it.
  *
  * The functions that get the message (region_store_receive, raft_step) check whether it is for this store, and whether
@@ -43,6 +44,8 @@ enum region_message_type {
      * member. If raft.index is set, the message also serves to compare replicas: it requests a digest of the rows, or
      * contains one (compare.h) */
     REGION_MSG_MEMBER,
+    /* from a leader: `part.rows` has the region's size (size_record.h). Needs cluster version 5 */
+    REGION_MSG_SIZE,
 };
 
 /* A part of a snapshot. */
@@ -61,7 +64,7 @@ struct region_message {
     struct raft_msg raft;
     raft_index replicated;   /* from a leader: every member has the entries up to this index */
     struct bytes snap_data;  /* data of the region layer that belongs to raft.snap */
-    struct region_part part; /* of REGION_MSG_FETCH, REGION_MSG_PART and REGION_MSG_MEMBER */
+    struct region_part part; /* of the region layer's own types */
 };
 
 /* ---- Writing ----------------------------------------------------------------------------------------------------- */

@@ -22,7 +22,7 @@ static const uint8_t sent_types[] = {
     RAFT_MSG_HEARTBEAT_RESP, RAFT_MSG_TRANSFER,  RAFT_MSG_TIMEOUT_NOW,
     RAFT_MSG_READ,           RAFT_MSG_READ_RESP, RAFT_MSG_SLEEP,
     REGION_MSG_FETCH,        REGION_MSG_PART,    REGION_MSG_REMOVED,
-    REGION_MSG_MEMBER
+    REGION_MSG_MEMBER,       REGION_MSG_SIZE
 };
 enum { TYPES = sizeof sent_types };
 enum { BATCH_MESSAGE = 4 }; /* field number in RaftBatch */
@@ -123,7 +123,7 @@ static void draw_message(struct prng *p, uint8_t type, struct drawn *d)
     }
     d->m.part = (struct region_part){ .snapshot_id = prng_u64(p), .number = draw_number(p) };
     d->m.part.last = prng_chance(p, 1, 2);
-    if (type == REGION_MSG_PART)
+    if (type == REGION_MSG_PART || type == REGION_MSG_SIZE)
         d->m.part.rows = bytes_from(d->text, prng_below(p, TEXT));
 }
 
@@ -238,7 +238,12 @@ static bool conf_sane(const Flotilla__Raft__RaftConf *c)
     return c->n_members <= 16 && has_voter && (joint || (!has_learner_next && !c->auto_leave));
 }
 
-enum { WIRE_APPEND = 2, WIRE_SNAPSHOT = 8, WIRE_PART = 17 }; /* values of RaftMessage.type */
+enum {
+    WIRE_APPEND = 2,
+    WIRE_SNAPSHOT = 8,
+    WIRE_PART = 17,
+    WIRE_SIZE = 20
+}; /* values of RaftMessage.type */
 
 /* Returns true if message.c must accept the message. Repeats its rules, for comparison. */
 static bool message_sane(const Flotilla__Raft__RaftMessage *p)
@@ -258,7 +263,7 @@ static bool message_sane(const Flotilla__Raft__RaftMessage *p)
     for (size_t i = 0; i < p->n_entries; i++)
         if (p->entries[i]->type > 1 || p->entries[i]->term > INT64_MAX)
             return false;
-    return (p->rows.len == 0 || p->type == WIRE_PART) &&
+    return (p->rows.len == 0 || p->type == WIRE_PART || p->type == WIRE_SIZE) &&
            (s != NULL) == (p->type == WIRE_SNAPSHOT) &&
            (s == NULL || (s->index > 0 && s->index <= INT64_MAX && s->term <= INT64_MAX &&
                           s->conf != NULL && conf_sane(s->conf)));
@@ -517,7 +522,7 @@ TEST(batch_refuses_invalid_messages)
     } rows[] = {
         { 9, "", ERR_OK },
         { 0, "", ERR_CORRUPTION },                          /* no type */
-        { 20, "", ERR_CORRUPTION },                         /* an unknown type */
+        { 21, "", ERR_CORRUPTION },                         /* an unknown type */
         { 17, "b2010141", ERR_OK },                         /* a part may have rows */
         { 16, "b2010141", ERR_CORRUPTION },                 /* a fetch must not have rows */
         { 17, "a00180808080808080808001", ERR_CORRUPTION }, /* part 2^63 */

@@ -122,7 +122,8 @@ TEST(change_replaced_rows_do_not_increase_the_size)
     /* i == 0: the written bytes count as growth; i == 1, after a measurement: they do not */
     for (int i = 0; i < 2; i++) {
         CHECK(info_of(m, 1).bytes < measured_bytes + 1000);
-        region_find(m->regions, 1)->load.grown += WRITTEN; /* as if rows were replaced */
+        region_find(m->regions, 1)->load.since.other_bytes +=
+            WRITTEN; /* as if rows were replaced */
         CHECK(i == 0 ? info_of(m, 1).bytes > WRITTEN : info_of(m, 1).bytes < measured_bytes + 1000);
         run_for(c, 5 * SECOND);
     }
@@ -139,14 +140,14 @@ TEST(change_region_with_writes_is_measured_regularly)
     run_for(c, 5 * SECOND);
     struct region_load *load = &region_find(m->regions, 1)->load;
     load->new_fraction = 0; /* as if 2 MiB of writes had only replaced rows */
-    load->grown += 2 << 20;
+    load->since.other_bytes += 2 << 20;
     uint64_t before = load->measured_ns;
     for (int i = 0; i < 20; i++) { /* too few writes to cause a measurement by themselves */
         CHECK_EQ(put_now(c, m, "k1", "again"), ERR_OK);
         run_for(c, 1300 * MS);
     }
-    /* a measurement has happened, and has reset `grown` */
-    CHECK(load->measured_ns > before && load->grown < 5000);
+    /* a measurement has happened, and has reset the count */
+    CHECK(load->measured_ns > before && load->since.other_bytes < 5000);
     cluster_free(c);
 }
 
@@ -161,7 +162,7 @@ static bool is_measured_after(uint64_t written_mib, double writes_per_s)
     load->size.bytes = 64 << 20;
     load->size.keys = 1 << 20;
     load->new_fraction = 0;
-    load->grown = written_mib << 20;
+    load->since.other_bytes = written_mib << 20;
     load->writes_per_s = writes_per_s;
     CHECK_EQ(put_now(c, m, "k", "v"), ERR_OK);
     run_for(c, 3 * SECOND);
@@ -196,9 +197,9 @@ TEST(change_region_that_grew_while_it_was_measured_is_measured_again)
     while (m->regions->measure.region != r)
         CHECK(sim_world_turn(m->world));
     CHECK(!list_linked(&r->busy)); /* the region is idle: periodic work skips it */
-    r->load.grown += 20 << 20;
+    r->load.since.other_bytes += 20 << 20;
     run_for(c, 5 * SECOND);
-    CHECK(r->load.grown < 5000); /* a second measurement has reset it */
+    CHECK(r->load.since.other_bytes < 5000); /* a second measurement has reset it */
     cluster_free(c);
 }
 
@@ -253,7 +254,7 @@ TEST(change_halves_of_a_large_region_need_no_measurement)
     CHECK(!info_of(m, 20).measured && !info_of(m, 40).measured);
     split_at(c, 30, "k100", 50); /* nor is the middle of this left half */
     CHECK(!info_of(m, 30).measured && !info_of(m, 50).measured);
-    region_find(m->regions, 1)->load.grown += 8 << 20;
+    region_find(m->regions, 1)->load.since.other_bytes += 8 << 20;
     split_at(c, 1, "k033", 60); /* nor which half has grown */
     CHECK(!info_of(m, 1).measured && !info_of(m, 60).measured);
     cluster_free(c);

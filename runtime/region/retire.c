@@ -64,6 +64,8 @@ static bool no_job_uses(const struct region *r)
 {
     if (r->log.writing > 0 || r->apply.tasks > 0 || r->reads.running > 0)
         return false;
+    if (r->rs->applier.running && r->rs->kept_sizes.are_in_batch)
+        return false; /* the region's size must not be saved after its removal */
     for (unsigned i = 0; i < REGION_WINDOWS; i++)
         if (r->log.windows[i] != NULL && r->log.windows[i]->reading)
             return false;

@@ -1,19 +1,26 @@
-/* Measures the size and the rates of regions, for the policies that split, merge and move them.
+/* Knows the size and the rates of regions, for the policies that split, merge and move them.
  *
- *   bytes, keys, middle key    measured by reading all rows of the region
+ *   bytes, keys                the last measurement, plus what entries have added since
+ *   middle key                 the last measurement
  *   reads, writes, bytes       decayed means of the last minute
  *   zones of the requests      decayed counts
  *
- * Between two measurements the size is estimated: the measured size, plus a fraction of the bytes written since then.
- * The other bytes only replace older rows. The last two measurements show how large this fraction is.
+ * A measurement reads all rows of the region, so it must be rare. Steps of transactions count what they add and remove.
+ * Other commands do not say what they replace: a fraction of their bytes counts as growth, and the last two
+ * measurements show how large this fraction is.
  *
- * A region is measured again
- *   - when its range has changed, unless a split could divide the last measurement (storage/size.h);
- *   - when its estimated size has grown by an eighth;
- *   - after CHECK_NS and writes of half its size, because they may add more rows than the estimate assumes;
- *   - once when it has become quiet after many writes, because the estimate ignores deletes.
+ * A region is measured again when its range has changed, unless a split could divide the last measurement
+ * (storage/size.h). Writes cause a measurement when they amount to this part of the region:
  *
- * A store measures only the regions that it leads, one at a time, in a lane of its own. */
+ *                        steps, which move the middle     other commands, which also make the size uncertain
+ *   at once              growth or loss of a half         estimated growth of an eighth
+ *   after CHECK_NS       a half added or removed          a half written
+ *   when it is quiet     an eighth added or removed       an eighth written or deleted
+ *
+ * So steps that replace values by others of the same size cause none.
+ *
+ * A store measures only the regions that it leads, one at a time, in a lane of its own. kept_sizes.c passes the result
+ * on to the followers and to the next start. */
 #include "region_int.h"
 
 #include <stdlib.h>
@@ -24,43 +31,70 @@
 
 #define CHECK_NS    (15 * SECOND)
 #define SHORTAGE_NS (10 * SECOND) /* without measurements after a shortage */
-/* a region is measured again when it has grown by 1 / GROWTH_DIVISOR, and by at least limits.growth_bytes */
 enum { GROWTH_DIVISOR = 8 };
 static const double RATE_MIN = 0.01;   /* requests per second; lower rates are treated as 0 */
 static const double QUIET_MAX = 10;    /* a region with fewer writes per second is quiet */
 static const double SHARE_MIN = 0.001; /* of a region's requests; a zone with less is forgotten */
 
+static uint64_t plus(uint64_t size, int64_t growth)
+{
+    return (int64_t)size + growth > 0 ? (uint64_t)((int64_t)size + growth) : 0;
+}
+
+static uint64_t estimated_growth(const struct region_load *load)
+{
+    return (uint64_t)((double)load->since.other_bytes * load->new_fraction);
+}
+
 uint64_t region_load_bytes(const struct region_load *load)
 {
-    return load->size.bytes + (uint64_t)((double)load->grown * load->new_fraction);
+    return plus(load->size.bytes + estimated_growth(load), load->since.bytes);
 }
 
-/* Returns the number of bytes by which a region may grow before it is measured again. */
-static uint64_t growth_limit(const struct region *r)
+uint64_t region_load_keys(const struct region_load *load)
 {
-    uint64_t share = r->load.size.bytes / GROWTH_DIVISOR, least = r->rs->config.limits.growth_bytes;
-    return share > least ? share : least;
+    return plus(load->size.keys, load->since.keys);
 }
 
-/* Returns true if this store leads the region, and the region was not measured since its range changed, has grown much
- * since the last measurement, or is quiet after many writes. */
+void region_load_grow(struct region_load *load, struct storage_growth growth)
+{
+    load->since.bytes += growth.bytes;
+    load->since.keys += growth.keys;
+    load->since.shifted += growth.shifted;
+    load->since.other_bytes += growth.other_bytes;
+    load->since.other_commands += growth.other_commands;
+}
+
+/* Returns 1 / `divisor` of the measured size, but at least limits.growth_bytes. */
+static uint64_t part_of(const struct region *r, unsigned divisor)
+{
+    uint64_t part = r->load.size.bytes / divisor, least = r->rs->config.limits.growth_bytes;
+    return part > least ? part : least;
+}
+
+/* Returns true if this store leads the region, and the region was not measured since its range changed, has grown or
+ * shrunk much since the last measurement, or is quiet after many writes. */
 static bool needs_measurement(const struct region *r)
 {
     const struct region_load *load = &r->load;
-    bool had_many_writes =
-        load->changed > load->size.keys / GROWTH_DIVISOR || load->grown > growth_limit(r);
-    return r->role == RAFT_LEADER &&
-           (!load->measured || region_load_bytes(load) - load->size.bytes > growth_limit(r) ||
-            (had_many_writes && load->writes_per_s < QUIET_MAX));
+    bool has_other_size = (uint64_t)llabs(load->since.bytes) > part_of(r, 2) ||
+                          estimated_growth(load) > part_of(r, GROWTH_DIVISOR);
+    bool had_many_writes = load->since.shifted > load->size.bytes / GROWTH_DIVISOR ||
+                           load->since.other_commands > load->size.keys / GROWTH_DIVISOR ||
+                           load->since.other_bytes > part_of(r, GROWTH_DIVISOR);
+    return r->role == RAFT_LEADER && (!load->measured || has_other_size ||
+                                      (had_many_writes && load->writes_per_s < QUIET_MAX));
 }
 
-/* Returns true if the estimated size of the region may be wrong: this store leads the region, the last measurement is
- * older than CHECK_NS, and half its size was written since then. */
+/* Returns true if the estimated size or the middle of the region may be wrong: this store leads the region, the last
+ * measurement is older than CHECK_NS, and half its size may have changed since then. */
 static bool size_may_be_wrong(const struct region *r)
 {
     const struct region_load *load = &r->load;
-    return r->role == RAFT_LEADER && load->grown > r->rs->config.limits.growth_bytes &&
-           load->grown > load->size.bytes / 2 && env_now(r->rs->env) - load->measured_ns > CHECK_NS;
+    return r->role == RAFT_LEADER &&
+           (load->since.shifted > load->size.bytes / 2 ||
+            load->since.other_bytes > part_of(r, 2)) &&
+           env_now(r->rs->env) - load->measured_ns > CHECK_NS;
 }
 
 /* Returns the fraction (0 to 1) of the written bytes that has made the region larger. The other bytes have replaced
@@ -84,12 +118,19 @@ static void save_measurement(struct region *r, struct region_measurement *m)
 {
     if (r->meta.version != m->version)
         return; /* the region's range has changed, so it will be measured again */
-    r->load.new_fraction =
-        r->load.measured ? fraction_new(r->load.size.bytes, m->size.bytes, m->grown) : 1;
+    if (!r->load.measured)
+        r->load.new_fraction = 1;
+    else if (m->since.other_bytes > 0)
+        r->load.new_fraction = fraction_new(plus(r->load.size.bytes, m->since.bytes), m->size.bytes,
+                                            m->since.other_bytes);
     r->load.measured_ns = env_now(m->rs->env);
-    r->load.grown -= m->grown;
-    r->load.changed -= m->changed;
-    r->load.measured = true;
+    r->load.since.bytes -= m->since.bytes;
+    r->load.since.keys -= m->since.keys;
+    r->load.since.shifted -= m->since.shifted;
+    r->load.since.other_bytes -= m->since.other_bytes;
+    r->load.since.other_commands -= m->since.other_commands;
+    r->load.measured = r->load.is_known = true;
+    r->load.kept_at = 0;
     storage_size_free(&r->load.size);
     r->load.size = m->size;
     m->size = (struct storage_size){ 0 };
@@ -138,8 +179,7 @@ static void start_measurement(struct region *r)
     m->rs = r->rs;
     m->region = r;
     m->version = r->meta.version;
-    m->grown = r->load.grown;
-    m->changed = r->load.changed;
+    m->since = r->load.since;
     m->end_unbounded = r->meta.end_unbounded;
     if (buf_append(&m->start, buf_bytes(&r->meta.start)) != ERR_OK ||
         buf_append(&m->end, buf_bytes(&r->meta.end)) != ERR_OK) {
@@ -190,24 +230,36 @@ static void divide(double *left, double *right, double share)
     *left -= *right;
 }
 
-/* The writes since the measurement may all be in one half, so they count for both. */
+/* Replaces the measurement by an estimate. */
+static void set_estimate(struct region_load *load, uint64_t bytes, uint64_t keys)
+{
+    storage_size_free(&load->size);
+    load->size = (struct storage_size){ .bytes = bytes, .keys = keys };
+    load->since = (struct storage_growth){ 0 };
+    load->measured = false;
+}
+
+/* The writes since the measurement may all be in one half, so they count for both. Only the counted growth is divided,
+ * so that the halves still add up to the whole. */
 static void divide_size(struct region *r, struct bytes key, struct region_load *right)
 {
     struct region_load *left = &r->load;
-    bool is_recent = region_load_bytes(left) - left->size.bytes <= growth_limit(r) / 2;
+    bool is_recent = left->since.shifted + estimated_growth(left) <= part_of(r, GROWTH_DIVISOR) / 2;
+    right->is_known = left->is_known;
     if (is_recent && storage_size_split(&left->size, key, &right->size)) {
         right->measured = left->measured;
         right->measured_ns = left->measured_ns;
-        right->grown = left->grown;
         right->new_fraction = left->new_fraction;
-        right->changed = left->changed;
+        right->since = left->since;
+        right->since.bytes /= 2;
+        right->since.keys /= 2;
+        left->since.bytes -= right->since.bytes;
+        left->since.keys -= right->since.keys;
         return;
     }
-    storage_size_free(&left->size);
-    left->size.bytes = right->size.bytes = region_load_bytes(left) / 2;
-    left->size.keys = right->size.keys = left->size.keys / 2;
-    left->grown = 0;
-    left->measured = false;
+    uint64_t bytes = region_load_bytes(left) / 2, keys = region_load_keys(left) / 2;
+    set_estimate(left, bytes, keys);
+    set_estimate(right, bytes, keys);
 }
 
 void region_load_split(struct region *r, struct region *right)
@@ -227,15 +279,13 @@ void region_load_merged(struct region *r, struct region *right)
 {
     struct region_load *load = &r->load;
     const struct region_load *other = &right->load;
-    storage_size_free(&load->size);
-    load->size.bytes = region_load_bytes(load) + region_load_bytes(other);
-    load->size.keys += other->size.keys;
+    set_estimate(load, region_load_bytes(load) + region_load_bytes(other),
+                 region_load_keys(load) + region_load_keys(other));
+    load->is_known = load->is_known || other->is_known;
     load->reads_per_s += other->reads_per_s;
     load->writes_per_s += other->writes_per_s;
     load->read_bytes_per_s += other->read_bytes_per_s;
     load->write_bytes_per_s += other->write_bytes_per_s;
-    load->grown = 0;
-    load->measured = false;
 }
 
 /* Returns the item of a zone. If there is none, makes one, in a free place or in that of the least busy zone. */

@@ -12,14 +12,15 @@ struct region_load {
     double read_bytes_per_s, write_bytes_per_s;
     uint64_t new_read_bytes, new_write_bytes; /* since the rates were last updated */
     struct region_zones *zones;               /* owned; NULL: no request with a zone lately */
-    double reported;          /* sum of both rates when the region was last reported */
-    struct storage_size size; /* as last measured, or as estimated after a split or merge */
-    uint64_t grown;           /* bytes written since the last measurement began */
-    /* estimated fraction of `grown` that does not replace older rows, 0 to 1 */
+    double reported;             /* sum of both rates when the region was last reported */
+    struct storage_size size;    /* as last measured, or as estimated after a split or merge */
+    struct storage_growth since; /* since the last measurement began */
+    /* estimated fraction of `since.other_bytes` that does not replace older rows, 0 to 1 */
     double new_fraction;
     uint64_t measured_ns; /* env_now() of the last measurement */
-    uint64_t changed;     /* rows written or deleted since the last measurement began */
     bool measured;        /* `size` comes from a measurement of the rows in the present range */
+    bool is_known;        /* `size` is at least derived from a measurement, on any store */
+    raft_index kept_at; /* the applied index of the last record (kept_sizes.c); 0: it is outdated */
 };
 
 /* The measurement that is running. */
@@ -28,12 +29,20 @@ struct region_measurement {
     struct region *region; /* NULL: no measurement runs */
     struct buf start, end; /* copy of its range */
     bool end_unbounded;
-    /* the region's version, load.grown and load.changed when the measurement began */
-    uint64_t version, grown, changed;
+    /* the region's version and load.since when the measurement began */
+    uint64_t version;
+    struct storage_growth since;
     struct storage_size size;
     struct env_job job;
     err_t rc;
     struct err error;
+};
+
+/* The state of kept_sizes.c. */
+struct region_kept_sizes {
+    bool is_allowed;   /* region_store_keep_sizes() */
+    bool is_due;       /* the applier's next batch is to save sizes, even if it has no entries */
+    bool are_in_batch; /* its latest batch does */
 };
 
 /* Counts requests from a zone. Allocates `*zones` if it is NULL; the caller frees it with free(). Does nothing if
@@ -44,10 +53,25 @@ void region_load_zones_decay(struct region_zones *zones, double factor);
 
 /* every second: measures the next regions that need it */
 void region_load_tick(struct region_store *rs);
-uint64_t region_load_bytes(const struct region_load *l); /* estimated size now */
+void region_load_grow(struct region_load *load, struct storage_growth growth);
+uint64_t region_load_bytes(const struct region_load *load); /* estimated size now */
+uint64_t region_load_keys(const struct region_load *load);
 /* Updates the request rates of all regions that have, or lately had, requests. `seconds`: since the last call. */
 void region_load_rates(struct region_store *rs, double seconds);
 /* These two functions set estimates, which are used until the next measurement: a split divides the size by its
  * cuts or else halves it, and divides the rates as it divides the sampled keys. A merge adds those of both regions. */
 void region_load_split(struct region *r, struct region *right);
 void region_load_merged(struct region *r, struct region *right);
+
+/* ---- kept_sizes.c ---- */
+
+struct region_message;
+/* At a start, before entries are applied: gives the regions their saved sizes. */
+MUST_USE err_t region_kept_sizes_load(struct region_store *rs, struct err *e);
+bool region_kept_size_is_outdated(const struct region *r);
+void region_kept_sizes_tick(struct region_store *rs); /* every second: sets `is_due` */
+/* For each batch of the applier. If that is due, adds the sizes that have changed, and sends them to the followers. */
+void region_kept_sizes_add(struct region_store *rs, struct storage_apply *apply);
+void region_kept_size_receive(struct region *r, const struct region_message *m);
+/* At a clean stop, after the lanes were closed: saves the sizes that have changed. */
+void region_kept_sizes_finish(struct region_store *rs);

@@ -217,8 +217,8 @@ err_t apply_meta(struct apply *apply, uint64_t region, struct bytes meta, struct
     apply_region_row(apply, region, LAYOUT_META, meta);
     if (meta.len > 0)
         return ERR_OK;
-    apply_region_row(apply, region, LAYOUT_SPLIT_HISTORY, /* delete */ (struct bytes){ 0 });
-    apply_region_row(apply, region, LAYOUT_SNAPSHOT_HLC, /* delete */ (struct bytes){ 0 });
+    for (enum layout_state kind = LAYOUT_SPLIT_HISTORY; kind <= LAYOUT_SIZE; kind++)
+        apply_region_row(apply, region, kind, /* delete */ (struct bytes){ 0 });
     *state = (struct layout_apply_state){ 0 }; /* index 0 makes put_state() delete it */
     return ERR_OK;
 }
@@ -266,7 +266,7 @@ static err_t put_raw_writes(struct apply *apply, struct err *e)
 err_t apply_commit(struct apply *apply, struct err *e)
 {
     struct next_states *next = &apply->next;
-    assert(apply->begun && next->count > 0);
+    assert(apply->begun);
     for (uint32_t i = 0; i < next->count; i++)
         put_state(apply, next->regions[i]->id, &next->states[i]);
     err_t rc = put_raw_writes(apply, e);
@@ -280,10 +280,11 @@ err_t apply_commit(struct apply *apply, struct err *e)
     if (rc == ERR_OK)
         rc = apply->ops->write(apply->engine, apply->batch, apply->number + 1, e);
     stretches_end_write(apply->stretches, buf_bytes(&apply->txn_keys));
+    if (rc != ERR_OK && next->count == 0)
+        return err_wrap(e, rc, "could not save the sizes of regions");
     if (rc != ERR_OK)
-        return err_wrap(e, rc, "could not apply up to index %llu of region %llu",
-                        (unsigned long long)next->states[0].index,
-                        (unsigned long long)next->regions[0]->id);
+        return err_wrap(e, rc, "could not apply up to index %ju of region %ju",
+                        (uintmax_t)next->states[0].index, (uintmax_t)next->regions[0]->id);
     apply->number++;
     /* the batch is in the engine, so readers may now see its changes in memory too */
     namespaces_publish(apply->namespaces);
@@ -299,10 +300,8 @@ err_t apply_rows(struct apply *apply, uint64_t region, struct engine_batch *batc
     /* `batch` may replace the region's deduplication records, so their copy in memory is dropped */
     sessions_unload(apply->sessions, region);
     err_t rc = apply->ops->write(apply->engine, batch, apply->number + 1, e);
-    if (rc != ERR_OK)
-        return err_wrap(e, rc, "could not write rows of a region");
-    apply->number++;
-    return ERR_OK;
+    apply->number += rc == ERR_OK;
+    return rc == ERR_OK ? rc : err_wrap(e, rc, "could not write rows of a region");
 }
 
 bool apply_sessions_loaded(const struct apply *apply, uint64_t region)

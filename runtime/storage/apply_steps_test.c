@@ -413,6 +413,65 @@ static void describe(const struct replica *r, uint32_t slot, struct buf *out)
     }
 }
 
+/* Makes an entry with a random step in `r->entry`. */
+static void draw_step(struct replica *r, struct prng *p)
+{
+    struct txn_step step;
+    struct txn_op ops[3] = { 0 };
+    do {
+        r->ms += prng_below(p, 200);
+        begin_entry(r);
+        step = step_of(prng_range(p, TXN_RAW, TXN_CALL), 1);
+        step.lock.deadline = hlc_pack(r->ms - 500 + prng_below(p, 2000), 0);
+        step.keeps_history = prng_chance(p, 1, 2);
+        ops[0] = random_op(p, prng_chance(p, 1, 2) ? "a" : "b", r->ms);
+        ops[1] = prng_chance(p, 1, 2) ? random_op(p, "ccc", r->ms) : (struct txn_op){ 0 };
+        if (prng_chance(p, 1, 4))
+            ops[0].lease = (struct txn_lease){ BYTES("lease"), 300 };
+    } while (add_step(r, step, ops) != ERR_OK);
+    storage_entry_end(&r->entry, 1);
+}
+
+/* The bytes are exact only without locks, whose writes are not counted. */
+TEST(counted_growth_of_steps_adds_up_to_the_measured_size)
+{
+    enum { ROUNDS = 3000, ENTRIES_MAX = 4 };
+    const struct storage_range all = { .end_unbounded = true };
+    struct replica r = replica_open();
+    struct prng p;
+    int64_t bytes = 0, keys = 0;
+    unsigned exact = 0;
+    prng_seed(&p, 1);
+    for (unsigned round = 0; round < ROUNDS; round++) {
+        struct buf entries[ENTRIES_MAX];
+        struct storage_size size;
+        uint32_t count = (uint32_t)prng_range(&p, 1, ENTRIES_MAX);
+        for (uint32_t i = 0; i < count; i++) {
+            draw_step(&r, &p);
+            entries[i] = buf_take(&r.entry);
+        }
+        apply_entries(&r, entries, count);
+        for (uint32_t i = 0; i < count; i++) {
+            struct storage_growth growth = storage_apply_growth(r.apply, i);
+            CHECK(growth.shifted >= (uint64_t)llabs(growth.bytes) && growth.other_commands == 0);
+            bytes += growth.bytes;
+            keys += growth.keys;
+            buf_free(&entries[i]);
+        }
+        must(storage_measure(r.fixture.store, &all, &size, NULL));
+        storage_size_free(&size);
+        CHECK_EQ(keys, size.keys);
+        if (row_of(&r, "a").lock.attempt + row_of(&r, "b").lock.attempt +
+                row_of(&r, "ccc").lock.attempt ==
+            0) {
+            CHECK_EQ(bytes, size.bytes);
+            exact++;
+        }
+    }
+    CHECK(exact > ROUNDS / 10);
+    replica_close(&r);
+}
+
 TEST(rows_results_and_changes_do_not_depend_on_batch_sizes)
 {
     enum { ROUNDS = 3000, ENTRIES_MAX = 12 };

@@ -16,6 +16,7 @@
  *   raft_state   region u64 | kind u8               ->  by kind: 2, apply: 1 u8 | index u64 | term u64 | hlc u64
  *                                                       3, meta: bytes of the region layer; 4: no longer written
  *                                                       5, snapshot stamp (state.h): hlc u64
+ *                                                       6, size: bytes of the region layer
  *
  * Numbers are big-endian, so that bytes sort like numbers. `1 u8` or `2 u8` at the start of a value is the version of
  * its format. In a key of `system` and a user key in `history`, each byte 0 is written as 0 255.
@@ -49,6 +50,7 @@ enum layout_state {
     LAYOUT_META = 3,
     LAYOUT_SPLIT_HISTORY = 4, /* of earlier releases; deleted with its region */
     LAYOUT_SNAPSHOT_HLC = 5,
+    LAYOUT_SIZE = 6,
 };
 
 /* What a region has applied: index and term of the last entry, and the newest HLC stamp (see hlc_pack()). */

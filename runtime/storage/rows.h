@@ -84,6 +84,16 @@ struct storage_compaction storage_compaction(struct storage *store); /* any thre
 MUST_USE err_t storage_measure(struct storage *store, const struct storage_range *range,
                                struct storage_size *ret, struct err *e);
 
+/* After storage_apply_run(): how an entry has changed the size of its region. */
+struct storage_growth storage_apply_growth(const struct storage_apply *apply, uint32_t slot);
+/* Saves the region layer's record of a replica's size, which is copied. It is deleted with the replica's metadata.
+ * ERR_NOMEM. */
+MUST_USE err_t storage_apply_size(struct storage_apply *apply, uint64_t region,
+                                  struct bytes record);
+/* Sets `ret` to that record; empty: there is none. Reads the disk. */
+MUST_USE err_t storage_saved_size(struct storage *store, uint64_t region, struct buf *ret,
+                                  struct err *e);
+
 /* Calls `each` with the encoded keys of the range, in their order, until it returns false. `raw`: the key has a raw
  * row; `versioned`: it has a versioned row or a tombstone. BULK or READ lane. */
 MUST_USE err_t storage_each_key(struct storage *store, const struct storage_range *range,

@@ -17,6 +17,14 @@ struct storage_size {
     struct buf cuts; /* packed, in the order of their keys */
 };
 
+/* How entries have changed the size of a range. Steps read the rows that they replace, so their effect is counted. Of
+ * other commands only the amount is known. */
+struct storage_growth {
+    int64_t bytes, keys; /* by steps */
+    uint64_t shifted;    /* bytes that steps have added, plus bytes that they have removed */
+    uint64_t other_bytes, other_commands;
+};
+
 struct storage_cut {
     struct bytes key;     /* encoded */
     uint64_t bytes, keys; /* before it */

@@ -9,6 +9,7 @@
 #include "apply_int.h"
 #include "base/array.h"
 #include "base/must.h"
+#include "storage/rows.h"
 #include "store_int.h"
 #include "txn/batch.h"
 
@@ -32,12 +33,13 @@ struct item {
     err_t outcome;              /* ERR_OK, or ERR_EPOCH_NOT_MATCH: the entry is skipped */
     uint32_t first, count;      /* its commands in apply->commands */
     uint32_t changes_end;       /* how many changes apply->steps had after it */
+    struct txn_growth growth;
 };
 
 /* New metadata of a region. */
 struct meta {
     uint64_t region;
-    enum layout_state kind; /* LAYOUT_META or LAYOUT_SNAPSHOT_HLC */
+    enum layout_state kind; /* LAYOUT_META, LAYOUT_SNAPSHOT_HLC or LAYOUT_SIZE */
     size_t offset, len;     /* position of the metadata in `meta_bytes` */
 };
 
@@ -56,6 +58,7 @@ struct storage_apply {
     uint32_t command_count, command_cap;
     struct meta *metas;
     uint32_t meta_count, meta_cap;
+    uint32_t size_count;          /* of `metas`, those of the kind LAYOUT_SIZE */
     struct buf meta_bytes, probe; /* probe: for the reads of storage_apply_is_cached() */
     struct snap *snaps;
     uint32_t snap_count, snap_cap;
@@ -86,7 +89,7 @@ void storage_apply_reset(struct storage_apply *apply)
     buf_clear(&apply->meta_bytes);
     apply->count = apply->command_count = apply->meta_count = apply->snap_count = 0;
     apply->bytes = 0;
-    apply->decoded = apply->versioned = apply->misplaced = 0;
+    apply->decoded = apply->versioned = apply->misplaced = apply->size_count = 0;
     apply->ran = apply->fills = apply->any_values = apply->has_steps = false;
 }
 
@@ -171,6 +174,13 @@ err_t storage_apply_snapshot_hlc(struct storage_apply *apply, uint64_t region, u
     uint8_t value[8], *at = value;
     put_u64_be(&at, hlc);
     return add_meta(apply, region, LAYOUT_SNAPSHOT_HLC, bytes_from(value, sizeof value));
+}
+
+err_t storage_apply_size(struct storage_apply *apply, uint64_t region, struct bytes record)
+{
+    err_t rc = add_meta(apply, region, LAYOUT_SIZE, record);
+    apply->size_count += rc == ERR_OK;
+    return rc;
 }
 
 err_t storage_apply_snapshot(struct storage_apply *apply, uint64_t region, raft_index index,
@@ -344,8 +354,10 @@ static err_t apply_item(struct storage *store, struct storage_apply *apply, stru
         for (uint32_t i = 0; i < count; i++)
             apply->any_values = apply->any_values || request[i].result.value.data != NULL;
     }
-    if (apply->has_steps)
+    if (apply->has_steps) {
         txn_batch_changes(apply->steps, &item->changes_end);
+        item->growth = txn_batch_take_growth(apply->steps);
+    }
     if (rc == ERR_OK && item->right != 0 && item->outcome == ERR_OK)
         rc = copy_or_merge_sessions(store->apply, item, e);
     if (rc == ERR_OK)
@@ -376,8 +388,8 @@ static err_t commit_if_large(struct storage *store, struct storage_apply *apply,
 {
     if (!apply->has_steps || txn_batch_unflushed_bytes(apply->steps) < step_value_bytes(store))
         return ERR_OK;
-    if (apply->meta_count + apply->snap_count > 0) /* a crash must not part them from the entries */
-        return ERR_OK;
+    if (apply->meta_count - apply->size_count + apply->snap_count > 0)
+        return ERR_OK; /* a crash must not part them from the entries */
     size_t conflict_bytes = store->apply->conflict_bytes; /* the results keep these values */
     err_t rc = apply_commit(store->apply, e);
     if (rc == ERR_OK)
@@ -490,6 +502,22 @@ const struct txn_change *storage_apply_changes(const struct storage_apply *apply
     uint32_t first = slot > 0 ? item_of(apply, slot - 1)->changes_end : 0, all;
     *count = item_of(apply, slot)->changes_end - first;
     return *count > 0 ? txn_batch_changes(apply->steps, &all) + first : NULL;
+}
+
+struct storage_growth storage_apply_growth(const struct storage_apply *apply, uint32_t slot)
+{
+    const struct item *item = item_of(apply, slot);
+    struct storage_growth growth = { .bytes = item->growth.bytes,
+                                     .keys = item->growth.rows,
+                                     .shifted = item->growth.shifted };
+    for (uint32_t i = 0; i < item->count; i++) {
+        const struct command *command = &apply->commands[item->first + i].command;
+        if (has_user_key(command)) {
+            growth.other_bytes += command->key.len + command->value.len;
+            growth.other_commands++;
+        }
+    }
+    return growth;
 }
 
 struct storage_result store_apply_take_result(struct storage_apply *apply, uint32_t i)

@@ -29,7 +29,7 @@ static bool is_left_out(enum engine_family family, struct bytes key)
     return family == ENGINE_RAFT_STATE &&
            (layout_take_raft_state_key(key, &region, &kind) != ERR_OK ||
             kind == LAYOUT_HARD_STATE || kind == LAYOUT_SPLIT_HISTORY ||
-            kind == LAYOUT_SNAPSHOT_HLC);
+            kind == LAYOUT_SNAPSHOT_HLC || kind == LAYOUT_SIZE);
 }
 
 static err_t add_family(struct storage *store, enum engine_family family,

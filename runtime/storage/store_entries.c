@@ -14,6 +14,7 @@
 
 #include "base/array.h"
 #include "base/must.h"
+#include "storage/rows.h"
 #include "store_int.h"
 
 /* `count` entries from index `first` on, all in the one APPEND record at `place` in the write-ahead log. */
@@ -178,6 +179,11 @@ static err_t read_state(struct storage *store, uint64_t id, enum layout_state ki
     err_t rc = store->ops->get(store->engine, ENGINE_RAFT_STATE, bytes_from(key, sizeof key),
                                ENGINE_READ_DISK, ret, e);
     return rc == ERR_NOT_FOUND ? ERR_OK : rc;
+}
+
+err_t storage_saved_size(struct storage *store, uint64_t region, struct buf *ret, struct err *e)
+{
+    return read_state(store, region, LAYOUT_SIZE, ret, e);
 }
 
 /* Reads what storage_apply_snapshot_hlc() has recorded; 0: nothing. */

@@ -1,5 +1,7 @@
 #include "batch_int.h"
 
+#include <stdlib.h>
+
 #include "base/arena.h"
 #include "base/codec.h"
 #include "base/keys.h"
@@ -19,6 +21,7 @@ struct txn_batch {
     size_t keep_bytes, kept_bytes, unflushed_bytes;
     struct txn_change *changes;
     uint32_t change_count, change_cap;
+    struct txn_growth growth;
     struct buf encoded;
     err_t rc; /* the first error of `rows` */
     struct err error;
@@ -96,6 +99,19 @@ const struct txn_change *txn_batch_changes(const struct txn_batch *b, uint32_t *
     return b->changes;
 }
 
+struct txn_growth txn_batch_take_growth(struct txn_batch *b)
+{
+    struct txn_growth growth = b->growth;
+    b->growth = (struct txn_growth){ 0 };
+    return growth;
+}
+
+static void count_slot(struct txn_slot *s)
+{
+    s->counted_bytes = (int64_t)txn_row_bytes(&s->row, s->key.len);
+    s->counted_rows = (s->row.version != 0) + txn_row_has_side(&s->row);
+}
+
 /* ---- Reading ---- */
 
 static struct txn_stored read_stored(struct txn_batch *b, struct txn_slot *s, bool is_side)
@@ -147,6 +163,7 @@ struct txn_slot *txn_slot_of(struct txn_batch *b, uint32_t ns, struct bytes key,
         return s;
 
     s->row = read_row(b, s);
+    count_slot(s);
     s->row.lease.key = txn_batch_copy(b, s->row.lease.key);
     s->row.lock.primary = txn_batch_copy(b, s->row.lock.primary);
     s->row.timer.call = txn_batch_copy(b, s->row.timer.call);
@@ -185,6 +202,11 @@ const struct txn_row *txn_batch_row(struct txn_batch *b, uint32_t ns, struct byt
 
 void txn_slot_mark_changed(struct txn_batch *b, struct txn_slot *s)
 {
+    int64_t bytes = s->counted_bytes, rows = s->counted_rows;
+    count_slot(s);
+    b->growth.bytes += s->counted_bytes - bytes;
+    b->growth.rows += s->counted_rows - rows;
+    b->growth.shifted += (uint64_t)llabs(s->counted_bytes - bytes);
     s->row_changed = true;
     b->unflushed_bytes += s->row.value.len;
 }

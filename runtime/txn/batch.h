@@ -40,6 +40,12 @@ struct txn_result {
     struct bytes value;
 };
 
+/* How steps have changed the size of the rows (txn_row_bytes()). */
+struct txn_growth {
+    int64_t bytes, rows;
+    uint64_t shifted; /* bytes that were added, plus bytes that were removed */
+};
+
 struct txn_batch;
 /* `keep_bytes`: how many bytes of values are kept in memory only as the `previous` of changes. */
 struct txn_batch *txn_batch_new(struct txn_rows rows, uint64_t seed, size_t keep_bytes);
@@ -64,5 +70,7 @@ const struct txn_row *txn_batch_row(struct txn_batch *b, uint32_t ns, struct byt
 size_t txn_batch_unflushed_bytes(const struct txn_batch *b);
 /* More steps may follow, once `rows` reads what this has written. */
 MUST_USE err_t txn_batch_flush(struct txn_batch *b, struct err *e);
+/* Returns the growth since the last call. */
+struct txn_growth txn_batch_take_growth(struct txn_batch *b);
 /* All changes so far, in their order. The array moves when a step is applied. */
 const struct txn_change *txn_batch_changes(const struct txn_batch *b, uint32_t *count);

@@ -12,6 +12,7 @@ struct txn_slot {
     bool damaged;               /* a row is malformed: no step changes the key */
     bool had_side;              /* in any earlier state, even one that was never stored */
     bool row_changed, side_changed;
+    int64_t counted_bytes, counted_rows; /* of `row`, when it was read or last marked as changed */
     struct txn_slot *next;
 };
 

@@ -27,6 +27,42 @@ static void append_head(struct buf *out, const struct txn_row *row)
     }
 }
 
+static size_t sized_bytes(size_t len)
+{
+    return varint_size(len) + len;
+}
+
+/* Returns how many bytes append_head() writes, without the call of a timer. */
+static size_t head_bytes(const struct txn_row *row)
+{
+    size_t n = 2 + varint_size(row->changed) + varint_size(row->expires) +
+               sized_bytes(row->lease.key.len) + varint_size(row->lock.attempt);
+    if (row->lease.key.len > 0)
+        n += varint_size(row->lease.version);
+    if (row->lock.attempt != 0)
+        n += varint_size(row->lock.deadline) + varint_size(row->lock.commit) +
+             sized_bytes(row->lock.primary.len);
+    if (row->timer.id != 0)
+        n += varint_size(row->timer.id) + varint_size(row->timer.due) +
+             varint_size(row->timer.failures);
+    if (row->committed != 0 || row->lock.stamp != 0)
+        n += varint_size(row->changed - row->committed) + varint_size(row->ordinal) +
+             varint_size(row->lock.stamp);
+    return n;
+}
+
+size_t txn_row_bytes(const struct txn_row *row, size_t key_len)
+{
+    if (row->version == 0)
+        return 0;
+    bool has_timer = row->timer.id != 0;
+    size_t head = key_len + head_bytes(row);
+    size_t n = head + (has_timer ? sized_bytes(row->timer.call.len) : 0) + row->value.len;
+    if (txn_row_has_side(row)) /* a byte for each empty string: the call, `pending` and `keys` */
+        n += varint_size(row->version) + head + has_timer + 2;
+    return n;
+}
+
 static bool take_history(struct bytes *in, struct txn_row *row)
 {
     uint64_t lag;

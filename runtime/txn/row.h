@@ -76,6 +76,9 @@ static inline uint64_t txn_row_since(const struct txn_row *row)
     return row->committed != 0 ? row->committed : row->changed;
 }
 bool txn_row_has_side(const struct txn_row *row);
+/* Returns the stored size of a key's row and side row, each with the key, but without the write and the keys that a
+ * lock keeps in the side row. The value need not be loaded. */
+size_t txn_row_bytes(const struct txn_row *row, size_t key_len);
 /* True if the value's time is over at `stamp`. A reader then proposes TXN_SWEEP for the key, and reads again. */
 bool txn_row_is_overdue(const struct txn_row *row, uint64_t stamp);
 /* Returns the stamp from which the sweeper resolves the lock, expires the value or removes the tombstone. UINT64_MAX:

@@ -144,8 +144,10 @@ static bool open_store(struct storm_machine *m)
     err_t rc = storage_open(m->env, &m->config, &m->storage, &e);
     if (rc == ERR_OK)
         rc = region_store_open(m->env, m->log, m->storage, &config, &m->regions, &e);
-    if (rc == ERR_OK)
+    if (rc == ERR_OK) {
         set_others(m);
+        region_store_keep_sizes(m->regions, true);
+    }
     if (rc == ERR_OK && s->has_nodes)
         storm_node_open(m);
     /* A start may fail for a shortage, but must say so: after other errors a node is not started again. */

@@ -424,12 +424,13 @@ static void require_version(struct node_pd_client *a, uint32_t version)
     env_work(a->lane, &a->version_job);
 }
 
-/* Tells the regions which log entries they may write. Until the first response the data directory stands for the
+/* Tells the regions which formats they may write. Until the first response the data directory stands for the
  * cluster: its min_version was raised only after all stores had a program of that version. */
 static void use_version(struct node_pd_client *a)
 {
     uint32_t version = a->answered_sent_at != 0 ? a->cluster_version : a->min_version;
     region_store_mark_requests(a->node->regions, version >= PD_VERSION_REQUESTS);
+    region_store_keep_sizes(a->node->regions, version >= PD_VERSION_SIZES);
 }
 
 /* The PD leader has accepted the heartbeat: applies the metadata in its response, and runs the operators. */

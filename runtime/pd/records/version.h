@@ -49,6 +49,7 @@ enum {
     PD_VERSION_LARGE_CALLS = 5, /* calls that commit in parts, and their large replies */
     PD_VERSION_KEY_EVENTS = 5,  /* keyspace notifications of Redis, and their option */
     PD_VERSION_REDIS_ROWS = 5,  /* packed keys, counts of sorted sets, deadlines, pages */
+    PD_VERSION_SIZES = 5,       /* the sizes of regions are saved, and sent to followers */
 };
 
 /* Returns ERR_OK if the cluster has at least this version. ERR_UPGRADE_REQUIRED: an administrator must upgrade a store,

@@ -230,11 +230,13 @@ static inline err_t machine_open_regions(struct machine *m, struct err *e)
         .user = m
     };
     err_t rc = region_store_open(m->env, NULL, m->store, &config, &m->regions, e);
-    if (rc == ERR_OK)
-        set_others(m);
-    else
+    if (rc != ERR_OK) {
         storage_abandon(m->store);
-    return rc;
+        return rc;
+    }
+    set_others(m);
+    region_store_keep_sizes(m->regions, true);
+    return ERR_OK;
 }
 
 static inline err_t machine_try_open(struct machine *m, struct err *e)

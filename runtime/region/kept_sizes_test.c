@@ -1,0 +1,221 @@
+/* Tests that regions know their sizes without reading their rows: from the counts of steps, from their leader, and
+ * after a restart. */
+#include "testing/fixture_change.inc"
+
+#include "base/must.h"
+#include "txn/step.h"
+
+enum { ROWS = 200, VALUE_BYTES = 1000 };
+
+/* Writes the keys from..to - 1 of region 1 with steps, as a namespace of the mode "txn" does. */
+static void put_steps(struct cluster *c, unsigned from, unsigned to, size_t value_bytes)
+{
+    static const uint8_t value[20 * VALUE_BYTES];
+    struct buf body = { 0 };
+    for (unsigned i = from; i < to; i++) {
+        char key[16];
+        struct machine *m = leader(c);
+        snprintf(key, sizeof key, "k%04u", i);
+        struct put p = { .command = { .kind = COMMAND_RAW_PUT,
+                                      .namespace_id = 1,
+                                      .key = BYTES(key),
+                                      .value = bytes_from(value, value_bytes) } };
+        must(command_to_txn(&p.command, /* retention_s */ 60, /* keeps_history */ false, &body,
+                            NULL));
+        p.body = buf_bytes(&body);
+        p.write = (struct region_write){ .commands = &p.command,
+                                         .bodies = &p.body,
+                                         .count = 1,
+                                         .deadline = env_now(m->env) + SECOND,
+                                         .done = put_done };
+        region_propose(m->regions, &p.write);
+        env_timer_start(m->env, &m->kick, 0);
+        wait_for(c, &p);
+        CHECK(p.write.rc == ERR_OK && p.rc == ERR_OK);
+    }
+    buf_free(&body);
+}
+
+/* Writes ROWS rows, and has region 1 measured with all of them. */
+static void load_rows(struct cluster *c, size_t value_bytes)
+{
+    put_steps(c, 0, ROWS, value_bytes);
+    region_find(leader(c)->regions, 1)->load.measured = false;
+    run_for(c, 60 * SECOND);
+}
+
+static struct cluster *loaded_cluster(size_t value_bytes)
+{
+    struct cluster *c = cluster_new(1);
+    load_rows(c, value_bytes);
+    return c;
+}
+
+static void forbid_measurements(struct cluster *c)
+{
+    for (unsigned i = 0; i < c->count; i++)
+        c->machines[i].regions->measure_after = UINT64_MAX;
+}
+
+/* Checks the reported size of region 1 against its rows. */
+static void check_exact(struct machine *m)
+{
+    struct region *r = region_find(m->regions, 1);
+    struct storage_range range = region_meta_keys(&r->meta);
+    struct region_info info = info_of(m, 1);
+    struct storage_size size;
+    must(storage_measure(m->store, &range, &size, NULL));
+    CHECK(info.measured && size.keys >= ROWS);
+    CHECK_EQ(info.keys, size.keys);
+    CHECK_EQ(info.bytes, size.bytes);
+    CHECK_BYTES(info.middle, encoded("k0100"));
+    storage_size_free(&size);
+}
+
+static uint64_t measured_ns(struct cluster *c)
+{
+    return region_find(leader(c)->regions, 1)->load.measured_ns;
+}
+
+static void stop_and_start(struct machine *m)
+{
+    region_store_stop(m->regions, /* clean */ true);
+    region_store_close(m->regions);
+    m->regions = NULL;
+    storage_close(m->store);
+    machine_open(m);
+}
+
+static size_t saved_bytes(struct machine *m)
+{
+    struct buf record = { 0 };
+    must(storage_saved_size(m->store, 1, &record, NULL));
+    size_t len = record.len;
+    buf_free(&record);
+    return len;
+}
+
+TEST(steps_that_replace_values_cause_no_measurement)
+{
+    struct cluster *c = loaded_cluster(20 * VALUE_BYTES);
+    uint64_t before = measured_ns(c);
+    put_steps(c, 0, ROWS, 20 * VALUE_BYTES);
+    put_steps(c, ROWS, ROWS + 10, 20 * VALUE_BYTES);
+    run_for(c, 60 * SECOND);
+    CHECK_EQ(measured_ns(c), before);
+    check_exact(leader(c));
+    cluster_free(c);
+}
+
+TEST(a_busy_region_gets_a_new_middle_when_it_has_grown_by_half)
+{
+    struct cluster *c = loaded_cluster(20 * VALUE_BYTES);
+    struct region_load *load = &region_find(leader(c)->regions, 1)->load;
+    load->writes_per_s = 1000;
+    load->measured_ns = env_now(leader(c)->env);
+    put_steps(c, ROWS, ROWS + 95, 20 * VALUE_BYTES);
+    run_for(c, 3 * SECOND);
+    check_exact(leader(c));
+    put_steps(c, ROWS + 95, ROWS + 105, 20 * VALUE_BYTES);
+    run_for(c, 3 * SECOND);
+    CHECK(bytes_compare(info_of(leader(c), 1).middle, encoded("k0145")) > 0);
+    cluster_free(c);
+}
+
+/* The size stays the same, as that of a queue does. */
+TEST(a_region_whose_bytes_move_gets_a_new_middle)
+{
+    for (int is_busy = 0; is_busy < 2; is_busy++) {
+        struct cluster *c = loaded_cluster(VALUE_BYTES);
+        unsigned moved = is_busy ? 60 : 20;
+        region_find(leader(c)->regions, 1)->load.writes_per_s = is_busy ? 1000 : 0;
+        put_steps(c, 0, moved, 0);
+        put_steps(c, ROWS, ROWS + moved, VALUE_BYTES);
+        run_for(c, 20 * SECOND);
+        CHECK(bytes_compare(info_of(leader(c), 1).middle, encoded("k0110")) > 0);
+        cluster_free(c);
+    }
+}
+
+TEST(a_new_leader_knows_the_size)
+{
+    struct cluster *c = loaded_cluster(VALUE_BYTES);
+    struct machine *next = follower(c, 1);
+    forbid_measurements(c);
+    hand_over(c, 1, next);
+    put_steps(c, ROWS, ROWS + 5, VALUE_BYTES);
+    run_for(c, 3 * SECOND);
+    for (unsigned i = 0; i < c->count; i++)
+        check_exact(&c->machines[i]);
+    cluster_free(c);
+}
+
+TEST(every_replica_knows_the_size_after_a_clean_stop)
+{
+    struct cluster *c = loaded_cluster(VALUE_BYTES);
+    put_steps(c, ROWS, ROWS + 5, VALUE_BYTES); /* since the last second's record */
+    for (unsigned i = 0; i < c->count; i++) {
+        stop_and_start(&c->machines[i]);
+        check_exact(&c->machines[i]);
+    }
+    cluster_free(c);
+}
+
+TEST(after_a_crash_a_size_that_lacks_entries_is_an_estimate)
+{
+    for (unsigned late_rows = 0; late_rows <= 5; late_rows += 5) {
+        struct cluster *c = loaded_cluster(VALUE_BYTES);
+        struct machine *m = leader(c);
+        region_store_keep_sizes(m->regions, false);
+        put_steps(c, ROWS, ROWS + late_rows, VALUE_BYTES);
+        must(storage_make_durable(m->store, NULL));
+        restart(m, SIM_CRASH_KILL);
+        CHECK_EQ(info_of(m, 1).keys, ROWS);
+        CHECK_EQ(info_of(m, 1).measured, late_rows == 0);
+        cluster_free(c);
+    }
+}
+
+/* With the size of the whole region, the left half would be split again. */
+TEST(the_size_of_another_range_is_ignored)
+{
+    struct cluster *c = loaded_cluster(VALUE_BYTES);
+    struct machine *m = leader(c);
+    region_store_keep_sizes(m->regions, false);
+    split_at(c, 1, "k0010", 20);
+    must(storage_make_durable(m->store, NULL));
+    restart(m, SIM_CRASH_KILL);
+    CHECK(saved_bytes(m) > 0 && !info_of(m, 1).measured);
+    CHECK_EQ(info_of(m, 1).keys, 0);
+    cluster_free(c);
+}
+
+TEST(sizes_are_saved_and_sent_only_once_that_is_allowed)
+{
+    struct cluster *c = cluster_new(1);
+    for (unsigned i = 0; i < c->count; i++)
+        region_store_keep_sizes(c->machines[i].regions, false);
+    load_rows(c, VALUE_BYTES);
+    CHECK(saved_bytes(leader(c)) == 0 && !info_of(follower(c, 1), 1).measured);
+    for (unsigned i = 0; i < c->count; i++)
+        region_store_keep_sizes(c->machines[i].regions, true);
+    run_for(c, 3 * SECOND);
+    for (unsigned i = 0; i < c->count; i++) {
+        CHECK(saved_bytes(&c->machines[i]) > 0);
+        check_exact(&c->machines[i]);
+    }
+    cluster_free(c);
+}
+
+TEST(the_size_is_deleted_with_its_replica)
+{
+    struct cluster *c = loaded_cluster(VALUE_BYTES);
+    struct machine *m = follower(c, 1);
+    CHECK(saved_bytes(m) > 0);
+    remove_peer(c, 1, info_of(m, 1).peer_id);
+    run_for(c, 30 * SECOND);
+    CHECK(region_find(m->regions, 1) == NULL && saved_bytes(m) == 0);
+    cluster_free(c);
+}
+
+TEST_MAIN()

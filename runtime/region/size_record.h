@@ -1,0 +1,25 @@
+/* What a replica knows about the size of its region, as it is saved and sent (kept_sizes.c).
+ *
+ *   1 u8 | measured u8 | version | index | bytes | keys | new_permille | the fields of `since` | middle key
+ *
+ * Numbers are big-endian u64; those with a sign are in two's complement. */
+#pragma once
+
+#include "storage/size.h"
+
+/* A record's amounts are at most this far from 0, so that sums of them do not overflow. */
+#define REGION_SIZE_MAX (INT64_C(1) << 56)
+
+/* size_and_load.h explains the fields. */
+struct region_size_record {
+    bool measured;
+    uint64_t version, index; /* of the region's range, and of its last applied entry */
+    uint64_t bytes, keys;
+    uint64_t new_permille; /* 0 to 1000 */
+    struct storage_growth since;
+    struct bytes middle; /* borrowed */
+};
+
+void region_size_record_encode(const struct region_size_record *record, struct buf *out);
+/* Returns false if `in` is malformed, or has a later format. */
+MUST_USE bool region_size_record_decode(struct bytes in, struct region_size_record *ret);
