@@ -647,6 +647,9 @@ static void set_ahead_and_back(struct cluster *c, unsigned count, uint64_t ns)
         for (unsigned i = 1; i <= count; i++)
             step_clock(machine(c, i), step * (int64_t)ns);
         run_for(c, 5 * SECOND);
+        /* A leader may have handed over before its jump was confirmed. The new one refuses both followers. */
+        if (leader_of(c, 20)->id > count)
+            CHECK_EQ(put_now(c, leader_of(c, 20), "k7", "v"), ERR_UNDETERMINED);
         CHECK_EQ(put_now(c, leader_of(c, 20), "k7", "v"), ERR_OK);
     }
 }
@@ -657,8 +660,9 @@ static void set_ahead_and_back(struct cluster *c, unsigned count, uint64_t ns)
 TEST(clock_stamps_that_stay_ahead_on_two_stores_have_a_remedy)
 {
     const uint64_t ahead_ns = 20 * SECOND;
-    for (unsigned stops = 0; stops < 2; stops++) {
-        struct cluster *c = cluster_of(26, /* stores */ 5, /* behind_max */ 0);
+    for (unsigned seed = 20; seed < 30; seed++) {
+        bool stops = seed % 2;
+        struct cluster *c = cluster_of(seed, /* stores */ 5, /* behind_max */ 0);
         split_at(c, 1, "k5", 20);
         hand_over(c, 1, machine(c, 3));
         for (unsigned i = 1; i <= 2; i++)
