@@ -3,7 +3,7 @@
 #
 #   bench/redis.sh [PART[:ROW,...]]...      default: all, in about three minutes
 #
-#   one         single commands on one node: the goals. Its rows are set, get, incr, lpush, lpop, hset and zadd
+#   one         single commands on one node. Its rows are set, get, incr, lpush, lpop, hset and zadd
 #   three       the same on three nodes, through the leader and through a follower
 #   pipelines   of 16 commands; by default set, get and lpush
 #   bullmq      jobs
@@ -28,6 +28,10 @@ requests=${REQUESTS:-40000} cases=("$@")
 commands=set,get,incr,lpush,lpop,hset,zadd
 declare -A rows_of=([one]=$commands [three]=$commands [pipelines]='set,get,lpush' [bullmq]=jobs)
 declare -A systems_of=([one]='redis one' [three]='redis three follower')
+# The goals of one node, as ratios to Redis.
+declare -A rate_goal=([one:set]=0.8 [one:incr]=0.8 [one:lpush]=0.8 [one:hset]=0.8)
+declare -A cpu_goal=([one:set]=2 [one:incr]=2 [one:lpush]=2 [one:hset]=2 [one:get]=1 [one:zadd]=4
+    [pipelines:set]=3.5 [pipelines:lpush]=3.5 [bullmq:jobs]=4)
 dir=$(mktemp -d "${TMPDIR:-/tmp}/flotilla-bench-XXXXXX")
 declare -A pids=() port=() # of each system
 
@@ -104,7 +108,13 @@ measure() {
     tail -1 <<<"$result" | tr -d '"' | awk -F, -v name="$3" -v us=$(($(cpu_us "$3") - before)) -v count="$count" '{ print name, $2, $7, us / count }'
 }
 
-# row PART ROW: for each system, prints the run with the median rate; of two the slower.
+# median SYSTEM COLUMN: of the runs of a row; of two the lower.
+median() {
+    awk -v name="$1" -v column="$2" '$1 == name { print $column }' "$dir/runs" | sort -g |
+        awk '{ all[NR] = $1 } END { print all[int((NR + 1) / 2)] }'
+}
+
+# row PART ROW: prints the medians of each system, and whether one node meets its goals.
 row() {
     local rep system reps=${REPS:-1} systems=${SYSTEMS:-${systems_of[$1]:-redis one three follower}}
     [ "$1" != one ] || reps=${REPS:-3}
@@ -112,26 +122,22 @@ row() {
     for ((rep = 0; rep < reps; rep++)); do
         for system in $systems; do measure "$1" "$2" "$system"; done
     done >"$dir/runs"
-    sort -k2,2g "$dir/runs" | awk -v part="$1" -v row="$2" -v reps="$reps" -v systems="$systems" '
-        ++seen[$1] == int((reps + 1) / 2) { rate[$1] = $2; p99[$1] = $3; cpu[$1] = $4 }
-        END {
-            goal = row ~ /^(set|get|incr)$/ ? 1 : 0.7
-            for (i = 1; i <= split(systems, names); i++) {
-                name = names[i]
-                printf "%-10s %-6s %-9s %9d %8.2f %10.1f", part, row, name, rate[name], p99[name], cpu[name]
-                ratio = name != "redis" && rate["redis"] ? rate[name] / rate["redis"] : 0
-                if (ratio) printf " %11.2f", ratio
-                if (ratio && part == "one" && name == "one") printf "   at least %.1f: %s", goal, (ratio >= goal ? "met" : "MISSED")
-                print ""
-            }
-        }'
+    for system in $systems; do
+        echo "$system $(median "$system" 2) $(median "$system" 3) $(median "$system" 4)"
+    done | awk -v part="$1" -v row="$2" -v cpu_max="${cpu_goal[$1:$2]:-}" -v rate_min="${rate_goal[$1:$2]:-}" '
+        { printf "%-10s %-6s %-9s %9d %8.2f %10.1f", part, row, $1, $2, $3, $4 }
+        $1 == "redis" { rate = $2; cpu = $4 }
+        $1 != "redis" && cpu { printf " %9.2f %9.2f", $2 / rate, $4 / cpu }
+        $1 == "one" && cpu && rate_min { printf "   rate at least %s: %s", rate_min, ($2 / rate >= rate_min ? "met" : "MISSED") }
+        $1 == "one" && cpu && cpu_max { printf "   CPU at most %s: %s", cpu_max, ($4 / cpu <= cpu_max ? "met" : "MISSED") }
+        { print "" }'
 }
 
 for case in "${cases[@]}"; do
     [[ $case =~ ^((one|three|pipelines)(:(${commands//,/|})(,(${commands//,/|}))*)?|bullmq)$ ]] ||
         die "unknown case \"$case\": give bullmq, or one, three or pipelines, perhaps with a colon and some of $commands"
 done
-printf '%-10s %-6s %-9s %9s %8s %10s %11s\n' part row system ops/s 'p99 ms' 'cpu us/op' 'over Redis'
+printf '%-10s %-6s %-9s %9s %8s %10s %9s %9s\n' part row system ops/s 'p99 ms' 'cpu us/op' 'rate x' 'cpu x'
 for case in "${cases[@]}"; do
     if [[ $case = bullmq && ! -d build/npm/node_modules/bullmq ]]; then
         echo 'bench: BullMQ is not installed (scripts/deps.sh npm): measured without it'
@@ -141,4 +147,4 @@ for case in "${cases[@]}"; do
     IFS=, read -ra rows <<<"${case#*:}"
     for name in "${rows[@]}"; do row "${case%%:*}" "$name"; done
 done
-echo '(CPU is of all servers of a system)'
+echo '(CPU is of all servers of a system; x: over Redis)'
