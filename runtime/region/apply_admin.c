@@ -340,8 +340,10 @@ static void split_applied(struct region_store *rs, struct region_admin *admin)
     logger_info(rs->log, "a region was split", logger_u64("region", left->meta.id),
                 logger_u64("right", admin->right.id));
     /* if this store already has a later state of the right region, that state stays */
-    if (region_right_is_superseded(rs, &admin->right))
+    if (region_right_is_superseded(rs, &admin->right)) {
+        left->load.measured = false; /* its size is still that of both halves */
         return;
+    }
     err_t rc = open_right(rs, &admin->right, admin->hlc, &e);
     if (rc != ERR_OK) {
         region_fail(rs, rc, &e);

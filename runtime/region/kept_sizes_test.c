@@ -190,6 +190,22 @@ TEST(the_size_of_another_range_is_ignored)
     cluster_free(c);
 }
 
+/* The store's peer of the right half was removed before it applies the split, and no record follows. */
+TEST(a_split_that_opens_no_right_half_ends_the_measurement)
+{
+    struct cluster *c = loaded_cluster(VALUE_BYTES);
+    struct machine *m = follower(c, 1);
+    region_store_keep_sizes(leader(c)->regions, false);
+    region_tombstone_add(m->regions, 20, (struct region_tombstone){ .peer = 200 + m->id - 1 });
+    split_at(c, 1, "k0010", 20);
+    run_for(c, 3 * SECOND);
+    hand_over(c, 1, m);
+    run_for(c, 3 * SECOND);
+    CHECK(info_of(m, 1).measured && info_of(m, 20).id == 0);
+    CHECK_EQ(info_of(m, 1).keys, 10);
+    cluster_free(c);
+}
+
 TEST(sizes_are_saved_and_sent_only_once_that_is_allowed)
 {
     struct cluster *c = cluster_new(1);
