@@ -5,6 +5,9 @@
 #include "base/pb.h"
 #include "base/test.h"
 #include "command.h"
+#include "fields/storepb.h"
+#include "net/rpc.h"
+#include "net/status.h"
 #include "region/region.h"
 #include "sim_cluster/replicas.h"
 #include "txn/limits.h"
@@ -184,6 +187,45 @@ TEST(redis_command_ends_in_time_on_a_node_that_is_cut_off)
         CHECK(reply[0] == '\0' || strncmp(reply, "-TRYAGAIN", 9) == 0);
         sim_cluster_free(cluster);
     }
+}
+
+struct poll {
+    err_t rc;
+    uint64_t position;
+    bool has_ended;
+};
+
+static void polled(void *user, struct bytes response)
+{
+    struct poll *poll = user;
+    *poll = (struct poll){ net_status_of(response).code, .has_ended = true };
+    for (struct pb_field f; pb_next(&response, &f);)
+        if (f.number == PB_PUB_SUB_RESPONSE_POSITION)
+            poll->position = f.value;
+}
+
+/* Asks a store for its messages, as a gateway does. UINT64_MAX: from now on. */
+static struct poll poll_from(uint64_t position)
+{
+    struct poll poll = { 0 };
+    struct buf body = { 0 };
+    pb_append_u64(&body, PB_PUB_SUB_REQUEST_POSITION, position);
+    node_ask_assertions(sim_cluster_node(cluster, other), NET_PUBSUB, &body, polled, &poll);
+    sim_cluster_run(cluster, 2 * SECOND);
+    CHECK(poll.has_ended);
+    return poll;
+}
+
+TEST(store_refuses_the_position_of_a_gateway_from_before_its_restart)
+{
+    start("redis:30");
+    uint64_t before = poll_from(UINT64_MAX).position;
+    CHECK_EQ(poll_from(before).rc, ERR_OK);
+    sim_cluster_crash(cluster, other, SIM_CRASH_KILL, SECOND);
+    sim_cluster_run(cluster, 5 * SECOND);
+    CHECK_EQ(poll_from(poll_from(UINT64_MAX).position).rc, ERR_OK);
+    CHECK_EQ(poll_from(before).rc, ERR_UNAVAILABLE);
+    sim_cluster_free(cluster);
 }
 
 /* ---- The console ---- */

@@ -383,6 +383,7 @@ def test_users_learn_only_of_keys_that_they_may_read() -> None:
     for node in 3, GATEWAY:
         reader = Client(node, 'reader')
         until(lambda: reader('EXISTS mine:') == 0 and reader('GET a'))
+        until(lambda: reader('CONFIG GET', EVENTS)[1] == 'AKE')  # a gateway learns it later
         for command in 'SUBSCRIBE __keyspace@0__:other', 'SUBSCRIBE __keyspace@1__:mine:', \
                 'PUBLISH __keyspace@0__:mine: set', f'CONFIG SET {EVENTS} K', 'MONITOR', \
                 'SLOWLOG LEN':
@@ -421,6 +422,32 @@ def test_the_events_of_a_user_do_not_wait_for_another() -> None:
         received += 1
     assert received < len(keys)
     slow.socket.shutdown(socket.SHUT_RDWR)
+
+
+def test_a_user_that_falls_too_far_behind_loses_its_oldest_events() -> None:
+    def warnings() -> int:
+        return (FOLDER / '3.log').read_text().count('keyspace notifications were lost')
+
+    c, before = begin('E$'), warnings()
+    slow, costly = listener(3, '*', 'reader'), Client(3, 'reader')
+    costly.call('PSUBSCRIBE', *(f'*:{i}:none' for i in range(20000)))
+    for _ in range(19999):
+        costly.read()
+    events = listener(pattern='*')
+    keys: List[str] = []
+    while warnings() == before:
+        assert len(keys) < 20000, 'the inbox has not overflowed'
+        part = [f'mine:{len(keys) + i:03000}' for i in range(200)]
+        c('MSET', *(word for key in part for word in (key, '')))
+        events.receives(*(f'set {key}' for key in part))
+        keys += part
+    costly.socket.shutdown(socket.SHUT_RDWR)  # so the user catches up
+    received: List[str] = []
+    while received[-1:] != keys[-1:]:
+        received.append(plain(slow.read())[3])
+    same(received, sorted(set(received)))
+    assert len(received) < len(keys)
+    same(received[-2700:], keys[-2700:])  # nearly 8 MiB
 
 
 spread_regions()
