@@ -79,6 +79,7 @@ struct sim_cluster {
     struct client_machine client_machines[SIM_CLUSTER_CLIENTS_MAX];
     /* cut[a][b]: the link from machine a to b is blocked; the clients are numbered after the nodes */
     bool cut[MACHINES_MAX][MACHINES_MAX];
+    unsigned zones[MACHINES_MAX];
     bool checks_promises;
     struct promises promises;
     char broken_promise[300]; /* empty: none */
@@ -474,6 +475,7 @@ err_t sim_cluster_start(struct sim_cluster *c, unsigned node, struct err *e)
     free_crashed(m);
     m->world = sim_world_add(c->base_world, m->disk);
     m->stopped = false;
+    sim_world_set_zone(m->world, c->zones[node]);
     apply_machine_faults(m);
     m->options = make_node_options(m);
     if (!m->initialised && m->config.cluster.join[0] != '\0') { /* a joiner without a store */
@@ -619,6 +621,37 @@ static void set_link(struct sim_cluster *c, unsigned from, unsigned to, bool cut
 void sim_cluster_cut_link(struct sim_cluster *c, unsigned from, unsigned to)
 {
     set_link(c, from, to, /* cut */ true);
+}
+
+void sim_cluster_restore_link(struct sim_cluster *c, unsigned from, unsigned to)
+{
+    set_link(c, from, to, /* cut */ false);
+}
+
+bool sim_cluster_is_cut(const struct sim_cluster *c, unsigned from, unsigned to)
+{
+    return c->cut[from][to];
+}
+
+void sim_cluster_set_zone(struct sim_cluster *c, unsigned machine, unsigned zone)
+{
+    c->zones[machine] = zone;
+    if (machine_world(c, machine) != NULL)
+        sim_world_set_zone(machine_world(c, machine), zone);
+}
+
+unsigned sim_cluster_zone(const struct sim_cluster *c, unsigned machine)
+{
+    return c->zones[machine];
+}
+
+void sim_cluster_cut_zones(struct sim_cluster *c, unsigned from, unsigned to, bool cut)
+{
+    unsigned n = c->config.nodes + c->config.clients;
+    for (unsigned a = 0; a < n; a++)
+        for (unsigned b = 0; b < n; b++)
+            if (c->zones[a] == from && c->zones[b] == to)
+                set_link(c, a, b, cut);
 }
 
 void sim_cluster_restore_links(struct sim_cluster *c)

@@ -131,7 +131,15 @@ struct env *sim_cluster_client_env(struct sim_cluster *c, unsigned client);
 
 /* Blocks the link in one direction. It stays blocked across restarts, until sim_cluster_restore_links(). */
 void sim_cluster_cut_link(struct sim_cluster *c, unsigned from, unsigned to);
+void sim_cluster_restore_link(struct sim_cluster *c, unsigned from, unsigned to);
 void sim_cluster_restore_links(struct sim_cluster *c); /* restores all links */
+bool sim_cluster_is_cut(const struct sim_cluster *c, unsigned from, unsigned to);
+/* Puts a machine into a zone of the network, before it has connections. That does not change the zone in its config.
+ * sim_world_set_distance() on the base world sets round trips and bandwidths between zones. */
+void sim_cluster_set_zone(struct sim_cluster *c, unsigned machine, unsigned zone);
+unsigned sim_cluster_zone(const struct sim_cluster *c, unsigned machine);
+/* Blocks or restores the links from all machines of one zone to all of another, in one direction. */
+void sim_cluster_cut_zones(struct sim_cluster *c, unsigned from, unsigned to, bool cut);
 /* Sets how far a node's wall clock is ahead of true time. Replaces an earlier offset. */
 void sim_cluster_set_wall_offset(struct sim_cluster *c, unsigned node, int64_t offset_ns);
 /* Sets the speed of a node's wall clock and monotonic clock, in millionths of the correct speed. */

@@ -1,4 +1,4 @@
-/* Listeners and connects of simulated machines, and blocked links between them.
+/* Listeners and connects of simulated machines, the distances between their zones, and blocked links.
  *
  *   connect --latency--> SYN at the listener's machine: accept() --latency--> done(ERR_OK, stream)
  *                        no listener: refused ----------------latency-------> done(ERR_CLOSED)
@@ -49,6 +49,33 @@ void sim_world_set_net(struct sim_world *world, const struct sim_net *net)
            net->segment_min <= net->segment_max);
     assert(net->window >= 1);
     world->sim->net = *net;
+}
+
+void sim_world_set_zone(struct sim_world *world, unsigned zone)
+{
+    assert(zone < SIM_ZONES_MAX);
+    world->zone = zone;
+}
+
+void sim_world_set_distance(struct sim_world *world, unsigned zone_a, unsigned zone_b,
+                            struct sim_distance distance)
+{
+    assert(zone_a < SIM_ZONES_MAX && zone_b < SIM_ZONES_MAX);
+    world->sim->paths[zone_a][zone_b].distance = distance;
+    world->sim->paths[zone_b][zone_a].distance = distance;
+}
+
+struct sim_distance sim_world_distance(const struct sim_world *world, unsigned zone_a,
+                                       unsigned zone_b)
+{
+    assert(zone_a < SIM_ZONES_MAX && zone_b < SIM_ZONES_MAX);
+    return world->sim->paths[zone_a][zone_b].distance;
+}
+
+uint64_t sim_net_latency(struct sim *sim, const struct sim_path *path)
+{
+    return path->distance.round_trip_ns / 2 +
+           sim_random(sim, sim->net.latency_min_ns, sim->net.latency_max_ns);
 }
 
 static struct sim_blocked_link *find_blocked_link(const struct sim_world *from,
@@ -183,9 +210,14 @@ void sim_net_listener_close(struct env_listener *base)
 
 /* ---- Connects ---- */
 
-static uint64_t latency(struct sim *sim)
+/* Draws how long a packet of this connect takes. Without a listener the server's zone is unknown: the client's own
+ * stands in for it. */
+static uint64_t latency(const struct pending_connect *c)
 {
-    return sim_random(sim, sim->net.latency_min_ns, sim->net.latency_max_ns);
+    struct sim *sim = c->world->sim;
+    const struct listener *l = find_listener(c->world, c->address, c->is_unix);
+    return sim_net_latency(sim,
+                           &sim->paths[c->world->zone][(l != NULL ? l->world : c->world)->zone]);
 }
 
 /* Ends a connect: calls its done() with the result. */
@@ -230,7 +262,7 @@ static void syn_arrives(struct sim_event *event)
         return;
     }
     if (l == NULL || sim_world_crashed(server)) {
-        finish_connect(c, ERR_CLOSED, latency(sim));
+        finish_connect(c, ERR_CLOSED, latency(c));
         return;
     }
     struct env_peer client_sees = { .has_credentials = c->is_unix, .uid = 1000, .pid = server->id };
@@ -246,7 +278,7 @@ static void syn_arrives(struct sim_event *event)
     struct sim_stream_end *stream_ends[2];
     sim_stream_pair(c->world, server, &client_sees, &server_sees, stream_ends);
     c->stream = sim_stream_of(stream_ends[0]);
-    finish_connect(c, ERR_OK, latency(sim));
+    finish_connect(c, ERR_OK, latency(c));
     /* Only a world that had an event runs its hooks at the end of the turn (sim.c). `event` belongs to the client's
      * world, but accept() runs in the server's, so the server is marked here. */
     server->had_event = true;
@@ -270,7 +302,7 @@ err_t sim_net_connect(struct env *env, const char *address, struct env_connect *
         (struct sim_event){ .world = world, .fire = syn_arrives, .what = "syn", .id = a.port };
     c->deadline = world->sim->now + connect_timeout_ns;
     list_push_back(&world->connects, &c->link);
-    sim_schedule(world->sim, &c->event, world->sim->now + latency(world->sim));
+    sim_schedule(world->sim, &c->event, world->sim->now + latency(c));
     user->impl = c;
     return ERR_OK;
 }

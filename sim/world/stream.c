@@ -3,6 +3,9 @@
  *   written --pump--> in flight (segments of random size and latency, in order) --arrive--> unread --deliver--> read
  *   (borrowed)        |<----------------------------- at most `window` bytes ----------------------------->|
  *
+ * On a path with a limited bandwidth, segments first wait in a queue of their stream. Each stream books the path for
+ * about TURN_BYTES at a time, so a quiet stream waits for one turn of each busy one, and not for all their bytes.
+ *
  * Segments that arrive over a blocked link are held back until the link is restored. If the sender's machine loses its
  * power or its world is closed before that, these segments are lost, because nobody would send them again. All later
  * bytes of the stream are then ignored.
@@ -17,7 +20,7 @@
 
 #include "base/must.h"
 
-enum { PUMP_NS_MAX = 5000 };
+enum { PUMP_NS_MAX = 5000, TURN_BYTES = 4096 };
 
 struct connection;
 
@@ -51,6 +54,9 @@ struct sim_stream_end {
     size_t in_at;
     /* when the last segment to this end arrives; later ones do not overtake it */
     uint64_t last_due;
+    struct sim_path *path; /* over which this end receives */
+    struct list queued;    /* segments to this end that wait for bandwidth */
+    size_t booked;         /* how many of them leave in the turn that is booked */
     struct list held_back; /* segments to this end that arrived while the link was blocked */
     struct sim_event pump, deliver, close, release;
 };
@@ -66,7 +72,8 @@ enum kind { DATA, FIN, RESET };
 
 struct segment {
     struct sim_event event;
-    struct list link; /* in world->segments of the receiver, or in to->held_back */
+    struct list link;       /* in world->segments of the receiver, or in to->held_back */
+    struct list queue_link; /* in to->queued, or in no list */
     struct sim_stream_end *to;
     enum kind kind;
     size_t len;
@@ -128,6 +135,7 @@ static void drop_segment(struct segment *s)
     struct connection *connection = s->to->connection;
     sim_cancel(connection->sim, &s->event);
     list_remove(&s->link);
+    list_remove(&s->queue_link);
     s->to->in_flight -= s->len;
     free(s);
     connection_unref(connection);
@@ -135,7 +143,51 @@ static void drop_segment(struct segment *s)
 
 static void arrive(struct sim_event *event);
 
-/* Sends a segment to the other end. Segments keep their order, whatever their random latencies are. */
+/* Schedules the arrival of a segment. Segments keep their order, whatever their random latencies are. */
+static void launch(struct segment *s)
+{
+    struct sim_stream_end *to = s->to;
+    struct sim *sim = to->connection->sim;
+    uint64_t at = sim->now + sim_net_latency(sim, to->path);
+    if (sim->net.late_per_million != 0 && sim_random(sim, 0, 999999) < sim->net.late_per_million)
+        at += sim_random(sim, 0, sim->net.late_max_ns);
+    to->last_due = at > to->last_due ? at : to->last_due;
+    s->event.fire = arrive;
+    sim_schedule(sim, &s->event, to->last_due);
+}
+
+static void end_turn(struct sim_event *event);
+
+/* Books the path for the first queued segments to this end. The event of the first one fires when they have left. */
+static void book_turn(struct sim_stream_end *to)
+{
+    struct sim *sim = to->connection->sim;
+    struct sim_path *path = to->path;
+    uint64_t bytes = 0;
+    to->booked = 0;
+    for (struct list *at = to->queued.next; at != &to->queued && bytes < TURN_BYTES;
+         at = at->next) {
+        bytes += container_of(at, struct segment, queue_link)->len;
+        to->booked++;
+    }
+    path->busy_until = path->busy_until > sim->now ? path->busy_until : sim->now;
+    if (path->distance.bytes_per_s != 0) /* the limit may have been lifted */
+        path->busy_until += bytes * 1000000000 / path->distance.bytes_per_s;
+    struct segment *first = container_of(to->queued.next, struct segment, queue_link);
+    first->event.fire = end_turn;
+    sim_schedule(sim, &first->event, path->busy_until);
+}
+
+static void end_turn(struct sim_event *event)
+{
+    struct sim_stream_end *to = container_of(event, struct segment, event)->to;
+    for (; to->booked > 0; to->booked--)
+        launch(container_of(list_pop_front(&to->queued), struct segment, queue_link));
+    if (!list_empty(&to->queued))
+        book_turn(to);
+}
+
+/* Sends a segment to the other end. */
 static void send_segment(struct sim_stream_end *from, enum kind kind, struct bytes data)
 {
     struct sim_stream_end *to = other_end(from);
@@ -160,7 +212,6 @@ static void send_segment(struct sim_stream_end *from, enum kind kind, struct byt
     if (data.len > 0)
         memcpy(s->data, data.data, data.len);
     s->event = (struct sim_event){ .world = to->world,
-                                   .fire = arrive,
                                    .what = kind == DATA  ? "data"
                                            : kind == FIN ? "fin"
                                                          : "reset",
@@ -168,11 +219,15 @@ static void send_segment(struct sim_stream_end *from, enum kind kind, struct byt
     list_push_back(&to->world->segments, &s->link);
     to->in_flight += data.len;
     from->connection->refs++;
-    uint64_t at = sim->now + sim_random(sim, sim->net.latency_min_ns, sim->net.latency_max_ns);
-    if (sim->net.late_per_million != 0 && sim_random(sim, 0, 999999) < sim->net.late_per_million)
-        at += sim_random(sim, 0, sim->net.late_max_ns);
-    to->last_due = at > to->last_due ? at : to->last_due;
-    sim_schedule(sim, &s->event, to->last_due);
+    list_init(&s->queue_link);
+    bool is_first = list_empty(&to->queued);
+    if (is_first && to->path->distance.bytes_per_s == 0) {
+        launch(s);
+        return;
+    }
+    list_push_back(&to->queued, &s->queue_link);
+    if (is_first)
+        book_turn(to);
 }
 
 /* Returns true if the link over which this end receives is blocked. */
@@ -234,9 +289,7 @@ void sim_stream_release(struct sim_world *from, struct sim_world *to)
     list_for_each(at, &to->stream_ends) {
         struct sim_stream_end *end = container_of(at, struct sim_stream_end, link);
         if (!list_empty(&end->held_back) && other_end(end)->world == from)
-            sim_schedule(sim, &end->release,
-                         sim->now +
-                             sim_random(sim, sim->net.latency_min_ns, sim->net.latency_max_ns));
+            sim_schedule(sim, &end->release, sim->now + sim_net_latency(sim, end->path));
     }
 }
 
@@ -291,9 +344,10 @@ static void pump(struct sim_event *event)
     if (end->closing)
         return; /* run_close() completes the writes */
     size_t unread = to->in.len - to->in_at;
+    size_t window = to->path->distance.round_trip_ns != 0 ? SIM_FAR_WINDOW : sim->net.window;
     while (!end->reset && end->iov_at < end->iov_len) {
         size_t used = to->in_flight + unread;
-        size_t room = used < sim->net.window ? sim->net.window - used : 0;
+        size_t room = used < window ? window - used : 0;
         struct bytes *head = &end->iov[end->iov_at];
         size_t len = (size_t)sim_random(sim, sim->net.segment_min, sim->net.segment_max);
         len = len < head->len ? len : head->len;
@@ -471,6 +525,7 @@ static void end_init(struct sim_stream_end *end, struct connection *connection,
     end->release = (struct sim_event){
         .world = world, .fire = release, .what = "release", .id = connection->id
     };
+    list_init(&end->queued);
     list_init(&end->held_back);
     list_push_back(&world->stream_ends, &end->link);
 }
@@ -485,6 +540,8 @@ void sim_stream_pair(struct sim_world *client, struct sim_world *server,
     connection->refs = 2;
     end_init(&connection->end[0], connection, client, client_sees);
     end_init(&connection->end[1], connection, server, server_sees);
+    connection->end[0].path = &client->sim->paths[server->zone][client->zone];
+    connection->end[1].path = &client->sim->paths[client->zone][server->zone];
     ret[0] = &connection->end[0];
     ret[1] = &connection->end[1];
 }

@@ -283,6 +283,63 @@ TEST(sim_late_segments_delay_their_stream)
     CHECK(took[1] > took[0] + 10000000000);
 }
 
+/* Puts the client of `l` into zone 1, at this distance from the server. */
+static void move_client(struct load *l, struct sim_distance distance)
+{
+    l->no_log = true;
+    sim_world_set_zone(l->client.world, 1);
+    sim_world_set_distance(l->server.world, 0, 1, distance);
+}
+
+/* Runs until the server has received so many bytes. Returns the true time in ms. */
+static uint64_t ms_until_received(struct load *l, size_t bytes)
+{
+    while (l->server.received < bytes)
+        CHECK(sim_world_turn(l->server.world));
+    return sim_world_true_now(l->server.world) / 1000000;
+}
+
+TEST(sim_distance_delays_each_direction_by_half_a_round_trip)
+{
+    struct load *l = load_new(3);
+    move_client(l, (struct sim_distance){ .round_trip_ns = 200000000 });
+    /* the SYN had left before the move; its answer and the first message take 100 ms each */
+    CHECK_EQ(ms_until_received(l, 1), 200);
+    CHECK_EQ(ms_until_received(l, ALL_BYTES), 200 + MESSAGES - 1);
+    load_free(l);
+}
+
+TEST(sim_bandwidth_limits_a_stream_and_keeps_its_order)
+{
+    static uint8_t pattern[ALL_BYTES];
+    for (size_t i = 0; i < ALL_BYTES; i++)
+        pattern[i] = (uint8_t)(i ^ i >> 8);
+    for (int is_lifted = 0; is_lifted < 2; is_lifted++) {
+        struct load *l = load_new(3);
+        l->to_send = pattern;
+        move_client(l, (struct sim_distance){ .bytes_per_s = ALL_BYTES });
+        ms_until_received(l, 1);
+        if (is_lifted)
+            sim_world_set_distance(l->server.world, 0, 1, (struct sim_distance){ 0 });
+        uint64_t took = ms_until_received(l, ALL_BYTES);
+        CHECK(is_lifted ? took < 500 : took == 1000);
+        load_free(l);
+    }
+}
+
+TEST(sim_machines_can_crash_while_segments_wait_for_bandwidth)
+{
+    for (int is_server = 0; is_server < 2; is_server++) {
+        struct load *l = load_new(3);
+        move_client(l, (struct sim_distance){ .bytes_per_s = ALL_BYTES });
+        ms_until_received(l, 1);
+        sim_world_crash(is_server ? l->server.world : l->client.world, SIM_CRASH_KILL);
+        sim_world_run(is_server ? l->client.world : l->server.world);
+        CHECK_EQ((is_server ? l->client : l->server).ends_read, 1);
+        load_free(l);
+    }
+}
+
 TEST(sim_blocked_link_delays_bytes)
 {
     struct load *l = load_new(4);
