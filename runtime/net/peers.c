@@ -366,6 +366,13 @@ void net_peers_set_second_address(struct net_peers *p, uint64_t store, const cha
              strcmp(s->address, address) != 0 ? address : "");
 }
 
+void net_peers_connect(struct net_peers *p, uint64_t store)
+{
+    struct net_peers_store *s = p->closing ? NULL : find(p, store);
+    if (s != NULL)
+        connect_or_write(s);
+}
+
 static void store_free(struct net_peers_store *s)
 {
     end_all(s, ERR_UNDETERMINED);
@@ -606,6 +613,14 @@ void net_peers_close(struct net_peers *p)
 
 /* ---- Status ---- */
 
+static uint64_t shortest_round_trip(const struct net_peers_store *s)
+{
+    uint64_t shortest = s->round_trips[0];
+    for (unsigned i = 1; i < PEERS_ROUND_TRIPS && s->round_trips[i] != 0; i++)
+        shortest = s->round_trips[i] < shortest ? s->round_trips[i] : shortest;
+    return shortest;
+}
+
 bool net_peers_status(const struct net_peers *p, uint64_t store, struct net_peer_status *ret)
 {
     const struct net_peers_store *s = find(p, store);
@@ -623,6 +638,7 @@ bool net_peers_status(const struct net_peers *p, uint64_t store, struct net_peer
         .dropped = s->dropped,
         .connected = s->connected,
         .failures = s->lost,
+        .round_trip_ns = shortest_round_trip(s),
         .why = s->why,
     };
     return true;

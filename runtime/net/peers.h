@@ -104,6 +104,9 @@ void net_peers_set_address(struct net_peers *p, uint64_t store, const char *addr
 /* Sets a second address for a store (copied); "": none. While connections fail, the two addresses alternate.
  * The store must already have a first address. */
 void net_peers_set_second_address(struct net_peers *p, uint64_t store, const char *address);
+/* Connects to the store although there is nothing to send, so that its round trip is measured. Has no effect for an
+ * unknown store. */
+void net_peers_connect(struct net_peers *p, uint64_t store);
 /* Removes a store: drops its messages and ends its calls. Has no effect for an unknown store. */
 void net_peers_remove(struct net_peers *p, uint64_t store);
 
@@ -184,7 +187,10 @@ struct net_peer_status {
     uint64_t dropped;          /* messages that were dropped */
     uint64_t connected;        /* how many times the state became READY */
     uint64_t failures;         /* how many times a connection or an attempt has failed */
-    const char *why;           /* reason of the last failure; "": there was none */
+    /* The shortest of the latest round trips of hellos and pings, because queues and stalls only ever add to the
+     * distance. It outlasts its connection. 0: not measured yet */
+    uint64_t round_trip_ns;
+    const char *why; /* reason of the last failure; "": there was none */
 };
 /* Returns false if the store is unknown. */
 bool net_peers_status(const struct net_peers *p, uint64_t store, struct net_peer_status *ret);

@@ -7,7 +7,8 @@
  *    bytes that the kernel has not accepted, or a single larger frame. All other frames wait in the queue, so it is
  *    certain that they were not sent.
  * 2. Pushes have no response, so a store may be alive and send nothing. After some time without input, the store gets a
- *    ping. After silent_ms without input, the connection is closed.
+ *    ping. After silent_ms without input, the connection is closed. Pings also measure the round trip: the id of a
+ *    ping is the time at which it was sent. For that, a busy connection gets one too, in every other check.
  * 3. peers_conn_detach() closes a connection at once: writes that the kernel has not accepted are given up, and later
  *    input is ignored. */
 #include "peers_int.h"
@@ -151,6 +152,25 @@ static void send_hello(struct peers_conn *c)
     write_frame(c, f);
 }
 
+/* ---- Round trips ---- */
+
+static void send_ping(struct peers_conn *c)
+{
+    c->last_ping = env_now(c->peers->env);
+    peers_conn_write_first(
+        c, net_peers_frame_new(c->peers, NET_FRAME_PING, /* method */ 0, /* id */ c->last_ping));
+}
+
+/* Records the round trip of a frame that was sent at `sent_at`, and is answered now. */
+static void record_round_trip(struct peers_conn *c, uint64_t sent_at)
+{
+    uint64_t *kept = c->store->round_trips, now = env_now(c->peers->env);
+    if (sent_at == 0 || sent_at > c->last_ping) /* not the answer to a ping */
+        return;
+    memmove(kept + 1, kept, (PEERS_ROUND_TRIPS - 1) * sizeof *kept);
+    kept[0] = now > sent_at ? now - sent_at : 1;
+}
+
 /* ---- Hello ---- */
 
 /* The fields of a HelloResponse (proto/adminpb.proto). */
@@ -259,6 +279,7 @@ static void handle_hello(struct peers_conn *c, const struct net_frame *f)
     /* The other store closes connections that are idle for h.idle_ms. So ping within about a third of that time. */
     if (h.idle_ms > 0 && h.idle_ms / 3 < p->limits.ping_ms)
         s->ping_ns = (h.idle_ms / 3 + 1) * ms;
+    record_round_trip(c, c->last_ping);
     s->state = NET_PEER_READY;
     s->failures = 0;
     s->logged_error[0] = '\0';
@@ -294,9 +315,11 @@ static void handle_frame(struct peers_conn *c, const struct net_frame *f)
         handle_error(c, f);
     else if (c->store->state == NET_PEER_HELLO)
         handle_hello(c, f);
+    else if (f->kind == NET_FRAME_PING)
+        record_round_trip(c, f->request_id);
     else if (f->kind == NET_FRAME_RESPONSE && !net_peers_handle_response(c->store, f))
         fail(c, "it sent a response that matches no request");
-    else if (f->kind != NET_FRAME_RESPONSE && f->kind != NET_FRAME_PING)
+    else if (f->kind != NET_FRAME_RESPONSE)
         fail(c, "it sent a frame that only clients may send");
 }
 
@@ -378,11 +401,9 @@ void peers_conn_check_alive(struct peers_conn *c)
     /* Pings are counted instead of time, so that a stall of this process does not make the other store silent. */
     if (c->pings == PEERS_SILENT_PINGS)
         net_peers_fall_silent(s);
-    if (silence >= s->ping_ns) {
-        c->pings++;
-        peers_conn_write_first(c,
-                               net_peers_frame_new(p, NET_FRAME_PING, /* method */ 0, /* id */ 0));
-    }
+    c->pings += silence >= s->ping_ns;
+    if (silence >= s->ping_ns || env_now(p->env) - c->last_ping >= 2 * s->ping_ns)
+        send_ping(c);
     env_timer_start(p->env, &s->timer, s->ping_ns);
 }
 
@@ -416,7 +437,7 @@ static void connected(struct env_connect *connect, err_t rc, struct env_stream *
     }
     assert(c->store != NULL); /* after peers_conn_detach(), `rc` is ERR_CANCELLED */
     c->stream = stream;
-    c->last_read = env_now(c->peers->env);
+    c->last_read = c->last_ping = env_now(c->peers->env);
     c->store->state = NET_PEER_HELLO;
     env_stream_start(stream, &ops, c);
     send_hello(c);

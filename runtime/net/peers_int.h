@@ -27,6 +27,7 @@ enum {
     PEERS_FRAMES_KEPT = 256,       /* unused frames that are kept for later messages */
     PEERS_BODY_KEPT = 4096,        /* an unused frame keeps its buffer up to this size */
     PEERS_SILENT_PINGS = 2,        /* a store that has left so many pings unanswered is silent */
+    PEERS_ROUND_TRIPS = 8,         /* measurements that are kept for each store */
     PEERS_ADDRESS_MAX = 128,
     PEERS_WHY_MAX = 200,
 };
@@ -64,7 +65,8 @@ struct peers_conn {
     bool takes_traces; /* the other store accepts trace ids */
     bool takes_zones;  /* and zones after them */
     uint64_t last_read;
-    unsigned pings; /* sent since `last_read` */
+    unsigned pings;     /* sent since `last_read` */
+    uint64_t last_ping; /* when the latest ping or the hello was sent */
 };
 
 struct net_peers_store {
@@ -96,8 +98,9 @@ struct net_peers_store {
     uint64_t message_bytes, call_bytes;
     /* as in struct net_peer_status */
     uint64_t sent, sent_bytes, dropped, connected, lost;
-    char why[PEERS_WHY_MAX];          /* reason of the last failure */
-    char logged_error[PEERS_WHY_MAX]; /* the last reason that was logged */
+    uint64_t round_trips[PEERS_ROUND_TRIPS]; /* ns, the latest first; 0: none */
+    char why[PEERS_WHY_MAX];                 /* reason of the last failure */
+    char logged_error[PEERS_WHY_MAX];        /* the last reason that was logged */
 };
 
 struct net_peers {

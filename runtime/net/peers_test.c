@@ -585,6 +585,73 @@ TEST(peers_keep_an_idle_connection)
     finish();
 }
 
+/* Puts `b` into another zone than `a`. */
+static void set_distance(uint64_t round_trip_ms, uint64_t bytes_per_s)
+{
+    sim_world_set_zone(worlds[2], 1);
+    sim_world_set_distance(worlds[1], 0, 1,
+                           (struct sim_distance){ round_trip_ms * ms, bytes_per_s });
+}
+
+TEST(peers_measure_the_round_trip_without_messages)
+{
+    begin(47, /* nodes */ 2);
+    set_distance(150, 0);
+    add_store(a, b);
+    CHECK_EQ(status_of(a, 2).round_trip_ns, 0);
+    net_peers_connect(a->peers, 2);
+    WAIT(is_ready(a, 2));
+    CHECK_EQ(status_of(a, 2).round_trip_ns / ms, 150);
+    /* a stall is no distance */
+    sim_world_freeze(worlds[2], 5 * second);
+    run(6 * second);
+    CHECK_EQ(status_of(a, 2).round_trip_ns / ms, 150);
+    set_distance(30, 0);
+    run(5 * second);
+    CHECK_EQ(status_of(a, 2).round_trip_ns / ms, 30);
+    finish();
+}
+
+TEST(peers_measure_the_round_trip_of_a_connection_that_is_never_silent)
+{
+    begin(48, /* nodes */ 2);
+    set_distance(30, 0);
+    add_store(a, b);
+    for (unsigned i = 0; i < 300; i++) {
+        struct ask echo;
+        if (i == 10)
+            set_distance(200, 0);
+        ask(&echo, a, 2, ECHO, BYTES("x"), NO_DEADLINE);
+        WAIT(echo.done);
+        buf_free(&echo.body);
+    }
+    CHECK_EQ(status_of(a, 2).round_trip_ns / ms, 200);
+    finish();
+}
+
+/* The simulated network: two connections share a bandwidth, and the quiet one does not wait for the busy one. */
+TEST(peers_share_a_slow_link)
+{
+    begin(49, /* nodes */ 3);
+    struct node *quiet = &nodes[3];
+    set_distance(100, 1000000);
+    add_store(a, b);
+    add_store(quiet, b);
+    net_peers_connect(a->peers, 2);
+    net_peers_connect(quiet->peers, 2);
+    WAIT(is_ready(a, 2) && is_ready(quiet, 2));
+    uint64_t began = env_now(a->env);
+    send_to(a, 2, 2000000);
+    run(100 * ms);
+    send_to(quiet, 2, 10);
+    WAIT(b->got[3].count == 1);
+    CHECK(env_now(a->env) - began < 200 * ms);
+    send_to(quiet, 2, 1000000);
+    WAIT(b->got[1].count == 1);
+    CHECK_EQ((env_now(a->env) - began) / (100 * ms), 30); /* 3 MB, and half a round trip */
+    finish();
+}
+
 /* Only one direction of the link is cut: first that from `a` to `b`, then the other one. */
 TEST(peers_notice_a_cut_link)
 {
