@@ -11,8 +11,9 @@ local QUIET_MARGIN_MS = 10000 -- two plans
 ---@param sleep fun(ms: integer)
 ---@return string
 function replay.capture(call, sleep)
-  local texts, cursor = {}, nil
+  local texts, cursor = {}, {}
   repeat
+    cursor.round_trips = true -- an earlier PD leader would refuse a further argument, but ignores this
     local page = call('policy.capture', { cursor = cursor })
     if page.is_first then texts = {} end
     texts[#texts + 1], cursor = page.text, page.cursor

@@ -1,6 +1,7 @@
 -- Runs region.why: joins what the checks (runtime/pd/plan/why.h), the policy (lib/why.lua) and the decisions say.
 
 local decision_rows = require 'lib.decisions'
+local distances = require 'lib.distances'
 local readable_key = require 'lib.readable_key'
 
 local ORDER = { 'leader', 'voter', 'learner', 'none' }
@@ -45,10 +46,10 @@ end
 
 --- Returns the stores with their obstacles and reasons: the leader, the other replicas, then the rest.
 ---@param facts table
----@param host kv.Host
+---@param known table[]  the rows of store.list
 ---@return table[]
-local function list_stores(facts, host)
-  local region, known, by_id, rows = facts.region, host.call 'store.list', {}, {}
+local function list_stores(facts, known)
+  local region, by_id, rows = facts.region, {}, {}
   for _, store in ipairs(known) do
     by_id[store.id] = { id = store.id, state = store.state, labels = store.labels, obstacles = {}, reasons = {} }
   end
@@ -65,6 +66,27 @@ local function list_stores(facts, host)
     for _, store in ipairs(known) do rows[#rows + 1] = by_id[store.id].role == role and by_id[store.id] or nil end
   end
   return rows
+end
+
+--- Gives each store its round trip to the leader. Returns what requests take from the zones that send them.
+---@param region table
+---@param rows table[]   of list_stores()
+---@param known table[]  the rows of store.list
+---@return { zone: string, share: number, read_ms: number?, write_ms: number? }[]  the busiest zone first
+local function add_distances(region, rows, known)
+  local measured, voters, count, callers, leader = distances.of(known), {}, 0, {}, nil
+  for _, store in ipairs(known) do leader = store.id == region.leader and store or leader end
+  if not leader then return callers end
+  for _, row in ipairs(rows) do
+    row.round_trip_ms = row.role ~= 'leader' and measured:between(leader, row) or nil
+    if row.role == 'leader' or row.role == 'voter' then count, voters[#voters + 1] = count + 1, row.state ~= 'down' and row or nil end
+  end
+  for zone, share in pairs(region.request_zones or {}) do
+    local read_ms, write_ms = measured:latency(zone, leader, measured:commit(leader, voters, count))
+    callers[#callers + 1] = { zone = zone, share = share, read_ms = read_ms, write_ms = write_ms }
+  end
+  table.sort(callers, function(a, b) return a.share > b.share or a.share == b.share and a.zone < b.zone end)
+  return callers
 end
 
 ---@param host kv.Host
@@ -88,7 +110,9 @@ return function(arguments, host)
   local region = facts.region
   region.start_key, region.end_key = readable_key(region.start_key), readable_key(region.end_key)
   for i, says in ipairs(facts.policy and facts.policy.says or {}) do facts.rules[i].says = says ~= '' and says or nil end
-  local why = { region = region, rules = facts.rules, notes = list_notes(facts, host), stores = list_stores(facts, host),
+  local notes, known = list_notes(facts, host), host.call('store.list', { round_trips = true })
+  local why = { region = region, rules = facts.rules, notes = notes, stores = list_stores(facts, known),
     decisions = list_decisions(host, region.id, arguments.decisions) }
+  why.zones = add_distances(region, why.stores, known)
   return arguments.text and require 'lib.why_text'(why) or why
 end

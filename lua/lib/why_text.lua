@@ -1,5 +1,7 @@
 -- Formats the result of the verb region.why for a terminal with 80 columns.
 
+local distances = require 'lib.distances'
+
 local WIDTH = 80
 
 --- Adds a text, broken between words. Its first line begins with `head`, the others with as many spaces.
@@ -57,6 +59,22 @@ local function add_store(lines, store)
   if store.as_learner then add_change(lines, store.as_learner, 'as a learner: ') end
 end
 
+--- Returns the round trips of the leader, and what requests take, as sentences.
+---@param why table
+---@return string[]
+local function describe_distances(why)
+  local texts, trips = {}, {}
+  for _, store in ipairs(why.stores) do
+    trips[#trips + 1] = store.round_trip_ms and ('%s ms to store %s'):format(distances.text(store.round_trip_ms), tostring(store.id))
+  end
+  texts[1] = trips[1] and 'from the leader: ' .. table.concat(trips, ', ')
+  for _, caller in ipairs(why.zones or {}) do
+    texts[#texts + 1] = caller.read_ms and ('from %s, with %.0f %% of the requests: a read takes %s ms, a write %s ms'):format(
+      show_key(caller.zone, ''), 100 * caller.share, distances.text(caller.read_ms), distances.text(caller.write_ms))
+  end
+  return texts
+end
+
 ---@param lines string[]
 ---@param row table  of lib/decisions.lua
 local function add_decision(lines, row)
@@ -79,6 +97,7 @@ return function(why)
   for _, note in ipairs(why.notes) do add_wrapped(lines, '  - ', note) end
   section('Rules', why.rules, add_rule, 'none covers it')
   section('Stores', why.stores, add_store, 'none has reported yet')
+  section('Round trips', describe_distances(why), function(_, text) add_wrapped(lines, '  - ', text) end, 'none is measured')
   section('Last decisions (UTC)', why.decisions, add_decision, 'the log has none about it')
   return table.concat(lines, '\n')
 end

@@ -93,6 +93,7 @@ keys = {}
 ---@field read_bytes_per_s number
 ---@field write_bytes_per_s number
 ---@field cpu number cores that the store's process keeps busy: 1.5 is one and a half
+---@field round_trips_ms table<kv.U64, number> to up to 32 other stores, among them the nearest one of each zone
 ---@field sync_ms number usual time to write and sync a batch of the store's log; 0: not known
 ---@field incoming number replicas that directives bring to the store
 ---@field outgoing number replicas that directives take away from the store

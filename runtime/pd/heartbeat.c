@@ -62,7 +62,7 @@ void pd_heartbeat_put(struct buf *out, const struct pd_heartbeat *b)
     struct arena arena = { 0 };
     uint8_t starts[STORAGE_STARTS_MAX];
     PbFollowCursor cursor = pd_cursor_to_message(&b->cursor);
-    const PbStoreHeartbeatRequest *m = PB(
+    PbStoreHeartbeatRequest *m = PB(
         StoreHeartbeatRequest, .store = pd_store_to_message(&b->store, &arena), .cursor = &cursor,
         .capacity = b->capacity, .available = b->available, .regions = b->regions,
         .leaders = b->leaders, .copies = b->snapshots, .hlc = b->hlc,
@@ -76,6 +76,12 @@ void pd_heartbeat_put(struct buf *out, const struct pd_heartbeat *b)
         .rules_digest = b->rules_digest, .policy_revision = b->policy_revision,
         .failing_timers = b->timers.count, .timer_error = to_pb(BYTES(b->timers.text)),
         .release = to_pb(BYTES(b->program.release)), .commit = to_pb(BYTES(b->program.commit)));
+    for (size_t i = 0; i < b->round_trips.count; i++) {
+        const struct pd_round_trip *trip = &b->round_trips.items[i];
+        PB_ADD(
+            &arena, m, round_trips,
+            PB_NEW(&arena, RoundTrip, .store = trip->store, .us = (uint64_t)(trip->ms * thousand)));
+    }
     PB_ENCODE(out, m);
     arena_free(&arena);
 }
@@ -116,6 +122,10 @@ static err_t from_message(const PbStoreHeartbeatRequest *m, struct pd_heartbeat 
         b.version = b.min_version = PD_VERSION_FIRST;
     read_shown(m->release, b.program.release, sizeof b.program.release);
     read_shown(m->commit, b.program.commit, sizeof b.program.commit);
+    for (size_t i = 0; i < m->n_round_trips && i < PD_ROUND_TRIPS_MAX; i++)
+        b.round_trips.items[b.round_trips.count++] =
+            (struct pd_round_trip){ m->round_trips[i]->store,
+                                    (double)m->round_trips[i]->us / thousand };
     b.timers.count = m->failing_timers;
     pd_codec_cut_text(m->timer_error, b.timers.text, sizeof b.timers.text);
     if (!pd_cursor_from_message(m->cursor, &b.cursor))

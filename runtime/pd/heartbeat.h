@@ -57,6 +57,7 @@ struct pd_heartbeat {
     uint64_t rules_digest;    /* of its scripts (pd_rules.digest); 0: they have no rules */
     uint64_t policy_revision; /* the number of the revision that they run (revisions.h) */
     struct pd_failing_timers timers;
+    struct pd_round_trips round_trips;
     struct pd_cursor cursor;
 };
 /* Numbers of the repeated fields. */

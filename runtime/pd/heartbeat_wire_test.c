@@ -78,6 +78,7 @@ TEST(wire_heartbeat_is_decoded_as_it_was_encoded)
                                       .min_version = 2,
                                       .pending_writes = 5,
                                       .reads_per_s = 12.5,
+                                      .round_trips = { 2, { { 4, 0.25 }, { 9, 150 } } },
                                       .cursor = { .session = 99,
                                                   .locations = 4,
                                                   .records = { [PD_RECORD_STORES] = 3,
@@ -107,6 +108,8 @@ TEST(wire_heartbeat_is_decoded_as_it_was_encoded)
     CHECK_EQ(back.pending_writes, 5);
     CHECK(back.disk_hangs);
     CHECK(back.reads_per_s == 12.5);
+    CHECK(back.round_trips.count == 2 && back.round_trips.items[0].ms == 0.25);
+    CHECK(back.round_trips.items[1].store == 9 && back.round_trips.items[1].ms == 150);
     check_proto(&flotilla__pd__store_heartbeat_request__descriptor, &b);
     /* the repeated fields: a report of a region, and the result of an operator */
     buf_clear(&b);

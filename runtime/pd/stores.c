@@ -1,5 +1,6 @@
 #include "pd/stores.h"
 
+#include <stdio.h>
 #include <stdlib.h>
 
 #include "base/duration.h"
@@ -127,6 +128,7 @@ err_t pd_stores_handle_heartbeat(struct pd_stores *t, const struct pd_heartbeat 
     s->min_version = heartbeat->min_version;
     s->program = heartbeat->program;
     s->timers = heartbeat->timers;
+    s->round_trips = heartbeat->round_trips;
     s->pending_writes = heartbeat->pending_writes;
     s->uncertainty_ms = heartbeat->uncertainty_ms;
     s->rules_digest = heartbeat->rules_digest;
@@ -255,6 +257,19 @@ struct pd_store_view pd_stores_view(const struct pd_store_status *s, uint64_t no
         .sync_ms = s->sync_ms,
         .version = s->version,
         .program = s->program,
+        .round_trips = s->round_trips.items,
+        .round_trip_count = s->round_trips.count,
         .uncertainty_ms = s->uncertainty_ms,
     };
+}
+
+void pd_stores_describe_round_trips(const struct pd_store_view *s, struct value *map)
+{
+    struct value *trips = value_set(map, "round_trips_ms");
+    value_put_map(trips);
+    for (size_t i = 0; i < s->round_trip_count; i++) {
+        char id[24];
+        snprintf(id, sizeof id, "%llu", (unsigned long long)s->round_trips[i].store);
+        value_set_number(trips, id, s->round_trips[i].ms);
+    }
 }

@@ -11,6 +11,7 @@
 #pragma once
 
 #include "base/duration.h"
+#include "base/value.h"
 #include "pd/flags.h"
 #include "pd/heartbeat.h"
 
@@ -41,6 +42,7 @@ struct pd_store_status {
     uint32_t version, min_version; /* as in struct pd_heartbeat; 0: no heartbeat in this session */
     struct pd_program program;
     struct pd_failing_timers timers;
+    struct pd_round_trips round_trips;
     double reads_per_s, writes_per_s, read_bytes_per_s, write_bytes_per_s, cpu, sync_ms;
     struct pd_label labels[PD_LABELS_MAX]; /* pointers into `store` */
 };
@@ -83,5 +85,7 @@ uint64_t pd_stores_silence_ms(const struct pd_store_status *s, uint64_t now);
 void pd_stores_mark_silent_unsaved(struct pd_stores *t, uint64_t now, uint64_t enough_ms);
 /* Removes gateways without a heartbeat for PD_DOWN_NS. */
 void pd_stores_remove_silent_gateways(struct pd_stores *t, uint64_t now);
+/* Sets the field `round_trips_ms` of a map: a map from the ids of other stores, as texts, to numbers. */
+void pd_stores_describe_round_trips(const struct pd_store_view *s, struct value *map);
 /* Returns the store as policies see it. Valid until the store changes. */
 struct pd_store_view pd_stores_view(const struct pd_store_status *s, uint64_t now);

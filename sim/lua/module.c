@@ -31,7 +31,7 @@
 #define META "flotilla.simcore"
 enum { LOADS_MAX = 1024, TIMEOUT_S = 30, FOUNDERS_MAX = 3 };
 static const uint64_t DISK_BYTES = UINT64_C(1) << 40;
-/* The cluster's clients: one for op(), one for load() without a zone, and one for each zone that loads name. */
+/* The cluster's clients: one for op(), one for load() without a zone, and one for each zone that requests come from. */
 enum { CLIENT_OPS, CLIENT_LOAD, CLIENT_FIRST_ZONE, CLIENTS = SIM_CLUSTER_CLIENTS_MAX };
 
 struct lua_cluster {
@@ -58,6 +58,15 @@ static unsigned node_argument(lua_State *L, int at)
     const struct lua_cluster *self = check_cluster(L);
     lua_Number n = luaL_checknumber(L, at);
     luaL_argcheck(L, n >= 1 && n <= sim_cluster_config(self->c)->nodes, at, "unknown node");
+    return (unsigned)n - 1;
+}
+
+/* The same for a machine: the clients are numbered after the nodes. */
+static unsigned machine_argument(lua_State *L, int at)
+{
+    lua_Number n = luaL_checknumber(L, at);
+    luaL_argcheck(L, n >= 1 && n <= sim_cluster_config(check_cluster(L)->c)->nodes + CLIENTS, at,
+                  "unknown machine");
     return (unsigned)n - 1;
 }
 
@@ -331,11 +340,38 @@ static int l_pd_leader(lua_State *L)
     return leader >= 0;
 }
 
-/* cut(from, to) blocks the link in one direction. heal() restores all links. */
+/* ---- The network ---------------------------------------------------------------------------- */
+
+static unsigned zone_argument(lua_State *L, int at)
+{
+    lua_Number n = luaL_checknumber(L, at);
+    luaL_argcheck(L, n >= 0 && n < SIM_ZONES_MAX, at, "unknown zone");
+    return (unsigned)n;
+}
+
+/* place(machine, zone): puts a machine without connections into the zone with this number. */
+static int l_place(lua_State *L)
+{
+    sim_cluster_set_zone(check_cluster(L)->c, machine_argument(L, 2), zone_argument(L, 3));
+    return 0;
+}
+
+/* distance(zone, zone, seconds of a round trip, bytes a second or 0) */
+static int l_distance(lua_State *L)
+{
+    struct sim_world *world = sim_cluster_base_world(check_cluster(L)->c);
+    lua_Number bytes_per_s = luaL_checknumber(L, 5);
+    luaL_argcheck(L, bytes_per_s >= 0 && bytes_per_s <= 1e15, 5, "expected a bandwidth");
+    sim_world_set_distance(world, zone_argument(L, 2), zone_argument(L, 3),
+                           (struct sim_distance){ duration_argument(L, 4), (uint64_t)bytes_per_s });
+    return 0;
+}
+
+/* cut(from, to) blocks the link between two machines in one direction. heal() restores all links. */
 static int l_cut(lua_State *L)
 {
     struct lua_cluster *self = check_cluster(L);
-    sim_cluster_cut_link(self->c, node_argument(L, 2), node_argument(L, 3));
+    sim_cluster_cut_link(self->c, machine_argument(L, 2), machine_argument(L, 3));
     return 0;
 }
 
@@ -410,12 +446,17 @@ static int l_call(lua_State *L)
 
 struct sync_op {
     struct sim_client_op op;
+    unsigned client; /* CLIENT_OPS unless it is set */
+    struct sim_cluster *c;
     bool done;
+    uint64_t began, ended;
 };
 
 static void sync_op_done(struct sim_client_op *op)
 {
-    container_of(op, struct sync_op, op)->done = true;
+    struct sync_op *request = container_of(op, struct sync_op, op);
+    request->done = true;
+    request->ended = sim_cluster_now(request->c);
 }
 
 /* Returns 0 if the operation is done; else pushes nil, code and text. */
@@ -423,8 +464,10 @@ static int run_op(lua_State *L, struct lua_cluster *self, struct sync_op *reques
 {
     request->op.timeout_ns = TIMEOUT_S * SECOND;
     request->op.done = sync_op_done;
+    request->c = self->c;
+    request->began = sim_cluster_now(self->c);
     /* a node without power is silent, and the client would wait for it until the timeout */
-    struct sim_client *client = sim_cluster_client(self->c, CLIENT_OPS);
+    struct sim_client *client = sim_cluster_client(self->c, request->client);
     bool was_down[SIM_CLUSTER_NODES_MAX];
     for (unsigned i = 0; i < sim_cluster_config(self->c)->nodes; i++) {
         was_down[i] = !sim_cluster_is_up(self->c, i);
@@ -445,8 +488,39 @@ static int run_op(lua_State *L, struct lua_cluster *self, struct sync_op *reques
         err_name((err_t)request->op.code));
 }
 
-/* op(kind, key, value, namespace id or nil): "put" and "delete" return true. "get" returns the value, or false if there
- * is none. After an error, all return nil, code, text. */
+/* Returns the client for requests from a zone; NULL: from none. */
+static unsigned client_in_zone(lua_State *L, struct lua_cluster *self, const char *zone)
+{
+    if (zone == NULL || zone[0] == '\0')
+        return CLIENT_LOAD;
+    if (!net_zone_is_valid(BYTES(zone)))
+        luaL_error(L, "zone must be a text of at most %d bytes", NET_ZONE_MAX);
+    for (unsigned i = CLIENT_FIRST_ZONE; i < CLIENTS; i++) {
+        if (self->zones[i].len == 0) {
+            net_zone_set(&self->zones[i], BYTES(zone));
+            sim_client_set_zone(sim_cluster_client(self->c, i), zone);
+        }
+        if (bytes_equal(net_zone_name(&self->zones[i]), BYTES(zone)))
+            return i;
+    }
+    return (unsigned)luaL_error(L, "requests come from more than %d zones in one cluster",
+                                CLIENTS - CLIENT_FIRST_ZONE);
+}
+
+/* client(zone, node or nil) -> the machine of the zone's client, which sends its next requests to this node. */
+static int l_client(lua_State *L)
+{
+    struct lua_cluster *self = check_cluster(L);
+    unsigned client = client_in_zone(L, self, luaL_checkstring(L, 2));
+    if (!lua_isnoneornil(L, 3))
+        sim_client_set_leader(sim_cluster_client(self->c, client), node_argument(L, 3));
+    lua_pushinteger(L, sim_cluster_config(self->c)->nodes + client + 1);
+    return 1;
+}
+
+/* op(kind, key, value, namespace id or nil, zone or nil): "put" and "delete" return true. "get" returns the value, or
+ * false if there is none. With a zone, all return the seconds that they took instead. After an error, they return nil,
+ * code, text. */
 static int l_op(lua_State *L)
 {
     static const char *const kinds[] = { "put", "get", "delete", NULL };
@@ -461,10 +535,15 @@ static int l_op(lua_State *L)
                                        .ns = (uint32_t)luaL_optinteger(L, 5, 0),
                                        .key = bytes_from(key, key_len),
                                        .value = bytes_from(value, value_len) } };
+    const char *zone = luaL_optstring(L, 6, NULL);
+    if (zone != NULL)
+        request.client = client_in_zone(L, self, zone);
     int error = run_op(L, self, &request);
     if (error != 0)
         return error;
-    if (kind_of[kind] == SIM_CLIENT_GET && request.op.found)
+    if (zone != NULL)
+        lua_pushnumber(L, (double)(request.ended - request.began) / (double)SECOND);
+    else if (kind_of[kind] == SIM_CLIENT_GET && request.op.found)
         lua_pushlstring(L, request.op.result.len > 0 ? (const char *)request.op.result.data : "",
                         request.op.result.len);
     else
@@ -529,25 +608,6 @@ static double number_field(lua_State *L, const char *name, double min, double ma
         luaL_error(L, "load: %s must be a number from %f to %f", name, min, max);
     lua_pop(L, 1);
     return x;
-}
-
-/* Returns the client for loads from a zone; NULL: from none. */
-static unsigned client_in_zone(lua_State *L, struct lua_cluster *self, const char *zone)
-{
-    if (zone == NULL || zone[0] == '\0')
-        return CLIENT_LOAD;
-    if (!net_zone_is_valid(BYTES(zone)))
-        luaL_error(L, "load: zone must be a text of at most %d bytes", NET_ZONE_MAX);
-    for (unsigned i = CLIENT_FIRST_ZONE; i < CLIENTS; i++) {
-        if (self->zones[i].len == 0) {
-            net_zone_set(&self->zones[i], BYTES(zone));
-            sim_client_set_zone(sim_cluster_client(self->c, i), zone);
-        }
-        if (bytes_equal(net_zone_name(&self->zones[i]), BYTES(zone)))
-            return i;
-    }
-    return (unsigned)luaL_error(L, "load: more than %d zones in one cluster",
-                                CLIENTS - CLIENT_FIRST_ZONE);
 }
 
 /* load{ prefix, first, keys, zipf, namespace, rate, seconds, bytes, reads, zone }: only `zone` is optional;
@@ -695,6 +755,9 @@ static const luaL_Reg methods[] = {
     { "store", l_store },
     { "pd_leader", l_pd_leader },
     { "address", l_address },
+    { "place", l_place },
+    { "distance", l_distance },
+    { "client", l_client },
     { "cut", l_cut },
     { "heal", l_heal },
     { "call", l_call },
@@ -731,5 +794,7 @@ int luaopen_flotilla_simcore(lua_State *L)
     lua_setfield(L, -2, "replaces");
     lua_pushinteger(L, SIM_CLUSTER_NODES_MAX);
     lua_setfield(L, -2, "nodes_max");
+    lua_pushinteger(L, SIM_ZONES_MAX);
+    lua_setfield(L, -2, "zones_max");
     return 1;
 }

@@ -28,7 +28,7 @@ local open_alone = require 'flotilla.sim.alone'
 local open_capture = require 'flotilla.sim.captured'
 local tables = require 'flotilla.sim.tables'
 
-for _, subject in ipairs { 'time', 'stores', 'regions', 'scripts', 'decisions', 'data', 'assertions', 'describe', 'hosted' } do
+for _, subject in ipairs { 'time', 'stores', 'network', 'regions', 'scripts', 'decisions', 'data', 'assertions', 'describe', 'hosted' } do
   require('flotilla.sim.' .. subject)
 end
 
@@ -43,6 +43,7 @@ local sim = {}
 ---@field seed? integer                 default: $SEED, else 1; the same seed and calls give the same cluster, to the last event
 ---@field stores? integer|Sim.Store[]   default: 3
 ---@field zones? integer                default: 3; if `stores` is a number, they are distributed over the zones a, b, ...
+---@field distances? string             lines such as 'fra nyc 100ms 10MB/s': two zones or labels, a round trip, a bandwidth
 ---@field capture? string               a file of `flotilla policy capture`: its stores, regions, load, scripts and parameters
 ---@field policies? string              a folder like a node's lua_dir; what it lacks comes from the shipped scripts
 ---@field policy? string                a file that replaces pd.lua
@@ -53,7 +54,8 @@ local sim = {}
 ---@field log? string                   'info', 'warn', ...: writes the nodes' logs to standard error
 
 local OPTIONS = { seed = 'number', stores = 'number or table', zones = 'number', policies = 'string', policy = 'string',
-  rules = 'table', params = 'table', limits = 'table', time_of_day = 'string', log = 'string', capture = 'string' }
+  rules = 'table', params = 'table', limits = 'table', time_of_day = 'string', log = 'string', capture = 'string',
+  distances = 'string' }
 local LIMITS = { instructions = 'number', memory_bytes = 'number' }
 
 local function default_seed()
@@ -136,6 +138,7 @@ function sim.cluster(options)
     describe_on_failure(self)
     return self
   end
+  self:_add_distances(o.distances or '', stores)
   -- all nodes exist from the start, and are down; those after the founders join when c:add() starts them
   -- The number of machines is part of what a seed decides, so a small cluster has only a few of them.
   self.machines = #stores <= FEW_MACHINES and FEW_MACHINES or core.nodes_max

@@ -16,6 +16,7 @@
 #include "run_operators.h"
 #include "pd/version.h"
 #include "reports.h"
+#include "round_trips.h"
 #include "store_check.h"
 
 #define POLL_NS      (100 * MS)  /* interval of checks for changes */
@@ -602,6 +603,8 @@ static void send_heartbeat(struct node_pd_client *a)
     if (a->target == 0)
         return;
     struct pd_heartbeat head = node_reports_store(n);
+    if (!head.store.gateway)
+        head.round_trips = node_round_trips_survey(n->peers, &a->metadata, /* first */ now);
     head.min_version = a->min_version;
     head.cursor = pd_metadata_cursor(&a->metadata);
     buf_clear(&a->heartbeat);

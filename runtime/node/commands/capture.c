@@ -74,7 +74,8 @@ NODE_CLUSTER_COMMAND(capture)
     if (value_get_u64(given, "basis", UINT64_MAX) == basis) {
         value_put_copy(cursor, given);
         is_complete = !put_files(n, cursor, &text) && pd_capture_regions(n->pd, cursor, &text);
-    } else if (pd_capture_begin(n->pd, head_of(n), &text)) {
+    } else if (pd_capture_begin(n->pd, head_of(n), value_get_bool(given, "round_trips", false),
+                                &text)) {
         value_set_u64(cursor, "basis", basis);
         value_set_bool(ret, "is_first", true);
     } else {

@@ -8,6 +8,7 @@
 #include "node_int.h"
 #include "pd/damping.h"
 #include "pd/flags.h"
+#include "pd/stores.h"
 #include "script/periodic.h"
 #include "web/alerts.h"
 
@@ -43,6 +44,7 @@ static void put_store(struct value *v, const struct pd *pd, const struct pd_stor
     for (size_t i = 0; i < s->label_count; i++)
         value_set_text(labels, s->labels[i].key, s->labels[i].value);
     pd_flags_describe(s, v);
+    pd_stores_describe_round_trips(s, v);
     value_set_number(v, "failing_timers", timers->count);
     if (timers->count > 0)
         value_set_text(v, "timer_error", timers->text);

@@ -15,6 +15,7 @@
 #include "pd/align.h"
 #include "pd/check_proposal.h"
 #include "pd/flags.h"
+#include "pd/stores.h"
 #include "pd/survival.h"
 
 /* ROWS_MAX is so large because scripts of the first release request up to that many regions at once, and never a second
@@ -156,13 +157,17 @@ static void put_store(struct value *v, const struct pd_store_view *s)
 NODE_CLUSTER_COMMAND(stores)
 {
     struct pd_view view;
-    (void)arguments, (void)durable;
+    (void)durable;
     err_t rc = pd_get_stores(n->pd, &view, e);
     if (rc != ERR_OK)
         return rc;
     value_put_list(ret);
-    for (size_t i = 0; i < view.store_count; i++)
-        put_store(value_add(ret), &view.stores[i]);
+    for (size_t i = 0; i < view.store_count; i++) {
+        struct value *row = value_add(ret);
+        put_store(row, &view.stores[i]);
+        if (value_get_bool(arguments, "round_trips", false))
+            pd_stores_describe_round_trips(&view.stores[i], row);
+    }
     return ERR_OK;
 }
 

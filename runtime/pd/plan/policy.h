@@ -104,6 +104,15 @@ struct pd_flag {
     double number;
     char text[64];
 };
+/* What a store has measured (node/cluster/round_trips.h). */
+enum { PD_ROUND_TRIPS_MAX = 32 };
+struct pd_round_trips {
+    size_t count;
+    struct pd_round_trip {
+        uint64_t store;
+        double ms;
+    } items[PD_ROUND_TRIPS_MAX];
+};
 struct pd_store_view {
     uint64_t id;
     const char *address;
@@ -126,6 +135,8 @@ struct pd_store_view {
     double sync_ms;   /* usual time to write and sync a batch of its log; 0: not known */
     uint32_t version; /* newest cluster version that its program knows; 0: no heartbeat yet */
     struct pd_program program;
+    const struct pd_round_trip *round_trips;
+    size_t round_trip_count;
     /* The store knows the true time within an interval of this length. The interval grows when stamps run ahead of the
      * store's clock. 0: not known. */
     uint64_t uncertainty_ms;

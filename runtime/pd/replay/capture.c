@@ -57,7 +57,8 @@ static void put_namespace(void *user, const struct storage_namespace *ns)
     pd_capture_put(line, lines->out);
 }
 
-static void put_store(struct pd *pd, const struct pd_store_status *status, struct buf *out)
+static void put_store(struct pd *pd, const struct pd_store_status *status, bool with_round_trips,
+                      struct buf *out)
 {
     struct pd_store_view s = pd_stores_view(status, env_now(pd->env));
     struct value *line = pd_capture_line("store");
@@ -78,6 +79,8 @@ static void put_store(struct pd *pd, const struct pd_store_status *status, struc
     set_count(line, "available_bytes", s.available_bytes);
     set_rate(line, "cpu", s.cpu);
     set_rate(line, "sync_ms", s.sync_ms);
+    if (with_round_trips)
+        pd_stores_describe_round_trips(&s, line);
     pd_capture_put(line, out);
 }
 
@@ -89,7 +92,7 @@ void pd_capture_basis(const struct pd *pd, struct buf *out)
             must_append(out, bytes_from(&pd->stores.items[i]->store.id, sizeof(uint64_t)));
 }
 
-bool pd_capture_begin(struct pd *pd, struct value *head, struct buf *out)
+bool pd_capture_begin(struct pd *pd, struct value *head, bool with_round_trips, struct buf *out)
 {
     if (env_now(pd->env) - pd->session_began < PD_REPORTS_MS * MS) {
         value_free(head);
@@ -101,7 +104,7 @@ bool pd_capture_begin(struct pd *pd, struct value *head, struct buf *out)
     pd->system.each_namespace(pd->system.self, put_namespace, &(struct namespace_lines){ pd, out });
     for (size_t i = 0; i < pd->stores.count; i++)
         if (!pd->stores.items[i]->store.gateway)
-            put_store(pd, pd->stores.items[i], out);
+            put_store(pd, pd->stores.items[i], with_round_trips, out);
     return true;
 }
 

@@ -19,7 +19,7 @@ static const char field_names[] =
     "has_function address state labels flags maintenance_ms last_heartbeat_ms capacity_bytes "
     "available_bytes cpu sync_ms text start_key leader voters learners bytes keys middle_key age_ms "
     "cooldown_ms forced from to to_learner reads_per_s writes_per_s read_bytes_per_s "
-    "write_bytes_per_s request_zones samples regions ";
+    "write_bytes_per_s request_zones samples regions round_trips_ms ";
 
 /* `words`: each is followed by a space. */
 static bool is_one_of(struct bytes word, const char *words)
@@ -113,6 +113,20 @@ static err_t add_namespace(struct pd_replay *r, struct line *l, struct err *e)
     return result_of(l, e);
 }
 
+static void read_round_trips(struct line *l, struct pd_round_trips *ret)
+{
+    static const char name[] = "round_trips_ms";
+    const struct value *trips = field(l, name, VALUE_MAP);
+    for (size_t i = 0; i < trips->count && check(l, name, i < PD_ROUND_TRIPS_MAX); i++) {
+        char id[17] = "";
+        copy_text(l, name, buf_bytes(&trips->keys[i]), id, sizeof id);
+        (void)check(l, name, id[0] != '\0' && strspn(id, "0123456789") == trips->keys[i].len);
+        ret->items[ret->count++] =
+            (struct pd_round_trip){ strtoull(id, NULL, 10),
+                                    number_in(l, name, &trips->items[i], NUMBER_MAX) };
+    }
+}
+
 static struct pd_heartbeat read_heartbeat(struct line *l)
 {
     const struct value *labels = field(l, "labels", VALUE_MAP);
@@ -126,6 +140,7 @@ static struct pd_heartbeat read_heartbeat(struct line *l)
                               .min_version = STORAGE_VERSION };
     if (h.capacity == 0) /* not reported yet; a real store would do so within seconds */
         h.capacity = h.available = UINT64_C(1) << 40;
+    read_round_trips(l, &h.round_trips);
     copy_text(l, "address", text(l, "address"), h.store.address, sizeof h.store.address);
     for (size_t i = 0; i < labels->count && check(l, "labels", i < PD_LABELS_MAX); i++) {
         struct pd_store_label *label = &h.store.labels[h.store.label_count++];

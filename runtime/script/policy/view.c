@@ -1,6 +1,6 @@
 /* A view is one block of memory with these arrays. Each has the items of all stores or of all regions.
  *
- *   stores | regions | peers | samples | zones | labels | flags | namespaces | expected | summaries |
+ *   stores | regions | peers | samples | zones | labels | flags | round trips | namespaces | expected | summaries |
  *   store_indexes | ids | texts, keys
  *
  * If the placement driver lends its array of regions, the view uses that one, and changes its pointers. */
@@ -62,7 +62,8 @@ err_t script_view_stored_key(const struct view *view, struct bytes key, struct b
 /* ---- Copying ------------------------------------------------------------------------------- */
 
 struct sizes {
-    size_t peers, samples, zones, labels, flags, bytes; /* `bytes`: size of all texts and keys */
+    size_t peers, samples, zones, labels, flags, round_trips;
+    size_t bytes; /* of all texts and keys */
 };
 
 static size_t text_size(const char *text)
@@ -79,6 +80,7 @@ static struct sizes measure(const struct pd_view *v)
         s.bytes += text_size(store->address) + text_size(store->state);
         s.labels += store->label_count;
         s.flags += store->flag_count;
+        s.round_trips += store->round_trip_count;
         for (size_t k = 0; k < store->label_count; k++)
             s.bytes += text_size(store->labels[k].key) + text_size(store->labels[k].value);
     }
@@ -106,6 +108,7 @@ struct parts {
     struct pd_zone_share *zones;
     struct pd_label *labels;
     struct pd_flag *flags;
+    struct pd_round_trip *round_trips;
     struct pd_namespace_view *namespaces;
     char *bytes;
     const struct pd_view *with_slots; /* the view; NULL: none of its namespaces has slots */
@@ -146,6 +149,7 @@ static size_t lay_out(struct view *view, const struct pd_view *from, const struc
     p->zones = reserve_bytes(view, &used, s->zones * sizeof *p->zones);
     p->labels = reserve_bytes(view, &used, s->labels * sizeof *p->labels);
     p->flags = reserve_bytes(view, &used, s->flags * sizeof *p->flags);
+    p->round_trips = reserve_bytes(view, &used, s->round_trips * sizeof *p->round_trips);
     p->namespaces = reserve_bytes(view, &used, from->namespace_count * sizeof *p->namespaces);
     to->expected = reserve_bytes(view, &used, from->store_count * sizeof *to->expected);
     to->summaries = reserve_bytes(view, &used, from->region_count * sizeof *to->summaries);
@@ -195,6 +199,9 @@ static void copy_store(struct parts *p, const struct pd_store_view *from)
     to->flags = p->flags;
     for (size_t i = 0; i < from->flag_count; i++)
         *p->flags++ = from->flags[i];
+    to->round_trips = p->round_trips;
+    for (size_t i = 0; i < from->round_trip_count; i++)
+        *p->round_trips++ = from->round_trips[i];
     to->labels = p->labels;
     for (size_t i = 0; i < from->label_count; i++) {
         const char *key = copy_text(p, from->labels[i].key);

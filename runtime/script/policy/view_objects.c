@@ -293,6 +293,18 @@ static void push_flags(lua_State *L, struct view *view, size_t index)
     }
 }
 
+static void push_round_trips(lua_State *L, struct view *view, size_t index)
+{
+    const struct pd_store_view *s = &script_view_pd(view)->stores[index];
+    script_limit_charge(L, s->round_trip_count);
+    lua_createtable(L, 0, (int)s->round_trip_count);
+    for (size_t i = 0; i < s->round_trip_count; i++) {
+        script_u64_push(L, s->round_trips[i].store);
+        lua_pushnumber(L, s->round_trips[i].ms);
+        lua_rawset(L, -3);
+    }
+}
+
 /* Pushes what the store at `index` will hold when all directives are done (kv.Expected in lua/types/kv.lua). */
 static void push_expected(lua_State *L, struct view *view, size_t index)
 {
@@ -336,6 +348,7 @@ static const struct field store_fields[] = {
     { "write_bytes_per_s", RATE, AT(write_bytes_per_s) },
     { "cpu", RATE, AT(cpu) },
     { "sync_ms", RATE, AT(sync_ms) },
+    { "round_trips_ms", COMPUTED, 0, push_round_trips },
     { "uncertainty_ms", COUNT, AT(uncertainty_ms) },
     { "expected", COMPUTED, 0, push_expected },
     /* aliases: names of these fields up to version 0.1 */

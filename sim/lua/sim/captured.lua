@@ -92,6 +92,9 @@ function captured:script(name, text)
   self.scripts[name], self.edited_at, self.verbs = text, self:now(), nil
 end
 
+function captured:_refuse() self.core:cut() end
+captured.cut, captured.distances, captured.latency = captured._refuse, captured._refuse, captured._refuse
+
 function captured:is_healthy() return self:ask('region.check').ok and cluster.is_healthy(self) end -- the cheap test first
 function captured:_paused() return self.core.progress.paused end
 
@@ -100,7 +103,7 @@ function captured:_paused() return self.core.progress.paused end
 ---@param self any
 ---@param options Sim.Options
 return function(self, options)
-  for _, name in ipairs { 'stores', 'zones', 'time_of_day', 'log' } do
+  for _, name in ipairs { 'stores', 'zones', 'distances', 'time_of_day', 'log' } do
     if options[name] then error(("sim.cluster: the option '%s' does not go with 'capture'"):format(name), 0) end
   end
   local files = {}

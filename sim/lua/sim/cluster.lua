@@ -18,6 +18,7 @@ local scan = assert(loadstring(core.scripts()['lib/scan.lua'], '@lib/scan.lua'))
 ---@field nodes table<integer, integer>   store id -> number of its node
 ---@field count integer                   nodes that were started so far
 ---@field sync_ms table<integer, number>  node -> delay of its syncs, from c:slow()
+---@field network Sim.Network?
 ---@field deleted table<string, true>     scripts that c:script() has deleted
 ---@field edited_at number?               time of the last c:script()
 ---@field recorded Sim.Decision[]         decisions with proposals or an error, oldest first

@@ -77,6 +77,7 @@ function cluster:load(options)
   local o = tables.check_options('load', options or {}, OPTIONS)
   local seconds, keys = o.seconds or 10, o.keys or 1000
   if seconds == math.huge and not (o.rate and o.background) then error('load: an endless load needs `rate` and `background`', 2) end
+  if o.zone and o.zone ~= '' then self:_client_in(o.zone) end
   local running = setmetatable({ cluster = self, number = self.core:load {
     prefix = o.prefix or 'user', namespace = o.namespace and self:_namespace_id(o.namespace) or 0, first = o.first or 1,
     keys = keys, zipf = o.zipf or 0, seconds = seconds == math.huge and SECONDS_MAX or seconds, rate = o.rate or keys / seconds,

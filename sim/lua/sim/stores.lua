@@ -83,6 +83,7 @@ function cluster:_start_new_node(store, join)
     script_bytes = script_bytes(self),
     params = self.params, instructions = self.limits.instructions, memory_bytes = self.limits.memory_bytes,
   })
+  self:_place(node, store)
   self.core:advance_clock(node, self.clock_offset)
   start_node(self, node)
   return node
@@ -159,6 +160,3 @@ function cluster:partition(...)
     end
   end
 end
-
---- Restores all links that c:partition() has blocked.
-function cluster:heal() self.core:heal() end

@@ -1,5 +1,6 @@
 // The page of a node: alerts, stores, regions and decisions, and the timers that keep all parts current.
 import { answered, ask } from './api.js'
+import { showDistances } from './distances.js'
 import { $, element, fillTable, largest, number, offer, pairs, setText } from './dom.js'
 import { showHeat } from './heat.js'
 import { showLatency, showThroughput } from './history.js'
@@ -106,6 +107,7 @@ async function showCluster() {
   showTotals(cluster)
   showStores(cluster)
   showZones(cluster)
+  showDistances(cluster)
   showNamespaces(cluster)
   showSlow(cluster.slow)
   setText($('node'), `cluster ${node.cluster_id.slice(0, 8)}, seen from node ${node.node_id}, version ${node.version}`)

@@ -1,5 +1,6 @@
 // The dialog that says why a region is where it is. The address of the page names the region, so it can be passed on.
 import { verb } from './api.js'
+import { roundTrip } from './distances.js'
 import { $, element, fill, fillTable, pairs, parent, setText } from './dom.js'
 import { bytes, rate } from './units.js'
 
@@ -14,8 +15,9 @@ function against(change, prefix) {
 
 function storeItem(store) {
   const role = { leader: 'leads', voter: 'votes, but does not lead', learner: 'has a learner', none: 'has no replica' }[store.role]
+  const away = store.round_trip_ms === undefined ? '' : `, ${roundTrip(store.round_trip_ms)} from the leader`
   return parent('li', [
-    parent('div', [element('b', `store ${store.id}`), ' ' + role, element('small', pairs(store.labels))]),
+    parent('div', [element('b', `store ${store.id}`), ` ${role}${away}`, element('small', pairs(store.labels))]),
     parent('div', [...against(store, ''), ...against(store.as_learner, 'as a learner: ')]),
   ], store.role)
 }
