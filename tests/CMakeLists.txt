@@ -97,6 +97,7 @@ if(NOT FLOTILLA_SANITIZE) # programs without sanitizers could not load libraries
   add_script_test(luarocks 3)
   add_script_test(policy_changes 30)
   add_script_test(policy_tutorial 20)
+  add_script_test(continents_tutorial 4)
   add_script_test(txn_tutorial 6)
   add_node_test(node.check_install 60 COMMAND tests/check-install.sh ${PROJECT_BINARY_DIR})
 endif()

@@ -40,6 +40,7 @@ local COUNTS = { move = 'moves', transfer_leader = 'transfers', split = 'splits'
 ---@field warnings string[]
 ---@field survives { scope: string, survives: string }[] at rest
 ---@field lowered string[] the warnings of keys that survive less than before
+---@field latencies? kv.ScopeLatency[] added by preview.lua
 
 ---@param n number
 ---@return string

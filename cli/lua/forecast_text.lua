@@ -1,9 +1,10 @@
 -- The report of a preview, for people.
 
 local cli = require 'cli'
+local distances = require 'lib.distances'
 local survival = require 'survival'
 
-local WIDTH, REASONS_MAX = 80, 5
+local WIDTH, REASONS_MAX, LATENCIES_MAX = 80, 5, 40
 
 ---@param n number
 ---@param noun string
@@ -68,11 +69,10 @@ local function row_of(store)
     change(store, 'bytes', cli.size), table.concat(labels, ',') }
 end
 
----@param stores table[]
+---@param rows string[][]
 ---@return string
-local function table_of(stores)
-  local rows, widths, lines = { { 'store', 'state', 'regions', 'leaders', 'data', 'labels' } }, {}, {}
-  for i, store in ipairs(stores) do rows[i + 1] = row_of(store) end
+local function table_of(rows)
+  local widths, lines = {}, {}
   for _, row in ipairs(rows) do
     for i, cell in ipairs(row) do widths[i] = math.max(widths[i] or 0, #cell) end
   end
@@ -83,12 +83,34 @@ local function table_of(stores)
   return table.concat(lines)
 end
 
+--- Returns the table of latencies. If it would be long, it has the first rows that change.
+---@param latencies kv.ScopeLatency[]
+---@return string
+local function latency_table(latencies)
+  local rows = { { 'scope', 'from', 'read ms', 'write ms' } }
+  for _, row in ipairs(latencies) do
+    local function cell(field)
+      local before, after = distances.text(row.before[field]), distances.text(row.after[field])
+      return before == after and after or before .. ' -> ' .. after
+    end
+    local read, write = cell 'read_ms', cell 'write_ms'
+    if #rows <= LATENCIES_MAX and (#latencies <= LATENCIES_MAX or (read .. write):find '>') then
+      rows[#rows + 1] = { (row.scope:gsub('%c', '?')), (row.zone:gsub('%c', '?')), read, write }
+    end
+  end
+  local left = #latencies + 1 - #rows
+  return (rows[2] and table_of(rows) or '') .. (left > 0 and ('-o json has %d more latencies\n'):format(left) or '')
+end
+
 ---@param report kv.Forecast
 ---@return string
 return function(report)
-  local notes = {}
+  local stores, notes = { { 'store', 'state', 'regions', 'leaders', 'data', 'labels' } }, {}
+  for i, store in ipairs(report.stores) do stores[i + 1] = row_of(store) end
   for i, line in ipairs(survival.lines(report.survives)) do notes[i] = wrap('', line) end
   for _, warning in ipairs(report.warnings) do notes[#notes + 1] = wrap('warning: ', warning) end
   for _, problem in ipairs(report.problems) do notes[#notes + 1] = wrap('problem: ', problem.text) end
-  return table.concat({ summary(report), table_of(report.stores), notes[1] and table.concat(notes) }, '\n')
+  local parts = { summary(report), table_of(stores), report.latencies[1] and latency_table(report.latencies) }
+  parts[#parts + 1] = notes[1] and table.concat(notes)
+  return table.concat(parts, '\n')
 end

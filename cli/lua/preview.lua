@@ -2,6 +2,7 @@
 
 local cli = require 'cli'
 local forecast = require 'forecast'
+local latencies = require 'latencies'
 local parse_value = require 'param_value'
 local replay = require 'lib.replay'
 
@@ -73,7 +74,9 @@ function preview.run(candidate)
   local capture = candidate.from and cli.primitive('read_capture', { file = candidate.from }) or replay.capture(cli.call, cli.sleep)
   cli.primitive('open_replay', { capture = capture, files = candidate.files, params = candidate.params, all_params = candidate.all_params })
   if candidate.request then call(candidate.request.name, candidate.request.arguments) end
+  local layout = latencies.layout(call)
   local report = forecast.run(call, what_if_of(candidate))
+  report.latencies = report.at_rest and latencies.compare(call, layout) or {}
   local paused = not candidate.from and (cli.ask 'policy.list' or {}).paused
   if paused then table.insert(report.warnings, 'this ignores that the policies are paused ' .. paused) end
   for _, rule in ipairs(not candidate.from and not candidate.files and cli.ask 'policy.rules' or {}) do
@@ -91,7 +94,8 @@ function preview.show(report)
   if cli.format == 'table' then
     cli.print(preview.text(report))
   else
-    cli.show(cli.record('ok at_rest moves bytes transfers splits merges problems warnings reasons stores survives lowered', report))
+    local fields = 'ok at_rest moves bytes transfers splits merges problems warnings reasons stores survives lowered latencies'
+    cli.show(cli.record(fields, report))
   end
   return report.ok and cli.OK or cli.NO
 end

@@ -45,7 +45,11 @@ local function score_of(hooks)
   return { name = 'score', why = function(c, number, other_number)
     local prefs, step, names = c.stores.rules:at(c.region).prefs, c.stores.params.score_step, {}
     for _, hook in ipairs(hooks) do
-      for _, rule in ipairs(prefs[hook]) do names[#names + 1] = ('%s of rule %s'):format(hook, rule.name) end
+      for _, rule in ipairs(prefs[hook]) do
+        local is_named = rule.given.lowest_latency and hook ~= hooks[1]
+        names[#names + 1] = not is_named and ('%s of rule %s'):format(rule.given.lowest_latency and 'lowest_latency' or hook, rule.name)
+          or nil
+      end
     end
     return ('store %s scores %g, store %s scores %g (%s)'):format(tostring(c.store.id), 0 - number * step, tostring(c.other.id),
       0 - other_number * step, table.concat(names, ', '))

@@ -10,6 +10,7 @@ local counts = require 'lib.rules.counts'
 local files = require 'lib.rules.files'
 local hard = require 'lib.rules.hard'
 local hooks = require 'lib.rules.hooks'
+local latency = require 'lib.rules.latency'
 local mistakes = require 'lib.rules.mistakes'
 local ranges = require 'lib.rules.ranges'
 local redis_splits = require 'lib.redis_splits'
@@ -129,10 +130,11 @@ function rules.try(view)
     namespaces[rule.scope.namespace or 'default'] = namespaces.default
     has_learners = has_learners or rule.given.learners ~= nil
   end
-  local placed, region = soft.place(checked, namespaces), view:region(u64(2))
+  local placed, region, of_view = soft.place(checked, namespaces), assert(view:region(u64(2))), rules.of(view)
   placed:boundaries(view.now)
   for _, rule in ipairs(placed.rules) do
-    local given, scope, context = rule.given, rule.checked.scope, soft.context(view.now, region)
+    local given, scope = rule.given, rule.checked.scope
+    local context = latency.extend(soft.context(view.now, region), of_view, region)
     context.region.from_key, context.region.to_key = scope.from, scope.to
     for _, store in ipairs(stores) do
       if given.may_hold then hooks.allows(rule.checked, 'may_hold', store, rule.params) end -- `isolate` may have kept it from the table
@@ -167,6 +169,7 @@ end
 ---@field sharers? table<string, table<kv.U64, kv.Sharers>>
 ---@field moves table<kv.PlacedRule, number>
 ---@field split_at? table<string, string>
+---@field geography? kv.Geography  for lib/rules/latency.lua
 local of_plan = {}
 of_plan.__index = of_plan
 
@@ -176,6 +179,7 @@ of_plan.__index = of_plan
 ---@field context? kv.RuleContext
 ---@field prefer_replica? table<kv.U64, number>
 ---@field prefer_leader? table<kv.U64, number>
+---@field prefer_learner? table<kv.U64, number>
 
 ---@type kv.RegionRules
 local NO_RULES = { terms = { voter = {}, learner = {}, leader = {}, isolating = {} },
@@ -239,16 +243,18 @@ end
 -- table asks the hooks when a score is first needed.
 ---@param region kv.Region
 ---@param hook 'prefer_replica'|'prefer_leader'
+---@param is_learner? boolean  the replica is to stay a learner
 ---@return table<kv.U64, number>?
-function of_plan:scores(region, hook)
-  local at = self:at(region)
-  if at[hook] or not at.prefs[hook][1] then return at[hook] end
-  at.context = at.context or soft.context(self.view.now, region)
-  at[hook] = setmetatable({}, { __index = function(known, id)
-    known[id] = soft.score(at.prefs[hook], hook, self:show(id), at.context)
+function of_plan:scores(region, hook, is_learner)
+  local at, name = self:at(region), is_learner and 'prefer_learner' or hook
+  if at[name] or not at.prefs[hook][1] then return at[name] end
+  local counting = latency.counting(at.prefs[hook], is_learner)
+  at.context = at.context or latency.extend(soft.context(self.view.now, region), self, region)
+  at[name] = setmetatable({}, { __index = function(known, id)
+    known[id] = soft.score(counting, hook, self:show(id), at.context)
     return known[id]
   end })
-  return at[hook]
+  return at[name]
 end
 
 -- If a rule scatters the region's scope, returns how many of the scope's regions each store has and leads.

@@ -248,7 +248,8 @@ local function describe_rules(view, covering)
   for i, rule in ipairs(covering) do
     local words = {}
     for field, value in pairs(given[rule.name] or {}) do
-      if field ~= 'name' and field ~= 'scope' and field ~= 'params' then
+      local is_implied = given[rule.name].lowest_latency and field:find '^prefer_'
+      if field ~= 'name' and field ~= 'scope' and field ~= 'params' and not is_implied then
         words[#words + 1] = (type(value) == 'function' or type(value) == 'table') and field or ('%s = %s'):format(field, tostring(value))
       end
     end

@@ -33,6 +33,18 @@ local function extra_wait(round, region)
   return reads + writes > stores.load.hot and round.cooldown_ms or 0
 end
 
+--- Returns true for a region with `lowest_latency` that has changed lately. A new leader counts its callers anew, so their
+--- shares mean little at first.
+---@param round kv.Round
+---@param region kv.Region
+---@return boolean
+local function is_counting_callers(round, region)
+  for _, rule in ipairs(round.stores.rules:at(region).prefs.prefer_leader) do
+    if rule.given.lowest_latency then return round:is_cooling_down(region) end
+  end
+  return false
+end
+
 --- Evens out the leaders of one scattered scope, where no single transfer can.
 ---@param round kv.Round
 ---@param params table
@@ -65,7 +77,9 @@ function pass.run(round, params, state)
   for region in prefer.regions(round.view, round.stores, params, since) do regions[#regions + 1] = region end
   for _, region in ipairs(scatter.idlest_first(regions)) do
     if round:is_full() then break end
-    if not round.result:has(region) and not round:is_joining(region) then
+    if is_counting_callers(round, region) then
+      since[tostring(region.id)] = nil
+    elseif not round.result:has(region) and not round:is_joining(region) then
       local id, may_move = tostring(region.id), round.directives < moves_max
       local proposal = prefer.leader(region, round.stores) or may_move and prefer.replica(region, round.stores)
       if proposal then

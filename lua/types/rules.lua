@@ -10,6 +10,9 @@
 ---@field now number milliseconds since 1970
 ---@field hour number the time of day in UTC, from 0 to 24: 17.5 is 17:30
 ---@field region kv.Region with plain numbers for ids; split_at() and moves() get none
+--- The round trip between two stores or zones. Before it is measured: 0 within a zone, else 1000. Only for preferences.
+---@field round_trip_ms fun(a: kv.RuleStore|string|nil, b: kv.RuleStore|string|nil): number
+---@field latency_score fun(role: 'leader'|'voter', store: kv.RuleStore): number what `lowest_latency` gives the store
 
 ---@class kv.RuleScope
 ---@field namespace? string default: 'default'
@@ -37,6 +40,7 @@
 ---@field exclusive? boolean hard: the stores that it allows hold no other keys
 ---@field prefer_replica? kv.Prefers
 ---@field prefer_leader? kv.Prefers
+---@field lowest_latency? true prefers the leader and the voters with which its requests take the least time
 ---@field split_at? fun(params: table, context: kv.RuleContext): string[]? keys that must be boundaries now
 ---@field split_key? fun(key: string, params: table): string? turns a proposed split key into an allowed one
 ---@field split? false|{ max_bytes?: number, max_ops?: number }

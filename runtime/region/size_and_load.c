@@ -348,6 +348,10 @@ static void update_rates(struct region *r, double seconds)
     load->write_bytes_per_s =
         region_stats_decay(load->write_bytes_per_s, load->new_write_bytes, seconds);
     region_load_zones_decay(load->zones, region_stats_decay(1, 0, seconds));
+    if (r->role != RAFT_LEADER) { /* if it leads again, its earlier callers must not count */
+        free(load->zones);
+        load->zones = NULL;
+    }
     load->new_read_bytes = load->new_write_bytes = 0;
     load->last_reads = load->reads;
     load->last_writes = load->writes;

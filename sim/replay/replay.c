@@ -11,6 +11,7 @@
 #include "pd/flags.h"
 #include "pd/replay.h"
 #include "pd/revisions.h"
+#include "pd/rules.h"
 #include "script/script.h"
 #include "sim_world/world.h"
 
@@ -182,6 +183,30 @@ REQUEST(list_namespaces)
     return rc;
 }
 
+REQUEST(list_scopes)
+{
+    struct pd_view view = { 0 };
+    err_t rc = pd_get_view(r->pd, &view, e);
+    const struct pd_rules *table = view.rules;
+    value_put_list(ret);
+    for (size_t i = 0; table != NULL && i < table->count; i++) {
+        const struct pd_rule *rule = &table->items[i];
+        if (rule->first == rule->end)
+            continue;
+        struct value *row = value_add(ret);
+        value_put_map(row);
+        value_put_copy(value_set(row, "name"), value_get(rule->fields, "name"));
+        struct value *bounds = value_set(row, "bounds");
+        value_put_list(bounds);
+        value_put_bytes(value_add(bounds), table->segments[rule->first].from);
+        for (size_t k = 0; k < rule->gap_keys; k++)
+            value_put_bytes(value_add(bounds), buf_bytes(&rule->gaps[k]));
+        if (rule->end < table->segment_count)
+            value_put_bytes(value_add(bounds), table->segments[rule->end].from);
+    }
+    return rc;
+}
+
 static void copy_result(void *ret, err_t rc, const char *error, struct value *result)
 {
     (void)error;
@@ -214,6 +239,7 @@ err_t sim_replay_call(struct sim_replay *r, const char *name, const struct value
         { "replay.run", run },
         { "replay.hurry", hurry },
         { "replay.describe", describe },
+        { "replay.scopes", list_scopes },
         { "replay.add_store", add_store },
         { "replay.change_store", change_store },
         { "replay.save_script", save_script },

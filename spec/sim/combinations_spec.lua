@@ -7,7 +7,7 @@ local ZONES, LATER_ZONES = { 'fra', 'ams', 'par', 'nyc', 'syd' }, { 'mad', 'sfo'
 local AREAS = { fra = 'eu', ams = 'eu', par = 'eu', mad = 'eu', nyc = 'us', sfo = 'us', syd = 'au' }
 local ORDERS_MIN = { fra = 2, ams = 2, par = 1 }
 local RULES = { 'pin_prefix', 'preferred_leaders', 'whole_tenants', 'freeze', 'strict_zones', 'scatter', 'read_replicas',
-  'follow_requests', 'follow_the_sun', 'two_two_one', 'no_zone_majority', 'dedicated', 'everywhere', 'tenant_lists',
+  'follow_requests', 'office_hours', 'two_two_one', 'no_zone_majority', 'dedicated', 'everywhere', 'tenant_lists',
   'together', 'apart', 'few_leaders', 'quiet_hours', 'tenant_groups', 'host_leaders', 'small_store', 'split_before_peak' }
 local PREFIXES = { 'eu/', 'shop/', 'tenant/a/', 'tenant/b/', 'invoice/2025/', 'catalog/', 'ticket/',
   'orders/', 'pay/', 'vip/', 'settings/', 'customer/anna/', 'customer/bob/', 'account/', 'checkout/', 'report/', 'queue/', 'trade/',

@@ -1,11 +1,21 @@
 local world = require 'spec.world'
 
-it('hands the tickets from Sydney to Frankfurt at 07:00', function()
-  local c = world('fra nyc syd', 'follow_the_sun', { time_of_day = '06:50' })
-  c:settle()
-  assert.same({ 'syd' }, c:leaders('ticket/', 'zone'))
-  c:run(660 - c:now())
-  assert.same({ 'fra' }, c:leaders('ticket/', 'zone'))
-  c:assert_at_rest()
+it('gives the shoppers of each continent local reads and writes in turn', function()
+  local c = world('fra ams nyc sfo syd mel', 'follow_the_sun', { distances = [[
+    area=eu area=us 100ms
+    area=us area=au 160ms
+    area=au area=eu 250ms
+    fra ams 8ms
+    nyc sfo 60ms
+    syd mel 12ms
+  ]] })
+  for _, day in ipairs { { 'syd', 12 }, { 'fra', 8 }, { 'nyc', 60 } } do
+    local zone, neighbour_ms = unpack(day)
+    c:load { prefix = 'cart/', keys = 10, zone = zone, rate = 4, seconds = 420, reads = 0.5 }
+    assert.same({ zone }, c:leaders('cart/', 'zone'))
+    local takes = c:latency(zone, 'cart/1')
+    assert.near(0, takes.read_ms, 1)
+    assert.near(neighbour_ms, takes.write_ms, 3)
+  end
   c:close()
 end)

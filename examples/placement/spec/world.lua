@@ -1,7 +1,7 @@
 -- Returns a simulated cluster with one store in each of these zones, and with these rules of the folder rules/.
 local sim = require 'flotilla.sim'
 
-local AREAS = { fra = 'eu', ams = 'eu', par = 'eu', nyc = 'us', sfo = 'us', syd = 'au' }
+local AREAS = { fra = 'eu', ams = 'eu', par = 'eu', nyc = 'us', sfo = 'us', syd = 'au', mel = 'au' }
 
 return function(zones, rules, options)
   options = options or {}

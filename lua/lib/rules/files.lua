@@ -1,6 +1,7 @@
 -- Checks what the files in rules/ return. An error names file, line and cause, and the node refuses the scripts.
 local counts = require 'lib.rules.counts'
 local keys_of = require 'lib.rules.keys_of'
+local latency = require 'lib.rules.latency'
 local ranges = require 'lib.rules.ranges'
 
 local files = {}
@@ -110,6 +111,7 @@ local FIELDS = {
     fits = function(value) return leaders.fits(value) or is_map(value, 8, leaders.fits) end },
   max_replicas = { what = replicas.what .. ', or a function', fits = function(value) return replicas.fits(value) or hook.fits(value) end },
   merge = switch, balance = switch, scatter = switch,
+  lowest_latency = { what = 'true', fits = function(value) return value == true end },
   split = { what = 'false, or a table such as { max_bytes = 1e8 }',
     fits = function(value) return value == false or type(value) == 'table' end },
 }
@@ -212,6 +214,8 @@ local function check_combinations(rule)
   end
   check(not given.exclusive or given.may_hold and (given.scope or given.except), 'exclusive',
     'exclusive needs a scope, and may_hold to say which stores are reserved for it')
+  check(not (given.lowest_latency and (given.prefer_leader or given.prefer_replica)), 'lowest_latency',
+    'lowest_latency is a preference already: put prefer_leader and prefer_replica into another rule, whose scores are added')
   check(not (given.together and given.scatter), 'together', 'together contradicts scatter')
   for _, field in ipairs { 'scatter', 'together', 'max_leaders', 'max_replicas', 'apart_from' } do
     check(not given[field] or #scope.bounds <= 2 * COUNTED_PIECES_MAX, field, '%s needs a scope of at most %d ranges', field,
@@ -237,6 +241,7 @@ local function check_rule(given, name, file, line_of)
   if not scope then files.fail(rule, 'except', 'the scope is empty: except leaves none of its keys') end
   rule.name, rule.scope = given.name or name, assert(scope)
   check_combinations(rule)
+  if given.lowest_latency then rule.given = latency.with_preferences(given) end
   return rule
 end
 
@@ -267,7 +272,7 @@ end
 ---@param given kv.Rule
 ---@return integer?
 local function version_of(given)
-  if given.max_replicas or type(given.max_leaders) == 'table' then return 5 end
+  if given.max_replicas or given.lowest_latency or type(given.max_leaders) == 'table' then return 5 end
   for _, field in ipairs(VERSION_4_FIELDS) do
     if given[field] ~= nil then return 4 end
   end

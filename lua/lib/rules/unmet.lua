@@ -194,7 +194,8 @@ local function examine(inquiry, rule, earlier)
   for _, each in ipairs(CHECKS) do
     local what = rule.given[each.field] and each.check(inquiry, rule)
     if what then
-      return { field = each.field, text = ('%s: %s: %s'):format(rule.checked.where(each.field), each.field, what),
+      local field = rule.given.lowest_latency and each.field:find '^prefer_' and 'lowest_latency' or each.field
+      return { field = field, text = ('%s: %s: %s'):format(rule.checked.where(field), field, what),
         shown_at = math.min(inquiry.rules.view.now + (each.lasting_ms or 0), earlier and earlier.shown_at or math.huge) }
     end
   end

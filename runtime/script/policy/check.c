@@ -93,10 +93,11 @@ static bool has_phrase(struct bytes text, const char *word, const char *between,
  * It goes by the text, because a node does not run such a file. */
 static bool is_misplaced_rule(const struct script_bundle *b, size_t i)
 {
-    static const char *const fields[] = { "scope",         "may_hold", "may_lead", "may_learn",
-                                          "voters",        "learners", "isolate",  "prefer_replica",
-                                          "prefer_leader", "scatter",  "split_at", "split_key",
-                                          "min_per",       "max_per" };
+    static const char *const fields[] = { "scope",     "may_hold",       "may_lead",
+                                          "may_learn", "voters",         "learners",
+                                          "isolate",   "prefer_replica", "prefer_leader",
+                                          "scatter",   "split_at",       "split_key",
+                                          "min_per",   "max_per",        "lowest_latency" };
     const struct script_sources *s = b->sources;
     const char *name = script_sources_name(s, i);
     char module[PATH_BYTES];

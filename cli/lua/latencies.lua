@@ -1,0 +1,115 @@
+-- What reads and writes of each scope take from each zone, before and after a preview (lib/distances.lua).
+
+local distances = require 'lib.distances'
+
+local latencies = {}
+
+local FAR_MS = 10     -- a cluster in which all zones are nearer to each other has no latencies worth a table
+local IDLE_OPS = 1e-6 -- the weight of a region without requests
+local PAGE = 2000     -- regions
+
+---@class kv.Layout
+---@field distances kv.Distances
+---@field zones string[]  sorted
+---@field regions { start_key: string, ops: number, site: kv.Site }[]  in the order of their keys
+
+---@alias kv.Site { leader: table?, commit_ms: number? }  regions with the same leader and voters share one
+
+---@alias kv.Times { read_ms: number?, write_ms: number? }  nil: a round trip is not measured, or there is no majority
+
+---@alias kv.ScopeLatency { scope: string, zone: string, before: kv.Times, after: kv.Times }
+
+---@param layout kv.Layout
+---@param region table                as in region.list
+---@param stores table<string, table> those that are up
+---@param sites table<string, kv.Site>
+---@return kv.Site
+local function site_of(layout, region, stores, sites)
+  local names, voters, leader = {}, {}, stores[tostring(region.leader)]
+  for _, peer in ipairs(region.peers) do
+    if peer.role == 'voter' then names[#names + 1], voters[#voters + 1] = tostring(peer.store), stores[tostring(peer.store)] end
+  end
+  local name = tostring(region.leader) .. ' ' .. table.concat(names, ' ')
+  sites[name] = sites[name] or { leader = leader, commit_ms = leader and layout.distances:commit(leader, voters, #names) }
+  return sites[name]
+end
+
+--- Returns where the regions are now; nil if all zones are near each other.
+---@param call kv.ReplayCall
+---@return kv.Layout?
+function latencies.layout(call)
+  local stores, up, sites, is_far = call('store.list', { round_trips = true }), {}, {}, false
+  local layout = { distances = distances.of(stores), zones = {}, regions = {} }
+  for zone, others in pairs(layout.distances.zones) do
+    layout.zones[#layout.zones + 1] = zone ~= '' and zone or nil
+    for other, ms in pairs(others) do is_far = is_far or other ~= zone and ms >= FAR_MS end
+  end
+  if not is_far then return nil end
+  table.sort(layout.zones)
+  for i, ideal in ipairs(call('replay.describe').stores) do up[tostring(stores[i].id)] = ideal.up and stores[i] or nil end
+  local after
+  repeat
+    local page = call('region.list', { limit = PAGE, after = after })
+    for _, region in ipairs(page) do
+      table.insert(layout.regions, { start_key = region.start_key, ops = region.reads_per_s + region.writes_per_s + IDLE_OPS,
+        site = site_of(layout, region, up, sites) })
+    end
+    after = page[1] and page[#page].end_key and page[#page].start_key
+  until not after
+  return layout
+end
+
+--- Returns the index of the region that has the key.
+---@param regions { start_key: string }[]
+---@param key string
+---@return integer
+local function find(regions, key)
+  local low, high = 1, #regions
+  while low < high do
+    local middle = math.ceil((low + high) / 2)
+    if regions[middle].start_key <= key then low = middle else high = middle - 1 end
+  end
+  return low
+end
+
+--- Returns a function that gives the mean times of a scope for a zone. Its regions count by their requests.
+---@param layout kv.Layout
+---@param bounds string[]  the keys at which the scope begins and ends in turn
+---@return fun(zone: string): kv.Times
+local function times_of(layout, bounds)
+  local regions, sites, ops, all = layout.regions, {}, {}, 0
+  for b = 1, #bounds, 2 do
+    for i = find(regions, bounds[b]), #regions do
+      local region = regions[i]
+      if bounds[b + 1] and region.start_key >= bounds[b + 1] then break end
+      sites[#sites + 1] = not ops[region.site] and region.site or nil
+      ops[region.site], all = (ops[region.site] or 0) + region.ops, all + region.ops
+    end
+  end
+  return function(zone)
+    local read, write = 0, 0 ---@type number?, number?
+    for _, site in ipairs(sites) do
+      if not site.leader then return {} end
+      local read_ms, write_ms = layout.distances:latency(zone, site.leader, site.commit_ms)
+      read, write = read and read_ms and read + read_ms * ops[site] / all, write and write_ms and write + write_ms * ops[site] / all
+    end
+    return { read_ms = read, write_ms = write }
+  end
+end
+
+--- Returns a row for each zone, for all keys and then for the scope of each rule.
+---@param call kv.ReplayCall  at the end of the preview
+---@param before? kv.Layout
+---@return kv.ScopeLatency[]
+function latencies.compare(call, before)
+  local after, rows, scopes = before and latencies.layout(call), {}, { { name = 'all keys', bounds = { '' } } }
+  if not (before and after) then return rows end
+  for _, rule in ipairs(call 'replay.scopes') do scopes[#scopes + 1] = { name = 'rule ' .. rule.name, bounds = rule.bounds } end
+  for _, scope in ipairs(scopes) do
+    local was, is = times_of(before, scope.bounds), times_of(after, scope.bounds)
+    for _, zone in ipairs(after.zones) do rows[#rows + 1] = { scope = scope.name, zone = zone, before = was(zone), after = is(zone) } end
+  end
+  return rows
+end
+
+return latencies
