@@ -15,7 +15,7 @@ cd "$(dirname "$0")/.."
 minutes=${1:-60}
 shift || true
 all_kinds=(raft-seeds node-seeds region-seeds storms sim-seeds sim-compilers kill-rounds power-cuts node-faults shards bank-rounds queue-rounds
-    redis-programs redis-backlog redis-seeds split-seeds redis-million
+    redis-programs redis-backlog redis-seeds split-seeds redis-million continents
     fsyncgate upgrades upgrade-kills released-specs rule-seeds why-cases previews flush-cuts fuzz-seconds fuzz-mutants reloads sanitized-seeds sanitized-specs)
 kinds=${*:-${all_kinds[*]}}
 case $minutes in '' | *[!0-9]*)
@@ -129,6 +129,7 @@ while $has_work && [ $SECONDS -lt $ends ] && [ $failed -eq 0 ]; do
     run_kind split-seeds 1 env SEED="$seed" busted --run=sim spec/sim/calls_anywhere_spec.lua
     [ -n "${rounds[redis-backlog]:-}" ] || run_kind redis-backlog 1 env PROGRAMS_BACKLOG=50000 PROGRAMS_SEED="$seed" tests/redis/programs.sh
     [ -n "${rounds[redis-million]:-}" ] || run_kind redis-million 1 tests/redis_million.sh
+    [ -n "${rounds[continents]:-}" ] || run_kind continents 5 tests/continents/run.sh sun lossy slow broken cut
     run_kind fsyncgate 1 tests/power/fsyncgate.sh
     run_kind upgrades 1 tests/gate-upgrade.sh
     run_kind upgrades 1 tests/gate-upgrade-users.sh

@@ -9,6 +9,8 @@ foreach(name kill_loop txn_client whole_node)
   add_node_test(node.${name} 10 COMMAND $<TARGET_FILE:${name}>)
 endforeach()
 
+add_executable(continents_relay continents/relay.c)
+
 # The test node.<name> runs <name>.sh.
 function(add_script_test name seconds)
   add_node_test(node.${name} ${seconds} ${ARGN} COMMAND tests/${name}.sh)
