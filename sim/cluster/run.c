@@ -3,6 +3,7 @@
 
 #include "base/duration.h"
 #include "sim_cluster/replicas.h"
+#include "sim_storm/limits.h"
 #include "sim_txn/tracker.h"
 
 #include <inttypes.h>
@@ -21,6 +22,7 @@ static const uint64_t compare_timeout_ns = 90 * SECOND; /* until the replicas ar
 
 enum {
     CLIENTS = 3,
+    ZONES = 3,
     /* A batch of four such values fits into the smallest frame; a few log entries or a snapshot do not. */
     LARGE_VALUE_MAX = SIM_CLUSTER_FRAME_MIN / 5,
 };
@@ -81,6 +83,27 @@ static void add_side_loads(struct run *r, struct prng prng)
     }
 }
 
+/* Two long runs in eleven have their machines in three zones. While the faults last, these are far apart. */
+static bool has_zones(const struct run_plan *plan)
+{
+    return !plan->is_short && plan->seed % 11 >= 9;
+}
+
+/* Draws a round trip for each pair of zones, and for half of them a bandwidth. `is_far` false: takes them away. */
+static void set_distances(struct run *r, bool is_far)
+{
+    struct prng p; /* a generator of its own, so that all other choices of the seed stay the same */
+    prng_seed(&p, ~r->plan->seed);
+    for (unsigned zone = 0; has_zones(r->plan) && zone < ZONES; zone++) {
+        struct sim_distance d = { .round_trip_ns = is_far ? limits_random(&p, 5, 300) * MS : 0 };
+        if (is_far && prng_chance(&p, 1, 2))
+            d.bytes_per_s = limits_random(&p, 500000, 50000000);
+        sim_world_set_distance(sim_cluster_base_world(r->cluster), zone, (zone + 1) % ZONES, d);
+        sim_cluster_trace(r->cluster, "run", "zones %u and %u: %" PRIu64 " ms, %" PRIu64 " bytes/s",
+                          zone, (zone + 1) % ZONES, d.round_trip_ns / MS, d.bytes_per_s);
+    }
+}
+
 /* Creates the cluster, its load and its nemesis as the seed decides, and starts the nodes. */
 static void set_up(struct run *r)
 {
@@ -106,6 +129,8 @@ static void set_up(struct run *r)
         .events = r->output->events
     };
     r->cluster = sim_cluster_new(&config);
+    for (unsigned i = 0; has_zones(r->plan) && i < config.nodes + CLIENTS; i++)
+        sim_cluster_set_zone(r->cluster, i, i % ZONES);
     sim_cluster_check_promises(r->cluster, true);
     workload_plan_random(&load, &prng);
     /* The number of clients that send exactly-once writes. It comes from the seed, not from `prng`: one more random
@@ -136,12 +161,14 @@ static void set_up(struct run *r)
 static void run_load(struct run *r)
 {
     uint64_t until = sim_cluster_now(r->cluster) + r->plan->seconds * SECOND;
+    set_distances(r, /* is_far */ true);
     while (sim_cluster_now(r->cluster) < until && !failed(r)) {
         sim_cluster_run(r->cluster, step_ns);
         nemesis_step(r->nemesis);
         side_loads_step(r->side, r->load);
         admin_step(r->admin);
     }
+    set_distances(r, /* is_far */ false);
     nemesis_heal(r->nemesis);
 }
 

@@ -343,6 +343,18 @@ static void draw_short(struct storm *s)
     limit(&d->down_max_ns, 100 * MS);
 }
 
+/* Two long runs in eleven have two distant zones. A round trip takes up to a fifth of the election timeout. */
+static void draw_distance(struct storm *s)
+{
+    struct storm_draw *d = &s->draw;
+    if (s->is_short || s->seed % 11 < 9)
+        return;
+    d->wire.far_ns = storm_random(s, MS, d->region.tick_ms * d->region.election_ticks * MS / 10);
+    d->wire.bytes_per_s = random_or_zero(s, 50 * PERCENT, 1000000, 100000000);
+    storm_trace(s, "draw", "two zones, %.1f ms one way, %llu bytes/s", (double)d->wire.far_ns / 1e6,
+                (unsigned long long)d->wire.bytes_per_s);
+}
+
 void storm_draw(struct storm *s)
 {
     struct storm_draw *d = &s->draw;
@@ -380,6 +392,7 @@ void storm_draw(struct storm *s)
     draw_services(s);
     draw_scenes(s);
     (s->is_short ? draw_short : draw_long)(s);
+    draw_distance(s);
     storm_trace(s, "draw",
                 "%u stores, %u clients, %u keys; tick %u ms, election %u, heartbeat %u; "
                 "message delay up to %.1f ms, lost %u ppm%s; %s limits",

@@ -96,6 +96,9 @@ struct storm_draw {
          * is lost */
         uint32_t held_ppm;
         bool in_order; /* messages from one store to another do not overtake each other */
+        /* Stores with odd and even ids are in two zones. Until the calm phase, a message between them takes `far_ns`
+         * longer, and each link carries `bytes_per_s`. 0: no distance, no limit. */
+        uint64_t far_ns, bytes_per_s;
     } wire;
     struct {
         /* job_min_ns, job_max_ns: how long a job takes; late_max_ns: how much later than planned a job may begin */
@@ -334,6 +337,8 @@ struct storm {
         uint64_t region, store;
     } muted;
     struct storm_filter *filter; /* belongs to the current scene; NULL: none */
+    /* [from][to]: when the last byte has left a link with a limited bandwidth */
+    uint64_t busy_until[STORM_STORES_MAX + 1][STORM_STORES_MAX + 1];
     /* [from][to]: arrival time of the message that was sent last */
     uint64_t arrival[STORM_STORES_MAX + 1][STORM_STORES_MAX + 1];
 

@@ -49,6 +49,18 @@ static void arrive(struct env_timer *timer)
     message_free(m);
 }
 
+/* Returns the time that distance and bandwidth add to a message. */
+static uint64_t distance_ns(struct storm *s, const struct message *m)
+{
+    uint64_t now = storm_now(s), *busy_until = &s->busy_until[m->from][m->to];
+    if (s->calm || m->from % 2 == m->to % 2)
+        return 0;
+    *busy_until = *busy_until > now ? *busy_until : now;
+    if (s->draw.wire.bytes_per_s != 0)
+        *busy_until += m->body.len * SECOND / s->draw.wire.bytes_per_s;
+    return *busy_until - now + s->draw.wire.far_ns;
+}
+
 /* Sends a batch of messages. `body` NULL: reports to the receiver that the sender's connections have ended. */
 static void send(struct storm *s, uint64_t from, uint64_t to, struct buf *body)
 {
@@ -66,7 +78,7 @@ static void send(struct storm *s, uint64_t from, uint64_t to, struct buf *body)
     if (m->held)
         return;
     uint64_t at = storm_now(s) > s->congested_until[to] ? storm_now(s) : s->congested_until[to];
-    at += storm_random(s, MS / 20, s->draw.wire.delay_max_ns);
+    at += distance_ns(s, m) + storm_random(s, MS / 20, s->draw.wire.delay_max_ns);
     if (!s->calm && storm_chance(s, s->draw.wire.tail_ppm))
         at += storm_random(s, 0, s->draw.wire.tail_max_ns);
     if (s->draw.wire.in_order && at < s->arrival[from][to])
