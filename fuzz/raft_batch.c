@@ -1,6 +1,7 @@
 /* Batches of Raft messages between stores (runtime/region/message.c). The decoder must read the same as protobuf-c.
  * Writing a batch and reading it again must not change it. */
 #include "region/message.h"
+#include "region/safe_report.h"
 
 #include "decode/decode.h"
 #include "fuzz.h"
@@ -40,6 +41,32 @@ static void check_message(const struct region_message *m, const Flotilla__Raft__
     }
 }
 
+/* Checks that our decoder and protobuf-c read the same report, if both accept it. */
+static void check_report(struct bytes in)
+{
+    struct region_safe_report report;
+    struct region_voter_state state;
+    uint64_t region;
+    if (region_safe_report_decode(in, &report, NULL) != ERR_OK ||
+        decode_check(&flotilla__raft__safe_report__descriptor, in, DECODE_LIMITS, NULL) != ERR_OK)
+        return;
+    Flotilla__Raft__SafeReport *theirs = flotilla__raft__safe_report__unpack(NULL, in.len, in.data);
+    FUZZ_CHECK(theirs != NULL && report.number == theirs->number &&
+               report.unusable == theirs->unusable);
+    FUZZ_CHECK(report.is_complete == !!theirs->is_complete &&
+               report.wants_saved == !!theirs->wants_saved);
+    FUZZ_CHECK(report.stamps[REGION_SAFE_CLOCK] == theirs->clock &&
+               report.stamps[REGION_SAFE_SAVED] == theirs->saved);
+    for (size_t i = 0; i < theirs->n_states; i++) {
+        const Flotilla__Raft__VoterState *s = theirs->states[i];
+        FUZZ_CHECK(region_safe_report_next(&report.states, &region, &state));
+        FUZZ_CHECK(region == s->region_id && state.peer == s->peer && state.term == s->term &&
+                   state.last == s->last);
+    }
+    FUZZ_CHECK(!region_safe_report_next(&report.states, &region, &state));
+    flotilla__raft__safe_report__free_unpacked(theirs, NULL);
+}
+
 /* Reads the batch `in` and writes it to `again`. `theirs`: the same batch as protobuf-c has read it, to compare with;
  * NULL: none. Returns ERR_NOT_FOUND (no more messages) if the batch is valid, else ERR_CORRUPTION. */
 static err_t read_and_write(struct bytes in, const Flotilla__Raft__RaftBatch *theirs,
@@ -52,6 +79,8 @@ static err_t read_and_write(struct bytes in, const Flotilla__Raft__RaftBatch *th
     err_t rc = region_batch_open(&r, in, &e);
     if (rc == ERR_OK)
         FUZZ_CHECK(region_batch_begin(again, r.from_store, r.to_store, r.hlc) == ERR_OK);
+    if (r.safe_report.len > 0)
+        check_report(r.safe_report);
     while (rc == ERR_OK && (rc = region_batch_next(&r, &m, &e)) == ERR_OK) {
         if (theirs != NULL) {
             FUZZ_CHECK(n < theirs->n_messages);

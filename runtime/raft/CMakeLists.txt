@@ -1,6 +1,6 @@
 # Consensus: pure and deterministic. It sees base and nothing else.
 add_layer(raft USES base
-  FACE raft.h
+  FACE quorum.h raft.h
   SOURCES raft.c open.c role.c tick.c vote.c leader.c follower.c change.c request.c read.c ready.c sleep.c status.c
     log.c peer.c quorum.c conf.c check.c
   TESTS raft_test.c read_test.c log_test.c conf_test.c quorum_test.c peer_test.c)

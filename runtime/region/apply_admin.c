@@ -386,6 +386,7 @@ static void merge_applied(struct region_store *rs, struct region_admin *admin)
 static void peers_applied(struct region_store *rs, struct region_admin *admin)
 {
     struct region *r = admin->region;
+    region_safe_withdraw(r);
     /* a refused change stops the group, which is logged (raft_broken()) */
     (void)!raft_apply_conf(r->raft, &admin->peers, NULL);
     adopt_meta(r, &admin->meta);

@@ -381,6 +381,12 @@ bool region_clock_stamp(struct region_store *rs, uint64_t *ret)
     return hlc_now(&rs->clock.hlc, now, ret) == ERR_OK;
 }
 
+uint64_t region_clock_saved(const struct region_store *rs)
+{
+    uint64_t last = hlc_last(&rs->clock.hlc), bound = hlc_pack(rs->clock.durable_bound, 0);
+    return last < bound ? last : bound;
+}
+
 void region_clock_observe(struct region_store *rs, uint64_t stamp)
 {
     /* hlc_observe() refuses a stamp that is far ahead of our clock; hlc_observe_stored() accepts it. It must be

@@ -11,7 +11,8 @@ struct region_clock {
     struct hlc hlc;
     /* in ms: the new upper bound of all stamps, which the next log batch saves (base/hlc.h); 0: none */
     uint64_t bound_to_save;
-    struct hlc_jump jump; /* the clocks at the last call of log_jump() */
+    uint64_t durable_bound; /* in ms: the last bound that this run has synced; 0: none */
+    struct hlc_jump jump;   /* the clocks at the last call of log_jump() */
     /* After a jump of the wall clock, stamps continue from the time anchor_ms, at which the steady clock read
      * anchor_ns. */
     uint64_t anchor_ms, anchor_ns;
@@ -54,6 +55,8 @@ MUST_USE err_t region_clock_open(struct region_store *rs, struct err *e);
 /* Makes the stamp of a new entry. If the stamp needs a higher upper bound, the log batch of the entry also saves this
  * bound. Returns false if no stamp is left until the clock advances, or if the wall clock may be wrong. */
 MUST_USE bool region_clock_stamp(struct region_store *rs, uint64_t *ret);
+/* Returns a stamp that all later ones of this store exceed, also after a crash, whatever the wall clock reads then. */
+uint64_t region_clock_saved(const struct region_store *rs);
 /* Makes the next log batch save the upper bound of the stamps again: a write to the log that changes nothing. */
 void region_clock_save_again(struct region_store *rs);
 /* Checks the stamp of a batch of messages from another store. Returns ERR_HLC_REFUSED if it is too far ahead; then the

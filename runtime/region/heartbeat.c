@@ -2,7 +2,7 @@
  *
  *   there was no request for a while            the region hibernates: no heartbeats, no ticks (raft/sleep.c)
  *   every heartbeat interval, to each store
- *   that shares regions with this one           a batch of messages; an empty one if there are none
+ *   that shares regions with this one           a batch with the report for safe times (safe_time.h)
  *   no store shares regions with this one       an empty batch to some others, which answer it: so the clocks are still
  *                                               compared (clock.c)
  *   a store was silent for longer than an
@@ -103,8 +103,7 @@ void region_heartbeat_tick(struct region_store *rs)
     uint64_t lost_after_ticks = 3 * (uint64_t)rs->config.election_ticks / 2;
     for (size_t i = 0; i < rs->links.count; i++) {
         struct region_link *link = rs->links.items[i];
-        if ((link->shared || link->asks_time) &&
-            rs->ticks - link->sent >= rs->config.heartbeat_ticks)
+        if (link->asks_time && rs->ticks - link->sent >= rs->config.heartbeat_ticks)
             region_send_empty_batch(rs, link);
         if (link->lost || rs->ticks - link->received < lost_after_ticks)
             continue;

@@ -74,6 +74,7 @@ struct region_log_batch {
         raft_index commit;
     } * replies;
     size_t reply_count, reply_cap;
+    uint64_t stamp_bound; /* that it saves; 0: none */
     struct region_store *rs;
     struct env_job job;
     err_t rc;

@@ -531,6 +531,10 @@ static err_t read_message(struct region_batch_reader *r, struct bytes in,
  * type. */
 static bool take_field(struct region_batch_reader *r, const struct pb_field *f)
 {
+    if (f->number == PB_RAFT_BATCH_SAFE_REPORT) {
+        r->safe_report = f->bytes;
+        return f->type == PB_BYTES;
+    }
     bool fixed = f->number == PB_RAFT_BATCH_HLC || f->number == PB_RAFT_BATCH_CLOCK_US ||
                  f->number == PB_RAFT_BATCH_CERTAIN_HLC;
     enum pb_type want = fixed                                 ? PB_FIXED64
@@ -578,6 +582,7 @@ err_t region_batch_open(struct region_batch_reader *r, struct bytes in, struct e
     r->to_store = parsed.to_store;
     r->hlc = parsed.hlc;
     r->status = parsed.status;
+    r->safe_report = parsed.safe_report;
     r->rest = in;
     return ERR_OK;
 }

@@ -103,8 +103,9 @@ MUST_USE err_t region_batch_end(struct buf *out, const struct region_store_statu
 struct region_batch_reader {
     uint64_t from_store, to_store, hlc; /* of the open batch */
     struct region_store_status status;
-    struct bytes rest;     /* the part of the batch that was not read yet */
-    struct raft_ent *ents; /* entries of the last message; there is memory for `cap` entries */
+    struct bytes safe_report; /* encoded (safe_report.h); empty: the batch has none */
+    struct bytes rest;        /* the part of the batch that was not read yet */
+    struct raft_ent *ents;    /* entries of the last message; there is memory for `cap` entries */
     uint32_t cap;
     struct raft_snap snap; /* snapshot of the last message that had one */
 };

@@ -63,25 +63,32 @@ static err_t propose(struct region *r, struct region_entry *entry, struct err *e
     return ERR_OK;
 }
 
-err_t region_change_propose(struct region *r, enum command_kind kind, struct bytes body,
-                            struct err *e)
+/* Proposes an entry with a stamp, and with the command in `body`; NULL: with no command. */
+static err_t propose_stamped(struct region *r, enum command_kind kind, const struct bytes *body,
+                             struct err *e)
 {
     uint64_t hlc;
     if (!region_clock_stamp(r->rs, &hlc))
         return err_set(e, ERR_SERVER_IS_BUSY,
                        "this store's clock cannot issue a stamp now: try again");
-    size_t len = STORAGE_ENTRY_HEADER + STORAGE_COMMAND_HEADER + body.len;
+    size_t len = STORAGE_ENTRY_HEADER + (body != NULL ? STORAGE_COMMAND_HEADER + body->len : 0);
     struct region_entry *entry = region_entry_new((uint32_t)len);
     if (entry == NULL)
         return err_set(e, ERR_NOMEM, "no memory for an entry");
     struct buf bytes = { .data = entry->data, .cap = len };
     err_t rc = storage_entry_begin(&bytes, hlc, r->meta.version);
-    if (rc == ERR_OK)
-        rc = storage_entry_add(&bytes, kind, body);
+    if (rc == ERR_OK && body != NULL)
+        rc = storage_entry_add(&bytes, kind, *body);
     assert(rc == ERR_OK && bytes.len == len); /* the entry's size was computed exactly */
-    storage_entry_end(&bytes, 1);
+    storage_entry_end(&bytes, /* count */ body != NULL);
     entry->type = RAFT_ENT_NORMAL;
     return propose(r, entry, e);
+}
+
+err_t region_change_propose(struct region *r, enum command_kind kind, struct bytes body,
+                            struct err *e)
+{
+    return propose_stamped(r, kind, &body, e);
 }
 
 /* ---- Split -------------------------------------------------------------------------------- */
@@ -298,6 +305,10 @@ err_t region_change_peers(struct region_store *rs, uint64_t id, struct region_ep
     err_t rc = region_change_find(rs, id, epoch, &r, e);
     if (rc == ERR_OK)
         rc = check_changes(r, changes, n, e);
+    /* New voters could elect a leader without any voter that has confirmed a safe time. Its stamps must be above that
+     * time, so the log gets such a stamp first: a change of peers has none of its own. */
+    if (rc == ERR_OK && rs->safe.binds_stamps)
+        rc = propose_stamped(r, /* kind */ 0, /* body */ NULL, e);
     if (rc != ERR_OK)
         return rc;
     struct region_entry *entry = change_entry(changes, n);

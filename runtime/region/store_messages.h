@@ -4,6 +4,7 @@
 
 #include "clock.h"
 #include "region/message.h"
+#include "safe_time.h"
 
 struct region;
 
@@ -30,6 +31,7 @@ struct region_link {
     uint64_t synced;    /* the last batch of the other store's log that it has reported as synced */
     uint64_t off_since; /* env_now() since when the wall clocks differ; 0: they agree */
     uint64_t off_logged_ns; /* env_now() when the difference was logged; 0: it was not */
+    struct region_safe_link safe;
 };
 
 /* The links to all stores with which this one has exchanged messages. */
@@ -47,6 +49,9 @@ struct region_links {
 struct region_link *region_link_of(struct region_store *rs, uint64_t store);
 /* Sends an empty batch at the end of the turn. It shows that this store is alive, and what its clock reads. */
 void region_send_empty_batch(struct region_store *rs, struct region_link *link);
+/* Like region_send_empty_batch(), with a report in the batch. */
+void region_send_report(struct region_store *rs, struct region_link *link,
+                        const struct region_safe_report *report);
 /* Sends a message of the region's Raft group to the store of its receiver. */
 void region_send(struct region *r, const struct raft_msg *m);
 /* Sends a message to any store, also to one without a member of the region. */

@@ -152,6 +152,23 @@ static void check_after_reads(const struct storm_op *op, unsigned key, uint64_t 
                    (double)s->read_at[key].returned_ns / 1e9);
 }
 
+/* Checks that no replica which lacks the key's last write takes its stamp for safe. A read would seldom go there. */
+static void check_safe_times(struct storm *s, unsigned key)
+{
+    uint64_t stamp = s->written_at[key];
+    char encoded[4 + 8] = "\0\0\0\1"; /* namespace 1 */
+    struct region_info info;
+    storm_key_text(key, encoded + 4);
+    for (const struct storm_machine *m = s->machines; m < s->machines + s->draw.stores; m++)
+        if (m->regions != NULL && !m->dead &&
+            region_info_at(m->regions, bytes_from(encoded, 4 + strlen(encoded + 4)), &info) ==
+                ERR_OK &&
+            info.applied_hlc < stamp && region_safe_stamp(m->regions, info.id) >= stamp)
+            storm_fail(s,
+                       "store %u lacks the write of k%02u at stamp %llu, which it takes for safe",
+                       (unsigned)m->id, key, (unsigned long long)stamp);
+}
+
 /* Records the end of all writes of a request. `outcome` is the result of the whole request. A compare-and-swap that has
  * found another version has a result of its own. */
 void storm_history_writes(struct storm_op *op, enum writes_outcome outcome)
@@ -173,6 +190,8 @@ void storm_history_writes(struct storm_op *op, enum writes_outcome outcome)
             storm_fail(s, "%s", why);
         if (own_outcome == WRITES_DONE && stamp != 0) {
             check_after_reads(op, op->writes[i].key, stamp);
+            s->written_at[op->writes[i].key] = stamp;
+            check_safe_times(s, op->writes[i].key);
             stamps_of(s, op->writes[i].number)->exact = stamp;
             check_stamps(s, op->writes[i].number);
         }
@@ -212,6 +231,7 @@ void storm_history_read(struct storm_op *op, unsigned key, uint64_t number, uint
         t->read = t->read == 0 || hlc < t->read ? hlc : t->read;
         check_stamps(s, number);
     }
+    check_safe_times(s, key);
     if (op->at > s->read_at[key].at) { /* for check_after_reads() */
         s->read_at[key].at = op->at;
         s->read_at[key].returned_ns = storm_now(s);

@@ -366,6 +366,7 @@ struct storm {
     struct {
         uint64_t at, returned_ns;
     } read_at[STORM_KEYS_MAX];
+    uint64_t written_at[STORM_KEYS_MAX]; /* the stamp of each key's last acknowledged write */
     /* For each write, by its number. `exact`: the stamp of the write; 0: unknown. `read`: the lowest stamp of a read
      * that has returned the write; 0: none. */
     struct storm_stamps {

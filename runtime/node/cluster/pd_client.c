@@ -432,6 +432,7 @@ static void use_version(struct node_pd_client *a)
     uint32_t version = a->answered_sent_at != 0 ? a->cluster_version : a->min_version;
     region_store_mark_requests(a->node->regions, version >= PD_VERSION_REQUESTS);
     region_store_keep_sizes(a->node->regions, version >= PD_VERSION_SIZES);
+    region_store_bind_stamps(a->node->regions, version >= PD_VERSION_SAFE_STAMPS);
 }
 
 /* The PD leader has accepted the heartbeat: applies the metadata in its response, and runs the operators. */

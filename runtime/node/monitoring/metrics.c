@@ -170,6 +170,10 @@ static void add_regions(const struct node *n, const struct metrics_sink *s)
     counter(s, "flotilla_region_turns_inline_total",
             "batches of log entries applied on the loop thread", v->engine_batches_inline);
     counter(s, "flotilla_region_reads_cached_total", "reads answered from memory", v->reads_cached);
+    counter(s, "flotilla_region_stale_reads_local_total",
+            "stale reads for which the replica was new enough", v->stale_reads_local);
+    counter(s, "flotilla_region_stale_reads_leader_total",
+            "stale reads for which it needed its leader", v->stale_reads_leader);
     counter(s, "flotilla_region_reads_lane_total", "reads and scans that went to the READ lane",
             v->reads_lane);
     gauge(s, "flotilla_regions", "regions that have a replica here", (double)v->regions);

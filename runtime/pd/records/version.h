@@ -50,6 +50,7 @@ enum {
     PD_VERSION_KEY_EVENTS = 5,  /* keyspace notifications of Redis, and their option */
     PD_VERSION_REDIS_ROWS = 5,  /* packed keys, counts of sorted sets, deadlines, pages */
     PD_VERSION_SIZES = 5,       /* the sizes of regions are saved, and sent to followers */
+    PD_VERSION_SAFE_STAMPS = 5, /* earlier leaders may make stamps below a safe time */
 };
 
 /* Returns ERR_OK if the cluster has at least this version. ERR_UPGRADE_REQUIRED: an administrator must upgrade a store,

@@ -41,6 +41,7 @@ struct machine {
     uint64_t bytes_per_s;
     /* with `bytes_per_s`: env_now() at which the last message will have arrived */
     uint64_t busy_until;
+    uint64_t distance_ns; /* is added to the delay of each message from or to this machine */
 };
 
 struct cluster {
@@ -52,6 +53,7 @@ struct cluster {
     bool in_order;
     uint64_t withheld;   /* batches that offer a snapshot of this region are lost; 0: none */
     uint64_t unreported; /* batches that report a removal from this region are lost; 0: none */
+    uint64_t sent_bytes; /* of all batches that were not lost at once */
     struct prng prng;
     uint64_t seed;
     struct list on_the_way; /* struct parcel: batches that were sent and have not arrived */
@@ -132,7 +134,8 @@ static inline void transport_send(void *user, uint64_t store, struct buf *body)
     uint64_t delay = to->bytes_per_s != 0   ? slow_delay(to, p->body.len)
                      : m->cluster->in_order ? MS / 2
                                             : prng_range(&m->cluster->prng, MS / 10, 2 * MS);
-    env_timer_start(to->env, &p->timer, delay);
+    m->cluster->sent_bytes += p->body.len;
+    env_timer_start(to->env, &p->timer, delay + m->distance_ns + to->distance_ns);
 }
 
 static inline bool transport_is_connected(void *user, uint64_t store)
