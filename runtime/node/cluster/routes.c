@@ -68,6 +68,27 @@ bool node_routes_find_row(struct node *n, uint32_t ns, struct bytes key, struct 
     return node_routes_find(n->routes, bytes_from(encoded, 4 + key.len), ret);
 }
 
+uint64_t node_routes_nearest(const struct node *n, const struct kv_route *route)
+{
+    struct pd_report report;
+    struct net_peer_status peer;
+    uint64_t nearest = 0, shortest_ns = UINT64_MAX;
+    if (pd_report_read_region(route->region, &report, NULL) != ERR_OK)
+        return 0;
+    for (size_t i = 0; i < report.region.peer_count; i++) {
+        uint64_t store = report.region.peers[i].store;
+        if (store == n->node_id)
+            continue;
+        net_peers_connect(n->peers, store); /* so that later reads know its distance */
+        if (net_peers_status(n->peers, store, &peer) && peer.state == NET_PEER_READY &&
+            peer.round_trip_ns != 0 && peer.round_trip_ns < shortest_ns) {
+            nearest = store;
+            shortest_ns = peer.round_trip_ns;
+        }
+    }
+    return nearest;
+}
+
 /* ---- Regions as clients see them ---------------------------------------------------------- */
 
 /* Clients divide batches and scans where a region begins. In a hash namespace that would be wrong: a row's key

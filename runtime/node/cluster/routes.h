@@ -17,6 +17,8 @@ void node_routes_locate_with(struct node_routes *p,
 bool node_routes_find(struct node_routes *p, struct bytes key, struct kv_route *ret);
 /* The same for the key of a row in namespace `ns`, which has at most COMMAND_KEY_MAX bytes. */
 bool node_routes_find_row(struct node *n, uint32_t ns, struct bytes key, struct kv_route *ret);
+/* Implements kv_backend.nearest_replica, by the measured round trips to the stores that are connected. */
+uint64_t node_routes_nearest(const struct node *n, const struct kv_route *route);
 /* Implements kv_backend.narrow_route: changes the route's range to the one that clients of namespace `ns` see. A hash
  * namespace is a single range for them, and other ranges end where a hash namespace begins. */
 void node_routes_narrow(struct node_routes *p, uint32_t ns, struct kv_route *route);

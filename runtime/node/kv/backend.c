@@ -147,6 +147,11 @@ static bool find_route(void *self, uint32_t ns, struct bytes key, struct kv_rout
                                           : node_routes_find_row(m->node, ns, key, ret);
 }
 
+static uint64_t nearest_replica(void *self, const struct kv_route *route)
+{
+    return node_routes_nearest(((struct node_modes *)self)->node, route);
+}
+
 static void narrow_route(void *self, uint32_t ns, struct kv_route *route)
 {
     node_routes_narrow(((struct node_modes *)self)->node->routes, ns, route);
@@ -167,6 +172,7 @@ struct kv_backend node_backend(struct node_modes *m)
                                 .read_hlc = read_hlc,
                                 .check_namespace = check_namespace,
                                 .find_route = find_route,
+                                .nearest_replica = nearest_replica,
                                 .narrow_route = narrow_route,
                                 .hides_regions = hides_regions,
                                 .self = m };

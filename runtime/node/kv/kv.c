@@ -250,7 +250,9 @@ static void get_done(struct region_read *q)
         /* kv_op_refuse() takes the region and the key from a command, so describe the read as one */
         struct command asked = { .region_id = q->context.region_id,
                                  .namespace_id = q->ns,
-                                 .key = q->key };
+                                 .key = q->key,
+                                 .stale_ms = q->context.stale_ms,
+                                 .read_at = q->context.at };
         kv_op_refuse(op, q->rc, q->error.msg, q->backoff_ms, &q->hint, &asked, /* count */ 1);
         return;
     }

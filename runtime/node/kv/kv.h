@@ -44,6 +44,8 @@ struct kv_backend {
     err_t (*check_namespace)(void *self, uint32_t id);
     /* Finds the route of a key. False: it is not known on this node. */
     bool (*find_route)(void *self, uint32_t ns, struct bytes key, struct kv_route *ret);
+    /* Returns the nearest other store with a replica of the route's region; 0: none is known. May be NULL. */
+    uint64_t (*nearest_replica)(void *self, const struct kv_route *route);
     /* Narrows the range of a route to the part that clients of this namespace may see. May be NULL. */
     void (*narrow_route)(void *self, uint32_t ns, struct kv_route *route);
     /* Returns true if clients cannot know the region of a key. The region that a request names is then ignored. May be
@@ -64,7 +66,7 @@ void kv_free(struct kv *kv); /* No operation may be running. NULL is allowed. */
 
 /* Answers a request that a region has refused: forwards it to the leader (forward.h), or sends the error. If this node
  * knows which store or regions have the keys now, the error names them. `asked`: the `count` commands of the request;
- * only their `region_id`, `namespace_id` and `key` are read. */
+ * only their `region_id`, `namespace_id`, `key`, `stale_ms` and `read_at` are read. */
 typedef void kv_refuse_fn(struct kv *kv, const struct node_call *call, err_t rc,
                           const char *message, uint32_t backoff_ms, const struct region_hint *hint,
                           const struct command *asked, uint32_t count);

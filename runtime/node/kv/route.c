@@ -4,7 +4,8 @@
  *   no region here has the key                    NOT_LEADER, with the leader of the region that has it
  *   the region that the client named is not here  NOT_LEADER, if that region still has the key; else EPOCH_NOT_MATCH
  *
- * Instead of answering NOT_LEADER, this node may forward the request to the leader (forward.h). */
+ * Instead of answering NOT_LEADER, this node may forward the request to the leader (forward.h). It forwards a
+ * stale read to the nearest replica. */
 #include "kv_int.h"
 
 #include <stdlib.h>
@@ -66,6 +67,19 @@ static bool are_in_several_regions(struct kv *kv, const struct command *asked, u
     return false;
 }
 
+/* Returns true if the request is a stale read, and is on its way to a replica. The client is not sent there: it would
+ * take that store for the leader. */
+static bool forward_to_nearest(struct kv *kv, const struct node_call *call,
+                               const struct command *asked, const struct kv_route *route)
+{
+    if ((asked->stale_ms == 0 && asked->read_at == 0) || kv->backend.nearest_replica == NULL ||
+        call->served->method->repeat != REPEAT_SAFE)
+        return false;
+    struct region_hint to = { route->region_id,
+                              kv->backend.nearest_replica(kv->backend.self, route) };
+    return node_forward(call, &to, /* client_follows */ false);
+}
+
 void kv_refuse(struct kv *kv, const struct node_call *call, err_t rc, const char *message,
                uint32_t backoff_ms, const struct region_hint *hint, const struct command *asked,
                uint32_t count)
@@ -82,6 +96,8 @@ void kv_refuse(struct kv *kv, const struct node_call *call, err_t rc, const char
     bool names_old_region = has_route && named_region != 0 && named_region != route.region_id;
     if (names_old_region || (has_route && are_in_several_regions(kv, asked, count))) {
         rc = ERR_EPOCH_NOT_MATCH;
+    } else if (has_route && forward_to_nearest(kv, call, asked, &route)) {
+        return;
     } else if (has_route && route.leader_store != 0) {
         rc = ERR_NOT_LEADER;
         leader = (struct region_hint){ route.region_id, route.leader_store };

@@ -41,7 +41,9 @@ static void scan_done(struct region_scan *s)
         /* the error names the region that has the scan's first key now, if this node knows it */
         struct command asked = { .region_id = s->context.region_id,
                                  .namespace_id = s->args.ns,
-                                 .key = first_key };
+                                 .key = first_key,
+                                 .stale_ms = s->context.stale_ms,
+                                 .read_at = s->context.at };
         kv_op_refuse(op, s->rc, s->error.msg, s->backoff_ms, &s->hint, &asked, /* count */ 1);
         return;
     }

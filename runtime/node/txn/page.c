@@ -88,9 +88,12 @@ static void read_ended(struct txn_read *r, err_t rc, const struct err *e,
 {
     struct page *p = container_of(r, struct page, read);
     uint8_t room[KEYS_LEN_MAX];
+    /* A snapshot goes to the leader: another replica may have to ask that twice, or lack the history. */
     struct command asked = { .region_id = r->context.region_id,
                              .namespace_id = r->args.ns,
-                             .key = region_scan_key(&r->args, room) };
+                             .key = region_scan_key(&r->args, room),
+                             .stale_ms = r->context.stale_ms,
+                             .read_at = r->snapshot == 0 ? r->context.at : 0 };
     if (rc == ERR_OK && needs_tick(p)) {
         p->has_ticked = true;
         node_txn_tick(p->txn, r->args.ns, asked.key, /* above */ 0, r->deadline, ticked, p);
