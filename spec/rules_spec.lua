@@ -25,7 +25,8 @@ describe('a file of rules/', function()
     ['min_per asks for 2 in zone=a, but the rule allows only 1 there'] = { isolate = 'zone', min_per = { zone = { a = 2 } } },
     ['max_per must be labels with counts from 1 to 9, such as { zone = 2 }, not a table'] = { max_per = { 'zone' } },
     ['exclusive needs a scope, and may_hold to say which stores are reserved for it'] = { exclusive = true, may_hold = print },
-    ['learners must be a whole number from 0 to 8 or \'all\', not "every"'] = { learners = 'every' },
+    ['learners must be a whole number from 0 to 8 or \'all\', or one label with a count, such as { area = 1 }, not "every"'] = {
+      learners = 'every' },
     ['max_per must be labels with counts from 1 to 9, such as { zone = 2 }, not { zone = 0 }'] = { max_per = { zone = 0 } },
     ['prefixes must be a list of one or more keys of 1 to 1024 bytes, not a table'] = { scope = { prefixes = { 'a', nil, 'b' } } },
     ['the scope is empty: except leaves none of its keys'] = { scope = { prefix = 'ab' }, except = { prefix = 'a' } },

@@ -33,7 +33,7 @@
 ---@field may_lead? kv.Allows hard: stores that may lead
 ---@field may_learn? kv.Allows hard: stores that may have the learners, instead of this rule's may_hold
 ---@field voters? integer hard
----@field learners? integer|'all' hard: replicas that do not vote; 'all': on every allowed store without a voter
+---@field learners? integer|'all'|table<string, integer> hard: replicas that do not vote; 'all': on every allowed store without a voter
 ---@field isolate? string hard: no two voters have the same value of this label
 ---@field max_per? table<string, integer> hard: the most voters with the same value of each label
 ---@field min_per? table<string, table<string, integer>> hard: the fewest voters for some values of one label

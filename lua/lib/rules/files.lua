@@ -1,4 +1,5 @@
 -- Checks what the files in rules/ return. An error names file, line and cause, and the node refuses the scripts.
+local areas = require 'lib.rules.areas'
 local counts = require 'lib.rules.counts'
 local keys_of = require 'lib.rules.keys_of'
 local latency = require 'lib.rules.latency'
@@ -101,7 +102,8 @@ local FIELDS = {
   may_hold = hook, may_lead = hook, may_learn = hook, prefer_replica = hook, prefer_leader = hook, split_at = hook, split_key = hook,
   voters = voters, isolate = text(63, "a label's name"), exclusive = switch,
   except = of_type('table', "a table such as { prefix = 'eu/' }"),
-  learners = { what = learners.what .. " or 'all'", fits = function(value) return value == 'all' or learners.fits(value) end },
+  learners = { what = learners.what .. " or 'all', or one label with a count, such as { area = 1 }",
+    fits = function(value) return value == 'all' or learners.fits(value) or is_map(value, 1, number(1, PEERS_MAX - 1).fits) end },
   min_per = { what = 'one label with counts from 1 to 9 for its values, such as { zone = { a = 2, b = 1 } }',
     fits = function(value) return is_map(value, 1, function(of_value) return is_map(of_value, PEERS_MAX, voters.fits) end) end },
   max_per = { what = 'labels with counts from 1 to 9, such as { zone = 2 }',
@@ -201,7 +203,7 @@ end
 local function check_combinations(rule)
   local given, scope = rule.given, rule.scope
   local function check(holds, field, message, ...) if not holds then files.fail(rule, field, message:format(...)) end end
-  check((given.voters or 0) + (tonumber(given.learners) or 0) <= PEERS_MAX, 'learners',
+  check((given.voters or 0) + (tonumber(given.learners) or select(2, areas.of(given)) or 0) <= PEERS_MAX, 'learners',
     'a region has at most %d voters and learners together', PEERS_MAX)
   if given.min_per then
     local names, minimums, sum = counts.minimums(given.min_per)
@@ -253,6 +255,7 @@ function files.settings(given)
   local settings = { voters = given.voters, learners = given.learners, merge = given.merge, balance = given.balance,
     scatter = given.scatter, max_bytes = limits.max_bytes, max_ops = limits.max_ops, together = given.together,
     max_leaders = given.max_leaders }
+  if areas.of(given) then settings.learners = ('{ %s = %d }'):format(areas.of(given)) end
   if given.split ~= nil then settings.split = given.split ~= false end
   if type(given.max_leaders) == 'table' then
     local texts = {}
@@ -272,7 +275,7 @@ end
 ---@param given kv.Rule
 ---@return integer?
 local function version_of(given)
-  if given.max_replicas or given.lowest_latency or type(given.max_leaders) == 'table' then return 5 end
+  if given.max_replicas or given.lowest_latency or type(given.max_leaders) == 'table' or areas.of(given) then return 5 end
   for _, field in ipairs(VERSION_4_FIELDS) do
     if given[field] ~= nil then return 4 end
   end

@@ -2,6 +2,7 @@
 -- leader saves it, and checks every proposal against it, also while scripts fail (runtime/pd/plan/rules.h has the format).
 --
 --   rules/*.lua --hard.tabulate()--> table --> region 1 --> view.rules --hard.read()--> what the passes obey
+local areas = require 'lib.rules.areas'
 local caps = require 'lib.rules.caps'
 local counts = require 'lib.rules.counts'
 local exclusive = require 'lib.rules.exclusive'
@@ -30,6 +31,8 @@ local PEERS_MAX = 9
 ---@field to? string
 ---@field voters? integer
 ---@field learners? integer|'all'
+---@field learner_label? string  with 'all': at most `learners_each` learners for each value of this label
+---@field learners_each? integer
 ---@field isolate? string
 ---@field max_per? table<string, integer>
 ---@field min_per? string[]  such as "zone=a"
@@ -78,6 +81,7 @@ reader.__index = reader
 ---@field leader table<kv.U64, string|false>
 ---@field isolating kv.TableRule[]  those with `isolate` or `max_per`
 ---@field minimum? kv.TableRule     the one whose `min_per` counts
+---@field areas? kv.TableRule       the one whose `learners` counts, if it names a label
 
 ---@param saved kv.RuleTable
 ---@return kv.HardRules
@@ -120,6 +124,7 @@ function reader:terms_of(segment)
   for _, rule in ipairs(rules) do
     terms.isolating[#terms.isolating + 1] = (rule.isolate or rule.max_per) and rule or nil
     terms.minimum = rule.min_per and rule or terms.minimum
+    if rule.learners then terms.areas = rule.learner_label and rule or nil end
   end
   if self.segments[scopes.find(self.segments, segment.from)] == segment then self.terms[rules] = terms end
   return terms
@@ -162,8 +167,8 @@ end
 local function make_row(rule, stores, range)
   local given, params = rule.given, values_of(rule.given.params)
   local row = { name = rule.name, scope = rule.scope.text, from = range and range.from, to = range and range.to, reasons = {},
-    voters = given.voters, learners = given.learners, isolate = given.isolate, params = given.params and params,
-    max_per = given.max_per, gaps = range and range.gaps }
+    voters = given.voters, learners = areas.of(given) and 'all' or given.learners, isolate = given.isolate,
+    params = given.params and params, max_per = given.max_per, gaps = range and range.gaps }
   local limits = counts.limits(given)
   if given.min_per then counts.add_minimums(row, given.min_per, stores) end
   row.divides = range and given.split_key and soft.has_plain_buckets(range.namespace) or nil
@@ -174,9 +179,15 @@ local function make_row(rule, stores, range)
     if not given.may_hold then return true end
     return hooks.allows(rule, 'may_hold', store, params)
   end) or nil
+  row.learner_label, row.learners_each = areas.of(given)
   for role, hook in pairs { learner = given.may_learn and 'may_learn' or 'may_hold', leader = 'may_lead' } do
-    local as_voters = hook == 'may_hold' and not next(limits) and row.voter
-    row[role] = as_voters or given[hook] and ask(row, stores, function(store) return hooks.allows(rule, hook, store, params) end)
+    local label = role == 'learner' and row.learner_label
+    local as_voters = hook == 'may_hold' and not next(limits) and not label and row.voter
+    row[role] = as_voters or (label or given[hook]) and ask(row, stores, function(store)
+      if label and not store.labels[label] then return false, 'it has no label ' .. label end
+      if not given[hook] then return true end
+      return hooks.allows(rule, hook, store, params)
+    end)
   end
   return row
 end
@@ -330,7 +341,15 @@ local function check_segment(saved, segment, stores, replicas, report)
   local why_missed, minimum = find_missed_minimum(saved, segment.rules, count.voters, replicas)
   if why_missed and minimum then report(minimum, 'min_per', why_missed) end
   local copies = count.learners + math.min(counting and counting.voters or replicas, count.replicas - count.learners)
-  if learning and learning.learners == 'all' and copies > PEERS_MAX then
+  if learning and learning.learner_label then
+    local learners, why_short = areas.count(saved, learning, stores, forbidden(segment.rules, 'learner'))
+    copies = math.min(copies, learners + (counting and counting.voters or replicas))
+    if why_short then report(learning, 'learners', why_short .. ': add such a store, or leave these out with may_learn') end
+    if copies > PEERS_MAX then
+      report(learning, 'learners', ('voters and learners add up to %d, but a region has at most %d replicas: allow fewer stores'):format(
+        copies, PEERS_MAX))
+    end
+  elseif learning and learning.learners == 'all' and copies > PEERS_MAX then
     report(learning, 'learners', ("learners = 'all' needs up to %d replicas, but a region has at most %d: allow fewer stores"):format(
       copies, PEERS_MAX))
   end
@@ -464,7 +483,9 @@ function hard.tabulate(rules, digest, stores, namespaces)
       local row = exclusive.row(saved.rules[#saved.rules], covered)
       saved.rules[#saved.rules + 1], reserving[#reserving + 1], checked[row] = row, row, rule
     end
-    for label in pairs(counts.limits(rule.given)) do
+    local labels, learner_label = counts.limits(rule.given), areas.of(rule.given)
+    if learner_label then labels[learner_label] = 1 end
+    for label in pairs(labels) do
       if not saved.values[label] then
         saved.values[label] = {}
         for k, store in ipairs(stores) do saved.values[label][k] = store.shown.labels[label] or '' end

@@ -134,6 +134,24 @@ static bool read_counts_per_label(const struct pd_rules *t, struct pd_rule *rule
     return good;
 }
 
+static bool read_areas(const struct pd_rules *t, struct pd_rule *rule)
+{
+    struct bytes label = value_get_bytes(rule->fields, "learner_label", NONE);
+    const struct value *values = find_label(t, label);
+    if (label.len == 0)
+        return true;
+    if (values == NULL || rule->learners != PD_ALL_LEARNERS ||
+        !read_count(rule->fields, "learners_each", 1, &rule->learners_each) ||
+        rule->learners_each < 1)
+        return false;
+    rule->areas = must_calloc(values->count + 1, sizeof *rule->areas);
+    for (size_t i = 0; i < values->count; i++)
+        while (!bytes_equal(buf_bytes(&values->items[rule->areas[i]].bytes),
+                            buf_bytes(&values->items[i].bytes)))
+            rule->areas[i]++;
+    return true;
+}
+
 /* `*left`: how many more keys of gaps the table may have. */
 static bool read_gaps(struct pd_rule *rule, size_t *left)
 {
@@ -229,6 +247,7 @@ static void add_to_segment(const struct pd_rules *t, const struct pd_rule *rule,
     const struct value *reasons = value_get(rule->fields, "reasons");
     s->voters = rule->voters >= 0 ? rule->voters : s->voters;
     s->learners = rule->learners >= 0 ? rule->learners : s->learners;
+    s->by_area = rule->learners < 0 ? s->by_area : rule->areas != NULL ? rule : NULL;
     s->minimum = rule->minimums.len > 0 ? rule : s->minimum;
     if (rule->isolated != NULL)
         limit(t, s, rule->isolated, 1);
@@ -236,12 +255,22 @@ static void add_to_segment(const struct pd_rules *t, const struct pd_rule *rule,
         limit(t, s, find_label(t, buf_bytes(&rule->max_per->keys[i])),
               (unsigned)rule->max_per->items[i].number);
     for (int duty = 0; duty < PD_DUTIES; duty++) {
-        if ((rule->answers[duty].len > 0 || s->limited != 0) && s->forbidden == NULL)
+        if ((rule->answers[duty].len > 0 || s->limited != 0 || s->by_area != NULL) &&
+            s->forbidden == NULL)
             s->forbidden = must_calloc(t->stores->count, 1);
         for (size_t i = 0; i < rule->answers[duty].len; i++)
             s->forbidden[i] |=
                 (uint8_t)(is_violation(reasons, rule->answers[duty].data[i]) << duty);
     }
+}
+
+/* A machine belongs to the area of its first store. */
+static void count_area_machines(const struct pd_rules *t, struct pd_segment *s)
+{
+    s->area_machines = must_calloc(t->stores->count + 1, sizeof *s->area_machines);
+    for (size_t i = 0; i < t->stores->count; i++)
+        if (s->learns[i] && ++s->area_machines[s->by_area->areas[i]] > s->by_area->learners_each)
+            s->learner_machines--;
 }
 
 /* Sets the fields of a segment that depend on all its rules. */
@@ -252,6 +281,8 @@ static void count_stores(const struct pd_rules *t, struct pd_segment *s)
     for (size_t i = 0; s->learners == PD_ALL_LEARNERS && i < t->stores->count; i++)
         if (can_serve(t, s, i, PD_AS_LEARNER) && !s->learns[machine_of(t, i)])
             s->learns[machine_of(t, i)] = true, s->learner_machines++;
+    if (s->by_area != NULL)
+        count_area_machines(t, s);
     size_t counted[PD_REPLICAS_MAX * PD_REPLICAS_MAX], count = 0; /* machines */
     for (size_t i = 0; s->minimum != NULL && i < t->stores->count; i++) {
         unsigned group = group_of(t, s, i);
@@ -303,7 +334,7 @@ static bool read_tree(struct pd_rules *t)
         t->items = must_calloc(rules->count, sizeof *t->items);
     for (; good && t->count < rules->count; t->count++)
         good = read_rule(t, &rules->items[t->count], &t->items[t->count]) &&
-               read_gaps(&t->items[t->count], &gap_keys_left);
+               read_gaps(&t->items[t->count], &gap_keys_left) && read_areas(t, &t->items[t->count]);
     good = good && make_segments(t, GAP_KEYS_MAX - gap_keys_left);
     for (size_t i = 0; good && i < t->count; i++)
         cover_segments(t, &t->items[i]);
@@ -347,11 +378,13 @@ void pd_rules_free(struct pd_rules *t)
     for (size_t i = 0; i < t->segment_count; i++) {
         free(t->segments[i].forbidden);
         free(t->segments[i].learns);
+        free(t->segments[i].area_machines);
     }
     for (struct pd_rule *rule = t->items; rule != NULL && rule < t->items + t->count; rule++) {
         for (size_t i = 0; i < rule->gap_keys; i++)
             buf_free(&rule->gaps[i]);
         free(rule->gaps);
+        free(rule->areas);
     }
     free(t->segments);
     free(t->items);
@@ -408,6 +441,22 @@ static unsigned missed_minimums(const struct pd_rules *t, const struct pd_segmen
     return missed;
 }
 
+/* True if the store's area has its learners without this store and `leaving`. Those of a move do not count. */
+static bool is_area_full(const struct pd_rules *t, const struct pd_segment *s,
+                         const struct pd_region_view *r, uint64_t store, uint64_t leaving)
+{
+    size_t own = s->by_area != NULL ? column_of(t, store) : ABSENT;
+    int learners = 0;
+    for (size_t i = 0; own != ABSENT && i < r->peer_count; i++) {
+        uint64_t id = r->peers[i].store;
+        size_t column = column_of(t, id);
+        learners += r->peers[i].learner && id != store && id != leaving && id != r->from &&
+                    id != r->to && column != ABSENT &&
+                    s->by_area->areas[column] == s->by_area->areas[own];
+    }
+    return own != ABSENT && learners >= s->by_area->learners_each;
+}
+
 /* Returns how many learners the region should have for a segment. */
 static int count_learners(const struct pd_rules *t, const struct pd_segment *s,
                           const struct pd_region_view *r)
@@ -416,9 +465,20 @@ static int count_learners(const struct pd_rules *t, const struct pd_segment *s,
         return s->learners;
     size_t machines = s->learner_machines;
     int room = PD_REPLICAS_MAX - (s->voters >= 0 ? s->voters : (int)r->replicas);
-    for (size_t i = 0; machines > 0 && i < r->peer_count; i++) {
+    size_t areas[RAFT_MAX_PEERS], taken = 0; /* of the machines that voters take from learners */
+    for (size_t i = 0; machines > 0 && i < r->peer_count && taken < RAFT_MAX_PEERS; i++) {
         size_t column = column_of(t, r->peers[i].store);
-        machines -= !r->peers[i].learner && column != ABSENT && s->learns[machine_of(t, column)];
+        if (r->peers[i].learner || column == ABSENT || !s->learns[machine_of(t, column)])
+            continue;
+        if (s->by_area != NULL) { /* an area may have machines to spare */
+            size_t area = areas[taken++] = s->by_area->areas[machine_of(t, column)];
+            int left = s->area_machines[area];
+            for (size_t k = 0; k < taken; k++)
+                left -= areas[k] == area;
+            if (left >= s->by_area->learners_each)
+                continue;
+        }
+        machines--;
     }
     return (int)machines < room ? (int)machines : room;
 }
@@ -431,6 +491,8 @@ static void find_violations(const struct pd_rules *t, const struct pd_segment *s
         size_t column = column_of(t, p->store);
         unsigned forbidden = column != ABSENT ? s->forbidden[column] : 0;
         r->misplaced |= forbidden >> (p->learner ? PD_AS_LEARNER : PD_AS_VOTER) & 1;
+        r->misplaced |= p->learner && p->store != r->from && p->store != r->to &&
+                        is_area_full(t, s, r, p->store, 0);
         r->misled |= p->store == r->leader_store && forbidden >> PD_AS_LEADER & 1;
         /* the first peer needs no turn: one of the others finds it */
         for (unsigned bit = 0; i > 0 && !p->learner && (uint64_t)s->limited >> bit != 0; bit++)
@@ -494,6 +556,8 @@ static err_t allow_by_rule(const struct pd_rules *t, const struct pd_rule *rule,
     static const char *const duties[PD_DUTIES] = { "a voter", "a learner", "the leader" };
     struct bytes name = value_get_bytes(rule->fields, "name", BYTES("")), why;
     size_t column = column_of(t, store);
+    const struct pd_segment *s =
+        rule->areas != NULL ? &t->segments[pd_rules_find(t, r->start_key)] : NULL;
     char text[WHY_BYTES];
     uint8_t answer =
         column != ABSENT && rule->answers[duty].len > 0 ? rule->answers[duty].data[column] : 0;
@@ -506,6 +570,9 @@ static err_t allow_by_rule(const struct pd_rules *t, const struct pd_rule *rule,
         why = BYTES(" (it shares the isolated label with another voter)");
     else if (duty == PD_AS_VOTER && exceeds_max_per(t, rule, r, store, leaving, text))
         why = BYTES(text);
+    else if (duty == PD_AS_LEARNER && rule->areas != NULL && s->by_area == rule &&
+             is_area_full(t, s, r, store, leaving))
+        why = BYTES(" (the stores with its value of the label have their learners)");
     else
         return ERR_OK;
     return err_set(e, ERR_FAILED_PRECONDITION, "rule %.*s forbids %s on store %llu%.*s",

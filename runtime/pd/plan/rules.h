@@ -19,7 +19,9 @@
  * 2. A store that is not in the table gets nothing that a rule restricts, but what it has is no violation. So it is
  *    with the reason " (it is not rated yet)", which a hook that fails leaves.
  * 3. Minimums (`min_per`) are counts too. They apply if their sum is at most the region's voters, count only voters on
- *    usable and allowed stores, and ask for no more than there are such stores. */
+ *    usable and allowed stores, and ask for no more than there are such stores.
+ * 4. An area is the stores with one value of a rule's `learner_label`. It gets at most `learners_each` of the learners
+ *    that 'all' asks for. */
 #pragma once
 
 #include "base/value.h"
@@ -45,6 +47,8 @@ struct pd_rule {
     /* At least minimums[n - 1] voters are on the stores whose byte in `groups` is n. Empty: it has no `min_per`. */
     struct bytes minimums, groups;
     int voters, learners; /* -1: not set */
+    int learners_each;
+    size_t *areas; /* for each store the first column of its area; NULL: the rule has no areas */
     size_t first,
         end; /* the segments that it covers, but for gaps; none if its scope does not exist */
     struct buf *gaps; /* the key at which each begins, and that at which it ends */
@@ -64,6 +68,9 @@ struct pd_segment {
     /* Only with PD_ALL_LEARNERS: which machines, by their first column, have an allowed store, and how many. */
     bool *learns;
     size_t learner_machines;
+    /* The rule whose `learners` counts, if it has areas; and how many of those machines each area has. */
+    const struct pd_rule *by_area;
+    int *area_machines;
 };
 
 /* Never changes after pd_rules_read(). Functions that take a pointer to it accept NULL for "no rules". */

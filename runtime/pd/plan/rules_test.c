@@ -192,4 +192,36 @@ TEST(pd_rules_refuse_malformed_tables)
         CHECK_EQ(read_table(wrong[i], &t), ERR_INVALID_ARGUMENT);
 }
 
+TEST(pd_rules_limit_the_learners_of_an_area)
+{
+    static const char *const rules[] = {
+        "\"learners\":\"all\",\"learner_label\":\"zone\",\"learners_each\":1",
+        "\"learners\":\"all\",\"learner_label\":\"zone\"",
+        "\"learners\":\"all\",\"learner_label\":\"area\",\"learners_each\":1",
+        "\"learners\":1,\"learner_label\":\"zone\",\"learners_each\":1",
+    };
+    const struct pd_peer_view peers[] = { { .store = 4 },
+                                          { .store = 1, .learner = true },
+                                          { .store = 2, .learner = true } };
+    struct pd_rules *t;
+    struct err e = { 0 };
+    char rule[200];
+    for (size_t i = sizeof rules / sizeof *rules; i-- > 0;) {
+        snprintf(rule, sizeof rule, "{\"name\":\"m\",\"from\":\"\",\"reasons\":[],%s}", rules[i]);
+        CHECK_EQ(read_table(rule, &t), i == 0 ? ERR_OK : ERR_INVALID_ARGUMENT);
+    }
+    struct pd_region_view r = {
+        .end_unbounded = true, .peers = peers, .peer_count = 2, .replicas = 1
+    };
+    pd_rules_of_region(t, &r);
+    CHECK(r.learners == 2 && !r.misplaced); /* the voter has the only store of zone c */
+    CHECK_EQ(pd_rules_allow(t, &r, PD_AS_LEARNER, 3, 0, &e), ERR_OK);
+    CHECK_EQ(pd_rules_allow(t, &r, PD_AS_LEARNER, 2, /* leaving */ 1, &e), ERR_OK);
+    CHECK_EQ(pd_rules_allow(t, &r, PD_AS_LEARNER, 2, 0, &e), ERR_FAILED_PRECONDITION);
+    r.peer_count = 3;
+    pd_rules_of_region(t, &r);
+    CHECK(r.misplaced);
+    pd_rules_free(t);
+}
+
 TEST_MAIN()

@@ -153,7 +153,7 @@ err_t pd_check_version_of_rules(struct pd *pd, uint32_t version, struct err *e)
                           version,
                           version == PD_VERSION_COUNTS
                               ? "min_per, exclusive or except"
-                              : "max_replicas, lowest_latency, or max_leaders with labels");
+                              : "max_replicas, lowest_latency, or max_leaders or learners with labels");
 }
 
 static err_t check_is_upgraded(const struct pd *pd, const struct pd_store_status *s,
