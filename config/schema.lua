@@ -262,6 +262,8 @@ return {
       doc = 'The part of memory_bytes for connections, their commands and replies, and cached scripts. 0: an eighth.' },
     { name = 'timeout_ms', type = 'duration', default = '30s', min = 100, max = '10m',
       doc = 'How long a command is tried again while its keys have no leader.' },
+    { name = 'stale_ms', type = 'duration', default = '5s', min = 1, max = '24h',
+      doc = 'How old the data may be that a connection reads after READONLY.' },
   } },
 
   { name = 'machine', type = 'table', doc = 'Several stores on this machine, for its many cores.', options = {

@@ -110,7 +110,7 @@ end
 -- ---- Commands that the front end runs: runtime/node/redis/commands.c ----
 
 for group, arities in pairs {
-  connection = { auth = -2, hello = -1, quit = -1, reset = 1, client = -2 },
+  connection = { auth = -2, hello = -1, quit = -1, reset = 1, client = -2, readonly = 1, readwrite = 1 },
   server = { monitor = 1, slowlog = -2 },
   transactions = { multi = 1, exec = 1, discard = 1, unwatch = 1 },
   pubsub = {

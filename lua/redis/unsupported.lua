@@ -11,7 +11,7 @@ local MISSING = {
   { 'dump restore restore-asking migrate', 'use `flotilla redis import` or `flotilla backup`' },
   { 'move swapdb', 'each database is a namespace, and a command uses only one' },
   { 'module', 'Flotilla has no modules; push an app, and call its procedures with FCALL', ADMIN },
-  { 'cluster asking readonly readwrite', 'every node answers for every key; connect as to a single server', ADMIN },
+  { 'cluster asking', 'every node answers for every key; connect as to a single server', ADMIN },
   { 'replicaof slaveof sync psync replconf failover', 'Flotilla replicates by itself', ADMIN },
   { 'save bgsave bgrewriteaof lastsave', 'every write is on disk when it is answered; `flotilla backup create` makes a copy', ADMIN },
   { 'shutdown', 'send SIGTERM to the node', ADMIN },

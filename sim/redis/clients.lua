@@ -43,6 +43,7 @@ local TIMEOUT_MS, GATHER_MS_MAX = 30000, 200 -- see host.set_times()
 ---@field doubts integer connections that have ended without a reply
 ---@field is_read boolean all its keys, at its end
 ---@field needs_look? boolean the keys are read next, before a write hides what an operation without a result has done
+---@field has_new_keys boolean that no earlier episode has used
 ---@field resp3_share number of its connections
 ---@field crowded_node? integer to which all connections send single commands, so that these share calls
 
@@ -52,6 +53,7 @@ local TIMEOUT_MS, GATHER_MS_MAX = 30000, 200 -- see host.set_times()
 ---@field threads table<integer, thread> by slot
 ---@field rounds integer that the burst may still send
 ---@field suffix integer of the keys
+---@field used_suffix? integer by the last episode
 ---@field garbage table<string, boolean> keys of earlier episodes that may be left
 ---@field flushes sim.Operation[] that have had no reply
 ---@field calm_left? integer episodes, of which the last are tours; nil: there are still faults
@@ -205,9 +207,10 @@ function clients:begin_episode()
   if crowded_node then mix.shapes = { mix.shapes[1] } end
   if self.host.is_short and not self.calm_left then mix.wait_ms = math.min(mix.wait_ms, 100) end
   self.episode = { mix = mix, count = 0, doubts = 0, is_read = false, crowded_node = crowded_node,
-    resp3_share = math.max(random(-1, 2) / 2, 0),
+    resp3_share = math.max(random(-1, 2) / 2, 0), has_new_keys = self.suffix ~= self.used_suffix,
     connections = model.map(self.flushes, 1, function(flush) return { flush } end) }
   for _, key in ipairs(mix.keys) do self.garbage[key] = true end
+  self.used_suffix = self.suffix
 end
 
 --- Chooses the protocol. Returns false if the connection has ended.
@@ -218,10 +221,25 @@ function clients:greet(c)
   return c.protocol == 2 or self:ask(c, draw.plain { 'HELLO', '3' }) ~= nil
 end
 
+--- Reads some keys after READONLY. The reply may be of any earlier moment, so it counts as a connection of its own that
+--- was always waiting for it. Returns false if the connection has ended.
+---@param c sim.Connection
+---@return boolean
+function clients:look_back(c)
+  local keys = assert(self.episode).mix.keys
+  local dump = draw.dump(random(2) == 1 and keys or { keys[random(#keys)] })
+  if self:ask(c, draw.plain { 'READONLY' }) == nil or self:ask(c, dump) == nil then return false end
+  local apart = model.copy(c)
+  apart.operations, dump.sent = {}, 0
+  self:record(apart, dump)
+  return self:ask(c, draw.plain { 'READWRITE' }) ~= nil
+end
+
 ---@param c sim.Connection
 function clients:work(c)
   local episode = assert(self.episode)
   if not self:greet(c) then return end
+  if episode.has_new_keys and not self.calm_left and random(4) == 1 and not self:look_back(c) then return end
   local burst = self.calm_left and { rounds = CALM_ROUNDS } or self -- so that some go on after a long wait
   local aside = not self.calm_left and random(20) == 1 and ASIDES[random(#ASIDES)]
   if aside and self:ask(c, draw.plain(aside)) == nil then return end

@@ -185,6 +185,11 @@ void procedure_wake_waiters(const struct procedure_call *c);
 void procedure_queues_open(struct node_procedures *p);
 void procedure_queues_stop(struct node_procedures *p);
 
+/* ---- stale.c ---- */
+
+/* Runs a call whose context allows old rows on this store's replica, or else queues it. */
+void procedure_run_stale(struct procedure_call *c);
+
 /* ---- alone.c ---- */
 
 /* Continues a call outside of batches. One without a home only finds that. `is_guess`: it may stay in its region; it

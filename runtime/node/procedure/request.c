@@ -258,6 +258,8 @@ void node_procedures_call(struct node_procedures *p, const struct node_call *cal
     take_request(c, q);
     if (c->home.len == 0 && !config_is_gateway(&n->config))
         procedure_run_alone(c, /* is_guess */ false);
+    else if (q->context->stale_ms != 0 && script_app_is_builtin(c->report.procedure))
+        procedure_run_stale(c);
     else
         procedure_enqueue(c);
 }

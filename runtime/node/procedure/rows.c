@@ -97,6 +97,7 @@ static err_t add_row(void *user, struct bytes key, uint64_t version, struct byte
         must_append(&l->rows->locked_key, key);
         return ERR_KEY_LOCKED;
     }
+    l->rows->newest = row.changed > l->rows->newest ? row.changed : l->rows->newest;
     if (l->is_key || row.live)
         txn_draft_add(l->draft, key, &row, /* is_whole */ true, l->rows->applied);
     return ERR_OK;
@@ -158,6 +159,7 @@ static err_t load_page(struct procedure_rows *rows, struct txn_draft *d,
     buf_clear(&rows->stored);
     err_t rc = storage_scan(rows->store, &scan, add_row, &(struct loading){ rows, d, false, e },
                             &more, &rows->stored, e);
+    rows->newest = deleted.newest > rows->newest ? deleted.newest : rows->newest;
     if (rc != ERR_OK && rc != ERR_KEY_LOCKED)
         return rc != ERR_NOT_FOUND ? rc : ERR_UNAVAILABLE; /* the namespace was dropped */
     if (more || rc == ERR_KEY_LOCKED)

@@ -12,6 +12,7 @@ struct procedure_rows {
     uint32_t ns;
     struct txn_span range; /* the keys of the namespace that the region has */
     uint64_t now, applied; /* stamps */
+    uint64_t newest;       /* the latest change of the rows and tombstones that were loaded */
     const struct txn_limits *limits;
     uint32_t page_rows; /* of the last page */
     bool is_disk_full, has_many_leases;

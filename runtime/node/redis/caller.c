@@ -2,6 +2,7 @@
 
 #include "base/must.h"
 #include "base/pb.h"
+#include "fields/kvrpc.h"
 #include "fields/txnpb.h"
 #include "group.h"
 #include "node_int.h"
@@ -207,10 +208,34 @@ static void watch_leader(struct env_timer *pause)
         leader_call_cancel(&c->remote);
 }
 
+/* Returns this store if it has a replica of the home, else the nearest one that has; 0: none is known. */
+static uint64_t nearest_replica(const struct redis_call *c)
+{
+    struct node *n = c->caller->node;
+    struct kv_route route;
+    if (!node_routes_find_row(n, c->ns, buf_bytes(&c->home), &route))
+        return 0;
+    bool is_here = region_info(n->regions, route.region_id, &(struct region_info){ 0 }) == ERR_OK;
+    return is_here ? n->node_id : node_routes_nearest(n, &route);
+}
+
+/* A call that only reads has no other context. */
+static void allow_stale(struct redis_call *c)
+{
+    pb_append_head(&c->body, PB_CALL_REQUEST_CONTEXT,
+                   pb_u64_size(PB_CONTEXT_STALE_MS, c->stale_ms) +
+                       pb_u64_size(PB_CONTEXT_AT, c->at));
+    pb_append_u64(&c->body, PB_CONTEXT_STALE_MS, c->stale_ms);
+    pb_append_u64(&c->body, PB_CONTEXT_AT, c->at);
+}
+
 static void attempt(struct env_timer *pause)
 {
     struct redis_call *c = container_of(pause, struct redis_call, pause);
     struct node *n = c->caller->node;
+    bool is_stale = c->stale_ms != 0 && c->attempts == 0;
+    if (is_stale)
+        c->leader = nearest_replica(c);
     uint64_t store = c->leader = c->leader != 0 ? c->leader : leader_of(c);
     uint64_t now = c->sent = env_now(n->env), waited_ms = (now - c->began) / MS;
     uint8_t fields[NET_ONCE_CONTEXT_BYTES + NET_ONCE_CALL_BYTES], *at = fields;
@@ -220,6 +245,8 @@ static void attempt(struct env_timer *pause)
     net_once_put_context(&c->once, lowest_pending(c), &at);
     net_once_put_call(&c->once, waited_ms > c->wait_ms ? 0 : c->wait_ms - (uint32_t)waited_ms, &at);
     must_append(&c->body, bytes_from(fields, (size_t)(at - fields)));
+    if (is_stale)
+        allow_stale(c);
     pb_append_u64(&c->body, PB_CALL_REQUEST_NAMESPACE_ID, c->ns);
     pb_append_bytes(&c->body, PB_CALL_REQUEST_KEY, buf_bytes(&c->home));
     pb_append_bytes(&c->body, PB_CALL_REQUEST_PROCEDURE, BYTES(SCRIPT_APP_REDIS));

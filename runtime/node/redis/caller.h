@@ -38,6 +38,8 @@ struct redis_call {
     uint32_t ns, wait_ms;
     bool writes;     /* false: it may be done twice */
     bool tries_once; /* an attempt that was not done ends it, with ERR_ABORTED */
+    /* As in struct region_context. If `stale_ms` is not 0, the first attempt goes to the nearest replica. */
+    uint64_t stale_ms, at;
     struct buf home;
     const char *user;
     struct net_once once; /* only its `place` lasts until the next start */

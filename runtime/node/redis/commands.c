@@ -4,6 +4,7 @@
 #include <ctype.h>
 
 #include "base/decimal.h"
+#include "base/hlc.h"
 
 enum { NAME_BYTES = 32 };
 
@@ -159,6 +160,25 @@ static void select_database(struct redis_conn *c, struct resp_command args)
     }
 }
 
+static void set_read_mode(struct redis_conn *c, struct resp_command args)
+{
+    c->session.reads_stale = resp_is(resp_argument(args, 0), "readonly");
+    redis_reply_ok(c);
+}
+
+/* EXEC would not notice that a read after WATCH was old. And a connection sees its own writes: by their stamp, until
+ * they are older than any read may be. */
+struct region_context redis_staleness(const struct redis_conn *c)
+{
+    const struct node *n = c->owner->node;
+    if (!c->session.reads_stale || c->multi.watched_count > 0)
+        return (struct region_context){ 0 };
+    uint64_t ms = n->config.redis.stale_ms, written = c->session.written;
+    bool is_recent = hlc_physical(written) + ms + 2 * (uint64_t)n->config.hlc.max_offset_ms >
+                     hlc_physical(region_hlc(n->regions));
+    return (struct region_context){ .stale_ms = ms, .at = is_recent ? written : 0 };
+}
+
 static void quit(struct redis_conn *c, struct resp_command args)
 {
     reply_ok(c, args);
@@ -249,6 +269,8 @@ static const struct redis_command own[] = {
     OWN("hello", -1, LOGIN, hello),
     OWN("ping", -1, REDIS_WHILE_SUBSCRIBED, ping),
     OWN("select", 2, REDIS_NOT_IN_MULTI, select_database),
+    OWN("readonly", 1, 0, set_read_mode),
+    OWN("readwrite", 1, 0, set_read_mode),
     OWN("quit", -1, ALWAYS, quit),
     OWN("reset", 1, ALWAYS, reset),
     OWN("multi", 1, REDIS_NOT_QUEUED, multi),

@@ -1,7 +1,8 @@
 /* Answers the usual GET by a plain read: no worker thread, no Lua, and no place in a batch behind the region's writes.
  *
  * The usual GET is that of an absent key or of a short string, which is its own head (lua/redis/heads.lua), on the
- * key's leader. In all other cases, and after any error, the command becomes a call like the others. */
+ * key's leader, or after READONLY on any replica. In all other cases, and after any error, the command becomes a call
+ * like the others. */
 #include "redis_int.h"
 
 #include "txn/txn.h"
@@ -47,7 +48,8 @@ static void read_head(struct redis_conn *c, struct bytes key)
         !pd_user_may_use_key(user, ns, key, /* write */ false))
         return;
     struct get *g = must_malloc(sizeof *g);
-    *g = (struct get){ .read = { .ns = ns,
+    *g = (struct get){ .read = { .context = redis_staleness(c),
+                                 .ns = ns,
                                  .value = &g->value,
                                  .deadline = env_now(n->env) + READ_NS,
                                  .done = was_read },

@@ -179,6 +179,8 @@ struct redis_conn {
         uint8_t protocol;
         uint8_t skips; /* so many commands get no reply, with the present one */
         bool is_silent;
+        bool reads_stale; /* READONLY */
+        uint64_t written; /* a stamp that is not below that of its last write */
         const struct redis_command *last;
     } session;
 
@@ -376,6 +378,9 @@ void redis_answer_question(struct redis_conn *c);
 bool redis_get(struct redis_conn *c, struct resp_command args, bool is_last);
 
 /* ---- commands.c ---- */
+
+/* Returns how old the rows of the connection's next read may be. */
+struct region_context redis_staleness(const struct redis_conn *c);
 
 enum redis_flag {
     REDIS_READS = 1,           /* a call of it may be done twice */

@@ -284,6 +284,8 @@ static void call_done(struct redis_call *call, err_t rc, struct bytes result)
     bool was_advancing = c->is_advancing;
     c->is_busy = false;
     c->is_advancing = true;
+    if (call->writes)
+        c->session.written = c->owner->caller.last_seq;
     if (c->state != REDIS_OPEN) {
         /* nobody waits for it */
     } else if (rc == ERR_OK) {
@@ -433,6 +435,13 @@ static void start_call(struct redis_conn *c, const struct batch *b, struct bytes
                     : until - now > ROUND_MS * MS ? ROUND_MS
                                                   : (uint32_t)((until - now + MS - 1) / MS);
     call->writes = b->writes;
+    /* FCALL must run the code of the latest push. */
+    bool needs_leader = b->writes || until != 0 ||
+                        (b->flags & (REDIS_WATCHES | REDIS_NEEDS_FACTS | REDIS_IS_FCALL)) != 0;
+    struct region_context staleness =
+        needs_leader ? (struct region_context){ 0 } : redis_staleness(c);
+    call->stale_ms = staleness.stale_ms;
+    call->at = staleness.at;
     call->user = redis_user_name(c);
     call->done = call_done;
     if (call->home.len == 0)
@@ -446,7 +455,7 @@ static void start_call(struct redis_conn *c, const struct batch *b, struct bytes
     c->is_busy = true;
     r->stats.calls++;
     if (b->count == 1 && (b->flags & REDIS_MAY_SHARE) != 0 && !is_in_block(c) &&
-        c->progress.again.len == 0)
+        c->progress.again.len == 0 && call->stale_ms == 0)
         redis_group_join(&r->caller, call, commands.len);
     else
         redis_call_start(&r->caller, call);
