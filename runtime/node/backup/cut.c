@@ -7,6 +7,7 @@
 #include "base/container.h"
 #include "base/duration.h"
 #include "base/must.h"
+#include "cluster/other_stores.h"
 #include "decode/message.h"
 #include "eventual/eventual.h"
 #include "pd/revisions.h"
@@ -278,7 +279,9 @@ static void timer_fire(struct env_timer *timer)
             cut_end(cut, ERR_DISK_FULL, "the disk is nearly full");
             continue;
         }
-        if (cut->deadline > now)
+        /* a store that is cut off would hold its eventual writes back in vain */
+        bool is_hopeless = cut->state == CUT_EVENTUAL_PAUSED && node_stores_may_be_cut_off(b->node);
+        if (cut->deadline > now && !is_hopeless)
             continue;
         if (cut->state == CUT_RESUMED && cut->uses > 0) {
             backup_cut_touch(cut);
