@@ -42,8 +42,10 @@ static void log_append(void *ctx, const struct raft_ent *ents, uint32_t n)
 
 /* Raft asks how many of the entries from `lo` to `hi` - 1 fit into `max` bytes, and for their size (`*bytes`). No
  * payload is stored here, so both answers are arbitrary: the formulas only make them vary. */
-static uint32_t log_fit(void *ctx, raft_index lo, raft_index hi, uint64_t max, uint64_t *bytes)
+static uint32_t log_fit(void *ctx, raft_id to, raft_index lo, raft_index hi, uint64_t max,
+                        uint64_t *bytes)
 {
+    (void)to;
     FUZZ_CHECK(lo < hi);
     (void)ctx, (void)max;
     *bytes = lo % 3;

@@ -89,7 +89,7 @@ static void respond_status(struct net_conn *c, uint16_t method, uint64_t id, err
 
 size_t net_call_expected_size(const struct net_server *s, const struct net_handler *h)
 {
-    if (h == NULL)
+    if (h == NULL || h == &net_relay_handler)
         return 0;
     const struct net_response_sizes *sizes = &s->response_sizes[h - s->handlers];
     return sizes->max != 0 ? sizes->max : sizes->mean;
@@ -146,12 +146,12 @@ static void refuse_old_login(struct net_conn *c, const struct net_frame *f, cons
 }
 
 /* Refuses a request if config.authorize does not allow it. Returns true if it was refused. */
-static bool refuse_unauthorized(struct net_conn *c, const struct net_frame *f)
+static bool refuse_unauthorized(struct net_conn *c, const struct net_frame *f,
+                                struct net_caller *caller)
 {
     struct net_server *s = c->server;
     char why[NET_WHY_MAX];
-    err_t rc =
-        s->authorize(s->authorize_user, net_call_caller(c), f->method, f->body, why, sizeof why);
+    err_t rc = s->authorize(s->authorize_user, caller, f->method, f->body, why, sizeof why);
     if (rc == ERR_OK)
         return false;
     s->stats.denied += rc == ERR_PERMISSION_DENIED;
@@ -165,7 +165,7 @@ static bool refuse_unauthorized(struct net_conn *c, const struct net_frame *f)
 
 /* Refuses a request that must not reach its handler. Returns true if it was refused. */
 static bool refuse_early(struct net_conn *c, const struct net_frame *f, const struct net_handler *h,
-                         uint64_t deadline)
+                         struct net_caller *caller, uint64_t deadline)
 {
     struct net_server *s = c->server;
     char text[160];
@@ -203,7 +203,8 @@ static bool refuse_early(struct net_conn *c, const struct net_frame *f, const st
             "too many bytes are in flight on this node; nothing was done, try again later",
             NET_BUSY_BACKOFF_MS);
     } else {
-        return s->authorize != NULL && refuse_unauthorized(c, f);
+        /* the rights for a relayed request are checked where it is done */
+        return s->authorize != NULL && h != &net_relay_handler && refuse_unauthorized(c, f, caller);
     }
     return true;
 }
@@ -218,12 +219,21 @@ static void wipe(struct slab *slab, struct bytes body)
 
 void net_call_dispatch(struct net_conn *c, const struct net_frame *f)
 {
+    if (f->method == NET_RELAY && c->store != 0)
+        net_relay_dispatch(c, f);
+    else
+        net_call_start(c, f, net_server_handler(c->server, f->method), /* origin */ NULL);
+}
+
+void net_call_start(struct net_conn *c, const struct net_frame *f, const struct net_handler *h,
+                    struct net_origin *origin)
+{
     struct net_server *s = c->server;
     s->stats.requests++;
-    const struct net_handler *h = net_server_handler(s, f->method);
+    struct net_caller *caller = origin != NULL ? &origin->caller : net_call_caller(c);
     uint64_t deadline =
         f->deadline_ms == 0 ? UINT64_MAX : c->read_at + (uint64_t)f->deadline_ms * 1000000u;
-    bool refused = refuse_early(c, f, h, deadline);
+    bool refused = refuse_early(c, f, h, caller, deadline);
     struct net_call *call = refused ? NULL : call_new(s);
     if (call == NULL) {
         if (!refused)
@@ -231,6 +241,7 @@ void net_call_dispatch(struct net_conn *c, const struct net_frame *f)
                            0);
         if (h != NULL && h->secret && c->in != NULL)
             wipe(c->in, f->body);
+        free(origin);
         return;
     }
     /* Another store forwards a part of its client's request. No memory is reserved for the response to such a part: see
@@ -240,16 +251,19 @@ void net_call_dispatch(struct net_conn *c, const struct net_frame *f)
     struct bytes own_zone =
         c->store == 0 ? net_zone_name(c->zone != NULL ? c->zone : &s->zone) : (struct bytes){ 0 };
     struct net_request request = { .method = f->method,
-                                   .caller = net_call_caller(c),
+                                   .caller = caller,
                                    .body = f->body,
                                    .trace = bytes_from(f->raw.data, f->raw.len - zone.len),
                                    .zone = zone.len > 0 ? zone : own_zone,
                                    .deadline = deadline };
+    struct net_response_sizes *sizes =
+        h == &net_relay_handler ? &s->relayed_sizes : &s->response_sizes[h - s->handlers];
     *call = (struct net_call){ .conn = c,
                                .slab = slab_ref(c->in),
                                .request = request,
                                .id = f->request_id,
-                               .mean = &s->response_sizes[h - s->handlers].mean,
+                               .origin = origin,
+                               .mean = &sizes->mean,
                                .expected = is_forwarded_part ? 0 : net_call_expected_size(s, h),
                                .secret = h->secret };
     list_push_back(&c->calls, &call->link);
@@ -281,6 +295,7 @@ static void end_call(struct net_call *call)
     if (call->secret)
         wipe(call->slab, call->request.body);
     slab_unref(call->slab);
+    free(call->origin);
     s->stats.inflight_bytes -= call->request.body.len;
     s->stats.inflight--;
     s->held -= call->held;

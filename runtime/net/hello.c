@@ -172,7 +172,8 @@ static void answer_hello(struct net_conn *c, uint64_t id, err_t rc, const char *
     pb_put_bytes(&at, PB_HELLO_RESPONSE_CLUSTER_ID, buf_bytes(&s->cluster_id));
     pb_put_u64(&at, PB_HELLO_RESPONSE_NODE_ID, s->node_id);
     pb_put_bytes(&at, PB_HELLO_RESPONSE_IDENTITY, buf_bytes(&s->identity));
-    pb_put_u64(&at, PB_HELLO_RESPONSE_FEATURES, NET_FEATURE_TRACES | NET_FEATURE_ZONES);
+    pb_put_u64(&at, PB_HELLO_RESPONSE_FEATURES,
+               NET_FEATURE_TRACES | NET_FEATURE_ZONES | NET_FEATURE_EXPRESS | NET_FEATURE_RELAY);
     pb_put_u64(&at, PB_HELLO_RESPONSE_FRAME_MAX, is_store ? NET_FRAME_MAX : l->frame_max);
     pb_put_u64(&at, PB_HELLO_RESPONSE_INFLIGHT_MAX, l->inflight_max);
     pb_put_u64(&at, PB_HELLO_RESPONSE_IDLE_MS, l->idle_ms);
@@ -184,7 +185,7 @@ static void answer_hello(struct net_conn *c, uint64_t id, err_t rc, const char *
 }
 
 /* A store has connected again, so its older connections are closed. Otherwise old messages in their buffers could
- * arrive after newer messages on `c`.
+ * arrive after newer messages on `c`. An express connection replaces only one of its kind.
  *
  * This happens at the second frame of `c`, because the hello would be too early. The store may have wanted to reach
  * another store, which had this address before. It then sees its mistake in the hello response, closes `c`, and
@@ -197,7 +198,8 @@ void net_hello_replace_older(struct net_conn *c)
         older = NULL;
         list_for_each(node, &c->server->conns) {
             struct net_conn *at = container_of(node, struct net_conn, link);
-            if (at->store == c->store && at->id < c->id && at->state == NET_CONN_OPEN)
+            if (at->store == c->store && at->id < c->id && at->state == NET_CONN_OPEN &&
+                (at->is_express || !c->is_express))
                 older = at;
         }
         if (older != NULL) {
@@ -221,6 +223,7 @@ static void mark_as_store(struct net_conn *c, const struct hello *h)
     c->caller.store = h->node_id;
     c->caller.checks_users = (h->features & NET_FEATURE_USERS) != 0;
     c->must_replace_older = true;
+    c->is_express = (h->features & NET_FEATURE_EXPRESS) != 0;
 }
 
 /* Refuses a connection with an error frame, because the node has reached connections_max. */

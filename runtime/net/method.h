@@ -54,6 +54,7 @@ enum net_method {
     NET_HISTORY = 0x0909,
     NET_TXN_STAMP = 0x090a, /* only nodes may call this */
     NET_PUBSUB = 0x0a01,    /* only nodes may call this */
+    NET_RELAY = 0x053c,     /* a call of one node to another, through a third (relay.c) */
     NET_RAFT = 0x0501,      /* push: RaftBatch */
     NET_WAKE = 0x0502,      /* push: the PD leader requests a heartbeat from the store */
 };
@@ -68,4 +69,7 @@ enum net_feature {
     NET_FEATURE_ZONES = 4,
     /* from a client: it wants NOT_LEADER for requests to the placement driver, and then asks the PD leader itself */
     NET_FEATURE_REDIRECTS = 8,
+    /* from a server: a store may have a second connection. From a store: this is that one (peers.h) */
+    NET_FEATURE_EXPRESS = 16,
+    NET_FEATURE_RELAY = 32, /* from a server: it knows NET_RELAY */
 };

@@ -78,6 +78,7 @@ struct net_conn {
     uint64_t store, incarnation; /* of the peer, if it is a store or gateway; 0: a client */
     /* The peer is a store that has sent nothing since its hello. Its next frame closes its older connections. */
     bool must_replace_older;
+    bool is_express; /* the second connection of a store (peers.h) */
     /* The peer has no rights, and so gets little memory. There are two cases:
      * - it uses TLS, but has neither shown a certificate nor logged in; it may only call handlers `for_strangers`;
      * - the callback server->has_no_rights returns true for it. */
@@ -122,11 +123,18 @@ struct net_conn {
     } session; /* net_call_begin_session() */
 };
 
+/* The caller of a request that came through another store (relay.c). */
+struct net_origin {
+    struct net_caller caller;
+    struct env_peer peer;
+};
+
 struct net_call {
     struct net_conn *conn;
     struct slab *slab; /* holds the body */
     struct list link;  /* conn->calls, or server->idle_calls */
     struct net_request request;
+    struct net_origin *origin; /* owned; NULL: the caller is that of the connection */
     uint64_t id;
     uint32_t *mean;         /* net_response_sizes.mean of the method */
     size_t expected;        /* expected response size */
@@ -170,6 +178,9 @@ struct net_server {
     void *clock_user;
     void (*on_disconnect)(void *user, uint64_t connection);
     void *on_disconnect_user;
+    struct net_peers *peers;
+    struct list relayed; /* requests that are being passed on (relay.c) */
+    struct net_response_sizes relayed_sizes;
     struct env_listener *listener;
     struct env_turn turn;
     /* Fires in the next turn: `ready` connections continue, and the server writes output that was added after the hook
@@ -286,11 +297,22 @@ struct net_caller *net_call_caller(struct net_conn *c);
 size_t net_call_expected_size(const struct net_server *s, const struct net_handler *h);
 /* Passes a request to its handler, or refuses it. */
 void net_call_dispatch(struct net_conn *c, const struct net_frame *f);
+/* The same with the handler `h`, which may be NULL. Takes ownership of `origin`. */
+void net_call_start(struct net_conn *c, const struct net_frame *f, const struct net_handler *h,
+                    struct net_origin *origin);
 /* Answers the request in c->skip with SERVER_IS_BUSY. */
 void net_call_refuse_skipped(struct net_conn *c);
 /* Tells the handler that the client no longer waits for the response. */
 void net_call_cancel(struct net_call *call);
 void net_call_cancel_all(struct net_conn *c);
+
+/* ---- relay.c ---- */
+
+extern const struct net_handler net_relay_handler; /* not among server->handlers */
+/* Handles NET_RELAY from a store or gateway. */
+void net_relay_dispatch(struct net_conn *c, const struct net_frame *f);
+/* Ends the requests that are being passed on, which could delay a stop for long. */
+void net_relay_cancel_all(struct net_server *s);
 
 /* ---- out.c ---- */
 

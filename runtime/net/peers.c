@@ -16,6 +16,8 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "net/status.h"
+
 static const uint64_t ms = 1000000;
 
 /* ---- Frames ---- */
@@ -69,6 +71,7 @@ void net_peers_frame_uncount(struct net_peers_store *s, struct net_peers_frame *
 static void drop_frame(struct net_peers_store *s, struct net_peers_frame *f)
 {
     s->dropped += f->kind == NET_FRAME_PUSH;
+    s->queued_bytes -= f->body.len;
     net_peers_frame_uncount(s, f);
     if (f->call != NULL)
         f->call->frame = NULL;
@@ -96,7 +99,7 @@ static void schedule_callbacks(struct net_peers *p)
  * was sent since then. */
 static void report_lost(struct net_peers_store *s)
 {
-    if (s->loss_reported)
+    if (s->loss_reported || s->is_express) /* urgent messages are repeated anyway */
         return;
     s->loss_reported = true;
     if (s->peers->unreachable == NULL || list_linked(&s->unreachable_link))
@@ -164,14 +167,20 @@ static void end_call(struct net_peer_call *call, err_t rc)
     schedule_callbacks(p);
 }
 
+void net_peers_end_calls(struct net_peers_store *s, bool only_impatient)
+{
+    list_for_each_safe(node, &s->calls) {
+        struct net_peer_call *call = container_of(node, struct net_peer_call, link);
+        if (call->impatient || !only_impatient)
+            end_call(call, may_have_been_sent(call) ? ERR_UNDETERMINED : ERR_UNAVAILABLE);
+    }
+}
+
 void net_peers_fall_silent(struct net_peers_store *s)
 {
     s->is_silent = true;
-    list_for_each_safe(node, &s->calls) {
-        struct net_peer_call *call = container_of(node, struct net_peer_call, link);
-        if (call->impatient)
-            end_call(call, may_have_been_sent(call) ? ERR_UNDETERMINED : ERR_UNAVAILABLE);
-    }
+    net_peers_end_calls(s, /* only_impatient */ true);
+    peers_via_search(s);
 }
 
 static void call_timed_out(struct env_timer *timer)
@@ -182,15 +191,35 @@ static void call_timed_out(struct env_timer *timer)
     call->done(call, sent ? ERR_UNDETERMINED : ERR_DEADLINE_EXCEEDED, (struct bytes){ 0 });
 }
 
+/* Returns the code for a call that a store on the way has answered, instead of its receiver. */
+static err_t code_of_relay(struct bytes response)
+{
+    err_t rc = net_status_of(response).code;
+    switch (rc) {
+    case ERR_SERVER_IS_BUSY:
+    case ERR_DEADLINE_EXCEEDED:
+    case ERR_TOO_LARGE:
+    case ERR_UNAVAILABLE:
+        return rc;
+    default:
+        return ERR_UNDETERMINED;
+    }
+}
+
 bool net_peers_handle_response(struct net_peers_store *s, const struct net_frame *f)
 {
     struct net_peer_call *call = map_get_u64(&s->peers->calls, f->request_id);
     if (call == NULL)
         return true; /* the call was cancelled, or has timed out */
-    if (call->store != s || call->method != f->method || !may_have_been_sent(call))
+    bool is_of_relay = call->relayed_to != 0 && f->method == NET_RELAY;
+    if (call->store != s || (call->method != f->method && !is_of_relay) ||
+        !may_have_been_sent(call))
         return false;
     forget_call(call);
-    call->done(call, ERR_OK, f->body);
+    err_t rc = is_of_relay ? code_of_relay(f->body) : ERR_OK;
+    if (rc == ERR_UNAVAILABLE)
+        peers_via_failed(s->peers, call->relayed_to, s->id);
+    call->done(call, rc, is_of_relay ? (struct bytes){ 0 } : f->body);
     return true;
 }
 
@@ -254,6 +283,10 @@ static void end_all(struct net_peers_store *s, err_t rc_if_sent)
     if (s->may_lose_messages)
         report_lost(s);
     s->may_lose_messages = false;
+    if (s->express != NULL) {
+        end_all(s->express, ERR_UNDETERMINED);
+        s->express->state = NET_PEER_IDLE;
+    }
 }
 
 void net_peers_disconnected(struct net_peers_store *s, err_t rc_if_sent)
@@ -261,7 +294,7 @@ void net_peers_disconnected(struct net_peers_store *s, err_t rc_if_sent)
     struct net_peers *p = s->peers;
     bool was_ready = s->state == NET_PEER_READY;
     /* If several attempts in a row fail for the same reason, only the first one is logged. */
-    if (strcmp(s->logged_error, s->why) != 0)
+    if (strcmp(s->logged_error, s->why) != 0 && !s->is_express)
         logger_warn(p->log, "a store cannot be reached",
                     logger_per_value(logger_u64("store", s->id)),
                     logger_text("address", s->current_address), logger_text("reason", s->why));
@@ -272,6 +305,7 @@ void net_peers_disconnected(struct net_peers_store *s, err_t rc_if_sent)
     s->state = NET_PEER_PAUSED;
     s->wanted = s->wanted || was_ready; /* a connection that was in use will be needed again */
     env_timer_start(p->env, &s->timer, next_pause(s));
+    peers_via_search(s);
 }
 
 /* Depending on the store's state: gives up an attempt to connect, checks that the connection is alive, or ends the
@@ -310,7 +344,7 @@ static struct net_peers_store *find(const struct net_peers *p, uint64_t store)
 static struct net_peers_store *store_new(struct net_peers *p, uint64_t id)
 {
     struct net_peers_store *s = calloc(1, sizeof *s);
-    if (s == NULL || map_put_u64(&p->stores, id, s, NULL) != ERR_OK)
+    if (s == NULL)
         abort(); /* the allocation is too small to fail in practice */
     s->peers = p;
     s->id = id;
@@ -326,8 +360,8 @@ void net_peers_set_address(struct net_peers *p, uint64_t store, const char *addr
     assert(!p->closing && store != 0 && store != p->node_id);
     assert(strlen(address) < PEERS_ADDRESS_MAX);
     struct net_peers_store *s = find(p, store);
-    if (s == NULL)
-        s = store_new(p, store);
+    if (s == NULL && map_put_u64(&p->stores, store, s = store_new(p, store), NULL) != ERR_OK)
+        abort(); /* the allocation is too small to fail in practice */
     if (strcmp(s->address, address) == 0)
         return;
     /* the connection already uses this address */
@@ -373,11 +407,24 @@ void net_peers_connect(struct net_peers *p, uint64_t store)
         connect_or_write(s);
 }
 
+void net_peers_block(struct net_peers *p, uint64_t store, bool block)
+{
+    struct net_peers_store *s = find(p, store);
+    if (s == NULL || s->is_blocked == block)
+        return;
+    s->is_blocked = block;
+    end_all(s, ERR_UNDETERMINED);
+    s->failures = 0;
+    peers_conn_start(s);
+}
+
 static void store_free(struct net_peers_store *s)
 {
+    peers_via_free(s);
     end_all(s, ERR_UNDETERMINED);
     list_remove(&s->unreachable_link);
     map_remove_u64(&s->peers->stores, s->id);
+    free(s->express);
     free(s);
 }
 
@@ -388,12 +435,43 @@ void net_peers_remove(struct net_peers *p, uint64_t store)
         store_free(s);
 }
 
+/* ---- The express connection ---- */
+
+/* Opens the express connection before it is needed: on a full link, that would take too long. */
+static void open_express(struct net_peers_store *s)
+{
+    if (s->state != NET_PEER_READY || !s->conn->takes_express || !s->peers->has_express)
+        return;
+    if (s->express == NULL) {
+        s->express = store_new(s->peers, s->id);
+        s->express->is_express = true;
+    }
+    if (s->express->state != NET_PEER_IDLE)
+        return;
+    memcpy(s->express->address, s->current_address, sizeof s->current_address);
+    peers_conn_start(s->express);
+}
+
+/* Returns `s`, or its express connection if an urgent frame would wait behind data. */
+static struct net_peers_store *for_urgent(struct net_peers_store *s)
+{
+    bool has_express = s != NULL && s->express != NULL && peers_is_reachable(s->express);
+    return has_express && peers_load_of(s).backlog > 0 ? s->express : s;
+}
+
+struct net_peer_load net_peers_load(const struct net_peers *p, uint64_t store)
+{
+    const struct net_peers_store *s = find(p, store);
+    return s != NULL ? peers_load_of(s) : (struct net_peer_load){ 0 };
+}
+
 /* ---- Sending ---- */
 
 static void enqueue(struct net_peers_store *s, struct net_peers_frame *f)
 {
     f->counted = true;
     list_push_back(&s->queue, &f->link);
+    s->queued_bytes += f->body.len;
     connect_or_write(s);
 }
 
@@ -415,9 +493,14 @@ void net_peers_drop(struct net_peers *p, uint64_t store, struct buf *body)
     report_lost(s);
 }
 
-void net_peers_send(struct net_peers *p, uint64_t store, uint16_t method, struct buf *body)
+static void send_message(struct net_peers *p, uint64_t store, uint16_t method, struct buf *body,
+                         bool urgent)
 {
     struct net_peers_store *s = p->closing ? NULL : find(p, store);
+    if (s != NULL)
+        open_express(s);
+    if (urgent)
+        s = for_urgent(s);
     bool fits = body->len <= NET_FRAME_MAX - NET_FRAME_HEADER;
     if (s != NULL && !fits)
         logger_error(p->log, "a message is larger than a frame", logger_u64("store", store),
@@ -435,12 +518,23 @@ void net_peers_send(struct net_peers *p, uint64_t store, uint16_t method, struct
     enqueue(s, f);
 }
 
+void net_peers_send(struct net_peers *p, uint64_t store, uint16_t method, struct buf *body)
+{
+    send_message(p, store, method, body, /* urgent */ false);
+}
+
+void net_peers_send_urgent(struct net_peers *p, uint64_t store, uint16_t method, struct buf *body)
+{
+    send_message(p, store, method, body, /* urgent */ true);
+}
+
 /* Returns the code with which a call must end at once; ERR_OK: it can start. */
 static err_t check_call(struct net_peers *p, struct net_peers_store *s,
                         const struct net_peer_call *c)
 {
     const struct net_peers_limits *l = &p->limits;
-    if (c->body.len > NET_FRAME_MAX - NET_FRAME_HEADER)
+    if (c->body.len + (c->relayed_to != 0 ? NET_ENVELOPE_BYTES : 0) >
+        NET_FRAME_MAX - NET_FRAME_HEADER)
         return ERR_TOO_LARGE;
     if (s == NULL || p->closing)
         return ERR_UNAVAILABLE;
@@ -457,9 +551,15 @@ static err_t check_call(struct net_peers *p, struct net_peers_store *s,
     return ERR_OK;
 }
 
-void net_peers_call(struct net_peers *p, uint64_t store, struct net_peer_call *call)
+void net_peers_start_call(struct net_peers *p, struct net_peers_store *s,
+                          const struct net_envelope *e, struct net_peer_call *call)
 {
-    struct net_peers_store *s = find(p, store);
+    uint8_t envelope[NET_ENVELOPE_BYTES], *end = envelope;
+    if (e != NULL)
+        net_envelope_put(&end, e);
+    if (call->urgent)
+        s = for_urgent(s);
+    call->relayed_to = e != NULL ? e->to : 0;
     call->peers = p;
     call->store = NULL;
     call->frame = NULL;
@@ -473,8 +573,10 @@ void net_peers_call(struct net_peers *p, uint64_t store, struct net_peer_call *c
         end_call(call, rc);
         return;
     }
-    struct net_peers_frame *f = net_peers_frame_new(p, NET_FRAME_REQUEST, call->method, call->id);
-    if (buf_append(&f->body, call->body) != ERR_OK)
+    struct net_peers_frame *f =
+        net_peers_frame_new(p, NET_FRAME_REQUEST, e != NULL ? NET_RELAY : call->method, call->id);
+    if (buf_append(&f->body, bytes_from(envelope, (size_t)(end - envelope))) != ERR_OK ||
+        buf_append(&f->body, call->body) != ERR_OK)
         abort(); /* no memory for a copy of the request, whose size call_bytes_max limits */
     f->has_trace = call->trace.len == NET_TRACE_BYTES;
     if (f->has_trace)
@@ -492,6 +594,32 @@ void net_peers_call(struct net_peers *p, uint64_t store, struct net_peer_call *c
     if (call->deadline != UINT64_MAX)
         env_timer_start(p->env, &call->timer, call->deadline - env_now(p->env));
     enqueue(s, f);
+}
+
+void net_peers_call(struct net_peers *p, uint64_t store, struct net_peer_call *call)
+{
+    struct net_peers_store *s = find(p, store), *through = s != NULL ? peers_via_of(s) : NULL;
+    if (through == NULL) {
+        net_peers_start_call(p, s, /* envelope */ NULL, call);
+        if (s != NULL)
+            peers_via_search(s);
+        return;
+    }
+    uint8_t flags =
+        (call->urgent ? NET_ENVELOPE_URGENT : 0) | (call->impatient ? NET_ENVELOPE_IMPATIENT : 0);
+    net_peers_start_call(p, through,
+                         &(struct net_envelope){ p->node_id, store, call->method, flags }, call);
+    net_peers_connect(p, store); /* the link may work again */
+}
+
+void net_peers_pass_on(struct net_peers *p, const struct net_envelope *e,
+                       struct net_peer_call *call)
+{
+    struct net_peers_store *s = find(p, e->to);
+    bool can = s != NULL && peers_is_reachable(s) && s->conn->takes_relays;
+    net_peers_start_call(p, can ? s : NULL, e, call);
+    if (!can)
+        net_peers_connect(p, e->to);
 }
 
 bool net_peers_cancel(struct net_peer_call *call)
@@ -524,6 +652,7 @@ static void fill_limits(struct net_peers_limits *l)
         .pause_most_ms = 3000,
         .ping_ms = 2000,
         .silent_ms = 10000,
+        .confirm_bytes = 32u << 10,
     };
 #define DEFAULT(field) l->field = l->field != 0 ? l->field : defaults.field
     DEFAULT(messages_max);
@@ -535,6 +664,7 @@ static void fill_limits(struct net_peers_limits *l)
     DEFAULT(pause_most_ms);
     DEFAULT(ping_ms);
     DEFAULT(silent_ms);
+    DEFAULT(confirm_bytes);
 #undef DEFAULT
 }
 
@@ -557,6 +687,8 @@ err_t net_peers_open(struct env *env, struct logger *log, const struct net_peers
     p->log = log;
     p->limits = config->limits;
     fill_limits(&p->limits);
+    p->has_express = config->has_express;
+    p->uses_relays = config->uses_relays;
     p->node_id = config->node_id;
     p->incarnation = config->incarnation;
     p->unreachable = config->unreachable;
@@ -626,8 +758,11 @@ bool net_peers_status(const struct net_peers *p, uint64_t store, struct net_peer
     const struct net_peers_store *s = find(p, store);
     if (s == NULL)
         return false;
+    const struct net_peers_store *through = peers_via_of(s);
     *ret = (struct net_peer_status){
         .state = s->state,
+        .via = through != NULL ? through->id : 0,
+        .is_reachable = through != NULL || peers_is_reachable(s),
         .address = s->current_address,
         .reached = s->reached,
         .messages = s->messages,

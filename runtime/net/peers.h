@@ -18,8 +18,15 @@
  * another message was sent. Calls are requests with a response; each ends exactly once. Everything that is sent in one
  * turn of the loop is a single write.
  *
+ * On a slow link, data waits in the queue and in the buffers of kernels and routers. net_peers_load() tells senders how
+ * much, so that they can hold further data back. Meanwhile urgent messages and calls take a second connection, the
+ * express one, on which nothing waits. So they may overtake others, also earlier urgent ones.
+ *
  * A store is silent if it has left two pings unanswered, or an attempt to connect has timed out. Until it sends
  * something again, new calls end at once, so that their callers can try elsewhere.
+ *
+ * While a store cannot be reached, calls go through another store that reaches it, if there is one (peers_via.c). They
+ * end with the same codes, and may overtake earlier calls. Messages do not take this way.
  *
  * The hello response shows whether the intended store has answered. If it was another node, the connection is closed,
  * and the reason is logged.
@@ -60,6 +67,8 @@ struct net_peers_limits {
     uint32_t ping_ms;
     /* after this time without input the connection is closed. Default: 10,000 */
     uint32_t silent_ms;
+    /* after so many bytes, the other store is asked to confirm that they have arrived. Default: 32 KiB */
+    uint32_t confirm_bytes;
 };
 
 struct net_peers_config {
@@ -70,6 +79,8 @@ struct net_peers_config {
     struct bytes starts;
     const char *identity; /* "flotilla/0.1.0" */
     struct net_peers_limits limits;
+    bool uses_relays; /* calls may go through another store */
+    bool has_express; /* stores that get messages also get an express connection */
     /* Called when messages to `store` were lost, or may have been. NULL is allowed. The callback may call all functions
      * here except net_peers_close(). */
     void (*unreachable)(void *user, uint64_t store);
@@ -107,6 +118,8 @@ void net_peers_set_second_address(struct net_peers *p, uint64_t store, const cha
 /* Connects to the store although there is nothing to send, so that its round trip is measured. Has no effect for an
  * unknown store. */
 void net_peers_connect(struct net_peers *p, uint64_t store);
+/* For tests: while a store is blocked, every attempt to connect to it fails. Has no effect for an unknown store. */
+void net_peers_block(struct net_peers *p, uint64_t store, bool block);
 /* Removes a store: drops its messages and ends its calls. Has no effect for an unknown store. */
 void net_peers_remove(struct net_peers *p, uint64_t store);
 
@@ -115,9 +128,19 @@ void net_peers_remove(struct net_peers *p, uint64_t store);
 /* Sends a message as a push of `method`. Takes ownership of `body`, which becomes {0}, also if the
  * message is dropped. Messages to an unknown store are dropped without a callback. */
 void net_peers_send(struct net_peers *p, uint64_t store, uint16_t method, struct buf *body);
+/* The same for a small message that must not wait behind data. */
+void net_peers_send_urgent(struct net_peers *p, uint64_t store, uint16_t method, struct buf *body);
 /* Call it instead of net_peers_send() for a message that must not be sent now. Frees `body`, and treats the message as
  * lost: `unreachable` is called, as for other lost messages. */
 void net_peers_drop(struct net_peers *p, uint64_t store, struct buf *body);
+
+struct net_peer_load {
+    /* Bytes that were sent, and are not known to have arrived. The last ones, less than confirm_bytes, are left out. */
+    uint64_t backlog;
+    uint64_t carried; /* bytes that the connection delivers in about half a second; 0: not known */
+};
+/* Returns zeros for an unknown store. */
+struct net_peer_load net_peers_load(const struct net_peers *p, uint64_t store);
 
 /* ---- Calls ---- */
 
@@ -132,8 +155,9 @@ struct net_peer_call {
     /* The value of env_now() at which the caller gives up; UINT64_MAX: never. The other store gets
      * the remaining time. */
     uint64_t deadline;
-    bool
-        urgent; /* for heartbeats: sent even if calls_max or call_bytes_max is reached, or the store is silent */
+    /* For heartbeats: does not wait behind data, and is sent even if calls_max or call_bytes_max is reached, or the
+     * store is silent. */
+    bool urgent;
     /* Ends the call when the store becomes silent. For the requests of clients, which can try another node. */
     bool impatient;
     /* Called once, after net_peers_call() has returned. It may call all functions here except
@@ -156,6 +180,7 @@ struct net_peer_call {
     struct net_peers_store *store;
     struct net_peers_frame *frame; /* NULL: the kernel has accepted the whole request */
     uint64_t id;
+    uint64_t relayed_to; /* the receiver, if the request has an envelope; else 0 */
     err_t rc;
 };
 /* Starts a call. The caller sets method, body, trace, zone, deadline, urgent, impatient and done; other fields may be
@@ -179,6 +204,8 @@ enum net_peer_state {
  * failure. */
 struct net_peer_status {
     enum net_peer_state state;
+    uint64_t via;      /* the store through which calls go now; 0: none */
+    bool is_reachable; /* it answers, directly or that way */
     const char *address;
     const char *reached;      /* the numeric address of the last connection; "": there was none */
     uint32_t messages, calls; /* messages that the kernel has not accepted yet; running calls */

@@ -105,6 +105,7 @@ static void write_frame(struct peers_conn *c, struct net_peers_frame *f)
     f->write.done = written;
     list_push_back(&c->being_written, &f->link);
     c->given_bytes += sizeof f->header + f->body.len;
+    c->load.written += f->body.len;
     env_stream_write(c->stream, iov, raw.len > 0 ? 3 : 2, &f->write);
 }
 
@@ -122,7 +123,9 @@ void peers_conn_write_queue(struct peers_conn *c)
             continue;
         }
         list_remove(&f->link);
+        s->queued_bytes -= f->body.len;
         write_frame(c, f);
+        peers_load_ask(c);
     }
 }
 
@@ -139,7 +142,8 @@ static void send_hello(struct peers_conn *c)
     pb_append_u64(&f->body, PB_HELLO_REQUEST_PROTOCOL_MAX, PROTOCOL);
     pb_append_bytes(&f->body, PB_HELLO_REQUEST_CLUSTER_ID, buf_bytes(&p->cluster_id));
     pb_append_bytes(&f->body, PB_HELLO_REQUEST_IDENTITY, buf_bytes(&p->identity));
-    pb_append_u64(&f->body, PB_HELLO_REQUEST_FEATURES, NET_FEATURE_USERS);
+    pb_append_u64(&f->body, PB_HELLO_REQUEST_FEATURES,
+                  NET_FEATURE_USERS | (c->store->is_express ? NET_FEATURE_EXPRESS : 0));
     pb_append_u64(&f->body, PB_HELLO_REQUEST_NODE_ID, p->node_id);
     pb_append_fixed64(&f->body, PB_HELLO_REQUEST_INCARNATION, p->incarnation);
     pb_append_bytes(&f->body, PB_HELLO_REQUEST_BOOTS, buf_bytes(&p->starts));
@@ -232,9 +236,11 @@ static bool is_intended_store(struct peers_conn *c, const struct hello *h)
         snprintf(s->why, sizeof s->why, "it shows the certificate of a gateway, not of a store");
         return false;
     }
+    bool is_it = same_cluster && h->node_id == s->id;
+    s->has_refused = is_it && h->status.code != ERR_OK && h->status.code != ERR_UNAVAILABLE;
     if (h->status.code != ERR_OK) {
         snprintf(s->why, sizeof s->why, "it refuses us: %s", printable(h->status.message, text));
-        if (p->refused != NULL && same_cluster && h->node_id == s->id)
+        if (p->refused != NULL && is_it)
             p->refused(p->user, s->id, h->status.code, h->status.message);
         return false;
     }
@@ -275,9 +281,13 @@ static void handle_hello(struct peers_conn *c, const struct net_frame *f)
                                                             : (uint32_t)h.frame_max;
     c->takes_traces = (h.features & NET_FEATURE_TRACES) != 0;
     c->takes_zones = (h.features & NET_FEATURE_ZONES) != 0;
-    s->ping_ns = p->limits.ping_ms * ms;
+    c->takes_relays = (h.features & NET_FEATURE_RELAY) != 0;
+    c->takes_express = (h.features & NET_FEATURE_EXPRESS) != 0;
+    /* An express connection is mostly idle, so its pings only keep it open. */
+    uint32_t ping_ms = s->is_express ? p->limits.silent_ms / 4 + 1 : p->limits.ping_ms;
+    s->ping_ns = ping_ms * ms;
     /* The other store closes connections that are idle for h.idle_ms. So ping within about a third of that time. */
-    if (h.idle_ms > 0 && h.idle_ms / 3 < p->limits.ping_ms)
+    if (h.idle_ms > 0 && h.idle_ms / 3 < ping_ms)
         s->ping_ns = (h.idle_ms / 3 + 1) * ms;
     record_round_trip(c, c->last_ping);
     s->state = NET_PEER_READY;
@@ -287,8 +297,9 @@ static void handle_hello(struct peers_conn *c, const struct net_frame *f)
     struct env_peer peer;
     env_stream_peer(c->stream, &peer);
     snprintf(s->reached, sizeof s->reached, "%s", peer.address);
-    logger_info(p->log, "connected to a store", logger_per_value(logger_u64("store", s->id)),
-                logger_text("address", s->current_address));
+    if (!s->is_express)
+        logger_info(p->log, "connected to a store", logger_per_value(logger_u64("store", s->id)),
+                    logger_text("address", s->current_address));
     env_timer_start(p->env, &s->timer, s->ping_ns);
     peers_conn_write_queue(c);
 }
@@ -315,11 +326,11 @@ static void handle_frame(struct peers_conn *c, const struct net_frame *f)
         handle_error(c, f);
     else if (c->store->state == NET_PEER_HELLO)
         handle_hello(c, f);
-    else if (f->kind == NET_FRAME_PING)
+    else if (f->kind == NET_FRAME_PING && !peers_load_confirm(c, f->request_id))
         record_round_trip(c, f->request_id);
     else if (f->kind == NET_FRAME_RESPONSE && !net_peers_handle_response(c->store, f))
         fail(c, "it sent a response that matches no request");
-    else if (f->kind != NET_FRAME_RESPONSE)
+    else if (f->kind != NET_FRAME_RESPONSE && f->kind != NET_FRAME_PING)
         fail(c, "it sent a frame that only clients may send");
 }
 
@@ -464,7 +475,9 @@ void peers_conn_start(struct net_peers_store *s)
     memcpy(s->current_address, second ? s->second_address : s->address, sizeof s->current_address);
     uint64_t lookup_ms = env_address_has_name(s->current_address) ? PEERS_LOOKUP_MS : 0;
     env_timer_start(p->env, &s->timer, (p->limits.connect_ms + lookup_ms) * ms);
-    err_t rc = env_connect(p->env, s->current_address, &c->connect, &e);
+    err_t rc = s->is_blocked
+                   ? err_set(&e, ERR_UNAVAILABLE, "flotilla fault partition has blocked it")
+                   : env_connect(p->env, s->current_address, &c->connect, &e);
     if (rc == ERR_OK)
         return;
     snprintf(s->why, sizeof s->why, "%s", e.msg);

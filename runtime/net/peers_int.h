@@ -2,6 +2,8 @@
  *
  *   peers.c        stores, limits, messages and calls
  *   peers_conn.c   one connection: connecting, hello, frames, liveness
+ *   peers_load.c   how much of a connection's output has arrived, and how fast
+ *   peers_via.c    finds another store through which calls can go
  *
  * Lifetimes. A store lives from net_peers_set_address() to net_peers_remove(). A connection lives until its stream is
  * closed. Before that it may be detached: conn->store becomes NULL, and the store may open another connection. A frame
@@ -10,6 +12,7 @@
 #pragma once
 
 #include "base/map.h"
+#include "envelope.h"
 #include "net/frame.h"
 #include "net/peers.h"
 #include "net/trace.h"
@@ -28,6 +31,7 @@ enum {
     PEERS_BODY_KEPT = 4096,        /* an unused frame keeps its buffer up to this size */
     PEERS_SILENT_PINGS = 2,        /* a store that has left so many pings unanswered is silent */
     PEERS_ROUND_TRIPS = 8,         /* measurements that are kept for each store */
+    PEERS_PROBES = 8, /* stores that are asked at a time whether they reach another one */
     PEERS_ADDRESS_MAX = 128,
     PEERS_WHY_MAX = 200,
 };
@@ -50,6 +54,13 @@ struct net_peers_frame {
     uint8_t header[NET_FRAME_HEADER];
 };
 
+/* Offsets in the output of a connection, and its speed (peers_load.c). */
+struct peers_load {
+    uint64_t written, asked, confirmed;
+    uint64_t since;        /* env_now() of the last confirmation, or of the request after a pause */
+    double bytes, busy_ns; /* confirmed lately, and in which time */
+};
+
 struct peers_conn {
     struct net_peers *peers;
     struct net_peers_store *store; /* NULL: the connection is detached, and its input is ignored */
@@ -64,9 +75,23 @@ struct peers_conn {
     uint32_t frame_max;
     bool takes_traces; /* the other store accepts trace ids */
     bool takes_zones;  /* and zones after them */
+    bool takes_express, takes_relays;
+    struct peers_load load;
     uint64_t last_read;
     unsigned pings;     /* sent since `last_read` */
     uint64_t last_ping; /* when the latest ping or the hello was sent */
+};
+
+/* The way to a store through another one (peers_via.c). */
+struct peers_via {
+    uint64_t store;      /* 0: none is known */
+    uint64_t next_round; /* env_now() before which no store is asked again */
+    size_t cursor;       /* in peers->stores: where the next round begins */
+    bool is_found;       /* in this round */
+    struct peers_probe {
+        struct net_peer_call call;
+        uint64_t through; /* 0: the call is not running */
+    } probes[PEERS_PROBES];
 };
 
 struct net_peers_store {
@@ -78,10 +103,18 @@ struct net_peers_store {
     char reached[PEERS_ADDRESS_MAX];         /* numeric address of the last connection; "": none */
     enum net_peer_state state;
     struct peers_conn *conn;
+    /* The express connection has a struct of its own, which is not in peers->stores. It fails and pauses by itself, and
+     * ends with the main connection. NULL: none was needed yet, or this is that struct. */
+    struct net_peers_store *express;
+    bool is_express;
+    struct peers_via *via; /* NULL: none was looked for yet */
+    bool is_blocked;
+    bool has_refused; /* the last hello: so this node must not go around it */
     /* CONNECTING, HELLO: timeout. PAUSED: end of the pause. READY: liveness check. */
     struct env_timer timer;
     uint64_t ping_ns;  /* interval of liveness checks */
     struct list queue; /* frames that wait for a connection, in order */
+    uint64_t queued_bytes;
     struct list calls; /* running calls */
     /* in peers->unreachable_stores, until `unreachable` is called */
     struct list unreachable_link;
@@ -123,8 +156,13 @@ struct net_peers {
     unsigned pooled;                 /* number of frames in `pool` */
     size_t conns; /* number of connections; this struct is not freed before all are closed */
     uint64_t next_id;
-    bool closing;
+    bool has_express, uses_relays, closing;
 };
+
+static inline bool peers_is_reachable(const struct net_peers_store *s)
+{
+    return s->state == NET_PEER_READY && !s->is_silent;
+}
 
 /* ---- peers.c ---- */
 
@@ -146,8 +184,12 @@ bool net_peers_handle_response(struct net_peers_store *s, const struct net_frame
 /* Ends the connection, or the attempt to connect, and all calls. Then the pause begins. The caller has set s->why.
  * `rc_if_sent`: the code for calls whose request may have been received. */
 void net_peers_disconnected(struct net_peers_store *s, err_t rc_if_sent);
+void net_peers_end_calls(struct net_peers_store *s, bool only_impatient);
 /* Marks the store as silent, and ends its impatient calls. */
 void net_peers_fall_silent(struct net_peers_store *s);
+/* Starts a call over the connection of `s`, which may be NULL. `e` NULL: without an envelope. */
+void net_peers_start_call(struct net_peers *p, struct net_peers_store *s,
+                          const struct net_envelope *e, struct net_peer_call *call);
 /* Frees `p` if net_peers_close() was called and no connection is left. */
 void net_peers_free_if_done(struct net_peers *p);
 
@@ -164,3 +206,21 @@ void peers_conn_write_first(struct peers_conn *c, struct net_peers_frame *f);
 void peers_conn_detach(struct peers_conn *c);
 /* Liveness check of a READY store, called by its timer. */
 void peers_conn_check_alive(struct peers_conn *c);
+
+/* ---- peers_via.c ---- */
+
+/* Returns the store through which calls to `s` go now; NULL: none. */
+struct net_peers_store *peers_via_of(const struct net_peers_store *s);
+/* If `s` seems to be out of reach, asks other stores whether they reach it, unless that was just done. */
+void peers_via_search(struct net_peers_store *s);
+/* Call it when the store `through` has not reached the store `to`. */
+void peers_via_failed(struct net_peers *p, uint64_t to, uint64_t through);
+void peers_via_free(struct net_peers_store *s);
+
+/* ---- peers_load.c ---- */
+
+/* Call it after frames were written. Asks for a confirmation if enough bytes are new. */
+void peers_load_ask(struct peers_conn *c);
+/* Handles the answer to a ping. Returns false if it is no confirmation. */
+bool peers_load_confirm(struct peers_conn *c, uint64_t ping_id);
+struct net_peer_load peers_load_of(const struct net_peers_store *s);

@@ -6,7 +6,8 @@
  *
  * A peer that identifies itself as a store of this cluster may also send pushes, which have no
  * response. Only the latest connection of a store stays open, so that no old message arrives after
- * a newer one. The server stops reading from a client that has inflight_max running requests. It continues to
+ * a newer one; urgent ones have a second connection (peers.h).
+ * The server stops reading from a client that has inflight_max running requests. It continues to
  * read from a store, because heartbeats use the same connection.
  *
  * A handler gets each request as a `net_call`. It may answer the call at any later time, and must answer it exactly
@@ -23,6 +24,7 @@ enum { NET_ANSWER_SMALL = 4096 }; /* bytes; there is always room for a response 
 
 struct net_server;
 struct net_call;
+struct net_peers;
 
 struct net_handler {
     uint16_t method;
@@ -45,8 +47,10 @@ struct net_handler {
 struct net_caller {
     const struct env_peer *peer; /* its address and credentials */
     uint64_t store;              /* node id of a store or gateway of this cluster; 0: a client */
-    bool checks_users;           /* this store or gateway checks the rights of its own clients */
-    bool follows_redirects;      /* its hello has NET_FEATURE_REDIRECTS */
+    /* The request came through another store. Except for `is_gateway`, `peer` describes that one. */
+    bool is_relayed;
+    bool checks_users;      /* this store or gateway checks the rights of its own clients */
+    bool follows_redirects; /* its hello has NET_FEATURE_REDIRECTS */
     /* Size of the largest response that it accepts. A longer one is replaced by TOO_LARGE, which does not say whether
      * the request was done. */
     size_t response_max;
@@ -145,6 +149,8 @@ struct net_server_config {
     /* Returns the stamp (hybrid logical clock) for a hello response. NULL: no stamp is sent. */
     uint64_t (*clock)(void *user);
     void *clock_user;
+    /* Passes on the calls of nodes that cannot reach a store themselves. Close the server first. NULL: none are. */
+    struct net_peers *peers;
 };
 
 MUST_USE err_t net_server_open(struct env *env, struct logger *log,

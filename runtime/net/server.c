@@ -382,6 +382,8 @@ static err_t server_new(struct env *env, struct logger *log, const struct net_se
     s->check_store = config->check_store;
     s->check_store_user = config->check_store_user;
     s->push = config->push;
+    s->peers = config->peers;
+    list_init(&s->relayed);
     s->push_user = config->push_user;
     s->clock = config->clock;
     s->clock_user = config->clock_user;
@@ -447,6 +449,7 @@ void net_server_drain(struct net_server *server, void (*drained)(void *user), vo
     server->draining = true;
     server->drained = drained;
     server->drained_user = user;
+    net_relay_cancel_all(server);
     net_server_schedule(server);
 }
 

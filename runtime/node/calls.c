@@ -9,6 +9,7 @@
 #include "base/must.h"
 #include "base/pb.h"
 #include "fields/kvrpc.h"
+#include "fields/pdpb.h"
 
 /* Numbers of the fields that are encoded here (proto/kvrpc.proto). Status: code 1, message 2, oneof
  * { conflict 3, backoff_ms 4, limit 5, not_leader 6, epoch_not_match 7 }; Limit: name 1, max 2,
@@ -276,6 +277,16 @@ void node_call_refuse(const struct node_call *c, err_t rc, const char *message, 
                          BYTES(address != NULL ? address : ""));
 }
 
+static bool wants_redirect(const struct net_request *request)
+{
+    struct bytes in = request->body;
+    struct pb_field f;
+    while (pb_next(&in, &f))
+        if (f.number == PB_GET_TSO_REQUEST_FORWARD && f.type == PB_VARINT && f.value != 0)
+            return false;
+    return request->caller->follows_redirects;
+}
+
 void node_call_refuse_system(const struct node_call *c, err_t rc, const char *message,
                              uint32_t backoff_ms, const struct region_hint *hint)
 {
@@ -289,8 +300,12 @@ void node_call_refuse_system(const struct node_call *c, err_t rc, const char *me
             "stores of the cluster running?";
         pd_leader = (struct region_hint){ REGION_SYSTEM, calls->pd_leader(calls->self) };
     }
+    /* The replica here knows no leader. If only their link is broken, heartbeats still reach it. */
+    if (rc == ERR_NOT_LEADER && pd_leader.leader_store == 0 && calls->pd_leader != NULL &&
+        calls->reaches != NULL && calls->reaches(c, calls->pd_leader(calls->self)))
+        pd_leader = (struct region_hint){ REGION_SYSTEM, calls->pd_leader(calls->self) };
     if (rc == ERR_NOT_LEADER && calls->forward != NULL &&
-        calls->forward(c, &pd_leader, c->request->caller->follows_redirects))
+        calls->forward(c, &pd_leader, wants_redirect(c->request)))
         return;
     node_call_refuse(c, rc, message, backoff_ms, &pd_leader);
 }

@@ -44,6 +44,7 @@ struct node_calls {
      * forwarded. NULL: nothing is forwarded. */
     bool (*forward)(const struct node_call *call, const struct region_hint *to,
                     bool client_follows);
+    bool (*reaches)(const struct node_call *call, uint64_t store); /* node_forward_reaches() */
     struct node_forwards *forwards;
     /* Returns the store id of the PD leader; 0: not known. The function pointer may be NULL. */
     uint64_t (*pd_leader)(void *self);

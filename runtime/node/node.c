@@ -590,6 +590,7 @@ static err_t open_server(struct node *n, struct err *e)
         .push_user = n,
         .clock = hlc_for_new_client,
         .clock_user = n,
+        .peers = config_is_gateway(config) ? NULL : n->peers,
     };
     err_t rc = node_serve(&n->calls, &c, config->region.scan_bytes_max, &n->server, e);
     if (rc != ERR_OK)

@@ -41,7 +41,7 @@ bool raft_leader_send(struct raft *r, unsigned place, bool even_if_empty)
                     (!raft_peer_full(p, &r->window) && raft_peer_reserve(p, &r->window) == ERR_OK);
     raft_index end = raft_log_last(&r->log) + 1;
     if (has_room && p->next < end)
-        n = r->cfg.log.fit(r->cfg.log.ctx, p->next, end,
+        n = r->cfg.log.fit(r->cfg.log.ctx, r->conf.id[place], p->next, end,
                            raft_peer_room(p, &r->window, r->cfg.max_msg_bytes), &bytes);
     if (n == 0 && !even_if_empty)
         return false;

@@ -195,8 +195,10 @@ struct raft_log_ops {
     void (*append)(void *ctx, const struct raft_ent *ents, uint32_t n);
     /* Returns how many of the entries [lo, hi) fit into `max_bytes` of payload, at least 1, and sets `*bytes` to the
      * size of their payload. Returns 0 if entry `lo` is not in memory: the driver then reads it from disk, and calls
-     * raft_kick() for the members that need it. */
-    uint32_t (*fit)(void *ctx, raft_index lo, raft_index hi, uint64_t max_bytes, uint64_t *bytes);
+     * raft_kick() for the members that need it. The same if the member `to` may get no entries now. `to` is RAFT_NONE
+     * for entries that are to be applied. */
+    uint32_t (*fit)(void *ctx, raft_id to, raft_index lo, raft_index hi, uint64_t max_bytes,
+                    uint64_t *bytes);
     /* Gets the snapshot that the lagging member `to` should receive. False: none can be sent to it now. */
     bool (*snapshot)(void *ctx, raft_id to, struct raft_snap *ret);
     void *ctx;

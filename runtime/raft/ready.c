@@ -270,8 +270,8 @@ static uint64_t take_committed(struct raft *r, struct raft_range *ret)
     if (!may_apply(r))
         return 0;
     raft_index lo = l->applying + 1, hi = raft_log_appliable(l, is_synchronous(r)) + 1;
-    uint32_t n =
-        r->cfg.log.fit(r->cfg.log.ctx, lo, hi, l->apply_bytes_max - l->apply_bytes, &bytes);
+    uint32_t n = r->cfg.log.fit(r->cfg.log.ctx, RAFT_NONE, lo, hi,
+                                l->apply_bytes_max - l->apply_bytes, &bytes);
     if (n == 0) { /* entry `lo` is not in memory: the driver reads it from disk */
         n = 1;
         bytes = 0;

@@ -52,12 +52,20 @@ struct region_entry *region_payload(struct region *r, raft_index index)
 
 /* Implements raft_log_ops.fit: returns how many of the entries [lo, hi) are in memory and fit into one message, and in
  * `*bytes` their size. If the first one is not in memory, it will be read from the log. */
-static uint32_t log_fit(void *ctx, raft_index lo, raft_index hi, uint64_t max_bytes,
+static uint32_t log_fit(void *ctx, raft_id to, raft_index lo, raft_index hi, uint64_t max_bytes,
                         uint64_t *bytes)
 {
     struct region *r = ctx;
     uint32_t n = 0;
     *bytes = 0;
+    struct region_link *link = NULL;
+    if (to != RAFT_NONE && region_meta_store(&r->meta, to) != 0) {
+        link = region_link_of(r->rs, region_meta_store(&r->meta, to));
+        uint64_t room = region_flow_room(r->rs, link, r->meta.id);
+        if (room == 0)
+            return 0;
+        max_bytes = room < max_bytes ? room : max_bytes;
+    }
     if (hi > lo + REGION_MESSAGE_ENTRIES_MAX)
         hi = lo + REGION_MESSAGE_ENTRIES_MAX;
     for (; lo + n < hi; n++) {
@@ -71,6 +79,8 @@ static uint32_t log_fit(void *ctx, raft_index lo, raft_index hi, uint64_t max_by
             break;
         *bytes += entry->len;
     }
+    if (link != NULL)
+        link->flow.granted += *bytes;
     return n;
 }
 

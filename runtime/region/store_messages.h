@@ -3,6 +3,7 @@
 #pragma once
 
 #include "clock.h"
+#include "flow.h"
 #include "region/message.h"
 #include "safe_time.h"
 
@@ -10,10 +11,12 @@ struct region;
 
 /* Another store: the messages for it, and what this store knows about it. */
 struct region_link {
-    struct list node; /* rs->links.sending, while `out` is not empty */
+    struct list node; /* rs->links.sending, while `out` or `urgent` is not empty */
     uint64_t store;
-    struct buf out; /* messages of this turn: one batch */
-    /* rs->ticks when the last batch was sent to the other store, and when its last batch arrived */
+    struct buf out;    /* messages of this turn: one batch */
+    struct buf urgent; /* those that overtake a backlog: another one */
+    struct region_flow flow;
+    /* rs->ticks when the last batch was sent with no backlog before it, and when the last one arrived */
     uint64_t sent, received;
     uint64_t
         starts; /* how many times the other store was started, as its last batch has reported */
@@ -39,6 +42,7 @@ struct region_links {
     struct region_link **items;
     size_t count;
     struct list sending; /* struct region_link: those with messages to send */
+    size_t waiters;      /* of all links together (flow.c) */
     /* the members of some region have changed since the last region_heartbeat_find_stores() */
     bool members_changed;
     struct region_batch_reader reader; /* decodes the batches that arrive */

@@ -6,13 +6,16 @@ add_layer(sim_cluster USES assert backup recover base env fields proto decode ne
           side.c side_assertions.c side_backup.c side_batches.c side_calls.c side_drops.c side_edges.c side_eventual.c side_policy.c side_redis.c side_rules.c side_settings.c side_solo.c side_sweeps.c side_txn.c side_users.c side_waits.c
   LINKS PkgConfig::luajit
   TEST_USES eventual script
-  TESTS addresses_test.c apps_test.c assertions_load_test.c assertions_memory_test.c assertions_refusal_test.c assertions_shards_test.c assertions_test.c backup_test.c callers_test.c calls_test.c catch_up_test.c client_test.c codecs_test.c drop_test.c eventual_clock_test.c eventual_load_test.c eventual_read_test.c eventual_test.c failover_test.c founding_test.c handover_test.c hashed_growth_test.c hashed_repeats_test.c hashed_test.c history_test.c hung_disk_test.c local_reads_test.c merge_test.c placement_test.c policy_test.c queries_test.c redis_calls_test.c replies_test.c reverse_test.c run_test.c seeds_test.c slots_growth_test.c tso_test.c txn_outage_test.c txn_test.c versions_test.c watch_test.c)
+  TESTS addresses_test.c apps_test.c assertions_load_test.c assertions_memory_test.c assertions_refusal_test.c assertions_shards_test.c assertions_test.c backup_test.c callers_test.c calls_test.c catch_up_test.c client_test.c codecs_test.c drop_test.c eventual_clock_test.c eventual_load_test.c eventual_read_test.c eventual_test.c failover_test.c founding_test.c handover_test.c hashed_growth_test.c hashed_repeats_test.c hashed_test.c history_test.c hung_disk_test.c local_reads_test.c merge_test.c placement_test.c policy_test.c queries_test.c redis_calls_test.c replies_test.c reverse_test.c run_test.c seeds_test.c slots_growth_test.c slow_link_test.c tso_test.c txn_outage_test.c txn_test.c versions_test.c watch_test.c)
 file(GLOB redis_load RELATIVE ${CMAKE_SOURCE_DIR} CONFIGURE_DEPENDS ${CMAKE_SOURCE_DIR}/sim/redis/*.lua)
 embed_files(layer_sim_cluster sim_redis_files ${CMAKE_SOURCE_DIR} ${redis_load})
 target_link_options(sim_cluster_codecs_test PRIVATE -Wl,--wrap=net_peers_call)
 # run_test is not among them, so that make test has the random workload with sanitizers.
 foreach(subject assertions assertions_load backup eventual eventual_load eventual_read hashed merge placement policy queries seeds txn)
   add_long_tests(sim_cluster.${subject}_test)
+endforeach()
+foreach(subject apps assertions assertions_memory eventual_read hashed_repeats) # testing/no_relays.inc
+  target_link_options(sim_cluster_${subject}_test PRIVATE -Wl,--wrap=net_peers_open)
 endforeach()
 target_link_options(sim_cluster_txn_test PRIVATE -Wl,--wrap=region_propose)
 target_link_options(sim_cluster_history_test PRIVATE -Wl,--wrap=region_propose)

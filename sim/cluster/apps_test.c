@@ -12,6 +12,7 @@
 #include "region/region.h"
 #include "sim_cluster/replicas.h"
 #include "testing/namespace_fixture.inc"
+#include "testing/no_relays.inc"
 
 enum { STORES = 4, GATEWAY = STORES };
 #define FIRST_KEY bytes_from("\0\0\0\2", 4) /* of namespace NS */

@@ -15,6 +15,7 @@
 #include "sim_cluster/replicas.h"
 
 #include "testing/assertions_fixture.inc"
+#include "testing/no_relays.inc"
 
 enum {
     PAGE_BYTES = 256 << 10,

@@ -17,6 +17,7 @@
 #include "storage/store.h"
 
 #include "testing/assertions_fixture.inc"
+#include "testing/no_relays.inc"
 
 /* Submits the assertion to one node after the other, beginning with `node`, until one acknowledges it. */
 static struct appended append_with_retries(struct sim_cluster *c, unsigned node,

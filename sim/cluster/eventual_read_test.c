@@ -19,6 +19,7 @@
 #include "storage/store.h"
 
 #include "testing/eventual_fixture.inc"
+#include "testing/no_relays.inc"
 
 enum { KEYS = 60 /* of each node */, NODES_MAX = 4, REQUESTS = 12000 };
 

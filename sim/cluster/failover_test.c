@@ -204,4 +204,24 @@ TEST(a_node_that_is_cut_off_refuses_every_method_at_once)
     }
 }
 
+TEST(a_node_with_a_broken_link_serves_every_method_through_another)
+{
+    for (unsigned one_way = 0; one_way < 2; one_way++)
+        for (unsigned is_gateway = 0; is_gateway < 2; is_gateway++) {
+            struct sim_cluster *c = start(3);
+            unsigned leader = wait_for_leader(c),
+                     node = is_gateway ? GATEWAY : (leader + 1) % STORES;
+            send_table(c, node, 5 * SECOND, is_served);
+            sim_cluster_cut_link(c, leader, node);
+            if (!one_way)
+                sim_cluster_cut_link(c, node, leader);
+            sim_cluster_run(c, 3 * SECOND);
+            /* for long enough that the connections are closed, and new ones time out */
+            for (int i = 0; i < 5; i++, sim_cluster_run(c, SECOND))
+                send_table(c, node, 3500 * MS, is_served);
+            CHECK_EQ(wait_for_leader(c), leader);
+            sim_cluster_free(c);
+        }
+}
+
 TEST_MAIN()

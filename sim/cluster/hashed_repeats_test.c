@@ -13,6 +13,7 @@
 #include "storage/store.h"
 
 #include "testing/hashed_fixture.inc"
+#include "testing/no_relays.inc"
 
 /* The response to an exactly-once write is lost, so a node sends the write again. Meanwhile the region has deleted the
  * result that it had recorded. The client must learn that the write may have been done, not that it was refused. */

@@ -60,8 +60,10 @@ static const struct group_ent *entry_at(const struct member *m, raft_index index
 }
 
 /* Returns how many of the entries [lo, hi) fit into `max` bytes together, at least one. Sets `*bytes` to their size. */
-static uint32_t log_fit(void *ctx, raft_index lo, raft_index hi, uint64_t max, uint64_t *bytes)
+static uint32_t log_fit(void *ctx, raft_id to, raft_index lo, raft_index hi, uint64_t max,
+                        uint64_t *bytes)
 {
+    (void)to;
     const struct member *m = ctx;
     uint32_t n = 0;
     *bytes = 0;

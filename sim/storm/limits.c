@@ -48,6 +48,7 @@ void limits_draw(struct prng *prng, struct region_limits *ret)
     draw(&p, &ret->beside_sync_bytes, 16, 4096);
     draw(&p, &ret->growth_bytes, 256, 256 << 10);
     draw(&p, &ret->campaigns, 1, 4);
+    draw(&p, &ret->link_bytes, 1024, 64 << 10);
 }
 
 void limits_draw_storage(struct prng *prng, struct storage_limits *ret)

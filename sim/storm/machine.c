@@ -123,6 +123,13 @@ static void set_others(struct storm_machine *m)
     region_store_set_others(m->regions, others, count);
 }
 
+/* Claims that stores with odd and even ids are far apart, so that many snapshots come from followers. */
+static uint64_t claimed_round_trip(void *user, uint64_t store)
+{
+    const struct storm_machine *m = user;
+    return (m->id + store) % 2 == 0 ? MS : 100 * MS;
+}
+
 /* Opens the store with its regions. Returns false if a disk fault or a crash has prevented it. */
 static bool open_store(struct storm_machine *m)
 {
@@ -130,7 +137,9 @@ static bool open_store(struct storm_machine *m)
     m->storage = NULL;
     struct region_config config = s->draw.region;
     struct err e = { 0 };
-    config.transport = (struct region_transport){ .send = storm_wire_send, .user = m };
+    config.transport = (struct region_transport){ .send = storm_wire_send,
+                                                  .round_trip_ns = claimed_round_trip,
+                                                  .user = m };
     config.failed = store_failed;
     config.user = m;
     config.behind_max = m->behind_max;

@@ -126,12 +126,15 @@ static void add_epoch(struct promises *p, const struct region_message *m)
 }
 
 /* Records what the sender promises with a message. */
-static err_t add_message(struct promises *p, const struct raft_msg *m, struct err *e)
+static err_t add_message(struct promises *p, const struct region_message *whole, struct err *e)
 {
+    const struct raft_msg *m = &whole->raft;
     switch (m->type) {
     case RAFT_MSG_APP:
     case RAFT_MSG_SNAP:
         add_entries(p, m);
+        if (whole->part.snapshot_id != 0) /* a follower's stand-in for the snapshot of its leader */
+            return ERR_OK;
         return add_vote(promise_of(p, m->from), m, m->from, e);
     case RAFT_MSG_HEARTBEAT:
     case RAFT_MSG_TIMEOUT_NOW:
@@ -193,7 +196,7 @@ err_t promises_add(struct promises *p, struct bytes batch, struct err *e)
         add_size(p, &m.raft);
         add_epoch(p, &m);
         p->copies |= m.raft.snap != NULL || m.raft.type == REGION_MSG_PART;
-        rc = add_message(p, &m.raft, e);
+        rc = add_message(p, &m, e);
         if (rc == ERR_OK)
             rc = add_repeat(p, &m.raft, e);
     }

@@ -38,12 +38,14 @@ struct node {
     char address[128];
     struct net_server *server;
     struct net_peers *peers;
+    bool has_express, relays; /* for the next serve() and open_peers() */
     /* From each store: how many messages have arrived, the number of the last one, and their bytes. */
     struct {
         uint64_t count, last, bytes, incarnation;
     } got[NODES + 1];
     uint64_t sent[NODES + 1];        /* the number of the last message to each store */
     unsigned unreachable[NODES + 1]; /* calls of `unreachable` for each store */
+    unsigned urgent;                 /* messages that have arrived */
     unsigned refusals;               /* calls of `refused` */
     struct net_call *held[HELD_MAX]; /* calls that wait for answer_held() */
     size_t held_count, handled, cancelled;
@@ -58,6 +60,10 @@ static err_t on_push(void *user, uint64_t store, uint64_t incarnation, uint16_t 
 {
     struct node *n = user;
     uint64_t number = 0;
+    if (method == NET_WAKE) { /* an urgent message */
+        n->urgent++;
+        return ERR_OK;
+    }
     CHECK(store >= 1 && store <= NODES && method == NET_RAFT);
     n->got[store].bytes += body.len;
     CHECK(take_u64(&body, &number));
@@ -166,6 +172,7 @@ static void serve(struct node *n, struct net_limits limits, const char *address,
         .identity = "flotilla/test",
         .push = on_push,
         .push_user = n,
+        .peers = n->relays ? n->peers : NULL,
     };
     struct err e = { 0 };
     CHECK_OK(net_server_open(n->env, NULL, &config, &n->server, &e), e);
@@ -180,6 +187,8 @@ static void open_peers(struct node *n, struct logger *log, struct net_peers_limi
         .incarnation = 0x1000000000000000u + n->id,
         .identity = "flotilla/test",
         .limits = limits,
+        .has_express = n->has_express,
+        .uses_relays = n->relays,
         .unreachable = on_unreachable,
         .refused = on_refused,
         .user = n,
@@ -222,7 +231,7 @@ static void add_store(struct node *a, const struct node *b)
 }
 
 /* Sends the next message to the store: its number, and `len` more bytes. */
-static void send_to(struct node *a, uint64_t store, size_t len)
+__attribute__((unused)) static void send_to(struct node *a, uint64_t store, size_t len)
 {
     struct buf body = { 0 };
     uint64_t number = ++a->sent[store];
@@ -270,7 +279,7 @@ static void ask_done(struct net_peer_call *call, err_t rc, struct bytes body)
 
 /* Sends a request to the store, and stores the result in `a`. `within_ns`: the time until its deadline; NO_DEADLINE:
  * it has none. The caller frees a->body. */
-static void ask(struct ask *a, struct node *n, uint64_t store, uint16_t method, struct bytes body,
+__attribute__((unused)) static void ask(struct ask *a, struct node *n, uint64_t store, uint16_t method, struct bytes body,
                 uint64_t within_ns)
 {
     *a = (struct ask){ 0 };

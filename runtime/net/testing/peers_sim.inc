@@ -41,7 +41,7 @@ static void finish(void)
 }
 
 /* Opens the connections of node `a` again with these limits, and tells it the address of `b`. */
-static void reopen_with_limits(struct net_peers_limits limits)
+__attribute__((unused)) static void reopen_with_limits(struct net_peers_limits limits)
 {
     net_peers_close(a->peers);
     open_peers(a, NULL, limits);

@@ -455,6 +455,10 @@ static err_t send_renewed_certificate(struct node_enroll *x, const struct node_c
                                       const PbRenewCertificateRequest *q, struct err *e)
 {
     const struct env_peer *peer = call->request->caller->peer;
+    if (call->request->caller->is_relayed)
+        return err_set(
+            e, ERR_UNAVAILABLE,
+            "a node gets a new certificate only over its own connection to the PD leader: repair that link");
     struct bytes name = peer->is_gateway ? BYTES(peer->name) : from_pb(q->name);
     struct tls_pair authority = { 0 };
     struct buf certificate = { 0 };

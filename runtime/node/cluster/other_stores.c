@@ -9,15 +9,32 @@
 
 /* Sends Raft messages to another store. Drops them while this store's disk hangs, so that the other stores elect new
  * leaders: a leader on this store could not complete any write. */
-static void send_batch(void *user, uint64_t store, struct buf *body)
+static void send_with(struct node *n, uint64_t store, struct buf *body, bool urgent)
 {
-    struct node *n = user;
     if (n->options.sends_batch != NULL)
         n->options.sends_batch(n->options.user, buf_bytes(body));
     if (n->disk_hangs)
         net_peers_drop(n->peers, store, body);
+    else if (urgent)
+        net_peers_send_urgent(n->peers, store, NET_RAFT, body);
     else
         net_peers_send(n->peers, store, NET_RAFT, body);
+}
+
+static void send_batch(void *user, uint64_t store, struct buf *body)
+{
+    send_with(user, store, body, /* urgent */ false);
+}
+
+static void send_urgent_batch(void *user, uint64_t store, struct buf *body)
+{
+    send_with(user, store, body, /* urgent */ true);
+}
+
+static struct region_link_load load_of(void *user, uint64_t store)
+{
+    struct net_peer_load load = net_peers_load(((const struct node *)user)->peers, store);
+    return (struct region_link_load){ .backlog = load.backlog, .carried = load.carried };
 }
 
 static bool is_connected(void *user, uint64_t store)
@@ -27,9 +44,24 @@ static bool is_connected(void *user, uint64_t store)
     return net_peers_status(n->peers, store, &peer) && peer.state == NET_PEER_READY;
 }
 
+static uint64_t round_trip_of(void *user, uint64_t store)
+{
+    const struct node *n = user;
+    struct net_peer_status peer;
+    net_peers_connect(n->peers, store); /* for the next time */
+    return net_peers_status(n->peers, store, &peer) && peer.state == NET_PEER_READY
+               ? peer.round_trip_ns
+               : 0;
+}
+
 struct region_transport node_stores_transport(struct node *n)
 {
-    return (struct region_transport){ .send = send_batch, .is_connected = is_connected, .user = n };
+    return (struct region_transport){ .send = send_batch,
+                                      .send_urgent = send_urgent_batch,
+                                      .load = load_of,
+                                      .round_trip_ns = round_trip_of,
+                                      .is_connected = is_connected,
+                                      .user = n };
 }
 
 err_t node_stores_handle_push(void *user, uint64_t store, uint64_t incarnation, uint16_t method,
@@ -145,6 +177,9 @@ err_t node_stores_open(struct node *n, struct err *e)
         .identity = n->identity,
         /* a store is silent after 1.5 to 2 s, like a leader whose followers elect another */
         .limits.ping_ms = 500,
+        .limits.confirm_bytes = n->options.limits != NULL ? n->options.limits->link_bytes / 8 : 0,
+        .has_express = true,
+        .uses_relays = true,
         .unreachable = peer_unreachable,
         .refused = peer_refused_us,
         .tls_refusal = last_tls_refusal,

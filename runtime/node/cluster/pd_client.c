@@ -155,17 +155,18 @@ static const char *configured_address(const struct node_pd_client *a, uint64_t s
     return "";
 }
 
-/* Passes the addresses of a store to net_peers, or ends the connection if the store was removed or is partitioned. */
+/* Passes the addresses of a store to net_peers, and ends the connection if the store was removed or is partitioned. */
 static void connect_store(struct node_pd_client *a, const struct pd_store *s)
 {
     struct node *n = a->node;
     if (s->id == n->node_id)
         return;
-    if (s->desired_state == PD_STORE_REMOVED || is_partitioned(a, s->id)) {
+    if (s->desired_state == PD_STORE_REMOVED) {
         net_peers_remove(n->peers, s->id);
     } else if (s->address[0] != '\0') {
         net_peers_set_address(n->peers, s->id, s->address);
         net_peers_set_second_address(n->peers, s->id, configured_address(a, s->id));
+        net_peers_block(n->peers, s->id, is_partitioned(a, s->id));
     }
 }
 

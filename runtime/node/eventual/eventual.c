@@ -59,9 +59,9 @@ static enum reach reach_of(const struct node *n, uint64_t store)
 {
     struct net_peer_status s;
     if (store == 0 || store == n->node_id || !net_peers_status(n->peers, store, &s) ||
-        s.state == NET_PEER_PAUSED)
+        (s.state == NET_PEER_PAUSED && s.via == 0))
         return UNREACHABLE;
-    return s.state == NET_PEER_READY ? CONNECTED : UNTRIED;
+    return s.state == NET_PEER_READY || s.via != 0 ? CONNECTED : UNTRIED;
 }
 
 err_t eventual_redirect(struct node_eventual *v, uint32_t ns, struct bytes key,

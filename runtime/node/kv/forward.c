@@ -136,6 +136,14 @@ bool node_forward(const struct node_call *call, const struct region_hint *to, bo
     return true;
 }
 
+bool node_forward_reaches(const struct node_call *call, uint64_t store)
+{
+    const struct node_forwards *owner = call->served->calls->forwards;
+    struct net_peer_status peer;
+    return owner != NULL && net_peers_status(owner->config.peers, store, &peer) &&
+           peer.is_reachable;
+}
+
 struct node_forwards *node_forwards_new(struct node_calls *calls,
                                         const struct node_forwards_config *config)
 {
@@ -144,6 +152,7 @@ struct node_forwards *node_forwards_new(struct node_calls *calls,
     list_init(&f->under_way);
     calls->forwards = f;
     calls->forward = node_forward;
+    calls->reaches = node_forward_reaches;
     return f;
 }
 

@@ -36,3 +36,5 @@ void node_forwards_free(struct node_forwards *f); /* NULL is allowed */
 /* Forwards a request to the leader `to`, and sends the leader's response later. `client_follows`: the client can follow
  * NOT_LEADER itself. Returns false if the request is not forwarded: the caller still has to answer it. */
 bool node_forward(const struct node_call *call, const struct region_hint *to, bool client_follows);
+/* Returns true if this node forwards requests, and reaches the store now. */
+bool node_forward_reaches(const struct node_call *call, uint64_t store);

@@ -102,6 +102,11 @@ void kv_refuse(struct kv *kv, const struct node_call *call, err_t rc, const char
         rc = ERR_NOT_LEADER;
         leader = (struct region_hint){ route.region_id, route.leader_store };
     }
+    /* The replica here knows no leader. If only their link is broken, the routes still name it. */
+    if (rc == ERR_NOT_LEADER && leader.leader_store == 0 && kv->backend.find_route != NULL &&
+        kv->backend.find_route(kv->backend.self, asked->namespace_id, asked->key, &route) &&
+        node_forward_reaches(call, route.leader_store))
+        leader = (struct region_hint){ route.region_id, route.leader_store };
     if (rc == ERR_NOT_LEADER && node_forward(call, &leader, /* client_follows */ named_region != 0))
         return;
     if (rc == ERR_EPOCH_NOT_MATCH && kv->backend.find_route != NULL) {

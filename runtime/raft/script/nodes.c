@@ -28,8 +28,10 @@ static const struct raft_ent *cached(const struct node *node, raft_index index)
 }
 
 /* Returns how many of the entries [lo, hi) fit into `max` bytes, but at least 1. Sets `*bytes` to their size. */
-static uint32_t log_fit(void *ctx, raft_index lo, raft_index hi, uint64_t max, uint64_t *bytes)
+static uint32_t log_fit(void *ctx, raft_id to, raft_index lo, raft_index hi, uint64_t max,
+                        uint64_t *bytes)
 {
+    (void)to;
     struct node *node = ctx;
     uint32_t n = 0;
     *bytes = 0;

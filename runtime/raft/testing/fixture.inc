@@ -11,9 +11,10 @@ static void ignore_entries(void *ctx, const struct raft_ent *ents, uint32_t n)
 }
 
 /* Implements raft_log_ops.fit: all entries are in memory, and each has one byte. */
-static uint32_t fit(void *ctx, raft_index lo, raft_index hi, uint64_t max, uint64_t *bytes)
+static uint32_t fit(void *ctx, raft_id to, raft_index lo, raft_index hi, uint64_t max,
+                    uint64_t *bytes)
 {
-    (void)ctx, (void)max;
+    (void)ctx, (void)to, (void)max;
     *bytes = hi - lo;
     return (uint32_t)(hi - lo);
 }

@@ -3,6 +3,14 @@
  *
  *   SNAP message --> allowed? --> FETCH 0 --> PART 0 --> file --> FETCH 1 ... last --> region_install_begin
  *
+ * Each FETCH allows some further parts, so that the link stays full. Parts wait in memory until the rate limit lets
+ * them be written.
+ *
+ * If the leader is far away and another replica is much nearer, that one is asked for a stand-in: a snapshot of its own
+ * with the same id, epoch and leader, and at least the same index. All replicas have the same rows at an index, so the
+ * leader could have sent it too. The leader keeps its snapshot, and with it the log, and gets the acknowledgement. If
+ * the stand-in fails, the fetch begins anew with the leader's.
+ *
  * A snapshot is allowed if it may replace all regions that overlap its range (region_install_is_allowed). A region that
  * must apply a split or a merge first may not be replaced: the snapshot is refused, and the leader offers another one
  * later. */
@@ -27,20 +35,35 @@ enum {
     /* A part number that no snapshot reaches. A FETCH with this number requests no part: it only asks the leader to
      * keep the snapshot. */
     NO_PART = INT32_MAX,
+    FAR_MS = 10, /* a leader with a shorter round trip sends its snapshot itself */
 };
 
 struct region_fetch {
     struct list node; /* rs->snapshots.fetches */
     struct region_store *rs;
     struct region_snapshot_offer offer;
+    /* The replica that sends the parts, or is asked for a stand-in. */
+    struct source {
+        uint64_t store;
+        raft_id peer;
+        uint64_t asked_until; /* rs->ticks; 0: it has made its offer */
+        bool has_failed;
+    } source;
+    /* what the leader has offered, while `offer` is a stand-in */
+    struct region_snapshot_offer of_leader;
     uint64_t parts, requested_at; /* parts in the file; rs->ticks of the last request */
     uint64_t first_requested_at;  /* rs->ticks of the first request for the next part */
-    uint64_t retry_ticks;  /* ticks after the last request until the part is requested again */
-    unsigned retries;      /* number of repeated requests for the next part */
-    bool last;             /* `rows` is the last part */
-    bool is_cut;           /* the rest of the history is left out */
-    bool busy, given_up;   /* busy: a job runs */
-    struct buf rows;       /* the newest part */
+    uint64_t retry_ticks; /* ticks after the last request until the part is requested again */
+    unsigned retries;     /* number of repeated requests for the next part */
+    bool last;            /* `rows` is the last part */
+    bool is_cut;          /* the rest of the history is left out */
+    bool busy, given_up;  /* busy: a job runs */
+    struct buf rows;      /* the part that is being written, or was written last */
+    /* parts that wait for their turn, each at its number modulo the size */
+    struct arrival {
+        struct buf rows;
+        bool is_here, last;
+    } arrivals[REGION_PARTS_AHEAD + 1];
     struct env_timer pace; /* runs while the rate limit delays the next request */
     struct env_job job;
     err_t rc;
@@ -49,13 +72,30 @@ struct region_fetch {
 
 /* ---- Jobs --------------------------------------------------------------------------------- */
 
+static bool has_other_source(const struct region_fetch *f)
+{
+    return f->source.store != f->offer.leader_store;
+}
+
+static void send_fetch(struct region_fetch *f, bool reject);
+
+static void drop_arrivals(struct region_fetch *f)
+{
+    for (unsigned i = 0; i <= REGION_PARTS_AHEAD; i++) {
+        buf_free(&f->arrivals[i].rows);
+        f->arrivals[i].is_here = false;
+    }
+}
+
 static void fetch_free(struct region_fetch *f)
 {
     assert(!f->busy);
+    region_snapshot_offer_free(&f->of_leader);
     env_timer_stop(f->rs->env, &f->pace);
     list_remove(&f->node);
     region_snapshot_offer_free(&f->offer);
     buf_free(&f->rows);
+    drop_arrivals(f);
     free(f);
 }
 
@@ -97,6 +137,8 @@ static void remove_done(struct env_job *job)
 /* Ends the fetch and deletes its file. If a job still uses the file, the file is deleted after the job. */
 static void give_up(struct region_fetch *f)
 {
+    if (!f->given_up && has_other_source(f))
+        send_fetch(f, /* reject */ true); /* ends the stand-in */
     f->given_up = true;
     if (!f->busy)
         run_job(f, remove_run, remove_done);
@@ -122,23 +164,109 @@ static void send_fetch(struct region_fetch *f, bool reject)
     struct region_message m = {
         .region_id = o->meta.id,
         .part = { .snapshot_id = o->snapshot_id, .number = f->parts },
-        .raft = { .type = REGION_MSG_FETCH, .from = o->peer, .to = o->leader, .reject = reject },
+        .raft = { .type = REGION_MSG_FETCH,
+                  .from = o->peer,
+                  .to = f->source.peer,
+                  .reject = reject },
     };
+    /* what the rate limit allows in half a second; the sender's parts are usually as large as ours */
+    uint64_t ahead = f->rs->config.copy_bytes_per_s / 2 / f->rs->config.limits.part_bytes;
+    m.raft.hint = ahead < REGION_PARTS_AHEAD ? ahead : REGION_PARTS_AHEAD;
     if (reject && region_install_is_outdated(f->rs, &o->meta))
         m.version = o->meta.version;
+    if (f->source.asked_until != 0 && !reject) {
+        m.conf_ver = o->meta.conf_ver;
+        m.version = o->meta.version;
+        m.raft.term = o->leader_term;
+        m.raft.index = o->index;
+    }
     f->requested_at = f->rs->ticks;
-    region_send_to(f->rs, o->leader_store, &m);
+    region_send_to(f->rs, f->source.store, &m);
 }
 
-void region_fetch_keep_alive(struct region_store *rs, const struct region_snapshot_offer *o)
+/* Chooses the leader, or the nearest other replica if its round trip is less than half as long. */
+static void choose_source(struct region_fetch *f)
+{
+    struct region_store *rs = f->rs;
+    const struct region_transport *t = &rs->config.transport;
+    const struct region_meta *meta = &f->offer.meta;
+    uint64_t to_leader =
+        t->round_trip_ns != NULL ? t->round_trip_ns(t->user, f->offer.leader_store) : 0;
+    uint64_t best = to_leader / 2;
+    for (unsigned i = 0; i < meta->conf.n && to_leader >= FAR_MS * MS && f->offer.snapshot_id != 0;
+         i++) {
+        if (meta->store[i] == rs->store_id || meta->store[i] == f->offer.leader_store)
+            continue;
+        /* a learner may be waiting for its own snapshot, so a voter that is about as near is better */
+        uint64_t ns = t->round_trip_ns(t->user, meta->store[i]),
+                 cost = region_meta_is_voter(meta, meta->conf.id[i]) ? ns : ns + 2 * MS;
+        if (ns != 0 && cost < best) {
+            best = cost;
+            f->source = (struct source){ .store = meta->store[i],
+                                         .peer = meta->conf.id[i],
+                                         .asked_until = rs->ticks + rs->config.election_ticks };
+        }
+    }
+}
+
+static void swap_offers(struct region_snapshot_offer *a, struct region_snapshot_offer *b)
+{
+    struct region_snapshot_offer was_a = *a;
+    *a = *b;
+    *b = was_a;
+    b->file = a->file; /* the file has the same name for both, and stays with `a` */
+    a->file = was_a.file;
+}
+
+/* Gives up the stand-in, and begins anew with the leader's snapshot. */
+static void fetch_from_leader(struct region_fetch *f)
+{
+    struct region_store *rs = f->rs;
+    assert(!f->busy && has_other_source(f));
+    send_fetch(f, /* reject */ true);
+    if (f->source.asked_until == 0)
+        swap_offers(&f->offer, &f->of_leader);
+    region_snapshot_file_free(&f->offer.file);
+    region_snapshot_file_init(&f->offer.file, rs->env, rs->config.path, f->offer.meta.id,
+                              f->offer.snapshot_id);
+    env_timer_stop(rs->env, &f->pace);
+    drop_arrivals(f);
+    f->source = (struct source){ .store = f->offer.leader_store, .peer = f->offer.leader };
+    f->parts = f->retries = 0;
+    f->first_requested_at = rs->ticks;
+    f->retry_ticks = RETRY_TICKS_MIN;
+    send_fetch(f, /* reject */ false);
+}
+
+static void ask_sources_again(struct region_store *rs)
+{
+    list_for_each(node, &rs->snapshots.fetches) {
+        struct region_fetch *f = container_of(node, struct region_fetch, node);
+        bool is_asked = f->source.asked_until != 0;
+        if (f->given_up || f->busy)
+            continue;
+        if (f->source.has_failed || (is_asked && rs->ticks >= f->source.asked_until))
+            fetch_from_leader(f);
+        else if (is_asked)
+            send_fetch(f, /* reject */ false);
+    }
+}
+
+static void keep_alive_at(struct region_store *rs, const struct region_snapshot_offer *o,
+                          uint64_t store, raft_id peer)
 {
     struct region_message m = {
         .region_id = o->meta.id,
         .part = { .snapshot_id = o->snapshot_id, .number = NO_PART },
-        .raft = { .type = REGION_MSG_FETCH, .from = o->peer, .to = o->leader },
+        .raft = { .type = REGION_MSG_FETCH, .from = o->peer, .to = peer },
     };
+    region_send_to(rs, store, &m);
+}
+
+void region_fetch_keep_alive(struct region_store *rs, const struct region_snapshot_offer *o)
+{
     if (o->leader_store != 0)
-        region_send_to(rs, o->leader_store, &m);
+        keep_alive_at(rs, o, o->leader_store, o->leader);
 }
 
 bool region_fetch_is_stuck(const struct region_store *rs, uint64_t progress_at)
@@ -148,13 +276,17 @@ bool region_fetch_is_stuck(const struct region_store *rs, uint64_t progress_at)
 
 void region_fetch_keep_all_alive(struct region_store *rs)
 {
+    ask_sources_again(rs);
     if (rs->ticks - rs->snapshots.kept_alive_at < rs->config.election_ticks)
         return;
     rs->snapshots.kept_alive_at = rs->ticks;
     list_for_each(node, &rs->snapshots.fetches) {
         const struct region_fetch *f = container_of(node, struct region_fetch, node);
-        if (!f->given_up && !region_fetch_is_stuck(rs, f->requested_at))
-            region_fetch_keep_alive(rs, &f->offer);
+        if (f->given_up || region_fetch_is_stuck(rs, f->requested_at))
+            continue;
+        region_fetch_keep_alive(rs, &f->offer);
+        if (has_other_source(f) && f->source.asked_until == 0)
+            keep_alive_at(rs, &f->offer, f->source.store, f->source.peer);
     }
     region_install_keep_all_alive(rs);
 }
@@ -167,6 +299,8 @@ static void set_retry_ticks(struct region_fetch *f, uint64_t ticks)
                                                : ticks;
 }
 
+static void write_next_part(struct region_fetch *f);
+
 /* Called when the rate limit allows the next request. */
 static void pace_fire(struct env_timer *timer)
 {
@@ -175,6 +309,7 @@ static void pace_fire(struct env_timer *timer)
         return;
     f->first_requested_at = f->rs->ticks;
     send_fetch(f, /* reject */ false);
+    write_next_part(f);
 }
 
 /* Requests the next part when the rate limit allows it. All incoming snapshots share this limit, so that they
@@ -234,6 +369,8 @@ static void install_fetched(struct region_fetch *f)
                     "the disk has no room for the whole history of a region, so reads of its past "
                     "may fail here: add disk space, or shorten the namespace's --history",
                     logger_u64("region", f->offer.meta.id));
+    if (has_other_source(f))
+        send_fetch(f, /* reject */ true); /* ends the stand-in */
     region_install_begin(f->rs, &f->offer);
     fetch_free(f);
 }
@@ -279,28 +416,45 @@ static void write_part_done(struct env_job *job)
         fetch_next(f);
 }
 
-void region_fetch_part(struct region_store *rs, uint64_t store, const struct region_message *m)
+/* Writes the next part to the file, if it has arrived and its turn has come. */
+static void write_next_part(struct region_fetch *f)
 {
-    struct region_fetch *f = find_fetch(rs, m->region_id);
-    if (f == NULL || f->offer.snapshot_id != m->part.snapshot_id ||
-        f->offer.leader_store != store || f->busy)
+    struct arrival *next = &f->arrivals[f->parts % (REGION_PARTS_AHEAD + 1)];
+    if (!next->is_here || f->busy || env_timer_active(&f->pace))
         return;
-    if (m->raft.reject) { /* the sender has ended the snapshot, and will offer another one */
-        give_up(f);
-        return;
-    }
-    if (m->part.number != f->parts)
-        return; /* not the part that is needed next */
-    buf_clear(&f->rows);
-    if (buf_append(&f->rows, m->part.rows) != ERR_OK)
-        return; /* the part is requested again */
-    f->last = m->part.last;
+    buf_free(&f->rows);
+    f->rows = next->rows;
+    f->last = next->last;
+    *next = (struct arrival){ 0 };
     /* the next part is requested again if it takes twice as long as this one, within the limits for retries */
-    set_retry_ticks(f, 2 * (rs->ticks - f->first_requested_at));
+    set_retry_ticks(f, 2 * (f->rs->ticks - f->first_requested_at));
     run_job(f, write_part_run, write_part_done);
 }
 
-/* Requests missing parts again. The sender then sends the part once more, although the first copy may still be on its
+void region_fetch_part(struct region_store *rs, uint64_t store, const struct region_message *m)
+{
+    struct region_fetch *f = find_fetch(rs, m->region_id);
+    if (f == NULL || f->offer.snapshot_id != m->part.snapshot_id)
+        return;
+    /* A refusal: the sender has ended the snapshot. The leader will offer another one. */
+    if (m->raft.reject && store == f->offer.leader_store && !f->busy)
+        give_up(f);
+    else if (m->raft.reject && store == f->source.store)
+        f->source.has_failed = has_other_source(f);
+    if (m->raft.reject || store != f->source.store || f->source.asked_until != 0)
+        return;
+    struct arrival *a = &f->arrivals[m->part.number % (REGION_PARTS_AHEAD + 1)];
+    if (m->part.number < f->parts + f->busy || m->part.number > f->parts + REGION_PARTS_AHEAD ||
+        a->is_here)
+        return; /* a repeated part, or one that was not allowed */
+    if (buf_append(&a->rows, m->part.rows) != ERR_OK)
+        return; /* the part is requested again */
+    a->is_here = true;
+    a->last = m->part.last;
+    write_next_part(f);
+}
+
+/* Requests missing parts again. The sender may then send the part once more, although the first copy is still on its
  * way. So the time between the requests grows with the time that parts take. Otherwise repeated parts would fill a slow
  * connection, and the next part would never arrive in time. */
 void region_fetch_tick(struct region_store *rs)
@@ -310,7 +464,9 @@ void region_fetch_tick(struct region_store *rs)
         if (f->busy || env_timer_active(&f->pace) || rs->ticks - f->requested_at < f->retry_ticks)
             continue;
         set_retry_ticks(f, 2 * f->retry_ticks);
-        if (++f->retries > RETRIES_MAX)
+        if (++f->retries > RETRIES_MAX && has_other_source(f))
+            f->source.has_failed = true;
+        else if (f->retries > RETRIES_MAX)
             give_up(f);
         else
             send_fetch(f, /* reject */ false);
@@ -413,8 +569,39 @@ static struct region_fetch *fetch_new(struct region_store *rs)
     return f;
 }
 
+/* Handles the offer of the replica that was asked for a stand-in. */
+static void take_stand_in(struct region_store *rs, uint64_t store, const struct region_message *m)
+{
+    struct region_fetch *f = find_fetch(rs, m->region_id);
+    if (f == NULL || f->source.asked_until == 0 || f->source.store != store ||
+        f->offer.snapshot_id != m->part.snapshot_id)
+        return; /* it is late */
+    struct region_snapshot_offer o = { 0 };
+    const struct region_snapshot_offer *first = &f->offer;
+    if (read_offer(rs, store, m, &o) && o.snapshot_id == first->snapshot_id &&
+        o.peer == first->peer && o.meta.conf_ver == first->meta.conf_ver &&
+        o.meta.version == first->meta.version && o.index >= first->index &&
+        o.term <= first->leader_term) {
+        o.leader_store = first->leader_store;
+        o.leader = first->leader;
+        o.leader_term = first->leader_term;
+        f->of_leader = o;
+        swap_offers(&f->offer, &f->of_leader);
+        f->source.asked_until = 0;
+        f->first_requested_at = rs->ticks;
+        send_fetch(f, /* reject */ false);
+    } else {
+        rs->stats.messages_refused++;
+        region_snapshot_offer_free(&o);
+    }
+}
+
 void region_fetch_offer(struct region_store *rs, uint64_t store, const struct region_message *m)
 {
+    if (m->part.snapshot_id != 0) {
+        take_stand_in(rs, store, m);
+        return;
+    }
     struct region_fetch *older = find_fetch(rs, m->region_id), *f = fetch_new(rs);
     bool valid = read_offer(rs, store, m, &f->offer);
     bool same_offer = valid && older != NULL && older->offer.snapshot_id == f->offer.snapshot_id;
@@ -427,6 +614,9 @@ void region_fetch_offer(struct region_store *rs, uint64_t store, const struct re
         give_up(older);
     commit_offered_term(rs, &f->offer);
     bool accepted = can_fetch(rs, &f->offer);
+    f->source = (struct source){ .store = store, .peer = f->offer.leader };
+    if (accepted)
+        choose_source(f);
     send_fetch(f, /* reject */ !accepted);
     if (!accepted) {
         fetch_free(f);

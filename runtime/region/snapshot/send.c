@@ -3,8 +3,13 @@
  *
  *   Raft needs a snapshot        --> region_snapshot_begin      takes it: rows and meta as of the applied index
  *   the offer is sent            --> region_snapshot_assign   adds snapshot id, newest stamp and meta
- *   FETCH 0, 1, 2 ...            --> PART 0, 1, 2 ... last      read in the BULK lane; the newest part stays in memory
+ *   FETCH 0, 1, 2 ...            --> PART 0, 1, 2 ... last      read in the BULK lane; in memory until a later FETCH
  *   acknowledged, or timed out   --> the snapshot ends
+ *
+ * A FETCH names the part that the receiver needs next, and allows some more. These follow as fast as the link has room
+ * (flow.h), so no part waits for a round trip. A repeated FETCH makes the sender go back to its part.
+ *
+ * A follower sends a snapshot too, if a member asks for a stand-in for the one that the distant leader has offered.
  *
  * While a snapshot is being sent, the log keeps all entries after it: the receiver needs them next. */
 #include "region_int.h"
@@ -32,9 +37,19 @@ struct region_snapshot {
     struct raft_snap snap;
     struct buf head; /* `snap_data` of the offer (encode_head()) */
     struct storage_export *rows;
-    struct buf part;
-    uint64_t parts;         /* number of parts read so far; `part` is the last of them */
-    bool last;              /* `part` is the last part of the snapshot */
+    /* The parts from `needed` to `parts`, each at its number modulo the size. */
+    struct part {
+        struct buf rows;
+        uint64_t offset; /* region_flow_offset() after it was sent */
+    } kept[REGION_PARTS_AHEAD + 1];
+    /* numbers of parts: the first that the receiver lacks, the next to send, the first that it does not allow yet */
+    uint64_t needed, next, allowed;
+    uint64_t parts; /* number of parts read so far */
+    bool last;      /* there are no further parts */
+    bool read_last; /* the same, written by the job */
+    bool
+        is_stand_in; /* for the leader's snapshot with the same id; the Raft group here does not know of it */
+    bool is_fetched;        /* a FETCH has come */
     bool reading;           /* a job in the BULK lane reads the next part */
     bool ended;             /* it is freed when that job ends */
     uint64_t last_fetch_at; /* rs->ticks of the last FETCH */
@@ -50,7 +65,8 @@ static void snapshot_free(struct region_snapshot *s)
     list_remove(&s->node);
     storage_export_close(s->rows);
     buf_free(&s->head);
-    buf_free(&s->part);
+    for (unsigned i = 0; i <= REGION_PARTS_AHEAD; i++)
+        buf_free(&s->kept[i].rows);
     free(s);
 }
 
@@ -96,13 +112,13 @@ static err_t encode_head(struct region *r, struct region_snapshot *s)
 }
 
 /* Takes a snapshot of the region's rows at the applied index. NULL: that has failed, and was logged. */
-static struct region_snapshot *snapshot_new(struct region *r)
+static struct region_snapshot *snapshot_new(struct region *r, uint64_t id)
 {
     struct region_store *rs = r->rs;
     struct region_snapshot *s = must_calloc(1, sizeof *s);
     list_init(&s->node);
     s->rs = rs;
-    s->id = env_random_u64(rs->env);
+    s->id = id;
     s->region_id = r->meta.id;
     s->version = r->meta.version;
     s->self = r->peer;
@@ -155,7 +171,7 @@ bool region_snapshot_begin(struct region *r, raft_id to, struct raft_snap *ret)
         rs->snapshots.next = (struct region_snapshot_target){ r->meta.id, to };
         return false;
     }
-    struct region_snapshot *s = snapshot_new(r);
+    struct region_snapshot *s = snapshot_new(r, env_random_u64(rs->env));
     if (s == NULL)
         return false;
     s->store = store;
@@ -196,17 +212,25 @@ struct bytes region_snapshot_assign(struct region *r, const struct raft_msg *m, 
 
 /* ---- Parts -------------------------------------------------------------------------------- */
 
-static void send_part(struct region_snapshot *s)
+static struct part *part_of(struct region_snapshot *s, uint64_t number)
 {
+    return &s->kept[number % (REGION_PARTS_AHEAD + 1)];
+}
+
+static void send_next_part(struct region_snapshot *s)
+{
+    struct part *part = part_of(s, s->next);
     struct region_message m = {
         .region_id = s->region_id,
         .part = { .snapshot_id = s->id,
-                  .number = s->parts - 1,
-                  .last = s->last,
-                  .rows = buf_bytes(&s->part) },
+                  .number = s->next,
+                  .last = s->last && s->next + 1 == s->parts,
+                  .rows = buf_bytes(&part->rows) },
         .raft = { .type = REGION_MSG_PART, .from = s->self, .to = s->peer },
     };
     region_send_to(s->rs, s->store, &m);
+    part->offset = region_flow_offset(region_link_of(s->rs, s->store));
+    s->next++;
 }
 
 /* Responds to a FETCH for a snapshot that this store does not have. */
@@ -227,9 +251,8 @@ static void refuse_fetch(struct region_store *rs, uint64_t store,
 static void read_run(struct env_job *job)
 {
     struct region_snapshot *s = container_of(job, struct region_snapshot, job);
-    buf_clear(&s->part);
-    s->rc = storage_export_next(s->rows, s->rs->config.limits.part_bytes, &s->part, &s->last,
-                                &s->error);
+    s->rc = storage_export_next(s->rows, s->rs->config.limits.part_bytes,
+                                &part_of(s, s->parts)->rows, &s->read_last, &s->error);
 }
 
 /* Ends a snapshot that cannot be read, or that its receiver has refused or no longer fetches. This store offers
@@ -237,11 +260,55 @@ static void read_run(struct env_job *job)
 static void give_up(struct region_snapshot *s)
 {
     struct region *r = region_find(s->rs, s->region_id);
-    if (r != NULL && s->peer != RAFT_NONE) {
+    if (r != NULL && s->peer != RAFT_NONE && !s->is_stand_in) {
         raft_snap_done(r->raft, s->peer, /* ok */ false);
         region_schedule(r);
     }
     snapshot_end(s);
+}
+
+static void read_done(struct env_job *job);
+
+/* Sends the parts that the receiver allows, while the link has room. Reads the next one if that is needed. */
+static void send_parts(struct region_snapshot *s)
+{
+    struct region_store *rs = s->rs;
+    while (!s->reading && s->next < s->allowed && !(s->last && s->next == s->parts) &&
+           region_flow_room(rs, region_link_of(rs, s->store), s->region_id) > 0) {
+        if (s->next < s->parts) {
+            send_next_part(s);
+            continue;
+        }
+        s->reading = true;
+        s->error = (struct err){ 0 };
+        s->job = (struct env_job){ .run = read_run, .done = read_done };
+        env_work(rs->lanes.bulk, &s->job);
+    }
+}
+
+void region_snapshot_continue(struct region_store *rs, uint64_t region, uint64_t store)
+{
+    list_for_each(node, &rs->snapshots.outgoing) {
+        struct region_snapshot *s = container_of(node, struct region_snapshot, node);
+        if (!s->ended && s->region_id == region && s->store == store)
+            send_parts(s);
+    }
+}
+
+/* Handles the request for the part `number`, and up to `ahead` more. */
+static void request_parts(struct region_snapshot *s, uint64_t number, uint64_t ahead)
+{
+    if (number < s->needed || number > s->parts)
+        return; /* the message is old, or it requests no part */
+    bool is_lost = number == s->needed && number < s->next &&
+                   !region_flow_is_under_way(s->rs, region_link_of(s->rs, s->store),
+                                             part_of(s, number)->offset);
+    for (; s->needed < number; s->needed++)
+        buf_free(&part_of(s, s->needed)->rows);
+    if (is_lost || s->next < number)
+        s->next = number;
+    s->allowed = number + 1 + (ahead < REGION_PARTS_AHEAD ? ahead : REGION_PARTS_AHEAD);
+    send_parts(s);
 }
 
 /* Called when the rows of a part were read, or a read has failed. */
@@ -257,7 +324,10 @@ static void read_done(struct env_job *job)
         give_up(s);
     } else {
         s->parts++;
-        send_part(s);
+        s->last = s->read_last;
+        send_next_part(s); /* it had room before the read */
+        if (!s->rs->closing)
+            send_parts(s);
     }
 }
 
@@ -279,17 +349,58 @@ static void wait_after_refusal(struct region *r, raft_id peer)
     refusals->until = r->rs->ticks + wait;
 }
 
+/* Offers a stand-in, if this replica follows the same leader in the same epoch, and has applied all that the leader's
+ * snapshot has. Otherwise the member gets no response, and asks again. */
+static void offer_stand_in(struct region_store *rs, uint64_t store, const struct region_message *m)
+{
+    struct region *r = region_find(rs, m->region_id);
+    if (r == NULL || r->peer != m->raft.to || region_meta_store(&r->meta, m->raft.from) != store ||
+        r->role != RAFT_FOLLOWER || raft_term_now(r->raft) != m->raft.term || r->has_stopped ||
+        r->meta.conf_ver != m->conf_ver || r->meta.version != m->version ||
+        r->applied < m->raft.index || rs->applier.running)
+        return;
+    struct region_snapshot *s = find_snapshot(rs, m->region_id, m->raft.from);
+    if (s != NULL && s->id == m->part.snapshot_id)
+        return; /* the offer is on its way */
+    if (s != NULL)
+        snapshot_end(s);
+    if (!may_send_to(rs, store) || (s = snapshot_new(r, m->part.snapshot_id)) == NULL)
+        return;
+    s->peer = m->raft.from;
+    s->store = store;
+    s->is_stand_in = true;
+    list_push_back(&rs->snapshots.outgoing, &s->node);
+    logger_info(rs->log, "sending a snapshot of a region in place of its distant leader",
+                logger_u64("region", r->meta.id), logger_u64("store", store),
+                logger_u64("index", s->snap.index));
+    region_send_to(rs, store,
+                   &(struct region_message){ .region_id = r->meta.id,
+                                             .conf_ver = r->meta.conf_ver,
+                                             .version = r->meta.version,
+                                             .snap_data = buf_bytes(&s->head),
+                                             .part.snapshot_id = s->id,
+                                             .raft = { .type = RAFT_MSG_SNAP,
+                                                       .from = s->self,
+                                                       .to = s->peer,
+                                                       .term = m->raft.term,
+                                                       .snap = &s->snap } });
+}
+
 /* Handles FETCH: a member requests a part of its snapshot, refuses the snapshot (raft.reject), or only shows that it
  * still needs the snapshot. */
 void region_snapshot_requested(struct region_store *rs, uint64_t store,
                                const struct region_message *m)
 {
+    if (m->raft.index != 0) {
+        offer_stand_in(rs, store, m);
+        return;
+    }
     struct region_snapshot *s = find_snapshot(rs, m->region_id, m->raft.from);
     if (s == NULL || s->id != m->part.snapshot_id || s->store != store) {
         refuse_fetch(rs, store, m);
         return;
     }
-    struct region *r = region_find(rs, m->region_id);
+    struct region *r = s->is_stand_in ? NULL : region_find(rs, m->region_id);
     if (m->raft.reject) {
         if (r != NULL)
             wait_after_refusal(r, s->peer);
@@ -302,18 +413,8 @@ void region_snapshot_requested(struct region_store *rs, uint64_t store,
     if (r != NULL)
         r->refusals.wait = 0;
     s->last_fetch_at = rs->ticks;
-    if (s->reading || m->part.number > s->parts || m->part.number + 1 < s->parts)
-        return; /* the part is being read, the message is old, or it requests no part */
-    if (m->part.number + 1 == s->parts) { /* the newest part is requested again */
-        send_part(s);
-        return;
-    }
-    if (s->last)
-        return; /* there is no further part */
-    s->reading = true;
-    s->error = (struct err){ 0 };
-    s->job = (struct env_job){ .run = read_run, .done = read_done };
-    env_work(rs->lanes.bulk, &s->job);
+    s->is_fetched = true;
+    request_parts(s, m->part.number, m->raft.hint);
 }
 
 /* ---- The end ------------------------------------------------------------------------------ */
@@ -333,9 +434,9 @@ void region_snapshot_acked(struct region *r, raft_id peer, raft_index index)
 bool region_snapshot_is_used(const struct region *r, raft_id peer)
 {
     const struct region_snapshot *s = find_snapshot(r->rs, r->meta.id, peer);
-    /* It is enough that the peer has fetched one part: if the peer no longer needs the snapshot, it ends soon
+    /* It is enough that the peer has accepted the offer: if the peer no longer needs the snapshot, it ends soon
      * anyway. */
-    return s != NULL && s->parts > 0;
+    return s != NULL && s->is_fetched;
 }
 
 raft_index region_snapshot_floor(const struct region *r)

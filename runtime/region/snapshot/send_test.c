@@ -209,6 +209,73 @@ TEST(snapshots_for_a_store_whose_disk_hangs_do_not_delay_those_for_others)
         hang_while_snapshots_arrive(i * SECOND);
 }
 
+/* ---- Stand-ins ---------------------------------------------------------------------------- */
+
+/* Makes a region of several parts, of which only `*near` has a replica near store 4, and adds a learner there. */
+static struct cluster *begin_distant_copy(uint64_t seed, struct machine **near)
+{
+    struct cluster *c = cluster_of(seed, /* stores */ 4, /* behind_max */ 20);
+    put_many(leader(c), 100);
+    write_and_flush(c, 1, "k1", NULL);
+    *near = follower(c, 1);
+    for (unsigned i = 0; i < MEMBERS; i++) {
+        c->machines[i].is_far = &c->machines[i] != *near;
+        c->machines[i].regions->config.limits.part_bytes = 100;
+    }
+    machine(c, 4)->regions->config.copy_bytes_per_s = 2000;
+    change_one(c, 1, RAFT_CC_LEARNER, /* peer */ 100, /* store */ 4);
+    return c;
+}
+
+static void check_copied_once(struct cluster *c)
+{
+    settle(c, 1, STORES_1_TO_4);
+    compare(c, 1);
+    CHECK_EQ(region_stats(leader(c)->regions)->snapshots_sent, 1);
+    CHECK_EQ(region_stats(machine(c, 4)->regions)->snapshots_received, 1);
+    cluster_free(c);
+}
+
+TEST(snapshot_comes_from_the_nearest_replica)
+{
+    struct machine *near;
+    struct cluster *c = begin_distant_copy(1900, &near);
+    struct machine *m = leader(c);
+    struct region_message part;
+    unsigned from_near = 0;
+    for (int i = 0; i < 200000 && info_of(machine(c, 4), 1).id == 0; i++) {
+        CHECK(sim_world_turn(m->world));
+        CHECK(!is_sent(m, 4, 1, REGION_MSG_PART, &part));
+        from_near += is_sent(near, 4, 1, REGION_MSG_PART, &part);
+        if (i % 100 == 0)
+            put_many(m, 1);
+    }
+    CHECK(from_near > 0 && info_of(machine(c, 4), 1).id == 1);
+    run_for(c, 100 * MS);
+    CHECK(list_empty(&near->regions->snapshots.outgoing) &&
+          list_empty(&m->regions->snapshots.outgoing));
+    check_copied_once(c);
+}
+
+TEST(snapshot_comes_from_the_leader_if_the_nearest_replica_fails)
+{
+    enum { NEVER_ANSWERS, FALLS_SILENT, RESTARTS, WAYS };
+    for (int way = 0; way < WAYS; way++) {
+        struct machine *near;
+        struct cluster *c = begin_distant_copy(1901, &near);
+        struct region_message part = { 0 };
+        while (way != NEVER_ANSWERS && part.part.number < 3)
+            CHECK(is_sent_soon(near, 4, 1, REGION_MSG_PART, &part) && sim_world_turn(near->world));
+        if (way == RESTARTS)
+            restart(near, SIM_CRASH_KILL);
+        else
+            c->lost[near->id][4] = true;
+        run_for(c, 60 * SECOND);
+        CHECK_EQ(info_of(machine(c, 4), 1).id, 1);
+        check_copied_once(c);
+    }
+}
+
 /* ---- A snapshot that arrives late -------------------------------------------------------- */
 
 static struct region *system_region(struct machine *m)

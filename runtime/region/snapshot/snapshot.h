@@ -24,6 +24,10 @@ struct region_snapshots {
     uint64_t fetch_due;     /* env_now() at which the rate limit allows the next fetch */
 };
 
+/* The most parts that a receiver allows after the one that it needs next (raft.hint of REGION_MSG_FETCH). Releases up
+ * to 0.4 allow none, and send none. */
+enum { REGION_PARTS_AHEAD = 16 };
+
 /* ---- On the leader ------------------------------------------------------------------------ */
 
 /* An offer's `snap_data` begins with the snapshot's id and newest stamp, 8 bytes each. The meta follows. */
@@ -36,9 +40,12 @@ void region_snapshot_retry(struct region_store *rs);
 /* Called before the message `m` offers a snapshot to a member on `store`. From now on the snapshot belongs to this
  * member. Returns the message's `snap_data`, borrowed. Empty: the snapshot has ended, or belongs to another member. */
 struct bytes region_snapshot_assign(struct region *r, const struct raft_msg *m, uint64_t store);
-/* Handles REGION_MSG_FETCH: the receiver requests a part, keeps the snapshot alive, or refuses it. */
+/* Handles REGION_MSG_FETCH: the receiver requests a part, keeps the snapshot alive, or refuses it. With raft.index, it
+ * asks this replica for a snapshot in place of the leader's (fetch.c). */
 void region_snapshot_requested(struct region_store *rs, uint64_t store,
                                const struct region_message *m);
+/* Called when the link to `store` has room for the region (flow.h): sends further parts. */
+void region_snapshot_continue(struct region_store *rs, uint64_t region, uint64_t store);
 /* Called when `peer` has acknowledged the log up to `index`. Ends the snapshot for this peer if `index` shows that it
  * is installed. */
 void region_snapshot_acked(struct region *r, raft_id peer, raft_index index);
@@ -62,8 +69,8 @@ void region_fetch_tick(struct region_store *rs);
 /* Reports to the leader that its snapshot is still needed. Necessary while this store requests no parts, because the
  * rate limit delays the next one, or because rows are being written. */
 void region_fetch_keep_alive(struct region_store *rs, const struct region_snapshot_offer *o);
-/* Every tick of Raft: once in an election timeout, calls region_fetch_keep_alive() for all snapshots that are being
- * fetched or installed. */
+/* Every tick of Raft: asks nearer replicas again that have not answered. Once in an election timeout, calls
+ * region_fetch_keep_alive() for all snapshots that are being fetched or installed. */
 void region_fetch_keep_all_alive(struct region_store *rs);
 /* Returns true if a snapshot has made no progress for so long that it must not be kept alive any more. The receiver's
  * disk may hang or be full for days, and the leader's log must not grow all that time. `progress_at`: rs->ticks at the

@@ -42,6 +42,7 @@ struct machine {
     /* with `bytes_per_s`: env_now() at which the last message will have arrived */
     uint64_t busy_until;
     uint64_t distance_ns; /* is added to the delay of each message from or to this machine */
+    bool is_far; /* the others measure a long round trip to it; messages take no longer */
 };
 
 struct cluster {
@@ -138,6 +139,21 @@ static inline void transport_send(void *user, uint64_t store, struct buf *body)
     env_timer_start(to->env, &p->timer, delay + m->distance_ns + to->distance_ns);
 }
 
+/* Only a machine with a slow connection has a backlog. */
+static inline struct region_link_load transport_load(void *user, uint64_t store)
+{
+    const struct machine *m = user, *to = machine(m->cluster, store);
+    uint64_t now = env_now(m->env), late_ns = to->busy_until > now ? to->busy_until - now : 0;
+    return to->bytes_per_s == 0
+               ? (struct region_link_load){ .carried = INT64_MAX }
+               : (struct region_link_load){ late_ns * to->bytes_per_s / SECOND, to->bytes_per_s / 2 };
+}
+
+static inline uint64_t transport_round_trip(void *user, uint64_t store)
+{
+    return machine(((struct machine *)user)->cluster, store)->is_far ? 100 * MS : MS;
+}
+
 static inline bool transport_is_connected(void *user, uint64_t store)
 {
     struct machine *m = user;
@@ -226,7 +242,12 @@ static inline err_t machine_open_regions(struct machine *m, struct err *e)
         .samples = 16,
         .max_offset_ms = 500,
         .hlc_window_ms = m->hlc_window_ms != 0 ? m->hlc_window_ms : 500,
-        .transport = { .send = transport_send, .is_connected = transport_is_connected, .user = m },
+        .transport = { .send = transport_send,
+                       .send_urgent = transport_send,
+                       .load = transport_load,
+                       .round_trip_ns = transport_round_trip,
+                       .is_connected = transport_is_connected,
+                       .user = m },
         .behind_max = m->cluster->behind_max,
         .path = "/store",
         .failed = must_not_fail,
