@@ -113,10 +113,11 @@ struct client_op {
     /* attempts: retries after a pause or a lost connection; redirects: immediate retries after a refusal */
     unsigned flags, attempts, redirects;
     uint16_t method;
-    bool sent_whole; /* the request had been sent completely when its connection was lost */
-    bool delivered;  /* the caller has the result: drop a late response */
-    bool unanswered; /* an attempt was sent completely and not answered */
-    size_t size;     /* of header and body */
+    bool sent_whole;  /* the request had been sent completely when its connection was lost */
+    bool delivered;   /* the caller has the result: drop a late response */
+    bool goes_around; /* its leader is out of reach, so the server is to forward it */
+    bool unanswered;  /* an attempt was sent completely and not answered */
+    size_t size;      /* of header and body */
     /* Sizes of the context, which is before the body, and of the tail, which is after it (end key of a scan). Both are
      * encoded when the server is chosen. */
     uint32_t context_len, tail_len;
@@ -199,6 +200,9 @@ struct client_conn {
     uint8_t cluster_id[16]; /* from its last hello response, if `has_cluster_id` */
     bool has_cluster_id;
     bool awaited; /* the handle compares clusters, and it has neither answered nor failed yet */
+    /* It has failed to connect or to answer a ping, and has not been ready since. Requests go around it. */
+    bool is_out_of_reach;
+    bool is_wanted; /* one attempt to connect is made, although no request waits for it */
     enum client_state state;
     bool logs_in; /* in CLIENT_HELLO: the hello was answered, and a login was sent */
     int fd;
@@ -215,6 +219,8 @@ struct client_conn {
     struct flotilla_error last_error;
     /* limits of this connection: size of a frame, and number of unanswered requests */
     uint32_t frame_max, inflight_max;
+    uint64_t hello_sent;
+    uint64_t hello_ns; /* the shortest time in which it has answered a hello; 0: it has not */
     bool takes_traces; /* the server accepts trace ids */
     uint64_t clock;    /* the server's clock in its hello response, as a stamp */
     /* requests that wait until the connection is ready and `in_flight` has room */
@@ -268,6 +274,8 @@ struct flotilla {
     struct client_conn *conns[CLIENT_CONNS_MAX]; /* the servers of the options come first */
     size_t conn_count, seed_count;
     struct client_conn *current; /* gets the requests whose server is not known */
+    bool prefers_nearest;
+    uint64_t nearest_due; /* when `current` is chosen anew for that option */
     /* the PD leader; NULL: not known */
     struct client_conn *pd_leader;
     struct client_region **regions; /* sorted by start key; no two overlap */
@@ -374,6 +382,9 @@ void client_one_cluster_tick(struct flotilla *f, uint64_t now);
 
 /* ---- servers.c ---- */
 
+/* For the option prefer_nearest, when it is due: makes the nearest ready endpoint the current server, and connects to
+ * those that may be nearer. */
+void client_servers_prefer_nearest(struct flotilla *f, uint64_t now);
 /* Adds the servers of the option `endpoint`, separated by commas. */
 int client_servers_parse(struct flotilla *f, const char *text, struct flotilla_error *error);
 /* Splits "host:port", "[host]:port" or "host" (the default port) into its parts, which are not

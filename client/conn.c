@@ -121,8 +121,9 @@ static void drop(struct client_conn *c, uint64_t now, bool server_did_none)
 {
     bool was_ready = c->state == CLIENT_READY,
          idle = was_ready && !server_did_none && list_empty(&c->in_flight);
+    c->is_out_of_reach = !was_ready || (c->probe_until != 0 && now >= c->probe_until);
     close_socket(c);
-    c->awaited = false;
+    c->awaited = c->is_wanted = false;
     if (was_ready)
         c->failures = 0;
     /* The pause before the next attempt doubles with each failure in a row. */
@@ -322,6 +323,7 @@ static void send_hello(struct client_conn *c, uint64_t now)
     pb_put_u64(&at, PB_HELLO_REQUEST_FEATURES, NET_FEATURE_REDIRECTS);
     store_peer_address(c);
     c->state = CLIENT_HELLO;
+    c->hello_sent = now;
     bool encrypts = c->f->tls != NULL && strncmp(c->endpoint, "unix:", 5) != 0;
     if ((encrypts && !client_tls_start(c)) ||
         !send_control(c, NET_FRAME_REQUEST, NET_HELLO, /* id */ 0, /* flags */ 0,
@@ -338,8 +340,9 @@ static uint32_t bounded_u32(uint64_t v, uint32_t least, uint32_t most)
 
 static void become_ready(struct client_conn *c)
 {
-    c->refused = false;
+    c->refused = c->is_out_of_reach = c->is_wanted = false;
     c->state = CLIENT_READY;
+    c->f->nearest_due = 0;
     c->failures = 0;
     client_error_clear(&c->last_error);
 }
@@ -447,6 +450,8 @@ static void handle_hello(struct client_conn *c, const struct net_frame *frame, u
     server->inflight_max =
         bounded_u32(client_message_u64(frame->body, PB_HELLO_RESPONSE_INFLIGHT_MAX), 1, UINT32_MAX);
     c->f->have_server = true;
+    if (c->hello_ns == 0 || now - c->hello_sent < c->hello_ns)
+        c->hello_ns = now - c->hello_sent + 1;
     c->takes_traces =
         (client_message_u64(frame->body, PB_HELLO_RESPONSE_FEATURES) & NET_FEATURE_TRACES) != 0;
     c->clock = client_message_u64(frame->body, PB_HELLO_RESPONSE_HLC);
@@ -778,7 +783,8 @@ static void receive(struct client_conn *c, uint64_t now)
 
 bool client_conn_needed(const struct client_conn *c)
 {
-    return !list_empty(&c->queue) || (c->f->want_open && c == c->f->current) || c->awaited;
+    return !list_empty(&c->queue) || (c->f->want_open && c == c->f->current) || c->awaited ||
+           c->is_wanted;
 }
 
 /* Returns the time of the next ping; UINT64_MAX: none. A server is pinged if it has unanswered requests and stays

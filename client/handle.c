@@ -99,6 +99,7 @@ static int apply_options(struct flotilla *f, const struct flotilla_options *o,
     f->cluster_id_is_option = f->know_cluster_id = o->cluster_id != NULL;
     f->timeout_ms = o->timeout_ms != 0 ? o->timeout_ms : CLIENT_TIMEOUT_MS;
     f->connect_ms = o->connect_ms;
+    f->prefers_nearest = o->prefer_nearest;
     f->inflight_max = o->inflight_max;
     f->queue_bytes_max = o->queue_bytes_max != 0 ? o->queue_bytes_max : CLIENT_QUEUE_BYTES;
     return copy_login(f, o, error);

@@ -160,6 +160,7 @@ void flotilla_process(struct flotilla *f)
         client_conn_receive(c, readable, now);
     }
     client_one_cluster_tick(f, now);
+    client_servers_prefer_nearest(f, now);
     client_op_tick(f, now);
     client_once_unblock(f);
     client_fibers_resume(f);

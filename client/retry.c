@@ -1,6 +1,7 @@
 /* Sends a refused request again: to the leader that the response names, to the next server, or to the same one.
  *
  *   NOT_LEADER with an address      sent to that server, at once
+ *   the same, but it is out of reach  sent to the current server, at once, to be forwarded
  *   NOT_LEADER without an address   sent to the next server, after a pause
  *   EPOCH_NOT_MATCH                 the cache is updated; sent again, at once if it has another route now
  *   REGION_NOT_FOUND                the region is dropped from the cache; sent again, at once if it was cached
@@ -44,7 +45,9 @@ static bool follow_leader(struct flotilla *f, struct client_op *op, const struct
     struct client_conn *leader = NULL;
     if (status->has_leader)
         leader = client_servers_from_hint(f, status->leader_address);
-    if (leader != NULL && (leader == op->conn || !client_conn_is_usable(leader)))
+    bool is_out_of_reach = leader != NULL && leader->is_out_of_reach;
+    if (leader != NULL &&
+        (leader == op->conn || (!is_out_of_reach && !client_conn_is_usable(leader))))
         leader = NULL;
     struct client_region *r = region_of(f, op);
     if (r != NULL && client_op_is_eventual(f, op))
@@ -53,9 +56,13 @@ static bool follow_leader(struct flotilla *f, struct client_op *op, const struct
         r->leader = leader;
     else if (client_op_goes_to_pd(op))
         f->pd_leader = leader;
-    else if (leader != NULL)
+    else if (leader != NULL && !is_out_of_reach)
         f->current = leader;
-    return leader != NULL;
+    if (!is_out_of_reach)
+        return leader != NULL;
+    /* Going around the leader is a new route only if the request has not just failed that way. */
+    leader->is_wanted = true;
+    return !op->goes_around && (r != NULL || client_op_goes_to_pd(op));
 }
 
 /* Called after UNAVAILABLE. If the refusing server is the cached leader of the region, or the cached PD leader, forgets

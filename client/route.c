@@ -7,12 +7,16 @@
  *   a placement driver request      the leader of the placement driver, if it is known
  *   any other request               the current server
  *
+ * While a leader is out of reach, its requests go to the current server, and ask it to forward them. Meanwhile the
+ * handle tries to connect to the leader, and no request waits for that.
+ *
  * The current server is the handle's default server: at first, the first one in the options. It changes when it fails,
  * or when a request whose region is not cached is redirected to another server. When all servers have failed, a request
  * waits for the one whose pause ends first. retry.c handles refusals. */
 #include "client_int.h"
 
 #include "fields/kvrpc.h"
+#include "fields/pdpb.h"
 #include "net/method.h"
 
 bool client_conn_is_usable(const struct client_conn *c)
@@ -53,6 +57,12 @@ bool client_op_is_eventual(const struct flotilla *f, const struct client_op *op)
     return false;
 }
 
+static struct client_conn *leader_for(const struct flotilla *f, const struct client_op *op,
+                                      const struct client_region *r)
+{
+    return r != NULL ? r->leader : client_op_goes_to_pd(op) ? f->pd_leader : NULL;
+}
+
 /* Returns the server for an operation. `r`: the region of its key; NULL: the region is not cached, or the operation has
  * no key. */
 static struct client_conn *server_for(struct flotilla *f, const struct client_op *op,
@@ -66,8 +76,8 @@ static struct client_conn *server_for(struct flotilla *f, const struct client_op
     if (r != NULL && !r->is_elsewhere && client_op_is_eventual(f, op) &&
         client_conn_is_usable(f->current))
         return f->current;
-    struct client_conn *c = r != NULL ? r->leader : client_op_goes_to_pd(op) ? f->pd_leader : NULL;
-    return c != NULL && client_conn_is_usable(c) ? c : f->current;
+    struct client_conn *c = leader_for(f, op, r);
+    return c != NULL && client_conn_is_usable(c) && !c->is_out_of_reach ? c : f->current;
 }
 
 /* Encodes the context of an operation into the space before its body: region, stamps and sequence number. `region`: the
@@ -83,6 +93,15 @@ static void put_context(const struct flotilla *f, struct client_op *op, struct c
     bool exactly_once = op->once.seq != 0 && op->keys != CLIENT_KEYS_MANY;
     /* Sent as `answered`: tells the server that the client has the results of all writes with a lower number. */
     uint64_t lowest_pending = exactly_once ? client_once_lowest_pending(f, op->once.client) : 0;
+    op->region = region;
+    if (op->goes_around)
+        region.id = 0; /* servers forward requests that name no region */
+    if (op->goes_around && op->keys == CLIENT_KEYS_NONE) {
+        op->context_len = (uint32_t)pb_u64_size(PB_GET_TSO_REQUEST_FORWARD, 1);
+        uint8_t *field = client_op_wire(op) + NET_FRAME_HEADER;
+        pb_put_u64(&field, PB_GET_TSO_REQUEST_FORWARD, 1);
+        return;
+    }
     if (region.id != 0)
         size += pb_u64_size(PB_CONTEXT_REGION_ID, region.id) +
                 pb_u64_size(PB_CONTEXT_CONF_VER, region.conf_ver) +
@@ -91,7 +110,6 @@ static void put_context(const struct flotilla *f, struct client_op *op, struct c
         size += pb_fixed64_size(PB_CONTEXT_CLIENT_ID, op->once.client) +
                 pb_fixed64_size(PB_CONTEXT_SEQ, op->once.seq) +
                 pb_fixed64_size(PB_CONTEXT_ANSWERED, lowest_pending);
-    op->region = region;
     op->context_len = size == 0 ? 0 : (uint32_t)pb_item_size(PB_KEY_REQUEST_CONTEXT, size);
     if (size == 0)
         return;
@@ -142,10 +160,14 @@ static void put_range_end(struct client_op *op, const struct client_region *r)
 
 void client_route_to(struct flotilla *f, struct client_op *op, const struct client_region *r)
 {
+    struct client_conn *leader = leader_for(f, op, r);
+    op->conn = server_for(f, op, r);
+    op->goes_around = leader != NULL && leader != op->conn && leader->is_out_of_reach;
+    if (op->goes_around)
+        leader->is_wanted = true;
     put_context(f, op, r != NULL ? r->epoch : (struct client_epoch){ 0 });
     if (op->keys == CLIENT_KEYS_RANGE)
         put_range_end(op, r);
-    op->conn = server_for(f, op, r);
     list_push_back(&op->conn->queue, &op->link);
 }
 
@@ -177,7 +199,10 @@ void client_route_lost(struct flotilla *f, struct client_conn *c, bool idle, uin
     client_regions_forget_leader(f, c);
     if (f->pd_leader == c)
         f->pd_leader = NULL;
+    if (f->current == c)
+        f->nearest_due = 0;
     client_route_try_next(f, c, now);
+    client_servers_prefer_nearest(f, now);
     struct list waiting;
     list_init(&waiting);
     list_splice(&waiting, &c->queue);

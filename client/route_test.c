@@ -265,6 +265,24 @@ TEST(routing_finds_the_new_leader_after_a_leader_has_died)
     fake_cluster_stop(t);
 }
 
+TEST(routing_goes_around_a_leader_that_only_the_client_cannot_reach)
+{
+    struct fake_cluster *t = fake_cluster_start(/* seed */ 1, FOLLOWER_FORWARDS);
+    t->redirects_routers = true;
+    t->regions[0].leader = 1;
+    fake_stop(&t->s[1]);
+    struct flotilla *db = fake_cluster_connect(t);
+    for (int i = 0; i < 20; i++) {
+        put_key(db, "1:k01", "v");
+        check_value(db, "1:k01", "v");
+    }
+    CHECK_EQ(t->forwarded, 40);
+    atomic_store(&t->s[1].stop, false);
+    fake_start(&t->s[1]); /* fake_cluster_stop() expects that all servers are running */
+    flotilla_close(db);
+    fake_cluster_stop(t);
+}
+
 /* A read that may be stale is first sent to the current server, which may have no replica of the region. */
 TEST(routing_stale_read_follows_the_first_redirect)
 {

@@ -200,6 +200,28 @@ struct client_conn *client_servers_from_hint(struct flotilla *f, struct bytes ad
 
 /* ---- Choosing the next server ---- */
 
+void client_servers_prefer_nearest(struct flotilla *f, uint64_t now)
+{
+    /* So a near endpoint that refuses requests, for example because it is cut off, is tried again only this often. */
+    static const uint64_t interval_ns = 5000000000;
+    struct client_conn *nearest = NULL;
+    if (!f->prefers_nearest || now < f->nearest_due || (f->pending == 0 && !f->want_open))
+        return;
+    f->nearest_due = now + interval_ns;
+    for (size_t i = 0; i < f->seed_count; i++) {
+        struct client_conn *c = f->conns[i];
+        if (c->state == CLIENT_READY && (nearest == NULL || c->hello_ns < nearest->hello_ns))
+            nearest = c;
+    }
+    for (size_t i = 0; i < f->seed_count; i++) {
+        struct client_conn *c = f->conns[i];
+        if (c->state == CLIENT_OFFLINE && (nearest == NULL || c->hello_ns < nearest->hello_ns))
+            c->is_wanted = true;
+    }
+    if (nearest != NULL)
+        f->current = nearest;
+}
+
 struct client_conn *client_servers_next(struct flotilla *f, struct client_conn *c, uint64_t now)
 {
     size_t at = 0;

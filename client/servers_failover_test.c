@@ -784,4 +784,79 @@ TEST(cluster_close_refuses_new_operations)
     stop(cluster);
 }
 
+/* ---- A leader that is out of reach, and the nearest endpoint ---- */
+
+static bool has_field(struct bytes message, uint32_t number, struct pb_field *ret)
+{
+    while (pb_next(&message, ret))
+        if (ret->number == number)
+            return true;
+    return false;
+}
+
+/* Like a node: forwards a request for timestamps only if it asks for that, and else names the leader `user`. */
+static void forward_on_request(struct fake *s)
+{
+    struct net_frame f;
+    struct pb_field field;
+    if (!fake_hello(s))
+        return;
+    while (fake_request(s, &f))
+        if (has_field(f.body, /* forward */ 60, &field))
+            fake_answer_status(s, &f, ERR_NOT_FOUND, "forwarded", 0);
+        else
+            fake_answer_not_leader(s, &f, s->user);
+}
+
+TEST(requests_for_a_pd_leader_that_is_out_of_reach_are_forwarded)
+{
+    struct fake leader = { .scripts = { close_at_once } };
+    fake_start(&leader);
+    struct fake node = { .scripts = { forward_on_request }, .user = leader.endpoint };
+    fake_start(&node);
+    struct flotilla *db = fake_connect(&node, 60000);
+    struct flotilla_error e;
+    uint32_t ns;
+    for (int i = 0; i < 3; i++)
+        CHECK_EQ(flotilla_namespace_find(db, "app", &ns, &e), FLOTILLA_NOT_FOUND);
+    flotilla_close(db);
+    fake_stop(&node);
+    fake_stop(&leader);
+}
+
+/* Answers the hello only when the client has got that of the server `user`, and has sent a request there. */
+static void serve_ok_after_other(struct fake *s)
+{
+    const struct fake *other = s->user;
+    while (atomic_load(&other->requests) == 0 && !atomic_load(&s->stop))
+        usleep(1000);
+    serve_ok(s);
+}
+
+TEST(the_nearest_endpoint_is_preferred_by_an_option)
+{
+    struct fake near = { .scripts = { serve_ok } };
+    struct fake far = { .scripts = { serve_ok_after_other }, .user = &near };
+    char endpoints[200];
+    fake_start(&near);
+    fake_start(&far);
+    snprintf(endpoints, sizeof endpoints, "%s,%s", far.endpoint, near.endpoint);
+    struct flotilla_options o = { .size = sizeof o,
+                                  .endpoint = endpoints,
+                                  .timeout_ms = 30000,
+                                  .connect_ms = 60000,
+                                  .prefer_nearest = true };
+    struct flotilla *db;
+    struct flotilla_error e;
+    CHECK_EQ(flotilla_open(&o, &db, &e), FLOTILLA_OK);
+    while (db->conns[0]->state != CLIENT_READY)
+        CHECK_EQ(put(db, &e), FLOTILLA_OK);
+    CHECK_EQ(put(db, &e), FLOTILLA_OK);
+    CHECK_EQ(atomic_load(&far.requests), 0);
+    fake_stop(&near);
+    CHECK(get(db, &e) != FLOTILLA_UNAVAILABLE && atomic_load(&far.requests) == 1);
+    flotilla_close(db);
+    fake_stop(&far);
+}
+
 TEST_MAIN()

@@ -34,7 +34,7 @@ typedef struct {
     uint32_t timeout_ms, connect_ms, inflight_max;
     size_t queue_bytes_max;
     bool lazy;
-    const char *cert_file, *key_file, *ca_file, *user, *password, *crl_file, *node_names, *zone;
+    const char *cert_file, *key_file, *ca_file, *user, *password, *crl_file, *node_names, *zone; bool prefer_nearest;
 } flotilla_options_t;
 typedef struct { flotilla_bytes_t key, value; uint64_t version; } flotilla_row_t;
 typedef struct {
@@ -305,12 +305,12 @@ local flotilla = { version = ffi.string(lib.flotilla_version()) }
 local OPEN_OPTIONS = {
   endpoint = true, cluster_id = true, identity = true, timeout_ms = true, connect_ms = true, inflight_max = true,
   queue_bytes_max = true, lazy = true, cert_file = true, key_file = true, ca_file = true,
-  user = true, password = true, crl_file = true, node_names = true, zone = true,
+  user = true, password = true, crl_file = true, node_names = true, zone = true, prefer_nearest = true,
 }
 
 --- Opens a handle. All fields are optional: endpoint, cluster_id, identity, timeout_ms, connect_ms, inflight_max,
---- queue_bytes_max, lazy, zone; cert_file, key_file, ca_file, crl_file, node_names for TLS; user and password for a login. client.h
---- explains them.
+--- queue_bytes_max, lazy, zone, prefer_nearest; cert_file, key_file, ca_file, crl_file, node_names for TLS; user and
+--- password for a login. client.h explains them.
 function flotilla.open(options)
   local o, e, ret = ffi.new 'flotilla_options_t', ffi.new 'flotilla_error_t', ffi.new 'flotilla_t *[1]'
   options = options_of('open', options, OPEN_OPTIONS, --[[ error level ]] 3)
@@ -326,8 +326,8 @@ function flotilla.open(options)
   o.lazy = options.lazy or false
   o.cert_file, o.key_file, o.ca_file = options.cert_file, options.key_file, options.ca_file
   o.user, o.password, o.crl_file = options.user, options.password, options.crl_file
-  o.node_names = options.node_names
-  o.zone = options.zone
+  o.node_names, o.zone = options.node_names, options.zone
+  o.prefer_nearest = options.prefer_nearest or false
   local rc = lib.flotilla_open(o, ret, e)
   keep_until_here(options, identity)
   if rc ~= OK then return nil, error_from(e) end

@@ -37,6 +37,7 @@ struct fake_cluster {
     uint64_t next_id, next_version;
     struct prng prng;
     bool forwards, hides_hints; /* hides_hints: refusals name no leader and no regions */
+    bool redirects_routers; /* in spite of `forwards`, for requests that name a region, as real nodes do */
     bool region_requests_fail;
     uint64_t disk_full[2]; /* ids of regions for which requests fail with DISK_FULL; 0: none */
     /* Counters of requests and refusals. `misrouted` counts requests that name a region with its current epoch but have
@@ -208,7 +209,7 @@ static bool admit_or_refuse(struct received_request *a, char (*keys)[16], size_t
     }
     if (r->leader == a->self)
         return true;
-    if (t->forwards) {
+    if (t->forwards && !(t->redirects_routers && names_region)) {
         t->forwarded++;
         return true;
     }

@@ -214,6 +214,9 @@ struct flotilla_options {
     /* The zone in which this client runs, as in the label `zone` of stores: at most 63 bytes. Policies can then place
      * leaders near it. NULL: its requests count for the zone of the node that receives them. */
     const char *zone;
+    /* Requests that need no leader, such as stale reads, go to the endpoint that answers fastest, instead of the first
+     * one. If it fails they go to the next fastest, and within seconds of its return to it again. */
+    bool prefer_nearest;
 };
 #define FLOTILLA_ENDPOINT_DEFAULT "127.0.0.1:7700"
 

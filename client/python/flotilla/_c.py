@@ -44,6 +44,7 @@ class Options(Structure):
         ("queue_bytes_max", c_size_t), ("lazy", c_bool), ("cert_file", c_char_p),
         ("key_file", c_char_p), ("ca_file", c_char_p), ("user", c_char_p), ("password", c_char_p),
         ("crl_file", c_char_p), ("node_names", c_char_p), ("zone", c_char_p),
+        ("prefer_nearest", c_bool),
     ]
 
 

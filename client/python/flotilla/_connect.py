@@ -16,10 +16,11 @@ _DEFAULT_NAMESPACE = 1
 
 
 async def open_scope(kind: type[Engine], *, namespace: str, timeout: float, exactly_once: bool,
-                     **texts: Any) -> Scope:
+                     prefer_nearest: bool, **texts: Any) -> Scope:
     """`texts` are the other arguments of connect(), named as in struct flotilla_options."""
     settings = Settings(milliseconds("timeout", timeout), exactly_once)
     options = _c.Options(size=sizeof(_c.Options), timeout_ms=settings.timeout_ms, lazy=True,
+                         prefer_nearest=prefer_nearest,
                          queue_bytes_max=sys.maxsize,  # the callers that wait are the limit
                          identity=b"python-flotilla/" + lib.flotilla_version())
     if texts["endpoint"] is None:

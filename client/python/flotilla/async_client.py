@@ -367,7 +367,8 @@ async def connect_async(endpoint: str | None = None, *, namespace: str = "defaul
                         user: str | None = None, password: str | None = None,
                         ca_file: Path | None = None, cert_file: Path | None = None,
                         key_file: Path | None = None, crl_file: Path | None = None,
-                        node_names: str | None = None) -> AsyncClient:
+                        node_names: str | None = None,
+                        prefer_nearest: bool = False) -> AsyncClient:
     """Like connect(), for `await` or `async with`."""
     arguments = dict(locals())
     from ._loop import LoopEngine  # other programs need not import asyncio

@@ -20,7 +20,8 @@ def connect(endpoint: str | None = None, *, namespace: str = "default", timeout:
             exactly_once: bool = False, cluster_id: str | None = None, zone: str | None = None,
             user: str | None = None, password: str | None = None, ca_file: Path | None = None,
             cert_file: Path | None = None, key_file: Path | None = None,
-            crl_file: Path | None = None, node_names: str | None = None) -> "Client":
+            crl_file: Path | None = None, node_names: str | None = None,
+            prefer_nearest: bool = False) -> "Client":
     """Connects to "host:port,host:port"; by default to $FLOTILLA_ENDPOINT, else 127.0.0.1:7700.
 
     `timeout` is the deadline of each call in seconds, including its retries.
