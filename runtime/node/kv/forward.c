@@ -14,6 +14,7 @@ enum { TRIES_MAX = 3 }; /* how many times a gateway sends a request, each time t
 struct node_forwards {
     struct node_forwards_config config;
     struct list under_way; /* struct forwarded */
+    bool ends_polls;       /* node_forwards_end_polls() was called: no new ones are forwarded */
     bool stopped;          /* the node is closing: no further requests are forwarded */
 };
 
@@ -109,12 +110,28 @@ static void call_done(struct leader_call *call, const struct net_status *status,
     buf_free(&reply);
 }
 
+/* Returns true for a call that may be in tx:wait(), and that its client can repeat. */
+static bool is_repeatable_wait(const struct net_request *request)
+{
+    struct arena arena = { 0 };
+    const PbCallRequest *q =
+        request->method == NET_CALL ? PB_DECODE(CallRequest, request->body, &arena, NULL) : NULL;
+    bool is = q != NULL && q->wait_ms > 0 && q->context != NULL && q->context->client_id != 0;
+    arena_free(&arena);
+    return is;
+}
+
+static bool may_wait_long(const struct node_call *call)
+{
+    return call->served->method->is_long_poll || is_repeatable_wait(call->request);
+}
+
 bool node_forward(const struct node_call *call, const struct region_hint *to, bool client_follows)
 {
     struct node_forwards *owner = call->served->calls->forwards;
     /* a request that another node has sent is never passed on to a third one */
     if (owner == NULL || owner->stopped || to->leader_store == 0 ||
-        call->request->caller->store != 0)
+        call->request->caller->store != 0 || (owner->ends_polls && may_wait_long(call)))
         return false;
     const struct node_forwards_config *config = &owner->config;
     bool client_goes_there =
@@ -156,22 +173,12 @@ struct node_forwards *node_forwards_new(struct node_calls *calls,
     return f;
 }
 
-/* Returns true for a call that may be in tx:wait(), and that its client can repeat. */
-static bool is_repeatable_wait(const struct net_request *request)
-{
-    struct arena arena = { 0 };
-    const PbCallRequest *q =
-        request->method == NET_CALL ? PB_DECODE(CallRequest, request->body, &arena, NULL) : NULL;
-    bool is = q != NULL && q->wait_ms > 0 && q->context != NULL && q->context->client_id != 0;
-    arena_free(&arena);
-    return is;
-}
-
 void node_forwards_end_polls(struct node_forwards *forwards)
 {
+    forwards->ends_polls = true;
     list_for_each_safe(node, &forwards->under_way) {
         struct forwarded *f = container_of(node, struct forwarded, link);
-        if (f->call.served->method->is_long_poll || is_repeatable_wait(f->call.request))
+        if (may_wait_long(&f->call))
             leader_call_cancel(&f->leader);
     }
 }
