@@ -153,6 +153,8 @@ static void put_result(struct buf *out, struct slots slots, const struct append_
 static err_t result_of(const struct fan_out *s, uint32_t item)
 {
     err_t rc = fan_out_outcome(s, item);
+    if (rc == ERR_NOT_LEADER && !s->local_only) /* the last store that was asked knew no leader */
+        rc = ERR_UNAVAILABLE;
     return rc != ERR_OK && fan_out_is_doubtful(s, item) ? ERR_UNDETERMINED : rc;
 }
 
