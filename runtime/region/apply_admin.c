@@ -180,6 +180,7 @@ static err_t prepare_split(struct region_admin *admin, struct storage_apply *app
     region_meta_record_entry(&admin->meta, admin->hlc, /* merged_with */ 0);
     region_meta_record_entry(&admin->right, admin->hlc, /* merged_with */ 0);
     storage_apply_split(apply, admin->right.id);
+    storage_apply_split_key(apply, buf_bytes(&admin->right.start));
     rc = write_meta(apply, &admin->meta);
     if (rc == ERR_OK)
         rc = write_meta(apply, &admin->right);

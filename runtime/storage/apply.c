@@ -97,6 +97,7 @@ void apply_close(struct apply *apply)
     sessions_free(apply->sessions);
     apply->ops->batch_free(apply->batch);
     apply->ops->batch_free(apply->history);
+    free(apply->apps.items);
     free(apply->next.regions);
     free(apply->next.states);
     free(apply->raw.items);
@@ -128,7 +129,7 @@ void apply_begin(struct apply *apply, uint32_t versioned, bool fills, struct txn
     apply->single_versioned = versioned <= 1;
     apply->batch_id++;
     apply->conflict_bytes = 0;
-    apply->next.count = apply->raw.count = 0;
+    apply->next.count = apply->raw.count = apply->apps.count = 0;
     apply->ops->batch_clear(apply->batch);
     buf_clear(&apply->txn_keys);
     clear_overlay(apply);
@@ -855,6 +856,8 @@ static err_t apply_new(struct apply *apply, uint64_t region, struct command_with
         return rc;
     if (c->command.client_id != 0 && c->command.kind == COMMAND_TXN)
         return apply_step_once(apply, region, c, hlc, e);
+    if (c->command.kind == COMMAND_APP)
+        return apply_app(apply, region, &c->command, e);
     rc = apply_command(apply, &c->command, hlc, &c->result, e);
     if (rc != ERR_OK || c->command.client_id == 0)
         return rc;
@@ -886,14 +889,4 @@ err_t apply_request(struct apply *apply, uint64_t region, struct command_with_re
             rc = apply_new(apply, region, &commands[i], hlc, e);
     }
     return rc;
-}
-
-err_t apply_split(struct apply *apply, uint64_t region, uint64_t right, struct err *e)
-{
-    return sessions_split(apply->sessions, region, right, apply->batch, e);
-}
-
-err_t apply_merge(struct apply *apply, uint64_t region, uint64_t right, struct err *e)
-{
-    return sessions_merge(apply->sessions, region, right, apply->batch, e);
 }

@@ -63,9 +63,11 @@ struct command_with_result {
 MUST_USE err_t apply_request(struct apply *apply, uint64_t region,
                              struct command_with_result *commands, uint32_t count, uint64_t hlc,
                              struct err *e);
-/* At a split of `region`: copies its deduplication records to the new region `right`. */
-MUST_USE err_t apply_split(struct apply *apply, uint64_t region, uint64_t right, struct err *e);
-/* At a merge of `right` into `region`: moves the deduplication records of `right` to `region`. */
+/* At a split of `region`: copies its deduplication records and apps to the new region `right`, which begins at the
+ * encoded `key`; empty: that is not known. */
+MUST_USE err_t apply_split(struct apply *apply, uint64_t region, uint64_t right, struct bytes key,
+                           struct err *e);
+/* At a merge of `right` into `region`: moves the deduplication records and apps of `right` to `region`. */
 MUST_USE err_t apply_merge(struct apply *apply, uint64_t region, uint64_t right, struct err *e);
 /* Sets the region's applied index to `index`, which must be the previous one + 1. `hlc` 0: the entry has no stamp. */
 MUST_USE err_t apply_advance(struct apply *apply, uint64_t region, raft_index index, raft_term term,

@@ -1,4 +1,4 @@
-/* What apply.c and apply_steps.c share. */
+/* What apply.c, apply_steps.c and apps.c share. */
 #pragma once
 
 #include "apply.h"
@@ -42,6 +42,15 @@ struct replaced_rows {
     struct arena memory;
 };
 
+/* The revisions of apps that the current batch gives to regions, in the order of the log. */
+struct app_writes {
+    struct app_write {
+        uint64_t region, since;
+        uint32_t ns;
+    } * items;
+    uint32_t count, cap;
+};
+
 struct apply {
     const struct engine_ops *ops;
     struct engine *engine;
@@ -56,6 +65,7 @@ struct apply {
     uint64_t batch_id;       /* identifies the current batch, see struct progress_region */
     struct next_states next;
     struct raw_writes raw;
+    struct app_writes apps;
     _Atomic uint64_t tso; /* the end of the TSO window, for readers on any thread */
     uint64_t tso_staged;  /* the end of the TSO window after the current batch */
 
@@ -93,6 +103,9 @@ void apply_set_conflict(struct apply *apply, const struct command *command,
                         const struct current *current, struct storage_result *result);
 err_t apply_raw(struct apply *apply, const struct command *command, struct err *e);
 err_t apply_purge(struct apply *apply, const struct command *command, struct err *e);
+
+/* apps.c, which also has apply_split() and apply_merge(). These must not follow a COMMAND_APP in one batch. */
+err_t apply_app(struct apply *apply, uint64_t region, const struct command *command, struct err *e);
 
 /* apply_steps.c */
 void apply_put_history(struct apply *apply, struct engine_batch *batch); /* empties `replaced` */

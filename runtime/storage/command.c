@@ -28,6 +28,7 @@
 #include "fields/storepb.h"
 #include "layout.h"
 #include "mvcc/mvcc.h"
+#include "storage/apps.h"
 
 enum field_type {
     FIELD_NONE,
@@ -92,6 +93,9 @@ static const struct field fields[][FIELDS_MAX] = {
                        [PB_DROP_NAMESPACE_FREES_NAME] = FIELD(FIELD_BOOL, deleted) },
     [COMMAND_HISTORY] = { [PB_SET_HISTORY_ID] = FIELD(FIELD_U32, namespace_id),
                           [PB_SET_HISTORY_HISTORY_S] = FIELD(FIELD_U64, expected_version) },
+    [COMMAND_APP] = { [PB_SET_APP_NAMESPACE_ID] = FIELD(FIELD_U32, namespace_id),
+                      [PB_SET_APP_KEY] = FIELD(FIELD_BYTES, key),
+                      [PB_SET_APP_APP] = FIELD(FIELD_BYTES, value) },
     [COMMAND_PURGE] = { [PB_KEY_REQUEST_NAMESPACE_ID] = FIELD(FIELD_U32, namespace_id),
                         [PB_KEY_REQUEST_KEY] = FIELD(FIELD_BYTES, key) },
     [COMMAND_TXN] = { [PB_TXN_COMMAND_CONTEXT] = { FIELD_CONTEXT, 0 },
@@ -322,7 +326,10 @@ err_t command_check(const struct command *command, struct err *e)
                    : err_set(e, ERR_INVALID_ARGUMENT, "the end of a TSO window must be above 0");
     if (command->kind == COMMAND_EVENTUAL)
         return check_eventual(command, e);
-    if (command->key.len == 0 && command->kind != COMMAND_TXN)
+    if (command->kind == COMMAND_APP && command->value.len > 0 &&
+        !storage_app_decode(command->value, &(struct storage_app){ 0 }))
+        return err_set(e, ERR_INVALID_ARGUMENT, "a revision of an app is malformed");
+    if (command->key.len == 0 && command->kind != COMMAND_TXN && command->kind != COMMAND_APP)
         return err_set(e, ERR_INVALID_ARGUMENT, "the key is empty");
     if ((command->client_id == 0) != (command->seq == 0) || command->answered > command->seq)
         return err_set(
@@ -346,9 +353,9 @@ err_t command_decode(enum command_kind kind, struct bytes body, struct command *
         *ret = (struct command){ .kind = kind, .value = body };
         return ERR_OK;
     }
-    /* `fields` has the kinds from RAW_PUT to TSO, and from EVENTUAL to HISTORY */
+    /* `fields` has the kinds from RAW_PUT to TSO, and from EVENTUAL to APP */
     if ((int)kind < COMMAND_RAW_PUT || (kind > COMMAND_TSO && kind < COMMAND_EVENTUAL) ||
-        kind > COMMAND_HISTORY)
+        kind > COMMAND_APP)
         return err_set(e, ERR_UPGRADE_REQUIRED, "command kind %d needs a later version of Flotilla",
                        (int)kind);
     struct command command = { .kind = kind };

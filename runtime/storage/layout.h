@@ -11,6 +11,7 @@
  *   system       key | 0 1 | ~commit u64            ->  1 u8 | removed u8 | the value            one version of a row
  *   sessions     region u64 | client u64            ->  1 u8 | floor u64 | results (session.h)
  *   sessions     region u64 | ~0 u64 | stamp u64    ->  what calls have returned (results.h)
+ *   sessions     region u64 | ~1 u64 | ns u32 | part u32   ->  a revision of the namespace's app (apps.h)
  *   history      ns u32 | user key | 0 1 | stamp u64 | ordinal u64   ->  as in `cas`    a replaced row (history.h)
  *   raft_log     region u64 | index u64             ->  an entry (unused: the write-ahead log has the entries)
  *   raft_state   region u64 | kind u8               ->  by kind: 2, apply: 1 u8 | index u64 | term u64 | hlc u64

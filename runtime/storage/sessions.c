@@ -10,6 +10,7 @@
 #include "base/list.h"
 #include "base/map.h"
 #include "base/must.h"
+#include "storage/apps.h"
 
 /* The most records in memory, of all regions together. If there are more, all of them are dropped, and read again when
  * they are needed. */
@@ -163,7 +164,7 @@ static err_t load_row(struct sessions *s, struct table *t, struct bytes key, str
                       struct err *e)
 {
     uint64_t region, client;
-    if (results_load(&t->results, key, value))
+    if (storage_app_is_row(key) || results_load(&t->results, key, value))
         return ERR_OK;
     if (!take_u64_be(&key, &region) || !take_u64_be(&key, &client) || key.len != 0)
         return err_set(e, ERR_CORRUPTION, "a row of family sessions is damaged");

@@ -54,6 +54,9 @@ uint32_t storage_apply_misplaced(const struct storage_apply *apply);
  * entry. */
 void storage_apply_split(struct storage_apply *apply, uint64_t right);
 void storage_apply_merge(struct storage_apply *apply, uint64_t right);
+/* After storage_apply_split(): the encoded key at which `right` begins, borrowed until storage_apply_run(). Each half
+ * then keeps only the apps (apps.h) of its own namespaces. */
+void storage_apply_split_key(struct storage_apply *apply, struct bytes key);
 /* Sets the region's metadata, in the same engine batch as the entries; `meta` is copied. If `meta` is empty, the region
  * was removed from this store: its metadata, apply state and snapshot stamp are deleted. ERR_NOMEM. */
 MUST_USE err_t storage_apply_meta(struct storage_apply *apply, uint64_t region, struct bytes meta);

@@ -25,9 +25,11 @@ struct item {
     raft_index index;
     struct bytes data;
     bool has_commands;
-    bool exactly_once; /* at least one command is an exactly-once write */
-    uint64_t right;    /* the other region of a split or a merge, else 0 */
-    bool merges;       /* `right` is merged into the region; false: it is split off */
+    bool exactly_once;      /* at least one command is an exactly-once write */
+    bool has_app;           /* at least one command is a COMMAND_APP */
+    uint64_t right;         /* the other region of a split or a merge, else 0 */
+    bool merges;            /* `right` is merged into the region; false: it is split off */
+    struct bytes split_key; /* empty: not known */
     bool has_range;
     struct storage_range range; /* commands with a key outside of it are counted as misplaced */
     err_t outcome;              /* ERR_OK, or ERR_EPOCH_NOT_MATCH: the entry is skipped */
@@ -140,6 +142,12 @@ void storage_apply_split(struct storage_apply *apply, uint64_t right)
 {
     assert(apply->count > 0 && !apply->ran);
     apply->items[apply->count - 1].right = right;
+}
+
+void storage_apply_split_key(struct storage_apply *apply, struct bytes key)
+{
+    assert(apply->count > 0 && !apply->ran);
+    apply->items[apply->count - 1].split_key = key;
 }
 
 void storage_apply_merge(struct storage_apply *apply, uint64_t right)
@@ -272,6 +280,7 @@ static err_t decode_item(struct storage_apply *apply, struct item *item, struct 
         c->result = (struct storage_result){ 0 };
         versioned_commands += is_versioned(&c->command);
         apply->fills = apply->fills || c->command.fill != COMMAND_FILL_NONE;
+        item->has_app = item->has_app || c->command.kind == COMMAND_APP;
         if (c->command.kind == COMMAND_TXN)
             expect_steps(apply);
         apply->misplaced += !is_in_range(item, &c->command);
@@ -309,10 +318,11 @@ bool storage_apply_is_cached(struct storage_apply *apply)
         return true;                      /* storage_apply_run() will return the error */
     if (apply->fills || apply->has_steps) /* they may read raw keys, which are not probed */
         return false;
-    /* an exactly-once write needs the deduplication records of its region in memory */
+    /* an exactly-once write needs the deduplication records of its region in memory; apps are not probed */
     for (uint32_t i = 0; i < apply->count; i++)
-        if (apply->items[i].exactly_once &&
-            !apply_sessions_loaded(store->apply, apply->items[i].region))
+        if (apply->items[i].has_app ||
+            (apply->items[i].exactly_once &&
+             !apply_sessions_loaded(store->apply, apply->items[i].region)))
             return false;
     for (uint32_t i = 0; i < apply->command_count && probes < apply->versioned; i++) {
         const struct command *command = &apply->commands[i].command;
@@ -336,7 +346,7 @@ bool storage_apply_is_cached(struct storage_apply *apply)
 static err_t copy_or_merge_sessions(struct apply *apply, const struct item *item, struct err *e)
 {
     return item->merges ? apply_merge(apply, item->region, item->right, e)
-                        : apply_split(apply, item->region, item->right, e);
+                        : apply_split(apply, item->region, item->right, item->split_key, e);
 }
 
 /* Applies one log entry: runs its commands, copies or merges deduplication records if the entry splits or merges
@@ -413,7 +423,7 @@ static err_t apply_batch(struct storage *store, struct storage_apply *apply, str
         const struct snap *snap = &apply->snaps[i];
         rc = apply_snapshot(store->apply, snap->region, &snap->state, e);
         if (rc == ERR_OK && snap->from != 0)
-            rc = apply_split(store->apply, snap->from, snap->region, e);
+            rc = apply_split(store->apply, snap->from, snap->region, /* key */ BYTES(""), e);
     }
     for (uint32_t i = 0; i < apply->meta_count && rc == ERR_OK; i++) {
         const struct meta *meta = &apply->metas[i];
