@@ -4,8 +4,9 @@ describe('a push of the files that are in force', function()
 
   --- Pushes while store 2 needs `polls` more polls to load revision 4. Returns how many of them are left.
   ---@param polls integer
+  ---@param regions? table  the result of app.regions; default: as before cluster version 5
   ---@return integer
-  local function push(polls)
+  local function push(polls, regions)
     local function nothing() end
     package.loaded.cli = {
       format = 'table', print = nothing, warn = nothing,
@@ -13,7 +14,8 @@ describe('a push of the files that are in force', function()
       sleep = function() polls = polls - 1 end,
       primitive = function() return FILES end,
       call = function() return { revision = 4, files = FILES, params = {} } end,
-      ask = function()
+      ask = function(verb)
+        if verb == 'app.regions' then return regions or {} end
         return { { id = 1, is_up = true, revision = 4 }, { id = 2, is_up = true, revision = polls > 0 and 3 or 4 } }
       end,
     }
@@ -28,5 +30,14 @@ describe('a push of the files that are in force', function()
 
   it('fails if that store does not load them', function()
     assert.error_matches(function() push(1000) end, 'stores may still run the one before')
+  end)
+
+  it('does not fail because of that store if all regions have them', function()
+    assert.has_no.errors(function() push(1000, { revision = 4 }) end)
+  end)
+
+  it('names the regions that lack them', function()
+    assert.error_matches(function() push(0, { revision = 3, left = 3, behind = { 7, 9 } }) end,
+      'revision 4 is partly in force: regions 7, 9 and 1 more did not get it')
   end)
 end)

@@ -6,24 +6,64 @@ local revisions = require 'lib.revisions'
 
 local changes = {}
 
+---@class kv.AppRegions the result of app.regions; empty until the upgrade is finalized
+---@field revision? integer  the newest one that all regions have
+---@field left? integer      how many regions lack the one in force
+---@field behind? any[]      the ids of some of them
+---@field why? string
+
+---@param namespace string
+---@param number integer
+---@param regions kv.AppRegions
+local function fail_partly(namespace, number, regions)
+  local behind, named = regions.behind or {}, {}
+  for i, id in ipairs(behind) do named[i] = tostring(id) end
+  local more = (regions.left or 0) - #named
+  local which = not named[1] and 'some regions' or (regions.left == 1 and 'region ' or 'regions ') .. table.concat(named, ', ')
+  cli.fail(cli.NO, 'revision %d is partly in force: %s%s did not get it, and calls there may run an earlier one%s. ' ..
+    'It is saved, and reaches them as soon as most of their replicas are back: see flotilla region check, and flotilla app nodes -n %s',
+    number, which, named[1] and more > 0 and (' and %d more'):format(more) or '',
+    (regions.why or '') ~= '' and (' (%s)'):format(regions.why) or '', namespace)
+end
+
+--- Waits until every region of the namespace has a revision, for as long as that makes progress.
+---@param namespace string
+---@param number integer
+---@return boolean  false: the regions of this cluster have no revisions, or it does not say
+local function wait_for_regions(namespace, number)
+  local regions, fewest, polls = {}, math.huge, 0
+  while polls < history.POLLS do
+    regions = cli.ask('app.regions', { namespace = namespace }) or regions
+    if not regions.revision then return false end
+    if regions.revision >= number then return true end
+    if (regions.left or fewest) < fewest then fewest, polls = regions.left, 0 end
+    polls = polls + 1
+    cli.sleep(history.POLL_MS, ('Revision %d is saved; %s regions lack it'):format(number, regions.left or 'some'))
+  end
+  fail_partly(namespace, number, regions)
+  return false
+end
+
 ---@param given table
 ---@return kv.Subject
 local function app_of(given)
   if not given.namespace then cli.usage('name the namespace of the app: -n NAME') end
   return {
+    wait_for_regions = function(number) return wait_for_regions(given.namespace, number) end,
     noun = 'app', namespace = given.namespace,
     read = function(dir) return cli.primitive('read_app', { dir = dir }) end,
     in_force = function() return cli.call('app.revision', { namespace = given.namespace }) end,
   }
 end
 
---- Fails unless every store that is up runs the revision.
+--- Fails if a call may still begin with an earlier revision. A store that is behind after the whole wait has lost its
+--- lease on that, and then runs what the regions have.
 ---@param app kv.Subject
 ---@param number integer
 ---@param nodes kv.Spread
 local function check_spread(app, number, nodes)
   for _, id in ipairs(nodes.behind) do cli.warn('store %s has not loaded it yet: its log may say why', id) end
-  if nodes.behind[1] or not nodes.loaded[1] then
+  if not nodes.regions_have_it and (nodes.behind[1] or not nodes.loaded[1]) then
     cli.fail(cli.NO, 'revision %d is saved, but stores may still run the one before: see flotilla app nodes -n %s', number, app.namespace)
   end
 end

@@ -12,12 +12,14 @@ local BYTES_MAX = 512 * 1024 -- PD_REVISION_BYTES_MAX
 ---@field namespace? string
 ---@field read fun(dir: string): table[]  returns the files of a folder
 ---@field in_force fun(): kv.Revision
+---@field wait_for_regions? fun(number: integer): boolean  true: all regions have the revision
 
 ---@class kv.Spread ids of nodes, by what they know of a revision
 ---@field loaded any[]
 ---@field behind any[]
 ---@field down any[]
 ---@field too_old any[]
+---@field regions_have_it? boolean
 
 --- Waits until all running nodes have a revision.
 ---@param subject kv.Subject
@@ -25,8 +27,9 @@ local BYTES_MAX = 512 * 1024 -- PD_REVISION_BYTES_MAX
 ---@return kv.Spread
 function history.wait_for_nodes(subject, number)
   local nodes
+  local regions_have_it = subject.wait_for_regions and subject.wait_for_regions(number)
   for _ = 1, history.POLLS do
-    nodes = { loaded = {}, behind = {}, down = {}, too_old = {} }
+    nodes = { loaded = {}, behind = {}, down = {}, too_old = {}, regions_have_it = regions_have_it }
     for _, node in ipairs(cli.ask(subject.noun .. '.nodes', { namespace = subject.namespace }) or {}) do
       local state = node.revision >= number and 'loaded' or node.is_too_old and 'too_old' or node.is_up and 'behind' or 'down'
       table.insert(nodes[state], node.id)

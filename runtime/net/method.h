@@ -30,6 +30,7 @@ enum net_method {
     NET_JOIN_BY_TOKEN = 0x0210,     /* called by a new node without a certificate */
     NET_CREATE_TOKEN = 0x0211,      /* called by stores, and on the console's socket */
     NET_RENEW_CERTIFICATE = 0x0212, /* called by nodes without the authority's key */
+    NET_LED_REGIONS = 0x0250,       /* only nodes may call this */
     NET_ADMIN = 0x0301,
     NET_LOGIN = 0x0302, /* name and password; then the connection has the rights of this user */
     NET_CONSOLE_EVAL = 0x0401,
@@ -52,11 +53,12 @@ enum net_method {
     NET_TXN_FETCH = 0x0907, /* only nodes may call this */
     NET_SNAPSHOT = 0x0908,
     NET_HISTORY = 0x0909,
-    NET_TXN_STAMP = 0x090a, /* only nodes may call this */
-    NET_PUBSUB = 0x0a01,    /* only nodes may call this */
-    NET_RELAY = 0x053c,     /* a call of one node to another, through a third (relay.c) */
-    NET_RAFT = 0x0501,      /* push: RaftBatch */
-    NET_WAKE = 0x0502,      /* push: the PD leader requests a heartbeat from the store */
+    NET_TXN_STAMP = 0x090a,  /* only nodes may call this */
+    NET_REGION_APP = 0x0950, /* only nodes may call this */
+    NET_PUBSUB = 0x0a01,     /* only nodes may call this */
+    NET_RELAY = 0x053c,      /* a call of one node to another, through a third (relay.c) */
+    NET_RAFT = 0x0501,       /* push: RaftBatch */
+    NET_WAKE = 0x0502,       /* push: the PD leader requests a heartbeat from the store */
 };
 
 /* Bits of HelloRequest.features and HelloResponse.features. */

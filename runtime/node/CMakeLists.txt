@@ -11,7 +11,7 @@ add_layer(node USES base backup assert eventual txn env fields proto decode raft
           backup/backup.c backup/begin.c backup/cut.c backup/read.c backup/restore.c
           buckets/cores.c buckets/fan_out.c buckets/local_read.c buckets/sharding.c
           cluster/join.c cluster/other_stores.c cluster/pd_client.c cluster/pd_service.c cluster/reports.c cluster/round_trips.c cluster/routes.c
-          cluster/run_operators.c cluster/store_check.c cluster/stores_file.c
+          cluster/run_operators.c cluster/store_check.c cluster/stores_file.c cluster/survey.c
           commands/txn_commands.c commands/cluster_decisions.c commands/cluster_dry_runs.c commands/cluster_pause.c commands/cluster_redis.c
           commands/admin.c commands/capture.c commands/cluster_changes.c commands/cluster_overview.c
           commands/cluster_queries.c commands/key_commands.c commands/node_info.c commands/recover_commands.c
@@ -29,6 +29,7 @@ add_layer(node USES base backup assert eventual txn env fields proto decode raft
           monitoring/heat.c monitoring/latency.c monitoring/metrics.c monitoring/procedures.c monitoring/readiness.c
           monitoring/region_health.c monitoring/status.c
           procedure/alone.c procedure/apps.c procedure/batch.c procedure/claims.c procedure/habits.c procedure/procedures.c procedure/queue.c procedure/request.c procedure/rows.c
+          procedure/region_apps.c procedure/spread.c
           procedure/polls.c procedure/run.c procedure/runners.c procedure/stale.c procedure/stats.c procedure/view.c procedure/waiters.c procedure/workers.c
           redis/accounts.c redis/memory.c redis/output.c
           redis/caller.c redis/client.c redis/commands.c redis/conn.c redis/get.c redis/group.c redis/pubsub.c redis/redis.c redis/resp.c redis/run.c
@@ -77,7 +78,7 @@ foreach(function region_hlc region_each region_leads region_observe region_propo
   target_link_options(node_txn_sweeper_test PRIVATE -Wl,--wrap=${function})
 endforeach()
 foreach(function region_each region_propose region_background_slowdown region_background_written
-                 node_pd_client_metadata node_eventual_forget storage_each_key)
+                 node_pd_client_metadata node_eventual_forget storage_each_key storage_app_next)
   target_link_options(node_drop_purge_test PRIVATE -Wl,--wrap=${function})
 endforeach()
 target_link_options(node_txn_timers_test PRIVATE -Wl,--wrap=region_hlc)

@@ -27,7 +27,7 @@ static void make_handlers(struct node *n)
     p->txn = node_txn_new(n, p->kv, kv_refuse);
     p->sweeper = node_sweeper_new(n, p->txn);
     p->watches = node_watches_new(n, p->kv, p->txn);
-    p->apps = node_apps_new(n);
+    p->apps = node_apps_new(p->txn);
     p->procedure_stats = procedure_stats_new(n);
     p->procedures = node_procedures_new(n, p->txn, p->apps, p->procedure_stats);
     p->modes = node_modes(n, /* hashed */ NULL, /* eventual */ NULL, p->txn);

@@ -23,6 +23,7 @@
 #include "cluster/pd_client.h"
 #include "cluster/pd_service.h"
 #include "cluster/store_check.h"
+#include "cluster/survey.h"
 #include "commands/admin.h"
 #include "commands/recover_commands.h"
 #include "commands/script_api.h"
@@ -323,11 +324,13 @@ static void publish_fired(struct env_timer *timer)
     procedure_stats_tick(p->procedure_stats, p->apps);
     run_periodic_scripts(n);
     if (p->http != NULL) {
-        char not_ready[512];
+        char not_ready[512], not_ready_locally[512];
         node_why_not_ready(n, not_ready, sizeof not_ready);
+        node_why_not_ready_locally(n, &p->local_readiness, not_ready_locally,
+                                   sizeof not_ready_locally);
         buf_clear(&p->metrics_text);
         node_metrics_text(n, &p->metrics_text);
-        node_http_publish(p->http, &p->metrics_text, not_ready);
+        node_http_publish(p->http, &p->metrics_text, not_ready, not_ready_locally);
     }
     env_timer_start(n->env, &p->publish_timer, PUBLISH_NS);
 }
@@ -468,6 +471,7 @@ static void make_handlers(struct node *n)
     p->tso = node_tso_new(&n->calls, p->oracle);
     p->admin = node_admin_new(&n->calls);
     n->routes = node_routes_new(n);
+    n->survey = node_survey_new(n);
     node_pd_service_open(n);
     p->pd_requests = node_pd_requests_new(n);
     p->heat = node_heat_new(n);
@@ -483,7 +487,7 @@ static void make_handlers(struct node *n)
     p->txn = node_txn_new(n, p->kv, kv_refuse);
     p->sweeper = node_sweeper_new(n, p->txn);
     p->watches = node_watches_new(n, p->kv, p->txn);
-    p->apps = node_apps_new(n);
+    p->apps = node_apps_new(p->txn);
     p->procedure_stats = procedure_stats_new(n);
     p->procedures = node_procedures_new(n, p->txn, p->apps, p->procedure_stats);
     p->redis = node_redis_new(n, p->txn, p->procedures, p->logins);
@@ -806,6 +810,7 @@ static err_t close_all(struct node *n, bool clean)
         node_pd_client_stop(n->pd_client);
     if (n->pd != NULL)
         pd_stop(n->pd);
+    node_survey_stop(n->survey);
     node_users_stop(n->users);
     node_drops_stop(p->drops);
     node_purge_stop(p->purge);
@@ -847,6 +852,7 @@ static err_t close_all(struct node *n, bool clean)
     node_logins_free(p->logins);
     node_revoked_free(n->revoked);
     node_pd_requests_free(p->pd_requests);
+    node_survey_free(n->survey);
     node_routes_free(n->routes);
     node_admin_free(p->admin);
     node_tso_free(p->tso);

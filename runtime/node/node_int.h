@@ -66,6 +66,7 @@ struct node {
     /* The lowest parts, which most others use. Each struct is private to its part. */
     struct node_pd_client *pd_client;
     struct node_routes *routes;
+    struct node_survey *survey; /* NULL without a placement driver */
     struct node_store_check *store_check;
     struct node_dispatcher *dispatcher;
     struct node_users *users; /* commands that change users, on the PD leader */

@@ -6,6 +6,7 @@
 #include "kv/backend.h"
 #include "monitoring/latency.h"
 #include "monitoring/region_health.h"
+#include "monitoring/status.h"
 #include "node_int.h"
 
 struct node_parts {
@@ -54,6 +55,7 @@ struct node_parts {
     uint64_t loop_delay_due; /* env_now() when loop_delay_timer should fire */
     struct histogram loop_delay_us;
     struct node_latency latency;
+    struct node_local_readiness local_readiness;
 
     struct node_handover handover;
     struct env_timer drain_timer, publish_timer, loop_delay_timer;

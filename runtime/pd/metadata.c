@@ -106,6 +106,7 @@ void pd_metadata_add_store(struct pd_metadata *m, const struct pd_store *store)
 
 void pd_metadata_put(const struct pd_metadata *m, struct buf *out)
 {
+    pb_append_u64(out, PB_STORE_HEARTBEAT_RESPONSE_VERSION, m->version);
     for (size_t i = 0; i < PD_RECORD_COUNT; i++)
         if (pd_records[i]->field != 0)
             pd_records[i]->put_cached(m, out);
@@ -153,10 +154,12 @@ err_t pd_metadata_read(struct pd_metadata *m, struct bytes in, struct err *e)
     struct bytes rest = in;
     struct pb_field f;
     bool changed = false;
+    uint64_t version = m->version;
     while (pb_next(&rest, &f))
-        continue;
-    if (rest.len != 0)
+        version = f.number == PB_STORE_HEARTBEAT_RESPONSE_VERSION ? f.value : version;
+    if (rest.len != 0 || version > UINT32_MAX)
         return err_set(e, ERR_CORRUPTION, "the list of stores is damaged");
+    m->version = (uint32_t)version;
     err_t rc = ERR_OK;
     for (size_t i = 0; i < PD_RECORD_COUNT; i++)
         if (receive(m, pd_records[i], in, &changed, e) != ERR_OK)
@@ -333,6 +336,8 @@ err_t pd_metadata_apply(struct pd_metadata *m, struct bytes in, struct pd_respon
                        "stale response from the PD leader of term %llu: the current term is %llu",
                        (unsigned long long)response.term, (unsigned long long)m->term);
     *ret = response;
+    *changed = m->version != response.version;
+    m->version = response.version;
     rc = update_records(m, in, &response.cursor, changed, e);
     update_locations(m, in);
     m->term = response.term;

@@ -1,18 +1,19 @@
 /* The cluster metadata that a node caches from the PD leader's responses: the stores, the namespaces, and where each
  * key is.
  *
+ *   version       of the cluster (version.h)
  *   stores        id -> address, desired state, id of its data directory (incarnation)
  *   namespaces    id -> name, mode. Only region 1 has their rows, and not every store has a replica of it
  *   users         name -> password, rights
  *   revoked       certificates that this node refuses
  *   redis         the options of Redis that hold for all nodes
  *   revision      the pushed scripts, and the parameters that were set (revisions.h)
- *   apps          namespace -> the revision of its app, without the files. They are not saved
+ *   apps          namespace -> the revision of its app, without the files
  *   catalog       key -> region, versioned (catalog/engine.h)
  *   locations     region -> epoch, peers, leader
  *
- * All but the last two are records (records.h), which the node also saves in its file STORES. With them it can start
- * when it reaches no other node.
+ * The node saves all but the last two in its file STORES. With them it can start and serve while it does not reach the
+ * PD leader. Those after the version are records (records.h).
  *
  * All of it may be stale. A stale location is harmless: the wrong store answers NOT_LEADER and names the right one. */
 #pragma once
@@ -35,6 +36,7 @@ struct pd_app {
 struct pd_metadata {
     raft_term term;          /* of the latest PD leader whose response was applied */
     struct pd_cursor cursor; /* as in the last applied response */
+    uint32_t version;        /* 0: not known */
     struct pd_store *stores; /* sorted by id */
     size_t store_count;
     struct storage_namespace *namespaces;
@@ -64,7 +66,7 @@ MUST_USE err_t pd_metadata_open(struct pd_metadata *m, struct env *env, struct e
 void pd_metadata_close(struct pd_metadata *m); /* {0} is allowed */
 
 /* Decodes a StoreHeartbeatResponse with status OK into `ret`, and applies the metadata in it. Sets `*changed` to
- * whether a record was replaced. ERR_FAILED_PRECONDITION: the response is from a former PD leader, and nothing was
+ * whether the file STORES is outdated. ERR_FAILED_PRECONDITION: it is from a former PD leader, and nothing was
  * changed. ERR_CORRUPTION: a record is damaged; the rest of the response was applied. */
 MUST_USE err_t pd_metadata_apply(struct pd_metadata *m, struct bytes in, struct pd_response *ret,
                                  bool *changed, struct err *e);
@@ -72,7 +74,7 @@ MUST_USE err_t pd_metadata_apply(struct pd_metadata *m, struct bytes in, struct 
  * has only what is newer. */
 struct pd_cursor pd_metadata_cursor(const struct pd_metadata *m);
 
-/* Encodes the cached records (records.h) for the file STORES: as the same fields as in a response. */
+/* Encodes the version and the cached records for the file STORES: as the same fields as in a response. */
 void pd_metadata_put(const struct pd_metadata *m, struct buf *out);
 /* Replaces the cached records by those that `in` has, and skips its other fields. Here and in pd_metadata_apply(), a
  * store keeps its cached address if that is from a later start (pd_store.starts). ERR_CORRUPTION: `in` is damaged, or

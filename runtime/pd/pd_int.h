@@ -69,6 +69,7 @@ struct pd_history {
     struct buf next_files;
     bool is_writing; /* `next`, or else the removal, is in the write that is under way */
     bool is_dropped; /* its rows are to be removed */
+    bool is_marked;  /* the last item has got `is_spread`, which its row lacks */
 };
 
 struct pd_apps {

@@ -9,13 +9,15 @@
 #include "command.h"
 #include "pd/heartbeat.h"
 #include "pd/revisions.h"
+#include "pd/version.h"
 #include "region/region.h"
 #include "sim_cluster/replicas.h"
 #include "testing/namespace_fixture.inc"
 #include "testing/no_relays.inc"
 
 enum { STORES = 4, GATEWAY = STORES };
-#define FIRST_KEY bytes_from("\0\0\0\2", 4) /* of namespace NS */
+enum { LEASES_ONLY = PD_VERSION_REGION_APPS - 1 }; /* a cluster version */
+#define FIRST_KEY bytes_from("\0\0\0\2", 4)        /* of namespace NS */
 
 /* Runs a command on the gateway, and returns its result, which the caller frees. NULL: it has failed. */
 static struct value *try_command(struct sim_cluster *c, const char *name, const char *json)
@@ -100,10 +102,13 @@ static int call(struct sim_cluster *c, uint64_t timeout_ns)
 }
 
 /* Gives the namespace a region of its own, of which the PD leader has no replica. */
-static struct sim_cluster *start(uint64_t seed, unsigned *leader)
+static struct sim_cluster *start_at(uint32_t version, uint64_t seed, unsigned *leader)
 {
-    struct sim_cluster *c = start_with_gateway(seed, STORES, "txn:30");
+    struct sim_cluster *c = sim_cluster_new(&(struct sim_cluster_config){
+        .seed = seed, .nodes = STORES + 1, .joiners = 1, .clients = 1, .version = version });
     struct region_info region;
+    strcpy(sim_cluster_node_config(c, GATEWAY)->role, "gateway");
+    start_nodes(c, "txn:30");
     CHECK(replicas_split_at(c, FIRST_KEY));
     sim_cluster_run(c, 10 * SECOND);
     for (int tries = 0; region_info_at(node_regions(sim_cluster_node(c, wait_for_leader(c))),
@@ -122,6 +127,11 @@ static struct sim_cluster *start(uint64_t seed, unsigned *leader)
     }
     CHECK(replicas_find_leader(c, FIRST_KEY, leader));
     return c;
+}
+
+static struct sim_cluster *start(uint64_t seed, unsigned *leader)
+{
+    return start_at(/* the newest version */ 0, seed, leader);
 }
 
 /* The store goes on leading its region. */
@@ -155,7 +165,7 @@ TEST(a_push_fails_no_call_and_no_old_code_runs_after_it)
 TEST(a_store_that_is_cut_off_stops_calls_before_a_push_can_end_without_it)
 {
     unsigned leader, still;
-    struct sim_cluster *c = start(2, &leader);
+    struct sim_cluster *c = start_at(LEASES_ONLY, 2, &leader);
     push(c, 1);
     CHECK_EQ(wait_for_stores(c, 1), STORES);
     cut_from_pd_leader(c, leader);
@@ -174,7 +184,7 @@ TEST(a_store_that_has_missed_the_first_push_does_not_deny_the_app)
 {
     unsigned leader;
     struct call waiting;
-    struct sim_cluster *c = start(3, &leader);
+    struct sim_cluster *c = start_at(LEASES_ONLY, 3, &leader);
     cut_from_pd_leader(c, leader);
     push(c, 1);
     CHECK_EQ(wait_for_stores(c, 1), STORES - 1);
@@ -273,7 +283,7 @@ struct pd_heartbeat __wrap_node_reports_store(const struct node *n)
 TEST(a_heartbeat_that_reports_a_hung_disk_renews_no_revision)
 {
     unsigned leader;
-    struct sim_cluster *c = start(7, &leader);
+    struct sim_cluster *c = start_at(LEASES_ONLY, 7, &leader);
     push(c, 1);
     CHECK_EQ(wait_for_stores(c, 1), STORES);
     recovering = sim_cluster_node(c, leader);
@@ -289,6 +299,114 @@ TEST(a_heartbeat_that_reports_a_hung_disk_renews_no_revision)
         __real_node_cluster_run(sim_cluster_node(c, leader), "app.export", held.arguments,
                                 held.request);
     CHECK_EQ(call(c, 10 * SECOND), 2);
+    sim_cluster_free(c);
+}
+
+/* Cuts a majority of the namespace's region from the other stores, which have that of region 1. Returns a bit for each
+ * of its two stores. */
+static unsigned cut_from_region_1(struct sim_cluster *c)
+{
+    struct region_info region;
+    unsigned pd = wait_for_leader(c), spare = 0;
+    while (region_info(node_regions(sim_cluster_node(c, spare)), REGION_SYSTEM, &region) == ERR_OK)
+        CHECK(++spare < STORES);
+    unsigned second = (spare + 1) % STORES != pd ? (spare + 1) % STORES : (pd + 1) % STORES;
+    unsigned side = 1u << spare | 1u << second;
+    for (unsigned from = 0; from <= GATEWAY; from++)
+        for (unsigned to = 0; to <= GATEWAY; to++)
+            if ((side >> from & 1) != (side >> to & 1))
+                sim_cluster_cut_link(c, from, to);
+    return side;
+}
+
+TEST(calls_go_on_without_region_1_and_a_push_ends_only_with_their_region)
+{
+    unsigned leader;
+    struct sim_cluster *c = start(8, &leader);
+    push(c, 1);
+    CHECK_EQ(wait_for_stores(c, 1), STORES);
+    unsigned side = cut_from_region_1(c);
+    sim_cluster_run(c, 15 * SECOND);
+    CHECK_EQ(call(c, 20 * SECOND), 1);
+    push(c, 2);
+    for (unsigned node = 0; node < STORES; node++)
+        if (side >> node & 1)
+            sim_cluster_crash(c, node, SIM_CRASH_RANDOM, SECOND);
+    sim_cluster_run(c, 15 * SECOND);
+    CHECK_EQ(call(c, 20 * SECOND), 1);
+
+    struct value *history = try_command(c, "app.history", "{\"namespace\":\"tested\"}");
+    const struct value *regions = value_get(history, "regions"),
+                       *nodes = value_get(history, "nodes");
+    CHECK_EQ(value_get_u64(regions, "revision", 0), 1);
+    CHECK_EQ(value_get(regions, "behind")->count, 1);
+    for (size_t i = 0; i < nodes->count; i++)
+        CHECK_EQ(value_get_u64(&nodes->items[i], "revision", 0), 1);
+    value_free(history);
+    sim_cluster_restore_links(c);
+    wait_for_stores(c, 2);
+    CHECK_EQ(call(c, 10 * SECOND), 2);
+    sim_cluster_free(c);
+}
+
+TEST(a_leader_that_cannot_fetch_a_revision_takes_it_from_its_region)
+{
+    unsigned leader, now;
+    char json[100];
+    struct region_info region;
+    struct sim_cluster *c = start(10, &leader);
+    unsigned follower = 0, pd = wait_for_leader(c);
+    while (follower == leader || follower == pd)
+        follower++;
+    push(c, 1);
+    CHECK_EQ(wait_for_stores(c, 1), STORES);
+    held.node = sim_cluster_node(c, follower);
+    held.request = NULL;
+    push(c, 2);
+    sim_cluster_run(c, 10 * SECOND);
+    CHECK_OK(region_info_at(node_regions(held.node), FIRST_KEY, &region), (struct err){ 0 });
+    snprintf(json, sizeof json, "{\"id\":%u,\"store\":%u}", (unsigned)region.id, follower + 1);
+    value_free(try_command(c, "region.transfer", json));
+    sim_cluster_run(c, 2 * SECOND);
+    CHECK(replicas_find_leader(c, FIRST_KEY, &now) && now == follower);
+    CHECK_EQ(call(c, 2 * SECOND), 2);
+    __real_node_cluster_run(held.node, "app.export", held.arguments, held.request);
+    held.node = NULL;
+    CHECK_EQ(wait_for_stores(c, 2), STORES);
+    sim_cluster_free(c);
+}
+
+/* Calls through this store first. */
+static int call_at(struct sim_cluster *c, unsigned node)
+{
+    struct call x = { .caller = { .call = { .ns = NS, .procedure = BYTES("number") },
+                                  .timeout_ns = 20 * SECOND,
+                                  .node = node,
+                                  .done = call_ended } };
+    sim_caller_start(c, /* client */ 0, &x.caller);
+    return end_call(c, &x);
+}
+
+TEST(a_store_that_has_missed_a_push_answers_no_call_without_keys_from_old_code)
+{
+    unsigned leader;
+    struct sim_cluster *c = start(9, &leader);
+    unsigned missing = wait_for_leader(c); /* it has no replica of the namespace */
+    value_free(
+        try_command(c, "app.push",
+                    "{\"namespace\":\"tested\",\"files\":[{\"name\":\"procedures/number.lua\","
+                    "\"text\":\"return function() return 1 end\"}]}"));
+    CHECK_EQ(wait_for_stores(c, 1), STORES);
+    for (unsigned node = 0; node <= GATEWAY; node++) {
+        if (node != missing) {
+            sim_cluster_cut_link(c, node, missing);
+            sim_cluster_cut_link(c, missing, node);
+        }
+    }
+    sim_cluster_run(c, 8 * SECOND);
+    push(c, 2);
+    CHECK_EQ(wait_for_stores(c, 2), STORES - 1);
+    CHECK_EQ(call_at(c, missing), 2);
     sim_cluster_free(c);
 }
 

@@ -36,8 +36,8 @@ return {
       summary = 'make a folder the app of a namespace', arguments = 'DIR', run = in_program 'push',
       options = { MESSAGE_OPTION, { name = 'yes', letter = 'y', doc = 'do not ask' } },
       detail = [[
-Shows what differs, and asks on a terminal. Creates the namespace if there is none. Returns when every store that is up
-runs the new revision; calls go on meanwhile. An app that does not load is refused, and nothing changes.
+Shows what differs, and asks on a terminal. Creates the namespace if there is none. Returns when no call can begin with
+an earlier revision; calls go on meanwhile. An app that does not load is refused, and nothing changes.
 ]],
       examples = { "flotilla app push shop -n shop -m 'hold items for ten minutes'" },
     },
@@ -68,6 +68,11 @@ runs the new revision; calls go on meanwhile. An app that does not load is refus
       summary = 'show which revision of an app each store runs', arguments = '', run = in_program 'nodes',
       examples = { 'flotilla app nodes -n shop' },
     },
+  },
+  {
+    name = 'app.regions', request = 'app.history', command = false, args = { NAMESPACE },
+    doc = 'The newest revision of an app that all its regions have, and those that lack the one in force.',
+    run = function(arguments, host) return host.call('app.history', arguments).regions or {} end,
   },
   {
     name = 'app.diff', request = 'app.revision', doc = 'The files that differ between two revisions of an app.',

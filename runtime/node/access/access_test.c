@@ -34,6 +34,8 @@ static const struct {
     { NET_HISTORY, "LNSGawrp" },
     { NET_TXN_STAMP, "LNSGa" },
     { NET_PUBSUB, "LNSGa" },
+    { NET_LED_REGIONS, "LNSGa" },
+    { NET_REGION_APP, "LNSa" },
     { NET_TXN_STEP, "LNSa" },
     { NET_TXN_FETCH, "LNSa" },
     { NET_TXN_RANGE, "LNSa" },

@@ -131,6 +131,12 @@ bool node_stores_may_be_cut_off(const struct node *n)
     return node_pd_client_heartbeat_age(n->pd_client) > UINT64_C(3000000000);
 }
 
+bool node_stores_is_in_reach(const struct node *n, uint64_t store)
+{
+    struct net_peer_status peer;
+    return store == n->node_id || (net_peers_status(n->peers, store, &peer) && peer.is_reachable);
+}
+
 const char *node_stores_why_cut_off(void *self, char *room, size_t size)
 {
     struct node *n = self;

@@ -24,6 +24,8 @@ const char *node_stores_why_cut_off(void *self, char *room, size_t size);
 /* Returns true if no heartbeat of this node was answered for some seconds. A request that finds no leader should then
  * fail instead of waiting, so that its client tries another node. */
 bool node_stores_may_be_cut_off(const struct node *n);
+/* Returns true if a store answers this node at present, or is this node. */
+bool node_stores_is_in_reach(const struct node *n, uint64_t store);
 /* Returns the address at which clients can reach a store: the IP address to which this node has connected, else the
  * address that the store has announced, which may have a host name. NULL or "": not known. */
 const char *node_client_address(struct node *n, uint64_t store);

@@ -73,7 +73,6 @@ struct node_pd_client {
     /* `min_version`: that of the data directory (pd/version.h). `next_min_version`: the one that `version_job` is
      * writing; 0: none. */
     uint32_t min_version, next_min_version;
-    uint32_t cluster_version; /* 0: not known yet */
     struct env_job version_job;
     err_t version_rc;      /* result of `version_job` */
     struct env_lane *lane; /* writes the files STORES and IDENT */
@@ -97,13 +96,13 @@ void node_pd_client_has_apps(struct node_pd_client *a)
 
 uint32_t node_pd_client_version(const struct node_pd_client *a)
 {
-    return a->cluster_version;
+    return a->metadata.version;
 }
 
 err_t node_pd_client_check_version(const struct node_pd_client *a, uint32_t version,
                                    const char *feature, struct err *e)
 {
-    if (a->cluster_version >= version)
+    if (a->metadata.version >= version)
         return ERR_OK;
     if (!config_is_gateway(&a->node->config) && a->min_version < version)
         return err_set(e, ERR_UPGRADE_REQUIRED,
@@ -116,7 +115,7 @@ err_t node_pd_client_check_version(const struct node_pd_client *a, uint32_t vers
 
 bool node_pd_client_leader_is_old(const struct node_pd_client *a)
 {
-    return a->answered_sent_at != 0 && a->cluster_version == 0; /* a response without a version */
+    return a->answered_sent_at != 0 && a->metadata.version == 0; /* a response without a version */
 }
 
 uint32_t node_pd_client_min_version(const struct node_pd_client *a)
@@ -256,6 +255,11 @@ uint64_t node_pd_client_leader(const struct node_pd_client *a)
         info.leader_store != a->not_leader && info.term >= a->metadata.term)
         return info.leader_store;
     return a->pd_leader;
+}
+
+bool node_pd_client_has_heard(const struct node_pd_client *a)
+{
+    return a->answered_sent_at != 0;
 }
 
 uint64_t node_pd_client_heartbeat_age(const struct node_pd_client *a)
@@ -430,7 +434,7 @@ static void require_version(struct node_pd_client *a, uint32_t version)
  * cluster: its min_version was raised only after all stores had a program of that version. */
 static void use_version(struct node_pd_client *a)
 {
-    uint32_t version = a->answered_sent_at != 0 ? a->cluster_version : a->min_version;
+    uint32_t version = a->answered_sent_at != 0 ? a->metadata.version : a->min_version;
     region_store_mark_requests(a->node->regions, version >= PD_VERSION_REQUESTS);
     region_store_keep_sizes(a->node->regions, version >= PD_VERSION_SIZES);
     region_store_bind_stamps(a->node->regions, version >= PD_VERSION_SAFE_STAMPS);
@@ -441,7 +445,7 @@ static void handle_response(struct node_pd_client *a, struct bytes in)
 {
     struct pd_response answer;
     struct err e = { 0 };
-    bool changed; /* the stores, the namespaces, the users or the revoked certificates */
+    bool changed; /* anything that the file STORES has */
     uint64_t old_session = a->metadata.cursor.session;
     err_t rc = node_store_check_list(a->node->store_check, in, &e);
     if (rc == ERR_OK)
@@ -473,7 +477,7 @@ static void handle_response(struct node_pd_client *a, struct bytes in)
     }
     if (changed)
         metadata_changed(a);
-    a->cluster_version = a->operators.cluster_version = answer.version;
+    a->operators.cluster_version = answer.version;
     use_version(a);
     a->send_again = a->send_again || answer.more;
     if (a->node->disk_hangs)
@@ -863,7 +867,7 @@ void node_pd_client_assume(struct node_pd_client *a, struct bytes records)
 {
     must(pd_metadata_read(&a->metadata, records, NULL));
     a->answered_sent_at = env_now(a->node->env);
-    a->cluster_version = a->min_version;
+    a->metadata.version = a->min_version;
 }
 
 void node_pd_client_stop(struct node_pd_client *a)

@@ -7,8 +7,8 @@
  * To find the PD leader, the client tries in this order: the leader that this store's own replica of region 1 knows;
  * the leader that another store has named; all known stores, one after the other; the addresses in cluster.join, if no
  * store is known or none has answered for 10 s. The file STORES in the data directory has the list of stores, so that a
- * restarted node finds them without cluster.join. It also has the namespaces, the users and the revoked
- * certificates. */
+ * restarted node finds them without cluster.join. It also has the rest of the metadata that requests need, except
+ * the routes (survey.h). */
 #pragma once
 
 #include "base/err.h"
@@ -53,10 +53,12 @@ MUST_USE err_t node_pd_client_save_stores(struct node_pd_client *a, struct err *
 
 /* Returns the PD leader's store id; 0: not known. */
 uint64_t node_pd_client_leader(const struct node_pd_client *a);
+/* Returns true if a heartbeat was answered since the node has started. */
+bool node_pd_client_has_heard(const struct node_pd_client *a);
 /* Returns the time in ns since the last successful heartbeat was sent. It grows while the cluster has no quorum or
  * cannot be reached. */
 uint64_t node_pd_client_heartbeat_age(const struct node_pd_client *a);
-/* Returns the version of the cluster (pd/version.h); 0: not known yet. */
+/* Returns the version of the cluster (pd/version.h), which outlasts a restart; 0: not known yet. */
 uint32_t node_pd_client_version(const struct node_pd_client *a);
 /* Returns ERR_OK if the cluster has the `version` that a `feature` needs. This node's copy of the version may be out of
  * date until the next heartbeat. So the error is ERR_SERVER_IS_BUSY, unless the data directory of this store also shows

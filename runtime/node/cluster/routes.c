@@ -5,20 +5,40 @@
 #include "other_stores.h"
 #include "pd_client.h"
 #include "base/codec.h"
+#include "base/duration.h"
 #include "base/must.h"
 #include "base/pb.h"
 #include "fields/pdpb.h"
 #include "node_int.h"
 #include "reports.h"
+#include "survey.h"
 
 struct node_routes {
     struct node *node;
     struct buf region;     /* kv.Region of the last result */
+    struct buf claimed;    /* of prefer_claim() */
     struct buf start, end; /* range of the last result */
     bool (*locate)(void *user, struct bytes key, struct region_info *ret); /* may be NULL */
+    struct map near; /* by namespace: struct near_key */
 };
 
 /* ---- Lookup ------------------------------------------------------------------------------- */
+
+/* Replaces a location from the cache by what a store claims, unless the cache knows a later split or merge. */
+static bool prefer_claim(struct node_routes *p, struct bytes key,
+                         struct pd_region_location *location)
+{
+    struct pd_report claim, cached;
+    if (!node_survey_find(p->node->survey, key, &claim) ||
+        (location->id != 0 && pd_report_read_region(location->region, &cached, NULL) == ERR_OK &&
+         cached.region.version > claim.region.version))
+        return false;
+    buf_clear(&p->claimed);
+    pd_report_put_region(&p->claimed, &claim.region);
+    *location = (struct pd_region_location){ claim.region.id, claim.region.leader_store,
+                                             buf_bytes(&p->claimed) };
+    return true;
+}
 
 bool node_routes_find(struct node_routes *p, struct bytes key, struct kv_route *ret)
 {
@@ -27,6 +47,7 @@ bool node_routes_find(struct node_routes *p, struct bytes key, struct kv_route *
     struct region_info info;
     struct pd_report report;
     bool is_cached = pd_metadata_locate(node_pd_client_metadata(n->pd_client), key, &cached);
+    is_cached = prefer_claim(p, key, &cached) || is_cached;
     buf_clear(&p->region);
     buf_clear(&p->start);
     buf_clear(&p->end);
@@ -80,13 +101,65 @@ uint64_t node_routes_nearest(const struct node *n, const struct kv_route *route)
         if (store == n->node_id)
             continue;
         net_peers_connect(n->peers, store); /* so that later reads know its distance */
-        if (net_peers_status(n->peers, store, &peer) && peer.state == NET_PEER_READY &&
+        if (net_peers_status(n->peers, store, &peer) && peer.is_reachable && peer.via == 0 &&
             peer.round_trip_ns != 0 && peer.round_trip_ns < shortest_ns) {
             nearest = store;
             shortest_ns = peer.round_trip_ns;
         }
     }
     return nearest;
+}
+
+/* ---- A region in reach --------------------------------------------------------------------- */
+
+#define NEAR_NS                                                                                    \
+    (500 * MS) /* for which a choice is kept, because it looks at all regions of the store */
+
+struct near_key {
+    const struct node *node;
+    uint32_t ns;
+    enum nearness { NOT_NEAR, FOLLOWS, LEADS } nearness; /* of this store */
+    struct buf key;
+    uint64_t until; /* env_now() */
+};
+
+static void choose(struct near_key *near, struct bytes start)
+{
+    uint32_t ns;
+    buf_clear(&near->key);
+    if (take_u32_be(&start, &ns) && ns == near->ns)
+        must_append(&near->key, start);
+}
+
+static void choose_if_nearer(void *user, const struct region_info *region)
+{
+    struct near_key *near = user;
+    enum nearness nearness = region->leads ? LEADS : FOLLOWS;
+    if (nearness > near->nearness &&
+        storage_key_compare(near->ns + 1, BYTES(""), region->start) > 0 &&
+        (region->end_unbounded ||
+         storage_key_compare(near->ns, bytes_from("", 1), region->end) < 0) &&
+        region->leader_store != 0 && node_stores_is_in_reach(near->node, region->leader_store)) {
+        near->nearness = nearness;
+        choose(near, region->start);
+    }
+}
+
+struct bytes node_routes_near_key(struct node_routes *p, uint32_t ns)
+{
+    struct node *n = p->node;
+    struct near_key *near = map_get_u64(&p->near, ns);
+    struct pd_report claim;
+    if (near == NULL)
+        must(map_put_u64(&p->near, ns, near = must_calloc(1, sizeof *near), NULL));
+    if (env_now(n->env) < near->until)
+        return buf_bytes(&near->key);
+    buf_free(&near->key);
+    *near = (struct near_key){ .node = n, .ns = ns, .until = env_now(n->env) + NEAR_NS };
+    region_each(n->regions, choose_if_nearer, near);
+    if (near->nearness == NOT_NEAR && node_survey_find_in(n->survey, ns, &claim))
+        choose(near, claim.region.start_key);
+    return buf_bytes(&near->key);
 }
 
 /* ---- Regions as clients see them ---------------------------------------------------------- */
@@ -205,6 +278,7 @@ struct node_routes *node_routes_new(struct node *n)
 {
     struct node_routes *p = must_calloc(1, sizeof *p);
     p->node = n;
+    map_init(&p->near, n->node_id);
     NODE_CALLS_ADD(&n->calls, methods, p);
     return p;
 }
@@ -213,6 +287,12 @@ void node_routes_free(struct node_routes *p)
 {
     if (p == NULL)
         return;
+    map_for_each(entry, &p->near) {
+        buf_free(&((struct near_key *)entry->value)->key);
+        free(entry->value);
+    }
+    map_free(&p->near);
+    buf_free(&p->claimed);
     buf_free(&p->region);
     buf_free(&p->start);
     buf_free(&p->end);

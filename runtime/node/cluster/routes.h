@@ -1,5 +1,5 @@
-/* Finds the route of a key: from this store's own regions, else from the cached cluster metadata. Used for GetRegion,
- * and for refusals that name the right store or region (kv/route.c). */
+/* Finds the route of a key: from this store's own regions, else from what other stores say (survey.h) or the cached
+ * cluster metadata. Used for GetRegion, and for refusals that name the right store or region (kv/route.c). */
 #pragma once
 
 #include "calls.h"
@@ -19,6 +19,9 @@ bool node_routes_find(struct node_routes *p, struct bytes key, struct kv_route *
 bool node_routes_find_row(struct node *n, uint32_t ns, struct bytes key, struct kv_route *ret);
 /* Implements kv_backend.nearest_replica, by the measured round trips to the stores that are connected. */
 uint64_t node_routes_nearest(const struct node *n, const struct kv_route *route);
+/* For a request that any region of the namespace can serve: returns a key of one whose leader is in reach, if possible
+ * of one on this store. Empty: the first region will do, or none is known. Valid until the next call. */
+struct bytes node_routes_near_key(struct node_routes *p, uint32_t ns);
 /* Implements kv_backend.narrow_route: changes the route's range to the one that clients of namespace `ns` see. A hash
  * namespace is a single range for them, and other ranges end where a hash namespace begins. */
 void node_routes_narrow(struct node_routes *p, uint32_t ns, struct kv_route *route);

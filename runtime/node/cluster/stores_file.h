@@ -1,5 +1,5 @@
-/* The file STORES in the data directory. It has the cached cluster metadata (stores, namespaces, users, revoked
- * certificates), so that a node that restarts finds the other stores, and checks rights before it has reached them.
+/* The file STORES in the data directory. It has the cached cluster metadata (pd/metadata.h), so that a node that
+ * restarts finds the other stores, and serves requests before it has reached the PD leader.
  *
  *   stores_file_save() --> newer --> writing --> the file      one write at a time; the newest contents win */
 #pragma once

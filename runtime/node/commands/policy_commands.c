@@ -196,9 +196,11 @@ NODE_CLUSTER_COMMAND(app_history)
     uint32_t app = 0;
     err_t rc = find_app(n, arguments, &app, e);
     (void)durable;
-    if (rc == ERR_OK)
-        pd_revisions_describe(n->pd, app, ret);
-    return rc;
+    if (rc != ERR_OK)
+        return rc;
+    pd_revisions_describe(n->pd, app, ret);
+    node_apps_describe(n->parts->apps, app, ret);
+    return ERR_OK;
 }
 
 NODE_CLUSTER_COMMAND(app_revision)

@@ -9,6 +9,7 @@
 #include "eventual/eventual.h"
 #include "node_int.h"
 #include "region/background.h"
+#include "storage/apps.h"
 #include "storage/rows.h"
 
 #define TICK_NS    SECOND
@@ -21,6 +22,7 @@ enum {
 
 struct purge_range {
     struct list link;
+    uint64_t region;
     struct buf start, end; /* encoded keys; `start` advances */
 };
 
@@ -90,6 +92,19 @@ static bool add_key(void *user, struct bytes key, bool raw, bool versioned)
     return p->count + 2 <= p->count_max && p->bytes.len < BATCH_BYTES / p->slowdown;
 }
 
+/* Makes a batch that removes the app of the range's first namespace that has one, if there is any. */
+static err_t add_app(struct node_purge *p, const struct purge_range *r)
+{
+    struct bytes start = buf_bytes(&r->start);
+    uint32_t first = load_u32_be(start.data), ns = first - 1;
+    uint8_t later[4];
+    err_t rc = storage_app_next(p->node->store, r->region, &ns, &p->error);
+    store_u32_be(later, ns);
+    if (rc == ERR_OK && ns != 0 && storage_key_compare(ns, BYTES(""), buf_bytes(&r->end)) < 0)
+        add_command(p, COMMAND_APP, ns == first ? start : bytes_from(later, sizeof later));
+    return rc;
+}
+
 /* In the lane. */
 static void read_keys(struct env_job *job)
 {
@@ -98,7 +113,9 @@ static void read_keys(struct env_job *job)
     struct storage_range range = { .start = buf_bytes(&r->start), .end = buf_bytes(&r->end) };
     buf_clear(&p->bytes);
     p->count = 0;
-    p->rc = storage_each_key(p->node->store, &range, add_key, p, &p->error);
+    p->rc = add_app(p, r);
+    if (p->rc == ERR_OK && p->count == 0)
+        p->rc = storage_each_key(p->node->store, &range, add_key, p, &p->error);
     const uint8_t *at = p->bytes.data;
     for (uint32_t i = 0; i < p->count && p->rc == ERR_OK; at += p->bodies[i++].len) {
         p->bodies[i].data = at;
@@ -127,8 +144,10 @@ static void batch_written(struct region_write *w)
     const struct command *last = &p->commands[p->count - 1];
     uint8_t key[REGION_KEY_MAX];
     store_u32_be(key, last->namespace_id);
-    memcpy(key + 4, last->key.data, last->key.len);
-    set_key(&first_range(p)->start, bytes_from(key, 4 + last->key.len));
+    if (last->key.len > 0)
+        memcpy(key + 4, last->key.data, last->key.len);
+    if (last->kind != COMMAND_APP)
+        set_key(&first_range(p)->start, bytes_from(key, 4 + last->key.len));
     if (w->rc == ERR_OK && !p->stopped)
         env_timer_start(p->node->env, &p->pause,
                         region_background_written(p->node->regions, w, p->slowdown));
@@ -186,6 +205,7 @@ static void add_ranges(void *user, const struct region_info *region)
         /* Ids that `flotilla recover` has skipped may have rows, which stay. */
         if (r == NULL || !bytes_equal(buf_bytes(&r->end), start)) {
             r = must_calloc(1, sizeof *r);
+            r->region = region->id;
             list_init(&r->link);
             list_push_back(&w->purge->ranges, &r->link);
             set_key(&r->start, bytes_compare(start, region->start) > 0 ? start : region->start);

@@ -43,6 +43,12 @@ err_t __wrap_storage_each_key(struct storage *store, const struct storage_range 
     return ERR_OK;
 }
 
+err_t __wrap_storage_app_next(struct storage *store, uint64_t region, uint32_t *ns, struct err *e)
+{
+    *ns = 0;
+    return ERR_OK;
+}
+
 void __wrap_region_propose(struct region_store *rs, struct region_write *w)
 {
     t.write = w;

@@ -180,6 +180,12 @@ static enum MHD_Result answer_monitor(struct node_http *h, struct MHD_Connection
 {
     char text[640];
     enum MHD_Result ok;
+    bool asks_ready = strcmp(path, "/readyz") == 0;
+    const char *scope = MHD_lookup_connection_value(c, MHD_GET_ARGUMENT_KIND, "scope");
+    if (asks_ready && scope != NULL && strcmp(scope, "local") != 0)
+        return answer(c, MHD_HTTP_BAD_REQUEST, plain_text,
+                      BYTES("unknown scope: use /readyz or /readyz?scope=local\n"));
+    const char *not_ready = scope != NULL ? h->not_ready_locally : h->not_ready;
     env_lock_enter(h->lock);
     uint64_t age = env_now(h->env) - h->published;
     if (age > HTTP_STALE_NS) {
@@ -189,8 +195,8 @@ static enum MHD_Result answer_monitor(struct node_http *h, struct MHD_Connection
     } else if (strcmp(path, "/metrics") == 0) {
         ok = answer(c, MHD_HTTP_OK, "text/plain; version=0.0.4; charset=utf-8",
                     buf_bytes(&h->metrics));
-    } else if (strcmp(path, "/readyz") == 0 && h->not_ready[0] != 0) {
-        snprintf(text, sizeof text, "%s\n", h->not_ready);
+    } else if (asks_ready && not_ready[0] != 0) {
+        snprintf(text, sizeof text, "%s\n", not_ready);
         ok = answer(c, MHD_HTTP_SERVICE_UNAVAILABLE, plain_text, BYTES(text));
     } else {
         ok = answer(c, MHD_HTTP_OK, plain_text, BYTES("ok\n"));
@@ -680,6 +686,7 @@ static struct node_http *server_new(struct node *n, const char *address,
     h->memory.per_query = PAGES_PER_QUERY * (uint64_t)n->config.region.scan_bytes_max;
     h->published = env_now(n->env);
     snprintf(h->not_ready, sizeof h->not_ready, "starting");
+    snprintf(h->not_ready_locally, sizeof h->not_ready_locally, "starting");
     http_calls_init(h);
     return h;
 }
@@ -739,12 +746,14 @@ const char *node_http_address(const struct node_http *h)
     return h->address;
 }
 
-void node_http_publish(struct node_http *h, struct buf *metrics, const char *not_ready)
+void node_http_publish(struct node_http *h, struct buf *metrics, const char *not_ready,
+                       const char *not_ready_locally)
 {
     env_lock_enter(h->lock);
     struct buf old = h->metrics;
     h->metrics = buf_take(metrics);
     snprintf(h->not_ready, sizeof h->not_ready, "%s", not_ready);
+    snprintf(h->not_ready_locally, sizeof h->not_ready_locally, "%s", not_ready_locally);
     h->published = env_now(h->env);
     http_calls_expire(h);
     env_lock_leave(h->lock);

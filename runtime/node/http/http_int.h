@@ -76,7 +76,7 @@ struct node_http {
         uint64_t per_query;             /* what a query reserves while it runs */
     } memory;                           /* for the results of queries and reads, in bytes */
     atomic_bool closing;
-    char not_ready[512];
+    char not_ready[512], not_ready_locally[512];
     uint64_t published; /* env_now() of the last node_http_publish() */
 };
 

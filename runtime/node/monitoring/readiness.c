@@ -3,13 +3,15 @@
 #include <stdio.h>
 
 #include "base/duration.h"
+#include "cluster/other_stores.h"
 #include "node_int.h"
 #include "status.h"
 
 /* If a sync of the log takes longer than this, the disk counts as hung (docs/reference/troubleshooting.md). */
 #define HUNG_NS (5000 * MS)
 /* The node is not ready if the PD leader has answered no heartbeat for this long. An election takes less. */
-#define SILENT_NS (10000 * MS)
+#define SILENT_NS  (10000 * MS)
+#define RECHECK_NS (5000 * MS) /* of all regions, while a store is out of reach */
 
 /* Returns for how many ns the current sync of the log has been running; 0: none runs. */
 static uint64_t sync_age(const struct node *n)
@@ -18,7 +20,8 @@ static uint64_t sync_age(const struct node *n)
     return began != 0 ? env_now(n->env) - began : 0;
 }
 
-void node_why_not_ready(const struct node *n, char *out, size_t len)
+/* Writes what is wrong with the node itself; "": nothing. */
+static void describe_fault(const struct node *n, char *out, size_t len)
 {
     out[0] = 0;
     if (n->state == NODE_FAILED)
@@ -34,9 +37,97 @@ void node_why_not_ready(const struct node *n, char *out, size_t len)
     else if (n->disk_hangs)
         snprintf(out, len, "the disk has not answered a sync for %llu s",
                  (unsigned long long)(sync_age(n) / (1000 * MS)));
-    else if (node_pd_client_heartbeat_age(n->pd_client) > SILENT_NS)
+}
+
+void node_why_not_ready(const struct node *n, char *out, size_t len)
+{
+    describe_fault(n, out, len);
+    if (out[0] == 0 && node_pd_client_heartbeat_age(n->pd_client) > SILENT_NS)
         snprintf(out, len, "no quorum for %llu s: the PD leader cannot be reached from here",
                  (unsigned long long)(node_pd_client_heartbeat_age(n->pd_client) / (1000 * MS)));
+}
+
+/* ---- The node's own regions ---- */
+
+/* Returns the label `area` of a store; "": it has none. */
+static const char *area_of(const struct node *n, uint64_t store)
+{
+    const struct pd_store *s = pd_metadata_find_store(node_pd_client_metadata(n->pd_client), store);
+    for (unsigned i = 0; s != NULL && i < s->label_count; i++)
+        if (strcmp(s->labels[i].key, "area") == 0)
+            return s->labels[i].value;
+    return "";
+}
+
+struct tally {
+    const struct node *node;
+    bool has_voter, has_majority; /* of any region */
+    uint64_t own,
+        lost; /* a region of its own without a majority in reach, and any such region; 0: none */
+};
+
+/* A region whose voters are spread over the areas must not take the nodes of all of them out of service. Nor must
+ * region 1. */
+static void tally_region(void *user, const struct region_info *region)
+{
+    struct tally *t = user;
+    const struct node *n = t->node;
+    unsigned voters = 0, reached = 0, in_area = 0;
+    bool votes = false;
+    for (const struct region_peer_info *p = region->peers; p < region->peers + region->peer_count;
+         p++) {
+        votes = votes || (p->voter && p->store == n->node_id);
+        voters += p->voter;
+        reached += p->voter && node_stores_is_in_reach(n, p->store);
+    }
+    t->has_voter = t->has_voter || votes;
+    t->has_majority = t->has_majority || (votes && 2 * reached > voters);
+    if (!votes || 2 * reached > voters || t->own != 0)
+        return;
+    for (const struct region_peer_info *p = region->peers; p < region->peers + region->peer_count;
+         p++)
+        in_area += p->voter && strcmp(area_of(n, p->store), area_of(n, n->node_id)) == 0;
+    t->lost = region->id;
+    t->own = region->id != REGION_SYSTEM && 2 * in_area > voters ? region->id : 0;
+}
+
+static void check_regions(const struct node *n, bool reaches_others, char *out, size_t len)
+{
+    struct tally t = { .node = n };
+    region_each(n->regions, tally_region, &t);
+    out[0] = 0;
+    if (t.own != 0 || (t.has_voter && !t.has_majority))
+        snprintf(out, len, "most replicas of region %llu cannot be reached from here",
+                 (unsigned long long)(t.own != 0 ? t.own : t.lost));
+    else if (!t.has_voter && !reaches_others)
+        snprintf(out, len, "this node has no regions, and no store can be reached from here");
+}
+
+/* Regions change their voters only with a majority. So the result mostly changes with the stores in reach. */
+void node_why_not_ready_locally(const struct node *n, struct node_local_readiness *last, char *out,
+                                size_t len)
+{
+    const struct pd_metadata *m = node_pd_client_metadata(n->pd_client);
+    uint64_t reached = 0, now = env_now(n->env);
+    bool has_trouble = last->why[0] != 0;
+    for (const struct pd_store *s = m->stores; s < m->stores + m->store_count; s++) {
+        struct net_peer_status peer;
+        if (s->id == n->node_id || !net_peers_status(n->peers, s->id, &peer))
+            continue;
+        if (node_stores_is_in_reach(n, s->id))
+            reached = map_hash_bytes(bytes_from(&s->id, sizeof s->id), reached) | 1;
+        else
+            has_trouble = has_trouble || peer.state != NET_PEER_IDLE;
+    }
+    if (last->checked_at == 0 || reached != last->reached ||
+        (has_trouble && now - last->checked_at > RECHECK_NS)) {
+        check_regions(n, reached != 0, last->why, sizeof last->why);
+        last->reached = reached;
+        last->checked_at = now;
+    }
+    describe_fault(n, out, len);
+    if (out[0] == 0)
+        snprintf(out, len, "%s", last->why);
 }
 
 void node_notice_hung_disk(struct node *n)

@@ -7,6 +7,8 @@
  * A try runs the call once, on its own draft. An error counts only after the checks too: its cause may be rows that
  * were never true together. A procedure that is declared `snapshot` needs no home, no checks and no commit.
  *
+ * Without a lease on the revision (apps.h), a result is CONFIRMING first: the regions that it has touched are asked.
+ *
  * Time must not go back among the calls inside one region. So if such a call asks for its time, it is *ordered*: it has
  * the turn, and the batches of its region meanwhile hold back other calls that ask. */
 #include "call.h"
@@ -18,6 +20,7 @@
 #include "base/must.h"
 #include "claims.h"
 #include "polls.h"
+#include "region_apps.h"
 #include "txn/commit.h"
 #include "txn/send.h"
 
@@ -36,6 +39,7 @@ enum state {
     NEEDS_RUNNER,
     RUNNING,
     FETCHING,
+    CONFIRMING,
     COMMITTING,
     PROBING,
     WAITING
@@ -64,6 +68,7 @@ struct procedure_alone {
     } epoch;
     bool has_stayed; /* in that region */
     struct procedure_job job;
+    struct region_apps_question revisions;
     struct txn_call commit;
     struct net_request origin;
 };
@@ -77,7 +82,9 @@ static void enter(struct procedure_alone *a, enum state next)
         [IN_LINE] = 1u << PREPARING | 1u << COMMITTING,
         [PREPARING] = 1u << NEEDS_RUNNER,
         [NEEDS_RUNNER] = 1u << RUNNING,
-        [RUNNING] = 1u << FETCHING | 1u << COMMITTING | 1u << PROBING | 1u << WAITING,
+        [RUNNING] =
+            1u << FETCHING | 1u << CONFIRMING | 1u << COMMITTING | 1u << PROBING | 1u << WAITING,
+        [CONFIRMING] = 1u << COMMITTING,
         [FETCHING] = 1u << RUNNING,
         [PROBING] = 1u << WAITING,
         [WAITING] = 1u << COMMITTING,
@@ -106,6 +113,7 @@ static void drop_rows(struct procedure_alone *a)
     a->stage.draft = NULL;
     procedure_stage_close(&a->stage);
     procedure_view_close(&a->view);
+    region_apps_free(&a->revisions);
     arena_reset(&a->memory);
     a->epoch = (struct procedure_epoch){ 0 };
     a->has_stayed = false;
@@ -487,6 +495,57 @@ static bool needs_other_try(struct procedure_alone *a)
            last->kind == PROCEDURE_LARGE;
 }
 
+static void deliver(struct procedure_alone *a)
+{
+    const struct procedure_call *c = a->call;
+    uint64_t snapshot = a->view.snapshot;
+    if (c->home.len == 0 || c->last.kind != PROCEDURE_RESULT || snapshot != 0) {
+        procedure_answer(alone_end(a), /* hlc */ snapshot);
+    } else {
+        enter(a, COMMITTING);
+        commit(a);
+    }
+}
+
+static void regions_answered(struct region_apps_question *q)
+{
+    struct procedure_alone *a = container_of(q, struct procedure_alone, revisions);
+    const struct node_app *app = &a->stage.app;
+    if (!goes_on(a))
+        return;
+    if (q->newest > app->since) {
+        node_apps_learn(a->call->owner->apps, q->ns, buf_bytes(&q->newest_at));
+        fail(a, ERR_SERVER_IS_BUSY, NODE_APP_IS_OLD);
+    } else if (q->count > 0) {
+        fail(a, ERR_SERVER_IS_BUSY, "");
+    } else if (q->some_have_none && !node_app_is_accepted(app, /* since */ 0)) {
+        fail(a, ERR_SERVER_IS_BUSY, NODE_APP_IS_OLD);
+    } else {
+        deliver(a);
+    }
+}
+
+static void confirm_revision(struct procedure_alone *a)
+{
+    const struct procedure_call *c = a->call;
+    const struct txn_op_list *written = &a->commit.ops.written;
+    struct region_apps_question *q = &a->revisions;
+    uint32_t count;
+    const struct txn_span *reads = txn_draft_reads(a->view.draft, &count);
+    enter(a, CONFIRMING);
+    *q = (struct region_apps_question){
+        .txn = c->owner->txn, .ns = c->ns, .deadline = c->deadline, .done = regions_answered
+    };
+    for (uint32_t i = 0; i < count && (c->home.len > 0 || a->view.snapshot != 0); i++)
+        region_apps_add(q, &reads[i]);
+    for (uint32_t i = 0; i < written->count; i++)
+        region_apps_add(q, &(struct txn_span){ written->ops[i].key, .is_key = true });
+    if (q->count == 0)
+        region_apps_add(q, &(struct txn_span){ node_routes_near_key(c->owner->node->routes, c->ns),
+                                               .is_key = true });
+    region_apps_ask(q);
+}
+
 static void conclude(struct procedure_alone *a)
 {
     struct procedure_call *c = a->call;
@@ -520,11 +579,10 @@ static void conclude(struct procedure_alone *a)
             (may_be_repeat && !c->wait.is_probed ? probe : wait_for_change)(a);
     } else if (procedure_hold_memory(c, draft_bytes, &a->view.failure) != ERR_OK) {
         fail(a, a->view.failure.code, a->view.failure.msg);
-    } else if (c->home.len == 0 || kind != PROCEDURE_RESULT || snapshot != 0) {
-        procedure_answer(alone_end(a), /* hlc */ snapshot);
+    } else if (kind == PROCEDURE_RESULT && a->stage.app.needs_regions && c->last.has_used_app) {
+        confirm_revision(a);
     } else {
-        enter(a, COMMITTING);
-        commit(a);
+        deliver(a);
     }
 }
 

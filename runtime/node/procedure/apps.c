@@ -7,6 +7,10 @@
 #include "dispatcher/dispatcher.h"
 #include "node_int.h"
 #include "pd/revisions.h"
+#include "pd/version.h"
+#include "region_apps.h"
+#include "spread.h"
+#include "storage/apps.h"
 
 /* The margin is for a former PD leader, which may answer until it notices that it was replaced. */
 #define LEASE_NS ((PD_DOWN_MS - 2000) * MS)
@@ -15,11 +19,12 @@
 #define RETRY_NS (200 * MS)
 
 struct entry {
-    struct node_app app;  /* without files: the revision has none */
-    uint64_t since;       /* of `app`; 0: none was fetched yet */
-    uint64_t valid_until; /* env_now() */
-    struct pd_app listed; /* in the last response */
-    uint64_t known_at;    /* of that response */
+    struct node_app app; /* without files: the revision has none. `since` 0: none was fetched yet */
+    struct buf encoded;  /* `app`, for regions */
+    uint64_t valid_until;    /* env_now() */
+    struct pd_app listed;    /* in the last response */
+    uint64_t known_at;       /* of that response */
+    struct node_app learned; /* from a region, if that is newer than `app`; else {0} */
 };
 
 struct node_apps {
@@ -33,7 +38,25 @@ struct node_apps {
     struct node_cluster_request request;
     struct env_timer timer; /* for the next fetch */
     struct env_lane *lane;  /* for checks; NULL until there is one */
+    struct env_lane *reads; /* the same for node_apps_work() */
+    struct node_txn *txn;
+    struct node_spread *spread;
+    struct map lessons; /* by namespace: struct lesson */
 };
+
+/* The newest revision that this store has, for the regions to judge. */
+static struct node_app without_lease(const struct node *n, const struct entry *x, uint32_t ns)
+{
+    const struct pd_metadata *m = node_pd_client_metadata(n->pd_client);
+    struct node_app app = x == NULL               ? (struct node_app){ 0 }
+                          : x->learned.since != 0 ? x->learned
+                                                  : x->app;
+    app.needs_regions = app.is_as_listed = true;
+    for (size_t i = 0; i < m->app_count; i++)
+        if (m->apps[i].ns == ns)
+            app.is_as_listed = app.since >= m->apps[i].since;
+    return app;
+}
 
 err_t node_apps_find(struct node_apps *apps, uint32_t ns, struct node_app *ret, struct err *e)
 {
@@ -44,14 +67,21 @@ err_t node_apps_find(struct node_apps *apps, uint32_t ns, struct node_app *ret, 
         *ret = x->app;
         return ERR_OK;
     }
-    bool has_none = x == NULL || (x->app.files == NULL && x->since == x->listed.since);
+    bool has_none = x == NULL || (x->app.files == NULL && x->app.since == x->listed.since);
     if (has_none && (apps->is_assumed || (apps->known_at != 0 && now - apps->known_at < FRESH_NS)))
-        return err_set(e, ERR_NOT_FOUND,
-                       "the namespace has no app: push one with flotilla app push");
-    return err_set(e, ERR_SERVER_IS_BUSY,
-                   "store %llu has to learn from the PD leader which revision of the app is in "
-                   "force: nothing was done, try again",
-                   (unsigned long long)n->node_id);
+        *ret = (struct node_app){ 0 };
+    else if (n->pd != NULL /* not bare.h */ &&
+             node_pd_client_version(n->pd_client) >= PD_VERSION_REGION_APPS)
+        *ret = without_lease(n, x, ns);
+    else
+        return err_set(e, ERR_SERVER_IS_BUSY,
+                       "store %llu has to learn from the PD leader which revision of the app is in "
+                       "force: nothing was done, try again",
+                       (unsigned long long)n->node_id);
+    return ret->files != NULL
+               ? ERR_OK
+               : err_set(e, ERR_NOT_FOUND,
+                         "the namespace has no app: push one with flotilla app push");
 }
 
 /* ---- Following the PD leader ---- */
@@ -61,13 +91,15 @@ static struct entry *entry_of(struct node_apps *apps, uint32_t ns)
     struct entry *x = map_get_u64(&apps->by_namespace, ns);
     if (x == NULL)
         must(map_put_u64(&apps->by_namespace, ns, x = must_calloc(1, sizeof *x), NULL));
+    x->listed.ns = ns;
     return x;
 }
 
 static void entry_free(struct entry *x)
 {
-    if (x != NULL)
-        script_app_files_release(x->app.files);
+    script_app_files_release(x->app.files);
+    script_app_files_release(x->learned.files);
+    buf_free(&x->encoded);
     free(x);
 }
 
@@ -101,7 +133,7 @@ static void response_arrived(void *user)
         struct entry *x = entry_of(apps, m->apps[i].ns);
         x->listed = m->apps[i];
         x->known_at = apps->known_at;
-        if (x->since == x->listed.since)
+        if (x->app.since == x->listed.since)
             x->valid_until = x->known_at + LEASE_NS;
         count++;
     }
@@ -109,6 +141,26 @@ static void response_arrived(void *user)
         remove_unlisted(apps);
     if (m->loaded_apps_stamp != m->apps_stamp && !apps->is_fetching)
         env_timer_start(n->env, &apps->timer, 0);
+    node_spread_update(apps->spread);
+}
+
+static void take_fetched(struct entry *x, struct node_app app, const struct value *files)
+{
+    struct buf packed = { 0 };
+    script_app_files_release(x->app.files);
+    x->app = app;
+    x->valid_until = x->known_at + LEASE_NS;
+    if (x->learned.since <= app.since) {
+        script_app_files_release(x->learned.files);
+        x->learned = (struct node_app){ 0 };
+    }
+    if (files != NULL)
+        must(value_pack(files, &packed));
+    buf_free(&x->encoded);
+    if (app.since != 0)
+        storage_app_encode(&(struct storage_app){ app.since, app.revision, buf_bytes(&packed) },
+                           &x->encoded);
+    buf_free(&packed);
 }
 
 static void fetch_ended(struct node_cluster_request *request)
@@ -116,19 +168,16 @@ static void fetch_ended(struct node_cluster_request *request)
     struct node_apps *apps = container_of(request, struct node_apps, request);
     struct entry *x = map_get_u64(&apps->by_namespace, apps->fetched.ns);
     const struct value *files = value_get(request->result, "files");
-    struct node_app app = { .revision = apps->fetched.revision };
-    bool is_wanted = x != NULL && pd_revision_since(request->result) == x->listed.since;
+    struct node_app app = { .revision = apps->fetched.revision,
+                            .since = pd_revision_since(request->result) };
+    bool is_wanted = x != NULL && app.since == x->listed.since;
     err_t rc = is_wanted && files != NULL ? script_app_files_new(files, &app.files, &request->error)
                                           : request->rc;
     if (rc == ERR_DATA_LOSS)
         logger_error(apps->node->log, "could not fetch the files of an app",
                      logger_u64("namespace", apps->fetched.ns), logger_err(&request->error));
-    if (is_wanted && rc == ERR_OK) {
-        script_app_files_release(x->app.files);
-        x->app = app;
-        x->since = x->listed.since;
-        x->valid_until = x->known_at + LEASE_NS;
-    }
+    if (is_wanted && rc == ERR_OK)
+        take_fetched(x, app, files);
     value_free(request->result);
     apps->is_fetching = false;
     if (!apps->stopped)
@@ -143,7 +192,7 @@ static void fetch_next(struct env_timer *timer)
     uint32_t first = apps->fetched.ns + 1;
     map_for_each(at, &apps->by_namespace) {
         const struct entry *x = at->value;
-        if (x->since != x->listed.since &&
+        if (x->app.since != x->listed.since &&
             (next == NULL || x->listed.ns - first < next->ns - first))
             next = &x->listed;
     }
@@ -166,13 +215,98 @@ void node_apps_assume(struct node_apps *apps, uint32_t ns, const struct node_app
 {
     struct entry *x = entry_of(apps, ns);
     struct script_app_files *old = x->app.files;
-    x->app = (struct node_app){ script_app_files_retain(app->files), app->revision };
+    x->app = (struct node_app){ script_app_files_retain(app->files), .revision = app->revision };
     x->valid_until = UINT64_MAX;
     apps->is_assumed = true;
     script_app_files_release(old);
 }
 
-/* ---- Checks ---- */
+/* ---- Regions ---- */
+
+struct lesson {
+    struct node_apps *apps;
+    struct region_apps_question question;
+};
+
+static err_t take_learned(struct entry *x, struct bytes encoded, struct err *e)
+{
+    struct storage_app stored;
+    struct node_app app = { 0 };
+    struct value *files = NULL;
+    if (!storage_app_decode(encoded, &stored))
+        return err_set(e, ERR_CORRUPTION, "the revision is malformed");
+    if (stored.since <= x->app.since || stored.since <= x->learned.since)
+        return ERR_OK;
+    err_t rc = stored.files.len > 0 ? value_unpack(stored.files, &files, e) : ERR_OK;
+    if (rc == ERR_OK && files != NULL)
+        rc = script_app_files_new(files, &app.files, e);
+    value_free(files);
+    if (rc != ERR_OK)
+        return rc;
+    script_app_files_release(x->learned.files);
+    x->learned = (struct node_app){ app.files, stored.revision, .since = stored.since };
+    return ERR_OK;
+}
+
+static void lesson_ended(struct region_apps_question *q)
+{
+    struct lesson *l = container_of(q, struct lesson, question);
+    struct node_apps *apps = l->apps;
+    struct err e;
+    if (q->app.len > 0 && !apps->stopped &&
+        take_learned(entry_of(apps, q->ns), buf_bytes(&q->app), &e) != ERR_OK)
+        logger_error(apps->node->log, "could not fetch the files of an app from a region",
+                     logger_u64("namespace", q->ns), logger_err(&e));
+    map_remove_u64(&apps->lessons, q->ns);
+    region_apps_free(q);
+    free(l);
+}
+
+void node_apps_learn(struct node_apps *apps, uint32_t ns, struct bytes key)
+{
+    if (map_get_u64(&apps->lessons, ns) != NULL)
+        return;
+    struct lesson *l = must_malloc(sizeof *l);
+    uint64_t known = without_lease(apps->node, map_get_u64(&apps->by_namespace, ns), ns).since;
+    *l = (struct lesson){
+        apps,
+        { .txn = apps->txn, .ns = ns, .known = known, .wants_app = true, .done = lesson_ended }
+    };
+    must(map_put_u64(&apps->lessons, ns, l, NULL));
+    region_apps_add(&l->question, &(struct txn_span){ key, .is_key = true });
+    region_apps_ask(&l->question);
+}
+
+struct bytes node_apps_encoded(const struct node_apps *apps, uint32_t ns, uint64_t at_least)
+{
+    const struct entry *x = map_get_u64(&apps->by_namespace, ns);
+    return x != NULL && x->app.since >= at_least ? buf_bytes(&x->encoded) : BYTES("");
+}
+
+void node_apps_describe(const struct node_apps *apps, uint32_t ns, struct value *history)
+{
+    node_spread_describe(apps->spread, ns, history);
+}
+
+/* ---- Other threads ---- */
+
+/* Opens the lane at its first job. */
+static err_t work(struct node_apps *apps, struct env_lane **lane, const char *name,
+                  struct env_job *job, struct err *e)
+{
+    if (apps->stopped)
+        return err_set(e, ERR_UNAVAILABLE, "the node is stopping");
+    err_t rc =
+        *lane == NULL ? env_lane_open(apps->node->env, ENV_LANE_READ, name, lane, e) : ERR_OK;
+    if (rc == ERR_OK)
+        env_work(*lane, job);
+    return rc;
+}
+
+err_t node_apps_work(struct node_apps *apps, struct env_job *job, struct err *e)
+{
+    return work(apps, &apps->reads, "app-reads", job, e);
+}
 
 struct check {
     struct env_job job;
@@ -212,21 +346,32 @@ void node_apps_check(struct node_apps *apps, const struct value *files,
                                      .env = apps->node->env },
                          .done = done,
                          .user = user };
-    if (apps->stopped)
-        err_set(&c->error, ERR_UNAVAILABLE, "the node is stopping");
-    else if (apps->lane != NULL || env_lane_open(apps->node->env, ENV_LANE_READ, "app-checks",
-                                                 &apps->lane, &c->error) == ERR_OK)
-        env_work(apps->lane, &c->job);
-    if (apps->stopped || apps->lane == NULL)
+    if (work(apps, &apps->lane, "app-checks", &c->job, &c->error) != ERR_OK)
         check_ended(&c->job);
 }
 
 /* ---- Opening and closing ---- */
 
-struct node_apps *node_apps_new(struct node *n)
+static void handle_region_app(void *self, const struct node_call *call)
 {
+    struct node_apps *apps = self;
+    region_apps_handle(apps, apps->txn, call);
+}
+
+static const struct node_method methods[] = {
+    NODE_METHOD(NET_REGION_APP, "RegionApp", handle_region_app, NEEDS_NODE, GATEWAY_REFUSED,
+                REPEAT_SAFE, AUDIT_NEVER, .fans_out = true),
+};
+
+struct node_apps *node_apps_new(struct node_txn *t)
+{
+    struct node *n = t->node;
     struct node_apps *apps = must_malloc(sizeof *apps);
-    *apps = (struct node_apps){ .node = n, .timer.fire = fetch_next };
+    *apps = (struct node_apps){
+        .node = n, .timer.fire = fetch_next, .txn = t, .spread = node_spread_new(t)
+    };
+    NODE_CALLS_ADD(&n->calls, methods, apps);
+    map_init(&apps->lessons, n->node_id);
     map_init(&apps->by_namespace, n->node_id);
     node_pd_client_observe(n->pd_client, response_arrived, apps);
     return apps;
@@ -240,7 +385,9 @@ void node_apps_stop(struct node_apps *apps)
     node_pd_client_observe(apps->node->pd_client, NULL, NULL);
     env_timer_stop(apps->node->env, &apps->timer);
     env_lane_close(apps->lane);
-    apps->lane = NULL;
+    env_lane_close(apps->reads);
+    apps->lane = apps->reads = NULL;
+    node_spread_stop(apps->spread);
     map_for_each(at, &apps->by_namespace)
         entry_free(at->value);
     map_clear(&apps->by_namespace);
@@ -250,6 +397,8 @@ void node_apps_free(struct node_apps *apps)
 {
     if (apps == NULL)
         return;
+    node_spread_free(apps->spread);
+    map_free(&apps->lessons);
     map_free(&apps->by_namespace);
     value_put_nil(&apps->arguments);
     free(apps);

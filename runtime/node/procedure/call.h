@@ -58,11 +58,13 @@ struct procedure_outcome {
         PROCEDURE_RESERVED,   /* another call goes first: at `locked_key`, or with its time */
         PROCEDURE_WRONG_HOME, /* its first key is `home` */
         PROCEDURE_AGAIN,      /* it runs in a later batch, perhaps of another region */
+        PROCEDURE_OLD_APP,    /* its region has a newer revision than this store */
         PROCEDURE_NO_TIMER,   /* its timer is gone, or not due */
     } kind;
     err_t rc;
     struct buf result, log, events; /* as in struct script_app_call, like the fields below */
     bool is_read_only, is_snapshot, has_read_time;
+    bool has_used_app; /* false after commands of Redis that have not looked for a procedure */
     uint64_t waits_for;
     struct buf locked_key, home;
 };
@@ -146,8 +148,8 @@ void procedure_send_home(struct procedure_call *c); /* after PROCEDURE_WRONG_HOM
 /* What the runs on one draft share. */
 struct procedure_stage {
     struct env *env;
-    struct script_app_files *files; /* NULL: `no_files` says why, and only SCRIPT_APP_REDIS runs */
-    struct err no_files;
+    struct node_app app;
+    struct err no_files; /* if it is set, only SCRIPT_APP_REDIS runs */
     bool is_redis;
     char event_classes[PD_REDIS_CLASSES_ROOM];
     const struct txn_span *region; /* the keys of the region of the calls' homes */
@@ -160,7 +162,7 @@ struct procedure_stage {
     uint64_t seed;
 };
 /* Sets all but the draft and the region, with the room of a batch. Errors as for node_apps_find(), unless the mode is
- * redis. */
+ * redis or the regions have to confirm the error. */
 MUST_USE err_t procedure_stage_open(struct node_procedures *p, uint32_t ns,
                                     struct procedure_stage *ret, struct err *e);
 void procedure_stage_close(struct procedure_stage *stage); /* {0} is allowed */

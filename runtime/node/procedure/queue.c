@@ -14,6 +14,7 @@
 #include "base/duration.h"
 #include "base/must.h"
 #include "region/hold.h"
+#include "storage/apps.h"
 #include "storage/state.h"
 #include "txn/queues.h"
 #include "txn/reserve.h"
@@ -194,6 +195,10 @@ static void send_on(struct procedure_call *c)
     case PROCEDURE_NO_TIMER:
         procedure_call_free(c);
         break;
+    case PROCEDURE_OLD_APP:
+        node_apps_learn(c->owner->apps, c->ns, c->home);
+        procedure_refuse(c, ERR_SERVER_IS_BUSY, NODE_APP_IS_OLD, (struct region_hint){ 0 });
+        break;
     case PROCEDURE_FAILURE:
         procedure_answer(c, /* hlc */ 0);
         break;
@@ -335,7 +340,16 @@ static void confirmed(struct region_barrier *b)
 
 static void run(struct procedure_job *job, struct procedure_states *states)
 {
-    procedure_batch_run(&container_of(job, struct procedure_queue, job)->batch, states);
+    struct procedure_queue *q = container_of(job, struct procedure_queue, job);
+    struct procedure_batch *b = &q->batch;
+    struct err *no_files = &b->stage.no_files;
+    uint64_t since;
+    /* The hold keeps the region's revision as it is, like its rows. */
+    if (b->stage.app.needs_regions &&
+        storage_app_since(b->rows.store, q->id[0], b->rows.ns, &since, no_files) == ERR_OK &&
+        !node_app_is_accepted(&b->stage.app, since))
+        err_set(no_files, ERR_SERVER_IS_BUSY, NODE_APP_IS_OLD);
+    procedure_batch_run(b, states);
 }
 
 /* Refuses the calls whose results find no memory. False: the others may have read the writes of such a call. */

@@ -142,7 +142,9 @@ void procedure_refuse(struct procedure_call *c, err_t rc, const char *why, struc
     }
     struct command asked = { .region_id = q->context->region_id,
                              .namespace_id = c->ns,
-                             .key = c->home };
+                             .key = c->home.len > 0
+                                        ? c->home
+                                        : node_routes_near_key(t->node->routes, c->ns) };
     t->refuse(t->kv, &c->request, err_to_wire(rc), why, txn_backoff_ms(rc), &hint, &asked, 1);
     procedure_call_free(c);
 }

@@ -21,7 +21,7 @@ err_t procedure_stage_open(struct node_procedures *p, uint32_t ns, struct proced
     if (p->stopped)
         return err_set(e, ERR_UNAVAILABLE, "the node is stopping: try another");
     err_t rc = node_apps_find(p->apps, ns, &app, e);
-    if (rc != ERR_OK && !is_redis)
+    if (rc != ERR_OK && !is_redis && !app.needs_regions)
         return rc;
     if (procedure_workers_start(&p->workers, e) != ERR_OK)
         return err_wrap(e, ERR_RESOURCE_EXHAUSTED, "could not start threads for procedures");
@@ -40,8 +40,9 @@ err_t procedure_stage_open(struct node_procedures *p, uint32_t ns, struct proced
         max.writes = max.writes < TXN_DRAFT_KEYS_MAX ? max.writes : TXN_DRAFT_KEYS_MAX;
         max.write_bytes = room.write_bytes;
     }
+    script_app_files_retain(app.files);
     *ret = (struct procedure_stage){ .env = n->env,
-                                     .files = script_app_files_retain(app.files),
+                                     .app = app,
                                      .is_redis = is_redis,
                                      .limits = { .now = now,
                                                  .store = n->node_id,
@@ -66,7 +67,7 @@ err_t procedure_stage_open(struct node_procedures *p, uint32_t ns, struct proced
 
 void procedure_stage_close(struct procedure_stage *stage)
 {
-    script_app_files_release(stage->files);
+    script_app_files_release(stage->app.files);
     txn_draft_free(stage->draft);
     *stage = (struct procedure_stage){ 0 };
 }
@@ -154,10 +155,10 @@ static uint64_t run_procedure(struct procedure_states *states, const struct proc
         .region = stage->region,
         .room = stage->is_large ? NULL : &stage->room,
         .stop = stage->is_large ? &states->workers->stop : NULL,
-        .no_files = stage->files == NULL ? &stage->no_files : NULL,
+        .no_files = stage->no_files.code != ERR_OK ? &stage->no_files : NULL,
         .lacks_snapshot = !stage->has_snapshot && c->message != NULL && !is_repeat
     };
-    if (procedure_states_get(states, c->ns, stage->files, &app, &e) == ERR_OK) {
+    if (procedure_states_get(states, c->ns, stage->app.files, &app, &e) == ERR_OK) {
         c->last.rc = script_app_call(app, &call);
         c->last.kind = kind_of(c->last.rc);
     } else {
@@ -168,7 +169,11 @@ static uint64_t run_procedure(struct procedure_states *states, const struct proc
     c->last.is_read_only = call.is_read_only && !is_repeat;
     c->last.is_snapshot = call.is_snapshot;
     c->last.has_read_time = call.has_read_time;
+    c->last.has_used_app = call.has_used_files || !script_app_is_builtin(call.procedure);
     c->last.waits_for = call.waits_for;
+    if (stage->app.needs_regions && stage->no_files.code == ERR_SERVER_IS_BUSY &&
+        c->last.has_used_app)
+        c->last.kind = PROCEDURE_OLD_APP;
     if (call.is_snapshot && call.lacks_snapshot && c->last.kind == PROCEDURE_ALONE)
         c->last.kind = PROCEDURE_SNAPSHOT;
     if (c->last.rc == ERR_OK && txn_draft_load_written(stage->draft, &e) != ERR_OK)
@@ -229,7 +234,7 @@ uint64_t procedure_run(struct procedure_states *states, const struct procedure_s
     uint64_t began = env_now(stage->env);
     buf_clear(&c->last.log);
     buf_clear(&c->last.events);
-    c->last.has_read_time = false;
+    c->last.has_read_time = c->last.has_used_app = false;
     txn_draft_begin(stage->draft, &stage->limits);
     uint64_t instructions = c->message != NULL
                                 ? run_procedure(states, stage, c, from_pb(c->message->arguments))

@@ -444,6 +444,8 @@ static void start_call(struct redis_conn *c, const struct batch *b, struct bytes
     call->at = staleness.at;
     call->user = redis_user_name(c);
     call->done = call_done;
+    if (call->home.len == 0) /* a script may use keys that it has not declared */
+        must_append(&call->home, node_routes_near_key(r->node->routes, call->ns));
     if (call->home.len == 0)
         must_append(&call->home, bytes_from("", 1));
     struct buf *out = redis_call_arguments(call);

@@ -144,11 +144,19 @@ static void remove_revision(const struct pd_history *h, size_t index, struct pd_
         pd_rows_remove(rows, files_row, digest);
 }
 
+static void put_revision(const struct pd_history *h, const struct value *revision,
+                         struct pd_rows *rows)
+{
+    struct buf row = { 0 };
+    must(value_pack(revision, &row));
+    pd_rows_put(rows, row_kind(h), row_id(revision), buf_bytes(&row));
+    buf_free(&row);
+}
+
 static void save_history(struct pd *pd, struct pd_history *h, struct pd_rows *rows)
 {
     uint64_t digest = digest_in(h->next);
     bool adds_files = digest != 0 && !has_files(h, 0, digest);
-    struct buf row = { 0 };
     if ((adds_files || h->app != PD_POLICY) && rows->bytes > PD_REGIONS_BYTES / 2)
         return; /* the write is too full: the next one takes it */
     h->is_writing = true;
@@ -161,9 +169,7 @@ static void save_history(struct pd *pd, struct pd_history *h, struct pd_rows *ro
         value_set_u64(h->next, "since", pd->system.stamp(pd->system.self));
     if (adds_files)
         pd_rows_put(rows, files_row, digest, buf_bytes(&h->next_files));
-    must(value_pack(h->next, &row));
-    pd_rows_put(rows, row_kind(h), row_id(h->next), buf_bytes(&row));
-    buf_free(&row);
+    put_revision(h, h->next, rows);
     if (h->count == PD_REVISIONS_KEPT)
         remove_revision(h, 0, rows);
 }
@@ -238,19 +244,36 @@ void pd_revisions_drop(struct pd *pd, uint32_t app)
     pd_schedule_save(pd);
 }
 
+void pd_revisions_note_spread(struct pd *pd, uint32_t app, uint64_t since)
+{
+    const struct value *last = pd->leads ? pd_history_last(pd_history_of(pd, app)) : NULL;
+    if (last == NULL || pd_revision_since(last) != since || value_get(last, "is_spread") != NULL)
+        return;
+    struct pd_history *h = pd_history_to_change(pd, app);
+    value_set_bool(h->items[h->count - 1], "is_spread", true);
+    h->is_marked = true;
+    pd_schedule_save(pd);
+}
+
 static bool are_apps_unsaved(const struct pd *pd)
 {
     for (size_t i = 0; i < pd->apps.count; i++)
-        if (is_unsaved(&pd->apps.items[i]))
+        if (is_unsaved(&pd->apps.items[i]) || pd->apps.items[i].is_marked)
             return true;
     return false;
 }
 
 static void save_apps(struct pd *pd, struct pd_rows *rows)
 {
-    for (size_t i = 0; i < pd->apps.count; i++)
-        if (is_unsaved(&pd->apps.items[i]))
-            save_history(pd, &pd->apps.items[i], rows);
+    for (size_t i = 0; i < pd->apps.count; i++) {
+        struct pd_history *h = &pd->apps.items[i];
+        /* A mark that finds no room is not saved: the next PD leader asks the regions anyway. */
+        if (h->is_marked && !h->is_dropped && rows->bytes <= PD_REGIONS_BYTES / 2)
+            put_revision(h, pd_history_last(h), rows);
+        h->is_marked = false;
+        if (is_unsaved(h))
+            save_history(pd, h, rows);
+    }
 }
 
 static void apps_saved(struct pd *pd)
@@ -352,6 +375,13 @@ const struct pd_record pd_revision_record = {
 
 enum { APP_BYTES = 4 + 8 + 8 };
 
+static void put_app(uint8_t **at, struct pd_app app)
+{
+    put_u32(at, app.ns);
+    put_u64(at, app.revision);
+    put_u64(at, app.since);
+}
+
 static uint64_t send_apps(struct pd *pd, uint64_t known, struct buf *out)
 {
     if (known == pd->apps.stamp)
@@ -360,11 +390,10 @@ static uint64_t send_apps(struct pd *pd, uint64_t known, struct buf *out)
     put_u64(&at, pd->apps.stamp);
     for (const struct pd_history *h = pd->apps.items;
          h != NULL && h < pd->apps.items + pd->apps.count; h++) {
-        if (h->count == 0)
-            continue;
-        put_u32(&at, h->app);
-        put_u64(&at, pd_revision_number(pd_history_last(h)));
-        put_u64(&at, pd_revision_since(pd_history_last(h)));
+        const struct value *last = pd_history_last(h);
+        if (last != NULL)
+            put_app(&at,
+                    (struct pd_app){ h->app, pd_revision_number(last), pd_revision_since(last) });
     }
     pb_append_item(out, pd_app_record.field, bytes_from(list, (size_t)(at - list)));
     free(list);
@@ -393,15 +422,23 @@ static err_t receive_apps(struct pd_metadata *m, const struct bytes *items, size
     return ERR_OK;
 }
 
-/* A store that starts must not rely on what it knew. */
-static void put_no_apps(const struct pd_metadata *m, struct buf *out)
+/* Before regions have revisions, a store that starts must not rely on what it knew. */
+static void put_cached_apps(const struct pd_metadata *m, struct buf *out)
 {
-    (void)m, (void)out;
+    if (m->version < PD_VERSION_REGION_APPS)
+        return;
+    uint8_t *list = must_calloc(m->app_count + 1, APP_BYTES), *at = list;
+    put_u64(&at, m->apps_stamp);
+    for (size_t i = 0; i < m->app_count; i++)
+        put_app(&at, m->apps[i]);
+    pb_append_item(out, pd_app_record.field, bytes_from(list, (size_t)(at - list)));
+    free(list);
 }
 
+/* A saved list must be replaced even by one with the stamp 0. So it counts as 1, which no list has. */
 static uint64_t cached_apps_stamp(const struct pd_metadata *m)
 {
-    return m->loaded_apps_stamp;
+    return m->loaded_apps_stamp != 0 ? m->loaded_apps_stamp : m->apps_stamp != 0;
 }
 
 const struct pd_record pd_app_record = {
@@ -415,7 +452,7 @@ const struct pd_record pd_app_record = {
     .cursor_field = PB_FOLLOW_CURSOR_APPS,
     .send = send_apps,
     .receive = receive_apps,
-    .put_cached = put_no_apps,
+    .put_cached = put_cached_apps,
     .free_cached = free_cached_apps,
     .cached_version = cached_apps_stamp,
 };

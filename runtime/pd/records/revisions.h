@@ -18,6 +18,7 @@
  *
  *   app           the id of the namespace
  *   since         a stamp from the time of its write: later writes have larger ones
+ *   is_spread     every region of the namespace has got it, or a later one (node/procedure/spread.h)
  *
  * 1. No node learns of a revision before it is durable, so a crash leaves all with the old one or all with the new one.
  * 2. A draft is added only if no other revision was added since it was made.
@@ -69,6 +70,8 @@ MUST_USE err_t pd_revisions_get(const struct pd *pd, uint32_t app, uint64_t numb
                                 struct value *ret, struct err *e);
 /* Sets `ret` to the result of the request policy.history or app.history. */
 void pd_revisions_describe(const struct pd *pd, uint32_t app, struct value *ret);
+/* Notes that every region has the revision of an app, if that is still the one in force. */
+void pd_revisions_note_spread(struct pd *pd, uint32_t app, uint64_t since);
 /* Removes all revisions of the app of a dropped namespace, if this is the PD leader. */
 void pd_revisions_drop(struct pd *pd, uint32_t app);
 

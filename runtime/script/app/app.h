@@ -101,10 +101,11 @@ struct script_app_call {
     const char *event_classes;
     struct buf *events;
 
-    bool is_known;      /* set by the call: the app has this procedure */
-    bool is_read_only;  /* the procedure is declared so */
-    bool is_snapshot;   /* the same; it is also read-only */
-    bool has_read_time; /* a procedure has used tx.now or tx:unique() */
+    bool is_known;       /* set by the call: the app has this procedure */
+    bool is_read_only;   /* the procedure is declared so */
+    bool is_snapshot;    /* the same; it is also read-only */
+    bool has_used_files; /* SCRIPT_APP_REDIS has looked for a procedure */
+    bool has_read_time;  /* a procedure has used tx.now or tx:unique() */
     uint64_t
         waits_for; /* a hash that is equal for calls with the same condition; 0: the arguments decide */
     uint64_t instructions;

@@ -205,6 +205,7 @@ static int l_wait_for(lua_State *L)
 static void need_files(lua_State *L, struct script_app *app)
 {
     const struct err *no_files = app->run.call->no_files;
+    app->run.call->has_used_files = true;
     if (no_files != NULL && no_files->code != ERR_NOT_FOUND) {
         app->error = *no_files;
         script_app_leave(L, app, app->error.code);
