@@ -269,6 +269,8 @@ static void check_after_faults(struct run *r)
         compare_replicas(r);
     if (!failed(r))
         check_batches(r);
+    if (!failed(r))
+        side_loads_cut_region_1(r->side);
 }
 
 /* In three seeds of seven, a long run ends with the loss of stores and a recovery. */

@@ -79,6 +79,8 @@ struct bytes side_loads_before_fault(struct side_loads *s);
 struct tracker *side_loads_tracker(struct side_loads *s);
 /* Runs the final checks. Call it when all faults have ended, and no client writes. */
 void side_loads_finish(struct side_loads *s, struct workload *workload);
+/* Cuts some nodes from region 1, checks that they serve their keys, and ends the cut. Call it last. */
+void side_loads_cut_region_1(struct side_loads *s);
 /* Returns the first error so far, or NULL. */
 const char *side_loads_error(const struct side_loads *s);
 /* Returns how many results of each load were checked. */

@@ -1,11 +1,13 @@
 /* Runs callers of procedures (sim_txn/load.h) on the keys of the transactions, in bursts like these. Meanwhile an
- * administrator pushes revisions of their app, and rolls them back. */
+ * administrator pushes revisions of their app, and rolls them back. Once a push has ended, no call may begin with an
+ * earlier revision. */
 #include "side_int.h"
 
 #include "command.h"
 #include "sim_storm/limits.h"
 
 enum { LAST_TAG = SIM_TXN_TAGS - 1 }; /* of the revision that is pushed after the faults */
+enum { ROLLBACK = SIM_TXN_TAGS };     /* in place of a tag */
 
 struct calls {
     struct side_load load;
@@ -14,6 +16,11 @@ struct calls {
     unsigned count, tags; /* of callers; of all revisions so far */
     unsigned burst, left; /* requests: the most of one burst; those that this one may still begin */
     struct sim_command *command;
+    bool asks_history; /* `command` does */
+    uint64_t base;     /* the revision in force, according to the last history */
+    uint64_t
+        pushed; /* the revision of the last change, if that was a push that has not ended; else 0 */
+    unsigned pushed_tag;
 };
 
 static struct calls *calls_of(struct side_load *load)
@@ -51,7 +58,7 @@ static void open_callers(struct calls *s)
     s->callers = sim_txn_callers_new(&s->host, s->count);
 }
 
-static void change_app(struct calls *s, const char *name, unsigned tag)
+static void run_command(struct calls *s, const char *name, unsigned tag)
 {
     struct value *arguments = value_new(VALUE_MAP);
     char ns[16];
@@ -59,10 +66,46 @@ static void change_app(struct calls *s, const char *name, unsigned tag)
     value_set_text(arguments, "namespace", ns);
     if (strcmp(name, "app.push") == 0) {
         sim_txn_app_files(tag, value_set(arguments, "files"));
-        sim_txn_callers_allow(s->callers, s->tags |= 1u << tag);
+        s->tags |= 1u << tag;
     }
+    s->asks_history = strcmp(name, "app.history") == 0;
+    if (!s->asks_history) {
+        sim_txn_callers_allow(s->callers, s->tags);
+        s->pushed = 0;
+        s->pushed_tag = tag;
+    }
+    if (!s->asks_history && tag != LAST_TAG) /* so that a late change cannot follow a later one */
+        value_set_u64(arguments, "base", s->base);
     sim_command_free(s->command);
     s->command = sim_command_start(s->load.cluster, side_random_node(&s->load), name, arguments);
+}
+
+bool side_push_has_ended(const struct value *history, uint64_t revision)
+{
+    const struct value *nodes = value_get(history, "nodes");
+    bool is_loaded = false;
+    for (size_t i = 0; i < nodes->count; i++) {
+        if (value_get_u64(&nodes->items[i], "revision", 0) >= revision)
+            is_loaded = true;
+        else if (value_get_bool(&nodes->items[i], "is_up", true))
+            return false;
+    }
+    return is_loaded;
+}
+
+static void take_result(struct calls *s)
+{
+    const struct value *result = s->command->result, *revisions = value_get(result, "revisions");
+    if (s->command->rc != ERR_OK)
+        return;
+    if (!s->asks_history) {
+        s->base = value_get_u64(result, "revision", 0);
+        s->pushed = s->pushed_tag != ROLLBACK ? s->base : 0;
+        return;
+    }
+    s->base = revisions->count > 0 ? value_get_u64(&revisions->items[0], "revision", 0) : 0;
+    if (s->pushed != 0 && side_push_has_ended(result, s->pushed))
+        sim_txn_callers_allow(s->callers, 1u << s->pushed_tag);
 }
 
 static void act(struct side_load *load)
@@ -72,11 +115,16 @@ static void act(struct side_load *load)
         return;
     if (s->callers == NULL)
         open_callers(s);
-    if (s->command == NULL || (sim_command_has_ended(s->command) &&
-                               prng_chance(&load->prng, 1, load->checked == 0 ? 1 : 8))) {
-        bool goes_back = load->checked > 0 && prng_chance(&load->prng, 1, 3);
-        change_app(s, goes_back ? "app.rollback" : "app.push",
-                   (unsigned)prng_below(&load->prng, LAST_TAG));
+    if (s->command == NULL || sim_command_has_ended(s->command)) {
+        if (s->command != NULL)
+            take_result(s);
+        bool knows_base = s->command == NULL || s->asks_history || s->command->rc == ERR_OK;
+        if (!knows_base || !prng_chance(&load->prng, 1, load->checked == 0 ? 1 : 8))
+            run_command(s, "app.history", /* tag */ 0);
+        else if (load->checked > 0 && prng_chance(&load->prng, 1, 3))
+            run_command(s, "app.rollback", ROLLBACK);
+        else
+            run_command(s, "app.push", (unsigned)prng_below(&load->prng, LAST_TAG));
     }
     s->left = (unsigned)prng_below(&load->prng, s->burst);
     let_all_act(s);
@@ -91,7 +139,7 @@ static bool push_last_revision(struct calls *s)
             continue;
         if ((s->tags >> LAST_TAG) && s->command->rc == ERR_OK)
             return true;
-        change_app(s, "app.push", LAST_TAG);
+        run_command(s, "app.push", LAST_TAG);
     }
     return false;
 }

@@ -113,6 +113,8 @@ struct sim_txn_host side_txn_host(struct side_load *load,
                                                 struct buf *body));
 /* Like side_split_key(), for SIDE_NS_REDIS. */
 struct bytes side_redis_split_key(struct prng *prng, uint8_t room[16]);
+/* True if `flotilla app push` ends with 0 after this result of app.history. */
+bool side_push_has_ended(const struct value *history, uint64_t revision);
 /* Lets a load act now, if it may. */
 void side_hurry(struct side_load *load);
 /* Returns a new cluster of one node for a restore, with the time of the backup. */
