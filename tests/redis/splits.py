@@ -29,7 +29,11 @@ def split_at_random_row(db: flotilla.Client, namespace: str, rng: random.Random,
         time.sleep(0.01)  # its first heartbeat has not arrived
     leader = shown['peers'][int(store * len(shown['peers']))]['store']
     if leader != shown['leader'] and len(shown['peers']) > 1:
-        db.admin('region.transfer_leader', id=region, store=leader)
+        try:
+            db.admin('region.transfer_leader', id=region, store=leader)
+        except flotilla.InvalidArgument as error:  # the policy may have made the same choice first
+            if 'leads the region already' not in str(error):
+                raise
     return True
 
 
