@@ -121,9 +121,10 @@ until_true 'it is split because of its load' has_parts 2
 # Either limit of load may be reached first: max_ops, or what another store could take.
 grep -h 'msg=proposal by=policies kind=split .*hot/' "$tmp"/*.log >"$tmp/splits"
 grep -qE 'over max_ops|too busy for another store' "$tmp/splits" || failed "it was not split for its load: $(cat "$tmp/splits")"
-rows hot/ 6000 1000 1 >"$tmp/rows"
+# The prefix gets more regions than two stores may lead once the leaders are even.
+rows hot/ 14000 1000 1 >"$tmp/rows"
 run 0 "$f" kv load "$tmp/rows"
-until_true 'it is split because of its size' has_parts 4
+until_true 'it is split because of its size' has_parts 14
 until_true 'all regions are healthy' is_calm
 check 'stores that lead a part of it' "$(parts hot/ 2)" -ge 3
 before=$("$f" kv dump | sha256sum)
