@@ -78,6 +78,27 @@ TEST(stale_read_of_idle_data_goes_to_the_nearest_replica)
     }
 }
 
+/* The first one refuses all reads. The second one lacks a write, and waits for it. */
+TEST(stale_read_goes_to_the_leader_if_the_nearest_replica_has_a_wrong_clock_or_a_hung_disk)
+{
+    for (unsigned hangs = 0; hangs < 2; hangs++) {
+        start_far_apart("strong");
+        ASK(NET_RAW_GET, RawGet, .context = PB(Context, .stale_ms = 1), .key = PB_TEXT("a"));
+        if (hangs)
+            sim_world_stall_lane(sim_cluster_world(cluster, FAR_STORE), ENV_LANE_LOG, 60 * SECOND);
+        else
+            sim_world_step_wall(sim_cluster_world(cluster, FAR_STORE), 60 * SECOND);
+        CHECK_EQ(ASK(NET_RAW_PUT, RawPut, .key = PB_TEXT("a"), .value = PB_TEXT("1"))->status->code,
+                 ERR_OK);
+        sim_cluster_run(cluster, 3 * SECOND);
+        PbRawGetResponse *m =
+            ASK(NET_RAW_GET, RawGet, .context = PB(Context, .stale_ms = 1000), .key = PB_TEXT("a"));
+        CHECK_STR(err_name((err_t)m->status->code), err_name(ERR_OK));
+        CHECK_BYTES(from_pb(m->value), BYTES("1"));
+        end();
+    }
+}
+
 /* ---- Redis ---- */
 
 static struct connection {

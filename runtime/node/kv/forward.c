@@ -4,12 +4,14 @@
 #include <stdlib.h>
 
 #include "base/container.h"
+#include "base/duration.h"
 #include "base/must.h"
 #include "decode/message.h"
 #include "leader_call.h"
 #include "proto/txnpb.h"
 
 enum { TRIES_MAX = 3 }; /* how many times a gateway sends a request, each time to another leader */
+#define REPLICA_NS (2 * SECOND) /* for a stale read, before the leader is asked */
 
 struct node_forwards {
     struct node_forwards_config config;
@@ -24,6 +26,7 @@ struct forwarded {
     struct node_call call;     /* the client's request */
     struct region_hint to;     /* its region, and the store that gets the request */
     struct leader_call leader; /* the call to that store */
+    uint64_t next_store;       /* gets a stale read that the first store fails to answer; 0: none */
     unsigned tries;            /* how many times the request was sent */
 };
 
@@ -49,6 +52,16 @@ static void fail_forwarded(struct forwarded *f, bool may_be_done)
     forwarded_free(f);
 }
 
+/* A replica leaves at least half of the request's time to the leader. */
+static uint64_t deadline_of(const struct forwarded *f)
+{
+    uint64_t began = f->call.began, deadline = f->call.request->deadline;
+    if (f->next_store == 0 || deadline <= began)
+        return deadline;
+    uint64_t half_ns = (deadline - began) / 2;
+    return began + (half_ns < REPLICA_NS ? half_ns : REPLICA_NS);
+}
+
 static void send(struct forwarded *f)
 {
     const struct net_request *request = f->call.request;
@@ -57,7 +70,7 @@ static void send(struct forwarded *f)
                                              .body = request->body,
                                              .trace = request->trace,
                                              .zone = request->zone,
-                                             .deadline = request->deadline,
+                                             .deadline = deadline_of(f),
                                              .impatient = true };
     leader_call_start(f->owner->config.peers, f->to.leader_store, &f->leader);
 }
@@ -80,6 +93,12 @@ static void call_done(struct leader_call *call, const struct net_status *status,
     struct forwarded *f = container_of(call, struct forwarded, leader);
     err_t rc = status->code;
     struct buf reply = { 0 };
+    if (f->next_store != 0 && rc != ERR_OK && rc != ERR_NOT_FOUND && !f->owner->stopped) {
+        f->to.leader_store = f->next_store;
+        f->next_store = f->tries = 0;
+        send(f);
+        return;
+    }
     if (!call->has_response && rc == ERR_TOO_LARGE) { /* trying again would not help */
         node_call_fail(&f->call, rc,
                        "the request is larger than the region's leader accepts (limits.frame_max)",
@@ -126,7 +145,8 @@ static bool may_wait_long(const struct node_call *call)
     return call->served->method->is_long_poll || is_repeatable_wait(call->request);
 }
 
-bool node_forward(const struct node_call *call, const struct region_hint *to, bool client_follows)
+static bool forward(const struct node_call *call, const struct region_hint *to, bool client_follows,
+                    uint64_t next_store)
 {
     struct node_forwards *owner = call->served->calls->forwards;
     /* a request that another node has sent is never passed on to a third one */
@@ -146,11 +166,25 @@ bool node_forward(const struct node_call *call, const struct region_hint *to, bo
     f->owner = owner;
     f->call = *call;
     f->to = *to;
+    f->next_store = next_store;
     f->leader.done = call_done;
     list_init(&f->link);
     list_push_back(&owner->under_way, &f->link);
     send(f);
     return true;
+}
+
+bool node_forward(const struct node_call *call, const struct region_hint *to, bool client_follows)
+{
+    return forward(call, to, client_follows, /* next_store */ 0);
+}
+
+bool node_forward_stale(const struct node_call *call, const struct region_hint *leader,
+                        uint64_t replica)
+{
+    return forward(call, &(struct region_hint){ leader->region_id, replica },
+                   /* client_follows */ false,
+                   leader->leader_store != replica ? leader->leader_store : 0);
 }
 
 bool node_forward_reaches(const struct node_call *call, uint64_t store)

@@ -36,5 +36,9 @@ void node_forwards_free(struct node_forwards *f); /* NULL is allowed */
 /* Forwards a request to the leader `to`, and sends the leader's response later. `client_follows`: the client can follow
  * NOT_LEADER itself. Returns false if the request is not forwarded: the caller still has to answer it. */
 bool node_forward(const struct node_call *call, const struct region_hint *to, bool client_follows);
+/* Like node_forward(), for a stale read: it goes to the store `replica`, and to the leader only if that one refuses it
+ * or is slow. The client's next attempt would not help, because it would go to the same replica. */
+bool node_forward_stale(const struct node_call *call, const struct region_hint *leader,
+                        uint64_t replica);
 /* Returns true if this node forwards requests, and reaches the store now. */
 bool node_forward_reaches(const struct node_call *call, uint64_t store);

@@ -75,9 +75,8 @@ static bool forward_to_nearest(struct kv *kv, const struct node_call *call,
     if ((asked->stale_ms == 0 && asked->read_at == 0) || kv->backend.nearest_replica == NULL ||
         call->served->method->repeat != REPEAT_SAFE)
         return false;
-    struct region_hint to = { route->region_id,
-                              kv->backend.nearest_replica(kv->backend.self, route) };
-    return node_forward(call, &to, /* client_follows */ false);
+    struct region_hint leader = { route->region_id, route->leader_store };
+    return node_forward_stale(call, &leader, kv->backend.nearest_replica(kv->backend.self, route));
 }
 
 void kv_refuse(struct kv *kv, const struct node_call *call, err_t rc, const char *message,
