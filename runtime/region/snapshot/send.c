@@ -273,6 +273,8 @@ static void read_done(struct env_job *job);
 static void send_parts(struct region_snapshot *s)
 {
     struct region_store *rs = s->rs;
+    if (rs->closing)
+        return; /* the BULK lane may be closed */
     while (!s->reading && s->next < s->allowed && !(s->last && s->next == s->parts) &&
            region_flow_room(rs, region_link_of(rs, s->store), s->region_id) > 0) {
         if (s->next < s->parts) {
@@ -326,8 +328,7 @@ static void read_done(struct env_job *job)
         s->parts++;
         s->last = s->read_last;
         send_next_part(s); /* it had room before the read */
-        if (!s->rs->closing)
-            send_parts(s);
+        send_parts(s);
     }
 }
 
