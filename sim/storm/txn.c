@@ -279,6 +279,8 @@ static void change_modes(struct storm_txns *t)
     if (s->draw.txn.switches_history && (s->calm ? !is_on : storm_now(s) >= t->switch_ns)) {
         t->mode = mode_with_history(&t->mode, is_on ? 0 : s->draw.txn.history_s,
                                     region_hlc_certain(m->regions));
+        if (t->reader_host.history_began == 0)
+            t->reader_host.history_began = t->mode.history_since;
         t->switch_ns = storm_now(s) + storm_random(s, 0, is_on ? 4 * SECOND : 12 * SECOND);
         storm_trace(s, "txn", "the history is turned %s", is_on ? "off" : "on");
     }

@@ -381,14 +381,15 @@ static void add_writers(const struct tracker *tr, struct serial *serial,
     }
 }
 
-/* A snapshot between the commit stamps of two transactions in the wrong order would show that, but is rarely taken. */
+/* A snapshot between the commit stamps of two transactions in the wrong order would show that, but is rarely taken.
+ * Before the first history there are no snapshots, and the check of a range need not wait for earlier stamps. */
 static void check_stamp_order(struct tracker *tr, size_t *const vertices[TRACKER_KEYS],
-                              const struct bound *of)
+                              const struct bound *of, uint64_t history_began)
 {
     for (size_t i = 0; i < tr->count; i++)
         for (unsigned key = 0; key < TRACKER_KEYS && tracker_has_written(&tr->requests[i]); key++) {
             size_t seen = tr->requests[i].seen[key], count = tr->keys[key].count;
-            if (seen < count &&
+            if (seen < count && of[i].high >= history_began &&
                 ((seen > 0 && of[vertices[key][seen]].low > of[i].high) ||
                  (seen + 1 < count && of[i].low > of[vertices[key][seen + 1]].high)))
                 tracker_fail(
@@ -422,7 +423,7 @@ static void check_bounds(struct sim_txn_readers *t, size_t *const vertices[TRACK
                 " nor after %" PRIu64 " (key %u)",
                 vertices[b->key][b->state], all->low, all->high, b->key);
     }
-    check_stamp_order(t->tracker, vertices, of);
+    check_stamp_order(t->tracker, vertices, of, t->host->history_began);
     free(of);
 }
 
