@@ -52,7 +52,7 @@ describe('a call over regions', function()
   after_each(function() c:close() end)
 
   it('runs once for an attempt, however many rows it fetches', function()
-    open(5)
+    open(6) -- two in each zone, so that none has all regions
     assert.is_true(count_regions_without(c:leaders('1/', nil, 'app')[1]) > 0)
     app:call('link', 1000)
     assert.equal('1/1001', app:call('follow', 1000))
