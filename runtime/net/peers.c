@@ -599,7 +599,8 @@ void net_peers_start_call(struct net_peers *p, struct net_peers_store *s,
 void net_peers_call(struct net_peers *p, uint64_t store, struct net_peer_call *call)
 {
     struct net_peers_store *s = find(p, store), *through = s != NULL ? peers_via_of(s) : NULL;
-    if (through == NULL) {
+    /* Published messages keep their order. On another way one could pass a call that has ended without an answer. */
+    if (through == NULL || call->method == NET_PUBSUB) {
         net_peers_start_call(p, s, /* envelope */ NULL, call);
         if (s != NULL)
             peers_via_search(s);

@@ -81,6 +81,17 @@ TEST(relay_is_used_only_while_the_link_is_broken)
     end();
 }
 
+TEST(relay_carries_no_published_messages)
+{
+    struct ask q;
+    begin_broken(1);
+    ask(&q, a, 2, NET_PUBSUB, BYTES("x"), second);
+    WAIT(q.done);
+    CHECK_EQ(q.rc, ERR_UNAVAILABLE);
+    buf_free(&q.body);
+    end();
+}
+
 TEST(relay_names_the_first_sender_and_passes_on_deadline_and_cancel)
 {
     struct ask q;
