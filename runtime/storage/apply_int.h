@@ -104,7 +104,8 @@ void apply_set_conflict(struct apply *apply, const struct command *command,
 err_t apply_raw(struct apply *apply, const struct command *command, struct err *e);
 err_t apply_purge(struct apply *apply, const struct command *command, struct err *e);
 
-/* apps.c, which also has apply_split() and apply_merge(). These must not follow a COMMAND_APP in one batch. */
+/* apps.c, which also has apply_split() and apply_merge(). In one batch these must not follow a COMMAND_APP of
+ * their regions. */
 err_t apply_app(struct apply *apply, uint64_t region, const struct command *command, struct err *e);
 
 /* apply_steps.c */

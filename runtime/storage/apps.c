@@ -163,6 +163,15 @@ err_t apply_app(struct apply *apply, uint64_t region, const struct command *comm
     return ERR_OK;
 }
 
+/* Splits and merges read the engine, which lacks the writes of the current batch. */
+static bool is_written_in_batch(const struct apply *apply, uint64_t region)
+{
+    for (uint32_t i = 0; i < apply->apps.count; i++)
+        if (apply->apps.items[i].region == region)
+            return true;
+    return false;
+}
+
 static err_t copy(struct apply *apply, uint64_t from, uint64_t to, uint32_t ns, struct err *e)
 {
     uint64_t present = 0;
@@ -180,7 +189,7 @@ static err_t split_apps(struct apply *apply, uint64_t region, uint64_t right, st
 {
     uint32_t ns = 0;
     err_t rc;
-    assert(apply->apps.count == 0);
+    assert(!is_written_in_batch(apply, region) && !is_written_in_batch(apply, right));
     while ((rc = find_next(place_of(apply, region), &ns, e)) == ERR_OK && ns != 0) {
         bool is_in_left = key.len == 0 || storage_key_compare(ns, BYTES(""), key) < 0;
         bool is_in_right = key.len == 0 || storage_key_compare(ns + 1, BYTES(""), key) > 0;
@@ -196,7 +205,7 @@ static err_t merge_apps(struct apply *apply, uint64_t region, uint64_t right, st
 {
     uint32_t ns = 0;
     err_t rc;
-    assert(apply->apps.count == 0);
+    assert(!is_written_in_batch(apply, region) && !is_written_in_batch(apply, right));
     while ((rc = find_next(place_of(apply, right), &ns, e)) == ERR_OK && ns != 0 &&
            (rc = copy(apply, right, region, ns, e)) == ERR_OK)
         remove_rows(apply, right, ns);

@@ -100,6 +100,32 @@ TEST(each_half_of_a_split_keeps_the_apps_of_its_namespaces)
     }
 }
 
+/* `flotilla recover` applies the last entries of some regions in the batch that creates others. */
+TEST(a_region_takes_over_apps_in_a_batch_that_gives_another_region_a_revision)
+{
+    enum { NEW = REGION + 2 };
+    struct replica r = replica_open();
+    uint32_t slot;
+    r.side = 1;
+    set_app(&r, 2, 5);
+    r.side = 0;
+    begin_entry(&r);
+    add_app(&r, 2, 6);
+    storage_entry_end(&r.entry, 1);
+    struct raft_ent ent = { .term = 1,
+                            .index = ++r.index[0],
+                            .type = RAFT_ENT_NORMAL,
+                            .data = r.entry.data,
+                            .len = (uint32_t)r.entry.len };
+    must(storage_apply_entry(r.apply, REGION, &ent, /* version */ 1, &slot));
+    must(storage_apply_snapshot(r.apply, NEW, STORAGE_FIRST_INDEX, STORAGE_FIRST_TERM, 1));
+    storage_apply_take_over(r.apply, REGION + 1);
+    must(storage_apply_run(r.fixture.store, r.apply, NULL));
+    CHECK_STR(apps_of(&r, REGION), "2:6 ");
+    CHECK_STR(apps_of(&r, NEW), "2:5 ");
+    replica_close(&r);
+}
+
 TEST(a_merge_keeps_the_newer_revision_of_each_app)
 {
     struct replica r = replica_open();
