@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
 # Nodes that restart while region 1 is out of reach serve their keys by every API. Node 1 has region 1, node 2 the only
-# replicas of the keys "eu...", and node 3 no replicas.
+# replicas of the keys "eu...", and node 3 no replicas. Node 4 is a gateway.
 # shellcheck source=setup.sh
 . "$(dirname "$0")/setup.sh"
 common="storage = { segment_bytes = '4MiB', ballast_bytes = 0 }, policy = { params = { repair = { replicas = 1 } } },"
@@ -11,6 +11,7 @@ for node in 2 3; do
     sed -i "s/cluster = { /&labels = 'area=eu,node=$node', /; s/http = { /&data_api = true, /" "$tmp/$node.lua"
     cluster_start $node || die "node $node did not start"
 done
+cluster_gateway 4
 mkdir -p "$tmp/policy/rules" "$tmp/app/procedures"
 cat >"$tmp/policy/rules/areas.lua" <<'LUA'
 local eu = { { namespace = 'shop', prefix = 'eu' }, { namespace = 'redis', prefix = 'eu' }, { namespace = 'http-idempotency', prefix = 'eu' } }
@@ -69,7 +70,7 @@ done
 case_of 'readiness'
 run 0 curl -s -w '%{http_code}' "$http/readyz?scope=near"
 says 400
-cluster_kill 2
+cluster_kill 2 # node 3 still reaches the gateway, which has no keys
 until_says 'no store can be reached' curl -s "http://$(http_of 3)/readyz?scope=local"
 
 finish

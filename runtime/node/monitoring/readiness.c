@@ -91,7 +91,7 @@ static void tally_region(void *user, const struct region_info *region)
     t->own = region->id != REGION_SYSTEM && 2 * in_area > voters ? region->id : 0;
 }
 
-static void check_regions(const struct node *n, bool reaches_others, char *out, size_t len)
+static void check_regions(const struct node *n, bool reaches_store, char *out, size_t len)
 {
     struct tally t = { .node = n };
     region_each(n->regions, tally_region, &t);
@@ -99,7 +99,7 @@ static void check_regions(const struct node *n, bool reaches_others, char *out, 
     if (t.own != 0 || (t.has_voter && !t.has_majority))
         snprintf(out, len, "most replicas of region %llu cannot be reached from here",
                  (unsigned long long)(t.own != 0 ? t.own : t.lost));
-    else if (!t.has_voter && !reaches_others)
+    else if (!t.has_voter && !reaches_store)
         snprintf(out, len, "this node has no regions, and no store can be reached from here");
 }
 
@@ -109,19 +109,23 @@ void node_why_not_ready_locally(const struct node *n, struct node_local_readines
 {
     const struct pd_metadata *m = node_pd_client_metadata(n->pd_client);
     uint64_t reached = 0, now = env_now(n->env);
-    bool has_trouble = last->why[0] != 0;
+    bool has_trouble = last->why[0] != 0, reaches_store = false;
     for (const struct pd_store *s = m->stores; s < m->stores + m->store_count; s++) {
         struct net_peer_status peer;
         if (s->id == n->node_id || !net_peers_status(n->peers, s->id, &peer))
             continue;
-        if (node_stores_is_in_reach(n, s->id))
-            reached = map_hash_bytes(bytes_from(&s->id, sizeof s->id), reached) | 1;
-        else
+        if (!node_stores_is_in_reach(n, s->id)) {
             has_trouble = has_trouble || peer.state != NET_PEER_IDLE;
+            continue;
+        }
+        uint64_t identity[] = { s->id, s->incarnation };
+        reached = map_hash_bytes(bytes_from(identity, sizeof identity), reached) | 1;
+        /* The list also has the gateways that have connected, but without an incarnation. */
+        reaches_store = reaches_store || s->incarnation != 0;
     }
     if (last->checked_at == 0 || reached != last->reached ||
         (has_trouble && now - last->checked_at > RECHECK_NS)) {
-        check_regions(n, reached != 0, last->why, sizeof last->why);
+        check_regions(n, reaches_store, last->why, sizeof last->why);
         last->reached = reached;
         last->checked_at = now;
     }
