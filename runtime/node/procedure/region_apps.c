@@ -23,6 +23,7 @@ struct served {
     struct region_barrier barrier;
     struct env_job job;
     uint64_t since;
+    bool has_found_none; /* in an earlier read */
     struct buf app;
     struct command command;
     struct buf body;
@@ -108,6 +109,23 @@ static void propose(struct served *s)
     region_propose(s->node->regions, &s->write);
 }
 
+static void barrier_ended(struct region_barrier *b)
+{
+    struct served *s = container_of(b, struct served, barrier);
+    if (b->rc == ERR_OK)
+        read_revision(s);
+    else
+        refuse(s, b->rc, b->error.msg);
+}
+
+static void read_after_barrier(struct served *s)
+{
+    s->barrier = (struct region_barrier){ .region_id = s->replica.region,
+                                          .deadline = s->call.request->deadline,
+                                          .done = barrier_ended };
+    region_barrier(s->node->regions, &s->barrier);
+}
+
 static void rows_read(struct env_job *job)
 {
     struct served *s = container_of(job, struct served, job);
@@ -119,21 +137,16 @@ static void rows_read(struct env_job *job)
         refuse(s, ERR_EPOCH_NOT_MATCH, "the region has changed");
     } else if (s->since < s->request->at_least) {
         propose(s);
+    } else if (s->since == 0 && !s->has_found_none) {
+        /* A split or merge removes the row before the loop learns of the new range. After a barrier it has. */
+        s->has_found_none = true;
+        read_after_barrier(s);
     } else {
         struct bytes end = procedure_range_of(&region, s->request->namespace_id, &s->arena).end;
         NODE_ANSWER(&s->call, RegionAppResponse, .since = s->since, .next_key = to_pb(end),
                     .app = to_pb(buf_bytes(&s->app)));
         served_free(s);
     }
-}
-
-static void barrier_ended(struct region_barrier *b)
-{
-    struct served *s = container_of(b, struct served, barrier);
-    if (b->rc == ERR_OK)
-        read_revision(s);
-    else
-        refuse(s, b->rc, b->error.msg);
 }
 
 void region_apps_handle(struct node_apps *apps, struct node_txn *t, const struct node_call *call)
@@ -154,10 +167,7 @@ void region_apps_handle(struct node_apps *apps, struct node_txn *t, const struct
     } else if (q->at_least != 0) {
         read_revision(s);
     } else {
-        s->barrier = (struct region_barrier){ .region_id = region.id,
-                                              .deadline = call->request->deadline,
-                                              .done = barrier_ended };
-        region_barrier(t->node->regions, &s->barrier);
+        read_after_barrier(s);
     }
 }
 
