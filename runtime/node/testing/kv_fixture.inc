@@ -38,6 +38,13 @@ bool net_peers_cancel(struct net_peer_call *call)
     return true; /* the request was sent already */
 }
 
+bool net_peers_status(const struct net_peers *p, uint64_t store, struct net_peer_status *ret)
+{
+    (void)p, (void)store;
+    *ret = (struct net_peer_status){ .state = NET_PEER_READY, .is_reachable = true };
+    return true;
+}
+
 bool net_call_hold(struct net_call *call, size_t bytes)
 {
     (void)call, (void)bytes;
