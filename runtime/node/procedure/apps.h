@@ -12,7 +12,7 @@
  *    touched has no newer revision. A call that touches none asks any region.
  *
  * A push ends when all leases on older revisions have ended, and all regions have the new one. So no later call runs an
- * older one. docs/internals/decisions/0050-regions-vouch-for-revisions.md has the reasons. */
+ * older one. docs/internals/decisions/0017-regions-vouch-for-revisions.md has the reasons. */
 #pragma once
 
 #include "script/app.h"
