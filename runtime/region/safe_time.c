@@ -119,7 +119,7 @@ void region_safe_note(struct region *r)
 
 void region_safe_withdraw(struct region *r)
 {
-    report_state(r, (struct region_voter_state){ RAFT_NONE });
+    report_state(r, (struct region_voter_state){ .peer = RAFT_NONE });
 }
 
 static void add_all_states(struct region_store *rs, struct region_link *link)
