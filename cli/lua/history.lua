@@ -29,7 +29,7 @@ function history.wait_for_nodes(subject, number)
   local nodes
   local regions_have_it = subject.wait_for_regions and subject.wait_for_regions(number)
   for _ = 1, history.POLLS do
-    nodes = { loaded = {}, behind = {}, down = {}, too_old = {}, regions_have_it = regions_have_it }
+    nodes = { loaded = {}, behind = {}, down = {}, too_old = {} }
     for _, node in ipairs(cli.ask(subject.noun .. '.nodes', { namespace = subject.namespace }) or {}) do
       local state = node.revision >= number and 'loaded' or node.is_too_old and 'too_old' or node.is_up and 'behind' or 'down'
       table.insert(nodes[state], node.id)
@@ -37,6 +37,7 @@ function history.wait_for_nodes(subject, number)
     if nodes.loaded[1] and not nodes.behind[1] then break end
     cli.sleep(history.POLL_MS, ('Revision %d is saved; %d nodes have loaded it'):format(number, #nodes.loaded))
   end
+  nodes.regions_have_it = regions_have_it
   return nodes
 end
 

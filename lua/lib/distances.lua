@@ -6,10 +6,8 @@
 --   a read    caller <--> leader
 --   a write   caller <--> leader <--> the nearest voters that make a majority with it
 
----@class kv.Located a store of the view, of a hook, or of store.list
----@field id any
----@field labels table<string, string?>
----@field round_trips_ms? table<any, number>
+--- A store of store.list, of the view, or of a hook.
+---@alias kv.Located { id: any, labels: table<string, string?>, round_trips_ms: table<any, number>? }|kv.Store|kv.RuleStore
 
 ---@class kv.Distances
 ---@field zones table<string, table<string, number>>  the shortest round trip between their stores, in ms

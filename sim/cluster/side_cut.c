@@ -145,7 +145,10 @@ void side_loads_cut_region_1(struct side_loads *all)
     s.load.timeout_ns = 5 * SECOND;
     if (!draw_side(&s))
         return;
-    if (!push(&s, 1, 30) && !push(&s, 1, 30)) {
+    bool is_pushed = false;
+    for (int tries = 0; tries < 2 && !is_pushed; tries++)
+        is_pushed = push(&s, 1, 30);
+    if (!is_pushed) {
         side_fail(&s.load, "after all faults ended, a push does not reach all regions");
         return;
     }

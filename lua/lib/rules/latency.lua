@@ -57,14 +57,15 @@ function geography:between(a, b) return self.distances:between(a, b) or UNMEASUR
 ---@param allowed kv.Located[]
 ---@return fun(store: kv.Located, voters: kv.Located[]): boolean
 function geography:fits(terms, count, allowed)
-  local label, values, places, row = (self.params.labels or ''):match '[^%s,]+', {}, 0, terms.minimum
+  local label, values, places = (self.params.labels or ''):match '[^%s,]+', {}, 0
+  local row = terms.minimum or { groups = '', minimums = '' }
   local function place_of(store) return store.labels[label or ''] or store.id end
   local function group_of(store) return row.groups:byte(self.rules.hard.columns[store.id] or 0) or 0 end
   for _, store in ipairs(allowed) do values[place_of(store)], places = true, places + (values[place_of(store)] and 0 or 1) end
   return function(store, voters)
     local same, missing = 0, 0
     for _, voter in ipairs(voters) do same = same + (place_of(voter) == place_of(store) and 1 or 0) end
-    for group = 1, row and #row.minimums or 0 do
+    for group = 1, #row.minimums do
       local has = group_of(store) == group and 1 or 0
       for _, voter in ipairs(voters) do has = has + (group_of(voter) == group and 1 or 0) end
       missing = missing + math.max(0, row.minimums:byte(group) - has)

@@ -231,6 +231,8 @@ TEST(access_table_above_has_every_method)
             continue;
         if (number == NET_HELLO) /* runtime/net answers it before any check of rights */
             continue;
+        if (number == NET_RELAY) /* only nodes have it, and the method inside is checked */
+            continue;
         size_t m = 0;
         while (m < sizeof methods / sizeof *methods && methods[m].method != number)
             m++;

@@ -194,7 +194,7 @@ function cluster:cut(from, to, options)
   if not cut.from[1] or cut.to and not cut.to[1] then error('cut: a side is a store, a zone, a label, or a list of these', 2) end
   for _, places in ipairs { cut.from, cut.to } do
     for _, place in ipairs(places) do
-      local problem = why_unknown(self, network.machines, place)
+      local problem = why_unknown(self, network.machines, place --[[@as Sim.Place]])
       if problem then error('cut: ' .. problem, 2) end
     end
   end
