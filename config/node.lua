@@ -144,6 +144,8 @@ return {
     memory_bytes = 0,
     -- How long a command is tried again while its keys have no leader.
     timeout_ms = '30s',
+    -- How old the data may be that a connection reads after READONLY.
+    stale_ms = '5s',
   },
 
   -- The log of the node.
