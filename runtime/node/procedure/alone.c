@@ -499,7 +499,9 @@ static void deliver(struct procedure_alone *a)
 {
     const struct procedure_call *c = a->call;
     uint64_t snapshot = a->view.snapshot;
-    if (c->home.len == 0 || c->last.kind != PROCEDURE_RESULT || snapshot != 0) {
+    if (a->stage.lacks_time) {
+        fail(a, ERR_SERVER_IS_BUSY, PROCEDURE_NO_TIME);
+    } else if (c->home.len == 0 || c->last.kind != PROCEDURE_RESULT || snapshot != 0) {
         procedure_answer(alone_end(a), /* hlc */ snapshot);
     } else {
         enter(a, COMMITTING);
@@ -623,10 +625,13 @@ static void begin_run(struct procedure_ticket *ticket)
     struct procedure_call *c = a->call;
     struct procedure_stage *stage = &a->stage;
     struct region_info region;
+    /* A store that has started in a cut may never get its clock confirmed, but must pass calls on. */
+    bool needs_time = c->home.len > 0 || a->wants_snapshot;
     if (ticket->runner == NULL)
         err_set(&a->view.failure, ERR_SERVER_IS_BUSY, "there is no memory for the call's stack");
     if (!goes_on(a) ||
-        (procedure_stage_open(c->owner, c->ns, stage, &a->view.failure) != ERR_OK && !goes_on(a)))
+        (procedure_stage_open(c->owner, c->ns, needs_time, stage, &a->view.failure) != ERR_OK &&
+         !goes_on(a)))
         return;
     a->view.failure.code = ERR_OK; /* a namespace of Redis needs no app */
     a->epoch = epoch_of(c, &region);

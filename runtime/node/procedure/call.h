@@ -159,11 +159,13 @@ struct procedure_stage {
     struct script_app_room room;
     bool is_large; /* the room does not count */
     bool has_snapshot;
+    bool lacks_time; /* `limits.now` is a guess, so a run can only find the call's home */
     uint64_t seed;
 };
+#define PROCEDURE_NO_TIME "the store's clock gives no time now: try again soon"
 /* Sets all but the draft and the region, with the room of a batch. Errors as for node_apps_find(), unless the mode is
  * redis or the regions have to confirm the error. */
-MUST_USE err_t procedure_stage_open(struct node_procedures *p, uint32_t ns,
+MUST_USE err_t procedure_stage_open(struct node_procedures *p, uint32_t ns, bool needs_time,
                                     struct procedure_stage *ret, struct err *e);
 void procedure_stage_close(struct procedure_stage *stage); /* {0} is allowed */
 /* On a worker: runs the call, and sets `c->last`. Afterwards the draft has what the call wants to write. Returns the

@@ -473,7 +473,7 @@ static err_t renew_stage(struct procedure_queue *q, struct err *e)
     uint32_t ns = (uint32_t)q->id[1];
     b->keeps_history = node_txn_history_s(p->txn, ns) != 0;
     if (node_txn_check_namespace(p->txn, ns, &b->retention_s, e) != ERR_OK ||
-        procedure_stage_open(p, ns, &stage, e) != ERR_OK)
+        procedure_stage_open(p, ns, /* needs_time */ true, &stage, e) != ERR_OK)
         return e->code;
     stage.draft = b->stage.draft;
     b->stage.draft = NULL;

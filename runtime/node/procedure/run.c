@@ -11,8 +11,8 @@ enum { SMALL_MEMORY_BYTES = 32 << 20, SMALL_READ_BYTES = 16 << 20 };
 #define SMALL_CPU_NS                                                                               \
     (400 * MS) /* only a backstop: its instructions take half of that on a slow machine */
 
-err_t procedure_stage_open(struct node_procedures *p, uint32_t ns, struct procedure_stage *ret,
-                           struct err *e)
+err_t procedure_stage_open(struct node_procedures *p, uint32_t ns, bool needs_time,
+                           struct procedure_stage *ret, struct err *e)
 {
     struct node *n = p->node;
     struct node_app app = { 0 };
@@ -25,9 +25,9 @@ err_t procedure_stage_open(struct node_procedures *p, uint32_t ns, struct proced
         return rc;
     if (procedure_workers_start(&p->workers, e) != ERR_OK)
         return err_wrap(e, ERR_RESOURCE_EXHAUSTED, "could not start threads for procedures");
-    if (!region_hlc_next(n->regions, &now))
-        return err_set(e, ERR_SERVER_IS_BUSY,
-                       "the store's clock gives no time now: try again soon");
+    bool lacks_time = !region_hlc_next(n->regions, &now);
+    if (lacks_time && needs_time)
+        return err_set(e, ERR_SERVER_IS_BUSY, PROCEDURE_NO_TIME);
     const struct txn_limits *limits = p->txn->limits;
     const struct config *config = &n->config;
     size_t half_entry = storage_entry_max(n->store) / 2;
@@ -44,7 +44,8 @@ err_t procedure_stage_open(struct node_procedures *p, uint32_t ns, struct proced
     *ret = (struct procedure_stage){ .env = n->env,
                                      .app = app,
                                      .is_redis = is_redis,
-                                     .limits = { .now = now,
+                                     .lacks_time = lacks_time,
+                                     .limits = { .now = lacks_time ? region_hlc(n->regions) : now,
                                                  .store = n->node_id,
                                                  .ahead_ms = txn_ahead_ms(p->txn),
                                                  .max = max,
