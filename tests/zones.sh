@@ -8,9 +8,9 @@
 . "$(dirname "$0")/setup.sh"
 
 # The shipped parameters, with shorter times and smaller sizes. The cooldown is short so that the test sees needless
-# moves: a long one would delay them until after the checks.
+# moves: a long one would delay them until after the checks. No store counts as slow: other tests share the disk.
 quick="storage = { ballast_bytes = 0, segment_bytes = '8MiB' }, policy = { interval_ms = 300, params = {
-  pd = { cooldown_ms = 1000 }, placement = { max_down_ms = 5000, weigh_bytes = 1048576 },
+  pd = { cooldown_ms = 1000 }, slow = { sync_ms = 60000 }, placement = { max_down_ms = 5000, weigh_bytes = 1048576 },
   split = { max_bytes = 1048576, min_bytes = 16384, max_ops = 150, settle_ms = 1000 } } },"
 machine_zones=('' a a b b c c) # by node number
 declare -A zone_of=([1]=a [2]=a [3]=b [4]=b [5]=c) # by store id
