@@ -48,6 +48,11 @@ static bool was_local(uint64_t began)
     return sim_cluster_now(cluster) - began < ROUND_TRIP_NS / 10;
 }
 
+static bool took_one_round_trip(uint64_t began)
+{
+    return !was_local(began) && sim_cluster_now(cluster) - began < 2 * ROUND_TRIP_NS;
+}
+
 /* ---- The client's protocol ---- */
 
 static void check_stale_reads_are_local(void)
@@ -78,7 +83,7 @@ TEST(stale_read_of_idle_data_goes_to_the_nearest_replica)
     }
 }
 
-/* The first one refuses all reads. The second one lacks a write, and waits for it. */
+/* The first one refuses all reads. The second one lacks a write, and does not wait for it. */
 TEST(stale_read_goes_to_the_leader_if_the_nearest_replica_has_a_wrong_clock_or_a_hung_disk)
 {
     for (unsigned hangs = 0; hangs < 2; hangs++) {
@@ -91,10 +96,12 @@ TEST(stale_read_goes_to_the_leader_if_the_nearest_replica_has_a_wrong_clock_or_a
         CHECK_EQ(ASK(NET_RAW_PUT, RawPut, .key = PB_TEXT("a"), .value = PB_TEXT("1"))->status->code,
                  ERR_OK);
         sim_cluster_run(cluster, 3 * SECOND);
+        uint64_t began = sim_cluster_now(cluster);
         PbRawGetResponse *m =
             ASK(NET_RAW_GET, RawGet, .context = PB(Context, .stale_ms = 1000), .key = PB_TEXT("a"));
         CHECK_STR(err_name((err_t)m->status->code), err_name(ERR_OK));
         CHECK_BYTES(from_pb(m->value), BYTES("1"));
+        CHECK(took_one_round_trip(began));
         end();
     }
 }
@@ -228,6 +235,50 @@ TEST(readonly_connection_sees_its_own_writes)
     is_local("LLEN b\n", ":3\r\n");
     sim_cluster_run(cluster, 2 * SECOND);
     CHECK(is_local("LLEN b\nSTRLEN z\n", ":3\r\n:1\r\n"));
+    disconnect();
+    end();
+}
+
+TEST(readonly_does_not_wait_for_a_replica_that_is_far_behind)
+{
+    for (unsigned node = FAR_STORE; node <= GATEWAY; node++) {
+        start_with_keys(node);
+        sim_world_stall_lane(sim_cluster_world(cluster, FAR_STORE), ENV_LANE_LOG, 60 * SECOND);
+        is_local("SET a 3\nREADONLY\n", OK OK);
+        sim_cluster_run(cluster, 6 * SECOND);
+        uint64_t began = sim_cluster_now(cluster);
+        is_local("GET a\n", "$1\r\n3\r\n");
+        CHECK(took_one_round_trip(began));
+        disconnect();
+        end();
+    }
+}
+
+TEST(readonly_does_not_wait_for_a_replica_whose_engine_hangs)
+{
+    start_with_keys(FAR_STORE);
+    sim_world_stall_lane(sim_cluster_world(cluster, FAR_STORE), ENV_LANE_APPLY, 60 * SECOND);
+    is_local("SETRANGE c 100000 x\n", ":100001\r\n"); /* too large to be applied on the loop */
+    sim_cluster_run(cluster, 15 * SECOND);
+    uint64_t began = sim_cluster_now(cluster);
+    is_local("READONLY\nSTRLEN z\n", OK ":1\r\n");
+    CHECK(took_one_round_trip(began));
+    disconnect();
+    end();
+}
+
+/* The near replica lacks entry 2-0, which is older than the command. */
+TEST(readonly_xread_that_blocks_begins_at_the_latest_entry)
+{
+    start_with_keys(FAR_STORE);
+    is_local("XADD block 1-0 f v\n", "$3\r\n1-0\r\n");
+    sim_cluster_run(cluster, SECOND);
+    sim_world_stall_lane(sim_cluster_world(cluster, FAR_STORE), ENV_LANE_LOG, 60 * SECOND);
+    is_local("XADD block 2-0 f v\n", "$3\r\n2-0\r\n");
+    disconnect();
+    connect_to(FAR_STORE);
+    CHECK(is_local("READONLY\nXREAD STREAMS block 1-0\n", OK "*-1\r\n"));
+    is_local("XREAD COUNT 1 BLOCK 500 STREAMS block $\n", "*-1\r\n");
     disconnect();
     end();
 }

@@ -319,7 +319,7 @@ struct batch {
     uint32_t count;
     size_t bytes;
     unsigned flags; /* of any of its commands */
-    bool writes;
+    bool writes, may_block;
 };
 
 /* The home is the head of the first key (lua/redis/heads.lua). */
@@ -354,14 +354,24 @@ static bool is_outsider(struct redis_conn *c)
            !pd_user_may_use_some(user, ns);
 }
 
+/* Returns the place of an option of XREAD or XREADGROUP, up to STREAMS; 0: it has none, or is another command. */
+static uint32_t find_stream_option(const struct redis_command *command, struct resp_command args,
+                                   const char *name)
+{
+    bool has_options = command->first_key == 0 && strncmp(command->name, "xread", 5) == 0;
+    for (uint32_t i = 1; has_options && i < args.count && i < 10; i++) {
+        if (resp_is(resp_argument(args, i), name))
+            return i;
+        has_options = !resp_is(resp_argument(args, i), "streams");
+    }
+    return 0;
+}
+
 /* Returns the place of the first key, or 0. It is only a guess: a call with a wrong home is sent on. */
 static uint32_t first_key_of(const struct redis_command *command, struct resp_command args)
 {
-    bool reads_streams = command->first_key == 0 && strncmp(command->name, "xread", 5) == 0;
-    for (uint32_t i = 1; reads_streams && i < args.count && i < 10; i++)
-        if (resp_is(resp_argument(args, i), "streams"))
-            return i + 1;
-    return command->first_key;
+    uint32_t streams = find_stream_option(command, args, "streams");
+    return streams != 0 ? streams + 1 : command->first_key;
 }
 
 static void add_to_batch(struct redis_conn *c, struct batch *b, const struct redis_command *command,
@@ -372,6 +382,7 @@ static void add_to_batch(struct redis_conn *c, struct batch *b, const struct red
     b->bytes += args.encoded.len;
     b->flags |= command->flags;
     b->writes = b->writes || (command->flags & REDIS_READS) == 0;
+    b->may_block = b->may_block || find_stream_option(command, args, "block") != 0;
     uint32_t first_key = c->call.home.len == 0 ? first_key_of(command, args) : 0;
     if (first_key != 0 && first_key < args.count)
         redis_set_home(&c->call.home, resp_argument(args, first_key));
@@ -435,8 +446,8 @@ static void start_call(struct redis_conn *c, const struct batch *b, struct bytes
                     : until - now > ROUND_MS * MS ? ROUND_MS
                                                   : (uint32_t)((until - now + MS - 1) / MS);
     call->writes = b->writes;
-    /* FCALL must run the code of the latest push. */
-    bool needs_leader = b->writes || until != 0 ||
+    /* FCALL must run the code of the latest push, and `XREAD BLOCK ... $` must begin at the latest entry. */
+    bool needs_leader = b->writes || b->may_block || until != 0 ||
                         (b->flags & (REDIS_WATCHES | REDIS_NEEDS_FACTS | REDIS_IS_FCALL)) != 0;
     struct region_context staleness =
         needs_leader ? (struct region_context){ 0 } : redis_staleness(c);
