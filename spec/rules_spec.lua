@@ -25,15 +25,17 @@ describe('a file of rules/', function()
     ['min_per asks for 2 in zone=a, but the rule allows only 1 there'] = { isolate = 'zone', min_per = { zone = { a = 2 } } },
     ['max_per must be labels with counts from 1 to 9, such as { zone = 2 }, not a table'] = { max_per = { 'zone' } },
     ['exclusive needs a scope, and may_hold to say which stores are reserved for it'] = { exclusive = true, may_hold = print },
-    ['learners must be a whole number from 0 to 8 or \'all\', or one label with a count, such as { area = 1 }, not "every"'] = {
-      learners = 'every' },
+    ['learners must be a whole number from 0 to 8 or \'all\', not "every"'] = { learners = 'every' },
+    ["learners must be a whole number from 0 to 8 or 'all', not { area = 0 }; a table must have one label with a count from 1 to 8, "
+      .. 'such as { area = 1 }'] = { learners = { area = 0 } },
+    ['max_leaders must be a whole number from 1 to 1000000, not 0'] = { max_leaders = 0 },
     ['max_per must be labels with counts from 1 to 9, such as { zone = 2 }, not { zone = 0 }'] = { max_per = { zone = 0 } },
     ['prefixes must be a list of one or more keys of 1 to 1024 bytes, not a table'] = { scope = { prefixes = { 'a', nil, 'b' } } },
     ['the scope is empty: except leaves none of its keys'] = { scope = { prefix = 'ab' }, except = { prefix = 'a' } },
     ['split_key needs a scope in one namespace'] = { scope = { { namespace = 'a' }, { namespace = 'b' } }, split_key = print },
     ['max_replicas must be a whole number from 0 to 1000000, or a function, not -1'] = { max_replicas = -1 },
-    ['max_leaders must be a whole number from 1 to 1000000, or labels with such counts, such as { host = 4 }, not { host = 0 }'] =
-      { max_leaders = { host = 0 } },
+    ['max_leaders must be a whole number from 1 to 1000000, not { host = 0 }; a table must have labels with such counts, '
+      .. 'such as { host = 4 }'] = { max_leaders = { host = 0 } },
     ['together contradicts scatter'] = { together = true, scatter = true },
     ['apart_from names the rule "xx", which does not exist: did you mean "x"?'] = { { name = 'x' }, { name = 'other', apart_from = 'xx' } },
     ['apart_from names the rule "a", but their scopes overlap: leave the shared keys out with `except`'] = { apart_from = 'a' },

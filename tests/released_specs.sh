@@ -30,13 +30,11 @@ done
 amended_8ff4508a=(
     'sim/failures_spec s/stores = 65 \(.*\)1 to 64 stores/stores = 1e6 \11 to /' # the limit is higher
     'sim/failures_spec s/use: capacity, host, labels, zone/use: /'               # the message lists a further option
-    'sim/failures_spec s/use: capture, limits/use: capture, distances, limits/'  # and so does this one
     'sim/disks_spec s/capacity = 575000/capacity = 565000/'                      # an empty store is smaller
     'load_spec /is_false(stays(true, 15, 10000))/d' # a choice of load.lua that kept the balance from coming to rest
 )
 # shellcheck disable=SC2034
 amended_e2913320=(
-    'sim/failures_spec s/use: capture, limits/use: capture, distances, limits/' # the message lists a further option
     # What was too large for one call fits now.
     'sim/apps_spec s/for i = 1, 254 do\(.*\) 1012736 /for i = 1, 520 do\1 2097152 /' # keys have no limit of their own
     'sim/redis_scripts_spec s/for i = 1, 13000 do pcall/for i = 1, 101000 do pcall/'  # a script writes 100,000 rows

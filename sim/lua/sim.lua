@@ -54,8 +54,8 @@ local sim = {}
 ---@field log? string                   'info', 'warn', ...: writes the nodes' logs to standard error
 
 local OPTIONS = { seed = 'number', stores = 'number or table', zones = 'number', policies = 'string', policy = 'string',
-  rules = 'table', params = 'table', limits = 'table', time_of_day = 'string', log = 'string', capture = 'string',
-  distances = 'string' }
+  rules = 'table', params = 'table', limits = 'table', time_of_day = 'string', log = 'string', capture = 'string' }
+local ADDED_OPTIONS = { distances = 'string' }
 local LIMITS = { instructions = 'number', memory_bytes = 'number' }
 
 local function default_seed()
@@ -125,7 +125,7 @@ end
 ---@param options? Sim.Options
 ---@return Sim.Cluster  ready: the PD leader has heartbeats of every store, and every region has its replicas
 function sim.cluster(options)
-  local o = tables.check_options('sim.cluster', options or {}, OPTIONS)
+  local o = tables.check_options('sim.cluster', options or {}, OPTIONS, ADDED_OPTIONS)
   local stores = list_stores(o.stores or 3, o.zones or 3)
   local self = setmetatable({
     seed = o.seed or default_seed(), scripts = folder.of_options(o), deleted = {},

@@ -87,6 +87,10 @@ describe('a cluster on three continents', function()
 end)
 
 describe('distances', function()
+  it('are among the options that an error lists', function()
+    assert.error_matches(function() sim.cluster { distance = '' } end, 'zones, distances$')
+  end)
+
   it('name the line that is wrong', function()
     for line, problem in pairs {
       ['fra nyx 100ms'] = 'no store is in "nyx"; name a zone (ams, fra, hkg, iad, nyc, sin), or a label such as area=eu',

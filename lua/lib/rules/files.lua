@@ -41,7 +41,8 @@ local function show(value)
   return (type(value) == 'table' or type(value) == 'function') and 'a ' .. type(value) or tostring(value)
 end
 
----@alias kv.Field { what: string, fits: fun(value: any): boolean }
+--- `as_table`: what a table must be, if the field also takes one.
+---@alias kv.Field { what: string, as_table: string?, fits: fun(value: any): boolean }
 
 ---@param name type
 ---@param what string
@@ -102,14 +103,14 @@ local FIELDS = {
   may_hold = hook, may_lead = hook, may_learn = hook, prefer_replica = hook, prefer_leader = hook, split_at = hook, split_key = hook,
   voters = voters, isolate = text(63, "a label's name"), exclusive = switch,
   except = of_type('table', "a table such as { prefix = 'eu/' }"),
-  learners = { what = learners.what .. " or 'all', or one label with a count, such as { area = 1 }",
+  learners = { what = learners.what .. " or 'all'", as_table = 'one label with a count from 1 to 8, such as { area = 1 }',
     fits = function(value) return value == 'all' or learners.fits(value) or is_map(value, 1, number(1, PEERS_MAX - 1).fits) end },
   min_per = { what = 'one label with counts from 1 to 9 for its values, such as { zone = { a = 2, b = 1 } }',
     fits = function(value) return is_map(value, 1, function(of_value) return is_map(of_value, PEERS_MAX, voters.fits) end) end },
   max_per = { what = 'labels with counts from 1 to 9, such as { zone = 2 }',
     fits = function(value) return is_map(value, 8, voters.fits) end },
   together = switch, apart_from = text(100, "a rule's name"), moves = hook,
-  max_leaders = { what = leaders.what .. ', or labels with such counts, such as { host = 4 }',
+  max_leaders = { what = leaders.what, as_table = 'labels with such counts, such as { host = 4 }',
     fits = function(value) return leaders.fits(value) or is_map(value, 8, leaders.fits) end },
   max_replicas = { what = replicas.what .. ', or a function', fits = function(value) return replicas.fits(value) or hook.fits(value) end },
   merge = switch, balance = switch, scatter = switch,
@@ -167,7 +168,10 @@ local function check_fields(rule, owner, given, fields)
     local field = fields[name]
     name = tostring(name)
     if not field then files.fail(rule, name, ('%s has no field "%s": %s'):format(owner, name, suggest(name, fields))) end
-    if not field.fits(value) then files.fail(rule, name, ('%s must be %s, not %s'):format(name, field.what, show(value))) end
+    if not field.fits(value) then
+      local advice = type(value) == 'table' and field.as_table and '; a table must have ' .. field.as_table or ''
+      files.fail(rule, name, ('%s must be %s, not %s%s'):format(name, field.what, show(value), advice))
+    end
   end
 end
 
