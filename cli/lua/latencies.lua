@@ -1,6 +1,7 @@
 -- What reads and writes of each scope take from each zone, before and after a preview (lib/distances.lua).
 
 local distances = require 'lib.distances'
+local find = require('lib.rules.scopes').find
 
 local latencies = {}
 
@@ -11,7 +12,7 @@ local PAGE = 2000     -- regions
 ---@class kv.Layout
 ---@field distances kv.Distances
 ---@field zones string[]  sorted
----@field regions { start_key: string, ops: number, site: kv.Site }[]  in the order of their keys
+---@field regions { from: string, ops: number, site: kv.Site }[]  in the order of their keys
 
 ---@alias kv.Site { leader: table?, commit_ms: number? }  regions with the same leader and voters share one
 
@@ -51,25 +52,12 @@ function latencies.layout(call)
   repeat
     local page = call('region.list', { limit = PAGE, after = after })
     for _, region in ipairs(page) do
-      table.insert(layout.regions, { start_key = region.start_key, ops = region.reads_per_s + region.writes_per_s + IDLE_OPS,
+      table.insert(layout.regions, { from = region.start_key, ops = region.reads_per_s + region.writes_per_s + IDLE_OPS,
         site = site_of(layout, region, up, sites) })
     end
     after = page[1] and page[#page].end_key and page[#page].start_key
   until not after
   return layout
-end
-
---- Returns the index of the region that has the key.
----@param regions { start_key: string }[]
----@param key string
----@return integer
-local function find(regions, key)
-  local low, high = 1, #regions
-  while low < high do
-    local middle = math.ceil((low + high) / 2)
-    if regions[middle].start_key <= key then low = middle else high = middle - 1 end
-  end
-  return low
 end
 
 --- Returns a function that gives the mean times of a scope for a zone. Its regions count by their requests.
@@ -81,7 +69,7 @@ local function times_of(layout, bounds)
   for b = 1, #bounds, 2 do
     for i = find(regions, bounds[b]), #regions do
       local region = regions[i]
-      if bounds[b + 1] and region.start_key >= bounds[b + 1] then break end
+      if bounds[b + 1] and region.from >= bounds[b + 1] then break end
       sites[#sites + 1] = not ops[region.site] and region.site or nil
       ops[region.site], all = (ops[region.site] or 0) + region.ops, all + region.ops
     end

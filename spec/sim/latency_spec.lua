@@ -3,7 +3,9 @@ local continents = require 'spec.sim.continents'
 local core = require 'flotilla.simcore'
 local sim = require 'flotilla.sim'
 
-for _, name in ipairs { 'replay', 'readable_key', 'distances' } do package.loaded['lib.' .. name] = dofile('lua/lib/' .. name .. '.lua') end
+for _, name in ipairs { 'replay', 'readable_key', 'distances', 'rules.scopes' } do
+  package.loaded['lib.' .. name] = dofile('lua/lib/' .. name:gsub('%.', '/') .. '.lua')
+end
 package.loaded.survival = dofile 'cli/lua/survival.lua'
 local forecast, latencies = dofile 'cli/lua/forecast.lua', dofile 'cli/lua/latencies.lua'
 

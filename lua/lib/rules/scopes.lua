@@ -86,7 +86,7 @@ function scopes.index(rules)
 end
 
 -- Returns the position of the segment that has the key.
----@param segments kv.Segment[]
+---@param segments { from: string }[]  in the order of their keys
 ---@param key string
 ---@return integer
 function scopes.find(segments, key)
