@@ -94,10 +94,10 @@ static bool is_truthful(struct bytes ops, struct map *keys)
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t len)
 {
     struct map keys[2] = { 0 };
-    struct txn_batch *whole =
-        txn_batch_new((struct txn_rows){ read_row, write_row, keep_row, &keys[0] }, 0, SIZE_MAX);
+    struct txn_batch *whole = txn_batch_new(
+        (struct txn_rows){ read_row, write_row, keep_row, .self = &keys[0] }, 0, SIZE_MAX);
     struct txn_batch *single =
-        txn_batch_new((struct txn_rows){ read_row, write_row, keep_row, &keys[1] }, 0, 0);
+        txn_batch_new((struct txn_rows){ read_row, write_row, keep_row, .self = &keys[1] }, 0, 0);
     struct bytes in = bytes_from(data, len), step, first, last;
     struct txn_side side;
     uint8_t size;

@@ -116,8 +116,9 @@ static err_t keep_for_step(void *self, const struct txn_stored *row, const struc
 
 struct txn_batch *apply_new_steps(struct apply *apply, size_t keep_bytes)
 {
-    return txn_batch_new((struct txn_rows){ read_for_step, write_for_step, keep_for_step, apply },
-                         apply->overlay.seed, keep_bytes);
+    struct txn_rows rows = { read_for_step, write_for_step, keep_for_step, apply,
+                             .checks_claims = apply->ops == &engine_mem };
+    return txn_batch_new(rows, apply->overlay.seed, keep_bytes);
 }
 
 /* Adds the key's value to a conflict, if the command wants it and the key still has the result's version. */

@@ -1,5 +1,6 @@
 #include "batch_int.h"
 
+#include <assert.h>
 #include <stdlib.h>
 
 #include "base/arena.h"
@@ -159,8 +160,10 @@ struct txn_slot *txn_slot_of(struct txn_batch *b, uint32_t ns, struct bytes key,
     must(map_put(&b->slots, name, s, NULL));
     *b->last = s;
     b->last = &s->next;
-    if (has_no_row)
+    if (has_no_row) {
+        assert(!b->rows.checks_claims || read_stored(b, s, /* is_side */ false).bytes.len == 0);
         return s;
+    }
 
     s->row = read_row(b, s);
     count_slot(s);

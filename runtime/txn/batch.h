@@ -29,6 +29,7 @@ struct txn_rows {
     err_t (*keep)(void *self, const struct txn_stored *row, const struct txn_row *next,
                   struct err *e);
     void *self;
+    bool checks_claims; /* reads are cheap, so the batch asserts each `has_no_row` of a step */
 };
 
 /* step.h says what the fields mean for each kind of step. */

@@ -12,6 +12,8 @@
 #include "base/tso.h"
 #include "workload_int.h"
 
+#define PAST_STEP_NS (20 * MS)
+
 /* ---- Values ------------------------------------------------------------------------------------------------- */
 
 /* Returns the length of the padding in the value of write `number`. It is a hash of the number, so a reader can compute
@@ -95,6 +97,27 @@ static uint64_t stale_read_limit(const struct slot *s)
     return by_age > op->at ? by_age : op->at;
 }
 
+/* Call it before a result is recorded. */
+static void extend_past(struct workload *w)
+{
+    uint64_t now = writes_now(w->writes);
+    while (w->past.len / sizeof now <= sim_cluster_now(w->cluster) / PAST_STEP_NS)
+        must_append(&w->past, bytes_from(&now, sizeof now));
+}
+
+/* Returns writes_now() of the oldest moment that a read with a maximum age may show, however wrong the clocks are: its
+ * age plus hlc.max_offset_ms, by a clock that runs too slowly (nemesis.h). */
+static uint64_t oldest_moment(const struct slot *s)
+{
+    enum { DRIFT_PERCENT = 5 };
+    uint64_t offset_ms = sim_cluster_node_config(s->w->cluster, 0)->hlc.max_offset_ms, then = 0;
+    uint64_t age_ns = (s->op.stale_ms + offset_ms) * MS * (100 + DRIFT_PERCENT) / 100;
+    if (s->op.stale_ms != 0 && s->called_ns > age_ns)
+        memcpy(&then, s->w->past.data + (s->called_ns - age_ns) / PAST_STEP_NS * sizeof then,
+               sizeof then);
+    return then;
+}
+
 /* Adds the call of an operation on one key to the history. */
 static void begin_key_op(struct slot *s, struct key_op *p)
 {
@@ -124,6 +147,8 @@ void record_call(struct slot *s)
     update_clock_error(w);
     s->stale_stamp = stale_read_limit(s);
     s->stale_called = writes_now(w->writes);
+    extend_past(w);
+    s->stale_since = oldest_moment(s);
     /* stale reads are not linearizable, so they stay out of the history */
     for (unsigned i = 0; i < s->key_op_count && s->stale_stamp == 0; i++)
         begin_key_op(s, &s->key_ops[i]);
@@ -266,9 +291,10 @@ static void check_stale_read(struct slot *s, const struct key_op *p,
 {
     char why[200];
     struct writes_key key = { s->client, p->key, key_op_is_versioned(p) };
+    const struct writes *w = s->w->writes;
     if (result->outcome == SIM_CLIENT_DONE && result->found == (result->number != 0) &&
-        !writes_check_stale_read(s->w->writes, key, s->stale_stamp, s->stale_called, result->number,
-                                 why))
+        (!writes_check_stale_read(w, key, s->stale_stamp, s->stale_called, result->number, why) ||
+         !writes_check_stale_read(w, key, UINT64_MAX, s->stale_since, result->number, why)))
         report_error(s->w, s, why);
 }
 
@@ -335,6 +361,7 @@ void record_result(struct slot *s)
     struct workload *w = s->w;
     uint64_t numbers[KEY_OPS_MAX];
     w->event_count++; /* counts calls and results */
+    extend_past(w);
     update_clock_error(w);
     if (s->op.kind == SIM_CLIENT_TSO) {
         if (s->op.outcome == SIM_CLIENT_DONE) {

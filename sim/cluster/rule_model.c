@@ -12,7 +12,7 @@ static const char *const duties[PD_DUTIES] = { "voter", "learner", "leader" };
 static const char *const labels[MODEL_LABELS] = { "zone", "rack", "host" };
 static const char *const group_names[MODEL_GROUPS] = { "zone=a", "zone=b" };
 static const char *const reasons[] = { "", " (too far)", " (too slow)" };
-enum { REASONS = sizeof reasons / sizeof *reasons };
+enum { REASONS = sizeof reasons / sizeof *reasons, LABEL_VALUES = 4 };
 
 /* ---- Drawing ------------------------------------------------------------------------------------------------- */
 
@@ -30,8 +30,11 @@ static void draw_counts(struct prng *prng, struct model_rule *rule)
 {
     for (size_t label = 0; label < MODEL_LABELS; label++)
         rule->max_per[label] = prng_chance(prng, 1, 10) ? (uint8_t)prng_range(prng, 1, 2) : 0;
-    if (prng_chance(prng, 1, 8))
+    if (prng_chance(prng, 1, 4)) {
         rule->learners = PD_ALL_LEARNERS;
+        rule->learner_label = (int)prng_below(prng, MODEL_LABELS);
+        rule->learners_each = (int)prng_below(prng, 3);
+    }
     if (prng_chance(prng, 2, 3))
         return;
     for (size_t group = 0; group < MODEL_GROUPS; group++)
@@ -80,7 +83,7 @@ void model_draw(struct prng *prng, const struct pd_view *view,
         draw_rule(prng, bounds, &ret->rules[i]);
     for (size_t label = 0; label < MODEL_LABELS; label++)
         for (size_t i = 0; i < ret->store_count; i++)
-            ret->labels[label][i] = (uint8_t)prng_below(prng, 4);
+            ret->labels[label][i] = (uint8_t)prng_below(prng, LABEL_VALUES);
     for (size_t i = 0; i < ret->store_count; i++)
         ret->usable[i] = prng_chance(prng, 5, 6);
     ret->place_count = prng_below(prng, sizeof ret->places + 1);
@@ -107,6 +110,10 @@ static void put_counts(const struct model_table *t, const struct model_rule *rul
     for (size_t label = 0; label < MODEL_LABELS; label++)
         if (rule->max_per[label] != 0)
             value_set_number(max_per, labels[label], rule->max_per[label]);
+    if (rule->learners_each != 0) {
+        value_set_text(v, "learner_label", labels[rule->learner_label]);
+        value_set_number(v, "learners_each", rule->learners_each);
+    }
     if (rule->minimums[0] == 0)
         return;
     value_put_bytes(value_set(v, "minimums"), bytes_from(rule->minimums, MODEL_GROUPS));
@@ -170,7 +177,7 @@ struct value *model_tree(const struct model_table *t)
     value_put_list(list = value_set(tree, "rules"));
     for (const struct model_rule *rule = t->rules; rule < t->rules + t->count; rule++) {
         put_rule(t, rule, value_add(list));
-        isolates |= rule->isolate >= 0;
+        isolates |= rule->isolate >= 0 || rule->learners_each != 0;
         for (size_t label = 0; label < MODEL_LABELS; label++)
             isolates |= rule->max_per[label] != 0;
     }
@@ -341,6 +348,43 @@ static int find_excess(const struct model_table *t, const struct model_rule *rul
     return -1;
 }
 
+/* Returns the rule whose `learners` counts for the key, if it has areas; else NULL. */
+static const struct model_rule *areas_at(const struct model_table *t, struct bytes key)
+{
+    const struct model_rule *last = NULL;
+    for (const struct model_rule *rule = t->rules; rule < t->rules + t->count; rule++)
+        last = rule->learners >= 0 && has_key(rule, key) ? rule : last;
+    return last != NULL && last->learners_each != 0 ? last : NULL;
+}
+
+/* Returns true if the store's area has its learners on other stores that stay. */
+static bool is_area_full(const struct model_table *t, const struct model_rule *rule,
+                         const struct pd_region_view *r, uint64_t store, uint64_t leaving)
+{
+    const uint8_t *areas = t->labels[rule->learner_label];
+    int own = column_of(t, store), learners = 0;
+    for (const struct pd_peer_view *p = r->peers; own >= 0 && p < r->peers + r->peer_count; p++) {
+        int other = column_of(t, p->store);
+        bool stays = p->store != leaving && p->store != r->from && p->store != r->to;
+        learners += p->learner && stays && other >= 0 && other != own && areas[other] == areas[own];
+    }
+    return learners >= rule->learners_each;
+}
+
+/* Returns true if an area has too many learners of the region for one of its keys. */
+static bool crowds_an_area(const struct model_table *t, struct bytes key,
+                           const struct pd_region_view *r)
+{
+    const struct model_rule *rule = areas_at(t, key);
+    for (size_t i = 0; rule != NULL && i < r->peer_count; i++) {
+        const struct pd_peer_view *p = &r->peers[i];
+        if (p->learner && p->store != r->from && p->store != r->to &&
+            is_area_full(t, rule, r, p->store, 0))
+            return true;
+    }
+    return false;
+}
+
 static uint8_t answer_of(const struct model_table *t, const struct model_rule *rule,
                          enum pd_duty duty, uint64_t store)
 {
@@ -432,7 +476,7 @@ bool model_holds_back(const struct model_table *t, const struct pd_region_view *
     return true;
 }
 
-/* Raises the region's counts to those that one of its keys needs. */
+/* Raises the region's counts to those that one of its keys needs, and judges its learners by the areas of that key. */
 static void raise_counts(const struct model_table *t, struct bytes key, unsigned replicas,
                          struct pd_region_view *r)
 {
@@ -444,11 +488,17 @@ static void raise_counts(const struct model_table *t, struct bytes key, unsigned
             r->replicas = (unsigned)rule->voters;
     }
     if (learners == PD_ALL_LEARNERS) {
+        const struct model_rule *rule = areas_at(t, key);
+        int in_area[LABEL_VALUES] = { 0 };
         learners = 0;
-        for (const uint64_t *store = t->stores; store < t->stores + t->store_count; store++)
+        for (size_t i = 0; i < t->store_count; i++)
             learners += replicas + learners < PD_REPLICAS_MAX &&
-                        can_serve(t, key, PD_AS_LEARNER, *store) && !has_voter(r, *store);
+                        can_serve(t, key, PD_AS_LEARNER, t->stores[i]) &&
+                        !has_voter(r, t->stores[i]) &&
+                        (rule == NULL ||
+                         ++in_area[t->labels[rule->learner_label][i]] <= rule->learners_each);
     }
+    r->misplaced |= crowds_an_area(t, key, r);
     r->replicas = replicas > r->replicas ? replicas : r->replicas;
     r->learners = learners > r->learners ? learners : r->learners;
 }
@@ -496,6 +546,9 @@ bool model_forbids(const struct model_table *t, const struct pd_region_view *r, 
                      labels[label]);
             reason = excess;
         }
+        if (reason == NULL && duty == PD_AS_LEARNER && rule == areas_at(t, r->start_key) &&
+            is_area_full(t, rule, r, store, leaving))
+            reason = " (the stores with its value of the label have their learners)";
         if (reason == NULL || !model_covers(rule, r))
             continue;
         snprintf(why, 128, "rule %c forbids %s %s on store %" PRIu64 "%s",
@@ -519,6 +572,7 @@ bool model_is_kept(const struct model_table *t, const struct model_rule *rule,
         learners += p->learner;
     }
     return !r->straddles && !misses_minimum(t, rule, r) &&
+           !(rule == areas_at(t, r->start_key) && crowds_an_area(t, r->start_key, r)) &&
            (rule->voters < 0 || voters == r->replicas) &&
            (rule->learners < 0 || learners == r->learners);
 }

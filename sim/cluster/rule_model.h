@@ -16,6 +16,7 @@ struct model_rule {
     uint8_t max_per[MODEL_LABELS];                            /* 0: no limit */
     uint8_t minimums[MODEL_GROUPS], groups[MODEL_STORES_MAX]; /* all 0: it has no `min_per` */
     int isolate;                                              /* a label; -1: none */
+    int learner_label, learners_each;                         /* 0 for each: it has no areas */
     bool restricts[PD_DUTIES];
     uint8_t answers[PD_DUTIES][MODEL_STORES_MAX];
 };

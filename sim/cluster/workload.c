@@ -532,6 +532,7 @@ void workload_free(struct workload *w)
     slot_free(&w->probe);
     for (unsigned i = 0; i < EXTRA_SLOTS; i++)
         slot_free(&w->extra_slots[i]);
+    buf_free(&w->past);
     history_free(w->history);
     writes_free(w->writes);
     oracle_free(w->oracle);

@@ -41,7 +41,8 @@ struct slot {
     char end[8]; /* end key of a scan */
     /* a stale read must include all writes up to this stamp; 0: the operation is not a stale read */
     uint64_t stale_stamp;
-    uint64_t stale_called;      /* writes_now() at the call */
+    uint64_t stale_called; /* writes_now() at the call */
+    uint64_t stale_since;  /* it must include all writes that had returned at this writes_now() */
     uint64_t called, called_ns; /* workload.event_count and virtual time at the call */
     bool busy, is_probe, is_extra;
 };
@@ -61,6 +62,7 @@ struct workload {
     /* for each client and key: the version that the client received last; 0: the key was absent */
     uint64_t known_versions[SIM_CLUSTER_CLIENTS_MAX][KEYS_MAX];
     uint64_t clock_error_ms; /* greatest error of any node's wall clock so far */
+    struct buf past;         /* a uint64_t for each PAST_STEP_NS of true time: writes_now() then */
     struct workload_counts counts;
     char error[300];
     /* the probe (workload_probe): its slot and progress */
