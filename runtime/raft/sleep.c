@@ -3,6 +3,7 @@
  *   leader     is idle, and its driver calls raft_sleep() --> sends SLEEP to all, and sleeps: no heartbeats, no lease
  *   follower   gets SLEEP, and has applied all entries -----> sleeps: no election timeout
  *              gets SLEEP, and lacks entries ---------------> rejects it, which wakes the leader
+ *   leader     sleeps, and gets a late response ------------> repeats SLEEP, which may have overtaken a heartbeat
  *   sleeper    gets a message, a request or raft_wake() ----> is awake again, in the same role
  *
  * In a sleeping group no member notices that the leader is dead. So the driver must detect dead stores itself. All
@@ -40,6 +41,12 @@ bool raft_quiet(const struct raft *r)
     return true;
 }
 
+static void send_sleep(struct raft *r, raft_id to)
+{
+    raft_send(
+        r, (struct raft_msg){ .type = RAFT_MSG_SLEEP, .to = to, .index = raft_log_last(&r->log) });
+}
+
 err_t raft_sleep(struct raft *r)
 {
     if (r->why_broken != NULL)
@@ -55,9 +62,7 @@ err_t raft_sleep(struct raft *r)
         return rc;
     for (unsigned i = 0; i < r->conf.n; i++)
         if (r->conf.id[i] != r->cfg.id)
-            raft_send(r, (struct raft_msg){ .type = RAFT_MSG_SLEEP,
-                                            .to = r->conf.id[i],
-                                            .index = raft_log_last(&r->log) });
+            send_sleep(r, r->conf.id[i]);
     raft_read_end_lease(r);
     r->asleep = true;
     raft_check(r);
@@ -111,6 +116,9 @@ void raft_sleep_interrupt(struct raft *r, const struct raft_msg *m)
 {
     if (r->asleep && (m == NULL || interrupts_sleep(r, m)))
         wake(r);
+    else if (r->asleep && r->role == RAFT_LEADER && m->type < RAFT_MSG_STORE_APPEND &&
+             m->from != r->cfg.id)
+        send_sleep(r, m->from);
 }
 
 void raft_wake(struct raft *r, bool leader_lost)
