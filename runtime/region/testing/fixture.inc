@@ -119,6 +119,8 @@ static inline void transport_send(void *user, uint64_t store, struct buf *body)
 {
     struct machine *m = user;
     struct machine *to = machine(m->cluster, store);
+    /* a batch is handled when all of it has arrived, so this heartbeat would wait for data */
+    CHECK(!has_message(body, 1, RAFT_MSG_HEARTBEAT) || !has_message(body, 1, RAFT_MSG_APP));
     if (to->world == NULL || m->cluster->lost[m->id][store] ||
         has_message(body, m->cluster->withheld, RAFT_MSG_SNAP) ||
         has_message(body, m->cluster->unreported, REGION_MSG_REMOVED)) {
