@@ -100,6 +100,7 @@ static void was_sent(struct net_peer_call *call, err_t rc, struct bytes response
     struct outbox *o = container_of(call, struct outbox, call);
     bool goes_on = o->owner->state < REDIS_STOPPED;
     (void)response;
+    o->owner->topics.given_up += rc == ERR_UNDETERMINED;
     if (goes_on && rc != ERR_OK &&
         rc != ERR_UNAVAILABLE) /* that store has no subscribers, or is cut off */
         note_loss(o->owner);

@@ -6,6 +6,7 @@
  *    each subscriber at most once. Those of a node that cannot be reached miss it.
  *    A gateway gets the messages from a store (feed.c).
  * 2. A publisher waits for the responses, so its messages arrive in their order, and no faster than they are handled.
+ *    One without a response may still be on a broken link. It is dropped if a later one has come by another way.
  * 3. As in Redis, all databases share the channels. A user has the rights to a channel that it has to the key of that
  *    name in database 0.
  * 4. Each response says what the request has cost, and its user is charged for that (accounts.c). So publishers fill
@@ -19,6 +20,7 @@
 #include "base/msgpack.h"
 #include "base/pb.h"
 #include "fields/storepb.h"
+#include "storage/store.h"
 
 enum {
     TOPIC_NAME_MAX = COMMAND_KEY_MAX,
@@ -500,6 +502,18 @@ void redis_receive(struct node_redis *r, struct bytes request, struct buf *respo
     redis_handle_request(r, request, response);
 }
 
+static bool is_overtaken(struct node_redis *r, const struct net_request *request)
+{
+    uint64_t generation = redis_find_field(request->body, PB_PUB_SUB_REQUEST_GENERATION).value,
+             sender = request->caller->store;
+    if (generation == 0)
+        return false;
+    if (generation < (uintptr_t)map_get_u64(&r->topics.generations, sender))
+        return true;
+    must(map_put_u64(&r->topics.generations, sender, (void *)(uintptr_t)generation, NULL));
+    return false;
+}
+
 static void handle_pubsub(void *redis, const struct node_call *call)
 {
     struct buf response = { 0 };
@@ -509,7 +523,8 @@ static void handle_pubsub(void *redis, const struct node_call *call)
         return;
     }
     node_put_status(&response, PB_PUB_SUB_RESPONSE_STATUS, ERR_OK, BYTES(""), /* backoff_ms */ 0);
-    redis_receive(redis, call->request->body, &response);
+    if (!is_overtaken(redis, call->request))
+        redis_receive(redis, call->request->body, &response);
     node_call_reply(call, ERR_OK, &response);
     buf_free(&response);
 }
@@ -520,6 +535,7 @@ void redis_pubsub_init(struct node_redis *r)
                                                               NEEDS_NODE, GATEWAY_ALLOWED,
                                                               REPEAT_UNSAFE, AUDIT_NEVER) };
     map_init(&r->topics.subscriptions, r->scripts.by_name.seed);
+    map_init(&r->topics.generations, r->scripts.by_name.seed);
     for (int kind = 0; kind < REDIS_TOPIC_KINDS; kind++) {
         map_init(&r->topics.by_name[kind], r->scripts.by_name.seed);
         list_init(&r->topics.of_kind[kind]);
@@ -549,6 +565,7 @@ static void store_answered(struct net_peer_call *peer, err_t rc, struct bytes re
 {
     struct round *round = container_of(peer, struct round_call, peer)->round;
     struct redis_conn *c = round->conn;
+    c->owner->topics.given_up += rc == ERR_UNDETERMINED;
     if (rc == ERR_OK)
         charge_for(c, response);
     if (rc == ERR_OK && round->keeps_responses)
@@ -564,6 +581,8 @@ struct buf redis_begin_request(const struct node_redis *r, enum redis_topic_kind
     struct buf request = { 0 };
     pb_append_item(&request, PB_PUB_SUB_REQUEST_DATABASE, r->databases[0].name);
     pb_append_u64(&request, PB_PUB_SUB_REQUEST_KIND, kind);
+    pb_append_u64(&request, PB_PUB_SUB_REQUEST_GENERATION,
+                  (storage_starts(r->node->store)->count << 40) + r->topics.given_up);
     return request;
 }
 

@@ -116,6 +116,7 @@ void redis_check_end(struct node_redis *r)
     map_free(&r->scripts.by_name);
     map_free(&r->commands);
     map_free(&r->topics.subscriptions);
+    map_free(&r->topics.generations);
     for (int kind = 0; kind < REDIS_TOPIC_KINDS; kind++)
         map_free(&r->topics.by_name[kind]);
     free(r->command_memory);
