@@ -48,9 +48,7 @@ static void handle_heartbeat(void *user, const struct node_call *call)
     if (rc == ERR_OK)
         rc = pd_handle_heartbeat(d->node->pd, call->request->body, &answer, &e);
     if (rc == ERR_OK) {
-        if (!call->request->caller->is_relayed)
-            node_revoked_seen(d->node->revoked, call->request->caller->store,
-                              call->request->caller->peer);
+        node_revoked_seen(d->node->revoked, call->request);
         node_pd_reply(call, &answer);
     } else {
         node_pd_refuse(d->node, call, rc, e.msg);

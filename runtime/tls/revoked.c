@@ -84,6 +84,14 @@ bool tls_is_revoked(struct tls *tls, X509 *certificate)
     return true;
 }
 
+void tls_own_serial(const struct tls *tls, char ret[41])
+{
+    X509 *own = own_certificate(tls);
+    ret[0] = '\0';
+    if (own != NULL)
+        tls_serial(own, ret, 41);
+}
+
 bool tls_revokes_own(const struct tls *tls, const struct tls_revocation *r)
 {
     char name[65], serial[41];

@@ -94,6 +94,8 @@ void tls_save_revoked(struct tls *tls);
 int64_t tls_revoked_expires(const struct tls *tls);
 /* Returns true if `r` names this node's own certificate: by serial number or, if r->serial is "", by common name. */
 bool tls_revokes_own(const struct tls *tls, const struct tls_revocation *r);
+/* Writes the serial number of this node's own certificate, as in struct tls_revocation; "": it has none. */
+void tls_own_serial(const struct tls *tls, char ret[41]);
 /* Returns true if the peer at `address` (as in struct env_peer) has shown the certificate with this serial number, on a
  * connection that is still open. */
 bool tls_peer_has_shown(const struct tls *tls, const char *address, const char *serial);

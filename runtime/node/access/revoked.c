@@ -12,6 +12,9 @@
 #include "dispatcher/row.h"
 #include "pd/check_proposal.h"
 #include "node_int.h"
+#include "base/pb.h"
+#include "fields/pdpb.h"
+#include "net/rpc.h"
 #include "tls/own_certificate.h"
 #include "tls/tls.h"
 
@@ -23,6 +26,8 @@ struct member {
     uint64_t store;
     uint64_t last_heartbeat; /* env_now() */
     struct env_peer peer;
+    char serial[PD_REVOKED_SERIAL +
+                1]; /* instead of these, if the heartbeat came through another store */
 };
 struct node_revoked {
     struct node *node;
@@ -77,8 +82,10 @@ static bool is_member(const struct node_revoked *r, const struct member *m)
                      : env_now(r->node->env) - m->last_heartbeat < GATEWAY_TIMEOUT_NS;
 }
 
-void node_revoked_seen(struct node_revoked *r, uint64_t store, const struct env_peer *peer)
+void node_revoked_seen(struct node_revoked *r, const struct net_request *heartbeat)
 {
+    const struct env_peer *peer = heartbeat->caller->peer;
+    uint64_t store = heartbeat->caller->store;
     size_t at = 0, kept = 0;
     if (!peer->is_node)
         return;
@@ -92,7 +99,16 @@ void node_revoked_seen(struct node_revoked *r, uint64_t store, const struct env_
         r->count = kept + 1;
         at = kept;
     }
-    r->members[at] = (struct member){ store, env_now(r->node->env), *peer };
+    struct member *m = &r->members[at];
+    *m = (struct member){ .store = store, .last_heartbeat = env_now(r->node->env), .peer = *peer };
+    if (!heartbeat->caller->is_relayed)
+        return;
+    m->peer = (struct env_peer){ .is_node = true, .is_gateway = peer->is_gateway };
+    struct bytes in = heartbeat->body;
+    for (struct pb_field f; pb_next(&in, &f);)
+        if (f.number == PB_STORE_HEARTBEAT_REQUEST_CERTIFICATE_SERIAL && f.bytes.len > 0 &&
+            f.bytes.len < sizeof m->serial)
+            memcpy(m->serial, f.bytes.data, f.bytes.len);
 }
 
 /* Returns true if `name` is the common name in the certificate of the node at `address`. A node's common name is its
@@ -102,13 +118,14 @@ static bool is_name_of(const char *name, const char *address)
     return strncmp(address, name, PD_REVOKED_NAME) == 0;
 }
 
-/* Returns true if `entry` revokes the certificate of the peer. */
-static bool revokes_peer(const struct node *n, const struct pd_revocation *entry,
-                         const struct env_peer *peer)
+/* Returns true if `entry` revokes the certificate of the member. */
+static bool revokes_member(const struct node *n, const struct pd_revocation *entry,
+                           const struct member *m)
 {
     return entry->serial[0] != '\0'
-               ? tls_peer_has_shown(n->options.tls, peer->address, entry->serial)
-               : strcmp(entry->name, peer->name) == 0;
+               ? strcmp(entry->serial, m->serial) == 0 ||
+                     tls_peer_has_shown(n->options.tls, m->peer.address, entry->serial)
+               : strcmp(entry->name, m->peer.name) == 0;
 }
 
 /* Returns true if an administrator has removed the store. Asks the placement driver, because this node's copy of the
@@ -136,7 +153,7 @@ static uint64_t find_store_that_uses(const struct node_revoked *revoked,
         return n->node_id;
     for (size_t i = 0; i < revoked->count; i++)
         if (!revoked->members[i].peer.is_gateway &&
-            revokes_peer(n, entry, &revoked->members[i].peer) &&
+            revokes_member(n, entry, &revoked->members[i]) &&
             is_member(revoked, &revoked->members[i]) && !is_removed(n, revoked->members[i].store))
             return revoked->members[i].store;
     /* Only for a revocation by name: also stores that have sent no heartbeat to this node. */
@@ -283,7 +300,7 @@ static const char *find_moved_gateway_name(const struct node *n, const char *add
     for (size_t i = 0; i < view.store_count; i++)
         for (size_t k = 0; is_name_of(address, view.stores[i].address) && k < revoked->count; k++)
             if (revoked->members[k].store == view.stores[i].id &&
-                revoked->members[k].peer.is_gateway &&
+                revoked->members[k].peer.is_gateway && revoked->members[k].peer.name[0] != '\0' &&
                 strcmp(revoked->members[k].peer.name, address) != 0)
                 return revoked->members[k].peer.name;
     return NULL;

@@ -16,9 +16,10 @@ struct node_revoked;
  * store is open. */
 struct node_revoked *node_revoked_new(struct node *n);
 void node_revoked_free(struct node_revoked *r); /* NULL is allowed */
-/* Remembers that `store`, which may be a gateway, uses the certificate of `peer`. Has no effect if the peer has not
- * shown the certificate of a node. The PD leader calls it for each accepted heartbeat. */
-void node_revoked_seen(struct node_revoked *r, uint64_t store, const struct env_peer *peer);
+/* Remembers which certificate the sender of a heartbeat uses, which may be a gateway. Has no effect without the
+ * certificate of a node. The PD leader calls it for each accepted heartbeat. */
+struct net_request;
+void node_revoked_seen(struct node_revoked *r, const struct net_request *heartbeat);
 /* Refuses cert.revoke with the serial number of the sender's own certificate: ERR_FAILED_PRECONDITION. Call it on the
  * node that the sender is connected to, because other nodes do not know this certificate. */
 MUST_USE err_t node_revoked_check_not_own(const struct node *n, const struct value *arguments,

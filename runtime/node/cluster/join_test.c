@@ -693,6 +693,35 @@ TEST(gateway_that_has_moved_is_revoked_by_its_old_name)
     cluster_free(c);
 }
 
+TEST(certificate_of_a_store_behind_a_broken_link_is_not_revoked)
+{
+    struct cluster *c = cluster_new();
+    struct node_cluster_request request = { .done = request_done };
+    struct value arguments = { 0 };
+    struct machine *m = calloc(2, sizeof *m);
+    struct node *near = start_node(c, &m[0], "store", "127.0.0.1:7703", /* token */ 2);
+    struct node *far = start_node(c, &m[1], "store", "127.0.0.1:7704", /* token */ 3);
+    char serial[PD_REVOKED_SERIAL + 1];
+    sim_world_cut_link(m[1].world, c->first.machine.world, true);
+    sim_world_reset_streams(m[1].world);
+    sim_world_run_for(c->home, 20 * SECOND);
+    CHECK(pd_is_leader(node_pd(c->first.node)));
+    tls_own_serial(m[1].tls, serial);
+    value_put_map(&arguments);
+    value_put_text(value_set(&arguments, "serial"), serial);
+    node_cluster_run(c->first.node, "cert.revoke", &arguments, &request);
+    sim_world_run_for(c->home, 5 * SECOND);
+    CHECK_EQ(request.rc, ERR_FAILED_PRECONDITION);
+    CHECK_CONTAINS(request.error.msg, "uses that certificate");
+    value_put_nil(&arguments);
+    node_close(near);
+    node_close(far);
+    machine_free(&m[0]);
+    machine_free(&m[1]);
+    free(m);
+    cluster_free(c);
+}
+
 /* A certificate has only the first 64 bytes of a node's address. In Kubernetes addresses are often longer. */
 TEST(long_address_revokes_the_certificate_that_has_its_beginning)
 {

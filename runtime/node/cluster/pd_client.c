@@ -615,6 +615,7 @@ static void send_heartbeat(struct node_pd_client *a)
     head.cursor = pd_metadata_cursor(&a->metadata);
     buf_clear(&a->heartbeat);
     pd_heartbeat_put(&a->heartbeat, &head);
+    node_reports_put_certificate(n, &a->heartbeat);
     if (!head.disk_hangs) {
         node_reports_put(&a->reports, n->regions, &a->heartbeat);
         node_operators_put_results(&a->operators, &a->heartbeat);

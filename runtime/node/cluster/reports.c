@@ -4,11 +4,14 @@
 #include <stdlib.h>
 
 #include "base/must.h"
+#include "base/pb.h"
 #include "config/labels.h"
+#include "fields/pdpb.h"
 #include "node_int.h"
 #include "pd/check_proposal.h"
 #include "pd/report.h"
 #include "storage/state.h"
+#include "tls/tls.h"
 
 enum {
     /* Bytes for changed regions in one heartbeat. The rest is sent with the next one. */
@@ -288,4 +291,12 @@ void node_reports_put_view(struct buf *out, const struct pd_region_view *region)
     report.region.sample_count = report.region.zone_count = 0;
     report.region.middle_key = (struct bytes){ 0 };
     pd_report_put(out, PD_HEARTBEAT_REPORT, &report);
+}
+
+void node_reports_put_certificate(const struct node *n, struct buf *out)
+{
+    char serial[PD_REVOKED_SERIAL + 1] = "";
+    if (n->options.tls != NULL)
+        tls_own_serial(n->options.tls, serial);
+    pb_append_bytes(out, PB_STORE_HEARTBEAT_REQUEST_CERTIFICATE_SERIAL, BYTES(serial));
 }
