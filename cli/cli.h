@@ -70,6 +70,7 @@ struct cli {
     char **words; /* the command line; borrowed */
     int word_count;
     const char *endpoint; /* --endpoint, else $FLOTILLA_ENDPOINT, else the default */
+    bool prefers_nearest; /* --nearest */
     /* where the endpoint was set, for messages: "--endpoint", "$FLOTILLA_ENDPOINT" or "the
      * default" */
     const char *endpoint_from;

@@ -138,6 +138,7 @@ int cli_connect(struct cli *cli)
         .endpoint = cli->endpoint,
         .identity = "flotilla-cli",
         .timeout_ms = cli->timeout_ms,
+        .prefer_nearest = cli->prefers_nearest,
         /* With a long --timeout, a node that hangs is left as soon as without one. */
         .connect_ms = cli->timeout_ms < CONNECT_MS ? cli->timeout_ms : 0,
     };

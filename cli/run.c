@@ -26,6 +26,7 @@ static const struct cli_option globals[] = {
     { "password-file", 0, "FILE",
       "the password for --user (default: $FLOTILLA_PASSWORD, else the terminal asks for it)" },
     { "namespace", 'n', "NAME", "the namespace of the keys (default: default)" },
+    { "nearest", 0, NULL, "of several endpoints, prefer the one that answers fastest" },
     { "output", 'o', "FORMAT", "table (default), json, lua or raw" },
     { "timeout", 0, "MS", "give up after MS milliseconds (default: 10000)" },
     { "help", 'h', NULL, "show what a command does, with examples" },
@@ -232,7 +233,7 @@ int cli_apply_global_option(struct cli *cli, int which, const char *argument, bo
     static const char *const formats[] = { "table", "json", "lua", "raw" };
     int code = -1;
     uint64_t n;
-    switch (globals[which].name[0]) { /* no two long names have the same first letter */
+    switch (globals[which].name[0]) { /* names with the same first letter share a case */
     case 'e':
         cli->endpoint = argument;
         cli->endpoint_from = "--endpoint";
@@ -247,6 +248,10 @@ int cli_apply_global_option(struct cli *cli, int which, const char *argument, bo
         cli->password_file = argument;
         break;
     case 'n':
+        if (globals[which].argument == NULL) {
+            cli->prefers_nearest = true;
+            break;
+        }
         cli->namespace_name = argument;
         cli->namespace_given = true;
         break;
@@ -285,7 +290,7 @@ static bool accepts(const struct cli_command *c, const char *global)
     case 'u': /* user */
     case 'p': /* password-file */
         return c->connects;
-    case 'n': /* namespace */
+    case 'n': /* namespace, nearest */
         return c->has_namespace;
     case 'o': /* output */
         return c->formats;

@@ -43,6 +43,8 @@ errs 'the port is neither a number nor a name'
 case_of 'raw keys'
 run 0 "$f" kv put k1 v1
 is ''
+run 0 "$f" kv get k1 --nearest -e "$endpoint,localhost:$port"
+is v1
 run 0 "$f" kv get k1
 is v1
 run 0 "$f" kv get k1 -o raw
