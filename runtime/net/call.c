@@ -204,7 +204,7 @@ static bool refuse_early(struct net_conn *c, const struct net_frame *f, const st
             NET_BUSY_BACKOFF_MS);
     } else {
         /* the rights for a relayed request are checked where it is done */
-        return s->authorize != NULL && h != &net_relay_handler && refuse_unauthorized(c, f, caller);
+        return s->authorize != NULL && f->method != NET_RELAY && refuse_unauthorized(c, f, caller);
     }
     return true;
 }
@@ -272,7 +272,7 @@ void net_call_start(struct net_conn *c, const struct net_frame *f, const struct 
     s->stats.inflight_bytes += f->body.len;
     c->expected += call->expected;
     s->expected += call->expected;
-    h->handle(h->user, call);
+    (f->method == NET_RELAY ? net_relay_handler.handle : h->handle)(h->user, call);
 }
 
 void net_call_refuse_skipped(struct net_conn *c)

@@ -2,6 +2,11 @@
  *
  *   | from u64 | to u64 | method u16 | flags u8 | body |
  *
+ * The receiver of a message has got no hello from its sender. So the body has what a hello is checked by. The response
+ * is empty.
+ *
+ *   | incarnation u64 | length u16 | start history | body of the push |
+ *
  * The response has the inner method if it is from the store `to`. With the method NET_RELAY it is the Status of a store
  * on the way: UNDETERMINED if the request may have been done, any other code if not. */
 #pragma once
@@ -17,6 +22,8 @@ enum net_envelope_flag {
     NET_ENVELOPE_URGENT = 1, /* this one and the next: as in struct net_peer_call */
     NET_ENVELOPE_IMPATIENT = 2,
     NET_ENVELOPE_OF_GATEWAY = 4, /* `from` has shown the certificate of a gateway */
+    NET_ENVELOPE_MESSAGE = 8,    /* not a request */
+    NET_ENVELOPE_HOP = 32,       /* each store on the way adds this, as long as the sum fits */
 };
 
 struct net_envelope {
@@ -41,6 +48,6 @@ static inline MUST_USE bool net_envelope_take(struct bytes *in, struct net_envel
 
 struct net_peers;
 struct net_peer_call;
-/* Like net_peers_call(), for the second half of the way: only over a working connection to the store e->to. */
+/* Like net_peers_call(), for the rest of the way: only if the store e->to is known to be in reach. */
 void net_peers_pass_on(struct net_peers *p, const struct net_envelope *e,
                        struct net_peer_call *call);

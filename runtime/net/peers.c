@@ -71,7 +71,7 @@ void net_peers_frame_uncount(struct net_peers_store *s, struct net_peers_frame *
 static void drop_frame(struct net_peers_store *s, struct net_peers_frame *f)
 {
     s->dropped += f->kind == NET_FRAME_PUSH;
-    s->queued_bytes -= f->body.len;
+    s->queued_bytes -= f->kind == NET_FRAME_PUSH ? f->body.len : 0;
     net_peers_frame_uncount(s, f);
     if (f->call != NULL)
         f->call->frame = NULL;
@@ -350,6 +350,7 @@ static struct net_peers_store *store_new(struct net_peers *p, uint64_t id)
     s->id = id;
     s->timer.fire = store_timer;
     list_init(&s->queue);
+    list_init(&s->held);
     list_init(&s->calls);
     list_init(&s->unreachable_link);
     return s;
@@ -456,7 +457,7 @@ static void open_express(struct net_peers_store *s)
 static struct net_peers_store *for_urgent(struct net_peers_store *s)
 {
     bool has_express = s != NULL && s->express != NULL && peers_is_reachable(s->express);
-    return has_express && peers_load_of(s).backlog > 0 ? s->express : s;
+    return has_express && peers_load_has_backlog(s) ? s->express : s;
 }
 
 struct net_peer_load net_peers_load(const struct net_peers *p, uint64_t store)
@@ -471,7 +472,6 @@ static void enqueue(struct net_peers_store *s, struct net_peers_frame *f)
 {
     f->counted = true;
     list_push_back(&s->queue, &f->link);
-    s->queued_bytes += f->body.len;
     connect_or_write(s);
 }
 
@@ -497,8 +497,15 @@ static void send_message(struct net_peers *p, uint64_t store, uint16_t method, s
                          bool urgent)
 {
     struct net_peers_store *s = p->closing ? NULL : find(p, store);
-    if (s != NULL)
+    struct net_peers_store *through = s != NULL && !s->is_blocked ? peers_via_of(s) : NULL;
+    if (through != NULL) {
+        peers_via_send(s, through, method, body, urgent);
+        return;
+    }
+    if (s != NULL) {
         open_express(s);
+        peers_via_search(s);
+    }
     if (urgent)
         s = for_urgent(s);
     bool fits = body->len <= NET_FRAME_MAX - NET_FRAME_HEADER;
@@ -514,6 +521,7 @@ static void send_message(struct net_peers *p, uint64_t store, uint16_t method, s
     f->body = buf_take(body);
     s->messages++;
     s->message_bytes += f->body.len;
+    s->queued_bytes += f->body.len;
     s->may_lose_messages = true;
     enqueue(s, f);
 }
@@ -557,6 +565,8 @@ void net_peers_start_call(struct net_peers *p, struct net_peers_store *s,
     uint8_t envelope[NET_ENVELOPE_BYTES], *end = envelope;
     if (e != NULL)
         net_envelope_put(&end, e);
+    if (e != NULL && (e->flags & NET_ENVELOPE_MESSAGE) != 0 && s != NULL && !p->closing)
+        open_express(s);
     if (call->urgent)
         s = for_urgent(s);
     call->relayed_to = e != NULL ? e->to : 0;
@@ -599,27 +609,22 @@ void net_peers_start_call(struct net_peers *p, struct net_peers_store *s,
 void net_peers_call(struct net_peers *p, uint64_t store, struct net_peer_call *call)
 {
     struct net_peers_store *s = find(p, store), *through = s != NULL ? peers_via_of(s) : NULL;
-    /* Published messages keep their order. On another way one could pass a call that has ended without an answer. */
-    if (through == NULL || call->method == NET_PUBSUB) {
-        net_peers_start_call(p, s, /* envelope */ NULL, call);
-        if (s != NULL)
-            peers_via_search(s);
+    if (through != NULL) {
+        peers_via_call(s, through, call, /* flags */ 0);
         return;
     }
-    uint8_t flags =
-        (call->urgent ? NET_ENVELOPE_URGENT : 0) | (call->impatient ? NET_ENVELOPE_IMPATIENT : 0);
-    net_peers_start_call(p, through,
-                         &(struct net_envelope){ p->node_id, store, call->method, flags }, call);
-    net_peers_connect(p, store); /* the link may work again */
+    net_peers_start_call(p, s, /* envelope */ NULL, call);
+    if (s != NULL)
+        peers_via_search(s);
 }
 
 void net_peers_pass_on(struct net_peers *p, const struct net_envelope *e,
                        struct net_peer_call *call)
 {
     struct net_peers_store *s = find(p, e->to);
-    bool can = s != NULL && peers_is_reachable(s) && s->conn->takes_relays;
-    net_peers_start_call(p, can ? s : NULL, e, call);
-    if (!can)
+    bool is_direct = s != NULL && peers_is_reachable(s) && s->conn->takes_relays;
+    net_peers_start_call(p, is_direct || s == NULL ? s : peers_via_of(s), e, call);
+    if (!is_direct)
         net_peers_connect(p, e->to);
 }
 

@@ -20,13 +20,14 @@
  *
  * On a slow link, data waits in the queue and in the buffers of kernels and routers. net_peers_load() tells senders how
  * much, so that they can hold further data back. Meanwhile urgent messages and calls take a second connection, the
- * express one, on which nothing waits. So they may overtake others, also earlier urgent ones.
+ * express one, on which nothing waits. So they may overtake others, also earlier urgent ones. Calls
+ * wait here for room on the link, and later messages pass them. So neither kind starves the other.
  *
  * A store is silent if it has left two pings unanswered, or an attempt to connect has timed out. Until it sends
  * something again, new calls end at once, so that their callers can try elsewhere.
  *
- * While a store cannot be reached, calls go through another store that reaches it, if there is one (peers_via.c). They
- * end with the same codes, and may overtake earlier calls. Messages do not take this way.
+ * While a store cannot be reached, calls and messages go through other stores, if these reach it (peers_via.c). Calls
+ * end with the same codes. Both may overtake earlier ones when the way changes.
  *
  * The hello response shows whether the intended store has answered. If it was another node, the connection is closed,
  * and the reason is logged.
@@ -79,7 +80,8 @@ struct net_peers_config {
     struct bytes starts;
     const char *identity; /* "flotilla/0.1.0" */
     struct net_peers_limits limits;
-    bool uses_relays; /* calls may go through another store */
+    const bool
+        *uses_relays; /* while true, calls and messages may go through other stores; NULL: never */
     bool has_express; /* stores that get messages also get an express connection */
     /* Called when messages to `store` were lost, or may have been. NULL is allowed. The callback may call all functions
      * here except net_peers_close(). */
@@ -118,7 +120,8 @@ void net_peers_set_second_address(struct net_peers *p, uint64_t store, const cha
 /* Connects to the store although there is nothing to send, so that its round trip is measured. Has no effect for an
  * unknown store. */
 void net_peers_connect(struct net_peers *p, uint64_t store);
-/* For tests: while a store is blocked, every attempt to connect to it fails. Has no effect for an unknown store. */
+/* For tests: while a store is blocked, every attempt to connect to it fails, and its messages are dropped. Has no
+ * effect for an unknown store. */
 void net_peers_block(struct net_peers *p, uint64_t store, bool block);
 /* Removes a store: drops its messages and ends its calls. Has no effect for an unknown store. */
 void net_peers_remove(struct net_peers *p, uint64_t store);
@@ -135,7 +138,7 @@ void net_peers_send_urgent(struct net_peers *p, uint64_t store, uint16_t method,
 void net_peers_drop(struct net_peers *p, uint64_t store, struct buf *body);
 
 struct net_peer_load {
-    /* Bytes that were sent, and are not known to have arrived. The last ones, less than confirm_bytes, are left out. */
+    /* Bytes of messages that are not known to have arrived. The last ones, less than confirm_bytes, are left out. */
     uint64_t backlog;
     uint64_t carried; /* bytes that the connection delivers in about half a second; 0: not known */
 };

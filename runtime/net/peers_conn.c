@@ -5,7 +5,7 @@
  *
  * 1. Queued frames are sent in order, and those of a turn are a single write. The stream holds at most PEERS_WINDOW
  *    bytes that the kernel has not accepted, or a single larger frame. All other frames wait in the queue, so it is
- *    certain that they were not sent.
+ *    certain that they were not sent. Requests for which the link has no room step aside for the others.
  * 2. Pushes have no response, so a store may be alive and send nothing. After some time without input, the store gets a
  *    ping. After silent_ms without input, the connection is closed. Pings also measure the round trip: the id of a
  *    ping is the time at which it was sent. For that, a busy connection gets one too, in every other check.
@@ -109,13 +109,28 @@ static void write_frame(struct peers_conn *c, struct net_peers_frame *f)
     env_stream_write(c->stream, iov, raw.len > 0 ? 3 : 2, &f->write);
 }
 
+/* Returns the frame whose turn it is; NULL: none. */
+static struct net_peers_frame *next_frame(struct peers_conn *c)
+{
+    struct net_peers_store *s = c->store;
+    bool takes_call = peers_load_takes_call(c);
+    if (takes_call && !list_empty(&s->held))
+        return container_of(s->held.next, struct net_peers_frame, link);
+    while (!list_empty(&s->queue)) {
+        struct net_peers_frame *f = container_of(s->queue.next, struct net_peers_frame, link);
+        if (takes_call || f->call == NULL || f->call->urgent)
+            return f;
+        list_push_back(&s->held, list_pop_front(&s->queue));
+    }
+    return NULL;
+}
+
 void peers_conn_write_queue(struct peers_conn *c)
 {
     struct net_peers_store *s = c->store;
     /* Before READY, the hello response has not confirmed who the peer is, so frames could reach the wrong node. */
     assert(s->state == NET_PEER_READY);
-    while (!list_empty(&s->queue)) {
-        struct net_peers_frame *f = container_of(s->queue.next, struct net_peers_frame, link);
+    for (struct net_peers_frame *f; (f = next_frame(c)) != NULL;) {
         if (c->given_bytes > 0 && c->given_bytes + f->body.len > PEERS_WINDOW)
             return;
         if (NET_FRAME_HEADER + f->body.len > c->frame_max) {
@@ -123,7 +138,10 @@ void peers_conn_write_queue(struct peers_conn *c)
             continue;
         }
         list_remove(&f->link);
-        s->queued_bytes -= f->body.len;
+        if (f->kind == NET_FRAME_PUSH)
+            s->queued_bytes -= f->body.len;
+        else
+            c->load.calls += f->body.len;
         write_frame(c, f);
         peers_load_ask(c);
     }

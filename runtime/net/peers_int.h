@@ -3,7 +3,7 @@
  *   peers.c        stores, limits, messages and calls
  *   peers_conn.c   one connection: connecting, hello, frames, liveness
  *   peers_load.c   how much of a connection's output has arrived, and how fast
- *   peers_via.c    finds another store through which calls can go
+ *   peers_via.c    finds another store through which calls and messages can go
  *
  * Lifetimes. A store lives from net_peers_set_address() to net_peers_remove(). A connection lives until its stream is
  * closed. Before that it may be detached: conn->store becomes NULL, and the store may open another connection. A frame
@@ -59,6 +59,7 @@ struct peers_load {
     uint64_t written, asked, confirmed;
     uint64_t since;        /* env_now() of the last confirmation, or of the request after a pause */
     double bytes, busy_ns; /* confirmed lately, and in which time */
+    uint64_t calls;        /* about so many of the bytes after `confirmed` are requests */
 };
 
 struct peers_conn {
@@ -84,10 +85,10 @@ struct peers_conn {
 
 /* The way to a store through another one (peers_via.c). */
 struct peers_via {
-    uint64_t store;      /* 0: none is known */
-    uint64_t next_round; /* env_now() before which no store is asked again */
-    size_t cursor;       /* in peers->stores: where the next round begins */
-    bool is_found;       /* in this round */
+    uint64_t store;         /* 0: none is known */
+    uint64_t next_round;    /* env_now() before which no store is asked again */
+    size_t cursor;          /* in peers->stores: where the next round begins */
+    struct peers_load load; /* of the messages that take this way, from end to end */
     struct peers_probe {
         struct net_peer_call call;
         uint64_t through; /* 0: the call is not running */
@@ -112,10 +113,11 @@ struct net_peers_store {
     bool has_refused; /* the last hello: so this node must not go around it */
     /* CONNECTING, HELLO: timeout. PAUSED: end of the pause. READY: liveness check. */
     struct env_timer timer;
-    uint64_t ping_ns;  /* interval of liveness checks */
-    struct list queue; /* frames that wait for a connection, in order */
-    uint64_t queued_bytes;
-    struct list calls; /* running calls */
+    uint64_t ping_ns;      /* interval of liveness checks */
+    struct list queue;     /* frames that wait for a connection, in order */
+    struct list held;      /* requests from the queue that wait for room on the link, in order */
+    uint64_t queued_bytes; /* of the messages in the queue */
+    struct list calls;     /* running calls */
     /* in peers->unreachable_stores, until `unreachable` is called */
     struct list unreachable_link;
     /* A connection is needed: since the last attempt began, there was something to send, or a connection broke. */
@@ -156,7 +158,8 @@ struct net_peers {
     unsigned pooled;                 /* number of frames in `pool` */
     size_t conns; /* number of connections; this struct is not freed before all are closed */
     uint64_t next_id;
-    bool has_express, uses_relays, closing;
+    const bool *uses_relays;
+    bool has_express, closing;
 };
 
 static inline bool peers_is_reachable(const struct net_peers_store *s)
@@ -215,6 +218,12 @@ struct net_peers_store *peers_via_of(const struct net_peers_store *s);
 void peers_via_search(struct net_peers_store *s);
 /* Call it when the store `through` has not reached the store `to`. */
 void peers_via_failed(struct net_peers *p, uint64_t to, uint64_t through);
+/* Starts a call to `s` through the other store. `flags`: those of the envelope that `call` does not imply. */
+void peers_via_call(struct net_peers_store *s, struct net_peers_store *through,
+                    struct net_peer_call *call, uint8_t flags);
+/* Sends a message to `s` through the other store. Frees `body`. */
+void peers_via_send(struct net_peers_store *s, struct net_peers_store *through, uint16_t method,
+                    struct buf *body, bool urgent);
 void peers_via_free(struct net_peers_store *s);
 
 /* ---- peers_load.c ---- */
@@ -223,4 +232,10 @@ void peers_via_free(struct net_peers_store *s);
 void peers_load_ask(struct peers_conn *c);
 /* Handles the answer to a ping. Returns false if it is no confirmation. */
 bool peers_load_confirm(struct peers_conn *c, uint64_t ping_id);
+/* Call it when further bytes are known to have arrived. */
+void peers_load_arrived(struct peers_load *l, uint64_t bytes, uint64_t now);
+/* Returns true if the requests that are under way leave room for another. */
+bool peers_load_takes_call(const struct peers_conn *c);
+/* Returns true if a frame that is sent now would wait behind data. */
+bool peers_load_has_backlog(const struct net_peers_store *s);
 struct net_peer_load peers_load_of(const struct net_peers_store *s);

@@ -72,6 +72,26 @@ TEST(peers_urgent_frames_overtake_a_backlog)
     finish();
 }
 
+TEST(peers_calls_leave_room_for_messages)
+{
+    enum { CALLS = 60 }; /* six seconds of the link */
+    static const uint8_t body[MESSAGE] = { [7] = 1 };
+    struct ask q[CALLS];
+    begin_slow(4);
+    for (int i = 0; i < CALLS; i++)
+        ask(&q[i], a, 2, LATER, bytes_from(body, sizeof body), NO_DEADLINE);
+    run(2 * second);
+    CHECK(net_peers_load(a->peers, 2).backlog < MESSAGE);
+    send_to(a, 2, 10);
+    run(3 * second / 2);
+    CHECK_EQ(b->got[1].last, a->sent[2]);
+    run(3 * second);
+    CHECK_EQ(b->held_count, CALLS); /* they have kept the link full */
+    for (int i = 0; i < CALLS; i++)
+        CHECK(net_peers_cancel(&q[i].call));
+    finish();
+}
+
 TEST(peers_urgent_frames_keep_their_place_without_a_backlog)
 {
     begin_slow(3);

@@ -81,14 +81,35 @@ TEST(relay_is_used_only_while_the_link_is_broken)
     end();
 }
 
-TEST(relay_carries_no_published_messages)
+TEST(relay_carries_messages_and_measures_the_whole_way)
 {
-    struct ask q;
     begin_broken(1);
-    ask(&q, a, 2, NET_PUBSUB, BYTES("x"), second);
-    WAIT(q.done);
-    CHECK_EQ(q.rc, ERR_UNAVAILABLE);
-    buf_free(&q.body);
+    sim_world_freeze(worlds[2], second / 2);
+    send_to(a, 2, 100000);
+    run(second / 4);
+    CHECK(net_peers_load(a->peers, 2).backlog > 100000);
+    WAIT(net_peers_load(a->peers, 2).backlog == 0);
+    CHECK_EQ(b->got[1].last, 1);
+    CHECK_EQ(b->got[1].incarnation, 0x1000000000000001u);
+    cut(3, 2, true);
+    send_to(a, 2, 10);
+    WAIT(a->unreachable[2] == 1);
+    end();
+}
+
+TEST(relay_admits_a_request_by_the_limits_of_its_method)
+{
+    enum { ASKS = 70 }; /* more than inflight_max */
+    struct ask q[ASKS];
+    begin_broken(1);
+    sim_world_freeze(worlds[2], second / 2);
+    for (int i = 0; i < ASKS; i++)
+        ask(&q[i], a, 2, ECHO, BYTES("x"), second);
+    run(second / 4);
+    CHECK(!q[0].done && q[ASKS - 1].done && q[ASKS - 1].rc == ERR_SERVER_IS_BUSY);
+    run(second);
+    for (int i = 0; i < ASKS; i++)
+        buf_free(&q[i].body);
     end();
 }
 

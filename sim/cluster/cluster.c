@@ -71,6 +71,7 @@ struct client_machine { /* machine of a client */
 };
 
 struct sim_cluster {
+    bool uses_relays;
     struct sim_cluster_config config;
     struct sim_cluster_counts counts;
     struct prng prng;
@@ -338,6 +339,7 @@ static void apply_machine_faults(struct machine *m)
 static struct node_options make_node_options(struct machine *m)
 {
     return (struct node_options){ .env = sim_world_env(m->world),
+                                  .uses_relays = &m->cluster->uses_relays,
                                   .log = m->log,
                                   .engine = &engine_mem,
                                   .config = &m->config,
@@ -654,8 +656,14 @@ void sim_cluster_cut_zones(struct sim_cluster *c, unsigned from, unsigned to, bo
                 set_link(c, a, b, cut);
 }
 
+void sim_cluster_forbid_relays(struct sim_cluster *c)
+{
+    c->uses_relays = false;
+}
+
 void sim_cluster_restore_links(struct sim_cluster *c)
 {
+    c->uses_relays = true;
     unsigned n = c->config.nodes + c->config.clients;
     for (unsigned a = 0; a < n; a++)
         for (unsigned b = 0; b < n; b++)
@@ -817,6 +825,7 @@ struct sim_cluster *sim_cluster_new(const struct sim_cluster_config *config)
            config->joiners < config->nodes && config->clients <= SIM_CLUSTER_CLIENTS_MAX);
     assert(config->nodes - config->joiners <= SIM_CLUSTER_FOUNDERS_MAX);
     c->config = *config;
+    c->uses_relays = true;
     prng_seed(&c->prng, config->seed);
     promises_init(&c->promises);
     c->base_world = sim_world_new(config->seed, NULL);

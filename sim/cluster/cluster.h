@@ -133,6 +133,8 @@ struct env *sim_cluster_client_env(struct sim_cluster *c, unsigned client);
 void sim_cluster_cut_link(struct sim_cluster *c, unsigned from, unsigned to);
 void sim_cluster_restore_link(struct sim_cluster *c, unsigned from, unsigned to);
 void sim_cluster_restore_links(struct sim_cluster *c); /* restores all links */
+/* Until sim_cluster_restore_links(), no node goes around a cut link. */
+void sim_cluster_forbid_relays(struct sim_cluster *c);
 bool sim_cluster_is_cut(const struct sim_cluster *c, unsigned from, unsigned to);
 /* Puts a machine into a zone of the network, before it has connections. That does not change the zone in its config.
  * sim_world_set_distance() on the base world sets round trips and bandwidths between zones. */

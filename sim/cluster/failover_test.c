@@ -224,4 +224,19 @@ TEST(a_node_with_a_broken_link_serves_every_method_through_another)
         }
 }
 
+/* The leader sees the log of the node grow after its restart, but gets its hello only later. */
+TEST(a_node_that_restarts_behind_a_broken_link_is_not_taken_for_an_older_copy)
+{
+    struct sim_cluster *c = start(4);
+    unsigned leader = wait_for_leader(c), node = (leader + 1) % STORES;
+    sim_cluster_cut_link(c, node, leader);
+    sim_cluster_crash(c, node, SIM_CRASH_LOSE, SECOND);
+    sim_cluster_run(c, 15 * SECOND);
+    send_table(c, node, 3500 * MS, is_served);
+    sim_cluster_restore_links(c);
+    sim_cluster_run(c, 10 * SECOND);
+    CHECK_EQ(sim_cluster_counts(c)->exits_failed, 0);
+    sim_cluster_free(c);
+}
+
 TEST_MAIN()

@@ -609,4 +609,43 @@ TEST(call_fetches_more_keys_than_a_store_reads_at_a_time)
     end();
 }
 
+/* ---- Published messages ---- */
+
+static void was_pushed(void *user, size_t len, err_t rc)
+{
+    (void)rc;
+    ((struct sent *)user)->len += len;
+}
+
+static void subscriber_connected(struct env_connect *connect, err_t rc, struct env_stream *stream)
+{
+    static const struct env_stream_ops ops = { give_room, was_pushed, closed };
+    struct sent *s = container_of(connect, struct sent, connect);
+    CHECK_EQ(rc, ERR_OK);
+    s->stream = stream;
+    env_stream_start(stream, &ops, s);
+    env_stream_write(stream, &s->command, 1, &s->write);
+}
+
+TEST(published_messages_go_around_a_broken_link_and_keep_their_order)
+{
+    start_with_redis();
+    struct sent *subscriber = send_to(high, "SUBSCRIBE c\n");
+    subscriber->connect.done = subscriber_connected;
+    sim_cluster_run(cluster, SECOND);
+    CHECK_REPLY(send_to(low, "PUBLISH c first\n"), ":1");
+    sim_cluster_cut_link(cluster, low, high);
+    CHECK_REPLY(send_to(low, "PUBLISH c second\n"), ":0"); /* it waits on the link */
+    sim_cluster_run(cluster, SECOND);
+    CHECK_REPLY(send_to(low, "PUBLISH c third\n"), ":1");
+    sim_cluster_restore_links(cluster);
+    sim_cluster_run(cluster, SECOND);
+    CHECK_REPLY(send_to(low, "PUBLISH c fourth\n"), ":1");
+    sim_cluster_run(cluster, SECOND);
+    CHECK(strstr(subscriber->reply, "third") != NULL &&
+          strstr(subscriber->reply, "second") == NULL);
+    env_stream_close(subscriber->stream);
+    end();
+}
+
 TEST_MAIN()

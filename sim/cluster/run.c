@@ -271,6 +271,8 @@ static void check_after_faults(struct run *r)
         check_batches(r);
     if (!failed(r))
         side_loads_cut_region_1(r->side);
+    if (!failed(r) && r->plan->nodes >= 3 && (!r->plan->is_short || r->plan->seed % 3 == 0))
+        side_loads_cut_links(r->side);
 }
 
 /* In three seeds of seven, a long run ends with the loss of stores and a recovery. */

@@ -81,6 +81,9 @@ struct tracker *side_loads_tracker(struct side_loads *s);
 void side_loads_finish(struct side_loads *s, struct workload *workload);
 /* Cuts some nodes from region 1, checks that they serve their keys, and ends the cut. Call it last. */
 void side_loads_cut_region_1(struct side_loads *s);
+/* Cuts single links, checks that all nodes serve keys through the others, and restores the links. Call it after the
+ * final checks. */
+void side_loads_cut_links(struct side_loads *s);
 /* Returns the first error so far, or NULL. */
 const char *side_loads_error(const struct side_loads *s);
 /* Returns how many results of each load were checked. */

@@ -176,6 +176,28 @@ TEST(slow_link_under_overload_carries_only_writes_that_succeed)
     sim_cluster_free(c);
 }
 
+/* The last two voters reach each other only through the spare store, and one half of that way is slow. */
+TEST(slow_way_through_another_store_carries_a_majority)
+{
+    unsigned leader;
+    struct sim_cluster *c = start(5, &leader);
+    unsigned other = (leader + 1) % 3, down = (leader + 2) % 3;
+    sim_cluster_keep_down(c, down);
+    sim_cluster_crash(c, down, SIM_CRASH_KILL, SECOND);
+    sim_cluster_cut_link(c, leader, other);
+    set_link(c, SPARE, other, 100 * MS, BYTES_PER_S);
+    sim_cluster_run(c, 15 * SECOND);
+    leader = wait_for_leader(c);
+    sim_client_set_leader(sim_cluster_client(c, 0), leader);
+    raft_term term = term_of(c, leader);
+    struct load load = { .writers = 100, .value_bytes = VALUE, .for_ns = 10 * SECOND };
+    uint64_t ns = run_load(c, &load);
+    CHECK_EQ(term_of(c, leader), term);
+    CHECK_EQ(load.outcomes[SIM_CLIENT_NOT_DONE] + load.outcomes[SIM_CLIENT_UNDETERMINED], 0);
+    CHECK((uint64_t)load.outcomes[SIM_CLIENT_DONE] * VALUE * SECOND / ns > BYTES_PER_S * 8 / 10);
+    sim_cluster_free(c);
+}
+
 TEST(slow_link_to_a_minority_slows_no_writer)
 {
     unsigned leader;

@@ -367,11 +367,14 @@ static int l_distance(lua_State *L)
     return 0;
 }
 
-/* cut(from, to) blocks the link between two machines in one direction. heal() restores all links. */
+/* cut(from, to, is_strict) blocks the link between two machines in one direction. After a strict one, nodes go around
+ * no cut. heal() restores all links. */
 static int l_cut(lua_State *L)
 {
     struct lua_cluster *self = check_cluster(L);
     sim_cluster_cut_link(self->c, machine_argument(L, 2), machine_argument(L, 3));
+    if (lua_toboolean(L, 4))
+        sim_cluster_forbid_relays(self->c);
     return 0;
 }
 

@@ -188,7 +188,7 @@ static void open_peers(struct node *n, struct logger *log, struct net_peers_limi
         .identity = "flotilla/test",
         .limits = limits,
         .has_express = n->has_express,
-        .uses_relays = n->relays,
+        .uses_relays = &n->relays,
         .unreachable = on_unreachable,
         .refused = on_refused,
         .user = n,

@@ -41,7 +41,8 @@ static bool is_connected(void *user, uint64_t store)
 {
     const struct node *n = user;
     struct net_peer_status peer;
-    return net_peers_status(n->peers, store, &peer) && peer.state == NET_PEER_READY;
+    return net_peers_status(n->peers, store, &peer) &&
+           (peer.state == NET_PEER_READY || peer.via != 0);
 }
 
 static uint64_t round_trip_of(void *user, uint64_t store)
@@ -172,6 +173,7 @@ static void put_directories(void *self, struct buf *out)
 
 err_t node_stores_open(struct node *n, struct err *e)
 {
+    static const bool always = true;
     snprintf(n->identity, sizeof n->identity, "flotilla/%s", n->options.version);
     uint8_t starts[STORAGE_STARTS_MAX];
     size_t len = storage_starts_encode(storage_starts(n->store), starts);
@@ -185,7 +187,7 @@ err_t node_stores_open(struct node *n, struct err *e)
         .limits.ping_ms = 500,
         .limits.confirm_bytes = n->options.limits != NULL ? n->options.limits->link_bytes / 8 : 0,
         .has_express = true,
-        .uses_relays = true,
+        .uses_relays = n->options.uses_relays != NULL ? n->options.uses_relays : &always,
         .unreachable = peer_unreachable,
         .refused = peer_refused_us,
         .tls_refusal = last_tls_refusal,

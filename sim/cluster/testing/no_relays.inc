@@ -13,6 +13,6 @@ err_t __wrap_net_peers_open(struct env *env, struct logger *log,
                             struct err *e)
 {
     struct net_peers_config direct = *config;
-    direct.uses_relays = false;
+    direct.uses_relays = NULL;
     return __real_net_peers_open(env, log, &direct, ret, e);
 }

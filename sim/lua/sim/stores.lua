@@ -149,13 +149,14 @@ function cluster:slow(store, sync_ms)
 end
 
 --- Blocks all links between these groups of stores: c:partition({ 1, 2 }, { 3, 4, 5 }). Clients still reach all stores.
+--- Unlike after c:cut(), nothing goes through a third store either.
 ---@param ... integer[]
 function cluster:partition(...)
   local groups = { ... }
   for a, from in ipairs(groups) do
     for b, to in ipairs(groups) do
       for _, one in ipairs(a ~= b and from or {}) do -- links within a group stay
-        for _, other in ipairs(to) do self.core:cut(node_of(self, one), node_of(self, other)) end
+        for _, other in ipairs(to) do self.core:cut(node_of(self, one), node_of(self, other), true) end
       end
     end
   end
