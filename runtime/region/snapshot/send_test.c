@@ -123,6 +123,35 @@ TEST(snapshot_arrives_over_a_slow_connection)
     cluster_free(c);
 }
 
+/* A store that stops closes the BULK lane first. The last job of the LOG lane then gives the snapshot its turn. */
+TEST(snapshot_that_waits_for_its_link_reads_no_part_while_the_store_stops)
+{
+    struct cluster *c = cluster_of(816, /* stores */ 4, /* behind_max */ 20);
+    struct machine *m = leader(c), *f = machine(c, 4);
+    struct put p;
+    struct buf body = { 0 };
+    char key[16];
+    for (int i = 0; i < 40; i++) {
+        snprintf(key, sizeof key, "%d", i);
+        big_start_at(m, &p, &body, key, 25 << 10);
+        wait_for(c, &p);
+    }
+    buf_free(&body);
+    m->regions->config.limits.part_bytes = m->regions->config.limits.link_bytes = 30 << 10;
+    f->bytes_per_s = 10 << 10;
+    change_one(c, 1, RAFT_CC_LEARNER, 100, f->id);
+    run_for(c, 10 * SECOND);
+    for (int ms = 0; m->regions->links.waiters == 0; ms++, run_for(c, MS))
+        CHECK(ms < 60000);
+    CHECK(!list_empty(&m->regions->snapshots.outgoing));
+    sim_world_stall_lane(m->world, ENV_LANE_LOG, SECOND);
+    put_start(m, &p, "last", "write", 10 * SECOND);
+    run_for(c, MS);
+    CHECK(m->regions->links.waiters > 0);
+    f->bytes_per_s = 0; /* the link has room again */
+    cluster_free(c);
+}
+
 /* The disk of a new member hangs while a snapshot arrives, but its store still answers. The leader must not keep its
  * log for that member until the disk works again: by then the leader's disk would be full. */
 TEST(snapshot_for_a_store_whose_disk_hangs_holds_the_log_for_a_limited_time)
