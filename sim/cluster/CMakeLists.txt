@@ -24,4 +24,5 @@ target_link_options(sim_cluster_replies_test PRIVATE -Wl,--wrap=region_propose,-
 target_link_options(sim_cluster_txn_outage_test PRIVATE -Wl,--wrap=region_propose)
 target_link_options(sim_cluster_calls_test PRIVATE -Wl,--wrap=region_propose,--wrap=storage_scan)
 target_link_options(sim_cluster_redis_calls_test PRIVATE -Wl,--wrap=region_propose,--wrap=script_app_call,--wrap=txn_reserve)
-target_link_options(sim_cluster_apps_test PRIVATE -Wl,--wrap=node_cluster_run,--wrap=node_reports_store)
+target_link_options(sim_cluster_apps_test PRIVATE -Wl,--wrap=node_cluster_run,--wrap=node_reports_store
+  -Wl,--wrap=storage_app_since,--wrap=pd_revisions_add)

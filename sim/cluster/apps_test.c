@@ -12,6 +12,7 @@
 #include "pd/version.h"
 #include "region/region.h"
 #include "sim_cluster/replicas.h"
+#include "storage/apps.h"
 #include "testing/namespace_fixture.inc"
 #include "testing/no_relays.inc"
 
@@ -407,6 +408,124 @@ TEST(a_store_that_has_missed_a_push_answers_no_call_without_keys_from_old_code)
     push(c, 2);
     CHECK_EQ(wait_for_stores(c, 2), STORES - 1);
     CHECK_EQ(call_at(c, missing), 2);
+    sim_cluster_free(c);
+}
+
+/* So many reads of any store's replica, for a question, find no revision: a merge has just deleted the row. */
+static unsigned missing_rows;
+
+typedef err_t read_since(struct storage *, uint64_t, uint32_t, uint64_t *, struct err *);
+read_since __real_storage_app_since, __wrap_storage_app_since;
+err_t __wrap_storage_app_since(struct storage *store, uint64_t region, uint32_t ns, uint64_t *ret,
+                               struct err *e)
+{
+    if (missing_rows == 0)
+        return __real_storage_app_since(store, region, ns, ret, e);
+    missing_rows--;
+    *ret = 0;
+    return ERR_OK;
+}
+
+TEST(a_revision_that_is_missing_for_a_moment_lets_no_old_code_run)
+{
+    unsigned leader, missing = 0;
+    struct sim_cluster *c = start(11, &leader);
+    while (missing == leader || missing == wait_for_leader(c))
+        missing++;
+    value_free(
+        try_command(c, "app.push",
+                    "{\"namespace\":\"tested\",\"files\":[{\"name\":\"procedures/number.lua\","
+                    "\"text\":\"return function() return 1 end\"}]}"));
+    CHECK_EQ(wait_for_stores(c, 1), STORES);
+    cut_from_pd_leader(c, missing);
+    push(c, 2);
+    CHECK_EQ(wait_for_stores(c, 2), STORES - 1);
+    missing_rows = 1;
+    CHECK_EQ(call_at(c, missing), 2);
+    CHECK_EQ(missing_rows, 0);
+    sim_cluster_free(c);
+}
+
+static unsigned refused_revisions; /* so many further ones */
+
+typedef err_t add_revision(struct pd *, const struct value *, struct err *);
+add_revision __real_pd_revisions_add, __wrap_pd_revisions_add;
+err_t __wrap_pd_revisions_add(struct pd *pd, const struct value *draft, struct err *e)
+{
+    if (refused_revisions == 0)
+        return __real_pd_revisions_add(pd, draft, e);
+    refused_revisions--;
+    return err_set(e, ERR_SERVER_IS_BUSY, "the test refuses it");
+}
+
+TEST(a_revision_that_region_1_has_lost_is_replaced_although_the_first_tries_fail)
+{
+    unsigned leader;
+    struct sim_cluster *c = start(12, &leader);
+    push(c, 1);
+    CHECK_EQ(wait_for_stores(c, 1), STORES);
+    struct region_store *regions = node_regions(sim_cluster_node(c, leader));
+    struct buf app = { 0 }, body = { 0 };
+    storage_app_encode(&(struct storage_app){ region_hlc(regions), .revision = 2 }, &app);
+    struct command command = { .kind = COMMAND_APP, .namespace_id = NS, .value = buf_bytes(&app) };
+    CHECK_EQ(command_encode(&command, &body), ERR_OK);
+    struct bytes bytes = buf_bytes(&body);
+    struct namespace_write w = { .write = { .commands = &command,
+                                            .bodies = &bytes,
+                                            .count = 1,
+                                            .deadline = UINT64_MAX,
+                                            .done = namespace_written } };
+    region_propose(regions, &w.write);
+    sim_cluster_run(c, 2 * SECOND);
+    CHECK(w.done && w.write.rc == ERR_OK);
+
+    refused_revisions = 2;
+    sim_cluster_crash(c, wait_for_leader(c), SIM_CRASH_RANDOM,
+                      SECOND); /* the next one asks again */
+    sim_cluster_run(c, 20 * SECOND);
+    CHECK_EQ(refused_revisions, 0);
+    CHECK_EQ(wait_for_stores(c, 2), STORES);
+    CHECK_EQ(call(c, SECOND), 1);
+    buf_free(&app);
+    buf_free(&body);
+    sim_cluster_free(c);
+}
+
+TEST(a_push_reaches_hundreds_of_regions_while_calls_go_on)
+{
+    enum { REGIONS = 300 }; /* more than are asked at once */
+    unsigned leader;
+    struct sim_cluster *c = start(13, &leader);
+    struct region_info region;
+    uint8_t keys[REGIONS][6];
+    value_free(try_command(c, "policy.pause", "{}")); /* it would merge them */
+    for (unsigned i = 0; i < REGIONS; i++) {
+        store_u32_be(keys[i], NS);
+        store_u16_be(keys[i] + 4, (uint16_t)(i + 1));
+        for (int tries = 0; !replicas_split_at(c, bytes_from(keys[i], 6)); tries++) {
+            CHECK(tries < 1000);
+            sim_cluster_run(c, 10 * MS);
+        }
+        sim_cluster_run(c, 20 * MS);
+    }
+    sim_cluster_run(c, 5 * SECOND);
+    for (unsigned revision = 1; revision <= 2; revision++) {
+        uint64_t began = sim_cluster_now(c), first = 0, since;
+        push(c, revision);
+        CHECK(revision == 1 || call(c, SECOND) > 0);
+        CHECK_EQ(wait_for_stores(c, revision), STORES);
+        CHECK(sim_cluster_now(c) - began < 3 * SECOND);
+        for (unsigned i = 0; i < REGIONS; i++) {
+            struct err e = { 0 };
+            CHECK((leader = leader_of(c, bytes_from(keys[i], 6), &region)) != NO_NODE);
+            CHECK_BYTES(region.start, bytes_from(keys[i], 6));
+            CHECK_OK(storage_app_since(node_storage(sim_cluster_node(c, leader)), region.id, NS,
+                                       &since, &e),
+                     e);
+            first = i == 0 ? since : first;
+            CHECK(since != 0 && since == first);
+        }
+    }
     sim_cluster_free(c);
 }
 

@@ -42,7 +42,8 @@ static void job_free(struct job *j)
 /* ---- Rounds ---- */
 
 /* `flotilla recover` can take the newest revision from region 1 and leave it in other regions. A call without a lease
- * would run it. So the one in force is pushed again, which makes it the newest. */
+ * would run it. So the one in force is pushed again, which makes it the newest. Each round tries that, until
+ * another revision is in force. */
 static void replace_lost_revision(struct node *n, const struct job *j)
 {
     struct value in_force = { 0 }, arguments = { 0 }, *draft = NULL;
@@ -76,12 +77,13 @@ static void round_ended(struct region_apps_question *q)
         if (node_routes_find_row(n, j->ns, buf_bytes(&q->pieces[i].rest), &route))
             j->behind[j->behind_count++] = route.region_id;
     snprintf(j->why, sizeof j->why, "%s", q->fan.why);
-    j->due = q->count > 0 ? env_now(n->env) + leader_call_pause_ns(j->rounds++, PAUSE_MAX_NS)
-                          : UINT64_MAX;
-    if (q->newest > q->at_least && pd_is_leader(n->pd))
-        replace_lost_revision(n, j);
-    else if (q->count == 0)
+    bool has_newer = q->newest > q->at_least, is_spread = q->count == 0 && !has_newer;
+    j->due =
+        is_spread ? UINT64_MAX : env_now(n->env) + leader_call_pause_ns(j->rounds++, PAUSE_MAX_NS);
+    if (is_spread)
         pd_revisions_note_spread(n->pd, j->ns, q->at_least);
+    else if (has_newer && pd_is_leader(n->pd))
+        replace_lost_revision(n, j);
     env_timer_start(n->env, &s->timer, 0);
 }
 
