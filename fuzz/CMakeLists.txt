@@ -62,6 +62,12 @@ add_fuzz(client_txn MUTANTS 20000 USES client net env INCLUDES ${CMAKE_SOURCE_DI
 add_fuzz(raft_step MUTANTS 5000 USES raft)
 add_fuzz(raft_batch MUTANTS 10000 USES proto decode env raft storage region INCLUDES ${CMAKE_SOURCE_DIR}/runtime/region)
 add_fuzz(region_size MUTANTS 20000 USES env raft storage region)
+set(node_layers proto decode env raft mvcc catalog txn storage net region pd script config node)
+add_fuzz(region_app MUTANTS 20000 USES ${node_layers} INCLUDES ${CMAKE_SOURCE_DIR}/runtime/node
+  LINKS -Wl,--wrap=txn_fan_out,--wrap=node_routes_find_row)
+add_fuzz(led_regions MUTANTS 10000 USES ${node_layers} sim_world INCLUDES ${CMAKE_SOURCE_DIR}/runtime/node
+  LINKS -Wl,--wrap=net_peers_call,--wrap=net_peers_cancel,--wrap=node_calls_add,--wrap=node_pd_client_metadata
+    -Wl,--wrap=node_pd_client_has_heard,--wrap=node_stores_is_in_reach)
 add_fuzz(mvcc MUTANTS 15000 USES mvcc)
 add_fuzz(catalog MUTANTS 30000 USES env mvcc catalog)
 add_fuzz(capture MUTANTS 1000 USES env raft mvcc catalog storage region pd sim_world)

@@ -14,6 +14,7 @@
 #include "proto/assertpb.pb-c.h"
 #include "proto/kvrpc.pb-c.h"
 #include "proto/pdpb.pb-c.h"
+#include "proto/txnpb.pb-c.h"
 #include "sim_world/disk.h"
 #include "sim_world/world.h"
 #include "storage/engine_mem.h"
@@ -47,6 +48,8 @@ static const struct method methods[] = {
     METHOD(NET_QUERY_ASSERTIONS, assertion, query_assertions),
     METHOD(NET_RAW_SCAN_REVERSE, kv, raw_scan),
     METHOD(NET_CAS_SCAN_REVERSE, kv, cas_scan),
+    METHOD(NET_LED_REGIONS, pd, led_regions),
+    METHOD(NET_REGION_APP, txn, region_app),
 };
 enum { METHODS = sizeof methods / sizeof *methods };
 
