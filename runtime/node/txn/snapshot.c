@@ -288,19 +288,26 @@ static void decode_response(const struct fan_out_part *part, struct bytes respon
     arena_free(&arena);
 }
 
+/* A node that has started in a cut knows only the regions in reach. */
+static void explain_silence(struct fan_out *fan, uint32_t item, struct err *e)
+{
+    struct kv_route route;
+    char region[64] = "one that this node has not heard of since its start";
+    if (find_route(fan, item, &route))
+        snprintf(region, sizeof region, "region %" PRIu64, route.region_id);
+    err_set(e, ERR_UNAVAILABLE,
+            "a fresh snapshot needs every region of the namespace, and %s does not answer (%s): "
+            "try again, and if this lasts, run flotilla region check",
+            region, err_name(fan_out_outcome(fan, item)));
+}
+
 static void leaders_asked(struct fan_out *fan)
 {
     struct fresh *f = container_of(fan, struct fresh, fan);
     struct err e = { 0 };
-    struct kv_route route;
     for (uint32_t i = 0; i < fan->count; i++) {
         if (e.code == ERR_OK && fan_out_outcome(fan, i) != ERR_OK)
-            err_set(
-                &e, ERR_UNAVAILABLE,
-                "a fresh snapshot needs every region of the namespace, and region %" PRIu64
-                " does not answer (%s): try again, and if this lasts, run flotilla region check",
-                find_route(fan, i, &route) ? route.region_id : 0,
-                err_name(fan_out_outcome(fan, i)));
+            explain_silence(fan, i, &e);
         buf_free(&f->pieces[i].rest);
         buf_free(&f->pieces[i].end);
     }
