@@ -118,3 +118,38 @@ describe('soft rules', function()
     assert.equal('rules/a.lua:7: split_at returns "c", outside of the scope', error_of(rules.boundaries, rules, 0))
   end)
 end)
+
+describe('the records of Idempotency-Keys', function()
+  local ranges, records = require 'lib.rules.ranges', require 'lib.rules.records'
+  local namespaces = { default = { id = 1, replicas = 3 }, ['http-idempotency-records'] = { id = 2, replicas = 3 },
+    shop = { id = 3, replicas = 3 }, cache = { id = 4, replicas = 1 } }
+
+  -- Returns whether a rule covers a key, and whether it covers its record.
+  local function covers(given, name, key)
+    local rules, encoded = check(given), scopes.encode(namespaces[name].id, key)
+    local range = ranges.resolver(namespaces)(rules[1].scope)[1]
+    local segments = ranges.index { records.adder(rules, namespaces)(range, rules[1].scope) }
+    local function has(it) return segments[scopes.find(segments, it)].rules[1] ~= nil end
+    return { has(encoded), has(scopes.encode(2, encoded .. '\0header')) }
+  end
+
+  it('are in the scopes that have their keys, and in no others', function()
+    local eu = { { prefix = 'eu/' }, { namespace = 'shop', prefix = 'eu/' } }
+    for _, name in ipairs { 'default', 'shop' } do
+      for key, is_eu in pairs { a = false, eu = false, ['eu/'] = true, ['eu/anna'] = true, eu0 = false } do
+        assert.same({ is_eu, is_eu }, covers({ scope = eu }, name, key))
+        assert.same({ not is_eu, not is_eu }, covers({ except = eu }, name, key))
+        assert.same({ name == 'shop', name == 'shop' }, covers({ scope = { namespace = 'shop' } }, name, key))
+        assert.same({ true, true }, covers({ voters = 3 }, name, key))
+      end
+    end
+  end)
+
+  it('do not follow a namespace with fewer replicas, or very many ranges', function()
+    local prefixes = {}
+    for i = 1, 1001 do prefixes[i] = i .. '/' end
+    assert.same({ true, false }, covers({ scope = { namespace = 'cache' } }, 'cache', 'a'))
+    assert.same({ false, true }, covers({ except = { namespace = 'cache' } }, 'cache', 'a'))
+    assert.same({ true, false }, covers({ scope = { prefixes = prefixes } }, 'default', '7/a'))
+  end)
+end)

@@ -246,7 +246,8 @@ run 0 admin user grant writer write -n '*' --prefix k
 until_says 200 code_of writer "$url/v1/keys/k" -X PUT
 out="$(code_of writer "$url/v1/keys?namespace=http-idempotency&prefix=k") "
 out+=$(code_of writer "$url/v1/keys/k?namespace=http-idempotency" -X PUT)
-is '403 403'
+out+=" $(code_of writer "$url/v1/keys/k?namespace=http-idempotency-records" -X PUT)"
+is '403 403 403'
 run 0 code_of reader "$url/v1/txn?namespace=app" --json '{"reads":[{"key":"a/n"}]}' -H 'Idempotency-Key: r'
 is 200
 run 0 as admin "$url/v1/keys?namespace=http-idempotency&prefix=r" # who may only read stores nothing

@@ -14,7 +14,7 @@ done
 cluster_gateway 4
 mkdir -p "$tmp/policy/rules" "$tmp/app/procedures"
 cat >"$tmp/policy/rules/areas.lua" <<'LUA'
-local eu = { { namespace = 'shop', prefix = 'eu' }, { namespace = 'redis', prefix = 'eu' }, { namespace = 'http-idempotency', prefix = 'eu' } }
+local eu = { { namespace = 'shop', prefix = 'eu' }, { namespace = 'redis', prefix = 'eu' } }
 return {
   { name = 'eu', scope = eu, may_hold = function(store) return store.labels.node == '2' end },
   { name = 'us', except = eu, may_hold = function(store) return store.labels.area ~= 'eu' end },
@@ -23,7 +23,8 @@ LUA
 echo "return function(tx, key) tx:add(key, 1) return 'bumped' end" >"$tmp/app/procedures/bump.lua"
 echo "return function() return 'no keys' end" >"$tmp/app/procedures/plain.lua"
 until_does "$f" namespace create redis --mode redis
-run 0 "$f" namespace create http-idempotency --mode txn
+until_says 'http-idempotency ' "$f" namespace list # the nodes create it before its first use
+run 0 "$f" namespace create shop --mode txn --history 5m
 run 0 "$f" app push "$tmp/app" -n shop # before the splits and moves, which have to take it along
 until_does "$f" policy push "$tmp/policy" --yes --no-preview
 rules_hold() { [ "$("$f" policy rules | grep -c ' holds')" = 2 ]; }
@@ -40,7 +41,13 @@ redis() {
     exec 3>&-
     echo "${line%$'\r'}"
 }
+# adds NODE KEY: adds 1 to the key, with the key as its Idempotency-Key
+adds() {
+    curl -s "http://$(http_of "$1")/v1/txn?namespace=shop" -H "Idempotency-Key: once-$2" -H 'Content-Type: application/json' \
+        -d "{\"writes\": [{\"add\": \"$2\"}]}"
+}
 
+until_says '"sum":"1"' adds 2 eu/before
 cluster_kill 1
 for node in 2 3; do
     cluster_kill $node
@@ -60,12 +67,15 @@ for node in 3 2; do
     is +OK
     run 0 redis $node "EVAL \"return redis.call('INCR', 'eu:$node')\" 0"
     is :2
-    for _ in first repeat; do
-        run 0 curl -s "$http/v1/txn?namespace=shop" -H "Idempotency-Key: eu-$node" -H 'Content-Type: application/json' \
-            -d "{\"writes\": [{\"add\": \"eu/sum$node\"}]}"
-        says '"sum":"1"'
-    done
+    for key in eu/before eu/sum eu/sum; do until_says '"sum":"1"' adds $node $key; done
+    run 0 curl -s "$http/v1/call/bump?namespace=shop" -H 'Idempotency-Key: call' -H 'Content-Type: application/json' -d '["eu/called"]'
+    says bumped
+    run 0 "$f" kv get -e "$at" -n shop eu/called --timeout 60000
+    is 1
 done
+
+case_of 'a fresh snapshot names no region that the node does not know'
+until_says 'one that this node has not heard of' curl -s "$http/v1/snapshot?namespace=shop"
 
 case_of 'readiness'
 run 0 curl -s -w '%{http_code}' "$http/readyz?scope=near"

@@ -140,6 +140,8 @@ class World:
             until(name, lambda: self.cli("namespace", "create", name, "--mode=txn", "--history=5m"))
             self.cli("app", "push", "app", "-n", name)
         self.cli("namespace", "create", "redis", "--mode", "redis")
+        until("the namespaces for Idempotency-Keys",
+              lambda: self.cli("namespace", "list").count("http-idempotency") == 2)
         self.write("policy/rules/places.lua", RULES)
         self.cli("policy", "push", "policy", "--yes", "--no-preview")
         until("the rules", lambda: self.cli("policy", "rules").count(" holds") == 3)

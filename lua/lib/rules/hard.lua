@@ -11,6 +11,7 @@ local hooks = require 'lib.rules.hooks'
 local machines = require 'lib.machines'
 local mistakes = require 'lib.rules.mistakes'
 local ranges = require 'lib.rules.ranges'
+local records = require 'lib.rules.records'
 local scopes = require 'lib.rules.scopes'
 local soft = require 'lib.rules.soft'
 local values_of = require 'lib.values'
@@ -472,8 +473,10 @@ function hard.tabulate(rules, digest, stores, namespaces)
   for _, namespace in pairs(namespaces) do saved.namespaces = math.max(saved.namespaces, namespace.id) end
   for i, store in ipairs(stores) do saved.stores[i], usable[i] = store.id, store.usable and '\1' or '\0' end
   saved.machines = machines.first_columns(stores)
+  local add_records = records.adder(rules, namespaces)
   for _, rule in ipairs(rules) do
     local covered, why = ranges_of(rule.scope)
+    for i, range in ipairs(covered) do covered[i] = add_records(range, rule.scope) end
     for i = 1, math.max(#covered, 1) do -- the hooks of a rule without a range run too, so that their errors show at once
       local row = make_row(rule, stores, covered[i])
       saved.rules[#saved.rules + 1], checked[row] = row, rule

@@ -196,7 +196,8 @@ static bool may_use(const struct node *n, const struct pd_user *user, enum node_
 {
     /* A right for a prefix in all namespaces would give the results of whoever chooses such a key. */
     if (!pd_user_may_use_all(user, t->ns, need == NEEDS_WRITE_KEY) &&
-        strcmp(namespace_name(n, t->ns), NODE_IDEMPOTENCY_NAMESPACE) == 0)
+        (strcmp(namespace_name(n, t->ns), NODE_IDEMPOTENCY_NAMESPACE) == 0 ||
+         strcmp(namespace_name(n, t->ns), NODE_RECORDS_NAMESPACE) == 0))
         return false;
     switch (need) {
     case NEEDS_READ_KEY:

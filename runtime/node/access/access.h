@@ -24,8 +24,9 @@
 
 struct node;
 
-/* Has the results of all users' HTTP writes (http/steps.h), so a right for a prefix does not count there. */
+/* These have the results of all users' HTTP writes (http/steps.h), so a right for a prefix does not count there. */
 #define NODE_IDEMPOTENCY_NAMESPACE "http-idempotency"
+#define NODE_RECORDS_NAMESPACE     "http-idempotency-records"
 
 /* Checks whether the caller may send this request. For net_server_config.authorize; `node` is this node. After an error
  * `why` has the message for the caller. ERR_PERMISSION_DENIED: it may not; ERR_SERVER_IS_BUSY: the node does not know

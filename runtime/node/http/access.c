@@ -3,12 +3,16 @@
 #include <stdio.h>
 
 #include "access/access.h"
+#include "base/duration.h"
 #include "base/must.h"
 #include "base/pb.h"
 #include "decode/message.h"
 #include "fields/kvrpc.h"
 #include "parts.h"
+#include "pd/version.h"
 #include "proto/pdpb.h"
+
+#define CREATE_NS (5 * SECOND)
 
 err_t http_access_find_namespace(struct node *n, const char *name, struct storage_namespace *ret,
                                  struct err *e)
@@ -29,25 +33,45 @@ static void ignore_response(void *user, struct bytes response)
     (void)user, (void)response;
 }
 
-err_t http_access_find_own_namespace(struct node *n, const char *name, bool may_create,
-                                     uint32_t *ret, struct err *e)
+static uint32_t id_of(const struct node *n, const char *name)
 {
     struct storage_namespace ns;
+    return node_pd_client_namespace_by_name(n->pd_client, BYTES(name), &ns) ? ns.id : 0;
+}
+
+err_t http_access_find_own_namespaces(struct node *n, bool may_create,
+                                      struct http_own_namespaces *ret, struct err *e)
+{
+    /* In this order: a node that knows a namespace knows all older ones. */
+    uint32_t pointers = id_of(n, NODE_IDEMPOTENCY_NAMESPACE);
+    uint32_t records = id_of(n, NODE_RECORDS_NAMESPACE);
+    uint32_t version = node_pd_client_version(n->pd_client);
+    bool lacks_records = records == 0 && version >= PD_VERSION_HTTP_RECORDS;
+    const char *name = lacks_records ? NODE_RECORDS_NAMESPACE : NODE_IDEMPOTENCY_NAMESPACE;
     struct buf body = { 0 };
-    err_t rc = node_pd_client_find_namespace(n->pd_client, BYTES(name), &ns);
-    if (rc == ERR_OK) {
-        *ret = ns.id;
-        return ERR_OK;
-    }
-    if (may_create) {
+    /* A new cluster has the first version for a moment. */
+    if (may_create && version >= PD_VERSION_TXN && (lacks_records || pointers == 0)) {
         PB_ENCODE(&body, PB(CreateNamespaceRequest, .name = PB_TEXT(name), .mode = PB_TEXT("txn")));
         http_access_ask(n, /* caller */ NULL, NET_CREATE_NAMESPACE, /* trace */ BYTES(""),
-                        /* deadline */ UINT64_MAX, &body, ignore_response, NULL);
+                        env_now(n->env) + CREATE_NS, &body, ignore_response, NULL);
     }
-    return err_set(
-        e, ERR_SERVER_IS_BUSY,
-        "the node has not created the namespace %s yet; nothing was done: try again, or run flotilla namespace create %s --mode txn",
-        name, name);
+    if (pointers == 0)
+        return err_set(
+            e, ERR_SERVER_IS_BUSY,
+            "the node has not created the namespace %s yet; nothing was done: try again, or run flotilla namespace create %s --mode txn",
+            name, name);
+    *ret = (struct http_own_namespaces){ pointers, records };
+    return ERR_OK;
+}
+
+void http_access_prepare_for_cuts(struct node *n)
+{
+    const struct pd_metadata *m = node_pd_client_metadata(n->pd_client);
+    if (n->config.http.data_api && m->store_count > 1 && m->version >= PD_VERSION_HTTP_RECORDS &&
+        node_pd_client_has_heard(n->pd_client) &&
+        node_pd_client_heartbeat_age(n->pd_client) < CREATE_NS)
+        (void)!http_access_find_own_namespaces(
+            n, /* may_create */ true, &(struct http_own_namespaces){ 0 }, &(struct err){ 0 });
 }
 
 /* ---- HTTPS -------------------------------------------------------------------------------- */

@@ -16,10 +16,16 @@ struct storage_namespace;
 MUST_USE err_t http_access_find_namespace(struct node *n, const char *name,
                                           struct storage_namespace *ret, struct err *e);
 
-/* Finds a namespace of the mode txn that the node uses itself, or begins to create it if `may_create` is set.
- * ERR_SERVER_IS_BUSY: it is not known yet. */
-MUST_USE err_t http_access_find_own_namespace(struct node *n, const char *name, bool may_create,
-                                              uint32_t *ret, struct err *e);
+/* The ids of the namespaces for idempotency keys (steps.h). From cluster version 5 on, that of the records is created
+ * first. So if that of the pointers is older, it is from before, and may have records too. */
+struct http_own_namespaces {
+    uint32_t pointers, records; /* `records` 0: there is none yet */
+};
+/* Begins to create a missing one if `may_create` is set. ERR_SERVER_IS_BUSY: that of the pointers is not known yet. */
+MUST_USE err_t http_access_find_own_namespaces(struct node *n, bool may_create,
+                                               struct http_own_namespaces *ret, struct err *e);
+/* Creates them before their first use, because a cut from region 1 would prevent that. Call it now and then. */
+void http_access_prepare_for_cuts(struct node *n);
 
 /* What a client needs for a request over HTTPS. */
 enum http_need {

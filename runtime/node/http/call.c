@@ -42,6 +42,7 @@ enum { RETRIES_MAX = 150 }; /* then the call gets 503 */
 enum { VERBS_MAX = 8 };
 enum { TURNS_MAX = 256 };
 #define DATA_TIMEOUT_NS (10 * SECOND) /* for all attempts of such a request */
+#define NO_POINTERS_NS  (10 * SECOND) /* after one was out of reach, so that few writes wait */
 enum { SMALL_REPLY_BYTES = 512 };     /* needs no reserved memory */
 enum { SMALL_URL_BYTES = 1024 };      /* with its copies: a part of the connection's memory */
 enum { URL_COPIES = 6 };              /* of its keys, in the call and in the node's handlers */
@@ -223,13 +224,13 @@ void http_call_set_idempotency_key(struct http_call *call, const char *key)
 {
     enum { PLAIN_MAX = 255 }; /* a longer key is stored as its digest */
     const struct digest digest = digest_of(BYTES(key));
-    struct buf *out = &call->steps.record_key;
+    struct buf *out = &call->steps.pointer.key;
     if (strlen(key) <= PLAIN_MAX)
         must_append(out, BYTES(key));
     else
         must(hex_encode(bytes_from(digest.bytes, DIGEST_SIZE), out));
     must_printf(out, "\n%u\n", call->data.ns);
-    http_access_append_name(&call->caller, &call->steps.record_key);
+    http_access_append_name(&call->caller, out);
 }
 
 void http_call_take_place(struct http_call *call)
@@ -451,10 +452,14 @@ static err_t check_access(struct http_call *call, struct storage_namespace *ns, 
                                     : ERR_OK;
     if (rc == ERR_OK && call->endpoint == (call->state == ASKED ? HTTP_ASSERTIONS : HTTP_DATA))
         rc = http_access_find_namespace(n, call->namespace_name, ns, e);
-    if (rc == ERR_OK && call->steps.record_key.len > 0)
-        rc = http_access_find_own_namespace(n, NODE_IDEMPOTENCY_NAMESPACE,
-                                            /* may_create */ call->retries % 50 == 0,
-                                            &call->steps.record_ns, e);
+    struct http_steps *s = &call->steps;
+    if (rc == ERR_OK && s->pointer.key.len > 0 && s->data == NULL) {
+        struct http_own_namespaces own = { 0 };
+        rc = http_access_find_own_namespaces(n, /* may_create */ call->retries % 10 == 0, &own, e);
+        s->record_ns = own.records;
+        s->pointer.ns = own.pointers;
+        s->pointer.is_needed = own.pointers < own.records;
+    }
     return rc;
 }
 
@@ -517,7 +522,10 @@ static void data_answered(void *user, struct bytes response)
         must(net_status_append(&refusal, ERR_SERVER_IS_BUSY, NO_MEMORY, /* backoff_ms */ 0));
         response = buf_bytes(&refusal);
     }
+    bool was_for_pointer = http_steps_is_for_pointer(steps);
     enum http_step step = http_steps_answer(steps, &now, response);
+    if (was_for_pointer && steps->pointer.is_out_of_reach)
+        call->http->loop.no_pointers_until = env_now(env) + NO_POINTERS_NS;
     if (step == HTTP_STEP_ROUND) {
         pause = net_status_of(response).backoff_ms * MS;
         call->retries_until = env_now(env) + DATA_TIMEOUT_NS;
@@ -564,11 +572,15 @@ static void ask_for_data(struct http_call *call)
         steps->request = buf_bytes(&call->message);
         call->retries = 0;
         call->retries_until = call->suspended_at + DATA_TIMEOUT_NS;
+        steps->pointer.is_out_of_reach =
+            env_now(call->http->env) < call->http->loop.no_pointers_until;
         http_steps_begin(steps, &now);
     }
     enum net_method method = http_steps_message(steps, &now, &message);
     uint64_t deadline = call->retries_until + call->data.wait_ms * MS,
              soon = env_now(call->http->env) + SECOND;
+    if (http_steps_is_for_pointer(steps) && !steps->pointer.is_needed)
+        deadline = call->suspended_at + HTTP_POINTER_MS * MS;
     http_access_ask(call->http->node,
                     call->is_encrypted && !http_steps_is_for_record(steps) ? &call->caller : NULL,
                     method, bytes_from(call->trace, call->has_trace ? NET_TRACE_BYTES : 0),

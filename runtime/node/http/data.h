@@ -60,6 +60,7 @@ struct http_data {
     uint32_t check_count; /* that the client has given */
     struct buf reads;     /* TxnReadRequests that must come before the message */
     enum net_method read_method;
+    struct buf first_key; /* of a write; of a call its home, or else its first argument */
     /* set by steps.c */
     struct buf results; /* a TxnReadResponse for each HTTP_READ_TO_SHOW */
     uint64_t deleted;   /* keys of ranges */
@@ -68,6 +69,7 @@ struct http_data {
 static inline void http_data_free(struct http_data *d)
 {
     buf_free(&d->reads);
+    buf_free(&d->first_key);
     buf_free(&d->results);
 }
 

@@ -7,6 +7,7 @@
 #include "base/duration.h"
 #include "base/hex.h"
 #include "base/keys.h"
+#include "base/must.h"
 #include "base/pb.h"
 #include "base/txn_wire.h"
 #include "base/units.h"
@@ -230,6 +231,14 @@ static void add_read(struct http_data *d, uint32_t purpose, const PbTxnReadReque
     PB_ENCODE(&d->reads, q);
 }
 
+/* Rules look at no more of a key than this keeps. */
+static void note_key(struct http_data *d, struct bytes key)
+{
+    enum { KEPT_BYTES = 1025 };
+    if (d->first_key.len == 0)
+        must_append(&d->first_key, key.len > KEPT_BYTES ? bytes_from(key.data, KEPT_BYTES) : key);
+}
+
 static void add_range_to_delete(struct http_data *d, const struct fields *f)
 {
     struct range range = read_range(f);
@@ -241,6 +250,7 @@ static void add_range_to_delete(struct http_data *d, const struct fields *f)
     q->limit = DELETED_PAGE_ROWS;
     q->keys_only = true;
     add_read(d, HTTP_READ_TO_DELETE, q);
+    note_key(d, range.start);
     d->deletes_ranges = true;
 }
 
@@ -292,6 +302,7 @@ static void read_write(struct http_data *d, const struct fields *f, PbTxnRequest
     w->value = to_pb(read_bytes(f, "value"));
     w->delta = w->kind == TXN_WRITE_ADD ? read_delta(f) : 0;
     read_expiry(f, w);
+    note_key(d, from_pb(w->key));
     d->has_add |= w->kind == TXN_WRITE_ADD;
     PB_ADD(f->arena, q, writes, w);
 }
@@ -409,6 +420,7 @@ static void make_write(struct http_data *d, const struct fields *f, struct bytes
     PbTxnWrite *w = PB(TxnWrite, .kind = is_put ? TXN_WRITE_PUT : TXN_WRITE_DELETE,
                        .key = to_pb(key), .value = to_pb(value));
     read_expiry(f, w);
+    note_key(d, key);
     if (d->is_txn_mode || has(f, "ttl") || has(f, "lease")) {
         PbTxnCheck *c = PB(TxnCheck, .kind = version != 0 ? TXN_CHECK_VERSION : TXN_CHECK_ABSENT,
                            .key = w->key, .version = version);
@@ -537,6 +549,10 @@ static void make_call(struct http_data *d, const struct fields *f, struct bytes 
         else
             (void)!value_msgpack_encode(json, &arguments, f->e);
     }
+    note_key(d, home);
+    if (f->e->code == ERR_OK && json != NULL && json->count > 0 &&
+        json->items[0].kind == VALUE_BYTES)
+        note_key(d, buf_bytes(&json->items[0].bytes));
     PB_ENCODE(out, PB(CallRequest, .namespace_id = d->ns, .key = to_pb(home),
                       .home_is_final = home.len > 0, .procedure = to_pb(procedure),
                       .arguments = to_pb(buf_bytes(&arguments))));

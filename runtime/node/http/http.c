@@ -759,6 +759,7 @@ void node_http_publish(struct node_http *h, struct buf *metrics, const char *not
     env_lock_leave(h->lock);
     *metrics = old; /* the caller can use its memory for the next metrics */
     buf_clear(metrics);
+    http_access_prepare_for_cuts(h->node);
 }
 
 bool node_http_drain(struct node_http *h, void (*again)(struct node *n))

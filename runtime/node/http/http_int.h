@@ -62,6 +62,7 @@ struct node_http {
         unsigned running;         /* requests for /v1 that have a turn */
         struct list turns;        /* calls that wait for one, the oldest first */
         struct net_once_ids numbers;
+        uint64_t no_pointers_until; /* env_now(); steps.h */
         struct env_timer drain_timer;
         void (*drain_again)(struct node *n);
     } loop;

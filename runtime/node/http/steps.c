@@ -1,6 +1,7 @@
 #include "steps.h"
 
 #include "access/access.h"
+#include "base/codec.h"
 #include "base/digest.h"
 #include "base/must.h"
 #include "base/pb.h"
@@ -19,8 +20,8 @@ enum {
     RECORD_TTL_MS = 24 * 3600 * 1000,
 };
 
-/* The fields of a record. They are stored: never reuse a number. */
-enum { FINGERPRINT = 1, CLIENT, SEQ, IS_SHARED, EXTRA, RESULTS, DELETED, RESPONSE };
+/* The fields of a record or pointer. They are stored: never reuse a number. */
+enum { FINGERPRINT = 1, CLIENT, SEQ, IS_SHARED, EXTRA, RESULTS, DELETED, RESPONSE, POINTS_TO };
 
 /* Returns the last field with this number; {0}: there is none. */
 static struct pb_field field_of(struct bytes message, uint32_t number)
@@ -40,7 +41,7 @@ static void set_buf(struct buf *to, struct bytes bytes)
 
 static bool has_key(const struct http_steps *s)
 {
-    return s->record_key.len > 0;
+    return s->pointer.key.len > 0;
 }
 
 static uint64_t wait_left_ms(const struct http_steps *s, const struct http_moment *now)
@@ -145,12 +146,30 @@ static void begin_attempt(struct http_steps *s, const struct http_moment *now)
             must(map_put(&s->read.written, field_of(f.bytes, PB_TXN_WRITE_KEY).bytes, s, NULL));
 }
 
+static void use_pointer_as_record(struct http_steps *s)
+{
+    s->record_ns = s->pointer.ns;
+    set_buf(&s->record_key, buf_bytes(&s->pointer.key));
+    s->state = STEP_LOOK;
+}
+
 void http_steps_begin(struct http_steps *s, const struct http_moment *now)
 {
-    s->state = STEP_LOOK;
+    uint8_t ns[4];
     begin_once(s);
-    if (!has_key(s))
+    if (!has_key(s)) {
         begin_attempt(s, now);
+    } else if (s->record_ns == 0) {
+        use_pointer_as_record(s);
+    } else {
+        store_u32_be(ns, s->data->ns);
+        must_append(&s->record_key, bytes_from(ns, sizeof ns));
+        must_append(&s->record_key, buf_bytes(&s->data->first_key));
+        must_append(&s->record_key, bytes_from("", 1)); /* the key of a pointer has no such byte */
+        must_append(&s->record_key, buf_bytes(&s->pointer.key));
+        s->state = s->pointer.is_out_of_reach && !s->pointer.is_needed ? STEP_LOOK : STEP_POINT;
+        s->pointer.is_out_of_reach = false;
+    }
 }
 
 /* ---- READ ---- */
@@ -328,6 +347,23 @@ static struct digest fingerprint_of(const struct http_steps *s)
     return digest_end(&state);
 }
 
+/* `value` empty: deletes the row. `version` NULL: any; 0: there must be no row. */
+static void put_row(uint32_t ns, const struct buf *key, const struct buf *value,
+                    const uint64_t *version, struct buf *out)
+{
+    PbTxnWrite *w = PB(TxnWrite, .kind = TXN_WRITE_DELETE, .key = to_pb(buf_bytes(key)));
+    PbTxnCheck *c = PB(TxnCheck, .key = w->key, .version = version != NULL ? *version : 0);
+    c->kind = c->version != 0 ? TXN_CHECK_VERSION : TXN_CHECK_ABSENT;
+    if (value->len > 0) {
+        w->kind = TXN_WRITE_PUT;
+        w->value = to_pb(buf_bytes(value));
+        w->expiry_case = FLOTILLA__TXN__TXN_WRITE__EXPIRY_TTL_MS;
+        w->ttl_ms = RECORD_TTL_MS;
+    }
+    PB_ENCODE(out, PB(TxnRequest, .namespace_id = ns, .key = w->key, .checks = &c,
+                      .n_checks = version != NULL, .writes = &w, .n_writes = 1));
+}
+
 static void put_record(const struct http_steps *s, struct buf *out)
 {
     const struct digest fingerprint = fingerprint_of(s);
@@ -341,20 +377,33 @@ static void put_record(const struct http_steps *s, struct buf *out)
                     buf_bytes(has_result ? &s->response : &s->extra));
     pb_append_bytes(&value, RESULTS, buf_bytes(&s->data->results));
     pb_append_u64(&value, DELETED, s->data->deleted);
-    PbTxnWrite *w = PB(TxnWrite, .kind = TXN_WRITE_DELETE, .key = to_pb(buf_bytes(&s->record_key)));
-    PbTxnCheck *c =
-        PB(TxnCheck, .kind = s->record.version != 0 ? TXN_CHECK_VERSION : TXN_CHECK_ABSENT,
-           .key = w->key, .version = s->record.version);
-    if (!s->record.is_void) {
-        w->kind = TXN_WRITE_PUT;
-        w->value = to_pb(buf_bytes(&value));
-        w->expiry_case = FLOTILLA__TXN__TXN_WRITE__EXPIRY_TTL_MS;
-        w->ttl_ms = RECORD_TTL_MS;
-    }
+    if (s->record.is_void)
+        buf_clear(&value);
     /* A result needs no check: nobody may give up its number. */
-    PB_ENCODE(out, PB(TxnRequest, .namespace_id = s->record_ns, .key = w->key, .checks = &c,
-                      .n_checks = !has_result, .writes = &w, .n_writes = 1));
+    put_row(s->record_ns, &s->record_key, &value, has_result ? NULL : &s->record.version, out);
     buf_free(&value);
+}
+
+static enum http_step refuse_other_request(struct http_steps *s)
+{
+    set_error(s, ERR_ALREADY_EXISTS,
+              "this Idempotency-Key was used for another request: take a new one for each write");
+    return HTTP_STEP_DONE;
+}
+
+static enum http_step refuse_unstored(struct http_steps *s, struct bytes response)
+{
+    err_t rc = net_status_of(response).code;
+    char *what = must_format(
+        "could not store the Idempotency-Key, with what the request has read, in the namespace %s; this attempt did nothing",
+        s->state == STEP_POINT || s->state == STEP_LOOK_AT_POINTER ? NODE_IDEMPOTENCY_NAMESPACE
+            ", which is needed until you drop it, a day after the upgrade"
+        : s->record_ns == s->pointer.ns ? NODE_IDEMPOTENCY_NAMESPACE
+                                        : NODE_RECORDS_NAMESPACE);
+    wrap_error(s, rc == ERR_TOO_LARGE || rc == ERR_DISK_FULL ? rc : ERR_UNAVAILABLE, what,
+               response);
+    free(what);
+    return HTTP_STEP_DONE;
 }
 
 static enum http_step take_record(struct http_steps *s, const struct http_moment *now,
@@ -368,12 +417,8 @@ static enum http_step take_record(struct http_steps *s, const struct http_moment
         return HTTP_STEP_NEXT;
     }
     if (!bytes_equal(field_of(record, FINGERPRINT).bytes,
-                     bytes_from(fingerprint.bytes, DIGEST_SIZE))) {
-        set_error(
-            s, ERR_ALREADY_EXISTS,
-            "this Idempotency-Key was used for another request: take a new one for each write");
-        return HTTP_STEP_DONE;
-    }
+                     bytes_from(fingerprint.bytes, DIGEST_SIZE)))
+        return refuse_other_request(s);
     set_buf(&s->extra, field_of(record, EXTRA).bytes);
     set_buf(&s->response, field_of(record, RESPONSE).bytes);
     set_buf(&s->data->results, field_of(record, RESULTS).bytes);
@@ -411,20 +456,70 @@ static enum http_step answer_for_record(struct http_steps *s, const struct http_
     }
     if (rc != ERR_OK && s->is_in_doubt)
         return end_in_doubt(s, rc, response);
-    if (rc != ERR_OK) {
-        wrap_error(
-            s, rc == ERR_TOO_LARGE || rc == ERR_DISK_FULL ? rc : ERR_UNAVAILABLE,
-            "could not store the Idempotency-Key, with what the request has read, in the namespace " NODE_IDEMPOTENCY_NAMESPACE
-            "; this attempt did nothing",
-            response);
-        return HTTP_STEP_DONE;
-    }
+    if (rc != ERR_OK)
+        return refuse_unstored(s, response);
     if (s->state == STEP_LOOK)
         return take_record(s, now, field_of(response, PB_TXN_READ_RESPONSE_ROWS).bytes);
     s->record.version = field_of(response, PB_TXN_RESPONSE_VERSION).value;
     if (!s->record.is_shared)
         net_once_hold(now->numbers, &s->hold, s->once.seq);
     s->state = STEP_SEND;
+    return HTTP_STEP_NEXT;
+}
+
+/* ---- The pointer ---- */
+
+/* A node that takes it for a record finds a result, and so does nothing. */
+static void put_pointer(const struct http_steps *s, struct buf *out)
+{
+    const struct digest fingerprint = fingerprint_of(s);
+    struct buf value = { 0 }, result = { 0 };
+    must(net_status_append(&result, ERR_UNDETERMINED, "repeat it on an upgraded node",
+                           /* backoff_ms */ 0));
+    pb_append_bytes(&value, FINGERPRINT, bytes_from(fingerprint.bytes, DIGEST_SIZE));
+    pb_append_bytes(&value, RESPONSE, buf_bytes(&result));
+    pb_append_bytes(&value, POINTS_TO, buf_bytes(&s->record_key));
+    put_row(s->pointer.ns, &s->pointer.key, &value, &s->pointer.version, out);
+    buf_free(&result);
+    buf_free(&value);
+}
+
+static void take_pointer(struct http_steps *s, struct bytes row)
+{
+    struct bytes to = field_of(field_of(row, PB_TXN_ROW_VALUE).bytes, POINTS_TO).bytes;
+    s->pointer.version = field_of(row, PB_TXN_ROW_VERSION).value;
+    set_buf(&s->pointer.other, to);
+    if (s->pointer.version == 0)
+        s->state = STEP_POINT;
+    else if (to.len == 0)
+        use_pointer_as_record(s);
+    else
+        s->state = bytes_equal(to, buf_bytes(&s->record_key)) ? STEP_LOOK : STEP_LOOK_AT_OTHER;
+}
+
+/* A pointer is never deleted, because a copy of its request may rely on it. One without a record is replaced. */
+static enum http_step answer_for_pointer(struct http_steps *s, const struct http_moment *now,
+                                         struct bytes response)
+{
+    err_t rc = net_status_of(response).code;
+    struct bytes row = field_of(response, PB_TXN_READ_RESPONSE_ROWS).bytes;
+    bool may_retry = now->may_retry && (s->pointer.is_needed || now->elapsed_ms < HTTP_POINTER_MS);
+    if (rc == ERR_OK && s->state == STEP_LOOK_AT_POINTER) {
+        take_pointer(s, row);
+    } else if (rc == ERR_OK && s->state == STEP_LOOK_AT_OTHER && row.len > 0) {
+        return refuse_other_request(s);
+    } else if (rc == ERR_OK) {
+        s->state = s->state == STEP_POINT ? STEP_LOOK : STEP_POINT;
+    } else if (rc == ERR_CONFLICT && now->may_retry) {
+        s->state = STEP_LOOK_AT_POINTER;
+    } else if ((rc == ERR_UNDETERMINED || http_data_is_temporary(rc)) && may_retry) {
+        return HTTP_STEP_RETRY;
+    } else if (s->pointer.is_needed || s->state == STEP_LOOK_AT_OTHER) {
+        return refuse_unstored(s, response);
+    } else {
+        s->pointer.is_out_of_reach = true;
+        s->state = STEP_LOOK;
+    }
     return HTTP_STEP_NEXT;
 }
 
@@ -511,9 +606,17 @@ enum net_method http_steps_message(const struct http_steps *s, const struct http
                                    struct buf *out)
 {
     const struct http_data *d = s->data;
-    if (s->state == STEP_LOOK) {
-        PB_ENCODE(out, PB(KeyRequest, .namespace_id = s->record_ns,
-                          .key = to_pb(buf_bytes(&s->record_key))));
+    if (s->state == STEP_POINT) {
+        put_pointer(s, out);
+        return NET_TXN;
+    }
+    if (s->state <= STEP_LOOK) {
+        bool is_pointer = s->state == STEP_LOOK_AT_POINTER;
+        const struct buf *key = is_pointer              ? &s->pointer.key
+                                : s->state == STEP_LOOK ? &s->record_key
+                                                        : &s->pointer.other;
+        PB_ENCODE(out, PB(KeyRequest, .namespace_id = is_pointer ? s->pointer.ns : s->record_ns,
+                          .key = to_pb(buf_bytes(key))));
         return NET_TXN_READ;
     }
     if (http_steps_is_for_record(s)) {
@@ -568,9 +671,10 @@ enum http_step http_steps_answer(struct http_steps *s, const struct http_moment 
     struct arena arena = { 0 };
     enum http_step step = s->data->op == DATA_DELETE_RANGE
                               ? answer_for_range(s, now, response, &arena)
-                          : http_steps_is_for_record(s) ? answer_for_record(s, now, response)
-                          : s->state == STEP_READ       ? answer_for_read(s, now, response, &arena)
-                                                        : answer_for_request(s, now, response);
+                          : http_steps_is_for_pointer(s) ? answer_for_pointer(s, now, response)
+                          : http_steps_is_for_record(s)  ? answer_for_record(s, now, response)
+                          : s->state == STEP_READ        ? answer_for_read(s, now, response, &arena)
+                                                         : answer_for_request(s, now, response);
     arena_free(&arena);
     return step;
 }
@@ -582,6 +686,8 @@ void http_steps_end(struct http_steps *s, struct net_once_ids *numbers)
 
 void http_steps_free(struct http_steps *s)
 {
+    buf_free(&s->pointer.key);
+    buf_free(&s->pointer.other);
     buf_free(&s->record_key);
     buf_free(&s->extra);
     buf_free(&s->response);

@@ -7,7 +7,7 @@
  *     '-- it has a number: -----------------------------------------> CLAIM --'
  *
  * Most requests have only SEND. LOOK, FIND_HOME, CLAIM and RECORD are for writes with an idempotency key. Its *record*
- * is a row of NODE_IDEMPOTENCY_NAMESPACE, with the number of an exactly-once write (net/once.h), then the
+ * is a row of NODE_RECORDS_NAMESPACE, with the number of an exactly-once write (net/once.h), then the
  * result.
  *
  * 1. A write is sent only with the number, and the keys that were read, that are in the record. So all copies of it are
@@ -15,13 +15,24 @@
  * 2. A repeat marks the record as shared before it sends a copy.
  * 3. A number is given up, by a compare-and-set of the record, only if it cannot take effect: the region has recorded
  *    that it did nothing, or it is not shared and all its copies were refused.
- * 4. A number is acknowledged only when it has left the record. So a copy that finds it expired looks there again. */
+ * 4. A number is acknowledged only when it has left the record. So a copy that finds it expired looks there again.
+ *
+ * The key of a record begins with the request's first key, so that rules keep both in one place
+ * (lua/lib/rules/records.lua). Another request with the same idempotency key may have another first key. To refuse it,
+ * a *pointer* to the record is stored under the idempotency key alone, before LOOK:
+ *
+ *   POINT --there is a row--> LOOK_AT_POINTER --to another record--> LOOK_AT_OTHER --there is none--> POINT
+ *
+ * A write goes on without its pointer if that is out of reach. Before cluster version 5 the row of the pointer was the
+ * record itself. A write that finds such a record uses it, so it must not go on while there may be any. */
 #pragma once
 
 #include "base/arena.h"
 #include "base/map.h"
 #include "data.h"
 #include "net/once.h"
+
+enum { HTTP_POINTER_MS = 2000 }; /* then a pointer that is not needed counts as out of reach */
 
 struct http_moment {
     struct net_once_ids *numbers; /* shared by all requests of a node */
@@ -35,10 +46,28 @@ struct http_steps {
     /* set by the caller */
     struct http_data *data; /* gets `results` and `deleted` */
     struct bytes request;   /* of http_data_make_request() */
-    struct buf record_key;  /* empty: the request has no idempotency key */
-    uint32_t record_ns;
+    uint32_t record_ns;     /* 0: the row of the pointer is the record */
+    struct {
+        struct buf key; /* empty: the request has no idempotency key */
+        uint32_t ns;
+        bool is_needed;       /* the row may be a record */
+        bool is_out_of_reach; /* also set by the steps; of no account if it is needed */
+        uint64_t version;     /* the rest is not for the caller. 0: there is no row */
+        struct buf other;     /* the key of the record to which it points */
+    } pointer;
 
-    enum { STEP_LOOK, STEP_READ, STEP_FIND_HOME, STEP_CLAIM, STEP_SEND, STEP_RECORD } state;
+    struct buf record_key;
+    enum {
+        STEP_POINT,
+        STEP_LOOK_AT_POINTER,
+        STEP_LOOK_AT_OTHER,
+        STEP_LOOK,
+        STEP_READ,
+        STEP_FIND_HOME,
+        STEP_CLAIM,
+        STEP_SEND,
+        STEP_RECORD
+    } state;
     struct buf extra;     /* further fields of `request`: checks of the reads, deletes, the home */
     struct buf response;  /* for http_data_answer(), after HTTP_STEP_DONE */
     uint64_t mark;        /* of a watch */
@@ -78,15 +107,20 @@ enum http_step http_steps_answer(struct http_steps *s, const struct http_moment 
 void http_steps_end(struct http_steps *s, struct net_once_ids *numbers);
 void http_steps_free(struct http_steps *s); /* {0} is allowed */
 
+static inline bool http_steps_is_for_pointer(const struct http_steps *s)
+{
+    return s->state < STEP_LOOK;
+}
 /* True if the message is about the record, so that it needs the node's rights instead of the client's. */
 static inline bool http_steps_is_for_record(const struct http_steps *s)
 {
-    return s->state == STEP_LOOK || s->state == STEP_CLAIM || s->state == STEP_RECORD;
+    return s->state <= STEP_LOOK || s->state == STEP_CLAIM || s->state == STEP_RECORD;
 }
 /* True if the message changes nothing, so that its response may be replaced by SERVER_IS_BUSY. */
 static inline bool http_steps_is_read(const struct http_steps *s)
 {
-    return !http_data_writes(s->data->op) || s->state == STEP_LOOK || s->state == STEP_READ;
+    return !http_data_writes(s->data->op) || s->state == STEP_LOOK || s->state == STEP_READ ||
+           s->state == STEP_LOOK_AT_POINTER;
 }
 /* True if the request may have written something, so that it must not simply be refused. */
 static inline bool http_steps_have_effect(const struct http_steps *s)

@@ -11,11 +11,16 @@
 #include "net/status.h"
 #include "proto/txnpb.h"
 
-enum { DATA_NS = 1, RECORD_NS = 2, CLIENTS = 3, NUMBERS_MAX = 256, LATE_MAX = 8, IDS_MAX = 4096 };
+enum { DATA_NS = 1, POINTER_NS, RECORD_NS };
+enum { CLIENTS = 3, NUMBERS_MAX = 256, LATE_MAX = 8, IDS_MAX = 4096 };
+enum age { FROM_BEFORE, UPGRADED, NEW }; /* of a cluster, as a node sees it */
 
 struct cluster {
-    struct buf record;
-    uint64_t record_version, clock;
+    struct row {
+        struct buf key, value;
+        uint64_t version;
+    } pointer, record;
+    uint64_t clock;
     uint64_t value_version;        /* of the key that the transaction reads */
     uint64_t floor;                /* numbers up to it are forgotten */
     uint64_t answered[IDS_MAX];    /* by client id: so are those below it */
@@ -26,23 +31,37 @@ struct cluster {
 
 static void answer_read(struct cluster *c, const PbTxnReadRequest *q, struct buf *out)
 {
-    bool is_record = q->namespace_id == RECORD_NS;
-    PbTxnRow *row = PB(TxnRow, .version = is_record ? c->record_version : c->value_version,
-                       .value = to_pb(is_record ? buf_bytes(&c->record) : BYTES("v")));
+    const struct row *r = q->namespace_id == RECORD_NS ? &c->record : &c->pointer;
+    PbTxnRow *row = PB(TxnRow, .version = c->value_version, .value = to_pb(BYTES("v")));
+    if (q->namespace_id != DATA_NS) {
+        row->version = bytes_equal(from_pb(q->key), buf_bytes(&r->key)) ? r->version : 0;
+        row->value = to_pb(buf_bytes(&r->value));
+    }
     PB_ENCODE(out,
               PB(TxnReadResponse, .status = PB(Status), .rows = &row, .n_rows = row->version != 0));
 }
 
 static void write_record(struct cluster *c, const PbTxnRequest *q, struct buf *out)
 {
-    bool holds = q->n_checks == 0 || q->checks[0]->version == c->record_version;
+    struct row *r = q->namespace_id == RECORD_NS ? &c->record : &c->pointer;
+    bool holds = q->n_checks == 0 || q->checks[0]->version == r->version;
     if (holds) {
-        c->record_version = q->writes[0]->kind == TXN_WRITE_PUT ? ++c->clock : 0;
-        buf_clear(&c->record);
-        must_append(&c->record, from_pb(q->writes[0]->value));
+        r->version = q->writes[0]->kind == TXN_WRITE_PUT ? ++c->clock : 0;
+        buf_clear(&r->key);
+        must_append(&r->key, from_pb(q->writes[0]->key));
+        buf_clear(&r->value);
+        must_append(&r->value, from_pb(q->writes[0]->value));
     }
     PB_ENCODE(out, PB(TxnResponse, .status = PB(Status, .code = holds ? ERR_OK : ERR_CONFLICT),
-                      .hlc = 1, .version = c->record_version));
+                      .hlc = 1, .version = r->version));
+}
+
+static void cluster_free(struct cluster *c)
+{
+    buf_free(&c->pointer.key);
+    buf_free(&c->pointer.value);
+    buf_free(&c->record.key);
+    buf_free(&c->record.value);
 }
 
 static void write_data(struct cluster *c, const PbTxnRequest *q, struct buf *out)
@@ -71,7 +90,7 @@ static void handle(struct cluster *c, enum net_method method, struct bytes messa
         answer_read(c, PB_DECODE(TxnReadRequest, message, &arena, NULL), out);
     } else {
         const PbTxnRequest *q = PB_DECODE(TxnRequest, message, &arena, NULL);
-        (q->namespace_id == RECORD_NS ? write_record : write_data)(c, q, out);
+        (q->namespace_id != DATA_NS ? write_record : write_data)(c, q, out);
     }
     arena_free(&arena);
 }
@@ -91,22 +110,27 @@ static void client_free(struct client *k, struct net_once_ids *numbers)
     buf_free(&k->request);
 }
 
-static void client_begin(struct client *k, const struct http_moment *now)
+static void client_begin_with(struct client *k, const struct http_moment *now, enum age age,
+                              const char *json)
 {
     const struct value none = { .kind = VALUE_MAP };
     struct err e;
     client_free(k, now->numbers);
     *k = (struct client){ .data = { .op = DATA_TXN, .ns = DATA_NS } };
-    CHECK_OK(
-        http_data_make_request(&k->data, BYTES(""), &none,
-                               BYTES("{\"reads\":[{\"key\":\"k\"}],\"writes\":[{\"add\":\"k\"}]}"),
-                               &k->request, &e),
-        e);
+    CHECK_OK(http_data_make_request(&k->data, BYTES(""), &none, BYTES(json), &k->request, &e), e);
     k->steps = (struct http_steps){ .data = &k->data,
                                     .request = buf_bytes(&k->request),
-                                    .record_ns = RECORD_NS };
-    must_append(&k->steps.record_key, BYTES("key"));
+                                    .record_ns = age == FROM_BEFORE ? 0 : RECORD_NS,
+                                    .pointer = { .ns = POINTER_NS, .is_needed = age != NEW } };
+    must_append(&k->steps.pointer.key, BYTES("key"));
     http_steps_begin(&k->steps, now);
+}
+
+#define ADD_TO(key) "{\"reads\":[{\"key\":\"k\"}],\"writes\":[{\"add\":\"" key "\"}]}"
+
+static void client_begin(struct client *k, const struct http_moment *now)
+{
+    client_begin_with(k, now, NEW, ADD_TO("k"));
 }
 
 /* Returns the HTTP status. */
@@ -140,7 +164,7 @@ static void acknowledge(struct cluster *c, struct net_once_ids *numbers)
 }
 
 /* Returns how many requests got 200. */
-static unsigned race(uint64_t seed)
+static unsigned race(uint64_t seed, enum age oldest, enum age newest)
 {
     struct prng p;
     struct cluster c = { .clock = 10, .value_version = 10 };
@@ -163,7 +187,7 @@ static unsigned race(uint64_t seed)
             handle(&c, NET_TXN, buf_bytes(copy), &response);
         buf_clear(copy);
         if (k->steps.data == NULL || fault == 0) /* its node has died */
-            client_begin(k, &now);
+            client_begin_with(k, &now, prng_below(&p, 2) ? oldest : newest, ADD_TO("k"));
         buf_clear(&message);
         buf_clear(&response);
         enum net_method method = http_steps_message(&k->steps, &now, &message);
@@ -192,16 +216,83 @@ static unsigned race(uint64_t seed)
         buf_free(&late[i]);
     buf_free(&message);
     buf_free(&response);
-    buf_free(&c.record);
+    cluster_free(&c);
     return successes;
 }
 
 TEST(requests_with_one_key_have_one_effect_and_one_result)
 {
-    unsigned answered = 0;
-    for (uint64_t seed = 1; seed <= 3000; seed++)
-        answered += race(seed) > 1;
-    CHECK(answered > 1000); /* in the others the region has forgotten a number in doubt */
+    static const enum age ages[][2] = { { FROM_BEFORE, FROM_BEFORE },
+                                        { FROM_BEFORE, UPGRADED },
+                                        { NEW, NEW } };
+    for (size_t i = 0; i < sizeof ages / sizeof *ages; i++) {
+        unsigned answered = 0;
+        for (uint64_t seed = 1; seed <= 3000; seed++)
+            answered += race(seed, ages[i][0], ages[i][1]) > 1;
+        CHECK(answered > 1000); /* in the others the region has forgotten a number in doubt */
+    }
+}
+
+/* Runs a whole request, and returns its HTTP status. In a cut, the namespace of the pointers does not answer. */
+static unsigned post(struct cluster *c, enum age age, bool is_cut, const char *json)
+{
+    struct net_once_ids numbers = { .last = c->clock };
+    struct http_moment now = { &numbers, .is_awaited = true };
+    struct client k = { 0 };
+    struct buf message = { 0 }, response = { 0 };
+    client_begin_with(&k, &now, age, json);
+    for (enum http_step step = HTTP_STEP_NEXT; step != HTTP_STEP_DONE; now.elapsed_ms += 200) {
+        struct arena arena = { 0 };
+        now.may_retry = now.elapsed_ms < 10000;
+        buf_clear(&message);
+        buf_clear(&response);
+        enum net_method method = http_steps_message(&k.steps, &now, &message);
+        if (is_cut &&
+            PB_DECODE(KeyRequest, buf_bytes(&message), &arena, NULL)->namespace_id == POINTER_NS)
+            must(net_status_append(&response, ERR_UNAVAILABLE, NULL, 0));
+        else
+            handle(c, method, buf_bytes(&message), &response);
+        step = http_steps_answer(&k.steps, &now, buf_bytes(&response));
+        arena_free(&arena);
+    }
+    unsigned status = http_data_answer(&k.data, buf_bytes(&k.steps.response), &message);
+    client_free(&k, &numbers);
+    buf_free(&message);
+    buf_free(&response);
+    return status;
+}
+
+TEST(request_is_done_once_before_in_and_after_a_cut)
+{
+    for (int begins_in_cut = 0; begins_in_cut < 2; begins_in_cut++) {
+        struct cluster c = { .clock = 10, .value_version = 10 };
+        for (int i = 0; i < 3; i++)
+            CHECK_EQ(post(&c, NEW, /* is_cut */ (i + begins_in_cut) % 2, ADD_TO("k")), 200);
+        CHECK_EQ(post(&c, NEW, /* is_cut */ false, ADD_TO("other")), 422);
+        CHECK_EQ(c.effects, 1);
+        cluster_free(&c);
+    }
+}
+
+TEST(request_from_before_the_upgrade_is_not_repeated_in_a_cut)
+{
+    struct cluster c = { .clock = 10, .value_version = 10 };
+    CHECK_EQ(post(&c, FROM_BEFORE, /* is_cut */ false, ADD_TO("k")), 200);
+    CHECK_EQ(post(&c, UPGRADED, /* is_cut */ true, ADD_TO("k")), 503);
+    CHECK_EQ(post(&c, UPGRADED, /* is_cut */ false, ADD_TO("k")), 200);
+    CHECK_EQ(post(&c, UPGRADED, /* is_cut */ false, ADD_TO("other")), 422);
+    CHECK_EQ(c.effects, 1);
+    cluster_free(&c);
+}
+
+TEST(pointer_without_a_record_does_not_refuse_another_request)
+{
+    struct cluster c = { .clock = 10, .value_version = 10 };
+    CHECK_EQ(post(&c, NEW, /* is_cut */ false, ADD_TO("mistake")), 200);
+    c.record.version = 0; /* as after a request that was refused */
+    CHECK_EQ(post(&c, NEW, /* is_cut */ false, ADD_TO("k")), 200);
+    CHECK_EQ(post(&c, NEW, /* is_cut */ false, ADD_TO("mistake")), 422);
+    cluster_free(&c);
 }
 
 TEST(number_is_acknowledged_when_its_result_is_in_the_record)
@@ -226,7 +317,7 @@ TEST(number_is_acknowledged_when_its_result_is_in_the_record)
     CHECK(c.answered[client] > seq);
     buf_free(&message);
     buf_free(&response);
-    buf_free(&c.record);
+    cluster_free(&c);
 }
 
 TEST(number_from_a_wrong_clock_is_given_up)
@@ -253,7 +344,7 @@ TEST(number_from_a_wrong_clock_is_given_up)
     client_free(&k, &numbers);
     buf_free(&message);
     buf_free(&response);
-    buf_free(&c.record);
+    cluster_free(&c);
 }
 
 /* Answers the next message of a call with CALL_WAITS. Returns the step, and in `place` what the message had. */

@@ -46,13 +46,14 @@ enum {
     PD_VERSION_REDIS = 4,      /* namespaces of the mode "redis" */
     PD_VERSION_MACHINES = 4,   /* earlier PD leaders put replicas of a region on one machine */
     PD_VERSION_COUNTS = 4, /* earlier PD leaders ignore `min_per`, `gaps` and the like in rules */
-    PD_VERSION_LARGE_CALLS = 5, /* calls that commit in parts, and their large replies */
-    PD_VERSION_REGION_APPS = 5, /* each region has the revision of its namespace's app */
-    PD_VERSION_SURVEY = 5,      /* stores tell each other which regions they lead */
-    PD_VERSION_KEY_EVENTS = 5,  /* keyspace notifications of Redis, and their option */
-    PD_VERSION_REDIS_ROWS = 5,  /* packed keys, counts of sorted sets, deadlines, pages */
-    PD_VERSION_SIZES = 5,       /* the sizes of regions are saved, and sent to followers */
-    PD_VERSION_SAFE_STAMPS = 5, /* earlier leaders may make stamps below a safe time */
+    PD_VERSION_LARGE_CALLS = 5,  /* calls that commit in parts, and their large replies */
+    PD_VERSION_REGION_APPS = 5,  /* each region has the revision of its namespace's app */
+    PD_VERSION_SURVEY = 5,       /* stores tell each other which regions they lead */
+    PD_VERSION_KEY_EVENTS = 5,   /* keyspace notifications of Redis, and their option */
+    PD_VERSION_REDIS_ROWS = 5,   /* packed keys, counts of sorted sets, deadlines, pages */
+    PD_VERSION_HTTP_RECORDS = 5, /* earlier nodes look for the results of HTTP writes elsewhere */
+    PD_VERSION_SIZES = 5,        /* the sizes of regions are saved, and sent to followers */
+    PD_VERSION_SAFE_STAMPS = 5,  /* earlier leaders may make stamps below a safe time */
 };
 
 /* Returns ERR_OK if the cluster has at least this version. ERR_UPGRADE_REQUIRED: an administrator must upgrade a store,
