@@ -135,6 +135,7 @@ while $has_work && [ $SECONDS -lt $ends ] && [ $failed -eq 0 ]; do
     run_kind upgrades 1 tests/gate-upgrade-users.sh
     run_kind upgrades 1 tests/gate-upgrade-rules.sh
     run_kind upgrades 1 tests/gate-upgrade-calls.sh
+    run_kind upgrades 1 tests/gate-upgrade-http.sh
     run_kind upgrades 1 tests/gate-upgrade-backup.sh
     run_kind upgrades 1 tests/package-upgrade.sh
     run_kind upgrade-kills 2 tests/gate-upgrade-killed.sh 2
