@@ -7,9 +7,10 @@
  * them be written.
  *
  * If the leader is far away and another replica is much nearer, that one is asked for a stand-in: a snapshot of its own
- * with the same id, epoch and leader, and at least the same index. All replicas have the same rows at an index, so the
+ * with the same epoch and leader, and at least the same index. All replicas have the same rows at an index, so the
  * leader could have sent it too. The leader keeps its snapshot, and with it the log, and gets the acknowledgement. If
- * the stand-in fails, the fetch begins anew with the leader's.
+ * the stand-in fails, the fetch begins anew with the leader's. A repeated request may begin a second stand-in, with
+ * later rows. So each has an id of its own, by which its parts are fetched.
  *
  * A snapshot is allowed if it may replace all regions that overlap its range (region_install_is_allowed). A region that
  * must apply a split or a merge first may not be replaced: the snapshot is refused, and the leader offers another one
@@ -46,6 +47,7 @@ struct region_fetch {
     struct source {
         uint64_t store;
         raft_id peer;
+        uint64_t snapshot_id; /* of the leader's snapshot, until a stand-in is offered */
         uint64_t asked_until; /* rs->ticks; 0: it has made its offer */
         bool has_failed;
     } source;
@@ -75,6 +77,13 @@ struct region_fetch {
 static bool has_other_source(const struct region_fetch *f)
 {
     return f->source.store != f->offer.leader_store;
+}
+
+static struct source leader_of_offer(const struct region_snapshot_offer *o)
+{
+    return (struct source){ .store = o->leader_store,
+                            .peer = o->leader,
+                            .snapshot_id = o->snapshot_id };
 }
 
 static void send_fetch(struct region_fetch *f, bool reject);
@@ -163,7 +172,7 @@ static void send_fetch(struct region_fetch *f, bool reject)
     const struct region_snapshot_offer *o = &f->offer;
     struct region_message m = {
         .region_id = o->meta.id,
-        .part = { .snapshot_id = o->snapshot_id, .number = f->parts },
+        .part = { .snapshot_id = f->source.snapshot_id, .number = f->parts },
         .raft = { .type = REGION_MSG_FETCH,
                   .from = o->peer,
                   .to = f->source.peer,
@@ -204,6 +213,7 @@ static void choose_source(struct region_fetch *f)
             best = cost;
             f->source = (struct source){ .store = meta->store[i],
                                          .peer = meta->conf.id[i],
+                                         .snapshot_id = f->offer.snapshot_id,
                                          .asked_until = rs->ticks + rs->config.election_ticks };
         }
     }
@@ -231,7 +241,7 @@ static void fetch_from_leader(struct region_fetch *f)
                               f->offer.snapshot_id);
     env_timer_stop(rs->env, &f->pace);
     drop_arrivals(f);
-    f->source = (struct source){ .store = f->offer.leader_store, .peer = f->offer.leader };
+    f->source = leader_of_offer(&f->offer);
     f->parts = f->retries = 0;
     f->first_requested_at = rs->ticks;
     f->retry_ticks = RETRY_TICKS_MIN;
@@ -253,20 +263,20 @@ static void ask_sources_again(struct region_store *rs)
 }
 
 static void keep_alive_at(struct region_store *rs, const struct region_snapshot_offer *o,
-                          uint64_t store, raft_id peer)
+                          struct source source)
 {
     struct region_message m = {
         .region_id = o->meta.id,
-        .part = { .snapshot_id = o->snapshot_id, .number = NO_PART },
-        .raft = { .type = REGION_MSG_FETCH, .from = o->peer, .to = peer },
+        .part = { .snapshot_id = source.snapshot_id, .number = NO_PART },
+        .raft = { .type = REGION_MSG_FETCH, .from = o->peer, .to = source.peer },
     };
-    region_send_to(rs, store, &m);
+    region_send_to(rs, source.store, &m);
 }
 
 void region_fetch_keep_alive(struct region_store *rs, const struct region_snapshot_offer *o)
 {
     if (o->leader_store != 0)
-        keep_alive_at(rs, o, o->leader_store, o->leader);
+        keep_alive_at(rs, o, leader_of_offer(o));
 }
 
 bool region_fetch_is_stuck(const struct region_store *rs, uint64_t progress_at)
@@ -286,7 +296,7 @@ void region_fetch_keep_all_alive(struct region_store *rs)
             continue;
         region_fetch_keep_alive(rs, &f->offer);
         if (has_other_source(f) && f->source.asked_until == 0)
-            keep_alive_at(rs, &f->offer, f->source.store, f->source.peer);
+            keep_alive_at(rs, &f->offer, f->source);
     }
     region_install_keep_all_alive(rs);
 }
@@ -434,7 +444,8 @@ static void write_next_part(struct region_fetch *f)
 void region_fetch_part(struct region_store *rs, uint64_t store, const struct region_message *m)
 {
     struct region_fetch *f = find_fetch(rs, m->region_id);
-    if (f == NULL || f->offer.snapshot_id != m->part.snapshot_id)
+    if (f == NULL || m->part.snapshot_id !=
+                         (store == f->source.store ? f->source.snapshot_id : f->offer.snapshot_id))
         return;
     /* A refusal: the sender has ended the snapshot. The leader will offer another one. */
     if (m->raft.reject && store == f->offer.leader_store && !f->busy)
@@ -578,10 +589,11 @@ static void take_stand_in(struct region_store *rs, uint64_t store, const struct 
         return; /* it is late */
     struct region_snapshot_offer o = { 0 };
     const struct region_snapshot_offer *first = &f->offer;
-    if (read_offer(rs, store, m, &o) && o.snapshot_id == first->snapshot_id &&
-        o.peer == first->peer && o.meta.conf_ver == first->meta.conf_ver &&
-        o.meta.version == first->meta.version && o.index >= first->index &&
-        o.term <= first->leader_term) {
+    if (read_offer(rs, store, m, &o) && o.peer == first->peer &&
+        o.meta.conf_ver == first->meta.conf_ver && o.meta.version == first->meta.version &&
+        o.index >= first->index && o.term <= first->leader_term) {
+        f->source.snapshot_id = o.snapshot_id;
+        o.snapshot_id = first->snapshot_id;
         o.leader_store = first->leader_store;
         o.leader = first->leader;
         o.leader_term = first->leader_term;
@@ -614,7 +626,7 @@ void region_fetch_offer(struct region_store *rs, uint64_t store, const struct re
         give_up(older);
     commit_offered_term(rs, &f->offer);
     bool accepted = can_fetch(rs, &f->offer);
-    f->source = (struct source){ .store = store, .peer = f->offer.leader };
+    f->source = leader_of_offer(&f->offer);
     if (accepted)
         choose_source(f);
     send_fetch(f, /* reject */ !accepted);

@@ -47,8 +47,8 @@ struct region_snapshot {
     uint64_t parts; /* number of parts read so far */
     bool last;      /* there are no further parts */
     bool read_last; /* the same, written by the job */
-    bool
-        is_stand_in; /* for the leader's snapshot with the same id; the Raft group here does not know of it */
+    /* Of a stand-in: the id of the leader's snapshot, else 0. The Raft group here does not know of a stand-in. */
+    uint64_t stands_in_for;
     bool is_fetched;        /* a FETCH has come */
     bool reading;           /* a job in the BULK lane reads the next part */
     bool ended;             /* it is freed when that job ends */
@@ -112,13 +112,13 @@ static err_t encode_head(struct region *r, struct region_snapshot *s)
 }
 
 /* Takes a snapshot of the region's rows at the applied index. NULL: that has failed, and was logged. */
-static struct region_snapshot *snapshot_new(struct region *r, uint64_t id)
+static struct region_snapshot *snapshot_new(struct region *r)
 {
     struct region_store *rs = r->rs;
     struct region_snapshot *s = must_calloc(1, sizeof *s);
     list_init(&s->node);
     s->rs = rs;
-    s->id = id;
+    s->id = env_random_u64(rs->env);
     s->region_id = r->meta.id;
     s->version = r->meta.version;
     s->self = r->peer;
@@ -171,7 +171,7 @@ bool region_snapshot_begin(struct region *r, raft_id to, struct raft_snap *ret)
         rs->snapshots.next = (struct region_snapshot_target){ r->meta.id, to };
         return false;
     }
-    struct region_snapshot *s = snapshot_new(r, env_random_u64(rs->env));
+    struct region_snapshot *s = snapshot_new(r);
     if (s == NULL)
         return false;
     s->store = store;
@@ -260,7 +260,7 @@ static void read_run(struct env_job *job)
 static void give_up(struct region_snapshot *s)
 {
     struct region *r = region_find(s->rs, s->region_id);
-    if (r != NULL && s->peer != RAFT_NONE && !s->is_stand_in) {
+    if (r != NULL && s->peer != RAFT_NONE && s->stands_in_for == 0) {
         raft_snap_done(r->raft, s->peer, /* ok */ false);
         region_schedule(r);
     }
@@ -361,15 +361,15 @@ static void offer_stand_in(struct region_store *rs, uint64_t store, const struct
         r->applied < m->raft.index || rs->applier.running)
         return;
     struct region_snapshot *s = find_snapshot(rs, m->region_id, m->raft.from);
-    if (s != NULL && s->id == m->part.snapshot_id)
+    if (s != NULL && s->stands_in_for == m->part.snapshot_id)
         return; /* the offer is on its way */
     if (s != NULL)
         snapshot_end(s);
-    if (!may_send_to(rs, store) || (s = snapshot_new(r, m->part.snapshot_id)) == NULL)
+    if (!may_send_to(rs, store) || (s = snapshot_new(r)) == NULL)
         return;
     s->peer = m->raft.from;
     s->store = store;
-    s->is_stand_in = true;
+    s->stands_in_for = m->part.snapshot_id;
     list_push_back(&rs->snapshots.outgoing, &s->node);
     logger_info(rs->log, "sending a snapshot of a region in place of its distant leader",
                 logger_u64("region", r->meta.id), logger_u64("store", store),
@@ -379,7 +379,7 @@ static void offer_stand_in(struct region_store *rs, uint64_t store, const struct
                                              .conf_ver = r->meta.conf_ver,
                                              .version = r->meta.version,
                                              .snap_data = buf_bytes(&s->head),
-                                             .part.snapshot_id = s->id,
+                                             .part.snapshot_id = s->stands_in_for,
                                              .raft = { .type = RAFT_MSG_SNAP,
                                                        .from = s->self,
                                                        .to = s->peer,
@@ -401,7 +401,7 @@ void region_snapshot_requested(struct region_store *rs, uint64_t store,
         refuse_fetch(rs, store, m);
         return;
     }
-    struct region *r = s->is_stand_in ? NULL : region_find(rs, m->region_id);
+    struct region *r = s->stands_in_for != 0 ? NULL : region_find(rs, m->region_id);
     if (m->raft.reject) {
         if (r != NULL)
             wait_after_refusal(r, s->peer);

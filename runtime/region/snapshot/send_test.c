@@ -252,7 +252,9 @@ static struct cluster *begin_distant_copy(uint64_t seed, struct machine **near)
         c->machines[i].regions->config.limits.part_bytes = 100;
     }
     machine(c, 4)->regions->config.copy_bytes_per_s = 2000;
+    machine(c, 4)->isolated = true; /* so that the copy has not begun yet */
     change_one(c, 1, RAFT_CC_LEARNER, /* peer */ 100, /* store */ 4);
+    machine(c, 4)->isolated = false;
     return c;
 }
 
@@ -305,6 +307,63 @@ TEST(snapshot_comes_from_the_leader_if_the_nearest_replica_fails)
     }
 }
 
+/* Lets the batches in transit from `from` to `to` arrive after `delay_ns`. 0: holds them back until a later call gives
+ * them a delay. */
+static void delay_batches(struct machine *from, struct machine *to, uint64_t delay_ns)
+{
+    list_for_each(node, &from->cluster->on_the_way) {
+        struct parcel *p = container_of(node, struct parcel, node);
+        if (p->from != from->id || p->to != to->id)
+            continue;
+        env_timer_stop(to->env, &p->timer);
+        if (delay_ns > 0)
+            env_timer_start(to->env, &p->timer, delay_ns);
+    }
+}
+
+/* Deletes the key "z" if it has this version. 0: creates it instead, if it has no value. Returns the result. */
+static err_t change_if(struct cluster *c, uint64_t version)
+{
+    struct put p = { 0 };
+    uint8_t *at = p.bytes;
+    pb_put_u64(&at, /* namespace */ 2, 1);
+    pb_put_bytes(&at, /* key */ 3, BYTES("z"));
+    pb_put_u64(&at, /* conditional */ 4, version != 0);
+    pb_put_u64(&at, /* expected version */ 5, version);
+    put_propose(leader(c), &p, version != 0 ? COMMAND_CAS_DELETE : COMMAND_CAS, at, 10 * SECOND);
+    wait_for(c, &p);
+    CHECK_EQ(p.write.rc, ERR_OK);
+    return p.rc;
+}
+
+/* The link to the near replica stalls, with a repeated request for a stand-in and the FETCH for the first one on it.
+ * That one ends meanwhile, and the request begins another, which has later rows. */
+TEST(snapshot_gets_no_rows_of_a_later_stand_in)
+{
+    struct machine *near;
+    struct cluster *c = begin_distant_copy(1902, &near);
+    struct machine *receiver = machine(c, 4);
+    struct region_message m;
+    struct put first;
+    c->in_order = true;
+    receiver->isolated = true;
+    CHECK_EQ(cas_now(c, leader(c), "z", /* from */ 0, /* seq */ 1, &first), ERR_OK);
+    receiver->isolated = false;
+    CHECK(is_sent_soon(near, 4, 1, RAFT_MSG_SNAP, &m));
+    delay_batches(near, receiver, 150 * MS);
+    for (int i = 0; i < 1000; i++, run_for(c, MS / 4))
+        delay_batches(receiver, near, /* hold them back */ 0);
+    c->lost[4][near->id] = true;
+    /* a replica that applies these two again has the key afterwards */
+    CHECK(change_if(c, 0) != ERR_OK);
+    CHECK_EQ(change_if(c, first.version), ERR_OK);
+    run_for(c, 7 * SECOND);
+    c->lost[4][near->id] = false;
+    delay_batches(receiver, near, MS);
+    run_for(c, 60 * SECOND);
+    check_copied_once(c);
+}
+
 /* ---- A snapshot that arrives late -------------------------------------------------------- */
 
 static struct region *system_region(struct machine *m)
@@ -324,20 +383,6 @@ static void lose_next_messages(struct region_write *w)
     const struct lossy_put *lossy = container_of(w, struct lossy_put, put.write);
     lossy->from->cluster->lost[lossy->from->id][lossy->from->id % MEMBERS + 1] = true;
     put_done(w);
-}
-
-/* Lets the batches in transit from `from` to `to` arrive after `delay_ns`. 0: holds them back until a later call gives
- * them a delay. */
-static void delay_batches(struct machine *from, struct machine *to, uint64_t delay_ns)
-{
-    list_for_each(node, &from->cluster->on_the_way) {
-        struct parcel *p = container_of(node, struct parcel, node);
-        if (p->from != from->id || p->to != to->id)
-            continue;
-        env_timer_stop(to->env, &p->timer);
-        if (delay_ns > 0)
-            env_timer_start(to->env, &p->timer, delay_ns);
-    }
 }
 
 /* A snapshot that arrives late must not undo a write that its receiver has acknowledged:
