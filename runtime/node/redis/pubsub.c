@@ -508,7 +508,8 @@ static bool is_overtaken(struct node_redis *r, const struct net_request *request
              sender = request->caller->store;
     if (generation == 0)
         return false;
-    if (generation < (uintptr_t)map_get_u64(&r->topics.generations, sender))
+    uint64_t latest = (uintptr_t)map_get_u64(&r->topics.generations, sender);
+    if (generation >> 32 == latest >> 32 && generation < latest)
         return true;
     must(map_put_u64(&r->topics.generations, sender, (void *)(uintptr_t)generation, NULL));
     return false;
@@ -582,7 +583,7 @@ struct buf redis_begin_request(const struct node_redis *r, enum redis_topic_kind
     pb_append_item(&request, PB_PUB_SUB_REQUEST_DATABASE, r->databases[0].name);
     pb_append_u64(&request, PB_PUB_SUB_REQUEST_KIND, kind);
     pb_append_u64(&request, PB_PUB_SUB_REQUEST_GENERATION,
-                  (storage_starts(r->node->store)->count << 40) + r->topics.given_up);
+                  storage_starts(r->node->store)->last[0].id << 32 | r->topics.given_up);
     return request;
 }
 

@@ -79,8 +79,8 @@ struct node_redis {
         struct map by_name[REDIS_TOPIC_KINDS], subscriptions;
         struct list of_kind[REDIS_TOPIC_KINDS];
         struct list with_patterns; /* struct redis_account */
-        uint64_t given_up;         /* requests to other stores that may still arrive */
-        struct map generations;    /* by sender: the greatest PubSubRequest.generation */
+        uint32_t given_up;         /* requests to other stores that may still arrive */
+        struct map generations;    /* by sender: the latest PubSubRequest.generation */
     } topics;
     struct redis_feed {
         uint64_t wanted_until; /* env_now() */
