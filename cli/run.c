@@ -290,8 +290,8 @@ static bool accepts(const struct cli_command *c, const char *global)
     case 'u': /* user */
     case 'p': /* password-file */
         return c->connects;
-    case 'n': /* namespace, nearest */
-        return c->has_namespace;
+    case 'n':
+        return strcmp(global, "nearest") == 0 ? c->connects : c->has_namespace;
     case 'o': /* output */
         return c->formats;
     }

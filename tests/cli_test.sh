@@ -45,6 +45,10 @@ run 0 "$f" kv put k1 v1
 is ''
 run 0 "$f" kv get k1 --nearest -e "$endpoint,localhost:$port"
 is v1
+run 0 "$f" status --nearest
+run 0 "$f" store list --nearest
+run 2 "$f" policy new --nearest
+errs '--nearest does not apply'
 run 0 "$f" kv get k1
 is v1
 run 0 "$f" kv get k1 -o raw

@@ -56,7 +56,7 @@ local function accepts(c, global)
   end
   if global.name == 'namespace' then return c.has_namespace end
   if global.name == 'output' then return c.formats end
-  return not global.argument or c.connects
+  return global.name == 'help' or global.name == 'version' or c.connects
 end
 
 --- Describes the arguments of a command's verb that follow its name.
