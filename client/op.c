@@ -292,6 +292,10 @@ void client_op_handle_response(struct flotilla *f, struct client_op *op,
                  (const char *)s->message.data);
         reply.message = text[0] != '\0' ? text : flotilla_code_name(reply.code);
     }
+    /* The server tells the library to refresh its routes. A caller sees the refusal only if that has not helped. */
+    if (reply.code == FLOTILLA_REGION_NOT_FOUND && op->keys != CLIENT_KEYS_NONE)
+        reply.message = "no node in reach has found the key's region: its stores may be down or "
+                        "cut off; try again when they are back";
     if (op->method == NET_CALL ? client_call_continue(f, op, &reply)
         : op->flags & CLIENT_EXACTLY_ONCE
             ? client_once_retry(f, op, &reply)

@@ -63,6 +63,15 @@ static void answer_unavailable(struct fake *s)
         fake_answer_status(s, &f, ERR_UNAVAILABLE, "not ready", 0);
 }
 
+static void answer_region_not_found(struct fake *s)
+{
+    struct net_frame f;
+    if (!fake_hello(s))
+        return;
+    while (fake_request(s, &f))
+        fake_answer_status(s, &f, ERR_REGION_NOT_FOUND, "refresh the routes", 0);
+}
+
 /* Answers one request. On the first connection, also refuses the GetRegion request that the client sends next. Then
  * closes the connection. */
 static void serve_one_and_close(struct fake *s)
@@ -336,6 +345,17 @@ TEST(cluster_node_that_is_not_ready_is_skipped)
     CHECK_EQ(put(db, &e), FLOTILLA_OK);
     CHECK_EQ(requests(cluster, 0), 1);
     CHECK_EQ(requests(cluster, 1), 1);
+    flotilla_close(db);
+    stop(cluster);
+}
+
+TEST(cluster_in_which_no_server_finds_the_region_says_what_may_be_wrong)
+{
+    struct cluster *cluster = start(answer_region_not_found, answer_region_not_found, NULL);
+    struct flotilla_error e;
+    struct flotilla *db = open_connected(cluster, /* timeout_ms */ 1000);
+    CHECK_EQ(put(db, &e), FLOTILLA_REGION_NOT_FOUND);
+    CHECK(strstr(e.message, "down or cut off") != NULL);
     flotilla_close(db);
     stop(cluster);
 }
