@@ -1,6 +1,7 @@
 -- What reads and writes of each scope take from each zone, before and after a preview (lib/distances.lua).
 
 local distances = require 'lib.distances'
+local records = require 'lib.rules.records'
 local find = require('lib.rules.scopes').find
 
 local latencies = {}
@@ -12,7 +13,8 @@ local PAGE = 2000     -- regions
 ---@class kv.Layout
 ---@field distances kv.Distances
 ---@field zones string[]  sorted
----@field regions { from: string, ops: number, site: kv.Site }[]  in the order of their keys
+---@field regions { from: string, ops: number, site: kv.Site? }[]  in the order of their keys. Those with only records of
+---  Idempotency-Keys have no site: a rule's scope includes them, but clients neither read nor write their keys
 
 ---@alias kv.Site { leader: table?, commit_ms: number? }  regions with the same leader and voters share one
 
@@ -48,12 +50,12 @@ function latencies.layout(call)
   if not is_far then return nil end
   table.sort(layout.zones)
   for i, ideal in ipairs(call('replay.describe').stores) do up[tostring(stores[i].id)] = ideal.up and stores[i] or nil end
-  local after
+  local namespaces, after = call 'namespace.list', nil
   repeat
     local page = call('region.list', { limit = PAGE, after = after })
     for _, region in ipairs(page) do
       table.insert(layout.regions, { from = region.start_key, ops = region.reads_per_s + region.writes_per_s + IDLE_OPS,
-        site = site_of(layout, region, up, sites) })
+        site = not records.fill(region, namespaces) and site_of(layout, region, up, sites) or nil })
     end
     after = page[1] and page[#page].end_key and page[#page].start_key
   until not after
@@ -70,11 +72,14 @@ local function times_of(layout, bounds)
     for i = find(regions, bounds[b]), #regions do
       local region = regions[i]
       if bounds[b + 1] and region.from >= bounds[b + 1] then break end
-      sites[#sites + 1] = not ops[region.site] and region.site or nil
-      ops[region.site], all = (ops[region.site] or 0) + region.ops, all + region.ops
+      if region.site then
+        sites[#sites + 1] = not ops[region.site] and region.site or nil
+        ops[region.site], all = (ops[region.site] or 0) + region.ops, all + region.ops
+      end
     end
   end
   return function(zone)
+    if not sites[1] then return {} end
     local read, write = 0, 0 ---@type number?, number?
     for _, site in ipairs(sites) do
       if not site.leader then return {} end

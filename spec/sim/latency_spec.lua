@@ -3,7 +3,7 @@ local continents = require 'spec.sim.continents'
 local core = require 'flotilla.simcore'
 local sim = require 'flotilla.sim'
 
-for _, name in ipairs { 'replay', 'readable_key', 'distances', 'rules.scopes' } do
+for _, name in ipairs { 'replay', 'readable_key', 'distances', 'rules.scopes', 'rules.ranges', 'rules.records' } do
   package.loaded['lib.' .. name] = dofile('lua/lib/' .. name:gsub('%.', '/') .. '.lua')
 end
 package.loaded.survival = dofile 'cli/lua/survival.lua'
@@ -184,6 +184,18 @@ describe('a preview', function()
     assert.near(30, rows['all keys sin'].after.write_ms, 3) -- the other regions are idle
     local lost = preview(nil, { lose = { 6 } })['rule near sin']
     assert.is_true(lost.before.write_ms < 35 and lost.after.write_ms > 145)
+  end)
+
+  it('leaves out the records of Idempotency-Keys, which preferences do not place', function()
+    c = continents { rules = { near = rule [[may_hold = function(store) return store.labels.area ~= 'ap' end,
+      prefer_leader = function(store) return store.labels.zone == 'fra' end]] } }
+    c:namespace('http-idempotency-records', { mode = 'txn' })
+    c:script('rules/records.lua', [[return { scope = { namespace = 'http-idempotency-records' },
+      may_lead = function(store) return store.labels.area == 'us' end }]])
+    c:settle(80)
+    local rows = preview()
+    assert.near(0, rows['rule near fra'].before.read_ms, 1)
+    assert.near(0, rows['rule near fra'].after.read_ms, 1)
   end)
 
   it('has none for zones that are near each other', function()

@@ -44,4 +44,17 @@ function records.adder(rules, namespaces)
   end
 end
 
+--- Returns true if a region has no other keys than records.
+---@param region { start_key: string, end_key: string? }
+---@param namespaces { id: integer, name: string }[]
+---@return boolean
+function records.fill(region, namespaces)
+  for _, it in ipairs(namespaces) do
+    if it.name == NAMESPACE then
+      return region.start_key >= scopes.encode(it.id) and (region.end_key or ranges.END) <= scopes.encode(it.id + 1)
+    end
+  end
+  return false
+end
+
 return records
