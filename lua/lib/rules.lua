@@ -53,11 +53,11 @@ end
 
 local only_known_fields = { __index = function(_, name)
   name = tostring(name)
-  local meant = 'labels.' .. name
+  local meant = name:find '^round_trip' and "context.round_trip_ms(store, 'fra') in a preference" or 'store.labels.' .. name
   for _, field in ipairs { 'flags', 'labels' } do
-    if files.distance(name:sub(1, 40):lower(), field) <= #field / 3 then meant = field end
+    if files.distance(name:sub(1, 40):lower(), field) <= #field / 3 then meant = 'store.' .. field end
   end
-  error(('rules see the id, labels and flags of a store, not "%s": did you mean store.%s?'):format(name, meant), 2)
+  error(('rules see the id, labels and flags of a store, not "%s": did you mean %s?'):format(name, meant), 2)
 end }
 
 ---@param store kv.Store

@@ -58,6 +58,11 @@ describe('learners for each area', function()
     c:assert_at_rest()
   end)
 
+  it('name a label that no store has', function()
+    c = cluster('eeeu', rule '{ aera = 1 }')
+    assert.matches('learners names the label "aera", which no store has: did you mean area%?$', c:admin('policy.rules')[1].status)
+  end)
+
   it('say which area has too few stores, and when there are too many replicas', function()
     c = cluster('eeeuua', rule '{ area = 2 }')
     assert.equal('auu', (learners(c)))

@@ -141,6 +141,14 @@ describe('context.round_trip_ms', function()
     c:settle()
     assert.same({ 'hkg' }, c:leaders('k/', 'zone'))
   end)
+
+  it('is what the errors for other ways to ask for a distance name', function()
+    c = sim.cluster {}
+    for _, wrong in ipairs { "context:round_trip_ms(store, 'a')", 'context.round_trip_ms(store, 2)', 'store.round_trips_ms[2]' } do
+      local text = rule(('prefer_leader = function(store, _, context) return -%s end'):format(wrong))
+      assert.error_matches(function() sim.cluster { rules = { x = text } } end, "rules/x.lua:1: .*context%.round_trip_ms%(store, 'fra'%)")
+    end
+  end)
 end)
 
 describe('a preview', function()

@@ -295,11 +295,13 @@ end
 -- Returns the remedy for a rule that forbids usable stores because they lack a label that it limits; nil if none does.
 ---@param rule kv.TableRule
 ---@param stores kv.TableStore[]
+---@param of_learners boolean  else of voters
 ---@return string? remedy
 ---@return string? field
-local function find_unlabelled(rule, stores)
-  for label in pairs(counts.limits(rule)) do
-    local field, lacking, is_known, others = label == rule.isolate and 'isolate' or 'max_per', nil, false, {}
+local function find_unlabelled(rule, stores, of_learners)
+  for label in pairs(of_learners and { [rule.learner_label] = true } or counts.limits(rule)) do
+    local field = of_learners and 'learners' or label == rule.isolate and 'isolate' or 'max_per'
+    local lacking, is_known, others = nil, false, {}
     for _, store in ipairs(stores) do
       is_known, lacking = is_known or store.shown.labels[label] ~= nil, lacking or store.usable and not store.shown.labels[label] and store
     end
@@ -335,7 +337,7 @@ local function check_segment(saved, segment, stores, replicas, report)
     places and counting and (' (voters = %d is in rule %s)'):format(counting.voters, counting.name) or '')
   for _, rule in ipairs(culprits or {}) do
     local remedy, at_fault
-    if places then remedy, at_fault = find_unlabelled(rule, stores) end
+    if places or field == 'learners' and rule.learner_label then remedy, at_fault = find_unlabelled(rule, stores, not places) end
     report(rule, at_fault or assert(field), ('%s%s: %s'):format(why, together or '',
       remedy or ('add such a store, or relax %s'):format(together and 'one of them' or 'the rule')))
   end

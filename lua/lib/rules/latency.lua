@@ -149,6 +149,10 @@ function geography:scores(region)
   return scores
 end
 
+---@param x any
+---@return boolean
+local function is_place(x) return type(x) == 'string' or type(x) == 'table' and x.labels ~= nil end
+
 --- Gives the context of a region's preferences what they need to know of distances.
 ---@param context kv.RuleContext
 ---@param rules kv.Rules
@@ -158,6 +162,9 @@ function latency.extend(context, rules, region)
   local scores
   function context.round_trip_ms(a, b)
     if not (a and b) then return UNMEASURED_MS end -- such as the zone of a store without that label
+    if not (is_place(a) and is_place(b)) then
+      error("round_trip_ms takes two stores or names of zones, as in context.round_trip_ms(store, 'fra')", 2)
+    end
     return geography_of(rules):between(a, b)
   end
   function context.latency_score(role, store)

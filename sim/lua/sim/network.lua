@@ -215,6 +215,7 @@ end
 ---@param namespace? string
 ---@return { read_ms: number, write_ms: number }
 function cluster:latency(zone, key, namespace)
+  if type(key) ~= 'string' then error("latency: name a zone and a key, as in c:latency('fra', 'eu/anna')", 2) end
   local id, network = self:_namespace_id(namespace), network_of(self)
   local problem = why_unknown(self, network.machines, 'zone=' .. tostring(zone))
   if problem then error('latency: ' .. problem:gsub('zone=', '', 1):gsub(', or a label.*', ''), 2) end
