@@ -56,7 +56,7 @@ local function check_pd_leader(add, node, age_ms)
     cut_off[1] and ' It has no connection to ' .. table.concat(cut_off, ', ') .. '.' or '',
     age_ms and ('The cluster is shown as it was %s ago.'):format(duration(age_ms)) or 'Only what this node knows is shown.'),
     'Nothing is repaired or balanced, and regions without a majority serve nothing. More than half of the stores must run and '
-    .. 'reach each other: start their nodes. Only if their data is lost for good:', 'help recover')
+    .. 'reach each other: start their nodes, or mend the network. Only if their data is lost for good:', 'help recover')
 end
 
 ---@param add kv.AddAlert
@@ -160,8 +160,8 @@ local AFTER_SPLIT = 'This is normal just after a split or merge. If it persists:
 local REGION_PROBLEMS = {
   { group = 'no_leader', severity = 'error', one = 'has no leader: its keys cannot be read or written',
     many = 'have no leader, so their keys cannot be read or written',
-    help = 'A majority of its replicas must be running. Start the stores that are down. If their data is lost for good, see flotilla '
-      .. 'help recover.' },
+    help = 'A majority of its replicas must be running. Start the stores that are down. If they are only cut off, they may still serve '
+      .. 'these keys on their side. If their data is lost for good, see flotilla help recover.' },
   { group = 'differs', severity = 'error', one = 'has a replica with other data than its leader',
     many = 'have a replica with other data than its leader',
     help = 'Back the region up, then replace the replica (troubleshooting: replicas that differ).' },
