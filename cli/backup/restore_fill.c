@@ -4,7 +4,11 @@
  *    scan. So the scan only guards against a mistake. The writes are safe because a row is stored only if its key has
  *    no value (enum command_fill in storage/command.h).
  * 2. The target's temporary namespace gets no rows. It has the mark, and shows a repeated restore that the keys in the
- *    filled namespace are no reason to refuse. It is dropped at the end. */
+ *    filled namespace are no reason to refuse. It is dropped at the end.
+ * 3. Nodes create the namespaces for Idempotency-Keys anew when they are dropped. So these are no reason to refuse
+ *    either, but they get no rows. */
+#include <string.h>
+
 #include "admin.h"
 #include "restore_int.h"
 
@@ -37,6 +41,12 @@ static bool has_same_mode(const struct value *ns, const struct target *t)
                        t->source->function);
 }
 
+static bool is_made_by_nodes(const struct restore *r, const struct target *t)
+{
+    return !r->cli->namespace_given && (strcmp(t->name, "http-idempotency") == 0 ||
+                                        strcmp(t->name, "http-idempotency-records") == 0);
+}
+
 /* Returns why the namespace `ns` of namespace.list cannot get the target's rows; NULL: it can. */
 static const char *find_obstacle(struct restore *r, const struct target *t, const struct value *ns,
                                  bool continues)
@@ -56,6 +66,14 @@ void restore_check_fill(struct restore *r, struct target *t, bool continues)
 {
     struct value nothing = { 0 }, *all = NULL;
     const char *obstacle = NULL;
+    t->gets_no_rows = is_made_by_nodes(r, t);
+    if (t->gets_no_rows) {
+        cli_warn(r->cli,
+                 "the namespace \"%s\" exists, and keeps its own rows: an HTTP write from before "
+                 "the backup is done again if it is repeated",
+                 t->name);
+        return;
+    }
     value_put_map(&nothing);
     r->code = admin_call(r->cli, "namespace.list", &nothing, &all);
     for (size_t i = 0; r->code == CLI_OK && i < all->count; i++)

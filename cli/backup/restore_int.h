@@ -36,6 +36,7 @@ struct target {
     struct script_shard *function; /* owned; NULL until a row needs it */
     /* The existing namespace that has its final name, and gets the rows; 0: none. Then `id` has only the mark. */
     uint32_t fills;
+    bool gets_no_rows; /* that namespace stays as it is */
 };
 
 struct restore;

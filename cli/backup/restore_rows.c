@@ -218,7 +218,7 @@ static void write_rows(struct restore *r, struct bytes rows)
     struct backup_row row;
     while (may_continue(r) && backup_row_take(&rows, &row)) {
         struct target *t = target_of(r, row.ns);
-        if (t != NULL)
+        if (t != NULL && !t->gets_no_rows)
             restore_place_row(r, t, &row);
     }
     progress_update(&r->progress, backup_chain_bytes(r->chain), r->rows);

@@ -64,11 +64,22 @@ err_t http_access_find_own_namespaces(struct node *n, bool may_create,
     return ERR_OK;
 }
 
+/* A cluster with no namespace but "default" may be waiting for a backup, whose namespaces need their names. */
+static bool is_in_use(const struct pd_metadata *m)
+{
+    for (size_t i = 0; i < m->namespace_count; i++) {
+        const struct storage_namespace *ns = &m->namespaces[i];
+        if (ns->id != 1 && !ns->restoring && !storage_namespace_is_dropped(ns))
+            return true;
+    }
+    return false;
+}
+
 void http_access_prepare_for_cuts(struct node *n)
 {
     const struct pd_metadata *m = node_pd_client_metadata(n->pd_client);
     if (n->config.http.data_api && m->store_count > 1 && m->version >= PD_VERSION_HTTP_RECORDS &&
-        node_pd_client_has_heard(n->pd_client) &&
+        is_in_use(m) && node_pd_client_has_heard(n->pd_client) &&
         node_pd_client_heartbeat_age(n->pd_client) < CREATE_NS)
         (void)!http_access_find_own_namespaces(
             n, /* may_create */ true, &(struct http_own_namespaces){ 0 }, &(struct err){ 0 });
