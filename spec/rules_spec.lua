@@ -145,6 +145,21 @@ describe('the records of Idempotency-Keys', function()
     end
   end)
 
+  it('are no reason to refuse the minimums of a namespace with more replicas', function()
+    local stores = {}
+    for i = 1, 5 do stores[i] = { id = i, usable = true, shown = { id = i, labels = { zone = i < 4 and 'a' or 'b' } } } end
+    local function problem(id, replicas)
+      local rules = check { scope = { namespace = 'shop' }, min_per = { zone = { a = 3, b = 2 } } }
+      local all = { default = namespaces.default, ['http-idempotency-records'] = { id = 3, replicas = 3 },
+        shop = { id = id, replicas = replicas } }
+      return require('lib.rules.hard').tabulate(rules, 1, stores, all).rules[1].problem
+    end
+    for _, id in ipairs { 2, 4 } do
+      assert.is_nil(problem(id, 5))
+      assert.matches('add up to 5, but there are 3 voters', problem(id, 3))
+    end
+  end)
+
   it('do not follow a namespace with fewer replicas, or very many ranges', function()
     local prefixes = {}
     for i = 1, 1001 do prefixes[i] = i .. '/' end

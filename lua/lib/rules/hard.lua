@@ -403,13 +403,18 @@ end
 ---@param namespaces table<string, kv.Namespace>
 ---@param report fun(rule: kv.TableRule, field: string, why: string)
 local function find_shortages(saved, segments, stores, namespaces, report)
-  local by_id, bytes, known = {}, {}, {} -- known: the rules of a segment -> its replicas -> its byte
+  local by_id, bytes, known = {}, {}, {} -- known: the rules of a segment -> its replicas, or 'records' -> its byte
   for _, namespace in pairs(namespaces) do by_id[namespace.id] = namespace end
+  -- Records may have fewer voters than their keys. A minimum then yields, as it does to a narrower scope.
+  local function report_for_records(rule, field, why)
+    if field ~= 'min_per' then report(rule, field, why) end
+  end
   for i, segment in ipairs(segments) do
-    local replicas = replicas_in(namespaces, by_id, segment.from, segments[i + 1] and segments[i + 1].from)
-    local alike = known[segment.rules] or {}
-    bytes[i] = alike[replicas] or check_segment(saved, segment, stores, replicas, report)
-    known[segment.rules], alike[replicas] = alike, bytes[i]
+    local to = segments[i + 1] and segments[i + 1].from
+    local replicas, has_records = replicas_in(namespaces, by_id, segment.from, to), records.are_all_of(namespaces, segment.from, to)
+    local alike, kind = known[segment.rules] or {}, has_records and 'records' or replicas
+    bytes[i] = alike[kind] or check_segment(saved, segment, stores, replicas, has_records and report_for_records or report)
+    known[segment.rules], alike[kind] = alike, bytes[i]
   end
   bytes[1] = check_first_region(saved, segments[1], stores, report) or bytes[1]
   saved.places = table.concat(bytes)

@@ -44,17 +44,14 @@ function records.adder(rules, namespaces)
   end
 end
 
---- Returns true if a region has no other keys than records.
----@param region { start_key: string, end_key: string? }
----@param namespaces { id: integer, name: string }[]
+--- Returns true if the range has only records.
+---@param namespaces table<string, kv.Namespace>
+---@param from string
+---@param to? string
 ---@return boolean
-function records.fill(region, namespaces)
-  for _, it in ipairs(namespaces) do
-    if it.name == NAMESPACE then
-      return region.start_key >= scopes.encode(it.id) and (region.end_key or ranges.END) <= scopes.encode(it.id + 1)
-    end
-  end
-  return false
+function records.are_all_of(namespaces, from, to)
+  local home = namespaces[NAMESPACE]
+  return home ~= nil and to ~= nil and from >= scopes.encode(home.id) and to <= scopes.encode(home.id + 1)
 end
 
 return records
