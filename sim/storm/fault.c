@@ -297,6 +297,7 @@ void storm_fault_end_all(struct storm *s)
     storm_trace(s, "fault", "all is healed");
     s->calm = true;
     memset(s->cut_until, 0, sizeof s->cut_until);
+    memset(s->stalled_until, 0, sizeof s->stalled_until);
     for (unsigned i = 0; i < s->draw.stores; i++) {
         sim_disk_stop_at(s->machines[i].disk, /* never */ 0);
         if (s->machines[i].world != NULL)

@@ -479,6 +479,7 @@ void storm_scene_play_some(struct storm *s)
         storm_scene_recover_late,
         storm_scene_fill_disk,
         storm_scene_overtake_snapshot,
+        storm_scene_stall_copy,
         storm_scene_vote_late,
         storm_scene_respond_late,
         storm_scene_lead_in_vain,

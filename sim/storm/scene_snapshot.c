@@ -18,6 +18,7 @@ struct cast {
     raft_index secret;
     bool is_removed;   /* the removal of `unaware` from `region` was begun */
     bool gets_no_more; /* `deaf` also gets no entries after `secret` */
+    bool stalls_link;  /* between `unaware` and `behind`, at the next offer of a stand-in */
     /* The next message of `region` and of this type to this store stalls one of its lanes. Of the parts of a snapshot
      * only the last one counts. `machine` is NULL afterwards. */
     struct {
@@ -27,6 +28,18 @@ struct cast {
         uint64_t ns;
     } stall;
 };
+
+/* The offer is late, so that `behind` repeats its request. That one, and those for the parts, arrive when the stand-in
+ * has ended. */
+static void stall_link(struct storm *s, struct cast *c)
+{
+    uint64_t near = c->unaware->id, behind = c->behind->id;
+    storm_trace(s, "scene", "region %llu: the link from s%u to s%u stalls during a copy",
+                (unsigned long long)c->region, (unsigned)behind, (unsigned)near);
+    s->stalled_until[near][behind] = storm_now(s) + 2 * s->draw.region.tick_ms * MS;
+    s->stalled_until[behind][near] = storm_now(s) + 6 * scene_election_ns(s);
+    c->stalls_link = false;
+}
 
 static bool passes(struct storm_filter *filter, uint64_t store, const struct region_message *m)
 {
@@ -40,6 +53,9 @@ static bool passes(struct storm_filter *filter, uint64_t store, const struct reg
         (m->raft.commit >= c->secret ||
          (c->gets_no_more && m->raft.nents > 0 && m->raft.index + m->raft.nents > c->secret)))
         return false;
+    if (c->stalls_link && store == c->behind->id && m->raft.type == RAFT_MSG_SNAP &&
+        m->part.snapshot_id != 0)
+        stall_link(c->behind->storm, c);
     struct storm_machine *stalled = c->stall.machine;
     if (stalled != NULL && store == stalled->id && stalled->world != NULL &&
         (int)m->raft.type == c->stall.type && (c->stall.type != REGION_MSG_PART || m->part.last)) {
@@ -142,6 +158,41 @@ void storm_scene_overtake_snapshot(struct storm *s, const struct storm_leader *l
     if (cast_choose(s, &c))
         overtake_snapshot(s, &c);
     scene_keep_entries(s, storm_random_scaled(s, 2, 20)); /* later scenes need snapshots */
+    s->filter = NULL;
+    s->quiet = false;
+}
+
+/* ---- A link stalls while a copy from a near replica begins ----------------------------------- */
+
+/* Lets the member lead that is far from the two others (claimed_round_trip()). Returns false if there is none. */
+static bool lead_from_afar(struct storm *s, struct cast *c)
+{
+    struct storm_machine *was = c->leader;
+    struct storm_machine **far = c->behind->id % 2 == was->id % 2 ? &c->unaware : &c->behind;
+    if (c->behind->id % 2 == c->unaware->id % 2)
+        return c->behind->id % 2 != was->id % 2;
+    c->leader = *far;
+    *far = was;
+    scene_transfer_to(s, c->leader, c->region);
+    return true;
+}
+
+void storm_scene_stall_copy(struct storm *s, const struct storm_leader *l)
+{
+    struct cast c;
+    (void)l;
+    scene_keep_entries(s, storm_random_scaled(s, 2, 10));
+    if (cast_choose(s, &c) && lead_from_afar(s, &c) && leave_behind(s, &c)) {
+        scene_keep_entries(s, /* all, because a second copy would repair the first */ UINT32_MAX);
+        c.withheld[0] = 0;
+        c.stalls_link = true;
+        for (uint64_t end = storm_now(s) + 3 * SECOND; c.stalls_link && storm_now(s) < end;)
+            scene_run_with_clients(s, MS);
+        scene_play_for(s, storm_random_scaled(s, 10 * MS, SECOND));
+        s->quiet = true; /* so would later writes */
+        scene_play_for(s, 6 * scene_election_ns(s) + 2 * SECOND);
+        scene_keep_entries(s, storm_random_scaled(s, 2, 20)); /* later scenes need snapshots */
+    }
     s->filter = NULL;
     s->quiet = false;
 }

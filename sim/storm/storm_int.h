@@ -330,6 +330,8 @@ struct storm {
     struct promises promises;
     /* [from][to]: until when messages from one store to the other are lost */
     uint64_t cut_until[STORM_STORES_MAX + 1][STORM_STORES_MAX + 1];
+    /* [from][to]: the link stalls, and keeps its messages until this time */
+    uint64_t stalled_until[STORM_STORES_MAX + 1][STORM_STORES_MAX + 1];
     /* [to]: messages to this store that are sent before this time arrive after it */
     uint64_t congested_until[STORM_STORES_MAX + 1];
     /* the messages of this region to this store are lost, those of other regions arrive; 0: none */
@@ -635,6 +637,8 @@ void storm_scene_remove_idle_learner(struct storm *s, const struct storm_leader 
 void storm_scene_swap_idle_voter(struct storm *s, const struct storm_leader *l);
 /* Lets a member acknowledge entries of the next leader while it stores the last part of a snapshot. */
 void storm_scene_overtake_snapshot(struct storm *s, const struct storm_leader *l);
+/* The link to a near replica stalls when it has offered a stand-in, and delivers its messages after that has ended. */
+void storm_scene_stall_copy(struct storm *s, const struct storm_leader *l);
 /* Splits a region. One member misses the commit index, and another one skips the split with a snapshot of one half.
  * Often more changes and restarts follow. Then the leader is lost, in some runs for good. Fails the run
  * unless these two members serve both halves. */

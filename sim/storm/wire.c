@@ -78,6 +78,7 @@ static void send(struct storm *s, uint64_t from, uint64_t to, struct buf *body)
     if (m->held)
         return;
     uint64_t at = storm_now(s) > s->congested_until[to] ? storm_now(s) : s->congested_until[to];
+    at = at > s->stalled_until[from][to] ? at : s->stalled_until[from][to];
     at += distance_ns(s, m) + storm_random(s, MS / 20, s->draw.wire.delay_max_ns);
     if (!s->calm && storm_chance(s, s->draw.wire.tail_ppm))
         at += storm_random(s, 0, s->draw.wire.tail_max_ns);
