@@ -1,6 +1,7 @@
 # Lua on a node. The scripts of lua/ are embedded as text; a node's lua_dir is laid over them.
 file(GLOB_RECURSE lua_files RELATIVE ${CMAKE_SOURCE_DIR}/lua CONFIGURE_DEPENDS ${CMAKE_SOURCE_DIR}/lua/*.lua)
-list(FILTER lua_files EXCLUDE REGEX "^(types|eventual|redis)/")
+list(FILTER lua_files EXCLUDE REGEX "^(types|eventual|redis|app)/")
+file(GLOB_RECURSE app_files RELATIVE ${CMAKE_SOURCE_DIR}/lua/app CONFIGURE_DEPENDS ${CMAKE_SOURCE_DIR}/lua/app/*.lua)
 file(GLOB redis_files RELATIVE ${CMAKE_SOURCE_DIR}/lua CONFIGURE_DEPENDS ${CMAKE_SOURCE_DIR}/lua/redis/*.lua)
 file(GLOB merge_functions RELATIVE ${CMAKE_SOURCE_DIR}/lua/eventual CONFIGURE_DEPENDS ${CMAKE_SOURCE_DIR}/lua/eventual/*.lua)
 add_layer(script USES base env pd txn LINKS PkgConfig::luajit PkgConfig::openssl m
@@ -8,7 +9,7 @@ add_layer(script USES base env pd txn LINKS PkgConfig::luajit PkgConfig::openssl
   TEST_USES sim_world uv
   FACE app/app.h sandbox/direct_call.h program.h console/render.h console/verb.h periodic.h policy/report.h script.h stop.h merge.h shard.h policy/why.h
   SOURCES app/app.c app/budget.c app/globals.c app/i64.c app/json.c app/redis.c app/replies.c app/tx.c app/values.c
-          app/bits.c app/hyperloglog.c
+          app/bits.c app/hyperloglog.c app/library.c
           console/admin.c policy/bundle.c policy/check.c console/api.c namespace_function.c host.c periodic.c policy/last_good.c sandbox/limit.c policy/lint.c policy/view_objects.c sandbox/marshal.c merge.c merge_check.c sandbox/pairs_order.c policy/params.c sandbox/pattern.c policy/policy.c program.c console/readable.c console/render.c policy/rules.c policy/sample_view.c
           policy/report.c policy/revision.c sandbox/sandbox.c console/session.c shard.c policy/sources.c sandbox/state.c sandbox/strings.c load_table.c sandbox/tables.c sandbox/u64.c policy/view.c policy/filter.c policy/why.c
           app/cjson.c app/cmsgpack.c
@@ -17,6 +18,7 @@ add_layer(script USES base env pd txn LINKS PkgConfig::luajit PkgConfig::openssl
 add_thread_tests(script.host_threads_test)
 embed_files(layer_script script_files ${CMAKE_SOURCE_DIR}/lua ${lua_files})
 embed_files(layer_script merge_files ${CMAKE_SOURCE_DIR}/lua/eventual ${merge_functions})
+embed_files(layer_script app_files ${CMAKE_SOURCE_DIR}/lua/app ${app_files})
 embed_files(layer_script redis_files ${CMAKE_SOURCE_DIR}/lua ${redis_files})
 target_include_directories(layer_script PRIVATE ${CMAKE_CURRENT_SOURCE_DIR})
 

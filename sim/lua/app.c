@@ -166,6 +166,8 @@ static int l_load(lua_State *L)
     struct err e;
     luaL_argcheck(L, list != NULL, 2, "expected a list of { name, text }");
     err_t rc = lua_objlen(L, 2) > 0 ? script_app_files_new(list, &files, &e) : ERR_OK;
+    if (files != NULL && !self->call.has_parts && script_app_files_need_version_5(files, &e))
+        rc = e.code;
     if (rc == ERR_OK)
         rc = script_app_open(files, &self->limits, &app, &e);
     script_app_files_release(files);

@@ -12,9 +12,11 @@
 #include "dispatcher/row.h"
 #include "fields/kvrpc.h"
 #include "fields/pdpb.h"
+#include "fields/txnpb.h"
 #include "misuse.h"
 #include "node_int.h"
 #include "proto/txnpb.h"
+#include "script/app.h"
 
 #define NOT_RECEIVED "this node has not received the list of users yet: nothing was done, try again"
 
@@ -248,6 +250,23 @@ static err_t check_txn(const struct refusal *r, const struct pd_user *user, stru
     return rc;
 }
 
+/* A built-in procedure can use every key, like a pushed app. Each name counts, if the request has several. */
+static err_t check_call(const struct refusal *r, const struct pd_user *user, uint32_t ns,
+                        struct bytes in)
+{
+    struct pb_field f;
+    bool needs_call = false, needs_push = false;
+    while (pb_next(&in, &f)) {
+        if (f.number == PB_CALL_REQUEST_PROCEDURE && f.type == PB_BYTES)
+            *(script_app_is_of_library(f.bytes) ? &needs_push : &needs_call) = true;
+    }
+    if (needs_push && !pd_user_may_use_app(user, ns, PD_GRANT_PUSH))
+        return refuse_app(r, PD_GRANT_PUSH, namespace_name(r->node, ns));
+    if ((needs_call || !needs_push) && !pd_user_may_use_app(user, ns, PD_GRANT_CALL))
+        return refuse_app(r, PD_GRANT_CALL, namespace_name(r->node, ns));
+    return ERR_OK;
+}
+
 /* Checks each command of a batch. If one is not allowed, the whole batch is refused. */
 static err_t check_batch(const struct refusal *r, const struct pd_user *user, struct bytes in)
 {
@@ -347,9 +366,7 @@ static err_t check_user(const struct refusal *r, const struct pd_user *user, enu
     if (!read_target(body, last_field, &t))
         return refuse_malformed(r);
     if (need == NEEDS_CALL)
-        return pd_user_may_use_app(user, t.ns, PD_GRANT_CALL)
-                   ? ERR_OK
-                   : refuse_app(r, PD_GRANT_CALL, namespace_name(r->node, t.ns));
+        return check_call(r, user, t.ns, body);
     if (need == NEEDS_READ_KEYS)
         need = t.is_range ? NEEDS_READ_RANGE : NEEDS_READ_KEY;
     return check_target(r, user, need, &t);

@@ -313,6 +313,8 @@ struct check {
     const struct value *files;
     struct script_app_limits limits;
     struct err error;
+    struct err too_new; /* why the app needs cluster version 5, if it does */
+    struct pd *pd;
     void (*done)(void *user, err_t rc, const char *why);
     void *user;
 };
@@ -324,12 +326,17 @@ static void run_check(struct env_job *job)
     if (script_app_files_new(c->files, &files, &c->error) != ERR_OK ||
         script_app_check(files, &c->limits, &c->error) != ERR_OK)
         err_wrap(&c->error, ERR_INVALID_ARGUMENT, "the app does not load, so nothing was changed");
+    else
+        script_app_files_need_version_5(files, &c->too_new);
     script_app_files_release(files);
 }
 
 static void check_ended(struct env_job *job)
 {
     struct check *c = container_of(job, struct check, job);
+    if (c->too_new.code != ERR_OK &&
+        pd_check_version(c->pd, PD_VERSION_APP_LIBRARY, &c->error) == ERR_UPGRADE_REQUIRED)
+        err_wrap(&c->error, ERR_UPGRADE_REQUIRED, "%s", c->too_new.msg);
     c->done(c->user, c->error.code, c->error.msg);
     free(c);
 }
@@ -344,6 +351,7 @@ void node_apps_check(struct node_apps *apps, const struct value *files,
                          .limits = { .instructions = config->procedures.instructions,
                                      .memory_bytes = config->procedures.memory_bytes,
                                      .env = apps->node->env },
+                         .pd = apps->node->pd,
                          .done = done,
                          .user = user };
     if (work(apps, &apps->lane, "app-checks", &c->job, &c->error) != ERR_OK)

@@ -250,6 +250,9 @@ void node_procedures_call(struct node_procedures *p, const struct node_call *cal
     err_t rc = q != NULL ? check_request(call, q, &e) : e.code;
     if (rc == ERR_OK)
         rc = node_pd_client_check_version(n->pd_client, PD_VERSION_PROCEDURES, "a procedure", &e);
+    if (rc == ERR_OK && script_app_is_of_library(from_pb(q->procedure)))
+        rc = node_pd_client_check_version(n->pd_client, PD_VERSION_APP_LIBRARY,
+                                          "a built-in procedure", &e);
     if (rc == ERR_OK)
         rc = node_txn_check_namespace(p->txn, q->namespace_id, &c->retention_s, &e);
     if (rc != ERR_OK) {

@@ -116,6 +116,30 @@ static bool is_procedure(const struct file *file)
     return strncmp(file->name, PROCEDURES, strlen(PROCEDURES)) == 0;
 }
 
+static bool needs_library(const void *user, struct bytes module)
+{
+    const struct script_app_files *files = user;
+    if (!script_app_library_has(module))
+        return false;
+    for (size_t i = 0; i < files->count; i++)
+        if (bytes_equal(module, BYTES(files->list[i].module)))
+            return false;
+    return true;
+}
+
+bool script_app_files_need_version_5(const struct script_app_files *files, struct err *why)
+{
+    struct script_finding found;
+    for (const struct file *file = files->list; file < files->list + files->count; file++) {
+        if (script_lint_requires(buf_bytes(&file->text), needs_library, files, &found)) {
+            err_set(why, ERR_UPGRADE_REQUIRED, "%s:%u: the module '%s' needs cluster version 5",
+                    file->name, found.line, found.name);
+            return true;
+        }
+    }
+    return false;
+}
+
 /* ---- A call ---- */
 
 enum { READ_ONLY = 1, SNAPSHOT = 2 }; /* as PROCEDURE_FLAGS */
@@ -152,6 +176,26 @@ bool script_app_push_procedure(lua_State *L, struct script_app *app, struct scri
     }
     lua_replace(L, entry);
     lua_settop(L, entry);
+    return true;
+}
+
+/* Like script_app_push_procedure(), which must not find these: callers of FCALL lack the right. */
+static bool push_library_procedure(lua_State *L, struct script_app_call *call)
+{
+    int name = lua_gettop(L) + 1;
+    script_app_library_push_name(L, call->procedure);
+    call->is_known = script_app_library_push(L, name);
+    lua_remove(L, name);
+    if (!call->is_known)
+        return false;
+    if (lua_istable(L, -1)) {
+        lua_getfield(L, -1, "read_only");
+        lua_getfield(L, -2, "snapshot");
+        call->is_snapshot = lua_toboolean(L, -1);
+        call->is_read_only = call->is_snapshot || lua_toboolean(L, -2);
+        lua_pop(L, 2);
+    }
+    take_function(L);
     return true;
 }
 
@@ -201,7 +245,9 @@ static int l_run(lua_State *L)
         app->run.has_left = true;
         return 0;
     } else if (call->procedure.len > SCRIPT_APP_NAME_MAX ||
-               !script_app_push_procedure(L, app, call)) {
+               !(script_app_is_of_library(call->procedure)
+                     ? push_library_procedure(L, call)
+                     : script_app_push_procedure(L, app, call))) {
         struct bytes name = utf8_cut(call->procedure, SCRIPT_APP_NAME_MAX);
         app->run.rc = err_set(&app->error, ERR_NOT_FOUND,
                               "the app has no procedure \"%.*s\": check the name, or push the app",
@@ -283,7 +329,8 @@ static bool ends_with(struct bytes text, const char *end)
 static bool has_place(struct bytes text)
 {
     const uint8_t *colon = text.len > 0 ? memchr(text.data, ':', text.len) : NULL;
-    return colon != NULL && ends_with(bytes_from(text.data, (size_t)(colon - text.data)), SUFFIX);
+    return colon != NULL && ends_with(bytes_from(text.data, (size_t)(colon - text.data)), SUFFIX) &&
+           !bytes_starts_with(text, BYTES(SCRIPT_APP_LIBRARY));
 }
 
 /* Names the part of a procedure that has failed while no Lua function was on the stack. `return tx:get(key)` is a tail
@@ -349,7 +396,7 @@ static err_t explain(struct script_app *app, int status)
     bool needs_place = !has_place(text) && !(app->run.has_left && is_error_of_store(rc));
     if (needs_place && app->place[0] != '\0' && !bytes_starts_with(text, BYTES(app->place)))
         must_append(call->result, BYTES(app->place));
-    else if (needs_place && call->is_known && !app->run.is_builtin)
+    else if (needs_place && call->is_known && !bytes_starts_with(call->procedure, BYTES(".")))
         must_printf(call->result, "%s%.*s%s:%d: %s", PROCEDURES, (int)call->procedure.len,
                     (const char *)call->procedure.data, SUFFIX, app->run.line,
                     part_without_line(app, status));
@@ -498,6 +545,7 @@ static int l_prepare(lua_State *L)
 {
     struct script_app *app = script_app_of(L);
     script_app_globals_open(L, app);
+    script_app_library_open(L, app);
     script_app_tx_open(L, app);
     app->refs.tx = keep(L);
     lua_newtable(L);

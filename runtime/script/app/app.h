@@ -28,6 +28,11 @@ static inline bool script_app_is_builtin(struct bytes procedure)
 {
     return bytes_equal(procedure, BYTES(SCRIPT_APP_REDIS));
 }
+/* True for the name of a procedure in lua/app/procedures, which every app has. Callers need the right `push`. */
+static inline bool script_app_is_of_library(struct bytes procedure)
+{
+    return bytes_starts_with(procedure, BYTES(".")) && !script_app_is_builtin(procedure);
+}
 static inline size_t script_app_values_max(struct bytes procedure)
 {
     return script_app_is_builtin(procedure) ? SCRIPT_APP_REDIS_VALUES_MAX : SCRIPT_APP_VALUES_MAX;
@@ -46,6 +51,8 @@ MUST_USE err_t script_app_files_new(const struct value *files, struct script_app
                                     struct err *e);
 struct script_app_files *script_app_files_retain(struct script_app_files *files);
 void script_app_files_release(struct script_app_files *files); /* NULL is allowed, in both */
+/* True if the files use what a node of cluster version 4 lacks; `why` then says what and where. */
+bool script_app_files_need_version_5(const struct script_app_files *files, struct err *why);
 
 struct script_app_budget {
     uint64_t instructions, memory_bytes;
@@ -89,6 +96,7 @@ struct script_app_call {
     uint64_t seed;           /* of math.random */
     struct buf *result;      /* is replaced */
     struct buf *log;         /* lines are appended, up to a limit; each ends with a newline */
+    struct buf *warnings;    /* the same for likely mistakes, in specs and traces; may be NULL */
     bool lacks_snapshot;     /* a procedure that wants one does not run: ERR_CALL_ELSEWHERE */
     bool may_repeat;         /* of SCRIPT_APP_REDIS: it has no number, and may take effect twice */
     bool is_redis;           /* the mode of the namespace; the same in all calls of an app */

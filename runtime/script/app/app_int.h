@@ -15,6 +15,8 @@ struct script_app {
         int procedures; /* name -> what app.c knows about it */
         int modules;    /* module's name -> what it has returned during this call */
         int tx, entries;
+        int library, sealed_library; /* module's name -> what it has returned; its sealed copy */
+        int library_globals;
         int trusted_globals;   /* of lua/redis */
         int redis, redis_call; /* SCRIPT_APP_REDIS, and what runs redis.call(); 0: not loaded */
     } refs;                    /* in the registry */
@@ -61,6 +63,15 @@ bool script_app_push_procedure(lua_State *L, struct script_app *app, struct scri
  * while the function runs. */
 void script_app_call_or_leave(lua_State *L, struct script_app *app, int argument_count,
                               bool is_trusted);
+
+/* ---- library.c. `name` is the index of a module's name. False: there is none, and nothing is pushed ---- */
+
+#define SCRIPT_APP_LIBRARY "flotilla/" /* before the names of its files, in errors */
+void script_app_library_open(lua_State *L, struct script_app *app); /* after the globals */
+bool script_app_library_has(struct bytes module);
+bool script_app_library_push(lua_State *L, int name);
+bool script_app_library_push_sealed(lua_State *L, int name);
+void script_app_library_push_name(lua_State *L, struct bytes procedure); /* of its module */
 
 /* ---- redis.c ---- */
 

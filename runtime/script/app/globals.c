@@ -91,6 +91,8 @@ static int l_require(lua_State *L)
     lua_rawgeti(L, LUA_REGISTRYINDEX, app->refs.chunks);
     lua_pushvalue(L, NAME);
     lua_rawget(L, -2);
+    if (lua_isnil(L, -1) && script_app_library_push_sealed(L, NAME))
+        return 1;
     if (lua_isnil(L, -1))
         script_app_raise(L, "require '%.100s': the app has no such file; lib/x.lua is 'lib.x'",
                          lua_tostring(L, NAME));

@@ -467,6 +467,15 @@ static uint64_t delay_at(lua_State *L, struct script_app *app, int index)
     return ns / MS + (ns % MS != 0);
 }
 
+/* Nodes before cluster version 5, which has brought parts too, have no library. */
+static bool is_in_library(lua_State *L, const struct script_app *app, struct bytes procedure)
+{
+    if (!script_app_is_of_library(procedure) || !txn_draft_call(app->run.call->draft)->has_parts)
+        return false;
+    script_app_library_push_name(L, procedure);
+    return script_app_library_has(script_app_bytes(L, -1));
+}
+
 static int l_schedule(lua_State *L)
 {
     enum { KEY = 2, DELAY, PROCEDURE };
@@ -478,7 +487,8 @@ static int l_schedule(lua_State *L)
     lua_rawgeti(L, LUA_REGISTRYINDEX, app->refs.procedures);
     lua_pushvalue(L, PROCEDURE);
     lua_rawget(L, -2);
-    if (lua_isnil(L, -1) && !(app->run.is_trusted && script_app_is_builtin(procedure)))
+    if (lua_isnil(L, -1) && !(app->run.is_trusted && script_app_is_builtin(procedure)) &&
+        !is_in_library(L, app, procedure))
         script_app_raise(L, "schedule: the app has no procedures/%.128s.lua",
                          lua_tostring(L, PROCEDURE));
     raise_unless_ok(L, app,

@@ -250,6 +250,24 @@ bool script_lint_with(struct bytes text, bool (*is_global)(struct bytes name),
     return false;
 }
 
+bool script_lint_requires(struct bytes text, bool (*is_wanted)(const void *user, struct bytes name),
+                          const void *user, struct script_finding *ret)
+{
+    struct lexer l = { text.data, text.data + text.len, 1 };
+    bool follows_require = false;
+    for (struct token t = next_token(&l); t.kind != END; t = next_token(&l)) {
+        if (follows_require && t.text.len > 2 && strchr("'\"", t.text.data[0]) != NULL) {
+            struct bytes name = bytes_from(t.text.data + 1, t.text.len - 2);
+            snprintf(ret->name, sizeof ret->name, "%.*s", (int)name.len, (const char *)name.data);
+            ret->line = t.line;
+            if (is_wanted(user, name))
+                return true;
+        }
+        follows_require = token_is(&t, "require") || (follows_require && token_is(&t, "("));
+    }
+    return false;
+}
+
 /* ---- Comparisons of ids with numbers ------------------------------------------------------- */
 
 /* Returns true if the token is one of `words`, each of which is followed by a space. */

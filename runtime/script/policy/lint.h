@@ -18,6 +18,10 @@ bool script_lint(struct bytes text, struct script_finding *ret);
 bool script_lint_with(struct bytes text, bool (*is_global)(struct bytes name),
                       struct script_finding *ret);
 
+/* Finds the first require() of a quoted name for which `is_wanted` holds. */
+bool script_lint_requires(struct bytes text, bool (*is_wanted)(const void *user, struct bytes name),
+                          const void *user, struct script_finding *ret);
+
 /* Appends a line to `report` for each of the first ten comparisons of an id with a number literal, such as
  * `region.leader == 1`: an id is a u64, which never equals a number. Ids are recognised by the names of their fields,
  * so a line is a warning and may be wrong. `file` begins each line. Not for rules, whose ids are numbers. */
