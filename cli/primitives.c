@@ -377,6 +377,11 @@ PRIMITIVE(check_app)
     return policy_files_check_app(r->cli, value_get(in, "files"), /* config */ NULL);
 }
 
+PRIMITIVE(declared_tables)
+{
+    return policy_files_declared_tables(r->cli, value_get(in, "files"), ret);
+}
+
 PRIMITIVE(write_policy)
 {
     return policy_files_write(r->cli, value_get(in, "files"), field(r, in, "dir"));
@@ -601,6 +606,7 @@ static void run_primitive(void *user, const char *name, const struct value *in, 
         { "read_policy", read_policy },
         { "read_app", read_app },
         { "check_app", check_app },
+        { "declared_tables", declared_tables },
         { "write_policy", write_policy },
         { "read_function", read_function },
         { "hash_new_password", hash_new_password },

@@ -17,6 +17,7 @@ struct lua_app {
     struct txn_draft *draft; /* NULL: closed */
     struct script_app_limits limits;
     struct txn_draft_call call; /* the last one */
+    uint64_t revision;
     struct buf result, log;
     bool is_redis;
 };
@@ -98,6 +99,7 @@ static void push_reads(lua_State *L, const struct txn_draft *d)
 /* Pushes { code, result, log, writes, reads }. With `timer`, a refusal also ends the timer of that key. */
 static int run(lua_State *L, struct lua_app *self, struct script_app_call call, struct bytes timer)
 {
+    call.revision = (struct script_app_revision){ .since = self->revision, .number = self->revision };
     call.draft = self->draft;
     call.seed = self->call.store + self->call.now;
     call.result = &self->result;
@@ -176,6 +178,7 @@ static int l_load(lua_State *L)
         return values_push_error(L, rc, e.msg);
     script_app_close(self->app);
     self->app = app;
+    self->revision++;
     lua_pushboolean(L, 1);
     return 1;
 }

@@ -548,6 +548,21 @@ static void confirm_revision(struct procedure_alone *a)
     region_apps_ask(q);
 }
 
+/* True if the call has left its region only for the states of tables. Its habit would otherwise never end. */
+static bool would_stay_in_batch(const struct procedure_alone *a)
+{
+    const struct txn_op_list *written = &a->commit.ops.written;
+    uint32_t count;
+    const struct txn_span *reads = txn_draft_reads(a->view.draft, &count);
+    bool stays = a->call->last.needs_batch;
+    for (uint32_t i = 0; stays && i < written->count; i++)
+        stays = txn_span_has(&a->home_range, written->ops[i].key);
+    for (uint32_t i = 0; stays && i < count; i++)
+        stays = txn_span_contains(&a->home_range, &reads[i]) ||
+                bytes_starts_with(reads[i].start, BYTES(SCRIPT_APP_TABLE_STATES));
+    return stays;
+}
+
 static void conclude(struct procedure_alone *a)
 {
     struct procedure_call *c = a->call;
@@ -558,7 +573,7 @@ static void conclude(struct procedure_alone *a)
         kind == PROCEDURE_ALONE ||
         (a->is_guess && !c->home_is_final && first.data != NULL && !procedure_is_home(c, first));
     assert(kind != PROCEDURE_ALONE || c->home.len == 0);
-    a->is_guess = a->is_guess && a->has_stayed && kind != PROCEDURE_SNAPSHOT;
+    a->is_guess = a->is_guess && (a->has_stayed || would_stay_in_batch(a)) && kind != PROCEDURE_SNAPSHOT;
     c->report.is_over_regions =
         c->home.len > 0 && !has_wrong_home && (!a->has_stayed || snapshot != 0);
     size_t draft_bytes = a->is_large ? 0 : txn_draft_bytes(a->view.draft);
@@ -642,6 +657,7 @@ static void begin_run(struct procedure_ticket *ticket)
     a->home_range =
         a->epoch.region != 0 ? procedure_range_of(&region, c->ns, &a->memory) : PROCEDURE_NO_KEYS;
     stage->region = &a->home_range;
+    stage->revision.is_alone = true;
     stage->draft = a->view.draft;
     stage->has_snapshot = a->wants_snapshot;
     stage->room.memory_bytes = SMALL_MEMORY_BYTES;

@@ -64,6 +64,7 @@ struct procedure_outcome {
     err_t rc;
     struct buf result, log, events; /* as in struct script_app_call, like the fields below */
     bool is_read_only, is_snapshot, has_read_time;
+    bool needs_batch;
     bool has_used_app; /* false after commands of Redis that have not looked for a procedure */
     uint64_t waits_for;
     struct buf locked_key, home;
@@ -149,6 +150,7 @@ void procedure_send_home(struct procedure_call *c); /* after PROCEDURE_WRONG_HOM
 struct procedure_stage {
     struct env *env;
     struct node_app app;
+    struct script_app_revision revision; /* of `app` */
     struct err no_files; /* if it is set, only SCRIPT_APP_REDIS runs */
     bool is_redis;
     char event_classes[PD_REDIS_CLASSES_ROOM];

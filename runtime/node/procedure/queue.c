@@ -349,6 +349,10 @@ static void run(struct procedure_job *job, struct procedure_states *states)
         storage_app_since(b->rows.store, q->id[0], b->rows.ns, &since, no_files) == ERR_OK &&
         !node_app_is_accepted(&b->stage.app, since))
         err_set(no_files, ERR_SERVER_IS_BUSY, NODE_APP_IS_OLD);
+    b->stage.revision.is_of_region = script_app_files_are_settled(b->stage.app.files) &&
+                                     storage_app_since(b->rows.store, q->id[0], b->rows.ns, &since,
+                                                       &(struct err){ 0 }) == ERR_OK &&
+                                     since == b->stage.app.since;
     procedure_batch_run(b, states);
 }
 

@@ -58,6 +58,8 @@ err_t procedure_stage_open(struct node_procedures *p, uint32_t ns, bool needs_ti
                                      .room = { limits->call.small_instructions, SMALL_CPU_NS,
                                                SMALL_MEMORY_BYTES },
                                      .seed = env_random_u64(n->env) };
+    ret->revision = (struct script_app_revision){ load_u64(n->cluster_id), app.since,
+                                                  .number = app.revision };
     if (rc != ERR_OK)
         ret->no_files = *e;
     const char *classes = node_pd_client_metadata(n->pd_client)->redis.event_classes;
@@ -142,6 +144,7 @@ static uint64_t run_procedure(struct procedure_states *states, const struct proc
     bool is_repeat = c->message != NULL && c->message->is_repeat;
     struct script_app_call call = {
         .procedure = c->report.procedure,
+        .revision = stage->revision,
         .arguments = arguments,
         .user = c->user,
         .draft = stage->draft,
@@ -171,6 +174,7 @@ static uint64_t run_procedure(struct procedure_states *states, const struct proc
     c->last.is_snapshot = call.is_snapshot;
     c->last.has_read_time = call.has_read_time;
     c->last.has_used_app = call.has_used_files || !script_app_is_builtin(call.procedure);
+    c->last.needs_batch = call.needs_batch;
     c->last.waits_for = call.waits_for;
     if (stage->app.needs_regions && stage->no_files.code == ERR_SERVER_IS_BUSY &&
         c->last.has_used_app)

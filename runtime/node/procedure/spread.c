@@ -6,6 +6,7 @@
 #include "pd/revisions.h"
 #include "pd/version.h"
 #include "region_apps.h"
+#include "settle.h"
 
 #define PAUSE_MAX_NS SECOND
 enum { RUNNING_MAX = 4, NAMED_MAX = 10 };
@@ -18,6 +19,7 @@ struct job {
     unsigned rounds; /* for that revision */
     bool is_running;
     struct region_apps_question question;
+    struct node_settle settle;
     /* of the last round */
     uint64_t behind[NAMED_MAX];
     unsigned behind_count;
@@ -140,7 +142,7 @@ static void remove_needless(struct node_spread *s)
     uint32_t *gone = must_calloc(s->jobs.count, sizeof *gone), count = 0;
     map_for_each(entry, &s->jobs) {
         const struct job *j = entry->value;
-        if (j->since == 0 && !j->is_running)
+        if (j->since == 0 && !j->is_running && !j->settle.is_running)
             gone[count++] = j->ns;
     }
     while (count > 0)
@@ -166,8 +168,10 @@ void node_spread_update(struct node_spread *s)
         }
         j->since = app->since;
         /* The note was lost if this store has lost and regained the leadership meanwhile. */
-        if (!is_outdated(j) && j->question.left == 0 && j->question.newest == j->since)
+        if (!is_outdated(j) && j->question.left == 0 && j->question.newest == j->since) {
             pd_revisions_note_spread(n->pd, j->ns, j->since);
+            node_settle_try(&j->settle, n, app);
+        }
     }
     if (s->jobs.count == 0)
         return;

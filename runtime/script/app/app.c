@@ -27,6 +27,7 @@ static const char PROCEDURES[] = "procedures/", SUFFIX[] = ".lua";
 
 struct script_app_files {
     atomic_uint references;
+    atomic_bool are_settled;
     size_t count;
     struct file {
         char *name, *module; /* "lib/stock.lua", "lib.stock" */
@@ -109,6 +110,16 @@ void script_app_files_release(struct script_app_files *files)
         buf_free(&files->list[i].text);
     }
     free(files);
+}
+
+bool script_app_files_are_settled(const struct script_app_files *files)
+{
+    return files != NULL && files->are_settled;
+}
+
+void script_app_files_settle(struct script_app_files *files)
+{
+    files->are_settled = true;
 }
 
 static bool is_procedure(const struct file *file)

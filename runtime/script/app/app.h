@@ -43,6 +43,10 @@ void script_app_sha1(struct bytes text, char ret[SCRIPT_APP_SHA1_ROOM]);
 /* Returns the first keyspace notification in `script_app_call.events`, and advances. False: there is none. */
 bool script_app_take_event(struct bytes *events, struct bytes *name, struct bytes *key);
 
+/* The module of an app that declares its tables, and the beginning of the keys of their states (lua/app/tables). */
+#define SCRIPT_APP_TABLES "tables"
+#define SCRIPT_APP_TABLE_STATES "\260.tables"
+
 /* The files of an app, which never change. Any thread may use them; the last release frees them. */
 struct script_app_files;
 /* `files`: a list of { name, text }, such as "procedures/reserve.lua" and "lib/stock.lua".
@@ -53,6 +57,9 @@ struct script_app_files *script_app_files_retain(struct script_app_files *files)
 void script_app_files_release(struct script_app_files *files); /* NULL is allowed, in both */
 /* True if the files use what a node of cluster version 4 lacks; `why` then says what and where. */
 bool script_app_files_need_version_5(const struct script_app_files *files, struct err *why);
+
+/* True once a call has seen that the stored state of the tables follows these files. */
+bool script_app_files_are_settled(const struct script_app_files *files);
 
 struct script_app_budget {
     uint64_t instructions, memory_bytes;
@@ -88,7 +95,14 @@ void script_app_close(struct script_app *app); /* NULL is allowed */
 MUST_USE err_t script_app_check(struct script_app_files *files,
                                 const struct script_app_limits *limits, struct err *e);
 
+struct script_app_revision {
+    uint64_t cluster, since, number;
+    bool is_of_region; /* the call is in a batch, whose region has this revision. It may stay false */
+    bool is_alone;     /* the call reads only committed rows */
+};
+
 struct script_app_call {
+    struct script_app_revision revision;
     struct bytes procedure;
     struct bytes arguments;  /* a MessagePack array, not checked yet; empty: none */
     struct bytes user;       /* empty: none */
@@ -112,6 +126,7 @@ struct script_app_call {
     bool is_known;       /* set by the call: the app has this procedure */
     bool is_read_only;   /* the procedure is declared so */
     bool is_snapshot;    /* the same; it is also read-only */
+    bool needs_batch;    /* it has read the state of a table, which it would not in a batch */
     bool has_used_files; /* SCRIPT_APP_REDIS has looked for a procedure */
     bool has_read_time;  /* a procedure has used tx.now or tx:unique() */
     uint64_t

@@ -14,6 +14,7 @@ struct script_app {
         int chunks;     /* module's name -> its compiled file */
         int procedures; /* name -> what app.c knows about it */
         int modules;    /* module's name -> what it has returned during this call */
+        int tables;     /* what SCRIPT_APP_TABLES has returned, if that is sealed; else 0 */
         int tx, entries;
         int library, sealed_library; /* module's name -> what it has returned; its sealed copy */
         int library_globals;
@@ -57,6 +58,7 @@ static inline void script_app_push_bytes(lua_State *L, struct bytes b)
 
 /* ---- app.c ---- */
 
+void script_app_files_settle(struct script_app_files *files);
 /* Pushes the function of `call->procedure`, and sets the call's flags. False: there is none. */
 bool script_app_push_procedure(lua_State *L, struct script_app *app, struct script_app_call *call);
 /* Like lua_call() with all results, but an error ends the call: pcall() cannot catch it. `is_trusted` holds only
@@ -72,6 +74,10 @@ bool script_app_library_has(struct bytes module);
 bool script_app_library_push(lua_State *L, int name);
 bool script_app_library_push_sealed(lua_State *L, int name);
 void script_app_library_push_name(lua_State *L, struct bytes procedure); /* of its module */
+
+/* ---- revision.c ---- */
+
+void script_app_revision_open(lua_State *L); /* adds functions to the table on top of the stack */
 
 /* ---- redis.c ---- */
 

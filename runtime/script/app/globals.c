@@ -75,6 +75,11 @@ static int l_require(lua_State *L)
     struct script_app *app = script_app_of(L);
     luaL_checkstring(L, NAME);
     lua_settop(L, NAME);
+    bool is_tables = bytes_equal(script_app_bytes(L, NAME), BYTES(SCRIPT_APP_TABLES));
+    if (is_tables && app->refs.tables != 0) {
+        lua_rawgeti(L, LUA_REGISTRYINDEX, app->refs.tables);
+        return 1;
+    }
     if (!app->run.has_modules) {
         lua_newtable(L);
         lua_rawseti(L, LUA_REGISTRYINDEX, app->refs.modules);
@@ -104,6 +109,10 @@ static int l_require(lua_State *L)
     if (!lua_toboolean(L, -1))
         script_app_raise(L, "require '%s': the file must return something, such as a table",
                          lua_tostring(L, NAME));
+    if (is_tables && lua_type(L, -1) == LUA_TUSERDATA) { /* no call can change it, so it is kept */
+        lua_pushvalue(L, -1);
+        app->refs.tables = luaL_ref(L, LUA_REGISTRYINDEX);
+    }
     lua_pushvalue(L, NAME);
     lua_pushvalue(L, -2);
     lua_rawset(L, MODULES);

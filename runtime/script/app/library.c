@@ -174,6 +174,11 @@ void script_app_library_open(lua_State *L, struct script_app *app)
     lua_getglobal(L, "require");
     lua_pushcclosure(L, l_require, 1);
     lua_setfield(L, -2, "require");
+    lua_newtable(L);
+    script_app_revision_open(L);
+    lua_pushcfunction(L, l_seal_copy);
+    lua_setfield(L, -2, "seal");
+    lua_setfield(L, -2, "native");
     lua_getmetatable(L, LUA_GLOBALSINDEX); /* all others are those of the app */
     lua_setmetatable(L, -2);
     app->refs.library_globals = luaL_ref(L, LUA_REGISTRYINDEX);

@@ -1,0 +1,10 @@
+-- The built-in procedure `.tables`: changes the indexes, for the PD leader and for commands.
+local changes = require 'flotilla.tables.changes'
+
+local ACTIONS = { settle = changes.settle, rebuild = changes.rebuild }
+
+---@param tx flotilla.Tx
+---@param action string
+---@param ... any
+---@return any ...
+return function(tx, action, ...) return assert(ACTIONS[action], 'use flotilla app indexes')(tx, ...) end

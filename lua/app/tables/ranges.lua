@@ -1,0 +1,153 @@
+-- Reads ranges of a table, in the order of its key or of an index.
+local cursor = require 'flotilla.tables.cursor'
+local entries = require 'flotilla.tables.entries'
+local fields = require 'flotilla.tables.fields'
+local keys = require 'flotilla.keys'
+local rows = require 'flotilla.tables.rows'
+local state = require 'flotilla.tables.state'
+
+local ranges = {}
+
+local OPTIONS = { from = true, to = true, after = true, limit = true, reverse = true }
+
+---@class flotilla.TableOrder  of a key or an index
+---@field path string
+---@field prefix string
+---@field fields string[]
+---@field of flotilla.TableSchema
+
+-- Returns the encoding of values for the fields after the first `skipped`.
+---@param order flotilla.TableOrder
+---@param skipped integer
+---@param values any[]
+---@param count integer
+---@return string
+local function encode_values(order, skipped, values, count)
+  if skipped + count > #order.fields then
+    error(('%s is ordered by %s, so it cannot take %d values'):format(order.path, table.concat(order.fields, ', '), skipped + count), 0)
+  end
+  local t, encoded = order.of, ''
+  for i = 1, count do
+    local name, x = order.fields[skipped + i], values[i]
+    if x == nil then error(('%s.%s is nil: give a value, or json.null for the rows without one'):format(t.name, name), 0) end
+    fields.check(t, name, x)
+    encoded = encoded .. keys.encode(x ~= json.null and x)
+  end
+  return encoded
+end
+
+-- Checks a range, and returns how many values it begins with.
+---@param path string
+---@param range any
+---@return integer
+local function check_range(path, range)
+  if type(range) ~= 'table' then error(('write %s:range(tx, { value, limit = 100 }), with a table'):format(path), 0) end
+  local count = 0
+  for name in pairs(range) do
+    if type(name) == 'number' and name >= 1 and name % 1 == 0 then
+      count = name
+    elseif not OPTIONS[name] then
+      error(('%s:range has no option %s: give values in the order of the fields, and from, to, after, limit or reverse'):format(
+        path, fields.show(name)), 0)
+    end
+  end
+  if range.limit ~= nil and not (type(range.limit) == 'number' and range.limit >= 1 and range.limit % 1 == 0) then
+    error(('the limit of %s:range must be a whole number from 1, not %s'):format(path, fields.show(range.limit)), 0)
+  end
+  return count
+end
+
+-- Lets a scan go on after a key.
+---@param scan flotilla.TxRange
+---@param key string
+local function pass(scan, key)
+  if scan.reverse and key < scan.to then scan.to = key end
+  if not scan.reverse and key >= scan.from then scan.from = native.key_after(key) or scan.to end
+  if scan.from > scan.to then scan.from = scan.to end
+end
+
+-- Returns the argument of tx:scan() for a range.
+---@param order flotilla.TableOrder
+---@param range flotilla.TableRange
+---@return flotilla.TxRange
+local function scan_of(order, range)
+  local count = check_range(order.path, range)
+  local prefix = order.prefix .. encode_values(order, 0, range, count)
+  local function bound(given, open)
+    if given == nil then return prefix .. open end
+    local values = type(given) == 'table' and given or { given }
+    return prefix .. encode_values(order, count, values, #values)
+  end
+  local scan = { from = bound(range.from, ''), to = bound(range.to, '\255'), limit = range.limit, reverse = range.reverse }
+  if scan.from > scan.to then scan.from = scan.to end
+  if range.after ~= nil and range.after ~= json.null then
+    local key = cursor.decode(range.after)
+    if not key or key:sub(1, #order.prefix) ~= order.prefix then
+      error(('`after` must be a cursor that %s:range has returned, not %s'):format(order.path, fields.show(range.after)), 0)
+    end
+    pass(scan, key)
+  end
+  return scan
+end
+
+---@param tx flotilla.Tx
+---@param t flotilla.TableSchema
+---@param range flotilla.TableRange?
+---@return table[]
+---@return string? cursor
+function ranges.of_table(tx, t, range)
+  local scan = scan_of({ path = t.name, prefix = t.prefix, fields = t.key, of = t }, range or {})
+  local page, found = tx:scan(scan), {}
+  for i, item in ipairs(page) do found[i] = rows.present(t, rows.decode(item.key, item.value)) end
+  return found, #page == scan.limit and cursor.encode(page[#page].key) or nil
+end
+
+---@param tx flotilla.Tx
+---@param index flotilla.IndexSchema
+local function check_ready(tx, index)
+  if state.is_ready(tx, index) then return end
+  error(('the index %s is not ready: see flotilla app status; a procedure can ask %s:is_ready(tx)'):format(index.path, index.path), 0)
+end
+
+---@param tx flotilla.Tx
+---@param index flotilla.IndexSchema
+---@param range flotilla.TableRange?
+---@return table[]
+---@return string? cursor
+function ranges.of_index(tx, index, range)
+  local scan, t, found = scan_of(index --[[@as flotilla.TableOrder]], range or {}), assert(index.of), {}
+  local limit, skipped = scan.limit, 0
+  while true do
+    local page, row_keys, before = tx:scan(scan), {}, #found
+    check_ready(tx, index) -- after the scan, because a call runs at its first key
+    for i, entry in ipairs(page) do row_keys[i] = (t.prefix .. entry.value):sub(1, entries.KEY_BYTES_MAX) end
+    local values = tx:get_many(row_keys)
+    for i, entry in ipairs(page) do
+      local row = entries.row(index, entry.key, entry.value, values[row_keys[i]])
+      found[#found + 1] = row and rows.present(t, row)
+      if #found == limit then return found, cursor.encode(entry.key) end
+    end
+    if #page ~= scan.limit then return found, nil end
+    pass(scan, page[#page].key)
+    skipped = skipped + #page - (#found - before)
+    scan.limit = limit - #found + skipped -- pages grow while many entries do not count
+  end
+end
+
+---@param tx flotilla.Tx
+---@param index flotilla.IndexSchema
+---@param ... any
+---@return table?
+function ranges.get_by_index(tx, index, ...)
+  local count = select('#', ...)
+  if not index.unique or count ~= #index.fields then
+    error(('%s:get needs a unique index, and a value for each of its fields: use %s:range'):format(index.path, index.path), 0)
+  end
+  local key = index.prefix .. encode_values(index --[[@as flotilla.TableOrder]], 0, { ... }, count)
+  local id = #key <= entries.KEY_BYTES_MAX and tx:get(key) or nil
+  check_ready(tx, index)
+  local row = entries.read_row(tx, index, key, id)
+  return row and rows.present(assert(index.of), row)
+end
+
+return ranges

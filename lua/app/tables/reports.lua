@@ -1,0 +1,159 @@
+-- What commands ask about tables. An answer about all rows comes in pages, each of which is one call with a cursor.
+local changes = require 'flotilla.tables.changes'
+local cursor = require 'flotilla.tables.cursor'
+local entries = require 'flotilla.tables.entries'
+local fields = require 'flotilla.tables.fields'
+local jobs = require 'flotilla.jobs'
+local keys = require 'flotilla.keys'
+local schema = require 'flotilla.tables.schema'
+local state = require 'flotilla.tables.state'
+
+local reports = {}
+
+local PAGE_KEYS, PAGE_BYTES, SPENT_MAX = 500, 256 * 1024, 0.5
+
+-- Calls `visit` for the next keys of a range. Returns the cursor for the rest, if there may be any.
+---@param tx flotilla.Tx
+---@param from string
+---@param to string
+---@param after string?  a cursor
+---@param visit fun(key: string, value: string)
+---@return string?
+local function visit_page(tx, from, to, after, visit)
+  from = after and native.key_after(assert(cursor.decode(after))) or from
+  local page, is_cut = tx:scan { from = from, to = to, limit = PAGE_KEYS, bytes = PAGE_BYTES }
+  for _, item in ipairs(page) do
+    visit(item.key, item.value)
+    if native.spent() > SPENT_MAX then return cursor.encode(item.key) end
+  end
+  return (is_cut or #page == PAGE_KEYS) and cursor.encode(page[#page].key) or nil
+end
+
+---- The stages of indexes ----
+
+---@param tx flotilla.Tx
+---@param index flotilla.IndexSchema
+---@param known flotilla.IndexState
+---@return table
+local function describe(tx, index, known)
+  local row = { index = index.path, fields = index.signature, stage = known.stage, problems = known.problems or {} }
+  if known.stage == 'building' or known.stage == 'removing' then
+    local job = jobs.get(tx, state.job_name(index))
+    row.keys_done, row.at = job and job.count, job and job.key and entries.show(job.key)
+    if not job or job.reason then table.insert(row.problems, job and tostring(job.reason) or 'its job was cancelled') end
+  end
+  return row
+end
+
+--- Returns the names of the tables, and a row for each index.
+---@param tx flotilla.Tx
+---@return { tables: string[], indexes: table[] }
+function reports.status(tx)
+  local report, schemas = { tables = {}, indexes = {} }, schema.of_app()
+  for name, stored in pairs(changes.states(tx)) do
+    local t = schemas[name]
+    for _, index in ipairs(t and not state.is_ahead(stored) and t.indexes or {}) do
+      local known = stored.indexes[index.name]
+      if not known or known.signature ~= index.signature or known.stage == 'removing' then
+        stored.indexes[index.name] = { fields = index.fields, unique = index.unique, signature = index.signature, stage = 'waiting' }
+      end
+    end
+    report.tables[#report.tables + 1] = t and name
+    for index_name, known in pairs(stored.indexes) do
+      table.insert(report.indexes, describe(tx, schema.index(name, index_name, known), known))
+    end
+  end
+  return report
+end
+
+---- Whether indexes agree with their rows ----
+
+-- Returns what is wrong with the entry of a row.
+---@param tx flotilla.Tx
+---@param index flotilla.IndexSchema
+---@param row table
+---@param id string
+---@return string?
+local function fault_of_row(tx, index, row, id)
+  local key, is_exclusive = entries.key(index, row, id)
+  if #key > entries.KEY_BYTES_MAX then return entries.too_long(index, id) end
+  local rival = is_exclusive and entries.rival(tx, index, key, id)
+  if rival then return entries.duplicate(index, key, id, rival) end
+  if tx:get(key) ~= id then return ('the row %s has no entry'):format(entries.show(index.rows .. id)) end
+  if (tx:expiry(key) or math.huge) >= (tx:expiry(index.rows .. id) or math.huge) then return nil end
+  return ('the row %s outlives its entry'):format(entries.show(index.rows .. id))
+end
+
+--- Checks a page of the rows of a table, or of the entries behind them, for the indexes whose builds have ended.
+---@param tx flotilla.Tx
+---@param name string
+---@param after string?
+---@return { rows: integer, faults: { of: string, text: string }[], after: string? }
+function reports.check(tx, name, after)
+  local report, prefix, indexes = { rows = 0, faults = {} }, keys.encode(name), {}
+  for index_name, known in pairs(state.load(tx, name).indexes) do
+    if known.stage == 'ready' or known.stage == 'stopped' then indexes[#indexes + 1] = schema.index(name, index_name, known) end
+  end
+  local function note(of, text) report.faults[#report.faults + 1] = text and { of = of, text = text } end
+  local function check_entry(key, id)
+    for _, index in ipairs(indexes) do
+      local is_stale = key:sub(1, #index.prefix) == index.prefix and not entries.read_row(tx, index, key, id)
+      if is_stale and (tx:ttl(key) or 0) > entries.GRACE_MS then note(index.path, ('the entry %s has no row'):format(entries.show(key))) end
+    end
+  end
+  report.after = visit_page(tx, prefix, keys.encode(name .. '/'), after, function(key, value)
+    if key:sub(1, #prefix) ~= prefix then return check_entry(key, value) end
+    local row = entries.decode(value)
+    report.rows = report.rows + 1
+    if not row then return note(name, ('the value of %s is no row'):format(entries.show(key))) end
+    for _, index in ipairs(indexes) do note(index.path, fault_of_row(tx, index, row, key:sub(#prefix + 1))) end
+  end)
+  return report
+end
+
+---- Whether a new revision would misread rows ----
+
+-- Returns the fields of a new declaration that a stored row may not fit.
+---@param new flotilla.TableDeclaration
+---@param old flotilla.TableSchema?  the one in force
+---@param stored flotilla.TableState
+---@return string[]
+local function doubtful_fields(new, old, stored)
+  local names = {}
+  for name, kind in pairs(new.fields) do
+    local was = old and old.fields[name]
+    local is_sure = was and fields.covers(kind, was) or old and not was and not stored.fields[name] and kind:find '?'
+    if not is_sure then names[#names + 1] = name end
+  end
+  return names
+end
+
+--- Looks at a page of the rows of a table, unless its new declaration surely fits them.
+---@param tx flotilla.Tx
+---@param name string
+---@param declaration string  as from `.declared_tables`
+---@param after string?
+---@return { problem: string?, after: string? }
+function reports.misread(tx, name, declaration, after)
+  local new, old, report = json.decode(declaration), schema.of_app()[name], {}
+  local names, as_index = doubtful_fields(new, old, state.load(tx, name)), schema.index(name, '', { fields = new.key, unique = true })
+  local has_other_key = not old or table.concat(old.key, ',') ~= table.concat(new.key, ',')
+  if not names[1] and not has_other_key then return report end
+  local function problem_of(key, row)
+    if not row then return 'its value is no row' end
+    for _, field in ipairs(names) do
+      local kind = new.fields[field]
+      if not fields.allows[kind](row[field]) then return fields.mismatch(name .. '.' .. field, kind, row[field]) end
+    end
+    local id = entries.key(as_index, row, ''):sub(#as_index.prefix + 1)
+    return has_other_key and as_index.rows .. id ~= key and ('its key is not its %s'):format(table.concat(new.key, ', ')) or nil
+  end
+  local from, to = keys.range(name)
+  report.after = visit_page(tx, from, to, after, function(key, value)
+    local problem = not report.problem and problem_of(key, entries.decode(value))
+    if problem then report.problem = ('tables.lua would misread the stored row %s: %s'):format(entries.show(key), problem) end
+  end)
+  return report
+end
+
+return reports
