@@ -1,5 +1,6 @@
 -- The commands of the verbs in lua/lib/verbs/apps.lua.
 
+local app_tables = require 'app_tables'
 local cli = require 'cli'
 local history = require 'history'
 local revisions = require 'lib.revisions'
@@ -63,6 +64,7 @@ end
 ---@param nodes kv.Spread
 local function check_spread(app, number, nodes)
   for _, id in ipairs(nodes.behind) do cli.warn('store %s has not loaded it yet: its log may say why', id) end
+  if nodes.regions_have_it then app_tables.settle(app.namespace, number) end
   if not nodes.regions_have_it and (nodes.behind[1] or not nodes.loaded[1]) then
     cli.fail(cli.NO, 'revision %d is saved, but stores may still run the one before: see flotilla app nodes -n %s', number, app.namespace)
   end
@@ -81,6 +83,7 @@ function changes.push(given, words)
     announce()
     return check_spread(app, old.revision, history.wait_for_nodes(app, old.revision))
   end
+  if not old.is_new then app_tables.check_push(app.namespace, files) end
   local asks = cli.is_interactive() and not given.yes
   if asks then
     announce()

@@ -33,6 +33,17 @@ local function show(cli, given)
     say ''
     cli.show(rows)
   end
+  if not status.indexes or cli.format ~= 'table' then return end
+  rows = {}
+  for i, row in ipairs(status.indexes) do rows[i] = cli.record('namespace index fields stage keys_done at', row) end
+  say ''
+  cli.show(rows)
+  for _, row in ipairs(status.indexes) do
+    for _, problem in ipairs(row.problems) do say('%s: %s', row.index, problem) end
+    if row.problems[1] and row.stage ~= 'unknown' then
+      say('%s: flotilla app indexes -n %s names all such rows; correct them, and add --rebuild', row.index, row.namespace)
+    end
+  end
 end
 
 ---@type kv.Verb[]
@@ -46,7 +57,8 @@ return {
       detail = [[
 Adds up what each store has counted since its start. Without -n it shows all apps. p50_ms, p99_ms: time of a call,
 without that in tx:wait(); run_ms: mean time in the procedure; budget_percent: the largest part of its instructions
-that a call of this revision has used. JSON also has the calls by their result code.
+that a call of this revision has used. JSON also has the calls by their result code. With the right push
+it also shows the stage of each index, and how far its build has come.
 ]],
       examples = { 'flotilla app status -n shop', 'flotilla app status -o json' },
     },

@@ -146,6 +146,7 @@ static void add_revision(void *user, const struct storage_namespace *ns)
     value_put_map(v);
     value_set_text(v, "namespace", ns->name);
     value_set_number(v, "revision", (double)app.revision);
+    value_set_bool(v, "has_tables", script_app_files_have_tables(app.files));
 }
 
 void node_procedure_describe(struct node *n, struct bytes namespace, struct value *ret)

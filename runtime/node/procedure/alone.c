@@ -642,10 +642,11 @@ static void begin_run(struct procedure_ticket *ticket)
     struct region_info region;
     /* A store that has started in a cut may never get its clock confirmed, but must pass calls on. */
     bool needs_time = c->home.len > 0 || a->wants_snapshot;
+    bool needs_app = script_app_needs_files(c->report.procedure);
     if (ticket->runner == NULL)
         err_set(&a->view.failure, ERR_SERVER_IS_BUSY, "there is no memory for the call's stack");
     if (!goes_on(a) ||
-        (procedure_stage_open(c->owner, c->ns, needs_time, stage, &a->view.failure) != ERR_OK &&
+        (procedure_stage_open(c->owner, c->ns, needs_time, needs_app, stage, &a->view.failure) != ERR_OK &&
          !goes_on(a)))
         return;
     a->view.failure.code = ERR_OK; /* a namespace of Redis needs no app */

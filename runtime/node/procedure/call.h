@@ -166,9 +166,9 @@ struct procedure_stage {
 };
 #define PROCEDURE_NO_TIME "the store's clock gives no time now: try again soon"
 /* Sets all but the draft and the region, with the room of a batch. Errors as for node_apps_find(), unless the mode is
- * redis or the regions have to confirm the error. */
+ * redis, or the regions have to confirm the error, or there is no app and none is needed. */
 MUST_USE err_t procedure_stage_open(struct node_procedures *p, uint32_t ns, bool needs_time,
-                                    struct procedure_stage *ret, struct err *e);
+ bool needs_app,                                    struct procedure_stage *ret, struct err *e);
 void procedure_stage_close(struct procedure_stage *stage); /* {0} is allowed */
 /* On a worker: runs the call, and sets `c->last`. Afterwards the draft has what the call wants to write. Returns the
  * number of instructions. */

@@ -52,6 +52,7 @@ struct procedure_queue {
     bool is_held;                           /* by `next` */
     uint64_t committed;                     /* the stamp of the last entry that has taken effect */
     bool may_run_ahead;
+    bool runs_without_app; /* it has had a call that needs none */
     bool has_failed;   /* a batch has come to nothing, and the turns do not show it yet */
     struct list again; /* its calls */
     bool runs_again;   /* they have their turns; new calls could ruin the next batch too */
@@ -477,7 +478,7 @@ static err_t renew_stage(struct procedure_queue *q, struct err *e)
     uint32_t ns = (uint32_t)q->id[1];
     b->keeps_history = node_txn_history_s(p->txn, ns) != 0;
     if (node_txn_check_namespace(p->txn, ns, &b->retention_s, e) != ERR_OK ||
-        procedure_stage_open(p, ns, /* needs_time */ true, &stage, e) != ERR_OK)
+        procedure_stage_open(p, ns, /* needs_time */ true, !q->runs_without_app, &stage, e) != ERR_OK)
         return e->code;
     stage.draft = b->stage.draft;
     b->stage.draft = NULL;
@@ -670,6 +671,7 @@ void procedure_enqueue(struct procedure_call *c)
     if (c->queue == NULL)
         c->queue = queue_new(c->owner, region.id, c->ns);
     c->queue->calls++;
+    c->queue->runs_without_app |= !script_app_needs_files(c->report.procedure);
     list_push_back(&c->queue->arrivals, &c->arrival);
     advance(c->queue);
 }

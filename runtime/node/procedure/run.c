@@ -12,7 +12,7 @@ enum { SMALL_MEMORY_BYTES = 32 << 20, SMALL_READ_BYTES = 16 << 20 };
     (400 * MS) /* only a backstop: its instructions take half of that on a slow machine */
 
 err_t procedure_stage_open(struct node_procedures *p, uint32_t ns, bool needs_time,
-                           struct procedure_stage *ret, struct err *e)
+ bool needs_app,                           struct procedure_stage *ret, struct err *e)
 {
     struct node *n = p->node;
     struct node_app app = { 0 };
@@ -21,7 +21,7 @@ err_t procedure_stage_open(struct node_procedures *p, uint32_t ns, bool needs_ti
     if (p->stopped)
         return err_set(e, ERR_UNAVAILABLE, "the node is stopping: try another");
     err_t rc = node_apps_find(p->apps, ns, &app, e);
-    if (rc != ERR_OK && !is_redis && !app.needs_regions)
+    if (rc != ERR_OK && !is_redis && !app.needs_regions && (needs_app || rc != ERR_NOT_FOUND))
         return rc;
     if (procedure_workers_start(&p->workers, e) != ERR_OK)
         return err_wrap(e, ERR_RESOURCE_EXHAUSTED, "could not start threads for procedures");

@@ -5,18 +5,30 @@
 #include "pd/revisions.h"
 #include "script/app.h"
 
-/* Also true if the files of the revision cannot be read. */
-static bool has_tables(const struct node *n, uint32_t ns, uint64_t number)
+enum contents { NO_APP, NO_TABLES, TABLES };
+
+/* Files that cannot be read may have tables. */
+static enum contents contents_of(const struct node *n, uint32_t ns, uint64_t number)
 {
     struct value revision = { 0 };
     err_t rc = pd_revisions_get(n->pd, ns, number, &revision, &(struct err){ 0 });
     const struct value *files = value_get(&revision, "files");
-    bool found = rc != ERR_OK && rc != ERR_NOT_FOUND;
-    for (size_t i = 0; !found && files != NULL && i < files->count; i++)
-        found = bytes_equal(value_get_bytes(&files->items[i], "name", BYTES("")),
-                            BYTES(SCRIPT_APP_TABLES ".lua"));
+    enum contents found = rc != ERR_OK && rc != ERR_NOT_FOUND ? TABLES : files != NULL ? NO_TABLES : NO_APP;
+    for (size_t i = 0; found == NO_TABLES && i < files->count; i++)
+        if (bytes_equal(value_get_bytes(&files->items[i], "name", BYTES("")), BYTES(SCRIPT_APP_TABLES ".lua")))
+            found = TABLES;
     value_put_nil(&revision);
     return found;
+}
+
+/* An app without tables removes the indexes of an earlier one. Revisions before the last may not have done that. */
+static bool needs_call(const struct node *n, const struct pd_app *app)
+{
+    enum contents found = contents_of(n, app->ns, app->revision);
+    for (uint64_t back = 1; found == NO_TABLES && back < app->revision && back < PD_REVISIONS_KEPT; back++)
+        if (contents_of(n, app->ns, app->revision - back) == TABLES)
+            found = TABLES;
+    return found == TABLES;
 }
 
 static void call_ended(struct node_cluster_request *request)
@@ -43,7 +55,7 @@ void node_settle_try(struct node_settle *s, struct node *n, const struct pd_app 
     const struct storage_namespace *ns = node_pd_client_namespace_by_id(n->pd_client, app->ns);
     if (s->is_running || s->done_since == app->since || ns == NULL || ns->restoring)
         return;
-    if (!has_tables(n, app->ns, app->revision) && !has_tables(n, app->ns, app->revision - 1)) {
+    if (!needs_call(n, app)) {
         s->done_since = app->since;
         return;
     }

@@ -112,6 +112,14 @@ void script_app_files_release(struct script_app_files *files)
     free(files);
 }
 
+bool script_app_files_have_tables(const struct script_app_files *files)
+{
+    bool found = false;
+    for (size_t i = 0; i < files->count; i++)
+        found = found || strcmp(files->list[i].module, SCRIPT_APP_TABLES) == 0;
+    return found;
+}
+
 bool script_app_files_are_settled(const struct script_app_files *files)
 {
     return files != NULL && files->are_settled;
@@ -250,7 +258,7 @@ static int l_run(lua_State *L)
     if (app->run.is_builtin) {
         lua_rawgeti(L, LUA_REGISTRYINDEX, app->refs.redis);
         call->is_known = true;
-    } else if (call->no_files != NULL) {
+    } else if (call->no_files != NULL && (call->no_files->code != ERR_NOT_FOUND || script_app_needs_files(call->procedure))) {
         app->error = *call->no_files;
         app->run.rc = app->error.code;
         app->run.has_left = true;

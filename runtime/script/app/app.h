@@ -47,6 +47,12 @@ bool script_app_take_event(struct bytes *events, struct bytes *name, struct byte
 #define SCRIPT_APP_TABLES "tables"
 #define SCRIPT_APP_TABLE_STATES "\260.tables"
 
+/* False for the procedure that tells a push about stored rows: they outlast their app. */
+static inline bool script_app_needs_files(struct bytes procedure)
+{
+    return !bytes_equal(procedure, BYTES(".table_report"));
+}
+
 /* The files of an app, which never change. Any thread may use them; the last release frees them. */
 struct script_app_files;
 /* `files`: a list of { name, text }, such as "procedures/reserve.lua" and "lib/stock.lua".
@@ -60,6 +66,8 @@ bool script_app_files_need_version_5(const struct script_app_files *files, struc
 
 /* True once a call has seen that the stored state of the tables follows these files. */
 bool script_app_files_are_settled(const struct script_app_files *files);
+
+bool script_app_files_have_tables(const struct script_app_files *files);
 
 struct script_app_budget {
     uint64_t instructions, memory_bytes;

@@ -5,6 +5,7 @@
 
 local app = require 'flotilla.sim.app'
 local core = require 'flotilla.simcore'
+local msgpack = require 'flotilla.sim_msgpack'
 local scheduler = require 'flotilla.sim.scheduler'
 
 local BEGAN_MS = 1767225600000 -- 1 January 2026, as for a cluster
@@ -128,10 +129,13 @@ end
 
 function alone:_load(files)
   local _, _, why = self.core:load(files)
+  if not why then self.revision = (self.revision or 0) + 1 end
   for _, waiter in ipairs(self.waiters) do waiter.is_woken = true end
   run_waiters(self)
   return why
 end
+
+function alone:_settle() take_effect(self, self.core:call(self.ms, '.tables', msgpack.pack('settle', self.revision), '')) end
 
 function alone:get(key) return self.values[key] end
 function alone:put(key, value) write(self, key, value or error('put: the value is missing', 2)) end

@@ -1,6 +1,7 @@
 -- What an app in a spec can do, alone (alone.lua) or on a cluster (hosted.lua). These two add the methods for keys, and
 -- `_send` and `_load`.
 
+local app_tables = require 'flotilla.sim.app_tables'
 local folder = require 'flotilla.sim.folder'
 local msgpack = require 'flotilla.sim_msgpack'
 local tables = require 'flotilla.sim.tables'
@@ -8,6 +9,8 @@ local tables = require 'flotilla.sim.tables'
 ---@class Sim.App
 ---@field scheduler Sim.Scheduler
 ---@field files table<string, string>
+---@field revision? integer  that the last push has made
+---@field _settle fun(self: Sim.App)  starts the builds of indexes
 ---@field is_redis? boolean  alone: the mode of its namespace
 ---@field timeout number   seconds that a call may take
 ---@field user string?     alone: the caller of the next calls
@@ -97,8 +100,10 @@ function app:push(changes)
     for name, text in pairs(some) do files[name] = text or nil end
   end
   for i, name in ipairs(tables.sorted_keys(files)) do list[i] = { name = name, text = files[name] } end
-  local refusal = not list[1] and not self.is_redis and 'it has no .lua file' or self:_load(list)
+  local refusal = not list[1] and not self.is_redis and 'it has no .lua file' or
+    files['tables.lua'] and self.revision and app_tables.misread(self, list) or self:_load(list)
   if refusal then error('the app is refused: ' .. refusal, 0) end
+  if files['tables.lua'] or self.files['tables.lua'] then self:_settle() end
   self.files = files
 end
 

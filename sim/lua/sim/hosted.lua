@@ -30,7 +30,10 @@ function hosted:_load(files)
     end
     return true
   end, nil, 'every store has the app')
+  self.revision = pushed.revision
 end
+
+function hosted:_settle() self:call('.tables', 'settle', self.revision) end
 
 function hosted:get(key) return self.cluster:get(key, self.namespace) end
 function hosted:put(key, value) return self.cluster:put(key, value, self.namespace) end

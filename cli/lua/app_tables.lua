@@ -1,0 +1,128 @@
+-- What the commands for apps do for their tables. The work is done by the procedures of lua/app/tables.
+
+local cli = require 'cli'
+
+local app_tables = {}
+
+---@param namespace string
+---@param action string
+---@param ... any
+---@return any result
+---@return string? refusal
+local function ask(namespace, action, ...)
+  local answer = cli.call('app.tables', { namespace = namespace, action = action, values = { ... } })
+  return answer.result, answer.refusal
+end
+
+---@param files table[]?
+---@return boolean
+local function has_tables(files)
+  for _, file in ipairs(files or {}) do
+    if file.name == 'tables.lua' then return true end
+  end
+  return false
+end
+
+--- Fails if the files would misread a stored row.
+---@param namespace string
+---@param files table[]
+function app_tables.check_push(namespace, files)
+  if not has_tables(files) or not cli.call('app.regions', { namespace = namespace }).revision then return end
+  for name, declaration in pairs(cli.primitive('declared_tables', { files = files })) do
+    local page = {}
+    repeat
+      page = ask(namespace, 'misread', name, declaration, page.after)
+      if page.problem then
+        cli.fail(cli.NO, '%s. Nothing was pushed: change the rows first, or let the type allow nil with ?, or use a new name', page.problem)
+      end
+      if page.after then cli.sleep(0, ('Reading the rows of %s'):format(name)) end
+    until not page.after
+  end
+end
+
+--- Starts the builds of a revision that all regions have. The PD leader does that too, but the next command may need it.
+---@param namespace string
+---@param number integer
+function app_tables.settle(namespace, number)
+  local revision = cli.ask('app.revision', { namespace = namespace, revision = number })
+  if not (revision and has_tables(revision.files)) then return end
+  cli.ask('app.tables', { namespace = namespace, action = 'settle', values = { number } })
+  local status = cli.ask('app.tables', { namespace = namespace })
+  for _, row in ipairs(status and status.result.indexes or {}) do
+    if row.stage ~= 'ready' then cli.note(('%-8s the index %s: see flotilla app status -n %s\n'):format(row.stage, row.index, namespace)) end
+  end
+end
+
+---@param namespace string
+---@param rows table[]  of indexes
+---@return integer exit_code
+local function rebuild(namespace, rows)
+  local regions = cli.call('app.regions', { namespace = namespace })
+  if regions.revision then ask(namespace, 'settle', regions.revision) end -- a plain write may have deleted a state
+  for _, row in ipairs(rows) do
+    local _, refusal = ask(namespace, 'rebuild', row.index:match '^(.*)%.(.*)')
+    if refusal then cli.fail(cli.NO, '%s cannot be built yet: %s; see flotilla app nodes -n %s', row.index, refusal, namespace) end
+  end
+  cli.note(('flotilla app status -n %s shows the progress\n'):format(namespace))
+  return cli.OK
+end
+
+-- Checks a table. Prints its faults, and counts them in the rows of its indexes.
+---@param namespace string
+---@param name string
+---@param rows table<string, table>  by index; the others are not wanted
+---@return integer faults
+local function check(namespace, name, rows)
+  local page, read, faults = {}, 0, 0
+  repeat
+    page = ask(namespace, 'check', name, page.after)
+    read = read + page.rows
+    for _, fault in ipairs(page.faults) do
+      local row = rows[fault.of]
+      if row then row.faults = (row.faults or 0) + 1 end
+      if row or fault.of == name then
+        faults = faults + 1
+        cli.note(('%s: %s\n'):format(fault.of, fault.text))
+      end
+    end
+    if page.after then cli.sleep(0, ('%d rows of %s are checked'):format(read, name)) end
+  until not page.after
+  for index, row in pairs(rows) do
+    if index:match '^[^.]*' == name and row.faults then row.rows = read end
+  end
+  return faults
+end
+
+--- The command `app indexes`.
+---@param given table
+---@param wanted string?  a table or an index
+---@return integer exit_code
+function app_tables.indexes(given, wanted)
+  local namespace = given.namespace or cli.usage('name the namespace of the app: -n NAME')
+  local status, rows, by_index, faults, unfinished = ask(namespace, 'status'), {}, {}, 0, nil
+  local names = {}
+  for _, name in ipairs(status.tables) do names[#names + 1] = (not wanted or wanted == name) and name or nil end
+  for _, row in ipairs(status.indexes) do
+    local name = row.index:match '^[^.]*'
+    if not wanted or wanted == row.index or wanted == name then
+      rows[#rows + 1], by_index[row.index] = row, row
+      row.faults = (row.stage == 'ready' or row.stage == 'stopped') and 0 or nil
+      unfinished = unfinished or row.stage ~= 'ready' and row.stage ~= 'removing' and row
+      if wanted == row.index then names[1] = name end
+    end
+  end
+  if not names[1] and not rows[1] then
+    cli.fail(cli.NO, 'the app has no %s: see its tables.lua', wanted and 'table or index ' .. wanted or 'tables')
+  end
+  if given.rebuild then return rebuild(namespace, rows) end
+  for _, name in ipairs(names) do faults = faults + check(namespace, name, by_index) end
+  for i, row in ipairs(rows) do rows[i] = cli.record('index fields stage rows faults', row) end
+  cli.show(rows)
+  if faults > 0 then
+    cli.fail(cli.NO, '%d fault%s: change or delete rows that are wrong, and run this command with --rebuild', faults, faults == 1 and '' or 's')
+  end
+  if unfinished then cli.fail(cli.NO, '%s is not ready: see flotilla app status -n %s', unfinished.index, namespace) end
+  return cli.OK
+end
+
+return app_tables
