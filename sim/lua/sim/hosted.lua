@@ -33,7 +33,8 @@ function hosted:_load(files)
   self.revision = pushed.revision
 end
 
-function hosted:_settle() self:call('.tables', 'settle', self.revision) end
+-- The PD leader does that too, a second later. Before cluster version 5, tables.lua is a file like any other.
+function hosted:_settle() pcall(self.call, self, '.tables', 'settle', self.revision) end
 
 function hosted:get(key) return self.cluster:get(key, self.namespace) end
 function hosted:put(key, value) return self.cluster:put(key, value, self.namespace) end

@@ -1,0 +1,232 @@
+-- Tables on simulated clusters: every index agrees with its rows, whatever happens to revisions, stores and regions.
+--
+--   SEED=100 TABLE_SEEDS=50 busted --run=sim spec/sim/tables_cluster_spec.lua
+local keys = require 'flotilla.keys'
+local msgpack = require 'flotilla.sim_msgpack'
+local sim = require 'flotilla.sim'
+
+local INDEXES = {
+  by_email = "by_email = { 'email', unique = true }", by_city = "by_city = { 'city' }",
+  by_city_and_age = "by_city = { 'city', 'age' }", by_age = "by_age = { 'age' }",
+}
+
+local PROCEDURES = {
+  ['procedures/write.lua'] = [[
+    return function(tx, method, ...)
+      local has_tables, db = pcall(require, 'tables')
+      if not has_tables then return 'no tables' end
+      local ok, problem = pcall(db.users[method], db.users, tx, ...)
+      return ok and 'done' or problem.code == 'ALREADY_EXISTS' and problem.field or error(problem)
+    end]],
+  -- All keys at one moment, and what the indexes return.
+  ['procedures/look.lua'] = [[
+    return { read_only = true, run = function(tx)
+      local has_tables, db = pcall(require, 'tables')
+      local items, read = tx:scan {}, {}
+      for _, item in ipairs(items) do item.expires = tx:expiry(item.key) end
+      for _, name in ipairs(has_tables and { 'by_email', 'by_city', 'by_age' } or {}) do
+        if db.users[name] and db.users[name]:is_ready(tx) then read[name] = db.users[name]:range(tx) end
+      end
+      return items, read
+    end }]],
+}
+
+-- Returns the files of a revision with these indexes; nil: without tables.
+local function revision(names)
+  local files, lines = {}, {}
+  for name, text in pairs(PROCEDURES) do files[name] = text end
+  for i, name in ipairs(names or {}) do lines[i] = INDEXES[name] end
+  files['tables.lua'] = names and ([[return require('flotilla.tables').define { users = { key = { 'id' },
+    fields = { id = 'integer', email = 'string', city = 'string?', age = 'integer' }, indexes = { %s } } }]]):format(table.concat(lines, ', '))
+  return files
+end
+
+-- Pushes like a command that is killed at once: nothing waits, and nothing is called.
+local function push_and_leave(c, names)
+  local list = {}
+  for name, text in pairs(revision(names)) do list[#list + 1] = { name = name, text = text } end
+  table.sort(list, function(a, b) return a.name < b.name end)
+  return pcall(c.ask, c, 'app.push', { namespace = 'app', files = list })
+end
+
+-- Checks the indexes that are ready against the rows, and returns the rows by id and the stages by index.
+local function audit(app)
+  local items, read = app:call 'look'
+  local rows, found, indexes, stages = {}, {}, {}, {}
+  for _, item in ipairs(items) do
+    local first = keys.decode(item.key)
+    if first == 'users' then
+      rows[select(2, keys.decode(item.key))] = msgpack.unpack('\145' .. item.value)
+    elseif first == '.tables' then
+      indexes = msgpack.unpack('\145' .. item.value).indexes
+    elseif first ~= '.jobs' then
+      found[first] = found[first] or {}
+      found[first][item.key] = item
+    end
+  end
+  for name, index in pairs(indexes) do
+    local entries, wanted, order = found['users.' .. name] or {}, {}, {}
+    stages[name], found['users.' .. name] = index.stage, nil
+    for id, row in pairs(index.stage == 'ready' and rows or {}) do
+      local key = keys.encode('users.' .. name)
+      for _, field in ipairs(index.fields) do key = key .. keys.encode(row[field] or false) end
+      key = index.unique and key or key .. keys.encode(id)
+      assert.is_nil(wanted[key], 'a unique value is there twice: ' .. keys.text(key))
+      assert.equal(keys.encode(id), entries[key] and entries[key].value, 'the entry of a row: ' .. keys.text(key))
+      wanted[key], order[#order + 1] = row, key
+    end
+    for key, item in pairs(index.stage == 'ready' and entries or {}) do
+      assert.is_true(wanted[key] ~= nil or item.expires ~= nil, 'an entry without a row: ' .. keys.text(key))
+    end
+    table.sort(order)
+    for i, key in ipairs(order) do order[i] = wanted[key] end
+    assert.same(read[name] and order, read[name])
+  end
+  assert.is_nil(next(found), 'entries of an index that the state lacks')
+  return rows, stages
+end
+
+local function wait_for_stages(c, app, wanted)
+  c:wait(function() return pcall(assert.same, wanted, select(2, audit(app))) end, 120, 'the indexes reach their stages')
+end
+
+local function insert(app, first, last)
+  for id = first, last do assert.equal('done', app:call('write', 'insert', { id = id, email = 'e' .. id, city = 'c' .. id % 3, age = id })) end
+end
+
+describe('tables on a cluster', function()
+  local c
+  after_each(function() c:close() end)
+
+  local function calls_over_regions()
+    for _, row in ipairs(c:admin('app.status', { namespace = 'app' }).procedures) do
+      if row.procedure == 'write' then return row.over_regions end
+    end
+  end
+
+  it('keep a call in the region of its row, also after calls that have left it', function()
+    c = sim.cluster { stores = 3 }
+    local app = c:app(revision { 'by_city' })
+    c:split(keys.encode 'users', 'app')
+    c:split(keys.encode 'users.by_city', 'app')
+    insert(app, 1, 10)
+    local before = calls_over_regions()
+    for age = 1, 20 do app:call('write', 'update', 1, { age = age }) end
+    assert.same({ 10, 10 }, { before, calls_over_regions() })
+  end)
+
+  it('build an index without the command, but only when all regions have the revision', function()
+    c = sim.cluster { stores = 3 }
+    local app = c:app(revision {})
+    insert(app, 1, 20)
+    assert(push_and_leave(c, { 'by_email' }))
+    wait_for_stages(c, app, { by_email = 'ready' })
+    assert(push_and_leave(c, nil))
+    wait_for_stages(c, app, {})
+    assert.equal(20, #audit(app))
+  end)
+
+  it('miss no row that a rollback writes before the index is dropped', function()
+    c = sim.cluster { stores = 3 }
+    local app = c:app(revision {})
+    c:split(keys.encode 'users', 'app')
+    app:push(revision { 'by_city' })
+    local id, is_over = 0, false
+    local writer = app:callers(1, function()
+      while not is_over do
+        id = id + 1
+        insert(app, id, id)
+        app:run(0.1)
+      end
+    end)
+    for round = 1, 12 do
+      c:ask('app.rollback', { namespace = 'app', to = 1 })
+      c:run(0.2 * round)
+      c:ask('app.rollback', { namespace = 'app', to = 2 })
+      c:run(3)
+      audit(app)
+    end
+    is_over = true
+    writer:wait()
+    wait_for_stages(c, app, { by_city = 'ready' })
+  end)
+
+  local first = tonumber(os.getenv 'SEED') or 1
+  for seed = first, first + (tonumber(os.getenv 'TABLE_SEEDS') or 3) - 1 do
+    it('agree with a model through pushes, rollbacks, kills and splits: seed ' .. seed, function()
+      math.randomseed(seed)
+      local random = math.random
+      local CALLERS, ids_each, emails = random(2, 5), random(3, 25), random(20, 400)
+      local function any(list) return list[random(#list)] end
+      local function some_indexes()
+        local names = {}
+        for _, name in ipairs { 'by_email', any { 'by_city', 'by_city_and_age' }, 'by_age' } do
+          if random(3) > 1 then names[#names + 1] = name end
+        end
+        return random(8) > 1 and names or nil
+      end
+      c = sim.cluster { stores = 4, seed = seed }
+      local app = c:app(revision(some_indexes() or {}))
+      app.timeout = 300
+
+      -- Each caller owns some ids, so it knows their rows. A row that expires may be there or not.
+      local model, expires, is_over, writes = {}, {}, false, 0
+      local function write(id)
+        local row = { id = id, email = 'e' .. random(emails), city = any { 'a', 'b', 'c', false } or nil, age = random(9) }
+        local method, expiry = any { 'insert', 'insert', 'put', 'update', 'update', 'delete' }, random(8) == 1 and { ttl_ms = random(4000) } or nil
+        local field = any { 'email', 'age', 'age' }
+        local outcome = method == 'delete' and app:call('write', method, id) or
+          method == 'update' and app:call('write', method, id, { [field] = row[field] }) or app:call('write', method, row, expiry)
+        if method == 'insert' and outcome ~= 'no tables' and not expires[id] then assert.equal(model[id] ~= nil, outcome == 'id') end
+        if outcome ~= 'done' then return end
+        writes = writes + 1
+        if method ~= 'update' then
+          model[id], expires[id] = method ~= 'delete' and row or nil, method ~= 'delete' and expiry
+        elseif model[id] then
+          model[id][field] = row[field]
+        end
+      end
+      local callers = app:callers(CALLERS + 1, function(number)
+        while not is_over do
+          if number <= CALLERS then write(number + CALLERS * random(ids_each)) else audit(app) end
+          app:run(random() * (number <= CALLERS and 0.4 or 1.5))
+        end
+      end)
+
+      local stores, repair = c:stores(), nil
+      local function break_store(how)
+        local store = any(stores)
+        if repair then return end
+        if how == 'kill' then c:kill(store) else c:cut(store) end
+        repair = function() return how == 'kill' and c:start(store) or c:heal() end
+      end
+      for _ = 1, 30 do
+        any {
+          function() push_and_leave(c, some_indexes()) end,
+          function() push_and_leave(c, some_indexes()) end,
+          function() pcall(c.ask, c, 'app.rollback', { namespace = 'app', to = random(3) }) end,
+          function()
+            local key = any { keys.encode('users', random(CALLERS * ids_each)), keys.encode('users.by_city', 'b'), keys.encode 'users',
+              keys.encode('users.by_email', 'e' .. random(emails)), keys.encode 'users.by_age', keys.encode '.tables' }
+            pcall(c.ask, c, 'region.split', { key = key, namespace = 'app' })
+          end,
+          function() break_store(any { 'kill', 'cut' }) end,
+          function()
+            if repair then repair() end
+            repair = nil
+          end,
+        }()
+        c:run(any { 0.05, 0.5, 1, 2, 5 })
+      end
+      if repair then repair() end
+      app:push(revision { 'by_city', 'by_age' })
+      wait_for_stages(c, app, { by_city = 'ready', by_age = 'ready' })
+      is_over = true
+      callers:wait()
+      c:run(6)
+      for id in pairs(model) do model[id] = not expires[id] and model[id] or nil end
+      assert.same(model, (audit(app)))
+      assert.is_true(writes > 50, 'too few writes')
+    end)
+  end
+end)

@@ -1,0 +1,329 @@
+-- Tables of apps (lua/app/tables.lua), without a cluster.
+local keys = require 'flotilla.keys'
+local sim = require 'flotilla.sim'
+
+local USERS = "key = { 'id' }, fields = { id = 'integer', email = 'string', city = 'string?', age = 'integer?' }"
+local BY_EMAIL, BY_CITY = "by_email = { 'email', unique = true }", "by_city = { 'city', 'age' }"
+
+local function declare(users, ...)
+  return ("return require('flotilla.tables').define { users = { %s, indexes = { %s } } }"):format(users, table.concat({ ... }, ', '))
+end
+
+-- The procedure `on` calls any method: app:call('on', 'users.by_email', 'get', email).
+local ON = [[
+local db = require 'tables'
+return function(tx, path, method, ...)
+  local object = db
+  for name in path:gmatch '[^.]+' do object = object[name] end
+  local result, cursor = object[method](object, tx, ...)
+  return { result = result, cursor = cursor }
+end]]
+
+local function open(text)
+  local app = sim.app { ['tables.lua'] = text or declare(USERS, BY_EMAIL, BY_CITY), ['procedures/on.lua'] = ON }
+  return app, function(...)
+    local answer = app:call('on', ...)
+    return answer.result, answer.cursor
+  end
+end
+
+local function run(app, body)
+  app:push { ['procedures/p.lua'] = "local db = require 'tables'\nreturn function(tx)\n" .. body .. '\nend' }
+  return app:call 'p'
+end
+
+local function ids(rows)
+  local list = {}
+  for i, row in ipairs(rows) do list[i] = row.id end
+  return list
+end
+
+local function count(app, name)
+  local found = 0
+  for _ in pairs(app:keys(keys.encode(name))) do found = found + 1 end
+  return found
+end
+
+local function fill(on, last, row_of)
+  for id = 1, last do on('users', 'insert', row_of and row_of(id) or { id = id, email = id .. '@x', city = 'c' .. id % 3, age = id }) end
+end
+
+local function stages(app)
+  local found = {}
+  for _, row in ipairs(app:call('.table_report', 'status').indexes) do found[row.index] = row.stage end
+  return found
+end
+
+local function faults(app)
+  local found, page = {}, {}
+  repeat
+    page = app:call('.table_report', 'check', 'users', page.after)
+    for _, fault in ipairs(page.faults) do found[#found + 1] = fault.of .. ': ' .. fault.text end
+  until not page.after
+  return found
+end
+
+local function fails(text, f, ...)
+  local ok, why = pcall(f, ...)
+  assert.is_false(ok, text)
+  assert.matches(text, why, 1, true)
+end
+
+describe('a table', function()
+  it('keeps rows and their entries in step', function()
+    local app, on = open()
+    local ada = { id = 1, email = 'ada@x', city = 'London', age = 36 }
+    on('users', 'insert', ada)
+    assert.same(ada, on('users', 'get', 1))
+    assert.same(ada, on('users.by_email', 'get', 'ada@x'))
+    assert.same({ id = 1, email = 'ada@y', city = 'London', age = 36 }, on('users', 'update', 1, { email = 'ada@y' }))
+    assert.is_nil(on('users.by_email', 'get', 'ada@x'))
+    assert.same({ [keys.encode('users.by_email', 'ada@y')] = keys.encode(1) }, app:keys(keys.encode 'users.by_email'))
+    assert.same({ id = 1, email = 'ada@y', age = 36 }, run(app, 'return db.users:update(tx, 1, { city = json.null })'))
+    on('users', 'put', { id = 1, email = 'ada@z', city = 'Turin' })
+    assert.same({ [keys.encode('users.by_city', 'Turin', false, 1)] = keys.encode(1) }, app:keys(keys.encode 'users.by_city'))
+    assert.is_nil(on('users', 'update', 2, { age = 1 }))
+    assert.equal('ada@z', on('users', 'delete', 1).email)
+    assert.is_nil(on('users', 'delete', 1))
+    assert.equal(0, count(app, 'users') + count(app, 'users.by_email') + count(app, 'users.by_city'))
+  end)
+
+  it('has keys of several fields, and integers of 64 bits', function()
+    local app, on = open(declare "key = { 'tenant', 'id' }, fields = { tenant = 'string', id = 'integer', data = 'table?' }")
+    on('users', 'insert', { tenant = 'a', id = 9007199254740993LL })
+    on('users', 'insert', { tenant = 'a', id = 9007199254740992LL })
+    on('users', 'insert', { tenant = 'a\0', id = -1 })
+    assert.same({ 1, 2 }, on('users', 'update', { 'a', 9007199254740993LL }, { data = { 1, 2 } }).data)
+    assert.equal(2, #on('users', 'range', { 'a' }))
+    assert.is_string(app:get(keys.encode('users', 'a\0', -1)))
+  end)
+
+  it('reads ranges in both directions, page by page', function()
+    local _, on = open()
+    fill(on, 12)
+    on('users', 'insert', { id = 13, email = 'm' })
+    assert.same({ 3, 4, 5 }, ids(on('users', 'range', { from = 3, to = 6 })))
+    assert.same({}, on('users', 'range', { from = 6, to = 3 }))
+    assert.same({ 7, 4 }, ids(on('users.by_city', 'range', { 'c1', from = 4, to = 10, reverse = true })))
+    assert.same({ 12, 1 }, ids(on('users.by_city', 'range', { from = { 'c0', 10 }, to = { 'c1', 4 } })))
+    for path, all in pairs { users = { 1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13 },
+      ['users.by_city'] = { 13, 3, 6, 9, 12, 1, 4, 7, 10, 2, 5, 8, 11 } } do
+      for _, reverse in ipairs { false, true } do
+        local found, cursor, page = {}, nil
+        repeat
+          page, cursor = on(path, 'range', { limit = 5, after = cursor, reverse = reverse })
+          for _, row in ipairs(page) do table.insert(found, reverse and 1 or #found + 1, row.id) end
+        until not cursor
+        assert.same(all, found)
+      end
+    end
+    local _, of_c0 = on('users.by_city', 'range', { 'c0', limit = 1 })
+    assert.same({ 2, 5, 8, 11 }, ids(on('users.by_city', 'range', { 'c2', after = of_c0 }))) -- no cursor widens a range
+  end)
+
+  it('lets rows expire, and their entries a little later', function()
+    local app, on = open()
+    for id = 1, 9 do on('users', 'insert', { id = id, email = id .. '@x', city = 'a', age = id }, id < 8 and { ttl_ms = 5000 } or nil) end
+    on('users', 'update', 1, { age = 0 })
+    on('users', 'update', 7, {}, {})
+    app:run(5.5)
+    assert.equal(9, count(app, 'users.by_city'))
+    assert.same({ 7, 8 }, ids(on('users.by_city', 'range', { 'a', limit = 2 })))
+    assert.is_nil(on('users.by_email', 'get', '1@x'))
+    on('users', 'insert', { id = 2, email = '1@x', city = 'b' })
+    assert.same({ 7, 8, 9 }, ids(on('users.by_city', 'range', { 'a' })))
+    assert.same({}, faults(app))
+    app:run(1)
+    assert.same({ 4, 4 }, { count(app, 'users.by_city'), count(app, 'users.by_email') })
+  end)
+
+  it('names table and field in its errors', function()
+    local app, on = open()
+    fill(on, 2)
+    for text, call in pairs {
+      ['procedures/on.lua:5: users.email is missing: it must be a string'] = { 'users', 'insert', { id = 3 } },
+      ["users.id must be an integer, not '1': use tonumber()"] = { 'users', 'get', '1' },
+      ['users.age must be an integer, not 1.5'] = { 'users', 'update', 1, { age = 1.5 } },
+      ["users has no field 'mail'"] = { 'users', 'put', { id = 1, mail = 'a' } },
+      ['users.id must be unique, and another row has 1'] = { 'users', 'insert', { id = 1, email = 'new' } },
+      ["users.email must be unique, and another row has '2@x'"] = { 'users', 'update', 1, { email = '2@x' } },
+      ['users.id is in the key'] = { 'users', 'update', 1, { id = 5 } },
+      ['the key of users is id'] = { 'users', 'delete', 1, 2 },
+      ['too long for the index users.by_email'] = { 'users', 'insert', { id = 3, email = ('x'):rep(5000) } },
+      ['the expiry of a row of users'] = { 'users', 'put', { id = 1, email = 'a' }, { ttl = 5 } },
+      ['users.by_city:get needs a unique index'] = { 'users.by_city', 'get', 'c1', 1 },
+      ["users.by_city:range has no option 'city'"] = { 'users.by_city', 'range', { city = 'c1' } },
+      ['users.city must be a string, not 5'] = { 'users.by_city', 'range', { 5 } },
+      ['`after` must be a cursor that users:range'] = { 'users', 'range', { after = '00' } },
+      ['the limit of users:range'] = { 'users', 'range', { limit = 0 } },
+    } do fails(text, on, unpack(call)) end
+    fails('write users:get(tx, ...)', run, app, 'db.users.get(tx, 1)')
+    fails('write users:insert(tx, ...)', run, app, 'db.users:insert { id = 5 }')
+    fails('read-only', run, app, 'db.users.by_city = nil')
+    fails("in the app's file tables.lua", run, app, declare(USERS):gsub('^return', 'local other =') .. ' other.users:get(tx, 1)')
+  end)
+
+  it('writes nothing of a duplicate that a procedure catches', function()
+    local app, on = open()
+    fill(on, 1)
+    local before = app:keys(keys.encode 'users.by_city')
+    assert.same({ 'ALREADY_EXISTS', 'email' }, { run(app, [[
+      local _, problem = pcall(db.users.insert, db.users, tx, { id = 2, email = '1@x', city = 'new' })
+      return problem.code, problem.field]]) })
+    assert.same(before, app:keys(keys.encode 'users.by_city'))
+  end)
+
+  it('allows a missing value twice in a unique index', function()
+    local _, on = open(declare(USERS, "by_city = { 'city', unique = true }"))
+    fill(on, 2, function(id) return { id = id, email = 'x' } end)
+    assert.same({ 1, 2 }, ids(on('users.by_city', 'range', {})))
+  end)
+
+  it('refuses a wrong declaration when the app is loaded', function()
+    for text, source in pairs {
+      ["users.id has the type 'int'"] = declare "key = { 'id' }, fields = { id = 'int' }",
+      ["the key of users must be a list of fields, such as { 'id' }"] = declare "key = 'id', fields = { id = 'integer' }",
+      ['users.id is in the key, so it cannot be missing'] = declare "key = { 'id' }, fields = { id = 'integer?' }",
+      ["the index users.x names 'town'"] = declare(USERS, "x = { 'town' }"),
+      ['not uniq = true'] = declare(USERS, "x = { 'city', uniq = true }"),
+      ['name the index by_range'] = declare(USERS, "range = { 'city' }"),
+      ['users has only key, fields and a table of indexes'] = declare(USERS .. ', index = {}'),
+      ["'a.b' cannot be the name of a table"] = "return require('flotilla.tables').define { ['a.b'] = {} }",
+    } do
+      fails(text, open, source)
+      fails('tables.lua:1:', open, source)
+    end
+  end)
+
+  it('survives any values and arguments', function()
+    local app, on = open()
+    local odd = { 0, -1, 1, 2, 0.5, 1 / 0, 0 / 0, 2 ^ 60, '', '\0', 'a', 'zz', ('y'):rep(4090), true, false, {}, { 1 }, { 'a', 2 } }
+    local names = { 'id', 'email', 'city', 'age', 'from', 'to', 'after', 'limit', 'ttl_ms', 1, 2 }
+    local function any(list) return list[math.random(#list)] end
+    local function value()
+      local t = { id = math.random(3), email = any { 'a', 'zz' } }
+      if math.random(2) == 1 then t = {} end
+      t[any(names)] = any(odd)
+      return math.random(3) == 1 and any(odd) or t
+    end
+    math.randomseed(1)
+    for _ = 1, 2000 do
+      local path = any { 'users', 'users', 'users', 'users.by_email', 'users.by_city' }
+      local method = any(path == 'users' and { 'get', 'insert', 'put', 'update', 'delete', 'range' } or { 'get', 'range' })
+      local ok, why = pcall(on, path, method, unpack({ value(), value(), value() }, 1, math.random(3)))
+      assert.is_true(ok or why:find 'users' ~= nil or why:find 'key' ~= nil or why:find 'ten years' ~= nil, why)
+      assert.is_nil(not ok and why:match 'flotilla/%S+%.lua' or nil, why)
+    end
+    assert.same({}, faults(app))
+  end)
+
+  it('has room for the largest declaration', function()
+    local app = sim.app { ['procedures/on.lua'] = ON, ['tables.lua'] = [[
+      local all = {}
+      for t = 1, 100 do
+        all['t' .. t] = { key = { 'f1' }, fields = {}, indexes = { by = { 'f2' } } }
+        for f = 1, 10 do all['t' .. t].fields['f' .. f] = f == 1 and 'integer' or 'string?' end
+      end
+      return require('flotilla.tables').define(all)]] }
+    for t = 1, 100 do app:call('on', 't' .. t, 'insert', { f1 = 1 }) end
+    app:push { ['tables.lua'] = app.files['tables.lua']:gsub("by = { 'f2' }", "other = { 'f3' }") }
+    assert.same({ 'removing', 'building' }, { stages(app)['t100.by'], stages(app)['t100.other'] })
+    app:run(1)
+    assert.equal(1, #app:call('on', 't100.other', 'range').result)
+  end)
+end)
+
+describe('a change of tables', function()
+  it('builds an index that nobody reads before it is whole', function()
+    local app, on = open(declare(USERS))
+    fill(on, 300)
+    on('users', 'update', 300, {}, { ttl_ms = 60000 })
+    app:push { ['tables.lua'] = declare(USERS, BY_CITY) }
+    app:run(0.003)
+    local row = app:call('.table_report', 'status').indexes[1]
+    assert.is_true(row.stage == 'building' and row.keys_done > 0 and row.keys_done < 300)
+    assert.is_false(on('users.by_city', 'is_ready'))
+    fails('the index users.by_city is not ready', on, 'users.by_city', 'range', {})
+    on('users', 'update', 1, { city = 'new' })
+    on('users', 'update', 299, { city = 'new' })
+    on('users', 'delete', 2)
+    app:run(1)
+    assert.same({ 1, 299 }, ids(on('users.by_city', 'range', { 'new' })))
+    assert.same({}, faults(app))
+    app:run(62)
+    assert.equal(298, count(app, 'users.by_city'))
+  end)
+
+  it('stops a unique index over duplicates, and names them', function()
+    local app, on = open(declare(USERS))
+    fill(on, 20, function(id) return { id = id, email = 'e' .. id % 10 } end)
+    app:push { ['tables.lua'] = declare(USERS, BY_EMAIL) }
+    app:run(1)
+    local row = app:call('.table_report', 'status').indexes[1]
+    assert.same({ 'stopped', "the rows ('users', 1) and ('users', 11) have the same email: ('e1')" }, { row.stage, row.problems[1] })
+    fails('is not ready', on, 'users.by_email', 'get', 'e1')
+    assert.equal(10, #faults(app))
+    on('users', 'update', 11, { age = 5 })
+    for id = 11, 20 do on('users', 'delete', id) end
+    assert.same({}, faults(app))
+    app:call('.tables', 'rebuild', 'users', 'by_email')
+    app:run(1)
+    assert.equal(1, on('users.by_email', 'get', 'e1').id)
+  end)
+
+  it('replaces an index with other fields, and removes one that is dropped', function()
+    local app, on = open()
+    fill(on, 30)
+    app:push { ['tables.lua'] = declare(USERS, "by_city = { 'age' }") }
+    fails('is not ready', on, 'users.by_city', 'range', {})
+    app:run(1)
+    assert.same({ ['users.by_city'] = 'ready' }, stages(app))
+    assert.same({ 0, 30 }, { count(app, 'users.by_email'), count(app, 'users.by_city') })
+    app:push { ['tables.lua'] = false, ['procedures/on.lua'] = 'return function() end' }
+    app:run(1)
+    assert.same({ 30, 0, {} }, { count(app, 'users'), count(app, 'users.by_city'), stages(app) })
+  end)
+
+  it('is refused if it would misread a stored row', function()
+    local app, on = open(declare(USERS))
+    local function push(from, to) app:push { ['tables.lua'] = declare((USERS:gsub(from, to))) } end
+    fill(on, 600, function(id) return { id = id, email = 'e', city = id < 600 and 'c' or nil, age = 1 } end)
+    fails("the stored row ('users', 1): users.email must be an integer, not 'e'", push, "email = 'string'", "email = 'integer'")
+    fails("the stored row ('users', 600): users.city is missing", push, "'string%?'", "'string'")
+    fails('users.zip is missing', push, 'age =', "zip = 'string', age =")
+    fails('its key is not its email', push, "{ 'id' }", "{ 'email' }")
+    push("'integer%?'", "'number', zip = 'string?'")
+    push(", age = 'integer%?'", '')
+    fails('users.age must be a string', push, "'integer%?'", "'string?'")
+    on('users', 'update', 600, { city = 'c' })
+    push("'string%?'", "'string'")
+  end)
+
+  it('hides the fields of another revision, and keeps them', function()
+    local app, on = open(declare(USERS))
+    fill(on, 1)
+    app:push { ['tables.lua'] = declare((USERS:gsub(", age = 'integer%?'", ''))) }
+    assert.same({ id = 1, email = '1@x', city = 'c1' }, on('users', 'get', 1))
+    on('users', 'put', on('users', 'update', 1, { city = 'b' }))
+    app:push { ['tables.lua'] = declare(USERS) }
+    assert.same({ id = 1, email = '1@x', city = 'b', age = 1 }, on('users', 'get', 1))
+  end)
+
+  it('finds and repairs what plain writes have done', function()
+    local app, on = open()
+    fill(on, 3)
+    app:delete(keys.encode('users.by_email', '1@x'))
+    app:delete(keys.encode('users', 2))
+    app:put(keys.encode('users', 4), '\193')
+    assert.same({
+      "users.by_email: the row ('users', 1) has no entry", "users: the value of ('users', 4) is no row",
+      "users.by_city: the entry ('users.by_city', 'c2', 2, 2) has no row",
+      "users.by_email: the entry ('users.by_email', '2@x') has no row",
+    }, faults(app))
+    fails("the value of ('users', 4) is no row", on, 'users', 'get', 4)
+    for _, name in ipairs { 'by_email', 'by_city' } do app:call('.tables', 'rebuild', 'users', name) end
+    app:run(1)
+    on('users', 'delete', 4)
+    assert.same({ {}, { ['users.by_email'] = 'ready', ['users.by_city'] = 'ready' } }, { faults(app), stages(app) })
+  end)
+end)
