@@ -8,20 +8,22 @@
 #include <stdlib.h>
 #include <string.h>
 #include <time.h>
+#include <unistd.h>
 
 #include "latencies.h"
 
 static const char usage[] =
     "usage: callgen [--namespace NAME] [--callers N] [--connections N] [--seconds N] [--warm SECONDS] [--count CALLS]\n"
-    "               [--pid SERVER,...] LOAD ENDPOINT\n"
+    "               [--pid SERVER,...] [--while FILE] LOAD ENDPOINT\n"
     "LOAD is a procedure of bench/app; transfer-txn, a transfer as a transaction of the client; or the increment of a\n"
-    "peer: tarantool, tarantool-async, redis, redis-async. --count: makes so many calls, without a warm-up.\n";
+    "peer: tarantool, tarantool-async, redis, redis-async. --count: makes so many calls, without a warm-up.\n"
+    "--while: after the seconds, goes on for as long as the file exists.\n";
 
 struct callgen {
     struct callgen_options options;
     const struct callgen_system *system;
     void *self;
-    const char *pids;
+    const char *pids, *while_file;
     uint64_t started, ended, count_max;
     uint64_t start_ns[CALLGEN_CALLERS_MAX];
     struct pollfd polled[CALLGEN_CONNECTIONS_MAX];
@@ -102,6 +104,8 @@ static void run(struct callgen *g, double warm_seconds, double seconds)
     g->latencies = (struct latencies){ 0 };
     uint64_t began = clock_ns(CLOCK_MONOTONIC), cpu_ns = servers_cpu_ns(g);
     run_for(g, seconds);
+    while (g->while_file != NULL && access(g->while_file, F_OK) == 0)
+        run_for(g, 0.1);
     const struct latencies l = g->latencies;
     seconds = (double)(clock_ns(CLOCK_MONOTONIC) - began) / 1e9;
     cpu_ns = servers_cpu_ns(g) - cpu_ns;
@@ -121,7 +125,8 @@ int main(int argc, char **argv)
         { "namespace", 1, NULL, 'N' },   { "callers", 1, NULL, 'c' },
         { "connections", 1, NULL, 'n' }, { "seconds", 1, NULL, 's' },
         { "warm", 1, NULL, 'w' },        { "count", 1, NULL, 'C' },
-        { "pid", 1, NULL, 'p' },         { 0 },
+        { "pid", 1, NULL, 'p' },         { "while", 1, NULL, 'W' },
+        { 0 },
     };
     static struct callgen g = { .options = { .namespace = "", .callers = 1, .connections = 1 },
                                 .pids = "",
@@ -142,6 +147,8 @@ int main(int argc, char **argv)
             warm_seconds = strtod(optarg, NULL);
         else if (letter == 'C')
             g.count_max = strtoull(optarg, NULL, 10);
+        else if (letter == 'W')
+            g.while_file = optarg;
         else
             g.pids = optarg;
     }

@@ -4,6 +4,7 @@
  *   transfer       between a random account of the lower half and one of the upper half; their sum must stay
  *   transfer-txn   the same by the client: gets both at once, and commits if their versions are unchanged
  *   endless        each call must end with CALL_OVER_BUDGET
+ *   table_NAME     a procedure of bench/table_app, without arguments. The client finds its first key
  *   any other      a procedure without arguments, whose keys begin with "queue/" */
 #include <inttypes.h>
 #include <stdio.h>
@@ -15,7 +16,7 @@
 #include "flotilla/txn.h"
 
 enum { ACCOUNTS = 100000, BALANCE = 1000000, FILL_BATCH = 200, TEXT_SIZE = 32 };
-enum kind { INCREMENT, TRANSFER, TRANSFER_TXN, ENDLESS, OTHER };
+enum kind { INCREMENT, TRANSFER, TRANSFER_TXN, ENDLESS, OTHER, TABLE };
 
 struct caller {
     struct load *load;
@@ -162,7 +163,7 @@ static void start(void *self, unsigned caller)
     struct caller *c = &l->all[caller];
     char arguments[3 * TEXT_SIZE];
     if (l->kind != TRANSFER && l->kind != TRANSFER_TXN) {
-        submit_call(c, l->kind == OTHER ? "queue/" : "counter", FLOTILLA_NONE);
+        submit_call(c, l->kind == TABLE ? "" : l->kind == OTHER ? "queue/" : "counter", FLOTILLA_NONE);
         return;
     }
     long from = nrand48(l->random) % ACCOUNTS, half = ACCOUNTS / 2;
@@ -200,6 +201,8 @@ static void *open_load(struct callgen *g, const struct callgen_options *o)
     l->random[0] = (unsigned short)getpid(); /* the keys of the last run would be in the caches */
     while (l->kind < OTHER && strcmp(o->load, names[l->kind]) != 0)
         l->kind++;
+    if (strncmp(o->load, "table_", strlen("table_")) == 0)
+        l->kind = TABLE;
     for (unsigned i = 0; i < o->connections; i++)
         check(l, flotilla_open(&options, &l->db[i], &l->e));
     check(l, flotilla_namespace_find(l->db[0], o->namespace, &l->ns, &l->e));

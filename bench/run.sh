@@ -157,6 +157,8 @@ for part in "${parts[@]}"; do
     procedures)
         printf '\n== procedures: Flotilla, Tarantool and Redis\n'
         bench/procedures.sh || die "bench/procedures.sh failed"
+        printf '\n== tables\n'
+        bench/tables.sh || die "bench/tables.sh failed"
         ;;
     redis)
         printf '\n== the Redis protocol: Flotilla and Redis\n'

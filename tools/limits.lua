@@ -10,7 +10,7 @@
 local SOURCES = {
   'lua/redis/heads.lua', 'lua/redis/lcs.lua', 'lua/redis/server.lua', 'lua/redis/stage.lua', 'lua/redis/bits.lua',
   'lua/redis/functions.lua', 'lua/redis/library.lua', 'lua/redis/questions.lua',
-  'lua/redis/packed.lua',
+  'lua/redis/packed.lua', 'lua/app/tables/schema.lua',
   'runtime/assert/assertion.h', 'runtime/base/mode.h', 'runtime/base/password.h', 'runtime/base/txn_wire.h',
   'runtime/config/config.h', 'runtime/net/frame.h', 'runtime/node/buckets/sharding.h', 'runtime/node/http/data_request.c',
   'runtime/node/http/http_int.h', 'runtime/base/value.h', 'runtime/node/redis/resp.h',
@@ -98,6 +98,8 @@ arguments and the reply of a Redis command instead.
 | results that are kept of a call that writes nothing, and of any call before cluster version 5 | {size TXN_RESULT_MAX} | `RESULT_LOST`, if the first response is lost |
 | lines of `log()` | {size LOG_BYTES_MAX} | none: the rest is dropped |
 | duration of one try of a large call, or of one over regions | the namespace's `--retention` | `RESOURCE_EXHAUSTED`, after three such tries |
+| [tables](tables.md) of an app; their fields; their indexes | {count TABLES_MAX}; {count schema.lua:FIELDS_MAX}; {count INDEXES_MAX} | the app does not load |
+| a row of a table; the key of a row or of an index entry | {size TXN_VALUE_MAX}; {size COMMAND_KEY_MAX} | `CALL_FAILED` |
 | a procedure's name | {size SCRIPT_APP_NAME_MAX} | `INVALID_ARGUMENT` |
 | waiting calls on a node | {option procedures.waiters} | `RESOURCE_EXHAUSTED` |
 

@@ -195,7 +195,7 @@ describe('tables on a cluster', function()
 
       local stores, repair = c:stores(), nil
       local function break_store(how)
-        local store = any(stores)
+        local store = any(stores).id
         if repair then return end
         if how == 'kill' then c:kill(store) else c:cut(store) end
         repair = function() return how == 'kill' and c:start(store) or c:heal() end

@@ -4,7 +4,10 @@ local keys = require 'flotilla.keys'
 
 local schema = { FIELD = '.schemas' } -- of the result of define()
 
-local NAME_BYTES_MAX, TABLES_MAX, FIELDS_MAX, INDEXES_MAX = 64, 100, 1000, 100 -- the last two are for all tables together
+local NAME_BYTES_MAX = 64
+local TABLES_MAX = 100
+local FIELDS_MAX = 1000 -- of all tables together
+local INDEXES_MAX = 100 -- the same: one call settles them all
 
 ---@class flotilla.TableSchema
 ---@field name string

@@ -1,8 +1,4 @@
-local users = require 'lib.users'
+local db = require 'tables'
 
--- Returns the first hundred users of a city. A procedure that is read-only adds nothing to the log.
-return { read_only = true, run = function(tx, city)
-  local prefix, found = 'city/' .. city .. '/', {}
-  for i, row in ipairs(tx:scan { prefix = prefix, limit = 100 }) do found[i] = users.get(tx, row.key:sub(#prefix + 1)) end
-  return found
-end }
+-- Returns a page of the users of a city, and the cursor for the next one. A read-only procedure adds nothing to the log.
+return { read_only = true, run = function(tx, city, cursor) return db.users.by_city:range(tx, { city, limit = 100, after = cursor }) end }

@@ -1,3 +1,3 @@
-local users = require 'lib.users'
+local db = require 'tables'
 
-return function(tx, id) users.set(tx, id, nil) end
+return function(tx, id) return db.users:delete(tx, id) end

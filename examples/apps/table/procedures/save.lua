@@ -1,6 +1,7 @@
-local users = require 'lib.users'
+local db = require 'tables'
 
-return function(tx, id, user)
-  if type(user.city) ~= 'string' or user.city:find '/' then return nil, 'a user needs a city, without a slash' end
-  users.set(tx, id, user)
+return function(tx, user)
+  local owner = db.users.by_email:get(tx, user.email)
+  if owner and owner.id ~= user.id then return nil, 'the email is taken' end
+  db.users:put(tx, user)
 end

@@ -1,0 +1,85 @@
+#!/usr/bin/env bash
+# What the commands for apps do for tables, and tables in backups, on one node.
+# shellcheck disable=SC2119 # node_start needs no arguments
+# shellcheck source=setup.sh
+. "$(dirname "$0")/setup.sh"
+unset FLOTILLA_CERTS
+app=$tmp/app
+
+"$f" cert authority "$tmp/ca" >/dev/null
+"$f" cert node "$tmp/ca" "$tmp/certs" >/dev/null
+for user in anna dev; do "$f" cert user "$tmp/ca" "$tmp/$user" >/dev/null; done
+node_new "$tmp/node" "storage = { ballast_bytes = 0, segment_bytes = '4MiB' },
+  tls = { cert_file = '$tmp/certs/node.crt', key_file = '$tmp/certs/node.key', ca_file = '$tmp/certs/ca.crt' }," || die 'init failed'
+node_start || die 'the node did not start'
+anna() { "$f" --certs "$tmp/anna" "$@"; }
+dev() { "$f" --certs "$tmp/dev" "$@"; }
+
+# declare_users TYPE_OF_EMAIL INDEXES
+declare_users() {
+    echo "return require('flotilla.tables').define {
+      users = { key = { 'id' }, fields = { id = 'integer', email = '$1' }, indexes = { $2 } } }" >"$app/tables.lua"
+}
+mkdir -p "$app/procedures"
+echo "return function(tx, from, to, email)
+  for id = from + 0, to + 0 do require('tables').users:put(tx, { id = id, email = email or 'e' .. id }) end
+end" >"$app/procedures/fill.lua"
+echo "return function(tx, email) return require('tables').users.by_email:get(tx, email).id end" >"$app/procedures/find.lua"
+unique="by_email = { 'email', unique = true }"
+
+case_of 'the indexes of a new table are ready when its push has ended'
+declare_users string "$unique"
+run 0 anna app push "$app" -n shop
+run 0 anna call -n shop fill 1 700
+run 0 anna call -n shop find e7
+is 7
+for user in anna dev; do run 0 anna user create $user; done
+run 0 anna user grant dev push -n shop
+until_does dev app history -n shop
+
+case_of 'a push that would misread rows is refused, also in a namespace without an app'
+declare_users integer ''
+run 1 dev app push "$app" -n shop
+errs "would misread the stored row ('users', 1): users.email must be an integer"
+run 0 dev app rollback -n shop --to 0
+run 1 dev app push "$app" -n shop
+errs 'would misread'
+
+case_of 'a unique index stops at duplicates, and the advice works'
+declare_users string ''
+run 0 dev app push "$app" -n shop
+run 0 anna call -n shop fill 699 700 e1
+run 0 dev app rollback -n shop --to 1
+until_says "the rows ('users', 1) and ('users', 700) have the same email" dev app status -n shop
+until_says stopped dev app status -n shop
+run 1 dev app indexes -n shop
+errs "('users', 699)"
+errs '2 faults'
+run 0 anna call -n shop fill 699 700
+run 0 dev app indexes users.by_email -n shop --rebuild
+until_does dev app indexes -n shop
+says 700
+run 1 dev app indexes nothing -n shop
+errs 'no table or index nothing'
+
+case_of 'the command finds a plain write, and repairs a lost state'
+run 0 anna kv delete -n shop "('users.by_email', 'e5')"
+run 1 dev app indexes users -n shop
+errs "the row ('users', 5) has no entry"
+run 0 anna kv delete -n shop "('.tables', 'users')"
+run 0 dev app indexes -n shop --rebuild
+until_says 5 anna call -n shop find e5
+until_does dev app indexes -n shop
+
+case_of 'a restore keeps an index that is ready, and can then change it'
+run 0 anna backup create "$tmp/backup"
+run 0 anna restore "$tmp/backup" --namespace shop --as copy
+run 0 anna call -n copy find e7
+run 0 anna call -n copy fill 701 701
+run 0 anna app indexes -n copy
+says 701
+declare_users string "by_email = { 'email', 'id' }"
+run 0 anna app push "$app" -n copy
+until_does anna app indexes -n copy
+
+finish
