@@ -103,6 +103,12 @@ function Tx:put(key, value, expiry) end
 ---@param key string
 function Tx:delete(key) end
 
+--- Deletes the keys of a range, or its first `limit` ones.
+---@param range { prefix: string?, from: string?, to: string?, limit: integer? }
+---@return integer count
+---@return string? next  the limit was reached: the `from` with which to go on
+function Tx:delete_range(range) end
+
 --- Adds to a decimal number. An absent key counts as 0.
 ---@param key string
 ---@param delta flotilla.Integer

@@ -36,6 +36,7 @@ add_layer(base
     prng.h
     quoted.h
     restore_mark.h
+    sha256.h
     sign.h
     slab.h
     slots.h late_slots.h
@@ -69,6 +70,7 @@ add_layer(base
     pb.c
     prng.c
     quoted.c
+    sha256.c
     sign.c
     slab.c
     slots.c late_slots.c

@@ -94,6 +94,28 @@ const struct txn_draft_call *txn_draft_call(const struct txn_draft *d)
     return &d->call;
 }
 
+bool txn_draft_has_written(const struct txn_draft *d, struct bytes key)
+{
+    const struct txn_entry *at = txn_table_floor(&d->table, key);
+    return at->edit != 0 && bytes_equal(at->key, key);
+}
+
+/* Returns the greater of `most` and the part that is used. */
+static double most_spent(double most, size_t used, size_t max, size_t room)
+{
+    double part = (double)used / (double)(room != 0 && room < max ? room : max);
+    return part > most ? part : most;
+}
+
+double txn_draft_spent(const struct txn_draft *d)
+{
+    const struct txn_size *max = &d->call.max, *room = &d->call.room;
+    double most = most_spent(0, d->used.rows, max->reads, room->reads);
+    most = most_spent(most, d->used.read_bytes, max->read_bytes, room->read_bytes);
+    most = most_spent(most, d->edit_count, max->writes, room->writes);
+    return most_spent(most, d->used.write_bytes, max->write_bytes, room->write_bytes);
+}
+
 struct bytes txn_draft_unique(struct txn_draft *d, char room[TXN_UNIQUE_ROOM])
 {
     snprintf(room, TXN_UNIQUE_ROOM, "%016" PRIx64 "%08" PRIx32 "%" PRIx64, d->call.now,

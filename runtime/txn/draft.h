@@ -151,6 +151,11 @@ MUST_USE err_t txn_draft_drop_timer(struct txn_draft *d, struct bytes key, struc
 MUST_USE err_t txn_draft_cancel(struct txn_draft *d, struct bytes key, bool *existed,
                                 struct err *e);
 
+/* True if the call has written the key, or its timer. That is no read. */
+bool txn_draft_has_written(const struct txn_draft *d, struct bytes key);
+/* Returns the greatest part that the call has used of a limit of its budget or room, from 0 on. */
+double txn_draft_spent(const struct txn_draft *d);
+
 /* Returns hex digits that never repeat in a cluster. They ascend with the calls of a region. */
 enum { TXN_UNIQUE_ROOM = 41 };
 struct bytes txn_draft_unique(struct txn_draft *d, char room[TXN_UNIQUE_ROOM]);

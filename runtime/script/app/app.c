@@ -360,6 +360,14 @@ static bool has_outgrown_room(const struct script_app *app)
                 : s->breach != ERR_OK && s->clock.cpu_max_ns < budget->cpu_ns);
 }
 
+bool script_app_must_run_again(const struct script_app *app)
+{
+    err_t breach = app->state->breach;
+    return app->run.has_left ? is_error_of_store(app->run.rc)
+                             : breach == ERR_CANCELLED || breach == ERR_DEADLINE_EXCEEDED ||
+                                   has_outgrown_room(app);
+}
+
 /* Sets the message of a call that has not returned, or has exceeded a limit. The error is on top of the stack. */
 static err_t explain(struct script_app *app, int status)
 {

@@ -35,6 +35,8 @@ struct script_app {
         int line;                      /* where the procedure's function begins */
         size_t logged_bytes;
         uint64_t paused_at; /* script_limit_pause(), while the draft works */
+        uint64_t asked_at;  /* env_now() at the first native.spent() */
+        bool was_revived;   /* by native.try() */
     } run;
     char place[LUA_IDSIZE + 16]; /* of the error: "file:line: ", or empty */
     struct err error;
@@ -59,6 +61,8 @@ static inline void script_app_push_bytes(lua_State *L, struct bytes b)
 
 /* Pushes the function of `call->procedure`, and sets the call's flags. False: there is none. */
 bool script_app_push_procedure(lua_State *L, struct script_app *app, struct script_app_call *call);
+/* True if the run has ended for a cause that is not in the procedure, such as a lock, or too little room. */
+bool script_app_must_run_again(const struct script_app *app);
 /* Like lua_call() with all results, but an error ends the call: pcall() cannot catch it. `is_trusted` holds only
  * while the function runs. */
 void script_app_call_or_leave(lua_State *L, struct script_app *app, int argument_count,
@@ -72,6 +76,10 @@ bool script_app_library_has(struct bytes module);
 bool script_app_library_push(lua_State *L, int name);
 bool script_app_library_push_sealed(lua_State *L, int name);
 void script_app_library_push_name(lua_State *L, struct bytes procedure); /* of its module */
+
+/* ---- native.c ---- */
+
+void script_app_native_open(lua_State *L); /* pushes the table `native` */
 
 /* ---- redis.c ---- */
 
@@ -110,6 +118,8 @@ struct script_app_page {
 };
 /* Does the scan of tx:scan(), whose two arguments are on the stack. Drops all others. */
 struct script_app_page script_app_scan(lua_State *L);
+/* Returns the delay at `index`, a number or a duration, in milliseconds. */
+uint64_t script_app_delay_at(lua_State *L, struct script_app *app, int index);
 /* Ends the call with `rc` and the message in app->error. pcall() cannot catch that. */
 void script_app_leave(lua_State *L, struct script_app *app, err_t rc);
 /* Ends the call, or raises an error table, unless `rc` is ERR_OK. The message is in app->error. */

@@ -174,6 +174,8 @@ void script_app_library_open(lua_State *L, struct script_app *app)
     lua_getglobal(L, "require");
     lua_pushcclosure(L, l_require, 1);
     lua_setfield(L, -2, "require");
+    script_app_native_open(L);
+    lua_setfield(L, -2, "native");
     lua_getmetatable(L, LUA_GLOBALSINDEX); /* all others are those of the app */
     lua_setmetatable(L, -2);
     app->refs.library_globals = luaL_ref(L, LUA_REGISTRYINDEX);

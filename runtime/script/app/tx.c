@@ -418,6 +418,35 @@ static int l_delete(lua_State *L)
     return 0;
 }
 
+static int l_delete_range(lua_State *L)
+{
+    enum { PREFIX = 3, FROM, TO, LIMIT };
+    struct script_app *app = begin_write(L);
+    uint8_t room[KEYS_LEN_MAX];
+    if (!txn_draft_call(app->run.call->draft)->has_parts) /* or it would fail on some nodes */
+        script_app_raise(L, "delete_range needs cluster version 5: run flotilla cluster finalize");
+    push_options(L, 2, "delete_range", "prefix, from, to, limit");
+    if (lua_isnil(L, PREFIX) && lua_isnil(L, FROM) && lua_isnil(L, TO))
+        script_app_raise(L, "delete_range needs a prefix, from or to; prefix = '' is all keys");
+    uint64_t limit = lua_isnil(L, LIMIT) ? UINT64_MAX : unsigned_at(L, LIMIT, "limit");
+    if (limit == 0)
+        script_app_raise(L, "limit must be above 0; without one, the whole range is deleted");
+    struct script_app_page page = script_app_scan(L);
+    for (size_t i = 0; i < page.count; i++) {
+        script_limit_charge(L, METHOD_COST / 4);
+        err_t rc = txn_draft_delete(draft_of(app), page.items[i].key, &app->error);
+        if (rc != ERR_OK) /* pcall() must not leave a part of the range deleted */
+            script_app_leave(L, app, rc == ERR_TOO_LARGE ? ERR_CALL_OVER_BUDGET : rc);
+        raise_unless_ok(L, app, rc);
+    }
+    script_integer_push(L, page.count);
+    struct bytes next =
+        page.count == limit ? keys_after(page.items[limit - 1].key, room) : (struct bytes){ 0 };
+    if (next.data != NULL)
+        script_app_push_bytes(L, next);
+    return next.data != NULL ? 2 : 1;
+}
+
 static int l_add(lua_State *L)
 {
     struct script_app *app = begin_write(L);
@@ -455,7 +484,7 @@ static int l_touch(lua_State *L)
 
 /* ---- Timers, waiting, ids ---- */
 
-static uint64_t delay_at(lua_State *L, struct script_app *app, int index)
+uint64_t script_app_delay_at(lua_State *L, struct script_app *app, int index)
 {
     uint64_t ns;
     if (lua_type(L, index) == LUA_TNUMBER && lua_tonumber(L, index) >= 0)
@@ -481,7 +510,7 @@ static int l_schedule(lua_State *L)
     enum { KEY = 2, DELAY, PROCEDURE };
     struct script_app *app = begin_change(L);
     struct bytes key = text_at(L, KEY, "key");
-    uint64_t delay_ms = delay_at(L, app, DELAY);
+    uint64_t delay_ms = script_app_delay_at(L, app, DELAY);
     struct bytes procedure = text_at(L, PROCEDURE, "a procedure's name");
     script_app_pack(L, PROCEDURE + 1, lua_gettop(L) - PROCEDURE, &app->packed);
     lua_rawgeti(L, LUA_REGISTRYINDEX, app->refs.procedures);
@@ -564,6 +593,7 @@ void script_app_tx_open(lua_State *L, struct script_app *app)
         { "check_lease", l_check_lease },
         { "put", l_put },
         { "delete", l_delete },
+        { "delete_range", l_delete_range },
         { "add", l_add },
         { "touch", l_touch },
         { "schedule", l_schedule },

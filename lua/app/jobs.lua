@@ -1,0 +1,107 @@
+-- Work that is too much for one call, or that comes back: jobs over a range of keys, and periodic timers.
+-- This file starts them. The timers' calls are in procedures/job.lua and procedures/every.lua.
+local procedure_of = require 'flotilla.jobs.procedure'
+local record = require 'flotilla.jobs.record'
+
+local jobs = {}
+
+local STEP_KEYS, FIRST_STEP_KEYS = 250, 16
+local OPTIONS = { prefix = 'string', from = 'string', to = 'string', each = 'any', done = 'any', args = 'table', step = 'number' }
+
+---@class flotilla.JobOptions
+---@field prefix? string
+---@field from? string
+---@field to? string     exclusive
+---@field each string    the procedure that gets (tx, key, value, args...)
+---@field done? string   the procedure that gets (tx, args...) after the last key
+---@field args? any[]
+---@field step? integer  the most keys in one call
+
+---@class flotilla.Job
+---@field name string
+---@field each string
+---@field state 'running'|'failing'|'stopped'|'done'
+---@field count integer  keys that are done
+---@field key? string    the last of them; or the one at which it is failing, or has stopped
+---@field reason? any    the message of the error, or the reason of the refusal
+
+---@param options any
+local function check_options(options)
+  if type(options) ~= 'table' then error("write jobs.start(tx, 'name', { prefix = 'user/', each = 'procedure' })", 0) end
+  for name, value in pairs(options) do
+    local wanted = OPTIONS[name] or error(('a job has no option %s, only prefix, from, to, each, done, args and step'):format(name), 0)
+    if wanted ~= 'any' and type(value) ~= wanted then error(("a job's %s must be a %s, not a %s"):format(name, wanted, type(value)), 0) end
+    if wanted == 'string' and #value > 4096 then error(("a job's %s is longer than any key"):format(name), 0) end
+  end
+  if not (options.prefix or options.from or options.to) then error("a job needs a prefix, from or to; prefix = '' is all keys", 0) end
+  if options.from and options.to and options.from > options.to then error("a job's range ends before it starts: swap the keys", 0) end
+  if options.step and not (options.step >= 1 and options.step % 1 == 0) then error("a job's step is a whole number from 1", 0) end
+  if options.each == nil then error('a job needs `each`: the name of the procedure for each key', 0) end
+  procedure_of(options.each)
+  if options.done ~= nil then procedure_of(options.done) end
+end
+
+-- Returns the last position of a list that may have holes.
+---@param args table
+---@return integer
+local function count_args(args)
+  local count = 0
+  for i in pairs(args) do
+    if type(i) ~= 'number' or i % 1 ~= 0 or i < 1 or i > 100 then error("a job's args are a list of up to 100 values: { { a = 1 } }", 0) end
+    count = math.max(count, i)
+  end
+  return count
+end
+
+--- Starts a job, which calls `each` once for each key of a range. It replaces a job with the same name.
+---@param tx flotilla.Tx
+---@param name string
+---@param options flotilla.JobOptions
+function jobs.start(tx, name, options)
+  record.key(name)
+  check_options(options)
+  local args, step = options.args or {}, options.step or STEP_KEYS
+  record.save(tx, {
+    name = name, each = options.each, done = options.done, args = args, arg_count = count_args(args),
+    prefix = options.prefix, from = options.from or '', to = options.to,
+    state = 'running', count = 0, step = step, size = math.min(step, FIRST_STEP_KEYS),
+  })
+end
+
+---@param tx flotilla.Tx
+---@param name string
+---@return flotilla.Job?
+function jobs.get(tx, name)
+  local job = record.load(tx, name)
+  return job and record.show(job)
+end
+
+--- Ends a job, and forgets it. What it has written stays.
+---@param tx flotilla.Tx
+---@param name string
+---@return boolean existed
+function jobs.cancel(tx, name)
+  if not record.load(tx, name) then return false end
+  tx:delete(record.key(name))
+  tx:cancel(record.key(name))
+  return true
+end
+
+--- Replaces the timer of a key with one that calls a procedure again and again, until tx:cancel(key).
+---@param tx flotilla.Tx
+---@param key string
+---@param period number|string|{ [1]: number|string, at: integer }  as a delay. With `at`, one of the runs is or was at this time
+---@param procedure string
+---@param ... any
+function jobs.every(tx, key, period, procedure, ...)
+  if type(key) ~= 'string' then error("write jobs.every(tx, 'key', '1m', 'procedure')", 0) end
+  local at = tx.now
+  if type(period) == 'table' then period, at = period[1], period.at end
+  if type(at) ~= 'number' or at % 1 ~= 0 then error("a period with a time is { '24h', at = TIME }, with a time like tx.now", 0) end
+  local period_ms = native.milliseconds(period)
+  if period_ms == 0 then error('a period must be above 0', 0) end
+  procedure_of(procedure)
+  tx:schedule(key, period_ms - (tx.now - at) % period_ms, '.every', procedure, period_ms, at, key, ...)
+end
+
+return jobs

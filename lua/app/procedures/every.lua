@@ -1,0 +1,19 @@
+-- The built-in procedure `.every`: one run of a periodic timer (jobs.every).
+local procedure_of = require 'flotilla.jobs.procedure'
+
+--- The next run is set first, so that the procedure can cancel or replace it. Runs that were missed are left out.
+---@param tx flotilla.Tx
+---@param procedure string
+---@param period_ms integer
+---@param at integer  the runs are whole periods from this time
+---@param key string
+---@param ... any
+---@return any
+return function(tx, procedure, period_ms, at, key, ...)
+  local delay_ms = period_ms - (tx.now - at) % period_ms
+  tx:schedule(key, delay_ms, '.every', procedure, period_ms, at, key, ...)
+  local result, reason = procedure_of(procedure)(tx, ...)
+  if result or reason == nil then return result end
+  native.undo() -- a refusal writes nothing, but the timer goes on
+  tx:schedule(key, delay_ms, '.every', procedure, period_ms, at, key, ...)
+end

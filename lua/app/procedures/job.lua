@@ -1,0 +1,113 @@
+-- The built-in procedure `.job`: one step of a job. It does some keys, and commits the job's new position with their
+-- writes. So each key is done once, whatever fails.
+--
+--   running --the last key, and `done`--> done
+--    |  ^ '--a refusal--> stopped
+--    v  |
+--   failing: an error. Its timer tries the key again
+--
+-- A step that meets an error or a refusal writes nothing. The next one does only the keys before that one. So the key comes
+-- to have a step and a budget of its own, and only what happens there counts.
+local keys = require 'flotilla.keys'
+local procedure_of = require 'flotilla.jobs.procedure'
+local record = require 'flotilla.jobs.record'
+
+local STEP_BYTES = 256 * 1024 -- a step reads no further key beyond these
+local SPENT_MAX = 0.5         -- of the budget. The rest is for the last key
+local AGAIN_MS = 1000         -- after a key has failed in another way
+
+---@class flotilla.JobStep  how far a step has come
+---@field passed integer    keys before `key`
+---@field key? string       the one that it is doing
+---@field refusal? any
+
+-- Calls `each` for the next keys, and stores the new position.
+---@param tx flotilla.Tx
+---@param job flotilla.JobRecord
+---@param step flotilla.JobStep
+local function do_keys(tx, job, step)
+  local own_key = record.key(job.name)
+  local own_value = tx:get(own_key)
+  local rows, is_cut = tx:scan { prefix = job.prefix, from = job.from, to = job.to, limit = job.size, bytes = STEP_BYTES }
+  step.key = rows[1] and rows[1].key
+  local each, count = rows[1] and procedure_of(job.each), job.count
+  for _, row in ipairs(rows) do
+    local key, value = row.key, row.value ---@type string, string?
+    step.key = key
+    if native.has_written(key) then value = tx:get(key) end -- `each` has changed it, for an earlier key
+    if value and key:sub(1, #record.PREFIX) ~= record.PREFIX then
+      local result, reason = each(tx, key, value, unpack(job.args, 1, job.arg_count))
+      if not result and reason ~= nil then
+        step.refusal = reason
+        return
+      end
+      count = count + 1
+    end
+    step.passed = step.passed + 1
+    if native.spent() > SPENT_MAX then break end
+  end
+  if tx:get(own_key) ~= own_value then return end -- `each` has cancelled or replaced its job
+  local has_all = step.passed == #rows
+  local is_last = has_all and #rows < job.size and not is_cut
+  job.from = not is_last and native.key_after(step.key or '') or nil
+  job.size = has_all and math.min(2 * job.size, job.step) or step.passed
+  job.state, job.count, job.key, job.reason = 'running', count, step.key or not job.reason and job.key or nil, nil
+  record.save(tx, job)
+end
+
+-- Ends the job. It is stored first, so that `done` can start the next one with the same name.
+---@param tx flotilla.Tx
+---@param job flotilla.JobRecord
+---@param step flotilla.JobStep
+local function finish(tx, job, step)
+  job.state, job.key, job.reason = 'done', nil, nil
+  record.save(tx, job)
+  if not job.done then return end
+  local result, reason = procedure_of(job.done)(tx, unpack(job.args, 1, job.arg_count))
+  if not result then step.refusal = reason end
+end
+
+---@param place string
+---@param problem any  what was raised
+---@return string
+local function message_of(place, problem)
+  local text = type(problem) == 'table' and problem.message or problem
+  text = type(text) == 'string' and text or 'an error without a message'
+  return (text:find '^[^:]*%.lua:%d+:' and text or place .. text):sub(1, 500)
+end
+
+-- Stores an error. If it is stored already, the call fails with it: so the timer pauses, logs it, and raises an alert.
+---@param tx flotilla.Tx
+---@param job flotilla.JobRecord
+---@param key string?
+---@param message string
+local function fail(tx, job, key, message)
+  local was_failing = job.state == 'failing'
+  if was_failing and job.key == key and job.reason == message then
+    local where = key and 'at the key ' .. keys.text(key):sub(1, 200) or job.from and 'before its next key' or 'in its `done`'
+    error(('the job %s fails %s: %s'):format(keys.text(job.name), where, message), 0)
+  end
+  job.state, job.key, job.reason = 'failing', key, message
+  record.save(tx, job, was_failing and AGAIN_MS or 0)
+end
+
+---@param tx flotilla.Tx
+---@param name string
+return function(tx, name)
+  local job = record.load(tx, name)
+  if not job or job.state == 'done' or job.state == 'stopped' then return end
+  local step = { passed = 0 } ---@type flotilla.JobStep
+  local place, problem = native.try(function() (job.from and do_keys or finish)(tx, job, step) end)
+  if not place and step.refusal == nil then return end
+  native.undo()
+  job = assert(record.load(tx, name))
+  if job.from and job.size > 1 then
+    job.size = math.max(math.min(step.passed, job.size - 1), 1)
+    record.save(tx, job)
+  elseif place then
+    fail(tx, job, step.key, message_of(place, problem))
+  else
+    job.state, job.key, job.reason = 'stopped', step.key, step.refusal
+    record.save(tx, job)
+  end
+end

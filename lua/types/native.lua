@@ -1,0 +1,46 @@
+---@meta
+-- Type annotations of runtime/script/app/native.c, which only the files of lua/app can use. A node does not load this file.
+
+native = {}
+
+--- Returns how much the call has used of its scarcest limit, from 0 to 1: instructions, rows and bytes that it has read or
+--- written, and a second since it first asked.
+---@return number
+function native.spent() end
+
+--- Returns true if the call has written the key, or its timer.
+---@param key string
+---@return boolean
+function native.has_written(key) end
+
+--- Drops all writes of the call. If a timer has made the call, that timer is there again.
+function native.undo() end
+
+--- Calls `body`, and returns nothing if that succeeds. Unlike pcall(), it also catches a failed check and a budget that is
+--- used up, but only one failure in a call. The call's writes are then dropped, and it may write keys that it has read.
+---@param body fun()
+---@return string? place  such as 'lib/x.lua:3: '; empty if it is in no file of the app
+---@return any error
+function native.try(body) end
+
+---@param key string
+---@return string? next  the lowest key after it; nil: there is none
+function native.key_after(key) end
+
+---@param delay number|string  as for tx:schedule()
+---@return integer
+function native.milliseconds(delay) end
+
+--- Reads the timer of a key.
+---@param key string
+---@return string? procedure
+---@return string arguments  a list in MessagePack
+function native.timer(key) end
+
+---@alias flotilla.Digest fun(text: string): string
+
+native.sha256 = nil ---@type flotilla.Digest
+native.blake2b = nil ---@type flotilla.Digest
+native.sha1 = nil ---@type flotilla.Digest
+native.hmac_sha256 = nil ---@type fun(secret: string, text: string): string
+native.crc32c = nil ---@type fun(text: string): integer

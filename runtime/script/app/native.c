@@ -1,0 +1,218 @@
+/* The table `native`: what the library of apps (lua/app) cannot do in Lua. Apps do not have it.
+ * lua/types/native.lua describes its functions. */
+#include "app_int.h"
+
+#include <math.h>
+
+#include "base/crc32c.h"
+#include "base/duration.h"
+#include "base/hex.h"
+#include "base/keys.h"
+#include "base/must.h"
+#include "base/sha256.h"
+#include "env/env.h"
+
+/* A step of background work has no more than these, also where the budget is larger. */
+enum { STEP_INSTRUCTIONS = 1000000, STEP_MS = 1000 };
+enum { RESERVE_INSTRUCTIONS = 200000 }; /* for a call that goes on beyond its budget */
+
+/* ---- The running call ---- */
+
+static struct script_app *running(lua_State *L)
+{
+    struct script_app *app = script_app_of(L);
+    script_limit_charge(L, 10);
+    if (app->run.call == NULL)
+        script_app_raise(L, "only a running procedure can do this, not the top of its file");
+    return app;
+}
+
+static int l_spent(lua_State *L)
+{
+    struct script_app *app = running(L);
+    const struct script_state *s = app->state;
+    uint64_t now = app->limits.env != NULL ? env_now(app->limits.env) : 0;
+    app->run.asked_at = app->run.asked_at != 0 ? app->run.asked_at : now;
+    double work = (double)s->instructions / fmin((double)s->budget, STEP_INSTRUCTIONS);
+    double time = (double)(now - app->run.asked_at) / (double)(STEP_MS * MS);
+    lua_pushnumber(L, fmax(fmax(work, time), txn_draft_spent(app->run.call->draft)));
+    return 1;
+}
+
+static int l_has_written(lua_State *L)
+{
+    luaL_checkstring(L, 1);
+    lua_pushboolean(L, txn_draft_has_written(running(L)->run.call->draft, script_app_bytes(L, 1)));
+    return 1;
+}
+
+static void undo(const struct script_app_call *call)
+{
+    txn_draft_undo(call->draft);
+    if (call->events != NULL)
+        buf_clear(call->events);
+}
+
+static int l_undo(lua_State *L)
+{
+    undo(running(L)->run.call);
+    return 0;
+}
+
+/* The stack of an error is gone when lua_pcall() returns. */
+static int l_locate(lua_State *L)
+{
+    if (!script_app_of(L)->run.has_left)
+        script_app_locate(L, script_app_of(L));
+    return 1;
+}
+
+/* Lets a call go on that has ended, or has exceeded a limit. */
+static void revive(lua_State *L, struct script_app *app)
+{
+    struct script_state *s = app->state;
+    if (s->breach == ERR_NOMEM)
+        lua_gc(L, LUA_GCCOLLECT, 0);
+    s->breach = ERR_OK;
+    s->budget = s->instructions + RESERVE_INSTRUCTIONS;
+    s->unchecked_bytes = 0;
+    s->clock.used_ns = 0;
+    app->run.rc = ERR_CALL_FAILED;
+    app->run.has_left = app->run.waits = false;
+    app->run.was_revived = true; /* only once, or it would have no limit */
+    script_limit_begin(s);
+}
+
+static int l_try(lua_State *L)
+{
+    struct script_app *app = running(L);
+    struct script_state *s = app->state;
+    char text[96];
+    script_limit_check_depth(L);
+    lua_settop(L, 1);
+    lua_pushcfunction(L, l_locate);
+    lua_insert(L, 1);
+    app->place[0] = '\0';
+    int status = lua_pcall(L, 0, 1, 1);
+    if (status == LUA_ERRMEM && s->breach == ERR_OK)
+        s->breach = ERR_NOMEM;
+    if (status == 0 && s->breach == ERR_OK && !app->run.waits)
+        return 0;
+    if (app->run.was_revived || script_app_must_run_again(app))
+        return lua_error(L);
+    const char *why = app->run.has_left     ? app->error.msg
+                      : s->breach != ERR_OK ? script_limit_text(s, text, sizeof text)
+                      : status == 0         ? "a job cannot wait: remove its tx:wait()"
+                                            : NULL;
+    revive(L, app);
+    undo(app->run.call);
+    lua_pushstring(L, app->place);
+    why != NULL ? lua_pushstring(L, why) : lua_pushvalue(L, 2);
+    return 2;
+}
+
+/* ---- Keys and timers ---- */
+
+static int l_key_after(lua_State *L)
+{
+    uint8_t room[KEYS_LEN_MAX];
+    luaL_checkstring(L, 1);
+    luaL_argcheck(L, lua_objlen(L, 1) <= KEYS_LEN_MAX, 1, "it is no key");
+    struct bytes after = keys_after(script_app_bytes(L, 1), room);
+    after.data != NULL ? script_app_push_bytes(L, after) : lua_pushnil(L);
+    return 1;
+}
+
+static int l_milliseconds(lua_State *L)
+{
+    lua_pushnumber(L, (double)script_app_delay_at(L, script_app_of(L), 1));
+    return 1;
+}
+
+static int l_timer(lua_State *L)
+{
+    struct script_app *app = running(L);
+    struct bytes procedure, arguments;
+    struct txn_timer timer = { 0 };
+    luaL_checkstring(L, 1);
+    uint64_t paused_at = script_limit_pause(app->state);
+    err_t rc = txn_draft_timer(app->run.call->draft, script_app_bytes(L, 1), &timer, &app->error);
+    script_limit_resume(app->state, paused_at);
+    script_app_check_draft(L, app, rc);
+    if (timer.id == 0 || !txn_timer_call(&timer, &procedure, &arguments))
+        return 0;
+    script_app_push_bytes(L, procedure);
+    script_app_push_bytes(L, arguments);
+    return 2;
+}
+
+/* ---- Hashes ---- */
+
+static struct bytes hashed_at(lua_State *L, int index)
+{
+    if (lua_type(L, index) != LUA_TSTRING)
+        script_app_raise(L, "a hash is of a string, not of %s: msgpack.encode() makes one",
+                         luaL_typename(L, index));
+    script_limit_charge(L, 100 + lua_objlen(L, index) / 2);
+    return script_app_bytes(L, index);
+}
+
+static int push_hex(lua_State *L, struct digest digest)
+{
+    struct buf *text = &script_app_of(L)->text;
+    buf_clear(text);
+    must(hex_encode(bytes_from(digest.bytes, DIGEST_SIZE), text));
+    script_app_push_bytes(L, buf_bytes(text));
+    return 1;
+}
+
+static int l_sha256(lua_State *L)
+{
+    return push_hex(L, sha256_of(hashed_at(L, 1)));
+}
+
+static int l_hmac_sha256(lua_State *L)
+{
+    struct bytes secret = hashed_at(L, 1);
+    return push_hex(L, sha256_hmac(secret, hashed_at(L, 2)));
+}
+
+static int l_blake2b(lua_State *L)
+{
+    return push_hex(L, digest_of(hashed_at(L, 1)));
+}
+
+static int l_sha1(lua_State *L)
+{
+    char hex[SCRIPT_APP_SHA1_ROOM];
+    script_app_sha1(hashed_at(L, 1), hex);
+    lua_pushstring(L, hex);
+    return 1;
+}
+
+static int l_crc32c(lua_State *L)
+{
+    lua_pushnumber(L, crc32c(0, hashed_at(L, 1)));
+    return 1;
+}
+
+void script_app_native_open(lua_State *L)
+{
+    static const luaL_Reg functions[] = {
+        { "spent", l_spent },
+        { "has_written", l_has_written },
+        { "undo", l_undo },
+        { "try", l_try },
+        { "key_after", l_key_after },
+        { "milliseconds", l_milliseconds },
+        { "timer", l_timer },
+        { "sha256", l_sha256 },
+        { "hmac_sha256", l_hmac_sha256 },
+        { "blake2b", l_blake2b },
+        { "sha1", l_sha1 },
+        { "crc32c", l_crc32c },
+        { 0 },
+    };
+    lua_newtable(L);
+    luaL_setfuncs(L, functions, 0);
+}
