@@ -174,7 +174,7 @@ void script_app_library_open(lua_State *L, struct script_app *app)
     lua_getglobal(L, "require");
     lua_pushcclosure(L, l_require, 1);
     lua_setfield(L, -2, "require");
-    lua_newtable(L);
+    script_app_native_open(L);
     script_app_revision_open(L);
     lua_pushcfunction(L, l_seal_copy);
     lua_setfield(L, -2, "seal");
