@@ -122,11 +122,9 @@ int main(int argc, char **argv)
 {
     enum { COUNTED_S_MAX = 3600 };
     static const struct option options[] = {
-        { "namespace", 1, NULL, 'N' },   { "callers", 1, NULL, 'c' },
-        { "connections", 1, NULL, 'n' }, { "seconds", 1, NULL, 's' },
-        { "warm", 1, NULL, 'w' },        { "count", 1, NULL, 'C' },
-        { "pid", 1, NULL, 'p' },         { "while", 1, NULL, 'W' },
-        { 0 },
+        { "namespace", 1, NULL, 'N' }, { "callers", 1, NULL, 'c' }, { "connections", 1, NULL, 'n' },
+        { "seconds", 1, NULL, 's' },   { "warm", 1, NULL, 'w' },    { "count", 1, NULL, 'C' },
+        { "pid", 1, NULL, 'p' },       { "while", 1, NULL, 'W' },   { 0 },
     };
     static struct callgen g = { .options = { .namespace = "", .callers = 1, .connections = 1 },
                                 .pids = "",

@@ -163,7 +163,11 @@ static void start(void *self, unsigned caller)
     struct caller *c = &l->all[caller];
     char arguments[3 * TEXT_SIZE];
     if (l->kind != TRANSFER && l->kind != TRANSFER_TXN) {
-        submit_call(c, l->kind == TABLE ? "" : l->kind == OTHER ? "queue/" : "counter", FLOTILLA_NONE);
+        submit_call(c,
+                    l->kind == TABLE   ? ""
+                    : l->kind == OTHER ? "queue/"
+                                       : "counter",
+                    FLOTILLA_NONE);
         return;
     }
     long from = nrand48(l->random) % ACCOUNTS, half = ACCOUNTS / 2;

@@ -99,7 +99,8 @@ static void push_reads(lua_State *L, const struct txn_draft *d)
 /* Pushes { code, result, log, writes, reads }. With `timer`, a refusal also ends the timer of that key. */
 static int run(lua_State *L, struct lua_app *self, struct script_app_call call, struct bytes timer)
 {
-    call.revision = (struct script_app_revision){ .since = self->revision, .number = self->revision };
+    call.revision =
+        (struct script_app_revision){ .since = self->revision, .number = self->revision };
     call.draft = self->draft;
     call.seed = self->call.store + self->call.now;
     call.result = &self->result;

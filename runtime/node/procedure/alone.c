@@ -573,7 +573,8 @@ static void conclude(struct procedure_alone *a)
         kind == PROCEDURE_ALONE ||
         (a->is_guess && !c->home_is_final && first.data != NULL && !procedure_is_home(c, first));
     assert(kind != PROCEDURE_ALONE || c->home.len == 0);
-    a->is_guess = a->is_guess && (a->has_stayed || would_stay_in_batch(a)) && kind != PROCEDURE_SNAPSHOT;
+    a->is_guess =
+        a->is_guess && (a->has_stayed || would_stay_in_batch(a)) && kind != PROCEDURE_SNAPSHOT;
     c->report.is_over_regions =
         c->home.len > 0 && !has_wrong_home && (!a->has_stayed || snapshot != 0);
     size_t draft_bytes = a->is_large ? 0 : txn_draft_bytes(a->view.draft);
@@ -645,9 +646,9 @@ static void begin_run(struct procedure_ticket *ticket)
     bool needs_app = script_app_needs_files(c->report.procedure);
     if (ticket->runner == NULL)
         err_set(&a->view.failure, ERR_SERVER_IS_BUSY, "there is no memory for the call's stack");
-    if (!goes_on(a) ||
-        (procedure_stage_open(c->owner, c->ns, needs_time, needs_app, stage, &a->view.failure) != ERR_OK &&
-         !goes_on(a)))
+    if (!goes_on(a) || (procedure_stage_open(c->owner, c->ns, needs_time, needs_app, stage,
+                                             &a->view.failure) != ERR_OK &&
+                        !goes_on(a)))
         return;
     a->view.failure.code = ERR_OK; /* a namespace of Redis needs no app */
     a->epoch = epoch_of(c, &region);

@@ -151,7 +151,7 @@ struct procedure_stage {
     struct env *env;
     struct node_app app;
     struct script_app_revision revision; /* of `app` */
-    struct err no_files; /* if it is set, only SCRIPT_APP_REDIS runs */
+    struct err no_files;                 /* if it is set, only SCRIPT_APP_REDIS runs */
     bool is_redis;
     char event_classes[PD_REDIS_CLASSES_ROOM];
     const struct txn_span *region; /* the keys of the region of the calls' homes */
@@ -168,7 +168,7 @@ struct procedure_stage {
 /* Sets all but the draft and the region, with the room of a batch. Errors as for node_apps_find(), unless the mode is
  * redis, or the regions have to confirm the error, or there is no app and none is needed. */
 MUST_USE err_t procedure_stage_open(struct node_procedures *p, uint32_t ns, bool needs_time,
- bool needs_app,                                    struct procedure_stage *ret, struct err *e);
+                                    bool needs_app, struct procedure_stage *ret, struct err *e);
 void procedure_stage_close(struct procedure_stage *stage); /* {0} is allowed */
 /* On a worker: runs the call, and sets `c->last`. Afterwards the draft has what the call wants to write. Returns the
  * number of instructions. */

@@ -53,9 +53,9 @@ struct procedure_queue {
     uint64_t committed;                     /* the stamp of the last entry that has taken effect */
     bool may_run_ahead;
     bool runs_without_app; /* it has had a call that needs none */
-    bool has_failed;   /* a batch has come to nothing, and the turns do not show it yet */
-    struct list again; /* its calls */
-    bool runs_again;   /* they have their turns; new calls could ruin the next batch too */
+    bool has_failed;       /* a batch has come to nothing, and the turns do not show it yet */
+    struct list again;     /* its calls */
+    bool runs_again;       /* they have their turns; new calls could ruin the next batch too */
     struct env_timer turn_end;
     struct procedure_job job;
     struct region_barrier barrier;
@@ -478,7 +478,8 @@ static err_t renew_stage(struct procedure_queue *q, struct err *e)
     uint32_t ns = (uint32_t)q->id[1];
     b->keeps_history = node_txn_history_s(p->txn, ns) != 0;
     if (node_txn_check_namespace(p->txn, ns, &b->retention_s, e) != ERR_OK ||
-        procedure_stage_open(p, ns, /* needs_time */ true, !q->runs_without_app, &stage, e) != ERR_OK)
+        procedure_stage_open(p, ns, /* needs_time */ true, !q->runs_without_app, &stage, e) !=
+            ERR_OK)
         return e->code;
     stage.draft = b->stage.draft;
     b->stage.draft = NULL;

@@ -11,8 +11,8 @@ enum { SMALL_MEMORY_BYTES = 32 << 20, SMALL_READ_BYTES = 16 << 20 };
 #define SMALL_CPU_NS                                                                               \
     (400 * MS) /* only a backstop: its instructions take half of that on a slow machine */
 
-err_t procedure_stage_open(struct node_procedures *p, uint32_t ns, bool needs_time,
- bool needs_app,                           struct procedure_stage *ret, struct err *e)
+err_t procedure_stage_open(struct node_procedures *p, uint32_t ns, bool needs_time, bool needs_app,
+                           struct procedure_stage *ret, struct err *e)
 {
     struct node *n = p->node;
     struct node_app app = { 0 };
@@ -58,8 +58,8 @@ err_t procedure_stage_open(struct node_procedures *p, uint32_t ns, bool needs_ti
                                      .room = { limits->call.small_instructions, SMALL_CPU_NS,
                                                SMALL_MEMORY_BYTES },
                                      .seed = env_random_u64(n->env) };
-    ret->revision = (struct script_app_revision){ load_u64(n->cluster_id), app.since,
-                                                  .number = app.revision };
+    ret->revision =
+        (struct script_app_revision){ load_u64(n->cluster_id), app.since, .number = app.revision };
     if (rc != ERR_OK)
         ret->no_files = *e;
     const char *classes = node_pd_client_metadata(n->pd_client)->redis.event_classes;

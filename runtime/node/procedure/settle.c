@@ -13,9 +13,12 @@ static enum contents contents_of(const struct node *n, uint32_t ns, uint64_t num
     struct value revision = { 0 };
     err_t rc = pd_revisions_get(n->pd, ns, number, &revision, &(struct err){ 0 });
     const struct value *files = value_get(&revision, "files");
-    enum contents found = rc != ERR_OK && rc != ERR_NOT_FOUND ? TABLES : files != NULL ? NO_TABLES : NO_APP;
+    enum contents found = rc != ERR_OK && rc != ERR_NOT_FOUND ? TABLES
+                          : files != NULL                     ? NO_TABLES
+                                                              : NO_APP;
     for (size_t i = 0; found == NO_TABLES && i < files->count; i++)
-        if (bytes_equal(value_get_bytes(&files->items[i], "name", BYTES("")), BYTES(SCRIPT_APP_TABLES ".lua")))
+        if (bytes_equal(value_get_bytes(&files->items[i], "name", BYTES("")),
+                        BYTES(SCRIPT_APP_TABLES ".lua")))
             found = TABLES;
     value_put_nil(&revision);
     return found;
@@ -25,7 +28,8 @@ static enum contents contents_of(const struct node *n, uint32_t ns, uint64_t num
 static bool needs_call(const struct node *n, const struct pd_app *app)
 {
     enum contents found = contents_of(n, app->ns, app->revision);
-    for (uint64_t back = 1; found == NO_TABLES && back < app->revision && back < PD_REVISIONS_KEPT; back++)
+    for (uint64_t back = 1; found == NO_TABLES && back < app->revision && back < PD_REVISIONS_KEPT;
+         back++)
         if (contents_of(n, app->ns, app->revision - back) == TABLES)
             found = TABLES;
     return found == TABLES;

@@ -105,8 +105,8 @@ static void begin_run(struct stale_call *s)
     struct node_procedures *p = c->owner;
     struct region_info region;
     if (!procedure_region_at(p->node, c->ns, c->home, &region) ||
-        procedure_stage_open(p, c->ns, /* needs_time */ true, /* needs_app */ true, &s->stage, &(struct err){ 0 }) !=
-            ERR_OK) {
+        procedure_stage_open(p, c->ns, /* needs_time */ true, /* needs_app */ true, &s->stage,
+                             &(struct err){ 0 }) != ERR_OK) {
         leave_to_leader(s);
         return;
     }

@@ -258,7 +258,8 @@ static int l_run(lua_State *L)
     if (app->run.is_builtin) {
         lua_rawgeti(L, LUA_REGISTRYINDEX, app->refs.redis);
         call->is_known = true;
-    } else if (call->no_files != NULL && (call->no_files->code != ERR_NOT_FOUND || script_app_needs_files(call->procedure))) {
+    } else if (call->no_files != NULL &&
+               (call->no_files->code != ERR_NOT_FOUND || script_app_needs_files(call->procedure))) {
         app->error = *call->no_files;
         app->run.rc = app->error.code;
         app->run.has_left = true;

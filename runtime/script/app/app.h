@@ -44,7 +44,7 @@ void script_app_sha1(struct bytes text, char ret[SCRIPT_APP_SHA1_ROOM]);
 bool script_app_take_event(struct bytes *events, struct bytes *name, struct bytes *key);
 
 /* The module of an app that declares its tables, and the beginning of the keys of their states (lua/app/tables). */
-#define SCRIPT_APP_TABLES "tables"
+#define SCRIPT_APP_TABLES       "tables"
 #define SCRIPT_APP_TABLE_STATES "\260.tables"
 
 /* False for the procedure that tells a push about stored rows: they outlast their app. */
@@ -105,8 +105,9 @@ MUST_USE err_t script_app_check(struct script_app_files *files,
 
 struct script_app_revision {
     uint64_t cluster, since, number;
-    bool is_of_region; /* the call is in a batch, whose region has this revision. It may stay false */
-    bool is_alone;     /* the call reads only committed rows */
+    bool
+        is_of_region; /* the call is in a batch, whose region has this revision. It may stay false */
+    bool is_alone;    /* the call reads only committed rows */
 };
 
 struct script_app_call {
