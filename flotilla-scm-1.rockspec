@@ -15,6 +15,7 @@ build = {
   install = { lua = {
     flotilla = 'client/lua/flotilla.lua',
     flotilla_assertion = 'client/lua/flotilla_assertion.lua',
+    ['flotilla.keys'] = 'lua/app/keys.lua',
     ['flotilla.lease'] = 'client/lua/flotilla/lease.lua',
     ['flotilla.msgpack'] = 'client/lua/flotilla/msgpack.lua',
     ['flotilla.procedure'] = 'client/lua/flotilla/procedure.lua',

@@ -50,7 +50,8 @@ install(TARGETS libflotilla EXPORT flotilla LIBRARY DESTINATION ${CMAKE_INSTALL_
   COMPONENT client NAMELINK_COMPONENT dev)
 install(DIRECTORY include/flotilla DESTINATION ${CMAKE_INSTALL_INCLUDEDIR} COMPONENT dev)
 install(FILES lua/flotilla.lua lua/flotilla_assertion.lua DESTINATION ${CMAKE_INSTALL_DATADIR}/lua/5.1 COMPONENT client)
-install(DIRECTORY lua/flotilla DESTINATION ${CMAKE_INSTALL_DATADIR}/lua/5.1 COMPONENT client)
+install(DIRECTORY lua/flotilla DESTINATION ${CMAKE_INSTALL_DATADIR}/lua/5.1 COMPONENT client PATTERN keys.lua EXCLUDE) # a link to:
+install(FILES ../lua/app/keys.lua DESTINATION ${CMAKE_INSTALL_DATADIR}/lua/5.1/flotilla COMPONENT client)
 install(FILES ${CMAKE_CURRENT_BINARY_DIR}/flotilla.pc DESTINATION ${CMAKE_INSTALL_LIBDIR}/pkgconfig COMPONENT dev)
 install(EXPORT flotilla NAMESPACE flotilla:: FILE flotilla-targets.cmake
   DESTINATION ${CMAKE_INSTALL_LIBDIR}/cmake/flotilla COMPONENT dev)

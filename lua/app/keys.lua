@@ -1,3 +1,4 @@
+-- flotilla: flotilla/keys.lua
 -- Keys of several parts, which sort as their values do: keys.encode('orders', 9) is before keys.encode('orders', 10).
 -- The key is its parts one after the other. No part is the beginning of another, so the first parts are a prefix.
 --
@@ -9,7 +10,6 @@
 --
 -- A number has one encoding, whatever its type. No UTF-8 text begins like a part. This is a stored format: it never
 -- changes, and spec/keys_vectors.txt has examples. The same file runs in apps, in rules and in the LuaJIT client.
--- luacheck: read globals jit i64
 local keys = {}
 
 ---@alias kv.KeyPart string|number|boolean|userdata|ffi.cdata*  the last two are integers of 64 bits
@@ -20,7 +20,7 @@ local WORD, EXACT = 2 ^ 32, 2 ^ 53
 
 local byte, char, find, gsub, sub = string.byte, string.char, string.find, string.gsub, string.sub
 local select, type = select, type
-local ffi = jit and require 'ffi' -- only in the client
+local ffi, i64 = _G.jit and require 'ffi', _G.i64 -- the client has the first, apps the second, and rules neither
 
 ---- Encoding ----
 
@@ -110,7 +110,7 @@ local function encode_part(x, position)
   if is_wide(x) then return encode_wide(x) end
   local what = kind == 'number' and 'NaN, which has no order' or kind == 'nil' and 'nil' or 'a ' .. kind
   error(('part %d of the key is %s: give a string, a number or a boolean%s'):format(
-    position, what, kind == 'table' and ', or unpack() a list of them' or ''), 3)
+    position, what, kind == 'table' and ', or unpack() a list of them' or ''), 0)
 end
 
 --- Returns the key of these parts. Booleans sort before numbers, and numbers before strings.
@@ -118,7 +118,7 @@ end
 ---@return string
 function keys.encode(...)
   local count, a, b, c = select('#', ...), ...
-  if count == 1 then return (encode_part(a, 1)) end
+  if count == 1 then return encode_part(a, 1) end
   if count == 2 then return encode_part(a, 1) .. encode_part(b, 2) end
   if count == 3 then return encode_part(a, 1) .. encode_part(b, 2) .. encode_part(c, 3) end
   local parts = { ... }
@@ -132,7 +132,7 @@ end
 ---@return string to  the first key after them
 function keys.range(...)
   local from = keys.encode(...)
-  if from == '' then error("keys.range needs the first parts of the keys, as in keys.range('users')", 2) end
+  if from == '' then error("keys.range needs the first parts of the keys, as in keys.range('users')", 0) end
   return from, from .. '\255'
 end
 
@@ -158,7 +158,7 @@ local function double_of(part)
   return math.ldexp(mantissa + (exponent > 0 and 2 ^ 52 or 0), math.max(exponent, 1) - 1075)
 end
 
--- Returns sign * (high * WORD + low) as an integer of 64 bits; nil if there is no such type for it.
+-- Returns sign * (high * WORD + low) as an integer of 64 bits; nil if that is below -2^63.
 ---@param sign integer
 ---@param high number
 ---@param low number
@@ -167,9 +167,11 @@ local function wide_of(sign, high, low)
   if sign < 0 and (high > 2 ^ 31 or high == 2 ^ 31 and low > 0) then return nil end
   if ffi then return ffi.new(sign > 0 and high >= 2 ^ 31 and 'uint64_t' or 'int64_t', sign * high) * WORD + sign * low end
   if i64 then return i64(sign * high) * WORD + sign * low end
-  local x = u64(high) -- rules can only add, and have no negative integers
+  local x = _G.u64(high) -- rules can only add these, and have no negative ones: a table stands in, to be shown and encoded
   for _ = 1, 32 do x = x + x end
-  return sign > 0 and x + low or nil
+  x = x + low
+  return sign > 0 and x
+    or setmetatable({}, { __metatable = 'i64', __tostring = function() return '-' .. x end, __mod = function(_, m) return -(x % m) end })
 end
 
 -- Decodes any number.
@@ -227,7 +229,7 @@ end
 ---@param key string
 ---@return any ...
 function keys.decode(key)
-  if type(key) ~= 'string' then error(('keys.decode takes a key, which is a string, not this %s'):format(type(key)), 2) end
+  if type(key) ~= 'string' then error(('keys.decode takes a key, which is a string, not this %s'):format(type(key)), 0) end
   if key ~= '' then return decode_from(key, 1) end
 end
 
@@ -255,10 +257,14 @@ local function escape(bytes)
   return is_letter and bytes or (gsub(bytes, '.', function(c) return ('\\x%02x'):format(byte(c)) end))
 end
 
+---@param s string
+---@return string
+local function escaped(s) return (gsub(gsub(s, "['\\]", escape), '[^ -~][\128-\191]*', escape)) end
+
 ---@param x kv.KeyPart
 ---@return string
 local function part_text(x)
-  if type(x) == 'string' then return "'" .. gsub(gsub(x, "['\\]", escape), '[^ -~][\128-\191]*', escape) .. "'" end
+  if type(x) == 'string' then return "'" .. escaped(x) .. "'" end
   if type(x) ~= 'number' then return (gsub(tostring(x), 'U?LL$', '')) end
   if x % 1 == 0 and math.abs(x) < 2 ^ 64 then return ('%.0f'):format(x) end
   for digits = 15, 16 do
@@ -268,7 +274,7 @@ local function part_text(x)
   return ('%.17g'):format(x)
 end
 
---- Returns a key for people: ('users', 42). Bytes after the last part follow as ..'\xff', and any other key is in quotes.
+--- Returns a key for people: ('users', 42). Bytes after the last part follow, escaped. Any other key is in quotes.
 ---@param key string
 ---@return string
 function keys.text(key)
@@ -278,9 +284,7 @@ function keys.text(key)
     if not after then break end
     texts[#texts + 1], at = part_text(part), after
   end
-  local is_whole = at > #key
-  if at == 1 or not is_whole and byte(key) ~= STRING then return part_text(key) end
-  return '(' .. table.concat(texts, ', ') .. ')' .. (is_whole and '' or '..' .. part_text(sub(key, at)))
+  return at == 1 and part_text(key) or '(' .. table.concat(texts, ', ') .. ')' .. escaped(sub(key, at))
 end
 
 return keys

@@ -13,6 +13,7 @@ set_target_properties(simcore PROPERTIES PREFIX "" LIBRARY_OUTPUT_DIRECTORY ${mo
 file(MAKE_DIRECTORY ${modules}/flotilla)
 file(CREATE_LINK ${CMAKE_CURRENT_SOURCE_DIR}/sim.lua ${modules}/flotilla/sim.lua SYMBOLIC)
 file(CREATE_LINK ${CMAKE_CURRENT_SOURCE_DIR}/sim ${modules}/flotilla/sim SYMBOLIC)
+file(CREATE_LINK ${CMAKE_SOURCE_DIR}/lua/app/keys.lua ${modules}/flotilla/keys.lua SYMBOLIC)
 # The client's codec, under another name: the client may not be installed.
 file(CREATE_LINK ${CMAKE_SOURCE_DIR}/client/lua/flotilla/msgpack.lua ${modules}/flotilla/sim_msgpack.lua SYMBOLIC)
 install(FILES ${CMAKE_SOURCE_DIR}/client/lua/flotilla/msgpack.lua RENAME sim_msgpack.lua

@@ -10,6 +10,7 @@
 Keys and values are bytes; a str is encoded as UTF-8. Durations are seconds.
 """
 
+from . import keys
 from .async_client import AsyncClient, connect_async
 from .batch import AsyncBatch, Batch
 from .client import Client, connect
@@ -33,4 +34,5 @@ __all__ = [
     "ResourceExhausted", "TooLarge", "Unavailable", "Undetermined",
     "CallFailed", "OverBudget", "Refused", "ResultLost", "StillWaiting",
     "AsyncSnapshot", "Snapshot", "NoHistory", "SnapshotExpired", "StampInFuture", "StampTooOld",
+    "keys",
 ]

@@ -20,7 +20,9 @@ local STEPS = { add = true, swap = true, remove = true } -- of a move: shown onl
 local function readable(key)
   if #key < 4 then return '-' end
   local a, b, c, d = key:byte(1, 4)
-  local rest = key:sub(5):gsub('[^ -~]', function(byte) return ('\\x%02x'):format(byte:byte()) end)
+  local keys, rest = package.loaded['flotilla.keys'], key:sub(5) -- a spec that has keys of several parts has loaded it
+  if keys and keys.head(rest, 1) then rest = keys.text(rest) end
+  rest = rest:gsub('[^ -~]', function(byte) return ('\\x%02x'):format(byte:byte()) end)
   return ('%d:%s'):format(((a * 256 + b) * 256 + c) * 256 + d, #rest > KEY_MAX and rest:sub(1, KEY_MAX) .. '...' or rest)
 end
 

@@ -1,0 +1,1 @@
+../../../lua/app/keys.lua
