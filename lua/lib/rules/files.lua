@@ -3,6 +3,7 @@ local areas = require 'lib.rules.areas'
 local counts = require 'lib.rules.counts'
 local keys_of = require 'lib.rules.keys_of'
 local latency = require 'lib.rules.latency'
+local parts_text = require 'lib.parts_text'
 local ranges = require 'lib.rules.ranges'
 
 local files = {}
@@ -32,10 +33,17 @@ local OBEYED_BY = { [4] = { 'lib.rules.hard' }, [5] = { 'lib.rules.hard', 'lib.r
 ---@field version? integer  of the cluster, which it needs at least
 ---@field where fun(field: string): string  "rules/eu.lua:3": the line that sets the field
 
+-- Loads the encoding only for rules that need it.
+---@param ... kv.KeyPart
+---@return string
+local function encode_parts(...) return require('flotilla.keys').encode(...) end
+
 ---@param value any
 ---@return string
 local function show(value)
-  if type(value) == 'string' then return ('"%s"'):format((value:gsub('[%c\128-\255]', function(c) return '\\' .. c:byte() end))) end
+  if type(value) == 'string' then
+    return parts_text(value) or ('"%s"'):format((value:gsub('[%c\128-\255]', function(c) return '\\' .. c:byte() end)))
+  end
   local name, item = next(type(value) == 'table' and value or {})
   if type(name) == 'string' and type(item) ~= 'table' and next(value, name) == nil then return ('{ %s = %s }'):format(name, show(item)) end
   return (type(value) == 'table' or type(value) == 'function') and 'a ' .. type(value) or tostring(value)
@@ -117,9 +125,14 @@ local FIELDS = {
   split = { what = 'false, or a table such as { max_bytes = 1e8 }',
     fits = function(value) return value == false or type(value) == 'table' end },
 }
+local name_in_app = text(100, 'a name')
 local SCOPE_FIELDS = { namespace = text(64, "a namespace's name"), prefix = key, from = key, to = key,
   prefixes = { what = ('a list of one or more keys of 1 to %d bytes'):format(KEY_BYTES_MAX),
-    fits = function(value) return is_list(value, key.fits) end } }
+    fits = function(value) return is_list(value, key.fits) end },
+  table = name_in_app,
+  indexes = { what = 'a list of one or more names of indexes', fits = function(value) return is_list(value, name_in_app.fits) end },
+  tenant = { what = 'the first part of a key: a string of at most 255 bytes, a number or a boolean',
+    fits = function(value) return pcall(encode_parts, value) and #tostring(value) <= 255 end } }
 local SPLIT_FIELDS = { max_bytes = number(1024), max_ops = number(1) }
 
 -- Returns how many characters must be added, removed or replaced to turn `a` into `b`.
@@ -171,6 +184,19 @@ local function check_fields(rule, owner, given, fields)
   end
 end
 
+-- Returns the scope of a table, or of a tenant in it, with its `prefixes`. Rows have the keys (TABLE, ...), and the
+-- entries of an index (TABLE.INDEX, ...).
+---@param given kv.RuleScope
+---@return kv.RuleScope
+local function with_prefixes(given)
+  local name = assert(given.table)
+  local tenant = given.tenant == nil and '' or encode_parts(given.tenant)
+  local prefixes = { encode_parts(name) .. tenant }
+  for i, index in ipairs(given.indexes or {}) do prefixes[i + 1] = encode_parts(name .. '.' .. index) .. tenant end
+  if given.tenant == nil then prefixes[2] = encode_parts(name .. '.'):sub(1, -3) end -- without the end of the string
+  return { namespace = given.namespace, table = name, indexes = given.indexes, prefixes = prefixes }
+end
+
 -- Returns the scopes in `scope` or `except` as a list.
 ---@param rule kv.CheckedRule
 ---@param field string
@@ -181,7 +207,8 @@ local function check_scopes(rule, field)
   if value and not is_list(list, function(item) return type(item) == 'table' end) then
     files.fail(rule, field, field .. " must be a table such as { prefix = 'eu/' } or { prefixes = { 'a/', 'b/' } }, or a list of such")
   end
-  for _, given in ipairs(list) do
+  local checked = {}
+  for i, given in ipairs(list) do
     check_fields(rule, 'a scope', given, SCOPE_FIELDS)
     if next(given) == nil then
       files.fail(rule, field, ('the scope is empty: name a namespace or keys, or leave it out%s'):format(
@@ -194,8 +221,16 @@ local function check_scopes(rule, field)
     if given.to and given.to <= (given.from or '') then
       files.fail(rule, field, ('the scope is empty: from %s is not before to %s'):format(show(given.from), show(given.to)))
     end
+    if given.table and (given.prefix or given.prefixes or given.from or given.to or not given.namespace) then
+      files.fail(rule, field, "a scope with a table has its namespace and no keys, as in { namespace = 'shop', table = 'orders' }")
+    end
+    if given.tenant ~= nil and not given.table then files.fail(rule, field, 'a scope with a tenant needs its table') end
+    if given.indexes and given.tenant == nil then
+      files.fail(rule, field, 'only a scope with a tenant names indexes: that of a whole table has all of them')
+    end
+    checked[i] = given.table and with_prefixes(given) or given
   end
-  return list
+  return checked
 end
 
 -- Checks the fields that need or contradict others.
@@ -276,6 +311,11 @@ end
 ---@return integer?
 local function version_of(given)
   if given.max_replicas or given.lowest_latency or type(given.max_leaders) == 'table' or areas.of(given) then return 5 end
+  for _, scopes in ipairs { given.scope or {}, given.except or {} } do
+    for _, scope in ipairs(scopes[1] and scopes or { scopes }) do
+      if scope.table then return 5 end
+    end
+  end
   for _, field in ipairs(VERSION_4_FIELDS) do
     if given[field] ~= nil then return 4 end
   end

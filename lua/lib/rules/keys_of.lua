@@ -27,6 +27,10 @@ end
 ---@return string
 local function describe(list, quote)
   return first_few(list, '; ', function(given)
+    if given.table then
+      return given.namespace .. ', table ' .. quote(given.prefixes[1]) -- with the tenant
+        .. (given.indexes and ', indexes ' .. first_few(given.indexes, ', ', quote) or '')
+    end
     return (given.namespace or 'default') .. (given.prefix and ', prefix ' .. quote(given.prefix) or '')
       .. (given.prefixes and ', prefixes ' .. first_few(given.prefixes, ', ', quote) or '')
       .. (given.from and ', from ' .. quote(given.from) or '') .. (given.to and ', to ' .. quote(given.to) or '')
@@ -40,7 +44,9 @@ local function bounds_of(list)
   for _, given in ipairs(list) do
     local name = given.namespace or 'default'
     local function add(from, to) starts[#starts + 1], ends[#ends + 1] = name .. '\0' .. from, name .. (to and '\0' .. to or '\1') end
-    for _, prefix in ipairs(given.prefixes or { given.prefix }) do add(prefix, scopes.after(prefix)) end
+    for _, prefix in ipairs(given.prefixes or { given.prefix }) do
+      add(prefix, given.table and prefix .. '\255' or scopes.after(prefix)) -- the first keeps its parts, for those who read it
+    end
     if not (given.prefixes or given.prefix) then add(given.from or '', given.to) end
   end
   return ranges.union(starts, ends)
