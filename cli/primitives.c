@@ -429,13 +429,13 @@ PRIMITIVE(token_id)
     return CLI_OK;
 }
 
-/* Decodes an argument as --hex or --base64 says. */
+/* Decodes a key as --hex, --base64 or --parts says. */
 PRIMITIVE(decode)
 {
     enum cli_coding coding;
     value_put_text(ret, "");
-    return text_coding(r->cli, &coding) && text_parse(r->cli, field(r, in, "what"),
-                                                      field(r, in, "text"), coding, &ret->bytes)
+    return text_coding(r->cli, &coding) && text_parse_key(r->cli, field(r, in, "what"),
+                                                          field(r, in, "text"), coding, &ret->bytes)
                ? CLI_OK
                : CLI_USAGE;
 }

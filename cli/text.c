@@ -10,6 +10,7 @@
 #include "base/base64.h"
 #include "base/hex.h"
 #include "base/hlc.h"
+#include "base/key_parts.h"
 #include "base/utf8.h"
 
 /* ORACLE_BITS: bits of the counter in a timestamp of the timestamp oracle (`flotilla tso`) */
@@ -58,6 +59,20 @@ bool text_parse(struct cli *cli, const char *what, const char *argument, enum cl
         cli_usage(cli, "%s \"%s\" is not base64 (RFC 4648, with its padding)", what, argument);
         return false;
     }
+    return false;
+}
+
+bool text_parse_key(struct cli *cli, const char *what, const char *argument, enum cli_coding coding,
+                    struct buf *ret)
+{
+    struct err e = { 0 };
+    if (cli_given(cli, "parts") == NULL || argument[0] == '\0')
+        return text_parse(cli, what, argument, coding, ret);
+    *ret = (struct buf){ 0 };
+    if (key_parts_parse(BYTES(argument), ret, &e) == ERR_OK)
+        return true;
+    buf_free(ret);
+    cli_usage(cli, "%s \"%s\" is no list of parts: %s", what, argument, e.msg);
     return false;
 }
 
@@ -110,7 +125,12 @@ void text_escape(struct bytes in, size_t max, struct buf *out)
     size_t end = cut ? max : in.len;
     for (size_t i = 0; i < end;) {
         int width;
-        size_t n = printable_length(in, i, &width);
+        size_t n = key_parts_show(bytes_from(in.data, end), i, out);
+        if (n > 0) {
+            i += n;
+            continue;
+        }
+        n = printable_length(in, i, &width);
         uint8_t c = in.data[i];
         if (c == '\\')
             exit_unless_ok(buf_append(out, BYTES("\\\\")));
@@ -135,8 +155,13 @@ void text_print(FILE *out, struct bytes in)
             fwrite(rest.data, 1, n, out);
             continue;
         }
-        fprintf(out, "\\x%02x", in.data[i]);
-        n = 1;
+        struct buf parts = { 0 };
+        if ((n = key_parts_show(in, i, &parts)) > 0)
+            fwrite(parts.data, 1, parts.len, out);
+        else
+            fprintf(out, "\\x%02x", in.data[i]);
+        buf_free(&parts);
+        n += n == 0;
     }
 }
 

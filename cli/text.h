@@ -8,8 +8,13 @@
 
 enum cli_coding { CLI_TEXT, CLI_HEX, CLI_BASE64 };
 
+#define PARTS_OPTION                                                                               \
+    {                                                                                              \
+        "parts", 0, NULL, "keys in the arguments are lists of parts: \"('users', 42)\""            \
+    }
 #define CODING_OPTIONS                                                                             \
-    { "hex", 0, NULL, "keys and values are hexadecimal, in the arguments and in tables" },         \
+    PARTS_OPTION,                                                                                  \
+        { "hex", 0, NULL, "keys and values are hexadecimal, in the arguments and in tables" },     \
     {                                                                                              \
         "base64", 0, NULL, "keys and values are base64, in the arguments and in tables"            \
     }
@@ -20,14 +25,18 @@ bool text_coding(struct cli *cli, enum cli_coding *ret);
 /* Decodes an argument to bytes. `what` names it in errors. False: an error was printed. The caller frees `ret`. */
 bool text_parse(struct cli *cli, const char *what, const char *argument, enum cli_coding coding,
                 struct buf *ret);
+/* Like text_parse(), but with --parts the argument is a list of parts (base/key_parts.h). */
+bool text_parse_key(struct cli *cli, const char *what, const char *argument, enum cli_coding coding,
+                    struct buf *ret);
 /* Like text_parse(), but for the argument "-" it returns the bytes of standard input as they
  * are. */
 bool text_parse_or_read(struct cli *cli, const char *what, const char *argument,
                         enum cli_coding coding, struct buf *ret);
 
 /* Appends bytes in a form that is safe for a terminal: printable UTF-8 stays; the backslash, line
- * ends and tabs become escapes such as \n; all other bytes become \xNN. If `in` has more than `max`
- * bytes (0: no limit), the rest is replaced by "..." and the length of `in`. */
+ * ends and tabs become escapes such as \n; keys of several parts become ('users', 42); all other
+ * bytes become \xNN. If `in` has more than `max` bytes (0: no limit), the rest is replaced by
+ * "..." and the length of `in`. */
 void text_escape(struct bytes in, size_t max, struct buf *out);
 /* Prints a message or report that may contain names from files, scripts and servers. Characters
  * that would control the terminal become \xNN; line ends and tabs stay. */

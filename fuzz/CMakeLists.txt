@@ -33,6 +33,7 @@ function(add_fuzz name)
 endfunction()
 
 add_fuzz(text MUTANTS 6000)
+add_fuzz(key_parts MUTANTS 30000)
 add_fuzz(assertion MUTANTS 30000 USES assert)
 add_fuzz(proto MUTANTS 40000 USES proto decode)
 add_fuzz(command MUTANTS 50000 USES proto decode storage raft env INCLUDES ${CMAKE_SOURCE_DIR}/runtime/storage)

@@ -5,6 +5,7 @@
 
 local admin = require 'admin'
 local db = require 'lib.db'
+local key_parts = require 'flotilla.keys'
 local readable_key = require 'lib.readable_key'
 local watch = require 'lib.watch'
 
@@ -19,6 +20,7 @@ local topics = {
   { "kv.scan{from=, to=, limit=, namespace=}", 'raw keys in order' },
   { "cas.get(key [, namespace])", 'a versioned key: value and version' },
   { "cas.scan{from=, to=, limit=, namespace=}", 'versioned keys in order' },
+  { 'keys.encode(...), keys.decode(key)', 'keys of parts; also range, head, text' },
   { 'assertions.find(subject [, namespace])', 'signed assertions, newest first' },
   { 'assertions.find{subject=, predicate=}', 'also namespace/at/oldest_first/limit' },
   { 'assertions.show(n)', 'details of row n of the last find' },
@@ -189,6 +191,8 @@ function console.globals(node)
     use = function(namespace) return db(host, namespace) end,
     kv = reader(host, 'kv'),
     cas = reader(host, 'cas'),
+    keys = { INF = keys.INF, encode = key_parts.encode, decode = key_parts.decode, range = key_parts.range, head = key_parts.head,
+      text = key_parts.text },
     assertions = assertions(host),
     watch = function(options) return watch(host, options) end,
     stores = function() return host.call('store.list') end,

@@ -143,7 +143,7 @@ static int run_call(struct cli *cli, int argc, char **argv)
             "\"%s\" is no name of a procedure: for procedures/reserve.lua, write reserve, and each argument as a word of its own",
             argv[0]);
     if (!text_coding(cli, &coding) ||
-        (home_text != NULL && !text_parse(cli, "the home", home_text, coding, &home)))
+        (home_text != NULL && !text_parse_key(cli, "the home", home_text, coding, &home)))
         return CLI_USAGE;
     int code = pack_arguments(cli, argc - 1, argv + 1, coding, &arguments);
     if (code == CLI_OK)
@@ -163,6 +163,7 @@ static const struct cli_option call_options[] = {
     { "json", 0, NULL,
       "each argument is a JSON value: a number, true, null, a list, an object, or text in quotes" },
     { "home", 0, "KEY", "the first key that the procedure uses; saves a round trip" },
+    { "parts", 0, NULL, "the home is a list of parts: \"('users', 42)\"" },
     { "hex", 0, NULL, "the arguments and the home are hexadecimal" },
     { "base64", 0, NULL, "the arguments and the home are base64" },
     { 0 },

@@ -9,6 +9,7 @@
 #include "client/call.h"
 #include "expiry.h"
 #include "flotilla/snapshot.h"
+#include "kv_range.h"
 #include "progress.h"
 #include "show.h"
 #include "text.h"
@@ -41,7 +42,7 @@ static int read_arguments(struct cli *cli, int argc, char **argv, struct kv_argu
 {
     struct kv_arguments args = { 0 };
     if (!text_coding(cli, &args.coding) ||
-        !text_parse(cli, "the key", argv[0], args.coding, &args.key))
+        !text_parse_key(cli, "the key", argv[0], args.coding, &args.key))
         return CLI_USAGE;
     if (args.key.len == 0)
         return cli_usage(cli, "the key is empty");
@@ -76,43 +77,6 @@ static const char *printable_key(const struct buf *key, char out[120])
     snprintf(out, 120, "%.*s", (int)b.len, (const char *)b.data);
     buf_free(&b);
     return out;
-}
-
-/* The keys that the options --from, --to and --prefix select. */
-struct kv_range {
-    enum cli_coding coding;
-    struct flotilla_range range; /* points into the following fields */
-    struct buf from, to, prefix;
-    uint8_t prefix_end[FLOTILLA_KEY_MAX];
-};
-
-static void kv_range_free(struct kv_range *r)
-{
-    buf_free(&r->from);
-    buf_free(&r->to);
-    buf_free(&r->prefix);
-}
-
-/* Fills `r`, which is {0}, and connects. The caller frees `r`, whatever the exit code is. */
-static int read_range(struct cli *cli, struct kv_range *r)
-{
-    const char *from = cli_given(cli, "from"), *to = cli_given(cli, "to"),
-               *prefix = cli_given(cli, "prefix");
-    if (!text_coding(cli, &r->coding) ||
-        (from != NULL && !text_parse(cli, "--from", from, r->coding, &r->from)) ||
-        (to != NULL && !text_parse(cli, "--to", to, r->coding, &r->to)) ||
-        (prefix != NULL && !text_parse(cli, "--prefix", prefix, r->coding, &r->prefix)))
-        return CLI_USAGE;
-    if (to != NULL && r->to.len == 0)
-        return cli_usage(cli, "--to is empty; leave it out to go on to the last key");
-    if (to != NULL && bytes_compare(buf_bytes(&r->from), buf_bytes(&r->to)) > 0)
-        return cli_usage(cli,
-                         "--to is before --from: swap the keys; --from is always the lower one");
-    r->range = (struct flotilla_range){ .start = to_client(&r->from), .end = to_client(&r->to) };
-    if (flotilla_range_prefix(&r->range, to_client(&r->prefix), r->prefix_end) != FLOTILLA_OK)
-        return cli_usage(cli, "--prefix has %zu bytes, and a key at most %d", r->prefix.len,
-                         FLOTILLA_KEY_MAX);
-    return cli_namespace(cli);
 }
 
 /* ---- put ---- */
@@ -219,8 +183,9 @@ static int run_get(struct cli *cli, int argc, char **argv)
         code = cli_fail(cli, CLI_NO, "\"%s\" was deleted, at version %" PRIu64,
                         printable_key(&args.key, name), value.version);
     else if (!value.found)
-        code = cli_fail(cli, CLI_NO, "there is no %s \"%s\"", cas ? "versioned key" : "key",
-                        printable_key(&args.key, name));
+        code = cli_fail(cli, CLI_NO, "there is no %s \"%s\"%s", cas ? "versioned key" : "key",
+                        printable_key(&args.key, name),
+                        args.key.data[0] == '(' ? "; if you mean these parts, add --parts" : "");
     else if (cas)
         show_versioned(cli, args.coding, &value);
     else
@@ -388,7 +353,7 @@ static int run_delete_range(struct cli *cli)
             cli,
             "an empty --prefix or --from is refused, because all keys would match; to delete them, "
             "use --hex --from 00, or drop the namespace");
-    int code = read_range(cli, &r);
+    int code = kv_range_read(cli, &r);
     if (code == CLI_OK)
         code = delete_range(cli, cli_given(cli, "cas") != NULL, &r.range);
     kv_range_free(&r);
@@ -554,7 +519,7 @@ static int run_scan(struct cli *cli, int argc, char **argv)
     int code;
     if (!read_limit(cli, &limit, &code))
         return code;
-    code = read_range(cli, &r);
+    code = kv_range_read(cli, &r);
     if (code == CLI_OK)
         code = print_range(cli, r.coding, cli_given(cli, "cas") != NULL,
                            cli_given(cli, "keys-only") != NULL, limit, &r.range);
@@ -772,6 +737,7 @@ const struct cli_command cli_kv_commands[] = {
       .examples = "flotilla kv scan --from a --to b --limit 100 -o json\n"
                   "flotilla kv scan --prefix user/ --keys-only\n"
                   "flotilla kv scan --prefix event/ --reverse --limit 10\n"
+                  "flotilla kv scan -n shop --parts --prefix \"('orders', 42)\"\n"
                   "flotilla kv scan --cas --limit 0\n"
                   "flotilla kv scan -n app --prefix account/ --at now --limit 0\n",
       .options = scan_options,

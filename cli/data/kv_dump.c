@@ -11,6 +11,7 @@
 #include "expiry.h"
 #include "flotilla/snapshot.h"
 #include "jsonl.h"
+#include "kv_range.h"
 #include "progress.h"
 
 enum { FLUSH_BYTES = 64 << 10, LEASE_HOPS_MAX = 1000 };
@@ -143,24 +144,10 @@ static int dump_rows(struct cli *cli, struct flotilla_scan *scan, uint64_t snaps
     return code;
 }
 
-static int run_dump(struct cli *cli, int argc, char **argv)
+static int dump_range(struct cli *cli, const struct flotilla_range *range)
 {
-    (void)argc, (void)argv;
-    const char *from = cli_given(cli, "from"), *to = cli_given(cli, "to");
-    if (to != NULL && to[0] == '\0')
-        return cli_usage(cli, "--to is empty; leave it out to dump to the last key");
     bool cas = cli_given(cli, "cas") != NULL;
-    int code = cli_namespace(cli);
-    if (code != CLI_OK)
-        return code;
-    struct flotilla_range range = { .start = from != NULL ? FLOTILLA_TEXT(from) : FLOTILLA_NONE,
-                                    .end = to != NULL ? FLOTILLA_TEXT(to) : FLOTILLA_NONE };
-    const char *prefix = cli_given(cli, "prefix");
-    uint8_t prefix_end[FLOTILLA_KEY_MAX];
-    if (prefix != NULL &&
-        flotilla_range_prefix(&range, FLOTILLA_TEXT(prefix), prefix_end) != FLOTILLA_OK)
-        return cli_usage(cli, "--prefix has %zu bytes, and a key at most %d", strlen(prefix),
-                         FLOTILLA_KEY_MAX);
+    int code;
     struct flotilla_scan *scan;
     struct flotilla_error error;
     uint64_t snapshot;
@@ -176,15 +163,29 @@ static int run_dump(struct cli *cli, int argc, char **argv)
         rc = FLOTILLA_OK;
     }
     if (rc == FLOTILLA_OK)
-        rc = snapshot != 0 ? flotilla_snapshot_scan(cli->db, cli->ns, snapshot, &range,
+        rc = snapshot != 0 ? flotilla_snapshot_scan(cli->db, cli->ns, snapshot, range,
                                                     /* reverse */ false, &scan, &error)
                            : (is_txn ? flotilla_scan_items
                               : cas  ? flotilla_cas_scan
-                                     : flotilla_scan)(cli->db, cli->ns, &range, &scan, &error);
+                                     : flotilla_scan)(cli->db, cli->ns, range, &scan, &error);
     if (rc != FLOTILLA_OK)
         return cli_error(cli, &error);
     code = dump_rows(cli, scan, snapshot, cas);
     flotilla_scan_close(scan);
+    return code;
+}
+
+static int run_dump(struct cli *cli, int argc, char **argv)
+{
+    (void)argc, (void)argv;
+    const char *to = cli_given(cli, "to");
+    if (to != NULL && to[0] == '\0')
+        return cli_usage(cli, "--to is empty; leave it out to dump to the last key");
+    struct kv_range r = { 0 };
+    int code = kv_range_read(cli, &r);
+    if (code == CLI_OK)
+        code = dump_range(cli, &r.range);
+    kv_range_free(&r);
     return code;
 }
 
@@ -195,6 +196,7 @@ static const struct cli_option dump_options[] = {
     { "prefix", 0, "PREFIX", "only keys that begin with this" },
     { "expiry", 0, NULL, "keep the expiry of keys; --at implies it. Release 0.3 cannot load that" },
     AT_OPTION,
+    PARTS_OPTION,
     { 0 },
 };
 

@@ -72,7 +72,7 @@ static int parse_step(struct cli *cli, struct plan *p, int argc, char **argv, in
         return cli_usage(cli, "an argument is missing: %s %s", words[0], verbs[s->verb].arguments);
     s->key_text = words[1];
     p->reads = p->reads || s->verb == GET || s->verb == SCAN;
-    if (!text_parse(cli, "the key", words[1], p->coding, &s->key))
+    if (!text_parse_key(cli, "the key", words[1], p->coding, &s->key))
         return CLI_USAGE;
     if (s->key.len > FLOTILLA_KEY_MAX || (s->key.len == 0 && s->verb != SCAN))
         return cli_usage(cli, "the key of %s must have 1 to %d bytes", words[0], FLOTILLA_KEY_MAX);
@@ -194,7 +194,7 @@ static int run_increment(struct cli *cli, int argc, char **argv)
     int64_t delta = 1, sum = 0;
     if (by != NULL && !decimal_parse(BYTES(by), &delta))
         return cli_usage(cli, "--by must be a whole number of 64 bits, not \"%s\"", by);
-    if (!text_coding(cli, &coding) || !text_parse(cli, "the key", argv[0], coding, &key))
+    if (!text_coding(cli, &coding) || !text_parse_key(cli, "the key", argv[0], coding, &key))
         return CLI_USAGE;
     int code = cli_namespace(cli);
     if (code == CLI_OK)
@@ -213,6 +213,7 @@ static const struct cli_option increment_options[] = {
     { "by", 0, "N", "add N, which may be negative (default: 1)" },
     EXPIRY_OPTIONS,
     KEEP_TTL_OPTION,
+    PARTS_OPTION,
     { "hex", 0, NULL, "the key is hexadecimal" },
     { "base64", 0, NULL, "the key is base64" },
     { 0 },

@@ -130,7 +130,7 @@ static int run_watch(struct cli *cli, int argc, char **argv)
     if ((count == NULL || cli_number(cli, "--count", count, UINT64_MAX, &w.left, &code)) &&
         (mark_text == NULL || cli_number(cli, "--mark", mark_text, UINT64_MAX, &mark, &code)) &&
         text_coding(cli, &w.coding) &&
-        text_parse(cli, "the prefix", argc > 0 ? argv[0] : "", w.coding, &prefix))
+        text_parse_key(cli, "the prefix", argc > 0 ? argv[0] : "", w.coding, &prefix))
         code = open_watch(&w, flotilla_bytes(prefix.data, prefix.len), mark);
     buf_free(&prefix);
     if (w.watch != NULL)
@@ -145,6 +145,7 @@ static const struct cli_option options[] = {
     { "count", 0, "N", "end after N events" },
     { "previous", 0, NULL, "also print the previous value" },
     { "every-change", 0, NULL, "fail if changes were missed, instead of catching up" },
+    PARTS_OPTION,
     { "hex", 0, NULL, "keys and values are hexadecimal" },
     { "base64", 0, NULL, "keys and values are base64" },
     { 0 },

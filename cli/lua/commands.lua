@@ -94,6 +94,7 @@ local function command_of(verb, c)
       options[#options + 1] = option_of(argument)
     end
   end
+  for _, option in ipairs(c.more_options or {}) do options[#options + 1] = option end
   c.options = c.options or options
   c.examples = c.examples or { example_of(c, verb.example or '') }
   c.right = admin.right(verb, built_in.rights)

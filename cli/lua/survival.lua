@@ -1,5 +1,6 @@
 -- What the keys survive after a preview, and where that is less than before (runtime/pd/plan/survival.h).
 
+local parts_text = require 'lib.parts_text'
 local readable_key = require 'lib.readable_key'
 
 local survival = {}
@@ -17,7 +18,11 @@ local function words(loss) return loss == 'nothing' and 'no loss' or 'the loss o
 
 ---@param key string  encoded
 ---@return string
-local function show(key) return (readable_key(key):gsub('[%c\128-\255]', function(c) return ('\\x%02x'):format(c:byte()) end)) end
+local function show(key)
+  local parts = parts_text(key:sub(5))
+  if parts then return readable_key(key:sub(1, 4)) .. parts end
+  return (readable_key(key):gsub('[%c\128-\255]', function(c) return ('\\x%02x'):format(c:byte()) end))
+end
 
 --- Returns a text for each way in which keys survive less than before.
 ---@param before kv.SurvivalByKey

@@ -12,6 +12,7 @@ local namespace = { name = 'namespace', type = 'string', default = 'default', do
 local wait = { name = 'wait_ms', type = 'integer', default = 4000, min = 0, max = 4000, doc = 'how long to wait until it is done' }
 local limit = { name = 'limit', type = 'integer', default = 1000, min = 1, max = PAGE_MAX, doc = 'how many' }
 local after = { name = 'after', type = 'bytes', doc = 'continue after this start key (the last one on the previous page)' }
+local parts_option = { name = 'parts', doc = [[the key is a list of parts: "('users', 42)"]] }
 local force_option = { name = 'force', doc = 'even if a rule forbids the store; the region then stays until `region release`' }
 
 --- Converts the start and end key of a region or route to text that people can read.
@@ -91,6 +92,7 @@ end
 ---@return fun(cli: kv.Cli, arguments: table): integer?
 local function with_key(verb)
   return function(cli, arguments)
+    arguments.key, arguments.parts = cli.decode('the key', arguments.key), nil
     cli.connect()
     local id, key = arguments.key:match '^(%d+):(.*)'
     for _, ns in ipairs(id and not arguments.namespace and cli.ask 'namespace.list' or {}) do
@@ -128,6 +130,7 @@ return {
     run = ask_region 'region.at',
     command = {
       aliases = { 'region at', 'region at-key' }, summary = 'show the region that holds a key', run = with_key 'region.at',
+      more_options = { parts_option },
       examples = { 'flotilla region find user:100', 'flotilla region find -n facts shard=sensor:7' },
     },
   },
@@ -139,7 +142,7 @@ return {
     },
     run = dry_run.either('region.split', dry_run.proposal 'split'),
     command = {
-      summary = 'split a region; the key begins the new one', run = with_key 'region.split',
+      summary = 'split a region; the key begins the new one', run = with_key 'region.split', more_options = { parts_option },
       detail = 'Waits until the split is done, for 4 seconds at most, and names the new region.\n'
         .. 'If a region begins at the key already, it succeeds and names that one.\n',
       examples = { 'flotilla region split user:5', 'flotilla region split -n facts shard=sensor:7' },

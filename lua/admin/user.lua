@@ -14,6 +14,7 @@ local right_options = {
   { name = 'prefix', argument = 'PREFIX', doc = 'for read and write rights: only keys with this prefix' },
   { name = 'hex', doc = 'the prefix is hexadecimal' },
   { name = 'base64', doc = 'the prefix is base64' },
+  { name = 'parts', doc = [[the prefix is a list of parts: "('orders', 'acme')"]] },
 }
 local RIGHTS = [[
 RIGHT is read or write, for the keys of a namespace (-n NAME; -n '*': all namespaces, also later ones);

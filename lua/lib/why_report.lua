@@ -2,6 +2,7 @@
 
 local decision_rows = require 'lib.decisions'
 local distances = require 'lib.distances'
+local parts_text = require 'lib.parts_text'
 local readable_key = require 'lib.readable_key'
 
 local ORDER = { 'leader', 'voter', 'learner', 'none' }
@@ -102,12 +103,21 @@ local function list_decisions(host, id, limit)
   return rows
 end
 
+-- Returns NAMESPACE:('users', 42) for a key of several parts; else nil.
+---@param key string?  encoded
+---@return string?
+local function with_parts(key)
+  local text = key and parts_text(key:sub(5))
+  return key and text and readable_key(key:sub(1, 4)) .. text
+end
+
 ---@param arguments table
 ---@param host kv.Host
 ---@return table|string
 return function(arguments, host)
   local facts = ask_facts(host, arguments.id)
   local region = facts.region
+  region.start_text, region.end_text = with_parts(region.start_key), with_parts(region.end_key)
   region.start_key, region.end_key = readable_key(region.start_key), readable_key(region.end_key)
   for i, says in ipairs(facts.policy and facts.policy.says or {}) do facts.rules[i].says = says ~= '' and says or nil end
   local notes, known = list_notes(facts, host), host.call('store.list', { round_trips = true })

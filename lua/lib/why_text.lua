@@ -93,7 +93,8 @@ return function(why)
     lines[#lines + 1] = not items[1] and '  ' .. if_none or nil
   end
   add_wrapped(lines, ('Region %s: '):format(tostring(region.id)), ('from %s to %s, %.0f reads/s, %.0f writes/s'):format(
-    show_key(region.start_key, 'the first key'), show_key(region.end_key, 'the end'), region.reads_per_s, region.writes_per_s))
+    region.start_text or show_key(region.start_key, 'the first key'), region.end_text or show_key(region.end_key, 'the end'),
+    region.reads_per_s, region.writes_per_s))
   for _, note in ipairs(why.notes) do add_wrapped(lines, '  - ', note) end
   section('Rules', why.rules, add_rule, 'none covers it')
   section('Stores', why.stores, add_store, 'none has reported yet')

@@ -17,6 +17,7 @@ host = { call = function() end, verb = function() end, sleep = function() end, w
 ---@field aliases? string[] the help shows the first
 ---@field arguments? string placeholders: the verb's arguments in capitals. '[LEVEL]' is optional, 'NAME...' takes all other words
 ---@field options? kv.Option[] default: the other arguments of the verb. Its argument `namespace` is always the option -n
+---@field more_options? kv.Option[] added to that default, for the command's `run`
 ---@field summary? string one line of help
 ---@field detail? string more lines, each with its line end
 ---@field examples? string[] command lines
@@ -55,7 +56,7 @@ host = { call = function() end, verb = function() end, sleep = function() end, w
 ---@field size fun(bytes: number): string such as '1.4 GiB'
 ---@field number fun(what: string, text: string, max: integer?): any parses a u64
 ---@field named fun(words: string[]): table parses words such as 'weight=2'
----@field decode fun(what: string, text: string): string decodes as --hex or --base64 says
+---@field decode fun(what: string, text: string): string decodes as --hex, --base64 or --parts says
 ---@field read_line fun(): string
 ---@field is_interactive fun(): boolean standard input is a terminal
 ---@field read_policy fun(dir: string): { name: string, text: string }[] the scripts that a node would read there

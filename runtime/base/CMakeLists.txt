@@ -21,6 +21,7 @@ add_layer(base
     histogram.h
     hlc.h
     jump_hash.h
+    key_parts.h
     keys.h
     list.h
     logger.h
@@ -59,6 +60,7 @@ add_layer(base
     histogram.c
     hlc.c
     jump_hash.c
+    key_parts.c
     keys.c
     logger.c
     map.c
@@ -91,6 +93,7 @@ add_layer(base
     histogram_test.c
     hlc_test.c
     jump_hash_test.c
+    key_parts_test.c
     keys_test.c
     list_test.c
     logger_test.c

@@ -3,6 +3,7 @@
 
 #include "base/codec.h"
 #include "base/hex.h"
+#include "base/key_parts.h"
 #include "base/mode.h"
 #include "base/must.h"
 #include "base/units.h"
@@ -42,12 +43,28 @@ static const struct value *find_namespace_by_id(const struct value *namespaces, 
     return NULL;
 }
 
-/* Appends bytes as text: \xNN for a backslash and for what is not visible. A long text is cut off and ends with
- * "...". */
+/* Appends the key for a text such as ('users', 42). False: it is no such text. */
+static bool parse_parts(struct bytes text, struct buf *ret)
+{
+    return bytes_starts_with(text, BYTES("(")) && key_parts_parse(text, ret, NULL) == ERR_OK;
+}
+
+/* Appends bytes as text: the parts of a key in parentheses, and \xNN for a backslash and for what is not visible. A
+ * long text is cut off and ends with "...". */
 static void append_visible(struct buf *ret, struct bytes key)
 {
     char code[8];
     size_t end = ret->len + TEXT_MAX;
+    if (key.len > 0) {
+        struct bytes first = bytes_from(key.data, key.len < TEXT_MAX ? key.len : TEXT_MAX);
+        struct buf unused = { 0 };
+        bool is_lookalike =
+            parse_parts(first, &unused); /* text that a search would take for parts */
+        size_t len = is_lookalike ? 1 : key_parts_show(first, 0, ret);
+        must_append(ret, BYTES(is_lookalike ? "\\x28" : ""));
+        key = bytes_from(key.data + len, key.len - len);
+        buf_free(&unused);
+    }
     while (key.len > 0 && ret->len < end) {
         size_t len = utf8_next_visible(key);
         if (len > 0 && key.data[0] != '\\') {
@@ -144,6 +161,10 @@ static struct buf unescape(struct bytes text)
     struct buf key = { 0 };
     if (text.len >= 3 && memcmp(text.data + text.len - 3, "...", 3) == 0)
         text.len -= 3;
+    if (parse_parts(text, &key)) {
+        key.len = key.len < KEY_MAX ? key.len : KEY_MAX;
+        return key;
+    }
     while (text.len > 0 && key.len < KEY_MAX) {
         size_t taken = 4; /* the length of \xNN */
         if (text.len < 4 || memcmp(text.data, "\\x", 2) != 0 ||

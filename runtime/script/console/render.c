@@ -5,6 +5,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 
+#include "base/key_parts.h"
 #include "base/must.h"
 #include "base/utf8.h"
 #include "readable.h"
@@ -151,7 +152,8 @@ static void put_lua(struct out *o, const struct value *v, size_t depth)
 
 /* ---- Tables -------------------------------------------------------------------------------- */
 
-/* Appends text for a terminal: invisible characters become \xNN. `keep_line_ends`: newlines and tabs are kept. */
+/* Appends text for a terminal: keys of several parts become ('users', 42), and other invisible characters \xNN.
+ * `keep_line_ends`: newlines and tabs are kept. */
 static void put_escaped(struct out *o, struct bytes s, bool keep_line_ends)
 {
     char text[8];
@@ -164,6 +166,8 @@ static void put_escaped(struct out *o, struct bytes s, bool keep_line_ends)
             put(o, bytes_from(s.data + i, n));
             continue;
         }
+        if ((n = key_parts_show(s, i, o->to)) > 0)
+            continue;
         snprintf(text, sizeof text, "\\x%02x", c);
         put_text(o, text);
         n = 1;

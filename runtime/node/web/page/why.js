@@ -23,7 +23,8 @@ function storeItem(store) {
 }
 
 function draw({ region, rules, notes, stores, decisions }) {
-  setText($('why-summary'), `From ${region.start_key || 'the first key'} to ${region.end_key || 'the end'}: ` +
+  setText($('why-summary'), `From ${region.start_text || region.start_key || 'the first key'} ` +
+    `to ${region.end_text || region.end_key || 'the end'}: ` +
     `${bytes(region.bytes)}, ${rate(region.reads_per_s)} reads/s, ${rate(region.writes_per_s)} writes/s`)
   fill($('why-notes'), notes.map((note) => element('p', note, 'remark')))
   fill($('why-stores'), stores.map(storeItem))
