@@ -27,6 +27,7 @@ static const char PROCEDURES[] = "procedures/", SUFFIX[] = ".lua";
 
 struct script_app_files {
     atomic_uint references;
+    atomic_bool are_settled;
     size_t count;
     struct file {
         char *name, *module; /* "lib/stock.lua", "lib.stock" */
@@ -109,6 +110,24 @@ void script_app_files_release(struct script_app_files *files)
         buf_free(&files->list[i].text);
     }
     free(files);
+}
+
+bool script_app_files_have_tables(const struct script_app_files *files)
+{
+    bool found = false;
+    for (size_t i = 0; i < files->count; i++)
+        found = found || strcmp(files->list[i].module, SCRIPT_APP_TABLES) == 0;
+    return found;
+}
+
+bool script_app_files_are_settled(const struct script_app_files *files)
+{
+    return files != NULL && files->are_settled;
+}
+
+void script_app_files_settle(struct script_app_files *files)
+{
+    files->are_settled = true;
 }
 
 static bool is_procedure(const struct file *file)
@@ -239,7 +258,7 @@ static int l_run(lua_State *L)
     if (app->run.is_builtin) {
         lua_rawgeti(L, LUA_REGISTRYINDEX, app->refs.redis);
         call->is_known = true;
-    } else if (call->no_files != NULL) {
+    } else if (call->no_files != NULL && (call->no_files->code != ERR_NOT_FOUND || script_app_needs_files(call->procedure))) {
         app->error = *call->no_files;
         app->run.rc = app->error.code;
         app->run.has_left = true;
