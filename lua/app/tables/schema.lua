@@ -31,7 +31,7 @@ local INDEXES_MAX = 100 -- the same: one call settles them all
 
 ---@param format string
 ---@param ... any
-local function refuse(format, ...) error(format:format(...), 0) end
+local function refuse(format, ...) error('tables.lua:1: ' .. format:format(...), 0) end -- `return define {}` leaves no line
 
 ---@param name any
 ---@param what string
