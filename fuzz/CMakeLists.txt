@@ -41,7 +41,7 @@ add_fuzz(wal MUTANTS 1500 USES storage raft env sim_world INCLUDES ${CMAKE_SOURC
 add_fuzz(rows MUTANTS 1500 USES storage raft env sim_world)
 add_fuzz(txn MUTANTS 20000 USES txn)
 add_fuzz(txn_request MUTANTS 30000 USES proto decode txn storage node INCLUDES ${CMAKE_SOURCE_DIR}/runtime/node/txn)
-add_fuzz(procedure MUTANTS 3000 USES txn script)
+add_fuzz(procedure MUTANTS 3000 USES txn script LINKS PkgConfig::luajit INCLUDES ${CMAKE_SOURCE_DIR}/runtime/script)
 add_fuzz(hyperloglog MUTANTS 3000 USES txn script INCLUDES ${CMAKE_SOURCE_DIR}/runtime/script)
 add_fuzz(codecs MUTANTS 10000 USES txn script)
 add_fuzz(backup MUTANTS 20000 USES backup LINKS PkgConfig::libzstd)

@@ -1,6 +1,8 @@
-/* The values of procedures. The input is the arguments of a call, and then a text for json.decode(). */
+/* The values of procedures. The input is the arguments of a call, a text for json.decode(), and the source of
+ * an app with exact numbers. */
 #include "fuzz.h"
 
+#include "app/app_int.h"
 #include "base/msgpack.h"
 #include "script/app.h"
 
@@ -71,6 +73,10 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t len)
     msgpack_put_bin(&w, in);
     rc = call(app, "json", buf_bytes(&first), &second);
     FUZZ_CHECK(rc == ERR_OK || rc == ERR_CALL_REFUSED);
+    if (in.len > 0) {
+        script_app_wrap_operands(in, &first);
+        FUZZ_CHECK(first.len >= in.len);
+    }
     buf_free(&first);
     buf_free(&second);
     script_app_close(app);

@@ -15,6 +15,7 @@ local topics = {
   { 'status()', 'identity and status of this node' },
   { 'namespaces()', 'the namespaces' },
   { 'use(namespace)', 'txn: :transaction, :snapshot, :call' },
+  { 'use(namespace):require(module)', "the app's tables and modules" },
   { "kv.get(key [, namespace])", 'a raw key' },
   { "kv.scan{from=, to=, limit=, namespace=}", 'raw keys in order' },
   { "cas.get(key [, namespace])", 'a versioned key: value and version' },

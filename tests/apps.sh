@@ -67,6 +67,10 @@ is 1
 run 3 web kv get -n shop key
 run 3 dev call -n shop version
 errs 'flotilla user grant dev call -n shop'
+run 3 web call -n shop --json .module '"procedures.version"' '[]' '[]'
+errs 'flotilla user grant web push -n shop'
+run 0 dev call -n shop --json .module '"procedures.version"' '[]' '[]'
+is 1
 until_says 'shop: revision 1 on store 1' dev app status -n shop
 run 1 dev app status
 errs "name one with -n, or an administrator allows it with flotilla user grant dev push -n '*'"
@@ -118,6 +122,47 @@ run 0 anna user list
 says 'push shop'
 says 'call shop'
 until_does dev app history -n shop
+
+case_of 'a new app keeps digits and nulls, and an older one is warned'
+mkdir -p "$tmp/bank/procedures" "$tmp/bank/lib"
+echo "return function(tx, id, row) tx:put('account/' .. id, json.encode(row)) end" >"$tmp/bank/procedures/open.lua"
+run 0 anna app push "$tmp/bank" -n bank
+run 0 anna call -n bank --json open 4000123412341231 '[1,null]'
+until_says 'open.lua:1: a number was rounded' anna log tail
+says 'a list has lost its nulls'
+cp "$shop/app.settings.lua" "$tmp/bank"
+run 0 anna app push "$tmp/bank" -n bank
+run 0 anna call -n bank --json open 4000123412341231 '[1,null]'
+run 0 anna kv get -n bank account/4000123412341231 -o raw
+is '[1,null]'
+
+case_of 'a procedure that reads a snapshot gets a history, or a warning'
+echo "return { snapshot = true, run = function(tx) return #tx:scan() end }" >"$tmp/bank/procedures/count.lua"
+run 0 anna app push "$tmp/bank" -n books
+errs 'a history of 5m'
+run 0 anna app push "$tmp/bank" -n bank
+errs 'procedures/count.lua reads a snapshot'
+errs 'flotilla namespace alter bank --history 5m'
+run 0 anna call -n books --timeout 30000 count
+is 0
+
+case_of "the console has the app's modules"
+cat >"$tmp/bank/lib/stock.lua" <<'LUA'
+local Shelf = {}
+function Shelf:take(tx, item, count)
+  if count > 5 then return nil, 'too many' end
+  return tx:add(self.prefix .. item, -count)
+end
+return { limits = { cart = 7 }, shelf = setmetatable({ prefix = 'shelf/' }, { __index = Shelf }) }
+LUA
+run 0 anna app push "$tmp/bank" -n books
+stock() { anna console --eval "db = use 'books' stock = db:require 'lib.stock' $1"; }
+run 0 stock "print(stock.limits.cart, stock.absent, stock.shelf:take(db, 'pear', 2), stock.shelf:take(db, 'pear', 6))"
+says $'7\tnil\t-2\tnil\ttoo many'
+run 0 stock "print(db:get 'shelf/pear', db:require('flotilla.keys').decode(db:require('flotilla.keys').encode('a', 5)))"
+says $'-2\ta\t5'
+run 1 stock 'stock.shelf:take(db, print)'
+errs 'a function cannot be sent'
 
 case_of 'only procedures see timers, and a backup keeps them'
 echo "return function(tx, key, delay) tx:schedule(key, delay, 'ring', key) end" >"$shop/procedures/set.lua"

@@ -6,6 +6,8 @@ local revisions = require 'lib.revisions'
 
 local changes = {}
 
+local HISTORY = '5m'
+
 ---@class kv.AppRegions the result of app.regions; empty until the upgrade is finalized
 ---@field revision? integer  the newest one that all regions have
 ---@field left? integer      how many regions lack the one in force
@@ -68,6 +70,21 @@ local function check_spread(app, number, nodes)
   end
 end
 
+--- Procedures with `snapshot = true` fail in a namespace without a history. That costs disk space, so only a namespace
+--- that the push has created gets one unasked.
+---@param namespace string
+---@param file string?  of such a procedure; nil: all is well
+---@param is_new boolean?
+local function see_to_history(namespace, file, is_new)
+  if file and is_new then
+    cli.call('namespace.alter', { name = namespace, history = HISTORY })
+    cli.note(('gave     the namespace a history of %s, for the snapshots of %s\n'):format(HISTORY, file))
+  elseif file then
+    cli.warn('%s reads a snapshot, so its calls fail until the namespace has a history: flotilla namespace alter %s --history %s',
+      file, namespace, HISTORY)
+  end
+end
+
 ---@param given table
 ---@param words string[]
 function changes.push(given, words)
@@ -92,7 +109,10 @@ function changes.push(given, words)
     cli.note(('created  the namespace %s, with the mode txn\n'):format(app.namespace))
   end
   local arguments = { namespace = app.namespace, files = files, base = old.revision, message = given.message }
-  check_spread(app, history.commit(app, 'app.push', arguments, not asks and announce or nil))
+  check_spread(app, history.commit(app, 'app.push', arguments, function(answer)
+    see_to_history(app.namespace, answer.needs_history, old.is_new)
+    if not asks then announce() end
+  end))
 end
 
 ---@param given table
@@ -103,7 +123,9 @@ function changes.rollback(given)
     cli.fail(cli.NO, 'there is no earlier app to return to; --to 0 leaves the namespace without one')
   end
   local arguments = { namespace = app.namespace, to = given.to, base = old.revision, message = given.message }
-  check_spread(app, history.commit(app, 'app.rollback', arguments))
+  check_spread(app, history.commit(app, 'app.rollback', arguments, function(answer)
+    see_to_history(app.namespace, answer.needs_history)
+  end))
 end
 
 ---@param given table

@@ -45,11 +45,12 @@ end
 ---@param subject kv.Subject
 ---@param verb string
 ---@param arguments table
----@param saved fun()?  is called once the cluster has accepted the change
+---@param saved fun(answer: table)?  is called once the cluster has accepted the change
 ---@return integer number, kv.Spread
 function history.commit(subject, verb, arguments, saved)
-  local number = cli.call(verb, arguments).revision
-  if saved then saved() end
+  local answer = cli.call(verb, arguments)
+  local number = answer.revision
+  if saved then saved(answer) end
   local result, change = history.wait_for_nodes(subject, number), ''
   for _, row in ipairs(cli.ask(subject.noun .. '.history', { namespace = subject.namespace }) or {}) do
     change = row.revision == number and ': ' .. row.change or change

@@ -53,7 +53,7 @@ int policy_files_check_app(struct cli *cli, const struct value *list, const stru
     const struct script_app_limits limits = { .instructions = config->procedures.instructions,
                                               .memory_bytes = config->procedures.memory_bytes };
     bool loads = script_app_files_new(list, &files, &e) == ERR_OK &&
-                 script_app_check(files, &limits, &e) == ERR_OK;
+                 script_app_check(files, &limits, /* snapshot_file */ NULL, &e) == ERR_OK;
     script_app_files_release(files);
     return loads ? CLI_OK : cli_fail(cli, CLI_NO, "the app does not load: %s", e.msg);
 }

@@ -1,6 +1,7 @@
 -- What use(namespace) returns in the console: a namespace of the mode txn, with the methods of the LuaJIT binding.
 -- Errors are raised. Nothing runs between two statements, so a lease lasts only as long as its holder calls renew().
 
+local app_modules = require 'lib.app_modules'
 local snapshot = require 'lib.snapshot'
 local txn = require 'lib.txn'
 local watch = require 'lib.watch'
@@ -140,6 +141,8 @@ return function(host, namespace)
     if answer.code == 'OK' then return results(nil, unpack(answer.values, 1, answer.count)) end
     return nil, { code = answer.code, reason = answer.values and answer.values[1] }
   end
+
+  db.require = app_modules
 
   function db.snapshot(_, body, options) return snapshot.take(call, body, options) end
 

@@ -18,7 +18,7 @@
 ---@return flotilla.I64
 function i64(x) end
 
---- Writes a line to the log of the node that runs the call.
+--- Writes a line to the log of the node that runs the call. A table shows its fields.
 ---@param ... any
 function log(...) end
 

@@ -17,7 +17,7 @@ struct lua_app {
     struct txn_draft *draft; /* NULL: closed */
     struct script_app_limits limits;
     struct txn_draft_call call; /* the last one */
-    struct buf result, log;
+    struct buf result, log, warnings;
     bool is_redis;
 };
 
@@ -95,7 +95,7 @@ static void push_reads(lua_State *L, const struct txn_draft *d)
     }
 }
 
-/* Pushes { code, result, log, writes, reads }. With `timer`, a refusal also ends the timer of that key. */
+/* Pushes { code, result, log, warnings, writes, reads }. With `timer`, a refusal also ends the timer of that key. */
 static int run(lua_State *L, struct lua_app *self, struct script_app_call call, struct bytes timer)
 {
     call.draft = self->draft;
@@ -104,7 +104,9 @@ static int run(lua_State *L, struct lua_app *self, struct script_app_call call, 
     call.log = &self->log;
     call.is_redis = self->is_redis;
     call.region = &(struct txn_span){ .start = BYTES("") };
+    call.warnings = &self->warnings;
     buf_clear(&self->log);
+    buf_clear(&self->warnings);
     err_t rc = script_app_call(self->app, &call);
     if (rc != ERR_OK)
         txn_draft_undo(self->draft);
@@ -114,6 +116,7 @@ static int run(lua_State *L, struct lua_app *self, struct script_app_call call, 
     set_bytes(L, "code", BYTES(err_name(rc)));
     set_bytes(L, "result", buf_bytes(&self->result));
     set_bytes(L, "log", buf_bytes(&self->log));
+    set_bytes(L, "warnings", buf_bytes(&self->warnings));
     push_reads(L, self->draft);
     lua_setfield(L, -2, "reads");
     keep(L, self->draft);
@@ -187,6 +190,7 @@ static int l_close(lua_State *L)
     txn_draft_free(self->draft);
     buf_free(&self->result);
     buf_free(&self->log);
+    buf_free(&self->warnings);
     *self = (struct lua_app){ 0 };
     return 0;
 }

@@ -3,23 +3,41 @@ local sim = require 'flotilla.sim'
 
 local function procedure(body) return 'return function(tx, ...)\n' .. body .. '\nend' end
 
+-- assert.error_matches() would drop the file and line.
+local function fails(action, pattern) assert.matches(pattern, tostring(select(2, pcall(action)))) end
+
 describe('the library of apps', function()
   it('gives every app its procedures, also for timers', function()
-    local app = sim.app { ['lib/limits.lua'] = 'return { cart = { max = 7 } }',
-      ['procedures/later.lua'] = procedure "tx:schedule('k', 5, ..., 'lib.limits', {})" }
-    assert.equal(7, app:call('.module', 'lib.limits', { 'cart', 'max' }))
+    local app = sim.app { ['lib/marks.lua'] = "return { set = function(tx, key) tx:put(key, 'set') end }",
+      ['procedures/later.lua'] = procedure "tx:schedule('k', 5, ..., 'lib.marks', { 'set' }, { 'tx' }, false, 'late')" }
+    app:call('.module', 'lib.marks', { 'set' }, { 'tx' }, false, 'soon')
     app:call('later', '.module')
     app:run(1)
-    assert.same({}, app:timers())
-    assert.error_matches(function() app:call '.absent' end, 'NOT_FOUND')
-    assert.error_matches(function() app:call('later', '.absent') end, 'the app has no')
+    assert.same({ soon = 'set', late = 'set' }, app:keys())
+    fails(function() app:call '.absent' end, 'NOT_FOUND')
+    fails(function() app:call('later', '.absent') end, 'the app has no')
   end)
 
   it("lets an app's own file win", function()
-    local files = { ['procedures/p.lua'] = procedure "return type(require 'flotilla.procedures.module')" }
+    local files = { ['procedures/p.lua'] = procedure "return type(require 'flotilla.show')" }
     assert.equal('function', sim.app(files):call 'p')
-    assert.error_matches(function() sim.app(files, { cluster_version = 4 }) end, 'p.lua:2: the module .* needs cluster version 5')
-    files['flotilla/procedures/module.lua'] = 'return {}'
+    fails(function() sim.app(files, { cluster_version = 4 }) end, 'p.lua:2: the module .* needs cluster version 5')
+    files['flotilla/show.lua'] = 'return {}'
     assert.equal('table', sim.app(files, { cluster_version = 4 }):call 'p')
+  end)
+
+  it('sets no timer that a node of cluster version 4 could not run', function()
+    local app = sim.app({ ['procedures/p.lua'] = procedure "tx:schedule('k', 5, '.module')" }, { cluster_version = 4 })
+    fails(function() app:call 'p' end, 'the app has no')
+  end)
+
+  it('seals its modules', function()
+    local app = sim.app { ['procedures/p.lua'] = procedure "require('flotilla.keys').encode = nil" }
+    fails(function() app:call 'p' end, "p.lua:2: cannot set 'encode': a built%-in module is read%-only")
+  end)
+
+  it("names the app's line in an error", function()
+    local app = sim.app { ['procedures/p.lua'] = procedure "local key = require('flotilla.keys').encode(print)\nreturn key" }
+    fails(function() app:call 'p' end, 'CALL_FAILED: procedures/p.lua:2: ')
   end)
 end)

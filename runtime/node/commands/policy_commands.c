@@ -17,14 +17,27 @@ struct change {
     struct node *node;
     struct node_cluster_request *request;
     struct value *draft;
-    struct value content; /* the answer to policy.draft */
+    struct value content;       /* the answer to policy.draft */
+    struct value snapshot_file; /* as for node_apps_check() */
     struct pd_wait wait;
 };
+
+static bool lacks_history(const struct change *c)
+{
+    const struct storage_namespace *ns =
+        c->snapshot_file.kind == VALUE_NIL
+            ? NULL
+            : node_pd_client_namespace_by_id(c->node->pd_client, pd_revision_app(c->draft));
+    return ns != NULL && ns->mode.history_s == 0;
+}
 
 static void end_change(struct change *c, err_t rc)
 {
     value_put_map(c->request->result);
     value_set_number(c->request->result, "revision", (double)pd_revision_number(c->draft));
+    if (lacks_history(c))
+        value_put_copy(value_set(c->request->result, "needs_history"), &c->snapshot_file);
+    value_put_nil(&c->snapshot_file);
     node_cluster_end(c->request, rc);
     value_free(c->draft);
     free(c);
@@ -186,7 +199,8 @@ void node_app_change(struct node *n, const struct value *arguments,
     if (rc != ERR_OK)
         end_change(c, rc);
     else if (value_get(c->draft, "files") != NULL)
-        node_apps_check(n->parts->apps, value_get(c->draft, "files"), save_change, c);
+        node_apps_check(n->parts->apps, value_get(c->draft, "files"), &c->snapshot_file,
+                        save_change, c);
     else
         save_change(c, ERR_OK, "");
 }

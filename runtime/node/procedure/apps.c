@@ -311,6 +311,7 @@ err_t node_apps_work(struct node_apps *apps, struct env_job *job, struct err *e)
 struct check {
     struct env_job job;
     const struct value *files;
+    struct value *snapshot_file;
     struct script_app_limits limits;
     struct err error;
     struct err too_new; /* why the app needs cluster version 5, if it does */
@@ -323,11 +324,14 @@ static void run_check(struct env_job *job)
 {
     struct check *c = container_of(job, struct check, job);
     struct script_app_files *files = NULL;
+    const char *snapshot_file = NULL;
     if (script_app_files_new(c->files, &files, &c->error) != ERR_OK ||
-        script_app_check(files, &c->limits, &c->error) != ERR_OK)
+        script_app_check(files, &c->limits, &snapshot_file, &c->error) != ERR_OK)
         err_wrap(&c->error, ERR_INVALID_ARGUMENT, "the app does not load, so nothing was changed");
     else
         script_app_files_need_version_5(files, &c->too_new);
+    if (snapshot_file != NULL)
+        value_put_text(c->snapshot_file, snapshot_file);
     script_app_files_release(files);
 }
 
@@ -341,13 +345,14 @@ static void check_ended(struct env_job *job)
     free(c);
 }
 
-void node_apps_check(struct node_apps *apps, const struct value *files,
+void node_apps_check(struct node_apps *apps, const struct value *files, struct value *snapshot_file,
                      void (*done)(void *user, err_t rc, const char *why), void *user)
 {
     const struct config *config = &apps->node->config;
     struct check *c = must_malloc(sizeof *c);
     *c = (struct check){ .job = { .run = run_check, .done = check_ended },
                          .files = files,
+                         .snapshot_file = snapshot_file,
                          .limits = { .instructions = config->procedures.instructions,
                                      .memory_bytes = config->procedures.memory_bytes,
                                      .env = apps->node->env },

@@ -43,8 +43,9 @@ static inline bool node_app_is_accepted(const struct node_app *app, uint64_t sin
 /* Fetches the revision of the key's region in the background. This may fail silently. */
 void node_apps_learn(struct node_apps *apps, uint32_t ns, struct bytes key);
 
-/* Loads `files` on another thread, to see whether they can be pushed. They must live until `done`. */
-void node_apps_check(struct node_apps *apps, const struct value *files,
+/* Loads `files` on another thread, to see whether they can be pushed. They must live until `done`, like
+ * `snapshot_file`, which gets the name of a procedure's file that needs a history, if there is one. */
+void node_apps_check(struct node_apps *apps, const struct value *files, struct value *snapshot_file,
                      void (*done)(void *user, err_t rc, const char *why), void *user);
 /* As node_spread_describe(). */
 void node_apps_describe(const struct node_apps *apps, uint32_t ns, struct value *history);

@@ -53,7 +53,8 @@ enum {
     PD_VERSION_REDIS_ROWS = 5,  /* packed keys, counts of sorted sets, deadlines, pages */
     PD_VERSION_SIZES = 5,       /* the sizes of regions are saved, and sent to followers */
     PD_VERSION_SAFE_STAMPS = 5, /* earlier leaders may make stamps below a safe time */
-    PD_VERSION_APP_LIBRARY = 5, /* the built-in modules and procedures of apps, and app.lua */
+    PD_VERSION_APP_LIBRARY =
+        5, /* the built-in modules and procedures of apps, and their settings */
 };
 
 /* Returns ERR_OK if the cluster has at least this version. ERR_UPGRADE_REQUIRED: an administrator must upgrade a store,

@@ -52,7 +52,8 @@ static err_t add_file(struct script_app_files *files, const struct value *item, 
     struct bytes name = value_get_bytes(item, "name", BYTES(""));
     char path[PATH_BYTES + 1] = "";
     snprintf(path, sizeof path, "%.*s", (int)name.len, name.len > 0 ? (const char *)name.data : "");
-    if (!is_file_name(name))
+    bool is_settings = bytes_equal(name, BYTES(SCRIPT_APP_SETTINGS));
+    if (!is_file_name(name) && !is_settings)
         return err_set(e, ERR_INVALID_ARGUMENT,
                        "\"%s\" cannot be a file of an app: use a path such as lib/stock.lua, with "
                        "no other dot and at most %d bytes",
@@ -62,7 +63,7 @@ static err_t add_file(struct script_app_files *files, const struct value *item, 
             return err_set(e, ERR_INVALID_ARGUMENT, "the app has \"%s\" twice", path);
     struct file *file = &files->list[files->count++];
     *file = (struct file){ .name = must_strdup(path), .module = must_strdup(path) };
-    file->module[name.len - strlen(SUFFIX)] = '\0';
+    file->module[name.len - (is_settings ? 0 : strlen(SUFFIX))] = '\0';
     for (char *slash = file->module; (slash = strchr(slash, '/')) != NULL;)
         *slash = '.';
     must_append(&file->text, value_get_bytes(item, "text", BYTES("")));
@@ -116,6 +117,14 @@ static bool is_procedure(const struct file *file)
     return strncmp(file->name, PROCEDURES, strlen(PROCEDURES)) == 0;
 }
 
+static const struct file *settings_of(const struct script_app_files *files)
+{
+    for (size_t i = 0; i < files->count; i++)
+        if (strcmp(files->list[i].name, SCRIPT_APP_SETTINGS) == 0)
+            return &files->list[i];
+    return NULL;
+}
+
 static bool needs_library(const void *user, struct bytes module)
 {
     const struct script_app_files *files = user;
@@ -130,6 +139,10 @@ static bool needs_library(const void *user, struct bytes module)
 bool script_app_files_need_version_5(const struct script_app_files *files, struct err *why)
 {
     struct script_finding found;
+    if (settings_of(files) != NULL) {
+        err_set(why, ERR_UPGRADE_REQUIRED, SCRIPT_APP_SETTINGS " needs cluster version 5");
+        return true;
+    }
     for (const struct file *file = files->list; file < files->list + files->count; file++) {
         if (script_lint_requires(buf_bytes(&file->text), needs_library, files, &found)) {
             err_set(why, ERR_UPGRADE_REQUIRED, "%s:%u: the module '%s' needs cluster version 5",
@@ -228,6 +241,9 @@ static err_t conclude(lua_State *L, struct script_app *app, struct buf *result)
     if (lua_gettop(L) == 0)
         lua_pushboolean(L, true);
     bool is_refused = !lua_toboolean(L, 1) && !lua_isnoneornil(L, 2);
+    if (lua_gettop(L) == 2 && !lua_toboolean(L, 1) && !is_refused && !app->run.call->is_read_only)
+        script_app_warn(L, "the reason in `return nil, reason` is nil, so the call is not refused, "
+                           "and its writes count: give a reason");
     script_app_pack(L, is_refused ? 2 : 1, is_refused ? 1 : lua_gettop(L), result);
     return is_refused ? ERR_CALL_REFUSED : ERR_OK;
 }
@@ -541,9 +557,25 @@ static int keep(lua_State *L)
     return luaL_ref(L, LUA_REGISTRYINDEX);
 }
 
+/* Errors of syntax are those of the file as it was written. */
+static int compile(lua_State *L, struct script_app *app, const struct file *file)
+{
+    const char *chunk = lua_pushfstring(L, "@%s", file->name);
+    struct bytes text = buf_bytes(&file->text);
+    int status = script_sources_compile(L, text, chunk);
+    if (status != 0 || app->state->spell == NULL || text.len == 0)
+        return status;
+    lua_pop(L, 1);
+    script_app_wrap_operands(text, &app->text);
+    return script_sources_compile(L, buf_bytes(&app->text), chunk);
+}
+
 static int l_prepare(lua_State *L)
 {
     struct script_app *app = script_app_of(L);
+    const struct file *settings = settings_of(app->files);
+    if (settings != NULL)
+        script_app_read_settings(L, app, buf_bytes(&settings->text));
     script_app_globals_open(L, app);
     script_app_library_open(L, app);
     script_app_tx_open(L, app);
@@ -555,8 +587,7 @@ static int l_prepare(lua_State *L)
     lua_newtable(L);
     for (size_t i = 0; i < app->files->count; i++) {
         const struct file *file = &app->files->list[i];
-        if (script_sources_compile(L, buf_bytes(&file->text),
-                                   lua_pushfstring(L, "@%s", file->name)) != 0) {
+        if (compile(L, app, file) != 0) {
             if (app->state->breach == ERR_CALL_OVER_BUDGET)
                 lua_pushfstring(L, "%s:1: %s by compiling: split the longest functions", file->name,
                                 lua_tostring(L, -1));
@@ -621,6 +652,8 @@ static int l_load(lua_State *L)
     if (name.len > SCRIPT_APP_NAME_MAX)
         script_app_raise(L, "%s:1: a procedure's name has at most %d bytes", file->name,
                          SCRIPT_APP_NAME_MAX);
+    if ((flags & SNAPSHOT) != 0)
+        app->snapshot_file = file->name;
     lua_Debug function;
     lua_pushvalue(L, RESULT);
     lua_getinfo(L, ">Su", &function);
@@ -715,12 +748,14 @@ static bool is_global(struct bytes name)
 }
 
 err_t script_app_check(struct script_app_files *files, const struct script_app_limits *limits,
-                       struct err *e)
+                       const char **snapshot_file, struct err *e)
 {
     struct script_app *app = NULL;
     struct script_finding found;
     bool has_procedure = false;
     err_t rc = open_app(files, limits, /* is_check */ true, &app, e);
+    if (rc == ERR_OK && snapshot_file != NULL)
+        *snapshot_file = app->snapshot_file;
     script_app_close(app);
     for (size_t i = 0; rc == ERR_OK && i < files->count; i++) {
         struct bytes text = buf_bytes(&files->list[i].text);

@@ -84,9 +84,11 @@ MUST_USE err_t script_app_open(struct script_app_files *files,
                                struct err *e);
 void script_app_close(struct script_app *app); /* NULL is allowed */
 
-/* Loads the files like script_app_open(), and also refuses unknown globals and an app without procedures. */
+/* Loads the files like script_app_open(), and also refuses unknown globals and an app without procedures.
+ * `snapshot_file`, which may be NULL, gets the name in `files` of a procedure that needs a history, or NULL. */
 MUST_USE err_t script_app_check(struct script_app_files *files,
-                                const struct script_app_limits *limits, struct err *e);
+                                const struct script_app_limits *limits, const char **snapshot_file,
+                                struct err *e);
 
 struct script_app_call {
     struct bytes procedure;

@@ -21,8 +21,11 @@ struct script_app {
         int redis, redis_call; /* SCRIPT_APP_REDIS, and what runs redis.call(); 0: not loaded */
     } refs;                    /* in the registry */
     const void *tx;
-    lua_CFunction tonumber; /* of the sandbox */
+    const char *snapshot_file; /* of some procedure with `snapshot = true`, in `files`; or NULL */
+    lua_CFunction tonumber;    /* of the sandbox */
     struct buf packed, text;
+    bool lists_keep_nulls;                /* the setting; `state->spell` stands for exact_numbers */
+    uint64_t rounded_numbers, lost_nulls; /* how often the lack of a setting has shown */
 
     struct script_app_run {
         struct script_app_call *call; /* NULL: the files are being loaded */
@@ -72,6 +75,25 @@ bool script_app_library_has(struct bytes module);
 bool script_app_library_push(lua_State *L, int name);
 bool script_app_library_push_sealed(lua_State *L, int name);
 void script_app_library_push_name(lua_State *L, struct bytes procedure); /* of its module */
+/* Pushes the text of 'flotilla.show' for the value at `index`. That costs the call no instructions. */
+void script_app_library_show(lua_State *L, int index);
+
+/* ---- mistakes.c ---- */
+
+#define SCRIPT_APP_SETTINGS "app.settings.lua" /* no module can have this name */
+void script_app_read_settings(lua_State *L, struct script_app *app, struct bytes text);
+/* Tells specs and traces of a likely mistake in the running line. Changes nothing else, not even the budget. */
+void script_app_warn(lua_State *L, const char *text);
+/* Warns if a text that is stored has a rounded number. */
+void script_app_check_digits(lua_State *L, struct script_app *app, struct bytes text);
+void script_app_warn_of_nulls(lua_State *L);
+
+/* ---- digits.c ---- */
+
+void script_app_digits_open(lua_State *L);      /* adds a global to the table on top of the stack */
+void script_app_spell(lua_State *L, int index); /* as script_state.spell */
+/* Replaces `out` with a source that compiles like `text`, and in which `..` keeps all digits. */
+void script_app_wrap_operands(struct bytes text, struct buf *out);
 
 /* ---- redis.c ---- */
 

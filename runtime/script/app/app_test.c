@@ -609,6 +609,16 @@ TEST(c_functions_charge_for_long_input)
     finish(&f);
 }
 
+TEST(the_first_call_pays_no_more_for_the_library_than_later_ones)
+{
+    struct fixture f = { 0 };
+    CHECK_EQ(run_with(&f, "return require('flotilla.keys').encode('a', 1)", BYTES("")), ERR_OK);
+    uint64_t first = f.call.instructions;
+    CHECK_EQ(call(&f, "p", BYTES("")), ERR_OK);
+    CHECK(first <= f.call.instructions + 100); /* the hook counts in such steps */
+    finish(&f);
+}
+
 TEST(check_names_file_and_line)
 {
     static const char *const cases[][3] = {
@@ -633,7 +643,7 @@ TEST(check_names_file_and_line)
         struct err e = { 0 };
         err_t rc = files_of(FILES(cases[i][0], cases[i][1], "lib/y.lua", "return {}"), &files, &e);
         if (rc == ERR_OK)
-            rc = script_app_check(files, &LIMITS, &e);
+            rc = script_app_check(files, &LIMITS, NULL, &e);
         CHECK_EQ(rc == ERR_OK, cases[i][2] == NULL);
         CHECK_CONTAINS(e.msg, cases[i][2] != NULL ? cases[i][2] : "");
         script_app_files_release(files);
@@ -725,7 +735,7 @@ TEST(a_check_limits_the_time_for_compiling)
         must_printf(&text, "a or ");
     must_printf(&text, "a end");
     CHECK_OK(files_of(FILES("procedures/p.lua", text_of(&text)), &files, &e), e);
-    CHECK_EQ(script_app_check(files, &limits, &e), ERR_BUDGET);
+    CHECK_EQ(script_app_check(files, &limits, NULL, &e), ERR_BUDGET);
     CHECK_CONTAINS(e.msg, "procedures/p.lua:1: the budget of 250 ms of CPU time is used up by");
     script_app_files_release(files);
     buf_free(&text);

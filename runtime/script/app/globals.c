@@ -161,9 +161,14 @@ static int l_log(lua_State *L)
 {
     struct script_app_run *run = &script_app_of(L)->run;
     int count = lua_gettop(L);
-    for (int i = 1; i <= count; i++) {
+    size_t shown = run->call == NULL || run->call->log == NULL ? LOG_BYTES_MAX : run->logged_bytes;
+    for (int i = 1; i <= count; i++, lua_settop(L, count)) {
         script_limit_charge(L, LOG_COST);
-        script_sandbox_tostring(L, i);
+        if (shown < LOG_BYTES_MAX && lua_istable(L, i) && !luaL_getmetafield(L, i, "__tostring"))
+            script_app_library_show(L, i);
+        else
+            script_sandbox_tostring(L, i);
+        shown += lua_objlen(L, -1);
         lua_replace(L, i);
     }
     if (run->call == NULL || run->call->log == NULL || run->logged_bytes >= LOG_BYTES_MAX)
@@ -215,6 +220,7 @@ void script_app_globals_open(lua_State *L, struct script_app *app)
         lua_insert(L, -2);
     }
     app->refs.trusted_globals = luaL_ref(L, LUA_REGISTRYINDEX);
+    script_app_digits_open(L);
     script_app_redis_open(L);
     lua_setglobal(L, "redis");
     for (size_t i = 0; i < sizeof libraries / sizeof libraries[0]; i++) {

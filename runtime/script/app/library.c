@@ -157,6 +157,15 @@ void script_app_library_push_name(lua_State *L, struct bytes procedure)
     lua_concat(L, 2);
 }
 
+void script_app_library_show(lua_State *L, int index)
+{
+    lua_pushliteral(L, "flotilla.show");
+    script_app_library_push(L, lua_gettop(L));
+    lua_remove(L, -2);
+    lua_pushvalue(L, index);
+    call_for_free(L);
+}
+
 /* The upvalue is the require() of the app. */
 static int l_require(lua_State *L)
 {

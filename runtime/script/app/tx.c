@@ -12,6 +12,9 @@
 #include "base/units.h"
 
 enum { METHOD_COST = 40, ERROR_COST = 1000 }; /* instructions */
+/* A time below this is more likely one in seconds, or a duration. */
+#define SECONDS_AS_MS_MAX 100000000000ULL
+enum { NUMBER_BYTES_MAX = 24 }; /* of a value that is one number */
 
 /* ---- Errors ---- */
 
@@ -296,6 +299,10 @@ struct script_app_page script_app_scan(lua_State *L)
     const struct txn_item *items = NULL;
     size_t count = 0;
     push_options(L, 2, "scan", "prefix, from, to, limit, reverse, bytes");
+    if (lua_istable(L, 2) && lua_isnil(L, PREFIX) && lua_isnil(L, FROM) && lua_isnil(L, TO))
+        script_app_warn(L,
+                        "prefix, from and to are all nil, so the scan reads the whole namespace: "
+                        "if you mean that, write prefix = ''");
     struct txn_span range = { .start = lua_isnil(L, FROM) ? BYTES("") : text_at(L, FROM, "from"),
                               .down = lua_toboolean(L, REVERSE) };
     if (!lua_isnil(L, TO))
@@ -395,6 +402,9 @@ static struct txn_expiry expiry_at(lua_State *L, struct script_app *app, int ind
         uint64_t ms = unsigned_at(L, expires, "expires_ms");
         if (ms > hlc_physical(txn_draft_call(app->run.call->draft)->now) + TXN_TTL_MS_MAX)
             script_app_raise(L, "expires_ms is more than ten years after tx.now");
+        if (ms < SECONDS_AS_MS_MAX)
+            script_app_warn(L, "expires_ms is before 1974, so the key expires at once: it counts "
+                               "milliseconds since 1970, like tx.now; for a duration use ttl_ms");
         expiry.expires = hlc_pack(ms, ms == 0); /* the stamp 0 would mean never */
     }
     return expiry;
@@ -406,6 +416,9 @@ static int l_put(lua_State *L)
     char room[SCRIPT_INTEGER_ROOM];
     struct txn_expiry expiry = expiry_at(L, app, 4, "put");
     struct bytes key = text_at(L, 2, "key"), value = value_at(L, app, 3, room);
+    script_app_check_digits(L, app, key);
+    if (value.len <= NUMBER_BYTES_MAX && lua_type(L, 3) == LUA_TSTRING)
+        script_app_check_digits(L, app, value);
     script_limit_charge_bytes(L, value.len);
     raise_unless_ok(L, app, txn_draft_put(draft_of(app), key, value, &expiry, &app->error));
     return 0;
@@ -424,6 +437,7 @@ static int l_add(lua_State *L)
     struct bytes key = text_at(L, 2, "key");
     script_integer delta;
     int64_t sum = 0;
+    script_app_check_digits(L, app, key);
     if (!script_integer_from(L, 3, &delta) || delta > INT64_MAX)
         script_app_raise(L, "delta must be a whole number within 2^53, or an i64");
     struct txn_expiry expiry = expiry_at(L, app, 4, "add");
@@ -481,6 +495,7 @@ static int l_schedule(lua_State *L)
     enum { KEY = 2, DELAY, PROCEDURE };
     struct script_app *app = begin_change(L);
     struct bytes key = text_at(L, KEY, "key");
+    script_app_check_digits(L, app, key);
     uint64_t delay_ms = delay_at(L, app, DELAY);
     struct bytes procedure = text_at(L, PROCEDURE, "a procedure's name");
     script_app_pack(L, PROCEDURE + 1, lua_gettop(L) - PROCEDURE, &app->packed);

@@ -2,6 +2,7 @@
  *
  *   integer    a number if it is within 2^53, else an i64 or u64. A whole number is sent as an integer
  *   list       a table whose keys are whole numbers from 1, with few holes, unless it is marked as a map
+ *              With the setting `lists_keep_nulls`, one that has arrived with nulls is marked with its length
  *   map        any other table, in the order of pairs()
  *   nil        also json.null, which can stand in a list */
 #include "app_int.h"
@@ -118,16 +119,30 @@ void script_app_charge_text(lua_State *L, uint64_t n, size_t len)
     script_limit_charge(L, n + len / SCRIPT_BYTES_PER_INSTRUCTION);
 }
 
+static bool has_few_holes(lua_Number length, size_t count)
+{
+    return length <= (lua_Number)(2 * count + HOLES_MORE);
+}
+
+/* Returns the length with which a list has arrived, if it is marked; else 0. May push a value. */
+static lua_Number marked_length(lua_State *L, int index)
+{
+    if (!script_app_of(L)->lists_keep_nulls || !luaL_getmetafield(L, index, "__length"))
+        return 0;
+    return fmin(fmax(lua_tonumber(L, -1), 0), INT32_MAX / 2);
+}
+
 /* Returns the length of a list, or the number of keys of a map. */
 static size_t survey(lua_State *L, int index, bool *is_list)
 {
     int top = lua_gettop(L);
     script_app_complete_row(L, index);
     struct script_app_keys keys = script_app_survey(L, index);
-    *is_list = keys.highest <= (lua_Number)(2 * keys.count + HOLES_MORE) &&
-               !luaL_getmetafield(L, index, "__map");
+    lua_Number marked = marked_length(L, index);
+    *is_list =
+        has_few_holes(keys.highest - marked, keys.count) && !luaL_getmetafield(L, index, "__map");
     lua_settop(L, top);
-    return *is_list ? (size_t)keys.highest : keys.count;
+    return *is_list ? (size_t)fmax(keys.highest, marked) : keys.count;
 }
 
 static void pack_table(lua_State *L, struct packer *p, int index, int depth)
@@ -217,10 +232,29 @@ void script_app_mark_map(lua_State *L)
     lua_setmetatable(L, -2);
 }
 
+/* The list on top of the stack has `count` elements, of which `nulls` have left no trace in it. */
+static void note_nulls(lua_State *L, uint32_t count, uint32_t nulls)
+{
+    const struct script_app *app = script_app_of(L);
+    if (app->lists_keep_nulls && !app->run.is_trusted) {
+        lua_createtable(L, 0, 1);
+        lua_pushnumber(L, count);
+        lua_setfield(L, -2, "__length");
+        lua_setmetatable(L, -2);
+        return;
+    }
+    lua_rawgeti(L, -1, (int)count);
+    bool is_shorter = lua_isnil(L, -1);
+    lua_pop(L, 1);
+    if (!app->run.is_trusted && (is_shorter || !has_few_holes(count, count - nulls)))
+        script_app_warn_of_nulls(L);
+}
+
 static void unpack_table(lua_State *L, struct bytes *in, bool is_map, uint32_t count)
 {
     lua_createtable(L, is_map ? 0 : (int)count, is_map ? (int)count : 0);
     bool looks_like_list = is_map;
+    uint32_t nulls = 0;
     for (uint32_t i = 1; i <= count; i++) {
         if (is_map)
             script_app_unpack(L, in);
@@ -231,10 +265,13 @@ static void unpack_table(lua_State *L, struct bytes *in, bool is_map, uint32_t c
         bool is_name = lua_type(L, -1) != LUA_TNUMBER;
         script_app_unpack(L, in);
         looks_like_list = looks_like_list && !(is_name && !lua_isnil(L, -1));
+        nulls += lua_isnil(L, -1);
         lua_rawset(L, -3);
     }
     if (looks_like_list)
         script_app_mark_map(L);
+    else if (!is_map && nulls > 0)
+        note_nulls(L, count, nulls);
 }
 
 void script_app_unpack(lua_State *L, struct bytes *in)

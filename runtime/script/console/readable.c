@@ -19,6 +19,8 @@ static const char *const layouts[] = {
     "time what reason result by",
     "time who what result from",
     "kind region from to reason verdict outcome",
+    ("namespace procedure calls refused failed over_budget p50_ms p99_ms over_regions waiters run_ms "
+     "budget_percent last_error"),
     "verb doc arguments role",
     "name type required default doc",
     "name value labels",

@@ -103,6 +103,13 @@ TEST(render_for_a_terminal_leaves_out_aliases_and_the_least_useful_columns)
     check_terminal("{\"coming\":1,\"going\":2,\"outgoing\":2}", 80, "coming    1\noutgoing  2");
 }
 
+TEST(render_for_a_terminal_names_a_procedure_before_its_counts)
+{
+    check_terminal(
+        "[{\"calls\":3,\"failed\":1,\"namespace\":\"shop\",\"procedure\":\"take\"}]", 30,
+        "namespace  procedure  calls\nshop       take           3\n(1 more column: ask)");
+}
+
 TEST(render_for_a_terminal_wraps_at_spaces_or_between_characters)
 {
     check_terminal("[{\"a\":\"store 1 is being drained now\",\"b\":1},"

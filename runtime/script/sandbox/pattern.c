@@ -524,6 +524,7 @@ static void add_replacement(struct matcher *m, luaL_Buffer *out, const char *s, 
     } else if (!lua_isstring(L, -1)) {
         luaL_error(L, "a replacement must be a string, not a %s", luaL_typename(L, -1));
     }
+    script_sandbox_spell(L, -1);
     luaL_addvalue(out);
 }
 
@@ -538,6 +539,7 @@ static int l_gsub(lua_State *L)
                   type == LUA_TNUMBER || type == LUA_TSTRING || type == LUA_TFUNCTION ||
                       type == LUA_TTABLE,
                   3, "a string, function or table is expected");
+    script_sandbox_spell(L, 3);
     if (type == LUA_TNUMBER) /* replaces the argument by its text, once for all matches */
         lua_tostring(L, 3);
     script_sandbox_charge_numbers(L, 4, 4);

@@ -59,6 +59,7 @@ void script_sandbox_tostring(lua_State *L, int index)
     case LUA_TNUMBER:
     case LUA_TSTRING:
         lua_pushvalue(L, index);
+        script_sandbox_spell(L, -1);
         lua_tostring(L, -1);
         return;
     case LUA_TBOOLEAN:

@@ -8,6 +8,12 @@ int script_sandbox_open(lua_State *L);
 /* Pushes the value at `index` as text. Calls __tostring if there is one. Else the text of a table or function is only
  * the name of its type, because its address would differ from run to run. May raise a Lua error. */
 void script_sandbox_tostring(lua_State *L, int index);
+/* Call it before a value that may be a number is used as text. */
+static inline void script_sandbox_spell(lua_State *L, int index)
+{
+    if (lua_type(L, index) == LUA_TNUMBER && script_state_of(L)->spell != NULL)
+        script_state_of(L)->spell(L, index);
+}
 /* Charges `n` instructions, but only in an app: the budget of a merge function must end at the same instruction in
  * every release. For work that is as fast as memcmp(), `n` is the bytes divided by SCRIPT_COPIED_BYTES. */
 enum { SCRIPT_COPIED_BYTES = 1024 };

@@ -77,6 +77,8 @@ struct script_state {
     /* number of the current plan; view objects of an earlier plan are refused */
     uint64_t plan_number;
     struct script_app *app; /* whose procedures run in this state */
+    /* may replace the number at `index`, which is about to become text, with a better text; NULL: it stays */
+    void (*spell)(lua_State *L, int index);
 };
 
 struct script_state_config {

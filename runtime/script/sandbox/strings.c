@@ -293,6 +293,8 @@ static int l_format(lua_State *L)
             return luaL_argerror(L, index, "no value for this conversion");
         if (item.conversion != 's' && item.conversion != 'q')
             script_limit_charge_digits(L, index);
+        else
+            script_sandbox_spell(L, index);
         switch (item.conversion) {
         case 'c':
             luaL_addchar(&out, (char)luaL_checkinteger(L, index));

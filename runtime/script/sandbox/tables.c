@@ -59,6 +59,7 @@ static int l_concat(lua_State *L)
     luaL_buffinit(L, &out);
     for (int64_t i = first; i <= last; i++) { /* 64 bits, because `last` may be the greatest int */
         lua_rawgeti(L, 1, (int)i);
+        script_sandbox_spell(L, -1);
         uint64_t len = lua_objlen(L, -1);
         if (!lua_isstring(L, -1))
             return luaL_error(L, "item %d of the list is a %s, not a string", (int)i,

@@ -52,6 +52,7 @@ end
 
 local function take_effect(self, outcome)
   for line in outcome.log:gmatch '(.-)\n' do self.log[#self.log + 1] = line end
+  for line in outcome.warnings:gmatch '(.-)\n' do self:_warn(line) end
   apply(self, outcome.writes)
 end
 

@@ -12,6 +12,7 @@ local tables = require 'flotilla.sim.tables'
 ---@field timeout number   seconds that a call may take
 ---@field user string?     alone: the caller of the next calls
 ---@field log string[]     alone: the lines that procedures have logged
+---@field warnings string[]  likely mistakes of the procedures, each once
 ---@field get fun(self: Sim.App, key: string): string?
 ---@field put fun(self: Sim.App, key: string, value: string)
 ---@field delete fun(self: Sim.App, key: string)
@@ -23,6 +24,8 @@ local app = { timeout = 60 }
 app.__index = app
 
 local CALLERS_SECONDS = 600
+
+local printed = {} ---@type table<string, boolean>  warnings, of all apps
 
 ---@class Sim.Call
 ---@field app Sim.App
@@ -102,6 +105,17 @@ function app:push(changes)
   self.files = files
 end
 
+--- Notes a warning, and prints it for the author of the spec. Its text names file and line, so once is enough.
+---@param line string
+function app:_warn(line)
+  for _, known in ipairs(self.warnings) do
+    if known == line then return end
+  end
+  self.warnings[#self.warnings + 1] = line
+  if not printed[line] then io.stderr:write('\n', line, '\n') end
+  printed[line] = true
+end
+
 local function read_folder(dir)
   local files = folder.read_all(dir, '', {})
   for name in pairs(files) do
@@ -117,7 +131,7 @@ function app:_open(source)
   if type(source) ~= 'string' and type(source) ~= 'table' then
     error("expected the app's folder, such as '.', or its files, such as { ['procedures/hello.lua'] = text }", 0)
   end
-  self.files = {}
+  self.files, self.warnings = {}, {}
   self:push(type(source) == 'table' and source or read_folder(source))
   return self
 end

@@ -9,6 +9,7 @@ local scheduler = require 'flotilla.sim.scheduler'
 ---@field cluster Sim.Cluster
 ---@field namespace string
 ---@field id integer  of the namespace
+---@field is_new boolean  the namespace was created for the push that comes next
 local hosted = setmetatable({}, { __index = app })
 hosted.__index = hosted
 
@@ -24,6 +25,12 @@ function hosted:_load(files)
     return (ok or not result:find '^app.push: SERVER_IS_BUSY') and result
   end, nil, 'the app is pushed')
   if type(pushed) == 'string' then return pushed end
+  if pushed.needs_history and self.is_new then -- as with flotilla app push
+    c:admin('namespace.alter', { name = self.namespace, history = '5m' })
+  elseif pushed.needs_history then
+    self:_warn(('warning: %s reads a snapshot, so its calls fail until the namespace has a history'):format(pushed.needs_history))
+  end
+  self.is_new = false
   c:wait(function()
     for _, node in ipairs(c:ask('app.history', { namespace = self.namespace }).nodes) do
       if node.is_up and node.revision ~= pushed.revision then return false end
@@ -61,9 +68,10 @@ end
 ---@return Sim.App
 function cluster:app(source, namespace)
   namespace = namespace or 'app'
-  if not pcall(self._namespace_id, self, namespace) then self:namespace(namespace, { mode = 'txn' }) end
+  local is_new = not pcall(self._namespace_id, self, namespace)
+  if is_new then self:namespace(namespace, { mode = 'txn' }) end
   self.calls = self.calls or {}
   self.scheduler = self.scheduler or scheduler.new(function() return self:now() end, function(seconds) advance(self, seconds) end)
-  local fields = { cluster = self, scheduler = self.scheduler, namespace = namespace, id = self:_namespace_id(namespace) }
+  local fields = { cluster = self, scheduler = self.scheduler, namespace = namespace, id = self:_namespace_id(namespace), is_new = is_new }
   return setmetatable(fields, hosted):_open(source)
 end
