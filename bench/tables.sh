@@ -26,10 +26,10 @@ start_with_app() {
     cp -r bench/table_app "$dir/app"
     sed -i "s/random(1000000)/random(${thousands}000)/" "$dir/app/procedures/table_write.lua"
     retry "$flotilla" app push "$dir/app" -n app
-    retry lead 1 a
+    retry lead 1 "(0)"
 }
 
-region_field() { "$flotilla" region find -n app "$1" -o json | jq -r ".$2"; }
+region_field() { "$flotilla" region find -n app --parts "$1" -o json | jq -r ".$2"; }
 
 # lead STORE KEY: succeeds if that store leads the key's region, and else asks for that.
 lead() {
@@ -40,7 +40,7 @@ lead() {
 
 # split_for STORE PARTS: the key of these parts begins a region, which that store leads.
 split_for() {
-    retry "$flotilla" region split -n app "($2)"
+    retry "$flotilla" region split -n app --parts "($2)"
     retry lead "$1" "($2)"
 }
 

@@ -63,10 +63,10 @@ run 1 dev app indexes nothing -n shop
 errs 'no table or index nothing'
 
 case_of 'the command finds a plain write, and repairs a lost state'
-run 0 anna kv delete -n shop "('users.by_email', 'e5')"
+run 0 anna kv delete -n shop --parts "('users.by_email', 'e5')"
 run 1 dev app indexes users -n shop
 errs "the row ('users', 5) has no entry"
-run 0 anna kv delete -n shop "('.tables', 'users')"
+run 0 anna kv delete -n shop --parts "('.tables', 'users')"
 run 0 dev app indexes -n shop --rebuild
 until_says 5 anna call -n shop find e5
 until_does dev app indexes -n shop

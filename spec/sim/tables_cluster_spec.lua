@@ -109,6 +109,7 @@ describe('tables on a cluster', function()
     local app = c:app(revision { 'by_city' })
     c:split(keys.encode 'users', 'app')
     c:split(keys.encode 'users.by_city', 'app')
+    c:settle()
     insert(app, 1, 10)
     local before = calls_over_regions()
     for age = 1, 20 do app:call('write', 'update', 1, { age = age }) end

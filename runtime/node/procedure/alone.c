@@ -576,7 +576,7 @@ static void conclude(struct procedure_alone *a)
     a->is_guess =
         a->is_guess && (a->has_stayed || would_stay_in_batch(a)) && kind != PROCEDURE_SNAPSHOT;
     c->report.is_over_regions =
-        c->home.len > 0 && !has_wrong_home && (!a->has_stayed || snapshot != 0);
+        c->home.len > 0 && !has_wrong_home && !a->is_guess && (!a->has_stayed || snapshot != 0);
     size_t draft_bytes = a->is_large ? 0 : txn_draft_bytes(a->view.draft);
     if (kind == PROCEDURE_NO_TIMER) {
         fail(a, ERR_CANCELLED, "nothing was done");
