@@ -8,6 +8,7 @@ local state = require 'flotilla.tables.state'
 
 local ranges = {}
 
+local SAMPLE_KEYS = 4
 local OPTIONS = { from = true, to = true, after = true, limit = true, reverse = true }
 
 ---@class flotilla.TableOrder  of a key or an index
@@ -109,6 +110,19 @@ local function check_ready(tx, index)
   error(('the index %s is not ready: see flotilla app status; a procedure can ask %s:is_ready(tx)'):format(index.path, index.path), 0)
 end
 
+-- After its first fetch from a region, a call reads from the node's own replica. So a few keys go first.
+---@param tx flotilla.Tx
+---@param row_keys string[]
+---@return table<string, string>
+local function read_rows(tx, row_keys)
+  if #row_keys > SAMPLE_KEYS then
+    local sample = {}
+    for i = 1, SAMPLE_KEYS do sample[i] = row_keys[math.ceil(#row_keys * (i - 0.5) / SAMPLE_KEYS)] end
+    tx:get_many(sample)
+  end
+  return tx:get_many(row_keys)
+end
+
 ---@param tx flotilla.Tx
 ---@param index flotilla.IndexSchema
 ---@param range flotilla.TableRange?
@@ -121,7 +135,7 @@ function ranges.of_index(tx, index, range)
     local page, row_keys, before = tx:scan(scan), {}, #found
     check_ready(tx, index) -- after the scan, because a call runs at its first key
     for i, entry in ipairs(page) do row_keys[i] = (t.prefix .. entry.value):sub(1, entries.KEY_BYTES_MAX) end
-    local values = tx:get_many(row_keys)
+    local values = read_rows(tx, row_keys)
     for i, entry in ipairs(page) do
       local row = entries.row(index, entry.key, entry.value, values[row_keys[i]])
       found[#found + 1] = row and rows.present(t, row)
