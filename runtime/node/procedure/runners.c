@@ -3,7 +3,11 @@
 #include <assert.h>
 
 #include "base/container.h"
+#include "base/duration.h"
 #include "base/must.h"
+
+/* Loading an app costs more than many calls, so a runner is kept for the next burst. */
+#define TRIM_NS (2 * SECOND)
 
 static uint32_t running_max(const struct procedure_runners *all)
 {
@@ -21,6 +25,27 @@ static void free_runner(struct procedure_runners *all, struct list *link)
     all->count--;
 }
 
+static bool has_too_many(const struct procedure_runners *all)
+{
+    return all->idle_count > 2 * running_max(all);
+}
+
+static void trim_soon(struct procedure_runners *all)
+{
+    if (!has_too_many(all) || all->stopped || env_timer_active(&all->trim))
+        return;
+    all->unused = all->idle_count;
+    env_timer_start(all->workers->env, &all->trim, TRIM_NS);
+}
+
+static void trim(struct env_timer *timer)
+{
+    struct procedure_runners *all = container_of(timer, struct procedure_runners, trim);
+    for (; all->unused > 0 && has_too_many(all); all->unused--)
+        free_runner(all, all->idle.prev);
+    trim_soon(all);
+}
+
 /* The runner that was used last is first, so few of them have a Lua state. False: the ticket must wait. */
 static bool give_runner(struct procedure_runners *all, struct procedure_ticket *ticket)
 {
@@ -30,6 +55,7 @@ static bool give_runner(struct procedure_runners *all, struct procedure_ticket *
         return all->stopped;
     if (all->idle_count > 0) {
         all->idle_count--;
+        all->unused = all->unused < all->idle_count ? all->unused : all->idle_count;
         ticket->runner = container_of(list_pop_front(&all->idle), struct procedure_runner, link);
     } else if (all->count < all->max && (fiber = fiber_open()) != NULL) {
         ticket->runner = must_calloc(1, sizeof *ticket->runner);
@@ -118,8 +144,8 @@ void procedure_return_runner(struct procedure_runners *all, struct procedure_tic
     assert(!fiber_has_function(ticket->runner->fiber));
     list_push_front(&all->idle, &ticket->runner->link);
     ticket->runner = NULL;
-    if (++all->idle_count > 2 * running_max(all))
-        free_runner(all, all->idle.prev);
+    all->idle_count++;
+    trim_soon(all);
     serve_soon(all);
 }
 
@@ -142,7 +168,8 @@ void procedure_runners_init(struct procedure_runners *all, struct procedure_work
                                        .max = max,
                                        .large.free = 1,
                                        .reserving.free = reserving,
-                                       .timer.fire = serve_lines };
+                                       .timer.fire = serve_lines,
+                                       .trim.fire = trim };
     list_init(&all->idle);
 }
 
@@ -151,6 +178,7 @@ void procedure_runners_stop(struct procedure_runners *all)
     all->stopped = true;
     serve_lines(&all->timer);
     env_timer_stop(all->workers->env, &all->timer);
+    env_timer_stop(all->workers->env, &all->trim);
 }
 
 void procedure_runners_free(struct procedure_runners *all)

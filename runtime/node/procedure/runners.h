@@ -33,10 +33,11 @@ struct procedure_ticket {
 struct procedure_runners {
     struct procedure_workers *workers;
     uint32_t count, max, idle_count, paused;
+    uint32_t unused; /* runners that have been idle since `trim` was started */
     struct list idle;
     struct heap for_runner;
     struct procedure_turns large, reserving;
-    struct env_timer timer;
+    struct env_timer timer, trim;
     bool stopped;
 };
 
