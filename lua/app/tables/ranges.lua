@@ -8,7 +8,7 @@ local state = require 'flotilla.tables.state'
 
 local ranges = {}
 
-local SAMPLE_KEYS = 4
+local SAMPLE_KEYS = 2
 local OPTIONS = { from = true, to = true, after = true, limit = true, reverse = true }
 
 ---@class flotilla.TableOrder  of a key or an index
@@ -115,7 +115,7 @@ end
 ---@param row_keys string[]
 ---@return table<string, string>
 local function read_rows(tx, row_keys)
-  if #row_keys > SAMPLE_KEYS then
+  if #row_keys > 4 * SAMPLE_KEYS then
     local sample = {}
     for i = 1, SAMPLE_KEYS do sample[i] = row_keys[math.ceil(#row_keys * (i - 0.5) / SAMPLE_KEYS)] end
     tx:get_many(sample)

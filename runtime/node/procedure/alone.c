@@ -572,7 +572,7 @@ static void conclude(struct procedure_alone *a)
     bool has_wrong_home =
         kind == PROCEDURE_ALONE ||
         (a->is_guess && !c->home_is_final && first.data != NULL && !procedure_is_home(c, first));
-    assert(kind != PROCEDURE_ALONE || c->home.len == 0);
+    assert(kind != PROCEDURE_ALONE || c->home.len == 0 || a->is_guess);
     a->is_guess =
         a->is_guess && (a->has_stayed || would_stay_in_batch(a)) && kind != PROCEDURE_SNAPSHOT;
     c->report.is_over_regions =
@@ -580,6 +580,10 @@ static void conclude(struct procedure_alone *a)
     size_t draft_bytes = a->is_large ? 0 : txn_draft_bytes(a->view.draft);
     if (kind == PROCEDURE_NO_TIMER) {
         fail(a, ERR_CANCELLED, "nothing was done");
+    } else if (has_wrong_home && c->last.is_read_only && c->home.len > 0 &&
+               txn_span_has(&a->home_range, first)) {
+        c->home_is_final = true; /* it locks nothing, so any key of the region will do */
+        try_again(a);
     } else if (has_wrong_home) {
         procedure_set_wrong_home(c, first);
         procedure_send_home(alone_end(a));
@@ -705,6 +709,8 @@ static void open_view(void *alone, uint64_t snapshot, const struct err *e)
                                        .may_guess = a->unsound < UNSOUND_MAX,
                                        .is_closed = c->home.len == 0 && snapshot == 0,
                                        .ready = rows_ready };
+    if (a->is_guess && !c->home_is_final)
+        a->view.guessed_home = c->home;
     procedure_view_open(&a->view);
     if (snapshot == 0)
         procedure_claims_reserve(&a->claims, &a->view);

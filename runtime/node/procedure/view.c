@@ -55,6 +55,9 @@ static err_t check_is_open(const struct procedure_view *v, struct err *e)
 {
     if (v->failure.code != ERR_OK)
         return err_set(e, ERR_UNAVAILABLE, "%s", v->failure.msg);
+    struct bytes first = txn_draft_first_key(v->draft);
+    if (v->guessed_home.len > 0 && first.len > 0 && !bytes_equal(first, v->guessed_home))
+        return err_set(e, ERR_CALL_ELSEWHERE, "the call has another home");
     return v->is_closed ? err_set(e, ERR_CALL_ELSEWHERE, "the call has no home") : ERR_OK;
 }
 

@@ -19,7 +19,8 @@ struct procedure_view {
     uint64_t deadline;
     uint64_t snapshot; /* the stamp at which rows are fetched; 0: the present */
     bool may_guess;
-    bool is_closed; /* the call has no home yet, so its first access ends the run */
+    bool is_closed;            /* the call has no home yet, so its first access ends the run */
+    struct bytes guessed_home; /* if set, the run also ends if its first access is elsewhere */
     void (*ready)(struct procedure_view *v); /* on the loop: all requests have ended */
     struct err failure;                      /* if set, the call gets no further rows */
 
