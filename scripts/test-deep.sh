@@ -136,6 +136,7 @@ while $has_work && [ $SECONDS -lt $ends ] && [ $failed -eq 0 ]; do
     run_kind upgrades 1 tests/gate-upgrade-rules.sh
     run_kind upgrades 1 tests/gate-upgrade-calls.sh
     run_kind upgrades 1 tests/gate-upgrade-backup.sh
+    run_kind upgrades 1 tests/gate-upgrade-gateway.sh
     run_kind upgrades 1 tests/package-upgrade.sh
     run_kind upgrade-kills 2 tests/gate-upgrade-killed.sh 2
     [ -n "${rounds[released-specs]:-}" ] || run_kind released-specs 1 tests/released_specs.sh all # its seeds are fixed

@@ -36,8 +36,9 @@ end
 ---@param depth integer
 local function put_value(text, value, depth)
   if type(value) ~= 'table' then return put(text, literal(value)) end
+  if text.open[value] or depth > DEPTH_MAX then return put(text, '{...}') end
   local has_order, fields = pcall(pairs, value) -- keys that are tables have none
-  if not has_order or text.open[value] or depth > DEPTH_MAX then return put(text, '{...}') end
+  if not has_order then return put(text, '{...}') end
   text.open[value] = true
   local count = 0
   for key, field in fields do

@@ -34,6 +34,7 @@ describe('the library of apps', function()
   it('seals its modules', function()
     local app = sim.app { ['procedures/p.lua'] = procedure "require('flotilla.keys').encode = nil" }
     fails(function() app:call 'p' end, "p.lua:2: cannot set 'encode': a built%-in module is read%-only")
+    assert.is_true(app:call('.module', 'flotilla.keys', {}).fields.encode.is_function)
   end)
 
   it("names the app's line in an error", function()

@@ -24,7 +24,7 @@ describe('exact_numbers', function()
   for _, expression in ipairs {
     "'' .. x", "x .. ''", "'' .. tonumber('4000123412341231')", "'' .. x - 1 + 1", "'' .. ({ id = x }).id", 'tostring(x)',
     "('%s'):format(x)", 'table.concat { x }', "(('?'):gsub('.', x))", "(('?'):gsub('.', { ['?'] = x }))", '40001234 .. 12341231',
-    "((i64(1) .. x):sub(2))",
+    "((i64(1) .. x):sub(2))", 'string.sub(x, 1)', "string.match(x, '.*')",
   } do
     it('keeps the digits in ' .. expression, function()
       assert.equal('4000123412341231', app_of('return ' .. expression, SETTINGS):call('p', ID))

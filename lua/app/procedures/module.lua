@@ -14,7 +14,7 @@ local DEPTH_MAX = 6 -- deeper tables are described when they are used
 ---@return flotilla.ModulePart
 local function describe(value, depth, around)
   if type(value) == 'function' then return { is_function = true } end
-  if type(value) ~= 'table' then return pcall(msgpack.encode, value) and { data = value } or { fields = {} } end
+  if type(value) ~= 'table' and pcall(msgpack.encode, value) then return { data = value } end
   local fields = {}
   if around[value] or depth == DEPTH_MAX then return { fields = fields } end
   around[value] = true

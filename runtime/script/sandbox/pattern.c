@@ -364,8 +364,8 @@ static int push_captures(struct matcher *m, const char *s, const char *end, bool
 static const char *matcher_open(struct matcher *m, lua_State *L, int subject, int pattern)
 {
     size_t len, pattern_len;
-    const char *s = luaL_checklstring(L, subject, &len),
-               *p = luaL_checklstring(L, pattern, &pattern_len);
+    const char *s = script_sandbox_text(L, subject, &len),
+               *p = script_sandbox_text(L, pattern, &pattern_len);
     *m = (struct matcher){ .L = L, .begin = s, .end = s + len, .pattern_end = p + pattern_len };
     return p;
 }

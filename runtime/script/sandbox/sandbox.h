@@ -14,6 +14,12 @@ static inline void script_sandbox_spell(lua_State *L, int index)
     if (lua_type(L, index) == LUA_TNUMBER && script_state_of(L)->spell != NULL)
         script_state_of(L)->spell(L, index);
 }
+/* luaL_checklstring() for a text that may be a number. */
+static inline const char *script_sandbox_text(lua_State *L, int index, size_t *len)
+{
+    script_sandbox_spell(L, index);
+    return luaL_checklstring(L, index, len);
+}
 /* Charges `n` instructions, but only in an app: the budget of a merge function must end at the same instruction in
  * every release. For work that is as fast as memcmp(), `n` is the bytes divided by SCRIPT_COPIED_BYTES. */
 enum { SCRIPT_COPIED_BYTES = 1024 };

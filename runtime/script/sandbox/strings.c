@@ -22,7 +22,7 @@ static size_t position(lua_Integer at, size_t len)
 
 static int l_len(lua_State *L)
 {
-    luaL_checkstring(L, 1);
+    script_sandbox_text(L, 1, NULL);
     lua_pushinteger(L, (lua_Integer)lua_objlen(L, 1));
     return 1;
 }
@@ -30,7 +30,7 @@ static int l_len(lua_State *L)
 static int l_sub(lua_State *L)
 {
     size_t len;
-    const char *s = luaL_checklstring(L, 1, &len);
+    const char *s = script_sandbox_text(L, 1, &len);
     script_sandbox_charge_numbers(L, 2, 3);
     size_t from = position(luaL_checkinteger(L, 2), len),
            to = position(luaL_optinteger(L, 3, -1), len);
@@ -45,7 +45,7 @@ static int l_sub(lua_State *L)
 static int l_byte(lua_State *L)
 {
     size_t len;
-    const char *s = luaL_checklstring(L, 1, &len);
+    const char *s = script_sandbox_text(L, 1, &len);
     script_sandbox_charge_numbers(L, 2, 3);
     lua_Integer first = luaL_optinteger(L, 2, 1);
     size_t from = position(first, len), to = position(luaL_optinteger(L, 3, first), len);
@@ -91,7 +91,7 @@ static void charge_result(lua_State *L, uint64_t len)
 static int l_rep(lua_State *L)
 {
     size_t len, separator_len;
-    const char *s = luaL_checklstring(L, 1, &len);
+    const char *s = script_sandbox_text(L, 1, &len);
     script_sandbox_charge_numbers(L, 2, 2);
     lua_Number n = luaL_checknumber(L, 2);
     const char *separator = luaL_optlstring(L, 3, "", &separator_len);
@@ -118,7 +118,7 @@ static int l_rep(lua_State *L)
 static int change_bytes(lua_State *L, int (*change)(int), bool backwards)
 {
     size_t len;
-    const char *s = luaL_checklstring(L, 1, &len);
+    const char *s = script_sandbox_text(L, 1, &len);
     luaL_Buffer out;
     script_limit_charge(L, len / 8); /* one instruction for 8 bytes */
     luaL_buffinit(L, &out);
@@ -228,7 +228,7 @@ static void add_fraction(lua_State *L, luaL_Buffer *out, const struct format_ite
 static void add_quoted(lua_State *L, luaL_Buffer *out, int index)
 {
     size_t len;
-    const char *s = luaL_checklstring(L, index, &len);
+    const char *s = script_sandbox_text(L, index, &len);
     script_limit_charge(L, len / 8); /* as in change_bytes() */
     luaL_addchar(out, '"');
     for (size_t i = 0; i < len; i++) {
@@ -262,7 +262,7 @@ static void add_text(lua_State *L, luaL_Buffer *out, const struct format_item *i
 static int l_format(lua_State *L)
 {
     size_t len;
-    const char *p = luaL_checklstring(L, 1, &len), *end = p + len;
+    const char *p = script_sandbox_text(L, 1, &len), *end = p + len;
     int top = lua_gettop(L), index = 1;
     luaL_Buffer out;
     script_limit_charge_bytes(L, len);
