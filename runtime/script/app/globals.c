@@ -123,8 +123,9 @@ static int l_pcall(lua_State *L)
 /* pairs() and next(). The upvalue is the sandbox's function, which has none. */
 static int l_list_fields(lua_State *L)
 {
-    if (lua_type(L, 1) == LUA_TUSERDATA && luaL_getmetafield(L, 1, "__index")) /* it is sealed */
-        lua_replace(L, 1);
+    if (lua_type(L, 1) == LUA_TUSERDATA && !script_app_of(L)->run.is_trusted &&
+        luaL_getmetafield(L, 1, "__index"))
+        lua_replace(L, 1); /* the fields of a sealed object */
     luaL_checktype(L, 1, LUA_TTABLE);
     script_app_complete_row(L, 1);
     return lua_tocfunction(L, lua_upvalueindex(1))(L);

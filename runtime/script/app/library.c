@@ -65,6 +65,7 @@ static void call_for_free(lua_State *L)
     s->budget = budget;
     s->unchecked_bytes = 0;
     s->clock.next_look = instructions;
+    script_limit_begin(s); /* the hook has counted some of them */
     if (status != 0)
         lua_error(L);
 }

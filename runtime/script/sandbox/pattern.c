@@ -466,8 +466,8 @@ static int next_match(lua_State *L)
 
 static int l_gmatch(lua_State *L)
 {
-    luaL_checkstring(L, 1);
-    luaL_checkstring(L, 2);
+    script_sandbox_text(L, 1, NULL);
+    script_sandbox_text(L, 2, NULL);
     lua_settop(L, 2);
     lua_pushinteger(L, 0);
     lua_pushcclosure(L, next_match, 3);
