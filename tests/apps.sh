@@ -153,7 +153,7 @@ function Shelf:take(tx, item, count)
   if count > 5 then return nil, 'too many' end
   return tx:add(self.prefix .. item, -count)
 end
-return { limits = { cart = 7 }, shelf = setmetatable({ prefix = 'shelf/' }, { __index = Shelf }) }
+return { encode = json.encode, limits = { cart = 7 }, shelf = setmetatable({ prefix = 'shelf/' }, { __index = Shelf }) }
 LUA
 run 0 anna app push "$tmp/bank" -n books
 stock() { anna console --eval "db = use 'books' stock = db:require 'lib.stock' $1"; }
@@ -161,6 +161,10 @@ run 0 stock "print(stock.limits.cart, stock.absent, stock.shelf:take(db, 'pear',
 says $'7\tnil\t-2\tnil\ttoo many'
 run 0 stock "print(db:get 'shelf/pear', db:require('flotilla.keys').decode(db:require('flotilla.keys').encode('a', 5)))"
 says $'-2\ta\t5'
+run 0 stock 'print(stock.encode { city = db.null })'
+says '{"city":null}'
+run 0 stock "return db:require 'flotilla.keys'"
+says decode
 run 1 stock 'stock.shelf:take(db, print)'
 errs 'a function cannot be sent'
 

@@ -143,6 +143,7 @@ return function(host, namespace)
   end
 
   db.require = app_modules
+  db.null = '\0json.null\0' -- as in app/procedures/module.lua
 
   function db.snapshot(_, body, options) return snapshot.take(call, body, options) end
 

@@ -2,6 +2,7 @@
 -- has its functions called. lib/app_modules.lua is the other side.
 
 local DEPTH_MAX = 6 -- deeper tables are described when they are used
+local NULL = '\0json.null\0' -- db.null of the console: a table that is sent loses a real null
 
 ---@class flotilla.ModulePart one of these, or none for nil
 ---@field data? any
@@ -21,6 +22,14 @@ local function describe(value, depth, around)
   for name, field in pairs(value) do fields[name] = describe(field, depth + 1, around) end
   around[value] = nil
   return { fields = fields }
+end
+
+---@param value any
+---@return any
+local function with_nulls(value)
+  if type(value) ~= 'table' then return value == NULL and json.null or value end
+  for name, field in pairs(value) do value[name] = with_nulls(field) end
+  return value
 end
 
 --- Returns the results of a function. An iterator cannot be sent, so it becomes the list of what it yields first.
@@ -46,7 +55,7 @@ return function(tx, name, path, stand_ins, ...)
   end
   if not stand_ins then return describe(part, 0, {}) end
   if type(part) ~= 'function' then error(("the module '%s' no longer has this function: require it again"):format(name), 0) end
-  local arguments = { ... }
+  local arguments = with_nulls { ... }
   for i, role in pairs(stand_ins) do arguments[i] = role == 'tx' and tx or owner end
   return sendable(part(unpack(arguments, 1, select('#', ...))))
 end
