@@ -12,7 +12,8 @@ target_include_directories(layer_cli PRIVATE ${CMAKE_CURRENT_SOURCE_DIR})
 embed_files(layer_cli cli_scripts ${CMAKE_CURRENT_SOURCE_DIR}/lua cli.lua commands.lua help.lua main.lua preview.lua forecast.lua forecast_text.lua latencies.lua survival.lua history.lua policy_changes.lua app_changes.lua param_value.lua param_labels.lua
   app_tables.lua redis_client.lua redis_import.lua redis_types.lua)
 embed_files(layer_cli policy_template ${CMAKE_CURRENT_SOURCE_DIR}/policy_template rules/eu.lua spec/eu_spec.lua .busted .luarc.json)
-embed_files(layer_cli app_template ${CMAKE_CURRENT_SOURCE_DIR}/app_template app.settings.lua procedures/count.lua spec/count_spec.lua)
+embed_files(layer_cli app_template ${CMAKE_CURRENT_SOURCE_DIR}/app_template app.settings.lua procedures/count.lua spec/count_spec.lua
+  tables.lua procedures/sign_up.lua spec/sign_up_spec.lua)
 
 # `policy new` and `policy test` look beside the program, so the build directory gets the layout of an installation.
 file(MAKE_DIRECTORY ${CMAKE_BINARY_DIR}/share/flotilla ${CMAKE_BINARY_DIR}/share/lua ${CMAKE_BINARY_DIR}/lib/lua)

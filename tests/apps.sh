@@ -21,7 +21,7 @@ case_of 'an app that does not load is refused, and leaves no namespace'
 run 0 "$f" app new "$shop"
 if command -v busted >/dev/null; then
     run 0 "$f" app test "$shop"
-    says '2 successes'
+    says '3 successes'
 else
     echo 'SKIP: busted is missing, so the spec of a new app was not run'
 fi

@@ -114,7 +114,7 @@ static int run_new(struct cli *cli, int argc, char **argv)
     if (code == CLI_OK)
         fputs(
             is_app
-                ? "\nEdit the procedure and its spec, and run `flotilla app test` in the folder.\n"
+                ? "\nEdit the procedures and specs, and run `flotilla app test` in the folder.\n"
                   "To use the app, give the folder to `flotilla app push -n NAMESPACE`.\n"
                 : "\nEdit the rule and its spec, and run `flotilla policy test` in the folder.\n"
                   "To use the rule, give the folder to `flotilla policy push`.\n",
@@ -189,7 +189,7 @@ const struct cli_command cli_policy_folder_commands[] = {
       .run = run_test },
     { .name = "app new",
       .arguments = "DIR",
-      .summary = "write a folder with a procedure and its spec",
+      .summary = "write a folder with procedures, a table and specs",
       .detail =
           "Also writes the settings with which busted and editors (LuaLS) find this installation. DIR must be new or empty.\n",
       .examples = "flotilla app new shop\n",
