@@ -158,6 +158,7 @@ static const struct {
     { "app.rollback", "a" },
     { "app.revision", "a" },
     { "app.history", "aoy" },
+    { "app.timers", "a" },
     { "app.export", "ab" },
     { "store.procedures", "aoy" },
 };

@@ -1,0 +1,124 @@
+-- flotilla: lib/app_timers.lua
+--
+-- Lists and cancels the timers and jobs of an app. A namespace may have millions of timers, so each function does one page.
+
+local db = require 'lib.db'
+
+local app_timers = {}
+
+local CANCEL_KEYS = 500 -- of one call
+
+---@class kv.Timer
+---@field key string
+---@field procedure string
+---@field due_in_s number  below 0: it is late
+---@field every_s? number
+---@field failures integer
+
+---@class kv.TimerFilter
+---@field namespace string
+---@field from? string
+---@field to? string
+---@field procedure? string
+---@field failing? boolean
+
+--- Returns the next timers that pass the filter, perhaps none. Those of jobs are left out.
+---@param filter kv.TimerFilter
+---@param host kv.Host
+---@return kv.Timer[]
+---@return string? next  the `from` of the next page
+local function read_page(filter, host)
+  local page, timers = host.call('app.timers', { namespace = filter.namespace, from = filter.from, to = filter.to }), {}
+  for _, row in ipairs(page.timers) do
+    local timer = { key = row.key, procedure = row.procedure, due_in_s = (row.due_ms - page.now_ms) / 1000, failures = row.failures }
+    if row.procedure == '.every' and type(row.arguments[1]) == 'string' and type(row.arguments[2]) == 'number' then
+      timer.procedure, timer.every_s = row.arguments[1], row.arguments[2] / 1000
+    end
+    local passes = timer.procedure == (filter.procedure or timer.procedure) and (timer.failures > 0 or not filter.failing)
+    if passes and timer.procedure ~= '.job' then timers[#timers + 1] = timer end
+  end
+  return timers, page.next
+end
+
+---@param filter kv.TimerFilter
+---@param host kv.Host
+---@return { timers: kv.Timer[], next: string? }
+function app_timers.list(filter, host)
+  local timers, next_key = read_page(filter, host)
+  return { timers = timers, next = next_key }
+end
+
+--- Returns a row for each procedure, which counts its timers.
+---@param filter kv.TimerFilter
+---@param host kv.Host
+---@return { procedures: { procedure: string, timers: integer, failing: integer, first_due_in_s: number }[], next: string? }
+function app_timers.count(filter, host)
+  local timers, next_key = read_page(filter, host)
+  local rows, by_name = {}, {}
+  for _, timer in ipairs(timers) do
+    local row = by_name[timer.procedure] or { procedure = timer.procedure, timers = 0, failing = 0, first_due_in_s = math.huge }
+    if row.timers == 0 then by_name[row.procedure], rows[#rows + 1] = row, row end
+    row.timers, row.failing = row.timers + 1, row.failing + math.min(timer.failures, 1)
+    row.first_due_in_s = math.min(row.first_due_in_s, timer.due_in_s)
+  end
+  return { procedures = rows, next = next_key }
+end
+
+-- Calls a built-in procedure. One that has waited in line for too long has done nothing, and is called again.
+---@param host kv.Host
+---@param namespace string
+---@param procedure string
+---@return any ...
+local function call(host, namespace, procedure, ...)
+  local result, more = db(host, namespace):call(procedure, ...)
+  if result == nil then error(('%s: the cluster is too busy for %s: try again'):format(more.code, procedure), 0) end
+  return result, more
+end
+
+-- Cancels the timers `first` to `last`, and returns their number. The values of their keys count for the budget of a call.
+---@param host kv.Host
+---@param namespace string
+---@param timers kv.Timer[]
+---@param first integer
+---@param last integer
+---@return integer
+local function cancel_some(host, namespace, timers, first, last)
+  if last - first < CANCEL_KEYS then
+    local is_done, result = pcall(call, host, namespace, '.cancel', { unpack(timers, first, last) })
+    if is_done then return result end
+    if first == last or not tostring(result):find 'CALL_OVER_BUDGET' and not tostring(result):find 'TOO_LARGE' then error(result, 0) end
+  end
+  local middle = math.floor((first + last) / 2)
+  return cancel_some(host, namespace, timers, first, middle) + cancel_some(host, namespace, timers, middle + 1, last)
+end
+
+--- The timers of built-in procedures stay: they remove rows that nothing else would.
+---@param filter kv.TimerFilter
+---@param host kv.Host
+---@return { cancelled: integer, next: string? }
+function app_timers.cancel(filter, host)
+  local listed, next_key = read_page(filter, host)
+  local timers = {}
+  for _, timer in ipairs(listed) do
+    if timer.every_s or timer.procedure:sub(1, 1) ~= '.' then timers[#timers + 1] = { key = timer.key, procedure = timer.procedure } end
+  end
+  return { cancelled = timers[1] and cancel_some(host, filter.namespace, timers, 1, #timers) or 0, next = next_key }
+end
+
+---@param arguments { namespace: string, from: string? }
+---@param host kv.Host
+---@return { jobs: flotilla.Job[], next: string? }
+function app_timers.jobs(arguments, host)
+  local has_app, jobs, next_key = pcall(call, host, arguments.namespace, '.jobs', arguments.from)
+  if not has_app and not tostring(jobs):find 'the namespace has no app' then error(jobs, 0) end
+  return { jobs = has_app and jobs or {}, next = next_key }
+end
+
+---@param arguments { namespace: string, name: string }
+---@param host kv.Host
+---@return { cancelled: integer }
+function app_timers.cancel_job(arguments, host)
+  return { cancelled = (call(host, arguments.namespace, '.cancel', {}, arguments.name)) }
+end
+
+return app_timers

@@ -1,0 +1,64 @@
+-- flotilla: lib/verbs/app_timers.lua
+--
+-- The verbs for the timers and jobs of an app. Their command is in cli/lua/app_timers.lua.
+
+local NAMESPACE = { name = 'namespace', type = 'string', required = true, doc = 'the namespace of the app' }
+local FROM = { name = 'from', type = 'string', doc = 'the first key, such as the `next` of the last page' }
+local FILTER = {
+  NAMESPACE, FROM, { name = 'to', type = 'string', doc = 'the key after the last one' },
+  { name = 'procedure', type = 'string', doc = 'only timers of this procedure' },
+  { name = 'failing', type = 'boolean', doc = 'only those whose last run has failed' },
+}
+
+---@param name string
+---@return fun(arguments: table, host: kv.Host): table
+local function running(name)
+  return function(arguments, host) return require('lib.app_timers')[name](arguments, host) end
+end
+
+---@type kv.Verb[]
+return {
+  {
+    name = 'app.timers', doc = 'A page of the timers of an app.', args = FILTER, run = running 'list',
+    command = {
+      summary = 'list or cancel the timers and jobs of an app', arguments = '[KEY]',
+      run = function(_, given, words) return require 'app_timers'(given, words[1]) end,
+      options = {
+        { name = 'prefix', argument = 'PREFIX', doc = 'only timers whose keys begin with this' },
+        { name = 'from', argument = 'KEY', doc = 'only timers from this key on' },
+        { name = 'parts', doc = [[keys are lists of parts: "('users', 42)"]] },
+        { name = 'procedure', argument = 'NAME', doc = 'only timers and jobs of this procedure' },
+        { name = 'failing', doc = 'only timers and jobs that fail' },
+        { name = 'jobs', doc = 'only jobs' },
+        { name = 'job', argument = 'NAME', doc = 'only this job' },
+        { name = 'limit', argument = 'N', doc = 'list so many timers, at most 10000 (default: 100)' },
+        { name = 'count', doc = 'count the timers of each procedure' },
+        { name = 'cancel', doc = 'cancel all timers that are selected, or the --job' },
+      },
+      detail = [[
+Lists the jobs, and then the timers in the order of their keys. A timer whose due_in_s is below 0 is late. Raw output has
+only the timers, or with --jobs only the jobs. KEY selects the timer of that key.
+]],
+      examples = {
+        'flotilla app timers -n shop', 'flotilla app timers -n shop --count', 'flotilla app timers -n shop stock/apple --cancel',
+        'flotilla app timers -n shop --procedure release --failing --cancel', 'flotilla app timers -n shop --job reprice --cancel',
+      },
+    },
+  },
+  {
+    name = 'app.count_timers', request = 'app.timers', doc = 'Counts a page of the timers of an app.', args = FILTER,
+    run = running 'count', command = false,
+  },
+  {
+    name = 'app.cancel_timers', request = 'app.timers', doc = 'Cancels a page of the timers of an app.', args = FILTER,
+    run = running 'cancel', command = false,
+  },
+  {
+    name = 'app.jobs', request = 'app.timers', doc = 'A page of the jobs of an app.', args = { NAMESPACE, FROM },
+    run = running 'jobs', command = false,
+  },
+  {
+    name = 'app.cancel_job', request = 'app.timers', doc = 'Cancels a job of an app.', run = running 'cancel_job', command = false,
+    args = { NAMESPACE, { name = 'name', type = 'string', required = true, doc = 'of the job' } },
+  },
+}
