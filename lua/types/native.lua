@@ -37,6 +37,24 @@ function native.milliseconds(delay) end
 ---@return string arguments  a list in MessagePack
 function native.timer(key) end
 
+--- Returns a copy that no call can change, also of the tables in it.
+---@generic T
+---@param t T
+---@return T
+function native.seal(t) end
+
+---@return string name  of the running revision: its cluster, a dash, and a part that ascends with the pushes there
+---@return integer number
+function native.revision() end
+
+--- Notes that the call has read a state of a table with the name of its revision. In a batch that does not count, because
+--- the state may never be committed.
+function native.note_settled() end
+
+--- Returns true if a call of this store has noted that, and this one is in a batch whose region has its revision.
+---@return boolean
+function native.is_settled() end
+
 ---@alias flotilla.Digest fun(text: string): string
 
 native.sha256 = nil ---@type flotilla.Digest

@@ -14,6 +14,7 @@ struct script_app {
         int chunks;     /* module's name -> its compiled file */
         int procedures; /* name -> what app.c knows about it */
         int modules;    /* module's name -> what it has returned during this call */
+        int tables;     /* what SCRIPT_APP_TABLES has returned, if that is sealed; else 0 */
         int tx, entries;
         int library, sealed_library; /* module's name -> what it has returned; its sealed copy */
         int library_globals;
@@ -21,8 +22,11 @@ struct script_app {
         int redis, redis_call; /* SCRIPT_APP_REDIS, and what runs redis.call(); 0: not loaded */
     } refs;                    /* in the registry */
     const void *tx;
-    lua_CFunction tonumber; /* of the sandbox */
+    const char *snapshot_file; /* of some procedure with `snapshot = true`, in `files`; or NULL */
+    lua_CFunction tonumber;    /* of the sandbox */
     struct buf packed, text;
+    bool lists_keep_nulls;                /* the setting; `state->spell` stands for exact_numbers */
+    uint64_t rounded_numbers, lost_nulls; /* how often the lack of a setting has shown */
 
     struct script_app_run {
         struct script_app_call *call; /* NULL: the files are being loaded */
@@ -59,6 +63,7 @@ static inline void script_app_push_bytes(lua_State *L, struct bytes b)
 
 /* ---- app.c ---- */
 
+void script_app_files_settle(struct script_app_files *files);
 /* Pushes the function of `call->procedure`, and sets the call's flags. False: there is none. */
 bool script_app_push_procedure(lua_State *L, struct script_app *app, struct script_app_call *call);
 /* True if the run has ended for a cause that is not in the procedure, such as a lock, or too little room. */
@@ -76,6 +81,29 @@ bool script_app_library_has(struct bytes module);
 bool script_app_library_push(lua_State *L, int name);
 bool script_app_library_push_sealed(lua_State *L, int name);
 void script_app_library_push_name(lua_State *L, struct bytes procedure); /* of its module */
+/* Pushes the text of 'flotilla.show' for the value at `index`. That costs the call no instructions. */
+void script_app_library_show(lua_State *L, int index);
+
+/* ---- mistakes.c ---- */
+
+#define SCRIPT_APP_SETTINGS "app.settings.lua" /* no module can have this name */
+void script_app_read_settings(lua_State *L, struct script_app *app, struct bytes text);
+/* Tells specs and traces of a likely mistake in the running line. Changes nothing else, not even the budget. */
+void script_app_warn(lua_State *L, const char *text);
+/* Warns if a text that is stored has a rounded number. */
+void script_app_check_digits(lua_State *L, struct script_app *app, struct bytes text);
+void script_app_warn_of_nulls(lua_State *L);
+
+/* ---- digits.c ---- */
+
+void script_app_digits_open(lua_State *L);      /* adds a global to the table on top of the stack */
+void script_app_spell(lua_State *L, int index); /* as script_state.spell */
+/* Replaces `out` with a source that compiles like `text`, and in which `..` keeps all digits. */
+void script_app_wrap_operands(struct bytes text, struct buf *out);
+
+/* ---- revision.c ---- */
+
+void script_app_revision_open(lua_State *L); /* adds functions to the table on top of the stack */
 
 /* ---- native.c ---- */
 

@@ -157,6 +157,15 @@ void script_app_library_push_name(lua_State *L, struct bytes procedure)
     lua_concat(L, 2);
 }
 
+void script_app_library_show(lua_State *L, int index)
+{
+    lua_pushliteral(L, "flotilla.show");
+    script_app_library_push(L, lua_gettop(L));
+    lua_remove(L, -2);
+    lua_pushvalue(L, index);
+    call_for_free(L);
+}
+
 /* The upvalue is the require() of the app. */
 static int l_require(lua_State *L)
 {
@@ -175,6 +184,9 @@ void script_app_library_open(lua_State *L, struct script_app *app)
     lua_pushcclosure(L, l_require, 1);
     lua_setfield(L, -2, "require");
     script_app_native_open(L);
+    script_app_revision_open(L);
+    lua_pushcfunction(L, l_seal_copy);
+    lua_setfield(L, -2, "seal");
     lua_setfield(L, -2, "native");
     lua_getmetatable(L, LUA_GLOBALSINDEX); /* all others are those of the app */
     lua_setmetatable(L, -2);
