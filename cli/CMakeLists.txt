@@ -10,7 +10,7 @@ add_layer(cli USES base import txn assert backup recover env uv fields proto dec
   TESTS backup/backup_create_test.c text_test.c show_test.c data/input_test.c data/jsonl_test.c new_file_test.c progress_test.c run_test.c)
 target_include_directories(layer_cli PRIVATE ${CMAKE_CURRENT_SOURCE_DIR})
 embed_files(layer_cli cli_scripts ${CMAKE_CURRENT_SOURCE_DIR}/lua cli.lua commands.lua help.lua main.lua preview.lua forecast.lua forecast_text.lua latencies.lua survival.lua history.lua policy_changes.lua app_changes.lua param_value.lua param_labels.lua
-  app_tables.lua redis_client.lua redis_import.lua redis_types.lua)
+  app_tables.lua app_timers.lua redis_client.lua redis_import.lua redis_types.lua)
 embed_files(layer_cli policy_template ${CMAKE_CURRENT_SOURCE_DIR}/policy_template rules/eu.lua spec/eu_spec.lua .busted .luarc.json)
 embed_files(layer_cli app_template ${CMAKE_CURRENT_SOURCE_DIR}/app_template app.settings.lua procedures/count.lua spec/count_spec.lua)
 

@@ -18,7 +18,7 @@ for name, body in pairs {
   every = "jobs.every(tx, ...)",
   tick = "tx:add('tick/' .. math.floor(tx.now / 1000), 1) if tx.now % 3000 < 1000 then tx:put('refused', '') return nil, 'no' end",
   later = "for i = 1, ... do tx:schedule(('t/%05d'):format(i), '1h', i % 2 == 0 and 'finish' or 'get') end",
-  large = "local key = ... tx:put(key, ('x'):rep(900):rep(1000)) tx:schedule(key, '1h', 'finish')",
+  large = "local key = ... tx:put(key, ('x'):rep(120):rep(1000)) tx:schedule(key, '1h', 'finish')",
 } do
   FILES['procedures/' .. name .. '.lua'] = "local jobs = require 'flotilla.jobs'\nreturn function(tx, ...)\n" .. body .. '\nend'
 end
@@ -160,7 +160,7 @@ describe('the verbs for timers', function()
 
   it('cancel timers whose keys have large values', function()
     open({ stores = 1 }, 0, {})
-    for i = 1, 20 do app:call('large', 'k' .. i) end
-    assert.equal(20, select(2, pages('app.cancel_timers', 'cancelled', {})))
+    for i = 1, 150 do app:call('large', 'k' .. i) end
+    assert.equal(150, select(2, pages('app.cancel_timers', 'cancelled', {})))
   end)
 end)
