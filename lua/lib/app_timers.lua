@@ -6,7 +6,8 @@ local db = require 'lib.db'
 
 local app_timers = {}
 
-local CANCEL_KEYS = 500 -- of one call
+local CANCEL_KEYS = 1000 -- of one call
+local DOT = ('.'):byte()
 
 ---@class kv.Timer
 ---@field key string
@@ -14,6 +15,7 @@ local CANCEL_KEYS = 500 -- of one call
 ---@field due_in_s number  below 0: it is late
 ---@field every_s? number
 ---@field failures integer
+---@field arguments? any[]  only from the node, for a built-in procedure
 
 ---@class kv.TimerFilter
 ---@field namespace string
@@ -29,11 +31,12 @@ local CANCEL_KEYS = 500 -- of one call
 ---@return string? next  the `from` of the next page
 local function read_page(filter, host)
   local page, timers = host.call('app.timers', { namespace = filter.namespace, from = filter.from, to = filter.to }), {}
-  for _, row in ipairs(page.timers) do
-    local timer = { key = row.key, procedure = row.procedure, due_in_s = (row.due_ms - page.now_ms) / 1000, failures = row.failures }
-    if row.procedure == '.every' and type(row.arguments[1]) == 'string' and type(row.arguments[2]) == 'number' then
-      timer.procedure, timer.every_s = row.arguments[1], row.arguments[2] / 1000
+  for _, timer in ipairs(page.timers) do
+    local arguments = timer.arguments
+    if timer.procedure == '.every' and type(arguments[1]) == 'string' and type(arguments[2]) == 'number' then
+      timer.procedure, timer.every_s = arguments[1], arguments[2] / 1000
     end
+    if arguments then timer.arguments = nil end
     local passes = timer.procedure == (filter.procedure or timer.procedure) and (timer.failures > 0 or not filter.failing)
     if passes and timer.procedure ~= '.job' then timers[#timers + 1] = timer end
   end
@@ -75,21 +78,20 @@ local function call(host, namespace, procedure, ...)
   return result, more
 end
 
--- Cancels the timers `first` to `last`, and returns their number. The values of their keys count for the budget of a call.
----@param host kv.Host
----@param namespace string
----@param timers kv.Timer[]
+-- Cancels the timers of the keys `first` to `last`, and returns their number. The keys' values count for the budget of a call.
+---@param call_cancel fun(keys: string[]): integer
+---@param keys string[]
 ---@param first integer
 ---@param last integer
 ---@return integer
-local function cancel_some(host, namespace, timers, first, last)
+local function cancel_some(call_cancel, keys, first, last)
   if last - first < CANCEL_KEYS then
-    local is_done, result = pcall(call, host, namespace, '.cancel', { unpack(timers, first, last) })
+    local is_done, result = pcall(call_cancel, { unpack(keys, first, last) })
     if is_done then return result end
     if first == last or not tostring(result):find 'CALL_OVER_BUDGET' and not tostring(result):find 'TOO_LARGE' then error(result, 0) end
   end
   local middle = math.floor((first + last) / 2)
-  return cancel_some(host, namespace, timers, first, middle) + cancel_some(host, namespace, timers, middle + 1, last)
+  return cancel_some(call_cancel, keys, first, middle) + cancel_some(call_cancel, keys, middle + 1, last)
 end
 
 --- The timers of built-in procedures stay: they remove rows that nothing else would.
@@ -97,12 +99,16 @@ end
 ---@param host kv.Host
 ---@return { cancelled: integer, next: string? }
 function app_timers.cancel(filter, host)
-  local listed, next_key = read_page(filter, host)
-  local timers = {}
-  for _, timer in ipairs(listed) do
-    if timer.every_s or timer.procedure:sub(1, 1) ~= '.' then timers[#timers + 1] = { key = timer.key, procedure = timer.procedure } end
+  local timers, next_key = read_page(filter, host)
+  local keys_of, count = {}, 0
+  for _, timer in ipairs(timers) do
+    local keys = keys_of[timer.procedure] or {}
+    if timer.every_s or timer.procedure:byte() ~= DOT then keys_of[timer.procedure], keys[#keys + 1] = keys, timer.key end
   end
-  return { cancelled = timers[1] and cancel_some(host, filter.namespace, timers, 1, #timers) or 0, next = next_key }
+  for procedure, keys in pairs(keys_of) do
+    count = count + cancel_some(function(some) return call(host, filter.namespace, '.cancel', procedure, some) end, keys, 1, #keys)
+  end
+  return { cancelled = count, next = next_key }
 end
 
 ---@param arguments { namespace: string, from: string? }
@@ -118,7 +124,7 @@ end
 ---@param host kv.Host
 ---@return { cancelled: integer }
 function app_timers.cancel_job(arguments, host)
-  return { cancelled = (call(host, arguments.namespace, '.cancel', {}, arguments.name)) }
+  return { cancelled = (call(host, arguments.namespace, '.cancel', '.job', { arguments.name })) }
 end
 
 return app_timers

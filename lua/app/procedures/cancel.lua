@@ -1,17 +1,25 @@
 -- The built-in procedure `.cancel`, for `flotilla app timers --cancel`.
 local jobs = require 'flotilla.jobs'
 
---- Cancels timers that were listed, unless their keys have got a timer for another procedure since; and jobs.
+-- A key may have got a timer for another procedure since it was listed. That one stays.
 ---@param tx flotilla.Tx
----@param timers { key: string, procedure: string }[]
----@param job string?
+---@param key string
+---@param procedure string
+---@return boolean
+local function cancel_timer(tx, key, procedure)
+  local present, arguments = native.timer(key)
+  if present == '.every' then present = msgpack.decode(arguments)[1] end
+  return present == procedure and tx:cancel(key)
+end
+
+---@param tx flotilla.Tx
+---@param procedure string  of the timers; '.job' for jobs
+---@param names string[]    the keys of the timers, or the names of the jobs
 ---@return integer count
-return function(tx, timers, job)
-  local count = job and jobs.cancel(tx, job) and 1 or 0
-  for _, timer in ipairs(timers) do
-    local procedure, arguments = native.timer(timer.key)
-    if procedure == '.every' then procedure = msgpack.decode(arguments)[1] end
-    if procedure == timer.procedure and tx:cancel(timer.key) then count = count + 1 end
+return function(tx, procedure, names)
+  local cancel, count = procedure == '.job' and jobs.cancel or cancel_timer, 0
+  for _, name in ipairs(names) do
+    if cancel(tx, name, procedure) then count = count + 1 end
   end
   return count
 end

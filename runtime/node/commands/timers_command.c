@@ -27,6 +27,7 @@ struct listing {
     struct region_scan scan;
     struct value *page, *timers; /* the second is in the first */
     struct buf stored;
+    double now_ms;
 };
 
 /* Lists the first arguments, as far as they are short texts or whole numbers. */
@@ -63,9 +64,10 @@ static err_t add_timer(void *listing, struct bytes key, uint64_t version, struct
     value_put_map(timer);
     value_put_bytes(value_set(timer, "key"), key);
     value_put_bytes(value_set(timer, "procedure"), procedure);
-    value_set_number(timer, "due_ms", (double)hlc_physical(row.timer.due));
+    value_set_number(timer, "due_in_s", ((double)hlc_physical(row.timer.due) - l->now_ms) / 1000);
     value_set_number(timer, "failures", row.timer.failures);
-    put_arguments(value_set(timer, "arguments"), arguments);
+    if (bytes_starts_with(procedure, BYTES("."))) /* those of a periodic timer name its procedure */
+        put_arguments(value_set(timer, "arguments"), arguments);
     return ERR_OK;
 }
 
@@ -83,7 +85,6 @@ static void scanned(struct region_scan *s)
         request->leader = leader;
     if (rc == ERR_OK && s->more)
         value_put_bytes(value_set(l->page, "next"), buf_bytes(&s->next));
-    value_set_number(l->page, "now_ms", (double)hlc_physical(region_hlc(l->node->regions)));
     request->error = s->error;
     request->result = l->page;
     buf_free(&s->next);
@@ -121,6 +122,7 @@ void node_command_timers(struct node *n, const struct value *arguments,
     struct listing *l = must_malloc(sizeof *l);
     *l = (struct listing){ .node = n,
                            .request = request,
+                           .now_ms = (double)hlc_physical(region_hlc(n->regions)),
                            .page = value_new(VALUE_MAP),
                            .scan = { .args = { .ns = ns.id,
                                                .start = from,
