@@ -1,4 +1,5 @@
-/* Fuzzes keys of several parts. The input is taken as a key, and as text. Whatever is shown must lead back to its bytes. */
+/* Fuzzes keys of several parts. The input is taken as a key, and as text. What is shown must lead back to its
+ * bytes. */
 #include "base/key_parts.h"
 #include "base/utf8.h"
 #include "fuzz.h"

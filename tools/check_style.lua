@@ -189,6 +189,7 @@ local private_words = {
 -- it.
 local exceptions = {
   ['gue' .. 'st'] = { '^bench/peers/' },
+  ['led' .. 'ger'] = { '^examples/apps/', '^docs/%a+/procedures%.md$', '^tests/CMakeLists%.txt$' },
   ['wi' .. 'sh'] = { '^proto/', '^docs/reference/wire', '/cluster_changes%.c$', '^runtime/script/README', '/readable%.c$',
     '^spec/sim/aliases_spec', '^tests/formats%.txt$' },
   ['boo' .. 'ts'] = { '^proto/', '^docs/reference/wire', '^runtime/storage/testing/fixture%.h$', '/snapshot/damage_test%.c$' },

@@ -112,13 +112,12 @@ static int run_new(struct cli *cli, int argc, char **argv)
             code = write_file(cli, dir, &policy_template[i], prefix);
     fflush(cli->out);
     if (code == CLI_OK)
-        fputs(
-            is_app
-                ? "\nEdit the procedures and specs, and run `flotilla app test` in the folder.\n"
-                  "To use the app, give the folder to `flotilla app push -n NAMESPACE`.\n"
-                : "\nEdit the rule and its spec, and run `flotilla policy test` in the folder.\n"
-                  "To use the rule, give the folder to `flotilla policy push`.\n",
-            cli->err);
+        fputs(is_app
+                  ? "\nEdit the procedures and specs, and run `flotilla app test` in the folder.\n"
+                    "To use the app, give the folder to `flotilla app push -n NAMESPACE`.\n"
+                  : "\nEdit the rule and its spec, and run `flotilla policy test` in the folder.\n"
+                    "To use the rule, give the folder to `flotilla policy push`.\n",
+              cli->err);
     return code;
 }
 

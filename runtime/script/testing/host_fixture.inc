@@ -58,7 +58,8 @@ static inline void put_scripts(struct env *env, const char *dir)
     char path[256];
     struct script_sources *s = script_sources_embedded(NULL, (struct bytes){ 0 });
     CHECK_OK(env_mkdir(env, dir, &e), e);
-    static const char *const folders[] = { "lib", "lib/rules", "lib/verbs", "admin", "passes" };
+    static const char *const folders[] = { "lib",   "lib/rules", "lib/verbs",
+                                           "admin", "passes",    "flotilla" };
     for (size_t i = 0; i < sizeof folders / sizeof *folders; i++) {
         snprintf(path, sizeof path, "%s/%s", dir, folders[i]);
         CHECK_OK(env_mkdir(env, path, &e), e);
