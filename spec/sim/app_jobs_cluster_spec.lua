@@ -119,12 +119,22 @@ describe('a job on a cluster', function()
     assert_done_once(600)
   end)
 
+  it('takes smaller steps if the values that it overwrites unread exceed the budget', function()
+    open({ stores = 1 }, 16, { 'row/', 'z', '{' })
+    for i = 1, 160 do app:call('large', ('z%s/%d'):format(row(i % 16 + 1), math.floor((i - 1) / 16))) end
+    app:push { ['procedures/copy.lua'] = "return function(tx, key) for i = 0, 9 do tx:put('z' .. key .. '/' .. i, '') end end" }
+    app:call('start', 250)
+    wait_for('done', 5)
+  end)
+
   it('takes smaller steps if each key costs a round trip', function()
     open({ stores = 6 }, 150, { 'copy/1', 'copy/3', 'copy/5', 'copy/7', 'row/', 'seen/', 'z' })
     c:distances 'a b 200ms\na c 200ms\nb c 200ms'
     app:call('start', 250)
     wait_for('done', 120)
     assert_done_once(150)
+    local steps = c:admin('app.status', { namespace = 'app' }).procedures[1]
+    assert.same({ '.job', true }, { steps.procedure, steps.calls > 15 }) -- else it would have five
   end)
 end)
 

@@ -102,7 +102,7 @@ return function(tx, name)
   native.undo()
   job = assert(record.load(tx, name))
   if job.from and job.size > 1 then
-    job.size = math.max(math.min(step.passed, job.size - 1), 1)
+    job.size = math.max(step.passed < job.size and step.passed or math.floor(job.size / 2), 1)
     record.save(tx, job)
   elseif place then
     fail(tx, job, step.key, message_of(place, problem))

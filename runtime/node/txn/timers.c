@@ -86,7 +86,10 @@ void txn_timers_note(struct txn_timers_part *p, const struct txn_change *key, bo
                                 .due = key->timer.due != 0 ? key->timer.due : UINT64_MAX };
     const struct node *n = owner_of(p)->txn->node;
     const struct agenda_entry *old = map_get(&p->agenda.keys, key->key);
-    if (!is_found && timer.due <= now && old != NULL && old->started != 0) {
+    bool has_started = !is_found && old != NULL && old->started != 0;
+    if (has_started && key->lock.attempt != 0) /* a run over regions ends only with its lock */
+        return;
+    if (has_started && timer.due <= now) {
         uint64_t pause = owner_of(p)->worked(n->regions, env_now(n->env) - old->started);
         if (pause >= MS)
             timer.due = region_hlc(n->regions) + hlc_pack(pause / MS, 0);

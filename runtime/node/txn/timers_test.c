@@ -117,6 +117,22 @@ TEST(a_timer_that_sets_itself_without_a_delay_waits_for_the_governor)
     end();
 }
 
+TEST(a_step_over_regions_is_not_started_again_by_its_lock_and_waits_too)
+{
+    begin(UINT32_MAX);
+    const struct txn_change locked = { .key = BYTES("a"),
+                                       .timer.due = in_ms(0),
+                                       .lock.attempt = 1 };
+    note(0, "a", locked.timer.due, /* is_found */ false);
+    CHECK_EQ(runs_in(10), 1);
+    txn_timers_note(&t.parts[0], &locked, /* is_found */ false, in_ms(0));
+    CHECK_EQ(runs_in(20), 0);
+    note(0, "a", in_ms(0), /* is_found */ false);
+    CHECK_EQ(runs_in(25), 0);
+    CHECK_EQ(runs_in(10), 1);
+    end();
+}
+
 TEST(a_backlog_goes_on_soon_and_in_its_order)
 {
     begin(UINT32_MAX);

@@ -83,6 +83,18 @@ static void revive(lua_State *L, struct script_app *app)
     script_limit_begin(s);
 }
 
+/* Keys that were written unread count for the budget only when they are loaded, which else is after the call. */
+static int l_call_and_load(lua_State *L)
+{
+    struct script_app *app = script_app_of(L);
+    lua_call(L, 0, 0);
+    uint64_t paused_at = script_limit_pause(app->state);
+    err_t rc = txn_draft_load_written(app->run.call->draft, &app->error);
+    script_limit_resume(app->state, paused_at);
+    script_app_check_draft(L, app, rc);
+    return 0;
+}
+
 static int l_try(lua_State *L)
 {
     struct script_app *app = running(L);
@@ -92,8 +104,10 @@ static int l_try(lua_State *L)
     lua_settop(L, 1);
     lua_pushcfunction(L, l_locate);
     lua_insert(L, 1);
+    lua_pushcfunction(L, l_call_and_load);
+    lua_insert(L, 2);
     app->place[0] = '\0';
-    int status = lua_pcall(L, 0, 1, 1);
+    int status = lua_pcall(L, 1, 1, 1);
     if (status == LUA_ERRMEM && s->breach == ERR_OK)
         s->breach = ERR_NOMEM;
     if (status == 0 && s->breach == ERR_OK && !app->run.waits)
