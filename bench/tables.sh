@@ -76,14 +76,23 @@ insert_part() {
     compare_inserts 'four regions'
 }
 
+measure_lookups() {
+    local rep callers
+    for callers in 1 8; do
+        for ((rep = 0; rep < reps; rep++)); do cpu_us $callers table_lookup; done >"$dir/$1$callers"
+    done
+}
+
 lookup_part() {
-    local rep
+    local callers
     callgen 1 table_users --count 100 >/dev/null
-    for ((rep = 0; rep < reps; rep++)); do cpu_us 8 table_lookup; done >"$dir/whole"
+    measure_lookups whole
     split_for 2 "'users'"
     split_for 3 "'users.by_city'"
-    for ((rep = 0; rep < reps; rep++)); do cpu_us 8 table_lookup; done >"$dir/split"
-    report 'lookup of 100 rows, µs of CPU: split / one region' "$(median "$dir/split")" "$(median "$dir/whole")" 4
+    measure_lookups split
+    for callers in 1 8; do
+        report "lookup by $callers at a time, µs of CPU: split / one region" "$(median "$dir/split$callers")" "$(median "$dir/whole$callers")" 4
+    done
 }
 
 index_field() { "$flotilla" app status -n app -o json 2>/dev/null | jq -r ".indexes[] | select(.index == \"orders.by_customer\") | .$1"; }
@@ -113,6 +122,7 @@ build_part() {
     wait $writers || die 'the writers have failed'
     echo "the build of ${thousands},000 rows took $((SECONDS - began)) s; a leader was killed: ${is_killed:-no}"
     report 'p99 of writers, ms: during the build / calm' "$(cut -d' ' -f3 "$dir/during")" "$calm" 5
+    echo "p99 of writers after the build, who now write an entry in another region: $(callgen 8 table_write --seconds 5 | cut -d' ' -f3) ms"
     "$flotilla" app indexes orders -n app || die 'the index does not agree with its rows'
 }
 
