@@ -18,6 +18,16 @@ local PROCEDURES = {
       local ok, problem = pcall(db.users[method], db.users, tx, ...)
       return ok and 'done' or problem.code == 'ALREADY_EXISTS' and problem.field or error(problem)
     end]],
+  ['procedures/slow.lua'] = [[
+    return function(tx, row)
+      require('tables').users:insert(tx, row)
+      for i = 1, 5000 do tx:get('\255' .. i) end
+    end]],
+  ['procedures/old.lua'] = [[
+    return function(tx, row)
+      require('tables').users:insert(tx, row)
+      return require('tables').users.by_city == nil
+    end]],
   -- All keys at one moment, and what the indexes return.
   ['procedures/look.lua'] = [[
     return { read_only = true, run = function(tx)
@@ -150,6 +160,80 @@ describe('tables on a cluster', function()
     is_over = true
     writer:wait()
     wait_for_stages(c, app, { by_city = 'ready' })
+  end)
+
+  -- Starts six stores without a policy. Region 1 has the states, and is on the stores 1 to 3. Returns an app without indexes.
+  local function start_fixed()
+    c = sim.cluster { stores = 6 }
+    c:admin('policy.pause', { repairs = true })
+    return c:app(revision {})
+  end
+
+  local function lead(id, store)
+    c:wait(function()
+      pcall(c.ask, c, 'region.transfer', { id = id, store = store })
+      return c:ask('region.show', { id = id }).leader == store
+    end)
+  end
+
+  -- Makes a region for the keys from `key` on, and moves it to the stores 4 to 6. Store 4 leads.
+  local function place(key)
+    local id = c:split(key, 'app').id
+    for from = 1, 3 do
+      c:wait(function() return pcall(c.ask, c, 'region.move', { id = id, from = from, to = from + 3, force = true }) end)
+    end
+    c:wait(function() return #c:regions_on(3) == #c:regions() - 1 end)
+    lead(id, 4)
+    return id
+  end
+
+  it('build no index while a push is partly in force', function()
+    local app = start_fixed()
+    place('\255')
+    insert(app, 1, 3)
+    c:kill(5)
+    c:kill(6)
+    assert(push_and_leave(c, { 'by_email' }))
+    c:run(20)
+    insert(app, 4, 4)
+    assert.equal('email', app:call('write', 'insert', { id = 5, email = 'e4', age = 1 }))
+    assert.equal('waiting', app:call('.table_report', 'status').indexes[1].stage)
+    c:start(5)
+    wait_for_stages(c, app, { by_email = 'ready' })
+  end)
+
+  it('miss no row of a call that began before the push, and ends after the build', function()
+    local app = start_fixed()
+    c:split(keys.encode 'users', 'app')
+    place('\255')
+    insert(app, 1, 3)
+    local slow = app:start('slow', { id = 4, email = 'e4', age = 1 })
+    c:run(0.5)
+    app:push(revision { 'by_city' })
+    c:wait(function() return app:call('.table_report', 'status').indexes[1].stage == 'ready' end)
+    assert.is_false(slow.ended)
+    slow:wait()
+    assert.equal(4, #audit(app))
+  end)
+
+  it('miss no row of a store that still runs the old revision under its lease', function()
+    local app = start_fixed()
+    local states = place(keys.encode '.jobs')
+    local rows = c:split(keys.encode 'users', 'app').id
+    insert(app, 1, 2)
+    lead(states, 5)
+    lead(rows, 5)
+    c:partition({ 4 }, { 1, 2, 3, 5, 6 })
+    assert(push_and_leave(c, { 'by_city' }))
+    wait_for_stages(c, app, { by_city = 'ready' })
+    for store = 1, 3 do c:kill(store) end -- so store 4 hears of no push
+    c:heal()
+    c:partition({ 6 }, { 5 })
+    insert(app, 3, 3) -- so only store 4 can follow store 5
+    c:kill(5)
+    assert.is_true(app:call('old', { id = 4, email = 'e4', age = 1 }))
+    for store = 1, 3 do c:start(store) end
+    assert.equal(4, #audit(app))
   end)
 
   local first = tonumber(os.getenv 'SEED') or 1
