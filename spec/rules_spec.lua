@@ -57,6 +57,8 @@ describe('a file of rules/', function()
 
   it('is compared with another one by the counts of its max_leaders', function()
     assert.equal(5, check({ max_leaders = { host = 2 } }, { max_leaders = { host = 2 } })[2].version)
+    assert.equal(5, check({ scope = { namespace = 'shop', table = 'users' } })[1].version)
+    assert.equal(5, check({ except = { { prefix = 'a' }, { namespace = 'shop', table = 'users' } } })[1].version)
     assert.error_matches(function() check({ max_leaders = { host = 2 } }, { max_leaders = 2 }) end,
       'max_leaders = 2 contradicts max_leaders = { host = 2 }')
   end)

@@ -65,6 +65,11 @@ run 1 web app pull "$tmp/no" -n shop
 run 0 web call -n shop version
 is 1
 run 3 web kv get -n shop key
+run 0 anna call -n shop sign_up ada ada@example.com --parts --home "('users', 'ada')"
+run 0 anna user grant web read -n shop --parts --prefix "('users', 'ada')"
+until_does web kv get -n shop --parts "('users', 'ada')"
+run 3 web kv get -n shop --parts "('users', 'adam')"
+run 0 anna user revoke web read -n shop --parts --prefix "('users', 'ada')"
 run 3 dev call -n shop version
 errs 'flotilla user grant dev call -n shop'
 run 3 web call -n shop --json .module '"procedures.version"' '[]' '[]'
@@ -172,7 +177,7 @@ run 0 anna app push "$shop" -n shop
 run 0 anna kv put both value -n shop
 for key in alone both; do run 0 anna call set $key 1h -n shop; done
 run 1 anna kv get alone -n shop
-[ "$(anna kv scan -n shop --keys-only)" = $'key\nboth\n'"('.tables', 'users')" ] || die 'a scan sees a timer'
+[ "$(anna kv scan -n shop --keys-only | grep -v '^(')" = $'key\nboth' ] || die 'a scan sees a timer'
 [ "$(anna kv dump -n shop 2>&1 | grep -c alone)" = 0 ] || die 'a dump sees a timer'
 run 0 anna call set soon 2s -n shop
 run 0 anna backup create "$tmp/timers"
