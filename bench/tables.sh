@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
 # Measures tables on three nodes, and compares the results with their goals. docs/benchmarks.md has the method.
 #
-#   bench/tables.sh [insert|lookup|build]...      default: all, in about three minutes
+#   bench/tables.sh [insert|lookup|build]...      default: all; build takes five minutes on two cores, the others one
 #
 # REPS (3) runs of SECONDS_EACH (1.5) for each figure. THOUSANDS (1000): the rows of the part build.
 set -uo pipefail

@@ -75,11 +75,19 @@ case_of 'a restore keeps an index that is ready, and can then change it'
 run 0 anna backup create "$tmp/backup"
 run 0 anna restore "$tmp/backup" --namespace shop --as copy
 run 0 anna call -n copy find e7
+state_of() { anna kv get -n "$1" --parts "('.tables', 'users')" -o raw | cksum; }
+is_settled_anew() { [ "$(state_of copy)" != "$(state_of shop)" ]; }
+until_does is_settled_anew
 run 0 anna call -n copy fill 701 701
 run 0 anna app indexes -n copy
 says 701
 declare_users string "by_email = { 'email', 'id' }"
 run 0 anna app push "$app" -n copy
 until_does anna app indexes -n copy
+
+case_of 'a namespace of Redis has no tables'
+run 0 anna namespace create cache --mode redis
+run 1 anna app push "$app" -n cache
+errs 'tables need a namespace of the mode txn'
 
 finish

@@ -27,14 +27,13 @@ end
 ---@param namespace string
 ---@param files table[]
 function app_tables.check_push(namespace, files)
-  if not has_tables(files) or not cli.call('app.regions', { namespace = namespace }).revision then return end
-  for name, declaration in pairs(cli.primitive('declared_tables', { files = files })) do
+  local declared = has_tables(files) and cli.primitive('declared_tables', { files = files }) or {}
+  if not next(declared) or not cli.call('app.regions', { namespace = namespace }).revision then return end -- the push says why
+  for name, declaration in pairs(declared) do
     local page = {}
     repeat
       page = ask(namespace, 'misread', name, declaration, page.after)
-      if page.problem then
-        cli.fail(cli.NO, '%s. Nothing was pushed: change the rows first, or let the type allow nil with ?, or use a new name', page.problem)
-      end
+      if page.problem then cli.fail(cli.NO, 'nothing was pushed: %s', page.problem) end
       if page.after then cli.sleep(0, ('Reading the rows of %s'):format(name)) end
     until not page.after
   end

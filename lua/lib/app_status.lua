@@ -73,7 +73,7 @@ local function apps(answers)
     for _, app in ipairs(answer.apps) do -- an app may come twice
       local name = app.namespace .. '\0' .. app.revision
       if not by_name[name] then
-        by_name[name] = { namespace = app.namespace, revision = app.revision, stores = {} }
+        by_name[name] = { namespace = app.namespace, revision = app.revision, stores = {}, has_tables = app.has_tables or nil }
         rows[#rows + 1] = by_name[name]
       end
       local stores = by_name[name].stores
@@ -84,29 +84,10 @@ local function apps(answers)
   return rows
 end
 
---- Returns a row for each index. They are left out for a caller who may not push, and named if they cannot be read.
----@param answers table[]
----@param host kv.Host
----@return table[]
-local function indexes(answers, host)
-  local rows, has_tables = {}, {}
-  for _, answer in ipairs(answers) do
-    for _, app in ipairs(answer.apps) do has_tables[app.namespace] = app.has_tables or has_tables[app.namespace] end
-  end
-  for namespace in pairs(has_tables) do
-    local ok, status = pcall(function() return require 'lib.db'(host, namespace):call('.table_report', 'status') end)
-    if not ok and not tostring(status):find 'PERMISSION_DENIED' and not tostring(status):find 'UPGRADE_REQUIRED' then
-      rows[#rows + 1] = { namespace = namespace, index = '*', stage = 'unknown', problems = { tostring(status) } }
-    end
-    for _, row in ipairs(ok and status.indexes or {}) do row.namespace, rows[#rows + 1] = namespace, row end
-  end
-  return rows
-end
-
 --- The verb app.status.
 ---@param arguments { namespace: string? }
 ---@param host kv.Host
----@return { apps: table[], procedures: table[], missing: table[], indexes: table[]? }
+---@return { apps: table[], procedures: table[], missing: table[] }
 return function(arguments, host)
   local answers, missing = {}, {}
   if arguments.namespace then host.call('app.history', arguments) end -- fails if there is no such namespace
@@ -126,6 +107,5 @@ return function(arguments, host)
       end
     end
   end
-  local rows = indexes(answers, host)
-  return { apps = apps(answers), procedures = procedures(answers), missing = missing, indexes = rows[1] and rows }
+  return { apps = apps(answers), procedures = procedures(answers), missing = missing }
 end

@@ -309,6 +309,23 @@ describe('a change of tables', function()
     assert.same({ id = 1, email = '1@x', city = 'b', age = 1 }, on('users', 'get', 1))
   end)
 
+  it('leaves a state to a later revision, but not to one of another cluster', function()
+    local app, on = open(declare(USERS))
+    local key, ours = keys.encode('.tables', 'users'), '0000000000000000%-0000000000000001'
+    local stored = app:get(key)
+    fill(on, 3)
+    app:put(key, (stored:gsub(ours, '0000000000000000-00000000000000ff')))
+    app:push { ['tables.lua'] = declare(USERS, BY_CITY) }
+    on('users', 'update', 1, { city = 'b' })
+    assert.same({ nil, 'a later revision is in force' }, { app:call('.tables', 'settle', 2) })
+    assert.equal(0, count(app, 'users.by_city'))
+    app:put(key, (stored:gsub(ours, '00000000000000aa-00000000000000ff')))
+    assert.same({ nil, 'revision 2 runs here, not 3' }, { app:call('.tables', 'settle', 3) })
+    assert.is_true(app:call('.tables', 'settle', 2))
+    app:run(1)
+    assert.equal(3, #on('users.by_city', 'range'))
+  end)
+
   it('finds and repairs what plain writes have done', function()
     local app, on = open()
     fill(on, 3)

@@ -135,6 +135,7 @@ end
 ---@param after string?
 ---@return { problem: string?, after: string? }
 function reports.misread(tx, name, declaration, after)
+  if pcall(redis.call, 'PING') then return { problem = 'tables need a namespace of the mode txn, and this one has the mode redis' } end
   local new, old, report = json.decode(declaration), schema.of_app()[name], {}
   local names, as_index = doubtful_fields(new, old, state.load(tx, name)), schema.index(name, '', { fields = new.key, unique = true })
   local has_other_key = not old or table.concat(old.key, ',') ~= table.concat(new.key, ',')
@@ -151,7 +152,9 @@ function reports.misread(tx, name, declaration, after)
   local from, to = keys.range(name)
   report.after = visit_page(tx, from, to, after, function(key, value)
     local problem = not report.problem and problem_of(key, entries.decode(value))
-    if problem then report.problem = ('tables.lua would misread the stored row %s: %s'):format(entries.show(key), problem) end
+    if not problem then return end
+    report.problem = ('tables.lua would misread the stored row %s: %s; change the rows first, or declare a new field with ?, or a new table')
+      :format(entries.show(key), problem)
   end)
   return report
 end

@@ -4,11 +4,31 @@
 
 local COLUMNS = 'namespace procedure calls refused failed over_budget over_regions waiters p50_ms p99_ms run_ms budget_percent'
 
+--- Returns a row for each index. The verb leaves them out, because they need a region of the app, and show its data.
+---@param cli kv.Cli
+---@param apps table[]
+---@return table[]?
+local function indexes_of(cli, apps)
+  local rows, is_asked = {}, {}
+  for _, app in ipairs(apps) do
+    local name = app.namespace
+    if app.has_tables and not is_asked[name] then
+      local answer = cli.ask('app.tables', { namespace = name })
+      if not answer then cli.warn('the indexes of %s are missing: flotilla app indexes -n %s says why', name, name) end
+      for _, row in ipairs(answer and answer.result.indexes or {}) do row.namespace, rows[#rows + 1] = name, row end
+      is_asked[name] = true
+    end
+  end
+  return rows[1] and rows
+end
+
 --- Prints the revisions and the problems as lines around the table. Raw output has only the table.
 ---@param cli kv.Cli
 ---@param given table
 local function show(cli, given)
   local status, rows = cli.call('app.status', { namespace = given.namespace }), {}
+  local indexes = cli.format ~= 'raw' and indexes_of(cli, status.apps) or nil
+  if indexes then status.indexes = indexes end
   if cli.format == 'json' or cli.format == 'lua' then return cli.show(status) end
   local function say(format, ...)
     if cli.format == 'table' then cli.print(format:format(...) .. '\n') end
@@ -33,14 +53,14 @@ local function show(cli, given)
     say ''
     cli.show(rows)
   end
-  if not status.indexes or cli.format ~= 'table' then return end
+  if not indexes then return end
   rows = {}
-  for i, row in ipairs(status.indexes) do rows[i] = cli.record('namespace index fields stage keys_done at', row) end
+  for i, row in ipairs(indexes) do rows[i] = cli.record('namespace index fields stage keys_done at', row) end
   say ''
   cli.show(rows)
-  for _, row in ipairs(status.indexes) do
+  for _, row in ipairs(indexes) do
     for _, problem in ipairs(row.problems) do say('%s: %s', row.index, problem) end
-    if row.problems[1] and row.stage ~= 'unknown' then
+    if row.problems[1] then
       say('%s: flotilla app indexes -n %s names all such rows; correct them, and add --rebuild', row.index, row.namespace)
     end
   end

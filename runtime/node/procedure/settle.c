@@ -59,7 +59,7 @@ void node_settle_try(struct node_settle *s, struct node *n, const struct pd_app 
     const struct storage_namespace *ns = node_pd_client_namespace_by_id(n->pd_client, app->ns);
     if (s->is_running || s->done_since == app->since || ns == NULL || ns->restoring)
         return;
-    if (!needs_call(n, app)) {
+    if (ns->mode.is_redis || !needs_call(n, app)) {
         s->done_since = app->since;
         return;
     }
