@@ -15,3 +15,4 @@ files['cli/policy_template/spec'] = { std = '+busted' }
 files['spec'] = { std = '+busted', read_globals = sandbox }
 files['spec/helper.lua'] = { globals = sandbox }
 exclude_files = { 'build', 'runtime/script/hostile' }
+files['bench/table_app'] = { read_globals = { 'msgpack' } }

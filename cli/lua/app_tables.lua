@@ -48,7 +48,8 @@ function app_tables.settle(namespace, number)
   cli.ask('app.tables', { namespace = namespace, action = 'settle', values = { number } })
   local status = cli.ask('app.tables', { namespace = namespace })
   for _, row in ipairs(status and status.result.indexes or {}) do
-    if row.stage ~= 'ready' then cli.note(('%-8s the index %s: see flotilla app status -n %s\n'):format(row.stage, row.index, namespace)) end
+    local line = ('%-8s the index %s: see flotilla app status -n %s\n'):format(row.stage, row.index, namespace)
+    if row.stage ~= 'ready' then cli.note(line) end
   end
 end
 
@@ -118,7 +119,8 @@ function app_tables.indexes(given, wanted)
   for i, row in ipairs(rows) do rows[i] = cli.record('index fields stage rows faults', row) end
   cli.show(rows)
   if faults > 0 then
-    cli.fail(cli.NO, '%d fault%s: change or delete rows that are wrong, and run this command with --rebuild', faults, faults == 1 and '' or 's')
+    cli.fail(cli.NO, '%d fault%s: change or delete rows that are wrong, and run this command with --rebuild',
+      faults, faults == 1 and '' or 's')
   end
   if unfinished then cli.fail(cli.NO, '%s is not ready: see flotilla app status -n %s', unfinished.index, namespace) end
   return cli.OK

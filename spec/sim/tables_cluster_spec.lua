@@ -47,7 +47,8 @@ local function revision(names)
   for name, text in pairs(PROCEDURES) do files[name] = text end
   for i, name in ipairs(names or {}) do lines[i] = INDEXES[name] end
   files['tables.lua'] = names and ([[return require('flotilla.tables').define { users = { key = { 'id' },
-    fields = { id = 'integer', email = 'string', city = 'string?', age = 'integer' }, indexes = { %s } } }]]):format(table.concat(lines, ', '))
+    fields = { id = 'integer', email = 'string', city = 'string?', age = 'integer' }, indexes = { %s } } }]])
+    :format(table.concat(lines, ', '))
   return files
 end
 
@@ -101,7 +102,9 @@ local function wait_for_stages(c, app, wanted)
 end
 
 local function insert(app, first, last)
-  for id = first, last do assert.equal('done', app:call('write', 'insert', { id = id, email = 'e' .. id, city = 'c' .. id % 3, age = id })) end
+  for id = first, last do
+    assert.equal('done', app:call('write', 'insert', { id = id, email = 'e' .. id, city = 'c' .. id % 3, age = id }))
+  end
 end
 
 describe('tables on a cluster', function()
@@ -226,7 +229,7 @@ describe('tables on a cluster', function()
     c:partition({ 4 }, { 1, 2, 3, 5, 6 })
     assert(push_and_leave(c, { 'by_city' }))
     wait_for_stages(c, app, { by_city = 'ready' })
-    for store = 1, 3 do c:kill(store) end -- so store 4 hears of no push
+    for store = 1, 3 do c:kill(store) end -- so store 4 does not learn of the push
     c:heal()
     c:partition({ 6 }, { 5 })
     insert(app, 3, 3) -- so only store 4 can follow store 5
@@ -258,7 +261,8 @@ describe('tables on a cluster', function()
       local model, expires, is_over, writes = {}, {}, false, 0
       local function write(id)
         local row = { id = id, email = 'e' .. random(emails), city = any { 'a', 'b', 'c', false } or nil, age = random(9) }
-        local method, expiry = any { 'insert', 'insert', 'put', 'update', 'update', 'delete' }, random(8) == 1 and { ttl_ms = random(4000) } or nil
+        local method = any { 'insert', 'insert', 'put', 'update', 'update', 'delete' }
+        local expiry = random(8) == 1 and { ttl_ms = random(4000) } or nil
         local field = any { 'email', 'age', 'age' }
         local outcome = method == 'delete' and app:call('write', method, id) or
           method == 'update' and app:call('write', method, id, { [field] = row[field] }) or app:call('write', method, row, expiry)

@@ -153,7 +153,7 @@ function reports.misread(tx, name, declaration, after)
   report.after = visit_page(tx, from, to, after, function(key, value)
     local problem = not report.problem and problem_of(key, entries.decode(value))
     if not problem then return end
-    report.problem = ('tables.lua would misread the stored row %s: %s; change the rows first, or declare a new field with ?, or a new table')
+    report.problem = ('tables.lua would misread the stored row %s: %s; change the rows first, or add a field with ?, or a new table')
       :format(entries.show(key), problem)
   end)
   return report
