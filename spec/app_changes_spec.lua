@@ -19,12 +19,12 @@ describe('a push of the files that are in force', function()
         return { { id = 1, is_up = true, revision = 4 }, { id = 2, is_up = true, revision = polls > 0 and 3 or 4 } }
       end,
     }
-    package.loaded.history = dofile 'cli/lua/history.lua'
+    package.loaded.history, package.loaded.app_tables = dofile 'cli/lua/history.lua', dofile 'cli/lua/app_tables.lua'
     dofile('cli/lua/app_changes.lua').push({ namespace = 'shop' }, { 'shop' })
     return polls
   end
 
-  after_each(function() package.loaded.cli, package.loaded.history = nil, nil end)
+  after_each(function() package.loaded.cli, package.loaded.history, package.loaded.app_tables = nil, nil, nil end)
 
   it('waits for a store that still runs the revision before', function() assert.equal(0, push(3)) end)
 

@@ -98,9 +98,9 @@ end
 ---@param wanted string?  a table or an index
 ---@return integer exit_code
 function app_tables.indexes(given, wanted)
-  local namespace = given.namespace or cli.usage('name the namespace of the app: -n NAME')
-  local status, rows, by_index, faults, unfinished = ask(namespace, 'status'), {}, {}, 0, nil
-  local names = {}
+  if not given.namespace then cli.usage('name the namespace of the app: -n NAME') end
+  local namespace = given.namespace ---@type string
+  local status, names, rows, by_index, faults, unfinished = ask(namespace, 'status'), {}, {}, {}, 0, nil
   for _, name in ipairs(status.tables) do names[#names + 1] = (not wanted or wanted == name) and name or nil end
   for _, row in ipairs(status.indexes) do
     local name = row.index:match '^[^.]*'
