@@ -646,3 +646,16 @@ int cli_run_in_lua(struct cli *cli, int count, char **words, bool wants_help)
     value_put_nil(&r.texts);
     return code;
 }
+
+void cli_print_trace(struct cli *cli, const struct value *trace)
+{
+    struct run r = { .cli = cli };
+    const struct script_program program = { cli_scripts, cli_scripts_count, run_primitive, &r };
+    struct value line = { .kind = VALUE_MAP }, *result = NULL;
+    struct err e = { 0 };
+    value_put_copy(value_set(&line, "trace"), trace);
+    if (script_program_run(&program, &line, &result, &e) != ERR_OK)
+        cli_warn(cli, "could not show the trace: %s", e.msg);
+    value_free(result);
+    value_put_nil(&line);
+}

@@ -1,8 +1,11 @@
 /* The part of the program that is written in Lua: admin verbs, help and completion (lua/main.lua in this folder). */
 #pragma once
 
+#include "base/value.h"
 #include "cli.h"
 
 /* Runs the words of a command line that follow the global options, and returns the exit code. With `wants_help` it
  * prints the help for these words instead. Sets cli->command to NULL. */
 int cli_run_in_lua(struct cli *cli, int count, char **words, bool wants_help);
+/* Prints the trace of a call as text, on standard error. */
+void cli_print_trace(struct cli *cli, const struct value *trace);

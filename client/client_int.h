@@ -138,6 +138,7 @@ struct client_op {
     struct {
         bool is_home_found;  /* a node has named it */
         uint64_t wait_until; /* 0: the call has not waited yet */
+        bool is_traced;
     } call;
     /* Called once with the result. The library frees the operation afterwards. */
     void (*finish)(struct client_op *op, const struct client_reply *reply);

@@ -3,6 +3,7 @@
 
 #include <stdlib.h>
 
+#include "fields/txnpb.h"
 #include "flotilla/procedure.h"
 #include "flotilla/snapshot.h"
 
@@ -31,6 +32,10 @@ static void finish_public(struct client_op *op, const struct client_reply *reply
         client_batch_fill_all(op->batch, r.code);
     else if (op->kind == FLOTILLA_OP_BATCH && client_batch_has_expired(reply->body))
         r = (struct flotilla_result){ .code = FLOTILLA_UNDETERMINED, .message = CLIENT_FORGOTTEN };
+    if (op->call.is_traced) {
+        struct bytes trace = client_message_bytes(reply->body, PB_CALL_RESPONSE_TRACE);
+        r.trace = flotilla_bytes(trace.data, trace.len);
+    }
     op->done(op->user, &r);
 }
 
@@ -38,8 +43,10 @@ static void finish_public(struct client_op *op, const struct client_reply *reply
 static struct client_op *make_request(struct flotilla *f, const struct flotilla_op *op,
                                       struct flotilla_error *error)
 {
-    struct client_op *request = op->kind == FLOTILLA_OP_CALL ? client_call_request(f, op, error)
-                                                             : client_message_request(op, error);
+    bool is_call = op->kind == FLOTILLA_OP_CALL || op->kind == FLOTILLA_OP_TRACE ||
+                   op->kind == FLOTILLA_OP_DRY_RUN;
+    struct client_op *request =
+        is_call ? client_call_request(f, op, error) : client_message_request(op, error);
     if (request != NULL && f->once_enabled && op->kind == FLOTILLA_OP_BATCH &&
         !client_batch_fits_exactly_once(op->batch)) {
         client_error(error, FLOTILLA_TOO_LARGE,

@@ -64,6 +64,8 @@ static uint16_t method_of(enum flotilla_op_kind kind)
     case FLOTILLA_OP_GET_TSO:
         return NET_GET_TSO;
     case FLOTILLA_OP_CALL:
+    case FLOTILLA_OP_TRACE:
+    case FLOTILLA_OP_DRY_RUN:
         return NET_CALL;
     case FLOTILLA_OP_SNAPSHOT:
         return NET_SNAPSHOT;
@@ -238,6 +240,8 @@ static struct response_fields response_fields_of(enum flotilla_op_kind kind)
     case FLOTILLA_OP_GET_TSO:
         return (struct response_fields){ .first = PB_GET_TSO_RESPONSE_FIRST };
     case FLOTILLA_OP_CALL:
+    case FLOTILLA_OP_TRACE:
+    case FLOTILLA_OP_DRY_RUN:
         return (struct response_fields){ .value = PB_CALL_RESPONSE_RESULT,
                                          .hlc = PB_CALL_RESPONSE_HLC };
     case FLOTILLA_OP_SNAPSHOT:

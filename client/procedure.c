@@ -192,8 +192,11 @@ struct client_op *client_call_request(struct flotilla *f, const struct flotilla_
     struct bytes home = call->key.len > 0 ? client_bytes(call->key)
                                           : guess_home(find_guess(f, call->ns, name),
                                                        client_bytes(call->value), room);
+    bool is_traced = call->kind != FLOTILLA_OP_CALL;
+    uint32_t how =
+        call->kind == FLOTILLA_OP_DRY_RUN ? PB_CALL_REQUEST_DRY_RUN : PB_CALL_REQUEST_TRACE;
     size_t size = pb_u64_size(PB_CALL_REQUEST_NAMESPACE_ID, call->ns) +
-                  pb_bytes_size(PB_CALL_REQUEST_PROCEDURE, name.len) +
+                  pb_u64_size(how, is_traced) + pb_bytes_size(PB_CALL_REQUEST_PROCEDURE, name.len) +
                   pb_bytes_size(PB_CALL_REQUEST_ARGUMENTS, call->value.len);
     struct client_op *op = client_op_new(
         NET_CALL, /* flags */ 0, size, (home.len > HOME_ROOM ? home.len : HOME_ROOM) + TAIL_FIELDS);
@@ -205,7 +208,9 @@ struct client_op *client_call_request(struct flotilla *f, const struct flotilla_
     pb_put_u64(&at, PB_CALL_REQUEST_NAMESPACE_ID, call->ns);
     pb_put_bytes(&at, PB_CALL_REQUEST_PROCEDURE, name);
     pb_put_bytes(&at, PB_CALL_REQUEST_ARGUMENTS, client_bytes(call->value));
+    pb_put_u64(&at, how, is_traced);
     op->kind = FLOTILLA_OP_CALL;
+    op->call.is_traced = is_traced;
     op->ns = call->ns;
     set_home(op,
              call->key.len > 0 ? NET_ONCE_FINAL
@@ -290,6 +295,9 @@ bool client_call_continue(struct flotilla *f, struct client_op *op, struct clien
         remember_home(f, op);
     if (next == NET_ONCE_GO_HOME) {
         go_home(f, op, r.home);
+    } else if (next == NET_ONCE_WAITS && op->call.is_traced && !net_once_is_in_doubt(&op->once) &&
+               op->call.wait_until != 0 && client_now() >= op->call.wait_until) {
+        return false; /* the trace shows what it has waited for */
     } else if (next == NET_ONCE_WAITS || next == NET_ONCE_IN_LINE) {
         go_on_waiting(f, op, reply->backoff_ms);
     } else if (reply->code == FLOTILLA_CALL_ELSEWHERE) {

@@ -16,6 +16,7 @@ local topics = {
   { 'status()', 'identity and status of this node' },
   { 'namespaces()', 'the namespaces' },
   { 'use(namespace)', 'txn: :transaction, :snapshot, :call' },
+  { 'use(namespace):trace(procedure, ...)', 'shows a call; :dry_run writes nothing' },
   { 'use(namespace):require(module)', "the app's tables and modules" },
   { "kv.get(key [, namespace])", 'a raw key' },
   { "kv.scan{from=, to=, limit=, namespace=}", 'raw keys in order' },

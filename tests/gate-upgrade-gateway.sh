@@ -2,6 +2,7 @@
 # Tests the upgrade of a store whose gateway stays at the fourth release:
 #   - An app with settings or built-in modules is refused until the upgrade is final.
 #   - The gateway does not know that built-in procedures need the right `push`. The store refuses them all the same.
+#   - No node of that release takes a dry run for a call.
 #
 #   tests/gate-upgrade-gateway.sh [RELEASED_PROGRAM]     default: builds commit e2913320 from the project's history, once
 released=${1:-}
@@ -37,6 +38,7 @@ mkdir -p "$app/procedures"
 echo "return function(tx) return tx:add('n', 1) end" >"$app/procedures/count.lua"
 gate_until 'the app is pushed' as anna 1 app push -n shop "$app"
 gate_until 'web may call it' as anna 1 user grant web call -n shop
+gate_until 'the store refuses a dry run' refuses 'unknown field' as anna 1 call -n shop --dry-run count
 
 kill -TERM "${cluster_pids[1]}"
 wait "${cluster_pids[1]}" || die 'the store did not stop cleanly'
@@ -44,6 +46,7 @@ flotilla=$current
 cluster_start 1 || die 'the store does not start with this version'
 module=(call -n shop --json .module '"procedures.count"' '[]')
 gate_until 'a built-in procedure is refused' refuses 'cluster finalize' as anna 1 "${module[@]}"
+gate_until 'so is a dry run' refuses 'cluster finalize' as anna 1 call -n shop --dry-run count
 echo "return require 'flotilla.show'" >"$app/show.lua"
 gate_until 'so is a built-in module' refuses "show.lua:1: the module 'flotilla.show' needs" as anna 1 app push -n shop "$app"
 echo 'return { exact_numbers = true }' >"$app/app.settings.lua"
@@ -51,6 +54,8 @@ gate_until 'and a setting' refuses 'app.settings.lua needs cluster version 5' as
 
 gate_until 'the upgrade is final' as anna 1 cluster finalize
 gate_until 'the app is pushed' as anna 1 app push -n shop "$app"
+gate_until 'the gateway refuses a dry run' refuses 'unknown field' as web 2 call -n shop --dry-run count
+gate_until 'nothing has counted' refuses 'there is no key' as anna 1 kv get -n shop n
 gate_until 'web calls it at the gateway' as web 2 call -n shop count
 gate_until 'anna calls a built-in procedure there' as anna 2 "${module[@]}"
 gate_until 'web may not' refuses 'flotilla user grant web push -n shop' as web 2 "${module[@]}"

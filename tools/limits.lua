@@ -10,7 +10,7 @@
 local SOURCES = {
   'lua/redis/heads.lua', 'lua/redis/lcs.lua', 'lua/redis/server.lua', 'lua/redis/stage.lua', 'lua/redis/bits.lua',
   'lua/redis/functions.lua', 'lua/redis/library.lua', 'lua/redis/questions.lua',
-  'lua/redis/packed.lua',
+  'lua/redis/packed.lua', 'runtime/txn/draft_trace.h',
   'runtime/assert/assertion.h', 'runtime/base/mode.h', 'runtime/base/password.h', 'runtime/base/txn_wire.h',
   'runtime/config/config.h', 'runtime/net/frame.h', 'runtime/node/buckets/sharding.h', 'runtime/node/http/data_request.c',
   'runtime/node/http/http_int.h', 'runtime/base/value.h', 'runtime/node/redis/resp.h',
@@ -100,6 +100,7 @@ arguments and the reply of a Redis command instead.
 | duration of one try of a large call, or of one over regions | the namespace's `--retention` | `RESOURCE_EXHAUSTED`, after three such tries |
 | a procedure's name | {size SCRIPT_APP_NAME_MAX} | `INVALID_ARGUMENT` |
 | waiting calls on a node | {option procedures.waiters} | `RESOURCE_EXHAUSTED` |
+| in a [trace](tracing.md): reads, and writes; bytes of a key; of a value | {count TXN_TRACE_ITEMS}; {count TXN_TRACE_KEY_BYTES}; {count TXN_TRACE_VALUE_BYTES} | the rest is left out |
 
 ## Redis
 

@@ -5,6 +5,7 @@
 #include "base/must.h"
 #include "base/value_msgpack.h"
 #include "flotilla/procedure.h"
+#include "primitives.h"
 #include "show.h"
 
 enum { INTERRUPT_CHECK_MS = 200, REASON_BYTES_MAX = 1000 };
@@ -78,9 +79,28 @@ static int print_error(struct cli *cli, const struct flotilla_result *r)
     return cli_error(cli, &error);
 }
 
+/* Standard output has only the results. */
+static void print_trace(struct cli *cli, const struct flotilla_result *r)
+{
+    struct value *traces = NULL;
+    struct buf json = { 0 };
+    if (value_msgpack_decode(bytes_from(r->trace.data, r->trace.len), &traces, NULL) != ERR_OK ||
+        traces->count != 1) {
+        if (r->code == FLOTILLA_OK || r->code == FLOTILLA_CALL_REFUSED)
+            cli_warn(cli, "the trace is lost: the call was repeated, and got its recorded result");
+    } else if (cli->format != CLI_JSON) {
+        cli_print_trace(cli, &traces->items[0]);
+    } else if (value_to_json(&traces->items[0], /* pretty */ false, &json) == ERR_OK) {
+        fprintf(cli->err, "%.*s\n", (int)json.len, (const char *)json.data);
+    }
+    buf_free(&json);
+    value_free(traces);
+}
+
 struct call {
     struct cli *cli;
     volatile sig_atomic_t *interrupted;
+    enum flotilla_op_kind kind;
     bool is_ending; /* after the first Ctrl-C */
     int code;       /* -1: no result yet */
 };
@@ -90,7 +110,11 @@ static void print_result(void *user, const struct flotilla_result *r)
     struct call *c = user;
     struct value *results = NULL;
     struct err e;
-    if (c->is_ending && r->code == FLOTILLA_CALL_WAITS) {
+    if (c->kind != FLOTILLA_OP_CALL)
+        print_trace(c->cli, r);
+    if (c->kind == FLOTILLA_OP_DRY_RUN && r->code == FLOTILLA_UNDETERMINED) {
+        c->code = cli_fail(c->cli, CLI_UNREACHABLE, "the dry run got no answer: try again");
+    } else if (c->is_ending && r->code == FLOTILLA_CALL_WAITS) {
         c->code = cli_fail(c->cli, CLI_INTERRUPTED, "interrupted: nothing was done");
     } else if (r->code != FLOTILLA_OK && r->code != FLOTILLA_CALL_REFUSED) {
         c->code = print_error(c->cli, r);
@@ -115,7 +139,9 @@ static void print_result(void *user, const struct flotilla_result *r)
 /* The first Ctrl-C ends a wait, and the result is still printed: the call may just have taken a job. */
 static int call_and_wait(struct cli *cli, const struct flotilla_op *op)
 {
-    struct call c = { .cli = cli, .interrupted = cli->catch_interrupts(true), .code = -1 };
+    struct call c = {
+        .cli = cli, .interrupted = cli->catch_interrupts(true), .kind = op->kind, .code = -1
+    };
     struct flotilla_error error;
     if (flotilla_submit(cli->db, op, print_result, &c, &error) != FLOTILLA_OK)
         return cli_usage(cli, "%s", error.message);
@@ -145,11 +171,14 @@ static int run_call(struct cli *cli, int argc, char **argv)
     if (!text_coding(cli, &coding) ||
         (home_text != NULL && !text_parse_key(cli, "the home", home_text, coding, &home)))
         return CLI_USAGE;
+    enum flotilla_op_kind kind = cli_given(cli, "dry-run") != NULL ? FLOTILLA_OP_DRY_RUN
+                                 : cli_given(cli, "trace") != NULL ? FLOTILLA_OP_TRACE
+                                                                   : FLOTILLA_OP_CALL;
     int code = pack_arguments(cli, argc - 1, argv + 1, coding, &arguments);
     if (code == CLI_OK)
         code = cli_namespace(cli);
     if (code == CLI_OK)
-        code = call_and_wait(cli, &(struct flotilla_op){ .kind = FLOTILLA_OP_CALL,
+        code = call_and_wait(cli, &(struct flotilla_op){ .kind = kind,
                                                          .ns = cli->ns,
                                                          .key = { home.data, home.len },
                                                          .value = { arguments.data, arguments.len },
@@ -166,6 +195,9 @@ static const struct cli_option call_options[] = {
     { "parts", 0, NULL, "the home is a list of parts: \"('users', 42)\"" },
     { "hex", 0, NULL, "the arguments and the home are hexadecimal" },
     { "base64", 0, NULL, "the arguments and the home are base64" },
+    { "trace", 0, NULL,
+      "show what the call has done, on standard error; needs the right to read the namespace" },
+    { "dry-run", 0, NULL, "like --trace, but write nothing" },
     { 0 },
 };
 
@@ -179,6 +211,7 @@ const struct cli_command cli_call_commands[] = {
           "A procedure in tx:wait() waits until --timeout or Ctrl-C.\n",
       .examples = "flotilla call -n shop reserve apple\n"
                   "flotilla call -n shop --json order '\"ada\"' '{\"apple\": 3}' -o json\n"
+                  "flotilla call -n shop --dry-run reserve apple\n"
                   "flotilla call -n jobs pop --timeout 60000\n",
       .options = call_options,
       .least = 1,

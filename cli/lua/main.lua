@@ -215,6 +215,9 @@ end
 --- Called by cli/primitives.c.
 ---@param line { words: string[], wants_help: boolean }
 ---@return integer exit_code
-function main.run(line) return cli.attempt(dispatch, line.words, line.wants_help) end
+function main.run(line)
+  if line.trace then return cli.attempt(cli.note, require('lib.trace').text(line.trace) .. '\n') end
+  return cli.attempt(dispatch, line.words, line.wants_help)
+end
 
 return main

@@ -2,7 +2,8 @@
 --
 -- Adds up what the stores have counted of procedures: their answers to the request store.procedures.
 
-local SILENT_MS = 3000 -- a store without a heartbeat for this long is not asked, because that would take seconds
+local ask_stores = require 'lib.ask_stores'
+
 local SUMMED = { 'runs', 'over_regions', 'waiters', 'failing_timers', 'run_seconds' }
 local COLUMN_OF_CODE = {
   OK = 'ok', CALL_REFUSED = 'refused', CONFLICT = 'refused', CALL_WAITS = 'waited', CALL_OVER_BUDGET = 'over_budget',
@@ -89,23 +90,7 @@ end
 ---@param host kv.Host
 ---@return { apps: table[], procedures: table[], missing: table[] }
 return function(arguments, host)
-  local answers, missing = {}, {}
   if arguments.namespace then host.call('app.history', arguments) end -- fails if there is no such namespace
-  for _, store in ipairs(host.call 'store.list') do
-    local has_data = store.state ~= 'removed' and store.state ~= 'gateway'
-    if has_data and (store.state == 'down' or store.last_heartbeat_ms > SILENT_MS) then
-      missing[#missing + 1] = { store = store.id, why = 'it sends no heartbeats' }
-    elseif has_data then
-      local ok, answer = pcall(host.call, 'store.procedures', { id = store.id, namespace = arguments.namespace })
-      if ok then
-        answer.id, answers[#answers + 1] = store.id, answer
-      elseif tostring(answer):find 'PERMISSION_DENIED' then
-        error(answer, 0)
-      else
-        local why = tostring(answer):gsub('^[^:]+%.lua:%d+: ', '')
-        missing[#missing + 1] = { store = store.id, why = why:find '^UNAVAILABLE' and 'it does not answer' or why }
-      end
-    end
-  end
+  local answers, missing = ask_stores(host, 'store.procedures', arguments.namespace)
   return { apps = apps(answers), procedures = procedures(answers), missing = missing }
 end

@@ -3,6 +3,7 @@
 
 local app_modules = require 'lib.app_modules'
 local snapshot = require 'lib.snapshot'
+local trace = require 'lib.trace'
 local txn = require 'lib.txn'
 local watch = require 'lib.watch'
 
@@ -121,25 +122,31 @@ return function(host, namespace)
     return math.abs(sum + 0) < 2 ^ 53 and sum + 0 or sum
   end
 
-  ---Returns the results of a procedure. A refusal, or a wait whose time is over, is nil and { code, reason }.
-  ---@param procedure string|{ [1]: string, home: string?, timeout_ms: number? }
-  function db.call(self, procedure, ...)
-    if self ~= db then error('write db:call, with a colon', 0) end
-    local options = type(procedure) == 'table' and procedure or { procedure }
-    for name in pairs(options) do
-      if name ~= 1 and name ~= 'home' and name ~= 'timeout_ms' then error(('call has no option %s'):format(tostring(name)), 0) end
+  ---Each returns the results of a procedure. A refusal, or a wait whose time is over, is nil and { code, reason }.
+  ---An error with a trace is nil and { code, message }, because the console would cut the output of a raised one.
+  for method, request in pairs { call = 'txn.call', trace = 'txn.trace', dry_run = 'txn.trace' } do
+    ---@param procedure string|{ [1]: string, home: string?, timeout_ms: number? }
+    db[method] = function(self, procedure, ...)
+      if self ~= db then error(('write db:%s, with a colon'):format(method), 0) end
+      local options = type(procedure) == 'table' and procedure or { procedure }
+      for name in pairs(options) do
+        if name ~= 1 and name ~= 'home' and name ~= 'timeout_ms' then error(('call has no option %s'):format(tostring(name)), 0) end
+      end
+      local values, tokens, left = { ... }, { { list = select('#', ...) } }, options.timeout_ms or WAIT_MS
+      for i = 1, select('#', ...) do add_tokens(tokens, values[i], 1) end
+      local answer
+      repeat
+        answer = call(request, {
+          procedure = options[1], home = options.home, tokens = tokens, is_dry_run = method == 'dry_run',
+          wait_ms = math.ceil(math.min(left, CALL_SLICE_MS)), place = answer and answer.place,
+        })
+        left = left - CALL_SLICE_MS
+      until answer.code ~= 'CALL_WAITS' or left <= 0
+      if method ~= 'call' then print(answer.trace and trace.text(answer.trace) or 'the trace is lost: the call was repeated') end
+      if answer.code == 'OK' then return results(nil, unpack(answer.values, 1, answer.count)) end
+      if answer.values then return nil, { code = answer.code, reason = answer.values[1] } end
+      return nil, { code = answer.code, message = answer.message }
     end
-    local values, tokens, left = { ... }, { { list = select('#', ...) } }, options.timeout_ms or WAIT_MS
-    for i = 1, select('#', ...) do add_tokens(tokens, values[i], 1) end
-    local answer
-    repeat
-      local wait_ms = math.ceil(math.min(left, CALL_SLICE_MS))
-      local place = answer and answer.place
-      answer = call('txn.call', { procedure = options[1], home = options.home, tokens = tokens, wait_ms = wait_ms, place = place })
-      left = left - CALL_SLICE_MS
-    until answer.code ~= 'CALL_WAITS' or left <= 0
-    if answer.code == 'OK' then return results(nil, unpack(answer.values, 1, answer.count)) end
-    return nil, { code = answer.code, reason = answer.values and answer.values[1] }
   end
 
   db.require = app_modules

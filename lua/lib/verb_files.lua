@@ -14,7 +14,7 @@ local args = require 'lib.args'
 local verb_files = {}
 
 -- The shipped verbs that are newer than some users' folders. A user's verb may have the name of one: then that one is left out.
-local GIVING_WAY = { 'lib.verbs.periodic', 'lib.verbs.app_status', 'lib.verbs.apps' }
+local GIVING_WAY = { 'lib.verbs.top', 'lib.verbs.periodic', 'lib.verbs.app_status', 'lib.verbs.apps' }
 
 -- The fields of a verb and of an argument, with their Lua types.
 local VERB = {

@@ -3,7 +3,7 @@ add_layer(node USES base backup assert eventual txn env fields proto decode raft
   LINKS PkgConfig::libmicrohttpd
   FACE bare.h cgroup.h command.h machine.h main.h node.h console.h
   SOURCES ballast.c bare.c calls.c cgroup.c console.c empty.c handover.c init.c leader_call.c machine.c main.c namespaces.c node.c pd_requests.c serve.c
-          service.c slow.c supervisor.c tso.c
+          hot.c service.c slow.c supervisor.c tso.c
           access/access.c access/attempts.c access/audit.c access/enroll.c access/login.c access/misuse.c access/revoked.c
           access/tokens.c access/users.c access/users_copy.c
           assertions/append.c assertions/assertions.c assertions/query.c assertions/read.c assertions/reindex.c
@@ -27,9 +27,9 @@ add_layer(node USES base backup assert eventual txn env fields proto decode raft
           http/data_answer.c http/data_request.c http/steps.c
           kv/backend.c kv/batch.c kv/forward.c kv/kv.c kv/route.c kv/scan.c
           monitoring/heat.c monitoring/latency.c monitoring/metrics.c monitoring/procedures.c monitoring/readiness.c
-          monitoring/region_health.c monitoring/status.c
+          monitoring/region_health.c monitoring/status.c monitoring/top.c
           procedure/alone.c procedure/apps.c procedure/batch.c procedure/claims.c procedure/habits.c procedure/procedures.c procedure/queue.c procedure/request.c procedure/rows.c
-          procedure/region_apps.c procedure/spread.c
+          procedure/region_apps.c procedure/spread.c procedure/trace.c
           procedure/polls.c procedure/run.c procedure/runners.c procedure/stale.c procedure/stats.c procedure/view.c procedure/waiters.c procedure/workers.c
           redis/accounts.c redis/memory.c redis/output.c
           redis/caller.c redis/client.c redis/commands.c redis/conn.c redis/get.c redis/group.c redis/pubsub.c redis/redis.c redis/resp.c redis/run.c
@@ -48,7 +48,7 @@ add_layer(node USES base backup assert eventual txn env fields proto decode raft
         hashed/page_test.c
         http/data_test.c http/steps_test.c http/tunnel_test.c
         kv/kv_test.c
-        monitoring/latency_test.c monitoring/procedures_test.c monitoring/region_health_test.c
+        hot_test.c monitoring/latency_test.c monitoring/procedures_test.c monitoring/region_health_test.c
         procedure/habits_test.c
         redis/resp_test.c
         watch/ring_test.c

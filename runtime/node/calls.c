@@ -10,6 +10,7 @@
 #include "base/pb.h"
 #include "fields/kvrpc.h"
 #include "fields/pdpb.h"
+#include "hot.h"
 
 /* Numbers of the fields that are encoded here (proto/kvrpc.proto). Status: code 1, message 2, oneof
  * { conflict 3, backoff_ms 4, limit 5, not_leader 6, epoch_not_match 7 }; Limit: name 1, max 2,
@@ -197,6 +198,8 @@ void node_call_reply(const struct node_call *c, err_t rc, struct buf *body)
     uint64_t us = (env_now(calls->env) - c->began) / 1000;
     served->outcomes[code < NODE_CODES ? code : ERR_INTERNAL]++;
     histogram_add(&served->latency_us, us);
+    if (!c->is_forwarded && (rc == ERR_OK || rc == ERR_NOT_FOUND || rc == ERR_CONFLICT))
+        hot_offer_request(calls->hot, served->method, c->request->body);
     if (us > SLOW_MS * 1000 || is_failure(rc))
         report_slow_or_failed(c, rc, us);
     if (served->method->audit == AUDIT_ALWAYS && calls->record != NULL)

@@ -37,6 +37,7 @@ struct node_calls {
         place[NODE_METHOD_NUMBERS];  /* by a method's number: 1 + its index in `served`; 0: none */
     struct net_shared_memory memory; /* for responses: of the node's server, and of HTTP */
     struct slow_list slow;
+    struct hot *hot;    /* NULL: no sample is taken */
     struct logger *log; /* NULL: nothing is logged */
     /* Returns the address of a store; NULL: not known. The function pointer may be NULL. */
     const char *(*address_of)(void *self, uint64_t store);
@@ -66,7 +67,8 @@ struct node_call {
     struct net_call *net;              /* NULL: it comes from node_calls_ask() */
     /* delivers the response; may take its memory */
     void (*reply)(const struct node_call *call, struct buf *response);
-    uint64_t began; /* env_now() when the handler was called */
+    uint64_t began;    /* env_now() when the handler was called */
+    bool is_forwarded; /* another store serves it */
 };
 
 /* Serves the methods in the array `rows`, which must be static. Their handlers get `self`. */
@@ -86,7 +88,7 @@ static inline void node_call_run(struct node_served *served, const struct net_re
                                  struct net_call *net,
                                  void (*reply)(const struct node_call *call, struct buf *response))
 {
-    struct node_call call = { served, request, net, reply, env_now(served->calls->env) };
+    struct node_call call = { served, request, net, reply, .began = env_now(served->calls->env) };
     served->method->handle(served->self, &call);
 }
 

@@ -18,6 +18,10 @@ file(CREATE_LINK ${CMAKE_SOURCE_DIR}/lua/app/keys.lua ${modules}/flotilla/keys.l
 file(CREATE_LINK ${CMAKE_SOURCE_DIR}/client/lua/flotilla/msgpack.lua ${modules}/flotilla/sim_msgpack.lua SYMBOLIC)
 install(FILES ${CMAKE_SOURCE_DIR}/client/lua/flotilla/msgpack.lua RENAME sim_msgpack.lua
   DESTINATION ${CMAKE_INSTALL_DATADIR}/lua/5.1/flotilla COMPONENT server)
+# The text of a trace is that of the console.
+file(CREATE_LINK ${CMAKE_SOURCE_DIR}/lua/lib/trace.lua ${modules}/flotilla/sim_trace.lua SYMBOLIC)
+install(FILES ${CMAKE_SOURCE_DIR}/lua/lib/trace.lua RENAME sim_trace.lua
+  DESTINATION ${CMAKE_INSTALL_DATADIR}/lua/5.1/flotilla COMPONENT server)
 install(TARGETS simcore LIBRARY DESTINATION lib/lua/5.1/flotilla COMPONENT server) # LuaJIT looks here on every distribution
 install(FILES sim.lua DESTINATION ${CMAKE_INSTALL_DATADIR}/lua/5.1/flotilla COMPONENT server)
 install(DIRECTORY sim DESTINATION ${CMAKE_INSTALL_DATADIR}/lua/5.1/flotilla COMPONENT server)

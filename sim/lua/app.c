@@ -19,6 +19,7 @@ struct lua_app {
     struct txn_draft_call call; /* the last one */
     struct buf result, log, warnings;
     bool is_redis;
+    struct value trace; /* of the last call */
 };
 
 static struct lua_app *check_app(lua_State *L)
@@ -95,8 +96,11 @@ static void push_reads(lua_State *L, const struct txn_draft *d)
     }
 }
 
-/* Pushes { code, result, log, warnings, writes, reads }. With `timer`, a refusal also ends the timer of that key. */
-static int run(lua_State *L, struct lua_app *self, struct script_app_call call, struct bytes timer)
+enum tracing { UNTRACED, TRACED, DRY_RUN };
+
+/* Pushes { code, result, trace, log, warnings, writes, reads }. With `timer`, a refusal also ends that key's timer. */
+static int run(lua_State *L, struct lua_app *self, struct script_app_call call, struct bytes timer,
+               enum tracing tracing)
 {
     call.draft = self->draft;
     call.seed = self->call.store + self->call.now;
@@ -107,8 +111,10 @@ static int run(lua_State *L, struct lua_app *self, struct script_app_call call, 
     call.warnings = &self->warnings;
     buf_clear(&self->log);
     buf_clear(&self->warnings);
-    err_t rc = script_app_call(self->app, &call);
-    if (rc != ERR_OK)
+    value_put_nil(&self->trace);
+    err_t rc = tracing == UNTRACED ? script_app_call(self->app, &call)
+                                   : script_app_trace(self->app, &call, &self->trace);
+    if (rc != ERR_OK || tracing == DRY_RUN)
         txn_draft_undo(self->draft);
     if (rc == ERR_CALL_REFUSED && timer.len > 0)
         must(txn_draft_drop_timer(self->draft, timer, NULL));
@@ -116,6 +122,8 @@ static int run(lua_State *L, struct lua_app *self, struct script_app_call call, 
     set_bytes(L, "code", BYTES(err_name(rc)));
     set_bytes(L, "result", buf_bytes(&self->result));
     set_bytes(L, "log", buf_bytes(&self->log));
+    values_push(L, &self->trace);
+    lua_setfield(L, -2, "trace");
     set_bytes(L, "warnings", buf_bytes(&self->warnings));
     push_reads(L, self->draft);
     lua_setfield(L, -2, "reads");
@@ -124,13 +132,14 @@ static int run(lua_State *L, struct lua_app *self, struct script_app_call call, 
     return 1;
 }
 
-/* call(now, procedure, arguments, user) */
+/* call(now, procedure, arguments, user, is_traced, is_dry_run) */
 static int l_call(lua_State *L)
 {
     struct script_app_call call = { .procedure = values_check_bytes(L, 3),
                                     .arguments = values_check_bytes(L, 4),
                                     .user = values_check_bytes(L, 5) };
-    return run(L, begin(L), call, BYTES(""));
+    enum tracing tracing = lua_toboolean(L, 7) ? DRY_RUN : lua_toboolean(L, 6) ? TRACED : UNTRACED;
+    return run(L, begin(L), call, BYTES(""), tracing);
 }
 
 /* fire(now, key): runs the key's timer. */
@@ -144,7 +153,7 @@ static int l_fire(lua_State *L)
         !txn_timer_call(&timer, &call.procedure, &call.arguments))
         return luaL_argerror(L, 3, "the key has no timer");
     must(txn_draft_drop_timer(self->draft, key, NULL));
-    return run(L, self, call, key);
+    return run(L, self, call, key, UNTRACED);
 }
 
 /* write(now, key, value or nil) -> the writes; or nil, code, text */
@@ -187,6 +196,7 @@ static int l_close(lua_State *L)
 {
     struct lua_app *self = luaL_checkudata(L, 1, META);
     script_app_close(self->app);
+    value_put_nil(&self->trace);
     txn_draft_free(self->draft);
     buf_free(&self->result);
     buf_free(&self->log);

@@ -27,7 +27,7 @@ static void call_ended(struct sim_caller *caller)
 }
 
 unsigned calls_send(struct calls *calls, struct sim_cluster *c, uint32_t ns, struct bytes procedure,
-                    struct bytes arguments, uint64_t timeout_ns)
+                    struct bytes arguments, uint64_t timeout_ns, bool is_traced, bool is_dry_run)
 {
     struct call *call = must_calloc(1, sizeof *call + procedure.len + arguments.len);
     uint8_t *at = call->bytes;
@@ -35,7 +35,9 @@ unsigned calls_send(struct calls *calls, struct sim_cluster *c, uint32_t ns, str
     call->caller =
         (struct sim_caller){ .call = { .ns = ns,
                                        .procedure = bytes_from(call->bytes, procedure.len),
-                                       .arguments = bytes_from(at, arguments.len) },
+                                       .arguments = bytes_from(at, arguments.len),
+                                       .is_traced = is_traced,
+                                       .is_dry_run = is_dry_run },
                              .timeout_ns = timeout_ns,
                              .done = call_ended };
     put_bytes(&at, arguments);
@@ -66,6 +68,8 @@ void calls_push_ended(struct calls *calls, lua_State *L)
         lua_setfield(L, -2, "code");
         values_push_bytes(L, buf_bytes(&call->caller.call.result));
         lua_setfield(L, -2, "result");
+        values_push_bytes(L, buf_bytes(&call->caller.call.trace));
+        lua_setfield(L, -2, "trace");
         lua_rawseti(L, -2, (int)call->number);
         must_grow(calls->idle, calls->idle_cap, calls->idle_count + 1);
         calls->idle[calls->idle_count++] = call->caller.session;

@@ -583,7 +583,8 @@ static int l_send(lua_State *L)
     struct lua_cluster *self = check_cluster(L);
     unsigned number =
         calls_send(&self->calls, self->c, (uint32_t)luaL_checkinteger(L, 2),
-                   values_check_bytes(L, 3), values_check_bytes(L, 4), duration_argument(L, 5));
+                   values_check_bytes(L, 3), values_check_bytes(L, 4), duration_argument(L, 5),
+                   /* is_traced */ lua_toboolean(L, 6), /* is_dry_run */ lua_toboolean(L, 7));
     lua_pushinteger(L, (lua_Integer)number);
     return 1;
 }

@@ -17,12 +17,13 @@ struct sim_call {
     uint32_t ns;
     struct bytes procedure, arguments;
     uint32_t wait_ms;
+    bool is_traced, is_dry_run;
     struct buf home;      /* a guess; empty: none */
     struct net_once once; /* the owner sets what net/once.h says */
 
     /* Of the last response. `result` is a MessagePack array after ERR_OK and ERR_CALL_REFUSED, else a message. */
     err_t rc;
-    struct buf result;
+    struct buf result, trace;
     uint64_t hlc;
     uint32_t backoff_ms;
 };

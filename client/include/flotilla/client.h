@@ -530,6 +530,8 @@ enum flotilla_op_kind {
     /* like flotilla_snapshot() in snapshot.h: `expected` is `at`, `count` is `ago_ms`, the result's `hlc` the stamp */
     FLOTILLA_OP_SNAPSHOT,
     FLOTILLA_OP_SNAPSHOT_GET, /* like CAS_GET, in the snapshot with the stamp `expected` */
+    FLOTILLA_OP_TRACE,        /* like CALL, and the result has a `trace` */
+    FLOTILLA_OP_DRY_RUN,      /* like TRACE, but nothing is written */
 };
 struct flotilla_op {
     enum flotilla_op_kind kind;
@@ -556,6 +558,8 @@ struct flotilla_result {
     uint64_t hlc;   /* writes: their stamp; reads: a stamp that is not older than the data */
     uint64_t first; /* GET_TSO: the first of the timestamps */
     struct flotilla_bytes value; /* data NULL: the response had no value */
+    /* TRACE, DRY_RUN: a MessagePack array with one map (docs/reference/tracing.md); empty: the response had none */
+    struct flotilla_bytes trace;
 };
 typedef void flotilla_done(void *user, const struct flotilla_result *result);
 

@@ -255,8 +255,9 @@ static err_t check_call(const struct refusal *r, const struct pd_user *user, uin
                         struct bytes in)
 {
     struct pb_field f;
-    bool needs_call = false, needs_push = false;
+    bool needs_call = false, needs_push = false, is_traced = false;
     while (pb_next(&in, &f)) {
+        is_traced |= f.number == PB_CALL_REQUEST_TRACE || f.number == PB_CALL_REQUEST_DRY_RUN;
         if (f.number == PB_CALL_REQUEST_PROCEDURE && f.type == PB_BYTES)
             *(script_app_is_of_library(f.bytes) ? &needs_push : &needs_call) = true;
     }
@@ -264,7 +265,8 @@ static err_t check_call(const struct refusal *r, const struct pd_user *user, uin
         return refuse_app(r, PD_GRANT_PUSH, namespace_name(r->node, ns));
     if ((needs_call || !needs_push) && !pd_user_may_use_app(user, ns, PD_GRANT_CALL))
         return refuse_app(r, PD_GRANT_CALL, namespace_name(r->node, ns));
-    return ERR_OK;
+    /* A log line may have any value. A dry run tells a result without the writes that are its price. */
+    return is_traced ? check_target(r, user, NEEDS_READ_ALL, &(struct target){ .ns = ns }) : ERR_OK;
 }
 
 /* Checks each command of a batch. If one is not allowed, the whole batch is refused. */
@@ -565,6 +567,23 @@ struct node_sender node_access_sender(const struct value *arguments)
     s.name = bytes_from(who.data, len);
     s.address = space != NULL ? bytes_from(space + 1, who.len - len - 1) : s.address;
     return s;
+}
+
+const struct pd_user *node_access_user_of(const struct node *n, const struct value *arguments)
+{
+    const struct pd_metadata *m = metadata_of(n);
+    struct node_sender s = node_access_sender(arguments);
+    if (has_no_users(n, m) || s.kind == NODE_SENDER_TRUSTED)
+        return &all_rights;
+    const struct pd_user *user =
+        s.kind == NODE_SENDER_USER ? pd_users_find(&m->users, s.name) : NULL;
+    return user != NULL ? user : &no_rights;
+}
+
+bool node_access_may_read(const struct node *n, const struct pd_user *user, uint32_t ns,
+                          struct bytes key)
+{
+    return may_use(n, user, NEEDS_READ_KEY, &(struct target){ .ns = ns, .key = key });
 }
 
 err_t node_access_check_first_users(const struct node *n, const struct value *arguments,

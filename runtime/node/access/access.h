@@ -53,6 +53,10 @@ struct node_sender {
     struct bytes name, address;
 };
 struct node_sender node_access_sender(const struct value *arguments);
+/* Returns the rights of that sender, valid until the next turn. Whoever may do everything is an administrator. */
+const struct pd_user *node_access_user_of(const struct node *n, const struct value *arguments);
+bool node_access_may_read(const struct node *n, const struct pd_user *user, uint32_t ns,
+                          struct bytes key);
 /* Sends a request in the name of the sender of a command, as node_calls_ask() does. `arguments` NULL: in the name of
  * this node. */
 void node_access_ask(struct node *n, const struct value *arguments, uint16_t method,

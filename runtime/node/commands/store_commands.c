@@ -1,6 +1,7 @@
 #include "store_commands.h"
 
 #include "monitoring/procedures.h"
+#include "monitoring/top.h"
 #include "parts.h"
 #include "pd/flags.h"
 #include "storage/rows.h"
@@ -71,6 +72,16 @@ void node_store_procedures(struct node *n, const struct value *arguments,
         return;
     struct value *result = value_new(VALUE_NIL);
     node_procedure_describe(n, value_get_bytes(arguments, "namespace", BYTES("")), result);
+    answer(request, ERR_OK, result);
+}
+
+void node_store_top(struct node *n, const struct value *arguments,
+                    struct node_cluster_request *request)
+{
+    if (!is_for_this_store(n, arguments, request))
+        return;
+    struct value *result = value_new(VALUE_NIL);
+    node_top_describe(n, arguments, result);
     answer(request, ERR_OK, result);
 }
 

@@ -12,6 +12,8 @@ node_command_start node_store_compaction;
 node_command_start node_store_latency;
 /* store.procedures { namespace }: its apps and their calls (monitoring/procedures.h). */
 node_command_start node_store_procedures;
+/* store.top { namespace }: its hottest keys and procedures (monitoring/top.h). */
+node_command_start node_store_top;
 /* store.confirm_drop { namespace_id }: ERR_SERVER_IS_BUSY until the store has saved the drop (drop/drop.h). */
 node_command_start node_store_confirm_drop;
 /* store.set: runs as a command for the leader of region 1, so that it is repeated under the next leader. That is safe,

@@ -1,5 +1,5 @@
 /* The commands txn.read and txn.commit, from which lua/lib/txn.lua makes transactions; txn.snapshot and txn.history;
- * and txn.call. Each becomes a request to the handler that clients reach, which checks its rights and limits. */
+ * txn.call and txn.trace. Each becomes a request to the handler that clients reach, which checks rights and limits. */
 #include <inttypes.h>
 #include <stdio.h>
 
@@ -25,7 +25,7 @@
 #define TIMEOUT_NS (8 * SECOND)
 
 node_command_start node_txn_command_read, node_txn_command_commit, node_txn_command_snapshot,
-    node_txn_command_history, node_txn_command_call;
+    node_txn_command_history, node_txn_command_call, node_txn_command_trace;
 
 static ProtobufCBinaryData bytes_of(const struct value *map, const char *name)
 {
@@ -262,7 +262,7 @@ void node_txn_command_commit(struct node *n, const struct value *arguments,
                     request);
 }
 
-/* ---- txn.call ---- */
+/* ---- txn.call, txn.trace ---- */
 
 struct call {
     struct node *node;
@@ -276,18 +276,34 @@ struct call {
     unsigned attempts;
 };
 
-static void end_call(struct call *c, struct bytes packed)
+static struct value *trace_of(struct bytes response)
+{
+    struct value *list = NULL;
+    for (struct pb_field f; list == NULL && pb_next(&response, &f);)
+        if (f.number == PB_CALL_RESPONSE_TRACE && f.type == PB_BYTES &&
+            value_msgpack_decode(f.bytes, &list, NULL) != ERR_OK)
+            break;
+    return list;
+}
+
+/* An error with a trace is a result too, because an error has only a message. */
+static void end_call(struct call *c, struct bytes packed, struct bytes response)
 {
     struct node_cluster_request *request = c->request;
-    struct value *result = NULL, *values = NULL;
+    struct value *result = NULL, *values = NULL, *traces = trace_of(response);
+    bool has_trace = traces != NULL && traces->count == 1;
     err_t rc = request->error.code;
     if (net_once_is_in_doubt(&c->once)) {
         const struct err last = request->error;
         rc = err_set(&request->error, ERR_UNDETERMINED,
                      "the call may have been done (%s): read its keys before you call again",
                      last.msg);
-    } else if (rc == ERR_OK || rc == ERR_CALL_REFUSED || rc == ERR_CALL_WAITS) {
+    } else if (rc == ERR_OK || rc == ERR_CALL_REFUSED || rc == ERR_CALL_WAITS || has_trace) {
         result = value_new(VALUE_MAP);
+        if (has_trace) {
+            value_put_copy(value_set(result, "trace"), &traces->items[0]);
+            value_set_text(result, "message", request->error.msg);
+        }
         value_set_text(result, "code", err_name(rc));
         value_set_u64(result, "place", c->once.place);
         if (value_msgpack_decode(packed, &values, NULL) == ERR_OK) {
@@ -296,6 +312,7 @@ static void end_call(struct call *c, struct bytes packed)
         }
     }
     value_free(values);
+    value_free(traces);
     net_once_release(&c->node->console_ids, &c->hold, /* is_needed */ false);
     buf_free(&c->fields);
     free(c);
@@ -323,7 +340,7 @@ static void call_answered(void *user, struct bytes response)
     if (next == NET_ONCE_END || next == NET_ONCE_UNKNOWN || next == NET_ONCE_WAITS ||
         node_cluster_is_stopped(c->node) ||
         env_now(c->node->env) + 2 * pause_ns >= c->began + TIMEOUT_NS)
-        end_call(c, r.result);
+        end_call(c, r.result, response);
     else
         node_cluster_delay(c->node, &c->pause, pause_ns);
 }
@@ -339,7 +356,7 @@ static void send_call(struct env_timer *timer)
     list_remove(&c->pause.link);
     if (node_cluster_is_stopped(n)) {
         err_set(&c->request->error, ERR_UNAVAILABLE, "the node is stopping");
-        end_call(c, BYTES(""));
+        end_call(c, /* packed */ BYTES(""), /* response */ BYTES(""));
         return;
     }
     if (n->console_ids.random == 0)
@@ -375,12 +392,12 @@ static err_t pack(const struct value *tokens, struct buf *out, struct err *e)
     return w.rc;
 }
 
-void node_txn_command_call(struct node *n, const struct value *arguments,
-                           struct node_cluster_request *request)
+static void begin_call(struct node *n, const struct value *arguments, PbCallRequest *q,
+                       struct node_cluster_request *request)
 {
     struct buf packed = { 0 };
-    PbCallRequest *q = PB(CallRequest, .key = bytes_of(arguments, "home"),
-                          .procedure = bytes_of(arguments, "procedure"));
+    q->key = bytes_of(arguments, "home");
+    q->procedure = bytes_of(arguments, "procedure");
     if (!find_namespace(n, arguments, &q->namespace_id, request))
         return;
     err_t rc = pack(value_get(arguments, "tokens"), &packed, &request->error);
@@ -402,4 +419,18 @@ void node_txn_command_call(struct node *n, const struct value *arguments,
         end(request, rc, NULL);
     }
     buf_free(&packed);
+}
+
+void node_txn_command_call(struct node *n, const struct value *arguments,
+                           struct node_cluster_request *request)
+{
+    begin_call(n, arguments, PB(CallRequest), request);
+}
+
+/* It is no argument of txn.call, because a store of an earlier release would ignore that, and commit a dry run. */
+void node_txn_command_trace(struct node *n, const struct value *arguments,
+                            struct node_cluster_request *request)
+{
+    bool is_dry_run = value_get_bool(arguments, "is_dry_run", true);
+    begin_call(n, arguments, PB(CallRequest, .trace = true, .dry_run = is_dry_run), request);
 }

@@ -28,6 +28,7 @@
 #include "base/pb.h"
 #include "fields/assertpb.h"
 #include "leader_call.h"
+#include "verbs.h"
 #include "net/method.h"
 #include "net/status.h"
 #include "parts.h"
@@ -424,10 +425,13 @@ static enum http_need need_of(const struct http_call *call)
                                                                          : HTTP_NEEDS_OPERATE;
 }
 
-/* Returns true if the request needs rights. Over plain HTTP only /v1 does, and assertions for other machines. */
+/* Returns true if the request needs rights. Over plain HTTP only /v1 and the hottest keys do, and assertions for other
+ * machines. */
 static bool needs_rights(const struct http_call *call)
 {
     return call->is_encrypted || call->endpoint == HTTP_DATA ||
+           (call->endpoint == HTTP_VERB &&
+            strcmp(http_verbs_find(call->request.path), "top") == 0) ||
            (call->endpoint == HTTP_ASSERTIONS && !call->is_local);
 }
 

@@ -165,6 +165,7 @@ static bool forward(const struct node_call *call, const struct region_hint *to, 
     struct forwarded *f = must_calloc(1, sizeof *f);
     f->owner = owner;
     f->call = *call;
+    f->call.is_forwarded = true;
     f->to = *to;
     f->next_store = next_store;
     f->leader.done = call_done;

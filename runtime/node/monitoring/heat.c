@@ -9,6 +9,7 @@
 #include "base/pb.h"
 #include "commands/cluster_commands.h"
 #include "decode/message.h"
+#include "hot.h"
 #include "parts.h"
 #include "proto/storepb.h"
 
@@ -213,6 +214,7 @@ static void request_columns(struct node_heat *h)
 
 void node_heat_tick(struct node_heat *h)
 {
+    hot_tick(h->node->calls.hot, env_now(h->node->env));
     if (h->stopped || h->node->state != NODE_SERVING)
         return;
     if (pd_is_leader(h->node->pd))
@@ -241,6 +243,7 @@ struct node_heat *node_heat_new(struct node *n)
 {
     struct node_heat *h = must_calloc(1, sizeof *h);
     h->node = n;
+    n->calls.hot = hot_new(env_now(n->env));
     h->arguments = value_new(VALUE_MAP);
     h->request.done = column_request_done;
     return h;
@@ -259,5 +262,6 @@ void node_heat_free(struct node_heat *h)
     for (size_t i = 0; i < HEAT_COLUMNS; i++)
         buf_free(&h->columns[i].bytes);
     value_free(h->arguments);
+    hot_free(h->node->calls.hot);
     free(h);
 }

@@ -37,6 +37,7 @@ size_t heat_group(double weight_before, double weight, double total_weight, size
 
 struct node;
 struct node_heat;
+/* It also owns the sample of single keys, `n->calls.hot`. */
 struct node_heat *node_heat_new(struct node *n);
 void node_heat_tick(struct node_heat *h); /* call it every second */
 /* Returns the history for the web page, which the caller frees; NULL: it has not changed since the last call. */

@@ -240,6 +240,7 @@ static void committed(struct txn_call *commit, const struct txn_result *recorded
             "the call takes longer than the retention of its namespace: nothing was done; let it read less, or use a namespace with a longer --retention");
     } else if (rc == ERR_CONFLICT) {
         a->conflicts++;
+        procedure_trace_conflict(a->call);
         if (a->view.draft != NULL)
             claim_rows(a);
         try_again(a);

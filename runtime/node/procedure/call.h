@@ -5,6 +5,7 @@
 #include "base/heap.h"
 #include "decode/message.h"
 #include "habits.h"
+#include "hot.h"
 #include "pd/redis_options.h"
 #include "procedures.h"
 #include "proto/txnpb.h"
@@ -85,6 +86,8 @@ struct procedure_call {
     struct procedure_outcome last;
     struct buf keys; /* the first ones that its last run has read (txn_put_key()) */
     struct procedure_report report;
+    struct procedure_trace *trace; /* NULL: its caller wants none */
+    struct hot_sample sample;
 
     struct procedure_queue *queue; /* NULL: it is in none */
     struct procedure_alone *alone; /* NULL: it does not run alone */
@@ -179,6 +182,24 @@ struct bytes procedure_recorded_result(const struct procedure_stage *stage,
 void procedure_set_error(struct procedure_call *c, err_t rc, const char *why);
 void procedure_set_wrong_home(struct procedure_call *c, struct bytes first_key);
 void procedure_note_keys(struct procedure_call *c, const struct txn_draft *draft); /* sets `keys` */
+
+/* ---- trace.c. Unless one says otherwise, these are only for a call with a `trace` ---- */
+
+struct procedure_trace *procedure_trace_new(void);
+void procedure_trace_free(struct procedure_trace *t); /* NULL is allowed */
+/* For any call. A dry run has no `id`, and each of its runs ends like one of a read-only procedure. */
+static inline bool procedure_is_dry_run(const struct procedure_call *c)
+{
+    return c->trace != NULL && c->message->dry_run;
+}
+/* On a worker, in this order. The second replaces script_app_call(). The times are env_now(). */
+void procedure_trace_begin_run(struct procedure_call *c);
+MUST_USE err_t procedure_trace_run(struct procedure_call *c, struct script_app *app,
+                                   struct script_app_call *call);
+void procedure_trace_end_run(struct procedure_call *c, uint64_t began, uint64_t ended);
+void procedure_trace_conflict(struct procedure_call *c); /* for any call: its commit has met one */
+/* Appends CallResponse.trace. */
+void procedure_trace_encode(struct procedure_call *c, err_t rc, struct buf *out);
 
 /* ---- queue.c ---- */
 

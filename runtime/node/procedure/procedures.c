@@ -20,6 +20,7 @@ struct procedure_call *procedure_call_new(struct node_procedures *p)
     struct procedure_call *c = must_malloc(sizeof *c);
     memset(c, 0, offsetof(struct procedure_call, room));
     c->owner = p;
+    c->sample.weight = hot_pick(p->node->calls.hot);
     c->since = region_hlc(p->node->regions);
     c->turn.due = p->last_place = c->since > p->last_place ? c->since : p->last_place + 1;
     list_init(&c->arrival);
@@ -55,6 +56,8 @@ void procedure_call_free(struct procedure_call *c)
     buf_free(&c->last.locked_key);
     buf_free(&c->last.home);
     buf_free(&c->keys);
+    buf_free(&c->sample.uses);
+    procedure_trace_free(c->trace);
     arena_free(&c->arena);
     free(c);
 }

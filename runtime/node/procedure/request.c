@@ -24,7 +24,8 @@ static bool hides_effect(const struct procedure_call *c, err_t rc, size_t result
     return rc == ERR_OK && result_bytes + OTHER_BYTES > c->request.request->caller->response_max;
 }
 
-static void reply(struct procedure_call *c, err_t rc, struct bytes result, uint64_t hlc)
+static void reply(struct procedure_call *c, err_t rc, struct bytes result, uint64_t hlc,
+                  struct bytes trace)
 {
     if (hides_effect(c, rc, result.len)) {
         rc = ERR_RESULT_LOST;
@@ -38,6 +39,7 @@ static void reply(struct procedure_call *c, err_t rc, struct bytes result, uint6
                                : BYTES("");
     PbCallResponse *m = PB(CallResponse, .status = PB_STATUS(rc, message), .hlc = hlc,
                            .result = to_pb(has_values ? result : BYTES("")));
+    m->trace = to_pb(trace);
     m->place = rc == ERR_CALL_WAITS || rc == ERR_SESSION_EXPIRED ? c->turn.due : 0;
     m->is_in_line = rc == ERR_CALL_WAITS && c->wait.is_in_line;
     if (rc == ERR_CALL_WAITS && c->wait.backoff_ms != 0) {
@@ -62,15 +64,24 @@ void procedure_answer(struct procedure_call *c, uint64_t hlc)
     report->total_ns = c->message == NULL   ? report->run_ns
                        : c->wait.began != 0 ? c->wait.began - c->request.began
                                             : now - c->request.began;
-    procedure_stats_add(c->owner->stats, report);
+    if (!procedure_is_dry_run(c))
+        procedure_stats_add(c->owner->stats, report);
+    if (c->sample.weight != 0 && report->is_known && !script_app_is_builtin(report->procedure))
+        hot_add_call(c->owner->node->calls.hot, &c->sample, c->ns, report->procedure,
+                     report->run_ns);
     /* The commands of Redis have nothing in common that would make a habit. */
     if (c->message != NULL && report->is_known && !script_app_is_builtin(report->procedure))
         procedure_habit_note(procedure_habit_of(&c->owner->habits, c->ns, report->procedure),
                              report->is_over_regions, rc == ERR_CALL_OVER_BUDGET, report->run_ns);
-    if (rc == ERR_OK && c->last.events.len > 0 && c->owner->on_events != NULL)
+    if (rc == ERR_OK && c->last.events.len > 0 && c->owner->on_events != NULL &&
+        !procedure_is_dry_run(c))
         c->owner->on_events(c->owner->events_user, c->ns, buf_bytes(&c->last.events));
+    struct buf trace = { 0 };
+    if (c->trace != NULL)
+        procedure_trace_encode(c, rc, &trace);
     if (c->message != NULL)
-        reply(c, rc, buf_bytes(&c->last.result), hlc);
+        reply(c, rc, buf_bytes(&c->last.result), hlc, buf_bytes(&trace));
+    buf_free(&trace);
     procedure_call_free(c);
 }
 
@@ -86,7 +97,7 @@ void procedure_answer_repeat(struct procedure_call *c, err_t rc, struct bytes re
     } else if (rc != ERR_CALL_REFUSED && result.len == 0) {
         result = BYTES("nothing was done; the message of the error is no longer known");
     }
-    reply(c, rc, result, hlc);
+    reply(c, rc, result, hlc, /* trace */ BYTES(""));
     procedure_call_free(c);
 }
 
@@ -96,7 +107,7 @@ static void passed_on(void *call, struct bytes response)
     struct buf copy = { 0 };
     err_t rc = net_status_of(response).code;
     if (hides_effect(c, rc, response.len)) {
-        reply(c, rc, response, /* hlc */ 0);
+        reply(c, rc, response, /* hlc */ 0, /* trace */ BYTES(""));
     } else {
         must_append(&copy, response);
         node_call_reply(&c->request, rc, &copy);
@@ -243,8 +254,9 @@ static void take_request(struct procedure_call *c, const PbCallRequest *q)
     c->turn.due = q->place != 0 && q->place < c->turn.due ? q->place : c->turn.due;
     c->since = c->turn.due < c->since ? c->turn.due : c->since;
     c->report.procedure = from_pb(q->procedure);
-    c->id[0] = q->context->client_id;
-    c->id[1] = q->context->seq;
+    c->trace = q->trace || q->dry_run ? procedure_trace_new() : NULL;
+    c->id[0] = q->dry_run ? 0 : q->context->client_id;
+    c->id[1] = q->dry_run ? 0 : q->context->seq;
     if (c->id[0] != 0)
         c->owner->answered[c->id[0] % PROCEDURE_ANSWERED] =
             (struct procedure_answered){ c->id[0], q->context->answered };
@@ -272,6 +284,8 @@ void node_procedures_call(struct node_procedures *p, const struct node_call *cal
         rc = check_library_call(n, call, q, &e);
     if (rc == ERR_OK)
         rc = node_txn_check_namespace(p->txn, q->namespace_id, &c->retention_s, &e);
+    if (rc == ERR_OK && (q->trace || q->dry_run))
+        rc = node_pd_client_check_version(n->pd_client, PD_VERSION_TRACES, "a trace", &e);
     if (rc != ERR_OK) {
         node_call_fail(call, rc, e.msg, txn_backoff_ms(rc));
         procedure_call_free(c);

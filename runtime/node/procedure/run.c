@@ -133,6 +133,21 @@ void procedure_note_keys(struct procedure_call *c, const struct txn_draft *draft
             txn_put_key(&c->keys, reads[i].start);
 }
 
+/* The rows of Redis are not its keys: runtime/node/redis samples those. */
+static void sample_keys(struct procedure_call *c, const struct procedure_stage *stage)
+{
+    uint32_t count;
+    const struct txn_span *reads = txn_draft_reads(stage->draft, &count);
+    buf_clear(&c->sample.uses);
+    c->sample.count = 0;
+    for (uint32_t i = 0; i < count && !stage->is_redis; i++)
+        if (reads[i].is_key)
+            hot_note(&c->sample, c->ns, reads[i].start, HOT_READ);
+    const struct txn_op *writes = txn_draft_ops(stage->draft, &count);
+    for (uint32_t i = 0; i < count && !stage->is_redis; i++)
+        hot_note(&c->sample, c->ns, writes[i].key, HOT_WRITE);
+}
+
 static uint64_t run_procedure(struct procedure_states *states, const struct procedure_stage *stage,
                               struct procedure_call *c, struct bytes arguments)
 {
@@ -160,14 +175,15 @@ static uint64_t run_procedure(struct procedure_states *states, const struct proc
         .lacks_snapshot = !stage->has_snapshot && c->message != NULL && !is_repeat
     };
     if (procedure_states_get(states, c->ns, stage->app.files, &app, &e) == ERR_OK) {
-        c->last.rc = script_app_call(app, &call);
+        c->last.rc =
+            c->trace != NULL ? procedure_trace_run(c, app, &call) : script_app_call(app, &call);
         c->last.kind = kind_of(c->last.rc);
     } else {
         err_wrap(&e, ERR_CALL_FAILED, "the app does not load on this node");
         procedure_set_error(c, ERR_CALL_FAILED, e.msg);
     }
     /* The original of a repeat may have run another revision, in which the procedure writes. */
-    c->last.is_read_only = call.is_read_only && !is_repeat;
+    c->last.is_read_only = (call.is_read_only && !is_repeat) || procedure_is_dry_run(c);
     c->last.is_snapshot = call.is_snapshot;
     c->last.has_read_time = call.has_read_time;
     c->last.has_used_app = call.has_used_files || !script_app_is_builtin(call.procedure);
@@ -180,8 +196,10 @@ static uint64_t run_procedure(struct procedure_states *states, const struct proc
     if (c->last.rc == ERR_OK && txn_draft_load_written(stage->draft, &e) != ERR_OK)
         procedure_set_error(c, e.code, e.msg);
     c->report.is_known = call.is_known;
-    if (c->last.rc != ERR_OK)
+    if (c->last.rc != ERR_OK || procedure_is_dry_run(c))
         txn_draft_undo(stage->draft);
+    if (c->sample.weight != 0)
+        sample_keys(c, stage);
     return call.instructions;
 }
 
@@ -233,6 +251,8 @@ uint64_t procedure_run(struct procedure_states *states, const struct procedure_s
 {
     struct procedure_report *report = &c->report;
     uint64_t began = env_now(stage->env);
+    if (c->trace != NULL)
+        procedure_trace_begin_run(c);
     buf_clear(&c->last.log);
     buf_clear(&c->last.events);
     c->last.has_read_time = c->last.has_used_app = false;
@@ -240,7 +260,10 @@ uint64_t procedure_run(struct procedure_states *states, const struct procedure_s
     uint64_t instructions = c->message != NULL
                                 ? run_procedure(states, stage, c, from_pb(c->message->arguments))
                                 : run_timer(states, stage, c);
-    report->run_ns += env_now(stage->env) - began;
+    uint64_t ended = env_now(stage->env);
+    if (c->trace != NULL)
+        procedure_trace_end_run(c, began, ended);
+    report->run_ns += ended - began;
     report->instructions =
         instructions > report->instructions ? instructions : report->instructions;
     report->runs++;

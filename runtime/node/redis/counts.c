@@ -4,6 +4,8 @@
 #include <ctype.h>
 #include <inttypes.h>
 
+#include "hot.h"
+
 enum { CODES_MAX = 128, CODE_ROOM = 32 }; /* scripts can invent codes */
 
 struct redis_counts {
@@ -59,6 +61,18 @@ struct redis_rates redis_count_rates(const struct node_redis *r)
     return (struct redis_rates){ r->counts->hits, r->counts->misses, r->counts->per_second[1] };
 }
 
+/* Only the first key counts. A later place may follow a count of keys, as in EVAL, and is no key after 0. */
+static void offer_key(struct redis_conn *c, const struct redis_command *command,
+                      struct resp_command args)
+{
+    struct hot *hot = c->owner->node->calls.hot;
+    uint32_t at = command->first_key, weight = at != 0 && at < args.count ? hot_pick(hot) : 0, ns;
+    if (weight != 0 && !resp_is(resp_argument(args, at - 1), "0") &&
+        redis_find_database(c->owner, c->session.database, &ns, &(struct err){ 0 }) == ERR_OK)
+        hot_add_key(hot, weight, ns, resp_argument(args, at),
+                    (command->flags & REDIS_READS) != 0 ? HOT_READ : HOT_WRITE);
+}
+
 struct bytes redis_count(struct redis_conn *c, struct bytes commands, uint32_t count)
 {
     struct node_redis *r = c->owner;
@@ -84,6 +98,8 @@ struct bytes redis_count(struct redis_conn *c, struct bytes commands, uint32_t c
         if ((command->flags & REDIS_READS) != 0 && command->first_key == 1 && reply.len > 2 &&
             !is_error && c->multi.state == REDIS_NO_MULTI)
             count_read(r->counts, reply);
+        if (!is_error)
+            offer_key(c, command, args);
         struct command_count *its = &r->counts->commands[command - r->command_memory];
         its->rejected += p->is_rejected;
         its->calls += !p->is_rejected;

@@ -51,6 +51,7 @@ enum {
     PD_VERSION_SURVEY = 5,      /* stores tell each other which regions they lead */
     PD_VERSION_KEY_EVENTS = 5,  /* keyspace notifications of Redis, and their option */
     PD_VERSION_REDIS_ROWS = 5,  /* packed keys, counts of sorted sets, deadlines, pages */
+    PD_VERSION_TRACES = 5,      /* traces and dry runs of calls */
     PD_VERSION_SIZES = 5,       /* the sizes of regions are saved, and sent to followers */
     PD_VERSION_SAFE_STAMPS = 5, /* earlier leaders may make stamps below a safe time */
     PD_VERSION_APP_LIBRARY =

@@ -110,6 +110,7 @@ struct script_app_call {
     /* Keyspace notifications of these classes are appended to `events`. NULL: none are. */
     const char *event_classes;
     struct buf *events;
+    struct buf *stack; /* only for script_app_trace() */
 
     bool is_known;       /* set by the call: the app has this procedure */
     bool is_read_only;   /* the procedure is declared so */
@@ -133,5 +134,8 @@ struct script_app_call {
  *   any other              an error of the draft that the procedure has not caught, or txn_draft_must_leave(). Its
  *                          ERR_INVALID_ARGUMENT and ERR_NOT_FOUND become ERR_CALL_FAILED */
 MUST_USE err_t script_app_call(struct script_app *app, struct script_app_call *call);
+/* The same for a call with an empty `log`. Replaces `trace` with a map of what it has done (lua/lib/trace.lua). */
+MUST_USE err_t script_app_trace(struct script_app *app, struct script_app_call *call,
+                                struct value *trace);
 /* Call it when the draft's source has paused the run: it may be in another thread now. */
 void script_app_resume(struct script_app *app);

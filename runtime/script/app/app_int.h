@@ -139,6 +139,11 @@ void script_app_check_draft(lua_State *L, struct script_app *app, err_t rc);
 /* Returns the code of the error table at `index` if a method of `tx` has raised it, else ERR_CALL_FAILED. */
 err_t script_app_tx_code(lua_State *L, int index);
 
+/* ---- trace.c ---- */
+
+/* Replaces `stack` with a line for each running function of Lua. Raises no error. */
+void script_app_note_stack(lua_State *L, struct buf *stack);
+
 /* ---- i64.c: whole numbers from -2^63 to 2^64 - 1 ---- */
 
 __extension__ typedef __int128 script_integer;

@@ -17,6 +17,8 @@ void script_app_locate(lua_State *L, struct script_app *app)
     enum { LEVELS_MAX = 20 }; /* lua_getstack() takes time in proportion to the level */
     lua_Debug frame;
     app->place[0] = '\0';
+    if (app->run.call != NULL && app->run.call->stack != NULL)
+        script_app_note_stack(L, app->run.call->stack);
     for (int level = 0; level < LEVELS_MAX && lua_getstack(L, level, &frame); level++) {
         if (lua_getinfo(L, "Sl", &frame) && frame.currentline > 0 && frame.source[0] == '@') {
             snprintf(app->place, sizeof app->place, "%s:%d: ", frame.short_src, frame.currentline);

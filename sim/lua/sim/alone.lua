@@ -62,10 +62,10 @@ local function run_waiters(self)
   while self.waiters[i] do
     local call = self.waiters[i]
     if call.is_woken or call.deadline <= self.ms then
-      local outcome = self.core:call(self.ms, call.procedure, call.arguments, call.user)
+      local outcome = self.core:call(self.ms, call.procedure, call.arguments, call.user, call.is_traced, call.is_dry_run)
       call.is_woken, call.reads = false, outcome.reads
       if outcome.code ~= 'CALL_WAITS' or call.deadline <= self.ms then
-        call.ended, call.code, call.result = true, outcome.code, outcome.result
+        call.ended, call.code, call.result, call.trace = true, outcome.code, outcome.result, outcome.trace
         table.remove(self.waiters, i)
         take_effect(self, outcome)
         i = 0

@@ -34,6 +34,9 @@ local printed = {} ---@type table<string, boolean>  warnings, of all apps
 ---@field ended boolean
 ---@field code string?
 ---@field result string?    packed, or the message of an error
+---@field is_traced boolean?
+---@field is_dry_run boolean?
+---@field trace table?
 local call = {}
 call.__index = call
 
@@ -62,6 +65,33 @@ end
 ---@param procedure string
 ---@return any ...
 function app:call(procedure, ...) return results_of(self:start(procedure, ...)) end
+
+---@class Sim.Trace: kv.Trace  print() shows it
+---@field results? any[]   what app:call() would return
+---@field message? string  of an error, which it would raise
+local with_text = { __tostring = function(t) return require('flotilla.sim_trace').text(t) end }
+
+---@return Sim.Trace
+local function traced(self, is_dry_run, procedure, ...)
+  local fields = { app = self, procedure = procedure, arguments = msgpack.pack(...), is_traced = true, is_dry_run = is_dry_run }
+  local started = setmetatable(fields, call)
+  self:_send(started)
+  self.scheduler:wait(math.huge, function() return started.ended end)
+  local t = started.trace or error(('%s: %s: the response has no trace'):format(procedure, started.code), 0)
+  t.procedure, t.code, t.is_dry_run = procedure, started.code, is_dry_run
+  if t.code == 'OK' or t.code == 'CALL_REFUSED' then t.results = { started:wait() } else t.message = started.result end
+  return setmetatable(t, with_text)
+end
+
+--- Calls a procedure, and returns what it has done, also after an error.
+---@param procedure string
+---@return Sim.Trace
+function app:trace(procedure, ...) return traced(self, false, procedure, ...) end
+
+--- The same, but nothing is written.
+---@param procedure string
+---@return Sim.Trace
+function app:dry_run(procedure, ...) return traced(self, true, procedure, ...) end
 
 --- Runs `body(1)` to `body(count)` concurrently. They go on whenever time advances.
 ---@param count integer

@@ -3,6 +3,7 @@
 local app = require 'flotilla.sim.app'
 ---@class Sim.Cluster
 local cluster = require 'flotilla.sim.cluster'
+local msgpack = require 'flotilla.sim_msgpack'
 local scheduler = require 'flotilla.sim.scheduler'
 
 ---@class Sim.Hosted: Sim.App
@@ -15,7 +16,8 @@ hosted.__index = hosted
 
 function hosted:_send(call)
   if self.user then error('the calls of a simulated cluster have no user: test that with sim.app()', 0) end
-  self.cluster.calls[self.cluster.core:send(self.id, call.procedure, call.arguments, self.timeout)] = call
+  local number = self.cluster.core:send(self.id, call.procedure, call.arguments, self.timeout, call.is_traced, call.is_dry_run)
+  self.cluster.calls[number] = call
 end
 
 function hosted:_load(files)
@@ -59,6 +61,7 @@ local function advance(c, seconds)
   for number, outcome in pairs(c.core:run_calls(math.min(seconds, cluster.WAIT_SECONDS))) do
     local call = c.calls[number]
     c.calls[number], call.ended, call.code, call.result = nil, true, outcome.code, outcome.result
+    call.trace = outcome.trace ~= '' and msgpack.unpack(outcome.trace) or nil
   end
 end
 

@@ -75,7 +75,8 @@ end
 -- has no thread that could wait. So verbs run in the spec's Lua state, with stand-ins for the globals of the sandbox.
 local function loader_of(files)
   local scope, shipped, loaded = setmetatable({ u64 = to_id, keys = { INF = {} } }, { __index = _G }), core.scripts(), {}
-  local shipped_scope = setmetatable({}, { __index = scope })
+  local shipped_scope = setmetatable({ jit = false }, { __index = scope })
+  shipped_scope._G = shipped_scope -- flotilla.keys asks it where it runs
   -- As on a node, a shipped script does not get a user's file that has a shipped name by accident.
   local function require_in(caller, name)
     local path = name:gsub('%.', '/') .. '.lua'

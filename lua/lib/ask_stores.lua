@@ -1,0 +1,30 @@
+-- flotilla: lib/ask_stores.lua
+
+local SILENT_MS = 3000 -- a store without a heartbeat for this long is not asked, because that would take seconds
+
+--- Sends a request to each store that has data.
+---@param host kv.Host
+---@param request string
+---@param namespace string?
+---@return table[] answers  each with the `id` of its store
+---@return { store: any, why: string }[] missing
+return function(host, request, namespace)
+  local answers, missing = {}, {}
+  for _, store in ipairs(host.call 'store.list') do
+    local has_data = store.state ~= 'removed' and store.state ~= 'gateway'
+    if has_data and (store.state == 'down' or store.last_heartbeat_ms > SILENT_MS) then
+      missing[#missing + 1] = { store = store.id, why = 'it sends no heartbeats' }
+    elseif has_data then
+      local ok, answer = pcall(host.call, request, { id = store.id, namespace = namespace })
+      if ok then
+        answer.id, answers[#answers + 1] = store.id, answer
+      elseif tostring(answer):find 'PERMISSION_DENIED' then
+        error(answer, 0)
+      else
+        local why = tostring(answer):gsub('^[^:]+%.lua:%d+: ', '')
+        missing[#missing + 1] = { store = store.id, why = why:find '^UNAVAILABLE' and 'it does not answer' or why }
+      end
+    end
+  end
+  return answers, missing
+end
