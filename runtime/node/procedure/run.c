@@ -11,7 +11,7 @@ enum { SMALL_MEMORY_BYTES = 32 << 20, SMALL_READ_BYTES = 16 << 20 };
 #define SMALL_CPU_NS                                                                               \
     (400 * MS) /* only a backstop: its instructions take half of that on a slow machine */
 
-err_t procedure_stage_open(struct node_procedures *p, uint32_t ns, bool needs_time,
+err_t procedure_stage_open(struct node_procedures *p, uint32_t ns, bool needs_time, bool needs_app,
                            struct procedure_stage *ret, struct err *e)
 {
     struct node *n = p->node;
@@ -21,7 +21,7 @@ err_t procedure_stage_open(struct node_procedures *p, uint32_t ns, bool needs_ti
     if (p->stopped)
         return err_set(e, ERR_UNAVAILABLE, "the node is stopping: try another");
     err_t rc = node_apps_find(p->apps, ns, &app, e);
-    if (rc != ERR_OK && !is_redis && !app.needs_regions)
+    if (rc != ERR_OK && !is_redis && !app.needs_regions && (needs_app || rc != ERR_NOT_FOUND))
         return rc;
     if (procedure_workers_start(&p->workers, e) != ERR_OK)
         return err_wrap(e, ERR_RESOURCE_EXHAUSTED, "could not start threads for procedures");
@@ -58,6 +58,8 @@ err_t procedure_stage_open(struct node_procedures *p, uint32_t ns, bool needs_ti
                                      .room = { limits->call.small_instructions, SMALL_CPU_NS,
                                                SMALL_MEMORY_BYTES },
                                      .seed = env_random_u64(n->env) };
+    ret->revision =
+        (struct script_app_revision){ load_u64(n->cluster_id), app.since, .number = app.revision };
     if (rc != ERR_OK)
         ret->no_files = *e;
     const char *classes = node_pd_client_metadata(n->pd_client)->redis.event_classes;
@@ -157,6 +159,7 @@ static uint64_t run_procedure(struct procedure_states *states, const struct proc
     bool is_repeat = c->message != NULL && c->message->is_repeat;
     struct script_app_call call = {
         .procedure = c->report.procedure,
+        .revision = stage->revision,
         .arguments = arguments,
         .user = c->user,
         .draft = stage->draft,
@@ -187,6 +190,7 @@ static uint64_t run_procedure(struct procedure_states *states, const struct proc
     c->last.is_snapshot = call.is_snapshot;
     c->last.has_read_time = call.has_read_time;
     c->last.has_used_app = call.has_used_files || !script_app_is_builtin(call.procedure);
+    c->last.needs_batch = call.needs_batch;
     c->last.waits_for = call.waits_for;
     if (stage->app.needs_regions && stage->no_files.code == ERR_SERVER_IS_BUSY &&
         c->last.has_used_app)

@@ -14,6 +14,7 @@ struct script_app {
         int chunks;     /* module's name -> its compiled file */
         int procedures; /* name -> what app.c knows about it */
         int modules;    /* module's name -> what it has returned during this call */
+        int tables;     /* what SCRIPT_APP_TABLES has returned, if that is sealed; else 0 */
         int tx, entries;
         int library, sealed_library; /* module's name -> what it has returned; its sealed copy */
         int library_globals;
@@ -38,6 +39,8 @@ struct script_app {
         int line;                      /* where the procedure's function begins */
         size_t logged_bytes;
         uint64_t paused_at; /* script_limit_pause(), while the draft works */
+        uint64_t asked_at;  /* env_now() at the first native.spent() */
+        bool was_revived;   /* by native.try() */
     } run;
     char place[LUA_IDSIZE + 16]; /* of the error: "file:line: ", or empty */
     struct err error;
@@ -60,8 +63,11 @@ static inline void script_app_push_bytes(lua_State *L, struct bytes b)
 
 /* ---- app.c ---- */
 
+void script_app_files_settle(struct script_app_files *files);
 /* Pushes the function of `call->procedure`, and sets the call's flags. False: there is none. */
 bool script_app_push_procedure(lua_State *L, struct script_app *app, struct script_app_call *call);
+/* True if the run has ended for a cause that is not in the procedure, such as a lock, or too little room. */
+bool script_app_must_run_again(const struct script_app *app);
 /* Like lua_call() with all results, but an error ends the call: pcall() cannot catch it. `is_trusted` holds only
  * while the function runs. */
 void script_app_call_or_leave(lua_State *L, struct script_app *app, int argument_count,
@@ -94,6 +100,14 @@ void script_app_digits_open(lua_State *L);      /* adds a global to the table on
 void script_app_spell(lua_State *L, int index); /* as script_state.spell */
 /* Replaces `out` with a source that compiles like `text`, and in which `..` keeps all digits. */
 void script_app_wrap_operands(struct bytes text, struct buf *out);
+
+/* ---- revision.c ---- */
+
+void script_app_revision_open(lua_State *L); /* adds functions to the table on top of the stack */
+
+/* ---- native.c ---- */
+
+void script_app_native_open(lua_State *L); /* pushes the table `native` */
 
 /* ---- redis.c ---- */
 
@@ -132,6 +146,8 @@ struct script_app_page {
 };
 /* Does the scan of tx:scan(), whose two arguments are on the stack. Drops all others. */
 struct script_app_page script_app_scan(lua_State *L);
+/* Returns the delay at `index`, a number or a duration, in milliseconds. */
+uint64_t script_app_delay_at(lua_State *L, struct script_app *app, int index);
 /* Ends the call with `rc` and the message in app->error. pcall() cannot catch that. */
 void script_app_leave(lua_State *L, struct script_app *app, err_t rc);
 /* Ends the call, or raises an error table, unless `rc` is ERR_OK. The message is in app->error. */

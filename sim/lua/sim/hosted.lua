@@ -39,7 +39,11 @@ function hosted:_load(files)
     end
     return true
   end, nil, 'every store has the app')
+  self.revision = pushed.revision
 end
+
+-- The PD leader does that too, a second later. Before cluster version 5, tables.lua is a file like any other.
+function hosted:_settle() pcall(self.call, self, '.tables', 'settle', self.revision) end
 
 function hosted:get(key) return self.cluster:get(key, self.namespace) end
 function hosted:put(key, value) return self.cluster:put(key, value, self.namespace) end

@@ -1,0 +1,78 @@
+#include "settle.h"
+
+#include "base/container.h"
+#include "node_int.h"
+#include "pd/revisions.h"
+#include "script/app.h"
+
+enum contents { NO_APP, NO_TABLES, TABLES };
+
+/* Files that cannot be read may have tables. */
+static enum contents contents_of(const struct node *n, uint32_t ns, uint64_t number)
+{
+    struct value revision = { 0 };
+    err_t rc = pd_revisions_get(n->pd, ns, number, &revision, &(struct err){ 0 });
+    const struct value *files = value_get(&revision, "files");
+    enum contents found = rc != ERR_OK && rc != ERR_NOT_FOUND ? TABLES
+                          : files != NULL                     ? NO_TABLES
+                                                              : NO_APP;
+    for (size_t i = 0; found == NO_TABLES && i < files->count; i++)
+        if (bytes_equal(value_get_bytes(&files->items[i], "name", BYTES("")),
+                        BYTES(SCRIPT_APP_TABLES ".lua")))
+            found = TABLES;
+    value_put_nil(&revision);
+    return found;
+}
+
+/* An app without tables removes the indexes of an earlier one. Revisions before the last may not have done that. */
+static bool needs_call(const struct node *n, const struct pd_app *app)
+{
+    enum contents found = contents_of(n, app->ns, app->revision);
+    for (uint64_t back = 1; found == NO_TABLES && back < app->revision && back < PD_REVISIONS_KEPT;
+         back++)
+        if (contents_of(n, app->ns, app->revision - back) == TABLES)
+            found = TABLES;
+    return found == TABLES;
+}
+
+static void call_ended(struct node_cluster_request *request)
+{
+    struct node_settle *s = container_of(request, struct node_settle, request);
+    if (request->rc == ERR_OK &&
+        bytes_equal(value_get_bytes(request->result, "code", BYTES("")), BYTES(err_name(ERR_OK))))
+        s->done_since = s->since;
+    value_free(request->result);
+    value_put_nil(&s->arguments);
+    s->is_running = false;
+}
+
+/* Appends a token of txn.call, and returns it. */
+static struct value *add_token(struct value *tokens)
+{
+    struct value *token = value_add(tokens);
+    value_put_map(token);
+    return token;
+}
+
+void node_settle_try(struct node_settle *s, struct node *n, const struct pd_app *app)
+{
+    const struct storage_namespace *ns = node_pd_client_namespace_by_id(n->pd_client, app->ns);
+    if (s->is_running || s->done_since == app->since || ns == NULL || ns->restoring)
+        return;
+    if (!needs_call(n, app)) {
+        s->done_since = app->since;
+        return;
+    }
+    value_put_map(&s->arguments);
+    value_set_text(&s->arguments, "namespace", ns->name);
+    value_set_text(&s->arguments, "procedure", "." SCRIPT_APP_TABLES);
+    struct value *tokens = value_set(&s->arguments, "tokens");
+    value_put_list(tokens);
+    value_set_number(add_token(tokens), "list", 2);
+    value_set_text(add_token(tokens), "value", "settle");
+    value_set_number(add_token(tokens), "value", (double)app->revision);
+    s->is_running = true;
+    s->since = app->since;
+    s->request = (struct node_cluster_request){ .done = call_ended };
+    node_cluster_run(n, "txn.call", &s->arguments, &s->request);
+}
