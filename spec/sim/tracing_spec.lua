@@ -189,3 +189,22 @@ describe('on a cluster', function()
     assert.same({ keys = {}, procedures = {}, missing = {} }, c:admin 'top')
   end)
 end)
+
+it('a dry run starts no job and no periodic timer, and its trace has the rows and index entries of a table', function()
+  local app = cluster(1):app {
+    ['tables.lua'] = [[return require('flotilla.tables').define {
+      users = { key = { 'id' }, fields = { id = 'integer', city = 'string' }, indexes = { by_city = { 'city' } } } }]],
+    ['procedures/mark.lua'] = FILES['procedures/mark.lua'],
+    ['procedures/all.lua'] = [[
+return function(tx)
+  require('tables').users:insert(tx, { id = 7, city = 'Oslo' })
+  require('flotilla.jobs').start(tx, 'job', { prefix = 'a/', each = 'mark', done = 'mark' })
+  require('flotilla.jobs').every(tx, 'tick', '1s', 'mark')
+end]],
+  }
+  app:run(5)
+  local before, t = app:keys(), app:dry_run 'all'
+  app:run(5)
+  assert.matches("all: OK.*write +%('users%.by_city', 'Oslo', 7%)", tostring(t))
+  assert.same(before, app:keys())
+end)
