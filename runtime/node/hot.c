@@ -168,8 +168,10 @@ static void note_txn(struct hot_sample *s, struct bytes in)
 
 static bool is_scan(struct bytes read)
 {
-    return field_of(read, PB_TXN_READ_REQUEST_END_KEY, PB_BYTES).number != 0 ||
-           field_of(read, PB_TXN_READ_REQUEST_UNBOUNDED, PB_VARINT).number != 0;
+    for (struct pb_field f; pb_next(&read, &f);)
+        if (f.number == PB_TXN_READ_REQUEST_END_KEY || f.number == PB_TXN_READ_REQUEST_UNBOUNDED)
+            return true;
+    return false;
 }
 
 void hot_offer_request(struct hot *h, const struct node_method *method, struct bytes body)
