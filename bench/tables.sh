@@ -15,7 +15,7 @@ bin=$(dirname "$flotilla")
 for part; do [[ $part =~ ^(insert|lookup|build)$ ]] || die "unknown part \"$part\" (insert, lookup, build)"; done
 reps=${REPS:-3} each=${SECONDS_EACH:-1.5} thousands=${THOUSANDS:-1000}
 dir=$(mktemp -d "${TMPDIR:-/tmp}/flotilla-bench-XXXXXX")
-trap 'jobs -rp | xargs -r kill -9 2>/dev/null; cluster_kill_all; rm -rf "$dir"' EXIT
+trap 'cluster_kill_all; jobs -rp | xargs -r kill 2>/dev/null; rm -rf "$dir"' EXIT
 trap 'exit 130' INT TERM
 
 # The policies do not run, so regions and their leaders stay where a part has put them.
