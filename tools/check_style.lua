@@ -57,6 +57,7 @@ local third_party = {
   { '^uv%.h$', { '^runtime/uv/', '^client/uv', '^bench/' } },
   { '^rocksdb/', { '^runtime/storage/engine/engine_rocks[^/]*%.c$', '^bench/' } },
   { '^sodium', { '^runtime/base/sign[^/]*%.c$', '^runtime/base/digest[^/]*%.c$', '^runtime/base/password%.c$',
+    '^runtime/base/sha256%.c$',
     '^runtime/net/seal[^/]*%.c$' } },
   { '^lua%.h$', { '^runtime/script/', '^sim/lua/' } },
   { '^lauxlib%.h$', { '^runtime/script/', '^sim/lua/', '^sim/cluster/side_redis%.c$' } },
@@ -188,6 +189,7 @@ local private_words = {
 -- it.
 local exceptions = {
   ['gue' .. 'st'] = { '^bench/peers/' },
+  ['led' .. 'ger'] = { '^examples/apps/', '^docs/%a+/procedures%.md$', '^tests/CMakeLists%.txt$' },
   ['wi' .. 'sh'] = { '^proto/', '^docs/reference/wire', '/cluster_changes%.c$', '^runtime/script/README', '/readable%.c$',
     '^spec/sim/aliases_spec', '^tests/formats%.txt$' },
   ['boo' .. 'ts'] = { '^proto/', '^docs/reference/wire', '^runtime/storage/testing/fixture%.h$', '/snapshot/damage_test%.c$' },

@@ -1,10 +1,13 @@
 -- The commands of the verbs in lua/lib/verbs/apps.lua.
 
+local app_tables = require 'app_tables'
 local cli = require 'cli'
 local history = require 'history'
 local revisions = require 'lib.revisions'
 
 local changes = {}
+
+local HISTORY = '5m'
 
 ---@class kv.AppRegions the result of app.regions; empty until the upgrade is finalized
 ---@field revision? integer  the newest one that all regions have
@@ -63,8 +66,24 @@ end
 ---@param nodes kv.Spread
 local function check_spread(app, number, nodes)
   for _, id in ipairs(nodes.behind) do cli.warn('store %s has not loaded it yet: its log may say why', id) end
+  if nodes.regions_have_it then app_tables.settle(app.namespace, number) end
   if not nodes.regions_have_it and (nodes.behind[1] or not nodes.loaded[1]) then
     cli.fail(cli.NO, 'revision %d is saved, but stores may still run the one before: see flotilla app nodes -n %s', number, app.namespace)
+  end
+end
+
+--- Procedures with `snapshot = true` fail in a namespace without a history. That costs disk space, so only a namespace
+--- that the push has created gets one unasked.
+---@param namespace string
+---@param file string?  of such a procedure; nil: all is well
+---@param is_new boolean?
+local function see_to_history(namespace, file, is_new)
+  if file and is_new then
+    cli.call('namespace.alter', { name = namespace, history = HISTORY })
+    cli.note(('gave     the namespace a history of %s, for the snapshots of %s\n'):format(HISTORY, file))
+  elseif file then
+    cli.warn('%s reads a snapshot, so its calls fail until the namespace has a history: flotilla namespace alter %s --history %s',
+      file, namespace, HISTORY)
   end
 end
 
@@ -81,6 +100,7 @@ function changes.push(given, words)
     announce()
     return check_spread(app, old.revision, history.wait_for_nodes(app, old.revision))
   end
+  if not old.is_new then app_tables.check_push(app.namespace, files) end
   local asks = cli.is_interactive() and not given.yes
   if asks then
     announce()
@@ -92,7 +112,10 @@ function changes.push(given, words)
     cli.note(('created  the namespace %s, with the mode txn\n'):format(app.namespace))
   end
   local arguments = { namespace = app.namespace, files = files, base = old.revision, message = given.message }
-  check_spread(app, history.commit(app, 'app.push', arguments, not asks and announce or nil))
+  check_spread(app, history.commit(app, 'app.push', arguments, function(answer)
+    see_to_history(app.namespace, answer.needs_history, old.is_new)
+    if not asks then announce() end
+  end))
 end
 
 ---@param given table
@@ -103,7 +126,9 @@ function changes.rollback(given)
     cli.fail(cli.NO, 'there is no earlier app to return to; --to 0 leaves the namespace without one')
   end
   local arguments = { namespace = app.namespace, to = given.to, base = old.revision, message = given.message }
-  check_spread(app, history.commit(app, 'app.rollback', arguments))
+  check_spread(app, history.commit(app, 'app.rollback', arguments, function(answer)
+    see_to_history(app.namespace, answer.needs_history)
+  end))
 end
 
 ---@param given table

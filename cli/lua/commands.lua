@@ -15,7 +15,7 @@ local built_in = host.call('describe').value
 local commands = { global_options = built_in.global_options, version = built_in.version }
 
 -- The first words of commands, in the order of the help. Others follow them.
-local ORDER = 'init join start kv txn call app lease lock elect watch redis backup restore assert tso status metrics config log store '
+local ORDER = 'init join start kv txn call app lease lock elect watch redis backup restore assert tso status top metrics config log store '
   .. 'cluster region catalog policy plan fault admin recover namespace console cert token user audit demo sim help'
 local VERBS_FIRST = { config = true, cluster = true, policy = true } -- in other groups they follow the commands in C
 
@@ -94,6 +94,7 @@ local function command_of(verb, c)
       options[#options + 1] = option_of(argument)
     end
   end
+  for _, option in ipairs(c.more_options or {}) do options[#options + 1] = option end
   c.options = c.options or options
   c.examples = c.examples or { example_of(c, verb.example or '') }
   c.right = admin.right(verb, built_in.rights)

@@ -31,6 +31,7 @@ COMMAND("txn.snapshot",       ON_LEADER,        start,    node_txn_command_snaps
 COMMAND("txn.history",        ON_LEADER,        start,    node_txn_command_history,     READ,      NEVER,       AGAIN)
 COMMAND("txn.commit",         ON_LEADER,        start,    node_txn_command_commit,      WRITE,     NEVER,       ONCE)
 COMMAND("txn.call",           ON_LEADER,        start,    node_txn_command_call,        CALL,      NEVER,       ONCE)
+COMMAND("txn.trace",          ON_LEADER,        start,    node_txn_command_trace,       CALL,      NEVER,       ONCE)
 COMMAND("kv.get",             ON_LEADER,        start,    node_keys_get,                READ,      NEVER,       AGAIN)
 COMMAND("kv.scan",            ON_LEADER,        start,    node_keys_scan,               READ,      NEVER,       AGAIN)
 COMMAND("cas.get",            ON_LEADER,        start,    node_keys_cas_get,            READ,      NEVER,       AGAIN)
@@ -61,6 +62,7 @@ COMMAND("store.compact",      ON_LEADER,        start,    node_store_compact,   
 COMMAND("store.compaction",   ON_LEADER,        start,    node_store_compaction,        OPERATE,   NEVER,       AGAIN)
 COMMAND("store.latency",      ON_LEADER,        start,    node_store_latency,           OPERATE,   NEVER,       AGAIN)
 COMMAND("store.procedures",   ON_LEADER,        start,    node_store_procedures,        PUSH_OR_INSIGHT, NEVER, AGAIN)
+COMMAND("store.top",          ON_LEADER,        start,    node_store_top,               USER,      NEVER,       AGAIN)
 COMMAND("store.confirm_drop", ON_LEADER,        start,    node_store_confirm_drop,      ADMIN,     NEVER,       AGAIN)
 COMMAND("cluster.finalize",   ON_PD,            answer,   node_cluster_finalize,        OPERATE,   ALWAYS,      AGAIN)
 COMMAND("cluster.overview",   ON_PD,            answer,   node_cluster_overview,        INSIGHT,   NEVER,       AGAIN)
@@ -103,6 +105,7 @@ COMMAND("app.push",           ON_PD,            start,    node_app_change,      
 COMMAND("app.rollback",       ON_PD,            start,    node_app_change,              PUSH,      ALWAYS,      ONCE)
 COMMAND("app.history",        ON_PD,            answer,   node_cluster_app_history,     PUSH_OR_INSIGHT, NEVER, AGAIN)
 COMMAND("app.revision",       ON_PD,            answer,   node_cluster_app_revision,    PUSH,      NEVER,       AGAIN)
+COMMAND("app.timers",         ON_LEADER,        start,    node_command_timers,          PUSH,      NEVER,       AGAIN)
 COMMAND("app.export",         ON_PD,            answer,   node_cluster_app_export,      BACKUP,    NEVER,       AGAIN)
 
 /* Redis */

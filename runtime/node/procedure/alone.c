@@ -240,6 +240,7 @@ static void committed(struct txn_call *commit, const struct txn_result *recorded
             "the call takes longer than the retention of its namespace: nothing was done; let it read less, or use a namespace with a longer --retention");
     } else if (rc == ERR_CONFLICT) {
         a->conflicts++;
+        procedure_trace_conflict(a->call);
         if (a->view.draft != NULL)
             claim_rows(a);
         try_again(a);
@@ -548,6 +549,21 @@ static void confirm_revision(struct procedure_alone *a)
     region_apps_ask(q);
 }
 
+/* True if the call has left its region only for the states of tables. Its habit would otherwise never end. */
+static bool would_stay_in_batch(const struct procedure_alone *a)
+{
+    const struct txn_op_list *written = &a->commit.ops.written;
+    uint32_t count;
+    const struct txn_span *reads = txn_draft_reads(a->view.draft, &count);
+    bool stays = a->call->last.needs_batch;
+    for (uint32_t i = 0; stays && i < written->count; i++)
+        stays = txn_span_has(&a->home_range, written->ops[i].key);
+    for (uint32_t i = 0; stays && i < count; i++)
+        stays = txn_span_contains(&a->home_range, &reads[i]) ||
+                bytes_starts_with(reads[i].start, BYTES(SCRIPT_APP_TABLE_STATES));
+    return stays;
+}
+
 static void conclude(struct procedure_alone *a)
 {
     struct procedure_call *c = a->call;
@@ -557,13 +573,18 @@ static void conclude(struct procedure_alone *a)
     bool has_wrong_home =
         kind == PROCEDURE_ALONE ||
         (a->is_guess && !c->home_is_final && first.data != NULL && !procedure_is_home(c, first));
-    assert(kind != PROCEDURE_ALONE || c->home.len == 0);
-    a->is_guess = a->is_guess && a->has_stayed && kind != PROCEDURE_SNAPSHOT;
+    assert(kind != PROCEDURE_ALONE || c->home.len == 0 || a->is_guess);
+    a->is_guess =
+        a->is_guess && (a->has_stayed || would_stay_in_batch(a)) && kind != PROCEDURE_SNAPSHOT;
     c->report.is_over_regions =
-        c->home.len > 0 && !has_wrong_home && (!a->has_stayed || snapshot != 0);
+        c->home.len > 0 && !has_wrong_home && !a->is_guess && (!a->has_stayed || snapshot != 0);
     size_t draft_bytes = a->is_large ? 0 : txn_draft_bytes(a->view.draft);
     if (kind == PROCEDURE_NO_TIMER) {
         fail(a, ERR_CANCELLED, "nothing was done");
+    } else if (has_wrong_home && c->last.is_read_only && c->home.len > 0 &&
+               txn_span_has(&a->home_range, first)) {
+        c->home_is_final = true; /* it locks nothing, so any key of the region will do */
+        try_again(a);
     } else if (has_wrong_home) {
         procedure_set_wrong_home(c, first);
         procedure_send_home(alone_end(a));
@@ -627,11 +648,12 @@ static void begin_run(struct procedure_ticket *ticket)
     struct region_info region;
     /* A store that has started in a cut may never get its clock confirmed, but must pass calls on. */
     bool needs_time = c->home.len > 0 || a->wants_snapshot;
+    bool needs_app = script_app_needs_files(c->report.procedure);
     if (ticket->runner == NULL)
         err_set(&a->view.failure, ERR_SERVER_IS_BUSY, "there is no memory for the call's stack");
-    if (!goes_on(a) ||
-        (procedure_stage_open(c->owner, c->ns, needs_time, stage, &a->view.failure) != ERR_OK &&
-         !goes_on(a)))
+    if (!goes_on(a) || (procedure_stage_open(c->owner, c->ns, needs_time, needs_app, stage,
+                                             &a->view.failure) != ERR_OK &&
+                        !goes_on(a)))
         return;
     a->view.failure.code = ERR_OK; /* a namespace of Redis needs no app */
     a->epoch = epoch_of(c, &region);
@@ -642,6 +664,7 @@ static void begin_run(struct procedure_ticket *ticket)
     a->home_range =
         a->epoch.region != 0 ? procedure_range_of(&region, c->ns, &a->memory) : PROCEDURE_NO_KEYS;
     stage->region = &a->home_range;
+    stage->revision.is_alone = true;
     stage->draft = a->view.draft;
     stage->has_snapshot = a->wants_snapshot;
     stage->room.memory_bytes = SMALL_MEMORY_BYTES;
@@ -687,6 +710,8 @@ static void open_view(void *alone, uint64_t snapshot, const struct err *e)
                                        .may_guess = a->unsound < UNSOUND_MAX,
                                        .is_closed = c->home.len == 0 && snapshot == 0,
                                        .ready = rows_ready };
+    if (a->is_guess && !c->home_is_final)
+        a->view.guessed_home = c->home;
     procedure_view_open(&a->view);
     if (snapshot == 0)
         procedure_claims_reserve(&a->claims, &a->view);

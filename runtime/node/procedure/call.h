@@ -5,6 +5,7 @@
 #include "base/heap.h"
 #include "decode/message.h"
 #include "habits.h"
+#include "hot.h"
 #include "pd/redis_options.h"
 #include "procedures.h"
 #include "proto/txnpb.h"
@@ -64,6 +65,7 @@ struct procedure_outcome {
     err_t rc;
     struct buf result, log, events; /* as in struct script_app_call, like the fields below */
     bool is_read_only, is_snapshot, has_read_time;
+    bool needs_batch;
     bool has_used_app; /* false after commands of Redis that have not looked for a procedure */
     uint64_t waits_for;
     struct buf locked_key, home;
@@ -85,6 +87,8 @@ struct procedure_call {
     struct procedure_outcome last;
     struct buf keys; /* the first ones that its last run has read (txn_put_key()) */
     struct procedure_report report;
+    struct procedure_trace *trace; /* NULL: its caller wants none */
+    struct hot_sample sample;
 
     struct procedure_queue *queue; /* NULL: it is in none */
     struct procedure_alone *alone; /* NULL: it does not run alone */
@@ -149,7 +153,8 @@ void procedure_send_home(struct procedure_call *c); /* after PROCEDURE_WRONG_HOM
 struct procedure_stage {
     struct env *env;
     struct node_app app;
-    struct err no_files; /* if it is set, only SCRIPT_APP_REDIS runs */
+    struct script_app_revision revision; /* of `app` */
+    struct err no_files;                 /* if it is set, only SCRIPT_APP_REDIS runs */
     bool is_redis;
     char event_classes[PD_REDIS_CLASSES_ROOM];
     const struct txn_span *region; /* the keys of the region of the calls' homes */
@@ -164,9 +169,9 @@ struct procedure_stage {
 };
 #define PROCEDURE_NO_TIME "the store's clock gives no time now: try again soon"
 /* Sets all but the draft and the region, with the room of a batch. Errors as for node_apps_find(), unless the mode is
- * redis or the regions have to confirm the error. */
+ * redis, or the regions have to confirm the error, or there is no app and none is needed. */
 MUST_USE err_t procedure_stage_open(struct node_procedures *p, uint32_t ns, bool needs_time,
-                                    struct procedure_stage *ret, struct err *e);
+                                    bool needs_app, struct procedure_stage *ret, struct err *e);
 void procedure_stage_close(struct procedure_stage *stage); /* {0} is allowed */
 /* On a worker: runs the call, and sets `c->last`. Afterwards the draft has what the call wants to write. Returns the
  * number of instructions. */
@@ -179,6 +184,24 @@ struct bytes procedure_recorded_result(const struct procedure_stage *stage,
 void procedure_set_error(struct procedure_call *c, err_t rc, const char *why);
 void procedure_set_wrong_home(struct procedure_call *c, struct bytes first_key);
 void procedure_note_keys(struct procedure_call *c, const struct txn_draft *draft); /* sets `keys` */
+
+/* ---- trace.c. Unless one says otherwise, these are only for a call with a `trace` ---- */
+
+struct procedure_trace *procedure_trace_new(void);
+void procedure_trace_free(struct procedure_trace *t); /* NULL is allowed */
+/* For any call. A dry run has no `id`, and each of its runs ends like one of a read-only procedure. */
+static inline bool procedure_is_dry_run(const struct procedure_call *c)
+{
+    return c->trace != NULL && c->message->dry_run;
+}
+/* On a worker, in this order. The second replaces script_app_call(). The times are env_now(). */
+void procedure_trace_begin_run(struct procedure_call *c);
+MUST_USE err_t procedure_trace_run(struct procedure_call *c, struct script_app *app,
+                                   struct script_app_call *call);
+void procedure_trace_end_run(struct procedure_call *c, uint64_t began, uint64_t ended);
+void procedure_trace_conflict(struct procedure_call *c); /* for any call: its commit has met one */
+/* Appends CallResponse.trace. */
+void procedure_trace_encode(struct procedure_call *c, err_t rc, struct buf *out);
 
 /* ---- queue.c ---- */
 

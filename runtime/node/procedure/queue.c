@@ -52,9 +52,10 @@ struct procedure_queue {
     bool is_held;                           /* by `next` */
     uint64_t committed;                     /* the stamp of the last entry that has taken effect */
     bool may_run_ahead;
-    bool has_failed;   /* a batch has come to nothing, and the turns do not show it yet */
-    struct list again; /* its calls */
-    bool runs_again;   /* they have their turns; new calls could ruin the next batch too */
+    bool runs_without_app; /* it has had a call that needs none */
+    bool has_failed;       /* a batch has come to nothing, and the turns do not show it yet */
+    struct list again;     /* its calls */
+    bool runs_again;       /* they have their turns; new calls could ruin the next batch too */
     struct env_timer turn_end;
     struct procedure_job job;
     struct region_barrier barrier;
@@ -349,6 +350,10 @@ static void run(struct procedure_job *job, struct procedure_states *states)
         storage_app_since(b->rows.store, q->id[0], b->rows.ns, &since, no_files) == ERR_OK &&
         !node_app_is_accepted(&b->stage.app, since))
         err_set(no_files, ERR_SERVER_IS_BUSY, NODE_APP_IS_OLD);
+    b->stage.revision.is_of_region = script_app_files_are_settled(b->stage.app.files) &&
+                                     storage_app_since(b->rows.store, q->id[0], b->rows.ns, &since,
+                                                       &(struct err){ 0 }) == ERR_OK &&
+                                     since == b->stage.app.since;
     procedure_batch_run(b, states);
 }
 
@@ -448,7 +453,7 @@ static void check_basis(struct procedure_queue *q, struct region_info *region)
     uint32_t ns = (uint32_t)q->id[1];
     if (region_info(q->owner->node->regions, q->id[0], region) == ERR_OK && region->leads &&
         !region->fenced &&
-        (node_apps_find(q->owner->apps, ns, &app, NULL) == ERR_OK ||
+        (node_apps_find(q->owner->apps, ns, &app, NULL) == ERR_OK || q->runs_without_app ||
          node_txn_is_redis(q->owner->txn, ns)))
         now = (struct queue_basis){ region->term, region->version, app.revision };
     if (now.term == 0 || q->has_missed || memcmp(&now, &q->basis, sizeof now) != 0)
@@ -473,7 +478,8 @@ static err_t renew_stage(struct procedure_queue *q, struct err *e)
     uint32_t ns = (uint32_t)q->id[1];
     b->keeps_history = node_txn_history_s(p->txn, ns) != 0;
     if (node_txn_check_namespace(p->txn, ns, &b->retention_s, e) != ERR_OK ||
-        procedure_stage_open(p, ns, /* needs_time */ true, &stage, e) != ERR_OK)
+        procedure_stage_open(p, ns, /* needs_time */ true, !q->runs_without_app, &stage, e) !=
+            ERR_OK)
         return e->code;
     stage.draft = b->stage.draft;
     b->stage.draft = NULL;
@@ -666,6 +672,7 @@ void procedure_enqueue(struct procedure_call *c)
     if (c->queue == NULL)
         c->queue = queue_new(c->owner, region.id, c->ns);
     c->queue->calls++;
+    c->queue->runs_without_app |= !script_app_needs_files(c->report.procedure);
     list_push_back(&c->queue->arrivals, &c->arrival);
     advance(c->queue);
 }

@@ -11,7 +11,7 @@ enum { SMALL_MEMORY_BYTES = 32 << 20, SMALL_READ_BYTES = 16 << 20 };
 #define SMALL_CPU_NS                                                                               \
     (400 * MS) /* only a backstop: its instructions take half of that on a slow machine */
 
-err_t procedure_stage_open(struct node_procedures *p, uint32_t ns, bool needs_time,
+err_t procedure_stage_open(struct node_procedures *p, uint32_t ns, bool needs_time, bool needs_app,
                            struct procedure_stage *ret, struct err *e)
 {
     struct node *n = p->node;
@@ -21,7 +21,7 @@ err_t procedure_stage_open(struct node_procedures *p, uint32_t ns, bool needs_ti
     if (p->stopped)
         return err_set(e, ERR_UNAVAILABLE, "the node is stopping: try another");
     err_t rc = node_apps_find(p->apps, ns, &app, e);
-    if (rc != ERR_OK && !is_redis && !app.needs_regions)
+    if (rc != ERR_OK && !is_redis && !app.needs_regions && (needs_app || rc != ERR_NOT_FOUND))
         return rc;
     if (procedure_workers_start(&p->workers, e) != ERR_OK)
         return err_wrap(e, ERR_RESOURCE_EXHAUSTED, "could not start threads for procedures");
@@ -58,6 +58,8 @@ err_t procedure_stage_open(struct node_procedures *p, uint32_t ns, bool needs_ti
                                      .room = { limits->call.small_instructions, SMALL_CPU_NS,
                                                SMALL_MEMORY_BYTES },
                                      .seed = env_random_u64(n->env) };
+    ret->revision =
+        (struct script_app_revision){ load_u64(n->cluster_id), app.since, .number = app.revision };
     if (rc != ERR_OK)
         ret->no_files = *e;
     const char *classes = node_pd_client_metadata(n->pd_client)->redis.event_classes;
@@ -133,6 +135,21 @@ void procedure_note_keys(struct procedure_call *c, const struct txn_draft *draft
             txn_put_key(&c->keys, reads[i].start);
 }
 
+/* The rows of Redis are not its keys: runtime/node/redis samples those. */
+static void sample_keys(struct procedure_call *c, const struct procedure_stage *stage)
+{
+    uint32_t count;
+    const struct txn_span *reads = txn_draft_reads(stage->draft, &count);
+    buf_clear(&c->sample.uses);
+    c->sample.count = 0;
+    for (uint32_t i = 0; i < count && !stage->is_redis; i++)
+        if (reads[i].is_key)
+            hot_note(&c->sample, c->ns, reads[i].start, HOT_READ);
+    const struct txn_op *writes = txn_draft_ops(stage->draft, &count);
+    for (uint32_t i = 0; i < count && !stage->is_redis; i++)
+        hot_note(&c->sample, c->ns, writes[i].key, HOT_WRITE);
+}
+
 static uint64_t run_procedure(struct procedure_states *states, const struct procedure_stage *stage,
                               struct procedure_call *c, struct bytes arguments)
 {
@@ -142,6 +159,7 @@ static uint64_t run_procedure(struct procedure_states *states, const struct proc
     bool is_repeat = c->message != NULL && c->message->is_repeat;
     struct script_app_call call = {
         .procedure = c->report.procedure,
+        .revision = stage->revision,
         .arguments = arguments,
         .user = c->user,
         .draft = stage->draft,
@@ -160,17 +178,19 @@ static uint64_t run_procedure(struct procedure_states *states, const struct proc
         .lacks_snapshot = !stage->has_snapshot && c->message != NULL && !is_repeat
     };
     if (procedure_states_get(states, c->ns, stage->app.files, &app, &e) == ERR_OK) {
-        c->last.rc = script_app_call(app, &call);
+        c->last.rc =
+            c->trace != NULL ? procedure_trace_run(c, app, &call) : script_app_call(app, &call);
         c->last.kind = kind_of(c->last.rc);
     } else {
         err_wrap(&e, ERR_CALL_FAILED, "the app does not load on this node");
         procedure_set_error(c, ERR_CALL_FAILED, e.msg);
     }
     /* The original of a repeat may have run another revision, in which the procedure writes. */
-    c->last.is_read_only = call.is_read_only && !is_repeat;
+    c->last.is_read_only = (call.is_read_only && !is_repeat) || procedure_is_dry_run(c);
     c->last.is_snapshot = call.is_snapshot;
     c->last.has_read_time = call.has_read_time;
     c->last.has_used_app = call.has_used_files || !script_app_is_builtin(call.procedure);
+    c->last.needs_batch = call.needs_batch;
     c->last.waits_for = call.waits_for;
     if (stage->app.needs_regions && stage->no_files.code == ERR_SERVER_IS_BUSY &&
         c->last.has_used_app)
@@ -180,8 +200,10 @@ static uint64_t run_procedure(struct procedure_states *states, const struct proc
     if (c->last.rc == ERR_OK && txn_draft_load_written(stage->draft, &e) != ERR_OK)
         procedure_set_error(c, e.code, e.msg);
     c->report.is_known = call.is_known;
-    if (c->last.rc != ERR_OK)
+    if (c->last.rc != ERR_OK || procedure_is_dry_run(c))
         txn_draft_undo(stage->draft);
+    if (c->sample.weight != 0)
+        sample_keys(c, stage);
     return call.instructions;
 }
 
@@ -233,6 +255,8 @@ uint64_t procedure_run(struct procedure_states *states, const struct procedure_s
 {
     struct procedure_report *report = &c->report;
     uint64_t began = env_now(stage->env);
+    if (c->trace != NULL)
+        procedure_trace_begin_run(c);
     buf_clear(&c->last.log);
     buf_clear(&c->last.events);
     c->last.has_read_time = c->last.has_used_app = false;
@@ -240,7 +264,10 @@ uint64_t procedure_run(struct procedure_states *states, const struct procedure_s
     uint64_t instructions = c->message != NULL
                                 ? run_procedure(states, stage, c, from_pb(c->message->arguments))
                                 : run_timer(states, stage, c);
-    report->run_ns += env_now(stage->env) - began;
+    uint64_t ended = env_now(stage->env);
+    if (c->trace != NULL)
+        procedure_trace_end_run(c, began, ended);
+    report->run_ns += ended - began;
     report->instructions =
         instructions > report->instructions ? instructions : report->instructions;
     report->runs++;

@@ -14,13 +14,19 @@ struct script_app {
         int chunks;     /* module's name -> its compiled file */
         int procedures; /* name -> what app.c knows about it */
         int modules;    /* module's name -> what it has returned during this call */
+        int tables;     /* what SCRIPT_APP_TABLES has returned, if that is sealed; else 0 */
         int tx, entries;
+        int library, sealed_library; /* module's name -> what it has returned; its sealed copy */
+        int library_globals;
         int trusted_globals;   /* of lua/redis */
         int redis, redis_call; /* SCRIPT_APP_REDIS, and what runs redis.call(); 0: not loaded */
     } refs;                    /* in the registry */
     const void *tx;
-    lua_CFunction tonumber; /* of the sandbox */
+    const char *snapshot_file; /* of some procedure with `snapshot = true`, in `files`; or NULL */
+    lua_CFunction tonumber;    /* of the sandbox */
     struct buf packed, text;
+    bool lists_keep_nulls;                /* the setting; `state->spell` stands for exact_numbers */
+    uint64_t rounded_numbers, lost_nulls; /* how often the lack of a setting has shown */
 
     struct script_app_run {
         struct script_app_call *call; /* NULL: the files are being loaded */
@@ -33,6 +39,8 @@ struct script_app {
         int line;                      /* where the procedure's function begins */
         size_t logged_bytes;
         uint64_t paused_at; /* script_limit_pause(), while the draft works */
+        uint64_t asked_at;  /* env_now() at the first native.spent() */
+        bool was_revived;   /* by native.try() */
     } run;
     char place[LUA_IDSIZE + 16]; /* of the error: "file:line: ", or empty */
     struct err error;
@@ -55,12 +63,51 @@ static inline void script_app_push_bytes(lua_State *L, struct bytes b)
 
 /* ---- app.c ---- */
 
+void script_app_files_settle(struct script_app_files *files);
 /* Pushes the function of `call->procedure`, and sets the call's flags. False: there is none. */
 bool script_app_push_procedure(lua_State *L, struct script_app *app, struct script_app_call *call);
+/* True if the run has ended for a cause that is not in the procedure, such as a lock, or too little room. */
+bool script_app_must_run_again(const struct script_app *app);
 /* Like lua_call() with all results, but an error ends the call: pcall() cannot catch it. `is_trusted` holds only
  * while the function runs. */
 void script_app_call_or_leave(lua_State *L, struct script_app *app, int argument_count,
                               bool is_trusted);
+
+/* ---- library.c. `name` is the index of a module's name. False: there is none, and nothing is pushed ---- */
+
+#define SCRIPT_APP_LIBRARY "flotilla/" /* before the names of its files, in errors */
+void script_app_library_open(lua_State *L, struct script_app *app); /* after the globals */
+bool script_app_library_has(struct bytes module);
+bool script_app_library_push(lua_State *L, int name);
+bool script_app_library_push_sealed(lua_State *L, int name);
+void script_app_library_push_name(lua_State *L, struct bytes procedure); /* of its module */
+/* Pushes the text of 'flotilla.show' for the value at `index`. That costs the call no instructions. */
+void script_app_library_show(lua_State *L, int index);
+
+/* ---- mistakes.c ---- */
+
+#define SCRIPT_APP_SETTINGS "app.settings.lua" /* no module can have this name */
+void script_app_read_settings(lua_State *L, struct script_app *app, struct bytes text);
+/* Tells specs and traces of a likely mistake in the running line. Changes nothing else, not even the budget. */
+void script_app_warn(lua_State *L, const char *text);
+/* Warns if a text that is stored has a rounded number. */
+void script_app_check_digits(lua_State *L, struct script_app *app, struct bytes text);
+void script_app_warn_of_nulls(lua_State *L);
+
+/* ---- digits.c ---- */
+
+void script_app_digits_open(lua_State *L);      /* adds a global to the table on top of the stack */
+void script_app_spell(lua_State *L, int index); /* as script_state.spell */
+/* Replaces `out` with a source that compiles like `text`, and in which `..` keeps all digits. */
+void script_app_wrap_operands(struct bytes text, struct buf *out);
+
+/* ---- revision.c ---- */
+
+void script_app_revision_open(lua_State *L); /* adds functions to the table on top of the stack */
+
+/* ---- native.c ---- */
+
+void script_app_native_open(lua_State *L); /* pushes the table `native` */
 
 /* ---- redis.c ---- */
 
@@ -99,12 +146,19 @@ struct script_app_page {
 };
 /* Does the scan of tx:scan(), whose two arguments are on the stack. Drops all others. */
 struct script_app_page script_app_scan(lua_State *L);
+/* Returns the delay at `index`, a number or a duration, in milliseconds. */
+uint64_t script_app_delay_at(lua_State *L, struct script_app *app, int index);
 /* Ends the call with `rc` and the message in app->error. pcall() cannot catch that. */
 void script_app_leave(lua_State *L, struct script_app *app, err_t rc);
 /* Ends the call, or raises an error table, unless `rc` is ERR_OK. The message is in app->error. */
 void script_app_check_draft(lua_State *L, struct script_app *app, err_t rc);
 /* Returns the code of the error table at `index` if a method of `tx` has raised it, else ERR_CALL_FAILED. */
 err_t script_app_tx_code(lua_State *L, int index);
+
+/* ---- trace.c ---- */
+
+/* Replaces `stack` with a line for each running function of Lua. Raises no error. */
+void script_app_note_stack(lua_State *L, struct buf *stack);
 
 /* ---- i64.c: whole numbers from -2^63 to 2^64 - 1 ---- */
 

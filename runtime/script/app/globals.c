@@ -17,6 +17,8 @@ void script_app_locate(lua_State *L, struct script_app *app)
     enum { LEVELS_MAX = 20 }; /* lua_getstack() takes time in proportion to the level */
     lua_Debug frame;
     app->place[0] = '\0';
+    if (app->run.call != NULL && app->run.call->stack != NULL)
+        script_app_note_stack(L, app->run.call->stack);
     for (int level = 0; level < LEVELS_MAX && lua_getstack(L, level, &frame); level++) {
         if (lua_getinfo(L, "Sl", &frame) && frame.currentline > 0 && frame.source[0] == '@') {
             snprintf(app->place, sizeof app->place, "%s:%d: ", frame.short_src, frame.currentline);
@@ -75,6 +77,11 @@ static int l_require(lua_State *L)
     struct script_app *app = script_app_of(L);
     luaL_checkstring(L, NAME);
     lua_settop(L, NAME);
+    bool is_tables = bytes_equal(script_app_bytes(L, NAME), BYTES(SCRIPT_APP_TABLES));
+    if (is_tables && app->refs.tables != 0) {
+        lua_rawgeti(L, LUA_REGISTRYINDEX, app->refs.tables);
+        return 1;
+    }
     if (!app->run.has_modules) {
         lua_newtable(L);
         lua_rawseti(L, LUA_REGISTRYINDEX, app->refs.modules);
@@ -91,6 +98,8 @@ static int l_require(lua_State *L)
     lua_rawgeti(L, LUA_REGISTRYINDEX, app->refs.chunks);
     lua_pushvalue(L, NAME);
     lua_rawget(L, -2);
+    if (lua_isnil(L, -1) && script_app_library_push_sealed(L, NAME))
+        return 1;
     if (lua_isnil(L, -1))
         script_app_raise(L, "require '%.100s': the app has no such file; lib/x.lua is 'lib.x'",
                          lua_tostring(L, NAME));
@@ -102,6 +111,10 @@ static int l_require(lua_State *L)
     if (!lua_toboolean(L, -1))
         script_app_raise(L, "require '%s': the file must return something, such as a table",
                          lua_tostring(L, NAME));
+    if (is_tables && lua_type(L, -1) == LUA_TUSERDATA) { /* no call can change it, so it is kept */
+        lua_pushvalue(L, -1);
+        app->refs.tables = luaL_ref(L, LUA_REGISTRYINDEX);
+    }
     lua_pushvalue(L, NAME);
     lua_pushvalue(L, -2);
     lua_rawset(L, MODULES);
@@ -121,6 +134,9 @@ static int l_pcall(lua_State *L)
 /* pairs() and next(). The upvalue is the sandbox's function, which has none. */
 static int l_list_fields(lua_State *L)
 {
+    if (lua_type(L, 1) == LUA_TUSERDATA && !script_app_of(L)->run.is_trusted &&
+        luaL_getmetafield(L, 1, "__index"))
+        lua_replace(L, 1); /* the fields of a sealed object */
     luaL_checktype(L, 1, LUA_TTABLE);
     script_app_complete_row(L, 1);
     return lua_tocfunction(L, lua_upvalueindex(1))(L);
@@ -159,9 +175,14 @@ static int l_log(lua_State *L)
 {
     struct script_app_run *run = &script_app_of(L)->run;
     int count = lua_gettop(L);
-    for (int i = 1; i <= count; i++) {
+    size_t shown = run->call == NULL || run->call->log == NULL ? LOG_BYTES_MAX : run->logged_bytes;
+    for (int i = 1; i <= count; i++, lua_settop(L, count)) {
         script_limit_charge(L, LOG_COST);
-        script_sandbox_tostring(L, i);
+        if (shown < LOG_BYTES_MAX && lua_istable(L, i) && !luaL_getmetafield(L, i, "__tostring"))
+            script_app_library_show(L, i);
+        else
+            script_sandbox_tostring(L, i);
+        shown += lua_objlen(L, -1);
         lua_replace(L, i);
     }
     if (run->call == NULL || run->call->log == NULL || run->logged_bytes >= LOG_BYTES_MAX)
@@ -213,6 +234,7 @@ void script_app_globals_open(lua_State *L, struct script_app *app)
         lua_insert(L, -2);
     }
     app->refs.trusted_globals = luaL_ref(L, LUA_REGISTRYINDEX);
+    script_app_digits_open(L);
     script_app_redis_open(L);
     lua_setglobal(L, "redis");
     for (size_t i = 0; i < sizeof libraries / sizeof libraries[0]; i++) {

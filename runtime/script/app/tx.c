@@ -12,6 +12,9 @@
 #include "base/units.h"
 
 enum { METHOD_COST = 40, ERROR_COST = 1000 }; /* instructions */
+/* A time below this is more likely one in seconds, or a duration. */
+#define SECONDS_AS_MS_MAX 100000000000ULL
+enum { NUMBER_BYTES_MAX = 24 }; /* of a value that is one number */
 
 /* ---- Errors ---- */
 
@@ -296,6 +299,10 @@ struct script_app_page script_app_scan(lua_State *L)
     const struct txn_item *items = NULL;
     size_t count = 0;
     push_options(L, 2, "scan", "prefix, from, to, limit, reverse, bytes");
+    if (lua_istable(L, 2) && lua_isnil(L, PREFIX) && lua_isnil(L, FROM) && lua_isnil(L, TO))
+        script_app_warn(L,
+                        "prefix, from and to are all nil, so the scan reads the whole namespace: "
+                        "if you mean that, write prefix = ''");
     struct txn_span range = { .start = lua_isnil(L, FROM) ? BYTES("") : text_at(L, FROM, "from"),
                               .down = lua_toboolean(L, REVERSE) };
     if (!lua_isnil(L, TO))
@@ -395,6 +402,9 @@ static struct txn_expiry expiry_at(lua_State *L, struct script_app *app, int ind
         uint64_t ms = unsigned_at(L, expires, "expires_ms");
         if (ms > hlc_physical(txn_draft_call(app->run.call->draft)->now) + TXN_TTL_MS_MAX)
             script_app_raise(L, "expires_ms is more than ten years after tx.now");
+        if (ms < SECONDS_AS_MS_MAX)
+            script_app_warn(L, "expires_ms is before 1974, so the key expires at once: it counts "
+                               "milliseconds since 1970, like tx.now; for a duration use ttl_ms");
         expiry.expires = hlc_pack(ms, ms == 0); /* the stamp 0 would mean never */
     }
     return expiry;
@@ -406,6 +416,9 @@ static int l_put(lua_State *L)
     char room[SCRIPT_INTEGER_ROOM];
     struct txn_expiry expiry = expiry_at(L, app, 4, "put");
     struct bytes key = text_at(L, 2, "key"), value = value_at(L, app, 3, room);
+    script_app_check_digits(L, app, key);
+    if (value.len <= NUMBER_BYTES_MAX && lua_type(L, 3) == LUA_TSTRING)
+        script_app_check_digits(L, app, value);
     script_limit_charge_bytes(L, value.len);
     raise_unless_ok(L, app, txn_draft_put(draft_of(app), key, value, &expiry, &app->error));
     return 0;
@@ -418,12 +431,42 @@ static int l_delete(lua_State *L)
     return 0;
 }
 
+static int l_delete_range(lua_State *L)
+{
+    enum { PREFIX = 3, FROM, TO, LIMIT };
+    struct script_app *app = begin_write(L);
+    uint8_t room[KEYS_LEN_MAX];
+    if (!txn_draft_call(app->run.call->draft)->has_parts) /* or it would fail on some nodes */
+        script_app_raise(L, "delete_range needs cluster version 5: run flotilla cluster finalize");
+    push_options(L, 2, "delete_range", "prefix, from, to, limit");
+    if (lua_isnil(L, PREFIX) && lua_isnil(L, FROM) && lua_isnil(L, TO))
+        script_app_raise(L, "delete_range needs a prefix, from or to; prefix = '' is all keys");
+    uint64_t limit = lua_isnil(L, LIMIT) ? UINT64_MAX : unsigned_at(L, LIMIT, "limit");
+    if (limit == 0)
+        script_app_raise(L, "limit must be above 0; without one, the whole range is deleted");
+    struct script_app_page page = script_app_scan(L);
+    for (size_t i = 0; i < page.count; i++) {
+        script_limit_charge(L, METHOD_COST / 4);
+        err_t rc = txn_draft_delete(draft_of(app), page.items[i].key, &app->error);
+        if (rc != ERR_OK) /* pcall() must not leave a part of the range deleted */
+            script_app_leave(L, app, rc == ERR_TOO_LARGE ? ERR_CALL_OVER_BUDGET : rc);
+        raise_unless_ok(L, app, rc);
+    }
+    script_integer_push(L, page.count);
+    struct bytes next =
+        page.count == limit ? keys_after(page.items[limit - 1].key, room) : (struct bytes){ 0 };
+    if (next.data != NULL)
+        script_app_push_bytes(L, next);
+    return next.data != NULL ? 2 : 1;
+}
+
 static int l_add(lua_State *L)
 {
     struct script_app *app = begin_write(L);
     struct bytes key = text_at(L, 2, "key");
     script_integer delta;
     int64_t sum = 0;
+    script_app_check_digits(L, app, key);
     if (!script_integer_from(L, 3, &delta) || delta > INT64_MAX)
         script_app_raise(L, "delta must be a whole number within 2^53, or an i64");
     struct txn_expiry expiry = expiry_at(L, app, 4, "add");
@@ -455,7 +498,7 @@ static int l_touch(lua_State *L)
 
 /* ---- Timers, waiting, ids ---- */
 
-static uint64_t delay_at(lua_State *L, struct script_app *app, int index)
+uint64_t script_app_delay_at(lua_State *L, struct script_app *app, int index)
 {
     uint64_t ns;
     if (lua_type(L, index) == LUA_TNUMBER && lua_tonumber(L, index) >= 0)
@@ -467,18 +510,29 @@ static uint64_t delay_at(lua_State *L, struct script_app *app, int index)
     return ns / MS + (ns % MS != 0);
 }
 
+/* Nodes before cluster version 5, which has brought parts too, have no library. */
+static bool is_in_library(lua_State *L, const struct script_app *app, struct bytes procedure)
+{
+    if (!script_app_is_of_library(procedure) || !txn_draft_call(app->run.call->draft)->has_parts)
+        return false;
+    script_app_library_push_name(L, procedure);
+    return script_app_library_has(script_app_bytes(L, -1));
+}
+
 static int l_schedule(lua_State *L)
 {
     enum { KEY = 2, DELAY, PROCEDURE };
     struct script_app *app = begin_change(L);
     struct bytes key = text_at(L, KEY, "key");
-    uint64_t delay_ms = delay_at(L, app, DELAY);
+    script_app_check_digits(L, app, key);
+    uint64_t delay_ms = script_app_delay_at(L, app, DELAY);
     struct bytes procedure = text_at(L, PROCEDURE, "a procedure's name");
     script_app_pack(L, PROCEDURE + 1, lua_gettop(L) - PROCEDURE, &app->packed);
     lua_rawgeti(L, LUA_REGISTRYINDEX, app->refs.procedures);
     lua_pushvalue(L, PROCEDURE);
     lua_rawget(L, -2);
-    if (lua_isnil(L, -1) && !(app->run.is_trusted && script_app_is_builtin(procedure)))
+    if (lua_isnil(L, -1) && !(app->run.is_trusted && script_app_is_builtin(procedure)) &&
+        !is_in_library(L, app, procedure))
         script_app_raise(L, "schedule: the app has no procedures/%.128s.lua",
                          lua_tostring(L, PROCEDURE));
     raise_unless_ok(L, app,
@@ -554,6 +608,7 @@ void script_app_tx_open(lua_State *L, struct script_app *app)
         { "check_lease", l_check_lease },
         { "put", l_put },
         { "delete", l_delete },
+        { "delete_range", l_delete_range },
         { "add", l_add },
         { "touch", l_touch },
         { "schedule", l_schedule },

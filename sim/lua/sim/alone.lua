@@ -5,6 +5,7 @@
 
 local app = require 'flotilla.sim.app'
 local core = require 'flotilla.simcore'
+local msgpack = require 'flotilla.sim_msgpack'
 local scheduler = require 'flotilla.sim.scheduler'
 
 local BEGAN_MS = 1767225600000 -- 1 January 2026, as for a cluster
@@ -52,6 +53,7 @@ end
 
 local function take_effect(self, outcome)
   for line in outcome.log:gmatch '(.-)\n' do self.log[#self.log + 1] = line end
+  for line in outcome.warnings:gmatch '(.-)\n' do self:_warn(line) end
   apply(self, outcome.writes)
 end
 
@@ -61,10 +63,10 @@ local function run_waiters(self)
   while self.waiters[i] do
     local call = self.waiters[i]
     if call.is_woken or call.deadline <= self.ms then
-      local outcome = self.core:call(self.ms, call.procedure, call.arguments, call.user)
+      local outcome = self.core:call(self.ms, call.procedure, call.arguments, call.user, call.is_traced, call.is_dry_run)
       call.is_woken, call.reads = false, outcome.reads
       if outcome.code ~= 'CALL_WAITS' or call.deadline <= self.ms then
-        call.ended, call.code, call.result = true, outcome.code, outcome.result
+        call.ended, call.code, call.result, call.trace = true, outcome.code, outcome.result, outcome.trace
         table.remove(self.waiters, i)
         take_effect(self, outcome)
         i = 0
@@ -128,10 +130,13 @@ end
 
 function alone:_load(files)
   local _, _, why = self.core:load(files)
+  if not why then self.revision = (self.revision or 0) + 1 end
   for _, waiter in ipairs(self.waiters) do waiter.is_woken = true end
   run_waiters(self)
   return why
 end
+
+function alone:_settle() take_effect(self, self.core:call(self.ms, '.tables', msgpack.pack('settle', self.revision), '')) end
 
 function alone:get(key) return self.values[key] end
 function alone:put(key, value) write(self, key, value or error('put: the value is missing', 2)) end
