@@ -101,6 +101,7 @@ function jobs.every(tx, key, period, procedure, ...)
   local period_ms = native.milliseconds(period)
   if period_ms == 0 then error('a period must be above 0', 0) end
   procedure_of(procedure)
+  if procedure:find '^%.' then error(('the app has no procedures/%s.lua'):format(procedure), 0) end -- as in tx:schedule()
   tx:schedule(key, period_ms - (tx.now - at) % period_ms, '.every', procedure, period_ms, at, key, ...)
 end
 

@@ -38,12 +38,12 @@ end
 ---@return table<string, flotilla.Table>
 function tables.define(declarations)
   local schemas = schema.check(declarations, TABLE_METHODS)
-  local db = { [schema.FIELD] = function() return schemas end }
+  local db = {}
   for name, t in pairs(schemas) do
     db[name] = object_of(t, t, name, TABLE_METHODS)
     for _, index in ipairs(t.indexes) do db[name][index.name] = object_of(t, index, index.path, INDEX_METHODS) end
   end
-  return native.seal(db)
+  return schema.attach(native.seal(db), schemas)
 end
 
 return tables

@@ -7,15 +7,20 @@ local function procedure(body) return 'return function(tx, ...)\n' .. body .. '\
 local function fails(action, pattern) assert.matches(pattern, tostring(select(2, pcall(action)))) end
 
 describe('the library of apps', function()
-  it('gives every app its procedures, also for timers', function()
+  it('gives every app its procedures', function()
     local app = sim.app { ['lib/marks.lua'] = "return { set = function(tx, key) tx:put(key, 'set') end }",
-      ['procedures/later.lua'] = procedure "tx:schedule('k', 5, ..., 'lib.marks', { 'set' }, { 'tx' }, false, 'late')" }
+      ['procedures/p.lua'] = procedure '' }
     app:call('.module', 'lib.marks', { 'set' }, { 'tx' }, false, 'soon')
-    app:call('later', '.module')
-    app:run(1)
-    assert.same({ soon = 'set', late = 'set' }, app:keys())
+    assert.same({ soon = 'set' }, app:keys())
     fails(function() app:call '.absent' end, 'NOT_FOUND')
-    fails(function() app:call('later', '.absent') end, 'the app has no')
+  end)
+
+  it('keeps them from callers who name the procedure of a timer', function()
+    for _, body in ipairs { "tx:schedule('t', 5, ...)", "return tx:schedule('t', 5, ...)",
+      "require('flotilla.jobs').every(tx, 't', 5, ...)" } do
+      local app = sim.app { ['procedures/later.lua'] = procedure(body) }
+      fails(function() app:call('later', '.delete', 'secret') end, 'the app has no')
+    end
   end)
 
   it("lets an app's own file win", function()
@@ -27,7 +32,7 @@ describe('the library of apps', function()
   end)
 
   it('sets no timer that a node of cluster version 4 could not run', function()
-    local app = sim.app({ ['procedures/p.lua'] = procedure "tx:schedule('k', 5, '.module')" }, { cluster_version = 4 })
+    local app = sim.app({ ['procedures/p.lua'] = procedure "require('flotilla' .. '.jobs').every(tx, 'k', 5, 'p')" }, { cluster_version = 4 })
     fails(function() app:call 'p' end, 'the app has no')
   end)
 
@@ -35,6 +40,14 @@ describe('the library of apps', function()
     local app = sim.app { ['procedures/p.lua'] = procedure "require('flotilla.keys').encode = nil" }
     fails(function() app:call 'p' end, "p.lua:2: cannot set 'encode': a built%-in module is read%-only")
     assert.is_true(app:call('.module', 'flotilla.keys', {}).fields.encode.is_function)
+  end)
+
+  it('gives an app its tables, and nothing that it could change', function()
+    local app = sim.app {
+      ['tables.lua'] = "return require('flotilla.tables').define { users = { key = { 'id' }, fields = { id = 'integer' } } }",
+      ['procedures/p.lua'] = procedure "local names = {} for name in pairs(require 'tables') do names[#names + 1] = name end return names",
+    }
+    assert.same({ 'users' }, (app:call 'p'))
   end)
 
   it("names the app's line in an error", function()

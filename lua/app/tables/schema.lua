@@ -2,7 +2,7 @@
 local fields = require 'flotilla.tables.fields'
 local keys = require 'flotilla.keys'
 
-local schema = { FIELD = '.schemas' } -- of the result of define()
+local schema = {}
 
 local NAME_BYTES_MAX = 64
 local TABLES_MAX = 100
@@ -129,11 +129,22 @@ function schema.check(declarations, methods)
   return schemas
 end
 
+local schemas_of = setmetatable({}, { __mode = 'k' }) -- by the result of define(), in which an app could change them
+
+--- Notes the schemas of what define() returns, and returns that.
+---@param db table
+---@param schemas table<string, flotilla.TableSchema>
+---@return table
+function schema.attach(db, schemas)
+  schemas_of[db] = schemas
+  return db
+end
+
 --- Returns the tables of the revision that runs. It may have no file tables.lua, or use that name for something else.
 ---@return table<string, flotilla.TableSchema>
 function schema.of_app()
-  local has_tables, schemas = pcall(function() return require('tables')[schema.FIELD]() end)
-  return has_tables and schemas or {}
+  local has_tables, db = pcall(require, 'tables')
+  return has_tables and schemas_of[db] or {}
 end
 
 return schema

@@ -510,10 +510,14 @@ uint64_t script_app_delay_at(lua_State *L, struct script_app *app, int index)
     return ns / MS + (ns % MS != 0);
 }
 
-/* Nodes before cluster version 5, which has brought parts too, have no library. */
+/* Only the library may schedule its procedures: an app may have the name from a caller who lacks the right to them.
+ * Nodes before cluster version 5, which has brought parts too, have no library. */
 static bool is_in_library(lua_State *L, const struct script_app *app, struct bytes procedure)
 {
-    if (!script_app_is_of_library(procedure) || !txn_draft_call(app->run.call->draft)->has_parts)
+    lua_Debug caller;
+    if (!script_app_is_of_library(procedure) || !txn_draft_call(app->run.call->draft)->has_parts ||
+        !lua_getstack(L, 1, &caller) || !lua_getinfo(L, "S", &caller) ||
+        !bytes_starts_with(BYTES(caller.source), BYTES("=" SCRIPT_APP_LIBRARY)))
         return false;
     script_app_library_push_name(L, procedure);
     return script_app_library_has(script_app_bytes(L, -1));
