@@ -24,7 +24,8 @@ describe('exact_numbers', function()
   for _, expression in ipairs {
     "'' .. x", "x .. ''", "'' .. tonumber('4000123412341231')", "'' .. x - 1 + 1", "'' .. ({ id = x }).id", 'tostring(x)',
     "('%s'):format(x)", 'table.concat { x }', "(('?'):gsub('.', x))", "(('?'):gsub('.', { ['?'] = x }))", '40001234 .. 12341231',
-    "((i64(1) .. x):sub(2))", 'string.sub(x, 1)', "string.match(x, '.*')",
+    "((i64(1) .. x):sub(2))", 'string.sub(x, 1)', "string.match(x, '.*')", "table.concat({ '', '' }, x)", "(''):rep(2, x)",
+    "-- a line of classic Mac OS\r'' .. x",
   } do
     it('keeps the digits in ' .. expression, function()
       assert.equal('4000123412341231', app_of('return ' .. expression, SETTINGS):call('p', ID))
@@ -36,6 +37,17 @@ describe('exact_numbers', function()
     assert.same({ '1767225600.123456', true, false }, { app:call('p', 1767225600.123456) })
     assert.same({ '-4000123412341231', false, false }, { app:call('p', -ID) })
     assert.same({ '4000123412341231', true, true }, { app:call('p', ID) })
+  end)
+
+  it('writes a whole number like the equal i64', function()
+    assert.equal('9007199254740994', app_of("return '' .. 2 ^ 53 + 2", SETTINGS):call 'p')
+  end)
+
+  it('sees where a statement ends, and a file begins', function()
+    assert.equal('a2', app_of("local s = 'a' .. x + 1\n(log)(s) return s", SETTINGS):call('p', 1))
+    local files = files_of("return (require 'marked')", SETTINGS)
+    files['marked.lua'] = "\239\187\191return 'a' .. 1"
+    assert.equal('a1', sim.app(files):call 'p')
   end)
 
   it('keeps the lines and names of errors', function()
@@ -101,6 +113,10 @@ describe('lists_keep_nulls', function()
       assert.equal(list, app_of(STORE:format '', SETTINGS):call('p', list))
     end
     assert.equal(SPARSE:gsub(']', ',22]'), app_of(STORE:format 'list[25] = 22', SETTINGS):call('p', SPARSE))
+  end)
+
+  it('lets a list shrink that has lost nothing', function()
+    assert.equal('[2,null,4]', app_of(STORE:format 'table.remove(list, 1)', SETTINGS):call('p', '[1,2,null,4]'))
   end)
 
   it('is off by default, with a warning', function()

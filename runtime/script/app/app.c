@@ -594,6 +594,7 @@ static int compile(lua_State *L, struct script_app *app, const struct file *file
     if (status != 0 || app->state->spell == NULL || text.len == 0)
         return status;
     lua_pop(L, 1);
+    (void)!utf8_check_text(&text, NULL); /* skips a byte order mark */
     script_app_wrap_operands(text, &app->text);
     return script_sources_compile(L, buf_bytes(&app->text), chunk);
 }

@@ -29,7 +29,10 @@ void script_app_spell(lua_State *L, int index)
     } else {
         script_limit_charge(L, FRACTION_COST);
         buf_clear(&app->text);
-        script_app_number_text(x, &app->text);
+        if (x == floor(x) && fabs(x) < 0x1p64) /* like the equal i64; JSON would add ".0" */
+            must_printf(&app->text, "%.0f", x);
+        else
+            script_app_number_text(x, &app->text);
         script_app_push_bytes(L, buf_bytes(&app->text));
     }
     lua_replace(L, index < 0 ? index - 1 : index);
@@ -56,7 +59,8 @@ void script_app_digits_open(lua_State *L)
 
 /* ---- Finding the operands ---- */
 
-enum { BEGINS = 1, ENDS = 2, ENDS_WITH_NAME = 4 }; /* marks on the bytes of the source */
+/* marks on the bytes of the source */
+enum { BEGINS = 1, ENDS = 2, ENDS_WITH_NAME = 4, NEEDS_SEMICOLON = 8 };
 
 /* Tokens that bind tighter than `..`, within one level of brackets. */
 struct operand {
@@ -103,6 +107,8 @@ static void take_token(struct finder *f, struct token t)
         o->state = INCOMPLETE;
     } else if (is_suffix || t.kind == NAME || isdigit(t.text.data[0]) ||
                lexer_is_among(&t, "... nil true false ")) {
+        if (o->state == COMPLETE && o->follows_dots && opens) /* or it would call the operand */
+            f->marks[t.text.data - f->source] |= NEEDS_SEMICOLON;
         if (o->state == COMPLETE || (o->state == CALLABLE && !is_suffix))
             end_operand(f, false); /* the next statement begins */
         extend(o, t);
@@ -144,6 +150,7 @@ void script_app_wrap_operands(struct bytes text, struct buf *out)
             must_printf(out, ", '%.*s')", (int)name.len, (const char *)name.data);
         }
         must_append(out, BYTES(f.marks[i] & ENDS ? ", nil)" : ""));
+        must_append(out, BYTES(f.marks[i] & NEEDS_SEMICOLON ? ";" : ""));
         must_append(out, BYTES(f.marks[i] & BEGINS ? " " FUNCTION "(" : ""));
     }
     free(f.marks);

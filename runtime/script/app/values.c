@@ -2,7 +2,7 @@
  *
  *   integer    a number if it is within 2^53, else an i64 or u64. A whole number is sent as an integer
  *   list       a table whose keys are whole numbers from 1, with few holes, unless it is marked as a map
- *              With the setting `lists_keep_nulls`, one that has arrived with nulls is marked with its length
+ *              With the setting `lists_keep_nulls`, one that would lose its nulls is marked with its length
  *   map        any other table, in the order of pairs()
  *   nil        also json.null, which can stand in a list */
 #include "app_int.h"
@@ -236,18 +236,19 @@ void script_app_mark_map(lua_State *L)
 static void note_nulls(lua_State *L, uint32_t count, uint32_t nulls)
 {
     const struct script_app *app = script_app_of(L);
-    if (app->lists_keep_nulls && !app->run.is_trusted) {
-        lua_createtable(L, 0, 1);
-        lua_pushnumber(L, count);
-        lua_setfield(L, -2, "__length");
-        lua_setmetatable(L, -2);
+    lua_rawgeti(L, -1, (int)count);
+    bool is_intact = !lua_isnil(L, -1) && has_few_holes(count, count - nulls);
+    lua_pop(L, 1);
+    if (is_intact || app->run.is_trusted) /* without a mark, table.remove() can shorten it */
+        return;
+    if (!app->lists_keep_nulls) {
+        script_app_warn_of_nulls(L);
         return;
     }
-    lua_rawgeti(L, -1, (int)count);
-    bool is_shorter = lua_isnil(L, -1);
-    lua_pop(L, 1);
-    if (!app->run.is_trusted && (is_shorter || !has_few_holes(count, count - nulls)))
-        script_app_warn_of_nulls(L);
+    lua_createtable(L, 0, 1);
+    lua_pushnumber(L, count);
+    lua_setfield(L, -2, "__length");
+    lua_setmetatable(L, -2);
 }
 
 static void unpack_table(lua_State *L, struct bytes *in, bool is_map, uint32_t count)

@@ -59,7 +59,7 @@ static void skip_space(struct lexer *l)
             if (level >= 0)
                 skip_long_bracket(l, level);
             else
-                while (l->at < l->end && *l->at != '\n')
+                while (l->at < l->end && *l->at != '\n' && *l->at != '\r')
                     l->at++;
         } else {
             return;

@@ -94,6 +94,7 @@ static int l_rep(lua_State *L)
     const char *s = script_sandbox_text(L, 1, &len);
     script_sandbox_charge_numbers(L, 2, 2);
     lua_Number n = luaL_checknumber(L, 2);
+    script_sandbox_spell(L, 3);
     const char *separator = luaL_optlstring(L, 3, "", &separator_len);
     /* clamped to 1e15, so that the conversion to an integer cannot overflow */
     uint64_t count = n >= 1 ? (n < 1e15 ? (uint64_t)n : (uint64_t)1e15) : 0;

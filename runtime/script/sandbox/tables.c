@@ -52,6 +52,7 @@ static int l_concat(lua_State *L)
 {
     size_t separator_len;
     int n = length(L, 1);
+    script_sandbox_spell(L, 2);
     const char *separator = luaL_optlstring(L, 2, "", &separator_len);
     script_sandbox_charge_numbers(L, 3, 4);
     int first = luaL_optint(L, 3, 1), last = luaL_optint(L, 4, n);
