@@ -51,6 +51,8 @@ run 0 "$f" console --eval "use('shop'):scan { prefix = keys.encode('users', 9.5)
 says "('users', 9.5, 'ü')"
 run 0 "$f" console --eval "select(2, keys.decode(keys.encode('a', u64 '18446744073709551615')))"
 is 18446744073709551615
+run 0 "$f" console --eval 'keys.decode(keys.encode(-2 ^ 60))'
+says ' -1152921504606846976'
 
 case_of 'the web page'
 until_says "\"start\":\"shop:('users', 10)\"" regions "shop:('users', 11)"

@@ -170,8 +170,9 @@ local function wide_of(sign, high, low)
   local x = _G.u64(high) -- rules can only add these, and have no negative ones: a table stands in, to be shown and encoded
   for _ = 1, 32 do x = x + x end
   x = x + low
-  return sign > 0 and x
-    or setmetatable({}, { __metatable = 'i64', __tostring = function() return '-' .. x end, __mod = function(_, m) return -(x % m) end })
+  if sign > 0 then return x end
+  return setmetatable({ i64 = '-' .. x },
+    { __metatable = 'i64', __tostring = function(t) return t.i64 end, __mod = function(_, m) return -(x % m) end })
 end
 
 -- Decodes any number.

@@ -94,6 +94,8 @@ static bool show_number(struct bytes *in, struct buf *out)
 
 static bool show_string(struct bytes *in, struct buf *out)
 {
+    if (memchr(in->data, 0, in->len) == NULL) /* a long text in Latin-1 has the tag often */
+        return false;
     must_append(out, BYTES("'"));
     for (size_t at = 1, len; at + 1 < in->len; at += len) {
         uint8_t c = in->data[at], next = in->data[at + 1];

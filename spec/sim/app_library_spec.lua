@@ -32,7 +32,8 @@ describe('the library of apps', function()
   end)
 
   it('sets no timer that a node of cluster version 4 could not run', function()
-    local app = sim.app({ ['procedures/p.lua'] = procedure "require('flotilla' .. '.jobs').every(tx, 'k', 5, 'p')" }, { cluster_version = 4 })
+    local body = "require('flotilla' .. '.jobs').every(tx, 'k', 5, 'p')"
+    local app = sim.app({ ['procedures/p.lua'] = procedure(body) }, { cluster_version = 4 })
     fails(function() app:call 'p' end, 'the app has no')
   end)
 
