@@ -23,6 +23,9 @@ says 'a = 1'
 run 0 "$f" console --eval '{ { id = 1, name = "one" }, { id = 2, name = "two" } }'
 says 'name'
 says 'two'
+run 1 "$f" console --eval 'print(("x"):rep(1000) .. "end"); error "broken"'
+says xend
+errs broken
 run 0 "$f" console --eval 'print("printed"); return 5'
 is "$(printf 'printed\n5')"
 run 1 "$f" console --eval 'error("boom")'

@@ -59,9 +59,9 @@ run 0 console anna "return db:dry_run('take', 'apple') + db:trace('take', 'apple
 says 'a dry run'
 says "'stock/apple' = '2'"
 says 103
-run 0 console anna "return db:trace 'take'"
+run 1 console anna "return db:trace 'take'"
 says 'stack    procedures/take.lua:5'
-says 'message  procedures/take.lua:5'
+errs 'CALL_FAILED: procedures/take.lua:5'
 
 case_of 'top has the keys of Redis'
 if command -v redis-cli >/dev/null; then

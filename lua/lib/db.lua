@@ -123,7 +123,6 @@ return function(host, namespace)
   end
 
   ---Each returns the results of a procedure. A refusal, or a wait whose time is over, is nil and { code, reason }.
-  ---An error with a trace is nil and { code, message }, because the console would cut the output of a raised one.
   for method, request in pairs { call = 'txn.call', trace = 'txn.trace', dry_run = 'txn.trace' } do
     ---@param procedure string|{ [1]: string, home: string?, timeout_ms: number? }
     db[method] = function(self, procedure, ...)
@@ -144,8 +143,8 @@ return function(host, namespace)
       until answer.code ~= 'CALL_WAITS' or left <= 0
       if method ~= 'call' then print(answer.trace and trace.text(answer.trace) or 'the trace is lost: the call was repeated') end
       if answer.code == 'OK' then return results(nil, unpack(answer.values, 1, answer.count)) end
-      if answer.values then return nil, { code = answer.code, reason = answer.values[1] } end
-      return nil, { code = answer.code, message = answer.message }
+      if answer.code ~= 'CALL_REFUSED' and answer.code ~= 'CALL_WAITS' then error(answer.code .. ': ' .. answer.message, 0) end
+      return nil, { code = answer.code, reason = answer.values and answer.values[1] }
     end
   end
 

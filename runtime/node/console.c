@@ -194,10 +194,12 @@ static void eval_done(void *user, const struct script_answer *answer)
     err_t rc = answer->incomplete         ? ERR_OK
                : answer->rc == ERR_SCRIPT ? ERR_INVALID_ARGUMENT
                                           : answer->rc;
-    struct bytes none = { 0 };
+    struct bytes output = answer->output, message = { 0 };
+    if (failed) /* without what was printed, because clients cut a long message */
+        message = bytes_from(output.data + answer->printed_len, output.len - answer->printed_len);
+    output.len = answer->rc == ERR_OK ? output.len : answer->printed_len;
     PbConsoleEvalResponse *m =
-        PB(ConsoleEvalResponse, .status = PB_STATUS(rc, failed ? answer->output : none),
-           .output = to_pb(failed || answer->incomplete ? none : answer->output),
+        PB(ConsoleEvalResponse, .status = PB_STATUS(rc, message), .output = to_pb(output),
            .incomplete = answer->incomplete, .elapsed_us = answer->elapsed_ns / 1000,
            .instructions = answer->instructions, .warnings = to_pb(answer->warnings));
     reply_to_call(s, rc, &m->base);

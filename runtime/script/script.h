@@ -146,6 +146,7 @@ struct script_answer {
     err_t rc; /* ERR_OK, ERR_SCRIPT, ERR_BUDGET, ERR_CANCELLED, ERR_DEADLINE_EXCEEDED */
     /* what was printed; then the values in the requested format, or the error with its traceback */
     struct bytes output;
+    size_t printed_len;    /* of the first of these parts */
     struct bytes warnings; /* about a statement that has run, one in each line */
     /* the statement is not complete: the console reads more lines */
     bool incomplete;

@@ -25,6 +25,7 @@ struct session_work {
     char format[8];
     uint32_t width;
     struct buf text, output, warnings;
+    size_t printed_len;
     err_t rc;
     bool incomplete;
     uint64_t instructions, elapsed_ns;
@@ -252,14 +253,13 @@ static err_t append_value(struct session_work *w, struct value *v)
  * unchanged. */
 static err_t append_values(struct session_work *w, struct value *values, struct err *e)
 {
-    size_t printed = w->output.len;
     for (size_t i = 0; i < values->count; i++) {
         struct value nothing = { .kind = VALUE_NIL }, *wrapper = &values->items[i];
         err_t rc = append_value(w, wrapper->count > 0 ? &wrapper->items[0] : &nothing);
         if (rc == ERR_OK)
             rc = buf_append(&w->output, BYTES("\n"));
         if (rc != ERR_OK) {
-            w->output.len = printed;
+            w->output.len = w->printed_len;
             return err_set(e, rc, "the result is too large to show: return a part of it");
         }
     }
@@ -297,6 +297,7 @@ static void eval_run(struct script_task *task)
         w->instructions = s->instructions;
         if (s->out_cut)
             must_append(&w->output, BYTES("(the rest of the output is omitted)\n"));
+        w->printed_len = w->output.len;
         struct value *values = script_marshal_take(s);
         if (w->rc == ERR_OK)
             w->rc = append_values(w, values, &e);
@@ -344,6 +345,7 @@ static void eval_done(struct script_task *task)
     struct script_session *session = w->session;
     const struct script_answer answer = { .rc = w->rc,
                                           .output = buf_bytes(&w->output),
+                                          .printed_len = w->printed_len,
                                           .warnings = buf_bytes(&w->warnings),
                                           .incomplete = w->incomplete,
                                           .instructions = w->instructions,
