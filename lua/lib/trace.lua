@@ -10,6 +10,7 @@ local keys = require 'flotilla.keys'
 ---@field key? string
 ---@field value? string the beginning of what the key had before the call; nil: it was absent
 ---@field bytes? integer of the whole value
+---@field is_unknown? true the call has ended before it got the key's row, or has only read its own write
 ---@field from? string
 ---@field to? string nil: the range has no end
 ---@field rows? integer nil: too many to keep
@@ -74,6 +75,7 @@ end
 ---@param read kv.TraceRead
 ---@return string
 local function read_text(read)
+  if read.is_unknown then return keys.text(read.key) .. ' was not fetched' end
   if read.key then return keys.text(read.key) .. (read.value and ' = ' .. value_text(read) or ' is absent') end
   local rows = read.rows and counted(read.rows, 'row') or 'many rows'
   return ('%s to %s: %s'):format(keys.text(read.from), read.to and keys.text(read.to) or 'the end', rows)

@@ -35,7 +35,9 @@ static void put_read(const struct txn_draft *d, const struct txn_span *span, str
     value_put_map(read);
     set_cut(read, span->is_key ? "key" : "from", span->start, TXN_TRACE_KEY_BYTES);
     if (span->is_key) {
-        if (row_before(d, at)->live)
+        if (!txn_draft_has(d, span->start))
+            value_set_bool(read, "is_unknown", true);
+        else if (row_before(d, at)->live)
             set_value(read, row_before(d, at)->value);
         return;
     }

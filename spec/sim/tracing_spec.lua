@@ -41,6 +41,7 @@ return function(tx)
   tx:scan { prefix = 'none/' }
   tx:add('stock', -1)
 end]],
+  ['procedures/wander.lua'] = "return function(tx) tx:add('a', 1) for i = 1, 9000 do tx:get('z' .. i) end end",
   ['procedures/doubt.lua'] = 'return function(tx) tx:scan { prefix = nil } return nil, nil end',
 }
 local BEFORE = { ['a/from'] = '5', ['a/old'] = 'x' }
@@ -152,6 +153,33 @@ describe('on a cluster', function()
     callers:wait()
     assert.same({ a = '90', z = '60' }, app:keys())
     assert(reasons.conflict and reasons.regions)
+  end)
+
+  it('a call that runs out of time, or does not reach a region, has a trace', function()
+    local c = cluster(6)
+    local app = c:app(FILES)
+    c:admin 'policy.pause'
+    c:split('m', 'app')
+    for key, first in pairs { a = 1, z = 4 } do -- a on the stores 1 to 3, z on the others
+      local region = c:regions(key, 'app')[1]
+      for _, peer in ipairs(region.peers) do
+        local to = first + (peer.store - 1) % 3
+        if peer.store ~= to then c:admin('region.move', { id = region.id, from = peer.store, to = to }) end
+        c:run(3)
+      end
+    end
+    app:call('add', 'a', 'z')
+    c:distances 'a b 50ms\na c 50ms\nb c 50ms'
+    local slow = c:ask('txn.trace', { namespace = 'app', procedure = 'wander', tokens = { { list = 0 } }, is_dry_run = false })
+    assert.same({ 'ABORTED', 'a' }, { slow.code, slow.trace.writes[1].key })
+    app.timeout = 1
+    for store = 4, 6 do c:kill(store) end
+    local t = app:trace('add', 'a', 'z')
+    assert.same({ 'UNAVAILABLE', { key = 'z', is_unknown = true } }, { t.code, t.reads[2] })
+    assert.matches("read +'a' = '1'.*read +'z' was not fetched", tostring(t))
+    for store = 4, 6 do c:start(store) end
+    c:run(10)
+    assert.same({ a = '1', z = '1' }, app:keys())
   end)
 
   it('a dry run with Redis commands changes nothing', function()

@@ -14,6 +14,7 @@
 
 #define CALL_NS (600 * SECOND) /* the longest that a node works on one request */
 #define WAIT_NS (60 * SECOND)  /* that it lets one wait */
+#define LATE_NS (100 * MS)     /* a call with less time left does not wait for a lock again */
 enum { OTHER_BYTES = 32 };     /* of a response, besides its result */
 
 /* ---- Responses ---- */
@@ -49,6 +50,25 @@ static void reply(struct procedure_call *c, err_t rc, struct bytes result, uint6
     node_answer(&c->request, rc, &m->base);
 }
 
+/* True if the caller would send the same request again, as long as it has time. */
+static bool is_passing(err_t rc)
+{
+    return rc == ERR_DEADLINE_EXCEEDED || rc == ERR_SERVER_IS_BUSY || rc == ERR_UNAVAILABLE;
+}
+
+/* A traced call whose time is over gets a final error. A repeat would get no response, and so no trace. */
+static void reply_with_trace(struct procedure_call *c, err_t rc, struct bytes result, uint64_t hlc)
+{
+    struct buf trace = { 0 };
+    if (c->trace != NULL) {
+        if (is_passing(rc) && env_now(c->owner->node->env) + LATE_NS >= c->deadline)
+            rc = ERR_ABORTED;
+        procedure_trace_encode(c, rc, &trace);
+    }
+    reply(c, rc, result, hlc, buf_bytes(&trace));
+    buf_free(&trace);
+}
+
 void procedure_answer(struct procedure_call *c, uint64_t hlc)
 {
     struct procedure_report *report = &c->report;
@@ -76,12 +96,8 @@ void procedure_answer(struct procedure_call *c, uint64_t hlc)
     if (rc == ERR_OK && c->last.events.len > 0 && c->owner->on_events != NULL &&
         !procedure_is_dry_run(c))
         c->owner->on_events(c->owner->events_user, c->ns, buf_bytes(&c->last.events));
-    struct buf trace = { 0 };
-    if (c->trace != NULL)
-        procedure_trace_encode(c, rc, &trace);
     if (c->message != NULL)
-        reply(c, rc, buf_bytes(&c->last.result), hlc, buf_bytes(&trace));
-    buf_free(&trace);
+        reply_with_trace(c, rc, buf_bytes(&c->last.result), hlc);
     procedure_call_free(c);
 }
 
@@ -145,6 +161,11 @@ void procedure_refuse(struct procedure_call *c, err_t rc, const char *why, struc
     if (c->wait.began != 0 && c->request.net != NULL) {
         net_call_on_cancel(c->request.net, NULL, NULL);
         env_timer_stop(t->node->env, &c->wait.timer);
+    }
+    if (c->trace != NULL && c->report.runs > 0 && is_passing(rc) && !c->owner->stopped) {
+        reply_with_trace(c, rc, BYTES(why), /* hlc */ 0);
+        procedure_call_free(c);
+        return;
     }
     bool may_forward = rc == ERR_NOT_LEADER || rc == ERR_REGION_NOT_FOUND;
     if (may_forward && !c->owner->stopped &&
@@ -242,6 +263,13 @@ static err_t check_library_call(struct node *n, const struct node_call *call,
     return rc == ERR_OK ? rc : err_set(e, rc, "%s", why);
 }
 
+/* Returns an earlier deadline, after which there is still time for a response. */
+static uint64_t shortly_before(uint64_t deadline, uint64_t now)
+{
+    uint64_t left_ns = deadline > now ? deadline - now : 0;
+    return now + left_ns - (left_ns / 4 < SECOND ? left_ns / 4 : SECOND);
+}
+
 static void take_request(struct procedure_call *c, const PbCallRequest *q)
 {
     uint64_t began = c->request.began, deadline = c->request.request->deadline;
@@ -261,9 +289,10 @@ static void take_request(struct procedure_call *c, const PbCallRequest *q)
         c->owner->answered[c->id[0] % PROCEDURE_ANSWERED] =
             (struct procedure_answered){ c->id[0], q->context->answered };
     c->deadline = deadline < began + CALL_NS ? deadline : began + CALL_NS;
-    uint64_t left_ns = c->deadline > began ? c->deadline - began : 0, wait_ns = q->wait_ms * MS;
-    wait_ns = wait_ns < WAIT_NS ? wait_ns : WAIT_NS;
-    left_ns -= left_ns / 4 < SECOND ? left_ns / 4 : SECOND; /* to record the end of the wait */
+    if (c->trace != NULL)
+        c->deadline = shortly_before(c->deadline, began);
+    uint64_t wait_ns = q->wait_ms * MS < WAIT_NS ? q->wait_ms * MS : WAIT_NS;
+    uint64_t left_ns = shortly_before(c->deadline, began) - began; /* its end must be recorded */
     c->wait.until = began + (wait_ns < left_ns ? wait_ns : left_ns);
 }
 
