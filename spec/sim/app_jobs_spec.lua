@@ -179,17 +179,6 @@ describe('a job', function()
       assert.error_matches(function() app:call('start', 'j', options) end, 'procedures/start.lua:3: .*' .. wanted)
     end
   end)
-
-  it('gives an app no way around the budget', function()
-    local app = app_with(1, "log 'ran' while true do end")
-    app:push { ['procedures/p.lua'] = procedure('tx', [[
-      for _ = 1, 5 do
-        jobs.start(tx, 'j', { prefix = 'k/', each = 'each' })
-        pcall(require 'flotilla.procedures.job', tx, 'j')
-      end]]) }
-    assert.error_matches(function() app:call 'p' end, 'CALL_OVER_BUDGET')
-    assert.equal(2, #app.log)
-  end)
 end)
 
 describe('a periodic timer', function()

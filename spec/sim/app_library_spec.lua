@@ -43,6 +43,13 @@ describe('the library of apps', function()
     assert.is_true(app:call('.module', 'flotilla.keys', {}).fields.encode.is_function)
   end)
 
+  it('keeps their inner files from apps', function()
+    local app = sim.app { ['procedures/p.lua'] = procedure 'return type(require(...))' }
+    for _, name in ipairs { 'flotilla.tables.schema', 'flotilla.jobs.record', 'flotilla.procedures.job' } do
+      fails(function() app:call('p', name) end, 'the app has no such file')
+    end
+  end)
+
   it('gives an app its tables, and nothing that it could change', function()
     local app = sim.app {
       ['tables.lua'] = "return require('flotilla.tables').define { users = { key = { 'id' }, fields = { id = 'integer' } } }",

@@ -1,6 +1,6 @@
 /* The library of apps: lua/app/X.lua is the module 'flotilla.X', and lua/app/procedures/X.lua the procedure ".X".
  *
- *   the app's files --require--> a sealed copy of the module
+ *   the app's files --require--> a sealed copy of the module; never an inner one, 'flotilla.X.Y'
  *   the library     --require--> the module itself; other names are files of the app
  *
  * A module runs once in a state, when it is first required, and no call pays for that. So its variables outlive the
@@ -129,9 +129,17 @@ static int l_seal_copy(lua_State *L)
     return 1;
 }
 
+static bool is_inner(struct bytes module)
+{
+    size_t skipped = strlen(PREFIX);
+    return module.len > skipped && memchr(module.data + skipped, '.', module.len - skipped) != NULL;
+}
+
 bool script_app_library_push_sealed(lua_State *L, int name)
 {
     int sealed = lua_gettop(L) + 1;
+    if (is_inner(script_app_bytes(L, name)))
+        return false;
     lua_rawgeti(L, LUA_REGISTRYINDEX, script_app_of(L)->refs.sealed_library);
     lua_pushvalue(L, name);
     lua_rawget(L, sealed);
