@@ -41,3 +41,31 @@ describe('a push of the files that are in force', function()
       'revision 4 is partly in force: regions 7, 9 and 1 more did not get it')
   end)
 end)
+
+describe('a push that narrows a field', function()
+  after_each(function() package.loaded.cli, package.loaded.history, package.loaded.app_tables = nil, nil, nil end)
+
+  it('reads the rows again when it is in force', function()
+    local function nothing() end
+    local FILES, is_pushed = { { name = 'tables.lua', text = 'new' } }, false
+    package.loaded.cli = {
+      is_interactive = nothing, ask = nothing,
+      fail = function(_, ...) error(string.format(...), 0) end,
+      primitive = function() return { users = 'declaration' } end,
+      call = function(verb, arguments)
+        if verb ~= 'app.tables' then return { revision = 4, files = {}, params = {} } end
+        return { result = { needs_again = not is_pushed, problem = is_pushed and arguments.values[4] and 'a row is wrong' } }
+      end,
+    }
+    package.loaded.history = {
+      read_pushable = function() return FILES end,
+      commit = function()
+        is_pushed = true
+        return 5, { behind = {}, regions_have_it = true }
+      end,
+    }
+    package.loaded.app_tables = dofile 'cli/lua/app_tables.lua'
+    assert.error_matches(function() dofile('cli/lua/app_changes.lua').push({ namespace = 'shop' }, { 'shop' }) end,
+      'the new revision is in force, but a row is wrong')
+  end)
+end)

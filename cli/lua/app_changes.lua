@@ -100,7 +100,7 @@ function changes.push(given, words)
     announce()
     return check_spread(app, old.revision, history.wait_for_nodes(app, old.revision))
   end
-  if not old.is_new then app_tables.check_push(app.namespace, files) end
+  local doubtful = old.is_new and {} or app_tables.check_push(app.namespace, files)
   local asks = cli.is_interactive() and not given.yes
   if asks then
     announce()
@@ -116,6 +116,7 @@ function changes.push(given, words)
     see_to_history(app.namespace, answer.needs_history, old.is_new)
     if not asks then announce() end
   end))
+  app_tables.check_again(app.namespace, doubtful)
 end
 
 ---@param given table

@@ -23,19 +23,43 @@ local function has_tables(files)
   return false
 end
 
+-- Reads the rows of a table until one does not fit a declaration. Returns the last page.
+---@param namespace string
+---@param name string
+---@param declaration string
+---@param is_again boolean
+---@return { problem: string?, needs_again: boolean? }
+local function find_misread(namespace, name, declaration, is_again)
+  local page = {}
+  repeat
+    page = ask(namespace, 'misread', name, declaration, page.after or false, is_again)
+    if page.after then cli.sleep(0, ('Reading the rows of %s'):format(name)) end
+  until page.problem or not page.after
+  return page
+end
+
 --- Fails if the files would misread a stored row.
 ---@param namespace string
 ---@param files table[]
+---@return table<string, string> doubtful  the declarations that the revision in force can still write against
 function app_tables.check_push(namespace, files)
-  local declared = has_tables(files) and cli.primitive('declared_tables', { files = files }) or {}
-  if not next(declared) or not cli.call('app.regions', { namespace = namespace }).revision then return end -- the push says why
+  local declared, doubtful = has_tables(files) and cli.primitive('declared_tables', { files = files }) or {}, {}
+  if not next(declared) or not cli.call('app.regions', { namespace = namespace }).revision then return {} end -- the push says why
   for name, declaration in pairs(declared) do
-    local page = {}
-    repeat
-      page = ask(namespace, 'misread', name, declaration, page.after)
-      if page.problem then cli.fail(cli.NO, 'nothing was pushed: %s', page.problem) end
-      if page.after then cli.sleep(0, ('Reading the rows of %s'):format(name)) end
-    until not page.after
+    local found = find_misread(namespace, name, declaration, false)
+    if found.problem then cli.fail(cli.NO, 'nothing was pushed: %s', found.problem) end
+    doubtful[name] = found.needs_again and declaration or nil
+  end
+  return doubtful
+end
+
+--- After a push: fails if the revision before has written a row that does not fit, since check_push() has passed it.
+---@param namespace string
+---@param doubtful table<string, string>
+function app_tables.check_again(namespace, doubtful)
+  for name, declaration in pairs(doubtful) do
+    local problem = find_misread(namespace, name, declaration, true).problem
+    if problem then cli.fail(cli.NO, 'the new revision is in force, but %s', problem) end
   end
 end
 

@@ -133,13 +133,15 @@ end
 ---@param name string
 ---@param declaration string  as from `.declared_tables`
 ---@param after string?
----@return { problem: string?, after: string? }
-function reports.misread(tx, name, declaration, after)
+---@param is_again boolean?  the declaration is in force by now, but the revision before may have written until then
+---@return { problem: string?, after: string?, needs_again: boolean? }
+function reports.misread(tx, name, declaration, after, is_again)
   if pcall(redis.call, 'PING') then return { problem = 'tables need a namespace of the mode txn, and this one has the mode redis' } end
-  local new, old, report = json.decode(declaration), schema.of_app()[name], {}
+  local new, old, report = json.decode(declaration), not is_again and schema.of_app()[name] or nil, {}
   local names, as_index = doubtful_fields(new, old, state.load(tx, name)), schema.index(name, '', { fields = new.key, unique = true })
   local has_other_key = not old or table.concat(old.key, ',') ~= table.concat(new.key, ',')
   if not names[1] and not has_other_key then return report end
+  report.needs_again = old ~= nil
   local function problem_of(key, row)
     if not row then return 'its value is no row' end
     for _, field in ipairs(names) do
@@ -153,7 +155,8 @@ function reports.misread(tx, name, declaration, after)
   report.after = visit_page(tx, from, to, after, function(key, value)
     local problem = not report.problem and problem_of(key, entries.decode(value))
     if not problem then return end
-    report.problem = ('tables.lua would misread the stored row %s: %s; change the rows first, or add a field with ?, or a new table')
+    report.problem = (is_again and 'it misreads the row %s, which was written during the push: %s; change the row, or roll back' or
+      'tables.lua would misread the stored row %s: %s; change the rows first, or add a field with ?, or a new table')
       :format(entries.show(key), problem)
   end)
   return report
