@@ -23,6 +23,11 @@ function native.undo() end
 ---@return any error
 function native.try(body) end
 
+--- Calls `body` with the other arguments. An error in it ends the call, whatever pcall() is around it.
+---@param body function
+---@param ... any
+function native.must(body, ...) end
+
 ---@param key string
 ---@return string? next  the lowest key after it; nil: there is none
 function native.key_after(key) end

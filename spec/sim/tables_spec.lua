@@ -173,6 +173,24 @@ describe('a table', function()
     assert.same(before, app:keys(keys.encode 'users.by_city'))
   end)
 
+  it('ends a call that would catch a write which is half done', function()
+    local app, on = open()
+    fill(on, 1)
+    for _, write in ipairs { "update, db.users, tx, 1, {}, { ttl_ms = 1 }", "update, db.users, tx, 1, { email = 'new' }",
+      'delete, db.users, tx, 1' } do
+      fails('too many writes', run, app, "for i = 1, 9999 do tx:delete('k' .. i) end pcall(db.users." .. write .. ')')
+    end
+    app:run(2)
+    assert.equal(1, on('users.by_email', 'get', '1@x').id)
+  end)
+
+  it('stores what it has checked and indexed', function()
+    local app, on = open()
+    run(app, "db.users:insert(tx, setmetatable({ id = 1 }, { __index = { email = 'default' } }))")
+    assert.same({ id = 1, email = 'default' }, on('users.by_email', 'get', 'default'))
+    fails('the expiry of a row', run, app, 'db.users:update(tx, 1, {}, setmetatable({}, { __index = { ttl_ms = 1 } }))')
+  end)
+
   it('allows a missing value twice in a unique index', function()
     local _, on = open(declare(USERS, "by_city = { 'city', unique = true }"))
     fill(on, 2, function(id) return { id = id, email = 'x' } end)
@@ -297,6 +315,20 @@ describe('a change of tables', function()
     fails('users.age must be a string', push, "'integer%?'", "'string?'")
     on('users', 'update', 600, { city = 'c' })
     push("'string%?'", "'string'")
+  end)
+
+  it('finds a row that the revision before has written during the push', function()
+    local app, on = open(declare(USERS))
+    local strict = '{"key":["id"],"fields":{"id":"integer","city":"string"}}'
+    assert.same({ needs_again = true }, app:call('.table_report', 'misread', 'users', strict))
+    on('users', 'insert', { id = 1, email = 'e' })
+    local row = app:get(keys.encode('users', 1))
+    on('users', 'delete', 1)
+    app:push { ['tables.lua'] = declare((USERS:gsub("'string%?'", "'string'"))) }
+    app:put(keys.encode('users', 1), row)
+    assert.same({}, app:call('.table_report', 'misread', 'users', strict))
+    assert.matches("('users', 1), which was written during the push: users.city is missing",
+      app:call('.table_report', 'misread', 'users', strict, false, true).problem, 1, true)
   end)
 
   it('hides the fields of another revision, and keeps them', function()

@@ -77,7 +77,7 @@ end
 ---@param t flotilla.TableSchema
 ---@param expiry any
 local function check_expiry(t, expiry)
-  local is_valid, count = type(expiry) == 'table', 0
+  local is_valid, count = type(expiry) == 'table' and not getmetatable(expiry), 0
   for name, x in pairs(is_valid and expiry or NONE) do
     if name ~= 'keep' then
       count = count + 1
@@ -115,7 +115,16 @@ local function delete_entries(tx, indexes, id, old, new)
   end
 end
 
--- Writes a row. A procedure may catch an error and go on, so all checks come first, and entries come before their row.
+---@param tx flotilla.Tx
+---@param added string[]  the keys of entries
+---@param id string
+---@param expiry flotilla.TxExpiry?
+local function put_entries(tx, added, id, expiry)
+  for i = 1, #added do tx:put(added[i], id, expiry) end
+end
+
+-- Writes a row. A procedure may catch an error and go on. So all checks come first, and after the first write any error,
+-- such as that of too many writes, ends the call.
 ---@param tx flotilla.Tx
 ---@param t flotilla.TableSchema
 ---@param id string
@@ -140,9 +149,9 @@ local function write(tx, t, id, old, new, expiry)
       if not rival then added[#added + 1] = entry end
     end
   end
-  for i = 1, #added do tx:put(added[i], id, its_expiry) end
   tx:put(key, value, expiry)
-  if old then delete_entries(tx, indexes, id, old, new) end
+  native.must(put_entries, tx, added, id, its_expiry)
+  if old then native.must(delete_entries, tx, indexes, id, old, new) end
 end
 
 ---@param tx flotilla.Tx
@@ -162,7 +171,7 @@ end
 function rows.insert(tx, t, row, expiry)
   local id = check_row(t, row)
   if tx:get(t.prefix .. id) then raise_duplicate(t, t.key, row) end
-  write(tx, t, id, nil, row, expiry)
+  write(tx, t, id, nil, getmetatable(row) and rows.present(t, row) or row, expiry) -- MessagePack ignores __index
 end
 
 ---@param tx flotilla.Tx
@@ -216,7 +225,7 @@ function rows.delete(tx, t, ...)
   if not value then return nil end
   local old, indexes = entries.decode(value) or NONE, state.maintained(tx, t)
   tx:delete(t.prefix .. id)
-  delete_entries(tx, indexes, id, old, nil)
+  native.must(delete_entries, tx, indexes, id, old, nil)
   return rows.present(t, old)
 end
 

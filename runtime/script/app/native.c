@@ -125,6 +125,14 @@ static int l_try(lua_State *L)
     return 2;
 }
 
+static int l_must(lua_State *L)
+{
+    struct script_app *app = running(L);
+    luaL_checktype(L, 1, LUA_TFUNCTION);
+    script_app_call_or_leave(L, app, lua_gettop(L) - 1, app->run.is_trusted);
+    return 0;
+}
+
 /* ---- Keys and timers ---- */
 
 static int l_key_after(lua_State *L)
@@ -217,6 +225,7 @@ void script_app_native_open(lua_State *L)
         { "has_written", l_has_written },
         { "undo", l_undo },
         { "try", l_try },
+        { "must", l_must },
         { "key_after", l_key_after },
         { "milliseconds", l_milliseconds },
         { "timer", l_timer },
