@@ -37,6 +37,14 @@ for user in anna dev; do run 0 anna user create $user; done
 run 0 anna user grant dev push -n shop
 until_does dev app history -n shop
 
+case_of 'the console has the tables'
+console() { anna console --eval "db = use 'shop' users = db:require('tables').users $1"; }
+run 0 console "users:insert(db, { id = 900, email = 'new' })
+  print(users.by_email:get(db, 'new').id, #users:range(db, { from = 699 }), users:delete(db, 900).email)"
+says $'900\t3\tnew'
+run 1 console "users:update(db, 1, { email = 'e2' })"
+errs "users.email must be unique, and another row has 'e2'"
+
 case_of 'a push that would misread rows is refused, also in a namespace without an app'
 declare_users integer ''
 run 1 dev app push "$app" -n shop

@@ -299,6 +299,7 @@ describe('tables on a cluster', function()
               keys.encode('users.by_email', 'e' .. random(emails)), keys.encode 'users.by_age', keys.encode '.tables' }
             pcall(c.ask, c, 'region.split', { key = key, namespace = 'app' })
           end,
+          function() app:start('.tables', 'rebuild', 'users', any { 'by_email', 'by_city', 'by_age' }) end,
           function() break_store(any { 'kill', 'cut' }) end,
           function()
             if repair then repair() end
