@@ -3,6 +3,7 @@ std = 'luajit'
 max_line_length = 140
 local sandbox = { 'keys', 'modules', 'u64' }
 files['lua'] = { read_globals = sandbox, std = 'lua51' }
+files['lua/app'] = { read_globals = { 'json', 'msgpack', 'log', 'i64', 'redis', 'native' } }
 files['lua/types'] = { ignore = { '' } }
 files['examples'] = { read_globals = sandbox, std = 'lua51' }
 files['examples/lua'] = { std = 'luajit' }
@@ -14,3 +15,4 @@ files['cli/policy_template/spec'] = { std = '+busted' }
 files['spec'] = { std = '+busted', read_globals = sandbox }
 files['spec/helper.lua'] = { globals = sandbox }
 exclude_files = { 'build', 'runtime/script/hostile' }
+files['bench/table_app'] = { read_globals = { 'msgpack' } }

@@ -377,6 +377,11 @@ PRIMITIVE(check_app)
     return policy_files_check_app(r->cli, value_get(in, "files"), /* config */ NULL);
 }
 
+PRIMITIVE(declared_tables)
+{
+    return policy_files_declared_tables(r->cli, value_get(in, "files"), ret);
+}
+
 PRIMITIVE(write_policy)
 {
     return policy_files_write(r->cli, value_get(in, "files"), field(r, in, "dir"));
@@ -429,13 +434,13 @@ PRIMITIVE(token_id)
     return CLI_OK;
 }
 
-/* Decodes an argument as --hex or --base64 says. */
+/* Decodes a key as --hex, --base64 or --parts says. */
 PRIMITIVE(decode)
 {
     enum cli_coding coding;
     value_put_text(ret, "");
-    return text_coding(r->cli, &coding) && text_parse(r->cli, field(r, in, "what"),
-                                                      field(r, in, "text"), coding, &ret->bytes)
+    return text_coding(r->cli, &coding) && text_parse_key(r->cli, field(r, in, "what"),
+                                                          field(r, in, "text"), coding, &ret->bytes)
                ? CLI_OK
                : CLI_USAGE;
 }
@@ -601,6 +606,7 @@ static void run_primitive(void *user, const char *name, const struct value *in, 
         { "read_policy", read_policy },
         { "read_app", read_app },
         { "check_app", check_app },
+        { "declared_tables", declared_tables },
         { "write_policy", write_policy },
         { "read_function", read_function },
         { "hash_new_password", hash_new_password },
@@ -645,4 +651,17 @@ int cli_run_in_lua(struct cli *cli, int count, char **words, bool wants_help)
     value_put_nil(&line);
     value_put_nil(&r.texts);
     return code;
+}
+
+void cli_print_trace(struct cli *cli, const struct value *trace)
+{
+    struct run r = { .cli = cli };
+    const struct script_program program = { cli_scripts, cli_scripts_count, run_primitive, &r };
+    struct value line = { .kind = VALUE_MAP }, *result = NULL;
+    struct err e = { 0 };
+    value_put_copy(value_set(&line, "trace"), trace);
+    if (script_program_run(&program, &line, &result, &e) != ERR_OK)
+        cli_warn(cli, "could not show the trace: %s", e.msg);
+    value_free(result);
+    value_put_nil(&line);
 }

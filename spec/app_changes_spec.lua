@@ -19,12 +19,12 @@ describe('a push of the files that are in force', function()
         return { { id = 1, is_up = true, revision = 4 }, { id = 2, is_up = true, revision = polls > 0 and 3 or 4 } }
       end,
     }
-    package.loaded.history = dofile 'cli/lua/history.lua'
+    package.loaded.history, package.loaded.app_tables = dofile 'cli/lua/history.lua', dofile 'cli/lua/app_tables.lua'
     dofile('cli/lua/app_changes.lua').push({ namespace = 'shop' }, { 'shop' })
     return polls
   end
 
-  after_each(function() package.loaded.cli, package.loaded.history = nil, nil end)
+  after_each(function() package.loaded.cli, package.loaded.history, package.loaded.app_tables = nil, nil, nil end)
 
   it('waits for a store that still runs the revision before', function() assert.equal(0, push(3)) end)
 
@@ -39,5 +39,33 @@ describe('a push of the files that are in force', function()
   it('names the regions that lack them', function()
     assert.error_matches(function() push(0, { revision = 3, left = 3, behind = { 7, 9 } }) end,
       'revision 4 is partly in force: regions 7, 9 and 1 more did not get it')
+  end)
+end)
+
+describe('a push that narrows a field', function()
+  after_each(function() package.loaded.cli, package.loaded.history, package.loaded.app_tables = nil, nil, nil end)
+
+  it('reads the rows again when it is in force', function()
+    local function nothing() end
+    local FILES, is_pushed = { { name = 'tables.lua', text = 'new' } }, false
+    package.loaded.cli = {
+      is_interactive = nothing, ask = nothing,
+      fail = function(_, ...) error(string.format(...), 0) end,
+      primitive = function() return { users = 'declaration' } end,
+      call = function(verb, arguments)
+        if verb ~= 'app.tables' then return { revision = 4, files = {}, params = {} } end
+        return { result = { needs_again = not is_pushed, problem = is_pushed and arguments.values[4] and 'a row is wrong' } }
+      end,
+    }
+    package.loaded.history = {
+      read_pushable = function() return FILES end,
+      commit = function()
+        is_pushed = true
+        return 5, { behind = {}, regions_have_it = true }
+      end,
+    }
+    package.loaded.app_tables = dofile 'cli/lua/app_tables.lua'
+    assert.error_matches(function() dofile('cli/lua/app_changes.lua').push({ namespace = 'shop' }, { 'shop' }) end,
+      'the new revision is in force, but a row is wrong')
   end)
 end)

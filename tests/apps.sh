@@ -21,7 +21,7 @@ case_of 'an app that does not load is refused, and leaves no namespace'
 run 0 "$f" app new "$shop"
 if command -v busted >/dev/null; then
     run 0 "$f" app test "$shop"
-    says '2 successes'
+    says '3 successes'
 else
     echo 'SKIP: busted is missing, so the spec of a new app was not run'
 fi
@@ -65,8 +65,17 @@ run 1 web app pull "$tmp/no" -n shop
 run 0 web call -n shop version
 is 1
 run 3 web kv get -n shop key
+run 0 anna call -n shop sign_up ada ada@example.com --parts --home "('users', 'ada')"
+run 0 anna user grant web read -n shop --parts --prefix "('users', 'ada')"
+until_does web kv get -n shop --parts "('users', 'ada')"
+run 3 web kv get -n shop --parts "('users', 'adam')"
+run 0 anna user revoke web read -n shop --parts --prefix "('users', 'ada')"
 run 3 dev call -n shop version
 errs 'flotilla user grant dev call -n shop'
+run 3 web call -n shop --json .module '"procedures.version"' '[]' '[]'
+errs 'flotilla user grant web push -n shop'
+run 0 dev call -n shop --json .module '"procedures.version"' '[]' '[]'
+is 1
 until_says 'shop: revision 1 on store 1' dev app status -n shop
 run 1 dev app status
 errs "name one with -n, or an administrator allows it with flotilla user grant dev push -n '*'"
@@ -119,6 +128,51 @@ says 'push shop'
 says 'call shop'
 until_does dev app history -n shop
 
+case_of 'a new app keeps digits and nulls, and an older one is warned'
+mkdir -p "$tmp/bank/procedures" "$tmp/bank/lib"
+echo "return function(tx, id, row) tx:put('account/' .. id, json.encode(row)) end" >"$tmp/bank/procedures/open.lua"
+run 0 anna app push "$tmp/bank" -n bank
+run 0 anna call -n bank --json open 4000123412341231 '[1,null]'
+until_says 'open.lua:1: a number was rounded' anna log tail
+says 'a list has lost its nulls'
+cp "$shop/app.settings.lua" "$tmp/bank"
+run 0 anna app push "$tmp/bank" -n bank
+run 0 anna call -n bank --json open 4000123412341231 '[1,null]'
+run 0 anna kv get -n bank account/4000123412341231 -o raw
+is '[1,null]'
+
+case_of 'a procedure that reads a snapshot gets a history, or a warning'
+echo "return { snapshot = true, run = function(tx) return #tx:scan() end }" >"$tmp/bank/procedures/count.lua"
+run 0 anna app push "$tmp/bank" -n books
+errs 'a history of 5m'
+run 0 anna app push "$tmp/bank" -n bank
+errs 'procedures/count.lua reads a snapshot'
+errs 'flotilla namespace alter bank --history 5m'
+run 0 anna call -n books --timeout 30000 count
+is 0
+
+case_of "the console has the app's modules"
+cat >"$tmp/bank/lib/stock.lua" <<'LUA'
+local Shelf = {}
+function Shelf:take(tx, item, count)
+  if count > 5 then return nil, 'too many' end
+  return tx:add(self.prefix .. item, -count)
+end
+return { encode = json.encode, limits = { cart = 7 }, shelf = setmetatable({ prefix = 'shelf/' }, { __index = Shelf }) }
+LUA
+run 0 anna app push "$tmp/bank" -n books
+stock() { anna console --eval "db = use 'books' stock = db:require 'lib.stock' $1"; }
+run 0 stock "print(stock.limits.cart, stock.absent, stock.shelf:take(db, 'pear', 2), stock.shelf:take(db, 'pear', 6))"
+says $'7\tnil\t-2\tnil\ttoo many'
+run 0 stock "print(db:get 'shelf/pear', db:require('flotilla.keys').decode(db:require('flotilla.keys').encode('a', 5)))"
+says $'-2\ta\t5'
+run 0 stock 'print(stock.encode { city = db.null })'
+says '{"city":null}'
+run 0 stock "return db:require 'flotilla.keys'"
+says decode
+run 1 stock 'stock.shelf:take(db, print)'
+errs 'a function cannot be sent'
+
 case_of 'only procedures see timers, and a backup keeps them'
 echo "return function(tx, key, delay) tx:schedule(key, delay, 'ring', key) end" >"$shop/procedures/set.lua"
 echo "return function(tx, key) tx:put('rang/' .. key, '') end" >"$shop/procedures/ring.lua"
@@ -127,7 +181,7 @@ run 0 anna app push "$shop" -n shop
 run 0 anna kv put both value -n shop
 for key in alone both; do run 0 anna call set $key 1h -n shop; done
 run 1 anna kv get alone -n shop
-[ "$(anna kv scan -n shop -o raw | cut -f1)" = both ] || die 'a scan sees a timer'
+[ "$(anna kv scan -n shop --keys-only | grep -v '^(')" = $'key\nboth' ] || die 'a scan sees a timer'
 [ "$(anna kv dump -n shop 2>&1 | grep -c alone)" = 0 ] || die 'a dump sees a timer'
 run 0 anna call set soon 2s -n shop
 run 0 anna backup create "$tmp/timers"

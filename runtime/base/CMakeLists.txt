@@ -21,6 +21,7 @@ add_layer(base
     histogram.h
     hlc.h
     jump_hash.h
+    key_parts.h
     keys.h
     list.h
     logger.h
@@ -36,6 +37,7 @@ add_layer(base
     prng.h
     quoted.h
     restore_mark.h
+    sha256.h
     sign.h
     slab.h
     slots.h late_slots.h
@@ -59,6 +61,7 @@ add_layer(base
     histogram.c
     hlc.c
     jump_hash.c
+    key_parts.c
     keys.c
     logger.c
     map.c
@@ -69,6 +72,7 @@ add_layer(base
     pb.c
     prng.c
     quoted.c
+    sha256.c
     sign.c
     slab.c
     slots.c late_slots.c
@@ -91,6 +95,7 @@ add_layer(base
     histogram_test.c
     hlc_test.c
     jump_hash_test.c
+    key_parts_test.c
     keys_test.c
     list_test.c
     logger_test.c

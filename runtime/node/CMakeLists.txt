@@ -3,7 +3,7 @@ add_layer(node USES base backup assert eventual txn env fields proto decode raft
   LINKS PkgConfig::libmicrohttpd
   FACE bare.h cgroup.h command.h machine.h main.h node.h console.h
   SOURCES ballast.c bare.c calls.c cgroup.c console.c empty.c handover.c init.c leader_call.c machine.c main.c namespaces.c node.c pd_requests.c serve.c
-          service.c slow.c supervisor.c tso.c
+          hot.c service.c slow.c supervisor.c tso.c
           access/access.c access/attempts.c access/audit.c access/enroll.c access/login.c access/misuse.c access/revoked.c
           access/tokens.c access/users.c access/users_copy.c
           assertions/append.c assertions/assertions.c assertions/query.c assertions/read.c assertions/reindex.c
@@ -12,7 +12,7 @@ add_layer(node USES base backup assert eventual txn env fields proto decode raft
           buckets/cores.c buckets/fan_out.c buckets/local_read.c buckets/sharding.c
           cluster/join.c cluster/other_stores.c cluster/pd_client.c cluster/pd_service.c cluster/reports.c cluster/round_trips.c cluster/routes.c
           cluster/run_operators.c cluster/store_check.c cluster/stores_file.c cluster/survey.c
-          commands/txn_commands.c commands/cluster_decisions.c commands/cluster_dry_runs.c commands/cluster_pause.c commands/cluster_redis.c
+          commands/txn_commands.c commands/timers_command.c commands/cluster_decisions.c commands/cluster_dry_runs.c commands/cluster_pause.c commands/cluster_redis.c
           commands/admin.c commands/capture.c commands/cluster_changes.c commands/cluster_overview.c
           commands/cluster_queries.c commands/key_commands.c commands/node_info.c commands/recover_commands.c
           commands/script_api.c commands/script_assertions.c commands/store_commands.c commands/table.c commands/region_why.c
@@ -27,9 +27,9 @@ add_layer(node USES base backup assert eventual txn env fields proto decode raft
           http/data_answer.c http/data_request.c http/steps.c
           kv/backend.c kv/batch.c kv/forward.c kv/kv.c kv/route.c kv/scan.c
           monitoring/heat.c monitoring/latency.c monitoring/metrics.c monitoring/procedures.c monitoring/readiness.c
-          monitoring/region_health.c monitoring/status.c
+          monitoring/region_health.c monitoring/status.c monitoring/top.c
           procedure/alone.c procedure/apps.c procedure/batch.c procedure/claims.c procedure/habits.c procedure/procedures.c procedure/queue.c procedure/request.c procedure/rows.c
-          procedure/region_apps.c procedure/spread.c
+          procedure/region_apps.c procedure/settle.c procedure/spread.c procedure/trace.c
           procedure/polls.c procedure/run.c procedure/runners.c procedure/stale.c procedure/stats.c procedure/view.c procedure/waiters.c procedure/workers.c
           redis/accounts.c redis/memory.c redis/output.c
           redis/caller.c redis/client.c redis/commands.c redis/conn.c redis/get.c redis/group.c redis/pubsub.c redis/redis.c redis/resp.c redis/run.c
@@ -48,7 +48,7 @@ add_layer(node USES base backup assert eventual txn env fields proto decode raft
         hashed/page_test.c
         http/data_test.c http/steps_test.c http/tunnel_test.c
         kv/kv_test.c
-        monitoring/latency_test.c monitoring/procedures_test.c monitoring/region_health_test.c
+        hot_test.c monitoring/latency_test.c monitoring/procedures_test.c monitoring/region_health_test.c
         procedure/habits_test.c
         redis/resp_test.c
         watch/ring_test.c

@@ -13,9 +13,14 @@ set_target_properties(simcore PROPERTIES PREFIX "" LIBRARY_OUTPUT_DIRECTORY ${mo
 file(MAKE_DIRECTORY ${modules}/flotilla)
 file(CREATE_LINK ${CMAKE_CURRENT_SOURCE_DIR}/sim.lua ${modules}/flotilla/sim.lua SYMBOLIC)
 file(CREATE_LINK ${CMAKE_CURRENT_SOURCE_DIR}/sim ${modules}/flotilla/sim SYMBOLIC)
+file(CREATE_LINK ${CMAKE_SOURCE_DIR}/lua/app/keys.lua ${modules}/flotilla/keys.lua SYMBOLIC)
 # The client's codec, under another name: the client may not be installed.
 file(CREATE_LINK ${CMAKE_SOURCE_DIR}/client/lua/flotilla/msgpack.lua ${modules}/flotilla/sim_msgpack.lua SYMBOLIC)
 install(FILES ${CMAKE_SOURCE_DIR}/client/lua/flotilla/msgpack.lua RENAME sim_msgpack.lua
+  DESTINATION ${CMAKE_INSTALL_DATADIR}/lua/5.1/flotilla COMPONENT server)
+# The text of a trace is that of the console.
+file(CREATE_LINK ${CMAKE_SOURCE_DIR}/lua/lib/trace.lua ${modules}/flotilla/sim_trace.lua SYMBOLIC)
+install(FILES ${CMAKE_SOURCE_DIR}/lua/lib/trace.lua RENAME sim_trace.lua
   DESTINATION ${CMAKE_INSTALL_DATADIR}/lua/5.1/flotilla COMPONENT server)
 install(TARGETS simcore LIBRARY DESTINATION lib/lua/5.1/flotilla COMPONENT server) # LuaJIT looks here on every distribution
 install(FILES sim.lua DESTINATION ${CMAKE_INSTALL_DATADIR}/lua/5.1/flotilla COMPONENT server)

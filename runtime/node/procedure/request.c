@@ -3,6 +3,7 @@
 
 #include <assert.h>
 
+#include "access/access.h"
 #include "answer.h"
 #include "base/codec.h"
 #include "base/duration.h"
@@ -13,6 +14,7 @@
 
 #define CALL_NS (600 * SECOND) /* the longest that a node works on one request */
 #define WAIT_NS (60 * SECOND)  /* that it lets one wait */
+#define LATE_NS (100 * MS)     /* a call with less time left does not wait for a lock again */
 enum { OTHER_BYTES = 32 };     /* of a response, besides its result */
 
 /* ---- Responses ---- */
@@ -23,7 +25,8 @@ static bool hides_effect(const struct procedure_call *c, err_t rc, size_t result
     return rc == ERR_OK && result_bytes + OTHER_BYTES > c->request.request->caller->response_max;
 }
 
-static void reply(struct procedure_call *c, err_t rc, struct bytes result, uint64_t hlc)
+static void reply(struct procedure_call *c, err_t rc, struct bytes result, uint64_t hlc,
+                  struct bytes trace)
 {
     if (hides_effect(c, rc, result.len)) {
         rc = ERR_RESULT_LOST;
@@ -37,6 +40,7 @@ static void reply(struct procedure_call *c, err_t rc, struct bytes result, uint6
                                : BYTES("");
     PbCallResponse *m = PB(CallResponse, .status = PB_STATUS(rc, message), .hlc = hlc,
                            .result = to_pb(has_values ? result : BYTES("")));
+    m->trace = to_pb(trace);
     m->place = rc == ERR_CALL_WAITS || rc == ERR_SESSION_EXPIRED ? c->turn.due : 0;
     m->is_in_line = rc == ERR_CALL_WAITS && c->wait.is_in_line;
     if (rc == ERR_CALL_WAITS && c->wait.backoff_ms != 0) {
@@ -44,6 +48,25 @@ static void reply(struct procedure_call *c, err_t rc, struct bytes result, uint6
         m->status->backoff_ms = c->wait.backoff_ms;
     }
     node_answer(&c->request, rc, &m->base);
+}
+
+/* True if the caller would send the same request again, as long as it has time. */
+static bool is_passing(err_t rc)
+{
+    return rc == ERR_DEADLINE_EXCEEDED || rc == ERR_SERVER_IS_BUSY || rc == ERR_UNAVAILABLE;
+}
+
+/* A traced call whose time is over gets a final error. A repeat would get no response, and so no trace. */
+static void reply_with_trace(struct procedure_call *c, err_t rc, struct bytes result, uint64_t hlc)
+{
+    struct buf trace = { 0 };
+    if (c->trace != NULL) {
+        if (is_passing(rc) && env_now(c->owner->node->env) + LATE_NS >= c->deadline)
+            rc = ERR_ABORTED;
+        procedure_trace_encode(c, rc, &trace);
+    }
+    reply(c, rc, result, hlc, buf_bytes(&trace));
+    buf_free(&trace);
 }
 
 void procedure_answer(struct procedure_call *c, uint64_t hlc)
@@ -61,15 +84,20 @@ void procedure_answer(struct procedure_call *c, uint64_t hlc)
     report->total_ns = c->message == NULL   ? report->run_ns
                        : c->wait.began != 0 ? c->wait.began - c->request.began
                                             : now - c->request.began;
-    procedure_stats_add(c->owner->stats, report);
+    if (!procedure_is_dry_run(c))
+        procedure_stats_add(c->owner->stats, report);
+    if (c->sample.weight != 0 && report->is_known && !script_app_is_builtin(report->procedure))
+        hot_add_call(c->owner->node->calls.hot, &c->sample, c->ns, report->procedure,
+                     report->run_ns);
     /* The commands of Redis have nothing in common that would make a habit. */
     if (c->message != NULL && report->is_known && !script_app_is_builtin(report->procedure))
         procedure_habit_note(procedure_habit_of(&c->owner->habits, c->ns, report->procedure),
                              report->is_over_regions, rc == ERR_CALL_OVER_BUDGET, report->run_ns);
-    if (rc == ERR_OK && c->last.events.len > 0 && c->owner->on_events != NULL)
+    if (rc == ERR_OK && c->last.events.len > 0 && c->owner->on_events != NULL &&
+        !procedure_is_dry_run(c))
         c->owner->on_events(c->owner->events_user, c->ns, buf_bytes(&c->last.events));
     if (c->message != NULL)
-        reply(c, rc, buf_bytes(&c->last.result), hlc);
+        reply_with_trace(c, rc, buf_bytes(&c->last.result), hlc);
     procedure_call_free(c);
 }
 
@@ -85,7 +113,7 @@ void procedure_answer_repeat(struct procedure_call *c, err_t rc, struct bytes re
     } else if (rc != ERR_CALL_REFUSED && result.len == 0) {
         result = BYTES("nothing was done; the message of the error is no longer known");
     }
-    reply(c, rc, result, hlc);
+    reply(c, rc, result, hlc, /* trace */ BYTES(""));
     procedure_call_free(c);
 }
 
@@ -95,7 +123,7 @@ static void passed_on(void *call, struct bytes response)
     struct buf copy = { 0 };
     err_t rc = net_status_of(response).code;
     if (hides_effect(c, rc, response.len)) {
-        reply(c, rc, response, /* hlc */ 0);
+        reply(c, rc, response, /* hlc */ 0, /* trace */ BYTES(""));
     } else {
         must_append(&copy, response);
         node_call_reply(&c->request, rc, &copy);
@@ -133,6 +161,11 @@ void procedure_refuse(struct procedure_call *c, err_t rc, const char *why, struc
     if (c->wait.began != 0 && c->request.net != NULL) {
         net_call_on_cancel(c->request.net, NULL, NULL);
         env_timer_stop(t->node->env, &c->wait.timer);
+    }
+    if (c->trace != NULL && c->report.runs > 0 && is_passing(rc) && !c->owner->stopped) {
+        reply_with_trace(c, rc, BYTES(why), /* hlc */ 0);
+        procedure_call_free(c);
+        return;
     }
     bool may_forward = rc == ERR_NOT_LEADER || rc == ERR_REGION_NOT_FOUND;
     if (may_forward && !c->owner->stopped &&
@@ -213,6 +246,30 @@ static struct bytes user_of(const struct node_call *call, const PbCallRequest *q
     return BYTES(caller->peer->has_certificate && !caller->peer->is_node ? caller->peer->name : "");
 }
 
+/* A gateway of cluster version 4 outlasts an upgrade, and passes on a built-in procedure for whoever may call. So the
+ * rights of the user whom another node names are checked again. */
+static err_t check_library_call(struct node *n, const struct node_call *call,
+                                const PbCallRequest *q, struct err *e)
+{
+    struct env_peer user = { .has_certificate = true };
+    char why[sizeof e->msg];
+    err_t rc = node_pd_client_check_version(n->pd_client, PD_VERSION_APP_LIBRARY,
+                                            "a built-in procedure", e);
+    if (rc != ERR_OK || call->request->caller->store == 0 || q->user.len == 0)
+        return rc;
+    snprintf(user.name, sizeof user.name, "%.*s", (int)q->user.len, (const char *)q->user.data);
+    rc = node_access_authorize(n, &(struct net_caller){ .peer = &user }, NET_CALL,
+                               call->request->body, why, sizeof why);
+    return rc == ERR_OK ? rc : err_set(e, rc, "%s", why);
+}
+
+/* Returns an earlier deadline, after which there is still time for a response. */
+static uint64_t shortly_before(uint64_t deadline, uint64_t now)
+{
+    uint64_t left_ns = deadline > now ? deadline - now : 0;
+    return now + left_ns - (left_ns / 4 < SECOND ? left_ns / 4 : SECOND);
+}
+
 static void take_request(struct procedure_call *c, const PbCallRequest *q)
 {
     uint64_t began = c->request.began, deadline = c->request.request->deadline;
@@ -225,15 +282,17 @@ static void take_request(struct procedure_call *c, const PbCallRequest *q)
     c->turn.due = q->place != 0 && q->place < c->turn.due ? q->place : c->turn.due;
     c->since = c->turn.due < c->since ? c->turn.due : c->since;
     c->report.procedure = from_pb(q->procedure);
-    c->id[0] = q->context->client_id;
-    c->id[1] = q->context->seq;
+    c->trace = q->trace || q->dry_run ? procedure_trace_new() : NULL;
+    c->id[0] = q->dry_run ? 0 : q->context->client_id;
+    c->id[1] = q->dry_run ? 0 : q->context->seq;
     if (c->id[0] != 0)
         c->owner->answered[c->id[0] % PROCEDURE_ANSWERED] =
             (struct procedure_answered){ c->id[0], q->context->answered };
     c->deadline = deadline < began + CALL_NS ? deadline : began + CALL_NS;
-    uint64_t left_ns = c->deadline > began ? c->deadline - began : 0, wait_ns = q->wait_ms * MS;
-    wait_ns = wait_ns < WAIT_NS ? wait_ns : WAIT_NS;
-    left_ns -= left_ns / 4 < SECOND ? left_ns / 4 : SECOND; /* to record the end of the wait */
+    if (c->trace != NULL)
+        c->deadline = shortly_before(c->deadline, began);
+    uint64_t wait_ns = q->wait_ms * MS < WAIT_NS ? q->wait_ms * MS : WAIT_NS;
+    uint64_t left_ns = shortly_before(c->deadline, began) - began; /* its end must be recorded */
     c->wait.until = began + (wait_ns < left_ns ? wait_ns : left_ns);
 }
 
@@ -250,8 +309,12 @@ void node_procedures_call(struct node_procedures *p, const struct node_call *cal
     err_t rc = q != NULL ? check_request(call, q, &e) : e.code;
     if (rc == ERR_OK)
         rc = node_pd_client_check_version(n->pd_client, PD_VERSION_PROCEDURES, "a procedure", &e);
+    if (rc == ERR_OK && script_app_is_of_library(from_pb(q->procedure)))
+        rc = check_library_call(n, call, q, &e);
     if (rc == ERR_OK)
         rc = node_txn_check_namespace(p->txn, q->namespace_id, &c->retention_s, &e);
+    if (rc == ERR_OK && (q->trace || q->dry_run))
+        rc = node_pd_client_check_version(n->pd_client, PD_VERSION_TRACES, "a trace", &e);
     if (rc != ERR_OK) {
         node_call_fail(call, rc, e.msg, txn_backoff_ms(rc));
         procedure_call_free(c);

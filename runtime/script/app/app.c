@@ -27,6 +27,7 @@ static const char PROCEDURES[] = "procedures/", SUFFIX[] = ".lua";
 
 struct script_app_files {
     atomic_uint references;
+    atomic_bool are_settled;
     size_t count;
     struct file {
         char *name, *module; /* "lib/stock.lua", "lib.stock" */
@@ -52,7 +53,8 @@ static err_t add_file(struct script_app_files *files, const struct value *item, 
     struct bytes name = value_get_bytes(item, "name", BYTES(""));
     char path[PATH_BYTES + 1] = "";
     snprintf(path, sizeof path, "%.*s", (int)name.len, name.len > 0 ? (const char *)name.data : "");
-    if (!is_file_name(name))
+    bool is_settings = bytes_equal(name, BYTES(SCRIPT_APP_SETTINGS));
+    if (!is_file_name(name) && !is_settings)
         return err_set(e, ERR_INVALID_ARGUMENT,
                        "\"%s\" cannot be a file of an app: use a path such as lib/stock.lua, with "
                        "no other dot and at most %d bytes",
@@ -62,7 +64,7 @@ static err_t add_file(struct script_app_files *files, const struct value *item, 
             return err_set(e, ERR_INVALID_ARGUMENT, "the app has \"%s\" twice", path);
     struct file *file = &files->list[files->count++];
     *file = (struct file){ .name = must_strdup(path), .module = must_strdup(path) };
-    file->module[name.len - strlen(SUFFIX)] = '\0';
+    file->module[name.len - (is_settings ? 0 : strlen(SUFFIX))] = '\0';
     for (char *slash = file->module; (slash = strchr(slash, '/')) != NULL;)
         *slash = '.';
     must_append(&file->text, value_get_bytes(item, "text", BYTES("")));
@@ -111,9 +113,63 @@ void script_app_files_release(struct script_app_files *files)
     free(files);
 }
 
+bool script_app_files_have_tables(const struct script_app_files *files)
+{
+    bool found = false;
+    for (size_t i = 0; i < files->count; i++)
+        found = found || strcmp(files->list[i].module, SCRIPT_APP_TABLES) == 0;
+    return found;
+}
+
+bool script_app_files_are_settled(const struct script_app_files *files)
+{
+    return files != NULL && files->are_settled;
+}
+
+void script_app_files_settle(struct script_app_files *files)
+{
+    files->are_settled = true;
+}
+
 static bool is_procedure(const struct file *file)
 {
     return strncmp(file->name, PROCEDURES, strlen(PROCEDURES)) == 0;
+}
+
+static const struct file *settings_of(const struct script_app_files *files)
+{
+    for (size_t i = 0; i < files->count; i++)
+        if (strcmp(files->list[i].name, SCRIPT_APP_SETTINGS) == 0)
+            return &files->list[i];
+    return NULL;
+}
+
+static bool needs_library(const void *user, struct bytes module)
+{
+    const struct script_app_files *files = user;
+    if (!script_app_library_has(module))
+        return false;
+    for (size_t i = 0; i < files->count; i++)
+        if (bytes_equal(module, BYTES(files->list[i].module)))
+            return false;
+    return true;
+}
+
+bool script_app_files_need_version_5(const struct script_app_files *files, struct err *why)
+{
+    struct script_finding found;
+    if (settings_of(files) != NULL) {
+        err_set(why, ERR_UPGRADE_REQUIRED, SCRIPT_APP_SETTINGS " needs cluster version 5");
+        return true;
+    }
+    for (const struct file *file = files->list; file < files->list + files->count; file++) {
+        if (script_lint_requires(buf_bytes(&file->text), needs_library, files, &found)) {
+            err_set(why, ERR_UPGRADE_REQUIRED, "%s:%u: the module '%s' needs cluster version 5",
+                    file->name, found.line, found.name);
+            return true;
+        }
+    }
+    return false;
 }
 
 /* ---- A call ---- */
@@ -155,6 +211,26 @@ bool script_app_push_procedure(lua_State *L, struct script_app *app, struct scri
     return true;
 }
 
+/* Like script_app_push_procedure(), which must not find these: callers of FCALL lack the right. */
+static bool push_library_procedure(lua_State *L, struct script_app_call *call)
+{
+    int name = lua_gettop(L) + 1;
+    script_app_library_push_name(L, call->procedure);
+    call->is_known = script_app_library_push(L, name);
+    lua_remove(L, name);
+    if (!call->is_known)
+        return false;
+    if (lua_istable(L, -1)) {
+        lua_getfield(L, -1, "read_only");
+        lua_getfield(L, -2, "snapshot");
+        call->is_snapshot = lua_toboolean(L, -1);
+        call->is_read_only = call->is_snapshot || lua_toboolean(L, -2);
+        lua_pop(L, 2);
+    }
+    take_function(L);
+    return true;
+}
+
 static void push_arguments(lua_State *L, struct script_app *app, struct bytes in)
 {
     struct msgpack_token list;
@@ -184,6 +260,9 @@ static err_t conclude(lua_State *L, struct script_app *app, struct buf *result)
     if (lua_gettop(L) == 0)
         lua_pushboolean(L, true);
     bool is_refused = !lua_toboolean(L, 1) && !lua_isnoneornil(L, 2);
+    if (lua_gettop(L) == 2 && !lua_toboolean(L, 1) && !is_refused && !app->run.call->is_read_only)
+        script_app_warn(L, "the reason in `return nil, reason` is nil, so the call is not refused, "
+                           "and its writes count: give a reason");
     script_app_pack(L, is_refused ? 2 : 1, is_refused ? 1 : lua_gettop(L), result);
     return is_refused ? ERR_CALL_REFUSED : ERR_OK;
 }
@@ -195,13 +274,16 @@ static int l_run(lua_State *L)
     if (app->run.is_builtin) {
         lua_rawgeti(L, LUA_REGISTRYINDEX, app->refs.redis);
         call->is_known = true;
-    } else if (call->no_files != NULL) {
+    } else if (call->no_files != NULL &&
+               (call->no_files->code != ERR_NOT_FOUND || script_app_needs_files(call->procedure))) {
         app->error = *call->no_files;
         app->run.rc = app->error.code;
         app->run.has_left = true;
         return 0;
     } else if (call->procedure.len > SCRIPT_APP_NAME_MAX ||
-               !script_app_push_procedure(L, app, call)) {
+               !(script_app_is_of_library(call->procedure)
+                     ? push_library_procedure(L, call)
+                     : script_app_push_procedure(L, app, call))) {
         struct bytes name = utf8_cut(call->procedure, SCRIPT_APP_NAME_MAX);
         app->run.rc = err_set(&app->error, ERR_NOT_FOUND,
                               "the app has no procedure \"%.*s\": check the name, or push the app",
@@ -283,7 +365,8 @@ static bool ends_with(struct bytes text, const char *end)
 static bool has_place(struct bytes text)
 {
     const uint8_t *colon = text.len > 0 ? memchr(text.data, ':', text.len) : NULL;
-    return colon != NULL && ends_with(bytes_from(text.data, (size_t)(colon - text.data)), SUFFIX);
+    return colon != NULL && ends_with(bytes_from(text.data, (size_t)(colon - text.data)), SUFFIX) &&
+           !bytes_starts_with(text, BYTES(SCRIPT_APP_LIBRARY));
 }
 
 /* Names the part of a procedure that has failed while no Lua function was on the stack. `return tx:get(key)` is a tail
@@ -311,6 +394,14 @@ static bool has_outgrown_room(const struct script_app *app)
             : s->breach == ERR_BUDGET
                 ? s->budget < budget->instructions
                 : s->breach != ERR_OK && s->clock.cpu_max_ns < budget->cpu_ns);
+}
+
+bool script_app_must_run_again(const struct script_app *app)
+{
+    err_t breach = app->state->breach;
+    return app->run.has_left ? is_error_of_store(app->run.rc)
+                             : breach == ERR_CANCELLED || breach == ERR_DEADLINE_EXCEEDED ||
+                                   has_outgrown_room(app);
 }
 
 /* Sets the message of a call that has not returned, or has exceeded a limit. The error is on top of the stack. */
@@ -349,7 +440,7 @@ static err_t explain(struct script_app *app, int status)
     bool needs_place = !has_place(text) && !(app->run.has_left && is_error_of_store(rc));
     if (needs_place && app->place[0] != '\0' && !bytes_starts_with(text, BYTES(app->place)))
         must_append(call->result, BYTES(app->place));
-    else if (needs_place && call->is_known && !app->run.is_builtin)
+    else if (needs_place && call->is_known && !bytes_starts_with(call->procedure, BYTES(".")))
         must_printf(call->result, "%s%.*s%s:%d: %s", PROCEDURES, (int)call->procedure.len,
                     (const char *)call->procedure.data, SUFFIX, app->run.line,
                     part_without_line(app, status));
@@ -494,10 +585,28 @@ static int keep(lua_State *L)
     return luaL_ref(L, LUA_REGISTRYINDEX);
 }
 
+/* Errors of syntax are those of the file as it was written. */
+static int compile(lua_State *L, struct script_app *app, const struct file *file)
+{
+    const char *chunk = lua_pushfstring(L, "@%s", file->name);
+    struct bytes text = buf_bytes(&file->text);
+    int status = script_sources_compile(L, text, chunk);
+    if (status != 0 || app->state->spell == NULL || text.len == 0)
+        return status;
+    lua_pop(L, 1);
+    (void)!utf8_check_text(&text, NULL); /* skips a byte order mark */
+    script_app_wrap_operands(text, &app->text);
+    return script_sources_compile(L, buf_bytes(&app->text), chunk);
+}
+
 static int l_prepare(lua_State *L)
 {
     struct script_app *app = script_app_of(L);
+    const struct file *settings = settings_of(app->files);
+    if (settings != NULL)
+        script_app_read_settings(L, app, buf_bytes(&settings->text));
     script_app_globals_open(L, app);
+    script_app_library_open(L, app);
     script_app_tx_open(L, app);
     app->refs.tx = keep(L);
     lua_newtable(L);
@@ -507,8 +616,7 @@ static int l_prepare(lua_State *L)
     lua_newtable(L);
     for (size_t i = 0; i < app->files->count; i++) {
         const struct file *file = &app->files->list[i];
-        if (script_sources_compile(L, buf_bytes(&file->text),
-                                   lua_pushfstring(L, "@%s", file->name)) != 0) {
+        if (compile(L, app, file) != 0) {
             if (app->state->breach == ERR_CALL_OVER_BUDGET)
                 lua_pushfstring(L, "%s:1: %s by compiling: split the longest functions", file->name,
                                 lua_tostring(L, -1));
@@ -573,6 +681,8 @@ static int l_load(lua_State *L)
     if (name.len > SCRIPT_APP_NAME_MAX)
         script_app_raise(L, "%s:1: a procedure's name has at most %d bytes", file->name,
                          SCRIPT_APP_NAME_MAX);
+    if ((flags & SNAPSHOT) != 0)
+        app->snapshot_file = file->name;
     lua_Debug function;
     lua_pushvalue(L, RESULT);
     lua_getinfo(L, ">Su", &function);
@@ -667,12 +777,14 @@ static bool is_global(struct bytes name)
 }
 
 err_t script_app_check(struct script_app_files *files, const struct script_app_limits *limits,
-                       struct err *e)
+                       const char **snapshot_file, struct err *e)
 {
     struct script_app *app = NULL;
     struct script_finding found;
     bool has_procedure = false;
     err_t rc = open_app(files, limits, /* is_check */ true, &app, e);
+    if (rc == ERR_OK && snapshot_file != NULL)
+        *snapshot_file = app->snapshot_file;
     script_app_close(app);
     for (size_t i = 0; rc == ERR_OK && i < files->count; i++) {
         struct bytes text = buf_bytes(&files->list[i].text);

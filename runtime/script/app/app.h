@@ -28,6 +28,11 @@ static inline bool script_app_is_builtin(struct bytes procedure)
 {
     return bytes_equal(procedure, BYTES(SCRIPT_APP_REDIS));
 }
+/* True for the name of a procedure in lua/app/procedures, which every app has. Callers need the right `push`. */
+static inline bool script_app_is_of_library(struct bytes procedure)
+{
+    return bytes_starts_with(procedure, BYTES(".")) && !script_app_is_builtin(procedure);
+}
 static inline size_t script_app_values_max(struct bytes procedure)
 {
     return script_app_is_builtin(procedure) ? SCRIPT_APP_REDIS_VALUES_MAX : SCRIPT_APP_VALUES_MAX;
@@ -38,6 +43,16 @@ void script_app_sha1(struct bytes text, char ret[SCRIPT_APP_SHA1_ROOM]);
 /* Returns the first keyspace notification in `script_app_call.events`, and advances. False: there is none. */
 bool script_app_take_event(struct bytes *events, struct bytes *name, struct bytes *key);
 
+/* The module of an app that declares its tables, and the beginning of the keys of their states (lua/app/tables). */
+#define SCRIPT_APP_TABLES       "tables"
+#define SCRIPT_APP_TABLE_STATES "\260.tables"
+
+/* False for the procedure that tells a push about stored rows: they outlast their app. */
+static inline bool script_app_needs_files(struct bytes procedure)
+{
+    return !bytes_equal(procedure, BYTES(".table_report"));
+}
+
 /* The files of an app, which never change. Any thread may use them; the last release frees them. */
 struct script_app_files;
 /* `files`: a list of { name, text }, such as "procedures/reserve.lua" and "lib/stock.lua".
@@ -46,6 +61,13 @@ MUST_USE err_t script_app_files_new(const struct value *files, struct script_app
                                     struct err *e);
 struct script_app_files *script_app_files_retain(struct script_app_files *files);
 void script_app_files_release(struct script_app_files *files); /* NULL is allowed, in both */
+/* True if the files use what a node of cluster version 4 lacks; `why` then says what and where. */
+bool script_app_files_need_version_5(const struct script_app_files *files, struct err *why);
+
+/* True once a call has seen that the stored state of the tables follows these files. */
+bool script_app_files_are_settled(const struct script_app_files *files);
+
+bool script_app_files_have_tables(const struct script_app_files *files);
 
 struct script_app_budget {
     uint64_t instructions, memory_bytes;
@@ -77,11 +99,21 @@ MUST_USE err_t script_app_open(struct script_app_files *files,
                                struct err *e);
 void script_app_close(struct script_app *app); /* NULL is allowed */
 
-/* Loads the files like script_app_open(), and also refuses unknown globals and an app without procedures. */
+/* Loads the files like script_app_open(), and also refuses unknown globals and an app without procedures.
+ * `snapshot_file`, which may be NULL, gets the name in `files` of a procedure that needs a history, or NULL. */
 MUST_USE err_t script_app_check(struct script_app_files *files,
-                                const struct script_app_limits *limits, struct err *e);
+                                const struct script_app_limits *limits, const char **snapshot_file,
+                                struct err *e);
+
+struct script_app_revision {
+    uint64_t cluster, since, number;
+    bool
+        is_of_region; /* the call is in a batch, whose region has this revision. It may stay false */
+    bool is_alone;    /* the call reads only committed rows */
+};
 
 struct script_app_call {
+    struct script_app_revision revision;
     struct bytes procedure;
     struct bytes arguments;  /* a MessagePack array, not checked yet; empty: none */
     struct bytes user;       /* empty: none */
@@ -89,6 +121,7 @@ struct script_app_call {
     uint64_t seed;           /* of math.random */
     struct buf *result;      /* is replaced */
     struct buf *log;         /* lines are appended, up to a limit; each ends with a newline */
+    struct buf *warnings;    /* the same for likely mistakes, in specs and traces; may be NULL */
     bool lacks_snapshot;     /* a procedure that wants one does not run: ERR_CALL_ELSEWHERE */
     bool may_repeat;         /* of SCRIPT_APP_REDIS: it has no number, and may take effect twice */
     bool is_redis;           /* the mode of the namespace; the same in all calls of an app */
@@ -100,10 +133,12 @@ struct script_app_call {
     /* Keyspace notifications of these classes are appended to `events`. NULL: none are. */
     const char *event_classes;
     struct buf *events;
+    struct buf *stack; /* only for script_app_trace() */
 
     bool is_known;       /* set by the call: the app has this procedure */
     bool is_read_only;   /* the procedure is declared so */
     bool is_snapshot;    /* the same; it is also read-only */
+    bool needs_batch;    /* it has read the state of a table, which it would not in a batch */
     bool has_used_files; /* SCRIPT_APP_REDIS has looked for a procedure */
     bool has_read_time;  /* a procedure has used tx.now or tx:unique() */
     uint64_t
@@ -123,5 +158,8 @@ struct script_app_call {
  *   any other              an error of the draft that the procedure has not caught, or txn_draft_must_leave(). Its
  *                          ERR_INVALID_ARGUMENT and ERR_NOT_FOUND become ERR_CALL_FAILED */
 MUST_USE err_t script_app_call(struct script_app *app, struct script_app_call *call);
+/* The same for a call with an empty `log`. Replaces `trace` with a map of what it has done (lua/lib/trace.lua). */
+MUST_USE err_t script_app_trace(struct script_app *app, struct script_app_call *call,
+                                struct value *trace);
 /* Call it when the draft's source has paused the run: it may be in another thread now. */
 void script_app_resume(struct script_app *app);

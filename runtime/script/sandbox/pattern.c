@@ -364,8 +364,8 @@ static int push_captures(struct matcher *m, const char *s, const char *end, bool
 static const char *matcher_open(struct matcher *m, lua_State *L, int subject, int pattern)
 {
     size_t len, pattern_len;
-    const char *s = luaL_checklstring(L, subject, &len),
-               *p = luaL_checklstring(L, pattern, &pattern_len);
+    const char *s = script_sandbox_text(L, subject, &len),
+               *p = script_sandbox_text(L, pattern, &pattern_len);
     *m = (struct matcher){ .L = L, .begin = s, .end = s + len, .pattern_end = p + pattern_len };
     return p;
 }
@@ -466,8 +466,8 @@ static int next_match(lua_State *L)
 
 static int l_gmatch(lua_State *L)
 {
-    luaL_checkstring(L, 1);
-    luaL_checkstring(L, 2);
+    script_sandbox_text(L, 1, NULL);
+    script_sandbox_text(L, 2, NULL);
     lua_settop(L, 2);
     lua_pushinteger(L, 0);
     lua_pushcclosure(L, next_match, 3);
@@ -524,6 +524,7 @@ static void add_replacement(struct matcher *m, luaL_Buffer *out, const char *s, 
     } else if (!lua_isstring(L, -1)) {
         luaL_error(L, "a replacement must be a string, not a %s", luaL_typename(L, -1));
     }
+    script_sandbox_spell(L, -1);
     luaL_addvalue(out);
 }
 
@@ -538,6 +539,7 @@ static int l_gsub(lua_State *L)
                   type == LUA_TNUMBER || type == LUA_TSTRING || type == LUA_TFUNCTION ||
                       type == LUA_TTABLE,
                   3, "a string, function or table is expected");
+    script_sandbox_spell(L, 3);
     if (type == LUA_TNUMBER) /* replaces the argument by its text, once for all matches */
         lua_tostring(L, 3);
     script_sandbox_charge_numbers(L, 4, 4);

@@ -52,6 +52,7 @@ static int l_concat(lua_State *L)
 {
     size_t separator_len;
     int n = length(L, 1);
+    script_sandbox_spell(L, 2);
     const char *separator = luaL_optlstring(L, 2, "", &separator_len);
     script_sandbox_charge_numbers(L, 3, 4);
     int first = luaL_optint(L, 3, 1), last = luaL_optint(L, 4, n);
@@ -59,6 +60,7 @@ static int l_concat(lua_State *L)
     luaL_buffinit(L, &out);
     for (int64_t i = first; i <= last; i++) { /* 64 bits, because `last` may be the greatest int */
         lua_rawgeti(L, 1, (int)i);
+        script_sandbox_spell(L, -1);
         uint64_t len = lua_objlen(L, -1);
         if (!lua_isstring(L, -1))
             return luaL_error(L, "item %d of the list is a %s, not a string", (int)i,

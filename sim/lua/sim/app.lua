@@ -1,6 +1,7 @@
 -- What an app in a spec can do, alone (alone.lua) or on a cluster (hosted.lua). These two add the methods for keys, and
 -- `_send` and `_load`.
 
+local app_tables = require 'flotilla.sim.app_tables'
 local folder = require 'flotilla.sim.folder'
 local msgpack = require 'flotilla.sim_msgpack'
 local tables = require 'flotilla.sim.tables'
@@ -8,10 +9,13 @@ local tables = require 'flotilla.sim.tables'
 ---@class Sim.App
 ---@field scheduler Sim.Scheduler
 ---@field files table<string, string>
+---@field revision? integer  that the last push has made
+---@field _settle fun(self: Sim.App)  starts the builds of indexes
 ---@field is_redis? boolean  alone: the mode of its namespace
 ---@field timeout number   seconds that a call may take
 ---@field user string?     alone: the caller of the next calls
 ---@field log string[]     alone: the lines that procedures have logged
+---@field warnings string[]  likely mistakes of the procedures, each once
 ---@field get fun(self: Sim.App, key: string): string?
 ---@field put fun(self: Sim.App, key: string, value: string)
 ---@field delete fun(self: Sim.App, key: string)
@@ -24,6 +28,8 @@ app.__index = app
 
 local CALLERS_SECONDS = 600
 
+local printed = {} ---@type table<string, boolean>  warnings, of all apps
+
 ---@class Sim.Call
 ---@field app Sim.App
 ---@field procedure string
@@ -31,6 +37,9 @@ local CALLERS_SECONDS = 600
 ---@field ended boolean
 ---@field code string?
 ---@field result string?    packed, or the message of an error
+---@field is_traced boolean?
+---@field is_dry_run boolean?
+---@field trace table?
 local call = {}
 call.__index = call
 
@@ -59,6 +68,33 @@ end
 ---@param procedure string
 ---@return any ...
 function app:call(procedure, ...) return results_of(self:start(procedure, ...)) end
+
+---@class Sim.Trace: kv.Trace  print() shows it
+---@field results? any[]   what app:call() would return
+---@field message? string  of an error, which it would raise
+local with_text = { __tostring = function(t) return require('flotilla.sim_trace').text(t) end }
+
+---@return Sim.Trace
+local function traced(self, is_dry_run, procedure, ...)
+  local fields = { app = self, procedure = procedure, arguments = msgpack.pack(...), is_traced = true, is_dry_run = is_dry_run }
+  local started = setmetatable(fields, call)
+  self:_send(started)
+  self.scheduler:wait(math.huge, function() return started.ended end)
+  local t = started.trace or error(('%s: %s: the response has no trace'):format(procedure, started.code), 0)
+  t.procedure, t.code, t.is_dry_run = procedure, started.code, is_dry_run
+  if t.code == 'OK' or t.code == 'CALL_REFUSED' then t.results = { started:wait() } else t.message = started.result end
+  return setmetatable(t, with_text)
+end
+
+--- Calls a procedure, and returns what it has done, also after an error.
+---@param procedure string
+---@return Sim.Trace
+function app:trace(procedure, ...) return traced(self, false, procedure, ...) end
+
+--- The same, but nothing is written.
+---@param procedure string
+---@return Sim.Trace
+function app:dry_run(procedure, ...) return traced(self, true, procedure, ...) end
 
 --- Runs `body(1)` to `body(count)` concurrently. They go on whenever time advances.
 ---@param count integer
@@ -97,9 +133,22 @@ function app:push(changes)
     for name, text in pairs(some) do files[name] = text or nil end
   end
   for i, name in ipairs(tables.sorted_keys(files)) do list[i] = { name = name, text = files[name] } end
-  local refusal = not list[1] and not self.is_redis and 'it has no .lua file' or self:_load(list)
+  local refusal = not list[1] and not self.is_redis and 'it has no .lua file' or
+    files['tables.lua'] and self.revision and app_tables.misread(self, list) or self:_load(list)
   if refusal then error('the app is refused: ' .. refusal, 0) end
+  if files['tables.lua'] or self.files['tables.lua'] then self:_settle() end
   self.files = files
+end
+
+--- Notes a warning, and prints it for the author of the spec. Its text names file and line, so once is enough.
+---@param line string
+function app:_warn(line)
+  for _, known in ipairs(self.warnings) do
+    if known == line then return end
+  end
+  self.warnings[#self.warnings + 1] = line
+  if not printed[line] then io.stderr:write('\n', line, '\n') end
+  printed[line] = true
 end
 
 local function read_folder(dir)
@@ -117,7 +166,7 @@ function app:_open(source)
   if type(source) ~= 'string' and type(source) ~= 'table' then
     error("expected the app's folder, such as '.', or its files, such as { ['procedures/hello.lua'] = text }", 0)
   end
-  self.files = {}
+  self.files, self.warnings = {}, {}
   self:push(type(source) == 'table' and source or read_folder(source))
   return self
 end

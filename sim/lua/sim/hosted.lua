@@ -3,18 +3,21 @@
 local app = require 'flotilla.sim.app'
 ---@class Sim.Cluster
 local cluster = require 'flotilla.sim.cluster'
+local msgpack = require 'flotilla.sim_msgpack'
 local scheduler = require 'flotilla.sim.scheduler'
 
 ---@class Sim.Hosted: Sim.App
 ---@field cluster Sim.Cluster
 ---@field namespace string
 ---@field id integer  of the namespace
+---@field is_new boolean  the namespace was created for the push that comes next
 local hosted = setmetatable({}, { __index = app })
 hosted.__index = hosted
 
 function hosted:_send(call)
   if self.user then error('the calls of a simulated cluster have no user: test that with sim.app()', 0) end
-  self.cluster.calls[self.cluster.core:send(self.id, call.procedure, call.arguments, self.timeout)] = call
+  local number = self.cluster.core:send(self.id, call.procedure, call.arguments, self.timeout, call.is_traced, call.is_dry_run)
+  self.cluster.calls[number] = call
 end
 
 function hosted:_load(files)
@@ -24,13 +27,23 @@ function hosted:_load(files)
     return (ok or not result:find '^app.push: SERVER_IS_BUSY') and result
   end, nil, 'the app is pushed')
   if type(pushed) == 'string' then return pushed end
+  if pushed.needs_history and self.is_new then -- as with flotilla app push
+    c:admin('namespace.alter', { name = self.namespace, history = '5m' })
+  elseif pushed.needs_history then
+    self:_warn(('warning: %s reads a snapshot, so its calls fail until the namespace has a history'):format(pushed.needs_history))
+  end
+  self.is_new = false
   c:wait(function()
     for _, node in ipairs(c:ask('app.history', { namespace = self.namespace }).nodes) do
       if node.is_up and node.revision ~= pushed.revision then return false end
     end
     return true
   end, nil, 'every store has the app')
+  self.revision = pushed.revision
 end
+
+-- The PD leader does that too, a second later. Before cluster version 5, tables.lua is a file like any other.
+function hosted:_settle() pcall(self.call, self, '.tables', 'settle', self.revision) end
 
 function hosted:get(key) return self.cluster:get(key, self.namespace) end
 function hosted:put(key, value) return self.cluster:put(key, value, self.namespace) end
@@ -52,6 +65,7 @@ local function advance(c, seconds)
   for number, outcome in pairs(c.core:run_calls(math.min(seconds, cluster.WAIT_SECONDS))) do
     local call = c.calls[number]
     c.calls[number], call.ended, call.code, call.result = nil, true, outcome.code, outcome.result
+    call.trace = outcome.trace ~= '' and msgpack.unpack(outcome.trace) or nil
   end
 end
 
@@ -61,9 +75,10 @@ end
 ---@return Sim.App
 function cluster:app(source, namespace)
   namespace = namespace or 'app'
-  if not pcall(self._namespace_id, self, namespace) then self:namespace(namespace, { mode = 'txn' }) end
+  local is_new = not pcall(self._namespace_id, self, namespace)
+  if is_new then self:namespace(namespace, { mode = 'txn' }) end
   self.calls = self.calls or {}
   self.scheduler = self.scheduler or scheduler.new(function() return self:now() end, function(seconds) advance(self, seconds) end)
-  local fields = { cluster = self, scheduler = self.scheduler, namespace = namespace, id = self:_namespace_id(namespace) }
+  local fields = { cluster = self, scheduler = self.scheduler, namespace = namespace, id = self:_namespace_id(namespace), is_new = is_new }
   return setmetatable(fields, hosted):_open(source)
 end

@@ -1,0 +1,65 @@
+-- The built-in modules and procedures of apps: lua/app.
+local sim = require 'flotilla.sim'
+
+local function procedure(body) return 'return function(tx, ...)\n' .. body .. '\nend' end
+
+-- assert.error_matches() would drop the file and line.
+local function fails(action, pattern) assert.matches(pattern, tostring(select(2, pcall(action)))) end
+
+describe('the library of apps', function()
+  it('gives every app its procedures', function()
+    local app = sim.app { ['lib/marks.lua'] = "return { set = function(tx, key) tx:put(key, 'set') end }",
+      ['procedures/p.lua'] = procedure '' }
+    app:call('.module', 'lib.marks', { 'set' }, { 'tx' }, false, 'soon')
+    assert.same({ soon = 'set' }, app:keys())
+    fails(function() app:call '.absent' end, 'NOT_FOUND')
+  end)
+
+  it('keeps them from callers who name the procedure of a timer', function()
+    for _, body in ipairs { "tx:schedule('t', 5, ...)", "return tx:schedule('t', 5, ...)",
+      "require('flotilla.jobs').every(tx, 't', 5, ...)" } do
+      local app = sim.app { ['procedures/later.lua'] = procedure(body) }
+      fails(function() app:call('later', '.delete', 'secret') end, 'the app has no')
+    end
+  end)
+
+  it("lets an app's own file win", function()
+    local files = { ['procedures/p.lua'] = procedure "return type(require 'flotilla.show')" }
+    assert.equal('function', sim.app(files):call 'p')
+    fails(function() sim.app(files, { cluster_version = 4 }) end, 'p.lua:2: the module .* needs cluster version 5')
+    files['flotilla/show.lua'] = 'return {}'
+    assert.equal('table', sim.app(files, { cluster_version = 4 }):call 'p')
+  end)
+
+  it('sets no timer that a node of cluster version 4 could not run', function()
+    local body = "require('flotilla' .. '.jobs').every(tx, 'k', 5, 'p')"
+    local app = sim.app({ ['procedures/p.lua'] = procedure(body) }, { cluster_version = 4 })
+    fails(function() app:call 'p' end, 'the app has no')
+  end)
+
+  it('seals its modules', function()
+    local app = sim.app { ['procedures/p.lua'] = procedure "require('flotilla.keys').encode = nil" }
+    fails(function() app:call 'p' end, "p.lua:2: cannot set 'encode': a built%-in module is read%-only")
+    assert.is_true(app:call('.module', 'flotilla.keys', {}).fields.encode.is_function)
+  end)
+
+  it('keeps their inner files from apps', function()
+    local app = sim.app { ['procedures/p.lua'] = procedure 'return type(require(...))' }
+    for _, name in ipairs { 'flotilla.tables.schema', 'flotilla.jobs.record', 'flotilla.procedures.job' } do
+      fails(function() app:call('p', name) end, 'the app has no such file')
+    end
+  end)
+
+  it('gives an app its tables, and nothing that it could change', function()
+    local app = sim.app {
+      ['tables.lua'] = "return require('flotilla.tables').define { users = { key = { 'id' }, fields = { id = 'integer' } } }",
+      ['procedures/p.lua'] = procedure "local names = {} for name in pairs(require 'tables') do names[#names + 1] = name end return names",
+    }
+    assert.same({ 'users' }, (app:call 'p'))
+  end)
+
+  it("names the app's line in an error", function()
+    local app = sim.app { ['procedures/p.lua'] = procedure "local key = require('flotilla.keys').encode(print)\nreturn key" }
+    fails(function() app:call 'p' end, 'CALL_FAILED: procedures/p.lua:2: ')
+  end)
+end)
