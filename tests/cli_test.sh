@@ -162,6 +162,10 @@ errs '3000 rows in'
 run 0 "$f" kv dump --from load/ --to load0
 [ "$(wc -l <"$tmp/out")" = 3000 ] || failed 'a dump of 3000 rows'
 cp "$tmp/out" "$tmp/dump1"
+run 0 "$f" kv dump --from load0 --to load/ --prefix load
+is ''
+run 3 "$f" kv dump --from load0 --to load/
+errs 'swap the keys'
 run 0 "$f" kv cas v/1 --expect 0 a
 run 0 "$f" kv cas v/1 --expect 1 b
 run 0 "$f" kv dump

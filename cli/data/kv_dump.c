@@ -181,7 +181,7 @@ static int run_dump(struct cli *cli, int argc, char **argv)
     const char *to = cli_given(cli, "to");
     if (to != NULL && to[0] == '\0')
         return cli_usage(cli, "--to is empty; leave it out to dump to the last key");
-    struct kv_range r = { 0 };
+    struct kv_range r = { .may_be_swapped = true };
     int code = kv_range_read(cli, &r);
     if (code == CLI_OK)
         code = dump_range(cli, &r.range);

@@ -18,12 +18,14 @@ int kv_range_read(struct cli *cli, struct kv_range *r)
         return CLI_USAGE;
     if (to != NULL && r->to.len == 0)
         return cli_usage(cli, "--to is empty; leave it out to go on to the last key");
-    if (to != NULL && bytes_compare(buf_bytes(&r->from), buf_bytes(&r->to)) > 0)
+    if (to != NULL && !r->may_be_swapped &&
+        bytes_compare(buf_bytes(&r->from), buf_bytes(&r->to)) > 0)
         return cli_usage(cli,
                          "--to is before --from: swap the keys; --from is always the lower one");
     r->range = (struct flotilla_range){ .start = flotilla_bytes(r->from.data, r->from.len),
                                         .end = flotilla_bytes(r->to.data, r->to.len) };
-    if (flotilla_range_prefix(&r->range, flotilla_bytes(r->prefix.data, r->prefix.len),
+    if (prefix != NULL &&
+        flotilla_range_prefix(&r->range, flotilla_bytes(r->prefix.data, r->prefix.len),
                               r->prefix_end) != FLOTILLA_OK)
         return cli_usage(cli, "--prefix has %zu bytes, and a key at most %d", r->prefix.len,
                          FLOTILLA_KEY_MAX);
