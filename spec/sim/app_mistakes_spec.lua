@@ -25,7 +25,8 @@ describe('exact_numbers', function()
     "'' .. x", "x .. ''", "'' .. tonumber('4000123412341231')", "'' .. x - 1 + 1", "'' .. ({ id = x }).id", 'tostring(x)',
     "('%s'):format(x)", 'table.concat { x }', "(('?'):gsub('.', x))", "(('?'):gsub('.', { ['?'] = x }))", '40001234 .. 12341231',
     "((i64(1) .. x):sub(2))", 'string.sub(x, 1)', "string.match(x, '.*')", "table.concat({ '', '' }, x)", "(''):rep(2, x)",
-    "-- a line of classic Mac OS\r'' .. x",
+    "-- a line of classic Mac OS\r'' .. x", 'tostring(setmetatable({}, { __tostring = function() return x end }))',
+    'setmetatable({}, { __concat = function(_, text) return text end }) .. x',
   } do
     it('keeps the digits in ' .. expression, function()
       assert.equal('4000123412341231', app_of('return ' .. expression, SETTINGS):call('p', ID))
@@ -48,6 +49,8 @@ describe('exact_numbers', function()
     local files = files_of("return (require 'marked')", SETTINGS)
     files['marked.lua'] = "\239\187\191return 'a' .. 1"
     assert.equal('a1', sim.app(files):call 'p')
+    files['marked.lua'] = "#! the module's first line\nreturn 'a' .. 4000123412341231"
+    assert.equal('a4000123412341231', sim.app(files):call 'p')
   end)
 
   it('keeps the lines and names of errors', function()

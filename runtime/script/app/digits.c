@@ -136,6 +136,8 @@ void script_app_wrap_operands(struct bytes text, struct buf *out)
     struct finder f = { .source = text.data, .marks = must_calloc(text.len + 1, 1) };
     struct lexer l = { text.data, text.data + text.len, 1 };
     f.at = f.levels;
+    while (l.at < l.end && text.data[0] == '#' && *l.at != '\n' && *l.at != '\r')
+        l.at++; /* Lua skips such a first line */
     for (struct token t = script_next_token(&l); t.kind != END; t = script_next_token(&l))
         take_token(&f, t);
     end_operand(&f, false);

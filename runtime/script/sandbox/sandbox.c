@@ -53,6 +53,7 @@ void script_sandbox_tostring(lua_State *L, int index)
     if (luaL_callmeta(L, index, "__tostring")) {
         if (!lua_isstring(L, -1))
             luaL_error(L, "__tostring must return a string");
+        script_sandbox_spell(L, -1);
         return;
     }
     switch (lua_type(L, index)) {
