@@ -115,9 +115,8 @@ end
 ---@param host kv.Host
 ---@return { jobs: flotilla.Job[], next: string? }
 function app_timers.jobs(arguments, host)
-  local has_app, jobs, next_key = pcall(call, host, arguments.namespace, '.jobs', arguments.from)
-  if not has_app and not tostring(jobs):find 'the namespace has no app' then error(jobs, 0) end
-  return { jobs = has_app and jobs or {}, next = next_key }
+  local jobs, next_key = call(host, arguments.namespace, '.jobs', arguments.from)
+  return { jobs = jobs, next = next_key }
 end
 
 ---@param arguments { namespace: string, name: string }

@@ -168,6 +168,18 @@ describe('the verbs for timers', function()
     assert.equal(1500, #pages('app.timers', 'timers', {}))
   end)
 
+  it('list and cancel in a namespace whose app was taken back', function()
+    open({ stores = 1 }, 0, {})
+    app:call('later', 2)
+    app:call 'start'
+    c:admin('app.rollback', { namespace = 'app', to = 0 })
+    app:run(5)
+    assert.equal('j', pages('app.jobs', 'jobs', {})[1].name)
+    assert.equal(1, c:admin('app.cancel_job', { namespace = 'app', name = 'j' }).cancelled)
+    assert.equal(2, select(2, pages('app.cancel_timers', 'cancelled', {})))
+    assert.same({}, pages('app.timers', 'timers', {}))
+  end)
+
   it('cancel timers whose keys have large values', function()
     open({ stores = 1 }, 0, {})
     for i = 1, 150 do app:call('large', 'k' .. i) end

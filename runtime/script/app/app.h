@@ -47,10 +47,11 @@ bool script_app_take_event(struct bytes *events, struct bytes *name, struct byte
 #define SCRIPT_APP_TABLES       "tables"
 #define SCRIPT_APP_TABLE_STATES "\260.tables"
 
-/* False for the procedure that tells a push about stored rows: they outlast their app. */
+/* False for the procedures that report stored rows, and list or cancel jobs and timers: all these outlast their app. */
 static inline bool script_app_needs_files(struct bytes procedure)
 {
-    return !bytes_equal(procedure, BYTES(".table_report"));
+    return !bytes_equal(procedure, BYTES(".table_report")) &&
+           !bytes_equal(procedure, BYTES(".jobs")) && !bytes_equal(procedure, BYTES(".cancel"));
 }
 
 /* The files of an app, which never change. Any thread may use them; the last release frees them. */
