@@ -5,7 +5,7 @@ local record = require 'flotilla.jobs.record'
 
 local jobs = {}
 
-local STEP_KEYS, FIRST_STEP_KEYS = 250, 16
+local ARGS_BYTES_MAX = 8 * 1024 -- each step reads and writes them, also one whose budget is used up
 local OPTIONS = { prefix = 'string', from = 'string', to = 'string', each = 'any', done = 'any', args = 'table', step = 'number' }
 
 ---@class flotilla.JobOptions
@@ -25,6 +25,24 @@ local OPTIONS = { prefix = 'string', from = 'string', to = 'string', each = 'any
 ---@field key? string    the last of them; or the one at which it is failing, or has stopped
 ---@field reason? any    the message of the error, or the reason of the refusal
 
+-- As in tx:schedule(), the name must not be built in: the app may have it from a caller who lacks the right to those.
+---@param name any
+local function check_procedure(name)
+  if type(name) == 'string' and name:find '^%.' then error(('the app has no procedures/%s.lua'):format(name), 0) end
+  procedure_of(name)
+end
+
+---@param args table
+local function check_args(args)
+  for i in pairs(args) do
+    if type(i) ~= 'number' or i % 1 ~= 0 or i < 1 or i > 100 then error("a job's args are a list of up to 100 values: { { a = 1 } }", 0) end
+  end
+  local size = #msgpack.encode(args)
+  if size > ARGS_BYTES_MAX then
+    error(("a job's args have %d bytes: at most %d; put the data into a key"):format(size, ARGS_BYTES_MAX), 0)
+  end
+end
+
 ---@param options any
 local function check_options(options)
   if type(options) ~= 'table' then error("write jobs.start(tx, 'name', { prefix = 'user/', each = 'procedure' })", 0) end
@@ -37,20 +55,9 @@ local function check_options(options)
   if options.from and options.to and options.from > options.to then error("a job's range ends before it starts: swap the keys", 0) end
   if options.step and not (options.step >= 1 and options.step % 1 == 0) then error("a job's step is a whole number from 1", 0) end
   if options.each == nil then error('a job needs `each`: the name of the procedure for each key', 0) end
-  procedure_of(options.each)
-  if options.done ~= nil then procedure_of(options.done) end
-end
-
--- Returns the last position of a list that may have holes.
----@param args table
----@return integer
-local function count_args(args)
-  local count = 0
-  for i in pairs(args) do
-    if type(i) ~= 'number' or i % 1 ~= 0 or i < 1 or i > 100 then error("a job's args are a list of up to 100 values: { { a = 1 } }", 0) end
-    count = math.max(count, i)
-  end
-  return count
+  if options.each ~= '.delete' then check_procedure(options.each) end
+  if options.done ~= nil then check_procedure(options.done) end
+  check_args(options.args or {})
 end
 
 --- Starts a job, which calls `each` once for each key of a range. It replaces a job with the same name.
@@ -60,12 +67,7 @@ end
 function jobs.start(tx, name, options)
   record.key(name)
   check_options(options)
-  local args, step = options.args or {}, options.step or STEP_KEYS
-  record.save(tx, {
-    name = name, each = options.each, done = options.done, args = args, arg_count = count_args(args),
-    prefix = options.prefix, from = options.from or '', to = options.to,
-    state = 'running', count = 0, step = step, size = math.min(step, FIRST_STEP_KEYS),
-  })
+  record.start(tx, name, options)
 end
 
 ---@param tx flotilla.Tx
@@ -100,9 +102,8 @@ function jobs.every(tx, key, period, procedure, ...)
   if type(at) ~= 'number' or at % 1 ~= 0 then error("a period with a time is { '24h', at = TIME }, with a time like tx.now", 0) end
   local period_ms = native.milliseconds(period)
   if period_ms == 0 then error('a period must be above 0', 0) end
-  procedure_of(procedure)
-  if procedure:find '^%.' then error(('the app has no procedures/%s.lua'):format(procedure), 0) end -- as in tx:schedule()
-  tx:schedule(key, period_ms - (tx.now - at) % period_ms, '.every', procedure, period_ms, at, key, ...)
+  check_procedure(procedure)
+  native.schedule(tx, key, period_ms - (tx.now - at) % period_ms, '.every', procedure, period_ms, at, key, ...)
 end
 
 return jobs

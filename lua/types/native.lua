@@ -31,6 +31,14 @@ function native.key_after(key) end
 ---@return integer
 function native.milliseconds(delay) end
 
+--- Like tx:schedule(), which refuses built-in procedures.
+---@param tx flotilla.Tx
+---@param key string
+---@param delay_ms integer
+---@param procedure string
+---@param ... any
+function native.schedule(tx, key, delay_ms, procedure, ...) end
+
 --- Reads the timer of a key.
 ---@param key string
 ---@return string? procedure

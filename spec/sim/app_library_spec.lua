@@ -23,6 +23,23 @@ describe('the library of apps', function()
     end
   end)
 
+  it('keeps them from such callers also in a tail call of a procedure that the library has called', function()
+    local app = sim.app { ['procedures/later.lua'] = procedure "return tx:schedule('t', 5, ...)",
+      ['procedures/p.lua'] = procedure "require('flotilla.jobs').every(tx, 'k', 5, 'later', ...)" }
+    app:put('secret', 'x')
+    app:call('p', '.delete', 'secret')
+    fails(function() app:run(1) end, 'the app has no')
+    assert.equal('x', app:get 'secret')
+  end)
+
+  it('keeps them from callers who name the procedures of a job', function()
+    local app = sim.app { ['procedures/p.lua'] = procedure [[
+      local each, done = ...
+      require('flotilla.jobs').start(tx, 'j', { prefix = 'mine/', each = each, done = done, args = { select(3, ...) } })]] }
+    fails(function() app:call('p', 'p', '.delete', 'secret') end, 'the app has no')
+    fails(function() app:call('p', '.module') end, 'the app has no')
+  end)
+
   it("lets an app's own file win", function()
     local files = { ['procedures/p.lua'] = procedure "return type(require 'flotilla.show')" }
     assert.equal('function', sim.app(files):call 'p')

@@ -4,6 +4,7 @@ local keys = require 'flotilla.keys'
 local record = { PREFIX = keys.encode '.jobs' }
 
 local DONE_MS = 24 * 3600 * 1000 -- for which the record of a job that is done stays
+local STEP_KEYS, FIRST_STEP_KEYS = 250, 16
 
 ---@class flotilla.JobRecord: flotilla.Job
 ---@field done? string
@@ -14,6 +15,8 @@ local DONE_MS = 24 * 3600 * 1000 -- for which the record of a job that is done s
 ---@field to? string
 ---@field step integer      keys of one step, at most
 ---@field size integer      keys that the next step reads
+---@field revision? string  of the app, when the job last began to fail
+---@field reasons? integer  how many were stored for that key and revision
 
 ---@param name string
 ---@return string
@@ -39,7 +42,26 @@ end
 function record.save(tx, job, delay_ms)
   local key = record.key(job.name)
   tx:put(key, msgpack.encode(job), job.state == 'done' and { ttl_ms = DONE_MS } or nil)
-  if job.state == 'done' or job.state == 'stopped' then tx:cancel(key) else tx:schedule(key, delay_ms or 0, '.job', job.name) end
+  if job.state == 'done' or job.state == 'stopped' then
+    tx:cancel(key)
+  else
+    native.schedule(tx, key, delay_ms or 0, '.job', job.name)
+  end
+end
+
+--- Stores a new job. Unlike jobs.start() it checks nothing, so the library can name its own procedures.
+---@param tx flotilla.Tx
+---@param name string
+---@param options flotilla.JobOptions
+function record.start(tx, name, options)
+  local args, step = options.args or {}, options.step or STEP_KEYS
+  local arg_count = 0 -- the list may have holes
+  for i in pairs(args) do arg_count = math.max(arg_count, i) end
+  record.save(tx, {
+    name = name, each = options.each, done = options.done, args = args, arg_count = arg_count,
+    prefix = options.prefix, from = options.from or '', to = options.to,
+    state = 'running', count = 0, step = step, size = math.min(step, FIRST_STEP_KEYS),
+  })
 end
 
 --- Returns the fields that are not private.

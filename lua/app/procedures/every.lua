@@ -11,9 +11,9 @@ local procedure_of = require 'flotilla.jobs.procedure'
 ---@return any
 return function(tx, procedure, period_ms, at, key, ...)
   local delay_ms = period_ms - (tx.now - at) % period_ms
-  tx:schedule(key, delay_ms, '.every', procedure, period_ms, at, key, ...)
+  native.schedule(tx, key, delay_ms, '.every', procedure, period_ms, at, key, ...)
   local result, reason = procedure_of(procedure)(tx, ...)
   if result or reason == nil then return result end
   native.undo() -- a refusal writes nothing, but the timer goes on
-  tx:schedule(key, delay_ms, '.every', procedure, period_ms, at, key, ...)
+  native.schedule(tx, key, delay_ms, '.every', procedure, period_ms, at, key, ...)
 end

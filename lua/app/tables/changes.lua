@@ -7,6 +7,7 @@
 local entries = require 'flotilla.tables.entries'
 local jobs = require 'flotilla.jobs'
 local keys = require 'flotilla.keys'
+local record = require 'flotilla.jobs.record'
 local schema = require 'flotilla.tables.schema'
 local state = require 'flotilla.tables.state'
 
@@ -31,7 +32,7 @@ local function start(tx, stored, index, task)
   if task == 'sweep' and is_empty(tx, index.prefix) then task = 'fill' end
   local prefix = task == 'fill' and index.rows or index.prefix
   if task and not is_empty(tx, prefix) then
-    return jobs.start(tx, state.job_name(index), { prefix = prefix, each = '.index_key', done = '.index_done', args = { index, task } })
+    return record.start(tx, state.job_name(index), { prefix = prefix, each = '.index_key', done = '.index_done', args = { index, task } })
   end
   jobs.cancel(tx, state.job_name(index))
   if known.stage == 'removing' then stored.indexes[index.name] = nil else known.stage = known.problems and 'stopped' or 'ready' end

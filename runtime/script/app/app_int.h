@@ -148,6 +148,9 @@ struct script_app_page {
 struct script_app_page script_app_scan(lua_State *L);
 /* Returns the delay at `index`, a number or a duration, in milliseconds. */
 uint64_t script_app_delay_at(lua_State *L, struct script_app *app, int index);
+/* native.schedule(): only the library may schedule its procedures. An app may have the name of a timer's procedure from
+ * a caller who lacks the right to them. */
+int script_app_schedule_built_in(lua_State *L);
 /* Ends the call with `rc` and the message in app->error. pcall() cannot catch that. */
 void script_app_leave(lua_State *L, struct script_app *app, err_t rc);
 /* Ends the call, or raises an error table, unless `rc` is ERR_OK. The message is in app->error. */

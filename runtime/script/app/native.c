@@ -219,6 +219,7 @@ void script_app_native_open(lua_State *L)
         { "try", l_try },
         { "key_after", l_key_after },
         { "milliseconds", l_milliseconds },
+        { "schedule", script_app_schedule_built_in },
         { "timer", l_timer },
         { "sha256", l_sha256 },
         { "hmac_sha256", l_hmac_sha256 },

@@ -510,20 +510,7 @@ uint64_t script_app_delay_at(lua_State *L, struct script_app *app, int index)
     return ns / MS + (ns % MS != 0);
 }
 
-/* Only the library may schedule its procedures: an app may have the name from a caller who lacks the right to them.
- * Nodes before cluster version 5, which has brought parts too, have no library. */
-static bool is_in_library(lua_State *L, const struct script_app *app, struct bytes procedure)
-{
-    lua_Debug caller;
-    if (!script_app_is_of_library(procedure) || !txn_draft_call(app->run.call->draft)->has_parts ||
-        !lua_getstack(L, 1, &caller) || !lua_getinfo(L, "S", &caller) ||
-        !bytes_starts_with(BYTES(caller.source), BYTES("=" SCRIPT_APP_LIBRARY)))
-        return false;
-    script_app_library_push_name(L, procedure);
-    return script_app_library_has(script_app_bytes(L, -1));
-}
-
-static int l_schedule(lua_State *L)
+static int schedule(lua_State *L, bool is_built_in)
 {
     enum { KEY = 2, DELAY, PROCEDURE };
     struct script_app *app = begin_change(L);
@@ -536,13 +523,24 @@ static int l_schedule(lua_State *L)
     lua_pushvalue(L, PROCEDURE);
     lua_rawget(L, -2);
     if (lua_isnil(L, -1) && !(app->run.is_trusted && script_app_is_builtin(procedure)) &&
-        !is_in_library(L, app, procedure))
+        !is_built_in)
         script_app_raise(L, "schedule: the app has no procedures/%.128s.lua",
                          lua_tostring(L, PROCEDURE));
     raise_unless_ok(L, app,
                     txn_draft_schedule(draft_of(app), key, delay_ms, procedure,
                                        buf_bytes(&app->packed), /* failures */ 0, &app->error));
     return 0;
+}
+
+static int l_schedule(lua_State *L)
+{
+    return schedule(L, /* is_built_in */ false);
+}
+
+/* Nodes before cluster version 5, which has brought parts too, have no library. */
+int script_app_schedule_built_in(lua_State *L)
+{
+    return schedule(L, txn_draft_call(begin(L)->run.call->draft)->has_parts);
 }
 
 static int l_cancel(lua_State *L)
