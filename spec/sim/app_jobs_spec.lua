@@ -163,6 +163,46 @@ describe('a job', function()
     assert.same({ {}, 100 }, { app:keys 'k/', app:call('get', 'j').count })
   end)
 
+  it('does no further key after `each` has cancelled or replaced it', function()
+    local app = app_with(100, COUNT .. " if value == '3' then jobs.cancel(tx, 'j') end")
+    start(app)
+    app:run(1)
+    assert.equal(3, counted(app))
+    app = app_with(100, COUNT .. " if value == '3' then jobs.start(tx, 'j', { from = key .. 0, to = 'l', each = 'each' }) end")
+    start(app)
+    app:run(1)
+    assert.equal(100, counted(app))
+  end)
+
+  it('fails like a timer also if each error has another text, and shows the new one after a push', function()
+    local app = app_with(1, 'error(tx.now, 0)')
+    start(app)
+    assert.matches("the job 'j' fails at the key 'k/0001': procedures/each.lua:3: %d+$", select(2, pcall(app.run, app, 10)))
+    app:push { ['procedures/each.lua'] = procedure('tx', "error 'other'") }
+    assert.matches('other', select(2, pcall(app.run, app, 10)))
+    assert.matches('other', app:call('get', 'j').reason)
+  end)
+
+  it('names a bad key also with the largest args', function()
+    local app = app_with(9, COUNT .. " while value == '5' do end")
+    local numbers = {}
+    for i = 1, 8100 do numbers[i] = 1 end
+    start(app, { args = { numbers } })
+    assert.matches("fails at the key 'k/0005'", select(2, pcall(app.run, app, 1)))
+    assert.error_matches(function() start(app, { args = { ('x'):rep(300000) } }) end, 'put the data into a key')
+  end)
+
+  for what, reason in pairs { large = "('x'):rep(900):rep(1000)", ['no data'] = 'print' } do
+    it('stops at a refusal whose reason is ' .. what, function()
+      local app = app_with(1, 'return nil, ' .. reason)
+      start(app)
+      app:run(1)
+      local job = app:call('.jobs')[1]
+      assert.same({ 'stopped', 'k/0001' }, { job.state, job.key })
+      assert.is_true(#job.reason < 100)
+    end)
+  end
+
   it('says what is wrong with its options', function()
     local app = app_with(0, '')
     for wanted, options in pairs {

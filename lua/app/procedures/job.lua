@@ -15,6 +15,8 @@ local record = require 'flotilla.jobs.record'
 local STEP_BYTES = 256 * 1024 -- a step reads no further key beyond these
 local SPENT_MAX = 0.5         -- of the budget. The rest is for the last key
 local AGAIN_MS = 1000         -- after a key has failed in another way
+local REASONS_MAX = 4         -- that are stored for one key and revision. An error may have another text each time
+local REFUSAL_BYTES = 8 * 1024
 
 ---@class flotilla.JobStep  how far a step has come
 ---@field passed integer    keys before `key`
@@ -41,12 +43,12 @@ local function do_keys(tx, job, step)
         step.refusal = reason
         return
       end
+      if tx:get(own_key) ~= own_value then return end -- `each` has cancelled or replaced its job
       count = count + 1
     end
     step.passed = step.passed + 1
     if native.spent() > SPENT_MAX then break end
   end
-  if tx:get(own_key) ~= own_value then return end -- `each` has cancelled or replaced its job
   local has_all = step.passed == #rows
   local is_last = has_all and #rows < job.size and not is_cut
   job.from = not is_last and native.key_after(step.key or '') or nil
@@ -72,8 +74,17 @@ end
 ---@return string
 local function message_of(place, problem)
   local text = type(problem) == 'table' and problem.message or problem
-  text = type(text) == 'string' and text or 'an error without a message'
+  text = (type(text) == 'string' or type(text) == 'number') and tostring(text) or 'an error without a message'
   return (text:find '^[^:]*%.lua:%d+:' and text or place .. text):sub(1, 500)
+end
+
+-- Returns the reason of a refusal, or a text in its place. Whoever lists or cancels jobs must be able to decode it.
+---@param refusal any
+---@return any
+local function storable(refusal)
+  local is_data, packed = pcall(msgpack.encode, refusal)
+  if is_data and #packed <= REFUSAL_BYTES then return refusal end
+  return ('a reason that is no data, or has more than %d bytes'):format(REFUSAL_BYTES)
 end
 
 -- Stores an error. If it is stored already, the call fails with it: so the timer pauses, logs it, and raises an alert.
@@ -82,12 +93,13 @@ end
 ---@param key string?
 ---@param message string
 local function fail(tx, job, key, message)
-  local was_failing = job.state == 'failing'
-  if was_failing and job.key == key and job.reason == message then
+  local was_failing, revision = job.state == 'failing', native.revision()
+  local reasons = was_failing and job.key == key and job.revision == revision and job.reasons or 0
+  if reasons > 0 and job.reason == message or reasons == REASONS_MAX then
     local where = key and 'at the key ' .. keys.text(key):sub(1, 200) or job.from and 'before its next key' or 'in its `done`'
     error(('the job %s fails %s: %s'):format(keys.text(job.name), where, message), 0)
   end
-  job.state, job.key, job.reason = 'failing', key, message
+  job.state, job.key, job.reason, job.revision, job.reasons = 'failing', key, message, revision, reasons + 1
   record.save(tx, job, was_failing and AGAIN_MS or 0)
 end
 
@@ -107,7 +119,7 @@ return function(tx, name)
   elseif place then
     fail(tx, job, step.key, message_of(place, problem))
   else
-    job.state, job.key, job.reason = 'stopped', step.key, step.refusal
+    job.state, job.key, job.reason = 'stopped', step.key, storable(step.refusal)
     record.save(tx, job)
   end
 end
