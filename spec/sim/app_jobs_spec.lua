@@ -192,6 +192,22 @@ describe('a job', function()
     assert.error_matches(function() start(app, { args = { ('x'):rep(300000) } }) end, 'put the data into a key')
   end)
 
+  it('names a bad key that is as long as keys can be', function()
+    local keys = require 'flotilla.keys'
+    for _, key in ipairs { ('\1'):rep(4096), keys.encode(true):rep(4096), keys.encode(0.1):rep(400) } do
+      local app = app_with(0, "error 'bad row'")
+      app:put(key, '')
+      start(app, { prefix = '' })
+      assert.matches('fails at the key .*bad row', select(2, pcall(app.run, app, 1)))
+    end
+  end)
+
+  it('is over its budget, and does not ask for more room, if it cannot even store an error', function()
+    local app = app_with(1, 'error(setmetatable({}, { __index = function() while true do end end }))')
+    start(app)
+    assert.matches('CALL_OVER_BUDGET', select(2, pcall(app.run, app, 1)))
+  end)
+
   for what, reason in pairs { large = "('x'):rep(900):rep(1000)", ['no data'] = 'print' } do
     it('stops at a refusal whose reason is ' .. what, function()
       local app = app_with(1, 'return nil, ' .. reason)

@@ -17,6 +17,7 @@ local SPENT_MAX = 0.5         -- of the budget. The rest is for the last key
 local AGAIN_MS = 1000         -- after a key has failed in another way
 local REASONS_MAX = 4         -- that are stored for one key and revision. An error may have another text each time
 local REFUSAL_BYTES = 8 * 1024
+local SHOWN_BYTES = 200       -- of a key or name in an error. Few instructions are left by then
 
 ---@class flotilla.JobStep  how far a step has come
 ---@field passed integer    keys before `key`
@@ -96,8 +97,9 @@ local function fail(tx, job, key, message)
   local was_failing, revision = job.state == 'failing', native.revision()
   local reasons = was_failing and job.key == key and job.revision == revision and job.reasons or 0
   if reasons > 0 and job.reason == message or reasons == REASONS_MAX then
-    local where = key and 'at the key ' .. keys.text(key):sub(1, 200) or job.from and 'before its next key' or 'in its `done`'
-    error(('the job %s fails %s: %s'):format(keys.text(job.name), where, message), 0)
+    local where = key and 'at the key ' .. keys.text(key:sub(1, SHOWN_BYTES)):sub(1, 200)
+      or job.from and 'before its next key' or 'in its `done`'
+    error(('the job %s fails %s: %s'):format(keys.text(job.name:sub(1, SHOWN_BYTES)), where, message), 0)
   end
   job.state, job.key, job.reason, job.revision, job.reasons = 'failing', key, message, revision, reasons + 1
   record.save(tx, job, was_failing and AGAIN_MS or 0)

@@ -74,7 +74,8 @@ static void revive(lua_State *L, struct script_app *app)
     if (s->breach == ERR_NOMEM)
         lua_gc(L, LUA_GCCOLLECT, 0);
     s->breach = ERR_OK;
-    s->budget = s->instructions + RESERVE_INSTRUCTIONS;
+    /* A breach of the reserve must not look like too little room, or the call would run again and again. */
+    s->budget = app->run.budget.instructions = s->instructions + RESERVE_INSTRUCTIONS;
     s->unchecked_bytes = 0;
     s->clock.used_ns = 0;
     app->run.rc = ERR_CALL_FAILED;
