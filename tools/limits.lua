@@ -121,8 +121,8 @@ A [Redis command](redis.md) beyond a limit writes nothing, and its error names t
 | the writes of a command outside of blocks and scripts | more than its budget, because it works [in steps](redis.md#what-costs-more), for `SET`, `RENAME`, `COPY`, `LREM`, `LTRIM` and the `STORE` commands. Also for `RPUSH`, `LPUSH`, `HSET` and changes of sets and sorted sets, if the key then has at most {count REWRITE_MAX} elements, and no fields that expire |
 | the offset of a bit | {count OFFSET_MAX} |
 | the sources of `BITOP` together, for `NOT` with their zeros; the members that a geo search reads, whatever its radius | what the [budget](#budget-of-a-redis-command) lets it read |
-| a library of functions, with their names and descriptions; one such name | {size LIBRARY_BYTES_MAX}; {size FUNCTION_NAME_MAX} |
-| the libraries of a database | {size LIBRARIES_BYTES_MAX}, and {count FUNCTIONS_MAX} functions |
+| the name of a library or function | {size FUNCTION_NAME_MAX} |
+| the libraries of a database, with the names and descriptions of their functions | {size LIBRARIES_BYTES_MAX}, and {count FUNCTIONS_MAX} functions |
 | different calls of `PUBSUB` in a script | {count QUESTIONS_MAX} |
 | the time at which a field of a hash expires | 2^46 - 1 milliseconds since 1970, as in Redis |
 | `LCS`: the product of the two lengths | {count CELLS_MAX} |

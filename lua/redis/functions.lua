@@ -1,19 +1,12 @@
 -- flotilla: redis/functions.lua
--- FUNCTION, and how FCALL finds a function. The libraries of a database are rows that belong to no key:
+-- FUNCTION, and how FCALL finds a function. The libraries of a database are a row that belongs to no key:
 --
---   \0\1functions        VERSION                       new with each change, and never used twice
---   \0\1function:bump    counters                      the library of a function, whose name is in lower case
---   \0\1library:counters { bytes, functions }          MessagePack
---   \0\1code:counters    #!lua name=counters ...
+--   \0\1libraries    VERSION [ { name, code, bytes, functions }, ... ]   MessagePack; the version rises with each change
+--   \0\1everywhere   VERSION                                             no region has an earlier one
 --
--- If each FCALL read them, it would be a transaction over regions. So a Lua state keeps the libraries of a version, and
--- the front end has a lease on the version (runtime/node/redis/functions.c): `session.functions`. An FCALL that lacks one
--- of these, and is far from the rows, gets it by a call that only reads:
---
---   FCALL --> ('look') reads the version --> ('run', version) --> ('fetch') reads the code --> ('run', version, code)
---                                              '--> usually ends here
---
--- In MULTI it cannot go on in another call, and reads the rows itself.
+-- If each FCALL read that row, it would be a transaction over regions, and fail in a cut. So the front end copies the row
+-- into every region (runtime/node/redis/functions.c), and answers a change only when all have it. An FCALL then needs
+-- only the copy of its own region. Where there is none yet, as after a restore, it reads the row.
 local cmsgpack = require 'redis.cmsgpack'
 local commands = require 'redis.commands'
 local glob = require 'redis.glob'
@@ -25,29 +18,63 @@ local bulk, fail = resp.bulk, resp.fail
 
 local functions = {}
 
----@class redis.Session
----@field functions? string only for FCALL: a version that no answered FUNCTION command has replaced
-
 ---@class redis.More
----@field functions? string the version that the call has read or written
----@field outlasts_leases? boolean the replies must wait until no node has an earlier version
+---@field functions? number the version of the row that the call has read or written
+---@field awaits_regions? boolean the replies must wait until all regions have that version
 
-local VERSION, FUNCTION, LIBRARY, CODE = '\0\1functions', '\0\1function:', '\0\1library:', '\0\1code:'
-local LIBRARY_BYTES_MAX = 512 * 1024 -- with the names and descriptions of its functions
-local LIBRARIES_BYTES_MAX = 2 * 1024 * 1024
+---@class redis.StoredLibrary
+---@field name string
+---@field code string
+---@field bytes integer
+---@field functions redis.Function[]
+
+local LIBRARIES, EVERYWHERE = '\0\1libraries', '\0\1everywhere'
+local LIBRARIES_BYTES_MAX = 512 * 1024 -- with the names and descriptions of their functions; it must fit into a log entry
 local FUNCTIONS_MAX = 4000
-local FETCH_MS = 50 -- a state lets one FCALL fetch a library in this time. The others would only fetch copies
 local NOT_FOUND = 'ERR Function not found'
 
+---@param row? string
+---@return number 0: there have never been libraries
+local function version_of(row) return row and tonumber(row:match '^%d+') or 0 end
+
+---@param row? string
+---@return redis.StoredLibrary[] in the order of their names
+local function libraries_of(row) return row and cmsgpack.unpack(row:sub(row:find ' ' + 1)) or {} end
+
+--- A version follows the time, so it is not used again if `flotilla recover` has lost it.
+---@param tx flotilla.Tx
+---@param all redis.StoredLibrary[]
+---@param above number a version
+---@return string row
+local function write_row(tx, all, above)
+  local row = ('%.0f %s'):format(math.max(above + 1, tx.now), cmsgpack.pack(all))
+  tx:put(LIBRARIES, row)
+  return row
+end
+
 ---@param call redis.Call
----@return string? version nil: there have never been functions
-local function read_version(call)
-  local version = call.tx:get(VERSION)
-  if version then
+---@return redis.StoredLibrary[]
+local function read_all(call)
+  local row = call.tx:get(LIBRARIES)
+  if row then
     call.more = call.more or {}
-    call.more.functions = version
+    call.more.functions = version_of(row)
   end
-  return version
+  return libraries_of(row)
+end
+
+--- Tells the front end what to copy into the regions.
+---@param tx flotilla.Tx
+---@param known number the version that it has
+---@param everywhere number one that it has seen in all regions
+---@param newest number the newest one that it has seen in any
+---@return number? version nil: there is no newer one
+---@return string? row
+function functions.export(tx, known, everywhere, newest)
+  local row = tx:get(LIBRARIES)
+  if newest > version_of(row) then row = write_row(tx, libraries_of(row), newest) end -- a recovery has lost that one
+  if everywhere > version_of(tx:get(EVERYWHERE)) then tx:put(EVERYWHERE, ('%.0f'):format(everywhere)) end
+  if version_of(row) > known then return version_of(row), row end
 end
 
 --- The front end of release 0.4 would wait for no lease, and tells a function nothing of its user's channels.
@@ -58,156 +85,109 @@ end
 
 -- ---- FCALL ----
 
--- `libraries` is by a version and the name of a function, `fetched_at` by that name. The limits are those of a database,
--- so all of one version fits.
-local function nothing_kept() return { libraries = {}, fetched_at = {}, bytes = 0, functions = 0 } end
-local kept = nothing_kept()
-
----@param version string
----@param source string
----@return redis.Library
-local function keep(version, source)
-  local opened = require('redis.library').open(source)
-  if kept.bytes + opened.bytes > LIBRARIES_BYTES_MAX or kept.functions + #opened.functions > FUNCTIONS_MAX then kept = nothing_kept() end
-  kept.bytes, kept.functions = kept.bytes + opened.bytes, kept.functions + #opened.functions
-  for name in pairs(opened.numbers) do kept.libraries[version .. ' ' .. name] = opened end
-  return opened
+---@param all redis.StoredLibrary[]
+---@return table<string, redis.StoredLibrary> by the names of their functions, in lower case
+local function index(all)
+  local by_function = {}
+  for _, stored in ipairs(all) do
+    for _, it in ipairs(stored.functions) do by_function[it.name:lower()] = stored end
+  end
+  return by_function
 end
 
---- Returns the library of the function that an FCALL names; or nil, and how the command goes on.
----@param call redis.Call
----@param args string[]
----@return redis.Library?
----@return redis.More?
-function functions.find(call, args)
-  local tx, name, resumed = call.tx, args[2]:lower(), call.resumed or {}
-  local step, version, source = resumed[1], resumed[2] or call.session.functions, resumed[3]
-  local opened = version and kept.libraries[version .. ' ' .. name]
-  call.resumed = nil -- it is not for the commands of the function
-  if step == 'run' then
-    if opened or source then return opened or keep(version, source) end
-    if math.abs(tx.now - (kept.fetched_at[name] or 0)) < FETCH_MS then return nil end
-    kept.fetched_at[name] = tx.now
-    return commands.resume(args, 'fetch')
-  end
-  if opened and not step then return opened end
-  local has_changed = call.more and call.more.outlasts_leases
-  if has_changed and not call.is_atomic then return nil end -- so that its failure does not hold up the change
-  if not (step or call.is_atomic or tx:is_near(VERSION)) then return commands.resume(args, 'look') end
+-- The newest copy that this Lua state has met. It also serves regions that do not have it yet.
+local kept = { version = 0, by_function = {}, opened = {} }
 
-  local library_name = #name < 1000 and tx:get(FUNCTION .. name) or fail(NOT_FOUND)
+--- Returns the library of a function.
+---@param call redis.Call
+---@param name string in lower case
+---@return redis.Library
+function functions.find(call, name)
+  local has_copy, copy = false, ''
+  if not (call.more and call.more.awaits_regions) then has_copy, copy = native.libraries(kept.version) end
+  if copy ~= '' then kept = { version = version_of(copy), by_function = index(libraries_of(copy)), opened = {} } end
+  local stored = (has_copy and kept.by_function or index(read_all(call)))[name] or fail(NOT_FOUND)
   need_new_front_end(call)
-  version = assert(read_version(call))
-  if step == 'look' then return commands.resume(args, 'run', version) end
-  if step == 'fetch' then return commands.resume(args, 'run', version, tx:get(CODE .. library_name)) end
-  if has_changed then -- which may yet be undone
-    return require('redis.library').open(assert(tx:get(CODE .. library_name)))
-  end
-  return kept.libraries[version .. ' ' .. name] or keep(version, assert(tx:get(CODE .. library_name)))
+  local opened = kept.opened[stored] or require('redis.library').open(stored.code)
+  if has_copy then kept.opened[stored] = opened end
+  return opened
 end
 
 -- ---- Changes ----
 
----@class redis.StoredLibrary
----@field name string
----@field bytes integer
----@field functions redis.Function[]
-
----@param tx flotilla.Tx
----@return redis.StoredLibrary[] in the order of their names
-local function read_all(tx)
-  local all = {}
-  for i, row in ipairs(tx:scan { prefix = LIBRARY }) do
-    all[i] = cmsgpack.unpack(row.value)
-    all[i].name = row.key:sub(#LIBRARY + 1)
+--- Even a reply that nothing had to change tells the client what its next FCALL will find.
+---@param call redis.Call
+---@return redis.StoredLibrary[]
+local function read_to_change(call)
+  local all, more = read_all(call), call.more
+  if more and more.functions then
+    need_new_front_end(call)
+    more.awaits_regions = more.functions > version_of(call.tx:get(EVERYWHERE)) or nil
   end
   return all
 end
 
---- Even a reply that nothing had to change tells the client what its next FCALL will find.
 ---@param call redis.Call
-local function await_leases(call)
-  if read_version(call) then call.more.outlasts_leases = true end
-  call.session.functions = nil
+---@param all redis.StoredLibrary[]
+local function save(call, all)
+  local more = call.more or {}
+  table.sort(all, function(a, b) return a.name < b.name end)
+  more.functions, more.awaits_regions = version_of(write_row(call.tx, all, more.functions or 0)), true
+  call.more = more
 end
 
----@param call redis.Call
-local function note_change(call)
-  call.tx:put(VERSION, call.tx:unique())
-  await_leases(call)
-end
-
----@param tx flotilla.Tx
----@param stored redis.StoredLibrary
-local function remove(tx, stored)
-  for _, it in ipairs(stored.functions) do tx:delete(FUNCTION .. it.name:lower()) end
-  tx:delete(LIBRARY .. stored.name)
-  tx:delete(CODE .. stored.name)
-end
-
---- Returns the library that a new one replaces, if there is room.
----@param tx flotilla.Tx
----@param new redis.Library
+--- Takes a library out of the list, and returns it.
+---@param all redis.StoredLibrary[]
+---@param name string
 ---@return redis.StoredLibrary?
-local function make_room(tx, new)
-  local bytes, count, old = new.bytes, #new.functions, nil
-  for _, each in ipairs(read_all(tx)) do
-    if each.name == new.name then old = each else bytes, count = bytes + each.bytes, count + #each.functions end
+local function take(all, name)
+  for i, stored in ipairs(all) do
+    if stored.name == name then return table.remove(all, i) end
   end
-  if bytes > LIBRARIES_BYTES_MAX or count > FUNCTIONS_MAX then
-    fail(('ERR the libraries of a database have at most %d bytes and %d functions: delete one'):format(LIBRARIES_BYTES_MAX, FUNCTIONS_MAX))
-  end
-  return old
 end
 
----@param bytes integer
-local function check_size(bytes)
-  if bytes > LIBRARY_BYTES_MAX then
-    fail(('ERR a library has at most %d bytes, with the names and descriptions of its functions: divide it'):format(LIBRARY_BYTES_MAX))
+---@param others redis.StoredLibrary[]
+---@param bytes integer of a new library
+---@param count integer of its functions
+local function check_room(others, bytes, count)
+  for _, each in ipairs(others) do bytes, count = bytes + each.bytes, count + #each.functions end
+  if bytes > LIBRARIES_BYTES_MAX or count > FUNCTIONS_MAX then
+    fail(('ERR the libraries of a database have at most %d bytes and %d functions: shorten or delete one'):format(
+      LIBRARIES_BYTES_MAX, FUNCTIONS_MAX))
   end
 end
 
 ---@type redis.Run
 local function load(call, args)
-  local tx, source, library = call.tx, args[#args], require 'redis.library'
+  local source, library = args[#args], require 'redis.library'
   for i = 3, #args - 1 do
     if args[i]:lower() ~= 'replace' then fail('ERR Unknown option given: ' .. args[i]:sub(1, 128)) end
   end
   if not select(3, native.limits()) then fail 'ERR FUNCTION LOAD needs cluster version 5: run `flotilla cluster finalize`' end
-  check_size(#source)
-  local name = library.name(source)
-  local old_source = tx:get(CODE .. name)
-  if old_source and (#args == 3 or old_source == source) then
-    await_leases(call)
-    return #args > 3 and bulk(name) or fail(("ERR Library '%s' already exists"):format(name))
-  end
+  need_new_front_end(call)
+  local name, all = library.name(source), read_to_change(call)
+  local old = take(all, name)
+  if old and #args == 3 then fail(("ERR Library '%s' already exists"):format(name)) end
+  if old and old.code == source then return bulk(name) end
 
-  local new = library.open(source)
-  check_size(new.bytes)
-  local old = make_room(tx, new)
+  check_room(all, #source, 0)
+  local new, taken = library.open(source), index(all)
+  check_room(all, new.bytes, #new.functions)
   for _, it in ipairs(new.functions) do
-    if (tx:get(FUNCTION .. it.name:lower()) or name) ~= name then fail(('ERR Function %s already exists'):format(it.name)) end
+    if taken[it.name:lower()] then fail(('ERR Function %s already exists'):format(it.name)) end
     if native.has_procedure(it.name) then fail(("ERR Function %s already exists as a procedure of the namespace's app"):format(it.name)) end
   end
-  if old then remove(tx, old) end
-  for _, it in ipairs(new.functions) do tx:put(FUNCTION .. it.name:lower(), name) end
-  tx:put(LIBRARY .. name, cmsgpack.pack { bytes = new.bytes, functions = new.functions })
-  tx:put(CODE .. name, source)
-  note_change(call)
+  all[#all + 1] = { name = name, code = source, bytes = new.bytes, functions = new.functions }
+  save(call, all)
   return bulk(name)
 end
 
 ---@type redis.Run
 local function delete(call, args)
-  await_leases(call)
-  for _, stored in ipairs(read_all(call.tx)) do
-    if stored.name == args[3] then
-      remove(call.tx, stored)
-      note_change(call)
-      return resp.OK
-    end
-  end
-  return fail 'ERR Library not found'
+  local all = read_to_change(call)
+  if not take(all, args[3]) then fail 'ERR Library not found' end
+  save(call, all)
+  return resp.OK
 end
 
 ---@type redis.Run
@@ -215,9 +195,7 @@ local function flush(call, args)
   local mode = (args[3] or 'sync'):lower()
   if #args > 3 then fail(("ERR unknown subcommand or wrong number of arguments for '%s'. Try FUNCTION HELP."):format(args[2])) end
   if mode ~= 'sync' and mode ~= 'async' then fail 'ERR FUNCTION FLUSH only supports SYNC|ASYNC option' end
-  local all = read_all(call.tx)
-  for _, stored in ipairs(all) do remove(call.tx, stored) end
-  if all[1] then note_change(call) else await_leases(call) end
+  if read_to_change(call)[1] then save(call, {}) end
   return resp.OK
 end
 
@@ -238,7 +216,7 @@ local function describe(call, stored, has_code)
     }
   end
   local fields = { bulk 'library_name', bulk(stored.name), bulk 'engine', bulk 'LUA', bulk 'functions', resp.array(described) }
-  if has_code then fields[7], fields[8] = bulk 'library_code', bulk(assert(call.tx:get(CODE .. stored.name))) end
+  if has_code then fields[7], fields[8] = bulk 'library_code', bulk(stored.code) end
   return protocol.map(fields)
 end
 
@@ -255,7 +233,7 @@ local function list(call, args)
     end
   end
   local matches = glob.compile((pattern or '*'):lower())
-  for _, stored in ipairs(read_all(call.tx)) do
+  for _, stored in ipairs(read_all(call)) do
     if matches(stored.name:lower()) then replies[#replies + 1] = describe(call, stored, has_code) end
   end
   return resp.array(replies)
@@ -263,7 +241,7 @@ end
 
 ---@type redis.Run
 local function stats(call)
-  local all, count, map = read_all(call.tx), 0, call.resp.map
+  local all, count, map = read_all(call), 0, call.resp.map
   for _, stored in ipairs(all) do count = count + #stored.functions end
   local counts = map { bulk 'libraries_count', resp.integer(#all), bulk 'functions_count', resp.integer(count) }
   return map { bulk 'running_script', call.resp.null, bulk 'engines', map { bulk 'LUA', counts } }
@@ -300,10 +278,10 @@ commands.group 'scripting'('function', { arity = -2, flags = 'noscript', keys = 
   local it = SUBCOMMANDS[word] or fail(("ERR unknown subcommand '%s'. Try FUNCTION HELP."):format(args[2]:sub(1, 128)))
   if #args ~= it[1] and (it[1] > 0 or #args < -it[1]) then fail(resp.wrong_arity('function|' .. word)) end
   local is_allowed = not granted or may_change(granted) or granted.call and not it.changes
-  if not is_allowed and (word == 'load' or call.tx:scan { prefix = LIBRARY, limit = 1 }[1]) then -- else there is nothing to protect
+  if not is_allowed and (word == 'load' or read_all(call)[1]) then -- else there is nothing to protect
     fail(('NOPERM FUNCTION %s needs the right %s'):format(word:upper(), it.changes and 'to write all keys of the database' or 'call'))
   end
-  if it.changes and (word == 'load' or call.tx:get(VERSION)) then need_new_front_end(call) end
+  if it.changes and not call.is_first then return nil end -- so that an error of the front end is for no other command
   return it[2](call, args)
 end)
 

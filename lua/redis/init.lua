@@ -7,8 +7,10 @@
 -- ended: the front end sends the others again. `more` is usually nil. A call that fails has written nothing.
 --
 -- A timer calls with ('reclaim', row, generation, ...) instead: see heads.lua; or with ('count', ...): see counts.lua.
+-- The front end also calls with ('libraries', ...): see functions.lua.
 local commands = require 'redis.catalog'
 local counts = require 'redis.counts'
+local functions = require 'redis.functions'
 local heads = require 'redis.heads'
 local resp = require 'redis.resp'
 local rights = require 'redis.rights'
@@ -111,10 +113,11 @@ local function fetch_scattered(tx, pipeline)
 end
 
 ---@param tx flotilla.Tx
----@param session? redis.Session|'reclaim'|'count'
+---@param session? redis.Session|'reclaim'|'count'|'libraries'
 return function(tx, session, ...)
   if session == 'reclaim' then return heads.reclaim({ tx = tx, resp = resp[2], session = NO_SESSION }, ...) end
   if session == 'count' then return counts.step({ tx = tx, resp = resp[2], session = NO_SESSION }, ...) end
+  if session == 'libraries' then return functions.export(tx, ...) end
   session = session or NO_SESSION
   if session.scripts and not sources.complete(session.scripts) then return '', 0, { needs_sources = true } end
   local call = { tx = tx, resp = resp[session.protocol or 2], session = session, is_first = true }
@@ -127,7 +130,7 @@ return function(tx, session, ...)
     if session.may_wait and unfinished and unfinished.wait_ms then return tx:wait() end
     return '', 0, merge_more(call, unfinished)
   end
-  if count == 1 then return write(reply), 1, call.more end
+  if count == 1 or call.more and call.more.awaits_regions then return write(reply), 1, call.more end
 
   local pipeline, replies = { ... }, { write(reply) }
   local bytes = #replies[1]

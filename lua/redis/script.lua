@@ -150,9 +150,9 @@ local WOULD_WRITE = 'ERR Can not execute a script with write flag using *_ro com
 ---@return redis.Reply?
 ---@return redis.More?
 local function call_function(call, args, last_key, is_read_only)
-  local library, unfinished = functions.find(call, args)
-  if not library then return nil, unfinished end
-  local number = library.numbers[args[2]:lower()]
+  local name = args[2]:lower()
+  local library = functions.find(call, name)
+  local number = library.numbers[name]
   local it = library.functions[number]
   local writes = it.flags[1] ~= 'no-writes'
   if is_read_only and writes then fail(WOULD_WRITE) end

@@ -178,6 +178,12 @@ function native.wait_for(condition) end
 ---@return boolean exists in the namespace's app
 function native.has_procedure(name) end
 
+--- Looks at the copy of the database's libraries in the region of the call's home.
+---@param known number a version
+---@return boolean exists
+---@return string copy empty if it is not newer than `known`
+function native.libraries(known) end
+
 --- Runs a procedure of the namespace's app. Its errors end the call, whatever catches them.
 ---@param name string
 ---@param is_read_only boolean only one that is declared so may run

@@ -46,7 +46,7 @@ struct replaced_rows {
 struct app_writes {
     struct app_write {
         uint64_t region, since;
-        uint32_t ns;
+        uint32_t ns, kind; /* enum storage_app_kind */
     } * items;
     uint32_t count, cap;
 };

@@ -37,15 +37,16 @@ struct place {
     const struct engine_ops *ops;
     struct engine *engine;
     uint64_t region;
+    enum storage_app_kind kind;
 };
 
-static struct bytes key_of(uint64_t region, uint32_t ns, enum part part, uint8_t room[KEY_BYTES])
+static struct bytes key_of(struct place p, uint32_t ns, enum part part, uint8_t room[KEY_BYTES])
 {
     uint8_t *at = room;
-    put_u64_be(&at, region);
+    put_u64_be(&at, p.region);
     put_u64_be(&at, MARK);
     put_u32_be(&at, ns);
-    put_u32_be(&at, part);
+    put_u32_be(&at, 2 * p.kind + part);
     return bytes_from(room, KEY_BYTES);
 }
 
@@ -58,8 +59,8 @@ bool storage_app_is_row(struct bytes key)
 static err_t read_row(struct place p, uint32_t ns, enum part part, struct buf *ret, struct err *e)
 {
     uint8_t room[KEY_BYTES];
-    err_t rc = p.ops->get(p.engine, ENGINE_SESSIONS, key_of(p.region, ns, part, room),
-                          ENGINE_READ_DISK, ret, e);
+    err_t rc =
+        p.ops->get(p.engine, ENGINE_SESSIONS, key_of(p, ns, part, room), ENGINE_READ_DISK, ret, e);
     return rc == ERR_NOT_FOUND ? ERR_OK : rc;
 }
 
@@ -85,8 +86,8 @@ static err_t find_next(struct place p, uint32_t *ns, struct err *e)
         *ns = 0;
         return ERR_OK;
     }
-    err_t rc = p.ops->scan(p.engine, ENGINE_SESSIONS, key_of(p.region, *ns + 1, HEAD, start),
-                           key_of(p.region, UINT32_MAX, HEAD, end), &iter, e);
+    err_t rc = p.ops->scan(p.engine, ENGINE_SESSIONS, key_of(p, *ns + 1, HEAD, start),
+                           key_of(p, UINT32_MAX, HEAD, end), &iter, e);
     if (rc != ERR_OK)
         return rc;
     bool is_found = p.ops->iter_next(iter, &key, &value);
@@ -97,70 +98,86 @@ static err_t find_next(struct place p, uint32_t *ns, struct err *e)
     return rc;
 }
 
-err_t storage_app_since(struct storage *store, uint64_t region, uint32_t ns, uint64_t *ret,
-                        struct err *e)
+err_t storage_app_since(struct storage *store, uint64_t region, uint32_t ns,
+                        enum storage_app_kind kind, uint64_t *ret, struct err *e)
 {
-    return read_since((struct place){ store->ops, store->engine, region }, ns, ret, e);
+    return read_since((struct place){ store->ops, store->engine, region, kind }, ns, ret, e);
 }
 
-err_t storage_app_read(struct storage *store, uint64_t region, uint32_t ns, struct buf *ret,
-                       struct err *e)
+err_t storage_app_read(struct storage *store, uint64_t region, uint32_t ns,
+                       enum storage_app_kind kind, struct buf *ret, struct err *e)
 {
-    return read_row((struct place){ store->ops, store->engine, region }, ns, WHOLE, ret, e);
+    return read_row((struct place){ store->ops, store->engine, region, kind }, ns, WHOLE, ret, e);
 }
 
 err_t storage_app_next(struct storage *store, uint64_t region, uint32_t *ns, struct err *e)
 {
-    return find_next((struct place){ store->ops, store->engine, region }, ns, e);
+    return find_next((struct place){ store->ops, store->engine, region, /* the first kind */ 0 },
+                     ns, e);
 }
 
 /* ---- Applying ---- */
 
-static struct place place_of(const struct apply *apply, uint64_t region)
+static struct place place_of(const struct apply *apply, uint64_t region, unsigned kind)
 {
-    return (struct place){ apply->ops, apply->engine, region };
+    return (struct place){ apply->ops, apply->engine, region, kind };
 }
 
-static void remove_rows(struct apply *apply, uint64_t region, uint32_t ns)
+static void remove_rows(struct apply *apply, struct place p, uint32_t ns)
 {
     uint8_t room[KEY_BYTES];
-    apply->ops->del(apply->batch, ENGINE_SESSIONS, key_of(region, ns, HEAD, room));
-    apply->ops->del(apply->batch, ENGINE_SESSIONS, key_of(region, ns, WHOLE, room));
+    apply->ops->del(apply->batch, ENGINE_SESSIONS, key_of(p, ns, HEAD, room));
+    apply->ops->del(apply->batch, ENGINE_SESSIONS, key_of(p, ns, WHOLE, room));
 }
 
 /* Writes an encoded revision if it is newer than the one that the region has. */
-static void keep_newer(struct apply *apply, uint64_t region, uint32_t ns, uint64_t present,
+static void keep_newer(struct apply *apply, struct place p, uint32_t ns, uint64_t present,
                        struct bytes encoded)
 {
     uint8_t room[KEY_BYTES];
     if (encoded.len < HEAD_BYTES || load_u64_be(encoded.data) <= present)
         return;
-    apply->ops->put(apply->batch, ENGINE_SESSIONS, key_of(region, ns, HEAD, room),
+    apply->ops->put(apply->batch, ENGINE_SESSIONS, key_of(p, ns, HEAD, room),
                     bytes_from(encoded.data, HEAD_BYTES));
-    apply->ops->put(apply->batch, ENGINE_SESSIONS, key_of(region, ns, WHOLE, room), encoded);
+    apply->ops->put(apply->batch, ENGINE_SESSIONS, key_of(p, ns, WHOLE, room), encoded);
 }
 
-err_t apply_app(struct apply *apply, uint64_t region, const struct command *command, struct err *e)
+static err_t set_app(struct apply *apply, struct place p, const struct command *command,
+                     struct err *e)
 {
     struct app_writes *earlier = &apply->apps;
-    struct app_write w = { .region = region, .ns = command->namespace_id };
+    struct app_write w = { .region = p.region, .ns = command->namespace_id, .kind = p.kind };
     struct storage_app app;
-    err_t rc = read_since(place_of(apply, region), w.ns, &w.since, e);
+    err_t rc = read_since(p, w.ns, &w.since, e);
     if (rc != ERR_OK)
         return rc;
     for (uint32_t i = 0; i < earlier->count; i++)
-        if (earlier->items[i].region == region && earlier->items[i].ns == w.ns)
+        if (earlier->items[i].region == w.region && earlier->items[i].ns == w.ns &&
+            earlier->items[i].kind == w.kind)
             w.since = earlier->items[i].since;
     if (storage_app_decode(command->value, &app)) {
-        keep_newer(apply, region, w.ns, w.since, command->value);
+        keep_newer(apply, p, w.ns, w.since, command->value);
         w.since = app.since > w.since ? app.since : w.since;
     } else {
-        remove_rows(apply, region, w.ns);
+        remove_rows(apply, p, w.ns);
         w.since = 0;
     }
     must_grow(earlier->items, earlier->cap, earlier->count + 1);
     earlier->items[earlier->count++] = w;
     return ERR_OK;
+}
+
+/* A command without a revision removes both kinds. */
+err_t apply_app(struct apply *apply, uint64_t region, const struct command *command, struct err *e)
+{
+    struct storage_app app;
+    struct place procedures = place_of(apply, region, STORAGE_APP_PROCEDURES),
+                 libraries = place_of(apply, region, STORAGE_APP_LIBRARIES);
+    if (storage_app_decode(command->value, &app))
+        return set_app(apply, app.revision == STORAGE_LIBRARIES_REVISION ? libraries : procedures,
+                       command, e);
+    err_t rc = set_app(apply, procedures, command, e);
+    return rc == ERR_OK ? set_app(apply, libraries, command, e) : rc;
 }
 
 /* Splits and merges read the engine, which lacks the writes of the current batch. */
@@ -174,14 +191,23 @@ static bool is_written_in_batch(const struct apply *apply, uint64_t region)
 
 static err_t copy(struct apply *apply, uint64_t from, uint64_t to, uint32_t ns, struct err *e)
 {
-    uint64_t present = 0;
-    buf_clear(&apply->read);
-    err_t rc = read_since(place_of(apply, to), ns, &present, e);
-    if (rc == ERR_OK)
-        rc = read_row(place_of(apply, from), ns, WHOLE, &apply->read, e);
-    if (rc == ERR_OK)
-        keep_newer(apply, to, ns, present, buf_bytes(&apply->read));
+    err_t rc = ERR_OK;
+    for (unsigned kind = 0; rc == ERR_OK && kind < STORAGE_APP_KINDS; kind++) {
+        uint64_t present = 0;
+        buf_clear(&apply->read);
+        rc = read_since(place_of(apply, to, kind), ns, &present, e);
+        if (rc == ERR_OK)
+            rc = read_row(place_of(apply, from, kind), ns, WHOLE, &apply->read, e);
+        if (rc == ERR_OK)
+            keep_newer(apply, place_of(apply, to, kind), ns, present, buf_bytes(&apply->read));
+    }
     return rc;
+}
+
+static void remove_apps(struct apply *apply, uint64_t region, uint32_t ns)
+{
+    for (unsigned kind = 0; kind < STORAGE_APP_KINDS; kind++)
+        remove_rows(apply, place_of(apply, region, kind), ns);
 }
 
 static err_t split_apps(struct apply *apply, uint64_t region, uint64_t right, struct bytes key,
@@ -190,13 +216,13 @@ static err_t split_apps(struct apply *apply, uint64_t region, uint64_t right, st
     uint32_t ns = 0;
     err_t rc;
     assert(!is_written_in_batch(apply, region) && !is_written_in_batch(apply, right));
-    while ((rc = find_next(place_of(apply, region), &ns, e)) == ERR_OK && ns != 0) {
+    while ((rc = find_next(place_of(apply, region, 0), &ns, e)) == ERR_OK && ns != 0) {
         bool is_in_left = key.len == 0 || storage_key_compare(ns, BYTES(""), key) < 0;
         bool is_in_right = key.len == 0 || storage_key_compare(ns + 1, BYTES(""), key) > 0;
         if (is_in_right && (rc = copy(apply, region, right, ns, e)) != ERR_OK)
             break;
         if (!is_in_left)
-            remove_rows(apply, region, ns);
+            remove_apps(apply, region, ns);
     }
     return rc;
 }
@@ -206,9 +232,9 @@ static err_t merge_apps(struct apply *apply, uint64_t region, uint64_t right, st
     uint32_t ns = 0;
     err_t rc;
     assert(!is_written_in_batch(apply, region) && !is_written_in_batch(apply, right));
-    while ((rc = find_next(place_of(apply, right), &ns, e)) == ERR_OK && ns != 0 &&
+    while ((rc = find_next(place_of(apply, right, 0), &ns, e)) == ERR_OK && ns != 0 &&
            (rc = copy(apply, right, region, ns, e)) == ERR_OK)
-        remove_rows(apply, right, ns);
+        remove_apps(apply, right, ns);
     return rc;
 }
 

@@ -42,8 +42,9 @@ static const char *apps_of(struct replica *r, uint64_t region)
         if (ns == 0)
             return text;
         buf_clear(&r->read);
-        must(storage_app_since(r->fixture.store, region, ns, &since, NULL));
-        must(storage_app_read(r->fixture.store, region, ns, &r->read, NULL));
+        must(storage_app_since(r->fixture.store, region, ns, STORAGE_APP_PROCEDURES, &since, NULL));
+        must(
+            storage_app_read(r->fixture.store, region, ns, STORAGE_APP_PROCEDURES, &r->read, NULL));
         CHECK(storage_app_decode(buf_bytes(&r->read), &app));
         snprintf(files, sizeof files, "files %u", (unsigned)since);
         CHECK(app.since == since && app.revision == since + 100);
@@ -123,6 +124,34 @@ TEST(a_region_takes_over_apps_in_a_batch_that_gives_another_region_a_revision)
     must(storage_apply_run(r.fixture.store, r.apply, NULL));
     CHECK_STR(apps_of(&r, REGION), "2:6 ");
     CHECK_STR(apps_of(&r, NEW), "2:5 ");
+    replica_close(&r);
+}
+
+static uint64_t libraries_of(struct replica *r, uint64_t region)
+{
+    uint64_t since;
+    must(storage_app_since(r->fixture.store, region, 3, STORAGE_APP_LIBRARIES, &since, NULL));
+    return since;
+}
+
+TEST(libraries_travel_beside_the_app_and_are_removed_with_it)
+{
+    struct replica r = replica_open();
+    struct buf copy = { 0 };
+    storage_app_encode(&(struct storage_app){ 4, STORAGE_LIBRARIES_REVISION, BYTES("x") }, &copy);
+    begin_entry(&r);
+    add_app(&r, 3, 9);
+    fixture_add(&r.entry, &(struct command){
+                              .kind = COMMAND_APP, .namespace_id = 3, .value = buf_bytes(&copy) });
+    end_entry(&r, 2);
+    split_or_merge(&r, START_OF_3);
+    CHECK(libraries_of(&r, REGION) == 0 && libraries_of(&r, REGION + 1) == 4);
+    split_or_merge(&r, (struct bytes){ 0 });
+    CHECK(libraries_of(&r, REGION) == 4 && libraries_of(&r, REGION + 1) == 0);
+    CHECK_STR(apps_of(&r, REGION), "3:9 ");
+    set_app(&r, 3, 0);
+    CHECK_EQ(libraries_of(&r, REGION), 0);
+    buf_free(&copy);
     replica_close(&r);
 }
 

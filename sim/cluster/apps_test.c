@@ -414,13 +414,14 @@ TEST(a_store_that_has_missed_a_push_answers_no_call_without_keys_from_old_code)
 /* So many reads of any store's replica, for a question, find no revision: a merge has just deleted the row. */
 static unsigned missing_rows;
 
-typedef err_t read_since(struct storage *, uint64_t, uint32_t, uint64_t *, struct err *);
+typedef err_t read_since(struct storage *, uint64_t, uint32_t, enum storage_app_kind, uint64_t *,
+                         struct err *);
 read_since __real_storage_app_since, __wrap_storage_app_since;
-err_t __wrap_storage_app_since(struct storage *store, uint64_t region, uint32_t ns, uint64_t *ret,
-                               struct err *e)
+err_t __wrap_storage_app_since(struct storage *store, uint64_t region, uint32_t ns,
+                               enum storage_app_kind kind, uint64_t *ret, struct err *e)
 {
     if (missing_rows == 0)
-        return __real_storage_app_since(store, region, ns, ret, e);
+        return __real_storage_app_since(store, region, ns, kind, ret, e);
     missing_rows--;
     *ret = 0;
     return ERR_OK;
@@ -520,7 +521,7 @@ TEST(a_push_reaches_hundreds_of_regions_while_calls_go_on)
             CHECK((leader = leader_of(c, bytes_from(keys[i], 6), &region)) != NO_NODE);
             CHECK_BYTES(region.start, bytes_from(keys[i], 6));
             CHECK_OK(storage_app_since(node_storage(sim_cluster_node(c, leader)), region.id, NS,
-                                       &since, &e),
+                                       STORAGE_APP_PROCEDURES, &since, &e),
                      e);
             first = i == 0 ? since : first;
             CHECK(since != 0 && since == first);

@@ -47,7 +47,7 @@ describe('a library', function()
     refuses('Function not found', redis('FCALL', 'lib', 0))
     assert.equal(2, redis('FCALL', 'put', 0))
     assert.equal('OK', redis('FUNCTION', 'FLUSH'))
-    assert.equal(2, redis:rows()) -- the key, and the version
+    assert.equal(2, redis:rows()) -- the key, and the row of the libraries
   end)
 
   it('is refused without any write', function()
@@ -62,14 +62,14 @@ describe('a library', function()
       [code('a', 'redis.call("SET", "k", "v")')] = "nonexistent global variable 'call'",
       [code('a', 'redis.register_function { function_name = "f", callback = function() end, flags = { "x" } }')] = 'unknown flag',
       [returning(('a'):rep(257), 1)] = 'at most 256 bytes',
-      [returning('a', 1) .. (' '):rep(512 * 1024)] = 'a library has at most 524288 bytes',
+      [returning('a', 1) .. (' '):rep(512 * 1024)] = 'at most 524288 bytes',
       [code('a', many:format(4001, 'f'))] = '4000 functions',
     } do
       refuses(why, redis('FUNCTION', 'LOAD', source))
     end
     assert.equal(0, redis:rows())
-    for i = 1, 4 do assert.equal('a' .. i, redis('FUNCTION', 'LOAD', returning('a' .. i, 1) .. (' '):rep(500000))) end
-    refuses('at most 2097152 bytes', redis('FUNCTION', 'LOAD', returning('b', 1) .. (' '):rep(500000)))
+    for i = 1, 4 do assert.equal('a' .. i, redis('FUNCTION', 'LOAD', returning('a' .. i, 1) .. (' '):rep(130000))) end
+    refuses('at most 524288 bytes', redis('FUNCTION', 'LOAD', returning('b', 1) .. (' '):rep(130000)))
     refuses('cluster version 5', connect { cluster_version = 4 }('FUNCTION', 'LOAD', returning('a', 1)))
   end)
 
@@ -84,32 +84,19 @@ describe('a library', function()
     assert.same({ { 1, { 'c' } }, { 1, { 'd' } } }, redis:exec(nil, { 'FCALL', 'f', '0', 'c' }, { 'FCALL', 'f', '0', 'd' }))
   end)
 
-  it('does not stay compiled for ever, however short its code is', function()
-    local MANY = 'for i = 1, 2500 do redis.register_function("f" .. i, function() end) end'
-    local LONG = 'redis.register_function { function_name = "f1", callback = function() end, description = ("x"):rep(5e5) }'
-    for body, count in pairs { [MANY] = 2, [LONG] = 5 } do
-      local other, first = connect(), nil
-      for i = 1, count do
-        other('FUNCTION', 'LOAD', 'REPLACE', code('lib', body .. ' -- ' .. i))
-        first = first or other.more.functions
-        other('FCALL', 'f1', 0)
-      end
-      other.session = { functions = first }
-      other('FCALL', 'f1', 0)
-      assert.is_table(other.more) -- it has read the version, because it no longer has the first one
-    end
-  end)
-
-  it('is not read by an FCALL that has the lease, except after a change in the same call', function()
-    redis('FUNCTION', 'LOAD', returning('f', 1))
-    assert.is_true(redis.more.outlasts_leases)
-    redis.session = { functions = redis.more.functions }
-    assert.equal(1, redis('FCALL', 'f', 0))
-    assert.equal(1, (redis:step { 'FCALL', 'f', 0 }))
-    assert.is_nil(redis.more)
-    local block = { { 'FUNCTION', 'LOAD', 'REPLACE', returning('f', 2) }, { 'FCALL', 'f', '0' } }
-    redis.session.multi = true
-    assert.equal('*2\r\n$1\r\nf\r\n:2\r\n', (redis.app:call('.redis', redis.session, block)))
+  it('is changed by a call of its own, which waits for the regions until they all have it', function()
+    local LOAD = { 'FUNCTION', 'LOAD', 'REPLACE', returning('f', 1) }
+    local function pipeline(...) return select(2, redis.app:call('.redis', { version = 5 }, ...)) end
+    assert.equal(1, (pipeline({ 'GET', 'k' }, LOAD)))
+    local done, more = pipeline(LOAD, { 'GET', 'k' })
+    assert.same({ 1, true }, { done, more.awaits_regions })
+    assert.same(more, select(2, pipeline(LOAD)))
+    assert.equal(more.functions, (redis.app:call('.redis', 'libraries', 0, 0, 0)))
+    redis.app:call('.redis', 'libraries', more.functions, more.functions, more.functions)
+    assert.same({ 2, { functions = more.functions } }, { pipeline(LOAD, { 'GET', 'k' }) })
+    redis('FUNCTION', 'LOAD', 'REPLACE', returning('f', 2))
+    assert.same({ true, true }, { redis.more.awaits_regions, redis.more.functions > more.functions })
+    assert.same({ 'f', 1 }, redis:exec(nil, LOAD, { 'FCALL', 'f', '0' }))
   end)
 
   it('runs with the rights of its caller, and is changed only by who has all keys', function()

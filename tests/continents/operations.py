@@ -83,6 +83,9 @@ def front_doors(w: World, node: str = "ams") -> Operations:
             lambda: redis(("MULTI",), ("INCR", "eu:b"), ("INCR", "eu:z"), ("EXEC",)),
         "Redis EVAL": lambda: redis(("EVAL", "return redis.call('INCR', KEYS[1])", 1, "eu:e")),
         "Redis EVAL without keys": lambda: redis(("EVAL", "return redis.call('GET', 'eu:a')", 0)),
+        "Redis FCALL of a library": lambda: redis(("FCALL", "bump", 1, "eu:f")),
+        "Redis FCALL in MULTI, two regions":
+            lambda: redis(("MULTI",), ("FCALL", "bump", 2, "eu:g", "eu:y"), ("EXEC",)),
         "Redis RPUSH and BLPOP": lambda: redis(("RPUSH", "eu:q", "job"), ("BLPOP", "eu:q", 5)),
         "Redis SCAN": lambda: redis(("SCAN", 0, "MATCH", "eu:*")),
         "HTTP with an Idempotency-Key": post,

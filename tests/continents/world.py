@@ -30,6 +30,10 @@ return {
     may_hold = function(store) return store.labels.area ~= 'eu' end },
 }
 """
+LIBRARY = """#!lua name=counters
+redis.register_function('bump', function(keys)
+  for _, key in ipairs(keys) do redis.call('INCR', key) end
+end)"""
 PROCEDURE = "return function(tx, a, b) if b then tx:add(b, 1) end return tx:add(a, 1) end\n"
 CONFIG = """return {{
   data_dir = '{node}', address = '{ip}:7700', redis = {{ address = '{ip}:6379' }},
@@ -148,6 +152,8 @@ class World:
         for key, name in (("eu/m", "shop"), ("eu/m", "eushop"), ("eu:m", "redis")):
             until("a split", lambda: self.cli("region", "split", key, "-n", name))
         self.await_leaders()
+        with contextlib.closing(Redis(self, "fra")) as redis:
+            redis("FUNCTION", "LOAD", LIBRARY)
 
     def await_leaders(self) -> None:
         keys = [(key, name) for name in ("shop", "eushop") for key in ("eu/a", "eu/z")]

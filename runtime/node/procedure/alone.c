@@ -8,6 +8,7 @@
  * were never true together. A procedure that is declared `snapshot` needs no home, no checks and no commit.
  *
  * Without a lease on the revision (apps.h), a result is CONFIRMING first: the regions that it has touched are asked.
+ * So is its home after an FCALL of a library, because this store may have lost the lead without noticing.
  *
  * Time must not go back among the calls inside one region. So if such a call asks for its time, it is *ordered*: it has
  * the turn, and the batches of its region meanwhile hold back other calls that ask. */
@@ -84,7 +85,7 @@ static void enter(struct procedure_alone *a, enum state next)
         [NEEDS_RUNNER] = 1u << RUNNING,
         [RUNNING] =
             1u << FETCHING | 1u << CONFIRMING | 1u << COMMITTING | 1u << PROBING | 1u << WAITING,
-        [CONFIRMING] = 1u << COMMITTING,
+        [CONFIRMING] = 1u << CONFIRMING | 1u << COMMITTING,
         [FETCHING] = 1u << RUNNING,
         [PROBING] = 1u << WAITING,
         [WAITING] = 1u << COMMITTING,
@@ -510,6 +511,36 @@ static void deliver(struct procedure_alone *a)
     }
 }
 
+static void home_answered(struct region_apps_question *q)
+{
+    struct procedure_alone *a = container_of(q, struct procedure_alone, revisions);
+    if (!goes_on(a))
+        return;
+    if (q->count > 0 || q->newest > a->call->last.libraries_version)
+        fail(a, ERR_SERVER_IS_BUSY, "the libraries may have changed: nothing was done, try again");
+    else
+        deliver(a);
+}
+
+static void confirm_libraries(struct procedure_alone *a)
+{
+    const struct procedure_call *c = a->call;
+    struct region_apps_question *q = &a->revisions;
+    if (c->last.kind != PROCEDURE_RESULT || c->last.libraries_version == 0) {
+        deliver(a);
+        return;
+    }
+    enter(a, CONFIRMING);
+    region_apps_free(q);
+    *q = (struct region_apps_question){ .txn = c->owner->txn,
+                                        .ns = c->ns,
+                                        .of_libraries = true,
+                                        .deadline = c->deadline,
+                                        .done = home_answered };
+    region_apps_add(q, &(struct txn_span){ c->home, .is_key = true });
+    region_apps_ask(q);
+}
+
 static void regions_answered(struct region_apps_question *q)
 {
     struct procedure_alone *a = container_of(q, struct procedure_alone, revisions);
@@ -524,7 +555,7 @@ static void regions_answered(struct region_apps_question *q)
     } else if (q->some_have_none && !node_app_is_accepted(app, /* since */ 0)) {
         fail(a, ERR_SERVER_IS_BUSY, NODE_APP_IS_OLD);
     } else {
-        deliver(a);
+        confirm_libraries(a);
     }
 }
 
@@ -605,7 +636,7 @@ static void conclude(struct procedure_alone *a)
     } else if (kind == PROCEDURE_RESULT && a->stage.app.needs_regions && c->last.has_used_app) {
         confirm_revision(a);
     } else {
-        deliver(a);
+        confirm_libraries(a);
     }
 }
 
@@ -665,6 +696,7 @@ static void begin_run(struct procedure_ticket *ticket)
         a->epoch.region != 0 ? procedure_range_of(&region, c->ns, &a->memory) : PROCEDURE_NO_KEYS;
     stage->region = &a->home_range;
     stage->revision.is_alone = true;
+    stage->libraries.region = a->epoch.region;
     stage->draft = a->view.draft;
     stage->has_snapshot = a->wants_snapshot;
     stage->room.memory_bytes = SMALL_MEMORY_BYTES;

@@ -67,7 +67,7 @@ struct procedure_outcome {
     bool is_read_only, is_snapshot, has_read_time;
     bool needs_batch;
     bool has_used_app; /* false after commands of Redis that have not looked for a procedure */
-    uint64_t waits_for;
+    uint64_t waits_for, libraries_version;
     struct buf locked_key, home;
 };
 
@@ -158,6 +158,12 @@ struct procedure_stage {
     bool is_redis;
     char event_classes[PD_REDIS_CLASSES_ROOM];
     const struct txn_span *region; /* the keys of the region of the calls' homes */
+    struct procedure_libraries {   /* this store's replica of that region has them */
+        struct script_app_libraries source;
+        struct storage *store;
+        uint32_t ns;
+        uint64_t region, version; /* 0: it has none; it was not found yet */
+    } libraries;
     struct txn_draft *draft;
     struct txn_draft_call limits;
     struct txn_keep keep;
@@ -175,7 +181,7 @@ MUST_USE err_t procedure_stage_open(struct node_procedures *p, uint32_t ns, bool
 void procedure_stage_close(struct procedure_stage *stage); /* {0} is allowed */
 /* On a worker: runs the call, and sets `c->last`. Afterwards the draft has what the call wants to write. Returns the
  * number of instructions. */
-uint64_t procedure_run(struct procedure_states *states, const struct procedure_stage *stage,
+uint64_t procedure_run(struct procedure_states *states, struct procedure_stage *stage,
                        struct procedure_call *c);
 /* Returns the part of the last result that one step records for repeats: all or nothing. Only a call that writes gets
  * the room of the stage's `keep`. */

@@ -347,13 +347,15 @@ static void run(struct procedure_job *job, struct procedure_states *states)
     uint64_t since;
     /* The hold keeps the region's revision as it is, like its rows. */
     if (b->stage.app.needs_regions &&
-        storage_app_since(b->rows.store, q->id[0], b->rows.ns, &since, no_files) == ERR_OK &&
+        storage_app_since(b->rows.store, q->id[0], b->rows.ns, STORAGE_APP_PROCEDURES, &since,
+                          no_files) == ERR_OK &&
         !node_app_is_accepted(&b->stage.app, since))
         err_set(no_files, ERR_SERVER_IS_BUSY, NODE_APP_IS_OLD);
-    b->stage.revision.is_of_region = script_app_files_are_settled(b->stage.app.files) &&
-                                     storage_app_since(b->rows.store, q->id[0], b->rows.ns, &since,
-                                                       &(struct err){ 0 }) == ERR_OK &&
-                                     since == b->stage.app.since;
+    b->stage.revision.is_of_region =
+        script_app_files_are_settled(b->stage.app.files) &&
+        storage_app_since(b->rows.store, q->id[0], b->rows.ns, STORAGE_APP_PROCEDURES, &since,
+                          &(struct err){ 0 }) == ERR_OK &&
+        since == b->stage.app.since;
     procedure_batch_run(b, states);
 }
 
@@ -503,6 +505,7 @@ static void begin_round(struct procedure_queue *q)
     if (!has_namespace(&region, ns))
         b->rows.range = PROCEDURE_NO_KEYS;
     b->stage.region = &b->rows.range;
+    b->stage.libraries.region = q->id[0];
     b->is_ordering = procedure_is_ordering(p, q->id[0], ns);
     b->bytes_max = q->next->hold.bytes_max;
     b->began = env_now(p->node->env);

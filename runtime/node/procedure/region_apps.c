@@ -60,10 +60,12 @@ static void read_rows(struct env_job *job)
     struct served *s = container_of(job, struct served, job);
     const PbRegionAppRequest *q = s->request;
     struct storage *store = s->node->store;
-    if (storage_app_since(store, s->replica.region, q->namespace_id, &s->since, &s->error) ==
+    enum storage_app_kind kind = q->of_libraries ? STORAGE_APP_LIBRARIES : STORAGE_APP_PROCEDURES;
+    if (storage_app_since(store, s->replica.region, q->namespace_id, kind, &s->since, &s->error) ==
             ERR_OK &&
         q->wants_app && s->since > q->known)
-        (void)!storage_app_read(store, s->replica.region, q->namespace_id, &s->app, &s->error);
+        (void)!storage_app_read(store, s->replica.region, q->namespace_id, kind, &s->app,
+                                &s->error);
 }
 
 static void read_revision(struct served *s)
@@ -89,7 +91,9 @@ static void propose(struct served *s)
         (struct command){ .kind = COMMAND_APP,
                           .namespace_id = q->namespace_id,
                           .key = from_pb(q->key),
-                          .value = node_apps_encoded(s->apps, q->namespace_id, q->at_least) };
+                          .value = q->of_libraries
+                                       ? from_pb(q->given)
+                                       : node_apps_encoded(s->apps, q->namespace_id, q->at_least) };
     if (s->command.value.len == 0 || s->body.len > 0) {
         refuse(s, ERR_SERVER_IS_BUSY, "its leader has not fetched the revision from the PD leader");
         return;
@@ -236,7 +240,7 @@ void region_apps_free(struct region_apps_question *q)
 
 /* ---- Asking ---- */
 
-enum { PIECES_AT_ONCE = 256 };
+enum { PIECES_AT_ONCE = 256, GIVEN_BYTES_AT_ONCE = 1 << 20 };
 
 static struct region_apps_piece *piece_of(struct fan_out *fan, uint32_t item)
 {
@@ -255,7 +259,8 @@ static void encode_request(const struct fan_out_part *part, struct buf *body)
         container_of(part->owner, struct region_apps_question, fan);
     PB_ENCODE(body, PB(RegionAppRequest, .namespace_id = q->ns,
                        .key = to_pb(buf_bytes(&piece_of(part->owner, part->items[0])->rest)),
-                       .at_least = q->at_least, .wants_app = q->wants_app, .known = q->known));
+                       .at_least = q->at_least, .wants_app = q->wants_app, .known = q->known,
+                       .of_libraries = q->of_libraries, .given = to_pb(q->given)));
 }
 
 static void take_answer(struct region_apps_question *q, const PbRegionAppResponse *m,
@@ -333,15 +338,16 @@ static void ask_next(struct region_apps_question *q)
                                             .decode_response = decode_response,
                                             .gives_up = gives_up,
                                             .ended = some_ended };
-    uint32_t count = q->count - q->first;
+    uint32_t count = q->count - q->first, max = PIECES_AT_ONCE;
+    if (q->given.len > GIVEN_BYTES_AT_ONCE / PIECES_AT_ONCE)
+        max = 1 + (uint32_t)(GIVEN_BYTES_AT_ONCE / q->given.len);
     if (count == 0) {
         q->done(q);
         return;
     }
-    q->fan = (struct fan_out){ .ops = &ops,
-                               .ns = q->ns,
-                               .count = count < PIECES_AT_ONCE ? count : PIECES_AT_ONCE,
-                               .deadline = q->deadline };
+    q->fan = (struct fan_out){
+        .ops = &ops, .ns = q->ns, .count = count < max ? count : max, .deadline = q->deadline
+    };
     txn_fan_out(q->txn, &q->fan);
 }
 

@@ -17,8 +17,9 @@ struct node_apps;
 struct region_apps_question {
     struct node_txn *txn;
     uint32_t ns;
-    uint64_t at_least, known; /* these three as in a RegionAppRequest */
-    bool wants_app;
+    uint64_t at_least, known; /* these five as in a RegionAppRequest */
+    bool wants_app, of_libraries;
+    struct bytes given;
     uint64_t deadline; /* 0: that of a step, for each few regions */
     /* `pieces` then has those without an answer, and `fan.why` may have the reason. May free the question, or ask it
      * again. */

@@ -2,14 +2,37 @@
 #include "call.h"
 
 #include "base/codec.h"
+#include "base/container.h"
 #include "base/duration.h"
 #include "base/must.h"
+#include "storage/apps.h"
 
 enum { RETRY_DOUBLINGS = 8 }; /* of the pause after a timer has failed */
 /* The room of a batch, besides that in struct txn_limits. It suffices for the default budget of procedures. */
 enum { SMALL_MEMORY_BYTES = 32 << 20, SMALL_READ_BYTES = 16 << 20 };
 #define SMALL_CPU_NS                                                                               \
     (400 * MS) /* only a backstop: its instructions take half of that on a slow machine */
+
+static err_t read_libraries(struct script_app_libraries *source, uint64_t known, uint64_t *version,
+                            struct buf *ret, struct err *e)
+{
+    struct procedure_libraries *l = container_of(source, struct procedure_libraries, source);
+    struct buf row = { 0 };
+    err_t rc = ERR_OK;
+    if (l->region != 0 && l->version == 0)
+        rc = storage_app_since(l->store, l->region, l->ns, STORAGE_APP_LIBRARIES, &l->version, e);
+    *version = l->version;
+    if (rc != ERR_OK || l->version <= known)
+        return rc;
+    struct storage_app app;
+    rc = storage_app_read(l->store, l->region, l->ns, STORAGE_APP_LIBRARIES, &row, e);
+    if (storage_app_decode(buf_bytes(&row), &app))
+        must_append(ret, app.files);
+    else
+        *version = 0; /* a merge has removed the rows meanwhile */
+    buf_free(&row);
+    return rc;
+}
 
 err_t procedure_stage_open(struct node_procedures *p, uint32_t ns, bool needs_time, bool needs_app,
                            struct procedure_stage *ret, struct err *e)
@@ -44,6 +67,7 @@ err_t procedure_stage_open(struct node_procedures *p, uint32_t ns, bool needs_ti
     *ret = (struct procedure_stage){ .env = n->env,
                                      .app = app,
                                      .is_redis = is_redis,
+                                     .libraries = { { read_libraries }, n->store, .ns = ns },
                                      .lacks_time = lacks_time,
                                      .limits = { .now = lacks_time ? region_hlc(n->regions) : now,
                                                  .store = n->node_id,
@@ -150,7 +174,7 @@ static void sample_keys(struct procedure_call *c, const struct procedure_stage *
         hot_note(&c->sample, c->ns, writes[i].key, HOT_WRITE);
 }
 
-static uint64_t run_procedure(struct procedure_states *states, const struct procedure_stage *stage,
+static uint64_t run_procedure(struct procedure_states *states, struct procedure_stage *stage,
                               struct procedure_call *c, struct bytes arguments)
 {
     struct script_app *app;
@@ -172,6 +196,7 @@ static uint64_t run_procedure(struct procedure_states *states, const struct proc
             c->message != NULL && c->id[0] == 0 && script_app_is_builtin(c->report.procedure),
         .is_redis = stage->is_redis,
         .region = stage->region,
+        .libraries = &stage->libraries.source,
         .room = stage->is_large ? NULL : &stage->room,
         .stop = stage->is_large ? &states->workers->stop : NULL,
         .no_files = stage->no_files.code != ERR_OK ? &stage->no_files : NULL,
@@ -192,6 +217,7 @@ static uint64_t run_procedure(struct procedure_states *states, const struct proc
     c->last.has_used_app = call.has_used_files || !script_app_is_builtin(call.procedure);
     c->last.needs_batch = call.needs_batch;
     c->last.waits_for = call.waits_for;
+    c->last.libraries_version = call.libraries_version;
     if (stage->app.needs_regions && stage->no_files.code == ERR_SERVER_IS_BUSY &&
         c->last.has_used_app)
         c->last.kind = PROCEDURE_OLD_APP;
@@ -208,7 +234,7 @@ static uint64_t run_procedure(struct procedure_states *states, const struct proc
 }
 
 /* The timer goes in the commit of its call. If that has failed, the timer is set again instead. */
-static uint64_t run_timer(struct procedure_states *states, const struct procedure_stage *stage,
+static uint64_t run_timer(struct procedure_states *states, struct procedure_stage *stage,
                           struct procedure_call *c)
 {
     struct txn_draft *d = stage->draft;
@@ -250,7 +276,7 @@ static uint64_t run_timer(struct procedure_states *states, const struct procedur
     return instructions;
 }
 
-uint64_t procedure_run(struct procedure_states *states, const struct procedure_stage *stage,
+uint64_t procedure_run(struct procedure_states *states, struct procedure_stage *stage,
                        struct procedure_call *c)
 {
     struct procedure_report *report = &c->report;
@@ -260,6 +286,7 @@ uint64_t procedure_run(struct procedure_states *states, const struct procedure_s
     buf_clear(&c->last.log);
     buf_clear(&c->last.events);
     c->last.has_read_time = c->last.has_used_app = false;
+    c->last.libraries_version = 0;
     txn_draft_begin(stage->draft, &stage->limits);
     uint64_t instructions = c->message != NULL
                                 ? run_procedure(states, stage, c, from_pb(c->message->arguments))

@@ -1,43 +1,162 @@
-/* The lease on the version of a database's libraries (lua/redis/functions.lua).
+/* Copies the libraries of each database from their row (lua/redis/functions.lua) into all its regions, where FCALL
+ * finds them. They travel there like the revision of an app (storage/apps.h).
  *
- *   a call begins, and reads version 1   |-------- LEASE_NS: FCALLs of this node may use version 1 --------|
- *   FUNCTION LOAD commits version 2           |--------------------- its reply waits ------------------------|
+ *   FUNCTION, or a timer --> a call reads the row --new version--> asks all regions --> gives it to those that lack it
+ *                                 ^------------------------------------------------------------'
  *
- * A lease counts from before the read, and the wait from after the commit. So when a change is answered, no node has an
- * earlier version. That needs no messages, and holds if the clocks' rates differ by less than a tenth. */
+ * Every node does this, so a change is completed after a crash or a cut, and a restore gets its copies. */
 #include "redis_int.h"
 
-#define LEASE_NS (500 * MS)
+#include <assert.h>
 
-static struct redis_functions *functions_of(struct redis_conn *c)
+#include "base/msgpack.h"
+#include "pd/version.h"
+#include "procedure/region_apps.h"
+#include "storage/apps.h"
+
+#define IDLE_NS  (30 * SECOND)
+#define RETRY_NS (5 * SECOND)
+
+struct redis_spread {
+    struct node_redis *owner;
+    struct redis_call call;
+    struct region_apps_question question; /* `at_least` is the newest version that was read */
+    struct buf copy;                      /* of that version, until all regions have it */
+    uint64_t everywhere;                  /* a version that all regions have */
+    struct env_timer timer;
+    bool is_running;
+};
+
+static void rest(struct redis_spread *s)
 {
-    struct redis_functions *f = &c->owner->databases[c->session.database].functions;
-    if (f->ns != c->call.ns)
-        *f = (struct redis_functions){ .ns = c->call.ns };
-    return f;
+    s->is_running = false;
+    if (s->owner->state < REDIS_STOPPED)
+        env_timer_start(s->owner->env, &s->timer, s->question.count > 0 ? RETRY_NS : IDLE_NS);
 }
 
-struct bytes redis_functions_version(struct redis_conn *c)
+static void read_row(struct redis_spread *s, uint64_t stale_ms)
 {
-    struct redis_functions *f = functions_of(c);
-    uint64_t now = env_now(c->owner->env);
-    if (now < f->renew_at && now < f->until)
-        return BYTES(f->version);
-    f->renew_at = now + LEASE_NS / 4; /* this FCALL renews the lease, while the others go on */
-    return BYTES("");
+    struct node_redis *r = s->owner;
+    uint32_t ns;
+    if (r->state >= REDIS_STOPPED ||
+        node_pd_client_version(r->node->pd_client) < PD_VERSION_REGION_APPS ||
+        redis_find_database(r, (uint32_t)(s - r->spreads), &ns, &(struct err){ 0 }) != ERR_OK) {
+        rest(s);
+        return;
+    }
+    if (ns != s->call.ns) {
+        region_apps_free(&s->question);
+        s->everywhere = 0;
+    }
+    struct msgpack_writer w = { redis_call_arguments(&s->call), ERR_OK };
+    msgpack_put_list(&w, 4);
+    msgpack_put_str(&w, BYTES("libraries"));
+    msgpack_put_uint(&w, s->question.at_least);
+    msgpack_put_uint(&w, s->everywhere);
+    msgpack_put_uint(&w, s->question.newest);
+    must(w.rc);
+    s->call.ns = ns;
+    s->call.stale_ms = stale_ms;
+    s->is_running = true;
+    redis_call_start(&r->caller, &s->call);
 }
 
-uint64_t redis_functions_note(struct redis_conn *c, struct bytes version)
+/* The first round for a version carries no copy, because usually another node has given it. */
+static void regions_answered(struct region_apps_question *q)
 {
-    struct redis_functions *f = functions_of(c);
-    uint64_t now = env_now(c->owner->env), until = c->call.began + LEASE_NS;
-    if (!bytes_equal(version, BYTES(f->version))) {
-        *f = (struct redis_functions){ .ns = f->ns, .settled_at = now + LEASE_NS + LEASE_NS / 8 };
-        snprintf(f->version, sizeof f->version, "%.*s", RESP_QUOTE(version));
+    struct redis_spread *s = container_of(q, struct redis_spread, question);
+    bool has_failed = q->count > 0 && q->given.len > 0;
+    if (q->count == 0) {
+        s->everywhere = q->at_least;
+        buf_free(&s->copy);
     }
-    if (until > f->until) {
-        f->until = until;
-        f->renew_at = until - LEASE_NS / 2;
+    q->given = buf_bytes(&s->copy);
+    if (has_failed)
+        rest(s);
+    else
+        read_row(s, /* stale_ms */ 0);
+}
+
+static void row_read(struct redis_call *call, err_t rc, struct bytes results)
+{
+    struct redis_spread *s = container_of(call, struct redis_spread, call);
+    struct region_apps_question *q = &s->question;
+    struct msgpack_token list, version, row;
+    if (rc == ERR_OK && msgpack_next(&results, &list) && msgpack_next(&results, &version) &&
+        msgpack_next(&results, &row)) {
+        region_apps_free(q);
+        *q = (struct region_apps_question){ .txn = s->owner->txn,
+                                            .ns = call->ns,
+                                            .at_least = version.u64,
+                                            .of_libraries = true,
+                                            .done = regions_answered };
+        region_apps_add(q, &(struct txn_span){ .start = BYTES("") });
+        buf_clear(&s->copy);
+        storage_app_encode(
+            &(struct storage_app){ version.u64, STORAGE_LIBRARIES_REVISION, row.bytes }, &s->copy);
     }
-    return f->settled_at > now ? f->settled_at - now : 0;
+    if (q->count > 0 && s->owner->state < REDIS_STOPPED)
+        region_apps_ask(q);
+    else
+        rest(s);
+}
+
+/* A stale read wakes no region. */
+static void rest_ended(struct env_timer *timer)
+{
+    struct redis_spread *s = container_of(timer, struct redis_spread, timer);
+    if (!s->is_running)
+        read_row(s, /* stale_ms */ IDLE_NS / MS);
+}
+
+bool redis_functions_spread(struct redis_conn *c, uint64_t version, struct err *why)
+{
+    struct redis_spread *s = &c->owner->spreads[c->session.database];
+    struct kv_route route;
+    char which[40] = "a region";
+    if (s->call.ns == c->call.ns && s->everywhere >= version)
+        return true;
+    if (!s->is_running)
+        read_row(s, /* stale_ms */ 0);
+    if (s->question.count > 0 &&
+        node_routes_find_row(c->owner->node, s->call.ns, buf_bytes(&s->question.pieces[0].rest),
+                             &route))
+        snprintf(which, sizeof which, "region %llu", (unsigned long long)route.region_id);
+    err_set(
+        why, ERR_UNAVAILABLE,
+        "the libraries are saved, but only partly in force: %s has not confirmed them, so FCALL may run earlier "
+        "code. They reach it when most of its replicas are back: see flotilla region check",
+        which);
+    return false;
+}
+
+void redis_functions_start(struct node_redis *r)
+{
+    r->spreads = must_calloc(r->database_count, sizeof *r->spreads);
+    for (struct redis_spread *s = r->spreads; s < r->spreads + r->database_count; s++) {
+        *s = (struct redis_spread){ r, { .user = "", .done = row_read }, .timer.fire = rest_ended };
+        must_append(&s->call.home, bytes_from("\0\1libraries", 11));
+        rest(s);
+    }
+}
+
+void redis_functions_stop(struct node_redis *r)
+{
+    for (uint32_t i = 0; r->spreads != NULL && i < r->database_count; i++) {
+        env_timer_stop(r->env, &r->spreads[i].timer);
+        redis_call_abandon(&r->spreads[i].call);
+    }
+}
+
+void redis_functions_free(struct node_redis *r)
+{
+    for (uint32_t i = 0; r->spreads != NULL && i < r->database_count; i++) {
+        struct redis_spread *s = &r->spreads[i];
+        assert(!s->is_running);
+        region_apps_free(&s->question);
+        buf_free(&s->copy);
+        buf_free(&s->call.home);
+        buf_free(&s->call.body);
+    }
+    free(r->spreads);
 }

@@ -44,6 +44,7 @@ err_t node_redis_listen(struct node_redis *r, struct err *e)
     r->conns.room = must_malloc(REDIS_LARGE);
     redis_commands_init(r);
     redis_reset_counts(r);
+    redis_functions_start(r);
     logger_info(r->node->log, "serving the Redis protocol", logger_text("address", r->address),
                 logger_text("databases", config->redis.databases),
                 logger_u64("connections_max", r->conns.max));
@@ -156,6 +157,7 @@ void node_redis_stop(struct node_redis *r)
     redis_feed_stop(r);
     redis_events_stop(r);
     redis_census_stop(r);
+    redis_functions_stop(r);
     env_timer_stop(r->env, &r->memory.wake);
     env_timer_stop(r->env, &r->memory.tick);
 }
@@ -164,6 +166,7 @@ void node_redis_free(struct node_redis *r)
 {
     if (r == NULL)
         return;
+    redis_functions_free(r);
     r->state = REDIS_FREED;
     r->node = NULL;
     redis_check_end(r);

@@ -36,15 +36,10 @@ struct node_redis {
     struct redis_database {
         struct bytes name; /* in the node's config */
         uint32_t ns;       /* 0: not looked up yet */
-        struct redis_functions {
-            uint32_t ns;
-            char version[48];
-            uint64_t until, renew_at,
-                settled_at; /* env_now(); the last: all earlier leases have ended */
-        } functions;
     } databases[REDIS_DATABASES_MAX];
     uint32_t database_count;
-    struct map commands; /* struct redis_command, by name */
+    struct redis_spread *spreads; /* for each database; NULL: the node does not listen */
+    struct map commands;          /* struct redis_command, by name */
     struct redis_command *command_memory;
     size_t command_count;
     struct redis_counts *counts;
@@ -364,10 +359,12 @@ void redis_exec(struct redis_conn *c, struct resp_command args);
 
 /* ---- functions.c ---- */
 
-/* Returns the version of the libraries for the connection's next call. Empty: the call must read it. */
-struct bytes redis_functions_version(struct redis_conn *c);
-/* Takes a lease on the version that its call has returned. Returns how long nodes may still use an earlier one. */
-uint64_t redis_functions_note(struct redis_conn *c, struct bytes version);
+void redis_functions_start(struct node_redis *r);
+void redis_functions_stop(struct node_redis *r);
+void redis_functions_free(struct node_redis *r); /* after node_txn_stop() */
+/* Returns true if every region has this version of the libraries of the connection's last call, or a later one.
+ * Otherwise it has them copied, and `why` says what holds that up. */
+bool redis_functions_spread(struct redis_conn *c, uint64_t version, struct err *why);
 
 /* ---- questions.c ---- */
 

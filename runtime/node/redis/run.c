@@ -19,7 +19,8 @@ enum {
     UNREAD_MAX = 4 << 20,    /* bytes of replies after which commands wait */
     ROUND_MS = 3000, /* of a wait; then the call needs a new number, and rights are checked again */
 };
-#define STALL_NS (20 * MS)
+#define STALL_NS       (20 * MS)
+#define SPREAD_POLL_NS (10 * MS)
 /* What a user without a right to the database is charged for each command of a call, and for each byte. */
 #define OUTSIDER_COMMAND_NS (1 * MS)
 #define OUTSIDER_BYTE_NS    UINT64_C(4000)
@@ -243,13 +244,43 @@ static void take_results(struct redis_conn *c, struct bytes results)
         take_more(c, results);
 }
 
-static void leases_ended(struct env_timer *timer)
+/* Returns the map `more` of a call's results. */
+static struct bytes more_of(struct bytes results)
+{
+    for (int i = 0; i < 3; i++) /* the list, `replies` and `done` */
+        next_token(&results);
+    return results;
+}
+
+/* Returns false if the results must wait until all regions have the libraries. */
+static bool is_in_force(struct redis_conn *c, struct bytes results, struct err *why)
+{
+    struct bytes more = more_of(results), value;
+    return !find_entry(more, "functions", &value) ||
+           redis_functions_spread(c, next_number(&value), why) ||
+           !find_entry(more, "awaits_regions", &value);
+}
+
+static void await_regions(struct env_timer *timer)
 {
     struct redis_conn *c = container_of(timer, struct redis_conn, timer);
+    struct err why;
+    bool is_done = is_in_force(c, buf_bytes(&c->progress.outcome), &why);
+    if (!is_done && env_now(c->owner->env) < c->call.deadline) {
+        env_timer_start(c->owner->env, timer, SPREAD_POLL_NS);
+        return;
+    }
     struct buf results = buf_take(&c->progress.outcome);
     c->is_busy = false;
     c->is_advancing = true;
-    take_results(c, buf_bytes(&results));
+    if (is_done) {
+        take_results(c, buf_bytes(&results));
+    } else if (is_in_block(c)) { /* an error reply would say that nothing was done */
+        redis_conn_end(c);
+    } else {
+        c->call_count = 1; /* Lua has run no other command */
+        fail_call(c, "ERR ", BYTES(why.msg));
+    }
     c->is_advancing = false;
     buf_free(&results);
     redis_advance(c);
@@ -258,23 +289,19 @@ static void leases_ended(struct env_timer *timer)
 /* Returns true if the results are no replies yet: a script has a question, or the libraries have changed. */
 static bool defer_results(struct redis_conn *c, struct bytes results)
 {
-    struct bytes more = results, value;
-    for (int i = 0; i < 3; i++) /* the list, `replies` and `done` */
-        next_token(&more);
-    if (find_entry(more, "question", &value)) {
+    struct bytes value;
+    struct err why;
+    if (find_entry(more_of(results), "question", &value)) {
         take_command(value, &c->progress.question);
         c->call_max = 1; /* answers last only for the first command */
         return true;
     }
-    if (!find_entry(more, "functions", &value))
-        return false;
-    uint64_t ns = redis_functions_note(c, next_token(&value).bytes);
-    if (ns == 0 || !find_entry(more, "outlasts_leases", &value))
+    if (is_in_force(c, results, &why))
         return false;
     buf_clear(&c->progress.outcome);
     must_append(&c->progress.outcome, results);
-    redis_pause(c, ns);
-    c->timer.fire = leases_ended;
+    redis_pause(c, SPREAD_POLL_NS);
+    c->timer.fire = await_regions;
     return true;
 }
 

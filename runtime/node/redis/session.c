@@ -169,9 +169,6 @@ void redis_put_session(struct redis_conn *c, struct bytes commands, unsigned fla
         msgpack_put_bool(add_entry(&session, "other_databases"), true);
         msgpack_put_uint(add_entry(&session, "database"), c->session.database);
     }
-    struct bytes version = (flags & REDIS_IS_FCALL) != 0 ? redis_functions_version(c) : BYTES("");
-    if (version.len > 0)
-        msgpack_put_str(add_entry(&session, "functions"), version);
     if (c->progress.answer_count > 0) {
         msgpack_put_list(add_entry(&session, "answers"), 2 * (size_t)c->progress.answer_count);
         msgpack_put_raw(&w, buf_bytes(&c->progress.answers));

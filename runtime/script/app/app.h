@@ -113,6 +113,13 @@ struct script_app_revision {
     bool is_alone;    /* the call reads only committed rows */
 };
 
+/* The copy of a Redis database's libraries in the region of a call's home. */
+struct script_app_libraries {
+    /* Sets `version`; 0: there is no copy. Appends the copy to `ret` if it is newer than `known`. */
+    err_t (*read)(struct script_app_libraries *self, uint64_t known, uint64_t *version,
+                  struct buf *ret, struct err *e);
+};
+
 struct script_app_call {
     struct script_app_revision revision;
     struct bytes procedure;
@@ -135,6 +142,7 @@ struct script_app_call {
     const char *event_classes;
     struct buf *events;
     struct buf *stack; /* only for script_app_trace() */
+    struct script_app_libraries *libraries; /* NULL: there is no copy */
 
     bool is_known;       /* set by the call: the app has this procedure */
     bool is_read_only;   /* the procedure is declared so */
@@ -144,6 +152,7 @@ struct script_app_call {
     bool has_read_time;  /* a procedure has used tx.now or tx:unique() */
     uint64_t
         waits_for; /* a hash that is equal for calls with the same condition; 0: the arguments decide */
+    uint64_t libraries_version; /* of the copy, if SCRIPT_APP_REDIS has used it */
     uint64_t instructions;
 };
 /* Runs a procedure. After ERR_OK and ERR_CALL_REFUSED `result` is a MessagePack array: the results, or the reason.

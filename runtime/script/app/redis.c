@@ -223,6 +223,20 @@ static int l_has_procedure(lua_State *L)
     return 1;
 }
 
+static int l_libraries(lua_State *L)
+{
+    struct script_app *app = script_app_of(L);
+    struct script_app_call *call = app->run.call;
+    buf_clear(&app->text);
+    if (call->libraries != NULL &&
+        call->libraries->read(call->libraries, (uint64_t)luaL_checknumber(L, 1),
+                              &call->libraries_version, &app->text, &app->error) != ERR_OK)
+        script_app_leave(L, app, app->error.code);
+    lua_pushboolean(L, call->libraries_version != 0);
+    script_app_push_bytes(L, buf_bytes(&app->text));
+    return 2;
+}
+
 /* The procedure has the rights that it has in a call of its own. Its errors end the call. */
 static int l_procedure(lua_State *L)
 {
@@ -342,6 +356,7 @@ int script_app_redis_load(lua_State *L)
                                        { "wait_for", l_wait_for },
                                        { "has_procedure", l_has_procedure },
                                        { "procedure", l_procedure },
+                                       { "libraries", l_libraries },
                                        { "pack_msgpack", script_app_cmsgpack_pack },
                                        { "unpack_msgpack", script_app_cmsgpack_unpack },
                                        { "encode_json", script_app_cjson_encode },
