@@ -66,6 +66,9 @@ static const char *const app[][2] = {
                               "end" },
     { "procedures/look.lua",
       "return { read_only = true, run = function(tx, key) return (tx:get(key)) end }" },
+    { "procedures/pair.lua", "return { read_only = true, run = function(tx, key)\n"
+                             "  return tx:get(key) .. (tx:get('z') or '-') .. (tx:get('d') or '')\n"
+                             "end }" },
     { "procedures/ring.lua", "return function(tx, key) tx:add(key, 1) end" },
 };
 enum { FILES = sizeof app / sizeof *app };
@@ -568,6 +571,90 @@ TEST(call_over_regions_runs_again_if_an_expiry_that_it_has_read_is_extended)
     pass_step();
     CHECK_RESULT(response, "long");
     end_with("c=1 z=1 ");
+}
+
+TEST(call_over_regions_checks_its_keys_without_the_log)
+{
+    struct region_info before, after;
+    start_with_app();
+    commit(TXN(PUT("c", "1"), PUT("z", "2")), ERR_OK);
+    CHECK_RESULT(begin(NET_CALL, request("pair", "c", 1)), "12");
+    leader_at('z', &before);
+    CHECK_RESULT(begin(NET_CALL, request("pair", "c", 2)), "12");
+    leader_at('z', &after);
+    CHECK_EQ(after.last, before.last);
+    end_with("c=1 z=2 ");
+}
+
+/* Returns a call that has read "c" and "z", and waits at a lock on "d", which pass_step() ends without a change. */
+static struct bytes *begin_pair_before_d(void)
+{
+    commit(TXN(PUT("c", "1"), PUT("z", "2")), ERR_OK);
+    CHECK_RESULT(begin(NET_CALL, request("pair", "c", 1)), "12");
+    trap = (struct trap){ .kind = TXN_DECIDE, .key = "d" };
+    begin(NET_TXN, TXN(WRITE(DELETE, "d"), WRITE(DELETE, "p")));
+    struct bytes *response = begin(NET_CALL, request("pair", "c", 2));
+    CHECK(response->len == 0);
+    return response;
+}
+
+TEST(check_by_a_read_finds_a_change)
+{
+    start_with_app();
+    struct bytes *response = begin_pair_before_d();
+    commit(TXN(WRITE(DELETE, "z")), ERR_OK);
+    pass_step();
+    CHECK_RESULT(response, "1-");
+    end_with("c=1 ");
+}
+
+TEST(check_by_a_read_finds_the_lock_of_a_committed_write)
+{
+    start_with_app();
+    struct bytes *response = begin_pair_before_d();
+    struct trap decision = trap;
+    trap = (struct trap){ .kind = TXN_FINISH, .key = "z" };
+    commit(TXN(PUT("a", "4"), PUT("z", "4")), ERR_OK);
+    sim_cluster_run(cluster, 20 * MS);
+    struct trap finish = trap;
+    trap = decision;
+    pass_step();
+    sim_cluster_run(cluster, 200 * MS);
+    trap = finish;
+    pass_step();
+    CHECK_RESULT(response, "14");
+    end_with("a=4 c=1 z=4 ");
+}
+
+/* Asks a store to check for a call that two keys are absent, and returns the status. */
+static const char *check_absent(unsigned node, const char *first, const char *last)
+{
+    struct buf ops = { 0 }, body = { 0 }, message = { 0 };
+    struct bytes response = { 0 };
+    txn_put_op(&ops, &(struct txn_op){ BYTES(first), .check = TXN_CHECK_ABSENT });
+    txn_put_op(&ops, &(struct txn_op){ BYTES(last), .check = TXN_CHECK_ABSENT });
+    struct txn_step step = { TXN_COMMIT, .retention_s = 30, .version = 1, .ops = buf_bytes(&ops) };
+    CHECK_EQ(command_make_txn(&(struct command){ .namespace_id = NS }, &step, &body, NULL), ERR_OK);
+    PB_ENCODE(&message, PB(TxnStepRequest, .command = to_pb(buf_bytes(&body))));
+    node_ask_assertions(sim_cluster_node(cluster, node), NET_TXN_STEP, &message, answered,
+                        &response);
+    buf_free(&ops);
+    buf_free(&body);
+    return err_name(code_of(&response));
+}
+
+/* The store has a replica of the other region too, but that may be behind. */
+TEST(check_by_a_read_needs_the_leader_of_all_its_keys)
+{
+    struct region_info info;
+    start();
+    unsigned low = leader_at('c', &info);
+    const char *codes[] = { check_absent(low, "c", "d"), check_absent(low, "y", "z"),
+                            check_absent(low, "c", "z") };
+    CHECK_STR(codes[0], "OK");
+    CHECK_STR(codes[1], "NOT_LEADER");
+    CHECK_STR(codes[2], "EPOCH_NOT_MATCH");
+    end_with("");
 }
 
 TEST(call_over_regions_does_not_undo_a_touch)

@@ -40,22 +40,12 @@ function state.save(tx, name, stored) tx:put(keys.encode('.tables', name), msgpa
 
 local decoded = {} ---@type table<string, { value: string?, state: flotilla.TableState }>  the last one of each table
 
--- Over regions, the check of a key is an entry in its region's log, and that of a range is only a read.
----@param tx flotilla.Tx
----@param key string
----@return string?
-local function read(tx, key)
-  if tx:is_near(key) then return tx:get(key) end
-  local item = tx:scan { from = key, to = key .. '\0' }[1]
-  return item and item.value
-end
-
 -- Like load(), but cheaper. The result must not be changed.
 ---@param tx flotilla.Tx
 ---@param t flotilla.TableSchema
 ---@return flotilla.TableState
 local function peek(tx, t)
-  local value, last = read(tx, t.state_key), decoded[t.name]
+  local value, last = tx:get(t.state_key), decoded[t.name]
   if not last or last.value ~= value then
     last = { value = value, state = state.decode(value) }
     decoded[t.name] = last

@@ -16,7 +16,8 @@
  * expire. Its steps go in parts, which may take longer than a lock lasts. So the primary is locked first, and its
  * deadline is extended until the decision.
  *
- * Single keys are tested by a TXN_COMMIT without writes: one log entry for all keys of a region. */
+ * Single keys are tested by a TXN_COMMIT without writes: one log entry for all keys of a region. A call's step
+ * needs none if its region need not log a stamp: reads then prove as much as they do for a range (precheck.h). */
 #include "commit.h"
 
 #include <assert.h>
@@ -348,6 +349,8 @@ static void keys_validated(struct txn_send *s, err_t rc);
 static void validate_keys(struct attempt *a)
 {
     const struct txn_commit *c = a->commit;
+    /* Further parts go through the log, so that a leader's loop serves others between them. */
+    bool may_read = has_parts(a) && a->checked == NULL && a->committed == 0 && a->reach == 0;
     if (c->procedure != NULL && c->procedure->draft != NULL)
         txn_draft_next_checks(c->procedure->draft, &a->checked, c->txn->limits->part.ops,
                               &a->unwritten);
@@ -357,6 +360,7 @@ static void validate_keys(struct attempt *a)
     }
     struct txn_send *s = step(a, TXN_COMMIT, a->unwritten, keys_validated);
     s->step.number = a->committed;
+    s->above = may_read ? 0 : s->above;
     a->unwritten.count = 0;
     txn_send(c->txn, s);
 }

@@ -3,6 +3,7 @@
 #include "answer.h"
 #include "base/container.h"
 #include "base/must.h"
+#include "precheck.h"
 #include "proto/txnpb.h"
 #include "queues.h"
 #include "recheck.h"
@@ -92,6 +93,7 @@ struct proposed {
     struct bytes body;
     struct command command;
     struct region_write write;
+    struct txn_precheck precheck;
     struct txn_recheck recheck;
 };
 
@@ -139,6 +141,17 @@ static void proposed_ended(struct region_write *w)
     proposed_free(p);
 }
 
+static void prechecked(struct txn_precheck *c, bool has_passed)
+{
+    struct proposed *p = container_of(c, struct proposed, precheck);
+    if (!has_passed) {
+        region_propose(p->txn->node->regions, &p->write);
+        return;
+    }
+    NODE_ANSWER(&p->call, TxnStepResponse, .code = ERR_OK);
+    proposed_free(p);
+}
+
 void txn_handle_step(void *self, const struct node_call *call)
 {
     struct region_store *regions = ((struct node_txn *)self)->node->regions;
@@ -168,10 +181,13 @@ void txn_handle_step(void *self, const struct node_call *call)
     if (w->rc == ERR_OK &&
         (txn_overtakes_waiter(self, &p->command) || txn_is_reserved(self, &p->command, q->since)))
         w->rc = ERR_KEY_LOCKED;
-    if (w->rc == ERR_OK)
-        region_propose(regions, w);
-    else
+    p->precheck = (struct txn_precheck){ &p->command, w->deadline, .done = prechecked };
+    if (w->rc != ERR_OK)
         proposed_ended(w);
+    else if (q->hlc == 0)
+        txn_precheck(self, &p->precheck);
+    else
+        region_propose(regions, w);
 }
 
 /* ---- The sender --------------------------------------------------------------------------- */

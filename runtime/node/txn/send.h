@@ -23,7 +23,7 @@ struct txn_send {
     const struct txn_op *ops;          /* in the order of their keys */
     uint32_t count;                    /* may be 0 */
     uint64_t client_id, seq, answered; /* of an exactly-once write */
-    uint64_t above;                    /* the log entries get greater stamps */
+    uint64_t above;                    /* the log entries get greater stamps; 0: see precheck.h */
     uint64_t since;                    /* for reserve.h */
     uint64_t deadline;                 /* 0, or later than `step_ms` from now: that limit */
     struct bytes trace;

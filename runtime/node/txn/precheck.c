@@ -1,0 +1,66 @@
+#include "precheck.h"
+
+#include "base/codec.h"
+#include "base/container.h"
+
+/* Returns the region of this store that serves the key; 0: none. */
+static uint64_t region_of(const struct txn_precheck *c, struct bytes key)
+{
+    uint8_t room[REGION_KEY_MAX], *at = room;
+    struct region_info region;
+    put_u32_be(&at, c->command->namespace_id);
+    put_bytes(&at, key);
+    err_t rc =
+        region_info_at(c->txn->node->regions, bytes_from(room, (size_t)(at - room)), &region);
+    return rc == ERR_OK && !region.fenced ? region.id : 0;
+}
+
+/* True if apply would pass the op, and change nothing. */
+static bool passes(const struct txn_precheck *c, const struct txn_op *op, struct buf *stored)
+{
+    const struct node *n = c->txn->node;
+    struct txn_row row = { 0 };
+    struct err e;
+    uint64_t version;
+    buf_clear(stored);
+    err_t rc = storage_read(n->store, /* cas */ true, c->command->namespace_id, op->key,
+                            /* cached_only */ true, &version, stored, &e);
+    if (rc == ERR_OK ? !txn_row_decode(version, buf_bytes(stored), &row) : rc != ERR_NOT_FOUND)
+        return false;
+    uint64_t floor = row.changed != 0 ? 0 : txn_floor(region_hlc(n->regions), c->step.retention_s);
+    return op->write == 0 && row.lock.attempt == 0 && !txn_row_is_overdue(&row, c->step.version) &&
+           txn_check_holds(op, &row, floor);
+}
+
+/* This runs on the loop, so it reads no more bytes than a part has. */
+static void read_rows(struct region_barrier *b)
+{
+    struct txn_precheck *c = container_of(b, struct txn_precheck, barrier);
+    const struct command *command = c->command;
+    struct buf stored = { 0 };
+    struct txn_op op;
+    struct err e;
+    uint32_t retention_s;
+    bool has_passed =
+        b->rc == ERR_OK && region_of(c, command->key) == b->region_id &&
+        region_of(c, command->last_key) == b->region_id &&
+        node_txn_check_namespace(c->txn, command->namespace_id, &retention_s, &e) == ERR_OK;
+    for (size_t bytes = 0; has_passed && txn_take_op(&c->step.ops, &op); bytes += stored.len)
+        has_passed = bytes <= c->txn->limits->part.bytes && passes(c, &op, &stored);
+    buf_free(&stored);
+    c->done(c, has_passed);
+}
+
+void txn_precheck(struct node_txn *t, struct txn_precheck *c)
+{
+    c->txn = t;
+    if (!txn_step_decode(c->command->value, &c->step) || c->step.kind != TXN_COMMIT ||
+        c->step.version == 0) {
+        c->done(c, /* has_passed */ false);
+        return;
+    }
+    c->barrier = (struct region_barrier){ .region_id = region_of(c, c->command->key),
+                                          .deadline = c->deadline,
+                                          .done = read_rows };
+    region_barrier(t->node->regions, &c->barrier);
+}
