@@ -3,7 +3,7 @@ local continents = require 'spec.sim.continents'
 local core = require 'flotilla.simcore'
 local sim = require 'flotilla.sim'
 
-for _, name in ipairs { 'replay', 'readable_key', 'distances', 'rules.scopes' } do
+for _, name in ipairs { 'replay', 'readable_key', 'distances', 'rules.scopes', 'rules.ranges', 'rules.records' } do
   package.loaded['lib.' .. name] = dofile('lua/lib/' .. name:gsub('%.', '/') .. '.lua')
 end
 package.loaded.survival = dofile 'cli/lua/survival.lua'
@@ -141,6 +141,14 @@ describe('context.round_trip_ms', function()
     c:settle()
     assert.same({ 'hkg' }, c:leaders('k/', 'zone'))
   end)
+
+  it('is what the errors for other ways to ask for a distance name', function()
+    c = sim.cluster {}
+    for _, wrong in ipairs { "context:round_trip_ms(store, 'a')", 'context.round_trip_ms(store, 2)', 'store.round_trips_ms[2]' } do
+      local text = rule(('prefer_leader = function(store, _, context) return -%s end'):format(wrong))
+      assert.error_matches(function() sim.cluster { rules = { x = text } } end, "rules/x.lua:1: .*context%.round_trip_ms%(store, 'fra'%)")
+    end
+  end)
 end)
 
 describe('a preview', function()
@@ -184,6 +192,18 @@ describe('a preview', function()
     assert.near(30, rows['all keys sin'].after.write_ms, 3) -- the other regions are idle
     local lost = preview(nil, { lose = { 6 } })['rule near sin']
     assert.is_true(lost.before.write_ms < 35 and lost.after.write_ms > 145)
+  end)
+
+  it('leaves out the records of Idempotency-Keys, which preferences do not place', function()
+    c = continents { rules = { near = rule [[may_hold = function(store) return store.labels.area ~= 'ap' end,
+      prefer_leader = function(store) return store.labels.zone == 'fra' end]] } }
+    c:namespace('http-idempotency-records', { mode = 'txn' })
+    c:script('rules/records.lua', [[return { scope = { namespace = 'http-idempotency-records' },
+      may_lead = function(store) return store.labels.area == 'us' end }]])
+    c:settle(80)
+    local rows = preview()
+    assert.near(0, rows['rule near fra'].before.read_ms, 1)
+    assert.near(0, rows['rule near fra'].after.read_ms, 1)
   end)
 
   it('has none for zones that are near each other', function()
