@@ -626,37 +626,6 @@ TEST(check_by_a_read_finds_the_lock_of_a_committed_write)
     end_with("a=4 c=1 z=4 ");
 }
 
-/* Asks a store to check for a call that two keys are absent, and returns the status. */
-static const char *check_absent(unsigned node, const char *first, const char *last)
-{
-    struct buf ops = { 0 }, body = { 0 }, message = { 0 };
-    struct bytes response = { 0 };
-    txn_put_op(&ops, &(struct txn_op){ BYTES(first), .check = TXN_CHECK_ABSENT });
-    txn_put_op(&ops, &(struct txn_op){ BYTES(last), .check = TXN_CHECK_ABSENT });
-    struct txn_step step = { TXN_COMMIT, .retention_s = 30, .version = 1, .ops = buf_bytes(&ops) };
-    CHECK_EQ(command_make_txn(&(struct command){ .namespace_id = NS }, &step, &body, NULL), ERR_OK);
-    PB_ENCODE(&message, PB(TxnStepRequest, .command = to_pb(buf_bytes(&body))));
-    node_ask_assertions(sim_cluster_node(cluster, node), NET_TXN_STEP, &message, answered,
-                        &response);
-    buf_free(&ops);
-    buf_free(&body);
-    return err_name(code_of(&response));
-}
-
-/* The store has a replica of the other region too, but that may be behind. */
-TEST(check_by_a_read_needs_the_leader_of_all_its_keys)
-{
-    struct region_info info;
-    start();
-    unsigned low = leader_at('c', &info);
-    const char *codes[] = { check_absent(low, "c", "d"), check_absent(low, "y", "z"),
-                            check_absent(low, "c", "z") };
-    CHECK_STR(codes[0], "OK");
-    CHECK_STR(codes[1], "NOT_LEADER");
-    CHECK_STR(codes[2], "EPOCH_NOT_MATCH");
-    end_with("");
-}
-
 TEST(call_over_regions_does_not_undo_a_touch)
 {
     start_with_app();

@@ -1,6 +1,8 @@
 /* Transactions over two regions, with faults of single steps. */
 #include "sim_cluster/cluster.h"
 
+#include "command.h"
+
 #include "testing/txn_fixture.inc"
 
 TEST(transactions_do_all_or_nothing)
@@ -498,6 +500,37 @@ TEST(store_refuses_one_lease_too_many)
     CHECK_EQ(commit_during_election(bytes_from("\0\0\0\2n", 5), TXN(further)), ERR_NOT_LEADER);
     sim_cluster_free(cluster);
     arena_free(&arena);
+}
+
+/* Asks a store to check for a call that two keys are absent, and returns the status. */
+static const char *check_absent(unsigned node, const char *first, const char *last)
+{
+    struct buf ops = { 0 }, body = { 0 }, message = { 0 };
+    struct bytes response = { 0 };
+    txn_put_op(&ops, &(struct txn_op){ BYTES(first), .check = TXN_CHECK_ABSENT });
+    txn_put_op(&ops, &(struct txn_op){ BYTES(last), .check = TXN_CHECK_ABSENT });
+    struct txn_step step = { TXN_COMMIT, .retention_s = 30, .version = 1, .ops = buf_bytes(&ops) };
+    CHECK_EQ(command_make_txn(&(struct command){ .namespace_id = NS }, &step, &body, NULL), ERR_OK);
+    PB_ENCODE(&message, PB(TxnStepRequest, .command = to_pb(buf_bytes(&body))));
+    node_ask_assertions(sim_cluster_node(cluster, node), NET_TXN_STEP, &message, answered,
+                        &response);
+    buf_free(&ops);
+    buf_free(&body);
+    return err_name(code_of(&response));
+}
+
+/* The store has a replica of the other region too, but that may be behind. */
+TEST(check_by_a_read_needs_the_leader_of_all_its_keys)
+{
+    struct region_info info;
+    start();
+    unsigned low = leader_of(cluster, bytes_from((uint8_t[]){ 0, 0, 0, NS, 'c' }, 5), &info);
+    const char *codes[] = { check_absent(low, "c", "d"), check_absent(low, "y", "z"),
+                            check_absent(low, "c", "z") };
+    CHECK_STR(codes[0], "OK");
+    CHECK_STR(codes[1], "NOT_LEADER");
+    CHECK_STR(codes[2], "EPOCH_NOT_MATCH");
+    end_with("");
 }
 
 TEST_MAIN()
