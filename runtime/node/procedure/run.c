@@ -218,6 +218,9 @@ static uint64_t run_timer(struct procedure_states *states, const struct procedur
     err_t rc = txn_draft_timer(d, c->home, &timer, &e);
     if (rc == ERR_OK && (timer.id == 0 || timer.due > stage->limits.now))
         rc = err_set(&e, ERR_CANCELLED, "no timer is due");
+    /* The stage may have been opened for another call, which needs no app. */
+    if (rc == ERR_OK && stage->no_files.code == ERR_NOT_FOUND && !stage->is_redis)
+        rc = err_set(&e, ERR_CANCELLED, "the timer waits for an app");
     if (rc == ERR_OK && !txn_timer_call(&timer, &procedure, &arguments))
         rc = err_set(&e, ERR_CORRUPTION, "the stored timer is damaged");
     if (rc == ERR_OK)
