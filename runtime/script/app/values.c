@@ -323,8 +323,10 @@ static int l_decode(lua_State *L)
     if (lua_type(L, 1) != LUA_TSTRING)
         script_app_raise(L, "msgpack.decode takes a string, not %s", luaL_typename(L, 1));
     struct bytes in = script_app_bytes(L, 1), rest = in;
-    script_limit_charge(L, in.len); /* each byte may be a token */
-    if (msgpack_skip(&rest, e) != ERR_OK)
+    err_t rc = msgpack_skip(&rest, e);
+    /* Each byte may be a token. If the value is unpacked, its tokens are paid for there. */
+    script_limit_charge(L, rc == ERR_OK && rest.len == 0 ? in.len / 8 : in.len);
+    if (rc != ERR_OK)
         script_app_raise(L, "msgpack.decode: %.200s", e->msg);
     if (rest.len > 0)
         script_app_raise(L, "msgpack.decode: %zu bytes follow the value", rest.len);
