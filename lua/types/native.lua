@@ -23,10 +23,10 @@ function native.undo() end
 ---@return any error
 function native.try(body) end
 
---- Calls `body` with the other arguments. An error in it ends the call, whatever pcall() is around it.
+--- Calls `body`. An error in it ends the call, whatever pcall() is around it. The call of must() itself can fail like any
+--- other, so writes that belong together need one `body`.
 ---@param body function
----@param ... any
-function native.must(body, ...) end
+function native.must(body) end
 
 ---@param key string
 ---@return string? next  the lowest key after it; nil: there is none

@@ -184,11 +184,68 @@ describe('a table', function()
     assert.equal(1, on('users.by_email', 'get', '1@x').id)
   end)
 
+  it('writes all or nothing where calls are nested too deep', function()
+    local app = open(declare(USERS, BY_CITY))
+    pcall(run, app, [[
+      local left = 20
+      db.users:get(tx, 0)
+      local function dive()
+        pcall(dive)
+        left = left - 1
+        if left > 0 then pcall(db.users.insert, db.users, tx, { id = left, email = 'e' }) end
+      end
+      dive()]])
+    assert.same({}, faults(app))
+    assert.is_true(count(app, 'users') > 0)
+  end)
+
+  it('finds a duplicate where the stack is nearly full', function()
+    local app, on = open(declare(USERS:gsub('age =', "data = 'table?', age ="), BY_EMAIL))
+    local data = {}
+    for _ = 1, 25 do data = { data } end
+    on('users', 'insert', { id = 0, email = 'e', data = data })
+    app:push { ['procedures/dive.lua'] = [[
+      local db = require 'tables'
+      return function(tx, last)
+        local depth = 0
+        local function dive()
+          depth = depth + 1
+          if depth ~= last then dive() else db.users:insert(tx, { id = last, email = 'e' }) end
+        end
+        local _, problem = pcall(dive)
+        return depth, type(problem) == 'table'
+      end]] }
+    local deepest = app:call('dive', 0)
+    for depth = deepest - 60, deepest do pcall(app.call, app, 'dive', depth) end
+    assert.same({ deepest - 60, true }, { app:call('dive', deepest - 60) })
+    assert.equal(1, count(app, 'users'))
+  end)
+
+  it('can change, index and check a row of the largest size', function()
+    local app, on = open(declare(USERS, BY_CITY))
+    fill(on, 100)
+    on('users', 'insert', { id = 101, email = ('x'):rep(959 * 1024) })
+    assert.equal(1, on('users', 'update', 101, { age = 1 }).age)
+    app:push { ['tables.lua'] = declare(USERS:gsub("'integer%?'", "'integer'"), "by_age = { 'age' }") }
+    app:run(1)
+    assert.same({ { ['users.by_age'] = 'ready' }, {} }, { stages(app), faults(app) })
+  end)
+
   it('stores what it has checked and indexed', function()
     local app, on = open()
     run(app, "db.users:insert(tx, setmetatable({ id = 1 }, { __index = { email = 'default' } }))")
     assert.same({ id = 1, email = 'default' }, on('users.by_email', 'get', 'default'))
     fails('the expiry of a row', run, app, 'db.users:update(tx, 1, {}, setmetatable({}, { __index = { ttl_ms = 1 } }))')
+    fails('the expiry of a row', run, app, 'db.users:update(tx, 1, {}, setmetatable({}, { __metatable = false }))')
+    for id, method in pairs { [10] = 'insert', [20] = 'put' } do
+      run(app, ([[
+        local last = %d - 1
+        local function default(_, name)
+          if name == 'id' then last = last + 1 return last end
+        end
+        db.users:%s(tx, setmetatable({ email = 'e' .. last }, { __index = default, __metatable = false }))]]):format(id, method))
+      assert.same({ id = id, email = 'e' .. id - 1 }, on('users', 'get', id))
+    end
   end)
 
   it('allows a missing value twice in a unique index', function()

@@ -16,6 +16,7 @@ local encode, null = keys.encode, json.null
 function entries.decode(value)
   if not value then return nil end
   local is_decoded, row = pcall(msgpack.decode, value)
+  if not is_decoded and row:find('stack overflow', 1, true) then error(row, 0) end -- that says nothing about the value
   return is_decoded and type(row) == 'table' and row or nil
 end
 

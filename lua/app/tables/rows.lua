@@ -44,22 +44,24 @@ local function id_of(t, ...)
   return encode(...)
 end
 
--- Checks a whole row, and returns its id.
+-- Checks a whole row. One with a metatable is read only once, because its __index may give other values later.
 ---@param t flotilla.TableSchema
 ---@param row any
----@return string
+---@return string id
+---@return table row  without a metatable
 local function check_row(t, row)
   if type(row) ~= 'table' then error(('a row of %s is a table of its fields, not %s'):format(t.name, fields.show(row)), 0) end
   local kinds, names, id = t.fields, t.names, ''
   for name, x in pairs(row) do
     if not kinds[name] then fields.check(t, name, x) end
   end
+  if getmetatable(row) ~= nil then row = rows.present(t, row) end
   for i = 1, #names do
     local name = names[i]
     if not allows[kinds[name]](row[name]) then fields.check(t, name, row[name]) end
   end
   for i = 1, #t.key do id = id .. encode(row[t.key[i]]) end
-  return id
+  return id, row
 end
 
 local DUPLICATE = { __tostring = function(problem) return problem.code .. ': ' .. problem.message end, __metatable = false }
@@ -77,7 +79,7 @@ end
 ---@param t flotilla.TableSchema
 ---@param expiry any
 local function check_expiry(t, expiry)
-  local is_valid, count = type(expiry) == 'table' and not getmetatable(expiry), 0
+  local is_valid, count = type(expiry) == 'table' and getmetatable(expiry) == nil, 0
   for name, x in pairs(is_valid and expiry or NONE) do
     if name ~= 'keep' then
       count = count + 1
@@ -115,16 +117,8 @@ local function delete_entries(tx, indexes, id, old, new)
   end
 end
 
----@param tx flotilla.Tx
----@param added string[]  the keys of entries
----@param id string
----@param expiry flotilla.TxExpiry?
-local function put_entries(tx, added, id, expiry)
-  for i = 1, #added do tx:put(added[i], id, expiry) end
-end
-
--- Writes a row. A procedure may catch an error and go on. So all checks come first, and after the first write any error,
--- such as that of too many writes, ends the call.
+-- Writes a row. A procedure may catch an error and go on. So all checks come first, and all writes are in one
+-- native.must(). There any error, such as that of too many writes, ends the call.
 ---@param tx flotilla.Tx
 ---@param t flotilla.TableSchema
 ---@param id string
@@ -149,9 +143,11 @@ local function write(tx, t, id, old, new, expiry)
       if not rival then added[#added + 1] = entry end
     end
   end
-  tx:put(key, value, expiry)
-  native.must(put_entries, tx, added, id, its_expiry)
-  if old then native.must(delete_entries, tx, indexes, id, old, new) end
+  native.must(function()
+    tx:put(key, value, expiry)
+    for i = 1, #added do tx:put(added[i], id, its_expiry) end
+    if old then delete_entries(tx, indexes, id, old, new) end
+  end)
 end
 
 ---@param tx flotilla.Tx
@@ -169,9 +165,9 @@ end
 ---@param row table
 ---@param expiry flotilla.TxExpiry?
 function rows.insert(tx, t, row, expiry)
-  local id = check_row(t, row)
-  if tx:get(t.prefix .. id) then raise_duplicate(t, t.key, row) end
-  write(tx, t, id, nil, getmetatable(row) and rows.present(t, row) or row, expiry) -- MessagePack ignores __index
+  local id, new = check_row(t, row)
+  if tx:get(t.prefix .. id) then raise_duplicate(t, t.key, new) end
+  write(tx, t, id, nil, new, expiry)
 end
 
 ---@param tx flotilla.Tx
@@ -179,8 +175,8 @@ end
 ---@param row table
 ---@param expiry flotilla.TxExpiry?
 function rows.put(tx, t, row, expiry)
-  local id = check_row(t, row)
-  local old, new = entries.decode(tx:get(t.prefix .. id)), rows.present(t, row)
+  local id, checked = check_row(t, row)
+  local old, new = entries.decode(tx:get(t.prefix .. id)), rows.present(t, checked)
   for name, x in pairs(old or NONE) do
     if not t.fields[name] then new[name] = x end
   end
@@ -224,8 +220,10 @@ function rows.delete(tx, t, ...)
   local value = tx:get(t.prefix .. id)
   if not value then return nil end
   local old, indexes = entries.decode(value) or NONE, state.maintained(tx, t)
-  tx:delete(t.prefix .. id)
-  native.must(delete_entries, tx, indexes, id, old, nil)
+  native.must(function()
+    tx:delete(t.prefix .. id)
+    delete_entries(tx, indexes, id, old, nil)
+  end)
   return rows.present(t, old)
 end
 

@@ -129,7 +129,8 @@ static int l_must(lua_State *L)
 {
     struct script_app *app = running(L);
     luaL_checktype(L, 1, LUA_TFUNCTION);
-    script_app_call_or_leave(L, app, lua_gettop(L) - 1, app->run.is_trusted);
+    lua_settop(L, 1);
+    script_app_call_or_leave(L, app, /* argument_count */ 0, app->run.is_trusted);
     return 0;
 }
 
