@@ -93,6 +93,27 @@ declare_users string "by_email = { 'email', 'id' }"
 run 0 anna app push "$app" -n copy
 until_does anna app indexes -n copy
 
+case_of 'a build goes on in a restored copy'
+# No step has the budget to decode this list of 2^19 numbers, so the build stays in the middle of the rows.
+echo "return function(tx)
+  tx:put(require('flotilla.keys').encode('users', 350.5), string.char(221, 0, 8, 0, 0) .. ('1'):rep(2 ^ 19))
+end" >"$app/procedures/block.lua"
+run 0 anna app push "$app" -n copy
+run 0 anna call -n copy block
+declare_users string "$unique"
+run 0 anna app push "$app" -n copy
+until_says "('users', 350.5)" anna app status -n copy
+run 0 anna backup create "$tmp/half"
+run 0 anna restore "$tmp/half" --namespace copy --as half
+run 3 anna call -n half find e7
+errs 'is not ready'
+run 0 anna call -n half fill 1 1 changed
+run 0 anna kv delete -n half --parts "('users', 350.5)"
+until_does anna app indexes -n half
+says 701
+run 0 anna call -n half find changed
+is 1
+
 case_of 'a namespace of Redis has no tables'
 run 0 anna namespace create cache --mode redis
 run 1 anna app push "$app" -n cache

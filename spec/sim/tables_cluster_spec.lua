@@ -18,10 +18,29 @@ local PROCEDURES = {
       local ok, problem = pcall(db.users[method], db.users, tx, ...)
       return ok and 'done' or problem.code == 'ALREADY_EXISTS' and problem.field or error(problem)
     end]],
+  -- The same, when the call may write only `room` more bytes. It catches the error of that limit too.
+  ['procedures/cramped.lua'] = [[
+    return function(tx, room, ...)
+      local left, filler = 2 * 2 ^ 20 - 65 - room, ('x'):rep(2 ^ 10):rep(2 ^ 6) -- procedures.write_bytes, less the first write of a key
+      while left > 0 do
+        assert(pcall(tx.put, tx, 'x', filler:sub(1, left)), 'the limit has changed')
+        left = left - #filler
+      end
+      tx:delete 'x'
+      local ok, outcome = pcall(require 'procedures.write', tx, ...)
+      return ok and outcome or outcome.code == 'TOO_LARGE' and 'no room' or error(outcome)
+    end]],
   ['procedures/slow.lua'] = [[
     return function(tx, row)
       require('tables').users:insert(tx, row)
       for i = 1, 5000 do tx:get('\255' .. i) end
+    end]],
+  ['procedures/keep.lua'] = [[
+    return function(tx, id)
+      local users = require('tables').users
+      users:get(tx, id)
+      for i = 1, 5000 do tx:get('\255' .. i) end
+      return users:update(tx, id, {}, {})
     end]],
   ['procedures/old.lua'] = [[
     return function(tx, row)
@@ -165,6 +184,22 @@ describe('tables on a cluster', function()
     wait_for_stages(c, app, { by_city = 'ready' })
   end)
 
+  it('let timers wait, and not fail, while a command reads a namespace without an app', function()
+    c = sim.cluster { stores = 3 }
+    local app = c:app { ['procedures/later.lua'] = "return function(tx, i) if i then tx:schedule('k' .. i, 10000 + i, 'later') end end" }
+    for i = 1, 20 do app:call('later', i) end
+    c:ask('app.rollback', { namespace = 'app', to = 0 })
+    c:run(9.5)
+    local ends = c:now() + 1
+    app:callers(10, function()
+      while c:now() < ends do app:call('.table_report', 'status') end
+    end):wait()
+    local timers = c:admin('app.timers', { namespace = 'app' }).timers
+    for i = 1, 20 do assert.same({ true, 0 }, { timers[i].due_in_s < 0, timers[i].failures }) end
+    c:ask('app.rollback', { namespace = 'app', to = 1 })
+    c:wait(function() return not c:admin('app.timers', { namespace = 'app' }).timers[1] end)
+  end)
+
   -- Starts six stores without a policy. Region 1 has the states, and is on the stores 1 to 3. Returns an app without indexes.
   local function start_fixed()
     c = sim.cluster { stores = 6 }
@@ -219,6 +254,21 @@ describe('tables on a cluster', function()
     assert.equal(4, #audit(app))
   end)
 
+  it('revive no expired row whose unique value another has taken during the call', function()
+    local app = start_fixed()
+    app:push(revision { 'by_email' })
+    c:split(keys.encode 'users', 'app')
+    c:split(keys.encode('users', 2), 'app')
+    c:split(keys.encode 'users.by_email', 'app')
+    place('\255')
+    app:call('write', 'insert', { id = 1, email = 'e', age = 1 }, { ttl_ms = 300 })
+    local slow = app:start('keep', 1)
+    repeat app:run(0.1) until app:call('write', 'insert', { id = 2, email = 'e', age = 1 }) == 'done'
+    assert.is_false(slow.ended)
+    assert.is_nil(slow:wait())
+    assert.is_nil(audit(app)[1])
+  end)
+
   it('miss no row of a store that still runs the old revision under its lease', function()
     local app = start_fixed()
     local states = place(keys.encode '.jobs')
@@ -258,15 +308,22 @@ describe('tables on a cluster', function()
       app.timeout = 300
 
       -- Each caller owns some ids, so it knows their rows. A row that expires may be there or not.
-      local model, expires, is_over, writes = {}, {}, false, 0
+      local model, expires, is_over, writes, cramped = {}, {}, false, 0, 0
+      local function call(...)
+        if random(6) > 1 then return app:call('write', ...) end
+        local ok, outcome = pcall(app.call, app, 'cramped', random(400), ...)
+        if ok and outcome ~= 'no room' then return outcome end
+        assert(ok or outcome:find 'the call writes more than', outcome)
+        cramped = cramped + 1
+      end
       local function write(id)
         local row = { id = id, email = 'e' .. random(emails), city = any { 'a', 'b', 'c', false } or nil, age = random(9) }
         local method = any { 'insert', 'insert', 'put', 'update', 'update', 'delete' }
         local expiry = random(8) == 1 and { ttl_ms = random(4000) } or nil
         local field = any { 'email', 'age', 'age' }
-        local outcome = method == 'delete' and app:call('write', method, id) or
-          method == 'update' and app:call('write', method, id, { [field] = row[field] }) or app:call('write', method, row, expiry)
-        if method == 'insert' and outcome ~= 'no tables' and not expires[id] then assert.equal(model[id] ~= nil, outcome == 'id') end
+        local outcome = call(method, unpack(({ delete = { id }, update = { id, { [field] = row[field] } } })[method] or { row, expiry }))
+        if not outcome or outcome == 'no tables' then return end
+        if method == 'insert' and not expires[id] then assert.equal(model[id] ~= nil, outcome == 'id') end
         if outcome ~= 'done' then return end
         writes = writes + 1
         if method ~= 'update' then
@@ -317,6 +374,7 @@ describe('tables on a cluster', function()
       for id in pairs(model) do model[id] = not expires[id] and model[id] or nil end
       assert.same(model, (audit(app)))
       assert.is_true(writes > 50, 'too few writes')
+      assert.is_true(cramped > 0, 'no write has met a limit')
     end)
   end
 end)
