@@ -142,6 +142,39 @@ TEST(change_needs_no_store_that_is_down)
     end();
 }
 
+TEST(later_changes_do_not_hold_up_an_earlier_one)
+{
+    start(0);
+    const struct sent *first = send_to(0, LOAD(2));
+    for (unsigned i = 0; i < 100 && !first->has_ended; i++) {
+        send_to(0, i % 2 == 0 ? LOAD(3) : LOAD(4));
+        sim_cluster_run(cluster, 20 * MS);
+    }
+    CHECK_STR(first->reply, LOADED);
+    sim_cluster_run(cluster, 5 * SECOND);
+    end();
+}
+
+TEST(change_that_fails_does_not_blame_a_region_in_reach)
+{
+    char in_reach[40];
+    struct region_info first;
+    start(0);
+    CHECK(has_replica(0, KEY("a"), &first));
+    snprintf(in_reach, sizeof in_reach, "region %llu ", (unsigned long long)first.id);
+    cut();
+    const struct sent *failing = send_to(0, LOAD(2));
+    for (unsigned i = 0; !failing->has_ended; i++) {
+        CHECK(i < 100);
+        sim_cluster_run(cluster, 300 * MS);
+        send_to(0, i % 2 == 0 ? LOAD(3) : LOAD(4));
+    }
+    CHECK(strstr(failing->reply, "in force: region ") != NULL);
+    CHECK(strstr(failing->reply, in_reach) == NULL);
+    sim_cluster_run(cluster, 25 * SECOND);
+    end();
+}
+
 TEST(largest_libraries_fit_into_the_smallest_segments)
 {
     struct buf command = { 0 };

@@ -23,6 +23,7 @@ struct redis_spread {
     struct region_apps_question question; /* `at_least` is the newest version that was read */
     struct buf copy;                      /* of that version, until all regions have it */
     uint64_t everywhere;                  /* a version that all regions have */
+    uint64_t lacking;                     /* a region that has not taken its copy; 0: unknown */
     struct env_timer timer;
     bool is_running;
 };
@@ -46,7 +47,7 @@ static void read_row(struct redis_spread *s, uint64_t stale_ms)
     }
     if (ns != s->call.ns) {
         region_apps_free(&s->question);
-        s->everywhere = 0;
+        s->everywhere = s->lacking = 0;
     }
     struct msgpack_writer w = { redis_call_arguments(&s->call), ERR_OK };
     msgpack_put_list(&w, 4);
@@ -61,20 +62,35 @@ static void read_row(struct redis_spread *s, uint64_t stale_ms)
     redis_call_start(&r->caller, &s->call);
 }
 
-/* The first round for a version carries no copy, because usually another node has given it. */
+static void ask_regions(struct redis_spread *s)
+{
+    if (s->question.count > 0 && s->owner->state < REDIS_STOPPED)
+        region_apps_ask(&s->question);
+    else
+        rest(s);
+}
+
+/* The first round for a version carries no copy, because usually another node has given it. The second one follows
+ * without a look at the row: a stream of newer versions would otherwise keep all copies back. */
 static void regions_answered(struct region_apps_question *q)
 {
     struct redis_spread *s = container_of(q, struct redis_spread, question);
-    bool has_failed = q->count > 0 && q->given.len > 0;
+    struct kv_route route;
     if (q->count == 0) {
         s->everywhere = q->at_least;
+        s->lacking = 0;
+        q->given = BYTES("");
         buf_free(&s->copy);
-    }
-    q->given = buf_bytes(&s->copy);
-    if (has_failed)
-        rest(s);
-    else
         read_row(s, /* stale_ms */ 0);
+    } else if (q->given.len == 0) {
+        q->given = buf_bytes(&s->copy);
+        ask_regions(s);
+    } else {
+        bool is_known =
+            node_routes_find_row(s->owner->node, q->ns, buf_bytes(&q->pieces[0].rest), &route);
+        s->lacking = is_known ? route.region_id : 0;
+        rest(s);
+    }
 }
 
 static void row_read(struct redis_call *call, err_t rc, struct bytes results)
@@ -95,10 +111,7 @@ static void row_read(struct redis_call *call, err_t rc, struct bytes results)
         storage_app_encode(
             &(struct storage_app){ version.u64, STORAGE_LIBRARIES_REVISION, row.bytes }, &s->copy);
     }
-    if (q->count > 0 && s->owner->state < REDIS_STOPPED)
-        region_apps_ask(q);
-    else
-        rest(s);
+    ask_regions(s);
 }
 
 /* A stale read wakes no region. */
@@ -112,16 +125,13 @@ static void rest_ended(struct env_timer *timer)
 bool redis_functions_spread(struct redis_conn *c, uint64_t version, struct err *why)
 {
     struct redis_spread *s = &c->owner->spreads[c->session.database];
-    struct kv_route route;
     char which[40] = "a region";
     if (s->call.ns == c->call.ns && s->everywhere >= version)
         return true;
     if (!s->is_running)
         read_row(s, /* stale_ms */ 0);
-    if (s->question.count > 0 &&
-        node_routes_find_row(c->owner->node, s->call.ns, buf_bytes(&s->question.pieces[0].rest),
-                             &route))
-        snprintf(which, sizeof which, "region %llu", (unsigned long long)route.region_id);
+    if (s->lacking != 0)
+        snprintf(which, sizeof which, "region %llu", (unsigned long long)s->lacking);
     err_set(
         why, ERR_UNAVAILABLE,
         "the libraries are saved, but only partly in force: %s has not confirmed them, so FCALL may run earlier "
