@@ -94,6 +94,10 @@ static void propose(struct served *s)
                           .value = q->of_libraries
                                        ? from_pb(q->given)
                                        : node_apps_encoded(s->apps, q->namespace_id, q->at_least) };
+    if (q->of_libraries && q->given.len == 0) { /* the same request would fail again */
+        refuse(s, ERR_FAILED_PRECONDITION, "it needs a copy of the libraries");
+        return;
+    }
     if (s->command.value.len == 0 || s->body.len > 0) {
         refuse(s, ERR_SERVER_IS_BUSY, "its leader has not fetched the revision from the PD leader");
         return;
