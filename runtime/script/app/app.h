@@ -141,7 +141,7 @@ struct script_app_call {
     /* Keyspace notifications of these classes are appended to `events`. NULL: none are. */
     const char *event_classes;
     struct buf *events;
-    struct buf *stack; /* only for script_app_trace() */
+    struct buf *stack;                      /* only for script_app_trace() */
     struct script_app_libraries *libraries; /* NULL: there is no copy */
 
     bool is_known;       /* set by the call: the app has this procedure */
