@@ -26,18 +26,38 @@ describe('exact_numbers', function()
     "('%s'):format(x)", 'table.concat { x }', "(('?'):gsub('.', x))", "(('?'):gsub('.', { ['?'] = x }))", '40001234 .. 12341231',
     "((i64(1) .. x):sub(2))", 'string.sub(x, 1)', "string.match(x, '.*')", "table.concat({ '', '' }, x)", "(''):rep(2, x)",
     "-- a line of classic Mac OS\r'' .. x", 'tostring(setmetatable({}, { __tostring = function() return x end }))',
-    'setmetatable({}, { __concat = function(_, text) return text end }) .. x',
+    "'' .. setmetatable({}, { __concat = function() return x end }) .. ''", "((x .. i64(1)):sub(1, -2))",
+    "(function() if '' .. x then while x .. 1 do return '' .. x end end end)()",
   } do
     it('keeps the digits in ' .. expression, function()
       assert.equal('4000123412341231', app_of('return ' .. expression, SETTINGS):call('p', ID))
     end)
   end
 
+  it('keeps the digits in an error', function()
+    for _, body in ipairs { 'error(x)', 'error { message = x }' } do
+      fails(function() app_of(body, SETTINGS):call('p', ID) end, ': 4000123412341231$')
+    end
+  end)
+
+  it('gives a metamethod the operands as they are', function()
+    local app = app_of([[
+      local o = setmetatable({}, { __concat = function(a, b) return type(a) .. ' ' .. type(b) end })
+      local absent, no = nil, false
+      return o .. x, x .. o, o .. absent, no .. o, 1 .. o .. function() if x then return 1 .. 2 end end, function() end .. o]], SETTINGS)
+    assert.same({ 'table number', 'number table', 'table nil', 'boolean table', '1table function', 'function table' },
+      { app:call('p', ID) })
+  end)
+
   it('keeps fractions apart, and leaves numbers numbers', function()
     local app = app_of("return '' .. x, x > 5, x == 4000123412341231", SETTINGS)
     assert.same({ '1767225600.123456', true, false }, { app:call('p', 1767225600.123456) })
     assert.same({ '-4000123412341231', false, false }, { app:call('p', -ID) })
     assert.same({ '4000123412341231', true, true }, { app:call('p', ID) })
+  end)
+
+  it('keeps the digits that tonumber() reads in another base', function()
+    assert.equal(2 ^ 14 + 1, app_of('return tonumber(x, 2)', SETTINGS):call('p', 100000000000001))
   end)
 
   it('writes a whole number like the equal i64', function()
@@ -56,7 +76,14 @@ describe('exact_numbers', function()
   it('keeps the lines and names of errors', function()
     local app = app_of("local a = 'a' ..\n1\nreturn a .. x", SETTINGS)
     fails(function() app:call 'p' end, "p.lua:4: attempt to concatenate 'x' %(a nil value%)")
+    fails(function() app_of("return 'a' .. tx.user .. 1", SETTINGS):call 'p' end, "p.lua:2: attempt to concatenate 'user' %(a nil")
+    fails(function() app_of("return 'a' .. {}", SETTINGS):call 'p' end, 'p.lua:2: attempt to concatenate a table value')
     fails(function() app_of('return x .. .. x', SETTINGS) end, "p.lua:2: unexpected symbol near '..'")
+  end)
+
+  it('ends a metamethod that calls itself', function()
+    local app = app_of("local o = setmetatable({}, { __concat = function(a, b) return a .. b end }) return o .. 1", SETTINGS)
+    fails(function() app:call 'p' end, 'CALL_OVER_BUDGET')
   end)
 
   it('leaves the scripts of Redis alone', function()
@@ -77,6 +104,7 @@ describe('exact_numbers', function()
       '({ k = E .. E; E }).k', '(function(...) local y = ... .. E y = y .. E return y end)(E)', 'f{ E .. E }[1]',
       'tostring(E .. E == E .. E)', '({ E }) [1]',
       '(o .. E)', '(E .. o)', '(function() local y = E .. "s"\n(f)(y) return y end)()', 'E --[[ .. ]] .. -- (\n E', 'tostring(not (E))',
+      '(E .. o .. function() return E .. E end)', '(function() for _ in ("a" .. E):gmatch "a" do if E .. 1 then return E end end end)()',
     }
     local ATOMS = { 'x', 's', "'..'", '"(\\""', '[[ ) ]]', 'f"q"', 'f[=[]]]=]', 's:upper()', 't.n', "t['n']", 'N ' }
     local NUMBERS = { '1 ', '-x', 'x + 1 ', '2 ^ -1 ', '1e-2 ', '.5 ', '0x10 ', '#s * 2 ', '(x) % 2 ' }
@@ -93,8 +121,7 @@ describe('exact_numbers', function()
     local plain = sim.app(files)
     files['app.settings.lua'] = SETTINGS
     local exact = sim.app(files)
-    local function outcome(app, i) return (tostring(app:call(tostring(i), 7)):gsub('number', 'string')) end
-    for i = 1, 300 do assert.equal(outcome(plain, i), outcome(exact, i), files['procedures/' .. i .. '.lua']) end
+    for i = 1, 300 do assert.equal(plain:call(tostring(i), 7), (exact:call(tostring(i), 7)), files['procedures/' .. i .. '.lua']) end
   end)
 
   it('is off by default, with a warning', function()
@@ -120,6 +147,16 @@ describe('lists_keep_nulls', function()
 
   it('lets a list shrink that has lost nothing', function()
     assert.equal('[2,null,4]', app_of(STORE:format 'table.remove(list, 1)', SETTINGS):call('p', '[1,2,null,4]'))
+  end)
+
+  it('keeps a list a list if most of it is set to nil', function()
+    for _, length in ipairs { 10, 11, 40 } do
+      local full, wanted = '[' .. ('1,'):rep(length - 1) .. '2]', '[' .. ('null,'):rep(length - 1) .. '2]'
+      local empty = ('for i = 1, %d do list[i] = nil end'):format(length - 1)
+      assert.equal(wanted, app_of(STORE:format(empty), SETTINGS):call('p', full))
+      assert.equal(wanted, app_of(STORE:format('list = json.decode(x) ' .. empty), SETTINGS):call('p', full))
+      assert.equal('[1]', app_of(STORE:format 'while list[2] do table.remove(list) end', SETTINGS):call('p', full))
+    end
   end)
 
   it('is off by default, with a warning', function()

@@ -193,6 +193,8 @@ void script_app_pack(lua_State *L, int first, int count, struct buf *out);
 void script_app_unpack(lua_State *L, struct bytes *in);
 /* Marks the table on top of the stack as a map, though it may look like a list. */
 void script_app_mark_map(lua_State *L);
+/* The list on top of the stack has arrived with `count` elements, of which `nulls` have left no trace in it. */
+void script_app_mark_list(lua_State *L, uint32_t count, uint32_t nulls);
 /* Pushes a list of { key, value, version }. */
 void script_app_push_rows(lua_State *L, const struct txn_item *items, size_t count);
 /* Such a row gets its version when that is read. Call this before you list the fields of the value at `index`. */

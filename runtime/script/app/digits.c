@@ -1,10 +1,10 @@
 /* The setting `exact_numbers`: a number becomes a text that reads back as the same number. LuaJIT writes 14 digits.
  *
- * The sandbox's functions ask script_app_spell(). The operator `..` asks nobody, so its operands are put into calls
- * before a file is compiled. All lines keep their numbers:
+ * The sandbox's functions ask script_app_spell(). The operator `..` asks nobody, so each chain of it becomes a call
+ * before a file is compiled. All lines keep their numbers, and the last argument names the operands for errors:
  *
  *   'account/' .. id .. '/' .. n + 1
- *   'account/' .. __digits(id, 'id') .. '/' .. __digits(n + 1, nil) */
+ *   (__join('account/', id, '/', n + 1, ',id,,,')) */
 #include "app_int.h"
 
 #include <ctype.h>
@@ -12,9 +12,10 @@
 
 #include "base/must.h"
 #include "sandbox/lexer.h"
+#include "sandbox/sandbox.h"
 
-#define FUNCTION "__digits"
-enum { FRACTION_COST = 300, DEPTH_MAX = 256 }; /* LuaJIT compiles 200 levels of brackets */
+#define FUNCTION "__join"
+enum { FRACTION_COST = 300, DEPTH_MAX = 256 }; /* LuaJIT compiles 200 levels */
 
 void script_app_spell(lua_State *L, int index)
 {
@@ -38,122 +39,157 @@ void script_app_spell(lua_State *L, int index)
     lua_replace(L, index < 0 ? index - 1 : index);
 }
 
-/* The second argument is the operand's name, which Lua's own error would no longer have. */
-static int l_digits(lua_State *L)
+/* Raises Lua's error for the operand at `index`. The names are at index 1. */
+static void refuse_operand(lua_State *L, int index)
 {
-    int type = lua_type(L, 1);
-    if (type == LUA_TNUMBER)
-        script_app_spell(L, 1);
-    else if ((type == LUA_TNIL || type == LUA_TBOOLEAN) && lua_isstring(L, 2))
-        script_app_raise(L, "attempt to concatenate '%.100s' (a %s value)", lua_tostring(L, 2),
-                         lua_typename(L, type));
-    lua_settop(L, 1);
+    const char *name = luaL_checkstring(L, 1), *type = luaL_typename(L, index);
+    for (int i = 2; i < index && strchr(name, ',') != NULL; i++)
+        name = strchr(name, ',') + 1;
+    int len = (int)strcspn(name, ",");
+    if (len == 0)
+        script_app_raise(L, "attempt to concatenate a %s value", type);
+    script_app_raise(L, "attempt to concatenate '%.*s' (a %s value)", len, name, type);
+}
+
+/* Works from the right, like `..`. Only numbers that meet no metamethod become text. */
+static int l_join(lua_State *L)
+{
+    luaL_checkany(L, 1);
+    lua_insert(L, 1);
+    for (int top = lua_gettop(L); top > 2; top = lua_gettop(L)) {
+        int texts = 0;
+        while (texts < top - 1 && lua_isstring(L, top - texts))
+            texts++;
+        if (texts >= 2) {
+            for (int i = 0; i < texts; i++)
+                script_sandbox_spell(L, top - i);
+            lua_concat(L, texts);
+        } else if (luaL_getmetafield(L, top - 1, "__concat") ||
+                   luaL_getmetafield(L, top, "__concat")) {
+            script_limit_check_depth(L);
+            lua_insert(L, top - 1);
+            lua_call(L, 2, 1);
+        } else {
+            refuse_operand(L, lua_isstring(L, top - 1) ? top : top - 1);
+        }
+    }
     return 1;
 }
 
 void script_app_digits_open(lua_State *L)
 {
-    lua_pushcfunction(L, l_digits);
+    lua_pushcfunction(L, l_join);
     lua_setfield(L, -2, FUNCTION);
 }
 
-/* ---- Finding the operands ---- */
+/* ---- Finding the chains ---- */
 
-/* marks on the bytes of the source */
-enum { BEGINS = 1, ENDS = 2, ENDS_WITH_NAME = 4, NEEDS_SEMICOLON = 8 };
-
-/* Tokens that bind tighter than `..`, within one level of brackets. */
-struct operand {
-    enum { EMPTY, INCOMPLETE, CALLABLE, COMPLETE } state;
-    const uint8_t *begin; /* NULL: it has a function's body, and is left alone */
+/* One level of brackets or blocks. Its operand is the tokens that bind tighter than `..`. */
+struct level {
+    enum { EMPTY, INCOMPLETE, CALLABLE, COMPLETE } state; /* of the operand */
+    size_t begin;                                         /* of the operand, in `out` */
     struct token last;
-    bool follows_dots;
+    struct buf names; /* of the operands before it; empty outside of a chain */
 };
 
-struct finder {
-    const uint8_t *source;
-    uint8_t *marks;
-    struct operand levels[DEPTH_MAX], *at;
+struct rewriter {
+    struct buf *out;
+    const uint8_t *copied; /* the source before this is in `out` */
+    struct level levels[DEPTH_MAX], *at;
 };
 
-static void end_operand(struct finder *f, bool precedes_dots)
+static void copy_until(struct rewriter *r, const uint8_t *end)
 {
-    const struct operand *o = f->at;
-    bool is_literal = lexer_is_string(&o->last) && o->last.text.data == o->begin;
-    if ((o->follows_dots || precedes_dots) && o->state >= CALLABLE && o->begin != NULL &&
-        !is_literal) {
-        f->marks[o->begin - f->source] |= BEGINS;
-        f->marks[o->last.text.data + o->last.text.len - f->source] |=
-            o->last.kind == NAME ? ENDS_WITH_NAME : ENDS;
+    must_append(r->out, bytes_from(r->copied, (size_t)(end - r->copied)));
+    r->copied = end;
+}
+
+static void end_operand(struct level *l)
+{
+    must_append(&l->names, l->last.kind == NAME ? l->last.text : BYTES(""));
+    must_append(&l->names, BYTES(","));
+}
+
+/* The outer parentheses prevent a tail call, after which an error would have no line. */
+static void take_dots(struct rewriter *r, struct token t)
+{
+    struct bytes call = BYTES("(" FUNCTION "(");
+    struct level *l = r->at;
+    if (l->names.len == 0) {
+        size_t operand_len = r->out->len - l->begin;
+        must_append(r->out, call);
+        memmove(r->out->data + l->begin + call.len, r->out->data + l->begin, operand_len);
+        memcpy(r->out->data + l->begin, call.data, call.len);
     }
-    *f->at = (struct operand){ .follows_dots = precedes_dots };
+    end_operand(l);
+    copy_until(r, t.text.data);
+    must_append(r->out, BYTES(", "));
+    r->copied += t.text.len;
+    l->state = EMPTY;
 }
 
-static void extend(struct operand *o, struct token t)
+static void end_chain(struct rewriter *r, struct token next)
 {
-    o->begin = o->state == EMPTY ? t.text.data : o->begin;
-    o->last = t;
+    struct level *l = r->at;
+    if (l->names.len > 0) {
+        end_operand(l);
+        /* a statement that begins with a parenthesis would call the chain */
+        must_printf(r->out, ", '%.*s'))%s", (int)l->names.len, (const char *)l->names.data,
+                    lexer_is(&next, "(") ? ";" : "");
+    }
+    buf_clear(&l->names);
+    l->state = EMPTY;
 }
 
-static void take_token(struct finder *f, struct token t)
+static void extend_operand(struct rewriter *r, struct token t)
 {
-    struct operand *o = f->at;
-    bool opens = lexer_is_among(&t, "( { [ "), is_suffix = opens || lexer_is_string(&t);
-    if (lexer_is_among(&t, ") } ] ") && o > f->levels) {
-        end_operand(f, false);
-        (--f->at)->last = t;
+    copy_until(r, t.text.data);
+    r->at->begin = r->at->state == EMPTY ? r->out->len : r->at->begin;
+    r->at->last = t;
+}
+
+/* A block counts as a value, though only that of a function can be an operand. */
+static void take_token(struct rewriter *r, struct token t)
+{
+    struct level *l = r->at;
+    bool is_bracket = lexer_is_among(&t, "( { [ "), is_suffix = is_bracket || lexer_is_string(&t);
+    bool opens = is_bracket || lexer_is_among(&t, "function do if ");
+    if (lexer_is(&t, "..") && l->state != EMPTY) {
+        take_dots(r, t);
+    } else if (lexer_is_among(&t, ") } ] end ") && l > r->levels) {
+        end_chain(r, t);
+        r->at--;
     } else if (lexer_is_among(&t, "+ - * / % ^ # . : not ")) {
-        extend(o, t);
-        o->state = INCOMPLETE;
-    } else if (is_suffix || t.kind == NAME || isdigit(t.text.data[0]) ||
+        extend_operand(r, t);
+        l->state = INCOMPLETE;
+    } else if (opens || is_suffix || t.kind == NAME || isdigit(t.text.data[0]) ||
                lexer_is_among(&t, "... nil true false ")) {
-        if (o->state == COMPLETE && o->follows_dots && opens) /* or it would call the operand */
-            f->marks[t.text.data - f->source] |= NEEDS_SEMICOLON;
-        if (o->state == COMPLETE || (o->state == CALLABLE && !is_suffix))
-            end_operand(f, false); /* the next statement begins */
-        extend(o, t);
-        o->state =
-            o->state == CALLABLE || t.kind == NAME || lexer_is(&t, "(") ? CALLABLE : COMPLETE;
-        if (opens && o + 1 < f->levels + DEPTH_MAX)
-            *++f->at = (struct operand){ 0 };
+        if (l->state == COMPLETE || (l->state == CALLABLE && !is_suffix))
+            end_chain(r, t); /* the next statement begins */
+        extend_operand(r, t);
+        l->state =
+            l->state == CALLABLE || t.kind == NAME || lexer_is(&t, "(") ? CALLABLE : COMPLETE;
+        if (opens && l + 1 < r->levels + DEPTH_MAX)
+            r->at++;
     } else {
-        end_operand(f, lexer_is(&t, ".."));
-        o->state = lexer_is(&t, "end") ? COMPLETE : EMPTY;
+        end_chain(r, t);
     }
-}
-
-static struct bytes name_before(struct bytes text, size_t end)
-{
-    size_t i = end;
-    while (i > 0 &&
-           (isalnum(text.data[i - 1]) || text.data[i - 1] == '_' || text.data[i - 1] > 127))
-        i--;
-    return bytes_from(text.data + i, end - i);
+    copy_until(r, t.text.data + t.text.len);
 }
 
 void script_app_wrap_operands(struct bytes text, struct buf *out)
 {
-    struct finder f = { .source = text.data, .marks = must_calloc(text.len + 1, 1) };
+    struct rewriter r = { .out = out, .copied = text.data };
     struct lexer l = { text.data, text.data + text.len, 1 };
-    f.at = f.levels;
+    struct token t;
+    r.at = r.levels;
+    buf_clear(out);
     while (l.at < l.end && text.data[0] == '#' && *l.at != '\n' && *l.at != '\r')
         l.at++; /* Lua skips such a first line */
-    for (struct token t = script_next_token(&l); t.kind != END; t = script_next_token(&l))
-        take_token(&f, t);
-    end_operand(&f, false);
-    buf_clear(out);
-    for (size_t i = 0, copied = 0; i <= text.len; i++) {
-        if (f.marks[i] == 0 && i < text.len)
-            continue;
-        must_append(out, bytes_from(text.data + copied, i - copied));
-        copied = i;
-        if (f.marks[i] & ENDS_WITH_NAME) {
-            struct bytes name = name_before(text, i);
-            must_printf(out, ", '%.*s')", (int)name.len, (const char *)name.data);
-        }
-        must_append(out, BYTES(f.marks[i] & ENDS ? ", nil)" : ""));
-        must_append(out, BYTES(f.marks[i] & NEEDS_SEMICOLON ? ";" : ""));
-        must_append(out, BYTES(f.marks[i] & BEGINS ? " " FUNCTION "(" : ""));
-    }
-    free(f.marks);
+    while ((t = script_next_token(&l)).kind != END)
+        take_token(&r, t);
+    end_chain(&r, t);
+    copy_until(&r, l.end);
+    for (size_t i = 0; i < DEPTH_MAX; i++)
+        buf_free(&r.levels[i].names);
 }

@@ -108,6 +108,7 @@ static int l_text(lua_State *L)
     char room[SCRIPT_INTEGER_ROOM];
     int count = lua_gettop(L);
     for (int i = 1; i <= count; i++) {
+        script_sandbox_spell(L, i);
         if (lua_isstring(L, i))
             continue;
         script_app_push_bytes(L, script_integer_text(operand(L, i), room));

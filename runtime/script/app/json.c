@@ -173,6 +173,8 @@ static void decode_table(lua_State *L, struct reader *r, bool is_map, int depth)
     } while (take(r, ","));
     if (!take(r, close))
         refuse(L, r, is_map ? "expected a comma or }" : "expected a comma or ]");
+    if (!is_map)
+        script_app_mark_list(L, (uint32_t)count, /* nulls */ 0);
 }
 
 static void decode(lua_State *L, struct reader *r, int depth)

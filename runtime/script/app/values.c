@@ -2,7 +2,8 @@
  *
  *   integer    a number if it is within 2^53, else an i64 or u64. A whole number is sent as an integer
  *   list       a table whose keys are whole numbers from 1, with few holes, unless it is marked as a map
- *              With the setting `lists_keep_nulls`, one that would lose its nulls is marked with its length
+ *              With the setting `lists_keep_nulls`, one that arrives is marked with its length: as `__length`, which
+ *              it keeps, if it would lose nulls; else as `__list`, up to which holes do not make it a map
  *   map        any other table, in the order of pairs()
  *   nil        also json.null, which can stand in a list */
 #include "app_int.h"
@@ -125,9 +126,9 @@ static bool has_few_holes(lua_Number length, size_t count)
 }
 
 /* Returns the length with which a list has arrived, if it is marked; else 0. May push a value. */
-static lua_Number marked_length(lua_State *L, int index)
+static lua_Number marked_length(lua_State *L, int index, const char *mark)
 {
-    if (!script_app_of(L)->lists_keep_nulls || !luaL_getmetafield(L, index, "__length"))
+    if (!script_app_of(L)->lists_keep_nulls || !luaL_getmetafield(L, index, mark))
         return 0;
     return fmin(fmax(lua_tonumber(L, -1), 0), INT32_MAX / 2);
 }
@@ -138,9 +139,10 @@ static size_t survey(lua_State *L, int index, bool *is_list)
     int top = lua_gettop(L);
     script_app_complete_row(L, index);
     struct script_app_keys keys = script_app_survey(L, index);
-    lua_Number marked = marked_length(L, index);
+    lua_Number marked = marked_length(L, index, "__length");
+    lua_Number arrived = fmax(marked, marked_length(L, index, "__list"));
     *is_list =
-        has_few_holes(keys.highest - marked, keys.count) && !luaL_getmetafield(L, index, "__map");
+        has_few_holes(keys.highest - arrived, keys.count) && !luaL_getmetafield(L, index, "__map");
     lua_settop(L, top);
     return *is_list ? (size_t)fmax(keys.highest, marked) : keys.count;
 }
@@ -232,23 +234,25 @@ void script_app_mark_map(lua_State *L)
     lua_setmetatable(L, -2);
 }
 
-/* The list on top of the stack has `count` elements, of which `nulls` have left no trace in it. */
-static void note_nulls(lua_State *L, uint32_t count, uint32_t nulls)
+void script_app_mark_list(lua_State *L, uint32_t count, uint32_t nulls)
 {
     const struct script_app *app = script_app_of(L);
-    lua_rawgeti(L, -1, (int)count);
-    bool is_intact = !lua_isnil(L, -1) && has_few_holes(count, count - nulls);
-    lua_pop(L, 1);
-    if (is_intact || app->run.is_trusted) /* without a mark, table.remove() can shorten it */
-        return;
-    if (!app->lists_keep_nulls) {
-        script_app_warn_of_nulls(L);
-        return;
+    bool is_intact = nulls == 0;
+    if (!is_intact) {
+        lua_rawgeti(L, -1, (int)count);
+        is_intact = !lua_isnil(L, -1) && has_few_holes(count, count - nulls);
+        lua_pop(L, 1);
     }
-    lua_createtable(L, 0, 1);
-    lua_pushnumber(L, count);
-    lua_setfield(L, -2, "__length");
-    lua_setmetatable(L, -2);
+    if (app->run.is_trusted || (is_intact && has_few_holes(count, 1)))
+        return;
+    if (app->lists_keep_nulls) {
+        lua_createtable(L, 0, 1);
+        lua_pushnumber(L, count);
+        lua_setfield(L, -2, is_intact ? "__list" : "__length");
+        lua_setmetatable(L, -2);
+    } else if (!is_intact) {
+        script_app_warn_of_nulls(L);
+    }
 }
 
 static void unpack_table(lua_State *L, struct bytes *in, bool is_map, uint32_t count)
@@ -271,8 +275,8 @@ static void unpack_table(lua_State *L, struct bytes *in, bool is_map, uint32_t c
     }
     if (looks_like_list)
         script_app_mark_map(L);
-    else if (!is_map && nulls > 0)
-        note_nulls(L, count, nulls);
+    else if (!is_map)
+        script_app_mark_list(L, count, nulls);
 }
 
 void script_app_unpack(lua_State *L, struct bytes *in)

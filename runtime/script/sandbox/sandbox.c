@@ -117,7 +117,7 @@ static int l_tonumber(lua_State *L)
         return 1;
     }
     luaL_argcheck(L, base >= 2 && base <= 36, 2, "a base must be from 2 to 36");
-    const char *s = luaL_checklstring(L, 1, &len);
+    const char *s = script_sandbox_text(L, 1, &len);
     lua_Number sum = 0;
     bool valid = len > 0;
     for (size_t i = 0; i < len && valid; i++) {
