@@ -10,7 +10,8 @@
 local SOURCES = {
   'lua/redis/heads.lua', 'lua/redis/lcs.lua', 'lua/redis/server.lua', 'lua/redis/stage.lua', 'lua/redis/bits.lua',
   'lua/redis/functions.lua', 'lua/redis/library.lua', 'lua/redis/questions.lua',
-  'lua/redis/packed.lua', 'lua/app/tables/schema.lua', 'runtime/txn/draft_trace.h',
+  'lua/redis/packed.lua', 'lua/app/tables/schema.lua', 'lua/app/jobs/record.lua', 'lua/app/procedures/job.lua',
+  'runtime/txn/draft_trace.h',
   'runtime/assert/assertion.h', 'runtime/base/mode.h', 'runtime/base/password.h', 'runtime/base/txn_wire.h',
   'runtime/config/config.h', 'runtime/net/frame.h', 'runtime/node/buckets/sharding.h', 'runtime/node/http/data_request.c',
   'runtime/node/http/http_int.h', 'runtime/base/value.h', 'runtime/node/redis/resp.h',
@@ -90,6 +91,8 @@ arguments and the reply of a Redis command instead.
 | bytes written, and 64 more for each key | {option procedures.write_bytes} | `TOO_LARGE` |
 | before cluster version 5: the written keys, 2 more bytes for each, and the largest value | {size TXN_DRAFT_KEY_BYTES_MAX} | `TOO_LARGE` |
 | a timer's arguments, with its procedure's name | {size TXN_TIMER_CALL_MAX} | `TOO_LARGE` |
+| the `args` of a [job](app-jobs.md), also after `each` has changed them | {size ARGS_BYTES_MAX} | `CALL_FAILED` |
+| rows that a step of a job reads for `each` | {size job.lua:STEP_BYTES}, and the row that exceeds them | none: the next step goes on |
 | size of the arguments | {size SCRIPT_APP_VALUES_MAX} | `TOO_LARGE` |
 | number of arguments; levels of tables in them | {count ARGUMENTS_MAX}; 31 | `INVALID_ARGUMENT` |
 | size of the results; levels of tables in them | {size SCRIPT_APP_VALUES_MAX}; 31 | `CALL_FAILED` |

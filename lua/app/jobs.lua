@@ -5,14 +5,13 @@ local record = require 'flotilla.jobs.record'
 
 local jobs = {}
 
-local ARGS_BYTES_MAX = 8 * 1024 -- each step reads and writes them, also one whose budget is used up
 local OPTIONS = { prefix = 'string', from = 'string', to = 'string', each = 'any', done = 'any', args = 'table', step = 'number' }
 
 ---@class flotilla.JobOptions
 ---@field prefix? string
 ---@field from? string
 ---@field to? string     exclusive
----@field each string    the procedure that gets (tx, key, value, args...)
+---@field each? string   the procedure that gets (tx, key, value, args...)
 ---@field done? string   the procedure that gets (tx, args...) after the last key
 ---@field args? any[]
 ---@field step? integer  the most keys in one call
@@ -37,10 +36,7 @@ local function check_args(args)
   for i in pairs(args) do
     if type(i) ~= 'number' or i % 1 ~= 0 or i < 1 or i > 100 then error("a job's args are a list of up to 100 values: { { a = 1 } }", 0) end
   end
-  local size = #msgpack.encode(args)
-  if size > ARGS_BYTES_MAX then
-    error(("a job's args have %d bytes: at most %d; put the data into a key"):format(size, ARGS_BYTES_MAX), 0)
-  end
+  record.check_size(args)
 end
 
 ---@param options any
@@ -54,8 +50,6 @@ local function check_options(options)
   if not (options.prefix or options.from or options.to) then error("a job needs a prefix, from or to; prefix = '' is all keys", 0) end
   if options.from and options.to and options.from > options.to then error("a job's range ends before it starts: swap the keys", 0) end
   if options.step and not (options.step >= 1 and options.step % 1 == 0) then error("a job's step is a whole number from 1", 0) end
-  if options.each == nil then error('a job needs `each`: the name of the procedure for each key', 0) end
-  if options.each ~= '.delete' then check_procedure(options.each) end
   if options.done ~= nil then check_procedure(options.done) end
   check_args(options.args or {})
 end
@@ -67,7 +61,20 @@ end
 function jobs.start(tx, name, options)
   record.key(name)
   check_options(options)
+  if options.each == nil then error('a job needs `each`: the name of the procedure for each key', 0) end
+  check_procedure(options.each)
   record.start(tx, name, options)
+end
+
+--- Starts a job that deletes the keys of a range.
+---@param tx flotilla.Tx
+---@param name string
+---@param options flotilla.JobOptions  without `each`
+function jobs.delete_range(tx, name, options)
+  record.key(name)
+  check_options(options)
+  if options.each ~= nil then error('jobs.delete_range takes no `each`: use jobs.start', 0) end
+  record.start(tx, name, setmetatable({ each = '.delete' }, { __index = options }))
 end
 
 ---@param tx flotilla.Tx

@@ -88,6 +88,14 @@ describe('a job', function()
     assert.same({ 'done', 50, 50 }, { app:call('get', 'j').state, counted(app), #app.log })
   end)
 
+  it('ends a step with the row that reaches 256 KiB', function()
+    local app = app_with(12, "tx:add('t/' .. tx.now, 1)", ('x'):rep(64 * 1024))
+    start(app)
+    app:run(0.1)
+    local steps = app:keys 't/'
+    assert.same({ 3, '4' }, { size(steps), (select(2, next(steps))) })
+  end)
+
   it('gives a key that needs nearly all of the budget a step of its own, without a pause', function()
     local app = app_with(200, COUNT .. ' for _ = 1, value % 50 == 0 and 950000 or 20000 do end')
     start(app)
@@ -157,7 +165,7 @@ describe('a job', function()
     start(app)
     app:run(1)
     assert.is_false(app:call('get', 'j'))
-    app:push { ['procedures/each.lua'] = procedure('tx', "jobs.start(tx, 'j', { prefix = 'k/', each = '.delete' })") }
+    app:push { ['procedures/each.lua'] = procedure('tx', "jobs.delete_range(tx, 'j', { prefix = 'k/' })") }
     start(app, { prefix = 'none/', done = 'each' })
     app:run(1)
     assert.same({ {}, 100 }, { app:keys 'k/', app:call('get', 'j').count })
@@ -172,6 +180,28 @@ describe('a job', function()
     start(app)
     app:run(1)
     assert.equal(100, counted(app))
+  end)
+
+  it('begins again if `each` starts it with the same options, also in its first step', function()
+    local app = app_with(5, COUNT .. [[
+      if value == '3' and tx:add('a', 1) == 1 then jobs.start(tx, 'j', { prefix = 'k/', each = 'each' }) end]])
+    start(app)
+    app:run(1)
+    assert.same({ '2', '1' }, { app:get 'n/k/0001', app:get 'n/k/0004' })
+  end)
+
+  it('keeps what `each` changes in its args, and names the key at which they get too large', function()
+    local app = app_with(100, COUNT .. " table.insert(..., ('x'):rep(100))")
+    start(app, { args = { {} } })
+    assert.matches("fails at the key 'k/0081': .*put the data into a key", select(2, pcall(app.run, app, 1)))
+    assert.equal(80, counted(app))
+  end)
+
+  it('goes on after a failure only once in a call, or the call would have no budget', function()
+    local app = app_with(2, "error 'bad row'")
+    for _, name in ipairs { 'k/0001', 'k/0002' } do app:call('start', name, { prefix = 'k/', each = 'each' }) end
+    app:call('.module', 'flotilla.jobs.record', { 'start' }, { 'tx' }, false, 'both', { prefix = 'k/', each = '.job' })
+    assert.error_matches(function() app:call('.job', 'both') end, 'CALL_FAILED.*bad row')
   end)
 
   it('fails like a timer also if each error has another text, and shows the new one after a push', function()
@@ -255,6 +285,13 @@ describe('a periodic timer', function()
     app:delete 'refuse'
     app:run(100)
     assert.same({ 5, {} }, { runs(app), app:timers() })
+  end)
+
+  it('keeps its arguments if a run that refuses has changed them', function()
+    local app = app_with(0, "key.count = key.count + 1 log(key.count, value, ...) return nil, 'no'")
+    app:call('every', 'k', '1s', 'each', { count = 0 }, nil, 'c', nil)
+    app:run(2.5)
+    assert.same({ '1 nil c nil', '1 nil c nil' }, app.log)
   end)
 
   it('keeps its times after an error, and leaves out the runs that it has missed', function()

@@ -38,6 +38,7 @@ describe('the library of apps', function()
       require('flotilla.jobs').start(tx, 'j', { prefix = 'mine/', each = each, done = done, args = { select(3, ...) } })]] }
     fails(function() app:call('p', 'p', '.delete', 'secret') end, 'the app has no')
     fails(function() app:call('p', '.module') end, 'the app has no')
+    fails(function() app:call('p', '.delete') end, 'the app has no')
   end)
 
   it("lets an app's own file win", function()

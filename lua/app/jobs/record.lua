@@ -4,6 +4,7 @@ local keys = require 'flotilla.keys'
 local record = { PREFIX = keys.encode '.jobs' }
 
 local DONE_MS = 24 * 3600 * 1000 -- for which the record of a job that is done stays
+local ARGS_BYTES_MAX = 8 * 1024  -- each step reads and writes them, also one whose budget is used up
 local STEP_KEYS, FIRST_STEP_KEYS = 250, 16
 
 ---@class flotilla.JobRecord: flotilla.Job
@@ -33,6 +34,14 @@ end
 function record.load(tx, name)
   local value = tx:get(record.key(name))
   return value and msgpack.decode(value)
+end
+
+---@param args any[]
+function record.check_size(args)
+  local size = #msgpack.encode(args)
+  if size > ARGS_BYTES_MAX then
+    error(("a job's args have %d bytes: at most %d; put the data into a key"):format(size, ARGS_BYTES_MAX), 0)
+  end
 end
 
 --- Stores the record. A job that has work left gets its next step.

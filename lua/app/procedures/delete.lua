@@ -1,4 +1,4 @@
---- The built-in procedure `.delete`: as the `each` of a job, it deletes a range of any size.
+--- The built-in procedure `.delete`: the `each` of the job that jobs.delete_range() starts.
 ---@param tx flotilla.Tx
 ---@param key string
 return function(tx, key) tx:delete(key) end

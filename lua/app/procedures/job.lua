@@ -30,7 +30,7 @@ local SHOWN_BYTES = 200       -- of a key or name in an error. Few instructions 
 ---@param step flotilla.JobStep
 local function do_keys(tx, job, step)
   local own_key = record.key(job.name)
-  local own_value = tx:get(own_key)
+  local own_timer = native.timer(own_key)
   local rows, is_cut = tx:scan { prefix = job.prefix, from = job.from, to = job.to, limit = job.size, bytes = STEP_BYTES }
   step.key = rows[1] and rows[1].key
   local each, count = rows[1] and procedure_of(job.each), job.count
@@ -44,12 +44,13 @@ local function do_keys(tx, job, step)
         step.refusal = reason
         return
       end
-      if tx:get(own_key) ~= own_value then return end -- `each` has cancelled or replaced its job
+      if not tx:get(own_key) or native.timer(own_key) ~= own_timer then return end -- `each` has cancelled or replaced its job
       count = count + 1
     end
     step.passed = step.passed + 1
     if native.spent() > SPENT_MAX then break end
   end
+  record.check_size(job.args) -- `each` may have changed a table in them
   local has_all = step.passed == #rows
   local is_last = has_all and #rows < job.size and not is_cut
   job.from = not is_last and native.key_after(step.key or '') or nil
