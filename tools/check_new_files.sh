@@ -2,6 +2,7 @@
 # Runs a checker on the files that were added after commit 48b6aeb3. Older files were not written for these checkers.
 #
 #   tools/check_new_files.sh shellcheck | luacheck | types | eslint | flake8 | mypy
+#   tools/check_new_files.sh app_types PROGRAM      what `flotilla app new` writes, with its own settings for editors
 #
 # `types` is lua-language-server, on Lua source but not on tests. Debian has no package of it. If it is not on the PATH
 # and micromamba is, it is installed from conda-forge into build/luals. Without its checker this script is skipped
@@ -55,6 +56,12 @@ need_luals() {
         missing 'micromamba could not install lua-language-server'
 }
 
+# Prints the findings in the folder $work/new, and fails if there are any.
+run_luals() {
+    lua-language-server --check "$work/new" --checklevel Warning --logpath "$work/log" --metapath "$work/meta" |
+        tr '\r' '\n' | sed -E 's/\x1b\[[0-9;]*m//g; s|^/.*/new/||; /^(Initializing|[>=]* *[0-9]+\/[0-9]+| *$)/d'
+}
+
 # The server checks a whole folder. So the new files are copied into one, and the others into a library that it only reads.
 check_types() {
     need_luals
@@ -65,9 +72,21 @@ check_types() {
     only_new <"$work/all" | tee "$work/checked" | xargs -r cp --parents -t "$work/new"
     grep -vxFf "$work/checked" "$work/all" | xargs -r cp --parents -t "$work/old"
     echo "{ \"runtime.version\": \"LuaJIT\", \"workspace.library\": [\"$work/old\"] }" >"$work/new/.luarc.json"
-    lua-language-server --check "$work/new" --checklevel Warning --logpath "$work/log" --metapath "$work/meta" |
-        tr '\r' '\n' | sed -E 's/\x1b\[[0-9;]*m//g; s|^/.*/new/||; /^(Initializing|[>=]* *[0-9]+\/[0-9]+| *$)/d'
+    run_luals
     echo "lua-language-server: no findings in $(wc -l <"$work/checked") files"
+}
+
+# A new app must have no finding, so one with a single mistake has exactly that one.
+check_app_types() {
+    local findings
+    need_luals
+    work=$(mktemp -d)
+    trap 'rm -rf "$work"' EXIT
+    "$1" app new "$work/new" >/dev/null
+    echo "return require('tables').users.by_email:get('ada')" >"$work/new/mistake.lua"
+    findings=$(run_luals | grep -F '[Warning]' | sort -u) || true
+    echo "$findings"
+    [[ $findings != *$'\n'* && $findings == *mistake.lua*flotilla.Tx* ]]
 }
 
 # Checks old files too. Debian's ESLint is too old for `?.`, so it is installed with npm into build/eslint.
@@ -88,11 +107,12 @@ case ${1:-} in
 shellcheck) check '\.(sh|bash)$' '\.(sh|bash|shellcheckrc)$' shellcheck --external-sources --source-path=SCRIPTDIR --source-path=. ;;
 luacheck) check '\.lua$' '^\.luacheckrc$' luacheck --quiet --no-color ;;
 types) check_types ;;
+app_types) check_app_types "$2" ;;
 eslint) check_javascript ;;
 flake8) check '\.py$' '^pyproject\.toml$' flake8 --jobs 1 --max-line-length 100 ;;
 mypy) check '\.py$' '\.py$|^pyproject\.toml$' mypy ;;
 *)
-    echo 'usage: tools/check_new_files.sh shellcheck|luacheck|types|eslint|flake8|mypy' >&2
+    echo 'usage: tools/check_new_files.sh shellcheck|luacheck|types|eslint|flake8|mypy|app_types PROGRAM' >&2
     exit 2
     ;;
 esac

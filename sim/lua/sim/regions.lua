@@ -103,7 +103,7 @@ end
 ---@param prefix? string
 ---@param label? string
 ---@param namespace? string
----@return integer[]|string[]
+---@return any[] places  ids of stores, or values of the label
 function cluster:holders(prefix, label, namespace)
   return places(self, prefix, label, namespace, function() return true end)
 end
@@ -112,7 +112,7 @@ end
 ---@param prefix? string
 ---@param label? string
 ---@param namespace? string
----@return integer[]|string[]
+---@return any[] places  ids of stores, or values of the label
 function cluster:leaders(prefix, label, namespace)
   return places(self, prefix, label, namespace, function(region, peer) return peer.store == region.leader end)
 end
