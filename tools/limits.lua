@@ -103,6 +103,7 @@ arguments and the reply of a Redis command instead.
 | a procedure's name | {size SCRIPT_APP_NAME_MAX} | `INVALID_ARGUMENT` |
 | waiting calls on a node | {option procedures.waiters} | `RESOURCE_EXHAUSTED` |
 | in a [trace](tracing.md): reads, and writes; bytes of a key; of a value | {count TXN_TRACE_ITEMS}; {count TXN_TRACE_KEY_BYTES}; {count TXN_TRACE_VALUE_BYTES} | the rest is left out |
+| in a trace: bytes of a map in MessagePack that is shown as JSON; of that JSON | {count TXN_TRACE_MAP_BYTES}; {count TXN_TRACE_JSON_BYTES} | it is shown as bytes; the rest is left out |
 
 ## Redis
 

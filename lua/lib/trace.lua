@@ -10,6 +10,8 @@ local keys = require 'flotilla.keys'
 ---@field key? string
 ---@field value? string the beginning of what the key had before the call; nil: it was absent
 ---@field bytes? integer of the whole value
+---@field json? string if the value is a map in MessagePack: its beginning as JSON
+---@field json_bytes? integer of the whole JSON
 ---@field is_unknown? true the call has ended before it got the key's row, or has only read its own write
 ---@field from? string
 ---@field to? string nil: the range has no end
@@ -19,6 +21,8 @@ local keys = require 'flotilla.keys'
 ---@field key string
 ---@field value? string its beginning
 ---@field bytes? integer
+---@field json? string
+---@field json_bytes? integer
 ---@field deletes? true
 ---@field ttl_ms? integer
 ---@field lease? string
@@ -65,11 +69,16 @@ local AGAIN = {
 ---@return string
 local function counted(count, noun) return ('%d %s%s'):format(count, noun, count == 1 and '' or 's') end
 
+---@param char string
+---@return string
+local function escape(char) return ('\\x%02x'):format(char:byte()) end
+
 ---@param item kv.TraceRead|kv.TraceWrite
 ---@return string
 local function value_text(item)
-  local text = item.value:gsub("[%c'\\\128-\255]", function(char) return ('\\x%02x'):format(char:byte()) end)
-  return ("'%s'"):format(text) .. (item.bytes > #item.value and ('... (%d bytes)'):format(item.bytes) or '')
+  local rest = ('... (%d bytes)'):format(item.bytes)
+  if item.json then return item.json:gsub('[%c\128-\255]', escape) .. (item.json_bytes > #item.json and rest or '') end
+  return "'" .. item.value:gsub("[%c'\\\128-\255]", escape) .. "'" .. (item.bytes > #item.value and rest or '')
 end
 
 ---@param read kv.TraceRead

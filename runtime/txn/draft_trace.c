@@ -1,6 +1,8 @@
 #include "txn/draft_trace.h"
 
 #include "base/hlc.h"
+#include "base/msgpack.h"
+#include "base/value_msgpack.h"
 #include "draft_int.h"
 
 static void set_cut(struct value *map, const char *name, struct bytes text, size_t max)
@@ -8,10 +10,32 @@ static void set_cut(struct value *map, const char *name, struct bytes text, size
     value_put_bytes(value_set(map, name), bytes_from(text.data, text.len < max ? text.len : max));
 }
 
+/* Nobody can read MessagePack, so a value that is a map in it, such as the row of a table, is added as JSON. */
+static void set_json(struct value *map, struct bytes value)
+{
+    struct buf list = { 0 }, json = { 0 };
+    struct msgpack_writer w = { .out = &list };
+    struct value *decoded = NULL;
+    struct err e = { 0 };
+    msgpack_put_list(&w, /* count */ 1);
+    msgpack_put_raw(&w, value);
+    if (w.rc == ERR_OK && value_msgpack_decode(buf_bytes(&list), &decoded, &e) == ERR_OK &&
+        decoded->items[0].kind == VALUE_MAP &&
+        value_to_json(&decoded->items[0], /* pretty */ false, &json) == ERR_OK) {
+        set_cut(map, "json", buf_bytes(&json), TXN_TRACE_JSON_BYTES);
+        value_set_number(map, "json_bytes", (double)json.len);
+    }
+    value_free(decoded);
+    buf_free(&list);
+    buf_free(&json);
+}
+
 static void set_value(struct value *map, struct bytes value)
 {
     set_cut(map, "value", value, TXN_TRACE_VALUE_BYTES);
     value_set_number(map, "bytes", (double)value.len);
+    if (value.len <= TXN_TRACE_MAP_BYTES)
+        set_json(map, value);
 }
 
 static void set_ms_until(const struct txn_draft *d, struct value *map, const char *name,

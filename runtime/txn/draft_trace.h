@@ -8,6 +8,8 @@ enum {
     TXN_TRACE_ITEMS = 100,       /* reads that are listed, and as many writes */
     TXN_TRACE_KEY_BYTES = 256,   /* a longer key is cut */
     TXN_TRACE_VALUE_BYTES = 100, /* the same for a value */
+    TXN_TRACE_MAP_BYTES = 4096,  /* a map in MessagePack up to this size is also shown as JSON */
+    TXN_TRACE_JSON_BYTES = 256,  /* which is cut too */
 };
 
 /* Adds what the running call has read and written to the map `trace`, and its use of rows to the map `budget`. It loads

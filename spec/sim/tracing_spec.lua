@@ -42,6 +42,13 @@ return function(tx)
   tx:add('stock', -1)
 end]],
   ['procedures/wander.lua'] = "return function(tx) tx:add('a', 1) for i = 1, 9000 do tx:get('z' .. i) end end",
+  ['procedures/row.lua'] = [[
+return function(tx)
+  tx:get 'a/row'
+  tx:put('a/row', msgpack.encode { id = 7, paid = true })
+  tx:put('a/long', msgpack.encode { text = ('x'):rep(300) })
+  tx:put('a/other', msgpack.encode { id = 7 } .. 'x')
+end]],
   ['procedures/doubt.lua'] = 'return function(tx) tx:scan { prefix = nil } return nil, nil end',
 }
 local BEFORE = { ['a/from'] = '5', ['a/old'] = 'x' }
@@ -71,6 +78,16 @@ for _, place in ipairs { 'without a cluster', 'in a batch', 'over regions' } do
       for key, value in pairs(BEFORE) do app:put(key, value) end
       return app
     end
+
+    it('shows maps in MessagePack as JSON, and other values as bytes', function()
+      local app = open()
+      app:call 'row'
+      local text = tostring(app:trace 'row')
+      assert.matches([[read     'a/row' = {"id":7,"paid":true}]] .. '\n', text, 1, true)
+      assert.matches([[write    'a/row' = {"id":7,"paid":true}]] .. '\n', text, 1, true)
+      assert.matches([['a/long' = {"text":"x+%.%.%. %(309 bytes%)]], text)
+      assert.matches([['a/other' = '\x81\xa2id\x07x']], text, 1, true)
+    end)
 
     it('has the same trace as its dry run, which writes nothing and sets no timer', function()
       local app = open()
