@@ -62,12 +62,25 @@ bool text_parse(struct cli *cli, const char *what, const char *argument, enum cl
     return false;
 }
 
+/* A key that was copied from a table names another key without --parts, and most commands would just find nothing. */
+static void warn_of_parts(struct cli *cli, const char *what, const char *argument)
+{
+    struct buf key = { 0 };
+    struct err e = { 0 };
+    if (argument[0] == '(' && key_parts_parse(BYTES(argument), &key, &e) == ERR_OK)
+        cli_warn(cli, "%s \"%s\" is taken as text; if you mean these parts, add --parts", what,
+                 argument);
+    buf_free(&key);
+}
+
 bool text_parse_key(struct cli *cli, const char *what, const char *argument, enum cli_coding coding,
                     struct buf *ret)
 {
     struct err e = { 0 };
-    if (cli_given(cli, "parts") == NULL || argument[0] == '\0')
+    if (cli_given(cli, "parts") == NULL || argument[0] == '\0') {
+        warn_of_parts(cli, what, argument);
         return text_parse(cli, what, argument, coding, ret);
+    }
     *ret = (struct buf){ 0 };
     if (key_parts_parse(BYTES(argument), ret, &e) == ERR_OK)
         return true;

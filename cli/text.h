@@ -25,7 +25,8 @@ bool text_coding(struct cli *cli, enum cli_coding *ret);
 /* Decodes an argument to bytes. `what` names it in errors. False: an error was printed. The caller frees `ret`. */
 bool text_parse(struct cli *cli, const char *what, const char *argument, enum cli_coding coding,
                 struct buf *ret);
-/* Like text_parse(), but with --parts the argument is a list of parts (base/key_parts.h). */
+/* Like text_parse(), but with --parts the argument is a list of parts (base/key_parts.h). Without that
+ * option it warns of an argument that looks like one. */
 bool text_parse_key(struct cli *cli, const char *what, const char *argument, enum cli_coding coding,
                     struct buf *ret);
 /* Like text_parse(), but for the argument "-" it returns the bytes of standard input as they

@@ -35,6 +35,10 @@ run 0 shop watch --parts "('visits')" --mark "$mark" --count 1
 says "('visits', true)"
 run 1 shop kv get "('users', 10)"
 errs 'add --parts'
+run 0 shop kv scan --prefix "('users')"
+errs 'add --parts'
+run 0 shop kv delete "('users', 10)"
+errs 'add --parts'
 run 2 shop kv get --parts '(users, 10)'
 errs 'byte 2 is wrong or missing: write strings in quotes'
 

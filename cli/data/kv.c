@@ -183,9 +183,8 @@ static int run_get(struct cli *cli, int argc, char **argv)
         code = cli_fail(cli, CLI_NO, "\"%s\" was deleted, at version %" PRIu64,
                         printable_key(&args.key, name), value.version);
     else if (!value.found)
-        code = cli_fail(cli, CLI_NO, "there is no %s \"%s\"%s", cas ? "versioned key" : "key",
-                        printable_key(&args.key, name),
-                        args.key.data[0] == '(' ? "; if you mean these parts, add --parts" : "");
+        code = cli_fail(cli, CLI_NO, "there is no %s \"%s\"", cas ? "versioned key" : "key",
+                        printable_key(&args.key, name));
     else if (cas)
         show_versioned(cli, args.coding, &value);
     else
