@@ -163,6 +163,18 @@ describe('a table', function()
     fails("in the app's file tables.lua", run, app, declare(USERS):gsub('^return', 'local other =') .. ' other.users:get(tx, 1)')
   end)
 
+  it('names all fields of a key in its errors', function()
+    local app = sim.app {
+      ['tables.lua'] = [[return require('flotilla.tables').define {
+        seats = { key = { 'row', 'seat' }, fields = { row = 'string', seat = 'integer' } } }]],
+      ['procedures/on.lua'] = "local seats = require('tables').seats return function(tx, name, x) seats[name](seats, tx, x) end",
+    }
+    app:call('on', 'insert', { row = 'a', seat = 1 })
+    fails("seats.row, seats.seat must be unique together, and another row has 'a', 1", app.call, app, 'on', 'insert',
+      { row = 'a', seat = 1 })
+    fails('give one value for each field, not a table', app.call, app, 'on', 'get', { 'a', 1 })
+  end)
+
   it('writes nothing of a duplicate that a procedure catches', function()
     local app, on = open()
     fill(on, 1)

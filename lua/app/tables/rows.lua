@@ -38,7 +38,8 @@ end
 local function id_of(t, ...)
   local names = t.key
   if select('#', ...) ~= #names then
-    error(('the key of %s is %s: give one value for each field, not %d'):format(t.name, table.concat(names, ', '), select('#', ...)), 0)
+    local given = type((...)) == 'table' and 'a table' or select('#', ...)
+    error(('the key of %s is %s: give one value for each field, not %s'):format(t.name, table.concat(names, ', '), given), 0)
   end
   for i = 1, #names do fields.check(t, names[i], (select(i, ...))) end
   return encode(...)
@@ -70,7 +71,8 @@ local DUPLICATE = { __tostring = function(problem) return problem.code .. ': ' .
 local function raise_duplicate(t, names, row)
   local paths, values = {}, {}
   for i, name in ipairs(names) do paths[i], values[i] = t.name .. '.' .. name, fields.show(row[name]) end
-  local message = ('%s must be unique, and another row has %s'):format(table.concat(paths, ' with '), table.concat(values, ' with '))
+  local message = ('%s must be unique%s, and another row has %s'):format(table.concat(paths, ', '), names[2] and ' together' or '',
+    table.concat(values, ', '))
   error(setmetatable({ code = 'ALREADY_EXISTS', message = message, table = t.name, field = names[1] }, DUPLICATE))
 end
 
