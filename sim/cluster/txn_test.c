@@ -1,6 +1,7 @@
 /* Transactions over two regions, with faults of single steps. */
 #include "sim_cluster/cluster.h"
 
+#include "base/hlc.h"
 #include "command.h"
 
 #include "testing/txn_fixture.inc"
@@ -502,14 +503,15 @@ TEST(store_refuses_one_lease_too_many)
     arena_free(&arena);
 }
 
-/* Asks a store to check for a call that two keys are absent, and returns the status. */
-static const char *check_absent(unsigned node, const char *first, const char *last)
+/* Asks a store to check for a call with the time `now` that two keys are absent, and returns the status. */
+static const char *check_absent(unsigned node, uint64_t now, const char *first, const char *last)
 {
     struct buf ops = { 0 }, body = { 0 }, message = { 0 };
     struct bytes response = { 0 };
     txn_put_op(&ops, &(struct txn_op){ BYTES(first), .check = TXN_CHECK_ABSENT });
     txn_put_op(&ops, &(struct txn_op){ BYTES(last), .check = TXN_CHECK_ABSENT });
-    struct txn_step step = { TXN_COMMIT, .retention_s = 30, .version = 1, .ops = buf_bytes(&ops) };
+    struct txn_step step = { TXN_COMMIT, .retention_s = 30, .version = now,
+                             .ops = buf_bytes(&ops) };
     CHECK_EQ(command_make_txn(&(struct command){ .namespace_id = NS }, &step, &body, NULL), ERR_OK);
     PB_ENCODE(&message, PB(TxnStepRequest, .command = to_pb(buf_bytes(&body))));
     node_ask_assertions(sim_cluster_node(cluster, node), NET_TXN_STEP, &message, answered,
@@ -525,12 +527,30 @@ TEST(check_by_a_read_needs_the_leader_of_all_its_keys)
     struct region_info info;
     start();
     unsigned low = leader_of(cluster, bytes_from((uint8_t[]){ 0, 0, 0, NS, 'c' }, 5), &info);
-    const char *codes[] = { check_absent(low, "c", "d"), check_absent(low, "y", "z"),
-                            check_absent(low, "c", "z") };
+    const char *codes[] = { check_absent(low, 1, "c", "d"), check_absent(low, 1, "y", "z"),
+                            check_absent(low, 1, "c", "z") };
     CHECK_STR(codes[0], "OK");
     CHECK_STR(codes[1], "NOT_LEADER");
     CHECK_STR(codes[2], "EPOCH_NOT_MATCH");
     end_with("");
+}
+
+/* The check lets a value expire at the call's time, so no later call of the region may have an earlier time. */
+TEST(check_by_a_read_lets_no_value_expire_ahead_of_its_region)
+{
+    const struct bytes key = bytes_from((uint8_t[]){ 0, 0, 0, NS, 'z' }, 5);
+    struct region_info info;
+    start();
+    unsigned high = leader_of(cluster, key, &info);
+    commit(TXN(PUT("y", "1", TTL(60000)), PUT("z", "1", TTL(100))), ERR_OK);
+    uint64_t now = region_hlc(node_regions(sim_cluster_node(cluster, high)));
+    const char *code = check_absent(high, now + hlc_pack(200, 0), "x", "z");
+    CHECK_STR(code, "OK");
+    leader_of(cluster, key, &info);
+    CHECK(info.applied_hlc > now + hlc_pack(200, 0));
+    code = check_absent(high, now + hlc_pack(3600000, 0), "x", "y");
+    CHECK_STR(code, "UNAVAILABLE");
+    end_with("y=1 ");
 }
 
 TEST_MAIN()

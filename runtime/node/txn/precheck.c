@@ -1,5 +1,7 @@
 #include "precheck.h"
 
+#include <assert.h>
+
 #include "base/codec.h"
 #include "base/container.h"
 
@@ -54,11 +56,8 @@ static void read_rows(struct region_barrier *b)
 void txn_precheck(struct node_txn *t, struct txn_precheck *c)
 {
     c->txn = t;
-    if (!txn_step_decode(c->command->value, &c->step) || c->step.kind != TXN_COMMIT ||
-        c->step.version == 0) {
-        c->done(c, /* has_passed */ false);
-        return;
-    }
+    bool is_valid = txn_step_decode(c->command->value, &c->step);
+    assert(is_valid && c->step.kind == TXN_COMMIT && c->step.version != 0);
     c->barrier = (struct region_barrier){ .region_id = region_of(c, c->command->key),
                                           .deadline = c->deadline,
                                           .done = read_rows };

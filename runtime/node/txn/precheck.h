@@ -11,7 +11,7 @@
 
 /* The caller owns it, and `command`, until `done`. */
 struct txn_precheck {
-    const struct command *command; /* any COMMAND_TXN */
+    const struct command *command; /* a TXN_COMMIT with the time of its call */
     uint64_t deadline;
     void (*done)(struct txn_precheck *c, bool has_passed); /* perhaps at once */
 

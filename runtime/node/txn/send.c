@@ -152,11 +152,22 @@ static void prechecked(struct txn_precheck *c, bool has_passed)
     proposed_free(p);
 }
 
+/* Returns the stamp that the step's entry must exceed; 0: none. Apply lets values expire at the time of a call, so the
+ * region must reach that time, or its next calls would miss these values before their end. */
+static uint64_t stamp_to_exceed(const PbTxnStepRequest *q, const struct command *command)
+{
+    struct txn_step step;
+    if (q->hlc != 0)
+        return q->hlc;
+    return txn_step_decode(command->value, &step) && step.kind == TXN_COMMIT ? step.version : 0;
+}
+
 void txn_handle_step(void *self, const struct node_call *call)
 {
     struct region_store *regions = ((struct node_txn *)self)->node->regions;
     struct proposed *p = must_malloc(sizeof *p);
     struct region_write *w = &p->write;
+    uint64_t above = 0;
     *p = (struct proposed){ .txn = self,
                             .call = *call,
                             .write = { .commands = &p->command,
@@ -171,9 +182,9 @@ void txn_handle_step(void *self, const struct node_call *call)
         p->body = from_pb(q->command);
         w->when_full = q->when_full;
         w->rc = command_decode(COMMAND_TXN, p->body, &p->command, &w->error);
+        above = w->rc == ERR_OK ? stamp_to_exceed(q, &p->command) : 0;
         /* a stamp of another store is too far ahead for a moment at most */
-        if (w->rc == ERR_OK && q->hlc != 0 &&
-            region_hlc_observe(regions, q->hlc, &w->error) != ERR_OK)
+        if (above != 0 && region_hlc_observe(regions, above, &w->error) != ERR_OK)
             w->rc = ERR_UNAVAILABLE;
     }
     if (w->rc == ERR_OK)
@@ -184,7 +195,7 @@ void txn_handle_step(void *self, const struct node_call *call)
     p->precheck = (struct txn_precheck){ &p->command, w->deadline, .done = prechecked };
     if (w->rc != ERR_OK)
         proposed_ended(w);
-    else if (q->hlc == 0)
+    else if (q->hlc == 0 && above != 0) /* the checks of a call */
         txn_precheck(self, &p->precheck);
     else
         region_propose(regions, w);
