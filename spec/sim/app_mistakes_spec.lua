@@ -73,6 +73,10 @@ describe('exact_numbers', function()
     assert.equal('a4000123412341231', sim.app(files):call 'p')
   end)
 
+  it('leaves the names of variables to the app', function()
+    assert.equal('a1', app_of("local function __join() return 'mine' end return 'a' .. 1", SETTINGS):call 'p')
+  end)
+
   it('keeps the lines and names of errors', function()
     local app = app_of("local a = 'a' ..\n1\nreturn a .. x", SETTINGS)
     fails(function() app:call 'p' end, "p.lua:4: attempt to concatenate 'x' %(a nil value%)")

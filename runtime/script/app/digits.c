@@ -4,7 +4,7 @@
  * before a file is compiled. All lines keep their numbers, and the last argument names the operands for errors:
  *
  *   'account/' .. id .. '/' .. n + 1
- *   (__join('account/', id, '/', n + 1, ',id,,,')) */
+ *   (FUNCTION('account/', id, '/', n + 1, ',id,,,')) */
 #include "app_int.h"
 
 #include <ctype.h>
@@ -14,7 +14,8 @@
 #include "sandbox/lexer.h"
 #include "sandbox/sandbox.h"
 
-#define FUNCTION "__join"
+/* The sign U+2025, two dots. Lua takes it for a name, and no variable of an app will hide it. */
+#define FUNCTION "\xe2\x80\xa5"
 enum { FRACTION_COST = 300, DEPTH_MAX = 256 }; /* LuaJIT compiles 200 levels */
 
 void script_app_spell(lua_State *L, int index)
