@@ -190,6 +190,13 @@ describe('a job', function()
     assert.same({ '2', '1' }, { app:get 'n/k/0001', app:get 'n/k/0004' })
   end)
 
+  it('is replaced by `each` also in a step that is called by hand', function()
+    local app = app_with(5, "jobs.start(tx, 'j', { prefix = 'none/', each = 'note/end' })")
+    start(app)
+    app:call('.job', 'j')
+    assert.equal('note/end', app:call('get', 'j').each)
+  end)
+
   it('keeps what `each` changes in its args, and names the key at which they get too large', function()
     local app = app_with(100, COUNT .. " table.insert(..., ('x'):rep(100))")
     start(app, { args = { {} } })
@@ -201,6 +208,8 @@ describe('a job', function()
     local app = app_with(2, "error 'bad row'")
     for _, name in ipairs { 'k/0001', 'k/0002' } do app:call('start', name, { prefix = 'k/', each = 'each' }) end
     app:call('.module', 'flotilla.jobs.record', { 'start' }, { 'tx' }, false, 'both', { prefix = 'k/', each = '.job' })
+    app:push { ['procedures/due.lua'] = procedure('tx', "assert(tx:cancel(require('flotilla.keys').encode('.jobs', 'both')))") }
+    app:call 'due' -- a timer is gone when its call begins
     assert.error_matches(function() app:call('.job', 'both') end, 'CALL_FAILED.*bad row')
   end)
 

@@ -30,7 +30,7 @@ local SHOWN_BYTES = 200       -- of a key or name in an error. Few instructions 
 ---@param step flotilla.JobStep
 local function do_keys(tx, job, step)
   local own_key = record.key(job.name)
-  local own_timer = native.timer(own_key)
+  tx:cancel(own_key) -- from here on, a timer there is that of a new job
   local rows, is_cut = tx:scan { prefix = job.prefix, from = job.from, to = job.to, limit = job.size, bytes = STEP_BYTES }
   step.key = rows[1] and rows[1].key
   local each, count = rows[1] and procedure_of(job.each), job.count
@@ -44,7 +44,7 @@ local function do_keys(tx, job, step)
         step.refusal = reason
         return
       end
-      if not tx:get(own_key) or native.timer(own_key) ~= own_timer then return end -- `each` has cancelled or replaced its job
+      if not tx:get(own_key) or native.timer(own_key) then return end -- `each` has cancelled or replaced its job
       count = count + 1
     end
     step.passed = step.passed + 1
