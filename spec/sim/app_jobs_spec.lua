@@ -249,6 +249,22 @@ describe('a job', function()
     end)
   end
 
+  it('is never stored without its timer, if a procedure catches the limit of writes', function()
+    local app = app_with(1, COUNT)
+    app:push { ['procedures/cramped.lua'] = procedure('tx, room', [[
+      local left, filler = 2 * 2 ^ 20 - room, ('x'):rep(2 ^ 10):rep(2 ^ 6)
+      while left > 0 and pcall(tx.put, tx, 'x', filler:sub(1, left)) do left = left - #filler end
+      pcall(jobs.start, tx, 'j' .. room, { prefix = 'k/', each = 'each' })]]) }
+    local states = {}
+    for room = 100, 500, 10 do
+      pcall(app.call, app, 'cramped', room)
+      app:run(1)
+      local job = app:call('get', 'j' .. room)
+      states[job and job.state or 'none'] = true
+    end
+    assert.same({ none = true, done = true }, states)
+  end)
+
   it('says what is wrong with its options', function()
     local app = app_with(0, '')
     for wanted, options in pairs {

@@ -66,11 +66,12 @@ function record.start(tx, name, options)
   local args, step = options.args or {}, options.step or STEP_KEYS
   local arg_count = 0 -- the list may have holes
   for i in pairs(args) do arg_count = math.max(arg_count, i) end
-  record.save(tx, {
+  local job = {
     name = name, each = options.each, done = options.done, args = args, arg_count = arg_count,
     prefix = options.prefix, from = options.from or '', to = options.to,
     state = 'running', count = 0, step = step, size = math.min(step, FIRST_STEP_KEYS),
-  })
+  }
+  native.must(function() record.save(tx, job) end) -- pcall() must not leave a record without its timer
 end
 
 --- Returns the fields that are not private.
