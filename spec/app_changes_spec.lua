@@ -45,27 +45,37 @@ end)
 describe('a push that narrows a field', function()
   after_each(function() package.loaded.cli, package.loaded.history, package.loaded.app_tables = nil, nil, nil end)
 
-  it('reads the rows again when it is in force', function()
+  local WIDE, NARROW = { { name = 'tables.lua', text = 'wide' } }, { { name = 'tables.lua', text = 'narrow' } }
+
+  --- Pushes revision 5. Only the reading that compares it with revision 4 finds a wrong row.
+  ---@param in_force integer
+  local function push(in_force)
     local function nothing() end
-    local FILES, is_pushed = { { name = 'tables.lua', text = 'new' } }, false
+    local nodes = { behind = {}, regions_have_it = true }
     package.loaded.cli = {
       is_interactive = nothing, ask = nothing,
       fail = function(_, ...) error(string.format(...), 0) end,
-      primitive = function() return { users = 'declaration' } end,
+      primitive = function(_, arguments) return { users = arguments.files[1].text } end,
       call = function(verb, arguments)
-        if verb ~= 'app.tables' then return { revision = 4, files = {}, params = {} } end
-        return { result = { needs_again = not is_pushed, problem = is_pushed and arguments.values[4] and 'a row is wrong' } }
+        if verb == 'app.tables' then return { result = { problem = arguments.values[4] == 'wide' and 'a row is wrong' } } end
+        local number = arguments.revision or in_force
+        return { revision = number, files = number == 5 and NARROW or WIDE, params = {} }
       end,
     }
     package.loaded.history = {
-      read_pushable = function() return FILES end,
-      commit = function()
-        is_pushed = true
-        return 5, { behind = {}, regions_have_it = true }
-      end,
+      read_pushable = function() return NARROW end, announce = nothing,
+      commit = function() return 5, nodes end,
+      wait_for_nodes = function() return nodes end,
     }
     package.loaded.app_tables = dofile 'cli/lua/app_tables.lua'
-    assert.error_matches(function() dofile('cli/lua/app_changes.lua').push({ namespace = 'shop' }, { 'shop' }) end,
-      'the new revision is in force, but a row is wrong')
+    dofile('cli/lua/app_changes.lua').push({ namespace = 'shop' }, { 'shop' })
+  end
+
+  it('reads the rows again when it is in force', function()
+    assert.error_matches(function() push(4) end, 'the new revision is in force, but a row is wrong')
+  end)
+
+  it('does so too when it is repeated', function()
+    assert.error_matches(function() push(5) end, 'the new revision is in force, but a row is wrong')
   end)
 end)

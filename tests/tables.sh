@@ -114,6 +114,17 @@ says 701
 run 0 anna call -n half find changed
 is 1
 
+case_of 'a push that is repeated finds a row that only the revision before can read'
+declare_users 'string?' ''
+run 0 anna app push "$app" -n half
+run 0 anna console --eval "db = use 'half' db:require('tables').users:insert(db, { id = 800 })"
+run 0 anna app rollback -n half
+declare_users string "$unique"
+run 1 anna app push "$app" -n half
+errs "the new revision is in force, but it misreads the row ('users', 800)"
+run 0 anna call -n half fill 800 800
+run 0 anna app push "$app" -n half
+
 case_of 'a namespace of Redis has no tables'
 run 0 anna namespace create cache --mode redis
 run 1 anna app push "$app" -n cache

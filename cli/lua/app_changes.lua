@@ -98,9 +98,10 @@ function changes.push(given, words)
   local function announce() history.announce(old, new, true) end
   if not revisions.compare(old, new)[1] then -- a push that has failed may be repeated
     announce()
-    return check_spread(app, old.revision, history.wait_for_nodes(app, old.revision))
+    check_spread(app, old.revision, history.wait_for_nodes(app, old.revision))
+    return app_tables.check_again(app.namespace, files, old.revision - 1)
   end
-  local doubtful = old.is_new and {} or app_tables.check_push(app.namespace, files)
+  if not old.is_new then app_tables.check_push(app.namespace, files) end
   local asks = cli.is_interactive() and not given.yes
   if asks then
     announce()
@@ -116,7 +117,7 @@ function changes.push(given, words)
     see_to_history(app.namespace, answer.needs_history, old.is_new)
     if not asks then announce() end
   end))
-  app_tables.check_again(app.namespace, doubtful)
+  app_tables.check_again(app.namespace, files, old.revision)
 end
 
 ---@param given table

@@ -23,42 +23,46 @@ local function has_tables(files)
   return false
 end
 
--- Reads the rows of a table until one does not fit a declaration. Returns the last page.
+---@param files table[]?
+---@return table<string, string>  the declaration of each table
+local function declared_in(files) return has_tables(files) and cli.primitive('declared_tables', { files = files }) or {} end
+
+-- Reads the rows of a table until one does not fit a declaration, and says why.
 ---@param namespace string
 ---@param name string
 ---@param declaration string
----@param is_again boolean
----@return { problem: string?, needs_again: boolean? }
-local function find_misread(namespace, name, declaration, is_again)
+---@param before string?  after a push: the declaration of the revision before
+---@return string?
+local function find_misread(namespace, name, declaration, before)
   local page = {}
   repeat
-    page = ask(namespace, 'misread', name, declaration, page.after or false, is_again)
+    page = ask(namespace, 'misread', name, declaration, page.after or false, before)
     if page.after then cli.sleep(0, ('Reading the rows of %s'):format(name)) end
   until page.problem or not page.after
-  return page
+  return page.problem
 end
 
 --- Fails if the files would misread a stored row.
 ---@param namespace string
 ---@param files table[]
----@return table<string, string> doubtful  the declarations that the revision in force can still write against
 function app_tables.check_push(namespace, files)
-  local declared, doubtful = has_tables(files) and cli.primitive('declared_tables', { files = files }) or {}, {}
-  if not next(declared) or not cli.call('app.regions', { namespace = namespace }).revision then return {} end -- the push says why
+  local declared = declared_in(files)
+  if not next(declared) or not cli.call('app.regions', { namespace = namespace }).revision then return end -- the push says why
   for name, declaration in pairs(declared) do
-    local found = find_misread(namespace, name, declaration, false)
-    if found.problem then cli.fail(cli.NO, 'nothing was pushed: %s', found.problem) end
-    doubtful[name] = found.needs_again and declaration or nil
+    local problem = find_misread(namespace, name, declaration)
+    if problem then cli.fail(cli.NO, 'nothing was pushed: %s', problem) end
   end
-  return doubtful
 end
 
 --- After a push: fails if the revision before has written a row that does not fit, since check_push() has passed it.
 ---@param namespace string
----@param doubtful table<string, string>
-function app_tables.check_again(namespace, doubtful)
-  for name, declaration in pairs(doubtful) do
-    local problem = find_misread(namespace, name, declaration, true).problem
+---@param files table[]
+---@param number integer  of the revision before
+function app_tables.check_again(namespace, files, number)
+  local declared = declared_in(files)
+  if not next(declared) or number < 1 then return end
+  for name, before in pairs(declared_in(cli.call('app.revision', { namespace = namespace, revision = number }).files)) do
+    local problem = declared[name] and declared[name] ~= before and find_misread(namespace, name, declared[name], before)
     if problem then cli.fail(cli.NO, 'the new revision is in force, but %s', problem) end
   end
 end

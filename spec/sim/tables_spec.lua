@@ -243,6 +243,27 @@ describe('a table', function()
     assert.same({ { ['users.by_age'] = 'ready' }, {} }, { stages(app), faults(app) })
   end)
 
+  it('checks rows that each take most of a budget', function()
+    local app = open(declare(USERS:gsub('age =', "data = 'table?', age ="), BY_CITY))
+    local function store(id, length) -- a list of length * 2^16 numbers
+      app:put(keys.encode('users', id), '\131\162id' .. string.char(id) .. '\165email\161e\164data\221\0' ..
+        string.char(length) .. '\0\0' .. ('1'):rep(length * 2 ^ 16))
+    end
+    for id, length in ipairs { 1, 3, 1, 3 } do store(id, length) end
+    app:call('.tables', 'rebuild', 'users', 'by_city')
+    app:run(1)
+    local rows, page = 0, {}
+    repeat
+      page = app:call('.table_report', 'check', 'users', page.after)
+      rows = rows + page.rows
+      assert.same({}, page.faults)
+    until not page.after
+    assert.same({ 4, 4 }, { rows, count(app, 'users.by_city') })
+    app:push { ['tables.lua'] = app.files['tables.lua']:gsub("'table%?'", "'table'") }
+    store(5, 8)
+    fails("could not read ('users', 5)", faults, app)
+  end)
+
   it('stores what it has checked and indexed', function()
     local app, on = open()
     run(app, "db.users:insert(tx, setmetatable({ id = 1 }, { __index = { email = 'default' } }))")
@@ -389,15 +410,36 @@ describe('a change of tables', function()
   it('finds a row that the revision before has written during the push', function()
     local app, on = open(declare(USERS))
     local strict = '{"key":["id"],"fields":{"id":"integer","city":"string"}}'
-    assert.same({ needs_again = true }, app:call('.table_report', 'misread', 'users', strict))
+    local before = strict:gsub('string', 'string?')
     on('users', 'insert', { id = 1, email = 'e' })
     local row = app:get(keys.encode('users', 1))
     on('users', 'delete', 1)
     app:push { ['tables.lua'] = declare((USERS:gsub("'string%?'", "'string'"))) }
     app:put(keys.encode('users', 1), row)
     assert.same({}, app:call('.table_report', 'misread', 'users', strict))
-    assert.matches("('users', 1), which was written during the push: users.city is missing",
-      app:call('.table_report', 'misread', 'users', strict, false, true).problem, 1, true)
+    assert.same({}, app:call('.table_report', 'misread', 'users', strict, false, strict))
+    assert.matches("('users', 1), which the revision before has written: users.city is missing",
+      app:call('.table_report', 'misread', 'users', strict, false, before).problem, 1, true)
+  end)
+
+  it('keeps the job that removes an index, if a write that would bring it back is caught', function()
+    local app, on = open(declare(USERS, BY_CITY))
+    local state_key, job_key = keys.encode('.tables', 'users'), keys.encode('.jobs', 'index users.by_city')
+    fill(on, 1)
+    app:push { ['tables.lua'] = declare(USERS) }
+    local removing, job = app:get(state_key), assert(app:get(job_key))
+    app:push { ['tables.lua'] = declare(USERS, BY_CITY), ['procedures/cramped.lua'] = [[
+      return function(tx, room)
+        for i = room + 1, 10000 do tx:delete('k' .. i) end
+        local users = require('tables').users
+        pcall(users.delete, users, tx, 1)
+      end]] }
+    app:put(state_key, removing) -- as before the revision has settled
+    app:put(job_key, job)
+    for room = 1, 2 do
+      pcall(app.call, app, 'cramped', room)
+      assert.equal(app:get(state_key) == removing, app:get(job_key) ~= nil)
+    end
   end)
 
   it('hides the fields of another revision, and keeps them', function()
@@ -432,6 +474,8 @@ describe('a change of tables', function()
     fill(on, 3)
     app:delete(keys.encode('users.by_email', '1@x'))
     app:delete(keys.encode('users', 2))
+    app:put(keys.encode('users', 4), '\129\192\1') -- a map with the key nil
+    fails("the value of ('users', 4) is no row", on, 'users', 'get', 4)
     app:put(keys.encode('users', 4), '\193')
     assert.same({
       "users.by_email: the row ('users', 1) has no entry", "users: the value of ('users', 4) is no row",

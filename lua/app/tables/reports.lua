@@ -12,21 +12,27 @@ local reports = {}
 
 local PAGE_KEYS, PAGE_BYTES, SPENT_MAX = 500, 256 * 1024, 0.5
 
--- Calls `visit` for the next keys of a range. Returns the cursor for the rest, if there may be any.
+-- Calls `visit` for the next keys of a range. A key that exceeds the rest of the budget begins the next page.
 ---@param tx flotilla.Tx
 ---@param from string
 ---@param to string
 ---@param after string?  a cursor
 ---@param visit fun(key: string, value: string)
----@return string?
+---@return string? cursor  for the rest, if there may be any
+---@return integer passed  keys
 local function visit_page(tx, from, to, after, visit)
   from = after and native.key_after(assert(cursor.decode(after))) or from
   local page, is_cut = tx:scan { from = from, to = to, limit = PAGE_KEYS, bytes = PAGE_BYTES }
-  for _, item in ipairs(page) do
-    visit(item.key, item.value)
-    if native.spent() > SPENT_MAX then return cursor.encode(item.key) end
-  end
-  return (is_cut or #page == PAGE_KEYS) and cursor.encode(page[#page].key) or nil
+  local passed = 0
+  local place, problem = native.try(function()
+    for i, item in ipairs(page) do
+      visit(item.key, item.value)
+      passed = i
+      if native.spent() > SPENT_MAX then return end
+    end
+  end)
+  if place and passed == 0 then error(('could not read %s: %s'):format(entries.show(page[1].key), tostring(problem)), 0) end
+  return (passed < #page or is_cut or #page == PAGE_KEYS) and cursor.encode(page[passed].key) or nil, passed
 end
 
 ---- The stages of indexes ----
@@ -101,13 +107,14 @@ function reports.check(tx, name, after)
       if is_stale and (tx:ttl(key) or 0) > entries.GRACE_MS then note(index.path, ('the entry %s has no row'):format(entries.show(key))) end
     end
   end
-  report.after = visit_page(tx, prefix, keys.encode(name .. '/'), after, function(key, value)
+  local rest, passed = visit_page(tx, prefix, keys.encode(name .. '/'), after, function(key, value)
     if key:sub(1, #prefix) ~= prefix then return check_entry(key, value) end
     local row = entries.decode(value)
     report.rows = report.rows + 1
     if not row then return note(name, ('the value of %s is no row'):format(entries.show(key))) end
     for _, index in ipairs(indexes) do note(index.path, fault_of_row(tx, index, row, key:sub(#prefix + 1))) end
   end)
+  report.after, report.rows = rest, math.min(report.rows, passed) -- the next page counts a row that was only begun
   return report
 end
 
@@ -115,14 +122,14 @@ end
 
 -- Returns the fields of a new declaration that a stored row may not fit.
 ---@param new flotilla.TableDeclaration
----@param old flotilla.TableSchema?  the one in force
----@param stored flotilla.TableState
+---@param old flotilla.TableSchema|flotilla.TableDeclaration|nil
+---@param stored_fields table<string, true>  that rows may have besides
 ---@return string[]
-local function doubtful_fields(new, old, stored)
+local function doubtful_fields(new, old, stored_fields)
   local names = {}
   for name, kind in pairs(new.fields) do
     local was = old and old.fields[name]
-    local is_sure = was and fields.covers(kind, was) or old and not was and not stored.fields[name] and kind:find '?'
+    local is_sure = was and fields.covers(kind, was) or old and not was and not stored_fields[name] and kind:find '?'
     if not is_sure then names[#names + 1] = name end
   end
   return names
@@ -133,15 +140,15 @@ end
 ---@param name string
 ---@param declaration string  as from `.declared_tables`
 ---@param after string?
----@param is_again boolean?  the declaration is in force by now, but the revision before may have written until then
----@return { problem: string?, after: string?, needs_again: boolean? }
-function reports.misread(tx, name, declaration, after, is_again)
+---@param before string?  after a push: the declaration of the revision before, which may have written until then
+---@return { problem: string?, after: string? }
+function reports.misread(tx, name, declaration, after, before)
   if pcall(redis.call, 'PING') then return { problem = 'tables need a namespace of the mode txn, and this one has the mode redis' } end
-  local new, old, report = json.decode(declaration), not is_again and schema.of_app()[name] or nil, {}
-  local names, as_index = doubtful_fields(new, old, state.load(tx, name)), schema.index(name, '', { fields = new.key, unique = true })
+  local new, old, report = json.decode(declaration), before and json.decode(before) or schema.of_app()[name], {}
+  local names = doubtful_fields(new, old, before and {} or state.load(tx, name).fields)
+  local as_index = schema.index(name, '', { fields = new.key, unique = true })
   local has_other_key = not old or table.concat(old.key, ',') ~= table.concat(new.key, ',')
   if not names[1] and not has_other_key then return report end
-  report.needs_again = old ~= nil
   local function problem_of(key, row)
     if not row then return 'its value is no row' end
     for _, field in ipairs(names) do
@@ -155,7 +162,7 @@ function reports.misread(tx, name, declaration, after, is_again)
   report.after = visit_page(tx, from, to, after, function(key, value)
     local problem = not report.problem and problem_of(key, entries.decode(value))
     if not problem then return end
-    report.problem = (is_again and 'it misreads the row %s, which was written during the push: %s; change the row, or roll back' or
+    report.problem = (before and 'it misreads the row %s, which the revision before has written: %s; change the row, or roll back' or
       'tables.lua would misread the stored row %s: %s; change the rows first, or add a field with ?, or a new table')
       :format(entries.show(key), problem)
   end)

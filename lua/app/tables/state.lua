@@ -79,16 +79,17 @@ end
 ---@param t flotilla.TableSchema
 ---@return flotilla.TableState
 local function announce(tx, t)
-  local stored, is_changed = state.load(tx, t.name), false
+  local stored, is_changed, added = state.load(tx, t.name), false, {}
   for _, name in ipairs(t.names) do stored.fields[name], is_changed = true, is_changed or not stored.fields[name] end
   for _, index in ipairs(state.is_ahead(stored) and {} or t.indexes) do
     local known = stored.indexes[index.name]
-    if not known or known.stage == 'removing' then
-      state.add(tx, stored, index)
-      is_changed = true
-    end
+    if not known or known.stage == 'removing' then added[#added + 1] = index end
   end
-  if is_changed then state.save(tx, t.name, stored) end
+  if not is_changed and not added[1] then return stored end
+  native.must(function() -- a job ends only together with its stage
+    for _, index in ipairs(added) do state.add(tx, stored, index) end
+    state.save(tx, t.name, stored)
+  end)
   return stored
 end
 
