@@ -22,11 +22,11 @@ missing() {
     exit 77
 }
 
-# Prints the files of the tree, tracked or not, whose paths match a pattern.
+# Prints the files of the tree, tracked or not, whose paths match a pattern. A link would repeat its file.
 all_files() {
     local file
     git ls-files --cached --others --exclude-standard | grep -E "$1" | while read -r file; do
-        [ ! -f "$file" ] || echo "$file"
+        [[ ! -f $file || -L $file ]] || echo "$file"
     done
 }
 

@@ -213,7 +213,7 @@ local function dispatch(words, wants_help)
 end
 
 --- Called by cli/primitives.c.
----@param line { words: string[], wants_help: boolean }
+---@param line { words: string[], wants_help: boolean, trace: table? }  with a trace, it only prints that
 ---@return integer exit_code
 function main.run(line)
   if line.trace then return cli.attempt(cli.note, require('lib.trace').text(line.trace) .. '\n') end

@@ -16,6 +16,10 @@ local OPTIONS = { prefix = 'string', from = 'string', to = 'string', each = 'any
 ---@field args? any[]
 ---@field step? integer  the most keys in one call
 
+---@class flotilla.Period
+---@field [1] number|string  as a delay
+---@field at integer         one of the runs is or was at this time
+
 ---@class flotilla.Job
 ---@field name string
 ---@field each string
@@ -99,7 +103,7 @@ end
 --- Replaces the timer of a key with one that calls a procedure again and again, until tx:cancel(key).
 ---@param tx flotilla.Tx
 ---@param key string
----@param period number|string|{ [1]: number|string, at: integer }  as a delay. With `at`, one of the runs is or was at this time
+---@param period number|string|flotilla.Period  as a delay
 ---@param procedure string
 ---@param ... any
 function jobs.every(tx, key, period, procedure, ...)
@@ -107,7 +111,7 @@ function jobs.every(tx, key, period, procedure, ...)
   local at = tx.now
   if type(period) == 'table' then period, at = period[1], period.at end
   if type(at) ~= 'number' or at % 1 ~= 0 then error("a period with a time is { '24h', at = TIME }, with a time like tx.now", 0) end
-  local period_ms = native.milliseconds(period)
+  local period_ms = native.milliseconds(period --[[@as number|string]])
   if period_ms == 0 then error('a period must be above 0', 0) end
   check_procedure(procedure)
   native.schedule(tx, key, period_ms - (tx.now - at) % period_ms, '.every', procedure, period_ms, at, key, ...)

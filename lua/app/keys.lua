@@ -80,7 +80,7 @@ end
 ---@param x any
 ---@return string
 local function encode_wide(x)
-  local low, other = tonumber(x % WORD), tonumber(x % (WORD + 1))
+  local low, other = assert(tonumber(x % WORD)), assert(tonumber(x % (WORD + 1)))
   local is_negative = low < 0 or other < 0
   if is_negative then low, other = -low, -other end
   local high = (low - other) % (WORD + 1)
@@ -221,7 +221,9 @@ end
 ---@return kv.KeyPart ...
 local function decode_from(key, at)
   local part, after = decode_part(key, at)
-  if not after then error(('the key %s is not one that keys.encode() makes: see its byte %d'):format(keys.text(key), at), 0) end
+  if part == nil or not after then
+    error(('the key %s is not one that keys.encode() makes: see its byte %d'):format(keys.text(key), at), 0)
+  end
   if after > #key then return part end
   return part, decode_from(key, after)
 end
@@ -282,7 +284,7 @@ function keys.text(key)
   local texts, at = {}, 1
   for _ = 1, #key do
     local part, after = decode_part(key, at)
-    if not after then break end
+    if part == nil or not after then break end
     texts[#texts + 1], at = part_text(part), after
   end
   return at == 1 and part_text(key) or '(' .. table.concat(texts, ', ') .. ')' .. escaped(sub(key, at))
