@@ -249,3 +249,21 @@ TEST(version_that_the_row_has_lost_is_replaced)
 }
 
 TEST_MAIN()
+
+/* The node has looked for the libraries of that database shortly before it is cut off. */
+TEST(look_for_libraries_does_not_decide_that_a_namespace_is_absent)
+{
+    for (unsigned seconds = 30; seconds < 60; seconds += 10) {
+        arena_init(&arena, 1 << 20, NULL, 0);
+        cluster = sim_cluster_new(&(struct sim_cluster_config){
+            .seed = 1, .nodes = NODES, .joiners = 2, .clients = 1, .redis = true });
+        strcpy(sim_cluster_node_config(cluster, 3)->redis.databases, "later");
+        start_nodes(cluster, "redis:30");
+        sim_cluster_run(cluster, seconds * SECOND);
+        for (unsigned other = 0; other < NODES; other++)
+            if (other != 3)
+                sim_cluster_cut_link(cluster, 3, other);
+        CHECK_CONTAINS(reply_of(send_to(3, "GET k\n")), "-TRYAGAIN this node does not know");
+        end();
+    }
+}

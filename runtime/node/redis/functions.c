@@ -38,14 +38,17 @@ static void rest(struct redis_spread *s)
 static void read_row(struct redis_spread *s, uint64_t stale_ms)
 {
     struct node_redis *r = s->owner;
-    uint32_t ns;
+    struct storage_namespace ns;
+    /* redis_find_database() would remember that there is no such namespace, also for the next command. */
     if (r->state >= REDIS_STOPPED ||
         node_pd_client_version(r->node->pd_client) < PD_VERSION_REGION_APPS ||
-        redis_find_database(r, (uint32_t)(s - r->spreads), &ns, &(struct err){ 0 }) != ERR_OK) {
+        !node_pd_client_namespace_by_name(r->node->pd_client, r->databases[s - r->spreads].name,
+                                          &ns) ||
+        !ns.mode.is_redis) {
         rest(s);
         return;
     }
-    if (ns != s->call.ns) {
+    if (ns.id != s->call.ns) {
         region_apps_free(&s->question);
         s->everywhere = s->lacking = 0;
     }
@@ -56,7 +59,7 @@ static void read_row(struct redis_spread *s, uint64_t stale_ms)
     msgpack_put_uint(&w, s->everywhere);
     msgpack_put_uint(&w, s->question.newest);
     must(w.rc);
-    s->call.ns = ns;
+    s->call.ns = ns.id;
     s->call.stale_ms = stale_ms;
     s->is_running = true;
     redis_call_start(&r->caller, &s->call);
