@@ -1,3 +1,4 @@
+-- flotilla: app/dates.lua
 -- Dates of the Gregorian calendar, from the year 0 to 9999. A time is in milliseconds since 1970, like tx.now.
 -- Dates are in UTC, unless a function gets an `offset`: the minutes by which the local time is ahead of that.
 local dates = {}

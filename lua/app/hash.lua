@@ -1,3 +1,4 @@
+-- flotilla: app/hash.lua
 -- Hashes of strings. A digest is in lower-case hex digits. Stored data depends on these results, so they never change.
 local hash = {
   sha256 = native.sha256,

@@ -1,3 +1,4 @@
+-- flotilla: app/jobs.lua
 -- Work that is too much for one call, or that comes back: jobs over a range of keys, and periodic timers.
 -- This file starts them. The timers' calls are in procedures/job.lua and procedures/every.lua.
 local procedure_of = require 'flotilla.jobs.procedure'

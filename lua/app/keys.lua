@@ -1,4 +1,5 @@
 -- flotilla: flotilla/keys.lua
+-- flotilla: flotilla/keys.lua
 -- Keys of several parts, which sort as their values do: keys.encode('orders', 9) is before keys.encode('orders', 10).
 -- The key is its parts one after the other. No part is the beginning of another, so the first parts are a prefix.
 --

@@ -1,3 +1,4 @@
+-- flotilla: app/show.lua
 -- Writes a value for people, much as in Lua: { 1, 2, city = 'Oslo' }. log() shows tables with it.
 
 local ROOM = 4096 -- bytes, after which the rest is left out

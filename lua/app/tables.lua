@@ -1,3 +1,4 @@
+-- flotilla: app/tables.lua
 -- Tables with indexes. An app declares them in its file tables.lua; docs/reference/tables.md has what procedures can do.
 --
 --   (TABLE, key fields...)                           the row, in MessagePack          tables/rows.lua, ranges.lua

@@ -1,3 +1,4 @@
+-- flotilla: app/jobs/procedure.lua
 --- Returns the function of a procedure, of the app or built in. Raises an error if there is none.
 ---@param name string
 ---@return function

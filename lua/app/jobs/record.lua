@@ -1,3 +1,4 @@
+-- flotilla: app/jobs/record.lua
 -- What is stored of a job: one key, whose value is the record in MessagePack, and whose timer makes the next step.
 local keys = require 'flotilla.keys'
 

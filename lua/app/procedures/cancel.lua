@@ -1,3 +1,4 @@
+-- flotilla: app/procedures/cancel.lua
 -- The built-in procedure `.cancel`, for `flotilla app timers --cancel`.
 local jobs = require 'flotilla.jobs'
 

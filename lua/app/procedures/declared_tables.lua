@@ -1,3 +1,4 @@
+-- flotilla: app/procedures/declared_tables.lua
 -- The built-in procedure `.declared_tables`. A command runs it on the files that it is about to push, without any keys.
 local schema = require 'flotilla.tables.schema'
 

@@ -1,3 +1,4 @@
+-- flotilla: app/procedures/delete.lua
 --- The built-in procedure `.delete`: the `each` of the job that jobs.delete_range() starts.
 ---@param tx flotilla.Tx
 ---@param key string

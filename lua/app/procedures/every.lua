@@ -1,3 +1,4 @@
+-- flotilla: app/procedures/every.lua
 -- The built-in procedure `.every`: one run of a periodic timer (jobs.every).
 local procedure_of = require 'flotilla.jobs.procedure'
 

@@ -1,3 +1,4 @@
+-- flotilla: app/procedures/job.lua
 -- The built-in procedure `.job`: one step of a job. It does some keys, and commits the job's new position with their
 -- writes. So each key is done once, whatever fails.
 --

@@ -1,3 +1,4 @@
+-- flotilla: app/procedures/jobs.lua
 -- The built-in procedure `.jobs`: a page of the jobs, for `flotilla app timers`.
 local record = require 'flotilla.jobs.record'
 

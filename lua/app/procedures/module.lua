@@ -1,3 +1,4 @@
+-- flotilla: app/procedures/module.lua
 -- The built-in procedure `.module`. The console cannot run the files of an app, so it asks here what a module has, and
 -- has its functions called. lib/app_modules.lua is the other side.
 

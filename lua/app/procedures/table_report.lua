@@ -1,3 +1,4 @@
+-- flotilla: app/procedures/table_report.lua
 -- The built-in procedure `.table_report`: answers the questions of commands about tables.
 local reports = require 'flotilla.tables.reports'
 

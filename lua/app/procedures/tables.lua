@@ -1,3 +1,4 @@
+-- flotilla: app/procedures/tables.lua
 -- The built-in procedure `.tables`: changes the indexes, for the PD leader and for commands.
 local changes = require 'flotilla.tables.changes'
 

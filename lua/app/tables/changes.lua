@@ -1,3 +1,4 @@
+-- flotilla: app/tables/changes.lua
 -- Builds and removes indexes while the app serves. Each has at most one job, which every change of its stage replaces.
 --
 --   building   `sweep` deletes the entries that do not count, and then `fill` gives each row its entry

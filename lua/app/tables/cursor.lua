@@ -1,3 +1,4 @@
+-- flotilla: app/tables/cursor.lua
 -- A cursor is a key in hex digits, so that it passes through JSON, URLs and the shell.
 local cursor = {}
 

@@ -1,3 +1,4 @@
+-- flotilla: app/tables/entries.lua
 -- The entries of an index. The *id* of a row is its key without the table's prefix.
 --
 --   key     the index's prefix, the indexed fields, the id. A unique index leaves the id out, unless a field is missing

@@ -1,3 +1,4 @@
+-- flotilla: app/tables/fields.lua
 -- The types of fields, such as 'integer' and 'string?'.
 local keys = require 'flotilla.keys'
 

@@ -1,3 +1,4 @@
+-- flotilla: app/tables/ranges.lua
 -- Reads ranges of a table, in the order of its key or of an index.
 local cursor = require 'flotilla.tables.cursor'
 local entries = require 'flotilla.tables.entries'

@@ -1,3 +1,4 @@
+-- flotilla: app/tables/reports.lua
 -- What commands ask about tables. An answer about all rows comes in pages, each of which is one call with a cursor.
 local changes = require 'flotilla.tables.changes'
 local cursor = require 'flotilla.tables.cursor'

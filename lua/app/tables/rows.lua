@@ -1,3 +1,4 @@
+-- flotilla: app/tables/rows.lua
 -- Reads and writes single rows, and keeps their index entries in step.
 --
 -- A stored row may have fields of another revision. Readers do not see them, and writers keep them.

@@ -1,3 +1,4 @@
+-- flotilla: app/tables/schema.lua
 -- Checks the declarations in an app's tables.lua, and makes schemas of them.
 local fields = require 'flotilla.tables.fields'
 local keys = require 'flotilla.keys'

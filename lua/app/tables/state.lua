@@ -1,3 +1,4 @@
+-- flotilla: app/tables/state.lua
 -- The stored state of a table: which indexes writers maintain, and which of them may be read.
 --
 --   waiting --> building --> ready        and from each of them --> removing --> gone

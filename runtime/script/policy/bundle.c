@@ -164,9 +164,8 @@ static err_t lint_own(struct script_bundle *b, struct err *e)
             continue;
         struct bytes text = script_sources_text(b->sources, i);
         size_t len;
-        bool is_of_apps = script_sources_is_full_copy(b->sources) &&
-                          strncmp(script_sources_name(b->sources, i), "app/", strlen("app/")) == 0;
-        if (is_of_apps || bytes_starts_with(text, BYTES("-- flotilla: redis/")))
+        if (bytes_starts_with(text, BYTES("-- flotilla: app/")) ||
+            bytes_starts_with(text, BYTES("-- flotilla: redis/")))
             continue; /* in a copy of lua/; it has the globals of procedures, and no policy loads it */
         /* Called only to skip a byte order mark. It cannot fail: compile_own() has checked the same text. */
         (void)!utf8_check_text(&text, e);
