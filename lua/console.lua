@@ -9,6 +9,9 @@ local key_parts = require 'flotilla.keys'
 local readable_key = require 'lib.readable_key'
 local watch = require 'lib.watch'
 
+local console_keys = { INF = keys.INF, encode = key_parts.encode, decode = key_parts.decode, range = key_parts.range,
+  head = key_parts.head, text = key_parts.text }
+
 local console = { api = 1, name = 'console', version = '1.0.0', kind = 'console' }
 
 -- The table that help() shows: calls, and what they return. It fits into 80 columns.
@@ -193,8 +196,7 @@ function console.globals(node)
     use = function(namespace) return db(host, namespace) end,
     kv = reader(host, 'kv'),
     cas = reader(host, 'cas'),
-    keys = { INF = keys.INF, encode = key_parts.encode, decode = key_parts.decode, range = key_parts.range, head = key_parts.head,
-      text = key_parts.text },
+    keys = console_keys,
     assertions = assertions(host),
     watch = function(options) return watch(host, options) end,
     stores = function() return host.call('store.list') end,
@@ -276,10 +278,11 @@ local keywords = {
 }
 
 -- Adds to `words` the names in the table `scope` that begin with `prefix`. A '(' follows the name of a function.
+-- `keys` extends a library of the sandbox, and those are not offered.
 local function complete_names(scope, prefix, words)
   for name, value in pairs(scope) do
     local fits = type(name) == 'string' and name:sub(1, #prefix) == prefix and name:match('^[%a_][%w_]*$')
-    if fits then words[#words + 1] = name .. (type(value) == 'function' and '(' or '') end
+    if fits and value ~= console_keys then words[#words + 1] = name .. (type(value) == 'function' and '(' or '') end
   end
 end
 

@@ -341,8 +341,8 @@ describe('console', function()
     assert.equal('get( scan(', (words('print(kv.')))
     assert.equal('create(', (words('admin.namespace.cr')))
     assert.equal('lines = ', (words('admin.log.tail{li')))
-    assert.equal('key =  keys', (words('admin.region.at{ke'))) -- an alias of region.find
-    assert.equal('keys', (words('ke')))
+    assert.equal('key = ', (words('admin.region.at{ke'))) -- an alias of region.find
+    assert.equal('', (words('ke')))
     assert.equal('log.level log.tail', (words("help 'log.")))
     assert.equal('', (words('nothing.at.all')))
     local _, start = words('x = stat')
