@@ -51,7 +51,7 @@ describe('lowest_latency', function()
 
   it('stays within hard rules, and leads where writes are quickest within them', function()
     start "may_hold = function(store) return store.labels.area ~= 'ap' end"
-    callers('sin', 2, 0.5)
+    callers('sin', 30, 0.5) -- with few requests, a leader in Europe would get the benefit of the doubt
     c:settle(80)
     assert.same({ 'us' }, c:leaders('k/', 'area'))
     assert.near(160, c:latency('sin', 'k/1').write_ms, 2)
@@ -102,7 +102,8 @@ describe('lowest_latency', function()
   end)
 
   it('moves nothing for an idle region, and does not fetch learners from their readers', function()
-    local far = rule "name = 'far', prefer_replica = function(store) return store.labels.zone == 'hkg' and 0.3 end"
+    local far = rule [[name = 'far', prefer_replica = function(store) return store.labels.zone == 'hkg' and 0.3 end,
+      may_hold = function(store) return store.labels.zone ~= 'hkg' end, may_learn = function() return true end]]
     c = continents { rules = { near = rule 'lowest_latency = true, learners = 1', far = far } }
     c:settle(80)
     local since = c:now()
@@ -173,7 +174,7 @@ describe('a preview', function()
 
   it('predicts the latencies before and after', function()
     c = continents { rules = { near = rule "may_hold = function(store) return store.labels.area ~= 'ap' end" } }
-    callers('sin', 2, 0.5)
+    callers('sin', 6, 0.5)
     c:settle()
     local text = rule 'lowest_latency = true'
     local rows = preview { { name = 'rules/near.lua', text = text } }
