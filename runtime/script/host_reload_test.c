@@ -139,6 +139,7 @@ static size_t put_embedded(const struct fixture *f, const char *folder)
     const char *name;
     struct bytes text;
     size_t count = 0;
+    make_folder(f, "lua/flotilla");
     make_folder(f, "lua/lib");
     make_folder(f, "lua/lib/rules");
     make_folder(f, "lua/lib/verbs");

@@ -88,7 +88,7 @@ def _decode_number(data: bytes) -> int | float | None:
 def _decode_part(key: bytes, at: int) -> bytes | int | float | bool | None:
     if key[at] == _STRING:
         end = _STRING_END.search(key, at)
-        return end and key[at + 1:end.start()].replace(b"\0\xff", b"\0")
+        return key[at + 1:end.start()].replace(b"\0\xff", b"\0") if end else None
     if key[at] in (_FALSE, _TRUE):
         return key[at] == _TRUE
     if _MIRROR - _HUGE <= key[at] <= _HUGE:

@@ -77,9 +77,11 @@ static bool is_in_use(const struct pd_metadata *m)
 
 void http_access_prepare_for_cuts(struct node *n)
 {
+    if (!n->config.http.data_api)
+        return;
     const struct pd_metadata *m = node_pd_client_metadata(n->pd_client);
-    if (n->config.http.data_api && m->store_count > 1 && m->version >= PD_VERSION_HTTP_RECORDS &&
-        is_in_use(m) && node_pd_client_has_heard(n->pd_client) &&
+    if (m->store_count > 1 && m->version >= PD_VERSION_HTTP_RECORDS && is_in_use(m) &&
+        node_pd_client_has_heard(n->pd_client) &&
         node_pd_client_heartbeat_age(n->pd_client) < CREATE_NS)
         (void)!http_access_find_own_namespaces(
             n, /* may_create */ true, &(struct http_own_namespaces){ 0 }, &(struct err){ 0 });

@@ -189,6 +189,7 @@ TEST(clients_wait_for_a_tunnel_unless_the_loop_hangs)
     config_defaults(&node.config);
     node.config.http.connections_max = 8;
     node.config.http.idle_s = 1;
+    node.config.http.data_api = false;
     CHECK_OK(node_http_open(&node, "127.0.0.1:0", &pages, &http, &e), e);
     for (size_t i = 0; i < 100; i++)
         clients[i] = send_to(http, "\x16\x03\x01");
