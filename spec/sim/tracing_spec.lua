@@ -116,6 +116,7 @@ for _, place in ipairs { 'without a cluster', 'in a batch', 'over regions' } do
         assert.same({ code, 'a/half' }, { t.code, t.writes[1].key })
         assert.same({ ('lib/deep.lua:%d: in go'):format(how == 'loop' and 2 or 3), 'procedures/fail.lua:6' }, t.stack)
         assert.matches('lib/deep.lua', t.message)
+        assert.matches('\nerror: ' .. t.message, tostring(t), 1, true)
       end
       local refused = app:trace('fail', 'refuse')
       assert.same({ { nil, 'no' }, {} }, { refused.results, refused.stack })

@@ -72,7 +72,9 @@ function app:call(procedure, ...) return results_of(self:start(procedure, ...)) 
 ---@class Sim.Trace: kv.Trace  print() shows it
 ---@field results? any[]   what app:call() would return
 ---@field message? string  of an error, which it would raise
-local with_text = { __tostring = function(t) return require('flotilla.sim_trace').text(t) end }
+local with_text = {
+  __tostring = function(t) return require('flotilla.sim_trace').text(t) .. (t.message and '\nerror: ' .. t.message or '') end,
+}
 
 ---@return Sim.Trace
 local function traced(self, is_dry_run, procedure, ...)
