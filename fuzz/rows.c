@@ -3,7 +3,7 @@
  *
  * The store must either write the whole chunk, or refuse it with a reason and write nothing. Exporting the imported
  * rows, deleting them and importing them again must not change them. */
-#include "storage/rows.h"
+#include "storage/data_files.h"
 
 #include "fuzz.h"
 #include "sim_world/disk.h"
@@ -31,13 +31,14 @@ static struct digest digest_of_range(struct storage *store, const struct storage
     return ret;
 }
 
-/* Exports all rows of the range, deletes them, and imports them again in small chunks. The digest of the range must be
- * the same afterwards. */
+/* Exports all rows of the range, deletes them, and imports them again in small chunks, through data files. The digest
+ * of the range must be the same afterwards. */
 static void export_and_import(struct storage *store, const struct storage_range *range)
 {
     struct digest before = digest_of_range(store, range), after;
     struct storage_export *export;
-    struct buf rows = { 0 };
+    struct storage_data_files *files = storage_data_files_new(store, "/copy");
+    struct buf rows = { 0 }, rest = { 0 };
     struct err e = { 0 };
     bool end = false;
     FUZZ_CHECK(storage_export_open(store, range, &export, &e) == ERR_OK);
@@ -46,8 +47,12 @@ static void export_and_import(struct storage *store, const struct storage_range 
     while (!end) {
         buf_clear(&rows);
         FUZZ_CHECK(storage_export_next(export, /* max_bytes */ 64, &rows, &end, &e) == ERR_OK);
-        FUZZ_CHECK(storage_import(store, range, buf_bytes(&rows), &e) == ERR_OK);
+        FUZZ_CHECK(storage_data_files_take(files, range, buf_bytes(&rows), end, &rest, &e) ==
+                   ERR_OK);
     }
+    FUZZ_CHECK(storage_data_files_import(store, range, "/copy", buf_bytes(&rest), &e) == ERR_OK);
+    storage_data_files_free(files);
+    buf_free(&rest);
     storage_export_close(export);
     buf_free(&rows);
     after = digest_of_range(store, range);
@@ -107,6 +112,9 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t len)
     } else {
         after = digest_of_range(store, &range);
         FUZZ_CHECK(digest_equal(&before, &after));
+        /* as the rest of a snapshot, it is malformed too, or refers to a file that is missing */
+        rc = storage_data_files_import(store, &range, "/copy", chunk, &e);
+        FUZZ_CHECK(rc == ERR_CORRUPTION || rc == ERR_DATA_LOSS);
     }
     free((void *)(uintptr_t)chunk.data);
     storage_abandon(store);

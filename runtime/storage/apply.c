@@ -12,14 +12,6 @@
 #include "storage/state.h"
 #include "txn/batch.h"
 
-/* A key that the current batch has written. */
-struct overlay_row {
-    uint64_t version;
-    bool live;          /* the key has a value; false: a tombstone */
-    struct bytes value; /* borrowed from the command */
-    struct bytes key;   /* namespace and user key; in memory right after this struct */
-};
-
 /* Reads the end of the TSO window from the engine; 0 if there is none yet. */
 static err_t load_tso(struct apply *apply, struct err *e)
 {
@@ -98,6 +90,7 @@ void apply_close(struct apply *apply)
     apply->ops->batch_free(apply->batch);
     apply->ops->batch_free(apply->history);
     free(apply->apps.items);
+    free(apply->clears.items);
     free(apply->next.regions);
     free(apply->next.states);
     free(apply->raw.items);
@@ -129,7 +122,7 @@ void apply_begin(struct apply *apply, uint32_t versioned, bool fills, struct txn
     apply->single_versioned = versioned <= 1;
     apply->batch_id++;
     apply->conflict_bytes = 0;
-    apply->next.count = apply->raw.count = apply->apps.count = 0;
+    apply->next.count = apply->raw.count = apply->apps.count = apply->clears.count = 0;
     apply->ops->batch_clear(apply->batch);
     buf_clear(&apply->txn_keys);
     clear_overlay(apply);
@@ -246,7 +239,7 @@ static int compare_raw_writes(const void *left, const void *right)
     return by_key != 0 ? by_key : (a->order > b->order) - (a->order < b->order);
 }
 
-static err_t put_raw_writes(struct apply *apply, struct err *e)
+err_t apply_put_raw_writes(struct apply *apply, struct err *e)
 {
     struct raw_writes *raw = &apply->raw;
     if (raw->count > 1)
@@ -261,6 +254,7 @@ static err_t put_raw_writes(struct apply *apply, struct err *e)
         else
             apply->ops->put(apply->batch, ENGINE_DEFAULT, buf_bytes(&apply->key), command->value);
     }
+    raw->count = 0;
     return ERR_OK;
 }
 
@@ -270,7 +264,7 @@ err_t apply_commit(struct apply *apply, struct err *e)
     assert(apply->begun);
     for (uint32_t i = 0; i < next->count; i++)
         put_state(apply, next->regions[i]->id, &next->states[i]);
-    err_t rc = put_raw_writes(apply, e);
+    err_t rc = apply_put_raw_writes(apply, e);
     apply->begun = false;
     if (rc == ERR_OK && apply->steps != NULL)
         rc = txn_batch_flush(apply->steps, e);
@@ -386,6 +380,8 @@ err_t apply_read_current(struct apply *apply, const struct command *command, str
     }
     buf_clear(&apply->read);
     *ret = (struct current){ 0 };
+    if (apply_is_cleared(apply, command))
+        return ERR_OK;
     rc = apply->ops->get(apply->engine, ENGINE_CAS, buf_bytes(&apply->key), ENGINE_READ_DISK,
                          &apply->read, e);
     if (rc == ERR_OK) {
@@ -625,8 +621,10 @@ err_t apply_read_raw(struct apply *apply, const struct command *command, struct 
         *ret = (struct current){ .live = row->live, .value = row->value };
         return ERR_OK;
     }
-    rc = apply->ops->get(apply->engine, ENGINE_DEFAULT, buf_bytes(&apply->key), ENGINE_READ_DISK,
-                         &apply->read, e);
+    rc = apply_is_cleared(apply, command)
+             ? ERR_NOT_FOUND
+             : apply->ops->get(apply->engine, ENGINE_DEFAULT, buf_bytes(&apply->key),
+                               ENGINE_READ_DISK, &apply->read, e);
     *ret = (struct current){ .live = rc == ERR_OK, .value = buf_bytes(&apply->read) };
     if (rc == ERR_NOT_FOUND)
         return ERR_OK;
@@ -794,6 +792,8 @@ err_t apply_command(struct apply *apply, const struct command *command, uint64_t
         return apply_namespace_change(apply, command, hlc, result, e);
     if (command->kind == COMMAND_PURGE)
         return apply_purge(apply, command, e);
+    if (command->kind == COMMAND_CLEAR)
+        return apply_clear(apply, command, e);
     if (command->kind == COMMAND_TSO) {
         apply_tso_window(apply, command, result);
         return ERR_OK;

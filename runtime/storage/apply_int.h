@@ -1,4 +1,4 @@
-/* What apply.c, apply_steps.c and apps.c share. */
+/* What apply.c, apply_*.c and apps.c share. */
 #pragma once
 
 #include "apply.h"
@@ -51,6 +51,20 @@ struct app_writes {
     uint32_t count, cap;
 };
 
+/* A key that the current batch has written. */
+struct overlay_row {
+    uint64_t version;
+    bool live;          /* the key has a value; false: a tombstone */
+    struct bytes value; /* borrowed from the command */
+    struct bytes key;   /* namespace and user key; in memory right after this struct */
+};
+
+/* The commands COMMAND_CLEAR of the current batch. */
+struct clears {
+    const struct command **items;
+    uint32_t count, cap;
+};
+
 struct apply {
     const struct engine_ops *ops;
     struct engine *engine;
@@ -66,6 +80,7 @@ struct apply {
     struct next_states next;
     struct raw_writes raw;
     struct app_writes apps;
+    struct clears clears;
     _Atomic uint64_t tso; /* the end of the TSO window, for readers on any thread */
     uint64_t tso_staged;  /* the end of the TSO window after the current batch */
 
@@ -103,6 +118,12 @@ void apply_set_conflict(struct apply *apply, const struct command *command,
                         const struct current *current, struct storage_result *result);
 err_t apply_raw(struct apply *apply, const struct command *command, struct err *e);
 err_t apply_purge(struct apply *apply, const struct command *command, struct err *e);
+err_t apply_put_raw_writes(struct apply *apply, struct err *e); /* empties `raw` */
+
+/* apply_clear.c */
+err_t apply_clear(struct apply *apply, const struct command *command, struct err *e);
+/* Returns true if the current batch has cleared the command's key, so that its row in the engine does not count. */
+bool apply_is_cleared(const struct apply *apply, const struct command *command);
 
 /* apps.c, which also has apply_split() and apply_merge(). In one batch these must not follow a COMMAND_APP of
  * their regions. */

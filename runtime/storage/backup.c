@@ -20,23 +20,24 @@ struct storage_backup *storage_backup_open(struct storage *store)
 {
     struct storage_backup *backup = must_calloc(1, sizeof *backup);
     backup->store = store;
+    store->erase.backups++;
     backup->rows = store->ops->snapshot(store->engine);
     return backup;
 }
 
 void storage_backup_close(struct storage_backup *backup)
 {
-    if (backup != NULL)
-        backup->store->ops->snapshot_free(backup->store->engine, backup->rows);
+    if (backup == NULL)
+        return;
+    backup->store->ops->snapshot_free(backup->store->engine, backup->rows);
+    backup->store->erase.backups--;
     free(backup);
 }
 
 /* Returns true if this part of a range has values or tombstones of clients' keys. */
 static bool has_client_keys(const struct range_part *part)
 {
-    return part->family == ENGINE_DEFAULT || part->family == ENGINE_CAS ||
-           (part->family == ENGINE_META && part->start.len > 0 &&
-            part->start.data[0] == LAYOUT_TOMBSTONE);
+    return range_part_is_bulk(part) && part->family != ENGINE_HISTORY;
 }
 
 /* Converts the key of a tombstone to the matching key in family `cas`, by removing the prefix LAYOUT_TOMBSTONE. */

@@ -96,6 +96,9 @@ static const struct field fields[][FIELDS_MAX] = {
     [COMMAND_APP] = { [PB_SET_APP_NAMESPACE_ID] = FIELD(FIELD_U32, namespace_id),
                       [PB_SET_APP_KEY] = FIELD(FIELD_BYTES, key),
                       [PB_SET_APP_APP] = FIELD(FIELD_BYTES, value) },
+    [COMMAND_CLEAR] = { [PB_CLEAR_KEYS_NAMESPACE_ID] = FIELD(FIELD_U32, namespace_id),
+                        [PB_CLEAR_KEYS_START_KEY] = FIELD(FIELD_BYTES, key),
+                        [PB_CLEAR_KEYS_END_KEY] = FIELD(FIELD_BYTES, value) },
     [COMMAND_PURGE] = { [PB_KEY_REQUEST_NAMESPACE_ID] = FIELD(FIELD_U32, namespace_id),
                         [PB_KEY_REQUEST_KEY] = FIELD(FIELD_BYTES, key) },
     [COMMAND_TXN] = { [PB_TXN_COMMAND_CONTEXT] = { FIELD_CONTEXT, 0 },
@@ -309,8 +312,19 @@ static err_t check_backup_row(const struct command *command, struct err *e)
                         : rc;
 }
 
+static err_t check_clear(const struct command *c, struct err *e)
+{
+    if (c->namespace_id < 2 || c->namespace_id == UINT32_MAX || c->key.len > COMMAND_KEY_MAX ||
+        c->value.len > COMMAND_KEY_MAX ||
+        (c->value.len > 0 && bytes_compare(c->key, c->value) >= 0))
+        return err_set(e, ERR_INVALID_ARGUMENT, "a range of keys to clear is malformed");
+    return ERR_OK;
+}
+
 err_t command_check(const struct command *command, struct err *e)
 {
+    if (command->kind == COMMAND_CLEAR)
+        return check_clear(command, e);
     if (command->kind == COMMAND_ROW)
         return check_backup_row(command, e);
     if (command->kind == COMMAND_NAMESPACE || command->kind == COMMAND_RENAME)
@@ -353,9 +367,9 @@ err_t command_decode(enum command_kind kind, struct bytes body, struct command *
         *ret = (struct command){ .kind = kind, .value = body };
         return ERR_OK;
     }
-    /* `fields` has the kinds from RAW_PUT to TSO, and from EVENTUAL to APP */
+    /* `fields` has the kinds from RAW_PUT to TSO, and from EVENTUAL to CLEAR */
     if ((int)kind < COMMAND_RAW_PUT || (kind > COMMAND_TSO && kind < COMMAND_EVENTUAL) ||
-        kind > COMMAND_APP)
+        kind > COMMAND_CLEAR)
         return err_set(e, ERR_UPGRADE_REQUIRED, "command kind %d needs a later version of Flotilla",
                        (int)kind);
     struct command command = { .kind = kind };

@@ -45,6 +45,9 @@ enum command_kind {
     COMMAND_TXN = 16,     /* TxnCommand: `value` is a step (txn/step.h). Cluster version 3 */
     COMMAND_HISTORY = 17, /* SetHistory. Cluster version 4 */
     COMMAND_APP = 18,     /* SetApp: `value` is a revision (apps.h). Cluster version 5 */
+    /* ClearKeys: deletes all rows of a dropped namespace from `key` up to `value`; empty: up to its end. Cluster
+     * version 5 */
+    COMMAND_CLEAR = 19,
 };
 
 /* A COMMAND_ROW that fills a namespace in use is stored unless the key has a value. So it replaces tombstones, and

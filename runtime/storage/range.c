@@ -4,6 +4,7 @@
 #include <assert.h>
 
 #include "base/codec.h"
+#include "base/must.h"
 #include "layout.h"
 
 enum { REGION_IDS = 16 }; /* bytes of two region ids */
@@ -90,6 +91,26 @@ bool range_holds(const struct range *range, enum engine_family family, struct by
     return false;
 }
 
+bool range_part_is_bulk(const struct range_part *part)
+{
+    if (part->family == ENGINE_META)
+        return part->start.len > 0 && part->start.data[0] == LAYOUT_TOMBSTONE;
+    return part->family == ENGINE_DEFAULT || part->family == ENGINE_CAS ||
+           part->family == ENGINE_HISTORY;
+}
+
+void range_of_keys(struct range *ret, uint32_t ns, struct bytes start, struct bytes end)
+{
+    struct buf from = { 0 }, to = { 0 };
+    assert(ns < UINT32_MAX);
+    must(layout_key(ns, start, &from));
+    must(layout_key(ns + (end.len == 0), end, &to));
+    must(range_init(
+        ret, &(struct storage_range){ .start = buf_bytes(&from), .end = buf_bytes(&to) }, NULL));
+    buf_free(&from);
+    buf_free(&to);
+}
+
 int storage_key_compare(uint32_t ns, struct bytes key, struct bytes encoded)
 {
     uint8_t head[LAYOUT_KEY_HEAD];
@@ -106,4 +127,11 @@ bool storage_range_has(const struct storage_range *range, uint32_t ns, struct by
 {
     return (range->start.len == 0 || storage_key_compare(ns, key, range->start) >= 0) &&
            (range->end_unbounded || storage_key_compare(ns, key, range->end) < 0);
+}
+
+bool storage_range_covers(const struct storage_range *range, const struct command *clear)
+{
+    uint32_t end_ns = clear->namespace_id + (clear->value.len == 0);
+    return storage_range_has(range, clear->namespace_id, clear->key) &&
+           (range->end_unbounded || storage_key_compare(end_ns, clear->value, range->end) <= 0);
 }

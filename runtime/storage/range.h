@@ -32,6 +32,10 @@ struct range {
 
 /* Computes the parts of a range. The caller frees `ret`. ERR_NOMEM. */
 MUST_USE err_t range_init(struct range *ret, const struct storage_range *from, struct err *e);
+/* The same for user keys of one namespace. `end` empty: up to its end. */
+void range_of_keys(struct range *ret, uint32_t ns, struct bytes start, struct bytes end);
 void range_free(struct range *range); /* {0} is allowed */
 /* Returns true if the key lies in one of the parts. It does not check whether a row with this key exists. */
 bool range_holds(const struct range *range, enum engine_family family, struct bytes key);
+/* Returns true if the part has the values, tombstones or history of clients' keys. Only such parts get large. */
+bool range_part_is_bulk(const struct range_part *part);

@@ -1,8 +1,4 @@
-/* Exports, imports and deletes the rows of a region (rows.h has the picture).
- *
- *   chunk   row row row ...       row   | family u8 | key length varint | value length varint | key | value |
- *
- * Family numbers are those of enum engine_family. Chunks may be concatenated. A chunk from the network is checked
+/* Exports, imports and deletes the rows of a region (rows.h has the picture). A chunk from the network is checked
  * completely before its first row is written. */
 #include "storage/rows.h"
 
@@ -10,6 +6,7 @@
 #include <stdlib.h>
 
 #include "base/must.h"
+#include "chunk.h"
 #include "range.h"
 #include "results.h"
 #include "store_int.h"
@@ -17,11 +14,6 @@
 /* Limits one engine batch, as limits.batch_rows does: other regions cannot apply entries while it is written. A single
  * row may be larger. */
 enum { BATCH_BYTES = 64 << 10 };
-
-struct row {
-    enum engine_family family;
-    struct bytes key, value;
-};
 
 /* ---- Exporting ---- */
 
@@ -96,26 +88,6 @@ static err_t next_row(struct storage_export *export, struct row *ret, bool *end,
     return ERR_OK;
 }
 
-static size_t row_size(const struct row *row)
-{
-    return 1 + varint_size(row->key.len) + varint_size(row->value.len) + row->key.len +
-           row->value.len;
-}
-
-static err_t put_row(struct buf *out, const struct row *row)
-{
-    uint8_t *at = buf_reserve(out, row_size(row));
-    if (at == NULL)
-        return ERR_NOMEM;
-    put_u8(&at, (uint8_t)row->family);
-    put_varint(&at, row->key.len);
-    put_varint(&at, row->value.len);
-    put_bytes(&at, row->key);
-    put_bytes(&at, row->value);
-    out->len = (size_t)(at - out->data);
-    return ERR_OK;
-}
-
 err_t storage_export_next(struct storage_export *export, size_t max_bytes, struct buf *out,
                           bool *end, struct err *e)
 {
@@ -128,14 +100,14 @@ err_t storage_export_next(struct storage_export *export, size_t max_bytes, struc
             rc = next_row(export, &export->last_row, &ended, e);
         if (rc != ERR_OK || ended)
             break;
-        size_t chunk_bytes = out->len - before, row_bytes = row_size(&export->last_row);
+        size_t chunk_bytes = out->len - before, row_bytes = chunk_row_size(&export->last_row);
         /* a row that does not fit is left for the next chunk; the first row of a chunk may have any size */
         export->has_leftover =
             chunk_bytes > 0 && (chunk_bytes >= max_bytes || row_bytes > max_bytes - chunk_bytes);
         if (export->has_leftover)
             break;
         env_pace(&pace, row_bytes, ENV_SLOWDOWN_URGENT);
-        rc = put_row(out, &export->last_row);
+        rc = chunk_put_row(out, &export->last_row);
         if (rc != ERR_OK) {
             err_set(e, rc, "no memory for rows of a region");
             break;
@@ -284,6 +256,8 @@ err_t storage_delete_range(struct storage *store, const struct storage_range *ra
         rc = buf_append(&from, parts.parts[i].start);
         if (rc != ERR_OK)
             err_set(e, rc, "no memory for a key");
+        if (rc == ERR_OK)
+            rc = store_erase_if_large(store, &parts.parts[i], e);
         while (rc == ERR_OK && !end)
             rc = delete_some(&writer, &parts.parts[i], &from, &end, e);
     }
@@ -330,18 +304,6 @@ err_t storage_trim_history(struct storage *store, uint32_t ns, uint64_t stamp, s
     return rc;
 }
 
-static bool take_row(struct bytes *in, struct row *ret)
-{
-    uint8_t family;
-    uint64_t key_len, value_len;
-    if (!take_u8(in, &family) || family >= ENGINE_FAMILIES || !take_varint(in, &key_len) ||
-        !take_varint(in, &value_len) || key_len > in->len || value_len > in->len)
-        return false;
-    ret->family = (enum engine_family)family;
-    return take_bytes(in, (size_t)key_len, &ret->key) &&
-           take_bytes(in, (size_t)value_len, &ret->value);
-}
-
 /* Checks the length of a key. In `default`, `cas`, `history` and tombstones, a user key of at least one byte follows
  * the namespace. A key in `sessions` is two or three numbers. All other keys have at least one byte. */
 static bool has_complete_key(const struct row *row)
@@ -374,7 +336,7 @@ static err_t check_chunk(const struct range *range, struct bytes chunk, struct e
     while (chunk.len > 0) {
         struct row row;
         size_t at = len - chunk.len;
-        if (!take_row(&chunk, &row) || !has_complete_key(&row) || is_damaged_namespace(&row))
+        if (!chunk_take_row(&chunk, &row) || !has_complete_key(&row) || is_damaged_namespace(&row))
             return err_set(e, ERR_CORRUPTION, "a chunk of rows is malformed at byte %zu of %zu", at,
                            len);
         if (!range_holds(range, row.family, row.key))
@@ -399,7 +361,7 @@ err_t storage_import_check(const struct storage_range *range, struct bytes chunk
 bool storage_chunk_is_history(struct bytes chunk)
 {
     struct row first;
-    return take_row(&chunk, &first) && first.family == ENGINE_HISTORY;
+    return chunk_take_row(&chunk, &first) && first.family == ENGINE_HISTORY;
 }
 
 err_t storage_import(struct storage *store, const struct storage_range *range, struct bytes chunk,
@@ -410,7 +372,7 @@ err_t storage_import(struct storage *store, const struct storage_range *range, s
     if (rc != ERR_OK)
         return rc == ERR_CORRUPTION ? rc : store_fail(store, rc, e);
     struct row_writer writer = row_writer_begin(store, range->region);
-    while (rc == ERR_OK && take_row(&chunk, &row)) {
+    while (rc == ERR_OK && chunk_take_row(&chunk, &row)) {
         store->ops->put(writer.batch, row.family, row.key, row.value);
         if (row.family == ENGINE_CAS)
             stretches_put_key(&writer.cas_keys, row.key);

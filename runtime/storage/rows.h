@@ -9,7 +9,7 @@
  * range that begins with the smallest key also has the system's rows: the other rows of `meta`, and family `system`.
  * Apply states and metadata of regions belong to one replica and are part of no range. Each store trims the history by
  * itself (history.h), so that is in no digest and no size.
- * docs/internals/decisions/0004-snapshots-are-rows.md explains why rows are copied and not files.
+ * Large ranges are imported through data_files.h, and deleted by range tombstones.
  *
  * Deletes and imports write engine batches of limited size, so that other regions can apply entries in between. A crash
  * may undo the newest batches. So the region layer calls storage_records_compact() only when the whole snapshot is

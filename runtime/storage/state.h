@@ -27,6 +27,8 @@ struct storage_range {
 /* Compares a key of namespace `ns` with an encoded key. The result is as for memcmp(). */
 int storage_key_compare(uint32_t ns, struct bytes key, struct bytes encoded);
 bool storage_range_has(const struct storage_range *range, uint32_t ns, struct bytes key);
+/* Returns true if the range has all keys of a COMMAND_CLEAR. */
+bool storage_range_covers(const struct storage_range *range, const struct command *clear);
 
 struct storage_apply *storage_apply_new(struct storage *store);
 void storage_apply_free(struct storage_apply *apply); /* NULL is allowed */

@@ -241,6 +241,8 @@ static bool is_in_range(const struct item *item, const struct command *command)
     if (item->has_range && command->kind == COMMAND_TXN)
         return storage_range_has(&item->range, command->namespace_id, command->key) &&
                storage_range_has(&item->range, command->namespace_id, command->last_key);
+    if (item->has_range && command->kind == COMMAND_CLEAR)
+        return storage_range_covers(&item->range, command);
     return !item->has_range || !has_user_key(command) ||
            storage_range_has(&item->range, command->namespace_id, command->key);
 }
@@ -446,6 +448,8 @@ err_t store_apply_for_recovery(struct storage *store, struct storage_apply *appl
         rc = apply_batch(store, apply, e);
     if (rc != ERR_OK)
         return rc;
+    for (uint32_t i = 0; i < apply->command_count; i++)
+        store_erase_note(store, &apply->commands[i].command);
     count_commands(store, apply);
     apply->ran = true;
     return ERR_OK;
@@ -522,6 +526,9 @@ struct storage_growth storage_apply_growth(const struct storage_apply *apply, ui
                                      .shifted = item->growth.shifted };
     for (uint32_t i = 0; i < item->count; i++) {
         const struct command *command = &apply->commands[item->first + i].command;
+        if (command->kind ==
+            COMMAND_CLEAR) /* of an unknown amount: so much that the region is measured */
+            growth.shifted += UINT64_C(1) << 36;
         if (has_user_key(command)) {
             growth.other_bytes += command->key.len + command->value.len;
             growth.other_commands++;

@@ -34,6 +34,7 @@ enum {
     STORE_SPARES = 2,        /* default of spare_segments */
     STORE_SEGMENTS_MAX = 16, /* default of limits.segments_max */
     STORE_READ_RECORDS_MAX = 128,
+    STORE_CLEARED_MAX = 16, /* the files of further namespaces are left to compactions */
 };
 #define STORE_WATERMARK_NS 1000000000u /* the watermark is written at least this often */
 
@@ -60,6 +61,7 @@ struct storage {
     struct engine *engine;
     struct env_file *lock_file;
     struct storage_ident ident;
+    _Atomic uint32_t min_version; /* in the file IDENT now; `ident` is that of the start */
     struct logger *log_to;
 
     struct store_stage log_stage;
@@ -90,7 +92,14 @@ struct storage {
         /* calls of storage_compact(), and how many of them were carried out */
         _Atomic uint64_t requested, ended;
         _Atomic uint64_t lacks_bytes;
-    } space;                  /* store_space.c */
+    } space; /* store_space.c */
+    struct {
+        _Atomic unsigned backups; /* open ones; each has a snapshot of the engine */
+        /* namespaces that have had a COMMAND_CLEAR, and whose files may be left; 0: a free place */
+        _Atomic uint32_t cleared[STORE_CLEARED_MAX];
+        _Atomic uint32_t
+            unwritten;        /* a namespace; becomes 0 when a command may have written to it */
+    } erase;                  /* store_erase.c */
     struct env_budget budget; /* if the engine has none */
 
     struct env_lock *failure_lock;
@@ -201,6 +210,17 @@ void store_groups_free(struct storage *store);
 /* ERR_NOT_FOUND: there is no such namespace. If the store is used with Raft, returns ERR_OK without a check, because
  * the node has checked the namespace. */
 MUST_USE err_t store_namespace_check(const struct storage *store, uint32_t ns, struct err *e);
+
+/* ---- store_erase.c ---- */
+
+struct range_part;
+/* Deletes a part as a range if it is large. Nobody may write to it meanwhile. Rows may be left. */
+MUST_USE err_t store_erase_if_large(struct storage *store, const struct range_part *part,
+                                    struct err *e);
+/* Called for each applied command, inside the critical section `store->applying`. */
+void store_erase_note(struct storage *store, const struct command *command);
+/* Drops files of cleared namespaces. Call it on the thread that imports rows. */
+void store_erase_cleared(struct storage *store);
 
 /* ---- store_space.c ---- */
 

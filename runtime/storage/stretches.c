@@ -184,6 +184,18 @@ void stretches_end_write(struct stretches *s, struct bytes keys)
     env_lock_leave(s->lock);
 }
 
+void stretches_forget(struct stretches *s, struct bytes start, struct bytes end)
+{
+    env_lock_enter(s->lock);
+    for (uint32_t at = find(s, start);
+         at < s->all.count &&
+         (end.data == NULL || bytes_compare(s->all.items[at]->start, end) < 0);)
+        free(take(s, at));
+    while (!list_empty(&s->scans)) /* so that these add nothing */
+        list_remove(s->scans.next);
+    env_lock_leave(s->lock);
+}
+
 /* ---- Scans ---- */
 
 /* Returns false if the stretch is outside of the scan's range. */

@@ -40,6 +40,8 @@ void stretches_close(struct stretches *s); /* NULL is allowed */
 void stretches_put_key(struct buf *keys, struct bytes key);
 void stretches_begin_write(struct stretches *s, struct bytes keys);
 void stretches_end_write(struct stretches *s, struct bytes keys);
+/* Call it after rows have entered the engine in another way, before anybody scans them. `end.data` NULL: no end. */
+void stretches_forget(struct stretches *s, struct bytes start, struct bytes end);
 
 /* The caller sets the first three fields, and zeroes the others. */
 struct stretches_scan {

@@ -277,6 +277,13 @@ void txn_batch_evict(struct txn_batch *b, uint32_t ns, struct bytes key)
         write_slot(b, s);
 }
 
+void txn_batch_evict_namespace(struct txn_batch *b, uint32_t ns)
+{
+    for (const struct txn_slot *s = b->first; s != NULL; s = s->next)
+        if (s->ns == ns)
+            txn_batch_evict(b, ns, s->key);
+}
+
 static int compare_slots(const void *left, const void *right)
 {
     const struct txn_slot *const *a = left, *const *b = right;

@@ -64,6 +64,7 @@ bool txn_batch_is_committed(struct txn_batch *b, uint32_t ns, const struct txn_s
 
 /* Writes the rows of one key, and forgets it. Call it before anything else uses these rows. */
 void txn_batch_evict(struct txn_batch *b, uint32_t ns, struct bytes key);
+void txn_batch_evict_namespace(struct txn_batch *b, uint32_t ns); /* all its keys */
 /* Returns the key's row. Its value is only read if it has at most `len_max` bytes; otherwise `data` may be NULL. */
 const struct txn_row *txn_batch_row(struct txn_batch *b, uint32_t ns, struct bytes key,
                                     size_t len_max);

@@ -64,6 +64,8 @@ void limits_draw_storage(struct prng *prng, struct storage_limits *ret)
     draw(prng, &ret->sessions_in_memory, 1, 64);
     draw(prng, &ret->stretch_rows, 1, 8);
     draw(prng, &ret->stretch_bytes, 64, 2048);
+    struct prng later = *prng; /* so that the other draws of a seed stay as they are */
+    draw(&later, &ret->erase_bytes, 1, 4096);
 }
 
 void limits_draw_txn(struct prng *prng, struct txn_limits *ret)

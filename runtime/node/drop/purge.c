@@ -8,6 +8,7 @@
 #include "base/must.h"
 #include "eventual/eventual.h"
 #include "node_int.h"
+#include "pd/version.h"
 #include "region/background.h"
 #include "storage/apps.h"
 #include "storage/rows.h"
@@ -31,6 +32,7 @@ struct node_purge {
     struct node_eventual *eventual;
     struct env_timer timer, pause /* between two batches */;
     unsigned slowdown; /* of the batch */
+    bool clears;       /* the batch may be a COMMAND_CLEAR */
     bool stopped;
     unsigned ticks; /* since the last round began */
     size_t dropped; /* how many namespaces were dropped then */
@@ -70,13 +72,15 @@ static void range_free(struct purge_range *r)
 
 /* ---- A batch ------------------------------------------------------------------------------ */
 
-static void add_command(struct node_purge *p, enum command_kind kind, struct bytes key)
+static void add_command(struct node_purge *p, enum command_kind kind, struct bytes key,
+                        struct bytes value)
 {
     struct command *c = &p->commands[p->count];
     size_t before = p->bytes.len;
     *c = (struct command){ .kind = kind,
                            .namespace_id = load_u32_be(key.data),
-                           .key = bytes_from(key.data + 4, key.len - 4) };
+                           .key = bytes_from(key.data + 4, key.len - 4),
+                           .value = value };
     must(command_encode(c, &p->bytes));
     p->bodies[p->count++].len = p->bytes.len - before;
 }
@@ -86,10 +90,23 @@ static bool add_key(void *user, struct bytes key, bool raw, bool versioned)
 {
     struct node_purge *p = user;
     if (raw)
-        add_command(p, COMMAND_RAW_DELETE, key);
+        add_command(p, COMMAND_RAW_DELETE, key, BYTES(""));
     if (versioned)
-        add_command(p, COMMAND_PURGE, key);
+        add_command(p, COMMAND_PURGE, key, BYTES(""));
     return p->count + 2 <= p->count_max && p->bytes.len < BATCH_BYTES / p->slowdown;
+}
+
+/* Makes a batch that clears the key's namespace within the range. */
+static bool add_clear(void *user, struct bytes key, bool raw, bool versioned)
+{
+    struct node_purge *p = user;
+    struct bytes start = buf_bytes(&first_range(p)->start), end = buf_bytes(&first_range(p)->end);
+    struct bytes ns = bytes_from(key.data, 4);
+    (void)raw, (void)versioned;
+    bool ends_within = end.len > ns.len && memcmp(end.data, ns.data, ns.len) == 0;
+    add_command(p, COMMAND_CLEAR, bytes_compare(start, ns) > 0 ? start : ns,
+                ends_within ? bytes_from(end.data + ns.len, end.len - ns.len) : BYTES(""));
+    return false;
 }
 
 /* Makes a batch that removes the app of the range's first namespace that has one, if there is any. */
@@ -101,7 +118,8 @@ static err_t add_app(struct node_purge *p, const struct purge_range *r)
     err_t rc = storage_app_next(p->node->store, r->region, &ns, &p->error);
     store_u32_be(later, ns);
     if (rc == ERR_OK && ns != 0 && storage_key_compare(ns, BYTES(""), buf_bytes(&r->end)) < 0)
-        add_command(p, COMMAND_APP, ns == first ? start : bytes_from(later, sizeof later));
+        add_command(p, COMMAND_APP, ns == first ? start : bytes_from(later, sizeof later),
+                    BYTES(""));
     return rc;
 }
 
@@ -115,7 +133,8 @@ static void read_keys(struct env_job *job)
     p->count = 0;
     p->rc = add_app(p, r);
     if (p->rc == ERR_OK && p->count == 0)
-        p->rc = storage_each_key(p->node->store, &range, add_key, p, &p->error);
+        p->rc =
+            storage_each_key(p->node->store, &range, p->clears ? add_clear : add_key, p, &p->error);
     const uint8_t *at = p->bytes.data;
     for (uint32_t i = 0; i < p->count && p->rc == ERR_OK; at += p->bodies[i++].len) {
         p->bodies[i].data = at;
@@ -130,6 +149,7 @@ static void next_batch(struct node_purge *p, bool goes_on)
     uint32_t fitting = p->node->config.region.uncommitted_max / 2;
     p->slowdown = region_background_slowdown(p->node->regions, ENV_SLOWDOWN_MAX);
     p->count_max = (fitting < BATCH_COMMANDS ? fitting : BATCH_COMMANDS) / p->slowdown;
+    p->clears = node_pd_client_version(p->node->pd_client) >= PD_VERSION_CLEAR;
     if (!goes_on)
         range_free(first_range(p));
     if (!p->stopped && !list_empty(&p->ranges))

@@ -4,9 +4,10 @@
  *   led regions        [ ........... ]        [ ........ ]
  *   to purge           [ .... ]     [ ]       [ ........ ]
  *
- * A round goes through these ranges: it reads the next keys in a lane, proposes their deletes, and repeats. It keeps no
- * durable state. Rounds go on for ever, so they also find the rows that a failure has left, and rows that arrive late,
- * such as the pending writes of a store that was cut off. */
+ * A round goes through these ranges: it finds the next row in a lane, proposes a COMMAND_CLEAR of its namespace, and
+ * repeats. Before cluster version 5 it proposes the deletes of some keys instead. It keeps no durable state. Rounds go
+ * on for ever, so they also find the rows that a failure has left, and rows that arrive late, such as the pending
+ * writes of a store that was cut off. */
 #pragma once
 
 struct node;

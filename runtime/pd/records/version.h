@@ -54,6 +54,7 @@ enum {
     PD_VERSION_HTTP_RECORDS = 5, /* earlier nodes look for the results of HTTP writes elsewhere */
     PD_VERSION_SIZES = 5,        /* the sizes of regions are saved, and sent to followers */
     PD_VERSION_SAFE_STAMPS = 5,  /* earlier leaders may make stamps below a safe time */
+    PD_VERSION_CLEAR = 5,        /* dropped namespaces are deleted by range */
     PD_VERSION_TRACES = 5,       /* traces and dry runs of calls */
     PD_VERSION_APP_LIBRARY = 5,  /* built-in modules and procedures of apps; settings */
 };

@@ -393,8 +393,8 @@ static bool has_room_for_history(const struct region_fetch *f)
     uint64_t available, total;
     return env_disk_free(rs->env, rs->config.path, &available, &total, NULL) != ERR_OK ||
            total == 0 ||
-           available >= total / 100 * rs->config.disk_reserve_percent + 2 * f->offer.file.size +
-                            3 * f->rows.len;
+           available >= total / 100 * rs->config.disk_reserve_percent +
+                            2 * f->offer.file.row_bytes + 3 * f->rows.len;
 }
 
 /* Checks the rows of the part that has arrived, and appends them to the file. */
@@ -406,8 +406,8 @@ static void write_part_run(struct env_job *job)
     if (!f->last && storage_chunk_is_history(buf_bytes(&f->rows)) && !has_room_for_history(f))
         f->last = f->is_cut = true;
     if (f->rc == ERR_OK)
-        f->rc =
-            region_snapshot_file_append(&f->offer.file, buf_bytes(&f->rows), f->last, &f->error);
+        f->rc = region_snapshot_file_append(&f->offer.file, f->rs->store, &keys,
+                                            buf_bytes(&f->rows), f->last, &f->error);
 }
 
 /* Called when a part was written to the file: requests the next part, or installs the snapshot after the last one. */

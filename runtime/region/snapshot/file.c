@@ -28,20 +28,24 @@ void region_snapshot_file_init(struct region_snapshot_file *s, struct env *env,
 void region_snapshot_file_free(struct region_snapshot_file *s)
 {
     env_file_close(s->file);
+    storage_data_files_free(s->data);
     free(s->directory);
     free(s->path);
     *s = (struct region_snapshot_file){ 0 };
 }
 
-const char *region_snapshot_file_name(const struct region_snapshot_file *s)
+bool region_snapshot_file_has_name(const struct region_snapshot_file *s, const char *name)
 {
-    return strrchr(s->path, '/') + 1;
+    const char *own = strrchr(s->path, '/') + 1;
+    return strncmp(name, own, strlen(own)) == 0 && strlen(name) <= strlen(own) + strlen(".0");
 }
 
 static void close_file(struct region_snapshot_file *s)
 {
     env_file_close(s->file);
     s->file = NULL;
+    storage_data_files_free(s->data);
+    s->data = NULL;
 }
 
 /* ---- Writing ------------------------------------------------------------------------------ */
@@ -75,16 +79,13 @@ static err_t make_durable(struct region_snapshot_file *s, struct err *e)
     return rc;
 }
 
-err_t region_snapshot_file_append(struct region_snapshot_file *s, struct bytes rows, bool last,
-                                  struct err *e)
+static err_t write_part(struct region_snapshot_file *s, struct bytes rows, bool last, struct err *e)
 {
     uint8_t head[PART_HEAD];
-    err_t rc = s->file == NULL ? create(s, e) : ERR_OK;
     store_u32(head, (uint32_t)rows.len);
     store_u32(head + 4, crc32c(0, rows));
     const struct bytes iov[] = { bytes_from(head, sizeof head), rows };
-    if (rc == ERR_OK)
-        rc = env_file_write(s->file, s->size, iov, 2, e);
+    err_t rc = env_file_write(s->file, s->size, iov, 2, e);
     if (rc == ERR_OK)
         s->size += sizeof head + rows.len;
     if (rc != ERR_OK)
@@ -93,6 +94,23 @@ err_t region_snapshot_file_append(struct region_snapshot_file *s, struct bytes r
         return rows.len >= SYNC_BYTES ? env_file_sync(s->file, e) : ERR_OK;
     rc = make_durable(s, e);
     close_file(s);
+    return rc;
+}
+
+err_t region_snapshot_file_append(struct region_snapshot_file *s, struct storage *store,
+                                  const struct storage_range *keys, struct bytes rows, bool last,
+                                  struct err *e)
+{
+    struct buf rest = { 0 };
+    err_t rc = s->file == NULL ? create(s, e) : ERR_OK;
+    if (s->data == NULL)
+        s->data = storage_data_files_new(store, s->path);
+    if (rc == ERR_OK)
+        rc = storage_data_files_take(s->data, keys, rows, last, &rest, e);
+    if (rc == ERR_OK && (rest.len > 0 || last))
+        rc = write_part(s, buf_bytes(&rest), last, e);
+    s->row_bytes += rows.len;
+    buf_free(&rest);
     return rc;
 }
 
@@ -155,7 +173,9 @@ err_t region_snapshot_file_read(struct region_snapshot_file *s, uint64_t *offset
 err_t region_snapshot_file_remove(struct region_snapshot_file *s, struct err *e)
 {
     close_file(s);
-    err_t rc = env_remove(s->env, s->path, e);
+    err_t rc = storage_data_files_remove(s->env, s->path, e);
+    if (rc == ERR_OK)
+        rc = env_remove(s->env, s->path, e);
     return rc == ERR_NOT_FOUND ? ERR_OK : rc;
 }
 

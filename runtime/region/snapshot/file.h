@@ -3,6 +3,8 @@
  *
  *   | length u32 | crc32c u32 | rows | length u32 | crc32c u32 | rows | ...                            little-endian
  *
+ * Most rows of a large snapshot are in data files beside it, to which its parts refer (storage/data_files.h).
+ *
  * The log names the file (record SNAPSHOT) as long as its rows may have to be written again after a crash. Any
  * thread may use the file, but only one at a time.
  *
@@ -13,12 +15,15 @@
 #include "base/buf.h"
 #include "base/err.h"
 #include "env/env.h"
+#include "storage/data_files.h"
 
 struct region_snapshot_file {
     struct env *env;
-    char *directory, *path; /* owned */
-    struct env_file *file;  /* NULL: not open */
-    uint64_t size;          /* bytes that were appended; 0: none, or not known */
+    char *directory, *path;          /* owned */
+    struct env_file *file;           /* NULL: not open */
+    uint64_t size;                   /* bytes that were appended; 0: none, or not known */
+    struct storage_data_files *data; /* NULL unless parts are being appended */
+    uint64_t row_bytes;              /* of all appended parts, also what is in data files */
 };
 
 /* Sets the path of the file: STORE/snap/REGION-SNAPSHOT_ID. Opens nothing. */
@@ -27,17 +32,18 @@ void region_snapshot_file_init(struct region_snapshot_file *s, struct env *env,
 /* Does not delete the file. {0} is allowed. */
 void region_snapshot_file_free(struct region_snapshot_file *s);
 /* Appends a part. The first one replaces an older file with this name. `last`: also makes the whole file durable. */
-MUST_USE err_t region_snapshot_file_append(struct region_snapshot_file *s, struct bytes rows,
+MUST_USE err_t region_snapshot_file_append(struct region_snapshot_file *s, struct storage *store,
+                                           const struct storage_range *keys, struct bytes rows,
                                            bool last, struct err *e);
 /* Reads the part at `*offset` (0: the first one) into `rows`, and advances the offset. ERR_NOT_FOUND: there are no more
  * parts. ERR_DATA_LOSS: the part is damaged, or the file is missing or shorter than `size`. */
 MUST_USE err_t region_snapshot_file_read(struct region_snapshot_file *s, uint64_t *offset,
                                          struct buf *rows, struct err *e);
-/* Deletes the file, if it exists. */
+/* Deletes the file and its data files, if they exist. */
 MUST_USE err_t region_snapshot_file_remove(struct region_snapshot_file *s, struct err *e);
 /* Deletes all snapshot files of the store for which `wanted` returns false. */
 MUST_USE err_t region_snapshot_file_remove_others(struct env *env, const char *store_path,
                                                   bool (*wanted)(void *user, const char *name),
                                                   void *user, struct err *e);
-/* the file's name without its directory */
-const char *region_snapshot_file_name(const struct region_snapshot_file *s);
+/* Returns true if `name`, without a directory, is that of the file or of one of its data files. */
+bool region_snapshot_file_has_name(const struct region_snapshot_file *s, const char *name);

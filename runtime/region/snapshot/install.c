@@ -291,13 +291,17 @@ static err_t check_room(struct region_install *install)
 static err_t write_next_part(struct region_install *install)
 {
     struct storage_range keys = region_meta_keys(&install->offer.meta);
+    struct region_snapshot_file *file = &install->offer.file;
+    uint64_t next = install->offset;
     err_t rc = check_room(install);
     if (rc == ERR_OK)
-        rc = region_snapshot_file_read(&install->offer.file, &install->offset, &install->rows,
-                                       &install->error);
-    return rc == ERR_OK ? storage_import(install->rs->store, &keys, buf_bytes(&install->rows),
-                                         &install->error)
-                        : rc;
+        rc = region_snapshot_file_read(file, &next, &install->rows, &install->error);
+    if (rc == ERR_OK)
+        rc = storage_data_files_import(install->rs->store, &keys, file->path,
+                                       buf_bytes(&install->rows), &install->error);
+    if (rc == ERR_OK)
+        install->offset = next;
+    return rc;
 }
 
 /* Called when all rows are written: writes the applied index and the meta. From then on the replica exists also after
@@ -770,7 +774,7 @@ static bool is_wanted(void *user, const char *name)
     const struct region_store *rs = user;
     list_for_each(node, &rs->snapshots.installs) {
         const struct region_install *install = container_of(node, struct region_install, node);
-        if (strcmp(region_snapshot_file_name(&install->offer.file), name) == 0)
+        if (region_snapshot_file_has_name(&install->offer.file, name))
             return true;
     }
     return false;

@@ -58,3 +58,15 @@ err_t engine_find_current(struct env *env, const struct engine_config *config, b
                    "an empty one in its place. Restore the file or replace this store",
                    config->path);
 }
+
+err_t engine_check_room_for_copy(struct env *env, const char *path, uint64_t unflushed,
+                                 struct err *e)
+{
+    uint64_t bytes, available;
+    bool is_dir;
+    err_t rc = env_stat(env, path, &is_dir, &bytes, e);
+    if (rc != ERR_OK || !env_disk_lacks(env, path, bytes + unflushed, &available))
+        return rc;
+    return err_set(e, ERR_DISK_FULL, "the disk has %ju bytes free, a copy of \"%s\" needs %ju",
+                   (uintmax_t)available, path, (uintmax_t)(bytes + unflushed));
+}

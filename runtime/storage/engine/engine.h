@@ -43,6 +43,7 @@ enum { ENGINE_READ_DISK = false, ENGINE_CACHED_ONLY = true };
 struct engine;
 struct engine_batch; /* puts and deletes; if a key has several, the last one counts */
 struct engine_iter;
+struct engine_file;     /* a data file that is being written, outside of the database */
 struct engine_snapshot; /* all rows as they were at one moment */
 
 struct engine_config {
@@ -97,6 +98,10 @@ struct engine_ops {
     void (*put)(struct engine_batch *batch, enum engine_family family, struct bytes key,
                 struct bytes value);
     void (*del)(struct engine_batch *batch, enum engine_family family, struct bytes key);
+    /* Deletes the keys in [start, end), which must not be empty, without reading them. Each call makes later reads a
+     * little slower for a while, so use `del` for a few rows. Not for the family `raft_state`. */
+    void (*del_range)(struct engine_batch *batch, enum engine_family family, struct bytes start,
+                      struct bytes end);
     size_t (*batch_bytes)(const struct engine_batch *batch);
 
     /* Writes the batch as number `n`, which must be the last number + 1. After an error it is unknown whether the batch
@@ -112,6 +117,30 @@ struct engine_ops {
      * is too long. ERR_DEADLINE_EXCEEDED: nothing became durable for a minute; ERR_DISK_FULL, ERR_NOMEM: there is no
      * room or no memory to begin the flush. After these three errors the engine still works. */
     err_t (*flush)(struct engine *engine, struct err *e);
+
+    /* Writes a data file at `path`, where no file may be. It needs at least one row, in ascending order of keys.
+     * file_finish makes its content durable. No error harms the engine. file_free allows NULL, and deletes nothing. */
+    err_t (*file_new)(struct engine *engine, const char *path, struct engine_file **ret,
+                      struct err *e);
+    err_t (*file_put)(struct engine_file *file, struct bytes key, struct bytes value,
+                      struct err *e);
+    err_t (*file_finish)(struct engine_file *file, struct err *e);
+    void (*file_free)(struct engine_file *file);
+    /* Flushes, and then adds all rows of a data file at once and durably. So no crash keeps them without the earlier
+     * batches. Nobody may read or write between its first and last key, from the last batch on until this returns. The
+     * file stays as it is; it may be ingested again or deleted, but not changed. Threads and errors as for `flush`. */
+    err_t (*ingest)(struct engine *engine, enum engine_family family, const char *path,
+                    struct err *e);
+
+    /* Counts the data files that lie within [start, end), and that drop_files may delete. NULL for both functions: the
+     * engine has no such files. */
+    size_t (*files_within)(struct engine *engine, enum engine_family family, struct bytes start,
+                           struct bytes end);
+    /* Deletes some of these files at once and durably, also for snapshots, but not for open iterators. Call it only if
+     * a del_range of these keys is durable, nothing was put there since, and no snapshot is older. Errors as for
+     * `write`. */
+    err_t (*drop_files)(struct engine *engine, enum engine_family family, struct bytes start,
+                        struct bytes end, struct err *e);
 
     /* Appends the value to `ret`. ERR_NOT_FOUND, which leaves `e` unchanged; ERR_CORRUPTION; ERR_UNAVAILABLE: the value
      * would have to be read from the disk, and `cached_only` forbids that. */

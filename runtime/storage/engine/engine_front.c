@@ -40,6 +40,23 @@ void engine_front_del(struct engine_batch *batch, enum engine_family family, str
     keys_of(batch)->back->del(batch, family, key);
 }
 
+void engine_front_del_range(struct engine_batch *batch, enum engine_family family,
+                            struct bytes start, struct bytes end)
+{
+    assert((unsigned)family < ENGINE_FAMILIES && family != ENGINE_RAFT_STATE &&
+           bytes_compare(start, end) < 0);
+    keys_of(batch)->write.has_range = true;
+    keys_of(batch)->back->del_range(batch, family, start, end);
+}
+
+err_t engine_front_ingest(struct engine *engine, enum engine_family family, const char *path,
+                          struct err *e)
+{
+    err_t rc = front_of(engine)->back->ingest(engine, family, path, e);
+    row_cache_forget(front_of(engine)->rows);
+    return rc;
+}
+
 err_t engine_front_write(struct engine *engine, struct engine_batch *batch, uint64_t n,
                          struct err *e)
 {

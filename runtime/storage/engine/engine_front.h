@@ -15,6 +15,10 @@ struct engine_back {
     void (*put)(struct engine_batch *batch, enum engine_family family, struct bytes key,
                 struct bytes value);
     void (*del)(struct engine_batch *batch, enum engine_family family, struct bytes key);
+    void (*del_range)(struct engine_batch *batch, enum engine_family family, struct bytes start,
+                      struct bytes end);
+    err_t (*ingest)(struct engine *engine, enum engine_family family, const char *path,
+                    struct err *e);
     /* The batch already has its row of the family `tick`. */
     err_t (*write)(struct engine *engine, struct engine_batch *batch, uint64_t n, struct err *e);
     err_t (*get)(struct engine *engine, enum engine_family family, struct bytes key,
@@ -38,6 +42,10 @@ void engine_front_batch_clear(struct engine_batch *batch);
 void engine_front_put(struct engine_batch *batch, enum engine_family family, struct bytes key,
                       struct bytes value);
 void engine_front_del(struct engine_batch *batch, enum engine_family family, struct bytes key);
+void engine_front_del_range(struct engine_batch *batch, enum engine_family family,
+                            struct bytes start, struct bytes end);
+err_t engine_front_ingest(struct engine *engine, enum engine_family family, const char *path,
+                          struct err *e);
 err_t engine_front_write(struct engine *engine, struct engine_batch *batch, uint64_t n,
                          struct err *e);
 err_t engine_front_get(struct engine *engine, enum engine_family family, struct bytes key,

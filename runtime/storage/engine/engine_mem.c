@@ -39,7 +39,7 @@ enum {
     ROW_CACHE_BYTES_MAX = 128 << 10, /* a simulation opens many engines, with few rows each */
 };
 static const char magic[8] = "FLOTMEM1";
-enum row_kind { ROW_PUT = 1, ROW_DELETE = 2 };
+enum row_kind { ROW_PUT = 1, ROW_DELETE = 2, ROW_DELETE_RANGE = 3 /* its value is the end */ };
 
 struct engine_iter {
     struct engine *engine;
@@ -145,6 +145,12 @@ static void mem_del(struct engine_batch *batch, enum engine_family family, struc
     add_row(&batch->rows, ROW_DELETE, family, key, (struct bytes){ 0 });
 }
 
+static void mem_del_range(struct engine_batch *batch, enum engine_family family, struct bytes start,
+                          struct bytes end)
+{
+    add_row(&batch->rows, ROW_DELETE_RANGE, family, start, end);
+}
+
 static size_t mem_batch_bytes(const struct engine_batch *batch)
 {
     return batch->rows.len;
@@ -163,12 +169,15 @@ static err_t apply_rows(struct engine *engine, struct bytes rows, uint64_t n)
         uint64_t row_bytes = (uint64_t)ROW_HEADER + key_len + value_len;
         uint8_t kind = rows.data[0], family = rows.data[1];
         if (row_bytes > rows.len || family >= ENGINE_FAMILIES || kind < ROW_PUT ||
-            kind > ROW_DELETE)
+            kind > ROW_DELETE_RANGE)
             return ERR_CORRUPTION;
         struct bytes key = bytes_from(rows.data + ROW_HEADER, key_len);
         struct bytes value = bytes_from(rows.data + ROW_HEADER + key_len, value_len);
-        err_t rc = mem_rows_set(engine->rows, (enum engine_family)family, key,
-                                kind == ROW_PUT ? &value : NULL, n);
+        err_t rc =
+            kind == ROW_DELETE_RANGE
+                ? mem_rows_delete_range(engine->rows, (enum engine_family)family, key, value, n)
+                : mem_rows_set(engine->rows, (enum engine_family)family, key,
+                               kind == ROW_PUT ? &value : NULL, n);
         if (rc != ERR_OK)
             return rc;
         rows = bytes_from(rows.data + row_bytes, rows.len - row_bytes);
@@ -263,11 +272,11 @@ static err_t sync_all(struct engine *engine, struct err *e)
     return ERR_OK;
 }
 
-static err_t mem_write(struct engine *engine, struct engine_batch *batch, uint64_t n, struct err *e)
+/* Adds rows to batch `n`, in memory and in `pending`. */
+static err_t add_frame(struct engine *engine, struct bytes rows, uint64_t n, struct err *e)
 {
-    assert(n == engine->last + 1);
     size_t pending_before = engine->pending.len;
-    err_t rc = frame_append(&engine->pending, n, buf_bytes(&batch->rows));
+    err_t rc = frame_append(&engine->pending, n, rows);
     if (rc != ERR_OK)
         return err_set(e, rc, "no memory for batch %llu", (unsigned long long)n);
     engine->next_end += engine->pending.len - pending_before;
@@ -275,14 +284,21 @@ static err_t mem_write(struct engine *engine, struct engine_batch *batch, uint64
     rc = buf_append(&engine->ends, bytes_from(&engine->next_end, sizeof engine->next_end));
     env_lock_enter(engine->lock);
     if (rc == ERR_OK)
-        rc = apply_rows(engine, buf_bytes(&batch->rows), n);
+        rc = apply_rows(engine, rows, n);
     if (rc == ERR_OK)
         engine->last = n;
     env_lock_leave(engine->lock);
     if (rc != ERR_OK)
         return err_set(e, rc, "could not apply batch %llu", (unsigned long long)n);
-    if (engine->sync_on_flush_only)
-        return ERR_OK;
+    return ERR_OK;
+}
+
+static err_t mem_write(struct engine *engine, struct engine_batch *batch, uint64_t n, struct err *e)
+{
+    assert(n == engine->last + 1);
+    err_t rc = add_frame(engine, buf_bytes(&batch->rows), n, e);
+    if (rc != ERR_OK || engine->sync_on_flush_only)
+        return rc;
     if (engine->unsynced_bytes >= engine->sync_after_bytes)
         return sync_all(engine, e);
     if (engine->unsynced_bytes >= engine->sync_after_bytes / 2)
@@ -302,7 +318,8 @@ static err_t load_batches(struct engine *engine, struct bytes content, uint64_t 
         struct bytes body = bytes_from(content.data + at + FRAME_HEADER, head[0]);
         /* the first batch may have any number, because rewrite_file() merges all earlier batches into it */
         bool first = at == sizeof magic;
-        if (head[2] != frame_checksum(head, body) || (!first && head[1] != engine->last + 1))
+        bool follows = head[1] == engine->last + 1 || head[1] == engine->last /* ingested rows */;
+        if (head[2] != frame_checksum(head, body) || (!first && !follows))
             break;
         err_t rc = apply_rows(engine, body, head[1]);
         if (rc != ERR_OK)
@@ -691,7 +708,82 @@ static void mem_reclaim(struct engine *engine, struct engine_reclaim *r)
     r->full = ENGINE_FULL_NONE;
 }
 
-static const struct engine_back back = { mem_batch_clear, mem_put, mem_del, mem_write, mem_get };
+/* ---- Data files ---- */
+
+/* A data file has rows as a batch has. They get their family when they are ingested. */
+struct engine_file {
+    struct env_file *file;
+    struct buf rows;
+};
+
+static err_t mem_file_new(struct engine *engine, const char *path, struct engine_file **ret,
+                          struct err *e)
+{
+    struct env_file *file;
+    err_t rc = env_file_open(engine->env, path, ENV_OPEN_WRITE | ENV_OPEN_CREATE | ENV_OPEN_EXCL,
+                             &file, e);
+    if (rc != ERR_OK)
+        return rc;
+    *ret = must_calloc(1, sizeof **ret);
+    (*ret)->file = file;
+    return ERR_OK;
+}
+
+static err_t mem_file_put(struct engine_file *file, struct bytes key, struct bytes value,
+                          struct err *e)
+{
+    (void)e;
+    add_row(&file->rows, ROW_PUT, ENGINE_DEFAULT, key, value);
+    return ERR_OK;
+}
+
+static err_t mem_file_finish(struct engine_file *file, struct err *e)
+{
+    struct bytes rows = buf_bytes(&file->rows);
+    assert(rows.len > 0);
+    err_t rc = env_file_write(file->file, 0, &rows, 1, e);
+    return rc == ERR_OK ? env_file_sync(file->file, e) : rc;
+}
+
+static void mem_file_free(struct engine_file *file)
+{
+    if (file == NULL)
+        return;
+    env_file_close(file->file);
+    buf_free(&file->rows);
+    free(file);
+}
+
+static void set_family(struct buf *rows, enum engine_family family)
+{
+    uint32_t lens[2];
+    for (size_t at = 0; at + ROW_HEADER <= rows->len;
+         at += (size_t)ROW_HEADER + lens[0] + lens[1]) {
+        rows->data[at + 1] = (uint8_t)family;
+        memcpy(lens, rows->data + at + 2, sizeof lens);
+    }
+}
+
+/* The rows become a second frame of the last batch. */
+static err_t mem_ingest(struct engine *engine, enum engine_family family, const char *path,
+                        struct err *e)
+{
+    struct buf rows = { 0 };
+    err_t rc = engine_check_room_for_copy(engine->env, path, engine->pending.len, e);
+    if (rc == ERR_OK)
+        rc = env_read_file(engine->env, path, SIZE_MAX, &rows, e);
+    if (rc != ERR_OK)
+        return err_is_shortage(rc) ? err_wrap(e, ERR_DISK_FULL, "could not ingest") : rc;
+    set_family(&rows, family);
+    rc = add_frame(engine, buf_bytes(&rows), engine->last, e);
+    buf_free(&rows);
+    if (rc == ERR_OK)
+        rc = sync_all(engine, e);
+    return err_is_shortage(rc) ? err_wrap(e, ERR_RESOURCE_EXHAUSTED, "could not ingest") : rc;
+}
+
+static const struct engine_back back = { mem_batch_clear, mem_put,   mem_del, mem_del_range,
+                                         mem_ingest,      mem_write, mem_get };
 
 const struct engine_ops engine_mem = {
     .name = "mem",
@@ -702,11 +794,17 @@ const struct engine_ops engine_mem = {
     .batch_clear = engine_front_batch_clear,
     .put = engine_front_put,
     .del = engine_front_del,
+    .del_range = engine_front_del_range,
     .batch_bytes = mem_batch_bytes,
     .write = engine_front_write,
     .last = mem_last,
     .durable = mem_durable,
     .flush = mem_flush,
+    .file_new = mem_file_new,
+    .file_put = mem_file_put,
+    .file_finish = mem_file_finish,
+    .file_free = mem_file_free,
+    .ingest = engine_front_ingest,
     .get = engine_front_get,
     .get_durable = mem_get_durable,
     .scan = mem_scan,

@@ -200,6 +200,7 @@ static void rocks_close(struct engine *engine)
     free(engine->handles);
     if (engine->db != NULL)
         rocksdb_close(engine->db);
+    rocksdb_options_destroy(engine->file_options);
     rocksdb_readoptions_destroy(engine->persisted);
     rocksdb_readoptions_destroy(engine->cached);
     rocksdb_readoptions_destroy(engine->reading);
@@ -240,6 +241,7 @@ static err_t open_db(struct engine *engine, const struct engine_config *config, 
                                          engine->caches.blocks, e);
     if (rc != ERR_OK)
         return rc;
+    engine->file_options = must_have(rocksdb_options_create_copy(all.plain));
     engine_rocks_space_open(engine, &all);
     engine_rocks_pace_open(engine, &all);
     struct families families;
@@ -372,6 +374,12 @@ static void rocks_del(struct engine_batch *batch, enum engine_family family, str
                                  (const char *)key.data, key.len);
 }
 
+static void rocks_del_range(struct engine_batch *batch, enum engine_family family,
+                            struct bytes start, struct bytes end)
+{
+    engine_rocks_del_range(batch->engine, batch->rows, family, start, end);
+}
+
 static size_t rocks_batch_bytes(const struct engine_batch *batch)
 {
     size_t size;
@@ -390,6 +398,8 @@ static err_t rocks_write(struct engine *engine, struct engine_batch *batch, uint
     if (text != NULL)
         return engine_rocks_error(e, text, "could not apply a batch");
     atomic_store_explicit(&engine->last, n, memory_order_release);
+    if (batch->front.write.has_range)
+        engine->space.has_new_range = true;
     return ERR_OK;
 }
 
@@ -722,7 +732,8 @@ static void rocks_iter_close(struct engine_iter *iter)
     free(iter);
 }
 
-static const struct engine_back back = { rocks_batch_clear, rocks_put, rocks_del, rocks_write,
+static const struct engine_back back = { rocks_batch_clear, rocks_put,           rocks_del,
+                                         rocks_del_range,   engine_rocks_ingest, rocks_write,
                                          rocks_get };
 
 const struct engine_ops engine_rocks = {
@@ -736,11 +747,19 @@ const struct engine_ops engine_rocks = {
     .batch_clear = engine_front_batch_clear,
     .put = engine_front_put,
     .del = engine_front_del,
+    .del_range = engine_front_del_range,
     .batch_bytes = rocks_batch_bytes,
     .write = engine_front_write,
     .last = rocks_last,
     .durable = rocks_durable,
     .flush = rocks_flush,
+    .file_new = engine_rocks_file_new,
+    .file_put = engine_rocks_file_put,
+    .file_finish = engine_rocks_file_finish,
+    .file_free = engine_rocks_file_free,
+    .ingest = engine_front_ingest,
+    .files_within = engine_rocks_files_within,
+    .drop_files = engine_rocks_drop_files,
     .get = engine_front_get,
     .get_durable = rocks_get_durable,
     .scan = rocks_scan,

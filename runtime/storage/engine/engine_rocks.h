@@ -4,6 +4,7 @@
 #include <stdatomic.h>
 
 #include "engine_front.h"
+#include "garbage.h"
 #include "storage/engine.h"
 
 enum { ROCKS_LEVELS = 7, ROCKS_LEVEL0_FILES = 8 /* RocksDB compacts level 0 at this many files */ };
@@ -25,6 +26,9 @@ struct rocks_space {
         unsigned calls;
         uint64_t version;
     } scanned[ENGINE_FAMILIES];
+    /* Deleted ranges: whether a batch has had one since they were last listed; for how many calls some have waited. */
+    _Atomic bool has_new_range;
+    unsigned ranges_waited;
     /* A full compaction waits until `batch` is durable. Then it moves the files down level by level. */
     struct {
         uint64_t batch;
@@ -62,8 +66,9 @@ struct engine {
     rocksdb_writeoptions_t *writing, *probing;
     /* `cached`: without disk I/O; `persisted`: only what survives a crash */
     rocksdb_readoptions_t *reading, *cached, *persisted;
-    _Atomic uint64_t last;    /* the number of the last written batch */
-    _Atomic uint64_t durable; /* the highest number that rocks_durable() has read */
+    rocksdb_options_t *file_options; /* for the data files that are ingested */
+    _Atomic uint64_t last;           /* the number of the last written batch */
+    _Atomic uint64_t durable;        /* the highest number that rocks_durable() has read */
     /* how much was read of each family since its files were merged for that reason: merge_for_reads() */
     _Atomic uint64_t read_bytes[ENGINE_FAMILIES];
     /* After an error, a compaction may outlive `env` and the store. So the budget is here. */
@@ -84,6 +89,42 @@ MUST_USE err_t engine_rocks_request_flush(struct engine *engine, struct err *e);
 
 /* Sets the error to "<what>: RocksDB: <text>", frees `text`, and returns the kind of the error. */
 err_t engine_rocks_error(struct err *e, char *text, const char *what);
+
+/* ---- engine_rocks_files.c: as in struct engine_ops ---- */
+
+err_t engine_rocks_file_new(struct engine *engine, const char *path, struct engine_file **ret,
+                            struct err *e);
+err_t engine_rocks_file_put(struct engine_file *file, struct bytes key, struct bytes value,
+                            struct err *e);
+err_t engine_rocks_file_finish(struct engine_file *file, struct err *e);
+void engine_rocks_file_free(struct engine_file *file);
+err_t engine_rocks_ingest(struct engine *engine, enum engine_family family, const char *path,
+                          struct err *e);
+size_t engine_rocks_files_within(struct engine *engine, enum engine_family family,
+                                 struct bytes start, struct bytes end);
+err_t engine_rocks_drop_files(struct engine *engine, enum engine_family family, struct bytes start,
+                              struct bytes end, struct err *e);
+
+/* ---- engine_rocks_ranges.c ---- */
+
+/* Deleted ranges whose rows are still in files. */
+struct rocks_ranges {
+    struct rocks_range {
+        enum engine_family family;
+        struct buf start, end;
+    } * items;
+    size_t count, cap;
+};
+
+/* Adds a range tombstone to the batch, and a note of it. After the write, set `has_new_range`. */
+void engine_rocks_del_range(struct engine *engine, rocksdb_writebatch_t *batch,
+                            enum engine_family family, struct bytes start, struct bytes end);
+/* For each engine_rocks_reclaim(): returns the ranges that are to be compacted now. May set `*flush`. */
+struct rocks_ranges engine_rocks_ranges_due(struct engine *engine, bool disk_full, bool *flush);
+/* Returns true if the file may have the tombstone of one of the ranges. */
+bool engine_rocks_ranges_in(const struct rocks_ranges *ranges, enum engine_family family,
+                            const struct garbage_file *file);
+void engine_rocks_ranges_free(struct rocks_ranges *ranges);
 
 /* ---- engine_rocks_options.c ---- */
 
@@ -145,6 +186,9 @@ void engine_rocks_pace_update(struct engine *engine, uint64_t level0_files, bool
 /* Return a numeric property of the database, or its sum over all families; 0 if it cannot be read. */
 uint64_t engine_rocks_property(struct engine *engine, const char *name);
 uint64_t engine_rocks_property_sum(struct engine *engine, const char *name);
+/* Returns the files of a family. The caller frees `files`; their keys point into `all`. */
+struct garbage_tree engine_rocks_tree(struct engine *engine, enum engine_family family,
+                                      const rocksdb_livefiles_t *all);
 /* Called before the database is opened. Changes the options. */
 void engine_rocks_space_open(struct engine *engine, const struct rocks_options *all);
 /* As in struct engine_ops. */

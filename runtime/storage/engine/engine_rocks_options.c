@@ -25,7 +25,8 @@ static const char more_options[] =
     "periodic_compaction_seconds=0;"
     "ttl=0;" /* else files are compacted after a month, even without room */
     "memtable_whole_key_filtering=true";
-/* A memtable searches the place of a key from that of the last key that has the same first bytes. */
+/* A memtable searches the place of a key from that of the last key that has the same first bytes. Not for
+ * families with range tombstones: before RocksDB 9.2, the two together corrupt the memtable. */
 #define INSERT_HINTS(bytes) "memtable_insert_with_hint_prefix_extractor=capped:" #bytes
 
 /* A shard of the cache must have room for the whole filter of a file of an earlier release, which may have several MiB.
@@ -173,14 +174,14 @@ err_t engine_rocks_options_init(struct rocks_options *all, const struct engine_c
     if (all->plain == NULL)
         return ERR_INTERNAL;
     all->hinted = options_with(all->plain, INSERT_HINTS(9), e);
-    all->history = options_with(all->plain, INSERT_HINTS(1), e); /* for sorted batches */
-    if (all->hinted == NULL || all->history == NULL) {
+    if (all->hinted == NULL) {
         engine_rocks_options_free(all);
         return ERR_INTERNAL;
     }
+    all->history = must_have(rocksdb_options_create_copy(all->plain));
     all->tick = must_have(rocksdb_options_create_copy(all->plain));
     rocksdb_options_set_write_buffer_size(all->tick, ROCKS_TICK_BYTES);
-    all->filtered = must_have(rocksdb_options_create_copy(all->history));
+    all->filtered = must_have(rocksdb_options_create_copy(all->plain));
     rocksdb_options_set_memtable_prefix_bloom_size_ratio(all->filtered, FILTER_SHARE);
     return ERR_OK;
 }

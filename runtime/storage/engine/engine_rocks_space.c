@@ -13,7 +13,8 @@
  * or if a scan proves that few enough of their rows are left. RocksDB has two reasons to start one by itself: the
  * number of files in level 0, and the size of a level. While room is short, both limits are raised out of reach.
  *
- * All decisions follow from the statistics of the files (garbage.h), so a restart forgets no deleted rows. */
+ * All decisions follow from the statistics of the files (garbage.h) and from stored notes of deleted ranges
+ * (engine_rocks_ranges.c), so a restart forgets no deleted rows. */
 #include <rocksdb/c.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -116,6 +117,7 @@ struct family {
     struct engine_reclaim *request;
     enum engine_family id;
     struct garbage_tree tree;
+    const struct rocks_ranges *ranges;
     uint64_t version; /* of its files and memtables, read before the files were listed */
     uint64_t
         *promised; /* the most that running compactions and those of this call may still write */
@@ -127,16 +129,17 @@ struct family {
     bool eager; /* level 0 is to be compacted, and no other level has files */
 };
 
-/* Sets f->tree.files, which the caller frees. Their keys point into `all`. */
-static void list_files(struct family *f, const rocksdb_livefiles_t *all)
+struct garbage_tree engine_rocks_tree(struct engine *engine, enum engine_family family,
+                                      const rocksdb_livefiles_t *all)
 {
+    struct garbage_tree tree = { 0 };
     int count = rocksdb_livefiles_count(all);
-    f->tree.base_level = (int)family_property(f->engine, f->id, "rocksdb.base-level");
-    f->tree.files = calloc((size_t)count + 1, sizeof *f->tree.files);
-    for (int i = 0; f->tree.files != NULL && i < count; i++) {
-        if (strcmp(rocksdb_livefiles_column_family_name(all, i), engine_family_name(f->id)) != 0)
+    tree.base_level = (int)family_property(engine, family, "rocksdb.base-level");
+    tree.files = calloc((size_t)count + 1, sizeof *tree.files);
+    for (int i = 0; tree.files != NULL && i < count; i++) {
+        if (strcmp(rocksdb_livefiles_column_family_name(all, i), engine_family_name(family)) != 0)
             continue;
-        struct garbage_file *file = &f->tree.files[f->tree.count++];
+        struct garbage_file *file = &tree.files[tree.count++];
         *file = (struct garbage_file){
             .level = rocksdb_livefiles_level(all, i),
             .number = strtoull(rocksdb_livefiles_name(all, i) + 1, NULL, 10), /* "/000123.sst" */
@@ -148,8 +151,9 @@ static void list_files(struct family *f, const rocksdb_livefiles_t *all)
             (const uint8_t *)rocksdb_livefiles_smallestkey(all, i, &file->smallest.len);
         file->largest.data =
             (const uint8_t *)rocksdb_livefiles_largestkey(all, i, &file->largest.len);
-        f->tree.last_level = file->level > f->tree.last_level ? file->level : f->tree.last_level;
+        tree.last_level = file->level > tree.last_level ? file->level : tree.last_level;
     }
+    return tree;
 }
 
 /* ---- Starting compactions ---- */
@@ -216,9 +220,10 @@ static uint64_t live_bytes(struct family *f, const struct garbage_file *range, u
 static uint64_t most_writes(struct family *f, const struct garbage_cost *cost, uint64_t others)
 {
     uint64_t lacks = lacking(f->engine, others + cost->most_writes);
+    uint64_t likely =
+        engine_rocks_ranges_in(f->ranges, f->id, &cost->own) ? 0 : cost->likely_writes;
     if (lacks == 0 || lacks + cost->most_hidden > cost->most_writes ||
-        lacks + cost->likely_writes > cost->most_writes ||
-        f->engine->space.scanned[f->id].calls > 0)
+        lacks + likely > cost->most_writes || f->engine->space.scanned[f->id].calls > 0)
         return cost->most_writes;
     uint64_t live = live_bytes(f, &cost->all, cost->most_writes - lacks - cost->most_hidden);
     return live != UINT64_MAX ? live + cost->most_hidden : cost->most_writes;
@@ -396,6 +401,7 @@ static void update_level0(struct family *f)
 void engine_rocks_space_open(struct engine *engine, const struct rocks_options *all)
 {
     uint64_t available;
+    engine->space.has_new_range = true; /* of the last process */
     /* held until the first engine_rocks_reclaim(): RocksDB would begin to compact at once */
     bool holds = env_disk_lacks(engine->env, engine->path, ANY_COMPACTION_BYTES, &available);
     for (enum engine_family i = 0; i < ENGINE_FAMILIES; i++) {
@@ -425,6 +431,8 @@ static bool can_compact(const struct family *f, const struct garbage_file *file)
 
 static bool is_worth_compacting(const struct family *f, const struct garbage_file *file)
 {
+    if (engine_rocks_ranges_in(f->ranges, f->id, file))
+        return true;
     uint64_t gain = garbage_gain(&f->tree, file);
     return gain >= GAIN_MIN && gain * (f->request->disk_full ? COST_MAX_WHEN_FULL : COST_MAX) >=
                                    garbage_cost(&f->tree, file).all.bytes;
@@ -520,6 +528,7 @@ static uint64_t newest_file(const rocksdb_livefiles_t *all)
 struct survey {
     uint64_t versions[ENGINE_FAMILIES], promised; /* as in struct family */
     const rocksdb_livefiles_t *files;
+    struct rocks_ranges ranges;
 };
 
 static struct survey survey(struct engine *engine)
@@ -542,10 +551,11 @@ static bool examine(struct engine *engine, struct survey *all, struct engine_rec
         struct family f = { .engine = engine,
                             .request = r,
                             .id = id,
+                            .tree = engine_rocks_tree(engine, id, all->files),
+                            .ranges = &all->ranges,
                             .version = all->versions[id],
                             .promised = &all->promised,
                             .automatic = &automatic };
-        list_files(&f, all->files);
         update_level_size(&f);
         if (engine_rocks_has_user_rows(id)) {
             *flush = merge_for_reads(&f) || *flush;
@@ -575,6 +585,7 @@ void engine_rocks_reclaim(struct engine *engine, struct engine_reclaim *r)
     bool flush = r->full == ENGINE_FULL_RUNNING && atomic_load(&engine->durable) < s->full.batch;
     bool moves_files = r->full == ENGINE_FULL_RUNNING && !flush;
     struct survey surveyed = survey(engine);
+    surveyed.ranges = engine_rocks_ranges_due(engine, r->disk_full, &flush);
     const rocksdb_livefiles_t *all = surveyed.files;
     s->pause = (unsigned)rocksdb_livefiles_count(all) / FILES_PER_PAUSE;
     r->lacks_bytes = 0;
@@ -588,6 +599,7 @@ void engine_rocks_reclaim(struct engine *engine, struct engine_reclaim *r)
         s->full.newest = moves_files ? newest_file(all) : 0;
         r->full = moves_files ? ENGINE_FULL_RUNNING : ENGINE_FULL_NONE;
     }
+    engine_rocks_ranges_free(&surveyed.ranges);
     rocksdb_livefiles_destroy(all);
     if (flush && has_room(engine, /* beside the memtables */ 0, r))
         (void)!engine_rocks_request_flush(engine, NULL); /* the next call tries again */

@@ -188,6 +188,42 @@ TEST(a_few_large_rows_among_many_small_ones_are_freed_after_a_restart)
     db_free(&db);
 }
 
+TEST(a_deleted_range_frees_its_space_also_after_a_restart_or_a_snapshot)
+{
+    enum { PLAIN, RESTART, SNAPSHOT, FULL_DISK };
+    for (unsigned how = PLAIN; how <= FULL_DISK; how++) {
+        struct db db = db_new();
+        write_keys(&db, 0, 12000, 1, 1000);
+        db.reclaim.full = ENGINE_FULL_BEGIN;
+        run_seconds(&db, 10);
+        set_option(&db, "max_bytes_for_level_base",
+                   "4194304"); /* the tombstone must pass a level */
+        struct engine_snapshot *snapshot =
+            how == SNAPSHOT ? engine_rocks.snapshot(db.engine) : NULL;
+        struct engine_batch *batch = engine_rocks.batch_new(db.engine);
+        engine_rocks.del_range(batch, ENGINE_DEFAULT, BYTES("000000100"), BYTES("000011900"));
+        CHECK_EQ(engine_rocks.write(db.engine, batch, db.engine->last + 1, NULL), ERR_OK);
+        engine_rocks.batch_free(batch);
+        if (how == RESTART) {
+            flush(&db);
+            engine_rocks.close(db.engine);
+            db_open(&db);
+        } else if (how == SNAPSHOT) { /* the tombstone reaches the last level, and frees nothing */
+            db.reclaim.full = ENGINE_FULL_BEGIN;
+            run_seconds(&db, 20);
+            engine_rocks.snapshot_free(db.engine, snapshot);
+        } else if (how == FULL_DISK) {
+            free_bytes = 6 * MIB;
+            db.reclaim.disk_full = true;
+        }
+        CHECK(file_bytes(&db) > 10 * MIB);
+        run_seconds(&db, 20);
+        CHECK(file_bytes(&db) > 200 * 1000 && file_bytes(&db) < MIB);
+        CHECK_EQ(db.engine->space.ranges_waited, 0);
+        db_free(&db);
+    }
+}
+
 TEST(a_snapshot_delays_the_space_until_it_is_freed)
 {
     struct db db = db_new();

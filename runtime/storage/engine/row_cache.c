@@ -15,6 +15,7 @@ enum {
 };
 
 struct row {
+    uint32_t era; /* of the cache when the row was added */
     uint16_t key_len, value_len;
     bool was_read;  /* since the hand has passed it */
     uint8_t data[]; /* key, then value */
@@ -37,6 +38,7 @@ struct row_cache {
     size_t slot_count, hand;
     uint64_t bytes_max, row_max, misses;
     _Atomic uint64_t bytes;
+    uint32_t era;        /* rows of an earlier one are invalid */
     uint64_t generation; /* 1 + the number of ended writes */
     /* By hash: the generation from which no write, not even a running one, changes these rows. */
     uint64_t settled[STRIPES];
@@ -155,7 +157,9 @@ static bool make_room(struct row_cache *cache, uint64_t hash)
 bool row_cache_find(struct row_cache *cache, struct row_cache_lookup *lookup, struct buf *ret)
 {
     env_lock_enter(cache->lock);
-    const struct slot *s = slot_with(cache, lookup->hash);
+    struct slot *s = slot_with(cache, lookup->hash);
+    if (s != NULL && s->row->era != cache->era)
+        drop(cache, s);
     struct row *row = s != NULL ? s->row : NULL;
     bool found = row != NULL && bytes_equal(bytes_from(row->data, row->key_len), lookup->key) &&
                  buf_append(ret, bytes_from(row->data + row->key_len, row->value_len)) == ERR_OK;
@@ -174,7 +178,9 @@ static struct row *insert(struct row_cache *cache, uint64_t hash, struct bytes k
 {
     struct row *row = must_malloc(sizeof *row + key.len + value.len);
     uint8_t *at = row->data;
-    *row = (struct row){ .key_len = (uint16_t)key.len, .value_len = (uint16_t)value.len };
+    *row = (struct row){ .era = cache->era,
+                         .key_len = (uint16_t)key.len,
+                         .value_len = (uint16_t)value.len };
     put_bytes(&at, key);
     put_bytes(&at, value);
     *free_slot(cache, hash) = (struct slot){ hash, row };
@@ -195,6 +201,16 @@ void row_cache_add(struct row_cache *cache, const struct row_cache_lookup *looku
 }
 
 /* ---- Writes ---- */
+
+/* A search for the rows of a range would hold up all gets. So each row is dropped when a get meets it. */
+void row_cache_forget(struct row_cache *cache)
+{
+    env_lock_enter(cache->lock);
+    cache->era++;
+    for (size_t i = 0; i < STRIPES; i++)
+        cache->settled[i] = cache->generation + 1;
+    env_lock_leave(cache->lock);
+}
 
 /* Only versioned rows keep their values, because each write of one reads it first. For other rows, and for large ones,
  * the copies would cost more than they save. */
@@ -217,6 +233,7 @@ void row_cache_write_add(struct row_cache_write *write, enum engine_family famil
 void row_cache_write_clear(struct row_cache_write *write)
 {
     write->count = 0;
+    write->has_range = false;
     buf_clear(&write->kept);
 }
 
@@ -228,6 +245,8 @@ void row_cache_write_free(struct row_cache_write *write)
 
 void row_cache_begin_write(struct row_cache *cache, struct row_cache_write *write)
 {
+    if (write->has_range)
+        row_cache_forget(cache);
     env_lock_enter(cache->lock);
     for (size_t i = 0; i < write->count; i++) {
         struct row_cache_change *change = &write->changes[i];
@@ -258,7 +277,7 @@ static void add_new_values(struct row_cache *cache, const struct row_cache_write
 void row_cache_end_write(struct row_cache *cache, const struct row_cache_write *write, bool is_done)
 {
     env_lock_enter(cache->lock);
-    if (is_done && write->kept.len > 0)
+    if (is_done && !write->has_range && write->kept.len > 0)
         add_new_values(cache, write);
     cache->generation++;
     env_lock_leave(cache->lock);

@@ -37,11 +37,15 @@ bool row_cache_find(struct row_cache *cache, struct row_cache_lookup *lookup, st
 void row_cache_add(struct row_cache *cache, const struct row_cache_lookup *lookup,
                    struct bytes value);
 
+/* Makes all cached rows invalid, and takes no new ones until the next write has ended. Any thread. */
+void row_cache_forget(struct row_cache *cache);
+
 /* The rows that one write changes, in their order; {0}: none. */
 struct row_cache_write {
     struct row_cache_change *changes;
     size_t count, cap;
     struct buf kept; /* keys and new values */
+    bool has_range;  /* it may change any other row too */
 };
 
 /* Adds a row to the write. If the row is cached then, `value` may replace it; an empty one never does. */

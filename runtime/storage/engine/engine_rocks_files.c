@@ -1,0 +1,170 @@
+/* Whole data files enter and leave RocksDB (docs/internals/decisions/0004-bulk-data-moves-as-files.md).
+ *
+ *   PATH --hard link--> PATH.link --RocksDB moves it--> db/000123.sst       if the database has none of its keys
+ *   PATH --------------RocksDB copies it-------------> db/000123.sst       otherwise
+ *
+ * A file that hides older rows or tombstones needs a sequence number. RocksDB 7.8 writes that number into the file,
+ * and its C API cannot prevent this. PATH must stay intact for another try after a crash, so such a file is copied. */
+#include <rocksdb/c.h>
+#include <unistd.h>
+
+#include "base/must.h"
+#include "engine_int.h"
+#include "engine_rocks.h"
+
+/* ---- Writing ---- */
+
+struct engine_file {
+    rocksdb_sstfilewriter_t *rows;
+};
+
+static err_t result_of_write(char *text, struct err *e)
+{
+    return text == NULL ? ERR_OK : engine_rocks_error(e, text, "could not write a data file");
+}
+
+err_t engine_rocks_file_new(struct engine *engine, const char *path, struct engine_file **ret,
+                            struct err *e)
+{
+    char *text = NULL;
+    struct engine_file *file = must_malloc(sizeof *file);
+    rocksdb_envoptions_t *options = must_have(rocksdb_envoptions_create());
+    file->rows = must_have(rocksdb_sstfilewriter_create(options, engine->file_options));
+    rocksdb_envoptions_destroy(options);
+    rocksdb_sstfilewriter_open(file->rows, path, &text);
+    if (text == NULL)
+        *ret = file;
+    else
+        engine_rocks_file_free(file);
+    return result_of_write(text, e);
+}
+
+err_t engine_rocks_file_put(struct engine_file *file, struct bytes key, struct bytes value,
+                            struct err *e)
+{
+    char *text = NULL;
+    rocksdb_sstfilewriter_put(file->rows, (const char *)key.data, key.len, (const char *)value.data,
+                              value.len, &text);
+    return result_of_write(text, e);
+}
+
+err_t engine_rocks_file_finish(struct engine_file *file, struct err *e)
+{
+    char *text = NULL;
+    rocksdb_sstfilewriter_finish(file->rows, &text);
+    return result_of_write(text, e);
+}
+
+void engine_rocks_file_free(struct engine_file *file)
+{
+    if (file != NULL)
+        rocksdb_sstfilewriter_destroy(file->rows);
+    free(file);
+}
+
+/* ---- Ingesting ---- */
+
+/* Moves or copies the file into the database. ERR_CONFLICT: it can only be copied. */
+static err_t add_file(struct engine *engine, enum engine_family family, const char *path,
+                      bool moves, struct err *e)
+{
+    char *text = NULL;
+    rocksdb_ingestexternalfileoptions_t *options =
+        must_have(rocksdb_ingestexternalfileoptions_create());
+    rocksdb_ingestexternalfileoptions_set_move_files(options, moves);
+    rocksdb_ingestexternalfileoptions_set_allow_global_seqno(options, !moves);
+    /* all regions would wait for such a flush */
+    rocksdb_ingestexternalfileoptions_set_allow_blocking_flush(options, false);
+    rocksdb_ingest_external_file_cf(engine->db, engine->handles[family], &path, 1, options, &text);
+    rocksdb_ingestexternalfileoptions_destroy(options);
+    if (text == NULL)
+        return ERR_OK;
+    bool needs_number = strstr(text, "Global seqno is required") != NULL;
+    bool needs_flush =
+        strstr(text, "requires flush") != NULL; /* for a marker of engine_rocks_space.c */
+    err_t rc = engine_rocks_error(e, text, "could not ingest a data file");
+    if (needs_flush)
+        (void)!engine_rocks_request_flush(engine, NULL); /* for the next try */
+    /* If a shortage has also stopped the database, the next write reports that. */
+    return needs_number ? ERR_CONFLICT : needs_flush || err_is_shortage(rc) ? ERR_DISK_FULL : rc;
+}
+
+static err_t link_file(struct engine *engine, enum engine_family family, const char *path,
+                       struct err *e)
+{
+    char *second = must_format("%s.link", path);
+    (void)unlink(second); /* a crash may have left it */
+    err_t rc = link(path, second) == 0 ? add_file(engine, family, second, /* moves */ true, e)
+                                       : ERR_CONFLICT; /* not every file system has hard links */
+    if (rc != ERR_OK)
+        (void)unlink(second);
+    free(second);
+    return rc;
+}
+
+err_t engine_rocks_ingest(struct engine *engine, enum engine_family family, const char *path,
+                          struct err *e)
+{
+    err_t rc = engine_rocks.flush(engine, e);
+    if (rc == ERR_OK)
+        rc = link_file(engine, family, path, e);
+    if (rc != ERR_CONFLICT)
+        return rc;
+    rc = engine_check_room_for_copy(
+        engine->env, path, engine_rocks_property_sum(engine, "rocksdb.cur-size-all-mem-tables"), e);
+    return rc == ERR_OK ? add_file(engine, family, path, /* moves */ false, e) : rc;
+}
+
+/* ---- Dropping ---- */
+
+static int by_last_key(const void *a, const void *b)
+{
+    return bytes_compare(((const struct garbage_file *)a)->largest,
+                         ((const struct garbage_file *)b)->largest);
+}
+
+/* Counts the files within the range. Sets `last` to the last key of the first few: the thread that deletes files also
+ * flushes, so it must not get thousands at once. RocksDB drops no files of level 0. */
+static size_t find_files(struct engine *engine, enum engine_family family, struct bytes start,
+                         struct bytes end, struct buf *last)
+{
+    enum { FEW = 16 };
+    const rocksdb_livefiles_t *all = rocksdb_livefiles(engine->db);
+    struct garbage_tree tree = engine_rocks_tree(engine, family, all);
+    size_t count = 0;
+    for (const struct garbage_file *f = tree.files; f < tree.files + tree.count; f++)
+        if (f->level > 0 && bytes_compare(f->smallest, start) >= 0 &&
+            bytes_compare(f->largest, end) < 0)
+            tree.files[count++] = *f;
+    if (count > 0 && last != NULL) {
+        qsort(tree.files, count, sizeof *tree.files, by_last_key);
+        must_append(last, tree.files[(count < FEW ? count : FEW) - 1].largest);
+    }
+    free(tree.files);
+    rocksdb_livefiles_destroy(all);
+    return count;
+}
+
+size_t engine_rocks_files_within(struct engine *engine, enum engine_family family,
+                                 struct bytes start, struct bytes end)
+{
+    return find_files(engine, family, start, end, /* last */ NULL);
+}
+
+/* RocksDB includes the end of the range that it is given, so it gets `last`, which is below `end`. That spares the row
+ * at `end`, and the file of the range tombstone, which reaches up to `end`. */
+err_t engine_rocks_drop_files(struct engine *engine, enum engine_family family, struct bytes start,
+                              struct bytes end, struct err *e)
+{
+    struct buf last = { 0 };
+    struct engine_iter *holder = NULL; /* leaves the slow unlink() to a thread of RocksDB */
+    char *text = NULL;
+    (void)find_files(engine, family, start, end, &last);
+    if (last.len > 0 && engine_rocks.scan(engine, family, start, end, &holder, NULL) == ERR_OK)
+        rocksdb_delete_file_in_range_cf(engine->db, engine->handles[family],
+                                        (const char *)start.data, start.len,
+                                        (const char *)last.data, last.len, &text);
+    engine_rocks.iter_close(holder);
+    buf_free(&last);
+    return text == NULL ? ERR_OK : engine_rocks_error(e, text, "could not delete data files");
+}
