@@ -78,7 +78,7 @@ foreach(function region_hlc region_each region_leads region_observe region_propo
   target_link_options(node_txn_sweeper_test PRIVATE -Wl,--wrap=${function})
 endforeach()
 foreach(function region_each region_propose region_background_slowdown region_background_written
-                 node_pd_client_metadata node_eventual_forget storage_each_key storage_app_next)
+                 node_pd_client_metadata node_pd_client_version node_eventual_forget storage_each_key storage_app_next)
   target_link_options(node_drop_purge_test PRIVATE -Wl,--wrap=${function})
 endforeach()
 target_link_options(node_txn_timers_test PRIVATE -Wl,--wrap=region_hlc)

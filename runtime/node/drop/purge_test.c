@@ -23,6 +23,11 @@ const struct pd_metadata *__wrap_node_pd_client_metadata(const struct node_pd_cl
     return &metadata;
 }
 
+uint32_t __wrap_node_pd_client_version(const struct node_pd_client *a)
+{
+    return 4; /* later ones clear a range with one command */
+}
+
 void __wrap_node_eventual_forget(struct node_eventual *v, uint32_t ns)
 {
 }

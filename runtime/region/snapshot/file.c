@@ -160,11 +160,18 @@ static err_t read_part(struct region_snapshot_file *s, uint64_t *offset, struct 
     return ERR_OK;
 }
 
-err_t region_snapshot_file_read(struct region_snapshot_file *s, uint64_t *offset, struct buf *rows,
-                                struct err *e)
+err_t region_snapshot_file_import(struct region_snapshot_file *s, struct storage *store,
+                                  const struct storage_range *keys, uint64_t *offset, struct err *e)
 {
-    err_t rc = read_part(s, offset, rows, e);
+    struct buf rows = { 0 };
+    uint64_t next = *offset;
+    err_t rc = read_part(s, &next, &rows, e);
     close_file(s);
+    if (rc == ERR_OK)
+        rc = storage_data_files_import(store, keys, s->path, buf_bytes(&rows), e);
+    if (rc == ERR_OK)
+        *offset = next;
+    buf_free(&rows);
     return rc;
 }
 

@@ -35,10 +35,12 @@ void region_snapshot_file_free(struct region_snapshot_file *s);
 MUST_USE err_t region_snapshot_file_append(struct region_snapshot_file *s, struct storage *store,
                                            const struct storage_range *keys, struct bytes rows,
                                            bool last, struct err *e);
-/* Reads the part at `*offset` (0: the first one) into `rows`, and advances the offset. ERR_NOT_FOUND: there are no more
- * parts. ERR_DATA_LOSS: the part is damaged, or the file is missing or shorter than `size`. */
-MUST_USE err_t region_snapshot_file_read(struct region_snapshot_file *s, uint64_t *offset,
-                                         struct buf *rows, struct err *e);
+/* Imports the part at `*offset` (0: the first one), and advances the offset if that succeeds. ERR_NOT_FOUND: there are
+ * no more parts. ERR_DATA_LOSS: the part is damaged, or the file is missing or shorter than `size`. Other errors as for
+ * storage_data_files_import(). */
+MUST_USE err_t region_snapshot_file_import(struct region_snapshot_file *s, struct storage *store,
+                                           const struct storage_range *keys, uint64_t *offset,
+                                           struct err *e);
 /* Deletes the file and its data files, if they exist. */
 MUST_USE err_t region_snapshot_file_remove(struct region_snapshot_file *s, struct err *e);
 /* Deletes all snapshot files of the store for which `wanted` returns false. */

@@ -57,7 +57,6 @@ struct region_install {
     unsigned read_errors; /* in a row */
     bool in_shortage;     /* it waits for disk space or another resource that has run out */
     uint64_t progress_at; /* rs->ticks of its last progress */
-    struct buf rows;
     struct storage_records *records;
     struct storage_apply *apply;
     bool busy;
@@ -92,7 +91,6 @@ static void install_free(struct region_install *install)
     free(install->replaced);
     buf_free(&install->end);
     region_log_state_free(&install->logged);
-    buf_free(&install->rows);
     free(install);
 }
 
@@ -276,7 +274,7 @@ static err_t check_room(struct region_install *install)
     uint64_t file_bytes, available;
     bool is_dir;
     if (env_stat(rs->env, install->offer.file.path, &is_dir, &file_bytes, NULL) != ERR_OK)
-        return ERR_OK; /* region_snapshot_file_read() reports it */
+        return ERR_OK; /* region_snapshot_file_import() reports it */
     storage_stats(rs->store, &stats);
     uint64_t need = file_bytes - (install->offset < file_bytes ? install->offset : file_bytes) +
                     stats.engine.memtable_bytes;
@@ -291,17 +289,10 @@ static err_t check_room(struct region_install *install)
 static err_t write_next_part(struct region_install *install)
 {
     struct storage_range keys = region_meta_keys(&install->offer.meta);
-    struct region_snapshot_file *file = &install->offer.file;
-    uint64_t next = install->offset;
     err_t rc = check_room(install);
-    if (rc == ERR_OK)
-        rc = region_snapshot_file_read(file, &next, &install->rows, &install->error);
-    if (rc == ERR_OK)
-        rc = storage_data_files_import(install->rs->store, &keys, file->path,
-                                       buf_bytes(&install->rows), &install->error);
-    if (rc == ERR_OK)
-        install->offset = next;
-    return rc;
+    return rc != ERR_OK ? rc
+                        : region_snapshot_file_import(&install->offer.file, install->rs->store,
+                                                      &keys, &install->offset, &install->error);
 }
 
 /* Called when all rows are written: writes the applied index and the meta. From then on the replica exists also after
