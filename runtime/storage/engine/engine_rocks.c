@@ -20,6 +20,7 @@
 #include "storage/engine.h"
 
 #include <assert.h>
+#include <errno.h>
 #include <rocksdb/c.h>
 #include <stdatomic.h>
 #include <stdio.h>
@@ -53,6 +54,7 @@ struct engine_iter {
     uint64_t bytes; /* of the rows so far; added to `read_bytes` at the end, unless that is NULL */
     _Atomic uint64_t *read_bytes;
     bool begun, ended;
+    int read_errno;     /* of the last step; 0: none */
     bool error_checked; /* the caller has called iter_error(), as it must after the end */
 };
 
@@ -104,6 +106,11 @@ err_t engine_rocks_error(struct err *e, char *text, const char *what)
     err_t rc = err_set(e, error_kind(text), "%s: RocksDB: %s", what, text);
     rocksdb_free(text);
     return rc;
+}
+
+int engine_rocks_read_errno(void)
+{
+    return errno == EMFILE || errno == ENFILE || errno == ENOMEM || errno == EIO ? errno : 0;
 }
 
 /* ---- Column families ---- */
@@ -677,6 +684,7 @@ static bool rocks_iter_next(struct engine_iter *iter, struct bytes *key, struct 
 {
     if (iter->ended)
         return false;
+    errno = 0;
     if (!iter->begun)
         seek_first(iter);
     else if (iter->down)
@@ -684,7 +692,8 @@ static bool rocks_iter_next(struct engine_iter *iter, struct bytes *key, struct 
     else
         rocksdb_iter_next(iter->rows);
     iter->begun = true;
-    if (iter->empty || !rocksdb_iter_valid(iter->rows)) {
+    iter->read_errno = engine_rocks_read_errno();
+    if (iter->empty || iter->read_errno != 0 || !rocksdb_iter_valid(iter->rows)) {
         iter->ended = true;
         return false;
     }
@@ -702,6 +711,9 @@ static err_t rocks_iter_error(struct engine_iter *iter, struct err *e)
     char *text = NULL;
     iter->error_checked = true;
     rocksdb_iter_get_error(iter->rows, &text);
+    if (text == NULL && iter->read_errno != 0)
+        return err_set(e, iter->read_errno == EIO ? ERR_IO : ERR_RESOURCE_EXHAUSTED,
+                       "a scan ended early: %s", strerror(iter->read_errno));
     return text == NULL ? ERR_OK : engine_rocks_error(e, text, "a scan ended early");
 }
 

@@ -90,6 +90,10 @@ MUST_USE err_t engine_rocks_request_flush(struct engine *engine, struct err *e);
 /* Sets the error to "<what>: RocksDB: <text>", frees `text`, and returns the kind of the error. */
 err_t engine_rocks_error(struct err *e, char *text, const char *what);
 
+/* If an iterator of RocksDB 7.8 cannot open or read the next file of a level, it goes on without that level, and
+ * reports nothing (fixed in 8.7). So clear errno before its steps. Returns errno if it shows such a failure, or 0. */
+int engine_rocks_read_errno(void);
+
 /* ---- engine_rocks_files.c: as in struct engine_ops ---- */
 
 err_t engine_rocks_file_new(struct engine *engine, const char *path, struct engine_file **ret,

@@ -15,6 +15,7 @@
  *
  * All decisions follow from the statistics of the files (garbage.h) and from stored notes of deleted ranges
  * (engine_rocks_ranges.c), so a restart forgets no deleted rows. */
+#include <errno.h>
 #include <rocksdb/c.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -197,6 +198,7 @@ static uint64_t live_bytes(struct family *f, const struct garbage_file *range, u
                  family_property(engine, f->id, FILES_VERSION) == f->version &&
                  engine_rocks_property(engine, "rocksdb.num-snapshots") == 0;
     uint64_t sum = 0;
+    errno = 0;
     if (exact)
         rocksdb_iter_seek(rows, (const char *)range->smallest.data, range->smallest.len);
     for (; rocksdb_iter_valid(rows) && sum <= limit; rocksdb_iter_next(rows)) {
@@ -206,7 +208,7 @@ static uint64_t live_bytes(struct family *f, const struct garbage_file *range, u
         sum += 2 * key /* it may also be in the index */ + value + ROW_OVERHEAD;
     }
     rocksdb_iter_get_error(rows, &error);
-    exact = exact && error == NULL;
+    exact = exact && error == NULL && engine_rocks_read_errno() == 0;
     f->scanned_in_vain = f->scanned_in_vain || sum > limit;
     rocksdb_free(error);
     rocksdb_iter_destroy(rows);

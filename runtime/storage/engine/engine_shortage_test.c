@@ -13,6 +13,7 @@
 #include <sys/wait.h>
 #include <unistd.h>
 
+#include "base/must.h"
 #include "env/env_ops.h"
 #include "uv/world.h"
 
@@ -257,6 +258,46 @@ TEST(durable_works_without_descriptors)
         shortage = NO_SHORTAGE;
         CHECK_OK(rc, e);
         CHECK_EQ(durable, n);
+    }
+    engine_rocks.close(engine);
+    subject_free(&subject);
+}
+
+static void ingest_row(struct engine *engine, const char *dir, uint8_t key)
+{
+    char *path = must_format("%s/copy", dir);
+    struct engine_file *file;
+    must(engine_rocks.file_new(engine, path, &file, NULL));
+    must(engine_rocks.file_put(file, bytes_from(&key, 1), BYTES("v"), NULL));
+    must(engine_rocks.file_finish(file, NULL));
+    engine_rocks.file_free(file);
+    must(engine_rocks.ingest(engine, ENGINE_DEFAULT, path, NULL));
+    CHECK_EQ(unlink(path), 0);
+    free(path);
+}
+
+/* RocksDB 7.8 takes the error for the end of the level. */
+TEST(a_scan_that_cannot_open_its_next_file_fails)
+{
+    enum { FILES = 70 }; /* more than stay open */
+    struct engine_subject subject = subject_new();
+    struct engine_config config = { .path = subject.dir, .create = true, .open_files_max = 20 };
+    struct engine *engine;
+    must(engine_rocks.open(subject.env, &config, &engine, NULL));
+    for (uint8_t key = 0; key < FILES; key++)
+        ingest_row(engine, subject.dir, key);
+    for (unsigned down = 0; down < 2; down++) {
+        struct engine_iter *iter;
+        struct bytes key, value, none = { 0 };
+        unsigned rows = 0;
+        must((down ? engine_rocks.scan_down : engine_rocks.scan)(engine, ENGINE_DEFAULT, none, none,
+                                                                 &iter, NULL));
+        for (; engine_rocks.iter_next(iter, &key, &value); rows++)
+            shortage = NO_DESCRIPTORS_TO_READ;
+        shortage = NO_SHORTAGE;
+        CHECK(rows < FILES);
+        CHECK_EQ(engine_rocks.iter_error(iter, NULL), ERR_RESOURCE_EXHAUSTED);
+        engine_rocks.iter_close(iter);
     }
     engine_rocks.close(engine);
     subject_free(&subject);
