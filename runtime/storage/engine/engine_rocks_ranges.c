@@ -5,6 +5,7 @@
  *
  * A note goes when the files have little in its range, or when the range has rows again. It is only a hint: a wrong or
  * missing one changes no row. */
+#include <errno.h>
 #include <rocksdb/c.h>
 
 #include "base/codec.h"
@@ -37,25 +38,45 @@ void engine_rocks_del_range(struct engine *engine, rocksdb_writebatch_t *batch,
     free(note);
 }
 
+/* ERR_OK: the range has a row; ERR_NOT_FOUND: it has none; ERR_IO: unknown. `also_hidden`: ignores range tombstones. */
+static err_t find_row(struct engine *engine, enum engine_family family, struct bytes start,
+                      struct bytes end, bool also_hidden)
+{
+    char *text = NULL;
+    rocksdb_readoptions_t *reading = must_have(rocksdb_readoptions_create());
+    rocksdb_readoptions_set_fill_cache(reading, 0);
+    rocksdb_readoptions_set_background_purge_on_iterator_cleanup(reading, 1);
+    rocksdb_readoptions_set_ignore_range_deletions(reading, also_hidden);
+    rocksdb_readoptions_set_iterate_upper_bound(reading, (const char *)end.data, end.len);
+    rocksdb_iterator_t *rows =
+        rocksdb_create_iterator_cf(engine->db, reading, engine->handles[family]);
+    errno = 0;
+    rocksdb_iter_seek(rows, (const char *)start.data, start.len);
+    rocksdb_iter_get_error(rows, &text);
+    err_t rc = text != NULL || engine_rocks_read_errno() != 0 ? ERR_IO
+               : rocksdb_iter_valid(rows)                     ? ERR_OK
+                                                              : ERR_NOT_FOUND;
+    rocksdb_free(text);
+    rocksdb_iter_destroy(rows);
+    rocksdb_readoptions_destroy(reading);
+    return rc;
+}
+
 /* Returns about how many bytes of files the range has, if it has no rows; otherwise 0. */
 static uint64_t hidden_bytes(struct engine *engine, enum engine_family family, struct bytes start,
                              struct bytes end)
 {
     const char *from = (const char *)start.data, *to = (const char *)end.data;
-    struct engine_iter *rows;
-    struct bytes key, value;
     uint64_t bytes = 0;
     char *text = NULL;
     rocksdb_approximate_sizes_cf(engine->db, engine->handles[family], 1, &from, &start.len, &to,
                                  &end.len, &bytes, &text);
     rocksdb_free(text);
+    /* the estimate may include a large row before the range, which no compaction frees */
     if (bytes < RANGE_BYTES_MIN ||
-        engine_rocks.scan_at(engine, NULL, family, start, end, &rows, NULL) != ERR_OK)
+        find_row(engine, family, start, end, /* also_hidden */ true) == ERR_NOT_FOUND)
         return 0;
-    bool has_rows = engine_rocks.iter_next(rows, &key, &value);
-    (void)engine_rocks.iter_error(rows, NULL);
-    engine_rocks.iter_close(rows);
-    return has_rows ? 0 : bytes;
+    return find_row(engine, family, start, end, /* also_hidden */ false) == ERR_OK ? 0 : bytes;
 }
 
 /* What the notes say. */

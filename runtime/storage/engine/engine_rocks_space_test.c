@@ -224,6 +224,22 @@ TEST(a_deleted_range_frees_its_space_also_after_a_restart_or_a_snapshot)
     }
 }
 
+/* RocksDB's estimate for an empty range may include the row before it. */
+TEST(a_freed_range_after_a_large_row_causes_no_more_compactions)
+{
+    struct db db = db_new();
+    write_keys(&db, 0, 100, 10, LARGE);
+    flush(&db);
+    struct engine_batch *batch = engine_rocks.batch_new(db.engine);
+    engine_rocks.del_range(batch, ENGINE_DEFAULT, BYTES("000000001"), BYTES("000000090"));
+    CHECK_EQ(engine_rocks.write(db.engine, batch, db.engine->last + 1, NULL), ERR_OK);
+    engine_rocks.batch_free(batch);
+    run_seconds(&db, 20);
+    CHECK(file_bytes(&db) < 3 * LARGE);
+    CHECK_EQ(db.engine->space.ranges_waited, 0);
+    db_free(&db);
+}
+
 TEST(a_snapshot_delays_the_space_until_it_is_freed)
 {
     struct db db = db_new();
