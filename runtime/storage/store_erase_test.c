@@ -159,6 +159,12 @@ static struct command random_command(struct prng *prng, struct buf *body)
     c.value = bytes_from(key + 1, c.kind == COMMAND_CAS_DELETE ? 0 : prng_range(prng, 0, 1));
     if (c.namespace_id == 3 && c.kind != COMMAND_CLEAR)
         must(command_to_txn(&c, /* retention_s */ 60, /* keeps_history */ true, body, NULL));
+    if (c.kind == COMMAND_RAW_PUT && prng_range(prng, 0, 1) == 0) { /* reads the raw row */
+        c.kind = COMMAND_ROW;
+        c.fill = COMMAND_FILL_RAW;
+        c.client_id = prng_u64(prng) | 1;
+        c.seq = 1;
+    }
     return c;
 }
 
