@@ -47,6 +47,17 @@ describe('a cluster on three continents', function()
     assert.near(10, c:latency('fra', 'eu/anna').write_ms, 2)
   end)
 
+  it('lets a client that is cut from the leader ask another node', function()
+    for _, cut in ipairs { { 'fra', 'iad' }, { 'fra', 'iad', { one_way = true } }, { 'iad', 'fra', { one_way = true } } } do
+      assert.near(100, c:latency('iad', 'eu/anna').read_ms, 2)
+      c:cut(unpack(cut))
+      c:run(15)
+      assert.near(110, c:latency('iad', 'eu/anna').read_ms, 2)
+      c:heal()
+      c:run(15)
+    end
+  end)
+
   it('loses only what the first side sends with one_way', function()
     local function is_written_despite(...)
       c:put('eu/000001', 'old')

@@ -21,13 +21,19 @@ local ROUND_TRIP_MAX = 10 -- seconds
 ---@field zone_count integer
 ---@field distances { a: string, b: string, seconds: number, bytes_per_s: number }[]  a later one overrides
 ---@field cuts { from: Sim.Place[], to: Sim.Place[]?, is_one_way: boolean? }[]
+---@field broken table<string, boolean>  the links that these cuts block in any direction, by link_name()
 
 ---@param self Sim.Cluster
 ---@return Sim.Network
 local function network_of(self)
-  self.network = self.network or { machines = {}, zones = {}, zone_count = 0, distances = {}, cuts = {} }
+  self.network = self.network or { machines = {}, zones = {}, zone_count = 0, distances = {}, cuts = {}, broken = {} }
   return self.network
 end
+
+---@param a integer  the number of a machine
+---@param b integer
+---@return string
+local function link_name(a, b) return math.min(a, b) .. '-' .. math.max(a, b) end
 
 ---@param self Sim.Cluster
 ---@param machine Sim.Machine
@@ -81,6 +87,7 @@ local function apply(self, network)
     for _, from in ipairs(network.machines) do
       for _, to in ipairs(is_in(self, from, cut.from) and network.machines or {}) do
         if cut.to and is_in(self, to, cut.to) or not cut.to and not is_in(self, to, cut.from) then
+          network.broken[link_name(from.number, to.number)] = true
           self.core:cut(from.number, to.number)
           if not cut.is_one_way then self.core:cut(to.number, from.number) end
         end
@@ -114,8 +121,8 @@ function cluster:_place(number, store)
   apply(self, network)
 end
 
--- Makes the client of a zone send its next requests to this node; by default, if zones are apart, to one in its zone. The
--- client has the labels that all stores of the zone share.
+-- Makes the client of a zone send its next requests to this node. Without one, or if it is cut from that one, it asks a node
+-- in its zone, if zones are apart. The client has the labels that all stores of the zone share.
 ---@param zone string
 ---@param node? integer
 function cluster:_client_in(zone, node)
@@ -128,6 +135,7 @@ function cluster:_client_in(zone, node)
     end
   end
   if number then self:_place(number, { zone = zone, labels = shared }) end
+  if node and network.broken[link_name(self.core:client(zone), node)] then node = nil end
   self.core:client(zone, node or (network.distances[1] or network.cuts[1]) and near or nil)
 end
 
@@ -204,12 +212,13 @@ end
 
 --- Restores all links that c:cut() and c:partition() have blocked.
 function cluster:heal()
-  network_of(self).cuts = {}
+  local network = network_of(self)
+  network.cuts, network.broken = {}, {}
   self.core:heal()
 end
 
 --- Measures what a read and a write of a key take for a client in a zone. Like libflotilla, the client has its connection,
---- and asks the leader. The key keeps its value, or stays absent.
+--- and asks the leader, or another node if it is cut from the leader. The key keeps its value, or stays absent.
 ---@param zone string
 ---@param key string
 ---@param namespace? string
@@ -223,7 +232,7 @@ function cluster:latency(zone, key, namespace)
   local value = self:get(key, namespace)
   local function ms(kind)
     local seconds, code, why = self.core:op(kind, key, value, id, zone)
-    if code then error(('latency: %s %s from %s: %s: %s'):format(kind, key, zone, code, why), 3) end
+    if code then error(('latency: %s %s from %s: %s: %s'):format(kind, key, zone, code, why == 'OK' and 'no answer' or why), 3) end
     return seconds * 1000
   end
   local write = value and 'put' or 'delete'
