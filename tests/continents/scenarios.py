@@ -73,6 +73,7 @@ def broken(w: World) -> Iterator[str]:
 
 def write_without_elections(w: World, writers: int, size: int) -> Iterator[str]:
     """The keys have a voter on each continent."""
+    known = w.leader_changes()
     before, value = w.elections(), os.urandom(size)
     with w.connect(timeout=60) as db, repeating(
             {f"world/{i}": functools.partial(db.put, f"world/{i}", value) for i in range(writers)},
@@ -82,10 +83,12 @@ def write_without_elections(w: World, writers: int, size: int) -> Iterator[str]:
     elections = w.elections() - before
     print(f"  {done} writes of {size} bytes, {elections:.0f} elections")
     if elections > 0 or done == 0:
+        print(*sorted(w.leader_changes() - known), sep="\n")
         yield f"{elections:.0f} elections, and {done} writes"
 
 
 def lossy(w: World) -> Iterator[str]:
+    w.pause_policies()
     w.net.set_links(jitter_ms=20, loss=0.01)
     yield from write_without_elections(w, 8, 256 << 10)
 
@@ -93,6 +96,7 @@ def lossy(w: World) -> Iterator[str]:
 def slow(w: World) -> Iterator[str]:
     """A replica of the region is copied over a slow link while it is written."""
     w.net.set_links(NEAR_MS)
+    w.pause_policies()
     with w.connect(timeout=60) as db:
         for i in range(128):
             db.put(f"world/filler/{i}", os.urandom(128 << 10))

@@ -84,6 +84,16 @@ class World:
             count += sum(float(line.split()[-1]) for line in lines if line.startswith(name))
         return count
 
+    def leader_changes(self) -> set[str]:
+        return {f"{line} node={node}" for node in NODES
+                for line in (self.dir / f"{node}.log").read_text().splitlines()
+                if "leads the region" in line or "transfer_leader" in line}
+
+    def pause_policies(self) -> None:
+        """Their splits and transfers of leaders would count as elections."""
+        self.cli("policy", "pause")
+        until("the end of moves", lambda: all("to" not in r for r in self.json("region", "list")))
+
     def region(self, key: str, namespace: str = "default") -> Any:
         return self.json("region", "find", key, "-n", namespace)
 
