@@ -112,6 +112,24 @@ TEST(fcall_goes_on_in_a_cut_and_after_a_restart)
     end();
 }
 
+/* No leader is in reach when the commands arrive, so their first home is in the region beyond the cut. */
+TEST(script_without_keys_outlasts_an_election_in_a_cut)
+{
+    start(0);
+    cut();
+    sim_cluster_keep_down(cluster, 2);
+    for (unsigned node = 2; node < STORES; node++)
+        sim_cluster_crash(cluster, node, SIM_CRASH_RANDOM, SECOND);
+    sim_cluster_run(cluster, 6 * SECOND);
+    struct sent *function = send_to(3, "FCALL f 0\n");
+    struct sent *script = send_to(3, "EVAL \"return redis.call('INCR', 'z')\" 0\n");
+    sim_cluster_run(cluster, SECOND);
+    CHECK_EQ(sim_cluster_start(cluster, 2, &(struct err){ 0 }), ERR_OK);
+    CHECK_REPLY(script, ":1");
+    CHECK_REPLY(function, ":1");
+    end();
+}
+
 TEST(change_fails_in_a_cut_and_is_completed_after_it_without_its_node)
 {
     start(0);

@@ -37,7 +37,9 @@ def trips(w: World) -> Iterator[str]:
 
 
 def cut(w: World) -> Iterator[str]:
-    operations = library(w) | front_doors(w)
+    """An operation may fail only while a node restarts to which it is connected."""
+    at_ams = front_doors(w, "ams")
+    operations = library(w) | at_ams
     for operation in operations.values():
         attempt(operation)
     w.net.cut(EUROPE, ABROAD)
@@ -48,10 +50,11 @@ def cut(w: World) -> Iterator[str]:
             began = time.monotonic()
             w.kill(node)
             w.start(node)
-            restarts.append((began, time.monotonic()))
+            restarts.append((node, began, time.monotonic()))
         time.sleep(CUT_SECONDS / 4)
     yield from failures(attempts, lambda name, a: name not in DISTANT and not any(
-        a.began < ended and began < a.ended for began, ended in restarts))
+        a.began < ended and began < a.ended for node, began, ended in restarts
+        if node == "ams" or name not in at_ams))
 
 
 def broken(w: World) -> Iterator[str]:

@@ -110,6 +110,9 @@ static void try_again(struct redis_call *c, const struct net_status *status, boo
     bool is_in_doubt = net_once_is_in_doubt(&c->once);
     if (!is_in_doubt)
         drop_number(c);
+    /* During an election no region may have been in reach. Only its home knows the outcome of a call in doubt. */
+    if (c->names_no_key && c->once.home == NET_ONCE_GUESSED && !is_in_doubt && !c->is_abandoned)
+        redis_call_choose_home(c->caller, c);
     if (now - c->sent > RAN_NS && c->renewals++ < RENEWALS_MAX)
         c->deadline = now + c->caller->node->config.redis.timeout_ms * MS;
     if (c->is_abandoned || now + pause_ns >= c->deadline)
@@ -274,6 +277,17 @@ static void attempt(struct env_timer *pause)
                               .reply = local_done,
                               .began = now };
     node_procedures_call(c->caller->procedures, &call, &c->local);
+}
+
+void redis_call_choose_home(struct redis_caller *caller, struct redis_call *c)
+{
+    struct bytes key = node_routes_near_key(caller->node->routes, c->ns);
+    key = key.len > 0 ? key : bytes_from("", 1);
+    if (bytes_equal(key, buf_bytes(&c->home)))
+        return;
+    buf_clear(&c->home);
+    must_append(&c->home, key);
+    c->leader = 0;
 }
 
 struct buf *redis_call_arguments(struct redis_call *c)

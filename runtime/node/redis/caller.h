@@ -41,6 +41,7 @@ struct redis_call {
     /* As in struct region_context. If `stale_ms` is not 0, the first attempt goes to the nearest replica. */
     uint64_t stale_ms, at;
     struct buf home;
+    bool names_no_key; /* its home is any key in reach, and is chosen anew after a refusal */
     const char *user;
     struct net_once once; /* only its `place` lasts until the next start */
     /* Called once for each start, perhaps inside it. It may start the call again, or free it. `result` is borrowed:
@@ -83,6 +84,8 @@ struct redis_call {
 void redis_caller_init(struct redis_caller *caller, struct node *n,
                        struct node_procedures *procedures);
 
+/* Sets the home of a call that names no key. */
+void redis_call_choose_home(struct redis_caller *caller, struct redis_call *call);
 /* Returns the buffer to which the arguments of the next start are appended. */
 struct buf *redis_call_arguments(struct redis_call *call);
 void redis_call_start(struct redis_caller *caller, struct redis_call *call);

@@ -482,10 +482,9 @@ static void start_call(struct redis_conn *c, const struct batch *b, struct bytes
     call->at = staleness.at;
     call->user = redis_user_name(c);
     call->done = call_done;
-    if (call->home.len == 0) /* a script may use keys that it has not declared */
-        must_append(&call->home, node_routes_near_key(r->node->routes, call->ns));
-    if (call->home.len == 0)
-        must_append(&call->home, bytes_from("", 1));
+    call->names_no_key = call->home.len == 0;
+    if (call->names_no_key) /* a script may use keys that it has not declared */
+        redis_call_choose_home(&r->caller, call);
     struct buf *out = redis_call_arguments(call);
     resp_begin_command(out, is_in_block(c) ? 2 : 1 + b->count);
     redis_put_session(c, commands, b->flags | c->progress.asked_flags, out);
