@@ -395,7 +395,7 @@ bool client_servers_split(struct bytes endpoint, struct bytes *host, struct byte
  * new. NULL: the address is not numeric, or there is no room for another server. */
 struct client_conn *client_servers_from_hint(struct flotilla *f, struct bytes address);
 /* Returns the server to try after `c`: the next one that is not in its backoff after a failure. If all are, returns the
- * one whose backoff ends first. */
+ * one whose backoff ends first. While any server is ready, those out of reach are passed over, and become wanted. */
 struct client_conn *client_servers_next(struct flotilla *f, struct client_conn *c, uint64_t now);
 void client_servers_free(struct flotilla *f);
 

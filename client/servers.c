@@ -222,6 +222,14 @@ void client_servers_prefer_nearest(struct flotilla *f, uint64_t now)
         f->current = nearest;
 }
 
+static bool has_ready_server(const struct flotilla *f)
+{
+    for (size_t i = 0; i < f->conn_count; i++)
+        if (f->conns[i]->state == CLIENT_READY)
+            return true;
+    return false;
+}
+
 struct client_conn *client_servers_next(struct flotilla *f, struct client_conn *c, uint64_t now)
 {
     size_t at = 0;
@@ -230,9 +238,12 @@ struct client_conn *client_servers_next(struct flotilla *f, struct client_conn *
     struct client_conn *first_to_retry = c;
     for (size_t i = 1; i <= f->conn_count; i++) {
         struct client_conn *next = f->conns[(at + i) % f->conn_count];
-        if (next->state != CLIENT_OFFLINE || next->retry_at <= now)
+        bool may_try = next->state != CLIENT_OFFLINE || next->retry_at <= now;
+        if (may_try && next->is_out_of_reach && has_ready_server(f))
+            next->is_wanted = true;
+        else if (may_try)
             return next;
-        if (next->retry_at < first_to_retry->retry_at)
+        else if (next->retry_at < first_to_retry->retry_at)
             first_to_retry = next;
     }
     return first_to_retry;

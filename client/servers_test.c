@@ -124,6 +124,14 @@ TEST(servers_next_is_one_that_has_not_just_failed)
     struct client_conn **c = f->conns;
     CHECK(client_servers_next(f, c[0], /* now */ 100) == c[1]);
     CHECK(client_servers_next(f, c[2], /* now */ 100) == c[0]);
+    /* One that is out of reach is passed over, but only while another one is ready. */
+    c[1]->is_out_of_reach = true;
+    c[0]->state = CLIENT_READY;
+    CHECK(client_servers_next(f, c[0], /* now */ 100) == c[2] && c[1]->is_wanted);
+    c[2]->is_out_of_reach = true;
+    CHECK(client_servers_next(f, c[0], /* now */ 100) == c[0]);
+    c[0]->state = CLIENT_OFFLINE;
+    CHECK(client_servers_next(f, c[0], /* now */ 100) == c[1]);
     c[1]->retry_at = 150;
     CHECK(client_servers_next(f, c[0], /* now */ 100) == c[2]);
     CHECK(client_servers_next(f, c[0], /* now */ 150) == c[1]);
