@@ -1,23 +1,26 @@
 #!/usr/bin/env bash
 # Measures Flotilla and comparable systems alternately. Prints tables; docs/benchmarks.md explains them.
 #
-#   bench/run.sh [storage|rows|node|assertions|cluster|applications|history|procedures|redis|calls|scale|regions|script|load|raft|route|pd]...      default: all
+#   bench/run.sh [storage|rows|node|assertions|cluster|applications|history|procedures|redis|calls|scale|regions|idle|script|load|raft|route|pd]...      default: all
 #
-# REPS (3): repetitions. SECONDS_EACH (3): duration of each measurement. REGIONS (10000): regions in the part "regions".
+# REPS (3): repetitions. SECONDS_EACH (3): duration of each measurement. REGIONS (10000): regions in the parts "regions"
+# and "idle".
 #
 # The other systems are optional (make deps-bench). Without them only Flotilla is measured, and a message says so.
 set -uo pipefail
 # shellcheck source=../scripts/lib.sh
 . "$(dirname "$0")/../scripts/lib.sh"
+# shellcheck source=clusters.sh
+. "$(dirname "$0")/clusters.sh"
 need_program
 bin=$(dirname "$flotilla")
 reps=${REPS:-3}
 each=${SECONDS_EACH:-3}
 parts=("$@")
-[ ${#parts[@]} -gt 0 ] || parts=(storage rows node assertions cluster applications history procedures redis calls scale regions script load raft route pd)
+[ ${#parts[@]} -gt 0 ] || parts=(storage rows node assertions cluster applications history procedures redis calls scale regions idle script load raft route pd)
 dir=$(mktemp -d "${TMPDIR:-/tmp}/flotilla-bench-XXXXXX")
 clean_up() {
-    cluster_kill_all
+    kill_clusters
     rm -rf "$dir"
 }
 trap clean_up EXIT
@@ -93,6 +96,29 @@ regions_part() {
     wait_until_replicated 120 >/dev/null || die "regions miss replicas 120 s after a restart"
     echo "a restart of all nodes: every region has its leader and its replicas after $((SECONDS - began)) s"
     cluster_stop
+}
+
+# Measures the CPU time of two idle clusters with REGIONS regions, of release 0.4 and of this version, in the same minutes.
+idle_part() {
+    local wanted=${REGIONS:-10000} flotilla=$flotilla released commit=e2913320 name rep old new idle=60
+    git cat-file -e $commit 2>/dev/null || { echo "bench: commit $commit is not in this clone"; return; }
+    build_released $commit
+    local -A program=([released]=$released [current]=$flotilla)
+    for name in released current; do
+        start_cluster $name "${program[$name]}" "$dir/$name" 3
+        [ "$(split_regions "$wanted" $((SECONDS + 600)))" = "$wanted" ] || die "$name: there are not $wanted regions"
+        wait_until_replicated 120 >/dev/null || die "$name: regions miss replicas after 120 s"
+    done
+    sleep $idle
+    for ((rep = 0; rep < reps; rep++)); do
+        old=$(on released all_cpu) new=$(on current all_cpu)
+        sleep $idle
+        echo "$old $(on released all_cpu) $new $(on current all_cpu)" | awk -v seconds=$idle '{
+            old = ($2 - $1) / seconds / 3 * 100; new = ($4 - $3) / seconds / 3 * 100
+            printf "a node takes %.2f %% of a core, and %.2f %% in 0.4: %.2f times\n", new, old, new / old }'
+    done
+    echo "regions at the end: $(on current region_check regions), and $(on released region_check regions) in 0.4"
+    kill_clusters
 }
 
 # Measures our Raft core and etcd's Raft library alternately.
@@ -176,6 +202,10 @@ for part in "${parts[@]}"; do
         printf '\n== a cluster with many regions: splits, idle, restart\n'
         regions_part
         ;;
+    idle)
+        printf '\n== an idle cluster with many regions, beside release 0.4\n'
+        idle_part
+        ;;
     script)
         printf '\n== scripts: cost of a policy run, and effect of endless scripts on other requests\n'
         "$bin/script_bench" || die "script_bench failed"
@@ -204,6 +234,6 @@ for part in "${parts[@]}"; do
         "$bin/pd_bench" 100000 100 || die "pd_bench failed"
         bench/preview.sh || die "bench/preview.sh failed"
         ;;
-    *) die "unknown part \"$part\" (storage, rows, node, assertions, cluster, applications, history, procedures, redis, calls, scale, regions, script, load, raft, route, pd)" ;;
+    *) die "unknown part \"$part\" (storage, rows, node, assertions, cluster, applications, history, procedures, redis, calls, scale, regions, idle, script, load, raft, route, pd)" ;;
     esac
 done
