@@ -12,10 +12,15 @@ typedef void flotilla_answered(void *user, int code, const char *message,
 
 /* Sends a request that any server can answer. The library repeats it until it is answered, or `timeout_ms` have passed
  * (0: the timeout of the handle). So the request must be idempotent. If the function returns an error, `done`
- * is not called. */
+ * is not called. `done` may be NULL. */
 int flotilla_request(struct flotilla *db, uint16_t method, struct flotilla_bytes body,
                      uint32_t timeout_ms, flotilla_answered *done, void *user,
                      struct flotilla_error *error);
+/* The same, but prefers the leader of a key, so that no node has to pass the request on. It waits neither for the
+ * route nor for the connection: these serve later requests. `ns` 0: there is no key. */
+int flotilla_request_near(struct flotilla *db, uint32_t ns, struct flotilla_bytes key,
+                          uint16_t method, struct flotilla_bytes body, uint32_t timeout_ms,
+                          flotilla_answered *done, void *user, struct flotilla_error *error);
 
 /* flotilla_cas_scan() for a namespace of the mode txn, whose rows also have their expiry and lease. */
 int flotilla_scan_items(struct flotilla *db, uint32_t ns, const struct flotilla_range *range,

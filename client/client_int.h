@@ -109,6 +109,7 @@ struct client_op {
     /* node in `queue` or `in_flight` of a connection, or in `delayed`, `lookup_waiters` or `blocked` of the handle */
     struct list link;
     struct client_conn *conn;          /* the server that was chosen last */
+    struct client_conn *preferred;     /* gets the first attempt if it is ready; NULL: none */
     uint64_t id, deadline, not_before; /* not_before: in `delayed`, when its pause ends */
     /* attempts: retries after a pause or a lost connection; redirects: immediate retries after a refusal */
     unsigned flags, attempts, redirects;

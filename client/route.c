@@ -69,6 +69,8 @@ static struct client_conn *server_for(struct flotilla *f, const struct client_op
                                       const struct client_region *r)
 {
     bool is_first_try = op->attempts == 0 && op->redirects == 0;
+    if (op->preferred != NULL && is_first_try && op->preferred->state == CLIENT_READY)
+        return op->preferred;
     if (client_op_may_be_stale(op) && is_first_try && client_conn_is_usable(f->current))
         return f->current;
     /* Any replica serves the keys of an eventual namespace, so they stay with the current server. The leader would be a

@@ -6,6 +6,9 @@
  * fake_cluster_stop() fails if there are any. */
 #include "testing/fake_cluster.inc"
 
+#include "call.h"
+#include "fields/kvrpc.h"
+
 /* ---- Regions that change rarely ---- */
 
 /* Writes a key such as "1:k07", which stands for the key "k07" in namespace 1. */
@@ -57,6 +60,33 @@ TEST(routing_asks_nothing_once_all_regions_are_cached)
     CHECK(asked >= 1 && asked <= 3);
     for (int i = 0; i < SERVERS; i++)
         CHECK_EQ(atomic_load(&t->s[i].connections), 1);
+    flotilla_close(db);
+    fake_cluster_stop(t);
+}
+
+TEST(routing_sends_a_request_near_a_key_to_its_leader)
+{
+    static const char *const keys[] = { "1:k10", "1:k30" };
+    struct fake_cluster *t = fake_cluster_start(/* seed */ 1, FOLLOWER_REFUSES);
+    fake_cluster_split(t, "1:k20");
+    t->regions[0].leader = 1;
+    t->regions[1].leader = 2;
+    struct flotilla *db = fake_cluster_connect(t);
+    for (unsigned i = 0; i < 6; i++)
+        put_key(db, keys[i % 2], "v");
+    unsigned refusals = t->not_leader;
+    for (unsigned i = 0; i < 2; i++) {
+        struct buf get = { 0 };
+        pb_append_u64(&get, PB_KEY_REQUEST_NAMESPACE_ID, 1);
+        pb_append_bytes(&get, PB_KEY_REQUEST_KEY, BYTES(keys[i] + 2));
+        CHECK_EQ(flotilla_request_near(db, 1, FLOTILLA_TEXT(keys[i] + 2), NET_RAW_GET,
+                                       flotilla_bytes(get.data, get.len), 0, NULL, NULL, NULL),
+                 FLOTILLA_OK);
+        buf_free(&get);
+    }
+    while (flotilla_pending(db) > 0)
+        flotilla_wait(db, 100);
+    CHECK_EQ(t->not_leader, refusals);
     flotilla_close(db);
     fake_cluster_stop(t);
 }
