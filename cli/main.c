@@ -4,6 +4,7 @@
 #include <locale.h>
 #include <stddef.h>
 
+#include "base/digest.h"
 #include "cli.h"
 #include "commit.h"
 
@@ -52,6 +53,7 @@ static void replace_closed_streams(void)
 int main(int argc, char **argv)
 {
     replace_closed_streams();
+    (void)!digest_init(); /* without it digests are only slower */
     /* for the widths of characters in tables; numbers keep the format of the locale C */
     setlocale(LC_CTYPE, "C.UTF-8");
     struct cli cli = { .in = stdin,
