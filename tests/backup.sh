@@ -146,6 +146,15 @@ done
 run 0 "$f" -n default-later kv cas other --expect 0 again # the version of the deleted key is kept
 says 3
 
+case_of 'a backup has its regions in key order, whichever stores lead them'
+for i in 4 3 2 1; do
+    run 0 "$f" kv put "zone$i" '' # too short to be compressed
+    until_does "$f" region split "zone$i"
+    "$f" region transfer-leader "$("$f" region find "zone$i" -o raw | cut -f1)" $((i % 2 + 1)) >/dev/null 2>&1
+done
+run 0 bash -c "'$f' backup create - | grep -ao 'zone[1-4]' | xargs"
+is 'zone1 zone2 zone3 zone4'
+
 case_of 'backups under writes, splits and a kill -9'
 chain_start
 # A client writes the numbers 1, 2, 3, ... across regions; a consistent backup has no hole in them (tests/chain.sh).

@@ -215,15 +215,6 @@ int backup_chain_rows(struct backup_chain *c, struct bytes *rows, bool *end)
     return CLI_OK;
 }
 
-/* Adds rows to the checksums. */
-static void add_sums(struct backup_sums *sums, struct bytes rows)
-{
-    struct backup_row row;
-    /* `before` and `rows` differ by the row that was just taken, in its encoded form */
-    for (struct bytes before = rows; backup_row_take(&rows, &row); before = rows)
-        backup_sums_add(sums, &row, bytes_from(before.data, before.len - rows.len));
-}
-
 /* Compares the checksums of the rows that were read with those in the last file. */
 static int check_sums(const struct backup_chain *c, const struct backup_sums *sums)
 {
@@ -254,7 +245,7 @@ int backup_chain_check(struct backup_chain *c)
         code = backup_chain_interrupted(c) ? cli_fail(c->cli, CLI_INTERRUPTED, "interrupted")
                                            : backup_chain_rows(c, &rows, &end);
         if (code == CLI_OK && sums != NULL)
-            add_sums(sums, rows);
+            backup_sums_add(sums, rows);
         progress_update(&progress, backup_chain_bytes(c), c->rows);
     }
     progress_end(&progress);

@@ -1,6 +1,6 @@
 /* flotilla backup create: writes a backup of the whole cluster into a file (backup/file.h).
  *
- *   BackupBegin --> BackupRead, several at the same time --rows--> "FILE.partial" --complete, synced--> "FILE"
+ *   BackupBegin --> backup_fetch.h --> threads: sums, zstd --> "FILE.partial" --complete, synced--> "FILE"
  *
  * The backup shows the cluster at one moment: the stores keep their rows as of that moment while the command reads
  * them. If a store loses these rows, for example by a restart, the command starts over with a new moment. */
@@ -18,6 +18,8 @@
 
 #include "backup_chain.h"
 #include "backup_disk.h"
+#include "backup_fetch.h"
+#include "backup_job.h"
 #include "backup_settings.h"
 #include "base/codec.h"
 #include "base/container.h"
@@ -30,13 +32,9 @@
 #include "proto/backuppb.h"
 
 enum {
-    REQUESTS = 6,     /* how many requests for rows run at the same time */
+    BLOCKS = 4,       /* how many are hashed and compressed at the same time */
     BEGIN_MS = 60000, /* time limit of BackupBegin */
-    READ_MS = 20000,  /* time limit of a request for rows */
-    /* after this long without a request to a store, keep_alive() sends it one */
-    KEEP_ALIVE_MS = 30000,
-    ATTEMPTS = 5, /* how many times the command tries to write the file */
-    STORES_MAX = 1024,
+    ATTEMPTS = 5,     /* how many times the command tries to write the file */
 };
 
 /* ---- Files -------------------------------------------------------------------------------- */
@@ -205,24 +203,6 @@ static void target_close(struct target *t)
 
 /* ---- Beginning a backup on the stores ----------------------------------------------------- */
 
-/* What one store keeps for the backup: the rows of some regions, as they were at the backup's moment. */
-struct part {
-    uint64_t store;
-    uint32_t regions, next_region; /* number of regions; index of the next one to read */
-    uint64_t last_request;         /* time of the last request to the store, from progress_now() */
-};
-
-struct backup;
-/* A request for rows of a region. After the response the same struct is used for the next request. */
-struct row_request {
-    struct backup *backup;
-    struct part *part;
-    uint32_t region; /* index of the region in `part` */
-    /* cursor: the next request continues the region after this position; empty: it starts on a new region */
-    struct buf after;
-    bool busy; /* sent and not answered */
-};
-
 struct backup {
     struct cli *cli;
     struct target target;
@@ -239,21 +219,17 @@ struct backup {
     const PbBackupBeginResponse *begun;
     struct arena arena;
     struct backup_namespace namespaces[BACKUP_NAMESPACES_MAX];
-    struct part parts[STORES_MAX];
-    size_t part_count;
     bool warned_of_lost_namespace; /* has_namespace() has warned about a lost namespace */
     /* cache for has_namespace(): the id of its last call, and the result */
     uint32_t last_namespace;
     bool has_last_namespace;
-    struct row_request requests[REQUESTS];
+    struct backup_fetch *fetch;
     struct backup_sums *sums; /* checksums of all rows of the cluster */
     bool has_sums;            /* all rows have been added to `sums` */
     /* incremental backup: one bit for each group of rows (backup/row_sums.h); 1: it has changed, and is written */
     struct buf changed;
     /* NULL while an incremental backup reads all rows for the first time, to find out what has changed */
     struct backup_writer *writer;
-    /* output buffer of filter_rows(); used only if some rows of a response are dropped */
-    struct buf kept;
     int code;             /* CLI_OK, or the exit code */
     bool read_failed;     /* a request for rows has failed; another attempt may succeed */
     char read_error[300]; /* if `read_failed`: the error */
@@ -261,7 +237,7 @@ struct backup {
 
 static void give_up(struct backup *b, err_t rc, const char *why);
 
-/* Fills b->head, b->namespaces and b->parts from b->begun. */
+/* Fills b->head and b->namespaces from b->begun. */
 static void take_begin_response(struct backup *b)
 {
     const PbBackupBeginResponse *m = b->begun;
@@ -285,11 +261,6 @@ static void take_begin_response(struct backup *b)
                      "the backup lacks \"%.*s\": its restore has not ended", (int)ns.name.len,
                      (const char *)ns.name.data);
     }
-    for (size_t i = 0; i < m->n_parts && i < STORES_MAX; i++)
-        b->parts[b->part_count++] =
-            (struct part){ .store = m->parts[i]->store, .regions = m->parts[i]->regions };
-    if (m->n_parts > STORES_MAX)
-        give_up(b, ERR_TOO_LARGE, "the cluster has more stores than a backup can read");
 }
 
 /* Called with the response to BackupBegin. Keeps its content in `b`, or sets b->code. */
@@ -348,14 +319,14 @@ static void warn_about_missing_writes(const struct backup *b)
     bool has_eventual = false;
     for (size_t i = 0; i < b->head.namespace_count; i++)
         has_eventual = has_eventual || mode_parse(b->namespaces[i].mode).kind == MODE_EVENTUAL;
-    for (size_t i = 0; i < b->part_count && has_eventual; i++)
+    for (size_t i = 0; i < b->begun->n_parts && has_eventual; i++)
         if (b->begun->parts[i]->missing)
             cli_fail(b->cli, /* warning only */ 0,
                      "store %" PRIu64
                      " does not answer: writes to eventual namespaces that only it "
                      "has are missing",
-                     b->parts[i].store);
-    for (size_t i = 0; i < b->part_count; i++)
+                     b->begun->parts[i]->store);
+    for (size_t i = 0; i < b->begun->n_parts; i++)
         warn_about_left_out(b, b->begun->parts[i]);
 }
 
@@ -389,45 +360,28 @@ static bool has_namespace(struct backup *b, uint32_t id)
 }
 
 /* Drops from `*rows` the rows that do not belong in the file: rows of excluded namespaces and, in an incremental
- * backup, rows of unchanged groups (backup/row_sums.h). Copies rows only if some are dropped. In the first pass over
- * the cluster (b->has_sums is false), also adds every row of an included namespace to the checksums.
+ * backup, rows of unchanged groups (backup/row_sums.h).
  * ERR_FAILED_PRECONDITION: a restore into the namespace "default" has not ended, so the backup would lack rows. */
-static err_t filter_rows(struct backup *b, struct bytes *rows, struct err *e)
+static err_t filter_rows(struct backup *b, struct backup_rows *rows, struct err *e)
 {
-    struct bytes in = *rows;
+    struct bytes in = bytes_from(rows->data, rows->len);
     struct backup_row row;
-    bool has_skipped = false; /* a row was left out, so the others are copied to b->kept */
-    buf_clear(&b->kept);
+    rows->len = 0;
     for (struct bytes before = in; backup_row_take(&in, &row); before = in) {
-        struct bytes encoded = bytes_from(before.data, before.len - in.len);
         if (row.ns == 1 /* "default" */ && row.kind == BACKUP_RAW &&
             bytes_equal(row.key, BYTES(BACKUP_MARK)))
             return err_set(
                 e, ERR_FAILED_PRECONDITION,
                 "a restore into the namespace \"default\" has not ended: finish it first");
-        bool has_its_namespace = has_namespace(b, row.ns);
-        if (has_its_namespace && !b->has_sums)
-            backup_sums_add(b->sums, &row, encoded);
         /* b->changed is empty in a full backup, and while an incremental one looks for the changes */
-        bool wanted = has_its_namespace &&
-                      (b->changed.len == 0 || backup_sums_changed(buf_bytes(&b->changed), &row));
-        struct bytes copied = { 0 };
-        if (has_skipped && wanted)
-            copied = encoded;
-        else if (!has_skipped && !wanted) /* the first row to skip: copy all before it */
-            copied = bytes_from(rows->data, rows->len - before.len);
-        has_skipped = has_skipped || !wanted;
-        if (copied.len > 0)
-            must_append(&b->kept, copied);
+        if (!has_namespace(b, row.ns) ||
+            (b->changed.len > 0 && !backup_sums_changed(buf_bytes(&b->changed), &row)))
+            continue;
+        memmove(rows->data + rows->len, before.data, before.len - in.len);
+        rows->len += before.len - in.len;
     }
-    /* Bytes left over in `in` are a malformed row. In that case leave `*rows` unfiltered, so that the writer sees the
-     * malformed row and reports it. */
-    if (has_skipped && in.len == 0)
-        *rows = buf_bytes(&b->kept);
-    return ERR_OK;
+    return in.len == 0 ? ERR_OK : err_set(e, ERR_CORRUPTION, "a store has sent malformed rows");
 }
-
-static void send_next_request(struct row_request *q);
 
 /* Prints an error and sets the exit code, which ends the backup. Does nothing if there was an error before. */
 static void give_up(struct backup *b, err_t rc, const char *why)
@@ -436,123 +390,75 @@ static void give_up(struct backup *b, err_t rc, const char *why)
         b->code = cli_fail(b->cli, rc == ERR_CANCELLED ? CLI_INTERRUPTED : CLI_FAILED, "%s", why);
 }
 
-/* Gives the rows that filter_rows() keeps to the writer, if there is one, and advances the cursor. */
-static err_t take_rows(struct row_request *q, const PbBackupReadResponse *m, struct err *e)
+/* Rows on their way into the file. */
+struct block {
+    const struct backup *backup;
+    struct backup_job job;
+    struct backup_rows *rows; /* NULL: the block is not in use */
+    struct buf compressed;
+};
+
+static void *hash_and_compress(void *user)
 {
-    struct backup *b = q->backup;
-    struct bytes rows = from_pb(m->rows);
-    buf_clear(&q->after);
-    must_append(&q->after, from_pb(m->next));
-    err_t rc = filter_rows(b, &rows, e);
-    return rc == ERR_OK && rows.len > 0 && b->writer != NULL
-               ? backup_writer_rows(b->writer, rows, e)
-               : rc;
+    struct block *block = user;
+    struct bytes rows = bytes_from(block->rows->data, block->rows->len);
+    if (!block->backup->has_sums)
+        backup_sums_add(block->backup->sums, rows);
+    if (block->backup->writer != NULL)
+        backup_compress(rows, &block->compressed);
+    return NULL;
 }
 
-/* Called with the response to a request for rows. Takes them, and sends the next request. */
-static void on_read_response(void *user, int code, const char *message, struct flotilla_bytes body)
+static bool attempt_goes_on(const struct backup *b)
 {
-    struct row_request *q = user;
-    struct backup *b = q->backup;
-    struct arena arena = { 0 };
+    return b->code == CLI_OK && !b->read_failed && !*b->interrupted;
+}
+
+/* Waits for the block's thread, gives the block to the writer if there is one, and empties it. */
+static void finish_block(struct backup *b, struct block *block)
+{
     struct err e = { 0 };
-    q->busy = false;
-    if (code != FLOTILLA_OK) {
-        if (!b->read_failed)
-            snprintf(b->read_error, sizeof b->read_error, "store %" PRIu64 ": %s", q->part->store,
-                     message);
-        b->read_failed = true;
-        return;
+    backup_job_wait(&block->job);
+    if (block->rows != NULL && b->writer != NULL && attempt_goes_on(b)) {
+        if (backup_writer_compressed(b->writer, bytes_from(block->rows->data, block->rows->len),
+                                     &block->compressed, &e) != ERR_OK)
+            give_up(b, e.code, e.msg);
+        progress_update(&b->progress, backup_writer_bytes(b->writer),
+                        backup_writer_row_count(b->writer));
     }
-    if (b->read_failed || b->code != CLI_OK)
-        return;
-    const PbBackupReadResponse *m =
-        PB_DECODE(BackupReadResponse, bytes_from(body.data, body.len), &arena, &e);
-    err_t rc = m != NULL ? take_rows(q, m, &e) : e.code;
-    arena_free(&arena);
-    if (rc != ERR_OK)
-        give_up(b, rc, e.msg);
-    else
-        send_next_request(q);
+    free(block->rows);
+    buf_free(&block->compressed);
+    block->rows = NULL;
 }
 
-/* Chooses the region that a request reads next, on the store with the most unread regions. Returns false if all regions
- * have been read or are being read. */
-static bool choose_region(struct row_request *q)
+/* Returns the next rows that filter_rows() keeps. NULL: there are no more, or the attempt has failed. */
+static struct backup_rows *next_rows(struct backup *b)
 {
-    struct backup *b = q->backup;
-    struct part *best = NULL;
-    for (size_t i = 0; i < b->part_count; i++) {
-        struct part *p = &b->parts[i];
-        if (p->next_region < p->regions &&
-            (best == NULL || p->regions - p->next_region > best->regions - best->next_region))
-            best = p;
+    struct err e = { 0 };
+    for (bool end = false; !end && attempt_goes_on(b);) {
+        struct backup_rows *rows = NULL;
+        if (b->target.partial != NULL)
+            backup_disk_update(b->cli, &b->target.disk);
+        err_t rc = backup_fetch_next(b->fetch, &rows, &end, &e);
+        if (rows != NULL && (rc = filter_rows(b, rows, &e)) == ERR_OK && rows->len > 0)
+            return rows;
+        free(rows);
+        b->read_failed = rc == ERR_UNAVAILABLE;
+        if (b->read_failed)
+            snprintf(b->read_error, sizeof b->read_error, "%.299s", e.msg);
+        else if (rc != ERR_OK)
+            give_up(b, rc, e.msg);
     }
-    if (best == NULL)
-        return false;
-    q->part = best;
-    q->region = best->next_region++;
-    return true;
-}
-
-/* Requests more rows of the same region, or the first rows of another region. Does nothing if no region is left, or the
- * attempt has failed. */
-static void send_next_request(struct row_request *q)
-{
-    struct backup *b = q->backup;
-    struct buf body = { 0 };
-    struct flotilla_error error;
-    if (*b->interrupted || b->read_failed || b->code != CLI_OK ||
-        (q->after.len == 0 && !choose_region(q)))
-        return;
-    PB_ENCODE(&body, PB(BackupReadRequest, .id = b->head.id, .store = q->part->store,
-                        .region = q->region, .after = to_pb(buf_bytes(&q->after))));
-    q->part->last_request = progress_now();
-    q->busy = flotilla_request(b->cli->db, NET_BACKUP_READ, flotilla_bytes(body.data, body.len),
-                               READ_MS, on_read_response, q, &error) == FLOTILLA_OK;
-    buf_free(&body);
-    if (!q->busy)
-        b->code = cli_error(b->cli, &error);
+    return NULL;
 }
 
 /* ---- An attempt --------------------------------------------------------------------------- */
 
-static void ignore_response(void *user, int code, const char *message, struct flotilla_bytes body)
-{
-    (void)user, (void)code, (void)message, (void)body;
-}
-
-/* Sends a minimal request to each store that has received none for KEEP_ALIVE_MS. A store deletes the rows that it
- * keeps for the backup after two minutes without a request. Normal reading does not prevent that: choose_region()
- * prefers the stores with the most unread regions, so another store can go unasked for longer. */
-static void keep_alive(struct backup *b)
-{
-    for (size_t i = 0; i < b->part_count; i++) {
-        struct part *p = &b->parts[i];
-        struct buf body = { 0 };
-        if (p->regions == 0 || progress_now() - p->last_request < KEEP_ALIVE_MS)
-            continue;
-        p->last_request = progress_now();
-        PB_ENCODE(&body,
-                  PB(BackupReadRequest, .id = b->head.id, .store = p->store, .bytes_max = 1));
-        (void)flotilla_request(b->cli->db, NET_BACKUP_READ, flotilla_bytes(body.data, body.len),
-                               READ_MS, ignore_response, NULL, NULL);
-        buf_free(&body);
-    }
-}
-
 /* Waits until all requests are answered, or Ctrl-C is pressed. */
 static void wait_for_answers(struct backup *b)
 {
-    while (flotilla_pending(b->cli->db) > 0 && !*b->interrupted) {
-        keep_alive(b);
-        if (b->target.partial != NULL)
-            backup_disk_update(b->cli, &b->target.disk);
+    while (flotilla_pending(b->cli->db) > 0 && !*b->interrupted)
         flotilla_wait(b->cli->db, 100);
-        if (b->writer != NULL)
-            progress_update(&b->progress, backup_writer_bytes(b->writer),
-                            backup_writer_row_count(b->writer));
-    }
 }
 
 /* Ends the backup on the stores, so that they delete the rows that they keep for it. */
@@ -564,7 +470,7 @@ static void end_backup_on_stores(struct backup *b)
         return;
     PB_ENCODE(&body, PB(BackupEndRequest, .id = b->head.id));
     if (flotilla_request(b->cli->db, NET_BACKUP_END, flotilla_bytes(body.data, body.len),
-                         /* ms */ 2000, ignore_response, NULL, NULL) == FLOTILLA_OK)
+                         /* ms */ 2000, NULL, NULL, NULL) == FLOTILLA_OK)
         wait_for_answers(b);
     buf_free(&body);
 }
@@ -581,7 +487,6 @@ static void attempt_reset(struct backup *b)
     b->read_failed = b->warned_of_lost_namespace = b->has_last_namespace = false;
     /* The cache of has_namespace() starts with a true entry: namespace 0, the system's, is never in a backup. */
     b->last_namespace = 0;
-    b->part_count = 0;
     b->head = (struct backup_head){ 0 };
     b->begun = NULL;
     arena_reset(&b->arena);
@@ -591,15 +496,21 @@ static void attempt_reset(struct backup *b)
  * there is a writer, it gets the rows that filter_rows() keeps. Returns false if the attempt has failed. */
 static bool read_rows(struct backup *b)
 {
-    for (size_t i = 0; i < b->part_count; i++)
-        b->parts[i].next_region = 0;
-    for (int i = 0; i < REQUESTS; i++)
-        buf_clear(&b->requests[i].after);
-    for (int i = 0; i < REQUESTS; i++)
-        send_next_request(&b->requests[i]);
+    struct block blocks[BLOCKS] = { 0 };
+    size_t count = 0;
+    backup_fetch_free(b->fetch);
+    b->fetch = backup_fetch_new(b->cli->db, b->begun);
+    for (struct backup_rows *rows; (rows = next_rows(b)) != NULL; count++) {
+        struct block *oldest = &blocks[count % BLOCKS];
+        finish_block(b, oldest);
+        *oldest = (struct block){ .backup = b, .rows = rows };
+        backup_job_start(&oldest->job, hash_and_compress, oldest);
+    }
+    for (size_t i = 0; i < BLOCKS; i++)
+        finish_block(b, &blocks[(count + i) % BLOCKS]);
     wait_for_answers(b);
     b->has_sums = true;
-    return b->code == CLI_OK && !b->read_failed && !*b->interrupted;
+    return attempt_goes_on(b);
 }
 
 /* Reads all rows and finds the groups (backup/row_sums.h) that have changed since the previous backup. Returns false if
@@ -766,8 +677,6 @@ static int run_create(struct cli *cli, int argc, char **argv)
         b->code = backup_settings_read(cli, &b->settings);
     b->interrupted = cli->catch_interrupts(/* and_sigterm */ true);
     b->target.interrupted = b->interrupted;
-    for (int i = 0; i < REQUESTS; i++)
-        b->requests[i].backup = b;
     if (b->code == CLI_OK)
         b->code = target_open(cli, &b->target);
     progress_begin(&b->progress, cli->err, /* total */ 0);
@@ -789,11 +698,9 @@ static int run_create(struct cli *cli, int argc, char **argv)
     int code = b->code;
     target_close(&b->target);
     backup_writer_free(b->writer);
-    for (int i = 0; i < REQUESTS; i++)
-        buf_free(&b->requests[i].after);
+    backup_fetch_free(b->fetch);
     arena_free(&b->arena);
     backup_settings_free(&b->settings);
-    buf_free(&b->kept);
     buf_free(&b->changed);
     backup_sums_free(b->sums);
     backup_chain_close(b->since);

@@ -690,8 +690,10 @@ static int run_restore(struct cli *cli, int argc, char **argv)
     if (r->code == CLI_OK && !cli->namespace_given)
         backup_mention_settings(cli, backup_chain_head(r->chain));
     int code = r->code;
-    for (int i = 0; i < BATCHES_MAX; i++)
+    for (int i = 0; i < BATCHES_MAX; i++) {
         buf_free(&r->batches[i].body);
+        buf_free(&r->batches[i].key);
+    }
     buf_free(&r->row);
     backup_chain_close(r->chain);
     for (size_t i = 0; i < r->target_count; i++)

@@ -44,6 +44,8 @@ struct batch {
     struct restore *restore;
     struct buf body;
     uint32_t rows;
+    uint32_t ns; /* with `key`: its first row, whose leader gets the batch */
+    struct buf key;
     struct {
         struct target *target;
         uint64_t version;  /* 0: the row is a raw or a deleted key */
@@ -80,7 +82,9 @@ struct restore {
     bool all_written;
     /* `filling`: gets the next rows; NULL: none does */
     struct batch batches[BATCHES_MAX], *filling;
-    struct buf row; /* memory in which add_row() encodes a row */
+    struct buf block; /* the rows that a thread sends while the next ones are read */
+    uint64_t bytes;   /* of the files, up to the end of `block` */
+    struct buf row;   /* memory in which add_row() encodes a row */
     /* last sequence number; responses raise it to the cluster's clock if that is greater */
     uint64_t last_number;
     uint64_t cluster_version; /* 0: at most 2 */

@@ -1,4 +1,6 @@
 /* Writes the rows of a restore, in batches of which BATCHES_MAX run at the same time. */
+#include "backup_job.h"
+#include "base/must.h"
 #include "base/pb.h"
 #include "client/call.h"
 #include "decode/message.h"
@@ -23,9 +25,9 @@ static void send_batch(struct batch *b)
 {
     struct restore *r = b->restore;
     struct flotilla_error error;
-    b->busy =
-        flotilla_request(r->cli->db, NET_RESTORE_ROWS, flotilla_bytes(b->body.data, b->body.len),
-                         WRITE_MS, batch_done, b, &error) == FLOTILLA_OK;
+    b->busy = flotilla_request_near(r->cli->db, b->ns, flotilla_bytes(b->key.data, b->key.len),
+                                    NET_RESTORE_ROWS, flotilla_bytes(b->body.data, b->body.len),
+                                    WRITE_MS, batch_done, b, &error) == FLOTILLA_OK;
     if (!b->busy)
         r->code = cli_error(r->cli, &error);
 }
@@ -104,7 +106,7 @@ static void wait_briefly(struct restore *r)
         if (may_continue(r))
             send_batch(b);
     }
-    progress_update(&r->progress, backup_chain_bytes(r->chain), r->rows);
+    progress_update(&r->progress, r->bytes, r->rows);
 }
 
 /* Sends the batch that is being filled, if it has rows. */
@@ -176,6 +178,12 @@ static void add_row(struct restore *r, const struct backup_row *row, struct targ
     bool raw = row->kind == BACKUP_RAW && !fills;
     struct batch *b = r->filling;
     struct buf *to = &r->row;
+    uint32_t ns = t->fills != 0 ? t->fills : t->id;
+    if (b->rows == 0) {
+        b->ns = ns;
+        buf_clear(&b->key);
+        must_append(&b->key, row->key);
+    }
     buf_clear(to);
     r->last_number++;
     if (raw || fills) {
@@ -184,7 +192,7 @@ static void add_row(struct restore *r, const struct backup_row *row, struct targ
         pb_append_fixed64(to, PB_CONTEXT_SEQ, r->last_number);
         pb_append_fixed64(to, PB_CONTEXT_ANSWERED, b->answered);
     }
-    pb_append_u64(to, PB_RESTORED_ROW_NAMESPACE_ID, t->fills != 0 ? t->fills : t->id);
+    pb_append_u64(to, PB_RESTORED_ROW_NAMESPACE_ID, ns);
     pb_append_bytes(to, PB_RESTORED_ROW_KEY, row->key);
     if (raw)
         pb_append_bytes(to, PB_RAW_PUT_REQUEST_VALUE, row->value);
@@ -212,16 +220,19 @@ void restore_write_row(struct restore *r, struct target *t, const struct backup_
         send_filling_batch(r);
 }
 
-/* Writes the rows that belong to targets. */
-static void write_rows(struct restore *r, struct bytes rows)
+/* Writes the rows of r->block that belong to targets. Its thread owns all of `r` except the chain. */
+static void *write_block(void *user)
 {
+    struct restore *r = user;
+    struct bytes rows = buf_bytes(&r->block);
     struct backup_row row;
     while (may_continue(r) && backup_row_take(&rows, &row)) {
         struct target *t = target_of(r, row.ns);
         if (t != NULL && !t->gets_no_rows)
             restore_place_row(r, t, &row);
     }
-    progress_update(&r->progress, backup_chain_bytes(r->chain), r->rows);
+    progress_update(&r->progress, r->bytes, r->rows);
+    return NULL;
 }
 
 static bool is_writing(const struct restore *r)
@@ -234,15 +245,22 @@ static bool is_writing(const struct restore *r)
 
 void restore_copy_rows(struct restore *r)
 {
+    struct backup_job job = { 0 };
     struct bytes rows;
-    bool end = false;
-    while (may_continue(r) && !end) {
+    for (bool end = !may_continue(r); !end;) {
         int code = backup_chain_rows(r->chain, &rows, &end);
-        if (code != CLI_OK)
+        backup_job_wait(&job);
+        if (r->code == CLI_OK)
             r->code = code;
-        else if (!end && !r->all_written)
-            write_rows(r, rows);
+        end = end || !may_continue(r);
+        if (end || r->all_written)
+            continue;
+        buf_clear(&r->block);
+        must_append(&r->block, rows);
+        r->bytes = backup_chain_bytes(r->chain);
+        backup_job_start(&job, write_block, r);
     }
+    buf_free(&r->block);
     if (may_continue(r))
         send_filling_batch(r);
     while (may_continue(r) && is_writing(r))

@@ -205,37 +205,38 @@ struct backup_writer {
     err_t (*write)(void *user, struct bytes bytes, struct err *e);
     void *user;
     struct contents contents;
-    ZSTD_CCtx *zstd;
     struct buf block;
     uint32_t number; /* of the next block */
     uint64_t bytes;  /* of the file so far */
     bool failed;     /* a block was not written completely, so no other one may follow */
 };
 
-static err_t write_block(struct backup_writer *w, enum block_kind kind, struct bytes content,
-                         struct err *e)
+void backup_compress(struct bytes rows, struct buf *block)
 {
-    size_t bound = ZSTD_compressBound(content.len);
-    assert(content.len <= BACKUP_BLOCK_MAX && !w->failed);
+    size_t bound = ZSTD_compressBound(rows.len);
+    buf_clear(block);
+    uint8_t *to = must_have(buf_reserve(block, HEADER_BYTES + bound));
+    size_t len = ZSTD_compress(to + HEADER_BYTES, bound, rows.data, rows.len, COMPRESSION_LEVEL);
+    must(ZSTD_isError(len) ? ERR_NOMEM : ERR_OK); /* with room for the bound, nothing else fails */
+    block->len = HEADER_BYTES + len;
+}
+
+/* Fills in the header of a block of backup_compress(), and writes the block. */
+static err_t write_compressed(struct backup_writer *w, enum block_kind kind, size_t raw_len,
+                              struct buf *block, struct err *e)
+{
+    assert(raw_len <= BACKUP_BLOCK_MAX && !w->failed);
     w->failed = true; /* until the block is written */
-    buf_clear(&w->block);
-    uint8_t *block = buf_reserve(&w->block, HEADER_BYTES + bound);
-    if (block == NULL)
-        return err_set(e, ERR_NOMEM, "no memory for a block of %zu bytes", bound);
-    size_t len = ZSTD_compressCCtx(w->zstd, block + HEADER_BYTES, bound, content.data, content.len,
-                                   COMPRESSION_LEVEL);
-    if (ZSTD_isError(len))
-        return err_set(e, ERR_INTERNAL, "zstd: %s", ZSTD_getErrorName(len));
-    uint8_t *at = block;
+    uint8_t *at = block->data;
     put_bytes(&at, bytes_from(magic, sizeof magic));
     put_u32(&at, kind);
     put_u64(&at, w->contents.head.id);
     put_u32(&at, w->number);
-    put_u32(&at, (uint32_t)content.len);
-    put_u64(&at, len);
+    put_u32(&at, (uint32_t)raw_len);
+    put_u64(&at, block->len - HEADER_BYTES);
     put_u32(&at, 0); /* the checksum, which is computed with zeros in its place */
-    struct bytes whole = bytes_from(block, HEADER_BYTES + len);
-    store_u32(block + CHECKSUM_AT, crc32c(0, whole));
+    struct bytes whole = buf_bytes(block);
+    store_u32(block->data + CHECKSUM_AT, crc32c(0, whole));
     err_t rc = w->write(w->user, whole, e);
     if (rc != ERR_OK)
         return rc;
@@ -246,6 +247,13 @@ static err_t write_block(struct backup_writer *w, enum block_kind kind, struct b
     return ERR_OK;
 }
 
+static err_t write_block(struct backup_writer *w, enum block_kind kind, struct bytes content,
+                         struct err *e)
+{
+    backup_compress(content, &w->block);
+    return write_compressed(w, kind, content.len, &w->block, e);
+}
+
 err_t backup_writer_new(err_t (*write)(void *user, struct bytes bytes, struct err *e), void *user,
                         const struct backup_head *head, struct backup_writer **ret, struct err *e)
 {
@@ -253,7 +261,6 @@ err_t backup_writer_new(err_t (*write)(void *user, struct bytes bytes, struct er
     struct buf message = { 0 };
     w->write = write;
     w->user = user;
-    w->zstd = must_have(ZSTD_createCCtx());
     put_head(&message, head);
     err_t rc = contents_begin(&w->contents, head->id, buf_bytes(&message)) != 0
                    ? write_block(w, BLOCK_HEAD, buf_bytes(&message), e)
@@ -278,8 +285,15 @@ err_t backup_writer_new(err_t (*write)(void *user, struct bytes bytes, struct er
 
 err_t backup_writer_rows(struct backup_writer *w, struct bytes rows, struct err *e)
 {
+    backup_compress(rows, &w->block);
+    return backup_writer_compressed(w, rows, &w->block, e);
+}
+
+err_t backup_writer_compressed(struct backup_writer *w, struct bytes rows, struct buf *block,
+                               struct err *e)
+{
     err_t rc = count_rows(&w->contents, rows, e);
-    return rc == ERR_OK ? write_block(w, BLOCK_ROWS, rows, e) : rc;
+    return rc == ERR_OK ? write_compressed(w, BLOCK_ROWS, rows.len, block, e) : rc;
 }
 
 err_t backup_writer_end(struct backup_writer *w, const struct backup_sums *sums, struct err *e)
@@ -310,7 +324,6 @@ void backup_writer_free(struct backup_writer *w)
 {
     if (w == NULL)
         return;
-    ZSTD_freeCCtx(w->zstd);
     contents_free(&w->contents);
     buf_free(&w->block);
     free(w);

@@ -78,6 +78,10 @@ MUST_USE err_t backup_writer_new(err_t (*write)(void *user, struct bytes bytes, 
 /* Writes a block of rows, at most BACKUP_BLOCK_MAX bytes. ERR_CORRUPTION: the rows are malformed, or one is of a
  * namespace that is not in the head. */
 MUST_USE err_t backup_writer_rows(struct backup_writer *w, struct bytes rows, struct err *e);
+/* The same in two steps, of which any thread may do the first. `block` gets the compressed rows. */
+void backup_compress(struct bytes rows, struct buf *block);
+MUST_USE err_t backup_writer_compressed(struct backup_writer *w, struct bytes rows,
+                                        struct buf *block, struct err *e);
 /* Writes the last blocks, which make the file whole. `sums`: the checksums of all rows of the cluster. */
 MUST_USE err_t backup_writer_end(struct backup_writer *w, const struct backup_sums *sums,
                                  struct err *e);

@@ -46,13 +46,19 @@ void backup_sums_free(struct backup_sums *s)
     free(s);
 }
 
-void backup_sums_add(struct backup_sums *s, const struct backup_row *row, struct bytes encoded)
+void backup_sums_add(struct backup_sums *s, struct bytes rows)
 {
-    uint8_t hash[BACKUP_SUM_SIZE];
-    digest_make(hash, sizeof hash, encoded, bytes_from(s->key, sizeof s->key));
-    add(&s->groups[group_hash(row) & (BACKUP_GROUPS_MAX - 1)],
-        &(struct sum){ { load_u64(hash), load_u64(hash + 8) } });
-    s->rows++;
+    struct backup_row row;
+    uint64_t count = 0;
+    for (struct bytes before = rows; backup_row_take(&rows, &row); before = rows, count++) {
+        uint8_t hash[BACKUP_SUM_SIZE];
+        struct sum *sum = &s->groups[group_hash(&row) & (BACKUP_GROUPS_MAX - 1)];
+        digest_make(hash, sizeof hash, bytes_from(before.data, before.len - rows.len),
+                    bytes_from(s->key, sizeof s->key));
+        __atomic_fetch_add(&sum->parts[0], load_u64(hash), __ATOMIC_RELAXED);
+        __atomic_fetch_add(&sum->parts[1], load_u64(hash + 8), __ATOMIC_RELAXED);
+    }
+    __atomic_fetch_add(&s->rows, count, __ATOMIC_RELAXED);
 }
 
 /* Merges the groups of `s` into `count` groups, a power of two. Returns their sums, which the caller frees. */

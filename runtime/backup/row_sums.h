@@ -24,8 +24,8 @@ struct backup_sums;
  * BACKUP_SUMS_KEY_BYTES random bytes, the same in all backups that are compared. */
 struct backup_sums *backup_sums_new(struct bytes key);
 void backup_sums_free(struct backup_sums *s); /* NULL is allowed */
-/* Adds a row. `encoded` is the same row, encoded by backup_row_put(). */
-void backup_sums_add(struct backup_sums *s, const struct backup_row *row, struct bytes encoded);
+/* Adds encoded rows. Several threads may do that at the same time. */
+void backup_sums_add(struct backup_sums *s, struct bytes rows);
 /* Appends the sums in the form that a backup stores. To save space, the BACKUP_GROUPS_MAX groups of `s` are merged
  * until each has about 4 to 8 rows, or BACKUP_GROUPS_MIN groups are left. With more than about 4 million rows, no
  * groups are merged. */

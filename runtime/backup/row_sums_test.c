@@ -37,7 +37,7 @@ static struct backup_sums *sums_of(const struct state *s, bool backwards)
         struct backup_row row = row_of(key, &s->values[key], text);
         buf_clear(&encoded);
         CHECK_EQ(backup_row_put(&encoded, &row), ERR_OK);
-        backup_sums_add(sums, &row, buf_bytes(&encoded));
+        backup_sums_add(sums, buf_bytes(&encoded));
     }
     buf_free(&encoded);
     return sums;

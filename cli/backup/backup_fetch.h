@@ -1,0 +1,27 @@
+/* Fetches the rows of a backup from several stores at once, and returns them region by region, in key order. Then the
+ * files that a restore makes in a store do not overlap, and need no compaction.
+ *
+ *   regions, sorted by a key of each:   returned | current | read ahead, into limited memory | not begun */
+#pragma once
+
+#include "base/err.h"
+#include "base/list.h"
+#include "flotilla/client.h"
+#include "proto/backuppb.h"
+
+/* The rows of one response (backup/row.h). */
+struct backup_rows {
+    struct list link;
+    size_t len;
+    uint8_t data[];
+};
+
+struct backup_fetch;
+/* `begun` is borrowed until the last backup_fetch_next(). */
+struct backup_fetch *backup_fetch_new(struct flotilla *db, const PbBackupBeginResponse *begun);
+/* The handle must be closed, or have no pending requests. NULL is allowed. */
+void backup_fetch_free(struct backup_fetch *f);
+/* Waits up to 100 ms for the next rows, which the caller frees; NULL: none have arrived. Sets `*end` after the last
+ * ones. ERR_UNAVAILABLE: a request has failed; a backup of a new moment may succeed. */
+MUST_USE err_t backup_fetch_next(struct backup_fetch *f, struct backup_rows **ret, bool *end,
+                                 struct err *e);
