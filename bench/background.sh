@@ -3,19 +3,33 @@
 #
 #   REPS=5 EXPIRING=100000 bench/background.sh [move|expiry|backup]...
 #
-#   move     puts to a million keys at half the peak rate (or RATE), during flushes, three splits and a move
+#   move     puts to a million keys at a quarter and at half of the peak rate (or of PEAK), during flushes, three
+#            splits and a move. Unless REPS says otherwise, it runs twice at each rate
 #   expiry   1,000 requests a second, while EXPIRING other keys of their namespace expire together
 #   backup   1,000 requests a second to a million keys, while one backup after the other runs
 #
 # Latency counts from the planned start of a request. Each run prints a row, and each part the medians. `seconds` is
 # what the background work took. FLOTILLA names another program for the nodes, such as that of a release.
+#
+# `move` also prints what explains a tail, for the time before the splits, during them, and during the move:
+#
+#   idle, stolen   shares of all cores; `least` is that of the busiest quarter of a second
+#   loop waits     share of the time in which a loop thread was ready but had no core, on the worst node
+#   sync           of the logs: the mean, and the worst mean of a node between two samples
+#   slowdown       of the governors, from 1 to 8: the mean of the nodes that did background work
+#   paced          cores that this work has used
+#
+# The nodes lack CPU if no core is idle and the loops wait although the slowdown is high. The governor fails if the
+# slowdown stays low then. Long syncs beside idle cores are the disk.
 set -uo pipefail
 cd "$(dirname "$0")/.." || exit 2
 # shellcheck source=../scripts/lib.sh
 . scripts/lib.sh
+# shellcheck source=usage.sh
+. bench/usage.sh
 need_program
 bin=${BENCH_BIN:-build/release/bin} keys=1000000 writer=''
-[[ -x $bin/loadgen && -x $bin/expiry_bench ]] || die "$bin lacks the benchmarks: run make build-all first"
+[[ -x $bin/loadgen && ($* = move || -x $bin/expiry_bench) ]] || die "$bin lacks the benchmarks: run make build-all first"
 [ $# -gt 0 ] || set -- move expiry backup
 for part; do [[ $part =~ ^(move|expiry|backup)$ ]] || die "unknown part \"$part\" (move, expiry, backup)"; done
 tmp=$(mktemp -d "${TMPDIR:-/tmp}/flotilla-bench-XXXXXX")
@@ -40,21 +54,10 @@ new_cluster() {
 # load OPTION...: prints operations a second; p50, p99 and p99.9 in ms.
 load() { "$bin/loadgen" --keys $keys --callers 256 --connections 4 --warm 0 --brief "$@" || die "requests have failed: loadgen $*"; }
 fill() { load --op get --seconds 0.1 >/dev/null; } # loadgen writes all keys before it reads
-cpu_ticks() { for id in "${cluster_pids[@]}"; do cat "/proc/$id/stat"; done | awk '{ sum += $14 + $15 } END { print sum }'; }
-table_files() { find "$dir" -name '*.sst' -printf '%p %s\n' 2>/dev/null; }
 median() { sort -gk"$1" | awk '{ runs[NR] = $0 } END { print runs[int(NR / 2) + 1]; exit NR == 0 }'; }
-seconds_since() { awk -v began="$1" -v now="$EPOCHREALTIME" 'BEGIN { printf "%.2f\n", now - began }'; }
+wait_until_idle() { for _ in {1..12}; do ! is_idle 1 || break; done; }
 
-wait_until_idle() {
-    local tries before
-    for ((tries = 0; tries < 40; tries++)); do
-        before=$(cpu_ticks)
-        sleep 0.3
-        (($(cpu_ticks) - before > 4)) || break
-    done
-}
-
-print_row() { printf '%-14s %8s %9s %9s %8s %8s %7s %8s %8s\n' "$@"; }
+print_row() { printf '%-16s %8s %9s %9s %8s %8s %7s %8s %8s\n' "$@"; }
 
 # report CALM DURING SECONDS [SECONDS]: prints the row of a run, from two results of load.
 report() {
@@ -67,50 +70,60 @@ report() {
 calm_load() {
     local i found=0 before figures
     for ((i = 0; i < 40 && found < 5; i++)); do
-        before=$(table_files)
+        before=$(table_files "$dir")
         figures=$(load "$@" --seconds 0.25 --warm 0.05) || exit 1
-        [ "$(table_files)" != "$before" ] || { echo "$figures" && ((++found)); }
+        [ "$(table_files "$dir")" != "$before" ] || { echo "$figures" && ((++found)); }
     done | median 3 || die 'no run was calm'
 }
 
 # Splits the keys into four regions, and moves a replica of the last one to store 4. Prints the seconds of the move, and
-# of the three splits.
+# of the three splits. A region refuses a change while another one is under way, such as a transfer of its leader.
 change_regions() {
-    local quarter began splits=0 store tries
-    store=$("$flotilla" store list -o json | grep -o '"id": *[0-9]*' | tr -dc '0-9\n' | sort -n | tail -1)
+    local quarter began splits=0 key region tries
+    sleep 1.5
+    echo splits >>"$tmp/phases"
     for quarter in 1 2 3; do
-        sleep 0.7
-        began=$EPOCHREALTIME
-        "$flotilla" region split "$(printf k%015d $((keys * quarter / 4)))" >/dev/null || return
+        began=$EPOCHREALTIME key=$(printf k%015d $((keys * quarter / 4)))
+        retry "$flotilla" region split "$key"
         splits+=" $(seconds_since "$began")"
+        sleep 0.7
     done
+    region=$("$flotilla" region find "$key" -o raw | cut -f1)
+    echo move >>"$tmp/phases"
     began=$EPOCHREALTIME
-    "$flotilla" admin region.move id="$("$flotilla" region list -o raw | cut -f3 | tail -1)" from=3 to="$store" >/dev/null || return
-    for ((tries = 0; tries < 600; tries++)); do
+    retry "$flotilla" region move "$region" 3 "$("$flotilla" store list -o raw | cut -f1 | sort -n | tail -1)"
+    for ((tries = 0; ; tries++)); do
         ! grep -q 'a directive is done' "$dir"/*.log || break
-        sleep 0.1
+        ((tries < 240)) || die 'the move did not end'
+        sleep 0.25
     done
+    echo end >>"$tmp/phases"
     echo "$(seconds_since "$began") $(awk '{ print $2 + $3 + $4 }' <<<"$splits")"
 }
 
 run_move() {
-    local calm during changes moved splits
+    local calm during changes moved splits rate i nodes=()
     new_cluster "$fixed"
     fill
-    if [ -z "${RATE:-}" ]; then
-        RATE=$(load --op put --seconds 8) || exit 1 # long enough to include compactions
-        RATE=$((${RATE%% *} / 2))
-    fi
+    [ -n "${PEAK:-}" ] || PEAK=$(load --op put --seconds 8) || exit 1 # long enough to include compactions
+    rate=$((${PEAK%% *} * ${part//[^0-9]/} / 100))
     { cluster_join "$dir" 4 "storage = { ballast_bytes = 0 }, $fixed" && cluster_start 4; } || die 'node 4 did not join'
     wait_until_idle
-    calm=$(calm_load --op put --rate "$RATE") || exit 1
+    calm=$(calm_load --op put --rate "$rate") || exit 1
+    echo before >"$tmp/phases"
+    for i in 1 2 3 4; do nodes+=("${cluster_pids[i]}=$(sed -n 's/.*http on //p' "$dir/$i.ready")"); done
+    exec 3< <(exec python3 bench/pressure.py "$tmp/phases" "${nodes[@]}")
+    writer=$!
+    read -r -u 3 _ || die 'the nodes cannot be sampled'
     change_regions >"$tmp/changes" &
     changes=$!
-    during=$(load --op put --rate "$RATE" --seconds "${SECONDS_EACH:-12}") || exit 1
+    during=$(load --op put --rate "$rate" --seconds "${SECONDS_EACH:-12}") || exit 1
     [ -s "$tmp/changes" ] || echo 'bench: the move did not end during the load: raise SECONDS_EACH' >&2
     wait $changes || die 'the regions were not changed'
     read -r moved splits <"$tmp/changes"
     report "$calm" "$during" "$moved" "$splits"
+    cat <&3
+    writer=''
 }
 
 # Reports the worst window of 3 s. The first namespace that is created has the id 2.
@@ -146,8 +159,10 @@ run_backup() {
 }
 
 print_row '' ops/s 'calm p50' 'calm p99' p50 p99 ratio seconds splits
-for part; do
-    for ((rep = 0; rep < ${REPS:-5}; rep++)); do "run_$part"; done
+parts=$*
+for part in ${parts//move/move-25% move-50%}; do
+    [[ $part = move* ]] && reps=2 || reps=5
+    for ((rep = 0; rep < ${REPS:-$reps}; rep++)); do "run_${part%-*}"; done
     # shellcheck disable=SC2046 # several words
     print_row "$part, median" $(for i in {2..9}; do awk -v i="$i" '{ print $i }' "$tmp/$part" | median 1; done)
 done

@@ -394,7 +394,7 @@ static bool open_all(struct load *l)
  * again. Finding an ordinary row would prove nothing: a run of random puts may have written it. */
 static void marker_key(char out[KEY_SIZE + 1], const struct load *l)
 {
-    snprintf(out, KEY_SIZE + 1, "filled:%u", l->keys);
+    snprintf(out, KEY_SIZE + 1, "loaded:%u", l->keys); /* sorts last, so no files overlap */
 }
 
 /* Returns true if an earlier run has written all keys, with values of l->value_size bytes. */
@@ -419,7 +419,10 @@ static bool fill(struct load *l)
     for (uint32_t k = 0; ok && k < l->keys; k++) {
         char key[KEY_SIZE + 1];
         key_text(key, PUT, k);
-        int rc = flotilla_batch_put(b, l->ns, FLOTILLA_TEXT(key), random_value(l));
+        /* not at random: values that overlap would compress in a backup */
+        const uint8_t *value = l->values + (size_t)k * l->value_size % VALUES_SIZE;
+        int rc =
+            flotilla_batch_put(b, l->ns, FLOTILLA_TEXT(key), flotilla_bytes(value, l->value_size));
         bool full = flotilla_batch_count(b) == FILL_BATCH || k + 1 == l->keys ||
                     flotilla_batch_size(b) > 1 << 20;
         if (rc == FLOTILLA_OK && full) {

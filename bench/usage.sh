@@ -1,0 +1,14 @@
+# What the nodes of a cluster use. Source it after scripts/lib.sh.
+# shellcheck shell=bash disable=SC2154 # the variables of scripts/lib.sh
+
+cpu_ticks() { for id in "${cluster_pids[@]}"; do cat "/proc/$id/stat"; done | awk '{ sum += $14 + $15 } END { print sum }'; }
+table_files() { find "$1" -name '*.sst' -printf '%p %s\n' 2>/dev/null; }
+seconds_since() { awk -v began="$1" -v now="$EPOCHREALTIME" 'BEGIN { printf "%.2f\n", now - began }'; }
+
+# is_idle SECONDS: succeeds if the nodes together use at most a tenth of a core for so long.
+is_idle() {
+    local ticks
+    ticks=$(cpu_ticks)
+    sleep "$1"
+    (($(cpu_ticks) - ticks <= 10 * $1))
+}
