@@ -80,7 +80,7 @@ calm_load() {
 # of the three splits. A region refuses a change while another one is under way, such as a transfer of its leader.
 change_regions() {
     local quarter began splits=0 key region tries
-    sleep 1.5
+    sleep 1
     echo splits >>"$tmp/phases"
     for quarter in 1 2 3; do
         began=$EPOCHREALTIME key=$(printf k%015d $((keys * quarter / 4)))
@@ -88,7 +88,7 @@ change_regions() {
         splits+=" $(seconds_since "$began")"
         sleep 0.7
     done
-    region=$("$flotilla" region find "$key" -o raw | cut -f1)
+    region=$("$flotilla" region find "$key" | grep -m1 '^id ' | tr -dc 0-9)
     echo move >>"$tmp/phases"
     began=$EPOCHREALTIME
     retry "$flotilla" region move "$region" 3 "$("$flotilla" store list -o raw | cut -f1 | sort -n | tail -1)"

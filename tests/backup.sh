@@ -150,7 +150,7 @@ case_of 'a backup has its regions in key order, whichever stores lead them'
 for i in 4 3 2 1; do
     run 0 "$f" kv put "zone$i" '' # too short to be compressed
     until_does "$f" region split "zone$i"
-    "$f" region transfer-leader "$("$f" region find "zone$i" -o raw | cut -f1)" $((i % 2 + 1)) >/dev/null 2>&1
+    "$f" region transfer-leader "$("$f" region find "zone$i" | grep -m1 '^id ' | tr -dc 0-9)" $((i % 2 + 1)) >/dev/null 2>&1
 done
 run 0 bash -c "'$f' backup create - | grep -ao 'zone[1-4]' | xargs"
 is 'zone1 zone2 zone3 zone4'
