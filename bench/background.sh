@@ -15,7 +15,7 @@
 #
 #   idle, stolen   shares of all cores; `least` is that of the busiest quarter of a second
 #   loop waits     share of the time in which a loop thread was ready but had no core, on the worst node
-#   sync           of the logs: the mean, and the worst mean of a node between two samples
+#   sync           of the logs: the mean, and the worst mean of a node in a second; nodes publish their metrics that often
 #   slowdown       of the governors, from 1 to 8: the mean of the nodes that did background work
 #   paced          cores that this work has used
 #

@@ -257,8 +257,8 @@ static void add_storage(const struct node *n, const struct metrics_sink *s)
     const struct env_budget *budget = storage_budget(n->store);
     gauge(s, "flotilla_background_slowdown", "how much background work yields to requests: 1 to 8",
           env_budget_slowdown(budget, ENV_SLOWDOWN_MAX));
-    counter(s, "flotilla_background_seconds_total", "time of background work, without its pauses",
-            (double)budget->worked_ns / 1e9);
+    add_sample(s, METRIC_COUNTER, "flotilla_background_seconds_total",
+               "time of background work, without its pauses", (double)budget->worked_ns / 1e9);
     gauge(s, "flotilla_disk_available_bytes", "free space of the file system of data_dir",
           (double)r->disk_available);
     gauge(s, "flotilla_disk_total_bytes", "size of the file system of data_dir",
