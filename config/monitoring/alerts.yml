@@ -167,6 +167,12 @@ groups:
         annotations:
           summary: "Writes of eventual namespaces have waited on {{ $labels.instance }} for {{ $value | humanizeDuration }}."
           help: "Only that node has them. It must reach the leaders of their regions."
+      - alert: FlotillaBackupTooOld
+        expr: flotilla_pd_backup_age_seconds > (flotilla_pd_backup_alert_after_seconds > 0)
+        labels: { severity: warning }
+        annotations:
+          summary: "The last good backup is {{ $value | humanizeDuration }} old."
+          help: "The job that makes backups fails or does not run. Read its log: journalctl -u flotilla-backup."
       - alert: FlotillaTimerFails
         expr: flotilla_procedure_failing_timers > 0
         for: 1m

@@ -241,6 +241,14 @@ local function check_rules(add, all)
   end
 end
 
+---@param add kv.AddAlert
+---@param last table  the result of backup.status
+local function check_backup(add, last)
+  if last.ok or not last.time then return end
+  add('warning', ('The last good backup in %s is %s old.'):format(last.repository, duration(last.age_ms)),
+    'The job that makes backups fails or does not run. Read its log, for example with journalctl -u flotilla-backup.', 'backup status')
+end
+
 --- Adds what a user's alerts have found, and the failures of those and of jobs.
 ---@param add kv.AddAlert
 ---@param files table[]  as in runtime/script/periodic.h
@@ -277,6 +285,7 @@ return function(_, facts, record)
     check_regions(add, regions or {})
     check_policy(add, cluster)
     check_rules(add, cluster.rules or {})
+    check_backup(add, cluster.backup or {})
     check_own(add, cluster.periodic or {})
   end
   return alerts

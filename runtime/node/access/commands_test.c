@@ -162,6 +162,8 @@ static const struct {
     { "app.history", "aoy" },
     { "app.timers", "a" },
     { "app.export", "ab" },
+    { "backup.status", "awrpoyub" },
+    { "backup.record", "ab" },
     { "store.procedures", "aoy" },
 };
 

@@ -5,7 +5,7 @@
 #include "pd/policy.h"
 
 node_command_answer node_cluster_namespaces, node_cluster_decisions; /* parts of the overview */
-node_command_answer node_cluster_paused;
+node_command_answer node_cluster_paused, node_cluster_backup_status;
 
 /* Returns how many replicas a namespace should have. */
 unsigned node_cluster_replicas(struct node *n, uint32_t namespace_id);

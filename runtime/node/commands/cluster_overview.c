@@ -104,6 +104,8 @@ NODE_CLUSTER_COMMAND(overview)
     rc = node_cluster_namespaces(n, NULL, value_set(ret, "namespaces"), durable, e);
     if (rc == ERR_OK)
         rc = node_cluster_paused(n, NULL, value_set(ret, "pause"), durable, e);
+    if (rc == ERR_OK)
+        rc = node_cluster_backup_status(n, NULL, value_set(ret, "backup"), durable, e);
     struct value *limit = value_new(VALUE_MAP);
     value_set_number(limit, "limit", DECISIONS);
     if (rc == ERR_OK)

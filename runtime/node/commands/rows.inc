@@ -108,6 +108,10 @@ COMMAND("app.revision",       ON_PD,            answer,   node_cluster_app_revis
 COMMAND("app.timers",         ON_LEADER,        start,    node_command_timers,          PUSH,      NEVER,       AGAIN)
 COMMAND("app.export",         ON_PD,            answer,   node_cluster_app_export,      BACKUP,    NEVER,       AGAIN)
 
+/* the last good backup */
+COMMAND("backup.status",      ON_PD,            answer,   node_cluster_backup_status,   USER,      NEVER,       AGAIN)
+COMMAND("backup.record",      ON_PD,            answer,   node_cluster_backup_record,   BACKUP,    ALWAYS,      AGAIN)
+
 /* Redis */
 COMMAND("redis.notify",       ON_PD,            answer,   node_cluster_notify,          OPERATE,   ALWAYS,      AGAIN)
 

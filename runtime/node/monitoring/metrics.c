@@ -11,6 +11,7 @@
 #include "redis/redis.h"
 #include "procedures.h"
 #include "txn/txn.h"
+#include "pd/last_backup.h"
 #include "pd/pause.h"
 #include "pd/tso.h"
 #include "script/periodic.h"
@@ -309,6 +310,11 @@ static void add_pd(const struct node *n, const struct metrics_sink *s)
     gauge(s, "flotilla_pd_regions_in_maintenance",
           "degraded regions that lack only replicas on stores in maintenance",
           (double)n->parts->region_problems.expected);
+    gauge(s, "flotilla_pd_backup_age_seconds", "age of the last good backup; 0: none is known",
+          (double)pd_last_backup_age_ms(n->pd) / 1000);
+    gauge(s, "flotilla_pd_backup_alert_after_seconds",
+          "age at which that backup is too old; 0: never",
+          (double)pd_last_backup_get(n->pd)->alert_after_ms / 1000);
     uint64_t pause_ms = pd_pause_left_ms(n->pd);
     gauge(s, "flotilla_pd_pause_seconds", "time left of a pause of the policies",
           (double)pause_ms / 1000);

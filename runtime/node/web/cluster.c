@@ -151,4 +151,5 @@ void web_cluster(const struct web_view *view, struct value *ret)
     put_sums(ret, view);
     copy_field(ret, view->cluster, "moves");
     put_slow_requests(value_set(ret, "slow"), view);
+    copy_field(ret, view->cluster, "backup");
 }

@@ -49,6 +49,7 @@ enum {
     PD_VERSION_LARGE_CALLS = 5,  /* calls that commit in parts, and their large replies */
     PD_VERSION_REGION_APPS = 5,  /* each region has the revision of its namespace's app */
     PD_VERSION_SURVEY = 5,       /* stores tell each other which regions they lead */
+    PD_VERSION_LAST_BACKUP = 5,  /* the row with the last good backup */
     PD_VERSION_KEY_EVENTS = 5,   /* keyspace notifications of Redis, and their option */
     PD_VERSION_REDIS_ROWS = 5,   /* packed keys, counts of sorted sets, deadlines, pages */
     PD_VERSION_HTTP_RECORDS = 5, /* earlier nodes look for the results of HTTP writes elsewhere */

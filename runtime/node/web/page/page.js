@@ -38,6 +38,7 @@ function showTotals(cluster) {
   const rows = [
     ['stores up', `${up} of ${all}`], ['regions', count(t.regions)], ['data', bytes(t.bytes)], ['keys, about', count(t.keys)],
     ['reads', rate(t.reads_per_s) + '/s'], ['writes', rate(t.writes_per_s) + '/s'], ['moving', count(cluster.moves?.length ?? 0)],
+    ['last backup', cluster.backup?.time ? `${age(cluster.backup.age_ms)} ago` : 'unknown'],
   ]
   const list = $('totals')
   if (list.children.length === 0)

@@ -1,0 +1,25 @@
+-- flotilla: lib/verbs/backup.lua
+--
+-- What the cluster knows of its last good backup.
+
+local MS_MAX = 253402300799999 -- the end of the year 9999
+
+---@type kv.Verb[]
+return {
+  {
+    name = 'backup.status', doc = 'The last good backup in a repository.',
+    command = {
+      summary = 'show the last good backup that the cluster knows of', is_check = true,
+      detail = '`flotilla backup run` reports each backup that it has verified. Exits with 1 if there is none, or it is too old.\n',
+    },
+  },
+  {
+    name = 'backup.record', doc = 'Replaces what the cluster knows of its last good backup.', command = false,
+    args = {
+      { name = 'time_ms', type = 'integer', required = true, min = 0, max = MS_MAX, doc = 'its moment, since 1970; 0: there is none' },
+      { name = 'alert_after_ms', type = 'integer', min = 0, max = MS_MAX, doc = 'the age at which it is too old' },
+      { name = 'repository', type = 'string', doc = 'where it is' },
+      { name = 'name', type = 'string', doc = 'its name there' },
+    },
+  },
+}
