@@ -20,6 +20,7 @@
 #include "password.h"
 #include "policy/policy_files.h"
 #include "progress.h"
+#include "repository/repository.h"
 #include "script/merge.h"
 #include "script/program.h"
 #include "script/shard.h"
@@ -568,6 +569,11 @@ PRIMITIVE(call_replay)
     return rc == ERR_OK ? CLI_OK : cli_fail(r->cli, CLI_NO, "%s", e.msg);
 }
 
+PRIMITIVE(repository)
+{
+    return repository_mechanism(r->cli, in, ret);
+}
+
 /* ---- Running Lua ---- */
 
 /* With the argument `is_quiet`, a primitive prints no error. */
@@ -614,6 +620,7 @@ static void run_primitive(void *user, const char *name, const struct value *in, 
         { "decode", decode },
         { "number", parse_number },
         { "json", parse_json },
+        { "repository", repository },
     };
     struct run *r = user;
     FILE *err = r->cli->err;
@@ -649,6 +656,22 @@ int cli_run_in_lua(struct cli *cli, int count, char **words, bool wants_help)
         stream_close(&r.streams[i]);
     value_free(result);
     value_put_nil(&line);
+    value_put_nil(&r.texts);
+    return code;
+}
+
+int cli_ask_lua(struct cli *cli, const struct value *request, struct value *ret)
+{
+    struct run r = { .cli = cli, .texts.kind = VALUE_LIST };
+    const struct script_program program = { cli_scripts, cli_scripts_count, run_primitive, &r };
+    struct value *result = NULL;
+    struct err e = { 0 };
+    int code = script_program_run(&program, request, &result, &e) == ERR_OK
+                   ? (int)value_get_number(result, "code", CLI_FAILED)
+                   : cli_fail(cli, CLI_FAILED, "%s", e.msg);
+    if (ret != NULL && value_get(result, "value") != NULL)
+        value_put_copy(ret, value_get(result, "value"));
+    value_free(result);
     value_put_nil(&r.texts);
     return code;
 }

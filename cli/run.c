@@ -11,6 +11,7 @@
 #include "base/quoted.h"
 #include "cli.h"
 #include "primitives.h"
+#include "repository/repository.h"
 #include "text.h"
 
 enum { NAME_BYTES_MAX = 64 };
@@ -42,14 +43,30 @@ const struct cli_option *cli_global_options(void)
 const struct cli_command *cli_command_at(size_t i)
 {
     static const struct cli_command *const tables[] = {
-        cli_node_commands,          cli_kv_commands,      cli_txn_commands,
-        cli_call_commands,          cli_lease_commands,   cli_lock_commands,
-        cli_kv_load_commands,       cli_kv_dump_commands, cli_backup_commands,
-        cli_restore_commands,       cli_assert_commands,  cli_assertion_read_commands,
-        cli_tso_commands,           cli_watch_commands,   cli_recover_commands,
-        cli_policy_folder_commands, cli_policy_commands,  cli_config_commands,
-        cli_console_commands,       cli_cert_commands,    cli_token_commands,
-        cli_demo_commands,          cli_sim_commands,
+        cli_node_commands,
+        cli_kv_commands,
+        cli_txn_commands,
+        cli_call_commands,
+        cli_lease_commands,
+        cli_lock_commands,
+        cli_kv_load_commands,
+        cli_kv_dump_commands,
+        cli_repository_commands,
+        cli_backup_commands,
+        cli_restore_commands,
+        cli_assert_commands,
+        cli_assertion_read_commands,
+        cli_tso_commands,
+        cli_watch_commands,
+        cli_recover_commands,
+        cli_policy_folder_commands,
+        cli_policy_commands,
+        cli_config_commands,
+        cli_console_commands,
+        cli_cert_commands,
+        cli_token_commands,
+        cli_demo_commands,
+        cli_sim_commands,
     };
     for (size_t n = 0; n < sizeof tables / sizeof tables[0]; n++)
         for (const struct cli_command *c = tables[n]; c->name != NULL; c++)

@@ -57,7 +57,7 @@ local third_party = {
   { '^uv%.h$', { '^runtime/uv/', '^client/uv', '^bench/' } },
   { '^rocksdb/', { '^runtime/storage/engine/engine_rocks[^/]*%.c$', '^bench/' } },
   { '^sodium', { '^runtime/base/sign[^/]*%.c$', '^runtime/base/digest[^/]*%.c$', '^runtime/base/password%.c$',
-    '^runtime/base/sha256%.c$',
+    '^runtime/base/sha256%.c$', '^cli/repository/sealed%.c$',
     '^runtime/net/seal[^/]*%.c$' } },
   { '^lua%.h$', { '^runtime/script/', '^sim/lua/' } },
   { '^lauxlib%.h$', { '^runtime/script/', '^sim/lua/', '^sim/cluster/side_redis%.c$' } },

@@ -11,9 +11,12 @@
 
 #include "base/must.h"
 #include "progress.h"
+#include "repository/repository.h"
+#include "repository/sealed.h"
 
 struct file {
-    const char *name;
+    char *name;
+    struct sealed *sealed; /* of a repository: it is read instead of source.fd */
     struct backup_source source;
     off_t begin; /* offset of the backup's first byte; -1: a pipe, which can be read only once */
     struct backup_reader *reader;
@@ -79,6 +82,13 @@ void backup_close(const struct cli *cli, const struct backup_source *source)
         close(source->fd);
 }
 
+static err_t read_file(void *user, void *to, size_t len, size_t *got, struct err *e)
+{
+    struct file *f = user;
+    return f->sealed != NULL ? sealed_read(f->sealed, to, len, got, e)
+                             : backup_read_fd(&f->source, to, len, got, e);
+}
+
 int backup_chain_rewind(struct backup_chain *c)
 {
     struct err e = { 0 };
@@ -86,12 +96,16 @@ int backup_chain_rewind(struct backup_chain *c)
     c->rows = c->earlier_bytes = 0;
     for (int i = 0; i < c->count; i++) {
         struct file *f = &c->files[i];
-        if (f->begin >= 0 && lseek(f->source.fd, f->begin, SEEK_SET) != f->begin)
+        if (f->sealed != NULL)
+            sealed_rewind(f->sealed);
+        else if (f->begin >= 0 && lseek(f->source.fd, f->begin, SEEK_SET) != f->begin)
             return cli_fail(c->cli, CLI_FAILED, "could not read %s again", f->name);
         backup_reader_free(f->reader);
         f->reader = NULL;
-        if (backup_reader_new(backup_read_fd, &f->source, &f->reader, &e) != ERR_OK)
+        if (backup_reader_new(read_file, f, &f->reader, &e) != ERR_OK)
             return backup_error(c->cli, f->name, &e);
+        if (f->sealed != NULL) /* its turn may come hours later */
+            sealed_pause(f->sealed);
     }
     return CLI_OK;
 }
@@ -125,15 +139,60 @@ static int check_place_in_chain(const struct backup_chain *c, int i)
     return CLI_OK;
 }
 
+/* Reads the heads and checks their order, unless `code` is an error. Closes `c` after any error. */
+static int finish_opening(struct backup_chain *c, int code, bool allow_incremental,
+                          struct backup_chain **ret)
+{
+    if (code == CLI_OK)
+        code = backup_chain_rewind(c); /* makes the readers */
+    for (int i = 0; i < c->count && code == CLI_OK && !(allow_incremental && c->count == 1); i++)
+        code = check_place_in_chain(c, i);
+    if (code == CLI_OK)
+        *ret = c;
+    else
+        backup_chain_close(c);
+    return code;
+}
+
+int backup_chain_open_sealed(struct cli *cli, const struct value *streams,
+                             struct backup_chain **ret)
+{
+    struct backup_chain *c = must_calloc(1, sizeof *c + streams->count * sizeof c->files[0]);
+    c->cli = cli;
+    for (const struct value *s = streams->items; s < streams->items + streams->count; s++) {
+        struct file *f = &c->files[c->count++];
+        struct bytes name = value_get_bytes(s, "name", BYTES(""));
+        f->name = must_format("%.*s", (int)name.len, (const char *)name.data);
+        f->source =
+            (struct backup_source){ .fd = -1,
+                                    .size = value_get_u64(s, "bytes", 0),
+                                    .interrupted = cli->catch_interrupts(/* and_sigterm */ false) };
+        f->sealed = sealed_new(s, f->source.interrupted);
+    }
+    return finish_opening(c, CLI_OK, /* allow_incremental */ false, ret);
+}
+
+static int open_repository(struct cli *cli, char **names, int count, struct backup_chain **ret)
+{
+    struct value streams = { 0 };
+    int code = repository_run(cli, "find", count, names, &streams);
+    if (code == CLI_OK)
+        code = backup_chain_open_sealed(cli, &streams, ret);
+    value_put_nil(&streams);
+    return code;
+}
+
 int backup_chain_open(struct cli *cli, char **names, int count, bool allow_incremental,
                       struct backup_chain **ret)
 {
+    if (repository_is_meant(cli, names[0]))
+        return open_repository(cli, names, count, ret);
     struct backup_chain *c = must_calloc(1, sizeof *c + (size_t)count * sizeof c->files[0]);
     int code = CLI_OK;
     c->cli = cli;
     for (int i = 0; i < count && code == CLI_OK; i++) {
         struct file *f = &c->files[i];
-        f->name = names[i];
+        f->name = must_format("%s", names[i]);
         code = backup_open(cli, f->name, &f->source);
         c->count++;
         f->begin = code == CLI_OK && f->source.size > 0 ? lseek(f->source.fd, 0, SEEK_CUR) : -1;
@@ -143,15 +202,7 @@ int backup_chain_open(struct cli *cli, char **names, int count, bool allow_incre
                             "twice, so pipes cannot be used",
                             f->name);
     }
-    if (code == CLI_OK)
-        code = backup_chain_rewind(c); /* makes the readers */
-    for (int i = 0; i < count && code == CLI_OK && !(allow_incremental && count == 1); i++)
-        code = check_place_in_chain(c, i);
-    if (code == CLI_OK)
-        *ret = c;
-    else
-        backup_chain_close(c);
-    return code;
+    return finish_opening(c, code, allow_incremental, ret);
 }
 
 void backup_chain_close(struct backup_chain *c)
@@ -161,6 +212,8 @@ void backup_chain_close(struct backup_chain *c)
     for (int i = 0; i < c->count; i++) {
         backup_reader_free(c->files[i].reader);
         backup_close(c->cli, &c->files[i].source);
+        sealed_free(c->files[i].sealed);
+        free(c->files[i].name);
     }
     buf_free(&c->kept);
     free(c);

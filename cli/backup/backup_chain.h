@@ -16,6 +16,10 @@ struct backup_chain;
  * must be regular files, because they are read twice. Returns CLI_OK, or prints an error and returns the exit code. */
 int backup_chain_open(struct cli *cli, char **names, int count, bool allow_incremental,
                       struct backup_chain **ret);
+/* The same for a list of streams (repository/sealed.h), each with a `name`. backup_chain_open() finds them itself if it
+ * gets the name of a repository. */
+int backup_chain_open_sealed(struct cli *cli, const struct value *streams,
+                             struct backup_chain **ret);
 void backup_chain_close(struct backup_chain *c); /* NULL is allowed */
 /* Reads all files to their ends. If there are several, also compares their rows with the checksums in the last file.
  * Returns like backup_chain_open(). */

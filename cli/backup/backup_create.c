@@ -28,6 +28,8 @@
 #include "net/method.h"
 #include "progress.h"
 #include "proto/backuppb.h"
+#include "repository/repository.h"
+#include "repository/sealed.h"
 
 enum {
     REQUESTS = 6,     /* how many requests for rows run at the same time */
@@ -46,8 +48,9 @@ struct target {
     const char *name; /* "-": standard output */
     /* The path "FILE.partial". NULL before the file is opened, after it is renamed, and for standard output. */
     char *partial;
-    int fd;                                   /* -1: not open */
-    struct backup_disk disk;                  /* used if `partial` is set */
+    int fd;                  /* -1: not open */
+    struct backup_disk disk; /* its `fd` is -1 for standard output and S3 */
+    struct sealed *sealed;   /* the stream into a repository; `fd` is then its folder */
     const volatile sig_atomic_t *interrupted; /* set by Ctrl-C */
 };
 
@@ -55,11 +58,11 @@ struct target {
 static err_t write_target(void *user, struct bytes bytes, struct err *e)
 {
     const struct target *t = user;
-    if (t->partial != NULL) {
-        err_t rc = backup_disk_check(&t->disk, t->name, bytes.len, e);
-        if (rc != ERR_OK)
-            return rc;
-    }
+    err_t rc = backup_disk_check(&t->disk, t->name, bytes.len, e);
+    if (rc != ERR_OK)
+        return rc;
+    if (t->sealed != NULL)
+        return sealed_write(t->sealed, bytes, e);
     while (bytes.len > 0) {
         if (*t->interrupted) /* Ctrl-C may cause a short write() instead of EINTR */
             return err_set(e, ERR_CANCELLED, "interrupted: there is no backup");
@@ -142,6 +145,10 @@ static int target_check(struct cli *cli, const char *name)
  * code. */
 static int target_open(struct cli *cli, struct target *t)
 {
+    if (t->sealed != NULL) {
+        t->disk.fd = t->fd = open(t->name, O_RDONLY | O_DIRECTORY | O_CLOEXEC); /* fails for S3 */
+        return CLI_OK;
+    }
     if (strcmp(t->name, "-") == 0) {
         t->fd = fileno(cli->out);
         return CLI_OK;
@@ -200,6 +207,7 @@ static void target_close(struct target *t)
         unlink(t->partial);
     if (strcmp(t->name, "-") != 0 && t->fd >= 0)
         close(t->fd);
+    sealed_free(t->sealed);
     free(t->partial);
 }
 
@@ -229,7 +237,11 @@ struct backup {
     bool whole; /* the file is complete and has its final name */
     struct progress progress;
     volatile sig_atomic_t *interrupted;
-    struct backup_chain *since;              /* the previous backup; NULL: this one is full */
+    struct backup_chain *since; /* the file of --since, or NULL */
+    /* the previous backup, and its checksums; id 0: this one is full */
+    struct backup_head previous;
+    struct bytes previous_sums;
+    struct value *result;                    /* of backup_create_sealed(), or NULL */
     uint8_t sums_key[BACKUP_SUMS_KEY_BYTES]; /* secret key of the checksums */
     struct backup_settings settings;
 
@@ -546,8 +558,7 @@ static void wait_for_answers(struct backup *b)
 {
     while (flotilla_pending(b->cli->db) > 0 && !*b->interrupted) {
         keep_alive(b);
-        if (b->target.partial != NULL)
-            backup_disk_update(b->cli, &b->target.disk);
+        backup_disk_update(b->cli, &b->target.disk);
         flotilla_wait(b->cli->db, 100);
         if (b->writer != NULL)
             progress_update(&b->progress, backup_writer_bytes(b->writer),
@@ -606,8 +617,11 @@ static bool read_rows(struct backup *b)
  * the attempt has failed. */
 static bool find_changes(struct backup *b)
 {
-    const struct backup_head *since = backup_chain_head(b->since);
-    if (!bytes_equal(since->cluster, b->head.cluster) || since->stamp >= b->head.stamp) {
+    const struct backup_head *since = &b->previous;
+    if (b->since == NULL && since->stamp >= b->head.stamp)
+        return true; /* a clock was wrong: the repository gets a full backup */
+    if (b->since != NULL &&
+        (!bytes_equal(since->cluster, b->head.cluster) || since->stamp >= b->head.stamp)) {
         b->code =
             cli_fail(b->cli, CLI_NO, "%s is %s: make a full backup, without --since",
                      cli_given(b->cli, "since"),
@@ -617,7 +631,7 @@ static bool find_changes(struct backup *b)
     }
     if (!read_rows(b))
         return false;
-    backup_sums_compare(b->sums, backup_chain_sums(b->since), &b->changed);
+    backup_sums_compare(b->sums, b->previous_sums, &b->changed);
     b->head.since = since->id;
     b->head.since_stamp = since->stamp;
     b->head.changed = buf_bytes(&b->changed);
@@ -654,8 +668,7 @@ static void attempt(struct backup *b)
     if (b->begun == NULL || b->code != CLI_OK)
         return;
     warn_about_missing_writes(b);
-    if (b->target.partial != NULL)
-        backup_disk_update(b->cli, &b->target.disk);
+    backup_disk_update(b->cli, &b->target.disk);
     b->head.sums_key = bytes_from(b->sums_key, sizeof b->sums_key);
     b->head.users = buf_bytes(&b->settings.users);
     b->head.scripts = buf_bytes(&b->settings.scripts);
@@ -663,8 +676,8 @@ static void attempt(struct backup *b)
     b->code =
         backup_settings_read_apps(b->cli, &b->settings, b->namespaces, b->head.namespace_count);
     /* An incremental backup reads all rows twice: first to find the changes, then to write them. */
-    bool has_all_rows =
-        b->code == CLI_OK && (b->since == NULL || find_changes(b)) && begin_file(b) && read_rows(b);
+    bool has_all_rows = b->code == CLI_OK && (b->previous.id == 0 || find_changes(b)) &&
+                        begin_file(b) && read_rows(b);
     end_backup_on_stores(b);
     if (!has_all_rows)
         return;
@@ -679,16 +692,21 @@ static void attempt(struct backup *b)
  * error was printed. */
 static bool prepare_retry(struct backup *b, int attempts)
 {
-    if (b->target.partial == NULL || attempts >= ATTEMPTS) {
-        b->code = cli_fail(b->cli, CLI_FAILED, "%s%s", b->read_error,
-                           b->target.partial == NULL
-                               ? "\nwhat was written to standard output is not a valid backup; "
-                                 "only a backup to a file is retried automatically"
-                               : "");
+    bool is_piped = strcmp(b->target.name, "-") == 0;
+    if (is_piped || attempts >= ATTEMPTS) {
+        b->code =
+            cli_fail(b->cli, CLI_FAILED, "%s%s", b->read_error,
+                     is_piped ? "\nwhat was written to standard output is not a valid backup; "
+                                "only a backup to a file is retried automatically"
+                              : "");
         return false;
     }
     cli_fail(b->cli, /* warning only */ 0, "%s\nrestarting the backup from the current state",
              b->read_error);
+    if (b->target.sealed != NULL) {
+        sealed_rewind(b->target.sealed);
+        return true;
+    }
     if (ftruncate(b->target.fd, 0) == 0 && lseek(b->target.fd, 0, SEEK_SET) == 0)
         return true;
     b->code =
@@ -705,10 +723,9 @@ static void print_summary(const struct backup *b, uint64_t elapsed_ms)
     if (b->since != NULL)
         fprintf(b->cli->err, "flotilla backup create: only what has changed since %s\n", since);
     fprintf(b->cli->err,
-            "flotilla backup create: %" PRIu64
-            " rows of %s in %.1f s, %.0f rows/s, %.1f MiB; writes "
+            "flotilla %s: %" PRIu64 " rows of %s in %.1f s, %.0f rows/s, %.1f MiB; writes "
             "waited for %.1f ms\n",
-            rows, stamp, (double)elapsed_ms / 1000,
+            b->cli->command->name, rows, stamp, (double)elapsed_ms / 1000,
             (double)rows * 1000 / (double)(elapsed_ms > 0 ? elapsed_ms : 1),
             (double)backup_writer_bytes(b->writer) / (1 << 20), (double)b->begun->paused_us / 1000);
 }
@@ -747,19 +764,32 @@ static int read_previous(struct backup *b)
                         "backup, without --since",
                         name);
     memcpy(b->sums_key, key.data, key.len);
+    b->previous = *backup_chain_head(b->since);
+    b->previous_sums = backup_chain_sums(b->since);
     return CLI_OK;
 }
 
-static int run_create(struct cli *cli, int argc, char **argv)
+/* Ends the stream of a repository, and fills b->result. */
+static void finish_sealed(struct backup *b)
 {
-    (void)argc;
-    struct backup *b = must_calloc(1, sizeof *b);
+    struct err e = { 0 };
+    value_put_map(b->result);
+    if (sealed_finish(b->target.sealed, value_set(b->result, "data"), &e) != ERR_OK)
+        give_up(b, e.code, e.msg);
+    value_set_u64(b->result, "id", b->head.id);
+    value_set_u64(b->result, "stamp", b->head.stamp);
+    value_set_u64(b->result, "ms", b->head.stamp >> 16);
+    value_set_u64(b->result, "rows", backup_writer_row_count(b->writer));
+    value_set_bool(b->result, "is_incremental", b->head.since != 0);
+    struct value *sums = value_set(b->result, "sums");
+    value_put_text(sums, "");
+    backup_sums_put(b->sums, &sums->bytes);
+}
+
+/* Makes the backup, unless b->code is an error. Frees `b`, and returns the exit code. */
+static int create(struct cli *cli, struct backup *b)
+{
     (void)!nice(10); /* a node on the same machine comes first */
-    b->cli = cli;
-    b->target = (struct target){ .name = argv[0], .fd = -1 };
-    b->code = read_previous(b);
-    if (b->code == CLI_OK)
-        b->code = target_check(cli, argv[0]);
     if (b->code == CLI_OK)
         b->code = cli_connect(cli);
     if (b->code == CLI_OK)
@@ -779,6 +809,8 @@ static int run_create(struct cli *cli, int argc, char **argv)
     uint64_t elapsed_ms = progress_end(&b->progress);
     if (b->code == CLI_OK && *b->interrupted && !b->whole)
         b->code = cli_fail(cli, CLI_INTERRUPTED, "interrupted: there is no backup");
+    if (b->code == CLI_OK && b->result != NULL)
+        finish_sealed(b);
     if (b->code == CLI_OK)
         print_summary(b, elapsed_ms);
     /* Requests in flight point to `b`. Close the connection to end them before `b` is freed. */
@@ -801,6 +833,35 @@ static int run_create(struct cli *cli, int argc, char **argv)
     return code;
 }
 
+static int run_create(struct cli *cli, int argc, char **argv)
+{
+    (void)argc;
+    struct backup *b = must_calloc(1, sizeof *b);
+    b->cli = cli;
+    b->target = (struct target){ .name = argv[0], .fd = -1, .disk.fd = -1 };
+    b->code = read_previous(b);
+    if (b->code == CLI_OK)
+        b->code = target_check(cli, argv[0]);
+    return create(cli, b);
+}
+
+int backup_create_sealed(struct cli *cli, const char *folder, const struct value *order,
+                         struct value *ret)
+{
+    const struct value *since = value_get(order, "since");
+    struct backup *b = must_calloc(1, sizeof *b);
+    b->cli = cli;
+    b->result = ret;
+    b->target = (struct target){ .name = folder, .fd = -1 };
+    b->target.sealed =
+        sealed_new(value_get(order, "stream"), cli->catch_interrupts(/* and_sigterm */ true));
+    memcpy(b->sums_key, value_get(order, "sums_key")->bytes.data, sizeof b->sums_key);
+    b->previous_sums = value_get_bytes(since, "sums", BYTES(""));
+    b->previous.stamp = value_get_u64(since, "stamp", 0);
+    b->previous.id = backup_sums_are_sound(b->previous_sums) ? value_get_u64(since, "id", 0) : 0;
+    return create(cli, b);
+}
+
 /* ---- Table of commands -------------------------------------------------------------------- */
 
 static const struct cli_option create_options[] = {
@@ -808,6 +869,9 @@ static const struct cli_option create_options[] = {
       "write only what has changed since this backup, a full or incremental one; -: standard input" },
     { 0 },
 };
+static const struct cli_option read_options[] = { REPOSITORY_KEY_OPTION,
+                                                  REPOSITORY_AT_OPTION,
+                                                  { 0 } };
 
 const struct cli_command cli_backup_commands[] = {
     { .name = "backup create",
@@ -828,20 +892,24 @@ const struct cli_command cli_backup_commands[] = {
       .connects = true,
       .run = run_create },
     { .name = "backup verify",
-      .arguments = "FILE|- [INCREMENT...]",
+      .arguments = "REPOSITORY|FILE|- [INCREMENT...]",
       .summary = "check that a backup is whole and undamaged",
       .detail =
-          "Exits with 1 if it is not. Given a full backup and its incremental backups, also checks that the chain is complete.\n",
+          "Exits with 1 if it is not. Given a full backup and its incremental backups, also checks that the chain is complete.\n"
+          "Of a repository it reads all backups, or those that --at needs. With restore.key it also checks their rows.\n",
       .examples = "flotilla backup verify monday.backup\n"
-                  "flotilla backup verify monday.backup tuesday.backup\n",
+                  "flotilla backup verify monday.backup tuesday.backup\n"
+                  "flotilla backup verify s3://vault/shop --key restore.key\n",
+      .options = read_options,
       .least = 1,
       .most = -1,
       .run = backup_run_verify },
     { .name = "backup show",
-      .arguments = "FILE|-",
+      .arguments = "REPOSITORY|FILE|-",
       .summary = "show what a backup has: its time, namespaces, rows and sizes",
       .examples = "flotilla backup show monday.backup\n"
                   "flotilla backup show monday.backup -o json\n",
+      .options = read_options,
       .least = 1,
       .most = 1,
       .formats = true,

@@ -3,10 +3,13 @@
 
 #include "backup_chain.h"
 #include "backup_settings.h"
+#include "repository/repository.h"
 #include "show.h"
 
 int backup_run_verify(struct cli *cli, int argc, char **argv)
 {
+    if (repository_is_meant(cli, argv[0]))
+        return repository_run(cli, "verify", argc, argv, NULL);
     struct backup_chain *c;
     int code = backup_chain_open_checked(cli, argv, argc, &c);
     if (code != CLI_OK)

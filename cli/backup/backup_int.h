@@ -2,6 +2,7 @@
 #pragma once
 
 #include "base/restore_mark.h"
+#include "base/value.h"
 #include "backup/file.h"
 #include "cli.h"
 #include "text.h"
@@ -24,6 +25,12 @@ int backup_error(struct cli *cli, const char *name, const struct err *e);
 /* Locks the open file `fd`, whose path is `name`. Returns 0 or an errno. EWOULDBLOCK: another process has locked the
  * file. ESTALE: another process has renamed or removed the file since it was opened; open `name` again. */
 int backup_lock(int fd, const char *name);
+
+/* Makes a backup into a repository. `order` has `stream` (repository/sealed.h), `sums_key`, and for an incremental one
+ * `since`, with the `id`, `stamp` and `sums` of the previous one. `ret` gets these of the new one, and `data`, `ms`,
+ * `rows` and `is_incremental`. Returns CLI_OK, or prints an error and returns the exit code. */
+int backup_create_sealed(struct cli *cli, const char *folder, const struct value *order,
+                         struct value *ret);
 
 /* The commands that only read backups (backup_inspect.c). */
 int backup_run_verify(struct cli *cli, int argc, char **argv);

@@ -34,6 +34,7 @@
 #include "fields/backuppb.h"
 #include "net/method.h"
 #include "proto/backuppb.h"
+#include "repository/repository.h"
 #include "restore_int.h"
 
 enum {
@@ -708,12 +709,14 @@ static const struct cli_option options[] = {
     { "users", 0, NULL, "restore the users instead, into a cluster without any" },
     { "policy", 0, NULL, "restore the pushed policy and its parameters instead; do that first" },
     { "scripts", 0, "FOLDER", "write the policy's scripts into a new folder instead" },
+    REPOSITORY_KEY_OPTION,
+    REPOSITORY_AT_OPTION,
     { 0 },
 };
 
 const struct cli_command cli_restore_commands[] = {
     { .name = "restore",
-      .arguments = "FILE|- [INCREMENT...]",
+      .arguments = "REPOSITORY|FILE|- [INCREMENT...]",
       .summary = "write the namespaces of a backup into the cluster",
       .detail =
           "Restores all namespaces into an empty cluster of any size, or with --namespace one of them into a running\n"
@@ -721,8 +724,10 @@ const struct cli_command cli_restore_commands[] = {
           "that one gets the rows, and keys that programs write meanwhile keep their values. If a restore is\n"
           "interrupted, run it again: it continues with the same namespaces. After a full backup name the incremental ones up\n"
           "to the wanted moment, in their order: nothing is written unless they are complete.\n"
+          "Of a repository it takes the latest backup, or that of --at, and needs restore.key.\n"
           "Restore the users after the namespaces, which their rights refer to. You must be an administrator in the backup.\n",
-      .examples = "flotilla restore monday.backup\n"
+      .examples = "flotilla restore s3://vault/shop --key restore.key --at 2026-12-21T09:00:00Z\n"
+                  "flotilla restore monday.backup\n"
                   "flotilla restore monday.backup tuesday.backup wednesday.backup\n"
                   "flotilla restore monday.backup --namespace orders --as orders-monday\n"
                   "flotilla restore monday.backup --users\n",

@@ -212,10 +212,19 @@ local function dispatch(words, wants_help)
   return refuse(words, has_node)
 end
 
+---@param request table  from repository_run()
+---@return { code: integer, value: any }
+local function use_repository(request)
+  local value
+  local code = cli.attempt(function() value = require('repository.actions')[request.action](request) end)
+  return { code = code, value = value }
+end
+
 --- Called by cli/primitives.c.
----@param line { words: string[], wants_help: boolean, trace: table? }  with a trace, it only prints that
----@return integer exit_code
+---@param line { words: string[], wants_help: boolean, trace: table?, repository: string? }  with a trace, it only prints that
+---@return integer|table exit_code
 function main.run(line)
+  if line.repository then return use_repository(line) end
   if line.trace then return cli.attempt(cli.note, require('lib.trace').text(line.trace) .. '\n') end
   return cli.attempt(dispatch, line.words, line.wants_help)
 end

@@ -1,0 +1,51 @@
+-- The functions of cli/repository/mechanisms.c. A failure is printed, and ends the command; native.try() returns it.
+
+local cli = require 'cli'
+
+---@class repository.Native
+---@field get_variable fun(name: string): string?
+---@field set_variable fun(name: string, text: string)
+---@field describe_process fun(): { pid: integer, pid_namespace: string, now_ms: number }
+---@field is_running fun(pid: number): boolean
+---@field start_rewriting fun(path: string, seconds: integer): integer  a child process writes the file at this interval
+---@field stop_rewriting fun(pid: integer)                 also forgets a Ctrl-C, so that the caller can clean up
+---@field parse_time fun(text: string): integer?           milliseconds since 1970
+---@field print_time fun(ms: number): string
+---@field parse_amount fun(text: string, unit: 'ns'|'bytes'): integer
+---@field random_key fun(): string                         32 bytes, like all keys
+---@field hash fun(text: string, key: string?): string
+---@field recipient fun(secret: string): string            the public key
+---@field sign fun(text: string, seed: string): string
+---@field is_signed fun(text: string, seed: string, signature: string): boolean
+---@field read_small fun(path: string): string?            at most 4 KiB of a local file; nil: it does not exist
+---@field make_folders fun(path: string)                   up to the last slash
+---@field write_secret fun(path: string, text: string)     never replaces a file
+---@field list_folder fun(path: string): repository.File[]
+---@field remove_file fun(path: string)
+---@field put fun(path: string, text: string)
+---@field rclone fun(input: string, ...: string): string
+---@field write_stream fun(stream: table, bytes: string): repository.Stream  streams are described in sealed.h
+---@field read_stream fun(stream: table): string
+---@field find_damage fun(stream: table): string?
+---@field check_rows fun(chain: table[])
+---@field create fun(folder: string, order: table): table  backup_create_sealed()
+local native = { FAILED = 3 }
+
+---@param name string
+---@return any result
+---@return string? problem
+function native.try(name, ...)
+  local answer = cli.primitive('repository', { name = name, arguments = { ... } })
+  if answer.error then return nil, answer.error end
+  return answer.result
+end
+
+return setmetatable(native, {
+  __index = function(_, name)
+    return function(...)
+      local result, problem = native.try(name, ...)
+      if problem then cli.fail(native.FAILED, '%s', problem) end
+      return result
+    end
+  end,
+})

@@ -1,0 +1,351 @@
+/* What lua/repository/native.lua calls; that file describes the arguments, which are trusted. A mechanism sets its
+ * result, or an error for Lua to handle, or the exit code of an error that it has printed. */
+#include <assert.h>
+#include <dirent.h>
+#include <errno.h>
+#include <fcntl.h>
+#include <stdlib.h>
+#include <sys/prctl.h>
+#include <sys/random.h>
+#include <sys/stat.h>
+#include <sys/wait.h>
+#include <time.h>
+#include <unistd.h>
+
+#include "backup/backup_chain.h"
+#include "base/digest.h"
+#include "base/hlc.h"
+#include "base/must.h"
+#include "base/sign.h"
+#include "base/units.h"
+#include "new_file.h"
+#include "repository.h"
+#include "sealed.h"
+
+enum { ARGUMENTS_MAX = 12, SMALL_FILE_BYTES = 4096 };
+
+struct call {
+    struct cli *cli;
+    const struct value *in;        /* the arguments */
+    char *text[ARGUMENTS_MAX + 1]; /* those that are bytes, as strings */
+    struct bytes bytes[ARGUMENTS_MAX];
+    struct transfer transfer;
+    struct value *ret;
+    struct err e;
+    int code;
+};
+
+/* ---- The process ---- */
+
+static err_t get_variable(struct call *c)
+{
+    const char *text = getenv(c->text[0]);
+    if (text != NULL && text[0] != '\0')
+        value_put_text(c->ret, text);
+    return ERR_OK;
+}
+
+static err_t set_variable(struct call *c)
+{
+    return setenv(c->text[0], c->text[1], 1) == 0 ? ERR_OK : err_errno(&c->e, errno, "setenv");
+}
+
+static err_t describe_process(struct call *c)
+{
+    char pids[64] = "";
+    struct timespec now;
+    clock_gettime(CLOCK_REALTIME, &now);
+    (void)!readlink("/proc/self/ns/pid", pids, sizeof pids - 1);
+    value_put_map(c->ret);
+    value_set_number(c->ret, "pid", getpid());
+    value_set_text(c->ret, "pid_namespace", pids);
+    value_set_number(c->ret, "now_ms", (double)now.tv_sec * 1e3 + (double)now.tv_nsec / 1e6);
+    return ERR_OK;
+}
+
+static err_t is_running(struct call *c)
+{
+    value_put_bool(c->ret, kill((pid_t)c->in[0].number, 0) == 0 || errno != ESRCH);
+    return ERR_OK;
+}
+
+static err_t start_rewriting(struct call *c)
+{
+    pid_t parent = getpid(), pid = fork();
+    if (pid == 0) {
+        prctl(PR_SET_PDEATHSIG, SIGKILL);
+        closefrom(STDERR_FILENO + 1);
+        while (getppid() == parent && sleep((unsigned)c->in[1].number) == 0)
+            (void)!transfer_put(&c->transfer, c->text[0], BYTES("\n"), &c->e);
+        _exit(0);
+    }
+    value_put_number(c->ret, pid);
+    return pid > 0 ? ERR_OK : err_errno(&c->e, errno, "could not start a process");
+}
+
+static err_t stop_rewriting(struct call *c)
+{
+    kill((pid_t)c->in[0].number, SIGKILL);
+    waitpid((pid_t)c->in[0].number, NULL, 0);
+    *c->cli->catch_interrupts(/* and_sigterm */ true) = 0;
+    return ERR_OK;
+}
+
+/* ---- Texts ---- */
+
+static err_t parse_time(struct call *c)
+{
+    uint64_t stamp;
+    if (text_stamp(c->text[0], (uint64_t)time(NULL) * 1000, &stamp))
+        value_put_number(c->ret, (double)hlc_physical(stamp));
+    return ERR_OK;
+}
+
+static err_t print_time(struct call *c)
+{
+    char text[BACKUP_TIME_MAX];
+    backup_format_stamp(hlc_pack((uint64_t)c->in[0].number, 0), text);
+    value_put_text(c->ret, text);
+    return ERR_OK;
+}
+
+static err_t parse_amount(struct call *c)
+{
+    uint64_t n = 0;
+    err_t rc =
+        (strcmp(c->text[1], "ns") == 0 ? units_parse_ns : units_parse_bytes)(c->text[0], &n, &c->e);
+    value_put_number(c->ret, (double)n);
+    return rc;
+}
+
+/* ---- Keys ---- */
+
+static err_t return_bytes(struct call *c, const void *data, size_t len)
+{
+    value_put_bytes(c->ret, bytes_from(data, len));
+    return ERR_OK;
+}
+
+static err_t random_key(struct call *c)
+{
+    uint8_t key[SEALED_KEY_BYTES];
+    return getrandom(key, sizeof key, 0) == sizeof key
+               ? return_bytes(c, key, sizeof key)
+               : err_errno(&c->e, errno, "could not get random bytes");
+}
+
+static err_t hash(struct call *c)
+{
+    uint8_t digest[DIGEST_SIZE];
+    digest_make(digest, sizeof digest, c->bytes[0], c->bytes[1]);
+    return return_bytes(c, digest, sizeof digest);
+}
+
+static err_t recipient(struct call *c)
+{
+    uint8_t key[SEALED_KEY_BYTES];
+    sealed_recipient(c->bytes[0], key);
+    return return_bytes(c, key, sizeof key);
+}
+
+static err_t sign(struct call *c)
+{
+    struct sign_key key;
+    uint8_t signature[SIGN_SIZE];
+    sign_key_make(&key, c->bytes[1].data);
+    sign_make(&key, c->bytes[0], signature);
+    return return_bytes(c, signature, sizeof signature);
+}
+
+static err_t is_signed(struct call *c)
+{
+    struct sign_key key;
+    sign_key_make(&key, c->bytes[1].data);
+    value_put_bool(c->ret, sign_check(key.public, c->bytes[0], c->bytes[2]));
+    return ERR_OK;
+}
+
+/* ---- Files ---- */
+
+static err_t read_small(struct call *c)
+{
+    char text[SMALL_FILE_BYTES];
+    FILE *file = fopen(c->text[0], "re");
+    if (file == NULL)
+        return errno == ENOENT ? ERR_OK : err_errno(&c->e, errno, "could not read %s", c->text[0]);
+    size_t len = fread(text, 1, sizeof text, file);
+    err_t rc = ferror(file) ? err_errno(&c->e, errno, "could not read %s", c->text[0])
+                            : return_bytes(c, text, len);
+    fclose(file);
+    return rc;
+}
+
+static err_t make_folders(struct call *c)
+{
+    int error = new_file_make_folders(AT_FDCWD, c->text[0]);
+    return error == 0 ? transfer_sync_folder(c->text[0], &c->e)
+                      : err_errno(&c->e, error, "could not create %s", c->text[0]);
+}
+
+static err_t write_secret(struct call *c)
+{
+    int error = new_file_write(AT_FDCWD, c->text[0], 0600, c->bytes[1]);
+    return error == 0 ? transfer_sync_folder(c->text[0], &c->e)
+                      : err_errno(&c->e, error, "could not write %s", c->text[0]);
+}
+
+static err_t list_folder(struct call *c)
+{
+    DIR *folder = opendir(c->text[0]);
+    const struct dirent *entry;
+    struct stat st;
+    value_put_list(c->ret);
+    while (folder != NULL && (errno = 0, entry = readdir(folder)) != NULL) {
+        if (fstatat(dirfd(folder), entry->d_name, &st, 0) != 0) {
+            if (errno == ENOENT)
+                continue;
+            break; /* a manifest that is left out would make its files garbage */
+        }
+        struct value *file = value_add(c->ret);
+        value_put_map(file);
+        value_set_text(file, "name", entry->d_name);
+        value_set_number(file, "bytes", (double)st.st_size);
+        value_set_number(file, "ms", (double)st.st_mtime * 1000);
+    }
+    err_t rc = errno == 0 ? ERR_OK : err_errno(&c->e, errno, "could not list %s", c->text[0]);
+    if (folder != NULL)
+        closedir(folder);
+    return rc;
+}
+
+static err_t remove_file(struct call *c)
+{
+    return unlink(c->text[0]) == 0 || errno == ENOENT
+               ? transfer_sync_folder(c->text[0], &c->e)
+               : err_errno(&c->e, errno, "could not delete %s", c->text[0]);
+}
+
+static err_t put(struct call *c)
+{
+    return transfer_put(&c->transfer, c->text[0], c->bytes[1], &c->e);
+}
+
+static err_t rclone(struct call *c)
+{
+    value_put_text(c->ret, "");
+    return transfer_rclone(&c->transfer, (const char *const *)c->text + 1, c->bytes[0],
+                           &c->ret->bytes, &c->e);
+}
+
+/* ---- Streams and backups ---- */
+
+static err_t write_stream(struct call *c)
+{
+    struct sealed *s = sealed_new(&c->in[0], c->transfer.interrupted);
+    err_t rc = sealed_write(s, c->bytes[1], &c->e);
+    if (rc == ERR_OK)
+        rc = sealed_finish(s, c->ret, &c->e);
+    sealed_free(s);
+    return rc;
+}
+
+static err_t read_stream(struct call *c)
+{
+    struct sealed *s = sealed_new(&c->in[0], c->transfer.interrupted);
+    uint8_t more[4096];
+    size_t got = 0;
+    err_t rc;
+    value_put_text(c->ret, "");
+    while ((rc = sealed_read(s, more, sizeof more, &got, &c->e)) == ERR_OK && got > 0)
+        must_append(&c->ret->bytes, bytes_from(more, got));
+    sealed_free(s);
+    return rc;
+}
+
+static err_t find_damage(struct call *c)
+{
+    struct sealed *s = sealed_new(&c->in[0], c->transfer.interrupted);
+    struct progress progress;
+    progress_begin(&progress, c->cli->err, value_get_u64(&c->in[0], "bytes", 0));
+    err_t rc = sealed_check(s, &progress, &c->e);
+    progress_end(&progress);
+    sealed_free(s);
+    return rc == ERR_CORRUPTION ? return_bytes(c, c->e.msg, strlen(c->e.msg)) : rc;
+}
+
+static err_t check_rows(struct call *c)
+{
+    struct backup_chain *chain = NULL;
+    c->code = backup_chain_open_sealed(c->cli, &c->in[0], &chain);
+    if (c->code == CLI_OK)
+        c->code = backup_chain_check(chain);
+    backup_chain_close(chain);
+    return ERR_OK;
+}
+
+static err_t create(struct call *c)
+{
+    c->code = backup_create_sealed(c->cli, c->text[0], &c->in[1], c->ret);
+    return ERR_OK;
+}
+
+int repository_mechanism(struct cli *cli, const struct value *in, struct value *ret)
+{
+#define ROW(name)                                                                                  \
+    {                                                                                              \
+#name, name                                                                                \
+    }
+    static const struct {
+        const char *name;
+        err_t (*run)(struct call *c);
+    } all[] = {
+        ROW(get_variable),
+        ROW(set_variable),
+        ROW(describe_process),
+        ROW(is_running),
+        ROW(start_rewriting),
+        ROW(stop_rewriting),
+        ROW(parse_time),
+        ROW(print_time),
+        ROW(parse_amount),
+        ROW(random_key),
+        ROW(hash),
+        ROW(recipient),
+        ROW(sign),
+        ROW(is_signed),
+        ROW(read_small),
+        ROW(make_folders),
+        ROW(write_secret),
+        ROW(list_folder),
+        ROW(remove_file),
+        ROW(put),
+        ROW(rclone),
+        ROW(write_stream),
+        ROW(read_stream),
+        ROW(find_damage),
+        ROW(check_rows),
+        ROW(create),
+    };
+    const struct value *arguments = value_get(in, "arguments");
+    value_put_map(ret);
+    struct call c = { .cli = cli,
+                      .in = arguments->items,
+                      .ret = value_set(ret, "result"),
+                      .transfer.interrupted = cli->catch_interrupts(/* and_sigterm */ true) };
+    err_t rc = ERR_UNIMPLEMENTED;
+    assert(arguments->count <= ARGUMENTS_MAX);
+    for (size_t i = 0; i < arguments->count; i++) {
+        c.bytes[i] = c.in[i].kind == VALUE_BYTES && c.in[i].bytes.len > 0
+                         ? buf_bytes(&c.in[i].bytes)
+                         : BYTES("");
+        c.text[i] = must_have(strndup((const char *)c.bytes[i].data, c.bytes[i].len));
+    }
+    for (size_t i = 0; i < sizeof all / sizeof *all; i++)
+        if (bytes_equal(value_get_bytes(in, "name", BYTES("")), BYTES(all[i].name)))
+            rc = all[i].run(&c);
+    for (size_t i = 0; i < arguments->count; i++)
+        free(c.text[i]);
+    if (rc != ERR_OK)
+        value_set_text(ret, "error", c.e.msg);
+    return rc == ERR_CANCELLED ? cli_fail(cli, CLI_INTERRUPTED, "interrupted") : c.code;
+}

@@ -1,0 +1,123 @@
+/* The commands for repositories, and their way into Lua. */
+#include "repository.h"
+
+#include <sys/stat.h>
+
+#include "base/digest.h"
+#include "base/must.h"
+#include "primitives.h"
+
+bool repository_is_meant(const struct cli *cli, const char *name)
+{
+    struct stat st;
+    return cli_given(cli, "key") != NULL || cli_given(cli, "at") != NULL ||
+           (stat(name, &st) == 0 ? S_ISDIR(st.st_mode) && strcmp(name, "-") != 0
+                                 : strstr(name, "://") != NULL);
+}
+
+int repository_run(struct cli *cli, const char *action, int argc, char **argv, struct value *ret)
+{
+    struct value request = { .kind = VALUE_MAP };
+    if (argc > 1)
+        return cli_usage(cli, "name only the repository: --at chooses one of its backups");
+    must(digest_init());
+    value_set_text(&request, "action", action);
+    value_set_text(&request, "repository", argv[0]);
+    for (const struct cli_option *o = cli->command->options; o->name != NULL; o++)
+        if (cli_given(cli, o->name) != NULL)
+            value_set_text(&request, o->name, cli_given(cli, o->name));
+    int code = cli_ask_lua(cli, &request, ret);
+    value_put_nil(&request);
+    return code;
+}
+
+static int run_action(struct cli *cli, int argc, char **argv)
+{
+    return repository_run(cli, cli->command->name + strlen("backup "), argc, argv, NULL);
+}
+
+/* clang-format off */
+#define KEEP_OPTIONS \
+    { "keep", 0, "DURATION", "keep the backups for every moment of this past time, such as 14d" }, \
+    { "keep-daily", 0, "N", "keep the last backup of each of N days" }, \
+    { "keep-weekly", 0, "N", "the same for weeks" }, \
+    { "keep-monthly", 0, "N", "the same for months" }
+/* clang-format on */
+
+static const struct cli_option prune_options[] = {
+    REPOSITORY_KEY_OPTION,
+    KEEP_OPTIONS,
+    { "dry-run", 0, NULL, "only say what would be deleted" },
+    { 0 },
+};
+static const struct cli_option init_options[] = {
+    { "keys", 0, "FOLDER", "where the two key files are written (default: the current folder)" },
+    { 0 },
+};
+static const struct cli_option list_options[] = { REPOSITORY_KEY_OPTION, { 0 } };
+static const struct cli_option run_options[] = {
+    REPOSITORY_KEY_OPTION,
+    KEEP_OPTIONS,
+    { "full-every", 0, "DURATION",
+      "make a full backup when the last one is this old (default: 7d)" },
+    { "full", 0, NULL, "make a full backup now" },
+    { "alert-after", 0, "DURATION",
+      "the cluster alerts when this backup is its last and this old; 0: never (default: 36h)" },
+    { "file-size", 0, "SIZE", "divide the backup into files of this size (default: 1GiB)" },
+    { "new-cluster", 0, NULL, "go on although the last backup is of another cluster" },
+    { "dry-run", 0, NULL, "only say what is due, and what would be deleted" },
+    { 0 },
+};
+
+const struct cli_command cli_repository_commands[] = {
+    { .name = "backup init",
+      .arguments = "REPOSITORY",
+      .summary =
+          "create a repository for encrypted backups, a folder or s3://BUCKET/PATH, and its keys",
+      .detail =
+          "Writes restore.key, which alone can read the backups, and backup.key for the machine that makes them.\n"
+          "If restore.key exists it is used, so the command also replaces a lost backup.key.\n"
+          "S3 needs rclone, $AWS_ACCESS_KEY_ID and $AWS_SECRET_ACCESS_KEY, and outside of AWS $AWS_ENDPOINT_URL.\n",
+      .examples = "flotilla backup init /mnt/backups\n"
+                  "flotilla backup init s3://vault/shop --keys keys\n",
+      .options = init_options,
+      .least = 1,
+      .most = 1,
+      .run = run_action },
+    { .name = "backup run",
+      .arguments = "REPOSITORY",
+      .summary = "make the backup that is due in a repository, verify it, and delete expired ones",
+      .detail =
+          "Without a --keep option no backup is deleted. The last good one always stays, and all that a kept one needs.\n"
+          "Exits with 1 if another run is under way. After a failure or a kill, just run it again.\n",
+      .examples =
+          "flotilla backup run /mnt/backups --key backup.key --keep 14d\n"
+          "flotilla backup run s3://vault/shop --keep 2d --keep-daily 14 --keep-monthly 12 --dry-run\n",
+      .options = run_options,
+      .least = 1,
+      .most = 1,
+      .connects = true,
+      .run = run_action },
+    { .name = "backup prune",
+      .arguments = "REPOSITORY",
+      .summary =
+          "delete expired backups without making a new one, for example in a full repository",
+      .detail = "First reads the last good backup. If that is damaged, no backup is deleted.\n",
+      .examples = "flotilla backup prune /mnt/backups --key backup.key --keep 3d\n",
+      .options = prune_options,
+      .least = 1,
+      .most = 1,
+      .run = run_action },
+    { .name = "backup list",
+      .arguments = "REPOSITORY",
+      .summary = "list the moments that a repository can restore",
+      .detail =
+          "Checks the signatures, and the names and sizes of the files. `flotilla backup verify` also reads them.\n",
+      .examples = "flotilla backup list s3://vault/shop --key backup.key\n",
+      .options = list_options,
+      .least = 1,
+      .most = 1,
+      .formats = true,
+      .run = run_action },
+    { 0 },
+};

@@ -1,0 +1,229 @@
+#include "sealed.h"
+
+#include <assert.h>
+#include <inttypes.h>
+#include <sodium.h>
+#include <stdlib.h>
+
+#include "base/codec.h"
+#include "base/digest.h"
+#include "base/must.h"
+
+enum {
+    CHUNK_BYTES = 256 << 10,
+    TAG_BYTES = crypto_aead_chacha20poly1305_ietf_ABYTES,
+    NONCE_BYTES = crypto_aead_chacha20poly1305_ietf_NPUBBYTES,
+    BOX_BYTES = crypto_box_SEALBYTES + SEALED_KEY_BYTES,
+};
+
+struct sealed {
+    struct digest_state digest;
+    struct value description;
+    struct transfer file;
+    uint64_t file_bytes, bytes;
+    uint64_t offset, opened_at; /* in the sealed stream: now, and when `file` was opened */
+    uint64_t chunks;            /* encrypted or decrypted so far */
+    size_t len, taken;          /* plain bytes in `chunk`; those that a reader has returned */
+    uint8_t key[SEALED_KEY_BYTES], chunk[CHUNK_BYTES + TAG_BYTES];
+};
+
+static size_t lesser(uint64_t a, uint64_t b)
+{
+    return (size_t)(a < b ? a : b);
+}
+
+static struct bytes described(const struct sealed *s, const char *name)
+{
+    return value_get_bytes(&s->description, name, BYTES(""));
+}
+
+void sealed_recipient(struct bytes secret, uint8_t ret[SEALED_KEY_BYTES])
+{
+    assert(secret.len == SEALED_KEY_BYTES);
+    crypto_scalarmult_base(ret, secret.data);
+}
+
+struct sealed *sealed_new(const struct value *description, const volatile sig_atomic_t *interrupted)
+{
+    struct sealed *s = must_have(aligned_alloc(_Alignof(struct sealed), sizeof *s));
+    memset(s, 0, sizeof *s);
+    value_put_copy(&s->description, description);
+    s->file.interrupted = interrupted;
+    s->file_bytes = value_get_u64(description, "file_bytes", 0);
+    s->bytes = value_get_u64(description, "bytes", 0);
+    assert(s->file_bytes > 0);
+    sealed_rewind(s);
+    return s;
+}
+
+void sealed_free(struct sealed *s)
+{
+    if (s == NULL)
+        return;
+    transfer_abort(&s->file);
+    value_put_nil(&s->description);
+    sodium_memzero(s->key, sizeof s->key);
+    free(s);
+}
+
+void sealed_rewind(struct sealed *s)
+{
+    transfer_abort(&s->file);
+    s->offset = s->chunks = s->len = s->taken = 0;
+    digest_begin(&s->digest);
+    randombytes_buf(s->key, sizeof s->key);
+}
+
+void sealed_pause(struct sealed *s)
+{
+    transfer_abort(&s->file);
+}
+
+/* Opens the file of s->offset, unless it is open. */
+static err_t open_file(struct sealed *s, bool writes, struct err *e)
+{
+    if (s->file.path != NULL)
+        return ERR_OK;
+    struct bytes stem = described(s, "path");
+    char *path = must_format("%.*s.%" PRIu64, (int)stem.len, (const char *)stem.data,
+                             s->offset / s->file_bytes);
+    err_t rc = writes ? transfer_create(&s->file, path, e)
+                      : transfer_open(&s->file, path, s->offset % s->file_bytes, e);
+    s->opened_at = s->offset;
+    free(path);
+    return rc;
+}
+
+static uint64_t rest_of_file(const struct sealed *s)
+{
+    return s->file_bytes - s->offset % s->file_bytes;
+}
+
+/* ---- Writing ---- */
+
+static err_t write_chunk(struct sealed *s, struct err *e)
+{
+    uint8_t nonce[NONCE_BYTES] = { 0 };
+    struct bytes rest = bytes_from(s->chunk, s->len + TAG_BYTES), part;
+    err_t rc = ERR_OK;
+    store_u64(nonce, s->chunks++);
+    crypto_aead_chacha20poly1305_ietf_encrypt(s->chunk, NULL, s->chunk, s->len, NULL, 0, NULL,
+                                              nonce, s->key);
+    digest_add(&s->digest, rest);
+    s->len = 0;
+    while (rc == ERR_OK && rest.len > 0 &&
+           take_bytes(&rest, lesser(rest.len, rest_of_file(s)), &part)) {
+        rc = open_file(s, /* writes */ true, e);
+        if (rc == ERR_OK)
+            rc = transfer_write(&s->file, part, e);
+        s->offset += part.len;
+        if (rc == ERR_OK && s->offset % s->file_bytes == 0)
+            rc = transfer_finish(&s->file, e);
+    }
+    return rc;
+}
+
+err_t sealed_write(struct sealed *s, struct bytes bytes, struct err *e)
+{
+    struct bytes part;
+    while (bytes.len > 0 && take_bytes(&bytes, lesser(bytes.len, CHUNK_BYTES - s->len), &part)) {
+        memcpy(s->chunk + s->len, part.data, part.len);
+        s->len += part.len;
+        if (s->len == CHUNK_BYTES && write_chunk(s, e) != ERR_OK)
+            return e->code;
+    }
+    return ERR_OK;
+}
+
+err_t sealed_finish(struct sealed *s, struct value *ret, struct err *e)
+{
+    uint8_t box[BOX_BYTES];
+    struct bytes recipient = described(s, "recipient");
+    if (recipient.len != SEALED_KEY_BYTES ||
+        crypto_box_seal(box, s->key, sizeof s->key, recipient.data) != 0)
+        return err_set(e, ERR_INVALID_ARGUMENT, "the public key is not valid");
+    if ((s->len > 0 && write_chunk(s, e) != ERR_OK) || transfer_finish(&s->file, e) != ERR_OK)
+        return e->code;
+    struct digest digest = digest_end(&s->digest);
+    value_put_map(ret);
+    value_set_number(ret, "bytes", (double)s->offset);
+    value_set_number(ret, "file_bytes", (double)s->file_bytes);
+    value_put_bytes(value_set(ret, "digest"), bytes_from(digest.bytes, sizeof digest.bytes));
+    value_put_bytes(value_set(ret, "key"), bytes_from(box, sizeof box));
+    return ERR_OK;
+}
+
+/* ---- Reading ---- */
+
+/* Reads the next `len` bytes into s->chunk. A download that breaks off is continued, as long as it advances. */
+static err_t fetch(struct sealed *s, size_t len, struct err *e)
+{
+    for (size_t have = 0, got = 0; have < len; have += got) {
+        if (open_file(s, /* writes */ false, e) != ERR_OK ||
+            transfer_read(&s->file, s->chunk + have, lesser(len - have, rest_of_file(s)), &got,
+                          e) != ERR_OK)
+            return e->code;
+        s->offset += got;
+        if (s->offset == s->opened_at)
+            return transfer_finish(&s->file, e) != ERR_OK
+                       ? e->code
+                       : err_set(e, ERR_CORRUPTION, "file %" PRIu64 " is missing or too short",
+                                 s->offset / s->file_bytes);
+        if (got == 0 || s->offset % s->file_bytes == 0 || s->offset == s->bytes)
+            transfer_abort(&s->file);
+    }
+    return ERR_OK;
+}
+
+static bool open_box(struct sealed *s)
+{
+    uint8_t recipient[SEALED_KEY_BYTES];
+    struct bytes box = described(s, "key"), secret = described(s, "secret");
+    sealed_recipient(secret, recipient);
+    return box.len == BOX_BYTES &&
+           crypto_box_seal_open(s->key, box.data, box.len, recipient, secret.data) == 0;
+}
+
+static err_t read_chunk(struct sealed *s, struct err *e)
+{
+    uint8_t nonce[NONCE_BYTES] = { 0 };
+    size_t len = lesser(sizeof s->chunk, s->bytes - s->offset);
+    if (s->chunks == 0 && !open_box(s))
+        return err_set(e, ERR_PERMISSION_DENIED, "it is encrypted for another key");
+    if (fetch(s, len, e) != ERR_OK)
+        return e->code;
+    store_u64(nonce, s->chunks++);
+    if (crypto_aead_chacha20poly1305_ietf_decrypt(s->chunk, NULL, NULL, s->chunk, len, NULL, 0,
+                                                  nonce, s->key) != 0)
+        return err_set(
+            e, ERR_CORRUPTION,
+            "its files were changed: flotilla backup verify finds the backups that are whole");
+    s->len = len - TAG_BYTES;
+    s->taken = 0;
+    return ERR_OK;
+}
+
+err_t sealed_read(struct sealed *s, void *to, size_t len, size_t *got, struct err *e)
+{
+    if (s->taken == s->len && s->offset < s->bytes && read_chunk(s, e) != ERR_OK)
+        return e->code;
+    *got = lesser(len, s->len - s->taken);
+    memcpy(to, s->chunk + s->taken, *got);
+    s->taken += *got;
+    return ERR_OK;
+}
+
+err_t sealed_check(struct sealed *s, struct progress *progress, struct err *e)
+{
+    while (s->offset < s->bytes) {
+        size_t len = lesser(sizeof s->chunk, s->bytes - s->offset);
+        if (fetch(s, len, e) != ERR_OK)
+            return e->code;
+        digest_add(&s->digest, bytes_from(s->chunk, len));
+        progress_update(progress, s->offset, /* rows */ 0);
+    }
+    struct digest digest = digest_end(&s->digest);
+    return bytes_equal(described(s, "digest"), bytes_from(digest.bytes, sizeof digest.bytes))
+               ? ERR_OK
+               : err_set(e, ERR_CORRUPTION, "its files were changed");
+}

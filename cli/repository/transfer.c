@@ -1,0 +1,234 @@
+#include "transfer.h"
+
+#include <errno.h>
+#include <fcntl.h>
+#include <inttypes.h>
+#include <libgen.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <sys/mman.h>
+#include <sys/prctl.h>
+#include <sys/wait.h>
+#include <unistd.h>
+
+#include "base/must.h"
+
+enum { NOT_INSTALLED = 127, OUTPUT_BYTES_MAX = 256 << 20 };
+
+bool transfer_is_local(const char *path)
+{
+    return strncmp(path, ":s3:", 4) != 0;
+}
+
+/* Starts rclone with t->fd as a pipe to its stream `piped`. `input`: its standard input, or -1. With that, rclone could
+ * go on for long after a kill of this process, so it is killed too. */
+static err_t start_rclone(struct transfer *t, const char *const *arguments, int piped, int input,
+                          struct err *e)
+{
+    int ends[2];
+    t->log = memfd_create("rclone", MFD_CLOEXEC);
+    if (t->log < 0 || pipe2(ends, O_CLOEXEC) != 0)
+        return err_errno(e, errno, "could not start rclone");
+    signal(SIGPIPE, SIG_IGN);
+    pid_t pid = fork();
+    if (pid == 0) {
+        signal(SIGPIPE, SIG_DFL);
+        if (input >= 0) {
+            prctl(PR_SET_PDEATHSIG, SIGKILL);
+            dup2(input, STDIN_FILENO);
+        }
+        dup2(t->log, STDERR_FILENO);
+        dup2(t->log, STDOUT_FILENO);
+        dup2(ends[piped], piped);
+        execvp("rclone", (char **)(uintptr_t)arguments);
+        _exit(NOT_INSTALLED);
+    }
+    err_t rc = pid > 0 ? ERR_OK : err_errno(e, errno, "could not start rclone");
+    close(ends[piped]);
+    t->fd = ends[1 - piped];
+    t->rclone = pid > 0 ? pid : 0;
+    return rc;
+}
+
+/* Waits for rclone. If it has failed, the error has its last message. */
+static err_t wait_for_rclone(struct transfer *t, struct err *e)
+{
+    char log[2000] = "";
+    int status = -1;
+    while (!*t->interrupted && waitpid(t->rclone, &status, 0) < 0 && errno == EINTR)
+        continue;
+    if (status != -1)
+        t->rclone = 0;
+    if (*t->interrupted)
+        return err_set(e, ERR_CANCELLED, "interrupted");
+    if (status == 0)
+        return ERR_OK;
+    if (!WIFEXITED(status))
+        return err_set(e, ERR_UNAVAILABLE, "rclone was killed, perhaps for lack of memory");
+    if (WEXITSTATUS(status) == NOT_INSTALLED)
+        return err_set(e, ERR_UNAVAILABLE, "S3 needs the program rclone: apt install rclone");
+    off_t from = lseek(t->log, 0, SEEK_END) - (off_t)sizeof log + 1;
+    (void)!pread(t->log, log, sizeof log - 1, from > 0 ? from : 0);
+    const char *last = log;
+    for (char *at = log; *at != '\0'; at++) {
+        last = strncmp(at, "Failed to ", 10) == 0 ? at : last;
+        if (*at == '\n' || *at == '\t')
+            *at = ' ';
+    }
+    return err_set(e, ERR_UNAVAILABLE, "rclone: %s", last);
+}
+
+static void begin(struct transfer *t, const char *path)
+{
+    *t = (struct transfer){
+        .interrupted = t->interrupted, .path = must_format("%s", path), .fd = -1, .log = -1
+    };
+}
+
+err_t transfer_open(struct transfer *t, const char *path, uint64_t offset, struct err *e)
+{
+    char option[40];
+    begin(t, path);
+    snprintf(option, sizeof option, "--offset=%" PRIu64, offset);
+    if (!transfer_is_local(path))
+        return start_rclone(t, (const char *[]){ "rclone", "cat", option, path, NULL },
+                            STDOUT_FILENO, -1, e);
+    t->fd = open(path, O_RDONLY | O_CLOEXEC);
+    return t->fd >= 0 && lseek(t->fd, (off_t)offset, SEEK_SET) >= 0
+               ? ERR_OK
+               : err_errno(e, errno, "could not read %s", path);
+}
+
+err_t transfer_create(struct transfer *t, const char *path, struct err *e)
+{
+    begin(t, path);
+    if (!transfer_is_local(path))
+        return start_rclone(t, (const char *[]){ "rclone", "rcat", path, NULL }, STDIN_FILENO, -1,
+                            e);
+    t->partial = must_format("%s.partial", path);
+    t->fd = open(t->partial, O_WRONLY | O_CREAT | O_TRUNC | O_NOFOLLOW | O_CLOEXEC, 0666);
+    return t->fd >= 0 ? ERR_OK : err_errno(e, errno, "could not write %s", path);
+}
+
+err_t transfer_read(struct transfer *t, void *to, size_t len, size_t *got, struct err *e)
+{
+    while (!*t->interrupted) {
+        ssize_t n = read(t->fd, to, len);
+        if (n >= 0) {
+            *got = (size_t)n;
+            return ERR_OK;
+        }
+        if (errno != EINTR)
+            return err_errno(e, errno, "could not read %s", t->path);
+    }
+    return err_set(e, ERR_CANCELLED, "interrupted");
+}
+
+err_t transfer_write(struct transfer *t, struct bytes bytes, struct err *e)
+{
+    while (bytes.len > 0) {
+        if (*t->interrupted)
+            return err_set(e, ERR_CANCELLED, "interrupted");
+        ssize_t n = write(t->fd, bytes.data, bytes.len);
+        if (n >= 0)
+            bytes = bytes_from(bytes.data + n, bytes.len - (size_t)n);
+        else if (errno == EPIPE && t->rclone != 0 && wait_for_rclone(t, e) != ERR_OK)
+            return e->code;
+        else if (errno != EINTR)
+            return err_errno(e, errno, "could not write %s", t->path);
+    }
+    if (t->partial != NULL) /* one long sync at the end would delay a node on the same disk */
+        (void)sync_file_range(t->fd, 0, 0, SYNC_FILE_RANGE_WRITE);
+    return ERR_OK;
+}
+
+err_t transfer_sync_folder(const char *path, struct err *e)
+{
+    char *copy = must_format("%s", path);
+    int fd = open(dirname(copy), O_RDONLY | O_DIRECTORY | O_CLOEXEC);
+    err_t rc = fd >= 0 && (fsync(fd) == 0 || errno == EINVAL) /* some file systems cannot do it */
+                   ? ERR_OK
+                   : err_errno(e, errno, "could not sync the folder of %s", path);
+    if (fd >= 0)
+        close(fd);
+    free(copy);
+    return rc;
+}
+
+err_t transfer_finish(struct transfer *t, struct err *e)
+{
+    err_t rc = ERR_OK;
+    if (t->partial != NULL) {
+        rc = fsync(t->fd) == 0 && rename(t->partial, t->path) == 0
+                 ? transfer_sync_folder(t->path, e)
+                 : err_errno(e, errno, "could not write %s", t->path);
+        (void)posix_fadvise(t->fd, 0, 0, POSIX_FADV_DONTNEED); /* so that a check reads the disk */
+    } else if (t->rclone != 0) {
+        close(t->fd);
+        t->fd = -1;
+        rc = wait_for_rclone(t, e);
+    }
+    transfer_abort(t);
+    return rc;
+}
+
+void transfer_abort(struct transfer *t)
+{
+    if (t->path == NULL)
+        return;
+    if (t->rclone != 0 && kill(t->rclone, SIGKILL) == 0)
+        (void)TEMP_FAILURE_RETRY(waitpid(t->rclone, NULL, 0));
+    if (t->partial != NULL)
+        unlink(t->partial);
+    if (t->fd >= 0)
+        close(t->fd);
+    if (t->log >= 0)
+        close(t->log);
+    free(t->path);
+    free(t->partial);
+    *t = (struct transfer){ .interrupted = t->interrupted };
+}
+
+static err_t finish_or_abort(struct transfer *t, err_t rc, struct err *e)
+{
+    if (rc == ERR_OK)
+        return transfer_finish(t, e);
+    transfer_abort(t);
+    return rc;
+}
+
+err_t transfer_rclone(struct transfer *t, const char *const *arguments, struct bytes input,
+                      struct buf *ret, struct err *e)
+{
+    uint8_t more[4096];
+    size_t got = 0;
+    int fd = memfd_create("input", MFD_CLOEXEC);
+    if (fd < 0)
+        return err_errno(e, errno, "could not start rclone");
+    begin(t, "the output of rclone");
+    err_t rc = input.len == 0 || pwrite(fd, input.data, input.len, 0) == (ssize_t)input.len
+                   ? start_rclone(t, arguments, STDOUT_FILENO, fd, e)
+                   : err_errno(e, errno, "could not start rclone");
+    close(fd);
+    while (rc == ERR_OK && (rc = transfer_read(t, more, sizeof more, &got, e)) == ERR_OK &&
+           got > 0) {
+        must_append(ret, bytes_from(more, got));
+        if (ret->len > OUTPUT_BYTES_MAX)
+            rc = err_set(e, ERR_TOO_LARGE,
+                         "it has too many files: give the backups a path of their own");
+    }
+    return finish_or_abort(t, rc, e);
+}
+
+err_t transfer_put(struct transfer *t, const char *path, struct bytes content, struct err *e)
+{
+    if (transfer_is_local(path)) {
+        err_t rc = transfer_create(t, path, e);
+        return finish_or_abort(t, rc == ERR_OK ? transfer_write(t, content, e) : rc, e);
+    }
+    struct buf output = { 0 };
+    err_t rc =
+        transfer_rclone(t, (const char *[]){ "rclone", "rcat", path, NULL }, content, &output, e);
+    buf_free(&output);
+    return rc;
+}
