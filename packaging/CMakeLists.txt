@@ -8,7 +8,8 @@
 # What belongs to the system (/etc, the service) is in the package alone: `make install` does not touch it.
 set(here ${CMAKE_CURRENT_SOURCE_DIR})
 install(FILES ${here}/node.lua DESTINATION /etc/flotilla COMPONENT server EXCLUDE_FROM_ALL)
-install(FILES ${here}/flotilla.service DESTINATION /usr/lib/systemd/system COMPONENT server EXCLUDE_FROM_ALL)
+install(FILES ${here}/flotilla.service ${here}/flotilla-backup.service ${here}/flotilla-backup.timer
+  DESTINATION /usr/lib/systemd/system COMPONENT server EXCLUDE_FROM_ALL)
 install(FILES ${here}/sysusers.conf DESTINATION /usr/lib/sysusers.d RENAME flotilla.conf COMPONENT server EXCLUDE_FROM_ALL)
 install(FILES /usr/share/doc/librocksdb-dev/copyright DESTINATION share/doc/flotilla RENAME copyright.rocksdb
   COMPONENT server EXCLUDE_FROM_ALL OPTIONAL) # the program contains RocksDB
@@ -49,7 +50,7 @@ set(CPACK_DEBIAN_PACKAGE_GENERATE_SHLIBS_POLICY ">=")
 
 set(CPACK_DEBIAN_SERVER_PACKAGE_NAME flotilla)
 set(CPACK_DEBIAN_SERVER_PACKAGE_SECTION database)
-set(CPACK_DEBIAN_SERVER_PACKAGE_RECOMMENDS "luajit, lua-busted") # for flotilla policy test
+set(CPACK_DEBIAN_SERVER_PACKAGE_RECOMMENDS "luajit, lua-busted, rclone, ca-certificates") # for flotilla policy test; for S3
 set(CPACK_DEBIAN_SERVER_PACKAGE_CONTROL_EXTRA
   ${here}/postinst ${here}/prerm ${here}/postrm ${here}/conffiles)
 set(CPACK_DEBIAN_CLIENT_PACKAGE_NAME libflotilla0)

@@ -9,7 +9,7 @@ RUN --mount=type=bind,target=/packages \
     groupadd --system --gid 7700 flotilla && \
     useradd --system --uid 7700 --gid 7700 --home-dir /var/lib/flotilla --no-create-home --shell /usr/sbin/nologin flotilla && \
     apt-get update && \
-    apt-get install -y --no-install-recommends /packages/flotilla_*.deb && \
+    apt-get install -y --no-install-recommends /packages/flotilla_*.deb rclone ca-certificates && \
     rm -rf /var/lib/apt/lists/* /var/cache/apt /var/log/apt /var/log/*.log && \
     sed -i "s/address = '127.0.0.1:7700'/address = '0.0.0.0:7700'/" /etc/flotilla/node.lua
 USER 7700:7700

@@ -21,6 +21,7 @@ test=(
     git curl jq openssl strace e2fsprogs mount util-linux procps
     python3 python3-pip python3-setuptools python3-wheel python3-gevent mypy flake8 # for the Python client
     python3-yaml # reads the files of examples/containers
+    rclone # for backups in S3
     redis-server ruby-sidekiq python3-celery python3-rq python3-django-redis prometheus-redis-exporter # for the Redis protocol
     dpkg-dev file lintian # for make package, and to check the packages
     iproute2 # for tests in which a node can send to another one, but not receive from it

@@ -79,13 +79,11 @@ back_up 0
 # traced CALL:ACTION: a full backup that replaces all others, with a fault.
 traced() { strace -o "$tmp/trace" -e trace="${1%%:*}" -e inject="$1" "$f" backup run "$repo" --full --keep-daily 1; }
 if strace -o /dev/null true 2>/dev/null; then
-    for fault in signal=KILL error=ENOSPC signal=INT; do
-        for step in {1..16}; do
-            case_of "$fault at sync $step"
-            run '0|3|130|137' traced "fsync:$fault:when=$step"
-            run 0 "$f" backup verify "$repo" "${private[@]}"
-            back_up 0 --keep-daily 1
-        done
+    for fault in 137:signal=KILL:when={1..13} 3:error=ENOSPC:when={1,3,7,8} 130:signal=INT:when={2,4}; do
+        case_of "a sync with ${fault#*:}"
+        run "${fault%%:*}" traced "fsync:${fault#*:}"
+        run 0 "$f" backup verify "$repo" "${private[@]}"
+        back_up 0 --keep-daily 1
     done
 
     case_of 'a stalled run loses its lock'

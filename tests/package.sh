@@ -25,7 +25,7 @@ run 0 inside stat -c '%U %a' /var/lib/flotilla
 is 'flotilla 700'
 run 0 inside test -f /usr/share/man/man1/flotilla.1.gz
 run 0 as_flotilla flotilla init --config /etc/flotilla/node.lua
-if command -v systemd-analyze >/dev/null; then run 0 inside systemd-analyze verify --man=no /usr/lib/systemd/system/flotilla.service; fi
+if command -v systemd-analyze >/dev/null; then run 0 inside systemd-analyze verify --man=no /usr/lib/systemd/system/flotilla{.service,-backup.service,-backup.timer}; fi
 
 case_of 'certificates that only root can read'
 run 0 inside flotilla cert authority /var/lib/flotilla/data/tls
@@ -105,5 +105,6 @@ errs 'does not accept our certificate'
 
 run_guide stores
 until_says "${host_stores[3]}" on 1 flotilla --certs anna -e 10.0.0.1:7700 region list
+mkdir -p "$tmp"/host{1,5}/mnt/backups && mount --bind "$tmp"/host{1,5}/mnt/backups
 run_guide backup
 hosts_end
