@@ -3,8 +3,6 @@
 
 #include <sys/stat.h>
 
-#include "base/digest.h"
-#include "base/must.h"
 #include "primitives.h"
 
 bool repository_is_meant(const struct cli *cli, const char *name)
@@ -20,7 +18,6 @@ int repository_run(struct cli *cli, const char *action, int argc, char **argv, s
     struct value request = { .kind = VALUE_MAP };
     if (argc > 1)
         return cli_usage(cli, "name only the repository: --at chooses one of its backups");
-    must(digest_init());
     value_set_text(&request, "action", action);
     value_set_text(&request, "repository", argv[0]);
     for (const struct cli_option *o = cli->command->options; o->name != NULL; o++)
