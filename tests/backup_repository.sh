@@ -40,7 +40,7 @@ back_up 0 --key "$tmp/key" && errs 'lacks the key of the checksums'
 back_up 0 --alert-after 1ms && errs 'full backup is due'
 
 case_of 'the cluster remembers'
-node_kill && node_start
+node_kill && node_start --log-level info
 until_says 'The last good backup' "$f" cluster alerts
 until_says flotilla_pd_backup_age_seconds "$f" metrics
 run 1 "$f" backup status

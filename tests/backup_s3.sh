@@ -70,7 +70,7 @@ run 0 cat "$tmp/week" && says 'incremental backup is due' && says 'as old as --f
 run 1 grep hidden-word "$tmp/calls" "$tmp/week"
 
 case_of 'two runs at once'
-back_up 2>"$tmp/rival" &
+back_up --full 2>"$tmp/rival" &
 run '0|1' back_up
 echo "$err" >"$tmp/own"
 run '0|1' wait $!

@@ -1,5 +1,5 @@
 # Shared by the tests of backup repositories. Source it after setup.sh, and set $repo.
-# shellcheck shell=bash disable=SC2154
+# shellcheck shell=bash disable=SC2154,SC2034,SC2119
 unset "${!AWS_@}" "${!RCLONE_@}"
 export FLOTILLA_BACKUP_KEY=$tmp/keys/backup.key
 private=(--key "$tmp/keys/restore.key")

@@ -692,7 +692,7 @@ static void finish_sealed(struct backup *b)
     value_set_u64(b->result, "ms", b->head.stamp >> 16);
     value_set_u64(b->result, "rows", backup_writer_row_count(b->writer));
     value_set_bool(b->result, "is_incremental", b->head.since != 0);
-    struct value *sums = value_set(b->result, "sums");
+    struct value *sums = value_set(b->result, "row_sums");
     value_put_text(sums, "");
     backup_sums_put(b->sums, &sums->bytes);
 }

@@ -27,7 +27,7 @@ int backup_error(struct cli *cli, const char *name, const struct err *e);
 int backup_lock(int fd, const char *name);
 
 /* Makes a backup into a repository. `order` has `stream` (repository/sealed.h), `sums_key`, and for an incremental one
- * `since`, with the `id`, `stamp` and `sums` of the previous one. `ret` gets these of the new one, and `data`, `ms`,
+ * `since`, with the `id`, `stamp` and `sums` of the previous one. `ret` gets `id`, `stamp`, `row_sums`, `data`, `ms`,
  * `rows` and `is_incremental`. Returns CLI_OK, or prints an error and returns the exit code. */
 int backup_create_sealed(struct cli *cli, const char *folder, const struct value *order,
                          struct value *ret);

@@ -38,7 +38,7 @@ end
 function actions.list(given)
   local rows = cli.json '[]'
   for i, backup in ipairs(contents.open(given.repository, given.key).backups) do
-    rows[i] = cli.record('time kind rows bytes name state', {
+    rows[i] = cli.record('name time kind rows bytes state', {
       time = native.print_time(backup.ms), kind = backup.parent and 'incremental' or backup.data and 'full' or 'unknown',
       rows = backup.rows or 0, bytes = backup.data and backup.data.bytes or 0, name = backup.name, state = backup.problem or 'ok',
     })

@@ -38,9 +38,12 @@ end
 ---@param path string?  --key
 ---@return repository.Keys
 function key_files.read(path)
-  path = path or native.get_variable 'FLOTILLA_BACKUP_KEY' or cli.usage 'a repository needs its key file: give --key FILE'
+  path = path or native.get_variable 'FLOTILLA_BACKUP_KEY' or ''
+  if path == '' then cli.usage 'a repository needs its key file: give --key FILE' end
   if path:find(('%x'):rep(64)) and not path:find '/' then cli.usage '--key takes the name of the key file, not its content' end
-  local lines = parse(path, native.read_small(path) or cli.usage('there is no key file %s', path))
+  local text = native.read_small(path)
+  if not text then cli.usage('there is no key file %s', path) end
+  local lines = parse(path, text or '')
   -- With a damaged recipient, nobody could read the new backups. It is part of the seed, so such a key counts as a wrong one.
   local seed = native.hash(lines.recipient, lines.signing)
   return { secret = lines.secret, recipient = lines.recipient, seed = seed, checksums = lines.checksums }

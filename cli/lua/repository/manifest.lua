@@ -54,7 +54,7 @@ function manifest.decode_all(lines, seed)
       if tonumber(m.flotilla_repository) ~= FORMAT then
         cli.fail(native.FAILED, 'the repository has format %s: use a newer version of flotilla', m.flotilla_repository)
       end
-      m.ms, m.rows, m.data, m.sums = tonumber(m.ms), tonumber(m.rows), stream_of(m.data), stream_of(m.sums)
+      for field, convert in pairs { ms = tonumber, rows = tonumber, data = stream_of, sums = stream_of } do m[field] = convert(m[field]) end
       all[m.name] = m
     end
   end

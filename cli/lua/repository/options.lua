@@ -30,7 +30,7 @@ function options.at(text)
   if not text or text == 'now' then return math.huge end
   if text:find '^%-' then return native.describe_process().now_ms - ms_of('at', text:sub(2)) end
   local ms = native.parse_time(text) or cli.usage('--at must be a time like 2026-01-02T03:04:05Z, or an age like -2d; not "%s"', text)
-  return ms
+  return assert(ms)
 end
 
 ---@class repository.RunOptions

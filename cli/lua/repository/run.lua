@@ -75,7 +75,7 @@ local function upload(repo, wanted, cluster)
   backup.name, backup.cluster, backup.parent = name, cluster, backup.is_incremental and base and base.name or nil
   backup.sums = checksums and native.write_stream(
     { path = path .. '.sums', file_bytes = wanted.file_bytes, recipient = native.recipient(native.hash('encryption', checksums)) },
-    backup.sums)
+    backup.row_sums)
   local damage = native.find_damage(repo:stream(backup, 'data'))
   if damage then cli.fail(native.FAILED, '%s does not return what was written (%s): check the storage', repo.place.name, damage) end
   return backup
