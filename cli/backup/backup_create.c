@@ -57,6 +57,10 @@ static err_t write_target(void *user, struct bytes bytes, struct err *e)
 {
     const struct target *t = user;
     err_t rc = backup_disk_check(&t->disk, t->name, bytes.len, e);
+    if (rc != ERR_OK && t->sealed != NULL && t->disk.store == 0)
+        return err_set(e, rc,
+                       "the disk of %s is nearly full: add space, or run flotilla backup prune",
+                       t->name);
     if (rc != ERR_OK)
         return rc;
     if (t->sealed != NULL)

@@ -53,7 +53,8 @@ end
 local function choose(repo, at)
   local first = repo.backups[1] or cli.fail(cli.NO, '%s has no backup yet: `flotilla backup run` makes one', repo.place.name)
   local last, good = catalog.at(repo.backups, options.at(at))
-  return last or cli.fail(cli.NO, 'no backup is that old: the first is of %s', native.print_time(first.ms)), good
+  if not last then cli.fail(cli.NO, 'no backup is that old: the first is of %s', native.print_time(first.ms)) end
+  return assert(last), good
 end
 
 ---@param repo repository.Contents
