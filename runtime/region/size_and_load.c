@@ -17,8 +17,7 @@
  *   after CHECK_NS       a half added or removed          a half written
  *   when it is quiet     an eighth added or removed       an eighth written or deleted
  *
- * So steps that replace values by others of the same size cause none. Growth causes none for a second per 64 MB of the
- * last measurement: the last region of a restore outgrows its splits, and would be read without a pause.
+ * So steps that replace values by others of the same size cause none.
  *
  * A store measures only the regions that it leads, one at a time, in a lane of its own. kept_sizes.c passes the result
  * on to the followers and to the next start. */
@@ -32,7 +31,7 @@
 
 #define CHECK_NS    (15 * SECOND)
 #define SHORTAGE_NS (10 * SECOND) /* without measurements after a shortage */
-enum { GROWTH_DIVISOR = 8, PAUSE_NS_PER_BYTE = 16 };
+enum { GROWTH_DIVISOR = 8 };
 static const double RATE_MIN = 0.01;   /* requests per second; lower rates are treated as 0 */
 static const double QUIET_MAX = 10;    /* a region with fewer writes per second is quiet */
 static const double SHARE_MIN = 0.001; /* of a region's requests; a zone with less is forgotten */
@@ -78,10 +77,8 @@ static uint64_t part_of(const struct region *r, unsigned divisor)
 static bool needs_measurement(const struct region *r)
 {
     const struct region_load *load = &r->load;
-    bool has_paused =
-        env_now(r->rs->env) - load->measured_ns >= load->size.bytes * PAUSE_NS_PER_BYTE;
     bool has_other_size = (uint64_t)llabs(load->since.bytes) > part_of(r, 2) ||
-                          (has_paused && estimated_growth(load) > part_of(r, GROWTH_DIVISOR));
+                          estimated_growth(load) > part_of(r, GROWTH_DIVISOR);
     bool had_many_writes = load->since.shifted > load->size.bytes / GROWTH_DIVISOR ||
                            load->since.other_commands > load->size.keys / GROWTH_DIVISOR ||
                            load->since.other_bytes > part_of(r, GROWTH_DIVISOR);
