@@ -48,6 +48,12 @@ static size_t count_files(const struct erasure *x)
                                           x->part.end);
 }
 
+static bool flush(struct storage *store, struct err *e)
+{
+    store->erase.flush_failed = storage_make_durable(store, e) != ERR_OK;
+    return !store->erase.flush_failed;
+}
+
 /* Writes the tombstone, and drops some of the files. ERR_UNAVAILABLE: another call may drop more. */
 static err_t erase(const struct erasure *x, struct err *e)
 {
@@ -57,7 +63,7 @@ static err_t erase(const struct erasure *x, struct err *e)
     if (files == 0)
         return rc;
     /* a backup that begins later sees the tombstone */
-    if (x->store->erase.backups > 0 || storage_make_durable(x->store, e) != ERR_OK)
+    if (x->store->erase.backups > 0 || !flush(x->store, e))
         return ERR_UNAVAILABLE;
     /* files that are being compacted stay */
     for (size_t drops = 0, before = SIZE_MAX; rc == ERR_OK && files > 0 && files < before;
@@ -132,6 +138,9 @@ static err_t erase_up_to_first_row(struct erasure x, struct err *e)
     struct buf first = { 0 };
     if (count_files(&x) == 0)
         return ERR_OK;
+    /* another tombstone would only slow reads down, and empty the cache of rows */
+    if (x.store->erase.flush_failed && !flush(x.store, e))
+        return ERR_UNAVAILABLE;
     x.store->erase.unwritten = x.ns; /* before the scan, which sees all earlier writes */
     err_t rc = find_key_after(x.store, &x.part, /* bytes */ 1, &first, e);
     if (first.len > 0)

@@ -147,6 +147,32 @@ TEST(a_late_write_to_a_dropped_namespace_stays_as_on_the_other_replicas)
     with_40_keys(write_before_files_go);
 }
 
+static err_t flush_without_room(struct engine *engine, struct err *e)
+{
+    (void)engine;
+    return err_set(e, ERR_DISK_FULL, "no room to flush");
+}
+
+static void clear_without_room(struct storage *store)
+{
+    struct engine_ops ops = engine_rocks;
+    ops.flush = flush_without_room;
+    store->ops = &ops;
+    apply_on_keys(store, COMMAND_CLEAR, 0, 40);
+    store_erase_cleared(store);
+    uint64_t batch = storage_batch(store);
+    store_erase_cleared(store);
+    store->ops = &engine_rocks;
+    CHECK_EQ(storage_batch(store), batch);
+    store_erase_cleared(store);
+    CHECK_EQ(count_files(store, 0, 40), 0);
+}
+
+TEST(a_tombstone_is_not_repeated_while_it_cannot_be_flushed)
+{
+    with_40_keys(clear_without_room);
+}
+
 static struct command random_command(struct prng *prng, struct buf *body)
 {
     static const enum command_kind kinds[] = { COMMAND_CLEAR, COMMAND_RAW_PUT, COMMAND_CAS,

@@ -99,6 +99,7 @@ struct storage {
         _Atomic uint32_t cleared[STORE_CLEARED_MAX];
         _Atomic uint32_t
             unwritten;        /* a namespace; becomes 0 when a command may have written to it */
+        bool flush_failed;    /* the last tombstone may not be durable */
     } erase;                  /* store_erase.c */
     struct env_budget budget; /* if the engine has none */
 
