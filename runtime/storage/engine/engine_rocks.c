@@ -53,6 +53,7 @@ struct engine_iter {
     bool empty;            /* the end key is "": no key is before it */
     uint64_t bytes; /* of the rows so far; added to `read_bytes` at the end, unless that is NULL */
     _Atomic uint64_t *read_bytes;
+    struct rocks_probe probe;
     bool begun, ended;
     int read_errno;     /* of the last step; 0: none */
     bool error_checked; /* the caller has called iter_error(), as it must after the end */
@@ -214,6 +215,7 @@ static void rocks_close(struct engine *engine)
     rocksdb_writeoptions_destroy(engine->probing);
     rocksdb_writeoptions_destroy(engine->writing);
     engine_rocks_caches_free(&engine->caches);
+    engine_rocks_edges_free(&engine->edges);
     env_lock_free(engine->lock);
     free(engine->path);
     free(engine);
@@ -325,6 +327,8 @@ err_t engine_rocks_open_with(struct env *env, const struct engine_config *config
         rocks_close(engine);
         return err_wrap(e, rc, "could not open the engine at \"%s\"", config->path);
     }
+    if (!test_options->without_tick)
+        engine_rocks_edges_set(engine, rocksdb_livefiles(engine->db));
     atomic_store(&engine->last, last);
     *ret = engine;
     return ERR_OK;
@@ -619,6 +623,7 @@ static err_t iter_open(struct engine *engine, const struct engine_snapshot *snap
         return err_set(e, ERR_NOMEM, "no memory for a scan");
     }
     iter->down = down;
+    iter->probe = (struct rocks_probe){ .engine = engine, .family = family, .down = down };
     iter->empty = end.data != NULL && end.len == 0;
     iter->reading = must_have(rocksdb_readoptions_create());
     rocksdb_readoptions_set_background_purge_on_iterator_cleanup(iter->reading, 1);
@@ -674,6 +679,7 @@ static void seek_first(struct engine_iter *iter)
     /* This is done here and not in iter_open(), because the setting is per thread, and another thread may have opened
      * the scan. */
     disable_perf_counters();
+    engine_rocks_probe_from(&iter->probe, buf_bytes(iter->down ? &iter->end : &iter->start));
     if (iter->down)
         rocksdb_iter_seek_to_last(iter->rows); /* the last row before the upper bound */
     else
@@ -694,6 +700,9 @@ static bool rocks_iter_next(struct engine_iter *iter, struct bytes *key, struct 
     iter->begun = true;
     iter->read_errno = engine_rocks_read_errno();
     if (iter->empty || iter->read_errno != 0 || !rocksdb_iter_valid(iter->rows)) {
+        if (!iter->empty)
+            (void)engine_rocks_probe_to(&iter->probe,
+                                        buf_bytes(iter->down ? &iter->start : &iter->end));
         iter->ended = true;
         return false;
     }
@@ -703,7 +712,8 @@ static bool rocks_iter_next(struct engine_iter *iter, struct bytes *key, struct 
     data = rocksdb_iter_value(iter->rows, &len);
     *value = bytes_from(data, len);
     iter->bytes += key->len + len;
-    return true;
+    iter->ended = !engine_rocks_probe_to(&iter->probe, *key);
+    return !iter->ended;
 }
 
 static err_t rocks_iter_error(struct engine_iter *iter, struct err *e)
@@ -711,6 +721,8 @@ static err_t rocks_iter_error(struct engine_iter *iter, struct err *e)
     char *text = NULL;
     iter->error_checked = true;
     rocksdb_iter_get_error(iter->rows, &text);
+    if (text == NULL && iter->probe.error != NULL)
+        text = must_strdup(iter->probe.error);
     if (text == NULL && iter->read_errno != 0)
         return err_set(e, iter->read_errno == EIO ? ERR_IO : ERR_RESOURCE_EXHAUSTED,
                        "a scan ended early: %s", strerror(iter->read_errno));
@@ -741,6 +753,8 @@ static void rocks_iter_close(struct engine_iter *iter)
     rocksdb_readoptions_destroy(iter->reading);
     buf_free(&iter->start);
     buf_free(&iter->end);
+    buf_free(&iter->probe.edge);
+    rocksdb_free(iter->probe.error);
     free(iter);
 }
 

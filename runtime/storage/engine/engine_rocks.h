@@ -54,10 +54,19 @@ struct rocks_released {
     _Atomic uint64_t stamp;
 };
 
+/* The keys at which scans enter the next file of a level. They are sorted, and point into `files`. */
+struct rocks_edges {
+    const rocksdb_livefiles_t *files;
+    struct rocks_edge_keys {
+        struct bytes *items;
+        size_t count;
+    } up[ENGINE_FAMILIES], down[ENGINE_FAMILIES];
+};
+
 struct engine {
     struct engine_front front;
     struct env *env;
-    struct env_lock *lock; /* for waiting, in pause_for() */
+    struct env_lock *lock; /* for `edges`, and for waiting in pause_for() */
     rocksdb_t *db;
     /* known families in the order of enum engine_family, then unknown ones */
     rocksdb_column_family_handle_t **handles;
@@ -78,6 +87,7 @@ struct engine {
     char *path;
     struct rocks_caches caches;
     struct rocks_space space;
+    struct rocks_edges edges;
     struct rocks_released released[ROCKS_RELEASED_MAX];
 };
 
@@ -93,6 +103,26 @@ err_t engine_rocks_error(struct err *e, char *text, const char *what);
 /* If an iterator of RocksDB 7.8 cannot open or read the next file of a level, it goes on without that level, and
  * reports nothing (fixed in 8.7). So clear errno before its steps. Returns errno if it shows such a failure, or 0. */
 int engine_rocks_read_errno(void);
+
+/* ---- engine_rocks_edges.c ---- */
+
+/* Takes over `files`. One thread at a time. */
+void engine_rocks_edges_set(struct engine *engine, const rocksdb_livefiles_t *files);
+void engine_rocks_edges_free(struct rocks_edges *edges);
+
+/* Follows one scan, which frees `edge` and `error`. */
+struct rocks_probe {
+    struct engine *engine;
+    enum engine_family family;
+    bool down;
+    struct buf edge; /* the next one; empty: none */
+    char *error;     /* from RocksDB; NULL: none */
+};
+
+/* The scan begins at `key`; empty: it has no bound. */
+void engine_rocks_probe_from(struct rocks_probe *p, struct bytes key);
+/* The scan has reached `key`; empty: the end of the family. Returns false if it may have missed rows. */
+bool engine_rocks_probe_to(struct rocks_probe *p, struct bytes key);
 
 /* ---- engine_rocks_files.c: as in struct engine_ops ---- */
 

@@ -602,7 +602,7 @@ void engine_rocks_reclaim(struct engine *engine, struct engine_reclaim *r)
         r->full = moves_files ? ENGINE_FULL_RUNNING : ENGINE_FULL_NONE;
     }
     engine_rocks_ranges_free(&surveyed.ranges);
-    rocksdb_livefiles_destroy(all);
+    engine_rocks_edges_set(engine, all);
     if (flush && has_room(engine, /* beside the memtables */ 0, r))
         (void)!engine_rocks_request_flush(engine, NULL); /* the next call tries again */
 }

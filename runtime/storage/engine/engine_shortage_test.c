@@ -5,6 +5,7 @@
 
 #include <errno.h>
 #include <fcntl.h>
+#include <rocksdb/c.h>
 #include <stdarg.h>
 #include <stdatomic.h>
 #include <sys/prctl.h>
@@ -14,6 +15,7 @@
 #include <unistd.h>
 
 #include "base/must.h"
+#include "base/prng.h"
 #include "env/env_ops.h"
 #include "uv/world.h"
 
@@ -267,12 +269,12 @@ static void ingest_row(struct engine *engine, const char *dir, uint8_t key)
 {
     char *path = must_format("%s/copy", dir);
     struct engine_file *file;
+    (void)unlink(path);
     must(engine_rocks.file_new(engine, path, &file, NULL));
     must(engine_rocks.file_put(file, bytes_from(&key, 1), BYTES("v"), NULL));
     must(engine_rocks.file_finish(file, NULL));
     engine_rocks.file_free(file);
     must(engine_rocks.ingest(engine, ENGINE_DEFAULT, path, NULL));
-    CHECK_EQ(unlink(path), 0);
     free(path);
 }
 
@@ -299,6 +301,55 @@ TEST(a_scan_that_cannot_open_its_next_file_fails)
         CHECK_EQ(engine_rocks.iter_error(iter, NULL), ERR_RESOURCE_EXHAUSTED);
         engine_rocks.iter_close(iter);
     }
+    engine_rocks.close(engine);
+    subject_free(&subject);
+}
+
+/* Changes the first byte of the file that ingest_row() has left, to which the engine has a hard link. */
+static void damage_ingested(const char *dir)
+{
+    char *path = must_format("%s/copy", dir);
+    FILE *file = must_have(fopen(path, "r+"));
+    fputc(0xff, file);
+    CHECK_EQ(fclose(file), 0);
+    free(path);
+}
+
+static void check_scans(struct engine *engine, struct bytes start, struct bytes end, err_t want)
+{
+    for (unsigned down = 0; down < 2; down++) {
+        struct engine_iter *iter;
+        struct bytes key, value;
+        unsigned rows = 0;
+        must((down ? engine_rocks.scan_down : engine_rocks.scan)(engine, ENGINE_DEFAULT, start, end,
+                                                                 &iter, NULL));
+        while (engine_rocks.iter_next(iter, &key, &value))
+            rows++;
+        CHECK_EQ(engine_rocks.iter_error(iter, NULL), want);
+        CHECK(rows <= 3); /* none from beyond the damage */
+        engine_rocks.iter_close(iter);
+    }
+}
+
+TEST(a_scan_whose_next_file_is_damaged_fails)
+{
+    struct engine_subject subject = subject_new();
+    struct engine_config config = { .path = subject.dir, .create = true };
+    struct engine *engine;
+    struct bytes none = { 0 };
+    must(engine_rocks.open(subject.env, &config, &engine, NULL));
+    for (const char *key = "abcefgd"; *key != 0; key++)
+        ingest_row(engine, subject.dir, (uint8_t)*key);
+    engine_rocks.reclaim(engine, &(struct engine_reclaim){ 0 });
+    damage_ingested(subject.dir);
+    check_scans(engine, none, none, ERR_CORRUPTION);
+    engine_rocks.close(engine);
+    must(engine_rocks.open(subject.env, &config, &engine, NULL));
+    ingest_row(engine, subject.dir, 'a'); /* into another level, in which the scans could go on */
+    ingest_row(engine, subject.dir, 'g');
+    check_scans(engine, BYTES("a"), BYTES("z"), ERR_CORRUPTION);
+    check_scans(engine, none, BYTES("c"), ERR_OK);
+    check_scans(engine, BYTES("f"), none, ERR_OK);
     engine_rocks.close(engine);
     subject_free(&subject);
 }
