@@ -123,12 +123,11 @@ static int by_last_key(const void *a, const void *b)
                          ((const struct garbage_file *)b)->largest);
 }
 
-/* Counts the files within the range. Sets `last` to the last key of the first few: the thread that deletes files also
- * flushes, so it must not get thousands at once. RocksDB drops no files of level 0. */
+/* Counts the files within the range. Sets `last` to the last key of the first `few`. RocksDB drops no files of
+ * level 0. */
 static size_t find_files(struct engine *engine, enum engine_family family, struct bytes start,
-                         struct bytes end, struct buf *last)
+                         struct bytes end, size_t few, struct buf *last)
 {
-    enum { FEW = 16 };
     const rocksdb_livefiles_t *all = rocksdb_livefiles(engine->db);
     struct garbage_tree tree = engine_rocks_tree(engine, family, all);
     size_t count = 0;
@@ -138,7 +137,7 @@ static size_t find_files(struct engine *engine, enum engine_family family, struc
             tree.files[count++] = *f;
     if (count > 0 && last != NULL) {
         qsort(tree.files, count, sizeof *tree.files, by_last_key);
-        must_append(last, tree.files[(count < FEW ? count : FEW) - 1].largest);
+        must_append(last, tree.files[(count < few ? count : few) - 1].largest);
     }
     free(tree.files);
     rocksdb_livefiles_destroy(all);
@@ -148,18 +147,18 @@ static size_t find_files(struct engine *engine, enum engine_family family, struc
 size_t engine_rocks_files_within(struct engine *engine, enum engine_family family,
                                  struct bytes start, struct bytes end)
 {
-    return find_files(engine, family, start, end, /* last */ NULL);
+    return find_files(engine, family, start, end, /* few */ 0, /* last */ NULL);
 }
 
 /* RocksDB includes the end of the range that it is given, so it gets `last`, which is below `end`. That spares the row
  * at `end`, and the file of the range tombstone, which reaches up to `end`. */
-err_t engine_rocks_drop_files(struct engine *engine, enum engine_family family, struct bytes start,
-                              struct bytes end, struct err *e)
+static err_t drop_first(struct engine *engine, enum engine_family family, struct bytes start,
+                        struct bytes end, size_t few, size_t *found, struct err *e)
 {
     struct buf last = { 0 };
     struct engine_iter *holder = NULL; /* leaves the slow unlink() to a thread of RocksDB */
     char *text = NULL;
-    (void)find_files(engine, family, start, end, &last);
+    *found = find_files(engine, family, start, end, few, &last);
     if (last.len > 0 && engine_rocks.scan(engine, family, start, end, &holder, NULL) == ERR_OK)
         rocksdb_delete_file_in_range_cf(engine->db, engine->handles[family],
                                         (const char *)start.data, start.len,
@@ -167,4 +166,18 @@ err_t engine_rocks_drop_files(struct engine *engine, enum engine_family family, 
     engine_rocks.iter_close(holder);
     buf_free(&last);
     return text == NULL ? ERR_OK : engine_rocks_error(e, text, "could not delete data files");
+}
+
+/* The thread that deletes files also flushes, so it must not get thousands at once. But the first few stay if they are
+ * being compacted. */
+err_t engine_rocks_drop_files(struct engine *engine, enum engine_family family, struct bytes start,
+                              struct bytes end, struct err *e)
+{
+    enum { FEW = 16 };
+    for (size_t few = FEW, found;; few *= 2) {
+        err_t rc = drop_first(engine, family, start, end, few, &found, e);
+        if (rc != ERR_OK || few >= found ||
+            engine_rocks_files_within(engine, family, start, end) < found)
+            return rc;
+    }
 }

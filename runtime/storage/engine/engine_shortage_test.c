@@ -354,6 +354,74 @@ TEST(a_scan_whose_next_file_is_damaged_fails)
     subject_free(&subject);
 }
 
+enum { COMPACTED_FILES = 20 };
+
+/* Replaces RocksDB's function: spares the first files, as if they were being compacted. */
+__typeof__(rocksdb_delete_file_in_range_cf) __wrap_rocksdb_delete_file_in_range_cf;
+void __wrap_rocksdb_delete_file_in_range_cf(rocksdb_t *db,
+                                            rocksdb_column_family_handle_t *column_family,
+                                            const char *start_key, size_t start_key_len,
+                                            const char *limit_key, size_t limit_key_len,
+                                            char **errptr)
+{
+    const char first = COMPACTED_FILES;
+    (void)column_family, (void)start_key, (void)start_key_len;
+    if (*limit_key >= first)
+        rocksdb_delete_file_in_range(db, &first, 1, limit_key, limit_key_len, errptr);
+}
+
+TEST(files_behind_those_of_a_compaction_are_dropped)
+{
+    struct engine_subject subject = subject_new();
+    struct engine_config config = { .path = subject.dir, .create = true };
+    struct engine *engine;
+    must(engine_rocks.open(subject.env, &config, &engine, NULL));
+    for (uint8_t key = 0; key < COMPACTED_FILES + 2; key++)
+        ingest_row(engine, subject.dir, key);
+    for (unsigned calls = 0; calls < 2; calls++) /* the second one can drop nothing */
+        must(engine_rocks.drop_files(engine, ENGINE_DEFAULT, BYTES(""), BYTES("z"), NULL));
+    CHECK_EQ(engine_rocks.files_within(engine, ENGINE_DEFAULT, BYTES(""), BYTES("z")),
+             COMPACTED_FILES);
+    engine_rocks.close(engine);
+    subject_free(&subject);
+}
+
+/* Debian's RocksDB aborts if it uses a file again after an error. */
+TEST(a_data_file_without_room_is_an_error)
+{
+    static const unsigned counts[] = { 1, 1010, 1022, 1030, 3000 }; /* around its buffer of 1 MiB */
+    struct engine_subject subject = subject_new();
+    struct engine_config config = { .path = subject.dir, .create = true };
+    char *path = must_format("%s/copy", subject.dir), key[16];
+    uint64_t value[VALUE_BYTES / 8];
+    struct engine *engine;
+    struct engine_file *file;
+    struct prng prng;
+    prng_seed(&prng, 1);
+    must(engine_rocks.open(subject.env, &config, &engine, NULL));
+    for (size_t round = 0; round < 2 * sizeof counts / sizeof *counts; round++) {
+        err_t rc = engine_rocks.file_new(engine, path, &file, NULL);
+        shortage = NO_SPACE;
+        for (unsigned n = 0; n < counts[round / 2] && rc == ERR_OK; n++) {
+            for (size_t i = 0; i < VALUE_BYTES / 8; i++)
+                value[i] = prng_u64(&prng);
+            snprintf(key, sizeof key, "%08u", n);
+            rc = engine_rocks.file_put(file, bytes_from(key, 8), bytes_from(value, sizeof value),
+                                       NULL);
+        }
+        bool is_given_up = round % 2 == 1;
+        if (rc == ERR_OK && !is_given_up)
+            rc = engine_rocks.file_finish(file, NULL);
+        engine_rocks.file_free(file);
+        shortage = NO_SHORTAGE;
+        CHECK(is_given_up || err_is_shortage(rc));
+        (void)unlink(path);
+    }
+    engine_rocks.close(engine);
+    subject_free(&subject);
+    free(path);
+}
+
 /* Replaces the environment's disk_free(): reports a full disk, although RocksDB can still write. */
 static err_t report_no_free_space(struct env *env, const char *path, uint64_t *available,
                                   uint64_t *total, struct err *e)
