@@ -5,6 +5,7 @@
 
 #include <errno.h>
 #include <fcntl.h>
+#include <rocksdb/c.h>
 #include <stdarg.h>
 #include <stdatomic.h>
 #include <sys/prctl.h>
@@ -14,6 +15,7 @@
 #include <unistd.h>
 
 #include "base/must.h"
+#include "base/prng.h"
 #include "env/env_ops.h"
 #include "uv/world.h"
 
@@ -267,12 +269,12 @@ static void ingest_row(struct engine *engine, const char *dir, uint8_t key)
 {
     char *path = must_format("%s/copy", dir);
     struct engine_file *file;
+    (void)unlink(path);
     must(engine_rocks.file_new(engine, path, &file, NULL));
     must(engine_rocks.file_put(file, bytes_from(&key, 1), BYTES("v"), NULL));
     must(engine_rocks.file_finish(file, NULL));
     engine_rocks.file_free(file);
     must(engine_rocks.ingest(engine, ENGINE_DEFAULT, path, NULL));
-    CHECK_EQ(unlink(path), 0);
     free(path);
 }
 
@@ -301,6 +303,123 @@ TEST(a_scan_that_cannot_open_its_next_file_fails)
     }
     engine_rocks.close(engine);
     subject_free(&subject);
+}
+
+/* Changes the first byte of the file that ingest_row() has left, to which the engine has a hard link. */
+static void damage_ingested(const char *dir)
+{
+    char *path = must_format("%s/copy", dir);
+    FILE *file = must_have(fopen(path, "r+"));
+    fputc(0xff, file);
+    CHECK_EQ(fclose(file), 0);
+    free(path);
+}
+
+static void check_scans(struct engine *engine, struct bytes start, struct bytes end, err_t want)
+{
+    for (unsigned down = 0; down < 2; down++) {
+        struct engine_iter *iter;
+        struct bytes key, value;
+        unsigned rows = 0;
+        must((down ? engine_rocks.scan_down : engine_rocks.scan)(engine, ENGINE_DEFAULT, start, end,
+                                                                 &iter, NULL));
+        while (engine_rocks.iter_next(iter, &key, &value))
+            rows++;
+        CHECK_EQ(engine_rocks.iter_error(iter, NULL), want);
+        CHECK(rows <= 3); /* none from beyond the damage */
+        engine_rocks.iter_close(iter);
+    }
+}
+
+TEST(a_scan_whose_next_file_is_damaged_fails)
+{
+    struct engine_subject subject = subject_new();
+    struct engine_config config = { .path = subject.dir, .create = true };
+    struct engine *engine;
+    struct bytes none = { 0 };
+    must(engine_rocks.open(subject.env, &config, &engine, NULL));
+    for (const char *key = "abcefgd"; *key != 0; key++)
+        ingest_row(engine, subject.dir, (uint8_t)*key);
+    engine_rocks.reclaim(engine, &(struct engine_reclaim){ 0 });
+    damage_ingested(subject.dir);
+    check_scans(engine, none, none, ERR_CORRUPTION);
+    engine_rocks.close(engine);
+    must(engine_rocks.open(subject.env, &config, &engine, NULL));
+    ingest_row(engine, subject.dir, 'a'); /* into another level, in which the scans could go on */
+    ingest_row(engine, subject.dir, 'g');
+    check_scans(engine, BYTES("a"), BYTES("z"), ERR_CORRUPTION);
+    check_scans(engine, none, BYTES("c"), ERR_OK);
+    check_scans(engine, BYTES("f"), none, ERR_OK);
+    engine_rocks.close(engine);
+    subject_free(&subject);
+}
+
+enum { COMPACTED_FILES = 20 };
+
+/* Replaces RocksDB's function: spares the first files, as if they were being compacted. */
+__typeof__(rocksdb_delete_file_in_range_cf) __wrap_rocksdb_delete_file_in_range_cf;
+void __wrap_rocksdb_delete_file_in_range_cf(rocksdb_t *db,
+                                            rocksdb_column_family_handle_t *column_family,
+                                            const char *start_key, size_t start_key_len,
+                                            const char *limit_key, size_t limit_key_len,
+                                            char **errptr)
+{
+    const char first = COMPACTED_FILES;
+    (void)column_family, (void)start_key, (void)start_key_len;
+    if (*limit_key >= first)
+        rocksdb_delete_file_in_range(db, &first, 1, limit_key, limit_key_len, errptr);
+}
+
+TEST(files_behind_those_of_a_compaction_are_dropped)
+{
+    struct engine_subject subject = subject_new();
+    struct engine_config config = { .path = subject.dir, .create = true };
+    struct engine *engine;
+    must(engine_rocks.open(subject.env, &config, &engine, NULL));
+    for (uint8_t key = 0; key < COMPACTED_FILES + 2; key++)
+        ingest_row(engine, subject.dir, key);
+    for (unsigned calls = 0; calls < 2; calls++) /* the second one can drop nothing */
+        must(engine_rocks.drop_files(engine, ENGINE_DEFAULT, BYTES(""), BYTES("z"), NULL));
+    CHECK_EQ(engine_rocks.files_within(engine, ENGINE_DEFAULT, BYTES(""), BYTES("z")),
+             COMPACTED_FILES);
+    engine_rocks.close(engine);
+    subject_free(&subject);
+}
+
+/* Debian's RocksDB aborts if it uses a file again after an error. */
+TEST(a_data_file_without_room_is_an_error)
+{
+    static const unsigned counts[] = { 1, 1010, 1022, 1030, 3000 }; /* around its buffer of 1 MiB */
+    struct engine_subject subject = subject_new();
+    struct engine_config config = { .path = subject.dir, .create = true };
+    char *path = must_format("%s/copy", subject.dir), key[16];
+    uint64_t value[VALUE_BYTES / 8];
+    struct engine *engine;
+    struct engine_file *file;
+    struct prng prng;
+    prng_seed(&prng, 1);
+    must(engine_rocks.open(subject.env, &config, &engine, NULL));
+    for (size_t round = 0; round < 2 * sizeof counts / sizeof *counts; round++) {
+        err_t rc = engine_rocks.file_new(engine, path, &file, NULL);
+        shortage = NO_SPACE;
+        for (unsigned n = 0; n < counts[round / 2] && rc == ERR_OK; n++) {
+            for (size_t i = 0; i < VALUE_BYTES / 8; i++)
+                value[i] = prng_u64(&prng);
+            snprintf(key, sizeof key, "%08u", n);
+            rc = engine_rocks.file_put(file, bytes_from(key, 8), bytes_from(value, sizeof value),
+                                       NULL);
+        }
+        bool is_given_up = round % 2 == 1;
+        if (rc == ERR_OK && !is_given_up)
+            rc = engine_rocks.file_finish(file, NULL);
+        engine_rocks.file_free(file);
+        shortage = NO_SHORTAGE;
+        CHECK(is_given_up || err_is_shortage(rc));
+        (void)unlink(path);
+    }
+    engine_rocks.close(engine);
+    subject_free(&subject);
+    free(path);
 }
 
 /* Replaces the environment's disk_free(): reports a full disk, although RocksDB can still write. */
