@@ -109,10 +109,10 @@ end
 ---@param ... any
 function jobs.every(tx, key, period, procedure, ...)
   if type(key) ~= 'string' then error("write jobs.every(tx, 'key', '1m', 'procedure')", 0) end
-  local at = tx.now
-  if type(period) == 'table' then period, at = period[1], period.at end
+  local delay, at = period, tx.now
+  if type(period) == 'table' then delay, at = period[1], period.at end
   if type(at) ~= 'number' or at % 1 ~= 0 then error("a period with a time is { '24h', at = TIME }, with a time like tx.now", 0) end
-  local period_ms = native.milliseconds(period --[[@as number|string]])
+  local period_ms = native.milliseconds(delay --[[@as number|string]])
   if period_ms == 0 then error('a period must be above 0', 0) end
   check_procedure(procedure)
   native.schedule(tx, key, period_ms - (tx.now - at) % period_ms, '.every', procedure, period_ms, at, key, ...)
