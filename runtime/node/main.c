@@ -512,10 +512,11 @@ static void warn_about_memory_limit(const struct process *p)
             logger_u64("memory_bytes", memory_bytes), logger_u64("machine_bytes", machine_bytes));
 }
 
-/* Huge pages that are used only in part cost about 25 MiB, for which a small node has no room. */
+/* Huge pages that are used only in part cost about 25 MiB, for which a small node has no room. Where a page
+ * has 64 KiB instead of 4, a huge one has 512 MiB instead of 2, so there they are never used. */
 static void choose_page_size(const struct config *c)
 {
-    if (c->memory_bytes < 256 << 20)
+    if (c->memory_bytes < 256 << 20 || getpagesize() > 4 << 10)
         (void)prctl(PR_SET_THP_DISABLE, 1L, 0L, 0L, 0L);
 }
 
