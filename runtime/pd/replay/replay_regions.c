@@ -91,7 +91,7 @@ static struct bytes key_between(struct bytes low, struct bytes high, double frac
     bool to_the_end = same < NAMESPACE; /* of the namespace */
     double from = 0, to = 0;
     same = to_the_end ? NAMESPACE : same;
-    for (size_t i = same; i < same + DIGITS; i++) {
+    for (size_t i = same; i - same < DIGITS; i++) {
         from = from * 256 + (i < low.len ? low.data[i] : 0);
         to = to * 256 + (to_the_end ? 255 : i < high.len ? high.data[i] : 0);
     }
