@@ -20,6 +20,10 @@ set(CMAKE_C_FLAGS_RELEASE "-O2 -g1") # enough for backtraces and profiles
 if(CMAKE_C_COMPILER_ID STREQUAL "GNU" AND CMAKE_SYSTEM_PROCESSOR STREQUAL "x86_64")
   string(APPEND CMAKE_C_FLAGS_RELEASE " -mstringop-strategy=libcall")
 endif()
+# A fused multiplication and addition rounds once instead of twice. A seed of the simulators must give one result everywhere.
+if(NOT CMAKE_SYSTEM_PROCESSOR STREQUAL "x86_64")
+  add_compile_options(-ffp-contract=off)
+endif()
 set(CMAKE_C_FLAGS_RELWITHDEBINFO "-O2 -g")
 # Line numbers are enough for the reports of sanitizers. For a debugger: cmake --preset dev -DFLOTILLA_DEBUG_FLAGS=-g
 set(FLOTILLA_DEBUG_FLAGS "-O1 -g1" CACHE STRING "optimisation and debug information of the build type Debug")
