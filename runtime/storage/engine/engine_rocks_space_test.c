@@ -216,7 +216,8 @@ TEST(a_deleted_range_frees_its_space_also_after_a_restart_or_a_snapshot)
             free_bytes = 6 * MIB;
             db.reclaim.disk_full = true;
         }
-        CHECK(file_bytes(&db) > 10 * MIB);
+        /* RocksDB 9 may have compacted the range by itself after the flush. */
+        CHECK(how == RESTART || file_bytes(&db) > 10 * MIB);
         run_seconds(&db, 20);
         CHECK(file_bytes(&db) > 200 * 1000 && file_bytes(&db) < MIB);
         CHECK_EQ(db.engine->space.ranges_waited, 0);
