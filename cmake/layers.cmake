@@ -62,5 +62,11 @@ function(add_layer name)
     add_test(NAME ${name}.${t} COMMAND ${name}_${t})
     set_tests_properties(${name}.${t} PROPERTIES LABELS unit TIMEOUT 240 SKIP_RETURN_CODE 77
                          ENVIRONMENT "FLOTILLA_SOURCE=${CMAKE_SOURCE_DIR}")
+    if(CMAKE_CROSSCOMPILING_EMULATOR)
+      list(GET CMAKE_CROSSCOMPILING_EMULATOR 0 emulator)
+      target_compile_definitions(${name}_${t} PRIVATE EMULATOR="${emulator}")
+      set_tests_properties(${name}.${t} PROPERTIES TIMEOUT 2400)
+      set_property(TEST ${name}.${t} APPEND PROPERTY ENVIRONMENT QEMU_CPU=${QEMU_CPU}) # for its children
+    endif()
   endforeach()
 endfunction()

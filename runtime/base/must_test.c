@@ -50,7 +50,8 @@ TEST(must_names_the_function_and_aborts)
     CHECK_EQ(waitpid(child, &status, 0), child);
     CHECK(WIFSIGNALED(status) && WTERMSIG(status) == SIGABRT);
     CHECK(read(ends[0], text, sizeof text - 1) > 0);
-    CHECK(strcmp(text, "flotilla: out of memory in run_out_of_memory()\n") == 0);
+    const char *line = "flotilla: out of memory in run_out_of_memory()\n";
+    CHECK(strncmp(text, line, strlen(line)) == 0); /* qemu-user adds a line */
     close(ends[0]);
 }
 

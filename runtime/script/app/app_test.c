@@ -14,7 +14,9 @@
 static const struct script_app_limits LIMITS = { .instructions = 1000000,
                                                  .memory_bytes = 32 << 20 };
 
-#if defined(__SANITIZE_ADDRESS__) || defined(__SANITIZE_THREAD__)
+#if defined(EMULATOR)
+enum { HOSTILE_MS_MAX = 25000 };
+#elif defined(__SANITIZE_ADDRESS__) || defined(__SANITIZE_THREAD__)
 enum { HOSTILE_MS_MAX = 2500 };
 #else
 enum { HOSTILE_MS_MAX = 250 };

@@ -15,7 +15,9 @@ enum {
     MEMORY = 32 << 20,
     INSTRUCTIONS = 2000000,
     CANCEL_AFTER_MS = 40,
-#if defined(__SANITIZE_ADDRESS__) || defined(__SANITIZE_THREAD__)
+#if defined(EMULATOR)
+    END_WITHIN_MS = 25000,
+#elif defined(__SANITIZE_ADDRESS__) || defined(__SANITIZE_THREAD__)
     END_WITHIN_MS = 2500, /* instrumented code is several times slower */
 #else
     END_WITHIN_MS = 250,
