@@ -11,6 +11,7 @@
 
 #include "engine_int.h"
 #include "uv/world.h"
+#include "testing/self.h"
 
 /* Returns the environment that all tests share. It is never closed. */
 static struct env *shared_env(void)
@@ -545,7 +546,7 @@ static pid_t spawn(const char *argument, const char *dir, int *output_fd)
         dup2(ends[1], STDOUT_FILENO);
         close(ends[0]);
         close(ends[1]);
-        execl("/proc/self/exe", "child", argument, dir, (char *)NULL);
+        exec_self(argument, dir);
         _exit(127);
     }
     close(ends[1]);

@@ -15,6 +15,7 @@
 
 #include "env/env_ops.h"
 #include "uv/world.h"
+#include "testing/self.h"
 
 enum {
     VALUE_BYTES = 1000,  /* bytes of a value */
@@ -186,7 +187,7 @@ static void run_child_with(enum shortage kind)
     pid_t pid = fork();
     CHECK(pid >= 0);
     if (pid == 0) {
-        execl("/proc/self/exe", "child", "--short", kind_text, subject.dir, (char *)NULL);
+        exec_self("--short", kind_text, subject.dir);
         _exit(127);
     }
     CHECK_EQ(waitpid(pid, &status, 0), pid);
