@@ -3,7 +3,9 @@
 #   docker build -f packaging/Dockerfile -t flotilla build/release/packages
 #
 # Variables and flags set the options of the node: docs/guides/containers.md.
-FROM debian:12-slim
+# BASE must be the release of Debian that has built the packages.
+ARG BASE=debian:12-slim
+FROM $BASE
 # The numbers of the user and the group are fixed: they own the files of the volume, and kubernetes.yaml names them.
 RUN --mount=type=bind,target=/packages \
     groupadd --system --gid 7700 flotilla && \

@@ -2,7 +2,7 @@
 # Installs the Debian packages that Flotilla needs and prints their names. Only the group npm downloads anything else:
 # the programs for Redis that Debian lacks, into build/npm.
 #
-#   scripts/deps.sh [build|test|package|bench|npm]...      default: build test
+#   scripts/deps.sh [build|test|package|bench|npm|platforms|tree|arm64]...      default: build test
 #
 # Run it as root or with the right to use sudo. If all packages are installed, it does nothing and needs no network.
 # On a machine without apt it only looks for the build tools; cmake/packages.cmake then looks for the libraries.
@@ -17,7 +17,7 @@ build=(
 # For the tests: clang, the linters, busted for the Lua specs, and programs that the tests call.
 test=(
     expect tzdata
-    clang clang-format clang-tidy libclang-rt-14-dev lld lua-busted lua-check lua-filesystem luarocks shellcheck
+    clang clang-format clang-tidy libclang-rt-dev lld lua-busted lua-check lua-filesystem luarocks shellcheck
     git curl jq openssl strace e2fsprogs mount util-linux procps
     python3 python3-pip python3-setuptools python3-wheel python3-gevent mypy flake8 # for the Python client
     python3-yaml # reads the files of examples/containers
@@ -28,6 +28,11 @@ test=(
 )
 package=(dpkg-dev file)
 bench=(jq redis-server redis-tools etcd-server golang-go golang-etcd-server-dev tarantool linux-perf)
+platforms=(debootstrap buildah systemd-container iproute2 jq procps)
+tree=(iproute2 jq curl openssl procps) # for the tests that platforms.sh runs in a tree
+# For a cross-build, after `dpkg --add-architecture arm64`. It replaces some libraries of the group build.
+arm64=(gcc-aarch64-linux-gnu qemu-user cmake ninja-build pkg-config protobuf-c-compiler luajit iproute2)
+for name in "${build[@]}"; do [[ $name != lib*-dev ]] || arm64+=("$name:arm64"); done
 npm=(bullmq@6.9.0 ioredis@6.2.0 redlock@4.2.0)
 
 install_from_npm() {
@@ -51,9 +56,12 @@ for group in "${groups[@]}"; do
     test) wanted+=("${test[@]}") ;;
     package) wanted+=("${package[@]}") ;;
     bench) wanted+=("${bench[@]}") ;;
+    platforms) wanted+=("${platforms[@]}") ;;
+    tree) wanted+=("${tree[@]}") ;;
+    arm64) wanted+=("${arm64[@]}") ;;
     npm) command -v npm >/dev/null || wanted+=(nodejs npm) ;;
     *)
-        echo "deps: unknown group \"$group\" (build, test, package, bench, npm)" >&2
+        echo "deps: unknown group \"$group\" (build, test, package, bench, npm, platforms, tree, arm64)" >&2
         exit 2
         ;;
     esac
