@@ -1,6 +1,7 @@
 /* The commands for repositories, and their way into Lua. */
 #include "repository.h"
 
+#include <stdlib.h>
 #include <sys/stat.h>
 
 #include "primitives.h"
@@ -31,6 +32,14 @@ int repository_run(struct cli *cli, const char *action, int argc, char **argv, s
 static int run_action(struct cli *cli, int argc, char **argv)
 {
     return repository_run(cli, cli->command->name + strlen("backup "), argc, argv, NULL);
+}
+
+bool repository_gives_way(const struct cli_command *c, int count, char **words)
+{
+    for (int i = 0; i < count; i++)
+        if (strncmp(words[i], "--key", strlen("--key")) == 0) /* also --keys */
+            return false;
+    return c->run == run_action && getenv("FLOTILLA_BACKUP_KEY") == NULL;
 }
 
 /* clang-format off */

@@ -100,7 +100,7 @@ end
 local function report(repo, backup, alert_after_ms)
   cli.warn('%s is verified: %s in %s', backup.name, cli.size(backup.data.bytes), repo.place.name)
   local record = { time_ms = backup.ms, alert_after_ms = alert_after_ms, repository = repo.place.name, name = backup.name }
-  if cli.attempt(function() cli.call('backup.record', record) end) ~= cli.OK then
+  if cli.attempt(function() cli.call('backup.record_last_good', record) end) ~= cli.OK then
     cli.warn 'the backup is good, but the cluster has not recorded it for its alert'
   end
 end

@@ -14,7 +14,9 @@ return {
     },
   },
   {
-    name = 'backup.record', doc = 'Replaces what the cluster knows of its last good backup.', command = false,
+    -- It runs on the shipped scripts, so it would hide a user's verb with a likelier name.
+    name = 'backup.record_last_good', request = 'backup.record', command = false,
+    doc = 'Replaces what the cluster knows of its last good backup.',
     args = {
       { name = 'time_ms', type = 'integer', required = true, min = 0, max = MS_MAX, doc = 'its moment, since 1970; 0: there is none' },
       { name = 'alert_after_ms', type = 'integer', min = 0, max = MS_MAX, doc = 'the age at which it is too old' },
