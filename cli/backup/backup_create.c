@@ -701,10 +701,17 @@ static void finish_sealed(struct backup *b)
     backup_sums_put(b->sums, &sums->bytes);
 }
 
+static struct backup *backup_new(struct cli *cli)
+{
+    struct backup *b = must_calloc(1, sizeof *b);
+    (void)!nice(10); /* a node on the same machine comes first */
+    b->cli = cli;
+    return b;
+}
+
 /* Makes the backup, unless b->code is an error. Frees `b`, and returns the exit code. */
 static int create(struct cli *cli, struct backup *b)
 {
-    (void)!nice(10); /* a node on the same machine comes first */
     if (b->code == CLI_OK)
         b->code = cli_connect(cli);
     if (b->code == CLI_OK)
@@ -747,8 +754,7 @@ static int create(struct cli *cli, struct backup *b)
 static int run_create(struct cli *cli, int argc, char **argv)
 {
     (void)argc;
-    struct backup *b = must_calloc(1, sizeof *b);
-    b->cli = cli;
+    struct backup *b = backup_new(cli);
     b->target = (struct target){ .name = argv[0], .fd = -1, .disk.fd = -1 };
     b->code = read_previous(b);
     if (b->code == CLI_OK)
@@ -760,8 +766,7 @@ int backup_create_sealed(struct cli *cli, const char *folder, const struct value
                          struct value *ret)
 {
     const struct value *since = value_get(order, "since");
-    struct backup *b = must_calloc(1, sizeof *b);
-    b->cli = cli;
+    struct backup *b = backup_new(cli);
     b->result = ret;
     b->target = (struct target){ .name = folder, .fd = -1 };
     b->target.sealed =
