@@ -22,7 +22,7 @@ local function configure_rclone()
     S3_PROVIDER = endpoint and 'Other' or 'AWS', S3_ENDPOINT = endpoint, S3_REGION = get 'AWS_REGION' or get 'AWS_DEFAULT_REGION',
     S3_ACCESS_KEY_ID = get 'AWS_ACCESS_KEY_ID', S3_SECRET_ACCESS_KEY = get 'AWS_SECRET_ACCESS_KEY',
     S3_SESSION_TOKEN = get 'AWS_SESSION_TOKEN', CA_CERT = get 'AWS_CA_BUNDLE', S3_NO_CHECK_BUCKET = 'true', S3_CHUNK_SIZE = '16Mi',
-    CONFIG = '/dev/null', CONTIMEOUT = '15s', RETRIES = '1',
+    CONFIG = '/dev/null', CONTIMEOUT = '15s', TIMEOUT = '1m', RETRIES = '1', LOW_LEVEL_RETRIES = '8', -- the pauses double
   } do
     if not get('RCLONE_' .. name) then native.set_variable('RCLONE_' .. name, text) end
   end
