@@ -266,15 +266,14 @@ local function check_readmes(files)
 end
 
 -- The index names every page of the manual, and the guides stay short enough to be read. The decisions have an index of
--- their own. A short page directly in docs/ only links to the new place of a page that released programs name.
+-- their own.
 local guide_words_max = 15000
 local function check_manual(files)
   local index, words = read 'docs/README.md' or '', 0
   for _, file in ipairs(files) do
     local page = file.path:match '^docs/(%l+/[^/]*%.md)$' or file.path:match '^docs/(%l[^/]*%.md)$'
     local count = page and select(2, file.text:gsub('%S+', ''))
-    local is_forward = page and not page:find '/' and count < 200
-    if page and not is_forward and not index:find('(' .. page .. ')', 1, true) and not index:find('`docs/' .. page, 1, true) then
+    if page and not index:find('(' .. page .. ')', 1, true) and not index:find('`docs/' .. page, 1, true) then
       bad('docs/README.md', 1, ('does not name %s'):format(page))
     end
     if page and page:match '^guides/' then words = words + count end
