@@ -7,7 +7,6 @@
 --   page                              source of the generated part
 --   docs/reference/command-line.md    `flotilla help --markdown`
 --   docs/reference/configuration.md   config/schema.lua
---   docs/reference/wire.md            the messages of clients in proto/*.proto
 --   docs/reference/redis.md           the commands that lua/redis declares
 --   docs/reference/limits.md          tools/limits.lua, with the constants of the sources
 local program, check = arg[1], arg[2] == '--check'
@@ -21,13 +20,37 @@ local function read(path)
   return text
 end
 
--- Each of the functions commands(), configuration(), messages() and redis() returns the generated part of one page.
+-- Returns the section of a command, with links in place of the options that an earlier command explains in the same
+-- words. `first_use` maps the line of an option to that command, and gets the new ones.
+local function link_repeated_options(command, section, first_use)
+  local others, names = {}, {}
+  section = section:gsub('(\n%- (`%-[^`]*`): [^\n]*)', function(line, name)
+    local other = first_use[line]
+    first_use[line] = other or command
+    if not other then return line end
+    if not names[other] then others[#others + 1], names[other] = other, {} end
+    table.insert(names[other], name)
+    return ''
+  end)
+  for _, other in ipairs(others) do
+    section = ('%s\n- %s: see [%s](#%s)'):format(section, table.concat(names[other], ', '), other, (other:gsub(' ', '-')))
+  end
+  return section
+end
+
+-- Each of the functions commands(), configuration() and redis() returns the generated part of one page.
 local function commands()
   local pipe = assert(io.popen(("'%s' help --markdown"):format(program)))
   local text = pipe:read '*a'
   pipe:close()
   assert(text ~= '', 'the program prints no reference')
-  return text
+  local first_use = {}
+  -- a section ends before the next heading, so the last one gets a "#" for the match
+  return (text .. '\n#'):gsub('### ([^\n]+)\n\n(.-)\n\n%f[#]', function(command, section)
+    local usage, summary = section:match '^`flotilla ([^`]*)`: (.*)'
+    if usage == command then section = summary:gsub('^%l', string.upper) end
+    return ('### %s\n\n%s\n\n'):format(command, link_repeated_options(command, section, first_use))
+  end):sub(1, -3)
 end
 
 -- ---- Options of a node -------------------------------------------------------------------------------------------
@@ -53,19 +76,17 @@ end
 -- Adds a table of the options to `lines`, and then a section for each group of options.
 local function add_options(lines, prefix, options)
   local groups = {}
-  lines[#lines + 1] = '| option | default | values | meaning | variable, flag |'
-  lines[#lines + 1] = '|---|---|---|---|---|'
+  lines[#lines + 1] = '| option | default | values | meaning |'
+  lines[#lines + 1] = '|---|---|---|---|'
   for _, option in ipairs(options) do
     if option.type == 'table' then
       groups[#groups + 1] = option
     else
       local default = option.default == nil and 'must be set' or default_text(option.default, option)
       local doc = option.doc .. (option.live and ' Can change while the node runs.' or '')
-      local name = prefix .. option.name
-      lines[#lines + 1] = ('| `%s` | %s | %s | %s | `FLOTILLA_%s`, `--%s` |'):format(name, default, values_of(option), doc,
-        name:upper():gsub('%.', '_'), (name:gsub('[._]', '-')))
+      lines[#lines + 1] = ('| `%s%s` | %s | %s | %s |'):format(prefix, option.name, default, values_of(option), doc)
       for _, item in ipairs(option.options or {}) do
-        lines[#lines + 1] = ('| `%s%s[].%s` | must be set | %s | %s | |'):format(prefix, option.name, item.name, values_of(item), item.doc)
+        lines[#lines + 1] = ('| `%s%s[].%s` | must be set | %s | %s |'):format(prefix, option.name, item.name, values_of(item), item.doc)
       end
     end
   end
@@ -78,36 +99,6 @@ end
 local function configuration()
   local lines = { '## General\n' }
   add_options(lines, '', dofile(root .. '/config/schema.lua'))
-  return table.concat(lines, '\n') .. '\n'
-end
-
--- ---- Messages ----------------------------------------------------------------------------------------------------
-
--- The proto files, each as { name, marker }. The marker is optional: a line in the file after which all messages are
--- used only between stores. Those messages are left out of the page.
-local files = { { 'kvrpc' }, { 'pdpb', '// ---- Between stores' }, { 'adminpb' }, { 'assertpb' },
-  { 'backuppb', '// ---- Between stores' }, { 'txnpb', '// ---- Between stores' } }
-
--- Returns the fields of a message as text: number, name and type of each.
-local function fields_of(body)
-  local fields = {}
-  for line in body:gmatch '[^\n]+' do
-    local kind, name, number = line:match '^%s+([%w_%. ]-)%s+([%w_]+)%s*=%s*(%d+);'
-    if kind then fields[#fields + 1] = ('%s `%s` %s'):format(number, name, (kind:gsub('flotilla%.kv%.', ''))) end
-  end
-  return #fields > 0 and table.concat(fields, ', ') or 'none'
-end
-
-local function messages()
-  local lines = { '| message | fields: number, name, type |', '|---|---|' }
-  for _, file in ipairs(files) do
-    local text = read(('%s/proto/%s.proto'):format(root, file[1]))
-    if file[2] then text = text:sub(1, assert(text:find(file[2], 1, true)) - 1) end
-    for name, body in text:gmatch '\nmessage ([%w_]+) (%b{})' do
-      -- TsoWindow is only stored, and never sent to a client
-      if name ~= 'TsoWindow' then lines[#lines + 1] = ('| `%s` | %s |'):format(name, fields_of(body)) end
-    end
-  end
   return table.concat(lines, '\n') .. '\n'
 end
 
@@ -135,7 +126,7 @@ end
 
 local function limits() return dofile(root .. '/tools/limits.lua')(root, read) end
 
-local pages = { ['command-line'] = commands, configuration = configuration, wire = messages, redis = redis, limits = limits }
+local pages = { ['command-line'] = commands, configuration = configuration, redis = redis, limits = limits }
 local stale = 0
 for page, make in pairs(pages) do
   local path = ('%s/docs/reference/%s.md'):format(root, page)
