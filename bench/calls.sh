@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
 # Measures calls over regions and large calls on three nodes, and compares the results with their goals.
-# docs/benchmarks.md has the method.
+# bench/README.md has the method.
 #
 #   bench/calls.sh [split|wait|memory]...      default: all; `memory` takes more than five minutes
 #

@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Measures procedures on three nodes, and compares the results with their goals. docs/benchmarks.md has the method.
+# Measures procedures on three nodes, and compares the results with their goals. bench/README.md has the method.
 #
 #   bench/procedures.sh [hot|transfer|queue|endless|plain|released]...      default: all, in about six minutes
 #

@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Gives Flotilla and Redis the load of redis-benchmark and of BullMQ, in turn. docs/benchmarks.md has the method.
+# Gives Flotilla and Redis the load of redis-benchmark and of BullMQ, in turn. bench/README.md has the method.
 #
 #   bench/redis.sh [PART[:ROW,...]]...      default: all, in about three minutes
 #

@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Measures tables on three nodes, and compares the results with their goals. docs/benchmarks.md has the method.
+# Measures tables on three nodes, and compares the results with their goals. bench/README.md has the method.
 #
 #   bench/tables.sh [insert|lookup|build]...      default: all; build takes five minutes on two cores, the others one
 #
