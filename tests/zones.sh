@@ -116,8 +116,13 @@ until_true 'it has a region of its own' "$f" region split hot/ >"$tmp/out" 2>&1
 # Until it is measured, it has half the size of its parent. With the writes below, that could pass for too large.
 until_true 'its size is known' is_measured
 rows hot/ 2000 1 6 >"$tmp/rows"
-run 0 "$f" kv load "$tmp/rows"
-until_true 'it is split because of its load' has_parts 2
+# The load goes on: if the region gets another leader meanwhile, that one has not seen the earlier writes.
+is_split_under_load() {
+    run 0 "$f" kv load "$tmp/rows"
+    sleep 2
+    has_parts 2
+}
+until_true 'it is split because of its load' is_split_under_load
 # Either limit of load may be reached first: max_ops, or what another store could take.
 grep -h 'msg=proposal by=policies kind=split .*hot/' "$tmp"/*.log >"$tmp/splits"
 grep -qE 'over max_ops|too busy for another store' "$tmp/splits" || failed "it was not split for its load: $(cat "$tmp/splits")"
