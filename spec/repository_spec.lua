@@ -22,7 +22,7 @@ describe('a backup repository', function()
     local ms = MONDAY + day * DAY
     local name, data = catalog.next_name(list(), print_time(ms), 'ab'), { bytes = bytes or is_full and 1000 or 1, file_bytes = 9999 }
     manifests[name] = { name = name, ms = ms, day = day, parent = not is_full and last().name or nil, data = data }
-    files[name .. '.manifest'], files[name .. '.data.0'] = {}, data
+    files[name .. '.manifest'], files[name .. '.data.0'] = { ms = ms }, data
     return name
   end
 
@@ -70,6 +70,22 @@ describe('a backup repository', function()
     add(1, true)
     assert.equal(1, last().day)
     assert.same({ 900, 1 }, prune { daily = 1 })
+  end)
+
+  for clock, ahead in pairs { cluster = { 365, 0 }, storage = { 0, 365 } } do
+    it('keeps its time when the clock of the ' .. clock .. ' jumps ahead', function()
+      for day = 0, 5 do add(day, true) end
+      for day = 6, 12 do
+        local name = add(day + ahead[1], true)
+        manifests[name].day, files[name .. '.manifest'].ms = day, MONDAY + (day + ahead[2]) * DAY
+        assert.same({ day - 3, day - 2, day - 1, day }, prune { ms = 3 * DAY })
+      end
+    end)
+  end
+
+  it('expires backups as before when it was copied', function()
+    for day = 0, 5 do files[add(day, true) .. '.manifest'].ms = MONDAY + 6 * DAY end
+    assert.same({ 3, 4, 5 }, prune { ms = 2 * DAY })
   end)
 
   it('can restore every moment of the kept time, for a year', function()

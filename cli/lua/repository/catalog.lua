@@ -8,6 +8,7 @@ local catalog = {}
 ---@class repository.Backup
 ---@field name string
 ---@field ms number                its moment
+---@field stored_ms number         when its manifest was written, by the clock of the storage
 ---@field parent string?           the name of the previous backup; nil: it is full
 ---@field stamp string
 ---@field id string
@@ -64,7 +65,7 @@ function catalog.backups(files, manifests, parse_time)
   table.sort(backups, function(a, b) return a.name < b.name end)
   for _, backup in ipairs(backups) do
     local base = by_name[backup.parent]
-    by_name[backup.name], backup.base = backup, base
+    by_name[backup.name], backup.base, backup.stored_ms = backup, base, files[backup.name .. '.manifest'].ms
     backup.problem = catalog.lack_of(backup, files) or files[backup.name .. '.damaged'] and 'its files were changed'
       or backup.parent and (not base or base.problem) and ('it needs %s, which is %s'):format(backup.parent, base and 'damaged' or 'gone')
       or nil

@@ -155,7 +155,7 @@ function run.back_up(given)
   local cluster = cli.call('status').cluster_id
   if given['dry-run'] then
     warn_of_losses(repo)
-    table.insert(repo.backups, { ms = now_ms(), base = (choose_base(repo, wanted, cluster)) })
+    table.insert(repo.backups, { ms = now_ms(), stored_ms = now_ms(), base = (choose_base(repo, wanted, cluster)) })
     return name_expired(repo, wanted.keep)
   end
   lock.hold(repo.place, function(files, list)

@@ -7,6 +7,7 @@ local schedule = {}
 local DAY_MS = 86400000
 local CHAIN_MAX = 200 -- a restore looks up each row in every later backup of its chain
 local EARLY = 0.98 -- a timer that fires a little earlier than last week must not delay the full backup by a whole run
+local SKEW_MS = 60000 -- clocks that differ by less agree
 
 ---@class repository.Retention  with no field, all backups stay
 ---@field ms number?
@@ -29,8 +30,13 @@ function schedule.why_full(last, now_ms, full_every_ms)
   if bytes > 2 * chain[1].data.bytes then return 'the incremental ones are twice as large as the full one' end
 end
 
+--- Returns the moment of a backup, or the time of its upload if the cluster's clock was ahead of the storage's.
+---@param backup repository.Backup
+---@return number
+local function plausible_ms(backup) return backup.ms > backup.stored_ms + SKEW_MS and backup.stored_ms or backup.ms end
+
 --- Returns the backups to delete, newest first: in that order, none loses its base. Ages count from the last good backup, so
---- nothing expires while backups fail.
+--- nothing expires while backups fail. Either clock may jump, so a backup must be old by both.
 ---@param backups repository.Backup[]  oldest first
 ---@param keep repository.Retention
 ---@param print_time fun(ms: number): string
@@ -41,6 +47,12 @@ function schedule.expired(backups, keep, print_time)
   local since_ms = newest.ms - (keep.ms or 0)
   local _, at_start = catalog.at(backups, since_ms) -- restores the first moment of the kept time
   local kept = { [newest] = true, [at_start or newest] = true }
+  for i = keep.ms and #backups or 0, 1, -1 do
+    if not backups[i].problem then
+      kept[backups[i]] = true
+      if plausible_ms(backups[i]) <= plausible_ms(newest) - keep.ms then break end
+    end
+  end
   for unit, period_of in pairs {
     daily = function(ms) return math.floor(ms / DAY_MS) end,
     weekly = function(ms) return math.floor((ms / DAY_MS + 3) / 7) end, -- from Monday; 1970 began on a Thursday
