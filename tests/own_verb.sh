@@ -116,6 +116,8 @@ run 0 "$f" admin backup.record x=kept && is kept
 for name in init list prune record run status; do until_says kept:// "$f" backup $name kept://; done
 run 0 "$f" backup init "$tmp/backups" --keys "$tmp/keys"
 run 0 "$f" backup run "$tmp/backups" --key "$tmp/keys/backup.key" && errs 'is verified'
+rm "$tmp"/backups/00000001-*
+run 0 "$f" backup run "$tmp/backups" --key "$tmp/keys/backup.key" && errs 'is gone' # the own backup.status cannot tell
 rm -r "$own/admin" "$own/verbs/old.lua"
 
 case_of 'a verb calls verbs, and waits'

@@ -20,7 +20,7 @@ local function now_ms() return native.describe_process().now_ms end
 --- Signatures cannot show that the newest backups are gone, but the cluster remembers the last one.
 ---@param repo repository.Contents
 local function warn_of_losses(repo)
-  local known = cli.ask 'backup.status'
+  local known = cli.ask 'backup.read_last_good'
   if type(known) == 'table' and known.repository == repo.place.name and not repo.files[known.name .. '.manifest'] then
     local last = repo.backups[#repo.backups]
     if not last or last.name < known.name then

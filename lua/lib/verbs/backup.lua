@@ -13,8 +13,9 @@ return {
       detail = '`flotilla backup run` reports each backup that it has verified. Exits with 1 if there is none, or it is too old.\n',
     },
   },
+  -- These two run on the shipped scripts, so they would hide a user's verbs with likelier names.
+  { name = 'backup.read_last_good', request = 'backup.status', command = false, doc = 'The shipped backup.status, for `backup run`.' },
   {
-    -- It runs on the shipped scripts, so it would hide a user's verb with a likelier name.
     name = 'backup.record_last_good', request = 'backup.record', command = false,
     doc = 'Replaces what the cluster knows of its last good backup.',
     args = {
