@@ -20,6 +20,8 @@ sed 's/^recipient ......../recipient 00000000/' "$FLOTILLA_BACKUP_KEY" >"$tmp/ke
 back_up 1 --key "$tmp/key" && errs 'not the key'
 back_up 1 --key "$tmp/rows" && errs 'no key of a repository'
 for option in --keep=7 --keep=0s --keep-daily=0 --file-size=1B; do back_up 2 $option; done
+for name in s3:vault s3:/vault; do run 2 env -C "$tmp" "$f" backup init $name && errs s3://BUCKET; done
+run 2 "$f" backup create "$repo" && errs 'flotilla backup run'
 run 1 "$f" backup run "$tmp/keys" && errs 'no repository'
 run 1 "$f" restore "$repo" "${private[@]}" && errs 'no backup yet'
 run 0 "$f" backup list "$repo" -o json && is '[]'

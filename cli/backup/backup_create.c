@@ -123,6 +123,11 @@ static int open_partial(const char *name)
 /* Prints that the file `name` must not be overwritten, and returns the exit code. */
 static int refuse_other_file(struct cli *cli, const char *name)
 {
+    struct stat file;
+    if (stat(name, &file) == 0 && S_ISDIR(file.st_mode))
+        return cli_fail(
+            cli, CLI_USAGE,
+            "%s is a folder: name a file, or use `flotilla backup run` for a repository", name);
     return cli_fail(cli, CLI_USAGE,
                     "%s exists and is not a backup: choose another name, or remove it", name);
 }

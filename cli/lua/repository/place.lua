@@ -38,7 +38,7 @@ end
 function place.open(text)
   local name = text:gsub('(.)/+$', '%1')
   local path = name:match '^s3://(%w[^:@?]*)$'
-  if not path and (text == '' or text:find '://') then -- not printed: it may have a password
+  if not path and (text == '' or text:find '://' or text:find '^:?[sS]3:') then -- not printed: it may have a password
     cli.usage 'a repository is a folder or s3://BUCKET/PATH; the server and the credentials are set by AWS_ variables'
   end
   if path then configure_rclone() end
