@@ -71,6 +71,23 @@ shut_down
 boot
 has_the_data
 
+case_of 'the service and the timer make backups'
+run 0 inside flotilla backup init /mnt/backups --keys /root
+printf '%s\n' REPOSITORY=/mnt/backups 'OPTIONS=--keep 14d --keep-monthly 6' FLOTILLA_ENDPOINT=127.0.0.1:7700 \
+    >"$tree/etc/flotilla/backup.env"
+run 0 inside chmod 600 /etc/flotilla/backup.env
+run 0 inside cp /root/backup.key /etc/flotilla/
+run 0 inside chown -R flotilla /mnt/backups
+run 0 inside systemctl start flotilla-backup
+run 0 inside journalctl -u flotilla-backup && says 'is verified'
+# The timer makes up for a run that it has missed.
+mkdir "$tree/etc/systemd/system/flotilla-backup.timer.d"
+printf '[Timer]\nRandomizedDelaySec=0\n' >"$tree/etc/systemd/system/flotilla-backup.timer.d/override.conf"
+run 0 inside touch -d '-7 hours' /var/lib/systemd/timers/stamp-flotilla-backup.timer
+run 0 inside systemctl enable --now flotilla-backup.timer
+until_says 00000002- inside flotilla -e 127.0.0.1:7700 backup status
+run 0 inside flotilla backup verify /mnt/backups --key /root/restore.key && errs '2 backups are whole'
+
 case_of 'it does not start again after a mistake in the config'
 echo mistake >"$tree/etc/flotilla/node.lua"
 run 1 inside systemctl restart flotilla
