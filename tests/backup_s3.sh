@@ -35,12 +35,14 @@ run 0 s3 mkdir :s3:vault
 new_cluster first
 load_rows "${ROWS:-500}"
 
-# This rclone notes its command line. Its call number $KILL_AT also kills the run; with $KILLS_SERVER an upload kills S3.
+# This rclone notes its command line. Its call number $KILL_AT also kills the run; with $KILLS_SERVER an upload kills S3,
+# and with $STOPS_SERVER it stops S3 and interrupts the run.
 cat >"$tmp/bin/rclone" <<END
 #!/bin/sh
 echo "\$*" >>"$tmp/calls"
 [ "\$(wc -l <"$tmp/calls")" != "\${KILL_AT:-}" ] || kill -9 \$PPID
 case \${KILLS_SERVER:-}\$* in 1rcat*.data.0) kill -9 $server ;; esac
+case \${STOPS_SERVER:-}\$* in 1rcat*.data.0) kill -STOP $server && kill \$PPID ;; esac
 exec $(command -v rclone) "\$@"
 END
 chmod +x "$tmp/bin/rclone"
@@ -82,6 +84,12 @@ out=$(s3 lsf :s3:vault/shop | cut -d . -f 1 | sort -u) && is "$(listed '.[].name
 case_of 'every listed moment restores'
 new_cluster second
 restore_all
+
+case_of 'a server that hangs does not hold an interrupted run'
+STOPS_SERVER=1 PATH=$tmp/bin:$PATH timeout -s KILL 90 "$f" backup run $repo --new-cluster 2>"$tmp/own"
+[ $? != 137 ] || failed 'the run has not ended'
+kill -CONT "$server"
+run 0 cat "$tmp/own" && says interrupted
 
 case_of 'the server dies at an upload'
 KILLS_SERVER=1 RCLONE_LOW_LEVEL_RETRIES=2 run 3 back_up --new-cluster && errs 'Failed to rcat'

@@ -72,7 +72,8 @@ function lock.hold(place, work)
       place.name, STALE_MINUTES)
   end)
   native.stop_rewriting(child)
-  cli.quietly(place.remove, place, { own .. '.alive', own })
+  -- A lock that is left ends by itself, so a server that hangs need not delay the exit.
+  cli.quietly(place.remove, place, { own .. '.alive', own }, '--timeout=3s', '--contimeout=3s', '--low-level-retries=1')
   if not ok then error(failure, 0) end
 end
 

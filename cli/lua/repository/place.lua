@@ -82,9 +82,10 @@ end
 
 --- Deletes files, in any order. Missing ones are allowed.
 ---@param names string[]
-function place:remove(names)
+---@param ... string  options of rclone
+function place:remove(names, ...)
   if self.is_s3 and names[1] then
-    self:rclone(table.concat(names, '\n'), 'delete', '--files-from-raw=-')
+    self:rclone(table.concat(names, '\n'), 'delete', '--files-from-raw=-', ...)
   else
     for _, name in ipairs(names) do native.remove_file(self.prefix .. name) end
   end
