@@ -713,7 +713,8 @@ static void mem_reclaim(struct engine *engine, struct engine_reclaim *r)
 /* A data file has rows as a batch has. They get their family when they are ingested. */
 struct engine_file {
     struct env_file *file;
-    struct buf rows;
+    uint64_t size;
+    struct buf rows; /* that are not written yet */
 };
 
 static err_t mem_file_new(struct engine *engine, const char *path, struct engine_file **ret,
@@ -729,19 +730,28 @@ static err_t mem_file_new(struct engine *engine, const char *path, struct engine
     return ERR_OK;
 }
 
+static err_t write_file_rows(struct engine_file *file, struct err *e)
+{
+    struct bytes rows = buf_bytes(&file->rows);
+    err_t rc = env_file_write(file->file, file->size, &rows, 1, e);
+    file->size += rows.len;
+    buf_clear(&file->rows);
+    return rc;
+}
+
 static err_t mem_file_put(struct engine_file *file, struct bytes key, struct bytes value,
                           struct err *e)
 {
-    (void)e;
+    enum { BUFFER_BYTES = 4096 };
+    err_t rc = file->rows.len >= BUFFER_BYTES ? write_file_rows(file, e) : ERR_OK;
     add_row(&file->rows, ROW_PUT, ENGINE_DEFAULT, key, value);
-    return ERR_OK;
+    return rc;
 }
 
 static err_t mem_file_finish(struct engine_file *file, struct err *e)
 {
-    struct bytes rows = buf_bytes(&file->rows);
-    assert(rows.len > 0);
-    err_t rc = env_file_write(file->file, 0, &rows, 1, e);
+    assert(file->rows.len > 0);
+    err_t rc = write_file_rows(file, e);
     return rc == ERR_OK ? env_file_sync(file->file, e) : rc;
 }
 

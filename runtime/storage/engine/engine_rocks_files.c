@@ -89,15 +89,16 @@ static err_t add_file(struct engine *engine, enum engine_family family, const ch
     return needs_number ? ERR_CONFLICT : needs_flush || err_is_shortage(rc) ? ERR_DISK_FULL : rc;
 }
 
+/* Calls link() itself, because RocksDB only ever works on the real file system. */
 static err_t link_file(struct engine *engine, enum engine_family family, const char *path,
                        struct err *e)
 {
     char *second = must_format("%s.link", path);
-    (void)unlink(second); /* a crash may have left it */
+    (void)!env_remove(engine->env, second, NULL); /* a crash may have left it */
     err_t rc = link(path, second) == 0 ? add_file(engine, family, second, /* moves */ true, e)
                                        : ERR_CONFLICT; /* not every file system has hard links */
     if (rc != ERR_OK)
-        (void)unlink(second);
+        (void)!env_remove(engine->env, second, NULL);
     free(second);
     return rc;
 }
