@@ -2,7 +2,8 @@
 
 usage: pressure.py PHASES PID=HTTP_ADDRESS...
 
-The last line of the file PHASES names the present phase, or is "end". Prints a line at once, and one after each phase.
+The last line of the file PHASES names the present phase, or is "end".
+Prints a line at once, and one after each phase.
 """
 import http.client
 import re
@@ -11,12 +12,12 @@ import time
 from pathlib import Path
 
 Sample = dict[str, list[float]]
-METRIC = re.compile(r'\nflotilla_(log_sync_seconds_sum|log_sync_seconds_count|background_\w+) (\S+)')
+METRIC = re.compile(r'\nflotilla_(log_sync_seconds_(?:sum|count)|background_\w+) (\S+)')
 
 
 def sample(nodes: list[str]) -> Sample:
     ticks = [float(n) for n in Path('/proc/stat').read_text().split()[1:9]]
-    result = {'time': [time.monotonic()], 'ticks': ticks, 'waited_ns': []}
+    result: Sample = {'time': [time.monotonic()], 'ticks': ticks, 'waited_ns': []}
     for node in nodes:
         pid, address = node.split('=')
         result['waited_ns'].append(float(Path(f'/proc/{pid}/schedstat').read_text().split()[1]))
@@ -42,9 +43,11 @@ def describe(samples: list[Sample]) -> str:
     seconds = whole['time'][0]
     sync = sum(whole['log_sync_seconds_sum']) / max(sum(whole['log_sync_seconds_count']), 1)
     worst = max(took / max(count, 1) for step in steps
-                for took, count in zip(step['log_sync_seconds_sum'], step['log_sync_seconds_count']))
+                for took, count in zip(step['log_sync_seconds_sum'],
+                                       step['log_sync_seconds_count']))
     slowdowns = [slowdown for step, after in zip(steps, samples[1:])
-                 for worked, slowdown in zip(step['background_seconds_total'], after['background_slowdown']) if worked]
+                 for worked, slowdown in zip(step['background_seconds_total'],
+                                             after['background_slowdown']) if worked]
     mean = f'{sum(slowdowns) / len(slowdowns):.1f}' if slowdowns else '-'
     return (f'idle {idle(whole):.0%}, least {min(map(idle, steps)):.0%}, '
             f'stolen {whole["ticks"][7] / sum(whole["ticks"]):.0%}; '
