@@ -130,6 +130,7 @@ while $has_work && [ $SECONDS -lt $ends ] && [ $failed -eq 0 ]; do
     [ -n "${rounds[redis-backlog]:-}" ] || run_kind redis-backlog 1 env PROGRAMS_BACKLOG=50000 PROGRAMS_SEED="$seed" tests/redis/programs.sh
     [ -n "${rounds[redis-million]:-}" ] || run_kind redis-million 1 tests/redis_million.sh
     [ -n "${rounds[continents]:-}" ] || run_kind continents 5 tests/continents/run.sh sun lossy slow broken cut
+    run_kind copy-cuts 10 tests/power/copies.sh 10 "$seed"
     run_kind fsyncgate 1 tests/power/fsyncgate.sh
     run_kind upgrades 1 tests/gate-upgrade.sh
     run_kind upgrades 1 tests/gate-upgrade-users.sh

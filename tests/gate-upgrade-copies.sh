@@ -6,6 +6,8 @@
 released=${1:-}
 # shellcheck source=lib-upgrade.sh
 . "$(dirname "$0")/lib-upgrade.sh"
+# shellcheck source=lone-region-lib.sh
+. "$(dirname "$0")/lone-region-lib.sh"
 [ -n "$released" ] || build_released e2913320
 flotilla=$released
 gate_begin 2
@@ -15,24 +17,9 @@ restart() {
     cluster_kill "$1"
     cluster_start "$1" || die "node $1 does not start with $2"
 }
-region_id() { "$current" -n large region find k -o json | jq .id; }
-stores() { "$current" region list -o raw | awk -F'\t' -v id="$(region_id)" '$3 == id { gsub(/[^0-9,]/, "", $8); print $8 }'; }
-has_one_replica() { [[ $(stores) = ? ]]; }
-is_on() { [ "$(stores)" = "$1" ] || { "$current" region move "$(region_id)" $((3 - $1)) "$1" && false; }; }
-has_all_rows() { "$current" -n large kv scan --limit 100000 -o raw | cmp - "$gate_dir/rows"; }
-move_to() {
-    for store in "$@"; do
-        gate_until "the region is on store $store" is_on "$store"
-        gate_until "store $store has all rows" has_all_rows
-    done
-}
 has_ingested() { grep -qr external_sst_file --include='*.sst' "$gate_dir"; }
-is_space_free() { [ -z "$(find "$gate_dir" -name '*.sst' -size +1M)" ]; }
 
-gate_until 'a namespace' "$flotilla" namespace create large --replicas 1
-head -c 9000000 /dev/urandom | base64 -w 1000 | awk '{ printf "k%05d\t%s\n", NR, $0 }' >"$gate_dir/rows"
-gate_until 'the rows are written' "$flotilla" -n large kv load --no-header --separator tab "$gate_dir/rows"
-gate_until 'the region has one replica' has_one_replica
+write_lone_region
 move_to 1
 restart 2 "$current"
 move_to 2 1 2

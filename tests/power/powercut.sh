@@ -12,36 +12,18 @@ set -uo pipefail
 cd "$(dirname "$(realpath "$0")")/../.." || exit 2
 rounds=${1:-2}
 RANDOM=${2:-1}
-for preset in release dev; do
-    program=${POWER_STORE:-$PWD/build/$preset/bin/power_store}
-    [ ! -x "$program" ] || break
-done
-[ -x "$program" ] || { echo "powercut: no program at $program: make build first" >&2; exit 2; }
-
-skip() { echo "SKIP: powercut: $1"; exit 77; }
-[ "$(id -u)" -eq 0 ] || skip "needs root, to mount a file system of its own"
-command -v mkfs.ext4 >/dev/null || skip "mkfs.ext4 is missing (package e2fsprogs)"
-
 dir=$(mktemp -d "${TMPDIR:-/tmp}/flotilla-powercut-XXXXXX")
-mount=$dir/mount
-image=$dir/image
 writer=''
 clean_up() {
     [ -z "$writer" ] || { kill -9 "$writer"; wait "$writer"; } 2>/dev/null
-    ! mountpoint -q "$mount" || umount "$mount" || umount -l "$mount"
+    disk_remove
     rm -rf "$dir"
 }
 trap clean_up EXIT
 trap 'exit 130' INT TERM
 
-mkdir "$mount"
-{ truncate -s 400M "$image" && mkfs.ext4 -q -F "$image"; } || skip "could not make an ext4 image"
-# commit=300: ext4 writes its journal only on a sync or after 300 s, so a power cut loses all writes without a sync.
-power_on() { mount -o loop,commit=300 "$image" "$mount"; }
-power_on 2>"$dir/why" || skip "could not mount a loop device: $(head -1 "$dir/why")"
-# The kernel may not support a shutdown of ext4 without a flush: try it while the file system is empty.
-"$program" cut "$mount" 2>"$dir/why" || skip "$(head -1 "$dir/why")"
-{ umount "$mount" && power_on; } || exit 2
+# shellcheck source=disk-lib.sh
+. tests/power/disk-lib.sh "$dir"
 
 # cut ROUND SECONDS: writes for SECONDS, cuts the power, and mounts again.
 cut() {
