@@ -398,22 +398,6 @@ static size_t rocks_batch_bytes(const struct engine_batch *batch)
     return size;
 }
 
-static err_t rocks_write(struct engine *engine, struct engine_batch *batch, uint64_t n,
-                         struct err *e)
-{
-    assert(n == atomic_load_explicit(&engine->last, memory_order_relaxed) + 1);
-    char *text = NULL;
-    disable_perf_counters();
-    rocksdb_write(engine->db, engine->writing, batch->rows, &text);
-    engine_rocks_caches_balance(&engine->caches);
-    if (text != NULL)
-        return engine_rocks_error(e, text, "could not apply a batch");
-    atomic_store_explicit(&engine->last, n, memory_order_release);
-    if (batch->front.write.has_range)
-        engine->space.has_new_range = true;
-    return ERR_OK;
-}
-
 static err_t rocks_last(struct engine *engine, uint64_t *n, struct err *e)
 {
     (void)e;
@@ -476,6 +460,41 @@ static void pause_for(struct engine *engine, uint64_t ns)
     env_lock_enter(engine->lock);
     (void)env_lock_wait(engine->lock, ns);
     env_lock_leave(engine->lock);
+}
+
+/* While writes are stopped, this function waits instead of RocksDB: version 9.10 would go on waiting after a flush has
+ * run out of space. A mere delay is left to RocksDB. */
+static err_t write_through_stall(struct engine *engine, rocksdb_writebatch_t *rows, struct err *e)
+{
+    char *text = NULL;
+    rocksdb_write(engine->db, engine->probing, rows, &text);
+    if (text != NULL && begins_with(text, "Result incomplete")) { /* nothing was written */
+        rocksdb_free(text);
+        text = NULL;
+        while (engine_rocks_property(engine, "rocksdb.is-write-stopped") != 0) {
+            err_t rc = check_background(engine, e);
+            if (rc != ERR_OK)
+                return rc;
+            pause_for(engine, flush_poll_ns);
+        }
+        rocksdb_write(engine->db, engine->writing, rows, &text);
+    }
+    return text == NULL ? ERR_OK : engine_rocks_error(e, text, "could not apply a batch");
+}
+
+static err_t rocks_write(struct engine *engine, struct engine_batch *batch, uint64_t n,
+                         struct err *e)
+{
+    assert(n == atomic_load_explicit(&engine->last, memory_order_relaxed) + 1);
+    disable_perf_counters();
+    err_t rc = write_through_stall(engine, batch->rows, e);
+    engine_rocks_caches_balance(&engine->caches);
+    if (rc != ERR_OK)
+        return rc;
+    atomic_store_explicit(&engine->last, n, memory_order_release);
+    if (batch->front.write.has_range)
+        engine->space.has_new_range = true;
+    return ERR_OK;
 }
 
 /* Causes a flush, and waits until batch `want` is durable. `fill` is a value that fills the write buffer of the family

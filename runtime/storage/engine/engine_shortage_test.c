@@ -30,6 +30,7 @@ enum shortage {
     /* open() fails only in the test's thread, so RocksDB's threads can still flush */
     NO_DESCRIPTORS_TO_READ,
     NO_SPACE,
+    NO_SPACE_AFTER_A_WAIT, /* meanwhile all memtables fill, and RocksDB stops writes */
     NO_SPACE_TO_COMPACT
 };
 static _Atomic int shortage;     /* enum shortage: what has run out now */
@@ -55,7 +56,8 @@ static bool has_no_room(int fd)
     if (current < NO_SPACE || fstat(fd, &st) != 0 || !S_ISREG(st.st_mode) ||
         (current == NO_SPACE_TO_COMPACT && !is_written_by_compaction(fd)))
         return false;
-    atomic_fetch_add(&refused, 1);
+    if (atomic_fetch_add(&refused, 1) == 0 && current == NO_SPACE_AFTER_A_WAIT)
+        sleep(1);
     errno = ENOSPC;
     return true;
 }
@@ -209,6 +211,11 @@ TEST(a_flush_without_disk_space_fails_until_the_restart)
     run_child_with(NO_SPACE);
 }
 
+TEST(a_write_that_waits_for_such_a_flush_fails_too)
+{
+    run_child_with(NO_SPACE_AFTER_A_WAIT);
+}
+
 TEST(a_compaction_without_disk_space_fails_until_the_restart)
 {
     run_child_with(NO_SPACE_TO_COMPACT);
@@ -335,7 +342,8 @@ static void check_scans(struct engine *engine, struct bytes start, struct bytes 
 TEST(a_scan_whose_next_file_is_damaged_fails)
 {
     struct engine_subject subject = subject_new();
-    struct engine_config config = { .path = subject.dir, .create = true };
+    /* without a cache, because RocksDB 9 reads blocks into it as it ingests */
+    struct engine_config config = { .path = subject.dir, .create = true, .block_cache_bytes = 1 };
     struct engine *engine;
     struct bytes none = { 0 };
     must(engine_rocks.open(subject.env, &config, &engine, NULL));
