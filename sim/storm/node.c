@@ -122,6 +122,6 @@ void storm_nodes_update(struct storm *s)
             m->cut_links ^= 1u << to->id;
         }
         if (m->cut_links == 0)
-            node_bare_heartbeat(m->node, /* records */ BYTES(""));
+            storm_txns_confirm_mode(m);
     }
 }

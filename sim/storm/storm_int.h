@@ -152,6 +152,7 @@ struct storm_machine {
     uint64_t id;                  /* of its store, from 1 */
     struct sim_disk *disk;        /* outlives the processes */
     uint64_t heartbeat_ns;        /* when its node next learns the mode of the txn namespace */
+    uint64_t history_since;       /* in the mode that its node has; each change raises it */
     struct storage_config config; /* each store has its own */
     uint64_t behind_max;          /* as in region_config */
     struct sim_world *world;      /* NULL: the machine is down */
@@ -545,6 +546,8 @@ void storm_txns_begin(struct storm *s);
 void storm_txns_push(struct storm_machine *m);
 /* Tells the node the present mode of the namespace, as the response to a heartbeat would. */
 void storm_txns_heartbeat(struct storm_machine *m);
+/* A response without changes. A node with an old mode gets none, because a real one would bring the new mode. */
+void storm_txns_confirm_mode(struct storm_machine *m);
 /* Called when a fault begins, or a change of a region. Does nothing in a run without transactions. */
 void storm_txns_disturb(struct storm *s);
 /* Makes a store report the changes that it applies. */

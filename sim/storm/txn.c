@@ -261,11 +261,18 @@ void storm_txns_heartbeat(struct storm_machine *m)
     pb_append_bytes(&ns, PB_NAMESPACE_MODE, buf_bytes(&mode));
     pb_append_item(&records, PB_STORE_HEARTBEAT_RESPONSE_NAMESPACES, buf_bytes(&ns));
     node_bare_heartbeat(m->node, buf_bytes(&records));
+    m->history_since = s->txns->mode.history_since;
     buf_free(&mode);
     buf_free(&ns);
     buf_free(&records);
     bool is_cut_off = !s->calm && storm_chance(s, 15 * PERCENT);
     m->heartbeat_ns = storm_now(s) + storm_random(s, 0, is_cut_off ? 15 * SECOND : SECOND);
+}
+
+void storm_txns_confirm_mode(struct storm_machine *m)
+{
+    if (m->history_since == m->storm->txns->mode.history_since)
+        node_bare_heartbeat(m->node, /* records */ BYTES(""));
 }
 
 /* After the faults the history stays on. */
