@@ -330,6 +330,22 @@ TEST(an_attempt_replaces_only_the_timer_that_it_has_read)
     replica_close(&r);
 }
 
+TEST(a_pending_time_to_live_has_no_exact_preview)
+{
+    struct replica r = replica_open();
+    struct buf side = { 0 };
+    char room[TXN_SUM_ROOM];
+    RUN(&r, step_of(TXN_LOCK, 1), { PUT("a", "1"), .ttl_ms = 500 });
+    RUN(&r, step_of(TXN_DECIDE, 1), { KEY("a") });
+    struct txn_row row = row_of(&r, "a");
+    must(storage_get_raw(r.fixture.store, NS, BYTES("a"), &side, NULL));
+    CHECK(!txn_preview_finish(&row, buf_bytes(&side), 0, room) && row.lock.attempt != 0);
+    CHECK(txn_preview_finish(&row, buf_bytes(&side), hlc_pack(9000, 0), room));
+    CHECK_EQ(row.expires, hlc_pack(9500, 0));
+    buf_free(&side);
+    replica_close(&r);
+}
+
 TEST(values_expire_at_the_time_of_a_call_and_not_of_its_entry)
 {
     struct replica r = replica_open();

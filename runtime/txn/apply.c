@@ -202,7 +202,7 @@ bool txn_preview_finish(struct txn_row *row, struct bytes stored_side, uint64_t 
     struct txn_row next;
     uint64_t version = row->lock.commit, committed = row->lock.stamp != 0 ? version : 0;
     if (!txn_side_decode(stored_side, &side) || side.row.lock.attempt != row->lock.attempt ||
-        !txn_take_op(&side.pending, &op))
+        !txn_take_op(&side.pending, &op) || (stamp == 0 && op.ttl_ms != 0))
         return false;
     row->lock = (struct txn_lock){ 0 };
     if (op.sets_timer)

@@ -153,6 +153,7 @@ bool txn_check_holds(const struct txn_op *op, const struct txn_row *row, uint64_
 enum { TXN_SUM_ROOM = 21 }; /* an int64_t as decimal text */
 /* Changes a row with a committed lock into what a TXN_FINISH with this stamp would leave. Only `changed` differs: it
  * becomes the version, which is above every read stamp from before the lock. The row's bytes may then point into the
- * side row, or into `room`. False: the side row does not belong to this lock. */
+ * side row, or into `room`. False: the side row does not belong to this lock, or `stamp` is 0 and the expiry
+ * depends on it. */
 MUST_USE bool txn_preview_finish(struct txn_row *row, struct bytes stored_side, uint64_t stamp,
                                  char room[TXN_SUM_ROOM]);
