@@ -14,7 +14,7 @@ set -uo pipefail
 cd "$(dirname "$0")/.."
 minutes=${1:-60}
 shift || true
-all_kinds=(raft-seeds node-seeds region-seeds storms sim-seeds sim-compilers kill-rounds power-cuts node-faults shards bank-rounds queue-rounds
+all_kinds=(raft-seeds node-seeds region-seeds storms sim-seeds sim-compilers kill-rounds power-cuts copy-cuts node-faults shards bank-rounds queue-rounds
     redis-programs redis-backlog redis-seeds split-seeds redis-million continents
     fsyncgate upgrades upgrade-kills released-specs rule-seeds why-cases previews flush-cuts fuzz-seconds fuzz-mutants reloads sanitized-seeds sanitized-specs)
 kinds=${*:-${all_kinds[*]}}
