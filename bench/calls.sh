@@ -21,14 +21,6 @@ dir=$(mktemp -d "${TMPDIR:-/tmp}/flotilla-bench-XXXXXX")
 trap 'kill_clusters; rm -rf "$dir"' EXIT
 trap 'exit 130' INT TERM
 
-# lead STORE NAMESPACE KEY: succeeds if that store leads the key's region, and else asks for that.
-lead() {
-    local region
-    region=$("$flotilla" region find -n "$2" "$3" -o json) && [ "$(jq .leader <<<"$region")" = "$1" ] && return
-    "$flotilla" region transfer-leader "$(jq .id <<<"$region")" "$1"
-    return 1
-}
-
 # Store 1 leads the namespace `whole`, and the keys of `parts` before "m". Store 2 leads the others. The policies do not
 # run, so that stays.
 start_nodes() {

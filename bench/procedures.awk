@@ -21,18 +21,6 @@ function compare(text, ours, theirs, column, least, most,    ratio) {
             ((least ? ratio >= least : ratio <= most) ? "met" : "MISSED")
     print ""
 }
-# Prints the geometric mean of the ratios of neighbouring runs, and the range that has it with a probability of 95 %.
-function compare_pairs(text, ours, theirs,    i, n, x, sum, squares, error) {
-    n = ours in runs ? runs[ours] : 0
-    if (n < 2) return
-    for (i = 1; i <= n; i++) {
-        x = log(run[ours, i, RATE] / run[theirs, i, RATE])
-        sum += x
-        squares += x * x
-    }
-    error = 2 * sqrt((squares - sum * sum / n) / (n - 1) / n)
-    printf "%-68s %6.2f   %.2f to %.2f\n", text, exp(sum / n), exp(sum / n - error), exp(sum / n + error)
-}
 BEGIN { RATE = 1; P50 = 2; P99 = 3; CPU = 5 }
 {
     key = $1 " " $2 " " $3
@@ -66,11 +54,4 @@ END {
     for (k = 1; k <= 5; k += 2)
         compare("p99 of " w[k] "s beside an endless procedure, over that without", "endless " w[k] "-beside " w[k + 1],
             "endless " w[k] "-alone " w[k + 1], P99, 0, 2)
-    split("1 256", w, " ")
-    for (k = 1; k <= 2; k++)
-        compare_pairs("calls per second on one key, " w[k] " callers, over those of 0.4", "released hot-current " w[k],
-            "released hot-released " w[k])
-    split("put get txn-put txn-get", w, " ")
-    for (k = 1; k <= 4; k++)
-        compare(w[k] "s per second, over the last release's", "plain " w[k] "-current 256", "plain " w[k] "-released 256", RATE, 0.95)
 }

@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
 # Measures procedures on three nodes, and compares the results with their goals. bench/README.md has the method.
 #
-#   bench/procedures.sh [hot|transfer|queue|endless|plain|released]...      default: all, in about six minutes
+#   bench/procedures.sh [hot|transfer|queue|endless]...      default: all, in about five minutes
 #
 # REPS (3) runs of SECONDS_EACH (1.5) for each row. CALLERS ("1 16 64 256"; for transfers "1 256"). SYSTEMS: the rows of
 # the part hot. POPS (1000000): the age of the old queue. PROFILE=FILE: perf records the nodes during each run of a
@@ -17,11 +17,11 @@ cd "$(dirname "$0")/.." || exit 2
 # shellcheck source=peers/start.sh
 . bench/peers/start.sh
 need_program
-current=$flotilla bin=$(dirname "$flotilla")
+bin=$(dirname "$flotilla")
 [[ -x $bin/loadgen && -x $bin/callgen ]] || die "$bin lacks the benchmarks: run make build-all first"
-reps=${REPS:-3} each=${SECONDS_EACH:-1.5} warm=0.3 release=8ff4508a rows=$bin/../bench-procedures.rows
+reps=${REPS:-3} each=${SECONDS_EACH:-1.5} warm=0.3 rows=$bin/../bench-procedures.rows
 parts=("$@")
-[ ${#parts[@]} -gt 0 ] || parts=(hot transfer queue endless plain released)
+[ ${#parts[@]} -gt 0 ] || parts=(hot transfer queue endless)
 dir=$(mktemp -d "${TMPDIR:-/tmp}/flotilla-bench-XXXXXX")
 declare -A pids=() # of peers, and of loads in the background
 # The policies do not run, so regions and their leaders stay where a part has put them.
@@ -40,30 +40,11 @@ stop_all() {
 trap 'stop_all; rm -rf "$dir"' EXIT
 trap 'exit 130' INT TERM
 
-# region_field NAMESPACE KEY FIELD
-region_field() { "$flotilla" region find -n "$1" "$2" -o json | jq -r ".$3"; }
-
-# lead STORE NAMESPACE KEY: succeeds if that store leads the key's region, and else asks for that.
-lead() {
-    [ "$(region_field "$2" "$3" leader)" = "$1" ] && return
-    "$flotilla" region transfer-leader "$(region_field "$2" "$3" id)" "$1"
-    return 1
-}
-
-# split_for STORE NAMESPACE KEY: the key begins a region, which that store leads.
-split_for() {
-    retry "$flotilla" region split -n "$2" "$3"
-    retry lead "$@"
-}
-
 # start_with_app NAMESPACE...: starts a cluster in which each of these namespaces begins a region, and has bench/app.
 # Store 1 leads all regions.
 start_with_app() {
-    start_cluster current "$current" "$dir/current" 3 "$config"
-    add_apps "$@"
-}
-add_apps() {
     local name
+    start_cluster current "$flotilla" "$dir/current" 3 "$config"
     retry lead 1 default a
     for name; do
         retry "$flotilla" namespace create "$name" --mode txn
@@ -176,41 +157,8 @@ endless_part() {
     done
 }
 
-plain_part() {
-    local name op rep order=(released current) released
-    git cat-file -e $release 2>/dev/null || { echo "bench: commit $release is not in this clone: measured without it"; return; }
-    build_released $release
-    start_cluster released "$released" "$dir/released" 3 "$config"
-    start_cluster current "$current" "$dir/current" 3 "$config"
-    for name in "${order[@]}"; do on "$name" retry "${program_of[$name]}" namespace create plain --mode txn; done
-    for op in put get txn-put txn-get; do
-        for ((rep = 0; rep < reps; rep++)); do
-            for name in "${order[@]}"; do
-                on "$name" measure plain "$op-$name" loadgen 256 --op "${op#txn-}" --namespace $((${#op} > 3 ? 2 : 1))
-            done
-            order=("${order[1]}" "${order[0]}")
-        done
-    done
-}
-
-# The hot key beside release 0.4. The two take turns, because a machine's speed drifts by more than they differ.
-released_part() {
-    local name callers rep order=(released current) released commit=e2913320
-    git cat-file -e $commit 2>/dev/null || { echo "bench: commit $commit is not in this clone: measured without it"; return; }
-    build_released $commit
-    start_with_app hot
-    start_cluster released "$released" "$dir/released" 3 "$config"
-    add_apps hot
-    for callers in ${CALLERS:-1 256}; do
-        for ((rep = 0; rep < reps; rep++)); do
-            for name in "${order[@]}"; do on "$name" measure released "hot-$name" call "$callers" hot increment; done
-            order=("${order[1]}" "${order[0]}")
-        done
-    done
-}
-
 for part in "${parts[@]}"; do
-    declare -F "${part}_part" >/dev/null || die "unknown part \"$part\" (hot, transfer, queue, endless, plain, released)"
+    declare -F "${part}_part" >/dev/null || die "unknown part \"$part\" (hot, transfer, queue, endless)"
 done
 : >"$rows"
 for part in "${parts[@]}"; do

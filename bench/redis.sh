@@ -43,31 +43,12 @@ clean_up() {
 trap clean_up EXIT
 trap 'exit 130' INT TERM
 
-is_led_by_first() {
-    local region
-    region=$("$flotilla" region find -n redis a -o json) && [ "$(jq .leader <<<"$region")" = 1 ] && return
-    "$flotilla" region transfer-leader "$(jq .id <<<"$region")" 1
-    return 1
-}
-answers() { [ "$(redis-cli -h 127.0.0.1 -p "$1" set ready 1)" = OK ]; }
-
-# start_nodes SYSTEM COUNT: the policies do not run, so there is one region, and the first node leads it.
+# start_nodes SYSTEM COUNT
 start_nodes() {
-    local i ports=()
-    cluster_pids=()
-    cluster_new "$dir/$1" "$2" "policy = { interval_ms = 0 }, storage = { ballast_bytes = 0 },
-  redis = { address = '127.0.0.1:1' }," || die 'init failed'
-    for ((i = 1; i <= $2; i++)); do
-        ports[i]=$(free_port) || die 'there is no free port'
-        sed -i "s/:1'/:${ports[i]}'/" "$dir/$1/$i.lua"
-        cluster_start "$i" || die "node $i did not start"
-    done
-    program_of[$1]=$flotilla dir_of[$1]=$dir/$1 endpoint_of[$1]=$FLOTILLA_ENDPOINT pids_of[$1]=${cluster_pids[*]}
-    retry "$flotilla" namespace create redis --mode redis
-    retry is_led_by_first
-    for i in "${ports[@]}"; do retry answers "$i"; done
-    port[$1]=${ports[1]} pids[$1]=${pids_of[$1]// /,}
-    [ "$2" = 1 ] || port[follower]=${ports[2]} pids[follower]=${pids[$1]}
+    start_cluster_with_redis "$1" "$flotilla" "$dir/$1" "$2"
+    create_redis_namespace
+    port[$1]=$(redis_port_of 1) pids[$1]=${pids_of[$1]// /,}
+    [ "$2" = 1 ] || port[follower]=$(redis_port_of 2) pids[follower]=${pids[$1]}
 }
 
 # Prints the CPU time of a system's processes so far, in microseconds.

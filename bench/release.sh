@@ -1,38 +1,80 @@
 #!/usr/bin/env bash
-# Measures this version beside the first release, each on a cluster of three nodes: puts and gets with one region and
-# with 64, and the time until all 64 regions accept writes again after kill -9 of a node under load.
+# Gives this version and the last release the same loads, each on three nodes, and prints the ratios of their rates.
 #
-# The speed of a shared machine changes within seconds. So both clusters run at the same time, and get the load
-# alternately. Each cluster runs each load TURNS times, and has a node killed KILLS times. All this is done CLUSTERS
-# times, with new clusters. Prints geometric means, and the 95 % confidence interval of each ratio.
+#   bench/release.sh [keys|txn|calls|redis|regions|values]...      default: all, in about twelve minutes
 #
-#   CLUSTERS=4 TURNS=8 KILLS=5 SECONDS_EACH=1 bench/release.sh [RELEASED_PROGRAM]
+#   keys      puts, gets, scans and mixes in one region
+#   txn       a namespace of that mode: puts, gets, transactions in one region and in two, events to 100 watchers
+#   calls     the procedures of bench/app: a hot key, and transfers between two regions
+#   redis     commands, singly and in pipelines, and jobs of BullMQ
+#   regions   puts and gets in 64 regions, and how soon all accept writes again after kill -9 of a node under load
+#   values    of 4 KiB and of 32 KiB
 #
-# Without RELEASED_PROGRAM it builds commit c9a489a, once.
+# The speed of a shared machine changes within seconds. So both clusters run at the same time, and get each load
+# alternately, TURNS (4) times for SECONDS_EACH (1). All this is done CLUSTERS (2) times, with new clusters. A row has
+# geometric means, and the 95 % confidence interval of the ratio.
+#
+# ROWS is a regular expression that selects rows. RELEASED names the other program; without it, release 0.4 is built once.
 set -uo pipefail
+cd "$(dirname "$0")/.." || exit 2
 # shellcheck source=../scripts/lib.sh
-. "$(dirname "$0")/../scripts/lib.sh"
+. scripts/lib.sh
 # shellcheck source=clusters.sh
 . bench/clusters.sh
 need_program
-current=$flotilla released=${1:-}
-loadgen=$(dirname "$current")/loadgen
-[ -x "$loadgen" ] || die "there is no $loadgen: run make build-all first"
-[ -n "$released" ] || build_released
-keys=64000 regions=64
-tmp=$(mktemp -d "${TMPDIR:-/tmp}/flotilla-bench-XXXXXX")
+current=$flotilla released=${RELEASED:-} bin=$(dirname "$flotilla")
+[[ -x $bin/loadgen && -x $bin/callgen ]] || die "$bin lacks the benchmarks: run make build-all first"
+parts=(keys txn calls redis regions values)
+for part; do [[ " ${parts[*]} " = *" $part "* ]] || die "unknown part \"$part\" (${parts[*]})"; done
+[ $# = 0 ] || parts=("$@")
+[ -n "$released" ] || build_released e2913320
+keys=64000 regions=64 each=${SECONDS_EACH:-1} order=(released current)
+dir=$(mktemp -d "${TMPDIR:-/tmp}/flotilla-bench-XXXXXX")
 declare -A program=([released]=$released [current]=$current)
-trap 'kill_clusters; rm -rf "$tmp"' EXIT
+trap 'kill_clusters; rm -rf "$dir"' EXIT
 trap 'exit 130' INT TERM
+
+# ---- Loads: the first word that each prints is its rate ----
+
+# generate PROGRAM CALLERS ARGUMENT...
+generate() { "$bin/$1" --callers "$2" --connections $(($2 < 4 ? $2 : 4)) --seconds "$each" --warm 0.2 "${@:3}"; }
+
+# load OP CALLERS [OPTION]...
+load() { generate loadgen "$2" --op "$1" --value 128 --keys $keys --brief "${@:3}"; }
+
+# call PROCEDURE CALLERS
+call() { generate callgen "$2" --namespace app "$1" "$FLOTILLA_ENDPOINT"; }
+
+rate_in_csv() { tail -1 | cut -d, -f2 | tr -d '"'; }
+
+# redis COMMAND REQUESTS [OPTION]...
+redis() {
+    redis-benchmark -h 127.0.0.1 -p "$(redis_port_of 1)" -c 64 -d 128 -r 100000 --csv -t "$1" -n "$2" "${@:3}" | rate_in_csv
+}
+
+bullmq() { NODE_PATH=build/npm/node_modules node bench/peers/bullmq.cjs "$(redis_port_of 1)" 1500 | rate_in_csv; }
+
+# Kills a node under load, and waits until every region has acknowledged a write: the rate is that of such recoveries.
+# Then starts the node again, and gives it its leaderships back.
+recover() {
+    local i began
+    for ((i = 0; i < regions; i++)); do printf '{"key_text":"%s+","value_text":"v"}\n' "$(first_key $i)"; done >"$dir/each.jsonl"
+    load put 256 --seconds 2 >/dev/null 2>&1 &
+    sleep 1
+    cluster_kill 2
+    began=$(date +%s%3N)
+    "$current" kv load "$dir/each.jsonl" >/dev/null 2>&1 || die 'a region does not accept writes'
+    awk -v ms=$(($(date +%s%3N) - began)) 'BEGIN { print 1000 / ms }'
+    wait $!
+    cluster_start 2 || die 'the killed node does not start'
+    sleep 2
+    spread_leaders
+}
+
+# ---- Regions ----
 
 # first_key N: prints the first of loadgen's keys in region N, from 0.
 first_key() { printf 'k%015d\n' $(($1 * keys / regions)); }
-
-# load OP SECONDS: prints operations per second.
-load() {
-    "$loadgen" --endpoint "$FLOTILLA_ENDPOINT" --op "$1" --seconds "$2" --value 128 --callers 256 --connections 4 \
-        --keys $keys --brief | awk '{ print $1 }'
-}
 
 # Splits the keys into regions of equal size.
 split_keys() {
@@ -49,64 +91,104 @@ split_keys() {
 spread_leaders() {
     local id
     for id in $("$flotilla" region list -o raw | cut -f3); do echo "$id $((id % 3 + 1))"; done |
-        xargs -P 8 -n 2 "$flotilla" region transfer-leader >/dev/null 2>&1
+        xargs -P 8 -n 2 "$flotilla" region transfer-leader >/dev/null 2>&1 || true
 }
 
-# Kills a node under load. Prints the milliseconds until every region has acknowledged a write. Then starts the node
-# again, and gives it its leaderships back.
-recovery_ms() {
-    local i began
-    for ((i = 0; i < regions; i++)); do printf '{"key_text":"%s+","value_text":"v"}\n' "$(first_key $i)"; done >"$tmp/each.jsonl"
-    load put 3 >/dev/null 2>&1 &
-    sleep 1
-    cluster_kill 2
-    began=$(date +%s%N)
-    "$current" kv load "$tmp/each.jsonl" >/dev/null 2>&1 || die 'a region does not accept writes'
-    echo $((($(date +%s%N) - began) / 1000000))
-    wait $!
-    cluster_start 2 || die 'the killed node does not start'
-    sleep 2
-    spread_leaders
-}
+# ---- Parts ----
 
-# start NAME: starts a new cluster of the version `released` or `current`.
-start() {
-    start_cluster "$1" "${program[$1]}" "$tmp/$1" 3 'storage = { ballast_bytes = 0 },'
-    load get 1 >/dev/null # writes all keys first
-}
+both() { on released "$@" && on current "$@"; }
+admin() { retry "$flotilla" "$@"; }
 
-# in_turns ROW PAIRS COMMAND...: runs the command PAIRS times on each of the two clusters, in the order A B B A ...
-# Appends its output to $tmp/released.ROW or $tmp/current.ROW. ROW is the number of a row in the final table.
-in_turns() {
-    local pair name
-    for ((pair = 0; pair < $2; pair++)); do
-        for name in "${order[@]}"; do on "$name" "${@:3}" >>"$tmp/$name.$1"; done
+# row NAME LOAD...: runs the load on the two clusters in the order A B B A, and records the rates of each turn.
+row() {
+    local turn name
+    local -A rate
+    [[ $1 =~ ${ROWS:-.} ]] || return 0
+    for ((turn = 0; turn < ${TURNS:-4}; turn++)); do
+        for name in "${order[@]}"; do
+            on "$name" "${@:2}" >"$dir/rate" || die "the load has failed: $1, $name"
+            read -r "rate[$name]" _ <"$dir/rate"
+        done
+        printf '%s\t%s\t%s\n' "$1" "${rate[released]}" "${rate[current]}" >>"$dir/turns"
         order=("${order[1]}" "${order[0]}")
     done
 }
 
-order=(released current) turns=${TURNS:-8} each=${SECONDS_EACH:-1}
-for ((rep = 1; rep <= ${CLUSTERS:-4}; rep++)); do
-    echo "bench: clusters $rep" >&2
-    for name in "${order[@]}"; do start "$name"; done
-    in_turns 1 "$turns" load put "$each"
-    in_turns 2 "$turns" load get "$each"
-    for name in "${order[@]}"; do on "$name" split_keys; done
-    in_turns 3 "$turns" load put "$each"
-    in_turns 4 "$turns" load get "$each"
-    in_turns 5 "${KILLS:-5}" recovery_ms
-    kill_clusters
+keys_part() {
+    row 'get, 1 caller' load get 1
+    row 'get' load get 256
+    row 'scan' load scan 16
+    row 'put, 1 caller' load put 1
+    row 'put' load put 256
+    row 'YCSB A' load ycsb-a 64
+    row 'YCSB E' load ycsb-e 64
+}
+
+txn_part() {
+    both admin namespace create two --mode txn # its id is 2
+    row 'txn: get' load get 256 --namespace 2
+    row 'txn: put' load put 256 --namespace 2
+    row 'txn: events' load put 256 --namespace 2 --watchers 100
+    row 'txn: one region' load txn 256 --namespace 2
+    both split_for 2 two "$(first_key $((regions / 2)))"
+    row 'txn: two regions' load txn 256 --namespace 2
+}
+
+calls_part() {
+    both admin namespace create app --mode txn
+    both admin app push bench/app -n app
+    both split_for 2 app account/050000
+    both retry call increment 1
+    row 'hot key, 1 caller' call increment 1
+    row 'hot key' call increment 256
+    row 'transfer' call transfer 256
+}
+
+redis_part() {
+    local command
+    command -v redis-benchmark >/dev/null || { echo 'bench: Redis is not installed (make deps-bench)' && return; }
+    both create_redis_namespace
+    for command in SET GET INCR LPUSH LPOP HSET ZADD; do row $command redis $command 25000; done
+    for command in SET GET LPUSH; do row "$command in pipelines" redis $command 100000 -P 16; done
+    [ -d build/npm/node_modules/bullmq ] || { echo 'bench: BullMQ is not installed (make deps-bench)' && return; }
+    row 'jobs of BullMQ' bullmq
+}
+
+regions_part() {
+    both split_keys
+    row "get, $regions regions" load get 256
+    row "put, $regions regions" load put 256
+    row 'recovery from kill -9' recover
+}
+
+values_part() {
+    local op kib
+    for kib in 4 32; do
+        for op in get put; do row "$op, $kib KiB" load $op 64 --value $((kib << 10)) --keys $((100000 / kib)); done
+    done
+}
+
+: >"$dir/turns"
+for ((rep = 1; rep <= ${CLUSTERS:-2}; rep++)); do
+    for part in "${parts[@]}"; do
+        echo "bench: $part, clusters $rep" >&2
+        for name in "${order[@]}"; do start_cluster_with_redis "$name" "${program[$name]}" "$dir/$name" 3; done
+        "${part}_part"
+        kill_clusters
+    done
 done
-rows=('' 'one region, puts/s' 'one region, gets/s' "$regions regions, puts/s" "$regions regions, gets/s" 'ms after kill -9')
-printf '%-20s %9s %9s %6s %14s\n' '' released now ratio '95 % interval'
+printf '%-22s %10s %10s %6s %14s\n' 'per second' released now ratio '95 % interval'
 # Averages logarithms, to get geometric means. `mean` is the mean of log(current / released), and `error` is half the
-# width of its confidence interval. NR is the number of pairs.
-for i in 1 2 3 4 5; do
-    paste "$tmp/released.$i" "$tmp/current.$i" | awk -v row="${rows[i]}" '
-        { old += log($1); new += log($2); squares += log($2 / $1) ^ 2 }
-        END {
-            mean = (new - old) / NR
-            error = NR > 1 ? (2 + 4 / NR) * sqrt((squares / NR - mean ^ 2) / (NR - 1)) : 0 # 2 + 4 / NR: close to t of Student
-            printf "%-20s %9d %9d %6.2f %6.2f to %.2f\n", row, exp(old / NR), exp(new / NR), exp(mean), exp(mean - error), exp(mean + error)
-        }'
-done
+# width of its confidence interval.
+awk -F '\t' '
+    !turns[$1]++ { names[++rows] = $1 }
+    { old[$1] += log($2); new[$1] += log($3); squares[$1] += log($3 / $2) ^ 2 }
+    END {
+        for (i = 1; i <= rows; i++) {
+            row = names[i]; n = turns[row]
+            mean = (new[row] - old[row]) / n
+            error = n > 1 ? (2 + 4 / n) * sqrt((squares[row] / n - mean ^ 2) / (n - 1)) : 0 # 2 + 4 / n: close to t of Student
+            printf "%-22s %10.1f %10.1f %6.2f %6.2f to %.2f%s\n", row, exp(old[row] / n), exp(new[row] / n), exp(mean),
+                exp(mean - error), exp(mean + error), (exp(mean) < 0.9 ? "   at least 0.9: MISSED" : "")
+        }
+    }' "$dir/turns"

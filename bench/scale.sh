@@ -21,10 +21,10 @@ loadgen=$(dirname "$current")/loadgen
 [ -x "$loadgen" ] || die "there is no $loadgen: run make build-all first"
 [ $# -gt 0 ] || set -- regions data
 for part; do [[ $part =~ ^(regions|data)$ ]] || die "unknown part \"$part\" (regions, data)"; done
-read -ra versions <<<"${VERSIONS:-8ff4508a now}"
-[[ -n $released || ${versions[*]} = now ]] || build_released 8ff4508a
+read -ra versions <<<"${VERSIONS:-e2913320 now}"
+[[ -n $released || ${versions[*]} = now ]] || build_released e2913320
 dir=$(mktemp -d "${TMPDIR:-/tmp}/flotilla-bench-XXXXXX")
-declare -A program=([8ff4508a]=$released [now]=$current)
+declare -A program=([e2913320]=$released [now]=$current)
 trap 'kill_clusters; rm -rf "$dir"' EXIT
 trap 'exit 130' INT TERM
 
