@@ -518,6 +518,9 @@ const struct txn_change *storage_apply_changes(const struct storage_apply *apply
     return *count > 0 ? txn_batch_changes(apply->steps, &all) + first : NULL;
 }
 
+/* A COMMAND_CLEAR removes an unknown amount. In `shifted` it counts as so much that the region is measured again. */
+#define CLEARED_BYTES (UINT64_C(1) << 36)
+
 struct storage_growth storage_apply_growth(const struct storage_apply *apply, uint32_t slot)
 {
     const struct item *item = item_of(apply, slot);
@@ -526,9 +529,8 @@ struct storage_growth storage_apply_growth(const struct storage_apply *apply, ui
                                      .shifted = item->growth.shifted };
     for (uint32_t i = 0; i < item->count; i++) {
         const struct command *command = &apply->commands[item->first + i].command;
-        if (command->kind ==
-            COMMAND_CLEAR) /* of an unknown amount: so much that the region is measured */
-            growth.shifted += UINT64_C(1) << 36;
+        if (command->kind == COMMAND_CLEAR)
+            growth.shifted += CLEARED_BYTES;
         if (has_user_key(command)) {
             growth.other_bytes += command->key.len + command->value.len;
             growth.other_commands++;
