@@ -20,22 +20,12 @@ local function read(path)
   return text
 end
 
--- Returns the section of a command, with links in place of the options that an earlier command explains in the same
--- words. `first_use` maps the line of an option to that command, and gets the new ones.
-local function link_repeated_options(command, section, first_use)
-  local others, names = {}, {}
-  section = section:gsub('(\n%- (`%-[^`]*`): [^\n]*)', function(line, name)
-    local other = first_use[line]
-    first_use[line] = other or command
-    if not other then return line end
-    if not names[other] then others[#others + 1], names[other] = other, {} end
-    table.insert(names[other], name)
-    return ''
-  end)
-  for _, other in ipairs(others) do
-    section = ('%s\n- %s: see [%s](#%s)'):format(section, table.concat(names[other], ', '), other, (other:gsub(' ', '-')))
-  end
-  return section
+-- Returns a command's entry in the index: its usage, its summary, its alias and the names of its options. `section` is its help.
+local function index_entry(command, section)
+  local entry, options = section:match '[^\n]*' .. (section:match '\nAlias: [^\n]*' or ''), {}
+  for name in section:gmatch '\n%- `[^`]-(%-%-[%w-]+)' do options[#options + 1] = name end
+  if #options > 0 then entry = ('%s\nOptions: `%s`.'):format(entry, table.concat(options, '`, `')) end
+  return ('### %s\n\n%s\n\n'):format(command, entry)
 end
 
 -- Each of the functions commands(), configuration() and redis() returns the generated part of one page.
@@ -44,13 +34,8 @@ local function commands()
   local text = pipe:read '*a'
   pipe:close()
   assert(text ~= '', 'the program prints no reference')
-  local first_use = {}
   -- a section ends before the next heading, so the last one gets a "#" for the match
-  return (text .. '\n#'):gsub('### ([^\n]+)\n\n(.-)\n\n%f[#]', function(command, section)
-    local usage, summary = section:match '^`flotilla ([^`]*)`: (.*)'
-    if usage == command then section = summary:gsub('^%l', string.upper) end
-    return ('### %s\n\n%s\n\n'):format(command, link_repeated_options(command, section, first_use))
-  end):sub(1, -3)
+  return (text .. '\n#'):gsub('### ([^\n]+)\n\n(.-)\n\n%f[#]', index_entry):sub(1, -3)
 end
 
 -- ---- Options of a node -------------------------------------------------------------------------------------------
@@ -66,7 +51,7 @@ end
 
 -- Returns the text of the column "values": the choices of an option, or its type and limits.
 local function values_of(option)
-  if option.choices then return '`' .. table.concat(option.choices, '`, `') .. '`' end
+  if option.choices and option.type == 'text' then return '`' .. table.concat(option.choices, '`, `') .. '`' end
   local kind = units[option.type] or option.type
   if option.min and option.max then return ('%s, %s to %s'):format(kind, option.min, option.max) end
   if option.max then return ('%s, at most %s'):format(kind, option.max) end
