@@ -31,6 +31,7 @@ static const char *const app[][2] = {
                               "  tx:add(key, 1)\n"
                               "  return tx:expiry('z') > tx.now + 10000 and 'long' or 'short'\n"
                               "end" },
+    { "procedures/ends.lua", "return function(tx, key) return tostring(tx:expiry(key)) end" },
     { "procedures/record.lua", "return function(tx, key)\n"
                                "  local id = tx.now .. ' ' .. tx:unique()\n"
                                "  tx:put('c', id)\n"
@@ -571,6 +572,36 @@ TEST(call_over_regions_runs_again_if_an_expiry_that_it_has_read_is_extended)
     pass_step();
     CHECK_RESULT(response, "long");
     end_with("c=1 z=1 ");
+}
+
+static void read_expiry_of_stuck_key(void)
+{
+    start_with_app();
+    outage = (struct outage){ .is_on = true, .kind = TXN_FINISH };
+    commit(TXN(PUT("c", "1", TTL(60000)), PUT("z", "1")), ERR_OK);
+    commit(TXN(PUT("d", "1"), PUT("y", "1")), ERR_OK);
+    sim_cluster_run(cluster, SECOND);
+    CHECK_RESULT(begin(NET_CALL, request("look", "d", 0)), "1");
+    struct bytes *looked = begin(NET_CALL, request("look", "c", 0));
+    struct bytes *early = begin(NET_CALL, request("ends", "c", 0));
+    outage = (struct outage){ 0 };
+    CHECK_EQ(looked->len, 0);
+    sim_cluster_run(cluster, 7 * SECOND);
+    const char *expiry = result_of(begin(NET_CALL, request("ends", "c", 0)));
+    CHECK_RESULT(early, expiry);
+    CHECK_RESULT(looked, "1");
+    end_with("c=1 d=1 y=1 z=1 ");
+}
+
+TEST(call_waits_for_the_expiry_of_a_stuck_key)
+{
+    read_expiry_of_stuck_key();
+}
+
+TEST(call_waits_for_the_expiry_of_a_stuck_key_before_an_upgrade_is_finalized)
+{
+    next_version = 4;
+    read_expiry_of_stuck_key();
 }
 
 TEST(call_over_regions_checks_its_keys_without_the_log)

@@ -109,6 +109,18 @@ TEST(checks_see_through_a_committed_primary)
     end_outage_with("a=new d=1 e=1 z=1 ");
 }
 
+/* The touch would change nothing if it were finished now, but it is finished later. */
+TEST(check_of_an_expiry_does_not_pass_a_pending_time_to_live)
+{
+    start();
+    uint64_t version = commit(TXN(PUT("a", "1", TTL(60000))), ERR_OK)->version;
+    uint64_t expires = ASK(NET_TXN_READ, TxnRead, KEY("a"))->rows[0]->expires;
+    commit_stuck(WRITE(TOUCH, "a", TTL(57000)), "z");
+    commit(TXN(WHEN(VERSION, "a", .version = version), PUT("b", "1")), ERR_OK);
+    commit(TXN(WHEN(EXPIRY, "a", .version = expires), PUT("b", "no")), ERR_SERVER_IS_BUSY);
+    end_outage_with("a=1 b=1 z=1 ");
+}
+
 /* The watcher's copy of the key still has the old value. */
 TEST(check_with_a_mark_does_not_pass_a_committed_primary)
 {

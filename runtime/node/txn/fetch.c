@@ -124,6 +124,7 @@ void txn_handle_fetch(void *self, const struct node_call *call)
         .one_key = q->one_key,
         .snapshot = q->snapshot,
         .keeps_overdue = q->keeps_overdue,
+        .needs_expiry = true,
         .waits_for_room = true,
         .deadline = call->request->deadline,
         .row = add_row,

@@ -105,8 +105,8 @@ static void see_through(struct txn_read *r, struct bytes key, struct txn_row *ro
                         char room[TXN_SUM_ROOM])
 {
     struct err e;
-    /* A time to live begins with FINISH, so `now` gives only the earliest expiry. A call relies on the exact one. */
-    uint64_t stamp = r->keeps_overdue ? 0 : r->now;
+    /* A time to live begins with FINISH, so `now` gives only the earliest expiry. */
+    uint64_t stamp = r->needs_expiry ? 0 : r->now;
     buf_clear(&r->side);
     if (storage_get_raw(r->txn->node->store, r->args.ns, key, &r->side, &e) == ERR_OK)
         (void)!txn_preview_finish(row, buf_bytes(&r->side), stamp, room);

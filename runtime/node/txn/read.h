@@ -19,6 +19,7 @@ struct txn_read {
     uint64_t attempt; /* if not 0, its locks do not count, and any other gives ERR_KEY_LOCKED */
     bool is_for_mark; /* stuck keys count as locked: a watcher does not get their pending writes */
     bool keeps_overdue; /* overdue values are shown, to a call that decides by its own time */
+    bool needs_expiry;  /* a stuck key counts as locked if its pending write has a time to live */
     bool passes_locks;  /* locked rows are shown as they are */
     /* A coordinator sends many reads together, so a refusal by `region.reads_max` would repeat with each attempt. Such
      * a read waits instead, as for a lock. */

@@ -47,6 +47,7 @@ void txn_recheck(struct node_txn *t, struct txn_recheck *c)
                                      .attempt = NOBODY,
                                      .is_for_mark = is_for_mark,
                                      .keeps_overdue = c->keeps_overdue,
+                                     .needs_expiry = c->op.check == TXN_CHECK_EXPIRY,
                                      .deadline = c->deadline,
                                      .row = test_row,
                                      .done = was_read };
