@@ -62,14 +62,21 @@ TEST(seeds_run_in_parallel_and_are_summed)
 TEST(seeds_shrink_a_failure_to_one_command)
 {
     char bad[32];
-    struct seeds_plan plan = { .first = { .seed = 1, .nodes = 1, .seconds = 120 },
-                               .count = 4,
+    struct seeds_plan plan = { .first = { .nodes = 1, .seconds = 120 },
+                               .count = 1,
                                .jobs = 1,
                                .shrink = true,
                                .output.log = LOGGER_ERROR };
     CHECK(seeds_parse_faults("power,effect,lane,chop,clock,lie", &plan.first.faults.allowed, bad));
     char *text = NULL;
-    CHECK_EQ(seeds_run_to_text(&plan, &text), RUN_FAILED);
+    size_t len = 0;
+    FILE *out = open_memstream(&text, &len);
+    /* Only the first failure is examined, so no other is shrunk. That of seed 4 takes the least time. */
+    for (plan.first.seed = 4; plan.first.seed > 0; plan.first.seed--)
+        if (seeds_run(&plan, out) == RUN_FAILED)
+            plan.shrink = false;
+    fclose(out);
+    CHECK(!plan.shrink);
     const char *smaller = strstr(text, "  smaller: flotilla sim --seed ");
     CHECK(smaller != NULL);
     char line[500];
