@@ -12,7 +12,7 @@
 #include "proto/txnpb.h"
 
 enum { DATA_NS = 1, POINTER_NS, RECORD_NS };
-enum { CLIENTS = 3, NUMBERS_MAX = 256, LATE_MAX = 8, IDS_MAX = 4096 };
+enum { CLIENTS = 3, NUMBERS_MAX = 256, LATE_MAX = 8, IDS_MAX = 4096, IDS_AHEAD = 64 };
 enum age { FROM_BEFORE, UPGRADED, NEW }; /* of a cluster, as a node sees it */
 
 struct cluster {
@@ -156,7 +156,10 @@ static void acknowledge(struct cluster *c, struct net_once_ids *numbers)
     struct net_once_hold hold = { 0 };
     net_once_draw(&other, numbers, /* stamp */ 0);
     net_once_hold(numbers, &hold, other.seq);
-    for (other.client = 0; other.client < IDS_MAX; other.client++) {
+    /* ids only grow, and fewer than IDS_AHEAD are in use at a time */
+    uint64_t end = other.client + IDS_AHEAD;
+    CHECK(end <= IDS_MAX);
+    for (other.client = 0; other.client < end; other.client++) {
         uint64_t answered = net_once_answered(numbers, &other);
         c->answered[other.client] = answered != 0 ? answered : c->answered[other.client];
     }
