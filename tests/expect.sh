@@ -25,7 +25,7 @@ run() {
     command="$*"
     "$@" >"$tmp/out" 2>"$tmp/err" </dev/null
     have=$?
-    out=$(tr -d '\0' <"$tmp/out") err=$(cat "$tmp/err")
+    { out=$(<"$tmp/out") err=$(<"$tmp/err"); } 2>/dev/null # bash warns when it leaves out zero bytes
     checks=$((checks + 1))
     [[ $have = @($want) ]] || failed "\"$command\" exits with $have, not $want: $out $err"
 }
