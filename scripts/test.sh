@@ -50,7 +50,8 @@ start_building_ahead() { # PRESET: that of the running tests, which is left alon
     local work=''
     [[ $1 = dev || ! ${lanes[*]} =~ dev|check ]] ||
         work+="cmake --preset dev && cmake --build build/dev -j$jobs && scripts/lint.sh;"
-    [[ $1 = tsan || ! ${lanes[*]} =~ tsan ]] || work+="cmake --preset tsan && cmake --build build/tsan -j$jobs -t thread_tests"
+    [[ $1 = tsan || ! ${lanes[*]} =~ tsan ]] || work+="cmake --preset tsan && cmake --build build/tsan -j$jobs -t thread_tests;"
+    [[ $1 = dev || ! ${lanes[*]} =~ dev|check ]] || work+='tools/check_new_files.sh shellcheck' # it records what has passed
     [ -n "$work" ] || return 0
     setsid chrt --idle 0 bash -c "echo 19 >/proc/self/autogroup; $work" >/dev/null 2>&1 &
     ahead=$!

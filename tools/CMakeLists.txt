@@ -9,6 +9,7 @@ foreach(checker shellcheck luacheck types eslint flake8 mypy)
   add_test(NAME tidy.${checker} COMMAND ${CMAKE_CURRENT_SOURCE_DIR}/check_new_files.sh ${checker})
   set_tests_properties(tidy.${checker} PROPERTIES LABELS tidy TIMEOUT 300 SKIP_RETURN_CODE 77)
 endforeach()
+set_tests_properties(tidy.shellcheck tidy.types PROPERTIES COST 45) # long tests start first
 if(CMAKE_BINARY_DIR STREQUAL "${CMAKE_SOURCE_DIR}/build/dev")
   add_test(NAME tidy.lint COMMAND ${CMAKE_SOURCE_DIR}/scripts/lint.sh)
   set_tests_properties(tidy.lint PROPERTIES LABELS tidy TIMEOUT 300)
