@@ -10,6 +10,10 @@ endif()
 if(FLOTILLA_SANITIZE)
   add_compile_options(-fsanitize=${FLOTILLA_SANITIZE} -fno-sanitize-recover=all)
   add_link_options(-fsanitize=${FLOTILLA_SANITIZE} ${FAST_LINKER})
+  # The records of the sanitizers are full of pointers. At a fixed address they need no relocations.
+  if(CMAKE_C_COMPILER_ID STREQUAL "GNU" AND FLOTILLA_SANITIZE MATCHES "address")
+    string(APPEND CMAKE_EXE_LINKER_FLAGS " -no-pie -Wl,--build-id=none")
+  endif()
   # An error of Lua unwinds C frames. Without this they would stay on the thread sanitizer's own stack.
   if(FLOTILLA_SANITIZE MATCHES "thread")
     add_compile_options($<$<COMPILE_LANGUAGE:C>:-fexceptions>)
