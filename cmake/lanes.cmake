@@ -42,12 +42,18 @@ endfunction()
 
 # Adds a test with real processes (label "node"). It runs beside others, see tests/isolated.sh.
 #
-#   add_node_test(<name> <seconds> [ALONE] [ENV <NAME=value>...] COMMAND <command>...)
+#   add_node_test(<name> <seconds> [ALONE] [HUGE_PAGES] [ENV <NAME=value>...] COMMAND <command>...)
 #
 # <seconds> is its usual duration: long tests start first. Its time limit is generous, because each wait in a test has
 # a limit of its own. ALONE: no other test runs meanwhile.
+#
+# Short-lived processes spend a tenth of their time on clearing huge pages. So these are off, except in tests that measure
+# time (ALONE) or memory (HUGE_PAGES).
 function(add_node_test name seconds)
-  cmake_parse_arguments(T "ALONE" "" "ENV;COMMAND" ${ARGN})
+  cmake_parse_arguments(T "ALONE;HUGE_PAGES" "" "ENV;COMMAND" ${ARGN})
+  if(NOT T_ALONE AND NOT T_HUGE_PAGES)
+    list(APPEND T_ENV MALLOC_CONF=thp:default)
+  endif()
   add_test(NAME ${name} WORKING_DIRECTORY ${PROJECT_SOURCE_DIR}
            COMMAND ${PROJECT_SOURCE_DIR}/tests/isolated.sh env FLOTILLA=$<TARGET_FILE:flotilla> ${T_ENV} ${T_COMMAND})
   math(EXPR limit "300 + 6 * ${seconds}")
