@@ -154,12 +154,16 @@ lane() {
     times+=("$(printf '%-6s %6d %6d %6d' "$1" $((built - began)) $((SECONDS - built)) $((cpu - cpu_before)))")
 }
 
+# ASan records a stack at each malloc and free. Short ones find the same errors; ctest by itself shows the whole stacks.
+# With fewer than two frames it would report no leaks.
+short_stacks=malloc_context_size=3:${ASAN_OPTIONS:-}
+
 for name in "${lanes[@]}"; do
     lanes=("${lanes[@]:1}") # the later ones
     case $name in
     node) lane node release node_tests -L node -j$((3 * jobs)) ;;
     sim) lane sim release node_tests -L sim -j"$jobs" ;;
-    dev) lane dev dev all -L 'unit|spec|tidy' -j$((jobs + 1)) ;;
+    dev) ASAN_OPTIONS=$short_stacks lane dev dev all -L 'unit|spec|tidy' -j$((jobs + 1)) ;;
     check) lane check dev all -L 'unit|spec|tidy' -j$((jobs + 1)) ;;
     tsan) lane tsan tsan thread_tests -L threads -j1 ;;
     long) lane long dev all -L long -j"$jobs" ;;
