@@ -212,6 +212,7 @@ static void rocks_close(struct engine *engine)
     rocksdb_readoptions_destroy(engine->persisted);
     rocksdb_readoptions_destroy(engine->cached);
     rocksdb_readoptions_destroy(engine->reading);
+    rocksdb_writebatch_destroy(engine->no_rows);
     rocksdb_writeoptions_destroy(engine->probing);
     rocksdb_writeoptions_destroy(engine->writing);
     engine_rocks_caches_free(&engine->caches);
@@ -231,6 +232,7 @@ static struct engine *engine_new(struct env *env, const char *path)
     engine->probing = must_have(rocksdb_writeoptions_create());
     rocksdb_writeoptions_disable_WAL(engine->probing, 1);
     rocksdb_writeoptions_set_no_slowdown(engine->probing, 1);
+    engine->no_rows = must_have(rocksdb_writebatch_create());
     engine->reading = must_have(rocksdb_readoptions_create());
     engine->cached = must_have(rocksdb_readoptions_create());
     rocksdb_readoptions_set_read_tier(engine->cached, TIER_CACHED);
@@ -463,12 +465,13 @@ static void pause_for(struct engine *engine, uint64_t ns)
 }
 
 /* While writes are stopped, this function waits instead of RocksDB: version 9.10 would go on waiting after a flush has
- * run out of space. A mere delay is left to RocksDB. */
+ * run out of space. A mere delay is left to RocksDB. The probe has no rows, because RocksDB counts the bytes of a refused
+ * write too, and would delay the writer for twice as long. */
 static err_t write_through_stall(struct engine *engine, rocksdb_writebatch_t *rows, struct err *e)
 {
     char *text = NULL;
-    rocksdb_write(engine->db, engine->probing, rows, &text);
-    if (text != NULL && begins_with(text, "Result incomplete")) { /* nothing was written */
+    rocksdb_write(engine->db, engine->probing, engine->no_rows, &text);
+    if (text != NULL && begins_with(text, "Result incomplete")) {
         rocksdb_free(text);
         text = NULL;
         while (engine_rocks_property(engine, "rocksdb.is-write-stopped") != 0) {
@@ -477,8 +480,9 @@ static err_t write_through_stall(struct engine *engine, rocksdb_writebatch_t *ro
                 return rc;
             pause_for(engine, flush_poll_ns);
         }
-        rocksdb_write(engine->db, engine->writing, rows, &text);
     }
+    if (text == NULL)
+        rocksdb_write(engine->db, engine->writing, rows, &text);
     return text == NULL ? ERR_OK : engine_rocks_error(e, text, "could not apply a batch");
 }
 

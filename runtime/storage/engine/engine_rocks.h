@@ -73,6 +73,7 @@ struct engine {
     size_t handle_count;
     /* `probing`: while writes are stalled, a write returns an error instead of waiting */
     rocksdb_writeoptions_t *writing, *probing;
+    rocksdb_writebatch_t *no_rows;
     /* `cached`: without disk I/O; `persisted`: only what survives a crash */
     rocksdb_readoptions_t *reading, *cached, *persisted;
     rocksdb_options_t *file_options; /* for the data files that are ingested */
