@@ -30,6 +30,7 @@ struct row_cache_change {
     uint64_t hash;
     uint16_t key_len, value_len; /* in `kept`; 0: the row is only dropped */
     bool was_cached, was_read;
+    bool is_side; /* of the change before it, and cached if that one is */
 };
 
 struct row_cache {
@@ -212,8 +213,9 @@ void row_cache_forget(struct row_cache *cache)
     env_lock_leave(cache->lock);
 }
 
-/* Only versioned rows keep their values, because each write of one reads it first. For other rows, and for large ones,
- * the copies would cost more than they save. */
+/* Versioned rows keep their values, because each write of one reads it first. So does a side row, which directly follows
+ * the versioned row of its key: the end of a lock reads it. For other rows, and for large ones, the copies would cost more
+ * than they save. */
 void row_cache_write_add(struct row_cache_write *write, enum engine_family family, struct bytes key,
                          struct bytes value)
 {
@@ -221,8 +223,10 @@ void row_cache_write_add(struct row_cache_write *write, enum engine_family famil
     must_grow(write->changes, write->cap, write->count + 1);
     struct row_cache_change *change = &write->changes[write->count++];
     *change = (struct row_cache_change){ .hash = row_cache_hash(family, key) };
-    if (family != ENGINE_CAS || value.len == 0 || key.len + value.len > KEPT_ROW_MAX ||
-        write->kept.len > KEPT_BYTES_MAX)
+    change->is_side = family == ENGINE_DEFAULT && write->count > 1 &&
+                      change[-1].hash - ENGINE_CAS == change->hash - ENGINE_DEFAULT;
+    if ((family != ENGINE_CAS && !change->is_side) || value.len == 0 ||
+        key.len + value.len > KEPT_ROW_MAX || write->kept.len > KEPT_BYTES_MAX)
         return;
     change->key_len = (uint16_t)key.len;
     change->value_len = (uint16_t)value.len;
@@ -251,7 +255,7 @@ void row_cache_begin_write(struct row_cache *cache, struct row_cache_write *writ
     for (size_t i = 0; i < write->count; i++) {
         struct row_cache_change *change = &write->changes[i];
         struct slot *s = slot_with(cache, change->hash);
-        change->was_cached = s != NULL;
+        change->was_cached = s != NULL || (change->is_side && change[-1].was_cached);
         change->was_read = s != NULL && s->row->was_read;
         cache->settled[change->hash % STRIPES] = cache->generation + 1;
         drop(cache, s);
@@ -268,8 +272,8 @@ static void add_new_values(struct row_cache *cache, const struct row_cache_write
                      value = bytes_from(at + key.len, change->value_len);
         at += key.len + value.len;
         drop(cache, slot_with(cache, change->hash)); /* an earlier value from this write */
-        if (change->was_cached && value.len > 0 && key.len + value.len <= cache->row_max &&
-            make_room(cache, change->hash))
+        if (value.len > 0 && key.len + value.len <= cache->row_max &&
+            (change->was_cached ? make_room(cache, change->hash) : has_room(cache, change->hash)))
             insert(cache, change->hash, key, value)->was_read = change->was_read;
     }
 }

@@ -105,8 +105,8 @@ TEST(write_replaces_a_cached_versioned_row_or_drops_it)
         const char *found;     /* "": a miss */
     } cases[] = {
         { true, true, { "new" }, "new" },  { true, false, { "new" }, "" },
-        { false, true, { "new" }, "" },    { true, true, { "" }, "" },
-        { true, true, { "new", "" }, "" }, { true, true, { "new", "newer" }, "" },
+        { false, true, { "new" }, "new" }, { true, true, { "" }, "" },
+        { true, true, { "new", "" }, "" }, { true, true, { "new", "newer" }, "newer" },
     };
     for (size_t i = 0; i < sizeof cases / sizeof *cases; i++) {
         struct row_cache *cache = cache_new();
@@ -127,6 +127,27 @@ TEST(write_replaces_a_cached_versioned_row_or_drops_it)
         row_cache_write_free(&write);
         row_cache_free(cache);
     }
+}
+
+TEST(side_row_is_cached_with_its_versioned_row)
+{
+    struct row_cache *cache = cache_new();
+    struct row_cache_lookup side = lookup_of(ENGINE_DEFAULT, BYTES("k")),
+                            plain = lookup_of(ENGINE_DEFAULT, BYTES("p"));
+    struct row_cache_write write = { 0 };
+    for (int is_locked = 1; is_locked >= 0; is_locked--) {
+        row_cache_write_add(&write, ENGINE_CAS, side.key, BYTES("row"));
+        row_cache_write_add(&write, ENGINE_DEFAULT, side.key, BYTES(is_locked ? "pending" : ""));
+        row_cache_write_add(&write, ENGINE_CAS, BYTES("other"), BYTES("row"));
+        row_cache_write_add(&write, ENGINE_DEFAULT, plain.key, BYTES("value"));
+        row_cache_begin_write(cache, &write);
+        row_cache_end_write(cache, &write, true);
+        row_cache_write_clear(&write);
+        CHECK_EQ(has(cache, &side), is_locked);
+        CHECK(!has(cache, &plain));
+    }
+    row_cache_write_free(&write);
+    row_cache_free(cache);
 }
 
 TEST(absent_row_is_remembered_until_it_is_written)
