@@ -6,12 +6,13 @@
 --
 -- Parameters: those of split.lua; a rule may set other limits for its scope. No state.
 
+local redis_splits = require 'lib.redis_splits'
 local split = require 'split'
 
 local pass = { name = 'splits', params = split.params }
 
 local REGIONS_PER_PROPOSAL = 4 -- so many are considered for each proposal that a plan may make: some cannot be split now
-local REDIS_KEY_REGIONS = 8 -- a key of Redis stays whole up to so many times max_bytes: a sorted set of three million members
+local REDIS_KEY_REGIONS = 8 -- a key of Redis, or a group, stays whole up to so many times max_bytes: three million members of a sorted set
 
 --- Splits regions at the keys that rules name with `split_at`.
 ---@param round kv.Round
@@ -37,7 +38,11 @@ local function split_if_needed(round, region)
   if round.result:has(region) or region.straddles or rules:at(region).prefs.split == false then return end
   local limits = round:limits(region)
   local is_huge = region.bytes > REDIS_KEY_REGIONS * limits.max_bytes
-  local key, why = split.decide(region, limits, function(each) return rules:split_key(region, each, is_huge) end)
+  local may_cut_group = is_huge or region.reads_per_s + region.writes_per_s > limits.max_ops
+  local key, why = split.decide(region, limits, function(proposed)
+    local cut = may_cut_group and proposed or redis_splits.between_groups(round.view, region, proposed)
+    return cut and rules:split_key(region, cut, is_huge)
+  end)
   round:take(region, key and { kind = 'split', key = key, reason = why }, why)
 end
 

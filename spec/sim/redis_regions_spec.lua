@@ -30,6 +30,19 @@ describe('a namespace of the mode redis', function()
     assert.equal(0, app:call('redis', 'HSET', 'large', 200, 'changed'))
   end)
 
+  it('keeps a group of keys in one region, and comes to rest', function()
+    local c, app = open { stores = 3, params = { merge = { cooldown_ms = 10000 } } }
+    finally(function() c:close() end)
+    for i = 1, 10 do fill(app, 'bull:mail:' .. i, 6, 1000) end
+    c:run(300)
+    assert.equal(1, #c:regions('bull:mail:', 'jobs'))
+    local splits = #c:proposals { kind = 'split' }
+    c:run(300)
+    assert.equal(splits, #c:proposals { kind = 'split' })
+    for i = 11, 40 do fill(app, 'bull:mail:' .. i, 6, 1000) end
+    c:wait(function() return #c:regions('bull:mail:', 'jobs') > 1 end, 300, 'the group is split')
+  end)
+
   it('fetches the keys of other regions together', function()
     local c, app = open { stores = 1 }
     finally(function() c:close() end)

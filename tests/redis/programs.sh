@@ -149,6 +149,7 @@ remove_backlogs() {
     local step began
     start_cluster 3 "memory_bytes = '4GiB'," "params = { split = { max_bytes = $(((64 << 20) * $1 / 50000)), min_bytes = 1000 } }"
     until_says 0 redis-cli -p "$REDIS_PORT" exists nothing
+    run 0 "$f" -n jobs region split bull:jobs:a # a queue that is whole would stay so at this size
     mkdir "$tmp/bullmq"
     for step in drain clean obliterate; do
         case_of "$step"
