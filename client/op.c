@@ -296,6 +296,9 @@ void client_op_handle_response(struct flotilla *f, struct client_op *op,
     if (reply.code == FLOTILLA_REGION_NOT_FOUND && op->keys != CLIENT_KEYS_NONE)
         reply.message = "no node in reach has found the key's region: its stores may be down or "
                         "cut off; try again when they are back";
+    if (reply.code == FLOTILLA_NOT_LEADER && s->message.len == 0)
+        reply.message = "no leader of the region is in reach: an election is under way, or its "
+                        "stores are down or cut off; try again, or see `flotilla cluster alerts`";
     if (op->method == NET_CALL ? client_call_continue(f, op, &reply)
         : op->flags & CLIENT_EXACTLY_ONCE
             ? client_once_retry(f, op, &reply)

@@ -640,6 +640,7 @@ TEST(cluster_redirects_in_a_circle_are_followed_with_pauses)
     cluster->s[1].user = cluster->s[0].endpoint;
     struct flotilla *db = open_connected(cluster, /* timeout_ms */ 1000);
     CHECK_EQ(put(db, &e), FLOTILLA_NOT_LEADER);
+    CHECK(strstr(e.message, "down or cut off; try again") != NULL);
     /* The first three redirects are followed at once, so four requests are sent without a pause. The first four pauses
      * are at least 10, 20, 40 and 80 ms, and all later ones more than 100 ms. At most 9 of the later ones fit into the
      * timeout. */

@@ -49,6 +49,10 @@ run 0 shop region find --parts "('users', 11)"
 says ":('users', 10)"
 run 0 "$f" region why "$(shop region find --parts "('users', 11)" -o json | sed -n 's/^  "id": \([0-9]*\).*/\1/p')"
 says ":('users', 10)"
+run 0 shop region split "('users', 10)"
+until_says ":\"('users', 10)\"" "$f" region list
+run 0 "$f" region list -o json
+says ":('users', 10)"
 
 case_of 'the console'
 run 0 "$f" console --eval "use('shop'):scan { prefix = keys.encode('users', 9.5) }"

@@ -96,6 +96,7 @@ run 0 "$f" policy set rules.all.open false
 errs 'rule all cannot hold'
 run 0 "$f" restore "$tmp/backup"
 errs 'rows may reach stores that a rule forbids'
+errs 'unless you have restored it already'
 
 case_of 'warnings of a misspelt zone or label'
 run 0 "$f" policy set rules.all.open true

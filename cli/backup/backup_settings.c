@@ -209,8 +209,8 @@ void backup_mention_settings(const struct cli *cli, const struct backup_head *he
     struct value *policy = parse_policy(head);
     bool is_pushed = value_get(policy, "files") != NULL;
     if (policy != NULL)
-        fprintf(cli->err,
-                "flotilla restore: the backup also has a policy, which --policy restores\n");
+        fprintf(cli->err, "flotilla restore: the backup also has a policy: unless you have "
+                          "restored it already, run it again with --policy\n");
     value_free(policy);
     if (scripts > 0 && !is_pushed)
         fprintf(

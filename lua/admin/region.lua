@@ -61,6 +61,13 @@ local function region_row(r)
   }
 end
 
+--- Puts a readable key in quotes if it is text in parentheses. A table would show it like a key of parts.
+---@param key string?
+---@return string?
+local function quoted_if_like_parts(key)
+  return key and (key:gsub('^(%d+:)(%(.*%))$', '%1"%2"'))
+end
+
 --- Returns the `run` of a command that calls a verb page by page, until it has --limit rows (0: all). It prints them
 --- together, also after an error.
 ---@param verb string  its result is the list of rows, or has that list as `routes`
@@ -81,6 +88,9 @@ local function all_pages(verb)
         arguments.after = last.start_key
       until (last.end_key or '') == '' or (wanted > 0 and #rows >= wanted)
     end)
+    for _, row in ipairs(cli.format == 'table' and all and (all.routes or all) or {}) do
+      row.start_key, row.end_key = quoted_if_like_parts(row.start_key), quoted_if_like_parts(row.end_key)
+    end
     if all then cli.show_answer(verb, all) end
     return code
   end
