@@ -6,7 +6,7 @@
 --
 -- Parameters: those of split.lua; a rule may set other limits for its scope. No state.
 
-local redis_splits = require 'lib.redis_splits'
+local redis_groups = require 'lib.redis_groups'
 local split = require 'split'
 
 local pass = { name = 'splits', params = split.params }
@@ -40,7 +40,7 @@ local function split_if_needed(round, region)
   local is_huge = region.bytes > REDIS_KEY_REGIONS * limits.max_bytes
   local may_cut_group = is_huge or region.reads_per_s + region.writes_per_s > limits.max_ops
   local key, why = split.decide(region, limits, function(proposed)
-    local cut = may_cut_group and proposed or redis_splits.between_groups(round.view, region, proposed)
+    local cut = may_cut_group and proposed or redis_groups.edge(round.view, region, proposed)
     return cut and rules:split_key(region, cut, is_huge)
   end)
   round:take(region, key and { kind = 'split', key = key, reason = why }, why)
