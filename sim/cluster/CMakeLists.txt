@@ -6,7 +6,7 @@ add_layer(sim_cluster USES assert backup recover base env fields proto decode ne
           side.c side_assertions.c side_backup.c side_batches.c side_calls.c side_cut.c side_drops.c side_edges.c side_eventual.c side_links.c side_policy.c side_redis.c side_rules.c side_settings.c side_solo.c side_sweeps.c side_txn.c side_users.c side_waits.c
   LINKS PkgConfig::luajit
   TEST_USES eventual script
-  TESTS addresses_test.c apps_test.c assertions_load_test.c assertions_memory_test.c assertions_refusal_test.c assertions_shards_test.c assertions_test.c backup_test.c callers_test.c calls_test.c catch_up_test.c client_test.c codecs_test.c drop_test.c eventual_clock_test.c eventual_load_test.c eventual_read_test.c eventual_test.c failover_test.c founding_test.c functions_test.c handover_test.c hashed_growth_test.c hashed_repeats_test.c hashed_test.c history_test.c hung_disk_test.c local_reads_test.c merge_test.c placement_test.c policy_test.c queries_test.c redis_calls_test.c replies_test.c reverse_test.c run_test.c seeds_test.c slots_growth_test.c slow_link_test.c tso_test.c txn_outage_test.c txn_test.c versions_test.c watch_test.c)
+  TESTS addresses_test.c apps_test.c assertions_load_test.c assertions_memory_test.c assertions_refusal_test.c assertions_shards_test.c assertions_test.c backup_test.c callers_test.c calls_test.c catch_up_test.c client_test.c codecs_test.c drop_test.c eventual_clock_test.c eventual_load_test.c eventual_read_test.c eventual_test.c failover_test.c founding_test.c functions_test.c handover_test.c hashed_growth_test.c hashed_repeats_test.c hashed_test.c history_test.c hung_disk_test.c local_reads_test.c merge_test.c placement_test.c policy_test.c queries_test.c redis_calls_test.c replies_test.c reverse_test.c run_test.c seeds_test.c slots_growth_test.c slow_link_test.c tso_test.c txn_outage_test.c txn_test.c versions_test.c waiters_test.c watch_test.c)
 file(GLOB redis_load RELATIVE ${CMAKE_SOURCE_DIR} CONFIGURE_DEPENDS ${CMAKE_SOURCE_DIR}/sim/redis/*.lua)
 embed_files(layer_sim_cluster sim_redis_files ${CMAKE_SOURCE_DIR} ${redis_load})
 target_link_options(sim_cluster_codecs_test PRIVATE -Wl,--wrap=net_peers_call)
@@ -23,6 +23,7 @@ target_link_options(sim_cluster_history_test PRIVATE -Wl,--wrap=region_propose)
 target_link_options(sim_cluster_local_reads_test PRIVATE -Wl,--wrap=region_propose)
 target_link_options(sim_cluster_replies_test PRIVATE -Wl,--wrap=region_propose,--wrap=node_calls_ask)
 target_link_options(sim_cluster_txn_outage_test PRIVATE -Wl,--wrap=region_propose)
+target_link_options(sim_cluster_waiters_test PRIVATE -Wl,--wrap=region_propose)
 target_link_options(sim_cluster_calls_test PRIVATE -Wl,--wrap=region_propose,--wrap=storage_scan)
 target_link_options(sim_cluster_redis_calls_test PRIVATE -Wl,--wrap=region_propose,--wrap=script_app_call,--wrap=txn_reserve)
 target_link_options(sim_cluster_functions_test PRIVATE -Wl,--wrap=storage_app_since)

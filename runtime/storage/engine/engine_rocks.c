@@ -465,8 +465,8 @@ static void pause_for(struct engine *engine, uint64_t ns)
 }
 
 /* While writes are stopped, this function waits instead of RocksDB: version 9.10 would go on waiting after a flush has
- * run out of space. A mere delay is left to RocksDB. The probe has no rows, because RocksDB counts the bytes of a refused
- * write too, and would delay the writer for twice as long. */
+ * run out of space. A mere delay is left to RocksDB. The probe has no rows, because RocksDB counts the bytes of a
+ * refused write too, and would delay the writer for twice as long. */
 static err_t write_through_stall(struct engine *engine, rocksdb_writebatch_t *rows, struct err *e)
 {
     char *text = NULL;

@@ -213,9 +213,9 @@ void row_cache_forget(struct row_cache *cache)
     env_lock_leave(cache->lock);
 }
 
-/* Versioned rows keep their values, because each write of one reads it first. So does a side row, which directly follows
- * the versioned row of its key: the end of a lock reads it. For other rows, and for large ones, the copies would cost more
- * than they save. */
+/* Versioned rows keep their values, because each write of one reads it first. So does a side row, which directly
+ * follows the versioned row of its key: the end of a lock reads it. For other rows, and for large ones, the copies
+ * would cost more than they save. */
 void row_cache_write_add(struct row_cache_write *write, enum engine_family family, struct bytes key,
                          struct bytes value)
 {

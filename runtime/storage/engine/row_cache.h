@@ -48,7 +48,7 @@ struct row_cache_write {
     bool has_range;  /* it may change any other row too */
 };
 
-/* Adds a row to the write. If the row is cached then, or there is room, `value` may be cached; an empty one never is. */
+/* Adds a row to the write. If the row is cached then, or there is room, `value` may be cached, unless it is empty. */
 void row_cache_write_add(struct row_cache_write *write, enum engine_family family, struct bytes key,
                          struct bytes value);
 void row_cache_write_clear(struct row_cache_write *write);
