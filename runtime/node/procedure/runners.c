@@ -11,7 +11,7 @@
 
 static uint32_t running_max(const struct procedure_runners *all)
 {
-    return 4 * all->workers->count;
+    return 16 * all->workers->count;
 }
 
 static void free_runner(struct procedure_runners *all, struct list *link)
@@ -27,7 +27,7 @@ static void free_runner(struct procedure_runners *all, struct list *link)
 
 static bool has_too_many(const struct procedure_runners *all)
 {
-    return all->idle_count > 2 * running_max(all);
+    return all->idle_count > running_max(all) / 2;
 }
 
 static void trim_soon(struct procedure_runners *all)

@@ -90,6 +90,11 @@ static void hand_out(struct procedure_workers *all)
     }
 }
 
+static void turn_ended(struct env_timer *timer)
+{
+    hand_out(container_of(timer, struct procedure_workers, turn_end));
+}
+
 static void run_jobs(struct env_job *job)
 {
     struct procedure_worker *w = container_of(job, struct procedure_worker, job);
@@ -125,7 +130,8 @@ void procedure_work(struct procedure_workers *all, struct procedure_job *job)
     }
     list_push_back(&all->waiting, &job->link);
     all->waiting_count++;
-    hand_out(all);
+    if (!env_timer_active(&all->turn_end))
+        env_timer_start(all->env, &all->turn_end, 0);
 }
 
 /* ---- Opening and closing ---- */
@@ -140,7 +146,8 @@ void procedure_workers_init(struct procedure_workers *all, const struct node *n,
                                                        config->memory_bytes),
                                                    .env = n->env },
                                        .apps_max = apps_max,
-                                       .count = config->procedures.threads };
+                                       .count = config->procedures.threads,
+                                       .turn_end.fire = turn_ended };
     list_init(&all->waiting);
 }
 
@@ -166,6 +173,8 @@ err_t procedure_workers_start(struct procedure_workers *all, struct err *e)
 void procedure_workers_close(struct procedure_workers *all)
 {
     atomic_store(&all->stop.reason, ERR_CANCELLED);
+    env_timer_stop(all->env, &all->turn_end);
+    hand_out(all);
     for (uint32_t i = 0; all->all != NULL && i <= all->count; i++) {
         struct procedure_worker *w = &all->all[i];
         env_lane_close(w->lane);

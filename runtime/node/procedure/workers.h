@@ -30,6 +30,7 @@ struct procedure_workers {
     struct procedure_worker *all; /* `count`, and that for long jobs. NULL until there is a job */
     uint32_t count, waiting_count;
     struct list waiting;
+    struct env_timer turn_end; /* the jobs of a turn of the loop share one wake-up of a worker */
 };
 
 void procedure_workers_init(struct procedure_workers *all, const struct node *n, uint32_t apps_max);
