@@ -38,11 +38,15 @@ local function split_if_needed(round, region)
   if round.result:has(region) or region.straddles or rules:at(region).prefs.split == false then return end
   local limits = round:limits(region)
   local is_huge = region.bytes > REDIS_KEY_REGIONS * limits.max_bytes
-  local may_cut_group = is_huge or region.reads_per_s + region.writes_per_s > limits.max_ops
+  local is_busy = region.reads_per_s + region.writes_per_s > limits.max_ops
+  local rule_chooses = next(rules:at(region).prefs.split_key or {}) ~= nil
+  local may_cut_group, is_one_group = is_huge or is_busy or rule_chooses, false
   local key, why = split.decide(region, limits, function(proposed)
     local cut = may_cut_group and proposed or redis_groups.edge(round.view, region, proposed)
+    is_one_group = not cut
     return cut and rules:split_key(region, cut, is_huge)
   end)
+  if is_one_group then why = ('one group of Redis keys, which stays whole up to %d times max_bytes'):format(REDIS_KEY_REGIONS) end
   round:take(region, key and { kind = 'split', key = key, reason = why }, why)
 end
 
