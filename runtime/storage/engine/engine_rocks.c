@@ -465,13 +465,15 @@ static void pause_for(struct engine *engine, uint64_t ns)
 }
 
 /* While writes are stopped, this function waits instead of RocksDB: version 9.10 would go on waiting after a flush has
- * run out of space. A mere delay is left to RocksDB. The probe has no rows, because RocksDB counts the bytes of a
- * refused write too, and would delay the writer for twice as long. */
+ * run out of space. A mere delay is left to RocksDB. An empty batch goes first, because RocksDB counts the bytes
+ * of a refused write too, and would delay the writer for twice as long. */
 static err_t write_through_stall(struct engine *engine, rocksdb_writebatch_t *rows, struct err *e)
 {
     char *text = NULL;
     rocksdb_write(engine->db, engine->probing, engine->no_rows, &text);
-    if (text != NULL && begins_with(text, "Result incomplete")) {
+    if (text == NULL)
+        rocksdb_write(engine->db, engine->probing, rows, &text);
+    if (text != NULL && begins_with(text, "Result incomplete")) { /* nothing was written */
         rocksdb_free(text);
         text = NULL;
         while (engine_rocks_property(engine, "rocksdb.is-write-stopped") != 0) {
@@ -480,9 +482,8 @@ static err_t write_through_stall(struct engine *engine, rocksdb_writebatch_t *ro
                 return rc;
             pause_for(engine, flush_poll_ns);
         }
-    }
-    if (text == NULL)
         rocksdb_write(engine->db, engine->writing, rows, &text);
+    }
     return text == NULL ? ERR_OK : engine_rocks_error(e, text, "could not apply a batch");
 }
 

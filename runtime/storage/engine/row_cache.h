@@ -1,4 +1,4 @@
-/* A cache of small rows that gets have found. Any thread may read; one thread at a time writes.
+/* A cache of small rows that were read or written lately. Any thread may read; one thread at a time writes.
  *
  *   reader   find: a miss ----- reads the engine ----> add         ignored if the row may have changed meanwhile
  *   writer          begin_write: drops its rows ----- writes the engine ----> end_write: adds their new values
