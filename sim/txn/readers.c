@@ -382,14 +382,17 @@ static void add_writers(const struct tracker *tr, struct serial *serial,
 }
 
 /* A snapshot between the commit stamps of two transactions in the wrong order would show that, but is rarely taken.
- * Before the first history there are no snapshots, and the check of a range need not wait for earlier stamps. */
+ * No snapshot is read until ONSET_MS after the first history has begun. Until then a store's lease may let it skip the
+ * wait for earlier stamps. Such a write leaves a gap in the history, so no snapshot shows its keys before it. */
 static void check_stamp_order(struct tracker *tr, size_t *const vertices[TRACKER_KEYS],
                               const struct bound *of, uint64_t history_began)
 {
+    enum { ONSET_MS = 3000 };
+    uint64_t ordered_from = history_began != 0 ? history_began + hlc_pack(ONSET_MS, 0) : 0;
     for (size_t i = 0; i < tr->count; i++)
         for (unsigned key = 0; key < TRACKER_KEYS && tracker_has_written(&tr->requests[i]); key++) {
             size_t seen = tr->requests[i].seen[key], count = tr->keys[key].count;
-            if (seen < count && of[i].high >= history_began &&
+            if (seen < count && of[i].high >= ordered_from &&
                 ((seen > 0 && of[vertices[key][seen]].low > of[i].high) ||
                  (seen + 1 < count && of[i].low > of[vertices[key][seen + 1]].high)))
                 tracker_fail(
