@@ -214,4 +214,44 @@ TEST(pd_d86_the_built_in_policy_acts_for_a_failed_one_and_says_so)
     fixture_free(f);
 }
 
+TEST(the_learner_of_a_move_does_not_crowd_its_area)
+{
+    struct fixture *f = fixture_new(/* seed */ 7, /* stores */ 5);
+    struct buf row = { 0 };
+    struct fixed_policy p = { .answer = { .rules = &row } };
+    struct value *tree;
+    struct pd_view view;
+    struct pd_region_view found;
+    struct err e = { 0 };
+    struct bytes json = BYTES("{\"values\":{\"zone\":[\"a\",\"a\",\"a\",\"b\",\"b\"]},"
+                              "\"rules\":[{\"from\":\"\",\"reasons\":[],\"learners\":\"all\","
+                              "\"learner_label\":\"zone\",\"learners_each\":1}]}");
+    CHECK_OK(value_from_json(json, &tree, &e), e);
+    struct value *stores = value_set(tree, "stores");
+    value_put_list(stores);
+    for (uint64_t id = 1; id <= 5; id++)
+        value_put_u64(value_add(stores), id);
+    CHECK_EQ(value_pack(tree, &row), ERR_OK);
+    fixture_run(f, 2 * SECOND);
+    pd_set_policy(f->pd, &(struct pd_policy){ give_fixed_plan, &p });
+    CHECK_OK(pd_adopt_rules(f->pd, &e), e);
+    fixture_run(f, 10 * SECOND);
+    struct pd_proposal learner = proposal(f, FIRST_REGION, PD_MOVE, NO_STORE, 4);
+    learner.learner = true;
+    CHECK_OK(pd_propose(f->pd, &learner, "test", &e), e);
+    fixture_run(f, 60 * SECOND);
+    propose_move(f, FIRST_REGION, /* from */ 2, /* to */ 5);
+    do {
+        fixture_run(f, SECOND / 5);
+        CHECK(pd_find_region(f->pd, FIRST_REGION, &found) && found.to == 5);
+    } while (found.peer_count < 5);
+    CHECK(found.peers[3].learner && found.peers[4].learner);
+    CHECK(!found.misplaced);
+    CHECK_OK(pd_get_view(f->pd, &view, &e), e);
+    CHECK(view.regions[0].learners == 1 && !view.regions[0].misplaced);
+    fixture_free(f);
+    value_free(tree);
+    buf_free(&row);
+}
+
 TEST_MAIN()

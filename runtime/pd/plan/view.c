@@ -65,9 +65,9 @@ struct pd_region_view pd_view_region(const struct pd *pd, const struct pd_region
 {
     struct pd_region_view view;
     view_reported(pd, r, env_now(pd->env), &view);
-    pd_rules_of_region(pd->rules.table, &view);
     add_progress(&view, pd_directives_find(&pd->directives, view.id),
                  pd_operators_find(&pd->operators, view.id));
+    pd_rules_of_region(pd->rules.table, &view);
     view.busy = view.busy || pd_operators_merges_away(&pd->operators, view.id);
     return view;
 }
@@ -99,8 +99,12 @@ static void view_regions(struct pd *pd, struct pd_region_view *views, size_t fir
     list_for_each(node, &pd->directives.items) {
         const struct pd_directive *directive = container_of(node, struct pd_directive, node);
         if (directive->state != PD_DIRECTIVE_ENDED &&
-            (v = find_view(t, directive->region, views, first, count)) != NULL)
+            (v = find_view(t, directive->region, views, first, count)) != NULL) {
+            /* The rules judge a region differently during a move, so its view is made again. */
+            view_reported(pd, t->items[first + (size_t)(v - views)], now, v);
             add_progress(v, directive, NULL);
+            pd_rules_of_region(pd->rules.table, v);
+        }
     }
     list_for_each(node, &pd->operators.items) {
         const struct pd_running_operator *running =
