@@ -4,6 +4,8 @@
 #include "base/container.h"
 
 enum { STEP_TICKS = 4 };
+/* A store at its limit makes fewer and larger entries. It is still busy, so a large one counts several times. */
+enum { LARGE_BYTES = 4096, LARGE_COUNT = 4 };
 
 static bool may_wait(const struct region *r)
 {
@@ -29,7 +31,7 @@ err_t region_announce_propose(struct region *r, struct raft_ent *ent, uint64_t n
 {
     struct region_store *rs = r->rs;
     struct region_announce *a = &r->announce;
-    rs->announcer.entries++;
+    rs->announcer.entries += ent->len >= LARGE_BYTES ? LARGE_COUNT : 1;
     if (!may_wait(r))
         return raft_propose(r->raft, ent, 1);
     if (!list_linked(&a->node) || is_step_due(r, now)) {

@@ -25,7 +25,7 @@ struct region_announce {
 
 struct region_announcer {
     struct list waiting; /* struct region with entries that are not announced, by `since` */
-    /* entries that this store has proposed in this tick, and in the one before */
+    /* entries that this store has proposed in this tick, and in the one before; large ones count more */
     uint32_t entries, entries_before;
 };
 

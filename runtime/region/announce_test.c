@@ -1,5 +1,5 @@
 /* When the followers of a busy store learn of commits. */
-#include "testing/fixture.inc"
+#include "testing/fixture_chaos.inc"
 
 #include "region_int.h"
 
@@ -53,6 +53,28 @@ TEST(an_entry_of_a_busy_store_costs_a_follower_one_message_and_a_part_of_a_batch
     CHECK(now->engine_batches - before.engine_batches < 100);
     CHECK(now->applied - before.applied > 400);
     cluster_free(m->cluster);
+}
+
+/* About twelve entries of 8 KiB in a tick, with the default limits. */
+TEST(few_but_large_entries_are_announced_in_steps_that_a_follower_applies_whole)
+{
+    enum { WARM = 50, WRITES = 320, STEPS = 10 };
+    struct cluster *c = cluster_new(1);
+    c->in_order = true;
+    struct machine *m = leader(c);
+    const struct region_stats *stats = region_stats(follower_of(m)->regions);
+    struct buf body = { 0 };
+    uint64_t before = 0;
+    for (int i = 0; i < WARM + WRITES; i++) {
+        struct put p;
+        before = i <= WARM ? stats->engine_batches : before;
+        big_start_at(m, &p, &body, "a", 8 << 10);
+        run_for(c, 8 * MS);
+        wait_for(c, &p);
+    }
+    CHECK(stats->engine_batches - before < 5 * STEPS / 2); /* time ends some steps early */
+    buf_free(&body);
+    cluster_free(c);
 }
 
 TEST(the_last_commit_is_announced_within_six_ticks)
