@@ -16,24 +16,26 @@
 local native = require 'redis.native'
 local rows = require 'redis.rows'
 
-local byte, char, concat, sub = string.byte, string.char, table.concat, string.sub
+local byte, concat, sub = string.byte, table.concat, string.sub
 local ceil, floor, max, min = math.ceil, math.floor, math.max, math.min
-local rshift = bit.rshift
+local pack_record, unpack_record, rshift = native.pack, native.unpack, bit.rshift
 
 local blocks = {}
 
 local WEIGHT_BYTES, WEIGHT_MAX = 1024, 255
 local UNKNOWN = 2 ^ 32 - 1 -- the weight of a block that nobody has read
 local LOAD_BYTES, LOAD_MAX = 16, 32 -- see blocks.change()
-local PART_BYTES = 17 -- in a node's row, before the part's fence and changes
+local CHANGE = '1s' -- weight, place
+local PART = '4444sS' -- in a node's row: count, weight, id, load, fence, changes. native.pass_on() knows both formats
 local CHOICES = 8 -- of places for a fence; the shortest one wins
 
----@class redis.Part its list has the changes that wait for its node, as one or more texts
+---@class redis.Part
 ---@field fence string no place of the part is below it, and all of earlier parts are
 ---@field count integer of its rows
 ---@field weight integer of a block: at least that of its rows. Of a node: that of its heaviest block
 ---@field id integer of a node; 0: it is a block
----@field load integer of the waiting changes
+---@field changes? string that wait for its node
+---@field load integer of them
 ---@field node? redis.Part[] once it is open
 
 ---@class redis.Tree
@@ -58,44 +60,12 @@ function blocks.weight(bytes) return bytes < WEIGHT_BYTES and 1 or min(1 + floor
 ---@return string
 ---@return integer load
 function blocks.change(place, weight)
-  return char(weight, rshift(#place, 8), #place % 256) .. place, (weight > 0 and weight or 1) + floor(#place / LOAD_BYTES)
+  return pack_record(CHANGE, weight, place), (weight > 0 and weight or 1) + floor(#place / LOAD_BYTES)
 end
 
 ---@param block_max integer
 ---@return integer load that may wait in one place
 function blocks.load_max(block_max) return block_max < LOAD_MAX and block_max or LOAD_MAX end
-
----@param node redis.Part[]
----@param place string
----@return integer index of the part to which it belongs
-local function locate(node, place)
-  local low, high = 1, #node
-  while low < high do
-    local middle = rshift(low + high + 1, 1)
-    if place < node[middle].fence then high = middle - 1 else low = middle end
-  end
-  return low
-end
-
----@param node redis.Part[]
----@param changes string
----@param at integer where the first one begins
-local function pass_on(node, changes, at)
-  while at < #changes do
-    local weight, high, low = byte(changes, at, at + 2)
-    local stop = at + 2 + high * 256 + low
-    local place = sub(changes, at + 3, stop)
-    local part = node[locate(node, place)]
-    if place < part.fence then part.fence = place end
-    part.count = part.count + (weight > 0 and 1 or -1)
-    if part.id == 0 then
-      part.weight = part.weight + (weight > 0 and weight or -1)
-    else
-      part[#part + 1], part.load = sub(changes, at, stop), part.load + (weight > 0 and weight or 1) + floor(#place / LOAD_BYTES)
-    end
-    at = stop + 1
-  end
-end
 
 -- The rows of nodes ---------------------------------------------------------------------------------------------------
 
@@ -104,40 +74,35 @@ end
 local function encode(node)
   local texts = {}
   for i, part in ipairs(node) do
-    local count, weight, id, fence, changes = part.count, min(part.weight, UNKNOWN), part.id, part.fence, part[1] and concat(part) or ''
-    texts[i] = char(rshift(count, 24), rshift(count, 16) % 256, rshift(count, 8) % 256, count % 256,
-      rshift(weight, 24), rshift(weight, 16) % 256, rshift(weight, 8) % 256, weight % 256,
-      rshift(id, 24), rshift(id, 16) % 256, rshift(id, 8) % 256, id % 256,
-      part.load, rshift(#fence, 8), #fence % 256, rshift(#changes, 8), #changes % 256) .. fence .. changes
+    texts[i] = pack_record(PART, part.count, part.weight, part.id, part.load, part.fence, part.changes or '')
   end
   return concat(texts)
 end
 
 ---@param text string
----@param at integer
 ---@return redis.Part[]
-local function decode(text, at)
-  local node = {}
+local function decode(text)
+  local node, at = {}, 1
   while at < #text do
-    local c1, c2, c3, c4, w1, w2, w3, w4, i1, i2, i3, i4, load, f1, f2, n1, n2 = byte(text, at, at + PART_BYTES - 1)
-    local changes_at = at + PART_BYTES + f1 * 256 + f2
-    local part = { fence = sub(text, at + PART_BYTES, changes_at - 1), load = load, count = ((c1 * 256 + c2) * 256 + c3) * 256 + c4,
-      weight = ((w1 * 256 + w2) * 256 + w3) * 256 + w4, id = ((i1 * 256 + i2) * 256 + i3) * 256 + i4 }
-    at = changes_at + n1 * 256 + n2
-    if load > 0 then part[1] = sub(text, changes_at, at - 1) end
-    node[#node + 1] = part
+    local count, weight, id, load, fence, changes, following = unpack_record(PART, text, at)
+    node[#node + 1], at = { count = count, weight = weight, id = id, load = load, fence = fence, changes = changes }, following
   end
   return node
 end
 
+--- Reads the row of a node, and passes on the changes that have waited for it.
 ---@param tree redis.Tree
 ---@param part redis.Part
----@return redis.Part[] node with the changes that have waited for it
+---@return string, integer, integer, integer # as native.pass_on()
+local function read_node(tree, part)
+  return native.pass_on(assert(tree.tx:get(tree.zset.prefix .. 't' .. part.id)), part.changes or '')
+end
+
+---@param tree redis.Tree
+---@param part redis.Part
+---@return redis.Part[] node
 local function open(tree, part)
-  if not part.node then
-    part.node = decode(assert(tree.tx:get(tree.zset.prefix .. 't' .. part.id)), 1)
-    pass_on(part.node, concat(part), 1)
-  end
+  part.node = part.node or decode((read_node(tree, part)))
   return part.node
 end
 
@@ -160,8 +125,8 @@ function blocks.find(tx, zset, changes)
   local text = tx:get(zset.prefix .. 't')
   if not text then return nil end
   local tree, last_id, width, taken, at = blocks.new(tx, zset), text:match '^(%d+) (%d+) (%d+) ()'
-  tree.root, tree.last_id, tree.width = decode(text, at), assert(tonumber(last_id)), assert(tonumber(width))
-  pass_on(tree.root, changes, taken + 1)
+  tree.root = decode((native.pass_on(sub(text, at), sub(changes, taken + 1))))
+  tree.last_id, tree.width = assert(tonumber(last_id)), assert(tonumber(width))
   return tree
 end
 
@@ -175,6 +140,18 @@ local function rows_from(tree, block)
   local zset = tree.zset
   local from = block.fence > zset.first and block.fence or zset.first
   return { from = zset.prefix .. 's' .. from, to = zset.prefix .. 's' .. zset.last .. '\0' }
+end
+
+---@param node redis.Part[]
+---@param place string
+---@return integer index of the part to which it belongs
+local function locate(node, place)
+  local low, high = 1, #node
+  while low < high do
+    local middle = rshift(low + high + 1, 1)
+    if place < node[middle].fence then high = middle - 1 else low = middle end
+  end
+  return low
 end
 
 --- Returns how many rows are below a place, which need not have one.
@@ -304,19 +281,34 @@ local function write_nodes(tree, parts, list, old)
   return parts
 end
 
+--- Whether a part with these numbers can stay as it is.
+---@param tree redis.Tree
+---@param count integer
+---@param weight integer
+---@param load integer
+---@return boolean
+local function is_settled(tree, count, weight, load)
+  return count > 0 and (weight <= tree.block_max or tree.allowance <= 0) and load <= blocks.load_max(tree.block_max)
+end
+
 --- Returns what becomes of the parts of an open node. The nodes below it that need it are written, or deleted.
 ---@param tree redis.Tree
 ---@param node redis.Part[]
 ---@return redis.Part[]
 local function settle(tree, node)
-  local parts, load_max = {}, blocks.load_max(tree.block_max)
+  local parts = {}
   for _, part in ipairs(node) do
-    local must_cut = part.weight > tree.block_max and tree.allowance > 0
-    if part.count > 0 and part.load <= load_max and not must_cut then
+    if is_settled(tree, part.count, part.weight, part.load) then
       parts[#parts + 1] = part
     elseif part.id ~= 0 then
-      local list = settle(tree, open(tree, part))
-      if list[1] then write_nodes(tree, parts, list, part) else tree.tx:delete(tree.zset.prefix .. 't' .. part.id) end
+      local text, fewest, heaviest, fullest = read_node(tree, part)
+      if is_settled(tree, fewest, heaviest, fullest) then -- so are all its parts
+        tree.put('t' .. part.id, text)
+        parts[#parts + 1] = { fence = part.fence, count = part.count, weight = heaviest, id = part.id, load = 0 }
+      else
+        local list = settle(tree, decode(text))
+        if list[1] then write_nodes(tree, parts, list, part) else tree.tx:delete(tree.zset.prefix .. 't' .. part.id) end
+      end
     elseif part.count > 0 then
       cut(tree, parts, part)
     end

@@ -19,12 +19,11 @@ local heads = require 'redis.heads'
 local native = require 'redis.native'
 local stage = require 'redis.stage'
 
-local byte, char, concat, sub = string.byte, string.char, table.concat, string.sub
-local floor, limits = math.floor, native.limits
+local concat, limits, sub = table.concat, native.limits, string.sub
 
 local counts = {}
 
-local MARK = 255 -- begins the `extra` of a head with a width
+local MARK = '\255' -- begins the `extra` of a head with a width
 local OLD_MIN = 257 -- members of an old set. This is part of the format: a smaller one with such a head has no tree
 
 ---@class redis.Zset: redis.Head
@@ -44,28 +43,23 @@ local OLD_MIN = 257 -- members of an old set. This is part of the format: a smal
 local function many(block_max) return block_max * block_max / 4 end
 
 -- The head ------------------------------------------------------------------------------------------------------------
---
---   small, old        LENGTH first last
---   counted, rough    \255 WIDTH LOAD LENGTH LENGTH first last changes
+
+local ENDS = 's*' -- small, old: first, last
+local COUNTED = '21ss*' -- counted, rough, after MARK: width, load, first, last, changes
+local MARKED = '*' .. COUNTED
 
 --- Reads the `extra` of a head.
 ---@param head redis.Head
 ---@return redis.Zset
 function counts.unpack(head)
   local zset, extra = head --[[@as redis.Zset]], head.extra
-  local high, low = byte(extra, 1, 2)
-  if not high then
+  if extra == '' then
     zset.first, zset.last = '\255\255', ''
-  elseif high ~= MARK then
-    local stop = 2 + high * 256 + low
-    zset.first, zset.last = sub(extra, 3, stop), sub(extra, stop + 1)
+  elseif extra < MARK then
+    zset.first, zset.last = native.unpack(ENDS, extra)
     if zset.count >= OLD_MIN then zset.width, zset.load, zset.changes, zset.is_old = 0, 0, '', true end
   else
-    local w1, w2, load, f1, f2, l1, l2 = byte(extra, 2, 8)
-    local middle = 8 + f1 * 256 + f2
-    local stop = middle + l1 * 256 + l2
-    zset.first, zset.last = sub(extra, 9, middle), sub(extra, middle + 1, stop)
-    zset.width, zset.load, zset.changes = w1 * 256 + w2, load, sub(extra, stop + 1)
+    zset.width, zset.load, zset.first, zset.last, zset.changes = native.unpack(COUNTED, extra, 2)
   end
   return zset
 end
@@ -73,11 +67,8 @@ end
 ---@param zset redis.Zset
 ---@return string extra
 local function pack(zset)
-  local first, last, width = zset.first, zset.last, zset.width
-  local f2 = #first % 256
-  if not width or zset.is_old then return char((#first - f2) / 256, f2) .. first .. last end
-  return char(MARK, floor(width / 256), width % 256, zset.load, (#first - f2) / 256, f2, floor(#last / 256), #last % 256)
-    .. first .. last .. zset.changes
+  if not zset.width or zset.is_old then return native.pack(ENDS, zset.first, zset.last) end
+  return native.pack(MARKED, MARK, zset.width, zset.load, zset.first, zset.last, zset.changes)
 end
 
 -- Cutting in the background -------------------------------------------------------------------------------------------

@@ -9,7 +9,6 @@
 -- 2. The name of a long member ends with a hash (elements.name). So long members with the same score and beginning are
 --    neighbours, but in no order. Such a *run* is always read whole, and sorted here.
 -- 3. No row knows its rank. A large set has a tree that counts its rows (counts.lua); others are counted from the nearer end.
--- luacheck: read globals bit
 local blocks = require 'redis.blocks'
 local columns = require 'redis.columns'
 local counts = require 'redis.counts'
@@ -21,8 +20,7 @@ local stage = require 'redis.stage'
 local values = require 'redis.values'
 
 local byte, char, sub = string.byte, string.char, string.sub
-local floor, frexp, ldexp, huge = math.floor, math.frexp, math.ldexp, math.huge
-local rshift = bit.rshift
+local floor, huge = math.floor, math.huge
 local name_of, NAME_MAX = elements.name, elements.NAME_MAX
 
 local ranking = {}
@@ -43,37 +41,14 @@ local PAGE = 1000 -- rows that one scan reads at most
 
 -- Scores --------------------------------------------------------------------------------------------------------------
 
---- Returns the bits of an IEEE 754 double, highest first, with the sign inverted; for a negative number, all inverted.
 ---@param score number
 ---@return string code
-function ranking.encode(score)
-  if score == 0 then return '\128\0\0\0\0\0\0\0' end -- also for -0
-  local size = score < 0 and -score or score
-  local fraction, exponent = frexp(size)
-  if size == huge then
-    fraction, exponent = 0, 2047
-  elseif exponent < -1021 then -- subnormal
-    fraction, exponent = ldexp(size, 1074), 0
-  else
-    fraction, exponent = (fraction - 0.5) * 2 ^ 53, exponent + 1022
-  end
-  local high, low = 2 ^ 31 + exponent * 2 ^ 20 + floor(fraction / 2 ^ 32), fraction % 2 ^ 32
-  if score < 0 then high, low = 0xffffffff - high, 0xffffffff - low end
-  return char(rshift(high, 24), rshift(high, 16) % 256, rshift(high, 8) % 256, high % 256,
-    rshift(low, 24), rshift(low, 16) % 256, rshift(low, 8) % 256, low % 256)
-end
+function ranking.encode(score) return native.pack('d', score) end
 local encode = ranking.encode
 
 ---@param code string or a place
 ---@return number score
-function ranking.decode(code)
-  local a, b, c, d, e, f, g, h = byte(code, 1, CODE_BYTES)
-  local high, low, sign = ((a * 256 + b) * 256 + c) * 256 + d, ((e * 256 + f) * 256 + g) * 256 + h, 1
-  if a < 128 then high, low, sign = 0xffffffff - high, 0xffffffff - low, -1 end
-  local exponent, fraction = rshift(high, 20) % 2048, high % 2 ^ 20 * 2 ^ 32 + low
-  if exponent == 0 then return sign * ldexp(fraction, -1074) end
-  return sign * ldexp(fraction + 2 ^ 52, exponent - 1075) -- infinite for the exponent 2047
-end
+function ranking.decode(code) return (native.unpack('d', code)) end
 
 --- Returns the least text that is greater than all which begin with `prefix`. No code consists only of \255.
 ---@param prefix string begins with a code

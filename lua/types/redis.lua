@@ -62,6 +62,30 @@ function native.find_bit(text, first, last, wanted) end
 ---@return string
 function native.combine(operation, a, b) end
 
+-- ---- records.c, which describes the formats ----
+
+---@param format string
+---@param ... number|string a value for each field
+---@return string record
+function native.pack(format, ...) end
+
+---@param format string
+---@param text string
+---@param at? integer where the record begins; by default 1
+---@return any ... its fields, and then the position after it
+function native.unpack(format, text, at) end
+
+-- ---- blocks.c ----
+
+--- Counts each change in its part. If that is a node, the change then waits beside it.
+---@param node string
+---@param changes string
+---@return string node
+---@return integer count the least of its parts
+---@return integer weight the greatest
+---@return integer load the greatest
+function native.pass_on(node, changes) end
+
 -- ---- hyperloglog.c. `registers` has a byte for each ----
 
 ---@param encoded string without the header

@@ -16,9 +16,9 @@ end
 local function parts_of(text)
   local parts, at = {}, 1
   while at < #text do
-    local changes_at = at + 17 + number(text, at + 13, 2)
-    local stop = changes_at + number(text, at + 15, 2)
-    parts[#parts + 1] = { count = number(text, at, 4), id = number(text, at + 8, 4), fence = text:sub(at + 17, changes_at - 1),
+    local changes_at = at + 22 + number(text, at + 16, 2)
+    local stop = changes_at + number(text, changes_at - 4, 4)
+    parts[#parts + 1] = { count = number(text, at, 4), id = number(text, at + 8, 4), fence = text:sub(at + 18, changes_at - 5),
       changes = text:sub(changes_at, stop - 1) }
     at = stop
   end
@@ -54,7 +54,8 @@ local function check_tree(r, key)
     if kind == 't' then nodes[name] = value elseif kind == 's' then places[#places + 1], bytes[name] = name, #value end
   end
   if not next(nodes) then return 0 end
-  local changes = extra:byte() == 255 and extra:sub(9 + number(extra, 5, 2) + number(extra, 7, 2)) or ''
+  local last_at = extra:byte() == 255 and 7 + number(extra, 5, 2)
+  local changes = last_at and extra:sub(last_at + 2 + number(extra, last_at, 2)) or ''
   local taken, root = nodes['']:match '^%d+ %d+ (%d+) (.*)'
   nodes[''] = nil
   local list, at, most_rows, most_bytes = list_blocks(nodes, root, changes:sub(taken + 1), '', 1, {}), 1, 0, 0

@@ -114,16 +114,19 @@ void script_app_native_open(lua_State *L); /* pushes the table `native` */
 void script_app_redis_open(lua_State *L); /* pushes the table `redis` */
 int script_app_redis_load(lua_State *L);  /* sets refs.redis and refs.redis_call */
 
-/* ---- replies.c: functions of 'redis.native' ---- */
+/* ---- blocks.c, replies.c: functions of 'redis.native' ---- */
 
+int script_app_pass_on(lua_State *L);
 int script_app_write_reply(lua_State *L);
 int script_app_write_rows(lua_State *L);
 int script_app_to_strings(lua_State *L);
 
-/* ---- bits.c, hyperloglog.c: add their functions to 'redis.native', which is on top of the stack ---- */
+/* ---- bits.c, hyperloglog.c, records.c: add their functions to 'redis.native', which is on top of the stack ---- */
 
 void script_app_bits_open(lua_State *L);
 void script_app_hyperloglog_open(lua_State *L);
+void script_app_records_open(lua_State *L);
+double script_app_score_of(const uint8_t code[8]); /* reads the field `d` of a record */
 
 /* ---- globals.c ---- */
 

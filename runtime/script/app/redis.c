@@ -339,6 +339,7 @@ int script_app_redis_load(lua_State *L)
     static const luaL_Reg native[] = { { "write_reply", script_app_write_reply },
                                        { "write_rows", script_app_write_rows },
                                        { "to_strings", script_app_to_strings },
+                                       { "pass_on", script_app_pass_on },
                                        { "sha1", l_sha1 },
                                        { "digest", l_digest },
                                        { "add_floats", l_add_floats },
@@ -371,6 +372,7 @@ int script_app_redis_load(lua_State *L)
     lua_setfield(L, -2, "REPLY_BYTES_MAX");
     script_app_bits_open(L);
     script_app_hyperloglog_open(L);
+    script_app_records_open(L);
     lua_setfield(L, MODULES, "redis.native");
     lua_rawgeti(L, LUA_REGISTRYINDEX, app->refs.trusted_globals);
     lua_pushvalue(L, MODULES);

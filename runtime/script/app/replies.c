@@ -130,18 +130,6 @@ int script_app_write_reply(lua_State *L)
 
 /* ---- Rows ---- */
 
-/* The inverse of ranking.encode(). */
-static double score_of(const uint8_t *code)
-{
-    uint64_t bits = 0, sign = UINT64_C(1) << 63;
-    double score;
-    for (size_t i = 0; i < sizeof bits; i++)
-        bits = bits << 8 | code[i];
-    bits = (bits & sign) != 0 ? bits ^ sign : ~bits;
-    memcpy(&score, &bits, sizeof score);
-    return score;
-}
-
 int script_app_write_rows(lua_State *L)
 {
     static const char *const seconds[] = { "none", "value", "score", "pair", NULL };
@@ -162,7 +150,8 @@ int script_app_write_rows(lua_State *L)
             put_bulk(L, out, bytes_from(row->key.data + skipped, row->key.len - skipped));
         struct bytes text = row->value;
         if (second >= SCORE)
-            text = number_text(L, score_of(row->key.data + skipped - sizeof(double)), room);
+            text =
+                number_text(L, script_app_score_of(row->key.data + skipped - sizeof(double)), room);
         if (second == PAIR) {
             put(L, out, BYTES(","));
             put(L, out, text);

@@ -1,0 +1,35 @@
+/* The binary records of lua/redis. The input is a length byte, a node of blocks.lua of that length, and changes. */
+#include "fuzz.h"
+
+#include "app/app_int.h"
+#include "base/embed.h"
+#include "script/app.h"
+
+extern const struct embedded_file records_file[];
+
+int LLVMFuzzerTestOneInput(const uint8_t *data, size_t len)
+{
+    const struct script_app_limits limits = { .instructions = 100000000, .memory_bytes = 64 << 20 };
+    struct value *no_files = value_new(VALUE_LIST);
+    struct script_app_files *files;
+    struct script_app *app;
+    FUZZ_CHECK(script_app_files_new(no_files, &files, NULL) == ERR_OK);
+    FUZZ_CHECK(script_app_open(files, &limits, &app, NULL) == ERR_OK);
+    lua_State *L = app->state->L;
+    app->state->stack = __builtin_frame_address(0);
+    FUZZ_CHECK(luaL_loadbuffer(L, (const char *)records_file->begin,
+                               (size_t)(records_file->end - records_file->begin),
+                               "=records.lua") == 0);
+    lua_newtable(L);
+    script_app_records_open(L);
+    lua_pushcfunction(L, script_app_pass_on);
+    script_app_push_bytes(L, bytes_from(data, len < 10000 ? len : 10000));
+    int status = lua_pcall(L, 3, 0, 0);
+    if (status != 0)
+        fprintf(stderr, "%s\n", lua_tostring(L, -1));
+    FUZZ_CHECK(status == 0);
+    script_app_close(app);
+    script_app_files_release(files);
+    value_free(no_files);
+    return 0;
+}
