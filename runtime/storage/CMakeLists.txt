@@ -13,6 +13,12 @@ add_layer(storage USES base eventual txn backup env fields proto raft mvcc
         wal/wal_format_test.c wal/wal_test.c layout_test.c namespaces_test.c command_test.c session_test.c sessions_test.c apps_test.c apply_steps_test.c results_test.c history_test.c stretches_test.c progress_test.c wal/wal_index_test.c unapplied_test.c
         store_test.c store_regions_test.c store_trap_test.c store_state_test.c store_split_test.c store_old_test.c rows_test.c data_files_test.c data_files_crash_test.c store_erase_test.c backup_test.c system_test.c system_threads_test.c store_cas_test.c store_eventual_test.c store_crash_test.c store_fault_test.c store_shortage_test.c store_threads_test.c store_rocks_test.c)
 
+# The only C++. It gets none of the flags for C, whose compiler may be another one, and needs no C++ library.
+add_library(storage_hints OBJECT engine/engine_rocks_hints.cc)
+set_target_properties(storage_hints PROPERTIES CXX_STANDARD 20 COMPILE_OPTIONS "-O2;-Wall;-Wextra;-UNDEBUG")
+target_link_libraries(storage_hints PRIVATE PkgConfig::rocksdb)
+target_sources(layer_storage PRIVATE $<TARGET_OBJECTS:storage_hints>)
+
 # The tests that both engines must pass. Only test programs link them.
 add_library(storage_contract STATIC testing/engine_contract.c)
 foreach(below storage base env mvcc)

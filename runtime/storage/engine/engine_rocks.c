@@ -255,6 +255,8 @@ static err_t open_db(struct engine *engine, const struct engine_config *config, 
     engine->file_options = must_have(rocksdb_options_create_copy(all.plain));
     engine_rocks_space_open(engine, &all);
     engine_rocks_pace_open(engine, &all);
+    engine_rocks_add_hints(all.filtered, &engine->writes_range);
+    engine_rocks_add_hints(all.history, &engine->writes_range);
     struct families families;
     rc = families_init(&families, config->path, found, &all, test_options, e);
     if (rc == ERR_OK) {
@@ -492,6 +494,7 @@ static err_t rocks_write(struct engine *engine, struct engine_batch *batch, uint
 {
     assert(n == atomic_load_explicit(&engine->last, memory_order_relaxed) + 1);
     disable_perf_counters();
+    engine->writes_range = batch->front.write.has_range;
     err_t rc = write_through_stall(engine, batch->rows, e);
     engine_rocks_caches_balance(&engine->caches);
     if (rc != ERR_OK)

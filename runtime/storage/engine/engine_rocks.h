@@ -74,6 +74,7 @@ struct engine {
     /* `probing`: while writes are stalled, a write returns an error instead of waiting */
     rocksdb_writeoptions_t *writing, *probing;
     rocksdb_writebatch_t *no_rows;
+    bool writes_range; /* the batch that is being written has a range tombstone */
     /* `cached`: without disk I/O; `persisted`: only what survives a crash */
     rocksdb_readoptions_t *reading, *cached, *persisted;
     rocksdb_options_t *file_options; /* for the data files that are ingested */
@@ -202,6 +203,11 @@ static inline bool engine_rocks_has_user_rows(enum engine_family family)
     return family == ENGINE_DEFAULT || family == ENGINE_CAS || family == ENGINE_META ||
            family == ENGINE_HISTORY;
 }
+
+/* ---- engine_rocks_hints.cc ---- */
+
+/* Lets the sorted keys of a batch find their places in a memtable sooner. `writes_range` must outlive the database. */
+void engine_rocks_add_hints(rocksdb_options_t *options, bool *writes_range);
 
 /* ---- engine_rocks_pace.c ---- */
 

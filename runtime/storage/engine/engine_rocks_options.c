@@ -25,9 +25,8 @@ static const char more_options[] =
     "periodic_compaction_seconds=0;"
     "ttl=0;" /* else files are compacted after a month, even without room */
     "memtable_whole_key_filtering=true";
-/* A memtable searches the place of a key from that of the last key that has the same first bytes. Not for
- * families with range tombstones: before RocksDB 9.2, the two together corrupt the memtable. */
-#define INSERT_HINTS(bytes) "memtable_insert_with_hint_prefix_extractor=capped:" #bytes
+/* With an insert hint, a memtable searches the place of a key from that of the last key with the same prefix. */
+static const char state_hints[] = "memtable_insert_with_hint_prefix_extractor=capped:9";
 
 /* A shard of the cache must have room for the whole filter of a file of an earlier release, which may have several MiB.
  * Few threads read, so few shards are enough. */
@@ -173,7 +172,7 @@ err_t engine_rocks_options_init(struct rocks_options *all, const struct engine_c
     *all = (struct rocks_options){ .plain = options_new(config, atomic, cache, e) };
     if (all->plain == NULL)
         return ERR_INTERNAL;
-    all->hinted = options_with(all->plain, INSERT_HINTS(9), e);
+    all->hinted = options_with(all->plain, state_hints, e);
     if (all->hinted == NULL) {
         engine_rocks_options_free(all);
         return ERR_INTERNAL;
