@@ -53,12 +53,18 @@ run 0 dev app rollback -n shop --to 0
 run 1 dev app push "$app" -n shop
 errs 'would misread'
 
-case_of 'a unique index stops at duplicates, and the advice works'
+case_of 'a unique index stops at duplicates with an alert, and the advice works'
+has_no_alert() { out=$(anna cluster alerts) && [[ $out != *timer* ]]; }
+metrics() { curl --noproxy '*' -s "http://$(sed 's/.*http on //' "$node_dir/ready")/metrics"; }
+gauge='flotilla_procedure_failing_timers{namespace="shop",procedure=".index_stopped"}'
 declare_users string ''
 run 0 dev app push "$app" -n shop
 run 0 anna call -n shop fill 699 700 e1
 run 0 dev app rollback -n shop --to 1
 until_says "the rows ('users', 1) and ('users', 700) have the same email" dev app status -n shop
+until_says 'the index users.by_email has stopped' anna cluster alerts
+says 'app indexes -n shop'
+until_says "$gauge 1" metrics
 until_says stopped dev app status -n shop
 run 1 dev app indexes -n shop
 errs "('users', 699)"
@@ -67,6 +73,8 @@ run 0 anna call -n shop fill 699 700
 run 0 dev app indexes users.by_email -n shop --rebuild
 until_does dev app indexes -n shop
 says 700
+until_does has_no_alert
+until_says "$gauge 0" metrics
 run 1 dev app indexes nothing -n shop
 errs 'no table or index nothing'
 

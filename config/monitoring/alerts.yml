@@ -174,12 +174,19 @@ groups:
           summary: "The last good backup is {{ $value | humanizeDuration }} old."
           help: "The job that makes backups fails or does not run. Read its log: journalctl -u flotilla-backup."
       - alert: FlotillaTimerFails
-        expr: flotilla_procedure_failing_timers > 0
+        expr: flotilla_procedure_failing_timers{procedure!=".index_stopped"} > 0
         for: 1m
         labels: { severity: warning }
         annotations:
           summary: "{{ $value }} timers of {{ $labels.procedure }} in namespace {{ $labels.namespace }} fail."
           help: "flotilla app status shows the error. Push an app in which the procedure works."
+      - alert: FlotillaIndexStopped
+        expr: flotilla_procedure_failing_timers{procedure=".index_stopped"} > 0
+        for: 1m
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $value }} indexes in namespace {{ $labels.namespace }} have stopped."
+          help: "Correct the rows that flotilla app indexes -n {{ $labels.namespace }} names, and run it again with --rebuild."
       - alert: FlotillaMergeFunctionFails
         expr: increase(flotilla_eventual_lost_total[1h]) > 0
         labels: { severity: critical }

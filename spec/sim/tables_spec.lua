@@ -366,7 +366,7 @@ describe('a change of tables', function()
     local app, on = open(declare(USERS))
     fill(on, 20, function(id) return { id = id, email = 'e' .. id % 10 } end)
     app:push { ['tables.lua'] = declare(USERS, BY_EMAIL) }
-    app:run(1)
+    fails('the index users.by_email has stopped', app.run, app, 1)
     local row = app:call('.table_report', 'status').indexes[1]
     assert.same({ 'stopped', "the rows ('users', 1) and ('users', 11) have the same email: ('e1')" }, { row.stage, row.problems[1] })
     fails('is not ready', on, 'users.by_email', 'get', 'e1')
@@ -378,6 +378,27 @@ describe('a change of tables', function()
     app:run(1)
     assert.equal(1, on('users.by_email', 'get', 'e1').id)
   end)
+
+  for how, mend in pairs {
+    ['it is dropped'] = function(app) app:push { ['tables.lua'] = declare(USERS) } end,
+    ['it is no longer unique'] = function(app) app:push { ['tables.lua'] = declare(USERS, "by_email = { 'email' }") } end,
+    ['it is rebuilt without rows'] = function(app, on)
+      for id = 1, 2 do on('users', 'delete', id) end
+      app:call('.tables', 'rebuild', 'users', 'by_email')
+    end,
+  } do
+    it('has a failing timer for a stopped index until ' .. how, function()
+      local app, on = open(declare(USERS))
+      fill(on, 2, function(id) return { id = id, email = 'e' } end)
+      app:push { ['tables.lua'] = declare(USERS, BY_EMAIL) }
+      fails('has stopped', app.run, app, 1)
+      app:call('.tables', 'rebuild', 'users', 'by_email')
+      fails('has stopped', app.run, app, 1)
+      mend(app, on)
+      app:run(0.1)
+      assert.same({}, app:timers())
+    end)
+  end
 
   it('replaces an index with other fields, and removes one that is dropped', function()
     local app, on = open()

@@ -37,6 +37,9 @@ local function start(tx, stored, index, task)
   end
   jobs.cancel(tx, state.job_name(index))
   if known.stage == 'removing' then stored.indexes[index.name] = nil else known.stage = known.problems and 'stopped' or 'ready' end
+  -- The alert's timer is on the job's key, so the next job replaces it. Without a job, one more run ends the alert at once.
+  local key = record.key(state.job_name(index))
+  if known.stage == 'stopped' or native.timer(key) then native.schedule(tx, key, 0, '.index_stopped', index.table, index.name) end
 end
 
 ---@param tx flotilla.Tx
