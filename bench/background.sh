@@ -55,7 +55,6 @@ new_cluster() {
 load() { "$bin/loadgen" --keys $keys --callers 256 --connections 4 --warm 0 --brief "$@" || die "requests have failed: loadgen $*"; }
 fill() { load --op get --seconds 0.1 >/dev/null; } # loadgen writes all keys before it reads
 median() { sort -gk"$1" | awk '{ runs[NR] = $0 } END { print runs[int(NR / 2) + 1]; exit NR == 0 }'; }
-wait_until_idle() { for _ in {1..12}; do ! is_idle 1 || break; done; }
 
 print_row() { printf '%-16s %8s %9s %9s %8s %8s %7s %8s %8s\n' "$@"; }
 

@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
 # Gives this version and the last release the same loads, each on three nodes, and prints the ratios of their rates.
 #
-#   bench/release.sh [keys|txn|calls|redis|regions|values]...      default: all, in about twelve minutes
+#   bench/release.sh [keys|txn|calls|redis|regions|values]...      default: all, in about twenty minutes
 #
 #   keys      puts, gets, scans and mixes in one region
 #   txn       a namespace of that mode: puts, gets, transactions in one region and in two, events to 100 watchers
@@ -21,6 +21,8 @@ cd "$(dirname "$0")/.." || exit 2
 . scripts/lib.sh
 # shellcheck source=clusters.sh
 . bench/clusters.sh
+# shellcheck source=usage.sh
+. bench/usage.sh
 need_program
 current=$flotilla released=${RELEASED:-} bin=$(dirname "$flotilla")
 [[ -x $bin/loadgen && -x $bin/callgen ]] || die "$bin lacks the benchmarks: run make build-all first"
@@ -41,6 +43,9 @@ generate() { "$bin/$1" --callers "$2" --connections $(($2 < 4 ? $2 : 4)) --secon
 
 # load OP CALLERS [OPTION]...
 load() { generate loadgen "$2" --op "$1" --value 128 --keys $keys --brief "${@:3}"; }
+
+# large OP KIB: the compactions of large values would go on in the other cluster's turn, so it waits for their end.
+large() { load "$1" 64 --value $(($2 << 10)) --keys $((100000 / $2)) && wait_until_idle; }
 
 # call PROCEDURE CALLERS
 call() { generate callgen "$2" --namespace app "$1" "$FLOTILLA_ENDPOINT"; }
@@ -164,7 +169,7 @@ regions_part() {
 values_part() {
     local op kib
     for kib in 4 32; do
-        for op in get put; do row "$op, $kib KiB" load $op 64 --value $((kib << 10)) --keys $((100000 / kib)); done
+        for op in get put; do row "$op, $kib KiB" large $op $kib; done
     done
 }
 
@@ -176,6 +181,7 @@ for ((rep = 1; rep <= ${CLUSTERS:-2}; rep++)); do
         "${part}_part"
         kill_clusters
     done
+    order=("${order[1]}" "${order[0]}") # the cluster that starts second tends to be slower
 done
 printf '%-22s %10s %10s %6s %14s\n' 'per second' released now ratio '95 % interval'
 # Averages logarithms, to get geometric means. `mean` is the mean of log(current / released), and `error` is half the

@@ -12,3 +12,5 @@ is_idle() {
     sleep "$1"
     (($(cpu_ticks) - ticks <= 10 * $1))
 }
+
+wait_until_idle() { for _ in {1..12}; do ! is_idle 1 || break; done; }
