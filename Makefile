@@ -7,7 +7,7 @@ PREFIX ?= /usr/local
 
 help:
 	@echo "make demo        install what is needed, build, run the tour, leave a shell (the first thing to try)"
-	@echo "make test        install what is needed, build, run the tests (under 20 minutes on two idle cores)"
+	@echo "make test        install what is needed, build, run the tests (16 to 27 minutes on two idle cores)"
 	@echo "make build       the release build: build/release/bin/flotilla"
 	@echo "make check       what every commit passes: the quick tests with ASan and UBSan, and the checks of the source"
 	@echo "make test-deep   MINUTES=60: kills, power cuts, seeds, fuzzing, for as long as told"

@@ -44,7 +44,7 @@ generate() { "$bin/$1" --callers "$2" --connections $(($2 < 4 ? $2 : 4)) --secon
 # load OP CALLERS [OPTION]...
 load() { generate loadgen "$2" --op "$1" --value 128 --keys $keys --brief "${@:3}"; }
 
-# large OP KIB: the compactions of large values would go on in the other cluster's turn, so it waits for their end.
+# large OP KIB: a load of large values. Waits for its compactions, which would otherwise slow the other cluster's turn.
 large() { load "$1" 64 --value $(($2 << 10)) --keys $((100000 / $2)) && wait_until_idle; }
 
 # call PROCEDURE CALLERS

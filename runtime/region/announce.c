@@ -4,7 +4,7 @@
 #include "base/container.h"
 
 enum { STEP_TICKS = 4 };
-/* A store at its limit makes fewer and larger entries. It is still busy, so a large one counts several times. */
+/* A saturated store makes fewer and larger entries. To keep it above busy_entries, a large entry counts as several. */
 enum { LARGE_BYTES = 4096, LARGE_COUNT = 4 };
 
 static bool may_wait(const struct region *r)
