@@ -70,6 +70,12 @@ local function draw_plan()
   return plan
 end
 
+-- Allocations count as instructions, and a string that an earlier call has left in the Lua state needs none. So in two
+-- states this budget may end in different lines. Every other error keeps its line.
+local function comparable(message)
+  return (message:match('plan: .*'):gsub(':%d+(: the budget of %d+ instructions)', '%1'))
+end
+
 it('gives calls the same results in one region and in many', function()
   local c = sim.cluster { stores = 5 }
   finally(function() c:close() end)
@@ -78,7 +84,7 @@ it('gives calls the same results in one region and in many', function()
   local outcomes = {}
   local function outcome(app, plan, ending)
     local results = { pcall(app.call, app, 'plan', plan, ending) }
-    results[2] = results[1] and results[2] or results[2] and results[2]:match 'plan: .*'
+    if not results[1] then results[2] = comparable(results[2]) end
     return results
   end
   local function compare(plan, ending)
@@ -97,7 +103,10 @@ it('gives calls the same results in one region and in many', function()
     compare(draw_plan(), pick { 'refuse', 'fail', 'return', 'return', 'return', 'return' })
   end
   compare { { 'follow', 0, 0, 11000 } }
+  compare { { 'follow', 0, 0, 30000 } }
   compare { { 'flood', 0, 0, 11000 } }
+  local function instructions(app) return app:trace('plan', { { 'follow', 0, 0, 8000 } }).budget.instructions.used end
+  assert.near(1, instructions(parts) / instructions(whole), 0.04)
   assert.same(whole:keys(), parts:keys())
   assert.equal(1, #c:regions(nil, 'whole'))
   assert.is_true(outcomes.OK and outcomes.CALL_FAILED and outcomes.CALL_OVER_BUDGET and outcomes.TOO_LARGE)

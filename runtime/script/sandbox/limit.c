@@ -5,9 +5,9 @@
  * UNCHECKED_BYTES_MAX bytes between two calls of the hook, the allocator checks whether another thread has ended the
  * run.
  *
- * A script that uses up its instructions always ends at the same instruction: the count does not depend on time or on
- * the garbage collector. The memory limit is less exact. LuaJIT seeds its string hash differently in every state, and
- * so frees strings in another order. So a script with much garbage may reach this limit a little earlier or later. */
+ * The count of Lua's instructions is exact, but that of allocations is not: a string that is not collected yet is used
+ * again, and LuaJIT frees strings in another order in every state. So a script with much garbage may reach the memory
+ * limit a little earlier or later. With `charges_memory` that also holds for the end of its instructions. */
 #include "limit.h"
 
 #include <stdio.h>
