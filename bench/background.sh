@@ -107,7 +107,7 @@ run_move() {
     [ -n "${PEAK:-}" ] || PEAK=$(load --op put --seconds 8) || exit 1 # long enough to include compactions
     rate=$((${PEAK%% *} * ${part//[^0-9]/} / 100))
     { cluster_join "$dir" 4 "storage = { ballast_bytes = 0 }, $fixed" && cluster_start 4; } || die 'node 4 did not join'
-    wait_until_idle
+    wait_until_idle 1
     calm=$(calm_load --op put --rate "$rate") || exit 1
     echo before >"$tmp/phases"
     for i in 1 2 3 4; do nodes+=("${cluster_pids[i]}=$(sed -n 's/.*http on //p' "$dir/$i.ready")"); done
@@ -142,7 +142,7 @@ run_expiry() {
 
 run_backup() {
     local mix=(--op mix --no-fill --callers 64 --rate 1000 --seconds 3) calm during backups began
-    ((rep > 0)) || { new_cluster "$fixed" && fill && wait_until_idle; }
+    ((rep > 0)) || { new_cluster "$fixed" && fill && wait_until_idle 1; }
     calm=$(load "${mix[@]}") || exit 1
     rm -f "$tmp/stop"
     while [ ! -e "$tmp/stop" ]; do

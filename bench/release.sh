@@ -45,7 +45,7 @@ generate() { "$bin/$1" --callers "$2" --connections $(($2 < 4 ? $2 : 4)) --secon
 load() { generate loadgen "$2" --op "$1" --value 128 --keys $keys --brief "${@:3}"; }
 
 # large OP KIB: a load of large values. Waits for its compactions, which would otherwise slow the other cluster's turn.
-large() { load "$1" 64 --value $(($2 << 10)) --keys $((100000 / $2)) && wait_until_idle; }
+large() { load "$1" 64 --value $(($2 << 10)) --keys $((100000 / $2)) && wait_until_idle 1; }
 
 # call PROCEDURE CALLERS
 call() { generate callgen "$2" --namespace app "$1" "$FLOTILLA_ENDPOINT"; }
@@ -183,18 +183,4 @@ for ((rep = 1; rep <= ${CLUSTERS:-2}; rep++)); do
     done
     order=("${order[1]}" "${order[0]}") # the cluster that starts second tends to be slower
 done
-printf '%-22s %10s %10s %6s %14s\n' 'per second' released now ratio '95 % interval'
-# Averages logarithms, to get geometric means. `mean` is the mean of log(current / released), and `error` is half the
-# width of its confidence interval.
-awk -F '\t' '
-    !turns[$1]++ { names[++rows] = $1 }
-    { old[$1] += log($2); new[$1] += log($3); squares[$1] += log($3 / $2) ^ 2 }
-    END {
-        for (i = 1; i <= rows; i++) {
-            row = names[i]; n = turns[row]
-            mean = (new[row] - old[row]) / n
-            error = n > 1 ? (2 + 4 / n) * sqrt((squares[row] / n - mean ^ 2) / (n - 1)) : 0 # 2 + 4 / n: close to t of Student
-            printf "%-22s %10.1f %10.1f %6.2f %6.2f to %.2f%s\n", row, exp(old[row] / n), exp(new[row] / n), exp(mean),
-                exp(mean - error), exp(mean + error), (exp(mean) < 0.9 ? "   at least 0.9: MISSED" : "")
-        }
-    }' "$dir/turns"
+awk -f bench/ratios.awk "$dir/turns"

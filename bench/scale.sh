@@ -9,12 +9,14 @@
 # The speed of a shared machine changes, so the clusters take REPS turns (A B B A). A row has their means.
 #
 # Values have 128 bytes, every key exists, and the policies run. RELEASED names the program of the last release; without
-# it, that is built from the history. VERSIONS=now measures only this version.
+# it, that is built from the history. VERSIONS=now measures only this version, and 'now e2913320' starts it first.
 set -uo pipefail
 # shellcheck source=../scripts/lib.sh
 . "$(dirname "$0")/../scripts/lib.sh"
 # shellcheck source=clusters.sh
 . bench/clusters.sh
+# shellcheck source=usage.sh
+. bench/usage.sh
 need_program
 current=$flotilla released=${RELEASED:-} each=${SECONDS_EACH:-10} reps=${REPS:-2}
 loadgen=$(dirname "$current")/loadgen
@@ -37,15 +39,13 @@ load() {
         --pid "$(IFS=, && echo "${cluster_pids[*]}")" "$@" || die "requests have failed: loadgen $*"
 }
 
-cpu_ticks() { for id in "${cluster_pids[@]}"; do cat "/proc/$id/stat"; done | awk '{ sum += $14 + $15 } END { print sum }'; }
-
-# wait_until_idle SECONDS: waits until the nodes were nearly idle for that long, but at most twelve times as long.
-wait_until_idle() {
-    local tries before
-    for ((tries = 0; tries < 12; tries++)); do
-        before=$(cpu_ticks)
-        sleep "$1"
-        (($(cpu_ticks) - before > 10 + $1)) || break
+# Gets become up to three times as fast while the nodes cache their rows. After a fixed time, two clusters would be at
+# different points of that slope. So this reads each key three times on average.
+warm_caches() {
+    local gets=0 result
+    while ((gets < 3 * keys)); do
+        result=$(each=2 load --op get --warm 0) || exit
+        gets=$((gets + 2 * ${result%% *}))
     done
 }
 
@@ -62,6 +62,14 @@ in_turn() { printf '%s\n' "${@:2}" | if (($1 % 2)); then tac; else cat; fi; }
 
 print_row() { printf '%-18s %-32s %8s %8s %8s %9s %7s\n' "$@"; }
 
+# note_pairs TEXT NAME: records the turns of the release's cluster NAME beside those of this version, for ratios.awk.
+note_pairs() {
+    local row=$1 keys=${2#*/}
+    [ "$part" = regions ] || row+=", keys: $keys"
+    paste "${dir_of[$2]}/turns" "${dir_of[now/$keys]}/turns" |
+        awk -F '\t' -v OFS='\t' -v row="$row" '{ print row, $1 + 0, $2 + 0 }' >>"$dir/pairs"
+}
+
 # rows TEXT COMMAND...: runs a command that calls load on each cluster of $names, $reps times. Prints the means.
 rows() {
     local rep name keys
@@ -71,6 +79,9 @@ rows() {
             on "$name" "${@:2}" >>"${dir_of[$name]}/turns"
             wait_until_idle 1
         done
+    done
+    for name in "${names[@]}"; do
+        [[ $name = now/* ]] || note_pairs "$1" "$name"
     done
     for name in "${names[@]}"; do
         # shellcheck disable=SC2046 # five words
@@ -96,12 +107,14 @@ split_into() {
 }
 
 measure_regions() {
-    local keys=1000000 names=() version name count op
+    local keys=1000000 names=() version name count
     for version in "${versions[@]}"; do start "$version" $keys 3 "$fixed_regions"; done
     for count in ${REGIONS:-1 64 1000}; do
         for name in "${names[@]}"; do on "$name" split_into "$count"; done
         for name in "${names[@]}"; do on "$name" wait_until_idle 2; done
-        for op in put get; do rows "$op, regions: $count" load --op $op --warm 2; done
+        rows "put, regions: $count" load --op put --warm 2
+        for name in "${names[@]}"; do on "$name" warm_caches; done
+        rows "get, regions: $count" load --op get --warm 1
     done
 }
 
@@ -131,3 +144,4 @@ for part; do
     "measure_$part"
     kill_clusters
 done
+[ ! -f "$dir/pairs" ] || { echo && awk -f bench/ratios.awk "$dir/pairs"; }
