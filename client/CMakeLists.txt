@@ -1,4 +1,4 @@
-# libflotilla. Its sources are compiled twice: for our own programs, and for the shared library that others use.
+# libflotilla. Our own programs link it statically; others use the shared library.
 include(GNUInstallDirs)
 include(CMakePackageConfigHelpers)
 
@@ -27,9 +27,8 @@ foreach(header ${headers})
 endforeach()
 
 # Nothing but flotilla_* is visible, and nothing is needed that it does not use (client/symbols_test.sh).
-add_library(libflotilla SHARED ${sources})
-get_target_property(sight layer_client INCLUDE_DIRECTORIES)
-target_include_directories(libflotilla PRIVATE ${sight}
+add_library(libflotilla SHARED $<TARGET_OBJECTS:layer_client>)
+target_include_directories(libflotilla
   INTERFACE $<BUILD_INTERFACE:${CMAKE_CURRENT_SOURCE_DIR}/include> $<INSTALL_INTERFACE:${CMAKE_INSTALL_INCLUDEDIR}>)
 target_link_libraries(libflotilla PRIVATE $<BUILD_INTERFACE:layer_net> $<BUILD_INTERFACE:layer_base>)
 target_link_options(libflotilla PRIVATE -Wl,--exclude-libs,ALL -Wl,--as-needed

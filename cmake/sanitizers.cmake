@@ -5,7 +5,7 @@ option(FLOTILLA_FUZZ "build the libFuzzer targets (clang only)" OFF)
 # lld links test programs several times faster. The product is linked the same way whether lld is installed or not.
 find_program(LLD ld.lld)
 if(LLD)
-  set(FAST_LINKER -fuse-ld=lld)
+  set(FAST_LINKER -fuse-ld=lld -Wl,--threads=1) # the build already uses all cores
 endif()
 if(FLOTILLA_SANITIZE)
   add_compile_options(-fsanitize=${FLOTILLA_SANITIZE} -fno-sanitize-recover=all)

@@ -87,7 +87,7 @@ add_subdirectory("$PWD/examples/c" examples)
 install(TARGETS quickstart)
 CMAKE
 # MinSizeRel defines NDEBUG, so this also tests that the library builds in a project that defines it.
-cmake -S "$work/fetch" -B "$work/fetched" -DCMAKE_BUILD_TYPE=MinSizeRel >"$work/cmake.log" &&
+cmake -S "$work/fetch" -B "$work/fetched" -DCMAKE_BUILD_TYPE=MinSizeRel -DCMAKE_RULE_MESSAGES=OFF >"$work/cmake.log" &&
     cmake --build "$work/fetched" -j"$(nproc)" --target quickstart event_loop agent >>"$work/cmake.log" 2>&1 ||
     fail "the examples do not build with FetchContent: $(tail -5 "$work/cmake.log")"
 cmake --install "$work/fetched" --prefix "$work/app" >"$work/cmake.log" && [ -n "$(find "$work/app" -name libflotilla.so.0)" ] ||
