@@ -4,6 +4,9 @@
 cmake_minimum_required(VERSION 3.25)
 project(flotilla VERSION 0.5.0 LANGUAGES C ASM)
 
+if(PROJECT_IS_TOP_LEVEL AND NOT CMAKE_BUILD_TYPE) # CMake's default would not optimise
+  set(CMAKE_BUILD_TYPE Release CACHE STRING "Release, RelWithDebInfo or Debug" FORCE)
+endif()
 set(CMAKE_C_STANDARD 11)
 set(CMAKE_C_STANDARD_REQUIRED ON)
 set(CMAKE_POSITION_INDEPENDENT_CODE ON)

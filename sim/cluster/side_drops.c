@@ -242,10 +242,10 @@ static void act(struct side_load *load)
 static bool has_rows(struct drops *d)
 {
     uint8_t start[4], end[4];
-    struct storage_range range = { .start = bytes_from(start, 4), .end = bytes_from(end, 4) };
-    uint64_t bytes = 0;
     store_u32_be(start, d->first);
     store_u32_be(end, d->id + 1);
+    struct storage_range range = { .start = bytes_from(start, 4), .end = bytes_from(end, 4) };
+    uint64_t bytes = 0;
     for (unsigned i = 0; d->first != 0 && i < sim_cluster_config(d->load.cluster)->nodes; i++) {
         struct node *n = sim_cluster_node(d->load.cluster, i);
         struct storage_size size = { .bytes = 1 }; /* after an error */
