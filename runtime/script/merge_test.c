@@ -159,14 +159,18 @@ TEST(script_merge_ends_functions_that_exceed_their_limits)
 /* Functions are checked one after the other, so one that never returns must not delay the next one for minutes. */
 TEST(script_merge_check_ends_soon_for_functions_that_never_return)
 {
+    struct script_merge *m;
+    struct err e = { 0 };
     clock_t begun = clock();
+    CHECK_EQ(script_merge_open(BYTES("while true do end"), &m, &e), ERR_BUDGET);
+    clock_t one_budget = clock() - begun;
     CHECK_CONTAINS(refusal("return function(a, b) while true do end end", /* seed */ 1, ERR_BUDGET),
                    "is too slow");
     CHECK_CONTAINS(
         refusal("return function(a, b) if a == b then return a end while true do end end", 1,
                 ERR_FAILED_PRECONDITION),
         "fails to merge values that are each valid");
-    CHECK((clock() - begun) / CLOCKS_PER_SEC < 20); /* about 2 seconds without a sanitizer */
+    CHECK(clock() - begun < 200 * one_budget); /* it takes about 45 */
 }
 
 /* The function returns values of more than 1 MiB, which no store accepts. The check must refuse them: if it kept them,
