@@ -81,7 +81,7 @@ rows() {
         done
     done
     for name in "${names[@]}"; do
-        [[ $name = now/* ]] || note_pairs "$1" "$name"
+        [[ $name = now/* || ${#versions[@]} = 1 ]] || note_pairs "$1" "$name"
     done
     for name in "${names[@]}"; do
         # shellcheck disable=SC2046 # five words

@@ -45,7 +45,7 @@ amended_e2913320=(
     "sim/redis_keys_spec /^describe('a write that is too large/,/^end)/ { s/\\b5000/13000/g; s/\\b5001/13001/ }"
     # The first call of a command only finds out that it is too large.
     'sim/redis_keys_spec s/local _, \(command\|rest\) = r:step.*/& _, \1 = r:step(\1)/'
-    # This one counts the stored rows of hashes. A small hash has only one now, so they get longer values.
+    # The next spec counts the stored rows of hashes. A small hash is one row now, so the fields get longer values.
     "sim/redis_regions_spec s/\\(fill(app, 'eu[:a-z]*', 2\\))/\\1, 600)/"
 )
 

@@ -170,7 +170,7 @@ TEST(script_merge_check_ends_soon_for_functions_that_never_return)
         refusal("return function(a, b) if a == b then return a end while true do end end", 1,
                 ERR_FAILED_PRECONDITION),
         "fails to merge values that are each valid");
-    CHECK(clock() - begun < 200 * one_budget); /* it takes about 45 */
+    CHECK(clock() - begun < 200 * one_budget); /* the two checks take about 45 budgets */
 }
 
 /* The function returns values of more than 1 MiB, which no store accepts. The check must refuse them: if it kept them,
