@@ -2,6 +2,7 @@
 # Lets a test run Python programs with the client and the library of this tree. Source it after setup.sh.
 export FLOTILLA_LIBRARY=${FLOTILLA_LIBRARY:-$(dirname "${flotilla:?}")/../lib/libflotilla.so}
 export PYTHONPATH=$PWD/client/python PYTHONDONTWRITEBYTECODE=1
+unset PYTHONUNBUFFERED # print would write each word by itself, and a test could read half a line
 PATH=/usr/bin:$PATH # Debian's python3, for which scripts/deps.sh installs modules
 programs=()
 
