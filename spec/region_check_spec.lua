@@ -19,6 +19,12 @@ describe('lib.region_check', function()
     assert.same({ '2: it begins within the region before it' }, problems_of { {}, { gap = -1, starting = true, last = true } })
   end)
 
+  it('accepts a gap after a left half that is starting, but no later one', function()
+    assert.same({}, problems_of { { starting = true } })
+    assert.same({ '3: the keys before it belong to no region', 'nil: the last keys belong to no region' },
+      problems_of { { starting = true }, { gap = 1 }, { gap = 1 } })
+  end)
+
   it('finds keys without a region', function()
     assert.same({ '1: the keys before it belong to no region', 'nil: the last keys belong to no region' }, problems_of { { gap = 1 } })
     assert.equal(1, #problems_of {})

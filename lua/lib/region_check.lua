@@ -17,12 +17,14 @@ return function(count, facts_of, record)
     if found <= LISTED_MAX then problems[found] = record({ 'region', 'problem' }, { region = region, problem = text:format(...) }) end
   end
 
-  local covers_last_keys = false
+  -- One half of a split may be reported before the other: the right one by any of its replicas, the left one by a store
+  -- that has just handed over the leadership. That half is starting, so a gap beside a starting region is no problem.
+  local covers_last_keys, follows_starting = false, false
   for i = 1, count do
     local id, gap, is_unbounded, is_starting, no_leader, is_degraded, voters, caught_up, replicas, differing = facts_of(i)
     if gap < 0 then
       add(id, 'it begins within the region before it')
-    elseif gap > 0 and not is_starting then -- the right half of a split may be reported before the left one
+    elseif gap > 0 and not (is_starting or follows_starting) then
       add(id, 'the keys before it belong to no region')
     end
     if no_leader then
@@ -34,9 +36,9 @@ return function(count, facts_of, record)
       add(id, '%d of its replicas have other data than the leader: back it up, then replace them (docs/reference/troubleshooting.md)',
         differing)
     end
-    covers_last_keys = is_unbounded
+    covers_last_keys, follows_starting = is_unbounded, is_starting
   end
-  if not covers_last_keys then add(nil, 'the last keys belong to no region') end
+  if not (covers_last_keys or follows_starting) then add(nil, 'the last keys belong to no region') end
   return record({ 'regions', 'ok', 'problem_count', 'problems' },
     { regions = count, ok = found == 0, problem_count = found, problems = problems })
 end

@@ -18,6 +18,7 @@ struct regions {
     } with[PROBLEMS];
     struct buf end; /* end key of the region that check_region() has seen last */
     bool has_end;   /* that region has one */
+    bool starting;  /* that region is starting, which excuses a gap (lua/lib/region_check.lua) */
 };
 
 static bool check_region(void *user, const struct pd_region_view *r)
@@ -28,7 +29,7 @@ static bool check_region(void *user, const struct pd_region_view *r)
         [NO_LEADER] = h.no_leader,
         [DIFFERS] = h.differs,
         [DEGRADED] = h.degraded && !h.expected,
-        [GAPS] = !bytes_equal(r->start_key, buf_bytes(&all->end)) && !r->starting,
+        [GAPS] = !bytes_equal(r->start_key, buf_bytes(&all->end)) && !r->starting && !all->starting,
     };
     for (size_t i = 0; i < r->peer_count && !has[STUCK]; i++) {
         if (!all->cluster.may_drain[r->peers[i].store % REGION_HEALTH_HINTS])
@@ -43,6 +44,7 @@ static bool check_region(void *user, const struct pd_region_view *r)
     buf_clear(&all->end);
     must_append(&all->end, r->end_key);
     all->has_end = !r->end_unbounded;
+    all->starting = r->starting;
     return true;
 }
 
@@ -52,7 +54,7 @@ static void put_problems(struct regions *all, struct value *ret)
     static const char *const names[PROBLEMS] = { "no_leader", "differs", "degraded", "stuck",
                                                  "gaps" };
     value_put_map(ret);
-    value_set_bool(ret, "lacks_last_keys", all->has_end);
+    value_set_bool(ret, "lacks_last_keys", all->has_end && !all->starting);
     for (size_t p = 0; p < PROBLEMS; p++) {
         struct value *group = value_set(ret, names[p]);
         value_put_map(group);

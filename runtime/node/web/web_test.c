@@ -398,6 +398,27 @@ TEST(web_alerts_name_an_upgrade_that_is_not_finalized)
     fixture_free(&f);
 }
 
+TEST(web_alerts_name_gaps_except_after_a_starting_region)
+{
+    struct fixture f = fixture_new();
+    publish_healthy_regions(&f);
+    for (unsigned starting = 0; starting < 2; starting++) {
+        const struct pd_region_view settled = { .leader_store = 1 },
+                                    left_half = { .leader_store = 1, .starting = starting };
+        struct value *cluster = parse("{\"stores\":[{\"id\":1,\"state\":\"up\"}]}");
+        struct buf regions = { 0 };
+        add_region(&regions, 1, NULL, "b", &left_half);
+        add_region(&regions, 7, "c", "d", &settled);
+        add_region(&regions, 9, "d", "e", &left_half);
+        value_put_bytes(value_set(cluster, "regions"), buf_bytes(&regions));
+        buf_free(&regions);
+        web_put(f.web, WEB_CLUSTER, cluster);
+        ask(&f, "/api/cluster");
+        CHECK_EQ(value_get(f.answer, "alerts")->count, starting ? 0 : 2);
+    }
+    fixture_free(&f);
+}
+
 TEST(web_alerts_name_why_a_region_goes_back_and_forth)
 {
     struct fixture f = fixture_new();
