@@ -60,7 +60,7 @@ until_does() {
     local tries
     command="$*"
     for ((tries = 0; tries < 300; tries++)); do
-        ! out=$("$@" 2>/dev/null) || return
+        out=$("$@" 2>/dev/null) && return
         sleep 0.2
     done
     run 0 "$@"
