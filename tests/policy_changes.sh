@@ -7,9 +7,10 @@ cd "$(dirname "$0")/.." || exit 2
 need_program
 # shellcheck source=tutorial-lib.sh
 . tests/tutorial-lib.sh
-# The search for dependencies is slow, and tests/package.sh checks it.
+# The search for libraries and dependencies is slow, and tests/package.sh checks it.
 cpack --config "$(dirname "$flotilla")/../CPackConfig.cmake" -B "$work/packages" -D CPACK_COMPONENTS_ALL=server \
-    -D CPACK_DEBIAN_PACKAGE_SHLIBDEPS=OFF >cpack.log 2>&1 || die "cpack failed: $(tail -3 cpack.log)"
+    -D CPACK_DEBIAN_PACKAGE_SHLIBDEPS=OFF -D CPACK_DEBIAN_PACKAGE_GENERATE_SHLIBS=OFF >cpack.log 2>&1 ||
+    die "cpack failed: $(tail -3 cpack.log)"
 dpkg -x packages/flotilla_*.deb . || die 'the package cannot be unpacked'
 PATH=$work/usr/bin:$PATH
 run_tutorial docs/guides/policy-changes.md 11
