@@ -34,11 +34,10 @@ show_library() {
 
 # Removes the installed files. Then removes the directories that are named after Flotilla, if they are empty.
 remove_files() {
-    local files file dir
+    local files dir
     mapfile -t files <"$list"
-    for file in "${files[@]}"; do rm -fv "$root/$file"; done
-    for file in "${files[@]}"; do
-        dir=${file%/*}
+    rm -fv "${files[@]/#/"$root"/}"
+    printf '%s\n' "${files[@]%/*}" | sort -u | while IFS= read -r dir; do
         while [[ $dir == */*flotilla* ]] && rmdir "$root/$dir" 2>/dev/null; do dir=${dir%/*}; done
     done
 }
