@@ -164,26 +164,40 @@ slowly() {
     kill -CONT "${others[@]}"
     wait $client || failed "$* has failed"
 }
+# is_logged TEXT: succeeds if the logs of the gateway and of $leader have the text. Callers repeat the write until then:
+# it is not slow if its client starts late, and another store may have become the leader.
+is_logged() { grep -q "$1" "$tmp/4.log" && grep -q "$1" "$tmp/$leader.log"; }
 cat >"$tmp/traced.lua" <<LUA
 package.path = 'client/lua/?.lua;' .. package.path
 local db = assert(require 'flotilla'.open { endpoint = '127.0.0.1:${cluster_ports[4]}' })
 assert(not db:set_trace '00-1')
 assert(db:set_trace '00-11111111111111111111111111111111-00f067aa0ba902b7-01')
 assert(db:put('traced', 'yes'))
-assert(db:admin('namespace.create', '{"name":"traced"}'))
+if arg[1] == 'create' then assert(db:admin('namespace.create', '{"name":"traced"}')) end
 LUA
-leader=$(leader_of key=traced)
-slowly "$leader" luajit "$tmp/traced.lua"
-for i in 4 "$leader"; do until_says 'trace=11111111111111111111111111111111 method=RawPut result=OK' cat "$tmp/$i.log"; done
+run 0 luajit "$tmp/traced.lua" create
+line='trace=11111111111111111111111111111111 method=RawPut result=OK'
+for _ in {1..10}; do
+    until_does leader_of key=traced
+    leader=$out
+    slowly "$leader" luajit "$tmp/traced.lua"
+    ! is_logged "$line" || break
+done
+run 0 is_logged "$line"
 until_says 'name=traced trace=11111111111111111111111111111111' "$f" audit list -o raw
-run 0 "$f" assert sign --key "$tmp/me.key" traced over http -o json
-cp "$tmp/out" "$tmp/a.json"
 address=$(sed -n 's/^ready.*http on \(127\.0\.0\.1:[0-9]*\).*/\1/p' "$tmp/4.ready" | head -1)
 [ -n "$address" ] || die 'the gateway does not say where it serves HTTP'
-leader=$(leader_of namespace=one 'key={"base64":"AAA="}') # the key 00 00: where shard 0 begins
-slowly "$leader" curl --noproxy '*' -s -o /dev/null -H 'Content-Type: application/json' -d @"$tmp/a.json" \
-    -H 'traceparent: 00-22222222222222222222222222222222-00f067aa0ba902b7-01' "http://$address/assertions?namespace=one"
-for i in 4 "$leader"; do until_says 'trace=22222222222222222222222222222222 method=AppendAssertion result=OK' cat "$tmp/$i.log"; done
+line='trace=22222222222222222222222222222222 method=AppendAssertion result=OK'
+for attempt in {1..10}; do
+    run 0 "$f" assert sign --key "$tmp/me.key" traced over "http $attempt" -o json
+    cp "$tmp/out" "$tmp/a.json"
+    until_does leader_of namespace=one 'key={"base64":"AAA="}' # the key 00 00: where shard 0 begins
+    leader=$out
+    slowly "$leader" curl --noproxy '*' -s -o /dev/null -H 'Content-Type: application/json' -d @"$tmp/a.json" \
+        -H 'traceparent: 00-22222222222222222222222222222222-00f067aa0ba902b7-01' "http://$address/assertions?namespace=one"
+    ! is_logged "$line" || break
+done
+run 0 is_logged "$line"
 
 case_of 'the directories of all stores are put back from older copies'
 serves() { "$f" kv get k5 -e "$stores"; }
