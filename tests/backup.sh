@@ -76,10 +76,16 @@ until_does "$f" namespace create noise
 head -c 400000 /dev/urandom | base64 -w 1000 | awk '{ printf "{\"key_text\":\"n%d\",\"value_text\":\"%s\"}\n", NR, $0 }' >"$tmp/noise"
 until_does "$f" -n noise kv load "$tmp/noise"
 mkfifo "$tmp/pipe"
-sleep 20 <"$tmp/pipe" &
+{ head -c 1 >"$tmp/began" && exec sleep 60; } <"$tmp/pipe" &
 reader=$!
-run 130 bash -c "exec timeout --preserve-status -s INT -k 10 2 '$f' backup create - >'$tmp/pipe'"
-errs 'there is no backup'
+timeout --preserve-status -k 10 120 "$f" backup create - >"$tmp/pipe" 2>"$tmp/log" &
+backup=$!
+until_does test -s "$tmp/began" # a backup catches Ctrl-C only when it is about to write
+sleep 1                         # the pipe fills up
+kill -INT $backup               # timeout passes it on, and kills the backup 10 s later
+run 130 wait $backup
+run 0 cat "$tmp/log"
+says 'there is no backup'
 kill $reader
 
 case_of 'a backup that nohup has started, and whose terminal is closed'
