@@ -293,12 +293,16 @@ run 0 "$f" -n copy kv load --skip 2 "$tmp/long.jsonl"
 run 0 "$f" -n copy kv get after
 
 case_of 'load from a pipe that pauses for longer than the timeout'
-{
-    head -600 "$tmp/rows.jsonl"
-    sleep 1.5
-    sed -n '601,1200p' "$tmp/rows.jsonl"
-} | "$f" -n copy kv load --timeout 500 - 2>"$tmp/err" || failed "the pause ended the load: $(cat "$tmp/err")"
-grep -q '1200 rows in' "$tmp/err" || failed "rows are missing after the pause: $(cat "$tmp/err")"
+# The pause lasts during the next cases, so the timeout can be long enough for a busy machine.
+run 0 "$f" namespace create paused
+mkfifo "$tmp/paused"
+"$f" -n paused kv load --timeout 5000 - <"$tmp/paused" 2>"$tmp/paused.err" &
+paused_loader=$!
+exec 8>"$tmp/paused"
+head -600 "$tmp/rows.jsonl" >&8
+until_does "$f" -n paused kv get load/00599
+sleep 5.5 &
+pause=$!
 
 case_of 'closed standard streams'
 run 3 timeout 20 sh -c '"$0" -n copy kv load - <&-' "$f"
@@ -388,7 +392,17 @@ says '"reads_max": 1000'
 # the store uses the new limit: three writes at a time are too many
 printf '{"key": "limit %s", "value": "1 2"}\n' 1 2 3 >"$tmp/three"
 run 0 "$f" config set region.uncommitted_max 1
-run 3 "$f" kv load --text --timeout 500 "$tmp/three"
+# The load retries until its timeout. If an attempt is under way just then, it ends with 4 or 5 and lacks the reason.
+load_three() {
+    local code
+    for _ in {1..10}; do
+        "$f" kv load --text --timeout 500 "$tmp/three"
+        code=$?
+        [[ $code = [45] ]] || break
+    done
+    return $code
+}
+run 3 load_three
 errs 'region.uncommitted_max is reached'
 run 0 "$f" config set region.uncommitted_max 65536
 run 0 "$f" kv load --text "$tmp/three"
@@ -601,6 +615,13 @@ node_stop || failed 'the busy node did not stop cleanly'
 node_dir=$first_dir pid=$first_pid endpoint=$first_endpoint
 first_pid=''
 export FLOTILLA_ENDPOINT=$endpoint
+
+case_of 'the load from the pipe goes on after its pause'
+wait $pause
+sed -n '601,1200p' "$tmp/rows.jsonl" >&8
+exec 8>&-
+wait $paused_loader || failed "the pause ended the load: $(cat "$tmp/paused.err")"
+grep -q '1200 rows in' "$tmp/paused.err" || failed "rows are missing after the pause: $(cat "$tmp/paused.err")"
 
 case_of 'stop'
 node_stop || failed 'the node did not stop cleanly'

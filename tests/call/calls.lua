@@ -30,4 +30,8 @@ err = error_of 'check'
 assert(err.code == 'CONFLICT' and err.message:find 'check.lua:1', err.message)
 assert(select(2, pcall(db.call, db, { 'pop', timeout = 1 })):find 'the options are home, timeout_ms')
 assert(error_of('nothing').code == 'NOT_FOUND')
-assert(error_of({ 'pop', timeout_ms = 1000 }).code == 'CALL_WAITS')
+for _ = 1, 5 do -- the node has only half of the timeout to say that the call waits
+  err = error_of { 'pop', timeout_ms = 1000 }
+  if err.code ~= 'UNDETERMINED' and err.code ~= 'DEADLINE_EXCEEDED' then break end
+end
+assert(err.code == 'CALL_WAITS', err.message)
