@@ -5,12 +5,14 @@
 watcher=''
 clean_up() { [ -z "$watcher" ] || { kill -9 "$watcher" && wait "$watcher"; } 2>/dev/null; }
 
+# Leaves out a line that the watch is still writing.
+whole_notes() { head -n "$(wc -l <"$tmp/notes")" "$tmp/notes"; }
 # begin ARGUMENTS...: starts a watch that prints to $tmp/events, and sets $mark.
 begin() {
     : >"$tmp/notes"
     "$f" watch -n app "$@" >"$tmp/events" 2>"$tmp/notes" &
     watcher=$!
-    until_says 'watching from mark' cat "$tmp/notes"
+    until_says 'watching from mark' whole_notes
     mark=${out##* }
 }
 # ended CODE: waits for the watch, and sets $out to its events.
