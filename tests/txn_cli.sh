@@ -149,8 +149,9 @@ run 0 app lock job -- sh -c '(sleep 0.2; touch "$0/spared") &' "$tmp" </dev/null
 until_does test -e "$tmp/spared"
 
 case_of 'an election'
-"$f" -n app elect leader one -- sleep 100 &
+"$f" -n app elect leader one -- sh -c ': >"$0/leads"; exec sleep 100' "$tmp" &
 one=$!
+until_does test -e "$tmp/leads" # the key is there earlier, while a signal would still end the wait with 130
 until_says one app kv get leader
 run 1 app elect leader two --wait 50ms
 "$f" -n app elect leader two >"$tmp/token" 2>/dev/null &
