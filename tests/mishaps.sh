@@ -24,7 +24,11 @@ has_three_replicas() { "$f" region show 1 -o json | grep -c '"voter"' | grep -qx
 
 for i in 1 2 3; do configure $i; done
 init_and_start 1
-for i in 2 3; do init_and_start $i --join "$(at 1)"; done
+store_of=() # by node number; a replica that is added between two joins takes an id from the same counter
+for i in 2 3; do
+    init_and_start $i --join "$(at 1)"
+    store_of[i]=$(sed -n 's/^store //p' "$tmp/$i/IDENT")
+done
 FLOTILLA_ENDPOINT=$(at 1),$(at 2),$(at 3)
 export FLOTILLA_ENDPOINT
 until_does has_three_replicas
@@ -43,10 +47,10 @@ for key in b c d e; do
 done
 
 case_of 'a drain that cannot end'
-run 0 "$f" store drain 3
+run 0 "$f" store drain "${store_of[3]}"
 says 'the drain cannot end yet'
 until_says 'cannot leave a store that is being drained' http 2 /api/cluster
-run 0 "$f" store undrain 3
+run 0 "$f" store undrain "${store_of[3]}"
 
 case_of 'no majority'
 cluster_kill 2
@@ -90,8 +94,8 @@ for i in 1 2 3; do
     replicas=1 configure $i
     cluster_start $i || die "node $i did not start again"
 done
-for i in 2 3; do until_does "$f" store drain $i; done
-for i in 2 3; do until_does "$f" store remove $i; done
+for i in 2 3; do until_does "$f" store drain "${store_of[i]}"; done
+for i in 2 3; do until_does "$f" store remove "${store_of[i]}"; done
 for i in 2 3; do cluster_kill $i; done
 until_does "$f" -e "$(at 1)" kv put alone 1
 cluster_stop || failed 'a node did not stop cleanly'
