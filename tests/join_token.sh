@@ -44,7 +44,7 @@ token() { "$f" cluster token --config "$tmp/${1:-1}.lua" "${@:2}" 2>/dev/null; }
 names_of() { openssl x509 -noout -ext subjectAltName -in "$tmp/$1/tls/node.pem" | sed -n '2s/^ *//p'; }
 
 case_of 'the first store'
-config 1 'limits = { connections_max = 8, hello_ms = 300 }'
+config 1
 run 0 "$f" init --config "$tmp/1.lua"
 says 'authority'
 run 0 stat -c %a "$tmp/1/tls/ca.key"
@@ -219,12 +219,18 @@ errs 'there is a store already'
 rm -rf "$tmp/4"
 
 case_of 'handshakes that never end'
+# Only the store of another cluster has these limits: on a busy machine they may also cut off a real client.
+config 9 'limits = { connections_max = 8, hello_ms = 300 }'
+run 0 "$f" init --config "$tmp/9.lua"
+cluster_start 9 || die 'the store of another cluster did not start'
+run 0 "$f" cert user "$tmp/ida" --config "$tmp/9.lua"
+until_does "$f" --certs "$tmp/ida" -e 10.99.0.9:7700 kv put k v
 # Opens 40 connections, each with only the beginning of a TLS handshake. The node accepts 8 at a time
 # (`connections_max`), and closes each after 300 ms (`hello_ms`).
 for fd in {20..59}; do
-    eval "exec $fd<>/dev/tcp/10.99.0.1/7700" && printf '\x16\x03\x01\x02\x00\x01' >&$fd
+    eval "exec $fd<>/dev/tcp/10.99.0.9/7700" && printf '\x16\x03\x01\x02\x00\x01' >&$fd
 done
-run 0 "$f" kv get k
+run 0 "$f" --certs "$tmp/ida" -e 10.99.0.9:7700 kv get k
 is v
 run 0 timeout 5 cat <&20 # ends once the node has closed the connection
 for fd in {20..59}; do eval "exec $fd>&-"; done
@@ -240,9 +246,6 @@ other=$(token 1)
 sleep 1.1
 run 3 joins 4 "$short"
 errs 'flotilla: the join token expired'
-config 9
-run 0 "$f" init --config "$tmp/9.lua"
-cluster_start 9 || die 'the store of another cluster did not start'
 run 3 joins 4 "$other" 9
 errs 'another cluster'
 case_of 'tokens are listed and revoked'
