@@ -145,7 +145,9 @@ mkdir "$tmp/public" && cp "$tmp/ca/ca.crt" "$tmp/public"
 echo 'first one' >"$tmp/password"
 run 0 anna user password bob --file "$tmp/password"
 says yes
-until_does with 'first one' bob kv get a/1
+for i in 1 2 3; do # each node learns the password with a heartbeat of its own
+    until_does with 'first one' bob -e "10.99.0.1:${cluster_ports[i]}" kv get a/1
+done
 for i in 1 2 3; do run 0 with 'first one' bob -e "10.99.0.1:${cluster_ports[i]}" kv put b/1 "p$i"; done
 run 3 with 'first one' bob kv put a/1 x
 errs 'flotilla user grant bob write -n default'
