@@ -31,7 +31,6 @@ edit() {
 # use_policy_with_note TEXT: replaces the policy with one that returns no proposals, only TEXT as a note.
 use_policy_with_note() { edit "  do return {}, { '$1' } end"; }
 plan() { "$f" admin plan.last -o json; }
-logs() { cat "$tmp"/[1-4].log; }
 # every_node TEXT: waits until `flotilla policy list` prints TEXT for every node.
 every_node() {
     local i
@@ -76,7 +75,7 @@ for i in 1 2 3; do
     says 'the policies failed'
 done
 checks=$((checks + 1))
-logs | grep 'the policies failed: the built-in' | grep -q 'on purpose' || failed 'the log does not contain the reason'
+grep -q 'the policies failed: the built-in.*on purpose' "$tmp"/[1-4].log || failed 'the log does not contain the reason'
 
 case_of 'the built-in policy drains a store while the scripts fail'
 cluster_join "$tmp" 4 "$policy" && cluster_start 4 || die 'node 4 did not join'
