@@ -564,7 +564,12 @@ def test_commands_are_done_once_while_nodes_die() -> None:
     until(lambda: "stopped" in (FOLDER / f"{survivors[0]}.log").read_text())
 
     c = Client(GATEWAY)  # no majority is left
-    has(c.pipeline("GET count", "PING"), "-TRYAGAIN nothing was done")
+    sent = lost = time.monotonic()
+    while (replies := c.pipeline("GET count", "PING")) == [str(len(numbers)), "PONG"]:
+        assert sent - lost < 1, "the last store still answers reads after its lease as leader"
+        time.sleep(0.05)
+        sent = time.monotonic()
+    has(replies, "-TRYAGAIN nothing was done")
     same(c.read(), CLOSED)
 
 
