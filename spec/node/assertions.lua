@@ -4,7 +4,7 @@
 --   luajit assertions.lua ENDPOINTS KEY_FILE RUN
 --
 -- Each RUN has its own subjects. The program submits assertions until its standard input is closed, or for a minute.
--- Then it checks them, and prints a summary.
+-- Then it checks them. It prints a line at the first acknowledgement, and a summary at the end.
 local flotilla, assertion = require 'flotilla', require 'flotilla_assertion'
 local ffi = require 'ffi'
 ffi.cdef [[
@@ -50,6 +50,10 @@ while goes_on() do
     -- This holds after a retry too: it may return the stamp of an earlier attempt, which was also sent after `seen`.
     assert(result.stamp > seen, 'a later assertion has no greater stamp')
     acknowledged[record], seen, count, record = result.stamp, result.stamp, count + 1, nil
+    if count == 1 then
+      print 'begun'
+      io.flush()
+    end
   end
 end
 

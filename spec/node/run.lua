@@ -15,6 +15,7 @@ local cluster, network, shell = require 'cluster', require 'network', require 's
 -- FAULT_S: how long a fault lasts if its scenario has no `lasts`. LOADS: number of processes that run load.lua.
 local FAULT_S, LOADS = 3, 3
 local ANSWERS_MIN = 500 -- a run with fewer answered operations is void
+local ANSWERS_AT_START = ANSWERS_MIN / LOADS -- of each process, before the fault begins
 
 -- ---- The load -------------------------------------------------------------------------------------------------
 
@@ -22,6 +23,7 @@ local ANSWERS_MIN = 500 -- a run with fewer answered operations is void
 -- process ends when its own is closed.
 local function start_load(c, s, number)
   local pipes, dir = {}, c.dir
+  shell.run('rm -f %s/history.? %s/assertions', dir, dir) -- of the previous scenario
   for i = 1, LOADS do
     pipes[i] = assert(io.popen(('LUA_PATH=%q luajit %s/load.lua %s %s/history.%d %d %d %s 2>%s/load.%d'):format(
       package.path, here, c:endpoints(i), dir, i, number, i, s.stale_ms or '', dir, i), 'w'))
@@ -29,6 +31,17 @@ local function start_load(c, s, number)
   pipes[LOADS + 1] = assert(io.popen(('LUA_PATH=%q luajit %s/assertions.lua %s %s/author.key %d >%s/assertions 2>%s/load.%d'):format(
     package.path, here, c:endpoints(1), dir, number, dir, dir, LOADS + 1), 'w'))
   return pipes
+end
+
+-- Waits until each process of the load has had answers. After a slow start, a short scenario would be void.
+local function wait_for_load(dir)
+  shell.await(30, 'the load gets answers', function()
+    for i = 1, LOADS do
+      local _, answers = shell.read(('%s/history.%d'):format(dir, i)):gsub('"outcome":"ok"', '')
+      if answers < ANSWERS_AT_START then return false end
+    end
+    return shell.read(dir .. '/assertions') ~= ''
+  end)
 end
 
 local function start_churn(c, number)
@@ -68,7 +81,7 @@ end
 
 --- Returns the summary of assertions.lua.
 local function assertions_of(dir)
-  return shell.read(dir .. '/assertions'):match '^[^\n]+' or error('the assertions were not checked', 0)
+  return shell.read(dir .. '/assertions'):match '^begun\n([^\n]+)' or error('the assertions were not checked', 0)
 end
 
 --- Returns the longest time in seconds without an acknowledged write. It is printed but has no limit.
@@ -98,6 +111,7 @@ local function run(s, c, number)
   c.load = start_load(c, s, number)
   c.churn = start_churn(c, number)
   shell.sleep(0.5)
+  wait_for_load(c.dir)
   s.begin(c)
   shell.sleep(s.lasts or FAULT_S)
   local proof = s.proof(c)
