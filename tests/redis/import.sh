@@ -89,9 +89,10 @@ run 4 import "127.0.0.1:$(free_port)"
 errs 'Connection refused'
 
 case_of 'a source that hangs, and Ctrl-C'
-run 0 old client pause 2000
+kill -STOP $redis
 run 4 import "$from" --to "$to" --timeout 500
 errs 'has not answered in time'
+kill -CONT $redis
 run 0 old ping
 run 0 new flushdb
 env --default-signal=INT "$f" redis import "$from" 2>"$tmp/interrupted" &
