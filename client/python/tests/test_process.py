@@ -64,7 +64,8 @@ class Process(fixture.Case):
         hasty = self.db.options(timeout=0.1)
         with ThreadPoolExecutor(1) as pool:
             with fixture.paused_node():
-                lock = pool.submit(hasty.lock, "lock")
+                # A commit that outlasts the timeout leaves a key, which holds the lock for its ttl.
+                lock = pool.submit(hasty.lock, "lock", ttl=1)
                 began = time.monotonic()
                 self.assertRaises(flotilla.Unavailable, hasty.lock, "other", wait=0.7)
                 self.assertGreaterEqual(time.monotonic() - began, 0.7)
