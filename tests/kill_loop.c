@@ -44,6 +44,7 @@ struct writer {
     struct state raw[KEYS], batch[BATCHES], cas[KEYS];
     uint64_t last_number; /* number of the newest value that the writer has made */
     uint64_t acknowledged, interrupted;
+    atomic_bool has_begun; /* a write of this round has ended */
     char failure[400];
 };
 
@@ -337,6 +338,7 @@ static void *writer_run(void *arg)
             running = write_raw(w, db);
             break;
         }
+        atomic_store(&w->has_begun, true);
     }
     flotilla_close(db);
     return NULL;
@@ -370,6 +372,15 @@ static int check_counter(void)
     return ok ? 0 : 1;
 }
 
+/* Waits until all writers have checked their keys and write. On a busy machine the kill could come before that. */
+static void await_writes(struct writer *writers, unsigned count)
+{
+    uint64_t end_ms = now_ms() + 60000;
+    for (unsigned i = 0; i < count; i++)
+        while (!atomic_load(&writers[i].has_begun) && !atomic_load(&stopping) && now_ms() < end_ms)
+            sleep_ms(1);
+}
+
 /* Starts the node, lets the writers check their keys and write, and kills the node. With `verify_only` they only check,
  * and the node is stopped by SIGTERM. Returns 0 if all checks passed. */
 static int run_round(struct process *node, const char *dir, struct writer *writers,
@@ -384,8 +395,11 @@ static int run_round(struct process *node, const char *dir, struct writer *write
     bool failed = false;
     for (unsigned i = 0; i < writer_count; i++) {
         acknowledged_before += writers[i].acknowledged;
+        atomic_store(&writers[i].has_begun, false);
         pthread_create(&writers[i].thread, NULL, writer_run, &writers[i]);
     }
+    if (!verify_only)
+        await_writes(writers, writer_count);
     uint64_t kill_at_ms = now_ms() + prng_range(prng, 50, 600) * (process_sanitized() ? 2 : 1);
     while (!verify_only && now_ms() < kill_at_ms && !atomic_load(&stopping))
         sleep_ms(1);

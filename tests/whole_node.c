@@ -290,8 +290,8 @@ struct loader {
     pthread_t thread;
     const char *endpoint;
     unsigned id;
-    uint64_t acknowledged; /* the keys ID/0 to ID/(acknowledged - 1) were written */
-    uint64_t undetermined; /* 1 if the result of the last write is unknown */
+    _Atomic uint64_t acknowledged; /* the keys ID/0 to ID/(acknowledged - 1) were written */
+    uint64_t undetermined;         /* 1 if the result of the last write is unknown */
 };
 
 /* The thread of a loader: writes one key after the other until a write fails, because the node has stopped. */
@@ -325,6 +325,8 @@ TEST(sigterm_under_load_loses_no_write_and_exits_with_0)
         loaders[i] = (struct loader){ .endpoint = r.node.endpoint, .id = i };
         CHECK_EQ(pthread_create(&loaders[i].thread, NULL, loader_run, &loaders[i]), 0);
     }
+    for (uint64_t end_ms = now_ms() + 30000; loaders[0].acknowledged == 0 && now_ms() < end_ms;)
+        sleep_ms(1);
     sleep_ms(300);
     uint64_t start_ms = now_ms();
     kill(r.node.pid, SIGTERM);
