@@ -3,6 +3,7 @@
 #include <fcntl.h>
 #include <locale.h>
 #include <stddef.h>
+#include <unistd.h>
 
 #include "base/digest.h"
 #include "cli.h"
@@ -53,6 +54,10 @@ static void replace_closed_streams(void)
 int main(int argc, char **argv)
 {
     replace_closed_streams();
+    /* Unbuffered, the messages of commands that share a log would be mixed letter by letter. A terminal also shows
+     * unfinished lines, such as progress. */
+    if (!isatty(STDERR_FILENO))
+        setvbuf(stderr, NULL, _IOLBF, 0);
     (void)!digest_init(); /* without it digests are only slower */
     /* for the widths of characters in tables; numbers keep the format of the locale C */
     setlocale(LC_CTYPE, "C.UTF-8");

@@ -304,6 +304,14 @@ until_does "$f" -n paused kv get load/00599
 sleep 5.5 &
 pause=$!
 
+case_of 'a line of an error is one write'
+run 0 python3 -c 'import os, subprocess, sys
+reader, writer = os.pipe2(os.O_DIRECT)  # each read gets one write
+subprocess.Popen(sys.argv[1:], stderr=writer)
+os.close(writer)
+os.write(1, os.read(reader, 4096))' "$f" kv get
+is 'flotilla kv get: an argument is missing'
+
 case_of 'closed standard streams'
 run 3 timeout 20 sh -c '"$0" -n copy kv load - <&-' "$f"
 errs 'could not read line 1: Bad file descriptor'
