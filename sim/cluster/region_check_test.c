@@ -51,6 +51,7 @@ static uint64_t split_with_checks(struct sim_cluster *c, char key)
 TEST(region_check_accepts_a_split_right_after_a_transfer)
 {
     struct sim_cluster *c = start_cluster();
+    unsigned transfers = 0;
     for (char key = 'a'; key <= 'z'; key++) {
         struct value *arguments = value_new(VALUE_MAP);
         value_set_u64(arguments, "id", split_with_checks(c, key));
@@ -58,8 +59,10 @@ TEST(region_check_accepts_a_split_right_after_a_transfer)
         struct sim_command *transfer = sim_command_start(c, 0, "region.transfer", arguments);
         while (!sim_command_has_ended(transfer))
             sim_cluster_run(c, 5 * MS);
+        transfers += transfer->rc == ERR_OK; /* the store may lead already */
         sim_command_free(transfer);
     }
+    CHECK(transfers >= 20);
     sim_cluster_free(c);
 }
 

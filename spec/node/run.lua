@@ -15,7 +15,6 @@ local cluster, network, shell = require 'cluster', require 'network', require 's
 -- FAULT_S: how long a fault lasts if its scenario has no `lasts`. LOADS: number of processes that run load.lua.
 local FAULT_S, LOADS = 3, 3
 local ANSWERS_MIN = 500 -- a run with fewer answered operations is void
-local ANSWERS_AT_START = ANSWERS_MIN / LOADS -- of each process, before the fault begins
 
 -- ---- The load -------------------------------------------------------------------------------------------------
 
@@ -33,12 +32,11 @@ local function start_load(c, s, number)
   return pipes
 end
 
--- Waits until each process of the load has had answers. After a slow start, a short scenario would be void.
+-- Waits until each process of the load has had an answer. After a slow start, a short scenario would be void.
 local function wait_for_load(dir)
   shell.await(30, 'the load gets answers', function()
     for i = 1, LOADS do
-      local _, answers = shell.read(('%s/history.%d'):format(dir, i)):gsub('"outcome":"ok"', '')
-      if answers < ANSWERS_AT_START then return false end
+      if not shell.read(('%s/history.%d'):format(dir, i)):find '"outcome":"ok"' then return false end
     end
     return shell.read(dir .. '/assertions') ~= ''
   end)
@@ -110,8 +108,8 @@ local function run(s, c, number)
   c.starts = 0
   c.load = start_load(c, s, number)
   c.churn = start_churn(c, number)
-  shell.sleep(0.5)
   wait_for_load(c.dir)
+  shell.sleep(0.5)
   s.begin(c)
   shell.sleep(s.lasts or FAULT_S)
   local proof = s.proof(c)
