@@ -6,8 +6,8 @@
 # The command gets a network namespace of its own, so nobody else takes its ports. A user other than root keeps the same
 # id and rights in it. Where the machine allows no namespaces, the command uses the machine's loopback interface.
 #
-# Its mounts are private. Otherwise a mount namespace of another test would copy them, and a file system would stay in use
-# after the command has unmounted it.
+# For root, its mounts are private. Otherwise a mount namespace of another test would copy them, and a file system would
+# stay in use after the command has unmounted it.
 #
 # It also gets a session of its own. Linux then shares the CPU between tests instead of threads (sched(7), autogroup).
 # Otherwise a busy test would leave little CPU time for the scripts of other tests' nodes, which run at low priority.

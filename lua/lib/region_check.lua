@@ -18,7 +18,7 @@ return function(count, facts_of, record)
   end
 
   -- One half of a split may be reported before the other: the right one by any of its replicas, the left one by a store
-  -- that has just handed over the leadership. That half is starting, so a gap beside a starting region is no problem.
+  -- that was just told to hand over the leadership. That half is starting, so a gap beside a starting region is no problem.
   local covers_last_keys, follows_starting = false, false
   for i = 1, count do
     local id, gap, is_unbounded, is_starting, no_leader, is_degraded, voters, caught_up, replicas, differing = facts_of(i)

@@ -94,7 +94,7 @@ power_on() {
 
 # Creates a file system of 200 MB in a sparse image on a tmpfs of 64 MB. Its metadata and journal are at the start of
 # the image. dd rewrites these 8 MB to allocate them, so that only writes of file data can run out of space.
-# Each flush takes an inode, so there are more inodes than flushes fit on the tmpfs.
+# Each flush takes an inode, so there must be more inodes than flushes fit on the tmpfs.
 thin_disk() {
     mount -t tmpfs -o size=64m tmpfs "$ram" && truncate -s 200M "$image" &&
         mkfs.ext4 -q -F -b 4096 -J size=4 -N 8192 \
