@@ -184,7 +184,9 @@ static int l_clocks(lua_State *L)
             continue;
         uint64_t wall = env_wall(sim_world_env(sim_cluster_world(c, i))) / MS,
                  hlc = hlc_physical(region_hlc(node_regions(sim_cluster_node(c, i))));
-        lowest = wall < lowest ? wall : lowest;
+        /* after a jump of the wall clock, stamps follow the steady clock, which may be behind all wall clocks */
+        uint64_t earlier = hlc < wall ? hlc : wall;
+        lowest = earlier < lowest ? earlier : lowest;
         highest = hlc > highest ? hlc : highest;
     }
     lua_pushnumber(L, (double)sim_cluster_now(c) / MS);
