@@ -138,16 +138,7 @@ is 100
 run 0 lua "print(db:call { 'total', home = 'zoe' })"
 is 100
 # The timeout also limits the wait for the node's answer, so the call is repeated if there was none.
-call_briefly() {
-    local code
-    for _ in {1..20}; do
-        app call "$1" --timeout 300
-        code=$?
-        [[ $code = [45] ]] || break
-    done
-    return "$code"
-}
-run 6 call_briefly mail
+run 6 answered app call mail --timeout 300
 (sleep 0.3 && app kv put mail good) &
 run 0 app call mail
 is good
