@@ -6,7 +6,7 @@
 #   is TEXT                      checks that $out is exactly TEXT
 #   until_says TEXT COMMAND...   repeats the command until its output contains TEXT, up to 300 times; sets $out
 #   until_does COMMAND...        repeats the command until it succeeds, up to 300 times; sets $out
-#   answered COMMAND...          repeats the command while it gets no answer (exit code 4 or 5), up to 10 times
+#   until_answered COMMAND...    repeats the command while it gets no answer (exit code 4 or 5), up to 10 times
 #   failed TEXT                  reports a failed check
 #   finish                       prints the totals; fails if a check failed
 failures=0 checks=0 about=''
@@ -67,7 +67,7 @@ until_does() {
     run 0 "$@"
 }
 
-answered() {
+until_answered() {
     local code
     for _ in {1..10}; do
         "$@"

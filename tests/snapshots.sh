@@ -138,7 +138,7 @@ is 100
 run 0 lua "print(db:call { 'total', home = 'zoe' })"
 is 100
 # The timeout also limits the wait for the node's answer, so the call is repeated if there was none.
-run 6 answered app call mail --timeout 300
+run 6 until_answered app call mail --timeout 300
 (sleep 0.3 && app kv put mail good) &
 run 0 app call mail
 is good
