@@ -31,9 +31,6 @@ if(NOT PROJECT_IS_TOP_LEVEL)
   return()
 endif()
 
-enable_language(CXX) # for one file of runtime/storage
-set(CMAKE_CXX_LINKER_PREFERENCE_PROPAGATES OFF)
-
 add_subdirectory(runtime/base)
 add_subdirectory(runtime/assert)
 add_subdirectory(runtime/env)

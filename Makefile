@@ -73,7 +73,7 @@ lint: build-dev
 	@scripts/lint.sh
 
 format:
-	@git ls-files '*.c' '*.cc' '*.h' | xargs clang-format -i
+	@git ls-files '*.c' '*.h' | xargs clang-format -i
 
 clean:
 	rm -rf build

@@ -9,7 +9,7 @@
 set -euo pipefail
 
 build=(
-    gcc g++ libc6-dev make cmake ninja-build pkg-config
+    gcc libc6-dev make cmake ninja-build pkg-config
     libluajit-5.1-dev librocksdb-dev libuv1-dev libprotobuf-c-dev protobuf-c-compiler libsodium-dev libssl-dev
     libmicrohttpd-dev libjansson-dev libedit-dev libcsv-dev libxxhash-dev liblz4-dev libzstd-dev libjemalloc-dev libcmocka-dev
     luajit redis-tools # for the table of Redis commands, and the tour, make demo
@@ -32,7 +32,7 @@ bench=(jq redis-server redis-tools etcd-server golang-go golang-etcd-server-dev 
 platforms=(debootstrap buildah systemd-container iproute2 jq procps)
 tree=(iproute2 jq curl openssl procps) # for the tests that platforms.sh runs in a tree
 # For a cross-build, after `dpkg --add-architecture arm64`. It replaces some libraries of the group build.
-arm64=(gcc-aarch64-linux-gnu g++-aarch64-linux-gnu qemu-user cmake ninja-build pkg-config protobuf-c-compiler luajit iproute2)
+arm64=(gcc-aarch64-linux-gnu qemu-user cmake ninja-build pkg-config protobuf-c-compiler luajit iproute2)
 for name in "${build[@]}"; do [[ $name != lib*-dev ]] || arm64+=("$name:arm64"); done
 npm=(bullmq@6.9.0 ioredis@6.2.0 redlock@4.2.0)
 
@@ -75,7 +75,7 @@ finish() {
 
 missing=()
 if ! command -v dpkg-query >/dev/null || ! command -v apt-get >/dev/null; then
-    for program in cmake ninja pkg-config "${CC:-cc}" "${CXX:-c++}"; do
+    for program in cmake ninja pkg-config "${CC:-cc}"; do
         command -v "${program%% *}" >/dev/null || missing+=("$program")
     done
     if [ ${#missing[@]} -gt 0 ]; then

@@ -13,7 +13,7 @@ while read -r object file; do
     objects[${file#"$(pwd -P)"/}]=$build/$object objects[${file#"$PWD"/}]=$build/$object
 done < <(sed -n 's/.*"command": .* -o \([^ ]*\) -c \(.*\)",*$/\1 \2/p' $build/compile_commands.json)
 
-mapfile -t files < <(git ls-files 'runtime/**/*.c' 'runtime/**/*.cc' 'sim/**/*.c' 'client/*.c' 'cli/*.c' | grep -v _test.c)
+mapfile -t files < <(git ls-files 'runtime/**/*.c' 'sim/**/*.c' 'client/*.c' 'cli/*.c' | grep -v _test.c)
 changed=()
 for file in "${files[@]}"; do
     passed=$build/lint/$file.passed object=${objects[$file]:-}

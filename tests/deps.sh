@@ -9,8 +9,8 @@ case_of 'make goes on to CMake'
 mkdir "$tmp/bin"
 for program in bash env make nproc; do ln -s "$(command -v $program)" "$tmp/bin"; done
 run 2 env -u MAKEFLAGS PATH="$tmp/bin" make build
-errs 'these programs are missing: cmake ninja pkg-config cc c++'
-for program in cmake ninja pkg-config cc c++; do ln -s "$(type -P echo)" "$tmp/bin/$program"; done
+errs 'these programs are missing: cmake ninja pkg-config cc'
+for program in cmake ninja pkg-config cc; do ln -s "$(type -P echo)" "$tmp/bin/$program"; done
 run 0 env -u MAKEFLAGS PATH="$tmp/bin" make build
 says '--target product'
 

@@ -24,7 +24,7 @@ move_to 1
 restart 2 "$current"
 move_to 2 1 2
 ! has_ingested || die 'a store has ingested a file before the upgrade is final'
-restart 2 "$released" # on the range tombstones of this version
+restart 2 "$released" # on a range that this version has deleted
 move_to 2 1
 restart 1 "$current"
 restart 2 "$current"

@@ -50,12 +50,13 @@ local function lines(text)
   end)
 end
 
-local function is_c(path) return (path:match('%.[ch]$') or path:match('%.cc$')) ~= nil end
+local function is_c(path) return path:match('%.[ch]$') ~= nil end
 
 -- Third-party headers, and for each the files that may include it (Lua patterns).
 local third_party = {
   { '^uv%.h$', { '^runtime/uv/', '^client/uv', '^bench/' } },
-  { '^rocksdb/', { '^runtime/storage/engine/engine_rocks[^/]*%.cc?$', '/engine_shortage_test%.c$', '^bench/' } },
+  { '^rocksdb/', { '^runtime/storage/engine/engine_rocks[^/]*%.c$', '/engine_shortage_test%.c$', '/range_tombstone%.h$',
+    '^bench/' } },
   { '^sodium', { '^runtime/base/sign[^/]*%.c$', '^runtime/base/digest[^/]*%.c$', '^runtime/base/password%.c$',
     '^runtime/base/sha256%.c$', '^cli/repository/sealed%.c$',
     '^runtime/net/seal[^/]*%.c$' } },

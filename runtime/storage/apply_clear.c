@@ -1,7 +1,7 @@
 /* Applies a COMMAND_CLEAR. Replicas divide their logs into engine batches differently, so it must act the same on rows
  * of the current batch as on rows in the engine:
  *
- *   earlier commands   their writes enter the engine batch before the range tombstones, and leave the overlays
+ *   earlier commands   their writes enter the engine batch before the range is hidden, and leave the overlays
  *   later commands     do not see the rows that the engine still has */
 #include "apply_int.h"
 

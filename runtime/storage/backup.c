@@ -20,7 +20,6 @@ struct storage_backup *storage_backup_open(struct storage *store)
 {
     struct storage_backup *backup = must_calloc(1, sizeof *backup);
     backup->store = store;
-    store->erase.backups++;
     backup->rows = store->ops->snapshot(store->engine);
     return backup;
 }
@@ -30,7 +29,6 @@ void storage_backup_close(struct storage_backup *backup)
     if (backup == NULL)
         return;
     backup->store->ops->snapshot_free(backup->store->engine, backup->rows);
-    backup->store->erase.backups--;
     free(backup);
 }
 

@@ -204,10 +204,13 @@ err_t storage_data_files_import(struct storage *store, const struct storage_rang
 {
     struct bytes unread = rest;
     size_t plain_len = 0; /* of the rows at the start of `rest` that are no references */
+    err_t rc = store_erase_hidden_in(store, range, e);
+    if (rc != ERR_OK)
+        return rc;
     for (struct row row; chunk_take_row(&unread, &row); plain_len = rest.len - unread.len) {
         if (row.family != ENGINE_TICK)
             continue;
-        err_t rc = storage_import(store, range, bytes_from(rest.data, plain_len), e);
+        rc = storage_import(store, range, bytes_from(rest.data, plain_len), e);
         if (rc == ERR_OK)
             rc = import_file(store, range, path, &row, e);
         if (rc != ERR_OK)

@@ -60,9 +60,10 @@ int fdatasync(int fd)
 
 struct install {
     unsigned old_end, from, to;
-    const char *states; /* the marks of `default` and `cas` that a crash may leave */
+    const char
+        *states; /* the marks of `default` and `cas` that a crash may leave; ?: partly deleted */
 };
-static const struct install installs[] = { { 30, 5, 25, "oo o- -- n- nn" },
+static const struct install installs[] = { { 30, 5, 25, "oo o? o- ?- -- n- nn" },
                                            { 10, 10, 20, "-- n- nn" } };
 
 static void prepare(struct storage *store, const struct install *x)
@@ -89,7 +90,6 @@ TEST(the_memory_engine_installs_files_through_any_power_cut)
     unsigned n = 0;
     for (bool stopped = true; stopped; n++) {
         struct fixture fixture = fixture_ready(n + 1);
-        fixture.store->config.limits.erase_bytes = 1;
         fixture.config.accept_panic = true;
         prepare(fixture.store, installs);
         sim_disk_stop_at(fixture.disk, sim_disk_effects(fixture.disk) + 1 + n / 3);

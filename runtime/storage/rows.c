@@ -257,7 +257,7 @@ err_t storage_delete_range(struct storage *store, const struct storage_range *ra
         if (rc != ERR_OK)
             err_set(e, rc, "no memory for a key");
         if (rc == ERR_OK)
-            rc = store_erase_if_large(store, &parts.parts[i], e);
+            rc = store_erase_files(store, &parts.parts[i], e);
         while (rc == ERR_OK && !end)
             rc = delete_some(&writer, &parts.parts[i], &from, &end, e);
     }

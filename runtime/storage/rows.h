@@ -9,7 +9,7 @@
  * range that begins with the smallest key also has the system's rows: the other rows of `meta`, and family `system`.
  * Apply states and metadata of regions belong to one replica and are part of no range. Each store trims the history by
  * itself (history.h), so that is in no digest and no size.
- * Large ranges are imported through data_files.h, and deleted by range tombstones.
+ * Large ranges are imported through data_files.h, and lose their data files before the rest is deleted by key.
  *
  * Deletes and imports write engine batches of limited size, so that other regions can apply entries in between. A crash
  * may undo the newest batches. So the region layer calls storage_records_compact() only when the whole snapshot is
@@ -38,8 +38,8 @@ void storage_export_skip_history(struct storage_export *export);
 void storage_export_digest(const struct storage_export *export, struct digest *ret);
 void storage_export_close(struct storage_export *export); /* NULL is allowed */
 
-/* BULK lane. Deletes all rows of the range. After a crash or a shortage (err_is_shortage()), call it again. On any
- * other error the store has failed. */
+/* BULK lane. Deletes all rows of the range. Until that is durable, the range may have older rows again. So after a
+ * crash or a shortage (err_is_shortage()), call it again. On any other error the store has failed. */
 MUST_USE err_t storage_delete_range(struct storage *store, const struct storage_range *range,
                                     struct err *e);
 /* Any thread. Checks a chunk before its import. ERR_CORRUPTION: it is malformed, or has a key outside of the range;

@@ -45,7 +45,7 @@ struct storage_limits {
     uint32_t sessions_in_memory; /* records of exactly-once clients, of all regions */
     uint32_t stretch_rows;       /* deleted keys in a row that scans remember (stretches.h) */
     uint32_t stretch_bytes;      /* of memory for that */
-    uint32_t erase_bytes;        /* from which on rows are deleted as a range, not one by one */
+    uint32_t erase_bytes; /* of rows of dropped namespaces that are deleted by key in a second */
 };
 
 struct storage_config {

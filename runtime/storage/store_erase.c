@@ -1,119 +1,200 @@
 /* Deletes many rows at once, and frees their files without reading them.
  *
- *   files       [ a .. f ][ g .. k ][ l .. p ][ q .. z ]
- *   tombstone         [---------------------------)          1. an ordinary batch, which is made durable
- *   dropped               [ g .. k ][ l .. p ]               2. changes no row; compactions free the rest
+ *   files     [ a .. f ][ g .. k ][ l .. p ][ q .. z ]
+ *   range           [---------------------------)          nobody reads it, also after a crash: 1. flush
+ *   dropped             [ g .. k ][ l .. p ]               2. older rows may come back
+ *   by key          [..]                    [...)          3. whatever the range has now
  *
- * A dropped file is also gone for the snapshots of backups, so no file is dropped while there is one. Scans and
- * exports keep their files by themselves. docs/internals/decisions/0004-bulk-data-moves-as-files.md has the reasons. */
+ * Nobody reads the range of a removed replica, because its record is in the log until all rows are gone (rows.c deletes
+ * them by key). The range of a COMMAND_CLEAR is hidden by the engine, and swept here in the background.
+ * docs/internals/decisions/0004-bulk-data-moves-as-files.md has the reasons. */
 #include "base/must.h"
 #include "range.h"
 #include "store_int.h"
 
-/* A part of the engine that is to be empty. */
-struct erasure {
-    struct storage *store;
-    struct range_part part; /* with an end */
-    uint32_t ns; /* a dropped namespace, to which late commands may still write; 0: nobody writes */
+enum {
+    /* A sweep waits for this many calls. Meanwhile neighbours are cleared, and their common files are dropped. */
+    WAIT_CALLS = 5,
+    DROPS_MAX = 16,   /* of one call: other work waits for this thread */
+    ROW_BYTES = 200,  /* a delete costs about as much as reading this many bytes */
+    HIDES_VERSION = 6 /* earlier programs do not know hidden ranges */
 };
 
-/* Writes the range tombstone. `drops`: drops some files before. One of them might have a piece of the earlier
- * tombstone, which the new one replaces. ERR_CONFLICT: nothing was done, because the part may have new rows. */
-static err_t write_tombstone(const struct erasure *x, bool drops, struct err *e)
+/* What a call may still do. */
+struct quota {
+    size_t drops, bytes;
+};
+#define UNLIMITED (&(struct quota){ SIZE_MAX, SIZE_MAX })
+
+/* ---- Files ---- */
+
+static size_t count_files(const struct storage *store, const struct range_part *part)
 {
-    struct storage *store = x->store;
-    const struct range_part *part = &x->part;
-    struct engine_batch *batch = store->ops->batch_new(store->engine);
+    return store->ops->files_within(store->engine, part->family, part->start, part->end);
+}
+
+/* Returns true if no batch has changed the hidden range. */
+static bool is_unchanged(const struct storage *store, const struct range_part *part,
+                         const struct engine_hidden *was)
+{
+    struct engine_hidden now = { 0 };
+    bool is_same =
+        store->ops->find_hidden(store->engine, part->family, part->start, part->end, &now) &&
+        now.batch == was->batch && bytes_equal(buf_bytes(&now.start), part->start) &&
+        bytes_equal(buf_bytes(&now.end), part->end);
+    engine_hidden_free(&now);
+    return is_same;
+}
+
+static err_t drop_some(struct storage *store, const struct range_part *part,
+                       const struct engine_hidden *hidden, struct err *e)
+{
     store_stage_enter_last(&store->applying);
-    store->ops->del_range(batch, part->family, part->start, part->end);
-    err_t rc =
-        x->ns != 0 && store->erase.unwritten != x->ns ? ERR_CONFLICT : storage_health(store, e);
-    if (rc == ERR_OK && drops)
+    err_t rc = storage_health(store, e);
+    if (rc == ERR_OK && hidden != NULL && !is_unchanged(store, part, hidden))
+        rc = ERR_UNAVAILABLE;
+    else if (rc == ERR_OK)
         rc = store->ops->drop_files(store->engine, part->family, part->start, part->end, e);
-    if (rc == ERR_OK)
-        rc = apply_rows(store->apply, /* region */ 0, batch, e);
-    if (rc != ERR_OK && rc != ERR_CONFLICT)
+    if (rc != ERR_OK && rc != ERR_UNAVAILABLE)
         rc = store_fail(store, rc, e);
     store_stage_leave(&store->applying);
-    store->ops->batch_free(batch);
     return rc;
 }
 
-static size_t count_files(const struct erasure *x)
+/* Drops the files within a part that has an end. `hidden`: the part is this hidden range; NULL: it is being removed.
+ * ERR_UNAVAILABLE: a later call may drop more. */
+static err_t drop_files(struct storage *store, const struct range_part *part,
+                        const struct engine_hidden *hidden, struct quota *quota, struct err *e)
 {
-    const struct storage *store = x->store;
-    return store->ops->files_within == NULL
-               ? 0
-               : store->ops->files_within(store->engine, x->part.family, x->part.start,
-                                          x->part.end);
-}
-
-static bool flush(struct storage *store, struct err *e)
-{
-    store->erase.flush_failed = storage_make_durable(store, e) != ERR_OK;
-    return !store->erase.flush_failed;
-}
-
-/* Writes the tombstone, and drops some of the files. ERR_UNAVAILABLE: another call may drop more. */
-static err_t erase(const struct erasure *x, struct err *e)
-{
-    enum { DROPS_MAX = 16 }; /* other work waits for this thread */
-    err_t rc = write_tombstone(x, /* drops */ false, e);
-    size_t files = rc == ERR_OK ? count_files(x) : 0;
+    uint64_t durable = 0;
+    size_t files = count_files(store, part);
     if (files == 0)
-        return rc;
-    /* a backup that begins later sees the tombstone */
-    if (x->store->erase.backups > 0 || !flush(x->store, e))
+        return ERR_OK;
+    err_t rc = storage_durable_batch(store, &durable, e);
+    /* else a crash could undo the batch that hides the range, or apply entries to its rows again */
+    if (rc == ERR_OK && (hidden == NULL || durable < hidden->batch) &&
+        storage_make_durable(store, e) != ERR_OK)
         return ERR_UNAVAILABLE;
     /* files that are being compacted stay */
-    for (size_t drops = 0, before = SIZE_MAX; rc == ERR_OK && files > 0 && files < before;
-         drops++) {
-        rc = drops < DROPS_MAX ? write_tombstone(x, /* drops */ true, e) : ERR_UNAVAILABLE;
+    for (size_t before = SIZE_MAX; rc == ERR_OK && files > 0 && files < before;) {
+        if (quota->drops == 0)
+            return ERR_UNAVAILABLE;
+        quota->drops--;
+        rc = drop_some(store, part, hidden, e);
         before = files;
-        files = count_files(x);
+        files = count_files(store, part);
     }
     return rc;
 }
 
-/* Appends to `ret` the key at which the rows of the part reach `bytes`. Appends nothing if they do not. */
-static err_t find_key_after(struct storage *store, const struct range_part *part, size_t bytes,
-                            struct buf *ret, struct err *e)
+err_t store_erase_files(struct storage *store, const struct range_part *part, struct err *e)
 {
-    struct engine_iter *iter;
-    struct bytes key, value;
-    err_t rc = store->ops->scan_at(store->engine, /* snapshot */ NULL, part->family, part->start,
-                                   part->end, &iter, e);
+    struct range_part bounded = *part;
+    if (part->end.data == NULL)
+        bounded.end = BYTES("\xff\xff\xff\xff"); /* the last namespace */
+    if (!range_part_is_bulk(part))
+        return ERR_OK;
+    err_t rc = drop_files(store, &bounded, /* hidden */ NULL, UNLIMITED, e);
+    return rc == ERR_UNAVAILABLE ? storage_health(store, e) : rc;
+}
+
+/* ---- Sweeps ---- */
+
+static err_t write_batch(struct storage *store, struct engine_batch *batch, struct err *e)
+{
+    err_t rc = storage_health(store, e);
     if (rc != ERR_OK)
         return rc;
-    for (size_t sum = 0; sum < bytes && store->ops->iter_next(iter, &key, &value);) {
-        sum += key.len + value.len;
-        if (sum >= bytes)
-            must_append(ret, key);
+    rc = apply_rows(store->apply, /* region */ 0, batch, e);
+    return rc == ERR_OK ? rc : store_fail(store, rc, e);
+}
+
+/* Deletes the hidden rows of the part by key, as far as the quota allows. */
+static err_t sweep(struct storage *store, const struct range_part *part, struct quota *quota,
+                   struct err *e)
+{
+    struct engine_batch *batch = store->ops->batch_new(store->engine);
+    struct engine_sweep swept = { .rows_max = store->config.limits.batch_rows };
+    struct env_pace pace = store_pace(store);
+    err_t rc = ERR_OK;
+    while (rc == ERR_OK && quota->bytes > 0) {
+        rc = store->ops->sweep(store->engine, batch, part->family, part->start, part->end, &swept,
+                               e);
+        if (rc != ERR_OK)
+            break;
+        store_stage_enter_last(&store->applying);
+        rc = write_batch(store, batch, e);
+        store_stage_leave(&store->applying);
+        size_t bytes = swept.bytes + swept.rows_max * ROW_BYTES;
+        quota->bytes -= bytes < quota->bytes ? bytes : quota->bytes;
+        env_pace(&pace, bytes, ENV_SLOWDOWN_URGENT);
     }
-    rc = store->ops->iter_error(iter, e);
-    store->ops->iter_close(iter);
+    store_pace_end(&pace, ENV_SLOWDOWN_URGENT);
+    store->ops->batch_free(batch);
+    return rc == ERR_OK || rc == ERR_NOT_FOUND ? ERR_OK
+           : err_is_shortage(rc)               ? rc
+                                               : store_fail(store, rc, e);
+}
+
+/* Empties the hidden ranges within the part, one after the other, as far as the quota allows. If files cannot be
+ * dropped now: with `waits`, returns ERR_UNAVAILABLE; otherwise deletes their rows by key. */
+static err_t erase_hidden(struct storage *store, const struct range_part *within, bool waits,
+                          struct quota *quota, struct err *e)
+{
+    struct engine_hidden hidden;
+    err_t rc = ERR_OK;
+    for (bool more = true; more && store->ops->find_hidden(store->engine, within->family,
+                                                           within->start, within->end, &hidden);) {
+        struct range_part part = { within->family, buf_bytes(&hidden.start),
+                                   buf_bytes(&hidden.end) };
+        rc = drop_files(store, &part, &hidden, quota, e);
+        if (rc == ERR_OK || (rc == ERR_UNAVAILABLE && !waits))
+            rc = sweep(store, &part, quota, e);
+        engine_hidden_free(&hidden);
+        more = rc == ERR_OK && quota->bytes > 0;
+    }
     return rc;
 }
 
-err_t store_erase_if_large(struct storage *store, const struct range_part *part, struct err *e)
+err_t store_erase_hidden_in(struct storage *store, const struct storage_range *keys, struct err *e)
 {
-    struct erasure x = { .store = store, .part = *part };
-    struct buf key = { 0 };
-    if (part->end.data == NULL)
-        x.part.end = BYTES("\xff\xff\xff\xff"); /* the last namespace */
-    if (!range_part_is_bulk(part) || bytes_compare(x.part.start, x.part.end) >= 0)
-        return ERR_OK;
-    err_t rc = find_key_after(store, &x.part, store->config.limits.erase_bytes, &key, e);
-    if (rc == ERR_OK && key.len > 0)
-        rc = erase(&x, e);
-    buf_free(&key);
-    return rc == ERR_UNAVAILABLE ? storage_health(store, e) : rc;
+    struct range range = { 0 };
+    err_t rc = range_init(&range, keys, e);
+    for (unsigned i = 0; i < range.count && rc == ERR_OK; i++)
+        rc = erase_hidden(store, &range.parts[i], /* waits */ false, UNLIMITED, e);
+    range_free(&range);
+    return rc;
+}
+
+/* Errors have failed the store, or leave the work to the next call. */
+static void erase_all_hidden(struct storage *store, struct quota *quota)
+{
+    for (enum engine_family family = 0; family < ENGINE_FAMILIES; family++)
+        (void)!erase_hidden(store, &(struct range_part){ .family = family }, /* waits */ true,
+                            quota, &(struct err){ 0 });
+}
+
+static bool has_hidden(const struct storage *store)
+{
+    struct engine_hidden first = { 0 };
+    bool found = false;
+    for (enum engine_family family = 0; family < ENGINE_FAMILIES && !found; family++)
+        found =
+            store->ops->find_hidden(store->engine, family, BYTES(""), (struct bytes){ 0 }, &first);
+    engine_hidden_free(&first);
+    return found;
+}
+
+void store_erase_before_close(struct storage *store)
+{
+    if (store->min_version < HIDES_VERSION && storage_health(store, NULL) == ERR_OK)
+        erase_all_hidden(store, UNLIMITED);
 }
 
 /* ---- Dropped namespaces ----
  *
- * Each region clears its own keys, but most files have keys of several regions. So files are dropped from the start of
- * the namespace up to the first row that this store still has. */
+ * Each region clears its own keys, but most files have keys of several regions, and the regions of a store need not be
+ * neighbours. So a namespace is hidden from its start up to the first row that this store still has. */
 
 static void remember(struct storage *store, uint32_t ns)
 {
@@ -133,35 +214,70 @@ void store_erase_note(struct storage *store, const struct command *command)
         store->erase.unwritten = 0;
 }
 
-static err_t erase_up_to_first_row(struct erasure x, struct err *e)
+/* Appends the first key of the part to `ret`, if it has one. */
+static err_t find_first_key(struct storage *store, const struct range_part *part, struct buf *ret,
+                            struct err *e)
+{
+    struct engine_iter *iter;
+    struct bytes key, value;
+    err_t rc = store->ops->scan_at(store->engine, /* snapshot */ NULL, part->family, part->start,
+                                   part->end, &iter, e);
+    if (rc != ERR_OK)
+        return rc;
+    if (store->ops->iter_next(iter, &key, &value))
+        must_append(ret, key);
+    rc = store->ops->iter_error(iter, e);
+    store->ops->iter_close(iter);
+    return rc;
+}
+
+/* ERR_CONFLICT: nothing was done, because a late command may have written to the namespace. */
+static err_t hide_up_to_first_row(struct storage *store, uint32_t ns, struct range_part part,
+                                  struct err *e)
 {
     struct buf first = { 0 };
-    if (count_files(&x) == 0)
+    if (count_files(store, &part) == 0)
         return ERR_OK;
-    /* another tombstone would only slow reads down, and empty the cache of rows */
-    if (x.store->erase.flush_failed && !flush(x.store, e))
-        return ERR_UNAVAILABLE;
-    x.store->erase.unwritten = x.ns; /* before the scan, which sees all earlier writes */
-    err_t rc = find_key_after(x.store, &x.part, /* bytes */ 1, &first, e);
+    store->erase.unwritten = ns; /* before the scan, which sees all earlier writes */
+    err_t rc = find_first_key(store, &part, &first, e);
     if (first.len > 0)
-        x.part.end = buf_bytes(&first);
-    if (rc == ERR_OK && count_files(&x) > 0)
-        rc = erase(&x, e);
+        part.end = buf_bytes(&first);
+    if (rc == ERR_OK && count_files(store, &part) > 0) {
+        struct engine_batch *batch = store->ops->batch_new(store->engine);
+        store->ops->del_range(batch, part.family, part.start, part.end);
+        store_stage_enter_last(&store->applying);
+        rc = store->erase.unwritten == ns ? write_batch(store, batch, e) : ERR_CONFLICT;
+        store_stage_leave(&store->applying);
+        store->ops->batch_free(batch);
+    }
     buf_free(&first);
     return rc;
 }
 
+static void hide_gaps(struct storage *store, uint32_t ns)
+{
+    struct range range;
+    struct err e = { 0 };
+    range_of_keys(&range, ns, BYTES(""), BYTES(""));
+    for (unsigned i = 0; i < range.count; i++) {
+        err_t rc = hide_up_to_first_row(store, ns, range.parts[i], &e);
+        if (rc == ERR_CONFLICT || err_is_shortage(rc))
+            remember(store, ns); /* for the next call */
+    }
+    range_free(&range);
+}
+
 void store_erase_cleared(struct storage *store)
 {
-    for (unsigned i = 0; i < STORE_CLEARED_MAX && store->erase.backups == 0; i++) {
+    for (unsigned i = 0; i < STORE_CLEARED_MAX; i++) {
         uint32_t ns = atomic_exchange(&store->erase.cleared[i], 0);
-        struct range range = { 0 };
-        struct err e = { 0 };
         if (ns != 0)
-            range_of_keys(&range, ns, BYTES(""), BYTES(""));
-        for (unsigned k = 0; k < range.count; k++)
-            if (erase_up_to_first_row((struct erasure){ store, range.parts[k], ns }, &e) != ERR_OK)
-                remember(store, ns); /* for the next call */
-        range_free(&range);
+            hide_gaps(store, ns);
     }
+    store->erase.waited = has_hidden(store) ? store->erase.waited + 1 : 0;
+    struct quota quota = { DROPS_MAX, store->erase.waited > WAIT_CALLS
+                                          ? store->config.limits.erase_bytes
+                                          : 0 };
+    if (store->erase.waited > 0)
+        erase_all_hidden(store, &quota);
 }

@@ -1,6 +1,7 @@
-/* Removed replicas and dropped namespaces are deleted by range and by file. */
+/* Removed replicas and dropped namespaces are deleted by file, and the rest by key. */
 #include "testing/bulk.h"
 
+#include "engine/engine_front.h"
 #include "storage/backup.h"
 
 static size_t count_files(struct storage *store, unsigned from, unsigned to)
@@ -102,21 +103,90 @@ TEST(files_of_cleared_regions_go_when_no_backup_reads_them)
     with_40_keys(delete_beside_backup);
 }
 
-static void alternate_puts_and_clears(struct storage *store)
+/* Counts the rows that the engine has in the family `default`, also the hidden ones. */
+static unsigned count_stored(struct storage *store)
 {
-    for (uint8_t key = 40; key < 240; key += 2) {
-        apply_on_keys(store, COMMAND_RAW_PUT, key, 0);
-        apply_on_keys(store, COMMAND_CLEAR, key, key + 1);
-        apply_on_keys(store, COMMAND_RAW_PUT, key + 1, 0);
-    }
-    for (unsigned key = 40; key < 240; key++)
-        CHECK_EQ(bulk_mark(store, ENGINE_DEFAULT, key, key + 1) == '-', key % 2 == 0);
+    const struct engine_back *back = ((struct engine_front *)store->engine)->back;
+    struct engine_iter *iter;
+    unsigned count = 0;
+    must(back->scan(store->engine, &(struct engine_scan){ .family = ENGINE_DEFAULT }, &iter, NULL));
+    for (struct bytes key, value; back->iter_next(iter, &key, &value);)
+        count++;
+    must(back->iter_error(iter, NULL));
+    back->iter_close(iter);
+    return count;
 }
 
-/* With insert hints, RocksDB 7.8 mixes up its lists of rows and of range tombstones. */
-TEST(puts_and_range_tombstones_share_a_memtable)
+static void run_seconds(struct storage *store, unsigned seconds)
 {
-    with_40_keys(alternate_puts_and_clears);
+    while (seconds-- > 0)
+        store_erase_cleared(store);
+}
+
+static void clear_and_write_late(struct storage *store)
+{
+    apply_on_keys(store, COMMAND_CLEAR, 5, 35);
+    apply_on_keys(store, COMMAND_RAW_PUT, 7, 0);
+    run_seconds(store, 1);
+    CHECK_EQ(count_stored(store), 40); /* only the first range loses its files at once */
+    run_seconds(store, 20);
+    CHECK_EQ(count_stored(store), 11);
+    CHECK(((struct engine_front *)store->engine)->hidden == NULL);
+    CHECK(bulk_mark(store, ENGINE_DEFAULT, 7, 8) != '-');
+    CHECK_MARK(store, 8, 35, '-');
+}
+
+TEST(cleared_rows_are_swept_and_later_ones_stay)
+{
+    with_40_keys(clear_and_write_late);
+}
+
+static void clear_with_gaps(struct storage *store)
+{
+    must(storage_delete_range(store, bulk_range(14, 16), NULL));
+    apply_on_keys(store, COMMAND_CLEAR, 0, 14);
+    apply_on_keys(store, COMMAND_CLEAR, 16, 40);
+    run_seconds(store, 1);
+    CHECK_EQ(count_files(store, 0, 40), 0);
+}
+
+TEST(a_file_goes_although_a_region_within_it_is_on_other_stores)
+{
+    with_40_keys(clear_with_gaps);
+}
+
+static void copy_into_cleared_range(struct storage *store)
+{
+    apply_on_keys(store, COMMAND_CLEAR, 0, 40);
+    CHECK_EQ(bulk_receive(store, 5, 25, 'n'), ERR_OK);
+    CHECK_EQ(bulk_install(store, 5, 25), ERR_OK);
+    run_seconds(store, 20);
+    CHECK_MARK(store, 5, 25, 'n');
+    CHECK_EQ(count_stored(store), 20);
+}
+
+TEST(a_copy_enters_a_range_that_is_still_hidden)
+{
+    with_40_keys(copy_into_cleared_range);
+}
+
+TEST(rows_stay_hidden_after_a_restart_and_are_gone_before_an_older_program_may_start)
+{
+    for (uint32_t version = 5; version <= 6; version++) {
+        char *dir = test_dir();
+        struct storage *store = bulk_open_rocks(dir);
+        bulk_fill(store, 0, 40);
+        store->min_version = version;
+        apply_on_keys(store, COMMAND_CLEAR, 5, 35);
+        storage_close(store);
+        store = bulk_open_rocks(dir);
+        CHECK_EQ(count_stored(store), version == 5 ? 10 : 40);
+        CHECK_MARK(store, 5, 35, '-');
+        run_seconds(store, 20);
+        CHECK_EQ(count_stored(store), 10);
+        storage_close(store);
+        free(dir);
+    }
 }
 
 static struct storage *late_store;
@@ -137,8 +207,8 @@ static void write_before_files_go(struct storage *store)
     store_erase_cleared(store);
     store->ops = &engine_rocks;
     CHECK_EQ(count_files(store, 0, 40), 4);
-    store_erase_cleared(store);
-    CHECK_EQ(count_files(store, 0, 10), 0);
+    run_seconds(store, 20);
+    CHECK_EQ(count_stored(store), 1);
     CHECK(bulk_mark(store, ENGINE_DEFAULT, 12, 13) != '-');
 }
 
@@ -159,16 +229,14 @@ static void clear_without_room(struct storage *store)
     ops.flush = flush_without_room;
     store->ops = &ops;
     apply_on_keys(store, COMMAND_CLEAR, 0, 40);
-    store_erase_cleared(store);
-    uint64_t batch = storage_batch(store);
-    store_erase_cleared(store);
+    run_seconds(store, 20);
     store->ops = &engine_rocks;
-    CHECK_EQ(storage_batch(store), batch);
+    CHECK_EQ(count_stored(store), 40);
     store_erase_cleared(store);
     CHECK_EQ(count_files(store, 0, 40), 0);
 }
 
-TEST(a_tombstone_is_not_repeated_while_it_cannot_be_flushed)
+TEST(files_are_not_deleted_by_key_while_there_is_no_room_to_flush)
 {
     with_40_keys(clear_without_room);
 }
@@ -209,6 +277,7 @@ TEST(a_clear_has_the_same_effect_in_any_batch)
             apply_all(single.store, &commands[i], 1, &want);
         }
         apply_all(batched.store, commands, COUNT, &got);
+        store_erase_cleared(batched.store);
         must(storage_digest(single.store, &a, NULL));
         must(storage_digest(batched.store, &b, NULL));
         CHECK(digest_equal(&a, &b));

@@ -34,7 +34,7 @@ enum {
     STORE_SPARES = 2,        /* default of spare_segments */
     STORE_SEGMENTS_MAX = 16, /* default of limits.segments_max */
     STORE_READ_RECORDS_MAX = 128,
-    STORE_CLEARED_MAX = 16, /* the files of further namespaces are left to compactions */
+    STORE_CLEARED_MAX = 16, /* further namespaces lose only the files within their regions */
 };
 #define STORE_WATERMARK_NS 1000000000u /* the watermark is written at least this often */
 
@@ -94,12 +94,11 @@ struct storage {
         _Atomic uint64_t lacks_bytes;
     } space; /* store_space.c */
     struct {
-        _Atomic unsigned backups; /* open ones; each has a snapshot of the engine */
         /* namespaces that have had a COMMAND_CLEAR, and whose files may be left; 0: a free place */
         _Atomic uint32_t cleared[STORE_CLEARED_MAX];
         _Atomic uint32_t
             unwritten;        /* a namespace; becomes 0 when a command may have written to it */
-        bool flush_failed;    /* the last tombstone may not be durable */
+        unsigned waited;      /* calls of store_erase_cleared() since nothing was hidden */
     } erase;                  /* store_erase.c */
     struct env_budget budget; /* if the engine has none */
 
@@ -215,12 +214,17 @@ MUST_USE err_t store_namespace_check(const struct storage *store, uint32_t ns, s
 /* ---- store_erase.c ---- */
 
 struct range_part;
-/* Deletes a part as a range if it is large. Nobody may write to it meanwhile. Rows may be left. */
-MUST_USE err_t store_erase_if_large(struct storage *store, const struct range_part *part,
-                                    struct err *e);
+/* Drops the files within a part, if it can. Then the part has arbitrary rows, which the caller must delete. */
+MUST_USE err_t store_erase_files(struct storage *store, const struct range_part *part,
+                                 struct err *e);
+/* Empties the hidden ranges among these keys, so that a copy can enter. Errors as for storage_delete_range(). */
+MUST_USE err_t store_erase_hidden_in(struct storage *store, const struct storage_range *keys,
+                                     struct err *e);
+/* Empties all hidden ranges, if a program that does not know them may open the store next. */
+void store_erase_before_close(struct storage *store);
 /* Called for each applied command, inside the critical section `store->applying`. */
 void store_erase_note(struct storage *store, const struct command *command);
-/* Drops files of cleared namespaces. Call it on the thread that imports rows. */
+/* Frees some rows of cleared namespaces. Call it about once a second, on the thread that imports rows. */
 void store_erase_cleared(struct storage *store);
 
 /* ---- store_space.c ---- */

@@ -6,6 +6,13 @@
  * A crash may undo the newest batches, but never a part of one. durable() returns the number of the last batch that
  * survives a crash. The write-ahead log keeps the entries of all later batches, and a start applies them again.
  *
+ * A deleted range is hidden at first: reads skip it, until drop_files and sweep have removed its rows. The family
+ * `tick` records the hidden ranges. It belongs to the engine, so a copy of all rows into a new engine leaves `tick`
+ * out. The copy needs no record, because scans return no hidden row.
+ *
+ * A data file that is damaged, cut off, missing or unreadable gives ERR_CORRUPTION or ERR_IO, and never a wrong or
+ * short result. If a compaction meets it, `durable`, `flush` and `write` return that error.
+ *
  * There are two engines: engine_rocks.c (RocksDB without its own log), and engine_mem.c for tests and the simulator.
  * They pass the same tests (engine_contract.c).
  *
@@ -30,9 +37,9 @@ enum engine_family {
     ENGINE_RAFT_STATE, /* "raft_state"  applied index and metadata of each region */
     ENGINE_META,       /* "meta"        namespaces, the TSO window, tombstones of versioned keys */
     ENGINE_SYSTEM,     /* "system"      the system namespace: each version of a key is a row */
-    ENGINE_TICK,       /* "tick"        the number of the last batch, which durable() reads */
-    ENGINE_SESSIONS,   /* "sessions"    deduplication records of exactly-once writes */
-    ENGINE_HISTORY,    /* "history"     replaced rows of txn namespaces */
+    ENGINE_TICK, /* "tick"        the number of the last batch, which durable() reads; hidden ranges */
+    ENGINE_SESSIONS, /* "sessions"    deduplication records of exactly-once writes */
+    ENGINE_HISTORY,  /* "history"     replaced rows of txn namespaces */
     ENGINE_FAMILIES
 };
 const char *engine_family_name(enum engine_family family);
@@ -55,6 +62,27 @@ struct engine_config {
     uint32_t background_jobs; /* flushes and compactions at a time; below 3 means 3 */
     /* how many data files may be open at once; 0: no limit, and a start opens and checks all of them */
     uint32_t open_files_max;
+    /* For copying the readable rows out of a damaged engine: open succeeds in spite of damaged or missing data files,
+     * and nothing changes them. Only gets, scans, `last` and `close` may follow. `last` is 0 if it cannot be read. */
+    bool salvages;
+};
+
+/* A hidden range. */
+struct engine_hidden {
+    struct buf start, end;
+    uint64_t batch; /* when this one is durable, no crash shows a row of the range again */
+};
+
+static inline void engine_hidden_free(struct engine_hidden *range)
+{
+    buf_free(&range->start);
+    buf_free(&range->end);
+}
+
+/* The limit and the results of `sweep`. */
+struct engine_sweep {
+    size_t rows_max;
+    size_t rows, bytes; /* that the batch deletes */
 };
 
 struct engine_stats {
@@ -98,8 +126,9 @@ struct engine_ops {
     void (*put)(struct engine_batch *batch, enum engine_family family, struct bytes key,
                 struct bytes value);
     void (*del)(struct engine_batch *batch, enum engine_family family, struct bytes key);
-    /* Deletes the keys in [start, end), which must not be empty, without reading them. Each call makes later reads a
-     * little slower for a while, so use `del` for a few rows. Not for the family `raft_state`. */
+    /* Deletes the keys in [start, end), which must not be empty, by hiding the range. Only for `default`, `cas`, `meta`
+     * and `history`. Each later put into the range splits it, so sweep it before it gets many rows. A read that begins
+     * during the write may see the rest of the batch without this and without such puts. */
     void (*del_range)(struct engine_batch *batch, enum engine_family family, struct bytes start,
                       struct bytes end);
     size_t (*batch_bytes)(const struct engine_batch *batch);
@@ -127,26 +156,36 @@ struct engine_ops {
     err_t (*file_finish)(struct engine_file *file, struct err *e);
     void (*file_free)(struct engine_file *file);
     /* Flushes, and then adds all rows of a data file at once and durably. So no crash keeps them without the earlier
-     * batches. Nobody may read or write between its first and last key, from the last batch on until this returns. The
-     * file stays as it is; it may be ingested again or deleted, but not changed. Threads and errors as for `flush`. */
+     * batches. Between its first and last key nothing may be hidden, and nobody may read or write from the last batch
+     * on until this returns. The file stays as it is; it may be ingested again or deleted, but not changed. Threads and
+     * errors as for `flush`. */
     err_t (*ingest)(struct engine *engine, enum engine_family family, const char *path,
                     struct err *e);
 
-    /* Counts the data files that lie within [start, end), and that drop_files may delete. NULL for both functions: the
-     * engine has no such files. */
+    /* Counts the data files that lie within [start, end), and that drop_files may delete. */
     size_t (*files_within)(struct engine *engine, enum engine_family family, struct bytes start,
                            struct bytes end);
-    /* Deletes some of these files at once and durably, also for snapshots, but not for open iterators. Call it only if
-     * a del_range of these keys is durable, nothing was put there since, and no snapshot is older. Errors as for
+    /* Deletes some of these files at once and durably, except for open iterators. Then any row of the range may be
+     * missing, or be back with an older value. So the range must be durably hidden, or be deleted afterwards, also
+     * after a crash. ERR_UNAVAILABLE: nothing was done, because a snapshot is open. Threads and other errors as for
      * `write`. */
     err_t (*drop_files)(struct engine *engine, enum engine_family family, struct bytes start,
                         struct bytes end, struct err *e);
+    /* Finds the first hidden range within [start, end), cut to these bounds. `end.data` NULL: no end. False: there is
+     * none. Otherwise the caller frees `ret`. */
+    bool (*find_hidden)(struct engine *engine, enum engine_family family, struct bytes start,
+                        struct bytes end, struct engine_hidden *ret);
+    /* Replaces the content of the batch: it deletes the first rows of that range, and shortens the range. Add nothing
+     * to it. It changes no visible row, and does nothing if it is out of date when it is written. ERR_NOT_FOUND, which
+     * leaves `e` unchanged: nothing is hidden there. Errors of scans: do not write the batch. */
+    err_t (*sweep)(struct engine *engine, struct engine_batch *batch, enum engine_family family,
+                   struct bytes start, struct bytes end, struct engine_sweep *sweep, struct err *e);
 
     /* Appends the value to `ret`. ERR_NOT_FOUND, which leaves `e` unchanged; ERR_CORRUPTION; ERR_UNAVAILABLE: the value
      * would have to be read from the disk, and `cached_only` forbids that. */
     err_t (*get)(struct engine *engine, enum engine_family family, struct bytes key,
                  bool cached_only, struct buf *ret, struct err *e);
-    /* Like get, but sees only durable batches (RocksDB: the persisted read tier). */
+    /* Like get, but sees only durable batches (RocksDB: the persisted read tier), and ignores del_range. */
     err_t (*get_durable)(struct engine *engine, enum engine_family family, struct bytes key,
                          struct buf *ret, struct err *e);
 

@@ -1,41 +1,110 @@
-/* What both engines do first in puts, deletes, writes and gets: they use the cache of rows, and keep it right.
+/* What both engines do first in writes and reads: they use the cache of rows, and they hide deleted ranges.
  *
- *   engine_ops --> engine_front_*() --> row_cache.h
+ *   engine_ops --> engine_front_*() --> row_cache.h, hidden.h
  *                        '------------> struct engine_back: RocksDB, or the rows in memory
  *
- * So the simulators run the same code as a node does. */
+ * So the simulators run the same code as a node does. The life of a hidden range:
+ *
+ *   del_range    [ a ............ z )          reads skip it; a row of the family `tick` records it
+ *   put k        [ a .. k )  [ k0 z )          the new row is not hidden
+ *   drop_files   the same                      rows below may vanish or come back, unseen
+ *   sweep            [ d k ) [ k0 z )          one batch deletes the first rows, and shortens the range
+ *
+ * A reader takes the set of hidden ranges before it opens the rows, and a writer publishes a new set after it has
+ * written the rows. So a range is visible again only to readers that also see its deletes. */
 #pragma once
 
+#include "hidden.h"
 #include "row_cache.h"
 #include "storage/engine.h"
 
-/* These functions of struct engine_ops, without the cache. */
+/* A hidden range in the family `tick`:    'x' | family u8 | end  ->  start */
+enum { ENGINE_HIDDEN_MARK = 'x' };
+
+struct engine_scan {
+    const struct engine_snapshot *snapshot; /* NULL: the newest rows */
+    enum engine_family family;
+    struct bytes start, end;
+    bool down;    /* from the last row to the first */
+    bool is_bulk; /* as in scan_at */
+};
+
+/* These functions of struct engine_ops, without the cache, and with the rows of hidden ranges. */
 struct engine_back {
     void (*batch_clear)(struct engine_batch *batch);
     void (*put)(struct engine_batch *batch, enum engine_family family, struct bytes key,
                 struct bytes value);
     void (*del)(struct engine_batch *batch, enum engine_family family, struct bytes key);
-    void (*del_range)(struct engine_batch *batch, enum engine_family family, struct bytes start,
-                      struct bytes end);
+    /* The batch already has its rows of the family `tick`. */
+    err_t (*write)(struct engine *engine, struct engine_batch *batch, uint64_t n, struct err *e);
     err_t (*ingest)(struct engine *engine, enum engine_family family, const char *path,
                     struct err *e);
-    /* The batch already has its row of the family `tick`. */
-    err_t (*write)(struct engine *engine, struct engine_batch *batch, uint64_t n, struct err *e);
+    err_t (*drop_files)(struct engine *engine, enum engine_family family, struct bytes start,
+                        struct bytes end, struct err *e);
     err_t (*get)(struct engine *engine, enum engine_family family, struct bytes key,
                  bool cached_only, struct buf *ret, struct err *e);
+    err_t (*scan)(struct engine *engine, const struct engine_scan *scan, struct engine_iter **ret,
+                  struct err *e);
+    bool (*iter_next)(struct engine_iter *iter, struct bytes *key, struct bytes *value);
+    /* The next row is the first one at or after `key`; downwards, the last one before it. `key` is not empty, unless
+     * the scan goes down. */
+    void (*iter_skip)(struct engine_iter *iter, struct bytes key);
+    err_t (*iter_error)(struct engine_iter *iter, struct err *e);
+    void (*iter_close)(struct engine_iter *iter);
+    struct engine_snapshot *(*snapshot)(struct engine *engine);
+    void (*snapshot_free)(struct engine *engine, struct engine_snapshot *snapshot);
 };
 
-/* The first field of each struct engine, which makes and frees `rows`. */
+/* The first field of each struct engine. The engine sets the first three fields, and frees `rows` and `lock`. */
 struct engine_front {
     const struct engine_back *back;
     struct row_cache *rows;
+    struct env_lock *lock; /* for sharing and replacing `hidden` */
+    struct hidden *_Atomic hidden;
+    _Atomic uint64_t hides; /* how often `hidden` has grown */
+    /* how often it has shrunk, or files were dropped: a sweep that began before is out of date */
+    _Atomic uint64_t changes;
+    _Atomic unsigned snapshots; /* open ones */
+    /* With `salvages`: why the hidden ranges are unknown. Then no row of clients can be read. NULL: they are known. */
+    struct err *unknown;
 };
 
-/* The first field of each struct engine_batch. The engine sets `back`, and frees `write`. */
+/* The first field of each struct engine_batch. The engine sets `back`. */
 struct engine_front_batch {
     const struct engine_back *back;
     struct row_cache_write write;
+    struct buf steps; /* what may change the hidden ranges, in order */
+    bool is_sweep;
+    uint64_t changes; /* of the engine, when the sweep began */
 };
+
+/* The first field of each struct engine_iter. */
+struct engine_front_iter {
+    const struct engine_back *back;
+    struct hidden *hidden;
+    const struct err *unknown;
+    enum engine_family family;
+    bool down;
+};
+
+/* The first field of each struct engine_snapshot. */
+struct engine_front_snapshot {
+    struct hidden *hidden;
+};
+
+/* True for the families in which ranges can be deleted. */
+static inline bool engine_has_user_rows(enum engine_family family)
+{
+    return family == ENGINE_DEFAULT || family == ENGINE_CAS || family == ENGINE_META ||
+           family == ENGINE_HISTORY;
+}
+
+/* The last step of an open: reads the hidden ranges. */
+MUST_USE err_t engine_front_open(struct engine *engine, const struct engine_config *config,
+                                 struct err *e);
+/* Both are for the engine's own functions that free these structs. */
+void engine_front_free(struct engine_front *front);
+void engine_front_batch_free(struct engine_front_batch *batch);
 
 /* As in struct engine_ops. */
 void engine_front_batch_clear(struct engine_batch *batch);
@@ -44,9 +113,28 @@ void engine_front_put(struct engine_batch *batch, enum engine_family family, str
 void engine_front_del(struct engine_batch *batch, enum engine_family family, struct bytes key);
 void engine_front_del_range(struct engine_batch *batch, enum engine_family family,
                             struct bytes start, struct bytes end);
-err_t engine_front_ingest(struct engine *engine, enum engine_family family, const char *path,
-                          struct err *e);
 err_t engine_front_write(struct engine *engine, struct engine_batch *batch, uint64_t n,
                          struct err *e);
+err_t engine_front_ingest(struct engine *engine, enum engine_family family, const char *path,
+                          struct err *e);
+err_t engine_front_drop_files(struct engine *engine, enum engine_family family, struct bytes start,
+                              struct bytes end, struct err *e);
+bool engine_front_find_hidden(struct engine *engine, enum engine_family family, struct bytes start,
+                              struct bytes end, struct engine_hidden *ret);
+err_t engine_front_sweep(struct engine *engine, struct engine_batch *batch,
+                         enum engine_family family, struct bytes start, struct bytes end,
+                         struct engine_sweep *sweep, struct err *e);
 err_t engine_front_get(struct engine *engine, enum engine_family family, struct bytes key,
                        bool cached_only, struct buf *ret, struct err *e);
+err_t engine_front_scan(struct engine *engine, enum engine_family family, struct bytes start,
+                        struct bytes end, struct engine_iter **ret, struct err *e);
+err_t engine_front_scan_down(struct engine *engine, enum engine_family family, struct bytes start,
+                             struct bytes end, struct engine_iter **ret, struct err *e);
+err_t engine_front_scan_at(struct engine *engine, const struct engine_snapshot *snapshot,
+                           enum engine_family family, struct bytes start, struct bytes end,
+                           struct engine_iter **ret, struct err *e);
+bool engine_front_iter_next(struct engine_iter *iter, struct bytes *key, struct bytes *value);
+err_t engine_front_iter_error(struct engine_iter *iter, struct err *e);
+void engine_front_iter_close(struct engine_iter *iter);
+struct engine_snapshot *engine_front_snapshot(struct engine *engine);
+void engine_front_snapshot_free(struct engine *engine, struct engine_snapshot *snapshot);

@@ -39,9 +39,10 @@ enum {
     ROW_CACHE_BYTES_MAX = 128 << 10, /* a simulation opens many engines, with few rows each */
 };
 static const char magic[8] = "FLOTMEM1";
-enum row_kind { ROW_PUT = 1, ROW_DELETE = 2, ROW_DELETE_RANGE = 3 /* its value is the end */ };
+enum row_kind { ROW_PUT = 1, ROW_DELETE = 2 };
 
 struct engine_iter {
+    struct engine_front_iter front;
     struct engine *engine;
     enum engine_family family;
     uint64_t as_of; /* sees the rows as they were after this batch */
@@ -55,6 +56,7 @@ struct engine_iter {
 };
 
 struct engine_snapshot {
+    struct engine_front_snapshot front;
     struct engine_iter reader; /* only `as_of` and the links of the list are used */
 };
 
@@ -107,7 +109,7 @@ static void mem_batch_free(struct engine_batch *batch)
     if (batch == NULL)
         return;
     buf_free(&batch->rows);
-    row_cache_write_free(&batch->front.write);
+    engine_front_batch_free(&batch->front);
     free(batch);
 }
 
@@ -145,12 +147,6 @@ static void mem_del(struct engine_batch *batch, enum engine_family family, struc
     add_row(&batch->rows, ROW_DELETE, family, key, (struct bytes){ 0 });
 }
 
-static void mem_del_range(struct engine_batch *batch, enum engine_family family, struct bytes start,
-                          struct bytes end)
-{
-    add_row(&batch->rows, ROW_DELETE_RANGE, family, start, end);
-}
-
 static size_t mem_batch_bytes(const struct engine_batch *batch)
 {
     return batch->rows.len;
@@ -169,15 +165,12 @@ static err_t apply_rows(struct engine *engine, struct bytes rows, uint64_t n)
         uint64_t row_bytes = (uint64_t)ROW_HEADER + key_len + value_len;
         uint8_t kind = rows.data[0], family = rows.data[1];
         if (row_bytes > rows.len || family >= ENGINE_FAMILIES || kind < ROW_PUT ||
-            kind > ROW_DELETE_RANGE)
+            kind > ROW_DELETE)
             return ERR_CORRUPTION;
         struct bytes key = bytes_from(rows.data + ROW_HEADER, key_len);
         struct bytes value = bytes_from(rows.data + ROW_HEADER + key_len, value_len);
-        err_t rc =
-            kind == ROW_DELETE_RANGE
-                ? mem_rows_delete_range(engine->rows, (enum engine_family)family, key, value, n)
-                : mem_rows_set(engine->rows, (enum engine_family)family, key,
-                               kind == ROW_PUT ? &value : NULL, n);
+        err_t rc = mem_rows_set(engine->rows, (enum engine_family)family, key,
+                                kind == ROW_PUT ? &value : NULL, n);
         if (rc != ERR_OK)
             return rc;
         rows = bytes_from(rows.data + row_bytes, rows.len - row_bytes);
@@ -392,6 +385,7 @@ static void mem_close(struct engine *engine)
     if (engine == NULL)
         return;
     assert(engine->readers == NULL);
+    engine_front_free(&engine->front);
     row_cache_free(engine->front.rows);
     mem_rows_free(engine->rows);
     env_file_close(engine->file);
@@ -423,6 +417,7 @@ static err_t mem_open(struct env *env, const struct engine_config *config, struc
         rc = buf_append(&engine->path, bytes_from("", 1));
     if (rc == ERR_OK)
         rc = env_lock_new(env, &engine->lock, e);
+    engine->front.lock = engine->lock;
     if (rc == ERR_OK)
         rc = row_cache_new(env, cache_bytes, &engine->front.rows, e);
     if (rc == ERR_OK && !found) {
@@ -433,6 +428,8 @@ static err_t mem_open(struct env *env, const struct engine_config *config, struc
     }
     if (rc == ERR_OK)
         rc = load_file(engine, e);
+    if (rc == ERR_OK)
+        rc = engine_front_open(engine, config, e);
     if (rc != ERR_OK) {
         mem_close(engine);
         return err_wrap(e, rc, "could not open the memory engine at \"%s\"", config->path);
@@ -557,19 +554,18 @@ static void reader_remove(struct engine *engine, struct engine_iter *reader)
     env_lock_leave(engine->lock);
 }
 
-/* Opens a scan of the snapshot's rows; `snapshot` NULL: of the newest rows. `down`: from the last row to the first. */
-static err_t iter_open(struct engine *engine, const struct engine_snapshot *snapshot,
-                       enum engine_family family, struct bytes start, struct bytes end, bool down,
-                       struct engine_iter **ret, struct err *e)
+static err_t mem_scan(struct engine *engine, const struct engine_scan *scan,
+                      struct engine_iter **ret, struct err *e)
 {
+    const struct engine_snapshot *snapshot = scan->snapshot;
     struct engine_iter *iter = must_calloc(1, sizeof *iter);
     iter->engine = engine;
-    iter->family = family;
-    iter->down = down;
-    iter->bounded = end.data != NULL;
-    err_t rc = buf_append(&iter->from, start);
+    iter->family = scan->family;
+    iter->down = scan->down;
+    iter->bounded = scan->end.data != NULL;
+    err_t rc = buf_append(&iter->from, scan->start);
     if (rc == ERR_OK)
-        rc = buf_append(&iter->end, end);
+        rc = buf_append(&iter->end, scan->end);
     if (rc != ERR_OK) {
         iter_free(iter);
         return err_set(e, rc, "no memory for a scan");
@@ -579,19 +575,6 @@ static err_t iter_open(struct engine *engine, const struct engine_snapshot *snap
     env_lock_leave(engine->lock);
     *ret = iter;
     return ERR_OK;
-}
-
-static err_t mem_scan(struct engine *engine, enum engine_family family, struct bytes start,
-                      struct bytes end, struct engine_iter **ret, struct err *e)
-{
-    return iter_open(engine, /* snapshot */ NULL, family, start, end, /* down */ false, ret, e);
-}
-
-static err_t mem_scan_at(struct engine *engine, const struct engine_snapshot *snapshot,
-                         enum engine_family family, struct bytes start, struct bytes end,
-                         struct engine_iter **ret, struct err *e)
-{
-    return iter_open(engine, snapshot, family, start, end, /* down */ false, ret, e);
 }
 
 static struct engine_snapshot *mem_snapshot(struct engine *engine)
@@ -605,15 +588,8 @@ static struct engine_snapshot *mem_snapshot(struct engine *engine)
 
 static void mem_snapshot_free(struct engine *engine, struct engine_snapshot *snapshot)
 {
-    if (snapshot != NULL)
-        reader_remove(engine, &snapshot->reader);
+    reader_remove(engine, &snapshot->reader);
     free(snapshot);
-}
-
-static err_t mem_scan_down(struct engine *engine, enum engine_family family, struct bytes start,
-                           struct bytes end, struct engine_iter **ret, struct err *e)
-{
-    return iter_open(engine, /* snapshot */ NULL, family, start, end, /* down */ true, ret, e);
 }
 
 /* Finds the next row of an ascending iterator. */
@@ -666,6 +642,15 @@ static bool mem_iter_next(struct engine_iter *iter, struct bytes *key, struct by
     return true;
 }
 
+static void mem_iter_skip(struct engine_iter *iter, struct bytes key)
+{
+    struct buf *bound = iter->down ? &iter->end : &iter->from;
+    buf_clear(bound);
+    must_append(bound, key);
+    iter->bounded = iter->bounded || iter->down;
+    iter->begun = false;
+}
+
 static err_t mem_iter_error(struct engine_iter *iter, struct err *e)
 {
     iter->error_checked = true;
@@ -685,8 +670,6 @@ static void mem_iter_move(struct engine_iter *iter, struct bytes start, struct b
 
 static void mem_iter_close(struct engine_iter *iter)
 {
-    if (iter == NULL)
-        return;
     assert(!iter->ended || iter->error_checked);
     reader_remove(iter->engine, iter);
     iter_free(iter);
@@ -792,8 +775,67 @@ static err_t mem_ingest(struct engine *engine, enum engine_family family, const 
     return err_is_shortage(rc) ? err_wrap(e, ERR_RESOURCE_EXHAUSTED, "could not ingest") : rc;
 }
 
-static const struct engine_back back = { mem_batch_clear, mem_put,   mem_del, mem_del_range,
-                                         mem_ingest,      mem_write, mem_get };
+/* A range with at least FILE_ROWS rows counts as having one data file, with these rows. Sets `ret` to what dropping it
+ * does: its first row is back with another value, and its last one is gone. Call it with the lock held. */
+static bool find_file(struct engine *engine, enum engine_family family, struct bytes start,
+                      struct bytes end, struct buf *ret)
+{
+    enum { FILE_ROWS = 8 };
+    struct bytes first = { 0 }, key = start, value = { 0 };
+    for (unsigned i = 0; i < FILE_ROWS; i++) {
+        if (!mem_rows_seek(engine->rows, family, key, /* exclusive */ i > 0, engine->last, &key,
+                           &value) ||
+            bytes_compare(key, end) >= 0)
+            return false;
+        first = i == 0 ? key : first;
+    }
+    if (ret != NULL) {
+        add_row(ret, ROW_PUT, family, first, value);
+        add_row(ret, ROW_DELETE, family, key, (struct bytes){ 0 });
+    }
+    return true;
+}
+
+static size_t mem_files_within(struct engine *engine, enum engine_family family, struct bytes start,
+                               struct bytes end)
+{
+    env_lock_enter(engine->lock);
+    bool found = find_file(engine, family, start, end, /* ret */ NULL);
+    env_lock_leave(engine->lock);
+    return found;
+}
+
+/* The changes become a second frame of the last batch. Iterators might see it, so they count as snapshots. */
+static err_t mem_drop_files(struct engine *engine, enum engine_family family, struct bytes start,
+                            struct bytes end, struct err *e)
+{
+    struct buf rows = { 0 };
+    env_lock_enter(engine->lock);
+    err_t rc = engine->readers != NULL ? ERR_UNAVAILABLE : ERR_OK;
+    bool found = rc == ERR_OK && find_file(engine, family, start, end, &rows);
+    env_lock_leave(engine->lock);
+    if (found)
+        rc = add_frame(engine, buf_bytes(&rows), engine->last, e);
+    buf_free(&rows);
+    return found && rc == ERR_OK ? sync_all(engine, e) : rc;
+}
+
+static const struct engine_back back = {
+    .batch_clear = mem_batch_clear,
+    .put = mem_put,
+    .del = mem_del,
+    .write = mem_write,
+    .ingest = mem_ingest,
+    .drop_files = mem_drop_files,
+    .get = mem_get,
+    .scan = mem_scan,
+    .iter_next = mem_iter_next,
+    .iter_skip = mem_iter_skip,
+    .iter_error = mem_iter_error,
+    .iter_close = mem_iter_close,
+    .snapshot = mem_snapshot,
+    .snapshot_free = mem_snapshot_free,
+};
 
 const struct engine_ops engine_mem = {
     .name = "mem",
@@ -815,17 +857,21 @@ const struct engine_ops engine_mem = {
     .file_finish = mem_file_finish,
     .file_free = mem_file_free,
     .ingest = engine_front_ingest,
+    .files_within = mem_files_within,
+    .drop_files = engine_front_drop_files,
+    .find_hidden = engine_front_find_hidden,
+    .sweep = engine_front_sweep,
     .get = engine_front_get,
     .get_durable = mem_get_durable,
-    .scan = mem_scan,
-    .scan_down = mem_scan_down,
-    .iter_next = mem_iter_next,
-    .iter_error = mem_iter_error,
+    .scan = engine_front_scan,
+    .scan_down = engine_front_scan_down,
+    .iter_next = engine_front_iter_next,
+    .iter_error = engine_front_iter_error,
     .iter_move = mem_iter_move,
-    .iter_close = mem_iter_close,
-    .snapshot = mem_snapshot,
-    .snapshot_free = mem_snapshot_free,
-    .scan_at = mem_scan_at,
+    .iter_close = engine_front_iter_close,
+    .snapshot = engine_front_snapshot,
+    .snapshot_free = engine_front_snapshot_free,
+    .scan_at = engine_front_scan_at,
     .stats = mem_stats,
     .reclaim = mem_reclaim,
 };

@@ -1,4 +1,4 @@
-/* Implements the engine with RocksDB 7.8 and its C API. engine_rocks_space.c has the part about disk space.
+/* Implements the engine with RocksDB 7.8 and its C API. Scans and disk space have their own files.
  *
  *   batch n  { rows of any family, tick: "n" = n } --write, own log off--> memtables of all families
  *                                                                              | automatic flush: all families
@@ -16,11 +16,11 @@
  *    and the process must exit. If the disk was full, RocksDB retries in spite of this option. With atomic flushes
  *    version 7.8 may then wait forever for a flush, also in close and at exit: see rocks_close().
  * 5. RocksDB writes nothing but a heading to its text log: see engine_rocks_options.c.
- * 6. Handles of families are destroyed before close, because Debian's build has RocksDB's assertions on. */
+ * 6. Handles of families are destroyed before close, because Debian's build has RocksDB's assertions on.
+ * 7. No range tombstone is written: see engine_rocks_scan.c. */
 #include "storage/engine.h"
 
 #include <assert.h>
-#include <errno.h>
 #include <rocksdb/c.h>
 #include <stdatomic.h>
 #include <stdio.h>
@@ -43,24 +43,6 @@ struct engine_batch {
     struct engine_front_batch front;
     struct engine *engine;
     rocksdb_writebatch_t *rows;
-};
-
-struct engine_iter {
-    rocksdb_iterator_t *rows;
-    rocksdb_readoptions_t *reading;
-    struct buf start, end; /* `reading` points to them, as its bounds */
-    bool down;             /* from the last row to the first */
-    bool empty;            /* the end key is "": no key is before it */
-    uint64_t bytes; /* of the rows so far; added to `read_bytes` at the end, unless that is NULL */
-    _Atomic uint64_t *read_bytes;
-    struct rocks_probe probe;
-    bool begun, ended;
-    int read_errno;     /* of the last step; 0: none */
-    bool error_checked; /* the caller has called iter_error(), as it must after the end */
-};
-
-struct engine_snapshot {
-    const rocksdb_snapshot_t *rows;
 };
 
 static const struct engine_back back; /* defined at the end */
@@ -107,11 +89,6 @@ err_t engine_rocks_error(struct err *e, char *text, const char *what)
     err_t rc = err_set(e, error_kind(text), "%s: RocksDB: %s", what, text);
     rocksdb_free(text);
     return rc;
-}
-
-int engine_rocks_read_errno(void)
-{
-    return errno == EMFILE || errno == ENFILE || errno == ENOMEM || errno == EIO ? errno : 0;
 }
 
 /* ---- Column families ---- */
@@ -216,7 +193,7 @@ static void rocks_close(struct engine *engine)
     rocksdb_writeoptions_destroy(engine->probing);
     rocksdb_writeoptions_destroy(engine->writing);
     engine_rocks_caches_free(&engine->caches);
-    engine_rocks_edges_free(&engine->edges);
+    engine_front_free(&engine->front);
     env_lock_free(engine->lock);
     free(engine->path);
     free(engine);
@@ -255,8 +232,6 @@ static err_t open_db(struct engine *engine, const struct engine_config *config, 
     engine->file_options = must_have(rocksdb_options_create_copy(all.plain));
     engine_rocks_space_open(engine, &all);
     engine_rocks_pace_open(engine, &all);
-    engine_rocks_add_hints(all.filtered, &engine->writes_range);
-    engine_rocks_add_hints(all.history, &engine->writes_range);
     struct families families;
     rc = families_init(&families, config->path, found, &all, test_options, e);
     if (rc == ERR_OK) {
@@ -302,6 +277,34 @@ static err_t tick_get(struct engine *engine, const rocksdb_readoptions_t *readin
     return rc;
 }
 
+/* Returns true if a data file may have records of hidden ranges. A scan would read the other files too. */
+static bool may_hide_ranges(struct engine *engine)
+{
+    const rocksdb_livefiles_t *all = rocksdb_livefiles(engine->db);
+    struct garbage_tree tree = engine_rocks_tree(engine, ENGINE_TICK, all);
+    bool found = tree.files == NULL;
+    for (size_t i = 0; !found && i < tree.count; i++)
+        found =
+            tree.files[i].largest.len > 0 && tree.files[i].largest.data[0] >= ENGINE_HIDDEN_MARK;
+    free(tree.files);
+    rocksdb_livefiles_destroy(all);
+    return found;
+}
+
+/* Reads what the engine keeps in memory about its rows. */
+static err_t read_state(struct engine *engine, const struct engine_config *config, struct err *e)
+{
+    uint64_t last = 0;
+    err_t rc = tick_get(engine, engine->reading, &last, e);
+    if (rc != ERR_OK && (!config->salvages || err_is_shortage(rc)))
+        return rc;
+    atomic_store(&engine->last, last);
+    for (enum engine_family family = 0; family < ENGINE_FAMILIES; family++)
+        if (engine_has_user_rows(family))
+            engine_rocks_find_tombstones(engine, family);
+    return may_hide_ranges(engine) ? engine_front_open(engine, config, e) : ERR_OK;
+}
+
 err_t engine_rocks_open_with(struct env *env, const struct engine_config *config,
                              const struct engine_rocks_test_options *test_options,
                              struct engine **ret, struct err *e)
@@ -316,24 +319,20 @@ err_t engine_rocks_open_with(struct env *env, const struct engine_config *config
             return rc;
     }
     struct engine *engine = engine_new(env, config->path);
-    uint64_t last = 0;
     rc = engine_rocks_caches_init(&engine->caches, env, config, e);
-    engine->front = (struct engine_front){ &back, engine->caches.rows };
     if (rc == ERR_OK)
         rc = env_lock_new(env, &engine->lock, e);
+    engine->front = (struct engine_front){ &back, engine->caches.rows, .lock = engine->lock };
     if (rc == ERR_OK)
         rc = engine_rocks_start_compaction_threads(env, config, e);
     if (rc == ERR_OK)
         rc = open_db(engine, config, found, test_options, e);
     if (rc == ERR_OK && !test_options->without_tick)
-        rc = tick_get(engine, engine->reading, &last, e);
+        rc = read_state(engine, config, e);
     if (rc != ERR_OK) {
         rocks_close(engine);
         return err_wrap(e, rc, "could not open the engine at \"%s\"", config->path);
     }
-    if (!test_options->without_tick)
-        engine_rocks_edges_set(engine, rocksdb_livefiles(engine->db));
-    atomic_store(&engine->last, last);
     *ret = engine;
     return ERR_OK;
 }
@@ -342,13 +341,6 @@ static err_t rocks_open(struct env *env, const struct engine_config *config, str
                         struct err *e)
 {
     return engine_rocks_open_with(env, config, &(struct engine_rocks_test_options){ 0 }, ret, e);
-}
-
-/* Turns off RocksDB's performance counters for this thread. They take a twelfth of the CPU time
- * of a put or a get. */
-static void disable_perf_counters(void)
-{
-    rocksdb_set_perf_level(rocksdb_disable);
 }
 
 /* ---- Writing ---- */
@@ -367,7 +359,7 @@ static void rocks_batch_free(struct engine_batch *batch)
     if (batch == NULL)
         return;
     rocksdb_writebatch_destroy(batch->rows);
-    row_cache_write_free(&batch->front.write);
+    engine_front_batch_free(&batch->front);
     free(batch);
 }
 
@@ -387,12 +379,6 @@ static void rocks_del(struct engine_batch *batch, enum engine_family family, str
 {
     rocksdb_writebatch_delete_cf(batch->rows, batch->engine->handles[family],
                                  (const char *)key.data, key.len);
-}
-
-static void rocks_del_range(struct engine_batch *batch, enum engine_family family,
-                            struct bytes start, struct bytes end)
-{
-    engine_rocks_del_range(batch->engine, batch->rows, family, start, end);
 }
 
 static size_t rocks_batch_bytes(const struct engine_batch *batch)
@@ -493,15 +479,12 @@ static err_t rocks_write(struct engine *engine, struct engine_batch *batch, uint
                          struct err *e)
 {
     assert(n == atomic_load_explicit(&engine->last, memory_order_relaxed) + 1);
-    disable_perf_counters();
-    engine->writes_range = batch->front.write.has_range;
+    engine_rocks_disable_perf_counters();
     err_t rc = write_through_stall(engine, batch->rows, e);
     engine_rocks_caches_balance(&engine->caches);
     if (rc != ERR_OK)
         return rc;
     atomic_store_explicit(&engine->last, n, memory_order_release);
-    if (batch->front.write.has_range)
-        engine->space.has_new_range = true;
     return ERR_OK;
 }
 
@@ -591,7 +574,7 @@ static err_t get_at(struct engine *engine, const rocksdb_readoptions_t *reading,
 {
     assert((unsigned)family < ENGINE_FAMILIES);
     char *text = NULL;
-    disable_perf_counters();
+    engine_rocks_disable_perf_counters();
     rocksdb_pinnableslice_t *slice = rocksdb_get_pinned_cf(
         engine->db, reading, engine->handles[family], (const char *)key.data, key.len, &text);
     if (text != NULL)
@@ -626,168 +609,22 @@ static err_t rocks_get_durable(struct engine *engine, enum engine_family family,
     return get_at(engine, engine->persisted, family, key, ret, e);
 }
 
-/* RocksDB's iterator points to the bounds in `reading`, and reads them anew at each seek. */
-static void set_bounds(struct engine_iter *iter)
-{
-    if (iter->end.len > 0)
-        rocksdb_readoptions_set_iterate_upper_bound(iter->reading, (const char *)iter->end.data,
-                                                    iter->end.len);
-    if (iter->down && iter->start.len > 0)
-        rocksdb_readoptions_set_iterate_lower_bound(iter->reading, (const char *)iter->start.data,
-                                                    iter->start.len);
-}
-
-/* Opens a scan of the snapshot's rows; `snapshot` NULL: of the newest rows. `down`: from the last row to the first. */
-static err_t iter_open(struct engine *engine, const struct engine_snapshot *snapshot,
-                       enum engine_family family, struct bytes start, struct bytes end, bool down,
-                       struct engine_iter **ret, struct err *e)
-{
-    assert((unsigned)family < ENGINE_FAMILIES);
-    struct engine_iter *iter = must_calloc(1, sizeof *iter);
-    if (buf_append(&iter->start, start) != ERR_OK || buf_append(&iter->end, end) != ERR_OK) {
-        buf_free(&iter->start);
-        free(iter);
-        return err_set(e, ERR_NOMEM, "no memory for a scan");
-    }
-    iter->down = down;
-    iter->probe = (struct rocks_probe){ .engine = engine, .family = family, .down = down };
-    iter->empty = end.data != NULL && end.len == 0;
-    iter->reading = must_have(rocksdb_readoptions_create());
-    rocksdb_readoptions_set_background_purge_on_iterator_cleanup(iter->reading, 1);
-    set_bounds(iter);
-    if (snapshot != NULL) {
-        rocksdb_readoptions_set_snapshot(iter->reading, snapshot->rows);
-        rocksdb_readoptions_set_fill_cache(iter->reading, 0);
-    } else {
-        iter->read_bytes = &engine->read_bytes[family];
-    }
-    iter->rows = rocksdb_create_iterator_cf(engine->db, iter->reading, engine->handles[family]);
-    *ret = iter;
-    return ERR_OK;
-}
-
-static err_t rocks_scan(struct engine *engine, enum engine_family family, struct bytes start,
-                        struct bytes end, struct engine_iter **ret, struct err *e)
-{
-    return iter_open(engine, /* snapshot */ NULL, family, start, end, /* down */ false, ret, e);
-}
-
-static err_t rocks_scan_at(struct engine *engine, const struct engine_snapshot *snapshot,
-                           enum engine_family family, struct bytes start, struct bytes end,
-                           struct engine_iter **ret, struct err *e)
-{
-    static const struct engine_snapshot newest = { NULL };
-    return iter_open(engine, snapshot != NULL ? snapshot : &newest, family, start, end,
-                     /* down */ false, ret, e);
-}
-
-static struct engine_snapshot *rocks_snapshot(struct engine *engine)
-{
-    struct engine_snapshot *snapshot = must_calloc(1, sizeof *snapshot);
-    snapshot->rows = rocksdb_create_snapshot(engine->db);
-    return snapshot;
-}
-
-static void rocks_snapshot_free(struct engine *engine, struct engine_snapshot *snapshot)
-{
-    if (snapshot != NULL)
-        rocksdb_release_snapshot(engine->db, snapshot->rows);
-    free(snapshot);
-}
-
-static err_t rocks_scan_down(struct engine *engine, enum engine_family family, struct bytes start,
-                             struct bytes end, struct engine_iter **ret, struct err *e)
-{
-    return iter_open(engine, /* snapshot */ NULL, family, start, end, /* down */ true, ret, e);
-}
-
-static void seek_first(struct engine_iter *iter)
-{
-    /* This is done here and not in iter_open(), because the setting is per thread, and another thread may have opened
-     * the scan. */
-    disable_perf_counters();
-    engine_rocks_probe_from(&iter->probe, buf_bytes(iter->down ? &iter->end : &iter->start));
-    if (iter->down)
-        rocksdb_iter_seek_to_last(iter->rows); /* the last row before the upper bound */
-    else
-        rocksdb_iter_seek(iter->rows, (const char *)iter->start.data, iter->start.len);
-}
-
-static bool rocks_iter_next(struct engine_iter *iter, struct bytes *key, struct bytes *value)
-{
-    if (iter->ended)
-        return false;
-    errno = 0;
-    if (!iter->begun)
-        seek_first(iter);
-    else if (iter->down)
-        rocksdb_iter_prev(iter->rows);
-    else
-        rocksdb_iter_next(iter->rows);
-    iter->begun = true;
-    iter->read_errno = engine_rocks_read_errno();
-    if (iter->empty || iter->read_errno != 0 || !rocksdb_iter_valid(iter->rows)) {
-        if (!iter->empty)
-            (void)engine_rocks_probe_to(&iter->probe,
-                                        buf_bytes(iter->down ? &iter->start : &iter->end));
-        iter->ended = true;
-        return false;
-    }
-    size_t len;
-    const char *data = rocksdb_iter_key(iter->rows, &len);
-    *key = bytes_from(data, len);
-    data = rocksdb_iter_value(iter->rows, &len);
-    *value = bytes_from(data, len);
-    iter->bytes += key->len + len;
-    iter->ended = !engine_rocks_probe_to(&iter->probe, *key);
-    return !iter->ended;
-}
-
-static err_t rocks_iter_error(struct engine_iter *iter, struct err *e)
-{
-    char *text = NULL;
-    iter->error_checked = true;
-    rocksdb_iter_get_error(iter->rows, &text);
-    if (text == NULL && iter->probe.error != NULL)
-        text = must_strdup(iter->probe.error);
-    if (text == NULL && iter->read_errno != 0)
-        return err_set(e, iter->read_errno == EIO ? ERR_IO : ERR_RESOURCE_EXHAUSTED,
-                       "a scan ended early: %s", strerror(iter->read_errno));
-    return text == NULL ? ERR_OK : engine_rocks_error(e, text, "a scan ended early");
-}
-
-static void rocks_iter_move(struct engine_iter *iter, struct bytes start, struct bytes end)
-{
-    assert(iter->start.len > 0 && iter->end.len > 0 && start.len > 0 && end.len > 0);
-    assert(!iter->ended || iter->error_checked);
-    buf_clear(&iter->start);
-    buf_clear(&iter->end);
-    must_append(&iter->start, start);
-    must_append(&iter->end, end);
-    set_bounds(iter);
-    iter->begun = iter->ended = iter->error_checked = false;
-}
-
-static void rocks_iter_close(struct engine_iter *iter)
-{
-    if (iter == NULL)
-        return;
-    /* after the end, the caller must call iter_error(): otherwise it would mistake a corrupt block for the end */
-    assert(!iter->ended || iter->error_checked);
-    if (iter->read_bytes != NULL)
-        atomic_fetch_add_explicit(iter->read_bytes, iter->bytes, memory_order_relaxed);
-    rocksdb_iter_destroy(iter->rows);
-    rocksdb_readoptions_destroy(iter->reading);
-    buf_free(&iter->start);
-    buf_free(&iter->end);
-    buf_free(&iter->probe.edge);
-    rocksdb_free(iter->probe.error);
-    free(iter);
-}
-
-static const struct engine_back back = { rocks_batch_clear, rocks_put,           rocks_del,
-                                         rocks_del_range,   engine_rocks_ingest, rocks_write,
-                                         rocks_get };
+static const struct engine_back back = {
+    .batch_clear = rocks_batch_clear,
+    .put = rocks_put,
+    .del = rocks_del,
+    .write = rocks_write,
+    .ingest = engine_rocks_ingest,
+    .drop_files = engine_rocks_drop_files,
+    .get = rocks_get,
+    .scan = engine_rocks_scan,
+    .iter_next = engine_rocks_iter_next,
+    .iter_skip = engine_rocks_iter_skip,
+    .iter_error = engine_rocks_iter_error,
+    .iter_close = engine_rocks_iter_close,
+    .snapshot = engine_rocks_snapshot,
+    .snapshot_free = engine_rocks_snapshot_free,
+};
 
 const struct engine_ops engine_rocks = {
     .name = "rocks",
@@ -812,18 +649,20 @@ const struct engine_ops engine_rocks = {
     .file_free = engine_rocks_file_free,
     .ingest = engine_front_ingest,
     .files_within = engine_rocks_files_within,
-    .drop_files = engine_rocks_drop_files,
+    .drop_files = engine_front_drop_files,
+    .find_hidden = engine_front_find_hidden,
+    .sweep = engine_front_sweep,
     .get = engine_front_get,
     .get_durable = rocks_get_durable,
-    .scan = rocks_scan,
-    .scan_down = rocks_scan_down,
-    .iter_next = rocks_iter_next,
-    .iter_error = rocks_iter_error,
-    .iter_move = rocks_iter_move,
-    .iter_close = rocks_iter_close,
-    .snapshot = rocks_snapshot,
-    .snapshot_free = rocks_snapshot_free,
-    .scan_at = rocks_scan_at,
+    .scan = engine_front_scan,
+    .scan_down = engine_front_scan_down,
+    .iter_next = engine_front_iter_next,
+    .iter_error = engine_front_iter_error,
+    .iter_move = engine_rocks_iter_move,
+    .iter_close = engine_front_iter_close,
+    .snapshot = engine_front_snapshot,
+    .snapshot_free = engine_front_snapshot_free,
+    .scan_at = engine_front_scan_at,
     .stats = engine_rocks_stats,
     .reclaim = engine_rocks_reclaim,
     .release_history = engine_rocks_release_history,

@@ -11,6 +11,7 @@ enum { ROCKS_LEVELS = 7, ROCKS_LEVEL0_FILES = 8 /* RocksDB compacts level 0 at t
 /* RocksDB compacts the level after level 0 at between a tenth of this size and all of it: about a full level 0. */
 enum { ROCKS_LEVEL_BYTES = 256 << 20 };
 #define ROCKS_BACKGROUND_ERRORS "rocksdb.background-errors"
+#define ROCKS_SNAPSHOTS         "rocksdb.num-snapshots"
 
 /* The state of engine_rocks_reclaim(). */
 struct rocks_space {
@@ -26,9 +27,6 @@ struct rocks_space {
         unsigned calls;
         uint64_t version;
     } scanned[ENGINE_FAMILIES];
-    /* Deleted ranges: whether a batch has had one since they were last listed; for how many calls some have waited. */
-    _Atomic bool has_new_range;
-    unsigned ranges_waited;
     /* A full compaction waits until `batch` is durable. Then it moves the files down level by level. */
     struct {
         uint64_t batch;
@@ -54,19 +52,10 @@ struct rocks_released {
     _Atomic uint64_t stamp;
 };
 
-/* The keys at which scans enter the next file of a level. They are sorted, and point into `files`. */
-struct rocks_edges {
-    const rocksdb_livefiles_t *files;
-    struct rocks_edge_keys {
-        struct bytes *items;
-        size_t count;
-    } up[ENGINE_FAMILIES], down[ENGINE_FAMILIES];
-};
-
 struct engine {
     struct engine_front front;
     struct env *env;
-    struct env_lock *lock; /* for `edges`, and for waiting in pause_for() */
+    struct env_lock *lock; /* for `front`, and for waiting in pause_for() */
     rocksdb_t *db;
     /* known families in the order of enum engine_family, then unknown ones */
     rocksdb_column_family_handle_t **handles;
@@ -74,7 +63,6 @@ struct engine {
     /* `probing`: while writes are stalled, a write returns an error instead of waiting */
     rocksdb_writeoptions_t *writing, *probing;
     rocksdb_writebatch_t *no_rows;
-    bool writes_range; /* the batch that is being written has a range tombstone */
     /* `cached`: without disk I/O; `persisted`: only what survives a crash */
     rocksdb_readoptions_t *reading, *cached, *persisted;
     rocksdb_options_t *file_options; /* for the data files that are ingested */
@@ -89,7 +77,8 @@ struct engine {
     char *path;
     struct rocks_caches caches;
     struct rocks_space space;
-    struct rocks_edges edges;
+    /* a bit for each level that may have range tombstones: engine_rocks_scan.c */
+    _Atomic unsigned tombstone_levels[ENGINE_FAMILIES];
     struct rocks_released released[ROCKS_RELEASED_MAX];
 };
 
@@ -102,29 +91,27 @@ MUST_USE err_t engine_rocks_request_flush(struct engine *engine, struct err *e);
 /* Sets the error to "<what>: RocksDB: <text>", frees `text`, and returns the kind of the error. */
 err_t engine_rocks_error(struct err *e, char *text, const char *what);
 
-/* If an iterator of RocksDB 7.8 cannot open or read the next file of a level, it goes on without that level, and
- * reports nothing (fixed in 8.7). So clear errno before its steps. Returns errno if it shows such a failure, or 0. */
-int engine_rocks_read_errno(void);
+/* Turns off RocksDB's performance counters for this thread. They take a twelfth of the CPU time of a put or a get. */
+static inline void engine_rocks_disable_perf_counters(void)
+{
+    rocksdb_set_perf_level(rocksdb_disable);
+}
 
-/* ---- engine_rocks_edges.c ---- */
+/* ---- engine_rocks_scan.c: as in struct engine_back and struct engine_ops ---- */
 
-/* Takes over `files`. One thread at a time. */
-void engine_rocks_edges_set(struct engine *engine, const rocksdb_livefiles_t *files);
-void engine_rocks_edges_free(struct rocks_edges *edges);
-
-/* Follows one scan, which frees `edge` and `error`. */
-struct rocks_probe {
-    struct engine *engine;
-    enum engine_family family;
-    bool down;
-    struct buf edge; /* the next one; empty: none */
-    char *error;     /* from RocksDB; NULL: none */
-};
-
-/* The scan begins at `key`; empty: it has no bound. */
-void engine_rocks_probe_from(struct rocks_probe *p, struct bytes key);
-/* The scan has reached `key`; empty: the end of the family. Returns false if it may have missed rows. */
-bool engine_rocks_probe_to(struct rocks_probe *p, struct bytes key);
+err_t engine_rocks_scan(struct engine *engine, const struct engine_scan *scan,
+                        struct engine_iter **ret, struct err *e);
+bool engine_rocks_iter_next(struct engine_iter *iter, struct bytes *key, struct bytes *value);
+void engine_rocks_iter_skip(struct engine_iter *iter, struct bytes key);
+err_t engine_rocks_iter_error(struct engine_iter *iter, struct err *e);
+void engine_rocks_iter_move(struct engine_iter *iter, struct bytes start, struct bytes end);
+void engine_rocks_iter_close(struct engine_iter *iter);
+struct engine_snapshot *engine_rocks_snapshot(struct engine *engine);
+void engine_rocks_snapshot_free(struct engine *engine, struct engine_snapshot *snapshot);
+/* Sets `tombstone_levels` of the family. Call it at the open, and again while that is not 0. One thread at a time. */
+void engine_rocks_find_tombstones(struct engine *engine, enum engine_family family);
+/* Returns true if the iterator has a snapshot of its own. */
+bool engine_rocks_iter_has_snapshot(const struct engine_iter *iter);
 
 /* ---- engine_rocks_files.c: as in struct engine_ops ---- */
 
@@ -140,27 +127,6 @@ size_t engine_rocks_files_within(struct engine *engine, enum engine_family famil
                                  struct bytes start, struct bytes end);
 err_t engine_rocks_drop_files(struct engine *engine, enum engine_family family, struct bytes start,
                               struct bytes end, struct err *e);
-
-/* ---- engine_rocks_ranges.c ---- */
-
-/* Deleted ranges whose rows are still in files. */
-struct rocks_ranges {
-    struct rocks_range {
-        enum engine_family family;
-        struct buf start, end;
-    } * items;
-    size_t count, cap;
-};
-
-/* Adds a range tombstone to the batch, and a note of it. After the write, set `has_new_range`. */
-void engine_rocks_del_range(struct engine *engine, rocksdb_writebatch_t *batch,
-                            enum engine_family family, struct bytes start, struct bytes end);
-/* For each engine_rocks_reclaim(): returns the ranges that are to be compacted now. May set `*flush`. */
-struct rocks_ranges engine_rocks_ranges_due(struct engine *engine, bool disk_full, bool *flush);
-/* Returns true if the file may have the tombstone of one of the ranges. */
-bool engine_rocks_ranges_in(const struct rocks_ranges *ranges, enum engine_family family,
-                            const struct garbage_file *file);
-void engine_rocks_ranges_free(struct rocks_ranges *ranges);
 
 /* ---- engine_rocks_options.c ---- */
 
@@ -198,16 +164,6 @@ MUST_USE err_t engine_rocks_options_init(struct rocks_options *all,
 void engine_rocks_options_free(struct rocks_options *all);
 rocksdb_options_t *engine_rocks_options_of(const struct rocks_options *all,
                                            enum engine_family family);
-static inline bool engine_rocks_has_user_rows(enum engine_family family)
-{
-    return family == ENGINE_DEFAULT || family == ENGINE_CAS || family == ENGINE_META ||
-           family == ENGINE_HISTORY;
-}
-
-/* ---- engine_rocks_hints.cc ---- */
-
-/* Lets the sorted keys of a batch find their places in a memtable sooner. `writes_range` must outlive the database. */
-void engine_rocks_add_hints(rocksdb_options_t *options, bool *writes_range);
 
 /* ---- engine_rocks_pace.c ---- */
 

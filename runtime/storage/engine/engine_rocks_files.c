@@ -152,7 +152,7 @@ size_t engine_rocks_files_within(struct engine *engine, enum engine_family famil
 }
 
 /* RocksDB includes the end of the range that it is given, so it gets `last`, which is below `end`. That spares the row
- * at `end`, and the file of the range tombstone, which reaches up to `end`. */
+ * at `end`. */
 static err_t drop_first(struct engine *engine, enum engine_family family, struct bytes start,
                         struct bytes end, size_t few, size_t *found, struct err *e)
 {
@@ -175,6 +175,8 @@ err_t engine_rocks_drop_files(struct engine *engine, enum engine_family family, 
                               struct bytes end, struct err *e)
 {
     enum { FEW = 16 };
+    if (engine_rocks_property(engine, ROCKS_SNAPSHOTS) > 0) /* RocksDB would ignore them */
+        return ERR_UNAVAILABLE;
     for (size_t few = FEW, found;; few *= 2) {
         err_t rc = drop_first(engine, family, start, end, few, &found, e);
         if (rc != ERR_OK || few >= found ||

@@ -1,4 +1,5 @@
-/* RocksDB beside a model, with random writes, range tombstones, ingested and dropped files, compactions and restarts.
+/* RocksDB beside a model, with random writes, hidden ranges, ingested and dropped files, compactions, restarts, and
+ * range tombstones as release 0.5 has left them.
  *
  *   states   [ durable | batch | batch | newest ]       a restart must find one of them
  *
@@ -11,7 +12,7 @@
 #include "base/codec.h"
 #include "base/must.h"
 #include "base/prng.h"
-#include "engine_rocks.h"
+#include "testing/range_tombstone.h"
 #include "uv/world.h"
 
 enum { KEYS = 600, FAMILIES = 2, VALUE_MAX = 3000, STATES = 64, VIEWS = 3, STEPS = 1500 };
@@ -59,7 +60,9 @@ struct model {
     struct engine_snapshot *snapshot;
     struct state of_snapshot;
     struct view views[VIEWS];
-    unsigned dropped_files;
+    uint64_t
+        last_hiding; /* get_durable ignores hidden ranges, so it waits until this batch is durable */
+    unsigned dropped_files, swept_rows;
     struct err e;
 };
 
@@ -154,7 +157,9 @@ static void check_gets(struct model *m, enum engine_family family, unsigned n)
     buf_clear(&got);
     uint64_t batch = durable_batch(m);
     rc = ops->get_durable(m->engine, family, KEY(n), &got, &m->e);
-    for (; !is_answer(rc, &got, m->states[batch % STATES].values[family][n]); batch++)
+    for (; batch >= m->last_hiding &&
+           !is_answer(rc, &got, m->states[batch % STATES].values[family][n]);
+         batch++)
         CHECK(batch < m->engine->last);
     buf_free(&got);
 }
@@ -172,6 +177,8 @@ static void commit(struct model *m, struct engine_batch *batch)
     if (n - durable_batch(m) >= STATES)
         flush(m);
     CHECK_OK(ops->write(m->engine, batch, n, &m->e), m->e);
+    if (m->engine->front.hidden != NULL)
+        m->last_hiding = n + 1;
     ops->batch_free(batch);
     m->states[n % STATES] = m->now;
 }
@@ -205,6 +212,33 @@ static void write_batch(struct model *m, struct span s)
     commit(m, batch);
 }
 
+/* Sweeps a few rows, and sometimes writes beside that. Returns false if nothing is hidden in the span. */
+static bool sweep(struct model *m, struct span s, bool may_write)
+{
+    struct engine_batch *batch = ops->batch_new(m->engine);
+    struct engine_sweep swept = { .rows_max = 1 + below(m, 100) };
+    err_t rc = ops->sweep(m->engine, batch, s.family, KEY(s.from), KEY(s.to), &swept, &m->e);
+    if (rc == ERR_NOT_FOUND) {
+        ops->batch_free(batch);
+        return false;
+    }
+    CHECK_OK(rc, m->e);
+    m->swept_rows += (unsigned)swept.rows;
+    if (may_write && below(m, 2))
+        write_batch(m, s);
+    if (may_write && below(m, 4) == 0)
+        del_range(m, s);
+    commit(m, batch);
+    return true;
+}
+
+static void write_old_tombstone(struct model *m, struct span s)
+{
+    range_tombstone_write(m->engine, s.family, KEY(s.from), KEY(s.to));
+    memset(&m->now.values[s.family][s.from], 0, (s.to - s.from) * sizeof(uint32_t));
+    m->states[m->engine->last % STATES] = m->now;
+}
+
 /* Stands for other regions, which write between the flush of an ingestion and its end. */
 static void write_beside(struct model *m, enum engine_family family)
 {
@@ -221,6 +255,8 @@ static void ingest(struct model *m, struct span s)
     struct engine_file *file;
     if (below(m, 2))
         del_range(m, s);
+    while (sweep(m, s, /* may_write */ false))
+        ;
     flush(m);
     write_beside(m, s.family);
     struct state next = m->now;
@@ -294,18 +330,17 @@ static void reclaim(struct model *m)
     ops->reclaim(m->engine, &m->reclaim);
 }
 
-/* The steps of store_erase.c. */
+/* Drops the files of a hidden range, as store_erase.c does. */
 static void erase(struct model *m, struct span s)
 {
     del_range(m, s);
     flush(m);
-    if (m->snapshot != NULL)
-        return;
     if (below(m, 2))
         reclaim(m);
-    m->dropped_files += (unsigned)ops->files_within(m->engine, s.family, KEY(s.from), KEY(s.to));
-    CHECK_OK(ops->drop_files(m->engine, s.family, KEY(s.from), KEY(s.to), &m->e), m->e);
-    del_range(m, s);
+    size_t files = ops->files_within(m->engine, s.family, KEY(s.from), KEY(s.to));
+    err_t rc = ops->drop_files(m->engine, s.family, KEY(s.from), KEY(s.to), &m->e);
+    CHECK(rc == ERR_UNAVAILABLE || (rc == ERR_OK && m->snapshot == NULL));
+    m->dropped_files += rc == ERR_OK ? (unsigned)files : 0;
     if (below(m, 20) == 0)
         restart(m);
 }
@@ -317,12 +352,16 @@ static void change_snapshot(struct model *m)
     m->of_snapshot = m->now;
 }
 
-static void step(struct model *m)
+static void step(struct model *m, bool has_old_tombstones)
 {
     struct span s = random_span(m);
     unsigned kind = below(m, 400);
-    if (kind < 330)
+    if (kind < 290)
         write_batch(m, s);
+    else if (kind < 327)
+        (void)sweep(m, s, /* may_write */ true);
+    else if (kind < 330 && has_old_tombstones)
+        write_old_tombstone(m, s);
     else if (kind < 360)
         ingest(m, s);
     else if (kind < 375)
@@ -356,9 +395,9 @@ TEST(all_reads_agree_with_the_model)
         CHECK_OK(world_open(&m->world, &m->e), m->e);
         open_engine(m);
         for (unsigned k = 0; k < STEPS; k++)
-            step(m);
+            step(m, /* has_old_tombstones */ k > STEPS / 2);
         restart(m);
-        CHECK(m->dropped_files > 0);
+        CHECK(m->dropped_files > 0 && m->swept_rows > 0);
         close_engine(m);
         world_close(m->world);
         free(m->dir);

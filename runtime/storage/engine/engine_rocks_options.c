@@ -27,6 +27,8 @@ static const char more_options[] =
     "memtable_whole_key_filtering=true";
 /* With an insert hint, a memtable searches the place of a key from that of the last key with the same prefix. */
 static const char state_hints[] = "memtable_insert_with_hint_prefix_extractor=capped:9";
+/* All keys share one hint, because those of a batch are sorted. */
+static const char row_hints[] = "memtable_insert_with_hint_prefix_extractor=capped:0";
 
 /* A shard of the cache must have room for the whole filter of a file of an earlier release, which may have several MiB.
  * Few threads read, so few shards are enough. */
@@ -130,7 +132,9 @@ static rocksdb_options_t *options_new(const struct engine_config *config, bool a
     rocksdb_options_t *base = must_have(rocksdb_options_create());
     rocksdb_options_set_create_if_missing(base, config->create);
     rocksdb_options_set_create_missing_column_families(base, 1);
-    rocksdb_options_set_paranoid_checks(base, 1);
+    /* without these checks, a data file that cannot be opened fails only the reads that need it */
+    rocksdb_options_set_paranoid_checks(base, !config->salvages);
+    rocksdb_options_set_disable_auto_compactions(base, config->salvages);
     /* -1: all files are opened and checked at the start */
     rocksdb_options_set_max_open_files(
         base, config->open_files_max != 0 ? (int)config->open_files_max : -1);
@@ -173,14 +177,14 @@ err_t engine_rocks_options_init(struct rocks_options *all, const struct engine_c
     if (all->plain == NULL)
         return ERR_INTERNAL;
     all->hinted = options_with(all->plain, state_hints, e);
-    if (all->hinted == NULL) {
+    all->history = all->hinted != NULL ? options_with(all->plain, row_hints, e) : NULL;
+    if (all->history == NULL) {
         engine_rocks_options_free(all);
         return ERR_INTERNAL;
     }
-    all->history = must_have(rocksdb_options_create_copy(all->plain));
     all->tick = must_have(rocksdb_options_create_copy(all->plain));
     rocksdb_options_set_write_buffer_size(all->tick, ROCKS_TICK_BYTES);
-    all->filtered = must_have(rocksdb_options_create_copy(all->plain));
+    all->filtered = must_have(rocksdb_options_create_copy(all->history));
     rocksdb_options_set_memtable_prefix_bloom_size_ratio(all->filtered, FILTER_SHARE);
     return ERR_OK;
 }
@@ -203,5 +207,5 @@ rocksdb_options_t *engine_rocks_options_of(const struct rocks_options *all,
         return all->history;
     if (family == ENGINE_RAFT_STATE)
         return all->hinted;
-    return engine_rocks_has_user_rows(family) ? all->filtered : all->plain;
+    return engine_has_user_rows(family) ? all->filtered : all->plain;
 }

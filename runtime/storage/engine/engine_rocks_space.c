@@ -13,9 +13,8 @@
  * or if a scan proves that few enough of their rows are left. RocksDB has two reasons to start one by itself: the
  * number of files in level 0, and the size of a level. While room is short, both limits are raised out of reach.
  *
- * All decisions follow from the statistics of the files (garbage.h) and from stored notes of deleted ranges
- * (engine_rocks_ranges.c), so a restart forgets no deleted rows. */
-#include <errno.h>
+ * All decisions follow from the statistics of the files (garbage.h), so a restart forgets no deleted rows. Files that
+ * may have range tombstones of release 0.5 are always compacted: those slow scans down (engine_rocks_scan.c). */
 #include <rocksdb/c.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -118,7 +117,6 @@ struct family {
     struct engine_reclaim *request;
     enum engine_family id;
     struct garbage_tree tree;
-    const struct rocks_ranges *ranges;
     uint64_t version; /* of its files and memtables, read before the files were listed */
     uint64_t
         *promised; /* the most that running compactions and those of this call may still write */
@@ -182,39 +180,36 @@ static bool has_room(struct engine *engine, uint64_t bytes, struct engine_reclai
 static uint64_t live_bytes(struct family *f, const struct garbage_file *range, uint64_t limit)
 {
     struct engine *engine = f->engine;
+    struct engine_iter *rows;
     struct buf end = { 0 };
-    char *error = NULL;
     must_append(&end, range->largest);
     must_append(&end, bytes_from("", 1));
-    rocksdb_readoptions_t *reading = rocksdb_readoptions_create();
-    rocksdb_readoptions_set_fill_cache(reading, 0);
-    rocksdb_readoptions_set_iterate_upper_bound(reading, (const char *)end.data, end.len);
-    rocksdb_iterator_t *rows =
-        rocksdb_create_iterator_cf(engine->db, reading, engine->handles[f->id]);
+    struct engine_scan scan = {
+        .family = f->id, .start = range->smallest, .end = buf_bytes(&end), .is_bulk = true
+    };
+    must(engine_rocks_scan(engine, &scan, &rows, NULL));
     /* checked only now, so that this holds for what the iterator sees */
     f->needs_scan = family_property(engine, f->id, "rocksdb.num-entries-active-mem-table") > 0;
-    bool exact = !f->needs_scan &&
-                 family_property(engine, f->id, "rocksdb.num-immutable-mem-table") == 0 &&
-                 family_property(engine, f->id, FILES_VERSION) == f->version &&
-                 engine_rocks_property(engine, "rocksdb.num-snapshots") == 0;
+    bool exact =
+        !f->needs_scan && family_property(engine, f->id, "rocksdb.num-immutable-mem-table") == 0 &&
+        family_property(engine, f->id, FILES_VERSION) == f->version &&
+        engine_rocks_property(engine, ROCKS_SNAPSHOTS) == engine_rocks_iter_has_snapshot(rows);
     uint64_t sum = 0;
-    errno = 0;
-    if (exact)
-        rocksdb_iter_seek(rows, (const char *)range->smallest.data, range->smallest.len);
-    for (; rocksdb_iter_valid(rows) && sum <= limit; rocksdb_iter_next(rows)) {
-        size_t key, value;
-        (void)rocksdb_iter_key(rows, &key);
-        (void)rocksdb_iter_value(rows, &value);
-        sum += 2 * key /* it may also be in the index */ + value + ROW_OVERHEAD;
-    }
-    rocksdb_iter_get_error(rows, &error);
-    exact = exact && error == NULL && engine_rocks_read_errno() == 0;
+    for (struct bytes key, value;
+         exact && sum <= limit && engine_rocks_iter_next(rows, &key, &value);)
+        sum += 2 * key.len /* it may also be in the index */ + value.len + ROW_OVERHEAD;
+    exact = engine_rocks_iter_error(rows, NULL) == ERR_OK && exact;
     f->scanned_in_vain = f->scanned_in_vain || sum > limit;
-    rocksdb_free(error);
-    rocksdb_iter_destroy(rows);
-    rocksdb_readoptions_destroy(reading);
+    engine_rocks_iter_close(rows);
     buf_free(&end);
     return exact && sum <= limit ? sum : UINT64_MAX;
+}
+
+/* Statistics count a range tombstone as one deletion, however much it hides. */
+static bool may_have_range_tombstones(const struct family *f, const struct garbage_file *file)
+{
+    return (f->engine->tombstone_levels[f->id] >> file->level & 1) != 0 &&
+           (file->deletions > 0 || file->entries == 0);
 }
 
 /* Returns an upper bound of what a compaction writes. Lowers it by a scan if that is likely to make it fit beside
@@ -222,8 +217,7 @@ static uint64_t live_bytes(struct family *f, const struct garbage_file *range, u
 static uint64_t most_writes(struct family *f, const struct garbage_cost *cost, uint64_t others)
 {
     uint64_t lacks = lacking(f->engine, others + cost->most_writes);
-    uint64_t likely =
-        engine_rocks_ranges_in(f->ranges, f->id, &cost->own) ? 0 : cost->likely_writes;
+    uint64_t likely = may_have_range_tombstones(f, &cost->own) ? 0 : cost->likely_writes;
     if (lacks == 0 || lacks + cost->most_hidden > cost->most_writes ||
         lacks + likely > cost->most_writes || f->engine->space.scanned[f->id].calls > 0)
         return cost->most_writes;
@@ -403,7 +397,6 @@ static void update_level0(struct family *f)
 void engine_rocks_space_open(struct engine *engine, const struct rocks_options *all)
 {
     uint64_t available;
-    engine->space.has_new_range = true; /* of the last process */
     /* held until the first engine_rocks_reclaim(): RocksDB would begin to compact at once */
     bool holds = env_disk_lacks(engine->env, engine->path, ANY_COMPACTION_BYTES, &available);
     for (enum engine_family i = 0; i < ENGINE_FAMILIES; i++) {
@@ -428,12 +421,12 @@ static bool can_compact(const struct family *f, const struct garbage_file *file)
     const struct rocks_space *s = &f->engine->space;
     bool is_due = s->full.level == file->level && file->number <= s->full.newest_before;
     return (file->deletions > 0 || is_due) && has_place_for_marker(file) &&
-           engine_rocks_property(f->engine, "rocksdb.num-snapshots") == 0;
+           f->engine->front.snapshots == 0;
 }
 
 static bool is_worth_compacting(const struct family *f, const struct garbage_file *file)
 {
-    if (engine_rocks_ranges_in(f->ranges, f->id, file))
+    if (may_have_range_tombstones(f, file))
         return true;
     uint64_t gain = garbage_gain(&f->tree, file);
     return gain >= GAIN_MIN && gain * (f->request->disk_full ? COST_MAX_WHEN_FULL : COST_MAX) >=
@@ -530,15 +523,17 @@ static uint64_t newest_file(const rocksdb_livefiles_t *all)
 struct survey {
     uint64_t versions[ENGINE_FAMILIES], promised; /* as in struct family */
     const rocksdb_livefiles_t *files;
-    struct rocks_ranges ranges;
 };
 
 static struct survey survey(struct engine *engine)
 {
     uint64_t running = engine_rocks_property(engine, "rocksdb.num-running-compactions");
     struct survey ret = { .promised = running * ANY_COMPACTION_BYTES };
-    for (size_t i = 0; i < ENGINE_FAMILIES; i++)
+    for (enum engine_family i = 0; i < ENGINE_FAMILIES; i++) {
+        if (engine->tombstone_levels[i] != 0)
+            engine_rocks_find_tombstones(engine, i);
         ret.versions[i] = family_property(engine, i, FILES_VERSION);
+    }
     ret.files = rocksdb_livefiles(engine->db);
     return ret;
 }
@@ -554,12 +549,11 @@ static bool examine(struct engine *engine, struct survey *all, struct engine_rec
                             .request = r,
                             .id = id,
                             .tree = engine_rocks_tree(engine, id, all->files),
-                            .ranges = &all->ranges,
                             .version = all->versions[id],
                             .promised = &all->promised,
                             .automatic = &automatic };
         update_level_size(&f);
-        if (engine_rocks_has_user_rows(id)) {
+        if (engine_has_user_rows(id)) {
             *flush = merge_for_reads(&f) || *flush;
             waits = compact_family(&f) || waits;
             *flush = needs_flush(&f, 1 + engine->space.pause) || *flush;
@@ -587,7 +581,6 @@ void engine_rocks_reclaim(struct engine *engine, struct engine_reclaim *r)
     bool flush = r->full == ENGINE_FULL_RUNNING && atomic_load(&engine->durable) < s->full.batch;
     bool moves_files = r->full == ENGINE_FULL_RUNNING && !flush;
     struct survey surveyed = survey(engine);
-    surveyed.ranges = engine_rocks_ranges_due(engine, r->disk_full, &flush);
     const rocksdb_livefiles_t *all = surveyed.files;
     s->pause = (unsigned)rocksdb_livefiles_count(all) / FILES_PER_PAUSE;
     r->lacks_bytes = 0;
@@ -601,8 +594,7 @@ void engine_rocks_reclaim(struct engine *engine, struct engine_reclaim *r)
         s->full.newest = moves_files ? newest_file(all) : 0;
         r->full = moves_files ? ENGINE_FULL_RUNNING : ENGINE_FULL_NONE;
     }
-    engine_rocks_ranges_free(&surveyed.ranges);
-    engine_rocks_edges_set(engine, all);
+    rocksdb_livefiles_destroy(all);
     if (flush && has_room(engine, /* beside the memtables */ 0, r))
         (void)!engine_rocks_request_flush(engine, NULL); /* the next call tries again */
 }

@@ -8,6 +8,7 @@
 #include "base/prng.h"
 #include "engine_rocks.h"
 #include "layout.h"
+#include "testing/range_tombstone.h"
 #include "uv/world.h"
 
 enum { MIB = 1 << 20, LARGE = 64 << 10, DELETE = -1 };
@@ -188,57 +189,31 @@ TEST(a_few_large_rows_among_many_small_ones_are_freed_after_a_restart)
     db_free(&db);
 }
 
-TEST(a_deleted_range_frees_its_space_also_after_a_restart_or_a_snapshot)
+TEST(range_tombstones_of_an_earlier_release_are_compacted_away)
 {
-    enum { PLAIN, RESTART, SNAPSHOT, FULL_DISK };
+    enum { PLAIN, IN_LEVEL_0, IN_LAST_LEVEL, FULL_DISK };
     for (unsigned how = PLAIN; how <= FULL_DISK; how++) {
         struct db db = db_new();
         write_keys(&db, 0, 12000, 1, 1000);
-        db.reclaim.full = ENGINE_FULL_BEGIN;
+        db.reclaim.full = how == IN_LEVEL_0 ? ENGINE_FULL_NONE : ENGINE_FULL_BEGIN;
         run_seconds(&db, 10);
-        set_option(&db, "max_bytes_for_level_base",
-                   "4194304"); /* the tombstone must pass a level */
-        struct engine_snapshot *snapshot =
-            how == SNAPSHOT ? engine_rocks.snapshot(db.engine) : NULL;
-        struct engine_batch *batch = engine_rocks.batch_new(db.engine);
-        engine_rocks.del_range(batch, ENGINE_DEFAULT, BYTES("000000100"), BYTES("000011900"));
-        CHECK_EQ(engine_rocks.write(db.engine, batch, db.engine->last + 1, NULL), ERR_OK);
-        engine_rocks.batch_free(batch);
-        if (how == RESTART) {
-            flush(&db);
-            engine_rocks.close(db.engine);
-            db_open(&db);
-        } else if (how == SNAPSHOT) { /* the tombstone reaches the last level, and frees nothing */
-            db.reclaim.full = ENGINE_FULL_BEGIN;
-            run_seconds(&db, 20);
-            engine_rocks.snapshot_free(db.engine, snapshot);
-        } else if (how == FULL_DISK) {
-            free_bytes = 6 * MIB;
-            db.reclaim.disk_full = true;
-        }
-        /* RocksDB 9 may have compacted the range by itself after the flush. */
-        CHECK(how == RESTART || file_bytes(&db) > 10 * MIB);
-        run_seconds(&db, 20);
+        struct engine_snapshot *snapshot = engine_rocks.snapshot(db.engine);
+        range_tombstone_write(db.engine, ENGINE_DEFAULT, BYTES("000000100"), BYTES("000011900"));
+        if (how == IN_LAST_LEVEL) /* where it frees nothing, because of the snapshot */
+            run_seconds(&db, 10);
+        CHECK(file_bytes(&db) > 10 * MIB);
+        engine_rocks.snapshot_free(db.engine, snapshot);
+        free_bytes = how == FULL_DISK ? 6 * MIB : free_bytes;
+        engine_rocks.close(db.engine);
+        db_open(&db);
+        db.reclaim.disk_full = how == FULL_DISK;
+        if (how == PLAIN) /* the tombstone must pass a level */
+            set_option(&db, "max_bytes_for_level_base", "4194304");
+        run_seconds(&db, 10);
         CHECK(file_bytes(&db) > 200 * 1000 && file_bytes(&db) < MIB);
-        CHECK_EQ(db.engine->space.ranges_waited, 0);
+        CHECK_EQ(db.engine->tombstone_levels[ENGINE_DEFAULT], 0);
         db_free(&db);
     }
-}
-
-/* RocksDB's estimate for an empty range may include the row before it. */
-TEST(a_freed_range_after_a_large_row_causes_no_more_compactions)
-{
-    struct db db = db_new();
-    write_keys(&db, 0, 100, 10, LARGE);
-    flush(&db);
-    struct engine_batch *batch = engine_rocks.batch_new(db.engine);
-    engine_rocks.del_range(batch, ENGINE_DEFAULT, BYTES("000000001"), BYTES("000000090"));
-    CHECK_EQ(engine_rocks.write(db.engine, batch, db.engine->last + 1, NULL), ERR_OK);
-    engine_rocks.batch_free(batch);
-    run_seconds(&db, 20);
-    CHECK(file_bytes(&db) < 3 * LARGE);
-    CHECK_EQ(db.engine->space.ranges_waited, 0);
-    db_free(&db);
 }
 
 TEST(a_snapshot_delays_the_space_until_it_is_freed)

@@ -304,20 +304,3 @@ uint64_t mem_rows_bytes(const struct mem_rows *rows)
 {
     return rows->bytes;
 }
-
-err_t mem_rows_delete_range(struct mem_rows *rows, enum engine_family family, struct bytes start,
-                            struct bytes end, uint64_t n)
-{
-    struct buf at = { 0 }; /* a copy, because a change makes `key` invalid */
-    struct bytes key, value;
-    err_t rc = buf_append(&at, start);
-    while (rc == ERR_OK &&
-           mem_rows_seek(rows, family, buf_bytes(&at), /* exclusive */ false, n, &key, &value) &&
-           bytes_compare(key, end) < 0) {
-        buf_clear(&at);
-        must_append(&at, key);
-        rc = mem_rows_set(rows, family, buf_bytes(&at), NULL, n);
-    }
-    buf_free(&at);
-    return rc;
-}

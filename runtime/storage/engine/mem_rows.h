@@ -18,9 +18,6 @@ void mem_rows_free(struct mem_rows *rows);
  * ERR_NOMEM. */
 MUST_USE err_t mem_rows_set(struct mem_rows *rows, enum engine_family family, struct bytes key,
                             const struct bytes *value, uint64_t n);
-/* Writes a tombstone for each key in [start, end). */
-MUST_USE err_t mem_rows_delete_range(struct mem_rows *rows, enum engine_family family,
-                                     struct bytes start, struct bytes end, uint64_t n);
 /* Finds the value that a reader at batch `as_of` sees. The rows simulate a cache: with `cached_only`, a key that
  * is not cached gives MEM_ROWS_COLD. mem_rows_clear_cache() empties the cache. mem_rows_set(), or a read without
  * `cached_only`, caches the key again. */
