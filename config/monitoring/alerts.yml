@@ -82,7 +82,7 @@ groups:
         expr: increase(flotilla_replicas_differing_total[1d]) > 0
         labels: { severity: critical }
         annotations:
-          summary: "Replicas hold other data than their leader on {{ $labels.instance }}."
+          summary: "{{ $labels.instance }} has found replicas that hold different data."
           help: "flotilla region check names the regions (docs/reference/troubleshooting.md, replicas that differ)."
       - alert: FlotillaPolicyFails
         expr: increase(flotilla_policy_plans_failed_total[10m]) > 0 or increase(flotilla_script_budget_breaches_total[10m]) > 0

@@ -20,10 +20,9 @@ struct region_apply_task {
     struct raft_msg done; /* the response for all entries of the region_apply_add() call */
     /* True for the last task of a region_apply_add() call, whose entries may be cut into several tasks. */
     bool is_last;
-    bool admin;      /* the task is one administrative entry (admin.h) */
-    bool ends_batch; /* no later entry of the region may be in the same batch */
-    uint64_t bytes;  /* of its entries, once it is in the store's queue */
-    uint32_t slot;   /* the task's first entry has this position in the batch */
+    bool admin;     /* the task is one administrative entry (admin.h) */
+    uint64_t bytes; /* of its entries, once it is in the store's queue */
+    uint32_t slot;  /* the task's first entry has this position in the batch */
 };
 
 /* The applier's state of one region. */

@@ -92,9 +92,7 @@ TEST(compare_leaves_out_a_region_that_is_being_merged)
         struct region_store *rs = leader_of(c, 20)->regions;
         rs->config.limits.compare_s = 0;
         for (int i = 0; i < 5000 && region_find(rs, 20) != NULL; i++) {
-            if (rs->comparison.region != 20 || rs->comparison.ours == 0)
-                /* so that the next tick begins another comparison */
-                rs->comparison = (struct region_comparison){ 0 };
+            rs->comparison.due_ns = 0; /* so that the next tick begins another comparison */
             region_compare_tick(rs);
             run_for(c, MS);
         }

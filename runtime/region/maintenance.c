@@ -96,6 +96,7 @@ static void maintenance_done(struct env_job *job)
     region_fetch_tick(rs);
     region_install_tick(rs);
     region_remove_tick(rs);
+    region_confirm_tick(rs);
     region_compare_tick(rs);
     region_load_tick(rs);
     region_kept_sizes_tick(rs);

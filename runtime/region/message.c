@@ -28,6 +28,9 @@ static const uint8_t type_of_wire[] = {
     [15] = RAFT_MSG_SLEEP,       [16] = REGION_MSG_FETCH,
     [17] = REGION_MSG_PART,      [18] = REGION_MSG_REMOVED,
     [19] = REGION_MSG_MEMBER,    [20] = REGION_MSG_SIZE,
+    [21] = REGION_MSG_KEEP,      [22] = REGION_MSG_ASK,
+    [23] = REGION_MSG_SUM,       [24] = REGION_MSG_OUTVOTED,
+    [25] = REGION_MSG_RELEASE,
 };
 enum { TYPES = sizeof type_of_wire / sizeof *type_of_wire };
 

@@ -42,15 +42,22 @@ enum region_message_type {
     REGION_MSG_REMOVED,
     /* asks whether peer `from` is still a member. The receiver wakes its own replica, and responds only if `from` is no
      * member. If raft.index is set, the message also serves to compare replicas: it requests a digest of the rows, or
-     * contains one (compare.h) */
+     * contains one (kept_rows.h) */
     REGION_MSG_MEMBER,
     /* from a leader: `part.rows` has the region's size (size_record.h). Needs cluster version 5 */
     REGION_MSG_SIZE,
+    /* These confirm the rows as of raft.index (confirm.h), with the confirmation's id in `part.snapshot_id`. They need
+     * cluster version 6. */
+    REGION_MSG_KEEP,
+    REGION_MSG_ASK,
+    REGION_MSG_SUM,
+    REGION_MSG_OUTVOTED,
+    REGION_MSG_RELEASE,
 };
 
 /* A part of a snapshot. */
 struct region_part {
-    /* a random number, chosen by the store that offers the snapshot. In REGION_MSG_MEMBER: a digest (compare.h) */
+    /* a random number, chosen by the store that offers the snapshot. In REGION_MSG_MEMBER: a digest */
     uint64_t snapshot_id;
     uint64_t number;   /* from 0 */
     bool last;         /* no part follows */

@@ -22,7 +22,9 @@ static const uint8_t sent_types[] = {
     RAFT_MSG_HEARTBEAT_RESP, RAFT_MSG_TRANSFER,  RAFT_MSG_TIMEOUT_NOW,
     RAFT_MSG_READ,           RAFT_MSG_READ_RESP, RAFT_MSG_SLEEP,
     REGION_MSG_FETCH,        REGION_MSG_PART,    REGION_MSG_REMOVED,
-    REGION_MSG_MEMBER,       REGION_MSG_SIZE
+    REGION_MSG_MEMBER,       REGION_MSG_SIZE,    REGION_MSG_KEEP,
+    REGION_MSG_ASK,          REGION_MSG_SUM,     REGION_MSG_OUTVOTED,
+    REGION_MSG_RELEASE
 };
 enum { TYPES = sizeof sent_types };
 enum { BATCH_MESSAGE = 4 }; /* field number in RaftBatch */
@@ -522,7 +524,7 @@ TEST(batch_refuses_invalid_messages)
     } rows[] = {
         { 9, "", ERR_OK },
         { 0, "", ERR_CORRUPTION },                          /* no type */
-        { 21, "", ERR_CORRUPTION },                         /* an unknown type */
+        { 26, "", ERR_CORRUPTION },                         /* an unknown type */
         { 17, "b2010141", ERR_OK },                         /* a part may have rows */
         { 16, "b2010141", ERR_CORRUPTION },                 /* a fetch must not have rows */
         { 17, "a00180808080808080808001", ERR_CORRUPTION }, /* part 2^63 */

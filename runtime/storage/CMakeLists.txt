@@ -1,10 +1,10 @@
 # The engine interface with its two engines, and the store that uses it: write-ahead log, layout, commands.
 add_layer(storage USES base eventual txn backup env fields proto raft mvcc
   LINKS PkgConfig::rocksdb
-  FACE apps.h ident.h start_history.h engine/engine.h engine/engine_mem.h command.h store.h log.h state.h rows.h data_files.h size.h backup.h history.h
+  FACE apps.h checksum.h ident.h start_history.h engine/engine.h engine/engine_mem.h command.h store.h log.h state.h rows.h data_files.h size.h backup.h history.h
   SOURCES engine/engine.c engine/engine_front.c engine/engine_mem.c engine/engine_rocks.c engine/engine_rocks_files.c engine/engine_rocks_scan.c engine/engine_rocks_options.c engine/engine_rocks_pace.c engine/engine_rocks_space.c engine/garbage.c engine/hidden.c engine/row_cache.c engine/mem_rows.c
           wal/wal_format.c wal/wal_batch.c wal/wal_segment.c wal/wal_read.c wal/wal_replay.c wal/wal.c start_history.c wal/watermark.c ident.c
-          layout.c command.c command_txn.c session.c sessions.c results.c namespaces.c system.c progress.c apply.c apply_steps.c apply_clear.c apps.c wal/wal_index.c unapplied.c
+          checksum.c layout.c command.c command_txn.c session.c sessions.c results.c namespaces.c system.c progress.c apply.c apply_steps.c apply_clear.c apps.c wal/wal_index.c unapplied.c
           store.c store_init.c store_recover.c store_records.c store_entries.c store_maintain.c store_relocate.c store_apply.c
           store_write.c store_read.c store_skip.c stretches.c store_digest.c store_measure.c store_space.c store_erase.c range.c chunk.c rows.c data_files.c size.c backup.c history.c
   TEST_USES sim_world uv

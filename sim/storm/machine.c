@@ -11,6 +11,7 @@
 #include "base/logger.h"
 #include "base/must.h"
 #include "node/bare.h"
+#include "region/confirm.h"
 #include "region/meta.h"
 #include "sim_world/disk.h"
 
@@ -156,6 +157,7 @@ static bool open_store(struct storm_machine *m)
     if (rc == ERR_OK) {
         set_others(m);
         region_store_keep_sizes(m->regions, true);
+        region_store_confirm(m->regions, !s->draw.is_version_5);
     }
     if (rc == ERR_OK && s->has_nodes)
         storm_node_open(m);
@@ -255,9 +257,10 @@ static void collect_stats(struct storm_machine *m)
         storm_fail(m->storm, "store %u: log entries have changed keys of another region",
                    (unsigned)m->id);
     check_missing_regions(m);
-    if (stats->differing > 0)
+    if (stats->differing > 0 && !m->has_met_wrong_rows)
         storm_fail(m->storm, "store %u: replicas of a region differed when they were compared",
                    (unsigned)m->id);
+    m->has_met_wrong_rows = false;
     struct storm_counts *c = &m->storm->result->counts;
     c->splits += stats->splits;
     c->merges += stats->merges;

@@ -166,6 +166,7 @@ static void end_long(struct storm *s)
         undo_last_snapshot(s);
     storm_scene_restart_one(s);
     storm_check_settles(s, "after a restart of one store");
+    storm_scene_copy_wrong_row(s);
     restart_all(s);
     check_everything(s, "after a restart of all stores");
 }

@@ -56,6 +56,7 @@ struct storm_counts { /* only uint64_t fields, because seeds.c adds them up as a
     uint64_t cut_histories; /* how many times a full disk may have cost a key its past (copies.c) */
     uint64_t losses;        /* stores that were lost and replaced (lose.c) */
     uint64_t unfit_stores;  /* stores that were unfit to lead for long (unfit.c) */
+    uint64_t wrong_rows;    /* copies while a replica had a wrong row (scene_confirm.c) */
     uint64_t time_skips;    /* how many times all clocks were set ahead (clock.c) */
     /* damage.c: snapshot files that were damaged; starts after which such files could not be opened for a while */
     uint64_t damaged_snapshots, delayed_snapshots;

@@ -83,6 +83,7 @@ struct storm_draw {
     bool unaided;
     /* members fall behind by more than a log segment, and get the entries in large appends */
     bool backlogs;
+    bool is_version_5; /* of the cluster: replicas do not confirm each other's rows */
     /* id of the only store whose snapshot files are damaged; 0: the run has no faults of damage.c */
     uint64_t damaged_store;
     uint32_t damage_ppm; /* probability that a start of that store finds a snapshot file damaged */
@@ -188,6 +189,7 @@ struct storm_machine {
      * that a merge needs. `missing_excused`: how many merges of the running store were excused for that. */
     bool may_lack_regions;
     uint64_t missing_excused;
+    bool has_met_wrong_rows; /* its store was running during storm_scene_copy_wrong_row() */
     /* what damage.c knows of its snapshot files */
     struct {
         bool exist;   /* the last start has found some, or could not tell */
@@ -662,6 +664,11 @@ void storm_scene_leave_after_split(struct storm *s, const struct storm_leader *l
 void storm_scene_add_two_learners(struct storm *s, const struct storm_leader *l);
 /* Gives a member a shortage until its log can take no more entries. Then mostly stops it cleanly. */
 void storm_scene_fill_disk(struct storm *s, const struct storm_leader *l);
+
+/* ---- scene_confirm.c ---- */
+
+/* One replica of a settled region silently has a wrong row, and the region is copied. Restart all stores afterwards. */
+void storm_scene_copy_wrong_row(struct storm *s);
 
 /* ---- fault.c ---- */
 

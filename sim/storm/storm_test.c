@@ -98,6 +98,14 @@ TEST(storm_damages_and_delays_snapshot_files)
     CHECK(counts.damaged_snapshots > 0 && counts.delayed_snapshots > 0);
 }
 
+TEST(storm_copies_a_region_while_a_replica_has_a_wrong_row)
+{
+    uint64_t copies = 0;
+    for (uint64_t seed = 1; seed < 20 && copies == 0; seed++)
+        copies = result_of(seed, /* traced */ false).counts.wrong_rows;
+    CHECK_EQ(copies, 1);
+}
+
 /* In this run a store declines to lead a fenced region, so another voter must remove the fence (unfit.c). */
 TEST(storm_with_an_unfit_store_is_served_by_the_others)
 {

@@ -15,6 +15,7 @@
 #include "node_int.h"
 #include "run_operators.h"
 #include "pd/version.h"
+#include "region/confirm.h"
 #include "reports.h"
 #include "round_trips.h"
 #include "store_check.h"
@@ -438,6 +439,7 @@ static void use_version(struct node_pd_client *a)
     region_store_mark_requests(a->node->regions, version >= PD_VERSION_REQUESTS);
     region_store_keep_sizes(a->node->regions, version >= PD_VERSION_SIZES);
     region_store_bind_stamps(a->node->regions, version >= PD_VERSION_SAFE_STAMPS);
+    region_store_confirm(a->node->regions, version >= PD_VERSION_DAMAGE);
 }
 
 /* The PD leader has accepted the heartbeat: applies the metadata in its response, and runs the operators. */

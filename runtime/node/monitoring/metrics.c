@@ -182,7 +182,15 @@ static void add_regions(const struct node *n, const struct metrics_sink *s)
     counter(s, "flotilla_regions_compared_total", "regions whose replicas were compared",
             v->compared);
     counter(s, "flotilla_replicas_differing_total",
-            "replicas that held other data than their leader: must stay 0", v->differing);
+            "replicas that were found to have other data than the rest: must stay 0", v->differing);
+    counter(s, "flotilla_replicas_outvoted_total",
+            "replicas on this store that had other data than a majority", v->outvoted);
+    gauge(s, "flotilla_oldest_comparison_seconds",
+          "age of the oldest comparison of replicas, among the regions that this node leads",
+          (double)v->oldest_comparison_s);
+    counter(s, "flotilla_snapshots_unconfirmed_total",
+            "copies of regions that were sent without a second replica's confirmation",
+            v->snapshots_unconfirmed);
     counter(s, "flotilla_stray_keys_total",
             "keys written by a region that does not own them: must stay 0", v->misplaced_keys);
     counter(s, "flotilla_elections_total", "elections won", v->elections);

@@ -33,9 +33,6 @@ enum {
     RETRIES_MAX = 4, /* repeated requests for one part before the fetch is given up */
     /* After so many election timeouts without progress, this store no longer asks the leader to keep the snapshot. */
     STUCK_ELECTIONS = 600,
-    /* A part number that no snapshot reaches. A FETCH with this number requests no part: it only asks the leader to
-     * keep the snapshot. */
-    NO_PART = INT32_MAX,
     FAR_MS = 10, /* a leader with a shorter round trip sends its snapshot itself */
 };
 
@@ -267,7 +264,7 @@ static void keep_alive_at(struct region_store *rs, const struct region_snapshot_
 {
     struct region_message m = {
         .region_id = o->meta.id,
-        .part = { .snapshot_id = source.snapshot_id, .number = NO_PART },
+        .part = { .snapshot_id = source.snapshot_id, .number = REGION_NO_PART },
         .raft = { .type = REGION_MSG_FETCH, .from = o->peer, .to = source.peer },
     };
     region_send_to(rs, source.store, &m);
@@ -454,6 +451,8 @@ void region_fetch_part(struct region_store *rs, uint64_t store, const struct reg
         f->source.has_failed = has_other_source(f);
     if (m->raft.reject || store != f->source.store || f->source.asked_until != 0)
         return;
+    if (m->part.number == REGION_NO_PART) /* the next part waits for its confirmation */
+        f->retries = 0;
     struct arrival *a = &f->arrivals[m->part.number % (REGION_PARTS_AHEAD + 1)];
     if (m->part.number < f->parts + f->busy || m->part.number > f->parts + REGION_PARTS_AHEAD ||
         a->is_here)

@@ -9,6 +9,10 @@
  * A FETCH names the part that the receiver needs next, and allows some more. These follow as fast as the link has room
  * (flow.h), so no part waits for a round trip. A repeated FETCH makes the sender go back to its part.
  *
+ * A second replica confirms the rows (confirm.h). So the snapshot first waits for the last entry of the log, which no
+ * follower has passed. The part that completes the rows is withheld until the verdict. If the replicas differ and no
+ * majority confirms this store, the snapshot is given up: its receiver would otherwise side with this store for ever.
+ *
  * A follower sends a snapshot too, if a member asks for a stand-in for the one that the distant leader has offered.
  *
  * While a snapshot is being sent, the log keeps all entries after it: the receiver needs them next. */
@@ -25,6 +29,9 @@
 enum {
     SILENT_ELECTIONS = 5,  /* election timeouts without a FETCH after which the snapshot ends */
     REFUSED_ELECTIONS = 8, /* the longest wait after a refusal, in election timeouts */
+    /* After so many snapshots in a row whose index the other replicas have missed, the next one goes unconfirmed. */
+    MISSED_MAX = 5,
+    DISPUTED_MAX = 6, /* the wait after a snapshot with other rows doubles so many times */
 };
 
 struct region_snapshot {
@@ -35,7 +42,17 @@ struct region_snapshot {
     /* self: peer id of the replica on this store; peer: that of the receiver, RAFT_NONE: not offered yet */
     raft_id self, peer;
     struct raft_snap snap;
-    struct buf head; /* `snap_data` of the offer (encode_head()) */
+    /* The member for which the snapshot will be taken when snap.index is applied. RAFT_NONE: it was taken. */
+    raft_id planned_for;
+    raft_index applied;                       /* meanwhile: the region's applied index, */
+    uint64_t applied_at;                      /* and rs->ticks when that was first seen */
+    struct region_confirmation *confirmation; /* NULL: there is none */
+    /* of the parts read so far, and whether it is complete; written by the job */
+    struct storage_checksum sum;
+    bool is_summed;
+    bool is_withheld; /* the part that was read last waits for the verdict */
+    bool is_cleared;  /* no verdict is needed any more */
+    struct buf head;  /* `snap_data` of the offer (encode_head()) */
     struct storage_export *rows;
     /* The parts from `needed` to `parts`, each at its number modulo the size. */
     struct part {
@@ -63,6 +80,7 @@ struct region_snapshot {
 static void snapshot_free(struct region_snapshot *s)
 {
     list_remove(&s->node);
+    region_confirm_end(s->confirmation);
     storage_export_close(s->rows);
     buf_free(&s->head);
     for (unsigned i = 0; i <= REGION_PARTS_AHEAD; i++)
@@ -74,6 +92,8 @@ static void snapshot_free(struct region_snapshot *s)
 static void snapshot_end(struct region_snapshot *s)
 {
     s->ended = true;
+    region_confirm_end(s->confirmation);
+    s->confirmation = NULL;
     if (!s->reading)
         snapshot_free(s);
 }
@@ -82,7 +102,17 @@ static struct region_snapshot *find_snapshot(struct region_store *rs, uint64_t r
 {
     list_for_each(node, &rs->snapshots.outgoing) {
         struct region_snapshot *s = container_of(node, struct region_snapshot, node);
-        if (!s->ended && s->region_id == region && s->peer == peer)
+        if (!s->ended && s->region_id == region && s->peer == peer && s->planned_for == RAFT_NONE)
+            return s;
+    }
+    return NULL;
+}
+
+static struct region_snapshot *find_planned(struct region_store *rs, uint64_t region, raft_id peer)
+{
+    list_for_each(node, &rs->snapshots.outgoing) {
+        struct region_snapshot *s = container_of(node, struct region_snapshot, node);
+        if (s->region_id == region && s->planned_for == peer)
             return s;
     }
     return NULL;
@@ -102,42 +132,96 @@ static bool may_send_to(const struct region_store *rs, uint64_t store)
 }
 
 /* Encodes what the receiver needs besides Raft's data: snapshot id, newest stamp, meta. */
-static err_t encode_head(struct region *r, struct region_snapshot *s)
+static err_t encode_head(struct region *r, struct region_snapshot *s, uint64_t hlc)
 {
     uint8_t head[REGION_SNAPSHOT_HEAD];
     store_u64(head, s->id);
-    store_u64(head + 8, r->applied_hlc);
+    store_u64(head + 8, hlc);
     err_t rc = buf_append(&s->head, bytes_from(head, sizeof head));
     return rc == ERR_OK ? region_meta_encode(&r->meta, &s->head) : rc;
 }
 
-/* Takes a snapshot of the region's rows at the applied index. NULL: that has failed, and was logged. */
-static struct region_snapshot *snapshot_new(struct region *r)
+/* Returns a snapshot for a member on `store`, which has no rows yet. */
+static struct region_snapshot *snapshot_new(struct region *r, uint64_t store, raft_index index)
 {
     struct region_store *rs = r->rs;
     struct region_snapshot *s = must_calloc(1, sizeof *s);
     list_init(&s->node);
+    list_push_back(&rs->snapshots.outgoing, &s->node);
     s->rs = rs;
     s->id = env_random_u64(rs->env);
     s->region_id = r->meta.id;
-    s->version = r->meta.version;
+    s->store = store;
     s->self = r->peer;
-    s->snap = (struct raft_snap){ .index = r->applied, .conf = r->meta.conf };
-    s->last_fetch_at = rs->ticks;
+    s->snap.index = index;
+    s->applied = r->applied;
+    s->last_fetch_at = s->applied_at = rs->ticks;
+    return s;
+}
+
+/* Gives the snapshot the region's meta and, unless it has some, the rows at the applied index. `hlc`: their newest
+ * stamp. Returns false if that has failed: then it was logged, and the snapshot is freed. */
+static bool snapshot_take(struct region_snapshot *s, struct region *r, uint64_t hlc)
+{
+    struct region_store *rs = r->rs;
     struct storage_range range = region_meta_keys(&r->meta);
     struct err e = { 0 };
-    err_t rc = encode_head(r, s);
-    if (rc == ERR_OK && !raft_term_of(r->raft, r->applied, &s->snap.term))
+    assert(s->rows != NULL || s->snap.index == r->applied);
+    s->planned_for = RAFT_NONE;
+    s->version = r->meta.version;
+    s->snap.conf = r->meta.conf;
+    err_t rc = encode_head(r, s, hlc);
+    if (rc == ERR_OK && !raft_term_of(r->raft, s->snap.index, &s->snap.term))
         rc = ERR_NOT_FOUND;
-    if (rc == ERR_OK)
+    if (rc == ERR_OK && s->rows == NULL)
         rc = storage_export_open(rs->store, &range, &s->rows, &e);
     if (rc == ERR_OK)
-        return s;
+        return true;
     logger_warn(rs->log, "could not take a snapshot for a member that is behind: trying again",
                 logger_u64("region", r->meta.id), logger_text("error", err_name(rc)),
                 logger_err(&e));
     snapshot_free(s);
-    return NULL;
+    return false;
+}
+
+static void handle_verdict(void *user);
+
+/* Lets the other replicas confirm the snapshot for `to`. They keep their rows under the id of the leader's snapshot. */
+static void begin_confirmation(struct region_snapshot *s, struct region *r, raft_id to)
+{
+    bool has_other_owner = s->stands_in_for != 0;
+    s->confirmation = region_confirm_begin(
+        r, &(struct region_confirm_order){ .id = has_other_owner ? s->stands_in_for : s->id,
+                                           .index = s->snap.index,
+                                           .without = to,
+                                           .has_other_owner = has_other_owner,
+                                           .decided = handle_verdict,
+                                           .user = s });
+}
+
+/* Plans a snapshot for `to` at the applied index. If `may_wait` and another replica can confirm it: at the last one. */
+static struct region_snapshot *snapshot_plan(struct region *r, raft_id to, bool may_wait)
+{
+    bool is_confirmed = region_confirm_is_possible(r, to);
+    struct region_snapshot *s =
+        snapshot_new(r, region_meta_store(&r->meta, to),
+                     is_confirmed && may_wait ? raft_last(r->raft) : r->applied);
+    s->planned_for = to;
+    if (is_confirmed)
+        begin_confirmation(s, r, to);
+    return s;
+}
+
+/* Returns true if a planned snapshot should not wait for its index any longer. The entries before it may need the very
+ * member that waits for the snapshot. */
+static bool waits_in_vain(struct region_snapshot *s, const struct region *r)
+{
+    struct region_store *rs = s->rs;
+    s->last_fetch_at = rs->ticks;
+    if (s->applied != r->applied)
+        s->applied_at = rs->ticks;
+    s->applied = r->applied;
+    return rs->ticks - s->applied_at > 2 * rs->config.election_ticks;
 }
 
 /* Returns a member's bit in the mask refusals.by: bit i is for meta.conf.id[i]. 0: the peer is no member. */
@@ -155,41 +239,72 @@ static bool must_wait(const struct region *r, raft_id peer)
     return r->rs->ticks < r->refusals.until && (r->refusals.by & mask_of(r, peer)) != 0;
 }
 
+/* Takes a snapshot whose index is applied, with the rows that this replica has kept then. If the region has changed
+ * since, the snapshot ends instead. */
+static bool take_planned(struct region_snapshot *s, struct region *r, struct raft_snap *ret)
+{
+    uint64_t hlc;
+    s->rows = region_kept_rows_take(r, s->id, s->snap.index, &hlc);
+    if (s->rows == NULL) {
+        snapshot_end(s);
+        return false;
+    }
+    if (!snapshot_take(s, r, hlc))
+        return false;
+    *ret = s->snap;
+    return true;
+}
+
 bool region_snapshot_begin(struct region *r, raft_id to, struct raft_snap *ret)
 {
     struct region_store *rs = r->rs;
     uint64_t store = region_meta_store(&r->meta, to);
+    struct region_snapshot *s = find_planned(rs, r->meta.id, to);
     /* If one of these conditions is true, the next heartbeat tries again. find_snapshot() looks for a snapshot that has
      * no receiver yet: it was taken in this turn for another member, and is offered to that member at the end of the
      * turn. A region can have only one such snapshot. */
     if (must_wait(r, to) || find_snapshot(rs, r->meta.id, RAFT_NONE) != NULL || r->applied == 0 ||
-        !may_send_to(rs, store))
+        (s == NULL && !may_send_to(rs, store)))
         return false;
+    if (s != NULL && s->snap.index <= r->applied)
+        return take_planned(s, r, ret);
+    bool is_late = s != NULL && waits_in_vain(s, r);
     if (rs->applier.running) {
         /* The running job writes rows, so they do not match the applied index now. On a busy store, each heartbeat
          * could come at such a moment. So region_snapshot_retry() tries again when the job has ended. */
         rs->snapshots.next = (struct region_snapshot_target){ r->meta.id, to };
         return false;
     }
-    struct region_snapshot *s = snapshot_new(r);
-    if (s == NULL)
+    if (is_late)
+        snapshot_end(s);
+    if (s == NULL || is_late)
+        s = snapshot_plan(r, to, /* may_wait */ !is_late);
+    if (s->snap.index != r->applied || !snapshot_take(s, r, r->applied_hlc))
         return false;
-    s->store = store;
-    list_push_back(&rs->snapshots.outgoing, &s->node);
     *ret = s->snap;
     return true;
 }
 
-void region_snapshot_retry(struct region_store *rs)
+static void begin_again(struct region *r, raft_id peer)
 {
-    struct region *r = region_find(rs, rs->snapshots.next.region);
-    raft_id peer = rs->snapshots.next.peer;
-    rs->snapshots.next = (struct region_snapshot_target){ 0 };
-    if (r == NULL || rs->closing || rs->stats.store_failed)
+    if (r == NULL || r->rs->closing || r->rs->stats.store_failed)
         return;
     region_update_time(r);
     raft_send_snapshot(r->raft, peer);
     region_schedule(r);
+}
+
+void region_snapshot_retry(struct region_store *rs)
+{
+    struct region_snapshot_target next = rs->snapshots.next;
+    rs->snapshots.next = (struct region_snapshot_target){ 0 };
+    list_for_each_safe(node, &rs->snapshots.outgoing) {
+        const struct region_snapshot *s = container_of(node, struct region_snapshot, node);
+        struct region *r = s->planned_for != RAFT_NONE ? region_find(rs, s->region_id) : NULL;
+        if (r != NULL && r->applied >= s->snap.index)
+            begin_again(r, s->planned_for);
+    }
+    begin_again(region_find(rs, next.region), next.peer);
 }
 
 struct bytes region_snapshot_assign(struct region *r, const struct raft_msg *m, uint64_t store)
@@ -233,6 +348,17 @@ static void send_next_part(struct region_snapshot *s)
     s->next++;
 }
 
+/* Tells the receiver that the next part is withheld, or with `has_ended` that it will never come. */
+static void send_no_part(const struct region_snapshot *s, bool has_ended)
+{
+    struct region_message m = {
+        .region_id = s->region_id,
+        .part = { .snapshot_id = s->id, .number = REGION_NO_PART },
+        .raft = { .type = REGION_MSG_PART, .from = s->self, .to = s->peer, .reject = has_ended },
+    };
+    region_send_to(s->rs, s->store, &m);
+}
+
 /* Responds to a FETCH for a snapshot that this store does not have. */
 static void refuse_fetch(struct region_store *rs, uint64_t store,
                          const struct region_message *request)
@@ -251,8 +377,10 @@ static void refuse_fetch(struct region_store *rs, uint64_t store,
 static void read_run(struct env_job *job)
 {
     struct region_snapshot *s = container_of(job, struct region_snapshot, job);
-    s->rc = storage_export_next(s->rows, s->rs->config.limits.part_bytes,
-                                &part_of(s, s->parts)->rows, &s->read_last, &s->error);
+    struct buf *rows = &part_of(s, s->parts)->rows;
+    s->rc = storage_export_next(s->rows, s->rs->config.limits.part_bytes, rows, &s->read_last,
+                                &s->error);
+    s->is_summed = storage_checksum_add_chunk(&s->sum, buf_bytes(rows)) || s->read_last;
 }
 
 /* Ends a snapshot that cannot be read, or that its receiver has refused or no longer fetches. This store offers
@@ -276,6 +404,7 @@ static void send_parts(struct region_snapshot *s)
     if (rs->closing)
         return; /* the BULK lane may be closed */
     while (!s->reading && s->next < s->allowed && !(s->last && s->next == s->parts) &&
+           !(s->is_withheld && s->next + 1 >= s->parts) &&
            region_flow_room(rs, region_link_of(rs, s->store), s->region_id) > 0) {
         if (s->next < s->parts) {
             send_next_part(s);
@@ -310,7 +439,51 @@ static void request_parts(struct region_snapshot *s, uint64_t number, uint64_t a
     if (is_lost || s->next < number)
         s->next = number;
     s->allowed = number + 1 + (ahead < REGION_PARTS_AHEAD ? ahead : REGION_PARTS_AHEAD);
+    if (s->confirmation != NULL)
+        region_confirm_ask(s->confirmation);
     send_parts(s);
+}
+
+/* Lets the snapshot be completed. */
+static void clear(struct region_snapshot *s, bool is_confirmed)
+{
+    s->is_cleared = true;
+    s->is_withheld = false;
+    if (is_confirmed)
+        return;
+    s->rs->stats.snapshots_unconfirmed++;
+    logger_info(s->rs->log, "a snapshot is unconfirmed: no second replica is at hand",
+                logger_u64("region", s->region_id), logger_u64("store", s->store));
+}
+
+static void handle_verdict(void *user)
+{
+    struct region_snapshot *s = user;
+    struct region *r = region_find(s->rs, s->region_id);
+    struct region_compare_state *failures = &r->compare;
+    enum region_verdict verdict = region_confirm_verdict(s->confirmation);
+    bool lacks_second = verdict == REGION_UNCONFIRMED ||
+                        (verdict == REGION_MISSED && failures->missed >= MISSED_MAX);
+    /* a stand-in that is not confirmed leaves the decision to the leader */
+    if (verdict == REGION_CONFIRMED || (lacks_second && s->stands_in_for == 0)) {
+        failures->missed = failures->disputed = 0;
+        clear(s, verdict == REGION_CONFIRMED);
+        send_parts(s);
+        return;
+    }
+    if (s->stands_in_for == 0 && verdict == REGION_MISSED) {
+        failures->missed++;
+    } else if (s->stands_in_for == 0) {
+        logger_error(s->rs->log,
+                     "a snapshot is given up, because no other replica has the same rows",
+                     logger_u64("region", s->region_id), logger_u64("store", s->store));
+        failures->disputed += failures->disputed < DISPUTED_MAX;
+        r->refusals.by |= mask_of(r, s->peer);
+        r->refusals.until =
+            s->rs->ticks + ((uint64_t)s->rs->config.election_ticks << failures->disputed);
+    }
+    send_no_part(s, /* has_ended */ true);
+    give_up(s);
 }
 
 /* Called when the rows of a part were read, or a read has failed. */
@@ -327,7 +500,13 @@ static void read_done(struct env_job *job)
     } else {
         s->parts++;
         s->last = s->read_last;
-        send_next_part(s); /* it had room before the read */
+        if (s->is_summed && !s->is_cleared && s->confirmation == NULL)
+            clear(s, /* is_confirmed */ false);
+        s->is_withheld = s->is_summed && !s->is_cleared;
+        if (s->is_withheld)
+            region_confirm_set_own(s->confirmation, s->sum);
+        else
+            send_next_part(s); /* it had room before the read */
         send_parts(s);
     }
 }
@@ -350,8 +529,9 @@ static void wait_after_refusal(struct region *r, raft_id peer)
     refusals->until = r->rs->ticks + wait;
 }
 
-/* Offers a stand-in, if this replica follows the same leader in the same epoch, and has applied all that the leader's
- * snapshot has. Otherwise the member gets no response, and asks again. */
+/* Offers a stand-in, if this replica follows the same leader in the same epoch, and has kept its rows as of the
+ * leader's snapshot; before cluster version 6 later rows will do. Otherwise the member gets no response, and asks
+ * again. */
 static void offer_stand_in(struct region_store *rs, uint64_t store, const struct region_message *m)
 {
     struct region *r = region_find(rs, m->region_id);
@@ -365,12 +545,23 @@ static void offer_stand_in(struct region_store *rs, uint64_t store, const struct
         return; /* the offer is on its way */
     if (s != NULL)
         snapshot_end(s);
-    if (!may_send_to(rs, store) || (s = snapshot_new(r)) == NULL)
+    /* a deposed leader may still have the snapshot with that id */
+    if (!may_send_to(rs, store) ||
+        map_get_u64(&rs->confirmations.asking, m->part.snapshot_id) != NULL)
         return;
+    uint64_t hlc = r->applied_hlc;
+    struct storage_export *kept =
+        region_kept_rows_take(r, m->part.snapshot_id, m->raft.index, &hlc);
+    if (kept == NULL && rs->confirmations.are_allowed)
+        return;
+    s = snapshot_new(r, store, kept != NULL ? m->raft.index : r->applied);
+    s->rows = kept;
     s->peer = m->raft.from;
-    s->store = store;
     s->stands_in_for = m->part.snapshot_id;
-    list_push_back(&rs->snapshots.outgoing, &s->node);
+    if (!snapshot_take(s, r, hlc))
+        return;
+    if (kept != NULL)
+        begin_confirmation(s, r, s->peer);
     logger_info(rs->log, "sending a snapshot of a region in place of its distant leader",
                 logger_u64("region", r->meta.id), logger_u64("store", store),
                 logger_u64("index", s->snap.index));
@@ -467,6 +658,8 @@ void region_snapshot_tick(struct region_store *rs)
         struct region_snapshot *s = container_of(node, struct region_snapshot, node);
         if (!s->ended && !s->reading && rs->ticks - s->last_fetch_at > silent_ticks_max)
             give_up(s);
+        else if (!s->ended && s->is_withheld && s->needed + 1 == s->parts)
+            send_no_part(s, /* has_ended */ false);
     }
 }
 

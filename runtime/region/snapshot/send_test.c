@@ -175,8 +175,9 @@ TEST(snapshot_for_a_store_whose_disk_hangs_holds_the_log_for_a_limited_time)
     cluster_free(c);
 }
 
-/* The leader applies writes all the time, because its disk is slow. A new member must get a snapshot all the same. */
-TEST(snapshot_is_sent_by_a_leader_that_always_applies_writes)
+/* The leader applies writes all the time, because its disk is slow. A new member must get a snapshot all the same: at
+ * once, or, if it is to be confirmed, after the entries that the followers have applied by then. */
+static void send_while_applying(bool confirms)
 {
     enum { WRITES = 60 };
     struct cluster *c = cluster_of(817, /* stores */ 4, /* behind_max */ 20);
@@ -186,9 +187,14 @@ TEST(snapshot_is_sent_by_a_leader_that_always_applies_writes)
     /* the leader applies one entry a second, so the writes keep it busy for a minute */
     m->regions->config.limits.apply_turn_bytes = 1;
     sim_world_set_lane_time(m->world, ENV_LANE_APPLY, SECOND, SECOND);
+    region_store_confirm(m->regions, confirms);
     machine(c, 4)->isolated = true;
     change_one(c, 1, RAFT_CC_LEARNER, /* peer */ 100, /* store */ 4);
     for (unsigned i = 0; i < WRITES; i++) {
+        if (confirms && i == 10) {
+            machine(c, 4)->isolated = false;
+            run_for(c, 6 * SECOND);
+        }
         /* too much to be applied on the loop thread */
         big_start(m, &puts[i], &bodies[i], 100 << 10);
         run_for(c, 10 * MS);
@@ -202,7 +208,14 @@ TEST(snapshot_is_sent_by_a_leader_that_always_applies_writes)
         buf_free(&bodies[i]);
     }
     settle(c, 1, STORES_1_TO_4);
+    CHECK_EQ(region_stats(m->regions)->snapshots_unconfirmed, !confirms);
     cluster_free(c);
+}
+
+TEST(snapshot_is_sent_by_a_leader_that_always_applies_writes)
+{
+    send_while_applying(/* confirms */ false);
+    send_while_applying(/* confirms */ true);
 }
 
 /* The disk of store 4 hangs after `hang_after_ns`, while it gets replicas of many regions from one leader. Store 5 must
@@ -345,6 +358,8 @@ TEST(snapshot_gets_no_rows_of_a_later_stand_in)
     struct machine *receiver = machine(c, 4);
     struct region_message m;
     struct put first;
+    for (unsigned i = 0; i < c->count; i++) /* since version 6 a stand-in has no later rows */
+        region_store_confirm(c->machines[i].regions, false);
     c->in_order = true;
     receiver->isolated = true;
     CHECK_EQ(cas_now(c, leader(c), "z", /* from */ 0, /* seq */ 1, &first), ERR_OK);

@@ -27,6 +27,8 @@ struct region_snapshots {
 /* The most parts that a receiver allows after the one that it needs next (raft.hint of REGION_MSG_FETCH). Releases up
  * to 0.4 allow none, and send none. */
 enum { REGION_PARTS_AHEAD = 16 };
+/* A part number that no snapshot reaches. A FETCH or a PART with this number only keeps the snapshot alive. */
+enum { REGION_NO_PART = INT32_MAX };
 
 /* ---- On the leader ------------------------------------------------------------------------ */
 
@@ -35,7 +37,8 @@ enum { REGION_SNAPSHOT_HEAD = 16 };
 /* Takes a snapshot for the member `to`. `ret`: its index, term and configuration. Returns false if that is not possible
  * now; the next heartbeat tries again. */
 bool region_snapshot_begin(struct region *r, raft_id to, struct raft_snap *ret);
-/* Called when a batch was applied: sends the snapshot that region_snapshot_begin() could not take during the batch. */
+/* Called when a batch was applied: sends the snapshots that region_snapshot_begin() could not take during the batch,
+ * or has planned for an index that is applied now. */
 void region_snapshot_retry(struct region_store *rs);
 /* Called before the message `m` offers a snapshot to a member on `store`. From now on the snapshot belongs to this
  * member. Returns the message's `snap_data`, borrowed. Empty: the snapshot has ended, or belongs to another member. */

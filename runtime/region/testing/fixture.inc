@@ -6,6 +6,7 @@
  * The first MEMBERS machines begin with region 1. The others have no region at first. */
 #pragma once
 
+#include "region/confirm.h"
 #include "region/meta.h"
 #include "region/message.h"
 #include "region/region.h"
@@ -262,6 +263,7 @@ static inline err_t machine_open_regions(struct machine *m, struct err *e)
     }
     set_others(m);
     region_store_keep_sizes(m->regions, true);
+    region_store_confirm(m->regions, true);
     return ERR_OK;
 }
 

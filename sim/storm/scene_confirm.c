@@ -1,0 +1,111 @@
+/* A scene in which the leader or a follower silently has a wrong row, while the region gets a new replica. The row is
+ * the tombstone of a key that no client uses, so only the confirmation of the copy can notice it. */
+#include "scene_parts.h"
+
+#include "base/codec.h"
+#include "base/must.h"
+#include "storage/rows.h"
+
+struct wrong_row {
+    struct buf key;             /* followed by a zero byte */
+    struct storage_range range; /* has only that key */
+};
+
+static struct wrong_row wrong_row_in(const struct region_info *info)
+{
+    static const uint8_t zeros[6] = { 0 };
+    struct wrong_row w = { 0 };
+    must_append(&w.key, info->start);
+    must_append(&w.key, bytes_from(zeros, sizeof zeros));
+    w.range = (struct storage_range){ .start = bytes_from(w.key.data, w.key.len - 1),
+                                      .end = buf_bytes(&w.key) };
+    return w;
+}
+
+static void add_row(struct storm_machine *m, const struct wrong_row *w)
+{
+    /* as in storage/chunk.h and layout.h; the version is big-endian */
+    const uint8_t head[] = { ENGINE_META, (uint8_t)(1 + w->range.start.len), 8, 't' };
+    const uint8_t version[8] = { [7] = 1 };
+    struct buf chunk = { 0 };
+    must_append(&chunk, bytes_from(head, sizeof head));
+    must_append(&chunk, w->range.start);
+    must_append(&chunk, bytes_from(version, sizeof version));
+    must(storage_import(m->storage, &w->range, buf_bytes(&chunk), NULL));
+    buf_free(&chunk);
+}
+
+static bool note_key(void *found, struct bytes key, bool raw, bool versioned)
+{
+    (void)key, (void)raw, (void)versioned;
+    return *(bool *)found = true;
+}
+
+static bool has_row(struct storm_machine *m, const struct wrong_row *w)
+{
+    bool found = false;
+    must(storage_each_key(m->storage, &w->range, note_key, &found, NULL));
+    return found;
+}
+
+static uint64_t count_unconfirmed(const struct storm *s)
+{
+    uint64_t sum = 0;
+    for (unsigned i = 0; i < s->draw.stores; i++)
+        sum += region_stats(s->machines[i].regions)->snapshots_unconfirmed;
+    return sum;
+}
+
+/* Returns a store without a replica of the region, if that has three voters or more and all stores are up. */
+static struct storm_machine *choose_receiver(struct storm *s, const struct region_info *info)
+{
+    struct storm_machine *receiver = NULL;
+    for (unsigned i = 0; i < s->draw.stores; i++) {
+        if (!storm_machine_is_up(&s->machines[i]))
+            return NULL;
+        if ((storm_stores_of(info) >> s->machines[i].id & 1) == 0)
+            receiver = &s->machines[i];
+    }
+    return scene_count_voters(info) >= 3 && scene_learner_of(s, info) == NULL ? receiver : NULL;
+}
+
+void storm_scene_copy_wrong_row(struct storm *s)
+{
+    struct region_info info;
+    storm_leaders_find(s);
+    const struct storm_leader *l = &s->leaders[storm_random(s, 0, s->leader_count - 1)];
+    struct storm_machine *receiver = choose_receiver(s, &l->info), *wrong = l->machine;
+    if (receiver == NULL || s->draw.is_version_5)
+        return;
+    if (storm_chance(s, 40 * PERCENT))
+        wrong = scene_member_except(s, &l->info, l->machine, NULL);
+    const uint64_t region = l->info.id, unconfirmed = count_unconfirmed(s);
+    struct wrong_row w = wrong_row_in(&l->info);
+    storm_trace(s, "scene", "region %llu: s%u has a wrong row, and s%u gets a copy",
+                (unsigned long long)region, (unsigned)wrong->id, (unsigned)receiver->id);
+    for (unsigned i = 0; i < s->draw.stores; i++)
+        s->machines[i].has_met_wrong_rows = true;
+    add_row(wrong, &w);
+    /* If messages are lost or late, the others may not be at hand. Otherwise they are. */
+    const bool is_calm = s->calm = storm_chance(s, 30 * PERCENT);
+    storm_change_move(s, l, storm_stores_of(&l->info) | 1u << receiver->id);
+    storm_machine_wake(l->machine);
+    for (uint64_t end = storm_now(s) + 20 * SECOND;
+         storm_now(s) < end && !scene_find_replica(receiver, region, &info);)
+        scene_run_with_clients(s, 5 * MS);
+    storm_fault_end_all(s);
+    storm_check_settles(s, "after a copy beside a wrong row");
+
+    bool has_spread = has_row(receiver, &w);
+    if (has_spread && (is_calm || count_unconfirmed(s) == unconfirmed))
+        storm_fail(s, "region %llu: a wrong row of store %u was copied to store %u",
+                   (unsigned long long)region, (unsigned)wrong->id, (unsigned)receiver->id);
+    for (struct storm_machine *m = s->machines; m < s->machines + s->draw.stores; m++) {
+        if (m != wrong && !has_spread && region_stats(m->regions)->outvoted > 0)
+            storm_fail(s, "store %u has the right rows, and was outvoted", (unsigned)m->id);
+        must(storage_delete_range(m->storage, &w.range, NULL));
+        must(storage_flush(m->storage, NULL));
+    }
+    s->result->counts.wrong_rows++;
+    buf_free(&w.key);
+}
