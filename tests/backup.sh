@@ -36,6 +36,7 @@ until_does "$f" -n restoring-orders kv put k 'not being restored'
 case_of 'a backup'
 run 0 "$f" backup create "$tmp/all"
 errs 'writes waited for'
+! grep unconfirmed "$tmp/err" || failed 'three healthy stores do not confirm the backup'
 run 0 "$f" backup verify "$tmp/all"
 run 0 "$f" backup show "$tmp/all" -o json
 says '"namespace": "events"'

@@ -3,11 +3,13 @@
  *   BackupBegin --> backup_fetch.h --> threads: sums, zstd --> "FILE.partial" --complete, synced--> "FILE"
  *
  * The backup shows the cluster at one moment: the stores keep their rows as of that moment while the command reads
- * them. If a store loses these rows, for example by a restart, the command starts over with a new moment. */
+ * them. If a store loses these rows, for example by a restart, or they are damaged, the command starts over with a new
+ * moment. */
 #include <ctype.h>
 #include <errno.h>
 #include <fcntl.h>
 #include <inttypes.h>
+#include <poll.h>
 #include <stdlib.h>
 #include <string.h>
 #include <sys/file.h>
@@ -37,6 +39,9 @@ enum {
     BLOCKS = 4,       /* how many are hashed and compressed at the same time */
     BEGIN_MS = 60000, /* time limit of BackupBegin */
     ATTEMPTS = 5,     /* how many times the command tries to write the file */
+    /* It tries more often while it finds further damaged replicas: each of them gives up its leadership. */
+    ATTEMPTS_WITH_DAMAGE = 30,
+    RETRY_MS = 500, /* pause before the second attempt; it doubles up to eight times that */
 };
 
 /* ---- Files -------------------------------------------------------------------------------- */
@@ -254,6 +259,7 @@ struct backup {
     int code;             /* CLI_OK, or the exit code */
     bool read_failed;     /* a request for rows has failed; another attempt may succeed */
     char read_error[300]; /* if `read_failed`: the error */
+    bool has_new_damage; /* that error is about damage, and not the same as in the attempt before */
 };
 
 static void give_up(struct backup *b, err_t rc, const char *why);
@@ -463,7 +469,9 @@ static struct backup_rows *next_rows(struct backup *b)
         if (rows != NULL && (rc = filter_rows(b, rows, &e)) == ERR_OK && rows->len > 0)
             return rows;
         free(rows);
-        b->read_failed = rc == ERR_UNAVAILABLE;
+        b->read_failed = rc == ERR_UNAVAILABLE || rc == ERR_DATA_LOSS;
+        b->has_new_damage =
+            rc == ERR_DATA_LOSS && strncmp(e.msg, b->read_error, sizeof b->read_error - 1) != 0;
         if (b->read_failed)
             snprintf(b->read_error, sizeof b->read_error, "%.299s", e.msg);
         else if (rc != ERR_OK)
@@ -613,7 +621,7 @@ static void attempt(struct backup *b)
 static bool prepare_retry(struct backup *b, int attempts)
 {
     bool is_piped = strcmp(b->target.name, "-") == 0;
-    if (is_piped || attempts >= ATTEMPTS) {
+    if (is_piped || attempts >= (b->has_new_damage ? ATTEMPTS_WITH_DAMAGE : ATTEMPTS)) {
         b->code =
             cli_fail(b->cli, CLI_FAILED, "%s%s", b->read_error,
                      is_piped ? "\nwhat was written to standard output is not a valid backup; "
@@ -623,6 +631,8 @@ static bool prepare_retry(struct backup *b, int attempts)
     }
     cli_fail(b->cli, /* warning only */ 0, "%s\nrestarting the backup from the current state",
              b->read_error);
+    /* A damaged store needs a moment to hand over its leaderships. A signal ends the pause. */
+    (void)poll(NULL, 0, RETRY_MS << (attempts < 4 ? attempts - 1 : 3));
     if (b->target.sealed != NULL) {
         sealed_rewind(b->target.sealed);
         return true;
@@ -640,6 +650,17 @@ static void print_summary(const struct backup *b, uint64_t elapsed_ms)
     char stamp[BACKUP_TIME_MAX], since[BACKUP_TIME_MAX];
     backup_format_stamp(b->head.stamp, stamp);
     backup_format_stamp(b->head.since_stamp, since);
+    struct backup_confirmed c = backup_fetch_confirmed(b->fetch);
+    if (c.unconfirmed > c.disputed)
+        fprintf(b->cli->err,
+                "flotilla %s: unconfirmed: no second replica was at hand for %zu of %zu regions\n",
+                b->cli->command->name, c.unconfirmed - c.disputed, c.regions);
+    if (c.disputed > 0)
+        fprintf(
+            b->cli->err,
+            "flotilla %s: unconfirmed: the replicas of %zu of %zu regions differ, and no majority "
+            "decides: see flotilla region check\n",
+            b->cli->command->name, c.disputed, c.regions);
     if (b->since != NULL)
         fprintf(b->cli->err, "flotilla backup create: only what has changed since %s\n", since);
     fprintf(b->cli->err,
@@ -700,6 +721,7 @@ static void finish_sealed(struct backup *b)
     value_set_u64(b->result, "stamp", b->head.stamp);
     value_set_u64(b->result, "ms", b->head.stamp >> 16);
     value_set_u64(b->result, "rows", backup_writer_row_count(b->writer));
+    value_set_u64(b->result, "unconfirmed_regions", backup_fetch_confirmed(b->fetch).unconfirmed);
     value_set_bool(b->result, "is_incremental", b->head.since != 0);
     struct value *sums = value_set(b->result, "row_sums");
     value_put_text(sums, "");

@@ -33,10 +33,11 @@ struct region {
 struct backup_fetch {
     struct flotilla *db;
     const PbBackupBeginResponse *begun;
-    bool is_sorted;      /* until then only the first row of each region is read */
-    size_t bytes;        /* in the lists of all regions */
-    uint64_t kept_alive; /* progress_now() */
-    struct err error;    /* the first one */
+    bool is_sorted;               /* until then only the first row of each region is read */
+    size_t bytes;                 /* in the lists of all regions */
+    uint64_t kept_alive;          /* progress_now() */
+    struct err error;             /* the first one */
+    size_t unconfirmed, disputed; /* complete regions */
     size_t current, count;
     struct region regions[];
 };
@@ -92,6 +93,8 @@ static void take_rows(struct region *r, const PbBackupReadResponse *m)
     buf_clear(&r->after);
     must_append(&r->after, from_pb(m->next));
     r->ended = m->next.len == 0;
+    r->fetch->unconfirmed += r->ended && !m->is_confirmed;
+    r->fetch->disputed += r->ended && m->is_disputed;
     if (m->rows.len == 0)
         return;
     struct backup_rows *rows = must_malloc(sizeof *rows + m->rows.len);
@@ -108,7 +111,8 @@ static void on_response(void *user, int code, const char *message, struct flotil
     struct arena arena = { 0 };
     r->busy = false;
     if (code != FLOTILLA_OK && f->error.code == ERR_OK)
-        err_set(&f->error, ERR_UNAVAILABLE, "store %" PRIu64 ": %s", r->store, message);
+        err_set(&f->error, code == FLOTILLA_DATA_LOSS ? ERR_DATA_LOSS : ERR_UNAVAILABLE,
+                "store %" PRIu64 ": %s", r->store, message);
     if (f->error.code != ERR_OK)
         return;
     const PbBackupReadResponse *m =
@@ -197,4 +201,9 @@ err_t backup_fetch_next(struct backup_fetch *f, struct backup_rows **ret, bool *
     keep_alive(f);
     flotilla_wait(f->db, *ret != NULL || *end ? 0 : 100);
     return ERR_OK;
+}
+
+struct backup_confirmed backup_fetch_confirmed(const struct backup_fetch *f)
+{
+    return (struct backup_confirmed){ f->count, f->unconfirmed, f->disputed };
 }

@@ -22,6 +22,14 @@ struct backup_fetch *backup_fetch_new(struct flotilla *db, const PbBackupBeginRe
 /* The handle must be closed, or have no pending requests. NULL is allowed. */
 void backup_fetch_free(struct backup_fetch *f);
 /* Waits up to 100 ms for the next rows, which the caller frees; NULL: none have arrived. Sets `*end` after the last
- * ones. ERR_UNAVAILABLE: a request has failed; a backup of a new moment may succeed. */
+ * ones. ERR_UNAVAILABLE: a request has failed; ERR_DATA_LOSS: a replica is damaged. After both, a backup of a new
+ * moment may succeed. */
 MUST_USE err_t backup_fetch_next(struct backup_fetch *f, struct backup_rows **ret, bool *end,
                                  struct err *e);
+
+/* Numbers of regions: all; those that no second replica has confirmed; those among them of which one has other rows. */
+struct backup_confirmed {
+    size_t regions, unconfirmed, disputed;
+};
+/* Call it after the last rows. */
+struct backup_confirmed backup_fetch_confirmed(const struct backup_fetch *f);

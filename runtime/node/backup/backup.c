@@ -63,6 +63,7 @@ struct node_backups *node_backups_new(struct node *n, struct node_eventual *even
     node_restores_serve(b);
     list_init(&b->cuts);
     list_init(&b->begins);
+    list_init(&b->reads);
     NODE_CALLS_ADD(&n->calls, methods, b);
     return b;
 }
@@ -73,6 +74,7 @@ void node_backups_stop(struct node_backups *b)
         return;
     b->stopped = true;
     backup_begin_stop(b);
+    backup_read_continue(b);
     backup_cut_stop(b);
     env_lane_close(b->lane);
     b->lane = NULL;

@@ -23,6 +23,9 @@
  *   3. No later leader has accepted A: in RESUME the leader proves that it still leads in the same term. So no other
  *      store has led the region since, not even one that did not answer.
  *
+ * At PAUSE a leader also has its followers keep their rows as of its last entry, and does not wait for them. The
+ * response that completes a region waits until one of them has confirmed the rows (region/confirm.h).
+ *
  * Together, the regions in the answers must have each key exactly once. If they do not, or a step fails, the node
  * begins again with PREPARE. The backup's stamp is the greatest clock in the answers to PAUSE. RESUME sends it to all
  * stores, so that later writes get greater stamps. */

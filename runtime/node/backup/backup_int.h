@@ -4,6 +4,7 @@
 #include "backup.h"
 #include "calls.h"
 #include "node_int.h"
+#include "region/confirm.h"
 #include "restore.h"
 #include "storage/backup.h"
 
@@ -48,7 +49,11 @@ struct backup_cut {
         uint64_t id, term, last;
         struct buf start, end;
         bool end_unbounded;
+        bool is_small;                            /* one response will probably have all its rows */
+        struct region_confirmation *confirmation; /* since PAUSE; NULL: there is none */
+        struct storage_checksum sum;              /* the last one that the confirmation was given */
     } * regions;
+    uint64_t secret; /* seals the cursors of BackupRead */
     uint32_t region_count;
     unsigned uses; /* reads and proofs of leadership that have not ended */
     bool ended;    /* the backup has ended; it is freed when `uses` is 0 */
@@ -67,6 +72,7 @@ struct node_backups {
     struct node_drops *drops;
     struct list cuts;                /* struct backup_cut */
     struct list begins;              /* requests that this node coordinates (begin.c) */
+    struct list reads;               /* requests that wait for a confirmation (read.c) */
     struct backup_cut *blocking_cut; /* the backup for which this store's writes wait; NULL: none */
     struct env_timer timer;
     struct env_lane *lane; /* reads rows; NULL: not open */
@@ -94,3 +100,5 @@ void backup_begin_stop(struct node_backups *b);
 /* ---- read.c ---- */
 
 void backup_handle_read(void *user, const struct node_call *call);
+/* Answers the requests that need not wait for a confirmation any longer. `user` is the struct node_backups. */
+void backup_read_continue(void *user);

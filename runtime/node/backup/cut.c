@@ -24,7 +24,8 @@
 #define APPLY_NS (400 * MS)
 #define KEEP_NS  (120000 * MS) /* rows are kept for this long after their last use */
 #define PROOF_NS (3000 * MS)   /* time limit of the proof that this store leads a region */
-enum { CUTS_MAX = 8 };         /* backups in which this store takes part at a time */
+enum { SMALL_BYTES = 256 << 10 };
+enum { CUTS_MAX = 8 }; /* backups in which this store takes part at a time */
 
 /* ---- Answers ------------------------------------------------------------------------------ */
 
@@ -110,6 +111,7 @@ static void free_regions(struct backup_cut *cut)
     for (uint32_t i = 0; i < cut->region_count; i++) {
         buf_free(&cut->regions[i].start);
         buf_free(&cut->regions[i].end);
+        region_confirm_end(cut->regions[i].confirmation);
     }
     free(cut->regions);
     cut->regions = NULL;
@@ -183,9 +185,11 @@ static void add_led_region(void *user, const struct region_info *info)
         must_realloc(cut->regions, (cut->region_count + 1) * sizeof *cut->regions);
     cut->regions = r;
     r += cut->region_count++;
-    *r = (struct backup_region){
-        .id = info->id, .term = info->term, .last = info->last, .end_unbounded = info->end_unbounded
-    };
+    *r = (struct backup_region){ .id = info->id,
+                                 .term = info->term,
+                                 .last = info->last,
+                                 .end_unbounded = info->end_unbounded,
+                                 .is_small = info->bytes < SMALL_BYTES };
     must_append(&r->start, info->start);
     must_append(&r->end, info->end);
 }
@@ -202,6 +206,9 @@ static bool try_to_take_snapshot(struct backup_cut *cut)
     free_regions(cut); /* the list that the step BACKUP_PREPARE has made */
     region_each(n->regions, add_led_region, cut);
     cut->snapshot = storage_backup_open(n->store);
+    for (struct backup_region *r = cut->regions; r < cut->regions + cut->region_count; r++)
+        r->confirmation =
+            region_confirm_backup(n->regions, r->id, backup_read_continue, cut->owner);
     return true;
 }
 
@@ -419,6 +426,7 @@ static void prepare(struct node_backups *b, struct backup_step *step)
     struct backup_cut *cut = must_calloc(1, sizeof *cut);
     cut->owner = b;
     cut->id = step->id;
+    cut->secret = env_random_u64(b->node->env);
     cut->deadline = env_now(b->node->env) + PREPARED_NS;
     list_init(&cut->link);
     list_push_back(&b->cuts, &cut->link);
