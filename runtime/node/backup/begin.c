@@ -43,6 +43,7 @@ struct begin {
     struct node_call call;
     uint64_t id;       /* of the present attempt's backup */
     uint64_t retry_ns; /* delay before the next attempt */
+    uint64_t retry_at; /* when that delay ends */
     uint64_t deadline;
     uint64_t held_at;   /* when HOLD began: from then on eventual writes wait */
     uint64_t paused_at; /* when PAUSE began: from then on all writes wait */
@@ -147,7 +148,8 @@ static void retry_or_fail(struct begin *g)
             send_end(g->owner, g->stores[i].store, g->id);
     free_stores(g);
     /* The delay is random, so that two backups that have disturbed each other begin again at different times. */
-    env_timer_start(env, &g->timer, g->retry_ns / 2 + env_random_u64(env) % g->retry_ns);
+    g->retry_at = now + g->retry_ns / 2 + env_random_u64(env) % g->retry_ns;
+    env_timer_start(env, &g->timer, 0);
     g->retry_ns = g->retry_ns * 2 < RETRY_MAX_NS ? g->retry_ns * 2 : RETRY_MAX_NS;
 }
 
@@ -391,9 +393,18 @@ static void begin_attempt(struct begin *g)
     step_begin(g, BACKUP_PREPARE);
 }
 
+/* Waits in steps, so that a node that is cut off refuses the request without the rest of the delay. */
 static void retry_timer_fire(struct env_timer *timer)
 {
-    begin_attempt(container_of(timer, struct begin, timer));
+    struct begin *g = container_of(timer, struct begin, timer);
+    struct node *n = g->owner->node;
+    uint64_t now = env_now(n->env);
+    if (now >= g->retry_at)
+        begin_attempt(g);
+    else if (node_stores_may_be_cut_off(n))
+        retry_or_fail(g);
+    else
+        env_timer_start(n->env, timer, g->retry_at - now < RETRY_NS ? g->retry_at - now : RETRY_NS);
 }
 
 void backup_handle_begin(void *user, const struct node_call *call)
