@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Measures what an operator does with three large stores: first with release 0.4, then with this version.
+# Measures what an operator does with three large stores: first with release 0.5, then with this version.
 #
 #   MB=4000 VALUE=1000 bench/large.sh [RELEASED_PROGRAM]
 #
@@ -15,6 +15,7 @@
 #
 # CPU time and written bytes are for each GB and process. They include the splits and compactions that follow a step;
 # its seconds do not. Neither these nor the free space are awaited for more than PATIENCE seconds: ">" marks that.
+# The last lines compare the CPU time of all stores together for a copy and for a backup with that of the release.
 set -uo pipefail
 cd "$(dirname "$0")/.." || exit 2
 # shellcheck source=../scripts/lib.sh
@@ -24,7 +25,7 @@ cd "$(dirname "$0")/.." || exit 2
 need_program
 current=$flotilla released=${1:-} loadgen=$(dirname "$flotilla")/loadgen
 [ -x "$loadgen" ] || die "there is no $loadgen: run make build-all first"
-[[ -n $released || ${SIDES:-} = now ]] || build_released e2913320
+[[ -n $released || ${SIDES:-} = now ]] || build_released c70f6ca4
 mb=${MB:-4000} value=${VALUE:-1000} patience=${PATIENCE:-70} config='storage = { ballast_bytes = 0 },' client=''
 keys=$((mb * 1000000 / (value + 16)))
 tmp=$(mktemp -d "${TMPDIR:-/tmp}/flotilla-bench-XXXXXX")
@@ -77,7 +78,8 @@ end_step() {
 record() {
     awk -v head="$side|$1|$took|$more" -v mb="$mb" -v hz="$(getconf CLK_TCK)" '
         { ticks += $1 - $4; bytes += $2 - $5; if ($3 > peak) peak = $3 }
-        END { printf "%s%.1f|%.2f|%d\n", head, ticks / hz / NR / mb * 1000, bytes / NR / mb / 1e6, peak / 1024 }' |
+        END { printf "%s%.1f|%.2f|%d|%.2f\n", head, ticks / hz / NR / mb * 1000, bytes / NR / mb / 1e6, peak / 1024,
+            ticks / hz }' |
         tee -a "$tmp/rows" >&2
 }
 
@@ -160,14 +162,16 @@ drop() {
         END { printf "%s|drop: the longest write|%.3f|||\n", side, max / 1000 }' "$tmp/writes" >>"$tmp/rows"
 }
 
-for side in ${SIDES:-0.4 now}; do
+for side in ${SIDES:-0.5 now}; do
     flotilla=$released cluster_pids=() cluster_ports=()
     [ "$side" != now ] || flotilla=$current
     cluster_run "$dir" 3 "$config"
     load
     restart
     replace
+    ! grep 'snapshot is unconfirmed' "$dir"/*.log || die 'a copy was not confirmed'
     run_command 'back up' backup create "$dir/backup"
+    ! grep unconfirmed "$tmp/said" || die 'the backup was not confirmed'
     run_command restore restore "$dir/backup" --namespace large --as copy
     grep -q " $((keys + 1)) rows" "$tmp/said" || die "rows are missing: $(cat "$tmp/said")"
     drop
@@ -176,7 +180,14 @@ for side in ${SIDES:-0.4 now}; do
     rm -rf "$dir"
 done
 
-echo "| $mb MB | seconds | 0.4 | CPU s/GB | 0.4 | written GB/GB | 0.4 | peak MiB | 0.4 |"
+echo "| $mb MB | seconds | 0.5 | CPU s/GB | 0.5 | written GB/GB | 0.5 | peak MiB | 0.5 |"
 echo '|---|---|---|---|---|---|---|---|---|'
 awk -F'|' '$1 != "now" { for (i = 3; i <= 6; i++) old[$2, i] = $i; next }
     { printf "| %s |", $2; for (i = 3; i <= 6; i++) printf " %s | %s |", $i, old[$2, i]; print "" }' "$tmp/rows"
+awk -F'|' '{ cpu[$1, $2 ~ /^replace/ ? "a copy" : $2 == "back up" ? "a backup" : ""] += $7 }
+    function compare(step, limit) {
+        if (cpu["0.5", step] > 0)
+            printf "%s costs the stores %.2f CPU seconds, %.2f times as many as with 0.5; the limit is %s\n",
+                step, cpu["now", step], cpu["now", step] / cpu["0.5", step], limit
+    }
+    END { print ""; compare("a copy", 1.5); compare("a backup", 2.5) }' "$tmp/rows"

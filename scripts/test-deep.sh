@@ -139,6 +139,7 @@ while $has_work && [ $SECONDS -lt $ends ] && [ $failed -eq 0 ]; do
     run_kind upgrades 1 tests/gate-upgrade-http.sh
     run_kind upgrades 1 tests/gate-upgrade-copies.sh
     run_kind upgrades 1 tests/gate-upgrade-backup.sh
+    run_kind upgrades 1 tests/gate-upgrade-confirm.sh
     run_kind upgrades 1 tests/gate-upgrade-gateway.sh
     run_kind upgrades 1 tests/package-upgrade.sh
     run_kind upgrade-kills 2 tests/gate-upgrade-killed.sh 2

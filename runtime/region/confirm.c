@@ -392,7 +392,8 @@ void region_confirm_tick(struct region_store *rs)
 {
     map_for_each(entry, &rs->confirmations.asking) {
         struct region_confirmation *c = entry->value;
-        if (++c->age_s % REGION_KEEP_AGAIN_S == 0)
+        /* the id spreads the messages for the many regions of a backup over the period */
+        if ((++c->age_s + c->order.id) % REGION_KEEP_AGAIN_S == 0 && c->verdict == REGION_PENDING)
             send_to_keepers(c, REGION_MSG_KEEP);
         if (c->asks && c->verdict == REGION_PENDING)
             repeat_questions(c);

@@ -1,6 +1,7 @@
 /* A replica whose rows silently differ is outvoted, and its rows get into no copy (confirm.h). */
 #include "testing/fixture_change.inc"
 
+#include "base/codec.h"
 #include "base/must.h"
 
 enum { NEW_STORE = 4, NEW_PEER = 100 };
@@ -221,6 +222,30 @@ TEST(comparison_outvotes_any_replica_but_only_since_version_6)
         CHECK(!confirms || leader(c) != wrong);
         cluster_free(c);
     }
+}
+
+/* Release 0.5 asks once, and expects the first 8 bytes of the BLAKE2b digest, with the lowest bit set. */
+TEST(comparison_of_an_earlier_release_gets_its_digest)
+{
+    struct cluster *c = filled_cluster(7564);
+    struct machine *m = leader(c), *f = follower(c, 1);
+    const struct region *r = region_find(f->regions, 1);
+    struct storage_range keys = region_meta_keys(&r->meta);
+    struct region_message response;
+    struct digest digest;
+    must(storage_digest_range(f->store, &keys, &digest, NULL));
+    send_message(f, m->id,
+                 &(struct region_message){ .region_id = 1,
+                                           .conf_ver = r->meta.conf_ver,
+                                           .version = r->meta.version,
+                                           .raft = { .type = REGION_MSG_MEMBER,
+                                                     .from = r->lead,
+                                                     .to = r->peer,
+                                                     .index = r->applied } });
+    CHECK(is_sent_soon(f, m->id, 1, REGION_MSG_MEMBER, &response));
+    CHECK_EQ(response.raft.index, r->applied);
+    CHECK_EQ(response.part.snapshot_id, load_u64(digest.bytes) | 1);
+    cluster_free(c);
 }
 
 TEST(comparison_without_a_majority_outvotes_nobody)

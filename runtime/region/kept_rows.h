@@ -27,7 +27,7 @@ enum region_sum_state {
     REGION_SUM_NONE = 3,   /* there is no replica, or its rows cannot be read */
 };
 
-/* An asker repeats KEEP after so many seconds. Rows are dropped after four such periods without a message. */
+/* Until its verdict an asker repeats KEEP with this period. Rows are dropped after four periods without a message. */
 enum { REGION_KEEP_AGAIN_S = 10 };
 
 /* A replica as it was at an index. A verdict concerns no later replica, and no other range. */

@@ -10,7 +10,7 @@ add_layer(storage USES base eventual txn backup env fields proto raft mvcc
   TEST_USES sim_world uv
   TEST_LINKS storage_contract
   TESTS start_history_test.c engine/engine_mem_test.c engine/engine_mem_threads_test.c engine/engine_rocks_test.c engine/engine_rocks_space_test.c engine/engine_rocks_model_test.c engine/engine_rocks_damage_test.c engine/row_cache_test.c engine/engine_shortage_test.c
-        wal/wal_format_test.c wal/wal_test.c layout_test.c namespaces_test.c command_test.c session_test.c sessions_test.c apps_test.c apply_steps_test.c results_test.c history_test.c stretches_test.c progress_test.c wal/wal_index_test.c unapplied_test.c
+        wal/wal_format_test.c wal/wal_test.c checksum_test.c layout_test.c namespaces_test.c command_test.c session_test.c sessions_test.c apps_test.c apply_steps_test.c results_test.c history_test.c stretches_test.c progress_test.c wal/wal_index_test.c unapplied_test.c
         store_test.c store_regions_test.c store_trap_test.c store_state_test.c store_split_test.c store_old_test.c rows_test.c data_files_test.c data_files_crash_test.c store_erase_test.c backup_test.c system_test.c system_threads_test.c store_cas_test.c store_eventual_test.c store_crash_test.c store_fault_test.c store_shortage_test.c store_threads_test.c store_rocks_test.c)
 
 # The tests that both engines must pass. Only test programs link them.
