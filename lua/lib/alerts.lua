@@ -249,7 +249,8 @@ end
 ---@param last table  the result of backup.status
 local function check_backup(add, last)
   if last.ok or not last.time then return end
-  add('warning', ('The last good backup in %s is %s old.'):format(last.repository, duration(last.age_ms)),
+  add('warning', last.problem and ('The last backup in %s no longer counts as good: %s.'):format(last.repository, last.problem)
+    or ('The last good backup in %s is %s old.'):format(last.repository, duration(last.age_ms)),
     'The job that makes backups fails or does not run. Read its log, for example with journalctl -u flotilla-backup.', 'backup status')
 end
 

@@ -10,11 +10,18 @@ return {
     name = 'backup.status', doc = 'The last good backup in a repository.',
     command = {
       summary = 'show the last good backup that the cluster knows of', is_check = true,
-      detail = '`flotilla backup run` reports each backup that it has verified. Exits with 1 if there is none, or it is too old.\n',
+      detail = [[
+`flotilla backup run` reports each backup that it has verified. All files that it needs were read since the time `checked`.
+Exits with 1 if there is none, if it is too old, or if it has a `problem`.
+]],
     },
   },
   -- These two run on the shipped scripts, so they would hide a user's verbs with likelier names.
-  { name = 'backup.read_last_good', request = 'backup.status', command = false, doc = 'The shipped backup.status, for `backup run`.' },
+  {
+    name = 'backup.read_last_good', request = 'backup.status', command = false,
+    doc = 'The shipped backup.status, with the marks and the clock of the cluster, for `backup run`.',
+    run = function(_, host) return host.call('backup.status', { with_cluster = true }) end,
+  },
   {
     name = 'backup.record_last_good', request = 'backup.record', command = false,
     doc = 'Replaces what the cluster knows of its last good backup.',
@@ -23,6 +30,8 @@ return {
       { name = 'alert_after_ms', type = 'integer', min = 0, max = MS_MAX, doc = 'the age at which it is too old' },
       { name = 'repository', type = 'string', doc = 'where it is' },
       { name = 'name', type = 'string', doc = 'its name there' },
+      { name = 'checked_ms', type = 'integer', min = 0, max = MS_MAX, doc = 'all files that it needs were read since then' },
+      { name = 'problem', type = 'string', doc = 'why it is no longer good' },
     },
   },
 }
