@@ -7,14 +7,15 @@ add_layer(cli USES base import txn assert backup recover env uv fields proto dec
   SOURCES run.c primitives.c connect.c password.c text.c show.c data/input.c data/jsonl.c new_file.c policy/policy_files.c progress.c stream.c editor.c
           admin.c assertion/assertion.c assertion/assertion_read.c assertion/author.c backup/backup_create.c backup/backup_chain.c backup/backup_disk.c backup/backup_settings.c backup/backup_inspect.c cert.c demo/demo_nodes.c config.c console.c demo/demo.c demo/demo_console.c demo/demo_load.c demo/demo_traffic.c data/kv.c data/kv_dump.c data/kv_load.c data/kv_range.c node.c policy/policy.c policy/policy_folder.c recover.c backup/restore.c backup/restore_buckets.c backup/restore_fill.c backup/restore_rows.c backup/restore_rules.c sim.c local_node.c data/tso.c data/watch.c
           data/at.c data/expiry.c data/lock.c data/txn.c data/call.c data/resume.c
-          repository/mechanisms.c repository/repository.c repository/sealed.c repository/transfer.c
+          repository/mechanisms.c repository/repository.c repository/sealed.c repository/transfer.c repository/watchdog.c backup/backup_live.c
           backup/backup_fetch.c
   TESTS backup/backup_create_test.c text_test.c show_test.c data/input_test.c data/jsonl_test.c new_file_test.c progress_test.c run_test.c)
 target_include_directories(layer_cli PRIVATE ${CMAKE_CURRENT_SOURCE_DIR})
 embed_files(layer_cli cli_scripts ${CMAKE_CURRENT_SOURCE_DIR}/lua cli.lua commands.lua help.lua main.lua preview.lua forecast.lua forecast_text.lua latencies.lua survival.lua history.lua policy_changes.lua app_changes.lua param_value.lua param_labels.lua
   app_tables.lua app_timers.lua redis_client.lua redis_import.lua redis_types.lua
   repository/actions.lua repository/catalog.lua repository/contents.lua repository/hex.lua repository/key_files.lua repository/lock.lua
-  repository/manifest.lua repository/native.lua repository/options.lua repository/place.lua repository/run.lua repository/schedule.lua)
+  repository/manifest.lua repository/native.lua repository/options.lua repository/place.lua repository/run.lua repository/schedule.lua
+  repository/clocks.lua repository/cluster.lua repository/prune.lua repository/rclone.lua repository/scrub.lua)
 embed_files(layer_cli policy_template ${CMAKE_CURRENT_SOURCE_DIR}/policy_template rules/eu.lua spec/eu_spec.lua .busted .luarc.json)
 embed_files(layer_cli app_template ${CMAKE_CURRENT_SOURCE_DIR}/app_template app.settings.lua procedures/count.lua spec/count_spec.lua
   tables.lua procedures/sign_up.lua spec/sign_up_spec.lua)

@@ -5,31 +5,40 @@ local function load(name)
   modules[name] = modules[name] or setfenv(assert(loadfile('cli/lua/' .. name:gsub('%.', '/') .. '.lua')), globals)()
   return modules[name]
 end
-local catalog, schedule, lock = load 'repository.catalog', load 'repository.schedule', load 'repository.lock'
+local catalog, clocks, schedule = load 'repository.catalog', load 'repository.clocks', load 'repository.schedule'
+local lock, scrub = load 'repository.lock', load 'repository.scrub'
 
 local DAY = 86400000
 local MONDAY = 1767571200000 -- 2026-01-05
 local function print_time(ms) return os.date('!%Y-%m-%dT%H:%M:%SZ', ms / 1000) end
 
 describe('a backup repository', function()
-  local files, manifests
-  before_each(function() files, manifests = {}, {} end)
+  local files, manifests, today
+  before_each(function() files, manifests, today = {}, {}, 0 end)
 
-  local function list() return catalog.backups(files, manifests, function() end) end
-  local function last() return (catalog.at(list(), math.huge)) end
+  local function list()
+    local backups = catalog.backups(files, manifests, {}, function() end)
+    clocks.date(backups, MONDAY + today * DAY)
+    return backups
+  end
+  local function last() return table.remove(list()) end
 
-  local function add(day, is_full, bytes)
-    local ms = MONDAY + day * DAY
-    local name, data = catalog.next_name(list(), print_time(ms), 'ab'), { bytes = bytes or is_full and 1000 or 1, file_bytes = 9999 }
-    manifests[name] = { name = name, ms = ms, day = day, parent = not is_full and last().name or nil, data = data }
-    files[name .. '.manifest'], files[name .. '.data.0'] = { ms = ms }, data
+  --- `ahead`: days by which the clocks of the cluster, the run and the storage are wrong.
+  local function add(day, is_full, bytes, ahead)
+    local ms, readings = MONDAY + day * DAY, {}
+    for i = 1, 3 do readings[i] = ms + (ahead and ahead[i] or 0) * DAY end
+    local name, data = catalog.next_name(list(), 0, print_time(ms), 'ab'), { bytes = bytes or is_full and 1000 or 1, file_bytes = 2 ^ 40 }
+    manifests[name] = { name = name, ms = ms, clocks = readings, day = day, parent = not is_full and last().name or nil, data = data }
+    files[name .. '.manifest'], files[name .. '.data.0'] = { ms = readings[3] }, { ms = readings[3], bytes = data.bytes }
+    today = day + (ahead and ahead[2] or 0)
     return name
   end
 
   --- Returns the days of the backups that stay.
   local function prune(keep)
-    for _, backup in ipairs(schedule.expired(list(), keep, print_time)) do files[backup.name .. '.manifest'] = nil end
-    for _, file in ipairs(catalog.garbage(files)) do files[file] = nil end
+    for _, backup in ipairs(schedule.expired(list(), keep, print_time)) do
+      for _, file in ipairs(backup.files) do files[file] = nil end
+    end
     local days = {}
     for i, backup in ipairs(list()) do days[i] = backup.day end
     return days
@@ -48,7 +57,7 @@ describe('a backup repository', function()
     local full = add(0, true)
     for _ = 2, 200 do add(0) end
     assert.matches('200', schedule.why_full(last(), MONDAY, DAY))
-    files[full .. '.data.0'] = { bytes = 999 }
+    files[full .. '.data.0'] = { bytes = 999, ms = 0 }
     assert.matches('cannot be restored', schedule.why_full(last(), MONDAY, DAY))
   end)
 
@@ -60,9 +69,39 @@ describe('a backup repository', function()
 
   it('keeps the last good backup, however many damaged ones follow', function()
     add(0, true)
-    files[add(50, true) .. '.damaged'] = {}
+    files[add(50, true) .. '.damaged'] = { ms = 0 }
     add(51)
     assert.same({ 0, 50, 51 }, prune { ms = 1 })
+  end)
+
+  it('keeps a damaged backup as long as a good one, and the good one before it', function()
+    for day = 0, 2.5, 0.5 do add(day, true) end
+    files[list()[4].name .. '.damaged'] = { ms = 0 }
+    assert.same({ 1, 1.5, 2.5 }, prune { daily = 2 })
+    add(3, true)
+    assert.same({ 2.5, 3 }, prune { daily = 2 })
+  end)
+
+  it('keeps what a backup may need whose parent is missing', function()
+    add(0, true)
+    local parent = add(1)
+    add(2)
+    files[parent .. '.manifest'], files[parent .. '.data.0'] = nil, nil
+    add(3, true)
+    assert.same({ 0, 2, 3 }, prune { ms = DAY / 2, daily = 2 })
+  end)
+
+  it('keeps a held backup for 30 days longer than its retention', function()
+    files[('%s.held-%d'):format(add(0, true), MONDAY + DAY)] = { ms = 0 }
+    for day = 1, 34 do
+      add(day, true)
+      assert.equal(day < 33, prune { ms = 2 * DAY }[1] == 0)
+    end
+  end)
+
+  it('keeps the last backup of a period for each cluster', function()
+    for i, mark in ipairs { 'a', 'b', 'a', 'b' } do manifests[add(i / 8, true)].marks = { mark } end
+    assert.same({ 3 / 8, 4 / 8 }, prune { daily = 1 })
   end)
 
   it('builds on the backup that was made last, also if a clock went back', function()
@@ -72,16 +111,40 @@ describe('a backup repository', function()
     assert.same({ 900, 1 }, prune { daily = 1 })
   end)
 
-  for clock, ahead in pairs { cluster = { 365, 0 }, storage = { 0, 365 } } do
+  for clock, ahead in pairs { cluster = { 365, 0, 0 }, storage = { 0, 0, 365 } } do
     it('keeps its time when the clock of the ' .. clock .. ' jumps ahead', function()
       for day = 0, 5 do add(day, true) end
       for day = 6, 12 do
-        local name = add(day + ahead[1], true)
-        manifests[name].day, files[name .. '.manifest'].ms = day, MONDAY + (day + ahead[2]) * DAY
+        add(day, true, nil, ahead)
         assert.same({ day - 3, day - 2, day - 1, day }, prune { ms = 3 * DAY })
       end
     end)
   end
+
+  for _, days in ipairs { 365, -10 } do
+    it(('loses no day when all clocks jump by %d days'):format(days), function()
+      for day = 0, 20 do add(day, true) end
+      for day = 21, 30 do
+        add(day, true, nil, day == 21 and { days, days, days } or nil)
+        local left = prune { ms = 3 * DAY, daily = 5 }
+        assert.same({ day - 4, day - 3, day - 2, day - 1, day }, { unpack(left, #left - 4) })
+      end
+      assert.equal(5, #list())
+    end)
+  end
+
+  it('reads a large chain in shares, and all of it within two rounds', function()
+    local full, read_on = manifests[add(0, true, 2 ^ 35)], {}
+    full.part_bytes, full.parts, full.scrub = scrub.part_bytes(full.data), {}, scrub.complete(MONDAY)
+    for i = 1, 32 do full.parts[i], read_on[i] = i, 0 end
+    for day = 0.25, 20, 0.25 do
+      local parts, state = scrub.due(last(), MONDAY + day * DAY)
+      manifests[add(day)].scrub = state
+      for _, part in ipairs(parts) do read_on[part.digest or 33] = day end
+      assert.is_true(parts[1].backup ~= full or not parts[6] or parts[6].backup ~= full)
+      for i = 1, 32 do assert.is_true(MONDAY + read_on[i] * DAY >= state.checked_ms and day - read_on[i] <= 5.5) end
+    end
+  end)
 
   it('expires backups as before when it was copied', function()
     for day = 0, 5 do files[add(day, true) .. '.manifest'].ms = MONDAY + 6 * DAY end
@@ -94,13 +157,13 @@ describe('a backup repository', function()
       assert.is_true(#prune { ms = 9.5 * DAY, monthly = 3 } <= 17 + 2 * 7)
       local backups = list()
       for _, backup in ipairs(backups) do assert.is_nil(backup.problem) end
-      for past = math.max(day - 10, 0), day do assert.equal(past, catalog.at(backups, MONDAY + (past + 0.5) * DAY).day) end
+      for past = math.max(day - 10, 0), day do assert.equal(past, backups[#backups - (day - past)].day) end
     end
   end)
 
   it('trusts the id of a process only on its own machine', function()
     local rival, stale = lock.judge({ ['lock-1-aa-7'] = { ms = 0 }, ['lock-2-aa-13'] = { ms = 0 }, ['lock-3-bb-13'] = { ms = 0 } },
-      'lock-1-aa-7')
+      'lock-1-aa-7', 0)
     assert.same({ 'lock-3-bb-13', { 'lock-2-aa-13' } }, { rival, stale })
   end)
 end)

@@ -50,16 +50,21 @@ run 1 "$f" backup status
 case_of 'retention keeps the last backup that is whole'
 spoil "$repo/$(listed '.[-1].name').data.3"
 run 1 "$f" restore "$repo" "${private[@]}" -n default --as never && errs 'were changed'
-back_up 3 --keep 1ms && errs 'No backup was deleted'
-run 1 "$f" restore "$repo" "${private[@]}" && errs "give --at $(listed '.[3].time')"
-run 1 "$f" backup verify "$repo" && errs '2 of 6'
+run 1 "$f" backup prune "$repo" --keep 1ms && errs 'No backup was deleted'
+run 1 "$f" restore "$repo" "${private[@]}" && errs "give --at $(listed '.[3].name')"
+run 1 "$f" backup verify "$repo" && errs '1 of 5'
 back_up 0 && errs 'full backup is due'
+
+case_of 'a run reads what it builds on'
+spoil "$repo/$(listed '.[-1].name').data.3"
+back_up 0 && errs 'a full backup is due: the last one needs'
+run 0 "$f" backup status -o json && says '"checked"'
 rm "$repo/$(listed '.[-1].name').data.1"
 run 0 listed '.[-1].state' && is 'file 1 is missing'
 spoil "$repo/$(listed '.[-1].name').manifest"
 run 0 listed '.[-1].state' && is 'its manifest was changed'
 back_up 0 --keep-daily 1 --dry-run && errs 'would delete'
-back_up 0
+back_up 0 && errs 'its rows are unknown' && rm "$repo"/*.held-*
 run 0 "$f" backup prune "$repo" --keep-daily 1
 run 0 listed length && is 1
 
@@ -73,9 +78,9 @@ back_up 0 && errs 'replaced by an older copy'
 case_of 'locks of other machines'
 touch "$repo/lock-00-00-1"
 back_up 1 && errs 'another run'
-touch -d '-11 minutes' "$repo/lock-00-00-1" && touch "$repo/lock-00-00-1.alive"
+touch -d '-11 minutes' "$repo/lock-00-00-1" && touch "$repo/lock-00-00-1.alive-1"
 back_up 1
-touch -d '-11 minutes' "$repo/lock-00-00-1.alive"
+touch -d '-11 minutes' "$repo/lock-00-00-1.alive-1"
 back_up 0
 
 # traced CALL:ACTION: a full backup that replaces all others, with a fault.
@@ -113,5 +118,5 @@ run 0 "$f" kv get "new$changes"
 run 0 "$f" backup init "$repo" --keys "$tmp/keys"
 restore_all
 back_up 1 && errs 'another cluster'
-back_up 0 --new-cluster && errs 'full backup is due'
+back_up 0 --new-cluster && errs 'full backup is due' && errs 'stays 30 days longer'
 finish

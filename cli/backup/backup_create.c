@@ -22,6 +22,7 @@
 #include "backup_disk.h"
 #include "backup_fetch.h"
 #include "backup_job.h"
+#include "backup_live.h"
 #include "backup_settings.h"
 #include "base/codec.h"
 #include "base/container.h"
@@ -252,6 +253,7 @@ struct backup {
     struct backup_fetch *fetch;
     struct backup_sums *sums; /* checksums of all rows of the cluster */
     bool has_sums;            /* all rows have been added to `sums` */
+    uint64_t live_rows;       /* of these (backup_live.h) */
     /* incremental backup: one bit for each group of rows (backup/row_sums.h); 1: it has changed, and is written */
     struct buf changed;
     /* NULL while an incremental backup reads all rows for the first time, to find out what has changed */
@@ -511,6 +513,7 @@ static void attempt_reset(struct backup *b)
     backup_sums_free(b->sums);
     b->sums = backup_sums_new(bytes_from(b->sums_key, sizeof b->sums_key));
     b->has_sums = false;
+    b->live_rows = 0;
     buf_clear(&b->changed);
     b->read_failed = b->warned_of_lost_namespace = b->has_last_namespace = false;
     /* The cache of has_namespace() starts with a true entry: namespace 0, the system's, is never in a backup. */
@@ -530,6 +533,8 @@ static bool read_rows(struct backup *b)
     b->fetch = backup_fetch_new(b->cli->db, b->begun);
     for (struct backup_rows *rows; (rows = next_rows(b)) != NULL; count++) {
         struct block *oldest = &blocks[count % BLOCKS];
+        if (!b->has_sums && b->result != NULL)
+            b->live_rows += backup_live_rows(&b->head, bytes_from(rows->data, rows->len));
         finish_block(b, oldest);
         *oldest = (struct block){ .backup = b, .rows = rows };
         backup_job_start(&oldest->job, hash_and_compress, oldest);
@@ -717,6 +722,8 @@ static void finish_sealed(struct backup *b)
     value_put_map(b->result);
     if (sealed_finish(b->target.sealed, value_set(b->result, "data"), &e) != ERR_OK)
         give_up(b, e.code, e.msg);
+    value_set_u64(b->result, "live_rows", b->live_rows);
+    value_set_u64(b->result, "created_ms", b->head.created_ms);
     value_set_u64(b->result, "id", b->head.id);
     value_set_u64(b->result, "stamp", b->head.stamp);
     value_set_u64(b->result, "ms", b->head.stamp >> 16);

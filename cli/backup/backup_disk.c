@@ -10,6 +10,7 @@
 
 #include "base/value.h"
 #include "progress.h"
+#include "repository/watchdog.h"
 
 enum {
     RESERVE_MIN_PERCENT = 5, /* lower bound for the reserve that a store is assumed to need */
@@ -26,6 +27,7 @@ struct space {
 static struct space space_of(int fd)
 {
     struct statvfs disk;
+    WATCHDOG_FOR_BLOCK();
     if (fstatvfs(fd, &disk) != 0)
         return (struct space){ 0 };
     return (struct space){ (uint64_t)disk.f_blocks * disk.f_frsize,

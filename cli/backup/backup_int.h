@@ -28,7 +28,8 @@ int backup_lock(int fd, const char *name);
 
 /* Makes a backup into a repository. `order` has `stream` (repository/sealed.h), `sums_key`, and for an incremental one
  * `since`, with the `id`, `stamp` and `sums` of the previous one. `ret` gets `id`, `stamp`, `row_sums`, `data`, `ms`,
- * `rows` and `is_incremental`. Returns CLI_OK, or prints an error and returns the exit code. */
+ * `rows`, `live_rows`, `created_ms` and `is_incremental`. Returns CLI_OK, or prints an error and returns the exit
+ * code. */
 int backup_create_sealed(struct cli *cli, const char *folder, const struct value *order,
                          struct value *ret);
 

@@ -21,6 +21,7 @@
 #include "new_file.h"
 #include "repository.h"
 #include "sealed.h"
+#include "watchdog.h"
 
 enum { ARGUMENTS_MAX = 12, SMALL_FILE_BYTES = 4096 };
 
@@ -47,7 +48,16 @@ static err_t get_variable(struct call *c)
 
 static err_t set_variable(struct call *c)
 {
-    return setenv(c->text[0], c->text[1], 1) == 0 ? ERR_OK : err_errno(&c->e, errno, "setenv");
+    int rc = c->text[1] != NULL ? setenv(c->text[0], c->text[1], 1) : unsetenv(c->text[0]);
+    return rc == 0 ? ERR_OK : err_errno(&c->e, errno, "setenv");
+}
+
+static err_t list_variables(struct call *c)
+{
+    value_put_list(c->ret);
+    for (char **at = environ; *at != NULL; at++)
+        value_put_bytes(value_add(c->ret), bytes_from(*at, strcspn(*at, "=")));
+    return ERR_OK;
 }
 
 static err_t describe_process(struct call *c)
@@ -59,6 +69,7 @@ static err_t describe_process(struct call *c)
     value_put_map(c->ret);
     value_set_number(c->ret, "pid", getpid());
     value_set_text(c->ret, "pid_namespace", pids);
+    value_set_number(c->ret, "timeout_ms", (double)watchdog_limit_ms());
     value_set_number(c->ret, "now_ms", (double)now.tv_sec * 1e3 + (double)now.tv_nsec / 1e6);
     return ERR_OK;
 }
@@ -69,21 +80,24 @@ static err_t is_running(struct call *c)
     return ERR_OK;
 }
 
-static err_t start_rewriting(struct call *c)
+static err_t start_beating(struct call *c)
 {
     pid_t parent = getpid(), pid = fork();
     if (pid == 0) {
         prctl(PR_SET_PDEATHSIG, SIGKILL);
         closefrom(STDERR_FILENO + 1);
-        while (getppid() == parent && sleep((unsigned)c->in[1].number) == 0)
-            (void)!transfer_put(&c->transfer, c->text[0], BYTES("\n"), &c->e);
+        for (unsigned n = 1; getppid() == parent && sleep((unsigned)c->in[1].number) == 0; n++) {
+            char *path = must_format("%s%u", c->text[0], n);
+            (void)!transfer_put(&c->transfer, path, BYTES(""), &c->e);
+            free(path);
+        }
         _exit(0);
     }
     value_put_number(c->ret, pid);
     return pid > 0 ? ERR_OK : err_errno(&c->e, errno, "could not start a process");
 }
 
-static err_t stop_rewriting(struct call *c)
+static err_t stop_beating(struct call *c)
 {
     kill((pid_t)c->in[0].number, SIGKILL);
     waitpid((pid_t)c->in[0].number, NULL, 0);
@@ -170,6 +184,7 @@ static err_t is_signed(struct call *c)
 static err_t read_small(struct call *c)
 {
     char text[SMALL_FILE_BYTES];
+    WATCHDOG_FOR_BLOCK();
     FILE *file = fopen(c->text[0], "re");
     if (file == NULL)
         return errno == ENOENT ? ERR_OK : err_errno(&c->e, errno, "could not read %s", c->text[0]);
@@ -196,6 +211,7 @@ static err_t write_secret(struct call *c)
 
 static err_t list_folder(struct call *c)
 {
+    WATCHDOG_FOR_BLOCK();
     DIR *folder = opendir(c->text[0]);
     const struct dirent *entry;
     struct stat st;
@@ -204,7 +220,7 @@ static err_t list_folder(struct call *c)
         if (fstatat(dirfd(folder), entry->d_name, &st, 0) != 0) {
             if (errno == ENOENT)
                 continue;
-            break; /* a manifest that is left out would make its files garbage */
+            break; /* a file that is left out would count as absent */
         }
         struct value *file = value_add(c->ret);
         value_put_map(file);
@@ -220,6 +236,7 @@ static err_t list_folder(struct call *c)
 
 static err_t remove_file(struct call *c)
 {
+    WATCHDOG_FOR_BLOCK();
     return unlink(c->text[0]) == 0 || errno == ENOENT
                ? transfer_sync_folder(c->text[0], &c->e)
                : err_errno(&c->e, errno, "could not delete %s", c->text[0]);
@@ -262,15 +279,15 @@ static err_t read_stream(struct call *c)
     return rc;
 }
 
-static err_t find_damage(struct call *c)
+static err_t digest_stream(struct call *c)
 {
     struct sealed *s = sealed_new(&c->in[0], c->transfer.interrupted);
     struct progress progress;
     progress_begin(&progress, c->cli->err, value_get_u64(&c->in[0], "bytes", 0));
-    err_t rc = sealed_check(s, &progress, &c->e);
+    err_t rc = sealed_digest(s, &progress, c->ret, &c->e);
     progress_end(&progress);
     sealed_free(s);
-    return rc == ERR_CORRUPTION ? return_bytes(c, c->e.msg, strlen(c->e.msg)) : rc;
+    return rc;
 }
 
 static err_t check_rows(struct call *c)
@@ -299,32 +316,13 @@ int repository_mechanism(struct cli *cli, const struct value *in, struct value *
         const char *name;
         err_t (*run)(struct call *c);
     } all[] = {
-        ROW(get_variable),
-        ROW(set_variable),
-        ROW(describe_process),
-        ROW(is_running),
-        ROW(start_rewriting),
-        ROW(stop_rewriting),
-        ROW(parse_time),
-        ROW(print_time),
-        ROW(parse_amount),
-        ROW(random_key),
-        ROW(hash),
-        ROW(recipient),
-        ROW(sign),
-        ROW(is_signed),
-        ROW(read_small),
-        ROW(make_folders),
-        ROW(write_secret),
-        ROW(list_folder),
-        ROW(remove_file),
-        ROW(put),
-        ROW(rclone),
-        ROW(write_stream),
-        ROW(read_stream),
-        ROW(find_damage),
-        ROW(check_rows),
-        ROW(create),
+        ROW(get_variable),  ROW(set_variable),  ROW(list_variables), ROW(describe_process),
+        ROW(is_running),    ROW(start_beating), ROW(stop_beating),   ROW(parse_time),
+        ROW(print_time),    ROW(parse_amount),  ROW(random_key),     ROW(hash),
+        ROW(recipient),     ROW(sign),          ROW(is_signed),      ROW(read_small),
+        ROW(make_folders),  ROW(write_secret),  ROW(list_folder),    ROW(remove_file),
+        ROW(put),           ROW(rclone),        ROW(write_stream),   ROW(read_stream),
+        ROW(digest_stream), ROW(check_rows),    ROW(create),
     };
     const struct value *arguments = value_get(in, "arguments");
     value_put_map(ret);

@@ -53,7 +53,7 @@ bool repository_gives_way(const struct cli_command *c, int count, char **words)
 static const struct cli_option prune_options[] = {
     REPOSITORY_KEY_OPTION,
     KEEP_OPTIONS,
-    { "dry-run", 0, NULL, "only say what would be deleted" },
+    { "dry-run", 0, NULL, "only name the files that would be deleted" },
     { 0 },
 };
 static const struct cli_option init_options[] = {
@@ -95,6 +95,7 @@ const struct cli_command cli_repository_commands[] = {
       .summary = "make the backup that is due in a repository, verify it, and delete expired ones",
       .detail =
           "Without a --keep option no backup is deleted. The last good one always stays, and all that a kept one needs.\n"
+          "Each run also reads a share of the older files that the new backup needs, so that all are read within a week.\n"
           "Exits with 1 if another run is under way. After a failure or a kill, just run it again.\n",
       .examples =
           "flotilla backup run /mnt/backups --key backup.key --keep 14d\n"
@@ -108,7 +109,9 @@ const struct cli_command cli_repository_commands[] = {
       .arguments = "REPOSITORY",
       .summary =
           "delete expired backups without making a new one, for example in a full repository",
-      .detail = "First reads the last good backup. If that is damaged, no backup is deleted.\n",
+      .detail =
+          "First reads the last good backup. If that fails, no backup is deleted. It needs no cluster, so it can run on\n"
+          "another machine, while the credentials of `backup run` cannot delete.\n",
       .examples = "flotilla backup prune /mnt/backups --key backup.key --keep 3d\n",
       .options = prune_options,
       .least = 1,

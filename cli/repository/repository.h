@@ -8,10 +8,10 @@
     {                                                                                              \
         "key", 0, "FILE", "the key file of a repository (default: $FLOTILLA_BACKUP_KEY)"           \
     }
-#define REPOSITORY_AT_OPTION                                                                       \
-    {                                                                                              \
-        "at", 0, "WHEN",                                                                           \
-            "of a repository, the last backup up to this time in UTC, or age like -2d"             \
+#define REPOSITORY_AT_OPTION                                                                             \
+    {                                                                                                    \
+        "at", 0, "WHEN",                                                                                 \
+            "of a repository: a backup's name, or the last up to a time or date in UTC, or age like -2d" \
     }
 
 extern const struct cli_command cli_repository_commands[];

@@ -14,6 +14,7 @@ enum {
     TAG_BYTES = crypto_aead_chacha20poly1305_ietf_ABYTES,
     NONCE_BYTES = crypto_aead_chacha20poly1305_ietf_NPUBBYTES,
     BOX_BYTES = crypto_box_SEALBYTES + SEALED_KEY_BYTES,
+    ATTEMPTS = 3, /* of a download that brings nothing */
 };
 
 struct sealed {
@@ -23,7 +24,8 @@ struct sealed {
     uint64_t file_bytes, bytes;
     uint64_t offset, opened_at; /* in the sealed stream: now, and when `file` was opened */
     uint64_t chunks;            /* encrypted or decrypted so far */
-    size_t len, taken;          /* plain bytes in `chunk`; those that a reader has returned */
+    unsigned restarts;
+    size_t len, taken; /* plain bytes in `chunk`; those that a reader has returned */
     uint8_t key[SEALED_KEY_BYTES], chunk[CHUNK_BYTES + TAG_BYTES];
 };
 
@@ -69,6 +71,7 @@ void sealed_free(struct sealed *s)
 void sealed_rewind(struct sealed *s)
 {
     transfer_abort(&s->file);
+    s->restarts += described(s, "recipient").len > 0 && s->offset >= s->file_bytes;
     s->offset = s->chunks = s->len = s->taken = 0;
     digest_begin(&s->digest);
     randombytes_buf(s->key, sizeof s->key);
@@ -85,8 +88,12 @@ static err_t open_file(struct sealed *s, bool writes, struct err *e)
     if (s->file.path != NULL)
         return ERR_OK;
     struct bytes stem = described(s, "path");
-    char *path = must_format("%.*s.%" PRIu64, (int)stem.len, (const char *)stem.data,
-                             s->offset / s->file_bytes);
+    const uint8_t *dot = memrchr(stem.data, '.', stem.len);
+    assert(dot != NULL);
+    int name_len = (int)(dot - stem.data);
+    char *path = must_format("%.*s%.0u%.*s.%" PRIu64, name_len, (const char *)stem.data,
+                             s->restarts /* 0 prints nothing */, (int)stem.len - name_len,
+                             (const char *)dot, s->offset / s->file_bytes);
     err_t rc = writes ? transfer_create(&s->file, path, e)
                       : transfer_open(&s->file, path, s->offset % s->file_bytes, e);
     s->opened_at = s->offset;
@@ -97,6 +104,13 @@ static err_t open_file(struct sealed *s, bool writes, struct err *e)
 static uint64_t rest_of_file(const struct sealed *s)
 {
     return s->file_bytes - s->offset % s->file_bytes;
+}
+
+static void put_digest(struct value *to, struct digest_state *state)
+{
+    struct digest digest = digest_end(state);
+    value_put_bytes(to, bytes_from(digest.bytes, sizeof digest.bytes));
+    digest_begin(state);
 }
 
 /* ---- Writing ---- */
@@ -144,30 +158,34 @@ err_t sealed_finish(struct sealed *s, struct value *ret, struct err *e)
         return err_set(e, ERR_INVALID_ARGUMENT, "the public key is not valid");
     if ((s->len > 0 && write_chunk(s, e) != ERR_OK) || transfer_finish(&s->file, e) != ERR_OK)
         return e->code;
-    struct digest digest = digest_end(&s->digest);
     value_put_map(ret);
+    value_set_number(ret, "restarts", s->restarts);
     value_set_number(ret, "bytes", (double)s->offset);
     value_set_number(ret, "file_bytes", (double)s->file_bytes);
-    value_put_bytes(value_set(ret, "digest"), bytes_from(digest.bytes, sizeof digest.bytes));
+    put_digest(value_set(ret, "digest"), &s->digest);
     value_put_bytes(value_set(ret, "key"), bytes_from(box, sizeof box));
     return ERR_OK;
 }
 
 /* ---- Reading ---- */
 
-/* Reads the next `len` bytes into s->chunk. A download that breaks off is continued, as long as it advances. */
+/* Reads the next `len` bytes into s->chunk. A download that breaks off is continued, as long as it advances. If it
+ * does not, nothing is known about the file. */
 static err_t fetch(struct sealed *s, size_t len, struct err *e)
 {
-    for (size_t have = 0, got = 0; have < len; have += got) {
+    for (size_t have = 0, got = 0, failures = 0; have < len; have += got) {
         if (open_file(s, /* writes */ false, e) != ERR_OK ||
             transfer_read(&s->file, s->chunk + have, lesser(len - have, rest_of_file(s)), &got,
                           e) != ERR_OK)
             return e->code;
         s->offset += got;
-        if (s->offset == s->opened_at)
+        failures = s->offset == s->opened_at ? failures + 1 : 0;
+        if (failures == ATTEMPTS)
             return transfer_finish(&s->file, e) != ERR_OK
                        ? e->code
-                       : err_set(e, ERR_CORRUPTION, "file %" PRIu64 " is missing or too short",
+                       : err_set(e, ERR_UNAVAILABLE,
+                                 "the storage returns too little of file %" PRIu64
+                                 ": it refuses the request, or the file is gone or short",
                                  s->offset / s->file_bytes);
         if (got == 0 || s->offset % s->file_bytes == 0 || s->offset == s->bytes)
             transfer_abort(&s->file);
@@ -213,17 +231,27 @@ err_t sealed_read(struct sealed *s, void *to, size_t len, size_t *got, struct er
     return ERR_OK;
 }
 
-err_t sealed_check(struct sealed *s, struct progress *progress, struct err *e)
+err_t sealed_digest(struct sealed *s, struct progress *progress, struct value *ret, struct err *e)
 {
-    while (s->offset < s->bytes) {
+    uint64_t from = value_get_u64(&s->description, "from", 0);
+    uint64_t part_bytes = value_get_u64(&s->description, "part_bytes", 0);
+    struct digest_state part = s->digest;
+    value_put_map(ret);
+    struct value *parts = value_set(ret, "parts");
+    value_put_list(parts);
+    for (s->offset = from; s->offset < s->bytes;) {
         size_t len = lesser(sizeof s->chunk, s->bytes - s->offset);
+        if (part_bytes != 0)
+            len = lesser(len, part_bytes - s->offset % part_bytes);
         if (fetch(s, len, e) != ERR_OK)
             return e->code;
         digest_add(&s->digest, bytes_from(s->chunk, len));
+        if (part_bytes != 0)
+            digest_add(&part, bytes_from(s->chunk, len));
+        if (part_bytes != 0 && (s->offset % part_bytes == 0 || s->offset == s->bytes))
+            put_digest(value_add(parts), &part);
         progress_update(progress, s->offset, /* rows */ 0);
     }
-    struct digest digest = digest_end(&s->digest);
-    return bytes_equal(described(s, "digest"), bytes_from(digest.bytes, sizeof digest.bytes))
-               ? ERR_OK
-               : err_set(e, ERR_CORRUPTION, "its files were changed");
+    put_digest(value_set(ret, "digest"), &s->digest);
+    return ERR_OK;
 }

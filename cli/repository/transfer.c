@@ -4,6 +4,7 @@
 #include <fcntl.h>
 #include <inttypes.h>
 #include <libgen.h>
+#include <poll.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <sys/mman.h>
@@ -12,16 +13,82 @@
 #include <unistd.h>
 
 #include "base/must.h"
+#include "progress.h"
+#include "watchdog.h"
 
-enum { NOT_INSTALLED = 127, OUTPUT_BYTES_MAX = 256 << 20 };
+enum {
+    NOT_INSTALLED = 127,
+    OUTPUT_BYTES_MAX = 256 << 20,
+    PROGRESS_BYTES = 16 << 10,  /* more than the requests that rclone repeats while S3 hangs */
+    BUFFERED_BYTES = 128 << 20, /* of an upload, in rclone */
+    LOOK_MS = 500,
+};
 
 bool transfer_is_local(const char *path)
 {
     return strncmp(path, ":s3:", 4) != 0;
 }
 
-/* Starts rclone with t->fd as a pipe to its stream `piped`. `input`: its standard input, or -1. With that, rclone could
- * go on for long after a kill of this process, so it is killed too. */
+/* ---- Progress ---- */
+
+static uint64_t lesser(uint64_t a, uint64_t b)
+{
+    return a < b ? a : b;
+}
+
+static void note_progress(struct transfer *t, uint64_t bytes)
+{
+    t->pace.moved += bytes;
+    if (t->pace.moved >= PROGRESS_BYTES)
+        t->pace.moved = t->pace.idle_ms = 0;
+}
+
+/* The pipe stands still while rclone sends its buffers over a slow link, so its own reads and writes count too. But it
+ * may send the same bytes again and again, hence the credit. If the kernel has no counters, an upload is taken to be
+ * slow. */
+static void note_io(struct transfer *t, uint64_t waited_ms)
+{
+    char path[40], text[80] = "";
+    snprintf(path, sizeof path, "/proc/%d/io", (int)t->rclone);
+    int fd = open(path, O_RDONLY | O_CLOEXEC);
+    if (fd >= 0) {
+        (void)!read(fd, text, sizeof text - 1);
+        close(fd);
+    }
+    const char *in = strstr(text, "rchar:"), *out = strstr(text, "wchar:");
+    uint64_t io = t->pace.io + (t->pace.written > 0 ? waited_ms * 256 : 0);
+    if (in != NULL && out != NULL)
+        io = strtoull((t->pace.written > 0 ? out : in) + strlen("rchar:"), NULL, 10);
+    uint64_t counted = io > t->pace.io ? lesser(io - t->pace.io, t->pace.credit) : 0;
+    t->pace.io = io;
+    t->pace.credit -= counted;
+    note_progress(t, counted);
+}
+
+/* Waits for these events of `fd`, or for `ms` at most. Fails if rclone has made no progress for too long. */
+static err_t wait_a_while(struct transfer *t, int fd, short events, int ms, struct err *e)
+{
+    uint64_t began = progress_now();
+    int ready = poll(&(struct pollfd){ .fd = fd, .events = events }, 1, ms);
+    uint64_t waited =
+        lesser(progress_now() - began, LOOK_MS); /* this process may have been stopped */
+    t->pace.idle_ms += waited;
+    if (ready == 0)
+        note_io(t, waited);
+    if (*t->interrupted)
+        return err_set(e, ERR_CANCELLED, "interrupted");
+    return t->pace.idle_ms < watchdog_limit_ms()
+               ? ERR_OK
+               : err_set(e, ERR_UNAVAILABLE,
+                         "S3 has made no progress for %" PRIu64
+                         " s: check the server, or raise FLOTILLA_REPOSITORY_TIMEOUT",
+                         watchdog_limit_ms() / 1000);
+}
+
+/* ---- rclone ---- */
+
+/* Starts rclone with t->fd as a pipe to its stream `piped`. `input`: its standard input, or -1. With an input, rclone
+ * could go on after a kill of this process, and store a short file, so it is killed too. */
 static err_t start_rclone(struct transfer *t, const char *const *arguments, int piped, int input,
                           struct err *e)
 {
@@ -33,10 +100,10 @@ static err_t start_rclone(struct transfer *t, const char *const *arguments, int 
     pid_t pid = fork();
     if (pid == 0) {
         signal(SIGPIPE, SIG_DFL);
-        if (input >= 0) {
+        if (input >= 0 || piped == STDIN_FILENO)
             prctl(PR_SET_PDEATHSIG, SIGKILL);
+        if (input >= 0)
             dup2(input, STDIN_FILENO);
-        }
         dup2(t->log, STDERR_FILENO);
         dup2(t->log, STDOUT_FILENO);
         dup2(ends[piped], piped);
@@ -46,7 +113,9 @@ static err_t start_rclone(struct transfer *t, const char *const *arguments, int 
     err_t rc = pid > 0 ? ERR_OK : err_errno(e, errno, "could not start rclone");
     close(ends[piped]);
     t->fd = ends[1 - piped];
+    fcntl(t->fd, F_SETFL, O_NONBLOCK);
     t->rclone = pid > 0 ? pid : 0;
+    t->pace.credit = OUTPUT_BYTES_MAX;
     return rc;
 }
 
@@ -55,10 +124,10 @@ static err_t wait_for_rclone(struct transfer *t, struct err *e)
 {
     char log[2000] = "";
     int status = -1;
-    while (!*t->interrupted && waitpid(t->rclone, &status, 0) < 0 && errno == EINTR)
-        continue;
-    if (status != -1)
-        t->rclone = 0;
+    for (int ms = 1; waitpid(t->rclone, &status, WNOHANG) == 0; ms += ms < 50)
+        if (wait_a_while(t, /* fd */ -1, 0, ms, e) != ERR_OK)
+            return e->code;
+    t->rclone = 0;
     if (*t->interrupted)
         return err_set(e, ERR_CANCELLED, "interrupted");
     if (status == 0)
@@ -78,6 +147,8 @@ static err_t wait_for_rclone(struct transfer *t, struct err *e)
     return err_set(e, ERR_UNAVAILABLE, "rclone: %s", last);
 }
 
+/* ---- Files ---- */
+
 static void begin(struct transfer *t, const char *path)
 {
     *t = (struct transfer){
@@ -93,6 +164,7 @@ err_t transfer_open(struct transfer *t, const char *path, uint64_t offset, struc
     if (!transfer_is_local(path))
         return start_rclone(t, (const char *[]){ "rclone", "cat", option, path, NULL },
                             STDOUT_FILENO, -1, e);
+    WATCHDOG_FOR_BLOCK();
     t->fd = open(path, O_RDONLY | O_CLOEXEC);
     return t->fd >= 0 && lseek(t->fd, (off_t)offset, SEEK_SET) >= 0
                ? ERR_OK
@@ -105,20 +177,40 @@ err_t transfer_create(struct transfer *t, const char *path, struct err *e)
     if (!transfer_is_local(path))
         return start_rclone(t, (const char *[]){ "rclone", "rcat", path, NULL }, STDIN_FILENO, -1,
                             e);
+    WATCHDOG_FOR_BLOCK();
     t->partial = must_format("%s.partial", path);
     t->fd = open(t->partial, O_WRONLY | O_CREAT | O_TRUNC | O_NOFOLLOW | O_CLOEXEC, 0666);
     return t->fd >= 0 ? ERR_OK : err_errno(e, errno, "could not write %s", path);
 }
 
+static ssize_t read_file(int fd, void *to, size_t len)
+{
+    WATCHDOG_FOR_BLOCK();
+    return read(fd, to, len);
+}
+
+static ssize_t write_file(int fd, struct bytes bytes)
+{
+    WATCHDOG_FOR_BLOCK();
+    ssize_t n = write(fd, bytes.data, bytes.len);
+    if (n > 0) /* one long sync at the end would delay a node on the same disk */
+        (void)sync_file_range(fd, 0, 0, SYNC_FILE_RANGE_WRITE);
+    return n;
+}
+
 err_t transfer_read(struct transfer *t, void *to, size_t len, size_t *got, struct err *e)
 {
     while (!*t->interrupted) {
-        ssize_t n = read(t->fd, to, len);
+        ssize_t n = t->rclone != 0 ? read(t->fd, to, len) : read_file(t->fd, to, len);
         if (n >= 0) {
             *got = (size_t)n;
+            note_progress(t, *got);
             return ERR_OK;
         }
-        if (errno != EINTR)
+        if (errno == EAGAIN && t->rclone != 0) {
+            if (wait_a_while(t, t->fd, POLLIN, LOOK_MS, e) != ERR_OK)
+                return e->code;
+        } else if (errno != EINTR)
             return err_errno(e, errno, "could not read %s", t->path);
     }
     return err_set(e, ERR_CANCELLED, "interrupted");
@@ -129,22 +221,29 @@ err_t transfer_write(struct transfer *t, struct bytes bytes, struct err *e)
     while (bytes.len > 0) {
         if (*t->interrupted)
             return err_set(e, ERR_CANCELLED, "interrupted");
-        ssize_t n = write(t->fd, bytes.data, bytes.len);
-        if (n >= 0)
+        ssize_t n = t->rclone != 0 ? write(t->fd, bytes.data, bytes.len) : write_file(t->fd, bytes);
+        int error = errno;
+        if (n >= 0) {
             bytes = bytes_from(bytes.data + n, bytes.len - (size_t)n);
-        else if (errno == EPIPE && t->rclone != 0 && wait_for_rclone(t, e) != ERR_OK)
+            note_progress(t, (uint64_t)n);
+            t->pace.written += (uint64_t)n;
+            t->pace.credit = 2 * lesser(t->pace.written, BUFFERED_BYTES);
+        } else if (error == EAGAIN && t->rclone != 0) {
+            if (wait_a_while(t, t->fd, POLLOUT, LOOK_MS, e) != ERR_OK)
+                return e->code;
+        } else if (error == EPIPE && t->rclone != 0 && wait_for_rclone(t, e) != ERR_OK) {
             return e->code;
-        else if (errno != EINTR)
-            return err_errno(e, errno, "could not write %s", t->path);
+        } else if (error != EINTR) {
+            return err_errno(e, error, "could not write %s", t->path);
+        }
     }
-    if (t->partial != NULL) /* one long sync at the end would delay a node on the same disk */
-        (void)sync_file_range(t->fd, 0, 0, SYNC_FILE_RANGE_WRITE);
     return ERR_OK;
 }
 
 err_t transfer_sync_folder(const char *path, struct err *e)
 {
     char *copy = must_format("%s", path);
+    WATCHDOG_FOR_BLOCK();
     int fd = open(dirname(copy), O_RDONLY | O_DIRECTORY | O_CLOEXEC);
     err_t rc = fd >= 0 && (fsync(fd) == 0 || errno == EINVAL) /* some file systems cannot do it */
                    ? ERR_OK
@@ -159,6 +258,7 @@ err_t transfer_finish(struct transfer *t, struct err *e)
 {
     err_t rc = ERR_OK;
     if (t->partial != NULL) {
+        WATCHDOG_FOR_BLOCK();
         rc = fsync(t->fd) == 0 && rename(t->partial, t->path) == 0
                  ? transfer_sync_folder(t->path, e)
                  : err_errno(e, errno, "could not write %s", t->path);
@@ -176,6 +276,7 @@ void transfer_abort(struct transfer *t)
 {
     if (t->path == NULL)
         return;
+    WATCHDOG_FOR_BLOCK();
     if (t->rclone != 0 && kill(t->rclone, SIGKILL) == 0)
         (void)TEMP_FAILURE_RETRY(waitpid(t->rclone, NULL, 0));
     if (t->partial != NULL)

@@ -19,42 +19,65 @@ function actions.init(given)
   local restore_key, backup_key = folder .. 'restore.key', folder .. 'backup.key'
   if folder:sub(1, #where.prefix) == where.prefix then cli.usage 'the keys must not be in the repository: give --keys another folder' end
   if not where.is_s3 then native.make_folders(where.prefix) end
-  local exists, has_backup_key = contents.manifest_files(where:list(), {})[1], native.read_small(backup_key)
+  local files = where:list()
+  local exists, has_backup_key = contents.manifest_files(files)[1], native.read_small(backup_key)
   if not native.read_small(restore_key) then
     if exists then cli.fail(cli.NO, '%s is a repository already. For a new backup.key, put its restore.key into %s', where.name, folder) end
     if has_backup_key then cli.fail(cli.NO, '%s exists without its restore.key: give --keys another folder', backup_key) end
     native.make_folders(folder)
     key_files.write_restore_key(restore_key)
   end
-  local keys = exists and contents.open(given.repository, restore_key).keys or key_files.read(restore_key)
+  local repo = exists and contents.open(given.repository, restore_key)
+  local keys = repo and repo.keys or key_files.read(restore_key)
   if not has_backup_key then key_files.write_backup_key(backup_key, restore_key) end
   if key_files.read(backup_key).seed ~= keys.seed then cli.fail(cli.NO, '%s belongs to another restore.key: move it away', backup_key) end
-  native.put(where.prefix .. 'repository.manifest', manifest.encode({ name = 'repository' }, keys.seed))
+  if not (repo and repo.manifests.repository) then where:put('repository.manifest', manifest.encode({ name = 'repository' }, keys.seed)) end
   cli.note(('%s is ready.\n%s makes backups, and cannot read them.\n%s alone can read them: move it to a safe place, and keep a copy.\n')
     :format(where.name, backup_key, restore_key))
+end
+
+--- Returns the backups that have a manifest, and warns of the others.
+---@param repo repository.Contents
+---@return repository.Backup[]
+local function listed(repo)
+  local backups = {}
+  for _, backup in ipairs(repo.backups) do
+    if backup.has_manifest then backups[#backups + 1] = backup else contents.warn_of(backup) end
+  end
+  return backups
 end
 
 ---@param given repository.Given
 function actions.list(given)
   local rows = cli.json '[]'
-  for i, backup in ipairs(contents.open(given.repository, given.key).backups) do
-    rows[i] = cli.record('name time kind rows bytes state', {
-      time = native.print_time(backup.ms), kind = backup.parent and 'incremental' or backup.data and 'full' or 'unknown',
+  for i, backup in ipairs(listed(contents.open(given.repository, given.key))) do
+    local notes = { backup.held_ms and 'held' }
+    notes[#notes + 1] = backup.earliest_ms ~= backup.latest_ms and 'time in doubt' or nil
+    notes[#notes + 1] = (backup.unconfirmed_regions or 0) > 0 and 'unconfirmed' or nil
+    rows[i] = cli.record('name time kind rows bytes state cluster founding note', {
+      time = native.print_time(backup.time_ms), kind = backup.parent and 'incremental' or backup.data and 'full' or 'unknown',
       rows = backup.rows or 0, bytes = backup.data and backup.data.bytes or 0, name = backup.name, state = backup.problem or 'ok',
+      cluster = backup.cluster or '', founding = backup.marks and backup.marks[1] or '', note = table.concat(notes, ', '),
     })
   end
   cli.show(rows)
 end
 
+--- Returns the backup that --at means, and those before it.
 ---@param repo repository.Contents
+---@param backups repository.Backup[]
 ---@param at string?
----@return repository.Backup last
----@return repository.Backup? last_good
-local function choose(repo, at)
-  local first = repo.backups[1] or cli.fail(cli.NO, '%s has no backup yet: `flotilla backup run` makes one', repo.place.name)
-  local last, good = catalog.at(repo.backups, options.at(at))
-  if not last then cli.fail(cli.NO, 'no backup is that old: the first is of %s', native.print_time(first.ms)) end
-  return assert(last), good
+---@return repository.Backup
+---@return repository.Backup[] earlier
+local function choose(repo, backups, at)
+  local first = backups[1] or cli.fail(cli.NO, '%s has no backup yet: `flotilla backup run` makes one', repo.place.name)
+  local ms = not (at or ''):find '^%d+%-%d+T%d+Z%-' and options.at(at)
+  local last, index = catalog.last(backups, function(backup) return backup.name == at or ms and backup.time_ms <= ms end)
+  if not last and not ms then cli.fail(cli.NO, 'there is no backup %s: `flotilla backup list` shows them', at) end
+  if not last then cli.fail(cli.NO, 'no backup is that old: the first is of %s', native.print_time(first.time_ms)) end
+  local earlier = {}
+  for i = 1, index - 1 do earlier[i] = backups[i] end
+  return assert(last), earlier
 end
 
 ---@param repo repository.Contents
@@ -72,32 +95,41 @@ end
 function actions.find(given)
   local repo = contents.open(given.repository, given.key)
   if not repo.keys.secret then cli.fail(cli.NO, 'this key cannot read backups: give --key the restore.key of the repository') end
-  local backup, good = choose(repo, given.at)
+  local backup, earlier = choose(repo, listed(repo), given.at)
+  local good = catalog.last(earlier, catalog.is_good)
   if backup.problem then
-    cli.fail(cli.NO, '%s cannot be restored: %s%s', backup.name, backup.problem,
-      good and '\nfor the last good backup before it, give --at ' .. native.print_time(good.ms) or '')
+    cli.fail(backup.is_unknown and native.FAILED or cli.NO, '%s cannot be restored: %s%s', backup.name, backup.problem,
+      good and ('\nfor the last good backup before it, give --at %s'):format(good.name) or '')
   end
-  cli.warn('reading the backup of %s', native.print_time(backup.ms))
+  cli.warn('reading the backup of %s%s', native.print_time(backup.time_ms),
+    backup.earliest_ms ~= backup.latest_ms and '; a clock was wrong, so that time is an estimate' or '')
+  local held = not given.at and catalog.last(earlier, function(its) return its.held_ms and not its.problem end)
+  if held then
+    cli.warn('after %s most rows were gone, or the cluster was another. For that backup, give its name with --at', held.name)
+  end
   return streams_of(repo, backup)
 end
 
 ---@param given repository.Given
 function actions.verify(given)
   local repo = contents.open(given.repository, given.key)
-  local last = choose(repo, given.at)
-  local backups, bad, is_base = given.at and catalog.chain(last) or repo.backups, 0, {}
-  repo:check(backups)
+  local backups = listed(repo)
+  local last = choose(repo, backups, given.at)
+  backups = given.at and catalog.chain(last) or backups
+  repo:check(backups, true)
+  local bad, unknown, is_base = 0, 0, {}
   for i = #backups, 1, -1 do
     local backup = backups[i]
     if backup.problem then
-      cli.warn('%s cannot be restored: %s', backup.name, backup.problem)
-      bad = bad + 1
+      contents.warn_of(backup)
+      if backup.is_unknown then unknown = unknown + 1 else bad = bad + 1 end
     else
       if repo.keys.secret and not is_base[backup] then native.check_rows(streams_of(repo, backup)) end
       is_base[backup.base or backup] = true
     end
   end
   if bad > 0 then cli.fail(cli.NO, '%d of %d backups cannot be restored; `flotilla backup list` shows the others', bad, #backups) end
+  if unknown > 0 then cli.fail(native.FAILED, '%d of %d backups could not be read: try again later', unknown, #backups) end
   cli.warn('%s whole; %s', #backups == 1 and '1 backup is' or #backups .. ' backups are',
     repo.keys.secret and 'the rows were checked' or 'with restore.key the rows are checked too')
 end

@@ -1,46 +1,72 @@
 -- Which backups the files of a repository make up. The name of a backup is NUMBER-TIME-RANDOM, and begins those of its files:
 --
---   NAME.data.0 ...   the backup         NAME.manifest   written last and deleted first: with it, the backup exists
---   NAME.sums.0 ...   its checksums      NAME.damaged    a check has found a changed file
+--   NAME.data.0 ...   the backup                         NAME.damaged   bytes that were read whole are wrong
+--   NAME.sums.0 ...   its checksums, written next        NAME.held-MS   the backup of that time looks like a loss, so this stays longer
+--   NAME.manifest     written last and deleted first
+--
+-- A missing manifest may come back. So its files count as a damaged backup, unless they are known to be unfinished.
 
 local catalog = {}
 
----@class repository.Backup
----@field name string
----@field ms number                its moment
----@field stored_ms number         when its manifest was written, by the clock of the storage
----@field parent string?           the name of the previous backup; nil: it is full
----@field stamp string
----@field id string
----@field cluster string
----@field rows integer
----@field data repository.Stream   absent, like all the manifest's fields, if the manifest is damaged
----@field sums repository.Stream?
+---@class repository.Backup: repository.Manifest  all fields of the manifest are absent if it is missing, changed or unread
+---@field number integer
+---@field files string[]           all its own
+---@field has_manifest boolean     that file is listed
+---@field named_ms number          the time in its name, by the clock of the run
+---@field stored_ms number         when its manifest, or else its last file, was written, by the clock of the storage
+---@field held_ms number?          when it was last held, by the later of the clocks
+---@field time_ms number           its likeliest moment; this and the next two are from clocks.lua
+---@field earliest_ms number
+---@field latest_ms number
 ---@field base repository.Backup?  the parent
----@field problem string?          why it cannot be restored
+---@field problem string?          why it cannot be restored, or may not be
+---@field is_unknown boolean?      the problem is a failed request
 
-local FILE = '^(%d%d%d%d%d%d%d%d%-%d+T%d+Z%-%x+)%.(.+)'
+local FILE = '^(%d%d%d%d%d%d%d%d%-%d+T%d+Z%-(%x+))%.(.+)'
+local UNSIGNED_STEP_MAX = 10000 -- so that a name which anybody can write cannot use up the numbers
+
+---@param name string
+---@return integer
+function catalog.number_of(name) return tonumber(name:match '^%d+') or 0 end
 
 --- Returns the name for a new backup. Its number, and not a clock, puts it after all others.
 ---@param backups repository.Backup[]
+---@param least integer  a number that is taken
 ---@param time string    as in RFC 3339
 ---@param random string  in hex
 ---@return string
-function catalog.next_name(backups, time, random)
-  local number = 0
+function catalog.next_name(backups, least, time, random)
+  local number = least
   for _, backup in ipairs(backups) do
-    local its = tonumber(backup.name:match '^%d+') or 0
-    if backup.data or its == number + 1 then number = its end -- an unsigned name cannot use up the numbers
+    if backup.data or backup.number <= number + UNSIGNED_STEP_MAX then number = math.max(number, backup.number) end
   end
   return ('%08d-%sZ-%s'):format(number + 1, (time:sub(1, 19):gsub('[-:]', '')), random)
 end
 
---- Returns what is wrong with the names and sizes of a backup's own files.
+--- Returns the files of backups that their runs have not finished, each with the id of the run's lock. A run writes its
+--- checksums before the manifest, and they are not deleted while its lock exists.
+---@param files repository.Files
+---@param unfinished string?  a backup that is known to be so, unless it has a manifest
+---@return table<string, string>
+function catalog.unfinished(files, unfinished)
+  local is_locked, ids = {}, {}
+  for file in pairs(files) do is_locked[file:match '^lock%-(%x+)%-[^.]*$' or ''] = true end
+  for file in pairs(files) do
+    local name, random = file:match(FILE)
+    if name and is_locked[random:sub(1, 8)] and not files[name .. '.manifest'] and (name == unfinished or not files[name .. '.sums.0']) then
+      ids[file] = random:sub(1, 8)
+    end
+  end
+  return ids
+end
+
+--- Returns what the listing shows to be wrong with a backup's own files.
 ---@param backup repository.Backup
----@param files table<string, repository.File>
+---@param files repository.Files
 ---@return string?
 function catalog.lack_of(backup, files)
   local data = backup.data
+  if not backup.has_manifest then return 'its manifest is missing' end
   if not data then return 'its manifest was changed' end
   for i = 0, math.ceil(data.bytes / data.file_bytes) - 1 do
     local file = files[('%s.data.%d'):format(backup.name, i)]
@@ -49,26 +75,48 @@ function catalog.lack_of(backup, files)
   end
 end
 
----@param files table<string, repository.File>
----@param manifests table<string, repository.Backup>  those with a good signature
+---@param backup repository.Backup
+---@param files repository.Files
+---@param unread string?  why a request for one of its files has failed
+local function find_problem(backup, files, unread)
+  local base = backup.base
+  backup.is_unknown = unread ~= nil or base and base.is_unknown
+  backup.problem = unread and 'it could not be read: ' .. unread or catalog.lack_of(backup, files)
+    or files[backup.name .. '.damaged'] and 'its files were changed' or nil
+  if backup.problem or not backup.parent or base and not base.problem then return end
+  backup.problem = ('it needs %s, which %s'):format(backup.parent,
+    base and (base.is_unknown and 'could not be read' or base.has_manifest and 'is damaged' or 'has no manifest') or 'is gone')
+end
+
+---@param files repository.Files
+---@param manifests table<string, repository.Manifest>  those with a good signature; they become the backups
+---@param unread table<string, string>                  why a file of a backup could not be read
 ---@param parse_time fun(text: string): number?
----@return repository.Backup[]  oldest first
-function catalog.backups(files, manifests, parse_time)
-  local backups, by_name = {}, {}
-  for file in pairs(files) do
-    local name, kind = file:match(FILE)
-    if kind == 'manifest' then
-      backups[#backups + 1] = manifests[name]
-        or { name = name, ms = parse_time((name:gsub('^%d+%-(....)(..)(..T..)(..)(..Z).*', '%1-%2-%3:%4:%5'))) or 0 }
+---@return repository.Backup[]  oldest first, without their times
+function catalog.backups(files, manifests, unread, parse_time)
+  local backups, by_name, unfinished = {}, {}, catalog.unfinished(files)
+  for file, about in pairs(files) do
+    local name = not unfinished[file] and file:match(FILE)
+    if name and not by_name[name] then
+      local backup = manifests[name] or { name = name } ---@type table
+      backup.files, backup.stored_ms, backup.held_ms, backup.number = {}, 0, nil, catalog.number_of(name)
+      backups[#backups + 1], by_name[name] = backup, backup
+    end
+    if name then
+      local backup, held_ms = by_name[name], tonumber(file:match '%.held%-(%d+)$' or '')
+      table.insert(backup.files, file)
+      backup.stored_ms = math.max(backup.stored_ms, held_ms and 0 or about.ms)
+      backup.held_ms = held_ms and math.max(held_ms, about.ms, backup.held_ms or 0) or backup.held_ms
     end
   end
   table.sort(backups, function(a, b) return a.name < b.name end)
   for _, backup in ipairs(backups) do
-    local base = by_name[backup.parent]
-    by_name[backup.name], backup.base, backup.stored_ms = backup, base, files[backup.name .. '.manifest'].ms
-    backup.problem = catalog.lack_of(backup, files) or files[backup.name .. '.damaged'] and 'its files were changed'
-      or backup.parent and (not base or base.problem) and ('it needs %s, which is %s'):format(backup.parent, base and 'damaged' or 'gone')
-      or nil
+    local name = backup.name
+    local manifest = files[name .. '.manifest']
+    backup.has_manifest, backup.stored_ms = manifest ~= nil, manifest and manifest.ms or backup.stored_ms
+    backup.named_ms = backup.named_ms or parse_time((name:gsub('^%d+%-(....)(..)(..T..)(..)(..Z).*', '%1-%2-%3:%4:%5'))) or 0
+    backup.base = backup.parent and backup.parent < name and by_name[backup.parent] or nil
+    find_problem(backup, files, unread[name])
   end
   return backups
 end
@@ -85,30 +133,35 @@ function catalog.chain(backup)
   return chain
 end
 
+--- Returns the last backup for which `is_wanted` is true.
 ---@param backups repository.Backup[]
----@param ms number
----@return repository.Backup? last       up to this time
----@return repository.Backup? last_good
-function catalog.at(backups, ms)
-  local last, good
-  for _, backup in ipairs(backups) do
-    if backup.ms <= ms then last, good = backup, not backup.problem and backup or good end
+---@param is_wanted fun(backup: repository.Backup): any
+---@return repository.Backup?
+---@return integer index  0: there is none
+function catalog.last(backups, is_wanted)
+  for i = #backups, 1, -1 do
+    if is_wanted(backups[i]) then return backups[i], i end
   end
-  return last, good
+  return nil, 0
 end
 
---- Returns the files of backups without a manifest, and all checksums but those of `newest`. Other people's files stay.
----@param files table<string, repository.File>
----@param newest repository.Backup?
----@return string[]
-function catalog.garbage(files, newest)
-  local names = {}
-  for file in pairs(files) do
-    local name, kind = file:match(FILE)
-    if name and (not files[name .. '.manifest'] or kind:find '^sums' and newest and name ~= newest.name) then names[#names + 1] = file end
+---@param backup repository.Backup
+---@return boolean
+function catalog.is_good(backup) return not backup.problem end
+
+--- Returns true if two backups or clusters are known to be of different foundings (runtime/pd/records/last_backup.h).
+---@param a { cluster: string?, marks: string[]? }
+---@param b { cluster: string?, marks: string[]? }
+---@return boolean
+function catalog.are_strangers(a, b)
+  if a.cluster and b.cluster and a.cluster ~= b.cluster then return true end
+  if not (a.marks and b.marks) then return false end
+  for _, mark in ipairs(a.marks) do
+    for _, other in ipairs(b.marks) do
+      if mark == other then return false end
+    end
   end
-  table.sort(names)
-  return names
+  return true
 end
 
 return catalog

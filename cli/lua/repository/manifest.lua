@@ -14,47 +14,93 @@ local FORMAT = 1
 ---@field digest string
 ---@field key string
 
----@param stream repository.Stream
----@return string
-local function stream_text(stream)
-  return ('%.0f,%.0f,%s,%s'):format(stream.bytes, stream.file_bytes, hex.encode(stream.digest), hex.encode(stream.key))
+---@class repository.Manifest  release 0.5 neither writes nor reads the fields from `live_rows` on
+---@field name string
+---@field parent string?           the name of the previous backup; nil: it is full
+---@field ms number                of its stamp
+---@field stamp string
+---@field id string
+---@field cluster string
+---@field rows integer             in its own files
+---@field data repository.Stream
+---@field sums repository.Stream?
+---@field live_rows integer?       that a restore brings back
+---@field marks string[]?          of its cluster
+---@field clocks number[]?         its moment for the cluster, the run and the storage
+---@field part_bytes number?
+---@field parts string[]?          the first bytes of their digests
+---@field scrub repository.Scrub?
+---@field unconfirmed_regions integer?  whose rows no second replica has confirmed
+
+---@param list any[]
+---@param convert function
+---@return any[]
+local function map(list, convert)
+  local converted = {}
+  for i, item in ipairs(list) do converted[i] = convert(item) end
+  return converted
 end
 
----@param text string?
----@return repository.Stream?
-local function stream_of(text)
-  local bytes, file_bytes, digest, key = (text or ''):match '^(%d+),([1-9]%d*),(%x+),(%x+)$'
-  return bytes and { bytes = tonumber(bytes), file_bytes = tonumber(file_bytes), digest = hex.decode(digest), key = hex.decode(key) }
-end
+---@param n number
+---@return string
+local function digits(n) return ('%.0f'):format(n) end
+
+-- A value is a list of words with commas between them. Each kind has a function that makes the list, and one that reads it.
+local TEXT = { function(text) return { tostring(text) } end, function(words) return words[1] end }
+local NUMBER = { function(n) return { digits(n) } end, function(words) return tonumber(words[1]) end }
+local TEXTS = { function(texts) return texts end, function(words) return words end }
+local NUMBERS = { function(numbers) return map(numbers, digits) end, function(words) return map(words, tonumber) end }
+local DIGESTS = { function(digests) return map(digests, hex.encode) end, function(words) return map(words, hex.decode) end }
+local STREAM = {
+  function(s) return { digits(s.bytes), digits(s.file_bytes), hex.encode(s.digest), hex.encode(s.key) } end,
+  function(w)
+    local bytes, file_bytes = tonumber(w[1]), tonumber(w[2] or '')
+    return w[4] and bytes and (file_bytes or 0) >= 1
+      and { bytes = bytes, file_bytes = file_bytes, digest = hex.decode(w[3]), key = hex.decode(w[4]) } or nil
+  end,
+}
+local SCRUB = {
+  function(s) return map({ s.checked_ms, s.round_ms, s.done }, digits) end,
+  function(w) return w[3] and { checked_ms = tonumber(w[1]), round_ms = tonumber(w[2]), done = tonumber(w[3]) } end,
+}
+local ORDER = 'name parent ms stamp id cluster rows data sums live_rows marks clocks part_bytes parts scrub unconfirmed_regions'
+local KINDS = {
+  ms = NUMBER, rows = NUMBER, data = STREAM, sums = STREAM, live_rows = NUMBER, marks = TEXTS, clocks = NUMBERS, part_bytes = NUMBER,
+  parts = DIGESTS, scrub = SCRUB, flotilla_repository = NUMBER, name = TEXT, parent = TEXT, stamp = TEXT, id = TEXT, cluster = TEXT,
+  unconfirmed_regions = NUMBER,
+}
 
 --- The line has a newline on both sides, so that a damaged file does not spoil the one that is read after it.
----@param backup repository.Backup|{ name: string }
+---@param backup repository.Manifest|{ name: string }
 ---@param seed string
 ---@return string
 function manifest.encode(backup, seed)
   local words = { 'flotilla_repository=' .. FORMAT }
-  for field in ('name parent ms stamp id cluster rows data sums'):gmatch '%S+' do
-    local value = backup[field]
-    words[#words + 1] = value and field .. '=' .. (type(value) == 'table' and stream_text(value) or tostring(value))
+  for field in ORDER:gmatch '%S+' do
+    words[#words + 1] = backup[field] and field .. '=' .. table.concat(KINDS[field][1](backup[field]), ',') or nil
   end
   local text = table.concat(words, ' ')
+  assert(#text < 3900, 'a manifest is read up to 4 KiB')
   return ('\n%s %s\n'):format(hex.encode(native.sign(text, seed)), text)
 end
 
 --- Returns the manifests among these lines that have a good signature.
 ---@param lines string
 ---@param seed string
----@return table<string, repository.Backup>  by name
+---@return table<string, repository.Manifest>  by name
 function manifest.decode_all(lines, seed)
   local all = {}
   for signature, text in lines:gmatch '\n(%x+) ([^\n]*)' do
     if native.is_signed(text, seed, hex.decode(signature)) then
       local m = {}
-      for field, value in text:gmatch '(%S-)=(%S+)' do m[field] = value end
-      if tonumber(m.flotilla_repository) ~= FORMAT then
-        cli.fail(native.FAILED, 'the repository has format %s: use a newer version of flotilla', m.flotilla_repository)
+      for field, value in text:gmatch '([^ =]+)=([^ ]+)' do
+        local words = {}
+        for word in value:gmatch '[^,]+' do words[#words + 1] = word end
+        m[field] = KINDS[field] and KINDS[field][2](words)
       end
-      for field, convert in pairs { ms = tonumber, rows = tonumber, data = stream_of, sums = stream_of } do m[field] = convert(m[field]) end
+      if m.flotilla_repository ~= FORMAT then
+        cli.fail(native.FAILED, 'the repository has format %s: use a newer version of flotilla', m.flotilla_repository or '?')
+      end
       all[m.name] = m
     end
   end

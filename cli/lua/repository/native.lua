@@ -4,11 +4,12 @@ local cli = require 'cli'
 
 ---@class repository.Native
 ---@field get_variable fun(name: string): string?
----@field set_variable fun(name: string, text: string)
----@field describe_process fun(): { pid: integer, pid_namespace: string, now_ms: number }
+---@field set_variable fun(name: string, text: string?)    nil removes it
+---@field list_variables fun(): string[]                   their names
+---@field describe_process fun(): { pid: integer, pid_namespace: string, now_ms: number, timeout_ms: number }
 ---@field is_running fun(pid: number): boolean
----@field start_rewriting fun(path: string, seconds: integer): integer  a child process writes the file at this interval
----@field stop_rewriting fun(pid: integer)                 also forgets a Ctrl-C, so that the caller can clean up
+---@field start_beating fun(stem: string, seconds: integer): integer  a child process writes STEM1, STEM2, ... at this interval
+---@field stop_beating fun(pid: integer)                   also forgets a Ctrl-C, so that the caller can clean up
 ---@field parse_time fun(text: string): integer?           milliseconds since 1970
 ---@field print_time fun(ms: number): string
 ---@field parse_amount fun(text: string, unit: 'ns'|'bytes'): integer
@@ -26,7 +27,7 @@ local cli = require 'cli'
 ---@field rclone fun(input: string, ...: string): string
 ---@field write_stream fun(stream: table, bytes: string): repository.Stream  streams are described in sealed.h
 ---@field read_stream fun(stream: table): string
----@field find_damage fun(stream: table): string?
+---@field digest_stream fun(stream: table): { digest: string, parts: string[] }
 ---@field check_rows fun(chain: table[])
 ---@field create fun(folder: string, order: table): table  backup_create_sealed()
 local native = { FAILED = 3 }
@@ -34,9 +35,10 @@ local native = { FAILED = 3 }
 ---@param name string
 ---@return any result
 ---@return string? problem
+---@return any partial  with a problem: the result so far
 function native.try(name, ...)
   local answer = cli.primitive('repository', { name = name, arguments = { ... } })
-  if answer.error then return nil, answer.error end
+  if answer.error then return nil, answer.error, answer.result end
   return answer.result
 end
 

@@ -24,12 +24,14 @@ end
 ---@return integer
 local function ms_of(name, text) return math.floor(amount(name, text, 'ns') / 1e6) end
 
----@param text string?  --at
+--- A date stands for the end of that day.
+---@param text string?  --at, unless it is the name of a backup
 ---@return number ms
 function options.at(text)
   if not text or text == 'now' then return math.huge end
   if text:find '^%-' then return native.describe_process().now_ms - ms_of('at', text:sub(2)) end
-  local ms = native.parse_time(text) or cli.usage('--at must be a time like 2026-01-02T03:04:05Z, or an age like -2d; not "%s"', text)
+  local ms = native.parse_time(text:find '^%d+%-%d+%-%d+$' and text .. 'T23:59:59.999Z' or text)
+    or cli.usage('--at must be a time like 2026-01-02T03:04:05Z, a date, an age like -2d, or the name of a backup; not "%s"', text)
   return assert(ms)
 end
 

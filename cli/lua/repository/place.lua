@@ -1,12 +1,16 @@
--- Where the files of a repository are: in a folder, or in S3 through rclone.
+-- Where the files of a repository are: in a folder, or in S3. Only a listing shows that a file is absent. A request that
+-- fails, or brings too little, shows nothing.
 
 local cli = require 'cli'
 local native = require 'repository.native'
+local rclone = require 'repository.rclone'
 
 ---@class repository.File
 ---@field name string
 ---@field bytes number
 ---@field ms number  when it was written, by the clock of the storage
+
+---@alias repository.Files table<string, repository.File>  by name
 
 ---@class repository.Place
 ---@field name string    for people
@@ -14,24 +18,8 @@ local native = require 'repository.native'
 ---@field is_s3 boolean
 local place = {}
 
---- Gives rclone its options as variables, so that no secret is on a command line. The user's own RCLONE_ variables win.
-local function configure_rclone()
-  local get = native.get_variable
-  local endpoint = get 'AWS_ENDPOINT_URL_S3' or get 'AWS_ENDPOINT_URL' or get 'RCLONE_S3_ENDPOINT'
-  for name, text in pairs {
-    S3_PROVIDER = endpoint and 'Other' or 'AWS', S3_ENDPOINT = endpoint, S3_REGION = get 'AWS_REGION' or get 'AWS_DEFAULT_REGION',
-    S3_ACCESS_KEY_ID = get 'AWS_ACCESS_KEY_ID', S3_SECRET_ACCESS_KEY = get 'AWS_SECRET_ACCESS_KEY',
-    S3_SESSION_TOKEN = get 'AWS_SESSION_TOKEN', CA_CERT = get 'AWS_CA_BUNDLE', S3_NO_CHECK_BUCKET = 'true', S3_CHUNK_SIZE = '16Mi',
-    CONFIG = '/dev/null', CONTIMEOUT = '15s', TIMEOUT = '1m', RETRIES = '1', LOW_LEVEL_RETRIES = '8', -- the pauses double
-  } do
-    if not get('RCLONE_' .. name) then native.set_variable('RCLONE_' .. name, text) end
-  end
-  native.set_variable('AWS_CA_BUNDLE', '') -- rclone 1.60 takes it only as CA_CERT
-  native.set_variable('TZ', 'UTC') -- for the times in listings
-  if not (get 'RCLONE_S3_ACCESS_KEY_ID' and get 'RCLONE_S3_SECRET_ACCESS_KEY') and not get 'RCLONE_S3_ENV_AUTH' then
-    cli.usage 'S3 needs credentials: set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, or RCLONE_S3_ENV_AUTH=true for a role or profile'
-  end
-end
+local SMALL_BYTES = 4096 -- as in native.read_small()
+local ATTEMPTS = 3       -- rclone itself does not repeat a refused request
 
 ---@param text string  a folder, or s3://BUCKET/PATH
 ---@return repository.Place
@@ -41,53 +29,98 @@ function place.open(text)
   if not path and (text == '' or text:find '://' or text:find '^:?[sS]3:') then -- not printed: it may have a password
     cli.usage 'a repository is a folder or s3://BUCKET/PATH; the server and the credentials are set by AWS_ variables'
   end
-  if path then configure_rclone() end
+  local timeout = native.get_variable 'FLOTILLA_REPOSITORY_TIMEOUT'
+  if timeout and (native.try('parse_amount', timeout, 'ns') or 0) < 1e9 then
+    cli.usage('FLOTILLA_REPOSITORY_TIMEOUT must be a duration of 1s or more, not "%s"', timeout)
+  end
+  if path then rclone.configure() end
   local prefix = (path and ':s3:' .. path or name:gsub('^:', './:')) .. '/'
   return setmetatable({ name = name, prefix = prefix, is_s3 = path ~= nil }, { __index = place })
 end
 
---- Runs a command of rclone on the whole place.
----@param input string
----@param command string
----@return string
-function place:rclone(input, command, ...)
-  local output, problem = native.try('rclone', input, 'rclone', command, self.prefix, '--max-depth=1', '--low-level-retries=3', ...)
-  return output or cli.fail(native.FAILED, 'could not use %s: %s\ncheck that the bucket exists, the credentials, and AWS_ENDPOINT_URL',
-    self.name, problem)
+--- Returns true if a request has ended at the time limit of cli/repository/transfer.c.
+---@param problem string?
+---@return boolean
+function place.has_hung(problem) return (problem or ''):find 'has made no progress' ~= nil end
+
+--- Returns the result and the problem of f(...). In S3, a call that fails at once is repeated.
+---@param f function
+---@return any result
+---@return string? problem
+function place:persist(f, ...)
+  local result, problem
+  for _ = 1, self.is_s3 and ATTEMPTS or 1 do
+    result, problem = f(...)
+    if not problem or place.has_hung(problem) then break end
+  end
+  return result, problem
 end
 
----@return table<string, repository.File>  by name
-function place:list()
+---@return repository.Files?
+---@return string? problem
+function place:try_list()
+  local list, problem
+  if self.is_s3 then list, problem = self:persist(rclone.list, self.prefix) else list, problem = native.try('list_folder', self.prefix) end
+  if problem then return nil, problem end
   local files = {}
-  if not self.is_s3 then
-    for _, file in ipairs(native.list_folder(self.prefix)) do files[file.name] = file end
-    return files
-  end
-  local lines = self:rclone('', 'lsf', '--files-only', '--format=tsp', '--use-server-modtime')
-  for day, time, bytes, name in lines:gmatch '(%S+) ([%d:]+);(%d+);([^\n]*)\n' do
-    files[name] = { name = name, bytes = tonumber(bytes), ms = native.parse_time(day .. 'T' .. time .. 'Z') or 0 }
-  end
+  for _, file in ipairs(list) do files[file.name] = file end
   return files
 end
 
---- Returns the contents of small files, joined in any order. Missing ones are left out.
----@param names string[]
+---@return repository.Files
+function place:list()
+  local files, problem = self:try_list()
+  if problem and self.is_s3 then
+    problem = ('could not use %s: %s\ncheck that the bucket exists, the credentials, and AWS_ENDPOINT_URL'):format(self.name, problem)
+  end
+  return files or cli.fail(native.FAILED, '%s', problem) or {}
+end
+
+--- Returns the contents of small files, joined in any order.
+---@param files repository.File[]  at least one
 ---@return string
-function place:read(names)
-  if self.is_s3 and names[1] then return self:rclone(table.concat(names, '\n'), 'cat', '--files-from-raw=-', '--head=4096') end
-  local texts = {}
-  for i, name in ipairs(names) do texts[i] = native.read_small(self.prefix .. name) or '' end
-  return table.concat(texts)
+---@return string? problem  some of them are left out, or are not whole
+function place:read(files)
+  local names, texts, bytes, problem = {}, {}, 0, nil
+  for i, file in ipairs(files) do names[i], bytes = file.name, bytes + math.min(file.bytes, SMALL_BYTES) end
+  if self.is_s3 then
+    texts[1], problem = rclone.run(self.prefix, names, 'cat', '--head=' .. SMALL_BYTES)
+  else
+    for i, name in ipairs(names) do
+      local text, its_problem = native.try('read_small', self.prefix .. name)
+      texts[i], problem = text or '', its_problem or problem
+    end
+  end
+  local text = table.concat(texts)
+  return text, problem or #text ~= bytes and 'the storage has not returned what it lists' or nil
+end
+
+--- Writes a small file that does not exist yet.
+---@param name string
+---@param text string
+---@return string? problem  then the file may or may not exist
+function place:try_put(name, text)
+  local _, problem = self:persist(native.try, 'put', self.prefix .. name, text)
+  -- If only an answer was lost, credentials that cannot overwrite refuse the repetition.
+  local file = problem and self.is_s3 and not place.has_hung(problem) and (self:try_list() or {})[name]
+  return not (file and file.bytes == #text) and problem or nil
+end
+
+---@param name string
+---@param text string
+function place:put(name, text)
+  local problem = self:try_put(name, text)
+  if problem then cli.fail(native.FAILED, '%s\ncheck that %s has free space, and may be written', problem, self.name) end
 end
 
 --- Deletes files, in any order. Missing ones are allowed.
 ---@param names string[]
----@param ... string  options of rclone
-function place:remove(names, ...)
-  if self.is_s3 and names[1] then
-    self:rclone(table.concat(names, '\n'), 'delete', '--files-from-raw=-', ...)
-  else
-    for _, name in ipairs(names) do native.remove_file(self.prefix .. name) end
+---@return string? problem  then any of them may be left
+function place:try_remove(names)
+  if self.is_s3 then return names[1] and select(2, self:persist(rclone.run, self.prefix, names, 'delete')) end
+  for _, name in ipairs(names) do
+    local _, problem = native.try('remove_file', self.prefix .. name)
+    if problem then return problem end
   end
 end
 

@@ -1,166 +1,232 @@
--- flotilla backup run and prune. A kill between any two steps leaves only garbage, which the next run deletes.
+-- flotilla backup run and prune. A kill between any two steps loses nothing.
 --
---   lock -> delete garbage -> upload -> read back -> write the manifest -> report to the cluster -> delete expired backups
+--   lock -> delete garbage -> read older parts -> upload -> read back -> checksums -> manifest -> report -> retention
 
 local catalog = require 'repository.catalog'
 local cli = require 'cli'
+local cluster = require 'repository.cluster'
 local contents = require 'repository.contents'
-local hex = require 'repository.hex'
 local lock = require 'repository.lock'
 local manifest = require 'repository.manifest'
 local native = require 'repository.native'
 local options = require 'repository.options'
+local prune = require 'repository.prune'
 local schedule = require 'repository.schedule'
+local scrub = require 'repository.scrub'
 
 local run = {}
+
+local PART_DIGEST_BYTES = 16
+
+---@class repository.Run
+---@field repo repository.Contents
+---@field wanted repository.RunOptions
+---@field cluster repository.Cluster
+---@field is_stranger boolean      the last backup is of another cluster
+---@field cannot_expire string?     why the retention must wait
+---@field base repository.Backup?  nil: the backup is full
+---@field sums string?             of the base
+---@field scrub repository.Scrub?  for an incremental backup
 
 ---@return number
 local function now_ms() return native.describe_process().now_ms end
 
---- Signatures cannot show that the newest backups are gone, but the cluster remembers the last one.
----@param repo repository.Contents
-local function warn_of_losses(repo)
-  local known = cli.ask 'backup.read_last_good'
-  if type(known) == 'table' and known.repository == repo.place.name and not repo.files[known.name .. '.manifest'] then
-    local last = repo.backups[#repo.backups]
-    if not last or last.name < known.name then
-      cli.warn('the last good backup, of %s, is gone: it was deleted, or the repository was replaced by an older copy', known.time)
-    end
+--- Returns the name of the last good backup that the cluster remembers in this repository.
+---@param r repository.Run
+---@return string?
+local function remembered(r) return r.cluster.last_good.repository == r.repo.place.name and r.cluster.last_good.name or nil end
+
+--- Refuses another cluster, and warns of losses. Signatures cannot show that the newest backups are gone, but the cluster can.
+---@param r repository.Run
+local function look_at_repository(r)
+  local repo, name = r.repo, remembered(r)
+  r.is_stranger = r.cluster:is_stranger_to(repo.backups)
+  if r.is_stranger and not r.wanted.is_new_cluster then -- an empty new cluster must not push out the backups that it is waiting for
+    cli.fail(cli.NO, 'the last backup in %s is of another cluster, or this one was founded again. Restore it first, and then give '
+      .. '--new-cluster once. Two clusters need two repositories', repo.place.name)
   end
-  for _, backup in ipairs(repo.backups) do
-    if backup.problem then cli.warn('%s cannot be restored: %s', backup.name, backup.problem) end
+  local last = catalog.last(repo.backups, function(backup) return backup.has_manifest end)
+  if name and (not last or last.name < name) then
+    cli.warn('the last good backup, of %s, is gone: it was deleted, or the repository was replaced by an older copy',
+      r.cluster.last_good.time)
+  end
+  for _, backup in ipairs(repo.backups) do contents.warn_of(backup) end
+end
+
+--- Returns the backups as they will be after the run.
+---@param backups repository.Backup[]
+---@param base repository.Backup?
+---@return repository.Backup[]
+local function with_new_one(backups, base)
+  local all, ms = {}, now_ms()
+  for i, backup in ipairs(backups) do all[i] = backup end
+  all[#all + 1] = {
+    name = 'the new backup', number = all[1] and all[#all].number + 1 or 1, files = {}, data = {}, base = base, time_ms = ms,
+    earliest_ms = ms, latest_ms = ms,
+  }
+  return all
+end
+
+--- Reads this run's share of what `last` needs, or all of it if the run will delete backups. Returns what is wrong.
+---@param r repository.Run
+---@param last repository.Backup
+---@return string?
+local function read_older_parts(r, last)
+  local deletes = not r.cannot_expire and schedule.expired(with_new_one(r.repo.backups, last), r.wanted.keep, native.print_time)[1]
+  local parts
+  parts, r.scrub = scrub.due(last, now_ms(), deletes)
+  r.repo:check_parts(parts)
+  r.cluster:report_problem(r.repo)
+  for _, link in ipairs(catalog.chain(last)) do
+    if link.problem then return ('the last one needs %s, and %s'):format(link.name, link.problem) end
   end
 end
 
---- Says what is due. For an incremental backup, returns the previous one and its checksums.
----@param repo repository.Contents
----@param wanted repository.RunOptions
----@param cluster string
----@return repository.Backup?, string?
-local function choose_base(repo, wanted, cluster)
-  local last, good = catalog.at(repo.backups, math.huge)
-  local is_other = good and good.cluster ~= cluster
-  if is_other and not wanted.is_new_cluster then -- an empty new cluster must not push out the backups that it is waiting for
-    cli.fail(cli.NO, 'the last backup in %s is of another cluster. If this one was restored to replace that, give --new-cluster once',
-      repo.place.name)
-  end
-  local why = wanted.is_full and '--full is given' or is_other and 'the cluster is new'
-    or schedule.why_full(last, now_ms(), wanted.full_every_ms)
+--- Says what is due, and sets the base of an incremental backup.
+---@param r repository.Run
+---@param is_dry boolean
+local function choose_base(r, is_dry)
+  local repo = r.repo
+  local last = repo.backups[#repo.backups]
+  local why = r.wanted.is_full and '--full is given' or r.is_stranger and 'the cluster is new'
+    or schedule.why_full(last, now_ms(), r.wanted.full_every_ms)
+    or (remembered(r) or '') > last.name and 'the last one is gone'
     or not repo.keys.checksums and 'the key file lacks the key of the checksums'
-  if last and last.sums and not why then
+    or not last.sums and 'the last one has no checksums'
+    or not is_dry and read_older_parts(r, last)
+  if not why then
     local sums, problem = native.try('read_stream', repo:stream(last, 'sums', native.hash('encryption', repo.keys.checksums)))
-    if sums then
-      cli.warn 'an incremental backup is due'
-      return last, sums
-    end
-    why = ('the checksums of the last one cannot be read (%s)'):format(problem)
+    r.base, r.sums = sums and last, sums
+    why = problem and ('the checksums of the last one cannot be read (%s)'):format(problem) or false
   end
-  cli.warn('a full backup is due: %s', why or 'the last one has no checksums')
+  cli.warn('%s', why and 'a full backup is due: ' .. why or 'an incremental backup is due')
 end
 
---- Uploads a backup without its manifest, and reads it back.
----@param repo repository.Contents
----@param wanted repository.RunOptions
----@param cluster string
----@return repository.Backup
-local function upload(repo, wanted, cluster)
-  local base, sums = choose_base(repo, wanted, cluster)
-  local name = catalog.next_name(repo.backups, native.print_time(now_ms()), hex.encode(native.random_key():sub(1, 4)))
-  local path, checksums = repo.place.prefix .. name, repo.keys.checksums
-  local backup = native.create(repo.place.prefix, {
-    stream = { path = path .. '.data', file_bytes = wanted.file_bytes, recipient = repo.keys.recipient },
-    sums_key = native.hash('rows', checksums or native.random_key()),
-    since = base and { id = base.id, stamp = base.stamp, sums = sums },
+---@param r repository.Run
+---@param held repository.Lock
+---@return table  the result of native.create(), with the name
+local function upload(r, held)
+  local repo, base = r.repo, r.base
+  local name = catalog.next_name(repo.backups, catalog.number_of(remembered(r) or ''), native.print_time(now_ms()), held.id)
+  local made = native.create(repo.place.prefix, {
+    stream = { path = repo.place.prefix .. name .. '.data', file_bytes = r.wanted.file_bytes, recipient = repo.keys.recipient },
+    sums_key = native.hash('rows', repo.keys.checksums or native.random_key()),
+    since = base and { id = base.id, stamp = base.stamp, sums = r.sums },
   })
-  backup.name, backup.cluster, backup.parent = name, cluster, backup.is_incremental and base and base.name or nil
-  backup.sums = checksums and native.write_stream(
-    { path = path .. '.sums', file_bytes = wanted.file_bytes, recipient = native.recipient(native.hash('encryption', checksums)) },
-    backup.row_sums)
-  local damage = native.find_damage(repo:stream(backup, 'data'))
-  if damage then cli.fail(native.FAILED, '%s does not return what was written (%s): check the storage', repo.place.name, damage) end
-  return backup
+  for field in ('ms created_ms rows live_rows unconfirmed_regions'):gmatch '%S+' do made[field] = tonumber(tostring(made[field])) end -- u64
+  made.name = name .. (made.data.restarts > 0 and made.data.restarts or '')
+  held.unfinished = made.name
+  return made
 end
 
---- Returns a new backup as the repository shows it. Fails unless it can be restored.
+--- Reads an upload back, and notes the digests of its parts.
 ---@param repo repository.Contents
----@param name string
+---@param made table
+local function read_back(repo, made)
+  local stream = repo:stream(made, 'data')
+  stream.part_bytes = scrub.part_bytes(made.data)
+  local read = native.digest_stream(stream)
+  if read.digest ~= made.data.digest then
+    cli.fail(native.FAILED, '%s does not return what was written: check the storage', repo.place.name)
+  end
+  made.part_bytes, made.parts, repo.whole[made.name] = stream.part_bytes, {}, true
+  for i, digest in ipairs(read.parts) do made.parts[i] = digest:sub(1, PART_DIGEST_BYTES) end
+end
+
+--- Returns why an earlier backup may be the last one before a loss. For a manifest of release 0.5, the full backup tells the rows.
+---@param r repository.Run
+---@param earlier repository.Backup
+---@param made table
+---@return string?
+local function why_held(r, earlier, made)
+  if r.is_stranger then return 'it is the last of another cluster' end
+  local rows = earlier.live_rows or catalog.chain(earlier)[1].rows
+  if not rows then return earlier.has_manifest and 'its rows are unknown' or nil end
+  return made.live_rows < rows / 2 and ('it has %.0f rows, and the new backup only %.0f'):format(rows, made.live_rows) or nil
+end
+
+--- Marks the backups, from the last good one on, that the new one must not push out soon.
+---@param r repository.Run
+---@param made table
+local function hold_earlier(r, made)
+  local backups = r.repo.backups
+  local _, good = catalog.last(backups, catalog.is_good)
+  for i = math.max(good, 1), #backups do
+    local earlier = backups[i]
+    local why = why_held(r, earlier, made)
+      or not earlier.has_manifest and (good == 0 or earlier.name == remembered(r)) and 'its rows are unknown'
+    if why then
+      r.repo.place:put(('%s.held-%.0f'):format(earlier.name, math.max(unpack(made.clocks))), '')
+      cli.warn('%s stays %d days longer: %s', earlier.name, schedule.HELD_DAYS, why)
+    end
+  end
+end
+
+--- Makes the backup, and returns it as the repository shows it.
+---@param r repository.Run
+---@param held repository.Lock
 ---@return repository.Backup
-local function expect_good(repo, name)
-  local backup = repo.manifests[name]
-  if not backup or backup.problem then
-    cli.fail(native.FAILED, 'the new backup cannot be restored: %s. No backup was deleted; run it again for a full one',
-      backup and backup.problem or 'its manifest cannot be read')
+local function make(r, held)
+  local repo, began_ms = r.repo, now_ms()
+  local made, checksums = upload(r, held), repo.keys.checksums
+  read_back(repo, made)
+  made.parent = made.is_incremental and r.base.name or nil
+  made.scrub = made.parent and r.scrub or scrub.complete(began_ms)
+  made.cluster, made.marks = r.cluster.cluster, r.cluster:marks_to_save()
+  made.clocks = { r.cluster:moment(made.ms, made.created_ms), made.created_ms, made.created_ms + held.storage_offset_ms }
+  hold_earlier(r, made)
+  if checksums then
+    made.sums = native.write_stream({
+      path = repo.place.prefix .. made.name .. '.sums', file_bytes = r.wanted.file_bytes,
+      recipient = native.recipient(native.hash('encryption', checksums)),
+    }, made.row_sums)
+  else
+    repo.place:put(made.name .. '.sums.0', '') -- see catalog.unfinished()
   end
-  return backup
+  held.list() -- a run that has lost its lock may have lost its files
+  repo.place:put(made.name .. '.manifest', manifest.encode(made, repo.keys.seed))
+  held.unfinished = nil
+  repo:update(held.list())
+  return catalog.last(repo.backups, function(backup) return backup.name == made.name end) or { problem = 'it is gone' }
 end
 
----@param repo repository.Contents
----@param backup repository.Backup
----@param alert_after_ms number
-local function report(repo, backup, alert_after_ms)
+---@param r repository.Run
+---@param held repository.Lock
+local function back_up(r, held)
+  local repo = r.repo
+  look_at_repository(r)
+  r.cluster:report_problem(repo)
+  local cannot_delete = prune.tidy(repo)
+  r.cannot_expire = prune.doubt_clocks(held, r.cluster.offset_ms)
+    or cannot_delete and next(r.wanted.keep) and prune.describe_refusal(cannot_delete) or nil
+  choose_base(r, false)
+  local backup = make(r, held)
+  if backup.problem then
+    r.cluster:report_problem(repo)
+    cli.fail(native.FAILED, 'the new backup cannot be restored: %s. No backup was deleted; run it again', backup.problem)
+  end
   cli.warn('%s is verified: %s in %s', backup.name, cli.size(backup.data.bytes), repo.place.name)
-  local record = { time_ms = backup.ms, alert_after_ms = alert_after_ms, repository = repo.place.name, name = backup.name }
-  if cli.attempt(function() cli.call('backup.record_last_good', record) end) ~= cli.OK then
-    cli.warn 'the backup is good, but the cluster has not recorded it for its alert'
-  end
-end
-
----@param repo repository.Contents
----@param expired repository.Backup[]
----@param newest repository.Backup?
-local function delete(repo, expired, newest)
-  for _, old in ipairs(expired) do
-    repo.place:remove { old.name .. '.manifest' }
-    repo.files[old.name .. '.manifest'] = nil
-    cli.warn('deleted %s', old.name)
-  end
-  repo.place:remove(catalog.garbage(repo.files, newest))
-end
-
----@param repo repository.Contents
----@param wanted repository.RunOptions
----@param cluster string
----@param list fun(): table<string, repository.File>
-local function back_up(repo, wanted, cluster, list)
-  warn_of_losses(repo)
-  repo.place:remove(catalog.garbage(repo.files))
-  local ok, made = pcall(upload, repo, wanted, cluster)
-  if not ok then -- a disk that this run has filled must not stay full
-    if not repo.place.is_s3 then cli.quietly(function() repo.place:remove(catalog.garbage(list())) end) end
-    error(made, 0)
-  end
-  native.put(repo.place.prefix .. made.name .. '.manifest', manifest.encode(made, repo.keys.seed))
-  repo:update(list())
-  local backup = expect_good(repo, made.name)
-  local expired = schedule.expired(repo.backups, wanted.keep, native.print_time)
-  if expired[1] and backup.base then -- an expired backup may be the last one that is whole
-    repo:check(catalog.chain(backup.base))
-    expect_good(repo, made.name)
-    repo:update(list())
-  end
-  report(repo, backup, wanted.alert_after_ms)
-  delete(repo, expired, backup)
-end
-
----@param repo repository.Contents
----@param keep repository.Retention
-local function name_expired(repo, keep)
-  for _, old in ipairs(schedule.expired(repo.backups, keep, native.print_time)) do cli.warn('would delete %s', old.name) end
+  cluster.report_good(repo.place.name, backup, r.wanted.alert_after_ms)
+  if not cannot_delete then prune.tidy(repo) end
+  local problem = r.cannot_expire or prune.expire(repo, held, r.wanted.keep)
+  if problem then cli.warn('%s', problem) end
 end
 
 ---@param given repository.Given
 function run.back_up(given)
-  local wanted = options.of_run(given)
-  local repo = contents.open(given.repository, given.key)
-  local cluster = cli.call('status').cluster_id
+  local r = { wanted = options.of_run(given), repo = contents.open(given.repository, given.key), is_stranger = false }
   if given['dry-run'] then
-    warn_of_losses(repo)
-    table.insert(repo.backups, { ms = now_ms(), stored_ms = now_ms(), base = (choose_base(repo, wanted, cluster)) })
-    return name_expired(repo, wanted.keep)
+    r.cluster = cluster.ask()
+    look_at_repository(r)
+    choose_base(r, true)
+    if r.is_stranger then r.repo.backups[#r.repo.backups].held_ms = now_ms() end
+    r.repo.backups = with_new_one(r.repo.backups, r.base)
+    return prune.preview(r.repo, r.wanted.keep)
   end
-  lock.hold(repo.place, function(files, list)
-    repo:update(files)
-    back_up(repo, wanted, cluster, list)
+  lock.hold(r.repo.place, function(files, held)
+    r.cluster = cluster.ask()
+    r.repo:update(files)
+    back_up(r, held)
   end)
 end
 
@@ -168,17 +234,16 @@ end
 function run.prune(given)
   local keep = options.of_run(given).keep
   local repo = contents.open(given.repository, given.key)
-  if given['dry-run'] then return name_expired(repo, keep) end
-  lock.hold(repo.place, function(files, list)
+  for _, backup in ipairs(repo.backups) do contents.warn_of(backup) end
+  if given['dry-run'] then return prune.preview(repo, keep) end
+  lock.hold(repo.place, function(files, held)
     repo:update(files)
-    local _, good = catalog.at(repo.backups, math.huge)
-    local expired = schedule.expired(repo.backups, keep, native.print_time)
-    if good and expired[1] then
-      repo:check(catalog.chain(good))
-      if good.problem then cli.fail(cli.NO, '%s cannot be restored: %s. No backup was deleted', good.name, good.problem) end
-      repo:update(list())
-    end
-    delete(repo, expired)
+    local cannot_delete = prune.tidy(repo)
+    if cannot_delete then cli.fail(native.FAILED, '%s', prune.describe_refusal(cannot_delete)) end
+    local doubt = next(keep) and prune.doubt_clocks(held)
+    if doubt then cli.fail(cli.NO, '%s', doubt) end
+    local problem, code = prune.expire(repo, held, keep)
+    if problem then cli.fail(code, '%s', problem) end
   end)
 end
 

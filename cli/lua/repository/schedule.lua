@@ -1,13 +1,14 @@
 -- Which kind of backup is due, and which backups have expired.
 
 local catalog = require 'repository.catalog'
+local clocks = require 'repository.clocks'
 
-local schedule = {}
+local schedule = { HELD_DAYS = 30 }
 
 local DAY_MS = 86400000
+local MS_MAX = 253402300799999 -- the end of the year 9999
 local CHAIN_MAX = 200 -- a restore looks up each row in every later backup of its chain
 local EARLY = 0.98 -- a timer that fires a little earlier than last week must not delay the full backup by a whole run
-local SKEW_MS = 60000 -- clocks that differ by less agree
 
 ---@class repository.Retention  with no field, all backups stay
 ---@field ms number?
@@ -22,55 +23,102 @@ local SKEW_MS = 60000 -- clocks that differ by less agree
 ---@return string?
 function schedule.why_full(last, now_ms, full_every_ms)
   if not last then return 'it is the first' end
-  if last.problem then return 'the last one cannot be restored' end
+  if last.problem then return last.is_unknown and 'the last one could not be read' or 'the last one cannot be restored' end
   local chain, bytes = catalog.chain(last), 0
   for i = 2, #chain do bytes = bytes + chain[i].data.bytes end
-  if now_ms - chain[1].ms >= full_every_ms * EARLY then return 'the last full one is as old as --full-every' end
+  if chain[1].earliest_ms == 0 then return 'the time of the last full one is unknown' end
+  if now_ms - chain[1].earliest_ms >= full_every_ms * EARLY then return 'the last full one is as old as --full-every' end
   if #chain >= CHAIN_MAX then return ('a restore would read more than %d backups'):format(CHAIN_MAX) end
   if bytes > 2 * chain[1].data.bytes then return 'the incremental ones are twice as large as the full one' end
 end
 
---- Returns the moment of a backup, or the time of its upload if the cluster's clock was ahead of the storage's.
----@param backup repository.Backup
----@return number
-local function plausible_ms(backup) return backup.ms > backup.stored_ms + SKEW_MS and backup.stored_ms or backup.ms end
+---@alias repository.Unit { days: integer, period_of: fun(ms: number): number }
 
---- Returns the backups to delete, newest first: in that order, none loses its base. Ages count from the last good backup, so
---- nothing expires while backups fail. Either clock may jump, so a backup must be old by both.
+---@param print_time fun(ms: number): string
+---@return table<string, repository.Unit>
+local function units_of(print_time)
+  return {
+    daily = { days = 1, period_of = function(ms) return math.floor(ms / DAY_MS) end },
+    weekly = { days = 7, period_of = function(ms) return math.floor((ms / DAY_MS + 3) / 7) end }, -- 1970 began on a Thursday
+    monthly = { days = 31, period_of = function(ms) return tonumber((print_time(math.min(ms, MS_MAX)):sub(1, 7):gsub('%-', ''))) or 0 end },
+  }
+end
+
+--- Keeps the backups that may be younger than `since_ms`, and those back to a good one that certainly is not.
+---@param kept table<repository.Backup, boolean>
+---@param backups repository.Backup[]
+---@param since_ms number
+local function keep_since(kept, backups, since_ms)
+  local _, start = catalog.last(backups, function(backup) return not backup.problem and backup.latest_ms <= since_ms end)
+  for i, backup in ipairs(backups) do kept[backup] = kept[backup] or i >= start or backup.latest_ms > since_ms end
+end
+
+--- Keeps the backups of the latest `left` periods that have a good one, except those which a good one of the same cluster
+--- follows in their period. A backup that is damaged, or whose period is in doubt, uses up no period and replaces no other.
+---@param kept table<repository.Backup, boolean>
+---@param backups repository.Backup[]
+---@param left number
+---@param period_of fun(ms: number): number
+local function keep_periods(kept, backups, left, period_of)
+  local good_in, oldest = {}, math.huge
+  for i = #backups, 1, -1 do
+    local backup = backups[i]
+    local period = period_of(backup.latest_ms)
+    local is_certain = backup.earliest_ms == backup.latest_ms or period == period_of(backup.earliest_ms)
+    local is_replaced = is_certain
+      and catalog.last(good_in[period] or {}, function(good) return not catalog.are_strangers(good, backup) end)
+    if not is_replaced and (left > 0 or period >= oldest) then
+      kept[backup] = true
+      if is_certain and not backup.problem then
+        if not good_in[period] then good_in[period], left, oldest = {}, left - 1, math.min(oldest, period) end
+        table.insert(good_in[period], backup)
+      end
+    end
+  end
+end
+
+--- Returns the time until which a held backup stays: HELD_DAYS longer than the retention could want it.
+---@param backup repository.Backup
+---@param following repository.Backup
+---@param keep repository.Retention
+---@param units table<string, repository.Unit>
+---@return number
+local function held_until(backup, following, keep, units)
+  local ms = keep.ms or 0
+  for name, unit in pairs(units) do
+    if keep[name] and unit.period_of(backup.earliest_ms) ~= unit.period_of(following.latest_ms) then
+      ms = math.max(ms, keep[name] * unit.days * DAY_MS)
+    end
+  end
+  return math.max(backup.held_ms, backup.latest_ms) + ms + schedule.HELD_DAYS * DAY_MS
+end
+
+--- Returns the backups to delete, newest first: in that order, none loses its base. Ages count from the last good backup whose
+--- time is believed, so nothing expires while backups fail.
 ---@param backups repository.Backup[]  oldest first
 ---@param keep repository.Retention
 ---@param print_time fun(ms: number): string
 ---@return repository.Backup[]
 function schedule.expired(backups, keep, print_time)
-  local _, newest = catalog.at(backups, math.huge)
+  local believed, kept, units = {}, {}, units_of(print_time)
+  for i = 1, (clocks.find_leap(backups) or #backups + 1) - 1 do believed[i] = backups[i] end
+  local newest, count = catalog.last(believed, function(backup) return not backup.problem and backup.latest_ms < math.huge end)
   if not newest or not next(keep) then return {} end
-  local since_ms = newest.ms - (keep.ms or 0)
-  local _, at_start = catalog.at(backups, since_ms) -- restores the first moment of the kept time
-  local kept = { [newest] = true, [at_start or newest] = true }
-  for i = keep.ms and #backups or 0, 1, -1 do
-    if not backups[i].problem then
-      kept[backups[i]] = true
-      if plausible_ms(backups[i]) <= plausible_ms(newest) - keep.ms then break end
-    end
-  end
-  for unit, period_of in pairs {
-    daily = function(ms) return math.floor(ms / DAY_MS) end,
-    weekly = function(ms) return math.floor((ms / DAY_MS + 3) / 7) end, -- from Monday; 1970 began on a Thursday
-    monthly = function(ms) return print_time(ms):sub(1, 7) end,
-  } do
-    local left, seen = keep[unit] or 0, {}
-    for i = #backups, 1, -1 do
-      local period = left > 0 and not backups[i].problem and period_of(backups[i].ms)
-      if period and not seen[period] then kept[backups[i]], seen[period], left = true, true, left - 1 end
-    end
+  for i = count + 1, #believed do believed[i] = nil end
+  if keep.ms then keep_since(kept, believed, newest.earliest_ms - keep.ms) end
+  for name, unit in pairs(units) do
+    if keep[name] then keep_periods(kept, believed, keep[name], unit.period_of) end
   end
   local expired = {}
   for i = #backups, 1, -1 do
     local backup = backups[i]
-    if not kept[backup] and backup.ms <= since_ms then
+    if i >= count or kept[backup] or backup.is_unknown
+      or backup.held_ms and newest.earliest_ms < held_until(backup, backups[i + 1], keep, units) then
+      -- A backup builds on the one before it. So that stays too if the manifest, or the parent, is not here to tell.
+      local base = backup.base or (backup.parent or not backup.data) and backups[i - 1]
+      if base then kept[base] = true end
+    else
       expired[#expired + 1] = backup
-    elseif backup.base then
-      kept[backup.base] = true
     end
   end
   return expired

@@ -1,0 +1,122 @@
+-- All that deletes other runs' files. Only retention deletes a backup, only on facts that it has seen, and never because
+-- something has failed. Besides, there is garbage: what ended runs have left unfinished, their locks, and outdated checksums.
+
+local catalog = require 'repository.catalog'
+local cli = require 'cli'
+local clocks = require 'repository.clocks'
+local lock = require 'repository.lock'
+local native = require 'repository.native'
+local schedule = require 'repository.schedule'
+
+local prune = {}
+
+--- Returns the checksums that no run will build on.
+---@param repo repository.Contents
+---@return string[]
+local function outdated_sums(repo)
+  local names = {}
+  for i = 1, select(2, catalog.last(repo.backups, catalog.is_good)) - 1 do
+    for _, file in ipairs(repo.backups[i].files) do names[#names + 1] = file:find '%.sums%.' and file or nil end
+  end
+  return names
+end
+
+--- Deletes groups of files in their order, up to the first failure. One file goes first, so that credentials which cannot
+--- delete are not tried on thousands.
+---@param repo repository.Contents
+---@param groups string[][]
+---@return string? problem
+local function remove(repo, groups)
+  for _, group in ipairs(groups) do
+    local problem = #group > 8 and repo.place:try_remove { group[1] } or repo.place:try_remove(group)
+    if problem then return problem end
+    for _, file in ipairs(group) do repo.files[file] = nil end
+  end
+end
+
+--- Deletes the garbage. The locks go before the checksums: see catalog.unfinished().
+---@param repo repository.Contents  as listed with the lock
+---@return string? problem
+function prune.tidy(repo)
+  local groups = lock.remains(repo.files, lock.has_ended(repo.files))
+  groups[#groups + 1] = outdated_sums(repo)
+  return remove(repo, groups)
+end
+
+---@param problem string  of a deletion
+---@return string
+function prune.describe_refusal(problem)
+  return ('could not delete files: %s\nif these credentials may not delete, leave the retention to `flotilla backup prune` with others')
+    :format(problem)
+end
+
+--- Returns why nothing may be deleted now; nil: the clocks agree.
+---@param held repository.Lock
+---@param cluster_offset_ms number?
+---@return string?
+function prune.doubt_clocks(held, cluster_offset_ms)
+  if clocks.agree { 0, held.storage_offset_ms, cluster_offset_ms } then return nil end
+  local function time(offset_ms) return native.print_time(math.max(native.describe_process().now_ms + offset_ms, 0)):sub(1, 16) end
+  return ('the clocks disagree, so all backups stay: this machine has %s, the storage %s%s. Set the wrong one right')
+    :format(time(0), time(held.storage_offset_ms), cluster_offset_ms and ', the cluster ' .. time(cluster_offset_ms) or '')
+end
+
+--- Says why backups stay longer than the retention asks.
+---@param repo repository.Contents
+local function explain(repo)
+  local leap = clocks.find_leap(repo.backups)
+  if leap then
+    cli.warn('%s follows an unusually long pause. A clock may have jumped, so for up to a week ages count from the backup before it',
+      repo.backups[leap].name)
+  end
+  for _, backup in ipairs(repo.backups) do
+    if backup.latest_ms == math.huge then cli.warn('%s stays: its time disagrees with this clock, or with earlier backups', backup.name) end
+  end
+end
+
+--- Deletes the expired backups, if all that the last good one needs can be read and is right.
+---@param repo repository.Contents
+---@param held repository.Lock
+---@param keep repository.Retention
+---@return string? problem  why expired backups are left
+---@return integer? exit_code
+function prune.expire(repo, held, keep)
+  if next(keep) then explain(repo) end
+  local good = catalog.last(repo.backups, catalog.is_good)
+  if not good or not schedule.expired(repo.backups, keep, native.print_time)[1] then return nil end
+  repo:check(catalog.chain(good))
+  if not good.problem then repo:update(held.list()) end
+  if good ~= catalog.last(repo.backups, catalog.is_good) then
+    return ('%s may not be restorable: %s. No backup was deleted'):format(good.name, good.problem or 'the repository has changed'),
+      good.is_unknown and native.FAILED or cli.NO
+  end
+  local rest, problem = {}, nil
+  for _, old in ipairs(schedule.expired(repo.backups, keep, native.print_time)) do
+    problem = remove(repo, { { old.has_manifest and old.name .. '.manifest' or nil } })
+    if problem then break end
+    cli.warn('deleted %s', old.name)
+    for _, file in ipairs(old.files) do rest[#rest + 1] = repo.files[file] and file or nil end
+  end
+  problem = remove(repo, { rest }) or problem
+  return problem and prune.describe_refusal(problem), native.FAILED
+end
+
+--- Names every file that tidy() and expire() would delete. Without a lock, the clock of the storage is unknown.
+---@param repo repository.Contents
+---@param keep repository.Retention
+function prune.preview(repo, keep)
+  local _, stale = lock.judge(repo.files, lock.new_name(), native.describe_process().now_ms)
+  local groups, is_named = lock.remains(repo.files, lock.has_ended(repo.files, stale)), {}
+  if next(keep) then explain(repo) end
+  for _, old in ipairs(schedule.expired(repo.backups, keep, native.print_time)) do groups[#groups + 1] = old.files end
+  groups[#groups + 1] = outdated_sums(repo)
+  for _, group in ipairs(groups) do
+    table.sort(group)
+    for _, file in ipairs(group) do
+      if not is_named[file] then cli.warn('would delete %s', file) end
+      is_named[file] = true
+    end
+  end
+end
+
+return prune

@@ -1,0 +1,79 @@
+-- The program rclone, which reaches S3. docs/internals/backup.md says what each of its answers proves.
+
+local cli = require 'cli'
+local native = require 'repository.native'
+
+local rclone = {}
+
+-- Every option of rclone has a variable. Many change what it prints, lists or deletes, so only these pass: the options of S3,
+-- of the connection, and of the log.
+local PASSING = 'S3_.* BWLIMIT.* TPSLIMIT.* TIMEOUT CONTIMEOUT EXPECT_CONTINUE_TIMEOUT LOW_LEVEL_RETRIES RETRIES CA_CERT CLIENT_.* '
+  .. 'NO_CHECK_CERTIFICATE BIND DSCP DISABLE_HTTP.* HTTP_PROXY USER_AGENT HEADER HEADER_UPLOAD BUFFER_SIZE USE_MMAP CHECKERS CONFIG '
+  .. 'VERBOSE LOG_LEVEL LOG_FILE'
+local HARMFUL = { S3_VERSIONS = true, S3_VERSION_DELETED = true, S3_NO_HEAD_OBJECT = true, S3_DECOMPRESS = true, S3_ENCODING = true }
+
+---@param option string
+---@return boolean
+local function passes(option)
+  for pattern in PASSING:gmatch '%S+' do
+    if option:find('^' .. pattern .. '$') then return not HARMFUL[option] end
+  end
+  return false
+end
+
+--- Gives rclone its options as variables, so that no secret is on a command line. The user's own RCLONE_ variables win.
+function rclone.configure()
+  for _, name in ipairs(native.list_variables()) do
+    local option = name:match '^RCLONE_(.*)'
+    if option and not passes(option) then
+      if not option:find '^CONFIG_' then cli.warn('%s is ignored: it could change what rclone answers', name) end
+      native.set_variable(name)
+    end
+  end
+  local get = native.get_variable
+  local endpoint = get 'AWS_ENDPOINT_URL_S3' or get 'AWS_ENDPOINT_URL' or get 'RCLONE_S3_ENDPOINT'
+  local timeout_ms = native.describe_process().timeout_ms / 3 -- so that it can repeat a request which hangs
+  for name, text in pairs {
+    S3_PROVIDER = endpoint and 'Other' or 'AWS', S3_ENDPOINT = endpoint, S3_REGION = get 'AWS_REGION' or get 'AWS_DEFAULT_REGION',
+    S3_ACCESS_KEY_ID = get 'AWS_ACCESS_KEY_ID', S3_SECRET_ACCESS_KEY = get 'AWS_SECRET_ACCESS_KEY',
+    S3_SESSION_TOKEN = get 'AWS_SESSION_TOKEN', CA_CERT = get 'AWS_CA_BUNDLE', S3_NO_CHECK_BUCKET = 'true', S3_CHUNK_SIZE = '16Mi',
+    CONFIG = '/dev/null', CONTIMEOUT = '15s', TIMEOUT = ('%.0fms'):format(timeout_ms), RETRIES = '1', LOW_LEVEL_RETRIES = '8',
+  } do
+    if not get('RCLONE_' .. name) then native.set_variable('RCLONE_' .. name, text) end
+  end
+  native.set_variable('AWS_CA_BUNDLE', '') -- rclone 1.60 takes it only as CA_CERT
+  native.set_variable('TZ', 'UTC') -- for the times in listings
+  if not (get 'RCLONE_S3_ACCESS_KEY_ID' and get 'RCLONE_S3_SECRET_ACCESS_KEY') and not get 'RCLONE_S3_ENV_AUTH' then
+    cli.usage 'S3 needs credentials: set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, or RCLONE_S3_ENV_AUTH=true for a role or profile'
+  end
+end
+
+--- Runs a command on a folder of S3.
+---@param prefix string
+---@param names string[]  the files that it is about; none: all
+---@param command string
+---@return string output  after a failure, what it has printed so far
+---@return string? problem
+function rclone.run(prefix, names, command, ...)
+  local arguments = { 'rclone', command, prefix, '--max-depth=1', '--low-level-retries=3', ... }
+  if names[1] then arguments[#arguments + 1] = '--files-from-raw=-' end
+  local output, problem, partial = native.try('rclone', table.concat(names, '\n'), unpack(arguments))
+  return output or partial or '', problem
+end
+
+---@param prefix string
+---@return repository.File[]?
+---@return string? problem
+function rclone.list(prefix)
+  local output, problem = rclone.run(prefix, {}, 'lsf', '--files-only', '--format=tsp', '--use-server-modtime')
+  if problem then return nil, problem end
+  local files = {}
+  for line in output:gmatch '[^\n]+' do
+    local day, time, bytes, name = line:match '^(%S+) ([%d:]+);(%d+);(.*)'
+    if not name then return nil, ('rclone has printed "%s" in a listing'):format(line:sub(1, 100)) end
+    files[#files + 1] = { name = name, bytes = tonumber(bytes), ms = native.parse_time(day .. 'T' .. time .. 'Z') or 0 }
+  end
+  return files
+end
+
+return rclone
