@@ -21,19 +21,21 @@ static err_t load_tso(struct apply *apply, struct err *e)
                                &apply->read, e);
     if (rc == ERR_OK && layout_take_tso(buf_bytes(&apply->read), &window) != ERR_OK)
         rc = err_set(e, ERR_CORRUPTION, "the row of the TSO in the engine is damaged");
-    if (rc != ERR_OK && rc != ERR_NOT_FOUND)
+    if (rc != ERR_OK && rc != ERR_NOT_FOUND && rc != ERR_DATA_LOSS /* STORAGE_LACKS_SYSTEM */)
         return rc;
     apply->tso_staged = window;
     atomic_store(&apply->tso, window);
     return ERR_OK;
 }
 
-err_t apply_open(const struct engine_ops *ops, struct engine *engine, struct namespaces *namespaces,
+err_t apply_open(struct guard *guard, struct engine *engine, struct namespaces *namespaces,
                  struct system *system, struct progress *progress, struct stretches *stretches,
                  uint64_t seed, struct apply **ret, struct err *e)
 {
     struct apply *apply = must_calloc(1, sizeof *apply);
     void *rows = must_malloc(ROWS_FIRST);
+    const struct engine_ops *ops = &guard->ops;
+    apply->guard = guard;
     apply->ops = ops;
     apply->engine = engine;
     apply->namespaces = namespaces;
@@ -106,6 +108,11 @@ void apply_close(struct apply *apply)
 uint64_t apply_number(const struct apply *apply)
 {
     return atomic_load_explicit(&apply->number, memory_order_acquire);
+}
+
+uint64_t apply_last_meta_batch(const struct apply *apply)
+{
+    return apply->meta_batch;
 }
 
 uint64_t apply_tso_window_end(const struct apply *apply)
@@ -209,6 +216,10 @@ err_t apply_meta(struct apply *apply, uint64_t region, struct bytes meta, struct
     if (state == NULL)
         return err_set(e, ERR_NOMEM, "no memory for the store's regions");
     apply_region_row(apply, region, LAYOUT_META, meta);
+    apply->next.regions[state - apply->next.states]->meta_batch = apply->meta_batch =
+        apply->number + 1;
+    if (apply->guard->unsaved == 0)
+        apply->guard->unsaved = apply->meta_batch;
     if (meta.len > 0)
         return ERR_OK;
     for (enum layout_state kind = LAYOUT_SPLIT_HISTORY; kind <= LAYOUT_SIZE; kind++)
@@ -269,6 +280,7 @@ err_t apply_commit(struct apply *apply, struct err *e)
     if (rc == ERR_OK && apply->steps != NULL)
         rc = txn_batch_flush(apply->steps, e);
     apply_put_history(apply, apply->batch);
+    guard_put_holes(apply->guard, apply->batch);
     if (rc == ERR_OK)
         rc = sessions_flush(apply->sessions, apply->batch, e);
     stretches_begin_write(apply->stretches, buf_bytes(&apply->txn_keys));
@@ -810,83 +822,4 @@ err_t apply_command(struct apply *apply, const struct command *command, uint64_t
         return command->fill != COMMAND_FILL_NONE ? apply_fill(apply, command, result, e)
                                                   : apply_backup_row(apply, command, result, e);
     return apply_versioned(apply, command, result, e);
-}
-
-/* ---- Exactly-once writes ---- */
-
-/* For the retry of a write that ended in a conflict: its deduplication record has the key's version, but not the value.
- * Adds the value to `result` if the key still has that version. */
-static err_t add_current_value(struct apply *apply, const struct command *command,
-                               struct storage_result *result, struct err *e)
-{
-    struct current current;
-    err_t rc = apply_read_current(apply, command, &current, e);
-    if (rc == ERR_CORRUPTION)
-        return ERR_OK; /* the recorded conflict is still the result, only without a value */
-    if (rc == ERR_OK && current.live && current.version == result->version)
-        apply_set_conflict(apply, command, &current, result);
-    return rc;
-}
-
-/* Sets `c->is_new`. If that is false, `c->result` is the recorded result, or ERR_SESSION_EXPIRED. */
-err_t apply_recall(struct apply *apply, uint64_t region, struct command_with_result *c,
-                   struct err *e)
-{
-    c->is_new = c->command.client_id == 0;
-    if (c->is_new)
-        return ERR_OK;
-    err_t rc = sessions_check(apply->sessions, region, &c->command, &c->is_new, &c->result, e);
-    if (rc != ERR_OK || c->is_new)
-        return rc;
-    c->result.is_repeat = true;
-    if (c->command.kind == COMMAND_TXN)
-        rc = apply_step_recall(apply, region, c, e);
-    else if (c->result.rc == ERR_CONFLICT && c->command.want_current)
-        rc = add_current_value(apply, &c->command, &c->result, e);
-    return rc;
-}
-
-/* Applies a command that was new when its request began, and records the result of an exactly-once write. */
-static err_t apply_new(struct apply *apply, uint64_t region, struct command_with_result *c,
-                       uint64_t hlc, struct err *e)
-{
-    /* The request may name a number twice. A floor that its own earlier writes have raised does not count. */
-    err_t rc = c->command.continues ? apply_recall(apply, region, c, e) : ERR_OK;
-    if (rc != ERR_OK || (!c->is_new && c->result.rc != ERR_SESSION_EXPIRED))
-        return rc;
-    if (c->command.client_id != 0 && c->command.kind == COMMAND_TXN)
-        return apply_step_once(apply, region, c, hlc, e);
-    if (c->command.kind == COMMAND_APP)
-        return apply_app(apply, region, &c->command, e);
-    rc = apply_command(apply, &c->command, hlc, &c->result, e);
-    if (rc != ERR_OK || c->command.client_id == 0)
-        return rc;
-    return sessions_record(apply->sessions, region, &c->command, &c->result, apply->batch, e);
-}
-
-err_t apply_request(struct apply *apply, uint64_t region, struct command_with_result *commands,
-                    uint32_t count, uint64_t hlc, struct err *e)
-{
-    bool expired = false, blocked = false;
-    err_t rc = ERR_OK;
-    if (apply_step_of(&commands->command).kind == TXN_CALL)
-        return apply_calls(apply, region, commands, count, hlc, e);
-    for (uint32_t i = 0; i < count && rc == ERR_OK; i++) {
-        rc = apply_recall(apply, region, &commands[i], e);
-        expired = expired || (!commands[i].is_new && commands[i].result.rc == ERR_SESSION_EXPIRED);
-        const struct command *command = &commands[i].command;
-        if (command->kind == COMMAND_TXN && count > 1 && commands[i].is_new && !blocked) {
-            struct txn_step step = apply_step_of(command);
-            blocked = txn_batch_is_blocked(apply->steps, command->namespace_id, &step);
-        }
-    }
-    for (uint32_t i = 0; i < count && rc == ERR_OK; i++) {
-        if (commands[i].is_new && expired)
-            commands[i].result = (struct storage_result){ .rc = ERR_SESSION_EXPIRED };
-        else if (commands[i].is_new && blocked)
-            commands[i].result = (struct storage_result){ .rc = ERR_KEY_LOCKED };
-        else if (commands[i].is_new)
-            rc = apply_new(apply, region, &commands[i], hlc, e);
-    }
-    return rc;
 }

@@ -17,6 +17,7 @@
  * One thread at a time may call these functions, unless their comment says "any thread". */
 #pragma once
 
+#include "guard.h"
 #include "layout.h"
 #include "namespaces.h"
 #include "progress.h"
@@ -30,10 +31,10 @@ struct apply;
 struct txn_batch;
 
 /* `seed`: for the hash tables. */
-MUST_USE err_t apply_open(const struct engine_ops *ops, struct engine *engine,
-                          struct namespaces *namespaces, struct system *system,
-                          struct progress *progress, struct stretches *stretches, uint64_t seed,
-                          struct apply **ret, struct err *e);
+MUST_USE err_t apply_open(struct guard *guard, struct engine *engine, struct namespaces *namespaces,
+                          struct system *system, struct progress *progress,
+                          struct stretches *stretches, uint64_t seed, struct apply **ret,
+                          struct err *e);
 void apply_set_sessions_max(struct apply *apply, uint32_t max,
                             uint32_t in_memory); /* sessions_set_max() */
 void apply_close(struct apply *apply);           /* NULL is allowed */
@@ -53,7 +54,8 @@ MUST_USE err_t apply_command(struct apply *apply, const struct command *command,
 struct command_with_result {
     struct command command;
     struct storage_result result;
-    bool is_new; /* private: the command has no result from an earlier attempt */
+    bool is_new;  /* private: the command has no result from an earlier attempt */
+    bool is_lost; /* it would read in a hole, and is not applied (apply_holes.c) */
 };
 /* Like apply_command(), for the `count` commands of one request to `region`. An exactly-once write that the region has
  * applied before changes no row, and gets its recorded result. A recorded conflict includes the key's value only if the
@@ -95,6 +97,8 @@ MUST_USE err_t apply_reload(struct apply *apply, struct err *e);
 
 /* The number of the last engine batch. Any thread. */
 uint64_t apply_number(const struct apply *apply);
+/* The number of the last one that has changed a meta. Call it between two batches. */
+uint64_t apply_last_meta_batch(const struct apply *apply);
 /* The end of the applied TSO window, in milliseconds: the timestamp oracle gives no timestamp above it. Any thread. */
 uint64_t apply_tso_window_end(const struct apply *apply);
 

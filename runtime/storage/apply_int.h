@@ -66,6 +66,7 @@ struct clears {
 };
 
 struct apply {
+    struct guard *guard;
     const struct engine_ops *ops;
     struct engine *engine;
     struct engine_batch *batch;
@@ -77,6 +78,7 @@ struct apply {
     struct buf txn_keys;     /* of the current batch, for stretches_begin_write() */
     _Atomic uint64_t number; /* number of the last engine batch */
     uint64_t batch_id;       /* identifies the current batch, see struct progress_region */
+    uint64_t meta_batch;     /* apply_last_meta_batch() */
     struct next_states next;
     struct raw_writes raw;
     struct app_writes apps;
@@ -105,7 +107,7 @@ struct current {
     struct bytes value; /* valid until the next read */
 };
 
-/* apply.c */
+/* apply.c, apply_once.c */
 err_t apply_recall(struct apply *apply, uint64_t region, struct command_with_result *c,
                    struct err *e);
 err_t apply_read_current(struct apply *apply, const struct command *command, struct current *ret,
@@ -124,6 +126,24 @@ err_t apply_put_raw_writes(struct apply *apply, struct err *e); /* empties `raw`
 err_t apply_clear(struct apply *apply, const struct command *command, struct err *e);
 /* Returns true if the current batch has cleared the command's key, so that its row in the engine does not count. */
 bool apply_is_cleared(const struct apply *apply, const struct command *command);
+
+/* apply_holes.c */
+enum { APPLY_REGION_IDS = 16 };
+/* Returns the keys of a family that begin with the region's id. They point into `room`. */
+struct range_part apply_part_of_region(enum engine_family family, uint64_t region,
+                                       uint8_t room[APPLY_REGION_IDS]);
+/* This is storage_check_command(). */
+err_t apply_check_holes(struct guard *guard, uint64_t region, const struct command *command,
+                        struct err *e);
+/* Calls `each` for the raw and for the versioned keys of the range. */
+void apply_each_key_part(struct guard *guard, const struct storage_range *range,
+                         void (*each)(struct guard *guard, const struct range_part *part));
+/* Sets `is_lost` of the commands of a request that cannot be applied, and returns true if there are any. `range`: of
+ * the region; NULL: not known. */
+bool apply_skip_lost(struct apply *apply, uint64_t region, const struct storage_range *range,
+                     struct command_with_result *commands, uint32_t count);
+/* For a split or merge. Returns true if the deduplication records and apps of the regions cannot be read. */
+bool apply_share_holes(struct apply *apply, uint64_t region, uint64_t right);
 
 /* apps.c, which also has apply_split() and apply_merge(). In one batch these must not follow a COMMAND_APP of
  * their regions. */

@@ -18,6 +18,7 @@
  *                                                       3, meta: bytes of the region layer; 4: no longer written
  *                                                       5, snapshot stamp (state.h): hlc u64
  *                                                       6, size: bytes of the region layer
+ *   raft_state   "holes"                            ->  the keys that damage has cost (holes.h)
  *
  * Numbers are big-endian, so that bytes sort like numbers. `1 u8` or `2 u8` at the start of a value is the version of
  * its format. In a key of `system` and a user key in `history`, each byte 0 is written as 0 255.
@@ -80,6 +81,9 @@ MUST_USE err_t layout_take_raft_state_key(struct bytes key, uint64_t *region,
 void layout_apply_state(const struct layout_apply_state *state, uint8_t out[25]);
 /* Decodes an apply state. ERR_CORRUPTION: `in` is malformed. */
 MUST_USE err_t layout_take_apply_state(struct bytes in, struct layout_apply_state *ret);
+
+/* Earlier releases refuse an engine with a key of this length. They would take a lost key for an absent one. */
+#define LAYOUT_HOLES_KEY "holes"
 
 #define LAYOUT_TSO_KEY "w"
 void layout_tso(uint64_t window_end_ms, uint8_t out[9]);

@@ -131,7 +131,7 @@ static err_t load_rows(struct namespaces *all, const struct engine_ops *ops, str
     if (rc == ERR_OK)
         rc = ops->iter_error(iter, e);
     ops->iter_close(iter);
-    return rc;
+    return rc == ERR_DATA_LOSS ? ERR_OK : rc; /* STORAGE_LACKS_SYSTEM */
 }
 
 err_t namespaces_load(struct namespaces *all, const struct engine_ops *ops, struct engine *engine,

@@ -58,6 +58,8 @@ static err_t load_row(struct progress *progress, struct bytes key, struct bytes 
 {
     uint64_t id;
     enum layout_state kind;
+    if (bytes_equal(key, BYTES(LAYOUT_HOLES_KEY)))
+        return ERR_OK;
     if (layout_take_raft_state_key(key, &id, &kind) != ERR_OK)
         return err_set(e, ERR_CORRUPTION, "a key of family raft_state has %zu bytes", key.len);
     struct progress_region *region = progress_get_or_create(progress, id);
@@ -249,6 +251,8 @@ static err_t refresh_one(struct progress *progress, uint64_t durable_batch, stru
     if (durable_batch < region->deleted_batch)
         /* the deletion of a replica is not durable yet, so the engine may have returned that replica's index */
         durable = 0;
+    else if (durable_batch < region->meta_batch)
+        durable = region->durable; /* the log keeps the entry of a meta that is not saved yet */
     if (rc == ERR_OK) {
         progress->durable_changes += durable != region->durable;
         region->durable = durable;

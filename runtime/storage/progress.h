@@ -21,6 +21,7 @@ struct progress_region {
     /* The last engine batch that has deleted the region's replica; 0: none. Until this batch is durable, the engine
      * still returns the durable index of the deleted replica. A new replica of the region must not get that index. */
     uint64_t deleted_batch;
+    _Atomic uint64_t meta_batch; /* the last one that has changed its meta (saved_metas.c) */
     /* Only for the apply thread (apply.c): the last batch that has changed the region, and the region's position among
      * all regions that this batch has changed. */
     uint64_t batch_id;

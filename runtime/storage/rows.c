@@ -250,6 +250,8 @@ err_t storage_delete_range(struct storage *store, const struct storage_range *ra
     err_t rc = storage_health(store, e);
     if (rc == ERR_OK)
         rc = range_init(&parts, range, e);
+    if (rc == ERR_OK)
+        store_remove_holes(store, range);
     for (unsigned i = parts.count; i-- > 0 && rc == ERR_OK;) {
         bool end = false;
         buf_clear(&from);

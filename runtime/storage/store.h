@@ -1,6 +1,7 @@
 /* A store: one directory with a write-ahead log, and an engine with the rows that applied entries have produced.
  *
- *   dir/LOCK IDENT WATERMARK STORES PANIC (after a failed write) REFUSED (by its cluster)   wal/   db/
+ *   dir/LOCK IDENT WATERMARK STORES REGIONS   wal/   db/
+ *       PANIC (after a failed write)   REFUSED (by its cluster)   DAMAGED SALVAGED (damage.h)
  *
  * A node writes in two steps, for all of its regions:
  *
@@ -45,6 +46,7 @@ struct storage_limits {
     uint32_t sessions_in_memory; /* records of exactly-once clients, of all regions */
     uint32_t stretch_rows;       /* deleted keys in a row that scans remember (stretches.h) */
     uint32_t stretch_bytes;      /* of memory for that */
+    uint32_t salvages_max;       /* within a day (damage.h) */
     uint32_t erase_bytes; /* of rows of dropped namespaces that are deleted by key in a second */
 };
 
@@ -66,6 +68,9 @@ struct storage_config {
     /* For simulations; may be NULL. Gets each change of a transactional key before a read or a crash can show it. */
     void (*applies_change)(void *user, const struct txn_change *change);
     void *user;
+    /* Returns true if the region with this meta has a voter on another store. NULL: damage is not salvaged
+     * (damage.h). */
+    bool (*has_other_replicas)(struct bytes meta);
     bool accept_panic; /* start although the file PANIC exists, and remove that file */
     void *log;         /* struct logger *, may be NULL */
 };

@@ -9,6 +9,7 @@
 #include "apply_int.h"
 #include "base/array.h"
 #include "base/must.h"
+#include "storage/damage.h"
 #include "storage/rows.h"
 #include "store_int.h"
 #include "txn/batch.h"
@@ -26,6 +27,7 @@ struct item {
     struct bytes data;
     bool has_commands;
     bool exactly_once;      /* at least one command is an exactly-once write */
+    bool has_skipped;       /* storage_apply_has_skipped() */
     bool has_app;           /* at least one command is a COMMAND_APP */
     uint64_t right;         /* the other region of a split or a merge, else 0 */
     bool merges;            /* `right` is merged into the region; false: it is split off */
@@ -280,6 +282,7 @@ static err_t decode_item(struct storage_apply *apply, struct item *item, struct 
         if (rc != ERR_OK)
             return rc;
         c->result = (struct storage_result){ 0 };
+        c->is_lost = false;
         versioned_commands += is_versioned(&c->command);
         apply->fills = apply->fills || c->command.fill != COMMAND_FILL_NONE;
         item->has_app = item->has_app || c->command.kind == COMMAND_APP;
@@ -362,6 +365,10 @@ static err_t apply_item(struct storage *store, struct storage_apply *apply, stru
         count = 1;
         while (done + count < item->count && request[count].command.continues)
             count++;
+        if (store->guard.has_holes &&
+            apply_skip_lost(store->apply, item->region, item->has_range ? &item->range : NULL,
+                            request, count))
+            item->has_skipped = true;
         rc = apply_request(store->apply, item->region, request, count, item->hlc, e);
         for (uint32_t i = 0; i < count; i++)
             apply->any_values = apply->any_values || request[i].result.value.data != NULL;
@@ -483,6 +490,11 @@ static const struct item *item_of(const struct storage_apply *apply, uint32_t sl
 err_t storage_apply_outcome(const struct storage_apply *apply, uint32_t slot)
 {
     return item_of(apply, slot)->outcome;
+}
+
+bool storage_apply_has_skipped(const struct storage_apply *apply, uint32_t slot)
+{
+    return item_of(apply, slot)->has_skipped;
 }
 
 uint32_t storage_apply_misplaced(const struct storage_apply *apply)

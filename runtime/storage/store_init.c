@@ -35,8 +35,6 @@ static err_t names_add(void *user, const char *name, bool is_dir)
     return buf_append(&names->text, bytes_from(name, strlen(name) + 1));
 }
 
-static err_t remove_tree(struct env *env, const char *path, struct err *e);
-
 /* Deletes everything in a directory, except lost+found. The directory itself stays, because it may be a volume of its
  * own. Succeeds if it does not exist. */
 static err_t clear_directory(struct env *env, const char *path, struct err *e)
@@ -50,7 +48,7 @@ static err_t clear_directory(struct env *env, const char *path, struct err *e)
         const char *name = (const char *)rest.data;
         size_t used = strlen(name) + 1;
         char *inner = store_path_join(path, name);
-        rc = remove_tree(env, inner, e);
+        rc = store_remove_tree(env, inner, e);
         free(inner);
         rest.data += used;
         rest.len -= used;
@@ -59,11 +57,13 @@ static err_t clear_directory(struct env *env, const char *path, struct err *e)
     return rc == ERR_OK ? env_dir_sync(env, path, e) : rc;
 }
 
-static err_t remove_tree(struct env *env, const char *path, struct err *e)
+err_t store_remove_tree(struct env *env, const char *path, struct err *e)
 {
     bool is_dir;
     uint64_t size;
     err_t rc = env_stat(env, path, &is_dir, &size, e);
+    if (rc == ERR_NOT_FOUND)
+        return ERR_OK;
     if (rc == ERR_OK && is_dir)
         rc = clear_directory(env, path, e);
     return rc == ERR_OK ? env_remove(env, path, e) : rc;

@@ -57,8 +57,9 @@ struct storage {
     struct env *env;
     struct storage_config config;
     char *path, *db_path, *wal_path;
-    const struct engine_ops *ops;
+    const struct engine_ops *ops; /* those of `guard` */
     struct engine *engine;
+    struct guard guard;
     struct env_file *lock_file;
     struct storage_ident ident;
     _Atomic uint32_t min_version; /* in the file IDENT now; `ident` is that of the start */
@@ -105,6 +106,16 @@ struct storage {
     struct env_lock *failure_lock;
     _Atomic bool failed;
     struct err failure; /* once set, never changes */
+    struct {
+        _Atomic bool is_met;
+        /* ERR_CORRUPTION: the engine has reported damage. ERR_DATA_LOSS: a start has found that it lacks applied
+         * entries */
+        struct err cause;
+        struct buf salvaged; /* the file SALVAGED, and a 0 */
+        bool may_have_old_files;
+        _Atomic bool is_covered; /* storage_release_old_files() */
+    } damage;                    /* store_damage.c */
+    bool has_saved_metas;        /* the file REGIONS is there */
 
     struct env_lock *queue_lock; /* for the groups of blocking writes (store_write.c) */
     /* the group that callers join; a list of groups for reuse; a list of all groups */
@@ -127,6 +138,11 @@ struct storage {
 /* Marks the store as failed: from now on, this function and storage_health() return the first error. Writes the file
  * PANIC, unless the error is a shortage. Do not call it for errors after which the operation can be repeated. */
 err_t store_fail(struct storage *store, err_t rc, struct err *e);
+/* Creates a mark: a file in the store's directory, with the reason as its text. If the disk has no room for the text,
+ * the file is empty. */
+void store_write_mark(struct storage *store, const char *name, err_t code, const char *reason);
+/* Removes a file of the store's directory durably, if it is there. */
+MUST_USE err_t store_remove_mark(struct storage *store, const char *name, struct err *e);
 /* "path/name", from malloc; aborts if out of memory. */
 char *store_path_join(const char *path, const char *name);
 /* Locks a store's directory until `*ret` is closed. ERR_LOCKED: another process has locked it. */
@@ -135,6 +151,43 @@ MUST_USE err_t store_lock_directory(struct env *env, const char *path, struct en
 MUST_USE err_t store_check_config(const struct storage_config *config, struct err *e);
 struct wal_config store_wal_config(const struct storage_config *config, const char *dir,
                                    uint64_t incarnation);
+
+/* store_init.c */
+
+/* Removes a file, or a directory with all that it has. Succeeds if there is none. */
+MUST_USE err_t store_remove_tree(struct env *env, const char *path, struct err *e);
+
+/* store_damage.c */
+
+#define STORE_KEPT_PREFIX "damaged-" /* of the directories in db/ that have old engines */
+void store_noticed_damage(struct guard *guard, const struct err *e);
+/* Before the engine is opened. `found`: the `damage.cause` of an attempt to open the store; {0}: there was none. */
+MUST_USE err_t store_salvage_if_damaged(struct storage *store, const struct err *found,
+                                        struct err *e);
+/* BULK lane. Deletes an old engine if its rows are not needed. */
+void store_remove_old_files(struct storage *store);
+/* For a replica whose rows are about to be deleted. The log must already say so. */
+void store_remove_holes(struct storage *store, const struct storage_range *range);
+
+/* salvage.c: for an engine that is not open */
+
+/* `cause`: as in `damage`. `reads_all`: also looks for damage in other files. ERR_DATA_LOSS: nothing was changed,
+ * because the store would have to be filled again, and cannot. */
+MUST_USE err_t store_salvage(struct storage *store, const struct err *cause, bool reads_all,
+                             struct err *e);
+/* Completes or undoes a salvage that was interrupted. */
+MUST_USE err_t store_finish_salvage(struct storage *store, struct err *e);
+
+/* saved_metas.c */
+
+/* Saves the metas if they have changed. One thread at a time, outside of the stages. After a shortage call it again. */
+MUST_USE err_t store_save_metas(struct storage *store, bool is_exact, struct err *e);
+/* `rows`, a chunk, points into `file`. ERR_NOT_FOUND; ERR_CORRUPTION. */
+MUST_USE err_t store_read_metas(struct storage *store, struct buf *file, struct bytes *rows,
+                                bool *is_exact, struct err *e);
+/* In an engine that has only saved metas: lets the region continue where its log begins. */
+MUST_USE err_t store_skip_lost_entries(struct storage *store,
+                                       const struct storage_region_state *group, struct err *e);
 
 /* store_recover.c */
 

@@ -160,12 +160,22 @@ static err_t flush_if_log_is_long(struct storage *store, struct err *e)
     return is_long && oldest_segment_needs_flush(store) ? storage_flush(store, e) : ERR_OK;
 }
 
+/* A change of a meta does not count as durable before this. */
+static err_t save_metas(struct storage *store, struct err *e)
+{
+    err_t rc = store_save_metas(store, /* is_exact */ false, e);
+    return rc == ERR_OK || err_is_shortage(rc) ? ERR_OK : store_fail(store, rc, e);
+}
+
 err_t storage_flush(struct storage *store, struct err *e)
 {
     bool stops_writes = !store->ops->flushes_beside_writes;
+    err_t rc = save_metas(store, e);
+    if (rc != ERR_OK)
+        return rc;
     if (stops_writes)
         store_stage_enter(&store->applying);
-    err_t rc = store->ops->flush(store->engine, e);
+    rc = store->ops->flush(store->engine, e);
     if (stops_writes)
         store_stage_leave(&store->applying);
     /* This is no failure: the log has all entries, and a later flush makes their rows durable. Not every shortage is
@@ -191,6 +201,8 @@ err_t storage_make_durable(struct storage *store, struct err *e)
 err_t storage_preallocate(struct storage *store, struct err *e)
 {
     err_t rc = storage_health(store, e);
+    if (rc == ERR_OK)
+        rc = save_metas(store, e);
     for (bool more = true; more && rc == ERR_OK;)
         rc = wal_preallocate(store->wal, &more, e);
     if (rc != ERR_OK && wal_broken(store->wal))

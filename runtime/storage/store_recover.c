@@ -4,7 +4,8 @@
  *   engine                                ^ applied
  *
  *   applied > last              ERR_AMNESIA: the end of the log is lost, and with it acknowledged entries
- *   applied < base              ERR_DATA_LOSS, unless a snapshot is being installed, or a crash has undone a split
+ *   applied < base              ERR_DATA_LOSS, unless a snapshot is being installed, or a crash has undone a split.
+ *                               A store that salvages damage is filled again instead
  *   terms differ at `applied`   ERR_DATA_LOSS
  *   a gap in the log            ERR_DATA_LOSS with segment and offset
  *   last batch < WATERMARK      ERR_AMNESIA
@@ -224,6 +225,9 @@ static bool is_from_split(const struct wal_index_region *region)
            region->base_segment == 0;
 }
 
+/* The hole of an engine that has only saved metas (salvage.c), until its regions were checked. */
+static const struct range_part lost_states = { .family = ENGINE_RAFT_STATE };
+
 /* Compares the region's log with what the engine has applied. The table at the top of this file lists the errors. */
 static err_t check_region(void *user, struct storage *store, uint64_t id, struct err *e)
 {
@@ -259,12 +263,15 @@ static err_t check_region(void *user, struct storage *store, uint64_t id, struct
      * installation. The exception is region 1 of a store without Raft, where nobody would finish it. */
     bool is_installing =
         group->snap != NULL && !(store->config.without_raft && group->region == STORE_REGION);
-    if (group->applied < group->base && !is_installing && !is_from_split(region))
-        return err_set(e, ERR_DATA_LOSS,
-                       "the log of region %" PRIu64 " begins at index %" PRIu64
-                       ", but the engine needs it from %" PRIu64 " on: replace this replica",
-                       group->region, group->base + 1, group->applied + 1);
-    return ERR_OK;
+    if (group->applied >= group->base || is_installing || is_from_split(region))
+        return ERR_OK;
+    if (guard_check(&store->guard, &lost_states, NULL) != ERR_OK)
+        return store_skip_lost_entries(store, group, e);
+    err_set(&store->damage.cause, ERR_DATA_LOSS,
+            "the log of region %" PRIu64 " begins at index %" PRIu64
+            ", but the engine needs it from %" PRIu64 " on: replace this replica",
+            group->region, group->base + 1, group->applied + 1);
+    return err_set(e, ERR_DATA_LOSS, "%s", store->damage.cause.msg);
 }
 
 /* ---- Applying the log in a store that is used without Raft ---- */
@@ -358,6 +365,7 @@ static err_t read_log(struct storage *store, struct recovery *recovery, struct e
         rc = check_batches(store, recovery, e);
     if (rc == ERR_OK)
         rc = store_each_region(store, check_region, NULL, e);
+    guard_remove_holes(&store->guard, &lost_states);
     if (rc == ERR_OK)
         wal_index_begin_segment(&store->wal_index, wal_segment(store->wal));
     return rc;

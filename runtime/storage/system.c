@@ -196,7 +196,8 @@ static err_t load_rows(struct system *system, struct engine_iter *iter, struct m
         return err_set(e, rc, "no memory for the rows of the system namespace");
     if (rc != ERR_OK)
         return err_set(e, rc, "a row of the system namespace in the engine is damaged");
-    return system->ops->iter_error(iter, e);
+    rc = system->ops->iter_error(iter, e);
+    return rc == ERR_DATA_LOSS ? ERR_OK : rc; /* STORAGE_LACKS_SYSTEM */
 }
 
 err_t system_load(struct system *system, struct err *e)

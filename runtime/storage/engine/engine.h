@@ -10,8 +10,8 @@
  * `tick` records the hidden ranges. It belongs to the engine, so a copy of all rows into a new engine leaves `tick`
  * out. The copy needs no record, because scans return no hidden row.
  *
- * A data file that is damaged, cut off, missing or unreadable gives ERR_CORRUPTION or ERR_IO, and never a wrong or
- * short result. If a compaction meets it, `durable`, `flush` and `write` return that error.
+ * A data file that is damaged, cut off, missing or unreadable gives ERR_CORRUPTION, and never a wrong or short
+ * result. If a compaction meets it, `durable`, `flush` and `write` return that error.
  *
  * There are two engines: engine_rocks.c (RocksDB without its own log), and engine_mem.c for tests and the simulator.
  * They pass the same tests (engine_contract.c).
@@ -63,7 +63,8 @@ struct engine_config {
     /* how many data files may be open at once; 0: no limit, and a start opens and checks all of them */
     uint32_t open_files_max;
     /* For copying the readable rows out of a damaged engine: open succeeds in spite of damaged or missing data files,
-     * and nothing changes them. Only gets, scans, `last` and `close` may follow. `last` is 0 if it cannot be read. */
+     * and nothing changes them. Only gets, scans, `last`, `clone` and `close` may follow. `last` is 0 if it cannot be
+     * read. A hidden range whose record cannot be read is visible: its rows belong to a dropped namespace. */
     bool salvages;
 };
 
@@ -116,8 +117,15 @@ struct engine_ops {
     err_t (*open)(struct env *env, const struct engine_config *config, struct engine **ret,
                   struct err *e);
     /* Closes the database without a flush: batches that are not durable may be lost, and the next start applies their
-     * entries again. If a flush or compaction has failed, close leaves the database open, and the process must exit. */
+     * entries again. If a flush or compaction has failed, and not for damage, close leaves the database open, and the
+     * process must exit. */
     void (*close)(struct engine *engine);
+
+    /* For an engine that `salvages`. Fills the empty directory `path` with a database that lacks the data files which
+     * the text `errors` names, and shares the others. Adds their spans to `spans` (holes.h): there its rows are
+     * wrong. */
+    err_t (*clone)(struct engine *engine, const char *path, const char *errors, struct buf *spans,
+                   struct err *e);
 
     /* Returns an empty batch. Aborts if out of memory: small allocations do not fail in practice. */
     struct engine_batch *(*batch_new)(struct engine *engine);

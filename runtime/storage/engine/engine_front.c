@@ -97,23 +97,16 @@ err_t engine_front_open(struct engine *engine, const struct engine_config *confi
 {
     struct engine_front *front = front_of(engine);
     struct hidden *set = hidden_copy(NULL);
-    struct err why = { 0 };
-    err_t rc = read_records(engine, set, &why);
+    err_t rc = read_records(engine, set, e);
     publish(front, set);
-    if (rc == ERR_OK)
+    if (rc == ERR_OK || (rc == ERR_CORRUPTION && config->salvages))
         return ERR_OK;
-    err_wrap(&why, rc, "could not read which ranges are deleted");
-    if (!config->salvages || err_is_shortage(rc))
-        return err_set(e, rc, "%s", why.msg);
-    front->unknown = must_malloc(sizeof why);
-    *front->unknown = why;
-    return ERR_OK;
+    return err_wrap(e, rc, "could not read which ranges are deleted");
 }
 
 void engine_front_free(struct engine_front *front)
 {
     hidden_release(front->hidden);
-    free(front->unknown);
 }
 
 /* ---- Batches ---- */
@@ -347,8 +340,6 @@ static err_t get_unless_hidden(struct engine *engine, enum engine_family family,
                                bool cached_only, struct buf *ret, struct err *e)
 {
     struct engine_front *front = front_of(engine);
-    if (front->unknown != NULL && engine_has_user_rows(family))
-        return err_set(e, front->unknown->code, "%s", front->unknown->msg);
     for (size_t len_before = ret->len;; ret->len = len_before) {
         uint64_t hides = front->hides;
         struct hidden *set = hidden_now(front);
@@ -399,7 +390,6 @@ static err_t open_scan(struct engine *engine, const struct engine_scan *scan,
         *view_of(iter) = (struct engine_front_iter){
             .back = front->back,
             .hidden = set,
-            .unknown = engine_has_user_rows(scan->family) ? front->unknown : NULL,
             .family = scan->family,
             .down = scan->down,
         };
@@ -435,7 +425,7 @@ err_t engine_front_scan_at(struct engine *engine, const struct engine_snapshot *
 bool engine_front_iter_next(struct engine_iter *iter, struct bytes *key, struct bytes *value)
 {
     const struct engine_front_iter *view = view_of(iter);
-    while (view->unknown == NULL && view->back->iter_next(iter, key, value)) {
+    while (view->back->iter_next(iter, key, value)) {
         const struct hidden_range *range =
             view->hidden != NULL ? hidden_at(view->hidden, view->family, *key) : NULL;
         if (range == NULL)
@@ -447,9 +437,7 @@ bool engine_front_iter_next(struct engine_iter *iter, struct bytes *key, struct 
 
 err_t engine_front_iter_error(struct engine_iter *iter, struct err *e)
 {
-    const struct err *unknown = view_of(iter)->unknown;
-    return unknown != NULL ? err_set(e, unknown->code, "%s", unknown->msg)
-                           : view_of(iter)->back->iter_error(iter, e);
+    return view_of(iter)->back->iter_error(iter, e);
 }
 
 void engine_front_iter_close(struct engine_iter *iter)

@@ -65,8 +65,7 @@ struct engine_front {
     /* how often it has shrunk, or files were dropped: a sweep that began before is out of date */
     _Atomic uint64_t changes;
     _Atomic unsigned snapshots; /* open ones */
-    /* With `salvages`: why the hidden ranges are unknown. Then no row of clients can be read. NULL: they are known. */
-    struct err *unknown;
+    struct guard *guard;        /* that the store has put before the engine (guard.h) */
 };
 
 /* The first field of each struct engine_batch. The engine sets `back`. */
@@ -82,7 +81,6 @@ struct engine_front_batch {
 struct engine_front_iter {
     const struct engine_back *back;
     struct hidden *hidden;
-    const struct err *unknown;
     enum engine_family family;
     bool down;
 };

@@ -26,20 +26,19 @@
 #include "base/must.h"
 #include "engine_front.h"
 #include "engine_int.h"
+#include "mem_damage.h"
+#include "mem_file.h"
 #include "mem_rows.h"
 
 enum {
     /* bytes before each batch in the file: u64 length, u64 number, u64 crc32c of these two and the batch */
     FRAME_HEADER = 24,
-    /* bytes before each row of a batch: u8 kind, u8 family, u32 key length, u32 value length */
-    ROW_HEADER = 10,
     SYNC_AFTER_BYTES = 1 << 20, /* default of `memtable_bytes` */
     /* the file is compacted when its size exceeds FILE_MAX_GROWTH * (live data + `memtable_bytes`) */
     FILE_MAX_GROWTH = 4,
     ROW_CACHE_BYTES_MAX = 128 << 10, /* a simulation opens many engines, with few rows each */
 };
 static const char magic[8] = "FLOTMEM1";
-enum row_kind { ROW_PUT = 1, ROW_DELETE = 2 };
 
 struct engine_iter {
     struct engine_front_iter front;
@@ -83,6 +82,7 @@ struct engine {
     size_t sync_after_bytes; /* write() syncs the file when `unsynced_bytes` reaches this */
     size_t unsynced_bytes;   /* size of all batches since the last sync, also those in `pending` */
     bool sync_on_flush_only; /* see engine_mem_hold() */
+    struct mem_damage damage;
 };
 
 /* Drops old versions of rows. Keeps those that a reader may see, and those that a crash could roll back to. */
@@ -118,33 +118,15 @@ static void mem_batch_clear(struct engine_batch *batch)
     buf_clear(&batch->rows);
 }
 
-/* Appends a row in the format of a batch: u8 kind, u8 family, u32 key length, u32 value length, key, value. */
-static void add_row(struct buf *rows, enum row_kind kind, enum engine_family family,
-                    struct bytes key, struct bytes value)
-{
-    assert((unsigned)family < ENGINE_FAMILIES);
-    uint8_t *to = must_have(buf_reserve(rows, ROW_HEADER + key.len + value.len));
-    uint32_t key_len = (uint32_t)key.len, value_len = (uint32_t)value.len;
-    to[0] = (uint8_t)kind;
-    to[1] = (uint8_t)family;
-    memcpy(to + 2, &key_len, 4);
-    memcpy(to + 6, &value_len, 4);
-    if (key.len > 0)
-        memcpy(to + ROW_HEADER, key.data, key.len);
-    if (value.len > 0)
-        memcpy(to + ROW_HEADER + key.len, value.data, value.len);
-    rows->len += ROW_HEADER + key.len + value.len;
-}
-
 static void mem_put(struct engine_batch *batch, enum engine_family family, struct bytes key,
                     struct bytes value)
 {
-    add_row(&batch->rows, ROW_PUT, family, key, value);
+    mem_file_add_row(&batch->rows, ROW_PUT, family, key, value);
 }
 
 static void mem_del(struct engine_batch *batch, enum engine_family family, struct bytes key)
 {
-    add_row(&batch->rows, ROW_DELETE, family, key, (struct bytes){ 0 });
+    mem_file_add_row(&batch->rows, ROW_DELETE, family, key, (struct bytes){ 0 });
 }
 
 static size_t mem_batch_bytes(const struct engine_batch *batch)
@@ -152,7 +134,7 @@ static size_t mem_batch_bytes(const struct engine_batch *batch)
     return batch->rows.len;
 }
 
-/* Applies the rows of batch `n` in memory. add_row() shows their format. ERR_CORRUPTION: a row is malformed.
+/* Applies the rows of batch `n` in memory. mem_file.h shows their format. ERR_CORRUPTION: a row is malformed.
  * That can happen despite a valid checksum, if a faulty program has written the file. */
 static err_t apply_rows(struct engine *engine, struct bytes rows, uint64_t n)
 {
@@ -212,36 +194,47 @@ static err_t write_out(struct engine *engine, size_t bytes, struct err *e)
     return ERR_OK;
 }
 
+static void add_all_rows(struct engine *engine, enum engine_family family, struct buf *rows)
+{
+    struct bytes key = { 0 }, value;
+    env_lock_enter(engine->lock); /* other threads drop versions when they close an iterator */
+    for (bool exclusive = false;
+         mem_rows_seek(engine->rows, family, key, exclusive, engine->last, &key, &value);
+         exclusive = true)
+        mem_file_add_row(rows, ROW_PUT, family, key, value);
+    env_lock_leave(engine->lock);
+}
+
+/* Writes a file whose only batch has these rows, and the last number. */
+static err_t write_whole_file(struct engine *engine, const char *path, struct bytes rows,
+                              struct err *e)
+{
+    struct buf content = { 0 };
+    err_t rc = buf_append(&content, bytes_from(magic, sizeof magic));
+    if (rc == ERR_OK)
+        rc = frame_append(&content, engine->last, rows);
+    if (rc == ERR_OK)
+        rc = env_write_file(engine->env, path, buf_bytes(&content), e);
+    buf_free(&content);
+    return rc;
+}
+
 /* Replaces the file's content by one batch with all live rows. Call it only when everything is
  * durable. */
 static err_t rewrite_file(struct engine *engine, struct err *e)
 {
-    struct buf rows = { 0 }, content = { 0 };
-    env_lock_enter(engine->lock); /* other threads drop versions when they close an iterator */
-    for (unsigned family = 0; family < ENGINE_FAMILIES; family++) {
-        struct bytes key = { 0 }, value;
-        bool exclusive = false;
-        while (mem_rows_seek(engine->rows, (enum engine_family)family, key, exclusive, engine->last,
-                             &key, &value)) {
-            add_row(&rows, ROW_PUT, (enum engine_family)family, key, value);
-            exclusive = true;
-        }
-    }
-    env_lock_leave(engine->lock);
-    err_t rc = buf_append(&content, bytes_from(magic, sizeof magic));
-    if (rc == ERR_OK)
-        rc = frame_append(&content, engine->last, buf_bytes(&rows));
-    buf_free(&rows);
-    if (rc == ERR_OK)
-        rc = env_write_file(engine->env, (const char *)engine->path.data, buf_bytes(&content), e);
+    struct buf rows = { 0 };
+    for (enum engine_family family = 0; family < ENGINE_FAMILIES; family++)
+        add_all_rows(engine, family, &rows);
+    err_t rc = write_whole_file(engine, (const char *)engine->path.data, buf_bytes(&rows), e);
     if (rc == ERR_OK) {
         env_file_close(engine->file);
         engine->file = NULL;
         rc = env_file_open(engine->env, (const char *)engine->path.data,
                            ENV_OPEN_READ | ENV_OPEN_WRITE, &engine->file, e);
-        engine->file_end = engine->next_end = content.len;
+        engine->file_end = engine->next_end = sizeof magic + FRAME_HEADER + rows.len;
     }
-    buf_free(&content);
+    buf_free(&rows);
     return rc;
 }
 
@@ -289,7 +282,9 @@ static err_t add_frame(struct engine *engine, struct bytes rows, uint64_t n, str
 static err_t mem_write(struct engine *engine, struct engine_batch *batch, uint64_t n, struct err *e)
 {
     assert(n == engine->last + 1);
-    err_t rc = add_frame(engine, buf_bytes(&batch->rows), n, e);
+    err_t rc = mem_damage_check_compaction(&engine->damage, e);
+    if (rc == ERR_OK)
+        rc = add_frame(engine, buf_bytes(&batch->rows), n, e);
     if (rc != ERR_OK || engine->sync_on_flush_only)
         return rc;
     if (engine->unsynced_bytes >= engine->sync_after_bytes)
@@ -393,6 +388,7 @@ static void mem_close(struct engine *engine)
     buf_free(&engine->path);
     buf_free(&engine->pending);
     buf_free(&engine->ends);
+    mem_damage_free(&engine->damage);
     free(engine);
 }
 
@@ -429,6 +425,8 @@ static err_t mem_open(struct env *env, const struct engine_config *config, struc
     if (rc == ERR_OK)
         rc = load_file(engine, e);
     if (rc == ERR_OK)
+        rc = mem_damage_open(&engine->damage, env, config->path, e);
+    if (rc == ERR_OK)
         rc = engine_front_open(engine, config, e);
     if (rc != ERR_OK) {
         mem_close(engine);
@@ -441,6 +439,37 @@ static err_t mem_open(struct env *env, const struct engine_config *config, struc
 void engine_mem_hold(struct engine *engine, bool hold)
 {
     engine->sync_on_flush_only = hold;
+}
+
+err_t engine_mem_damage(struct engine *engine, enum engine_family family, struct bytes start,
+                        struct bytes end, struct err *e)
+{
+    return mem_damage_add(&engine->damage, &(struct range_part){ family, start, end }, e);
+}
+
+bool engine_mem_compact(struct engine *engine)
+{
+    return engine->damage.is_compacted = engine->damage.blocks.len > 0;
+}
+
+static err_t mem_clone(struct engine *engine, const char *path, const char *errors,
+                       struct buf *spans, struct err *e)
+{
+    struct buf rows = { 0 };
+    char *file = must_format("%s/CURRENT", path);
+    err_t rc = mem_damage_clone(&engine->damage, path, errors, spans, e);
+    for (enum engine_family family = 0; family < ENGINE_FAMILIES; family++) {
+        struct range_part span;
+        if (!holes_find(buf_bytes(spans), &(struct range_part){ .family = family }, false, &span))
+            add_all_rows(engine, family, &rows);
+        else /* without a file, rows are missing, and older ones are back */
+            mem_file_add_row(&rows, ROW_PUT, family, BYTES("old"), BYTES("old"));
+    }
+    if (rc == ERR_OK)
+        rc = write_whole_file(engine, file, buf_bytes(&rows), e);
+    buf_free(&rows);
+    free(file);
+    return rc;
 }
 
 err_t engine_mem_crash(struct engine *engine, uint64_t keep, struct err *e)
@@ -475,11 +504,10 @@ static err_t mem_last(struct engine *engine, uint64_t *n, struct err *e)
 
 static err_t mem_durable(struct engine *engine, uint64_t *n, struct err *e)
 {
-    (void)e;
     env_lock_enter(engine->lock);
     *n = engine->durable;
     env_lock_leave(engine->lock);
-    return ERR_OK;
+    return mem_damage_check_compaction(&engine->damage, e);
 }
 
 static err_t mem_flush(struct engine *engine, struct err *e)
@@ -500,6 +528,9 @@ static err_t get_at(struct engine *engine, enum engine_family family, struct byt
                                      [MEM_ROWS_COLD] = ERR_UNAVAILABLE,
                                      [MEM_ROWS_FOUND] = ERR_OK };
     struct bytes value;
+    if (mem_damage_check(&engine->damage, (struct range_part){ family, key, key },
+                         /* includes_end */ true, e) != ERR_OK)
+        return ERR_CORRUPTION;
     env_lock_enter(engine->lock);
     uint64_t as_of = state == DURABLE ? engine->durable : engine->last;
     err_t rc = answers[mem_rows_get(engine->rows, family, key, as_of, cached_only, &value)];
@@ -613,11 +644,25 @@ static bool seek_down(const struct engine_iter *iter, struct bytes *key, struct 
            bytes_compare(*key, buf_bytes(&iter->from)) >= 0;
 }
 
-/* Copies the next row into the iterator. Returns false at the end, or if out of memory. */
+/* Returns true if a bad block lies on the way to the next row. `key` NULL: on the way to the scan's bound. */
+static bool meets_damage(const struct engine_iter *iter, const struct bytes *key)
+{
+    struct range_part way = { iter->family, buf_bytes(&iter->from), buf_bytes(&iter->end) };
+    if (iter->begun)
+        *(iter->down ? &way.end : &way.start) = buf_bytes(&iter->key);
+    if (key != NULL)
+        *(iter->down ? &way.start : &way.end) = *key;
+    return mem_damage_check(&iter->engine->damage, way, key != NULL && !iter->down, NULL) != ERR_OK;
+}
+
+/* Copies the next row into the iterator. Returns false at the end, or after an error. */
 static bool read_next_row(struct engine_iter *iter)
 {
     struct bytes key, value;
-    if (!(iter->down ? seek_down : seek_up)(iter, &key, &value))
+    bool has_row = (iter->down ? seek_down : seek_up)(iter, &key, &value);
+    if (meets_damage(iter, has_row ? &key : NULL))
+        iter->rc = ERR_CORRUPTION;
+    if (!has_row || iter->rc != ERR_OK)
         return false;
     iter->begun = true;
     buf_clear(&iter->key);
@@ -654,6 +699,8 @@ static void mem_iter_skip(struct engine_iter *iter, struct bytes key)
 static err_t mem_iter_error(struct engine_iter *iter, struct err *e)
 {
     iter->error_checked = true;
+    if (iter->rc == ERR_CORRUPTION)
+        return mem_damage_error(iter->family, e);
     return iter->rc == ERR_OK ? ERR_OK : err_set(e, iter->rc, "a scan ended early");
 }
 
@@ -693,68 +740,10 @@ static void mem_reclaim(struct engine *engine, struct engine_reclaim *r)
 
 /* ---- Data files ---- */
 
-/* A data file has rows as a batch has. They get their family when they are ingested. */
-struct engine_file {
-    struct env_file *file;
-    uint64_t size;
-    struct buf rows; /* that are not written yet */
-};
-
 static err_t mem_file_new(struct engine *engine, const char *path, struct engine_file **ret,
                           struct err *e)
 {
-    struct env_file *file;
-    err_t rc = env_file_open(engine->env, path, ENV_OPEN_WRITE | ENV_OPEN_CREATE | ENV_OPEN_EXCL,
-                             &file, e);
-    if (rc != ERR_OK)
-        return rc;
-    *ret = must_calloc(1, sizeof **ret);
-    (*ret)->file = file;
-    return ERR_OK;
-}
-
-static err_t write_file_rows(struct engine_file *file, struct err *e)
-{
-    struct bytes rows = buf_bytes(&file->rows);
-    err_t rc = env_file_write(file->file, file->size, &rows, 1, e);
-    file->size += rows.len;
-    buf_clear(&file->rows);
-    return rc;
-}
-
-static err_t mem_file_put(struct engine_file *file, struct bytes key, struct bytes value,
-                          struct err *e)
-{
-    enum { BUFFER_BYTES = 4096 };
-    err_t rc = file->rows.len >= BUFFER_BYTES ? write_file_rows(file, e) : ERR_OK;
-    add_row(&file->rows, ROW_PUT, ENGINE_DEFAULT, key, value);
-    return rc;
-}
-
-static err_t mem_file_finish(struct engine_file *file, struct err *e)
-{
-    assert(file->rows.len > 0);
-    err_t rc = write_file_rows(file, e);
-    return rc == ERR_OK ? env_file_sync(file->file, e) : rc;
-}
-
-static void mem_file_free(struct engine_file *file)
-{
-    if (file == NULL)
-        return;
-    env_file_close(file->file);
-    buf_free(&file->rows);
-    free(file);
-}
-
-static void set_family(struct buf *rows, enum engine_family family)
-{
-    uint32_t lens[2];
-    for (size_t at = 0; at + ROW_HEADER <= rows->len;
-         at += (size_t)ROW_HEADER + lens[0] + lens[1]) {
-        rows->data[at + 1] = (uint8_t)family;
-        memcpy(lens, rows->data + at + 2, sizeof lens);
-    }
+    return mem_file_open(engine->env, path, ret, e);
 }
 
 /* The rows become a second frame of the last batch. */
@@ -767,7 +756,7 @@ static err_t mem_ingest(struct engine *engine, enum engine_family family, const 
         rc = env_read_file(engine->env, path, SIZE_MAX, &rows, e);
     if (rc != ERR_OK)
         return err_is_shortage(rc) ? err_wrap(e, ERR_DISK_FULL, "could not ingest") : rc;
-    set_family(&rows, family);
+    mem_file_set_family(&rows, family);
     rc = add_frame(engine, buf_bytes(&rows), engine->last, e);
     buf_free(&rows);
     if (rc == ERR_OK)
@@ -790,8 +779,8 @@ static bool find_file(struct engine *engine, enum engine_family family, struct b
         first = i == 0 ? key : first;
     }
     if (ret != NULL) {
-        add_row(ret, ROW_PUT, family, first, value);
-        add_row(ret, ROW_DELETE, family, key, (struct bytes){ 0 });
+        mem_file_add_row(ret, ROW_PUT, family, first, value);
+        mem_file_add_row(ret, ROW_DELETE, family, key, (struct bytes){ 0 });
     }
     return true;
 }
@@ -841,6 +830,7 @@ const struct engine_ops engine_mem = {
     .name = "mem",
     .open = mem_open,
     .close = mem_close,
+    .clone = mem_clone,
     .batch_new = mem_batch_new,
     .batch_free = mem_batch_free,
     .batch_clear = engine_front_batch_clear,

@@ -61,18 +61,30 @@ static bool is_failed_sync(const char *text)
     return strstr(text, "While fdatasync") != NULL || strstr(text, "While fsync") != NULL;
 }
 
+/* True if a file has wrong content, or a data file is missing or has a bad sector. RocksDB also calls it corruption if
+ * it may not look at a file. */
+static bool is_damage(const char *text)
+{
+    bool is_read = strstr(text, "While pread") != NULL || strstr(text, "for random read") != NULL,
+         is_lost = strstr(text, "No such file") != NULL ||
+                   strstr(text, "Input/output error") != NULL ||
+                   strstr(text, "Bad message") != NULL; /* a checksum of the file system */
+    return begins_with(text, "Corruption") ? is_lost || strstr(text, "IO error") == NULL
+                                           : is_read && is_lost;
+}
+
 /* Finds the kind of an error in its text: RocksDB's C API returns nothing else. */
 static err_t error_kind(const char *text)
 {
     if (is_failed_sync(text))
         return ERR_IO;
-    if (begins_with(text, "Corruption"))
-        return ERR_CORRUPTION;
     if (strstr(text, "No space left on device") != NULL ||
         strstr(text, "Disk quota exceeded") != NULL ||
         strstr(text, "Too many open files") != NULL ||
         strstr(text, "Cannot allocate memory") != NULL)
         return ERR_RESOURCE_EXHAUSTED;
+    if (is_damage(text))
+        return ERR_CORRUPTION;
     if (begins_with(text, "Result incomplete") || begins_with(text, "Operation timed out"))
         return ERR_UNAVAILABLE;
     if (begins_with(text, "IO error: lock") || strstr(text, "/LOCK: Resource temporarily") != NULL)
@@ -170,11 +182,14 @@ static void exit_without_closing(int status, void *unused)
     _exit(status);
 }
 
+static err_t check_background(struct engine *engine, struct err *e);
+
 static void rocks_close(struct engine *engine)
 {
     if (engine == NULL)
         return;
-    if (engine->db != NULL && engine_rocks_property(engine, ROCKS_BACKGROUND_ERRORS) != 0) {
+    err_t failure = engine->db != NULL ? check_background(engine, NULL) : ERR_OK;
+    if (failure != ERR_OK && failure != ERR_CORRUPTION) {
         /* A thread of RocksDB may hang. Closing the database and a normal exit would both wait for
          * it. So the database stays open, and the process will exit without waiting. */
         on_exit(exit_without_closing, NULL);
@@ -236,9 +251,15 @@ static err_t open_db(struct engine *engine, const struct engine_config *config, 
     rc = families_init(&families, config->path, found, &all, test_options, e);
     if (rc == ERR_OK) {
         char *text = NULL;
+        int count = (int)families.count;
+        /* any other open deletes the files that a damaged manifest does not name */
         engine->db =
-            rocksdb_open_column_families(all.plain, config->path, (int)families.count,
-                                         families.names, families.options, families.handles, &text);
+            config->salvages
+                ? rocksdb_open_for_read_only_column_families(
+                      all.plain, config->path, count, families.names, families.options,
+                      families.handles, /* error_if_wal_file_exists */ 0, &text)
+                : rocksdb_open_column_families(all.plain, config->path, count, families.names,
+                                               families.options, families.handles, &text);
         if (text != NULL) {
             engine->db = NULL;
             rc = engine_rocks_error(e, text, "could not open the database");
@@ -632,6 +653,7 @@ const struct engine_ops engine_rocks = {
     .flushes_beside_writes = true,
     .open = rocks_open,
     .close = rocks_close,
+    .clone = engine_rocks_clone,
     .batch_new = rocks_batch_new,
     .batch_free = rocks_batch_free,
     .batch_clear = engine_front_batch_clear,

@@ -128,6 +128,11 @@ size_t engine_rocks_files_within(struct engine *engine, enum engine_family famil
 err_t engine_rocks_drop_files(struct engine *engine, enum engine_family family, struct bytes start,
                               struct bytes end, struct err *e);
 
+/* ---- engine_rocks_clone.c: as in struct engine_ops ---- */
+
+err_t engine_rocks_clone(struct engine *engine, const char *path, const char *errors,
+                         struct buf *spans, struct err *e);
+
 /* ---- engine_rocks_options.c ---- */
 
 enum { ROCKS_TICK_BYTES = 1 << 20 }; /* write buffer of family `tick` */

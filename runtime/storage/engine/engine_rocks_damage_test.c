@@ -184,7 +184,7 @@ static bool is_damage(struct subject *s, err_t rc)
 {
     if (rc == ERR_OK)
         return false;
-    if ((rc != ERR_CORRUPTION && rc != ERR_IO) || strstr(s->e.msg, s->damaged) == NULL)
+    if (rc != ERR_CORRUPTION || strstr(s->e.msg, s->damaged) == NULL)
         CHECK_OK(rc, s->e);
     const char *offset = strstr(s->e.msg, " offset "), *size = strstr(s->e.msg, " size ");
     if (offset != NULL && size != NULL)

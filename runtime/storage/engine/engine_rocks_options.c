@@ -134,7 +134,6 @@ static rocksdb_options_t *options_new(const struct engine_config *config, bool a
     rocksdb_options_set_create_missing_column_families(base, 1);
     /* without these checks, a data file that cannot be opened fails only the reads that need it */
     rocksdb_options_set_paranoid_checks(base, !config->salvages);
-    rocksdb_options_set_disable_auto_compactions(base, config->salvages);
     /* -1: all files are opened and checked at the start */
     rocksdb_options_set_max_open_files(
         base, config->open_files_max != 0 ? (int)config->open_files_max : -1);

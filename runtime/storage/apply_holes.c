@@ -1,0 +1,189 @@
+/* Applies entries to a replica that has holes (damage.h). Its results cannot differ from those of the other replicas
+ * unnoticed, because apply never reads in a hole:
+ *
+ *   a command that reads in a hole      is skipped, and all its keys become holes; so is a request of steps
+ *   a skipped command                   has no deduplication record here, so its region gets a mark
+ *   a split or merge                    passes on the mark, and a hole in the deduplication records
+ *
+ * The mark is a hole at the region's id in the family `raft_log`, which has no rows. */
+#include "apply_int.h"
+
+#include "base/codec.h"
+#include "base/must.h"
+#include "guard.h"
+
+enum { HOLES_BYTES_MAX = 64 << 10 }; /* beyond it, the whole region becomes one hole */
+
+/* What is done with each part that a command needs. */
+struct visit {
+    struct guard *guard;
+    struct apply *adds_holes; /* NULL: the parts are checked */
+    err_t rc;
+    struct err *e;
+};
+
+static void visit_part(struct visit *v, struct range_part part)
+{
+    if (v->adds_holes != NULL)
+        guard_add_hole(v->guard, &part);
+    else if (v->rc == ERR_OK)
+        v->rc = guard_check(v->guard, &part, v->e);
+}
+
+static void visit_key(struct visit *v, uint32_t ns, struct bytes key, bool raw, bool versioned)
+{
+    struct buf room = { 0 };
+    must(layout_tombstone_key(ns, key, &room));
+    must_append(&room, bytes_from("", 1));
+    struct bytes start = bytes_from(room.data + 1, room.len - 2),
+                 end = bytes_from(room.data + 1, room.len - 1);
+    if (raw)
+        visit_part(v, (struct range_part){ ENGINE_DEFAULT, start, end });
+    if (versioned)
+        visit_part(v, (struct range_part){ ENGINE_CAS, start, end });
+    if (versioned && v->adds_holes != NULL) /* no scan may jump over the new hole */
+        stretches_put_key(&v->adds_holes->txn_keys, start);
+    else if (versioned) /* a tombstone is read only after the key's row */
+        visit_part(v, (struct range_part){ ENGINE_META, bytes_from(room.data, room.len - 1),
+                                           buf_bytes(&room) });
+    buf_free(&room);
+}
+
+static void visit_system(struct visit *v)
+{
+    visit_part(v, (struct range_part){ .family = ENGINE_SYSTEM });
+    visit_part(v, (struct range_part){ ENGINE_META, BYTES(""), BYTES("t") });
+    visit_part(v,
+               (struct range_part){ .family = ENGINE_META, .start = BYTES(LAYOUT_TOMBSTONES_END) });
+}
+
+static void visit_region(struct visit *v, enum engine_family family, uint64_t region)
+{
+    uint8_t ids[APPLY_REGION_IDS];
+    visit_part(v, apply_part_of_region(family, region, ids));
+}
+
+static void visit_rows(struct visit *v, const struct command *c)
+{
+    struct bytes ops = apply_step_of(c).ops;
+    switch (c->kind) {
+    case COMMAND_RAW_PUT:
+    case COMMAND_RAW_DELETE:
+        visit_key(v, c->namespace_id, c->key, /* raw */ true, /* versioned */ false);
+        return;
+    case COMMAND_CAS:
+    case COMMAND_CAS_DELETE:
+    case COMMAND_EVENTUAL:
+    case COMMAND_PURGE:
+    case COMMAND_ROW:
+        visit_key(v, c->namespace_id, c->key, c->fill == COMMAND_FILL_RAW,
+                  c->fill != COMMAND_FILL_RAW);
+        return;
+    case COMMAND_TXN:
+        for (struct txn_op op; txn_take_op(&ops, &op);) /* side rows are raw */
+            visit_key(v, c->namespace_id, op.key, /* raw */ true, /* versioned */ true);
+        return;
+    case COMMAND_NAMESPACE:
+    case COMMAND_RENAME:
+    case COMMAND_DROP:
+    case COMMAND_HISTORY:
+    case COMMAND_TSO:
+    case COMMAND_SYSTEM:
+        visit_system(v);
+        return;
+    case COMMAND_SPLIT:
+    case COMMAND_MERGE:
+    case COMMAND_FENCE:
+    case COMMAND_APP:
+    case COMMAND_CLEAR:
+        return;
+    }
+}
+
+struct range_part apply_part_of_region(enum engine_family family, uint64_t region,
+                                       uint8_t room[APPLY_REGION_IDS])
+{
+    store_u64_be(room, region);
+    store_u64_be(room + 8, region + 1);
+    return (struct range_part){ family, bytes_from(room, 8), bytes_from(room + 8, 8) };
+}
+
+err_t apply_check_holes(struct guard *guard, uint64_t region, const struct command *command,
+                        struct err *e)
+{
+    struct visit check = { .guard = guard, .e = e };
+    visit_rows(&check, command);
+    if (command->client_id != 0 || command->kind == COMMAND_APP)
+        visit_region(&check, ENGINE_SESSIONS, region);
+    return check.rc;
+}
+
+void apply_each_key_part(struct guard *guard, const struct storage_range *range,
+                         void (*each)(struct guard *guard, const struct range_part *part))
+{
+    struct range parts;
+    must(range_init(&parts, range, NULL));
+    for (unsigned i = 0; i < parts.count; i++)
+        if (parts.parts[i].family == ENGINE_DEFAULT || parts.parts[i].family == ENGINE_CAS)
+            each(guard, &parts.parts[i]);
+    range_free(&parts);
+}
+
+/* A raw write reads no row, so it can be applied in a hole. */
+static bool reads_in_hole(struct guard *guard, uint64_t region, const struct command *command)
+{
+    struct visit check = { .guard = guard };
+    if (command->kind != COMMAND_RAW_PUT && command->kind != COMMAND_RAW_DELETE)
+        return apply_check_holes(guard, region, command, NULL) != ERR_OK;
+    if (command->client_id != 0)
+        visit_region(&check, ENGINE_SESSIONS, region);
+    return check.rc != ERR_OK;
+}
+
+bool apply_skip_lost(struct apply *apply, uint64_t region, const struct storage_range *range,
+                     struct command_with_result *commands, uint32_t count)
+{
+    struct visit add = { .guard = apply->guard, .adds_holes = apply },
+                 records = { .guard = apply->guard };
+    bool meets_hole = false;
+    for (uint32_t i = 0; i < count && !meets_hole; i++)
+        meets_hole = reads_in_hole(apply->guard, region, &commands[i].command);
+    if (!meets_hole)
+        return false;
+    if (range != NULL && guard_holes_bytes(apply->guard) > HOLES_BYTES_MAX)
+        apply_each_key_part(apply->guard, range, guard_add_hole);
+    /* the steps of a request depend on each other, and all its commands on the deduplication records */
+    visit_region(&records, ENGINE_SESSIONS, region);
+    bool skips_all = records.rc != ERR_OK;
+    for (uint32_t i = 0; i < count; i++)
+        skips_all = skips_all || commands[i].command.kind == COMMAND_TXN;
+    for (struct command_with_result *c = commands; c < commands + count; c++) {
+        c->is_lost = skips_all || reads_in_hole(apply->guard, region, &c->command);
+        if (c->is_lost)
+            visit_rows(&add, &c->command);
+        if (c->is_lost && c->command.kind == COMMAND_APP)
+            visit_region(&add, ENGINE_SESSIONS, region);
+    }
+    visit_region(&add, ENGINE_RAFT_LOG, region);
+    return true;
+}
+
+/* Gives a hole at its id in this family to both regions, if one of them has it. Returns true then. */
+static bool share_hole(struct apply *apply, enum engine_family family, uint64_t a, uint64_t b)
+{
+    struct visit v = { .guard = apply->guard };
+    visit_region(&v, family, a);
+    visit_region(&v, family, b);
+    if (v.rc == ERR_OK)
+        return false;
+    v.adds_holes = apply;
+    visit_region(&v, family, a);
+    visit_region(&v, family, b);
+    return true;
+}
+
+bool apply_share_holes(struct apply *apply, uint64_t region, uint64_t right)
+{
+    (void)share_hole(apply, ENGINE_RAFT_LOG, region, right);
+    return share_hole(apply, ENGINE_SESSIONS, region, right);
+}

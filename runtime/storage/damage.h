@@ -1,0 +1,57 @@
+/* A store whose files are damaged keeps all rows that can be read, and knows which keys it has lost.
+ *
+ *   a read, a compaction or a start meets damage --> file DAMAGED --> the node restarts
+ *   the start salvages the engine (salvage.c)    --> a new engine with all readable rows, and holes for the others
+ *   a snapshot replaces a replica                --> its holes are gone (region/damage.h)
+ *
+ * 1. A read gives the right rows or an error: ERR_UNAVAILABLE until the restart, then ERR_DATA_LOSS in a hole.
+ * 2. A command that reads a key in a hole is not applied, and all its keys become holes. So a replica with holes goes
+ *    on with its log, and its other rows stay right.
+ * 3. The old files stay until no hole is left, or whole replicas are known.
+ *
+ * Only a store with storage_config.has_other_replicas does this. Any other passes the engine's errors on.
+ * docs/internals/decisions/0019-damage-becomes-a-hole.md has the reasons. */
+#pragma once
+
+#include "storage/state.h"
+
+/* True if the store has met damage since its start. It should be closed, and opened again. Any thread. */
+bool storage_has_met_damage(const struct storage *store);
+
+/* A store that was salvaged so often within a day has a bad disk. At limits.salvages_max it no longer starts. */
+enum { STORAGE_BAD_DISK_SALVAGES = 3 };
+/* Returns how often the store was salvaged within the last day. `*cause`: the damage of the last time, borrowed. */
+unsigned storage_salvages(const struct storage *store, const char **cause);
+
+/* These are for any thread. */
+
+enum storage_loss {
+    STORAGE_WHOLE,
+    STORAGE_LACKS_KEYS,   /* but the other keys of the range are right */
+    STORAGE_LACKS_SYSTEM, /* namespaces, timestamps or rows of the system namespace, also in memory */
+};
+/* Returns what the range has lost. `e` (may be NULL) gets ERR_DATA_LOSS with one of its holes. */
+enum storage_loss storage_loss(struct storage *store, const struct storage_range *range,
+                               struct err *e);
+/* Returns a rough measure of that loss, by which the replicas of a region can be compared. */
+double storage_loss_width(struct storage *store, const struct storage_range *range);
+bool storage_has_holes(const struct storage *store);
+/* Returns ERR_DATA_LOSS if the command reads or writes in a hole. */
+MUST_USE err_t storage_check_command(struct storage *store, uint64_t region,
+                                     const struct command *command, struct err *e);
+/* Marks the range, because its rows differ from those of other replicas. With the next batch all its keys become a
+ * hole. A crash may undo that. */
+void storage_distrust(struct storage *store, const struct storage_range *range);
+/* Logs and removes the holes of the range. A crash before the next entry undoes that. */
+void storage_accept_loss(struct storage *store, const struct storage_range *range);
+/* Removes all holes. Call it only if none of them is in a replica. */
+void storage_forget_holes(struct storage *store);
+
+/* Call it when a whole replica is known for every hole: healing may need the space. */
+void storage_release_old_files(struct storage *store);
+
+/* For simulations, which damage it. */
+struct engine *storage_engine(struct storage *store);
+
+/* After storage_apply_run(): true if a request of the entry was not applied. Its results mean nothing. */
+bool storage_apply_has_skipped(const struct storage_apply *apply, uint32_t slot);

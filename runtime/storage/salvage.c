@@ -1,0 +1,440 @@
+/* Replaces a damaged engine by one that has all its readable rows, and holes for the others (damage.h).
+ *
+ *   old   [ a .. f ][ g .. X .. p ][ q .. z ]     X: a damaged block
+ *   new   [ a .. f ]               [ q .. z ]     1. a clone, which shares all other files
+ *   new   [ a .. f ][ g ..) (.. p ][ q .. z ]     2. in the span of the missing file, it gets the old rows
+ *
+ * If no clone can be made, the new engine begins empty, and gets all rows. If the old one does not open, or has lost
+ * applied indexes, the new one gets only the saved metas (saved_metas.c), and all keys are a hole.
+ *
+ * The directory db/ may be a volume, so the engines change places inside of it:
+ *
+ *   db/new is built --> db/ready: old files go to db/damaged-ID --> db/moving: its files go to db/
+ *
+ * A start deletes db/new, and continues the other steps. */
+#include "base/must.h"
+#include "chunk.h"
+#include "engine/engine_front.h"
+#include "store_int.h"
+
+enum {
+    BATCH_BYTES = 1 << 20,
+    CLONES_MAX = 16,  /* each further one leaves out another damaged file */
+    PREFIX_MAX = 256, /* of a key, in the search for the end of the damage */
+};
+
+struct salvage {
+    struct storage *store;
+    const struct engine_ops *ops;
+    char *path;               /* of the new engine */
+    struct engine *old, *new; /* `old` NULL: it cannot be opened */
+    struct engine_batch *batch;
+    bool is_clone;
+    struct buf spans, holes; /* `spans`: where the new engine has wrong rows */
+};
+
+/* ---- Rows ---- */
+
+static err_t write_batch(struct salvage *s, size_t bytes_min, struct err *e)
+{
+    uint64_t last = 0;
+    if (s->ops->batch_bytes(s->batch) < bytes_min)
+        return ERR_OK;
+    err_t rc = s->ops->last(s->new, &last, e);
+    if (rc == ERR_OK)
+        rc = s->ops->write(s->new, s->batch, last + 1, e);
+    s->ops->batch_clear(s->batch);
+    return rc;
+}
+
+/* A scan, and the row at which it stands. */
+struct cursor {
+    struct engine_iter *iter;
+    struct bytes key, value;
+    bool has_row;
+    err_t rc;
+};
+
+static void advance(const struct salvage *s, struct cursor *c, struct err *e)
+{
+    c->has_row = s->ops->iter_next(c->iter, &c->key, &c->value);
+    if (!c->has_row)
+        c->rc = s->ops->iter_error(c->iter, e);
+}
+
+/* `engine` NULL: the scan has no rows. */
+static struct cursor open_cursor(const struct salvage *s, struct engine *engine,
+                                 const struct range_part *part, bool down, struct err *e)
+{
+    struct cursor c = { 0 };
+    if (engine != NULL)
+        c.rc = (down ? s->ops->scan_down : s->ops->scan)(engine, part->family, part->start,
+                                                         part->end, &c.iter, e);
+    if (c.iter != NULL)
+        advance(s, &c, e);
+    return c;
+}
+
+/* Makes the rows of the new engine equal to those of `from`, until the part ends or `from` is damaged. Then sets
+ * `*is_damaged`. If it has passed rows, `reached` gets the bound at which the others begin. */
+static err_t mirror(struct salvage *s, struct engine *from, const struct range_part *part,
+                    bool down, struct buf *reached, bool *is_damaged, struct err *e)
+{
+    struct cursor old = open_cursor(s, from, part, down, e),
+                  new = open_cursor(s, s->new, part, down, e);
+    err_t rc = ERR_OK;
+    while (rc == ERR_OK && old.rc == ERR_OK && new.rc == ERR_OK && (old.has_row || new.has_row)) {
+        int order = !old.has_row   ? 1
+                    : !new.has_row ? -1
+                    : down         ? bytes_compare(new.key, old.key)
+                                   : bytes_compare(old.key, new.key);
+        if (order > 0) /* a missing file had deleted this row */
+            s->ops->del(s->batch, part->family, new.key);
+        else if (order < 0 || !bytes_equal(old.value, new.value))
+            s->ops->put(s->batch, part->family, old.key, old.value);
+        if (order >= 0)
+            advance(s, &new, e);
+        if (order <= 0) {
+            buf_clear(reached);
+            must_append(reached, old.key);
+            must_append(reached, bytes_from("", !down));
+            advance(s, &old, new.rc == ERR_OK ? e : NULL);
+        }
+        rc = write_batch(s, BATCH_BYTES, e);
+    }
+    s->ops->iter_close(old.iter);
+    s->ops->iter_close(new.iter);
+    *is_damaged = old.rc == ERR_CORRUPTION;
+    if (rc == ERR_OK)
+        rc = new.rc != ERR_OK ? new.rc : *is_damaged ? ERR_OK : old.rc;
+    return rc == ERR_OK ? write_batch(s, /* bytes_min */ 0, e) : rc;
+}
+
+/* Finds a key soon after the start of `rest` from which on the old engine can be read. It tries the prefixes of that
+ * start, the longest first, with a greater last byte. Leaves `ret` empty if there is none. */
+static void find_readable(const struct salvage *s, const struct range_part *rest, struct buf *ret)
+{
+    uint8_t key[PREFIX_MAX];
+    for (size_t len = rest->start.len < PREFIX_MAX ? rest->start.len : PREFIX_MAX; len > 0; len--)
+        for (unsigned step = 1; rest->start.data[len - 1] + step <= UINT8_MAX; step *= 2) {
+            struct range_part after = { rest->family, bytes_from(key, len), rest->end };
+            memcpy(key, rest->start.data, len);
+            key[len - 1] = (uint8_t)(key[len - 1] + step);
+            if (after.end.data != NULL && bytes_compare(after.start, after.end) >= 0)
+                return;
+            struct cursor c = open_cursor(s, s->old, &after, /* down */ false, NULL);
+            s->ops->iter_close(c.iter);
+            if (c.rc == ERR_OK) {
+                must_append(ret, after.start);
+                return;
+            }
+        }
+}
+
+/* The damage begins with the part. Takes the rows behind it, from the last one down, and makes a hole of the rest. */
+static err_t cut_out_damage(struct salvage *s, struct range_part part, struct err *e)
+{
+    struct buf reached = { 0 };
+    struct err lost;
+    bool is_damaged;
+    err_t rc = mirror(s, s->old, &part, /* down */ true, &reached, &is_damaged, e);
+    if (reached.len > 0)
+        part.end = buf_bytes(&reached);
+    if (rc == ERR_OK && is_damaged && holes_add(&s->holes, &part)) {
+        (void)holes_error(&part, &lost);
+        logger_error(s->store->log_to, "rows cannot be read",
+                     logger_text("family", engine_family_name(part.family)), logger_err(&lost));
+        rc = mirror(s, /* no rows */ NULL, &part, /* down */ false, NULL, &is_damaged, e);
+    }
+    buf_free(&reached);
+    return rc;
+}
+
+static err_t salvage_span(struct salvage *s, const struct range_part *span, struct err *e)
+{
+    struct buf from = { 0 }, reached = { 0 };
+    bool is_damaged;
+    err_t rc;
+    must_append(&from, span->start);
+    do {
+        struct range_part rest = { span->family, buf_bytes(&from), span->end };
+        buf_clear(&reached);
+        must_append(&reached, rest.start);
+        rc = mirror(s, s->old, &rest, /* down */ false, &reached, &is_damaged, e);
+        buf_clear(&from);
+        if (rc != ERR_OK || !is_damaged)
+            break;
+        rest.start = buf_bytes(&reached);
+        find_readable(s, &rest, &from);
+        if (from.len > 0)
+            rest.end = buf_bytes(&from);
+        rc = cut_out_damage(s, rest, e);
+    } while (rc == ERR_OK && from.len > 0);
+    buf_free(&from);
+    buf_free(&reached);
+    return rc;
+}
+
+/* ---- The new engine ---- */
+
+static void add_family(struct buf *parts, enum engine_family family)
+{
+    (void)holes_add(parts, &(struct range_part){ .family = family });
+}
+
+/* Puts the saved metas into the batch. Beside old rows they must be exact. Without old rows, every region must have
+ * another replica. ERR_DATA_LOSS: that is not so. */
+static err_t put_saved_metas(struct salvage *s, struct err *e)
+{
+    struct buf file = { 0 };
+    struct bytes rows = { 0 };
+    bool is_exact = false;
+    err_t rc = store_read_metas(s->store, &file, &rows, &is_exact, e);
+    if (rc == ERR_NOT_FOUND || rc == ERR_CORRUPTION || (rc == ERR_OK && s->old && !is_exact))
+        rc = err_set(e, ERR_DATA_LOSS, "the store has no other record of its regions");
+    for (struct row row; rc == ERR_OK && chunk_take_row(&rows, &row);) {
+        uint64_t region;
+        enum layout_state kind;
+        s->ops->put(s->batch, ENGINE_RAFT_STATE, row.key, row.value);
+        if (s->old == NULL && layout_take_raft_state_key(row.key, &region, &kind) == ERR_OK &&
+            kind == LAYOUT_META && !s->store->config.has_other_replicas(row.value))
+            rc = err_set(e, ERR_DATA_LOSS, "region %llu has no other replica",
+                         (unsigned long long)region);
+    }
+    buf_free(&file);
+    return rc == ERR_OK ? write_batch(s, /* bytes_min */ 0, e) : rc;
+}
+
+/* Writes the holes of the old engine together with the new ones. */
+static err_t put_holes(struct salvage *s, struct err *e)
+{
+    struct buf earlier = { 0 };
+    struct range_part hole;
+    err_t rc = s->ops->get(s->new, ENGINE_RAFT_STATE, BYTES(LAYOUT_HOLES_KEY), ENGINE_READ_DISK,
+                           &earlier, e);
+    for (struct bytes rest = buf_bytes(&earlier); holes_next(&rest, &hole);)
+        (void)holes_add(&s->holes, &hole);
+    buf_free(&earlier);
+    if (s->holes.len > 0)
+        s->ops->put(s->batch, ENGINE_RAFT_STATE, BYTES(LAYOUT_HOLES_KEY), buf_bytes(&s->holes));
+    return rc == ERR_OK || rc == ERR_NOT_FOUND ? write_batch(s, /* bytes_min */ 0, e) : rc;
+}
+
+static err_t fill_engine(struct salvage *s, struct err *e)
+{
+    struct bytes spans = buf_bytes(&s->spans);
+    struct range_part span;
+    err_t rc = ERR_OK;
+    while (rc == ERR_OK && s->old != NULL && holes_next(&spans, &span))
+        rc = salvage_span(s, &span, e);
+    if (s->old == NULL) {
+        add_family(&s->holes, ENGINE_DEFAULT);
+        add_family(&s->holes, ENGINE_CAS);
+        add_family(&s->holes, ENGINE_SYSTEM);
+        add_family(&s->holes, ENGINE_RAFT_STATE); /* for store_skip_lost_entries() */
+    }
+    if (rc == ERR_OK &&
+        (s->old == NULL ||
+         holes_remove(&s->holes, &(struct range_part){ .family = ENGINE_RAFT_STATE })))
+        rc = put_saved_metas(s, e);
+    return rc == ERR_OK ? put_holes(s, e) : rc;
+}
+
+/* Without a file of `tick`, old records of hidden ranges may be back. They must go before an open lets them hide rows.
+ * The numbers of batches mean nothing after a start. */
+static err_t copy_hidden_ranges(struct salvage *s, struct err *e)
+{
+    static const uint8_t bounds[] = { ENGINE_HIDDEN_MARK, ENGINE_HIDDEN_MARK + 1 };
+    const struct range_part records = { ENGINE_TICK, bytes_from(bounds, 1),
+                                        bytes_from(bounds + 1, 1) };
+    err_t rc = salvage_span(s, &records, e);
+    (void)holes_remove(&s->holes, &records);
+    return rc;
+}
+
+/* ERR_CORRUPTION: the clone has another damaged file. */
+static err_t read_all(struct salvage *s, struct err *e)
+{
+    err_t rc = ERR_OK;
+    for (struct range_part all = { 0 }; all.family < ENGINE_FAMILIES && rc == ERR_OK;
+         all.family++) {
+        struct cursor c = open_cursor(s, s->new, &all, /* down */ false, e);
+        while (c.has_row)
+            advance(s, &c, e);
+        s->ops->iter_close(c.iter);
+        rc = c.rc;
+    }
+    return rc;
+}
+
+/* Opens the new engine, takes a step, and makes its result durable. */
+static err_t with_new_engine(struct salvage *s, err_t (*step)(struct salvage *s, struct err *e),
+                             struct err *e)
+{
+    struct engine_config config = s->store->config.engine_config;
+    config.path = s->path;
+    config.create = !s->is_clone;
+    err_t rc = s->ops->open(s->store->env, &config, &s->new, e);
+    if (rc != ERR_OK)
+        return rc;
+    s->batch = s->ops->batch_new(s->new);
+    rc = step(s, e);
+    if (rc == ERR_OK)
+        rc = s->ops->flush(s->new, e);
+    s->ops->batch_free(s->batch);
+    s->ops->close(s->new);
+    return rc;
+}
+
+/* Builds the new engine as a clone without the files that `errors` names; NULL: from nothing. `reads_all`: also looks
+ * for damage in the other files. ERR_CORRUPTION: the clone is damaged too. */
+static err_t build(struct salvage *s, const char *errors, bool reads_all, struct err *e)
+{
+    struct range_part tick = { .family = ENGINE_TICK };
+    s->is_clone = errors != NULL;
+    buf_clear(&s->holes);
+    buf_clear(&s->spans);
+    err_t rc = store_remove_tree(s->store->env, s->path, e);
+    if (rc == ERR_OK)
+        rc = env_mkdir(s->store->env, s->path, e);
+    if (rc == ERR_OK && s->is_clone)
+        rc = s->ops->clone(s->old, s->path, errors, &s->spans, e);
+    if (rc == ERR_OK && s->is_clone && (reads_all || s->spans.len == 0))
+        rc = with_new_engine(s, read_all, e);
+    if (rc == ERR_OK && holes_remove(&s->spans, &tick))
+        rc = with_new_engine(s, copy_hidden_ranges, e);
+    for (enum engine_family family = 0; !s->is_clone && family < ENGINE_FAMILIES; family++)
+        if (family != ENGINE_TICK)
+            add_family(&s->spans, family);
+    return rc == ERR_OK ? with_new_engine(s, fill_engine, e) : rc;
+}
+
+/* Tries clones, and then an empty engine. ERR_DATA_LOSS: the old rows are of no use. */
+static err_t build_from_old(struct salvage *s, const char *cause, bool reads_all, struct err *e)
+{
+    char *errors = must_strdup(cause);
+    err_t rc = ERR_CORRUPTION;
+    for (unsigned i = 0; i < CLONES_MAX && rc == ERR_CORRUPTION; i++) {
+        rc = build(s, errors, reads_all, e);
+        char *more = must_format("%s\n%s", errors, e->msg);
+        free(errors);
+        errors = more;
+    }
+    free(errors);
+    if (rc == ERR_OK || rc == ERR_DATA_LOSS || err_is_shortage(rc))
+        return rc;
+    logger_warn(s->store->log_to, "the engine cannot be cloned: copying all its rows",
+                logger_err(e));
+    return build(s, /* errors */ NULL, /* reads_all */ false, e);
+}
+
+/* ---- Changing places ---- */
+
+static err_t add_file_name(void *names, const char *name, bool is_dir)
+{
+    return is_dir ? ERR_OK : buf_append(names, bytes_from(name, strlen(name) + 1));
+}
+
+static err_t move_files(struct env *env, const char *from, const char *to, struct err *e)
+{
+    struct buf names = { 0 };
+    err_t rc = env_dir_list(env, from, add_file_name, &names, e);
+    for (size_t at = 0; rc == ERR_OK && at < names.len;) {
+        const char *name = (const char *)names.data + at;
+        char *old = store_path_join(from, name), *new = store_path_join(to, name);
+        rc = env_rename(env, old, new, e);
+        at += strlen(name) + 1;
+        free(old);
+        free(new);
+    }
+    buf_free(&names);
+    if (rc == ERR_OK)
+        rc = env_dir_sync(env, to, e);
+    return rc == ERR_OK ? env_dir_sync(env, from, e) : rc;
+}
+
+/* Calls `step` if db/ has a directory with this name, and syncs db/ before and after it. */
+static err_t if_present(struct storage *store, const char *name,
+                        err_t (*step)(struct storage *store, const char *path, struct err *e),
+                        struct err *e)
+{
+    char *path = store_path_join(store->db_path, name);
+    bool is_dir;
+    uint64_t size;
+    err_t rc = env_stat(store->env, path, &is_dir, &size, e);
+    if (rc == ERR_NOT_FOUND)
+        rc = ERR_OK;
+    else if (rc == ERR_OK && (rc = env_dir_sync(store->env, store->db_path, e)) == ERR_OK &&
+             (rc = step(store, path, e)) == ERR_OK)
+        rc = env_dir_sync(store->env, store->db_path, e);
+    free(path);
+    return rc;
+}
+
+static err_t rename_to(struct storage *store, const char *path, const char *name, struct err *e)
+{
+    char *to = store_path_join(store->db_path, name);
+    err_t rc = env_rename(store->env, path, to, e);
+    free(to);
+    return rc;
+}
+
+static err_t move_old_out(struct storage *store, const char *ready, struct err *e)
+{
+    char *kept = must_format("%s/" STORE_KEPT_PREFIX "%016llx", store->db_path,
+                             (unsigned long long)env_random_u64(store->env));
+    err_t rc = env_mkdir(store->env, kept, e);
+    if (rc == ERR_OK)
+        rc = move_files(store->env, store->db_path, kept, e);
+    free(kept);
+    return rc == ERR_OK ? rename_to(store, ready, "moving", e) : rc;
+}
+
+static err_t move_new_in(struct storage *store, const char *moving, struct err *e)
+{
+    err_t rc = move_files(store->env, moving, store->db_path, e);
+    return rc == ERR_OK ? env_remove(store->env, moving, e) : rc;
+}
+
+static err_t remove_unfinished(struct storage *store, const char *path, struct err *e)
+{
+    return store_remove_tree(store->env, path, e);
+}
+
+err_t store_finish_salvage(struct storage *store, struct err *e)
+{
+    err_t rc = if_present(store, "new", remove_unfinished, e);
+    if (rc == ERR_OK)
+        rc = if_present(store, "ready", move_old_out, e);
+    return rc == ERR_OK ? if_present(store, "moving", move_new_in, e) : rc;
+}
+
+err_t store_salvage(struct storage *store, const struct err *cause, bool reads_all, struct err *e)
+{
+    struct salvage s = { .store = store,
+                         .ops = store->config.engine,
+                         .path = store_path_join(store->db_path, "new") };
+    struct engine_config config = store->config.engine_config;
+    config.path = store->db_path;
+    config.create = false;
+    config.salvages = true;
+    err_t rc =
+        cause->code == ERR_DATA_LOSS ? ERR_CORRUPTION : s.ops->open(store->env, &config, &s.old, e);
+    bool has_no_rows = rc == ERR_CORRUPTION;
+    if (rc == ERR_OK) {
+        rc = build_from_old(&s, cause->msg, reads_all, e);
+        has_no_rows = rc == ERR_DATA_LOSS;
+        s.ops->close(s.old);
+    }
+    s.old = NULL;
+    if (has_no_rows)
+        rc = build(&s, /* errors */ NULL, /* reads_all */ false, e);
+    if (rc == ERR_OK)
+        rc = rename_to(store, s.path, "ready", e);
+    else
+        (void)!store_remove_tree(store->env, s.path, NULL);
+    buf_free(&s.spans);
+    buf_free(&s.holes);
+    free(s.path);
+    return rc == ERR_OK ? store_finish_salvage(store, e) : rc;
+}

@@ -1,0 +1,247 @@
+/* A store with a bad block keeps its other rows (damage.h). Its engine is the one in memory. */
+#include "storage/damage.h"
+
+#include "storage/rows.h"
+#include "testing/fixture.h"
+
+#define KEY(text) bytes_from("\0\0\0\1" text, 3 + sizeof text)
+static const struct storage_range all_keys = { .end_unbounded = true, .region = 1 };
+
+static bool is_alone(struct bytes meta)
+{
+    return (void)meta, false;
+}
+
+static void restart(struct fixture *f)
+{
+    storage_close(f->store);
+    fixture_reopen(f);
+}
+
+/* Has the keys a to j, each with itself as its value. */
+static struct fixture filled(uint64_t seed)
+{
+    struct fixture f = fixture_ready(seed);
+    f.config.has_other_replicas = is_alone;
+    restart(&f);
+    for (char key[2] = "a"; key[0] <= 'j'; key[0]++)
+        fixture_put(&f, key, key);
+    return f;
+}
+
+static void damage(struct fixture *f, enum engine_family family, struct bytes start,
+                   struct bytes end)
+{
+    CHECK_EQ(storage_flush(f->store, NULL), ERR_OK);
+    CHECK_EQ(engine_mem_damage(storage_engine(f->store), family, start, end, NULL), ERR_OK);
+}
+
+static void compact(struct fixture *f)
+{
+    CHECK(engine_mem_compact(storage_engine(f->store)));
+    (void)!storage_maintain(f->store, NULL);
+    CHECK(storage_has_met_damage(f->store));
+}
+
+/* Returns the value of each key, '-' for an absent one, '!' for a lost one, and '?' for another error. */
+static const char *marks(struct fixture *f)
+{
+    static char text[11];
+    for (char key[2] = "a"; key[0] <= 'j'; key[0]++) {
+        struct buf value = { 0 };
+        err_t rc = storage_get_raw(f->store, 1, BYTES(key), &value, NULL);
+        text[key[0] - 'a'] = rc == ERR_OK          ? (char)value.data[0]
+                             : rc == ERR_NOT_FOUND ? '-'
+                             : rc == ERR_DATA_LOSS ? '!'
+                                                   : '?';
+        buf_free(&value);
+    }
+    return text;
+}
+
+static err_t add_key(void *keys, struct bytes key, uint64_t version, struct bytes value)
+{
+    return (void)version, (void)value, buf_append(keys, key);
+}
+
+static void check_scan(struct fixture *f, const char *start, bool down, const char *keys, err_t rc)
+{
+    struct storage_scan scan = {
+        .ns = 1, .start = BYTES(start), .limit = 100, .limit_bytes = 1000, .down = down
+    };
+    struct buf found = { 0 }, next = { 0 };
+    bool more;
+    CHECK_EQ(storage_scan(f->store, &scan, add_key, &found, &more, &next, NULL), rc);
+    CHECK_BYTES(buf_bytes(&found), BYTES(keys));
+    buf_free(&found);
+}
+
+static err_t count_old(void *count, const char *name, bool is_dir)
+{
+    *(unsigned *)count += is_dir && strncmp(name, "damaged-", 8) == 0;
+    return ERR_OK;
+}
+
+static unsigned old_engines(struct fixture *f)
+{
+    unsigned count = 0;
+    storage_reclaim(f->store, /* disk_full */ false);
+    CHECK_EQ(env_dir_list(f->env, "/store/db", count_old, &count, NULL), ERR_OK);
+    return count;
+}
+
+TEST(only_the_keys_of_a_bad_block_are_lost)
+{
+    struct fixture f = filled(1);
+    struct err e = { 0 };
+    damage(&f, ENGINE_DEFAULT, KEY("d"), KEY("e\1"));
+    check_scan(&f, "", /* down */ false, "abc", ERR_UNAVAILABLE);
+    CHECK(storage_has_met_damage(f.store));
+    restart(&f);
+    CHECK(!storage_has_met_damage(f.store));
+    CHECK_STR(marks(&f), "abc!!fghij");
+    check_scan(&f, "", /* down */ false, "abc", ERR_DATA_LOSS);
+    check_scan(&f, "", /* down */ true, "jihgf", ERR_DATA_LOSS);
+    check_scan(&f, "f", /* down */ false, "fghij", ERR_OK);
+    CHECK_EQ(storage_loss(f.store, &all_keys, &e), STORAGE_LACKS_KEYS);
+    CHECK(strstr(e.msg, "\"f\"") != NULL);
+    CHECK_EQ(storage_loss(f.store, &(struct storage_range){ KEY("f"), KEY("z"), .region = 2 }, &e),
+             STORAGE_WHOLE);
+
+    struct command put = { .kind = COMMAND_RAW_PUT, .namespace_id = 1, .key = BYTES("d") };
+    CHECK_EQ(storage_check_command(f.store, 1, &put, &e), ERR_DATA_LOSS);
+    fixture_put(&f, "a", "new");
+    fixture_crash(&f, SIM_CRASH_LOSE);
+    fixture_reopen(&f);
+    CHECK_STR(marks(&f), "nbc!!fghij");
+    CHECK_EQ(old_engines(&f), 1);
+
+    storage_accept_loss(f.store, &all_keys);
+    fixture_put(&f, "e", "new");
+    CHECK_STR(marks(&f), "nbc-nfghij");
+    fixture_free(&f);
+}
+
+/* Applies one request: a compare-and-swap and a raw put for each of the keys. */
+static void write_both(struct fixture *f, const char *keys)
+{
+    struct storage_apply *apply = storage_apply_new(f->store);
+    struct buf entry = { 0 };
+    uint32_t slot;
+    CHECK_EQ(storage_entry_begin(&entry, /* hlc */ 1, /* version */ 1), ERR_OK);
+    for (size_t i = 0; i < 2 * strlen(keys); i++) {
+        size_t header = entry.len;
+        fixture_add(&entry, &(struct command){ .kind = i % 2 ? COMMAND_RAW_PUT : COMMAND_CAS,
+                                               .namespace_id = 1,
+                                               .key = bytes_from(keys + i / 2, 1),
+                                               .value = BYTES("new") });
+        entry.data[header + 1] = i > 0; /* `continues` */
+    }
+    storage_entry_end(&entry, (uint16_t)(2 * strlen(keys)));
+    fixture_entry(f, 1, fixture_region_state(f, 1).applied + 1, buf_bytes(&entry), apply, &slot);
+    storage_apply_free(apply);
+    buf_free(&entry);
+}
+
+TEST(a_hole_does_not_spread_over_a_batch)
+{
+    struct fixture f = filled(6);
+    struct buf value = { 0 };
+    uint64_t version;
+    damage(&f, ENGINE_DEFAULT, KEY("d"), KEY("d\1"));
+    compact(&f);
+    restart(&f);
+    damage(&f, ENGINE_CAS, KEY("a"), KEY("a\1"));
+    compact(&f);
+    restart(&f);
+    CHECK_EQ(storage_get_cas(f.store, 1, BYTES("a"), &version, &value, NULL), ERR_DATA_LOSS);
+    write_both(&f, "adj");
+    CHECK_STR(marks(&f), "nbc!efghin");
+    storage_accept_loss(f.store, &all_keys);
+    CHECK_STR(marks(&f), "nbcnefghin");
+    CHECK_EQ(storage_get_cas(f.store, 1, BYTES("a"), &version, &value, NULL), ERR_NOT_FOUND);
+    fixture_free(&f);
+}
+
+TEST(damage_that_a_salvage_meets_is_salvaged_too)
+{
+    struct fixture f = filled(2);
+    damage(&f, ENGINE_DEFAULT, KEY("b"), KEY("b\1"));
+    damage(&f, ENGINE_DEFAULT, KEY("h"), KEY("h\1"));
+    damage(&f, ENGINE_TICK, BYTES("a"), (struct bytes){ 0 });
+    compact(&f);
+    restart(&f);
+    CHECK_STR(marks(&f), "a!cdefg!ij");
+    fixture_free(&f);
+}
+
+TEST(a_salvage_survives_a_crash_at_each_step)
+{
+    for (uint64_t effect = 1, is_done = false; !is_done; effect++) {
+        struct fixture f = filled(effect);
+        damage(&f, ENGINE_DEFAULT, KEY("d"), KEY("d\1"));
+        compact(&f);
+        fixture_crash(&f, SIM_CRASH_LOSE);
+        sim_disk_stop_at(f.disk, sim_disk_effects(f.disk) + effect);
+        is_done = fixture_open(&f, NULL) == ERR_OK && !sim_disk_stopped(f.disk);
+        fixture_crash(&f, SIM_CRASH_RANDOM);
+        fixture_reopen(&f);
+        CHECK_STR(marks(&f), "abc!efghij");
+        CHECK(old_engines(&f) > 0);
+        fixture_free(&f);
+    }
+}
+
+TEST(a_full_disk_delays_the_salvage_and_loses_nothing)
+{
+    struct fixture f = filled(3);
+    struct err e = { 0 };
+    damage(&f, ENGINE_DEFAULT, KEY("d"), KEY("d\1"));
+    compact(&f);
+    fixture_crash(&f, SIM_CRASH_KILL);
+    sim_disk_set_fault_rate(f.disk, SIM_FAULT_INODE, 1000000);
+    CHECK(err_is_shortage(fixture_open(&f, &e)));
+    sim_disk_set_fault_rate(f.disk, SIM_FAULT_INODE, 0);
+    fixture_reopen(&f);
+    CHECK_STR(marks(&f), "abc!efghij");
+    fixture_free(&f);
+}
+
+TEST(a_bad_disk_is_not_salvaged_for_ever)
+{
+    struct fixture f = filled(4);
+    struct err e = { 0 };
+    const char *cause;
+    f.config.limits.salvages_max = 2;
+    for (unsigned i = 0; i <= 2; i++) {
+        CHECK_EQ(storage_salvages(f.store, &cause), i);
+        damage(&f, ENGINE_HISTORY, BYTES(""), (struct bytes){ 0 });
+        compact(&f);
+        storage_close(f.store);
+        CHECK_EQ(fixture_open(&f, &e), i < 2 ? ERR_OK : ERR_DATA_LOSS);
+    }
+    CHECK(strstr(e.msg, "its disk is bad") != NULL);
+    CHECK_EQ(env_remove(f.env, "/store/SALVAGED", NULL), ERR_OK); /* as the error advises */
+    fixture_reopen(&f);
+    CHECK_STR(marks(&f), "abcdefghij");
+    fixture_free(&f);
+}
+
+TEST(a_clean_stop_saves_the_states_of_regions)
+{
+    struct fixture f = filled(5);
+    storage_close(f.store);
+    struct engine *engine;
+    CHECK_EQ(engine_mem.open(f.env, &(struct engine_config){ .path = "/store/db" }, &engine, NULL),
+             ERR_OK);
+    CHECK_EQ(engine_mem_damage(engine, ENGINE_RAFT_STATE, BYTES(""), (struct bytes){ 0 }, NULL),
+             ERR_OK);
+    engine_mem.close(engine);
+    fixture_reopen(&f);
+    CHECK_STR(marks(&f), "abcdefghij");
+    CHECK(!storage_has_holes(f.store));
+    CHECK_EQ(fixture_region_state(&f, 1).applied, 10);
+    fixture_free(&f);
+}
+
+TEST_MAIN()

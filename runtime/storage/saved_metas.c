@@ -1,0 +1,102 @@
+/* The file REGIONS: a copy of the family `raft_state`, for a start that cannot read that family or open the engine.
+ *
+ *   file   | crc32c of the rest u32 | is_exact u8 | the rows, as a chunk (chunk.h) |
+ *
+ * With the metas of the copy and with the log, every replica is still a member of its group, although it has no rows.
+ *
+ * 1. The file is written at each start, and within a second after a meta has changed. Until then that change does not
+ *    count as durable (guard.h), so the log keeps its entry. The applied indexes of the file may be much older than
+ *    the log; all entries between them are ordinary ones.
+ * 2. After a clean stop the copy is exact, so the rows of the engine are still of use.
+ * 3. Earlier releases would let the file become outdated, so it needs cluster version 6. */
+#include "base/codec.h"
+#include "base/crc32c.h"
+#include "base/must.h"
+#include "chunk.h"
+#include "store_int.h"
+
+enum { CRC_BYTES = 4, FILE_BYTES_MAX = 1 << 30, FIRST_VERSION = 6 };
+
+err_t store_read_metas(struct storage *store, struct buf *file, struct bytes *rows, bool *is_exact,
+                       struct err *e)
+{
+    char *path = store_path_join(store->path, "REGIONS");
+    uint32_t crc;
+    uint8_t flag;
+    err_t rc = env_read_file(store->env, path, FILE_BYTES_MAX, file, e);
+    free(path);
+    if (rc != ERR_OK)
+        return rc;
+    *rows = buf_bytes(file);
+    if (!take_u32(rows, &crc) || crc != crc32c(0, *rows) || !take_u8(rows, &flag))
+        return err_set(e, ERR_CORRUPTION, "the file REGIONS is damaged");
+    *is_exact = flag != 0;
+    return ERR_OK;
+}
+
+/* Encodes the file from the rows of `iter`, and closes it. */
+static err_t encode(const struct engine_ops *ops, struct engine_iter *iter, bool is_exact,
+                    struct buf *ret, struct err *e)
+{
+    uint8_t head[CRC_BYTES + 1] = { [CRC_BYTES] = is_exact };
+    must_append(ret, bytes_from(head, sizeof head));
+    for (struct row row = { .family = ENGINE_RAFT_STATE };
+         ops->iter_next(iter, &row.key, &row.value);)
+        must(chunk_put_row(ret, &row));
+    err_t rc = ops->iter_error(iter, e);
+    ops->iter_close(iter);
+    store_u32(ret->data, crc32c(0, bytes_from(ret->data + CRC_BYTES, ret->len - CRC_BYTES)));
+    return rc;
+}
+
+/* Writes the file. If a shortage prevents that, removes it: a full disk needs a log that can be shortened. */
+static err_t write_or_remove(struct storage *store, struct engine_iter *iter, bool is_exact,
+                             struct err *e)
+{
+    char *path = store_path_join(store->path, "REGIONS");
+    struct buf file = { 0 };
+    err_t rc = encode(store->ops, iter, is_exact, &file, e);
+    if (rc == ERR_OK)
+        rc = env_write_file(store->env, path, buf_bytes(&file), e);
+    store->has_saved_metas = rc == ERR_OK;
+    if (err_is_shortage(rc))
+        rc = store_remove_mark(store, "REGIONS", e);
+    buf_free(&file);
+    free(path);
+    return rc;
+}
+
+err_t store_save_metas(struct storage *store, bool is_exact, struct err *e)
+{
+    struct guard *guard = &store->guard;
+    struct engine_iter *iter;
+    if (store->config.has_other_replicas == NULL || store->min_version < FIRST_VERSION ||
+        (store->has_saved_metas && guard->unsaved == 0 && !is_exact))
+        return ERR_OK;
+    store_stage_enter_last(&store->applying);
+    uint64_t saved = apply_number(store->apply);
+    guard->saves_metas = true;
+    err_t rc = store->ops->scan_at(store->engine, /* snapshot */ NULL, ENGINE_RAFT_STATE, BYTES(""),
+                                   (struct bytes){ 0 }, &iter, e);
+    store_stage_leave(&store->applying);
+    if (rc == ERR_OK)
+        rc = write_or_remove(store, iter, is_exact, e);
+    if (rc != ERR_OK)
+        return rc;
+    store_stage_enter_last(&store->applying);
+    guard->unsaved = apply_last_meta_batch(store->apply) > saved ? saved + 1 : 0;
+    store_stage_leave(&store->applying);
+    return ERR_OK;
+}
+
+err_t store_skip_lost_entries(struct storage *store, const struct storage_region_state *group,
+                              struct err *e)
+{
+    struct storage_apply *apply = storage_apply_new(store);
+    err_t rc = storage_apply_snapshot(apply, group->region, group->base, group->base_term,
+                                      group->applied_hlc);
+    if (rc == ERR_OK)
+        rc = store_apply_for_recovery(store, apply, e);
+    storage_apply_free(apply);
+    return rc;
+}

@@ -1,0 +1,264 @@
+/* What a store records about damage, and what it answers about its holes (damage.h).
+ *
+ *   DAMAGED        the engine's error. The next start salvages the engine, and removes the file
+ *   SALVAGED       a line for each salvage of the last day: its time in seconds since 1970, and the engine's error
+ *   db/damaged-ID  the files of an old engine */
+#include "storage/damage.h"
+
+#include <inttypes.h>
+
+#include "apply_int.h"
+#include "base/container.h"
+#include "base/duration.h"
+#include "base/must.h"
+#include "store_int.h"
+
+enum { DAY_S = 24 * 60 * 60, SALVAGED_BYTES_MAX = 1 << 20 };
+
+/* ---- Meeting damage ---- */
+
+void store_noticed_damage(struct guard *guard, const struct err *e)
+{
+    struct storage *store = container_of(guard, struct storage, guard);
+    env_lock_enter(store->failure_lock);
+    if (!store->damage.is_met) {
+        logger_error(store->log_to, "a file is damaged: the store restarts to salvage its rows",
+                     logger_err(e));
+        store_write_mark(store, "DAMAGED", ERR_CORRUPTION, e->msg);
+        store->damage.cause = *e;
+        store->damage.cause.code = ERR_CORRUPTION;
+        store->damage.is_met = true;
+    }
+    env_lock_leave(store->failure_lock);
+}
+
+bool storage_has_met_damage(const struct storage *store)
+{
+    return store->damage.is_met;
+}
+
+struct engine *storage_engine(struct storage *store)
+{
+    return store->engine;
+}
+
+/* Reads a file of the store as text. A missing one is empty. */
+static err_t read_text(struct storage *store, const char *name, struct buf *ret, bool *exists,
+                       struct err *e)
+{
+    char *path = store_path_join(store->path, name);
+    err_t rc = env_read_file(store->env, path, SALVAGED_BYTES_MAX, ret, e);
+    free(path);
+    must_append(ret, bytes_from("", 1));
+    *exists = rc == ERR_OK;
+    return rc == ERR_NOT_FOUND ? ERR_OK : rc;
+}
+
+/* Counts the lines of SALVAGED that are of the last day. Appends them to `recent`, and sets `*cause` to the error of
+ * the last one; both may be NULL. */
+static unsigned recent_salvages(const struct storage *store, struct buf *recent, const char **cause)
+{
+    uint64_t now_s = env_wall(store->env) / SECOND;
+    unsigned count = 0;
+    for (const char *line = (const char *)store->damage.salvaged.data, *end;
+         line != NULL && (end = strchr(line, '\n')) != NULL; line = end + 1) {
+        char *after;
+        if (now_s - strtoull(line, &after, 10) >= DAY_S || after >= end)
+            continue;
+        count++;
+        if (recent != NULL)
+            must_append(recent, bytes_from(line, (size_t)(end + 1 - line)));
+        if (cause != NULL)
+            *cause = after + 1;
+    }
+    return count;
+}
+
+unsigned storage_salvages(const struct storage *store, const char **cause)
+{
+    *cause = "";
+    return recent_salvages(store, NULL, cause);
+}
+
+static err_t record_salvage(struct storage *store, const char *cause, struct err *e)
+{
+    struct buf lines = { 0 };
+    char *path = store_path_join(store->path, "SALVAGED");
+    (void)recent_salvages(store, &lines, NULL);
+    must_printf(&lines, "%" PRIu64 " %.*s\n", env_wall(store->env) / SECOND,
+                (int)strcspn(cause, "\n"), cause);
+    err_t rc = env_write_file(store->env, path, buf_bytes(&lines), e);
+    free(path);
+    must_append(&lines, bytes_from("", 1));
+    buf_free(&store->damage.salvaged);
+    store->damage.salvaged = lines;
+    return rc == ERR_OK ? store_remove_mark(store, "DAMAGED", e) : rc;
+}
+
+static err_t salvage(struct storage *store, const struct err *cause, struct err *e)
+{
+    unsigned earlier = recent_salvages(store, NULL, NULL);
+    uint64_t began = env_now(store->env);
+    if (earlier >= store->config.limits.salvages_max)
+        return err_set(e, ERR_DATA_LOSS,
+                       "its disk is bad: files were damaged %u times within a day, and now again: "
+                       "%s\nReplace this store. To try it once more, delete its file SALVAGED",
+                       earlier, cause->msg);
+    logger_warn(store->log_to, "salvaging the rows of a damaged engine", logger_err(cause));
+    /* a disk that fails again has more damage, and each restart would find only one */
+    err_t rc = store_salvage(store, cause, earlier + 1 >= STORAGE_BAD_DISK_SALVAGES, e);
+    if (rc == ERR_DATA_LOSS)
+        return err_wrap(e, cause->code,
+                        "%s\nReplace this replica, or restore the store: it cannot be filled again",
+                        cause->msg);
+    if (rc != ERR_OK)
+        return err_wrap(e, rc, "could not salvage the damaged engine");
+    logger_info(store->log_to, "the engine was salvaged",
+                logger_u64("ms", (env_now(store->env) - began) / MS));
+    return record_salvage(store, cause->msg, e);
+}
+
+err_t store_salvage_if_damaged(struct storage *store, const struct err *found, struct err *e)
+{
+    struct buf mark = { 0 };
+    struct err cause = *found;
+    bool exists;
+    err_t rc = store_finish_salvage(store, e);
+    if (rc != ERR_OK || store->config.has_other_replicas == NULL)
+        return rc;
+    store->damage.may_have_old_files = true;
+    rc = read_text(store, "SALVAGED", &store->damage.salvaged, &exists, e);
+    if (rc == ERR_OK)
+        rc = read_text(store, "DAMAGED", &mark, &exists, e);
+    if (rc == ERR_OK && exists && cause.code == ERR_OK)
+        err_set(&cause, ERR_CORRUPTION, "%s", (const char *)mark.data);
+    buf_free(&mark);
+    return rc == ERR_OK && cause.code != ERR_OK ? salvage(store, &cause, e) : rc;
+}
+
+/* ---- Old files ---- */
+
+static err_t find_old_files(void *user, const char *name, bool is_dir)
+{
+    char **found = user;
+    if (is_dir && *found == NULL && bytes_starts_with(BYTES(name), BYTES(STORE_KEPT_PREFIX)))
+        *found = must_strdup(name);
+    return ERR_OK;
+}
+
+void store_remove_old_files(struct storage *store)
+{
+    char *name = NULL;
+    if (!store->damage.may_have_old_files ||
+        (storage_has_holes(store) && !store->damage.is_covered) ||
+        env_dir_list(store->env, store->db_path, find_old_files, &name, NULL) != ERR_OK)
+        return;
+    store->damage.may_have_old_files = name != NULL;
+    if (name == NULL)
+        return;
+    char *path = store_path_join(store->db_path, name);
+    if (store_remove_tree(store->env, path, NULL) == ERR_OK)
+        logger_info(store->log_to,
+                    "the damaged files were deleted: whole replicas have their rows");
+    free(path);
+    free(name);
+}
+
+void storage_release_old_files(struct storage *store)
+{
+    store->damage.is_covered = true;
+}
+
+/* ---- Holes ---- */
+
+bool storage_has_holes(const struct storage *store)
+{
+    return store->guard.has_holes;
+}
+
+enum storage_loss storage_loss(struct storage *store, const struct storage_range *range,
+                               struct err *e)
+{
+    uint8_t ids[APPLY_REGION_IDS];
+    struct range parts;
+    if (!storage_has_holes(store))
+        return STORAGE_WHOLE;
+    if (range->start.len == 0 &&
+        storage_check_command(store, 0, &(struct command){ .kind = COMMAND_SYSTEM }, e) != ERR_OK)
+        return STORAGE_LACKS_SYSTEM;
+    must(range_init(&parts, range, NULL));
+    err_t rc = ERR_OK;
+    for (unsigned i = 0; i < parts.count && rc == ERR_OK; i++)
+        rc = guard_check(&store->guard, &parts.parts[i], e);
+    range_free(&parts);
+    struct range_part mark = apply_part_of_region(ENGINE_RAFT_LOG, range->region, ids);
+    if (rc == ERR_OK)
+        rc = guard_check(&store->guard, &mark, e);
+    return rc == ERR_OK ? STORAGE_WHOLE : STORAGE_LACKS_KEYS;
+}
+
+err_t storage_check_command(struct storage *store, uint64_t region, const struct command *command,
+                            struct err *e)
+{
+    return apply_check_holes(&store->guard, region, command, e);
+}
+
+void storage_distrust(struct storage *store, const struct storage_range *range)
+{
+    uint8_t ids[APPLY_REGION_IDS];
+    struct range_part mark = apply_part_of_region(ENGINE_RAFT_LOG, range->region, ids);
+    guard_add_hole(&store->guard, &mark);
+    apply_each_key_part(&store->guard, range, guard_plan_hole);
+}
+
+void store_remove_holes(struct storage *store, const struct storage_range *range)
+{
+    uint8_t ids[APPLY_REGION_IDS];
+    struct range_part mark = apply_part_of_region(ENGINE_RAFT_LOG, range->region, ids);
+    struct range parts;
+    must(range_init(&parts, range, NULL));
+    for (unsigned i = 0; i < parts.count; i++)
+        guard_remove_holes(&store->guard, &parts.parts[i]);
+    guard_remove_holes(&store->guard, &mark);
+    range_free(&parts);
+}
+
+void storage_accept_loss(struct storage *store, const struct storage_range *range)
+{
+    struct buf holes = { 0 }, left = { 0 };
+    struct range_part hole;
+    struct err lost;
+    guard_copy_holes(&store->guard, &holes);
+    store_remove_holes(store, range);
+    guard_copy_holes(&store->guard, &left);
+    for (struct bytes rest = buf_bytes(&left); holes_next(&rest, &hole);)
+        (void)holes_remove(&holes, &hole);
+    for (struct bytes rest = buf_bytes(&holes); holes_next(&rest, &hole);)
+        if (holes_error(&hole, &lost) != ERR_OK && range_part_is_bulk(&hole))
+            logger_warn(store->log_to, "lost keys are given up (--accept-loss)",
+                        logger_u64("region", range->region), logger_err(&lost));
+    buf_free(&left);
+    buf_free(&holes);
+}
+
+double storage_loss_width(struct storage *store, const struct storage_range *range)
+{
+    struct buf holes = { 0 };
+    struct range parts;
+    double width = 0;
+    must(range_init(&parts, range, NULL));
+    guard_copy_holes(&store->guard, &holes);
+    for (unsigned i = 0; i < parts.count; i++)
+        width += holes_width(buf_bytes(&holes), &parts.parts[i]);
+    range_free(&parts);
+    buf_free(&holes);
+    return width;
+}
+
+void storage_forget_holes(struct storage *store)
+{
+    for (unsigned family = 0; family < ENGINE_FAMILIES; family++)
+        if (family != ENGINE_RAFT_STATE) /* only a start has this one, and needs it */
+            guard_remove_holes(&store->guard,
+                               &(struct range_part){ .family = (enum engine_family)family });
+}
