@@ -199,6 +199,7 @@ static int run_start(struct cli *cli, int argc, char **argv)
     node_main_signals();
     int code = read_config(cli, &config);
     config.accept_panic = cli_given(cli, "accept-panic") != NULL;
+    config.accept_loss = cli_given(cli, "accept-loss") != NULL;
     if (code == CLI_OK && config.init.if_safe)
         code = config.machine.stores > 1 ? initialise_in_child(cli, &config)
                                          : initialise(cli, config, cli->err);
@@ -224,6 +225,8 @@ static const struct cli_option start_options[] = {
     { "config", 'c', "FILE", "the node's config; without one, give --data-dir" },
     { "accept-panic", 0, NULL,
       "start although the last run ended in a failed write, and remove the file PANIC" },
+    { "accept-loss", 0, NULL,
+      "give up the keys that a damaged file has cost, if no other replica has them" },
     { 0 },
 };
 
@@ -270,6 +273,9 @@ const struct cli_command cli_node_commands[] = {
           "\n"
           "A failed write or sync stops the node at once, because nobody knows what the disk holds then. It leaves the file\n"
           "PANIC, and the next start refuses. Check the disk first, then use --accept-panic.\n"
+          "\n"
+          "A node that meets a damaged data file restarts, keeps all rows that it can read, and gets the others from another\n"
+          "replica. If there is none, these keys give DATA_LOSS. One start with --accept-loss gives them up.\n"
           "\n"
           "Exit codes: 0 stopped as asked; 1 no memory, threads, disk space or valid certificates at the start; 2 a mistake in\n"
           "the command line or the config; 3 the store was refused (missing, in use, damaged, or PANIC); 4 an address is in\n"

@@ -8,6 +8,7 @@ local RULES_SHOWN = 5
 -- Limits for the free fraction of a disk. Below FREE_LOW, the placement policy moves replicas away; below FREE_TOO_LOW, the store
 -- refuses writes. These are the defaults of `free_min` (placement policy) and of storage.disk_reserve_percent.
 local FREE_LOW, FREE_TOO_LOW = 0.1, 0.05
+local BAD_DISK_SALVAGES = 3 -- within a day; as in runtime/storage/damage.h
 
 --- Adds an alert. `text` says what is wrong, `help` what to do. `command`: the arguments of a `flotilla` command to suggest.
 ---@alias kv.AddAlert fun(severity: 'note'|'warning'|'error', text: string, help: string, command: string?)
@@ -133,6 +134,25 @@ local function check_store(add, store)
     add(available > FREE_TOO_LOW * capacity and 'warning' or 'error',
       ('The disk of store %s has %s left, %.0f %% of it.'):format(id, size(available), 100 * available / capacity),
       'Its leaders and replicas move to other stores. Add a store, or free space: a full disk refuses writes.')
+  end
+end
+
+--- Says that a store has met a damaged file. The alert stays for a day, because healing takes only seconds.
+---@param add kv.AddAlert
+---@param store table
+local function check_damage(add, store)
+  if not store.salvages or store.state == 'removed' then return end
+  local id, cause = tostring(store.id), is_set(store.damage) and ': ' .. store.damage or '.'
+  if is_set(store.damaged_regions) then
+    add('error', ('Store %s has damaged replicas, of the regions %s%s'):format(id, store.damaged_regions, cause),
+      'They serve nothing until a whole replica has healed them. If this persists, none is running (troubleshooting: damaged files).')
+  elseif store.salvages < BAD_DISK_SALVAGES then
+    add('warning', ('Store %s had a damaged file within the last day%s'):format(id, cause),
+      'All its replicas are whole again. Check its disk and memory (dmesg, SMART).')
+  end
+  if store.salvages >= BAD_DISK_SALVAGES then
+    add('error', ('Store %s has a bad disk: files were damaged %.0f times within a day%s'):format(id, store.salvages, cause),
+      'If that goes on, the store stops. Add another one, and move the replicas away:', 'store drain ' .. id)
   end
 end
 
@@ -285,7 +305,10 @@ return function(_, facts, record)
   if is_set(node.pd_error) then -- no other alerts about the cluster: what the node knows of it may be old
     check_pd_leader(add, node, cluster and age_ms)
   elseif cluster then
-    for _, store in ipairs(cluster.stores or {}) do check_store(add, store) end
+    for _, store in ipairs(cluster.stores or {}) do
+      check_store(add, store)
+      check_damage(add, store)
+    end
     check_versions(add, cluster.stores or {}, node.cluster_version or 0)
     check_regions(add, regions or {})
     check_policy(add, cluster)

@@ -11,7 +11,7 @@ return function(count, facts_of, record)
   local problems, found = {}, 0
   ---@param region kv.U64?
   ---@param text string
-  ---@param ... number
+  ---@param ... number|string
   local function add(region, text, ...)
     found = found + 1
     if found <= LISTED_MAX then problems[found] = record({ 'region', 'problem' }, { region = region, problem = text:format(...) }) end
@@ -21,7 +21,10 @@ return function(count, facts_of, record)
   -- that was just told to hand over the leadership. That half is starting, so a gap beside a starting region is no problem.
   local covers_last_keys, follows_starting = false, false
   for i = 1, count do
-    local id, gap, is_unbounded, is_starting, no_leader, is_degraded, voters, caught_up, replicas, differing = facts_of(i)
+    local id, gap, is_unbounded, is_starting, no_leader, is_degraded, voters, caught_up, replicas, differing, damaged = facts_of(i)
+    for _, row in ipairs(damaged or {}) do -- only the first region has this list
+      add(nil, 'store %s has damaged replicas, of the regions %s: %s', tostring(row.store), row.regions, row.cause)
+    end
     if gap < 0 then
       add(id, 'it begins within the region before it')
     elseif gap > 0 and not (is_starting or follows_starting) then

@@ -41,6 +41,7 @@ struct storage_config node_storage_config(const struct node_options *o)
         .limits = { .stretch_rows = o->stretch_rows, .stretch_bytes = o->stretch_bytes },
         .applies_change = o->applies_change,
         .user = o->user,
+        .has_other_replicas = region_meta_has_other_replicas,
         .accept_panic = o->config->accept_panic,
         .log = o->log,
     };

@@ -297,6 +297,7 @@ static int run_store(void *user, const struct node_supervised *child)
     }
     /* A write may fail again, and then somebody must look at the disk again. */
     m->store.accept_panic = m->config->accept_panic && !child->is_restart;
+    m->store.accept_loss = m->config->accept_loss && !child->is_restart;
     m->store.member.turns = child->turns;
     return code == NODE_EXIT_CLEAN ? node_main(&m->store, m->commit, child->ready) : code;
 }

@@ -31,6 +31,7 @@
 #include "node/node.h"
 #include "region/region.h"
 #include "service.h"
+#include "storage/damage.h"
 #include "tls/own_certificate.h"
 #include "tls/tls.h"
 #include "tls/token.h"
@@ -592,12 +593,15 @@ static int run(struct process *p, FILE *ready)
     set_watchdog(p, /* runs */ false);
     env_timer_stop(p->env, &p->second_timer);
     env_timer_stop(p->env, &p->idle_timer);
-    bool starts_again = node_starts_again(p->node);
+    bool starts_again = node_starts_again(p->node),
+         is_damaged = storage_has_met_damage(node_storage(p->node));
     if (node_close(p->node) != ERR_OK)
         p->code = NODE_EXIT_WRITE_ERROR;
     p->node = NULL;
     log_dropped_lines(p);
     logger_info(p->log, "stopped", logger_u64("exit_code", p->code));
+    if (is_damaged && p->code != NODE_EXIT_STORE)
+        return START_AGAIN;
     return starts_again && p->code == NODE_EXIT_CLEAN ? START_AGAIN : (int)p->code;
 }
 
@@ -669,8 +673,8 @@ static int with_world(const struct config *config, const char *commit,
      * mode of the directory db/ is not enough protection: db/ can be a separate volume that is open to all users. */
     p.umask = umask(077);
     int code = run_in_world(&p, body, out);
-    /* A recovery (recover_commands.h) wants the node to be reopened, but a signal has requested the end of the process.
-     * The next start continues the recovery. */
+    /* A recovery (recover_commands.h) or damage wants the node to be reopened, but a signal has requested the end of
+     * the process. The next start does that work. */
     if (code == START_AGAIN && p.must_end)
         code = NODE_EXIT_CLEAN;
     logger_free(p.log);
@@ -854,9 +858,11 @@ int node_main(const struct config *config, const char *commit, FILE *ready)
         code = NODE_EXIT_FAILED; /* the cluster was not found: a restart may find it */
     if (code == NODE_EXIT_CLEAN)
         code = with_world(config, commit, run, ready);
+    struct config again = *config; /* nobody has accepted what goes wrong later */
+    again.accept_panic = again.accept_loss = false;
     while (code == START_AGAIN) {
         node_main_signals();
-        code = with_world(config, commit, run, ready);
+        code = with_world(&again, commit, run, ready);
     }
     return code;
 }

@@ -48,11 +48,10 @@
 #include "parts.h"
 #include "pd/revisions.h"
 #include "pd/tso.h"
-#include "pd/pause.h"
-#include "script/periodic.h"
 #include "pd_requests.h"
 #include "redis/redis.h"
 #include "serve.h"
+#include "storage/damage.h"
 #include "tso.h"
 #include "procedure/apps.h"
 #include "procedure/procedures.h"
@@ -61,10 +60,7 @@
 #include "txn/txn.h"
 #include "watch/watch.h"
 
-#define PUBLISH_NS        (1000 * MS)  /* interval at which the HTTP thread gets new metrics */
-#define COUNT_PROBLEMS_NS (10000 * MS) /* interval at which the regions with problems are counted */
-#define LOOP_DELAY_NS     (100 * MS)   /* interval of the timer that measures the loop's delay */
-#define LINGER_NS         (100 * MS)   /* time for clients to read the final error frame */
+#define LINGER_NS (100 * MS) /* time for clients to read the final error frame */
 enum {
     TSO_WAITING_MAX = 65536, /* requests for timestamps that may wait */
     SLOW_READER_MS = 30000,  /* until a client that does not read its responses is disconnected */
@@ -272,80 +268,6 @@ void node_reload(struct node *n)
         script_reload(n->scripts, reloaded, n);
 }
 
-/* ---- Periodic ----------------------------------------------------------------------------- */
-
-/* Counts the regions with problems, for the metrics of the PD leader. Does this only now and then, because there may be
- * very many regions. */
-static void count_region_problems(struct node *n)
-{
-    struct err e = { 0 };
-    struct pd_view view;
-    uint64_t now = env_now(n->env);
-    if (now - n->parts->problems_counted < COUNT_PROBLEMS_NS)
-        return;
-    err_t rc = n->pd != NULL ? pd_get_recent_view(n->pd, &view, &e) : ERR_NOT_LEADER;
-    if (rc != ERR_OK || view.session_ms < PD_REPORTS_MS) {
-        n->parts->region_problems = (struct region_health_counts){ 0 };
-        n->parts->problems_tally = (struct region_health_tally){ 0 };
-        if (rc != ERR_NOT_LEADER)
-            return; /* a new PD leader still lacks reports; the next call is a second later */
-    } else if (!region_health_count_some(&n->parts->problems_tally, view, REGION_HEALTH_STEP,
-                                         pd_default_replicas(n->pd), &n->parts->region_problems)) {
-        return;
-    }
-    n->parts->problems_counted = now;
-}
-
-/* Lets the PD leader run jobs and alerts. Jobs wait during a pause, and while this node has older scripts than those in
- * force. A new PD leader first waits for the reports of the stores. */
-static void run_periodic_scripts(struct node *n)
-{
-    struct node_parts *p = n->parts;
-    uint64_t now = env_now(n->env);
-    bool leads = n->pd != NULL && n->state == NODE_SERVING && pd_is_leader(n->pd);
-    if (!leads || p->not_leading_at == 0)
-        p->not_leading_at = now;
-    script_periodic_tick(
-        n->scripts, leads,
-        leads && now - p->not_leading_at >= PD_REPORTS_MS * MS && pd_pause_left_ms(n->pd) == 0 &&
-            script_host_revision(n->scripts) == pd_revision_number(pd_revisions_in_force(n->pd)));
-}
-
-/* Fires once a second. Runs the periodic tasks, and passes the metrics and the readiness to the HTTP thread. */
-static void publish_fired(struct env_timer *timer)
-{
-    struct node_parts *p = container_of(timer, struct node_parts, publish_timer);
-    struct node *n = &p->node;
-    logger_tick(n->log);
-    node_heat_tick(p->heat);
-    node_latency_tick(&p->latency, &p->node.calls, node_wall_ms(&p->node));
-    count_region_problems(n);
-    node_misuse_tick(n);
-    procedure_stats_tick(p->procedure_stats, p->apps);
-    run_periodic_scripts(n);
-    if (p->http != NULL) {
-        char not_ready[512], not_ready_locally[512];
-        node_why_not_ready(n, not_ready, sizeof not_ready);
-        node_why_not_ready_locally(n, &p->local_readiness, not_ready_locally,
-                                   sizeof not_ready_locally);
-        buf_clear(&p->metrics_text);
-        node_metrics_text(n, &p->metrics_text);
-        node_http_publish(p->http, &p->metrics_text, not_ready, not_ready_locally);
-    }
-    env_timer_start(n->env, &p->publish_timer, PUBLISH_NS);
-}
-
-/* Measures the lag of the event loop: how late this timer fires. Also checks for a hung disk. */
-static void loop_delay_fired(struct env_timer *timer)
-{
-    struct node *n = &container_of(timer, struct node_parts, loop_delay_timer)->node;
-    uint64_t now = env_now(n->env);
-    histogram_add(&n->parts->loop_delay_us, (now - n->parts->loop_delay_due) / 1000);
-    n->parts->loop_delay_due = now + LOOP_DELAY_NS;
-    env_timer_start(n->env, &n->parts->loop_delay_timer, LOOP_DELAY_NS);
-    node_notice_hung_disk(n);
-}
-
 /* ---- Opening ------------------------------------------------------------------------------ */
 
 /* Returns the limits of regions that `flotilla config set` can change. */
@@ -398,6 +320,7 @@ static err_t open_store(struct node *n, struct err *e)
     regions_config.hlc_window_ms = config->hlc.window_ms;
     regions_config.transport = node_stores_transport(n);
     regions_config.path = config->data_dir;
+    regions_config.accept_loss = config->accept_loss;
     regions_config.failed = store_failed;
     regions_config.user = n;
     if (n->options.limits != NULL)
@@ -746,8 +669,9 @@ static err_t open_all(struct node *n, enum node_exit *code, struct err *e)
     return ERR_OK;
 }
 
-err_t node_open(const struct node_options *options, struct node **ret, enum node_exit *exit_code,
-                struct err *e)
+/* `attempts`: how often the start is repeated if it meets damage, which the next one salvages. */
+static err_t try_open(const struct node_options *options, unsigned attempts, struct node **ret,
+                      enum node_exit *exit_code, struct err *e)
 {
     static const struct node_hooks hooks = { .rejected = rejected,
                                              .store_failed = store_failed,
@@ -771,26 +695,29 @@ err_t node_open(const struct node_options *options, struct node **ret, enum node
     n->dispatcher = node_dispatcher_new();
     n->misuse = node_misuse_new();
     p->drain_timer.fire = drain_timer_fired;
-    p->publish_timer.fire = publish_fired;
-    p->loop_delay_timer.fire = loop_delay_fired;
     err_t rc = open_all(n, exit_code, e);
     if (rc != ERR_OK) {
+        bool is_damaged = n->store != NULL && storage_has_met_damage(n->store);
         node_close(n);
-        return rc;
+        return is_damaged && attempts > 0 ? try_open(options, attempts - 1, ret, exit_code, e) : rc;
     }
     n->state = NODE_SERVING;
     node_pd_client_start(n->pd_client);
     node_enroll_start(p->enroll);
     node_recovery_record(n);
-    p->loop_delay_due = env_now(n->env) + LOOP_DELAY_NS;
-    env_timer_start(n->env, &p->publish_timer, 0);
-    env_timer_start(n->env, &p->loop_delay_timer, LOOP_DELAY_NS);
+    node_periodic_start(n);
     logger_info(n->log, "serving", logger_text("address", node_address(n)),
                 logger_u64("node", n->node_id),
                 logger_u64("applied", region_stats(n->regions)->applied),
                 logger_u64("replayed", region_stats(n->regions)->replayed));
     *ret = n;
     return ERR_OK;
+}
+
+err_t node_open(const struct node_options *options, struct node **ret, enum node_exit *exit_code,
+                struct err *e)
+{
+    return try_open(options, /* attempts */ 10, ret, exit_code, e);
 }
 
 /* Closes all parts. First the running requests end: those of regions, then those of scripts, then those of connections.

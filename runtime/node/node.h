@@ -56,7 +56,7 @@ struct node_options {
     /* Called with each batch of Raft messages that the node sends. May be NULL. Simulations check the votes in it. */
     void (*sends_batch)(void *user, struct bytes batch);
     /* Called once, on the loop, when the node is drained or has failed. The owner then stops the loop and calls
-     * node_close(). */
+     * node_close(). If the store has met damage (storage/damage.h), it opens the node again. */
     void (*stopped)(void *user, enum node_exit code);
     void *user;
 };

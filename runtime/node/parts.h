@@ -68,3 +68,6 @@ struct node_parts {
     bool restarts_to_recover; /* the node starts again to carry out this plan */
     bool awaits_restart;      /* it has received a plan after which all stores start again */
 };
+
+/* periodic.c. Starts `publish_timer` and `loop_delay_timer`. */
+void node_periodic_start(struct node *n);

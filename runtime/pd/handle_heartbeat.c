@@ -197,6 +197,11 @@ static void end_failed_operators(struct pd *pd, struct bytes heartbeat)
     }
 }
 
+const struct pd_damage *pd_damage_of(const struct pd *pd, uint64_t store)
+{
+    return &pd_stores_find(&pd->stores, store)->damage;
+}
+
 const struct pd_failing_timers *pd_failing_timers_of(const struct pd *pd, uint64_t store)
 {
     return &pd_stores_find(&pd->stores, store)->timers;

@@ -75,6 +75,8 @@ void pd_heartbeat_put(struct buf *out, const struct pd_heartbeat *b)
         .cpu = (uint64_t)(b->cpu * thousand), .sync_us = (uint64_t)(b->sync_ms * thousand),
         .rules_digest = b->rules_digest, .policy_revision = b->policy_revision,
         .failing_timers = b->timers.count, .timer_error = to_pb(BYTES(b->timers.text)),
+        .salvages = b->damage.salvages, .damage = to_pb(BYTES(b->damage.cause)),
+        .damaged_regions = to_pb(BYTES(b->damage.regions)),
         .release = to_pb(BYTES(b->program.release)), .commit = to_pb(BYTES(b->program.commit)));
     for (size_t i = 0; i < b->round_trips.count; i++) {
         const struct pd_round_trip *trip = &b->round_trips.items[i];
@@ -128,6 +130,9 @@ static err_t from_message(const PbStoreHeartbeatRequest *m, struct pd_heartbeat 
                                     (double)m->round_trips[i]->us / thousand };
     b.timers.count = m->failing_timers;
     pd_codec_cut_text(m->timer_error, b.timers.text, sizeof b.timers.text);
+    b.damage.salvages = m->salvages;
+    pd_codec_cut_text(m->damage, b.damage.cause, sizeof b.damage.cause);
+    read_shown(m->damaged_regions, b.damage.regions, sizeof b.damage.regions);
     if (!pd_cursor_from_message(m->cursor, &b.cursor))
         return err_set(e, ERR_INVALID_ARGUMENT, "a heartbeat's cursor is malformed");
     if (m->boots.len > 0 && storage_starts_decode(from_pb(m->boots), &b.starts) != ERR_OK)

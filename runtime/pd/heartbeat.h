@@ -34,6 +34,15 @@ struct pd_failing_timers {
 struct pd;
 const struct pd_failing_timers *pd_failing_timers_of(const struct pd *pd, uint64_t store);
 
+/* The damaged files of a store (storage/damage.h). */
+struct pd_damage {
+    uint32_t salvages; /* within the last day */
+    char cause[400];   /* of the last one */
+    char regions[120]; /* ids of the first replicas that are not healed yet; empty: none */
+};
+/* As pd_failing_timers_of(). */
+const struct pd_damage *pd_damage_of(const struct pd *pd, uint64_t store);
+
 struct pd_heartbeat {
     struct pd_store store;
     uint64_t capacity, available; /* bytes of its disk */
@@ -57,6 +66,7 @@ struct pd_heartbeat {
     uint64_t rules_digest;    /* of its scripts (pd_rules.digest); 0: they have no rules */
     uint64_t policy_revision; /* the number of the revision that they run (revisions.h) */
     struct pd_failing_timers timers;
+    struct pd_damage damage;
     struct pd_round_trips round_trips;
     struct pd_cursor cursor;
 };

@@ -128,6 +128,7 @@ err_t pd_stores_handle_heartbeat(struct pd_stores *t, const struct pd_heartbeat 
     s->min_version = heartbeat->min_version;
     s->program = heartbeat->program;
     s->timers = heartbeat->timers;
+    s->damage = heartbeat->damage;
     s->round_trips = heartbeat->round_trips;
     s->pending_writes = heartbeat->pending_writes;
     s->uncertainty_ms = heartbeat->uncertainty_ms;

@@ -42,6 +42,7 @@ struct pd_store_status {
     uint32_t version, min_version; /* as in struct pd_heartbeat; 0: no heartbeat in this session */
     struct pd_program program;
     struct pd_failing_timers timers;
+    struct pd_damage damage;
     struct pd_round_trips round_trips;
     double reads_per_s, writes_per_s, read_bytes_per_s, write_bytes_per_s, cpu, sync_ms;
     struct pd_label labels[PD_LABELS_MAX]; /* pointers into `store` */

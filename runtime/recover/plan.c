@@ -135,6 +135,19 @@ static int compare_replicas(const void *a, const void *b)
     return (x->store > y->store) - (x->store < y->store);
 }
 
+/* A recovery deletes the replicas that it does not choose, so a whole one must come before a damaged one. */
+static void prefer_whole(struct recover_replica *items, size_t count)
+{
+    for (size_t i = 1; i < count && items[0].damaged && !items[0].leads; i++) {
+        struct recover_replica other = items[i];
+        if (other.damaged || other.version != items[0].version ||
+            other.conf_ver != items[0].conf_ver)
+            continue;
+        items[i] = items[0];
+        items[0] = other;
+    }
+}
+
 /* A region of which at least one replica is left. */
 struct known_region {
     /* the region's `count` replicas in the order of compare_replicas(), so best[0] is the best to recover from */
@@ -155,14 +168,15 @@ static int compare_newest_first(const void *a, const void *b)
 
 /* Groups the sorted replicas by region, and writes the regions to `ret`, the greatest version first. Returns their
  * number. Adds to plan->unsettled how many regions are about to elect or lose a leader. */
-static size_t find_regions(const struct recover_replica *replicas, size_t count,
-                           struct known_region *ret, struct recover_plan *plan)
+static size_t find_regions(struct recover_replica *replicas, size_t count, struct known_region *ret,
+                           struct recover_plan *plan)
 {
     size_t n = 0;
     for (size_t i = 0; i < count;) {
         struct group g = { &replicas[i], 1 };
         while (i + g.count < count && g.items[g.count].region == g.items[0].region)
             g.count++;
+        prefer_whole(&replicas[i], g.count);
         ret[n] = (struct known_region){ g.items, g.count, region_has_majority(&g) };
         /* a region with a majority will soon have a leader, and a leader without a majority will soon step down */
         plan->unsettled += ret[n].has_majority != ret[n].best->leads;

@@ -7,6 +7,7 @@
  *
  * 1. A region is recovered from the replica with the most advanced log: the greatest term of the last entry, then the
  *    greatest index. This replica has all entries that the remaining stores know to be committed. It may be a learner.
+ *    If it is damaged, the best whole replica of the same epoch is taken instead.
  * 2. If two regions have a key in common, it belongs to the one with the greater version: the older region has missed a
  *    split or a merge. The older region keeps only the keys that no newer one has. If these are several ranges, it
  *    becomes several regions; if it keeps none, its replicas are deleted.
@@ -28,7 +29,8 @@ struct recover_replica {
     uint64_t conf_ver, version;
     struct bytes start, end; /* borrowed; end.data NULL: no end */
     bool leads;
-    bool fenced; /* for a merge into its left neighbour; `hlc` is the stamp of the fence */
+    bool damaged; /* it has lost rows */
+    bool fenced;  /* for a merge into its left neighbour; `hlc` is the stamp of the fence */
     /* True if the replica still leads after a leader without a majority would have stepped down. That proves that it
      * has a majority. Counting the listed replicas may not show this majority: uninitialized replicas vote, but are not
      * listed. */

@@ -55,6 +55,17 @@ TEST(recover_plan_takes_the_most_advanced_log)
     recover_plan_free(&p);
 }
 
+TEST(recover_plan_prefers_a_whole_replica_of_the_same_epoch)
+{
+    struct recover_plan p;
+    struct recover_replica all[] = { replica(1, 1, 2, "", "", 60), replica(4, 1, 1, "", "", 55),
+                                     replica(5, 1, 2, "", "", 50) };
+    all[0].damaged = true;
+    recover_plan_make(all, 3, /* greatest_id */ 0, /* fill_store */ 0, &p);
+    check_region(&p.regions[0], /* region */ 1, /* store */ 5, "", "");
+    recover_plan_free(&p);
+}
+
 /* A recovered region must know that it may have missed the merge of any fenced region. Other stamps do not count: a
  * store that was cut off may have made them with a wrong clock. */
 TEST(recover_plan_has_the_stamp_of_the_newest_fence)

@@ -110,6 +110,7 @@ static void add_replica(struct recovery *r, uint64_t store, const struct value *
                                    .end = value_get_bytes(v, "end", (struct bytes){ 0 }),
                                    .leads = value_get_bool(v, "leads", false),
                                    .fenced = value_get_bool(v, "fenced", false),
+                                   .damaged = value_get_bool(v, "damaged", false),
                                    .last = value_get_u64(v, "last", 0),
                                    .last_term = value_get_u64(v, "last_term", 0),
                                    .applied = value_get_u64(v, "applied", 0),

@@ -294,6 +294,7 @@ static void adopt_meta(struct region *r, struct region_meta *meta)
     *meta = (struct region_meta){ 0 };
     region_meta_free(&old);
     r->apply.admin_batch = storage_batch(r->rs->store);
+    region_damage_check(r);
 }
 
 /* Opens the right half of a split. If the store's log already has entries of this region, the region keeps them.

@@ -15,11 +15,13 @@ enum {
 
 void region_outvoted(struct region *r, raft_index index)
 {
+    struct storage_range keys = region_meta_keys(&r->meta);
     logger_error(r->rs->log, "this replica is damaged: a majority of the replicas has other rows",
                  logger_u64("region", r->meta.id), logger_u64("index", index));
     r->rs->stats.outvoted++;
-    region_transfer_away(r, REGION_TO_ANY_VOTER);
-    region_schedule(r);
+    r->rs->config.accept_loss = false; /* nobody has accepted this one */
+    storage_distrust(r->rs->store, &keys);
+    region_damage_check(r);
 }
 
 void region_compare_note(struct region *r, unsigned differing)

@@ -227,7 +227,7 @@ static enum region_sum_state check_request(const struct region_store *rs, const 
                                            const struct region_message *m)
 {
     if (r == NULL || r->peer != m->raft.to || r->has_stopped || r->merge.lost_right != 0 ||
-        m->raft.hint > REGION_ROWS_DIGEST || m->raft.index == 0 ||
+        r->damage != NULL || m->raft.hint > REGION_ROWS_DIGEST || m->raft.index == 0 ||
         rs->confirmations.kept.count >= KEPT_MIN + KEPT_PER_REGION * rs->ranges.count)
         return REGION_SUM_NONE;
     /* a task may have any committed entry, and may be in the engine's hands already */

@@ -8,6 +8,7 @@
  *   the target's store is stopping                   the target declines
  *   its clock is wrong, or its engine hangs          the target declines: else two such stores would pass the
  *                                                    leadership back and forth
+ *   its replica is damaged                           the target declines
  *   the target has just started, and must not vote   the target declines (raft/follower.c) */
 #include "region_int.h"
 
@@ -129,6 +130,7 @@ bool region_transfer_decline(struct region *r, const struct raft_msg *m)
 {
     const struct region_store *rs = r->rs;
     bool can_lead = !rs->handing_over && !rs->clock.suspect && !rs->engine_hangs;
+    can_lead = can_lead && (r->damage == NULL || rs->ticks < r->damage->invited_until);
     if (m->type != RAFT_MSG_TIMEOUT_NOW || can_lead)
         return false;
     /* Declines by asking the leader for a transfer to itself: in this message `from` is not the sender, but the member

@@ -33,9 +33,12 @@ static void release_entries(struct region *r, bool log_is_long)
     raft_index replicated = r->log.replicated, behind_max = rs->config.behind_max;
     raft_index keep_after = r->applied > behind_max ? r->applied - behind_max : 0;
     raft_term term;
-    if (replicated < keep_after)
+    /* The member that lacks entries may have the only whole copy of a damaged replica. It may also need the log of
+     * another region for that, if it has missed their split. */
+    bool keeps_all = !list_empty(&rs->damaged);
+    if (replicated < keep_after && !keeps_all)
         replicated = keep_after;
-    if (!log_is_long && replicated < release_to)
+    if ((!log_is_long || keeps_all) && replicated < release_to)
         release_to = replicated;
     if (snapshot_index < release_to)
         release_to = snapshot_index;

@@ -268,3 +268,13 @@ err_t region_meta_copy(const struct region_meta *meta, struct region_meta *ret)
     *ret = copy;
     return ERR_OK;
 }
+
+bool region_meta_has_other_replicas(struct bytes encoded)
+{
+    struct region_meta meta;
+    if (region_meta_decode(encoded, &meta) != ERR_OK)
+        return false;
+    bool has_others = meta.ended || __builtin_popcount(meta.conf.voters | meta.conf.outgoing) > 1;
+    region_meta_free(&meta);
+    return has_others;
+}

@@ -72,6 +72,8 @@ raft_id region_meta_peer(const struct region_meta *meta, uint64_t store);
 uint64_t region_meta_store(const struct region_meta *meta, raft_id peer);
 /* Returns true if the peer is a voter of the region. In a joint configuration: a voter of the new one. */
 bool region_meta_is_voter(const struct region_meta *meta, raft_id peer);
+/* Returns true if the region with this encoded meta has more than one voter, or no longer exists. */
+bool region_meta_has_other_replicas(struct bytes encoded);
 /* Returns the range, borrowed from `meta`. */
 struct storage_range region_meta_keys(const struct region_meta *meta);
 /* Returns true if the range contains the key `key` of namespace `ns`. */

@@ -91,6 +91,13 @@ err_t region_change_propose(struct region *r, enum command_kind kind, struct byt
     return propose_stamped(r, kind, &body, e);
 }
 
+void region_propose_nothing(struct region *r)
+{
+    /* the stamp of a fence must stay the last one of its region */
+    if (r->meta.fence.by == 0 && r->applied >= r->writes.last_change)
+        (void)!propose_stamped(r, /* kind */ 0, /* body */ NULL, NULL);
+}
+
 /* ---- Split -------------------------------------------------------------------------------- */
 
 err_t region_split(struct region_store *rs, uint64_t id, struct region_epoch epoch,

@@ -137,12 +137,13 @@ static void save_measurement(struct region *r, struct region_measurement *m)
     region_mark_changed(r);
 }
 
-/* After a shortage, for example of file descriptors, the region is measured again later: nothing is damaged. Any other
- * error stops the store. */
+/* After a shortage, for example of file descriptors, the region is measured again later. So it is after damage, which
+ * the store handles by itself. Any other error stops the store. */
 static void measurement_failed(struct region_measurement *m)
 {
     struct region_store *rs = m->rs;
-    if (!err_is_shortage(m->rc) || storage_health(rs->store, NULL) != ERR_OK) {
+    bool may_pass = err_is_shortage(m->rc) || m->rc == ERR_UNAVAILABLE || m->rc == ERR_DATA_LOSS;
+    if (!may_pass || storage_health(rs->store, NULL) != ERR_OK) {
         region_fail(rs, m->rc, &m->error);
         return;
     }
@@ -200,7 +201,7 @@ static void measure_next(struct region_store *rs)
     while (rs->measure.region == NULL && env_now(rs->env) >= rs->measure_after &&
            !list_empty(&rs->unmeasured)) {
         struct region *r = container_of(list_pop_front(&rs->unmeasured), struct region, unmeasured);
-        if (needs_measurement(r) || size_may_be_wrong(r))
+        if (r->damage == NULL && (needs_measurement(r) || size_may_be_wrong(r)))
             start_measurement(r);
     }
 }

@@ -205,7 +205,7 @@ err_t region_stats_open(struct region_store *rs, struct err *e)
         struct buf next = { 0 };
         err_t rc = storage_scan(rs->store, &first, sample_row, rs, &more, &next, e);
         buf_free(&next);
-        if (rc != ERR_OK)
+        if (rc != ERR_OK && rc != ERR_DATA_LOSS)
             return rc;
     }
     rs->traffic.last_update_ns = env_now(rs->env);

@@ -10,7 +10,7 @@
 #include "node_int.h"
 #include "pd/check_proposal.h"
 #include "pd/report.h"
-#include "storage/state.h"
+#include "storage/damage.h"
 #include "tls/tls.h"
 
 enum {
@@ -61,6 +61,24 @@ struct heartbeat_builder {
 
 /* ---- The store ---------------------------------------------------------------------------- */
 
+static void describe_damage(const struct node *n, struct pd_damage *ret)
+{
+    enum { NAMED_MAX = 5 };
+    uint64_t ids[NAMED_MAX], all = region_stats(n->regions)->damaged;
+    size_t named = region_store_damaged(n->regions, ids, NAMED_MAX);
+    struct buf text = { 0 };
+    const char *cause;
+    ret->salvages = storage_salvages(n->store, &cause);
+    snprintf(ret->cause, sizeof ret->cause, "%.*s", (int)strcspn(cause, "\n"), cause);
+    for (size_t i = 0; i < named; i++)
+        must_printf(&text, "%s%llu", i > 0 ? ", " : "", (unsigned long long)ids[i]);
+    if (all > named)
+        must_printf(&text, " and %llu more", (unsigned long long)(all - named));
+    if (named > 0)
+        snprintf(ret->regions, sizeof ret->regions, "%.*s", (int)text.len, (const char *)text.data);
+    buf_free(&text);
+}
+
 struct pd_heartbeat node_reports_store(const struct node *n)
 {
     const struct region_stats *s = region_stats(n->regions);
@@ -91,6 +109,7 @@ struct pd_heartbeat node_reports_store(const struct node *n)
         heartbeat.available /= n->config.member.disk_stores;
     }
     n->hooks->failing_timers(n, &heartbeat.timers);
+    describe_damage(n, &heartbeat.damage);
     heartbeat.store.id = n->node_id;
     heartbeat.store.incarnation = storage_ident(n->store)->incarnation;
     heartbeat.store.gateway = config_is_gateway(&n->config);

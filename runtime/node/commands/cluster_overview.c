@@ -48,6 +48,12 @@ static void put_store(struct value *v, const struct pd *pd, const struct pd_stor
     value_set_number(v, "failing_timers", timers->count);
     if (timers->count > 0)
         value_set_text(v, "timer_error", timers->text);
+    const struct pd_damage *damage = pd_damage_of(pd, s->id);
+    if (damage->salvages > 0 || damage->regions[0] != '\0') {
+        value_set_number(v, "salvages", damage->salvages);
+        value_set_text(v, "damage", damage->cause);
+        value_set_text(v, "damaged_regions", damage->regions);
+    }
 }
 
 /* Returns the index of the first region whose start key is greater than `after`; 0 if `after` is NULL. */

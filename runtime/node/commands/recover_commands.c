@@ -79,6 +79,7 @@ static void add_replica(void *user, const struct region_info *info)
         put_key(v, "end", info->end);
     value_put_bool(value_set(v, "leads"), info->leads);
     value_put_bool(value_set(v, "fenced"), info->fenced);
+    value_put_bool(value_set(v, "damaged"), info->damaged);
     value_put_u64(value_set(v, "last"), info->last);
     value_put_u64(value_set(v, "last_term"), info->last_term);
     value_put_u64(value_set(v, "committed"), info->committed);

@@ -5,12 +5,15 @@
 #include "dispatcher/dispatcher.h"
 #include "monitoring/region_health.h"
 #include "node_int.h"
+#include "pd/heartbeat.h"
 #include "script/report.h"
 
 node_command_start node_region_check;
 
 struct check {
     struct node_cluster_request *request;
+    struct value *
+        damaged; /* a list: for each store with damaged replicas its id, the regions, and the cause */
     struct facts {
         uint64_t id, differing;
         unsigned replicas;
@@ -33,16 +36,35 @@ static void put_facts(void *user, size_t i, struct value *ret)
     value_put_number(value_add(ret), r->health.caught_up);
     value_put_number(value_add(ret), r->replicas);
     value_put_number(value_add(ret), (double)r->differing);
+    if (i == 0)
+        value_put_copy(value_add(ret), ((struct check *)user)->damaged);
 }
 
 static void reported(void *user, const struct err *e, struct value *result)
 {
     struct node_cluster_request *request = ((struct check *)user)->request;
+    value_free(((struct check *)user)->damaged);
     free(user);
     value_free(request->result);
     request->result = result;
     request->error = *e;
     node_cluster_end(request, e->code);
+}
+
+static struct value *list_damaged(const struct pd *pd, const struct pd_view *view)
+{
+    struct value *list = value_new(VALUE_LIST);
+    for (const struct pd_store_view *s = view->stores; s < view->stores + view->store_count; s++) {
+        const struct pd_damage *damage = pd_damage_of(pd, s->id);
+        if (damage->regions[0] == '\0' || strcmp(s->state, "removed") == 0)
+            continue;
+        struct value *row = value_add(list);
+        value_put_map(row);
+        value_set_u64(row, "store", s->id);
+        value_set_text(row, "regions", damage->regions);
+        value_set_text(row, "cause", damage->cause);
+    }
+    return list;
 }
 
 void node_region_check(struct node *n, const struct value *arguments,
@@ -59,6 +81,7 @@ void node_region_check(struct node *n, const struct value *arguments,
         region_health_cluster_of(view.stores, view.store_count, pd_default_replicas(n->pd));
     struct check *c = must_malloc(sizeof *c + view.region_count * sizeof *c->regions);
     c->request = request;
+    c->damaged = list_damaged(n->pd, &view);
     for (size_t i = 0; i < view.region_count; i++) {
         const struct pd_region_view *r = &view.regions[i];
         int gap = bytes_compare(r->start_key, i > 0 ? r[-1].end_key : BYTES(""));

@@ -191,6 +191,8 @@ static void add_regions(const struct node *n, const struct metrics_sink *s)
     counter(s, "flotilla_snapshots_unconfirmed_total",
             "copies of regions that were sent without a second replica's confirmation",
             v->snapshots_unconfirmed);
+    gauge(s, "flotilla_replicas_damaged",
+          "replicas here that have lost rows, and are not healed yet", (double)v->damaged);
     counter(s, "flotilla_stray_keys_total",
             "keys written by a region that does not own them: must stay 0", v->misplaced_keys);
     counter(s, "flotilla_elections_total", "elections won", v->elections);

@@ -58,7 +58,7 @@ enum {
     PD_VERSION_CLEAR = 5,        /* dropped namespaces are deleted by range */
     PD_VERSION_TRACES = 5,       /* traces and dry runs of calls */
     PD_VERSION_APP_LIBRARY = 5,  /* built-in modules and procedures of apps; settings */
-    PD_VERSION_DAMAGE = 6,       /* damaged replicas are marked and healed; copies are confirmed */
+    PD_VERSION_DAMAGE = 6,       /* replicas confirm the rows of copies and backups */
 };
 
 /* Returns ERR_OK if the cluster has at least this version. ERR_UPGRADE_REQUIRED: an administrator must upgrade a store,

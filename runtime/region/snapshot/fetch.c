@@ -160,6 +160,11 @@ static struct region_fetch *find_fetch(struct region_store *rs, uint64_t region)
     return NULL;
 }
 
+bool region_fetch_is_running(struct region_store *rs, uint64_t region)
+{
+    return find_fetch(rs, region) != NULL;
+}
+
 /* ---- Parts -------------------------------------------------------------------------------- */
 
 /* Requests the next part. `reject`: refuses the snapshot instead. The refusal of an outdated snapshot names its
@@ -346,17 +351,17 @@ static bool has_caught_up(struct region *r, const struct region_snapshot_offer *
     return true;
 }
 
-/* Only for a replica that cannot apply a merge, and waits for a snapshot instead (merge.lost_right). Returns true if
- * this snapshot is from before the merge, and so does not help. */
-static bool is_before_merge(const struct region *r, const struct region_snapshot_offer *o)
+/* Only for a replica that needs rows although it has the log (region_needs_rows). Returns true if this snapshot is from
+ * before the merge or the pause, and so does not help. */
+static bool is_too_old(const struct region *r, const struct region_snapshot_offer *o)
 {
-    return o->index <= r->applied;
+    return o->index <= r->applied ||
+           (r->merge.lost_right == 0 && o->index <= region_apply_limit(r));
 }
 
 static bool snapshot_is_needed(struct region *r, const struct region_snapshot_offer *o)
 {
-    return r->peer == o->peer &&
-           (r->merge.lost_right != 0 ? !is_before_merge(r, o) : !has_caught_up(r, o));
+    return r->peer == o->peer && (region_needs_rows(r) ? !is_too_old(r, o) : !has_caught_up(r, o));
 }
 
 /* Called when the file has all parts. Starts to install the snapshot, if it is still needed and allowed. */
@@ -517,7 +522,7 @@ static bool can_fetch(struct region_store *rs, const struct region_snapshot_offe
 {
     unsigned fetch_count = 0;
     const struct region *r = region_find(rs, o->meta.id);
-    if (r != NULL && r->merge.lost_right != 0 && is_before_merge(r, o))
+    if (r != NULL && region_needs_rows(r) && is_too_old(r, o))
         return false; /* a later snapshot is needed */
     list_for_each(node, &rs->snapshots.fetches)
         fetch_count++;
@@ -546,7 +551,7 @@ static bool handle_without_fetch(struct region_store *rs, const struct region_me
     /* the offer is for an older peer, or from an older leader */
     if (r->peer > m->raft.to || m->raft.term < raft_term_now(r->raft))
         return true;
-    if (r->merge.lost_right != 0) /* this replica needs rows, not log entries */
+    if (region_needs_rows(r))
         return false;
     /* the snapshot has entries that this replica has not committed */
     if (m->raft.snap->index > raft_commit(r->raft))

@@ -114,13 +114,13 @@ static bool job_ended(struct region_install *install)
     return install->rc == ERR_OK && !install->rs->closing && !install->rs->stats.store_failed;
 }
 
-/* Returns the installation of the region, if it has not passed stage `up_to`. NULL: there is none. */
+/* Returns the installation of the region (0: of any), if it has not passed stage `up_to`. NULL: there is none. */
 static struct region_install *find_install(const struct region_store *rs, uint64_t region,
                                            enum stage up_to)
 {
     list_for_each(node, &rs->snapshots.installs) {
         struct region_install *install = container_of(node, struct region_install, node);
-        if (install->offer.meta.id == region && install->stage <= up_to)
+        if ((region == 0 || install->offer.meta.id == region) && install->stage <= up_to)
             return install;
     }
     return NULL;

@@ -264,7 +264,7 @@ bool region_snapshot_begin(struct region *r, raft_id to, struct raft_snap *ret)
      * no receiver yet: it was taken in this turn for another member, and is offered to that member at the end of the
      * turn. A region can have only one such snapshot. */
     if (must_wait(r, to) || find_snapshot(rs, r->meta.id, RAFT_NONE) != NULL || r->applied == 0 ||
-        (s == NULL && !may_send_to(rs, store)))
+        r->damage != NULL || (s == NULL && !may_send_to(rs, store)))
         return false;
     if (s != NULL && s->snap.index <= r->applied)
         return take_planned(s, r, ret);
@@ -537,7 +537,7 @@ static void offer_stand_in(struct region_store *rs, uint64_t store, const struct
     struct region *r = region_find(rs, m->region_id);
     if (r == NULL || r->peer != m->raft.to || region_meta_store(&r->meta, m->raft.from) != store ||
         r->role != RAFT_FOLLOWER || raft_term_now(r->raft) != m->raft.term || r->has_stopped ||
-        r->meta.conf_ver != m->conf_ver || r->meta.version != m->version ||
+        r->damage != NULL || r->meta.conf_ver != m->conf_ver || r->meta.version != m->version ||
         r->applied < m->raft.index || rs->applier.running)
         return;
     struct region_snapshot *s = find_snapshot(rs, m->region_id, m->raft.from);

@@ -67,6 +67,7 @@ void region_snapshot_close(struct region_store *rs);
 /* Handle messages of a leader: the offer of a snapshot, and a part that was requested. */
 void region_fetch_offer(struct region_store *rs, uint64_t store, const struct region_message *m);
 void region_fetch_part(struct region_store *rs, uint64_t store, const struct region_message *m);
+bool region_fetch_is_running(struct region_store *rs, uint64_t region);
 /* every second: requests parts again that have not arrived, and gives up after several attempts */
 void region_fetch_tick(struct region_store *rs);
 /* Reports to the leader that its snapshot is still needed. Necessary while this store requests no parts, because the
@@ -92,7 +93,7 @@ bool region_install_is_outdated(const struct region_store *rs, const struct regi
  * replaces the older replica and all regions in its range. Takes `offer` over. */
 void region_install_begin(struct region_store *rs, struct region_snapshot_offer *offer);
 /* Returns true while a snapshot of the region is being installed. Meanwhile this store fetches no other
- * snapshot of the region. */
+ * snapshot of the region. 0: any region. */
 bool region_install_is_busy(const struct region_store *rs, uint64_t region);
 /* Returns true if a suspended installation ends at `key`, and will continue: no region that serves has its keys. */
 bool region_install_resumes_left_of(const struct region_store *rs, struct bytes key);

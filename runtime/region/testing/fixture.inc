@@ -43,7 +43,7 @@ struct machine {
     /* with `bytes_per_s`: env_now() at which the last message will have arrived */
     uint64_t busy_until;
     uint64_t distance_ns; /* is added to the delay of each message from or to this machine */
-    bool is_far; /* the others measure a long round trip to it; messages take no longer */
+    bool is_far;          /* the others measure a long round trip to it; messages take no longer */
 };
 
 struct cluster {
@@ -147,9 +147,9 @@ static inline struct region_link_load transport_load(void *user, uint64_t store)
 {
     const struct machine *m = user, *to = machine(m->cluster, store);
     uint64_t now = env_now(m->env), late_ns = to->busy_until > now ? to->busy_until - now : 0;
-    return to->bytes_per_s == 0
-               ? (struct region_link_load){ .carried = INT64_MAX }
-               : (struct region_link_load){ late_ns * to->bytes_per_s / SECOND, to->bytes_per_s / 2 };
+    return to->bytes_per_s == 0 ? (struct region_link_load){ .carried = INT64_MAX }
+                                : (struct region_link_load){ late_ns * to->bytes_per_s / SECOND,
+                                                             to->bytes_per_s / 2 };
 }
 
 static inline uint64_t transport_round_trip(void *user, uint64_t store)
@@ -179,7 +179,8 @@ static inline struct storage_config store_config(void)
                                     .engine = &engine_mem,
                                     .engine_config = { .memtable_bytes = 64 << 10 },
                                     .segment_bytes = 1 << 20,
-                                    .spare_segments = 1 };
+                                    .spare_segments = 1,
+                                    .has_other_replicas = region_meta_has_other_replicas };
 }
 
 static inline struct storage_config machine_store_config(const struct machine *m)
@@ -236,26 +237,24 @@ static inline err_t machine_open_regions(struct machine *m, struct err *e)
 {
     m->kick.fire = kicked;
     m->dead = false;
-    struct region_config config = {
-        .uncommitted_bytes_max = 16 << 20,
-        .uncommitted_max = 10000,
-        .busy_backoff_ms = 20,
-        .reads_max = 1000,
-        .apply_inline_bytes = 64 << 10,
-        .samples = 16,
-        .max_offset_ms = 500,
-        .hlc_window_ms = m->hlc_window_ms != 0 ? m->hlc_window_ms : 500,
-        .transport = { .send = transport_send,
-                       .send_urgent = transport_send,
-                       .load = transport_load,
-                       .round_trip_ns = transport_round_trip,
-                       .is_connected = transport_is_connected,
-                       .user = m },
-        .behind_max = m->cluster->behind_max,
-        .path = "/store",
-        .failed = must_not_fail,
-        .user = m
-    };
+    struct region_config config = { .uncommitted_bytes_max = 16 << 20,
+                                    .uncommitted_max = 10000,
+                                    .busy_backoff_ms = 20,
+                                    .reads_max = 1000,
+                                    .apply_inline_bytes = 64 << 10,
+                                    .samples = 16,
+                                    .max_offset_ms = 500,
+                                    .hlc_window_ms = m->hlc_window_ms != 0 ? m->hlc_window_ms : 500,
+                                    .transport = { .send = transport_send,
+                                                   .send_urgent = transport_send,
+                                                   .load = transport_load,
+                                                   .round_trip_ns = transport_round_trip,
+                                                   .is_connected = transport_is_connected,
+                                                   .user = m },
+                                    .behind_max = m->cluster->behind_max,
+                                    .path = "/store",
+                                    .failed = must_not_fail,
+                                    .user = m };
     err_t rc = region_store_open(m->env, NULL, m->store, &config, &m->regions, e);
     if (rc != ERR_OK) {
         storage_abandon(m->store);

@@ -1,0 +1,280 @@
+/* Damaged replicas step aside, and are healed (damage.h). */
+#include "damage.h"
+
+#include "base/container.h"
+#include "base/must.h"
+#include "region_int.h"
+
+/* The field `ctx` of REGION_MSG_MEMBER. */
+enum {
+    SAYS_DAMAGED =
+        1, /* to the leader. `commit`: the replica has paused there; 0: it has not. `hint`: extent() */
+    SAYS_WHOLE = 2, /* the answer of a whole leader. `commit`: it has applied so much */
+    SAYS_WORSE = 3, /* the answer of a last resort that has lost more, and hands over */
+};
+/* Times, in election timeouts. */
+enum {
+    PATIENCE = 5,  /* for the leader's answer, and for its offer */
+    REMEMBERS = 3, /* that a member has said that it is damaged */
+    /* A damaged leader waits so long for a silent voter, which may be whole. DATA_LOSS would end its callers'
+     * retries. */
+    AWAITS_VOTER = 60,
+};
+
+static uint64_t elections(const struct region *r, unsigned count)
+{
+    return (uint64_t)count * r->rs->config.election_ticks;
+}
+
+/* ---- State -------------------------------------------------------------------------------- */
+
+void region_damage_check(struct region *r)
+{
+    struct region_store *rs = r->rs;
+    struct storage_range keys = region_meta_keys(&r->meta);
+    struct err why;
+    enum storage_loss loss = storage_loss(rs->store, &keys, &why);
+    if (loss == STORAGE_WHOLE) { /* a split may have given all holes to the other half */
+        region_damage_end(r);
+        return;
+    }
+    if (r->damage == NULL) {
+        r->damage = must_calloc(1, sizeof *r->damage);
+        *r->damage = (struct region_damage){ .region = r, .followed_at = rs->ticks };
+        list_init(&r->damage->node);
+        list_push_back(&rs->damaged, &r->damage->node);
+        rs->stats.damaged++;
+        logger_error(rs->log, "a replica is damaged: it steps aside until it is healed",
+                     logger_u64("region", r->meta.id), logger_err(&why));
+    }
+    r->damage->loss = loss;
+    r->damage->is_last_resort = r->damage->is_last_resort || region_is_alone(r);
+}
+
+void region_damage_end(struct region *r)
+{
+    if (r->damage == NULL)
+        return;
+    r->rs->healing -= r->damage->step != DAMAGE_WAITING;
+    r->rs->stats.damaged--;
+    list_remove(&r->damage->node);
+    free(r->damage);
+    r->damage = NULL;
+}
+
+size_t region_store_damaged(const struct region_store *rs, uint64_t *ids, size_t max)
+{
+    size_t count = 0;
+    for (struct list *node = rs->damaged.next; node != &rs->damaged && count < max;
+         node = node->next)
+        ids[count++] = container_of(node, struct region_damage, node)->region->meta.id;
+    return count;
+}
+
+bool region_stands_aside(const struct region *r)
+{
+    return r->damage != NULL &&
+           (!r->damage->is_last_resort || r->damage->loss == STORAGE_LACKS_SYSTEM);
+}
+
+err_t region_damage_refuse(struct region *r, struct region_hint *hint, struct err *e)
+{
+    struct storage_range keys = region_meta_keys(&r->meta);
+    if (!r->damage->is_last_resort)
+        return region_not_leader(r, hint, e);
+    (void)storage_loss(r->rs->store, &keys, e);
+    return ERR_DATA_LOSS;
+}
+
+raft_index region_apply_limit(const struct region *r)
+{
+    return r->damage != NULL && r->damage->step != DAMAGE_WAITING ? r->damage->paused_at
+                                                                  : UINT64_MAX;
+}
+
+bool region_needs_rows(const struct region *r)
+{
+    return r->merge.lost_right != 0 || (r->damage != NULL && r->damage->step == DAMAGE_FETCHING);
+}
+
+/* Returns a number that grows with the loss: positive floats sort like their bits. */
+static uint64_t extent(const struct region *r)
+{
+    struct storage_range keys = region_meta_keys(&r->meta);
+    double width = storage_loss_width(r->rs->store, &keys);
+    uint64_t bits;
+    memcpy(&bits, &width, sizeof bits);
+    return bits >> 2 | (uint64_t)(r->damage->loss == STORAGE_LACKS_SYSTEM) << 62;
+}
+
+/* ---- A damaged leader --------------------------------------------------------------------- */
+
+/* Returns true if another voter may be whole, and may be brought up to date from this replica's log. */
+static bool may_have_successor(const struct region *r)
+{
+    const struct region_damage *d = r->damage;
+    uint64_t now = r->rs->ticks;
+    struct raft_status s;
+    raft_status(r->raft, &s);
+    for (unsigned i = 0; i < s.conf.n; i++) {
+        bool is_damaged = d->heard_at[i] != 0 && now - d->heard_at[i] < elections(r, REMEMBERS),
+             follows = s.peers[i].heard && s.peers[i].match != 0 && s.peers[i].match + 1 >= s.first;
+        if ((s.conf.voters >> i & 1) != 0 && s.conf.id[i] != r->peer && !is_damaged &&
+            (follows || now - d->followed_at < elections(r, AWAITS_VOTER)))
+            return true;
+    }
+    return false;
+}
+
+/* Makes the replica count as whole. So the others are healed from it, and lose the same keys. Without the cluster's own
+ * records, ids of namespaces would be given out again, and everybody would have all rights. */
+static void accept_loss(struct region *r)
+{
+    struct storage_range keys = region_meta_keys(&r->meta);
+    if (r->led_term == 0 || r->damage->loss == STORAGE_LACKS_SYSTEM ||
+        r->rs->ticks < r->damage->bettered_until)
+        return;
+    storage_accept_loss(r->rs->store, &keys);
+    region_damage_check(r);
+    region_propose_nothing(r);
+}
+
+static void lead(struct region *r)
+{
+    bool is_last_resort = !may_have_successor(r);
+    if (is_last_resort && !r->damage->is_last_resort)
+        logger_error(r->rs->log, "no replica of a region is whole: serving the keys that are left",
+                     logger_u64("region", r->meta.id));
+    r->damage->is_last_resort = is_last_resort;
+    if (!is_last_resort) {
+        region_wake(r);
+        region_transfer_away(r, REGION_TO_NEXT_VOTER);
+    } else if (r->rs->config.accept_loss) {
+        accept_loss(r);
+    }
+}
+
+/* ---- A damaged follower ------------------------------------------------------------------- */
+
+static void send_member(struct region *r, raft_id to, uint64_t says, raft_index commit)
+{
+    region_send(r, &(struct raft_msg){ .type = REGION_MSG_MEMBER,
+                                       .from = r->peer,
+                                       .to = to,
+                                       .term = r->hs.term,
+                                       .commit = commit,
+                                       .hint = says == SAYS_DAMAGED ? extent(r) : 0,
+                                       .ctx = says });
+}
+
+static void give_up(struct region *r)
+{
+    r->damage->step = DAMAGE_WAITING;
+    r->rs->healing--;
+    region_apply_continue(r);
+}
+
+static void follow(struct region *r)
+{
+    struct region_damage *d = r->damage;
+    uint64_t now = r->rs->ticks;
+    d->followed_at = now;
+    d->is_last_resort = region_is_alone(r);
+    if (r->lead == RAFT_NONE)
+        return;
+    if (d->step == DAMAGE_PAUSED)
+        send_member(r, r->lead, SAYS_DAMAGED, d->paused_at);
+    else if (d->step == DAMAGE_FETCHING && region_fetch_is_running(r->rs, r->meta.id))
+        d->until = now + elections(r, PATIENCE);
+    else if (d->step == DAMAGE_FETCHING) /* an idle leader sends no append that could be rejected */
+        region_send(r, &(struct raft_msg){ .type = RAFT_MSG_APP_RESP,
+                                           .reject = true,
+                                           .from = r->peer,
+                                           .to = r->lead,
+                                           .term = d->term });
+    else if ((now + r->meta.id) % elections(r, 1) == 0) /* the regions take turns */
+        send_member(r, r->lead, SAYS_DAMAGED, /* commit */ 0);
+}
+
+/* Called when the leader has said that it is whole, and has applied so much. */
+static void leader_is_whole(struct region *r, raft_index applied)
+{
+    struct region_damage *d = r->damage;
+    struct region_store *rs = r->rs;
+    d->knows_whole = true;
+    if (d->step == DAMAGE_WAITING && rs->healing < rs->config.limits.snapshots_in) {
+        rs->healing++;
+        d->step = DAMAGE_PAUSED;
+        d->paused_at = raft_commit(r->raft);
+        d->term = r->hs.term;
+        d->until = rs->ticks + elections(r, PATIENCE);
+    }
+    if (d->step == DAMAGE_PAUSED && applied > d->paused_at) {
+        d->step = DAMAGE_FETCHING;
+        d->until = rs->ticks + elections(r, PATIENCE);
+    }
+}
+
+/* ---- Its leader --------------------------------------------------------------------------- */
+
+static void answer_as_whole(struct region *r, const struct raft_msg *m)
+{
+    /* A member that fetches acknowledges no entries, so two at a time could stop the region. */
+    if (r->led_term == 0 || region_snapshot_floor(r) != UINT64_MAX ||
+        (r->heals.peer != m->from && r->rs->ticks < r->heals.until))
+        return;
+    if (m->commit != 0) {
+        r->heals.peer = m->from;
+        r->heals.until = r->rs->ticks + elections(r, PATIENCE);
+    }
+    if (m->commit != 0 && m->commit >= raft_last(r->raft))
+        region_propose_nothing(r);
+    send_member(r, m->from, SAYS_WHOLE, r->applied);
+}
+
+static void answer_as_damaged(struct region *r, const struct raft_msg *m)
+{
+    struct region_damage *d = r->damage;
+    for (unsigned i = 0; i < r->meta.conf.n; i++)
+        if (r->meta.conf.id[i] == m->from)
+            d->heard_at[i] = r->rs->ticks;
+    if (!region_meta_is_voter(&r->meta, m->from) || m->hint >= extent(r))
+        return;
+    d->bettered_until = r->rs->ticks + elections(r, REMEMBERS);
+    if (!d->is_last_resort)
+        return;
+    send_member(r, m->from, SAYS_WORSE, /* commit */ 0);
+    (void)!region_transfer(r->rs, r->meta.id, region_meta_store(&r->meta, m->from), NULL);
+}
+
+void region_damage_receive(struct region *r, const struct raft_msg *m)
+{
+    bool is_answer = r->damage != NULL && m->from == r->lead && m->term == r->hs.term;
+    if (m->ctx == SAYS_WHOLE && is_answer)
+        leader_is_whole(r, m->commit);
+    else if (m->ctx == SAYS_WORSE && is_answer)
+        r->damage->invited_until = r->rs->ticks + elections(r, REMEMBERS);
+    else if (m->ctx == SAYS_DAMAGED && r->role == RAFT_LEADER)
+        (r->damage == NULL ? answer_as_whole : answer_as_damaged)(r, m);
+}
+
+/* ---- Every tick --------------------------------------------------------------------------- */
+
+void region_damage_tick(struct region_store *rs)
+{
+    bool all_know_whole = !list_empty(&rs->damaged);
+    list_for_each_safe(node, &rs->damaged) {
+        struct region_damage *d = container_of(node, struct region_damage, node);
+        struct region *r = d->region;
+        if (d->step != DAMAGE_WAITING && (rs->ticks >= d->until || r->hs.term != d->term))
+            give_up(r);
+        all_know_whole = all_know_whole && d->knows_whole;
+        (r->role == RAFT_LEADER ? lead : follow)(r);
+    }
+    if (all_know_whole)
+        storage_release_old_files(rs->store);
+    /* A hole may reach beyond all replicas. One that is leaving could come back after a crash. */
+    if (storage_has_holes(rs->store) && list_empty(&rs->damaged) && list_empty(&rs->retired) &&
+        list_empty(&rs->removals) && !region_install_is_busy(rs, /* any */ 0))
+        storage_forget_holes(rs->store);
+}

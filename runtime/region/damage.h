@@ -1,0 +1,56 @@
+/* A damaged replica: its store has lost some of its rows (storage/damage.h). It votes, keeps its log and applies it
+ * like any other, but it serves nothing, gives no snapshot, and its store releases no entry that a member lacks.
+ *
+ *   follower   WAITING --its leader is whole--> PAUSED --the leader has applied more--> FETCHING --> a new replica
+ *                 ^                             applies no more entries                 rejects appends, so that
+ *                 '------------ too long, or another leader -------------------------   Raft sends a snapshot
+ *
+ *   leader     passes on its log, and hands over. If no other voter can take over, it serves as the last resort: keys
+ *              in holes get DATA_LOSS, and all others are served. That is done by the voter that has lost least
+ *
+ * The pause makes the snapshot later than all that the replica has applied, as every snapshot is. So the old rows stay
+ * until the whole snapshot is on the disk, and a crash during the installation needs no rule of its own.
+ *
+ * Both sides send REGION_MSG_MEMBER without an index, which earlier releases take for a question about membership. */
+#pragma once
+
+#include "region/region.h"
+#include "storage/damage.h"
+
+struct region;
+struct region_message;
+
+struct region_damage {
+    struct list node; /* rs->damaged */
+    struct region *region;
+    enum storage_loss loss;
+
+    enum { DAMAGE_WAITING, DAMAGE_PAUSED, DAMAGE_FETCHING } step;
+    raft_index paused_at; /* no later entry is applied */
+    raft_term term;       /* of the leader that gives the snapshot */
+    uint64_t until;       /* rs->ticks at which it gives up */
+
+    /* On a leader, in rs->ticks: when it did not lead yet, and when each member last said that it is damaged. */
+    uint64_t followed_at, heard_at[RAFT_MAX_PEERS];
+    bool is_last_resort;
+    /* In rs->ticks. On a leader: until when it counts that a voter has lost less. On that voter: until when it takes
+     * over. */
+    uint64_t bettered_until, invited_until;
+    bool knows_whole; /* a leader has said that it is whole */
+};
+
+/* Finds out whether the replica has holes. Call it when it is opened, and when its range or its holes have changed. */
+void region_damage_check(struct region *r);
+/* Called when the replica leaves the service. */
+void region_damage_end(struct region *r);
+void region_damage_tick(struct region_store *rs); /* in every tick of Raft */
+void region_damage_receive(struct region *r, const struct raft_msg *m);
+
+/* True if the replica is damaged, and not the last resort. */
+bool region_stands_aside(const struct region *r);
+/* Returns the error for a request to such a replica. */
+err_t region_damage_refuse(struct region *r, struct region_hint *hint, struct err *e);
+/* Returns the last entry that the replica may apply now. */
+raft_index region_apply_limit(const struct region *r);
+/* True if the replica needs a snapshot although it has the log: it is being healed, or cannot apply a merge. */
+bool region_needs_rows(const struct region *r);
