@@ -182,6 +182,8 @@ struct nemesis *nemesis_new(const struct nemesis_targets *targets, uint64_t seed
             n->swarm |= UINT64_C(1) << i;
     if (node_count(n) > 3 && prng_chance(&p, 1, 2))
         n->swarm |= UINT64_C(1) << DEPOSE;
+    if (node_count(n) - sim_cluster_config(n->c)->joiners >= 3 && prng_chance(&p, 1, 4))
+        n->swarm = (n->swarm | UINT64_C(1) << DAMAGE) & ~(UINT64_C(1) << MOVE);
     n->is_short = targets->is_short;
     for (size_t i = 0; n->is_short && i < sizeof brief_kinds / sizeof *brief_kinds; i++)
         n->swarm |= UINT64_C(1) << brief_kinds[i];

@@ -44,6 +44,7 @@ enum kind_number {
     BOUNCE,
     DRAIN,
     DEPOSE, /* in half of the swarms of clusters with more than three nodes */
+    DAMAGE, /* in a quarter of the swarms of clusters with three founders; these have no MOVE */
     JUMP,   /* from here on: on-demand kinds, which no seed draws (NEMESIS_DEFAULT_MASK) */
     LIE,
     BACKUP,
@@ -75,6 +76,7 @@ struct nemesis {
     struct attack active[NEMESIS_KINDS];
     uint64_t active_set; /* bit set of the kinds whose attack in `active` still lasts */
     uint64_t counts[NEMESIS_KINDS];
+    unsigned damaged; /* the last node that DAMAGE has hit */
 };
 
 /* Returns a random number from [min, max]. Call it at most once in an argument list: compilers differ in the order in

@@ -181,6 +181,24 @@ static void end_space(struct nemesis *n, struct attack *a)
     sim_disk_set_capacity(sim_cluster_disk(n->c, a->node), /* the default */ 0);
 }
 
+/* Gives the engine a bad block. A region needs a whole voter, so the last victim must have healed. */
+static bool begin_damage(struct nemesis *n, struct attack *a)
+{
+    if (n->counts[DAMAGE] > 0 && !replicas_are_whole(n->c, n->damaged))
+        a->node = n->damaged;
+    if (!sim_cluster_is_up(n->c, a->node))
+        return false;
+    n->damaged = a->node;
+    (void)!sim_cluster_remove_file(n->c, a->node, "/store/SALVAGED", NULL); /* it is no bad disk */
+    replicas_damage(n->c, a->node, &a->prng);
+    return true;
+}
+
+static void end_damage(struct nemesis *n, struct attack *a)
+{
+    (void)replicas_are_whole(n->c, a->node);
+}
+
 /* ---- Slowness ----------------------------------------------------------------------------------------------- */
 
 /* Makes the next job in a LOG, APPLY or READ lane take up to 5 s longer. */
@@ -584,6 +602,8 @@ const struct kind nemesis_kinds[NEMESIS_KINDS] = {
     [DEPOSE] = { "depose", begin_depose, end_cuts, -1,
                  "a leader and a learner are cut off, and clients read from the learner what a new leader has "
                  "written; needs four nodes" },
+    [DAMAGE] = { "damage", begin_damage, end_damage, -1,
+                 "a node's engine has a bad block, which a read or a compaction meets" },
     [JUMP] = { "jump", begin_jump, end_wall, -1,
                "a wall clock is set ahead by up to an hour; on demand only" },
     [LIE] = { "lie", begin_lie, end_lie, SIM_FAULT_LIE,

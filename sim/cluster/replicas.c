@@ -7,9 +7,38 @@
 #include "base/codec.h"
 #include "pd/pd.h"
 #include "region/region.h"
+#include "storage/damage.h"
+#include "storage/engine_mem.h"
 #include "storage/rows.h"
 
 enum { REGIONS_MAX = 64, KEYS = 16 };
+
+/* ---- Damage -------------------------------------------------------------------------------------------------- */
+
+void replicas_damage(struct sim_cluster *c, unsigned node, struct prng *prng)
+{
+    struct storage *store = node_storage(sim_cluster_node(c, node));
+    enum engine_family family = prng_chance(prng, 1, 2)
+                                    ? ENGINE_CAS
+                                    : (enum engine_family)prng_below(prng, ENGINE_FAMILIES);
+    uint8_t start[5], end[5];
+    uint32_t ns = (uint32_t)prng_below(prng, storage_namespace_next(store));
+    store_u32_be(start, ns);
+    store_u32_be(end, ns + (uint32_t)prng_range(prng, 1, 3));
+    start[4] = (uint8_t)prng_below(prng, 128);
+    end[4] = (uint8_t)prng_below(prng, 128);
+    bool has_namespaces = family <= ENGINE_CAS || family == ENGINE_HISTORY;
+    (void)!engine_mem_damage(storage_engine(store), family, bytes_from(start, has_namespaces * 5u),
+                             has_namespaces ? bytes_from(end, 5) : (struct bytes){ 0 }, NULL);
+}
+
+bool replicas_are_whole(struct sim_cluster *c, unsigned node)
+{
+    if (!sim_cluster_is_up(c, node))
+        return false;
+    struct storage *store = node_storage(sim_cluster_node(c, node));
+    return !engine_mem_compact(storage_engine(store)) && !storage_has_holes(store);
+}
 
 /* ---- Checks -------------------------------------------------------------------------------------------------- */
 
@@ -130,8 +159,9 @@ bool replicas_agree(struct sim_cluster *c, char *why, size_t len)
     struct comparison cmp = { .c = c, .why = why, .len = len, .agree = true };
     for (; cmp.node_index < sim_cluster_config(c)->nodes && cmp.agree; cmp.node_index++) {
         cmp.node = sim_cluster_node(c, cmp.node_index);
-        if (cmp.node == NULL) {
-            snprintf(why, len, "n%u is not up", cmp.node_index + 1);
+        if (!replicas_are_whole(c, cmp.node_index)) {
+            snprintf(why, len, "n%u is %s", cmp.node_index + 1,
+                     cmp.node == NULL ? "not up" : "damaged");
             return false;
         }
         region_each(node_regions(cmp.node), compare_region, &cmp);

@@ -12,6 +12,11 @@
  * up. Call this function only while no client writes. */
 bool replicas_agree(struct sim_cluster *c, char *why, size_t len);
 
+/* Gives the engine of a node that is up a random bad block. */
+void replicas_damage(struct sim_cluster *c, unsigned node, struct prng *prng);
+/* Returns true if the node is up, and has no bad block and no hole. Otherwise a compaction meets its bad block. */
+bool replicas_are_whole(struct sim_cluster *c, unsigned node);
+
 /* Sets `ret` to the node that leads region 1 in the newest term. Returns false if no node that is up leads it. */
 bool replicas_find_system_leader(struct sim_cluster *c, unsigned *ret);
 

@@ -246,6 +246,15 @@ static void check_batches(struct run *r)
             workload_probe_failures(r->load));
 }
 
+/* A node with a bad block restarts once more. compare_replicas() reports one that does not heal. */
+static void wait_until_whole(struct run *r)
+{
+    uint64_t end = sim_cluster_now(r->cluster) + compare_timeout_ns;
+    for (unsigned i = 0; i < r->plan->nodes; i++)
+        while (!replicas_are_whole(r->cluster, i) && sim_cluster_now(r->cluster) < end)
+            sim_cluster_run(r->cluster, step_ns);
+}
+
 /* After all faults have ended, all nodes must start and serve, and their replicas must become equal. */
 static void check_after_faults(struct run *r)
 {
@@ -255,6 +264,7 @@ static void check_after_faults(struct run *r)
              sim_cluster_start_error(r->cluster, i));
         return;
     }
+    wait_until_whole(r);
     if (!wait_until_undrained(r))
         fail(r, "after all faults ended, a store cannot be undrained");
     sim_cluster_run(r->cluster, r->plan->is_short ? settle_ns / 4 : settle_ns);

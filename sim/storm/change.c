@@ -220,7 +220,8 @@ static unsigned voters_after(const struct region_info *info, const struct peer_c
 static void change_peers(const struct storm_leader *l, const struct peer_changes *c)
 {
     const struct storm_draw *d = &l->machine->storm->draw;
-    if ((d->loses_a_store || d->damaged_store != 0) && voters_after(&l->info, c) < STORM_VOTERS_MIN)
+    if ((d->loses_a_store || d->damaged_store != 0 || d->bad_block_every_ns != 0) &&
+        voters_after(&l->info, c) < STORM_VOTERS_MIN)
         return;
     if (c->count > 0 && region_change_peers(l->machine->regions, l->info.id, epoch_of(&l->info),
                                             c->all, c->count, NULL) == ERR_OK)

@@ -188,6 +188,9 @@ static void find_leaderless(void *user, const struct region_info *info)
 /* Returns true if the regions cover all keys, have all their replicas in place, and accept changes. */
 static bool is_settled(struct storm *s, struct reason *why)
 {
+    for (struct storm_machine *m = s->machines; m < s->machines + s->draw.stores; m++)
+        if (!storm_is_whole(m))
+            return not_yet(why, "store %u is damaged", (unsigned)m->id);
     if (!cover_all_keys(s, why))
         return false;
     for (unsigned i = 0; i < s->leader_count; i++) {

@@ -2,6 +2,7 @@
  * own, because compilers evaluate the parts of an initializer in different orders. */
 #include "storm_int.h"
 
+#include "region/meta.h"
 #include "sim_storm/limits.h"
 #include "sim_txn/load.h"
 #include "storage/engine_mem.h"
@@ -45,9 +46,11 @@ void storm_draw_storage(struct storm *s, struct storage_config *ret)
     struct prng p = prng_fork(&s->prng, /* stream */ 0);
     ret->engine_config.block_cache_bytes = limits_random(&p, 256, 256 << 10);
     ret->step_value_bytes = (uint32_t)limits_random(&p, 1, 4096);
+    ret->has_other_replicas = region_meta_has_other_replicas;
     ret->spare_segments = prng_chance(&p, 3, 4) ? 1 : 2;
     if (s->draw.region.limits.ready_max != 0) /* the run has small limits */
         limits_draw_storage(&p, &ret->limits);
+    ret->limits.salvages_max = UINT32_MAX;
 }
 
 /* Draws the options of the region layer. */
@@ -356,6 +359,13 @@ static void draw_distance(struct storm *s)
                 (unsigned long long)d->wire.bytes_per_s);
 }
 
+/* One run in five damages engines, unless it loses a store. It has no other fault that costs a replica its rows. */
+static void draw_bad_blocks(struct storm *s)
+{
+    if (s->seed % 5 == 3 && !s->draw.loses_a_store)
+        s->draw.bad_block_every_ns = storm_random_scaled(s, 30 * MS, SECOND);
+}
+
 void storm_draw(struct storm *s)
 {
     struct storm_draw *d = &s->draw;
@@ -394,6 +404,7 @@ void storm_draw(struct storm *s)
     draw_scenes(s);
     (s->is_short ? draw_short : draw_long)(s);
     draw_distance(s);
+    draw_bad_blocks(s);
     storm_trace(s, "draw",
                 "%u stores, %u clients, %u keys; tick %u ms, election %u, heartbeat %u; "
                 "message delay up to %.1f ms, lost %u ppm%s; %s limits",

@@ -14,6 +14,7 @@
 #include "region/confirm.h"
 #include "region/meta.h"
 #include "sim_world/disk.h"
+#include "storage/damage.h"
 
 /* ---- Callbacks of the store ----------------------------------------------------------------- */
 
@@ -31,7 +32,8 @@ static void store_failed(void *user, err_t rc, const char *why)
     struct storm_machine *m = user;
     /* If the disk has a fault, or has had one lately, the failure is expected: storm_machines_update() restarts the
      * store. */
-    m->stopped = m->io_errors_until != 0 || engine_lacked_room(m, why);
+    m->stopped =
+        m->io_errors_until != 0 || engine_lacked_room(m, why) || storage_has_met_damage(m->storage);
     m->may_have_panic_file = m->may_have_panic_file || m->io_errors_until != 0;
     if (!m->dead && !m->stopped && !sim_world_crashed(m->world))
         storm_fail(m->storm, "store %llu has failed: %s: %s", (unsigned long long)m->id,
@@ -166,7 +168,8 @@ static bool open_store(struct storm_machine *m)
     /* A start may fail for a shortage, but must say so: after other errors a node is not started again. */
     bool reports_shortage =
         rc == ERR_DISK_FULL || rc == ERR_RESOURCE_EXHAUSTED || engine_lacked_room(m, e.msg);
-    if (rc != ERR_OK && !has_errors && !(has_shortage && reports_shortage) &&
+    bool is_damaged = m->storage != NULL && storage_has_met_damage(m->storage);
+    if (rc != ERR_OK && !has_errors && !is_damaged && !(has_shortage && reports_shortage) &&
         !sim_disk_stopped(m->disk))
         storm_fail(s, "store %llu does not start: %s: %s", (unsigned long long)m->id, err_name(rc),
                    e.msg);
@@ -427,6 +430,7 @@ void storm_machines_update(struct storm *s)
             s->result->counts.crashes++;
             storm_machine_crash(m, how);
         }
+        storm_bad_blocks_update(m);
         if (m->world != NULL && m->stopped) {
             storm_trace(s, "fault", "s%u has stopped: its disk is full, or fails", i + 1);
             storm_machine_crash(m, SIM_CRASH_KILL);

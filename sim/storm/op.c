@@ -35,6 +35,13 @@ void storm_op_end(struct storm_op *op)
     free(op);
 }
 
+static void check_no_loss(const struct storm_op *op, err_t rc)
+{
+    if (!op->machine->dead && (rc == ERR_DATA_LOSS || rc == ERR_CORRUPTION))
+        storm_fail(op->client->storm, "store %u answers %s, although a replica is whole",
+                   (unsigned)op->machine->id, err_name(rc));
+}
+
 /* Records the versions that a client learns from the results of its writes. Fails the run if a write has failed, unless
  * it is a delete that has found no value, or a compare-and-swap with a conflict. */
 static void record_versions(struct storm_op *op)
@@ -61,6 +68,7 @@ static void write_done(struct region_write *w)
 {
     struct storm_op *op = container_of(w, struct storm_op, write);
     struct storm_counts *counts = &op->client->storm->result->counts;
+    check_no_loss(op, w->rc);
     if (!op->machine->dead && w->rc == ERR_OK) {
         counts->acknowledged++;
         record_versions(op);
@@ -88,6 +96,7 @@ static void read_done(struct region_read *q)
 {
     struct storm_op *op = container_of(q, struct storm_op, read);
     struct storm *s = op->client->storm;
+    check_no_loss(op, q->rc);
     if (!op->machine->dead && (q->rc == ERR_OK || q->rc == ERR_NOT_FOUND)) {
         uint64_t number = q->rc == ERR_OK
                               ? storm_value_number(s, BYTES(op->start_text), buf_bytes(&op->value))
@@ -118,6 +127,7 @@ static void scan_done(struct region_scan *scan)
 {
     struct storm_op *op = container_of(scan, struct storm_op, scan);
     struct storm *s = op->client->storm;
+    check_no_loss(op, scan->rc);
     if (!op->machine->dead && scan->rc == ERR_OK) {
         s->result->counts.acknowledged++;
         for (unsigned k = 0; k < s->draw.keys; k++) {

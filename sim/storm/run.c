@@ -84,6 +84,7 @@ static void run_storm(struct storm *s)
         if (s->is_short)
             storm_aim_step(s);
         storm_fault_step(s, step_ns);
+        storm_bad_blocks_step(s, step_ns);
         storm_service_step(s, step_ns);
         if (prng_below(&s->prng, s->draw.change_every_ns) < step_ns)
             storm_change_step(s);
@@ -164,6 +165,10 @@ static void end_long(struct storm *s)
     for (unsigned i = 0; i < 2 && s->draw.damaged_store != 0;
          i++) /* twice: the scene often gives up */
         undo_last_snapshot(s);
+    if (s->draw.bad_block_every_ns != 0) {
+        storm_scene_damage_two(s);
+        check_everything(s, "after damage to two stores");
+    }
     storm_scene_restart_one(s);
     storm_check_settles(s, "after a restart of one store");
     storm_scene_copy_wrong_row(s);

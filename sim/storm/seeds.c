@@ -68,29 +68,31 @@ static void check_deterministic(const struct job *job, struct storm_result *ret)
 
 static void print_counts(const struct storm_counts *c, FILE *out)
 {
-    fprintf(
-        out,
-        "  acknowledged %" PRIu64 " refused %" PRIu64 " undetermined %" PRIu64 " repeated %" PRIu64
-        " exactly-once %" PRIu64 " system %" PRIu64 "\n"
-        "  transactions %" PRIu64 " polls and events %" PRIu64 " expiries %" PRIu64
-        " ends of leases %" PRIu64 " calls %" PRIu64 " timers %" PRIu64 "\n"
-        "  commits that meet a fault or a region change %" PRIu64 "\n"
-        "  keys read in snapshots and changes in histories %" PRIu64
-        " histories without room %" PRIu64 "\n"
-        "  splits %" PRIu64 " merges %" PRIu64 " snapshots %" PRIu64 " removals %" PRIu64
-        " (each counted by every store)\n"
-        "  crashes %" PRIu64 " stalls %" PRIu64 " cuts %" PRIu64 " shortages %" PRIu64
-        " disk errors %" PRIu64 "\n"
-        "  damaged snapshot files %" PRIu64 " starts with delayed snapshot files %" PRIu64 "\n"
-        "  comparisons %" PRIu64 " copies beside a wrong row %" PRIu64 "\n"
-        "  pauses %" PRIu64 " transfers of all leaders %" PRIu64 " changes of limits %" PRIu64 "\n"
-        "  lost stores %" PRIu64 " unfit stores %" PRIu64 " skips of time %" PRIu64 "\n",
-        c->acknowledged, c->refused, c->undetermined, c->repeated, c->exactly_once,
-        c->system_writes, c->transactions, c->watched, c->expiries, c->ended_leases, c->calls,
-        c->timers, c->disturbed_commits, c->snapshot_reads, c->cut_histories, c->splits, c->merges,
-        c->snapshots, c->removals, c->crashes, c->stalls, c->cuts, c->shortages, c->disk_errors,
-        c->damaged_snapshots, c->delayed_snapshots, c->comparisons, c->wrong_rows, c->pauses,
-        c->transfers_of_all, c->changes_of_limits, c->losses, c->unfit_stores, c->time_skips);
+    fprintf(out,
+            "  acknowledged %" PRIu64 " refused %" PRIu64 " undetermined %" PRIu64
+            " repeated %" PRIu64 " exactly-once %" PRIu64 " system %" PRIu64 "\n"
+            "  transactions %" PRIu64 " polls and events %" PRIu64 " expiries %" PRIu64
+            " ends of leases %" PRIu64 " calls %" PRIu64 " timers %" PRIu64 "\n"
+            "  commits that meet a fault or a region change %" PRIu64 "\n"
+            "  keys read in snapshots and changes in histories %" PRIu64
+            " histories without room %" PRIu64 "\n"
+            "  splits %" PRIu64 " merges %" PRIu64 " snapshots %" PRIu64 " removals %" PRIu64
+            " (each counted by every store)\n"
+            "  crashes %" PRIu64 " stalls %" PRIu64 " cuts %" PRIu64 " shortages %" PRIu64
+            " disk errors %" PRIu64 "\n"
+            "  damaged snapshot files %" PRIu64 " starts with delayed snapshot files %" PRIu64 "\n"
+            "  bad blocks %" PRIu64 " lost engines %" PRIu64 "\n"
+            "  comparisons %" PRIu64 " copies beside a wrong row %" PRIu64 "\n"
+            "  pauses %" PRIu64 " transfers of all leaders %" PRIu64 " changes of limits %" PRIu64
+            "\n"
+            "  lost stores %" PRIu64 " unfit stores %" PRIu64 " skips of time %" PRIu64 "\n",
+            c->acknowledged, c->refused, c->undetermined, c->repeated, c->exactly_once,
+            c->system_writes, c->transactions, c->watched, c->expiries, c->ended_leases, c->calls,
+            c->timers, c->disturbed_commits, c->snapshot_reads, c->cut_histories, c->splits,
+            c->merges, c->snapshots, c->removals, c->crashes, c->stalls, c->cuts, c->shortages,
+            c->disk_errors, c->damaged_snapshots, c->delayed_snapshots, c->bad_blocks,
+            c->lost_engines, c->comparisons, c->wrong_rows, c->pauses, c->transfers_of_all,
+            c->changes_of_limits, c->losses, c->unfit_stores, c->time_skips);
 }
 
 /* If the run has not passed, prints why. `only_seed`: the plan has no other seed; then always prints a summary. */

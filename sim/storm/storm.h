@@ -19,6 +19,7 @@
  *   fault.c     crashes, stalls and cuts, often right after a change
  *   aim.c       in short storms: faults and changes between two steps of a commit, a repeat or a split
  *   damage.c    files of received snapshots that a start finds damaged, or cannot open
+ *   bad_blocks.c  engines with bad blocks, or that do not open
  *   service.c   calls that concern a whole store: pauses, transfers of all leaderships, other limits
  *   lose.c      a store that is lost; others replace it
  *   unfit.c     stores whose clock is wrong or whose engine hangs for long; others serve the regions
@@ -57,7 +58,8 @@ struct storm_counts { /* only uint64_t fields, because seeds.c adds them up as a
     uint64_t losses;        /* stores that were lost and replaced (lose.c) */
     uint64_t unfit_stores;  /* stores that were unfit to lead for long (unfit.c) */
     uint64_t wrong_rows;    /* copies while a replica had a wrong row (scene_confirm.c) */
-    uint64_t time_skips;    /* how many times all clocks were set ahead (clock.c) */
+    uint64_t bad_blocks, lost_engines; /* bad_blocks.c */
+    uint64_t time_skips;               /* how many times all clocks were set ahead (clock.c) */
     /* damage.c: snapshot files that were damaged; starts after which such files could not be opened for a while */
     uint64_t damaged_snapshots, delayed_snapshots;
 };

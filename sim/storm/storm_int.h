@@ -87,6 +87,7 @@ struct storm_draw {
     /* id of the only store whose snapshot files are damaged; 0: the run has no faults of damage.c */
     uint64_t damaged_store;
     uint32_t damage_ppm; /* probability that a start of that store finds a snapshot file damaged */
+    uint64_t bad_block_every_ns; /* mean time between two steps of bad_blocks.c; 0: none */
     struct region_config region;
     uint32_t sessions_max; /* as in storage_config */
     uint64_t length_ns;    /* of the phase with faults */
@@ -189,6 +190,7 @@ struct storm_machine {
      * that a merge needs. `missing_excused`: how many merges of the running store were excused for that. */
     bool may_lack_regions;
     uint64_t missing_excused;
+    bool is_damaged;         /* its engine is, and storm_is_whole() has not seen it healed yet */
     bool has_met_wrong_rows; /* its store was running during storm_scene_copy_wrong_row() */
     /* what damage.c knows of its snapshot files */
     struct {
@@ -701,6 +703,17 @@ void storm_aim_step(struct storm *s);
 /* Called before a store opens. Sometimes damages its snapshot files, or makes attempts to open them fail. Sets
  * `m->files`. */
 void storm_damage_snapshots(struct storm_machine *m);
+
+/* ---- bad_blocks.c ---- */
+
+/* Now and then damages a store. `step_ns`: time since the last call. */
+void storm_bad_blocks_step(struct storm *s, uint64_t step_ns);
+/* Stops a store that has met damage. In the calm phase it meets all that it has. */
+void storm_bad_blocks_update(struct storm_machine *m);
+/* Returns true if the store has no bad block and no hole. */
+bool storm_is_whole(struct storm_machine *m);
+/* Damages two members of a settled region, and cuts off a third one for a while. */
+void storm_scene_damage_two(struct storm *s);
 
 /* ---- service.c ---- */
 

@@ -1,0 +1,140 @@
+/* Damage to the files of engines: bad blocks in any family, and engines that lose their newest batches or do not open.
+ *
+ * A region needs one whole replica whose log the others can continue. So during the storm one store at a time is
+ * damaged, and regions keep STORM_VOTERS_MIN voters (change.c). A scene damages two stores, while the third one lags.
+ * No client may get DATA_LOSS (op.c), and no store is at rest before it is whole again (check.c). */
+#include "scene_parts.h"
+
+#include "base/codec.h"
+#include "storage/damage.h"
+#include "storage/engine_mem.h"
+
+/* Returns the bound of a bad block: any key of a client, of a transaction or of a region's records may lie beyond
+ * it. */
+static struct bytes draw_bound(struct storm *s, enum engine_family family, uint8_t room[16])
+{
+    uint8_t *at = room;
+    if (family == ENGINE_SESSIONS || family == ENGINE_RAFT_STATE) {
+        store_u64_be(room, storm_random(s, 1, s->last_region + 1));
+        return bytes_from(room, 8);
+    }
+    if (family == ENGINE_META)
+        put_u8(&at, 't'); /* tombstones */
+    store_u32_be(at, s->txns != NULL && storm_chance(s, 80 * PERCENT) ? STORM_TXN_NS : 1);
+    at += 4;
+    if (load_u32_be(at - 4) == 1)
+        storm_key_text((unsigned)storm_random(s, 0, s->draw.keys), (char *)at);
+    else
+        snprintf((char *)at, 8, "%c", (char)storm_random(s, 'a', 'z'));
+    return bytes_from(room, (size_t)(at - room) + strlen((const char *)at));
+}
+
+static enum engine_family draw_family(struct storm *s)
+{
+    if (storm_chance(s, 50 * PERCENT))
+        return storm_chance(s, 50 * PERCENT) ? ENGINE_DEFAULT : ENGINE_CAS;
+    return (enum engine_family)storm_random(s, 0, ENGINE_FAMILIES - 1);
+}
+
+static void add_bad_block(struct storm_machine *m)
+{
+    struct storm *s = m->storm;
+    uint8_t room[2][16];
+    enum engine_family family = draw_family(s);
+    struct bytes start = draw_bound(s, family, room[0]), end = draw_bound(s, family, room[1]);
+    if (bytes_compare(start, end) >= 0)
+        *(storm_chance(s, 50 * PERCENT) ? &start : &end) = (struct bytes){ 0 };
+    storm_trace(s, "fault", "s%u has a bad block in %s", (unsigned)m->id,
+                engine_family_name(family));
+    s->result->counts.bad_blocks++;
+    m->is_damaged = true;
+    (void)!engine_mem_damage(storage_engine(m->storage), family, start, end, NULL);
+}
+
+/* Crashes the machine, and ruins its engine's file. */
+static void ruin_engine(struct storm_machine *m)
+{
+    static const char path[] = "/store/db/CURRENT";
+    struct storm *s = m->storm;
+    uint64_t size = 0;
+    bool is_dir;
+    if (m->shortage_until != 0 || m->io_errors_until != 0 ||
+        env_stat(m->env, "/store/REGIONS", &is_dir, &size, NULL) != ERR_OK)
+        return;
+    storm_fault_crash(m, /* down_ns */ 0);
+    storm_trace(s, "fault", "s%u has lost its engine", (unsigned)m->id);
+    s->result->counts.lost_engines++;
+    m->is_damaged = true;
+    (void)!sim_disk_truncate_file(m->disk, path, storm_random(s, 0, 7));
+}
+
+bool storm_is_whole(struct storm_machine *m)
+{
+    uint64_t size;
+    bool is_dir;
+    if (m->regions == NULL || sim_world_crashed(m->world))
+        return !m->is_damaged;
+    if (storage_has_holes(m->storage) || storage_has_met_damage(m->storage))
+        return false;
+    if (m->is_damaged && env_stat(m->env, "/store/db/BAD", &is_dir, &size, NULL) == ERR_NOT_FOUND &&
+        !engine_mem_compact(storage_engine(m->storage)))
+        m->is_damaged = false;
+    return !m->is_damaged;
+}
+
+void storm_bad_blocks_step(struct storm *s, uint64_t step_ns)
+{
+    if (s->draw.bad_block_every_ns == 0 ||
+        prng_below(&s->prng, s->draw.bad_block_every_ns) >= step_ns)
+        return;
+    struct storm_machine *m = storm_machine_random(s), *damaged = NULL;
+    for (unsigned i = 0; i < s->draw.stores; i++)
+        if (!storm_is_whole(&s->machines[i]))
+            damaged = &s->machines[i];
+    if (m == NULL || (damaged != NULL && m != damaged))
+        return;
+    if (damaged != NULL && storm_chance(s, 70 * PERCENT))
+        (void)engine_mem_compact(storage_engine(m->storage));
+    else if (storm_chance(s, 15 * PERCENT))
+        ruin_engine(m);
+    else
+        add_bad_block(m);
+}
+
+void storm_bad_blocks_update(struct storm_machine *m)
+{
+    struct storm *s = m->storm;
+    if (!storm_machine_is_up(m))
+        return;
+    if (s->calm && m->is_damaged)
+        (void)engine_mem_compact(storage_engine(m->storage));
+    if (!storage_has_met_damage(m->storage) || m->stopped ||
+        (!s->calm && storm_chance(s, 90 * PERCENT))) /* a node first hands over its leaders */
+        return;
+    storm_trace(s, "fault", "s%u has met damage, and restarts", (unsigned)m->id);
+    m->up_at_ns = storm_now(s);
+    storm_machine_stop(m);
+}
+
+void storm_scene_damage_two(struct storm *s)
+{
+    storm_leaders_find(s);
+    const struct storm_leader *l = &s->leaders[storm_random(s, 0, s->leader_count - 1)];
+    struct storm_machine *second = scene_member_except(s, &l->info, l->machine, NULL),
+                         *whole = scene_member_except(s, &l->info, l->machine, second);
+    struct storm_machine *two[] = { l->machine, second };
+    if (whole == NULL)
+        return;
+    storm_trace(s, "scene", "s%u and s%u are damaged, and s%u lags", (unsigned)two[0]->id,
+                (unsigned)two[1]->id, (unsigned)whole->id);
+    for (unsigned i = 0; i < 2; i++) {
+        add_bad_block(two[i]);
+        (void)engine_mem_compact(storage_engine(two[i]->storage));
+    }
+    s->calm = false;
+    scene_cut_off(s, whole, /* from_it_too */ true);
+    scene_play_for(s, storm_random_scaled(s, 1, 30) * scene_election_ns(s));
+    scene_connect(s, whole);
+    scene_play_for(s, 20 * scene_election_ns(s));
+    storm_fault_end_all(s);
+}
