@@ -82,7 +82,8 @@ until_says 'Store 1 has a bad disk' "$f" cluster alerts
 cluster_stop || failed 'a store has not stopped cleanly'
 
 case_of 'a single node serves its other keys, and names the lost ones'
-node_new "$tmp/alone" "$options" && node_start || die 'the node did not start'
+node_new "$tmp/alone" "$options" || die 'init has failed'
+node_start || die 'the node did not start'
 fill
 run 0 "$f" backup create "$tmp/backup"
 node_stop
