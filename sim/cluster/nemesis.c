@@ -81,6 +81,8 @@ static void begin_attack(struct nemesis *n, struct bytes key)
     a.node = choose_node(n, &a);
     if (n->is_short)
         aim(n, &a, &kind);
+    if ((n->swarm >> DAMAGE & 1) && number % (n->is_short ? 24 : 4) == 1)
+        kind = DAMAGE;
     if (kind == AHEAD || kind == LAG || kind == BOUNCE)
         (void)replicas_find_system_leader(n->c,
                                           &a.node); /* without a leader, the chosen node stays */
@@ -182,7 +184,7 @@ struct nemesis *nemesis_new(const struct nemesis_targets *targets, uint64_t seed
             n->swarm |= UINT64_C(1) << i;
     if (node_count(n) > 3 && prng_chance(&p, 1, 2))
         n->swarm |= UINT64_C(1) << DEPOSE;
-    if (node_count(n) - sim_cluster_config(n->c)->joiners >= 3 && prng_chance(&p, 1, 4))
+    if (targets->damages)
         n->swarm = (n->swarm | UINT64_C(1) << DAMAGE) & ~(UINT64_C(1) << MOVE);
     n->is_short = targets->is_short;
     for (size_t i = 0; n->is_short && i < sizeof brief_kinds / sizeof *brief_kinds; i++)

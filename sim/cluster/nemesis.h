@@ -35,7 +35,8 @@ struct nemesis_targets {
     struct workload *load;
     struct side_loads *side;
     struct admin *admin;
-    bool pd; /* the swarm also has attacks on the PD leader */
+    bool damages; /* engines often get bad blocks. Regions must keep three voters */
+    bool pd;      /* the swarm also has attacks on the PD leader */
     bool
         is_short; /* attacks are brief, follow each other closely, and are aimed at steps of the side loads */
 };

@@ -44,7 +44,7 @@ enum kind_number {
     BOUNCE,
     DRAIN,
     DEPOSE, /* in half of the swarms of clusters with more than three nodes */
-    DAMAGE, /* in a quarter of the swarms of clusters with three founders; these have no MOVE */
+    DAMAGE, /* only with nemesis_targets.damages, and then instead of MOVE */
     JUMP,   /* from here on: on-demand kinds, which no seed draws (NEMESIS_DEFAULT_MASK) */
     LIE,
     BACKUP,

@@ -69,6 +69,11 @@ static bool failed(struct run *r)
 
 /* ---- Stages -------------------------------------------------------------------------------------------------- */
 
+static bool has_damage(const struct run_plan *plan)
+{
+    return plan->seed % 23 >= 18 && plan->nodes - plan->joiners >= 3;
+}
+
 /* Creates the side loads, and splits their namespaces into some regions. */
 static void add_side_loads(struct run *r, struct prng prng)
 {
@@ -76,6 +81,8 @@ static void add_side_loads(struct run *r, struct prng prng)
                           : r->plan->seed % 13 >= 8 ? SIDE_DENSE
                                                     : SIDE_SPARSE;
     r->side = side_loads_new(r->cluster, prng_u64(&prng), pace);
+    if (has_damage(r->plan)) /* a rule may leave a region one voter */
+        side_loads_leave_out(r->side, SIDE_RULES);
     for (uint64_t splits = prng_below(&prng, 5); splits > 0; splits--) {
         uint8_t room[16];
         (void)replicas_split_at(r->cluster, side_split_key(r->side, &prng, room));
@@ -152,6 +159,7 @@ static void set_up(struct run *r)
                                        .load = r->load,
                                        .side = r->side,
                                        .admin = r->admin,
+                                       .damages = has_damage(r->plan),
                                        .pd = attacks_pd,
                                        .is_short = r->plan->is_short };
     r->nemesis = nemesis_new(&targets, prng_u64(&prng), &r->plan->faults);

@@ -297,6 +297,11 @@ struct side_loads *side_loads_new(struct sim_cluster *c, uint64_t seed, enum sid
     return s;
 }
 
+void side_loads_leave_out(struct side_loads *s, enum side_kind kind)
+{
+    s->absent |= 1u << kind;
+}
+
 void side_hurry(struct side_load *load)
 {
     if ((load->running > 0 && !load->ops->overlaps) || load->ops->act == NULL ||

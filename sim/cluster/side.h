@@ -68,6 +68,8 @@ struct side_loads;
 struct tracker;
 /* Runs the cluster until it has the namespaces. SIDE_NS_HASH is for the workload. */
 struct side_loads *side_loads_new(struct sim_cluster *c, uint64_t seed, enum side_pace pace);
+/* Call it before the first step. */
+void side_loads_leave_out(struct side_loads *s, enum side_kind kind);
 /* Sends the requests that are due. Call it every few milliseconds of virtual time. Backups are compared with the writes
  * of `workload` too. */
 void side_loads_step(struct side_loads *s, struct workload *workload);
