@@ -89,10 +89,7 @@ run 0 "$f" backup create "$tmp/backup"
 node_stop
 flip "$tmp/alone/data" k01000
 node_start || die 'the damaged node did not start'
-"$f" kv get -n orders k01000 >/dev/null 2>&1 # the node restarts, and gets another port
-until_says 'a file is damaged' cat "$tmp/alone/log"
-node_stop
-node_start || die 'the salvaged node did not start'
+until_says 'has cost this store' bash -c "'$f' kv get -n orders k01000 2>&1"
 until_does "$f" kv get -n orders k00980
 run 0 "$f" kv get -n orders k01020
 run 3 "$f" kv get -n orders k01000
@@ -107,8 +104,31 @@ node_start --accept-loss || die 'the node did not start with --accept-loss'
 until_does "$f" restore "$tmp/backup" --namespace orders --as saved
 "$f" kv dump -n saved --from k00980 --to k01020 >"$tmp/lost"
 run 0 "$f" kv load -n orders "$tmp/lost"
-node_stop
+node_kill
 node_start || die 'the repaired node did not start'
 until_does has_all_rows
 until_does "$f" region check
+
+case_of 'writes in the log survive the loss of the deduplication records'
+node_stop
+node_start || die 'the node did not start'
+sed 's/"k0/"new0/' "$tmp/rows" >"$tmp/new"
+until_does "$f" kv load -n orders "$tmp/new"
+until_does "$f" kv dump -n orders
+all=$out
+node_kill
+grep -la 'name.*sessions' "$tmp"/alone/data/db/*.sst | xargs truncate -s 100
+node_start || die 'the node without its records did not start'
+until_does has_all_rows
+
+case_of 'a cut manifest costs no file'
+until_does "$f" store compact
+node_stop
+files=$(cd "$tmp/alone/data/db" && ls -i -- *.sst)
+truncate -s 2000 "$tmp"/alone/data/db/MANIFEST-*
+node_start 2>/dev/null
+node_stop
+while read -r inode name; do
+    [ -n "$(find "$tmp/alone/data/db" -inum "$inode" -name "$name")" ] || failed "$name was deleted"
+done <<<"$files"
 finish

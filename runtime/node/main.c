@@ -44,6 +44,7 @@ struct process {
     struct logger *log;
     const struct config *config;   /* points to `own` */
     struct config own;             /* a copy: use_own_certificates() adds the certificates */
+    struct config *again;          /* for the next start within this process */
     const char *commit;            /* as in node_options */
     const struct tls_token *token; /* with which the node joins a cluster; NULL: none */
     bool initialises;              /* the process creates the store, and does not run it */
@@ -556,6 +557,14 @@ static void wait_for_stamps(const struct process *p)
         continue;
 }
 
+/* Replaces the port 0 of an address by the one that it got, so that clients find a node that starts again. */
+static void keep_port(char *address, size_t size, const char *bound)
+{
+    char *port = strrchr(address, ':');
+    if (port != NULL && strcmp(port, ":0") == 0 && (bound = strrchr(bound, ':')) != NULL)
+        snprintf(port, size - (size_t)(port - address), "%s", bound);
+}
+
 /* Opens the node, serves until it stops, and closes it. Returns the exit code, or START_AGAIN. */
 static int run(struct process *p, FILE *ready)
 {
@@ -595,6 +604,11 @@ static int run(struct process *p, FILE *ready)
     env_timer_stop(p->env, &p->idle_timer);
     bool starts_again = node_starts_again(p->node),
          is_damaged = storage_has_met_damage(node_storage(p->node));
+    keep_port(p->again->address, sizeof p->again->address, node_address(p->node));
+    keep_port(p->again->http.address, sizeof p->again->http.address,
+              node_http_listen_address(p->node));
+    keep_port(p->again->redis.address, sizeof p->again->redis.address,
+              node_redis_listen_address(p->node));
     if (node_close(p->node) != ERR_OK)
         p->code = NODE_EXIT_WRITE_ERROR;
     p->node = NULL;
@@ -659,10 +673,11 @@ static int run_in_world(struct process *p, int (*body)(struct process *p, FILE *
 }
 
 /* Calls `body` as a process with this config. Returns the exit code. */
-static int with_world(const struct config *config, const char *commit,
+static int with_world(const struct config *config, struct config *again, const char *commit,
                       int (*body)(struct process *p, FILE *out), FILE *out)
 {
     struct process p = { .own = *config,
+                         .again = again,
                          .commit = commit,
                          .initialises = body != run,
                          .descriptors = raise_descriptor_limit(),
@@ -836,7 +851,8 @@ static int init_if_safe(struct process *p, FILE *out)
 
 int node_init_main(const struct config *config, FILE *out)
 {
-    return with_world(config, /* commit */ NULL, config->init.if_safe ? init_if_safe : init, out);
+    return with_world(config, /* again */ NULL, /* commit */ NULL,
+                      config->init.if_safe ? init_if_safe : init, out);
 }
 
 /* Returns true if the data directory of a gateway is missing or was not initialised. `flotilla start` may create it,
@@ -855,14 +871,14 @@ int node_main(const struct config *config, const char *commit, FILE *ready)
                    ? node_init_main(config, stderr)
                    : NODE_EXIT_CLEAN;
     if (code == NODE_EXIT_STORE && gateway_directory_is_missing(config))
-        code = NODE_EXIT_FAILED; /* the cluster was not found: a restart may find it */
-    if (code == NODE_EXIT_CLEAN)
-        code = with_world(config, commit, run, ready);
+        code = NODE_EXIT_FAILED;   /* the cluster was not found: a restart may find it */
     struct config again = *config; /* nobody has accepted what goes wrong later */
     again.accept_panic = again.accept_loss = false;
+    if (code == NODE_EXIT_CLEAN)
+        code = with_world(config, &again, commit, run, ready);
     while (code == START_AGAIN) {
         node_main_signals();
-        code = with_world(&again, commit, run, ready);
+        code = with_world(&again, &again, commit, run, ready);
     }
     return code;
 }

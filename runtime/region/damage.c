@@ -260,8 +260,23 @@ void region_damage_receive(struct region *r, const struct raft_msg *m)
 
 /* ---- Every tick --------------------------------------------------------------------------- */
 
+/* A hole may reach beyond all replicas. One that is leaving could come back after a crash. */
+static bool forget_stray_holes(struct region_store *rs)
+{
+    if (!storage_has_holes(rs->store) || !list_empty(&rs->damaged) || !list_empty(&rs->retired) ||
+        !list_empty(&rs->removals) || region_install_is_busy(rs, /* any */ 0))
+        return false;
+    list_for_each(node,
+                  &rs->regions) /* one may have been split off while its parent was outvoted */
+        region_damage_check(container_of(node, struct region, node));
+    if (list_empty(&rs->damaged))
+        storage_forget_holes(rs->store);
+    return list_empty(&rs->damaged);
+}
+
 void region_damage_tick(struct region_store *rs)
 {
+    uint64_t damaged = rs->stats.damaged;
     bool all_know_whole = !list_empty(&rs->damaged);
     list_for_each_safe(node, &rs->damaged) {
         struct region_damage *d = container_of(node, struct region_damage, node);
@@ -273,8 +288,9 @@ void region_damage_tick(struct region_store *rs)
     }
     if (all_know_whole)
         storage_release_old_files(rs->store);
-    /* A hole may reach beyond all replicas. One that is leaving could come back after a crash. */
-    if (storage_has_holes(rs->store) && list_empty(&rs->damaged) && list_empty(&rs->retired) &&
-        list_empty(&rs->removals) && !region_install_is_busy(rs, /* any */ 0))
-        storage_forget_holes(rs->store);
+    bool has_changed = forget_stray_holes(rs) || rs->stats.damaged < damaged;
+    struct err e = { 0 };
+    /* a start that still found the holes would skip the writes that follow */
+    if (has_changed && rs->config.accept_loss && storage_save_holes(rs->store, &e) != ERR_OK)
+        region_fail(rs, e.code, &e);
 }

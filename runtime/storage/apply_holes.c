@@ -12,7 +12,8 @@
 #include "base/must.h"
 #include "guard.h"
 
-enum { HOLES_BYTES_MAX = 64 << 10 }; /* beyond it, the whole region becomes one hole */
+/* Every read looks at all holes. So beyond these sizes the whole region becomes one hole. */
+enum { HOLES_BYTES_MAX = 64 << 10, HOLES_BYTES_ALONE = 1 << 20 };
 
 /* What is done with each part that a command needs. */
 struct visit {
@@ -108,12 +109,17 @@ struct range_part apply_part_of_region(enum engine_family family, uint64_t regio
     return (struct range_part){ family, bytes_from(room, 8), bytes_from(room + 8, 8) };
 }
 
+static bool needs_records(const struct command *command)
+{
+    return command->client_id != 0 || command->kind == COMMAND_APP;
+}
+
 err_t apply_check_holes(struct guard *guard, uint64_t region, const struct command *command,
                         struct err *e)
 {
     struct visit check = { .guard = guard, .e = e };
     visit_rows(&check, command);
-    if (command->client_id != 0 || command->kind == COMMAND_APP)
+    if (needs_records(command))
         visit_region(&check, ENGINE_SESSIONS, region);
     return check.rc;
 }
@@ -130,35 +136,37 @@ void apply_each_key_part(struct guard *guard, const struct storage_range *range,
 }
 
 /* A raw write reads no row, so it can be applied in a hole. */
-static bool reads_in_hole(struct guard *guard, uint64_t region, const struct command *command)
+static bool reads_in_hole(struct guard *guard, uint64_t region, bool is_alone,
+                          const struct command *command)
 {
     struct visit check = { .guard = guard };
     if (command->kind != COMMAND_RAW_PUT && command->kind != COMMAND_RAW_DELETE)
-        return apply_check_holes(guard, region, command, NULL) != ERR_OK;
-    if (command->client_id != 0)
+        visit_rows(&check, command);
+    if (!is_alone && needs_records(command))
         visit_region(&check, ENGINE_SESSIONS, region);
     return check.rc != ERR_OK;
 }
 
 bool apply_skip_lost(struct apply *apply, uint64_t region, const struct storage_range *range,
-                     struct command_with_result *commands, uint32_t count)
+                     bool is_alone, struct command_with_result *commands, uint32_t count)
 {
     struct visit add = { .guard = apply->guard, .adds_holes = apply },
                  records = { .guard = apply->guard };
     bool meets_hole = false;
     for (uint32_t i = 0; i < count && !meets_hole; i++)
-        meets_hole = reads_in_hole(apply->guard, region, &commands[i].command);
+        meets_hole = reads_in_hole(apply->guard, region, is_alone, &commands[i].command);
     if (!meets_hole)
         return false;
-    if (range != NULL && guard_holes_bytes(apply->guard) > HOLES_BYTES_MAX)
+    if (range != NULL &&
+        guard_holes_bytes(apply->guard) > (is_alone ? HOLES_BYTES_ALONE : HOLES_BYTES_MAX))
         apply_each_key_part(apply->guard, range, guard_add_hole);
     /* the steps of a request depend on each other, and all its commands on the deduplication records */
     visit_region(&records, ENGINE_SESSIONS, region);
-    bool skips_all = records.rc != ERR_OK;
+    bool skips_all = records.rc != ERR_OK && !is_alone;
     for (uint32_t i = 0; i < count; i++)
         skips_all = skips_all || commands[i].command.kind == COMMAND_TXN;
     for (struct command_with_result *c = commands; c < commands + count; c++) {
-        c->is_lost = skips_all || reads_in_hole(apply->guard, region, &c->command);
+        c->is_lost = skips_all || reads_in_hole(apply->guard, region, is_alone, &c->command);
         if (c->is_lost)
             visit_rows(&add, &c->command);
         if (c->is_lost && c->command.kind == COMMAND_APP)

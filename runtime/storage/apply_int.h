@@ -141,7 +141,7 @@ void apply_each_key_part(struct guard *guard, const struct storage_range *range,
 /* Sets `is_lost` of the commands of a request that cannot be applied, and returns true if there are any. `range`: of
  * the region; NULL: not known. */
 bool apply_skip_lost(struct apply *apply, uint64_t region, const struct storage_range *range,
-                     struct command_with_result *commands, uint32_t count);
+                     bool is_alone, struct command_with_result *commands, uint32_t count);
 /* For a split or merge. Returns true if the deduplication records and apps of the regions cannot be read. */
 bool apply_share_holes(struct apply *apply, uint64_t region, uint64_t right);
 

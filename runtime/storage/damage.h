@@ -42,16 +42,22 @@ MUST_USE err_t storage_check_command(struct storage *store, uint64_t region,
 /* Marks the range, because its rows differ from those of other replicas. With the next batch all its keys become a
  * hole. A crash may undo that. */
 void storage_distrust(struct storage *store, const struct storage_range *range);
-/* Logs and removes the holes of the range. A crash before the next entry undoes that. */
+/* Logs and removes the holes of the range. Until storage_save_holes() a crash undoes that. */
 void storage_accept_loss(struct storage *store, const struct storage_range *range);
 /* Removes all holes. Call it only if none of them is in a replica. */
 void storage_forget_holes(struct storage *store);
 
+/* Makes the present holes durable. Blocks. */
+MUST_USE err_t storage_save_holes(struct storage *store, struct err *e);
+/* For an ascending scan of raw keys that has met a hole: appends the key behind it to `next`. False: there is none. */
+bool storage_skip_hole(struct storage *store, const struct storage_scan *scan, struct buf *next);
 /* Call it when a whole replica is known for every hole: healing may need the space. */
 void storage_release_old_files(struct storage *store);
 
 /* For simulations, which damage it. */
 struct engine *storage_engine(struct storage *store);
 
+/* For the entry that was added last: its region has no other voter. Then lost deduplication records count as absent. */
+void storage_apply_alone(struct storage_apply *apply);
 /* After storage_apply_run(): true if a request of the entry was not applied. Its results mean nothing. */
 bool storage_apply_has_skipped(const struct storage_apply *apply, uint32_t slot);

@@ -37,6 +37,12 @@ static err_t notice(struct guard *guard, err_t rc, const struct err *cause, stru
 
 /* ---- The holes ---- */
 
+/* The holes of the other two families are checked before their rows are used (apply_holes.c, store_recover.c). */
+static bool refuses_reads(enum engine_family family)
+{
+    return family != ENGINE_RAFT_STATE && family != ENGINE_SESSIONS;
+}
+
 void guard_copy_holes(struct guard *guard, struct buf *ret)
 {
     if (!guard->has_holes)
@@ -124,7 +130,7 @@ static err_t guarded_get(struct engine *engine, enum engine_family family, struc
     err_t rc =
         notice(guard, guard->inner->get(engine, family, key, cached_only, ret, &cause), &cause, e);
     /* after the read, because apply makes a hole before it goes on without a write */
-    if (!guard->has_holes || family == ENGINE_RAFT_STATE)
+    if (!guard->has_holes || !refuses_reads(family))
         return rc;
     struct buf after = { 0 };
     must_append(&after, key);
@@ -205,7 +211,7 @@ static void aim(struct guarded_iter *iter, struct bytes start, struct bytes end)
 {
     struct range_part part = { iter->family, start, end };
     iter->has_ended = false;
-    iter->meets_hole = iter->family != ENGINE_RAFT_STATE &&
+    iter->meets_hole = refuses_reads(iter->family) &&
                        holes_find(buf_bytes(&iter->holes), &part, iter->down, &iter->hole);
 }
 

@@ -12,6 +12,7 @@
  *   db/new is built --> db/ready: old files go to db/damaged-ID --> db/moving: its files go to db/
  *
  * A start deletes db/new, and continues the other steps. */
+#include "base/duration.h"
 #include "base/must.h"
 #include "chunk.h"
 #include "engine/engine_front.h"
@@ -19,7 +20,8 @@
 
 enum {
     BATCH_BYTES = 1 << 20,
-    CLONES_MAX = 16,  /* each further one leaves out another damaged file */
+    CLONES_MAX = 32,  /* each further one leaves out another damaged file */
+    READ_S = 10,      /* for finding other damaged files, each of which would cost a restart */
     PREFIX_MAX = 256, /* of a key, in the search for the end of the damage */
 };
 
@@ -29,6 +31,7 @@ struct salvage {
     char *path;               /* of the new engine */
     struct engine *old, *new; /* `old` NULL: it cannot be opened */
     struct engine_batch *batch;
+    uint64_t reads_until; /* env_now() until which it looks for damage in other files */
     bool is_clone;
     struct buf spans, holes; /* `spans`: where the new engine has wrong rows */
 };
@@ -259,7 +262,7 @@ static err_t read_all(struct salvage *s, struct err *e)
     for (struct range_part all = { 0 }; all.family < ENGINE_FAMILIES && rc == ERR_OK;
          all.family++) {
         struct cursor c = open_cursor(s, s->new, &all, /* down */ false, e);
-        while (c.has_row)
+        while (c.has_row && env_now(s->store->env) < s->reads_until)
             advance(s, &c, e);
         s->ops->iter_close(c.iter);
         rc = c.rc;
@@ -286,9 +289,9 @@ static err_t with_new_engine(struct salvage *s, err_t (*step)(struct salvage *s,
     return rc;
 }
 
-/* Builds the new engine as a clone without the files that `errors` names; NULL: from nothing. `reads_all`: also looks
- * for damage in the other files. ERR_CORRUPTION: the clone is damaged too. */
-static err_t build(struct salvage *s, const char *errors, bool reads_all, struct err *e)
+/* Builds the new engine as a clone without the files that `errors` names; NULL: from nothing. ERR_CORRUPTION: the
+ * clone is damaged too. */
+static err_t build(struct salvage *s, const char *errors, struct err *e)
 {
     struct range_part tick = { .family = ENGINE_TICK };
     s->is_clone = errors != NULL;
@@ -299,7 +302,9 @@ static err_t build(struct salvage *s, const char *errors, bool reads_all, struct
         rc = env_mkdir(s->store->env, s->path, e);
     if (rc == ERR_OK && s->is_clone)
         rc = s->ops->clone(s->old, s->path, errors, &s->spans, e);
-    if (rc == ERR_OK && s->is_clone && (reads_all || s->spans.len == 0))
+    if (s->spans.len == 0) /* the error has named no file */
+        s->reads_until = UINT64_MAX;
+    if (rc == ERR_OK && s->is_clone)
         rc = with_new_engine(s, read_all, e);
     if (rc == ERR_OK && holes_remove(&s->spans, &tick))
         rc = with_new_engine(s, copy_hidden_ranges, e);
@@ -310,12 +315,12 @@ static err_t build(struct salvage *s, const char *errors, bool reads_all, struct
 }
 
 /* Tries clones, and then an empty engine. ERR_DATA_LOSS: the old rows are of no use. */
-static err_t build_from_old(struct salvage *s, const char *cause, bool reads_all, struct err *e)
+static err_t build_from_old(struct salvage *s, const char *cause, struct err *e)
 {
     char *errors = must_strdup(cause);
     err_t rc = ERR_CORRUPTION;
     for (unsigned i = 0; i < CLONES_MAX && rc == ERR_CORRUPTION; i++) {
-        rc = build(s, errors, reads_all, e);
+        rc = build(s, errors, e);
         char *more = must_format("%s\n%s", errors, e->msg);
         free(errors);
         errors = more;
@@ -325,7 +330,7 @@ static err_t build_from_old(struct salvage *s, const char *cause, bool reads_all
         return rc;
     logger_warn(s->store->log_to, "the engine cannot be cloned: copying all its rows",
                 logger_err(e));
-    return build(s, /* errors */ NULL, /* reads_all */ false, e);
+    return build(s, /* errors */ NULL, e);
 }
 
 /* ---- Changing places ---- */
@@ -413,6 +418,8 @@ err_t store_salvage(struct storage *store, const struct err *cause, bool reads_a
 {
     struct salvage s = { .store = store,
                          .ops = store->config.engine,
+                         .reads_until =
+                             reads_all ? UINT64_MAX : env_now(store->env) + READ_S * SECOND,
                          .path = store_path_join(store->db_path, "new") };
     struct engine_config config = store->config.engine_config;
     config.path = store->db_path;
@@ -422,13 +429,13 @@ err_t store_salvage(struct storage *store, const struct err *cause, bool reads_a
         cause->code == ERR_DATA_LOSS ? ERR_CORRUPTION : s.ops->open(store->env, &config, &s.old, e);
     bool has_no_rows = rc == ERR_CORRUPTION;
     if (rc == ERR_OK) {
-        rc = build_from_old(&s, cause->msg, reads_all, e);
+        rc = build_from_old(&s, cause->msg, e);
         has_no_rows = rc == ERR_DATA_LOSS;
         s.ops->close(s.old);
     }
     s.old = NULL;
     if (has_no_rows)
-        rc = build(&s, /* errors */ NULL, /* reads_all */ false, e);
+        rc = build(&s, /* errors */ NULL, e);
     if (rc == ERR_OK)
         rc = rename_to(store, s.path, "ready", e);
     else

@@ -66,7 +66,7 @@ static err_t write_or_remove(struct storage *store, struct engine_iter *iter, bo
     return rc;
 }
 
-err_t store_save_metas(struct storage *store, bool is_exact, struct err *e)
+static err_t save_metas(struct storage *store, bool is_exact, struct err *e)
 {
     struct guard *guard = &store->guard;
     struct engine_iter *iter;
@@ -87,6 +87,14 @@ err_t store_save_metas(struct storage *store, bool is_exact, struct err *e)
     guard->unsaved = apply_last_meta_batch(store->apply) > saved ? saved + 1 : 0;
     store_stage_leave(&store->applying);
     return ERR_OK;
+}
+
+err_t store_save_metas(struct storage *store, bool is_exact, struct err *e)
+{
+    env_lock_enter(store->saving_lock);
+    err_t rc = save_metas(store, is_exact, e);
+    env_lock_leave(store->saving_lock);
+    return rc;
 }
 
 err_t store_skip_lost_entries(struct storage *store, const struct storage_region_state *group,

@@ -184,7 +184,7 @@ static err_t load_rows(struct sessions *s, struct table *t, struct err *e)
     sessions_key(t->region, 0, start);
     sessions_key(t->region + 1, 0, end);
     err_t rc = s->ops->scan(s->engine, ENGINE_SESSIONS, bytes_from(start, sizeof start),
-                            bytes_from(end, sizeof t->region), &iter, e);
+                            bytes_from(end, sizeof end), &iter, e);
     if (rc != ERR_OK)
         return rc;
     while (rc == ERR_OK && s->ops->iter_next(iter, &key, &value))

@@ -27,6 +27,7 @@ struct item {
     struct bytes data;
     bool has_commands;
     bool exactly_once;      /* at least one command is an exactly-once write */
+    bool is_alone;          /* storage_apply_alone() */
     bool has_skipped;       /* storage_apply_has_skipped() */
     bool has_app;           /* at least one command is a COMMAND_APP */
     uint64_t right;         /* the other region of a split or a merge, else 0 */
@@ -138,6 +139,12 @@ void storage_apply_expect_range(struct storage_apply *apply, const struct storag
     struct item *item = &apply->items[apply->count - 1];
     item->has_range = true;
     item->range = *range;
+}
+
+void storage_apply_alone(struct storage_apply *apply)
+{
+    assert(apply->count > 0 && !apply->ran);
+    apply->items[apply->count - 1].is_alone = true;
 }
 
 void storage_apply_split(struct storage_apply *apply, uint64_t right)
@@ -367,7 +374,7 @@ static err_t apply_item(struct storage *store, struct storage_apply *apply, stru
             count++;
         if (store->guard.has_holes &&
             apply_skip_lost(store->apply, item->region, item->has_range ? &item->range : NULL,
-                            request, count))
+                            item->is_alone, request, count))
             item->has_skipped = true;
         rc = apply_request(store->apply, item->region, request, count, item->hlc, e);
         for (uint32_t i = 0; i < count; i++)

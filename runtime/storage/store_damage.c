@@ -5,6 +5,7 @@
  *   db/damaged-ID  the files of an old engine */
 #include "storage/damage.h"
 
+#include <assert.h>
 #include <inttypes.h>
 
 #include "apply_int.h"
@@ -239,6 +240,37 @@ void storage_accept_loss(struct storage *store, const struct storage_range *rang
                         logger_u64("region", range->region), logger_err(&lost));
     buf_free(&left);
     buf_free(&holes);
+}
+
+err_t storage_save_holes(struct storage *store, struct err *e)
+{
+    struct engine_batch *batch = store->ops->batch_new(store->engine);
+    store_stage_enter_last(&store->applying);
+    guard_put_holes(&store->guard, batch);
+    err_t rc = storage_health(store, e);
+    if (rc == ERR_OK && (rc = apply_rows(store->apply, /* region */ 0, batch, e)) != ERR_OK)
+        rc = store_fail(store, rc, e);
+    store_stage_leave(&store->applying);
+    store->ops->batch_free(batch);
+    return rc == ERR_OK ? storage_make_durable(store, e) : rc;
+}
+
+bool storage_skip_hole(struct storage *store, const struct storage_scan *scan, struct buf *next)
+{
+    struct buf holes = { 0 };
+    struct range keys;
+    struct range_part hole;
+    range_of_keys(&keys, scan->ns, scan->start, scan->end);
+    guard_copy_holes(&store->guard, &holes);
+    assert(!scan->cas && !scan->down && keys.parts->family == ENGINE_DEFAULT);
+    bool has_more = holes_find(buf_bytes(&holes), keys.parts, /* down */ false, &hole) &&
+                    hole.end.data != NULL && bytes_compare(hole.end, keys.parts->end) < 0;
+    if (has_more)
+        must_append(next,
+                    bytes_from(hole.end.data + LAYOUT_KEY_HEAD, hole.end.len - LAYOUT_KEY_HEAD));
+    range_free(&keys);
+    buf_free(&holes);
+    return has_more;
 }
 
 double storage_loss_width(struct storage *store, const struct storage_range *range)

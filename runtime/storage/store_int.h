@@ -113,9 +113,10 @@ struct storage {
         struct err cause;
         struct buf salvaged; /* the file SALVAGED, and a 0 */
         bool may_have_old_files;
-        _Atomic bool is_covered; /* storage_release_old_files() */
-    } damage;                    /* store_damage.c */
-    bool has_saved_metas;        /* the file REGIONS is there */
+        _Atomic bool is_covered;  /* storage_release_old_files() */
+    } damage;                     /* store_damage.c */
+    struct env_lock *saving_lock; /* saved_metas.c */
+    bool has_saved_metas;         /* the file REGIONS is there */
 
     struct env_lock *queue_lock; /* for the groups of blocking writes (store_write.c) */
     /* the group that callers join; a list of groups for reuse; a list of all groups */
@@ -171,8 +172,8 @@ void store_remove_holes(struct storage *store, const struct storage_range *range
 
 /* salvage.c: for an engine that is not open */
 
-/* `cause`: as in `damage`. `reads_all`: also looks for damage in other files. ERR_DATA_LOSS: nothing was changed,
- * because the store would have to be filled again, and cannot. */
+/* `cause`: as in `damage`. `reads_all`: looks for damage in all other files, however long that takes. ERR_DATA_LOSS:
+ * nothing was changed, because the store would have to be filled again, and cannot. */
 MUST_USE err_t store_salvage(struct storage *store, const struct err *cause, bool reads_all,
                              struct err *e);
 /* Completes or undoes a salvage that was interrupted. */
@@ -180,7 +181,7 @@ MUST_USE err_t store_finish_salvage(struct storage *store, struct err *e);
 
 /* saved_metas.c */
 
-/* Saves the metas if they have changed. One thread at a time, outside of the stages. After a shortage call it again. */
+/* Saves the metas if they have changed. Any thread, outside of the stages. After a shortage call it again. */
 MUST_USE err_t store_save_metas(struct storage *store, bool is_exact, struct err *e);
 /* `rows`, a chunk, points into `file`. ERR_NOT_FOUND; ERR_CORRUPTION. */
 MUST_USE err_t store_read_metas(struct storage *store, struct buf *file, struct bytes *rows,

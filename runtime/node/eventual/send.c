@@ -170,6 +170,8 @@ static const char *remedy_of(err_t rc)
         return "correct the clock that is wrong";
     case ERR_CORRUPTION:
         return "the key's row is damaged: restore its namespace from a backup, under another name";
+    case ERR_DATA_LOSS:
+        return "see \"damaged files\" in docs/reference/troubleshooting.md";
     default:
         return "no action is needed unless this warning repeats";
     }
@@ -205,7 +207,7 @@ static void flight_failed(struct flight *f, err_t rc)
      *   that write is alone in a flight, and the others are accepted.
      * - The flight is too large for a slow link, so each flight of this size would time out. */
     bool is_refused = rc == ERR_EPOCH_NOT_MATCH || rc == ERR_HLC_REFUSED || rc == ERR_TOO_LARGE ||
-                      rc == ERR_CORRUPTION || rc == ERR_DISK_FULL;
+                      rc == ERR_CORRUPTION || rc == ERR_DATA_LOSS || rc == ERR_DISK_FULL;
     bool is_late = rc == ERR_UNDETERMINED || rc == ERR_DEADLINE_EXCEEDED;
     if (is_refused || is_late || rc == ERR_SERVER_IS_BUSY)
         set_writes_max(v, f->region, f->count > 1 ? f->count / 2 : 1);

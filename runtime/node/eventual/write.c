@@ -13,6 +13,7 @@
 #include "eventual_int.h"
 #include "fields/storepb.h"
 #include "node_int.h"
+#include "storage/damage.h"
 #include "storage/log.h"
 
 enum {
@@ -97,7 +98,7 @@ static err_t check_replica(const struct node_eventual *v, const struct command *
     struct region_info info;
     struct bytes key = eventual_encode_key(c->namespace_id, c->key, encoded);
     if (region_info_at(v->node->regions, key, &info) == ERR_OK && !info.broken)
-        return ERR_OK;
+        return info.damaged ? storage_check_command(v->node->store, info.id, c, e) : ERR_OK;
     return err_set(e, ERR_REGION_NOT_FOUND, "no replica of the key's region is on this store");
 }
 

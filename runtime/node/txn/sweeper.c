@@ -15,6 +15,7 @@
 #include "region/background.h"
 #include "region/changes.h"
 #include "reserve.h"
+#include "storage/damage.h"
 #include "timers.h"
 #include "trim.h"
 #include "txn/step.h"
@@ -287,6 +288,10 @@ static void read_page(struct env_job *job)
                                      r->sweeper->txn->limits->sweep.page_bytes / t->slowdown + 1 };
     t->write.rc = storage_scan(r->sweeper->node->store, &scan, add_to_page, t, &t->more, &t->next,
                                &t->write.error);
+    if (t->write.rc == ERR_DATA_LOSS) { /* the keys behind a hole expire all the same */
+        t->more = storage_skip_hole(r->sweeper->node->store, &scan, &t->next);
+        t->write.rc = ERR_OK;
+    }
 }
 
 static void note_page(struct range *r, struct bytes page)
@@ -409,6 +414,15 @@ static void sweep(struct range *r, struct agenda_entry **entries, size_t count, 
     region_propose(n->regions, &t->write);
 }
 
+/* One lost key would make the region refuse the whole sweep. */
+static bool is_lost(const struct range *r, struct bytes key)
+{
+    struct storage *store = r->sweeper->node->store;
+    struct command read = { .kind = COMMAND_CAS, .namespace_id = r->ns, .key = key };
+    return storage_has_holes(store) &&
+           storage_check_command(store, r->id[0], &read, NULL) != ERR_OK;
+}
+
 static void pause_ended(struct env_timer *timer)
 {
     work_all(container_of(timer, struct node_sweeper, pause));
@@ -434,7 +448,8 @@ static void work(struct range *r)
             node_txn_resolve(s->txn, r->ns, entry->key, &entry->lock);
         } else if (entry->action == AGENDA_NOTHING) {
             free(agenda_take(entry));
-        } else if (txn_key_is_reserved(&s->txn->reservations, r->ns, entry->key, /* since */ 0)) {
+        } else if (txn_key_is_reserved(&s->txn->reservations, r->ns, entry->key, /* since */ 0) ||
+                   is_lost(r, entry->key)) {
             agenda_postpone(entry, r->until + hlc_pack(RESOLVE_AGAIN_MS, 0));
         } else {
             bytes += entry->key.len + OP_BYTES;
