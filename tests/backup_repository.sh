@@ -64,9 +64,10 @@ run 0 listed '.[-1].state' && is 'file 1 is missing'
 spoil "$repo/$(listed '.[-1].name').manifest"
 run 0 listed '.[-1].state' && is 'its manifest was changed'
 back_up 0 --keep-daily 1 --dry-run && errs 'would delete'
-back_up 0 && errs 'its rows are unknown' && rm "$repo"/*.held-*
+back_up 0 && errs 'its rows are unknown'
 run 0 "$f" backup prune "$repo" --keep-daily 1
-run 0 listed length && is 1
+run 0 listed '[.[].state] | join(",")' && is 'its files were changed,its manifest was changed,ok' # the second may need the first
+rm "$repo/$(listed '.[0].name')".* "$repo/$(listed '.[1].name')".*
 
 case_of 'old files come back'
 cp "$tmp"/old-copy/00000001* "$repo"

@@ -84,6 +84,19 @@ function accidents.vanish(w)
   if file and w:chance(0.8) then later(w, w:draw(1, 12), function() w.files[name] = file end) end
 end
 
+-- The repository moves to another storage, and the copy takes a while. The files of the last backup go first.
+function accidents.half_copy(w)
+  local names, away = {}, {}
+  for name in pairs(w.files) do names[#names + 1] = name end
+  table.sort(names)
+  for _, name in ipairs(names) do
+    if name < w.backups[#w.backups].name or name:find '^lock' then
+      if w:chance(0.4) then away[name], w.files[name] = w.files[name], nil end
+    end
+  end
+  later(w, 1, function() for name, file in pairs(away) do w.files[name] = file end end)
+end
+
 function accidents.archive(w)
   local _, file = pick_file(w)
   if not file then return end
@@ -124,7 +137,7 @@ function accidents.stop_schedule(w) w.stopped_until = w.now + w:draw(1, 10) * DA
 
 local ACCIDENTS = {
   'change', 'change', 'change', 'vanish', 'vanish', 'vanish', 'archive', 'jump', 'jump', 'lose_rows', 'found_again', 'recover',
-  'bad_network', 'stop_schedule',
+  'bad_network', 'stop_schedule', 'half_copy',
 }
 
 -- ---- Checks ----

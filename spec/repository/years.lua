@@ -21,16 +21,16 @@ local FAULTS = {
   ['the stamp is the time'] = { 'clocks', 'return backup.clocks or {', 'return { first } or {' },
   ['a leap is believed at once'] = { 'clocks', 'and not is_believed then', 'and false then' },
   ['files without a manifest are garbage'] = {
-    'catalog', "if name and is_locked[random:sub(1, 8)] and not files[name .. '.manifest'] and",
-    "if name and not files[name .. '.manifest'] and not is_locked[random:sub(1, 8)] or name and not files[name .. '.manifest'] and",
+    'catalog', 'if name and is_locked[', "if name and not files[name .. '.manifest'] and not is_locked[random:sub(1, 8)] then "
+      .. "ids[file] = '' elseif name and is_locked[",
   },
-  ['no run reads older files'] = { 'run', 'r.repo:check_parts(parts)', '' },
+  ['no run reads older files'] = { 'run', 'r.repo:check_parts(parts)', '', shows_as = 'is called good' },
   ['a lock must be deleted'] = { 'lock', "name ~= own and not files[name .. '.ended'] then", 'name ~= own then' },
 }
 local FAULT_SEEDS = 12
 local MUST_HAPPEN = 'full,incremental,deleted,restored,held,marked,killed,stalled,hung,silent,jump,vanish,found_again,dry runs'
 
----@param fault string[]
+---@param fault table
 ---@return string? failure
 local function put_back(fault)
   local compile = year.compiler(function(name, text)
@@ -41,7 +41,7 @@ local function put_back(fault)
   end)
   for seed = 1, FAULT_SEEDS do
     local _, failure = year.run(seed, compile)
-    if failure then return failure end
+    if failure and failure:find(fault.shows_as or '') then return failure end
   end
 end
 

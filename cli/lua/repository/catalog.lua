@@ -44,17 +44,22 @@ function catalog.next_name(backups, least, time, random)
 end
 
 --- Returns the files of backups that their runs have not finished, each with the id of the run's lock. A run writes its
---- checksums before the manifest, and they are not deleted while its lock exists.
+--- checksums before the manifest, and they are not deleted while its lock exists. In a copy both may be missing, so there is
+--- one more test: the next backup takes the number of an unfinished one.
 ---@param files repository.Files
 ---@param unfinished string?  a backup that is known to be so, unless it has a manifest
 ---@return table<string, string>
 function catalog.unfinished(files, unfinished)
-  local is_locked, ids = {}, {}
-  for file in pairs(files) do is_locked[file:match '^lock%-(%x+)%-[^.]*$' or ''] = true end
+  local is_locked, is_taken, highest, ids = {}, {}, 0, {}
+  for file in pairs(files) do
+    local number = tonumber(file:match '^(%d+)%-.*%.manifest$' or '') or 0
+    is_locked[file:match '^lock%-(%x+)%-[^.]*$' or ''], is_taken[number], highest = true, true, math.max(highest, number)
+  end
   for file in pairs(files) do
     local name, random = file:match(FILE)
     if name and is_locked[random:sub(1, 8)] and not files[name .. '.manifest'] and (name == unfinished or not files[name .. '.sums.0']) then
-      ids[file] = random:sub(1, 8)
+      local number = catalog.number_of(name)
+      ids[file] = (is_taken[number] or number > highest) and random:sub(1, 8) or nil
     end
   end
   return ids
@@ -110,8 +115,13 @@ function catalog.backups(files, manifests, unread, parse_time)
     end
   end
   table.sort(backups, function(a, b) return a.name < b.name end)
+  local held_ms = {}
+  for _, backup in ipairs(backups) do
+    for i = 2, #(backup.holds or {}), 2 do held_ms[backup.holds[i - 1]] = math.max(backup.holds[i], held_ms[backup.holds[i - 1]] or 0) end
+  end
   for _, backup in ipairs(backups) do
     local name = backup.name
+    backup.held_ms = held_ms[backup.number] and math.max(held_ms[backup.number], backup.held_ms or 0) or backup.held_ms
     local manifest = files[name .. '.manifest']
     backup.has_manifest, backup.stored_ms = manifest ~= nil, manifest and manifest.ms or backup.stored_ms
     backup.named_ms = backup.named_ms or parse_time((name:gsub('^%d+%-(....)(..)(..T..)(..)(..Z).*', '%1-%2-%3:%4:%5'))) or 0

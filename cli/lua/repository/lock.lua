@@ -121,7 +121,7 @@ local function release(place, own, held)
   for _, group in ipairs(lock.remains(files or {}, function(id) return id == held.id end, held.unfinished)) do
     problem = problem or place:try_remove(group)
   end
-  if files and problem and not files[own .. '.ended'] then place:try_put(own .. '.ended', '') end
+  if problem and not place.has_hung(problem) and not (files or {})[own .. '.ended'] then place:try_put(own .. '.ended', '') end
 end
 
 --- Calls work(files, held) with the lock.

@@ -30,6 +30,7 @@ local FORMAT = 1
 ---@field part_bytes number?
 ---@field parts string[]?          the first bytes of their digests
 ---@field scrub repository.Scrub?
+---@field holds number[]?          the number and `held_ms` of each held backup
 ---@field unconfirmed_regions integer?  whose rows no second replica has confirmed
 
 ---@param list any[]
@@ -63,11 +64,11 @@ local SCRUB = {
   function(s) return map({ s.checked_ms, s.round_ms, s.done }, digits) end,
   function(w) return w[3] and { checked_ms = tonumber(w[1]), round_ms = tonumber(w[2]), done = tonumber(w[3]) } end,
 }
-local ORDER = 'name parent ms stamp id cluster rows data sums live_rows marks clocks part_bytes parts scrub unconfirmed_regions'
+local ORDER = 'name parent ms stamp id cluster rows data sums live_rows marks clocks part_bytes parts scrub holds unconfirmed_regions'
 local KINDS = {
   ms = NUMBER, rows = NUMBER, data = STREAM, sums = STREAM, live_rows = NUMBER, marks = TEXTS, clocks = NUMBERS, part_bytes = NUMBER,
   parts = DIGESTS, scrub = SCRUB, flotilla_repository = NUMBER, name = TEXT, parent = TEXT, stamp = TEXT, id = TEXT, cluster = TEXT,
-  unconfirmed_regions = NUMBER,
+  holds = NUMBERS, unconfirmed_regions = NUMBER,
 }
 
 --- The line has a newline on both sides, so that a damaged file does not spoil the one that is read after it.

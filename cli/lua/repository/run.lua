@@ -16,7 +16,7 @@ local scrub = require 'repository.scrub'
 
 local run = {}
 
-local PART_DIGEST_BYTES = 16
+local PART_DIGEST_BYTES, HOLDS_MAX = 16, 24 -- a manifest is small
 
 ---@class repository.Run
 ---@field repo repository.Contents
@@ -145,7 +145,8 @@ local function why_held(r, earlier, made)
   return made.live_rows < rows / 2 and ('it has %.0f rows, and the new backup only %.0f'):format(rows, made.live_rows) or nil
 end
 
---- Marks the backups, from the last good one on, that the new one must not push out soon.
+--- Marks the backups, from the last good one on, that the new one must not push out soon. Its manifest repeats the latest
+--- marks, because an unfinished copy of the repository may lack them.
 ---@param r repository.Run
 ---@param made table
 local function hold_earlier(r, made)
@@ -156,10 +157,16 @@ local function hold_earlier(r, made)
     local why = why_held(r, earlier, made)
       or not earlier.has_manifest and (good == 0 or earlier.name == remembered(r)) and 'its rows are unknown'
     if why then
-      r.repo.place:put(('%s.held-%.0f'):format(earlier.name, math.max(unpack(made.clocks))), '')
+      earlier.held_ms = math.max(unpack(made.clocks))
+      r.repo.place:put(('%s.held-%.0f'):format(earlier.name, earlier.held_ms), '')
       cli.warn('%s stays %d days longer: %s', earlier.name, schedule.HELD_DAYS, why)
     end
   end
+  local holds = {}
+  for i = #backups, 1, -1 do
+    if backups[i].held_ms and #holds < 2 * HOLDS_MAX then holds[#holds + 1], holds[#holds + 2] = backups[i].number, backups[i].held_ms end
+  end
+  made.holds = holds[1] and holds
 end
 
 --- Makes the backup, and returns it as the repository shows it.
