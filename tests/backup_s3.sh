@@ -1,9 +1,11 @@
 #!/usr/bin/env bash
-# A week of backups into SeaweedFS on loopback, at speed and with kills. Then a new cluster restores every listed moment.
+# A week of backups into SeaweedFS on loopback, at speed: with kills, behind a proxy with faults, in a bucket with Object
+# Lock, and from the fourth day on with credentials that cannot delete. Then a new cluster restores every listed moment.
 #
 #   WEED           the program (default: weed); micromamba create -p DIR -c conda-forge seaweedfs
 #   RUNS_PER_DAY   each follows one that is killed (default: 1)
 #   ROWS           of 1,000 bytes (default: 500)
+#   FAULT_PERCENT  of the requests (default: 5)
 weed=$(command -v "${WEED:-weed}")
 if [ -z "$weed" ] || ! command -v rclone >/dev/null; then
     echo 'SKIP: no rclone, or no S3 server: put weed of SeaweedFS into PATH, or set WEED'
@@ -13,13 +15,13 @@ fi
 . "$(dirname "$0")/setup.sh"
 # shellcheck source=repository-lib.sh
 . tests/repository-lib.sh
-repo=s3://vault/shop server='' port=$(free_ports 8)
-clean_up() { [ -z "$server" ] || { kill -9 "$server" && wait "$server"; } 2>/dev/null; }
+repo=s3://vault/shop server='' proxy='' port=$(free_ports 9)
+clean_up() { for process in $server $proxy; do kill -9 "$process" && wait "$process"; done 2>/dev/null; }
 export AWS_ACCESS_KEY_ID=tester AWS_SECRET_ACCESS_KEY=hidden-word AWS_ENDPOINT_URL=http://127.0.0.1:$port AWS_EC2_METADATA_DISABLED=true
 
 mkdir "$tmp/s3" "$tmp/bin"
-echo '{"identities": [{"name": "tester", "actions": ["Admin", "Read", "Write", "List"],
-  "credentials": [{"accessKey": "tester", "secretKey": "hidden-word"}]}]}' >"$tmp/s3.json"
+jq -n '{identities: [["tester", "Admin"], ["writer"]] | map({name: .[0], actions: (.[1:] + ["Read", "Write", "List"]),
+  credentials: [{accessKey: .[0], secretKey: "hidden-word"}]})}' >"$tmp/s3.json"
 "$weed" -logtostderr server -dir "$tmp/s3" -ip 127.0.0.1 -ip.bind 127.0.0.1 -master.telemetry=false -master.peers none \
     -master.volumeSizeLimitMB 256 -volume.max 30 -s3 -s3.config "$tmp/s3.json" -s3.port.iceberg 0 \
     -s3.port "$port" -s3.port.grpc $((port + 1)) -master.port $((port + 2)) -master.port.grpc $((port + 3)) \
@@ -31,7 +33,19 @@ s3() {
     rclone --config /dev/null --s3-provider Other --s3-endpoint "$AWS_ENDPOINT_URL" --s3-access-key-id tester \
         --s3-secret-access-key hidden-word "$@"
 }
-run 0 s3 mkdir :s3:vault
+put() {
+    curl -sf --noproxy '*' --aws-sigv4 aws:amz:us-east-1:s3 -u tester:hidden-word -H 'x-amz-content-sha256: UNSIGNED-PAYLOAD' \
+        -X PUT "$AWS_ENDPOINT_URL/$1" "${@:2}"
+}
+until_does put vault -H 'x-amz-bucket-object-lock-enabled: true'
+run 0 put 'vault?object-lock=' -H 'Content-Type: application/xml' -d '<ObjectLockConfiguration><ObjectLockEnabled>Enabled</ObjectLockEnabled><Rule>
+<DefaultRetention><Mode>COMPLIANCE</Mode><Days>1</Days></DefaultRetention></Rule></ObjectLockConfiguration>'
+run 0 put 'vault?policy=' -H 'Content-Type: application/json' -d '{"Version": "2012-10-17", "Statement": [{"Effect": "Deny",
+  "Principal": "*", "Action": "s3:DeleteObject", "Resource": "arn:aws:s3:::vault/*",
+  "Condition": {"StringEquals": {"aws:username": "writer"}}}]}'
+echo "${FAULT_PERCENT:-5}" >"$tmp/percent"
+python3 tests/s3_proxy.py $((port + 8)) "$port" "$tmp" 2>/dev/null &
+proxy=$!
 new_cluster first
 load_rows "${ROWS:-500}"
 
@@ -58,17 +72,32 @@ run 3 env PATH=/nowhere "$f" backup list $repo && errs 'apt install rclone'
 # A day lasts as long as its runs, so the durations are measured: a full backup every three days, and two days are kept.
 began=() kills=0
 since_day() { echo "$(($(date +%s%3N) - began[$1 > 0 ? $1 : 0] + ($1 < 0 ? 3600000 : 0)))ms"; }
+# insist COMMAND...: repeats a command that the proxy has made fail.
+insist() {
+    for _ in {1..8}; do
+        AWS_ENDPOINT_URL=http://127.0.0.1:$((port + 8)) run '0|3' "$@"
+        echo "$err" >>"$tmp/week"
+        [[ $err != *'is verified'* && $* = back_up* ]] || return 0
+    done
+    failed 'no run succeeds'
+}
 for day in {0..6}; do
     case_of "day $day"
     began+=("$(date +%s%3N)")
     for ((i = 0; i < ${RUNS_PER_DAY:-1}; i++)); do
-        schedule=(--full-every "$(since_day $((day - 2)))" --keep "$(since_day $((day - 1)))")
+        schedule=(--full-every "$(since_day $((day - 2)))") keep=(--keep "$(since_day $((day - 1)))") key=writer
+        [ "$day" -ge 3 ] || schedule+=("${keep[@]}") key=tester
         change
-        KILL_AT=$(($(wc -l <"$tmp/calls") + 4 + kills++ * 5 % 11)) run '0|137' back_up "${schedule[@]}"
-        run 0 back_up "${schedule[@]}"
-        echo "$err" >>"$tmp/week"
+        AWS_ACCESS_KEY_ID=$key KILL_AT=$(($(wc -l <"$tmp/calls") + 4 + kills++ * 5 % 11)) run '0|137' back_up "${schedule[@]}"
+        AWS_ACCESS_KEY_ID=$key insist back_up "${schedule[@]}"
+        [ "$day" -lt 5 ] || insist "$f" backup prune $repo "${keep[@]}"
     done
 done
+AWS_ACCESS_KEY_ID=writer run 3 "$f" backup prune $repo --keep 1ms && errs AccessDenied
+insist "$f" backup verify $repo
+run 0 s3 lsf :s3:vault/shop/ --include '*.damaged' && is ''
+run 0 "$f" backup verify $repo
+run 0 test -s "$tmp/faults"
 run 0 cat "$tmp/week" && says 'incremental backup is due' && says 'as old as --full-every' && says deleted
 run 1 grep hidden-word "$tmp/calls" "$tmp/week"
 
@@ -79,7 +108,7 @@ echo "$err" >"$tmp/own"
 run '0|1' wait $!
 run 0 cat "$tmp/rival" "$tmp/own" && says 'is verified'
 run 0 listed '[.[].name[:8]] | . == unique' && is true
-out=$(s3 lsf :s3:vault/shop | cut -d . -f 1 | sort -u) && is "$(listed '.[].name, "repository"')"
+run 0 s3 lsf :s3:vault/shop/ --include 'lock*' && is ''
 
 case_of 'every listed moment restores'
 new_cluster second
@@ -96,7 +125,7 @@ KILLS_SERVER=1 RCLONE_LOW_LEVEL_RETRIES=2 run 3 back_up --new-cluster && errs 'F
 
 case_of 'the server is gone'
 clean_up
-server=''
+server='' proxy=''
 run 3 back_up && errs 'could not use s3://vault/shop'
-echo "$restores moments were restored"
+echo "$restores moments were restored; the proxy has made $(wc -l <"$tmp/faults") faults"
 finish
