@@ -7,7 +7,7 @@ add_layer(cli USES base import txn assert backup recover env uv fields proto dec
   SOURCES run.c primitives.c connect.c password.c text.c show.c data/input.c data/jsonl.c new_file.c policy/policy_files.c progress.c stream.c editor.c
           admin.c assertion/assertion.c assertion/assertion_read.c assertion/author.c backup/backup_create.c backup/backup_chain.c backup/backup_disk.c backup/backup_settings.c backup/backup_inspect.c cert.c demo/demo_nodes.c config.c console.c demo/demo.c demo/demo_console.c demo/demo_load.c demo/demo_traffic.c data/kv.c data/kv_dump.c data/kv_load.c data/kv_range.c node.c policy/policy.c policy/policy_folder.c recover.c backup/restore.c backup/restore_buckets.c backup/restore_fill.c backup/restore_rows.c backup/restore_rules.c sim.c local_node.c data/tso.c data/watch.c
           data/at.c data/expiry.c data/lock.c data/txn.c data/call.c data/resume.c
-          repository/mechanisms.c repository/repository.c repository/sealed.c repository/transfer.c repository/watchdog.c backup/backup_live.c
+          repository/mechanisms.c repository/repository.c repository/sealed.c repository/transfer.c repository/watchdog.c backup/backup_live.c backup/restore_pause.c
           backup/backup_fetch.c
   TESTS backup/backup_create_test.c text_test.c show_test.c data/input_test.c data/jsonl_test.c new_file_test.c progress_test.c run_test.c)
 target_include_directories(layer_cli PRIVATE ${CMAKE_CURRENT_SOURCE_DIR})

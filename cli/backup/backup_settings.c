@@ -286,6 +286,17 @@ int backup_restore_app(struct cli *cli, const struct backup_namespace *source, c
     return code;
 }
 
+bool backup_app_was_paused(const struct backup_namespace *source, uint64_t *still_ms)
+{
+    struct value *app = NULL;
+    bool was_paused = source->app.len > 0 && value_from_json(source->app, &app, NULL) == ERR_OK &&
+                      value_get(app, "still_ms") != NULL;
+    if (was_paused)
+        *still_ms = value_get_u64(app, "still_ms", 0);
+    value_free(app);
+    return was_paused;
+}
+
 int backup_restore_scripts(struct cli *cli, const struct backup_head *head, const char *folder)
 {
     struct value *list = parse_scripts(head);

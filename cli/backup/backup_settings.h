@@ -30,6 +30,8 @@ int backup_restore_users(struct cli *cli, const struct backup_head *head);
 int backup_restore_policy(struct cli *cli, const struct backup_head *head);
 /* Pushes the app of a namespace of the backup to the namespace `name`, unless that has one. Returns the exit code. */
 int backup_restore_app(struct cli *cli, const struct backup_namespace *source, const char *name);
+/* Returns true if that app was paused. `*still_ms` then gets the time at which its expiry stood still, or 0. */
+bool backup_app_was_paused(const struct backup_namespace *source, uint64_t *still_ms);
 /* Writes the scripts into `folder`, and creates it if necessary. Fails if one of the files exists already. Returns the
  * exit code. */
 int backup_restore_scripts(struct cli *cli, const struct backup_head *head, const char *folder);

@@ -33,6 +33,7 @@
 #include "decode/message.h"
 #include "fields/backuppb.h"
 #include "net/method.h"
+#include "pd/version.h"
 #include "proto/backuppb.h"
 #include "repository/repository.h"
 #include "restore_int.h"
@@ -448,6 +449,7 @@ static void find_or_create_namespace(struct restore *r, struct target *t,
     } else if (existing != NULL) {
         t->id = existing->id;
         t->continued = true;
+        t->has_final_name = strcmp(existing->name, t->name) == 0;
         set_replicas(r, t, existing->name);
     } else {
         create_namespace(r, t);
@@ -586,6 +588,11 @@ static int check_files(struct restore *r)
 /* Returns CLI_OK if the cluster can read the rows of all targets, or else prints an error and returns the exit code. */
 static int check_cluster_version(struct restore *r)
 {
+    if (cli_given(r->cli, "paused") != NULL && r->cluster_version < PD_VERSION_PAUSED)
+        return r->code = cli_fail(
+                   r->cli, CLI_NO,
+                   "--paused needs cluster version %d: upgrade all stores and run flotilla cluster finalize",
+                   PD_VERSION_PAUSED);
     for (const struct target *t = r->targets; t < r->targets + r->target_count; t++)
         if (t->source->cluster_version > r->cluster_version)
             return r->code = cli_fail(r->cli, CLI_NO,
@@ -604,6 +611,7 @@ static void restore_namespaces(struct restore *r)
         check_cluster_version(r) != CLI_OK)
         return;
     prepare_namespaces(r);
+    restore_pause(r);
     for (size_t i = 0; i < r->target_count && r->code == CLI_OK && !r->all_written; i++)
         r->code = backup_restore_app(r->cli, r->targets[i].source, r->targets[i].temporary_name);
     if (r->code != CLI_OK)
@@ -623,6 +631,8 @@ static void restore_namespaces(struct restore *r)
                 r->target_count, r->target_count == 1 ? "" : "s");
     else if (!r->replaced)
         fprintf(r->cli->err, "flotilla restore: the restore is not finished: run it again\n");
+    if (r->code == CLI_OK)
+        restore_mention_pauses(r);
 }
 
 /* Restores the namespaces from the opened files. */
@@ -706,6 +716,7 @@ static int run_restore(struct cli *cli, int argc, char **argv)
 
 static const struct cli_option options[] = {
     { "as", 0, "NEW", "the name of the restored namespace, with --namespace" },
+    { "paused", 0, NULL, "keep timers, jobs and expiry paused, until `flotilla app resume`" },
     { "buckets", 0, "N",
       "give a hash or assertion namespace this many buckets, and slots, with --namespace" },
     { "users", 0, NULL, "restore the users instead, into a cluster without any" },
@@ -731,7 +742,7 @@ const struct cli_command cli_restore_commands[] = {
       .examples = "flotilla restore s3://vault/shop --key restore.key --at 2026-12-21T09:00:00Z\n"
                   "flotilla restore monday.backup\n"
                   "flotilla restore monday.backup tuesday.backup wednesday.backup\n"
-                  "flotilla restore monday.backup --namespace orders --as orders-monday\n"
+                  "flotilla restore monday.backup --namespace orders --as orders-monday --paused\n"
                   "flotilla restore monday.backup --users\n",
       .options = options,
       .least = 1,

@@ -1,5 +1,5 @@
 /* Shared by the files of `flotilla restore`: restore.c, which explains the steps, restore_rows.c,
- * restore_buckets.c, restore_fill.c and restore_rules.c. */
+ * restore_buckets.c, restore_fill.c, restore_pause.c and restore_rules.c. */
 #pragma once
 
 #include <string.h>
@@ -22,6 +22,7 @@ enum {
 struct target {
     uint32_t source_id, id;            /* its numbers in the backup and in the cluster */
     bool continued;                    /* an earlier attempt has created it */
+    bool has_final_name;               /* and has renamed it */
     char name[65], temporary_name[65]; /* its final and its temporary name */
     /* number of its earlier temporary namespaces, which were abandoned because keys were deleted in them */
     unsigned generation;
@@ -37,6 +38,8 @@ struct target {
     /* The existing namespace that has its final name, and gets the rows; 0: none. Then `id` has only the mark. */
     uint32_t fills;
     bool gets_no_rows; /* that namespace stays as it is */
+    bool is_paused;    /* by this restore */
+    bool has_timers;   /* and the user was warned of them */
 };
 
 struct restore;
@@ -136,3 +139,10 @@ void restore_end_fills(struct restore *r);
 
 /* Waits until the regions of the new namespaces are on the stores that the placement rules allow. */
 void restore_wait_for_rules(struct restore *r);
+
+/* Pauses the targets if --paused is given, or if they were paused in the backup. */
+void restore_pause(struct restore *r);
+/* Warns at the first timer of a target that is not paused. */
+void restore_note_timer(struct restore *r, struct target *t, const struct backup_row *row);
+/* Says how the paused targets are started. */
+void restore_mention_pauses(const struct restore *r);

@@ -215,6 +215,7 @@ void restore_write_row(struct restore *r, struct target *t, const struct backup_
 {
     if (next_batch(r) == NULL)
         return;
+    restore_note_timer(r, t, row);
     add_row(r, row, t);
     if (r->filling->body.len >= BATCH_BYTES || r->filling->rows >= BATCH_ROWS)
         send_filling_batch(r);

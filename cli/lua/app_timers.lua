@@ -152,6 +152,9 @@ return function(given, key)
   local filter = filter_of(given)
   if (given.jobs or given.job) and (filter.from or given.count) then cli.usage 'keys and --count select timers, and no jobs' end
   if given.cancel then return cancel(given, filter) end
+  for _, ns in ipairs(cli.ask 'namespace.list' or {}) do
+    if ns.name == given.namespace and ns.paused then cli.warn('they are paused: `flotilla app resume -n %s` starts them', ns.name) end
+  end
   if given.count then return count(filter) end
   return list(given, filter)
 end

@@ -112,8 +112,9 @@ end
 local function list(cli)
   local rows = {}
   for i, ns in ipairs(cli.call 'namespace.list') do
-    if ns.history_s then ns.restoring = ns.restoring or false end -- so that its column keeps its place
-    rows[i] = cli.record('id name mode replicas restoring history_s', ns)
+    if ns.paused then ns.history_s = ns.history_s or 0 end -- so that the columns keep their places
+    if ns.history_s then ns.restoring = ns.restoring or false end
+    rows[i] = cli.record('id name mode replicas restoring history_s paused', ns)
   end
   cli.show_rows(rows)
 end

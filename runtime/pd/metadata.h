@@ -20,6 +20,7 @@
 
 #include "base/map.h"
 #include "catalog/engine.h"
+#include "pd/paused.h"
 #include "pd/redis_options.h"
 #include "pd/regions.h"
 #include "pd/response.h"
@@ -48,6 +49,7 @@ struct pd_metadata {
     uint64_t users_changes;
     struct pd_revoked revoked;
     struct pd_redis_options redis;
+    struct pd_paused paused;
     struct value *revision; /* NULL: none has arrived */
     struct pd_app *apps;
     size_t app_count;

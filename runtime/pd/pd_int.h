@@ -12,6 +12,7 @@
 #include "pd/pause.h"
 #include "pd/pd.h"
 #include "pd/records.h"
+#include "pd/paused.h"
 #include "pd/redis_options.h"
 #include "pd/replica_counts.h"
 #include "pd/revisions.h"
@@ -150,6 +151,7 @@ struct pd {
     struct pd_tokens tokens;
     struct pd_revoked revoked;
     struct pd_redis_options redis;
+    struct pd_paused paused;
     struct pd_replicas replicas;
     struct pd_rules_state rules;
     struct pd_revisions revisions;

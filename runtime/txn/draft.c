@@ -269,7 +269,7 @@ static err_t put(struct txn_draft *d, struct bytes key, struct bytes value,
         op.expires = kept->expires;
         op.lease = *kept->lease;
     }
-    if (op.expires != 0 && op.expires <= d->call.now && rc == ERR_OK)
+    if (op.expires != 0 && op.expires <= txn_draft_clock(&d->call) && rc == ERR_OK)
         return txn_draft_delete(d, key, e);
     return rc == ERR_OK ? replace(d, &op, e) : rc;
 }

@@ -61,9 +61,10 @@ struct txn_size {
 enum { TXN_BLOCK_ROWS = 256 };
 
 struct txn_draft_call {
-    uint64_t now;    /* a stamp that this store uses for no other draft */
-    uint64_t store;  /* for txn_draft_unique() */
-    uint32_t number; /* of ids that earlier calls with this stamp have taken */
+    uint64_t now;      /* a stamp that this store uses for no other draft */
+    uint64_t still_at; /* not 0: the call's clock stands still at this stamp */
+    uint64_t store;    /* for txn_draft_unique() */
+    uint32_t number;   /* of ids that earlier calls with this stamp have taken */
     /* Is added to times to live and delays: how far the fastest clock is ahead. */
     uint32_t ahead_ms;
     struct txn_size max;  /* its budget */
@@ -75,6 +76,11 @@ struct txn_draft_call {
     bool is_disk_full;      /* so a put would fail it */
     bool is_wide;           /* set by txn_draft_widen() */
 };
+/* Returns the time that the call sees, and at which values are overdue or not. */
+static inline uint64_t txn_draft_clock(const struct txn_draft_call *call)
+{
+    return call->still_at != 0 ? call->still_at : call->now;
+}
 void txn_draft_begin(struct txn_draft *d, const struct txn_draft_call *call);
 /* Raises the budget to that of Redis commands, as far as the call could commit. Values that it overwrites itself then
  * count as read, not as written. */

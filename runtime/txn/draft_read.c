@@ -59,7 +59,7 @@ void txn_draft_add(struct txn_draft *d, struct bytes key, const struct txn_row *
                    uint64_t stamp)
 {
     struct txn_table *t = &d->table;
-    bool is_passing = d->is_passing && !txn_row_is_overdue(row, d->call.now);
+    bool is_passing = d->is_passing && !txn_row_is_overdue(row, txn_draft_clock(&d->call));
     struct txn_entry *entry = txn_table_place(t, key, is_passing);
     const struct txn_edit *edit = txn_draft_edit_of(d, entry);
     assert(row->lock.attempt == 0);
@@ -216,8 +216,8 @@ static err_t end_value(struct txn_draft *d, struct txn_entry *entry, struct err 
 err_t txn_draft_settle(struct txn_draft *d, struct txn_entry *entry, struct err *e)
 {
     const struct txn_cell *row = stored_row(d, entry);
-    bool is_over =
-        d->source.will_end != NULL && row->live && row->expires != 0 && row->expires <= d->call.now;
+    bool is_over = d->source.will_end != NULL && row->live && row->expires != 0 &&
+                   row->expires <= txn_draft_clock(&d->call);
     return is_over ? end_value(d, entry, e) : ERR_OK;
 }
 
@@ -316,7 +316,7 @@ err_t txn_draft_expiry(struct txn_draft *d, struct bytes key, uint64_t *ret, str
         note_key(d, entry)->expires = item_of(d, entry, /* before */ true).expires;
         struct txn_item item = item_of(d, entry, /* before */ false);
         bool has_ended = next.version != 0 && item.version != next.version;
-        *ret = has_ended ? d->call.now + hlc_pack(1, 0) : item.expires;
+        *ret = has_ended ? txn_draft_clock(&d->call) + hlc_pack(1, 0) : item.expires;
         next = item.found && !has_ended ? *entry->row.lease : (struct txn_lease){ 0 };
     } while (next.key.len > 0);
     return ERR_OK;

@@ -128,7 +128,7 @@ struct txn_step {
     err_t outcome;     /* DECIDE, CALL: a code of the wire */
     uint64_t number;   /* COMMIT, DECIDE, CALL */
     /* CALL: see there. COMMIT, LOCK: if not 0, the time of their call, at which values are overdue or not, however late
-     * the entry is stamped. Cluster version 5 */
+     * the entry is stamped. Cluster version 5. In a still namespace RAW and CAS have it too, and it is that time */
     uint64_t version;
     /* CALL, and DECIDE of a call: the `value` of the result, which is recorded for repeats. Cluster version 4 */
     struct bytes result;

@@ -46,6 +46,38 @@ only the timers, or with --jobs only the jobs. KEY selects the timer of that key
     },
   },
   {
+    name = 'app.pause', doc = 'Pauses the timers and jobs of a namespace.', args = { NAMESPACE },
+    command = {
+      summary = 'pause the timers and jobs of an app', arguments = '', formats = false,
+      examples = { 'flotilla app pause -n shop' },
+      detail = [[
+All stores stop starting them within about a second; a call that has begun ends. Clients' calls and expiry go on.
+`flotilla namespace list` shows the pause. It lasts until `flotilla app resume`.
+]],
+      run = function(cli, given)
+        cli.call('app.pause', given)
+        cli.warn('the timers and jobs of "%s" are paused, until `flotilla app resume -n %s`', given.namespace, given.namespace)
+      end,
+    },
+  },
+  {
+    name = 'app.resume', request = 'app.pause', doc = 'Starts the paused timers, jobs and expiry of a namespace.', args = { NAMESPACE },
+    run = function(arguments, host) return host.call('app.pause', { namespace = arguments.namespace, paused = false }) end,
+    command = {
+      summary = 'start the timers, jobs and expiry that `app pause` or `restore --paused` has paused',
+      arguments = '', formats = false,
+      detail = 'All that has become due meanwhile happens at once. To prevent a timer, cancel it first: see `flotilla app timers`.\n',
+      examples = { 'flotilla app resume -n shop' },
+      run = function(cli, given)
+        cli.warn(cli.call('app.resume', given).was_paused and '"%s" is no longer paused' or '"%s" was not paused', given.namespace)
+      end,
+    },
+  },
+  { -- It runs on the shipped scripts, so it would hide a user's verb with a likelier name.
+    name = 'app.import_pause', request = 'app.pause', doc = 'The shipped app.pause, for `restore`.', command = false,
+    args = { NAMESPACE, { name = 'still_ms', type = 'integer', min = 0, doc = 'expiry stands still at this time; 0: it goes on' } },
+  },
+  {
     name = 'app.count_timers', request = 'app.timers', doc = 'Counts a page of the timers of an app.', args = FILTER,
     run = running 'count', command = false,
   },

@@ -161,6 +161,7 @@ static const struct {
     { "app.revision", "a" },
     { "app.history", "aoy" },
     { "app.timers", "a" },
+    { "app.pause", "a" },
     { "app.export", "ab" },
     { "backup.status", "awrpoyub" },
     { "backup.record", "ab" },

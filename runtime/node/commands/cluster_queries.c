@@ -195,6 +195,9 @@ static void list_namespace(void *user, const struct storage_namespace *ns)
         value_set_number(v, "slots", 1u << ns->mode.slots.bits);
     if (ns->mode.history_s > 0)
         value_set_number(v, "history_s", ns->mode.history_s);
+    struct pd_paused_state pause = pd_paused_get(list->node->pd, ns->id);
+    if (pause.is_paused)
+        value_set_text(v, "paused", pause.still_at != 0 ? "timers, expiry" : "timers");
 }
 
 NODE_CLUSTER_COMMAND(namespaces)

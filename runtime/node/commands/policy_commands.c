@@ -2,6 +2,7 @@
  * saves it. */
 #include <stdlib.h>
 
+#include "base/hlc.h"
 #include "base/must.h"
 #include "dispatcher/dispatcher.h"
 #include "parts.h"
@@ -235,8 +236,30 @@ NODE_CLUSTER_COMMAND(app_export)
 {
     uint32_t app = (uint32_t)value_get_u64(arguments, "namespace_id", 0);
     (void)durable;
-    return app != PD_POLICY
-               ? pd_revisions_get(n->pd, app, value_get_u64(arguments, "revision", PD_IN_FORCE),
-                                  ret, e)
-               : err_set(e, ERR_INVALID_ARGUMENT, "namespace_id is missing");
+    if (app == PD_POLICY)
+        return err_set(e, ERR_INVALID_ARGUMENT, "namespace_id is missing");
+    err_t rc =
+        pd_revisions_get(n->pd, app, value_get_u64(arguments, "revision", PD_IN_FORCE), ret, e);
+    struct pd_paused_state pause = pd_paused_get(n->pd, app);
+    if (rc == ERR_OK && pause.is_paused && ret->kind == VALUE_MAP)
+        value_set_number(ret, "still_ms", (double)hlc_physical(pause.still_at));
+    return rc;
+}
+
+/* Runs app.pause. A namespace that is still stays so until it is resumed. */
+NODE_CLUSTER_COMMAND(app_pause)
+{
+    uint32_t app = 0;
+    err_t rc = find_app(n, arguments, &app, e);
+    if (rc != ERR_OK)
+        return rc;
+    uint64_t still_ms = value_get_u64(arguments, "still_ms", 0), now = region_hlc(n->regions);
+    struct pd_paused_state pause = pd_paused_get(n->pd, app);
+    value_put_map(ret);
+    value_set_bool(ret, "was_paused", pause.is_paused);
+    pause.is_paused = value_get_bool(arguments, "paused", true);
+    if (still_ms != 0 && pause.still_at == 0)
+        pause.still_at = still_ms < hlc_physical(now) ? hlc_pack(still_ms, 0) : now;
+    *durable = true;
+    return pd_paused_set(n->pd, app, pause, e);
 }

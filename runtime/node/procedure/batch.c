@@ -84,7 +84,7 @@ static void add_command(struct procedure_batch *b, struct procedure_call *c, str
     step.kind = TXN_CALL;
     step.retention_s = b->retention_s;
     step.keeps_history = b->keeps_history;
-    step.number = b->stage.limits.now;
+    step.number = txn_draft_clock(&b->stage.limits);
     if (step.result.len > 0)
         step.keep = b->stage.keep;
     step.ops = buf_bytes(&b->ops);

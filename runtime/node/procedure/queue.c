@@ -501,7 +501,7 @@ static void begin_round(struct procedure_queue *q)
     if (!q->runs_again)
         admit_arrivals(q);
     check_basis(q, &region);
-    procedure_rows_open(&b->rows, p->txn, ns, &region, b->stage.limits.now);
+    procedure_rows_open(&b->rows, p->txn, ns, &region, txn_draft_clock(&b->stage.limits));
     if (!has_namespace(&region, ns))
         b->rows.range = PROCEDURE_NO_KEYS;
     b->stage.region = &b->rows.range;

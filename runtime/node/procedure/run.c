@@ -70,6 +70,7 @@ err_t procedure_stage_open(struct node_procedures *p, uint32_t ns, bool needs_ti
                                      .libraries = { { read_libraries }, n->store, .ns = ns },
                                      .lacks_time = lacks_time,
                                      .limits = { .now = lacks_time ? region_hlc(n->regions) : now,
+                                                 .still_at = node_txn_still_at(p->txn, ns),
                                                  .store = n->node_id,
                                                  .ahead_ms = txn_ahead_ms(p->txn),
                                                  .max = max,

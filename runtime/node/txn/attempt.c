@@ -172,8 +172,10 @@ static struct txn_send *step(struct attempt *a, enum txn_step_kind kind, struct 
         .applied = note_result,
         .done = done
     };
-    if (has_parts(a) && (kind == TXN_COMMIT || kind == TXN_LOCK))
-        a->send.step.version = c->procedure->now;
+    if (kind == TXN_COMMIT || kind == TXN_LOCK) {
+        uint64_t still_at = node_txn_still_at(c->txn, a->send.ns);
+        a->send.step.version = still_at == 0 && has_parts(a) ? c->procedure->now : still_at;
+    }
     return &a->send;
 }
 

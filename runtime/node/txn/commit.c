@@ -166,6 +166,7 @@ static void propose(struct txn_commit *c, const struct region_info *region)
     for (uint32_t i = 0; i < r->count; i++)
         txn_put_op(&ops, &r->ops[i]);
     struct txn_step step = { .kind = TXN_COMMIT,
+                             .version = node_txn_still_at(c->txn, r->message->namespace_id),
                              .retention_s = c->retention_s,
                              .keeps_history =
                                  node_txn_history_s(c->txn, r->message->namespace_id) != 0,

@@ -35,7 +35,9 @@ static err_t add_row(struct txn_read *r, struct bytes key, const struct txn_row 
     if (!row->live)
         return ERR_OK;
     uint64_t ends_ms = hlc_physical(row->expires),
-             now_ms = hlc_physical(r->snapshot != 0 ? r->snapshot : r->now);
+             now_ms = hlc_physical(r->still_at != 0   ? r->still_at
+                                   : r->snapshot != 0 ? r->snapshot
+                                                      : r->now);
     uint64_t ttl_ms = ends_ms > now_ms ? ends_ms - now_ms : row->expires != 0;
     struct bytes value = r->args.keys_only ? BYTES("") : row->value;
     size_t len = pb_bytes_size(PB_TXN_ROW_KEY, key.len) +

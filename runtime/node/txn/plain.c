@@ -1,6 +1,8 @@
 /* Plain requests: puts, deletes, batches, gets and scans. Raw and versioned ones reach the same keys. */
 #include "read.h"
 
+#include <assert.h>
+
 #include "base/container.h"
 #include "base/must.h"
 #include "pd/version.h"
@@ -72,6 +74,19 @@ static void written(struct region_write *w)
     write_end(p, rc);
 }
 
+/* Gives the command's step the time at which values are overdue or not. */
+static err_t set_time(struct command *c, uint64_t stamp, struct buf *body, struct err *e)
+{
+    struct txn_step step;
+    struct buf old = buf_take(body);
+    bool is_valid = txn_step_decode(c->value, &step);
+    assert(is_valid);
+    step.version = stamp;
+    err_t rc = command_make_txn(c, &step, body, e);
+    buf_free(&old);
+    return rc;
+}
+
 /* Replaces the command by its step. */
 static err_t translate(const struct node_txn *t, struct command *c, struct buf *body, struct err *e)
 {
@@ -83,7 +98,10 @@ static err_t translate(const struct node_txn *t, struct command *c, struct buf *
     if (rc == ERR_OK)
         rc = txn_check_writable(t, c->namespace_id, e);
     bool keeps_history = node_txn_history_s(t, c->namespace_id) != 0;
-    return rc == ERR_OK ? command_to_txn(c, retention_s, keeps_history, body, e) : rc;
+    uint64_t still_at = node_txn_still_at(t, c->namespace_id);
+    if (rc == ERR_OK)
+        rc = command_to_txn(c, retention_s, keeps_history, body, e);
+    return rc == ERR_OK && still_at != 0 ? set_time(c, still_at, body, e) : rc;
 }
 
 void node_txn_write(void *self, struct region_write *w)

@@ -314,7 +314,8 @@ void txn_read(struct node_txn *t, struct txn_read *r)
 {
     struct err e;
     r->txn = t;
-    r->began = region_hlc_certain(t->node->regions);
+    r->still_at = node_txn_still_at(t, r->args.ns);
+    r->began = r->still_at != 0 ? r->still_at : region_hlc_certain(t->node->regions);
     r->pause.resume = resume;
     r->scans = !r->one_key || r->in_lane;
     err_t rc =

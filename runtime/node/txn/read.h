@@ -45,6 +45,7 @@ struct txn_read {
 
     /* the rest is private */
     struct node_txn *txn;
+    uint64_t still_at;                      /* node_txn_still_at() */
     uint64_t began;                         /* a stamp: what is overdue then must not be shown */
     uint32_t passed, live, overdue, sweeps; /* numbers of rows, and of TXN_SWEEP steps */
     uint64_t now;                           /* the stamp at the last start */

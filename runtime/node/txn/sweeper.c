@@ -28,13 +28,14 @@ enum {
     LATE_MS = 20000, /* each time that a range is so much further behind, it slows down less */
 };
 
-/* The keys of one namespace in one region, while term and epoch stay the same. */
+/* The keys of one namespace in one region, while term, epoch and pause stay the same. */
 struct range {
     struct node_sweeper *sweeper;
     struct list link;
     uint64_t id[2]; /* region, namespace */
     uint64_t term, version, seen_at;
     uint32_t ns, retention_s;
+    struct pd_paused_state pause;
     struct buf start, end; /* user keys; an empty end: none */
     struct agenda_part agenda;
     struct txn_timers_part timers;
@@ -124,7 +125,7 @@ static void append_boundary(struct buf *to, struct bytes boundary, uint32_t ns)
 }
 
 static struct range *range_new(struct node_sweeper *s, const struct region_info *region,
-                               const struct storage_namespace *ns)
+                               const struct storage_namespace *ns, struct pd_paused_state pause)
 {
     struct range *r = must_malloc(sizeof *r);
     *r = (struct range){ .sweeper = s,
@@ -132,6 +133,7 @@ static struct range *range_new(struct node_sweeper *s, const struct region_info 
                          .term = region->term,
                          .version = region->version,
                          .ns = ns->id,
+                         .pause = pause,
                          .retention_s = ns->mode.retention_s };
     append_boundary(&r->start, region->start, ns->id);
     if (!region->end_unbounded)
@@ -154,6 +156,7 @@ struct walk {
     struct node_sweeper *sweeper;
     const struct storage_namespace *all;
     size_t at, count;
+    const struct pd_paused *paused;
 };
 
 /* A new leader may still have to apply rows of a restore, which make no changes: hence region_leads(). */
@@ -170,11 +173,14 @@ static void see_region(void *user, const struct region_info *region)
         if (!is_swept(ns) || storage_key_compare(ns->id + 1, BYTES(""), region->start) <= 0)
             continue;
         struct range *r = range_find(s, region->id, ns->id);
-        if (r != NULL && (r->term != region->term || r->version != region->version)) {
+        struct pd_paused_state pause = pd_paused_find(w->paused, ns->id);
+        if (r != NULL &&
+            (r->term != region->term || r->version != region->version ||
+             r->pause.is_paused != pause.is_paused || r->pause.still_at != pause.still_at)) {
             range_end(r);
             r = NULL;
         }
-        (r != NULL ? r : range_new(s, region, ns))->seen_at = s->looked_at;
+        (r != NULL ? r : range_new(s, region, ns, pause))->seen_at = s->looked_at;
     }
 }
 
@@ -182,7 +188,7 @@ static void look_at_regions(struct node_sweeper *s)
 {
     struct node *n = s->node;
     const struct pd_metadata *m = node_pd_client_metadata(n->pd_client);
-    struct walk walk = { s, m->namespaces, 0, m->namespace_count };
+    struct walk walk = { s, m->namespaces, 0, m->namespace_count, &m->paused };
     s->looked_at = env_now(n->env);
     while (walk.at < walk.count && !is_swept(&walk.all[walk.at]))
         walk.at++;
@@ -197,14 +203,27 @@ static void look_at_regions(struct node_sweeper *s)
     }
 }
 
+/* Returns the state of a key without the work that a pause defers. A lock is resolved in any case. */
+static struct txn_change unless_paused(const struct range *r, struct txn_change key)
+{
+    if (r->pause.is_paused)
+        key.timer = (struct txn_timer){ 0 };
+    if (r->pause.still_at != 0 && key.lock.attempt == 0) {
+        key.due = UINT64_MAX;
+        key.lease = (struct txn_lease){ 0 };
+    }
+    return key;
+}
+
 static void changed(struct region_observer *o, uint64_t region, const struct txn_change *change)
 {
     struct range *r =
         range_find(container_of(o, struct node_sweeper, observer), region, change->ns);
     if (r == NULL)
         return;
-    agenda_changed(&r->agenda, change, change->stamp);
-    txn_timers_note(&r->timers, change, /* is_found */ false, change->stamp);
+    struct txn_change state = unless_paused(r, *change);
+    agenda_changed(&r->agenda, &state, change->stamp);
+    txn_timers_note(&r->timers, &state, /* is_found */ false, change->stamp);
 }
 
 /* ---- Tasks ---- */
@@ -313,6 +332,7 @@ static void note_page(struct range *r, struct bytes page)
                                     .due = txn_row_due(&side.row, r->retention_s),
                                     .lease = side.row.lease,
                                     .timer = side.row.timer };
+        state = unless_paused(r, state);
         agenda_found(&r->agenda, &state, r->until);
         txn_timers_note(&r->timers, &state, /* is_found */ true, now);
     }

@@ -6,7 +6,8 @@
  *   a timer is due                                                   timers.h
  *
  * It scans the side rows when it begins to lead a range, and then follows the applied changes (agenda.h). It has no
- * durable state. It leaves a namespace alone while that is restored: a primary or a lease may not have arrived yet. */
+ * durable state. It leaves a namespace alone while that is restored: a primary or a lease may not have arrived yet.
+ * In a paused namespace (pd/paused.h) it starts no timers, and in a still one it only resolves locks. */
 #pragma once
 
 struct node;

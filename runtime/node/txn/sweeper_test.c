@@ -23,7 +23,7 @@ static struct {
     struct node_sweeper *sweeper;
     struct region_observer *observer;
     struct region_write *writes[REGIONS + 1]; /* that run, by region */
-    unsigned slowdown;
+    unsigned slowdown, resolves;
     uint32_t stored, found; /* overdue keys of region 1 that only a scan finds */
 } t;
 
@@ -102,6 +102,12 @@ err_t __wrap_storage_scan(struct storage *store, const struct storage_scan *scan
 uint32_t __wrap_node_txn_history_s(const struct node_txn *txn, uint32_t ns)
 {
     return 0;
+}
+
+void __wrap_node_txn_resolve(struct node_txn *txn, uint32_t ns, struct bytes key,
+                             const struct txn_lock *lock)
+{
+    t.resolves++;
 }
 
 void __wrap_txn_onsets_tick(struct node_txn *txn)
@@ -241,3 +247,25 @@ TEST(ranges_that_are_behind_take_turns_at_the_greatest_slowdown)
 }
 
 TEST_MAIN()
+
+TEST(a_still_namespace_only_resolves_locks_until_it_is_resumed)
+{
+    uint8_t entry[12] = { /* namespace */ 1, 0, 0, 0, /* stamp */ 1 };
+    begin(/* slowdown */ 1);
+    t.metadata.paused.entries = (struct buf){ entry, sizeof entry, sizeof entry };
+    t.stored = 3;
+    sim_world_run_for(t.world, 2 * SECOND);
+    expire(1, 5);
+    struct txn_change locked = {
+        .ns = 1, .key = BYTES("k"), .stamp = 1, .due = 1, .lock = { .attempt = 7, .deadline = 1 }
+    };
+    t.observer->changed(t.observer, 1, &locked);
+    sim_world_run_for(t.world, SECOND);
+    CHECK(t.found == 3 && t.resolves > 0);
+    CHECK_EQ(end_sweep(1), 0);
+    t.metadata.paused.entries = (struct buf){ 0 };
+    t.found = 0;
+    sim_world_run_for(t.world, 2 * SECOND);
+    CHECK_EQ(end_sweep(1), 3);
+    end();
+}

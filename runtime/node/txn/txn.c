@@ -54,6 +54,11 @@ bool node_txn_is_redis(const struct node_txn *t, uint32_t id)
     return ns != NULL && ns->mode.is_redis;
 }
 
+uint64_t node_txn_still_at(const struct node_txn *t, uint32_t ns)
+{
+    return pd_paused_find(&node_pd_client_metadata(t->node->pd_client)->paused, ns).still_at;
+}
+
 err_t txn_check_writable(const struct node_txn *t, uint32_t id, struct err *e)
 {
     const struct storage_namespace *ns = node_pd_client_namespace_by_id(t->node->pd_client, id);

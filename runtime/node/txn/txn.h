@@ -38,6 +38,8 @@ bool node_txn_is_redis(const struct node_txn *t, uint32_t ns);
 
 /* Returns for how many seconds the namespace keeps its history, as far as this node knows. */
 uint32_t node_txn_history_s(const struct node_txn *t, uint32_t ns);
+/* Returns the stamp at which values are overdue or not if the namespace is still (pd/paused.h), or else 0. */
+uint64_t node_txn_still_at(const struct node_txn *t, uint32_t ns);
 /* Checks that the namespace's history reaches back to `stamp`. Call it after a read, because rows may be removed while
  * that runs. ERR_NO_HISTORY; ERR_SNAPSHOT_EXPIRED; those of node_txn_check_namespace(). */
 MUST_USE err_t node_txn_check_snapshot(const struct node_txn *t, uint32_t ns, uint64_t stamp,

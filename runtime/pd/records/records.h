@@ -21,6 +21,7 @@
     X(PD_RECORD_LAST_BACKUP, pd_last_backup_record)                                                \
     X(PD_RECORD_DECISIONS, pd_decision_record)                                                     \
     X(PD_RECORD_TOKENS, pd_tokens_record)                                                          \
+    X(PD_RECORD_PAUSED, pd_paused_record)                                                          \
     X(PD_RECORD_NAMESPACES, pd_namespace_record)                                                   \
     X(PD_RECORD_USERS, pd_user_record)                                                             \
     X(PD_RECORD_REVOKED, pd_revoked_record)                                                        \

@@ -56,6 +56,7 @@ enum {
     PD_VERSION_SIZES = 5,        /* the sizes of regions are saved, and sent to followers */
     PD_VERSION_SAFE_STAMPS = 5,  /* earlier leaders may make stamps below a safe time */
     PD_VERSION_CLEAR = 5,        /* dropped namespaces are deleted by range */
+    PD_VERSION_PAUSED = 6,       /* earlier stores run the timers of paused namespaces */
     PD_VERSION_TRACES = 5,       /* traces and dry runs of calls */
     PD_VERSION_APP_LIBRARY = 5,  /* built-in modules and procedures of apps; settings */
     PD_VERSION_DAMAGE = 6,       /* replicas confirm the rows of copies and backups */

@@ -272,7 +272,7 @@ static int l_ttl(lua_State *L)
 {
     struct script_app *app = begin(L);
     uint64_t ms = read_expiry(L, app),
-             now_ms = hlc_physical(txn_draft_call(app->run.call->draft)->now);
+             now_ms = hlc_physical(txn_draft_clock(txn_draft_call(app->run.call->draft)));
     if (ms == 0 && !read_key(L, app, text_at(L, 2, "key"), /* before */ false).found)
         lua_pushnil(L);
     else
@@ -591,7 +591,8 @@ static int l_field(lua_State *L)
     const struct script_app_call *call = script_app_of(L)->run.call;
     struct bytes name = script_app_bytes(L, 2);
     if (bytes_equal(name, BYTES("now")))
-        script_integer_push(L, hlc_physical(txn_draft_call(draft_for_time(script_app_of(L)))->now));
+        script_integer_push(
+            L, hlc_physical(txn_draft_clock(txn_draft_call(draft_for_time(script_app_of(L))))));
     else if (bytes_equal(name, BYTES("user")) && call->user.len > 0)
         script_app_push_bytes(L, call->user);
     else
