@@ -33,7 +33,6 @@
 #include "decode/message.h"
 #include "fields/backuppb.h"
 #include "net/method.h"
-#include "pd/version.h"
 #include "proto/backuppb.h"
 #include "repository/repository.h"
 #include "restore_int.h"
@@ -588,11 +587,6 @@ static int check_files(struct restore *r)
 /* Returns CLI_OK if the cluster can read the rows of all targets, or else prints an error and returns the exit code. */
 static int check_cluster_version(struct restore *r)
 {
-    if (cli_given(r->cli, "paused") != NULL && r->cluster_version < PD_VERSION_PAUSED)
-        return r->code = cli_fail(
-                   r->cli, CLI_NO,
-                   "--paused needs cluster version %d: upgrade all stores and run flotilla cluster finalize",
-                   PD_VERSION_PAUSED);
     for (const struct target *t = r->targets; t < r->targets + r->target_count; t++)
         if (t->source->cluster_version > r->cluster_version)
             return r->code = cli_fail(r->cli, CLI_NO,
@@ -608,7 +602,7 @@ static void restore_namespaces(struct restore *r)
 {
     struct buf nothing = { 0 };
     if (call_and_wait(r, NET_RESTORE_BEGIN, &nothing) != CLI_OK ||
-        check_cluster_version(r) != CLI_OK)
+        check_cluster_version(r) != CLI_OK || restore_check_pause(r) != CLI_OK)
         return;
     prepare_namespaces(r);
     restore_pause(r);

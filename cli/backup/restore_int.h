@@ -140,6 +140,8 @@ void restore_end_fills(struct restore *r);
 /* Waits until the regions of the new namespaces are on the stores that the placement rules allow. */
 void restore_wait_for_rules(struct restore *r);
 
+/* Fails the restore if it must pause a target, and the cluster cannot do that. Returns the exit code. */
+int restore_check_pause(struct restore *r);
 /* Pauses the targets if --paused is given, or if they were paused in the backup. */
 void restore_pause(struct restore *r);
 /* Warns at the first timer of a target that is not paused. */

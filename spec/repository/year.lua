@@ -205,8 +205,13 @@ end
 local function run_schedule(w)
   local p = back_up(w)
   if p.code == 0 then w.is_new_cluster = false end
+  local last = w.backups[#w.backups]
+  if p.code == 1 and not w.awaits_restore and not w.is_new_cluster and last and not promises.is_restorable(w, last)
+    and not (w.last_good and w.files[w.last_good.name .. '.sums.0']) then
+    w.is_new_cluster, p.had_fault = true, true -- nothing shows that this cluster has made the last backup, so its user must say so
+  end
   assert(p.code == 0 or p.had_fault or w.awaits_restore or next(w.offsets) or w.is_disturbed, 'a run fails without a fault')
-  w.is_disturbed = p.code ~= 0 and not w.awaits_restore and next(w.offsets) ~= nil
+  w.is_disturbed = p.code ~= 0 and not w.awaits_restore and next(w.offsets) ~= nil -- its lock has a wrong time
   if w.is_append_only or w:chance(0.1) then
     w.now = w.now + w:pick { 1000, 20 * 60000 }
     prune(w)

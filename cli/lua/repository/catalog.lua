@@ -15,6 +15,7 @@ local catalog = {}
 ---@field named_ms number          the time in its name, by the clock of the run
 ---@field stored_ms number         when its manifest, or else its last file, was written, by the clock of the storage
 ---@field held_ms number?          when it was last held, by the later of the clocks
+---@field next_held_ms number?     the same for a missing backup after it, which may need it
 ---@field time_ms number           its likeliest moment; this and the next two are from clocks.lua
 ---@field earliest_ms number
 ---@field latest_ms number
@@ -93,6 +94,24 @@ local function find_problem(backup, files, unread)
     base and (base.is_unknown and 'could not be read' or base.has_manifest and 'is damaged' or 'has no manifest') or 'is gone')
 end
 
+--- Adds the holds that the manifests name. One whose backup is not here, perhaps not yet, goes to the backup before it.
+---@param backups repository.Backup[]
+local function take_holds(backups)
+  local holds = {}
+  for _, backup in ipairs(backups) do
+    local list = backup.holds or {}
+    for i = 2, #list, 2 do holds[list[i - 1]] = math.max(list[i], holds[list[i - 1]] or 0) end
+    backup.next_held_ms = nil
+  end
+  for number, ms in pairs(holds) do
+    local backup = catalog.last(backups, function(its) return its.number <= number end)
+    if backup then
+      local field = backup.number == number and 'held_ms' or 'next_held_ms'
+      backup[field] = math.max(ms, backup[field] or 0)
+    end
+  end
+end
+
 ---@param files repository.Files
 ---@param manifests table<string, repository.Manifest>  those with a good signature; they become the backups
 ---@param unread table<string, string>                  why a file of a backup could not be read
@@ -115,13 +134,9 @@ function catalog.backups(files, manifests, unread, parse_time)
     end
   end
   table.sort(backups, function(a, b) return a.name < b.name end)
-  local held_ms = {}
-  for _, backup in ipairs(backups) do
-    for i = 2, #(backup.holds or {}), 2 do held_ms[backup.holds[i - 1]] = math.max(backup.holds[i], held_ms[backup.holds[i - 1]] or 0) end
-  end
+  take_holds(backups)
   for _, backup in ipairs(backups) do
     local name = backup.name
-    backup.held_ms = held_ms[backup.number] and math.max(held_ms[backup.number], backup.held_ms or 0) or backup.held_ms
     local manifest = files[name .. '.manifest']
     backup.has_manifest, backup.stored_ms = manifest ~= nil, manifest and manifest.ms or backup.stored_ms
     backup.named_ms = backup.named_ms or parse_time((name:gsub('^%d+%-(....)(..)(..T..)(..)(..Z).*', '%1-%2-%3:%4:%5'))) or 0

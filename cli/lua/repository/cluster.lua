@@ -26,15 +26,16 @@ function cluster.ask()
   }, { __index = cluster })
 end
 
---- Returns true if the last backup is of another cluster. Without marks on both sides, only this shows a new founding: the
+--- Returns true if the last known backup is of another cluster. Without marks on both sides, only this shows a new founding: the
 --- cluster that has made a backup remembers one.
 ---@param backups repository.Backup[]
 ---@return boolean
 function cluster:is_stranger_to(backups)
-  local last = catalog.last(backups, function(backup) return backup.data end)
+  local own = self.last_good.name
+  local last = catalog.last(backups, function(backup) return backup.data or backup.name == own end)
     or catalog.last(backups, function(backup) return backup.has_manifest end)
   if not last or catalog.are_strangers(last, self) then return last ~= nil end
-  return not (last.marks and self.marks) and self.can_remember and not self.last_good.name
+  return not (last.marks and self.marks) and self.can_remember and not own
 end
 
 ---@return string[]?

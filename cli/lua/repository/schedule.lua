@@ -113,7 +113,8 @@ function schedule.expired(backups, keep, print_time)
   for i = #backups, 1, -1 do
     local backup = backups[i]
     if i >= count or kept[backup] or backup.is_unknown
-      or backup.held_ms and newest.earliest_ms < held_until(backup, backups[i + 1], keep, units) then
+      or backup.held_ms and newest.earliest_ms < held_until(backup, backups[i + 1], keep, units)
+      or backup.next_held_ms and newest.earliest_ms < backup.next_held_ms + (keep.ms or 0) + schedule.HELD_DAYS * DAY_MS then
       -- A backup builds on the one before it. So that stays too if the manifest, or the parent, is not here to tell.
       local base = backup.base or (backup.parent or not backup.data) and backups[i - 1]
       if base then kept[base] = true end

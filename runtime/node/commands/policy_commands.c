@@ -261,5 +261,5 @@ NODE_CLUSTER_COMMAND(app_pause)
     if (still_ms != 0 && pause.still_at == 0)
         pause.still_at = still_ms < hlc_physical(now) ? hlc_pack(still_ms, 0) : now;
     *durable = true;
-    return pd_paused_set(n->pd, app, pause, e);
+    return pd_paused_set(n->pd, n->store, app, pause, e);
 }

@@ -26,7 +26,8 @@ struct pd_paused_state pd_paused_get(const struct pd *pd, uint32_t ns)
     return pd_paused_find(&pd->paused, ns);
 }
 
-err_t pd_paused_set(struct pd *pd, uint32_t ns, struct pd_paused_state state, struct err *e)
+err_t pd_paused_set(struct pd *pd, struct storage *store, uint32_t ns, struct pd_paused_state state,
+                    struct err *e)
 {
     struct pd_paused *all = &pd->paused;
     struct buf entries = { 0 };
@@ -34,9 +35,12 @@ err_t pd_paused_set(struct pd *pd, uint32_t ns, struct pd_paused_state state, st
     err_t rc = pd_check_version(pd, PD_VERSION_PAUSED, e);
     if (rc != ERR_OK)
         return rc;
-    for (size_t at = 0; at < all->entries.len; at += ENTRY_BYTES)
-        if (load_u32(all->entries.data + at) != ns)
+    for (size_t at = 0; at < all->entries.len; at += ENTRY_BYTES) {
+        uint32_t id = load_u32(all->entries.data + at);
+        const struct storage_namespace *other = storage_namespace_by_id(store, id);
+        if (id != ns && (other == NULL || !storage_namespace_is_dropped(other)))
             must_append(&entries, bytes_from(all->entries.data + at, ENTRY_BYTES));
+    }
     store_u32(entry, ns);
     store_u64(entry + 4, state.still_at);
     if (state.is_paused)

@@ -21,7 +21,9 @@ struct pd_paused_state {
 struct pd_paused_state pd_paused_find(const struct pd_paused *all, uint32_t ns);
 
 struct pd;
+struct storage;
 /* These are for the PD leader. A change is durable after pd_wait(). Errors as in pd_check_version(). */
 struct pd_paused_state pd_paused_get(const struct pd *pd, uint32_t ns);
-MUST_USE err_t pd_paused_set(struct pd *pd, uint32_t ns, struct pd_paused_state state,
-                             struct err *e);
+/* Also forgets the namespaces that `store` knows to be dropped. */
+MUST_USE err_t pd_paused_set(struct pd *pd, struct storage *store, uint32_t ns,
+                             struct pd_paused_state state, struct err *e);
