@@ -195,6 +195,8 @@ static void keep(struct region_kept_rows *k, struct region *r)
     /* The merge that ends a fenced region takes its deduplication records away, and may be under way in the engine. */
     if (r->meta.ended || region_admin_is_running(r)) {
         k->state = REGION_SUM_MISSED;
+    } else if (r->damage != NULL) {
+        k->state = REGION_SUM_NONE;
     } else if (open_rows(k, r, &e) != ERR_OK) {
         log_unreadable(k, &e);
         k->state = REGION_SUM_NONE;

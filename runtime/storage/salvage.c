@@ -240,7 +240,9 @@ static err_t fill_engine(struct salvage *s, struct err *e)
         (s->old == NULL ||
          holes_remove(&s->holes, &(struct range_part){ .family = ENGINE_RAFT_STATE })))
         rc = put_saved_metas(s, e);
-    return rc == ERR_OK ? put_holes(s, e) : rc;
+    if (rc == ERR_OK)
+        rc = put_holes(s, e);
+    return rc == ERR_OK ? store_keep_metas_exact(s->store, s->new, e) : rc;
 }
 
 /* Without a file of `tick`, old records of hidden ranges may be back. They must go before an open lets them hide rows.

@@ -227,20 +227,40 @@ TEST(a_bad_disk_is_not_salvaged_for_ever)
     fixture_free(&f);
 }
 
+static void damage_closed(struct fixture *f, enum engine_family family, struct bytes start,
+                          struct bytes end)
+{
+    struct engine *engine;
+    CHECK_EQ(engine_mem.open(f->env, &(struct engine_config){ .path = "/store/db" }, &engine, NULL),
+             ERR_OK);
+    CHECK_EQ(engine_mem_damage(engine, family, start, end, NULL), ERR_OK);
+    engine_mem.close(engine);
+}
+
 TEST(a_clean_stop_saves_the_states_of_regions)
 {
     struct fixture f = filled(5);
     storage_close(f.store);
-    struct engine *engine;
-    CHECK_EQ(engine_mem.open(f.env, &(struct engine_config){ .path = "/store/db" }, &engine, NULL),
-             ERR_OK);
-    CHECK_EQ(engine_mem_damage(engine, ENGINE_RAFT_STATE, BYTES(""), (struct bytes){ 0 }, NULL),
-             ERR_OK);
-    engine_mem.close(engine);
+    damage_closed(&f, ENGINE_RAFT_STATE, BYTES(""), (struct bytes){ 0 });
     fixture_reopen(&f);
     CHECK_STR(marks(&f), "abcdefghij");
     CHECK(!storage_has_holes(f.store));
     CHECK_EQ(fixture_region_state(&f, 1).applied, 10);
+    fixture_free(&f);
+}
+
+TEST(the_saved_states_get_the_holes_of_a_start_that_fails)
+{
+    struct fixture f = filled(7);
+    damage(&f, ENGINE_DEFAULT, KEY("d"), KEY("d\1"));
+    check_scan(&f, "", /* down */ false, "abc", ERR_UNAVAILABLE);
+    storage_close(f.store);
+    CHECK_EQ(env_rename(f.env, "/store/wal", "/store/away", NULL), ERR_OK);
+    CHECK(fixture_open(&f, NULL) != ERR_OK);
+    CHECK_EQ(env_rename(f.env, "/store/away", "/store/wal", NULL), ERR_OK);
+    damage_closed(&f, ENGINE_RAFT_STATE, BYTES(""), (struct bytes){ 0 });
+    fixture_reopen(&f);
+    CHECK_STR(marks(&f), "abc!efghij");
     fixture_free(&f);
 }
 

@@ -66,6 +66,28 @@ static err_t write_or_remove(struct storage *store, struct engine_iter *iter, bo
     return rc;
 }
 
+err_t store_keep_metas_exact(struct storage *store, struct engine *salvaged, struct err *e)
+{
+    const struct engine_ops *ops = store->config.engine;
+    struct buf file = { 0 };
+    struct bytes rows;
+    struct engine_iter *iter;
+    bool is_exact = false;
+    err_t rc = store_read_metas(store, &file, &rows, &is_exact, e);
+    buf_clear(&file);
+    if (rc == ERR_OK && is_exact)
+        rc = ops->scan(salvaged, ENGINE_RAFT_STATE, BYTES(""), (struct bytes){ 0 }, &iter, e);
+    else if (rc == ERR_NOT_FOUND || rc == ERR_CORRUPTION)
+        rc = ERR_OK;
+    if (rc == ERR_OK && is_exact && (rc = encode(ops, iter, is_exact, &file, e)) == ERR_OK) {
+        char *path = store_path_join(store->path, "REGIONS");
+        rc = env_write_file(store->env, path, buf_bytes(&file), e);
+        free(path);
+    }
+    buf_free(&file);
+    return rc;
+}
+
 static err_t save_metas(struct storage *store, bool is_exact, struct err *e)
 {
     struct guard *guard = &store->guard;

@@ -183,6 +183,9 @@ MUST_USE err_t store_finish_salvage(struct storage *store, struct err *e);
 
 /* Saves the metas if they have changed. Any thread, outside of the stages. After a shortage call it again. */
 MUST_USE err_t store_save_metas(struct storage *store, bool is_exact, struct err *e);
+/* If the file is exact, gives it the new holes of a salvaged engine: the next salvage may take its holes from there. */
+MUST_USE err_t store_keep_metas_exact(struct storage *store, struct engine *salvaged,
+                                      struct err *e);
 /* `rows`, a chunk, points into `file`. ERR_NOT_FOUND; ERR_CORRUPTION. */
 MUST_USE err_t store_read_metas(struct storage *store, struct buf *file, struct bytes *rows,
                                 bool *is_exact, struct err *e);

@@ -12,6 +12,7 @@
 #include "drop/drop.h"
 #include "eventual_int.h"
 #include "node_int.h"
+#include "storage/damage.h"
 
 /* `.at = 1` lets a replica answer if it has applied its log up to stamp 1. Every entry has a greater stamp, so any
  * replica that has applied an entry may answer. */
@@ -34,6 +35,13 @@ static err_t check_read(const struct node_eventual *v, uint32_t ns, bool version
     if (!node_is_eventual(v, ns))
         return node_dropped_meanwhile(ns, e);
     return versioned ? refuse_versioned(ns, e) : ERR_OK;
+}
+
+/* Returns true if the error says that this store has no replica, or that a damaged one cannot show pending writes. */
+static bool lacks_replica(const struct node_eventual *v, err_t rc, bool has_pending)
+{
+    return rc == ERR_REGION_NOT_FOUND ||
+           (rc == ERR_NOT_LEADER && has_pending && storage_has_holes(v->node->store));
 }
 
 /* Answers a read for which this store has no replica: another store serves it. But that one may lack our pending
@@ -166,7 +174,7 @@ static void get_done(struct region_read *region)
     if (region->rc == ERR_OK || region->rc == ERR_NOT_FOUND)
         add_pending_to_get(op);
     else
-        get_end(op, region->rc == ERR_REGION_NOT_FOUND
+        get_end(op, lacks_replica(op->owner, region->rc, op->pending != NULL)
                         ? redirect_read(op->owner, q->ns, q->key, op->pending != NULL, &q->hint,
                                         &q->error)
                         : region->rc);
@@ -401,7 +409,7 @@ static void scan_done(struct region_scan *region)
     s->error = region->error;
     s->rc = region->rc == ERR_OK ? finish_page(op) : region->rc;
     uint8_t key[KEYS_LEN_MAX];
-    if (s->rc == ERR_REGION_NOT_FOUND)
+    if (lacks_replica(op->owner, s->rc, op->count > 0))
         s->rc = redirect_read(op->owner, s->args.ns, region_scan_key(&s->args, key), op->count > 0,
                               &s->hint, &s->error);
     op->owner->under_way--;
