@@ -70,6 +70,8 @@ MUST_USE err_t storage_trim_history(struct storage *store, uint32_t ns, uint64_t
 struct env_budget *storage_budget(struct storage *store);
 /* BULK lane, about once a second. Starts the engine's compactions that free the space of deleted rows. */
 void storage_reclaim(struct storage *store, bool disk_full);
+/* Any thread. Returns true while storage_reclaim() has rows of dropped namespaces left to delete. */
+bool storage_has_hidden_rows(const struct storage *store);
 /* Any thread. Requests a full compaction (engine.h), which the next calls of storage_reclaim() carry out. */
 void storage_compact(struct storage *store);
 struct storage_compaction {

@@ -174,7 +174,7 @@ static void erase_all_hidden(struct storage *store, struct quota *quota)
                             quota, &(struct err){ 0 });
 }
 
-static bool has_hidden(const struct storage *store)
+bool storage_has_hidden_rows(const struct storage *store)
 {
     struct engine_hidden first = { 0 };
     bool found = false;
@@ -274,7 +274,7 @@ void store_erase_cleared(struct storage *store)
         if (ns != 0)
             hide_gaps(store, ns);
     }
-    store->erase.waited = has_hidden(store) ? store->erase.waited + 1 : 0;
+    store->erase.waited = storage_has_hidden_rows(store) ? store->erase.waited + 1 : 0;
     struct quota quota = { DROPS_MAX, store->erase.waited > WAIT_CALLS
                                           ? store->config.limits.erase_bytes
                                           : 0 };

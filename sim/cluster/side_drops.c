@@ -5,7 +5,7 @@
  *
  * 1. A namespace shows only its own rows, and all of them until its drop is requested.
  * 2. Once its name is free, no node finds the namespace by that name, or serves it.
- * 3. In the end no store has a row or a tombstone of it. */
+ * 3. In the end no store has a row or a tombstone of it, not even a hidden one. */
 #include "side_int.h"
 
 #include <stdlib.h>
@@ -251,7 +251,7 @@ static bool has_rows(struct drops *d)
         struct storage_size size = { .bytes = 1 }; /* after an error */
         if (n != NULL)
             (void)!storage_measure(node_storage(n), &range, &size, &(struct err){ 0 });
-        bytes += size.bytes;
+        bytes += size.bytes + (n != NULL && storage_has_hidden_rows(node_storage(n)));
         storage_size_free(&size);
     }
     return bytes > 0;
