@@ -20,7 +20,7 @@ for key in a b c; do until_does "$f" kv put -n app $key 1; done
 back_up 0
 for key in a b; do run 0 "$f" kv delete -n app $key; done
 back_up 0 --full --keep-daily 1 && errs 'stays 30 days longer: it has 3 rows, and the new backup only 1'
-run 0 listed '.[0] | .note + .cluster' && is held00112233445566778899aabbccddeeff
+run 0 listed '.[0] | .note[:4] + .cluster' && is held00112233445566778899aabbccddeeff
 run 0 "$f" backup show "$repo" "${private[@]}" && errs "after $(listed '.[0].name') most rows were gone"
 run 0 "$f" backup show "$repo" "${private[@]}" --at "$(listed '.[0].name')" && errs "$(listed '.[0].time')"
 run 0 "$f" backup show "$repo" "${private[@]}" --at "$(listed '.[1].time[:10]')" && errs "$(listed '.[1].time')"

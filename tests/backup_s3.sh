@@ -93,13 +93,21 @@ for day in {0..6}; do
         [ "$day" -lt 5 ] || insist "$f" backup prune $repo "${keep[@]}"
     done
 done
-AWS_ACCESS_KEY_ID=writer run 3 "$f" backup prune $repo --keep 1ms && errs AccessDenied
+for every in 1d 1ms; do AWS_ACCESS_KEY_ID=writer insist back_up --full-every $every; done
+AWS_ACCESS_KEY_ID=writer run 3 "$f" backup prune $repo --keep 1ms && errs 'could not delete'
 insist "$f" backup verify $repo
 run 0 s3 lsf :s3:vault/shop/ --include '*.damaged' && is ''
 run 0 "$f" backup verify $repo
 run 0 test -s "$tmp/faults"
 run 0 cat "$tmp/week" && says 'incremental backup is due' && says 'as old as --full-every' && says deleted
 run 1 grep hidden-word "$tmp/calls" "$tmp/week"
+
+case_of 'earlier versions show the bucket as it was'
+export RCLONE_S3_VERSION_AT
+RCLONE_S3_VERSION_AT=$(date -u -d "@$((began[2] / 1000 + 1))" +%FT%TZ)
+run 0 listed '.[0].name[:8]' && is 00000001
+run 0 "$f" backup verify $repo "${private[@]}"
+unset RCLONE_S3_VERSION_AT
 
 case_of 'two runs at once'
 back_up --full 2>"$tmp/rival" &
