@@ -452,6 +452,18 @@ bool engine_mem_compact(struct engine *engine)
     return engine->damage.is_compacted = engine->damage.blocks.len > 0;
 }
 
+/* Adds the rows of a family that lacks a file: some are missing, some have an older value, and a deleted one is
+ * back. */
+static void add_older_rows(struct engine *engine, enum engine_family family, struct buf *rows)
+{
+    struct bytes key = { 0 }, value;
+    mem_file_add_row(rows, ROW_PUT, family, BYTES("old"), BYTES("old"));
+    for (unsigned i = 0;
+         mem_rows_seek(engine->rows, family, key, i > 0, engine->last, &key, &value); i++)
+        if (i % 3 != 0)
+            mem_file_add_row(rows, ROW_PUT, family, key, i % 3 == 1 ? BYTES("old") : value);
+}
+
 static err_t mem_clone(struct engine *engine, const char *path, const char *errors,
                        struct buf *spans, struct err *e)
 {
@@ -462,8 +474,8 @@ static err_t mem_clone(struct engine *engine, const char *path, const char *erro
         struct range_part span;
         if (!holes_find(buf_bytes(spans), &(struct range_part){ .family = family }, false, &span))
             add_all_rows(engine, family, &rows);
-        else /* without a file, rows are missing, and older ones are back */
-            mem_file_add_row(&rows, ROW_PUT, family, BYTES("old"), BYTES("old"));
+        else if (family != ENGINE_TICK) /* an open would read these */
+            add_older_rows(engine, family, &rows);
     }
     if (rc == ERR_OK)
         rc = write_whole_file(engine, file, buf_bytes(&rows), e);
