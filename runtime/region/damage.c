@@ -136,7 +136,6 @@ static void accept_loss(struct region *r)
         return;
     storage_accept_loss(r->rs->store, &keys);
     region_damage_check(r);
-    region_propose_nothing(r);
 }
 
 static void lead(struct region *r)

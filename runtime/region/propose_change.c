@@ -11,6 +11,8 @@
  * 4. One change at a time: the next one may be proposed when the last one is applied. */
 #include "region_int.h"
 
+#include "base/must.h"
+
 #include <assert.h>
 
 #include "base/codec.h"
@@ -93,9 +95,9 @@ err_t region_change_propose(struct region *r, enum command_kind kind, struct byt
 
 void region_propose_nothing(struct region *r)
 {
-    /* the stamp of a fence must stay the last one of its region */
-    if (r->meta.fence.by == 0 && r->applied >= r->writes.last_change)
-        (void)!propose_stamped(r, /* kind */ 0, /* body */ NULL, NULL);
+    struct region_entry *entry = must_have(region_entry_new(/* len */ 0));
+    entry->type = RAFT_ENT_NORMAL;
+    (void)!propose(r, entry, NULL);
 }
 
 /* ---- Split -------------------------------------------------------------------------------- */

@@ -241,16 +241,12 @@ static err_t merge_apps(struct apply *apply, uint64_t region, uint64_t right, st
 err_t apply_split(struct apply *apply, uint64_t region, uint64_t right, struct bytes key,
                   struct err *e)
 {
-    if (apply_share_holes(apply, region, right))
-        return ERR_OK;
     err_t rc = sessions_split(apply->sessions, region, right, apply->batch, e);
     return rc == ERR_OK ? split_apps(apply, region, right, key, e) : rc;
 }
 
 err_t apply_merge(struct apply *apply, uint64_t region, uint64_t right, struct err *e)
 {
-    if (apply_share_holes(apply, region, right))
-        return ERR_OK;
     err_t rc = sessions_merge(apply->sessions, region, right, apply->batch, e);
     return rc == ERR_OK ? merge_apps(apply, region, right, e) : rc;
 }

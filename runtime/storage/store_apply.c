@@ -357,6 +357,8 @@ bool storage_apply_is_cached(struct storage_apply *apply)
 /* Copies the deduplication records at a split, or merges them at a merge. The region layer does everything else. */
 static err_t copy_or_merge_sessions(struct apply *apply, const struct item *item, struct err *e)
 {
+    if (apply_share_holes(apply, item->region, item->right))
+        return ERR_OK;
     return item->merges ? apply_merge(apply, item->region, item->right, e)
                         : apply_split(apply, item->region, item->right, item->split_key, e);
 }
