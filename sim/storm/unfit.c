@@ -238,6 +238,8 @@ static bool is_stuck(struct storm *s, const struct region_info *newest,
     if (m->unfit == STORM_ENGINE_HANGS)
         return needs_snapshot || info.conf_ver < newest->conf_ver ||
                (l == NULL && awaits_change_of_peers(m, &info));
+    if (l != NULL && l->info.damaged && needs_snapshot) /* a damaged leader has none to give */
+        return true;
     return l != NULL && l->machine->unfit == STORM_ENGINE_HANGS &&
            (needs_snapshot || may_wait_for_snapshot(l, p->id));
 }
