@@ -156,14 +156,28 @@ static void begin(struct transfer *t, const char *path)
     };
 }
 
+/* rclone 1.60 finds an earlier version of a file only through its folder. */
+static err_t start_download(struct transfer *t, uint64_t offset, struct err *e)
+{
+    const char *slash = strrchr(t->path, '/');
+    bool is_earlier = getenv("RCLONE_S3_VERSION_AT") != NULL;
+    char *option = must_format("--offset=%" PRIu64, offset);
+    char *folder = must_format("%.*s/", (int)(slash - t->path), t->path);
+    const char *arguments[] = {
+        "rclone", "cat", option, is_earlier ? folder : t->path, is_earlier ? "--include" : NULL,
+        slash,    NULL
+    };
+    err_t rc = start_rclone(t, arguments, STDOUT_FILENO, -1, e);
+    free(option);
+    free(folder);
+    return rc;
+}
+
 err_t transfer_open(struct transfer *t, const char *path, uint64_t offset, struct err *e)
 {
-    char option[40];
     begin(t, path);
-    snprintf(option, sizeof option, "--offset=%" PRIu64, offset);
     if (!transfer_is_local(path))
-        return start_rclone(t, (const char *[]){ "rclone", "cat", option, path, NULL },
-                            STDOUT_FILENO, -1, e);
+        return start_download(t, offset, e);
     WATCHDOG_FOR_BLOCK();
     t->fd = open(path, O_RDONLY | O_CLOEXEC);
     return t->fd >= 0 && lseek(t->fd, (off_t)offset, SEEK_SET) >= 0
