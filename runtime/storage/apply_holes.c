@@ -11,6 +11,7 @@
 #include "base/codec.h"
 #include "base/must.h"
 #include "guard.h"
+#include "txn/batch.h"
 
 /* Every read looks at all holes. So beyond these sizes the whole region becomes one hole. */
 enum { HOLES_BYTES_MAX = 64 << 10, HOLES_BYTES_ALONE = 1 << 20 };
@@ -38,6 +39,9 @@ static void visit_key(struct visit *v, uint32_t ns, struct bytes key, bool raw, 
     must_append(&room, bytes_from("", 1));
     struct bytes start = bytes_from(room.data + 1, room.len - 2),
                  end = bytes_from(room.data + 1, room.len - 1);
+    /* writing the result of an earlier step may read its row, which is possible only before the hole is made */
+    if (v->adds_holes != NULL && v->adds_holes->steps != NULL)
+        txn_batch_evict(v->adds_holes->steps, ns, key);
     if (raw)
         visit_part(v, (struct range_part){ ENGINE_DEFAULT, start, end });
     if (versioned)
@@ -124,14 +128,13 @@ err_t apply_check_holes(struct guard *guard, uint64_t region, const struct comma
     return check.rc;
 }
 
-void apply_each_key_part(struct guard *guard, const struct storage_range *range,
-                         void (*each)(struct guard *guard, const struct range_part *part))
+void apply_plan_holes(struct guard *guard, const struct storage_range *range)
 {
     struct range parts;
     must(range_init(&parts, range, NULL));
     for (unsigned i = 0; i < parts.count; i++)
         if (parts.parts[i].family == ENGINE_DEFAULT || parts.parts[i].family == ENGINE_CAS)
-            each(guard, &parts.parts[i]);
+            guard_plan_hole(guard, &parts.parts[i]);
     range_free(&parts);
 }
 
@@ -159,7 +162,7 @@ bool apply_skip_lost(struct apply *apply, uint64_t region, const struct storage_
         return false;
     if (range != NULL &&
         guard_holes_bytes(apply->guard) > (is_alone ? HOLES_BYTES_ALONE : HOLES_BYTES_MAX))
-        apply_each_key_part(apply->guard, range, guard_add_hole);
+        apply_plan_holes(apply->guard, range);
     /* the steps of a request depend on each other, and all its commands on the deduplication records */
     visit_region(&records, ENGINE_SESSIONS, region);
     bool skips_all = records.rc != ERR_OK && !is_alone;

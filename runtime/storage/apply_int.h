@@ -135,9 +135,8 @@ struct range_part apply_part_of_region(enum engine_family family, uint64_t regio
 /* This is storage_check_command(). */
 err_t apply_check_holes(struct guard *guard, uint64_t region, const struct command *command,
                         struct err *e);
-/* Calls `each` for the raw and for the versioned keys of the range. */
-void apply_each_key_part(struct guard *guard, const struct storage_range *range,
-                         void (*each)(struct guard *guard, const struct range_part *part));
+/* Makes all keys of the range a hole at the end of the next batch. */
+void apply_plan_holes(struct guard *guard, const struct storage_range *range);
 /* Sets `is_lost` of the commands of a request that cannot be applied, and returns true if there are any. `range`: of
  * the region; NULL: not known. */
 bool apply_skip_lost(struct apply *apply, uint64_t region, const struct storage_range *range,

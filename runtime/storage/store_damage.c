@@ -209,7 +209,7 @@ void storage_distrust(struct storage *store, const struct storage_range *range)
     uint8_t ids[APPLY_REGION_IDS];
     struct range_part mark = apply_part_of_region(ENGINE_RAFT_LOG, range->region, ids);
     guard_add_hole(&store->guard, &mark);
-    apply_each_key_part(&store->guard, range, guard_plan_hole);
+    apply_plan_holes(&store->guard, range);
 }
 
 void store_remove_holes(struct storage *store, const struct storage_range *range)
