@@ -13,11 +13,11 @@ local MONDAY = 1767571200000 -- 2026-01-05
 local function print_time(ms) return os.date('!%Y-%m-%dT%H:%M:%SZ', ms / 1000) end
 
 describe('a backup repository', function()
-  local files, manifests, today
-  before_each(function() files, manifests, today = {}, {}, 0 end)
+  local files, manifests, unread, today
+  before_each(function() files, manifests, unread, today = {}, {}, {}, 0 end)
 
   local function list()
-    local backups = catalog.backups(files, manifests, {}, function() end)
+    local backups = catalog.backups(files, manifests, unread, function() end)
     clocks.date(backups, MONDAY + today * DAY)
     return backups
   end
@@ -80,6 +80,17 @@ describe('a backup repository', function()
     assert.same({ 1, 1.5, 2.5 }, prune { daily = 2 })
     add(3, true)
     assert.same({ 2.5, 3 }, prune { daily = 2 })
+  end)
+
+  it('keeps a backup that could not be read, and the one that it may need', function()
+    add(0, true)
+    local name = add(1)
+    add(2, true)
+    manifests[name], unread[name] = nil, 'refused'
+    add(3, true)
+    add(4, true)
+    local expired = schedule.expired(list(), { daily = 1 }, print_time)
+    assert.same({ 4, 3 }, { expired[1].number, expired[#expired].number })
   end)
 
   it('keeps what a backup may need whose parent is missing', function()
@@ -159,6 +170,23 @@ describe('a backup repository', function()
       for _, backup in ipairs(backups) do assert.is_nil(backup.problem) end
       for past = math.max(day - 10, 0), day do assert.equal(past, backups[#backups - (day - past)].day) end
     end
+  end)
+
+  it('lets rclone have the password of its config, and no log among its output', function()
+    local native = modules['repository.native']
+    local function passed(name, text)
+      local variables = { RCLONE_S3_ENV_AUTH = 'true', [name] = text }
+      function native.list_variables() return { name } end
+      function native.get_variable(its) return variables[its] end
+      function native.set_variable(its, its_text) variables[its] = its_text end
+      load('repository.rclone').configure()
+      return variables[name]
+    end
+    function native.describe_process() return { timeout_ms = 9000 } end
+    function modules.cli.warn() end
+    assert.equal('word', passed('RCLONE_CONFIG_PASS', 'word'))
+    assert.equal('/var/log/rclone', passed('RCLONE_LOG_FILE', '/var/log/rclone'))
+    assert.is_nil(passed('RCLONE_LOG_FILE', '/dev/stdout'))
   end)
 
   it('trusts the id of a process only on its own machine', function()

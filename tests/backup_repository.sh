@@ -15,6 +15,8 @@ case_of 'keys and options'
 run 0 "$f" backup init "$repo" --keys "$tmp/keys"
 run 1 "$f" backup init "$repo" --keys "$tmp/other-keys" && errs 'a repository already'
 run 0 "$f" backup init "$tmp/other" --keys "$tmp/other-keys"
+mkdir "$tmp/half" && touch "$tmp/half/00000007-20260101T000000Z-aabbccdd.data.0"
+run 1 "$f" backup init "$tmp/half" --keys "$tmp/half-keys" && errs 'if it is a copy'
 back_up 1 --key "$tmp/other-keys/backup.key" && errs 'not the key'
 sed 's/^recipient ......../recipient 00000000/' "$FLOTILLA_BACKUP_KEY" >"$tmp/key"
 back_up 1 --key "$tmp/key" && errs 'not the key'

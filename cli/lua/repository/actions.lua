@@ -23,6 +23,9 @@ function actions.init(given)
   local exists, has_backup_key = contents.manifest_files(files)[1], native.read_small(backup_key)
   if not native.read_small(restore_key) then
     if exists then cli.fail(cli.NO, '%s is a repository already. For a new backup.key, put its restore.key into %s', where.name, folder) end
+    if catalog.backups(files, {}, {}, native.parse_time)[1] then -- with new keys, the manifests that arrive would count as changed
+      cli.fail(cli.NO, '%s has files of backups, but no manifest: if it is a copy, finish that', where.name)
+    end
     if has_backup_key then cli.fail(cli.NO, '%s exists without its restore.key: give --keys another folder', backup_key) end
     native.make_folders(folder)
     key_files.write_restore_key(restore_key)

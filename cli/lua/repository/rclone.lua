@@ -9,12 +9,15 @@ local rclone = {}
 -- of the connection, and of the log.
 local PASSING = 'S3_.* BWLIMIT.* TPSLIMIT.* TIMEOUT CONTIMEOUT EXPECT_CONTINUE_TIMEOUT LOW_LEVEL_RETRIES RETRIES CA_CERT CLIENT_.* '
   .. 'NO_CHECK_CERTIFICATE BIND DSCP DISABLE_HTTP.* HTTP_PROXY USER_AGENT HEADER HEADER_UPLOAD BUFFER_SIZE USE_MMAP CHECKERS CONFIG '
-  .. 'VERBOSE LOG_LEVEL LOG_FILE'
+  .. 'CONFIG_PASS VERBOSE LOG_LEVEL LOG_FILE'
 local HARMFUL = { S3_VERSIONS = true, S3_VERSION_DELETED = true, S3_NO_HEAD_OBJECT = true, S3_DECOMPRESS = true, S3_ENCODING = true }
 
+--- A log in /dev/stdout would put the message of a failed request among the bytes of a file.
 ---@param option string
+---@param text string
 ---@return boolean
-local function passes(option)
+local function passes(option, text)
+  if option == 'LOG_FILE' and (text:find '^/dev/' or text:find '^/proc/') then return false end
   for pattern in PASSING:gmatch '%S+' do
     if option:find('^' .. pattern .. '$') then return not HARMFUL[option] end
   end
@@ -25,7 +28,7 @@ end
 function rclone.configure()
   for _, name in ipairs(native.list_variables()) do
     local option = name:match '^RCLONE_(.*)'
-    if option and not passes(option) then
+    if option and not passes(option, native.get_variable(name) or '') then
       if not option:find '^CONFIG_' then cli.warn('%s is ignored: it could change what rclone answers', name) end
       native.set_variable(name)
     end
