@@ -110,6 +110,16 @@ describe('a backup repository', function()
     end
   end)
 
+  it('holds a backup for 30 days longer also if most days have no backup', function()
+    local first, gone_on = add(0, true), {}
+    files[('%s.held-%d'):format(first, MONDAY + 7 * DAY)] = { ms = 0 }
+    for day = 7, 98, 7 do
+      add(day, true)
+      gone_on[#gone_on + 1] = prune { daily = 7 }[1] ~= 0 and day or nil
+    end
+    assert.equal(84, gone_on[1]) -- without the hold, on day 49
+  end)
+
   it('keeps the last backup of a period for each cluster', function()
     for i, mark in ipairs { 'a', 'b', 'a', 'b' } do manifests[add(i / 8, true)].marks = { mark } end
     assert.same({ 3 / 8, 4 / 8 }, prune { daily = 1 })
@@ -170,6 +180,72 @@ describe('a backup repository', function()
       for _, backup in ipairs(backups) do assert.is_nil(backup.problem) end
       for past = math.max(day - 10, 0), day do assert.equal(past, backups[#backups - (day - past)].day) end
     end
+  end)
+
+  describe('that a command has opened', function()
+    local native, contents = modules['repository.native'], load 'repository.contents'
+    local repo, rotten, said
+
+    before_each(function()
+      rotten, said = {}, {}
+      repo = setmetatable({ files = files, manifests = manifests, unread = unread, whole = {}, keys = {}, place = { prefix = '' } },
+        { __index = contents })
+      function repo.place.try_put() end
+      function repo.place.try_remove() end
+      function contents.open()
+        for _, backup in pairs(manifests) do backup.data.digest = 'right' end
+        for name, file in pairs(files) do file.bytes, file.name = file.bytes or 0, name end
+        repo:update(files)
+        return repo
+      end
+      native.print_time = print_time
+      function native.parse_time(text) return tonumber(text) and 0 end
+      function native.describe_process() return { now_ms = MONDAY + today * DAY } end
+      function native.try(_, stream) return { digest = rotten[stream.name] and 'wrong' or 'right' } end
+      function modules.cli.warn(format, ...) said[#said + 1] = format:format(...) end
+      function modules.cli.fail(_, format, ...) error('failed: ' .. format:format(...), 0) end
+    end)
+
+    local function verify(at)
+      local ok, failure = pcall(load('repository.actions').verify, { at = at })
+      return ok and said[#said] or failure
+    end
+    local function lose_manifest(name) files[name .. '.manifest'], files[name .. '.sums.0'], manifests[name] = nil, { ms = 0 }, nil end
+
+    for link = 0, 3 do
+      it(link == 0 and 'loses its expired backups' or ('loses no backup if link %d of the last chain has rotted'):format(link), function()
+        local old = add(0, true)
+        local chain = { add(1, true), add(2), add(3) }
+        rotten[chain[link] or ''] = true
+        local problem = load('repository.prune').expire(contents.open(), { list = function() return files end }, { daily = 1 })
+        assert.same({ link > 0, link > 0 }, { problem ~= nil, files[old .. '.data.0'] ~= nil })
+      end)
+    end
+
+    it('advises a new backup if the last one is lost, and names others only if there are any', function()
+      local first = add(0, true)
+      rotten[first] = true
+      assert.matches('^failed: 1 of 1 backups cannot be restored\n.*backup run', verify())
+      add(1, true)
+      assert.matches('shows the others$', verify())
+    end)
+
+    it('fails to verify if the newest manifest is missing, unless a run may not have written it', function()
+      local first, second = add(0, true), add(1, true)
+      lose_manifest(second)
+      assert.matches('^failed: .* has no manifest\n.*backup run', verify())
+      assert.matches('^1 backup is whole;', verify(first))
+      files['lock-ab-00-1'] = { ms = 0 }
+      assert.matches('^1 backup is whole, and 1 without a manifest', verify())
+      files['lock-ab-00-1'] = nil
+      add(2, true)
+      assert.matches('^2 backups are whole, and 1 without a manifest', verify())
+    end)
+
+    it('says how it has read a number in --at', function()
+      add(0, true)
+      assert.matches('no backup is that old.*%-%-at 3 means 1970%-01%-01', verify '3')
+    end)
   end)
 
   it('lets rclone have the password of its config, and no log among its output', function()

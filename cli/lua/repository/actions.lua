@@ -77,7 +77,11 @@ local function choose(repo, backups, at)
   local ms = not (at or ''):find '^%d+%-%d+T%d+Z%-' and options.at(at)
   local last, index = catalog.last(backups, function(backup) return backup.name == at or ms and backup.time_ms <= ms end)
   if not last and not ms then cli.fail(cli.NO, 'there is no backup %s: `flotilla backup list` shows them', at) end
-  if not last then cli.fail(cli.NO, 'no backup is that old: the first is of %s', native.print_time(first.time_ms)) end
+  if ms and not last then
+    cli.fail(cli.NO, 'no backup is that old: the first is of %s%s', native.print_time(first.time_ms), (at or ''):find '^%d+$'
+      and ('\na number is a stamp or a time since 1970, so --at %s means %s. Give a date like 2026-01-02, or the whole name of a backup')
+        :format(at, native.print_time(ms)) or '')
+  end
   local earlier = {}
   for i = 1, index - 1 do earlier[i] = backups[i] end
   return assert(last), earlier
@@ -113,6 +117,15 @@ function actions.find(given)
   return streams_of(repo, backup)
 end
 
+--- Returns the newest backup if it cannot be restored. One that its run may not have finished does not count.
+---@param repo repository.Contents
+---@return repository.Backup?
+local function lost_newest(repo)
+  local newest = catalog.last(repo.backups, function(backup) return backup.has_manifest or not catalog.has_lock(backup, repo.files) end)
+  return newest and newest.problem and not newest.is_unknown and newest or nil
+end
+
+--- A killed run also leaves files without a manifest, and they stay for long. So those fail the command only if no backup follows.
 ---@param given repository.Given
 function actions.verify(given)
   local repo = contents.open(given.repository, given.key)
@@ -131,9 +144,17 @@ function actions.verify(given)
       is_base[backup.base or backup] = true
     end
   end
-  if bad > 0 then cli.fail(cli.NO, '%d of %d backups cannot be restored; `flotilla backup list` shows the others', bad, #backups) end
+  local lost = lost_newest(repo)
+  local advice = lost and '\nthe last backup cannot be restored: make a new one now with `flotilla backup run`' or ''
+  if bad > 0 then
+    cli.fail(cli.NO, '%d of %d backups cannot be restored%s%s', bad, #backups,
+      catalog.last(repo.backups, catalog.is_good) and '; `flotilla backup list` shows the others' or '', advice)
+  end
+  if lost and not given.at then cli.fail(cli.NO, '%s has no manifest%s', lost.name, advice) end
   if unknown > 0 then cli.fail(native.FAILED, '%d of %d backups could not be read: try again later', unknown, #backups) end
-  cli.warn('%s whole; %s', #backups == 1 and '1 backup is' or #backups .. ' backups are',
+  local unlisted = given.at and 0 or #repo.backups - #backups
+  cli.warn('%s whole%s; %s', #backups == 1 and '1 backup is' or #backups .. ' backups are',
+    unlisted > 0 and (', and %d without a manifest cannot be restored'):format(unlisted) or '',
     repo.keys.secret and 'the rows were checked' or 'with restore.key the rows are checked too')
 end
 

@@ -66,6 +66,18 @@ function catalog.unfinished(files, unfinished)
   return ids
 end
 
+--- Returns true if the lock of a backup's run is listed: that run may be under way, or was killed.
+---@param backup repository.Backup
+---@param files repository.Files
+---@return boolean
+function catalog.has_lock(backup, files)
+  local id = backup.name:match '%x+$':sub(1, 8)
+  for file in pairs(files) do
+    if file:match '^lock%-(%x+)%-' == id then return true end
+  end
+  return false
+end
+
 --- Returns what the listing shows to be wrong with a backup's own files.
 ---@param backup repository.Backup
 ---@param files repository.Files

@@ -108,7 +108,8 @@ function prune.preview(repo, keep)
   local _, stale = lock.judge(repo.files, lock.new_name(), native.describe_process().now_ms)
   local groups, is_named = lock.remains(repo.files, lock.has_ended(repo.files, stale)), {}
   if next(keep) then explain(repo) end
-  for _, old in ipairs(schedule.expired(repo.backups, keep, native.print_time)) do groups[#groups + 1] = old.files end
+  local expired = schedule.expired(repo.backups, keep, native.print_time)
+  for _, old in ipairs(expired) do groups[#groups + 1] = old.files end
   groups[#groups + 1] = outdated_sums(repo)
   for _, group in ipairs(groups) do
     table.sort(group)
@@ -117,6 +118,7 @@ function prune.preview(repo, keep)
       is_named[file] = true
     end
   end
+  if expired[1] then cli.warn 'without --dry-run, these backups go only if the last good one can be read whole, and the clocks agree' end
 end
 
 return prune

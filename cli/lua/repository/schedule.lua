@@ -32,7 +32,7 @@ function schedule.why_full(last, now_ms, full_every_ms)
   if bytes > 2 * chain[1].data.bytes then return 'the incremental ones are twice as large as the full one' end
 end
 
----@alias repository.Unit { days: integer, period_of: fun(ms: number): number }
+---@alias repository.Unit { days: integer, period_of: (fun(ms: number): number), reach_ms: number? }
 
 ---@param print_time fun(ms: number): string
 ---@return table<string, repository.Unit>
@@ -59,8 +59,9 @@ end
 ---@param backups repository.Backup[]
 ---@param left number
 ---@param period_of fun(ms: number): number
+---@return number reach_ms  the time of the oldest backup that has used up a period
 local function keep_periods(kept, backups, left, period_of)
-  local good_in, oldest = {}, math.huge
+  local good_in, oldest, reach_ms = {}, math.huge, math.huge
   for i = #backups, 1, -1 do
     local backup = backups[i]
     local period = period_of(backup.latest_ms)
@@ -70,27 +71,33 @@ local function keep_periods(kept, backups, left, period_of)
     if not is_replaced and (left > 0 or period >= oldest) then
       kept[backup] = true
       if is_certain and not backup.problem then
-        if not good_in[period] then good_in[period], left, oldest = {}, left - 1, math.min(oldest, period) end
+        if not good_in[period] then
+          good_in[period], left, oldest, reach_ms = {}, left - 1, math.min(oldest, period), math.min(reach_ms, backup.earliest_ms)
+        end
         table.insert(good_in[period], backup)
       end
     end
   end
+  return reach_ms
 end
 
---- Returns the time until which a held backup stays: HELD_DAYS longer than the retention could want it.
+--- Returns true if a held backup still stays: HELD_DAYS longer than the retention could want it. Periods without a backup do
+--- not count, so N of them may take much longer than the calendar says. Hence a unit's reach must pass the end of the hold too.
 ---@param backup repository.Backup
 ---@param following repository.Backup
+---@param now_ms number
 ---@param keep repository.Retention
 ---@param units table<string, repository.Unit>
----@return number
-local function held_until(backup, following, keep, units)
-  local ms = keep.ms or 0
+---@return boolean
+local function is_held(backup, following, now_ms, keep, units)
+  local end_ms = math.max(backup.held_ms, backup.latest_ms) + schedule.HELD_DAYS * DAY_MS
   for name, unit in pairs(units) do
-    if keep[name] and unit.period_of(backup.earliest_ms) ~= unit.period_of(following.latest_ms) then
-      ms = math.max(ms, keep[name] * unit.days * DAY_MS)
+    if keep[name] and unit.period_of(backup.earliest_ms) ~= unit.period_of(following.latest_ms)
+      and math.min(now_ms - keep[name] * unit.days * DAY_MS, unit.reach_ms) < end_ms then
+      return true
     end
   end
-  return math.max(backup.held_ms, backup.latest_ms) + ms + schedule.HELD_DAYS * DAY_MS
+  return now_ms - (keep.ms or 0) < end_ms
 end
 
 --- Returns the backups to delete, newest first: in that order, none loses its base. Ages count from the last good backup whose
@@ -107,13 +114,13 @@ function schedule.expired(backups, keep, print_time)
   for i = count + 1, #believed do believed[i] = nil end
   if keep.ms then keep_since(kept, believed, newest.earliest_ms - keep.ms) end
   for name, unit in pairs(units) do
-    if keep[name] then keep_periods(kept, believed, keep[name], unit.period_of) end
+    if keep[name] then unit.reach_ms = keep_periods(kept, believed, keep[name], unit.period_of) end
   end
   local expired = {}
   for i = #backups, 1, -1 do
     local backup = backups[i]
     if i >= count or kept[backup] or backup.is_unknown
-      or backup.held_ms and newest.earliest_ms < held_until(backup, backups[i + 1], keep, units)
+      or backup.held_ms and is_held(backup, backups[i + 1], newest.earliest_ms, keep, units)
       or backup.next_held_ms and newest.earliest_ms < backup.next_held_ms + (keep.ms or 0) + schedule.HELD_DAYS * DAY_MS then
       -- A backup builds on the one before it. So that stays too if the manifest, or the parent, is not here to tell.
       local base = backup.base or (backup.parent or not backup.data) and backups[i - 1]
