@@ -226,7 +226,7 @@ static const struct cli_option start_options[] = {
     { "accept-panic", 0, NULL,
       "start although the last run ended in a failed write, and remove the file PANIC" },
     { "accept-loss", 0, NULL,
-      "give up the keys that a damaged file has cost, if no other replica has them" },
+      "give up the keys that a damaged file has cost, where no replica is whole" },
     { 0 },
 };
 

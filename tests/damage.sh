@@ -79,6 +79,13 @@ printf 'garbage!' | dd of="$(echo "$tmp"/1/db/MANIFEST-*)" bs=1 seek=20 conv=not
 start 1
 is_healed 1 3
 until_says 'Store 1 has a bad disk' "$f" cluster alerts
+for file in CURRENT 'MANIFEST-*'; do
+    stop 3
+    find "$tmp/3/db" -maxdepth 1 -name "$file" -delete
+    start 3
+    until_does leads 3
+    until_does has_all_rows
+done
 cluster_stop || failed 'a store has not stopped cleanly'
 
 case_of 'a single node serves its other keys, and names the lost ones'

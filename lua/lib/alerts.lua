@@ -145,10 +145,10 @@ local function check_damage(add, store)
   local id, cause = tostring(store.id), is_set(store.damage) and ': ' .. store.damage or '.'
   if is_set(store.damaged_regions) then
     add('error', ('Store %s has damaged replicas, of the regions %s%s'):format(id, store.damaged_regions, cause),
-      'They serve nothing until a whole replica has healed them. If this persists, none is running (troubleshooting: damaged files).')
+      'A whole replica heals them. If this persists, none is running, and keys are lost: see "damaged files" in the troubleshooting page.')
   elseif store.salvages < BAD_DISK_SALVAGES then
     add('warning', ('Store %s had a damaged file within the last day%s'):format(id, cause),
-      'All its replicas are whole again. Check its disk and memory (dmesg, SMART).')
+      'It has no damaged replica now. Check its disk and memory (dmesg, SMART).')
   end
   if store.salvages >= BAD_DISK_SALVAGES then
     add('error', ('Store %s has a bad disk: files were damaged %.0f times within a day%s'):format(id, store.salvages, cause),

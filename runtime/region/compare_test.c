@@ -18,7 +18,7 @@ static void compare_often(struct cluster *c)
 }
 
 /* Equal replicas are recognised as equal, whether there are writes at the same time or not. A replica that lacks a row
- * is reported. */
+ * is reported, and healed. */
 TEST(compare_finds_the_replica_that_differs)
 {
     struct cluster *c = cluster_new(501);
@@ -34,7 +34,10 @@ TEST(compare_finds_the_replica_that_differs)
     CHECK_OK(storage_delete_range(f->store, &keys, &e), e);
     run_for(c, 60 * SECOND);
     CHECK(count_differing_replicas(c) > 0);
-    CHECK_EQ(info_of(leader(c), 1).differing, 1);
+    CHECK_EQ(region_stats(f->regions)->outvoted, 1);
+    CHECK_EQ(region_stats(f->regions)->snapshots_received, 1);
+    CHECK_EQ(info_of(leader(c), 1).differing, 0);
+    compare(c, 1);
     cluster_free(c);
 }
 

@@ -177,7 +177,8 @@ static void follow(struct region *r)
 {
     struct region_damage *d = r->damage;
     uint64_t now = r->rs->ticks;
-    d->followed_at = now;
+    /* one that takes over from a last resort does not wait again */
+    d->followed_at = now < d->invited_until ? now - elections(r, AWAITS_VOTER) : now;
     d->is_last_resort = region_is_alone(r);
     if (r->lead == RAFT_NONE)
         return;

@@ -65,7 +65,8 @@ static bool is_failed_sync(const char *text)
  * it may not look at a file. */
 static bool is_damage(const char *text)
 {
-    bool is_read = strstr(text, "While pread") != NULL || strstr(text, "for random read") != NULL,
+    bool is_read = strstr(text, "While pread") != NULL || strstr(text, "for random read") != NULL ||
+                   (strstr(text, "/MANIFEST-") != NULL && strstr(text, "reading") != NULL),
          is_lost = strstr(text, "No such file") != NULL ||
                    strstr(text, "Input/output error") != NULL ||
                    strstr(text, "Bad message") != NULL; /* a checksum of the file system */
