@@ -705,7 +705,7 @@ static err_t try_open(const struct node_options *options, unsigned attempts, str
     node_pd_client_start(n->pd_client);
     node_enroll_start(p->enroll);
     node_recovery_record(n);
-    node_periodic_start(n);
+    node_periodic_start(n, node_stop_gracefully);
     logger_info(n->log, "serving", logger_text("address", node_address(n)),
                 logger_u64("node", n->node_id),
                 logger_u64("applied", region_stats(n->regions)->applied),

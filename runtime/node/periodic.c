@@ -88,12 +88,13 @@ static void loop_delay_fired(struct env_timer *timer)
     env_timer_start(n->env, &n->parts->loop_delay_timer, LOOP_DELAY_NS);
     node_notice_hung_disk(n);
     if (storage_has_met_damage(n->store))
-        node_stop_gracefully(n);
+        n->parts->stop_for_damage(n);
 }
 
-void node_periodic_start(struct node *n)
+void node_periodic_start(struct node *n, void (*stop_for_damage)(struct node *n))
 {
     struct node_parts *p = n->parts;
+    p->stop_for_damage = stop_for_damage;
     p->publish_timer.fire = publish_fired;
     p->loop_delay_timer.fire = loop_delay_fired;
     p->loop_delay_due = env_now(n->env) + LOOP_DELAY_NS;

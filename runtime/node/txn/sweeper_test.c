@@ -78,6 +78,11 @@ const struct pd_metadata *__wrap_node_pd_client_metadata(const struct node_pd_cl
     return &t.metadata;
 }
 
+bool __wrap_storage_has_holes(const struct storage *store)
+{
+    return false;
+}
+
 const struct storage_ident *__wrap_storage_ident(const struct storage *store)
 {
     return &t.ident;
