@@ -31,9 +31,10 @@ read_all() {
 
 # Prints the large data files of a store, the oldest first: no compaction is about to replace these.
 files_of() { table_files "$dir/$1/db" | awk '$2 > 4e6 { print $1 }' | sort; }
+# Damage is met only where a store is read, so flip() hits every second file: the store leads regions of some.
 flip() {
     local file
-    for file in $(files_of "$1" | head -8); do
+    for file in $(files_of "$1" | awk 'NR % 2'); do
         printf '!?' | dd of="$file" bs=1 seek=$(($(stat -c %s "$file") / 2)) conv=notrunc status=none
         damaged+=("$file")
     done
@@ -72,10 +73,10 @@ echo "| $mb MB | seconds until whole |"
 echo '|---|---|'
 damaged=()
 flip 1
-await 'eight files of one store are flipped'
+await 'half the files of one store have a wrong byte'
 flip 2
 flip 3
-await 'eight files each of two stores'
+await 'the same on two stores'
 cluster_kill 1
 damaged=("$(files_of 1 | head -1)")
 truncate -s 1000000 "${damaged[0]}"
