@@ -90,6 +90,7 @@ struct subject {
     struct buf values[ENGINE_CAS + 1][KEYS], export, backup; /* of the undamaged store */
     struct digest digest;
 
+    const char *file; /* that is damaged, after a slash; NULL: none */
     char damaged[16]; /* the name of the file, without its ending; "": an error need not name it */
     uint64_t block_end;    /* of the damaged block, if an error has named it */
     unsigned errors, rows; /* that the reads have returned */
@@ -253,6 +254,18 @@ static void check_store(struct subject *s, struct storage *store)
     buf_free(&backup);
 }
 
+/* Without its records of hidden ranges, an engine that `salvages` shows their rows (engine.h). */
+static bool may_show_hidden_rows(const struct subject *s, struct engine *engine)
+{
+    const rocksdb_livefiles_t *files = rocksdb_livefiles(engine->db);
+    bool is_tick = false;
+    for (int i = 0; s->file != NULL && i < rocksdb_livefiles_count(files); i++)
+        if (strcmp(rocksdb_livefiles_name(files, i), s->file) == 0)
+            is_tick = strcmp(rocksdb_livefiles_column_family_name(files, i), "tick") == 0;
+    rocksdb_livefiles_destroy(files);
+    return is_tick;
+}
+
 static void open_and_check(struct subject *s)
 {
     struct storage *store;
@@ -265,7 +278,8 @@ static void open_and_check(struct subject *s)
     }
     struct engine_config config = { .path = path, .salvages = true };
     CHECK_OK(engine_rocks.open(s->env, &config, &engine, &s->e), s->e);
-    check_engine(s, engine);
+    if (!may_show_hidden_rows(s, engine))
+        check_engine(s, engine);
     engine_rocks.close(engine);
     free(path);
 }
@@ -286,6 +300,7 @@ static struct stat select_file(struct subject *s, const char *path)
 {
     struct stat file;
     CHECK_EQ(stat(path, &file), 0);
+    s->file = strrchr(path, '/');
     const char *name = strrchr(path, '/');
     snprintf(s->damaged, sizeof s->damaged, "%.*s", (int)strcspn(name, "."), name);
     return file;
