@@ -33,6 +33,10 @@ mv "$repo"/00000002-*.manifest "$tmp"
 back_up 0 && errs 'has no manifest' && errs 'full backup is due'
 mv "$tmp"/00000002-*.manifest "$repo"
 run 0 "$f" backup verify "$repo" "${private[@]}" && errs '4 backups are whole'
+mv "$repo"/00000004-*.manifest "$tmp"
+back_up 0 && errs 'its rows are unknown'
+mv "$tmp"/00000004-*.manifest "$repo"
+run 0 "$f" backup show "$repo" "${private[@]}" && errs "after $(listed '.[0].name') most rows were gone"
 
 case_of '--dry-run names the files that go'
 back_up 0 --full

@@ -96,6 +96,21 @@ local function streams_of(repo, backup)
   return streams
 end
 
+--- Returns the last held backup that is good. One that was held only because its manifest was away does not count.
+---@param earlier repository.Backup[]
+---@param following repository.Backup
+---@return repository.Backup?
+local function last_before_loss(earlier, following)
+  for i = #earlier, 1, -1 do
+    local backup = earlier[i]
+    if not backup.problem then
+      local has_shrunk = (following.live_rows or 0) < (backup.live_rows or math.huge) / 2
+      if backup.held_ms and (has_shrunk or catalog.are_strangers(backup, following)) then return backup end
+      following = backup
+    end
+  end
+end
+
 --- Returns the streams that `restore` and `backup show` read. An older backup never silently replaces a damaged one.
 ---@param given repository.Given
 ---@return table[]
@@ -110,7 +125,7 @@ function actions.find(given)
   end
   cli.warn('reading the backup of %s%s', native.print_time(backup.time_ms),
     backup.earliest_ms ~= backup.latest_ms and '; a clock was wrong, so that time is an estimate' or '')
-  local held = not given.at and catalog.last(earlier, function(its) return its.held_ms and not its.problem end)
+  local held = not given.at and last_before_loss(earlier, backup)
   if held then
     cli.warn('after %s most rows were gone, or the cluster was another. For that backup, give its name with --at', held.name)
   end
