@@ -88,9 +88,9 @@ static int list_faults(struct cli *cli)
 
 static int run_storm(struct cli *cli, const struct seeds_plan *plan)
 {
-    static const char *const cluster_options[] = { "nodes",   "joiners",  "minutes", "seconds",
-                                                   "faults",  "skip",     "log",     "events",
-                                                   "history", "no-shrink" };
+    static const char *const cluster_options[] = { "nodes",   "joiners",   "minutes", "seconds",
+                                                   "faults",  "skip",      "log",     "events",
+                                                   "history", "no-shrink", "load" };
     for (size_t i = 0; i < sizeof cluster_options / sizeof *cluster_options; i++)
         if (cli_given(cli, cluster_options[i]) != NULL)
             return cli_usage(cli,
@@ -129,6 +129,11 @@ static int run_sim(struct cli *cli, int argc, char **argv)
     if ((code = parse_faults(cli, &plan.first.faults)) != CLI_OK ||
         (code = open_outputs(cli, &plan.output)) != CLI_OK)
         return code;
+    plan.first.load = cli_given(cli, "load");
+    if (plan.first.load != NULL && side_kind_named(plan.first.load) == SIDE_KINDS)
+        return cli_usage(cli,
+                         "there is no side load \"%s\"; flotilla sim --short prints their names",
+                         plan.first.load);
     plan.first.seed = seed;
     plan.first.is_short = cli_given(cli, "short") != NULL;
     if (plan.first.is_short && seconds == 0 && cli_given(cli, "minutes") == NULL)
@@ -155,6 +160,7 @@ static const struct cli_option options[] = {
     { "skip", 0, "LIST", "attacks that are left out, by number: 3,17,20-25" },
     { "storm", 0, NULL, "stores whose regions change all the time, instead of whole nodes" },
     { "short", 0, NULL, "a few seconds with some of the loads, full of aimed faults" },
+    { "load", 0, "NAME", "the only side load, such as calls, apps or redis" },
     { "jobs", 0, "N", "seeds at a time (default: 1)" },
     { "trace", 0, NULL, "a line for everything that nodes, clients and nemesis do" },
     { "log", 0, "LEVEL", "the same, with what nodes log from that level on (default: warn)" },

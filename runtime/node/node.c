@@ -86,6 +86,11 @@ struct storage *node_storage(struct node *n)
     return n->store;
 }
 
+const struct pd_metadata *node_metadata(struct node *n)
+{
+    return node_pd_client_metadata(n->pd_client);
+}
+
 struct pd *node_pd(struct node *n)
 {
     return n->pd;

@@ -103,6 +103,7 @@ struct config *node_config(struct node *n); /* simulations change what is read a
 struct region_store *node_regions(struct node *n);
 struct storage *node_storage(struct node *n);
 struct pd *node_pd(struct node *n);
+const struct pd_metadata *node_metadata(struct node *n); /* what it has from the PD leader */
 /* Returns the number of writes of eventual namespaces that are pending on this store. */
 uint64_t node_pending_writes(const struct node *n);
 /* Returns for how many milliseconds the oldest pending write has waited for the leader of its region. */

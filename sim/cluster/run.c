@@ -81,6 +81,8 @@ static void add_side_loads(struct run *r, struct prng prng)
                           : r->plan->seed % 13 >= 8 ? SIDE_DENSE
                                                     : SIDE_SPARSE;
     r->side = side_loads_new(r->cluster, prng_u64(&prng), pace);
+    if (r->plan->load != NULL)
+        side_loads_keep_only(r->side, side_kind_named(r->plan->load));
     if (has_damage(r->plan)) /* a rule may leave a region one voter */
         side_loads_leave_out(r->side, SIDE_RULES);
     for (uint64_t splits = prng_below(&prng, 5); splits > 0; splits--) {

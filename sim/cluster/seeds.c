@@ -174,6 +174,8 @@ static void print_command(const struct run_plan *p, FILE *out)
         fprintf(out, " --joiners %u", p->joiners);
     if (p->is_short)
         fprintf(out, " --short");
+    if (p->load != NULL)
+        fprintf(out, " --load %s", p->load);
     bool is_default = p->seconds == (p->is_short ? RUN_SECONDS_SHORT : RUN_SECONDS_DEFAULT);
     if (!is_default && p->seconds % 60 == 0)
         fprintf(out, " --minutes %" PRIu64, p->seconds / 60);

@@ -16,12 +16,20 @@
 
 const char *side_kind_name(enum side_kind kind)
 {
-    static const char *const names[] = { "batches",      "eventual", "assertions", "drops",
-                                         "settings",     "users",    "rules",      "policy",
-                                         "transactions", "calls",    "watches",    "solo",
-                                         "edges",        "waits",    "sweeps",     "backups",
-                                         "snapshots",    "redis" };
+    static const char *const names[] = { "batches",      "eventual",  "assertions", "drops",
+                                         "settings",     "users",     "rules",      "policy",
+                                         "transactions", "calls",     "watches",    "solo",
+                                         "edges",        "waits",     "apps",       "sweeps",
+                                         "backups",      "snapshots", "redis" };
     return names[kind];
+}
+
+enum side_kind side_kind_named(const char *name)
+{
+    enum side_kind kind = 0;
+    while (kind < SIDE_KINDS && strcmp(side_kind_name(kind), name) != 0)
+        kind++;
+    return kind;
 }
 
 void side_fail(struct side_load *load, const char *fmt, ...)
@@ -184,14 +192,19 @@ bool side_create_namespaces(const struct side_loads *s, struct sim_cluster *c, b
         [SIDE_NS_SOLO] = txn,
         [SIDE_NS_TXN] = txn,
         [SIDE_NS_REDIS] = redis,
+        [SIDE_NS_APPS] = txn,
     };
     bool ok = true;
     sim_cluster_run(c,
                     5 * SECOND); /* the stores elect a leader, and agree on the cluster's version */
-    for (uint32_t id = SIDE_NS_HASH; ok && id <= SIDE_NS_REDIS; id++) {
+    for (uint32_t id = SIDE_NS_HASH; ok && id <= SIDE_NS_LAST; id++) {
         struct buf body = { 0 };
         char name[16];
-        snprintf(name, sizeof name, id == SIDE_NS_REDIS && !restoring ? "redis" : "side%u", id);
+        snprintf(name, sizeof name,
+                 restoring || id < SIDE_NS_REDIS ? "side%u"
+                 : id == SIDE_NS_REDIS           ? "redis"
+                                                 : "apps",
+                 id);
         PB_ENCODE(&body, PB(Namespace, .id = id, .name = PB_TEXT(name), .mode = PB_TEXT(modes[id]),
                             .restoring = restoring));
         for (int tries = 0; !(ok = write_namespace(c, buf_bytes(&body))) && tries < 30; tries++)
@@ -237,7 +250,7 @@ static void record_change(void *user, const struct txn_change *change)
     struct side_loads *s = user;
     if (change->ns == SIDE_NS_TXN)
         tracker_apply(&s->tracker, change);
-    if (change->stamp <= s->steps.stamp || change->ns > SIDE_NS_REDIS)
+    if (change->stamp <= s->steps.stamp || change->ns > SIDE_NS_LAST)
         return;
     uint8_t *at = s->steps.key;
     /* An attack may split at this key, and no region may end inside a group of side_solo.c. */
@@ -252,7 +265,8 @@ static void record_change(void *user, const struct txn_change *change)
 /* Leaves a short run one of the loads at which attacks are aimed, and a few others. */
 static void choose_loads(struct side_loads *s, struct prng *prng)
 {
-    static const enum side_kind subjects[] = { SIDE_TXN, SIDE_CALLS, SIDE_REDIS, SIDE_REDIS };
+    static const enum side_kind subjects[] = { SIDE_TXN, SIDE_CALLS, SIDE_APPS, SIDE_REDIS,
+                                               SIDE_REDIS };
     for (unsigned kind = 0; kind < SIDE_KINDS; kind++) {
         bool reads_subject = kind == SIDE_WATCH || kind == SIDE_SNAPSHOTS;
         s->absent |= (uint32_t)!prng_chance(prng, 1, reads_subject ? 3 : 8) << kind;
@@ -265,12 +279,12 @@ static void choose_loads(struct side_loads *s, struct prng *prng)
 
 struct side_loads *side_loads_new(struct sim_cluster *c, uint64_t seed, enum side_pace pace)
 {
-    static const struct side_ops *const ops[] = { &side_batches, &side_eventual,  &side_assertions,
-                                                  &side_drops,   &side_settings,  &side_users,
-                                                  &side_rules,   &side_policy,    &side_txn,
-                                                  &side_calls,   &side_watch,     &side_solo,
-                                                  &side_edges,   &side_waits,     &side_sweeps,
-                                                  &side_backups, &side_snapshots, &side_redis };
+    static const struct side_ops *const ops[] = {
+        &side_batches, &side_eventual, &side_assertions, &side_drops, &side_settings,
+        &side_users,   &side_rules,    &side_policy,     &side_txn,   &side_calls,
+        &side_watch,   &side_solo,     &side_edges,      &side_waits, &side_apps,
+        &side_sweeps,  &side_backups,  &side_snapshots,  &side_redis
+    };
     struct side_loads *s = must_calloc(1, sizeof *s);
     struct prng prng;
     prng_seed(&prng, seed);
@@ -295,6 +309,13 @@ struct side_loads *side_loads_new(struct sim_cluster *c, uint64_t seed, enum sid
     if (!side_create_namespaces(s, c, /* restoring */ false))
         snprintf(s->error, sizeof s->error, "a new cluster without faults creates no namespaces");
     return s;
+}
+
+void side_loads_keep_only(struct side_loads *s, enum side_kind kind)
+{
+    bool reads_txn = kind == SIDE_WATCH || kind == SIDE_SNAPSHOTS;
+    s->absent = ~(1u << kind | 1u << SIDE_SWEEPS | (uint32_t)reads_txn << SIDE_TXN);
+    s->has_calls = true;
 }
 
 void side_loads_leave_out(struct side_loads *s, enum side_kind kind)

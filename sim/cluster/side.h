@@ -14,6 +14,7 @@
  *   solo         a client that has its keys to itself gets exactly the results that it expects side_solo.c
  *   edges        requests at a limit are served; larger and malformed ones are refused         side_edges.c
  *   waits        polls and requests for locked keys wait as long as they should                side_waits.c
+ *   apps         pauses hold, indexes agree with their rows, and jobs do each key once         side_apps.c
  *   sweeps       no lock or overdue key remains, and a restore leaves whole transactions       side_sweeps.c
  *   backups      a backup has the rows of one moment, and a restore brings all of them back    side_backup.c
  *   snapshots    each is a state of the serial order; a key's history has exactly its changes  side_txn.c
@@ -32,7 +33,9 @@ enum {
     SIDE_NS_ASSERTIONS,
     SIDE_NS_SOLO,
     SIDE_NS_TXN,
-    SIDE_NS_REDIS
+    SIDE_NS_REDIS,
+    SIDE_NS_APPS,
+    SIDE_NS_LAST = SIDE_NS_APPS
 };
 enum { SIDE_BUCKETS = 4 }; /* the most that a namespace has */
 enum side_kind {
@@ -50,6 +53,7 @@ enum side_kind {
     SIDE_SOLO,
     SIDE_EDGES,
     SIDE_WAITS,
+    SIDE_APPS,
     SIDE_SWEEPS,
     SIDE_BACKUPS,
     SIDE_SNAPSHOTS,
@@ -57,6 +61,7 @@ enum side_kind {
     SIDE_KINDS
 };
 const char *side_kind_name(enum side_kind kind);
+enum side_kind side_kind_named(const char *name); /* SIDE_KINDS: there is none */
 
 enum side_pace {
     SIDE_SPARSE,
@@ -68,7 +73,8 @@ struct side_loads;
 struct tracker;
 /* Runs the cluster until it has the namespaces. SIDE_NS_HASH is for the workload. */
 struct side_loads *side_loads_new(struct sim_cluster *c, uint64_t seed, enum side_pace pace);
-/* Call it before the first step. */
+/* Call these before the first step. */
+void side_loads_keep_only(struct side_loads *s, enum side_kind kind);
 void side_loads_leave_out(struct side_loads *s, enum side_kind kind);
 /* Sends the requests that are due. Call it every few milliseconds of virtual time. Backups are compared with the writes
  * of `workload` too. */

@@ -150,7 +150,7 @@ static void put_row(struct buf *body, const struct backup_row *row, uint64_t seq
                          .deleted = row->kind == BACKUP_DELETED,
                          .client_id = kind == COMMAND_RAW_PUT,
                          .seq = kind == COMMAND_RAW_PUT ? seq : 0 };
-    if (row->ns >= SIDE_NS_SOLO && row->ns <= SIDE_NS_REDIS) {
+    if (row->ns >= SIDE_NS_SOLO && row->ns <= SIDE_NS_LAST) {
         c.kind = kind = COMMAND_ROW;
         c.fill = row->kind == BACKUP_RAW ? COMMAND_FILL_RAW : COMMAND_FILL_VERSIONED;
         c.client_id = 1;
@@ -194,7 +194,7 @@ static void renamed(struct side_load *load, size_t item, err_t rc, struct bytes 
 static void end_restore(struct side_load *load, size_t item)
 {
     struct buf body = { 0 };
-    for (uint32_t id = SIDE_NS_HASH; id <= SIDE_NS_REDIS; id++) {
+    for (uint32_t id = SIDE_NS_HASH; id <= SIDE_NS_LAST; id++) {
         char name[16], old_name[16];
         snprintf(name, sizeof name, "restored%u", id);
         snprintf(old_name, sizeof old_name, "side%u", id);

@@ -49,7 +49,7 @@ struct side_ops {
 };
 extern const struct side_ops side_batches, side_eventual, side_assertions, side_drops,
     side_settings, side_users, side_rules, side_policy, side_txn, side_calls, side_watch, side_solo,
-    side_edges, side_waits, side_sweeps, side_backups, side_snapshots, side_redis;
+    side_edges, side_waits, side_apps, side_sweeps, side_backups, side_snapshots, side_redis;
 
 struct side_load {
     const struct side_ops *ops;

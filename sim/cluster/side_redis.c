@@ -1,12 +1,9 @@
 /* Runs the Redis clients of sim/redis, which decide what to send and check the replies. This file is their `host`
  * (clients.lua): it gives them connections and the clocks, and pushes their procedure. */
-#include "side_int.h"
+#include "side_lua.h"
 
-#include <lauxlib.h>
-#include <lualib.h>
 #include <stdlib.h>
 
-#include "base/embed.h"
 #include "base/hlc.h"
 #include "base/must.h"
 #include "command.h"
@@ -15,14 +12,9 @@
 #include "sim_storm/limits.h"
 
 enum { SLOTS = 5, FINAL_STEPS_MAX = 120 };
-enum { CLIENTS = 1 }; /* their place on Lua's stack */
-
-extern const struct embedded_file sim_redis_files[];
-extern const size_t sim_redis_files_count;
 
 struct redis {
-    struct side_load load;
-    lua_State *L;
+    struct side_lua lua;
     struct connection *connections[SLOTS + 1];
     struct sim_command *push;
 };
@@ -45,22 +37,17 @@ struct sending {
 
 static struct redis *redis_of(struct side_load *load)
 {
-    return container_of(load, struct redis, load);
+    return container_of(load, struct redis, lua.load);
 }
 
 /* Calls a method of the clients with `number`, and with `bytes` unless their data is NULL. Returns its result, which
  * lasts until the next call; NULL: it is no text. */
 static const char *call(struct redis *s, const char *method, int number, struct bytes bytes)
 {
-    lua_State *L = s->L;
-    lua_settop(L, CLIENTS);
-    lua_getfield(L, CLIENTS, method);
-    lua_pushvalue(L, CLIENTS);
+    lua_State *L = s->lua.L;
     lua_pushinteger(L, number);
     bytes.data != NULL ? lua_pushlstring(L, (const char *)bytes.data, bytes.len) : lua_pushnil(L);
-    if (lua_pcall(L, 3, 1, 0) != 0)
-        side_fail(&s->load, "%s", lua_tostring(L, -1));
-    return lua_tostring(L, -1);
+    return side_lua_call(&s->lua, method, 2);
 }
 
 /* ---- Connections ---- */
@@ -68,7 +55,7 @@ static const char *call(struct redis *s, const char *method, int number, struct 
 static void end(struct connection *c)
 {
     c->owner->connections[c->slot] = NULL;
-    c->owner->load.running--;
+    c->owner->lua.load.running--;
     c->owner = NULL;
     env_timer_stop(c->env, &c->timer);
     if (c->stream != NULL)
@@ -131,23 +118,23 @@ static void written(struct env_write *write, err_t rc)
 
 static struct redis *self(lua_State *L)
 {
-    return lua_touserdata(L, lua_upvalueindex(1));
+    return side_lua_self(L);
 }
 
 static int l_open(lua_State *L)
 {
     struct redis *s = self(L);
-    struct sim_cluster *cluster = s->load.cluster;
+    struct sim_cluster *cluster = s->lua.load.cluster;
     int slot = (int)lua_tointeger(L, 1);
     unsigned node = (unsigned)lua_tointeger(L, 2) - 1;
-    unsigned client = (unsigned)prng_below(&s->load.prng, sim_cluster_config(cluster)->clients);
+    unsigned client = (unsigned)prng_below(&s->lua.load.prng, sim_cluster_config(cluster)->clients);
     struct connection *c = s->connections[slot] = must_malloc(sizeof *c);
     *c = (struct connection){ .owner = s,
                               .slot = slot,
                               .env = sim_cluster_client_env(cluster, client),
                               .connect.done = connected,
                               .timer.fire = timed_out };
-    s->load.running++;
+    s->lua.load.running++;
     must(env_connect(c->env, sim_cluster_node_config(cluster, node)->redis.address, &c->connect,
                      NULL));
     env_timer_start(c->env, &c->timer, 2 * SECOND);
@@ -177,7 +164,7 @@ static int l_close(lua_State *L)
 
 static int l_clocks(lua_State *L)
 {
-    struct sim_cluster *c = self(L)->load.cluster;
+    struct sim_cluster *c = self(L)->lua.load.cluster;
     uint64_t lowest = UINT64_MAX, highest = 0;
     for (unsigned i = 0; i < sim_cluster_config(c)->nodes; i++) {
         if (!sim_cluster_is_up(c, i))
@@ -195,18 +182,9 @@ static int l_clocks(lua_State *L)
     return 3;
 }
 
-static int l_split(lua_State *L)
-{
-    uint8_t key[64], *at = key;
-    put_u32_be(&at, SIDE_NS_REDIS);
-    put_bytes(&at, bytes_from(lua_tostring(L, 1), lua_objlen(L, 1)));
-    (void)replicas_split_at(self(L)->load.cluster, bytes_from(key, (size_t)(at - key)));
-    return 0;
-}
-
 static int l_set_times(lua_State *L)
 {
-    struct sim_cluster *c = self(L)->load.cluster;
+    struct sim_cluster *c = self(L)->lua.load.cluster;
     for (unsigned i = 0; i < sim_cluster_config(c)->nodes; i++) {
         if (sim_cluster_is_up(c, i))
             node_config(sim_cluster_node(c, i))->redis.timeout_ms = (uint32_t)lua_tointeger(L, 1);
@@ -215,57 +193,12 @@ static int l_set_times(lua_State *L)
     return 0;
 }
 
-static int l_count(lua_State *L)
-{
-    self(L)->load.checked += (uint64_t)lua_tointeger(L, 1);
-    return 0;
-}
-
-static int l_trace(lua_State *L)
-{
-    sim_cluster_trace(self(L)->load.cluster, "side", "redis %s", lua_tostring(L, 1));
-    return 0;
-}
-
-static void set_number(lua_State *L, const char *name, uint32_t number)
-{
-    lua_pushnumber(L, number);
-    lua_setfield(L, -2, name);
-}
-
 static void open_clients(struct redis *s)
 {
-    static const luaL_Reg host[] = {
-        { "open", l_open },     { "send", l_send },           { "close", l_close },
-        { "clocks", l_clocks }, { "split", l_split },         { "count", l_count },
-        { "trace", l_trace },   { "set_times", l_set_times }, { 0 }
-    };
-    const struct sim_cluster_config *config = sim_cluster_config(s->load.cluster);
-    lua_State *L = s->L = must_have(luaL_newstate());
-    luaL_openlibs(L);
-    luaL_findtable(L, LUA_GLOBALSINDEX, "package.preload", 0);
-    for (const struct embedded_file *f = sim_redis_files;
-         f < sim_redis_files + sim_redis_files_count; f++) {
-        luaL_gsub(L, luaL_gsub(L, f->name, ".lua", ""), "/", ".");
-        if (luaL_loadbuffer(L, f->begin, (size_t)(f->end - f->begin), f->name) != 0)
-            lua_error(L);
-        lua_settable(L, 1);
-        lua_settop(L, 1);
-    }
-    lua_settop(L, 0);
-    luaL_loadstring(L, "return require('sim.redis.clients').new(...)");
-    lua_newtable(L);
-    lua_pushlightuserdata(L, s);
-    luaL_setfuncs(L, host, 1);
-    set_number(L, "slots", SLOTS);
-    set_number(L, "nodes", config->nodes);
-    set_number(L, "seed", (uint32_t)prng_u64(&s->load.prng));
-    set_number(L, "retention_ms", 1000 * s->load.all->retention_s);
-    lua_pushboolean(L, config->trace != NULL);
-    lua_setfield(L, -2, "is_traced");
-    lua_pushboolean(L, s->load.all->is_short);
-    lua_setfield(L, -2, "is_short");
-    lua_call(L, 1, 1);
+    static const luaL_Reg host[] = { { "open", l_open },           { "send", l_send },
+                                     { "close", l_close },         { "clocks", l_clocks },
+                                     { "set_times", l_set_times }, { 0 } };
+    side_lua_open(&s->lua, SIDE_NS_REDIS, "sim.redis.clients", host, SLOTS);
 }
 
 /* ---- The load ---- */
@@ -286,19 +219,20 @@ static void push_procedure(struct redis *s)
     struct value *file = value_add(files);
     value_put_map(file);
     value_set_text(file, "name", "procedures/run.lua");
-    lua_getfield(s->L, CLIENTS, "PROCEDURE");
-    value_set_text(file, "text", lua_tostring(s->L, -1));
+    lua_getfield(s->lua.L, SIDE_LUA_OBJECT, "PROCEDURE");
+    value_set_text(file, "text", lua_tostring(s->lua.L, -1));
     value_set_text(arguments, "namespace", "redis");
     sim_command_free(s->push);
-    s->push = sim_command_start(s->load.cluster, side_random_node(&s->load), "app.push", arguments);
+    s->push = sim_command_start(s->lua.load.cluster, side_random_node(&s->lua.load), "app.push",
+                                arguments);
 }
 
 /* Waits until a leader has applied a write, and resets its connections while the response is on its way. Attacks seldom
  * hit that moment. */
 static void lose_response(struct redis *s)
 {
-    struct sim_cluster *c = s->load.cluster;
-    const struct side_loads *all = s->load.all;
+    struct sim_cluster *c = s->lua.load.cluster;
+    const struct side_loads *all = s->lua.load.all;
     uint64_t count = all->steps.count, until = sim_cluster_now(c) + 20 * MS;
     unsigned leader;
     while (all->steps.count == count && sim_cluster_now(c) < until)
@@ -313,7 +247,7 @@ static void lose_response(struct redis *s)
 static void act(struct side_load *load)
 {
     struct redis *s = redis_of(load);
-    if (s->L == NULL)
+    if (s->lua.L == NULL)
         open_clients(s);
     push_procedure(s);
     unsigned most = load->all->is_short ? SIDE_SHORT_BURST : load->all->is_dense ? 256 : 32;
@@ -325,7 +259,7 @@ static void act(struct side_load *load)
 static void finish(struct side_load *load)
 {
     struct redis *s = redis_of(load);
-    if (s->L == NULL)
+    if (s->lua.L == NULL)
         return;
     sim_cluster_give_time(load->cluster);
     for (unsigned i = 0; i < sim_cluster_config(load->cluster)->nodes; i++) {
@@ -352,8 +286,8 @@ static void free_redis(struct side_load *load)
         if (s->connections[i] != NULL)
             end(s->connections[i]);
     sim_command_free(s->push);
-    if (s->L != NULL)
-        lua_close(s->L);
+    if (s->lua.L != NULL)
+        lua_close(s->lua.L);
 }
 
 const struct side_ops side_redis = { .size = sizeof(struct redis),

@@ -8,7 +8,7 @@
 #include "base/must.h"
 #include "config/config.h"
 #include "script/app.h"
-#include "values.h"
+#include "sim_cluster/values.h"
 
 #define META "flotilla.simcore.app"
 

@@ -3,7 +3,7 @@
 #include "base/codec.h"
 #include "base/must.h"
 #include "sim_cluster/caller.h"
-#include "values.h"
+#include "sim_cluster/values.h"
 
 struct call {
     struct sim_caller caller;

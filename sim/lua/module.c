@@ -26,7 +26,7 @@
 #include "net/zone.h"
 #include "sim_cluster/cluster.h"
 #include "storage/store.h"
-#include "values.h"
+#include "sim_cluster/values.h"
 
 #define META "flotilla.simcore"
 enum { LOADS_MAX = 1024, TIMEOUT_S = 30, FOUNDERS_MAX = 3 };

@@ -5,7 +5,7 @@
 #include <lauxlib.h>
 
 #include "sim_replay/replay.h"
-#include "values.h"
+#include "sim_cluster/values.h"
 
 #define META "flotilla.simcore.replay"
 

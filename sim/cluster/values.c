@@ -1,4 +1,4 @@
-#include "values.h"
+#include "sim_cluster/values.h"
 
 #include <lauxlib.h>
 #include <stdio.h>
@@ -80,6 +80,20 @@ static bool read_list(lua_State *L, int at, unsigned depth, struct value *ret)
     return ok;
 }
 
+/* The order of lua_next() differs from process to process, and a run must depend only on its seed. */
+static void sort_last_key(struct value *map)
+{
+    size_t i = map->count - 1;
+    struct buf key = map->keys[i];
+    struct value item = map->items[i];
+    for (; i > 0 && bytes_compare(buf_bytes(&map->keys[i - 1]), buf_bytes(&key)) > 0; i--) {
+        map->keys[i] = map->keys[i - 1];
+        map->items[i] = map->items[i - 1];
+    }
+    map->keys[i] = key;
+    map->items[i] = item;
+}
+
 static bool read_map(lua_State *L, int at, unsigned depth, struct value *ret)
 {
     value_put_map(ret);
@@ -91,6 +105,7 @@ static bool read_map(lua_State *L, int at, unsigned depth, struct value *ret)
             lua_pop(L, 2);
             return false;
         }
+        sort_last_key(ret);
     }
     return true;
 }
