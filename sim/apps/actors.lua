@@ -3,7 +3,8 @@
 
 local msgpack = require 'client.lua.flotilla.msgpack'
 
-local SUBJECTS = { 'pauses' } -- each has a module here, and a procedure of its name
+local SUBJECTS = { 'pauses', 'tables', 'jobs' } -- each has a module here, and a procedure of its name
+local PROCEDURES = { 'job_key', unpack(SUBJECTS) }
 
 ---@class sim.AppsHost  sim/cluster/side_apps.c, and side_lua.h
 ---@field call fun(slot: integer, procedure: string, arguments: string)
@@ -84,12 +85,12 @@ end
 function actor:call(action, ...) return self:call_other(self.subject, action, ...) end
 
 --- Pushes the app. A push that arrives late does not replace a later one.
----@param tables string?  the text of tables.lua
+---@param tables string  the text of tables.lua
 ---@return boolean is_done
 function actor:push(tables)
-  local files, history = { tables and { name = 'tables.lua', text = tables } }, self:command('app.history', {})
-  for _, subject in ipairs(SUBJECTS) do
-    local name = ('procedures/%s.lua'):format(subject)
+  local files, history = { { name = 'tables.lua', text = tables } }, self:command('app.history', {})
+  for _, procedure in ipairs(PROCEDURES) do
+    local name = ('procedures/%s.lua'):format(procedure)
     files[#files + 1] = { name = name, text = self.host.sources['sim/apps/' .. name] }
   end
   return (history and self:command('app.push', { files = files, base = (history.revisions[1] or {}).revision or 0 })) ~= nil

@@ -40,8 +40,5 @@ local function pause_once(a)
   until is_last
 end
 
----@param a sim.Actor
-local function push(a) a:await('the app is pushed', function() return a:push() end) end
-
 ---@return fun(a: sim.Actor)[]
-return function() return { push, random(2) == 1 and pause_once or nil } end
+return function() return { random(3) == 1 and pause_once or nil } end

@@ -9,7 +9,7 @@ add_layer(sim_cluster USES assert backup recover base env fields proto decode ne
   TESTS addresses_test.c apps_test.c assertions_load_test.c assertions_memory_test.c assertions_refusal_test.c assertions_shards_test.c assertions_test.c backup_confirm_test.c backup_test.c callers_test.c calls_test.c catch_up_test.c client_test.c codecs_test.c drop_test.c eventual_clock_test.c eventual_load_test.c eventual_read_test.c eventual_test.c failover_test.c founding_test.c functions_test.c handover_test.c hashed_growth_test.c hashed_repeats_test.c hashed_test.c history_test.c hung_disk_test.c local_reads_test.c merge_test.c placement_test.c policy_test.c queries_test.c redis_calls_test.c region_check_test.c replies_test.c reverse_test.c run_test.c seeds_test.c slots_growth_test.c slow_link_test.c tso_test.c txn_outage_test.c txn_test.c versions_test.c waiters_test.c watch_test.c)
 file(GLOB_RECURSE lua_loads RELATIVE ${CMAKE_SOURCE_DIR} CONFIGURE_DEPENDS ${CMAKE_SOURCE_DIR}/sim/redis/*.lua
   ${CMAKE_SOURCE_DIR}/sim/apps/*.lua)
-embed_files(layer_sim_cluster side_lua_files ${CMAKE_SOURCE_DIR} ${lua_loads} client/lua/flotilla/msgpack.lua)
+embed_files(layer_sim_cluster side_lua_files ${CMAKE_SOURCE_DIR} ${lua_loads} client/lua/flotilla/msgpack.lua lua/app/keys.lua)
 target_link_options(sim_cluster_codecs_test PRIVATE -Wl,--wrap=net_peers_call)
 # run_test is not among them, so that make test has the random workload with sanitizers.
 foreach(subject assertions assertions_load backup eventual eventual_load eventual_read hashed merge placement policy queries seeds txn)
