@@ -40,6 +40,7 @@ add_fuzz(command MUTANTS 50000 USES proto decode storage raft env INCLUDES ${CMA
 add_fuzz(frame MUTANTS 100000 USES proto decode net env)
 add_fuzz(wal MUTANTS 1500 USES storage raft env sim_world INCLUDES ${CMAKE_SOURCE_DIR}/runtime/storage)
 add_fuzz(rows MUTANTS 1500 USES storage raft env sim_world)
+add_fuzz(damage MUTANTS 1500 USES storage raft env sim_world INCLUDES ${CMAKE_SOURCE_DIR}/runtime/storage)
 add_fuzz(txn MUTANTS 20000 USES txn)
 add_fuzz(txn_request MUTANTS 30000 USES proto decode txn storage node INCLUDES ${CMAKE_SOURCE_DIR}/runtime/node/txn)
 add_fuzz(procedure MUTANTS 3000 USES txn script LINKS PkgConfig::luajit INCLUDES ${CMAKE_SOURCE_DIR}/runtime/script)
