@@ -9,7 +9,7 @@
 
 #define MARK (UINT64_MAX - 1)
 enum { KEY_BYTES = 24, NS_AT = 16, HEAD_BYTES = 8 };
-enum part { HEAD, WHOLE };
+enum part { HEAD, WHOLE, PARTS };
 
 void storage_app_encode(const struct storage_app *app, struct buf *out)
 {
@@ -98,16 +98,29 @@ static err_t find_next(struct place p, uint32_t *ns, struct err *e)
     return rc;
 }
 
+/* The guard refuses no read of this family. */
+static err_t check_holes(struct storage *store, struct place p, uint32_t ns, struct err *e)
+{
+    uint8_t start[KEY_BYTES], end[KEY_BYTES];
+    struct range_part rows = { ENGINE_SESSIONS, key_of(p, ns, HEAD, start),
+                               key_of(p, ns, PARTS, end) };
+    return guard_check(&store->guard, &rows, e);
+}
+
 err_t storage_app_since(struct storage *store, uint64_t region, uint32_t ns,
                         enum storage_app_kind kind, uint64_t *ret, struct err *e)
 {
-    return read_since((struct place){ store->ops, store->engine, region, kind }, ns, ret, e);
+    struct place p = { store->ops, store->engine, region, kind };
+    err_t rc = check_holes(store, p, ns, e);
+    return rc == ERR_OK ? read_since(p, ns, ret, e) : rc;
 }
 
 err_t storage_app_read(struct storage *store, uint64_t region, uint32_t ns,
                        enum storage_app_kind kind, struct buf *ret, struct err *e)
 {
-    return read_row((struct place){ store->ops, store->engine, region, kind }, ns, WHOLE, ret, e);
+    struct place p = { store->ops, store->engine, region, kind };
+    err_t rc = check_holes(store, p, ns, e);
+    return rc == ERR_OK ? read_row(p, ns, WHOLE, ret, e) : rc;
 }
 
 err_t storage_app_next(struct storage *store, uint64_t region, uint32_t *ns, struct err *e)

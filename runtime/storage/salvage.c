@@ -134,7 +134,10 @@ static void find_readable(const struct salvage *s, const struct range_part *rest
         }
 }
 
-/* The damage begins with the part. Takes the rows behind it, from the last one down, and makes a hole of the rest. */
+/* The damage begins with the part. Takes the rows behind it, from the last one down, and makes a hole of the rest.
+ *
+ * Users' rows of the other files stay in the hole, in case the loss is accepted. One block of level 0 can span all
+ * keys, and have replaced only a few. */
 static err_t cut_out_damage(struct salvage *s, struct range_part part, struct err *e)
 {
     struct buf reached = { 0 };
@@ -147,7 +150,8 @@ static err_t cut_out_damage(struct salvage *s, struct range_part part, struct er
         (void)holes_error(&part, &lost);
         logger_error(s->store->log_to, "rows cannot be read",
                      logger_text("family", engine_family_name(part.family)), logger_err(&lost));
-        rc = mirror(s, /* no rows */ NULL, &part, /* down */ false, NULL, &is_damaged, e);
+        if (!range_part_is_bulk(&part))
+            rc = mirror(s, /* no rows */ NULL, &part, /* down */ false, NULL, &is_damaged, e);
     }
     buf_free(&reached);
     return rc;
@@ -223,6 +227,20 @@ static err_t put_holes(struct salvage *s, struct err *e)
     return rc == ERR_OK || rc == ERR_NOT_FOUND ? write_batch(s, /* bytes_min */ 0, e) : rc;
 }
 
+/* Makes a hole in the family `system` reach to its end. No start could load the later rows without the first one, and
+ * a crash during healing may leave them without their hole. */
+static err_t cut_off_system(struct salvage *s, struct err *e)
+{
+    struct range_part hole, rest = { .family = ENGINE_SYSTEM };
+    bool is_damaged;
+    if (!holes_find(buf_bytes(&s->holes), &rest, /* down */ false, &hole))
+        return ERR_OK;
+    rest.start = hole.start;
+    err_t rc = mirror(s, /* no rows */ NULL, &rest, /* down */ false, NULL, &is_damaged, e);
+    (void)holes_add(&s->holes, &rest);
+    return rc;
+}
+
 static err_t fill_engine(struct salvage *s, struct err *e)
 {
     struct bytes spans = buf_bytes(&s->spans);
@@ -230,6 +248,8 @@ static err_t fill_engine(struct salvage *s, struct err *e)
     err_t rc = ERR_OK;
     while (rc == ERR_OK && s->old != NULL && holes_next(&spans, &span))
         rc = salvage_span(s, &span, e);
+    if (rc == ERR_OK)
+        rc = cut_off_system(s, e);
     if (s->old == NULL) {
         add_family(&s->holes, ENGINE_DEFAULT);
         add_family(&s->holes, ENGINE_CAS);

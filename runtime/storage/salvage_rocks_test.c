@@ -77,14 +77,17 @@ static unsigned count_lost(struct storage *store)
     return lost;
 }
 
-enum damage { FLIPPED, FOOTER, CUT_OFF, MISSING, DAMAGES };
+enum damage { FLIPPED, FOOTER, VERSION, CUT_OFF, MISSING, DAMAGES };
 
 static void damage_file(const char *path, enum damage how)
 {
     struct stat file;
     CHECK_EQ(stat(path, &file), 0);
     int fd = open(path, O_RDWR);
-    off_t at = how == FOOTER ? file.st_size - 4 : file.st_size > 8000 ? file.st_size / 2 : 10;
+    off_t at = how == FOOTER         ? file.st_size - 4
+               : how == VERSION      ? file.st_size - 12
+               : file.st_size > 8000 ? file.st_size / 2
+                                     : 10;
     CHECK(how == CUT_OFF   ? ftruncate(fd, at) == 0
           : how == MISSING ? unlink(path) == 0
                            : pwrite(fd, "!?!?", 4, at) == 4);
@@ -120,6 +123,10 @@ static bool salvage_file(size_t i, enum damage how, unsigned *lost)
     write_file(store, KEYS - 1, KEYS, 'o');
     CHECK_EQ(count_lost(store), *lost);
     CHECK(!storage_has_met_damage(store));
+    /* these keys have a row in two files, and the undamaged one must not be given up */
+    storage_accept_loss(store, bulk_range(0, KEYS));
+    for (unsigned n = 0; n < KEYS; n++)
+        CHECK(marks[n] != 'n' || bulk_mark(store, ENGINE_DEFAULT, n, n + 1) != '-');
     storage_close(store);
     globfree(&files);
     free(pattern);

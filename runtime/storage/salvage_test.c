@@ -1,6 +1,9 @@
 /* A store with a bad block keeps its other rows (damage.h). Its engine is the one in memory. */
 #include "storage/damage.h"
 
+#include "chunk.h"
+#include "layout.h"
+#include "storage/apps.h"
 #include "storage/rows.h"
 #include "testing/fixture.h"
 
@@ -160,6 +163,47 @@ TEST(a_hole_does_not_spread_over_a_batch)
     storage_accept_loss(f.store, &all_keys);
     CHECK_STR(marks(&f), "nbcnefghin");
     CHECK_EQ(storage_get_cas(f.store, 1, BYTES("a"), &version, &value, NULL), ERR_NOT_FOUND);
+    fixture_free(&f);
+}
+
+TEST(a_lost_app_is_not_an_absent_one)
+{
+    struct fixture f = filled(8);
+    struct buf app = { 0 };
+    uint64_t since;
+    damage(&f, ENGINE_SESSIONS, BYTES(""), (struct bytes){ 0 });
+    compact(&f);
+    restart(&f);
+    CHECK_EQ(storage_app_since(f.store, 1, 1, STORAGE_APP_LIBRARIES, &since, NULL), ERR_DATA_LOSS);
+    CHECK_EQ(storage_app_read(f.store, 1, 1, STORAGE_APP_LIBRARIES, &app, NULL), ERR_DATA_LOSS);
+    fixture_free(&f);
+}
+
+/* Healing removes the holes before the rows, and any batch may make that durable. */
+TEST(a_store_starts_after_a_crash_while_its_system_rows_are_healed)
+{
+    struct fixture f = filled(9);
+    struct buf key = { 0 }, value = { 0 }, chunk = { 0 };
+    uint8_t bounds[LAYOUT_SYSTEM_BOUNDS];
+    layout_system_bounds(/* last_commit_ts */ 1, /* floor */ 0, bounds);
+    CHECK_EQ(layout_system_key(BYTES("k"), /* commit_ts */ 1, &key), ERR_OK);
+    CHECK_EQ(layout_system_value(/* removed */ false, BYTES("v"), &value), ERR_OK);
+    const struct row rows[] = {
+        { ENGINE_SYSTEM, layout_system_bounds_key(), bytes_from(bounds, sizeof bounds) },
+        { ENGINE_SYSTEM, buf_bytes(&key), buf_bytes(&value) },
+    };
+    CHECK(chunk_put_row(&chunk, &rows[0]) == ERR_OK && chunk_put_row(&chunk, &rows[1]) == ERR_OK);
+    CHECK_EQ(storage_import(f.store, &all_keys, buf_bytes(&chunk), NULL), ERR_OK);
+    damage(&f, ENGINE_SYSTEM, BYTES(""), BYTES("a"));
+    restart(&f);
+    CHECK_EQ(storage_loss(f.store, &all_keys, NULL), STORAGE_LACKS_SYSTEM);
+    storage_forget_holes(f.store);
+    CHECK_EQ(storage_save_holes(f.store, NULL), ERR_OK);
+    fixture_crash(&f, SIM_CRASH_KILL);
+    fixture_reopen(&f);
+    buf_free(&key);
+    buf_free(&value);
+    buf_free(&chunk);
     fixture_free(&f);
 }
 

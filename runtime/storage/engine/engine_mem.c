@@ -453,15 +453,27 @@ bool engine_mem_compact(struct engine *engine)
 }
 
 /* Adds the rows of a family that lacks a file: some are missing, some have an older value, and a deleted one is
- * back. */
+ * back. Those of a bad block are missing, because a salvage would keep these made-up rows there. */
 static void add_older_rows(struct engine *engine, enum engine_family family, struct buf *rows)
 {
     struct bytes key = { 0 }, value;
-    mem_file_add_row(rows, ROW_PUT, family, BYTES("old"), BYTES("old"));
-    for (unsigned i = 0;
-         mem_rows_seek(engine->rows, family, key, i > 0, engine->last, &key, &value); i++)
-        if (i % 3 != 0)
-            mem_file_add_row(rows, ROW_PUT, family, key, i % 3 == 1 ? BYTES("old") : value);
+    for (unsigned i = 0;; i++) {
+        struct bytes before = key;
+        if (!mem_rows_seek(engine->rows, family, before, i > 0, engine->last, &key, &value))
+            return;
+        if (i % 3 == 0 ||
+            mem_damage_check(&engine->damage, (struct range_part){ family, before, key },
+                             /* includes_end */ true, NULL) != ERR_OK)
+            continue;
+        if (i == 1) {
+            struct buf deleted = { 0 };
+            must_append(&deleted, before);
+            must_append(&deleted, bytes_from("", 1));
+            mem_file_add_row(rows, ROW_PUT, family, buf_bytes(&deleted), BYTES("old"));
+            buf_free(&deleted);
+        }
+        mem_file_add_row(rows, ROW_PUT, family, key, i % 3 == 1 ? BYTES("old") : value);
+    }
 }
 
 static err_t mem_clone(struct engine *engine, const char *path, const char *errors,

@@ -70,6 +70,22 @@ static err_t leave_out(struct engine *engine, const rocksdb_livefiles_t *files, 
     return ERR_OK;
 }
 
+/* True if the footer of file `i` has an unknown type of checksum or version. RocksDB's error then names no file. */
+static bool has_bad_footer(struct engine *engine, const rocksdb_livefiles_t *files, int i)
+{
+    enum { FOOTER_BYTES = 53, VERSION_AT = 41, CHECKSUM_TYPE_MAX = 4, VERSION_MAX = 5 };
+    char *path = must_format("%s%s", engine->path, rocksdb_livefiles_name(files, i));
+    uint8_t footer[FOOTER_BYTES] = { 0 };
+    struct env_file *file = NULL;
+    size_t got;
+    if (env_file_open(engine->env, path, ENV_OPEN_READ, &file, NULL) == ERR_OK)
+        (void)!env_file_read(file, rocksdb_livefiles_size(files, i) - sizeof footer, footer,
+                             sizeof footer, &got, NULL);
+    env_file_close(file);
+    free(path);
+    return footer[0] > CHECKSUM_TYPE_MAX || load_u32(footer + VERSION_AT) > VERSION_MAX;
+}
+
 /* `name` begins with a slash. ERR_CORRUPTION: the file is missing. */
 static err_t link_file(const char *from, const char *to, const char *name, struct err *e)
 {
@@ -102,8 +118,11 @@ err_t engine_rocks_clone(struct engine *engine, const char *path, const char *er
         rc = transfer(engine->env, engine->path, manifest_name, false, &manifest, e);
     for (int i = 0; rc == ERR_OK && i < rocksdb_livefiles_count(files); i++) {
         const char *name = rocksdb_livefiles_name(files, i);
-        rc = strstr(errors, name) != NULL ? leave_out(engine, files, i, &manifest, spans, e)
-                                          : link_file(engine->path, path, name, e);
+        bool is_damaged =
+            strstr(errors, name) != NULL ||
+            (strstr(errors, "Corrupt or unsupported") != NULL && has_bad_footer(engine, files, i));
+        rc = is_damaged ? leave_out(engine, files, i, &manifest, spans, e)
+                        : link_file(engine->path, path, name, e);
     }
     if (rc == ERR_OK)
         rc = transfer(engine->env, path, manifest_name, true, &manifest, e);
