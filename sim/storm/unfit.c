@@ -244,6 +244,15 @@ static bool is_stuck(struct storm *s, const struct region_info *newest,
            (needs_snapshot || may_wait_for_snapshot(l, p->id));
 }
 
+/* Returns true if the store's replica is damaged, and waits for the snapshot of a hanging engine. It still votes. */
+static bool cannot_heal(struct storm *s, uint64_t region, uint64_t store)
+{
+    const struct storm_leader *l = leader_of(s, region);
+    struct region_info info;
+    return l != NULL && l->machine->unfit == STORM_ENGINE_HANGS &&
+           region_info(s->machines[store - 1].regions, region, &info) == ERR_OK && info.damaged;
+}
+
 /* Returns true if the region need not be served: no fit voter can lead it, or it has no majority. An unfit store counts
  * towards a majority unless it is stuck, because it still votes and appends. */
 static bool is_excused(struct storm *s, const struct region_info *info)
@@ -256,7 +265,8 @@ static bool is_excused(struct storm *s, const struct region_info *info)
         voters++;
         if (is_stuck(s, info, p))
             stuck++;
-        else if (s->machines[p->store - 1].unfit == STORM_FIT)
+        else if (s->machines[p->store - 1].unfit == STORM_FIT &&
+                 !cannot_heal(s, info->id, p->store))
             can_lead++;
     }
     return can_lead == 0 || 2 * stuck >= voters;
