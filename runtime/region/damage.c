@@ -9,16 +9,17 @@
 enum {
     SAYS_DAMAGED =
         1, /* to the leader. `commit`: the replica has paused there; 0: it has not. `hint`: extent() */
-    SAYS_WHOLE = 2, /* the answer of a whole leader. `commit`: it has applied so much */
+    SAYS_WHOLE =
+        2, /* the answer of a whole leader. `commit`: it has applied so much; 0: pause first */
     SAYS_WORSE = 3, /* the answer of a last resort that has lost more, and hands over */
 };
 /* Times, in election timeouts. */
 enum {
     PATIENCE = 5,  /* for the leader's answer, and for its offer */
     REMEMBERS = 3, /* that a member has said that it is damaged */
-    /* A damaged leader waits so long for a silent voter, which may be whole. DATA_LOSS would end its callers'
+    /* A damaged leader waits so long for a silent member, which may be whole. DATA_LOSS would end its callers'
      * retries. */
-    AWAITS_VOTER = 60,
+    AWAITS_MEMBER = 60,
 };
 
 static uint64_t elections(const struct region *r, unsigned count)
@@ -97,6 +98,23 @@ bool region_needs_rows(const struct region *r)
     return r->merge.lost_right != 0 || (r->damage != NULL && r->damage->step == DAMAGE_FETCHING);
 }
 
+uint64_t region_damage_awaits(const struct region *r, uint64_t store, bool is_behind)
+{
+    list_for_each(node, &r->rs->damaged) {
+        const struct region *other = container_of(node, struct region_damage, node)->region;
+        raft_term term;
+        /* a store that has missed a split has the rows of the right half in its replica of the left one */
+        bool may_be_split_off =
+            is_behind && !other->damage->knows_whole &&
+            region_meta_peer(&other->meta, store) != RAFT_NONE &&
+            bytes_compare(buf_bytes(&r->meta.start), buf_bytes(&other->meta.start)) < 0 &&
+            raft_term_of(other->raft, STORAGE_FIRST_INDEX, &term);
+        if (other == r || may_be_split_off)
+            return other->meta.id;
+    }
+    return 0;
+}
+
 /* Returns a number that grows with the loss: positive floats sort like their bits. */
 static uint64_t extent(const struct region *r)
 {
@@ -109,21 +127,33 @@ static uint64_t extent(const struct region *r)
 
 /* ---- A damaged leader --------------------------------------------------------------------- */
 
-/* Returns true if another voter may be whole, and may be brought up to date from this replica's log. */
-static bool may_have_successor(const struct region *r)
+/* Returns the other members that may be whole, and that follow this replica's log or are still awaited. Bit i stands
+ * for s->conf.id[i]. `*following`: only the former. */
+static unsigned find_successors(const struct region *r, const struct raft_status *s,
+                                unsigned *following)
 {
     const struct region_damage *d = r->damage;
     uint64_t now = r->rs->ticks;
-    struct raft_status s;
-    raft_status(r->raft, &s);
-    for (unsigned i = 0; i < s.conf.n; i++) {
-        bool is_damaged = d->heard_at[i] != 0 && now - d->heard_at[i] < elections(r, REMEMBERS),
-             follows = s.peers[i].heard && s.peers[i].match != 0 && s.peers[i].match + 1 >= s.first;
-        if ((s.conf.voters >> i & 1) != 0 && s.conf.id[i] != r->peer && !is_damaged &&
-            (follows || now - d->followed_at < elections(r, AWAITS_VOTER)))
-            return true;
+    unsigned all = *following = 0;
+    for (unsigned i = 0; i < s->conf.n; i++) {
+        if (s->conf.id[i] == r->peer ||
+            (d->heard_at[i] != 0 && now - d->heard_at[i] < elections(r, REMEMBERS)))
+            continue;
+        all |= 1u << i;
+        if (s->peers[i].heard && s->peers[i].match != 0 && s->peers[i].match + 1 >= s->first)
+            *following |= 1u << i;
     }
-    return false;
+    return now - d->followed_at < elections(r, AWAITS_MEMBER) ? all : *following;
+}
+
+/* Only a leader heals. The placement driver restores the roles afterwards. */
+static void promote(struct region *r, raft_id learner)
+{
+    struct region_epoch epoch = { r->meta.conf_ver, r->meta.version };
+    struct region_peer_change change = { .kind = RAFT_CC_VOTER, .peer = learner };
+    if (region_change_peers(r->rs, r->meta.id, epoch, &change, 1, NULL) == ERR_OK)
+        logger_warn(r->rs->log, "no voter of a region is whole: a learner becomes one",
+                    logger_u64("region", r->meta.id), logger_u64("peer", learner));
 }
 
 /* Makes the replica count as whole. So the others are healed from it, and lose the same keys. Without the cluster's own
@@ -140,7 +170,13 @@ static void accept_loss(struct region *r)
 
 static void lead(struct region *r)
 {
-    bool is_last_resort = !may_have_successor(r);
+    struct raft_status s;
+    unsigned following;
+    raft_status(r->raft, &s);
+    bool is_last_resort = find_successors(r, &s, &following) == 0;
+    if (following != 0 && (following & s.conf.voters) == 0 &&
+        r->rs->ticks - r->damage->followed_at >= elections(r, REMEMBERS))
+        promote(r, s.conf.id[__builtin_ctz(following)]);
     if (is_last_resort && !r->damage->is_last_resort)
         logger_error(r->rs->log, "no replica of a region is whole: serving the keys that are left",
                      logger_u64("region", r->meta.id));
@@ -178,7 +214,7 @@ static void follow(struct region *r)
     struct region_damage *d = r->damage;
     uint64_t now = r->rs->ticks;
     /* one that takes over from a last resort does not wait again */
-    d->followed_at = now < d->invited_until ? now - elections(r, AWAITS_VOTER) : now;
+    d->followed_at = now < d->invited_until ? now - elections(r, AWAITS_MEMBER) : now;
     d->is_last_resort = region_is_alone(r);
     if (r->lead == RAFT_NONE)
         return;
@@ -202,7 +238,8 @@ static void leader_is_whole(struct region *r, raft_index applied)
     struct region_damage *d = r->damage;
     struct region_store *rs = r->rs;
     d->knows_whole = true;
-    if (d->step == DAMAGE_WAITING && rs->healing < rs->config.limits.snapshots_in) {
+    if (d->step == DAMAGE_WAITING && rs->healing < rs->config.limits.snapshots_in &&
+        !rs->stats.disk_full) {
         rs->healing++;
         d->step = DAMAGE_PAUSED;
         d->paused_at = raft_commit(r->raft);
@@ -229,7 +266,7 @@ static void answer_as_whole(struct region *r, const struct raft_msg *m)
     }
     if (m->commit != 0 && m->commit >= raft_last(r->raft))
         region_propose_nothing(r);
-    send_member(r, m->from, SAYS_WHOLE, r->applied);
+    send_member(r, m->from, SAYS_WHOLE, m->commit != 0 ? r->applied : 0);
 }
 
 static void answer_as_damaged(struct region *r, const struct raft_msg *m)

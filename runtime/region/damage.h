@@ -5,8 +5,9 @@
  *                 ^                             applies no more entries                 rejects appends, so that
  *                 '------------ too long, or another leader -------------------------   Raft sends a snapshot
  *
- *   leader     passes on its log, and hands over. If no other voter can take over, it serves as the last resort: keys
- *              in holes get DATA_LOSS, and all others are served. That is done by the voter that has lost least
+ *   leader     passes on its log, removes no member, and hands over, if need be to a learner that it promotes. If no
+ *              member can take over, it serves as the last resort: keys in holes get DATA_LOSS, and all others are
+ *              served. That is done by the voter that has lost least
  *
  * The pause makes the snapshot later than all that the replica has applied, as every snapshot is. So the old rows stay
  * until the whole snapshot is on the disk, and a crash during the installation needs no rule of its own.
@@ -54,3 +55,6 @@ err_t region_damage_refuse(struct region *r, struct region_hint *hint, struct er
 raft_index region_apply_limit(const struct region *r);
 /* True if the replica needs a snapshot although it has the log: it is being healed, or cannot apply a merge. */
 bool region_needs_rows(const struct region *r);
+/* Returns a damaged region whose only whole rows may be in the replica of `r` on that store; 0: none. `r` leads.
+ * `is_behind`: that replica has not caught up. */
+uint64_t region_damage_awaits(const struct region *r, uint64_t store, bool is_behind);

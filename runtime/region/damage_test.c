@@ -149,4 +149,145 @@ TEST(a_store_without_its_engine_is_filled_again)
     cluster_free(c);
 }
 
+/* Damages k7 on the two other stores, and waits until one of them is the last resort. */
+static void damage_beside(struct cluster *c, struct machine *whole)
+{
+    whole->isolated = true;
+    for (struct machine *m = c->machines; m < c->machines + MEMBERS; m++)
+        if (m != whole)
+            damage(m, KEY("k7"), KEY("k7\1"));
+    run_for(c, 150 * SECOND);
+}
+
+/* Requests what a drain, or a lower number of replicas, does. */
+static void try_to_remove(struct cluster *c, uint64_t region, uint64_t peer)
+{
+    for (unsigned i = 0; i < 20; i++) {
+        struct machine *m = leader_of(c, region);
+        struct region_info info = info_of(m, region);
+        struct region_peer_change step = { i < 10 ? RAFT_CC_LEARNER : RAFT_CC_REMOVE, peer, 0 };
+        region_wake(region_find(m->regions, region));
+        (void)!region_change_peers(m->regions, region, epoch_of(&info), &step, 1, NULL);
+        run_for(c, 200 * MS);
+    }
+}
+
+TEST(the_only_whole_replica_is_not_removed)
+{
+    struct cluster *c = two_regions(608, /* behind_max */ 0);
+    struct machine *whole = follower(c, 20);
+    damage_beside(c, whole);
+    struct region_info info = info_of(leader_of(c, 20), 20);
+    CHECK_EQ(region_split(leader_of(c, 20)->regions, 20, epoch_of(&info), encoded("k6"), 30,
+                          (uint64_t[]){ 301, 302, 303 }, MEMBERS, NULL),
+             ERR_FAILED_PRECONDITION);
+    try_to_remove(c, 20, info_of(whole, 20).peer_id);
+    whole->isolated = false;
+    check_healed(c);
+    cluster_free(c);
+}
+
+TEST(the_only_whole_rows_are_not_removed_with_the_left_half)
+{
+    struct cluster *c = cluster_new(609);
+    put_many(leader(c), 10);
+    struct machine *whole = follower(c, 1);
+    whole->isolated = true;
+    split_at(c, 1, "k5", 20);
+    run_for(c, 5 * SECOND);
+    damage_beside(c, whole);
+    try_to_remove(c, 1, info_of(whole, 1).peer_id);
+    whole->isolated = false;
+    check_healed(c);
+    cluster_free(c);
+}
+
+TEST(a_whole_learner_heals_the_voters)
+{
+    for (unsigned voters = 1; voters <= 2; voters++) {
+        struct cluster *c = two_regions(610, /* behind_max */ 0);
+        hand_over(c, 20, machine(c, 1));
+        for (unsigned i = voters; i < MEMBERS; i++)
+            change_one(c, 20, RAFT_CC_LEARNER, info_of(&c->machines[i], 20).peer_id, 0);
+        damage_beside(c, machine(c, 3));
+        machine(c, 3)->isolated = false;
+        check_healed(c);
+        CHECK_STR(get_now(c, leader_of(c, 20), "k7"), value);
+        cluster_free(c);
+    }
+}
+
+TEST(a_whole_replica_with_a_wrong_clock_heals_the_others)
+{
+    struct cluster *c = two_regions(611, /* behind_max */ 0);
+    struct machine *whole = follower(c, 20);
+    run_for(c, 10 * SECOND);
+    sim_world_step_wall(whole->world, 3600 * (int64_t)SECOND);
+    damage_beside(c, whole);
+    whole->isolated = false;
+    check_healed(c);
+    CHECK(region_stats(whole->regions)->clock_suspect);
+    CHECK_STR(get_now(c, leader_of(c, 20), "k7"), value);
+    cluster_free(c);
+}
+
+TEST(two_distant_followers_of_a_busy_leader_fetch_in_turn)
+{
+    enum { PUTS = 5000 };
+    struct cluster *c = two_regions(612, /* behind_max */ 0);
+    struct machine *m = leader_of(c, 20), *a = follower(c, 20), *b = third_member(c, m, a);
+    struct put *puts = calloc(PUTS, sizeof *puts);
+    m->distance_ns = 100 * MS;
+    damage(a, KEY("k7"), KEY("k7\1"));
+    damage(b, KEY("k7"), KEY("k7\1"));
+    for (unsigned i = 0; i < PUTS; i++) {
+        put_start(m, &puts[i], "k9", "v", 10 * SECOND);
+        run_for(c, MS);
+        const struct region *on_a = region_find(a->regions, 20),
+                            *on_b = region_find(b->regions, 20);
+        CHECK(on_a == NULL || on_b == NULL || !region_needs_rows(on_a) || !region_needs_rows(on_b));
+    }
+    check_healed(c);
+    cluster_free(c);
+    free(puts);
+}
+
+TEST(a_replica_without_room_for_a_snapshot_still_acknowledges_entries)
+{
+    struct cluster *c = two_regions(613, /* behind_max */ 0);
+    struct machine *m = leader_of(c, 20), *full = follower(c, 20);
+    full->isolated = true;
+    damage(full, KEY("k7"), KEY("k7\1"));
+    full->regions->config.disk_reserve_percent = 100;
+    run_for(c, 3 * SECOND);
+    CHECK(region_stats(full->regions)->disk_full);
+    full->isolated = false;
+    run_for(c, 3 * SECOND);
+    third_member(c, m, full)->isolated = true;
+    for (unsigned i = 0; i < 20; i++) {
+        struct put p;
+        put_start(m, &p, "k9", "v", SECOND);
+        run_for(c, 2 * SECOND);
+        CHECK(p.done && p.write.rc == ERR_OK);
+    }
+    cluster_free(c);
+}
+
+TEST(a_read_that_waits_while_its_replica_is_outvoted_goes_to_another_one)
+{
+    struct cluster *c = two_regions(614, /* behind_max */ 0);
+    struct machine *m = leader_of(c, 20);
+    struct get g = { .read = { .ns = 1, .key = BYTES("k7"), .value = &g.value, .done = get_done } };
+    run_for(c, 30 * SECOND); /* the lease ends */
+    g.read.deadline = env_now(m->env) + SECOND;
+    region_get(m->regions, &g.read);
+    CHECK(!g.done);
+    region_outvoted(region_find(m->regions, 20), info_of(m, 20).applied);
+    CHECK_EQ(storage_save_holes(m->store, NULL), ERR_OK); /* as the batch of any region does */
+    env_timer_start(m->env, &m->kick, 0);
+    check_healed(c);
+    CHECK_EQ(g.read.rc, ERR_NOT_LEADER);
+    cluster_free(c);
+}
+
 TEST_MAIN()

@@ -129,7 +129,8 @@ void region_transfer_cancel(struct region *r, raft_id to)
 bool region_transfer_decline(struct region *r, const struct raft_msg *m)
 {
     const struct region_store *rs = r->rs;
-    bool can_lead = !rs->handing_over && !rs->clock.suspect && !rs->engine_hangs;
+    /* `hint`: the leader is damaged. Healing it needs no clock, and it cannot take the leadership back before. */
+    bool can_lead = !rs->handing_over && (!rs->clock.suspect || m->hint != 0) && !rs->engine_hangs;
     can_lead = can_lead && (r->damage == NULL || rs->ticks < r->damage->invited_until);
     if (m->type != RAFT_MSG_TIMEOUT_NOW || can_lead)
         return false;

@@ -8,7 +8,8 @@
  *    becomes a learner before it is removed, so the removal itself changes no majority.
  * 2. A majority of the voters before the change, and a majority of those after it, are active and caught up.
  * 3. A leader does not remove itself: it transfers its leadership first.
- * 4. One change at a time: the next one may be proposed when the last one is applied. */
+ * 4. One change at a time: the next one may be proposed when the last one is applied.
+ * 5. No peer is removed that may have the only whole rows of a damaged region (damage.h). */
 #include "region_int.h"
 
 #include "base/must.h"
@@ -100,7 +101,32 @@ void region_propose_nothing(struct region *r)
     (void)!propose(r, entry, NULL);
 }
 
+/* Returns true if the member is alive, receives new entries (RAFT_REPLICATE), and lacks only a few committed
+ * ones. Without the check for RAFT_REPLICATE, a new member without any entries would count as caught up while the log
+ * is short. */
+static bool is_caught_up(const struct region *r, const struct raft_status *s, raft_id id)
+{
+    if (id == r->peer)
+        return true;
+    for (unsigned i = 0; i < s->conf.n; i++)
+        if (s->conf.id[i] == id)
+            return s->peers[i].heard && s->peers[i].state == RAFT_REPLICATE &&
+                   s->peers[i].match + r->rs->config.limits.caught_up_entries >= s->commit;
+    return false;
+}
+
 /* ---- Split -------------------------------------------------------------------------------- */
+
+/* A member that misses a split may lose the right half to a snapshot of the left one, or to its removal from that. */
+static bool may_cost_whole_rows(const struct region *r)
+{
+    struct raft_status s;
+    raft_status(r->raft, &s);
+    for (unsigned i = 0; i < s.conf.n && r->damage != NULL; i++)
+        if (!r->damage->is_last_resort || !is_caught_up(r, &s, s.conf.id[i]))
+            return true;
+    return false;
+}
 
 err_t region_split(struct region_store *rs, uint64_t id, struct region_epoch epoch,
                    struct bytes key, uint64_t right, const uint64_t *peers, unsigned n,
@@ -112,6 +138,10 @@ err_t region_split(struct region_store *rs, uint64_t id, struct region_epoch epo
     err_t rc = region_change_find(rs, id, epoch, &r, e);
     if (rc != ERR_OK)
         return rc;
+    if (may_cost_whole_rows(r))
+        return err_set(e, ERR_FAILED_PRECONDITION,
+                       "region %llu is damaged: split it when it has healed",
+                       (unsigned long long)id);
     if (n > RAFT_MAX_PEERS || key.len > REGION_KEY_MAX)
         return err_set(e, ERR_INVALID_ARGUMENT, "too many peers, or a key of more than %d bytes",
                        (int)REGION_KEY_MAX);
@@ -149,20 +179,6 @@ static bool is_voter(const struct raft_status *s, raft_id id)
     for (unsigned i = 0; i < s->conf.n; i++)
         if (s->conf.id[i] == id)
             return (s->conf.voters >> i & 1) != 0;
-    return false;
-}
-
-/* Returns true if the member is alive, receives new entries (RAFT_REPLICATE), and lacks only a few committed
- * ones. Without the check for RAFT_REPLICATE, a new member without any entries would count as caught up while the log
- * is short. */
-static bool is_caught_up(const struct region *r, const struct raft_status *s, raft_id id)
-{
-    if (id == r->peer)
-        return true;
-    for (unsigned i = 0; i < s->conf.n; i++)
-        if (s->conf.id[i] == id)
-            return s->peers[i].heard && s->peers[i].state == RAFT_REPLICATE &&
-                   s->peers[i].match + r->rs->config.limits.caught_up_entries >= s->commit;
     return false;
 }
 
@@ -219,7 +235,7 @@ static err_t check_new_peer(const struct region *r, const struct region_peer_cha
     return ERR_OK;
 }
 
-/* Checks a single change of a peer against rules 1 and 3 at the top of this file. */
+/* Checks a single change of a peer against rules 1, 3 and 5 at the top of this file. */
 static err_t check_change(const struct region *r, const struct raft_status *s,
                           const struct region_peer_change *c, struct err *e)
 {
@@ -233,6 +249,13 @@ static err_t check_change(const struct region *r, const struct raft_status *s,
     if (c->kind == RAFT_CC_REMOVE && voter)
         return err_set(e, ERR_FAILED_PRECONDITION,
                        "peer %llu is still a voter: make it a learner before removing it", peer);
+    unsigned long long damaged =
+        region_damage_awaits(r, region_meta_store(&r->meta, c->peer), !is_caught_up(r, s, c->peer));
+    if (c->kind == RAFT_CC_REMOVE && damaged != 0)
+        return err_set(e, ERR_FAILED_PRECONDITION,
+                       "peer %llu may have the only whole rows of the damaged region %llu: remove "
+                       "it when that has healed",
+                       peer, damaged);
     if (c->kind == RAFT_CC_VOTER && !voter && !is_caught_up(r, s, c->peer))
         return err_set(e, ERR_FAILED_PRECONDITION,
                        "peer %llu has not caught up yet: make it a voter later", peer);

@@ -238,8 +238,6 @@ static bool is_stuck(struct storm *s, const struct region_info *newest,
     if (m->unfit == STORM_ENGINE_HANGS)
         return needs_snapshot || info.conf_ver < newest->conf_ver ||
                (l == NULL && awaits_change_of_peers(m, &info));
-    if (l != NULL && l->info.damaged && needs_snapshot) /* a damaged leader has none to give */
-        return true;
     return l != NULL && l->machine->unfit == STORM_ENGINE_HANGS &&
            (needs_snapshot || may_wait_for_snapshot(l, p->id));
 }
@@ -348,7 +346,7 @@ static void check_declines(struct storm *s, struct storm_machine *m)
     storm_leaders_find(s);
     for (unsigned i = 0; i < s->leader_count && t.peer == RAFT_NONE; i++) {
         const struct storm_leader *l = &s->leaders[i];
-        if (l->machine == m || !knows_its_clock_is_wrong(m) ||
+        if (l->machine == m || l->info.damaged || !knows_its_clock_is_wrong(m) ||
             !scene_find_replica(m, l->info.id, &info) || info.term != l->info.term ||
             region_transfer(l->machine->regions, l->info.id, m->id, NULL) != ERR_OK)
             continue;
