@@ -2,12 +2,14 @@
  *
  * A region needs one whole replica whose log the others can continue. So during the storm one store at a time is
  * damaged, and regions keep STORM_VOTERS_MIN voters (change.c). A scene damages two stores, while the third one lags.
- * No client may get DATA_LOSS (op.c), and no store is at rest before it is whole again (check.c). */
+ * No client may get DATA_LOSS while a whole replica is at hand (op.c), and no store is at rest before it is whole again
+ * (check.c). Healing wipes out mistakes, so it is often delayed, and the rows are compared before it. */
 #include "scene_parts.h"
 
 #include "base/codec.h"
 #include "storage/damage.h"
 #include "storage/engine_mem.h"
+#include "storage/rows.h"
 
 /* Returns the bound of a bad block: any key of a client, of a transaction or of a region's records may lie beyond
  * it. */
@@ -68,16 +70,20 @@ static void ruin_engine(struct storm_machine *m)
     (void)!sim_disk_truncate_file(m->disk, path, storm_random(s, 0, 7));
 }
 
-bool storm_is_whole(struct storm_machine *m)
+static bool has_bad_block(struct storm_machine *m)
 {
     uint64_t size;
     bool is_dir;
+    return env_stat(m->env, "/store/db/BAD", &is_dir, &size, NULL) != ERR_NOT_FOUND;
+}
+
+bool storm_is_whole(struct storm_machine *m)
+{
     if (m->regions == NULL || sim_world_crashed(m->world))
         return !m->is_damaged;
     if (storage_has_holes(m->storage) || storage_has_met_damage(m->storage))
         return false;
-    if (m->is_damaged && env_stat(m->env, "/store/db/BAD", &is_dir, &size, NULL) == ERR_NOT_FOUND &&
-        !engine_mem_compact(storage_engine(m->storage)))
+    if (m->is_damaged && !has_bad_block(m) && !engine_mem_compact(storage_engine(m->storage)))
         m->is_damaged = false;
     return !m->is_damaged;
 }
@@ -93,6 +99,8 @@ void storm_bad_blocks_step(struct storm *s, uint64_t step_ns)
             damaged = &s->machines[i];
     if (m == NULL || (damaged != NULL && m != damaged))
         return;
+    if (damaged == NULL && storm_chance(s, 50 * PERCENT))
+        s->heals_at_ns = storm_now(s) + storm_random(s, 0, 10 * SECOND);
     if (damaged != NULL && storm_chance(s, 70 * PERCENT))
         (void)engine_mem_compact(storage_engine(m->storage));
     else if (storm_chance(s, 15 * PERCENT))
@@ -116,6 +124,91 @@ void storm_bad_blocks_update(struct storm_machine *m)
     storm_machine_stop(m);
 }
 
+/* ---- The rows that are left ---- */
+
+struct pair {
+    struct storm_machine *damaged, *whole;
+    bool differs;
+};
+
+static bool compare_key(void *user, struct bytes key, bool raw, bool versioned)
+{
+    struct pair *p = user;
+    for (unsigned cas = !raw; cas <= (unsigned)versioned; cas++) {
+        struct buf value[2] = { 0 };
+        uint64_t version[2] = { 0 };
+        bool is_read = true;
+        for (unsigned i = 0; i < 2; i++) {
+            err_t rc = storage_read((i == 0 ? p->damaged : p->whole)->storage, cas,
+                                    load_u32_be(key.data), bytes_from(key.data + 4, key.len - 4),
+                                    /* cached_only */ false, &version[i], &value[i], NULL);
+            is_read = is_read && (rc == ERR_OK || rc == ERR_NOT_FOUND);
+        }
+        p->differs |= is_read && (version[0] != version[1] ||
+                                  !bytes_equal(buf_bytes(&value[0]), buf_bytes(&value[1])));
+        buf_free(&value[0]);
+        buf_free(&value[1]);
+    }
+    return true;
+}
+
+/* True if no job may be changing the replica's rows. */
+static bool stands_still(const struct region_info *info)
+{
+    return info->applied == info->committed && !info->fenced;
+}
+
+static void compare_replica(void *user, const struct region_info *info)
+{
+    struct pair *p = user;
+    struct storage_range keys = { info->start, info->end, info->end_unbounded, info->id };
+    struct region_info other;
+    struct digest ours, theirs;
+    if (!stands_still(info) || !scene_find_replica(p->whole, info->id, &other) ||
+        !stands_still(&other) || other.applied != info->applied)
+        return;
+    if (info->damaged)
+        (void)!storage_each_key(p->whole->storage, &keys, compare_key, p, NULL);
+    else
+        p->differs = storage_digest_range(p->damaged->storage, &keys, &ours, NULL) == ERR_OK &&
+                     storage_digest_range(p->whole->storage, &keys, &theirs, NULL) == ERR_OK &&
+                     !digest_equal(&ours, &theirs);
+    if (p->differs)
+        storm_fail(p->whole->storm, "region %llu differs on stores %u and %u outside of holes",
+                   (unsigned long long)info->id, (unsigned)p->damaged->id, (unsigned)p->whole->id);
+}
+
+void storm_bad_blocks_check(struct storm *s)
+{
+    for (struct storm_machine *m = s->machines; m < s->machines + s->draw.stores; m++) {
+        /* bad blocks are left for the store to meet */
+        if (!m->is_damaged || !storm_machine_is_up(m) || !storm_chance(s, 10 * PERCENT) ||
+            has_bad_block(m))
+            continue;
+        struct pair p = { .damaged = m, .whole = storm_machine_random(s) };
+        if (p.whole != NULL && !p.whole->is_damaged)
+            region_each(m->regions, compare_replica, &p);
+    }
+}
+
+/* ---- Two damaged stores ---- */
+
+/* Meanwhile the two flush their engines, so that logs could be shortened, and sometimes crash. */
+static void stay_damaged(struct storm *s, struct storm_machine *two[2], uint64_t ns)
+{
+    for (uint64_t end = storm_now(s) + ns; storm_now(s) < end; scene_play_for(s, ns / 100)) {
+        struct storm_machine *m = two[storm_random(s, 0, 1)];
+        storm_bad_blocks_check(s);
+        if (storm_chance(s, 20 * PERCENT))
+            storm_change_step(s);
+        if (!storm_machine_is_up(m) || !storm_chance(s, 10 * PERCENT))
+            continue;
+        (void)!storage_flush(m->storage, NULL);
+        if (storm_chance(s, 20 * PERCENT))
+            storm_fault_crash(m, 5 * MS);
+    }
+}
+
 void storm_scene_damage_two(struct storm *s)
 {
     storm_leaders_find(s);
@@ -132,8 +225,20 @@ void storm_scene_damage_two(struct storm *s)
         (void)engine_mem_compact(storage_engine(two[i]->storage));
     }
     s->calm = false;
+    s->draw.scene_every_ns = 0; /* other scenes have faults of their own */
+    s->lacks_whole = storm_chance(s, 60 * PERCENT);
+    if (s->lacks_whole) { /* for so long that the two serve as the last resort */
+        s->heals_at_ns = UINT64_MAX;
+        scene_play_for(s, 2 * SECOND);
+        stay_damaged(s, two, 3 * SECOND);
+        s->heals_at_ns = 0;
+    }
     scene_cut_off(s, whole, /* from_it_too */ true);
-    scene_play_for(s, storm_random_scaled(s, 1, 30) * scene_election_ns(s));
+    scene_play_for(s, (s->lacks_whole ? 70 : storm_random_scaled(s, 1, 30)) * scene_election_ns(s));
+    if (s->lacks_whole) {
+        scene_keep_entries(s, /* behind_max */ 1);
+        stay_damaged(s, two, 4 * SECOND);
+    }
     scene_connect(s, whole);
     scene_play_for(s, 20 * scene_election_ns(s));
     storm_fault_end_all(s);

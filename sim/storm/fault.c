@@ -296,6 +296,7 @@ void storm_fault_end_all(struct storm *s)
 {
     storm_trace(s, "fault", "all is healed");
     s->calm = true;
+    s->heals_at_ns = 0;
     memset(s->cut_until, 0, sizeof s->cut_until);
     memset(s->stalled_until, 0, sizeof s->stalled_until);
     for (unsigned i = 0; i < s->draw.stores; i++) {

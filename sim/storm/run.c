@@ -98,6 +98,7 @@ static void run_storm(struct storm *s)
             continue;
         storm_check_ranges(s);
         storm_check_memory(s);
+        storm_bad_blocks_check(s);
         for (unsigned i = 0; i < s->draw.stores; i++)
             storm_check_promises(&s->machines[i]);
         next_check_ns = storm_now(s) + check_every_ns;
@@ -168,6 +169,7 @@ static void end_long(struct storm *s)
     if (s->draw.bad_block_every_ns != 0) {
         storm_scene_damage_two(s);
         check_everything(s, "after damage to two stores");
+        s->lacks_whole = false;
     }
     storm_scene_restart_one(s);
     storm_check_settles(s, "after a restart of one store");

@@ -343,6 +343,8 @@ struct storm {
     struct storm_muted {
         uint64_t region, store;
     } muted;
+    uint64_t heals_at_ns;        /* until then no leader learns that a member is damaged */
+    bool lacks_whole;            /* the only whole replica of a region may be cut off */
     struct storm_filter *filter; /* belongs to the current scene; NULL: none */
     /* [from][to]: when the last byte has left a link with a limited bandwidth */
     uint64_t busy_until[STORM_STORES_MAX + 1][STORM_STORES_MAX + 1];
@@ -708,6 +710,8 @@ void storm_damage_snapshots(struct storm_machine *m);
 
 /* Now and then damages a store. `step_ns`: time since the last call. */
 void storm_bad_blocks_step(struct storm *s, uint64_t step_ns);
+/* Fails the run if a damaged store can read a row that a whole one does not have at the same index. */
+void storm_bad_blocks_check(struct storm *s);
 /* Stops a store that has met damage. In the calm phase it meets all that it has. */
 void storm_bad_blocks_update(struct storm_machine *m);
 /* Returns true if the store has no bad block and no hole. */

@@ -113,6 +113,8 @@ static void delay_snapshot(struct storm_machine *m, uint64_t other)
 
 static bool passes(struct storm *s, uint64_t store, const struct region_message *m)
 {
+    if (storm_now(s) < s->heals_at_ns && m->raft.type == REGION_MSG_MEMBER && m->raft.ctx != 0)
+        return false;
     return (store != s->muted.store || m->region_id != s->muted.region) &&
            (s->filter == NULL || s->filter->passes(s->filter, store, m));
 }
@@ -136,6 +138,21 @@ static void drop_messages(struct storm *s, uint64_t store, struct buf *body)
     *body = rest;
 }
 
+static void check_offers(struct storm_machine *from, struct bytes body)
+{
+    struct region_batch_reader reader = { 0 };
+    struct region_message m;
+    struct region_info info;
+    must(region_batch_open(&reader, body, NULL));
+    while (region_batch_next(&reader, &m, NULL) == ERR_OK)
+        if (m.raft.type == RAFT_MSG_SNAP &&
+            region_info(from->regions, m.region_id, &info) == ERR_OK && info.damaged &&
+            info.version == m.version)
+            storm_fail(from->storm, "store %u offers a snapshot of its damaged region %llu",
+                       (unsigned)from->id, (unsigned long long)info.id);
+    region_batch_reader_free(&reader);
+}
+
 void storm_wire_send(void *machine, uint64_t store, struct buf *body)
 {
     struct storm_machine *m = machine;
@@ -147,6 +164,8 @@ void storm_wire_send(void *machine, uint64_t store, struct buf *body)
     /* what a crashing (`dead`) store sends is lost, so it promises nothing */
     if (!m->dead && promises_add(&s->promises, buf_bytes(body), &e) != ERR_OK)
         storm_fail(s, "store %u: %s", (unsigned)m->id, e.msg);
+    if (!m->dead && s->promises.offer && m->is_damaged && m->regions != NULL)
+        check_offers(m, buf_bytes(body));
     if (!m->dead && (s->promises.offer || s->promises.overtaken))
         delay_snapshot(m, store);
     bool lost = m->dead || storm_now(s) < s->cut_until[m->id][store] ||
@@ -156,7 +175,7 @@ void storm_wire_send(void *machine, uint64_t store, struct buf *body)
         buf_free(body);
         return;
     }
-    if (store == s->muted.store || s->filter != NULL)
+    if (store == s->muted.store || s->filter != NULL || storm_now(s) < s->heals_at_ns)
         drop_messages(s, store, body);
     send(s, m->id, store, body);
 }
