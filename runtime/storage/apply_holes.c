@@ -172,7 +172,9 @@ bool apply_skip_lost(struct apply *apply, uint64_t region, const struct storage_
         c->is_lost = skips_all || reads_in_hole(apply->guard, region, is_alone, &c->command);
         if (c->is_lost)
             visit_rows(&add, &c->command);
-        if (c->is_lost && c->command.kind == COMMAND_APP)
+        /* The record of a step decides on other keys too: its repeat may have them, or abort a batch of calls. */
+        if (c->is_lost && needs_records(&c->command) &&
+            (c->command.kind == COMMAND_APP || (c->command.kind == COMMAND_TXN && !is_alone)))
             visit_region(&add, ENGINE_SESSIONS, region);
     }
     visit_region(&add, ENGINE_RAFT_LOG, region);

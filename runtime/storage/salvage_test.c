@@ -6,6 +6,7 @@
 #include "storage/apps.h"
 #include "storage/rows.h"
 #include "testing/fixture.h"
+#include "txn/step.h"
 
 #define KEY(text) bytes_from("\0\0\0\1" text, 3 + sizeof text)
 static const struct storage_range all_keys = { .end_unbounded = true, .region = 1 };
@@ -204,6 +205,37 @@ TEST(a_store_starts_after_a_crash_while_its_system_rows_are_healed)
     buf_free(&key);
     buf_free(&value);
     buf_free(&chunk);
+    fixture_free(&f);
+}
+
+/* A call that is repeated runs again, and may then write other keys. */
+TEST(the_repeat_of_a_skipped_step_is_not_applied)
+{
+    struct fixture f = filled(7);
+    struct buf value = { 0 };
+    uint64_t version;
+    damage(&f, ENGINE_DEFAULT, KEY("d"), KEY("d\1"));
+    compact(&f);
+    restart(&f);
+    raft_index index = fixture_region_state(&f, 1).applied;
+    for (const char *key = "dj"; *key != '\0'; key++) {
+        struct storage_apply *apply = storage_apply_new(f.store);
+        struct command command = { .namespace_id = 1, .client_id = 9, .seq = 1 };
+        struct buf ops = { 0 }, body = { 0 }, entry = { 0 };
+        uint32_t slot;
+        txn_put_op(&ops, &(struct txn_op){ .key = bytes_from(key, 1), .write = TXN_WRITE_PUT });
+        struct txn_step step = { .kind = TXN_COMMIT, .retention_s = 60, .ops = buf_bytes(&ops) };
+        CHECK_EQ(command_make_txn(&command, &step, &body, NULL), ERR_OK);
+        CHECK_EQ(storage_entry_begin(&entry, /* hlc */ ++index, /* version */ 1), ERR_OK);
+        CHECK_EQ(storage_entry_add(&entry, COMMAND_TXN, buf_bytes(&body)), ERR_OK);
+        storage_entry_end(&entry, 1);
+        fixture_entry(&f, 1, index, buf_bytes(&entry), apply, &slot);
+        storage_apply_free(apply);
+        buf_free(&entry);
+        buf_free(&body);
+        buf_free(&ops);
+    }
+    CHECK_EQ(storage_get_cas(f.store, 1, BYTES("j"), &version, &value, NULL), ERR_DATA_LOSS);
     fixture_free(&f);
 }
 
