@@ -163,6 +163,7 @@ static void check_safe_times(struct storm *s, unsigned key)
         if (m->regions != NULL && !m->dead &&
             region_info_at(m->regions, bytes_from(encoded, 4 + strlen(encoded + 4)), &info) ==
                 ERR_OK &&
+            !info.damaged && /* an emptied store has lost applied_hlc with its rows */
             info.applied_hlc < stamp && region_safe_stamp(m->regions, info.id) >= stamp)
             storm_fail(s,
                        "store %u lacks the write of k%02u at stamp %llu, which it takes for safe",
