@@ -208,34 +208,54 @@ TEST(a_store_starts_after_a_crash_while_its_system_rows_are_healed)
     fixture_free(&f);
 }
 
-/* A call that is repeated runs again, and may then write other keys. */
-TEST(the_repeat_of_a_skipped_step_is_not_applied)
+/* Applies one entry with a step for each word of `keys`. With a `client`, all steps are its write number 1. */
+static void apply_steps(struct fixture *f, raft_index index, const char *keys, struct txn_op op,
+                        uint64_t client)
 {
+    struct storage_apply *apply = storage_apply_new(f->store);
+    struct buf entry = { 0 };
+    uint32_t slot;
+    uint16_t count = 0;
+    CHECK_EQ(storage_entry_begin(&entry, /* hlc */ index, /* version */ 1), ERR_OK);
+    for (; *keys != '\0'; keys += *keys == ' ', count++) {
+        struct command command = { .namespace_id = 1, .client_id = client, .seq = client != 0 };
+        struct buf ops = { 0 }, body = { 0 };
+        for (; *keys > ' '; keys++) {
+            op.key = bytes_from(keys, 1);
+            txn_put_op(&ops, &op);
+        }
+        struct txn_step step = { .kind = TXN_COMMIT, .retention_s = 60, .ops = buf_bytes(&ops) };
+        CHECK_EQ(command_make_txn(&command, &step, &body, NULL), ERR_OK);
+        CHECK_EQ(storage_entry_add(&entry, COMMAND_TXN, buf_bytes(&body)), ERR_OK);
+        buf_free(&body);
+        buf_free(&ops);
+    }
+    storage_entry_end(&entry, count);
+    fixture_entry(f, 1, index, buf_bytes(&entry), apply, &slot);
+    storage_apply_free(apply);
+    buf_free(&entry);
+}
+
+TEST(a_skipped_step_costs_the_keys_of_its_repeat_and_stops_no_store)
+{
+    const struct txn_op put = { .write = TXN_WRITE_PUT,
+                                .value = BYTES("a value that is too long to be kept in memory"),
+                                .ttl_ms = 1000 },
+                        touch = { .write = TXN_WRITE_TOUCH, .ttl_ms = 2000 };
     struct fixture f = filled(7);
     struct buf value = { 0 };
     uint64_t version;
     damage(&f, ENGINE_DEFAULT, KEY("d"), KEY("d\1"));
     compact(&f);
+    f.config.step_value_bytes = 1;
     restart(&f);
     raft_index index = fixture_region_state(&f, 1).applied;
-    for (const char *key = "dj"; *key != '\0'; key++) {
-        struct storage_apply *apply = storage_apply_new(f.store);
-        struct command command = { .namespace_id = 1, .client_id = 9, .seq = 1 };
-        struct buf ops = { 0 }, body = { 0 }, entry = { 0 };
-        uint32_t slot;
-        txn_put_op(&ops, &(struct txn_op){ .key = bytes_from(key, 1), .write = TXN_WRITE_PUT });
-        struct txn_step step = { .kind = TXN_COMMIT, .retention_s = 60, .ops = buf_bytes(&ops) };
-        CHECK_EQ(command_make_txn(&command, &step, &body, NULL), ERR_OK);
-        CHECK_EQ(storage_entry_begin(&entry, /* hlc */ ++index, /* version */ 1), ERR_OK);
-        CHECK_EQ(storage_entry_add(&entry, COMMAND_TXN, buf_bytes(&body)), ERR_OK);
-        storage_entry_end(&entry, 1);
-        fixture_entry(&f, 1, index, buf_bytes(&entry), apply, &slot);
-        storage_apply_free(apply);
-        buf_free(&entry);
-        buf_free(&body);
-        buf_free(&ops);
-    }
-    CHECK_EQ(storage_get_cas(f.store, 1, BYTES("j"), &version, &value, NULL), ERR_DATA_LOSS);
+    /* writing the first touch reads the value again, which the second one makes a hole */
+    apply_steps(&f, ++index, "x", put, /* client */ 0);
+    apply_steps(&f, ++index, "x dx", touch, /* client */ 0);
+    /* a call that is repeated runs again, and may then write other keys */
+    apply_steps(&f, ++index, "d y", put, /* client */ 9);
+    CHECK_EQ(storage_get_cas(f.store, 1, BYTES("y"), &version, &value, NULL), ERR_DATA_LOSS);
     fixture_free(&f);
 }
 

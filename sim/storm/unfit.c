@@ -251,6 +251,23 @@ static bool cannot_heal(struct storm *s, uint64_t region, uint64_t store)
            region_info(s->machines[store - 1].regions, region, &info) == ERR_OK && info.damaged;
 }
 
+/* Returns true if the leader is damaged, and all whole voters that follow it have hanging engines. */
+static bool whole_rows_hang(struct storm *s, const struct storm_leader *l)
+{
+    unsigned whole = 0, hanging = 0;
+    for (size_t i = 0; l != NULL && l->info.damaged && i < l->info.peer_count; i++) {
+        const struct region_peer_info *p = &l->info.peers[i];
+        struct storm_machine *m = &s->machines[p->store - 1];
+        struct region_info info;
+        if (p->voter && !may_wait_for_snapshot(l, p->id) &&
+            scene_find_replica(m, l->info.id, &info) && !info.damaged) {
+            whole++;
+            hanging += m->unfit == STORM_ENGINE_HANGS;
+        }
+    }
+    return whole > 0 && hanging == whole;
+}
+
 /* Returns true if the region need not be served: no fit voter can lead it, or it has no majority. An unfit store counts
  * towards a majority unless it is stuck, because it still votes and appends. */
 static bool is_excused(struct storm *s, const struct region_info *info)
@@ -267,7 +284,7 @@ static bool is_excused(struct storm *s, const struct region_info *info)
                  !cannot_heal(s, info->id, p->store))
             can_lead++;
     }
-    return can_lead == 0 || 2 * stuck >= voters;
+    return can_lead == 0 || 2 * stuck >= voters || whole_rows_hang(s, leader_of(s, info->id));
 }
 
 /* Returns what keeps the region of a probe's key from being served; NULL: nothing. Sends the probe until a fit store
