@@ -15,6 +15,7 @@ local PERIODS = {
 ---@field ms number              its true moment
 ---@field parent model.Backup?
 ---@field files table[]          of its data
+---@field reads table[]          of its data, in their order
 ---@field founding integer
 ---@field rows integer
 ---@field is_timed boolean       most clocks were right when it was made
@@ -60,6 +61,25 @@ function promises.is_restorable(world, backup)
       local file = world.files[wanted.name]
       if not file or file.bad or file.is_archived or file.bytes ~= wanted.bytes then return false end
     end
+    backup = backup.parent
+  end
+  return true
+end
+
+--- Returns true if every byte of a backup and of its parents was read since a time.
+---@param backup model.Backup?
+---@param ms number
+---@return boolean
+function promises.was_read_since(backup, ms)
+  while backup do
+    local ends, at, last = {}, 0, backup.files[#backup.files]
+    for i = #backup.reads, 1, -1 do
+      local read = backup.reads[i]
+      if read.ms < ms then break end
+      ends[read.from] = math.max(ends[read.from] or 0, read.to)
+    end
+    while ends[at] do at = ends[at] end
+    if at < last.from + last.bytes then return false end
     backup = backup.parent
   end
   return true

@@ -130,7 +130,8 @@ function storage.mechanisms(world, process)
     end
     if world.is_s3 and process.variables.RCLONE_PROGRESS then read.digest = 'no' end -- it prints into the data
     for i = 1, stream.part_bytes and math.ceil(stream.bytes / stream.part_bytes) or 0 do read.parts[i] = read.digest end
-    world.bytes_read = world.bytes_read + stream.bytes - from
+    local backup = world.by_name[stream.path:match '([^/]*)%.data$']
+    if backup then table.insert(backup.reads, { from = from, to = stream.bytes, ms = world.now }) end
     return read
   end
 

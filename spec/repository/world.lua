@@ -51,7 +51,7 @@ function world:pick(list) return list[self:draw(1, math.max(#list, 1))] end
 function world.new(seed, compile)
   local self = setmetatable({
     state = seed * 7919 + 104729, compile = compile, now = 1767571200000, files = {}, backups = {}, by_name = {}, running = {}, pids = 0,
-    offsets = {}, times = {}, signed = {}, counts = {}, fault_rate = 0, bytes_read = 0, founding = 0,
+    offsets = {}, times = {}, signed = {}, counts = {}, fault_rate = 0, founding = 0,
     local_files = { ['backup.key'] = ('recipient %s\nsigning %s\nchecksums %s\n'):format(KEY, KEY, KEY) },
   }, { __index = world })
   self.local_files['restore.key'] = ('private %s\n'):format(KEY)
@@ -129,6 +129,8 @@ function world:call(p, verb, arguments)
   end
   assert(verb == 'backup.record_last_good' and arguments)
   if is_released and (arguments.checked_ms or arguments.problem) then return nil, 1 end
+  assert(arguments.problem or promises.was_read_since(self.by_name[arguments.name], self.now - 7 * DAY),
+    arguments.name .. ' is called good, but a part that it needs was not read for a week')
   self.last_good = arguments
   return {}
 end
@@ -143,7 +145,7 @@ function world:create(p, order, write_stream)
   for _, part in ipairs { 'node', 'runner', 'storage' } do right = right + (self:clock(part) == self.now and 1 or 0) end
   local backup = {
     name = order.stream.path:match '([^/]*)%.data$', ms = self.now, founding = self.founding, rows = self.rows,
-    parent = order.since and assert(self.by_name[order.since.id]), is_timed = right >= 2,
+    parent = order.since and assert(self.by_name[order.since.id]), is_timed = right >= 2, reads = {},
   }
   assert(not backup.parent or backup.parent.founding == self.founding, 'a backup builds on one of another cluster')
   self.stamp_ms = math.max(self.stamp_ms, self:clock 'node')
@@ -195,8 +197,12 @@ function world:on_deleted(name)
   local why = promises.kept(self)[backup]
   assert(not why, ('%s is deleted, although %s'):format(name, why))
   local has_better = false
-  for i = index + 1, #self.backups do has_better = has_better or promises.is_restorable(self, self.backups[i]) end
-  assert(has_better, name .. ' is deleted, although no later backup can be restored')
+  for i = index + 1, #self.backups do
+    local later = self.backups[i]
+    has_better = has_better or promises.is_restorable(self, later) and promises.was_read_since(later, self.now - DAY / 12)
+  end
+  assert(has_better, name .. ' is deleted, although no later backup was seen to be whole')
+  assert(not (name:find 'manifest$' and self.files[name].is_archived), name .. ' is deleted, although it could not be read')
   table.remove(self.backups, index)
   self:count 'deleted'
 end

@@ -24,7 +24,9 @@ local FAULTS = {
     'catalog', 'if name and is_locked[', "if name and not files[name .. '.manifest'] and not is_locked[random:sub(1, 8)] then "
       .. "ids[file] = '' elseif name and is_locked[",
   },
-  ['no run reads older files'] = { 'run', 'r.repo:check_parts(parts)', '', shows_as = 'is called good', first_seed = 8 },
+  ['no run reads older files'] = { 'run', 'r.repo:check_parts(parts)', '', shows_as = 'is called good' },
+  ['retention reads nothing first'] = { 'prune', 'repo:check(catalog.chain(good))', '' },
+  ['an unreadable backup expires'] = { 'schedule', ' or backup.is_unknown', '' },
   ['a lock must be deleted'] = { 'lock', "name ~= own and not files[name .. '.ended'] then", 'name ~= own then' },
 }
 local FAULT_SEEDS = 12
@@ -39,7 +41,7 @@ local function put_back(fault)
     if not from then io.stderr:write(name, ' no longer has "', fault[2], '": update FAULTS\n') os.exit(1) end
     return text:sub(1, from - 1) .. fault[3] .. text:sub(to + 1)
   end)
-  for seed = fault.first_seed or 1, FAULT_SEEDS do
+  for seed = 1, FAULT_SEEDS do
     local _, failure = year.run(seed, compile)
     if failure and failure:find(fault.shows_as or '') then return failure end
   end
