@@ -17,6 +17,7 @@
  * operation's deadline, the refusal is the result. */
 #include "client_int.h"
 
+#include "fields/adminpb.h"
 #include "fields/kvrpc.h"
 #include "net/method.h"
 
@@ -141,6 +142,13 @@ static uint64_t pause_of(struct flotilla *f, const struct client_op *op,
                            reply->backoff_ms);
 }
 
+/* A statement of the console may fail with any code after its first effects. But then the node reports its time. */
+static bool is_statement_refused(const struct client_op *op, const struct client_reply *reply)
+{
+    return op->method == NET_CONSOLE_EVAL && reply->code == FLOTILLA_SERVER_IS_BUSY &&
+           client_message_u64(reply->body, PB_CONSOLE_EVAL_RESPONSE_ELAPSED_US) == 0;
+}
+
 bool client_retry(struct flotilla *f, struct client_op *op, const struct client_reply *reply)
 {
     enum flotilla_class class = flotilla_error_class(reply->code);
@@ -149,7 +157,8 @@ bool client_retry(struct flotilla *f, struct client_op *op, const struct client_
         class == FLOTILLA_CLASS_RETRY_ROUTE || reply->code == FLOTILLA_UNAVAILABLE || is_in_doubt;
     op->unanswered = op->unanswered || is_in_doubt;
     bool pause_may_help = class == FLOTILLA_CLASS_RETRY_SAME || clock_is_behind(f, op, reply->code);
-    if ((!pause_may_help && !another_server_may_help) || (op->flags & CLIENT_NO_RETRY))
+    if ((!pause_may_help && !another_server_may_help) ||
+        ((op->flags & CLIENT_NO_RETRY) && !is_statement_refused(op, reply)))
         return false;
     bool has_new_route = learn_route(f, op, reply);
     uint64_t now = client_now();

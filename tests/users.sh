@@ -29,7 +29,13 @@ for i in 1 2 3; do
     port=${cluster_ports[i]}
     sed -i "3s/.*/address = '0.0.0.0:$port', advertise_address = '10.99.0.1:$port',/" "$tmp/$i.lua"
     cluster_start $i || die "node $i did not start"
+    [ $i = 1 ] || continue
+    "$f" --certs "$tmp/anna" -e "10.99.0.1:$port" --timeout 60000 console --eval '6 * 7' >"$tmp/early" 2>&1 &
+    console=$!
 done
+case_of 'a console waits until its node knows the users'
+wait "$console"
+run 0 cat "$tmp/early" && is 42
 cluster_ports[4]=$(free_port) || die 'there is no free port'
 cat >"$tmp/4.lua" <<LUA
 return {
