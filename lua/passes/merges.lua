@@ -41,10 +41,21 @@ local function joins_another(round, left, right)
   return round:is_joining(left) and not joining[tostring(left.id)].left or round:is_joining(right) and joining[tostring(right.id)].left
 end
 
+--- Rates are means over about a minute, and a new PD leader lacks what earlier leaders of a region have counted. So a busy
+--- region looks quiet to it at first. Returns the parameters with a limit of load that is as much lower.
+---@param view kv.View
+---@param params table
+---@return table
+local function for_young_rates(view, params)
+  local counted = 1 - math.exp(-(view.session_ms or math.huge) / 60000)
+  return setmetatable({ ops = params.ops * counted }, { __index = params })
+end
+
 ---@param round kv.Round
 ---@param params table
 function pass.run(round, params)
   if (round.view.cluster_version or MERGE_VERSION) < MERGE_VERSION then return end
+  params = for_young_rates(round.view, params)
   local steps, is_preparing = 0, next(round.shared.joining) ~= nil
   for _, left in ipairs(candidates(round, params)) do
     if steps >= params.merges_max or round:is_full() then return end

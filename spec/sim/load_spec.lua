@@ -39,8 +39,7 @@ describe('a prefix', function()
   end)
 
   it('with many reads is not merged after a leader change', function()
-    -- In about one seed of five the rates are still too low after the change, and two regions are merged.
-    c = small { seed = 3, stores = 3, params = { split = { max_bytes = 1e6, max_ops = 200 }, merge = { rest_ms = 20000 } } }
+    c = small { stores = 3, params = { split = { max_bytes = 1e6, max_ops = 200 }, merge = { rest_ms = 20000 } } }
     -- twelve small regions: only their reads keep them from being merged
     local names = { 'a', 'b', 'c', 'd', 'e', 'f', 'g', 'h', 'i', 'j', 'k', 'l' }
     for _, name in ipairs(names) do c:load { prefix = name, keys = 20, seconds = 1 } end
