@@ -1,6 +1,6 @@
 # The interface to the operating system, and the code that both of its implementations share.
 add_layer(env USES base
-  FACE env.h env_ops.h thread_cpu.h
+  FACE env.h env_ops.h marks.h thread_cpu.h
   SOURCES env.c timer.c address.c file.c)
 
 if(NOT PROJECT_IS_TOP_LEVEL)

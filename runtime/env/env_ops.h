@@ -20,6 +20,9 @@ struct env_ops {
     /* Called when env_timer_start() has changed the result of env_timers_next(). env_timer_stop() does not call it.
      * NULL: the implementation calls env_timers_next() before every sleep. */
     void (*timers_changed)(struct env *env);
+    /* For marks.h. NULL outside of simulations. */
+    bool (*is_rare)(struct env *env, unsigned mark);
+    void (*second_fault)(struct env *env);
 
     err_t (*lane_open)(struct env *env, enum env_lane_kind kind, const char *name,
                        struct env_lane **ret, struct err *e);

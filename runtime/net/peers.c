@@ -16,6 +16,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "env/marks.h"
 #include "net/status.h"
 
 static const uint64_t ms = 1000000;
@@ -215,6 +216,10 @@ bool net_peers_handle_response(struct net_peers_store *s, const struct net_frame
     if (call->store != s || (call->method != f->method && !is_of_relay) ||
         !may_have_been_sent(call))
         return false;
+    if (env_rare(s->peers->env, ENV_MARK_RESPONSE_LOST)) {
+        end_call(call, ERR_UNDETERMINED);
+        return true;
+    }
     forget_call(call);
     err_t rc = is_of_relay ? code_of_relay(f->body) : ERR_OK;
     if (rc == ERR_UNAVAILABLE)

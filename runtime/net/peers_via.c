@@ -15,6 +15,7 @@
 #include "base/container.h"
 #include "base/duration.h"
 #include "base/must.h"
+#include "env/marks.h"
 
 #define ROUND_NS (250 * MS)   /* least time between two rounds of probes */
 #define PROBE_NS (2 * SECOND) /* for the answer to one */
@@ -43,6 +44,7 @@ void peers_via_failed(struct net_peers *p, uint64_t to, uint64_t through)
 void peers_via_call(struct net_peers_store *s, struct net_peers_store *through,
                     struct net_peer_call *call, uint8_t flags)
 {
+    env_mark(s->peers->env, ENV_MARK_REQUEST_RELAYED);
     struct net_peers *p = s->peers;
     flags |=
         (call->urgent ? NET_ENVELOPE_URGENT : 0) | (call->impatient ? NET_ENVELOPE_IMPATIENT : 0);

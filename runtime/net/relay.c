@@ -13,6 +13,7 @@
 
 #include "base/container.h"
 #include "base/duration.h"
+#include "env/marks.h"
 #include "envelope.h"
 #include "net/peers.h"
 
@@ -30,6 +31,8 @@ static void onward_done(struct net_peer_call *onward, err_t rc, struct bytes bod
 {
     struct relayed *r = container_of(onward, struct relayed, onward);
     struct net_call *call = r->call;
+    if (rc == ERR_OK && env_rare(call->conn->server->env, ENV_MARK_RELAYED_RESPONSE_LOST))
+        rc = ERR_UNDETERMINED;
     if (rc == ERR_OK)
         call->request.method = onward->method;
     list_remove(&r->link);

@@ -12,6 +12,7 @@
 
 #include "base/container.h"
 #include "base/must.h"
+#include "env/marks.h"
 
 /* ---- Payloads ----------------------------------------------------------------------------- */
 
@@ -21,6 +22,8 @@
 static void log_append(void *ctx, const struct raft_ent *ents, uint32_t n)
 {
     struct region *r = ctx;
+    if (region_entries_get(&r->log.entries, ents[0].index) != NULL)
+        env_mark(r->rs->env, ENV_MARK_LOG_TRUNCATED);
     region_split_commit_truncate(r, ents[0].index);
     for (uint32_t i = 0; i < n; i++) {
         struct region_entry *entry;

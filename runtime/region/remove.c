@@ -14,6 +14,7 @@
 
 #include "base/container.h"
 #include "base/must.h"
+#include "env/marks.h"
 #include "region/lost_majority.h"
 #include "storage/rows.h"
 
@@ -206,6 +207,7 @@ void region_remove(struct region *r, uint64_t conf_ver)
         removal->range->state = REGION_REMOVING;
         removal->range->region = NULL;
         r->range = NULL;
+        env_mark(r->rs->env, ENV_MARK_REPLICA_REMOVED);
         logger_info(rs->log, "a replica was removed from its region: deleting it",
                     logger_u64("region", r->meta.id), logger_u64("peer", r->peer));
     }

@@ -4,6 +4,7 @@
 #include <assert.h>
 
 #include "base/container.h"
+#include "env/marks.h"
 #include "merge.h"
 #include "region_int.h"
 #include "split_entry.h"
@@ -223,6 +224,7 @@ static err_t end_recovery(struct region_store *rs, struct err *e)
 
 err_t region_recover(struct region_store *rs, struct err *e)
 {
+    env_mark(rs->env, ENV_MARK_LOG_REPLAYED);
     assert(rs->recovery.running);
     while (!rs->stats.store_failed && (work_once(rs) || commit_proven_entries(rs)))
         continue;

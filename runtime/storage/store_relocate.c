@@ -12,6 +12,7 @@
  * still open the directory, entries that need such a batch are not rewritten. */
 #include <stdlib.h>
 
+#include "env/marks.h"
 #include "store_int.h"
 
 enum {
@@ -91,6 +92,7 @@ static err_t read_suffix(struct storage *store, const struct log_suffix *suffix,
 static err_t add_suffix(struct storage *store, const struct log_suffix *suffix,
                         struct storage_records *records, struct buf *bytes, struct err *e)
 {
+    env_mark(store->env, ENV_MARK_LOG_RELOCATED);
     uint32_t count = (uint32_t)(suffix->last - suffix->first + 1);
     struct raft_ent *ents = malloc(count * sizeof *ents);
     err_t rc = ents != NULL ? read_suffix(store, suffix, bytes, ents, e) : ERR_NOMEM;

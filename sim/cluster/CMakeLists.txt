@@ -15,6 +15,7 @@ target_link_options(sim_cluster_codecs_test PRIVATE -Wl,--wrap=net_peers_call)
 foreach(subject assertions assertions_load backup eventual eventual_load eventual_read hashed merge placement policy queries seeds txn)
   add_long_tests(sim_cluster.${subject}_test)
 endforeach()
+set_tests_properties(sim_cluster.run_test PROPERTIES TIMEOUT 900) # only a hang may reach it, not a busy machine
 set_tests_properties(sim_cluster.run_test sim_cluster.seeds_test PROPERTIES COST 60) # long tests start first
 foreach(subject apps assertions assertions_memory eventual_read hashed_repeats) # testing/no_relays.inc
   target_link_options(sim_cluster_${subject}_test PRIVATE -Wl,--wrap=net_peers_open)

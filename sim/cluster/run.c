@@ -4,6 +4,7 @@
 #include "base/duration.h"
 #include "sim_cluster/replicas.h"
 #include "sim_storm/limits.h"
+#include "sim_storm/safe_times.h"
 #include "sim_txn/tracker.h"
 
 #include <inttypes.h>
@@ -167,17 +168,33 @@ static void set_up(struct run *r)
     r->nemesis = nemesis_new(&targets, prng_u64(&prng), &r->plan->faults);
 }
 
+static void check_safe_times(struct run *r)
+{
+    struct region_store *stores[SIM_CLUSTER_NODES_MAX] = { 0 };
+    struct err e;
+    for (unsigned i = 0; i < r->plan->nodes; i++)
+        if (sim_cluster_is_up(r->cluster, i))
+            stores[i] = node_regions(sim_cluster_node(r->cluster, i));
+    if (safe_times_check(stores, r->plan->nodes, &e) != ERR_OK)
+        fail(r, "%s", e.msg);
+}
+
 /* Runs the load with faults for the planned time, or until the run fails. Then ends all faults. */
 static void run_load(struct run *r)
 {
     uint64_t until = sim_cluster_now(r->cluster) + r->plan->seconds * SECOND;
     set_distances(r, /* is_far */ true);
+    if (r->plan->faults.allowed == NEMESIS_DEFAULT_MASK)
+        sim_marks_begin(sim_cluster_base_world(r->cluster), r->plan->seed,
+                        r->plan->is_short ? SECOND : 3 * SECOND, &r->ret->marks);
     while (sim_cluster_now(r->cluster) < until && !failed(r)) {
         sim_cluster_run(r->cluster, step_ns);
         nemesis_step(r->nemesis);
         side_loads_step(r->side, r->load);
         admin_step(r->admin);
+        check_safe_times(r);
     }
+    sim_marks_end(sim_cluster_base_world(r->cluster));
     set_distances(r, /* is_far */ false);
     nemesis_heal(r->nemesis);
 }

@@ -12,6 +12,7 @@
 #include "sim_cluster/disaster.h"
 #include "sim_cluster/nemesis.h"
 #include "sim_cluster/workload.h"
+#include "sim_world/marks.h"
 
 enum {
     RUN_NODES_DEFAULT = 3,
@@ -42,6 +43,7 @@ struct run_result {
     struct workload_counts ops;
     uint64_t side[SIDE_KINDS];  /* checked results of each side load */
     uint64_t disturbed_commits; /* as in sim_txn/tracker.h */
+    struct sim_mark_counts marks;
     struct disaster_counts disaster;
     struct sim_cluster_counts nodes;
     uint64_t faults[NEMESIS_KINDS]; /* how many times each kind of attack took effect */

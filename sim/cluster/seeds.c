@@ -216,6 +216,7 @@ static void print_side_loads(const struct run_result *r, FILE *out)
         fprintf(out, " %s %" PRIu64, side_kind_name(kind), r->side[kind]);
     fprintf(out, "\n  commits that meet a fault or a region change %" PRIu64 "\n",
             r->disturbed_commits);
+    sim_marks_print(&r->marks, out);
 }
 
 static void print_nodes(const struct sim_cluster_counts *c, FILE *out)
@@ -288,6 +289,7 @@ static void sum_add(struct sum *s, const struct run_result *r)
     add_counts((uint64_t *)&s->all.nodes, (const uint64_t *)&r->nodes, sizeof r->nodes);
     add_counts((uint64_t *)&s->all.disaster, (const uint64_t *)&r->disaster, sizeof r->disaster);
     add_counts(s->all.side, r->side, sizeof r->side);
+    add_counts(s->all.marks.fired, r->marks.fired, sizeof r->marks);
     add_counts(s->all.faults, r->faults, sizeof r->faults);
     s->all.virtual_ns += r->virtual_ns;
     s->all.disturbed_commits += r->disturbed_commits;

@@ -4,7 +4,9 @@
 #include "side_int.h"
 
 #include "command.h"
+#include "region/region.h"
 #include "sim_storm/limits.h"
+#include "storage/apps.h"
 
 enum { LAST_TAG = SIM_TXN_TAGS - 1 }; /* of the revision that is pushed after the faults */
 enum { ROLLBACK = SIM_TXN_TAGS };     /* in place of a tag */
@@ -21,6 +23,9 @@ struct calls {
     uint64_t
         pushed; /* the revision of the last change, if that was a push that has not ended; else 0 */
     unsigned pushed_tag;
+    struct seen {
+        uint64_t since, version; /* the newest revision that a key's region had; its epoch then */
+    } seen[TRACKER_KEYS];
 };
 
 static struct calls *calls_of(struct side_load *load)
@@ -108,6 +113,25 @@ static void take_result(struct calls *s)
         sim_txn_callers_allow(s->callers, 1u << s->pushed_tag);
 }
 
+/* The revision of a key's region never gets older, whatever is split and merged (storage/apps.h). A leader would fetch
+ * a lost one again before a call notices, so the replicas are read directly, while they apply nothing. */
+static void check_revision(struct calls *s, struct node *n, unsigned key)
+{
+    struct seen *seen = &s->seen[key];
+    struct region_info r;
+    uint8_t room[16];
+    uint64_t since;
+    if (!region_info_at(node_regions(n), tracker_encoded_key(SIDE_NS_TXN, key, room), &r) ||
+        r.applied != r.committed || r.fenced || r.broken ||
+        storage_app_since(node_storage(n), r.id, SIDE_NS_TXN, STORAGE_APP_PROCEDURES, &since,
+                          &(struct err){ 0 }) != ERR_OK)
+        return;
+    if (since > seen->since)
+        *seen = (struct seen){ since, r.version };
+    else if (since < seen->since && r.version > seen->version)
+        side_fail(&s->load, "a split or merge has left key %u an older revision", key);
+}
+
 static void act(struct side_load *load)
 {
     struct calls *s = calls_of(load);
@@ -115,6 +139,9 @@ static void act(struct side_load *load)
         return;
     if (s->callers == NULL)
         open_callers(s);
+    struct node *n = sim_cluster_node(load->cluster, side_random_node(load));
+    for (unsigned key = 0; n != NULL && key < TRACKER_KEYS; key++)
+        check_revision(s, n, key);
     if (s->command == NULL || sim_command_has_ended(s->command)) {
         if (s->command != NULL)
             take_result(s);

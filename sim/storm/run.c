@@ -6,6 +6,7 @@
 
 #include "base/logger.h"
 #include "base/must.h"
+#include "sim_storm/safe_times.h"
 
 /* A run with fewer acknowledged operations proves nothing. */
 enum { ACKNOWLEDGED_MIN = 100, SHORT_COMMITS_MIN = 20 };
@@ -71,12 +72,23 @@ static void begin(struct storm *s)
     storm_run_for(s, 2 * SECOND);
 }
 
+static void check_safe_times(struct storm *s)
+{
+    struct region_store *stores[sizeof s->machines / sizeof *s->machines];
+    struct err e;
+    for (unsigned i = 0; i < s->draw.stores; i++)
+        stores[i] = s->machines[i].regions;
+    if (safe_times_check(stores, s->draw.stores, &e) != ERR_OK)
+        storm_fail(s, "%s", e.msg);
+}
+
 /* The phase with faults: clients send requests while regions change. Checks every 5 ms that the ranges of regions do
  * not overlap, that memory is limited, and that replicas keep the promises of their messages (promise.h). */
 static void run_storm(struct storm *s)
 {
     static const uint64_t check_every_ns = 5 * MS;
     uint64_t end = storm_now(s) + s->draw.length_ns, next_check_ns = 0;
+    sim_marks_begin(s->home, s->seed, 500 * MS, &s->result->counts.marks);
     while (storm_now(s) < end) {
         uint64_t step_ns = storm_random_scaled(s, 20000, 2 * MS);
         storm_run_for(s, step_ns);
@@ -99,10 +111,12 @@ static void run_storm(struct storm *s)
         storm_check_ranges(s);
         storm_check_memory(s);
         storm_bad_blocks_check(s);
+        check_safe_times(s);
         for (unsigned i = 0; i < s->draw.stores; i++)
             storm_check_promises(&s->machines[i]);
         next_check_ns = storm_now(s) + check_every_ns;
     }
+    sim_marks_end(s->home);
 }
 
 /* Makes each store in turn lead all regions that have a replica on it, and waits until all requests have ended. Then

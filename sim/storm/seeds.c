@@ -93,6 +93,7 @@ static void print_counts(const struct storm_counts *c, FILE *out)
             c->disk_errors, c->damaged_snapshots, c->delayed_snapshots, c->bad_blocks,
             c->lost_engines, c->comparisons, c->wrong_rows, c->pauses, c->transfers_of_all,
             c->changes_of_limits, c->losses, c->unfit_stores, c->time_skips);
+    sim_marks_print(&c->marks, out);
 }
 
 /* If the run has not passed, prints why. `only_seed`: the plan has no other seed; then always prints a summary. */

@@ -32,6 +32,8 @@
 #include <stdint.h>
 #include <stdio.h>
 
+#include "sim_world/marks.h"
+
 enum storm_verdict {
     STORM_PASSED = 0,
     STORM_FAILED = 1, /* `why` says what is wrong */
@@ -40,6 +42,7 @@ enum storm_verdict {
 };
 
 struct storm_counts { /* only uint64_t fields, because seeds.c adds them up as an array */
+    struct sim_mark_counts marks;
     /* ended requests, by their result; `repeated`: how many times an exactly-once write had no result and was sent
      * again */
     uint64_t acknowledged, refused, undetermined, repeated;

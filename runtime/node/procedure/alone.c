@@ -20,6 +20,7 @@
 #include "base/duration.h"
 #include "base/must.h"
 #include "claims.h"
+#include "env/marks.h"
 #include "polls.h"
 #include "region_apps.h"
 #include "txn/commit.h"
@@ -181,6 +182,7 @@ static void end_try(struct procedure_alone *a)
 
 static void try_again(struct procedure_alone *a)
 {
+    env_mark(env_of(a), ENV_MARK_CALL_REPEATED);
     end_try(a);
     begin_try(a);
 }

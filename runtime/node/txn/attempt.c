@@ -28,6 +28,7 @@
 #include "base/hlc.h"
 #include "base/must.h"
 #include "cluster/routes.h"
+#include "env/marks.h"
 #include "finish.h"
 #include "range.h"
 #include "reply.h"
@@ -120,6 +121,7 @@ static void unlock(struct attempt *a)
 /* Ends an attempt that can never commit, without a result. */
 static void abandon(struct attempt *a, err_t rc, const char *why)
 {
+    env_mark(a->env, ENV_MARK_ATTEMPT_ABANDONED);
     unlock(a);
     if (rc == ERR_KEY_LOCKED || rc == ERR_ABORTED || leader_call_may_repeat(rc))
         txn_commit_retry(a->commit);
@@ -225,6 +227,7 @@ static void decided(struct txn_send *s, err_t rc)
  * result the primary's region then returns. And no later copy may succeed. */
 static void decide(struct attempt *a)
 {
+    env_mark(a->env, ENV_MARK_ATTEMPT_DECIDED);
     struct txn_commit *c = a->commit;
     const PbContext *context = c->request.message->context;
     struct txn_call *call = c->procedure;
@@ -443,7 +446,8 @@ static void extend(struct env_timer *timer)
         a->lock.deadline = region_hlc_certain(t->node->regions) + hlc_pack(t->limits->lock_ms, 0);
         if (a->stage == LOCKING && a->lock.deadline > a->send.step.lock.deadline)
             a->send.step.lock.deadline = a->lock.deadline;
-        txn_extend(t, a->send.ns, &a->lock);
+        if (!env_rare(a->env, ENV_MARK_LOCK_NOT_EXTENDED))
+            txn_extend(t, a->send.ns, &a->lock);
     }
     env_timer_start(a->env, timer, t->limits->lock_ms * MS / 4);
 }

@@ -2,6 +2,7 @@
 
 #include "base/container.h"
 #include "base/must.h"
+#include "env/marks.h"
 #include "queues.h"
 #include "range.h"
 #include "send.h"
@@ -191,6 +192,7 @@ static void add_key(struct finish *f, struct bytes key)
 void node_txn_resolve(struct node_txn *t, uint32_t ns, struct bytes key,
                       const struct txn_lock *lock)
 {
+    env_mark(t->node->env, ENV_MARK_LOCK_RESOLVED);
     unsigned count = 0;
     list_for_each(node, &t->finishing)
         if (container_of(node, struct finish, link)->send.step.lock.attempt == lock->attempt)

@@ -3,6 +3,7 @@
 #include "base/duration.h"
 #include "base/hlc.h"
 #include "base/must.h"
+#include "env/marks.h"
 #include "region/background.h"
 
 enum { FULL_PAUSE_MS = 5 }; /* after run_timer has said that too many are running */
@@ -67,6 +68,11 @@ static void wake(struct env_timer *timer)
     struct txn_timers *t = container_of(timer, struct txn_timers, wake);
     uint64_t now = region_hlc(t->txn->node->regions);
     uint32_t left = t->txn->limits->call.timers; /* of this turn of the loop */
+    if (env_rare(t->txn->node->env, ENV_MARK_TIMER_LATE)) {
+        t->wake_at = 0;
+        env_timer_start(t->txn->node->env, timer, 300 * MS);
+        return;
+    }
     for (struct heap_node *top; (top = heap_top(&t->parts)) != NULL && top->due <= now; left--) {
         if (left == 0 || !start_first(t, container_of(top, struct txn_timers_part, node), now)) {
             t->wake_at = 0;

@@ -18,6 +18,7 @@
 
 #include "base/container.h"
 #include "base/must.h"
+#include "env/marks.h"
 #include "region/lost_majority.h"
 
 enum stage {
@@ -195,6 +196,7 @@ static void send_ack(struct region_install *install, struct region *r)
 /* Called when all rows and the meta are written: opens the replica, which serves from now on. */
 static void open_replica(struct region_install *install)
 {
+    env_mark(install->rs->env, ENV_MARK_SNAPSHOT_INSTALLED);
     struct region_store *rs = install->rs;
     const struct region_snapshot_offer *o = &install->offer;
     struct storage_region_state group = region_log_state_to_storage(&install->logged, o->meta.id);
@@ -223,6 +225,7 @@ static void open_replica(struct region_install *install)
  * meanwhile, but only for candidates whose log has all entries that it has acknowledged (uninitialized.h). */
 static void suspend(struct region_install *install, const char *reason)
 {
+    env_mark(install->rs->env, ENV_MARK_SNAPSHOT_SUSPENDED);
     struct region_store *rs = install->rs;
     struct storage_region_state group =
         region_log_state_to_storage(&install->logged, install->offer.meta.id);
@@ -480,6 +483,7 @@ static void keep_later_entries(struct region_install *install)
 /* Starts to write the log records, with the term and the vote that this store must remember. */
 static void start_logging(struct region_install *install)
 {
+    env_mark(install->rs->env, ENV_MARK_SNAPSHOT_LOGGED);
     const struct region_snapshot_offer *o = &install->offer;
     struct raft_hs old_hs = install->old_hs;
     raft_term term = o->leader_term > old_hs.term ? o->leader_term : old_hs.term;
@@ -850,6 +854,7 @@ bool region_install_may_have_old_rows(const struct region_store *rs, uint64_t re
  * region waited for disk space. */
 static void resume(struct region_install *install)
 {
+    env_mark(install->rs->env, ENV_MARK_SNAPSHOT_RESUMED);
     struct region_log_state logged = region_uninit_take(install->rs, install->offer.meta.id);
     if (logged.hs.term >= install->logged.hs.term) /* the replica may have voted since suspend() */
         install->logged.hs = logged.hs;
