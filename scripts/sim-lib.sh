@@ -15,17 +15,20 @@ build_release() {
         { tail -30 build/release/build.log && exit 1; }
 }
 
+# release_commands TARGET...: prints the commands that build them, without a launcher such as ccache, which changes paths.
+release_commands() { ninja -C build/release -t commands "$@" | sed 's|^[^ ]*ccache ||'; }
+
 # compile_like SOURCE FILE OBJECT FLAG...: compiles FILE with the command of SOURCE, and further flags.
 compile_like() {
     local command
-    command=$(ninja -C build/release -t commands flotilla raft_sim | grep -F -- " -c $PWD/$1")
+    command=$(release_commands flotilla raft_sim | grep -F -- " -c $PWD/$1")
     eval "${command%% -MD *}" "$(printf ' %q' -iquote "$PWD/${1%/*}" -w "${@:4}" -o "$PWD/$3" -c "$PWD/$2")"
 }
 
 # link_like TARGET PROGRAM ARGUMENT...: links a program. Objects among the arguments replace those in the libraries.
 link_like() {
     local command output
-    command=$(ninja -C build/release -t commands "$1" | tail -1)
+    command=$(release_commands "$1" | tail -1)
     output=$(printf ' %q' -o "$PWD/$2" "${@:3}")
     (cd build/release && eval "${command/ -o bin\/$1/"$output"}")
 }

@@ -30,9 +30,9 @@ function actor:sleep(ms)
   coroutine.yield()
 end
 
---- Pauses for about so many beats. A short run has a faster beat.
----@param beats number
-function actor:rest(beats) self:sleep(2 * math.random() * beats * ((self.host.is_short or self.is_calm) and 100 or 1500)) end
+--- Pauses for about so many units of time, which are shorter in a short run.
+---@param units number
+function actor:rest(units) self:sleep(2 * math.random() * units * ((self.host.is_short or self.is_calm) and 100 or 1500)) end
 
 --- Repeats `try` until it has a result, and returns that.
 ---@generic T
