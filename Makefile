@@ -1,5 +1,5 @@
 # Thin names over CMake presets and scripts. On a fresh Debian 12, `make demo` and `make test` need nothing else.
-.PHONY: deps deps-test deps-bench build build-all build-dev check demo test test-deep soak test-mutations bench install uninstall package lint format clean help
+.PHONY: deps deps-test deps-bench build build-all build-dev check demo test test-system test-deep soak soak-coverage test-mutations bench install uninstall package lint format clean help
 JOBS ?= $(shell nproc)
 MINUTES ?= 60
 HOURS ?= 1
@@ -7,11 +7,13 @@ PREFIX ?= /usr/local
 
 help:
 	@echo "make demo        install what is needed, build, run the tour, leave a shell (the first thing to try)"
-	@echo "make test        install what is needed, build, run the tests (16 to 27 minutes on two idle cores)"
+	@echo "make test        install what is needed, build, run the tests that have one result"
+	@echo "make test-system the tests of real clusters, whose timing varies"
 	@echo "make build       the release build: build/release/bin/flotilla"
 	@echo "make check       what every commit passes: the quick tests with ASan and UBSan, and the checks of the source"
 	@echo "make test-deep   MINUTES=60: kills, power cuts, seeds, fuzzing, for as long as told"
 	@echo "make soak        HOURS=1: fresh seeds of the simulators on all cores; keeps those that fail"
+	@echo "make soak-coverage   ten CPU minutes of them: what never ran on the path of data"
 	@echo "make test-mutations  known bugs, compiled in one by one: who notices"
 	@echo "make bench       benchmarks beside their peers, interleaved (make deps-bench first)"
 	@echo "make install     PREFIX=/usr/local: the program, the client library, the Lua scripts; make uninstall removes them"
@@ -46,11 +48,17 @@ demo: build
 test: deps-test
 	@JOBS=$(JOBS) scripts/test.sh
 
+test-system: deps-test
+	@JOBS=$(JOBS) scripts/test.sh system
+
 test-deep: deps-test
 	@scripts/test-deep.sh $(MINUTES)
 
 soak: deps
 	@JOBS=$(JOBS) scripts/soak.sh $(HOURS)
+
+soak-coverage: deps
+	@JOBS=$(JOBS) scripts/sim-coverage.sh
 
 test-mutations: deps-test
 	@JOBS=$(JOBS) scripts/test-mutations.sh

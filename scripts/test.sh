@@ -1,9 +1,10 @@
 #!/usr/bin/env bash
 # Builds and runs the tests in groups (lanes). Exits with 1 if anything failed; no test gets a second try.
 #
-#   scripts/test.sh [LANE]...      default: node sim dev tsan, which is make test
+#   scripts/test.sh [LANE]...      default: smoke sim dev tsan, which is make test
 #
-#   node    release build: tests with real processes, each in a network of its own (tests/README.md)
+#   smoke   release build: a dozen tests with real processes, which assert no time and no leader (tests/README.md)
+#   system  release build: all other tests with real processes, one for each core: make test-system
 #   sim     release build: seeds and long tests of the simulators, and specs of policies on simulated clusters
 #   dev     ASan and UBSan: unit tests, fuzz targets, Lua specs, checks of the source
 #   check   the same without the tests in tests/slow.txt, and those that no change can affect: make check
@@ -16,10 +17,10 @@ set -uo pipefail
 cd "$(dirname "$0")/.." || exit 2
 jobs=${JOBS:-$(nproc)}
 lanes=("$@")
-[ ${#lanes[@]} -gt 0 ] || lanes=(node sim dev tsan)
+[ ${#lanes[@]} -gt 0 ] || lanes=(smoke sim dev tsan)
 for name in "${lanes[@]}"; do
-    [[ $name =~ ^(node|sim|dev|check|tsan|long)$ ]] && continue
-    echo "test: unknown lane \"$name\" (node, sim, dev, check, tsan, long)" >&2
+    [[ $name =~ ^(smoke|system|sim|dev|check|tsan|long)$ ]] && continue
+    echo "test: unknown lane \"$name\" (smoke, system, sim, dev, check, tsan, long)" >&2
     exit 2
 done
 
@@ -161,7 +162,8 @@ short_stacks=malloc_context_size=3:${ASAN_OPTIONS:-}
 for name in "${lanes[@]}"; do
     lanes=("${lanes[@]:1}") # the later ones
     case $name in
-    node) lane node release node_tests -L node -j$((3 * jobs)) ;;
+    smoke) lane smoke release node_tests -L smoke -j"$jobs" ;;
+    system) lane system release node_tests -L node -LE smoke -j"$jobs" ;;
     sim) lane sim release node_tests -L sim -j"$jobs" ;;
     dev) ASAN_OPTIONS=$short_stacks lane dev dev all -L 'unit|spec|tidy' -j$((jobs + 1)) ;;
     check) lane check dev all -L 'unit|spec|tidy' -j$((jobs + 1)) ;;

@@ -49,7 +49,7 @@ run 0 call --json echo '[1, null, 18446744073709551615]' '{"a": -0.5}' -o json
 out=${out//[$' \n']/}
 is '[1,null,"18446744073709551615"]{"a":-0.5}'
 # The node has half of the timeout to say that the call waits. If it is later, the call ends with 4 or 5.
-run 6 until_answered call pop --timeout 1000
+run 6 call pop --timeout 4000
 errs 'nothing was done'
 run 130 timeout --foreground --preserve-status -s INT 1 "$f" call -n shop pop --timeout 60000
 

@@ -401,7 +401,12 @@ says '"reads_max": 1000'
 printf '{"key": "limit %s", "value": "1 2"}\n' 1 2 3 >"$tmp/three"
 run 0 "$f" config set region.uncommitted_max 1
 # The load retries until its timeout. If an attempt is under way just then, it ends with 4 or 5 and lacks the reason.
-run 3 until_answered "$f" kv load --text --timeout 500 "$tmp/three"
+# A node that stalls would look the same, so it must then answer another request.
+for _ in {1..10}; do
+    run '3|4|5' "$f" kv load --text --timeout 500 "$tmp/three"
+    [[ $err != *'is reached'* ]] || break
+    run 1 "$f" kv get 'no such key' --timeout 2000
+done
 errs 'region.uncommitted_max is reached'
 run 0 "$f" config set region.uncommitted_max 65536
 run 0 "$f" kv load --text "$tmp/three"

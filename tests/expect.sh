@@ -6,7 +6,6 @@
 #   is TEXT                      checks that $out is exactly TEXT
 #   until_says TEXT COMMAND...   repeats the command until its output contains TEXT, up to 300 times; sets $out
 #   until_does COMMAND...        repeats the command until it succeeds, up to 300 times; sets $out
-#   until_answered COMMAND...    repeats the command while it gets no answer (exit code 4 or 5), up to 10 times
 #   failed TEXT                  reports a failed check
 #   finish                       prints the totals; fails if a check failed
 failures=0 checks=0 about=''
@@ -65,16 +64,6 @@ until_does() {
         sleep 0.2
     done
     run 0 "$@"
-}
-
-until_answered() {
-    local code
-    for _ in {1..10}; do
-        "$@"
-        code=$?
-        [[ $code = [45] ]] || break
-    done
-    return "$code"
 }
 
 finish() {

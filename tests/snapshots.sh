@@ -137,8 +137,7 @@ run 0 app call total
 is 100
 run 0 lua "print(db:call { 'total', home = 'zoe' })"
 is 100
-# The timeout also limits the wait for the node's answer, so the call is repeated if there was none.
-run 6 until_answered app call mail --timeout 300
+run 6 app call mail --timeout 4000
 (sleep 0.3 && app kv put mail good) &
 run 0 app call mail
 is good
