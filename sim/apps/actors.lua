@@ -5,6 +5,8 @@ local msgpack = require 'client.lua.flotilla.msgpack'
 
 local SUBJECTS = { 'pauses', 'tables', 'jobs' } -- each has a module here, and a procedure of its name
 local PROCEDURES = { 'job_key', unpack(SUBJECTS) }
+-- The app is not pushed yet, a built-in procedure refuses, or the time is over between two attempts.
+local WITHOUT_RESULT = { NOT_FOUND = true, CALL_REFUSED = true, CALL_ELSEWHERE = true, CALL_WAITS = true, RESULT_LOST = true }
 
 ---@class sim.AppsHost  sim/cluster/side_apps.c, and side_lua.h
 ---@field call fun(slot: integer, procedure: string, arguments: string)
@@ -72,7 +74,7 @@ function actor:call_other(procedure, action, ...)
   local code, result, is_passing = coroutine.yield()
   self.last = ('%s.%s -> %s'):format(procedure, action, code)
   self.host.trace(self.last)
-  if is_passing or code == 'NOT_FOUND' or code == 'CALL_REFUSED' then return nil end
+  if is_passing or WITHOUT_RESULT[code] then return nil end
   if code ~= 'OK' then error(('%s: %s'):format(self.last, result), 0) end
   self.host.count(1)
   return msgpack.unpack(result)

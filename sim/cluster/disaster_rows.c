@@ -132,11 +132,11 @@ static void note_expiry(struct row *row, struct bytes key, struct bytes stored)
 {
     struct txn_side side;
     uint32_t ns = load_u32_be(key.data);
-    if (ns < SIDE_NS_SOLO || ns > SIDE_NS_LAST ||
+    if (ns < SIDE_NS_SOLO || ns > SIDE_NS_REDIS ||
         !(row->versioned ? txn_row_decode(row->version, stored, &side.row)
                          : txn_side_decode(stored, &side)))
         return;
-    row->fate.may_expire = ns >= SIDE_NS_REDIS && !side.row.live;
+    row->fate.may_expire = ns == SIDE_NS_REDIS && !side.row.live;
     if (side.row.lease.key.len > 0) {
         must_append(&row->lease, bytes_from(key.data, 4));
         must_append(&row->lease, side.row.lease.key);
@@ -161,6 +161,9 @@ static bool add_key(void *user, struct bytes key, bool raw, bool versioned)
 {
     bool is_new =
         key.len == KEY_BYTES && load_u32_be(key.data) == 1 && key.data[KEY_BYTES - 1] == '+';
+    /* a recovery may put another revision in force, whose jobs then change the indexes */
+    if (load_u32_be(key.data) == SIDE_NS_APPS)
+        return true;
     /* after a restart, a journal may write rows of a dropped namespace again, until their next purge */
     if (!storage_namespace_exists(((struct row_reader *)user)->system, load_u32_be(key.data)))
         return true;
