@@ -3,7 +3,7 @@
  *
  *   a command that reads in a hole      is skipped, and all its keys become holes; so is a request of steps
  *   a skipped command                   has no deduplication record here, so its region gets a mark
- *   a split or merge                    passes on the mark, and a hole in the deduplication records
+ *   a split, merge or recovery          passes on the mark, and a hole in the deduplication records
  *
  * The mark is a hole at the region's id in the family `raft_log`, which has no rows. */
 #include "apply_int.h"

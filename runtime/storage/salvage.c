@@ -12,6 +12,7 @@
  *   db/new is built --> db/ready: old files go to db/damaged-ID --> db/moving: its files go to db/
  *
  * A start deletes db/new, and continues the other steps. */
+#include "base/codec.h"
 #include "base/duration.h"
 #include "base/must.h"
 #include "chunk.h"
@@ -23,6 +24,7 @@ enum {
     CLONES_MAX = 32,  /* each further one leaves out another damaged file */
     READ_S = 10,      /* for finding other damaged files, each of which would cost a restart */
     PREFIX_MAX = 256, /* of a key, in the search for the end of the damage */
+    IDS_MAX = 10000,  /* of regions in one hole, whose states are looked up */
 };
 
 struct salvage {
@@ -182,6 +184,61 @@ static err_t salvage_span(struct salvage *s, const struct range_part *span, stru
     return rc;
 }
 
+/* ---- Rows whose keys are known ----
+ *
+ * A scan reads all files. A get ends at the newest one that has the key, and filters let it pass most others. */
+
+/* ERR_CORRUPTION: the key is lost. */
+static err_t copy_row(struct salvage *s, enum engine_family family, struct bytes key, struct err *e)
+{
+    struct buf value = { 0 };
+    err_t rc = s->ops->get(s->old, family, key, ENGINE_READ_DISK, &value, e);
+    if (rc == ERR_OK)
+        s->ops->put(s->batch, family, key, buf_bytes(&value));
+    else if (rc == ERR_NOT_FOUND)
+        s->ops->del(s->batch, family, key);
+    buf_free(&value);
+    return rc == ERR_NOT_FOUND ? ERR_OK : rc;
+}
+
+/* The TSO window is the only row behind the tombstones. */
+static err_t look_up_window(struct salvage *s, struct err *e)
+{
+    struct range_part hole, rest = { .family = ENGINE_META, .start = BYTES(LAYOUT_TOMBSTONES_END) };
+    if (!holes_find(buf_bytes(&s->holes), &rest, /* down */ false, &hole))
+        return ERR_OK;
+    err_t rc = copy_row(s, ENGINE_META, BYTES(LAYOUT_TSO_KEY), e);
+    if (rc == ERR_OK)
+        (void)holes_remove(&s->holes, &rest);
+    return rc == ERR_CORRUPTION ? ERR_OK : rc;
+}
+
+/* Removes the holes of `raft_state` if gets answer for all of them. The size of a region is measured again. */
+static err_t look_up_states(struct salvage *s, struct err *e)
+{
+    static const enum layout_state kinds[] = { LAYOUT_APPLY_STATE, LAYOUT_META,
+                                               LAYOUT_SNAPSHOT_HLC };
+    struct range_part hole;
+    err_t rc = ERR_OK;
+    for (struct bytes rest = buf_bytes(&s->holes); rc == ERR_OK && holes_next(&rest, &hole);) {
+        uint64_t first, last;
+        uint8_t key[9];
+        if (hole.family != ENGINE_RAFT_STATE)
+            continue;
+        if (!take_u64_be(&hole.start, &first) || !take_u64_be(&hole.end, &last) ||
+            last - first > IDS_MAX)
+            return ERR_OK;
+        for (uint64_t i = 0; i <= last - first; i++)
+            for (size_t k = 0; rc == ERR_OK && k < sizeof kinds / sizeof *kinds; k++) {
+                layout_raft_state_key(first + i, kinds[k], key);
+                rc = copy_row(s, ENGINE_RAFT_STATE, bytes_from(key, sizeof key), e);
+            }
+    }
+    if (rc == ERR_OK)
+        (void)holes_remove(&s->holes, &(struct range_part){ .family = ENGINE_RAFT_STATE });
+    return rc == ERR_CORRUPTION ? ERR_OK : rc;
+}
+
 /* ---- The new engine ---- */
 
 static void add_family(struct buf *parts, enum engine_family family)
@@ -193,13 +250,11 @@ static void add_family(struct buf *parts, enum engine_family family)
  * another replica. ERR_DATA_LOSS: that is not so. */
 static err_t put_saved_metas(struct salvage *s, struct err *e)
 {
-    struct buf file = { 0 };
-    struct bytes rows = { 0 };
-    bool is_exact = false;
-    err_t rc = store_read_metas(s->store, &file, &rows, &is_exact, e);
-    if (rc == ERR_NOT_FOUND || rc == ERR_CORRUPTION || (rc == ERR_OK && s->old && !is_exact))
+    struct saved_metas saved;
+    err_t rc = store_read_metas(s->store, s->old, &saved, e);
+    if (rc == ERR_NOT_FOUND || rc == ERR_CORRUPTION || (rc == ERR_OK && s->old && !saved.is_exact))
         rc = err_set(e, ERR_DATA_LOSS, "the store has no other record of its regions");
-    for (struct row row; rc == ERR_OK && chunk_take_row(&rows, &row);) {
+    for (struct row row; rc == ERR_OK && chunk_take_row(&saved.rows, &row);) {
         uint64_t region;
         enum layout_state kind;
         s->ops->put(s->batch, ENGINE_RAFT_STATE, row.key, row.value);
@@ -208,7 +263,7 @@ static err_t put_saved_metas(struct salvage *s, struct err *e)
             rc = err_set(e, ERR_DATA_LOSS, "region %llu has no other replica",
                          (unsigned long long)region);
     }
-    buf_free(&file);
+    buf_free(&saved.file);
     return rc == ERR_OK ? write_batch(s, /* bytes_min */ 0, e) : rc;
 }
 
@@ -250,6 +305,10 @@ static err_t fill_engine(struct salvage *s, struct err *e)
         rc = salvage_span(s, &span, e);
     if (rc == ERR_OK)
         rc = cut_off_system(s, e);
+    if (rc == ERR_OK)
+        rc = look_up_window(s, e);
+    if (rc == ERR_OK)
+        rc = look_up_states(s, e);
     if (s->old == NULL) {
         add_family(&s->holes, ENGINE_DEFAULT);
         add_family(&s->holes, ENGINE_CAS);
@@ -262,7 +321,7 @@ static err_t fill_engine(struct salvage *s, struct err *e)
         rc = put_saved_metas(s, e);
     if (rc == ERR_OK)
         rc = put_holes(s, e);
-    return rc == ERR_OK ? store_keep_metas_exact(s->store, s->new, e) : rc;
+    return rc == ERR_OK ? store_keep_metas_exact(s->store, s->old, s->new, e) : rc;
 }
 
 /* Without a file of `tick`, old records of hidden ranges may be back. They must go before an open lets them hide rows.
@@ -410,9 +469,17 @@ static err_t move_old_out(struct storage *store, const char *ready, struct err *
 {
     char *kept = must_format("%s/" STORE_KEPT_PREFIX "%016llx", store->db_path,
                              (unsigned long long)env_random_u64(store->env));
+    char *found = store_path_join(store->db_path, ENGINE_FOUND),
+         *to = store_path_join(kept, ENGINE_FOUND);
+    bool is_dir;
+    uint64_t size;
     err_t rc = env_mkdir(store->env, kept, e);
+    if (rc == ERR_OK && env_stat(store->env, found, &is_dir, &size, NULL) != ERR_NOT_FOUND)
+        rc = env_rename(store->env, found, to, e);
     if (rc == ERR_OK)
         rc = move_files(store->env, store->db_path, kept, e);
+    free(to);
+    free(found);
     free(kept);
     return rc == ERR_OK ? rename_to(store, ready, "moving", e) : rc;
 }

@@ -145,4 +145,181 @@ TEST(a_salvage_keeps_the_readable_rows_and_brings_no_old_one_back)
     }
 }
 
+/* ---- The only replica of a region ---- */
+
+struct single {
+    char *dir;
+    struct env *env;
+    struct storage_config config;
+    struct storage *store;
+};
+
+static struct single single_new(void)
+{
+    struct single s = { .dir = test_dir() };
+    s.store = bulk_open_rocks(s.dir);
+    s.env = s.store->env;
+    s.config = s.store->config;
+    s.config.path = s.dir;
+    s.config.has_other_replicas = is_alone;
+    struct storage_apply *apply = storage_apply_new(s.store);
+    must(storage_apply_meta(apply, /* region */ 1, BYTES("meta")));
+    must(storage_apply_run(s.store, apply, NULL));
+    storage_apply_free(apply);
+    storage_close(s.store);
+    must(storage_open(s.env, &s.config, &s.store, NULL));
+    return s;
+}
+
+static void put_and_flush(struct single *s, const char *key)
+{
+    must(storage_put_raw(s->store, 1, BYTES(key), BYTES("value"), NULL));
+    must(storage_flush(s->store, NULL));
+}
+
+/* Returns the path of the family's newest data file. */
+static char *newest_file(const struct single *s, enum engine_family family)
+{
+    char *pattern = must_format("%s/db/*.sst", s->dir), *path = NULL,
+         *property = must_format("name%s", engine_family_name(family));
+    glob_t files;
+    CHECK_EQ(glob(pattern, 0, NULL, &files), 0);
+    for (size_t i = files.gl_pathc; path == NULL && i-- > 0;) {
+        struct buf file = { 0 };
+        must(env_read_file(s->env, files.gl_pathv[i], SIZE_MAX, &file, NULL));
+        if (memmem(file.data, file.len, property, strlen(property)) != NULL)
+            path = must_strdup(files.gl_pathv[i]);
+        buf_free(&file);
+    }
+    globfree(&files);
+    free(property);
+    free(pattern);
+    return must_have(path);
+}
+
+/* Returns the only path in db/ that matches. */
+static char *find(const struct single *s, const char *dirs, const char *name)
+{
+    char *pattern = must_format("%s/db%s%s", s->dir, dirs, name);
+    glob_t found;
+    CHECK(glob(pattern, 0, NULL, &found) == 0 && found.gl_pathc == 1);
+    char *path = must_strdup(found.gl_pathv[0]);
+    globfree(&found);
+    free(pattern);
+    return path;
+}
+
+/* Writes a data file, stops, and cuts its record off the manifest. Returns its path. `shortens_log`: its rows are
+ * nowhere else. */
+static char *cut_off_a_file(struct single *s, bool shortens_log)
+{
+    static const uint8_t value[FIXTURE_SEGMENT / 8];
+    char *manifest = find(s, "", "/MANIFEST-*");
+    struct stat before;
+    CHECK_EQ(stat(manifest, &before), 0);
+    for (unsigned i = 0; shortens_log && i < 16; i++)
+        must(storage_put_raw(s->store, 1, BYTES("y"), bytes_from(value, sizeof value), NULL));
+    put_and_flush(s, "z");
+    must(storage_maintain(s->store, NULL));
+    char *path = newest_file(s, ENGINE_DEFAULT);
+    storage_close(s->store);
+    CHECK_EQ(truncate(manifest, before.st_size), 0);
+    free(manifest);
+    return path;
+}
+
+static bool has_others(struct bytes meta)
+{
+    return (void)meta, true;
+}
+
+TEST(a_cut_manifest_costs_no_data_file)
+{
+    struct single s = single_new();
+    char *path = cut_off_a_file(&s, /* shortens_log */ true);
+    for (unsigned start = 0; start < 2; start++) {
+        CHECK_EQ(storage_open(s.env, &s.config, &s.store, NULL), ERR_DATA_LOSS);
+        free(find(&s, "/found", strrchr(path, '/')));
+    }
+    s.config.has_other_replicas = has_others;
+    must(storage_open(s.env, &s.config, &s.store, NULL));
+    free(find(&s, "/damaged-*/found", strrchr(path, '/')));
+    free(find(&s, "/*", "/")); /* no other directory is left */
+    storage_close(s.store);
+    free(path);
+    free(s.dir);
+}
+
+TEST(the_older_rows_of_a_cut_manifest_do_not_get_the_newest_applied_index)
+{
+    struct single s = single_new();
+    struct buf value = { 0 };
+    char *states = newest_file(&s, ENGINE_RAFT_STATE);
+    free(cut_off_a_file(&s, /* shortens_log */ false));
+    damage_file(states, MISSING); /* as after a compaction whose record is cut off too */
+    s.config.has_other_replicas = has_others;
+    must(storage_open(s.env, &s.config, &s.store, NULL));
+    CHECK_EQ(storage_get_raw(s.store, 1, BYTES("z"), &value, NULL), ERR_DATA_LOSS);
+    storage_close(s.store);
+    free(states);
+    free(s.dir);
+}
+
+static void write_window(struct single *s, uint64_t end_ms)
+{
+    struct engine_batch *batch = engine_rocks.batch_new(s->store->engine);
+    uint8_t window[9], size_key[9];
+    layout_tso(end_ms, window);
+    layout_raft_state_key(/* region */ 1, LAYOUT_SIZE, size_key);
+    engine_rocks.put(batch, ENGINE_META, BYTES(LAYOUT_TSO_KEY), bytes_from(window, sizeof window));
+    if (end_ms == 1) /* a row that is not replaced, but is only a hint */
+        engine_rocks.put(batch, ENGINE_RAFT_STATE, bytes_from(size_key, sizeof size_key),
+                         BYTES("s"));
+    must(apply_rows(s->store->apply, /* region */ 0, batch, NULL));
+    engine_rocks.batch_free(batch);
+    put_and_flush(s, "a");
+}
+
+/* Returns true if the store is whole after a crash and a flipped byte in a file of the family. */
+static bool survives(enum engine_family family, bool is_replaced)
+{
+    struct single s = single_new();
+    struct buf meta = { 0 };
+    write_window(&s, 1);
+    char *path = newest_file(&s, family);
+    if (is_replaced)
+        write_window(&s, 2);
+    store_write_mark(s.store, "DAMAGED", ERR_CORRUPTION, path);
+    storage_abandon(s.store);
+    s.store = NULL;
+    damage_file(path, FLIPPED);
+    bool is_whole =
+        storage_open(s.env, &s.config, &s.store, NULL) == ERR_OK && !storage_has_holes(s.store);
+    if (is_whole) {
+        CHECK_EQ(storage_tso_window(s.store), 2);
+        uint8_t key[9];
+        layout_raft_state_key(/* region */ 1, LAYOUT_META, key);
+        CHECK_EQ(engine_rocks.get(s.store->engine, ENGINE_RAFT_STATE, bytes_from(key, sizeof key),
+                                  ENGINE_READ_DISK, &meta, NULL),
+                 ERR_OK);
+    }
+    storage_close(s.store);
+    buf_free(&meta);
+    free(path);
+    free(s.dir);
+    return is_whole;
+}
+
+TEST(damage_to_a_replaced_tso_window_costs_nothing)
+{
+    CHECK(survives(ENGINE_META, /* is_replaced */ true));
+    CHECK(!survives(ENGINE_META, /* is_replaced */ false));
+}
+
+TEST(damage_to_a_replaced_applied_index_costs_nothing)
+{
+    CHECK(survives(ENGINE_RAFT_STATE, /* is_replaced */ true));
+    CHECK(!survives(ENGINE_RAFT_STATE, /* is_replaced */ false));
+}
+
 TEST_MAIN()

@@ -1,10 +1,12 @@
 /* A store with a bad block keeps its other rows (damage.h). Its engine is the one in memory. */
 #include "storage/damage.h"
 
+#include "apply_int.h"
 #include "chunk.h"
 #include "layout.h"
 #include "storage/apps.h"
 #include "storage/rows.h"
+#include "store_int.h"
 #include "testing/fixture.h"
 #include "txn/step.h"
 
@@ -177,6 +179,24 @@ TEST(a_lost_app_is_not_an_absent_one)
     restart(&f);
     CHECK_EQ(storage_app_since(f.store, 1, 1, STORAGE_APP_LIBRARIES, &since, NULL), ERR_DATA_LOSS);
     CHECK_EQ(storage_app_read(f.store, 1, 1, STORAGE_APP_LIBRARIES, &app, NULL), ERR_DATA_LOSS);
+    fixture_free(&f);
+}
+
+TEST(a_recovered_region_takes_over_the_hole_in_its_records)
+{
+    struct fixture f = filled(10);
+    const struct storage_range keys = { KEY("a"), KEY("z"), .region = 7 };
+    uint8_t ids[APPLY_REGION_IDS];
+    struct range_part records = apply_part_of_region(ENGINE_SESSIONS, /* region */ 1, ids);
+    guard_add_hole(&f.store->guard, &records);
+    CHECK_EQ(storage_loss(f.store, &keys, NULL), STORAGE_WHOLE);
+    struct storage_apply *apply = storage_apply_new(f.store);
+    CHECK_EQ(storage_apply_snapshot(apply, 7, STORAGE_FIRST_INDEX, STORAGE_FIRST_TERM, 1), ERR_OK);
+    storage_apply_take_over(apply, /* from */ 1);
+    CHECK_EQ(storage_apply_run(f.store, apply, NULL), ERR_OK);
+    storage_apply_free(apply);
+    restart(&f);
+    CHECK_EQ(storage_loss(f.store, &keys, NULL), STORAGE_LACKS_KEYS);
     fixture_free(&f);
 }
 

@@ -1,13 +1,14 @@
 /* The file REGIONS: a copy of the family `raft_state`, for a start that cannot read that family or open the engine.
  *
- *   file   | crc32c of the rest u32 | is_exact u8 | the rows, as a chunk (chunk.h) |
+ *   file   | crc32c of the rest u32 | last batch before a clean stop, or 0: varint | the rows, as a chunk (chunk.h) |
  *
  * With the metas of the copy and with the log, every replica is still a member of its group, although it has no rows.
  *
  * 1. The file is written at each start, and within a second after a meta has changed. Until then that change does not
  *    count as durable (guard.h), so the log keeps its entry. The applied indexes of the file may be much older than
  *    the log; all entries between them are ordinary ones.
- * 2. After a clean stop the copy is exact, so the rows of the engine are still of use.
+ * 2. After a clean stop the copy is exact, so the rows of the engine are still of use. But the engine must show that
+ *    it has the last batch: with a manifest that is cut off, its rows are older than these applied indexes.
  * 3. Earlier releases would let the file become outdated, so it needs cluster version 6. */
 #include "base/codec.h"
 #include "base/crc32c.h"
@@ -17,74 +18,89 @@
 
 enum { CRC_BYTES = 4, FILE_BYTES_MAX = 1 << 30, FIRST_VERSION = 6 };
 
-err_t store_read_metas(struct storage *store, struct buf *file, struct bytes *rows, bool *is_exact,
+err_t store_read_metas(struct storage *store, struct engine *old, struct saved_metas *ret,
                        struct err *e)
 {
     char *path = store_path_join(store->path, "REGIONS");
     uint32_t crc;
-    uint8_t flag;
-    err_t rc = env_read_file(store->env, path, FILE_BYTES_MAX, file, e);
+    uint64_t last = 0;
+    *ret = (struct saved_metas){ 0 };
+    err_t rc = env_read_file(store->env, path, FILE_BYTES_MAX, &ret->file, e);
     free(path);
     if (rc != ERR_OK)
         return rc;
-    *rows = buf_bytes(file);
-    if (!take_u32(rows, &crc) || crc != crc32c(0, *rows) || !take_u8(rows, &flag))
+    ret->rows = buf_bytes(&ret->file);
+    if (!take_u32(&ret->rows, &crc) || crc != crc32c(0, ret->rows) ||
+        !take_varint(&ret->rows, &ret->last_batch))
         return err_set(e, ERR_CORRUPTION, "the file REGIONS is damaged");
-    *is_exact = flag != 0;
-    return ERR_OK;
+    if (old != NULL)
+        rc = store->config.engine->last(old, &last, e);
+    ret->is_exact = ret->last_batch != 0 && last >= ret->last_batch;
+    return rc;
 }
 
-/* Encodes the file from the rows of `iter`, and closes it. */
-static err_t encode(const struct engine_ops *ops, struct engine_iter *iter, bool is_exact,
-                    struct buf *ret, struct err *e)
+/* Appends the rows of `iter` as a chunk, and closes it. */
+static err_t take_rows(const struct engine_ops *ops, struct engine_iter *iter, struct buf *ret,
+                       struct err *e)
 {
-    uint8_t head[CRC_BYTES + 1] = { [CRC_BYTES] = is_exact };
-    must_append(ret, bytes_from(head, sizeof head));
     for (struct row row = { .family = ENGINE_RAFT_STATE };
          ops->iter_next(iter, &row.key, &row.value);)
         must(chunk_put_row(ret, &row));
     err_t rc = ops->iter_error(iter, e);
     ops->iter_close(iter);
-    store_u32(ret->data, crc32c(0, bytes_from(ret->data + CRC_BYTES, ret->len - CRC_BYTES)));
     return rc;
 }
 
-/* Writes the file. If a shortage prevents that, removes it: a full disk needs a log that can be shortened. */
-static err_t write_or_remove(struct storage *store, struct engine_iter *iter, bool is_exact,
-                             struct err *e)
+static err_t write_file(struct storage *store, uint64_t last_batch, struct bytes rows,
+                        struct err *e)
 {
     char *path = store_path_join(store->path, "REGIONS");
     struct buf file = { 0 };
-    err_t rc = encode(store->ops, iter, is_exact, &file, e);
-    if (rc == ERR_OK)
-        rc = env_write_file(store->env, path, buf_bytes(&file), e);
-    store->has_saved_metas = rc == ERR_OK;
-    if (err_is_shortage(rc))
-        rc = store_remove_mark(store, "REGIONS", e);
+    uint8_t head[CRC_BYTES + VARINT_MAX] = { 0 }, *at = head + CRC_BYTES;
+    put_varint(&at, last_batch);
+    must_append(&file, bytes_from(head, (size_t)(at - head)));
+    must_append(&file, rows);
+    store_u32(file.data, crc32c(0, bytes_from(file.data + CRC_BYTES, file.len - CRC_BYTES)));
+    err_t rc = env_write_file(store->env, path, buf_bytes(&file), e);
     buf_free(&file);
     free(path);
     return rc;
 }
 
-err_t store_keep_metas_exact(struct storage *store, struct engine *salvaged, struct err *e)
+/* Writes the file. If a shortage prevents that, removes it: a full disk needs a log that can be shortened. */
+static err_t write_or_remove(struct storage *store, struct engine_iter *iter, uint64_t last_batch,
+                             struct err *e)
+{
+    struct buf rows = { 0 };
+    err_t rc = take_rows(store->ops, iter, &rows, e);
+    if (rc == ERR_OK)
+        rc = write_file(store, last_batch, buf_bytes(&rows), e);
+    store->has_saved_metas = rc == ERR_OK;
+    if (err_is_shortage(rc))
+        rc = store_remove_mark(store, "REGIONS", e);
+    buf_free(&rows);
+    return rc;
+}
+
+err_t store_keep_metas_exact(struct storage *store, struct engine *old, struct engine *salvaged,
+                             struct err *e)
 {
     const struct engine_ops *ops = store->config.engine;
-    struct buf file = { 0 };
-    struct bytes rows;
+    struct saved_metas saved;
+    struct buf rows = { 0 };
     struct engine_iter *iter;
-    bool is_exact = false;
-    err_t rc = store_read_metas(store, &file, &rows, &is_exact, e);
-    buf_clear(&file);
-    if (rc == ERR_OK && is_exact)
+    err_t rc = store_read_metas(store, old, &saved, e);
+    if (rc == ERR_OK && saved.is_exact) {
         rc = ops->scan(salvaged, ENGINE_RAFT_STATE, BYTES(""), (struct bytes){ 0 }, &iter, e);
-    else if (rc == ERR_NOT_FOUND || rc == ERR_CORRUPTION)
+        if (rc == ERR_OK && (rc = take_rows(ops, iter, &rows, e)) == ERR_OK)
+            rc = write_file(store, saved.last_batch, buf_bytes(&rows), e);
+    } else if (rc == ERR_OK && saved.last_batch != 0) {
+        rc = write_file(store, /* last_batch */ 0, saved.rows, e);
+    } else if (rc == ERR_NOT_FOUND || rc == ERR_CORRUPTION) {
         rc = ERR_OK;
-    if (rc == ERR_OK && is_exact && (rc = encode(ops, iter, is_exact, &file, e)) == ERR_OK) {
-        char *path = store_path_join(store->path, "REGIONS");
-        rc = env_write_file(store->env, path, buf_bytes(&file), e);
-        free(path);
     }
-    buf_free(&file);
+    buf_free(&saved.file);
+    buf_free(&rows);
     return rc;
 }
 
@@ -102,7 +118,7 @@ static err_t save_metas(struct storage *store, bool is_exact, struct err *e)
                                    (struct bytes){ 0 }, &iter, e);
     store_stage_leave(&store->applying);
     if (rc == ERR_OK)
-        rc = write_or_remove(store, iter, is_exact, e);
+        rc = write_or_remove(store, iter, is_exact ? saved : 0, e);
     if (rc != ERR_OK)
         return rc;
     store_stage_enter_last(&store->applying);

@@ -440,7 +440,8 @@ static err_t apply_batch(struct storage *store, struct storage_apply *apply, str
     for (uint32_t i = 0; i < apply->snap_count && rc == ERR_OK; i++) {
         const struct snap *snap = &apply->snaps[i];
         rc = apply_snapshot(store->apply, snap->region, &snap->state, e);
-        if (rc == ERR_OK && snap->from != 0)
+        if (rc == ERR_OK && snap->from != 0 &&
+            !apply_share_holes(store->apply, snap->from, snap->region))
             rc = apply_split(store->apply, snap->from, snap->region, /* key */ BYTES(""), e);
     }
     for (uint32_t i = 0; i < apply->meta_count && rc == ERR_OK; i++) {

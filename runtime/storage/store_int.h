@@ -183,12 +183,19 @@ MUST_USE err_t store_finish_salvage(struct storage *store, struct err *e);
 
 /* Saves the metas if they have changed. Any thread, outside of the stages. After a shortage call it again. */
 MUST_USE err_t store_save_metas(struct storage *store, bool is_exact, struct err *e);
-/* If the file is exact, gives it the new holes of a salvaged engine: the next salvage may take its holes from there. */
-MUST_USE err_t store_keep_metas_exact(struct storage *store, struct engine *salvaged,
-                                      struct err *e);
-/* `rows`, a chunk, points into `file`. ERR_NOT_FOUND; ERR_CORRUPTION. */
-MUST_USE err_t store_read_metas(struct storage *store, struct buf *file, struct bytes *rows,
-                                bool *is_exact, struct err *e);
+/* If the file is exact for the engine `old`, gives it the new holes of the salvaged one: the next salvage may take its
+ * holes from there. Otherwise it is exact for no engine from now on. `old` may be NULL, here and below. */
+MUST_USE err_t store_keep_metas_exact(struct storage *store, struct engine *old,
+                                      struct engine *salvaged, struct err *e);
+struct saved_metas {
+    struct buf file;     /* the caller frees it, also after an error */
+    struct bytes rows;   /* a chunk in `file` */
+    uint64_t last_batch; /* before a clean stop; 0: there was none */
+    bool is_exact;       /* `old` is known to have that batch */
+};
+/* ERR_NOT_FOUND; ERR_CORRUPTION. */
+MUST_USE err_t store_read_metas(struct storage *store, struct engine *old, struct saved_metas *ret,
+                                struct err *e);
 /* In an engine that has only saved metas: lets the region continue where its log begins. */
 MUST_USE err_t store_skip_lost_entries(struct storage *store,
                                        const struct storage_region_state *group, struct err *e);

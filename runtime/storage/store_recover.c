@@ -366,9 +366,14 @@ static err_t read_log(struct storage *store, struct recovery *recovery, struct e
     if (rc == ERR_OK)
         rc = store_each_region(store, check_region, NULL, e);
     guard_remove_holes(&store->guard, &lost_states);
-    if (rc == ERR_OK)
-        wal_index_begin_segment(&store->wal_index, wal_segment(store->wal));
-    return rc;
+    if (rc != ERR_OK)
+        return rc;
+    wal_index_begin_segment(&store->wal_index, wal_segment(store->wal));
+    /* the log has all that the engine lacks */
+    char *found = store_path_join(store->db_path, ENGINE_FOUND);
+    rc = store_remove_tree(store->env, found, e);
+    free(found);
+    return err_is_shortage(rc) ? ERR_OK : rc;
 }
 
 err_t store_recover(struct storage *store, struct err *e)

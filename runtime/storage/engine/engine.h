@@ -66,7 +66,11 @@ struct engine_config {
      * and nothing changes them. Only gets, scans, `last`, `clone` and `close` may follow. `last` is 0 if it cannot be
      * read. A hidden range whose record cannot be read is visible: its rows belong to a dropped namespace. */
     bool salvages;
+    /* RocksDB takes a manifest that is cut off for an older one, and deletes the newer data files. With this option,
+     * open first links all files into the subdirectory ENGINE_FOUND, if the disk allows. The caller deletes it. */
+    bool keeps_files;
 };
+#define ENGINE_FOUND "found"
 
 /* A hidden range. */
 struct engine_hidden {

@@ -347,6 +347,8 @@ err_t engine_rocks_open_with(struct env *env, const struct engine_config *config
     engine->front = (struct engine_front){ &back, engine->caches.rows, .lock = engine->lock };
     if (rc == ERR_OK)
         rc = engine_rocks_start_compaction_threads(env, config, e);
+    if (rc == ERR_OK && found && config->keeps_files)
+        engine_rocks_keep_files(engine);
     if (rc == ERR_OK)
         rc = open_db(engine, config, found, test_options, e);
     if (rc == ERR_OK && !test_options->without_tick)

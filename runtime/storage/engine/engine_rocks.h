@@ -132,6 +132,7 @@ err_t engine_rocks_drop_files(struct engine *engine, enum engine_family family, 
 
 err_t engine_rocks_clone(struct engine *engine, const char *path, const char *errors,
                          struct buf *spans, struct err *e);
+void engine_rocks_keep_files(struct engine *engine); /* engine_config.keeps_files */
 
 /* ---- engine_rocks_options.c ---- */
 

@@ -96,6 +96,26 @@ static err_t link_file(const char *from, const char *to, const char *name, struc
     return rc == ERR_NOT_FOUND ? ERR_CORRUPTION : rc;
 }
 
+static err_t keep_file(void *db, const char *name, bool is_dir)
+{
+    char *old = must_format("%s/%s", (char *)db, name),
+         *new = must_format("%s/" ENGINE_FOUND "/%s", (char *)db, name);
+    if (!is_dir)
+        (void)!link(old, new); /* the file of an earlier start stays */
+    free(old);
+    free(new);
+    return ERR_OK;
+}
+
+void engine_rocks_keep_files(struct engine *engine)
+{
+    char *path = must_format("%s/" ENGINE_FOUND, engine->path);
+    (void)!env_mkdir(engine->env, path, NULL);
+    (void)!env_dir_list(engine->env, engine->path, keep_file, engine->path, NULL);
+    (void)!env_dir_sync(engine->env, path, NULL); /* RocksDB syncs the parent */
+    free(path);
+}
+
 /* Reads or writes the file `name` of a directory. */
 static err_t transfer(struct env *env, const char *dir, struct bytes name, bool writes,
                       struct buf *content, struct err *e)
