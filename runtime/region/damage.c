@@ -98,19 +98,25 @@ bool region_needs_rows(const struct region *r)
     return r->merge.lost_right != 0 || (r->damage != NULL && r->damage->step == DAMAGE_FETCHING);
 }
 
-uint64_t region_damage_awaits(const struct region *r, uint64_t store, bool is_behind)
+static bool knows_whole(const struct region *r)
 {
+    return r->damage->whole_term != 0 && r->damage->whole_term == r->hs.term;
+}
+
+uint64_t region_damage_needs_log(const struct region *r)
+{
+    struct raft_status s;
+    raft_status(r->raft, &s);
     list_for_each(node, &r->rs->damaged) {
-        const struct region *other = container_of(node, struct region_damage, node)->region;
+        const struct region *right = container_of(node, struct region_damage, node)->region;
         raft_term term;
-        /* a store that has missed a split has the rows of the right half in its replica of the left one */
-        bool may_be_split_off =
-            is_behind && !other->damage->knows_whole &&
-            region_meta_peer(&other->meta, store) != RAFT_NONE &&
-            bytes_compare(buf_bytes(&r->meta.start), buf_bytes(&other->meta.start)) < 0 &&
-            raft_term_of(other->raft, STORAGE_FIRST_INDEX, &term);
-        if (other == r || may_be_split_off)
-            return other->meta.id;
+        if (knows_whole(right) || !raft_term_of(right->raft, STORAGE_FIRST_INDEX, &term) ||
+            bytes_compare(buf_bytes(&right->meta.start), buf_bytes(&r->meta.start)) <= 0)
+            continue;
+        for (unsigned i = 0; i < r->meta.conf.n; i++)
+            if (region_meta_peer(&right->meta, r->meta.store[i]) != RAFT_NONE &&
+                !region_is_caught_up(r, &s, r->meta.conf.id[i]))
+                return right->meta.id;
     }
     return 0;
 }
@@ -237,7 +243,7 @@ static void leader_is_whole(struct region *r, raft_index applied)
 {
     struct region_damage *d = r->damage;
     struct region_store *rs = r->rs;
-    d->knows_whole = true;
+    d->whole_term = r->hs.term;
     if (d->step == DAMAGE_WAITING && rs->healing < rs->config.limits.snapshots_in &&
         !rs->stats.disk_full) {
         rs->healing++;
@@ -258,7 +264,8 @@ static void answer_as_whole(struct region *r, const struct raft_msg *m)
 {
     /* A member that fetches acknowledges no entries, so two at a time could stop the region. */
     if (r->led_term == 0 || region_snapshot_floor(r) != UINT64_MAX ||
-        (r->heals.peer != m->from && r->rs->ticks < r->heals.until))
+        (r->heals.peer != m->from && r->rs->ticks < r->heals.until) ||
+        region_damage_needs_log(r) != 0)
         return;
     if (m->commit != 0) {
         r->heals.peer = m->from;
@@ -320,7 +327,7 @@ void region_damage_tick(struct region_store *rs)
         struct region *r = d->region;
         if (d->step != DAMAGE_WAITING && (rs->ticks >= d->until || r->hs.term != d->term))
             give_up(r);
-        all_know_whole = all_know_whole && d->knows_whole;
+        all_know_whole = all_know_whole && knows_whole(r);
         (r->role == RAFT_LEADER ? lead : follow)(r);
     }
     if (all_know_whole)

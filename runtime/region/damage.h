@@ -37,7 +37,7 @@ struct region_damage {
     /* In rs->ticks. On a leader: until when it counts that a voter has lost less. On that voter: until when it takes
      * over. */
     uint64_t bettered_until, invited_until;
-    bool knows_whole; /* a leader has said that it is whole */
+    raft_term whole_term; /* the last one whose leader has said that it is whole; 0: none */
 };
 
 /* Finds out whether the replica has holes. Call it when it is opened, and when its range or its holes have changed. */
@@ -55,6 +55,7 @@ err_t region_damage_refuse(struct region *r, struct region_hint *hint, struct er
 raft_index region_apply_limit(const struct region *r);
 /* True if the replica needs a snapshot although it has the log: it is being healed, or cannot apply a merge. */
 bool region_needs_rows(const struct region *r);
-/* Returns a damaged region whose only whole rows may be in the replica of `r` on that store; 0: none. `r` leads.
- * `is_behind`: that replica has not caught up. */
-uint64_t region_damage_awaits(const struct region *r, uint64_t store, bool is_behind);
+/* Returns a damaged region that may need the log of `r`, which leads; 0: none. A member that has missed their split may
+ * have the only whole rows of the right half. Its removal would delete them, and so would a leader that lacks the log
+ * and sends a snapshot. So meanwhile `r` removes, promotes and heals no member. */
+uint64_t region_damage_needs_log(const struct region *r);

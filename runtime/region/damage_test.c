@@ -159,17 +159,23 @@ static void damage_beside(struct cluster *c, struct machine *whole)
     run_for(c, 150 * SECOND);
 }
 
-/* Requests what a drain, or a lower number of replicas, does. */
-static void try_to_remove(struct cluster *c, uint64_t region, uint64_t peer)
+static void try_to_change(struct cluster *c, uint64_t region, enum raft_cc_kind kind, uint64_t peer)
 {
-    for (unsigned i = 0; i < 20; i++) {
+    for (unsigned i = 0; i < 10; i++) {
         struct machine *m = leader_of(c, region);
         struct region_info info = info_of(m, region);
-        struct region_peer_change step = { i < 10 ? RAFT_CC_LEARNER : RAFT_CC_REMOVE, peer, 0 };
+        struct region_peer_change step = { kind, peer, 0 };
         region_wake(region_find(m->regions, region));
         (void)!region_change_peers(m->regions, region, epoch_of(&info), &step, 1, NULL);
         run_for(c, 200 * MS);
     }
+}
+
+/* Requests what a drain, or a lower number of replicas, does. */
+static void try_to_remove(struct cluster *c, uint64_t region, uint64_t peer)
+{
+    try_to_change(c, region, RAFT_CC_LEARNER, peer);
+    try_to_change(c, region, RAFT_CC_REMOVE, peer);
 }
 
 TEST(the_only_whole_replica_is_not_removed)
@@ -187,16 +193,104 @@ TEST(the_only_whole_replica_is_not_removed)
     cluster_free(c);
 }
 
+/* Splits region 20 from region 1 while store 3 is cut off, and returns that store. */
+static struct machine *miss_split(struct cluster *c)
+{
+    hand_over(c, 1, machine(c, 1));
+    put_many(leader(c), 10);
+    machine(c, 3)->isolated = true;
+    split_at(c, 1, "k5", 20);
+    run_for(c, 5 * SECOND);
+    return machine(c, 3);
+}
+
+static void try_to_hand_over(struct cluster *c, uint64_t region, uint64_t store)
+{
+    (void)!region_transfer(leader_of(c, region)->regions, region, store, NULL);
+    run_for(c, 5 * SECOND);
+}
+
 TEST(the_only_whole_rows_are_not_removed_with_the_left_half)
 {
     struct cluster *c = cluster_new(609);
-    put_many(leader(c), 10);
-    struct machine *whole = follower(c, 1);
-    whole->isolated = true;
-    split_at(c, 1, "k5", 20);
-    run_for(c, 5 * SECOND);
+    struct machine *whole = miss_split(c);
     damage_beside(c, whole);
     try_to_remove(c, 1, info_of(whole, 1).peer_id);
+    whole->isolated = false;
+    check_healed(c);
+    cluster_free(c);
+}
+
+TEST(a_leader_that_was_whole_once_does_not_count_as_whole)
+{
+    struct cluster *c = cluster_new(615);
+    struct machine *whole = miss_split(c), *first = machine(c, 1);
+    damage(first, KEY("k7"), KEY("k7\1"));
+    first->regions->config.limits.snapshots_in = 0; /* as if other regions were healed first */
+    run_for(c, 20 * SECOND);
+    damage(machine(c, 2), KEY("k7"), KEY("k7\1"));
+    run_for(c, 20 * SECOND);
+    first->regions->config.limits.snapshots_in = 1;
+    hand_over(c, 1, first);
+    try_to_remove(c, 1, info_of(whole, 1).peer_id);
+    whole->isolated = false;
+    check_healed(c);
+    cluster_free(c);
+}
+
+TEST(a_new_replica_of_the_left_half_does_not_cost_the_only_whole_rows)
+{
+    for (unsigned removes = 0; removes < 2; removes++) {
+        struct cluster *c = cluster_of(616, MEMBERS + 1, /* behind_max */ 0);
+        struct machine *whole = miss_split(c);
+        damage_beside(c, whole);
+        change_one(c, 1, RAFT_CC_LEARNER, 44, 4);
+        run_for(c, 30 * SECOND);
+        try_to_change(c, 1, RAFT_CC_VOTER, 44);
+        try_to_hand_over(c, 1, 4);
+        if (removes)
+            try_to_remove(c, 1, info_of(whole, 1).peer_id);
+        whole->isolated = false;
+        check_healed(c);
+        change_one(c, 1, RAFT_CC_VOTER, 44, 0);
+        cluster_free(c);
+    }
+}
+
+TEST(healing_the_left_half_does_not_cost_the_only_whole_rows)
+{
+    struct cluster *c = cluster_new(617);
+    struct machine *whole = miss_split(c);
+    damage_beside(c, whole);
+    region_outvoted(region_find(machine(c, 1)->regions, 1), /* index */ 0);
+    run_for(c, 30 * SECOND);
+    try_to_hand_over(c, 1, 1);
+    CHECK_EQ(put_now(c, leader_of(c, 1), "k1", "new"), ERR_OK);
+    whole->isolated = false;
+    check_healed(c);
+    cluster_free(c);
+}
+
+TEST(the_left_half_changes_again_if_its_log_cannot_help_the_right_one)
+{
+    struct cluster *c = cluster_of(618, MEMBERS + 1, /* behind_max */ 8);
+    struct machine *late = miss_split(c);
+    write_and_flush(c, 1, "k1", late);
+    damage_beside(c, late);
+    change_one(c, 1, RAFT_CC_LEARNER, 44, 4);
+    late->isolated = false;
+    change_one(c, 1, RAFT_CC_VOTER, 44, 0);
+    cluster_free(c);
+}
+
+TEST(a_whole_learner_with_a_wrong_clock_heals_the_voters)
+{
+    struct cluster *c = two_regions(619, /* behind_max */ 0);
+    struct machine *whole = follower(c, 20);
+    change_one(c, 20, RAFT_CC_LEARNER, info_of(whole, 20).peer_id, 0);
+    run_for(c, 10 * SECOND);
+    sim_world_step_wall(whole->world, 3600 * (int64_t)SECOND);
+    damage_beside(c, whole);
     whole->isolated = false;
     check_healed(c);
     cluster_free(c);
@@ -287,6 +381,21 @@ TEST(a_read_that_waits_while_its_replica_is_outvoted_goes_to_another_one)
     env_timer_start(m->env, &m->kick, 0);
     check_healed(c);
     CHECK_EQ(g.read.rc, ERR_NOT_LEADER);
+    cluster_free(c);
+}
+
+TEST(both_halves_heal_while_a_member_lacks_their_split)
+{
+    struct cluster *c = cluster_new(620);
+    struct machine *whole = miss_split(c);
+    region_outvoted(region_find(machine(c, 1)->regions, 1), 0);
+    region_outvoted(region_find(machine(c, 2)->regions, 20), 0);
+    run_for(c, 60 * SECOND);
+    CHECK_EQ(region_stats(machine(c, 1)->regions)->damaged +
+                 region_stats(machine(c, 2)->regions)->damaged,
+             0);
+    whole->isolated = false;
+    check_healed(c);
     cluster_free(c);
 }
 

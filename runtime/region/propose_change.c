@@ -9,7 +9,7 @@
  * 2. A majority of the voters before the change, and a majority of those after it, are active and caught up.
  * 3. A leader does not remove itself: it transfers its leadership first.
  * 4. One change at a time: the next one may be proposed when the last one is applied.
- * 5. No peer is removed that may have the only whole rows of a damaged region (damage.h). */
+ * 5. No peer is removed or promoted if that may cost the only whole rows of a damaged region (damage.h). */
 #include "region_int.h"
 
 #include "base/must.h"
@@ -101,10 +101,9 @@ void region_propose_nothing(struct region *r)
     (void)!propose(r, entry, NULL);
 }
 
-/* Returns true if the member is alive, receives new entries (RAFT_REPLICATE), and lacks only a few committed
- * ones. Without the check for RAFT_REPLICATE, a new member without any entries would count as caught up while the log
- * is short. */
-static bool is_caught_up(const struct region *r, const struct raft_status *s, raft_id id)
+/* Without the check for RAFT_REPLICATE, a new member without any entries would count as caught up while the log is
+ * short. */
+bool region_is_caught_up(const struct region *r, const struct raft_status *s, raft_id id)
 {
     if (id == r->peer)
         return true;
@@ -123,7 +122,7 @@ static bool may_cost_whole_rows(const struct region *r)
     struct raft_status s;
     raft_status(r->raft, &s);
     for (unsigned i = 0; i < s.conf.n && r->damage != NULL; i++)
-        if (!r->damage->is_last_resort || !is_caught_up(r, &s, s.conf.id[i]))
+        if (!r->damage->is_last_resort || !region_is_caught_up(r, &s, s.conf.id[i]))
             return true;
     return false;
 }
@@ -188,7 +187,7 @@ static bool majority_is_caught_up(const struct region *r, const struct raft_stat
 {
     unsigned caught_up = 0;
     for (unsigned i = 0; i < m->n; i++)
-        caught_up += is_caught_up(r, s, m->voter[i]);
+        caught_up += region_is_caught_up(r, s, m->voter[i]);
     return caught_up > m->n / 2;
 }
 
@@ -250,16 +249,17 @@ static err_t check_change(const struct region *r, const struct raft_status *s,
         return err_set(e, ERR_FAILED_PRECONDITION,
                        "peer %llu is still a voter: make it a learner before removing it", peer);
     unsigned long long damaged =
-        region_damage_awaits(r, region_meta_store(&r->meta, c->peer), !is_caught_up(r, s, c->peer));
-    if (c->kind == RAFT_CC_REMOVE && damaged != 0)
-        return err_set(e, ERR_FAILED_PRECONDITION,
-                       "peer %llu may have the only whole rows of the damaged region %llu: remove "
-                       "it when that has healed",
-                       peer, damaged);
-    if (c->kind == RAFT_CC_VOTER && !voter && !is_caught_up(r, s, c->peer))
+        c->kind == RAFT_CC_REMOVE && r->damage != NULL ? r->meta.id : region_damage_needs_log(r);
+    if (c->kind != RAFT_CC_LEARNER && damaged != 0)
+        return err_set(
+            e, ERR_FAILED_PRECONDITION,
+            "changing peer %llu may cost the only whole rows of the damaged region %llu: "
+            "try again when that has healed",
+            peer, damaged);
+    if (c->kind == RAFT_CC_VOTER && !voter && !region_is_caught_up(r, s, c->peer))
         return err_set(e, ERR_FAILED_PRECONDITION,
                        "peer %llu has not caught up yet: make it a voter later", peer);
-    if (c->kind == RAFT_CC_VOTER && !voter &&
+    if (c->kind == RAFT_CC_VOTER && !voter && r->damage == NULL && /* healing needs no clock */
         region_offset_is_far(r->rs, region_meta_store(&r->meta, c->peer)))
         return err_set(
             e, ERR_FAILED_PRECONDITION,
