@@ -154,11 +154,21 @@ struct piece {
     uint32_t index; /* its position in the request that is split */
 };
 
+/* Orders two different regions, of which one may be NULL. Their addresses would give each run another order. */
+static int compare_regions(const struct client_region *a, const struct client_region *b)
+{
+    if (a == NULL || b == NULL)
+        return a == NULL ? -1 : 1;
+    if (a->epoch.id != b->epoch.id)
+        return a->epoch.id < b->epoch.id ? -1 : 1;
+    return bytes_compare(client_region_end(a), client_region_end(b));
+}
+
 static int by_region(const void *a, const void *b)
 {
     const struct piece *x = a, *y = b;
     if (x->region != y->region)
-        return (uintptr_t)x->region < (uintptr_t)y->region ? -1 : 1;
+        return compare_regions(x->region, y->region);
     return x->index < y->index ? -1 : x->index > y->index;
 }
 
@@ -190,6 +200,7 @@ static struct client_op *make_part(struct client_op *from, const struct piece *p
     part->has_trace = from->has_trace;
     memcpy(part->trace, from->trace, NET_TRACE_BYTES);
     part->finish = finish_part;
+    part->user = from->user;
     set_routing_key(part);
     return part;
 }
@@ -328,7 +339,7 @@ bool client_split(struct flotilla *f, struct client_op *op)
         break;
     }
     if (!split_into_parts(f, op)) /* no memory: tries again later */
-        client_op_delay(f, op, client_now() + CLIENT_BACKOFF_LEAST_MS * 1000000);
+        client_op_delay(f, op, client_now(f) + CLIENT_BACKOFF_LEAST_MS * 1000000);
     return true;
 }
 

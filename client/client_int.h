@@ -24,6 +24,7 @@
 #include "base/list.h"
 #include "base/pb.h"
 #include "base/prng.h"
+#include "client/host.h"
 #include "flotilla/client.h"
 #include "net/frame.h"
 #include "net/once.h"
@@ -239,11 +240,12 @@ struct client_conn {
 };
 
 struct flotilla {
-    struct client_tls *tls; /* certificates; NULL: connections are not encrypted */
-    char *user, *password;  /* for the login on each connection; NULL: no login */
-    char identity[64];      /* name of this client in the servers' logs */
-    struct net_zone zone;   /* from the options */
-    uint8_t cluster_id[16]; /* from the options; else from the last hello response that had one */
+    struct client_host *host; /* NULL: the operating system */
+    struct client_tls *tls;   /* certificates; NULL: connections are not encrypted */
+    char *user, *password;    /* for the login on each connection; NULL: no login */
+    char identity[64];        /* name of this client in the servers' logs */
+    struct net_zone zone;     /* from the options */
+    uint8_t cluster_id[16];   /* from the options; else from the last hello response that had one */
     bool cluster_id_is_option; /* the options have one */
     bool know_cluster_id;      /* `cluster_id` is set */
     /* The program may use ids of namespaces other than "default". Another cluster may give these ids to other
@@ -324,7 +326,7 @@ int client_open_like(const struct flotilla *f, struct flotilla **ret, struct flo
 
 /* ---- op.c ---- */
 
-uint64_t client_now(void); /* the monotonic clock, in ns */
+uint64_t client_now(const struct flotilla *f); /* the monotonic clock, in ns */
 /* Sets `error`, unless it is NULL. Returns `code`. */
 int client_error(struct flotilla_error *error, int code, const char *fmt, ...) PRINTF_LIKE(3, 4);
 void client_error_clear(struct flotilla_error *error);
@@ -669,3 +671,5 @@ void client_forget_names(struct flotilla *f);
 
 /* Makes a new scan read from leaders, whatever staleness its handle allows. */
 void client_scan_at_leader(struct flotilla_scan *s);
+/* Returns the key at which the next page begins; in a reverse scan, before which it ends. */
+struct bytes client_scan_next_key(const struct flotilla_scan *s);

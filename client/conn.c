@@ -85,7 +85,9 @@ static void close_socket(struct client_conn *c)
      * epoll would report events of the socket forever. */
     if (c->watched != 0)
         epoll_ctl(c->f->epoll, EPOLL_CTL_DEL, c->fd, NULL);
-    if (c->fd >= 0)
+    if (c->fd >= 0 && c->f->host != NULL)
+        c->f->host->close(c->f->host, c->fd);
+    else if (c->fd >= 0)
         close(c->fd);
     c->fd = -1;
     c->watched = 0;
@@ -207,6 +209,11 @@ static void set_tcp_options(int fd)
 /* Creates the socket and calls connect(). Returns 0, or -1 with `errno`: EINPROGRESS if it is still connecting. */
 static int open_socket(struct client_conn *c)
 {
+    if (c->f->host != NULL) {
+        c->fd = c->f->host->connect(c->f->host, c->endpoint);
+        errno = EINPROGRESS;
+        return -1;
+    }
     if (strncmp(c->endpoint, "unix:", 5) == 0) {
         struct sockaddr_un to = { .sun_family = AF_UNIX };
         snprintf(to.sun_path, sizeof to.sun_path, "%s", c->endpoint + 5);
@@ -321,7 +328,8 @@ static void send_hello(struct client_conn *c, uint64_t now)
     pb_put_bytes(&at, PB_HELLO_REQUEST_IDENTITY, BYTES(c->f->identity));
     pb_put_bytes(&at, PB_HELLO_REQUEST_ZONE, net_zone_name(&c->f->zone));
     pb_put_u64(&at, PB_HELLO_REQUEST_FEATURES, NET_FEATURE_REDIRECTS);
-    store_peer_address(c);
+    if (c->f->host == NULL)
+        store_peer_address(c);
     c->state = CLIENT_HELLO;
     c->hello_sent = now;
     bool encrypts = c->f->tls != NULL && strncmp(c->endpoint, "unix:", 5) != 0;
@@ -468,13 +476,13 @@ static void handle_hello(struct client_conn *c, const struct net_frame *frame, u
 static void start_connecting(struct client_conn *c, uint64_t now)
 {
     bool is_unix_socket = strncmp(c->endpoint, "unix:", 5) == 0;
-    if (!is_unix_socket && c->address == NULL && !resolve(c)) {
+    if (!is_unix_socket && c->f->host == NULL && c->address == NULL && !resolve(c)) {
         client_conn_drop(c, now);
         return;
     }
     /* The time limit begins only now, after the host was resolved: a name server that does not answer can block the
      * client for 5 s. */
-    c->attempt_until = client_now() + answer_limit_ms(c) * ms;
+    c->attempt_until = client_now(c->f) + answer_limit_ms(c) * ms;
     c->state = CLIENT_CONNECTING;
     if (open_socket(c) == 0)
         send_hello(c, now);
@@ -482,19 +490,28 @@ static void start_connecting(struct client_conn *c, uint64_t now)
         connect_failed(c, errno, now);
 }
 
-/* Checks whether connect() has ended. If it has succeeded, sends the hello. */
-static void finish_connect(struct client_conn *c, uint64_t now)
+/* Returns the error with which connect() has ended, or 0. EINPROGRESS: it has not ended. */
+static int connect_error(const struct client_conn *c)
 {
+    if (c->f->host != NULL)
+        return c->f->host->connect_error(c->f->host, c->fd);
     struct pollfd p = { .fd = c->fd, .events = POLLOUT };
     if (poll(&p, 1, 0) <= 0 || p.revents == 0)
-        return;
+        return EINPROGRESS;
     int error_number = 0;
     socklen_t len = sizeof error_number;
     getsockopt(c->fd, SOL_SOCKET, SO_ERROR, &error_number, &len);
-    if (error_number != 0)
-        connect_failed(c, error_number, now);
-    else
+    return error_number;
+}
+
+/* Checks whether connect() has ended. If it has succeeded, sends the hello. */
+static void finish_connect(struct client_conn *c, uint64_t now)
+{
+    int error_number = connect_error(c);
+    if (error_number == 0)
         send_hello(c, now);
+    else if (error_number != EINPROGRESS)
+        connect_failed(c, error_number, now);
 }
 
 /* ---- Sending ---- */
@@ -576,6 +593,7 @@ static void record_why_closed(struct client_conn *c, int error_number)
 /* Sends as many bytes of `in_flight` as the socket takes. */
 static void send_wire(struct client_conn *c, uint64_t now)
 {
+    struct client_host *host = c->f->host;
     while (c->unsent != &c->in_flight || client_tls_has_output(c)) {
         struct iovec iov[IOV_COUNT_MAX];
         size_t n = 0, skip = c->unsent_at, total = 0;
@@ -589,6 +607,7 @@ static void send_wire(struct client_conn *c, uint64_t now)
         }
         struct msghdr message = { .msg_iov = iov, .msg_iovlen = n };
         ssize_t sent = c->tls != NULL ? client_tls_send(c, iov, n)
+                       : host != NULL ? host->send(host, c->fd, iov, n)
                                       : sendmsg(c->fd, &message, MSG_NOSIGNAL | MSG_DONTWAIT);
         if (sent < 0 && errno == EINTR)
             continue;
@@ -742,6 +761,7 @@ static void handle_frames(struct client_conn *c, uint64_t now)
 /* Reads everything that has arrived, and handles the complete frames in it. */
 static void receive(struct client_conn *c, uint64_t now)
 {
+    struct client_host *host = c->f->host;
     while (c->fd >= 0) {
         size_t want = c->in.data == NULL ? INPUT_INITIAL : READ_SPACE_MIN;
         uint8_t *to =
@@ -752,8 +772,9 @@ static void receive(struct client_conn *c, uint64_t now)
             return;
         }
         size_t room = c->in.cap - c->in.len;
-        ssize_t got =
-            c->tls != NULL ? client_tls_receive(c, to, room) : recv(c->fd, to, room, MSG_DONTWAIT);
+        ssize_t got = c->tls != NULL ? client_tls_receive(c, to, room)
+                      : host != NULL ? host->receive(host, c->fd, to, room)
+                                     : recv(c->fd, to, room, MSG_DONTWAIT);
         if (got < 0 && errno == EINTR)
             continue;
         if (got < 0 && (errno == EAGAIN || errno == EWOULDBLOCK))

@@ -314,8 +314,8 @@ bool client_once_follow(struct flotilla *f, struct client_op *op, enum net_once_
     if (reply->code != FLOTILLA_UNDETERMINED)
         return client_retry(f, op, reply);
     client_once_mark_doubtful(f, op);
-    uint64_t due = client_now() + client_op_pause(f, op->attempts, CLIENT_ROUTE_LEAST_MS,
-                                                  CLIENT_ROUTE_MOST_MS, reply->backoff_ms);
+    uint64_t due = client_now(f) + client_op_pause(f, op->attempts, CLIENT_ROUTE_LEAST_MS,
+                                                   CLIENT_ROUTE_MOST_MS, reply->backoff_ms);
     if (due >= op->deadline)
         return false;
     list_remove(&op->link);

@@ -182,7 +182,7 @@ void client_fibers_resume(struct flotilla *f)
 {
     if (f->fibers == NULL)
         return;
-    uint64_t now = client_now();
+    uint64_t now = client_now(f);
     f->busy = false;
     list_for_each_safe(node, &f->fibers->started) {
         struct fiber *b = container_of(node, struct fiber, link);
@@ -249,7 +249,7 @@ void client_fiber_wait(struct flotilla *f, const bool *flag, int timeout_ms)
 {
     struct fiber *b = f->fibers->running;
     b->flag = flag;
-    b->until = timeout_ms < 0 ? UINT64_MAX : client_now() + (uint64_t)timeout_ms * MS;
+    b->until = timeout_ms < 0 ? UINT64_MAX : client_now(f) + (uint64_t)timeout_ms * MS;
     b->completed = f->completed;
     swapcontext(&b->context, &f->fibers->program);
 }

@@ -20,7 +20,7 @@ static const uint64_t ms = 1000000; /* one millisecond in ns */
 static void pause_asking(struct flotilla *f, uint64_t for_ms)
 {
     f->lookup_paused = true;
-    f->lookup_retry_at = client_now() + for_ms * ms;
+    f->lookup_retry_at = client_now(f) + for_ms * ms;
 }
 
 /* Adds the region and the leader in a GetRegion response to the cache. Returns true if the cache now
@@ -74,7 +74,7 @@ bool client_request_region(struct flotilla *f, uint32_t ns, struct bytes key)
     op->user = f;
     op->finish = finish_ask;
     f->lookups++;
-    client_op_start(f, op, client_now() + f->timeout_ms * ms);
+    client_op_start(f, op, client_now(f) + f->timeout_ms * ms);
     return true;
 }
 

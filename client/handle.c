@@ -106,18 +106,18 @@ static int apply_options(struct flotilla *f, const struct flotilla_options *o,
 }
 
 /* Returns a random seed. If the kernel has no random bytes yet, makes the seed from the time, the process id and the
- * pointer `mixed_in`. */
-static uint64_t random_seed(const void *mixed_in)
+ * address of the handle. */
+static uint64_t random_seed(const struct flotilla *f)
 {
     uint64_t s;
     if (getrandom(&s, sizeof s, GRND_NONBLOCK) != sizeof s)
-        s = client_now() ^ (uint64_t)getpid() << 32 ^ (uint64_t)(uintptr_t)mixed_in;
+        s = client_now(f) ^ (uint64_t)getpid() << 32 ^ (uint64_t)(uintptr_t)f;
     return s;
 }
 
 static void seed_prng(struct flotilla *f)
 {
-    prng_seed(&f->prng, random_seed(f));
+    prng_seed(&f->prng, f->host != NULL ? f->host->random(f->host) : random_seed(f));
 }
 
 /* Returns true if flotilla_open() need not wait any longer: a server is ready and the clusters of the endpoints
@@ -173,6 +173,12 @@ static void read_options(const struct flotilla_options *from, struct flotilla_op
 int flotilla_open(const struct flotilla_options *options, struct flotilla **ret,
                   struct flotilla_error *error)
 {
+    return client_open_on(/* host */ NULL, options, ret, error);
+}
+
+int client_open_on(struct client_host *host, const struct flotilla_options *options,
+                   struct flotilla **ret, struct flotilla_error *error)
+{
     client_error_clear(error);
     struct flotilla_options o = { 0 };
     if (options != NULL)
@@ -180,6 +186,7 @@ int flotilla_open(const struct flotilla_options *options, struct flotilla **ret,
     struct flotilla *f = calloc(1, sizeof *f);
     if (f == NULL)
         return client_error(error, FLOTILLA_RESOURCE_EXHAUSTED, "no memory for a handle");
+    f->host = host;
     f->epoll = -1;
     f->next_deadline = f->next_delayed = UINT64_MAX;
     list_init(&f->delayed);
@@ -218,7 +225,7 @@ int client_open_like(const struct flotilla *f, struct flotilla **ret, struct flo
                                   .user = f->user,
                                   .password = f->password };
     client_tls_options(f, &o);
-    int rc = flotilla_open(&o, ret, error);
+    int rc = client_open_on(f->host, &o, ret, error);
     if (rc == FLOTILLA_OK) {
         (*ret)->zone = f->zone;
         (*ret)->cluster_id_is_option = (*ret)->know_cluster_id = f->know_cluster_id;
@@ -252,7 +259,7 @@ static void end_operations(struct flotilla *f, bool forked)
     for (size_t i = 0; i < f->conn_count; i++) {
         client_error(&f->conns[i]->last_error, FLOTILLA_CANCELLED,
                      forked ? "the process was forked" : "the handle was closed");
-        client_conn_drop(f->conns[i], client_now());
+        client_conn_drop(f->conns[i], client_now(f));
     }
     /* One pass may not be enough: when a GetRegion request fails, the operations that waited for it enter the
      * queues. */
@@ -279,7 +286,7 @@ static void replace_epoll(struct flotilla *f)
 
 void client_check_fork(struct flotilla *f)
 {
-    if (f->busy || f->pid == getpid())
+    if (f->busy || f->host != NULL || f->pid == getpid())
         return;
     f->pid = getpid();
     /* Without a new seed, the child would choose the same client id and random pauses as its parent. */

@@ -25,14 +25,16 @@ struct client_keeper {
     struct flotilla *f; /* used only by the thread */
     pid_t pid;
     pthread_t thread;
-    int wake; /* an eventfd */
+    int wake; /* an eventfd; -1 also on a host, where there is no thread */
     pthread_mutex_t mutex;
     struct list leases;
     bool stops;
 };
 
-uint64_t client_keeper_now_ms(void)
+uint64_t client_keeper_now_ms(const struct flotilla *f)
 {
+    if (f->host != NULL)
+        return client_now(f) / MS;
     struct timespec t;
     clock_gettime(CLOCK_BOOTTIME, &t);
     return (uint64_t)t.tv_sec * 1000 + (uint64_t)t.tv_nsec / MS;
@@ -77,7 +79,7 @@ static void renewed(void *user, const struct flotilla_result *r)
         free(l);
     else if (r->code == FLOTILLA_CONFLICT || r->code == FLOTILLA_NOT_FOUND)
         l->valid_until = 0;
-    else if (r->code == FLOTILLA_OK && client_keeper_now_ms() < l->valid_until)
+    else if (r->code == FLOTILLA_OK && client_keeper_now_ms(k->f) < l->valid_until)
         extend(l);
     leave(k);
 }
@@ -98,7 +100,7 @@ static void renew(struct client_keeper *k, struct flotilla_lease *l, uint64_t no
 static int renew_due(struct client_keeper *k)
 {
     pthread_mutex_lock(&k->mutex);
-    uint64_t now = client_keeper_now_ms(), next = now + SLEEP_MAX_MS;
+    uint64_t now = client_keeper_now_ms(k->f), next = now + SLEEP_MAX_MS;
     list_for_each(node, &k->leases) {
         struct flotilla_lease *l = container_of(node, struct flotilla_lease, link);
         if (l->is_renewing || now >= l->valid_until)
@@ -123,6 +125,15 @@ static void *run(void *keeper)
         eventfd_read(k->wake, &(eventfd_t){ 0 });
     }
     return NULL;
+}
+
+int client_keeper_process(struct flotilla *f)
+{
+    if (f->keeper == NULL)
+        return -1;
+    flotilla_process(f->keeper->f);
+    int wait_ms = renew_due(f->keeper), work_ms = flotilla_timeout(f->keeper->f);
+    return work_ms >= 0 && work_ms < wait_ms ? work_ms : wait_ms;
 }
 
 /* ---- For the program's thread ---- */
@@ -156,11 +167,12 @@ int client_keeper_start(struct flotilla *f, struct flotilla_error *error)
     if (k == NULL)
         return client_error(error, FLOTILLA_RESOURCE_EXHAUSTED, "no memory for a lease");
     *k = (struct client_keeper){ .pid = getpid(),
-                                 .wake = eventfd(0, EFD_CLOEXEC | EFD_NONBLOCK),
+                                 .wake =
+                                     f->host != NULL ? -1 : eventfd(0, EFD_CLOEXEC | EFD_NONBLOCK),
                                  .mutex = PTHREAD_MUTEX_INITIALIZER };
     list_init(&k->leases);
     int rc = client_open_like(f, &k->f, error);
-    if (rc == FLOTILLA_OK && (k->wake < 0 || !start_thread(k)))
+    if (rc == FLOTILLA_OK && f->host == NULL && (k->wake < 0 || !start_thread(k)))
         rc = client_error(error, FLOTILLA_RESOURCE_EXHAUSTED,
                           "the process has no thread or descriptor left to renew leases");
     if (rc == FLOTILLA_OK)
@@ -177,8 +189,10 @@ void client_keeper_stop(struct flotilla *f)
         return;
     k->stops = true;
     leave(k);
-    eventfd_write(k->wake, 1);
-    pthread_join(k->thread, NULL);
+    if (k->wake >= 0) {
+        eventfd_write(k->wake, 1);
+        pthread_join(k->thread, NULL);
+    }
     keeper_free(k);
 }
 
@@ -189,7 +203,8 @@ void client_keeper_add(struct flotilla_lease *l)
     pthread_mutex_lock(&k->mutex);
     list_push_back(&k->leases, &l->link);
     leave(k);
-    eventfd_write(k->wake, 1);
+    if (k->wake >= 0)
+        eventfd_write(k->wake, 1);
 }
 
 bool client_keeper_give_up(struct flotilla_lease *l)
@@ -205,7 +220,8 @@ uint32_t flotilla_lease_left(struct flotilla_lease *l)
 {
     if (!enter(l->keeper))
         return 0;
-    uint64_t now = client_keeper_now_ms(), left = now < l->valid_until ? l->valid_until - now : 0;
+    uint64_t now = client_keeper_now_ms(l->keeper->f),
+             left = now < l->valid_until ? l->valid_until - now : 0;
     leave(l->keeper);
     return (uint32_t)left;
 }

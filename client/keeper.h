@@ -20,7 +20,7 @@ struct flotilla_lease {
 };
 
 /* Returns the time of a steady clock that also counts while the machine is suspended. */
-uint64_t client_keeper_now_ms(void);
+uint64_t client_keeper_now_ms(const struct flotilla *f);
 /* Starts the keeper of a handle, unless it runs. */
 int client_keeper_start(struct flotilla *f, struct flotilla_error *error);
 /* Begins to renew a lease whose grant was sent at `sent_at`. The keeper of its handle must run. */

@@ -27,7 +27,7 @@ static int create_key(struct flotilla_lease *l, struct flotilla_bytes value,
         l->key_ttl_ms = l->ttl_ms + (tx->max_offset_ms != 0 ? tx->max_offset_ms : MAX_OFFSET_MS);
         flotilla_txn_put(tx, l->id.lease, value,
                          &(struct flotilla_expiry){ .ttl_ms = l->key_ttl_ms }, NULL);
-        l->sent_at = client_keeper_now_ms();
+        l->sent_at = client_keeper_now_ms(l->f);
         flotilla_txn_commit(tx, &result, error);
         if (!flotilla_txn_retry(tx, error))
             break;
@@ -65,7 +65,7 @@ static int try_to_take(struct flotilla_lease *l, struct flotilla_bytes value,
                        struct flotilla_error *error)
 {
     int rc = create_key(l, value, error);
-    uint64_t now = client_keeper_now_ms();
+    uint64_t now = client_keeper_now_ms(l->f);
     if (rc != FLOTILLA_OK || now - l->sent_at < l->ttl_ms / 2)
         return rc;
     l->sent_at = now; /* the grant has used up much of the lease, for example in an election */
@@ -90,7 +90,7 @@ static int watch_and_take(struct flotilla_lease *l, struct flotilla_bytes value,
                             /* mark */ 0, FLOTILLA_WATCH_KEY, &watch, error) != FLOTILLA_OK)
         return error->code;
     while (try_to_take(l, value, error) == FLOTILLA_CONFLICT) {
-        uint64_t now = client_keeper_now_ms();
+        uint64_t now = client_keeper_now_ms(l->f);
         if (now >= until)
             break;
         flotilla_watch_next(watch, until == UINT64_MAX ? -1 : (int)(until - now), &event, error);
@@ -108,9 +108,9 @@ static int watch_and_take(struct flotilla_lease *l, struct flotilla_bytes value,
 static int wait_to_take(struct flotilla_lease *l, struct flotilla_bytes value, int wait_ms,
                         struct flotilla_error *error)
 {
-    uint64_t until = wait_ms < 0 ? UINT64_MAX : client_keeper_now_ms() + (uint64_t)wait_ms;
+    uint64_t until = wait_ms < 0 ? UINT64_MAX : client_keeper_now_ms(l->f) + (uint64_t)wait_ms;
     int rc = try_to_take(l, value, error);
-    for (uint64_t now; is_worth_waiting(rc) && (now = client_keeper_now_ms()) < until;) {
+    for (uint64_t now; is_worth_waiting(rc) && (now = client_keeper_now_ms(l->f)) < until;) {
         if (rc != FLOTILLA_CONFLICT)
             flotilla_wait(l->f,
                           until - now < OUTAGE_PAUSE_MS ? (int)(until - now) : OUTAGE_PAUSE_MS);

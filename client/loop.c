@@ -77,7 +77,7 @@ int flotilla_timeout(const struct flotilla *f)
         due = 0;
     if (due == UINT64_MAX && !f->epoll_failed)
         return -1;
-    uint64_t now = client_now(), wait_ms = due <= now ? 0 : (due - now + ms - 1) / ms;
+    uint64_t now = client_now(f), wait_ms = due <= now ? 0 : (due - now + ms - 1) / ms;
     if (f->epoll_failed && wait_ms > POLL_WITHOUT_EPOLL_MS)
         return POLL_WITHOUT_EPOLL_MS;
     return wait_ms > 1000000 ? 1000000 : (int)wait_ms; /* capped, so that it fits into an int */
@@ -151,7 +151,7 @@ void flotilla_process(struct flotilla *f)
     if (use_epoll && !f->epoll_polled)
         poll_epoll(f, /* timeout_ms */ 0);
     f->epoll_polled = false;
-    uint64_t now = client_now();
+    uint64_t now = client_now(f);
     for (size_t i = 0; i < f->conn_count; i++) {
         struct client_conn *c = f->conns[i];
         /* c->watched 0: the socket is not in the epoll yet, so no event can have been reported for it */
@@ -166,7 +166,7 @@ void flotilla_process(struct flotilla *f)
     client_fibers_resume(f);
     for (size_t i = 0; i < f->conn_count; i++)
         client_conn_send(f->conns[i], now);
-    if (f->conn_count > 1 || f->epoll >= 0)
+    if (f->host == NULL && (f->conn_count > 1 || f->epoll >= 0))
         watch_all(f);
     f->busy = false;
 }

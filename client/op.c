@@ -24,8 +24,10 @@
 
 static const uint64_t ms = 1000000; /* one millisecond in ns */
 
-uint64_t client_now(void)
+uint64_t client_now(const struct flotilla *f)
 {
+    if (f->host != NULL)
+        return f->host->now(f->host);
     struct timespec t;
     clock_gettime(CLOCK_MONOTONIC, &t);
     return (uint64_t)t.tv_sec * 1000000000u + (uint64_t)t.tv_nsec;
@@ -131,7 +133,7 @@ int client_op_submit(struct flotilla *f, struct client_op *op, uint32_t timeout_
     }
     f->pending++;
     f->pending_bytes += op->size;
-    client_op_start(f, op, client_now() + (timeout_ms != 0 ? timeout_ms : f->timeout_ms) * ms);
+    client_op_start(f, op, client_now(f) + (timeout_ms != 0 ? timeout_ms : f->timeout_ms) * ms);
     return FLOTILLA_OK;
 }
 
@@ -285,6 +287,8 @@ void client_op_handle_response(struct flotilla *f, struct client_op *op,
     /* s->number is the code as it was sent. It differs from s->code if this client is too old to know the code. */
     if (s->number != (uint64_t)s->code)
         reply.code = unclear_code;
+    if (f->host != NULL)
+        f->host->attempted(f->host, op, &reply);
     client_once_note_stamp(f, op, &reply);
     if (reply.code != FLOTILLA_OK) {
         snprintf(text, sizeof text, "%.*s",
@@ -309,6 +313,8 @@ void client_op_handle_response(struct flotilla *f, struct client_op *op,
 
 void client_op_lost(struct flotilla *f, struct client_op *op, bool whole)
 {
+    if (f->host != NULL && whole && !op->delivered)
+        f->host->attempted(f->host, op, /* reply */ NULL);
     if (op->delivered || (op->flags & CLIENT_CONTROL)) {
         list_remove(&op->link);
         client_op_free(op);

@@ -265,7 +265,7 @@ static void go_home(struct flotilla *f, struct client_op *op, struct bytes home)
 
 static void go_on_waiting(struct flotilla *f, struct client_op *op, uint32_t backoff_ms)
 {
-    uint64_t now = client_now(), due = now + backoff_ms * MS;
+    uint64_t now = client_now(f), due = now + backoff_ms * MS;
     if (op->call.wait_until == 0) {
         op->call.wait_until = op->deadline;
         op->deadline += GRACE_MS * MS;
@@ -296,7 +296,7 @@ bool client_call_continue(struct flotilla *f, struct client_op *op, struct clien
     if (next == NET_ONCE_GO_HOME) {
         go_home(f, op, r.home);
     } else if (next == NET_ONCE_WAITS && op->call.is_traced && !net_once_is_in_doubt(&op->once) &&
-               op->call.wait_until != 0 && client_now() >= op->call.wait_until) {
+               op->call.wait_until != 0 && client_now(f) >= op->call.wait_until) {
         return false; /* the trace shows what it has waited for */
     } else if (next == NET_ONCE_WAITS || next == NET_ONCE_IN_LINE) {
         go_on_waiting(f, op, reply->backoff_ms);

@@ -164,11 +164,11 @@ size_t flotilla_queue_pending(const struct flotilla_queue *q)
  * once, without waiting). */
 static void wait_for_one(struct flotilla_queue *q, int timeout_ms)
 {
-    uint64_t until = client_now() + (uint64_t)(timeout_ms > 0 ? timeout_ms : 0) * 1000000;
+    uint64_t until = client_now(q->f) + (uint64_t)(timeout_ms > 0 ? timeout_ms : 0) * 1000000;
     flotilla_process(q->f);
     while (list_empty(&q->completed) && !list_empty(&q->running) && !q->f->busy &&
            timeout_ms != 0) {
-        uint64_t now = client_now();
+        uint64_t now = client_now(q->f);
         if (timeout_ms > 0 && now >= until)
             return;
         flotilla_wait(q->f, timeout_ms < 0 ? -1 : (int)((until - now + 999999) / 1000000));

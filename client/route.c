@@ -22,7 +22,7 @@
 bool client_conn_is_usable(const struct client_conn *c)
 {
     return c->state == CLIENT_READY || c->failures == 0 ||
-           (c->state == CLIENT_OFFLINE && c->retry_at <= client_now());
+           (c->state == CLIENT_OFFLINE && c->retry_at <= client_now(c->f));
 }
 
 /* ---- Choosing a server ---- */

@@ -357,6 +357,11 @@ void client_scan_at_leader(struct flotilla_scan *s)
     s->read_at = 0;
 }
 
+struct bytes client_scan_next_key(const struct flotilla_scan *s)
+{
+    return buf_bytes(s->reverse ? &s->end : &s->start);
+}
+
 /* Like flotilla_scan_next(), but returns the row as it is encoded. */
 static bool next_message(struct flotilla_scan *s, struct bytes *ret, struct flotilla_error *error)
 {

@@ -422,9 +422,9 @@ TEST(cluster_frozen_leader_is_left_as_soon_with_one_endpoint_as_with_several)
         while (was_ready ? requests(cluster, 1) == 0 : connections(cluster, 1) == 0)
             flotilla_wait(db, 20);
         struct client_conn *leader = db->conns[1];
-        client_conn_probe(leader, client_now());
+        client_conn_probe(leader, client_now(db));
         uint64_t until = was_ready ? leader->probe_until : leader->attempt_until;
-        CHECK(until <= client_now() + CLIENT_MANY_CONNECT_MS * UINT64_C(1000000));
+        CHECK(until <= client_now(db) + CLIENT_MANY_CONNECT_MS * UINT64_C(1000000));
         flotilla_close(db);
         stop(cluster);
     }
@@ -446,7 +446,7 @@ TEST(cluster_leader_gets_the_long_limit_behind_a_large_request_with_one_endpoint
     while (requests(cluster, 1) == 0)
         flotilla_wait(db, 20);
     struct client_conn *leader = db->conns[1];
-    uint64_t now = client_now();
+    uint64_t now = client_now(db);
     leader->probe_until = 0;
     client_conn_probe(leader, now);
     CHECK_EQ(leader->probe_until, now + CLIENT_CONNECT_MS * UINT64_C(1000000));

@@ -18,7 +18,7 @@ int flotilla_txn_begin(struct flotilla *f, uint32_t ns, struct flotilla_txn **re
         return client_error(error, FLOTILLA_RESOURCE_EXHAUSTED, "no memory for a transaction");
     *tx = (struct flotilla_txn){ .f = f, .ns = ns };
     arena_init(&tx->arena, MEMORY_BYTES_MAX, NULL, 0);
-    map_init(&tx->rows, client_now());
+    map_init(&tx->rows, client_now(tx->f));
     *ret = tx;
     return FLOTILLA_OK;
 }

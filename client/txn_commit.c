@@ -243,8 +243,8 @@ bool flotilla_txn_retry(struct flotilla_txn *tx, struct flotilla_error *error)
     struct flotilla *f = tx->f;
     if (!is_outdated(tx, error))
         return false;
-    uint64_t now = client_now(), due = now + client_op_pause(f, tx->retries, RETRY_LEAST_MS,
-                                                             RETRY_MOST_MS, CLIENT_NO_BACKOFF);
+    uint64_t now = client_now(f), due = now + client_op_pause(f, tx->retries, RETRY_LEAST_MS,
+                                                              RETRY_MOST_MS, CLIENT_NO_BACKOFF);
     if (tx->retries++ == 0)
         tx->retry_until = now + f->timeout_ms * MS;
     if (due >= tx->retry_until) {
@@ -254,7 +254,7 @@ bool flotilla_txn_retry(struct flotilla_txn *tx, struct flotilla_error *error)
                      tx->retries);
         return false;
     }
-    for (; now < due; now = client_now())
+    for (; now < due; now = client_now(f))
         flotilla_wait(f, (int)((due - now + MS - 1) / MS));
     client_txn_reset(tx);
     client_error_clear(error);

@@ -214,7 +214,7 @@ static int poll_part(struct part *p, struct flotilla_error *error)
         return rc;
     if (pause_ms > 0) {
         list_remove(&op->link);
-        client_op_delay(f, op, client_now() + pause_ms * MS);
+        client_op_delay(f, op, client_now(f) + pause_ms * MS);
     }
     p->op = op;
     p->watch->running++;
@@ -317,7 +317,7 @@ bool flotilla_watch_next(struct flotilla_watch *w, int timeout_ms, struct flotil
         }
         if (poll_idle(w, error) != FLOTILLA_OK || is_over)
             break;
-        uint64_t now = client_now();
+        uint64_t now = client_now(w->f);
         until = until != 0 || timeout_ms < 0 ? until : now + (uint64_t)timeout_ms * MS;
         is_over = timeout_ms >= 0 && now >= until;
         client_wait_for(w->f, &w->is_answered,

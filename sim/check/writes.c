@@ -196,8 +196,8 @@ bool writes_check_page(const struct writes *w, uint64_t a, uint64_t b, char why[
     for (const struct write *write = last_write(w, other->key); write != NULL && write != other;
          write = previous_write(w, write)) {
         /* skips all but the writes of this batch that have certainly come after `other` */
-        if (write->batch != seen->batch || write->returned == 0 || write->had_no_effect ||
-            other->returned > write->called)
+        if (write->batch != seen->batch || write->stamp != seen->stamp || write->returned == 0 ||
+            write->had_no_effect || other->returned > write->called)
             continue;
         snprintf(why, 200,
                  "a page shows write %" PRIu64 " of a batch, and write %" PRIu64

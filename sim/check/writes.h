@@ -6,7 +6,7 @@
  *   stale read   a read at stamp S is not older than S: it does not miss a write that has a stamp up to S and had
  *                returned before the read was called. It may be newer
  *   page         a page of a scan shows one moment: if it shows a write of a batch, it shows no value that another
- *                write of this batch has replaced
+ *                write of this batch has replaced. If a batch was split, that holds for the writes with one stamp
  *
  * Each write has a number, which the caller puts into its value. A write that has no answer or was retried may have
  * taken effect at any time since its call, so stale reads are not checked against its stamp. */

@@ -81,7 +81,7 @@ static void start_elsewhere(struct sim_cluster *c, unsigned i, const char *join)
 /* Marks the operation as ended: put() waits until its `client` is NULL. */
 static void request_done(struct sim_client_op *op)
 {
-    op->client = NULL;
+    op->done = NULL;
 }
 
 /* Writes a key through the client, and checks that this succeeds. */
@@ -94,9 +94,9 @@ static void put(struct sim_cluster *c, struct sim_client *client)
                                  .timeout_ns = 30 * SECOND,
                                  .done = request_done };
     sim_client_send(client, &op);
-    for (int s = 0; s < WAIT_S && op.client != NULL; s++)
+    for (int s = 0; s < WAIT_S && op.done != NULL; s++)
         sim_cluster_run(c, SECOND);
-    CHECK(op.client == NULL);
+    CHECK(op.done == NULL);
     CHECK_EQ(op.outcome, SIM_CLIENT_DONE);
 }
 
@@ -139,9 +139,8 @@ TEST(addresses_change_while_a_gateway_is_down)
     struct sim_client *client =
         sim_client_new(sim_cluster_client_env(c, 0), /* seed */ 1, &address, /* count */ 1);
     put(c, client);
-    sim_client_stop(client);
-    sim_cluster_free(c);
     sim_client_free(client);
+    sim_cluster_free(c);
 }
 
 /* Returns the node of the PD leader. */

@@ -8,7 +8,7 @@
 
 static void request_done(struct sim_client_op *op)
 {
-    op->client = NULL;
+    op->done = NULL;
 }
 
 /* Writes `count` log entries, and waits for the reports after them. */
@@ -21,7 +21,7 @@ static void put(struct sim_cluster *c, unsigned count)
                                     .timeout_ns = 30 * SECOND,
                                     .done = request_done };
         sim_client_send(sim_cluster_client(c, 0), &op);
-        while (op.client != NULL)
+        while (op.done != NULL)
             sim_cluster_run(c, SECOND / 10);
         CHECK_EQ(op.outcome, SIM_CLIENT_DONE);
     }

@@ -1,20 +1,13 @@
-/* A simulated client in virtual time. It speaks the network protocol and knows of every request whether it was done,
- * was not done, or may have been done.
+/* A client of a simulated cluster: libflotilla, with one struct for all kinds of operations and their results.
  *
- *   sim_client_send ──> waiting ──> sent to the server that is believed to lead ──────────> done(op)
- *                    ^  refused (NOT_LEADER, busy, stopping), or a read whose connection broke  │
- *                    └────────────── retried after a pause, perhaps on another server ──────────┘
- *
- * An endpoint is the index of a server. The client has at most one connection to each server, and pipelines its
- * requests. It retries a write only if the server has reported that the write was not done, or if it is
- * an exactly-once write. `timeout_ns` limits a request with all its retries. */
+ * An endpoint is the index of a server. At first a client looks no regions up, so its requests go to one server, which
+ * forwards them. `timeout_ns` limits a request with all its retries. */
 #pragma once
 
 #include "base/buf.h"
 #include "base/list.h"
 #include "base/prng.h"
 #include "env/env.h"
-#include "net/once.h"
 
 enum { SIM_CLIENT_ENDPOINTS_MAX = 250, SIM_CLIENT_ADDRESS_MAX = 64 };
 
@@ -51,10 +44,10 @@ struct sim_client_command {
     struct bytes key, value;
     uint64_t expected; /* as in struct sim_client_op */
     bool conditional;
-    /* the result, if the batch is done: as in struct sim_client_op */
+    /* the result, as in struct sim_client_op */
     unsigned code;
     bool absent;
-    uint64_t version;
+    uint64_t version, hlc;
 };
 
 /* One logical request. The caller owns it; the client uses it from sim_client_send() until `done`. */
@@ -73,12 +66,12 @@ struct sim_client_op {
     uint64_t stale_ms, at;
     uint64_t timeout_ns;
     void (*done)(struct sim_client_op *op);
-    /* Called before each retry; `code` has the reason. May be NULL. */
-    void (*on_retry)(struct sim_client_op *op);
+    /* Called after each failed attempt; `code` has the reason, or 0 for a lost connection. May be NULL. */
+    void (*on_failure)(struct sim_client_op *op);
 
     /* ---- result ---- */
     enum sim_client_outcome outcome;
-    unsigned code; /* status code of the last response; 0: OK, or no response */
+    unsigned code; /* enum flotilla_code */
     bool found;    /* GET, CAS_GET */
     bool absent;   /* CONFLICT: the key has no value now */
     /* GET, CAS_GET: the value; SCAN: the rows, for sim_client_row(). The caller frees it. */
@@ -86,34 +79,21 @@ struct sim_client_op {
     /* SCAN: the page ended before the end key. The next page begins at `next`, which the caller frees */
     bool more;
     struct buf next;
-    unsigned results; /* BATCH: number of results */
     uint64_t version; /* of the key, if the response has one */
     uint64_t first;   /* TSO: the first timestamp */
-    /* stamp in the response: a write's own stamp; for a read, at least the greatest stamp of its rows; 0: none */
+    /* stamp in the response: a write's own stamp; for a get, at least that of its row; 0: none */
     uint64_t hlc;
-    unsigned attempts, endpoint; /* how many times it was sent, and the last server */
+    unsigned attempts, endpoint; /* how many were answered or lost, and the server of the last */
     bool
         named_itself; /* a server has refused it with NOT_LEADER, and has named itself as the leader */
-
-    /* ---- private to the client ---- */
-    struct sim_client *client;
-    struct list link; /* in client->waiting or conn->sent; in no list during a pause */
-    struct env_timer deadline, pause;
-    uint64_t id, deadline_ns, sent_at;
-    bool sent; /* an attempt was sent, and has no response yet */
-    struct net_once once;
-    bool maybe_done; /* `once` is in doubt, or has been */
-    /* in client->exactly_once, while it has a number */
-    struct list exactly_once;
-    /* server for the next attempt: its endpoint + 1; 0: the one that is believed to lead */
-    unsigned next_endpoint;
+    bool is_exactly_once;
+    bool maybe_done; /* it is, and an attempt was undetermined */
 };
 
 struct sim_client_counts {
-    /* drops: connections that ended; hints: leader hints that were followed */
-    uint64_t requests, retries, connects, drops, hints;
-    uint64_t settled;   /* exactly-once writes that were undetermined and then got a result */
-    uint64_t codes[64]; /* responses by status code */
+    /* drops: connections that ended; hints: responses that named a leader */
+    uint64_t retries, drops, hints;
+    uint64_t settled; /* exactly-once writes that were undetermined and then got a result */
 };
 
 struct sim_client_row {
@@ -124,7 +104,7 @@ struct sim_client_row {
 bool sim_client_row(struct bytes *rows, struct sim_client_row *ret);
 
 struct sim_client;
-/* Creates a client for these servers. `addresses` are copied. `seed` decides the length of pauses, and
+/* Creates a client for these servers. `addresses` are copied. `seed` decides
  * which server gets a read that any server may answer. */
 struct sim_client *sim_client_new(struct env *env, uint64_t seed, const char *const *addresses,
                                   unsigned count);
@@ -133,16 +113,19 @@ struct sim_client *sim_client_new(struct env *env, uint64_t seed, const char *co
 void sim_client_set_exactly_once(struct sim_client *c, uint64_t id);
 /* Makes the client name this zone (copied) in its hellos. Call it before the first operation. */
 void sim_client_set_zone(struct sim_client *c, const char *zone);
-/* Stops the client: pending operations never end. Afterwards crash and close the client's sim_world. Call
- * sim_client_free() last, because the sim_world refers to the client's streams. */
-void sim_client_stop(struct sim_client *c);
-void sim_client_free(struct sim_client *c); /* NULL is allowed */
+/* Lets the client look regions up, and send requests to their leaders, as programs do. */
+void sim_client_use_routes(struct sim_client *c, bool on);
+/* Call it before the client's machine ends. Pending operations never end. */
+void sim_client_free(struct sim_client *c);
+/* If the library refuses the arguments, `done` is called at once. */
 void sim_client_send(struct sim_client *c, struct sim_client_op *op);
-/* Returns the endpoint that the client believes to lead. */
+/* Returns the endpoint that was set last, or has since done a request other than a stale read. */
 unsigned sim_client_leader(const struct sim_client *c);
-/* Makes the client send its next request to this endpoint first. */
+/* Makes the client forget its routes, and send its next request to this endpoint first. */
 void sim_client_set_leader(struct sim_client *c, unsigned endpoint);
-/* For an operation that was sent to a server without power: closes that connection, and sends it again. */
-void sim_client_resend(struct sim_client_op *op);
-const struct sim_client_counts *sim_client_counts(const struct sim_client *c);
+/* Closes the connection to an endpoint, if there is one. */
+void sim_client_disconnect(struct sim_client *c, unsigned endpoint);
+const struct sim_client_counts *sim_client_counts(struct sim_client *c);
+/* Returns what libflotilla promises of an operation or command that has ended with this code. */
+enum sim_client_outcome sim_client_outcome_of(enum sim_client_kind kind, unsigned code);
 const char *sim_client_kind_name(enum sim_client_kind kind);

@@ -857,15 +857,13 @@ void sim_cluster_free(struct sim_cluster *c)
     if (c == NULL)
         return;
     for (unsigned i = 0; i < c->config.clients; i++) {
-        sim_client_stop(c->client_machines[i].client);
+        sim_client_free(c->client_machines[i].client);
         sim_world_crash(c->client_machines[i].world, SIM_CRASH_KILL);
     }
     for (unsigned i = 0; i < c->config.nodes; i++)
         machine_free(&c->machines[i]);
-    for (unsigned i = 0; i < c->config.clients; i++) {
+    for (unsigned i = 0; i < c->config.clients; i++)
         sim_world_close(c->client_machines[i].world);
-        sim_client_free(c->client_machines[i].client);
-    }
     sim_world_close(c->base_world);
     promises_free(&c->promises);
     free(c);

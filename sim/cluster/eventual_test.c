@@ -777,7 +777,7 @@ TEST(eventual_store_that_starts_alone_has_the_writes_of_a_removed_journal)
     sim_cluster_crash(c, store, SIM_CRASH_KILL, SECOND);
     sim_cluster_restart_soon(c);
     sim_cluster_run(c, 10 * SECOND);
-    CHECK_EQ(put(c, store, "other", "v"), ERR_OK); /* connects the client again */
+    sim_client_disconnect(sim_cluster_client(c, store), store); /* the power cut was silent */
     check_value(c, store, "k", "new");
     sim_cluster_free(c);
 }

@@ -28,7 +28,7 @@ static void stop(struct sim_cluster *c, const char *nodes)
 
 static void request_done(struct sim_client_op *op)
 {
-    op->client = NULL;
+    op->done = NULL;
 }
 
 static void put(struct sim_cluster *c, const char *key)
@@ -39,7 +39,7 @@ static void put(struct sim_cluster *c, const char *key)
                                 .timeout_ns = 30 * SECOND,
                                 .done = request_done };
     sim_client_send(sim_cluster_client(c, 0), &op);
-    while (op.client != NULL)
+    while (op.done != NULL)
         sim_cluster_run(c, SECOND);
     CHECK_EQ(op.outcome, SIM_CLIENT_DONE);
     sim_cluster_run(c, 2 * SECOND);

@@ -106,7 +106,6 @@ TEST(hash_namespace_takes_batches_over_all_buckets)
                                  .kind = SIM_CLIENT_BATCH, .count = ROWS, .commands = commands } };
         ask(c, node, &call);
         CHECK_EQ(call.op.outcome, SIM_CLIENT_DONE);
-        CHECK_EQ(call.op.results, ROWS);
         /* the versioned writes expect absent keys, so they conflict from the second batch on */
         for (unsigned i = 0; i < ROWS; i++)
             CHECK_EQ(commands[i].code, i % 2 == 0 || node == 0 ? ERR_OK : ERR_CONFLICT);
@@ -181,9 +180,8 @@ TEST(hash_namespace_is_scanned_through_a_gateway_whose_clock_is_wrong)
         buf_free(&rows.op.result);
         (void)ask_with(c, client, SIM_CLIENT_PUT, "b");
     }
-    sim_client_stop(client);
-    sim_cluster_free(c);
     sim_client_free(client);
+    sim_cluster_free(c);
 }
 
 /* Returns the index in info->peers of a replica on another store. */
@@ -275,11 +273,9 @@ TEST(hash_namespace_is_scanned_on_a_store_that_starts_ahead)
     sim_client_set_exactly_once(writer, /* id */ 1);
     (void)ask_with(c, writer, SIM_CLIENT_PUT, "b");
 
-    sim_client_stop(scanner);
-    sim_client_stop(writer);
-    sim_cluster_free(c);
     sim_client_free(scanner);
     sim_client_free(writer);
+    sim_cluster_free(c);
 }
 
 /* A client derives the first sequence number of its exactly-once writes from the clock of the node to which it
@@ -304,10 +300,8 @@ TEST(hash_namespace_accepts_exactly_once_writes_through_nodes_whose_clocks_are_w
         (void)ask_with(c, clients[i], SIM_CLIENT_PUT, "a");
     }
     for (unsigned i = 0; i < 6; i++)
-        sim_client_stop(clients[i]);
-    sim_cluster_free(c);
-    for (unsigned i = 0; i < 6; i++)
         sim_client_free(clients[i]);
+    sim_cluster_free(c);
 }
 
 /* A store with a wrong clock leads no region, but still serves scans. Its responses must not have a stamp of this

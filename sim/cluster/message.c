@@ -127,99 +127,11 @@ bool message_decode_status(struct bytes in, struct message_status *s)
     while (pb_next(&in, &f)) {
         if (f.number == PB_STATUS_CODE)
             s->code = (unsigned)f.value;
-        if (f.number == PB_STATUS_BACKOFF_MS)
-            s->backoff_ms = (uint32_t)f.value;
-        s->has_conflict |= f.number == PB_STATUS_CONFLICT;
-        while (f.number == PB_STATUS_CONFLICT && pb_next(&f.bytes, &inner)) {
-            if (inner.number == PB_CONFLICT_CURRENT_VERSION)
-                s->version = inner.value;
+        while (f.number == PB_STATUS_CONFLICT && pb_next(&f.bytes, &inner))
             if (inner.number == PB_CONFLICT_ABSENT)
                 s->absent = inner.value != 0;
-        }
-        while (f.number == PB_STATUS_NOT_LEADER && pb_next(&f.bytes, &inner))
-            if (inner.number == PB_NOT_LEADER_LEADER_ADDRESS)
-                s->leader = inner.bytes;
     }
     return in.len == 0;
-}
-
-/* Decodes a result of a batch, and stores it in the next command: results have the order of the commands. Returns false
- * if the result is invalid, or there is no command left. */
-static bool decode_result(struct sim_client_op *op, struct bytes in)
-{
-    struct message_status s = { 0 };
-    struct pb_field f;
-    uint64_t version = 0;
-    bool has_status = false;
-    if (op->results == op->count)
-        return false;
-    struct sim_client_command *c = &op->commands[op->results++];
-    while (pb_next(&in, &f)) {
-        if (f.number == PB_COMMAND_RESULT_STATUS)
-            has_status = message_decode_status(f.bytes, &s);
-        if (f.number == PB_COMMAND_RESULT_VERSION)
-            version = f.value;
-    }
-    c->code = s.code;
-    c->absent = s.absent;
-    c->version = s.code == ERR_CONFLICT ? s.version : version;
-    return has_status && in.len == 0;
-}
-
-/* Stores a field of the response to a scan. Rows stay encoded in
- * op->result; sim_client_row() decodes them. */
-static void decode_page(struct sim_client_op *op, const struct pb_field *f)
-{
-    if (f->number == PB_RAW_SCAN_RESPONSE_ROWS)
-        pb_append_item(&op->result, PB_RAW_SCAN_RESPONSE_ROWS, f->bytes);
-    if (f->number == PB_RAW_SCAN_RESPONSE_MORE)
-        op->more = f->value != 0;
-    if (f->number == PB_RAW_SCAN_RESPONSE_NEXT_KEY)
-        must_append(&op->next, f->bytes);
-    if (f->number == PB_RAW_SCAN_RESPONSE_HLC)
-        op->hlc = f->value;
-}
-
-bool message_decode_field(struct sim_client_op *op, const struct pb_field *f)
-{
-    uint32_t hlc_field = op->kind == SIM_CLIENT_PUT || op->kind == SIM_CLIENT_DELETE
-                             ? PB_RAW_PUT_RESPONSE_HLC
-                         : op->kind == SIM_CLIENT_BATCH ? PB_BATCH_RESPONSE_HLC
-                                                        : PB_CAS_RESPONSE_HLC;
-    if (sim_client_kind_writes(op->kind) && f->number == hlc_field) {
-        op->hlc = f->value;
-        return true;
-    }
-    switch (op->kind) {
-    case SIM_CLIENT_GET:
-    case SIM_CLIENT_CAS_GET: {
-        bool is_raw = op->kind == SIM_CLIENT_GET;
-        if (f->number == PB_CAS_GET_RESPONSE_FOUND)
-            op->found = f->value != 0;
-        else if (f->number == (is_raw ? PB_RAW_GET_RESPONSE_VALUE : PB_CAS_GET_RESPONSE_VALUE))
-            must_append(&op->result, f->bytes);
-        else if (f->number == PB_CAS_GET_RESPONSE_VERSION)
-            op->version = f->value;
-        if (f->number == (is_raw ? PB_RAW_GET_RESPONSE_HLC : PB_CAS_GET_RESPONSE_HLC))
-            op->hlc = f->value;
-        return true;
-    }
-    case SIM_CLIENT_CAS:
-    case SIM_CLIENT_CAS_DELETE:
-        op->version = f->number == PB_CAS_RESPONSE_VERSION ? f->value : op->version;
-        return true;
-    case SIM_CLIENT_TSO:
-        op->first = f->number == PB_GET_TSO_RESPONSE_FIRST ? f->value : op->first;
-        return true;
-    case SIM_CLIENT_SCAN:
-    case SIM_CLIENT_CAS_SCAN:
-        decode_page(op, f);
-        return true;
-    case SIM_CLIENT_BATCH:
-        return f->number != PB_BATCH_RESPONSE_RESULTS || decode_result(op, f->bytes);
-    default:
-        return true;
-    }
 }
 
 bool sim_client_row(struct bytes *rows, struct sim_client_row *ret)

@@ -1,5 +1,4 @@
-/* Encodes the requests of a simulated client and decodes the responses (proto/kvrpc.proto, pdpb.proto), without
- * generated code. */
+/* Encodes requests (proto/kvrpc.proto, pdpb.proto) for loads that choose each attempt and its number themselves. */
 #pragma once
 
 #include "base/pb.h"
@@ -20,15 +19,9 @@ uint16_t message_method(const struct sim_client_op *op);
 void message_encode(const struct sim_client_op *op, const struct message_context *context,
                     struct buf *body);
 
-/* A decoded Status. If `has_conflict` is set, `absent` and `version` are the state of the key. */
 struct message_status {
     unsigned code;
-    bool has_conflict, absent;
-    uint64_t version;
-    uint32_t backoff_ms;
-    struct bytes leader; /* leader's address, in the decoded message; empty: unknown */
+    bool absent; /* CONFLICT: the key has no value */
 };
 /* Decodes a Status. Returns false if it is invalid. */
 bool message_decode_status(struct bytes in, struct message_status *ret);
-/* Stores a field of a response in `op`. The field must not be the status. Returns false if it is invalid. */
-bool message_decode_field(struct sim_client_op *op, const struct pb_field *f);

@@ -162,7 +162,7 @@ struct key_result {
     unsigned code;
     /* `found`: a read has found the key; `absent`: a conflict, because the key has no value */
     bool found, absent, has_version;
-    uint64_t version;
+    uint64_t version, hlc;
     uint64_t number; /* number of the write whose value was read; 0: none */
 };
 
@@ -175,7 +175,8 @@ static struct key_result result_of_single(struct slot *s)
                                  .found = op->found,
                                  .absent = op->absent,
                                  .has_version = true,
-                                 .version = op->version };
+                                 .version = op->version,
+                                 .hlc = op->hlc };
     if (op->outcome == SIM_CLIENT_DONE && op->found)
         result.number = value_number(s->w, s, buf_bytes(&op->result));
     return result;
@@ -185,15 +186,17 @@ static struct key_result result_of_single(struct slot *s)
 static struct key_result result_of_command(const struct slot *s, unsigned i)
 {
     const struct sim_client_command *c = &s->commands[i];
-    if (s->op.outcome != SIM_CLIENT_DONE)
-        return (struct key_result){ .outcome = s->op.outcome };
-    if (c->code == ERR_SESSION_EXPIRED) /* the last attempt has not done it */
-        return (struct key_result){ .outcome = s->op.maybe_done ? SIM_CLIENT_UNDETERMINED
-                                                                : SIM_CLIENT_NOT_DONE };
-    /* `outcome` stays 0, which is SIM_CLIENT_DONE */
-    return (struct key_result){
-        .code = c->code, .absent = c->absent, .has_version = true, .version = c->version
-    };
+    enum sim_client_outcome outcome = sim_client_outcome_of(c->kind, c->code);
+    if (s->op.outcome != SIM_CLIENT_UNDETERMINED && outcome != s->op.outcome)
+        report_error(s->w, s, "the result of a write contradicts that of its batch");
+    if (s->op.code == ERR_OK && s->op.hlc < c->hlc)
+        report_error(s->w, s, "a write has a greater stamp than its batch");
+    return (struct key_result){ .outcome = outcome,
+                                .code = c->code,
+                                .absent = c->absent,
+                                .has_version = true,
+                                .version = c->version,
+                                .hlc = c->hlc };
 }
 
 /* Returns the result for one key of a scanned page. If the page ended before the key, the key was not read. */
@@ -274,13 +277,13 @@ static void end_write(struct slot *s, const struct key_op *p, const struct key_r
     bool took_effect = done && result->code != ERR_CONFLICT && result->code != ERR_NOT_FOUND;
     /* In a hash namespace the node repeats exactly-once writes, and a batch has the newest stamp of its regions. */
     bool is_hashed = s->w->plan.hash_ns != 0;
-    bool is_repeated = s->op.maybe_done || (is_hashed && s->op.once.kind == NET_ONCE_EXACTLY);
+    bool is_repeated = s->op.maybe_done || (is_hashed && s->op.is_exactly_once);
     bool has_stamp = done && !(is_hashed && s->op.kind == SIM_CLIENT_BATCH);
     enum writes_outcome outcome = result->outcome == SIM_CLIENT_UNDETERMINED ? WRITES_UNDETERMINED
                                   : !took_effect                             ? WRITES_NOT_DONE
                                   : is_repeated                              ? WRITES_UNDETERMINED
                                                                              : WRITES_DONE;
-    if (!writes_end(s->w->writes, p->number, outcome, has_stamp ? s->op.hlc : 0, why))
+    if (!writes_end(s->w->writes, p->number, outcome, has_stamp ? result->hlc : 0, why))
         report_error(s->w, s, why);
 }
 

@@ -1,6 +1,7 @@
 /* Executes one run. run.h has an overview. */
 #include "sim_cluster/run.h"
 
+#include "base/codec.h"
 #include "base/duration.h"
 #include "sim_cluster/replicas.h"
 #include "sim_storm/limits.h"
@@ -93,6 +94,22 @@ static void add_side_loads(struct run *r, struct prng prng)
     }
 }
 
+/* Splits between the workload's keys, so that its batches and scans cross regions from the start. */
+static void split_workload(struct run *r, const struct workload_plan *load, struct prng prng)
+{
+    for (uint64_t splits = prng_below(&prng, 3); splits > 0; splits--) {
+        uint8_t key[16], *at = key;
+        put_u32_be(&at, load->hash_ns != 0 ? load->hash_ns : 1);
+        if (load->hash_ns != 0) {
+            store_u16_be(at, (uint16_t)prng_below(&prng, SIDE_BUCKETS));
+            at += 2;
+        }
+        at += sprintf((char *)at, "k%02u", (uint8_t)prng_range(&prng, 1, load->keys - 1));
+        (void)replicas_split_at(r->cluster, bytes_from(key, (size_t)(at - key)));
+        sim_cluster_run(r->cluster, 200 * MS);
+    }
+}
+
 /* Two long runs in eleven have their machines in three zones. While the faults last, these are far apart. */
 static bool has_zones(const struct run_plan *plan)
 {
@@ -156,6 +173,7 @@ static void set_up(struct run *r)
             fail(r, "n%u did not start at first: %s", i + 1, e.msg);
     }
     add_side_loads(r, prng_fork(&prng, 1));
+    split_workload(r, &load, prng_fork(&prng, 2));
     r->load = workload_new(r->cluster, prng_u64(&prng), &load);
     r->admin = admin_new(r->cluster);
     struct nemesis_targets targets = { .cluster = r->cluster,

@@ -104,7 +104,7 @@ static void trace_result(const struct slot *s)
                       us / 1000, us % 1000, op->endpoint + 1, op->attempts);
 }
 
-static void trace_retry(struct sim_client_op *op)
+static void trace_failure(struct sim_client_op *op)
 {
     const struct slot *s = container_of(op, struct slot, op);
     char who[12], request[300];
@@ -236,7 +236,7 @@ static void start_op(struct slot *s, enum sim_client_kind kind, unsigned key)
     op->expected = s->key_ops[0].expected;
     op->conditional = s->key_ops[0].conditional;
     op->done = op_done;
-    op->on_retry = trace_retry;
+    op->on_failure = trace_failure;
     s->busy = true;
     w->busy++;
     record_call(s);
@@ -268,6 +268,21 @@ static enum sim_client_kind choose_kind(struct workload *w)
     return (enum sim_client_kind)kind;
 }
 
+/* The last client looks no regions up, and often changes its node. So nodes must forward its requests. */
+static bool is_forwarded(const struct workload *w, unsigned client)
+{
+    return client + 1 == sim_cluster_config(w->cluster)->clients;
+}
+
+static void choose_node(struct slot *s)
+{
+    struct workload *w = s->w;
+    if (is_forwarded(w, s->client) && prng_chance(&w->prng, 1, 2))
+        sim_client_set_leader(
+            sim_cluster_client(w->cluster, s->client),
+            (unsigned)prng_below(&w->prng, sim_cluster_config(w->cluster)->nodes));
+}
+
 /* The pause of a slot is over: chooses its next operation and sends it. */
 static void think_ended(struct env_timer *timer)
 {
@@ -286,6 +301,7 @@ static void think_ended(struct env_timer *timer)
     s->op.timeout_ns = prng_range(&w->prng, 200 * MS, 6 * SECOND);
     enum sim_client_kind kind = choose_kind(w);
     choose_staleness(s, kind);
+    choose_node(s);
     start_op(s, kind, key);
 }
 
@@ -309,6 +325,7 @@ void workload_request_timestamp(struct workload *w)
     if (s == NULL)
         return;
     s->op.count = (uint32_t)prng_range(&w->prng, 1, 20);
+    choose_node(s);
     start_op(s, SIM_CLIENT_TSO, /* key */ 0);
 }
 
@@ -336,6 +353,7 @@ void workload_request_newest(struct workload *w)
 static void probe_batch(struct workload *w, unsigned step)
 {
     unsigned nodes = sim_cluster_config(w->cluster)->nodes;
+    sim_client_use_routes(sim_cluster_client(w->cluster, w->probe.client), false);
     sim_client_set_leader(sim_cluster_client(w->cluster, w->probe.client), step % nodes);
     start_op(&w->probe, SIM_CLIENT_BATCH, step / nodes);
 }
@@ -380,6 +398,7 @@ static void probe_answered(struct workload *w)
 void workload_probe(struct workload *w, unsigned endpoint, bool all_keys)
 {
     w->probe_until = sim_cluster_now(w->cluster) + PROBE_NS;
+    sim_client_use_routes(sim_cluster_client(w->cluster, w->probe.client), false);
     sim_client_set_leader(sim_cluster_client(w->cluster, w->probe.client), endpoint);
     w->probes_batches = false;
     w->probe_step = w->probe_failures = 0;
@@ -501,6 +520,8 @@ struct workload *workload_new(struct sim_cluster *c, uint64_t seed,
     }
     for (unsigned i = 0; i < clients && i < plan->exactly_once; i++)
         sim_client_set_exactly_once(sim_cluster_client(c, i), /* id, never 0 */ seed / 2 + i + 1);
+    for (unsigned i = 0; i < clients; i++)
+        sim_client_use_routes(sim_cluster_client(c, i), !is_forwarded(w, i));
     slot_init(w, &w->probe, /* client */ 0, w->slot_count);
     w->probe.is_probe = true;
     for (unsigned i = 0; i < EXTRA_SLOTS; i++) {

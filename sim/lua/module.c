@@ -471,19 +471,15 @@ static int run_op(lua_State *L, struct lua_cluster *self, struct sync_op *reques
     request->began = sim_cluster_now(self->c);
     /* a node without power is silent, and the client would wait for it until the timeout */
     struct sim_client *client = sim_cluster_client(self->c, request->client);
-    bool was_down[SIM_CLUSTER_NODES_MAX];
     for (unsigned i = 0; i < sim_cluster_config(self->c)->nodes; i++) {
-        was_down[i] = !sim_cluster_is_up(self->c, i);
-        if (!sim_cluster_is_up(self->c, sim_client_leader(client)) && !was_down[i])
+        if (!sim_cluster_is_up(self->c, i))
+            sim_client_disconnect(client, i);
+        else if (!sim_cluster_is_up(self->c, sim_client_leader(client)))
             sim_client_set_leader(client, i);
     }
     sim_client_send(client, &request->op);
-    while (!request->done) { /* the operation ends at its timeout at the latest */
-        const struct sim_client_op *op = &request->op;
-        if (op->sent && was_down[op->endpoint] && !sim_cluster_is_up(self->c, op->endpoint))
-            sim_client_resend(&request->op); /* another node has named that one as the leader */
+    while (!request->done) /* the operation ends at its timeout at the latest */
         sim_cluster_run(self->c, MS);
-    }
     if (request->op.outcome == SIM_CLIENT_DONE)
         return 0;
     return values_push_error(
