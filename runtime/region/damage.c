@@ -12,6 +12,8 @@ enum {
     SAYS_WHOLE =
         2, /* the answer of a whole leader. `commit`: it has applied so much; 0: pause first */
     SAYS_WORSE = 3, /* the answer of a last resort that has lost more, and hands over */
+    SAYS_HAS_LOG =
+        4, /* to all members. `commit`: its first entry; `hint`: the region that may need it */
 };
 /* Times, in election timeouts. */
 enum {
@@ -103,14 +105,38 @@ static bool knows_whole(const struct region *r)
     return r->damage->whole_term != 0 && r->damage->whole_term == r->hs.term;
 }
 
+/* True if no whole replica of a damaged region is known, and a store that has missed its split may have one. */
+static bool may_need_split(const struct region *right)
+{
+    raft_term term;
+    return !knows_whole(right) && raft_term_of(right->raft, STORAGE_FIRST_INDEX, &term);
+}
+
+bool region_damage_prefers_log(const struct region *r, raft_id peer)
+{
+    struct raft_status s;
+    if (r->rs->ticks >= r->log_offer.until)
+        return false;
+    raft_status(r->raft, &s);
+    for (unsigned i = 0; i < s.conf.n; i++) {
+        raft_index next = s.peers[i].next;
+        if ((peer == RAFT_NONE ? s.peers[i].heard : peer == s.conf.id[i]) && next > 1 &&
+            next >= r->log_offer.first && next < s.first)
+            return true;
+    }
+    return false;
+}
+
 uint64_t region_damage_needs_log(const struct region *r)
 {
     struct raft_status s;
     raft_status(r->raft, &s);
+    for (unsigned i = 0; r->rs->ticks < r->log_offer.until && i < s.conf.n; i++)
+        if (!region_is_caught_up(r, &s, s.conf.id[i]))
+            return r->log_offer.damaged;
     list_for_each(node, &r->rs->damaged) {
         const struct region *right = container_of(node, struct region_damage, node)->region;
-        raft_term term;
-        if (knows_whole(right) || !raft_term_of(right->raft, STORAGE_FIRST_INDEX, &term) ||
+        if (!may_need_split(right) ||
             bytes_compare(buf_bytes(&right->meta.start), buf_bytes(&r->meta.start)) <= 0)
             continue;
         for (unsigned i = 0; i < r->meta.conf.n; i++)
@@ -291,6 +317,17 @@ static void answer_as_damaged(struct region *r, const struct raft_msg *m)
     (void)!region_transfer(r->rs, r->meta.id, region_meta_store(&r->meta, m->from), NULL);
 }
 
+static void take_log_offer(struct region *r, const struct raft_msg *m)
+{
+    struct region_log_offer *o = &r->log_offer;
+    if (r->rs->ticks < o->until && m->commit > o->first)
+        return;
+    *o = (struct region_log_offer){ m->from, m->commit, m->hint,
+                                    r->rs->ticks + elections(r, REMEMBERS) };
+    if (r->role == RAFT_LEADER && region_damage_prefers_log(r, /* any */ RAFT_NONE))
+        (void)!region_transfer(r->rs, r->meta.id, region_meta_store(&r->meta, m->from), NULL);
+}
+
 void region_damage_receive(struct region *r, const struct raft_msg *m)
 {
     bool is_answer = r->damage != NULL && m->from == r->lead && m->term == r->hs.term;
@@ -298,6 +335,8 @@ void region_damage_receive(struct region *r, const struct raft_msg *m)
         leader_is_whole(r, m->commit);
     else if (m->ctx == SAYS_WORSE && is_answer)
         r->damage->invited_until = r->rs->ticks + elections(r, REMEMBERS);
+    else if (m->ctx == SAYS_HAS_LOG)
+        take_log_offer(r, m);
     else if (m->ctx == SAYS_DAMAGED && r->role == RAFT_LEADER)
         (r->damage == NULL ? answer_as_whole : answer_as_damaged)(r, m);
 }
@@ -318,18 +357,46 @@ static bool forget_stray_holes(struct region_store *rs)
     return list_empty(&rs->damaged);
 }
 
+/* Members that are not damaged know of no damage. So this store tells them which logs `right` may need. */
+static void offer_logs(const struct region *right)
+{
+    list_for_each(node, &right->rs->regions) {
+        struct region *r = container_of(node, struct region, node);
+        struct raft_status s;
+        if (r->log.replicated >= r->applied || !region_meta_is_voter(&r->meta, r->peer) ||
+            bytes_compare(buf_bytes(&right->meta.start), buf_bytes(&r->meta.start)) <= 0)
+            continue;
+        raft_status(r->raft, &s);
+        for (unsigned i = 0; i < s.conf.n; i++)
+            region_send(r, &(struct raft_msg){ .type = REGION_MSG_MEMBER,
+                                               .from = r->peer,
+                                               .to = s.conf.id[i],
+                                               .term = r->hs.term,
+                                               .commit = s.first,
+                                               .hint = right->meta.id,
+                                               .ctx = SAYS_HAS_LOG });
+    }
+}
+
 void region_damage_tick(struct region_store *rs)
 {
     uint64_t damaged = rs->stats.damaged;
     bool all_know_whole = !list_empty(&rs->damaged);
+    const struct region *last_needy = NULL; /* in the order of keys */
     list_for_each_safe(node, &rs->damaged) {
         struct region_damage *d = container_of(node, struct region_damage, node);
         struct region *r = d->region;
         if (d->step != DAMAGE_WAITING && (rs->ticks >= d->until || r->hs.term != d->term))
             give_up(r);
         all_know_whole = all_know_whole && knows_whole(r);
+        if (may_need_split(r) &&
+            (last_needy == NULL ||
+             bytes_compare(buf_bytes(&r->meta.start), buf_bytes(&last_needy->meta.start)) > 0))
+            last_needy = r;
         (r->role == RAFT_LEADER ? lead : follow)(r);
     }
+    if (last_needy != NULL && rs->ticks % rs->config.election_ticks == 0)
+        offer_logs(last_needy);
     if (all_know_whole)
         storage_release_old_files(rs->store);
     bool has_changed = forget_stray_holes(rs) || rs->stats.damaged < damaged;

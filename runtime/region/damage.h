@@ -59,3 +59,6 @@ bool region_needs_rows(const struct region *r);
  * have the only whole rows of the right half. Its removal would delete them, and so would a leader that lacks the log
  * and sends a snapshot. So meanwhile `r` removes, promotes and heals no member. */
 uint64_t region_damage_needs_log(const struct region *r);
+/* True if that leader must send the member no snapshot: a damaged store has offered the entries that the member lacks,
+ * and gets the leadership instead. */
+bool region_damage_prefers_log(const struct region *r, raft_id peer);

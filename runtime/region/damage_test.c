@@ -399,4 +399,17 @@ TEST(both_halves_heal_while_a_member_lacks_their_split)
     cluster_free(c);
 }
 
+TEST(a_voter_that_joined_before_the_damage_sends_no_snapshot_over_the_whole_rows)
+{
+    struct cluster *c = cluster_of(616, MEMBERS + 1, 0);
+    struct machine *whole = miss_split(c);
+    change_one(c, 1, RAFT_CC_LEARNER, 44, 4);
+    change_one(c, 1, RAFT_CC_VOTER, 44, 4);
+    damage_beside(c, whole);
+    hand_over(c, 1, machine(c, 4));
+    whole->isolated = false;
+    check_healed(c);
+    cluster_free(c);
+}
+
 TEST_MAIN()

@@ -36,6 +36,7 @@ static void release_entries(struct region *r, bool log_is_long)
     /* The member that lacks entries may have the only whole copy of a damaged replica. It may also need the log of
      * another region for that, if it has missed their split. */
     bool keeps_all = !list_empty(&rs->damaged);
+    keeps_all = keeps_all || rs->ticks < r->log_offer.until;
     if (replicated < keep_after && !keeps_all)
         replicated = keep_after;
     if ((!log_is_long || keeps_all) && replicated < release_to)

@@ -266,6 +266,8 @@ bool region_snapshot_begin(struct region *r, raft_id to, struct raft_snap *ret)
     if (must_wait(r, to) || find_snapshot(rs, r->meta.id, RAFT_NONE) != NULL || r->applied == 0 ||
         r->damage != NULL || (s == NULL && !may_send_to(rs, store)))
         return false;
+    if (region_damage_prefers_log(r, to))
+        return false;
     if (s != NULL && s->snap.index <= r->applied)
         return take_planned(s, r, ret);
     bool is_late = s != NULL && waits_in_vain(s, r);
