@@ -1,7 +1,7 @@
 -- The administrator pauses the app once, and resumes it.
 --
 -- 1. A pause lasts until it is resumed, through every change of the PD leader.
--- 2. Once all nodes know of it, no timer runs. In a still namespace no value expires, and tx.now does not advance.
+-- 2. A second after all nodes know of it, no timer runs. In a still namespace no value expires, and tx.now does not advance.
 -- 3. After the pause the timer runs, and the value expires.
 
 local random = math.random
@@ -21,7 +21,10 @@ local function pause_once(a)
   local is_still = random(3) > 1
   if random(2) == 1 then a.host.split 'pause/c' end
   a:await('the app is paused', function() return a:command('app.pause', { still_ms = is_still and now_ms or 0 }) end)
-  a:await('all nodes know of the pause', function() return a.host.paused_nodes() == a.host.nodes end)
+  local function all_know() return a.host.paused_nodes() == a.host.nodes end
+  a:await('all nodes know of the pause', all_know)
+  a:sleep(1500) -- a sweeper looks once a second
+  a:await('all nodes still know of the pause', all_know)
   a:await('the timer is set', function() return a:call('arm', random(300)) end)
   for _ = 1, random(3, 10) do
     a:rest(3)

@@ -8,12 +8,12 @@ local keys = require 'lua.app.keys'
 
 local random = math.random
 
-local ORDERS = { 'id', 'by_email', 'by_city' }
-local EMAIL_INDEXES = { "by_email = { 'email', unique = true },", "by_email = { 'email' },", '' }
-local CITY_INDEXES = { "by_city = { 'city' },", "by_city = { 'city', 'email' },", '' }
+local ORDERS = { 'id', 'by_score', 'by_city' }
+local SCORE_INDEXES = { "by_score = { 'score', unique = true },", "by_score = { 'score' },", '' }
+local CITY_INDEXES = { "by_city = { 'city' },", "by_city = { 'city', 'score' },", '' }
 local DECLARATION = [[
 return require('flotilla.tables').define {
-  people = { key = { 'id' }, fields = { id = 'integer', email = 'integer', city = 'integer?', is_brief = 'boolean?' },
+  people = { key = { 'id' }, fields = { id = 'integer', score = 'number', city = 'integer?', is_brief = 'boolean?' },
              indexes = { %s %s } },
 }]]
 
@@ -33,7 +33,8 @@ local function use(a, t)
     if random(3) == 1 then
       a:call('audit', any(ORDERS), random(t.rows), random(2) == 1, random(0, 3))
     else
-      a:call('write', any { 'insert', 'put', 'update', 'delete' }, random(t.rows), random(2 * t.rows), random(0, 3), random(-3000, 500))
+      local score = random(-t.rows, t.rows) / 2
+      a:call('write', any { 'insert', 'put', 'update', 'delete' }, random(t.rows), score, random(0, 3), random(-3000, 500))
     end
     a:rest(1)
   end
@@ -42,7 +43,7 @@ end
 
 ---@param a sim.Actor
 ---@return boolean
-local function push(a) return a:push(DECLARATION:format(any(EMAIL_INDEXES), any(CITY_INDEXES))) end
+local function push(a) return a:push(DECLARATION:format(any(SCORE_INDEXES), any(CITY_INDEXES))) end
 
 ---@type fun(a: sim.Actor)[]
 local CHANGES = {
@@ -50,7 +51,7 @@ local CHANGES = {
   push,
   function(a) a:call_other('.tables', 'rebuild', 'people', ORDERS[random(2, 3)]) end,
   function(a) a:call_other('.table_report', 'status') end,
-  function(a) a.host.split(keys.encode(any { 'people', 'people.by_email', 'people.by_city' }, random(0, 4))) end,
+  function(a) a.host.split(keys.encode(any { 'people', 'people.by_score', 'people.by_city' }, random(0, 4))) end,
 }
 
 ---@param a sim.Actor

@@ -187,7 +187,9 @@ bool side_create_namespaces(const struct side_loads *s, struct sim_cluster *c, b
     const char *const modes[] = {
         [SIDE_NS_HASH] = "hash:4",
         [SIDE_NS_BATCHES] = s->hashes_batches ? hashed : "strong",
-        [SIDE_NS_EVENTUAL] = "eventual",
+        [SIDE_NS_EVENTUAL] =
+            s->merges ? "eventual+merge\nreturn function(a, b) return a > b and a or b end"
+                      : "eventual",
         [SIDE_NS_ASSERTIONS] = assertions,
         [SIDE_NS_SOLO] = txn,
         [SIDE_NS_TXN] = txn,
@@ -304,6 +306,7 @@ struct side_loads *side_loads_new(struct sim_cluster *c, uint64_t seed, enum sid
     if (s->is_short)
         choose_loads(s, &prng);
     s->history_s = prng_chance(&prng, 2, 3) ? (uint32_t)prng_range(&prng, 1, s->retention_s) : 0;
+    s->merges = prng_chance(&prng, 1, 3);
     tracker_init(&s->tracker);
     sim_cluster_observe(c, record_change, s);
     if (!side_create_namespaces(s, c, /* restoring */ false))

@@ -121,7 +121,8 @@ static void check_revision(struct calls *s, struct node *n, unsigned key)
     struct region_info r;
     uint8_t room[16];
     uint64_t since;
-    if (!region_info_at(node_regions(n), tracker_encoded_key(SIDE_NS_TXN, key, room), &r) ||
+    if (region_info_at(node_regions(n), tracker_encoded_key(SIDE_NS_TXN, key, room), &r) !=
+            ERR_OK ||
         r.applied != r.committed || r.fenced || r.broken ||
         storage_app_since(node_storage(n), r.id, SIDE_NS_TXN, STORAGE_APP_PROCEDURES, &since,
                           &(struct err){ 0 }) != ERR_OK)

@@ -5,7 +5,10 @@
  *   at the end   all nodes show the same write of each key, and no acknowledged write has a greater stamp
  *
  * A store gives its pending writes new stamps after its clock was ahead. So a stamp that was ahead of the true time is
- * treated as unknown, like that of an undetermined write. Such a write may win or lose. */
+ * treated as unknown, like that of an undetermined write. Such a write may win or lose.
+ *
+ * With a merge function the greatest value wins. So the index of a put takes the place of its stamp, and there are no
+ * deletes. */
 #include "side_int.h"
 
 #include <stdlib.h>
@@ -22,6 +25,7 @@ enum { KEYS = 32, AHEAD_MAX_MS = 100, NEIGHBOURS_MAX = 4, PAGE_ROWS_MAX = 3 };
 /* Identifies a replica while its range stays the same. {0}: none. */
 struct replica {
     uint64_t peer, version;
+    bool is_broken; /* then its node accepts no write itself, but forwards it */
 };
 
 struct write {
@@ -68,7 +72,7 @@ static struct replica replica_of(struct side_load *load, unsigned node, struct b
     if (n == NULL ||
         region_info_at(node_regions(n), bytes_from(encoded, 4 + key.len), &info) != ERR_OK)
         return (struct replica){ 0 };
-    return (struct replica){ info.peer_id, info.version };
+    return (struct replica){ info.peer_id, info.version, info.broken };
 }
 
 static bool is_same_replica(struct replica a, struct replica b)
@@ -82,7 +86,7 @@ static void send(struct side_load *load, unsigned node, enum sim_client_kind kin
 {
     char text[8];
     uint8_t value[8];
-    store_u64(value, item);
+    store_u64_be(value, item);
     struct sim_client_op op = { .kind = kind,
                                 .ns = SIDE_NS_EVENTUAL,
                                 .key = key_text(key, text),
@@ -105,7 +109,7 @@ static size_t shown_in(struct eventual *v, size_t key, struct bytes value)
 {
     if (value.data == NULL)
         return ABSENT;
-    size_t index = value.len == 8 ? (size_t)load_u64(value.data) : ABSENT;
+    size_t index = value.len == 8 ? (size_t)load_u64_be(value.data) : ABSENT;
     if (index < v->count && v->writes[index].key == key && !v->writes[index].refused)
         return index;
     side_fail(&v->load, "e%02zu has the value %zu, which no accepted write has put there", key,
@@ -143,7 +147,7 @@ static void check_read(struct eventual *v, size_t key, struct bytes value, bool 
     size_t shown = shown_in(v, key, value);
     for (size_t i = 0; i < v->count && !maybe_forwarded; i++) {
         const struct write *w = &v->writes[i];
-        if (w->key == key && is_same_replica(w->replica, now) &&
+        if (w->key == key && !w->replica.is_broken && is_same_replica(w->replica, now) &&
             !may_be_as_new(v, key, shown, w->stamp))
             side_fail(&v->load,
                       "n%u has acknowledged write %zu, and shows an older state of e%02zu",
@@ -262,7 +266,9 @@ static void written(struct side_load *load, size_t index, err_t rc, struct bytes
     uint64_t stamp = side_field(response, PB_RAW_PUT_RESPONSE_HLC).value,
              now_ms = env_wall(sim_cluster_client_env(load->cluster, 0)) / MS;
     w->refused = side_is_refusal(rc);
-    if (rc == ERR_OK && hlc_physical(stamp) <= now_ms + AHEAD_MAX_MS)
+    if (rc == ERR_OK && load->all->merges)
+        w->stamp = index + 1;
+    else if (rc == ERR_OK && hlc_physical(stamp) <= now_ms + AHEAD_MAX_MS)
         w->stamp = stamp;
     if (rc == ERR_OK && load->running == 0)
         read_from(eventual_of(load), w->node, w->key);
@@ -276,7 +282,7 @@ static void act(struct side_load *load)
     /* writes of one key to several nodes at once, which may be separated from each other */
     for (uint64_t left = prng_range(&load->prng, 0, 2); left > 0; left--) {
         v->writes = must_realloc(v->writes, (v->count + 1) * sizeof *v->writes);
-        bool deletes = prng_chance(&load->prng, 1, 5);
+        bool deletes = prng_chance(&load->prng, 1, 5) && !load->all->merges;
         unsigned node = side_random_node(load);
         v->writes[v->count] =
             (struct write){ .key = key,
@@ -332,6 +338,7 @@ static void free_eventual(struct side_load *load)
 
 const struct side_ops side_eventual = { .size = sizeof(struct eventual),
                                         .pause_ns = 4 * SECOND,
+                                        .dense_pause_ns = SECOND / 2,
                                         .act = act,
                                         .finish = finish,
                                         .free = free_eventual };

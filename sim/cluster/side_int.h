@@ -68,6 +68,7 @@ struct side_loads {
     struct side_load *loads[SIDE_KINDS];
     struct workload *workload;
     bool is_dense, is_short, has_calls;
+    bool merges;     /* SIDE_NS_EVENTUAL has a merge function */
     uint32_t absent; /* a bit for each kind of load that the run leaves out */
     struct { /* steps of transactions and calls; each counts when its first replica applies it */
         uint64_t count, stamp;

@@ -3,13 +3,13 @@
 local keys = require 'flotilla.keys'
 local people = require('tables').people
 
-local FIELDS = { id = 'id', by_email = 'email', by_city = 'city' } -- the first one of each order
+local FIELDS = { id = 'id', by_score = 'score', by_city = 'city' } -- the first one of each order
 
 local actions = {} ---@type table<string, fun(tx: flotilla.Tx, ...: any): any>
 
 ---@param row table?
 ---@return string?
-local function text_of(row) return row and not row.is_brief and ('%d %d %d'):format(row.id, row.email, row.city or 0) or nil end
+local function text_of(row) return row and not row.is_brief and ('%d %g %d'):format(row.id, row.score, row.city or 0) or nil end
 
 --- Returns the table or index, if this revision has it and it is ready.
 ---@param tx flotilla.Tx
@@ -21,17 +21,17 @@ local function ready(tx, name)
   return is_declared and index and index:is_ready(tx) and index or nil
 end
 
-function actions.write(tx, how, id, email, city, ttl_ms)
+function actions.write(tx, how, id, score, city, ttl_ms)
   local old, expiry = people:get(tx, id), ttl_ms > 0 and { ttl_ms = ttl_ms } or nil
-  local new = { id = id, email = email, city = city > 0 and city or nil, is_brief = expiry ~= nil } ---@type table?
+  local new = { id = id, score = score, city = city > 0 and city or nil, is_brief = expiry ~= nil } ---@type table?
   assert(text_of(old) == tx:get('truth/' .. id), 'a row is not the one that was written')
   local is_done, problem = pcall(function()
     if how == 'delete' then
       new = nil
       people:delete(tx, id)
     elseif how == 'update' then
-      new = old and { id = id, email = email, city = old.city, is_brief = old.is_brief }
-      people:update(tx, id, { email = email })
+      new = old and { id = id, score = score, city = old.city, is_brief = old.is_brief }
+      people:update(tx, id, { score = score })
     else
       people[how](people, tx, new, expiry)
     end
@@ -43,13 +43,13 @@ function actions.write(tx, how, id, email, city, ttl_ms)
   return true
 end
 
--- Reads the rows whose first field is at least `from`, page by page.
+-- Reads the rows whose first field is at least `from` (0: all), page by page.
 function actions.audit(tx, name, limit, reverse, from)
   local order, field, missing, last, page, after = ready(tx, name), FIELDS[name], {}, nil, nil, nil
   if not order then return true end
   for _, item in ipairs(tx:scan { prefix = 'truth/' }) do
-    local id, email, city = item.value:match '(%d+) (%d+) (%d+)'
-    missing[item.value] = tonumber(({ id = id, email = email, city = city })[field]) >= from or nil
+    local id, score, city = item.value:match '(%S+) (%S+) (%S+)'
+    missing[item.value] = from == 0 or tonumber(({ id = id, score = score, city = city })[field]) >= from or nil
   end
   repeat
     page, after = order:range(tx, { from = from > 0 and from or nil, limit = limit, reverse = reverse, after = after })
@@ -71,14 +71,14 @@ end
 function actions.tidy(tx)
   local is_taken = {}
   for _, row in ipairs(people:range(tx)) do
-    if row.is_brief or is_taken[row.email] then actions.write(tx, 'delete', row.id, 0, 0, 0) end
-    is_taken[row.email] = true
+    if row.is_brief or is_taken[row.score] then actions.write(tx, 'delete', row.id, 0, 0, 0) end
+    is_taken[row.score] = true
   end
   return true
 end
 
 function actions.is_tidy(tx)
-  for _, name in ipairs { 'by_email', 'by_city' } do
+  for _, name in ipairs { 'by_score', 'by_city' } do
     if #tx:scan { prefix = keys.encode('people.' .. name) } ~= (ready(tx, name) and #people:range(tx) or 0) then return false end
   end
   return true
