@@ -15,6 +15,7 @@
 
 static unsigned low, high;           /* the leaders at the start */
 static unsigned small_node = STORES; /* has the smallest segments that a config allows */
+static uint64_t memory_bytes;        /* of the Redis clients of each node; 0: the default */
 
 /* `timeout_ms` is for the first node. 0: the default. */
 static void start_with(const char *mode, uint32_t timeout_ms)
@@ -27,6 +28,7 @@ static void start_with(const char *mode, uint32_t timeout_ms)
         struct config *config = sim_cluster_node_config(cluster, i);
         config->storage.segment_bytes = i == small_node ? 1 << 20 : 4 << 20;
         strcpy(config->redis.databases, "tested");
+        config->redis.memory_bytes = memory_bytes;
         if (i == 0 && timeout_ms != 0)
             config->redis.timeout_ms = timeout_ms;
     }
@@ -571,6 +573,29 @@ TEST(published_messages_go_around_a_broken_link_and_keep_their_order)
     CHECK(strstr(subscriber->reply, "third") != NULL &&
           strstr(subscriber->reply, "second") == NULL);
     env_stream_close(subscriber->stream);
+    end();
+}
+
+/* It monitors itself, and the lines of the commands before its BLPOP use up the memory. */
+TEST(client_that_is_closed_as_it_blocks_does_not_count_as_blocked)
+{
+    struct buf pipeline = { 0 };
+    char value[1001] = "";
+    memset(value, '\1', sizeof value - 1);
+    must_printf(&pipeline, "CLIENT REPLY OFF\nBLPOP y 1\nMONITOR"); /* meanwhile the rest arrives */
+    for (int i = 0; i < 200; i++)
+        must_printf(&pipeline, "%s %s", i % 50 == 0 ? "\nRPUSH x" : "", value);
+    must_printf(&pipeline, "\nBLPOP y 0\n%c", '\0');
+    memory_bytes = 1 << 20;
+    start_with_redis();
+    memory_bytes = 0;
+    CHECK_REPLY(send_to(high, (const char *)pipeline.data), "");
+    CHECK_REPLY(send_to(high, "EXISTS x\n"), ":1");
+    CHECK_REPLY(
+        send_to(high, EVAL("return 0 + redis.call('INFO', 'clients'):match 'blocked_clients:(%d+)'",
+                           "x")),
+        ":0");
+    buf_free(&pipeline);
     end();
 }
 

@@ -162,7 +162,7 @@ static void take_more(struct redis_conn *c, struct bytes more)
         uint64_t ms = next_number(&value), now = env_now(c->owner->env);
         c->progress.blocked_until =
             ms == 0 || ms > (UINT64_MAX - now) / MS ? UINT64_MAX : now + ms * MS;
-        c->owner->stats.blocked++;
+        c->owner->stats.blocked += c->state < REDIS_CLOSING; /* finish() may have closed it */
     }
     if (find_entry(more, "watch", &value)) {
         if (c->multi.watched_count > 0 && c->multi.watched_database != c->session.database)
