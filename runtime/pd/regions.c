@@ -118,6 +118,7 @@ struct pd_region *pd_regions_take_unsaved(struct pd_regions *t)
         container_of(list_pop_front(&t->unsaved_regions), struct pd_region, unsaved_node);
     r->saved = true;
     t->unsaved--;
+    assert((t->unsaved == 0) == list_empty(&t->unsaved_regions));
     return r;
 }
 
@@ -146,6 +147,7 @@ static void drop_change(struct pd_regions *t, const struct pd_region *r)
     for (size_t i = 0; i < t->change_count; i++)
         if (t->changes[i].region != NULL)
             t->changes[kept++] = t->changes[i];
+    assert(kept + t->void_changes == t->change_count);
     t->change_count = kept;
     t->void_changes = 0;
 }

@@ -12,6 +12,7 @@
  * TURNS_MAX turns while the node has it. That limits the responses that are being made, whose size is not known yet. */
 #include "http_int.h"
 
+#include <assert.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -217,6 +218,7 @@ void http_call_end(struct http_call *call)
     http_call_set_reserved(call, 0);
     call->http->body_bytes -= call->body_bytes;
     call->http->call_count--;
+    assert(call->http->call_count > 0 || call->http->body_bytes == 0);
     call_release(call);
 }
 

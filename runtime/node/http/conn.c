@@ -14,6 +14,7 @@
 #include "http_int.h"
 
 #include <arpa/inet.h>
+#include <assert.h>
 #include <errno.h>
 #include <netinet/tcp.h>
 #include <stdlib.h>
@@ -128,6 +129,7 @@ static void forget_connection(struct http_conn *conn)
     list_remove(&conn->link);
     h->conns.places -= conn->has_place;
     h->counts->connections = --h->conns.open;
+    assert(h->conns.places <= h->conns.open);
 }
 
 void http_conn_refuse(struct http_conn *conn, const char *status, err_t rc, const char *why)

@@ -42,6 +42,7 @@ void redis_account_set(struct redis_conn *c, struct redis_account *a)
     if (old != NULL) {
         old->bytes -= c->counted;
         c->owner->accounts.connected -= --old->conns == 0;
+        assert(old->conns > 0 || old->bytes == 0);
     }
     if (a != NULL) {
         a->bytes += c->counted;

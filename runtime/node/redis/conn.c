@@ -75,6 +75,7 @@ static void conn_free(struct redis_conn *c)
     struct node_redis *r = c->owner;
     redis_unsubscribe_all(c);
     list_remove(&c->monitor);
+    assert(r->memory.leaving >= c->counted && r->stats.memory_bytes >= c->counted);
     r->memory.leaving -= c->counted;
     redis_memory_count(c, sum_buffers(c, free_buffer));
     redis_account_set(c, NULL);

@@ -67,6 +67,7 @@ void redis_output_close(struct redis_conn *c)
 {
     stop_reading(c, &c->io.inserts);
     stop_reading(c, &c->io.sending_inserts);
+    assert(c->io.shared_bytes == 0);
     release(&c->io.inserts); /* the others when their write has ended */
 }
 

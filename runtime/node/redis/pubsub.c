@@ -183,6 +183,7 @@ static void remove_subscription(struct subscription *s, enum redis_topic_kind ki
     free(s);
     c->account->subscriptions--;
     c->subscriber.counts[kind]--;
+    assert((c->subscriber.counts[kind] == 0) == list_empty(&c->subscriber.of_kind[kind]));
     c->subscriber.bytes -= SUBSCRIPTION_BYTES + t->name.len;
     if (--t->count > 0)
         return;

@@ -1,6 +1,8 @@
 /* What the files of the Redis front end share. Everything here belongs to the loop thread. */
 #pragma once
 
+#include <assert.h>
+
 #include "access/login.h"
 #include "base/map.h"
 #include "base/must.h"
