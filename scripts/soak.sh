@@ -5,10 +5,12 @@
 #
 # Runs that have begun when the time is over are finished; Ctrl-C drops them. Each run is recorded when it ends, so the
 # next call continues: the summary counts all runs of the same program. The exit code is 1 if one of them has failed,
-# or if none has passed. The files are in build/soak (SOAK_DIR), in a folder for each program:
+# if none has passed, or if too much is unchecked (sim/check/unchecked.h).
+# The files are in build/soak (SOAK_DIR), in a folder for each program:
 #
 #   flotilla             a copy, because a seed means another run after a change of the code
 #   runs                 a line for each run: verdict, CPU time in hundredths of a second, seed, options
+#   unchecked            the lines in which runs count what they could not check
 #   failed-SEED.log      the command that repeats the run, and its output
 set -uo pipefail
 cd "$(dirname "$0")/.." || exit 2
@@ -33,7 +35,7 @@ fi
 program=${FLOTILLA:-build/release/bin/flotilla}
 sum=$(sha256sum <"$program") || exit 2
 dir=${SOAK_DIR:-build/soak}/${sum:0:12}
-mkdir -p "$dir" && touch "$dir/runs" || exit 2
+mkdir -p "$dir" && touch "$dir/runs" "$dir/unchecked" || exit 2
 cmp -s "$program" "$dir/flotilla" || install "$program" "$dir/flotilla" || exit 2
 
 # run_seed OPTIONS: runs a fresh seed, and records it. Sets `used` to its CPU time.
@@ -49,6 +51,7 @@ run_seed() {
     *) verdict=failed ;;
     esac
     read_ticks && used=$((ticks - began))
+    grep '^  unchecked ' "$log" >>"$dir/unchecked"
     if [ $verdict = failed ]; then
         mv "$log" "$dir/failed-$seed.log"
         printf 'soak: FAILED: %s\n      %s\n' "${command[*]}" "$(reason "$dir/failed-$seed.log")"
@@ -94,4 +97,16 @@ awk '{
 for log in "$dir"/failed-*.log; do
     [ ! -e "$log" ] || echo "repeat: $(head -1 "$log")"
 done
+awk '{
+        kind = $5; for (i = 6; i <= NF; i++) kind = kind " " $i
+        count[kind] += $2; of[kind] += $4
+    }
+    END {
+        for (kind in of) {
+            is_over = of[kind] >= 500 && 100 * count[kind] > 2 * of[kind]
+            printf "soak: unchecked %d of %d %s%s\n", count[kind], of[kind], kind, is_over ? ": FAILED, more than 2 %" : ""
+            if (is_over) status = 1
+        }
+        exit status
+    }' "$dir/unchecked" || exit 1
 grep -q ^passed "$dir/runs" && ! grep -q ^failed "$dir/runs"

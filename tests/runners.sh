@@ -93,6 +93,13 @@ run 1 soak 0.0005
 says '0 passed, 0 failed'
 run 2 soak 1h
 
+case_of 'a soak fails if more than 2 % are unchecked'
+program_is 'sleep 0.1; echo "  unchecked 10 of 500 Redis episodes"'
+run 0 soak 0.0005
+program_is 'sleep 0.1; echo "  unchecked 11 of 500 Redis episodes"'
+run 1 soak 0.0005
+says 'Redis episodes: FAILED'
+
 case_of 'a soak that is stopped ends its runs, and does not count them'
 program_is '[ ! -e passed ] || { touch waits; exec sleep 600; }; touch passed'
 JOBS=1 FLOTILLA=./program scripts/soak.sh 1 >soak.out &

@@ -395,6 +395,7 @@ static void collect(struct run *r)
     workload_counts(r->load, &ret->ops);
     side_loads_counts(r->side, ret->side);
     ret->disturbed_commits = side_loads_tracker(r->side)->disturbed_commits;
+    ret->unchecked = side_loads_tracker(r->side)->unchecked;
     nemesis_counts(r->nemesis, ret->faults);
 }
 

@@ -13,6 +13,7 @@
 #include "sim_cluster/nemesis.h"
 #include "sim_cluster/workload.h"
 #include "sim_world/marks.h"
+#include "sim_check/unchecked.h"
 
 enum {
     RUN_NODES_DEFAULT = 3,
@@ -44,6 +45,7 @@ struct run_result {
     uint64_t side[SIDE_KINDS];  /* checked results of each side load */
     uint64_t disturbed_commits; /* as in sim_txn/tracker.h */
     struct sim_mark_counts marks;
+    struct unchecked unchecked;
     struct disaster_counts disaster;
     struct sim_cluster_counts nodes;
     uint64_t faults[NEMESIS_KINDS]; /* how many times each kind of attack took effect */

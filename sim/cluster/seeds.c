@@ -288,6 +288,7 @@ static void sum_add(struct sum *s, const struct run_result *r)
     add_counts((uint64_t *)&s->all.ops, (const uint64_t *)&r->ops, sizeof r->ops);
     add_counts((uint64_t *)&s->all.nodes, (const uint64_t *)&r->nodes, sizeof r->nodes);
     add_counts((uint64_t *)&s->all.disaster, (const uint64_t *)&r->disaster, sizeof r->disaster);
+    add_counts((uint64_t *)&s->all.unchecked, (const uint64_t *)&r->unchecked, sizeof r->unchecked);
     add_counts(s->all.side, r->side, sizeof r->side);
     add_counts(s->all.marks.fired, r->marks.fired, sizeof r->marks);
     add_counts(s->all.faults, r->faults, sizeof r->faults);
@@ -436,10 +437,12 @@ static int print_summary(const struct seeds_plan *plan, struct sum *s, FILE *out
         print_nodes(&s->all.nodes, out);
         print_faults(s->all.faults, out);
         print_ineffective_kinds(s, out);
+    }
+    bool is_checked = unchecked_report(&s->all.unchecked, out);
+    if (plan->count > 1)
         fprintf(out, "%" PRIu64 " passed, %" PRIu64 " failed, %" PRIu64 " void\n", s->passed,
                 s->failed, s->void_runs);
-    }
-    return s->failed > 0 ? RUN_FAILED : s->void_runs > 0 ? RUN_VOID : RUN_PASSED;
+    return s->failed > 0 || !is_checked ? RUN_FAILED : s->void_runs > 0 ? RUN_VOID : RUN_PASSED;
 }
 
 int seeds_run(const struct seeds_plan *plan, FILE *out)

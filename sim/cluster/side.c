@@ -252,6 +252,8 @@ static void record_change(void *user, const struct txn_change *change)
     struct side_loads *s = user;
     if (change->ns == SIDE_NS_TXN)
         tracker_apply(&s->tracker, change);
+    if (change->ns == SIDE_NS_REDIS)
+        side_redis_apply(s->loads[SIDE_REDIS], change);
     if (change->stamp <= s->steps.stamp || change->ns > SIDE_NS_LAST)
         return;
     uint8_t *at = s->steps.key;

@@ -112,6 +112,8 @@ struct pb_field side_field(struct bytes message, uint32_t number);
 struct sim_txn_host side_txn_host(struct side_load *load,
                                   void (*sends)(void *load, size_t item, uint16_t method,
                                                 struct buf *body));
+/* Takes a change in SIDE_NS_REDIS that a replica has applied. */
+void side_redis_apply(struct side_load *load, const struct txn_change *change);
 /* Like side_split_key(), for SIDE_NS_REDIS. */
 struct bytes side_redis_split_key(struct prng *prng, uint8_t room[16]);
 /* True if `flotilla app push` ends with 0 after this result of app.history. */

@@ -1,5 +1,5 @@
 /* Runs the Redis clients of sim/redis, which decide what to send and check the replies. This file is their `host`
- * (clients.lua): it gives them connections and the clocks, and pushes their procedure. */
+ * (clients.lua): it gives them connections, the clocks and the applied changes, and pushes their procedure. */
 #include "side_lua.h"
 
 #include <stdlib.h>
@@ -17,6 +17,7 @@ struct redis {
     struct side_lua lua;
     struct connection *connections[SLOTS + 1];
     struct sim_command *push;
+    bool has_finished; /* a recovery may tear calls afterwards */
 };
 
 /* It frees itself. */
@@ -193,11 +194,37 @@ static int l_set_times(lua_State *L)
     return 0;
 }
 
+static int l_set_staleness(lua_State *L)
+{
+    struct sim_cluster *c = self(L)->lua.load.cluster;
+    uint32_t ms = (uint32_t)lua_tointeger(L, 1);
+    for (unsigned i = 0; i < sim_cluster_config(c)->nodes; i++) {
+        sim_cluster_node_config(c, i)->redis.stale_ms = ms;
+        if (sim_cluster_is_up(c, i))
+            node_config(sim_cluster_node(c, i))->redis.stale_ms = ms;
+    }
+    lua_pushnumber(L, sim_cluster_node_config(c, 0)->hlc.max_offset_ms);
+    return 1;
+}
+
+static int l_count_episode(lua_State *L)
+{
+    unchecked_note(&self(L)->lua.load.all->tracker.unchecked, UNCHECKED_EPISODES,
+                   lua_toboolean(L, 1));
+    return 0;
+}
+
 static void open_clients(struct redis *s)
 {
-    static const luaL_Reg host[] = { { "open", l_open },           { "send", l_send },
-                                     { "close", l_close },         { "clocks", l_clocks },
-                                     { "set_times", l_set_times }, { 0 } };
+    static const luaL_Reg host[] = { { "open", l_open },
+                                     { "send", l_send },
+                                     { "close", l_close },
+                                     { "clocks", l_clocks },
+                                     { "set_times", l_set_times },
+                                     { "set_staleness", l_set_staleness },
+
+                                     { "count_episode", l_count_episode },
+                                     { 0 } };
     side_lua_open(&s->lua, SIDE_NS_REDIS, "sim.redis.clients", host, SLOTS);
 }
 
@@ -208,6 +235,34 @@ struct bytes side_redis_split_key(struct prng *prng, uint8_t room[16])
     store_u32_be(room, SIDE_NS_REDIS);
     room[4] = (uint8_t)prng_range(prng, 'a', 'f'); /* as the keys of draw.lua begin */
     return bytes_from(room, 5);
+}
+
+void side_redis_apply(struct side_load *load, const struct txn_change *change)
+{
+    struct redis *s = redis_of(load);
+    lua_State *L = s->lua.L;
+    uint8_t stamp[8];
+    if (L == NULL || s->has_finished)
+        return;
+    store_u64_be(stamp, change->stamp);
+    lua_pushlstring(L, (const char *)change->key.data, change->key.len);
+    lua_createtable(L, 0, 5);
+    lua_pushlstring(L, (const char *)stamp, sizeof stamp);
+    lua_setfield(L, -2, "stamp");
+    lua_pushnumber(L, (double)hlc_physical(change->stamp));
+    lua_setfield(L, -2, "ms");
+    lua_pushboolean(L, change->lock.attempt != 0);
+    lua_setfield(L, -2, "is_locked");
+    if (change->kind == TXN_CHANGE_PUT) {
+        lua_pushlstring(L, (const char *)change->value.data, change->value.len);
+        lua_setfield(L, -2, "value");
+    }
+    if (change->timer.id != 0) {
+        lua_pushnumber(L, change->timer.failures > 0 ? 0 : (double)hlc_physical(change->timer.due));
+        lua_setfield(L, -2, "due");
+    }
+    lua_pushboolean(L, change->kind == TXN_CHANGE_SILENT);
+    side_lua_call(&s->lua, "apply", 3);
 }
 
 static void push_procedure(struct redis *s)
@@ -270,7 +325,8 @@ static void finish(struct side_load *load)
     for (unsigned step = 0; load->all->error[0] == '\0'; step++) {
         push_procedure(s);
         const char *missing = call(s, "finish", 0, BYTES(""));
-        if (missing == NULL)
+        s->has_finished = missing == NULL;
+        if (s->has_finished)
             return;
         if (step == FINAL_STEPS_MAX)
             side_fail(load, "after all faults ended, %s", missing);

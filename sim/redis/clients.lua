@@ -5,6 +5,7 @@
 -- An operation without a reply may take effect at any later time. So the next episode then has keys with other names.
 local draw = require 'sim.redis.draw'
 local front = require 'sim.redis.front'
+local mirror = require 'sim.redis.mirror'
 local model = require 'sim.redis.model'
 local order = require 'sim.redis.order'
 local tour = require 'sim.redis.tour'
@@ -19,6 +20,8 @@ local ASIDES = { -- must change no reply of the other commands
 local CALM_EPISODES, CALM_ROUNDS, TOURS = 3, 6, 3 -- after the faults; the rounds are of each connection
 local CALM_PATIENCE_MS = 150000 -- more than all waits of a pipeline
 local TIMEOUT_MS, GATHER_MS_MAX = 30000, 200 -- see host.set_times()
+local STALE_MS_MAX = 2000
+local ADDS = { SET = true, HSET = true, LPUSH = true, RPUSH = true, SADD = true, ZADD = true, XADD = true }
 
 ---@class sim.Host
 ---@field slots integer for connections
@@ -31,6 +34,8 @@ local TIMEOUT_MS, GATHER_MS_MAX = 30000, 200 -- see host.set_times()
 ---@field clocks fun(): number, number, number the true time, and the lowest and the highest clock of a node; ms
 ---@field split fun(row: string)
 ---@field set_times fun(timeout_ms: integer, gather_ms: integer) for which the nodes repeat a command, and let it wait for others
+---@field set_staleness fun(ms: integer): integer sets redis.stale_ms, and returns hlc.max_offset_ms
+---@field count_episode fun(is_checked: boolean)
 ---@field is_short boolean the run
 ---@field is_traced boolean
 ---@field trace fun(text: string)
@@ -49,6 +54,10 @@ local TIMEOUT_MS, GATHER_MS_MAX = 30000, 200 -- see host.set_times()
 
 ---@class sim.Clients
 ---@field host sim.Host
+---@field mirror sim.Mirror
+---@field stale_ms integer
+---@field offset_ms integer by which clocks may differ
+---@field past { time: number, clock: number }[] for each reply: the true time, and the highest clock so far
 ---@field episode? sim.Episode
 ---@field threads table<integer, thread> by slot
 ---@field rounds integer that the burst may still send
@@ -74,6 +83,13 @@ clients.__index = clients
 ---@field sent number what host.clocks() has said when it last sent
 ---@field earliest number
 ---@field latest number
+
+---@param slot integer
+---@return sim.Connection
+local function new_connection(slot)
+  return { slot = slot, number = 0, protocol = 2, input = '', operations = {}, watched_since = math.huge, sent = 0, earliest = 0,
+    latest = 0 }
+end
 
 --- Waits for the next reply. Returns nil if the connection ends first.
 ---@param c sim.Connection
@@ -118,16 +134,17 @@ end
 function clients:await(c, request)
   for _ = 1, #request.wire do
     request.reply = receive(c)
-    if request.reply == nil or draw.is_refusal(request.reply) then break end
+    if request.reply == nil or draw.is_refusal(request) then break end
   end
   if self.host.is_traced then self.host.trace(('%d gets %s'):format(c.slot, order.show(request.reply))) end
   local now, earliest, latest = self.host.clocks()
-  if self.calm_left and (now - c.sent > CALM_PATIENCE_MS or order.show(request.reply):find '^TRYAGAIN') then
+  if self.calm_left and (request.reply == nil or now - c.sent > CALM_PATIENCE_MS or order.show(request.reply):find '^TRYAGAIN') then
     error(('after all faults ended, %s gets %s'):format(order.show(request.commands[1]), order.show(request.reply or 'nothing in time')), 0)
   end
   if request.reply == nil then return false end
   if c.protocol == 3 then request.reply = front.as_resp2(request) end
   request.answered = now
+  self.past[#self.past + 1] = { time = now, clock = math.max(latest, self.past[#self.past].clock) }
   if now - c.sent <= QUICK_MS then
     local passed = math.ceil(1.1 * (now - c.sent)) -- on the fastest clock
     request.earliest, request.latest = math.min(c.earliest, earliest - passed), math.max(c.latest + passed, latest)
@@ -141,6 +158,7 @@ end
 ---@param c sim.Connection
 ---@param request sim.Request
 function clients:record(c, request)
+  if request.only_reads and request.reply == nil then return end
   local episode, args = assert(self.episode), request.commands[1]
   local previous = c.operations[#c.operations]
   if not previous then c.number, episode.connections[#episode.connections + 1] = #episode.connections + 1, c.operations end
@@ -153,8 +171,9 @@ function clients:record(c, request)
     c.operations[#c.operations + 1] = first
   end
   c.operations[#c.operations + 1], episode.count = request, episode.count + 1
+  local flushes = #self.flushes
   for _, command in ipairs(request.reply == nil and request.commands or {}) do
-    if command[1]:find '^FLUSH' then self.flushes[#self.flushes + 1] = draw.plain(command) end
+    if command[1]:find '^FLUSH' then self.flushes[flushes + 1] = draw.plain(command) end
   end
   draw.learn(episode.mix, request)
 end
@@ -168,7 +187,7 @@ function clients:exchange(c, requests)
   self:send(c, requests)
   for _, request in ipairs(requests) do
     is_open = is_open and self:await(c, request)
-    if not draw.is_refusal(request.reply) then
+    if not draw.is_refusal(request) then
       self:record(c, request)
     elseif request.reply.err:find '^TRYAGAIN' then
       self.episode.needs_look = true
@@ -189,7 +208,7 @@ end
 function clients:ask(c, request)
   self:send(c, { request })
   self:await(c, request)
-  if not draw.is_refusal(request.reply) then return request.reply end
+  if not draw.is_refusal(request) then return request.reply end
 end
 
 -- ---- Episodes ----
@@ -208,7 +227,7 @@ function clients:begin_episode()
   if self.host.is_short and not self.calm_left then mix.wait_ms = math.min(mix.wait_ms, 100) end
   self.episode = { mix = mix, count = 0, doubts = 0, is_read = false, crowded_node = crowded_node,
     resp3_share = math.max(random(-1, 2) / 2, 0), has_new_keys = self.suffix ~= self.used_suffix,
-    connections = model.map(self.flushes, 1, function(flush) return { flush } end) }
+    connections = { { unpack(self.flushes) } } }
   for _, key in ipairs(mix.keys) do self.garbage[key] = true end
   self.used_suffix = self.suffix
 end
@@ -221,17 +240,28 @@ function clients:greet(c)
   return c.protocol == 2 or self:ask(c, draw.plain { 'HELLO', '3' }) ~= nil
 end
 
---- Reads some keys after READONLY. The reply may be of any earlier moment, so it counts as a connection of its own that
---- was always waiting for it. Returns false if the connection has ended.
+--- Returns the true time of the oldest state that a read after READONLY may show. Clocks may differ by `offset_ms`, and run
+--- 5 % slow. For a quick read it is known what they have shown.
+---@param read sim.Request
+---@return number
+function clients:oldest_moment(read)
+  local oldest, at = read.sent - 1.05 * (self.stale_ms + self.offset_ms), #self.past
+  while at > 1 and self.past[at].time > oldest and self.past[at].clock >= read.earliest - self.stale_ms do at = at - 1 end
+  return math.min(math.max(oldest, self.past[at].time + 1e-6), read.sent)
+end
+
+--- Reads some keys after READONLY. The reply may be of an earlier moment, so it counts as a connection of its own that has
+--- been waiting since then. Returns false if the connection has ended.
 ---@param c sim.Connection
+---@param write? sim.Request of this connection, which it must see
 ---@return boolean
-function clients:look_back(c)
-  local keys = assert(self.episode).mix.keys
-  local dump = draw.dump(random(2) == 1 and keys or { keys[random(#keys)] })
-  if self:ask(c, draw.plain { 'READONLY' }) == nil or self:ask(c, dump) == nil then return false end
-  local apart = model.copy(c)
-  apart.operations, dump.sent = {}, 0
-  self:record(apart, dump)
+function clients:look_back(c, write)
+  local keys = write and { write.commands[1][2] } or assert(self.episode).mix.keys
+  local key, kind = keys[random(#keys)], random(5)
+  local read = kind == 1 and draw.plain { 'GET', key } or draw.dump(kind <= 3 and keys or { key })
+  if self:ask(c, draw.plain { 'READONLY' }) == nil or self:ask(c, read) == nil then return false end
+  read.sent, read.follows, read.only_reads = self:oldest_moment(read), write, true
+  self:record(new_connection(c.slot), read)
   return self:ask(c, draw.plain { 'READWRITE' }) ~= nil
 end
 
@@ -250,6 +280,9 @@ function clients:work(c)
     local requests = front.vary(episode.mix, draw.round(episode.mix))
     local watch = requests[1].commands[1][1] == 'WATCH' and random(4) > 1 and table.remove(requests, 1)
     if watch and not self:exchange(c, { watch }) or not self:exchange(c, requests) then return end
+    local last = requests[#requests]
+    local has_added = last.form == 'plain' and ADDS[last.commands[1][1]] and last.reply and last.reply ~= 0 and type(last.reply) ~= 'table'
+    if has_added and random(8) == 1 and not self:look_back(c, last) then return end
   end
 end
 
@@ -274,6 +307,7 @@ function clients:end_episode(c)
     local exists, why = order.exists(episode.connections)
     if exists == false then error(why, 0) end
     self.host.count(exists and episode.count or 0)
+    self.host.count_episode(exists or false)
     episode.is_read = true
   end
   if self:ask(c, draw.plain { 'DEL', unpack(model.sorted_keys(self.garbage)) }) == nil then
@@ -296,9 +330,7 @@ end
 function clients:connect(slot, node, job)
   self.host.open(slot, node)
   self.threads[slot] = coroutine.create(function(is_open)
-    local c = { slot = slot, number = 0, protocol = 2, input = '', operations = {}, watched_since = math.huge, sent = 0, earliest = 0,
-      latest = 0 }
-    if is_open then job(self, c) end
+    if is_open then job(self, new_connection(slot)) end
     return is_open
   end)
 end
@@ -325,8 +357,15 @@ end
 function clients.new(host)
   jit.off() -- compiling code with so many branches takes longer than it saves
   math.randomseed(host.seed)
-  return setmetatable({ host = host, threads = {}, rounds = 0, suffix = 1, garbage = {}, flushes = {}, was_watched = {} }, clients)
+  local stale_ms = math.ceil(STALE_MS_MAX ^ random())
+  local offset_ms = host.set_staleness(stale_ms)
+  return setmetatable({ host = host, threads = {}, rounds = 0, suffix = 1, garbage = {}, flushes = {}, was_watched = {},
+    mirror = mirror.new(offset_ms), stale_ms = stale_ms, offset_ms = offset_ms, past = { { time = 0, clock = 0 } } }, clients)
 end
+
+--- Takes a change that a replica has applied: see mirror:apply().
+---@param ... any
+function clients:apply(...) self.mirror:apply(...) end
 
 --- Draws the nodes' times for a burst. Most faults are brief, so only a node with hardly any patience gives up, or leaves an
 --- outcome unknown.
@@ -364,6 +403,7 @@ end
 ---@return string?
 function clients:finish()
   self.rounds = 0
+  self.mirror:check()
   self.host.set_times(TIMEOUT_MS, random(0, 1))
   if self.episode then
     self.episode.doubts = DOUBTS_MAX

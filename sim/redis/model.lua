@@ -13,7 +13,7 @@ local model = {}
 ---@field expires? number[] its earliest and its latest time
 ---@field deadlines? table<string, number[]> of fields: like `expires`, and a number that is equal if the times surely are
 ---@field changed? number only after the faults: when its last change was acknowledged
----@field id? integer equal for equal entries
+---@field id? integer equal for equal entries; model.id() sets it
 
 ---@class sim.Session
 ---@field watched? table<string, { was_absent: boolean, is_changed: boolean?, may_be_changed: boolean? }>
@@ -38,6 +38,8 @@ local model = {}
 ---@field began? number only after the faults: when it had its turn. Once it can end, it must not wait for long
 ---@field may_forget? boolean tombstones may have been removed since its WATCH
 ---@field has_strays? boolean there may be keys that the state lacks
+---@field only_reads? boolean in any state
+---@field follows? sim.Operation of another connection, which must come before it
 
 ---@class sim.Command
 ---@field name string
@@ -208,6 +210,7 @@ end
 
 ---@class sim.Run: sim.State
 ---@field operation sim.Operation
+---@field times fun(): number[] to try for the id of an XADD whose reply is not known
 ---@field now number[] the earliest and the latest time
 ---@field reply any of the running command; nil: not known
 ---@field choices { taken: integer, count: integer }[]
@@ -217,6 +220,7 @@ end
 ---@field written table<string, sim.Entry|false> by the running command: what the keys had before
 ---@field is_replaced table<string, boolean>
 ---@field newest number the greatest `changed` that it has seen
+---@field id_ms? number the one of `times` that it has chosen
 ---@field has_waited? boolean
 local run = {}
 run.__index = run
@@ -315,7 +319,6 @@ function run:expire_fields(key)
     end
   end
   if not left then return end
-  left.id = id_of(self.ids, left)
   self.entries[key] = next(left.value) and left or nil
   self:tell_watchers(key, 'is_changed')
 end
@@ -354,7 +357,8 @@ end
 ---@param expires? number[]
 function run:expire(key, expires)
   self:edit(key).expires = expires
-  if expires and self:decide(expires[2] <= self.now[1], expires[1] <= self.now[2]) then self:put(key, nil) end
+  local is_exact = expires and expires[1] == expires[2] -- else it is counted from now
+  if expires and is_exact and self:decide(expires[2] <= self.now[1], expires[1] <= self.now[2]) then self:put(key, nil) end
 end
 
 --- Returns the bounds of a time that is given as in SET.
@@ -404,11 +408,10 @@ function run:settle()
     local new = self.entries[key] ---@type sim.Entry?
     if new and new.type ~= 'string' and next(new.value) == nil then self.entries[key], new = nil, nil end
     local is_changed = new ~= (old or nil)
-    if new then
-      new.changed = self.operation.began and self.operation.answered or nil
-      new.id = id_of(self.ids, new)
-    end
-    if new and old and not self.is_replaced[key] and next(self.sessions) then
+    local is_watched = false
+    for _, session in pairs(self.sessions) do is_watched = is_watched or session.watched ~= nil and session.watched[key] ~= nil end
+    if new then new.changed = self.operation.began and self.operation.answered or nil end
+    if new and old and not self.is_replaced[key] and is_watched then
       local field = new.type == 'stream' and 'items'
       is_changed = id_of(self.ids, { old.expires, field and old.value[field] or old.value, old.deadlines })
         ~= id_of(self.ids, { new.expires, field and new.value[field] or new.value, new.deadlines })
@@ -534,22 +537,28 @@ function model.empty() return { entries = {}, sessions = {}, ids = {} } end
 ---@return integer equal for equal states
 function model.id(state)
   local ids = {}
-  for key, entry in pairs(state.entries) do ids[key] = entry.id end
-  return id_of(state.ids, { ids, state.sessions })
+  for key, entry in pairs(state.entries) do
+    entry.id = entry.id or id_of(state.ids, entry)
+    ids[key] = entry.id
+  end
+  for connection, session in pairs(state.sessions) do ids[connection] = next(session) and session end
+  return id_of(state.ids, ids)
 end
 
 --- Iterates over the runs of an operation. Each gives the next state, or false and the results of run:perform().
 ---@param state sim.State
 ---@param operation sim.Operation
+---@param times? fun(): number[] as in sim.Run; needed unless the operation's time is exact
 ---@return fun(): sim.State|false|nil, string[]?, any, any
-function model.outcomes(state, operation)
+function model.outcomes(state, operation, times)
   local choices, is_first = {}, true
   return function()
     while choices[1] and choices[#choices].taken == choices[#choices].count do choices[#choices] = nil end
     if choices[1] then choices[#choices].taken = choices[#choices].taken + 1 elseif not is_first then return nil end
     is_first = false
     local self = setmetatable({ entries = shallow(state.entries), sessions = state.sessions, ids = state.ids, operation = operation,
-      now = { operation.earliest, operation.latest }, choices = choices, chosen = 0, is_alive = {}, is_passed = {}, newest = 0 }, run)
+      now = { operation.earliest, operation.latest }, choices = choices, chosen = 0, is_alive = {}, is_passed = {}, newest = 0,
+      times = times }, run)
     local args, expected, reply = self:perform()
     return not args and { entries = self.entries, sessions = self.sessions, ids = self.ids }, args, expected, reply
   end

@@ -77,8 +77,12 @@ command('XADD', { '$stream $new f $value', '$stream [NOMKSTREAM] [' .. TRIM .. '
   if not old and options.NOMKSTREAM then return false end
   local last, id = old and old.value.last or 0, parse(text:match '^%d+%-%d+' or text:match '^%d+' or '0')
   if text == '*' then
-    if run.reply == nil and run.now[1] ~= run.now[2] then error(model.UNKNOWN) end
     local ms = tonumber(tostring(run.reply):match '^%d+') or 0
+    if run.reply == nil and run.now[1] ~= run.now[2] then
+      local times = run.times()
+      ms = run.id_ms or times[run:choose(#times)]
+      run.id_ms = ms
+    end
     id = math.max(last + 1, math.min(math.max(ms, run.now[1]), run.now[2]) * STEP)
   elseif text:find '%*' and id == last - last % STEP then
     id = last + 1

@@ -25,6 +25,7 @@ local function guess(mix, state, args)
   local ok, after = pcall(model.outcomes(state, operation))
   if not ok and after ~= model.UNKNOWN then error(after, 0) end
   after = ok and after or state
+  model.id(after)
   return after, model.map(mix.keys, 1, function(key)
     return (after.entries[key] or {}).id ~= (state.entries[key] or {}).id and key or nil
   end)

@@ -171,8 +171,11 @@ int storm_seeds(const struct storm_plan *plan, FILE *out)
         fprintf(out, "total: seeds %" PRIu64 ", virtual minutes %" PRIu64 "\n", sum.ended,
                 sum.virtual_ns / 60000000000u);
     print_counts(&sum.counts, out);
+    bool is_checked = unchecked_report(&sum.counts.unchecked, out);
     if (plan->count > 1)
         fprintf(out, "%" PRIu64 " passed, %" PRIu64 " failed, %" PRIu64 " void\n",
                 sum.ended - sum.failed - sum.void_runs, sum.failed, sum.void_runs);
-    return sum.failed > 0 ? STORM_FAILED : sum.void_runs > 0 ? STORM_VOID : STORM_PASSED;
+    return sum.failed > 0 || !is_checked ? STORM_FAILED
+           : sum.void_runs > 0           ? STORM_VOID
+                                         : STORM_PASSED;
 }

@@ -33,6 +33,7 @@
 #include <stdio.h>
 
 #include "sim_world/marks.h"
+#include "sim_check/unchecked.h"
 
 enum storm_verdict {
     STORM_PASSED = 0,
@@ -57,6 +58,7 @@ struct storm_counts { /* only uint64_t fields, because seeds.c adds them up as a
     uint64_t transactions, watched, snapshot_reads, expiries, ended_leases;
     uint64_t calls, timers;     /* txn.c: results of procedures; timers that have run */
     uint64_t disturbed_commits; /* as in sim_txn/tracker.h */
+    struct unchecked unchecked;
     uint64_t cut_histories; /* how many times a full disk may have cost a key its past (copies.c) */
     uint64_t losses;        /* stores that were lost and replaced (lose.c) */
     uint64_t unfit_stores;  /* stores that were unfit to lead for long (unfit.c) */

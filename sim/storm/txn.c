@@ -480,6 +480,7 @@ static void count_changes(const struct tracker *tr, struct storm_counts *counts)
     for (const struct tracker_request *q = tr->requests; q < tr->requests + tr->count; q++)
         counts->timers += q->call.is_timer && tracker_has_written(q);
     counts->disturbed_commits = tr->disturbed_commits;
+    counts->unchecked = tr->unchecked;
 }
 
 /* Sweepers can leave something behind only after the last write of a key. So a run has several last writes. */

@@ -18,8 +18,9 @@ enum {
     RACES = 12,
     CALLS_BESIDE_HOT = 4,
     CALLS_BESIDE_CHURN = 4
-};                        /* after the faults */
-enum { KEPT_MS = 10000 }; /* for which every region keeps a reply, whatever the clocks say */
+};                            /* after the faults */
+enum { KEPT_MS = 10000 };     /* for which every region keeps a reply, whatever the clocks say */
+enum { REPORT_BYTES = 4096 }; /* more than a response has besides its padding */
 
 #define PATIENCE_NS (10 * SECOND)
 
@@ -232,15 +233,21 @@ static void take_response(struct sim_txn_callers *t, size_t request, const struc
         tracker_answer(t->tracker, request, rc);
 }
 
-/* The caller has not acknowledged the reply, and its number is about the time of its first request. A frame that is too
- * small has another message. */
-static bool has_lost_reply(const struct sim_txn_callers *t, const struct caller *c, uint64_t seq)
+/* A result may be lost if it does not fit into a frame, or if a repeat finds it no longer kept. The caller has not
+ * acknowledged it, and `seq` is about the time of its first request. */
+static void check_reply_is_kept(struct sim_txn_callers *t, const struct caller *c, uint64_t seq,
+                                bool is_repeat)
 {
     const struct tracker_request *q = &t->tracker->requests[c->request];
-    const struct buf *text = &c->call.result;
-    return c->call.rc == ERR_RESULT_LOST && (q->puts | q->adds) != 0 && !t->host->forgets_clients &&
-           c->call.hlc < seq + hlc_pack(KEPT_MS, 0) &&
-           memmem(text->data, text->len, "frame", 5) == NULL;
+    bool is_lost = c->call.rc == ERR_RESULT_LOST;
+    bool fits = t->host->frame_max == 0 || q->call.padding + REPORT_BYTES < t->host->frame_max;
+    bool is_kept = (q->puts | q->adds) != 0 && c->call.hlc < seq + hlc_pack(KEPT_MS, 0);
+    if (!fits || !is_kept || (!is_lost && c->call.rc != ERR_OK))
+        return;
+    if (is_lost && !t->host->forgets_clients)
+        tracker_fail(t->tracker, "call %zu has written, and its reply is lost", c->request);
+    if (is_lost || is_repeat)
+        unchecked_note(&t->tracker->unchecked, UNCHECKED_REPEATS, !is_lost);
 }
 
 static void twin_answered(struct sim_txn_callers *t, err_t rc, struct bytes response)
@@ -271,9 +278,9 @@ void sim_txn_callers_answer(struct sim_txn_callers *t, size_t item, err_t rc, st
         tracker_fail(t->tracker, "call %zu is sent away from its final home", c->request);
     if (call->home.len > 0)
         t->tracker->requests[c->request].call.home = tracker_key_at(buf_bytes(&call->home));
+    bool is_repeat = net_once_is_in_doubt(&call->once);
     enum net_once_next next = sim_call_take(call, rc, response);
-    if (has_lost_reply(t, c, seq))
-        tracker_fail(t->tracker, "call %zu has written, and its reply is lost", c->request);
+    check_reply_is_kept(t, c, seq, is_repeat);
     take_response(
         t, c->request,
         &(struct sim_call){ .once.seq = seq, .rc = rc, .result = call->result, .hlc = call->hlc },

@@ -20,12 +20,13 @@ struct sim_txn_host {
     struct tracker *tracker;
     struct prng *prng;
     uint32_t ns, retention_s, history_s;
-    bool forgets_clients;   /* regions have records of only a few, so they may lose any reply */
+    bool forgets_clients;   /* regions have records of only a few, so a merge may drop a reply */
     bool switches_history;  /* it is off at times, so it may have gaps anywhere */
     bool skips_busy_keys;   /* sim_txn_callers_finish() leaves them out, to save time */
     uint64_t history_began; /* the stamp at which it was first turned on; 0: at the creation */
     /* For each key: a store may lack its history up to this stamp, because it had no room. NULL: all had room. */
     const uint64_t *history_cut;
+    uint32_t frame_max;    /* no node has a lower limits.frame_max; 0: every result fits */
     uint64_t buffer_bytes; /* the greatest watch.buffer_bytes of a node; 0: not known */
     /* Sends a request to any node, and takes ownership of `body`. The answer comes later, with the same `item`. Its
      * `rc` is the code of the response's status; UNDETERMINED if there is no response. */

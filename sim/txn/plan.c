@@ -261,6 +261,7 @@ static void draw_ending(struct plan *p)
         STEP(p, "deny", p->from, kind - 16);
     } else if (kind >= 8 && kind < 16) {
         uint64_t bytes = draw(p, 32) == 0 ? TXN_RESULT_MAX + 200 - draw(p, 400) : draw(p, 4000);
+        p->request.call.padding = bytes;
         STEP(p, "pad", bytes);
     }
 }

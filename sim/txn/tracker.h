@@ -12,6 +12,7 @@
 #pragma once
 
 #include "base/buf.h"
+#include "sim_check/unchecked.h"
 #include "txn/change.h"
 
 enum { TRACKER_KEYS = 8 };
@@ -64,6 +65,7 @@ struct tracker_call {
     size_t schedules;            /* the request of its timer, plus 1; 0: none */
     bool was_set, has_successor; /* of a timer; the successor is the next request */
     bool writes_nothing;         /* it has ended in a refusal or an error, or must do so */
+    size_t padding;              /* bytes of its result besides the report */
     err_t expected, rc;
     uint64_t ended, waited; /* the client's numbers that have got `rc`, and ERR_CALL_WAITS */
     /* From its report. 0 or empty: not known. */
@@ -110,8 +112,9 @@ struct tracker {
     size_t preview_count, preview_cap;
     /* Requests that have put a value, and were under way when a fault began or a region was changed. */
     uint64_t disturbed_commits;
-    uint64_t now, disturbed; /* logical times; `disturbed`: of the last tracker_disturb() */
-    struct err error;        /* the first one */
+    struct unchecked unchecked; /* of the whole run */
+    uint64_t now, disturbed;    /* logical times; `disturbed`: of the last tracker_disturb() */
+    struct err error;           /* the first one */
 };
 
 void tracker_init(struct tracker *tr);

@@ -34,7 +34,7 @@ local function run_mix(redis, mix, rounds)
       request.sent, request.answered = #operations * 1e4, (#operations + 1) * 1e4
       for _, word in ipairs(name == 'WATCH' and redis.more.watch or {}) do watched[#watched + 1] = word end
       if name == 'MULTI' or name == 'UNWATCH' then watched = {} end
-      if not draw.is_refusal(request.reply) then
+      if not draw.is_refusal(request) then
         operations[#operations + 1] = request
         draw.learn(mix, request)
       end
@@ -72,7 +72,7 @@ describe('the Redis load', function()
       redis.app:run(1)
       assert.equal('none', redis('FCALL', 'run', 1, 'a', 'rows'))
     end
-    assert(unknown <= MIXES / 20, unknown)
+    assert(unknown <= MIXES / 50, unknown)
 
     package.loaded['redis.native'] = {} -- only a node has it, and no declaration needs it
     require 'redis.catalog'
@@ -105,6 +105,14 @@ describe('the Redis load', function()
     assert.is_true(exists(lost, { { 2, 3, false, 'GET', 'a' } }))
     assert.is_true(exists(lost, { { 2, 3, false, 'GET', 'a' }, { 4, 5, '1', 'GET', 'a' } }))
     assert.is_false(exists(lost, { { 2, 3, '2', 'GET', 'a' } }))
+  end)
+
+  it('finds the id of an XADD without a reply', function()
+    local lost = { { 1, math.huge, nil, 'XADD', 's', '*', 'f', 'v' } }
+    local function read(at, id) return { at, at + 1, { { id, { 'f', 'v' } } }, 'XRANGE', 's', '-', '+' } end
+    assert.is_true(exists(lost, { { 8, 9, 1, 'XLEN', 's' }, read(10, '7-0') }))
+    assert.is_false(exists(lost, { read(10, '7-0'), read(12, '8-0') }))
+    assert.is_false(exists(lost, { read(10, '7-1') }))
   end)
 
   it('lets a key expire neither early nor late, and never come back', function()
