@@ -5,6 +5,7 @@
 #include "flotilla/task.h"
 #include "flotilla/txn.h"
 #include "testing/fake_server.inc"
+#include "txn_int.h"
 
 enum { PATIENCE_MS = 60000 };
 
@@ -123,6 +124,25 @@ TEST(task_that_is_interrupted_reads_no_more)
         flotilla_wait(fx.db, -1);
     flotilla_task_interrupt(fx.q, 7);
     expect(&fx, 7, FLOTILLA_CANCELLED);
+    fixture_close(&fx);
+}
+
+TEST(task_that_is_interrupted_leaves_the_pause_of_a_retry)
+{
+    struct fixture fx;
+    struct flotilla_txn *tx;
+    struct flotilla_completion c;
+    fixture_open(&fx, never_answer);
+    CHECK_EQ(flotilla_txn_begin(fx.db, 2, &tx, NULL), FLOTILLA_OK);
+    tx->code = FLOTILLA_ABORTED;
+    tx->retries = 20; /* so the pause is the longest */
+    tx->retry_until = UINT64_MAX;
+    struct flotilla_argument a[] = { { tx, 0 } };
+    CHECK_EQ(flotilla_task_start(fx.q, "txn_retry", a, 1, 7, NULL), FLOTILLA_OK);
+    flotilla_task_interrupt(fx.q, 7);
+    flotilla_process(fx.db);
+    CHECK(flotilla_queue_take(fx.q, &c));
+    flotilla_txn_close(tx);
     fixture_close(&fx);
 }
 

@@ -8,6 +8,7 @@
 #include <assert.h>
 
 #include "base/duration.h"
+#include "fiber.h"
 #include "fields/txnpb.h"
 #include "net/method.h"
 
@@ -254,7 +255,7 @@ bool flotilla_txn_retry(struct flotilla_txn *tx, struct flotilla_error *error)
                      tx->retries);
         return false;
     }
-    for (; now < due; now = client_now(f))
+    for (; now < due && client_check_interrupt(f, NULL) == FLOTILLA_OK; now = client_now(f))
         flotilla_wait(f, (int)((due - now + MS - 1) / MS));
     client_txn_reset(tx);
     client_error_clear(error);

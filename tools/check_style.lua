@@ -378,7 +378,8 @@ local function check_mutation_list(file)
   if not file.path:match('^sim/.*/mutations%.txt$') then return end
   for n, line in lines(file.text) do
     local layer, name = line:match('^([%w_]+)/([%w_]+)')
-    if layer and not read(('runtime/%s/mutations/%s.txt'):format(layer, name)) then bad(file.path, n, 'names no mutation') end
+    local pattern = layer == 'client' and '%s/mutations/%s.txt' or 'runtime/%s/mutations/%s.txt'
+    if layer and not read(pattern:format(layer, name)) then bad(file.path, n, 'names no mutation') end
   end
 end
 

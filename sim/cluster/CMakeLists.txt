@@ -2,8 +2,8 @@
 add_layer(sim_cluster USES assert backup recover base env fields proto decode net client raft mvcc catalog txn storage region pd config node sim_world sim_check sim_process sim_txn sim_storm
   FACE caller.h disaster.h side.h seeds.h run.h nemesis.h admin.h replicas.h workload.h cluster.h client.h values.h
   SOURCES client.c library.c message.c cluster.c workload.c record.c oracle.c admin.c nemesis.c nemesis_kinds.c replicas.c run.c seeds.c
-          caller.c command.c disaster.c disaster_rows.c rule_model.c values.c
-          side.c side_apps.c side_lua.c side_assertions.c side_backup.c side_batches.c side_calls.c side_cut.c side_drops.c side_edges.c side_eventual.c side_links.c side_policy.c side_redis.c side_rules.c side_settings.c side_solo.c side_sweeps.c side_txn.c side_users.c side_waits.c
+          bank.c caller.c command.c disaster.c disaster_rows.c rule_model.c values.c
+          side.c side_apps.c side_lua.c side_assertions.c side_backup.c side_batches.c side_calls.c side_cut.c side_drops.c side_edges.c side_eventual.c side_http.c side_library.c side_links.c side_policy.c side_redis.c side_rules.c side_settings.c side_solo.c side_sweeps.c side_txn.c side_users.c side_waits.c
   LINKS PkgConfig::luajit
   TEST_USES eventual script
   TESTS addresses_test.c apps_test.c assertions_load_test.c assertions_memory_test.c assertions_refusal_test.c assertions_shards_test.c assertions_test.c backup_confirm_test.c damage_test.c backup_test.c callers_test.c calls_test.c catch_up_test.c codecs_test.c drop_test.c eventual_clock_test.c eventual_load_test.c eventual_read_test.c eventual_test.c failover_test.c founding_test.c functions_test.c handover_test.c hashed_growth_test.c hashed_repeats_test.c hashed_test.c history_test.c hung_disk_test.c local_reads_test.c merge_test.c placement_test.c policy_test.c queries_test.c redis_calls_test.c region_check_test.c replies_test.c reverse_test.c run_test.c seeds_test.c slots_growth_test.c slow_link_test.c tso_test.c txn_outage_test.c txn_test.c versions_test.c waiters_test.c watch_test.c)

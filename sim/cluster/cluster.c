@@ -317,14 +317,36 @@ static void handle_exit(struct machine *m)
     schedule_restart(m, 5 * SECOND);
 }
 
+unsigned sim_cluster_gateway(const struct sim_cluster *c)
+{
+    return c->config.nodes + c->config.clients;
+}
+
+static unsigned machine_count(const struct sim_cluster *c)
+{
+    return sim_cluster_gateway(c) + c->config.gateway;
+}
+
+/* Returns the machine after node `i` that is no client. */
+static unsigned next_node(const struct sim_cluster *c, unsigned i)
+{
+    return i + 1 == c->config.nodes ? sim_cluster_gateway(c) : i + 1;
+}
+
+/* Returns the sim_world of machine `i`. NULL: the node is down. */
+static struct sim_world *machine_world(struct sim_cluster *c, unsigned i)
+{
+    return i < c->config.nodes || i == sim_cluster_gateway(c)
+               ? c->machines[i].world
+               : c->client_machines[i - c->config.nodes].world;
+}
+
 /* Applies the blocked links and the wrong clock of a machine to its new sim_world. */
 static void apply_machine_faults(struct machine *m)
 {
     struct sim_cluster *c = m->cluster;
-    for (unsigned i = 0; i < c->config.nodes + c->config.clients; i++) {
-        struct sim_world *other = i < c->config.nodes
-                                      ? c->machines[i].world
-                                      : c->client_machines[i - c->config.nodes].world;
+    for (unsigned i = 0; i < machine_count(c); i++) {
+        struct sim_world *other = machine_world(c, i);
         if (other != NULL && c->cut[m->index][i])
             sim_world_cut_link(m->world, other, /* cut */ true);
         if (other != NULL && c->cut[i][m->index])
@@ -506,7 +528,7 @@ void sim_cluster_crash(struct sim_cluster *c, unsigned node, enum sim_crash how,
 
 void sim_cluster_restart_soon(struct sim_cluster *c)
 {
-    for (unsigned i = 0; i < c->config.nodes; i++) {
+    for (unsigned i = 0; i < machine_count(c); i = next_node(c, i)) {
         struct machine *m = &c->machines[i];
         if (m->state != MACHINE_UP && m->start_at > sim_cluster_now(c) + 5 * SECOND)
             m->start_at = sim_cluster_now(c) + 5 * SECOND;
@@ -594,19 +616,12 @@ void sim_cluster_run(struct sim_cluster *c, uint64_t ns)
     while (sim_cluster_now(c) < until) {
         uint64_t left = until - sim_cluster_now(c);
         sim_world_run_for(c->base_world, left < check_interval_ns ? left : check_interval_ns);
-        for (unsigned i = 0; i < c->config.nodes; i++)
+        for (unsigned i = 0; i < machine_count(c); i = next_node(c, i))
             check_machine(&c->machines[i]);
     }
 }
 
 /* ---- Machines ----------------------------------------------------------------------------------------------- */
-
-/* Returns the sim_world of machine `i`: first come the nodes, then the clients. NULL: the node is down. */
-static struct sim_world *machine_world(struct sim_cluster *c, unsigned i)
-{
-    return i < c->config.nodes ? c->machines[i].world
-                               : c->client_machines[i - c->config.nodes].world;
-}
 
 /* Blocks or restores the link from one machine to another. Records the link's state in `c->cut`, so that the link is
  * still blocked after a restart of either machine. */
@@ -649,7 +664,7 @@ unsigned sim_cluster_zone(const struct sim_cluster *c, unsigned machine)
 
 void sim_cluster_cut_zones(struct sim_cluster *c, unsigned from, unsigned to, bool cut)
 {
-    unsigned n = c->config.nodes + c->config.clients;
+    unsigned n = machine_count(c);
     for (unsigned a = 0; a < n; a++)
         for (unsigned b = 0; b < n; b++)
             if (c->zones[a] == from && c->zones[b] == to)
@@ -664,7 +679,7 @@ void sim_cluster_forbid_relays(struct sim_cluster *c)
 void sim_cluster_restore_links(struct sim_cluster *c)
 {
     c->uses_relays = true;
-    unsigned n = c->config.nodes + c->config.clients;
+    unsigned n = machine_count(c);
     for (unsigned a = 0; a < n; a++)
         for (unsigned b = 0; b < n; b++)
             set_link(c, a, b, /* cut */ false);
@@ -706,6 +721,8 @@ static void set_config(struct machine *m)
     struct config *config = &m->config;
     config_defaults(config);
     strcpy(config->data_dir, "/store");
+    if (m->index == sim_cluster_gateway(c))
+        strcpy(config->role, "gateway");
     config->allow_remote = true;
     config->http.address[0] = '\0';
     strcpy(config->console.address, "off");
@@ -783,7 +800,7 @@ static void randomize_limits(struct machine *m)
 
 void sim_cluster_give_time(struct sim_cluster *c)
 {
-    for (unsigned i = 0; i < c->config.nodes; i++)
+    for (unsigned i = 0; i < machine_count(c); i = next_node(c, i))
         limits_give_time(&c->machines[i].txn_limits);
 }
 
@@ -811,11 +828,12 @@ static void machine_new(struct sim_cluster *c, unsigned i)
 static void client_machine_new(struct sim_cluster *c, unsigned i)
 {
     const char *addresses[SIM_CLUSTER_NODES_MAX];
-    for (unsigned n = 0; n < c->config.nodes; n++)
-        addresses[n] = c->machines[n].config.address;
+    unsigned count = 0;
+    for (unsigned n = 0; n < machine_count(c); n = next_node(c, n))
+        addresses[count++] = c->machines[n].config.address;
     c->client_machines[i].world = sim_world_add(c->base_world, NULL);
     c->client_machines[i].client = sim_client_new(sim_world_env(c->client_machines[i].world),
-                                                  prng_u64(&c->prng), addresses, c->config.nodes);
+                                                  prng_u64(&c->prng), addresses, count);
 }
 
 struct sim_cluster *sim_cluster_new(const struct sim_cluster_config *config)
@@ -825,12 +843,13 @@ struct sim_cluster *sim_cluster_new(const struct sim_cluster_config *config)
            config->joiners < config->nodes && config->clients <= SIM_CLUSTER_CLIENTS_MAX);
     assert(config->nodes - config->joiners <= SIM_CLUSTER_FOUNDERS_MAX);
     c->config = *config;
+    assert(!config->gateway || machine_count(c) <= SIM_CLUSTER_NODES_MAX);
     c->uses_relays = true;
     prng_seed(&c->prng, config->seed);
     promises_init(&c->promises);
     c->base_world = sim_world_new(config->seed, NULL);
     sim_world_trace(c->base_world, config->events);
-    for (unsigned i = 0; i < config->nodes; i++)
+    for (unsigned i = 0; i < machine_count(c); i = next_node(c, i))
         machine_new(c, i);
     for (unsigned i = 0; i < config->clients; i++)
         client_machine_new(c, i);
@@ -860,7 +879,7 @@ void sim_cluster_free(struct sim_cluster *c)
         sim_client_free(c->client_machines[i].client);
         sim_world_crash(c->client_machines[i].world, SIM_CRASH_KILL);
     }
-    for (unsigned i = 0; i < c->config.nodes; i++)
+    for (unsigned i = 0; i < machine_count(c); i = next_node(c, i))
         machine_free(&c->machines[i]);
     for (unsigned i = 0; i < c->config.clients; i++)
         sim_world_close(c->client_machines[i].world);

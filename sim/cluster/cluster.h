@@ -35,6 +35,7 @@ struct sim_cluster_config {
     uint32_t sessions_max; /* exactly-once clients that a region remembers; 0: the default */
     uint32_t version;      /* of the cluster, until its upgrade is finalized; 0: the newest */
     bool scripts;          /* nodes run the Lua policies; false: the built-in policy */
+    bool gateway;          /* there is one besides the nodes: sim_cluster_gateway() */
     bool redis;            /* nodes serve the namespace "redis" with that protocol */
     FILE *trace;           /* receives a line per action and the nodes' logs; NULL: none */
     enum logger_level log; /* lowest log level in the trace */
@@ -82,6 +83,9 @@ void sim_cluster_give_time(struct sim_cluster *c);
 
 /* ---- Nodes, numbered from 0 ---- */
 
+/* Returns the number of the gateway, as a node and as a machine: it follows the clients. For them it is the endpoint
+ * after the nodes. */
+unsigned sim_cluster_gateway(const struct sim_cluster *c);
 bool sim_cluster_is_up(const struct sim_cluster *c, unsigned node);
 struct node *sim_cluster_node(struct sim_cluster *c, unsigned node); /* NULL while it is down */
 /* Returns the node's sim_world. While the node is down, that is NULL, or the crashed one until it is freed. */

@@ -180,6 +180,8 @@ static struct value *call(void *user, const struct recover_store *store, const c
     }
     while (store != NULL && node + 1 < d->nodes && d->stores[node] != store->id)
         node++;
+    if (store != NULL && d->stores[node] != store->id && sim_cluster_config(d->c)->gateway)
+        node = sim_cluster_gateway(d->c);
     struct value *result = run_command(d, node, verb, arguments, e);
     if (strcmp(verb, "recover.inspect") == 0)
         return result;

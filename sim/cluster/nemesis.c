@@ -46,7 +46,7 @@ static unsigned choose_node(struct nemesis *n, struct attack *a)
 {
     unsigned leader = sim_client_leader(sim_cluster_client(n->c, 0)),
              any = (unsigned)random_between(a, 0, 255);
-    return random_between(a, 0, 1) == 0 ? leader : any % node_count(n);
+    return (random_between(a, 0, 1) == 0 ? leader : any) % node_count(n);
 }
 
 /* Most attacks of a short run change the key's region, or delay a node for some milliseconds. That changes the order of
@@ -86,6 +86,10 @@ static void begin_attack(struct nemesis *n, struct bytes key)
     if (kind == AHEAD || kind == LAG || kind == BOUNCE)
         (void)replicas_find_system_leader(n->c,
                                           &a.node); /* without a leader, the chosen node stays */
+    if (sim_cluster_config(n->c)->gateway && number % 4 == 0 &&
+        (kind == KILL || kind == POWER || kind == RESTART || kind == FREEZE || kind == ISOLATE ||
+         kind == RESET))
+        a.node = sim_cluster_gateway(n->c);
     a.ends_at =
         sim_cluster_now(n->c) + random_time(&a, 50 * MS, random_between(&a, 100 * MS, 20 * SECOND));
     bool skipped =

@@ -76,6 +76,11 @@ static bool has_damage(const struct run_plan *plan)
     return plan->seed % 23 >= 18 && plan->nodes - plan->joiners >= 3;
 }
 
+static bool has_scripts(const struct run_plan *plan)
+{
+    return plan->seed % 19 >= 17;
+}
+
 /* Creates the side loads, and splits their namespaces into some regions. */
 static void add_side_loads(struct run *r, struct prng prng)
 {
@@ -85,7 +90,8 @@ static void add_side_loads(struct run *r, struct prng prng)
     r->side = side_loads_new(r->cluster, prng_u64(&prng), pace);
     if (r->plan->load != NULL)
         side_loads_keep_only(r->side, side_kind_named(r->plan->load));
-    if (has_damage(r->plan)) /* a rule may leave a region one voter */
+    /* a rule may leave a region one voter; the policies publish their own table of rules */
+    if (has_damage(r->plan) || has_scripts(r->plan))
         side_loads_leave_out(r->side, SIDE_RULES);
     for (uint64_t splits = prng_below(&prng, 5); splits > 0; splits--) {
         uint8_t room[16];
@@ -149,6 +155,9 @@ static void set_up(struct run *r)
         .random_limits = r->plan->seed % 4 != 0,
         .small_frames = small_frames,
         .redis = true,
+        .scripts = has_scripts(r->plan),
+        /* it would take the id of a joiner */
+        .gateway = r->plan->seed % 17 >= 13 && r->plan->joiners == 0,
         /* two seeds in three: regions forget clients all the time */
         .sessions_max = r->plan->seed / 4 % 3 * 2,
         .trace = r->output->trace,
@@ -316,7 +325,8 @@ static void check_after_faults(struct run *r)
     workload_stop(r->load);
     if (!wait_until_idle(r))
         fail(r, "after all faults ended, %u operations do not end", workload_in_flight(r->load));
-    for (unsigned i = 0; i < r->plan->nodes && !failed(r); i++)
+    unsigned endpoints = r->plan->nodes + sim_cluster_config(r->cluster)->gateway;
+    for (unsigned i = 0; i < endpoints && !failed(r); i++)
         check_endpoint(r, i);
     if (!failed(r))
         side_loads_finish(r->side, r->load);

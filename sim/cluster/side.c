@@ -5,6 +5,7 @@
 #include <stdarg.h>
 #include <stdlib.h>
 
+#include "bank.h"
 #include "base/late_slots.h"
 #include "base/must.h"
 #include "decode/message.h"
@@ -16,11 +17,11 @@
 
 const char *side_kind_name(enum side_kind kind)
 {
-    static const char *const names[] = { "batches",      "eventual",  "assertions", "drops",
-                                         "settings",     "users",     "rules",      "policy",
-                                         "transactions", "calls",     "watches",    "solo",
-                                         "edges",        "waits",     "apps",       "sweeps",
-                                         "backups",      "snapshots", "redis" };
+    static const char *const names[] = {
+        "batches", "eventual",     "assertions", "drops",   "settings", "users",     "rules",
+        "policy",  "transactions", "calls",      "watches", "solo",     "edges",     "waits",
+        "apps",    "library",      "http",       "sweeps",  "backups",  "snapshots", "redis"
+    };
     return names[kind];
 }
 
@@ -72,6 +73,13 @@ bool side_is_passing(err_t rc)
 unsigned side_random_node(struct side_load *load)
 {
     return (unsigned)prng_below(&load->prng, sim_cluster_config(load->cluster)->nodes);
+}
+
+unsigned side_random_server(struct side_load *load)
+{
+    return sim_cluster_config(load->cluster)->gateway && prng_chance(&load->prng, 1, 2)
+               ? sim_cluster_gateway(load->cluster)
+               : side_random_node(load);
 }
 
 struct pd *side_find_pd(struct sim_cluster *c, unsigned *node)
@@ -195,18 +203,25 @@ bool side_create_namespaces(const struct side_loads *s, struct sim_cluster *c, b
         [SIDE_NS_TXN] = txn,
         [SIDE_NS_REDIS] = redis,
         [SIDE_NS_APPS] = txn,
+        [SIDE_NS_BANK] = txn,
+        [SIDE_NS_HTTP_RECORDS] = txn,
+        [SIDE_NS_HTTP_POINTERS] = txn,
+    };
+    static const char *const names[SIDE_NS_LAST + 1] = {
+        [SIDE_NS_REDIS] = "redis",
+        [SIDE_NS_APPS] = "apps",
+        [SIDE_NS_BANK] = "bank",
+        [SIDE_NS_HTTP_RECORDS] = "http-idempotency-records",
+        [SIDE_NS_HTTP_POINTERS] = "http-idempotency",
     };
     bool ok = true;
     sim_cluster_run(c,
                     5 * SECOND); /* the stores elect a leader, and agree on the cluster's version */
     for (uint32_t id = SIDE_NS_HASH; ok && id <= SIDE_NS_LAST; id++) {
         struct buf body = { 0 };
-        char name[16];
-        snprintf(name, sizeof name,
-                 restoring || id < SIDE_NS_REDIS ? "side%u"
-                 : id == SIDE_NS_REDIS           ? "redis"
-                                                 : "apps",
-                 id);
+        char numbered[16];
+        snprintf(numbered, sizeof numbered, "side%u", id);
+        const char *name = restoring || names[id] == NULL ? numbered : names[id];
         PB_ENCODE(&body, PB(Namespace, .id = id, .name = PB_TEXT(name), .mode = PB_TEXT(modes[id]),
                             .restoring = restoring));
         for (int tries = 0; !(ok = write_namespace(c, buf_bytes(&body))) && tries < 30; tries++)
@@ -254,6 +269,8 @@ static void record_change(void *user, const struct txn_change *change)
         tracker_apply(&s->tracker, change);
     if (change->ns == SIDE_NS_REDIS)
         side_redis_apply(s->loads[SIDE_REDIS], change);
+    if (change->ns == SIDE_NS_BANK)
+        bank_apply(s->bank, change);
     if (change->stamp <= s->steps.stamp || change->ns > SIDE_NS_LAST)
         return;
     uint8_t *at = s->steps.key;
@@ -269,8 +286,8 @@ static void record_change(void *user, const struct txn_change *change)
 /* Leaves a short run one of the loads at which attacks are aimed, and a few others. */
 static void choose_loads(struct side_loads *s, struct prng *prng)
 {
-    static const enum side_kind subjects[] = { SIDE_TXN, SIDE_CALLS, SIDE_APPS, SIDE_REDIS,
-                                               SIDE_REDIS };
+    static const enum side_kind subjects[] = { SIDE_TXN,   SIDE_CALLS, SIDE_APPS,
+                                               SIDE_REDIS, SIDE_REDIS, SIDE_LIBRARY };
     for (unsigned kind = 0; kind < SIDE_KINDS; kind++) {
         bool reads_subject = kind == SIDE_WATCH || kind == SIDE_SNAPSHOTS;
         s->absent |= (uint32_t)!prng_chance(prng, 1, reads_subject ? 3 : 8) << kind;
@@ -283,12 +300,13 @@ static void choose_loads(struct side_loads *s, struct prng *prng)
 
 struct side_loads *side_loads_new(struct sim_cluster *c, uint64_t seed, enum side_pace pace)
 {
-    static const struct side_ops *const ops[] = {
-        &side_batches, &side_eventual, &side_assertions, &side_drops, &side_settings,
-        &side_users,   &side_rules,    &side_policy,     &side_txn,   &side_calls,
-        &side_watch,   &side_solo,     &side_edges,      &side_waits, &side_apps,
-        &side_sweeps,  &side_backups,  &side_snapshots,  &side_redis
-    };
+    static const struct side_ops *const ops[] = { &side_batches, &side_eventual,  &side_assertions,
+                                                  &side_drops,   &side_settings,  &side_users,
+                                                  &side_rules,   &side_policy,    &side_txn,
+                                                  &side_calls,   &side_watch,     &side_solo,
+                                                  &side_edges,   &side_waits,     &side_apps,
+                                                  &side_library, &side_http,      &side_sweeps,
+                                                  &side_backups, &side_snapshots, &side_redis };
     struct side_loads *s = must_calloc(1, sizeof *s);
     struct prng prng;
     prng_seed(&prng, seed);
@@ -309,6 +327,7 @@ struct side_loads *side_loads_new(struct sim_cluster *c, uint64_t seed, enum sid
         choose_loads(s, &prng);
     s->history_s = prng_chance(&prng, 2, 3) ? (uint32_t)prng_range(&prng, 1, s->retention_s) : 0;
     s->merges = prng_chance(&prng, 1, 3);
+    s->bank = bank_new();
     tracker_init(&s->tracker);
     sim_cluster_observe(c, record_change, s);
     if (!side_create_namespaces(s, c, /* restoring */ false))
@@ -408,6 +427,7 @@ void side_loads_free(struct side_loads *s)
         free(load);
     }
     sim_cluster_observe(c, NULL, NULL);
+    bank_free(s->bank);
     tracker_free(&s->tracker);
     free(s);
     sim_cluster_run(c, 10 * MS); /* a request's memory is freed when its connection is closed */

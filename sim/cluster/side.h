@@ -15,6 +15,8 @@
  *   edges        requests at a limit are served; larger and malformed ones are refused         side_edges.c
  *   waits        polls and requests for locked keys wait as long as they should                side_waits.c
  *   apps         pauses hold, indexes agree with their rows, and jobs do each key once         side_apps.c
+ *   library      transactions, calls, locks, scans and watches through libflotilla             side_library.c
+ *   http         the same over HTTP, without locks; repeats of a write get its first result    side_http.c
  *   sweeps       no lock or overdue key remains, and a restore leaves whole transactions       side_sweeps.c
  *   backups      a backup has the rows of one moment, and a restore brings all of them back    side_backup.c
  *   snapshots    each is a state of the serial order; a key's history has exactly its changes  side_txn.c
@@ -35,7 +37,10 @@ enum {
     SIDE_NS_TXN,
     SIDE_NS_REDIS,
     SIDE_NS_APPS,
-    SIDE_NS_LAST = SIDE_NS_APPS
+    SIDE_NS_BANK,
+    SIDE_NS_HTTP_RECORDS,
+    SIDE_NS_HTTP_POINTERS,
+    SIDE_NS_LAST = SIDE_NS_HTTP_POINTERS
 };
 enum { SIDE_BUCKETS = 4 }; /* the most that a namespace has */
 enum side_kind {
@@ -54,6 +59,8 @@ enum side_kind {
     SIDE_EDGES,
     SIDE_WAITS,
     SIDE_APPS,
+    SIDE_LIBRARY,
+    SIDE_HTTP,
     SIDE_SWEEPS,
     SIDE_BACKUPS,
     SIDE_SNAPSHOTS,

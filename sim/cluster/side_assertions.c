@@ -101,7 +101,7 @@ static void append(struct assertions *a, size_t index)
     pb_append_u64(&body, PB_APPEND_ASSERTION_REQUEST_NAMESPACE_ID, SIDE_NS_ASSERTIONS);
     pb_append_item(&body, PB_APPEND_ASSERTION_REQUEST_RECORDS, buf_bytes(&a->all[index].record));
     a->all[index].open++;
-    side_send(&a->load, side_random_node(&a->load), NET_APPEND_ASSERTION, &body, index, appended);
+    side_send(&a->load, side_random_server(&a->load), NET_APPEND_ASSERTION, &body, index, appended);
 }
 
 /* Returns the index of a new assertion. */
@@ -172,7 +172,8 @@ static void request_page(struct assertions *a, size_t subject, struct bytes afte
     pb_append_u64(&body, PB_QUERY_ASSERTIONS_REQUEST_OLDEST_FIRST, a->query.oldest_first);
     pb_append_u64(&body, PB_QUERY_ASSERTIONS_REQUEST_LIMIT, limits_random(&a->load.prng, 1, 1000));
     pb_append_bytes(&body, PB_QUERY_ASSERTIONS_REQUEST_AFTER, after);
-    side_send(&a->load, side_random_node(&a->load), NET_QUERY_ASSERTIONS, &body, subject, queried);
+    side_send(&a->load, side_random_server(&a->load), NET_QUERY_ASSERTIONS, &body, subject,
+              queried);
 }
 
 static void query(struct side_load *load, size_t subject)

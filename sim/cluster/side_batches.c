@@ -87,7 +87,7 @@ static void scan(struct side_load *load, size_t group)
                                 .key = BYTES(start),
                                 .end = BYTES(end),
                                 .count = 1000 };
-    side_send_op(load, side_random_node(load), &op, NULL, group, scanned);
+    side_send_op(load, side_random_server(load), &op, NULL, group, scanned);
 }
 
 static void written(struct side_load *load, size_t number, err_t rc, struct bytes response)
@@ -138,7 +138,7 @@ static void write_groups(struct side_load *load)
         struct message_context context = { .client_id = prng_u64(&load->prng) | 1,
                                            .seq = seq,
                                            .answered = seq };
-        side_send_op(load, side_random_node(load), &op, &context, number, written);
+        side_send_op(load, side_random_server(load), &op, &context, number, written);
     }
 }
 

@@ -49,7 +49,8 @@ struct side_ops {
 };
 extern const struct side_ops side_batches, side_eventual, side_assertions, side_drops,
     side_settings, side_users, side_rules, side_policy, side_txn, side_calls, side_watch, side_solo,
-    side_edges, side_waits, side_apps, side_sweeps, side_backups, side_snapshots, side_redis;
+    side_edges, side_waits, side_apps, side_library, side_http, side_sweeps, side_backups,
+    side_snapshots, side_redis;
 
 struct side_load {
     const struct side_ops *ops;
@@ -80,6 +81,7 @@ struct side_loads {
     struct slots slots;              /* of that hash namespace, and of SIDE_NS_ASSERTIONS */
     uint32_t retention_s, history_s; /* of SIDE_NS_SOLO and SIDE_NS_TXN */
     struct tracker tracker;
+    struct bank *bank;
     char error[300];
 };
 
@@ -89,6 +91,8 @@ bool side_is_refusal(err_t rc);
 /* Returns true if any request may get this error during faults. */
 bool side_is_passing(err_t rc);
 unsigned side_random_node(struct side_load *load);
+/* The same, but often returns the gateway if there is one. */
+unsigned side_random_server(struct side_load *load);
 /* Returns the placement driver of the PD leader, and sets `node`. NULL: none runs. */
 struct pd *side_find_pd(struct sim_cluster *c, unsigned *node);
 /* Sends a request to a node. Takes ownership of `body`. `done` is called later, and may send further requests. */

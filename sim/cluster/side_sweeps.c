@@ -32,7 +32,7 @@ static struct sweeps *sweeps_of(struct side_load *load)
 
 /* ---- Stored rows --------------------------------------------------------------------------------------------- */
 
-/* The rows of SIDE_NS_SOLO on one store. No tracker knows them. */
+/* The rows on one store of a namespace that no tracker knows. Only SIDE_NS_SOLO has attached keys. */
 struct scan {
     struct storage *store;
     uint64_t soon; /* a stamp: what expires later may stay */
@@ -67,12 +67,12 @@ static err_t see_side_row(void *user, struct bytes key, uint64_t version, struct
     return ERR_OK;
 }
 
-static const char *find_solo_remains(struct node *n)
+static const char *find_remains(struct node *n, uint32_t ns)
 {
     struct scan s = { node_storage(n), region_hlc(node_regions(n)) + hlc_pack(3600 * 1000, 0), 0,
                       NULL };
     struct storage_scan all = {
-        .cas = true, .ns = SIDE_NS_SOLO, .limit = UINT32_MAX, .limit_bytes = SIZE_MAX
+        .cas = true, .ns = ns, .limit = UINT32_MAX, .limit_bytes = SIZE_MAX
     };
     struct buf next = { 0 };
     bool more;
@@ -95,12 +95,15 @@ static err_t check_stores(struct side_load *load, struct sim_cluster *c, struct 
             if (what != NULL)
                 return err_set(e, ERR_INTERNAL, "n%u keeps %s at key %u", i + 1, what, key);
         }
-    for (unsigned i = 0; i < sim_cluster_config(c)->nodes; i++) {
-        const char *what =
-            sim_cluster_is_up(c, i) ? find_solo_remains(sim_cluster_node(c, i)) : NULL;
-        if (what != NULL)
-            return err_set(e, ERR_INTERNAL, "n%u keeps %s in the solo's namespace", i + 1, what);
-    }
+    static const uint32_t others[] = { SIDE_NS_SOLO, SIDE_NS_BANK, SIDE_NS_HTTP_RECORDS,
+                                       SIDE_NS_HTTP_POINTERS };
+    for (unsigned i = 0; i < sim_cluster_config(c)->nodes; i++)
+        for (size_t k = 0; sim_cluster_is_up(c, i) && k < sizeof others / sizeof *others; k++) {
+            const char *what = find_remains(sim_cluster_node(c, i), others[k]);
+            if (what != NULL)
+                return err_set(e, ERR_INTERNAL, "n%u keeps %s in namespace %u", i + 1, what,
+                               others[k]);
+        }
     return ERR_OK;
 }
 

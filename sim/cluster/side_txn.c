@@ -41,7 +41,7 @@ static void answered(struct side_load *load, size_t item, err_t rc, struct bytes
 
 static void send(void *load, size_t item, uint16_t method, struct buf *body)
 {
-    side_send(load, side_random_node(load), method, body, item, answered);
+    side_send(load, side_random_server(load), method, body, item, answered);
 }
 
 static void trace(void *load, const char *line)
@@ -197,7 +197,7 @@ static void reader_answered(struct side_load *load, size_t item, err_t rc, struc
 
 static void reader_sends(void *load, size_t item, uint16_t method, struct buf *body)
 {
-    side_send(load, side_random_node(load), method, body, item, reader_answered);
+    side_send(load, side_random_server(load), method, body, item, reader_answered);
 }
 
 static void let_read(struct side_load *load, size_t number)

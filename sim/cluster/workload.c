@@ -277,10 +277,10 @@ static bool is_forwarded(const struct workload *w, unsigned client)
 static void choose_node(struct slot *s)
 {
     struct workload *w = s->w;
+    const struct sim_cluster_config *config = sim_cluster_config(w->cluster);
     if (is_forwarded(w, s->client) && prng_chance(&w->prng, 1, 2))
-        sim_client_set_leader(
-            sim_cluster_client(w->cluster, s->client),
-            (unsigned)prng_below(&w->prng, sim_cluster_config(w->cluster)->nodes));
+        sim_client_set_leader(sim_cluster_client(w->cluster, s->client),
+                              (unsigned)prng_below(&w->prng, config->nodes + config->gateway));
 }
 
 /* The pause of a slot is over: chooses its next operation and sends it. */

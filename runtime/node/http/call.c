@@ -52,13 +52,6 @@ enum { URL_COPIES = 6 };              /* of its keys, in the call and in the nod
 #define NO_MEMORY                                                                                  \
     "other requests use all the memory that HTTP may have: try again soon, or raise memory_bytes"
 
-/* Shared by the loop and the HTTP thread. A request that was posted to the loop may arrive there after the HTTP server
- * was closed, so this struct may outlive the server. */
-struct http_shared {
-    atomic_uint references; /* reference count: the server, and each call */
-    bool closed;            /* the server is closed; used only by the loop thread */
-};
-
 static void retry_fired(struct env_timer *timer);
 
 /* ---- Making and freeing ------------------------------------------------------------------- */
@@ -69,7 +62,7 @@ static void shared_release(struct http_shared *shared)
         free(shared);
 }
 
-static void call_release(struct http_call *call)
+void http_call_release(struct http_call *call)
 {
     if (atomic_fetch_sub(&call->references, 1) != 1)
         return;
@@ -173,12 +166,13 @@ static void charge_url(struct http_call *call)
         (void)charge(call, bytes);
 }
 
-struct http_call *http_call_new(struct MHD_Connection *c, const struct http_head *head)
+struct http_call *http_call_new_unconnected(struct node_http *h, const struct http_head *head,
+                                            struct value *arguments)
 {
-    struct node_http *h = http_conn_of(c)->http;
     struct http_call *call = calloc(1, sizeof *call);
     if (call == NULL ||
         buf_append(&call->path, bytes_from(head->path, strlen(head->path) + 1)) != ERR_OK) {
+        value_free(arguments);
         free(call);
         return NULL;
     }
@@ -186,22 +180,15 @@ struct http_call *http_call_new(struct MHD_Connection *c, const struct http_head
     atomic_store(&call->references, 1);
     call->shared = h->shared;
     call->http = h;
-    call->connection = c;
-    call->fd = http_conn_of(c)->fd;
     call->retry.fire = retry_fired;
     call->endpoint = head->endpoint;
     call->is_local = head->is_local;
     call->is_encrypted = head->is_encrypted;
     call->caller.peer = head->peer;
-    if (head->is_encrypted)
-        read_password(call);
-    const char *parent = http_header(c, "traceparent");
-    call->has_trace = parent != NULL && net_trace_read(parent, call->trace);
     list_init(&call->link);
     list_init(&call->turn);
     h->call_count++;
-    call->arguments = value_new(VALUE_MAP);
-    MHD_get_connection_values_n(c, MHD_GET_ARGUMENT_KIND, add_argument, call->arguments);
+    call->arguments = arguments;
     call->data.op = head->op;
     if (head->endpoint == HTTP_ASSERTIONS || head->endpoint == HTTP_DATA) {
         read_namespace(call);
@@ -213,13 +200,29 @@ struct http_call *http_call_new(struct MHD_Connection *c, const struct http_head
     return call;
 }
 
+struct http_call *http_call_new(struct MHD_Connection *c, const struct http_head *head)
+{
+    struct value *arguments = value_new(VALUE_MAP);
+    MHD_get_connection_values_n(c, MHD_GET_ARGUMENT_KIND, add_argument, arguments);
+    struct http_call *call = http_call_new_unconnected(http_conn_of(c)->http, head, arguments);
+    if (call == NULL)
+        return NULL;
+    call->connection = c;
+    call->fd = http_conn_of(c)->fd;
+    if (head->is_encrypted)
+        read_password(call);
+    const char *parent = http_header(c, "traceparent");
+    call->has_trace = parent != NULL && net_trace_read(parent, call->trace);
+    return call;
+}
+
 void http_call_end(struct http_call *call)
 {
     http_call_set_reserved(call, 0);
     call->http->body_bytes -= call->body_bytes;
     call->http->call_count--;
     assert(call->http->call_count > 0 || call->http->body_bytes == 0);
-    call_release(call);
+    http_call_release(call);
 }
 
 /* Keys of different namespaces and users are independent. No header can contain a line feed. */
@@ -347,8 +350,10 @@ static bool suspend(struct http_call *call, enum http_call_state state,
         call->job.done = run_on_loop;
         list_push_back(state == QUEUED ? &h->queued : &h->suspended, &call->link);
         count(call, 1);
-        list_remove(&http_conn_of(call->connection)->link);
-        MHD_suspend_connection(call->connection);
+        if (call->connection != NULL) {
+            list_remove(&http_conn_of(call->connection)->link);
+            MHD_suspend_connection(call->connection);
+        }
         if (state == QUEUED)
             post_queued(h);
         else
@@ -368,8 +373,10 @@ static void resume(struct node_http *h, struct http_call *call)
     call->state = call->state == CHECKING ? GATHERING : ANSWERED;
     list_remove(&call->link);
     h->resumed_at = env_now(h->env);
-    MHD_resume_connection(call->connection);
-    http_wake(h);
+    if (call->connection != NULL) {
+        MHD_resume_connection(call->connection);
+        http_wake(h);
+    }
 }
 
 /* Gives the call's turn, if it has one, to the call that has waited longest. */
@@ -402,7 +409,7 @@ static void hand_back(struct http_call *call, unsigned code, err_t rc, const cha
         resume(h, call);
         env_lock_leave(h->lock);
     }
-    call_release(call);
+    http_call_release(call);
 }
 
 void http_calls_expire(struct node_http *h)
@@ -509,7 +516,7 @@ static void data_answered(void *user, struct bytes response)
 {
     struct http_call *call = user;
     if (call->shared->closed) {
-        call_release(call);
+        http_call_release(call);
         return;
     }
     struct env *env = call->http->env;
@@ -521,7 +528,7 @@ static void data_answered(void *user, struct bytes response)
         env_random_u64(env) % (pause / 2 + 1); /* conflicting transactions must not meet again */
     now.may_retry = env_now(env) + 2 * pause < call->retries_until &&
                     (now.is_awaited || steps->state == STEP_READ);
-    if (may_wait(call) || call->data.op == DATA_DELETE_RANGE)
+    if (call->connection != NULL && (may_wait(call) || call->data.op == DATA_DELETE_RANGE))
         now.is_awaited = now.is_awaited && !http_conn_has_ended(call->fd);
     size_t held = response.len + steps->extra.len + steps->read.rows.len + call->data.results.len;
     if (!reserve_for_reply(call, held, /* must */ !http_steps_is_read(steps))) {
@@ -652,7 +659,7 @@ static void logged_in(struct node_login *login, err_t rc, const char *why)
 {
     struct http_call *call = container_of(login, struct http_call, caller.login);
     if (call->shared->closed)
-        call_release(call);
+        http_call_release(call);
     else if (rc != ERR_OK)
         hand_back(call, status_of_failed_login(rc), rc, why);
     else
@@ -692,7 +699,7 @@ static void ask_on_loop(struct env_job *job)
 {
     struct http_call *call = container_of(job, struct http_call, job);
     if (call->shared->closed)
-        call_release(call);
+        http_call_release(call);
     else
         admit(call);
 }
@@ -713,7 +720,7 @@ static void refresh_on_loop(struct env_job *job)
     struct http_call *call = container_of(job, struct http_call, job);
     if (!call->shared->closed)
         call->http->pages.refresh(call->http->pages.user);
-    call_release(call);
+    http_call_release(call);
 }
 
 bool http_call_refresh_page(struct http_call *call)
@@ -773,7 +780,7 @@ void http_calls_stop(struct node_http *h)
             refuse(call, MHD_HTTP_SERVICE_UNAVAILABLE, ERR_UNAVAILABLE, "the node is stopping");
         resume(h, call);
         if (waits_for_retry) /* the stopped timer held the loop's reference to the call */
-            call_release(call);
+            http_call_release(call);
     }
     env_lock_leave(h->lock);
 }

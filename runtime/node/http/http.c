@@ -364,9 +364,8 @@ static struct bytes key_of(const struct http_call *call)
     return at <= whole->len ? bytes_from(whole->data + at, whole->len - at) : BYTES("");
 }
 
-static err_t read_idempotency_key(struct http_call *call, struct err *e)
+static err_t read_idempotency_key(struct http_call *call, const char *key, struct err *e)
 {
-    const char *key = http_header(call->connection, "Idempotency-Key");
     /* Storing the results of reads would let a user who may only read fill the disks. */
     if (key == NULL || key[0] == '\0' || !http_data_writes(call->data.op) || call->data.only_reads)
         return ERR_OK;
@@ -382,15 +381,21 @@ static err_t read_idempotency_key(struct http_call *call, struct err *e)
     return ERR_OK;
 }
 
+err_t http_make_data_request(struct http_call *call, struct bytes key, const char *idempotency_key,
+                             struct err *e)
+{
+    err_t rc = http_data_make_request(&call->data, key, call->arguments, buf_bytes(&call->body),
+                                      &call->message, e);
+    buf_free(&call->body);
+    value_put_map(call->arguments);
+    return rc == ERR_OK ? read_idempotency_key(call, idempotency_key, e) : rc;
+}
+
 static enum MHD_Result handle_data(struct http_call *call)
 {
     struct err e;
-    err_t rc = http_data_make_request(&call->data, key_of(call), call->arguments,
-                                      buf_bytes(&call->body), &call->message, &e);
-    buf_free(&call->body);
-    value_put_map(call->arguments);
-    if (rc == ERR_OK)
-        rc = read_idempotency_key(call, &e);
+    err_t rc = http_make_data_request(call, key_of(call),
+                                      http_header(call->connection, "Idempotency-Key"), &e);
     if (rc != ERR_OK)
         return refuse(call->connection, http_data_status(rc), err_name(rc), e.msg);
     return http_call_ask(call) ? MHD_YES : answer_refusal(call);
@@ -672,7 +677,7 @@ static struct node_http *server_new(struct node *n, const char *address,
     h->env = n->env;
     h->node = n;
     h->pages = *pages;
-    h->listener = -1;
+    h->listener = h->wake_fd = -1;
     set_limits(h, n);
     if (n->options.tls != NULL)
         h->tunnels = http_tunnel_set_new(n->env, n->options.tls, h->conns.open_max);
@@ -688,6 +693,14 @@ static struct node_http *server_new(struct node *n, const char *address,
     snprintf(h->not_ready, sizeof h->not_ready, "starting");
     snprintf(h->not_ready_locally, sizeof h->not_ready_locally, "starting");
     http_calls_init(h);
+    return h;
+}
+
+struct node_http *http_open_unconnected(struct node *n)
+{
+    struct node_http *h = server_new(n, /* address */ "", &(struct node_http_pages){ 0 });
+    h->counts->watches_max = h->conns.open_max; /* the config allows none without an address */
+    must(env_lock_new(h->env, &h->lock, &(struct err){ 0 }));
     return h;
 }
 
@@ -780,8 +793,9 @@ void node_http_close(struct node_http *h)
 {
     if (h == NULL)
         return;
-    if (h->daemon != NULL) {
+    if (h->lock != NULL)
         http_calls_stop(h);
+    if (h->daemon != NULL) {
         h->stops = true;
         http_wake(h);
         pthread_join(h->thread, NULL);

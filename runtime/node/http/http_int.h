@@ -147,6 +147,13 @@ void http_conn_set_idle(struct MHD_Connection *c); /* after each complete respon
 
 /* ---- call.c ---- */
 
+/* Shared by the loop and the HTTP thread. A request that was posted to the loop may arrive there after the HTTP server
+ * was closed, so this struct may outlive the server. */
+struct http_shared {
+    atomic_uint references; /* reference count: the server, and each call */
+    bool closed;            /* the server is closed; used only by the loop thread */
+};
+
 enum http_endpoint { HTTP_HEALTH, HTTP_METRICS, HTTP_ASSERTIONS, HTTP_PAGE, HTTP_VERB, HTTP_DATA };
 
 /* What is known about a request when its headers have arrived. */
@@ -172,8 +179,8 @@ struct http_call {
     atomic_uint references;
     struct http_shared *shared;
     struct node_http *http;
-    struct MHD_Connection *connection;
-    int fd; /* of the connection */
+    struct MHD_Connection *connection; /* NULL: sim_http.h */
+    int fd;                            /* of the connection */
 
     /* written under http->lock */
     struct list link; /* in http->suspended or http->queued */
@@ -212,8 +219,12 @@ struct http_call {
 
 /* Returns NULL if there is no memory. */
 struct http_call *http_call_new(struct MHD_Connection *c, const struct http_head *head);
+/* The same without a connection and its headers. Takes `arguments`. */
+struct http_call *http_call_new_unconnected(struct node_http *h, const struct http_head *head,
+                                            struct value *arguments);
 /* Call it when the request has ended. */
 void http_call_end(struct http_call *call);
+void http_call_release(struct http_call *call); /* one of its references */
 
 /* Appends `part` to the body of a write; may set call->refusal instead. The body of any other
  * or refused request is discarded. It must still be read, because libmicrohttpd accepts a response only after the
@@ -247,3 +258,11 @@ void http_calls_expire(struct node_http *h);
 /* Refuses all suspended calls, and all later ones, because the loop will not answer them. */
 void http_calls_stop(struct node_http *h);
 void http_calls_free(struct node_http *h);
+
+/* ---- http.c ---- */
+
+/* Returns a server without a thread or a socket. */
+struct node_http *http_open_unconnected(struct node *n);
+/* Sets call->message from a complete request for /v1. `idempotency_key` may be NULL. */
+MUST_USE err_t http_make_data_request(struct http_call *call, struct bytes key,
+                                      const char *idempotency_key, struct err *e);
