@@ -33,7 +33,9 @@ struct salvage {
     char *path;               /* of the new engine */
     struct engine *old, *new; /* `old` NULL: it cannot be opened */
     struct engine_batch *batch;
-    uint64_t reads_until; /* env_now() until which it looks for damage in other files */
+    uint64_t reads_until;           /* env_now() until which it looks for damage in other files */
+    enum engine_family read_family; /* with `read_key`: how far that search has come */
+    struct buf read_key;
     bool is_clone;
     struct buf spans, holes; /* `spans`: where the new engine has wrong rows */
 };
@@ -336,19 +338,25 @@ static err_t copy_hidden_ranges(struct salvage *s, struct err *e)
     return rc;
 }
 
-/* ERR_CORRUPTION: the clone has another damaged file. */
+/* Reads on from where the last clone has ended. ERR_CORRUPTION: this one has another damaged file. */
 static err_t read_all(struct salvage *s, struct err *e)
 {
-    err_t rc = ERR_OK;
-    for (struct range_part all = { 0 }; all.family < ENGINE_FAMILIES && rc == ERR_OK;
-         all.family++) {
-        struct cursor c = open_cursor(s, s->new, &all, /* down */ false, e);
-        while (c.has_row && env_now(s->store->env) < s->reads_until)
-            advance(s, &c, e);
+    for (; s->read_family < ENGINE_FAMILIES; s->read_family++) {
+        struct buf start = buf_take(&s->read_key);
+        struct range_part rest = { .family = s->read_family, .start = buf_bytes(&start) };
+        struct cursor c = open_cursor(s, s->new, &rest, /* down */ false, e);
+        must_append(&s->read_key, rest.start);
+        for (; c.has_row && env_now(s->store->env) < s->reads_until; advance(s, &c, e)) {
+            buf_clear(&s->read_key);
+            must_append(&s->read_key, c.key);
+        }
         s->ops->iter_close(c.iter);
-        rc = c.rc;
+        buf_free(&start);
+        if (c.rc != ERR_OK)
+            return c.rc;
+        buf_clear(&s->read_key);
     }
-    return rc;
+    return ERR_OK;
 }
 
 /* Opens the new engine, takes a step, and makes its result durable. */
@@ -529,6 +537,7 @@ err_t store_salvage(struct storage *store, const struct err *cause, bool reads_a
         rc = rename_to(store, s.path, "ready", e);
     else
         (void)!store_remove_tree(store->env, s.path, NULL);
+    buf_free(&s.read_key);
     buf_free(&s.spans);
     buf_free(&s.holes);
     free(s.path);

@@ -145,6 +145,45 @@ TEST(a_salvage_keeps_the_readable_rows_and_brings_no_old_one_back)
     }
 }
 
+static unsigned rows_scanned;
+
+static bool count_row(struct engine_iter *iter, struct bytes *key, struct bytes *value)
+{
+    rows_scanned++;
+    return engine_rocks.iter_next(iter, key, value);
+}
+
+TEST(many_damaged_files_are_found_in_one_pass)
+{
+    enum { ROWS = 400 }; /* in two families */
+    char *dir = test_dir(), *pattern = must_format("%s/db/*.sst", dir);
+    struct storage *store = bulk_open_rocks(dir);
+    struct storage_config config = store->config;
+    struct engine_ops counting = engine_rocks;
+    struct env *env = store->env;
+    struct err e = { 0 };
+    glob_t files;
+    counting.iter_next = count_row;
+    config.engine = &counting;
+    config.path = dir;
+    config.has_other_replicas = is_alone;
+    bulk_fill(store, 0, ROWS / 2);
+    storage_close(store);
+    CHECK_EQ(glob(pattern, 0, NULL, &files), 0);
+    for (size_t i = 0, large = 0; i < files.gl_pathc; i++) {
+        struct stat file;
+        if (stat(files.gl_pathv[i], &file) == 0 && file.st_size > 8000 && ++large > 10)
+            damage_file(files.gl_pathv[i], large == 20 ? CUT_OFF : FLIPPED);
+    }
+    CHECK_OK(storage_open(env, &config, &store, &e), e);
+    CHECK(storage_has_holes(store));
+    CHECK(rows_scanned > ROWS && rows_scanned < 3 * ROWS);
+    storage_close(store);
+    globfree(&files);
+    free(pattern);
+    free(dir);
+}
+
 /* ---- The only replica of a region ---- */
 
 struct single {
