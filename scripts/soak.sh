@@ -11,6 +11,7 @@
 #   flotilla             a copy, because a seed means another run after a change of the code
 #   runs                 a line for each run: verdict, CPU time in hundredths of a second, seed, options
 #   unchecked            the lines in which runs count what they could not check
+#   marks                a line for each run: how often each mark has fired
 #   failed-SEED.log      the command that repeats the run, and its output
 set -uo pipefail
 cd "$(dirname "$0")/.." || exit 2
@@ -35,7 +36,7 @@ fi
 program=${FLOTILLA:-build/release/bin/flotilla}
 sum=$(sha256sum <"$program") || exit 2
 dir=${SOAK_DIR:-build/soak}/${sum:0:12}
-mkdir -p "$dir" && touch "$dir/runs" "$dir/unchecked" || exit 2
+mkdir -p "$dir" && touch "$dir/runs" "$dir/unchecked" "$dir/marks" || exit 2
 cmp -s "$program" "$dir/flotilla" || install "$program" "$dir/flotilla" || exit 2
 
 # run_seed OPTIONS: runs a fresh seed, and records it. Sets `used` to its CPU time.
@@ -52,6 +53,7 @@ run_seed() {
     esac
     read_ticks && used=$((ticks - began))
     grep '^  unchecked ' "$log" >>"$dir/unchecked"
+    grep '^  marks ' "$log" >>"$dir/marks"
     if [ $verdict = failed ]; then
         mv "$log" "$dir/failed-$seed.log"
         printf 'soak: FAILED: %s\n      %s\n' "${command[*]}" "$(reason "$dir/failed-$seed.log")"
@@ -94,6 +96,8 @@ awk '{
         for (kind in seeds) printf "%8d seeds %8.0f CPU seconds  %s\n", seeds[kind], ticks[kind] / 100, kind
         printf "soak: %.2f CPU hours: %d passed, %d failed, %d void\n", all / 360000, verdicts["passed"], verdicts["failed"], verdicts["void"]
     }' "$dir/runs"
+awk '{ for (i = 2; i < NF; i += 2) fired[$i] += $(i + 1) }
+    END { for (mark in fired) if (!fired[mark]) print "soak: this mark has never fired: " mark }' "$dir/marks"
 for log in "$dir"/failed-*.log; do
     [ ! -e "$log" ] || echo "repeat: $(head -1 "$log")"
 done

@@ -87,6 +87,11 @@ rm healed
 run 1 sh -c "$(head -1 "$failure")"
 is "$(tail -1 "$failure")"
 
+case_of 'a soak names the marks that never fired'
+program_is 'echo "  marks   common 2 rare 0"; sleep 0.1'
+run 0 soak 0.0005
+out=$(grep fired <<<"$out") && is 'soak: this mark has never fired: rare'
+
 case_of 'a soak fails if all seeds are void'
 program_is 'sleep 0.1; exit 3'
 run 1 soak 0.0005

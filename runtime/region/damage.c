@@ -3,6 +3,7 @@
 
 #include "base/container.h"
 #include "base/must.h"
+#include "env/marks.h"
 #include "region_int.h"
 
 /* The field `ctx` of REGION_MSG_MEMBER. */
@@ -279,6 +280,7 @@ static void leader_is_whole(struct region *r, raft_index applied)
         d->until = rs->ticks + elections(r, PATIENCE);
     }
     if (d->step == DAMAGE_PAUSED && applied > d->paused_at) {
+        env_mark(rs->env, ENV_MARK_HEALING_BEGUN);
         d->step = DAMAGE_FETCHING;
         d->until = rs->ticks + elections(r, PATIENCE);
     }

@@ -12,6 +12,7 @@
 #include "base/container.h"
 #include "base/duration.h"
 #include "base/must.h"
+#include "env/marks.h"
 #include "store_int.h"
 
 enum { DAY_S = 24 * 60 * 60, SALVAGED_BYTES_MAX = 1 << 20 };
@@ -105,6 +106,7 @@ static err_t salvage(struct storage *store, const struct err *cause, struct err 
                        "its disk is bad: files were damaged %u times within a day, and now again: "
                        "%s\nReplace this store. To try it once more, delete its file SALVAGED",
                        earlier, cause->msg);
+    env_mark(store->env, ENV_MARK_ENGINE_SALVAGED);
     logger_warn(store->log_to, "salvaging the rows of a damaged engine", logger_err(cause));
     /* a disk that fails again has more damage, and each restart would find only one */
     err_t rc = store_salvage(store, cause, earlier + 1 >= STORAGE_BAD_DISK_SALVAGES, e);

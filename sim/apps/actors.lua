@@ -1,7 +1,7 @@
 -- The users of an app in a simulated cluster. Each actor is a coroutine, so it reads like a program that blocks.
 -- It works until the faults have ended, makes its final checks, and leaves no timer behind. An error fails the run.
 
-local msgpack = require 'client.lua.flotilla.msgpack'
+local msgpack = require 'client.lua.flotilla.msgpack' ---@diagnostic disable-line: different-requires
 
 local SUBJECTS = { 'pauses', 'tables', 'jobs' } -- each has a module here, and a procedure of its name
 local PROCEDURES = { 'job_key', unpack(SUBJECTS) }
@@ -54,14 +54,13 @@ end
 ---@param name string
 ---@param arguments table
 ---@return table? result
----@return string code
 function actor:command(name, arguments)
   arguments.namespace = self.NAMESPACE
   self.host.command(self.slot, name, arguments)
   local code, result = coroutine.yield()
   self.last = ('%s -> %s'):format(name, code)
   self.host.trace(self.last)
-  return code == 'OK' and result or nil, code
+  return code == 'OK' and result or nil
 end
 
 --- Calls a procedure. Returns nil after an error that faults explain: the call may still take effect.

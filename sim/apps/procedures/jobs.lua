@@ -4,12 +4,12 @@
 --   job/skipped              the counters before this job's first, because it continues one that has stopped
 local jobs = require 'flotilla.jobs'
 
-local actions = {} ---@type table<string, fun(tx: flotilla.Tx, ...: any): any>
+local actions = {} ---@type table<string, fun(tx: flotilla.Tx, ...: any): any, string?>
 
 ---@param tx flotilla.Tx
 ---@param key string
 ---@return number
-local function number(tx, key) return tonumber(tx:get(key)) or 0 end
+local function number(tx, key) return tonumber(tx:get(key) or 0) or 0 end
 
 ---@param tx flotilla.Tx
 ---@param skipped number

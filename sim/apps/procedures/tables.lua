@@ -45,7 +45,8 @@ end
 
 -- Reads the rows whose first field is at least `from` (0: all), page by page.
 function actions.audit(tx, name, limit, reverse, from)
-  local order, field, missing, last, page, after = ready(tx, name), FIELDS[name], {}, nil, nil, nil
+  local order, field, missing, last = ready(tx, name), FIELDS[name], {}, nil
+  local page, after
   if not order then return true end
   for _, item in ipairs(tx:scan { prefix = 'truth/' }) do
     local id, score, city = item.value:match '(%S+) (%S+) (%S+)'
