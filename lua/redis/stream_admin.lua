@@ -23,10 +23,12 @@ local function declare(name, flags, subcommands)
   local function help()
     local lines = {}
     for word, subcommand in pairs(subcommands) do
-      lines[#lines + 1] = resp.status(('%s %s%s'):format(name:upper(), word:upper(), subcommand.usage))
+      lines[#lines + 1] = ('%s %s%s'):format(name:upper(), word:upper(), subcommand.usage)
     end
     table.sort(lines)
-    return array(lines)
+    local replies = {}
+    for i, line in ipairs(lines) do replies[i] = resp.status(line) end
+    return array(replies)
   end
   subcommands.help = { arity = 2, usage = '', run = help }
   command(name, { arity = -2, flags = flags, keys = { 2, 2, 1 } }, function(call, args)

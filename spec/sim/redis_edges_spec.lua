@@ -103,3 +103,8 @@ it('counts with all 64 bits of an id', function()
   assert.equal('1-99999999999999', r('XREVRANGE', 's', '(1-100000000000000', '-')[1][1])
   assert.equal(4, r('XTRIM', 's', 'MINID', '2'))
 end)
+
+it('lists the subcommands of XINFO and XGROUP', function()
+  assert.same({ 'XINFO CONSUMERS key group', 'XINFO GROUPS key', 'XINFO HELP', 'XINFO STREAM key [FULL [COUNT n]]' }, r('XINFO', 'HELP'))
+  assert.equal(6, #r('XGROUP', 'HELP'))
+end)
