@@ -23,16 +23,24 @@ local REWRITE_MAX = 100000 -- elements; one call has to hold them all
 local MANY_ROWS, MANY_OF_LIST, MANY_BYTES = 9000, 4000, 900 * 1024 -- see stage.survivors()
 local SURVIVORS_BYTES = 2 * 1024 * 1024
 local GENERATION_BYTES = 32 -- about
-local ABANDONED_MS = 60 * 1000
+local ABANDONED_MS, SIMULATED_ABANDONED_MS = 60 * 1000, 2000
 local ATTEMPTS = 3
 local CARRY_BYTES = 6 * 1024 * 1024 -- of an unfinished command, with the rows that it brings for its next calls
 local NOT_BEGUN = { '0', '', '', '0' } -- `call.resumed` before the first attempt
+
+---@class redis.Session
+---@field step_rows? integer only in simulations, where small keys take steps too
 
 ---@class redis.Stage
 ---@field head redis.Head
 ---@field position string how far the rows are written; empty: none are
 ---@field fingerprint string of these rows
 ---@field attempt integer
+
+--- Puts off the timer that removes a staged generation.
+---@param call redis.Call
+---@param head redis.Head
+local function keep(call, head) heads.reclaim_in(call, head, call.session.step_rows and SIMULATED_ABANDONED_MS or ABANDONED_MS) end
 
 --- Takes up the generation of the call before, if its rows are all there and may still be right.
 ---@param call redis.Call
@@ -61,7 +69,7 @@ end
 local function continue_later(call, args, staged)
   local head = staged.head
   call.tx:put(heads.marker(head.row, head.generation), '')
-  heads.reclaim_in(call, head, ABANDONED_MS)
+  keep(call, head)
   return commands.resume(args, head.generation, staged.position, staged.fingerprint, tostring(staged.attempt))
 end
 
@@ -72,7 +80,9 @@ end
 ---@return boolean
 function stage.is_needed(call, count)
   if call.resumed then return true end
-  if call.is_first and not call.is_atomic and (count or 0) <= REWRITE_MAX then call.fallback = NOT_BEGUN end
+  if not call.is_first or call.is_atomic or (count or 0) > REWRITE_MAX then return false end
+  call.fallback = NOT_BEGUN
+  if call.session.step_rows then error { code = 'TOO_LARGE' } end
   return false
 end
 
@@ -96,23 +106,25 @@ function stage.survivors(call, head, row_count, bytes, kept, read_others)
 end
 
 --- Returns how much a step writes. The rest of a call's limits is for what each row costs besides its bytes.
+---@param call redis.Call
 ---@return integer rows
 ---@return integer bytes
-local function step_size()
+local function step_size(call)
   local rows_max, bytes_max = native.limits()
-  return math.floor(rows_max / 3), math.floor(bytes_max / 3)
+  return call.session.step_rows or math.floor(rows_max / 3), math.floor(bytes_max / 3)
 end
 
 -- ---- Rows that a command has computed ----
 
 --- Divides rows among calls. Returns the rows of each call but the last as one text, and the first row of the last one.
+---@param call redis.Call
 ---@param head redis.Head
 ---@param suffixes string[]
 ---@param texts string[] their values
 ---@return string[] batches
 ---@return integer rest
-local function divide(head, suffixes, texts)
-  local batches, first, bytes, step_rows, step_bytes = {}, 1, 0, step_size()
+local function divide(call, head, suffixes, texts)
+  local batches, first, bytes, step_rows, step_bytes = {}, 1, 0, step_size(call)
   for i = 1, #suffixes do
     local size = #head.row + GENERATION_BYTES + #suffixes[i] + #texts[i]
     if i > first and (i - first == step_rows or bytes + size > step_bytes) then
@@ -146,7 +158,7 @@ commands.group 'generic'('.batches', { arity = -6, flags = '', keys = {} }, func
   if call.tx:get(marker) then
     local head = { row = row, generation = generation, prefix = marker .. ':' }
     write_batch(call, head, args[5])
-    heads.reclaim_in(call, head, ABANDONED_MS)
+    keep(call, head)
   end
   if count == 1 then again = {} end
   for i = 6, #args do again[#again + 1] = args[i] end
@@ -186,7 +198,7 @@ end
 ---@return redis.Reply?, redis.More?
 function stage.store(call, args, key, head, suffixes, texts, reply)
   local batches, rest = {}, 1
-  if stage.is_needed(call) then batches, rest = divide(head, suffixes, texts) end
+  if stage.is_needed(call) then batches, rest = divide(call, head, suffixes, texts) end
   local staged = begin(call, head, function(position, fingerprint)
     if tonumber(position) ~= #batches then return tonumber(position) < #batches end -- only the last call has to know
     local expected = ''
@@ -262,7 +274,7 @@ function stage.copy(call, args, source, key)
   local copy = deadlines.exist(source) and copy_with_deadlines or copy_rows
   if not stage.is_needed(call) then
     copy(call, source, staged, math.huge, math.huge)
-  elseif not copy(call, source, staged, step_size()) then
+  elseif not copy(call, source, staged, step_size(call)) then
     staged.fingerprint = heads.token(call, source.row)
     return continue_later(call, args, staged)
   end

@@ -67,6 +67,7 @@ struct txn_limits {
         uint32_t worker_apps; /* that a worker keeps loaded */
         uint32_t gather_ms;   /* for which Redis commands wait to share a call; 0: one turn */
         uint32_t block_rows;  /* as in struct txn_draft_call */
+        uint32_t step_rows;   /* of a Redis command that works in steps; 0: by its budget */
     } call;
 };
 extern const struct txn_limits txn_limits_default;

@@ -11,11 +11,11 @@
 #include "sim_cluster/replicas.h"
 #include "sim_storm/limits.h"
 
-enum { SLOTS = 5, FINAL_STEPS_MAX = 120 };
+enum { SLOTS = 5, SCENE_SLOTS = 4, FINAL_STEPS_MAX = 120, SEGMENT_BYTES = 1 << 20 };
 
 struct redis {
     struct side_lua lua;
-    struct connection *connections[SLOTS + 1];
+    struct connection *connections[SLOTS + SCENE_SLOTS + 1];
     struct sim_command *push;
     bool has_finished; /* a recovery may tear calls afterwards */
 };
@@ -207,6 +207,30 @@ static int l_set_staleness(lua_State *L)
     return 1;
 }
 
+static int l_set_step_rows(lua_State *L)
+{
+    struct sim_cluster *c = self(L)->lua.load.cluster;
+    for (unsigned i = 0; i < sim_cluster_config(c)->nodes; i++)
+        sim_cluster_txn_limits(c, i)->call.step_rows = (uint32_t)lua_tointeger(L, 1);
+    return 0;
+}
+
+/* The parts of a large value need larger segments, which a node gets at its next start. With drawn limits a megabyte
+ * would take too long. */
+static int l_allow_megabytes(lua_State *L)
+{
+    struct sim_cluster *c = self(L)->lua.load.cluster;
+    const struct sim_cluster_config *config = sim_cluster_config(c);
+    unsigned ready = 0;
+    for (unsigned i = 0; i < config->nodes && !config->random_limits; i++) {
+        sim_cluster_node_config(c, i)->storage.segment_bytes = SEGMENT_BYTES;
+        ready += !sim_cluster_is_up(c, i) ||
+                 node_config(sim_cluster_node(c, i))->storage.segment_bytes == SEGMENT_BYTES;
+    }
+    lua_pushboolean(L, ready == config->nodes);
+    return 1;
+}
+
 static int l_count_episode(lua_State *L)
 {
     unchecked_note(&self(L)->lua.load.all->tracker.unchecked, UNCHECKED_EPISODES,
@@ -222,7 +246,8 @@ static void open_clients(struct redis *s)
                                      { "clocks", l_clocks },
                                      { "set_times", l_set_times },
                                      { "set_staleness", l_set_staleness },
-
+                                     { "set_step_rows", l_set_step_rows },
+                                     { "allow_megabytes", l_allow_megabytes },
                                      { "count_episode", l_count_episode },
                                      { 0 } };
     side_lua_open(&s->lua, SIDE_NS_REDIS, "sim.redis.clients", host, SLOTS);
@@ -338,7 +363,7 @@ static void finish(struct side_load *load)
 static void free_redis(struct side_load *load)
 {
     struct redis *s = redis_of(load);
-    for (unsigned i = 1; i <= SLOTS; i++)
+    for (unsigned i = 1; i <= SLOTS + SCENE_SLOTS; i++)
         if (s->connections[i] != NULL)
             end(s->connections[i]);
     sim_command_free(s->push);

@@ -1,6 +1,5 @@
 -- Compares what lua/redis derives with the rows of a key: counts, ends, second rows, trees of ranks, and timers. A reply
 -- shows such a mistake late or never. The files of lua/redis explain the formats; this one shares no code with them.
--- It does not know values that are larger than a row.
 local model = require 'sim.redis.model'
 local show = require('sim.redis.order').show
 
@@ -196,19 +195,25 @@ end
 ---@param rows table<string, sim.Row> by what follows the head's row in their keys
 ---@param offset_ms integer a delay is longer by as much as another clock is ahead, and at most by this
 function audit.check(rows, offset_ms)
-  local tag, generation, expires, count, extra = (rows[''] and rows[''].value or ''):match '^\255(.)(%x+) (%d+) (%d+) (.*)'
+  local head = rows[''] and rows[''].value or ''
+  local tag, generation, expires, count, large, extra = head:match '^\255(.)(%x+) (%d+) (%d+)%+?(%d*) (.*)'
   local function timer_of(name) return rows[name .. ':'] and rows[name .. ':'].due end
-  local own = {}
+  local own, is_noted = {}, {}
+  for name, row in pairs(rows) do -- the parts of a large value have a generation of their own
+    if row.value and name:find '^%x+;' then is_noted[row.value:match '^%x+'] = true end
+  end
   for name, row in pairs(rows) do
     local owner, rest = name:match '^(%x+)(.*)'
     if owner and owner == generation then
       own[rest] = row.value
-    elseif owner and row.value and not (timer_of(owner) or rest:find '^t' and timer_of(owner .. 't')) then
+    elseif owner and row.value and not (is_noted[owner] or timer_of(owner) or rest:find '^t' and timer_of(owner .. 't')) then
       error('a generation that has ended has rows, but no timer', 0)
     end
   end
   if not tag then return end
   local key = { count = count + 0, extra = extra, rows = own, due = expires == '0' and math.huge or expires + 0 }
+  same('the count of large values', tonumber(large) or 0, #under(key, ';'))
+  for _, name in ipairs(under(key, ';')) do same('the row of a large value', own[':' .. name], '') end
   TYPES[tag](key)
   local due = timer_of(generation)
   if key.due < math.huge and not (due and due <= math.max(key.due + offset_ms, rows[generation .. ':'].ms)) then

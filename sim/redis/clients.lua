@@ -8,6 +8,7 @@ local front = require 'sim.redis.front'
 local mirror = require 'sim.redis.mirror'
 local model = require 'sim.redis.model'
 local order = require 'sim.redis.order'
+local scene = require 'sim.redis.scene'
 local tour = require 'sim.redis.tour'
 
 local random = math.random
@@ -21,10 +22,12 @@ local CALM_EPISODES, CALM_ROUNDS, TOURS = 3, 6, 3 -- after the faults; the round
 local CALM_PATIENCE_MS = 150000 -- more than all waits of a pipeline
 local TIMEOUT_MS, GATHER_MS_MAX = 30000, 200 -- see host.set_times()
 local STALE_MS_MAX = 2000
+local SCENES = { 'pubsub', 'pubsub', 'events', 'events', 'libraries', 'large', 'sessions', 'answers' }
+local CALM_TRIES = 3 -- of a scene: leaders also change without faults
 local ADDS = { SET = true, HSET = true, LPUSH = true, RPUSH = true, SADD = true, ZADD = true, XADD = true }
 
 ---@class sim.Host
----@field slots integer for connections
+---@field slots integer for the connections of episodes. Four more follow, for a scene
 ---@field nodes integer
 ---@field seed number
 ---@field retention_ms integer
@@ -35,6 +38,8 @@ local ADDS = { SET = true, HSET = true, LPUSH = true, RPUSH = true, SADD = true,
 ---@field split fun(row: string)
 ---@field set_times fun(timeout_ms: integer, gather_ms: integer) for which the nodes repeat a command, and let it wait for others
 ---@field set_staleness fun(ms: integer): integer sets redis.stale_ms, and returns hlc.max_offset_ms
+---@field set_step_rows fun(rows: integer) see lua/redis/stage.lua
+---@field allow_megabytes fun(): boolean true once all nodes take such values
 ---@field count_episode fun(is_checked: boolean)
 ---@field is_short boolean the run
 ---@field is_traced boolean
@@ -67,6 +72,11 @@ local ADDS = { SET = true, HSET = true, LPUSH = true, RPUSH = true, SADD = true,
 ---@field flushes sim.Operation[] that have had no reply
 ---@field calm_left? integer episodes, of which the last are tours; nil: there are still faults
 ---@field was_watched table<string, boolean> see tour.rounds()
+---@field scene? sim.Scene that runs
+---@field scenes integer so far
+---@field calm_kind string of the scene after the faults
+---@field flaws (string|false)[] of its tries
+---@field has_strays? boolean a scene has had keys
 ---@field left? any the first row after all keys were deleted; 'none'
 local clients = { PROCEDURE = draw.PROCEDURE }
 clients.__index = clients
@@ -89,6 +99,14 @@ clients.__index = clients
 local function new_connection(slot)
   return { slot = slot, number = 0, protocol = 2, input = '', operations = {}, watched_since = math.huge, sent = 0, earliest = 0,
     latest = 0 }
+end
+
+--- True if the node has given up, and closes the connection.
+---@param reply any
+---@return boolean
+local function is_last(reply)
+  local text = type(reply) == 'table' and reply.err or ''
+  return text:find '^TRYAGAIN' ~= nil and not text:find 'its source keeps changing'
 end
 
 --- Waits for the next reply. Returns nil if the connection ends first.
@@ -117,10 +135,7 @@ function clients:send(c, requests)
   c.sent, c.earliest, c.latest = self.host.clocks()
   for _, request in ipairs(requests) do
     request.sent = c.sent
-    for _, args in ipairs(request.wire) do
-      parts[#parts + 1] = '*' .. #args .. '\r\n'
-      for _, word in ipairs(args) do parts[#parts + 1] = '$' .. #word .. '\r\n' .. word .. '\r\n' end
-    end
+    for _, args in ipairs(request.wire) do parts[#parts + 1] = front.encode(args) end
     if self.host.is_traced then self.host.trace(('%d sends %s %s'):format(c.slot, request.form, order.show(request.commands))) end
   end
   local patience_ms = self.calm_left and 2 * CALM_PATIENCE_MS or random(200) == 1 and random(20) or random(8000, 45000)
@@ -138,9 +153,10 @@ function clients:await(c, request)
   end
   if self.host.is_traced then self.host.trace(('%d gets %s'):format(c.slot, order.show(request.reply))) end
   local now, earliest, latest = self.host.clocks()
-  if self.calm_left and (request.reply == nil or now - c.sent > CALM_PATIENCE_MS or order.show(request.reply):find '^TRYAGAIN') then
+  if self.calm_left and (request.reply == nil or now - c.sent > CALM_PATIENCE_MS or is_last(request.reply)) then
     error(('after all faults ended, %s gets %s'):format(order.show(request.commands[1]), order.show(request.reply or 'nothing in time')), 0)
   end
+  if type(request.reply) == 'table' and (request.reply.err or ''):find 'only a part of the keys' then request.reply = nil end
   if request.reply == nil then return false end
   if c.protocol == 3 then request.reply = front.as_resp2(request) end
   request.answered = now
@@ -162,7 +178,7 @@ function clients:record(c, request)
   local episode, args = assert(self.episode), request.commands[1]
   local previous = c.operations[#c.operations]
   if not previous then c.number, episode.connections[#episode.connections + 1] = #episode.connections + 1, c.operations end
-  request.connection, request.has_strays = c.number, self.suffix > 1
+  request.connection, request.has_strays = c.number, self.suffix > 1 or self.has_strays
   request.began = self.calm_left and math.max(request.sent, previous and previous.answered or 0)
   if request.form == 'plain' and args[1] == 'XREAD' and args[#args] == '$' then
     local first = model.copy(request)
@@ -189,7 +205,7 @@ function clients:exchange(c, requests)
     is_open = is_open and self:await(c, request)
     if not draw.is_refusal(request) then
       self:record(c, request)
-    elseif request.reply.err:find '^TRYAGAIN' then
+    elseif is_last(request.reply) then
       self.episode.needs_look = true
       return false -- the node must do none of the others
     elseif request.form == 'multi' then -- a refused block still ends the watches
@@ -350,6 +366,27 @@ function clients:go_on()
   end
 end
 
+-- ---- Scenes ----
+
+---@param kind string
+function clients:begin_scene(kind)
+  self.scenes = self.scenes + 1
+  self.scene = scene.start(self, kind, self.scenes)
+end
+
+---@param slot integer
+---@param bytes? string
+function clients:continue_scene(slot, bytes)
+  local running = assert(self.scene)
+  local has_ended = running:take(slot, bytes)
+  self.has_strays = self.has_strays or running.keys[1] ~= nil
+  if not has_ended then return end
+  self.scene = nil
+  for _, key in ipairs(running.keys) do self.garbage[key] = true end
+  if running.is_calm then table.insert(self.flaws, running.flaw or false) end
+  if self.flaws[CALM_TRIES] then error(('after all faults ended, in scene %s %s'):format(running.name, running.flaw), 0) end
+end
+
 -- ---- For the host ----
 
 ---@param host sim.Host
@@ -359,7 +396,9 @@ function clients.new(host)
   math.randomseed(host.seed)
   local stale_ms = math.ceil(STALE_MS_MAX ^ random())
   local offset_ms = host.set_staleness(stale_ms)
+  host.set_step_rows(random(4) == 1 and 2 ^ random(2, 5) or 0)
   return setmetatable({ host = host, threads = {}, rounds = 0, suffix = 1, garbage = {}, flushes = {}, was_watched = {},
+    scenes = 0, calm_kind = scene.any(SCENES), flaws = {},
     mirror = mirror.new(offset_ms), stale_ms = stale_ms, offset_ms = offset_ms, past = { { time = 0, clock = 0 } } }, clients)
 end
 
@@ -382,6 +421,9 @@ function clients:act(rounds)
   self.rounds = rounds
   self:go_on()
   if not self.calm_left then self:draw_times() end
+  if not (self.calm_left or self.scene) and random(4) == 1 then
+    self:begin_scene(self.host.allow_megabytes() and random(3) == 1 and 'large' or scene.any(SCENES))
+  end
   local keys = self.episode.mix.keys
   if random(20) == 1 then self.host.split(keys[random(#keys)]:gsub('%z', '\0\255') .. (random(3) == 1 and '\0\0\0' or '')) end
   return random(self.episode.crowded_node and 2 or 32) == 1 and 'lose a response' or nil
@@ -391,6 +433,7 @@ end
 ---@param slot integer
 ---@param bytes? string
 function clients:take(slot, bytes)
+  if slot > self.host.slots then return self:continue_scene(slot, bytes) end
   local ok, was_open = coroutine.resume(self.threads[slot], bytes)
   if not ok then error(was_open, 0) end
   if coroutine.status(self.threads[slot]) ~= 'dead' then return end
@@ -418,7 +461,11 @@ function clients:finish()
     self:connect(1, random(self.host.nodes), self.make_tour)
   end
   if self.episode then return 'the keys cannot be used' end
-  if self.left == 'none' then return nil end
+  if self.flaws[#self.flaws] ~= false then
+    self:begin_scene(self.calm_kind)
+    return 'a scene does not end'
+  end
+  if self.left == 'none' then return self.mirror:check_announced() end
   self:connect(1, random(self.host.nodes), self.clean)
   return self.left and 'a row is left: ' .. order.show(self.left) or 'the keys cannot be deleted'
 end

@@ -14,7 +14,7 @@ local LETTERS = 'abcdef' -- with which keys begin
 local TYPES = { 'string', 'string', 'hash', 'list', 'list', 'set', 'set', 'zset', 'zset', 'stream', 'stream', 'stream' }
 local NEEDED = { SET = 2, HSET = 3, RPUSH = 2, LPUSH = 2, SADD = 3, ZADD = 3, XADD = 6, XGROUP = 2, XREADGROUP = 4, XACK = 1,
   XCLAIM = 1, DEL = 1, PEXPIRE = 2, HPEXPIRE = 2 }
-local REFUSALS = { '^TRYAGAIN', 'nothing was done', 'of the disk is free' } -- that any request may get
+local REFUSALS = { '^TRYAGAIN', 'nothing was done', 'of the disk is free', 'only partly in force' }
 local LONG = ('m'):rep(300) -- more than a row's key has of a member
 
 -- The body of the script and of the procedure. `words`: for each command the number of its words, and these.
@@ -288,6 +288,11 @@ function draw.learn(mix, operation)
   end
 end
 
+--- True for an error that faults may cause.
+---@param text string
+---@return boolean
+function draw.is_passing(text) return model.map(REFUSALS, 1, function(pattern) return text:find(pattern) end)[1] ~= nil end
+
 --- True if the reply says that the operation has done nothing, for a reason that the model does not know.
 ---@param operation sim.Request
 ---@return boolean
@@ -295,9 +300,8 @@ function draw.is_refusal(operation)
   local text, args = type(operation.reply) == 'table' and operation.reply.err, operation.wire[1]
   if not text then return false end
   local is_procedure = args[1] == 'FCALL' and args[2] == 'run' -- which may not be pushed yet
-  return (args[1] == 'EVALSHA' and text:find '^NOSCRIPT' or args[1] == 'FUNCTION' and text:find 'only partly in force'
-    or is_procedure and (text:find '^ERR Function not found' or args[5] ~= 'return' and text:find 'as planned')
-    or model.map(REFUSALS, 1, function(pattern) return text:find(pattern) end)[1]) ~= nil
+  return draw.is_passing(text) or args[1] == 'EVALSHA' and text:find '^NOSCRIPT' ~= nil
+    or is_procedure and (text:find '^ERR Function not found' ~= nil or args[5] ~= 'return' and text:find 'as planned' ~= nil)
 end
 
 -- ---- Mixes ----

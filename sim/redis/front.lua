@@ -56,6 +56,14 @@ function front.vary(mix, requests)
   return requests
 end
 
+---@param args any[]
+---@return string
+function front.encode(args)
+  local parts = { '*' .. #args .. '\r\n' }
+  for i, word in ipairs(args) do parts[i + 1] = '$' .. #tostring(word) .. '\r\n' .. word .. '\r\n' end
+  return table.concat(parts)
+end
+
 -- ---- Replies ----
 
 --- Parses a reply. A map becomes a list of names and values, and a double its text. Raises an error for a type of the
@@ -68,7 +76,7 @@ function front.parse(protocol, take)
   local kind, text = line:sub(1, 1), line:sub(2)
   local number, list = tonumber(text), {}
   if kind == '+' or kind == '-' or kind == ':' then return kind == '+' and text or kind == '-' and { err = text } or number end
-  if not line:find(protocol == 2 and '^[$*]' or '^[$*%%~,_]') or protocol == 3 and kind ~= ',' and number == -1 then
+  if not line:find(protocol == 2 and '^[$*]' or '^[$*%%~,_>]') or protocol == 3 and kind ~= ',' and number == -1 then
     error(('a connection with RESP%d gets %q'):format(protocol, line), 0)
   end
   if kind == ',' then return text end

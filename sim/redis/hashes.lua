@@ -76,6 +76,7 @@ reading('HMGET', '{$member}', function(hash, args) return map(args, 3, function(
 reading('HEXISTS', '$member', function(hash, args) return hash[args[3]] and 1 or 0 end)
 reading('HSTRLEN', '$member', function(hash, args) return #(hash[args[3]] or '') end)
 reading('HLEN', '', function(hash) return #sorted_keys(hash) end)
+reading('HSCAN', '0', function(hash) return model.scan(hash, tostring) end)
 reading('HRANDFIELD', '$integer', function(hash, args) return model.some_of(hash, args[3] + 0) end)
 
 for _, name in ipairs { 'HKEYS', 'HVALS', 'HGETALL' } do

@@ -20,6 +20,11 @@ end
 for _, name in ipairs { 'DEL', 'UNLINK' } do command(name, '$key [$key]', function(run, args) return count(run, args, true) end) end
 for _, name in ipairs { 'EXISTS', 'TOUCH' } do command(name, '$key [$key]', function(run, args) return count(run, args) end) end
 command('TYPE', '$key', function(run, args) return (run:find(args[2]) or { type = 'none' }).type end)
+command('OBJECT', 'REFCOUNT $key', function(run, args) return run:find(args[3]) and 1 or false end)
+command('MEMORY', 'USAGE $key', function(run, args)
+  local entry = run:find(args[3])
+  return entry and model.between(#args[3] + #entry.value, math.huge) or false
+end)
 
 for _, name in ipairs { 'RENAME', 'RENAMENX' } do
   command(name, '$key $key', function(run, args)
@@ -101,6 +106,10 @@ command('KEYS', '$pattern', function(run) return keys(run) end)
 command('SCAN', '0 MATCH $pattern COUNT 1000 [TYPE $type]', function(run, _, options)
   local is_cut = type(run.reply) == 'table' and run.reply[1] ~= '0' -- large values fill a page
   return is_cut and { model.between(1, math.huge), model.anything } or { '0', keys(run, options.TYPE) }
+end)
+command('RANDOMKEY', '', function(run)
+  if run.reply == false then return keys(run)[1] or false end
+  return (run.reply == nil or run:find(run.reply) or run.operation.has_strays and type(run.reply) == 'string') and model.anything or 'a key'
 end)
 command('DBSIZE', '', function(run)
   local size = #keys(run)

@@ -20,12 +20,23 @@ local order = require 'sim.redis.order'
 ---@field stamps table<string, string> by row, also of those that are gone
 ---@field entry string the stamp of the last change that was reported
 ---@field changed table<string, string> by that entry: for each row that of its head
+---@field applied table<string, boolean> the values of scenes/events.lua that a row has had
+---@field announced table<string, boolean> those of which a subscriber has heard
 local mirror = {}
 mirror.__index = mirror
 
 ---@param offset_ms integer
 ---@return sim.Mirror
-function mirror.new(offset_ms) return setmetatable({ offset_ms = offset_ms, keys = {}, stamps = {}, entry = '', changed = {} }, mirror) end
+function mirror.new(offset_ms)
+  return setmetatable({ offset_ms = offset_ms, keys = {}, stamps = {}, entry = '', changed = {}, applied = {}, announced = {} }, mirror)
+end
+
+--- Call it when no row is locked any more.
+function mirror:check_announced()
+  for _, value in ipairs(model.sorted_keys(self.announced)) do
+    if not self.applied[value] then error(('an event has announced the write of %s, which no replica has applied'):format(value), 0) end
+  end
+end
 
 --- Raises an error if the last entry has left a key whose rows disagree.
 function mirror:check()
@@ -48,6 +59,7 @@ end
 function mirror:apply(key, row, keeps_value)
   if row.stamp ~= self.entry and next(self.changed) then self:check() end
   self.entry = row.stamp
+  for value in (key:find '^.%-events' and row.value or ''):gmatch '<[^<>]+>' do self.applied[value] = true end
   if row.stamp <= (self.stamps[key] or '') and not self.changed[key] or key:find '^%z\1' then return end
   local head, rest = key:match '^(.-%z%z)(.*)'
   if not head then return end -- the home of a call without keys

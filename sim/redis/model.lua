@@ -158,6 +158,7 @@ local function fits(expected, reply)
   end
   return true
 end
+model.fits = fits
 
 ---@return boolean
 function model.anything() return true end
@@ -488,6 +489,22 @@ function model.remove(self, args, type)
   local members, count = self:edit(args[2], type).value, 0
   for i = 3, #args do count, members[args[i]] = count + (members[args[i]] and 1 or 0), nil end
   return count
+end
+
+--- Judges the reply of HSCAN, SSCAN or ZSCAN from cursor 0. Only large values may fill its page.
+---@param members table<string, any>
+---@param expected? fun(value: any): any for what follows a member
+---@return fun(reply: any): boolean
+function model.scan(members, expected)
+  return function(reply)
+    local page, found, bytes = type(reply) == 'table' and reply[2], {}, 0
+    if not page then return false end
+    for i = 1, #page, expected and 2 or 1 do
+      if expected and not fits(expected(members[page[i]]), page[i + 1]) then return false end
+      found[#found + 1], bytes = page[i], bytes + #(page[i + 1] or '')
+    end
+    return model.some_of(members, reply[1] ~= '0' and bytes > 500000 and #found or math.huge)(found)
+  end
 end
 
 ---@param operation 'UNION'|'INTER'|'DIFF'

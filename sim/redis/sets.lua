@@ -41,6 +41,7 @@ reading('SCARD', '', function(set) return #sorted_keys(set) end)
 reading('SISMEMBER', '$member', function(set, args) return set[args[3]] or 0 end)
 reading('SMISMEMBER', '{$member}', function(set, args) return model.map(args, 3, function(member) return set[member] or 0 end) end)
 reading('SMEMBERS', '', function(set) return model.some_of(set, math.huge) end)
+reading('SSCAN', '0 COUNT 100', function(set) return model.scan(set) end)
 reading('SRANDMEMBER', '$integer', function(set, args) return model.some_of(set, args[3] + 0) end)
 
 for _, operation in ipairs { 'UNION', 'INTER', 'DIFF' } do
@@ -54,3 +55,8 @@ for _, operation in ipairs { 'UNION', 'INTER', 'DIFF' } do
     return #sorted_keys(set)
   end)
 end
+
+command('SINTERCARD', '2 $set $set [LIMIT (1|2)]', function(run, args, options)
+  local common = model.combine('INTER', { run:read(args[3], 'set'), run:read(args[4], 'set') }, math.max)
+  return math.min(#sorted_keys(common), tonumber(options.LIMIT) or math.huge)
+end)

@@ -265,3 +265,54 @@ command('XAUTOCLAIM', '$stream $group $consumer 0 (0|$id) COUNT (1|2|50) [JUSTID
   local ids = ids_in(need_group(run, args[2], args[3]).pending, parse(args[6]), math.huge)
   return { text_of(ids[options.COUNT + 1] or 0), claim(run, args, options, model.slice(ids, 0, options.COUNT - 1)) }
 end)
+
+-- ---- XINFO ----
+
+--- Judges some fields of a map.
+---@param fields table<string, any>
+---@return fun(reply: any): boolean
+local function record(fields)
+  return function(reply)
+    local got = {}
+    for i = 1, type(reply) == 'table' and #reply or 0, 2 do got[reply[i]] = reply[i + 1] end
+    for name, expected in pairs(fields) do
+      if not model.fits(expected, got[name]) then return false end
+    end
+    return true
+  end
+end
+
+--- Judges a list of consumers, which must have all that own an entry.
+---@param group table
+---@param field string that counts their entries
+---@return fun(reply: any): boolean
+local function consumers(group, field)
+  return function(reply)
+    if type(reply) ~= 'table' or reply.err then return false end
+    local left = #sorted_keys(group.pending)
+    for _, consumer in ipairs(reply) do
+      local count = #sorted_keys(pending_of(group, consumer[2]))
+      left = record { [field] = count }(consumer) and left - count or -1
+    end
+    return left == 0
+  end
+end
+
+command('XINFO', '(STREAM $stream [FULL COUNT 0]|GROUPS $stream|CONSUMERS $stream $group)', function(run, args, options)
+  local stream = (run:find(args[3], 'stream') or model.fail()).value
+  if options.CONSUMERS then return consumers(stream.groups[args[4]] or model.fail 'NOGROUP', 'pending') end
+  local groups = map(sorted_keys(stream.groups), 1, function(name)
+    local group = stream.groups[name]
+    local pending = map(sorted_keys(group.pending), 1, function(id)
+      return { text_of(id), group.pending[id].owner, model.anything, group.pending[id].deliveries }
+    end)
+    return record { name = name, ['last-delivered-id'] = text_of(group.last), pending = options.FULL and pending or #pending,
+      consumers = options.FULL and consumers(group, 'pel-count') }
+  end)
+  if options.GROUPS then return groups end
+  local all = entries(stream, sorted_keys(stream.items))
+  local fields = options.FULL and { entries = all, groups = groups }
+    or { groups = #groups, ['first-entry'] = all[1] or false, ['last-entry'] = all[#all] or false }
+  fields.length, fields['last-generated-id'] = #all, text_of(stream.last)
+  return record(fields)
+end)

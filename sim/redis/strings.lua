@@ -104,3 +104,27 @@ command('GETRANGE', '$string ($offset $offset|$offset -1|-3 -1)', function(run, 
   local first, last = tonumber(args[3]), tonumber(args[4])
   return (get(run, args[2]) or ''):sub(first < 0 and first or first + 1, last < 0 and last or last + 1)
 end)
+
+command('LCS', '$string $string (LEN|IDX)', function(run, args, options)
+  local a, b = unpack(model.map({ args[2], args[3] }, 1, function(key)
+    local entry = run:find(key) or { type = 'string', value = '' }
+    return entry.type == 'string' and entry.value or model.fail()
+  end))
+  if #a * #b > 10000 then return model.anything end
+  local above = {}
+  for i = 1, b == '' and 0 or #a do
+    local row = {}
+    for j = 1, #b do row[j] = a:byte(i) == b:byte(j) and (above[j - 1] or 0) + 1 or math.max(above[j] or 0, row[j - 1] or 0) end
+    above = row
+  end
+  local length = above[#b] or 0
+  local function are_common(matches)
+    local left = length
+    for _, match in ipairs(matches) do
+      local part = a:sub(match[1][1] + 1, match[1][2] + 1)
+      left = part == b:sub(match[2][1] + 1, match[2][2] + 1) and left - #part or -1
+    end
+    return left == 0
+  end
+  return options.LEN and length or { 'matches', are_common, 'len', length }
+end)

@@ -49,6 +49,7 @@ command('ZREM', '$zset {$member}', function(run, args) return model.remove(run, 
 command('ZCARD', '$zset', function(run, args) return #ranked(run:read(args[2], 'zset')) end)
 command('ZSCORE', '$zset $member', function(run, args) return score(run:read(args[2], 'zset')[args[3]]) end)
 command('ZRANDMEMBER', '$zset $integer', function(run, args) return model.some_of(run:read(args[2], 'zset'), args[3] + 0) end)
+command('ZSCAN', '$zset 0', function(run, args) return model.scan(run:read(args[2], 'zset'), score) end)
 command('ZMSCORE', '$zset {$member}', function(run, args)
   local zset = run:read(args[2], 'zset')
   return map(args, 3, function(member) return score(zset[member]) end)
@@ -193,3 +194,7 @@ for _, operation in ipairs { 'UNION', 'INTER', 'DIFF' } do
     return #ranked(zset)
   end)
 end
+
+command('ZINTERCARD', '2 $zset ($zset|$key) [LIMIT (1|2)]', function(run, args, options)
+  return math.min(#model.by_name.ZINTER.run(run, args, options), tonumber(options.LIMIT) or math.huge)
+end)

@@ -3,6 +3,7 @@
 
 #include "base/codec.h"
 #include "base/msgpack.h"
+#include "txn/limits.h"
 
 /* A list or a map whose count is known only at its end. */
 struct group {
@@ -179,6 +180,9 @@ void redis_put_session(struct redis_conn *c, struct bytes commands, unsigned fla
         put_facts(add_entry(&session, "node"), c);
     if (c->owner->stream_block != 0)
         msgpack_put_uint(add_entry(&session, "stream_block"), c->owner->stream_block);
+    const struct txn_limits *limits = c->owner->node->options.txn_limits;
+    if (limits != NULL && limits->call.step_rows != 0)
+        msgpack_put_uint(add_entry(&session, "step_rows"), limits->call.step_rows);
     if (session.count == 0) { /* saves Lua a table */
         out->len = start;
         msgpack_put_nil(&w);
