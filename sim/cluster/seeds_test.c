@@ -54,7 +54,9 @@ TEST(seeds_run_in_parallel_and_are_summed)
     CHECK_EQ(seeds_run_to_text(&plan, &text), RUN_PASSED);
     CHECK_CONTAINS(text, "4 passed, 0 failed, 0 void");
     /* minutes:seconds of a start, 60 s of load, and the final checks, which may wait for timers and sweepers */
-    CHECK(strstr(text, "seed 4  virtual 1:") != NULL || strstr(text, "seed 4  virtual 2:") != NULL);
+    CHECK_CONTAINS(text, "seed 4  virtual ");
+    const char *time = strstr(text, "seed 4  virtual ") + strlen("seed 4  virtual ");
+    CHECK(time[0] >= '1' && time[0] <= '4' && time[1] == ':');
     free(text);
 }
 

@@ -4,6 +4,7 @@
 #include "kv/kv.h"
 
 #include "base/container.h"
+#include "env/env_ops.h"
 #include "kv/forward.h"
 #include "base/test.h"
 #include "proto/kvrpc.pb-c.h"
@@ -57,16 +58,14 @@ bool net_call_park(struct net_call *call)
     return true;
 }
 
-uint64_t env_now(struct env *env)
+static uint64_t still_clock(struct env *env)
 {
     (void)env;
     return 1;
 }
 
-uint64_t env_wall(struct env *env)
-{
-    return env_now(env);
-}
+static const struct env_ops clock_ops = { .now = still_clock, .wall = still_clock };
+static struct env fake_env = { .ops = &clock_ops };
 
 /* ---- A fake store ------------------------------------------------------------------------- */
 
@@ -200,6 +199,7 @@ static struct fake *fake_new(void)
                             .check_namespace = fake_check_namespace,
                             .find_route = fake_find_route,
                             .self = f };
+    f->calls.env = &fake_env;
     f->kv = kv_new(&f->calls, &b,
                    &(struct kv_config){ .scan_rows_max = 100, .scan_bytes_max = 1 << 20 });
     return f;
@@ -220,7 +220,7 @@ static struct fake *forwarding_new(bool gateway)
     struct fake *f = fake_new();
     f->rc = ERR_REGION_NOT_FOUND;
     kv_free(f->kv);
-    f->calls = (struct node_calls){ 0 };
+    f->calls = (struct node_calls){ .env = &fake_env };
     struct kv_backend b = { .write = fake_write,
                             .get = fake_get,
                             .check_namespace = fake_check_namespace,
