@@ -113,10 +113,23 @@ static bool may_need_split(const struct region *right)
     return !knows_whole(right) && raft_term_of(right->raft, STORAGE_FIRST_INDEX, &term);
 }
 
+/* A voter that needs a snapshot itself cannot take over. Only a leader knows that. */
+static bool is_of_use(const struct region *r, const struct region_log_offer *o)
+{
+    struct raft_status s;
+    if (r->rs->ticks >= o->until)
+        return false;
+    raft_status(r->raft, &s);
+    for (unsigned i = 0; i < s.conf.n; i++)
+        if (s.conf.id[i] == o->peer)
+            return r->role != RAFT_LEADER || s.peers[i].next >= s.first;
+    return false;
+}
+
 bool region_damage_prefers_log(const struct region *r, raft_id peer)
 {
     struct raft_status s;
-    if (r->rs->ticks >= r->log_offer.until)
+    if (!is_of_use(r, &r->log_offer))
         return false;
     raft_status(r->raft, &s);
     for (unsigned i = 0; i < s.conf.n; i++) {
@@ -132,8 +145,9 @@ uint64_t region_damage_needs_log(const struct region *r)
 {
     struct raft_status s;
     raft_status(r->raft, &s);
-    for (unsigned i = 0; r->rs->ticks < r->log_offer.until && i < s.conf.n; i++)
-        if (!region_is_caught_up(r, &s, s.conf.id[i]))
+    for (unsigned i = 0; i < s.conf.n; i++)
+        if (s.conf.id[i] != r->log_offer.peer && is_of_use(r, &r->log_offer) &&
+            !region_is_caught_up(r, &s, s.conf.id[i]))
             return r->log_offer.damaged;
     list_for_each(node, &r->rs->damaged) {
         const struct region *right = container_of(node, struct region_damage, node)->region;
@@ -321,11 +335,11 @@ static void answer_as_damaged(struct region *r, const struct raft_msg *m)
 
 static void take_log_offer(struct region *r, const struct raft_msg *m)
 {
-    struct region_log_offer *o = &r->log_offer;
-    if (r->rs->ticks < o->until && m->commit > o->first)
+    struct region_log_offer o = { m->from, m->commit, m->hint,
+                                  r->rs->ticks + elections(r, REMEMBERS) };
+    if (!is_of_use(r, &o) || (is_of_use(r, &r->log_offer) && o.first > r->log_offer.first))
         return;
-    *o = (struct region_log_offer){ m->from, m->commit, m->hint,
-                                    r->rs->ticks + elections(r, REMEMBERS) };
+    r->log_offer = o;
     if (r->role == RAFT_LEADER && region_damage_prefers_log(r, /* any */ RAFT_NONE))
         (void)!region_transfer(r->rs, r->meta.id, region_meta_store(&r->meta, m->from), NULL);
 }

@@ -412,4 +412,25 @@ TEST(a_voter_that_joined_before_the_damage_sends_no_snapshot_over_the_whole_rows
     cluster_free(c);
 }
 
+TEST(a_damaged_store_that_lags_gets_its_snapshot_although_it_offers_its_log)
+{
+    struct cluster *c = two_regions(621, /* behind_max */ 4);
+    struct machine *m = follower(c, 1);
+    m->isolated = true;
+    struct region *left = region_find(leader_of(c, 1)->regions, 1);
+    raft_id peer = info_of(m, 1).peer_id;
+    for (unsigned i = 0; i < 20; i++) {
+        struct put p;
+        put_start(leader_of(c, 1), &p, "k1", "v", SECOND);
+        run_for(c, 2 * SECOND);
+    }
+    CHECK_EQ(raft_compacted(left->raft, left->applied), ERR_OK);
+    left->log_offer =
+        (struct region_log_offer){ peer, .first = 1, .damaged = 20, .until = UINT64_MAX };
+    m->isolated = false;
+    run_for(c, 30 * SECOND);
+    CHECK_EQ(info_of(m, 1).applied, left->applied);
+    cluster_free(c);
+}
+
 TEST_MAIN()
