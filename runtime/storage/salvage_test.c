@@ -380,4 +380,19 @@ TEST(the_saved_states_get_the_holes_of_a_start_that_fails)
     fixture_free(&f);
 }
 
+TEST(a_full_disk_keeps_the_copy_of_the_metas)
+{
+    struct fixture f = filled(31);
+    uint64_t available, total;
+    struct saved_metas saved;
+    CHECK_EQ(store_save_metas(f.store, /* is_exact */ true, NULL), ERR_OK);
+    CHECK_EQ(env_disk_free(f.store->env, "/", &available, &total, NULL), ERR_OK);
+    sim_disk_set_capacity(f.disk, total - available);
+    CHECK_EQ(store_save_metas(f.store, /* is_exact */ true, NULL), ERR_OK);
+    CHECK_EQ(store_read_metas(f.store, NULL, &saved, NULL), ERR_OK);
+    buf_free(&saved.file);
+    sim_disk_set_capacity(f.disk, 0);
+    fixture_free(&f);
+}
+
 TEST_MAIN()

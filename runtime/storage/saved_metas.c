@@ -67,17 +67,23 @@ static err_t write_file(struct storage *store, uint64_t last_batch, struct bytes
     return rc;
 }
 
-/* Writes the file. If a shortage prevents that, removes it: a full disk needs a log that can be shortened. */
+/* Writes the file. If a shortage prevents that, removes it: a full disk needs a log that can be shortened. Then
+ * tries once more, in the room that the old file has had. */
 static err_t write_or_remove(struct storage *store, struct engine_iter *iter, uint64_t last_batch,
                              struct err *e)
 {
     struct buf rows = { 0 };
     err_t rc = take_rows(store->ops, iter, &rows, e);
-    if (rc == ERR_OK)
+    bool has_rows = rc == ERR_OK;
+    if (has_rows)
         rc = write_file(store, last_batch, buf_bytes(&rows), e);
     store->has_saved_metas = rc == ERR_OK;
-    if (err_is_shortage(rc))
+    if (err_is_shortage(rc)) {
         rc = store_remove_mark(store, "REGIONS", e);
+        store->has_saved_metas =
+            rc == ERR_OK && has_rows &&
+            write_file(store, last_batch, buf_bytes(&rows), &(struct err){ 0 }) == ERR_OK;
+    }
     buf_free(&rows);
     return rc;
 }
