@@ -26,7 +26,8 @@ stop() {
     cluster_pids[$1]=''
 }
 start() { cluster_start "$1" || failed "store $1 does not start"; }
-leads() { "$f" region transfer-leader 1 "$1" && "$f" region show 1 -o json | grep -q "\"leader\": *\"\\?$1\\b"; }
+# A transfer to the leader is refused.
+leads() { "$f" region transfer-leader 1 "$1"; "$f" region show 1 -o json | grep -q "\"leader\": *\"\\?$1\\b"; }
 has_all_rows() { [[ $("$f" kv dump -n orders) == "$all" ]]; }
 has_logged() { (($(grep -c "$2" "$tmp/$1.log") >= $3)); }
 # is_healed STORE TIMES

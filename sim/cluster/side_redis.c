@@ -344,6 +344,8 @@ static void finish(struct side_load *load)
     sim_cluster_give_time(load->cluster);
     for (unsigned i = 0; i < sim_cluster_config(load->cluster)->nodes; i++) {
         struct txn_limits *limits = sim_cluster_txn_limits(load->cluster, i);
+        if (sim_cluster_is_up(load->cluster, i)) /* a scene blocks several connections */
+            node_config(sim_cluster_node(load->cluster, i))->procedures.waiters += 64;
         limits->read.range_rows = txn_limits_default.read.range_rows;
         limits->read.range_bytes = txn_limits_default.read.range_bytes;
     }
