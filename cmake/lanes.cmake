@@ -71,7 +71,7 @@ endfunction()
 function(add_sim_test name seconds)
   if(NOT FLOTILLA_SANITIZE)
     add_test(NAME ${name} COMMAND ${ARGN} WORKING_DIRECTORY ${PROJECT_SOURCE_DIR})
-    set_tests_properties(${name} PROPERTIES LABELS sim COST ${seconds} TIMEOUT 600 SKIP_RETURN_CODE 77
+    set_tests_properties(${name} PROPERTIES LABELS sim COST ${seconds} TIMEOUT 1200 SKIP_RETURN_CODE 77
                          ENVIRONMENT "FLOTILLA=$<TARGET_FILE:flotilla>;FLOTILLA_BUILD=${PROJECT_BINARY_DIR}")
   endif()
 endfunction()

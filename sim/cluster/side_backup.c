@@ -209,6 +209,9 @@ struct sim_cluster *side_cluster_for(struct side_load *load, const struct side_b
 {
     struct sim_cluster_config config = { .seed = prng_u64(&load->prng), .nodes = 1, .clients = 1 };
     struct sim_cluster *c = sim_cluster_new(&config);
+    /* the log must have room for the largest value */
+    sim_cluster_node_config(c, 0)->storage.segment_bytes =
+        sim_cluster_node_config(load->cluster, 0)->storage.segment_bytes;
     /* the new cluster's time begins anew, and must not be behind the stamps of the rows */
     uint64_t now_ms = env_wall(sim_cluster_client_env(c, 0)) / MS;
     sim_cluster_set_wall_offset(c, 0, (int64_t)((hlc_physical(backup->stamp) - now_ms) * MS));
