@@ -89,6 +89,11 @@ if(NOT FLOTILLA_SANITIZE) # the allocator of a node: that of the C library has l
   target_link_libraries(pd_bench PRIVATE PkgConfig::jemalloc)
 endif()
 
+# Recording a day of load.
+add_executable(day_bench day_bench.c)
+target_include_directories(day_bench PRIVATE $<TARGET_PROPERTY:pd_bench,INCLUDE_DIRECTORIES>)
+target_link_libraries(day_bench PRIVATE layer_node)
+
 # Signed assertions, compared with signature checks alone.
 add_executable(assertion_bench assertion_bench.c)
 foreach(below base assert client)

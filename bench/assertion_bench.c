@@ -55,7 +55,8 @@ static struct flotilla_bytes make_record(const struct worker *w, unsigned i,
     unsigned sensor = w->id * 7919 + i; /* a large prime: workers begin at different sensors */
     do
         snprintf(subject, sizeof subject, "sensor:%u", sensor++ % 10000);
-    while (w->shards != 0 && assertion_row_bucket(BYTES(subject), w->shards) == w->avoided_shard);
+    while (w->shards != 0 &&
+           slots_find((struct slots){ .buckets = w->shards }, BYTES(subject)) == w->avoided_shard);
     if (w->only != NULL)
         snprintf(subject, sizeof subject, "%s", w->only);
     snprintf(object, sizeof object, "%u.%u.%.6f", w->id, i, now_s());
@@ -184,7 +185,7 @@ static bool choose_subjects(const char *text, struct worker *ret)
     ret->shards = (uint32_t)strtoul(text + 8, &subject, 10);
     if (ret->shards < 2 || ret->shards > ASSERTION_BUCKETS_MAX || *subject != ':')
         return false;
-    ret->avoided_shard = assertion_row_bucket(BYTES(subject + 1), ret->shards);
+    ret->avoided_shard = slots_find((struct slots){ .buckets = ret->shards }, BYTES(subject + 1));
     return true;
 }
 

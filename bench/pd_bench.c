@@ -562,7 +562,8 @@ static void run_pass(struct bench *b)
 static void run_scripts(struct bench *b)
 {
     enum { PASSES = 10 };
-    const struct script_limits limits = { 64 << 20, 50000000, 10000 }; /* the defaults of a node */
+    const struct script_limits limits = { 64 << 20, 50000000, 10000,
+                                          NULL }; /* the defaults of a node */
     const struct script_config config = { .lua_dir = "/lua", .policy = limits, .session = limits };
     struct script_host *host;
     struct err e = { 0 };

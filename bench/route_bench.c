@@ -193,23 +193,6 @@ static void bench_catalog(struct bench *b)
     catalog_plan_free(&plan);
 }
 
-/* Measures how long it takes to encode all rows of the store into one buffer, the image, and to decode it. */
-static void bench_store(struct bench *b)
-{
-    struct err e = { 0 };
-    struct buf image = { 0 };
-    struct mvcc_mem *copy;
-    double t = cpu_seconds();
-    check_ok(mvcc_mem_encode(b->mem, &image, &e), &e);
-    print_row("image of the store, out", (cpu_seconds() - t) * 1e3, "ms");
-    print_row("its size, per route", (double)image.len / (double)b->count, "bytes");
-    t = cpu_seconds();
-    check_ok(mvcc_mem_decode(buf_bytes(&image), &copy, &e), &e);
-    print_row("image of the store, in", (cpu_seconds() - t) * 1e3, "ms");
-    mvcc_mem_free(copy);
-    buf_free(&image);
-}
-
 static void bench_lookups(struct bench *b)
 {
     struct catalog_engine_memory m;
@@ -243,7 +226,6 @@ int main(int argc, char **argv)
     make_routes(&b, count);
     printf("route_bench: %zu routes\n", count);
     bench_catalog(&b);
-    bench_store(&b);
     bench_lookups(&b);
     catalog_engine_free(b.engine);
     mvcc_mem_free(b.mem);

@@ -24,15 +24,13 @@
 enum { REPS_MAX = 25 };
 
 static const struct bench_case cases[] = {
-    /* name, goal, operation, threads, batch, lanes */
-    { "put, batch of 100", ">= 0.8", BENCH_PUT, 1, 100, false },
-    { "put, batch of 100, lanes", ">= 0.8", BENCH_PUT, 1, 100, true },
-    { "cas, batch of 100", ">= 0.8", BENCH_CAS, 1, 100, false },
-    { "cas, batch of 100, lanes", ">= 0.8", BENCH_CAS, 1, 100, true },
-    { "put, 64 writers", ">= 1.5", BENCH_PUT, 64, 1, false },
-    { "cas, 64 writers", "", BENCH_CAS, 64, 1, false },
-    { "put, 1 writer", "", BENCH_PUT, 1, 1, false },
-    { "cas, 1 writer", "", BENCH_CAS, 1, 1, false },
+    /* name, goal, operation, batch, lanes */
+    { "put, batch of 100", ">= 0.8", BENCH_PUT, 100, false },
+    { "put, batch of 100, lanes", ">= 0.8", BENCH_PUT, 100, true },
+    { "cas, batch of 100", ">= 0.8", BENCH_CAS, 100, false },
+    { "cas, batch of 100, lanes", ">= 0.8", BENCH_CAS, 100, true },
+    { "put, 1 writer", "", BENCH_PUT, 1, false },
+    { "cas, 1 writer", "", BENCH_CAS, 1, false },
 };
 
 /* ---- Workload ---- */

@@ -13,7 +13,6 @@ enum {
     BENCH_KEY_SIZE = 16,    /* bytes */
     BENCH_VALUE_SIZE = 128, /* bytes */
     BENCH_KEYS = 100000,    /* number of keys; all exist when the measurement begins */
-    BENCH_THREADS_MAX = 64,
     BENCH_BATCH_MAX = 1000,
 };
 
@@ -23,9 +22,8 @@ struct bench_case {
     /* `goal`: the wanted ratio of operations per second, ours / bare; "": no goal */
     const char *name, *goal;
     enum bench_op op;
-    unsigned threads; /* number of callers, each waiting for its write */
-    unsigned batch;   /* operations that share one sync; 1: blocking calls */
-    bool lanes;       /* storage library only: log and apply on separate threads, as in a node */
+    unsigned batch; /* operations that share one sync */
+    bool lanes;     /* storage library only: log and apply on separate threads, as in a node */
 };
 
 struct bench_result {

@@ -1,6 +1,5 @@
 /* The storage library's side of the storage benchmark (storage_bench.h). As in a node, a batch is one log entry, which
- * is synced and then applied. With `lanes` a second thread applies it, while the first one syncs the next batch. Single
- * operations use the blocking calls. */
+ * is synced and then applied. With `lanes` a second thread applies it, while the first one syncs the next batch. */
 #include "storage_bench.h"
 
 #include <pthread.h>
@@ -21,7 +20,7 @@ struct ours {
     struct storage *store;
     uint64_t end_ns;
     raft_index last_index; /* of the log */
-    uint64_t *versions;    /* version of every key; each caller has its own keys */
+    uint64_t *versions;    /* version of every key */
     _Atomic bool stopping;
     err_t maintain_rc; /* result of maintain(); valid when its thread has ended */
 };
@@ -31,6 +30,8 @@ static void *maintain(void *argument)
 {
     struct ours *ours = argument;
     while (!atomic_load(&ours->stopping) && ours->maintain_rc == ERR_OK) {
+        storage_release(ours->store, REGION, storage_durable_index(ours->store, REGION),
+                        /* term */ 1);
         ours->maintain_rc = storage_maintain(ours->store, NULL);
         if (ours->maintain_rc == ERR_OK)
             ours->maintain_rc = storage_preallocate(ours->store, NULL);
@@ -285,78 +286,6 @@ static err_t run_lanes(struct ours *ours, struct bench_result *ret, struct err *
     return rc;
 }
 
-/* ---- Blocking calls ---- */
-
-struct caller {
-    struct ours *ours;
-    unsigned index;
-    uint64_t ops;
-    struct bench_samples samples;
-    err_t rc;
-    struct err e;
-    pthread_t thread;
-};
-
-/* Writes a new value to a random one of the caller's keys. */
-static err_t run_operation(struct caller *caller, uint64_t *random)
-{
-    struct ours *ours = caller->ours;
-    uint32_t keys_per_caller = BENCH_KEYS / ours->spec->threads;
-    uint32_t key_number =
-        caller->index * keys_per_caller + (uint32_t)(bench_random(random) % keys_per_caller);
-    uint8_t key[BENCH_KEY_SIZE], value[BENCH_VALUE_SIZE];
-    struct storage_result result = { 0 };
-    bench_key(key_number, key);
-    bench_value(random, value);
-    if (ours->spec->op == BENCH_PUT)
-        return storage_put_raw(ours->store, NAMESPACE, bytes_from(key, sizeof key),
-                               bytes_from(value, sizeof value), &caller->e);
-    err_t rc = storage_cas(ours->store, NAMESPACE, bytes_from(key, sizeof key),
-                           ours->versions[key_number]++, bytes_from(value, sizeof value),
-                           /* want_current */ false, &result, &caller->e);
-    storage_result_free(&result);
-    return rc;
-}
-
-/* The thread of a caller: writes one key after the other, and records the latencies. */
-static void *run_caller(void *argument)
-{
-    struct caller *caller = argument;
-    uint64_t random = 88172645463325252u + caller->index, now = bench_now();
-    while (now < caller->ours->end_ns && caller->rc == ERR_OK) {
-        caller->rc = run_operation(caller, &random);
-        uint64_t began = now;
-        now = bench_now();
-        bench_samples_add(&caller->samples, now - began);
-        caller->ops++;
-    }
-    return NULL;
-}
-
-/* Runs all callers until the end of the measurement, each in a thread of its own. */
-static err_t run_callers(struct ours *ours, struct bench_result *ret, struct err *e)
-{
-    static struct caller callers[BENCH_THREADS_MAX]; /* safe: called only once per process */
-    struct bench_samples samples[BENCH_THREADS_MAX];
-    unsigned n = ours->spec->threads;
-    err_t rc = ERR_OK;
-    for (unsigned i = 0; i < n; i++) {
-        callers[i] = (struct caller){ .ours = ours, .index = i };
-        pthread_create(&callers[i].thread, NULL, run_caller, &callers[i]);
-    }
-    for (unsigned i = 0; i < n; i++) {
-        pthread_join(callers[i].thread, NULL);
-        ret->ops += callers[i].ops;
-        samples[i] = callers[i].samples;
-        if (callers[i].rc != ERR_OK) {
-            rc = callers[i].rc;
-            *e = callers[i].e;
-        }
-    }
-    bench_samples_finish(samples, n, ret);
-    return rc;
-}
-
 /* ---- A measurement ---- */
 
 /* Runs the operations of the case for `seconds`, and sets the figures of the result. */
@@ -368,9 +297,7 @@ static err_t measure_case(struct ours *ours, double seconds, struct bench_result
     double cpu = bench_cpu();
     storage_stats(ours->store, &before);
     ours->end_ns = start_ns + (uint64_t)(seconds * 1e9);
-    err_t rc = ours->spec->batch == 1 ? run_callers(ours, ret, e)
-               : ours->spec->lanes    ? run_lanes(ours, ret, e)
-                                      : run_turns(ours, ret, e);
+    err_t rc = ours->spec->lanes ? run_lanes(ours, ret, e) : run_turns(ours, ret, e);
     ret->seconds = (double)(bench_now() - start_ns) * 1e-9;
     ret->cpu_seconds = bench_cpu() - cpu;
     storage_stats(ours->store, &after);
@@ -388,7 +315,7 @@ void bench_ours(const struct bench_case *spec, const char *dir, double seconds,
     struct err e = { 0 };
     char path[600];
     snprintf(path, sizeof path, "%s/store", dir);
-    struct storage_config config = { .path = path, .engine = &engine_rocks, .without_raft = true };
+    struct storage_config config = { .path = path, .engine = &engine_rocks };
     struct storage_ident ident = { .store_id = 1, .incarnation = 1 };
     ours.versions = calloc(BENCH_KEYS, sizeof ours.versions[0]);
     err_t rc = world_open(&world, &e);

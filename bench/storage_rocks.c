@@ -2,7 +2,6 @@
  * write returns. */
 #include "storage_bench.h"
 
-#include <pthread.h>
 #include <rocksdb/c.h>
 #include <stdatomic.h>
 #include <stdio.h>
@@ -21,11 +20,9 @@ struct bare {
 
 struct caller {
     struct bare *bare;
-    unsigned index;
     uint64_t ops;
     struct bench_samples samples;
     char *error;
-    pthread_t thread;
 };
 
 /* Returns RocksDB options with the same memtable, cache and block sizes as the storage library uses
@@ -93,23 +90,19 @@ static void add_operation(struct bare *bare, rocksdb_writebatch_t *batch, uint32
     rocksdb_writebatch_put(batch, (char *)key, BENCH_KEY_SIZE, (char *)record, sizeof record);
 }
 
-/* The thread of a caller: writes one batch after the other, and records the latencies. */
-static void *run_caller(void *argument)
+/* Writes one batch after the other, and records the latencies. */
+static void run_caller(struct caller *caller)
 {
-    struct caller *caller = argument;
     struct bare *bare = caller->bare;
     const struct bench_case *spec = bare->spec;
     rocksdb_writebatch_t *batch = rocksdb_writebatch_create();
-    uint64_t random = 88172645463325252u + caller->index, now = bench_now();
-    uint32_t keys_per_caller = BENCH_KEYS / spec->threads; /* each caller has its own keys */
+    uint64_t random = 88172645463325252u, now = bench_now();
     while (now < bare->end_ns && caller->error == NULL) {
         size_t size;
-        uint32_t first = (uint32_t)(bench_random(&random) % keys_per_caller);
+        uint32_t first = (uint32_t)(bench_random(&random) % BENCH_KEYS);
         rocksdb_writebatch_clear(batch);
         for (uint32_t i = 0; i < spec->batch; i++)
-            add_operation(bare, batch,
-                          caller->index * keys_per_caller + (first + i) % keys_per_caller, &random,
-                          &caller->error);
+            add_operation(bare, batch, (first + i) % BENCH_KEYS, &random, &caller->error);
         (void)rocksdb_writebatch_data(batch, &size);
         if (caller->error == NULL)
             rocksdb_write(bare->db, bare->synced_write, batch, &caller->error);
@@ -120,7 +113,6 @@ static void *run_caller(void *argument)
         caller->ops += spec->batch;
     }
     rocksdb_writebatch_destroy(batch);
-    return NULL;
 }
 
 static char *write_all_keys(struct bare *bare)
@@ -139,33 +131,21 @@ static char *write_all_keys(struct bare *bare)
     return error;
 }
 
-/* Runs the callers for `seconds`, and sets the figures of the result. Returns an error of RocksDB, or NULL. */
+/* Runs the caller for `seconds`, and sets the figures of the result. Returns an error of RocksDB, or NULL. */
 static char *measure_case(struct bare *bare, double seconds, struct bench_result *ret)
 {
-    struct caller callers[BENCH_THREADS_MAX] = { { 0 } };
-    struct bench_samples samples[BENCH_THREADS_MAX];
-    unsigned n = bare->spec->threads;
-    char *error = NULL;
+    struct caller caller = { .bare = bare };
     uint64_t start_ns = bench_now();
     double cpu = bench_cpu();
     bare->end_ns = start_ns + (uint64_t)(seconds * 1e9);
-    for (unsigned i = 0; i < n; i++) {
-        callers[i] = (struct caller){ .bare = bare, .index = i };
-        if (pthread_create(&callers[i].thread, NULL, run_caller, &callers[i]) != 0)
-            abort();
-    }
-    for (unsigned i = 0; i < n; i++) {
-        pthread_join(callers[i].thread, NULL);
-        ret->ops += callers[i].ops;
-        samples[i] = callers[i].samples;
-        error = callers[i].error != NULL ? callers[i].error : error;
-    }
+    run_caller(&caller);
+    ret->ops = caller.ops;
     ret->seconds = (double)(bench_now() - start_ns) * 1e-9;
     ret->cpu_seconds = bench_cpu() - cpu;
     ret->log_bytes = (double)atomic_load(&bare->log_bytes);
     ret->user_bytes = (double)ret->ops * (BENCH_KEY_SIZE + BENCH_VALUE_SIZE);
-    bench_samples_finish(samples, n, ret);
-    return error;
+    bench_samples_finish(&caller.samples, 1, ret);
+    return caller.error;
 }
 
 void bench_rocks(const struct bench_case *spec, const char *dir, double seconds,

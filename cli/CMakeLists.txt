@@ -1,21 +1,30 @@
 # The program `flotilla`: commands over libflotilla, and a node.
 include(GNUInstallDirs)
 add_subdirectory(import)
-add_layer(cli USES base import txn assert backup recover env uv fields proto decode client net pd script storage config tls node sim_world sim_check sim_cluster sim_storm sim_replay
+add_layer(cli USES base import txn assert backup recover env uv fields proto decode client client_assertion net pd script storage config tls node sim_world sim_check sim_cluster sim_storm sim_replay
   LINKS PkgConfig::libedit PkgConfig::libsodium
   FACE cli.h
-  SOURCES run.c primitives.c connect.c password.c text.c show.c data/input.c data/jsonl.c new_file.c policy/policy_files.c progress.c stream.c editor.c
-          admin.c assertion/assertion.c assertion/assertion_read.c assertion/author.c backup/backup_create.c backup/backup_chain.c backup/backup_disk.c backup/backup_settings.c backup/backup_inspect.c cert.c demo/demo_nodes.c config.c console.c demo/demo.c demo/demo_console.c demo/demo_load.c demo/demo_traffic.c data/kv.c data/kv_dump.c data/kv_load.c data/kv_range.c node.c policy/policy.c policy/policy_folder.c recover.c backup/restore.c backup/restore_buckets.c backup/restore_fill.c backup/restore_rows.c backup/restore_rules.c sim.c local_node.c data/tso.c data/watch.c
-          data/at.c data/expiry.c data/lock.c data/txn.c data/call.c data/resume.c
+  SOURCES run.c primitives.c primitives_data.c primitives_process.c connect.c password.c text.c show.c data/input.c data/jsonl.c new_file.c policy/policy_files.c progress.c stream.c editor.c
+          admin.c backup/backup_create.c backup/backup_chain.c backup/backup_disk.c backup/backup_settings.c backup/backup_inspect.c cert.c config.c console.c data/kv.c data/kv_dump.c data/kv_load.c data/kv_range.c node.c policy/policy.c policy/policy_folder.c recover.c backup/restore.c backup/restore_buckets.c backup/restore_fill.c backup/restore_rows.c backup/restore_rules.c sim.c local_node.c
+          data/at.c data/expiry.c data/resume.c
           repository/mechanisms.c repository/repository.c repository/sealed.c repository/transfer.c repository/watchdog.c backup/backup_live.c backup/restore_pause.c
           backup/backup_fetch.c
   TESTS backup/backup_create_test.c text_test.c show_test.c data/input_test.c data/jsonl_test.c new_file_test.c progress_test.c run_test.c)
 target_include_directories(layer_cli PRIVATE ${CMAKE_CURRENT_SOURCE_DIR})
-embed_files(layer_cli cli_scripts ${CMAKE_CURRENT_SOURCE_DIR}/lua cli.lua commands.lua help.lua main.lua preview.lua forecast.lua forecast_text.lua latencies.lua survival.lua history.lua policy_changes.lua app_changes.lua param_value.lua param_labels.lua
+embed_files(layer_cli cli_scripts ${CMAKE_CURRENT_SOURCE_DIR}/lua cli.lua commands.lua help.lua main.lua dispatch.lua run.lua preview.lua comparison.lua forecast.lua forecast_text.lua latencies.lua survival.lua history.lua policy_changes.lua app_changes.lua param_value.lua param_labels.lua
   app_tables.lua app_timers.lua redis_client.lua redis_import.lua redis_types.lua
   repository/actions.lua repository/catalog.lua repository/contents.lua repository/hex.lua repository/key_files.lua repository/lock.lua
   repository/manifest.lua repository/native.lua repository/options.lua repository/place.lua repository/run.lua repository/schedule.lua
-  repository/clocks.lua repository/cluster.lua repository/prune.lua repository/rclone.lua repository/scrub.lua)
+  repository/clocks.lua repository/cluster.lua repository/prune.lua repository/rclone.lua repository/scrub.lua
+  programs.lua client.lua posix.lua data/call.lua data/child.lua data/lease.lua data/lock.lua data/tso.lua data/txn.lua data/watch.lua
+  assertions/author.lua assertions/chain.lua assertions/listing.lua assertions/read.lua assertions/records.lua assertions/search.lua
+  assertions/verify.lua demo/cluster.lua demo/counter.lua demo/writers.lua demo/prompt.lua demo/tour.lua demo/traffic.lua
+  ${PROJECT_SOURCE_DIR}/client/lua flotilla.lua flotilla_assertion.lua flotilla/lease.lua flotilla/msgpack.lua flotilla/txn.lua
+  flotilla/wait.lua flotilla/watch.lua)
+# The LuaJIT client finds the functions of the libraries in the program, also those that no C calls.
+file(CONFIGURE OUTPUT exports.txt CONTENT "{ flotilla_*; };\n")
+target_link_options(layer_cli INTERFACE LINKER:--dynamic-list=${CMAKE_CURRENT_BINARY_DIR}/exports.txt)
+target_sources(layer_cli INTERFACE $<TARGET_OBJECTS:layer_client> $<TARGET_OBJECTS:layer_client_assertion>)
 embed_files(layer_cli policy_template ${CMAKE_CURRENT_SOURCE_DIR}/policy_template rules/eu.lua spec/eu_spec.lua .busted .luarc.json)
 embed_files(layer_cli app_template ${CMAKE_CURRENT_SOURCE_DIR}/app_template app.settings.lua procedures/count.lua spec/count_spec.lua
   tables.lua procedures/sign_up.lua spec/sign_up_spec.lua)
@@ -34,6 +43,7 @@ target_include_directories(flotilla PRIVATE ${CMAKE_CURRENT_BINARY_DIR})
 get_target_property(sight layer_cli INCLUDE_DIRECTORIES)
 target_include_directories(flotilla PRIVATE ${sight})
 target_link_libraries(flotilla PRIVATE layer_cli)
+target_link_options(flotilla PRIVATE LINKER:-z,now) # lazy binding saves registers on the stack, also those with a secret
 if(NOT FLOTILLA_SANITIZE) # sanitizers bring their own allocator
   target_link_libraries(flotilla PRIVATE PkgConfig::jemalloc)
 endif()
@@ -61,5 +71,5 @@ add_custom_target(man ALL DEPENDS flotilla.1)
 install(FILES ${CMAKE_CURRENT_BINARY_DIR}/flotilla.1 DESTINATION ${CMAKE_INSTALL_MANDIR}/man1 COMPONENT server)
 
 # The generated pages of the manual are up to date.
-add_test(NAME tidy.manual COMMAND luajit ${CMAKE_SOURCE_DIR}/tools/manual.lua $<TARGET_FILE:flotilla> --check)
+add_test(NAME tidy.manual COMMAND luajit -joff ${CMAKE_SOURCE_DIR}/tools/manual.lua $<TARGET_FILE:flotilla> --check)
 set_tests_properties(tidy.manual PROPERTIES LABELS tidy TIMEOUT 60)

@@ -1,5 +1,5 @@
-/* The program `flotilla`. Each C file with commands has a table that describes them. The other commands are made from
- * admin verbs. They, help and completion are written in Lua (primitives.h).
+/* The program `flotilla`. Each C file with commands has a table that describes them. The other commands, help and
+ * completion are written in Lua (primitives.h).
  *
  *      flotilla kv get --cas k1 -o json
  *               ------ ----- -- ------- a global option, allowed anywhere
@@ -120,6 +120,9 @@ int cli_usage(struct cli *cli, const char *fmt, ...) __attribute__((format(print
 int cli_fail(struct cli *cli, int code, const char *fmt, ...) __attribute__((format(printf, 3, 4)));
 /* Prints a warning in the same form. */
 void cli_warn(struct cli *cli, const char *fmt, ...) __attribute__((format(printf, 2, 3)));
+/* Flushes the output. Returns `code`, but CLI_FAILED instead of CLI_OK if the output could not be written. If the
+ * reader of a pipe has ended (EPIPE), that is no error. */
+int cli_flush(struct cli *cli, int code);
 /* Parses a whole number up to `max`; `what` names it in errors. False: an error was printed, and
  * `*code` is the exit code. */
 bool cli_number(struct cli *cli, const char *what, const char *text, uint64_t max, uint64_t *ret,
@@ -146,11 +149,7 @@ char *cli_console_endpoint(struct cli *cli, int *code);
 
 /* ---- The commands, one file per group ---- */
 
-extern const struct cli_command cli_txn_commands[], cli_lease_commands[], cli_lock_commands[],
-    cli_call_commands[];
 extern const struct cli_command cli_node_commands[], cli_kv_commands[], cli_kv_load_commands[],
-    cli_kv_dump_commands[], cli_backup_commands[], cli_restore_commands[], cli_assert_commands[],
-    cli_assertion_read_commands[], cli_tso_commands[], cli_recover_commands[],
+    cli_kv_dump_commands[], cli_backup_commands[], cli_restore_commands[], cli_recover_commands[],
     cli_policy_commands[], cli_policy_folder_commands[], cli_config_commands[],
-    cli_console_commands[], cli_demo_commands[], cli_sim_commands[], cli_cert_commands[],
-    cli_token_commands[], cli_watch_commands[];
+    cli_console_commands[], cli_sim_commands[], cli_cert_commands[], cli_token_commands[];

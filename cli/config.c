@@ -47,7 +47,7 @@ static err_t load(const struct cli *cli, const char *path, struct bytes text, st
                                             .environment = (const char *const *)environ,
                                             .flags = flags,
                                             .flag_count = cli->flag_count };
-    return config_load_sources(&sources, ret, report, e);
+    return config_load(&sources, ret, report, e);
 }
 
 int config_file_read(struct cli *cli, const char *path, struct config *ret)

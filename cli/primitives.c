@@ -1,7 +1,7 @@
 /* What the Lua part of the program can request with host.call(name, arguments). The result is { code, value }: if
  * `code` is not CLI_OK, an error was printed. Only embedded scripts run here, so the arguments are trusted. lua/cli.lua
  * in this folder wraps the primitives. */
-#include "primitives.h"
+#include "primitives_int.h"
 
 #include <errno.h>
 #include <fcntl.h>
@@ -10,61 +10,22 @@
 #include <unistd.h>
 
 #include "admin.h"
-#include "assertion/author.h"
-#include "base/must.h"
 #include "base/nearest.h"
 #include "base/units.h"
+#include "base/utf8.h"
 #include "local_node.h"
 #include "new_file.h"
 #include "node/command.h"
 #include "password.h"
 #include "policy/policy_files.h"
-#include "progress.h"
 #include "repository/repository.h"
 #include "script/merge.h"
 #include "script/program.h"
 #include "script/shard.h"
-#include "show.h"
 #include "sim_replay/replay.h"
-#include "stream.h"
 
 extern const struct embedded_file cli_scripts[];
 extern const size_t cli_scripts_count;
-
-struct run {
-    struct cli *cli;
-    int count;
-    char **words;
-    struct cli_command command; /* set by parse() */
-    struct cli_option options[CLI_OPTIONS_MAX + 1];
-    struct cli guess; /* the options with which connect_early() has opened cli->db */
-    struct progress progress;
-    struct stream streams[2];
-    struct sim_replay *replay;          /* NULL: none is open */
-    volatile sig_atomic_t *interrupted; /* NULL: Ctrl-C ends the process */
-    struct value texts;                 /* a list that owns the results of text_of() */
-};
-
-/* Begins the definition of a primitive, which returns an exit code and may fill `ret`. */
-#define PRIMITIVE(name)                                                                            \
-    static int name(struct run *r, const struct value *in,                                         \
-                    struct value *ret __attribute__((unused)))
-
-/* Returns bytes as a string that lives as long as the run. NULL: `v` is NULL, or not bytes. */
-static const char *text_of(struct run *r, const struct value *v)
-{
-    if (v == NULL || v->kind != VALUE_BYTES)
-        return NULL;
-    struct value *copy = value_add(&r->texts);
-    value_put_copy(copy, v);
-    must_append(&copy->bytes, bytes_from("", 1));
-    return (const char *)copy->bytes.data;
-}
-
-static const char *field(struct run *r, const struct value *map, const char *name)
-{
-    return text_of(r, value_get(map, name));
-}
 
 /* ---- Commands ---- */
 
@@ -87,7 +48,6 @@ PRIMITIVE(describe)
 {
     const struct cli_command *c;
     struct value *rights = node_command_rights();
-    (void)r, (void)in;
     value_put_map(ret);
     value_set_text(ret, "version", flotilla_version());
     value_put_copy(value_set(ret, "rights"), rights);
@@ -145,7 +105,7 @@ PRIMITIVE(parse)
                               .least = (int)value_get_number(in, "least", 0),
                               .most = (int)value_get_number(in, "most", 0),
                               .formats = value_get_bool(in, "formats", false),
-                              .connects = true,
+                              .connects = value_get_bool(in, "connects", false),
                               .has_namespace = value_get_bool(in, "has_namespace", false) };
     cli->command = &r->command;
     bool help = false;
@@ -157,6 +117,7 @@ PRIMITIVE(parse)
     value_put_map(ret);
     value_set_bool(ret, "help", help);
     value_set_text(ret, "endpoint", cli->endpoint);
+    value_set_bool(ret, "has_timeout", cli->timeout_ms != 0);
     if (cli->namespace_given)
         value_set_text(ret, "namespace", cli->namespace_name);
     value_set_text(ret, "format", (const char *[]){ "table", "json", "lua", "raw" }[cli->format]);
@@ -177,10 +138,8 @@ PRIMITIVE(parse)
 PRIMITIVE(find_nearest)
 {
     const struct value *known = value_get(in, "known");
-    const char **words = must_calloc(known->count + 1, sizeof *words);
-    for (size_t i = 0; i < known->count; i++)
-        words[i] = text_of(r, &known->items[i]);
-    const char *meant = nearest(field(r, in, "word"), words, known->count);
+    char **words = words_of(r, known);
+    const char *meant = nearest(field(r, in, "word"), (const char *const *)words, known->count);
     if (meant != NULL)
         value_put_text(ret, meant);
     free(words);
@@ -191,7 +150,6 @@ PRIMITIVE(find_nearest)
 
 PRIMITIVE(connect_to_node)
 {
-    (void)in;
     return cli_connect(r->cli);
 }
 
@@ -243,12 +201,6 @@ PRIMITIVE(find_namespace)
     return rc == FLOTILLA_OK || rc == FLOTILLA_NOT_FOUND ? CLI_OK : cli_error(r->cli, &error);
 }
 
-PRIMITIVE(check_namespace)
-{
-    r->cli->namespace_name = field(r, in, "name");
-    return cli_namespace(r->cli);
-}
-
 PRIMITIVE(create_namespace)
 {
     struct flotilla_error error;
@@ -273,39 +225,75 @@ PRIMITIVE(print)
 PRIMITIVE(fail)
 {
     int code = (int)value_get_number(in, "code", CLI_FAILED);
-    return code == CLI_USAGE ? cli_usage(r->cli, "%s", field(r, in, "text"))
-                             : cli_fail(r->cli, code, "%s", field(r, in, "text"));
+    bool has_usage = code == CLI_USAGE && !value_get_bool(in, "omits_usage", false);
+    return has_usage ? cli_usage(r->cli, "%s", field(r, in, "text"))
+                     : cli_fail(r->cli, code, "%s", field(r, in, "text"));
 }
 
 PRIMITIVE(show_value)
 {
     struct bytes how = value_get_bytes(in, "how", BYTES(""));
     struct value v = { 0 };
-    struct show_rows rows;
     if (value_get(in, "value") != NULL)
         value_put_copy(&v, value_get(in, "value"));
     r->command.columns = field(r, in, "columns");
     r->command.columns_on_terminal = value_get_bool(in, "on_terminal", false);
-    if (bytes_equal(how, BYTES("rows"))) {
-        show_rows_begin(&rows, r->cli, CLI_TEXT, /* cut */ 0);
-        for (size_t i = 0; i < v.count; i++)
-            value_put_copy(show_rows_add(&rows), &v.items[i]);
-        show_rows_end(&rows);
-    } else if (bytes_equal(how, BYTES("fitted"))) {
+    if (bytes_equal(how, BYTES("fitted")))
         show_fitted(r->cli, &v);
-    } else {
+    else
         show(r->cli, &v);
-    }
     value_put_nil(&v);
     return CLI_OK;
+}
+
+PRIMITIVE(begin_rows)
+{
+    r->command.columns = field(r, in, "columns");
+    show_rows_begin(&r->rows, r->cli, (enum cli_coding)value_get_u64(in, "coding", CLI_TEXT),
+                    value_get_u64(in, "cut", 0));
+    return CLI_OK;
+}
+
+PRIMITIVE(add_rows)
+{
+    const struct value *rows = value_get(in, "rows");
+    for (size_t i = 0; i < rows->count; i++)
+        value_put_copy(show_rows_add(&r->rows), &rows->items[i]);
+    return CLI_OK;
+}
+
+PRIMITIVE(end_rows)
+{
+    show_rows_end(&r->rows);
+    return CLI_OK;
+}
+
+/* Writes bytes as they are, at once. If that fails, the result is the reason. */
+PRIMITIVE(write_bytes)
+{
+    FILE *to = value_get_bool(in, "is_note", false) ? r->cli->err : r->cli->out;
+    struct bytes text = value_get_bytes(in, "text", BYTES(""));
+    if (fwrite(text.data, 1, text.len, to) != text.len || fflush(to) != 0)
+        value_put_text(ret, strerror(errno));
+    return CLI_OK;
+}
+
+PRIMITIVE(flush)
+{
+    return cli_flush(r->cli, CLI_OK);
 }
 
 /* From now on, Ctrl-C makes sleep_for() fail. */
 PRIMITIVE(catch_interrupts)
 {
-    (void)in;
     if (r->cli->catch_interrupts != NULL)
-        r->interrupted = r->cli->catch_interrupts(/* and_sigterm */ false);
+        r->interrupted = r->cli->catch_interrupts(value_get_bool(in, "and_sigterm", false));
+    return CLI_OK;
+}
+
+PRIMITIVE(is_interrupted)
+{
+    value_put_bool(ret, r->interrupted != NULL && *r->interrupted);
     return CLI_OK;
 }
 
@@ -337,7 +325,6 @@ PRIMITIVE(show_progress)
 PRIMITIVE(print_size)
 {
     char text[UNITS_TEXT_MAX];
-    (void)r;
     units_about_bytes(value_get_u64(in, "bytes", 0), text);
     value_put_text(ret, text);
     return CLI_OK;
@@ -345,20 +332,56 @@ PRIMITIVE(print_size)
 
 /* ---- Input ---- */
 
+/* Reads a file of at most `max` bytes into `ret`, which must be empty. The path "-" is standard input. */
+static int read_input(struct cli *cli, const char *path, size_t max, struct buf *ret)
+{
+    FILE *f = strcmp(path, "-") == 0 ? cli->in : fopen(path, "rb");
+    bool ended = f == NULL;
+    while (!ended && ret->len <= max) {
+        uint8_t *room = must_have(buf_reserve(ret, 64 << 10));
+        size_t n = fread(room, 1, 64 << 10, f);
+        ret->len += n;
+        ended = n == 0;
+    }
+    int code = CLI_OK;
+    if (f == NULL || ferror(f) || ret->len > max)
+        code = ret->len > max
+                   ? cli_fail(cli, CLI_USAGE, "%s is longer than %zu bytes", path, max)
+                   : cli_fail(cli, CLI_USAGE, "could not read %s: %s", path, strerror(errno));
+    if (f != NULL && f != cli->in)
+        fclose(f);
+    return code;
+}
+
+/* With `is_text`, the result is what utf8_check_text() leaves, or { problem }. */
+PRIMITIVE(read_file)
+{
+    struct err e = { 0 };
+    value_put_text(ret, "");
+    int code = read_input(r->cli, field(r, in, "file"), value_get_u64(in, "max", 0), &ret->bytes);
+    struct bytes text = buf_bytes(&ret->bytes);
+    if (value_get_bool(in, "is_text", false) && utf8_check_text(&text, &e) != ERR_OK) {
+        value_put_map(ret);
+        value_set_text(ret, "problem", e.msg);
+    } else if (text.len < ret->bytes.len) {
+        memmove(ret->bytes.data, text.data, text.len);
+        ret->bytes.len = text.len;
+    }
+    return code;
+}
+
+/* The result is nil at the end of the input. */
 PRIMITIVE(read_line)
 {
-    char line[80] = "";
-    (void)in;
+    char line[1024];
     fflush(r->cli->err);
-    if (fgets(line, sizeof line, r->cli->in) == NULL)
-        fputc('\n', r->cli->err);
-    value_put_bytes(ret, bytes_from(line, strcspn(line, "\r\n")));
+    if (fgets(line, sizeof line, r->cli->in) != NULL)
+        value_put_bytes(ret, bytes_from(line, strcspn(line, "\r\n")));
     return CLI_OK;
 }
 
 PRIMITIVE(is_interactive)
 {
-    (void)in;
     value_put_bool(ret, isatty(fileno(r->cli->in)) == 1);
     return CLI_OK;
 }
@@ -404,8 +427,8 @@ PRIMITIVE(read_function)
                         "there is no file \"%s\", and no such merge function: use %.*s", file,
                         (int)names.len, (const char *)names.data);
     } else if (!is_built_in) {
-        (void)cli_read_input(r->cli, file, merges ? SCRIPT_MERGE_TEXT_MAX : SCRIPT_SHARD_TEXT_MAX,
-                             &ret->bytes, &code);
+        code = read_input(r->cli, file, merges ? SCRIPT_MERGE_TEXT_MAX : SCRIPT_SHARD_TEXT_MAX,
+                          &ret->bytes);
     }
     buf_free(&names);
     return code;
@@ -435,13 +458,17 @@ PRIMITIVE(token_id)
     return CLI_OK;
 }
 
-/* Decodes a key as --hex, --base64 or --parts says. */
+/* Decodes a key as --hex, --base64 or --parts says. `is_value`: without --parts; `may_read`: - is standard input. */
 PRIMITIVE(decode)
 {
     enum cli_coding coding;
     value_put_text(ret, "");
-    return text_coding(r->cli, &coding) && text_parse_key(r->cli, field(r, in, "what"),
-                                                          field(r, in, "text"), coding, &ret->bytes)
+    if (!text_coding(r->cli, &coding))
+        return CLI_USAGE;
+    __typeof__(&text_parse) parser = value_get_bool(in, "may_read", false)   ? text_parse_or_read
+                                     : value_get_bool(in, "is_value", false) ? text_parse
+                                                                             : text_parse_key;
+    return parser(r->cli, field(r, in, "what"), field(r, in, "text"), coding, &ret->bytes)
                ? CLI_OK
                : CLI_USAGE;
 }
@@ -464,7 +491,6 @@ PRIMITIVE(parse_json)
     struct value *json = NULL;
     struct buf again = { 0 };
     struct err e = { 0 };
-    (void)r;
     if (value_from_json(text, &json, &e) == ERR_OK &&
         (json->kind != VALUE_NUMBER || (value_to_json(json, /* pretty */ false, &again) == ERR_OK &&
                                         bytes_equal(buf_bytes(&again), text))))
@@ -481,7 +507,6 @@ PRIMITIVE(parse_json)
 /* Returns --user and --certs, if they are given. */
 PRIMITIVE(describe_login)
 {
-    (void)in;
     value_put_map(ret);
     if (r->cli->user != NULL && r->cli->user[0] != '\0')
         value_set_text(ret, "user", r->cli->user);
@@ -527,14 +552,6 @@ PRIMITIVE(exchange)
 
 /* ---- Captures ---- */
 
-PRIMITIVE(read_capture)
-{
-    int code = CLI_OK;
-    value_put_text(ret, "");
-    (void)cli_read_input(r->cli, field(r, in, "file"), /* max */ 1 << 30, &ret->bytes, &code);
-    return code;
-}
-
 /* Only its owner can read the file, because it has keys. */
 PRIMITIVE(write_capture)
 {
@@ -558,12 +575,14 @@ PRIMITIVE(open_replay)
                                                          : cli_fail(r->cli, CLI_NO, "%s", e.msg);
 }
 
-/* With `status`, a terminal first shows this line instead of the last one. */
+/* With `status`, a terminal first shows this line instead of the last one. Without `name`, that is all. */
 PRIMITIVE(call_replay)
 {
     struct err e = { 0 };
     if (value_get(in, "status") != NULL && isatty(fileno(r->cli->err)) == 1)
         fprintf(r->cli->err, "\r\x1b[K%s", field(r, in, "status"));
+    if (value_get(in, "name") == NULL)
+        return CLI_OK;
     err_t rc =
         sim_replay_call(r->replay, field(r, in, "name"), value_get(in, "arguments"), ret, &e);
     return rc == ERR_OK ? CLI_OK : cli_fail(r->cli, CLI_NO, "%s", e.msg);
@@ -579,10 +598,7 @@ PRIMITIVE(repository)
 /* With the argument `is_quiet`, a primitive prints no error. */
 static void run_primitive(void *user, const char *name, const struct value *in, struct value *ret)
 {
-    static const struct {
-        const char *name;
-        int (*run)(struct run *r, const struct value *in, struct value *ret);
-    } primitives[] = {
+    static const struct primitive primitives[] = {
         { "describe", describe },
         { "parse", parse },
         { "nearest", find_nearest },
@@ -590,19 +606,24 @@ static void run_primitive(void *user, const char *name, const struct value *in, 
         { "connect_early", connect_early },
         { "call", call },
         { "find_namespace", find_namespace },
-        { "check_namespace", check_namespace },
         { "create_namespace", create_namespace },
         { "login", describe_login },
         { "read_password", read_password },
         { "open_stream", open_stream },
         { "exchange", exchange },
-        { "read_capture", read_capture },
+        { "read_file", read_file },
         { "write_capture", write_capture },
         { "open_replay", open_replay },
         { "call_replay", call_replay },
         { "print", print },
         { "fail", fail },
         { "show", show_value },
+        { "begin_rows", begin_rows },
+        { "add_rows", add_rows },
+        { "end_rows", end_rows },
+        { "is_interrupted", is_interrupted },
+        { "write", write_bytes },
+        { "flush", flush },
         { "sleep", sleep_for },
         { "catch_interrupts", catch_interrupts },
         { "progress", show_progress },
@@ -621,15 +642,19 @@ static void run_primitive(void *user, const char *name, const struct value *in, 
         { "number", parse_number },
         { "json", parse_json },
         { "repository", repository },
+        { 0 },
     };
+    static const struct primitive *const lists[] = { primitives, primitives_data,
+                                                     primitives_process };
     struct run *r = user;
     FILE *err = r->cli->err;
     FILE *nowhere = value_get_bool(in, "is_quiet", false) ? fopen("/dev/null", "we") : NULL;
     r->cli->err = nowhere != NULL ? nowhere : err;
     value_put_map(ret);
-    for (size_t i = 0; i < sizeof primitives / sizeof *primitives; i++)
-        if (strcmp(name, primitives[i].name) == 0)
-            value_set_number(ret, "code", primitives[i].run(r, in, value_set(ret, "value")));
+    for (size_t i = 0; i < sizeof lists / sizeof lists[0]; i++)
+        for (const struct primitive *p = lists[i]; p->name != NULL; p++)
+            if (strcmp(name, p->name) == 0)
+                value_set_number(ret, "code", p->run(r, in, value_set(ret, "value")));
     r->cli->err = err;
     if (nowhere != NULL)
         fclose(nowhere);
@@ -674,17 +699,4 @@ int cli_ask_lua(struct cli *cli, const struct value *request, struct value *ret)
     value_free(result);
     value_put_nil(&r.texts);
     return code;
-}
-
-void cli_print_trace(struct cli *cli, const struct value *trace)
-{
-    struct run r = { .cli = cli };
-    const struct script_program program = { cli_scripts, cli_scripts_count, run_primitive, &r };
-    struct value line = { .kind = VALUE_MAP }, *result = NULL;
-    struct err e = { 0 };
-    value_put_copy(value_set(&line, "trace"), trace);
-    if (script_program_run(&program, &line, &result, &e) != ERR_OK)
-        cli_warn(cli, "could not show the trace: %s", e.msg);
-    value_free(result);
-    value_put_nil(&line);
 }

@@ -1,4 +1,4 @@
-/* The part of the program that is written in Lua: admin verbs, help and completion (lua/main.lua in this folder). */
+/* The part of the program that is written in Lua: most commands, help and completion (lua/main.lua in this folder). */
 #pragma once
 
 #include "base/value.h"
@@ -9,5 +9,3 @@
 int cli_run_in_lua(struct cli *cli, int count, char **words, bool wants_help);
 /* Passes a request of a command in C to lua/main.lua. Returns the exit code. `ret` gets the result, and may be NULL. */
 int cli_ask_lua(struct cli *cli, const struct value *request, struct value *ret);
-/* Prints the trace of a call as text, on standard error. */
-void cli_print_trace(struct cli *cli, const struct value *trace);

@@ -43,30 +43,10 @@ const struct cli_option *cli_global_options(void)
 const struct cli_command *cli_command_at(size_t i)
 {
     static const struct cli_command *const tables[] = {
-        cli_node_commands,
-        cli_kv_commands,
-        cli_txn_commands,
-        cli_call_commands,
-        cli_lease_commands,
-        cli_lock_commands,
-        cli_kv_load_commands,
-        cli_kv_dump_commands,
-        cli_repository_commands,
-        cli_backup_commands,
-        cli_restore_commands,
-        cli_assert_commands,
-        cli_assertion_read_commands,
-        cli_tso_commands,
-        cli_watch_commands,
-        cli_recover_commands,
-        cli_policy_folder_commands,
-        cli_policy_commands,
-        cli_config_commands,
-        cli_console_commands,
-        cli_cert_commands,
-        cli_token_commands,
-        cli_demo_commands,
-        cli_sim_commands,
+        cli_node_commands,          cli_kv_commands,     cli_kv_load_commands, cli_kv_dump_commands,
+        cli_repository_commands,    cli_backup_commands, cli_restore_commands, cli_recover_commands,
+        cli_policy_folder_commands, cli_policy_commands, cli_config_commands,  cli_console_commands,
+        cli_cert_commands,          cli_token_commands,  cli_sim_commands,
     };
     for (size_t n = 0; n < sizeof tables / sizeof tables[0]; n++)
         for (const struct cli_command *c = tables[n]; c->name != NULL; c++)
@@ -393,15 +373,19 @@ static const struct cli_command *find_command(int count, char **words, int *name
     return NULL;
 }
 
-/* Closes the connection and flushes the output. Returns `code`, but CLI_FAILED instead of CLI_OK if the output could
- * not be written. If the reader of a pipe has ended (EPIPE), that is no error. */
+int cli_flush(struct cli *cli, int code)
+{
+    if ((fflush(cli->out) != 0 || ferror(cli->out)) && errno != EPIPE && code == CLI_OK)
+        return cli_fail(cli, CLI_FAILED, "could not write the output: %s", strerror(errno));
+    clearerr(cli->out); /* for the next call, errno would no longer tell the reason */
+    return code;
+}
+
 static int finish(struct cli *cli, int code)
 {
     flotilla_close(cli->db);
     cli->db = NULL;
-    if ((fflush(cli->out) != 0 || ferror(cli->out)) && errno != EPIPE && code == CLI_OK)
-        return cli_fail(cli, CLI_FAILED, "could not write the output: %s", strerror(errno));
-    return code;
+    return cli_flush(cli, code);
 }
 
 int cli_main(struct cli *cli, int argc, char **argv)

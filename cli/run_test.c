@@ -3,8 +3,13 @@
 #include <sys/socket.h>
 #include <unistd.h>
 
+#include "base/must.h"
 #include "base/test.h"
 #include "cli.h"
+#include "script/program.h"
+
+extern const struct embedded_file cli_scripts[];
+extern const size_t cli_scripts_count;
 
 enum { TEXT_MAX = 256 << 10 };
 static char out_text[TEXT_MAX], err_text[TEXT_MAX];
@@ -213,6 +218,78 @@ TEST(cli_messages_escape_the_line_ends_of_arguments)
         CHECK_CONTAINS(err_text, "a\\nb");
         CHECK(strstr(err_text, "a\nb") == NULL);
     }
+}
+
+/* Also shows that the LuaJIT client finds its functions in the program. */
+TEST(cli_program_in_lua_reports_output_that_is_lost)
+{
+    char dir[] = "/tmp/flotilla-run-XXXXXX", key[100];
+    CHECK(mkdtemp(dir) != NULL);
+    snprintf(key, sizeof key, "%s/key", dir);
+    char *argv[] = { (char[]){ "flotilla" }, (char[]){ "assert" }, (char[]){ "keygen" }, key };
+    struct cli cli = { .in = stdin, .out = fopen("/dev/full", "w"), .err = tmpfile() };
+    CHECK_EQ(cli_main(&cli, 4, argv), CLI_FAILED);
+    fclose(cli.out);
+    read_and_close(cli.err, err_text);
+    CHECK_CONTAINS(err_text, "flotilla assert keygen: could not write the output: No space");
+    CHECK(unlink(key) == 0 && rmdir(dir) == 0);
+}
+
+static void succeed(void *user, const char *name, const struct value *in, struct value *ret)
+{
+    (void)user, (void)name, (void)in;
+    value_put_map(ret);
+    value_set_number(ret, "code", CLI_OK);
+    value_set_bool(ret, "value", false);
+}
+
+/* Runs `body` in place of main.lua, with primitives that do nothing. Returns its number. */
+static int run_as_main(const char *body)
+{
+    char *text = must_format("return { run = function() %s end }", body);
+    struct embedded_file *files = must_calloc(cli_scripts_count, sizeof *files);
+    const struct embedded_file own = { "main.lua", text, text + strlen(text) };
+    for (size_t i = 0; i < cli_scripts_count; i++)
+        files[i] = strcmp(cli_scripts[i].name, own.name) == 0 ? own : cli_scripts[i];
+    const struct script_program program = { files, cli_scripts_count, succeed, NULL };
+    struct value *result = NULL;
+    struct err e = { 0 };
+    CHECK_EQ(script_program_run(&program, NULL, &result, &e), ERR_OK);
+    int number = (int)result->number;
+    value_free(result);
+    free(files);
+    free(text);
+    return number;
+}
+
+/* These are the polls of `flotilla lock` in an hour. */
+TEST(cli_garbage_of_a_long_command_does_not_pile_up)
+{
+    int longest_life = run_as_main(
+        "local cli, ffi, now, longest = require 'cli', require 'ffi', 0, 0\n"
+        "local function drop(born)\n"
+        "  ffi.gc(ffi.new 'int[1]', function() longest = math.max(longest, now - born) end)\n"
+        "end\n"
+        "for i = 1, 180000 do\n"
+        "  now = i\n"
+        "  if i % 1000 == 0 then drop(i) end\n"
+        "  cli.is_interrupted()\n"
+        "end\n"
+        "return longest");
+    CHECK(longest_life > 0 && longest_life < 10000);
+}
+
+TEST(cli_wipes_an_authors_key_once_it_has_signed)
+{
+    int secret =
+        run_as_main("local author = require 'assertions.author'\n"
+                    "local key = require('ffi').new('flotilla_key_t', { secret = { 7 } })\n"
+                    "require('flotilla_assertion').key = function()\n"
+                    "  return { key = key, sign = function() return 'record' end }\n"
+                    "end\n"
+                    "author.sign({ key = 'file' }, { 'a', 'b', 'c' })\n"
+                    "return key.secret[0]");
+    CHECK_EQ(secret, 0);
 }
 
 TEST(cli_prints_its_version)

@@ -12,11 +12,13 @@
 #include "base/hlc.h"
 #include "base/key_parts.h"
 #include "base/utf8.h"
+#include "base/value_msgpack.h"
 
 /* ORACLE_BITS: bits of the counter in a timestamp of the timestamp oracle (`flotilla tso`) */
 enum { ORACLE_BITS = 18, DAY_MS = 86400000 };
 #define YEAR_2000_MS UINT64_C(946684800000)
 enum { READ_STEP = 64 << 10, READ_MAX = 16 << 20 };
+enum { ROW_BYTES_MIN = 256 }; /* of JSON that are shown, because the names take much of the room */
 
 /* Ends the program if memory has run out. */
 static void exit_unless_ok(err_t rc)
@@ -134,6 +136,13 @@ static size_t printable_length(struct bytes in, size_t at, int *width)
 
 void text_escape(struct bytes in, size_t max, struct buf *out)
 {
+    struct buf json = { 0 };
+    size_t len = in.len;
+    bool is_row = value_msgpack_is_row(in) && value_msgpack_map_to_json(in, &json);
+    if (is_row) {
+        in = buf_bytes(&json);
+        max = max != 0 && max < ROW_BYTES_MIN ? ROW_BYTES_MIN : max;
+    }
     bool cut = max != 0 && in.len > max;
     size_t end = cut ? max : in.len;
     for (size_t i = 0; i < end;) {
@@ -145,7 +154,7 @@ void text_escape(struct bytes in, size_t max, struct buf *out)
         }
         n = printable_length(in, i, &width);
         uint8_t c = in.data[i];
-        if (c == '\\')
+        if (c == '\\' && !is_row)
             exit_unless_ok(buf_append(out, BYTES("\\\\")));
         else if (n > 0)
             exit_unless_ok(buf_append(out, bytes_from(in.data + i, n)));
@@ -156,7 +165,8 @@ void text_escape(struct bytes in, size_t max, struct buf *out)
         i += n > 0 ? n : 1;
     }
     if (cut)
-        exit_unless_ok(buf_printf(out, "... (%zu bytes)", in.len));
+        exit_unless_ok(buf_printf(out, "... (%zu bytes)", len));
+    buf_free(&json);
 }
 
 void text_print(FILE *out, struct bytes in)

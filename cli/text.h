@@ -35,9 +35,9 @@ bool text_parse_or_read(struct cli *cli, const char *what, const char *argument,
                         enum cli_coding coding, struct buf *ret);
 
 /* Appends bytes in a form that is safe for a terminal: printable UTF-8 stays; the backslash, line
- * ends and tabs become escapes such as \n; keys of several parts become ('users', 42); all other
- * bytes become \xNN. If `in` has more than `max` bytes (0: no limit), the rest is replaced by
- * "..." and the length of `in`. */
+ * ends and tabs become escapes such as \n; keys of several parts become ('users', 42), and the row
+ * of a table JSON; all other bytes become \xNN. If `in` has more than `max` bytes (0: no limit),
+ * the rest is replaced by "..." and the length of `in`. */
 void text_escape(struct bytes in, size_t max, struct buf *out);
 /* Prints a message or report that may contain names from files, scripts and servers. Characters
  * that would control the terminal become \xNN; line ends and tabs stay. */

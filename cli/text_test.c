@@ -35,6 +35,18 @@ TEST(text_escape_shows_text_and_escapes_the_rest)
     CHECK_ESCAPED("\xc2\x9b", 2, 0, "\\xc2\\x9b"); /* U+009B also begins an escape sequence */
 }
 
+TEST(text_escape_shows_a_row_as_json)
+{
+    CHECK_ESCAPED("\x82\xa2id\n\xa1s\xa1\"", 9, 4, "{\"id\":10,\"s\":\"\\\"\"}");
+    /* cut off, followed by more, without a name */
+    CHECK_ESCAPED("\x81\xa1s", 3, 0, "\\x81\\xa1s");
+    CHECK_ESCAPED("\x81\xa1sxy", 5, 0, "\\x81\\xa1sxy");
+    CHECK_ESCAPED("\x81xy", 3, 0, "\\x81xy");
+    struct buf shown = text_escaped(BYTES("\x81\xa1s\xa2\xc2\x9b"), 0);
+    CHECK(shown.data[0] == '{' && memchr(shown.data, 0x9b, shown.len) == NULL);
+    buf_free(&shown);
+}
+
 TEST(text_escape_cuts)
 {
     CHECK_ESCAPED("0123456789", 10, 10, "0123456789");

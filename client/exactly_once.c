@@ -11,7 +11,6 @@
 #include "client_int.h"
 
 #include <assert.h>
-#include <stdio.h>
 
 #include "fields/kvrpc.h"
 #include "fields/txnpb.h"

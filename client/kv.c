@@ -7,10 +7,11 @@
 #include "flotilla/procedure.h"
 #include "flotilla/snapshot.h"
 
-/* Returns true if a response with this code has more than a message. */
+/* Returns true if a response with this code may have more than a message. */
 static bool has_result(int code)
 {
-    return code == FLOTILLA_OK || code == FLOTILLA_CONFLICT || code == FLOTILLA_CALL_REFUSED;
+    return code == FLOTILLA_OK || code == FLOTILLA_CONFLICT || code == FLOTILLA_CALL_REFUSED ||
+           code == FLOTILLA_CALL_FAILED;
 }
 
 /* ---- With a callback ---- */
@@ -296,12 +297,22 @@ int flotilla_batch_commit(struct flotilla *f, struct flotilla_batch *batch,
     return run_blocking(f, &op, &(struct call){ 0 }, error);
 }
 
-int flotilla_call(struct flotilla *f, uint32_t ns, const char *procedure,
-                  struct flotilla_bytes arguments, struct flotilla_bytes home,
-                  struct flotilla_value *results, struct flotilla_error *error)
+int flotilla_call_detailed(struct flotilla *f, uint32_t ns, const char *procedure,
+                           struct flotilla_bytes arguments, struct flotilla_bytes home,
+                           struct flotilla_value *results, struct flotilla_error *error)
 {
     struct flotilla_op op = {
         .kind = FLOTILLA_OP_CALL, .ns = ns, .key = home, .value = arguments, .procedure = procedure
     };
     return run_blocking(f, &op, &(struct call){ .value = results, .is_procedure = true }, error);
+}
+
+int flotilla_call(struct flotilla *f, uint32_t ns, const char *procedure,
+                  struct flotilla_bytes arguments, struct flotilla_bytes home,
+                  struct flotilla_value *results, struct flotilla_error *error)
+{
+    int rc = flotilla_call_detailed(f, ns, procedure, arguments, home, results, error);
+    if (rc == FLOTILLA_CALL_FAILED) /* released programs free nothing then */
+        flotilla_value_free(results);
+    return rc;
 }

@@ -287,6 +287,10 @@ bool client_message_result(const struct client_op *op, const struct client_reply
         else if (f.number == fields.first)
             ret->first = f.value;
     }
+    if (reply->code == FLOTILLA_CALL_FAILED) {
+        ret->found = ret->value.len > 0; /* only a duplicate has a result */
+        return true;
+    }
     if (op->kind == FLOTILLA_OP_CALL) {
         ret->found = true;
         if (ret->value.len == 0 && reply->code == FLOTILLA_CALL_REFUSED)

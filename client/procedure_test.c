@@ -45,7 +45,7 @@ static void respond(struct fake *s, const struct net_frame *f, int step, const c
     uint8_t rest[FLOTILLA_KEY_MAX + 64], *at = rest;
     struct buf body = { 0 };
     pb_put_u64(&at, PB_CALL_RESPONSE_HLC, step & STAMPED ? CLOCK : 0);
-    if (rc == ERR_OK || rc == ERR_CALL_REFUSED)
+    if (rc == ERR_OK || rc == ERR_CALL_REFUSED || rc == ERR_CALL_FAILED)
         pb_put_bytes(&at, PB_CALL_RESPONSE_RESULT, BYTES("\x91\x07"));
     if (rc == ERR_CALL_ELSEWHERE)
         pb_put_bytes(&at, PB_CALL_RESPONSE_HOME, BYTES(home));
@@ -249,6 +249,21 @@ TEST(refusal_has_its_reason_and_an_old_node_is_named)
     CHECK_EQ(call(p, ""), FLOTILLA_UNIMPLEMENTED);
     CHECK(strstr(p->error.message, "too old to run procedures") != NULL);
     stop(p, "- -");
+}
+
+TEST(failed_call_has_results_to_free_only_on_request)
+{
+    struct play *p = PLAY(ERR_CALL_FAILED | STAMPED);
+    struct flotilla_value v;
+    CHECK_EQ(flotilla_call(p->db, 2, "reserve", FLOTILLA_NONE, FLOTILLA_NONE, &v, NULL),
+             FLOTILLA_CALL_FAILED);
+    CHECK(v.data == NULL && v.len == 0 && !v.found);
+    CHECK_EQ(flotilla_call_detailed(p->db, 2, "reserve", FLOTILLA_NONE, FLOTILLA_NONE, &v, NULL),
+             FLOTILLA_CALL_FAILED);
+    CHECK_STR(v.data, "\x91\x07");
+    flotilla_value_free(&v);
+    CHECK_EQ(call(p, ""), FLOTILLA_CALL_FAILED);
+    stop(p, "- - -");
 }
 
 TEST(tokens_survive_packing)

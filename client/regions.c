@@ -12,6 +12,8 @@
 
 #include <stdlib.h>
 
+#include "base/array.h"
+
 enum { ENCODED_MAX = 4 + CLIENT_KEY_MAX }; /* an encoded key: the namespace id, then the key */
 
 static struct bytes start_of(const struct client_region *r)
@@ -41,15 +43,8 @@ bool client_regions_holds(const struct client_region *r, uint32_t ns, struct byt
 
 struct client_region *client_regions_find(struct flotilla *f, uint32_t ns, struct bytes key)
 {
-    size_t low = 0, high = f->region_count;
     /* finds the first region whose start key is greater than `key`; the region before it may have the key */
-    while (low < high) {
-        size_t middle = low + (high - low) / 2;
-        if (compare(ns, key, start_of(f->regions[middle])) >= 0)
-            low = middle + 1;
-        else
-            high = middle;
-    }
+    size_t low = array_search(i, f->region_count, compare(ns, key, start_of(f->regions[i])) >= 0);
     struct client_region *r = low > 0 ? f->regions[low - 1] : NULL;
     if (r == NULL || !client_regions_holds(r, ns, key))
         return NULL;
@@ -162,15 +157,11 @@ static bool not_newer(const struct new_region *received, const struct client_reg
 static size_t count_overlapping(const struct flotilla *f, const struct new_region *received,
                                 size_t *first)
 {
-    size_t low = 0, high = f->region_count;
-    while (low < high) { /* finds the first region that ends after the start key of `received` */
-        size_t middle = low + (high - low) / 2;
-        const struct client_region *r = f->regions[middle];
-        if (r->bounded && bytes_compare(client_region_end(r), received->start) <= 0)
-            low = middle + 1;
-        else
-            high = middle;
-    }
+    /* finds the first region that ends after the start key of `received` */
+    size_t low =
+        array_search(i, f->region_count,
+                     f->regions[i]->bounded &&
+                         bytes_compare(client_region_end(f->regions[i]), received->start) <= 0);
     size_t n = 0;
     while (low + n < f->region_count &&
            (!received->bounded || bytes_compare(start_of(f->regions[low + n]), received->end) < 0))

@@ -26,6 +26,7 @@
     X(delete_range, 4, P(0), U32(1), P(2), P(3))                                                   \
     X(cas_delete_range, 4, P(0), U32(1), P(2), P(3))                                               \
     X(call, 6, P(0), U32(1), P(2), B(3), B(4), P(5))                                               \
+    X(call_detailed, 6, P(0), U32(1), P(2), B(3), B(4), P(5))                                      \
     X(txn_get, 3, P(0), B(1), P(2))                                                                \
     X(txn_get_many, 4, P(0), P(1), (size_t)U64(2), P(3))                                           \
     X(txn_ttl, 3, P(0), B(1), P(2))                                                                \

@@ -32,11 +32,17 @@ static char *make_certificate_files(void)
     CHECK_OK(tls_make_authority("test", time(NULL), 1, &authority, &e), e);
     write_file(dir, "ca.crt", &authority.certificate);
     write_file(dir, "ca.key", &authority.key);
-    CHECK_OK(tls_sign(&authority, TLS_USER, "user", time(NULL), 1, &pair, &e), e);
+    CHECK_OK(tls_sign_subject(&authority,
+                              &(struct tls_subject){ .owner = TLS_USER, .name = "user" },
+                              time(NULL), 1, &pair, &e),
+             e);
     write_file(dir, "user.crt", &pair.certificate);
     write_file(dir, "user.key", &pair.key);
     tls_pair_free(&pair);
-    CHECK_OK(tls_sign(&authority, TLS_NODE, "node", time(NULL), 1, &pair, &e), e);
+    CHECK_OK(tls_sign_subject(&authority,
+                              &(struct tls_subject){ .owner = TLS_NODE, .name = "node" },
+                              time(NULL), 1, &pair, &e),
+             e);
     write_file(dir, "node.crt", &pair.certificate);
     write_file(dir, "node.key", &pair.key);
     tls_pair_free(&pair);

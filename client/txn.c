@@ -143,15 +143,7 @@ int flotilla_txn_check(struct flotilla_txn *tx, struct flotilla_bytes key,
 
 uint32_t client_txn_writes_before(const struct flotilla_txn *tx, struct bytes key)
 {
-    uint32_t low = 0, high = tx->write_count;
-    while (low < high) {
-        uint32_t middle = (low + high) / 2;
-        if (bytes_compare(tx->writes[middle].key, key) < 0)
-            low = middle + 1;
-        else
-            high = middle;
-    }
-    return low;
+    return (uint32_t)array_search(i, tx->write_count, bytes_compare(tx->writes[i].key, key) < 0);
 }
 
 struct client_txn_write *client_txn_write_to(const struct flotilla_txn *tx, struct bytes key)
@@ -203,6 +195,8 @@ static int combine(struct flotilla_txn *tx, struct client_txn_write *old,
     both.kind = content->kind;
     both.value = content->value;
     both.delta = content->delta;
+    if (w->kind == TXN_WRITE_TOUCH && old->ttl_ms > w->ttl_ms) /* a touch never shortens */
+        both.ttl_ms = old->ttl_ms;
     int rc = FLOTILLA_OK;
     if (w->kind == TXN_WRITE_ADD && (was_deleted || old->kind == TXN_WRITE_PUT)) {
         both.kind = TXN_WRITE_PUT;

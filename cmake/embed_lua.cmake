@@ -2,6 +2,7 @@
 #
 # Makes `const struct embedded_file <symbol>[]` and `const size_t <symbol>_count`, with the paths relative to <dir>
 # as names (struct embedded_file: base/embed.h). Text alone, never bytecode: what ships is what one reads.
+# An absolute path among the files is the <dir> of those after it.
 function(embed_files target symbol dir)
   set(asm "    .section .rodata\n")
   set(decl "#include \"base/embed.h\"\n")
@@ -9,6 +10,10 @@ function(embed_files target symbol dir)
   set(n 0)
   set(deps)
   foreach(file IN LISTS ARGN)
+    if(IS_ABSOLUTE ${file})
+      set(dir ${file})
+      continue()
+    endif()
     set(path ${dir}/${file})
     list(APPEND deps ${path})
     set(id ${symbol}_${n})

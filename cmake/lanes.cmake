@@ -19,7 +19,7 @@ function(add_long_tests)
   if(FLOTILLA_SANITIZE)
     set_tests_properties(${ARGN} PROPERTIES LABELS long TIMEOUT 300)
   else()
-    set_tests_properties(${ARGN} PROPERTIES LABELS sim)
+    set_tests_properties(${ARGN} PROPERTIES LABELS sim COST 10 TIMEOUT 900) # they start before the short specs
     string(REPLACE "." "_" programs "${ARGN}")
     add_dependencies(node_tests ${programs})
   endif()

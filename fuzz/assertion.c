@@ -11,7 +11,7 @@ static void check_rows(const struct assertion *a)
     struct assertion_id id = assertion_id_of(a->content), got;
     struct assertion_row_key key;
     uint64_t stamp;
-    uint16_t bucket = assertion_row_bucket(a->subject, ASSERTION_BUCKETS_MAX);
+    uint16_t bucket = slots_find((struct slots){ .buckets = ASSERTION_BUCKETS_MAX }, a->subject);
     for (int i = 0; i < ASSERTION_INDEXES; i++) {
         assertion_row_index((enum assertion_index)i, bucket, a, /* stamp */ 77, &id, &key);
         FUZZ_CHECK(assertion_row_take_index_key((enum assertion_index)i,

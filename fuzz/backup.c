@@ -26,9 +26,8 @@ static err_t read_source(void *user, void *to, size_t len, size_t *got, struct e
     return ERR_OK;
 }
 
-/* Decodes rows until one is invalid. Checks that the valid ones can be encoded and decoded again. Returns their
- * number. */
-static uint64_t check_rows(struct bytes in)
+/* Decodes rows until one is invalid. Checks that the valid ones can be encoded and decoded again. */
+static void check_rows(struct bytes in)
 {
     struct backup_row row;
     struct buf again = { 0 };
@@ -45,10 +44,9 @@ static uint64_t check_rows(struct bytes in)
         FUZZ_CHECK(backup_row_take(&encoded, &row));
     FUZZ_CHECK(encoded.len == 0);
     buf_free(&again);
-    return rows;
 }
 
-/* Reads `file` as the file of a backup, and checks its rows and their number. */
+/* Reads `file` as the file of a backup, and checks its rows. */
 static void check_file(struct bytes file)
 {
     struct source source = { file };
@@ -56,16 +54,15 @@ static void check_file(struct bytes file)
     struct err e = { 0 };
     struct bytes rows;
     bool end = false;
-    uint64_t count = 0;
     err_t rc = backup_reader_new(read_source, &source, &r, &e);
     while (rc == ERR_OK && !end) {
         rc = backup_reader_rows(r, &rows, &end, &e);
         if (rc == ERR_OK && !end)
-            count += check_rows(rows);
+            check_rows(rows);
     }
     FUZZ_CHECK((rc == ERR_OK) == (e.msg[0] == 0));
     if (rc == ERR_OK)
-        FUZZ_CHECK(source.left.len == 0 && backup_reader_row_count(r) == count);
+        FUZZ_CHECK(source.left.len == 0);
     backup_reader_free(r);
 }
 

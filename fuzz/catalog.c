@@ -26,8 +26,8 @@ static void fuzz_route(struct bytes in)
     /* The keys of the route point into the input: nothing was allocated. */
     FUZZ_CHECK(r.start.data >= in.data && r.start.data + r.start.len <= in.data + in.len);
     FUZZ_CHECK(r.end_unbounded || r.end.data + r.end.len == in.data + in.len);
-    FUZZ_CHECK(route_check(&r, &e) == ERR_OK && route_contains(&r, r.start));
-    FUZZ_CHECK(r.end_unbounded || !route_contains(&r, r.end));
+    FUZZ_CHECK(route_check(&r, &e) == ERR_OK);
+    FUZZ_CHECK(r.end_unbounded || bytes_compare(r.start, r.end) < 0);
     FUZZ_CHECK(route_encoded_size(&r) == in.len);
     FUZZ_CHECK(route_encode(&r, &again, &e) == ERR_OK);
     check_same(&again, in);

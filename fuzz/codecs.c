@@ -1,7 +1,9 @@
-/* The decoders that Lua can call: cjson and cmsgpack in a script of Redis, and msgpack in a procedure. */
+/* The decoders that Lua can call: cjson and cmsgpack in a script of Redis, and msgpack in a procedure. Also those that
+ * show a row, and find a duplicate in the result of a call. */
 #include "fuzz.h"
 
 #include "base/msgpack.h"
+#include "base/value_msgpack.h"
 #include "script/app.h"
 
 /* The first encoding may round numbers, merge keys or cut off deep tables. The later ones must keep their length. */
@@ -67,6 +69,12 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t len)
         msgpack_put_bin(&w, words[i]);
     call(SCRIPT_APP_REDIS, &arguments, &result);
     FUZZ_CHECK(memmem(result.data, result.len, "$7\r\nchecked", 11) != NULL);
+
+    buf_clear(&result);
+    if (value_msgpack_is_row(in) && value_msgpack_map_to_json(in, &result))
+        FUZZ_CHECK(result.data[0] == '{' && memchr(result.data, '\n', result.len) == NULL);
+    struct bytes message = in, fields = script_app_take_duplicate(ERR_CALL_FAILED, &message);
+    FUZZ_CHECK(fields.len + message.len <= in.len);
     buf_free(&arguments);
     buf_free(&result);
     return 0;

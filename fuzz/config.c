@@ -35,7 +35,8 @@ static void fuzz_file(struct bytes text)
     struct config config;
     struct buf report = { 0 };
     struct err e = { 0 };
-    if (config_load(text, "fuzz.lua", &config, &report, &e) == ERR_OK)
+    if (config_load(&(struct config_sources){ .text = text, .name = "fuzz.lua" }, &config, &report,
+                    &e) == ERR_OK)
         FUZZ_CHECK(report.len == 0);
     else
         FUZZ_CHECK(report.len > 0 && e.msg[0] != '\0');
@@ -52,7 +53,7 @@ static void fuzz_variable(struct bytes text)
     const struct config_sources sources = { .text = BYTES("return {}"),
                                             .name = "fuzz.lua",
                                             .environment = environment };
-    FUZZ_CHECK(config_load_sources(&sources, &config, NULL, &e) == ERR_OK || e.msg[0] != '\0');
+    FUZZ_CHECK(config_load(&sources, &config, NULL, &e) == ERR_OK || e.msg[0] != '\0');
 }
 
 /* Checks the options in the input against the schema of the config. */

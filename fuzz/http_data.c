@@ -19,7 +19,7 @@ static void take_steps(struct http_data *d, struct bytes request, struct bytes i
             break;
     }
     buf_free(&message);
-    http_steps_end(&s, &numbers);
+    http_steps_end(&s);
     http_steps_free(&s);
 }
 

@@ -1,7 +1,5 @@
-/* Encodings of rows with their history (mvcc/history.h). The first byte chooses: a batch of changes, or the encoded
- * state of a struct mvcc_mem. Encoding a valid input again must give the same bytes. */
-#include "base/codec.h"
-#include "base/crc32c.h"
+/* Batches of changes to rows with their history (mvcc/history.h).
+ * Encoding a valid input again must give the same bytes. */
 #include "fuzz.h"
 #include "mvcc/history.h"
 
@@ -39,35 +37,10 @@ static void fuzz_batch(struct bytes in)
     arena_free(&arena);
 }
 
-/* Decodes the input as the encoded state of a struct mvcc_mem. Appends the correct checksum first: without it the
- * decoder would refuse nearly every input at once. */
-static void fuzz_image(struct bytes in)
-{
-    struct mvcc_mem *m;
-    struct err e = { 0 };
-    struct buf image = { 0 }, again = { 0 };
-    uint8_t crc[4];
-    store_u32(crc, crc32c(0, in));
-    FUZZ_CHECK(buf_append(&image, in) == ERR_OK &&
-               buf_append(&image, bytes_from(crc, 4)) == ERR_OK);
-    if (mvcc_mem_decode(buf_bytes(&image), &m, &e) == ERR_OK) {
-        FUZZ_CHECK(mvcc_mem_encode(m, &again, &e) == ERR_OK);
-        check_same(&again, buf_bytes(&image));
-        struct mvcc_mem_stats stats;
-        mvcc_mem_stats(m, &stats);
-        mvcc_mem_trim(m, stats.last_commit_ts); /* visits all rows */
-        mvcc_mem_free(m);
-    }
-    buf_free(&image);
-    buf_free(&again);
-}
-
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t len)
 {
-    if (len == 0)
-        return 0;
-    struct bytes exact = fuzz_copy(bytes_from(data + 1, len - 1));
-    (data[0] % 2 == 0 ? fuzz_batch : fuzz_image)(exact);
+    struct bytes exact = fuzz_copy(bytes_from(data, len));
+    fuzz_batch(exact);
     free((void *)(uintptr_t)exact.data);
     return 0;
 }

@@ -50,6 +50,7 @@ static const struct method methods[] = {
     METHOD(NET_CAS_SCAN_REVERSE, kv, cas_scan),
     METHOD(NET_LED_REGIONS, pd, led_regions),
     METHOD(NET_REGION_APP, txn, region_app),
+    METHOD(NET_DOWNLOAD, txn, download),
 };
 enum { METHODS = sizeof methods / sizeof *methods };
 

@@ -6,9 +6,10 @@
 
 static struct fan_out *asked;
 
-void __wrap_txn_fan_out(struct node_txn *t, struct fan_out *fan);
-void __wrap_txn_fan_out(struct node_txn *t, struct fan_out *fan)
+void __wrap_txn_fan_out(struct node_txn *t, struct fan_out *fan, const struct net_request *origin);
+void __wrap_txn_fan_out(struct node_txn *t, struct fan_out *fan, const struct net_request *origin)
 {
+    (void)origin;
     (void)t;
     list_init(&fan->link);
     fan_out_init(fan);

@@ -36,7 +36,7 @@ struct server_state {
 static void echo(void *user, struct net_call *call)
 {
     (void)user;
-    net_call_reply_bytes(call, net_call_body(call));
+    net_call_reply_bytes(call, net_call_request(call)->body);
 }
 
 /* The handler of LATER. Keeps the call until reply_to_held_calls() responds to it. */
@@ -44,7 +44,7 @@ static void hold_call(void *user, struct net_call *call)
 {
     struct server_state *s = user;
     if (s->held_call_count == HELD_CALLS_MAX)
-        net_call_busy(call, /* backoff_ms */ 5, "enough");
+        net_call_fail(call, ERR_SERVER_IS_BUSY, "enough");
     else
         s->held_calls[s->held_call_count++] = call;
 }
@@ -65,7 +65,7 @@ static err_t handle_push(void *user, uint64_t store, uint64_t incarnation, uint1
 static void reply_to_held_calls(struct server_state *s)
 {
     for (size_t i = 0; i < s->held_call_count; i++)
-        net_call_reply_bytes(s->held_calls[i], net_call_body(s->held_calls[i]));
+        net_call_reply_bytes(s->held_calls[i], net_call_request(s->held_calls[i])->body);
     s->held_call_count = 0;
 }
 

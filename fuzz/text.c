@@ -1,10 +1,10 @@
 /* Fuzzes the encodings of runtime/base, and the logger. The first byte of the input chooses one of them. Decoding an
  * input and encoding the result must lead back to the same text or value. The logger must write exactly one line for
  * any input. */
+#include "base/amount.h"
 #include "base/base64.h"
 #include "base/codec.h"
 #include "base/hex.h"
-#include "base/hlc.h"
 #include "base/logger.h"
 #include "base/mode.h"
 #include "base/nearest.h"
@@ -57,12 +57,12 @@ static void fuzz_varint(struct bytes in)
     }
 }
 
-/* Parses the text as a size, as a duration and as a stamp (hybrid logical clock). Each result must survive a round
- * trip through printing. Also passes the text to nearest(), which suggests a word for a misspelled one. */
-static void fuzz_units_and_stamps(const char *text)
+/* Parses the text as a size and as a duration. Each result must survive a round trip through printing.
+ * Also passes the text to nearest(), which suggests a word for a misspelled one. */
+static void fuzz_units(const char *text)
 {
     uint64_t v, again;
-    char printed[UNITS_TEXT_MAX], stamp[HLC_TEXT_MAX];
+    char printed[UNITS_TEXT_MAX];
     struct err e = { 0 };
     if (units_parse_bytes(text, &v, &e) == ERR_OK) {
         units_print_bytes(v, printed);
@@ -73,10 +73,9 @@ static void fuzz_units_and_stamps(const char *text)
         units_print_ns(v, printed);
         FUZZ_CHECK(units_parse_ns(printed, &again, &e) == ERR_OK && again == v);
     }
-    if (hlc_parse(text, &v) == ERR_OK) {
-        hlc_print(v, stamp);
-        FUZZ_CHECK(strcmp(stamp, text) == 0);
-    }
+    double ms;
+    if (amount_parse(BYTES("wait_ms"), BYTES(text), &ms))
+        FUZZ_CHECK(units_parse_ns(text, &v, &e) == ERR_OK && ms == (double)v / 1e6);
     static const char *const words[] = { "address", "limits", "frame_max", "x" };
     const char *near = nearest(text, words, 4);
     FUZZ_CHECK(near == NULL || nearest_distance(near, near) == 0);
@@ -183,7 +182,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t len)
         fuzz_varint(in);
         break;
     case 3:
-        fuzz_units_and_stamps(text);
+        fuzz_units(text);
         fuzz_mode(in);
         break;
     case 4:

@@ -16,6 +16,7 @@
 #include "storage/engine_mem.h"
 #include "storage/log.h"
 #include "wal/wal.h"
+#include "storage_testing/solo.h"
 
 enum { SEGMENT = 64 << 10, INCARNATION = 0x1234, RECORDS_MAX = 16 << 10 };
 
@@ -265,8 +266,7 @@ static void fuzz_store(struct bytes in, bool single_node)
                                            .engine = &engine_mem,
                                            .engine_config = { .memtable_bytes = 16 << 10 },
                                            .segment_bytes = SEGMENT,
-                                           .spare_segments = 1,
-                                           .without_raft = single_node };
+                                           .spare_segments = 1 };
     struct storage_ident ident = { .cluster_id = { 1 }, .store_id = 7, .incarnation = INCARNATION };
     const char *path = "/store/wal/0000000000000001.seg";
     struct sim_disk *disk = sim_disk_new(1);
@@ -275,7 +275,8 @@ static void fuzz_store(struct bytes in, bool single_node)
     uint64_t number, offset = find_end(disk, path, &number);
     write_batches(disk, path, offset, number, in);
     struct storage *store = NULL;
-    err_t rc = storage_open(sim_world_env(world), &store_config, &store, &e);
+    err_t rc = single_node ? solo_open(sim_world_env(world), &store_config, &store, NULL, &e)
+                           : storage_open(sim_world_env(world), &store_config, &store, &e);
     FUZZ_CHECK((rc == ERR_OK) == (store != NULL) && (rc == ERR_OK || e.msg[0] != '\0'));
     if (rc == ERR_OK) {
         if (single_node)

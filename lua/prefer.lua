@@ -74,6 +74,8 @@ function prefer.leader(region, stores)
     return placement.has_room_to_lead(store) and not store.late
   end)
   if not to or not rank or not placement.is_preferred(rank, rank_now) then return nil end
+  local joins_its_group = ranks.scatter(rank) < 0
+  if to.is_cold and not joins_its_group then return nil end
   if stores.unsure > 0 and not ranks.scores_higher(rank, rank_now) then return nil end -- the counts of `scatter` are incomplete
   local why = is_for_relation(prefs, rank, rank_now) and placement.why_leads_worse(stores, region, from, rank_now, to, rank)
   return { kind = 'transfer_leader', to = to.id, reason = why or reason(prefs, prefs.prefer_leader, from, to, rank, rank_now) }

@@ -11,6 +11,6 @@ add_layer(decode USES base proto
   LINKS PkgConfig::libprotobuf_c
   TEST_USES corpus fields
   TEST_LINKS PkgConfig::jansson PkgConfig::libprotobuf_c
-  FACE decode.h message.h
-  SOURCES decode.c message.c
-  TESTS decode_test.c golden_test.c message_test.c)
+  FACE bridge.h decode.h message.h
+  SOURCES bridge.c decode.c message.c
+  TESTS bridge_test.c decode_test.c golden_test.c message_test.c)

@@ -1,7 +1,5 @@
 #include "decode/message.h"
 
-#include <stdlib.h>
-
 #include "base/must.h"
 
 static struct arena *with_cap(struct arena *arena)

@@ -9,7 +9,7 @@
 #   cluster_join DIR I [EXTRA] writes DIR/I.lua of a node that joins the running cluster, and initialises DIR/I
 #   cluster_start I            starts node I and waits until it is ready
 #   cluster_run DIR N [EXTRA]  creates and starts a cluster of N nodes, and waits for a leader; exits if that fails
-#   cluster_gateway I          starts a gateway of the running cluster as node I; exits if that fails
+#   cluster_gateway I [EXTRA]  starts a gateway of the running cluster as node I; exits if that fails
 #   cluster_leader             prints the number of the first node that leads a region; waits up to 30 s for one
 #   cluster_kill I             kill -9, and waits
 #   cluster_stop               SIGTERM to all nodes, and waits; fails if one of them does not exit with 0
@@ -218,6 +218,7 @@ return {
   address = '$cluster_host:${cluster_ports[i]}',
   http = { address = '127.0.0.1:0' },
   cluster = { join = '$FLOTILLA_ENDPOINT' },
+  ${2:-}
 }
 LUA
     cluster_start "$i" || die 'the gateway did not start' # it needs no init

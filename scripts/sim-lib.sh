@@ -28,7 +28,8 @@ compile_like() {
 # link_like TARGET PROGRAM ARGUMENT...: links a program. Objects among the arguments replace those in the libraries.
 link_like() {
     local command output
-    command=$(release_commands "$1" | tail -1)
+    # The client's objects are listed for the commands in Lua. Simulations take them from their library.
+    command=$(release_commands "$1" | tail -1 | sed 's| client/[^ ]*\.o||g')
     output=$(printf ' %q' -o "$PWD/$2" "${@:3}")
     (cd build/release && eval "${command/ -o bin\/$1/"$output"}")
 }

@@ -19,11 +19,14 @@ cd "$(dirname "$0")/.." || exit 2
 
 # The share of the CPU time, and the options of `flotilla sim`.
 kinds=(
-    '5 --storm --short'
+    '4 --storm --short'
     '6 --short --no-shrink'
     '1 --short --nodes 5 --joiners 2 --no-shrink'
+    '3 --short --seconds 3 --load redis --no-shrink'
+    '1 --short --load tours --no-shrink'
+    '1 --short --load apps --no-shrink'
     '4 --storm'
-    '3 --minutes 2 --no-shrink'
+    '2 --minutes 2 --no-shrink'
     '1 --minutes 2 --nodes 5 --joiners 2 --no-shrink'
 )
 

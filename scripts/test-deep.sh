@@ -14,7 +14,7 @@ set -uo pipefail
 cd "$(dirname "$0")/.."
 minutes=${1:-60}
 shift || true
-all_kinds=(raft-seeds node-seeds region-seeds storms sim-seeds sim-compilers kill-rounds power-cuts copy-cuts node-faults shards bank-rounds queue-rounds
+all_kinds=(raft-seeds node-seeds region-seeds storms sim-seeds old-seeds sim-compilers kill-rounds power-cuts copy-cuts node-faults shards bank-rounds queue-rounds
     redis-programs redis-backlog redis-seeds split-seeds redis-million continents
     fsyncgate upgrades upgrade-kills released-specs rule-seeds why-cases previews flush-cuts fuzz-seconds fuzz-mutants reloads sanitized-seeds sanitized-specs)
 kinds=${*:-${all_kinds[*]}}
@@ -115,6 +115,7 @@ while $has_work && [ $SECONDS -lt $ends ] && [ $failed -eq 0 ]; do
     run_kind storms 200 build/release/bin/flotilla sim --storm --short --seed "$seed" --seeds 200 --jobs "$jobs"
     run_kind sim-seeds 50 build/release/bin/flotilla sim --short --seed "$seed" --seeds 50 --jobs "$jobs"
     run_kind sim-seeds 20 build/release/bin/flotilla sim --seed "$seed" --seeds 20 --jobs "$jobs"
+    [ -n "${rounds[old-seeds]:-}" ] || run_kind old-seeds 1 env LONG=1 tests/sim-seeds.sh
     run_kind sanitized-seeds 4 build/dev/bin/flotilla sim --seed $((seed + 20)) --seeds 4 --jobs "$jobs"
     run_kind sim-compilers 3 tests/sim-compilers.sh "$seed" 3
     run_kind kill-rounds 20 build/release/bin/kill_loop 20 8 "$seed"
@@ -140,6 +141,7 @@ while $has_work && [ $SECONDS -lt $ends ] && [ $failed -eq 0 ]; do
     run_kind upgrades 1 tests/gate-upgrade-copies.sh
     run_kind upgrades 1 tests/gate-upgrade-backup.sh
     run_kind upgrades 1 tests/gate-upgrade-confirm.sh
+    run_kind upgrades 1 tests/gate-upgrade-tables.sh
     run_kind upgrades 1 tests/gate-upgrade-gateway.sh
     run_kind upgrades 1 tests/package-upgrade.sh
     run_kind upgrade-kills 2 tests/gate-upgrade-killed.sh 2

@@ -164,7 +164,7 @@ for name in "${lanes[@]}"; do
     case $name in
     smoke) lane smoke release node_tests -L smoke -j"$jobs" ;;
     system) lane system release node_tests -L node -LE smoke -j"$jobs" ;;
-    sim) lane sim release node_tests -L sim -j"$jobs" ;;
+    sim) lane sim release node_tests -L sim -j$((jobs + 1)) ;;
     dev) ASAN_OPTIONS=$short_stacks lane dev dev all -L 'unit|spec|tidy' -j$((jobs + 1)) ;;
     check) lane check dev all -L 'unit|spec|tidy' -j$((jobs + 1)) ;;
     tsan) lane tsan tsan thread_tests -L threads -j1 ;;

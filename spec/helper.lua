@@ -2,6 +2,8 @@
 -- has. Tests in C cover the sandbox itself (runtime/script/sandbox/state_test.c), and the policies in it (host_test.c).
 keys = { INF = setmetatable({}, { __tostring = function() return 'keys.INF' end }) }
 
+jit.off() -- as in the sandbox; see sim/lua/sim.lua
+
 local pool = {}
 -- Returns a 64-bit number. In the sandbox it has a type of its own. Here it is a table, and equal numbers are the same
 -- table, so that == works.

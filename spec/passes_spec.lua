@@ -22,6 +22,7 @@ describe("a pass of one's own", function()
     local readme = assert(io.open 'lua/README.md')
     local pass = assert(loadstring(readme:read '*a':match '```lua\n(%-%- passes/.-)```'))()
     readme:close()
+    pass.name = 'many_keys' -- a node takes it from the file
     local c = cluster.new({ 'a', 'b', 'c' }, 3, nil, running(pass))
     pass.params.max_keys.value, c.regions[2].bytes = c:view():region(c.regions[2].id).keys, 1.5e7
     c:run(12)

@@ -262,6 +262,9 @@ describe('a backup repository', function()
     function modules.cli.warn() end
     assert.equal('word', passed('RCLONE_CONFIG_PASS', 'word'))
     assert.equal('/var/log/rclone', passed('RCLONE_LOG_FILE', '/var/log/rclone'))
+    assert.equal('pass s3', passed('RCLONE_PASSWORD_COMMAND', 'pass s3'))
+    assert.equal('headers', passed('RCLONE_DUMP', 'headers'))
+    assert.is_nil(passed('RCLONE_DUMP', 'headers,filters'))
     assert.is_nil(passed('RCLONE_LOG_FILE', '/dev/stdout'))
   end)
 

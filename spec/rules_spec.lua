@@ -13,7 +13,9 @@ describe('a file of rules/', function()
   for message, rule in pairs {
     ['a rule has no field "may_hld": did you mean "may_hold"?'] = { may_hld = print },
     ['a scope has no field "Prefix": did you mean "prefix"?'] = { scope = { Prefix = 'a' } },
-    ['split has no field "size": there are max_bytes, max_ops'] = { split = { size = 1 } },
+    ['a rule has no field "max_keys": write split = { max_keys = ... }'] = { max_keys = 100 },
+    ['a rule has no field "max_down": did you mean "max_down_ms"?'] = { max_down = '1h' },
+    ['split has no field "size": there are max_bytes, max_keys, max_ops'] = { split = { size = 1 } },
     ['the scope is empty: name a namespace or keys, or leave it out for all keys'] = { scope = {} },
     ['the scope is empty: from "b" is not before to "a"'] = { scope = { from = 'b', to = 'a' } },
     ['a scope has either prefix, or from and to'] = { scope = { prefix = 'a', to = 'b' } },
@@ -27,7 +29,11 @@ describe('a file of rules/', function()
     ['exclusive needs a scope, and may_hold to say which stores are reserved for it'] = { exclusive = true, may_hold = print },
     ['learners must be a whole number from 0 to 8 or \'all\', not "every"'] = { learners = 'every' },
     ["learners must be a whole number from 0 to 8 or 'all', not { area = 0 }; a table must have one label with a count from 1 to 8, "
-      .. 'such as { area = 1 }'] = { learners = { area = 0 } },
+      .. 'such as { area = 1 } or { area = { us = 2, au = 1 } }'] = { learners = { area = 0 } },
+    ['learners = 1 in area=us contradicts learners = 2 in area=us in rules/a.lua:7: the scopes overlap, and neither is narrower'] = {
+      { name = 'x', learners = { area = { us = 2 } } }, { name = 'y', learners = { area = { us = 1 } } } },
+    ['max_keys must be a number of at least 100, not 1'] = { split = { max_keys = 1 } },
+    ['repair_first must be true or false, not 1'] = { repair_first = 1 },
     ['max_leaders must be a whole number from 1 to 1000000, not 0'] = { max_leaders = 0 },
     ['max_per must be labels with counts from 1 to 9, such as { zone = 2 }, not { zone = 0 }'] = { max_per = { zone = 0 } },
     ['prefixes must be a list of one or more keys of 1 to 1024 bytes, not a table'] = { scope = { prefixes = { 'a', nil, 'b' } } },
@@ -55,6 +61,14 @@ describe('a file of rules/', function()
     for _, other in ipairs { voters(3, 'b', 'd'), voters(5, 'c', 'd'), voters(5, 'b', 'c'), voters(5, 'a'), { voters = 5 } } do
       assert.equal(2, #check(voters(3, 'a', 'c'), other))
     end
+  end)
+
+  it('needs cluster version 6 for repairs, keys and named areas, whose learners add up', function()
+    local named = { area = { us = 4, au = 3 } }
+    for _, rule in ipairs { { repair_first = false }, { max_down_ms = 1 }, { split = { max_keys = 100 } }, { learners = named } } do
+      assert.equal(6, check(rule)[1].version)
+    end
+    assert.matches('at most 9 voters and learners', error_of(check, { voters = 3, learners = named }))
   end)
 
   it('is compared with another one by the counts of its max_leaders', function()

@@ -73,6 +73,7 @@ local function matches(region, by_id, filter)
     and (not filter.on or peer_on(region, u64(filter.on)) ~= nil)
     and (not filter.hot or region.reads_per_s + region.writes_per_s >= filter.hot)
     and (not filter.larger or region.bytes > filter.larger)
+    and (not filter.more_keys or region.keys > filter.more_keys)
     and (not filter.smaller or region.measured and region.bytes <= filter.smaller)
     and (filter.moving == nil or filter.moving == (region.from ~= nil or region.to ~= nil))
     and (filter.quorum == nil or filter.quorum == has_quorum(region, by_id))
@@ -89,13 +90,16 @@ function view.regions(regions, stores, filter)
     by_id[store.id] = store
     if not has(filter.lost, store.id) then usable = usable + 1 end
   end
-  local unhealthy = filter.unhealthy
+  local unhealthy, levels = filter.unhealthy, {}
+  for i, region in ipairs(regions) do
+    -- `unhealthy` is the wanted number of voters, or true for the number that each region requires
+    local wanted = unhealthy == true and region.replicas or unhealthy
+    levels[i] = not unhealthy and 1 or urgency(region, by_id, wanted, filter.lost, usable) or false
+  end
   for level = 1, unhealthy and HOPELESS or 1 do -- the most urgent regions first
     local limit = math.min(filter.limit or math.huge, #found + (filter.per_urgency or math.huge))
-    for _, region in ipairs(regions) do
-      -- `unhealthy` is the wanted number of voters, or true for the number that each region requires
-      local wanted = unhealthy == true and region.replicas or unhealthy
-      local is_next = not unhealthy or urgency(region, by_id, wanted, filter.lost, usable) == level
+    for i, region in ipairs(regions) do
+      local is_next = levels[i] == level
       if is_next and #found < limit and matches(region, by_id, filter) then found[#found + 1] = region end
     end
   end

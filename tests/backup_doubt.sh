@@ -114,7 +114,7 @@ case_of 'credentials that cannot delete'
 export APPEND_ONLY=1
 for _ in 1 2; do run 0 "$f" backup init $repo --keys "$tmp/keys"; done
 back_up 0 && back_up 0 && errs 'incremental backup is due'
-back_up 0 --full --keep 1ms && errs 'could not delete'
+back_up 3 --full --keep 1ms && errs 'is verified' && errs 'could not delete'
 unset APPEND_ONLY
 
 case_of 'rclone prints nothing, or too much'

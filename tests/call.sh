@@ -125,4 +125,46 @@ run 0 env LUA_PATH='client/lua/?.lua;;' luajit tests/call/calls.lua
 
 case_of 'Python'
 run 0 python3 -X dev tests/call/calls.py
+
+case_of 'every client tells a duplicate from a bug'
+run 0 "$f" app new "$tmp/club"
+echo "return function(tx, name) require('tables').users:insert(tx, { name = name, email = 'a@x' }) end" >"$tmp/club/procedures/reserve.lua"
+echo "return function(_, text) error(text, 0) end" >"$tmp/club/procedures/fail.lua"
+run 0 "$f" app push "$tmp/club" -n shop
+run 0 call reserve ada
+run 3 call reserve bob
+errs "flotilla call: procedures/reserve.lua:1: users.email must be unique"
+errs 'duplicate: users.email'
+run 0 "$tmp/calls"
+is 'CALL_FAILED users.email'
+run 0 env LUA_PATH='client/lua/?.lua;;' luajit -e "
+  local db = require('flotilla').open({ endpoint = '$FLOTILLA_ENDPOINT' }):namespace 'shop'
+  print(select(2, db:call('reserve', 'ada')).duplicate, select(2, db:call('fail', 'duplicate: users.name: no')).duplicate)"
+is $'users.name\tnil'
+run 0 python3 -c "import flotilla
+for procedure in 'reserve', 'fail':
+    try: flotilla.connect(namespace='shop').call(procedure, 'bob')
+    except flotilla.CallFailed as error: print(error.duplicate)"
+is $'users.email\nNone'
+posts 422 fail '' '["no"]'
+[[ $out != *duplicate* ]] || failed "a bug passes for a duplicate: $out"
+
+case_of 'people see rows as JSON, and programs get their bytes'
+row='{"email":"a@x","name":"ada"}'
+run 0 "$f" kv scan -n shop --parts --prefix "('users')"
+says "$row"
+run 0 console "return db:scan { prefix = keys.encode 'users' }"
+says "$row"
+for format in raw json lua; do
+    run 0 "$f" kv scan -n shop --parts --prefix "('users')" -o $format
+    [[ $out != *'"email'* ]] || failed "-o $format has changed a row: $out"
+done
+
+case_of 'a repeat gets the recorded duplicate, although the other row is gone'
+for _ in 1 2; do
+    run 0 curl -sS --max-time 90 "http://$address/v1/call/reserve?namespace=shop" --json '["bob"]' -H 'Idempotency-Key: bob-signs-up'
+    says '"duplicate":"users.email"'
+    says '"message":"procedures/reserve.lua:1: '
+    run 0 console "db:require('tables').users:delete(db, 'ada')"
+done
 finish

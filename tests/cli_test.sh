@@ -589,7 +589,7 @@ _flotilla "$f"
 COMP_WORDS=("$f" policy '') COMP_CWORD=2
 _flotilla "$f"
 [ "$(printf '%s\n' "${COMPREPLY[@]}" | sort | xargs)" = \
-    'adopt capture check decisions diff history jobs list new nodes pause preview pull push reload resume rollback rules set test unset' ] ||
+    'adopt capture check decisions diff guards history jobs list new nodes pause preview pull push reload resume rollback rules set test unset' ] ||
     failed "policy completes to \"${COMPREPLY[*]}\""
 COMP_WORDS=("$f" -e "${endpoint%:*}" : "${endpoint##*:}" kv sc) COMP_CWORD=6 # bash divides words at colons
 _flotilla "$f"

@@ -230,6 +230,29 @@ until_does "$f" --certs "$tmp/anna" kv put k v # until the node knows the users
 run 0 "$f" --certs "$tmp/anna" console --eval 1
 until_says $'anna\t127.0.0.1' "$f" audit list -o raw
 [ -z "${has_terminal:-}" ] || FLOTILLA_CERTS=$tmp/anna run 0 tests/console.exp "$f" ''
+
+case_of 'the audit log has the arguments of a refused read as the script gave them'
+"$f" cert user "$tmp/ca" "$tmp/bob" >/dev/null
+run 0 "$f" namespace create app --mode txn
+for user in anna bob; do run 0 "$f" --certs "$tmp/anna" user create $user; done
+run 0 "$f" --certs "$tmp/anna" user grant bob operate
+until_does "$f" --certs "$tmp/bob" console --eval 1
+run 1 "$f" --certs "$tmp/bob" console --eval "use 'app':scan { from = 'a', to = 'b' }"
+until_says $'txn.read from=a limit=1000 namespace=app to=b\t' "$f" audit list -o raw
+run 1 "$f" --certs "$tmp/bob" console --eval "use 'app':watch { from = 'a', previous = true }"
+until_says $'watch.poll from=a namespace=app previous=true wait_ms=0\t' "$f" audit list -o raw
+node_stop || failed 'the node did not stop cleanly'
+
+case_of 'the rows of a transaction take little memory, and a bound may be false'
+node_new "$tmp/rows" "policy = { session_memory_bytes = '4MiB' }," || die 'init failed'
+node_start || die 'the node did not start'
+until_does "$f" namespace create app --mode txn
+until_does "$f" console --eval "for i = 1, 80 do use 'app':transaction(function(tx) for j = 1, 100 do tx:put(i .. '/' .. j, 'v') end end) end"
+run 0 "$f" console --eval "#use 'app':scan {}"
+is 8000
+run 0 "$f" console --eval "#use 'app':scan { to = false, limit = 1 }"
+run 1 "$f" console --eval "host.call('txn.read', { 'key' })"
+errs 'a table with named fields'
 node_stop || failed 'the node did not stop cleanly'
 
 case_of 'a scan collects no more than fits into the memory of a session'

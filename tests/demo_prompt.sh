@@ -6,7 +6,7 @@ cd "$(dirname "$0")/.." || exit 2
 . scripts/lib.sh
 need_program
 
-dir=$(mktemp -d "${TMPDIR:-/tmp}/flotilla-stay-XXXXXX")
+dir=$(mktemp -d "${TMPDIR:-/tmp}/flotilla's-stay-XXXXXX") # the configs must escape the quote
 trap 'rm -rf "$dir"' EXIT
 TMPDIR=$dir "$flotilla" demo --nodes 1 --seconds 1 --stay </dev/null >"$dir/out" 2>&1 &
 demo=$!

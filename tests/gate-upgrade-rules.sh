@@ -76,6 +76,7 @@ gate_until 'the refusal says what to do' refuses_counts 'needs cluster version 4
 gate_until 'so does that of newer writes' refuses_newer_writes 'cluster finalize'
 gate_until 'and that of a history' refuses 'cluster finalize' namespace alter app --history 1m
 gate_until 'also for a new namespace' refuses 'cluster finalize' namespace create kept --mode txn --history 1m
+gate_until 'and that of a newer parameter' refuses 'cluster finalize' policy set placement.leaders_per_min 5
 gate_until 'the upgrade is final' "$flotilla" cluster finalize
 gate_until 'a namespace for Redis' "$flotilla" namespace create redis --mode redis
 for i in 1 2 3 4 5; do gate_until "node $i serves Redis" redis_says '^1$' "$i" rpush "list$i" v; done

@@ -113,6 +113,13 @@ errs 'prefer_leader gives no allowed store a score above 0'
 run 0 "$f" policy set placement.labels zoen
 errs 'no store has the label "zoen"; they have: zone'
 
+case_of 'the type of a parameter decides whether a rate is a text'
+echo "return { merge = false, params = { a_bytes_per_s = { type = 'string', default = '', doc = 'a' },
+  b_bytes_per_s = { type = 'number', default = 1, doc = 'b' } } }" >"$tmp/pulled/rules/rates.lua"
+run 0 "$f" policy push "$tmp/pulled" --no-preview
+run 0 "$f" policy set rules.rates.a_bytes_per_s 8MiB
+run 0 "$f" policy set rules.rates.b_bytes_per_s 8MiB
+
 case_of 'a warning of a plan that fails'
 echo "return { api = 1, name = 'pd', version = '1', kind = 'placement',
   plan = function(view) return view:store(1) and not view:store(2) and error 'alone' or {} end }" >"$tmp/pulled/pd.lua"

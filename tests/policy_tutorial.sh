@@ -7,10 +7,10 @@ cd "$(dirname "$0")/.." || exit 2
 need_program
 # shellcheck source=tutorial-lib.sh
 . tests/tutorial-lib.sh
-run_tutorial docs/guides/placement.md 16
+run_tutorial docs/guides/placement.md 24
 
 # The guide's last spec is for its rule in another namespace.
-rm policy/rules/copies.lua policy/spec/eu_spec.lua
+rm policy/rules/copies.lua policy/spec/{eu,logs}_spec.lua
 sed -i "s/'default'/'crm'/" policy/rules/eu.lua
 prints 'flotilla policy test policy' '1 success / 0 failures / 0 errors'
 rm policy/spec/crm_spec.lua

@@ -141,4 +141,43 @@ policy "{ kind = 'transfer_leader', to = 6, reason = 'nice' }"
 preview 0 "$tmp/new"
 says 'warning: the checks keep refusing the transfer_leader of region 4 (nice)'
 
+case_of 'the replay of recorded load'
+preview 0 --replay 1h
+says 'warning: there is no recorded load to replay'
+luajit -e "io.write(require 'spec.sim.made_up_day' { stores = 6, regions = 12, minutes = 10, load = function(n, minute)
+  return n > 1 and minute < 9 and { reads_per_s = n == 5 and 3000 or 50, writes_per_s = 5, zone = minute % 2 < 1 and 'a' or 'b' } or {} end })" >"$tmp/six"
+mkdir -p "$tmp/day/rules"
+near() { echo "return { scope = { prefix = 'user000005' }, $1 }" >"$tmp/day/rules/near.lua"; }
+near 'prefer_leader = function(s, _, at) return at.region.request_zones[s.labels.zone] end'
+preview 0 "$tmp/day" --replay 1h # without the option, a busy machine plays less
+says 'Nothing would move at the present load.'
+says 'Replay of the last 10 min of load:'
+says 'read, write ms from b'
+says 'leader transfers by rule near, like:'
+says 'warning: in the replay,'
+preview 0 "$tmp/day" --replay none
+says 'Nothing would move.'
+near 'prefer_leader = function(s, _, at) return at.region.reads_per_s > 0 and s.id ~= at.region.leader end, split = false'
+sed -i 's/{"b":1}/{"a":1}/g' "$tmp/six" # callers that move are a cause to go back
+preview 1 "$tmp/day" --strict --replay 1h
+says 'warning: in the replay, guard movement:'
+near 'split = false'
+preview 0 "$tmp/day" --replay 1h -o json
+says '"scope": "near"'
+near 'prefer_leader = function(_, _, at) return at.region.reads_per_s == 3000 and error "too busy" end'
+preview 1 "$tmp/day" --replay 1h
+says 'problem: in the replay, a plan fails:'
+near 'split = false'
+mkdir -p "$tmp/day/guards"
+echo "return { doc = 'load', harm = function(before) assert(before.ops_per_s == 0) end }" >"$tmp/day/guards/idle.lua"
+preview 0 "$tmp/day" --replay 1h
+says 'warning: in the replay, guard idle gives no verdict'
+preview 2 --replay 1h --lose 1
+preview 2 --replay soon
+sed -i '10s/"bytes":/&-/' "$tmp/six"
+preview 0 "$tmp/day"
+says 'warning: the recorded load could not be replayed'
+preview 1 --replay 1h
+errs 'line 10: "bytes" is missing or not valid'
+
 finish

@@ -5,11 +5,14 @@
 --   FLOTILLA_LIBRARY=build/release/lib/libflotilla.so luajit tests/steady-client.lua ENDPOINTS SECONDS STOP_FILE
 --
 -- Ends early once the file STOP_FILE exists. Exit code: 0, or 1 if a request failed or returned a wrong value.
+-- With PAUSE_MS in the environment, it waits so long before each write.
 package.path = arg[0]:gsub('tests/steady%-client%.lua$', '') .. 'client/lua/?.lua;' .. package.path
 local ffi = require 'ffi'
 local flotilla = require 'flotilla'
 ffi.cdef 'struct steady_time { long seconds, nanoseconds; }; int clock_gettime(int clock, struct steady_time *ret);'
+ffi.cdef 'int usleep(unsigned microseconds);'
 
+local pause_ms = tonumber(os.getenv 'PAUSE_MS' or '')
 local time = ffi.new 'struct steady_time'
 local function now_ms()
   ffi.C.clock_gettime(1, time) -- 1: CLOCK_MONOTONIC
@@ -39,6 +42,7 @@ end
 local end_ms = now_ms() + seconds * 1000
 -- looks for the stop file once in 50 writes
 while now_ms() < end_ms and (writes % 50 ~= 0 or not stopped()) do
+  if pause_ms then ffi.C.usleep(pause_ms * 1000) end
   writes = writes + 1
   local key, value = ('steady/%03d'):format(writes % 100), tostring(writes)
   local began = now_ms()

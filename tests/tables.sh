@@ -133,6 +133,55 @@ errs "the new revision is in force, but it misreads the row ('users', 800)"
 run 0 anna call -n half fill 800 800
 run 0 anna app push "$app" -n half
 
+case_of 'an index is renamed only if the hard rules that name it cover its new name'
+name_in_rule() {
+    mkdir -p "$tmp/policy/rules"
+    echo "return { scope = { namespace = 'shop', table = 'users', tenant = 'e1', indexes = { $1 } },
+      may_hold = function() return true end }" >"$tmp/policy/rules/home.lua"
+    run 0 anna policy push "$tmp/policy" --yes --no-preview
+}
+name_in_rule "'by_email'"
+until_says by_email anna policy rules
+declare_users string "by_address = { 'email', unique = true }"
+run 1 anna app push "$app" -n shop
+errs 'the rule "home" covers the index users.by_email, but not users.by_address'
+name_in_rule "'by_email', 'by_address'"
+until_says by_address anna policy rules
+run 0 anna app push "$app" -n shop
+
+case_of 'such an index keeps the tenant as its first field'
+declare_users string "by_address = { 'id', 'email' }"
+run 0 anna app push "$app" -n shop
+declare_users string "by_address = { 'email', 'id' }"
+run 1 anna app push "$app" -n shop
+errs 'let users.by_address begin with id'
+
+case_of 'a table is emptied with its indexes'
+run 2 dev app truncate users -n shop
+errs 'add --yes'
+run 1 dev app truncate user -n shop --yes
+errs 'never had this table'
+run 0 dev app truncate users -n shop --yes
+errs "--cancel --job 'truncate users'"
+errs '700 rows of users'
+until_does dev app indexes -n shop
+
+case_of 'a push says if it changes more indexes than one call can'
+# declare_many FIRST_FIELD
+declare_many() {
+    echo "local t = { key = { 'f1' }, fields = {}, indexes = {} }
+      for i = 1, 300 do t.fields['f' .. i] = 'integer' end
+      for i = 1, 100 do t.indexes['x' .. i] = { 'f' .. $1 + i, 'f1', 'f2', 'f3', 'f4', 'f5', 'f6', 'f7', 'f8' } end
+      return require('flotilla.tables').define { users = t }" >"$app/tables.lua"
+}
+declare_many 100
+run 0 anna app push "$app" -n many
+declare_many 200
+run 1 anna app push "$app" -n many
+errs 'change them in several pushes'
+run 0 anna app rollback -n many
+run 0 anna app indexes -n many
+
 case_of 'a namespace of Redis has no tables'
 run 0 anna namespace create cache --mode redis
 run 1 anna app push "$app" -n cache

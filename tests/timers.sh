@@ -61,6 +61,7 @@ errs '--cancel needs'
 run 0 timers hold/0001 --cancel -o raw
 run 1 timers hold/0001 --cancel
 errs 'there is no such timer'
+errs '--job NAME'
 run 0 timers --prefix hold/ --cancel -o json
 says 2499
 run 0 timers --procedure broken --cancel -o json

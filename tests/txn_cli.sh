@@ -238,4 +238,9 @@ run 0 lua "local function minutes(key) return math.floor(db:ttl(key) / 60000 + 0
 is 8
 run 0 lua "db:transaction(function(tx) for i = 1, 10000 do tx:put(('%064d'):format(i), i) end end); return db:get(('%064d'):format(1e4))"
 is 10000
+run 1 lua "db:cas_put('absent', 117867253712945153, 'a')" # a rounded version must not count as 0
+errs 'version must be a whole number'
+run 1 lua "db:cas_put('absent', false, 'a')" # it must not write without a condition
+errs 'a check needs version'
+run 0 is_gone absent
 finish

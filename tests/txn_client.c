@@ -279,6 +279,7 @@ TEST(a_touch_aborts_only_a_transaction_that_has_read_the_time_to_live)
         CHECK(reads_ttl ? life_of("z") == 2 : get("z").found);
         DOES(flotilla_txn_begin(db, ns, &other, &e));
         flotilla_txn_touch(other, T("z"), (2ull + reads_ttl) * LONG_MS, NULL);
+        flotilla_txn_touch(other, T("z"), 1, NULL); /* the longer touch counts */
         DOES(flotilla_txn_commit(other, NULL, &e));
         flotilla_txn_close(other);
         flotilla_txn_put(tx, T("a"), T(""), NULL, NULL);

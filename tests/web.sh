@@ -202,6 +202,16 @@ run 0 browser_js "return import('/heat.js').then((heat) => {
     return [...document.querySelectorAll('#heat-keys span')].filter((s) => s.textContent).map((s) => s.textContent + ' ' + above(s)).join()
 })"
 is '"the first key 0,n 26,t 40"'
+# A push at noon is marked in the middle of the day. One shortly before shares its label.
+run 0 browser_js "return import('/heat.js').then((heat) => {
+    const columns = [{ at_ms: 0, loads: [1] }, { at_ms: 86100000, loads: [1] }];
+    const pushes = [{ at_ms: 42000000, revision: 2 }, { at_ms: 43200000, revision: 3 }];
+    heat.showHeat({ of: 'writes', step_ms: 300000, columns, pushes, rows: [{ start: '', part: 1 }] });
+    const map = document.querySelector('#heat').getBoundingClientRect(), mark = document.querySelector('#heat-pushes :last-child');
+    return mark.parentNode.textContent + ' at ' + Math.round((mark.getBoundingClientRect().right - map.left) / map.width * 100)
+})"
+is '"revisions 2–3 at 50"'
+until_says MiB text_of '#stores tbody td:nth-child(9)'
 
 case_of 'policy, rules, zones and namespaces in a browser'
 until_says "The scripts in $tmp/policy" text_of '#policy'

@@ -1,5 +1,5 @@
 # Tests of the tree itself.
-add_test(NAME tidy.tree COMMAND luajit ${CMAKE_CURRENT_SOURCE_DIR}/check_style.lua ${CMAKE_SOURCE_DIR})
+add_test(NAME tidy.tree COMMAND luajit -joff ${CMAKE_CURRENT_SOURCE_DIR}/check_style.lua ${CMAKE_SOURCE_DIR})
 set_tests_properties(tidy.tree PROPERTIES LABELS tidy TIMEOUT 120)
 add_test(NAME tidy.runners COMMAND ${CMAKE_SOURCE_DIR}/tests/runners.sh)
 set_tests_properties(tidy.runners PROPERTIES LABELS tidy TIMEOUT 300)
@@ -10,6 +10,11 @@ foreach(checker shellcheck luacheck types eslint flake8 mypy)
   set_tests_properties(tidy.${checker} PROPERTIES LABELS tidy TIMEOUT 300 SKIP_RETURN_CODE 77)
 endforeach()
 set_tests_properties(tidy.shellcheck tidy.types PROPERTIES COST 45) # long tests start first
+get_property(objects GLOBAL PROPERTY LAYERS)
+list(APPEND objects flotilla simcore generate_options)
+list(TRANSFORM objects REPLACE ".+" "$<TARGET_OBJECTS:\\0>")
+add_test(NAME tidy.unused COMMAND ${CMAKE_CURRENT_SOURCE_DIR}/unused.sh ${CMAKE_BINARY_DIR} ${objects} COMMAND_EXPAND_LISTS)
+set_tests_properties(tidy.unused PROPERTIES LABELS tidy TIMEOUT 120)
 if(CMAKE_BINARY_DIR STREQUAL "${CMAKE_SOURCE_DIR}/build/dev")
   add_test(NAME tidy.lint COMMAND ${CMAKE_SOURCE_DIR}/scripts/lint.sh)
   set_tests_properties(tidy.lint PROPERTIES LABELS tidy TIMEOUT 300)

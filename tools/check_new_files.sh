@@ -72,7 +72,11 @@ check_types() {
     only_new <"$work/all" | tee "$work/checked" | xargs -r cp --parents -t "$work/new"
     grep -vxFf "$work/checked" "$work/all" | xargs -r cp --parents -t "$work/old"
     echo "{ \"runtime.version\": \"LuaJIT\", \"workspace.library\": [\"$work/old\"] }" >"$work/new/.luarc.json"
-    run_luals
+    local passed
+    passed=build/passed/luals-$({ lua-language-server --version && cat "$work/checked" && xargs sha256sum tools/check_new_files.sh <"$work/all"; } |
+        sha256sum | cut -c 1-16)
+    [ -e "$passed" ] || run_luals
+    mkdir -p build/passed && touch "$passed"
     echo "lua-language-server: no findings in $(wc -l <"$work/checked") files"
 }
 

@@ -11,7 +11,7 @@ local SOURCES = {
   'lua/redis/heads.lua', 'lua/redis/lcs.lua', 'lua/redis/server.lua', 'lua/redis/stage.lua', 'lua/redis/bits.lua',
   'lua/redis/functions.lua', 'lua/redis/library.lua', 'lua/redis/questions.lua',
   'lua/redis/packed.lua', 'lua/app/tables/schema.lua', 'lua/app/jobs/record.lua', 'lua/app/procedures/job.lua',
-  'runtime/txn/draft_trace.h',
+  'runtime/txn/draft_trace.h', 'runtime/node/monitoring/day.h',
   'runtime/assert/assertion.h', 'runtime/base/mode.h', 'runtime/base/password.h', 'runtime/base/txn_wire.h',
   'runtime/config/config.h', 'runtime/net/frame.h', 'runtime/node/buckets/sharding.h', 'runtime/node/http/data_request.c',
   'runtime/node/http/http_int.h', 'runtime/base/value.h', 'runtime/node/redis/resp.h',
@@ -97,7 +97,7 @@ arguments and the reply of a Redis command instead.
 | number of arguments; levels of tables in them | {count ARGUMENTS_MAX}; 31 | `INVALID_ARGUMENT` |
 | size of the results; levels of tables in them | {size SCRIPT_APP_VALUES_MAX}; 31 | `CALL_FAILED` |
 | time for which results are [kept for a repeat](procedures.md#guarantees), unless the client acknowledges them | {count TXN_KEEP_S} s | `RESULT_LOST` is possible after that. The call was done |
-| results that a region keeps at a time, each counted as at least {size RESULTS_WEIGHT_MIN} | {size TXN_KEEP_BYTES}, and a quarter more for small ones | `SERVER_IS_BUSY`: nothing was done, and the client tries again |
+| results that a region keeps at a time, each counted as {size RESULTS_WEIGHT_MIN} to {size TXN_OLD_REPLY_MAX} | {size TXN_KEEP_BYTES}, and a quarter more for small ones | `SERVER_IS_BUSY`: nothing was done, and the client tries again |
 | results that are kept of a call that writes nothing, and of any call before cluster version 5 | {size TXN_RESULT_MAX} | `RESULT_LOST`, if the first response is lost |
 | lines of `log()` | {size LOG_BYTES_MAX} | none: the rest is dropped |
 | duration of one try of a large call, or of one over regions | the namespace's `--retention` | `RESOURCE_EXHAUSTED`, after three such tries |
@@ -120,7 +120,7 @@ A [Redis command](redis.md) beyond a limit writes nothing, and its error names t
 | a hash or set that is [one row](redis.md#what-costs-more) | {count PACKED_COUNT_MAX} elements and {size PACKED_BYTES_MAX}, with 2 bytes more for each. Fields of up to 256 bytes. The bytes 254 and 255, which UTF-8 lacks, need rows |
 | a string that grows by `APPEND` or `SETRANGE` | {size RESP_BULK_MAX} |
 | a command or a `MULTI` block, as it is sent | 14.5 MiB, and a quarter of `redis.memory_bytes` |
-| a reply | {size SCRIPT_APP_REDIS_VALUES_MAX}: read more in ranges, or with a scan |
+| a reply | its [budget](#budget-of-a-redis-command). Above {size SCRIPT_APP_REDIS_VALUES_MAX} also a quarter of `redis.memory_bytes` on the client's node, and half of the leader's [memory for requests](memory.md) |
 | the work of a command, block or script | its [budget](#budget-of-a-redis-command) |
 | the writes of a command outside of blocks and scripts | more than its budget, because it works [in steps](redis.md#what-costs-more), for `SET`, `RENAME`, `COPY`, `LREM`, `LTRIM` and the `STORE` commands. Also for `RPUSH`, `LPUSH`, `HSET` and changes of sets and sorted sets, if the key then has at most {count REWRITE_MAX} elements, and no fields that expire |
 | the offset of a bit | {count OFFSET_MAX} |
@@ -156,8 +156,9 @@ counts.
 | their bytes, with the old values of written rows | 16 MiB | 95 MiB | 953 MiB |
 | Lua instructions | 100,000,000 | {count SCRIPT_APP_REDIS_INSTRUCTIONS} | 3,000,000,000 |
 | memory of Lua | 32 MiB | 128 MiB | 1 GiB |
+| its reply | {size SCRIPT_APP_REDIS_VALUES_MAX} | 16 MiB | {size TXN_REPLY_MAX} |
 
-Before cluster version 5 it writes at most {count TXN_DRAFT_KEYS_MAX} rows and {size TXN_DRAFT_BYTES_MAX}.
+Before cluster version 5 it writes at most {count TXN_DRAFT_KEYS_MAX} rows and {size TXN_DRAFT_BYTES_MAX}. Before version 6 a reply has at most {size SCRIPT_APP_REDIS_VALUES_MAX}.
 
 ## Watches
 
@@ -186,6 +187,9 @@ Before cluster version 5 it writes at most {count TXN_DRAFT_KEYS_MAX} rows and {
 | a [policy folder](policy-folders.md) | {count SCRIPT_FILES_MAX} scripts in {count SCRIPT_FOLDERS_MAX} levels of subfolders, with {size SCRIPT_FILE_MAX} each and {size SCRIPT_BUNDLE_MAX} in all |
 | a pushed policy or [app](apps.md) | {size PD_REVISION_BYTES_MAX} |
 | revisions that are kept of each | {count PD_REVISIONS_KEPT} |
+| the [day of load](load.md#a-day-of-load) on a node; beyond it, the oldest hours are dropped | {size DAY_BYTES_MAX}, and a sixteenth of `memory_bytes` |
+| its ranges of keys | {count DAY_BANDS} |
+| regions of a cluster whose places it records | {count DAY_LAYOUT_REGIONS} |
 | the table of [hard rules](policies.md) | {size PD_RULES_BYTES_MAX} |
 | Lua instructions of one run of a policy | {option policy.instructions} |
 | memory of a policy | {option policy.memory_bytes} |

@@ -39,7 +39,7 @@ static err_t find_slot(struct target *t, struct bytes first, struct bytes second
     struct buf result = { 0 };
     err_t rc = ERR_OK;
     if (t->source->function.len > 0 && t->function == NULL)
-        rc = script_shard_open(t->source->function, &t->function, e);
+        rc = script_shard_open(t->source->function, /* account */ NULL, &t->function, e);
     if (t->function != NULL)
         rc = script_shard_call(t->function, first, second, &result, e);
     struct bytes shard_key = t->function != NULL ? buf_bytes(&result) : first;

@@ -150,6 +150,15 @@ static bool is_readable(struct bytes text)
     return true;
 }
 
+/* Returns true if the key's first part (lua/app/keys.lua) is readable text, such as the name of a table. */
+static bool begins_with_name(struct bytes key)
+{
+    const uint8_t *end =
+        key.len > 3 && key.data[0] == 0xB0 ? memchr(key.data, 0, key.len - 1) : NULL;
+    return end != NULL && end[1] == 1 &&
+           is_readable(bytes_from(key.data + 1, (size_t)(end - key.data) - 1));
+}
+
 /* Returns the class of a character in base64: 0 capital, 1 small letter, 2 digit, 3 other. */
 static int class_of(uint8_t c)
 {
@@ -277,7 +286,8 @@ err_t jsonl_guess_add(struct jsonl_guess *guess, struct bytes line)
         guess->checksums += !as_text.key_is_text && is_checksum(buf_bytes(&as_text.key));
         guess->proven_keys +=
             !as_text.key_is_text && is_base64 &&
-            (as_base64.key.len % 3 != 0 || is_readable(buf_bytes(&as_base64.key)));
+            (as_base64.key.len % 3 != 0 || is_readable(buf_bytes(&as_base64.key)) ||
+             begins_with_name(buf_bytes(&as_base64.key)));
         guess->has_other_values |=
             as_text.versioned || as_text.expires_ms != 0 || !is_number(buf_bytes(&as_text.value));
         guess->value_bytes += as_text.value.len;

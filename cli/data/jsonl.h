@@ -47,8 +47,9 @@ struct jsonl_guess {
     size_t out_of_order; /* keys that were not greater than the previous key in `last` */
     /* number of lines with "key", and how many of these keys are hexadecimal checksums */
     size_t keys, checksums;
-    size_t proven_keys; /* keys that end with the padding of base64, or decode to readable text */
-    size_t value_bytes; /* of all values, as they are written */
+    size_t
+        proven_keys; /* keys that end with the padding of base64, or decode to readable text or a table's key */
+    size_t value_bytes;     /* of all values, as they are written */
     bool has_other_values;  /* some value is no number, or has a version or an expiry */
     bool is_marked;         /* an empty line comes before the first row */
     bool differs_from_dump; /* some line differs from what kv dump writes */

@@ -265,14 +265,16 @@ TEST(jsonl_marks_a_dump_of_many_checksums_with_numbers)
 
 TEST(jsonl_guess_is_proven_only_by_the_keys)
 {
-    const char *const keys[] = { "azE=", "YWJj", /* these may be text: */ "A100", "xK9pQ2aZ" };
+    const char *const keys[] = {
+        "azE=", "YWJj", "sHVzZXJzAAGiAQAA", /* these may be text: */ "sHVzZXJz", "A100", "xK9pQ2aZ"
+    };
     for (size_t i = 0; i < sizeof keys / sizeof *keys; i++) {
         struct jsonl_guess guess = { 0 };
         char line[64];
         snprintf(line, sizeof line, "{\"key\":\"%s\",\"value\":\"djE=\"}", keys[i]);
         CHECK_EQ(jsonl_guess_add(&guess, BYTES(line)), ERR_OK);
         CHECK_EQ(jsonl_guess_coding(&guess), JSONL_BASE64);
-        CHECK_EQ(jsonl_guess_is_proven(&guess), i < 2);
+        CHECK_EQ(jsonl_guess_is_proven(&guess), i < 3);
         jsonl_guess_free(&guess);
     }
 }

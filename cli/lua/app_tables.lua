@@ -4,6 +4,8 @@ local cli = require 'cli'
 
 local app_tables = {}
 
+local POLL_MS = 200
+
 ---@param namespace string
 ---@param action string
 ---@param ... any
@@ -33,24 +35,50 @@ local function declared_in(files) return has_tables(files) and cli.primitive('de
 ---@param declaration string
 ---@param before string?  after a push: the declaration of the revision before
 ---@return string?
+---@return table[]? moved  its indexes that get another name or first field
 local function find_misread(namespace, name, declaration, before)
   local page = {}
   repeat
     page = ask(namespace, 'misread', name, declaration, page.after or false, before)
     if page.after then cli.sleep(0, ('Reading the rows of %s'):format(name)) end
   until page.problem or not page.after
-  return page.problem
+  return page.problem, page.moved
 end
 
---- Fails if the files would misread a stored row.
+-- Fails if the new name or first field of an index would take its entries out of a hard rule.
+---@param namespace string
+---@param from string
+---@param to string
+---@param lost_field string?
+local function check_rules(namespace, from, to, lost_field)
+  local rules = cli.ask 'app.rules'
+  if not rules then
+    cli.warn('could not read the rules: if one names the index %s, %s', from,
+      lost_field and ('%s must begin with %s'):format(to, lost_field) or ('it must name %s too'):format(to))
+  end
+  for _, rule in ipairs(rules or {}) do
+    local has = {}
+    for _, name in ipairs(rule.indexes or {}) do has[name] = true end
+    if has[namespace .. ' ' .. from] and lost_field then
+      cli.fail(cli.NO, 'nothing was pushed: the rule "%s" covers the index %s by its first field; let %s begin with %s, or change the rule',
+        rule.name, from, to, lost_field)
+    elseif has[namespace .. ' ' .. from] and not has[namespace .. ' ' .. to] then
+      cli.fail(cli.NO, 'nothing was pushed: the rule "%s" covers the index %s, but not %s, which replaces it; name both in the rule first',
+        rule.name, from, to)
+    end
+  end
+end
+
+--- Fails if the files would misread a stored row, or take entries out of a rule.
 ---@param namespace string
 ---@param files table[]
 function app_tables.check_push(namespace, files)
   local declared = declared_in(files)
   if not next(declared) or not cli.call('app.regions', { namespace = namespace }).revision then return end -- the push says why
   for name, declaration in pairs(declared) do
-    local problem = find_misread(namespace, name, declaration)
+    local problem, moved = find_misread(namespace, name, declaration)
     if problem then cli.fail(cli.NO, 'nothing was pushed: %s', problem) end
+    for _, index in ipairs(moved or {}) do check_rules(namespace, index.from, index.to, index.lost_field) end
   end
 end
 
@@ -73,7 +101,11 @@ end
 function app_tables.settle(namespace, number)
   local revision = cli.ask('app.revision', { namespace = namespace, revision = number })
   if not (revision and has_tables(revision.files)) then return end
-  cli.ask('app.tables', { namespace = namespace, action = 'settle', values = { number } })
+  local settled = cli.ask('app.tables', { namespace = namespace, action = 'settle', values = { number } })
+  if settled and settled.is_over_budget then
+    cli.fail(cli.NO, 'revision %d is in force, but no index is built: it changes too many for the budget of one call; '
+      .. 'roll back and change them in several pushes, or raise procedures.instructions', number)
+  end
   local status = cli.ask('app.tables', { namespace = namespace })
   for _, row in ipairs(status and status.result.indexes or {}) do
     local line = ('%-8s the index %s: see flotilla app status -n %s\n'):format(row.stage, row.index, namespace)
@@ -152,6 +184,29 @@ function app_tables.indexes(given, wanted)
   end
   if unfinished then cli.fail(cli.NO, '%s is not ready: see flotilla app status -n %s', unfinished.index, namespace) end
   return cli.OK
+end
+
+--- The command `app truncate`.
+---@param given table
+---@param name string
+function app_tables.truncate(given, name)
+  if not given.namespace then cli.usage('name the namespace of the app: -n NAME') end
+  if not given.yes and not cli.is_interactive() then cli.usage('this deletes all rows of the table: add --yes') end
+  if not given.yes then
+    local question = 'Delete all rows of the table %s in the namespace %s on %s?'
+    require('history').ask(question:format(name, given.namespace, cli.endpoint), 'nothing was deleted')
+  end
+  local refusal = cli.call('app.truncate', { namespace = given.namespace, table = name }).refusal
+  if refusal then cli.fail(cli.NO, '%s was not emptied: %s', name, refusal) end
+  cli.note(("started  a job, which Ctrl-C does not end; this does: flotilla app timers -n %s --cancel --job 'truncate %s'\n")
+    :format(given.namespace, name))
+  local job = { count = 0 }
+  repeat
+    cli.sleep(POLL_MS, ('%d rows of %s are deleted'):format(job.count, name))
+    job = ask(given.namespace, 'truncation', name) or { reason = 'its job was cancelled' }
+    if job.reason then cli.fail(cli.NO, '%s is not empty yet: %s; see flotilla app timers -n %s', name, job.reason, given.namespace) end
+  until job.state == 'done'
+  cli.note(('deleted  %d row%s of %s\n'):format(job.count, job.count == 1 and '' or 's', name))
 end
 
 return app_tables

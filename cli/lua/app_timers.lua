@@ -136,7 +136,7 @@ local function cancel(given, filter)
     cli.progress()
   end
   if total == 0 and (given.job or given.key) then
-    local what = given.job and 'job' or "timer of the app's procedures"
+    local what = given.job and 'job' or "timer of the app's procedures (for a job, write --job NAME)"
     cli.fail(cli.NO, 'there is no such %s: see flotilla app timers -n %s', what, given.namespace)
   end
   cli.show { cancelled = total }

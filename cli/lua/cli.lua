@@ -4,18 +4,19 @@
 
 -- luacheck: read globals host
 
-local admin = require 'admin'
-
-local cli = { OK = 0, NO = 1, USAGE = 2, INTERRUPTED = 130 }
+local cli = {
+  OK = 0, NO = 1, USAGE = 2, FAILED = 3, UNREACHABLE = 4, UNDETERMINED = 5, STILL_WAITING = 6, RESULT_LOST = 7, INTERRUPTED = 130,
+}
 
 local is_quiet = false
+local keep_order = rawget(host, 'record') ---@type fun(names: string[], map: table): table
 
 --- Calls a primitive, and returns its value.
 ---@param name string
 ---@param arguments table?
 ---@return any
 local function primitive(name, arguments)
-  if is_quiet and arguments then arguments.is_quiet = true end
+  if is_quiet and arguments and arguments.is_quiet == nil then arguments.is_quiet = true end
   local result = host.call(name, arguments)
   if result.code ~= cli.OK then error(result) end
   return result.value
@@ -43,11 +44,13 @@ function cli.usage(...) cli.fail(cli.USAGE, ...) end
 function cli.warn(...) cli.fail(cli.OK, ...) end
 function cli.note(text) primitive('print', { text = text, is_note = true }) end
 function cli.print(text) primitive('print', { text = text }) end
-function cli.catch_interrupts() primitive 'catch_interrupts' end
+function cli.write(text) return primitive('write', { text = text }) end
+function cli.catch_interrupts(and_sigterm) primitive('catch_interrupts', { and_sigterm = and_sigterm }) end
+function cli.is_interrupted() return primitive 'is_interrupted' end
 function cli.sleep(ms, status) primitive('sleep', { ms = ms, status = status }) end
 function cli.progress(rows, bytes) primitive('progress', { rows = rows, bytes = bytes }) end
 function cli.size(bytes) return primitive('size', { bytes = bytes }) end
-function cli.read_line() return primitive 'read_line' end
+function cli.read_line() return primitive 'read_line' or cli.note '\n' or '' end
 function cli.is_interactive() return primitive 'is_interactive' end
 --- Returns the result of f(...); nil if it fails, and then no error is printed.
 ---@param f function
@@ -66,12 +69,20 @@ function cli.read_function(kind, file) return primitive('read_function', { kind 
 function cli.hash_new_password(file) return primitive('hash_new_password', { file = file }) end
 function cli.token_id(text) return primitive('token_id', { text = text }) end
 function cli.decode(what, text) return primitive('decode', { what = what, text = text }) end
+function cli.decode_value(what, text, may_read)
+  return primitive('decode', { what = what, text = text, is_value = true, may_read = may_read })
+end
+function cli.coding() return primitive 'parse_coding' end
+function cli.encode(value, coding) return primitive('encode', { value = value, coding = coding }) end
+function cli.duration(option, least, most) return primitive('parse_duration', { option = option, least_ms = least, most_ms = most }) end
+function cli.time(ms) return primitive('print_time', { ms = ms }) end
+function cli.read_file(file, max) return primitive('read_file', { file = file, max = max }) end
 function cli.number(what, text, max) return primitive('number', { what = what, text = text, max = max }) end
 function cli.json(text) return primitive('json', { text = text }) end
 
 function cli.connect() primitive 'connect' end
 function cli.find_namespace(name) return primitive('find_namespace', { name = name }) end
-function cli.check_namespace(name) primitive('check_namespace', { name = name }) end
+function cli.check_namespace(name) primitive('open_namespace', { name = name }) end
 function cli.create_namespace(name, mode) return primitive('create_namespace', { name = name, mode = mode }) end
 function cli.call(verb, arguments) return primitive('call', { verb = verb, arguments = arguments }) end
 function cli.ask(verb, arguments) return host.call('call', { verb = verb, arguments = arguments, is_quiet = true }).value end
@@ -87,22 +98,34 @@ function cli.named(words)
 end
 
 function cli.record(names, from)
-  -- Only a table that C has made keeps the order of its fields.
-  local fields = {}
-  for name in names:gmatch '%S+' do fields[#fields + 1] = from[name] ~= nil and ('"%s":0'):format(name) or nil end
-  local record = cli.json('{' .. table.concat(fields, ',') .. '}')
-  for name in pairs(record) do record[name] = from[name] end
-  return record
+  local order, record = {}, {}
+  for name in names:gmatch '%S+' do
+    if from[name] ~= nil then order[#order + 1], record[name] = name, from[name] end
+  end
+  return keep_order(order, record)
 end
 
 function cli.show(value) primitive('show', { value = value }) end
-function cli.show_rows(rows) primitive('show', { value = rows, how = 'rows' }) end
+function cli.add_rows(rows) primitive('add_rows', { rows = rows }) end
+function cli.show_rows(rows, layout) cli.stream_rows(layout or {}, cli.add_rows, rows) end
+
+function cli.stream_rows(layout, produce, ...)
+  primitive('begin_rows', layout)
+  cli.finally(function() primitive 'end_rows' end, produce, ...)
+end
+
+function cli.finally(clean_up, f, ...)
+  local ok, result = pcall(f, ...)
+  clean_up()
+  if not ok then error(result, 0) end
+  return result
+end
 
 --- Returns the field `command` of a shipped verb; an empty table if there is none.
 ---@param name string
 ---@return kv.Command
 local function command_of(name)
-  local verb = admin.find(name)
+  local verb = require('admin').find(name)
   return verb and verb.command or {}
 end
 

@@ -225,6 +225,12 @@ for _, c in ipairs(all) do
   for line in c.example_lines:gmatch '[^\n]+' do examples[#examples + 1] = line end
   by_name[c.name], c.examples = c, examples
 end
+for _, c in ipairs(require 'programs') do
+  local at = #all
+  while c.follows and all[at].name ~= c.follows do at = at - 1 end
+  table.insert(all, at + 1, c)
+  by_name[c.name] = c
+end
 for _, verb in ipairs(admin.verbs) do
   local given = verb.command or {}
   for _, c in ipairs(verb.command == false and {} or given[1] and given or { given }) do commands.add(command_of(verb, c)) end

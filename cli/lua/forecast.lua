@@ -1,6 +1,7 @@
 -- Runs a captured cluster until it comes to rest, and reports what has happened. `call` sends the requests of
 -- sim/replay/README.md.
 
+local guard_report = require 'lib.guards.report'
 local replay = require 'lib.replay'
 local survival = require 'survival'
 
@@ -40,7 +41,9 @@ local COUNTS = { move = 'moves', transfer_leader = 'transfers', split = 'splits'
 ---@field warnings string[]
 ---@field survives { scope: string, survives: string }[] at rest
 ---@field lowered string[] the warnings of keys that survive less than before
+---@field harms string[] the warnings of guards
 ---@field latencies? kv.ScopeLatency[] added by preview.lua
+---@field replay? kv.Comparison the same
 
 ---@param n number
 ---@return string
@@ -128,7 +131,7 @@ end
 --- Returns the first line of the error of the newest plan that has failed.
 ---@param call kv.ReplayCall
 ---@return string?
-local function plan_error(call)
+function forecast.plan_error(call)
   for _, decision in ipairs(call 'policy.decisions') do
     if not decision.ok then return (decision.error:match '^[^\n]*') end
   end
@@ -180,7 +183,7 @@ local function run_to_rest(call, report, quiet_ms, busy_ms)
     end
     local paused, is_busy = now.paused[1], now.accepted > last.accepted
     if paused and (repeats[paused.id] or 0) < 2 then paused, busy_ms = nil, math.max(busy_ms, ms) end
-    if now.failed > 0 then return add_problem(report, 'plan_fails', 'a plan fails: %s', tostring(plan_error(call))) end
+    if now.failed > 0 then return add_problem(report, 'plan_fails', 'a plan fails: %s', tostring(forecast.plan_error(call))) end
     if paused or repeating or is_busy and (ms > LIMIT_MS or ms > changed_ms + quiet_ms + STALLED_MS) then
       local fight = paused and ('region %s: %s'):format(tostring(paused.id), paused.why) or last_changes(call, repeating)
       return add_problem(report, 'never_rests', 'never comes to rest: %s', fight)
@@ -212,6 +215,15 @@ local function check_rules(call, report)
       table.insert(report.warnings, ('rule %s: %s'):format(rule.name, rule.warning))
     end
   end
+end
+
+---@param call kv.ReplayCall
+---@param report kv.Forecast
+local function check_guards(call, report)
+  local harms, failures = guard_report.warnings(call('policy.rules').guards)
+  report.harms = harms
+  for _, text in ipairs(harms) do table.insert(report.warnings, text) end
+  for _, text in ipairs(failures) do table.insert(report.warnings, text) end
 end
 
 --- Adds what is wrong with a cluster at rest.
@@ -268,7 +280,7 @@ function forecast.run(call, what_if)
   local scripts, before = call 'policy.list', list_stores(call)
   ---@type kv.Forecast
   local report = { ok = false, at_rest = false, moves = 0, bytes = 0, transfers = 0, splits = 0, merges = 0, reasons = {}, stores = {},
-    problems = {}, warnings = { scripts.warning }, survives = {}, lowered = {} }
+    problems = {}, warnings = { scripts.warning }, survives = {}, lowered = {}, harms = {} }
   local survived = call('policy.rules', { by_key = true }).by_key
   local quiet_ms, down_ms = replay.delays(scripts.policies)
   assume(call, what_if, before, down_ms)
@@ -284,6 +296,7 @@ function forecast.run(call, what_if)
     report.survives, report.lowered = survival.by_scope(answer), survival.lowered(survived, answer.by_key)
     for _, text in ipairs(report.lowered) do table.insert(report.warnings, text) end
   end
+  check_guards(call, report)
   table.sort(report.reasons, function(a, b) return a.moves > b.moves or a.moves == b.moves and a.example < b.example end)
   report.stores, report.ok = compare_stores(before, list_stores(call)), #report.problems == 0
   return report

@@ -4,7 +4,8 @@ local cli = require 'cli'
 local distances = require 'lib.distances'
 local survival = require 'survival'
 
-local WIDTH, REASONS_MAX, LATENCIES_MAX = 80, 5, 40
+local WIDTH, REASONS_MAX, LATENCIES_MAX, DIFFERENCES_MAX = 80, 5, 40, 8
+local TITLES = { transfers = 'leader transfers' }
 
 ---@param n number
 ---@param noun string
@@ -38,7 +39,7 @@ local function summary(report)
   for _, kind in ipairs { { report.transfers, 'leader transfer' }, { report.splits, 'split' }, { report.merges, 'merge' } } do
     parts[#parts + 1] = kind[1] > 0 and counted(kind[1], kind[2]) or nil
   end
-  if not parts[1] then return 'Nothing would move.\n' end
+  if not parts[1] then return report.replay and 'Nothing would move at the present load.\n' or 'Nothing would move.\n' end
   local text = wrap('', (report.at_rest and 'Comes to rest after ' or 'The preview stops after ') .. table.concat(parts, ', ') .. '.')
   local left = report.moves
   for i = 1, math.min(#report.reasons, REASONS_MAX) do
@@ -102,6 +103,54 @@ local function latency_table(latencies)
   return (rows[2] and table_of(rows) or '') .. (left > 0 and ('-o json has %d more latencies\n'):format(left) or '')
 end
 
+---@param ms number
+---@return string
+local function span(ms)
+  local minutes = math.floor(ms / 60000 + 0.5)
+  if minutes < 2 then return ('%.0f s'):format(ms / 1000) end
+  return minutes < 120 and minutes .. ' min' or ('%.1f h'):format(minutes / 60):gsub('%.0', '')
+end
+
+--- Returns the figures of the real cluster and of each policy, side by side.
+---@param replay kv.Comparison
+---@return string
+local function replay_table(replay)
+  local rows = { { '', 'recorded', 'in force', replay.new and 'new' } }
+  local function add(title, recorded, show)
+    rows[#rows + 1] = { title, recorded, show(replay.in_force), replay.new and show(replay.new) }
+  end
+  for _, name in ipairs { 'moves', 'transfers', 'splits', 'merges' } do
+    add(TITLES[name] or name, tostring(replay.recorded[name]), function(played) return tostring(played[name]) end)
+  end
+  add('copied', '', function(played) return cli.size(played.bytes) end)
+  add('busiest store, mean ops/s', '', function(played) return ('%.0f'):format(played.busiest.mean_ops_per_s) end)
+  add('busiest store, peak ops/s', '', function(played)
+    return played.busiest.store and ('%.0f (store %d)'):format(played.busiest.peak_ops_per_s, played.busiest.store) or '0'
+  end)
+  for zone in pairs(replay.in_force.latencies) do
+    add('read, write ms from ' .. zone:gsub('%c', '?'), '', function(played)
+      local times = played.latencies[zone] or {}
+      return distances.text(times.read_ms) .. ', ' .. distances.text(times.write_ms)
+    end)
+  end
+  return table_of(rows)
+end
+
+---@param replay kv.Comparison
+---@return string
+local function replay_text(replay)
+  local length = replay.ms < replay.wanted_ms and ('first %s of the '):format(span(replay.ms)) or ''
+  local text = ('Replay of the %slast %s of load:\n'):format(length, span(replay.wanted_ms)) .. replay_table(replay)
+  for i = 1, math.min(#replay.differences, DIFFERENCES_MAX) do
+    local row = replay.differences[i]
+    local whose = row.rule and ' by rule ' .. row.rule or row.scope and ' in the scope of rule ' .. row.scope or ''
+    local what = ('%s%s, like: %s'):format(TITLES[row.kind] or row.kind, whose, row.example)
+    text = text .. wrap(('%+6d '):format(row.new - row.in_force), what)
+  end
+  local left = #replay.differences - DIFFERENCES_MAX
+  return text .. (left > 0 and ('-o json has %s\n'):format(counted(left, 'smaller difference')) or '')
+end
+
 ---@param report kv.Forecast
 ---@return string
 return function(report)
@@ -111,6 +160,7 @@ return function(report)
   for _, warning in ipairs(report.warnings) do notes[#notes + 1] = wrap('warning: ', warning) end
   for _, problem in ipairs(report.problems) do notes[#notes + 1] = wrap('problem: ', problem.text) end
   local parts = { summary(report), table_of(stores), report.latencies[1] and latency_table(report.latencies) }
+  parts[#parts + 1] = report.replay and replay_text(report.replay)
   parts[#parts + 1] = notes[1] and table.concat(notes)
   return table.concat(parts, '\n')
 end

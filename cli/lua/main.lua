@@ -1,216 +1,19 @@
--- Runs every command line that names no command in C: verbs, `admin`, help, and mistakes.
-
--- luacheck: read globals host
+-- Where the Lua part of the program begins.
 
 local cli = require 'cli'
-local commands = require 'commands'
-local help = require 'help'
 
 local main = {}
 
---- Returns the command that the first one or two words name, and the number of these words.
+--- Scripts call programs in loops, so these start without the admin verbs, which take long to load.
 ---@param words string[]
----@return kv.Command?, integer
-local function named_by(words)
-  local c = commands.find(words[1] or '')
-  if c then return c, 1 end
-  return words[2] and commands.find(words[1] .. ' ' .. words[2]), 2
-end
-
---- Returns true if the words name a shipped command whose name a verb of the node may have taken.
----@param words string[]
----@return boolean?
-local function may_give_way(words)
-  local c = named_by(words)
-  return c and (c.verb and c.verb.gives_way or commands.giving_way[c.name])
-end
-
---- Prints the help for the whole program, a command, or a group of commands.
----@param words string[]
-local function show_help(words)
-  if not named_by(words) or may_give_way(words) then commands.add_from_node({}, true) end
-  local c = named_by(words)
-  if c then return cli.print(help.command(commands.in_full(c))) end
-  if not words[1] then return cli.print(help.all()) end
-  if not words[2] and commands.group(words[1])[1] then return cli.print(help.group(words[1])) end
-  cli.usage('there is no command "%s"', table.concat(words, ' ', 1, math.min(#words, 2)))
-end
-
-commands.add {
-  name = 'admin', arguments = '[VERB [NAME=VALUE]...]', summary = "run an admin verb of the node's scripts",
-  detail = [[
-Without a verb it lists all verbs; `flotilla admin help VERB` describes one, with its arguments.
-A value that is valid JSON is sent as JSON, any other as text.
-]],
-  examples = { 'flotilla admin', 'flotilla admin namespace.create name=orders mode=strong', 'flotilla admin log.tail lines=5 -o raw' },
-  options = {}, fields = {}, least = 0, most = -1, formats = true, connects = true,
-  run = function(_, _, words)
-    local verb = table.remove(words, 1) or 'help'
-    local names_verb = verb == 'help' and #words == 1 and not words[1]:find '='
-    return cli.run(verb, names_verb and { verb = words[1] } or cli.named(words))
-  end,
-}
-
-commands.add {
-  name = 'redis import', arguments = 'HOST:PORT', summary = 'copy the keys of a running Redis, with their expiry',
-  detail = [[
-Copies each database into the database with the same number, through the Redis port of the node.
-A key that exists is replaced. The copy is no snapshot: stop the programs that write first.
-Without --match it also copies the libraries of functions, and notify-keyspace-events.
-Exits with 1 if it has skipped a key, and names the reason.
-]],
-  options = {
-    { name = 'db', argument = 'N', doc = 'copy only this database' },
-    { name = 'to-db', argument = 'N', doc = 'with --db: its number in Flotilla' },
-    { name = 'match', argument = 'PATTERN', doc = 'copy only the keys that match, as in SCAN' },
-    { name = 'to', argument = 'HOST:PORT', doc = "a node's redis.address (default: that of the node at --endpoint)" },
-    { name = 'from-user', argument = 'NAME', doc = 'the user in Redis' },
-    { name = 'from-password-file', argument = 'FILE', doc = 'has the password for Redis (default: $REDISCLI_AUTH)' },
-    { name = 'from-tls', doc = "connect to Redis with TLS, and trust the system's authorities" },
-    { name = 'from-certs', argument = 'DIR', doc = 'the same, but trust DIR/ca.crt, and show DIR/user.crt if it exists' },
-  },
-  examples = {
-    'flotilla redis import 10.0.0.5:6379',
-    "flotilla redis import cache.example.org:6380 --from-tls --db 3 --to-db 0 --match 'session:*'",
-  },
-  fields = {}, least = 1, most = 1, formats = true, connects = true,
-  run = function(_, given, words) return require('redis_import').run(given, words[1]) end,
-}
-
-commands.add {
-  name = 'help', arguments = '[COMMAND]', summary = 'show what a command does, with examples',
-  detail = "If a node answers within a second, the help also has the verbs of that node's scripts.\n",
-  options = {
-    { name = 'man', doc = 'print the man page' },
-    { name = 'markdown', doc = 'print the reference of all commands in Markdown' },
-    { name = 'complete', doc = 'print what may complete the last word (after --); for the shell' },
-  },
-  examples = { 'flotilla help', 'flotilla help kv put', 'flotilla help --man | man -l -' },
-  fields = {}, least = 0, most = -1, connects = true,
-  run = function(_, given, words)
-    if given.man then return cli.print(help.man()) end
-    if given.markdown then return cli.print(help.markdown()) end
-    if given.complete then return cli.print(help.complete(words)) end
-    return show_help(words)
-  end,
-}
-
---- Returns the command that `noun` or `noun word` probably means.
----@param noun string
----@param word string?  nil: `noun` is no group
----@return string?
-local function suggestion(noun, word)
-  local sorted, known = commands.sorted()
-  for _, c in ipairs(word and {} or sorted) do
-    if c.name:match ' (.*)' == noun then return c.name end -- "flotilla get" probably means "flotilla kv get"
-  end
-  if word then known = {} end
-  for i, c in ipairs(commands.group(noun)) do known[i] = c.name:match ' (.*)' end
-  local meant = host.call('nearest', { word = word or noun, known = known }).value
-  return meant and (word and noun .. ' ' or '') .. meant
-end
-
---- Returns true if words that name no command are probably a mistake, and not a verb of the node.
----@param words string[]
----@return boolean
-local function looks_like_mistake(words)
-  if not commands.group(words[1])[1] then return suggestion(words[1]) ~= nil end
-  return not words[2] or words[2]:sub(1, 1) == '-' or suggestion(words[1], words[2]) ~= nil
-end
-
---- Prints the error for words that name no command.
----@param words string[]
----@param has_node boolean  the node has listed its verbs
----@return integer exit_code
-local function refuse(words, has_node)
-  local noun, is_group = words[1], commands.group(words[1])[1] ~= nil
-  local word = is_group and words[2] or nil
-  if is_group and not word then
-    cli.note(('flotilla %s: the command is incomplete\n%s'):format(noun, help.group(noun)))
-    return cli.USAGE
-  end
-  local meant = suggestion(noun, word) or word and commands.find(word) and word -- "backup restore" means "restore"
-  local text = ('there is no command "%s"'):format(word and noun .. ' ' .. word or noun)
-    .. (meant and ('; did you mean "%s"?'):format(meant) or '')
-    .. (has_node and '' or '\nif it is a verb of your own: the node has not listed its verbs; flotilla admin VERB runs it, or says why not')
-  if meant or not is_group then cli.usage('%s', text) end
-  cli.warn('%s', text)
-  cli.note(help.group(noun))
-  return cli.USAGE
-end
-
---- Returns all values of an option that may be repeated. The parser has accepted the words, but keeps only the last one.
----@param name string
----@param words string[]
----@return string[]
-local function values_of(name, words)
-  local values = {}
-  for i, word in ipairs(words) do
-    local written, equals, value = word:match '^%-%-([^=]+)(=?)(.*)'
-    if written and name:sub(1, #written) == written then values[#values + 1] = equals == '' and words[i + 1] or value end
-  end
-  return values
-end
-
---- Returns the arguments and options of a command line by the names of the verb's arguments, and the remaining words.
----@param c kv.Command
----@param parsed table  the result of the primitive `parse`
----@param words string[]
----@return table, string[]
-local function arguments_of(c, parsed, words)
-  local given = { namespace = c.has_namespace and parsed.namespace or nil }
-  for _, field in ipairs(c.fields) do given[field] = table.remove(parsed.words, 1) end
-  for _, option in ipairs(c.options) do
-    local text = option.repeats and values_of(option.name, words) or parsed.options[option.name]
-    given[option.field or option.name:gsub('-', '_')] = text and (not option.argument or text)
-  end
-  for _, argument in ipairs(c.verb and c.verb.args or {}) do
-    local text = given[argument.name]
-    if text and argument.type == 'table' then given[argument.name] = cli.json(text) end
-    if text and argument.type == 'integer' and argument.name == 'limit' then cli.number('--limit', text, 2 ^ 32 - 1) end
-  end
-  return given, parsed.words
-end
-
---- Parses the command line for a command, and runs it.
----@param c kv.Command
----@param name_words integer
----@param words string[]
----@return integer? exit_code
-local function run(c, name_words, words)
-  local result = host.call('parse', {
-    name_words = name_words, name = c.name, arguments = c.arguments, options = c.options, least = c.least, most = c.most,
-    formats = c.formats, has_namespace = c.has_namespace,
-  })
-  local parsed = result.value
-  if not parsed then return result.code end
-  if parsed.help then return cli.print(help.command(c)) end
-  cli.command, cli.endpoint, cli.is_read_by_position = c, parsed.endpoint, parsed.is_read_by_position
-  cli.format = parsed.format
-  local given, rest = arguments_of(c, parsed, words)
-  if c.run then return c.run(cli, given, rest) end
-  return cli.run(c.verb.alias or c.verb.name, given) -- an alias is the older name, which earlier versions know too
-end
-
---- Runs a command line.
----@param words string[]  those after the global options
----@param wants_help boolean  the words name what --help was given for
+---@param wants_help boolean
 ---@return integer? exit_code
 local function dispatch(words, wants_help)
-  if wants_help and not words[1] then return cli.print(help.all()) end
-  if wants_help then return show_help(words) end
-  if not words[1] then
-    cli.note(help.all())
-    return cli.USAGE
+  for _, c in ipairs(wants_help and {} or require 'programs') do
+    local name_words = c.name == words[1] and 1 or words[2] and c.name == words[1] .. ' ' .. words[2] and 2
+    if name_words then return require 'run'(c, name_words, words) end
   end
-  local is_group_help = (words[2] == '--help' or words[2] == '-h') and not commands.find(words[1])
-  if may_give_way(words) then commands.add_from_node(words, true) end
-  local has_node = not named_by(words) and commands.add_from_node(words, is_group_help or looks_like_mistake(words))
-  local c, name_words = named_by(words)
-  if c and commands.giving_way[c.name] and not c.verb then return -1 end -- cli_main() runs it
-  if c then return run(commands.in_full(c), name_words, words) end
-  if is_group_help and commands.group(words[1])[1] then return cli.print(help.group(words[1])) end
-  return refuse(words, has_node)
+  return require 'dispatch'(words, wants_help)
 end
 
 ---@param request table  from repository_run()
@@ -222,11 +25,11 @@ local function use_repository(request)
 end
 
 --- Called by cli/primitives.c.
----@param line { words: string[], wants_help: boolean, trace: table?, repository: string? }  with a trace, it only prints that
+---@param line { words: string[], wants_help: boolean, repository: string?, thread: string? }  `thread` names a module
 ---@return integer|table exit_code
 function main.run(line)
   if line.repository then return use_repository(line) end
-  if line.trace then return cli.attempt(cli.note, require('lib.trace').text(line.trace) .. '\n') end
+  if line.thread then return { code = cli.attempt(require(line.thread).run_thread, line) } end
   return cli.attempt(dispatch, line.words, line.wants_help)
 end
 

@@ -8,7 +8,9 @@ local revisions = require 'lib.revisions'
 
 local changes = {}
 
+local TRIAL_MIN_MS, TRIAL_MAX_MS, TRIAL_VERSION = 60000, 7 * 86400000, 6
 local LOWER_SURVIVAL = 'keys would survive less than now, so nothing was %s; leave out --strict if you want that'
+local HARM = 'the preview finds harm, so nothing was %s; leave out --strict if you want that'
 local UNKNOWN_SURVIVAL = 'no preview shows what the keys would survive, so nothing was %s; `flotilla policy preview` says why'
 
 --- Returns the revision in force. While nothing is pushed, it gets the files of the node's lua_dir.
@@ -63,13 +65,20 @@ local function check_rules(polls, known)
   return works
 end
 
+---@return boolean
+local function is_on_trial()
+  local first = (cli.ask 'policy.revision' or {}).trial_ms and (cli.ask 'policy.guards' or {})[1]
+  return type(first) == 'table' and first.left_ms ~= nil
+end
+
 --- Makes a new revision, and reports which nodes run it. Fails if its plans do.
 ---@param verb string
 ---@param arguments table
 ---@param is_waived? boolean  the user has asked for the change although it may have problems
 local function commit(verb, arguments, is_waived)
-  local known = find_failures()
+  local known, ends_trial = find_failures(), verb ~= 'policy.rollback' and is_on_trial()
   local number, result = history.commit(POLICY, verb, arguments)
+  if ends_trial then cli.warn('this has ended the trial of revision %d: no guard will undo that change', number - 1) end
   for _, id in ipairs(result.too_old) do cli.warn('gateway %s runs an earlier version, and loads it when you upgrade it', id) end
   for _, id in ipairs(result.behind) do
     cli.warn('node %s has not loaded it yet: if that node refuses it, its `flotilla policy list` says why', id)
@@ -87,9 +96,10 @@ local function confirm(new, given)
   if given.strict and given.no_preview then cli.usage('--strict needs the preview: leave out --no-preview') end
   if not given.no_preview then
     local preview = require 'preview'
-    local report = preview.run { files = new.files }
+    local report = preview.run { files = new.files, replay = 'brief' }
     cli.note('\n' .. preview.text(report) .. '\n')
     is_sound, lowers = report.ok, report.lowered[1] ~= nil
+    if given.strict and report.harms[1] then cli.fail(cli.NO, HARM, 'pushed') end
     if given.strict and not report.at_rest then cli.fail(cli.NO, UNKNOWN_SURVIVAL, 'pushed') end
   end
   if lowers and given.strict then cli.fail(cli.NO, LOWER_SURVIVAL, 'pushed') end
@@ -104,13 +114,18 @@ end
 ---@param given table
 ---@param words string[]
 function changes.push(given, words)
+  local trial_ms = given.trial and cli.duration('trial', TRIAL_MIN_MS, TRIAL_MAX_MS)
+  if trial_ms and not cli.ask 'policy.guards' and (cli.call('status').cluster_version or 0) < TRIAL_VERSION then
+    cli.fail(cli.NO, 'a trial needs cluster version %d: upgrade all stores, and run flotilla cluster finalize', TRIAL_VERSION)
+  end
   local files = history.read_pushable(POLICY, words[1], 'leave out unchanged copies of the shipped scripts')
   local old = in_force()
   local new = { files = files, params = old.params }
   if not history.announce(old, new, old.digest and not old.is_automatic) then return end
   confirm(new, given)
-  commit('policy.push', { files = files, params = new.params, base = old.revision, message = given.message },
+  commit('policy.push', { files = files, params = new.params, base = old.revision, message = given.message, trial_ms = trial_ms },
     given.yes or given.no_preview)
+  if trial_ms then cli.note(('It is on trial for %s, also after this command: see `flotilla policy guards`\n'):format(given.trial)) end
 end
 
 --- Warns if keys would survive less after a change, and ends the command unless the user wants that. A preview that
@@ -124,13 +139,15 @@ local function confirm_survival(given, candidate, question, done)
   local function preview() return require('preview').run(candidate()) end
   local report = given.strict and preview() or cli.quietly(preview)
   if given.strict and not report.at_rest then cli.fail(cli.NO, UNKNOWN_SURVIVAL, done) end
+  for _, text in ipairs(report and report.harms or {}) do cli.warn('%s', text) end
+  if given.strict and report.harms[1] then cli.fail(cli.NO, HARM, done) end
   if not (report and report.lowered[1]) then return end
   for _, text in ipairs(report.lowered) do cli.warn('%s', text) end
   if given.strict then cli.fail(cli.NO, LOWER_SURVIVAL, done) end
   if cli.is_interactive() and not given.yes then history.ask(question:format(cli.endpoint), 'nothing was ' .. done) end
 end
 
---- Returns true for the parameters that say where replicas belong. Only their changes are previewed.
+--- Returns true for the parameters that say where replicas belong. Without --strict, only their changes are previewed.
 ---@param name string
 ---@return boolean
 local function places_replicas(name) return name == 'repair.replicas' or name == 'placement.labels' or name:find '^rules%..+%.' ~= nil end
@@ -165,6 +182,8 @@ function changes.set(given)
   local value, script, name = parse_value(given.name, given.value), given.name:match '^(.+)%.([^.]+)$'
   if script and places_replicas(given.name) then
     for _, text in ipairs(find_misspelt(script, name, value)) do cli.warn('%s: %s', given.name, text) end
+  end
+  if script and (given.strict or places_replicas(given.name)) then
     confirm_survival(given, function() return { params = { [script] = { [name] = value } } } end, 'Set this on %s?', 'set')
   end
   commit('policy.set', { name = given.name, value = value, message = given.message })
@@ -173,7 +192,7 @@ end
 ---@param given table
 function changes.unset(given)
   local arguments = { name = given.name, message = given.message }
-  if places_replicas(given.name) then confirm_survival(given, outcome_of(arguments), 'Unset this on %s?', 'unset') end
+  if given.strict or places_replicas(given.name) then confirm_survival(given, outcome_of(arguments), 'Unset this on %s?', 'unset') end
   commit('policy.unset', arguments)
 end
 

@@ -431,7 +431,7 @@ local QUERY = {
 
 --- Finds assertions by `ids` (a list), or by `subject`, `predicate` or both. Returns a page: a list
 --- of { record, stamp, shard } with the fields `more`, `next` (pass it as `after` to get the next
---- page) and `missing`, a list of shards that did not answer.
+--- page), `shards`, their number, and `missing`, a list of shards that did not answer.
 function handle_index:find_assertions(query)
   local e, q, page = self.shared.error, ffi.new 'flotilla_assertion_filter_t', ffi.new 'flotilla_assertion_page_t'
   query = options_of('find_assertions', query, QUERY, --[[ error level ]] 3)
@@ -451,7 +451,7 @@ function handle_index:find_assertions(query)
     lib.flotilla_assertion_page_free(page)
     return nil, error_from(e)
   end
-  local ret = { more = page.more, next = string_of(page.next), missing = {} }
+  local ret = { more = page.more, next = string_of(page.next), shards = page.shards, missing = {} }
   for i = 1, tonumber(page.count) do
     local item = page.items[i - 1]
     ret[i] = { record = string_of(item.record), stamp = item.stamp, shard = item.shard }
@@ -895,6 +895,6 @@ end
 flotilla._core = { -- for the folder flotilla/, not for programs
   lib = lib, text = text, bytes = bytes, keep_until_here = keep_until_here, options_of = options_of, u32 = u32, u64 = u64,
   string_of = string_of, error_meta = error_meta, new_error = new_error, error_from = error_from,
-  new_box = new_box, c_handle = c_handle, c_range = c_range,
+  new_box = new_box, c_handle = c_handle, c_range = c_range, handle_of = handle_of,
 }
 return flotilla

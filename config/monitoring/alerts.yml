@@ -95,8 +95,14 @@ groups:
         expr: max(flotilla_pd_policy_rolled_back) > 0
         labels: { severity: warning }
         annotations:
-          summary: "A pushed policy kept failing, and was rolled back."
+          summary: "A pushed policy kept failing or did harm, and was rolled back."
           help: "flotilla policy history says why. Push a corrected policy, or confirm with flotilla policy rollback."
+      - alert: FlotillaPolicyDoesHarm
+        expr: max(flotilla_pd_policy_harms) > 0
+        labels: { severity: warning }
+        annotations:
+          summary: "A guard finds that the policy does harm."
+          help: "flotilla policy guards names the rule."
       - alert: FlotillaRuleCannotHold
         expr: max(flotilla_pd_rules_cannot_hold) > 0
         for: 5m

@@ -30,6 +30,7 @@ spec:
               securityContext:
                 allowPrivilegeEscalation: false
                 capabilities: { drop: [ALL] }
+                seccompProfile: { type: RuntimeDefault }
               volumeMounts:
                 - { name: secrets, mountPath: /run/flotilla/backup, readOnly: true }
           volumes:

@@ -45,6 +45,7 @@ spec:
         runAsGroup: 7700
         fsGroup: 7700
         fsGroupChangePolicy: OnRootMismatch
+        seccompProfile: { type: RuntimeDefault }
       topologySpreadConstraints:
         - topologyKey: topology.kubernetes.io/zone
           maxSkew: 1

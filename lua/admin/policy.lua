@@ -52,7 +52,9 @@ end
 local function list_rules(_, host)
   local answer = host.call('policy.rules')
   local rows, stores = answer.rules, {}
-  for _, rule in ipairs(rows) do rule.status = status_of(rule) .. (rule.warning and '; warning: ' .. rule.warning or '') end
+  for _, rule in ipairs(rows) do
+    rule.status, rule.indexes = status_of(rule) .. (rule.warning and '; warning: ' .. rule.warning or ''), nil
+  end
   for i, id in ipairs(answer.other_rules_on) do stores[i] = tostring(id) end
   local why = answer.awaits_plan and 'the newest revision waits for its first plan' or answer.held
     or stores[1] and ('store %s: they come into force when all running stores have them'):format(table.concat(stores, ', '))

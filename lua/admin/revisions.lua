@@ -5,7 +5,7 @@ local MESSAGE = { name = 'message', type = 'string', doc = 'why, for the history
 local BASE = { name = 'base', type = 'integer', min = 0, doc = 'only if this revision is in force' }
 local NAME = { name = 'name', type = 'string', required = true, doc = 'the script or rule, a dot, and the parameter' }
 local MESSAGE_OPTION = { name = 'message', letter = 'm', argument = 'TEXT', doc = MESSAGE.doc }
-local STRICT = { name = 'strict', doc = 'change nothing if keys would survive less than now' }
+local STRICT = { name = 'strict', doc = 'change nothing if keys would survive less than now, or a guard finds harm' }
 local SURVIVAL_OPTIONS = {
   MESSAGE_OPTION, { name = 'yes', letter = 'y', doc = 'do not ask if keys would survive less than now' },
   { name = 'no-preview', doc = 'do not work that out' }, STRICT,
@@ -32,25 +32,37 @@ local function set(arguments, host)
   return host.call('policy.set', arguments)
 end
 
+--- Runs policy.push. A PD leader of an earlier version would ignore the trial.
+---@param arguments table
+---@param host kv.Host
+local function push(arguments, host)
+  if arguments.trial_ms and not host.call('policy.rules').guards then
+    error('a trial needs cluster version 6: upgrade all stores, and run flotilla cluster finalize', 0)
+  end
+  return host.call('policy.push', arguments)
+end
+
 ---@type kv.Verb[]
 return {
   {
-    name = 'policy.push', doc = "Makes scripts and parameters the cluster's policy.",
+    name = 'policy.push', doc = "Makes scripts and parameters the cluster's policy.", run = push,
     args = {
       { name = 'files', type = 'table', doc = "a list of { name, text }; none: the nodes' own folders" },
       { name = 'params', type = 'table', required = true, doc = 'all parameters that are set, by their names' }, BASE, MESSAGE,
+      { name = 'trial_ms', type = 'integer', doc = 'for so long a guard that finds harm rolls it back' },
     },
     command = {
       summary = "make a folder the cluster's policy", arguments = 'DIR', run = in_program 'push',
       options = {
         MESSAGE_OPTION, { name = 'yes', letter = 'y', doc = 'do not ask, and push even if the preview finds a problem' },
         { name = 'no-preview', doc = 'do not work out what will move' }, STRICT,
+        { name = 'trial', argument = 'TIME', doc = 'roll it back if a guard finds harm within this time, from 1m to 7d' },
       },
       detail = [[
 Shows what differs and what will move, and asks on a terminal. Then every node loads the folder's scripts instead of
 those in its lua_dir. Parameters that were set stay. A refused push changes nothing.
 ]],
-      examples = { "flotilla policy push policy -m 'keep EU data in the EU'" },
+      examples = { "flotilla policy push policy -m 'keep EU data in the EU'", 'flotilla policy push policy --trial 30m' },
     },
   },
   {

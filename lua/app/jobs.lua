@@ -1,12 +1,14 @@
 -- flotilla: app/jobs.lua
 -- Work that is too much for one call, or that comes back: jobs over a range of keys, and periodic timers.
 -- This file starts them. The timers' calls are in procedures/job.lua and procedures/every.lua.
+local keys = require 'flotilla.keys'
 local procedure_of = require 'flotilla.jobs.procedure'
 local record = require 'flotilla.jobs.record'
 
 local jobs = {}
 
-local OPTIONS = { prefix = 'string', from = 'string', to = 'string', each = 'any', done = 'any', args = 'table', step = 'number' }
+local OPTIONS = { prefix = 'string', from = 'string', to = 'string', each = 'any', done = 'any', args = 'table', step = 'number',
+  replace = 'boolean' }
 
 ---@class flotilla.JobOptions
 ---@field prefix? string
@@ -16,6 +18,7 @@ local OPTIONS = { prefix = 'string', from = 'string', to = 'string', each = 'any
 ---@field done? string   the procedure that gets (tx, args...) after the last key
 ---@field args? any[]
 ---@field step? integer  the most keys in one call
+---@field replace? boolean  false: an unfinished job with this name goes on. nil: it is replaced with a warning
 
 ---@class flotilla.Period
 ---@field [1] number|string  as a delay
@@ -48,7 +51,8 @@ end
 local function check_options(options)
   if type(options) ~= 'table' then error("write jobs.start(tx, 'name', { prefix = 'user/', each = 'procedure' })", 0) end
   for name, value in pairs(options) do
-    local wanted = OPTIONS[name] or error(('a job has no option %s, only prefix, from, to, each, done, args and step'):format(name), 0)
+    local wanted = OPTIONS[name]
+      or error(('a job has no option %s, only prefix, from, to, each, done, args, step and replace'):format(name), 0)
     if wanted ~= 'any' and type(value) ~= wanted then error(("a job's %s must be a %s, not a %s"):format(name, wanted, type(value)), 0) end
     if wanted == 'string' and #value > 4096 then error(("a job's %s is longer than any key"):format(name), 0) end
   end
@@ -59,27 +63,44 @@ local function check_options(options)
   check_args(options.args or {})
 end
 
---- Starts a job, which calls `each` once for each key of a range. It replaces a job with the same name.
+-- A job that is started more often than it can finish would never reach its last keys.
 ---@param tx flotilla.Tx
 ---@param name string
 ---@param options flotilla.JobOptions
+---@return boolean has_started
+local function start(tx, name, options)
+  if not options.replace and record.is_unfinished(tx, name) then
+    if options.replace == false then return false end
+    native.warn(('the unfinished job %s is replaced, and may never reach its last keys: write replace = false to let it go on, '
+      .. 'or replace = true'):format(keys.text(name:sub(1, 200))), --[[ is_logged ]] true)
+  end
+  record.start(tx, name, options)
+  return true
+end
+
+--- Starts a job, which calls `each` once for each key of a range.
+---@param tx flotilla.Tx
+---@param name string
+---@param options flotilla.JobOptions
+---@return boolean has_started
 function jobs.start(tx, name, options)
   record.key(name)
   check_options(options)
   if options.each == nil then error('a job needs `each`: the name of the procedure for each key', 0) end
   check_procedure(options.each)
-  record.start(tx, name, options)
+  return start(tx, name, options)
 end
 
 --- Starts a job that deletes the keys of a range.
 ---@param tx flotilla.Tx
 ---@param name string
 ---@param options flotilla.JobOptions  without `each`
+---@return boolean has_started
 function jobs.delete_range(tx, name, options)
   record.key(name)
   check_options(options)
   if options.each ~= nil then error('jobs.delete_range takes no `each`: use jobs.start', 0) end
-  record.start(tx, name, setmetatable({ each = '.delete' }, { __index = options }))
+  return start(tx, name, setmetatable({ each = '.delete' }, { __index = options }))
 end
 
 ---@param tx flotilla.Tx

@@ -3,17 +3,20 @@
 --
 --   (TABLE, key fields...)                           the row, in MessagePack          tables/rows.lua, ranges.lua
 --   (TABLE.INDEX, indexed fields..., key fields...)  an entry: the row's key fields   tables/entries.lua
---   ('.tables', TABLE)                               the state of its indexes         tables/state.lua, changes.lua
+--   ('.tables', TABLE)                               the state of its indexes         tables/state.lua, changes.lua, copy.lua
 local ranges = require 'flotilla.tables.ranges'
 local rows = require 'flotilla.tables.rows'
 local schema = require 'flotilla.tables.schema'
-local state = require 'flotilla.tables.state'
+local stand_in = require 'flotilla.tables.stand_in'
+local truncate = require 'flotilla.tables.truncate'
 
 local tables = {}
 
 local TABLE_METHODS = { get = rows.get, insert = rows.insert, put = rows.put, update = rows.update, delete = rows.delete,
-  range = ranges.of_table }
-local INDEX_METHODS = { get = ranges.get_by_index, range = ranges.of_index, is_ready = state.is_ready }
+  range = ranges.of_table, count = ranges.count_rows, truncate = truncate.start }
+local INDEX_METHODS = { get = ranges.get_by_index, range = ranges.of_index, count = ranges.count_by_index, is_ready = stand_in.is_ready }
+-- No index can have these names. Released apps may have one that is named like a later method, which it then hides.
+local RESERVED = { get = true, insert = true, put = true, update = true, delete = true, range = true }
 
 -- Returns an object whose methods call `functions` with (tx, subject, arguments...).
 ---@param t flotilla.TableSchema
@@ -38,7 +41,7 @@ end
 ---@param declarations table<string, flotilla.TableDeclaration>
 ---@return table<string, flotilla.Table>
 function tables.define(declarations)
-  local schemas = schema.check(declarations, TABLE_METHODS)
+  local schemas = schema.check(declarations, RESERVED)
   local db = {}
   for name, t in pairs(schemas) do
     db[name] = object_of(t, t, name, TABLE_METHODS)

@@ -244,6 +244,26 @@ local function check_policy(add, cluster)
   end
 end
 
+---@param add kv.AddAlert
+---@param report kv.GuardReport
+local function check_guards(add, report)
+  if report.trial_left_ms then
+    add('note', ('The policy is on trial for at least another %s.'):format(duration(report.trial_left_ms)),
+      'Splits are rationed, and a guard that finds harm rolls the policy back:', 'policy guards')
+  end
+  if report.error then
+    add('warning', 'The guards give no verdict: ' .. first_line(report.error), 'Plans and repairs go on.', 'policy guards')
+  end
+  for _, guard in ipairs(report.guards or {}) do
+    if guard.error then
+      add('warning', ('Guard %s gives no verdict: %s'):format(guard.name, guard.error), 'Correct the file. The other scripts go on.')
+    elseif guard.harm then
+      add('warning', ('Guard %s finds harm: %s.'):format(guard.name, guard.harm),
+        'Correct the policy, or roll it back. If you want this, turn the guard off (docs/reference/guards.md).', 'policy history')
+    end
+  end
+end
+
 --- Adds alerts for rules that cannot hold, and for nodes whose rules are not those in force.
 ---@param add kv.AddAlert
 ---@param all table  the result of policy.rules
@@ -313,6 +333,7 @@ return function(_, facts, record)
     check_regions(add, regions or {})
     check_policy(add, cluster)
     check_rules(add, cluster.rules or {})
+    check_guards(add, (cluster.rules or {}).guards or {})
     check_backup(add, cluster.backup or {})
     check_own(add, cluster.periodic or {})
   end

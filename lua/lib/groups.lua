@@ -13,6 +13,8 @@
 --    done. So no pass pulls back the regions that have moved, and passes/preferences.lua would end it too.
 -- 3. A shift makes no rank worse, and either unites a group or makes two stores more equal. So shifts end.
 -- 4. Only what no other pass moves is shifted. So a scope of one region is no group: balance moves it like any other.
+-- 5. Even counts may still leave several such scopes with one leader. One of them then trades leaders with a region of no
+--    group. That keeps the counts as even, so balance does not undo it.
 
 local load = require 'load'
 local placement = require 'placement'
@@ -27,6 +29,7 @@ local RULES_MAX, REGIONS_MAX = 256, 8000 -- that one plan weighs
 local TRIES_MAX = 2000    -- of one plan: to ask whether a region may go to a store is 1
 local MARGIN = 0.75       -- of its weight, a group must fit into half the difference of two stores. Above 0.5 it does not return
 local STALLED_MS = 300000 -- a shift that moves nothing for this long is given up
+local PARTNERS_MAX = 16   -- regions that are asked to trade leaders
 local PD_REGION = u64(1)  -- its leader is the PD leader, and stays
 
 ---@alias kv.Part 'regions'|'leaders'  what is balanced: replicas or leaders
@@ -195,14 +198,15 @@ end
 ---@param what kv.Part
 ---@return kv.Group[]
 ---@return table<kv.Standing, number>
+---@return kv.Region[]  the scopes that are one region
 local function weigh(round, rules, what)
-  local stores, list, weights, count = round.stores, {}, {}, 0
+  local stores, list, weights, singles, count = round.stores, {}, {}, {}, 0
   local sets = math.max(math.ceil(#rules / RULES_MAX), round.view.region_count > REGIONS_MAX and round.shared.group_sets or 1)
   for _, store in ipairs(stores) do weights[store] = 0 end
   for i = round.state.plans % sets + 1, #rules, sets do
     if count >= REGIONS_MAX then
       round.shared.group_sets = 2 * sets
-      return {}, weights
+      return {}, weights, {}
     end
     local regions, seen = regions_of(round, rules[i], {})
     local group = { rule = rules[i], regions = #regions > 1 and regions or {}, weight = 0, bytes = 0, on = {}, holders = {} }
@@ -216,11 +220,12 @@ local function weigh(round, rules, what)
         if store then group.on[store], weights[store] = (group.on[store] or 0) + 1, weights[store] + weight end
       end
     end
+    if seen == 1 then singles[#singles + 1] = regions[1] end
     count = count + (regions[1] and seen or 1)
     -- The ranks count all regions of the scope, so those that a shift leaves behind would pull the group back.
     list[#list + 1] = not shift and #group.regions == seen and seen > 1 and seen <= GROUP_REGIONS_MAX and group or nil
   end
-  return list, weights
+  return list, weights, singles
 end
 
 -- ---- Choosing -----------------------------------------------------------------------------------------------------
@@ -235,7 +240,7 @@ end
 ---@return integer  how many of its regions may go
 local function may_shift(round, group, what, from, to)
   local stores, gone = round.stores, {}
-  if what == 'regions' and group.bytes > to.room - to.reserve then return false, 0 end
+  if what == 'regions' and group.bytes > to.room - to.reserve or what == 'leaders' and to.is_cold then return false, 0 end
   for _, region in ipairs(group.regions) do
     if places_of(region, what)[from.id] then
       if not may_go(stores, region, what, from, to) then break end
@@ -259,6 +264,19 @@ end
 ---@return number  by which its weight is divided
 local function size_of(store, what) return what == 'regions' and store.size or store.share end
 
+--- Says why two stores would be more equal if one gave the other this weight; nil if they would not.
+---@param scales kv.Scales
+---@param weight number
+---@param from kv.Standing
+---@param to kv.Standing
+---@return string?  a format for their ids
+local function why_lighter(scales, weight, from, to)
+  local from_size, to_size = size_of(from, scales.what), size_of(to, scales.what)
+  local heavy, light, margin = scales.weights[from] / from_size, scales.weights[to] / to_size, MARGIN * weight
+  if heavy - light <= scales.slack or heavy - margin / from_size < light + margin / to_size then return nil end
+  return ('the groups on store %%s weigh %.1f, those on store %%s %.1f'):format(heavy, light)
+end
+
 --- Says why a shift would be good; nil if it would not.
 ---@param scales kv.Scales
 ---@param group kv.Group
@@ -266,13 +284,11 @@ local function size_of(store, what) return what == 'regions' and store.size or s
 ---@param to kv.Standing
 ---@return string?
 local function why_shift(scales, group, from, to)
-  local all, from_size, to_size = #group.regions, size_of(from, scales.what), size_of(to, scales.what)
+  local all = #group.regions
   if group.on[from] < all then
     return from ~= to and (group.on[to] or all) < all and 'store %s cannot have them all, and store %s can' or nil
   end
-  local heavy, light, margin = scales.weights[from] / from_size, scales.weights[to] / to_size, MARGIN * group.weight
-  return not group.on[to] and heavy - light > scales.slack and heavy - margin / from_size >= light + margin / to_size
-    and 'the groups on store %s weigh ' .. ('%.1f'):format(heavy) .. ', those on store %s ' .. ('%.1f'):format(light) or nil
+  return not group.on[to] and why_lighter(scales, group.weight, from, to) or nil
 end
 
 --- Returns a shift of the group from its heaviest store that can give it to the lightest that can take it; nil if none.
@@ -302,6 +318,76 @@ local function find_shift(round, scales, group)
   end
 end
 
+-- ---- Scopes of one region -----------------------------------------------------------------------------------------
+
+--- Returns true if neither rules nor load speak against the transfer of a region's leadership, and it can begin now.
+---@param round kv.Round
+---@param region kv.Region
+---@param from kv.Standing
+---@param to kv.Standing
+---@return boolean
+local function may_trade(round, region, from, to)
+  return not to.is_cold and not round:must_wait(region) and may_go(round.stores, region, 'leaders', from, to)
+    and not load.why_stays(round.stores, region, 'transfer_leader', from, to)
+end
+
+--- Returns a region whose leadership may go from one store to another, and that no rule ties to other regions.
+---@param round kv.Round
+---@param from kv.Standing
+---@param to kv.Standing
+---@return kv.Region?
+local function find_partner(round, from, to)
+  for region in round.view:regions { store = from.id, on = to.id, moving = false, sampled = true, limit = PARTNERS_MAX } do
+    local prefs = round.stores.rules:at(region).prefs
+    if not prefs.scatter and not (prefs.related or {}).together and may_trade(round, region, from, to) then return region end
+  end
+end
+
+--- Proposes that `to` leads a scope of one region, if the groups are then more even, and all leaders no less.
+---@param round kv.Round
+---@param scales kv.Scales
+---@param region kv.Region
+---@param to kv.Standing
+---@return boolean
+local function trade(round, scales, region, to)
+  local stores, from = round.stores, round.stores.by_id[region.leader]
+  local why = why_lighter(scales, weight_of(stores, region, 'leaders'), from, to)
+  if not why then return false end
+  scales.tries = scales.tries + PARTNERS_MAX
+  if not may_trade(round, region, from, to) then return false end
+  local needs_partner = to.lead + placement.weigh_lead(stores, region) / to.share > from.lead
+  local partner = needs_partner and find_partner(round, to, from)
+  if needs_partner and not partner then return false end
+  local reason = ('rule %s spreads the leaders of groups: %s'):format(stores.rules:at(region).prefs.related.together.name,
+    why:format(tostring(from.id), tostring(to.id)))
+  if partner then round:take(partner, { kind = 'transfer_leader', to = from.id, reason = reason }) end
+  return round:take(region, { kind = 'transfer_leader', to = to.id, reason = reason })
+end
+
+--- Makes one trade, in a plan that has nothing else to do: the counts of leaders must be exact.
+---@param round kv.Round
+---@param scales kv.Scales
+---@param singles kv.Region[]
+local function spread_singles(round, scales, singles)
+  local stores, weights = round.stores, scales.weights
+  if not singles[1] or round.result.proposals[1] or round.result.max < 2 or stores.replicas_move then return end
+  for _, region in ipairs(singles) do
+    local leader = stores.by_id[region.leader]
+    if not leader or region.busy then return end
+    weights[leader] = weights[leader] + weight_of(stores, region, 'leaders')
+  end
+  local first = math.random(#singles)
+  for i = first, first + #singles - 1 do
+    local region = singles[i % #singles + 1]
+    for _, peer in ipairs(region.peers) do
+      local to = stores.by_id[peer.store]
+      if scales.tries >= TRIES_MAX or to and trade(round, scales, region, to) then return end
+    end
+  end
+end
+
+-- ---- Balancing ----------------------------------------------------------------------------------------------------
+
 --- Continues the shifts of replicas or of leaders, and begins new ones.
 ---@param round kv.Round
 ---@param what kv.Part
@@ -316,7 +402,7 @@ function groups.balance(round, what, params)
     if shift and shift.what == what then advance(round, rule, shift, params) end
   end
   if round.stores.unsure > 0 or not has_room(round, what, params) then return end
-  local list, weights = weigh(round, rules, what)
+  local list, weights, singles = weigh(round, rules, what)
   local takers, sum = {}, 0
   for _, store in ipairs(round.stores) do
     takers[#takers + 1], sum = not store.closed and store or nil, sum + weights[store] / size_of(store, what)
@@ -338,6 +424,7 @@ function groups.balance(round, what, params)
       sort_takers()
     end
   end
+  if what == 'leaders' then spread_singles(round, scales, singles) end
 end
 
 return groups

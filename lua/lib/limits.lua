@@ -20,7 +20,7 @@ return function(params, stores)
         up = 0
         for i = 1, #stores do up = up + (stores[i].serves and 1 or 0) end
       end
-      local grown = math.min(param.default * math.floor(up / param.per_stores), param.grows_to or param.max or math.huge)
+      local grown = math.min(param.default * math.floor(up / param.per_stores), param.grows_to or param.max --[[@as number?]] or math.huge)
       values[name] = math.max(param.default, grown)
     end
   end

@@ -2,6 +2,7 @@
 
 local replay = {}
 
+local DAY_MS = 24 * 3600000
 local QUIET_MIN_MS = 30000
 local QUIET_MARGIN_MS = 10000 -- two plans
 
@@ -9,16 +10,19 @@ local QUIET_MARGIN_MS = 10000 -- two plans
 --- PD leader change meanwhile.
 ---@param call fun(name: string, arguments: table): table
 ---@param sleep fun(ms: integer)
+---@param history_ms? number  of recorded load; default: all
+---@param has_enough? fun(cursor: table): boolean  true: the rest is left out
 ---@return string
-function replay.capture(call, sleep)
+function replay.capture(call, sleep, history_ms, has_enough)
   local texts, cursor = {}, {}
   repeat
     cursor.round_trips = true -- an earlier PD leader would refuse a further argument, but ignores this
+    cursor.history_ms = history_ms or DAY_MS -- without it, the regions lack their CPU time
     local page = call('policy.capture', { cursor = cursor })
     if page.is_first then texts = {} end
     texts[#texts + 1], cursor = page.text, page.cursor
     if page.wait_ms then sleep(page.wait_ms) end
-  until not cursor
+  until not cursor or has_enough and has_enough(cursor)
   return table.concat(texts)
 end
 

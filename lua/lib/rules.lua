@@ -17,9 +17,12 @@ local redis_splits = require 'lib.redis_splits'
 local relations = require 'lib.rules.relations'
 local scopes = require 'lib.rules.scopes'
 local soft = require 'lib.rules.soft'
+local totals_of = require 'lib.rules.totals'
 local unmet = require 'lib.rules.unmet'
 
-local rules = { version = 5 } -- as in lib/rules/hard.lua
+local rules = { version = 6 } -- as in lib/rules/hard.lua
+
+local MERGED_KEYS = 0.25 -- of `max_keys`, which a merged region may have
 
 local checked = {} ---@type kv.CheckedRule[]
 
@@ -41,7 +44,7 @@ end
 --- file has given under "rules.NAME", as the config names its parameters.
 ---@param modules table<string, table>  "rules.eu" -> what the file returns
 ---@param line_of fun(file: string, field: string): integer
----@param guard? kv.Guard
+---@param guard? kv.Protect
 ---@return table
 function rules.load(modules, line_of, guard)
   local list = {}
@@ -123,6 +126,7 @@ end
 --- Calls every hook of every rule, also if the view has no region in its scope. Raises the first error.
 ---@param view kv.View  the made-up one of the dry run
 ---@return string? warning
+---@return boolean  a hook has read what programs before cluster version 6 lack, so they would refuse the rules
 function rules.try(view)
   local namespaces, stores, has_learners, warning = { default = view.namespaces.default }, {}, false, nil
   for store in view:stores() do stores[#stores + 1] = show(store) end
@@ -131,10 +135,11 @@ function rules.try(view)
     has_learners = has_learners or rule.given.learners ~= nil
   end
   local placed, region, of_view = soft.place(checked, namespaces), assert(view:region(u64(2))), rules.of(view)
-  placed:boundaries(view.now)
+  local reads_cpu = false
+  placed:boundaries(view.now, of_view:totals())
   for _, rule in ipairs(placed.rules) do
     local given, scope = rule.given, rule.checked.scope
-    local context = latency.extend(soft.context(view.now, region), of_view, region)
+    local context = latency.extend(of_view:context(region), of_view, region)
     context.region.from_key, context.region.to_key = scope.from, scope.to
     for _, store in ipairs(stores) do
       if given.may_hold then hooks.allows(rule.checked, 'may_hold', store, rule.params) end -- `isolate` may have kept it from the table
@@ -143,7 +148,8 @@ function rules.try(view)
         if given[hook] then soft.score({ rule }, hook, store, context) end
       end
     end
-    if given.moves then relations.moves_max(rule, soft.context(view.now)) end
+    reads_cpu = reads_cpu or rawget(context.region, 'cpu_ms_per_s') ~= nil -- it keeps what was read, as the totals do
+    if given.moves then relations.moves_max(rule, of_view:context()) end
     local prefs = { split_key = { rule }, prefer_replica = {}, prefer_leader = {} }
     if given.split_key then placed:split_key(prefs, scopes.encode(rule.namespace.id, scope.from .. '1')) end
     warning = warning or mistakes.odd_answer(rule.checked)
@@ -151,7 +157,7 @@ function rules.try(view)
       warning = rule.checked.where 'may_learn' .. ': may_learn has no effect, because no rule has learners: add `learners = 1`'
     end
   end
-  return warning
+  return warning, reads_cpu or next(of_view:totals()) ~= nil
 end
 
 -- ---- The rules of one plan ----------------------------------------------------------------------------------------
@@ -169,6 +175,7 @@ end
 ---@field sharers? table<string, table<kv.U64, kv.Sharers>>
 ---@field moves table<kv.PlacedRule, number>
 ---@field split_at? table<string, string>
+---@field cluster? kv.Totals
 ---@field geography? kv.Geography  for lib/rules/latency.lua
 local of_plan = {}
 of_plan.__index = of_plan
@@ -231,6 +238,17 @@ function of_plan:why_too_close(terms, id, others)
   end
 end
 
+---@return kv.Totals
+function of_plan:totals()
+  self.cluster = self.cluster or totals_of(self.view)
+  return self.cluster
+end
+
+-- Returns the last argument of hooks.
+---@param region? kv.Region
+---@return kv.RuleContext
+function of_plan:context(region) return soft.context(self.view.now, region, self:totals()) end
+
 -- Returns a store as hooks see it.
 ---@param id kv.U64
 ---@return kv.RuleStore
@@ -249,7 +267,7 @@ function of_plan:scores(region, hook, is_learner)
   local at, name = self:at(region), is_learner and 'prefer_learner' or hook
   if at[name] or not at.prefs[hook][1] then return at[name] end
   local counting = latency.counting(at.prefs[hook], is_learner)
-  at.context = at.context or latency.extend(soft.context(self.view.now, region), self, region)
+  at.context = at.context or latency.extend(self:context(region), self, region)
   at[name] = setmetatable({}, { __index = function(known, id)
     known[id] = soft.score(counting, hook, self:show(id), at.context)
     return known[id]
@@ -271,7 +289,7 @@ end
 ---@param rule kv.PlacedRule
 ---@return number
 function of_plan:moves_max(rule)
-  self.moves[rule] = self.moves[rule] or relations.moves_max(rule, soft.context(self.view.now))
+  self.moves[rule] = self.moves[rule] or relations.moves_max(rule, self:context())
   return self.moves[rule]
 end
 
@@ -289,7 +307,7 @@ end
 -- Returns the keys at which `split_at` wants boundaries now, each with the name of its rule.
 ---@return table<string, string>
 function of_plan:boundaries()
-  self.split_at = self.split_at or self.soft and self.soft:boundaries(self.view.now) or {}
+  self.split_at = self.split_at or self.soft and self.soft:boundaries(self.view.now, self:totals()) or {}
   return self.split_at
 end
 
@@ -304,6 +322,7 @@ function of_plan:why_apart(left, right)
   end
   if self:boundaries()[key] then return ('rule %s keeps a boundary after it'):format(self:boundaries()[key]) end
   if prefs.merge == false or prefs.scatter then return 'a rule forbids merges' end
+  if prefs.max_keys and left.keys + right.keys > MERGED_KEYS * prefs.max_keys then return 'a merge would come too near to max_keys' end
 end
 
 return rules

@@ -110,7 +110,7 @@ end
 local function may_lead(round, region, store)
   local stores = round.stores
   if region.id == PD_REGION or region.forced or region.straddles or round:must_wait(region) or placement.leaderless(stores, region)
-    or stores.load and stores.load.heirs[region.id] or store.late or not placement.has_room_to_lead(store) then
+    or stores.load and stores.load.heirs[region.id] or store.late or store.is_cold or not placement.has_room_to_lead(store) then
     return false
   end
   local rank_now = placement.leader_rank(stores, region, stores.by_id[region.leader])

@@ -183,6 +183,7 @@ end
 ---@return boolean
 function shed.may_lead(stores, region, store)
   if not store.serves or not store.online or store.late or store.slow or not placement.has_room_to_lead(store) then return false end
+  if store.is_cold then return false end
   local rank_now = placement.leader_rank(stores, region, stores.by_id[region.leader])
   return is_as_good(stores, region, placement.leader_rank(stores, region, store), rank_now)
 end

@@ -228,7 +228,7 @@ function Tx:touch(key, ttl_ms) keep(self, { kind = TOUCH, key = text(key), ttl_m
 ---@param given { version: any, value: string?, exists: boolean? }
 function Tx:check(key, given)
   local wanted = txn.options(given, 'version value exists')
-  if next(wanted) == nil then error('a check needs version, value or exists', 0) end
+  if not (wanted.version or wanted.value) and wanted.exists == nil then error('a check needs version, value or exists', 0) end
   if wanted.version then table.insert(self.conditions, { kind = VERSION, key = text(key), version = wanted.version }) end
   if wanted.value then table.insert(self.conditions, { kind = VALUE, key = text(key), value = text(wanted.value) }) end
   if wanted.exists ~= nil then table.insert(self.conditions, { kind = wanted.exists and EXISTS or ABSENT, key = text(key) }) end

@@ -115,7 +115,7 @@ local function add_notes(trial, params)
   notes[#notes + 1] = round:why_waits(region, params)
   for _, peer in ipairs(region.peers) do
     local store, reported = round.stores.by_id[peer.store], round.view:store(peer.store)
-    notes[#notes + 1] = store and trial.runs.repairs and placement.why_not_lost(round.stores, store, reported) or nil
+    notes[#notes + 1] = store and trial.runs.repairs and placement.why_not_lost(round.stores, store, reported, region) or nil
     notes[#notes + 1] = trial.runs.load and load.describe(round.stores, region, store) or nil
   end
 end
@@ -170,6 +170,7 @@ local function why_no_leader(trial, store)
   local rank_now = placement.leader_rank(stores, region, giver)
   local difference = placement.why_leads_worse(stores, region, store, rank, giver, rank_now)
   if difference then return { difference } end
+  if store.is_cold then return { 'it has started lately, and gets its leaders gradually (placement.leaders_per_min)' } end
   difference = placement.why_leads_worse(stores, region, giver, rank_now, store, rank)
   return { why_not_proposed(trial, 'leaders', giver, narrow), difference and 'in its favour: ' .. difference }
 end

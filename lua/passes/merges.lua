@@ -15,6 +15,7 @@ local pass = { name = 'merges', params = merge.params }
 
 -- Below this version of the cluster the placement driver refuses merges, so their preparation would go on forever.
 local MERGE_VERSION = 2
+local UNDONE_COOLDOWN_MS = 15000
 
 --- Returns regions that might merge with their right neighbours. Merges that are being prepared come first, or a sample
 --- could miss them for long.
@@ -51,6 +52,20 @@ local function for_young_rates(view, params)
   return setmetatable({ ops = params.ops * counted }, { __index = params })
 end
 
+--- A boundary that an undone trial has made need not wait for the cooldown. lib/guards.lua knows the ids of these regions.
+---@param view kv.View
+---@param right kv.Region
+---@param params table
+---@return table
+local function for_boundary(view, right, params)
+  local undone = view.trace and view.trace.undone
+  if not undone or right.id < undone.first_id or right.id >= undone.end_id then return params end
+  for _, ids in ipairs(view.trace.by_hand) do
+    if right.id >= ids.first_id and right.id <= ids.last_id then return params end
+  end
+  return setmetatable({ cooldown_ms = math.min(params.cooldown_ms, UNDONE_COOLDOWN_MS) }, { __index = params })
+end
+
 ---@param round kv.Round
 ---@param params table
 function pass.run(round, params)
@@ -62,7 +77,7 @@ function pass.run(round, params)
     local right = left.next and round.view:region(left.next)
     if right and not round.result:has(left) and not round.result:has(right) and not (is_preparing and joins_another(round, left, right))
       and not load.keeps_apart(round.stores, left, right) then
-      local proposal, why = merge.decide(left, right, round.stores, params, round:limits(left))
+      local proposal, why = merge.decide(left, right, round.stores, for_boundary(round.view, right, params), round:limits(left))
       local must_wait = proposal and proposal.kind == 'move' and round.directives >= params.moves_max
       if proposal and not must_wait and round:join(left, right, proposal) then steps = steps + 1 end
       if why then round.result:note(left, why) end

@@ -9,7 +9,7 @@
 local redis_groups = require 'lib.redis_groups'
 local split = require 'split'
 
-local pass = { name = 'splits', params = split.params }
+local pass = { name = 'splits', params = split.params, version = 6 } -- as in lib/rules/hard.lua
 
 local REGIONS_PER_PROPOSAL = 4 -- so many are considered for each proposal that a plan may make: some cannot be split now
 local REDIS_KEY_REGIONS = 8 -- a key of Redis, or a group, stays whole up to so many times max_bytes: three million members of a sorted set
@@ -41,21 +41,27 @@ local function split_if_needed(round, region)
   local is_busy = region.reads_per_s + region.writes_per_s > limits.max_ops
   local rule_chooses = next(rules:at(region).prefs.split_key or {}) ~= nil
   local may_cut_group, is_one_group = is_huge or is_busy or rule_chooses, false
+  local max_keys = rules:at(region).prefs.max_keys
+  local has_many_keys = max_keys and region.keys > max_keys and region.bytes <= limits.max_bytes
+  if has_many_keys then limits.max_bytes = 0 end -- so split.lua, or a user's, halves it like a large one
   local key, why = split.decide(region, limits, function(proposed)
     local cut = may_cut_group and proposed or redis_groups.edge(round.view, region, proposed)
     is_one_group = not cut
     return cut and rules:split_key(region, cut, is_huge)
   end)
+  if key and has_many_keys then why = ('%.0f keys, over max_keys %.0f'):format(region.keys, max_keys) end
   if is_one_group then why = ('one group of Redis keys, which stays whole up to %d times max_bytes'):format(REDIS_KEY_REGIONS) end
+  local rule = key and (rules:at(region).prefs.set_by or {})[why:match 'over (max_%a+)']
+  if rule then why = ('%s of rule %s'):format(why, rule) end
   round:take(region, key and { kind = 'split', key = key, reason = why }, why)
 end
 
 --- Splits the regions of a range that are too large, then those that are too busy.
 ---@param round kv.Round
 ---@param range { from: string?, to: string? }
----@param limits { max_bytes: number?, max_ops: number? }
+---@param limits { max_bytes: number?, max_keys: number?, max_ops: number? }
 local function split_range(round, range, limits)
-  for _, filter in ipairs { { larger = limits.max_bytes }, { hot = limits.max_ops } } do
+  for _, filter in ipairs { { larger = limits.max_bytes }, { more_keys = limits.max_keys }, { hot = limits.max_ops } } do
     filter.limit = next(filter) and REGIONS_PER_PROPOSAL * round.result.max or 0
     filter.start_key, filter.end_key, filter.moving, filter.quorum = range.from, range.to, false, true
     filter.sampled = true -- each plan starts from another region, so that those that cannot be split do not block the others
@@ -72,7 +78,7 @@ function pass.run(round, params)
   split_at_boundaries(round)
   split_range(round, {}, params)
   for _, rule in ipairs(round.stores.rules:list()) do
-    if rule.given.split then split_range(round, rule, rule.given.split) end
+    if rule.given.split then split_range(round, rule, rule.given.split --[[@as table]]) end
   end
 end
 

@@ -14,6 +14,8 @@ local bulk, fail, integer, lower, huge = resp.bulk, resp.fail, resp.integer, str
 
 local DELIVERIES_MAX = 2000 -- of one XREADGROUP or XAUTOCLAIM, whatever its COUNT: each is two or three writes
 local NO_GROUP = "NOGROUP No such key '%s' or consumer group '%s'"
+local MEANINGLESS = 'ERR The %s ID is meaningless in the context of XREADGROUP: you want to read the history of this consumer by '
+  .. 'specifying a proper ID, or use the > ID to get new messages. The %s ID would just return an empty result set.'
 
 --- Returns the group args[3] of the stream args[2], or fails the command.
 ---@param call redis.Call
@@ -121,17 +123,28 @@ local function finish(call, read, found, again)
   return resp.array(pairs)
 end
 
+--- Returns the id after which XREAD reads. `$` asks for new entries, and `+` for the last one.
+---@param call redis.Call
+---@param stream? redis.Stream
+---@param text string
+---@return redis.Id
+local function start_of(call, stream, text)
+  if text == '>' then
+    fail 'ERR The > ID can be specified only when calling XREADGROUP using the GROUP <group> <consumer> option.'
+  end
+  if text ~= '$' and text ~= '+' then return ids.parse(text) end
+  if not stream then return ids.ZERO end
+  return text == '+' and ids.previous(streams.outermost_id(call, stream, true)) or stream.last
+end
+
 command('xread', { arity = -4, flags = 'readonly blocking', keys = { find = keys_of } }, function(call, args)
   local read, found, again = parse_read(call, args, false), {}, {}
   for i = 1, #args do again[i] = args[i] end
   for i, key in ipairs(read.keys) do
     local head, at = commands.find_awaited(call, key, 'stream'), #args - #read.keys + i
     local stream = head and streams.of(head)
-    if args[at] == '>' then
-      fail 'ERR The > ID can be specified only when calling XREADGROUP using the GROUP <group> <consumer> option.'
-    end
-    local id = args[at] ~= '$' and ids.parse(args[at]) or stream and stream.last or ids.ZERO
-    again[at] = ids.text(id) -- a command that waits must keep what `$` means now
+    local id = start_of(call, stream, args[at])
+    if args[at] == '$' then again[at] = ids.text(id) end -- a command that waits must keep what `$` means now
     local reply = stream and id < stream.last and streams.reply(call, entries_after(call, stream, id, read))
     if reply and #reply > 0 then found[#found + 1], found[#found + 2] = bulk(key), reply end
   end
@@ -199,10 +212,7 @@ command('xreadgroup', { arity = -7, flags = 'write blocking', keys = { find = ke
   for i, key in ipairs(read.keys) do
     by_key[key] = by_key[key] or group_to_read(call, key, read.group)
     local text = args[#args - #read.keys + i]
-    if text == '$' then
-      fail('ERR The $ ID is meaningless in the context of XREADGROUP: you want to read the history of this consumer by '
-        .. 'specifying a proper ID, or use the > ID to get new messages. The $ ID would just return an empty result set.')
-    end
+    if text == '$' or text == '+' then fail(MEANINGLESS:format(text, text)) end
     after[i] = text ~= '>' and ids.parse(text)
   end
   read.count = math.min(read.count, math.ceil(DELIVERIES_MAX / #read.keys))
@@ -334,7 +344,7 @@ command('xclaim', { arity = -6, flags = 'write fast' }, function(call, args)
   local claim = { owner = args[4], min_idle = min_idle, time = call.tx.now }
   parse_claim(args, 6 + #list, claim)
   local moves = claim.lastid and claim.lastid > group.last
-  if moves then group.last = claim.lastid end
+  if moves then group.last, group.read = claim.lastid, groups.UNKNOWN end
   for _, id in ipairs(list) do replies[#replies + 1] = claim_entry(call, group, claim, id, groups.find_pending(call, group, id)) end
   if moves or next(group.changed) then groups.save(call, group) end
   return resp.array(replies)

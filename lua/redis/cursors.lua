@@ -17,10 +17,11 @@ local LIFE = { ttl_ms = 3600 * 1000 }
 local COUNT_MIN, COUNT_MAX = 100, 10000 -- COUNT is a hint, and each cursor costs a write
 
 ---@class redis.Scan
----@field count integer rows to look at
+---@field count integer keys or elements to look at
 ---@field matches fun(text: string): boolean
 ---@field prefix string of all that match
 ---@field type? string
+---@field no_values? boolean
 
 ---@param text string
 ---@param may_be_position? boolean
@@ -34,25 +35,30 @@ end
 
 ---@param args string[]
 ---@param first integer the index of the first option
----@param has_type? boolean
 ---@return redis.Scan
-function cursors.options(args, first, has_type)
-  local count, pattern, type = COUNT_MIN, '*', nil
-  for i = first, #args, 2 do
+function cursors.options(args, first)
+  local name, count, pattern, i = args[1]:lower(), COUNT_MIN, '*', first
+  local type, no_values
+  while args[i] do
     local option, value = args[i]:lower(), args[i + 1]
     if value and option == 'count' then
       count = parse.integer(value)
       if count < 1 then resp.fail(parse.SYNTAX) end
     elseif value and option == 'match' then
       pattern = value
-    elseif value and option == 'type' and has_type then
+    elseif value and option == 'type' and name == 'scan' then
       type = value:lower()
+    elseif option == 'novalues' then
+      if name ~= 'hscan' then resp.fail 'ERR NOVALUES option can only be used in HSCAN' end
+      no_values = true
     else
       resp.fail(parse.SYNTAX)
     end
+    i = i + (option == 'novalues' and 1 or 2)
   end
   local matches, prefix = glob.compile(pattern)
-  return { count = math.max(COUNT_MIN, math.min(count, COUNT_MAX)), matches = matches, prefix = prefix, type = type }
+  count = math.max(COUNT_MIN, math.min(count, COUNT_MAX))
+  return { count = count, matches = matches, prefix = prefix, type = type, no_values = no_values }
 end
 
 ---@param call redis.Call

@@ -59,7 +59,7 @@ end
 ---@param args string[]
 ---@param head? redis.Head
 ---@param prefix? string of the rows, before the names
----@param decode fun(name: string, value: string): string?, string returns the member (nil: hidden), and what follows it
+---@param decode fun(name: string, value: string, scan: redis.Scan): string?, string? returns the member (nil: hidden), and what follows it
 ---@param all? flotilla.TxRow[] of a packed collection, which is one page whatever the cursor
 ---@return redis.Reply
 function elements.scan(call, args, head, prefix, decode, all)
@@ -71,8 +71,8 @@ function elements.scan(call, args, head, prefix, decode, all)
   if not all then page, is_last = rows.page(call.tx, range, scan.count) end
   for i, row in ipairs(page) do
     local name = sub(row.key, #prefix + 1)
-    local member, value = decode(name, row.value)
-    bytes = bytes + #(member or '') + #value
+    local member, value = decode(name, row.value, scan)
+    bytes = bytes + #(member or '') + #(value or '')
     if bytes > resp.FULL_BYTES and i > 1 then return cursors.reply(call, place, name, found) end
     if member and scan.matches(member) then
       found[#found + 1] = member

@@ -172,6 +172,7 @@ rule('blpop', 'lpop')
 rule('brpop', 'rpop')
 rule('sort', 'sortstore')
 rule('hmset hsetnx', 'hset')
+rule('hgetdel', 'hdel')
 rule('geoadd', 'zadd')
 rule('zincrby', 'zincr')
 rule('bzpopmin', 'zpopmin')
@@ -224,11 +225,22 @@ rule('zadd', function(change, args)
   tell(change, args[i]:lower() == 'incr' and 'zincr' or 'zadd')
 end)
 
+---@class redis.Call
+---@field deadline_event? 'hexpire'|'hdel' what the deadline of the running command has done to fields; nil: it has none
+
+rule('hexpire hpexpire hexpireat hpexpireat hgetex', function(change, _, call) tell(change, call.deadline_event or 'hpersist') end)
+
+-- With a time that has passed, the key may begin and end in this command.
+rule('hsetex', function(change, _, call)
+  if not change.before then announce('n', 'new', change.key) end
+  announce('h', 'hset', change.key)
+  if call.deadline_event then announce('h', call.deadline_event, change.key) end
+  if not change.after then announce('g', 'del', change.key) end
+end)
+
 ---@param change redis.Change
 ---@return integer
 local function growth(change) return (change.after and change.after.count or 0) - (change.before and change.before.count or 0) end
-
-rule('hexpire hpexpire hexpireat hpexpireat', function(change) tell(change, growth(change) < 0 and 'hdel' or 'hexpire') end)
 
 rule('xadd', function(change)
   tell(change, 'xadd')

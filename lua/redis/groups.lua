@@ -155,22 +155,30 @@ local function entries_up_to(stream, id)
   return stream.added - stream.count + (id == stream.first and 1 or 0)
 end
 
+--- Like entries_up_to(), with the help of a group's counter. The head comes first, because the counter misses the entries
+--- that were trimmed before the group has read them.
+---@param group redis.Group
+---@param id redis.Id
+---@param ahead integer how many entries of the stream are after the group's last one, up to that id
+---@return integer
+local function read_up_to(group, id, ahead)
+  local read = entries_up_to(group.stream, id)
+  if read ~= groups.UNKNOWN or group.read == groups.UNKNOWN or has_gaps_from(group.stream, group.last) then return read end
+  return group.read + ahead
+end
+
 --- Moves a group past its next entry.
 ---@param group redis.Group
 ---@param id redis.Id
-function groups.advance(group, id)
-  local can_count = group.read ~= groups.UNKNOWN and not has_gaps_from(group.stream, id)
-  group.last, group.read = id, can_count and group.read + 1 or entries_up_to(group.stream, id)
-end
+function groups.advance(group, id) group.last, group.read = id, read_up_to(group, id, 1) end
 
 ---@param group redis.Group
 ---@return integer? lag how many entries it has not delivered yet; nil: unknown
 function groups.lag(group)
-  local stream, read = group.stream, group.read
-  if read == groups.UNKNOWN or stream.added == 0 or has_gaps_from(stream, group.last) then
-    read = entries_up_to(stream, group.last)
-  end
-  return read ~= groups.UNKNOWN and stream.added - read or nil
+  local stream, read = group.stream, read_up_to(group, group.last, 0)
+  if stream.count == 0 then return 0 end
+  local lag = stream.added - read
+  return read ~= groups.UNKNOWN and lag >= 0 and lag <= stream.count and lag or nil -- ENTRIESREAD may have been wrong
 end
 
 -- Consumers -----------------------------------------------------------------------------------------------------------

@@ -106,9 +106,10 @@ local function has(call, head, field) return head ~= nil and look_up(call, head,
 ---@param head redis.Head
 ---@param args string[]
 ---@param first integer
-local function prefetch(call, head, args, first)
-  if not is_packed(head) then elements.prefetch(call.tx, head.prefix, args, first, 1) end
-  if deadlines.exist(head) then elements.prefetch(call.tx, deadlines.by_name(head), args, first, 1) end
+---@param step? integer by default 1
+local function prefetch(call, head, args, first, step)
+  if not is_packed(head) then elements.prefetch(call.tx, head.prefix, args, first, step or 1) end
+  if deadlines.exist(head) then elements.prefetch(call.tx, deadlines.by_name(head), args, first, step or 1) end
 end
 
 --- Returns the rows that a packed hash would have.
@@ -334,9 +335,10 @@ command('hvals', { arity = 2, flags = 'readonly' }, read_all(false, true))
 
 command('hscan', { arity = -3, flags = 'readonly', has_cursor = true }, function(call, args)
   local head = find(call, args[2])
-  return elements.scan(call, args, head, head and head.prefix, function(name, stored)
+  return elements.scan(call, args, head, head and head.prefix, function(name, stored, scan)
     ---@cast head redis.Head
-    if head.extra ~= '' and deadlines.has_expired(call, head, name) then return nil, '' end
+    if head.extra ~= '' and deadlines.has_expired(call, head, name) then return nil end
+    if scan.no_values then return #name <= NAME_MAX and name or (decode(call, head, name, stored)) end
     return decode(call, head, name, stored)
   end, head and is_packed(head) and packed_rows(head) or nil)
 end)
@@ -369,4 +371,5 @@ command('hrandfield', { arity = -2, flags = 'readonly' }, function(call, args)
   return resp.array(replies)
 end)
 
-return { find = find, get = get, look_up = look_up, prefetch = prefetch, remove = remove, save = save, spread = spread }
+return { find = find, open = open, get = get, has = has, look_up = look_up, prefetch = prefetch, set = set, remove = remove,
+  save = save, spread = spread }

@@ -42,6 +42,7 @@ local concat, select, write = table.concat, select, resp.write
 ---@field is_first? boolean no command has run before this one in the call
 ---@field is_atomic? boolean in MULTI or a script, where a command can neither block nor go on in another call
 ---@field is_script? boolean
+---@field is_procedure? boolean which may read far fewer rows
 ---@field cannot_write? boolean in a read-only procedure, where `tx` refuses even a cursor's row
 ---@field resumed? string[] see commands.resume()
 ---@field fallback? string[] with which the first command is resumed if it writes too much

@@ -16,10 +16,13 @@ local command, server_command = commands.group 'generic', commands.group 'server
 ---@class redis.Session
 ---@field other_databases? boolean only for scripts and FLUSHALL: the node has more than one
 
-local READ_STEP, DELETE_STEP = 5000, 1000 -- rows
+local SCAN_STEP, READ_STEP, DELETE_STEP = 10000, 5000, 1000 -- rows
 local STEP_BYTES = 400 * 1024 -- FLUSHDB may write two keys for each row
 local CARRIED_BYTES = 512 * 1024 -- for so much that KEYS brings along from call to call, each takes one more step
 local FIRST_PAGE = 16 -- rows
+local FEW = 32 -- elements: to read past so many is cheaper than another round trip
+local PAGES = 32 -- of a step, since each may take a round trip
+local NEAR_PAGE_COST = 10 -- rows: SCAN reads more pages in the region of its call
 local CURSORS = '\0\1cursor:'
 local NO_KEYS = {}
 
@@ -40,31 +43,55 @@ local function readable(call, prefix)
   return starts
 end
 
---- Visits the keys of one step. A page that ends among the elements of a key goes on behind that key.
+--- Visits the keys of a page.
+---@param call redis.Call
+---@param page flotilla.TxRow[]
+---@param visit fun(key: string, head: redis.Head)
+---@return integer keys
+---@return integer useful rows: all but the elements of large collections
+---@return integer bytes
+local function visit_page(call, page, visit)
+  local keys, useful, bytes, is_small = 0, 0, 0, false
+  local behind = '' -- the rows of the last key
+  for _, row in ipairs(page) do
+    local key, head
+    if row.key >= behind then
+      key, behind = heads.key_of(row.key)
+      head = key and heads.decode(call, row.key, row.value)
+      is_small = head ~= nil and (head.count or 0) <= FEW
+    end
+    if key and head then visit(key, head) end
+    keys, useful, bytes = keys + (key and 1 or 0), useful + ((key or is_small) and 1 or 0), bytes + #row.key + #row.value
+  end
+  return keys, useful, bytes
+end
+
+--- Visits the keys of one step. A page that ends among the elements of a key goes on behind that key, so the pages are
+--- short among large collections.
 ---@param call redis.Call
 ---@param prefix string of the keys
 ---@param from string a row; empty at the beginning
 ---@param budget integer about so many rows are read
 ---@param visit fun(key: string, head: redis.Head)
+---@param count? integer of SCAN: so many keys are enough
 ---@return string? from for the next step; nil: there is none
-local function step(call, prefix, from, budget, visit)
-  local limit, scan_cost, bytes = FIRST_PAGE, math.ceil(budget / 32), 0
+local function step(call, prefix, from, budget, visit, count)
+  local limit, page_cost = FIRST_PAGE, math.ceil(budget / PAGES)
+  local keys_left, bytes_left = count or math.huge, STEP_BYTES
   for _, start in ipairs(readable(call, prefix)) do
     if from < start then from = start end
     local is_last = from:sub(1, #start) ~= start
     while not is_last do
-      if budget <= 0 or bytes >= STEP_BYTES then return from end
+      if budget <= 0 or keys_left <= 0 or bytes_left <= 0 then return from end
       local page
-      page, is_last = rows.page(call.tx, { prefix = start, from = from }, math.min(limit, budget), STEP_BYTES - bytes)
-      local count = 0
-      for _, row in ipairs(page) do
-        local key
-        key, from = heads.key_of(row.key)
-        local head = key and heads.decode(call, row.key, row.value)
-        if key and head then visit(key, head) end
-        count, bytes = count + (key and 1 or 0), bytes + #row.key + #row.value
-      end
-      budget, limit = budget - math.max(#page, scan_cost), 4 * count + 4 -- short pages among large collections
+      page, is_last = rows.page(call.tx, { prefix = start, from = from }, math.min(limit, budget), bytes_left)
+      local keys, useful, bytes = visit_page(call, page, visit)
+      if page[1] then from = select(2, heads.key_of(page[#page].key)) end
+      local is_near = call.tx:is_near(from)
+      if is_near or call.is_atomic then useful = keys end -- there rows count for more than round trips
+      budget = budget - math.max(#page, count and is_near and NEAR_PAGE_COST or page_cost)
+      keys_left, bytes_left = keys_left - keys, bytes_left - bytes
+      limit = math.min(4 * useful + 4, keys_left * math.ceil((useful + 1) / (keys + 1)))
     end
   end
   return nil
@@ -86,10 +113,11 @@ end
 
 command('scan', { arity = -2, flags = 'readonly', keys = NO_KEYS, has_cursor = true }, function(call, args)
   cursors.check(args[2], call.cannot_write)
-  local scan, found = cursors.options(args, 3, true), {}
-  local from = step(call, scan.prefix, cursors.position(call, CURSORS, args[2]), scan.count, function(key, head)
+  local scan, found = cursors.options(args, 3), {}
+  local budget = call.is_procedure and scan.count or SCAN_STEP
+  local from = step(call, scan.prefix, cursors.position(call, CURSORS, args[2]), budget, function(key, head)
     if (scan.type or head.type) == head.type and scan.matches(key) then found[#found + 1] = key end
-  end)
+  end, scan.count)
   return cursors.reply(call, CURSORS, from, found)
 end)
 

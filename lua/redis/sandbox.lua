@@ -2,6 +2,7 @@
 -- What a script or a function sees: Lua 5.1 with the libraries of Redis.
 --
 -- 1. A script reaches no table that outlives it. Globals and libraries are userdata, which even rawset() cannot change.
+--    type(), pairs(), ipairs(), next() and rawget() show them as tables.
 -- 2. All that it can set (KEYS, ARGV, the options of cjson, the seed) is set anew by sandbox.run().
 -- 3. Its only way to keys is commands.execute(), which checks the rights of its connection.
 -- luacheck: read globals log bit
@@ -13,7 +14,7 @@ local native = require 'redis.native'
 local resp = require 'redis.resp'
 local rights = require 'redis.rights'
 
-local error, pcall, rawget, select, type = error, pcall, rawget, select, type
+local error, ipairs, pcall, rawget, select, tostring, type = error, ipairs, pcall, rawget, select, tostring, type
 local to_strings = native.to_strings
 
 local sandbox = {}
@@ -23,6 +24,8 @@ local sandbox = {}
 ---@field is_read_only boolean
 ---@field register? function while a library is loaded, which has no `call`
 ---@field random? integer after math.randomseed()
+---@field names? table<any, string> what tostring() has called tables and functions
+---@field named? integer how many
 ---@field place? string of the last redis.call() that has raised an error
 local running
 
@@ -31,12 +34,29 @@ local function refuse_change() raise 'Attempt to modify a readonly table' end
 
 local LOCKED = native.userdata { __index = {}, __newindex = refuse_change, __metatable = false }
 
+---@type table<any, table> the fields of each sealed object. No script may get one of these tables
+local FIELDS = { [LOCKED] = {} }
+
+local function zero() return 0 end
+
 ---@param fields table
----@param changes? table more fields, or other ones
+---@param base? table has the fields that the first table lacks
 ---@return userdata
-local function seal(fields, changes)
-  if changes then fields = setmetatable(changes, { __index = fields }) end
-  return native.userdata { __index = fields, __newindex = refuse_change, __metatable = LOCKED }
+local function seal(fields, base)
+  for name, value in pairs(base or {}) do fields[name] = fields[name] or value end
+  local sealed = native.userdata { __index = fields, __newindex = refuse_change, __len = zero, __metatable = LOCKED }
+  FIELDS[sealed] = fields
+  return sealed
+end
+
+local function next_field(t, key)
+  if FIELDS[t] then return next(FIELDS[t], key) end
+  return native.next(t, key)
+end
+
+local function all_fields(t)
+  if FIELDS[t] then return next_field, t end
+  return convert.pairs(t)
 end
 
 -- ---- redis ----
@@ -137,21 +157,56 @@ local function for_each(iterate)
     end
   end
 end
-tables.foreach, tables.foreachi = for_each(convert.pairs), for_each(ipairs)
+tables.foreach, tables.foreachi = for_each(all_fields), for_each(ipairs)
 
-local MODULUS = 2 ^ 31 - 1 -- of Lehmer's generator
 local maths = { mod = math.fmod }
 
-function maths.randomseed(seed) running.random = math.floor(seed) % (MODULUS - 1) + 1 end
+-- After a seed, a script draws the same numbers as in Redis: those of POSIX's srand48() and lrand48().
+function maths.randomseed(seed)
+  local number = tonumber(seed) or raise(("bad argument #1 to 'randomseed' (number expected, got %s)"):format(type(seed)))
+  ---@cast number number
+  running.random = (math.abs(number) < 2 ^ 63 and math.modf(number) % 2 ^ 32 or 0) * 2 ^ 16 + 0x330E
+end
+
+--- Multiplies the state by 0x5DEECE66D in halves of 24 bits, whose products are exact.
+---@return number from 0 to below 1
+local function draw_seeded()
+  local high, low = math.floor(running.random / 2 ^ 24), running.random % 2 ^ 24
+  running.random = ((high * 0xECE66D + low * 0x5DE) % 2 ^ 24 * 2 ^ 24 + low * 0xECE66D + 11) % 2 ^ 48
+  return math.floor(running.random / 2 ^ 17) / (2 ^ 31 - 1) % 1
+end
 
 function maths.random(low, high)
-  running.random = running.random and running.random * 48271 % MODULUS
-  local x = running.random and running.random / MODULUS or math.random()
+  local x = running.random and draw_seeded() or math.random()
   if not low then return x end
   if not high then low, high = 1, low end
   low, high = math.modf(low), math.modf(high)
   if low > high then raise "bad argument to 'random' (interval is empty)" end
   return low + math.floor(x * (high - low + 1))
+end
+
+local function type_of(x) return FIELDS[x] and 'table' or type(x) end
+
+local HAS_ADDRESS = { table = true, ['function'] = true, thread = true, userdata = true }
+
+--- tostring(). Addresses would differ between two runs, so a script's objects are numbered instead.
+local function text_of(x)
+  if x == cjson.library.null then return 'userdata: (nil)' end
+  local text = tostring(x)
+  if not HAS_ADDRESS[text] or text ~= type(x) then return text end
+  local names = running.names or setmetatable({}, { __mode = 'k' })
+  if not names[x] then
+    running.names, running.named = names, (running.named or 0) + 1
+    names[x] = ('%s: 0x%012x'):format(type_of(x), running.named)
+  end
+  return names[x]
+end
+
+local function load_string(source)
+  local chunk, why, warning = sandbox.compile(source, '@user_script')
+  if not chunk then return nil, why end
+  if warning then dialect.warn(running.call, warning) end
+  return chunk
 end
 
 local function unless_sealed(change)
@@ -170,19 +225,23 @@ end
 local globals = {
   _VERSION = 'Lua 5.1',
   __arg = dialect.arg,
-  assert = assert, error = error, getmetatable = getmetatable, ipairs = ipairs, rawequal = rawequal, rawget = rawget,
-  select = select, tonumber = tonumber, tostring = tostring, type = type, unpack = unpack, xpcall = xpcall,
-  next = native.next,
-  pairs = convert.pairs,
+  assert = assert, error = error, getmetatable = getmetatable, rawequal = rawequal, select = select, tonumber = tonumber,
+  unpack = unpack, xpcall = xpcall,
+  type = type_of,
+  tostring = text_of,
+  next = next_field,
+  pairs = all_fields,
+  ipairs = function(t) return ipairs(FIELDS[t] and {} or t) end,
+  rawget = function(t, key) return rawget(FIELDS[t] or t, key) end,
   pcall = function(...) return with_text(pcall(...)) end,
   rawset = unless_sealed(rawset),
   setmetatable = unless_sealed(setmetatable),
-  loadstring = function(source) return sandbox.compile(source, '@user_script') end,
+  loadstring = load_string,
   bit = seal(bit),
   coroutine = seal(coroutine),
-  math = seal(math, maths),
-  string = seal(string, { gfind = string.gmatch }),
-  table = seal(table, tables),
+  math = seal(maths, math),
+  string = seal({ gfind = string.gmatch }, string),
+  table = seal(tables, table),
   redis = seal(redis),
   cjson = seal(cjson.library),
   cmsgpack = seal(require 'redis.cmsgpack'),
@@ -215,7 +274,12 @@ local ENVIRONMENT = setmetatable({}, ACCESS)
 ---@param name string
 ---@return function?
 ---@return string? error
-function sandbox.compile(source, name) return native.compile(dialect.translate(source), name, ENVIRONMENT) end
+---@return string? warning for dialect.warn()
+function sandbox.compile(source, name)
+  local translated, warning = dialect.translate(source)
+  local chunk, why = native.compile(translated, name, ENVIRONMENT)
+  return chunk, why, warning
+end
 
 ---@param problem any what a script has raised
 ---@param chunk string the name of its source
@@ -266,7 +330,7 @@ function sandbox.run(script, call, is_read_only, keys, argv, is_function)
   end
   local has_booleans = call.resp.version == 3
   call.resp, call.is_atomic, call.is_script = client, was_atomic, nil
-  globals.KEYS, globals.ARGV = false, false
+  globals.KEYS, globals.ARGV, running.names = false, false, nil
   if not ok then return nil, describe(result, is_function and 'user_function' or 'user_script') end
   return convert.from_script(result, client, has_booleans, 0)
 end

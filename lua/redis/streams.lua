@@ -136,7 +136,7 @@ end
 ---@param stream redis.Stream
 ---@param is_last boolean
 ---@return redis.Id id of its first or last entry; 0-0 if it has none
-local function outermost_id(call, stream, is_last)
+function streams.outermost_id(call, stream, is_last)
   local entry = streams.range(call, stream, ids.ZERO, ids.MAX, 1, is_last)()
   return entry and entry.id or ids.ZERO
 end
@@ -325,7 +325,7 @@ command('xdel', { arity = -3, flags = 'write fast' }, function(call, args)
       if id > stream.deleted then stream.deleted = id end
     end
   end
-  if lost_first then stream.first = outermost_id(call, stream, false) end
+  if lost_first then stream.first = streams.outermost_id(call, stream, false) end
   if stream.count < before then streams.save(call, stream) end
   return resp.integer(before - stream.count)
 end)
@@ -345,7 +345,7 @@ command('xsetid', { arity = -3, flags = 'write denyoom fast' }, function(call, a
     end
   end
   local stream = streams.find(call, args[2]) or fail 'ERR no such key' --[[@as redis.Stream]]
-  if id < outermost_id(call, stream, true) then
+  if id < streams.outermost_id(call, stream, true) then
     fail 'ERR The ID specified in XSETID is smaller than the target stream top item'
   end
   if added and added < stream.count then

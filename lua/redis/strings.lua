@@ -16,7 +16,7 @@ local KEEP = { keep = true }
 
 ---@param call redis.Call
 ---@return integer? bytes nil: the reply goes to a script, which may take more than a client
-local function reply_max(call) return not call.is_script and native.REPLY_BYTES_MAX or nil end
+local function reply_max(call) return not call.is_script and native.reply_bytes_max() or nil end
 
 ---@param call redis.Call
 ---@param head? redis.Head

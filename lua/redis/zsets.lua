@@ -213,16 +213,20 @@ end)
 ---@return redis.Run
 local function rank(reverse)
   return function(call, args)
+    local with_score = args[4]
+    if args[5] then resp.fail(resp.wrong_arity(args[1])) end
+    if with_score and with_score:lower() ~= 'withscore' then resp.fail(parse.SYNTAX) end
     local zset = ranking.find(call, args[2])
     local code = zset and ranking.code(call, zset, args[3])
-    if not zset or not code then return call.resp.null end
+    if not zset or not code then return with_score and call.resp.null_array or call.resp.null end
     local before = ranking.rank(call, zset, args[3], code)
-    return resp.integer(reverse and zset.count - 1 - before or before)
+    local reply = resp.integer(reverse and zset.count - 1 - before or before)
+    return with_score and resp.array { reply, call.resp.double(decode(code)) } or reply
   end
 end
 
-command('zrank', { arity = 3, flags = 'readonly fast' }, rank(false))
-command('zrevrank', { arity = 3, flags = 'readonly fast' }, rank(true))
+command('zrank', { arity = -3, flags = 'readonly fast' }, rank(false))
+command('zrevrank', { arity = -3, flags = 'readonly fast' }, rank(true))
 
 command('zscan', { arity = -3, flags = 'readonly', has_cursor = true }, function(call, args)
   local head = heads.find(call, args[2], 'zset')

@@ -27,7 +27,13 @@ host = { call = function() end, verb = function() end, sleep = function() end, w
 ---@field by_position? fun(answer: any) adapts the answer for pipes and raw output, whose columns and lines must stay the same
 ---@field is_check? boolean the command exits with 1 if the answer has ok = false
 ---@field run? fun(cli: kv.Cli, given: table, rest: string[]): integer? runs in the program, and returns the exit code (default 0)
+---@field follows? string the command in C after which the help lists it
 ---@field [any] any what cli/lua/commands.lua adds
+
+---@class kv.Layout of rows
+---@field coding? integer from cli.coding()
+---@field cut? integer the most bytes that a cell of a table shows
+---@field columns? string if given, a table keeps the order of the rows' fields
 
 ---@class kv.Cli what the `run` of a command can do. A function that fails prints the error, and ends the command
 ---@field OK integer
@@ -44,13 +50,24 @@ host = { call = function() end, verb = function() end, sleep = function() end, w
 ---@field run fun(verb: string, arguments: table?): integer runs a verb, prints its answer, and returns the exit code
 ---@field show_answer fun(verb: string, answer: any) prints an answer as run() does
 ---@field show fun(value: any) prints a value with all its columns, in the format of -o
----@field show_rows fun(rows: table[]) the same, with one row in each line also in JSON
+---@field show_rows fun(rows: table[], layout: kv.Layout?) the same, with one row in each line also in JSON
 ---@field record fun(names: string, from: table): table copies these fields, and keeps their order for printing
 ---@field fail fun(code: integer, format: string, ...)
 ---@field usage fun(format: string, ...) fails because of a mistake in the command line
 ---@field warn fun(format: string, ...)
 ---@field note fun(text: string) writes to standard error
----@field catch_interrupts fun() from now on, Ctrl-C makes sleep() fail with INTERRUPTED
+---@field catch_interrupts fun(and_sigterm: boolean?) from now on, Ctrl-C makes sleep() fail with INTERRUPTED
+---@field is_interrupted fun(): boolean
+---@field finally fun(clean_up: function, f: function, ...): any calls `f`, and then `clean_up`, also if `f` has failed
+---@field write fun(bytes: string): string? prints without escapes, at once; returns why that has failed
+---@field stream_rows fun(layout: kv.Layout, produce: function, ...) prints the rows that `produce` passes to add_rows()
+---@field add_rows fun(rows: table[])
+---@field coding fun(): integer what --hex or --base64 selects; 0: text
+---@field encode fun(value: string|table, coding: integer?): string bytes in a coding; a table as a line of -o json or -o lua
+---@field decode_value fun(what: string, text: string, may_read: boolean?): string with `may_read`, - is standard input
+---@field duration fun(option: string, least: integer?, most: integer?): integer in ms; by default within the limits of --ttl
+---@field time fun(ms: number): string in UTC, to the second
+---@field read_file fun(file: string, max: integer): string - is standard input
 ---@field sleep fun(ms: integer, status: string?) meanwhile a terminal shows `status`
 ---@field progress fun(rows: integer?, bytes: integer?) without arguments, removes the progress line
 ---@field size fun(bytes: number): string such as '1.4 GiB'

@@ -44,3 +44,52 @@ function modules(folder) end
 ---@field severity 'note'|'warning'|'error'
 ---@field check fun(cluster: table): { text: string, help: string, command: string? }[]?
 ---@field doc? string
+
+---@class kv.Guard what a file of guards/ returns
+---@field doc string
+---@field harm fun(before: kv.Facts, now: kv.FactsNow): string?, kv.Cause? what is wrong, and what has caused it; nothing: all is well
+---@field lasting_ms? number|string the harm counts when it has lasted so long; default: at once
+
+---@class kv.Facts the cluster at one time
+---@field at_ms number
+---@field regions number
+---@field bytes number of one replica of each region
+---@field leaders number regions with a known leader
+---@field ops_per_s number
+---@field p99_ms number the mean of the stores, weighted by their requests; 0: not known
+---@field sync_ms number of the slowest disk
+---@field hot table<string, number> by id, as text: the requests per second of the regions with at least:
+---@field hot_ops_per_s number
+---@field usable number of stores
+---@field stores table<string, kv.StoreFacts> by id, as text. `before` has at most 100
+
+---@class kv.FactsNow: kv.Facts
+---@field causes kv.Cause[] of the policy's changes since `before`; the most active first
+---@field calm_ms number since `before`, or since a store last became usable or ceased to be
+
+---@class kv.StoreFacts
+---@field usable boolean it is up, has room, is not in maintenance, and its flags let it lead
+---@field share number of the weights of the usable stores, from 0 to 1
+---@field zone? string
+---@field regions number
+---@field leaders number
+---@field ops_per_s number of the regions that it leads
+---@field cpu number
+---@field p99_ms number
+--- Only in `now`: what transfers have brought since the store last had about its share.
+---@field brought? table<'leaders'|'ops_per_s', { amount: number, cause: kv.Cause? }>
+
+---@class kv.Cause a rule, or a reason of a pass, with its accepted proposals
+---@field name string such as 'rule eu'
+---@field is_rule boolean
+---@field reason string the latest one
+---@field at_ms number of the latest one
+---@field moves number
+---@field transfers number
+---@field splits number
+---@field merges number
+---@field moved_bytes number
+---@field moved_ops_per_s number the load of the regions in its moves and transfers
+---@field quiet_splits number of regions with little load, and not for `split_at`
+---@field tiny_splits number those of them with little data
+---@field returns number[] for a sample of the regions that it keeps moving: how often each went back to a store under the same load

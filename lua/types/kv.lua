@@ -36,6 +36,7 @@ keys = {}
 ---@field writes_per_s number
 ---@field read_bytes_per_s number of the keys and values that are read
 ---@field write_bytes_per_s number of the log entries that are written
+---@field cpu_ms_per_s number how long its calls, timers and Redis commands run
 ---@field request_zones table<string, number> zone -> its share of the leader's requests, 0 to 1; at most 8 zones
 ---@field reads number total reads that the leader's store has counted since its node started
 ---@field writes number total writes that the leader's store has counted since its node started
@@ -95,6 +96,9 @@ keys = {}
 ---@field cpu number cores that the store's process keeps busy: 1.5 is one and a half
 ---@field round_trips_ms table<kv.U64, number> to up to 32 other stores, among them the nearest one of each zone
 ---@field sync_ms number usual time to write and sync a batch of the store's log; 0: not known
+---@field starts number how often it has been started
+---@field memory_bytes integer resident memory of its process; 0: not known
+---@field p99_ms number of its reads, writes and calls in about the last minute; 0: fewer than 100, or not known
 ---@field incoming number replicas that directives bring to the store
 ---@field outgoing number replicas that directives take away from the store
 ---@field uncertainty_ms number the store knows the true time within an interval of this length; 0: not known
@@ -105,6 +109,7 @@ keys = {}
 ---@field on? kv.U64|number only regions with a replica on this store
 ---@field hot? number only regions with at least this many operations per second
 ---@field larger? number only regions with more than this many bytes
+---@field more_keys? number only regions with more than this many keys
 ---@field smaller? number only regions whose bytes were measured, and are at most this many
 ---@field moving? boolean true: only regions with a directive; false: only those without
 ---@field quorum? boolean true: only regions with a reporting leader and a live majority; false: only the others
@@ -184,8 +189,8 @@ function view:region(id) end
 ---@field type 'number'|'integer'|'boolean'|'string'|'list'|'map'
 ---@field default any
 ---@field value? any the value in the node's config, which replaces the default (lib/values.lua)
----@field min? number
----@field max? number
+---@field min? number|string a size or a time may have a unit, also in `default`
+---@field max? number|string
 ---@field doc string
 ---@field alias? string its name in earlier versions, which configs may still use
 ---@field per_stores? integer the default counts once for so many stores (lib/limits.lua)

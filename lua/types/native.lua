@@ -58,15 +58,37 @@ function native.seal(t) end
 
 ---@return string name  of the running revision: its cluster, a dash, and a part that ascends with the pushes there
 ---@return integer number
+---@return integer namespace  its id
 function native.revision() end
 
---- Notes that the call has read a state of a table with the name of its revision. In a batch that does not count, because
---- the state may never be committed.
-function native.note_settled() end
+---@return integer
+function native.cluster_version() end
 
---- Returns true if a call of this store has noted that, and this one is in a batch whose region has its revision.
+--- Returns true if the region of the call's home has just the running revision. The call then commits only while that
+--- holds, and so before any later revision is in all regions.
 ---@return boolean
-function native.is_settled() end
+function native.is_latest() end
+
+--- Returns true if this run only looks for the call's first key. Its result then does not count, even if it uses no key.
+---@return boolean
+function native.seeks_home() end
+
+--- Returns true if the procedure is declared `snapshot`.
+---@return boolean
+function native.is_snapshot() end
+
+--- Reads the copy of the tables' states in the region of the call's home. A snapshot gets one from before it began.
+---@param known integer  a version
+---@return integer version  0: there is none
+---@return string copy      empty if the call can go by `known`
+function native.copy_of_states(known) end
+
+--- Tells specs and traces of a likely mistake in the app's running line.
+---@param text string
+---@param is_logged boolean?  work is lost, so the node's log gets it too, ever less often
+function native.warn(text, is_logged) end
+
+native.explicit_ranges = nil ---@type boolean  the app's setting
 
 ---@alias flotilla.Digest fun(text: string): string
 

@@ -2,8 +2,8 @@
 -- Type annotations of the module 'redis.native' (runtime/script/app/redis.c). Only lua/redis can require it.
 local native = {}
 
----@type integer
-native.REPLY_BYTES_MAX = 0
+---@return integer bytes that the reply of this call may have
+function native.reply_bytes_max() end
 
 ---@param reply redis.Reply
 ---@return string resp

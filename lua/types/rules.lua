@@ -6,7 +6,18 @@
 ---@field labels table<string, string?> from its config
 ---@field flags table<string, boolean|number|string?> from `flotilla store set`
 
+---@class kv.Totals
+---@field regions number
+---@field replica_bytes number of all replicas together
+---@field reads_per_s number of all regions
+---@field writes_per_s number
+---@field stores integer those that are up; the next three are their sums
+---@field cpu number busy cores
+---@field capacity_bytes number
+---@field available_bytes number
+
 ---@class kv.RuleContext
+---@field cluster kv.Totals
 ---@field now number milliseconds since 1970
 ---@field hour number the time of day in UTC, from 0 to 24: 17.5 is 17:30
 ---@field region kv.Region with plain numbers for ids; split_at() and moves() get none
@@ -36,7 +47,7 @@
 ---@field may_lead? kv.Allows hard: stores that may lead
 ---@field may_learn? kv.Allows hard: stores that may have the learners, instead of this rule's may_hold
 ---@field voters? integer hard
----@field learners? integer|'all'|table<string, integer> hard: replicas that do not vote; 'all': on every allowed store without a voter
+---@field learners? integer|'all'|table<string, integer|table<string, integer>> hard: replicas that do not vote; in all, or by a label
 ---@field isolate? string hard: no two voters have the same value of this label
 ---@field max_per? table<string, integer> hard: the most voters with the same value of each label
 ---@field min_per? table<string, table<string, integer>> hard: the fewest voters for some values of one label
@@ -46,7 +57,9 @@
 ---@field lowest_latency? true prefers the leader and the voters with which its requests take the least time
 ---@field split_at? fun(params: table, context: kv.RuleContext): string[]? keys that must be boundaries now
 ---@field split_key? fun(key: string, params: table): string? turns a proposed split key into an allowed one
----@field split? false|{ max_bytes?: number, max_ops?: number }
+---@field split? false|{ max_bytes?: number|string, max_keys?: number, max_ops?: number }
+---@field repair_first? boolean its regions are repaired before others
+---@field max_down_ms? integer|string its replicas stay on a store that is down for this long, if that exceeds placement.max_down_ms
 ---@field merge? boolean
 ---@field balance? boolean
 ---@field scatter? boolean

@@ -13,6 +13,7 @@
 --- Its list has the values of the first fields.
 ---@class flotilla.TableRange
 ---@field [integer] any
+---@field all? boolean true: it has no value on purpose
 ---@field from? any the lowest value of the next field; a list for several
 ---@field to? any the same; exclusive
 ---@field limit? integer
@@ -34,7 +35,14 @@ function Index:get(tx, ...) end
 ---@return string? cursor only if the limit was reached
 function Index:range(tx, range) end
 
---- Returns false while the index is being built. Its other methods raise an error then.
+--- Counts the rows that range() would return.
+---@param tx flotilla.Tx
+---@param range? flotilla.TableRange
+---@return integer count
+---@return string? cursor only if the limit was reached
+function Index:count(tx, range) end
+
+--- Returns false while the index is being built. Its other methods may raise an error then.
 ---@param tx flotilla.Tx
 ---@return boolean
 function Index:is_ready(tx) end
@@ -77,6 +85,19 @@ function Table:delete(tx, ...) end
 ---@return flotilla.Row[] rows
 ---@return string? cursor only if the limit was reached
 function Table:range(tx, range) end
+
+--- Counts the rows that range() would return.
+---@param tx flotilla.Tx
+---@param range? flotilla.TableRange
+---@return integer count
+---@return string? cursor only if the limit was reached
+function Table:count(tx, range) end
+
+--- Starts a job that deletes all rows with their entries. Rows that are written before its end may be deleted too.
+---@param tx flotilla.Tx
+---@param done? string the procedure that gets (tx, the table's name) at the end
+---@return string job its name
+function Table:truncate(tx, done) end
 
 local tables = {}
 

@@ -8,11 +8,6 @@
 /* the byte after the slot in the keys of each index */
 static const uint8_t kinds[ASSERTION_INDEXES] = { 's', 'p' };
 
-uint16_t assertion_row_bucket(struct bytes subject, uint32_t buckets)
-{
-    return slots_find((struct slots){ .buckets = buckets }, subject);
-}
-
 /* Writes the place and the kind, with which every row key begins. Returns a pointer to the byte after them. */
 static uint8_t *begin_key(struct assertion_row_key *ret, uint32_t place, uint8_t kind)
 {

@@ -26,9 +26,6 @@ enum {
         SLOTS_NUMBER_SIZE + 2 + ASSERTION_SUBJECT_MAX + 1 + 8 + ASSERTION_ID_SIZE
 };
 
-/* Returns the bucket of a subject. `buckets` must be at least 1. */
-uint16_t assertion_row_bucket(struct bytes subject, uint32_t buckets);
-
 struct assertion_row_key {
     uint8_t data[ASSERTION_ROW_KEY_MAX];
     size_t len;

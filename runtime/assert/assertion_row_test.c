@@ -10,9 +10,9 @@ static struct bytes key_bytes(const struct assertion_row_key *key)
  * jump hash from its paper. */
 TEST(assertion_row_buckets_never_change)
 {
-    CHECK_EQ(assertion_row_bucket(BYTES("sensor:7"), 64), 4);
-    CHECK_EQ(assertion_row_bucket(BYTES("sensor:7"), 65535), 51593);
-    CHECK_EQ(assertion_row_bucket(BYTES("x"), 1), 0);
+    CHECK_EQ(slots_find((struct slots){ .buckets = 64 }, BYTES("sensor:7")), 4);
+    CHECK_EQ(slots_find((struct slots){ .buckets = 65535 }, BYTES("sensor:7")), 51593);
+    CHECK_EQ(slots_find((struct slots){ .buckets = 1 }, BYTES("x")), 0);
 }
 
 /* 100,000 subjects must spread evenly. For a uniform hash, chi-square with 63 degrees of freedom is below 103.4
@@ -25,7 +25,7 @@ TEST(assertion_row_buckets_have_even_loads)
     char subject[32];
     for (int i = 0; i < SUBJECTS; i++) {
         snprintf(subject, sizeof subject, "subject-%d", i);
-        loads[assertion_row_bucket(BYTES(subject), BUCKETS)]++;
+        loads[slots_find((struct slots){ .buckets = BUCKETS }, BYTES(subject))]++;
     }
     for (int i = 0; i < BUCKETS; i++)
         chi += (loads[i] - mean) * (loads[i] - mean) / mean;
@@ -40,8 +40,8 @@ TEST(assertion_row_new_bucket_moves_only_its_own_subjects)
     char subject[32];
     for (int i = 0; i < SUBJECTS; i++) {
         snprintf(subject, sizeof subject, "subject-%d", i);
-        uint16_t before = assertion_row_bucket(BYTES(subject), 10);
-        uint16_t after = assertion_row_bucket(BYTES(subject), 11);
+        uint16_t before = slots_find((struct slots){ .buckets = 10 }, BYTES(subject));
+        uint16_t after = slots_find((struct slots){ .buckets = 11 }, BYTES(subject));
         CHECK(after == before || after == 10);
         moved += after != before;
     }
@@ -83,7 +83,7 @@ static double chi_square(uint32_t buckets)
     CHECK(counts != NULL);
     for (unsigned i = 0; i < SUBJECTS; i++) {
         snprintf(subject, sizeof subject, forms[i % 5], i / 5);
-        counts[assertion_row_bucket(BYTES(subject), buckets)]++;
+        counts[slots_find((struct slots){ .buckets = buckets }, BYTES(subject))]++;
     }
     for (uint32_t b = 0; b < buckets; b++)
         sum += (counts[b] - expected) * (counts[b] - expected) / expected;

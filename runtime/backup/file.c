@@ -283,12 +283,6 @@ err_t backup_writer_new(err_t (*write)(void *user, struct bytes bytes, struct er
     return rc;
 }
 
-err_t backup_writer_rows(struct backup_writer *w, struct bytes rows, struct err *e)
-{
-    backup_compress(rows, &w->block);
-    return backup_writer_compressed(w, rows, &w->block, e);
-}
-
 err_t backup_writer_compressed(struct backup_writer *w, struct bytes rows, struct buf *block,
                                struct err *e)
 {
@@ -576,11 +570,6 @@ struct bytes backup_reader_sums(const struct backup_reader *r)
 uint64_t backup_reader_bytes(const struct backup_reader *r)
 {
     return r->bytes;
-}
-
-uint64_t backup_reader_row_count(const struct backup_reader *r)
-{
-    return r->contents.rows;
 }
 
 void backup_reader_free(struct backup_reader *r)

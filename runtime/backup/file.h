@@ -76,9 +76,8 @@ MUST_USE err_t backup_writer_new(err_t (*write)(void *user, struct bytes bytes, 
                                  void *user, const struct backup_head *head,
                                  struct backup_writer **ret, struct err *e);
 /* Writes a block of rows, at most BACKUP_BLOCK_MAX bytes. ERR_CORRUPTION: the rows are malformed, or one is of a
- * namespace that is not in the head. */
-MUST_USE err_t backup_writer_rows(struct backup_writer *w, struct bytes rows, struct err *e);
-/* The same in two steps, of which any thread may do the first. `block` gets the compressed rows. */
+ * namespace that is not in the head. There are two steps, of which any thread may do the first. `block` gets the
+ * compressed rows. */
 void backup_compress(struct bytes rows, struct buf *block);
 MUST_USE err_t backup_writer_compressed(struct backup_writer *w, struct bytes rows,
                                         struct buf *block, struct err *e);
@@ -110,5 +109,4 @@ MUST_USE err_t backup_reader_rows(struct backup_reader *r, struct bytes *rows, b
  * Empty: the backup has format 1, which has no checksums. */
 struct bytes backup_reader_sums(const struct backup_reader *r);
 uint64_t backup_reader_bytes(const struct backup_reader *r); /* of the file so far */
-uint64_t backup_reader_row_count(const struct backup_reader *r);
-void backup_reader_free(struct backup_reader *r); /* NULL is allowed */
+void backup_reader_free(struct backup_reader *r);            /* NULL is allowed */

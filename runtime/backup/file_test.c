@@ -11,6 +11,15 @@
 #include "base/pb.h"
 #include "base/test.h"
 
+static err_t write_block(struct backup_writer *w, struct bytes rows, struct err *e)
+{
+    struct buf block = { 0 };
+    backup_compress(rows, &block);
+    err_t rc = backup_writer_compressed(w, rows, &block, e);
+    buf_free(&block);
+    return rc;
+}
+
 static err_t write_to(void *user, struct bytes bytes, struct err *e)
 {
     (void)e;
@@ -81,7 +90,7 @@ static struct buf make_file(uint64_t id, size_t ends[BLOCKS + 2])
         put_row(&rows, BACKUP_RAW, 1, "k", "value", 0);
         put_row(&rows, BACKUP_VERSIONED, 7, "versioned", "", 1 + i);
         put_row(&rows, BACKUP_DELETED, 1, "gone", "", UINT64_MAX);
-        CHECK_OK(backup_writer_rows(w, buf_bytes(&rows), &e), e);
+        CHECK_OK(write_block(w, buf_bytes(&rows), &e), e);
     }
     if (ends != NULL)
         ends[BLOCKS] = file.len;
@@ -262,10 +271,10 @@ TEST(backup_writer_refuses_rows_that_no_reader_accepts)
     struct err e = { 0 };
     CHECK_OK(backup_writer_new(write_to, &file, &head, &w, &e), e);
     put_row(&rows, BACKUP_RAW, /* ns */ 7, "k", "v", 0); /* the head has only namespace 1 */
-    CHECK_EQ(backup_writer_rows(w, buf_bytes(&rows), &e), ERR_CORRUPTION);
+    CHECK_EQ(write_block(w, buf_bytes(&rows), &e), ERR_CORRUPTION);
     buf_clear(&rows);
     put_row(&rows, BACKUP_VERSIONED, 1, "k", "v", /* version */ 0); /* 0 is only for raw rows */
-    CHECK_EQ(backup_writer_rows(w, buf_bytes(&rows), &e), ERR_CORRUPTION);
+    CHECK_EQ(write_block(w, buf_bytes(&rows), &e), ERR_CORRUPTION);
     backup_writer_free(w);
     buf_free(&file);
     buf_free(&rows);

@@ -3,6 +3,7 @@ add_layer(base
   LINKS PkgConfig::libxxhash PkgConfig::libsodium m
   TEST_LINKS PkgConfig::jansson PkgConfig::libxxhash
   FACE
+    account.h
     arena.h
     array.h
     base64.h
@@ -44,7 +45,7 @@ add_layer(base
     test.h
     tso.h
     txn_wire.h
-    units.h
+    units.h amount.h
     utf8.h
     value.h value_msgpack.h
   SOURCES
@@ -77,7 +78,7 @@ add_layer(base
     slab.c
     slots.c late_slots.c
     tso_allocator.c
-    units.c
+    units.c amount.c
     utf8.c
     value.c
     value_json.c value_msgpack.c value_pack.c

@@ -1,7 +1,6 @@
 /* The bump arena. */
 #include "base/arena.h"
 
-#include <assert.h>
 #include <stdlib.h>
 #include <string.h>
 

@@ -1,4 +1,4 @@
-/* Arrays on the heap: growth that may fail (must_grow() aborts instead), and the order of numbers. */
+/* Arrays on the heap: growth that may fail (must_grow() aborts instead), binary search, and the order of numbers. */
 #pragma once
 
 #include <stdbool.h>
@@ -29,6 +29,21 @@ static inline bool array_grow(void **array, uint32_t *cap, uint32_t count, uint3
     *cap = want;
     return true;
 }
+
+/* Binary search: returns the first index `i` below `count` for which the expression `is_before` is false, or `count`.
+ * It must be false for all later ones too: array_search(i, t->count, t->items[i].id < id). */
+#define array_search(i, count, is_before)                                                          \
+    __extension__({                                                                                \
+        size_t low_ = 0, high_ = (count);                                                          \
+        while (low_ < high_) {                                                                     \
+            const size_t i = low_ + (high_ - low_) / 2;                                            \
+            if (is_before)                                                                         \
+                low_ = (i) + 1;                                                                    \
+            else                                                                                   \
+                high_ = (i);                                                                       \
+        }                                                                                          \
+        low_;                                                                                      \
+    })
 
 /* For qsort() and bsearch(): uint64_t in ascending order. They need not be aligned. */
 static inline int array_compare_u64(const void *a, const void *b)

@@ -149,39 +149,3 @@ enum hlc_jump_kind hlc_jump_check(struct hlc_jump *j, uint64_t wall_ms, uint64_t
 }
 
 /* a fixed number of digits, so that texts sort like numbers */
-enum { PHYSICAL_DIGITS = 15, LOGICAL_DIGITS = 5 };
-
-void hlc_print(uint64_t packed, char out[HLC_TEXT_MAX])
-{
-    uint64_t physical = hlc_physical(packed);
-    uint32_t logical = hlc_logical(packed);
-    char *end = out + PHYSICAL_DIGITS + 1 + LOGICAL_DIGITS;
-    *end = '\0';
-    for (int i = 0; i < LOGICAL_DIGITS; i++, logical /= 10)
-        *--end = (char)('0' + logical % 10);
-    *--end = '.';
-    for (int i = 0; i < PHYSICAL_DIGITS; i++, physical /= 10)
-        *--end = (char)('0' + physical % 10);
-}
-
-/* Parses `count` digits and moves `*text` after them. False: there are not that many. */
-static bool parse_digits(const char **text, int count, uint64_t *ret)
-{
-    for (*ret = 0; count > 0; count--, (*text)++) {
-        if (**text < '0' || **text > '9')
-            return false;
-        *ret = *ret * 10 + (uint64_t)(**text - '0');
-    }
-    return true;
-}
-
-err_t hlc_parse(const char *text, uint64_t *ret)
-{
-    uint64_t physical, logical;
-    if (!parse_digits(&text, PHYSICAL_DIGITS, &physical) || *text++ != '.' ||
-        !parse_digits(&text, LOGICAL_DIGITS, &logical) || *text != '\0' ||
-        physical > HLC_PHYSICAL_MAX || logical > HLC_LOGICAL_MAX)
-        return ERR_INVALID_ARGUMENT;
-    *ret = hlc_pack(physical, (uint32_t)logical);
-    return ERR_OK;
-}

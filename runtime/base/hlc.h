@@ -133,11 +133,3 @@ enum hlc_jump_kind { HLC_JUMP_NONE, HLC_JUMP_BACKWARD, HLC_JUMP_FORWARD };
  * is always HLC_JUMP_NONE. */
 enum hlc_jump_kind hlc_jump_check(struct hlc_jump *j, uint64_t wall_ms, uint64_t steady_ms,
                                   uint32_t max_offset_ms, int64_t *jump_ms);
-
-/* ---- Text ---- */
-
-enum { HLC_TEXT_MAX = 24 }; /* including the NUL */
-/* Writes for example "001767323045678.00042". The texts sort like the timestamps. */
-void hlc_print(uint64_t packed, char out[HLC_TEXT_MAX]);
-/* Parses exactly the format of hlc_print(); ERR_INVALID_ARGUMENT for any other text. */
-MUST_USE err_t hlc_parse(const char *text, uint64_t *ret);

@@ -383,36 +383,6 @@ TEST(hlc_ahead_and_uncertainty)
     CHECK_EQ(hlc_uncertainty(&h, 100).earliest_ms, 0);
 }
 
-TEST(hlc_text_round_trips_and_sorts)
-{
-    static const uint64_t stamps[] = {
-        0, 1, 65535, 65536, 1767323045678ull << 16 | 42, UINT64_MAX
-    };
-    char before[HLC_TEXT_MAX] = "";
-    for (size_t i = 0; i < sizeof stamps / sizeof *stamps; i++) {
-        char text[HLC_TEXT_MAX];
-        uint64_t back = 7;
-        hlc_print(stamps[i], text);
-        CHECK(strcmp(text, before) > 0);
-        CHECK_EQ(hlc_parse(text, &back), ERR_OK);
-        CHECK_EQ(back, stamps[i]);
-        memcpy(before, text, sizeof text);
-    }
-    CHECK_STR(before, "281474976710655.65535");
-    static const char *const bad[] = { "",
-                                       "1.2",
-                                       "001767323045678.0004",
-                                       "001767323045678.000421",
-                                       "001767323045678.65536",
-                                       "281474976710656.00000",
-                                       "00176732304567x.00042",
-                                       "001767323045678,00042" };
-    for (size_t i = 0; i < sizeof bad / sizeof *bad; i++) {
-        uint64_t v;
-        CHECK_EQ(hlc_parse(bad[i], &v), ERR_INVALID_ARGUMENT);
-    }
-}
-
 /* ---- Threads ---- */
 
 enum { THREADS = 8, STAMPS_PER_THREAD = 20000 };

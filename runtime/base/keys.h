@@ -2,10 +2,20 @@
 #pragma once
 
 #include "base/buf.h"
+#include "base/codec.h"
 
 enum { KEYS_LEN_MAX = 4096 };
 
-/* Each function writes its result to `out`, and returns it. `out` may be the memory of the argument. */
+/* Writes the encoded key to `out`, and returns it: the id of the namespace in 4 bytes, then `key`. */
+static inline struct bytes keys_encode(uint32_t ns, struct bytes key, uint8_t *out)
+{
+    uint8_t *at = out;
+    put_u32_be(&at, ns);
+    put_bytes(&at, key);
+    return bytes_from(out, (size_t)(at - out));
+}
+
+/* Each function below writes its result to `out`, and returns it. `out` may be the memory of the argument. */
 
 /* Returns the end of the range of all keys that begin with `prefix`, which has at most KEYS_LEN_MAX bytes. Data NULL:
  * the range has no end. */

@@ -180,6 +180,27 @@ void value_put_copy(struct value *v, const struct value *from)
     *v = copy;
 }
 
+struct value *value_add_map(struct value *list)
+{
+    struct value *v = value_add(list);
+    value_put_map(v);
+    return v;
+}
+
+struct value *value_set_map(struct value *map, const char *key)
+{
+    struct value *v = value_set(map, key);
+    value_put_map(v);
+    return v;
+}
+
+struct value *value_set_list(struct value *map, const char *key)
+{
+    struct value *v = value_set(map, key);
+    value_put_list(v);
+    return v;
+}
+
 void value_set_bool(struct value *map, const char *key, bool x)
 {
     value_put_bool(value_set(map, key), x);

@@ -58,6 +58,10 @@ void value_set_bool(struct value *map, const char *key, bool x);
 void value_set_number(struct value *map, const char *key, double x);
 void value_set_u64(struct value *map, const char *key, uint64_t x);
 void value_set_text(struct value *map, const char *key, const char *x);
+/* Like value_add() and value_set(), but the new element is an empty map or list. */
+struct value *value_add_map(struct value *list);
+struct value *value_set_map(struct value *map, const char *key);
+struct value *value_set_list(struct value *map, const char *key);
 /* These functions free the old content of `v` and set a new one. */
 void value_put_nil(struct value *v);
 void value_put_bool(struct value *v, bool x);

@@ -120,3 +120,28 @@ err_t value_msgpack_decode(struct bytes array, struct value **ret, struct err *e
     take_value(&array, *ret);
     return ERR_OK;
 }
+
+bool value_msgpack_is_row(struct bytes in)
+{
+    enum { TOKENS_MAX = 8192 };
+    struct bytes rest = in;
+    struct msgpack_token t;
+    if (!msgpack_next(&rest, &t) || t.kind != MSGPACK_MAP || !msgpack_next(&rest, &t) ||
+        t.kind != MSGPACK_STR)
+        return false;
+    for (size_t count = 2; msgpack_next(&rest, &t);)
+        if (++count > TOKENS_MAX)
+            return false;
+    return msgpack_skip(&in, NULL) == ERR_OK && in.len == 0;
+}
+
+bool value_msgpack_map_to_json(struct bytes in, struct buf *out)
+{
+    struct bytes rest = in;
+    struct value v = { 0 };
+    if (msgpack_skip(&rest, NULL) == ERR_OK && rest.len == 0)
+        take_value(&in, &v);
+    bool is_done = v.kind == VALUE_MAP && value_to_json(&v, /* pretty */ false, out) == ERR_OK;
+    value_put_nil(&v);
+    return is_done;
+}

@@ -304,6 +304,11 @@ TEST(next_route_id_can_be_read_for_a_past_time)
 
 /* ---- Earlier versions ---- */
 
+static void lock_nothing(void *user, bool enter)
+{
+    (void)user, (void)enter;
+}
+
 TEST(catalog_versions_of_the_past_are_found_until_they_are_trimmed)
 {
     enum { VERSIONS = 20 };
@@ -328,7 +333,7 @@ TEST(catalog_versions_of_the_past_are_found_until_they_are_trimmed)
     }
     CHECK_EQ(catalog_ts_of(&r->catalog, VERSIONS + 1, &found, &e), ERR_NOT_FOUND);
     /* deletes the history before the unrelated write that follows version 7 */
-    mvcc_mem_trim(r->mem, ts[7] + 1);
+    mvcc_mem_trim_each(r->mem, ts[7] + 1, /* dropped */ NULL, lock_nothing, NULL);
     CHECK_EQ(catalog_ts_of(&r->catalog, 6, &found, &e), ERR_CATALOG_HISTORY_TRIMMED);
     CHECK_CONTAINS(e.msg, "the oldest one known is 7");
     CHECK_OK(catalog_ts_of(&r->catalog, 7, &found, &e), e);

@@ -3,6 +3,12 @@
 
 #include "base/prng.h"
 
+static bool route_contains(const struct route *r, struct bytes key)
+{
+    return bytes_compare(key, r->start) >= 0 &&
+           (r->end_unbounded || bytes_compare(key, r->end) < 0);
+}
+
 static struct route_list routes_with_loads(struct engine_fixture *g)
 {
     struct route_list list;

@@ -50,12 +50,6 @@ err_t route_state_admits(enum route_state state, bool write)
 
 /* ---- Ranges ---- */
 
-bool route_contains(const struct route *r, struct bytes key)
-{
-    return bytes_compare(key, r->start) >= 0 &&
-           (r->end_unbounded || bytes_compare(key, r->end) < 0);
-}
-
 const char *route_text(const struct route *r, char *out, size_t len)
 {
     char range[BYTES_RANGE_MAX];

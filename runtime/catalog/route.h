@@ -44,8 +44,6 @@ const char *route_state_name(enum route_state state);
  * call this function: each region decides by the state that its own Raft log has set. */
 MUST_USE err_t route_state_admits(enum route_state state, bool write);
 
-/* True if `key` lies in the range. */
-bool route_contains(const struct route *r, struct bytes key);
 /* Writes a text such as: route 7 ["a", "m\x00"). It is cut to `len` bytes. Returns `out`. */
 const char *route_text(const struct route *r, char *out, size_t len);
 enum { ROUTE_TEXT_MAX = 160 };

@@ -347,44 +347,6 @@ TEST(route_compare_orders_by_start_then_end_then_id)
     }
 }
 
-/* ---- Ranges ---- */
-
-/* A second implementation of key comparison: both keys are padded to the same length with -1, which is less than any
- * byte. */
-static int reference_compare(struct bytes a, struct bytes b)
-{
-    for (size_t i = 0;; i++) {
-        int left = i < a.len ? a.data[i] : -1, right = i < b.len ? b.data[i] : -1;
-        if (left != right || left < 0)
-            return left - right;
-    }
-}
-
-TEST(contains_agrees_with_a_second_implementation)
-{
-    struct prng p;
-    unsigned inside = 0;
-    prng_seed(&p, 9);
-    for (unsigned i = 0; i < 100000; i++) {
-        uint8_t raw[3][4];
-        struct bytes key[3];
-        for (unsigned k = 0; k < 3; k++) {
-            /* few different bytes and lengths, so that keys are often equal to a bound */
-            for (unsigned n = 0; n < 4; n++)
-                raw[k][n] = (uint8_t[]){ 0, 1, 0x7f, 0x80, 0xff }[prng_below(&p, 5)];
-            key[k] = bytes_from(raw[k], prng_below(&p, 5));
-        }
-        /* key[0] and key[1] are the range, key[2] is looked for */
-        struct route r = { .id = 1, .group_id = 1, .start = key[0], .end = key[1] };
-        r.end_unbounded = prng_chance(&p, 1, 4);
-        bool want = reference_compare(key[2], key[0]) >= 0 &&
-                    (r.end_unbounded || reference_compare(key[2], key[1]) < 0);
-        CHECK_EQ(route_contains(&r, key[2]), want);
-        inside += want;
-    }
-    CHECK(inside > 10000 && inside < 90000);
-}
-
 /* ---- States ---- */
 
 TEST(states_have_fixed_numbers_and_names)

@@ -489,16 +489,14 @@ TEST(a_save_commits_after_its_read_and_after_all_other_commits)
 TEST(a_plan_applied_from_a_log_gives_every_replica_the_same_catalog)
 {
     struct catalog_fixture *r = catalog_with_three_routes();
-    struct mvcc_mem *replica;
-    struct buf image = { 0 }, entry = { 0 };
+    struct catalog_fixture *other = catalog_with_three_routes();
+    struct mvcc_mem *replica = other->mem;
+    struct buf entry = { 0 };
     struct catalog_plan p;
     struct mvcc_batch b;
     struct arena arena;
     struct err e = { 0 };
     arena_init(&arena, SIZE_MAX, NULL, 0);
-    /* the replica begins as a copy of the store */
-    CHECK_EQ(mvcc_mem_encode(r->mem, &image, NULL), ERR_OK);
-    CHECK_EQ(mvcc_mem_decode(buf_bytes(&image), &replica, NULL), ERR_OK);
     CHECK_OK(catalog_plan(&r->catalog, 1, three_routes, 1, &p, &e), e);
     CHECK_OK(mvcc_batch_encode(&p.batch, &entry, &e), e);
     CHECK_OK(mvcc_batch_decode(buf_bytes(&entry), &arena, &b, &e), e);
@@ -516,9 +514,8 @@ TEST(a_plan_applied_from_a_log_gives_every_replica_the_same_catalog)
     catalog_snapshot_free(&s);
     catalog_plan_free(&p);
     arena_free(&arena);
-    buf_free(&image);
     buf_free(&entry);
-    mvcc_mem_free(replica);
+    catalog_fixture_free(other);
     catalog_fixture_free(r);
 }
 

@@ -1,9 +1,6 @@
 #include "catalog/snapshot.h"
 
-#include <inttypes.h>
-
 #include "base/codec.h"
-#include "catalog/error.h"
 #include "catalog/hash.h"
 #include "pieces.h"
 

@@ -39,10 +39,14 @@ uint32_t config_http_connections(const struct config *config)
            (config->http.data_api ? (uint32_t)(fitting < 100000 ? fitting : 100000) : 0);
 }
 
-static uint64_t counted_http_connections(const struct config *config)
+static uint64_t counted_http_connections(uint64_t connections)
 {
-    uint32_t connections = config_http_connections(config);
     return connections > HTTP_LEAST ? connections - HTTP_LEAST : 0;
+}
+
+uint64_t config_http_memory(const struct config *config, uint64_t connections)
+{
+    return counted_http_connections(connections) * http_connection_bytes(config);
 }
 
 static uint64_t redis_memory(const struct config *config)
@@ -78,7 +82,7 @@ struct config_memory config_divide_memory(const struct config *config)
 {
     uint64_t total = config->memory_bytes;
     struct config_memory ret = {
-        /* for the policies and one console session; nothing is reserved for further sessions */
+        /* the least for the policies and one console; procedures use what these leave */
         .lua = config->policy.memory_bytes + config->policy.session_memory_bytes,
     };
     /* total / 2 is only a fallback: config_load() refuses a config in which the scripts may use all memory. */
@@ -92,11 +96,18 @@ struct config_memory config_divide_memory(const struct config *config)
         ret.requests = 2 * (uint64_t)config->limits.frame_max;
     /* an eighth, but between 4 and 64 MiB */
     ret.entries = rest / 8 < MIB(4) ? MIB(4) : rest / 8 > MIB(64) ? MIB(64) : rest / 8;
-    ret.http = counted_http_connections(config) * http_connection_bytes(config);
+    ret.http = config_http_memory(config, config_http_connections(config));
     ret.redis = redis_memory(config);
     uint64_t others = ret.memtables + ret.requests + ret.entries + ret.http + ret.redis +
                       config_watch_memory(config);
     ret.block_cache = rest > others + MIB(8) ? rest - others : MIB(8);
+    /* The budget of a Redis call grows with the node. The cache gives up to half of its part for that. */
+    uint64_t of_call = (total < MIB(4096) ? total : MIB(4096)) / 4;
+    uint64_t lack = of_call > ret.lua ? of_call - ret.lua : 0,
+             spare = (ret.block_cache - MIB(8)) / 2;
+    uint64_t moved = lack < spare ? lack : spare;
+    ret.lua += moved;
+    ret.block_cache -= moved;
     return ret;
 }
 
@@ -117,7 +128,7 @@ struct config_descriptors config_divide_descriptors(const struct config *config,
     uint64_t others = OTHERS + (config_requires_https(config) ? HTTPS : 0);
     uint64_t rest = descriptors > others ? descriptors - others : 0;
     /* Further HTTP connections get at most an eighth of the rest; two thirds if the config asks for them. */
-    uint64_t each = encrypts(config) ? 3 : 1, wanted = counted_http_connections(config),
+    uint64_t each = encrypts(config) ? 3 : 1, wanted = counted_http_connections(ret.http),
              room = (config->http.connections_max != 0 ? rest * 2 / 3 : rest / 8) / each,
              http = wanted < room ? wanted : room;
     ret.http -= (uint32_t)(wanted - http);

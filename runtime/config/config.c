@@ -5,7 +5,7 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include "base/buf.h"
+#include "base/amount.h"
 #include "config/labels.h"
 
 #define KIB(n) ((uint64_t)(n) << 10)
@@ -21,9 +21,10 @@ double config_param_number(const struct config *c, const char *script, const cha
 {
     for (uint32_t i = 0; i < c->policy.params.count; i++) {
         const struct config_param *p = &c->policy.params.items[i];
-        if (p->kind == CONFIG_PARAM_NUMBER && strcmp(p->script, script) == 0 &&
-            strcmp(p->name, name) == 0)
-            return p->number;
+        double x = p->number;
+        if (strcmp(p->script, script) == 0 && strcmp(p->name, name) == 0 &&
+            (p->kind == CONFIG_PARAM_NUMBER || amount_parse(BYTES(name), BYTES(p->text), &x)))
+            return x;
     }
     return otherwise;
 }

@@ -180,8 +180,7 @@ static struct value *get_or_add_map(struct value *map, const char *key)
     for (size_t i = 0; i < map->count; i++)
         if (bytes_equal(buf_bytes(&map->keys[i]), BYTES(key)))
             return &map->items[i];
-    struct value *made = value_set(map, key);
-    value_put_map(made);
+    struct value *made = value_set_map(map, key);
     return made;
 }
 
@@ -200,8 +199,7 @@ static void put_stores(const struct config *config, struct value *list)
 {
     value_put_list(list);
     for (uint32_t i = 0; i < config->cluster.count; i++) {
-        struct value *item = value_add(list);
-        value_put_map(item);
+        struct value *item = value_add_map(list);
         value_put_number(value_set(item, "id"), (double)config->cluster.stores[i].id);
         value_put_text(value_set(item, "address"), config->cluster.stores[i].address);
     }
@@ -467,15 +465,8 @@ static err_t check_all(const struct config_sources *sources, struct value *given
     return ERR_OK;
 }
 
-err_t config_load(struct bytes text, const char *name, struct config *ret, struct buf *report_text,
+err_t config_load(const struct config_sources *sources, struct config *ret, struct buf *report_text,
                   struct err *e)
-{
-    return config_load_sources(&(struct config_sources){ .text = text, .name = name }, ret,
-                               report_text, e);
-}
-
-err_t config_load_sources(const struct config_sources *sources, struct config *ret,
-                          struct buf *report_text, struct err *e)
 {
     struct bytes text = sources->text;
     const char *name = sources->name;

@@ -9,16 +9,6 @@
 
 enum { CONFIG_TEXT_MAX = 1 << 20 }; /* bytes of a config file */
 
-/* Runs `text` in the sandbox for scripts, checks the returned table, and converts it to `ret`. Each option is checked
- * against the schema. If all are valid, the rules between options are checked too. `name`: the file's name in messages.
- *
- * On failure `e` has the first mistake, such as "node.lua:4: limits.frame_max: 1KiB is too small; the least is 5MiB".
- * All mistakes are appended to `report`, each in one line; the caller frees it, and NULL is allowed.
- * ERR_INVALID_ARGUMENT: an option is wrong; ERR_SCRIPT: the text is not Lua, or raised an error; ERR_TOO_LARGE: it has
- * more than CONFIG_TEXT_MAX bytes, and `report` gets nothing. */
-MUST_USE err_t config_load(struct bytes text, const char *name, struct config *ret,
-                           struct buf *report, struct err *e);
-
 struct config_flag {
     struct bytes name; /* without the dashes before it */
     const char *value; /* NULL: it has none */
@@ -28,14 +18,21 @@ struct config_flag {
 struct config_sources {
     struct config_cgroup cgroup;    /* for the defaults of memory and threads */
     struct bytes text;              /* of the file */
-    const char *name;               /* as for config_load() */
+    const char *name;               /* of the file, in messages */
     const char *const *environment; /* like environ; NULL is allowed */
     const struct config_flag *flags;
     size_t flag_count;
 };
-/* Like config_load(). A mistake in a variable or flag begins with its name. On success `report` gets warnings. */
-MUST_USE err_t config_load_sources(const struct config_sources *sources, struct config *ret,
-                                   struct buf *report, struct err *e);
+/* Runs `text` in the sandbox for scripts, checks the returned table, and converts it to `ret`. Each option is checked
+ * against the schema. If all are valid, the rules between options are checked too.
+ *
+ * On failure `e` has the first mistake, such as "node.lua:4: limits.frame_max: 1KiB is too small; the least is 5MiB".
+ * All mistakes are appended to `report`, each in one line; the caller frees it, and NULL is allowed.
+ * ERR_INVALID_ARGUMENT: an option is wrong; ERR_SCRIPT: the text is not Lua, or raised an error; ERR_TOO_LARGE: it has
+ * more than CONFIG_TEXT_MAX bytes, and `report` gets nothing.
+ * A mistake in a variable or flag begins with its name. On success `report` gets warnings. */
+MUST_USE err_t config_load(const struct config_sources *sources, struct config *ret,
+                           struct buf *report, struct err *e);
 
 /* Changes one option in the config of a running node: config_change(c, "region.reads_max", "1000", &e). `text` is the
  * value as in a config file, but without quotes: "64MiB", "20". ERR_INVALID_ARGUMENT: there is no such option, the

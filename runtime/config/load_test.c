@@ -34,7 +34,9 @@ TEST(config_load_fills_options_that_are_not_given_with_defaults)
                                "}\n";
     struct err e = { 0 };
     struct config c;
-    CHECK_OK(config_load(BYTES(text), "n.lua", &c, NULL, &e), e);
+    CHECK_OK(
+        config_load(&(struct config_sources){ .text = BYTES(text), .name = "n.lua" }, &c, NULL, &e),
+        e);
     CHECK_STR(c.data_dir, "/var/lib/f7");
     CHECK_STR(c.address, "[::1]:7000");
     CHECK_EQ(c.memory_bytes, 300 << 20);
@@ -58,7 +60,9 @@ TEST(config_load_of_nothing_is_the_defaults)
     memset(&want, 0, sizeof want); /* also the padding, because all bytes are compared */
     memset(&have, 0, sizeof have);
     config_defaults(&want);
-    CHECK_OK(config_load(BYTES("return {}"), "n.lua", &have, NULL, &e), e);
+    CHECK_OK(config_load(&(struct config_sources){ .text = BYTES("return {}"), .name = "n.lua" },
+                         &have, NULL, &e),
+             e);
     const uint8_t *a = (const uint8_t *)&have, *b = (const uint8_t *)&want;
     for (size_t i = 0; i < sizeof want; i++)
         if (a[i] != b[i])
@@ -74,7 +78,9 @@ TEST(config_load_takes_the_longest_path_of_a_socket)
     path[0] = '/';
     path[sizeof path - 1] = '\0';
     snprintf(text, sizeof text, "return { console = { address = 'unix:%s' } }", path);
-    CHECK_OK(config_load(BYTES(text), "n.lua", &c, NULL, &e), e);
+    CHECK_OK(
+        config_load(&(struct config_sources){ .text = BYTES(text), .name = "n.lua" }, &c, NULL, &e),
+        e);
     CHECK_STR(c.console.address + strlen("unix:"), path);
 }
 
@@ -111,8 +117,13 @@ TEST(config_load_node_lua_shows_every_option_with_its_default)
     struct config shown, defaults;
     memset(&shown, 0, sizeof shown);
     memset(&defaults, 0, sizeof defaults);
-    CHECK_OK(config_load(buf_bytes(&text), "config/node.lua", &shown, NULL, &e), e);
-    CHECK_OK(config_load(BYTES("return {}"), "n.lua", &defaults, NULL, &e), e);
+    CHECK_OK(
+        config_load(&(struct config_sources){ .text = buf_bytes(&text), .name = "config/node.lua" },
+                    &shown, NULL, &e),
+        e);
+    CHECK_OK(config_load(&(struct config_sources){ .text = BYTES("return {}"), .name = "n.lua" },
+                         &defaults, NULL, &e),
+             e);
     CHECK_EQ(memcmp(&shown, &defaults, sizeof shown), 0);
 
     struct value *schema, *given;
@@ -129,7 +140,10 @@ TEST(config_load_dev_lua_is_sound)
     struct err e = { 0 };
     struct buf text = read_source_file("config/dev.lua");
     struct config c;
-    CHECK_OK(config_load(buf_bytes(&text), "config/dev.lua", &c, NULL, &e), e);
+    CHECK_OK(
+        config_load(&(struct config_sources){ .text = buf_bytes(&text), .name = "config/dev.lua" },
+                    &c, NULL, &e),
+        e);
     CHECK_STR(c.data_dir, "data/dev");
     CHECK_STR(c.policy.lua_dir, "lua");
     CHECK(c.policy.watch);
@@ -145,7 +159,9 @@ TEST(config_load_takes_the_files_of_a_cluster)
         char path[40], own_address[40];
         snprintf(path, sizeof path, "config/cluster/%c.lua", (int)('a' + i));
         struct buf text = read_source_file(path);
-        CHECK_OK(config_load(buf_bytes(&text), path, &c[i], NULL, &e), e);
+        CHECK_OK(config_load(&(struct config_sources){ .text = buf_bytes(&text), .name = path },
+                             &c[i], NULL, &e),
+                 e);
         buf_free(&text);
         snprintf(own_address, sizeof own_address, "127.0.0.1:770%u", i + 1);
         CHECK_STR(c[i].address, own_address);
@@ -179,7 +195,8 @@ TEST(config_load_takes_as_many_stores_as_there_is_room_for)
                             "cluster = { stores = s } }",
                             n),
                  ERR_OK);
-        err_t rc = config_load(buf_bytes(&text), "n.lua", &c, NULL, &e);
+        err_t rc = config_load(
+            &(struct config_sources){ .text = buf_bytes(&text), .name = "n.lua" }, &c, NULL, &e);
         CHECK_EQ(rc, n > CONFIG_STORES_MAX ? ERR_INVALID_ARGUMENT : ERR_OK);
         buf_free(&text);
     }
@@ -194,7 +211,9 @@ TEST(config_load_takes_the_parameters_of_policies)
         "} } }\n";
     struct err e = { 0 };
     struct config c;
-    CHECK_OK(config_load(BYTES(text), "n.lua", &c, NULL, &e), e);
+    CHECK_OK(
+        config_load(&(struct config_sources){ .text = BYTES(text), .name = "n.lua" }, &c, NULL, &e),
+        e);
     CHECK_EQ(c.policy.params.count, 4);
     struct value *params = config_load_params(&c);
     const struct value *pd = value_get(params, "pd"), *mine = value_get(params, "mine");
@@ -221,7 +240,8 @@ TEST(config_load_takes_as_many_parameters_as_there_is_room_for)
                             "} } }",
                             n),
                  ERR_OK);
-        err_t rc = config_load(buf_bytes(&text), "n.lua", &c, NULL, &e);
+        err_t rc = config_load(
+            &(struct config_sources){ .text = buf_bytes(&text), .name = "n.lua" }, &c, NULL, &e);
         CHECK_EQ(rc, n > CONFIG_PARAMS_MAX ? ERR_INVALID_ARGUMENT : ERR_OK);
         if (rc == ERR_OK) {
             CHECK_EQ(strlen(c.policy.params.items[CONFIG_PARAMS_MAX - 1].text), 127);
@@ -427,7 +447,9 @@ TEST(config_load_says_what_is_wrong_with_small_files)
         struct config c;
         memset(&c, 0x5a, sizeof c);
         struct buf report = { 0 };
-        err_t rc = config_load(BYTES(mistakes[i].text), "n.lua", &c, &report, &e);
+        err_t rc = config_load(
+            &(struct config_sources){ .text = BYTES(mistakes[i].text), .name = "n.lua" }, &c,
+            &report, &e);
         CHECK_EQ(buf_append(&report, bytes_from("", 1)), ERR_OK);
         if (rc == ERR_OK)
             fail_msg("accepted: %s", mistakes[i].text);
@@ -446,9 +468,13 @@ TEST(config_load_reports_every_mistake)
     struct err e = { 0 };
     struct config c;
     struct buf report = { 0 };
-    CHECK_EQ(config_load(BYTES("return {\n addres = 1,\n drain_ms = '1d',\n log = { level = 1 } }"),
-                         "n.lua", &c, &report, &e),
-             ERR_INVALID_ARGUMENT);
+    CHECK_EQ(
+        config_load(
+            &(struct config_sources){
+                .text = BYTES("return {\n addres = 1,\n drain_ms = '1d',\n log = { level = 1 } }"),
+                .name = "n.lua" },
+            &c, &report, &e),
+        ERR_INVALID_ARGUMENT);
     CHECK_EQ(buf_append(&report, bytes_from("", 1)), ERR_OK);
     CHECK_CONTAINS((char *)report.data, "n.lua:2: addres: ");
     CHECK_CONTAINS((char *)report.data, "n.lua:3: drain_ms: ");
@@ -464,11 +490,16 @@ TEST(config_load_refuses_a_file_that_is_too_large_or_bytecode)
     CHECK(buf_reserve(&text, CONFIG_TEXT_MAX + 1) != NULL);
     memset(text.data, ' ', CONFIG_TEXT_MAX + 1);
     text.len = CONFIG_TEXT_MAX + 1;
-    CHECK_EQ(config_load(buf_bytes(&text), "n.lua", &c, NULL, &e), ERR_TOO_LARGE);
+    CHECK_EQ(config_load(&(struct config_sources){ .text = buf_bytes(&text), .name = "n.lua" }, &c,
+                         NULL, &e),
+             ERR_TOO_LARGE);
     CHECK_CONTAINS(e.msg, "n.lua: the config is too large (1048577 bytes)");
     buf_free(&text);
     /* Lua bytecode is refused */
-    CHECK_EQ(config_load(bytes_from("\x1bLJ\x02", 4), "n.lua", &c, NULL, &e), ERR_SCRIPT);
+    CHECK_EQ(config_load(
+                 &(struct config_sources){ .text = bytes_from("\x1bLJ\x02", 4), .name = "n.lua" },
+                 &c, NULL, &e),
+             ERR_SCRIPT);
     CHECK_CONTAINS(e.msg, "n.lua");
 }
 

@@ -7,14 +7,17 @@ TEST(config_machine_gives_each_store_its_ports_directory_and_memory)
 {
     struct config c, store;
     struct err e = { 0 };
-    CHECK_OK(
-        config_load(BYTES("return { data_dir = '/d', address = '0.0.0.0:7700',"
-                          "advertise_address = 'db1:8800', memory_bytes = '3GiB',"
-                          "console = { address = 'unix:/run/c' }, http = { address = '[::1]:0' },"
-                          "redis = { address = '127.0.0.1:6379' }, cluster = { join = 'db2:1' },"
-                          "machine = { stores = 3, data_dirs = '/e' } }"),
-                    "n.lua", &c, NULL, &e),
-        e);
+    CHECK_OK(config_load(
+                 &(struct config_sources){
+                     .text = BYTES(
+                         "return { data_dir = '/d', address = '0.0.0.0:7700',"
+                         "advertise_address = 'db1:8800', memory_bytes = '3GiB',"
+                         "console = { address = 'unix:/run/c' }, http = { address = '[::1]:0' },"
+                         "redis = { address = '127.0.0.1:6379' }, cluster = { join = 'db2:1' },"
+                         "machine = { stores = 3, data_dirs = '/e' } }"),
+                     .name = "n.lua" },
+                 &c, NULL, &e),
+             e);
     config_machine_store(&c, 0, &store);
     CHECK_EQ(store.memory_bytes, 1 << 30);
     CHECK_BYTES(BYTES(store.cluster.join), BYTES("db2:1"));
@@ -50,7 +53,9 @@ TEST(config_machine_refuses_what_several_stores_cannot_use)
         struct err e = { 0 };
         char text[200];
         snprintf(text, sizeof text, "return { %s }", mistakes[i][0]);
-        CHECK_EQ(config_load(BYTES(text), "n.lua", &c, NULL, &e), ERR_INVALID_ARGUMENT);
+        CHECK_EQ(config_load(&(struct config_sources){ .text = BYTES(text), .name = "n.lua" }, &c,
+                             NULL, &e),
+                 ERR_INVALID_ARGUMENT);
         CHECK_CONTAINS(e.msg, mistakes[i][1]);
     }
 }
@@ -60,7 +65,10 @@ TEST(config_machine_leaves_all_names_without_a_space_to_the_user)
     struct config c;
     struct err e = { 0 };
     CHECK_OK(
-        config_load(BYTES("return { cluster = { labels = '_machine=a' } }"), "n.lua", &c, NULL, &e),
+        config_load(
+            &(struct config_sources){
+                .text = BYTES("return { cluster = { labels = '_machine=a' } }"), .name = "n.lua" },
+            &c, NULL, &e),
         e);
 }
 

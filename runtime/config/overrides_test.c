@@ -22,7 +22,7 @@ static struct loaded load(const char *text, struct config_sources sources)
     struct buf report = { 0 };
     sources.text = BYTES(text);
     sources.name = "n.lua";
-    ret.rc = config_load_sources(&sources, &ret.c, &report, NULL);
+    ret.rc = config_load(&sources, &ret.c, &report, NULL);
     if (report.len > 0)
         snprintf(ret.report, sizeof ret.report, "%.*s", (int)report.len, (const char *)report.data);
     buf_free(&report);
@@ -141,6 +141,7 @@ TEST(config_overrides_warn_of_unknown_variables_but_not_of_those_of_clients_and_
              VARIABLES("FLOTILLA_PORT=tcp://10.0.0.1:7700", "FLOTILLA_PORT_7700_TCP_ADDR=10.0.0.1",
                        "FLOTILLA_PORT_7700_TCP_PORT=7700", "FLOTILLA_SERVICE_HOST=10.0.0.1",
                        "FLOTILLA_HTTP_SERVICE_PORT_WEB=80", "FLOTILLA_ENDPOINT=a:1",
+                       "FLOTILLA_BACKUP_KEY=backup.key", "FLOTILLA_REPOSITORY_TIMEOUT=1m",
                        "FLOTILLA_PASSWORD=x", "PATH=/bin", "FLOTILLA_PORT=7700"));
     CHECK_EQ(l.rc, ERR_OK);
     CHECK(strncmp(l.report, "\"FLOTILLA_PORT\" is no option", 28) == 0);

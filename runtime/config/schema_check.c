@@ -553,9 +553,11 @@ static void check_value(struct checker *c, const char *path, const struct value 
 static bool check_user_chosen_name(struct checker *c, const char *path, struct bytes name)
 {
     bool good = name.len > 0 && name.len <= VALUES_NAME_MAX;
+    bool has_folder =
+        bytes_starts_with(name, BYTES("rules.")) || bytes_starts_with(name, BYTES("passes."));
     for (size_t i = 0; good && i < name.len; i++)
         good = isalnum(name.data[i]) || name.data[i] == '_' || name.data[i] == '-' ||
-               (name.data[i] == '.' && bytes_starts_with(name, BYTES("rules.")));
+               (name.data[i] == '.' && has_folder);
     if (!good)
         config_report_add(
             c->report, path, "\"%.*s\" is not a valid name; use 1 to %d letters, digits, _ and -",

@@ -2,7 +2,6 @@
 #include "env/env_ops.h"
 
 #include <arpa/inet.h>
-#include <stdlib.h>
 #include <sys/un.h>
 
 static bool parse_port(const char *text, uint16_t *ret)

@@ -3,9 +3,6 @@
 #include "env/env_ops.h"
 #include "env/thread_cpu.h"
 
-#include <assert.h>
-#include <stdlib.h>
-
 void env_fini(struct env *env)
 {
     heap_free(&env->timers);

@@ -280,6 +280,8 @@ void env_file_close(struct env_file *file); /* NULL is allowed */
 
 /* Renames a file or directory. If `to` is an existing file, it is replaced. */
 MUST_USE err_t env_rename(struct env *env, const char *from, const char *to, struct err *e);
+/* Like env_rename() for an open file, whose errors then have the new path. That must be no longer than the old one. */
+MUST_USE err_t env_file_rename(struct env_file *file, const char *to, struct err *e);
 /* Removes a file or an empty directory. */
 MUST_USE err_t env_remove(struct env *env, const char *path, struct err *e);
 /* Creates a directory with mode 0700. ERR_ALREADY_EXISTS: there is something at `path`. */

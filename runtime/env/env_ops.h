@@ -110,6 +110,7 @@ struct env_stream {
 };
 struct env_file {
     struct env *env;
+    char *path; /* for error texts; the implementation owns it */
 };
 
 /* Removes all timers and hooks. */

@@ -1,8 +1,18 @@
 /* Functions of env.h that only call other functions of env.h: for whole files, and for free disk space. */
 #include "env/env_ops.h"
 
-#include <stdio.h>
+#include <assert.h>
 #include <stdlib.h>
+#include <string.h>
+
+err_t env_file_rename(struct env_file *file, const char *to, struct err *e)
+{
+    assert(strlen(to) <= strlen(file->path));
+    err_t rc = env_rename(file->env, file->path, to, e);
+    if (rc == ERR_OK)
+        memcpy(file->path, to, strlen(to) + 1);
+    return rc;
+}
 
 err_t env_read_file(struct env *env, const char *path, size_t max, struct buf *ret, struct err *e)
 {

@@ -1,7 +1,5 @@
 #include "eventual/merge_rows.h"
 
-#include <stdlib.h>
-
 #include "base/codec.h"
 #include "base/must.h"
 

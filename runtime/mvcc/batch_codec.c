@@ -1,8 +1,6 @@
 /* Encodes and decodes batches. mvcc.h describes the format. */
 #include "mvcc/mvcc.h"
 
-#include <stdlib.h>
-
 #include "base/codec.h"
 
 enum {

@@ -6,7 +6,33 @@
 #include <stdlib.h>
 
 #include "base/must.h"
-#include "mvcc_int.h"
+#include "base/prng.h"
+
+enum { MVCC_HEIGHT_MAX = 16 };
+
+struct mvcc_version {
+    struct mvcc_version *older;
+    uint64_t commit_ts;
+    bool removed; /* a tombstone; it has no data */
+    size_t len;
+    uint8_t data[];
+};
+
+/* A key in the skip list; its bytes are stored after the `height` pointers of `next`. */
+struct mvcc_node {
+    /* NULL: the batch that created the node failed; readers ignore the node */
+    struct mvcc_version *newest;
+    const uint8_t *key;
+    size_t key_len;
+    unsigned height;
+    struct mvcc_node *next[];
+};
+
+struct mvcc_mem {
+    struct mvcc_node *head; /* a sentinel before the first node; it has no key */
+    struct prng prng;       /* chooses the heights of nodes */
+    struct mvcc_mem_stats stats;
+};
 
 /* ---- Nodes and versions ---- */
 
@@ -30,8 +56,10 @@ static struct bytes node_key(const struct mvcc_node *node)
     return bytes_from(node->key, node->key_len);
 }
 
-struct mvcc_node *mvcc_node_seek(const struct mvcc_mem *m, struct bytes key,
-                                 struct mvcc_node ***links)
+/* Returns the first node at or after `key`; NULL: there is none. If `links` is not NULL, it gets for each level the
+ * address of the pointer that a new node with this key must change. */
+static struct mvcc_node *mvcc_node_seek(const struct mvcc_mem *m, struct bytes key,
+                                        struct mvcc_node ***links)
 {
     struct mvcc_node *at = m->head;
     for (unsigned level = MVCC_HEIGHT_MAX; level-- > 0;) {
@@ -51,7 +79,8 @@ static unsigned random_height(struct mvcc_mem *m)
     return height;
 }
 
-struct mvcc_node *mvcc_node_get_or_create(struct mvcc_mem *m, struct bytes key)
+/* Returns the node of `key`; creates it if it does not exist. NULL if out of memory. */
+static struct mvcc_node *mvcc_node_get_or_create(struct mvcc_mem *m, struct bytes key)
 {
     struct mvcc_node **links[MVCC_HEIGHT_MAX];
     struct mvcc_node *node = mvcc_node_seek(m, key, links);
@@ -67,7 +96,8 @@ struct mvcc_node *mvcc_node_get_or_create(struct mvcc_mem *m, struct bytes key)
     return node;
 }
 
-struct mvcc_version *mvcc_version_new(uint64_t commit_ts, bool removed, struct bytes value)
+/* NULL if out of memory. */
+static struct mvcc_version *mvcc_version_new(uint64_t commit_ts, bool removed, struct bytes value)
 {
     struct mvcc_version *v = malloc(sizeof *v + value.len);
     if (v == NULL)
@@ -93,7 +123,10 @@ static void version_drop(struct mvcc_mem *m, struct mvcc_node *node, struct mvcc
     free(v);
 }
 
-void mvcc_version_push(struct mvcc_mem *m, struct mvcc_node *node, struct mvcc_version *version)
+/* Adds `version` as the newest version of the node. If the newest one so far has the same commit timestamp, it is
+ * replaced. */
+static void mvcc_version_push(struct mvcc_mem *m, struct mvcc_node *node,
+                              struct mvcc_version *version)
 {
     if (node->newest != NULL && node->newest->commit_ts == version->commit_ts)
         version_drop(m, node, &node->newest);
@@ -264,16 +297,6 @@ uint64_t mvcc_mem_find_commit(const struct mvcc_mem *m, uint64_t ts)
     return commit;
 }
 
-static void lock_nothing(void *user, bool enter)
-{
-    (void)user, (void)enter;
-}
-
-void mvcc_mem_trim(struct mvcc_mem *m, uint64_t before)
-{
-    mvcc_mem_trim_each(m, before, /* dropped */ NULL, lock_nothing, /* user */ NULL);
-}
-
 void mvcc_mem_trim_each(struct mvcc_mem *m, uint64_t before,
                         void (*dropped)(void *user, struct bytes key, uint64_t commit_ts),
                         void (*lock)(void *user, bool enter), void *user)
@@ -366,4 +389,58 @@ struct mvcc mvcc_mem_interface(struct mvcc_mem *m)
                           .scan_at = interface_scan_at,
                           .apply = interface_apply,
                           .last_commit_ts = interface_last_commit_ts };
+}
+
+/* ---- Loading ---- */
+
+err_t mvcc_mem_load_begin(struct mvcc_mem_loader *ret, struct mvcc_mem *m, uint64_t last_commit_ts,
+                          uint64_t floor)
+{
+    assert(m->stats.versions == 0);
+    if (floor > last_commit_ts)
+        return ERR_CORRUPTION;
+    m->stats.last_commit_ts = last_commit_ts;
+    m->stats.floor = floor;
+    *ret = (struct mvcc_mem_loader){ .m = m };
+    return ERR_OK;
+}
+
+/* Creates the node of the next key, to which mvcc_mem_load() then adds versions. */
+static err_t load_node(struct mvcc_mem_loader *loader, struct bytes key)
+{
+    struct mvcc_mem *m = loader->m;
+    const struct mvcc_node *previous = loader->node;
+    if (previous != NULL && bytes_compare(bytes_from(previous->key, previous->key_len), key) > 0)
+        return ERR_CORRUPTION;
+    struct mvcc_node *node = mvcc_node_get_or_create(m, key);
+    if (node == NULL)
+        return ERR_NOMEM;
+    m->stats.keys++;
+    m->stats.bytes += node->key_len;
+    loader->node = node;
+    loader->end = &node->newest;
+    loader->max_commit_ts = m->stats.last_commit_ts;
+    return ERR_OK;
+}
+
+err_t mvcc_mem_load(struct mvcc_mem_loader *loader, struct bytes key, uint64_t commit_ts,
+                    bool removed, struct bytes value)
+{
+    const struct mvcc_node *node = loader->node;
+    err_t rc = ERR_OK;
+    if (node == NULL || !bytes_equal(bytes_from(node->key, node->key_len), key))
+        rc = load_node(loader, key);
+    if (rc != ERR_OK)
+        return rc;
+    if (commit_ts == 0 || commit_ts > loader->max_commit_ts)
+        return ERR_CORRUPTION;
+    struct mvcc_version *v = mvcc_version_new(commit_ts, removed, value);
+    if (v == NULL)
+        return ERR_NOMEM;
+    *loader->end = v;
+    loader->end = &v->older;
+    loader->max_commit_ts = commit_ts - 1;
+    loader->m->stats.versions++;
+    loader->m->stats.bytes += v->len;
+    return ERR_OK;
 }

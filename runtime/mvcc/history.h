@@ -6,7 +6,7 @@
  * A read at a timestamp from the floor to the last commit always returns the same. A read below the floor fails, and a
  * batch whose start_ts is below the floor conflicts.
  *
- * The same calls in the same order give the same state and the same bytes (mvcc_mem_encode) on every replica.
+ * The same calls in the same order give the same state on every replica.
  *
  * Several threads may read at the same time, but not while another one changes the state. */
 #pragma once
@@ -30,10 +30,9 @@ MUST_USE err_t mvcc_mem_apply(struct mvcc_mem *m, const struct mvcc_batch *batch
 MUST_USE err_t mvcc_mem_get(const struct mvcc_mem *m, struct bytes key, uint64_t ts,
                             struct bytes *ret, struct err *e);
 /* Deletes versions that no reader at `before` or later can see, and raises the floor to `before`, or to the last
- * commit if that is lower. The floor never decreases. */
-void mvcc_mem_trim(struct mvcc_mem *m, uint64_t before);
-/* Like mvcc_mem_trim(), and calls `dropped` for every version that it deletes. It visits all keys, but changes `m`
- * only between lock(user, true) and lock(user, false), one key at a time. So readers with that lock hardly wait. */
+ * commit if that is lower. The floor never decreases. Calls `dropped` for every version that it deletes. It visits
+ * all keys, but changes `m` only between lock(user, true) and lock(user, false), one key at a time. So readers with
+ * that lock hardly wait. */
 void mvcc_mem_trim_each(struct mvcc_mem *m, uint64_t before,
                         void (*dropped)(void *user, struct bytes key, uint64_t commit_ts),
                         void (*lock)(void *user, bool enter), void *user);
@@ -47,13 +46,6 @@ struct mvcc_mem_stats {
     size_t bytes;          /* of keys and values, all versions */
 };
 void mvcc_mem_stats(const struct mvcc_mem *m, struct mvcc_mem_stats *ret);
-
-/* Appends the encoded state to `out`, with history and floor. Equal states give equal bytes. history_codec.c describes
- * the format. */
-MUST_USE err_t mvcc_mem_encode(const struct mvcc_mem *m, struct buf *out, struct err *e);
-/* Sets `*ret` to a new copy of an encoded state. Uses memory only in proportion to the length of `in`. ERR_CORRUPTION:
- * `in` is not an encoded state. */
-MUST_USE err_t mvcc_mem_decode(struct bytes in, struct mvcc_mem **ret, struct err *e);
 
 /* Loads a state version by version, for callers that keep each version as a row of the storage engine. Call
  * mvcc_mem_load_begin() with an empty `m`, then mvcc_mem_load() for every version: keys in ascending order, and the

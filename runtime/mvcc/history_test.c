@@ -1,10 +1,19 @@
 /* Tests struct mvcc_mem, which has the rows of the route catalog: single cases, a comparison with a model that never
  * deletes history, and the encoded formats. */
 #include "base/codec.h"
-#include "base/crc32c.h"
 #include "base/prng.h"
 #include "base/test.h"
 #include "mvcc/history.h"
+
+static void lock_nothing(void *user, bool enter)
+{
+    (void)user, (void)enter;
+}
+
+static void trim(struct mvcc_mem *m, uint64_t before)
+{
+    mvcc_mem_trim_each(m, before, /* dropped */ NULL, lock_nothing, /* user */ NULL);
+}
 
 #define COUNT(array) (sizeof(array) / sizeof((array)[0]))
 
@@ -117,12 +126,6 @@ TEST(mvcc_mem_commits_above_everything)
     CHECK_EQ(mvcc_mem_apply(m, &b, &committed, NULL), ERR_OK);
     CHECK_EQ(mvcc_mem_apply(m, &b, &committed, NULL), ERR_OVERFLOW);
     CHECK(last_commit(m) == UINT64_MAX);
-    struct buf image = { 0 }; /* the highest timestamp can be encoded */
-    struct mvcc_mem *back;
-    CHECK_EQ(mvcc_mem_encode(m, &image, NULL), ERR_OK);
-    CHECK_EQ(mvcc_mem_decode(buf_bytes(&image), &back, NULL), ERR_OK);
-    mvcc_mem_free(back);
-    buf_free(&image);
     mvcc_mem_free(m);
 }
 
@@ -150,7 +153,7 @@ TEST(mvcc_mem_trim_keeps_what_the_floor_sees)
     put(m, "a", "3");               /* committed at 3 */
     write_row(m, BYTES("b"), NULL); /* committed at 4 */
     put(m, "a", "5");               /* committed at 5 */
-    mvcc_mem_trim(m, 4);
+    trim(m, 4);
     check_get(m, "a", 4, "3");
     check_get(m, "a", 5, "5");
     check_get(m, "b", 4, NULL);
@@ -163,10 +166,10 @@ TEST(mvcc_mem_trim_keeps_what_the_floor_sees)
     CHECK_EQ(s.floor, 4);
     CHECK_EQ(s.keys, 1); /* b has no version left */
     CHECK_EQ(s.versions, 2);
-    mvcc_mem_trim(m, 2); /* the floor never decreases */
+    trim(m, 2); /* the floor never decreases */
     mvcc_mem_stats(m, &s);
     CHECK_EQ(s.floor, 4);
-    mvcc_mem_trim(m, 1000); /* the last commit stays readable */
+    trim(m, 1000); /* the last commit stays readable */
     mvcc_mem_stats(m, &s);
     CHECK_EQ(s.floor, 5);
     check_get(m, "a", 5, "5");
@@ -262,7 +265,7 @@ TEST(mvcc_mem_a_batch_from_below_the_floor_conflicts)
     put(m, "a", "1");
     write_row(m, BYTES("a"), NULL);
     put(m, "z", "3");
-    mvcc_mem_trim(m, 3);
+    trim(m, 3);
     struct mvcc_mutation one = { .key = BYTES("a"), .value = BYTES("x") };
     struct mvcc_batch b = { .mutations = &one, .count = 1, .start_ts = 1 };
     CHECK_EQ(mvcc_mem_apply(m, &b, NULL, NULL), ERR_CONFLICT);
@@ -397,11 +400,39 @@ static void check_all(const struct model *model, struct mvcc_mem *m, uint64_t ts
     CHECK_EQ(seen.rows, want);
 }
 
-static struct buf image_of(const struct mvcc_mem *m)
+static int by_key_bytes(const void *a, const void *b)
 {
-    struct buf image = { 0 };
-    CHECK_EQ(mvcc_mem_encode(m, &image, NULL), ERR_OK);
-    return image;
+    uint8_t left[8], right[8];
+    return bytes_compare(key_bytes(*(const unsigned *)a, left),
+                         key_bytes(*(const unsigned *)b, right));
+}
+
+/* Loads all writes of the model, as a store does at its start, and trims them to its floor. */
+static struct mvcc_mem *model_load(const struct model *model, uint64_t last_commit_ts)
+{
+    struct mvcc_mem *m = mvcc_mem_new();
+    struct mvcc_mem_loader loader;
+    unsigned keys[KEYS];
+    for (unsigned k = 0; k < KEYS; k++)
+        keys[k] = k;
+    qsort(keys, KEYS, sizeof keys[0], by_key_bytes);
+    CHECK_EQ(mvcc_mem_load_begin(&loader, m, last_commit_ts, /* floor */ 0), ERR_OK);
+    for (unsigned k = 0; k < KEYS; k++) {
+        uint64_t loaded = 0; /* of two writes in one batch, only the later one counts */
+        for (size_t i = model->count; i-- > 0;) {
+            const struct written *w = &model->log[i];
+            uint8_t key[8], value[4];
+            if (w->key != keys[k] || w->ts == loaded)
+                continue;
+            store_u32(value, w->value);
+            CHECK_EQ(mvcc_mem_load(&loader, key_bytes(w->key, key), w->ts, w->removed,
+                                   bytes_from(value, w->removed ? 0 : 4)),
+                     ERR_OK);
+            loaded = w->ts;
+        }
+    }
+    trim(m, model->floor);
+    return m;
 }
 
 TEST(mvcc_mem_agrees_with_a_model_after_trims_and_copies)
@@ -416,17 +447,15 @@ TEST(mvcc_mem_agrees_with_a_model_after_trims_and_copies)
             check_all(model, m, prng_range(&p, model->floor, last_commit(m)));
         if (step % 1000 == 500) {
             model->floor = prng_range(&p, model->floor, last_commit(m));
-            mvcc_mem_trim(m, model->floor);
+            trim(m, model->floor);
         }
-        if (step % 1000 == 900) { /* continues with a decoded copy */
-            struct buf image = image_of(m);
+        if (step % 1000 == 900) { /* continues with a loaded copy */
             struct mvcc_mem_stats before, after;
             mvcc_mem_stats(m, &before);
             mvcc_mem_free(m);
-            CHECK_EQ(mvcc_mem_decode(buf_bytes(&image), &m, NULL), ERR_OK);
+            m = model_load(model, before.last_commit_ts);
             mvcc_mem_stats(m, &after);
             CHECK(memcmp(&before, &after, sizeof before) == 0);
-            buf_free(&image);
         }
     }
     CHECK(model->count > STEPS);
@@ -474,7 +503,7 @@ static void apply_entry(struct bytes entry, struct mvcc_mem *replica)
     arena_free(&arena);
 }
 
-TEST(a_log_of_batches_gives_the_same_bytes_everywhere)
+TEST(a_log_of_batches_gives_the_same_rows_everywhere)
 {
     struct mvcc_mem *a = mvcc_mem_new(), *b = mvcc_mem_new();
     struct prng p;
@@ -493,25 +522,22 @@ TEST(a_log_of_batches_gives_the_same_bytes_everywhere)
                                     .commit_ts = i };
         struct buf entry = { 0 };
         CHECK_EQ(mvcc_batch_encode(&batch, &entry, NULL), ERR_OK);
-        apply_entry(buf_bytes(&entry), a);
+        (void)!mvcc_mem_apply(a, &batch, NULL, NULL); /* it may conflict */
         apply_entry(buf_bytes(&entry), b);
         buf_free(&entry);
         if (i % 300 == 299) {
-            mvcc_mem_trim(a, last_commit(a) / 2);
-            mvcc_mem_trim(b, last_commit(b) / 2);
-        }
-        if (i == 1000) { /* one replica is replaced by a copy from its snapshot */
-            struct buf image = image_of(b);
-            mvcc_mem_free(b);
-            CHECK_EQ(mvcc_mem_decode(buf_bytes(&image), &b, NULL), ERR_OK);
-            buf_free(&image);
+            trim(a, last_commit(a) / 2);
+            trim(b, last_commit(b) / 2);
         }
     }
-    struct buf left = image_of(a), right = image_of(b);
-    CHECK(left.len > 500);
-    CHECK_BYTES(buf_bytes(&left), buf_bytes(&right));
-    buf_free(&left);
-    buf_free(&right);
+    CHECK_EQ(last_commit(a), last_commit(b));
+    for (uint64_t ts = 0; ts <= last_commit(a); ts++)
+        for (uint8_t key[2] = { 'k', 0 }; key[1] < 50; key[1]++) {
+            struct bytes left = { 0 }, right = { 0 };
+            CHECK_EQ(mvcc_mem_get(a, bytes_from(key, 2), ts, &left, NULL),
+                     mvcc_mem_get(b, bytes_from(key, 2), ts, &right, NULL));
+            CHECK(bytes_equal(left, right));
+        }
     mvcc_mem_free(a);
     mvcc_mem_free(b);
 }
@@ -559,78 +585,6 @@ TEST(mvcc_batch_golden_and_every_truncation)
     buf_free(&have);
     buf_free(&want);
     arena_free(&arena);
-}
-
-TEST(mvcc_mem_image_golden)
-{
-    struct mvcc_mem *m = mvcc_mem_new();
-    put(m, "a", "x");
-    write_row(m, BYTES("a"), NULL);
-    put(m, "b", "");
-    struct buf have = image_of(m);
-    /* one field in each line; history_codec.c describes the format */
-    struct buf want = test_hex("4d564343"
-                               "01"
-                               "0300000000000000"
-                               "0000000000000000"
-                               "0200000000000000"
-                               "01000000"
-                               "61"
-                               "02000000"
-                               "0200000000000000"
-                               "01"
-                               "0100000000000000"
-                               "00"
-                               "01000000"
-                               "78"
-                               "01000000"
-                               "62"
-                               "01000000"
-                               "0300000000000000"
-                               "00"
-                               "00000000");
-    uint8_t crc[4];
-    store_u32(crc, crc32c(0, buf_bytes(&want)));
-    CHECK_EQ(buf_append(&want, bytes_from(crc, 4)), ERR_OK);
-    CHECK_BYTES(buf_bytes(&have), buf_bytes(&want));
-    buf_free(&have);
-    buf_free(&want);
-    mvcc_mem_free(m);
-}
-
-TEST(mvcc_mem_images_that_are_damaged_are_refused)
-{
-    struct mvcc_mem *m = mvcc_mem_new(), *back = NULL;
-    put(m, "a", "x");
-    put(m, "b", "y");
-    put(m, "a", "z");
-    struct buf image = image_of(m);
-    for (size_t n = 0; n < image.len; n++)
-        CHECK_EQ(mvcc_mem_decode(bytes_from(image.data, n), &back, NULL), ERR_CORRUPTION);
-    unsigned refused = 0;
-    for (size_t at = 0; at < image.len - 4; at++) {
-        for (unsigned bit = 0; bit < 8; bit++) {
-            struct buf copy = { 0 };
-            CHECK_EQ(buf_append(&copy, buf_bytes(&image)), ERR_OK);
-            copy.data[at] ^= (uint8_t)(1u << bit);
-            CHECK_EQ(mvcc_mem_decode(buf_bytes(&copy), &back, NULL), ERR_CORRUPTION);
-            /* Now the checksum is corrected. The flipped bit may give a valid image of another state. If the decoder
-             * accepts the image, encoding that state must give the same bytes again. */
-            store_u32(copy.data + copy.len - 4, crc32c(0, bytes_from(copy.data, copy.len - 4)));
-            if (mvcc_mem_decode(buf_bytes(&copy), &back, NULL) == ERR_OK) {
-                struct buf again = image_of(back);
-                CHECK_BYTES(buf_bytes(&again), buf_bytes(&copy));
-                buf_free(&again);
-                mvcc_mem_free(back);
-            } else {
-                refused++;
-            }
-            buf_free(&copy);
-        }
-    }
-    CHECK(refused > 300);
-    buf_free(&image);
-    mvcc_mem_free(m);
 }
 
 TEST_MAIN()

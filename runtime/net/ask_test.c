@@ -13,7 +13,7 @@ enum { METHOD = 0x7001 };
 static void echo(void *user, struct net_call *call)
 {
     (void)user;
-    net_call_reply_bytes(call, net_call_body(call));
+    net_call_reply_bytes(call, net_call_request(call)->body);
 }
 
 static const struct net_handler handler = { .method = METHOD, .name = "Echo", .handle = echo };

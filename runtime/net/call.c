@@ -1,6 +1,6 @@
 /* One request, from its frame to its response.
  *
- *   dispatch -> handler ........ net_call_reply | net_call_fail | net_call_busy -> the call is freed
+ *   dispatch -> handler ........ net_call_reply | net_call_fail -> the call is freed
  *            '-> refused here: unknown method, no permission, deadline passed, too many requests or bytes, draining
  *
  * 1. The handler answers each call once, even if the connection is closed: then the response is dropped.
@@ -253,8 +253,10 @@ void net_call_start(struct net_conn *c, const struct net_frame *f, const struct 
     struct net_request request = { .method = f->method,
                                    .caller = caller,
                                    .body = f->body,
-                                   .trace = bytes_from(f->raw.data, f->raw.len - zone.len),
-                                   .zone = zone.len > 0 ? zone : own_zone,
+                                   .trace = bytes_from(call->raw, f->raw.len - zone.len),
+                                   .zone = zone.len > 0
+                                               ? bytes_from(call->raw + NET_TRACE_BYTES, zone.len)
+                                               : own_zone,
                                    .deadline = deadline };
     struct net_response_sizes *sizes =
         h == &net_relay_handler ? &s->relayed_sizes : &s->response_sizes[h - s->handlers];
@@ -266,6 +268,9 @@ void net_call_start(struct net_conn *c, const struct net_frame *f, const struct 
                                .mean = &sizes->mean,
                                .expected = is_forwarded_part ? 0 : net_call_expected_size(s, h),
                                .secret = h->secret };
+    assert(f->raw.len <= sizeof call->raw);
+    if (f->raw.len > 0)
+        memcpy(call->raw, f->raw.data, f->raw.len);
     list_push_back(&c->calls, &call->link);
     c->inflight++;
     s->stats.inflight++;
@@ -312,19 +317,17 @@ static void end_call(struct net_call *call)
         net_conn_resume_soon(c);
 }
 
-/* Copies a small request out of the slab in which it has arrived, so that this slab can be freed. */
+/* Copies a small body out of the slab in which it has arrived, so that this slab can be freed. */
 static void move_to_small_slab(struct net_call *call)
 {
-    struct bytes *parts[] = { &call->request.body, &call->request.trace, &call->request.zone };
-    size_t size = parts[0]->len + parts[1]->len + parts[2]->len, at = 0;
+    size_t size = call->request.body.len;
     struct slab *small = call->slab->cap >= NET_READ_SLAB && size <= NET_READ_SLAB / 4
                              ? slab_get(call->conn->server->slabs, size)
                              : NULL;
     if (small == NULL)
         return;
-    for (size_t i = 0; i < sizeof parts / sizeof *parts; at += parts[i++]->len)
-        if (parts[i]->len > 0)
-            parts[i]->data = memcpy(small->data + at, parts[i]->data, parts[i]->len);
+    if (size > 0)
+        call->request.body.data = memcpy(small->data, call->request.body.data, size);
     slab_unref(call->slab);
     call->slab = small;
 }
@@ -434,14 +437,6 @@ void net_call_fail(struct net_call *call, err_t rc, const char *message)
     end_call(call);
 }
 
-void net_call_busy(struct net_call *call, uint32_t backoff_ms, const char *message)
-{
-    if (call->conn->state == NET_CONN_OPEN)
-        respond_status(call->conn, call->request.method, call->id, ERR_SERVER_IS_BUSY, message,
-                       backoff_ms);
-    end_call(call);
-}
-
 void net_call_cancel(struct net_call *call)
 {
     if (call->cancelled)
@@ -471,11 +466,6 @@ void net_call_cancel_all(struct net_conn *c)
 const struct net_request *net_call_request(const struct net_call *call)
 {
     return &call->request;
-}
-
-struct bytes net_call_body(const struct net_call *call)
-{
-    return call->request.body;
 }
 
 const struct net_server *net_call_server(const struct net_call *call)

@@ -54,6 +54,7 @@ enum net_method {
     NET_SNAPSHOT = 0x0908,
     NET_HISTORY = 0x0909,
     NET_TXN_STAMP = 0x090a,  /* only nodes may call this */
+    NET_DOWNLOAD = 0x090b,   /* only nodes may call this */
     NET_REGION_APP = 0x0950, /* only nodes may call this */
     NET_PUBSUB = 0x0a01,     /* only nodes may call this */
     NET_RELAY = 0x053c,      /* a call of one node to another, through a third (relay.c) */

@@ -16,6 +16,7 @@
 #include "base/slab.h"
 #include "net/frame.h"
 #include "net/rpc.h"
+#include "net/trace.h"
 #include "net/zone.h"
 #include "wheel.h"
 
@@ -142,6 +143,8 @@ struct net_call {
     bool cancelled, secret; /* secret: as in struct net_handler */
     void (*on_cancel)(void *user);
     void *on_cancel_user;
+    uint8_t raw[NET_TRACE_BYTES +
+                NET_ZONE_MAX]; /* the trace id and zone, which must not move with the body */
 };
 
 /* Response sizes of a method, in bytes. */
@@ -210,7 +213,8 @@ struct net_server {
     uint64_t next_id;
     uint64_t unsent, expected; /* sums of these fields of all connections */
     uint64_t held;             /* and of all calls */
-    struct net_shared_memory *shared_memory;
+    struct account *account;
+    uint64_t counted; /* its part of the account, as of the end of the last turn */
     bool draining, closing;
     void (*drained)(void *user);
     void *drained_user;
@@ -245,7 +249,7 @@ void net_server_schedule(struct net_server *s);
 static inline uint64_t net_server_used(const struct net_server *s)
 {
     return s->stats.inflight_bytes + s->unsent + s->expected +
-           (s->shared_memory != NULL ? s->shared_memory->other : 0);
+           (s->account != NULL ? s->account->used - s->counted : 0);
 }
 /* True if `bytes` more bytes of responses fit into the memory limit. Always true for a small response, or if there is
  * no other response. */

@@ -2,12 +2,12 @@
 
 #include <assert.h>
 
-#include "base/must.h"
 #include "base/pb.h"
 #include "fields/kvrpc.h"
 #include "fields/txnpb.h"
 
-enum { SHARED_IDS = 16 }; /* a region remembers the last 256 results of each */
+/* How many numbers an id gives from its lowest hold on: to new holders; to all. */
+enum { WINDOW = 200, WINDOW_MAX = 255 };
 
 static void set_state(struct net_once *o, enum net_once_state next)
 {
@@ -33,43 +33,83 @@ void net_once_number(struct net_once *o, uint64_t client, uint64_t *last, uint64
     set_state(o, NET_ONCE_NUMBERED);
 }
 
-void net_once_draw(struct net_once *o, struct net_once_ids *ids, uint64_t stamp)
+static struct net_once_hold *hold_at(struct list *link)
 {
-    net_once_number(o, (ids->random | SHARED_IDS) ^ (ids->count++ % SHARED_IDS), &ids->last, stamp);
+    return container_of(link, struct net_once_hold, link);
 }
 
-static void take_new_ids(struct net_once_ids *ids)
+/* No further number of its client is drawn or acknowledged. */
+static void retire(struct net_once_id *id)
 {
-    ids->random += 2 * (uint64_t)SHARED_IDS;
+    while (id->client != 0 && !list_empty(&id->holds))
+        hold_at(list_pop_front(&id->holds))->id = NULL;
+    id->client = 0;
 }
 
-void net_once_hold(struct net_once_ids *ids, struct net_once_hold *h, uint64_t seq)
+/* If all ids are full, returns the last one. An older request in doubt may then end as UNDETERMINED. */
+static struct net_once_id *id_with_room(struct net_once_ids *ids, bool waits)
 {
-    heap_remove(&ids->holds, &h->number);
-    *h = (struct net_once_hold){ .number.due = seq, .random = ids->random };
-    must(heap_push(&ids->holds, &h->number));
+    struct net_once_id *id = &ids->items[waits ? NET_ONCE_IDS / 2 : 0],
+                       *last = id + NET_ONCE_IDS / 2 - 1;
+    while (id < last && id->client != 0 && !list_empty(&id->holds) &&
+           id->drawn - hold_at(id->holds.next)->held.index >= WINDOW)
+        id++;
+    if (id->client == 0) {
+        id->client = ids->random / 2 + ++ids->clients;
+        list_init(&id->holds);
+    }
+    return id;
 }
 
-void net_once_release(struct net_once_ids *ids, struct net_once_hold *h, bool is_needed)
+void net_once_draw(struct net_once *o, struct net_once_ids *ids, struct net_once_hold *h,
+                   bool waits, uint64_t stamp)
 {
-    if (heap_linked(&h->number) && is_needed && h->random == ids->random)
-        take_new_ids(ids);
-    heap_remove(&ids->holds, &h->number);
-    if (ids->holds.count == 0)
-        heap_free(&ids->holds);
+    if (h->id != NULL && h->id->drawn - hold_at(h->id->holds.next)->held.index >= WINDOW_MAX)
+        retire(h->id);
+    struct net_once_id *id = h->id != NULL ? h->id : id_with_room(ids, waits);
+    net_once_number(o, id->client, &ids->last, stamp);
+    h->newest.seq = o->seq;
+    h->newest.index = id->drawn++;
+    if (h->id != NULL)
+        return;
+    h->id = id;
+    h->held = h->newest;
+    list_push_back(&id->holds, &h->link);
 }
 
-uint64_t net_once_answered(const struct net_once_ids *ids, const struct net_once *o)
+void net_once_hold_newest(struct net_once_hold *h)
 {
-    const struct heap_node *lowest = heap_top(&ids->holds);
-    bool is_present_id = (o->client ^ (ids->random | SHARED_IDS)) < SHARED_IDS;
-    return is_present_id && lowest != NULL && lowest->due <= o->seq ? lowest->due : 0;
+    if (h->id == NULL)
+        return;
+    struct list *next = h->link.next;
+    h->held = h->newest;
+    list_remove(&h->link);
+    while (next != &h->id->holds && hold_at(next)->held.seq < h->held.seq)
+        next = next->next;
+    list_push_back(next, &h->link);
+}
+
+void net_once_release(struct net_once_hold *h, bool is_needed)
+{
+    if (h->id != NULL && is_needed)
+        retire(h->id);
+    else if (h->id != NULL)
+        list_remove(&h->link);
+    h->id = NULL;
+}
+
+uint64_t net_once_answered(const struct net_once_hold *h, const struct net_once *o)
+{
+    bool is_held = h->id != NULL && h->id->client == o->client;
+    uint64_t lowest = is_held ? hold_at(h->id->holds.next)->held.seq : 0;
+    return lowest <= o->seq ? lowest : 0;
 }
 
 void net_once_lower(struct net_once *o, struct net_once_ids *ids)
 {
     net_once_drop_number(o);
-    take_new_ids(ids); /* the numbers of one id must only grow */
+    for (size_t i = 0; i < NET_ONCE_IDS; i++) /* the numbers of one id must only grow */
+        retire(&ids->items[i]);
     ids->last = 0;
 }
 
@@ -130,11 +170,10 @@ struct net_once_response net_once_read_call(err_t code, struct bytes call_respon
     return r;
 }
 
-static bool is_temporary(err_t rc)
+bool net_once_is_passing(err_t rc)
 {
     return rc == ERR_NOT_LEADER || rc == ERR_EPOCH_NOT_MATCH || rc == ERR_REGION_NOT_FOUND ||
-           rc == ERR_SERVER_IS_BUSY || rc == ERR_UNAVAILABLE || rc == ERR_WRITE_FENCED ||
-           rc == ERR_KEY_LOCKED || rc == ERR_DEADLINE_EXCEEDED || rc == ERR_HLC_REFUSED;
+           rc == ERR_SERVER_IS_BUSY || rc == ERR_UNAVAILABLE || rc == ERR_WRITE_FENCED;
 }
 
 enum net_once_next net_once_take(struct net_once *o, const struct net_once_response *r)
@@ -151,9 +190,11 @@ enum net_once_next net_once_take(struct net_once *o, const struct net_once_respo
     bool is_recorded = (r->stamp != 0 && rc != ERR_SESSION_EXPIRED) || rc == ERR_RESULT_LOST;
     if (net_once_is_in_doubt(o) && is_recorded)
         set_state(o, NET_ONCE_NUMBERED);
-    if (is_recorded || !is_temporary(rc))
+    bool is_temporary = net_once_is_passing(rc) || rc == ERR_KEY_LOCKED ||
+                        rc == ERR_DEADLINE_EXCEEDED || rc == ERR_HLC_REFUSED;
+    if (is_recorded || !is_temporary)
         net_once_drop_number(o);
-    if (is_temporary(rc))
+    if (is_temporary)
         return NET_ONCE_AGAIN;
     if (rc == ERR_CALL_WAITS)
         return r->is_in_line ? NET_ONCE_IN_LINE : NET_ONCE_WAITS;

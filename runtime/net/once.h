@@ -14,9 +14,10 @@
 
 #include "base/buf.h"
 #include "base/err.h"
-#include "base/heap.h"
+#include "base/list.h"
 
 enum {
+    NET_ONCE_IDS = 128,
     NET_ONCE_HOME_MAX = 4096,
     NET_ONCE_CONTEXT_BYTES = 2 + 3 * 9,
     NET_ONCE_CALL_BYTES = 2 + 6 + 11 + 2,
@@ -59,25 +60,36 @@ static inline bool net_once_is_in_doubt(const struct net_once *o)
 
 /* Gives it a number above `*last` and `stamp`, the newest that the owner knows, and sets `*last` to that number. */
 void net_once_number(struct net_once *o, uint64_t client, uint64_t *last, uint64_t stamp);
-/* For senders that share client ids. The owner sets `random`.
+/* For senders that share client ids. The owner sets `random`; the rest begins as 0.
  *
- * A region keeps results until they are acknowledged, and has limited room. So a sender *holds* its number while a
- * repeat may need the result, and all numbers below the lowest hold are acknowledged. */
+ * A region keeps results until they are acknowledged, but only the last 256 of an id, and writes a row for each id in
+ * each entry. So a sender *holds* its number while a repeat may need the result, and the numbers below the lowest hold
+ * of an id are acknowledged. As few ids as possible are used: the next one when a hold is far behind. Calls that wait
+ * have ids of their own, or each of them would stop an id. */
 struct net_once_ids {
-    uint64_t random, count, last;
-    struct heap holds;
+    uint64_t random, clients;
+    uint64_t last; /* the newest number or stamp */
+    struct net_once_id {
+        uint64_t client; /* 0: it is not in use */
+        uint64_t drawn;
+        struct list holds; /* the lowest first */
+    } items[NET_ONCE_IDS];
 };
 struct net_once_hold {
-    struct heap_node number;
-    uint64_t random; /* of the ids, when it was last set */
+    struct net_once_id *id; /* NULL: it holds nothing */
+    struct list link;
+    struct {
+        uint64_t seq, index;
+    } held, newest;
 };
-void net_once_draw(struct net_once *o, struct net_once_ids *ids, uint64_t stamp);
-/* Holds this number and all later ones, in place of what `h` has held. */
-void net_once_hold(struct net_once_ids *ids, struct net_once_hold *h, uint64_t seq);
-/* Ends a hold, if there is one. `is_needed`: somebody may still repeat its request, so its ids are used no more. */
-void net_once_release(struct net_once_ids *ids, struct net_once_hold *h, bool is_needed);
+/* Gives it a number, which `h` holds. If `h` has an older one, it holds both until net_once_hold_newest(). */
+void net_once_draw(struct net_once *o, struct net_once_ids *ids, struct net_once_hold *h,
+                   bool waits, uint64_t stamp);
+void net_once_hold_newest(struct net_once_hold *h);
+/* Ends a hold, if there is one. `is_needed`: somebody may still repeat its request, so its id is used no more. */
+void net_once_release(struct net_once_hold *h, bool is_needed);
 /* Returns `answered` for net_once_put_context(). */
-uint64_t net_once_answered(const struct net_once_ids *ids, const struct net_once *o);
+uint64_t net_once_answered(const struct net_once_hold *h, const struct net_once *o);
 /* For ERR_HLC_REFUSED: the numbers may be from a clock that was ahead. Later ones follow the owner's stamps again. */
 void net_once_lower(struct net_once *o, struct net_once_ids *ids);
 /* Gives up the number, unless it is in doubt. */
@@ -91,6 +103,9 @@ void net_once_doubt(struct net_once *o);
 void net_once_put_context(const struct net_once *o, uint64_t answered, uint8_t **at);
 /* Writes the fields of a CallRequest that change between its attempts, except the context and the home. */
 void net_once_put_call(const struct net_once *o, uint32_t wait_ms, uint8_t **at);
+
+/* True for refusals after which any request may be sent again as it is: its region has moved, or cannot serve now. */
+bool net_once_is_passing(err_t rc);
 
 struct net_once_response {
     err_t code; /* ERR_UNDETERMINED also if there is no response */

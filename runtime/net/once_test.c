@@ -191,16 +191,53 @@ TEST(the_context_has_the_number)
     }
 }
 
-TEST(shared_numbers_ascend_whatever_the_clock_does_and_use_sixteen_ids)
+TEST(shared_numbers_ascend_whatever_the_clock_does_and_fill_one_id_after_the_other)
 {
     struct net_once_ids ids = { 0 };
-    struct net_once o[17] = { 0 };
-    for (unsigned i = 0; i < 17; i++) {
+    struct net_once o[201] = { 0 };
+    struct net_once_hold holds[201] = { 0 };
+    for (unsigned i = 0; i < 201; i++) {
         uint64_t stamp = i % 3 * 1000;
-        net_once_draw(&o[i], &ids, stamp);
+        net_once_draw(&o[i], &ids, &holds[i], /* waits */ false, stamp);
         CHECK(o[i].seq > stamp && (i == 0 || o[i].seq > o[i - 1].seq));
-        CHECK(i == 0 || (o[i].client == o[0].client) == (i == 16));
+        CHECK((o[i].client == o[0].client) == (i < 200));
+        CHECK_EQ(net_once_answered(&holds[i], &o[i]), o[i < 200 ? 0 : i].seq);
     }
+}
+
+TEST(number_is_not_acknowledged_while_it_is_held_or_needed)
+{
+    struct net_once_ids ids = { 0 };
+    struct net_once o[4] = { 0 };
+    struct net_once_hold first = { 0 }, second = { 0 };
+    net_once_draw(&o[0], &ids, &first, /* waits */ false, /* stamp */ 0);
+    net_once_draw(&o[1], &ids, &second, /* waits */ false, /* stamp */ 0);
+    net_once_draw(&o[2], &ids, &first, /* waits */ false, /* stamp */ 0);
+    CHECK_EQ(net_once_answered(&first, &o[2]), o[0].seq);
+    net_once_hold_newest(&first);
+    CHECK_EQ(net_once_answered(&first, &o[2]), o[1].seq);
+    net_once_release(&second, /* is_needed */ true);
+    CHECK_EQ(net_once_answered(&first, &o[2]), 0);
+    net_once_draw(&o[3], &ids, &first, /* waits */ false, /* stamp */ 0);
+    CHECK(o[3].client != o[1].client);
+}
+
+/* As calls with an Idempotency-Key do in each round of their wait. */
+TEST(holder_that_draws_again_and_again_does_not_push_out_the_result_of_another)
+{
+    struct net_once_ids ids = { 0 };
+    struct net_once in_doubt = { 0 };
+    struct net_once_hold first = { 0 }, second = { 0 };
+    unsigned results = 1;
+    net_once_draw(&in_doubt, &ids, &first, /* waits */ true, /* stamp */ 0);
+    for (unsigned i = 0; i < 1000; i++) {
+        struct net_once o = { 0 };
+        net_once_draw(&o, &ids, &second, /* waits */ true, /* stamp */ 0);
+        net_once_hold_newest(&second);
+        results += o.client == in_doubt.client;
+    }
+    CHECK(results <= 256);
+    CHECK_EQ(ids.clients, 2);
 }
 
 TEST_MAIN()

@@ -16,7 +16,7 @@ TEST(peers_calls_are_answered_in_any_order)
     CHECK_EQ(status_of(a, 2).calls, CALLS);
     while (b->held_count > 0) {
         size_t k = prng_below(&p, b->held_count);
-        net_call_reply_bytes(b->held[k], net_call_body(b->held[k]));
+        net_call_reply_bytes(b->held[k], net_call_request(b->held[k])->body);
         b->held[k] = b->held[--b->held_count];
     }
     for (uint64_t i = 0; i < CALLS; i++) {

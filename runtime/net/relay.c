@@ -6,7 +6,8 @@
  *    connection. At most seven stores do that, so that it does not go round in a circle.
  * 2. A gains no rights. The store in the middle knows A by its hello and certificate, and says who it is. B believes
  *    that only of a store, which has all rights anyway. Gateways pass nothing on.
- * 3. A store on the way admits a request by the limits of its method, and reserves memory for a usual response. */
+ * 3. A store on the way admits a request by the limits of its method, and reserves memory for a usual response.
+ *    If that of a read is larger and finds no room, it is lost, as on a broken connection. */
 #include "net_int.h"
 
 #include <stdlib.h>
@@ -31,7 +32,9 @@ static void onward_done(struct net_peer_call *onward, err_t rc, struct bytes bod
 {
     struct relayed *r = container_of(onward, struct relayed, onward);
     struct net_call *call = r->call;
-    if (rc == ERR_OK && env_rare(call->conn->server->env, ENV_MARK_RELAYED_RESPONSE_LOST))
+    const struct net_handler *h = net_server_handler(call->conn->server, onward->method);
+    if (rc == ERR_OK && (env_rare(call->conn->server->env, ENV_MARK_RELAYED_RESPONSE_LOST) ||
+                         (h != NULL && h->only_reads && !net_call_hold(call, body.len))))
         rc = ERR_UNDETERMINED;
     if (rc == ERR_OK)
         call->request.method = onward->method;

@@ -3,6 +3,7 @@
 
 #include "envelope.h"
 #include "net/status.h"
+#include "net_int.h"
 
 static struct node *const c = &nodes[3];
 
@@ -111,6 +112,43 @@ TEST(relay_admits_a_request_by_the_limits_of_its_method)
     for (int i = 0; i < ASKS; i++)
         buf_free(&q[i].body);
     end();
+}
+
+static void relay_without_room(bool only_reads)
+{
+    enum { ASKS = 8 };
+    static const uint8_t large[8 << 10];
+    struct account full = { .used = UINT32_MAX };
+    struct ask q[ASKS];
+    int answered = 0;
+    begin_broken(6);
+    for (int i = 0; i < ASKS; i++)
+        ask(&q[i], a, 2, LATER, BYTES("x"), 60 * second);
+    WAIT(b->held_count == ASKS);
+    c->server->account = &full;
+    struct net_handler *h = (struct net_handler *)(uintptr_t)net_server_handler(c->server, LATER);
+    h->internal = false;
+    h->only_reads = only_reads;
+    while (b->held_count > 0)
+        net_call_reply_bytes(b->held[--b->held_count], bytes_from(large, sizeof large));
+    for (int i = 0; i < ASKS; i++) {
+        WAIT(q[i].done);
+        CHECK(q[i].rc == ERR_OK || q[i].rc == ERR_UNDETERMINED);
+        answered += q[i].rc == ERR_OK;
+        buf_free(&q[i].body);
+    }
+    CHECK(answered > 0 && (answered < ASKS) == only_reads);
+    end();
+}
+
+TEST(relay_loses_large_responses_of_reads_that_find_no_room)
+{
+    relay_without_room(/* only_reads */ true);
+}
+
+TEST(relay_keeps_the_responses_of_writes)
+{
+    relay_without_room(/* only_reads */ false);
 }
 
 TEST(relay_names_the_first_sender_and_passes_on_deadline_and_cancel)

@@ -14,6 +14,7 @@
  * once. The call's body stays valid until then. Loop thread only. */
 #pragma once
 
+#include "base/account.h"
 #include "base/buf.h"
 #include "base/err.h"
 #include "base/logger.h"
@@ -41,6 +42,7 @@ struct net_handler {
      * from a store even if it has no memory for the response. Otherwise two stores whose clients use all of
      * inflight_bytes_max would refuse each other's requests. */
     bool fans_out;
+    bool only_reads; /* so a relayed response that finds no room may be dropped */
 };
 
 /* Who sends the requests of a connection. */
@@ -106,16 +108,12 @@ struct net_store_hello {
     struct bytes directories; /* as in net_peers_config */
 };
 
-/* Lets another thread use a part of limits.inflight_bytes_max. Each side writes only its own bytes. */
-struct net_shared_memory {
-    _Atomic uint64_t server, other;
-};
-
 struct net_server_config {
     const char *address; /* as for env_listen() */
     struct net_limits limits;
-    struct net_shared_memory *shared_memory; /* must live until net_server_close(); NULL: none */
-    const struct net_handler *handlers;      /* must outlive the server */
+    /* Shares limits.inflight_bytes_max with its other users. Must live until net_server_close(); NULL: none. */
+    struct account *account;
+    const struct net_handler *handlers; /* must outlive the server */
     size_t handler_count;
     struct bytes cluster_id;
     uint64_t node_id;
@@ -173,8 +171,7 @@ void net_server_close(struct net_server *server);
 /* ---- Calls ---- */
 
 const struct net_request *net_call_request(
-    const struct net_call *call);                        /* valid until the response */
-struct bytes net_call_body(const struct net_call *call); /* borrowed until the response */
+    const struct net_call *call); /* valid until the response */
 const struct net_server *net_call_server(const struct net_call *call);
 /* A number that no other connection of this server has, for state that belongs to the
  * connection. */
@@ -195,7 +192,7 @@ void net_call_begin_session(struct net_call *call, uint32_t idle_ms);
  * connection is closed, the response is dropped. */
 void net_call_on_cancel(struct net_call *call, void (*cancelled)(void *user), void *user);
 /* Call it before a call waits for a long time. It gives back the memory that is reserved for the response, and
- * may move the bytes of the request. False: the call should not wait, because its connection needs
+ * may move the body of the request. False: the call should not wait, because its connection needs
  * room for other requests. */
 bool net_call_park(struct net_call *call);
 /* For a request whose response is far below its method's declared size: keeps only memory for the mean size. */
@@ -212,8 +209,6 @@ void net_call_reply_bytes(struct net_call *call, struct bytes body);
 /* Sends a response with only a Status, which is field 1 of every response message. `message` may be
  * NULL. */
 void net_call_fail(struct net_call *call, err_t rc, const char *message);
-/* Sends SERVER_IS_BUSY: nothing was done, try again after `backoff_ms`. */
-void net_call_busy(struct net_call *call, uint32_t backoff_ms, const char *message);
 /* `ended` is called when a connection has closed, so that handlers can free what they keep for it. `connection` is its
  * number from net_call_connection(). It is not called after net_server_close(). */
 void net_server_on_disconnect(struct net_server *server,

@@ -148,8 +148,8 @@ TEST(net_server_replies_in_any_order_and_keeps_bodies)
     for (uint64_t id = 10; id < 30; id++)
         peer_request(&p, ECHO, id, BYTES("noise that must not touch the held ones"));
     WAIT(f->handled == 22);
-    net_call_reply_bytes(f->held[1], net_call_body(f->held[1]));
-    net_call_reply_bytes(f->held[0], net_call_body(f->held[0]));
+    net_call_reply_bytes(f->held[1], net_call_request(f->held[1])->body);
+    net_call_reply_bytes(f->held[0], net_call_request(f->held[0])->body);
     f->held_count = 0;
     uint64_t order[2] = { 0 };
     for (size_t seen = 0; seen < 2;) {
@@ -259,7 +259,7 @@ TEST(net_server_cancels_calls_of_a_lost_connection)
     WAIT(f->disconnects == 1);
     CHECK_EQ(f->last_disconnected, connection);
     CHECK_EQ(f->cancelled, 2);
-    CHECK_BYTES(net_call_body(f->held[0]), BYTES("body that outlives its connection"));
+    CHECK_BYTES(net_call_request(f->held[0])->body, BYTES("body that outlives its connection"));
     CHECK_EQ(stats_of(f).inflight, 2);
     answer_held(f); /* their responses are dropped */
     CHECK_EQ(stats_of(f).inflight, 0);
@@ -490,7 +490,7 @@ static void answer_some(struct prng *p)
 {
     for (size_t i = 0; i < f->held_count;)
         if (prng_chance(p, 1, 2)) {
-            net_call_reply_bytes(f->held[i], net_call_body(f->held[i]));
+            net_call_reply_bytes(f->held[i], net_call_request(f->held[i])->body);
             f->held[i] = f->held[--f->held_count];
         } else {
             i++;
@@ -787,7 +787,7 @@ TEST(net_server_close_keeps_unanswered_calls)
     run_seconds(1);
     CHECK_EQ(f->cancelled, 1);
     CHECK(p.ended);
-    CHECK_BYTES(net_call_body(f->held[0]), BYTES("the handler is slow"));
+    CHECK_BYTES(net_call_request(f->held[0])->body, BYTES("the handler is slow"));
     answer_held(f);
     peer_end(&p);
     sim_world_close(world);

@@ -9,7 +9,6 @@
 #include "net_int.h"
 
 #include <assert.h>
-#include <stdio.h>
 #include <stdlib.h>
 
 enum { SLABS_IDLE = 8 * 1024 * 1024 }; /* limit for the bytes of free slabs that the pool keeps */
@@ -160,10 +159,7 @@ static void turn_end(struct env_turn *turn)
 {
     struct net_server *s = container_of(turn, struct net_server, turn);
     flush_dirty(s);
-    if (s->shared_memory != NULL)
-        atomic_store_explicit(&s->shared_memory->server,
-                              s->stats.inflight_bytes + s->unsent + s->expected,
-                              memory_order_relaxed);
+    account_hold(s->account, &s->counted, s->stats.inflight_bytes + s->unsent + s->expected);
     /* If no connection waits to be resumed, resume_timer was started only to write the output, which is now done. */
     if (list_empty(&s->ready) && !s->draining)
         env_timer_stop(s->env, &s->resume_timer);
@@ -367,7 +363,7 @@ static err_t server_new(struct env *env, struct logger *log, const struct net_se
     s->env = env;
     s->log = log;
     s->limits = config->limits;
-    s->shared_memory = config->shared_memory;
+    s->account = config->account;
     s->handlers = config->handlers;
     s->handler_count = config->handler_count;
     s->node_id = config->node_id;
@@ -471,7 +467,8 @@ void net_server_close(struct net_server *server)
     assert(!server->closing);
     /* streams close later; the callback's `user` may be gone by then */
     server->on_disconnect = NULL;
-    server->shared_memory = NULL;
+    account_hold(server->account, &server->counted, 0);
+    server->account = NULL;
     env_listener_close(server->listener);
     server->listener = NULL;
     env_turn_remove(server->env, &server->turn);

@@ -171,14 +171,14 @@ TEST(net_server_overwrites_requests_with_secrets)
     WAIT(f->held_count == 1);
     /* The held request keeps the read buffer (a slab) alive. The next request arrives in it, after the 5 bytes of
      * "first". */
-    const uint8_t *first_copy = net_call_body(f->held[0]).data + 5;
+    const uint8_t *first_copy = net_call_request(f->held[0])->body.data + 5;
     CHECK_EQ(net_frame_append(&wire, &request), ERR_OK);
     peer_send(&p, bytes_from(wire.data, wire.len - 2));
     run_seconds(1);
     peer_send(&p, bytes_from(wire.data + wire.len - 2, 2));
     peer_request(&p, LATER, 3, BYTES("last"));
     WAIT(f->held_count == 3);
-    const uint8_t *body = net_call_body(f->held[1]).data;
+    const uint8_t *body = net_call_request(f->held[1])->body.data;
     CHECK_EQ(memcmp(body, "password", 8), 0);
     CHECK(!is_in_memory(first_copy, 200, BYTES("passwo")));
     /* the second copy is overwritten after the response */

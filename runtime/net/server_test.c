@@ -522,30 +522,53 @@ TEST(net_server_counts_responses_that_are_larger_than_expected)
 {
     enum { CLIENTS = 6, BYTES_EACH = 7 << 20 };
     struct net_limits limits = usual_limits();
-    struct net_shared_memory memory = { 0 };
+    struct account memory = { 0 };
     limits.inflight_bytes_max = 32u << 20;
     begin(26, limits);
-    f->server->shared_memory = &memory;
+    f->server->account = &memory;
     struct peer p[CLIENTS];
     for (int i = 0; i < CLIENTS; i++) {
         peer_greet(&p[i], f);
         peer_request(&p[i], LATER, 2, BYTES(""));
     }
     WAIT(f->held_count == CLIENTS);
-    memory.other = 64u << 20;
+    account_add(&memory, 64 << 20);
     CHECK(net_call_hold(f->held[0], BYTES_EACH)); /* there is always room for one */
     CHECK(!net_call_hold(f->held[1], BYTES_EACH));
-    memory.other = 0;
+    account_add(&memory, -(64 << 20));
     for (int i = 0; i < CLIENTS; i++)
         CHECK_EQ(net_call_hold(f->held[i], BYTES_EACH), i < 4);
     run_seconds(1);
-    CHECK_EQ(memory.server, 4 * BYTES_EACH);
+    CHECK_EQ(memory.used, 4 * BYTES_EACH);
     CHECK(net_call_park(f->held[0]) && net_call_hold(f->held[4], BYTES_EACH));
     answer_held(f);
     run_seconds(1);
-    CHECK(memory.server == 0 && f->server->held == 0);
+    CHECK(memory.used == 0 && f->server->held == 0);
     for (int i = 0; i < CLIENTS; i++)
         peer_end(&p[i]);
+    finish();
+}
+
+/* The requests that a call makes borrow its trace id and zone. */
+TEST(net_server_does_not_move_the_trace_and_zone_of_a_parked_call)
+{
+    struct peer p;
+    begin(26, usual_limits());
+    net_zone_set(&f->server->zone, BYTES("north"));
+    peer_greet(&p, f);
+    peer_request(&p, LATER, 2, bytes_from((uint8_t[NET_READ_SLAB / 2]){ 0 }, NET_READ_SLAB / 2));
+    peer_send_frame(&p, (struct net_frame){ .kind = NET_FRAME_REQUEST,
+                                            .method = LATER,
+                                            .request_id = 3,
+                                            .body = BYTES("b"),
+                                            .raw = BYTES("0123456789abcdef") });
+    WAIT(f->held_count == 2);
+    const struct net_request *now = &f->held[1]->request, before = *now;
+    CHECK(net_call_park(f->held[1]) && now->body.data != before.body.data);
+    CHECK(now->trace.data == before.trace.data && now->zone.data == before.zone.data);
+    CHECK_BYTES(before.trace, BYTES("0123456789abcdef"));
+    answer_held(f);
+    peer_end(&p);
     finish();
 }
 

@@ -58,3 +58,10 @@ void net_trace_print(struct bytes trace, char ret[NET_TRACE_TEXT])
     for (size_t i = 0; i < n; i++)
         snprintf(ret + 2 * i, 3, "%02x", trace.data[i]);
 }
+
+struct bytes net_trace_parse(struct bytes text, uint8_t room[NET_TRACE_BYTES])
+{
+    const char *at = (const char *)text.data;
+    bool is_valid = text.len == NET_TRACE_TEXT - 1 && take_hex(&at, NET_TRACE_BYTES, room);
+    return bytes_from(room, is_valid ? NET_TRACE_BYTES : 0);
+}

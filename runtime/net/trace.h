@@ -17,3 +17,5 @@ bool net_trace_read(const char *traceparent, uint8_t ret[NET_TRACE_BYTES]);
 bool net_trace_is_empty(struct bytes trace);
 /* Sets `ret` to the trace id as 32 hexadecimal digits, or to "" if there is none. */
 void net_trace_print(struct bytes trace, char ret[NET_TRACE_TEXT]);
+/* The reverse: returns the trace id, in `room`. Empty: `text` is none. */
+struct bytes net_trace_parse(struct bytes text, uint8_t room[NET_TRACE_BYTES]);

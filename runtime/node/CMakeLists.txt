@@ -1,21 +1,21 @@
 # A node: handlers over the region, metrics, HTTP, console, and the process around them.
 add_layer(node USES base backup assert eventual txn env fields proto decode raft mvcc catalog storage net region pd script config tls uv
-  LINKS PkgConfig::libmicrohttpd
-  FACE bare.h cgroup.h command.h machine.h main.h node.h console.h http/sim_http.h
+  LINKS PkgConfig::libmicrohttpd PkgConfig::libzstd
+  FACE bare.h cgroup.h command.h machine.h main.h node.h console.h http/sim_http.h monitoring/day.h monitoring/heat.h
   SOURCES ballast.c bare.c calls.c cgroup.c console.c empty.c handover.c init.c leader_call.c machine.c main.c namespaces.c node.c pd_requests.c periodic.c serve.c
-          hot.c service.c slow.c supervisor.c tso.c
+          fan_out.c hot.c send.c service.c slow.c supervisor.c tso.c
           access/access.c access/attempts.c access/audit.c access/enroll.c access/login.c access/misuse.c access/revoked.c
           access/tokens.c access/users.c access/users_copy.c
           assertions/append.c assertions/assertions.c assertions/query.c assertions/read.c assertions/reindex.c
           assertions/place.c assertions/silent_shards.c assertions/write.c
           backup/backup.c backup/begin.c backup/cut.c backup/read.c backup/restore.c
-          buckets/cores.c buckets/fan_out.c buckets/local_read.c buckets/sharding.c
+          buckets/cores.c buckets/local_read.c buckets/sharding.c
           cluster/join.c cluster/other_stores.c cluster/pd_client.c cluster/pd_service.c cluster/reports.c cluster/round_trips.c cluster/routes.c
           cluster/run_operators.c cluster/store_check.c cluster/stores_file.c cluster/survey.c
-          commands/txn_commands.c commands/timers_command.c commands/cluster_decisions.c commands/cluster_dry_runs.c commands/cluster_backup.c commands/cluster_pause.c commands/cluster_redis.c
+          commands/timers_command.c commands/cluster_decisions.c commands/cluster_dry_runs.c commands/cluster_backup.c commands/cluster_pause.c commands/cluster_redis.c
           commands/admin.c commands/capture.c commands/cluster_changes.c commands/cluster_overview.c
           commands/cluster_queries.c commands/key_commands.c commands/node_info.c commands/recover_commands.c
-          commands/script_api.c commands/script_assertions.c commands/store_commands.c commands/table.c commands/region_why.c
+          commands/script_api.c commands/requests.c commands/store_commands.c commands/table.c commands/region_why.c
           commands/policy_commands.c commands/region_check.c
           dispatcher/dispatcher.c
           drop/drop.c drop/purge.c
@@ -26,29 +26,29 @@ add_layer(node USES base backup assert eventual txn env fields proto decode raft
           http/access.c http/assertions.c http/call.c http/conn.c http/http.c http/overview.c http/tunnel.c http/verbs.c
           http/data_answer.c http/data_request.c http/sim_http.c http/steps.c
           kv/backend.c kv/batch.c kv/forward.c kv/kv.c kv/route.c kv/scan.c
-          monitoring/heat.c monitoring/latency.c monitoring/metrics.c monitoring/procedures.c monitoring/readiness.c
+          monitoring/day.c monitoring/heat.c monitoring/latency.c monitoring/metrics.c monitoring/procedures.c monitoring/readiness.c
           monitoring/region_health.c monitoring/status.c monitoring/top.c
           procedure/alone.c procedure/apps.c procedure/batch.c procedure/claims.c procedure/habits.c procedure/procedures.c procedure/queue.c procedure/request.c procedure/rows.c
           procedure/region_apps.c procedure/settle.c procedure/spread.c procedure/trace.c
-          procedure/polls.c procedure/run.c procedure/runners.c procedure/stale.c procedure/stats.c procedure/view.c procedure/waiters.c procedure/workers.c
+          procedure/downloads.c procedure/polls.c procedure/run.c procedure/runners.c procedure/stale.c procedure/stats.c procedure/view.c procedure/waiters.c procedure/workers.c
           redis/accounts.c redis/memory.c redis/output.c
           redis/caller.c redis/client.c redis/commands.c redis/conn.c redis/get.c redis/group.c redis/pubsub.c redis/redis.c redis/resp.c redis/run.c
           redis/functions.c redis/questions.c
           redis/counts.c redis/feed.c redis/scripts.c redis/session.c
           redis/census.c redis/errands.c redis/events.c redis/trace.c
           txn/agenda.c txn/attempt.c txn/commit.c txn/fetch.c txn/finish.c txn/history.c txn/page.c txn/plain.c txn/precheck.c txn/queues.c txn/range.c txn/read.c txn/recheck.c txn/reply.c txn/request.c txn/reserve.c txn/send.c txn/snapshot.c txn/stuck.c txn/sweeper.c txn/timers.c txn/trim.c txn/txn.c
-          watch/poll.c watch/ring.c watch/wait.c watch/watch.c watch/whole.c commands/watch_command.c
+          watch/poll.c watch/ring.c watch/wait.c watch/watch.c watch/whole.c
           web/alerts.c web/cluster.c web/decisions.c web/guard.c web/heat.c web/keys.c web/regions.c web/web.c
-  TEST_USES sim_world client
+  TEST_USES sim_world client storage_testing
   TESTS ballast_test.c txn/agenda_test.c txn/sweeper_test.c txn/timers_test.c calls_test.c leader_call_test.c namespaces_test.c node_sim_test.c node_uv_test.c node_uv_calls_test.c
         access/access_test.c access/attempts_test.c access/commands_test.c access/login_test.c
         assertions/assertions_test.c assertions/read_test.c
         cluster/join_test.c drop/purge_test.c
         commands/cluster_queries_test.c commands/recover_commands_test.c commands/script_api_test.c
-        hashed/page_test.c
+        fan_out_test.c hashed/page_test.c
         http/data_test.c http/steps_test.c http/tunnel_test.c
         kv/kv_test.c
-        hot_test.c monitoring/latency_test.c monitoring/procedures_test.c monitoring/region_health_test.c
+        hot_test.c monitoring/day_test.c monitoring/latency_test.c monitoring/procedures_test.c monitoring/region_health_test.c
         procedure/habits_test.c
         redis/resp_test.c
         watch/ring_test.c

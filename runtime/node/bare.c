@@ -8,6 +8,7 @@
 #include "procedure/apps.h"
 #include "procedure/procedures.h"
 #include "procedure/stats.h"
+#include "send.h"
 #include "serve.h"
 #include "txn/sweeper.h"
 #include "txn/txn.h"
@@ -39,9 +40,11 @@ err_t node_bare_open(const struct node_bare_options *options, struct node **ret,
     struct node_parts *p = must_calloc(1, sizeof *p);
     struct node *n = *ret = &p->node;
     n->parts = p;
+    n->sends = node_sends_new();
     n->options = options->node;
     n->config = *options->node.config;
     n->options.config = &n->config;
+    node_memory_init(&n->memory, &n->config);
     n->env = n->options.env;
     n->log = n->options.log;
     n->opened = env_now(n->env);
@@ -54,20 +57,20 @@ err_t node_bare_open(const struct node_bare_options *options, struct node **ret,
                                       .incarnation = ident->incarnation,
                                       .identity = n->options.version };
     const struct config *config = &n->config;
-    struct net_server_config server = {
-        .address = config->address,
-        .limits = { .frame_max = config->limits.frame_max,
-                    .connections_max = config->limits.connections_max,
-                    .inflight_max = config->limits.inflight_max,
-                    .inflight_bytes_max = config_divide_memory(config).requests,
-                    .backlog_max = config->limits.backlog_max,
-                    .hello_ms = config->limits.hello_ms,
-                    .idle_ms = config->limits.idle_ms,
-                    .slow_ms = config->limits.idle_ms },
-        .cluster_id = peers.cluster_id,
-        .node_id = n->node_id,
-        .identity = peers.identity
-    };
+    struct net_server_config server = { .address = config->address,
+                                        .account = &n->memory.requests,
+                                        .limits = { .frame_max = config->limits.frame_max,
+                                                    .connections_max =
+                                                        config->limits.connections_max,
+                                                    .inflight_max = config->limits.inflight_max,
+                                                    .inflight_bytes_max = n->memory.requests.limit,
+                                                    .backlog_max = config->limits.backlog_max,
+                                                    .hello_ms = config->limits.hello_ms,
+                                                    .idle_ms = config->limits.idle_ms,
+                                                    .slow_ms = config->limits.idle_ms },
+                                        .cluster_id = peers.cluster_id,
+                                        .node_id = n->node_id,
+                                        .identity = peers.identity };
     err_t rc = net_peers_open(n->env, n->log, &peers, &n->peers, e);
     if (rc == ERR_OK)
         rc = node_pd_client_open(n, &n->pd_client, e);
@@ -95,7 +98,7 @@ void node_bare_push(struct node *n, uint32_t ns, const struct value *files, uint
 void node_bare_ask(struct node *n, uint16_t method, struct buf *body, uint64_t deadline,
                    void (*answer)(void *user, struct bytes response), void *user)
 {
-    node_access_ask(n, /* arguments */ NULL, method, body, deadline, answer, user);
+    node_access_ask(n, /* command */ NULL, method, body, deadline, answer, user);
 }
 
 void node_bare_stop(struct node *n)
@@ -103,6 +106,7 @@ void node_bare_stop(struct node *n)
     if (n == NULL)
         return;
     node_sweeper_stop(n->parts->sweeper);
+    node_sends_stop(n);
     node_procedures_stop(n->parts->procedures);
     node_apps_stop(n->parts->apps);
     node_watches_stop(n->parts->watches);
@@ -127,5 +131,6 @@ void node_bare_close(struct node *n)
     node_forwards_free(p->forwards);
     node_pd_client_close(n->pd_client);
     net_peers_close(n->peers);
+    free(n->sends);
     free(p);
 }

@@ -156,7 +156,7 @@ err_t node_call_hold(const struct node_call *c, size_t bytes, struct err *e)
 }
 
 /* REPEAT_SAFE is not enough: a write that may be repeated has still been done, and its repetition may report less. */
-static bool only_reads(const struct node_method *m)
+bool node_method_only_reads(const struct node_method *m)
 {
     switch (m->need) {
     case NEEDS_USER:
@@ -178,7 +178,7 @@ static err_t refuse_without_room(const struct node_call *c, err_t rc, struct buf
     enum { BACKOFF_MS = 50 };
     const struct node_method *m = c->served->method;
     struct err e;
-    bool may_refuse = only_reads(m) || (rc == ERR_CONFLICT && m->need != NEEDS_NODE);
+    bool may_refuse = node_method_only_reads(m) || (rc == ERR_CONFLICT && m->need != NEEDS_NODE);
     if (!may_refuse || node_call_hold(c, response->len, &e) == ERR_OK)
         return rc;
     buf_free(response);

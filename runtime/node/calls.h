@@ -19,6 +19,10 @@ enum { NODE_METHODS_MAX = 64, NODE_METHOD_NUMBERS = 0x1000, NODE_CODES = 64 };
 /* Suggested pause before a retry while the leader is not known. */
 enum { NODE_NO_LEADER_BACKOFF_MS = 50 };
 
+#define NODE_RESULT_TOO_LARGE                                                                      \
+    "the call was done, but its result is larger than a frame "                                    \
+    "(limits.frame_max): do not call it again; let the procedure return less"
+
 /* A method that this node serves. */
 struct node_served {
     const struct node_method *method;
@@ -34,11 +38,11 @@ struct node_calls {
     struct net_handler handlers[NODE_METHODS_MAX]; /* of the node's server */
     unsigned count;
     uint8_t
-        place[NODE_METHOD_NUMBERS];  /* by a method's number: 1 + its index in `served`; 0: none */
-    struct net_shared_memory memory; /* for responses: of the node's server, and of HTTP */
+        place[NODE_METHOD_NUMBERS]; /* by a method's number: 1 + its index in `served`; 0: none */
     struct slow_list slow;
-    struct hot *hot;    /* NULL: no sample is taken */
-    struct logger *log; /* NULL: nothing is logged */
+    struct histogram procedures_us; /* the latency of their calls, without tx:wait() */
+    struct hot *hot;                /* NULL: no sample is taken */
+    struct logger *log;             /* NULL: nothing is logged */
     /* Returns the address of a store; NULL: not known. The function pointer may be NULL. */
     const char *(*address_of)(void *self, uint64_t store);
     /* Forwards a request that this node cannot answer: node_forward() (forward.h). Returns false if the request is not
@@ -69,6 +73,8 @@ struct node_call {
     void (*reply)(const struct node_call *call, struct buf *response);
     uint64_t began;    /* env_now() when the handler was called */
     bool is_forwarded; /* another store serves it */
+    /* If set, a forward takes and sends this body instead: a call with its home and user. */
+    struct buf *completed;
 };
 
 /* Serves the methods in the array `rows`, which must be static. Their handlers get `self`. */
@@ -104,6 +110,7 @@ void node_calls_ask(struct node_calls *calls, const struct net_request *request,
 void node_call_reply(const struct node_call *c, err_t rc, struct buf *body);
 /* For a handler that keeps `bytes` of its response while it waits. ERR_SERVER_IS_BUSY: there is no room for them. */
 MUST_USE err_t node_call_hold(const struct node_call *c, size_t bytes, struct err *e);
+bool node_method_only_reads(const struct node_method *m);
 /* Sends a response that has only a Status. backoff_ms 0: no pause is suggested. */
 void node_call_fail(const struct node_call *c, err_t rc, const char *message, uint32_t backoff_ms);
 /* Sends TOO_LARGE with the name of the limit, its value `max`, and the size `have` that exceeds it. */

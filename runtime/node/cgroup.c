@@ -1,6 +1,7 @@
 #include "node/cgroup.h"
 
 #include <sched.h>
+#include <stdio.h>
 #include <unistd.h>
 
 #include "uv/world.h"
@@ -41,4 +42,15 @@ struct config_cgroup node_cgroup_available(struct env *env)
     return (struct config_cgroup){ limits.memory_bytes != 0 ? limits.memory_bytes
                                                             : all.memory_bytes,
                                    limits.cores != 0 ? limits.cores : all.cores };
+}
+
+uint64_t node_cgroup_own_bytes(void)
+{
+    unsigned long pages = 0, of_files = 0;
+    FILE *file = fopen("/proc/self/statm", "re");
+    if (file == NULL)
+        return 0;
+    (void)!fscanf(file, "%*u %lu %lu", &pages, &of_files);
+    fclose(file);
+    return (pages - of_files) * (uint64_t)getpagesize();
 }

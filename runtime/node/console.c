@@ -217,6 +217,9 @@ static void begin_eval(struct node *n, const struct node_call *call, const PbCon
     if (s == NULL)
         return;
     snprintf(s->format, sizeof s->format, "%.*s", (int)format.len, (const char *)format.data);
+    char trace[NET_TRACE_TEXT];
+    net_trace_print(call->request->trace, trace);
+    script_session_set_trace(s->script, trace);
     script_session_set_width(s->script, q->width > UINT16_MAX ? UINT16_MAX : q->width);
     script_session_eval(s->script, from_pb(q->text), s->format, q->budget_ms, eval_done, s);
 }

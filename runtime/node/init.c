@@ -8,7 +8,6 @@
 #include <string.h>
 
 #include "base/array.h"
-#include "base/container.h"
 #include "base/must.h"
 #include "cluster/join.h"
 #include "init.h"

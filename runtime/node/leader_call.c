@@ -1,8 +1,12 @@
 #include "leader_call.h"
 
 #include "base/container.h"
+#include "net/once.h"
 
 #define PAUSE_MIN_NS (10 * MS)
+#define PAUSE_MAX_NS (200 * MS)
+#define PAUSE_BUSY_NS                                                                              \
+    (1000 * MS) /* longer, because each repetition adds to the load of a busy store */
 
 static void end_without_response(struct leader_call *call, err_t rc, const char *why)
 {
@@ -31,6 +35,18 @@ void leader_call_start(struct net_peers *peers, uint64_t store, struct leader_ca
     net_peers_call(peers, store, &call->peer);
 }
 
+void leader_call_pass(struct net_peers *peers, uint64_t store, struct leader_call *call,
+                      const struct net_request *request, uint64_t deadline)
+{
+    call->peer = (struct net_peer_call){ .method = request->method,
+                                         .body = request->body,
+                                         .trace = request->trace,
+                                         .zone = request->zone,
+                                         .deadline = deadline,
+                                         .impatient = true };
+    leader_call_start(peers, store, call);
+}
+
 void leader_call_cancel(struct leader_call *call)
 {
     end_without_response(call, net_peers_cancel(&call->peer) ? ERR_UNDETERMINED : ERR_UNAVAILABLE,
@@ -39,23 +55,21 @@ void leader_call_cancel(struct leader_call *call)
 
 bool leader_call_may_repeat(err_t rc)
 {
-    switch (rc) {
-    case ERR_NOT_LEADER:
-    case ERR_EPOCH_NOT_MATCH:
-    case ERR_REGION_NOT_FOUND:
-    case ERR_SERVER_IS_BUSY:
-    case ERR_UNAVAILABLE:
-    case ERR_WRITE_FENCED:
-    case ERR_UNDETERMINED:
-    case ERR_DEADLINE_EXCEEDED: /* of a single call */
-        return true;
-    default:
-        return false;
-    }
+    return net_once_is_passing(rc) || rc == ERR_UNDETERMINED ||
+           rc == ERR_DEADLINE_EXCEEDED /* of a single call */;
 }
 
 uint64_t leader_call_pause_ns(unsigned repetitions, uint64_t max_ns)
 {
     uint64_t pause = PAUSE_MIN_NS << (repetitions < 16 ? repetitions : 16);
     return pause < max_ns ? pause : max_ns;
+}
+
+bool leader_call_plan(const struct leader_repeat *r, uint64_t now, uint64_t *pause_ns)
+{
+    uint64_t ns = leader_call_pause_ns(r->pauses, r->is_busy ? PAUSE_BUSY_NS : PAUSE_MAX_NS);
+    ns += r->random % (ns / 2 + 1);
+    *pause_ns = r->knows_where ? 0 : r->backoff_ms * MS > ns ? r->backoff_ms * MS : ns;
+    /* An attempt just before the deadline would only leave a doubt. */
+    return now + *pause_ns < r->until && (r->deadline == 0 || now + 2 * *pause_ns < r->deadline);
 }

@@ -10,6 +10,7 @@
 
 #include "base/duration.h"
 #include "net/peers.h"
+#include "net/rpc.h"
 #include "net/status.h"
 
 /* Time limit of a call that is repeated if it gets no response: the leader's store may hang. */
@@ -24,6 +25,9 @@ struct leader_call {
         has_response; /* set before `done`. False: the status was made here, and `response` is empty */
 };
 void leader_call_start(struct net_peers *peers, uint64_t store, struct leader_call *call);
+/* The same with the method, body, trace and zone of a request. The call also ends if the store becomes silent. */
+void leader_call_pass(struct net_peers *peers, uint64_t store, struct leader_call *call,
+                      const struct net_request *request, uint64_t deadline);
 /* Ends a running call, because the node stops or the result is no longer needed. Calls `done` at once: with
  * UNDETERMINED if the leader may have received the request, else with UNAVAILABLE. */
 void leader_call_cancel(struct leader_call *call);
@@ -33,3 +37,16 @@ void leader_call_cancel(struct leader_call *call);
 bool leader_call_may_repeat(err_t rc);
 /* Returns the pause before the next attempt: 10 ms, doubled for each of the `repetitions` so far, up to `max_ns`. */
 uint64_t leader_call_pause_ns(unsigned repetitions, uint64_t max_ns);
+
+/* What decides whether and when a request is repeated. All but `until` may be 0. */
+struct leader_repeat {
+    uint64_t until,
+        deadline; /* env_now(): the next attempt begins before the first, and ends by the second */
+    unsigned pauses;           /* so far */
+    uint32_t backoff_ms;       /* of the response */
+    bool is_busy, knows_where; /* the pause may grow longer; there is none */
+    uint64_t
+        random; /* makes it up to half longer, so that conflicting requests do not meet again */
+};
+/* Sets the pause before the next attempt. False: there is no time for one, and the sender gives up. */
+bool leader_call_plan(const struct leader_repeat *r, uint64_t now, uint64_t *pause_ns);

@@ -76,4 +76,26 @@ TEST(pause_doubles_up_to_its_limit)
     CHECK_EQ(leader_call_pause_ns(UINT32_MAX, 200000000), 200000000);
 }
 
+TEST(repeat_is_planned_only_if_there_is_time_for_it)
+{
+    static const struct {
+        struct leader_repeat repeat;
+        int pause_ms; /* -1: none */
+    } cases[] = {
+        { { .until = 11 * MS }, 10 },
+        { { .until = 10 * MS }, -1 },
+        { { SECOND, .deadline = 20 * MS }, -1 },
+        { { SECOND, .pauses = 6 }, 200 },
+        { { SECOND, .pauses = 6, .is_busy = true }, 640 },
+        { { SECOND, .backoff_ms = 50 }, 50 },
+        { { SECOND, .backoff_ms = 50, .knows_where = true }, 0 },
+        { { SECOND, .random = 5 * MS }, 15 },
+    };
+    for (size_t i = 0; i < sizeof cases / sizeof *cases; i++) {
+        uint64_t ns;
+        bool repeats = leader_call_plan(&cases[i].repeat, /* now */ 0, &ns);
+        CHECK_EQ(repeats ? (int)(ns / MS) : -1, cases[i].pause_ms);
+    }
+}
+
 TEST_MAIN()

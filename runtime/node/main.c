@@ -29,6 +29,7 @@
 #include "init.h"
 #include "node/cgroup.h"
 #include "node/node.h"
+#include "node_int.h"
 #include "region/region.h"
 #include "service.h"
 #include "storage/damage.h"
@@ -67,8 +68,9 @@ struct process {
     uint64_t watchdog_us; /* after which systemd expects a message; 0: never */
     /* a signal has requested the end of the process: the node must not be opened again */
     bool must_end;
-    struct env_timer idle_timer; /* regularly checks whether the node has become idle */
+    struct env_timer idle_timer; /* for return_memory() */
     uint64_t busy_ns;            /* busy time of the loop at the last check */
+    uint32_t memory_checks;
     bool was_busy;
 };
 
@@ -263,7 +265,8 @@ static void print_failure(const struct err *e)
 
 /* ---- Memory ------------------------------------------------------------------------------- */
 
-#define IDLE_CHECK_NS (UINT64_C(10) * 1000000000)
+#define MEMORY_CHECK_NS (100 * MS)
+#define IDLE_CHECK_NS   (10 * SECOND)
 
 #pragma weak mallctl /* NULL in tests, and with sanitizers */
 
@@ -278,19 +281,29 @@ static uint64_t resident_bytes(void)
 
 /* Timer callback. When the node has become idle, returns the freed memory to the system, which jemalloc does only
  * while it is called. A busy node keeps this memory, because getting the pages from the system again would be the
- * slowest part of a request with a large value. */
+ * slowest part of a request with a large value. But it does not keep more than memory_bytes. */
 static void return_memory(struct env_timer *timer)
 {
     struct process *p = container_of(timer, struct process, idle_timer);
-    struct world_stats s;
-    world_stats(p->world, &s);
-    bool busy = s.busy_ns - p->busy_ns > IDLE_CHECK_NS / 20; /* more than 5 % of the time */
-    p->busy_ns = s.busy_ns;
+    if (p->node != NULL)
+        p->node->usage.memory_bytes = node_cgroup_own_bytes();
+    /* Lua counts twice, because it may double until the next check. */
+    uint64_t bytes = p->node != NULL ? p->node->usage.memory_bytes + p->node->memory.lua.used : 0;
+    bool returns = bytes > p->config->memory_bytes;
+    if (++p->memory_checks % (IDLE_CHECK_NS / MEMORY_CHECK_NS) == 0) {
+        struct world_stats s;
+        world_stats(p->world, &s);
+        bool busy = s.busy_ns - p->busy_ns > IDLE_CHECK_NS / 20; /* more than 5 % of the time */
+        returns = returns || (p->was_busy && !busy);
+        p->busy_ns = s.busy_ns;
+        p->was_busy = busy;
+    }
     _Static_assert(MALLCTL_ARENAS_ALL == 4096, "as in the name");
-    if (p->was_busy && !busy && mallctl != NULL)
+    if (returns && mallctl != NULL)
         (void)mallctl("arena.4096.purge", NULL, NULL, NULL, 0);
-    p->was_busy = busy;
-    env_timer_start(p->env, &p->idle_timer, IDLE_CHECK_NS);
+    /* Beyond half of the manual's margin, what is freed between two checks could use up the rest. */
+    bool is_urgent = bytes > p->config->memory_bytes + (50 << 20);
+    env_timer_start(p->env, &p->idle_timer, MEMORY_CHECK_NS / (is_urgent ? 5 : 1));
 }
 
 /* Raises the soft limit of open files to the hard limit, or to ENOUGH if that is less. Returns the new limit; 0: not
@@ -518,7 +531,7 @@ static void warn_about_memory_limit(const struct process *p)
  * has 64 KiB instead of 4, a huge one has 512 MiB instead of 2, so there they are never used. */
 static void choose_page_size(const struct config *c)
 {
-    if (c->memory_bytes < 256 << 20 || getpagesize() > 4 << 10)
+    if (c->memory_bytes <= 256 << 20 || getpagesize() > 4 << 10)
         (void)prctl(PR_SET_THP_DISABLE, 1L, 0L, 0L, 0L);
 }
 
@@ -593,7 +606,7 @@ static int run(struct process *p, FILE *ready)
     }
     print_ready(p, ready);
     p->idle_timer.fire = return_memory;
-    env_timer_start(p->env, &p->idle_timer, IDLE_CHECK_NS);
+    env_timer_start(p->env, &p->idle_timer, MEMORY_CHECK_NS);
     p->watchdog_us = node_service_watchdog_us();
     set_watchdog(p, /* runs */ true);
     p->second_timer.fire = each_second;

@@ -40,9 +40,8 @@
 #include "init.h"
 #include "kv/backend.h"
 #include "kv/forward.h"
-#include "monitoring/heat.h"
+#include "node/heat.h"
 #include "monitoring/metrics.h"
-#include "monitoring/status.h"
 #include "namespaces.h"
 #include "node/console.h"
 #include "parts.h"
@@ -50,6 +49,7 @@
 #include "pd/tso.h"
 #include "pd_requests.h"
 #include "redis/redis.h"
+#include "send.h"
 #include "serve.h"
 #include "storage/damage.h"
 #include "tso.h"
@@ -121,7 +121,7 @@ struct script_host *node_scripts(struct node *n)
 void node_ask_assertions(struct node *n, uint16_t method, struct buf *message,
                          void (*answer)(void *user, struct bytes reply), void *user)
 {
-    node_access_ask(n, /* arguments */ NULL, method, message, /* deadline */ UINT64_MAX, answer,
+    node_access_ask(n, /* command */ NULL, method, message, /* deadline */ UINT64_MAX, answer,
                     user);
 }
 
@@ -408,7 +408,7 @@ static void make_handlers(struct node *n)
     p->logins = node_logins_new(n);
     n->revoked = node_revoked_new(n);
     node_revoked_apply(n);
-    must(node_sharding_open(n->env, &p->sharding, NULL));
+    must(node_sharding_open(n->env, &n->memory.lua, &p->sharding, NULL));
     p->assertions = node_assertions_new(n, p->sharding);
     p->hashed = node_hashed_new(n, p->sharding);
     p->namespaces = node_namespaces_new(n, p->eventual, p->hashed, p->drops);
@@ -486,7 +486,6 @@ static err_t check_peer(void *user, const struct env_peer *peer, uint64_t store,
 static err_t open_server(struct node *n, struct err *e)
 {
     const struct config *config = &n->config;
-    struct config_memory memory = config_divide_memory(config);
     uint32_t connections = config_divide_descriptors(config, n->options.descriptors).connections;
     if (connections < config->limits.connections_max)
         logger_info(
@@ -497,12 +496,14 @@ static err_t open_server(struct node *n, struct err *e)
     struct pd_store labelled;
     /* config_check() has accepted the labels */
     (void)!config_labels_read(config->cluster.labels, &labelled);
+    net_zone_set(&n->zone, config_labels_find(&labelled, "zone"));
     struct net_server_config c = {
         .address = config->address,
+        .account = &n->memory.requests,
         .limits = { .frame_max = config->limits.frame_max,
                     .connections_max = connections,
                     .inflight_max = config->limits.inflight_max,
-                    .inflight_bytes_max = memory.requests,
+                    .inflight_bytes_max = n->memory.requests.limit,
                     .backlog_max = config->limits.backlog_max,
                     .hello_ms = config->limits.hello_ms,
                     .idle_ms = config->limits.idle_ms,
@@ -510,7 +511,7 @@ static err_t open_server(struct node *n, struct err *e)
         .cluster_id = bytes_from(n->cluster_id, sizeof n->cluster_id),
         .node_id = n->node_id,
         .identity = n->identity,
-        .zone = config_labels_find(&labelled, "zone"),
+        .zone = net_zone_name(&n->zone),
         .check_peer = check_peer,
         .check_peer_user = n,
         .authorize = node_access_authorize,
@@ -539,9 +540,9 @@ static err_t open_scripts(struct node *n, struct err *e)
         .lua_dir = config->policy.lua_dir[0] != 0 ? config->policy.lua_dir : NULL,
         .data_dir = config->data_dir,
         .policy = { config->policy.memory_bytes, config->policy.instructions,
-                    config->policy.deadline_ms },
+                    config->policy.deadline_ms, &n->memory.lua },
         .session = { config->policy.session_memory_bytes, config->policy.session_instructions,
-                     config->policy.session_deadline_ms },
+                     config->policy.session_deadline_ms, &n->memory.consoles },
         .sessions_max = config->console.sessions_max,
         .api = node_script_api(n),
         .watch = config->policy.watch,
@@ -693,10 +694,12 @@ static err_t try_open(const struct node_options *options, unsigned attempts, str
     n->options = *options;
     n->config = *options->config;
     n->options.config = &n->config;
+    node_memory_init(&n->memory, &n->config);
     n->env = options->env;
     n->log = options->log;
     n->opened = env_now(n->env);
     n->commands = node_commands;
+    n->sends = node_sends_new();
     n->dispatcher = node_dispatcher_new();
     n->misuse = node_misuse_new();
     p->drain_timer.fire = drain_timer_fired;
@@ -748,6 +751,7 @@ static err_t close_all(struct node *n, bool clean)
     node_purge_stop(p->purge);
     node_sweeper_stop(p->sweeper);
     node_cluster_stop(n);
+    node_sends_stop(n);
     node_enroll_stop(p->enroll);
     node_logins_stop(p->logins);
     node_procedures_stop(p->procedures);
@@ -810,10 +814,13 @@ static err_t close_all(struct node *n, bool clean)
         storage_abandon(n->store);
     node_recovery_write(n);
     node_overview_free(p->overview);
+    if (clean)
+        node_heat_save(p->heat);
     node_heat_free(p->heat);
     buf_free(&p->metrics_text);
     free(n->misuse);
     free(n->dispatcher);
+    free(n->sends);
     free(p);
     return rc;
 }

@@ -5,8 +5,9 @@
 #include "calls.h"
 #include "cluster/pd_client.h"
 #include "cluster/routes.h"
-#include "net/once.h"
+#include "memory.h"
 #include "net/peers.h"
+#include "net/zone.h"
 #include "node/node.h"
 #include "pd/pd.h"
 #include "region/meta.h"
@@ -41,6 +42,7 @@ struct node {
     struct logger *log;
     enum node_state state;
     uint64_t opened; /* env_now() in node_open() */
+    struct pd_usage usage;
     uint64_t node_id;
     uint8_t cluster_id[STORAGE_CLUSTER_ID];
     char identity[64];                /* "flotilla/0.1.0" */
@@ -48,8 +50,9 @@ struct node {
     char advertised[CONFIG_ADDRESS_MAX]; /* where other stores connect; may have a host name */
     /* `advertised` with an IP address instead of the host name, for clients; "": the name cannot be resolved */
     char advertised_ip[128];
-    char failure[512]; /* why the node has failed, or why the cluster refuses this store */
-    bool disk_hangs;   /* a sync of the log takes too long */
+    struct net_zone zone; /* its label; requests that name no zone count for it */
+    char failure[512];    /* why the node has failed, or why the cluster refuses this store */
+    bool disk_hangs;      /* a sync of the log takes too long */
 
     /* the layers below */
     struct storage *store;
@@ -60,14 +63,15 @@ struct node {
     struct pd *pd;
     struct script_host *scripts;
 
+    struct node_memory memory;
     struct node_calls calls;
-    struct net_once_ids console_ids; /* for the calls of procedures that scripts make */
 
     /* The lowest parts, which most others use. Each struct is private to its part. */
     struct node_pd_client *pd_client;
     struct node_routes *routes;
     struct node_survey *survey; /* NULL without a placement driver */
     struct node_store_check *store_check;
+    struct node_sends *sends;
     struct node_dispatcher *dispatcher;
     struct node_users *users; /* commands that change users, on the PD leader */
     struct node_revoked *revoked;

@@ -100,7 +100,9 @@ static void command_done(struct node_cluster_request *request)
 {
     struct received_command *q = container_of(request, struct received_command, request);
     struct buf answer = { 0 }, packed = { 0 };
-    if (request->rc == ERR_OK && value_pack(request->result, &packed) == ERR_OK) {
+    if (request->rc == ERR_OK &&
+        value_pack(request->result != NULL ? request->result : &(struct value){ .kind = VALUE_NIL },
+                   &packed) == ERR_OK) {
         PB_ENCODE(&answer, PB(DriverAskResponse, .result = to_pb(buf_bytes(&packed))));
         node_pd_reply(&q->call, &answer);
     } else {

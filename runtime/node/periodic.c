@@ -5,7 +5,7 @@
 #include "base/container.h"
 #include "base/duration.h"
 #include "http/http.h"
-#include "monitoring/heat.h"
+#include "node/heat.h"
 #include "monitoring/metrics.h"
 #include "pd/pause.h"
 #include "pd/revisions.h"
@@ -62,6 +62,7 @@ static void publish_fired(struct env_timer *timer)
     logger_tick(n->log);
     node_heat_tick(p->heat);
     node_latency_tick(&p->latency, &p->node.calls, node_wall_ms(&p->node));
+    n->usage.p99_ms = node_latency_p99_ms(&p->latency, node_wall_ms(n));
     count_region_problems(n);
     node_misuse_tick(n);
     procedure_stats_tick(p->procedure_stats, p->apps);

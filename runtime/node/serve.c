@@ -24,7 +24,8 @@ struct net_handler node_serve_method(struct node_served *served)
                                  .internal = m->need == NEEDS_NODE,
                                  .secret = m->has_secret,
                                  .for_strangers = m->has_secret,
-                                 .fans_out = m->fans_out };
+                                 .fans_out = m->fans_out,
+                                 .only_reads = node_method_only_reads(m) };
 }
 
 err_t node_serve(struct node_calls *calls, struct net_server_config *config, uint32_t page_bytes,
@@ -32,7 +33,6 @@ err_t node_serve(struct node_calls *calls, struct net_server_config *config, uin
 {
     for (unsigned i = 0; i < calls->count; i++)
         calls->handlers[i] = node_serve_method(&calls->served[i]);
-    config->shared_memory = &calls->memory;
     config->handlers = calls->handlers;
     config->handler_count = calls->count;
     err_t rc = net_server_open(calls->env, calls->log, config, ret, e);

@@ -1,7 +1,6 @@
 #include "codec.h"
 
 #include <stdio.h>
-#include <stdlib.h>
 
 #include "base/must.h"
 #include "base/pb.h"

@@ -233,7 +233,9 @@ err_t pd_handle_heartbeat(struct pd *pd, struct bytes in, struct buf *response, 
         return rc;
     pd->stats.heartbeats++;
     pd_stores_remove_silent_gateways(&pd->stores, env_now(pd->env));
-    pd_stores_mark_silent_unsaved(&pd->stores, env_now(pd->env), pd->config.repair.down_ms);
+    pd_stores_mark_silent_unsaved(
+        &pd->stores, env_now(pd->env),
+        pd_rules_longest_wait_ms(pd->rules.table, pd->config.repair.down_ms));
     pd_version_update(pd);
     /* A gateway has no regions to report. Its id is not marked as used: a compromised gateway could claim the greatest
      * possible id, and so leave no ids to allocate. */

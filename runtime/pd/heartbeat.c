@@ -73,6 +73,7 @@ void pd_heartbeat_put(struct buf *out, const struct pd_heartbeat *b)
         .write_rate = (uint64_t)(b->writes_per_s * thousand),
         .read_bytes = (uint64_t)b->read_bytes_per_s, .write_bytes = (uint64_t)b->write_bytes_per_s,
         .cpu = (uint64_t)(b->cpu * thousand), .sync_us = (uint64_t)(b->sync_ms * thousand),
+        .memory_bytes = b->usage.memory_bytes, .p99_us = (uint64_t)(b->usage.p99_ms * thousand),
         .rules_digest = b->rules_digest, .policy_revision = b->policy_revision,
         .failing_timers = b->timers.count, .timer_error = to_pb(BYTES(b->timers.text)),
         .salvages = b->damage.salvages, .damage = to_pb(BYTES(b->damage.cause)),
@@ -118,6 +119,7 @@ static err_t from_message(const PbStoreHeartbeatRequest *m, struct pd_heartbeat 
                               .write_bytes_per_s = (double)m->write_bytes,
                               .cpu = (double)m->cpu / thousand,
                               .sync_ms = (double)m->sync_us / thousand,
+                              .usage = { m->memory_bytes, (double)m->p99_us / thousand },
                               .rules_digest = m->rules_digest,
                               .policy_revision = m->policy_revision };
     if (b.version == 0) /* the first release does not report its version */

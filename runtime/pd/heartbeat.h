@@ -63,6 +63,7 @@ struct pd_heartbeat {
     uint64_t pending_writes;
     /* as in struct pd_store_view */
     double reads_per_s, writes_per_s, read_bytes_per_s, write_bytes_per_s, cpu, sync_ms;
+    struct pd_usage usage;
     uint64_t rules_digest;    /* of its scripts (pd_rules.digest); 0: they have no rules */
     uint64_t policy_revision; /* the number of the revision that they run (revisions.h) */
     struct pd_failing_timers timers;

@@ -215,6 +215,7 @@ void pd_stats(const struct pd *pd, struct pd_stats *ret)
     for (size_t i = 0; pd->rules.table != NULL && i < pd->rules.table->count; i++)
         ret->rules_cannot_hold += value_get(pd->rules.table->items[i].fields, "problem") != NULL;
     ret->policy_revision = pd_revision_number(pd_revisions_in_force(pd));
+    ret->policy_harms = value_get_u64(&pd->guards.verdict, "harms", 0);
     ret->policy_rolled_back = pd_revisions_was_rolled_back(pd);
     ret->catalog_version = pd->head.version;
 }

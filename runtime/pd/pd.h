@@ -235,8 +235,9 @@ bool pd_decision_is_repeat(const struct pd *pd, const struct pd_decision *d);
 MUST_USE bool pd_decision_read(struct bytes row, struct pd_decision *ret);
 
 struct pd_stats {
-    uint64_t plans, failed;     /* `failed`: plans in which the policies failed */
-    uint64_t accepted, refused; /* proposals */
+    uint64_t plans, failed;              /* `failed`: plans in which the policies failed */
+    uint64_t accepted, refused;          /* proposals */
+    uint64_t accepted_of[PD_CANCEL + 1]; /* by their kind */
     uint64_t heartbeats;
     /* `operators`: all that were begun; `operators_failed`: those that became stale, timed out or were refused */
     uint64_t operators, operators_failed;
@@ -245,6 +246,7 @@ struct pd_stats {
     uint64_t stores, regions, directives, regions_paused;
     uint64_t rules_cannot_hold; /* likewise: the rules in force that have a problem */
     uint64_t policy_revision;   /* likewise: the number of the revision in force */
+    uint64_t policy_harms;      /* guards that find harm now */
     bool policy_rolled_back;    /* an automatic rollback has made it */
 };
 void pd_stats(const struct pd *pd, struct pd_stats *ret);

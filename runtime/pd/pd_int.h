@@ -89,6 +89,16 @@ struct pd_revisions {
     struct pd_repair_config configured; /* pd_config.repair without the revision's parameters */
 };
 
+/* guards.c. The values are described in lua/lib/guards.lua. */
+struct pd_guards {
+    struct value question, verdict;
+    size_t told_splits; /* items of `split_by_hand` when the last plan began */
+    bool unsaved;       /* the memory in `question` */
+    uint64_t judged_at; /* env_now() of the verdict; 0: this session has had none. Since then: */
+    unsigned splits;
+    bool has_held_splits;
+};
+
 /* The latest decisions (decisions.c) and their rows (decision_record.c). They outlast a PD session. */
 struct pd_decisions {
     struct pd_decision *items[PD_DECISIONS_KEPT + 1]; /* owned, the oldest first */
@@ -146,7 +156,6 @@ struct pd {
     struct pd_operators operators;
     struct pd_damping damping;
     struct pd_pause pause;
-    bool pause_unsaved;
     struct pd_last_backup backup;
     struct pd_tokens tokens;
     struct pd_revoked revoked;
@@ -155,6 +164,7 @@ struct pd {
     struct pd_replicas replicas;
     struct pd_rules_state rules;
     struct pd_revisions revisions;
+    struct pd_guards guards;
     struct pd_apps apps;
     struct catalog catalog;
     struct catalog_identity head; /* identifies the last saved version of the catalog */
@@ -290,6 +300,17 @@ bool pd_revisions_accept_plan(struct pd *pd, const struct pd_plan *plan);
 bool pd_revisions_was_rolled_back(const struct pd *pd);
 /* Returns an error in that case, for commands that could loosen the hard rules which it has kept. */
 MUST_USE err_t pd_revisions_check_confirmed(const struct pd *pd, struct err *e);
+/* Begins the automatic rollback of a revision that is on trial. */
+void pd_revisions_fail_trial(struct pd *pd, struct bytes harm);
+
+/* guards.c: checks a proposal of the policies against the ration of splits; counts one that was accepted. */
+MUST_USE err_t pd_guards_check(struct pd *pd, const struct pd_proposal *p, struct err *e);
+void pd_guards_count(struct pd *pd, const struct pd_proposal *p);
+/* Notes that an administrator's split of the region has begun: no rollback undoes it. */
+void pd_guards_note_admin_split(struct pd *pd, uint64_t region);
+/* Returns pd_view.question; takes pd_plan.verdict. */
+const struct value *pd_guards_question(struct pd *pd);
+void pd_guards_obey(struct pd *pd, const struct value *verdict);
 
 /* enforce.c: puts the table in `row` in force, if it is new and may replace the present one. Returns true if it did. */
 bool pd_enforce_offer(struct pd *pd, struct bytes row);

@@ -124,15 +124,7 @@ struct pd_region *pd_regions_take_unsaved(struct pd_regions *t)
 
 size_t pd_regions_first_change_after(const struct pd_regions *t, uint64_t seen)
 {
-    size_t low = 0, high = t->change_count;
-    while (low < high) {
-        size_t middle = low + (high - low) / 2;
-        if (t->changes[middle].number <= seen)
-            low = middle + 1;
-        else
-            high = middle;
-    }
-    return low;
+    return array_search(i, t->change_count, t->changes[i].number <= seen);
 }
 
 /* Removes the region's entry from t->changes, if it has one. Closes the holes when they outnumber the entries. */
@@ -180,15 +172,7 @@ static bool ends_before(const struct pd_region_view *r, struct bytes key)
 
 size_t pd_regions_seek(const struct pd_regions *t, struct bytes key)
 {
-    size_t low = 0, high = t->count;
-    while (low < high) {
-        size_t middle = low + (high - low) / 2;
-        if (ends_before(&t->items[middle]->view, key))
-            low = middle + 1;
-        else
-            high = middle;
-    }
-    return low;
+    return array_search(i, t->count, ends_before(&t->items[i]->view, key));
 }
 
 /* Returns true if the region begins before the end of `range`. */
@@ -317,6 +301,7 @@ static inline void add_former_rates(const struct pd_region *r, uint64_t now,
     view->writes_per_s += r->former.writes * left;
     view->read_bytes_per_s += r->former.read_bytes * left;
     view->write_bytes_per_s += r->former.write_bytes * left;
+    view->cpu_ms_per_s += r->former.cpu_ms * left;
 }
 
 /* Records a change of the leader. What the new leader's report lacks of the region's rates becomes `former`. */
@@ -327,7 +312,8 @@ static void change_leader(struct pd_region *r, const struct pd_region_view *repo
     r->former = (struct pd_rates){ fdim(all.reads_per_s, reported->reads_per_s),
                                    fdim(all.writes_per_s, reported->writes_per_s),
                                    fdim(all.read_bytes_per_s, reported->read_bytes_per_s),
-                                   fdim(all.write_bytes_per_s, reported->write_bytes_per_s) };
+                                   fdim(all.write_bytes_per_s, reported->write_bytes_per_s),
+                                   fdim(all.cpu_ms_per_s, reported->cpu_ms_per_s) };
     r->leader_since = now;
 }
 
@@ -353,9 +339,9 @@ static void divide_former_rates(const struct pd_regions *t, struct pd_region *r,
     double part = (half->reads_per_s + half->writes_per_s) / counted;
     if (from->view.version < half->version) /* the whole region: its rates may have been rising */
         part = fmin(part, 1);
-    r->former =
-        (struct pd_rates){ from->former.reads * part, from->former.writes * part,
-                           from->former.read_bytes * part, from->former.write_bytes * part };
+    r->former = (struct pd_rates){ from->former.reads * part, from->former.writes * part,
+                                   from->former.read_bytes * part, from->former.write_bytes * part,
+                                   from->former.cpu_ms * part };
     r->leader_since = from->leader_since;
 }
 

@@ -53,7 +53,7 @@ struct pd_region {
     /* A replica counts only the reads that it serves and the writes that it applies, so the rates of a new leader may
      * start from 0. The next two fields carry the former rates over a leader change. */
     struct pd_rates {
-        double reads, writes, read_bytes, write_bytes; /* per second */
+        double reads, writes, read_bytes, write_bytes, cpu_ms; /* per second */
     } former;               /* what the new leader had not counted when the leader changed last */
     uint64_t leader_since;  /* env_now() when the leader changed last */
     bool has_guessed_rates; /* it was split, and only followers have reported it since */

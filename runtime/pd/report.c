@@ -162,6 +162,7 @@ static void put_report_fields(struct buf *out, const struct pd_report *report)
         pb_append_item(out, PB_ZONE_SHARE_ZONE, r->zones[i].name);
         pb_append_u64(out, PB_ZONE_SHARE_SHARE, share);
     }
+    pb_append_u64(out, PB_REGION_REPORT_CPU_RATE, encode_rate(r->cpu_ms_per_s));
 }
 
 void pd_report_put(struct buf *out, uint32_t number, const struct pd_report *report)
@@ -253,6 +254,9 @@ static void read_number(const struct pb_field *f, struct pd_report *ret)
         break;
     case PB_REGION_REPORT_WRITE_BYTE_RATE:
         r->write_bytes_per_s = (double)f->value / thousand;
+        break;
+    case PB_REGION_REPORT_CPU_RATE:
+        r->cpu_ms_per_s = (double)f->value / thousand;
         break;
     default:
         break;

@@ -3,6 +3,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 
+#include "base/array.h"
 #include "base/duration.h"
 #include "base/must.h"
 
@@ -17,15 +18,7 @@ void pd_stores_free(struct pd_stores *t)
 /* Returns the index of the first store whose id is at least `id`. */
 static size_t seek(const struct pd_stores *t, uint64_t id)
 {
-    size_t low = 0, high = t->count;
-    while (low < high) {
-        size_t middle = low + (high - low) / 2;
-        if (t->items[middle]->store.id < id)
-            low = middle + 1;
-        else
-            high = middle;
-    }
-    return low;
+    return array_search(i, t->count, t->items[i]->store.id < id);
 }
 
 struct pd_store_status *pd_stores_find(const struct pd_stores *t, uint64_t id)
@@ -146,6 +139,7 @@ err_t pd_stores_handle_heartbeat(struct pd_stores *t, const struct pd_heartbeat 
     s->write_bytes_per_s = heartbeat->write_bytes_per_s;
     s->cpu = heartbeat->cpu;
     s->sync_ms = heartbeat->sync_ms;
+    s->usage = heartbeat->usage;
     return ERR_OK;
 }
 
@@ -256,6 +250,7 @@ struct pd_store_view pd_stores_view(const struct pd_store_status *s, uint64_t no
         .write_bytes_per_s = s->write_bytes_per_s,
         .cpu = s->cpu,
         .sync_ms = s->sync_ms,
+        .usage = s->usage,
         .version = s->version,
         .program = s->program,
         .round_trips = s->round_trips.items,
@@ -266,8 +261,7 @@ struct pd_store_view pd_stores_view(const struct pd_store_status *s, uint64_t no
 
 void pd_stores_describe_round_trips(const struct pd_store_view *s, struct value *map)
 {
-    struct value *trips = value_set(map, "round_trips_ms");
-    value_put_map(trips);
+    struct value *trips = value_set_map(map, "round_trips_ms");
     for (size_t i = 0; i < s->round_trip_count; i++) {
         char id[24];
         snprintf(id, sizeof id, "%llu", (unsigned long long)s->round_trips[i].store);

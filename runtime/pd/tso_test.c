@@ -9,6 +9,7 @@
 #include "sim_world/disk.h"
 #include "sim_world/world.h"
 #include "storage/engine_mem.h"
+#include "storage_testing/solo.h"
 
 struct machine {
     struct sim_disk *disk;
@@ -214,7 +215,6 @@ TEST(d46_pd_tso_missing_window_is_data_loss)
     m->env = sim_world_env(m->world);
     struct storage_config c = { .path = "/store", .engine = &engine_mem, .segment_bytes = 1 << 20 };
     create_directory(m, &c, /* with_region */ false, &e);
-    c.without_raft = true;
     CHECK_OK(storage_open(m->env, &c, &m->store, &e), e);
     CHECK_OK(storage_put_raw(m->store, 1, BYTES("k"), BYTES("v"), &e), e);
     storage_close(m->store);

@@ -261,13 +261,6 @@ const char *raft_conf_after(const struct raft_conf *conf, const struct raft_cc *
     return conf_apply(conf, cc, ret, NULL);
 }
 
-bool conf_equal(const struct raft_conf *a, const struct raft_conf *b)
-{
-    return a->n == b->n && a->voters == b->voters && a->outgoing == b->outgoing &&
-           a->learners == b->learners && a->learners_next == b->learners_next &&
-           a->auto_leave == b->auto_leave && memcmp(a->id, b->id, a->n * sizeof a->id[0]) == 0;
-}
-
 /*   | version u8 = 1 | transition u8 | n u8 | n times: kind u8, id u64 | data that the caller appends |
  *
  * Little-endian. An empty payload means: leave the joint state. */

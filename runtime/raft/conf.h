@@ -32,4 +32,3 @@ const char *conf_apply(const struct raft_conf *c, const struct raft_cc *cc, stru
                        uint16_t *added);
 /* True if `cc` is the change that leaves a joint configuration. */
 bool conf_leaves(const struct raft_cc *cc);
-bool conf_equal(const struct raft_conf *a, const struct raft_conf *b);

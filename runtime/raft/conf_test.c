@@ -3,6 +3,13 @@
 #include "base/prng.h"
 #include "base/test.h"
 
+static bool conf_equal(const struct raft_conf *a, const struct raft_conf *b)
+{
+    return a->n == b->n && a->voters == b->voters && a->outgoing == b->outgoing &&
+           a->learners == b->learners && a->learners_next == b->learners_next &&
+           a->auto_leave == b->auto_leave && memcmp(a->id, b->id, a->n * sizeof a->id[0]) == 0;
+}
+
 /* Returns a valid configuration that is not joint, with ids from 1 to 9. */
 static struct raft_conf random_conf(struct prng *p)
 {

@@ -2,8 +2,6 @@
  * transfer. */
 #include "raft_int.h"
 
-#include <assert.h>
-
 /* ---- Sending ---- */
 
 /* Returns the commit index that the members are told. */

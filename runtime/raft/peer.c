@@ -2,7 +2,6 @@
 #include "peer.h"
 
 #include <assert.h>
-#include <string.h>
 
 static raft_index min_index(raft_index a, raft_index b)
 {

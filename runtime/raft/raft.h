@@ -445,7 +445,6 @@ raft_id raft_lead(const struct raft *r); /* RAFT_NONE: not known */
 enum raft_role raft_role(const struct raft *r);
 raft_term raft_term_now(const struct raft *r);
 raft_index raft_commit(const struct raft *r);
-raft_index raft_applied(const struct raft *r);
 raft_index raft_last(const struct raft *r);
 /* On a leader: the last entry that all other members have. UINT64_MAX: there are none. */
 raft_index raft_replicated(const struct raft *r);

@@ -583,7 +583,6 @@ TEST(single_value_functions_agree_with_the_status)
     CHECK_EQ(raft_lead(r), RAFT_NONE);
     CHECK_EQ(raft_term_now(r), s.term);
     CHECK_EQ(raft_commit(r), 2);
-    CHECK_EQ(raft_applied(r), s.applied);
     CHECK_EQ(raft_last(r), 4);
     struct raft_msg heartbeat = { .type = RAFT_MSG_HEARTBEAT, .from = 2, .to = 1, .term = 3 };
     CHECK_EQ(raft_step(r, &heartbeat), ERR_OK);

@@ -10,7 +10,6 @@
 #include "raft_int.h"
 
 #include <assert.h>
-#include <string.h>
 
 enum { POOL_MAX = 128 }; /* turns, each of about 8 KiB */
 

@@ -59,11 +59,6 @@ raft_index raft_commit(const struct raft *r)
     return r->log.commit;
 }
 
-raft_index raft_applied(const struct raft *r)
-{
-    return r->log.applied;
-}
-
 raft_index raft_replicated(const struct raft *r)
 {
     raft_index lowest = UINT64_MAX;

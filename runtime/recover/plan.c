@@ -3,6 +3,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "base/array.h"
 #include "base/crc32c.h"
 #include "base/must.h"
 
@@ -35,15 +36,7 @@ struct ranges {
 /* Returns the index of the first range that ends after the key. */
 static size_t first_ending_after(const struct ranges *r, struct bytes key)
 {
-    size_t low = 0, high = r->count;
-    while (low < high) {
-        size_t middle = low + (high - low) / 2;
-        if (ends_before(r->items[middle].end, key))
-            low = middle + 1;
-        else
-            high = middle;
-    }
-    return low;
+    return array_search(i, r->count, ends_before(r->items[i].end, key));
 }
 
 /* Adds a range, which must not overlap with the others. `items` must have room for it. */

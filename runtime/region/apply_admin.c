@@ -7,7 +7,6 @@
 #include "region_int.h"
 
 #include <assert.h>
-#include <stdlib.h>
 
 #include "base/container.h"
 #include "merge.h"

@@ -20,8 +20,6 @@
  * it compares its clock with some other stores of the cluster (region_store_set_others()). */
 #include "region_int.h"
 
-#include <assert.h>
-
 #include "base/codec.h"
 #include "base/container.h"
 #include "base/duration.h"

@@ -113,6 +113,72 @@ TEST(copy_waits_while_two_replicas_differ_and_no_third_decides)
     cluster_free(c);
 }
 
+/* Writes more than behind_max entries, and lets the leader shorten its log. Returns true if `away` can still follow. */
+static bool keeps_log_for(struct cluster *c, struct machine *away)
+{
+    struct machine *m = leader(c);
+    for (int i = 0; i < 50; i++)
+        CHECK_EQ(put_now(c, m, "k2", "v"), ERR_OK);
+    must(storage_flush(m->store, NULL));
+    run_for(c, 2 * SECOND);
+    return info_of(m, 1).first <= info_of(away, 1).last + 1;
+}
+
+/* The third replica could get no snapshot either. */
+TEST(log_is_kept_for_a_while_for_the_replica_that_can_decide)
+{
+    for (int comes_back = 0; comes_back < 2; comes_back++) {
+        struct cluster *c = filled_cluster(7532);
+        struct machine *m = leader(c), *f = follower(c, 1), *away = third_member(c, m, f);
+        away->isolated = true;
+        spoil(m, 'x');
+        add_learner(c);
+        CHECK(!await_copy(c, 10));
+        CHECK(keeps_log_for(c, away));
+        away->isolated = !comes_back;
+        CHECK_EQ(await_copy(c, 120), comes_back);
+        run_for(c, SECOND);
+        CHECK(comes_back ? have_equal_rows(machine(c, NEW_STORE), f) : !keeps_log_for(c, away));
+        cluster_free(c);
+    }
+}
+
+TEST(log_is_not_kept_for_ever_for_a_replica_whose_disk_hangs)
+{
+    struct cluster *c = filled_cluster(7534);
+    struct machine *m = leader(c), *stuck = third_member(c, m, follower(c, 1));
+    sim_world_stall_lane(stuck->world, ENV_LANE_LOG, 200 * SECOND);
+    CHECK_EQ(put_now(c, m, "k2", "v"), ERR_OK);
+    raft_index lacked = info_of(m, 1).last;
+    spoil(m, 'x');
+    add_learner(c);
+    CHECK(!await_copy(c, 10));
+    CHECK(keeps_log_for(c, stuck) && info_of(m, 1).first <= lacked);
+    CHECK(!await_copy(c, 120));
+    CHECK(info_of(m, 1).first > lacked);
+    run_for(c, 100 * SECOND);
+    cluster_free(c);
+}
+
+TEST(log_is_kept_for_the_third_replica_before_the_difference_is_known)
+{
+    struct cluster *c = filled_cluster(7533);
+    struct machine *m = leader(c), *f = follower(c, 1), *away = third_member(c, m, f);
+    sim_world_set_lane_time(f->world, ENV_LANE_BULK, 8 * SECOND, 8 * SECOND);
+    away->isolated = true;
+    spoil(m, 'x');
+    add_learner(c);
+    CHECK(!await_copy(c, 2));
+    CHECK(keeps_log_for(c, away));
+    CHECK_EQ(stats_of(m)->differing, 0);
+    sim_world_set_lane_time(f->world, ENV_LANE_BULK, MS, MS);
+    away->isolated = false;
+    CHECK(await_copy(c, 120));
+    run_for(c, SECOND);
+    CHECK(have_equal_rows(machine(c, NEW_STORE), f));
+    cluster_free(c);
+}
+
 /* The member that needs the snapshot is also needed to commit the leader's last entries. */
 TEST(copy_without_a_second_replica_goes_on_unconfirmed)
 {

@@ -144,8 +144,23 @@ TEST(a_store_without_its_engine_is_filled_again)
     machine_boot(m);
     machine_open(m);
     CHECK_EQ(region_stats(m->regions)->damaged, 2);
+    /* its records of writes and apps are lost too, which holes in the keys do not pass on to other regions */
+    CHECK_EQ(storage_check_command(m->store, 20, &(struct command){ .kind = COMMAND_APP }, NULL),
+             ERR_DATA_LOSS);
     check_healed(c);
     compare(c, 1);
+    cluster_free(c);
+}
+
+/* A healed store forgets such a hole, but a crash can bring it back, and repeat the split. */
+TEST(a_split_takes_no_hole_from_an_unused_id)
+{
+    struct cluster *c = two_regions(620, /* behind_max */ 0);
+    struct machine *m = follower(c, 20);
+    storage_distrust(m->store, &(struct storage_range){ KEY("k1"), KEY("k2"), .region = 30 });
+    split_at(c, 20, "k8", 30);
+    check_healed(c);
+    CHECK_EQ(region_stats(m->regions)->snapshots_received, 1); /* of region 1, which has k1 */
     cluster_free(c);
 }
 

@@ -34,3 +34,10 @@ MUST_USE bool region_hold_behind(struct region_hold *h, const struct region_hold
  * their keys must be in the region. The second returns false if the hold was broken. */
 void region_hold_propose(struct region_hold *h);
 bool region_hold_release(struct region_hold *h);
+
+/* Adds a call to the load of the region of `key`: the rows that it has read from the engine, and its writing commands.
+ * Apply has counted those as one, and not their zone, because the write of a hold has none. */
+void region_hold_count(struct region_store *rs, uint32_t ns, struct bytes key, struct bytes zone,
+                       uint32_t rows, size_t bytes, uint32_t commands);
+/* Adds the time that a call has run, if this store has that region. */
+void region_hold_count_cpu(struct region_store *rs, uint32_t ns, struct bytes key, uint64_t cpu_ns);

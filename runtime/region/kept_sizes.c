@@ -13,19 +13,35 @@
 #include "base/must.h"
 #include "region/size_record.h"
 
-static void encode(const struct region *r, struct buf *ret)
+static struct region_size_record record_of(const struct region *r)
 {
     const struct region_load *load = &r->load;
-    struct region_size_record record = { .measured = load->measured,
-                                         .version = r->meta.version,
-                                         .index = r->applied,
-                                         .bytes = load->size.bytes,
-                                         .keys = load->size.keys,
-                                         .new_permille = (uint64_t)(load->new_fraction * 1000),
-                                         .since = load->since,
-                                         .middle = buf_bytes(&load->size.middle) };
+    return (struct region_size_record){ .measured = load->measured,
+                                        .version = r->meta.version,
+                                        .index = r->applied,
+                                        .bytes = load->size.bytes,
+                                        .keys = load->size.keys,
+                                        .new_permille = (uint64_t)(load->new_fraction * 1000),
+                                        .since = load->since,
+                                        .middle = buf_bytes(&load->size.middle) };
+}
+
+static void encode(const struct region *r, struct buf *ret)
+{
+    struct region_size_record record = record_of(r);
     buf_clear(ret);
     region_size_record_encode(&record, ret);
+}
+
+bool region_kept_size(struct region_store *rs, uint64_t id, struct region_size_record *ret,
+                      uint64_t *set_ns)
+{
+    const struct region *r = region_find(rs, id);
+    if (r == NULL || rs->applier.running || rs->measure.region == r || rs->stats.store_failed)
+        return false;
+    *ret = record_of(r);
+    *set_ns = r->load.measured_ns;
+    return true;
 }
 
 static bool is_strictly_inside(const struct region_meta *meta, struct bytes key)

@@ -41,6 +41,9 @@ struct region_log {
     raft_index previous_commit; /* the commit index a second ago (idle.c) */
     /* every member is known to have the entries up to here */
     raft_index replicated;
+    /* the last entry of a member that could decide a dispute, and the tick until which the log waits for it */
+    raft_index awaited;
+    uint64_t awaited_until;
     raft_index released;           /* the store may delete the log's entries up to here */
     bool has_snapshot;             /* the log still has this replica's record SNAPSHOT */
     struct region_entries entries; /* in memory */

@@ -7,6 +7,8 @@
 
 /* A log that stays too long is reported once. Before the next warning, its length must be normal for this time. */
 #define LENGTH_WARNING_INTERVAL_NS (60000 * MS)
+/* The leader gives up on a third replica that takes no entry for so many election timeouts. */
+enum { AWAITED_ELECTIONS = 60 };
 
 /* On the leader: finds the last entry that all members have. The followers get its index with the leader's messages. */
 static void find_replicated(struct region *r)
@@ -21,6 +23,40 @@ static void find_replicated(struct region *r)
         r->log.replicated = lowest_match;
 }
 
+/* While two replicas differ, no snapshot is completed (confirm.h). A third one that fell behind the log could then
+ * neither catch up nor decide between them. Returns the index after which the leader keeps its entries for that. */
+static raft_index awaited_index(const struct region *r)
+{
+    struct region_store *rs = r->rs;
+    struct raft_status s;
+    raft_index floor = UINT64_MAX;
+    /* a snapshot that is under way may yet find a difference */
+    bool may_differ = r->compare.differing > 0 || region_snapshot_floor(r) != UINT64_MAX;
+    if (!may_differ || !rs->confirmations.are_allowed || r->role != RAFT_LEADER ||
+        rs->stats.disk_full)
+        return floor;
+    raft_status(r->raft, &s);
+    for (unsigned i = 0; i < s.conf.n; i++) {
+        raft_index match = s.peers[i].match;
+        uint64_t store = region_meta_store(&r->meta, s.conf.id[i]);
+        bool lags = store != 0 && store != rs->store_id && match != 0 && match < r->applied;
+        if (lags && match + 1 >= s.first && match < floor)
+            floor = match;
+    }
+    return floor;
+}
+
+/* Like awaited_index(), but a member that stands still must not fill the leader's disk. */
+static raft_index dispute_floor(struct region *r)
+{
+    struct region_store *rs = r->rs;
+    raft_index index = awaited_index(r);
+    if (index != r->log.awaited)
+        r->log.awaited_until = rs->ticks + (uint64_t)AWAITED_ELECTIONS * rs->config.election_ticks;
+    r->log.awaited = index;
+    return rs->ticks < r->log.awaited_until ? index : UINT64_MAX;
+}
+
 /* Lets the log delete entries that are durable in the engine and that all members have. Entries that a member lacks are
  * kept on every replica, because each replica may become the leader and have to send them. There are two exceptions, in
  * which the member gets a snapshot instead: it lacks more than behind_max entries, or the log is too long. While a
@@ -29,7 +65,7 @@ static void release_entries(struct region *r, bool log_is_long)
 {
     struct region_store *rs = r->rs;
     raft_index release_to = storage_durable_index(rs->store, r->meta.id),
-               snapshot_index = region_snapshot_floor(r);
+               snapshot_index = region_snapshot_floor(r), dispute_index = dispute_floor(r);
     raft_index replicated = r->log.replicated, behind_max = rs->config.behind_max;
     raft_index keep_after = r->applied > behind_max ? r->applied - behind_max : 0;
     raft_term term;
@@ -43,6 +79,8 @@ static void release_entries(struct region *r, bool log_is_long)
         release_to = replicated;
     if (snapshot_index < release_to)
         release_to = snapshot_index;
+    if (dispute_index < release_to)
+        release_to = dispute_index;
     if (release_to == 0 && r->meta.conf.learners != 0 && r->applied > 0)
         /* A learner without rows needs a snapshot. Raft offers one only if the log lacks entry 1, so entry 1 is
          * dropped. */

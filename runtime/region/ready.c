@@ -8,9 +8,7 @@
 #include "region_int.h"
 
 #include <assert.h>
-#include <stdlib.h>
 
-#include "base/container.h"
 #include "base/must.h"
 #include "env/marks.h"
 

@@ -9,7 +9,6 @@
  * there: its rows belong to its left neighbour, and stay. Only `flotilla recover` can bring a merged region back. */
 #include "region_int.h"
 
-#include <assert.h>
 #include <stdlib.h>
 
 #include "base/container.h"

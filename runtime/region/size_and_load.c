@@ -274,6 +274,7 @@ void region_load_split(struct region *r, struct region *right)
     divide(&load->writes_per_s, &right->load.writes_per_s, share);
     divide(&load->read_bytes_per_s, &right->load.read_bytes_per_s, share);
     divide(&load->write_bytes_per_s, &right->load.write_bytes_per_s, share);
+    divide(&load->cpu_ms_per_s, &right->load.cpu_ms_per_s, share);
 }
 
 void region_load_merged(struct region *r, struct region *right)
@@ -287,6 +288,7 @@ void region_load_merged(struct region *r, struct region *right)
     load->writes_per_s += other->writes_per_s;
     load->read_bytes_per_s += other->read_bytes_per_s;
     load->write_bytes_per_s += other->write_bytes_per_s;
+    load->cpu_ms_per_s += other->cpu_ms_per_s;
 }
 
 /* Returns the item of a zone. If there is none, makes one, in a free place or in that of the least busy zone. */
@@ -331,7 +333,8 @@ void region_load_zones_decay(struct region_zones *zones, double factor)
 /* Returns true if the region had requests since its rates were updated last. */
 static bool had_requests(const struct region_load *load)
 {
-    return load->reads != load->last_reads || load->writes != load->last_writes;
+    return load->reads != load->last_reads || load->writes != load->last_writes ||
+           load->new_cpu_ns > 0;
 }
 
 /* Updates the region's rates, and has them reported to the PD leader if the region had requests. Without requests the
@@ -348,22 +351,25 @@ static void update_rates(struct region *r, double seconds)
         region_stats_decay(load->read_bytes_per_s, load->new_read_bytes, seconds);
     load->write_bytes_per_s =
         region_stats_decay(load->write_bytes_per_s, load->new_write_bytes, seconds);
+    load->cpu_ms_per_s =
+        region_stats_decay(load->cpu_ms_per_s * MS, load->new_cpu_ns, seconds) / MS;
     region_load_zones_decay(load->zones, region_stats_decay(1, 0, seconds));
     if (r->role != RAFT_LEADER) { /* if it leads again, its earlier callers must not count */
         free(load->zones);
         load->zones = NULL;
     }
-    load->new_read_bytes = load->new_write_bytes = 0;
+    load->new_read_bytes = load->new_write_bytes = load->new_cpu_ns = 0;
     load->last_reads = load->reads;
     load->last_writes = load->writes;
-    if (load->reads_per_s < RATE_MIN && load->writes_per_s < RATE_MIN) {
+    if (load->reads_per_s < RATE_MIN && load->writes_per_s < RATE_MIN &&
+        load->cpu_ms_per_s < RATE_MIN) {
         load->reads_per_s = load->writes_per_s = load->read_bytes_per_s = load->write_bytes_per_s =
-            0;
+            load->cpu_ms_per_s = 0;
         free(load->zones);
         load->zones = NULL;
         list_remove(&r->rated);
     }
-    double rate = load->reads_per_s + load->writes_per_s;
+    double rate = load->reads_per_s + load->writes_per_s + load->cpu_ms_per_s;
     if (!is_in_use && rate > load->reported * 0.8)
         return;
     load->reported = rate;

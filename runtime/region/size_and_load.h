@@ -9,10 +9,10 @@ struct region_load {
     /* counters since this replica was opened; `last_*`: their values when the rates were last updated */
     uint64_t reads, writes, last_reads, last_writes;
     double reads_per_s, writes_per_s; /* decayed means of the last minute */
-    double read_bytes_per_s, write_bytes_per_s;
-    uint64_t new_read_bytes, new_write_bytes; /* since the rates were last updated */
-    struct region_zones *zones;               /* owned; NULL: no request with a zone lately */
-    double reported;             /* sum of both rates when the region was last reported */
+    double read_bytes_per_s, write_bytes_per_s, cpu_ms_per_s;
+    uint64_t new_read_bytes, new_write_bytes, new_cpu_ns; /* since the rates were last updated */
+    struct region_zones *zones;  /* owned; NULL: no request with a zone lately */
+    double reported;             /* requests and CPU time when the region was last reported */
     struct storage_size size;    /* as last measured, or as estimated after a split or merge */
     struct storage_growth since; /* since the last measurement began */
     /* estimated fraction of `since.other_bytes` that does not replace older rows, 0 to 1 */

@@ -23,3 +23,9 @@ struct region_size_record {
 void region_size_record_encode(const struct region_size_record *record, struct buf *out);
 /* Returns false if `in` is malformed, or has a later format. */
 MUST_USE bool region_size_record_decode(struct bytes in, struct region_size_record *ret);
+
+struct region_store;
+/* For simulations: what a replica knows now, and the env_now() at which it has measured or adopted that. False: the
+ * store lacks it, or is applying entries or measuring. */
+bool region_kept_size(struct region_store *rs, uint64_t id, struct region_size_record *ret,
+                      uint64_t *set_ns);

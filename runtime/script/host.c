@@ -117,10 +117,10 @@ struct plan_task {
     const struct pd_region_view *regions;
     size_t region_count;
     struct script_plan plan;
-    uint64_t memory_bytes;
     uint64_t revision;         /* its stamp */
     struct err refusal;        /* why the bundle must not plan; ERR_OK: it may */
     const struct value *trial; /* the revision that plans instead of `bundle`; NULL: none */
+    struct value question;     /* for the guards; nil: they do not run */
     void (*done)(void *user, const struct pd_plan *plan);
     void *user;
 };
@@ -143,8 +143,8 @@ static void plan_run(struct script_task *task)
         script_policy_plan(p->bundle, &task->stop, p->view, &p->plan);
     p->plan.pd.revision = p->revision;
     p->plan.pd.elapsed_ns = env_now(task->host->env) - begin;
-    /* copied, because the bundle may be freed before done() runs */
-    p->memory_bytes = p->bundle->state->memory;
+    if (p->refusal.code == ERR_OK && p->question.kind != VALUE_NIL)
+        script_policy_judge(p->bundle, &task->stop, p->view, &p->question, &p->plan);
 }
 
 static void count_plan(struct script_stats *stats, const struct plan_task *p)
@@ -155,7 +155,6 @@ static void count_plan(struct script_stats *stats, const struct plan_task *p)
     stats->cancelled += p->plan.pd.rc == ERR_CANCELLED || p->plan.pd.rc == ERR_DEADLINE_EXCEEDED;
     stats->plan_ns_last = p->plan.pd.elapsed_ns;
     stats->plan_instructions_last = p->plan.pd.instructions;
-    stats->memory_bytes = p->memory_bytes;
 }
 
 static void plan_done(struct script_task *task)
@@ -165,6 +164,7 @@ static void plan_done(struct script_task *task)
         count_plan(&task->host->stats, p);
     p->done(p->user, &p->plan.pd);
     script_policy_free(&p->plan);
+    value_put_nil(&p->question);
     script_view_free(task->host->spare);
     task->host->spare = p->view; /* the next plan reuses its memory */
     free(p);
@@ -215,6 +215,11 @@ static void plan(void *self, const struct pd_view *view,
     p->done = done;
     p->user = user;
     p->trial = view->trial;
+    if (view->question != NULL &&
+        (!p->bundle->was_judged || value_get_bool(view->question, "is_due", false))) {
+        value_put_copy(&p->question, view->question);
+        p->bundle->was_judged = true;
+    }
     p->task.run = p->trial != NULL ? trial_run : plan_run;
     p->task.done = plan_done;
     script_task_start(&p->task, host, host->policy_lane, host->config.policy.deadline_ms);
@@ -675,6 +680,7 @@ err_t script_host_open(struct env *env, struct logger *log, const struct script_
     if (config->revision != NULL)
         value_put_copy(&host->revision, config->revision);
     err_t rc = env_lock_new(env, &host->lock, e);
+    host->memory_turn.lock = host->lock;
     restart_watches(host); /* before the scripts are read, so that no change is missed */
     if (rc == ERR_OK)
         rc = load_first_bundle(host, e);
@@ -787,11 +793,9 @@ static struct value *describe_bundle(const struct script_host *host)
         value_set_text(
             v, "unused_folder",
             "lua_dir is not in force; `flotilla policy rollback --folders` returns to it");
-    struct value *list = value_set(v, "policies");
-    value_put_list(list);
+    struct value *list = value_set_list(v, "policies");
     for (size_t i = 0; i < b->policy_count; i++) {
-        struct value *row = value_add(list);
-        value_put_map(row);
+        struct value *row = value_add_map(list);
         value_put_text(value_set(row, "name"), b->policies[i].name);
         value_put_text(value_set(row, "version"), b->policies[i].version);
         value_put_text(value_set(row, "kind"), b->policies[i].kind);

@@ -90,6 +90,7 @@ struct script_host {
     char last_error[512];
     struct script_stats stats;
     struct script_periodic periodic;
+    struct script_turn memory_turn; /* of consoles and verbs */
 };
 
 /* periodic.c. Cancels the running jobs and alerts, and forgets all. */

@@ -11,7 +11,7 @@
 #include "uv/world.h"
 
 /* memory_bytes, instructions, deadline_ms */
-static const struct script_limits limits = { 32 << 20, 50000000, 60000 };
+static const struct script_limits limits = { 32 << 20, 50000000, 60000, NULL };
 
 struct fixture {
     struct world *world;
@@ -145,6 +145,9 @@ static size_t put_embedded(const struct fixture *f, const char *folder)
     make_folder(f, "lua/lib/verbs");
     make_folder(f, "lua/admin");
     make_folder(f, "lua/passes");
+    make_folder(f, "lua/guards");
+    make_folder(f, "lua/lib/guards");
+    make_folder(f, "lua/lib/replay");
     for (; script_embedded(count, &name, &text); count++) {
         char path[128], copy[65536];
         snprintf(path, sizeof path, "%s/%s", folder, name);

@@ -3,11 +3,14 @@
 #include "script.h"
 
 #include "base/container.h"
+#include "base/must.h"
 #include "base/test.h"
 #include "uv/world.h"
+#include "console/verb.h"
+#include "host_int.h"
 
 /* memory_bytes, instructions, deadline_ms. So many instructions that an endless loop runs until it is cancelled. */
-static const struct script_limits limits = { 32 << 20, UINT64_MAX / 4, 60000 };
+static const struct script_limits limits = { 32 << 20, UINT64_MAX / 4, 60000, NULL };
 enum { HELD_MAX = 64 };
 
 struct fixture {
@@ -19,13 +22,14 @@ struct fixture {
     struct env_timer tick;
 };
 
-/* Keeps the requests "tso" and "store.list" for answer_held(), and answers all others at once. */
+/* Keeps the requests "tso", "store.list" and "watch.poll" for answer_held(), and answers all others at once. */
 static void answer_call(void *user, const char *name, const struct value *arguments,
                         struct script_call *call)
 {
     struct fixture *f = user;
     (void)arguments;
-    bool later = strcmp(name, "tso") == 0 || strcmp(name, "store.list") == 0;
+    bool later = strcmp(name, "tso") == 0 || strcmp(name, "store.list") == 0 ||
+                 strcmp(name, "watch.poll") == 0;
     if (later && f->held_count < HELD_MAX) {
         f->held[f->held_count++] = call;
         return;
@@ -62,7 +66,7 @@ static struct fixture *open_host(void)
     f->env = world_env(f->world);
     f->tick.fire = on_tick;
     env_timer_start(f->env, &f->tick, 1000000);
-    const struct script_config config = { .policy = { 32 << 20, 50000000, 60000 },
+    const struct script_config config = { .policy = { 32 << 20, 50000000, 60000, NULL },
                                           .session = limits,
                                           .sessions_max = 8,
                                           .api = { .call = answer_call, .user = f } };
@@ -246,14 +250,89 @@ static void on_admin(void *user, err_t rc, struct bytes text)
     a->rc = rc;
 }
 
+static void hold(struct script_session *s, int mib, struct answer *a)
+{
+    char text[128];
+    snprintf(text, sizeof text,
+             "t = {} local page = ('x'):rep(1e4) for i = 1, %d do t[i] = page .. i end", mib * 100);
+    *a = (struct answer){ 0 };
+    script_session_eval(s, BYTES(text), NULL, 0, on_eval, a);
+}
+
+TEST(threads_idle_consoles_keep_out_only_consoles_and_only_while_they_hold_much)
+{
+    struct fixture *f = open_host();
+    struct account account = { .limit = 16 << 20 };
+    struct script_session *s[3];
+    struct answer a, verb = { 0 };
+    struct buf large = { 0 };
+    f->host->config.session.account = &account;
+    for (int i = 0; i < 3; i++) {
+        hold(s[i] = open_session(f), i == 1 ? 12 : 24, &a);
+        if (i < 2)
+            wait_until(f, &a.received);
+    }
+    must_printf(&large, "{\"a\":[0");
+    for (int i = 0; i < 100000; i++)
+        must_printf(&large, ",[]");
+    must_printf(&large, "]}");
+    script_verb_start(f->host, BYTES("status"), buf_bytes(&large), "test", "", /* waits_until */ 0,
+                      on_admin, &verb);
+    wait_until(f, &verb.received);
+    CHECK(verb.rc != ERR_DEADLINE_EXCEEDED && verb.rc != ERR_TOO_LARGE && !a.received);
+    script_session_close(s[0]);
+    wait_until(f, &a.received);
+    CHECK_EQ(a.rc, ERR_OK);
+    script_session_close(s[1]);
+    script_session_close(s[2]);
+    close_host(f);
+    CHECK_EQ(account.used, 0);
+    buf_free(&large);
+}
+
+static void pass_waiting_console(const char *wait)
+{
+    struct fixture *f = open_host();
+    struct account account = { .limit = 1 << 20 };
+    struct answer waiter = { 0 }, other = { 0 };
+    const char *fill = "t = {} local page = ('x'):rep(1e4) for i = 1, 600 do t[i] = page .. i end";
+    char text[160];
+    f->host->config.session.account = &account;
+    snprintf(text, sizeof text, "%s tso() %s", fill, wait);
+    script_session_eval(open_session(f), BYTES(text), NULL, 0, on_eval, &waiter);
+    while (f->held_count == 0 && !waiter.received)
+        world_run(f->world);
+    answer_held(f);
+    script_session_eval(open_session(f), BYTES(fill), NULL, 10000, on_eval, &other);
+    wait_until(f, &other.received);
+    const struct answer before_close = waiter;
+    close_host(f);
+    CHECK_STR(before_close.text, "");
+    CHECK(!before_close.received);
+    CHECK_STR(other.text, "");
+    CHECK_EQ(account.used, 0);
+}
+
+TEST(threads_console_that_sleeps_gives_up_the_turn_for_memory)
+{
+    pass_waiting_console("host.sleep(50000)");
+}
+
+TEST(threads_console_that_watches_gives_up_the_turn_for_memory)
+{
+    pass_waiting_console("host.call('watch.poll', {})");
+}
+
 /* Admin verbs that wait for a reply do not delay other verbs. */
 TEST(threads_admin_verbs_run_side_by_side)
 {
     struct fixture *f = open_host();
     struct answer waiting[5] = { 0 }, status = { 0 };
     for (int i = 0; i < 5; i++)
-        script_admin(f->host, BYTES("store.list"), BYTES(""), "test", "", on_admin, &waiting[i]);
-    script_admin(f->host, BYTES("status"), BYTES(""), "test", "", on_admin, &status);
+        script_verb_start(f->host, BYTES("store.list"), BYTES(""), "test", "", /* waits_until */ 0,
+                          on_admin, &waiting[i]);
+    script_verb_start(f->host, BYTES("status"), BYTES(""), "test", "", /* waits_until */ 0,
+                      on_admin, &status);
     wait_until(f, &status.received);
     CHECK_EQ(status.rc, ERR_OK);
     for (int i = 0; i < 5; i++)
@@ -276,19 +355,23 @@ TEST(threads_a_queued_verb_takes_the_first_thread_that_is_free)
     struct fixture *f = open_host();
     struct answer waiting[THREADS] = { 0 }, status = { 0 }, last = { 0 };
     for (int i = 0; i < THREADS; i++) {
-        script_admin(f->host, BYTES("store.list"), BYTES(""), "test", "", on_admin, &waiting[i]);
+        script_verb_start(f->host, BYTES("store.list"), BYTES(""), "test", "", /* waits_until */ 0,
+                          on_admin, &waiting[i]);
         for (int k = 0; k < 60000 && f->held_count == i; k++)
             world_run(f->world);
     }
-    script_admin(f->host, BYTES("status"), BYTES(""), "test", "", on_admin, &status);
+    script_verb_start(f->host, BYTES("status"), BYTES(""), "test", "", /* waits_until */ 0,
+                      on_admin, &status);
     script_call_reply(f->held[--f->held_count], ERR_UNAVAILABLE, NULL, NULL);
     for (int i = 0; i < 10000 && !status.received; i++)
         world_run(f->world);
     CHECK(status.received);
     CHECK_EQ(status.rc, ERR_OK);
     /* one that still has no thread ends with the host */
-    script_admin(f->host, BYTES("store.list"), BYTES(""), "test", "", on_admin, &status);
-    script_admin(f->host, BYTES("status"), BYTES(""), "test", "", on_admin, &last);
+    script_verb_start(f->host, BYTES("store.list"), BYTES(""), "test", "", /* waits_until */ 0,
+                      on_admin, &status);
+    script_verb_start(f->host, BYTES("status"), BYTES(""), "test", "", /* waits_until */ 0,
+                      on_admin, &last);
     close_host(f);
     CHECK_EQ(last.rc, ERR_CANCELLED);
 }
@@ -306,7 +389,8 @@ TEST(threads_close_during_all_kinds_of_work)
         script_session_eval(t, BYTES("tso()"), NULL, 0, on_eval, &a[1]);
         policy.plan(policy.self, &view, on_plan, &a[2]);
         script_reload(f->host, on_reload, &a[3]);
-        script_admin(f->host, BYTES("status"), BYTES(""), "test", "", on_admin, &a[4]);
+        script_verb_start(f->host, BYTES("status"), BYTES(""), "test", "", /* waits_until */ 0,
+                          on_admin, &a[4]);
         script_reload(f->host, on_reload, &a[5]);
         /* each round closes the host at a later moment */
         for (int from = f->ticks; f->ticks < from + round * 4;)

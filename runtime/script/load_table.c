@@ -1,7 +1,4 @@
 /* Loads config files: Lua code that returns a table. The code runs in the sandbox, with limits. */
-#include <stdio.h>
-#include <stdlib.h>
-
 #include "base/must.h"
 #include "sandbox/marshal.h"
 #include "script.h"

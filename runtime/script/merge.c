@@ -1,6 +1,5 @@
 #include "merge.h"
 
-#include <assert.h>
 #include <stdlib.h>
 
 #include "base/codec.h"
@@ -20,6 +19,7 @@ static const char chunk[] = "@merge.lua";
 
 struct script_merge {
     struct bytes text;
+    struct account *account;
     struct script_state *state; /* NULL: the next call opens it */
     struct buf examples;
     uint64_t instructions;
@@ -84,7 +84,8 @@ static int load_function(lua_State *L)
 /* Opens a Lua state and loads the merge function into it. */
 static err_t open_state(struct script_merge *m, struct err *e)
 {
-    const struct script_state_config config = { MEMORY, INSTRUCTIONS, .charges_memory = true };
+    const struct script_state_config config = { MEMORY, INSTRUCTIONS, .charges_memory = true,
+                                                .account = m->account };
     err_t rc = script_state_open(&config, &m->state, e);
     if (rc != ERR_OK)
         return rc;
@@ -99,12 +100,14 @@ static err_t open_state(struct script_merge *m, struct err *e)
     return rc;
 }
 
-err_t script_merge_open(struct bytes text, struct script_merge **ret, struct err *e)
+err_t script_merge_open(struct bytes text, struct account *account, struct script_merge **ret,
+                        struct err *e)
 {
     struct script_merge *m = calloc(1, sizeof *m);
     if (m == NULL)
         return err_set(e, ERR_NOMEM, "no memory for a merge function");
     m->text = text;
+    m->account = account;
     err_t rc = open_state(m, e);
     if (rc != ERR_OK) {
         script_merge_close(m);
@@ -174,7 +177,7 @@ static err_t call_once(struct script_merge *m, struct values *v, struct err *e)
         rc = err_set(e, v->append_rc, "no memory for a merged value");
     if (rc != ERR_OK)
         v->ret->len = len_before;
-    if (rc == ERR_BUDGET) {
+    if (rc == ERR_BUDGET || (m->state->counted > MEMORY / 8 && !account_has_room(m->account, 0))) {
         /* Lua may keep a large buffer, and leave less memory for the next call. So that call gets a new state. */
         script_state_close(m->state);
         m->state = NULL;

@@ -13,11 +13,13 @@
 
 enum { SCRIPT_MERGE_TEXT_MAX = 8 << 10 }; /* bytes of a function's file */
 
+struct account;
 struct script_merge;
 
 /* Compiles the file's text, which is borrowed until script_merge_close(). ERR_SCRIPT: the file has an error;
  * ERR_BUDGET: it exceeds its limits. The message has the line. */
-MUST_USE err_t script_merge_open(struct bytes text, struct script_merge **ret, struct err *e);
+MUST_USE err_t script_merge_open(struct bytes text, struct account *account,
+                                 struct script_merge **ret, struct err *e);
 void script_merge_close(struct script_merge *m); /* NULL is allowed */
 /* Calls the function, and appends its result to `ret`. Blocks. Only one thread at a time may use `m`. ERR_SCRIPT: the
  * function raises an error; ERR_BUDGET: it exceeds its limits. After an error `ret` is unchanged. */

@@ -515,9 +515,9 @@ err_t script_merge_check(struct bytes text, uint64_t seed, struct err *e)
     if (c == NULL)
         return err_set(e, ERR_NOMEM, "no memory to check a merge function");
     prng_seed(&c->prng, seed);
-    err_t rc = script_merge_open(text, &c->m, e);
+    err_t rc = script_merge_open(text, /* account */ NULL, &c->m, e);
     if (rc == ERR_OK)
-        rc = script_merge_open(text, &c->other, e);
+        rc = script_merge_open(text, /* account */ NULL, &c->other, e);
     if (rc == ERR_OK && !add_examples(c, e))
         rc = ERR_FAILED_PRECONDITION;
     if (rc == ERR_OK) {

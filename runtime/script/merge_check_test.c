@@ -17,8 +17,10 @@ struct script_merge {
  * fill its pool. So the first instance already returns the minimum while the second one returns the maximum. */
 enum { GOOD_CALLS = 100 };
 
-err_t script_merge_open(struct bytes text, struct script_merge **ret, struct err *e)
+err_t script_merge_open(struct bytes text, struct account *account, struct script_merge **ret,
+                        struct err *e)
 {
+    (void)account;
     (void)e;
     *ret = calloc(1, sizeof **ret);
     CHECK(*ret != NULL);

@@ -13,7 +13,7 @@ static void check_merge(const char *name, const char *a, const char *b, const ch
     struct buf value = { 0 };
     struct err e = { 0 };
     CHECK(script_merge_find(name, &text));
-    CHECK_OK(script_merge_open(text, &m, &e), e);
+    CHECK_OK(script_merge_open(text, /* account */ NULL, &m, &e), e);
     CHECK_OK(script_merge_values(m, BYTES(a), BYTES(b), &value, &e), e);
     CHECK_BYTES(buf_bytes(&value), BYTES(merged));
     buf_clear(&value);
@@ -137,7 +137,7 @@ TEST(script_merge_ends_functions_that_exceed_their_limits)
     struct script_merge *m;
     struct buf value = { 0 };
     struct err e = { 0 };
-    CHECK_OK(script_merge_open(BYTES(text), &m, &e), e);
+    CHECK_OK(script_merge_open(BYTES(text), /* account */ NULL, &m, &e), e);
     for (size_t i = 0; i < sizeof cases / sizeof *cases; i++) {
         CHECK_EQ(script_merge_values(m, BYTES(cases[i].value), BYTES("x"), &value, &e),
                  cases[i].rc);
@@ -150,9 +150,9 @@ TEST(script_merge_ends_functions_that_exceed_their_limits)
     buf_free(&value);
     script_merge_close(m);
     /* files without a function are refused */
-    CHECK_EQ(script_merge_open(BYTES("return 5"), &m, &e), ERR_SCRIPT);
+    CHECK_EQ(script_merge_open(BYTES("return 5"), /* account */ NULL, &m, &e), ERR_SCRIPT);
     CHECK_CONTAINS(e.msg, "must return a function");
-    CHECK_EQ(script_merge_open(BYTES("return function("), &m, &e), ERR_SCRIPT);
+    CHECK_EQ(script_merge_open(BYTES("return function("), /* account */ NULL, &m, &e), ERR_SCRIPT);
     CHECK_CONTAINS(e.msg, "merge.lua:1:");
 }
 
@@ -162,7 +162,7 @@ TEST(script_merge_check_ends_soon_for_functions_that_never_return)
     struct script_merge *m;
     struct err e = { 0 };
     clock_t begun = clock();
-    CHECK_EQ(script_merge_open(BYTES("while true do end"), &m, &e), ERR_BUDGET);
+    CHECK_EQ(script_merge_open(BYTES("while true do end"), /* account */ NULL, &m, &e), ERR_BUDGET);
     clock_t one_budget = clock() - begun;
     CHECK_CONTAINS(refusal("return function(a, b) while true do end end", /* seed */ 1, ERR_BUDGET),
                    "is too slow");
@@ -201,7 +201,7 @@ TEST(script_merge_ends_functions_that_copy_large_values_too_often)
     CHECK(large != NULL);
     memset(large, 'v', SIZE);
     CHECK_OK(script_merge_check(BYTES(text), 1, &e), e);
-    CHECK_OK(script_merge_open(BYTES(text), &m, &e), e);
+    CHECK_OK(script_merge_open(BYTES(text), /* account */ NULL, &m, &e), e);
     CHECK_OK(script_merge_values(m, bytes_from(large, 1000), BYTES("w"), &value, &e), e);
     clock_t begun = clock();
     CHECK_EQ(script_merge_values(m, bytes_from(large, SIZE), BYTES("w"), &value, &e), ERR_BUDGET);

@@ -7,6 +7,7 @@
 #include "base/duration.h"
 #include "base/must.h"
 #include "host_int.h"
+#include "policy/policy.h"
 #include "sandbox/marshal.h"
 
 enum {
@@ -46,13 +47,20 @@ static bool is_candidate(const struct script_sources *s, size_t i, bool *is_aler
            script_sources_find(s, "lib/periodic.lua", &text);
 }
 
+/* Guards are only checked here. They run after plans. */
+static bool is_guard(const struct file *f)
+{
+    return bytes_starts_with(BYTES(name_of(f)), BYTES("guards/")) &&
+           script_sources_is_own(f->sources, f->index) && script_policy_has_guards(f->sources);
+}
+
 /* ---- On a script thread ---- */
 
 /* Pushes a function of lib/periodic.lua, and the name of the file as its first argument. */
 static void push_function(lua_State *L, const struct file *f, const char *name)
 {
     lua_getglobal(L, "require");
-    script_sources_push_shipped(f->sources, L, "lib.periodic");
+    script_sources_push_shipped(f->sources, L, is_guard(f) ? "lib.guards.files" : "lib.periodic");
     lua_call(L, 1, 1);
     lua_getfield(L, -1, name);
     lua_pushstring(L, name_of(f));
@@ -109,7 +117,8 @@ static void load_file(struct file *f, const struct script_limits *limits,
                       const struct script_stop *stop, struct script_caller *caller)
 {
     const struct script_state_config config = { .memory_bytes = limits->memory_bytes,
-                                                .instructions = limits->instructions };
+                                                .instructions = limits->instructions,
+                                                .account = limits->account };
     struct script_state *s = NULL;
     if (script_state_open(&config, &s, &f->error) != ERR_OK)
         return;
@@ -146,7 +155,7 @@ err_t script_periodic_check(struct script_sources *sources, const struct script_
 {
     for (size_t i = 0; i < script_sources_count(sources); i++) {
         struct file f = { .sources = sources, .index = i };
-        if (!is_candidate(sources, i, &f.is_alert))
+        if (!is_guard(&f) && !is_candidate(sources, i, &f.is_alert))
             continue;
         load_file(&f, limits, stop, /* caller */ NULL);
         if (f.error.code != ERR_OK)

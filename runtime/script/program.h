@@ -1,5 +1,5 @@
 /* Runs embedded scripts that are a part of the program itself, such as its command line. They see the sandbox and the
- * shipped scripts. They are trusted, so only their memory is limited. */
+ * shipped scripts. They are trusted, so only their memory is limited, and they can require "ffi". */
 #pragma once
 
 #include "base/embed.h"

@@ -6,7 +6,6 @@
  * release build, because sanitizers keep freed memory. */
 #include <stdio.h>
 #include <stdlib.h>
-#include <string.h>
 #include <sys/stat.h>
 #include <unistd.h>
 
@@ -76,7 +75,7 @@ int main(int argc, char **argv)
         return 2;
     write_file(dir, "split.lua", split_text, "");
     /* memory_bytes, instructions, deadline_ms */
-    const struct script_limits limits = { 32 << 20, 10000000, 10000 };
+    const struct script_limits limits = { 32 << 20, 10000000, 10000, NULL };
     const struct script_config config = { .lua_dir = dir, .policy = limits, .session = limits };
     struct reload r = { .env = world_env(world) };
     struct pd_policy policy;

@@ -3,7 +3,7 @@
  *      loop thread                                script threads
  *   plan: a copy of the view ----------------->  lua_State of the active bundle
  *        proposals <--------------------------
- *   script_session_eval / script_admin ------->  a lua_State per console, or per admin verb
+ *   script_session_eval / script_verb_start -->  a lua_State per console, or per admin verb
  *        api.call(name, arguments) <----------   a script sends a request to the node and waits for the reply
  *
  * Views, arguments and replies are copied or handed over, so the threads share no data.
@@ -21,9 +21,10 @@
 #include "pd/repair.h"
 
 struct script_limits {
-    uint64_t memory_bytes; /* for each state */
-    uint64_t instructions; /* for each call */
-    uint32_t deadline_ms;  /* for each call, in real time; another thread enforces it */
+    uint64_t memory_bytes;   /* for each state */
+    uint64_t instructions;   /* for each call */
+    uint32_t deadline_ms;    /* for each call, in real time; another thread enforces it */
+    struct account *account; /* of all such states; may be NULL */
 };
 
 /* Handles the requests that scripts send to their node. `call` runs on the loop thread. It must reply once to each
@@ -125,13 +126,6 @@ struct script_bundle_info {
 };
 void script_get_bundle_info(const struct script_host *host, struct script_bundle_info *ret);
 
-/* Runs an admin verb of lua/admin.lua in a Lua state of its own. Arguments and result are JSON. `trace`: the trace id
- * of the request, as text, or "". `done` is called once, on the loop thread. */
-void script_admin(struct script_host *host, struct bytes verb, struct bytes arguments_json,
-                  const char *who, const char *trace,
-                  void (*done)(void *user, err_t rc, struct bytes result_json_or_error),
-                  void *user);
-
 struct script_session; /* a Lua state for a console */
 /* Opens a session for somebody who may do everything. Its requests have the sender "console:<who>".
  * ERR_RESOURCE_EXHAUSTED: sessions_max sessions are open. */
@@ -160,6 +154,8 @@ void script_session_eval(struct script_session *session, struct bytes text, cons
                          void (*done)(void *user, const struct script_answer *answer), void *user);
 /* Makes the format "table" fit a terminal with lines of `width` characters; 0: there is no terminal. */
 void script_session_set_width(struct script_session *session, uint32_t width);
+/* Sets the trace id of the next statements, as text; "": none. No statement may be running. */
+void script_session_set_trace(struct script_session *session, const char *trace);
 /* Cancels the running statement; its `done` gets ERR_CANCELLED within milliseconds. */
 void script_session_cancel(struct script_session *session);
 /* Finds words that complete the last word of `line`. `done` gets them, and the offset `start` of that last word in
@@ -182,7 +178,6 @@ struct script_stats {
     uint64_t sessions;        /* consoles that are open now */
     uint64_t calls;           /* requests of scripts to the node */
     uint64_t plan_ns_last, plan_instructions_last;
-    uint64_t memory_bytes; /* of the policies' Lua state, after the last plan */
 };
 /* Returns the digest of the active rules, by which nodes see whether they have the same (pd_rules.digest). 0: there are
  * no rules. SCRIPT_RULES_UNKNOWN: the user's scripts cannot be loaded, or `host` is NULL. */

@@ -18,6 +18,7 @@ static const char chunk[] = "@shard.lua";
 
 struct script_shard {
     struct bytes text;
+    struct account *account;
     struct script_state *state;
     uint64_t memory_at_start; /* of `state`, before its first call */
 };
@@ -48,7 +49,8 @@ static int load_function(lua_State *L)
 /* Replaces the Lua state by a new one, and loads the function into it. */
 static err_t open_state(struct script_shard *s, struct err *e)
 {
-    const struct script_state_config config = { MEMORY, INSTRUCTIONS, .charges_memory = true };
+    const struct script_state_config config = { MEMORY, INSTRUCTIONS, .charges_memory = true,
+                                                .account = s->account };
     script_state_close(s->state);
     s->state = NULL;
     err_t rc = script_state_open(&config, &s->state, e);
@@ -63,12 +65,14 @@ static err_t open_state(struct script_shard *s, struct err *e)
     return ERR_OK;
 }
 
-err_t script_shard_open(struct bytes text, struct script_shard **ret, struct err *e)
+err_t script_shard_open(struct bytes text, struct account *account, struct script_shard **ret,
+                        struct err *e)
 {
     struct script_shard *s = calloc(1, sizeof *s);
     if (s == NULL)
         return err_set(e, ERR_NOMEM, "no memory for a shard function");
     s->text = text;
+    s->account = account;
     err_t rc = open_state(s, e);
     if (rc != ERR_OK) {
         script_shard_close(s);
@@ -258,9 +262,9 @@ err_t script_shard_check(struct bytes text, bool pairs, uint64_t seed, struct er
         generate(&prng, /* text_only */ pairs, pairs ? 1024 : 4094, &c->inputs[i][0]);
         generate(&prng, /* text_only */ true, 256, &c->inputs[i][1]);
     }
-    err_t rc = script_shard_open(text, &c->shards[0], e);
+    err_t rc = script_shard_open(text, /* account */ NULL, &c->shards[0], e);
     if (rc == ERR_OK)
-        rc = script_shard_open(text, &c->shards[1], e);
+        rc = script_shard_open(text, /* account */ NULL, &c->shards[1], e);
     if (rc == ERR_OK)
         rc = compare_results(c, e);
     for (unsigned i = 0; i < INPUTS; i++) {

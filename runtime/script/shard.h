@@ -16,10 +16,12 @@ enum {
     SCRIPT_SHARD_RESULT_MAX = 16384, /* bytes that a function may return */
 };
 
+struct account;
 struct script_shard;
 
 /* Compiles `text`, which is borrowed until script_shard_close(). ERR_SCRIPT, ERR_BUDGET: the message has the line. */
-MUST_USE err_t script_shard_open(struct bytes text, struct script_shard **ret, struct err *e);
+MUST_USE err_t script_shard_open(struct bytes text, struct account *account,
+                                 struct script_shard **ret, struct err *e);
 void script_shard_close(struct script_shard *s); /* NULL is allowed */
 /* Calls the function with a key, or with a subject and a predicate, and appends its result to `ret`. For a key
  * `second.data` is NULL. Blocks. Only one thread at a time may use `s`. ERR_SCRIPT: the function raises an error;

@@ -26,7 +26,7 @@ TEST(shard_function_is_called_with_one_or_two_texts)
     struct buf ret = { 0 };
     struct err e = { 0 };
     const char *text = "return function(a, b) return a:match('^[^/]*') .. '+' .. (b or 'nil') end";
-    CHECK_OK(script_shard_open(BYTES(text), &s, &e), e);
+    CHECK_OK(script_shard_open(BYTES(text), /* account */ NULL, &s, &e), e);
     CHECK_OK(script_shard_call(s, BYTES("a/b"), (struct bytes){ 0 }, &ret, &e), e);
     CHECK_OK(script_shard_call(s, BYTES("/"), BYTES("x"), &ret, &e), e);
     CHECK_BYTES(buf_bytes(&ret), BYTES("a+nil+x"));
@@ -43,7 +43,7 @@ static void check_remembers_nothing(const char *text)
     struct err e = { 0 };
     char key[LEN];
     memset(key, 'x', sizeof key);
-    CHECK_OK(script_shard_open(BYTES(text), &s, &e), e);
+    CHECK_OK(script_shard_open(BYTES(text), /* account */ NULL, &s, &e), e);
     for (unsigned i = 0; i <= CALLS; i++) {
         unsigned number = i % CALLS; /* the last call has the key of the first one */
         memcpy(key, &number, sizeof number);
@@ -110,9 +110,9 @@ TEST(shard_function_has_the_same_budget_after_earlier_calls)
     struct err e = { 0 };
     const char key[2500] = { 0 };
     err_t rc = ERR_OK;
-    CHECK_OK(script_shard_open(BYTES(text), &used, &e), e);
+    CHECK_OK(script_shard_open(BYTES(text), /* account */ NULL, &used, &e), e);
     for (size_t len = 50; len <= sizeof key; len += 50) {
-        CHECK_OK(script_shard_open(BYTES(text), &fresh, &e), e);
+        CHECK_OK(script_shard_open(BYTES(text), /* account */ NULL, &fresh, &e), e);
         rc = script_shard_call(fresh, bytes_from(key, len), (struct bytes){ 0 }, &ret, &e);
         CHECK_EQ(script_shard_call(used, bytes_from(key, len), (struct bytes){ 0 }, &ret, &e), rc);
         script_shard_close(fresh);
@@ -162,7 +162,7 @@ TEST(shard_functions_that_copy_long_texts_too_often_are_ended)
                        "  for _ = 1, 17 do all = all .. all end\n"
                        "  for i = 1, 9000 do local copy = all .. i end\n"
                        "  return a\nend";
-    CHECK_OK(script_shard_open(BYTES(text), &s, &e), e);
+    CHECK_OK(script_shard_open(BYTES(text), /* account */ NULL, &s, &e), e);
     clock_t begun = clock();
     CHECK_EQ(script_shard_call(s, BYTES("k"), (struct bytes){ 0 }, &ret, &e), ERR_BUDGET);
     CHECK((clock() - begun) / CLOCKS_PER_SEC < 2);

@@ -29,8 +29,9 @@ static err_t load_tso(struct apply *apply, struct err *e)
 }
 
 err_t apply_open(struct guard *guard, struct engine *engine, struct namespaces *namespaces,
-                 struct system *system, struct progress *progress, struct stretches *stretches,
-                 uint64_t seed, struct apply **ret, struct err *e)
+                 struct system *system, struct progress *progress,
+                 struct stretches *const *stretches, uint64_t seed, struct apply **ret,
+                 struct err *e)
 {
     struct apply *apply = must_calloc(1, sizeof *apply);
     void *rows = must_malloc(ROWS_FIRST);
@@ -101,7 +102,8 @@ void apply_close(struct apply *apply)
     buf_free(&apply->key);
     buf_free(&apply->value);
     buf_free(&apply->read);
-    buf_free(&apply->txn_keys);
+    for (unsigned f = 0; f < STRETCHES_FAMILIES; f++)
+        buf_free(&apply->written_keys[f]);
     free(apply);
 }
 
@@ -131,7 +133,8 @@ void apply_begin(struct apply *apply, uint32_t versioned, bool fills, struct txn
     apply->conflict_bytes = 0;
     apply->next.count = apply->raw.count = apply->apps.count = apply->clears.count = 0;
     apply->ops->batch_clear(apply->batch);
-    buf_clear(&apply->txn_keys);
+    for (unsigned f = 0; f < STRETCHES_FAMILIES; f++)
+        buf_clear(&apply->written_keys[f]);
     clear_overlay(apply);
     apply->reads_raw = fills || steps != NULL;
     apply->steps = steps;
@@ -260,10 +263,14 @@ err_t apply_put_raw_writes(struct apply *apply, struct err *e)
         buf_clear(&apply->key);
         if (layout_key(command->namespace_id, command->key, &apply->key) != ERR_OK)
             return err_set(e, ERR_NOMEM, "no memory for a key");
-        if (command->kind == COMMAND_RAW_DELETE)
-            apply->ops->del(apply->batch, ENGINE_DEFAULT, buf_bytes(&apply->key));
-        else
-            apply->ops->put(apply->batch, ENGINE_DEFAULT, buf_bytes(&apply->key), command->value);
+        struct bytes key = buf_bytes(&apply->key);
+        if (command->kind == COMMAND_RAW_DELETE) {
+            stretches_put_deleted(&apply->written_keys[ENGINE_DEFAULT], key, /* changed */ 0);
+            apply->ops->del(apply->batch, ENGINE_DEFAULT, key);
+        } else {
+            stretches_put_key(&apply->written_keys[ENGINE_DEFAULT], key);
+            apply->ops->put(apply->batch, ENGINE_DEFAULT, key, command->value);
+        }
     }
     raw->count = 0;
     return ERR_OK;
@@ -283,10 +290,12 @@ err_t apply_commit(struct apply *apply, struct err *e)
     guard_put_holes(apply->guard, apply->batch);
     if (rc == ERR_OK)
         rc = sessions_flush(apply->sessions, apply->batch, e);
-    stretches_begin_write(apply->stretches, buf_bytes(&apply->txn_keys));
+    for (unsigned f = 0; f < STRETCHES_FAMILIES; f++)
+        stretches_begin_write(apply->stretches[f], buf_bytes(&apply->written_keys[f]));
     if (rc == ERR_OK)
         rc = apply->ops->write(apply->engine, apply->batch, apply->number + 1, e);
-    stretches_end_write(apply->stretches, buf_bytes(&apply->txn_keys));
+    for (unsigned f = 0; f < STRETCHES_FAMILIES; f++)
+        stretches_end_write(apply->stretches[f], buf_bytes(&apply->written_keys[f]), rc == ERR_OK);
     if (rc != ERR_OK && next->count == 0)
         return err_wrap(e, rc, "could not save the sizes of regions");
     if (rc != ERR_OK)
@@ -459,7 +468,8 @@ err_t apply_write_version(struct apply *apply, const struct command *command, bo
         return err_set(e, rc, "no memory to apply a command");
     if (live) {
         if (command->kind != COMMAND_CAS && command->kind != COMMAND_EVENTUAL)
-            stretches_put_key(&apply->txn_keys, buf_bytes(&apply->key)); /* a step, or a restore */
+            /* a step, or a restore */
+            stretches_put_key(&apply->written_keys[ENGINE_CAS], buf_bytes(&apply->key));
         apply->ops->put(apply->batch, ENGINE_CAS, buf_bytes(&apply->key), buf_bytes(&apply->value));
         return ERR_OK;
     }

@@ -33,7 +33,7 @@ struct txn_batch;
 /* `seed`: for the hash tables. */
 MUST_USE err_t apply_open(struct guard *guard, struct engine *engine, struct namespaces *namespaces,
                           struct system *system, struct progress *progress,
-                          struct stretches *stretches, uint64_t seed, struct apply **ret,
+                          struct stretches *const *stretches, uint64_t seed, struct apply **ret,
                           struct err *e);
 void apply_set_sessions_max(struct apply *apply, uint32_t max,
                             uint32_t in_memory); /* sessions_set_max() */

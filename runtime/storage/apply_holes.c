@@ -47,7 +47,7 @@ static void visit_key(struct visit *v, uint32_t ns, struct bytes key, bool raw, 
     if (versioned)
         visit_part(v, (struct range_part){ ENGINE_CAS, start, end });
     if (versioned && v->adds_holes != NULL) /* no scan may jump over the new hole */
-        stretches_put_key(&v->adds_holes->txn_keys, start);
+        stretches_put_key(&v->adds_holes->written_keys[ENGINE_CAS], start);
     else if (versioned) /* a tombstone is read only after the key's row */
         visit_part(v, (struct range_part){ ENGINE_META, bytes_from(room.data, room.len - 1),
                                            buf_bytes(&room) });
@@ -179,6 +179,15 @@ bool apply_skip_lost(struct apply *apply, uint64_t region, const struct storage_
     }
     visit_region(&add, ENGINE_RAFT_LOG, region);
     return true;
+}
+
+void apply_forget_holes_at(struct apply *apply, uint64_t region)
+{
+    uint8_t ids[APPLY_REGION_IDS];
+    struct range_part part = apply_part_of_region(ENGINE_SESSIONS, region, ids);
+    guard_remove_holes(apply->guard, &part);
+    part.family = ENGINE_RAFT_LOG;
+    guard_remove_holes(apply->guard, &part);
 }
 
 /* Gives a hole at its id in this family to both regions, if one of them has it. Returns true then. */

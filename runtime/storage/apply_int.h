@@ -74,8 +74,9 @@ struct apply {
     struct system *system;
     struct progress *progress;
     struct sessions *sessions;
-    struct stretches *stretches;
-    struct buf txn_keys;     /* of the current batch, for stretches_begin_write() */
+    struct stretches *const *stretches;
+    /* of the current batch, for stretches_begin_write() */
+    struct buf written_keys[STRETCHES_FAMILIES];
     _Atomic uint64_t number; /* number of the last engine batch */
     uint64_t batch_id;       /* identifies the current batch, see struct progress_region */
     uint64_t meta_batch;     /* apply_last_meta_batch() */
@@ -141,6 +142,8 @@ void apply_plan_holes(struct guard *guard, const struct storage_range *range);
  * the region; NULL: not known. */
 bool apply_skip_lost(struct apply *apply, uint64_t region, const struct storage_range *range,
                      bool is_alone, struct command_with_result *commands, uint32_t count);
+/* For the right half of a split. A hole may reach over ids that no region had yet, where nothing was lost. */
+void apply_forget_holes_at(struct apply *apply, uint64_t region);
 /* For a split or merge. Returns true if the deduplication records and apps of the regions cannot be read. */
 bool apply_share_holes(struct apply *apply, uint64_t region, uint64_t right);
 

@@ -38,6 +38,18 @@ static err_t write_evicted(struct apply *apply, const struct txn_stored *row, st
                   : apply_purge(apply, command, e);
 }
 
+/* The encoded key is in apply->key. */
+static void note_for_scans(struct apply *apply, const struct txn_stored *stored)
+{
+    struct txn_row row;
+    struct buf *keys = &apply->written_keys[stored->is_side ? ENGINE_DEFAULT : ENGINE_CAS];
+    if (!stored->is_side && txn_row_decode(stored->version, stored->bytes, &row) && !row.live &&
+        row.lock.attempt == 0)
+        stretches_put_deleted(keys, buf_bytes(&apply->key), row.changed);
+    else
+        stretches_put_key(keys, buf_bytes(&apply->key));
+}
+
 static err_t write_for_step(void *self, const struct txn_stored *row, struct err *e)
 {
     struct apply *apply = self;
@@ -49,8 +61,8 @@ static err_t write_for_step(void *self, const struct txn_stored *row, struct err
     if (layout_key(row->ns, row->key, &apply->key) != ERR_OK ||
         (!row->is_side && layout_cas_value(row->version, row->bytes, &apply->value) != ERR_OK))
         return err_set(e, ERR_NOMEM, "no memory to apply a command");
-    if (row->bytes.len > 0 && !row->is_side)
-        stretches_put_key(&apply->txn_keys, buf_bytes(&apply->key));
+    if (row->bytes.len > 0)
+        note_for_scans(apply, row);
     if (row->bytes.len == 0)
         apply->ops->del(apply->batch, family, buf_bytes(&apply->key));
     else
@@ -170,10 +182,13 @@ err_t apply_step_recall(struct apply *apply, uint64_t region, struct command_wit
     add_value(apply, command, &c->result);
     if (c->result.has_value || c->result.no_room || c->result.rc == ERR_SESSION_EXPIRED)
         return ERR_OK;
-    err_t rc =
-        results_find(sessions_results(apply->sessions, region),
-                     sessions_pins(apply->sessions, region, command), command->client_id,
-                     command->seq, CONFLICT_BYTES_MAX - apply->conflict_bytes, &c->result, e);
+    bool reads_part = step.kind == TXN_REPLY && step.lock.attempt == 0;
+    if (reads_part)
+        c->result.version = 0;
+    err_t rc = results_find(sessions_results(apply->sessions, region),
+                            sessions_pins(apply->sessions, region, command), command->client_id,
+                            command->seq, reads_part ? &step.number : NULL,
+                            CONFLICT_BYTES_MAX - apply->conflict_bytes, &c->result, e);
     apply->conflict_bytes += c->result.value.len;
     return rc;
 }
@@ -233,12 +248,13 @@ static err_t apply_reply(struct apply *apply, uint64_t region, struct command_wi
     struct heap *pins = sessions_pins(apply->sessions, region, command);
     size_t end = results_parts_end(pins, command->seq, step->lock.attempt);
     c->result = (struct storage_result){ .rc = step->number > end ? ERR_ABORTED : ERR_OK };
-    if (step->number != end)
+    if (step->number != end || step->lock.attempt == 0)
         return ERR_OK;
     if (end == 0) {
         results_drop_parts(sessions_results(apply->sessions, region), pins, command->seq,
                            apply->batch);
-        if (!find_room(apply, region, command, step->keep, step->keep.reply_bytes, 0, hlc)) {
+        if (!find_room(apply, region, command, step->keep,
+                       results_weight_of_parts(step->keep.reply_bytes), 0, hlc)) {
             c->result.rc = ERR_SERVER_IS_BUSY;
             return ERR_OK;
         }

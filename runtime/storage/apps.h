@@ -4,7 +4,8 @@
  *   sessions   region u64 | 2^64 - 2 u64 | ns u32 | 0 u32   ->   since u64: all that a call reads
  *              region u64 | 2^64 - 2 u64 | ns u32 | 1 u32   ->   since u64 | revision u64 | files
  *
- * The libraries of a Redis database are a second kind of app, with 2 and 3 at the end of the keys.
+ * The libraries of a Redis database are a second kind of app, with 2 and 3 at the end of the keys. In a namespace of
+ * the mode txn that kind has a copy of the states of its tables.
  * The rows are beside the region's deduplication records, so snapshots carry them, and backups do not.
  *
  * 1. The revision of a key's region never gets older: a command and a merge keep the newer one, and a split copies it.

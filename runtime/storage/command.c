@@ -16,7 +16,6 @@
 #include <assert.h>
 #include <inttypes.h>
 #include <limits.h>
-#include <stdlib.h>
 
 #include "base/mode.h"
 #include "base/pb.h"

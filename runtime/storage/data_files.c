@@ -192,8 +192,8 @@ static err_t import_file(struct storage *store, const struct storage_range *rang
         rc = err_set(e, ERR_DATA_LOSS, "\"%s\" is damaged", path);
     if (rc == ERR_OK)
         rc = ingest(store, family, path, e);
-    if (rc == ERR_OK && family == ENGINE_CAS)
-        stretches_forget(store->stretches, range->start,
+    if (rc == ERR_OK && (unsigned)family < STRETCHES_FAMILIES)
+        stretches_forget(store->stretches[family], range->start,
                          range->end_unbounded ? (struct bytes){ 0 } : range->end);
     free(path);
     return rc;

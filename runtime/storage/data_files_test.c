@@ -85,26 +85,30 @@ TEST(a_store_that_may_go_back_to_an_earlier_release_makes_no_data_files)
 }
 
 /* Returns how many stretches a scan of the keys 0 to 9 may jump over. Then the scan finds that all are deleted. */
-static unsigned scan_deleted_keys(struct storage *store)
+static unsigned scan_deleted_keys(struct storage *store, enum engine_family family)
 {
     const struct storage_range *keys = bulk_range(0, 10);
     struct stretches_scan scan = { .start = keys->start, .end = keys->end };
     struct engine_iter *iter;
-    must(stretches_begin_scan(store->stretches, &scan, store->ops, store->engine, &iter, NULL));
+    must(stretches_begin_scan(store->stretches[family], &scan, store->ops, store->engine, &iter,
+                              NULL));
     unsigned known = scan.known.count;
     store->ops->iter_close(iter);
     stretches_append(&scan.found, &(struct stretch){ .start = keys->start, .end = keys->end });
-    stretches_end_scan(store->stretches, &scan);
+    stretches_end_scan(store->stretches[family], &scan);
     return known;
 }
 
 TEST(scans_do_not_jump_over_ingested_rows)
 {
     struct fixture fixture = fixture_ready(1);
-    CHECK_EQ(scan_deleted_keys(fixture.store), 0);
-    CHECK_EQ(scan_deleted_keys(fixture.store), 1);
+    for (enum engine_family family = 0; family <= ENGINE_CAS; family++) {
+        CHECK_EQ(scan_deleted_keys(fixture.store, family), 0);
+        CHECK_EQ(scan_deleted_keys(fixture.store, family), 1);
+    }
     bulk_fill(fixture.store, 0, 10);
-    CHECK_EQ(scan_deleted_keys(fixture.store), 0);
+    for (enum engine_family family = 0; family <= ENGINE_CAS; family++)
+        CHECK_EQ(scan_deleted_keys(fixture.store, family), 0);
     fixture_free(&fixture);
 }
 

@@ -40,7 +40,7 @@ static struct replica *replica_new(void)
     struct err e = { 0 };
     struct replica *r = must_calloc(1, sizeof *r);
     r->fixture = fixture_new(1);
-    r->fixture.config.without_raft = false;
+    r->fixture.replays = false;
     r->fixture.config.engine_config.memtable_bytes = 64 << 20;
     CHECK_OK(fixture_init(&r->fixture, &e), e);
     CHECK_OK(fixture_open(&r->fixture, &e), e);

@@ -5,6 +5,7 @@
 #include <stdatomic.h>
 #include <stdlib.h>
 
+#include "base/array.h"
 #include "base/must.h"
 #include "layout.h"
 
@@ -35,16 +36,8 @@ static const struct table *current_table(const struct namespaces *all)
 
 static const struct storage_namespace *find_by_id(const struct table *table, uint32_t id)
 {
-    for (size_t lo = 0, hi = table->count; lo < hi;) {
-        size_t mid = lo + (hi - lo) / 2;
-        if (table->rows[mid]->id == id)
-            return table->rows[mid];
-        if (table->rows[mid]->id < id)
-            lo = mid + 1;
-        else
-            hi = mid;
-    }
-    return NULL;
+    size_t at = array_search(i, table->count, table->rows[i]->id < id);
+    return at < table->count && table->rows[at]->id == id ? table->rows[at] : NULL;
 }
 
 static const struct storage_namespace *find_by_name(const struct table *table, struct bytes name)

@@ -129,7 +129,7 @@ TEST(a_history_begins_when_it_is_set_or_restored_and_is_in_the_engine)
                    set = { .kind = COMMAND_HISTORY,
                            .namespace_id = 2,
                            .expected_version = 2592001 };
-    s.fixture.config.without_raft = false;
+    s.fixture.replays = false;
     CHECK_OK(fixture_init(&s.fixture, &e), e);
     CHECK_OK(fixture_open(&s.fixture, &e), e);
     CHECK_EQ(apply(&s, &create, 1).rc, ERR_OK);

@@ -1,7 +1,6 @@
 /* Applied and durable indexes of regions (progress.h has the picture). */
 #include "progress.h"
 
-#include <assert.h>
 #include <stdlib.h>
 
 #include "base/array.h"

@@ -2,6 +2,7 @@
 
 #include "base/codec.h"
 #include "base/must.h"
+#include "txn/step.h"
 
 enum { HELD_BYTES_MAX = 64 << 10 }; /* a larger row is read again for each repeat */
 
@@ -78,10 +79,15 @@ static struct results_head take_head(struct bytes *value)
 
 /* ---- Adding ---- */
 
+size_t results_weight_of_parts(uint32_t total)
+{
+    return total < TXN_OLD_REPLY_MAX ? total : TXN_OLD_REPLY_MAX;
+}
+
 static size_t weight_of(const struct row *row)
 {
     if (row->part_len > 0)
-        return row->head.offset == 0 ? row->head.total : 0;
+        return row->head.offset == 0 ? results_weight_of_parts(row->head.total) : 0;
     return row->len > RESULTS_WEIGHT_MIN ? row->len : RESULTS_WEIGHT_MIN;
 }
 
@@ -256,11 +262,18 @@ static err_t read_row(struct results *r, struct row *row, uint64_t client, uint6
 }
 
 static err_t read_parts(struct results *r, const struct heap *pins, const struct results_head *last,
-                        uint64_t client, uint64_t seq, size_t bytes_max, struct storage_result *ret,
-                        struct err *e)
+                        uint64_t client, uint64_t seq, const uint64_t *offset, size_t bytes_max,
+                        struct storage_result *ret, struct err *e)
 {
     err_t rc = ERR_OK;
     if (results_parts_end(pins, seq, last->attempt) != last->total)
+        return ERR_OK;
+    if (offset != NULL) {
+        struct row *part = find_part(pins, seq, last->attempt, *offset);
+        ret->version = last->total;
+        return part != NULL ? read_row(r, part, client, seq, bytes_max, ret, e) : ERR_OK;
+    }
+    if (last->total > TXN_OLD_REPLY_MAX)
         return ERR_OK;
     ret->no_room = last->total > bytes_max;
     if (!ret->no_room)
@@ -274,7 +287,8 @@ static err_t read_parts(struct results *r, const struct heap *pins, const struct
 }
 
 err_t results_find(struct results *r, const struct heap *pins, uint64_t client, uint64_t seq,
-                   size_t bytes_max, struct storage_result *ret, struct err *e)
+                   const uint64_t *offset, size_t bytes_max, struct storage_result *ret,
+                   struct err *e)
 {
     err_t rc = ERR_OK;
     for (size_t i = 0; i < pins->count && rc == ERR_OK && !ret->has_value && !ret->no_room; i++) {
@@ -283,7 +297,7 @@ err_t results_find(struct results *r, const struct heap *pins, uint64_t client, 
         if (seq < pin->first || seq > pin->node.due || row->part_len > 0)
             continue;
         rc = row->head.attempt != 0
-                 ? read_parts(r, pins, &row->head, client, seq, bytes_max, ret, e)
+                 ? read_parts(r, pins, &row->head, client, seq, offset, bytes_max, ret, e)
                  : read_row(r, row, client, seq, bytes_max, ret, e);
     }
     return rc;

@@ -21,6 +21,9 @@
 enum { RESULTS_KEY = 24 };
 enum { RESULTS_WEIGHT_MIN = 1024 }; /* of a row, so that a limit on the weight also limits memory */
 
+/* The weight of a result in parts. One that took all the room of its region would stop the other calls. */
+size_t results_weight_of_parts(uint32_t total);
+
 struct results_head {
     uint64_t until;   /* a stamp */
     uint64_t attempt; /* 0: the row has whole results */
@@ -56,10 +59,12 @@ void results_add(struct results *r, uint64_t stamp, struct bytes value);
 MUST_USE bool results_load(struct results *r, struct bytes key, struct bytes value);
 /* Adds the rows of `from` that `r` does not have. Errors, here and in results_find(): a failed read. */
 MUST_USE err_t results_copy(struct results *r, struct results *from, struct err *e);
-/* Sets the value of `ret`, if there is such a result; or `no_room`, if it has more than `bytes_max`. */
+/* Sets the value of `ret`, if there is such a result; or `no_room`, if it has more than `bytes_max`. Of a result in
+ * parts it reads only the one at `*offset`, and sets `version` to the size of all. `offset` NULL: it reads all, unless
+ * they exceed TXN_OLD_REPLY_MAX. */
 MUST_USE err_t results_find(struct results *r, const struct heap *pins, uint64_t client,
-                            uint64_t seq, size_t bytes_max, struct storage_result *ret,
-                            struct err *e);
+                            uint64_t seq, const uint64_t *offset, size_t bytes_max,
+                            struct storage_result *ret, struct err *e);
 /* Returns the offset of the first part of an attempt that is missing. */
 size_t results_parts_end(const struct heap *pins, uint64_t seq, uint64_t attempt);
 /* Returns the highest pinned number; 0: none. */

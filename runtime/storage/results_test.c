@@ -292,6 +292,21 @@ TEST(the_first_part_takes_room_for_all_and_keeps_its_client_from_eviction)
     replica_close(&r);
 }
 
+TEST(the_largest_reply_leaves_room_for_other_calls)
+{
+    struct replica r = replica_that_keeps(4);
+    struct txn_step step = step_of(TXN_REPLY, 1);
+    r.keep.room_kib = 64 << 10;
+    step.keep = (struct txn_keep){ KEEP_S, r.keep.room_kib, TXN_REPLY_MAX };
+    step.number = 0;
+    step.result = BYTES("p");
+    CHECK_STR(CALLS(&r, { 1, "before", .client = 1 }), "O");
+    r.seq = 3;
+    CHECK_EQ(RUN(&r, step, { KEY("a") }).rc, ERR_OK);
+    CHECK_STR(CALLS(&r, { 2, "after", .client = 1 }), "O");
+    replica_close(&r);
+}
+
 TEST(repeats_of_one_batch_get_a_limited_number_of_bytes)
 {
     enum { PART = 1 << 20, PARTS = 9 };

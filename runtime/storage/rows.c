@@ -67,6 +67,15 @@ void storage_export_skip_history(struct storage_export *export)
     export->range.count--;
 }
 
+void store_digest_row(struct digest_state *digest, enum engine_family family, struct bytes key,
+                      struct bytes value)
+{
+    uint64_t head[3] = { (uint64_t)family, key.len, value.len };
+    digest_add(digest, bytes_from(head, sizeof head));
+    digest_add(digest, key);
+    digest_add(digest, value);
+}
+
 /* Reads the next row of the range, and adds it to the digest. `*end`: there are no more. */
 static err_t next_row(struct storage_export *export, struct row *ret, bool *end, struct err *e)
 {
@@ -155,7 +164,7 @@ struct row_writer {
     struct engine_batch *batch;
     struct env_pace pace;
     unsigned rows;
-    struct buf cas_keys; /* that it puts, for stretches_begin_write() */
+    struct buf keys[STRETCHES_FAMILIES]; /* that it puts, for stretches_begin_write() */
 };
 
 static struct row_writer row_writer_begin(struct storage *store, uint64_t region)
@@ -169,7 +178,8 @@ static struct row_writer row_writer_begin(struct storage *store, uint64_t region
 static void row_writer_end(struct row_writer *writer)
 {
     writer->store->ops->batch_free(writer->batch);
-    buf_free(&writer->cas_keys);
+    for (unsigned f = 0; f < STRETCHES_FAMILIES; f++)
+        buf_free(&writer->keys[f]);
     store_pace_end(&writer->pace, ENV_SLOWDOWN_URGENT);
 }
 
@@ -192,15 +202,18 @@ static err_t row_writer_flush(struct row_writer *writer, struct err *e)
     store_stage_enter_last(&store->applying);
     err_t rc = storage_health(store, e);
     if (rc == ERR_OK) {
-        stretches_begin_write(store->stretches, buf_bytes(&writer->cas_keys));
+        for (unsigned f = 0; f < STRETCHES_FAMILIES; f++)
+            stretches_begin_write(store->stretches[f], buf_bytes(&writer->keys[f]));
         rc = apply_rows(store->apply, writer->region, writer->batch, e);
-        stretches_end_write(store->stretches, buf_bytes(&writer->cas_keys));
+        for (unsigned f = 0; f < STRETCHES_FAMILIES; f++)
+            stretches_end_write(store->stretches[f], buf_bytes(&writer->keys[f]), rc == ERR_OK);
         if (rc != ERR_OK)
             rc = store_fail(store, rc, e);
     }
     store_stage_leave(&store->applying);
     store->ops->batch_clear(writer->batch);
-    buf_clear(&writer->cas_keys);
+    for (unsigned f = 0; f < STRETCHES_FAMILIES; f++)
+        buf_clear(&writer->keys[f]);
     writer->rows = 0;
     return rc;
 }
@@ -376,8 +389,8 @@ err_t storage_import(struct storage *store, const struct storage_range *range, s
     struct row_writer writer = row_writer_begin(store, range->region);
     while (rc == ERR_OK && chunk_take_row(&chunk, &row)) {
         store->ops->put(writer.batch, row.family, row.key, row.value);
-        if (row.family == ENGINE_CAS)
-            stretches_put_key(&writer.cas_keys, row.key);
+        if ((unsigned)row.family < STRETCHES_FAMILIES)
+            stretches_put_key(&writer.keys[row.family], row.key);
         if (row_writer_added(&writer, row.key.len + row.value.len))
             rc = row_writer_flush(&writer, e);
     }

@@ -31,9 +31,9 @@ static struct subject subject_new(bool rocks, uint64_t seed)
     }
     struct storage_ident ident = { .store_id = 1, .incarnation = seed };
     subject.dir = test_dir();
-    struct storage_config config = {
-        .path = subject.dir, .engine = &engine_rocks, .segment_bytes = 1 << 20, .without_raft = true
-    };
+    struct storage_config config = { .path = subject.dir,
+                                     .engine = &engine_rocks,
+                                     .segment_bytes = 1 << 20 };
     CHECK_OK(world_open(&subject.world, &e), e);
     CHECK_OK(storage_init(world_env(subject.world), &config, &ident, NULL, &e), e);
     CHECK_OK(storage_open(world_env(subject.world), &config, &subject.store, &e), e);
@@ -642,7 +642,7 @@ static err_t install_snapshot(struct fixture *fixture, const struct storage_rang
     if (rc == ERR_OK)
         rc = fixture->store->ops->flush(fixture->store->engine, e);
     if (rc == ERR_OK)
-        rc = storage_maintain(fixture->store, e);
+        rc = solo_maintain(fixture->store, e);
     return rc == ERR_OK ? sync_record(fixture, WAL_COMPACT, e) : rc;
 }
 

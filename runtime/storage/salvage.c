@@ -248,6 +248,16 @@ static void add_family(struct buf *parts, enum engine_family family)
     (void)holes_add(parts, &(struct range_part){ .family = family });
 }
 
+/* Makes a hole of the deduplication records of all regions up to this one. Holes in the keys are not enough: after a
+ * merge with a healed region, a split can leave a half that has no such hole. */
+static void lose_records(struct salvage *s, uint64_t region)
+{
+    uint8_t end[8];
+    store_u64_be(end, region + 1);
+    (void)holes_add(
+        &s->holes, &(struct range_part){ ENGINE_SESSIONS, BYTES(""), bytes_from(end, sizeof end) });
+}
+
 /* Puts the saved metas into the batch. Beside old rows they must be exact. Without old rows, every region must have
  * another replica. ERR_DATA_LOSS: that is not so. */
 static err_t put_saved_metas(struct salvage *s, struct err *e)
@@ -260,8 +270,11 @@ static err_t put_saved_metas(struct salvage *s, struct err *e)
         uint64_t region;
         enum layout_state kind;
         s->ops->put(s->batch, ENGINE_RAFT_STATE, row.key, row.value);
-        if (s->old == NULL && layout_take_raft_state_key(row.key, &region, &kind) == ERR_OK &&
-            kind == LAYOUT_META && !s->store->config.has_other_replicas(row.value))
+        if (s->old != NULL || layout_take_raft_state_key(row.key, &region, &kind) != ERR_OK ||
+            kind != LAYOUT_META)
+            continue;
+        lose_records(s, region);
+        if (!s->store->config.has_other_replicas(row.value))
             rc = err_set(e, ERR_DATA_LOSS, "region %llu has no other replica",
                          (unsigned long long)region);
     }

@@ -114,12 +114,12 @@ static bool salvage_file(size_t i, enum damage how, unsigned *lost)
     if (exists)
         damage_file(files.gl_pathv[i], how);
     for (bool restarts = true; restarts; storage_close(store)) {
-        CHECK_OK(storage_open(env, &config, &store, &e), e);
+        CHECK_OK(solo_open(env, &config, &store, NULL, &e), e);
         *lost = count_lost(store);
         restarts = storage_has_met_damage(store);
     }
     /* a compaction of all files would meet damage that was left, and old rows would show */
-    CHECK_OK(storage_open(env, &config, &store, &e), e);
+    CHECK_OK(solo_open(env, &config, &store, NULL, &e), e);
     write_file(store, KEYS - 1, KEYS, 'o');
     CHECK_EQ(count_lost(store), *lost);
     CHECK(!storage_has_met_damage(store));
@@ -175,7 +175,7 @@ TEST(many_damaged_files_are_found_in_one_pass)
         if (stat(files.gl_pathv[i], &file) == 0 && file.st_size > 8000 && ++large > 10)
             damage_file(files.gl_pathv[i], large == 20 ? CUT_OFF : FLIPPED);
     }
-    CHECK_OK(storage_open(env, &config, &store, &e), e);
+    CHECK_OK(solo_open(env, &config, &store, NULL, &e), e);
     CHECK(storage_has_holes(store));
     CHECK(rows_scanned > ROWS && rows_scanned < 3 * ROWS);
     storage_close(store);
@@ -206,7 +206,7 @@ static struct single single_new(void)
     must(storage_apply_run(s.store, apply, NULL));
     storage_apply_free(apply);
     storage_close(s.store);
-    must(storage_open(s.env, &s.config, &s.store, NULL));
+    must(solo_open(s.env, &s.config, &s.store, NULL, NULL));
     return s;
 }
 
@@ -259,7 +259,7 @@ static char *cut_off_a_file(struct single *s, bool shortens_log)
     for (unsigned i = 0; shortens_log && i < 16; i++)
         must(storage_put_raw(s->store, 1, BYTES("y"), bytes_from(value, sizeof value), NULL));
     put_and_flush(s, "z");
-    must(storage_maintain(s->store, NULL));
+    must(solo_maintain(s->store, NULL));
     char *path = newest_file(s, ENGINE_DEFAULT);
     storage_close(s->store);
     CHECK_EQ(truncate(manifest, before.st_size), 0);
@@ -277,11 +277,11 @@ TEST(a_cut_manifest_costs_no_data_file)
     struct single s = single_new();
     char *path = cut_off_a_file(&s, /* shortens_log */ true);
     for (unsigned start = 0; start < 2; start++) {
-        CHECK_EQ(storage_open(s.env, &s.config, &s.store, NULL), ERR_DATA_LOSS);
+        CHECK_EQ(solo_open(s.env, &s.config, &s.store, NULL, NULL), ERR_DATA_LOSS);
         free(find(&s, "/found", strrchr(path, '/')));
     }
     s.config.has_other_replicas = has_others;
-    must(storage_open(s.env, &s.config, &s.store, NULL));
+    must(solo_open(s.env, &s.config, &s.store, NULL, NULL));
     free(find(&s, "/damaged-*/found", strrchr(path, '/')));
     free(find(&s, "/*", "/")); /* no other directory is left */
     storage_close(s.store);
@@ -297,7 +297,7 @@ TEST(the_older_rows_of_a_cut_manifest_do_not_get_the_newest_applied_index)
     free(cut_off_a_file(&s, /* shortens_log */ false));
     damage_file(states, MISSING); /* as after a compaction whose record is cut off too */
     s.config.has_other_replicas = has_others;
-    must(storage_open(s.env, &s.config, &s.store, NULL));
+    must(solo_open(s.env, &s.config, &s.store, NULL, NULL));
     CHECK_EQ(storage_get_raw(s.store, 1, BYTES("z"), &value, NULL), ERR_DATA_LOSS);
     storage_close(s.store);
     free(states);
@@ -333,7 +333,7 @@ static bool survives(enum engine_family family, bool is_replaced)
     s.store = NULL;
     damage_file(path, FLIPPED);
     bool is_whole =
-        storage_open(s.env, &s.config, &s.store, NULL) == ERR_OK && !storage_has_holes(s.store);
+        solo_open(s.env, &s.config, &s.store, NULL, NULL) == ERR_OK && !storage_has_holes(s.store);
     if (is_whole) {
         CHECK_EQ(storage_tso_window(s.store), 2);
         uint8_t key[9];

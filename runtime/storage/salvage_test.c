@@ -45,7 +45,7 @@ static void damage(struct fixture *f, enum engine_family family, struct bytes st
 static void compact(struct fixture *f)
 {
     CHECK(engine_mem_compact(storage_engine(f->store)));
-    (void)!storage_maintain(f->store, NULL);
+    (void)!solo_maintain(f->store, NULL);
     CHECK(storage_has_met_damage(f->store));
 }
 

@@ -61,15 +61,7 @@ static err_t no_memory(struct err *e)
 /* Returns the position of the client's record, or where it must be inserted. */
 static uint32_t lower_bound(const struct table *t, uint64_t client)
 {
-    uint32_t from = 0, to = t->count;
-    while (from < to) {
-        uint32_t middle = from + (to - from) / 2;
-        if (t->rows[middle]->session.client < client)
-            from = middle + 1;
-        else
-            to = middle;
-    }
-    return from;
+    return (uint32_t)array_search(i, t->count, t->rows[i]->session.client < client);
 }
 
 static struct row *find_record(const struct table *t, uint64_t client)

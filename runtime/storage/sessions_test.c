@@ -20,7 +20,7 @@ static struct regions regions_open(uint64_t seed)
 {
     struct err e = { 0 };
     struct regions r = { .fixture = fixture_new(seed) };
-    r.fixture.config.without_raft = false;
+    r.fixture.replays = false;
     CHECK_OK(fixture_init(&r.fixture, &e), e);
     CHECK_OK(fixture_open(&r.fixture, &e), e);
     return r;

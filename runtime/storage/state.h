@@ -79,8 +79,7 @@ MUST_USE err_t storage_apply_snapshot(struct storage_apply *apply, uint64_t regi
  * entry, as `flotilla recover` does. storage_apply_run() then copies the deduplication records of `from` to the new
  * region, as at a split. */
 void storage_apply_take_over(struct storage_apply *apply, uint64_t from);
-uint32_t storage_apply_count(const struct storage_apply *apply); /* the number of added entries */
-size_t storage_apply_bytes(const struct storage_apply *apply);   /* the size of their payloads */
+size_t storage_apply_bytes(const struct storage_apply *apply); /* the size of their payloads */
 
 /* True if the versioned keys and the deduplication records that the commands need are in memory, so that
  * storage_apply_run() does not read them from the disk. The function looks up only a limited number of versioned keys:

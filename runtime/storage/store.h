@@ -7,14 +7,8 @@
  *
  *   storage_sync (log.h, LOG lane)  ->  consensus  ->  storage_apply_run (state.h, APPLY lane or loop)
  *
- * Tests and benchmarks also use a store without a node. They open it with `without_raft`: it has only region 1, with a
- * single replica, and needs neither network nor consensus. Any number of threads may call its blocking writes
- * (storage_put_raw, storage_cas, ...), which return after the write was applied. Concurrent callers share one log write
- * and one sync (group commit).
- *
  * After a failed write or sync the store has failed: every call returns the first error, and the process must exit. The
- * file PANIC is written, unless the cause is a shortage of disk space, descriptors or memory. A blocking write that
- * returns an error has changed nothing, unless the store has failed (storage_health()): then it may have been applied.
+ * file PANIC is written, unless the cause is a shortage of disk space, descriptors or memory.
  * ERR_DISK_FULL: a resource has run out, and the call may be repeated. */
 #pragma once
 
@@ -56,9 +50,6 @@ struct storage_config {
     struct engine_config engine_config; /* the store sets `path` and `create` */
     uint64_t segment_bytes;             /* size of a log segment; 0: 64 MiB */
     uint32_t spare_segments; /* how many empty segments are kept ready; 0: 2; at most 16 */
-    /* The store is used without a node: blocking writes are allowed, and every entry in the log of region 1 counts as
-     * committed. */
-    bool without_raft;
     /* of how many exactly-once clients a region keeps records; 0: 1,024. It must be the same on all stores */
     uint32_t sessions_max;
     /* Bytes of transactional values after which an engine batch gets no more entries, and keeps no more previous values
@@ -94,18 +85,18 @@ struct storage_first {
     struct bytes stores; /* content of the file STORES, for the node; empty: no such file */
 };
 
-/* Creates the directory and everything in it. `first` NULL: the store has no region and no file STORES, and is to be
- * used without Raft. ERR_ALREADY_EXISTS: there is a store, or the directory has other files. If an earlier call was
- * interrupted, this one deletes what it has left, and starts again. */
+/* Creates the directory and everything in it. `first` NULL: the store has no region and no file STORES.
+ * ERR_ALREADY_EXISTS: there is a store, or the directory has other files. If an earlier call was interrupted, this
+ * one deletes what it has left, and starts again. */
 MUST_USE err_t storage_init(struct env *env, const struct storage_config *config,
                             const struct storage_ident *ident, const struct storage_first *first,
                             struct err *e);
-/* Opens a store: locks the directory, reads IDENT, replays the log, and compares it with the engine region by region.
- * If the store is used without Raft, also applies the entries that the engine has lost; otherwise the region layer
- * applies them, after storage_each_region(). ERR_NOT_FOUND: no store here (run init); ERR_LOCKED; ERR_PANIC_MARK: the
- * file PANIC exists; ERR_UPGRADE_REQUIRED: a later version has written the store; ERR_CORRUPTION: IDENT or a row of the
- * engine is damaged; ERR_DATA_LOSS: log and engine do not fit together, or the log is damaged (with segment and
- * offset); ERR_AMNESIA: the end of the log is lost, or the cluster has refused the store (storage_mark_refused()). */
+/* Opens a store: locks the directory, reads IDENT, replays the log, and compares it with the engine region by
+ * region. The region layer applies the entries that the engine has lost, after storage_each_region(). ERR_NOT_FOUND:
+ * no store here (run init); ERR_LOCKED; ERR_PANIC_MARK: the file PANIC exists; ERR_UPGRADE_REQUIRED: a later version
+ * has written the store; ERR_CORRUPTION: IDENT or a row of the engine is damaged; ERR_DATA_LOSS: log and engine do
+ * not fit together, or the log is damaged (with segment and offset); ERR_AMNESIA: the end of the log is lost, or the
+ * cluster has refused the store (storage_mark_refused()). */
 MUST_USE err_t storage_open(struct env *env, const struct storage_config *config,
                             struct storage **ret, struct err *e);
 /* Flushes the engine, records a clean stop in the write-ahead log, and closes the store. If one of the first two steps
@@ -127,37 +118,15 @@ uint64_t storage_synced(const struct storage *store);
  * noticed that this directory has lost data. */
 void storage_mark_refused(struct storage *store, const char *why);
 
-/* Blocking calls; any thread. Reads work on every store, writes only with storage_config.without_raft. */
+/* ---- Reads: they block; any thread ---- */
 
-MUST_USE err_t storage_put_raw(struct storage *store, uint32_t ns, struct bytes key,
-                               struct bytes value, struct err *e);
-MUST_USE err_t storage_delete_raw(struct storage *store, uint32_t ns, struct bytes key,
-                                  struct err *e);
 /* Appends the value to `ret`; ERR_NOT_FOUND. */
 MUST_USE err_t storage_get_raw(struct storage *store, uint32_t ns, struct bytes key,
                                struct buf *ret, struct err *e);
-
-/* Compare and swap. `expected` 0 means: the key must not exist. ERR_OK: `result->version` is the new version.
- * ERR_CONFLICT: `result->version` is the current version; with `want_current`, `result->value` is the current value.
- * The caller frees `result`. */
-MUST_USE err_t storage_cas(struct storage *store, uint32_t ns, struct bytes key, uint64_t expected,
-                           struct bytes value, bool want_current, struct storage_result *result,
-                           struct err *e);
-/* Deletes a versioned key; with `conditional`, only if it has version `expected`. `result` is as for storage_cas(). */
-MUST_USE err_t storage_delete_cas(struct storage *store, uint32_t ns, struct bytes key,
-                                  bool conditional, uint64_t expected,
-                                  struct storage_result *result, struct err *e);
 /* Appends the value to `ret`. ERR_NOT_FOUND: the key does not exist; `*version` is then that of its
  * tombstone, or 0. */
 MUST_USE err_t storage_get_cas(struct storage *store, uint32_t ns, struct bytes key,
                                uint64_t *version, struct buf *ret, struct err *e);
-
-/* Creates a namespace; `id` comes from storage_namespace_next(). ERR_ALREADY_EXISTS: the id or the
- * name is taken. */
-MUST_USE err_t storage_create_namespace(struct storage *store, uint32_t id, struct bytes name,
-                                        struct bytes mode, struct err *e);
-
-/* ---- Reads for the node: any thread ---- */
 
 /* Reads a versioned key (`cas`), like storage_get_cas(), or a raw key, like storage_get_raw(); for a raw key `version`
  * is not used. With `cached_only`, the function does not read the disk. ERR_UNAVAILABLE: the key is not in memory, so
@@ -210,11 +179,6 @@ struct storage_cursor {
 };
 void storage_cursor_close(struct storage *store, struct storage_cursor *cursor);
 
-/* Computes a digest of rows and apply states. It is equal on stores that have replicas of the same regions and have
- * applied the same entries. Call it while nothing is applied; otherwise it mixes several states. Reads all data: for
- * tests. */
-MUST_USE err_t storage_digest(struct storage *store, struct digest *ret, struct err *e);
-
 /* ---- Local records ---- */
 
 /* Kinds of log records about the store itself, not about a region. HLC: an upper bound for the hybrid logical clock
@@ -239,7 +203,6 @@ struct storage_stats {
     /* how many times storage_durable_index() has changed, summed over all regions; after a change, a region can release
      * more of its log entries for deletion */
     uint64_t durable_changes;
-    uint64_t replayed; /* entries that storage_open() has applied again; 0 if Raft is used */
     struct engine_stats engine;
 };
 void storage_stats(struct storage *store, struct storage_stats *ret);

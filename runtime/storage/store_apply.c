@@ -217,11 +217,6 @@ void storage_apply_take_over(struct storage_apply *apply, uint64_t from)
     apply->snaps[apply->snap_count - 1].from = from;
 }
 
-uint32_t storage_apply_count(const struct storage_apply *apply)
-{
-    return apply->count;
-}
-
 size_t storage_apply_bytes(const struct storage_apply *apply)
 {
     return apply->bytes;
@@ -357,6 +352,8 @@ bool storage_apply_is_cached(struct storage_apply *apply)
 /* Copies the deduplication records at a split, or merges them at a merge. The region layer does everything else. */
 static err_t copy_or_merge_sessions(struct apply *apply, const struct item *item, struct err *e)
 {
+    if (!item->merges)
+        apply_forget_holes_at(apply, item->right);
     if (apply_share_holes(apply, item->region, item->right))
         return ERR_OK;
     return item->merges ? apply_merge(apply, item->region, item->right, e)
@@ -472,19 +469,15 @@ err_t store_apply_for_recovery(struct storage *store, struct storage_apply *appl
     return ERR_OK;
 }
 
-err_t store_apply(struct storage *store, struct storage_apply *apply, struct err *e)
-{
-    err_t rc = storage_health(store, e);
-    if (rc != ERR_OK)
-        return rc;
-    rc = store_apply_for_recovery(store, apply, e);
-    return rc == ERR_OK ? ERR_OK : store_fail(store, rc, e);
-}
-
 err_t storage_apply_run(struct storage *store, struct storage_apply *apply, struct err *e)
 {
     store_stage_enter(&store->applying);
-    err_t rc = store_apply(store, apply, e);
+    err_t rc = storage_health(store, e);
+    if (rc == ERR_OK) {
+        rc = store_apply_for_recovery(store, apply, e);
+        if (rc != ERR_OK)
+            rc = store_fail(store, rc, e);
+    }
     store_stage_leave(&store->applying);
     return rc;
 }
@@ -559,14 +552,6 @@ struct storage_growth storage_apply_growth(const struct storage_apply *apply, ui
         }
     }
     return growth;
-}
-
-struct storage_result store_apply_take_result(struct storage_apply *apply, uint32_t i)
-{
-    assert(apply->ran && i < apply->command_count);
-    struct storage_result result = apply->commands[i].result;
-    apply->commands[i].result = (struct storage_result){ 0 };
-    return result;
 }
 
 uint64_t storage_batch(const struct storage *store)

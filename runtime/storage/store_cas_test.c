@@ -196,7 +196,7 @@ TEST(d49_commands_of_one_entry_see_each_other)
         fixture_crash(&fixture, SIM_CRASH_KILL);
         fixture_reopen(&fixture);
     }
-    CHECK_EQ(fixture.store->replayed, 1);
+    CHECK_EQ(fixture.replayed, 1);
     fixture_free(&fixture);
 }
 
@@ -400,7 +400,7 @@ TEST(an_entry_may_be_larger_than_a_segment)
         };
         struct raft_ent got;
         uint32_t n;
-        fixture.config.without_raft = false;
+        fixture.replays = false;
         fixture_crash(&fixture, SIM_CRASH_KEEP);
         fixture_reopen(&fixture);
         if (i % 2 == 0)
@@ -508,9 +508,8 @@ TEST(namespaces_are_durable_and_separate)
     struct err e = { 0 };
     struct storage_result result;
     struct buf got = { 0 };
-    CHECK_EQ(storage_put_raw(fixture.store, 2, BYTES("k"), BYTES("v"), &e), ERR_NOT_FOUND);
-    /* namespace 0 belongs to the system */
-    CHECK_EQ(storage_put_raw(fixture.store, 0, BYTES("k"), BYTES("v"), &e), ERR_NOT_FOUND);
+    CHECK(!storage_namespace_exists(fixture.store, 2));
+    CHECK(!storage_namespace_exists(fixture.store, 0)); /* it belongs to the system */
     CHECK_EQ(storage_namespace_next(fixture.store), 2);
     CHECK_OK(storage_create_namespace(fixture.store, 7, BYTES("orders"), BYTES("strong"), &e), e);
     CHECK_EQ(storage_create_namespace(fixture.store, 7, BYTES("other"), BYTES("strong"), &e),
@@ -598,10 +597,9 @@ TEST(entry_stamps_always_increase)
     fixture_free(&fixture);
 }
 
-/* Blocking writes, such as storage_put_raw(), first check that the namespace exists. Log entries are applied without
- * this check: most stores have no table of namespaces, so the check would give different results on different
- * replicas. */
-TEST(only_blocking_writes_check_that_a_namespace_exists)
+/* The node checks that a namespace exists. Most stores have no table of namespaces, so a check here would give
+ * different results on different replicas. */
+TEST(entries_are_applied_without_a_check_of_their_namespace)
 {
     struct fixture fixture = fixture_ready(9);
     struct err e = { 0 };
@@ -617,9 +615,6 @@ TEST(only_blocking_writes_check_that_a_namespace_exists)
     fixture_entry(&fixture, 1, 1, buf_bytes(&entry), apply, &slot);
     CHECK_EQ(storage_apply_result(apply, slot, 0, NULL)->rc, ERR_OK);
     storage_apply_free(apply);
-    CHECK_EQ(storage_put_raw(fixture.store, 2, BYTES("k"), BYTES("w"), &e), ERR_NOT_FOUND);
-    CHECK_EQ(storage_get_raw(fixture.store, 2, BYTES("k"), &got, &e), ERR_NOT_FOUND);
-    CHECK_CONTAINS(e.msg, "there is no namespace 2");
     CHECK_OK(storage_create_namespace(fixture.store, 2, BYTES("two"), BYTES("strong"), &e), e);
     CHECK_OK(storage_get_raw(fixture.store, 2, BYTES("k"), &got, &e), e);
     CHECK_BYTES(buf_bytes(&got), BYTES("v"));
@@ -721,13 +716,11 @@ TEST(scans)
                "a/0=m b/0=m c/0=m ", "d");
     check_scan(&fixture, (struct storage_scan){ .ns = UINT32_MAX, .limit = 9, .limit_bytes = all },
                "a/0=m b/0=m c/0=m d/0=m e/0=m ", NULL);
-    /* errors: the callback fails; the namespace does not exist; a row is too short for its version */
+    /* errors: the callback fails; a row is too short for its version */
     struct buf next = { 0 };
     bool more = false;
     struct storage_scan scan = { .ns = 1, .limit = 5, .limit_bytes = all };
     CHECK_EQ(storage_scan(fixture.store, &scan, refuse_row, NULL, &more, &next, &e), ERR_CANCELLED);
-    scan.ns = 9;
-    CHECK_EQ(storage_scan(fixture.store, &scan, print_row, NULL, &more, &next, &e), ERR_NOT_FOUND);
     write_engine_row(&fixture, ENGINE_CAS, bytes_from("\0\0\0\1cc", 6), "0001");
     struct buf rows = { 0 };
     scan = (struct storage_scan){ .cas = true, .ns = 1, .limit = 5, .limit_bytes = all };

@@ -134,7 +134,7 @@ static err_t random_commands(struct run *run, unsigned ops)
     for (unsigned i = 0; i < ops; i++) {
         err_t rc = random_command(run, &e);
         if (rc == ERR_OK && i % 8 == 7)
-            rc = storage_maintain(run->fixture.store, &e);
+            rc = solo_maintain(run->fixture.store, &e);
         if (rc == ERR_OK && i % 16 == 15)
             rc = storage_preallocate(run->fixture.store, &e);
         if (rc != ERR_OK)
@@ -184,9 +184,7 @@ static void crash_everywhere(bool kill)
         fixture_crash(&run.fixture, kill ? SIM_CRASH_KILL : crash_kind(n));
         fixture_reopen(&run.fixture);
         check_model(&run, "after a crash", n);
-        struct storage_stats stats;
-        storage_stats(run.fixture.store, &stats);
-        replayed += stats.replayed;
+        replayed += run.fixture.replayed;
         if (wal_segment(run.fixture.store->wal) > segments)
             segments = wal_segment(run.fixture.store->wal);
         crashes++;
@@ -324,7 +322,7 @@ TEST(engine_loses_any_suffix)
         store->engine = NULL;
         fixture_crash(&run.fixture, SIM_CRASH_KILL);
         fixture_reopen(&run.fixture);
-        CHECK_EQ(run.fixture.store->replayed, lost);
+        CHECK_EQ(run.fixture.replayed, lost);
         check_model(&run, "after losing batches", lost);
         fixture_free(&run.fixture);
     }
@@ -394,7 +392,7 @@ TEST(damage_to_an_acknowledged_last_batch_is_detected)
     struct err e = { 0 };
     char path[64];
     CHECK_EQ(random_commands(&run, 20), ERR_OK);
-    CHECK_OK(storage_maintain(run.fixture.store, &e), e); /* writes the watermark */
+    CHECK_OK(solo_maintain(run.fixture.store, &e), e); /* writes the watermark */
     segment_path(&run.fixture, path);
     uint64_t offset = 0, len = 0;
     CHECK(sim_disk_last_write(run.fixture.disk, path, &offset, &len));

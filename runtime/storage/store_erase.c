@@ -15,6 +15,8 @@
 enum {
     /* A sweep waits for this many calls. Meanwhile neighbours are cleared, and their common files are dropped. */
     WAIT_CALLS = 5,
+    /* No file is dropped while a backup is open, and backups may overlap for ever. A sweep waits this long for them. */
+    BACKUP_WAIT_CALLS = 60,
     DROPS_MAX = 16,   /* of one call: other work waits for this thread */
     ROW_BYTES = 200,  /* a delete costs about as much as reading this many bytes */
     HIDES_VERSION = 6 /* earlier programs do not know hidden ranges */
@@ -23,8 +25,9 @@ enum {
 /* What a call may still do. */
 struct quota {
     size_t drops, bytes;
+    bool waits_for_backups;
 };
-#define UNLIMITED (&(struct quota){ SIZE_MAX, SIZE_MAX })
+#define UNLIMITED (&(struct quota){ .drops = SIZE_MAX, .bytes = SIZE_MAX })
 
 /* ---- Files ---- */
 
@@ -84,7 +87,7 @@ static err_t drop_files(struct storage *store, const struct range_part *part,
         before = files;
         files = count_files(store, part);
     }
-    return rc;
+    return rc == ERR_UNAVAILABLE && !quota->waits_for_backups ? ERR_OK : rc;
 }
 
 err_t store_erase_files(struct storage *store, const struct range_part *part, struct err *e)
@@ -275,9 +278,11 @@ void store_erase_cleared(struct storage *store)
             hide_gaps(store, ns);
     }
     store->erase.waited = storage_has_hidden_rows(store) ? store->erase.waited + 1 : 0;
-    struct quota quota = { DROPS_MAX, store->erase.waited > WAIT_CALLS
-                                          ? store->config.limits.erase_bytes
-                                          : 0 };
+    struct quota quota = {
+        .drops = DROPS_MAX,
+        .bytes = store->erase.waited > WAIT_CALLS ? store->config.limits.erase_bytes : 0,
+        .waits_for_backups = store->erase.waited <= BACKUP_WAIT_CALLS,
+    };
     if (store->erase.waited > 0)
         erase_all_hidden(store, &quota);
 }

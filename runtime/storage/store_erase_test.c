@@ -103,6 +103,23 @@ TEST(files_of_cleared_regions_go_when_no_backup_reads_them)
     with_40_keys(delete_beside_backup);
 }
 
+static void delete_beside_endless_backup(struct storage *store)
+{
+    struct storage_backup *backup = storage_backup_open(store);
+    apply_on_keys(store, COMMAND_CLEAR, 0, 25);
+    for (int calls = 0; calls < 100; calls++)
+        storage_reclaim(store, /* disk_full */ false);
+    CHECK(!storage_has_hidden_rows(store));
+    storage_backup_close(backup);
+    CHECK_MARK(store, 0, 25, '-');
+    CHECK_MARK(store, 25, 40, 'o');
+}
+
+TEST(cleared_rows_go_although_a_backup_is_always_open)
+{
+    with_40_keys(delete_beside_endless_backup);
+}
+
 /* Counts the rows that the engine has in the family `default`, also the hidden ones. */
 static unsigned count_stored(struct storage *store)
 {

@@ -29,7 +29,7 @@ static void check_failed(struct fixture *fixture, err_t code)
     CHECK_CONTAINS(e.msg, "has stopped after a failed write");
     CHECK_EQ(put(fixture, "later", &e), code);
     CHECK_EQ(storage_get_raw(fixture->store, 1, BYTES("k"), &value, &e), code);
-    CHECK_EQ(storage_maintain(fixture->store, &e), code);
+    CHECK_EQ(solo_maintain(fixture->store, &e), code);
     CHECK_EQ(storage_preallocate(fixture->store, &e), code);
     /* nothing is retried: the store no longer writes */
     CHECK_EQ(sim_disk_effects(fixture->disk), effects);
@@ -60,6 +60,19 @@ TEST(a_failed_sync_of_the_log_stops_the_store)
     CHECK_EQ(put(&fixture, "unknown", &e), ERR_IO);
     CHECK_EQ(sim_disk_fault_count(fixture.disk, SIM_FAULT_SYNC), 1);
     check_failed(&fixture, ERR_IO);
+    fixture_free(&fixture);
+}
+
+TEST(a_failed_sync_names_a_new_segment_by_its_present_name)
+{
+    struct fixture fixture = fixture_ready(1);
+    struct err e = { 0 };
+    for (unsigned i = 0; i < 100; i++) /* fills the segments that the start has opened */
+        fixture_put(&fixture, "k", "v");
+    CHECK_OK(storage_preallocate(fixture.store, &e), e);
+    sim_disk_plan_fault(fixture.disk, SIM_FAULT_SYNC, "wal/", 1);
+    CHECK_EQ(put(&fixture, "unknown", &e), ERR_IO);
+    CHECK_CONTAINS(e.msg, ".seg");
     fixture_free(&fixture);
 }
 
@@ -170,7 +183,7 @@ TEST(a_failed_watermark_stops_the_store)
     struct err e = { 0 };
     fixture_put(&fixture, "k", "v");
     sim_disk_plan_fault(fixture.disk, SIM_FAULT_SYNC, "WATERMARK", 1);
-    CHECK_EQ(storage_maintain(fixture.store, &e), ERR_IO);
+    CHECK_EQ(solo_maintain(fixture.store, &e), ERR_IO);
     check_failed(&fixture, ERR_IO);
     fixture_free(&fixture);
 }
@@ -235,7 +248,7 @@ TEST(a_full_disk_refuses_writes_and_recovers)
     CHECK(done > 5);
     CHECK_EQ(storage_health(fixture.store, &e), ERR_OK);
     CHECK_EQ(put(&fixture, "more", &e), ERR_DISK_FULL);
-    CHECK_EQ(storage_maintain(fixture.store, &e), ERR_OK);
+    CHECK_EQ(solo_maintain(fixture.store, &e), ERR_OK);
     fixture_expect(&fixture, "k", "v"); /* reads still work */
     fixture_crash(&fixture, SIM_CRASH_LOSE);
     fixture_reopen(&fixture);
@@ -262,8 +275,8 @@ TEST(a_start_accepts_one_more_spare_segment_than_configured)
     CHECK_OK(storage_preallocate(fixture.store, &e), e);
     while (fixture.store->wal->end < FIXTURE_SEGMENT)
         fixture_put(&fixture, "k", "v");
-    /* the first write to the new segment fails; its file was opened with the suffix .new */
-    sim_disk_plan_fault(fixture.disk, SIM_FAULT_WRITE, ".new", 1);
+    /* the first write to the new segment fails */
+    sim_disk_plan_fault(fixture.disk, SIM_FAULT_WRITE, ".seg", 1);
     char value[3000] = "";
     CHECK(storage_put_raw(fixture.store, 1, BYTES("k"), bytes_from(value, sizeof value), &e) !=
           ERR_OK);
@@ -454,7 +467,7 @@ TEST(segments_are_freed_oldest_first_and_reused)
         snprintf(value, sizeof value, "v%u", i);
         fixture_put(&fixture, "k", value);
         if (i % 10 == 0) {
-            CHECK_OK(storage_maintain(fixture.store, &e), e);
+            CHECK_OK(solo_maintain(fixture.store, &e), e);
             CHECK_OK(storage_preallocate(fixture.store, &e), e);
         }
         storage_stats(fixture.store, &stats);
@@ -484,7 +497,7 @@ TEST(hard_state_and_base_are_rewritten_before_their_segment_is_freed)
     CHECK_OK(engine_mem.flush(fixture.store->engine, &e), e);
     for (unsigned i = 0; i < 100; i++) { /* writes only local records */
         fixture_local(&fixture, STORAGE_LOCAL_HLC, bytes_from(&i, sizeof i));
-        CHECK_OK(storage_maintain(fixture.store, &e), e);
+        CHECK_OK(solo_maintain(fixture.store, &e), e);
     }
     CHECK(wal_oldest(fixture.store->wal) > 3);
     fixture_crash(&fixture, SIM_CRASH_LOSE);
@@ -492,7 +505,7 @@ TEST(hard_state_and_base_are_rewritten_before_their_segment_is_freed)
     const struct wal_index_region *region =
         wal_index_region(&fixture.store->wal_index, STORE_REGION);
     CHECK_EQ(region->hs.term, 1);
-    CHECK_EQ(region->hs.vote, STORE_VOTE);
+    CHECK_EQ(region->hs.vote, SOLO_VOTE);
     CHECK_EQ(region->base, 1);
     CHECK_EQ(region->base_term, 1);
     CHECK_EQ(region->last, 1);
@@ -517,11 +530,11 @@ TEST(a_long_log_flushes_the_engine)
         storage_stats(fixture.store, &stats);
         CHECK_EQ(stats.durable, 0);
     } while (stats.segments <= STORE_SEGMENTS_MAX);
-    CHECK_OK(storage_maintain(fixture.store, &e), e);
+    CHECK_OK(solo_maintain(fixture.store, &e), e);
     storage_stats(fixture.store, &stats);
     CHECK(stats.segments > STORE_SEGMENTS_MAX);
     CHECK_OK(storage_preallocate(fixture.store, &e), e);
-    CHECK_OK(storage_maintain(fixture.store, &e), e);
+    CHECK_OK(solo_maintain(fixture.store, &e), e);
     storage_stats(fixture.store, &stats);
     CHECK_EQ(stats.durable, stats.applied);
     CHECK(stats.segments <= 2);
@@ -634,7 +647,7 @@ TEST(a_log_on_a_full_disk_can_shrink)
     sim_disk_set_capacity(fixture.disk, total - available + FIXTURE_SEGMENT / 2);
     CHECK_EQ(put(&fixture, "k", &e), ERR_DISK_FULL);
     for (unsigned i = 0; i < 5; i++)
-        CHECK_OK(storage_maintain(fixture.store, &e), e);
+        CHECK_OK(solo_maintain(fixture.store, &e), e);
     CHECK_OK(put(&fixture, "more", &e), e);
     fixture_free(&fixture);
 }
@@ -693,7 +706,7 @@ static void check_stalled(struct stalled stalled)
         fixture_put(&fixture, "a", "1");
         if (i % 50 == 0) {
             CHECK_OK(storage_preallocate(fixture.store, &e), e);
-            CHECK_OK(storage_maintain(fixture.store, &e), e);
+            CHECK_OK(solo_maintain(fixture.store, &e), e);
         }
     }
     storage_stats(fixture.store, &stats);
@@ -746,7 +759,7 @@ TEST(entries_that_are_too_large_to_rewrite_are_read_once)
     put_stalled(&fixture, &stalled, data);
     /* the store may read the entries here; after that, the reads are counted */
     for (unsigned i = 0; i < stalled.regions; i++)
-        CHECK_OK(storage_maintain(fixture.store, &e), e);
+        CHECK_OK(solo_maintain(fixture.store, &e), e);
     real_ops = fixture.env->ops;
     struct env_ops counting = *real_ops;
     counting.file_read = counting_read;
@@ -754,7 +767,7 @@ TEST(entries_that_are_too_large_to_rewrite_are_read_once)
     for (unsigned i = 0; i < 4; i++) {
         struct raft_ent ent = { .term = 1, .index = 42 + i, .len = 1, .data = data };
         CHECK_OK(fixture_append(&fixture, 7, (struct raft_hs){ 1, 1, 0 }, &ent, 1, &e), e);
-        CHECK_OK(storage_maintain(fixture.store, &e), e);
+        CHECK_OK(solo_maintain(fixture.store, &e), e);
     }
     CHECK_EQ(reads, 0);
     fixture.env->ops = real_ops;
@@ -785,10 +798,10 @@ TEST(large_batches_are_written_only_after_the_upgrade_is_finalized)
     uint64_t before = first_segment(&fixture);
     for (unsigned i = 0; i < 600; i++)
         fixture_put(&fixture, "a", "1");
-    CHECK_OK(storage_maintain(fixture.store, &e), e);
+    CHECK_OK(solo_maintain(fixture.store, &e), e);
     CHECK_EQ(first_segment(&fixture), before);
     CHECK_OK(storage_require_version(fixture.store, 2, &e), e);
-    CHECK_OK(storage_maintain(fixture.store, &e), e);
+    CHECK_OK(solo_maintain(fixture.store, &e), e);
     CHECK(first_segment(&fixture) > before);
     expect_stalled(&fixture, &stalled, data);
     free(data);
@@ -826,7 +839,7 @@ TEST(entries_after_a_waiting_snapshot_are_rewritten)
         fixture_put(&fixture, "a", "1");
         if (i % 50 == 0) {
             CHECK_OK(storage_preallocate(fixture.store, &e), e);
-            CHECK_OK(storage_maintain(fixture.store, &e), e);
+            CHECK_OK(solo_maintain(fixture.store, &e), e);
         }
     }
     fixture_crash(&fixture, SIM_CRASH_LOSE);

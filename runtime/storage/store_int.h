@@ -23,11 +23,7 @@
 #include "wal/watermark.h"
 
 enum {
-    /* the only region of a store that is used without a node (storage_config.without_raft); it has a single replica */
-    STORE_REGION = 1,
-    STORE_VOTE = 1, /* the vote in that region's hard state: the replica votes for itself */
-    /* that region's epoch version: it never changes, because the region is never split */
-    STORE_EPOCH_VERSION = 1,
+    STORE_REGION = 1,         /* the first region of a cluster: no split creates it */
     STORE_SEGMENT = 64 << 20, /* default of segment_bytes */
     STORE_SEGMENT_MIN = 64 << 10,
     STORE_SEGMENT_MAX = 1 << 30,
@@ -50,8 +46,6 @@ void store_stage_enter(struct store_stage *stage);
 /* The same, for long work in many small steps: lets all waiting threads enter first, so that they are not starved. */
 void store_stage_enter_last(struct store_stage *stage);
 void store_stage_leave(struct store_stage *stage);
-
-struct store_write_group; /* store_write.c */
 
 struct storage {
     struct env *env;
@@ -85,7 +79,7 @@ struct storage {
     struct progress *progress;
     struct namespaces *namespaces;
     struct system *system;
-    struct stretches *stretches;
+    struct stretches *stretches[STRETCHES_FAMILIES];
 
     struct {
         struct engine_reclaim reclaim;
@@ -118,11 +112,6 @@ struct storage {
     struct env_lock *saving_lock; /* saved_metas.c */
     bool has_saved_metas;         /* the file REGIONS is there */
 
-    struct env_lock *queue_lock; /* for the groups of blocking writes (store_write.c) */
-    /* the group that callers join; a list of groups for reuse; a list of all groups */
-    struct store_write_group *forming, *idle, *groups;
-    _Atomic uint64_t stamp; /* stamp of the last entry that a blocking write has made */
-
     bool has_first_batch;               /* the result of storage_has_first_batch() */
     struct buf locals[WAL_LOCAL_KINDS]; /* the newest local record of each kind at the open */
     /* the TSO window in `locals`: only stores of the first on-disk format, which had no regions, have it */
@@ -131,7 +120,6 @@ struct storage {
     _Atomic uint64_t batches, syncs, commands, wal_bytes, user_bytes, segments;
     _Atomic uint64_t synced; /* the last synced batch */
     struct storage_starts starts;
-    uint64_t replayed;
 };
 
 /* store.c */
@@ -202,8 +190,7 @@ MUST_USE err_t store_skip_lost_entries(struct storage *store,
 
 /* store_recover.c */
 
-/* Reads the log and compares it with watermark and engine. If the store is used without Raft,
- * also applies the log entries that the engine has lost. */
+/* Reads the log and compares it with watermark and engine. */
 MUST_USE err_t store_recover(struct storage *store, struct err *e);
 
 /* store_records.c: write only inside the critical section `store->log_stage` */
@@ -213,8 +200,6 @@ MUST_USE err_t store_write_batch(struct storage *store, struct wal_batch *batch,
 /* Writes the records as one batch, like store_write_batch(), and adds them to the index of the log. */
 MUST_USE err_t store_write_records(struct storage *store, struct storage_records *records,
                                    struct err *e);
-/* Like store_write_records(). Then runs the log's maintenance if that is overdue. */
-MUST_USE err_t store_sync(struct storage *store, struct storage_records *records, struct err *e);
 /* Like storage_records_new(), for a batch whose first record may have up to WAL_BATCH_LARGEST bytes. */
 struct storage_records *store_records_large(struct storage *store);
 
@@ -246,16 +231,11 @@ MUST_USE err_t store_relocate_stalled(struct storage *store, bool *moved, struct
  * also outside `store->log_stage`. */
 void store_limit_relocation(struct storage *store, uint32_t min_version);
 
-/* store_apply.c: applies the entries of `apply` as one engine batch. Call it inside the critical section
- * `store->applying`. */
-MUST_USE err_t store_apply(struct storage *store, struct storage_apply *apply, struct err *e);
-/* For recovery at a start: like store_apply(), but an error does not mark the store as failed. */
+/* store_apply.c: for recovery at a start. Like storage_apply_run(), but an error does not mark the store as failed. */
 MUST_USE err_t store_apply_for_recovery(struct storage *store, struct storage_apply *apply,
                                         struct err *e);
-/* Returns the result of command `i`, counted over all entries of `apply`. The caller frees it. */
-struct storage_result store_apply_take_result(struct storage_apply *apply, uint32_t i);
 
-/* store_digest.c */
+/* rows.c */
 void store_digest_row(struct digest_state *digest, enum engine_family family, struct bytes key,
                       struct bytes value);
 
@@ -264,16 +244,10 @@ void store_digest_row(struct digest_state *digest, enum engine_family family, st
 /* Gets a row of the engine. If `*full` is set, before or by this function, the scan continues with that row later. */
 typedef err_t store_take_fn(void *user, struct bytes key, struct bytes record, bool *full,
                             struct err *e);
-/* For a scan with `deleted`. `start` and `end` are keys of the engine. */
+/* For a scan with `deleted`, or of raw keys. `start` and `end` are keys of the engine. */
 MUST_USE err_t store_scan_skipping(struct storage *store, const struct storage_scan *scan,
                                    struct bytes start, struct bytes end, store_take_fn *take,
                                    void *user, struct err *e);
-
-/* store_write.c, store_read.c */
-void store_groups_free(struct storage *store);
-/* ERR_NOT_FOUND: there is no such namespace. If the store is used with Raft, returns ERR_OK without a check, because
- * the node has checked the namespace. */
-MUST_USE err_t store_namespace_check(const struct storage *store, uint32_t ns, struct err *e);
 
 /* ---- store_erase.c ---- */
 

@@ -11,8 +11,6 @@
  *   freed            the file is kept for reuse
  *
  * After a crash before the segment is freed, the log has the rewritten records twice, which is harmless. */
-#include <assert.h>
-
 #include "store_int.h"
 
 /* 100 ms: how long free_unused_segments() may rewrite entries of stalled regions (store_relocate.c) */
@@ -60,25 +58,10 @@ static err_t free_oldest(struct storage *store, struct err *e)
     return ERR_OK;
 }
 
-/* Marks the entries whose rows the engine has flushed as released: the log may delete them. Only for a store that is
- * used without Raft, where no other replica can need them. */
-static void release_durable(struct storage *store)
-{
-    const struct wal_index_segment *oldest = &store->wal_index.segments[0];
-    for (size_t i = 0; i < oldest->count; i++) {
-        struct wal_index_region *region = oldest->regions[i];
-        raft_index durable = progress_durable(store->progress, region->id);
-        if (region->released < durable)
-            region->released = durable;
-    }
-}
-
 /* True if all entries in the oldest segment are released, so that free_oldest() may free it. */
 static bool oldest_is_unused(struct storage *store)
 {
     env_lock_enter(store->wal_index_lock);
-    if (store->config.without_raft)
-        release_durable(store);
     bool unused = wal_index_oldest_is_unused(&store->wal_index);
     env_lock_leave(store->wal_index_lock);
     return unused;

@@ -4,8 +4,6 @@
  *   cas               b=.  c=..                    of `c` are on the same side of the cut
  *   tombstones             c      d
  *                          ^ the key with the middle byte */
-#include <stdlib.h>
-
 #include "range.h"
 #include "store_int.h"
 

@@ -69,11 +69,11 @@ enum { COMPACT_AT = 20480, WINDOW = 123, BOUND = 456 };
 #define YEAR_2023_MS UINT64_C(1700000000000)
 
 /* Returns a machine whose store has the files in `parts`. `with_compact`: its log has the last batch too. */
-static struct fixture old_store(bool without_raft, bool with_compact)
+static struct fixture old_store(bool replays, bool with_compact)
 {
     struct err e = { 0 };
     struct fixture fixture = fixture_new(5);
-    fixture.config.without_raft = without_raft;
+    fixture.replays = replays;
     /* creates the files, whose contents are replaced below */
     CHECK_OK(fixture_init(&fixture, &e), e);
     CHECK_EQ(sim_disk_truncate_file(fixture.disk, "/store/db/CURRENT", 0), ERR_OK);
@@ -123,9 +123,9 @@ static err_t count_region(void *user, const struct storage_region_state *group, 
 
 TEST(a_first_format_store_opens_for_blocking_writes)
 {
-    struct fixture fixture = old_store(/* without_raft */ true, /* with_compact */ false);
+    struct fixture fixture = old_store(/* replays */ true, /* with_compact */ false);
     fixture_reopen(&fixture);
-    CHECK_EQ(fixture.store->replayed, 2);
+    CHECK_EQ(fixture.replayed, 2);
     expect_rows(&fixture);
     expect_locals(&fixture);
     fixture_put(&fixture, "d", "new"); /* now one log has both formats */
@@ -141,7 +141,7 @@ TEST(a_first_format_store_opens_for_blocking_writes)
  * count as proposed for epoch version 1. */
 TEST(a_first_format_store_opens_for_consensus)
 {
-    struct fixture fixture = old_store(/* without_raft */ false, /* with_compact */ false);
+    struct fixture fixture = old_store(/* replays */ false, /* with_compact */ false);
     struct err e = { 0 };
     fixture_reopen(&fixture);
     expect_locals(&fixture);
@@ -178,7 +178,7 @@ TEST(an_empty_first_format_store_differs_from_one_that_joins)
         struct fixture fixture = fixture_new(6);
         struct err e = { 0 };
         uint64_t regions = 0;
-        fixture.config.without_raft = false;
+        fixture.replays = false;
         CHECK_OK(fixture_init(&fixture, &e), e);
         /* In the first format, the engine of a new store had no batch. So only the 8 magic bytes of its file stay. */
         if (old)
@@ -199,8 +199,8 @@ TEST(an_empty_first_format_store_differs_from_one_that_joins)
 
 TEST(missing_entries_of_a_first_format_store_are_detected)
 {
-    for (unsigned without_raft = 0; without_raft < 2; without_raft++) {
-        struct fixture fixture = old_store(without_raft, /* with_compact */ true);
+    for (unsigned replays = 0; replays < 2; replays++) {
+        struct fixture fixture = old_store(replays, /* with_compact */ true);
         struct err e = { 0 };
         CHECK_EQ(fixture_open(&fixture, &e), ERR_DATA_LOSS);
         CHECK_CONTAINS(e.msg, "log of region 1 begins at index 5, but the engine needs it from 3");

@@ -7,8 +7,6 @@ err_t storage_read(struct storage *store, bool cas, uint32_t ns, struct bytes ke
                    uint64_t *version, struct buf *ret, struct err *e)
 {
     err_t rc = storage_health(store, e);
-    if (rc == ERR_OK)
-        rc = store_namespace_check(store, ns, e);
     if (rc == ERR_OK && key.len == 0)
         rc = err_set(e, ERR_INVALID_ARGUMENT, "the key is empty");
     if (rc != ERR_OK)
@@ -150,14 +148,15 @@ err_t storage_scan(struct storage *store, const struct storage_scan *scan,
 {
     assert(scan->limit > 0);
     err_t rc = storage_health(store, e);
-    if (rc == ERR_OK)
-        rc = store_namespace_check(store, scan->ns, e);
     if (rc != ERR_OK)
         return rc;
     struct scanning scanning = {
         .scan = scan, .row = row, .user = user, .more = more, .next = next
     };
     *more = false;
+    bool skips = scan->cas
+                     ? scan->deleted != NULL
+                     : scan->cursor == NULL && stretches_exist(store->stretches[ENGINE_DEFAULT]);
     struct buf start = { 0 }, end = { 0 };
     rc = layout_key(scan->ns, scan->start, &start);
     /* without an end key, the scan ends where the next namespace begins, if there can be one */
@@ -166,7 +165,7 @@ err_t storage_scan(struct storage *store, const struct storage_scan *scan,
     else if (rc == ERR_OK && scan->ns != UINT32_MAX)
         rc = layout_key(scan->ns + 1, (struct bytes){ 0 }, &end);
     if (rc == ERR_OK && (end.data == NULL || bytes_compare(buf_bytes(&start), buf_bytes(&end)) < 0))
-        rc = scan->deleted != NULL && end.data != NULL
+        rc = skips && end.data != NULL
                  ? store_scan_skipping(store, scan, buf_bytes(&start), buf_bytes(&end), take_row,
                                        &scanning, e)
                  : scan_rows(store, &scanning, buf_bytes(&start), buf_bytes(&end), e);
@@ -205,7 +204,6 @@ void storage_stats(struct storage *store, struct storage_stats *ret)
         .user_bytes = atomic_load(&store->user_bytes),
         .segments = atomic_load(&store->segments),
         .spare_segments = wal_spares(store->wal),
-        .replayed = store->replayed,
     };
     set_region_stats(store, ret);
     store->ops->stats(store->engine, &ret->engine);

@@ -322,7 +322,7 @@ err_t store_write_records(struct storage *store, struct storage_records *records
                : store_fail(store, err_set(e, rc, "no memory for the index of the log"), e);
 }
 
-err_t store_sync(struct storage *store, struct storage_records *records, struct err *e)
+static err_t store_sync(struct storage *store, struct storage_records *records, struct err *e)
 {
     err_t rc = store_write_records(store, records, e);
     if (rc != ERR_OK)

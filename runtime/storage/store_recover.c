@@ -13,9 +13,7 @@
  * It is no error if the engine lacks a region (the new region of a split, or a peer that waits for its first snapshot),
  * or if the log lacks it (a new region without entries).
  *
- * In a store that is used without Raft, the start also applies the entries that the engine lacks. With Raft, the region
- * layer applies them, once they are committed. */
-#include <assert.h>
+ * The region layer applies the entries that the engine lacks, once they are committed. */
 #include <inttypes.h>
 #include <stdlib.h>
 
@@ -114,13 +112,10 @@ static err_t replay_local(struct recovery *recovery, const struct wal_place *pla
 }
 
 /* Keeps the entries of an APPEND record in memory for the region layer (unapplied.h), unless the engine has applied all
- * of them. A SNAPSHOT or PEER_REMOVED record discards the region's log, so the kept entries are dropped too. A store
- * that is used without Raft keeps no entries: apply_log() reads them from the log. */
+ * of them. A SNAPSHOT or PEER_REMOVED record discards the region's log, so the kept entries are dropped too. */
 static void keep_unapplied(struct storage *store, const struct wal_record *record)
 {
     struct layout_apply_state applied;
-    if (store->config.without_raft)
-        return;
     if (record->kind != WAL_APPEND) {
         if (record->kind == WAL_SNAPSHOT || record->kind == WAL_PEER_REMOVED)
             unapplied_drop(&store->unapplied, record->region);
@@ -260,9 +255,8 @@ static err_t check_region(void *user, struct storage *store, uint64_t id, struct
                        ". Replace this replica",
                        group->region, group->applied, logged_term, group->applied_term);
     /* The engine may be behind `base` while a snapshot is pending: after the start, the region layer finishes the
-     * installation. The exception is region 1 of a store without Raft, where nobody would finish it. */
-    bool is_installing =
-        group->snap != NULL && !(store->config.without_raft && group->region == STORE_REGION);
+     * installation. */
+    bool is_installing = group->snap != NULL;
     if (group->applied >= group->base || is_installing || is_from_split(region))
         return ERR_OK;
     if (guard_check(&store->guard, &lost_states, NULL) != ERR_OK)
@@ -272,50 +266,6 @@ static err_t check_region(void *user, struct storage *store, uint64_t id, struct
             ", but the engine needs it from %" PRIu64 " on: replace this replica",
             group->region, group->base + 1, group->applied + 1);
     return err_set(e, ERR_DATA_LOSS, "%s", store->damage.cause.msg);
-}
-
-/* ---- Applying the log in a store that is used without Raft ---- */
-
-enum { APPLY_ENTRIES_MAX = 256, APPLY_BYTES_MAX = 1 << 20 }; /* limits of one engine batch */
-
-/* Applies the entries in one engine batch. */
-static err_t apply_entries(struct storage *store, struct storage_apply *apply,
-                           const struct raft_ent *ents, uint32_t n, struct err *e)
-{
-    err_t rc = ERR_OK;
-    uint32_t slot;
-    for (uint32_t i = 0; i < n && rc == ERR_OK; i++)
-        rc = storage_apply_entry(apply, STORE_REGION, &ents[i], STORE_EPOCH_VERSION, &slot);
-    if (rc != ERR_OK)
-        return err_set(e, rc, "no memory to apply the log again");
-    rc = store_apply_for_recovery(store, apply, e);
-    storage_apply_reset(apply); /* nobody waits for the results */
-    return rc;
-}
-
-/* Applies all entries of region 1 that the engine does not have. */
-static err_t apply_log(struct storage *store, struct err *e)
-{
-    const struct wal_index_region *region = wal_index_region(&store->wal_index, STORE_REGION);
-    struct storage_apply *apply = storage_apply_new(store);
-    struct buf bytes = { 0 };
-    struct layout_apply_state applied;
-    err_t rc = ERR_OK;
-    progress_applied(store->progress, STORE_REGION, &applied);
-    while (rc == ERR_OK && region != NULL && applied.index < region->last) {
-        struct raft_ent ents[APPLY_ENTRIES_MAX];
-        uint32_t n = 0;
-        buf_clear(&bytes);
-        rc = storage_entries(store, STORE_REGION, applied.index + 1, region->last + 1,
-                             APPLY_BYTES_MAX, APPLY_ENTRIES_MAX, &bytes, ents, &n, e);
-        if (rc == ERR_OK)
-            rc = apply_entries(store, apply, ents, n, e);
-        applied.index += n;
-        store->replayed += n;
-    }
-    buf_free(&bytes);
-    storage_apply_free(apply);
-    return rc;
 }
 
 /* ---- Recovery ---- */
@@ -385,8 +335,6 @@ err_t store_recover(struct storage *store, struct err *e)
     /* check_batches() decides whether the store may start without a watermark */
     if (rc == ERR_OK || rc == ERR_NOT_FOUND)
         rc = read_log(store, &recovery, e);
-    if (rc == ERR_OK && store->config.without_raft)
-        rc = apply_log(store, e);
     if (rc == ERR_OK)
         rc = record_start(store, watermark_path, e);
     if (rc == ERR_OK)
@@ -395,12 +343,6 @@ err_t store_recover(struct storage *store, struct err *e)
     free(watermark_path);
     if (rc != ERR_OK)
         return rc;
-    struct layout_apply_state applied;
-    progress_applied(store->progress, STORE_REGION, &applied);
-    atomic_store(&store->stamp, applied.hlc);
-    /* these two counters begin at 0, without the entries that apply_log() has applied */
-    atomic_store(&store->commands, 0);
-    atomic_store(&store->user_bytes, 0);
     atomic_store(&store->segments, wal_segment(store->wal) - wal_oldest(store->wal) + 1);
     atomic_store(&store->synced, wal_last_batch(store->wal));
     store->starts = *watermark_starts(store->watermark);

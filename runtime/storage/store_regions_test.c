@@ -332,7 +332,7 @@ static struct run *run_new(uint64_t seed)
     struct run *run = calloc(1, sizeof *run);
     struct err e = { 0 };
     run->fixture = fixture_new(seed);
-    run->fixture.config.without_raft = false;
+    run->fixture.replays = false;
     /* when the simulated machine stops, the store sees a failed disk and writes PANIC: the next start accepts that */
     run->fixture.config.accept_panic = true;
     CHECK_OK(fixture_init(&run->fixture, &e), e);

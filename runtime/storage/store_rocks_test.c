@@ -6,6 +6,7 @@
 
 #include "store_int.h"
 #include "uv/world.h"
+#include "storage_testing/solo.h"
 
 enum { KEYS = 50 };
 
@@ -34,12 +35,15 @@ struct machine {
     char *dir;
     struct storage_config config;
     struct storage *store;
+    uint64_t replayed;
 };
 
 static void machine_open(struct machine *machine)
 {
     struct err e = { 0 };
-    CHECK_OK(storage_open(world_env(machine->world), &machine->config, &machine->store, &e), e);
+    CHECK_OK(solo_open(world_env(machine->world), &machine->config, &machine->store,
+                       &machine->replayed, &e),
+             e);
 }
 
 static struct machine machine_new(void)
@@ -51,8 +55,7 @@ static struct machine machine_new(void)
     machine.config = (struct storage_config){ .path = machine.dir,
                                               .engine = &engine_rocks,
                                               .engine_config = { .memtable_bytes = 1 << 20 },
-                                              .segment_bytes = 256 << 10,
-                                              .without_raft = true };
+                                              .segment_bytes = 256 << 10 };
     CHECK_OK(storage_init(world_env(machine.world), &machine.config, &ident, NULL, &e), e);
     machine_open(&machine);
     return machine;
@@ -123,13 +126,13 @@ TEST(the_log_restores_what_rocksdb_loses)
         /* RocksDB's own log is off, so rows that were not flushed are lost */
         storage_abandon(machine.store);
         machine_open(&machine);
-        CHECK(machine.store->replayed >= 2 * KEYS);
+        CHECK(machine.replayed >= 2 * KEYS);
         check_round(&machine, round, 100);
     }
     /* a clean stop flushes, so nothing is left to replay */
     storage_close(machine.store);
     machine_open(&machine);
-    CHECK_EQ(machine.store->replayed, 0);
+    CHECK_EQ(machine.replayed, 0);
     check_round(&machine, 3, 100);
     machine_free(&machine);
 }
@@ -143,7 +146,7 @@ TEST(segments_are_freed_after_rocksdb_has_flushed)
     while (wal_oldest(machine.store->wal) == 1) {
         write_round(&machine, round++, 10000);
         CHECK(round < 250);
-        CHECK_OK(storage_maintain(machine.store, &e), e);
+        CHECK_OK(solo_maintain(machine.store, &e), e);
         CHECK_OK(storage_preallocate(machine.store, &e), e);
     }
     storage_abandon(machine.store);

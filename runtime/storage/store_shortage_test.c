@@ -64,7 +64,7 @@ static void use_every_part(struct fixture *fixture, bool may_fail)
         if (i % 8 != 0 || storage_health(fixture->store, NULL) != ERR_OK)
             continue;
         CHECK_OK(storage_flush(fixture->store, &e), e);
-        CHECK_OK(storage_maintain(fixture->store, &e), e);
+        CHECK_OK(solo_maintain(fixture->store, &e), e);
         err_t rc = storage_preallocate(fixture->store, &e);
         CHECK(rc == ERR_OK || rc == ERR_DISK_FULL);
         sim_world_run_for(fixture->world, 300000000); /* 0.3 s */
@@ -152,7 +152,7 @@ TEST(two_shortages_while_segments_are_freed_do_not_stop_the_store)
         sim_disk_plan_fault(fixture.disk, SIM_FAULT_INODE, "/store/wal", 1 + n / 4 % 4);
         unsigned calls = 1 + n / 16 % 3; /* the third call finds no shortage */
         for (unsigned i = 0; i < calls; i++)
-            CHECK_OK(storage_maintain(fixture.store, &e), e);
+            CHECK_OK(solo_maintain(fixture.store, &e), e);
         CHECK(calls < 3 || wal_oldest(fixture.store->wal) == 4);
         fixture_crash(&fixture, SIM_CRASH_SECTORS);
         open_with_retries(&fixture);
@@ -181,10 +181,10 @@ TEST(a_shortage_while_a_durable_index_is_read_does_not_stop_the_store)
     fixture_put(&fixture, "k", "v");
     CHECK_OK(storage_flush(fixture.store, &e), e);
     ops.get_durable = get_without_descriptors;
-    CHECK_OK(storage_maintain(fixture.store, &e), e);
+    CHECK_OK(solo_maintain(fixture.store, &e), e);
     CHECK_EQ(storage_durable_index(fixture.store, STORE_REGION), 0);
     ops.get_durable = engine_mem.get_durable;
-    CHECK_OK(storage_maintain(fixture.store, &e), e);
+    CHECK_OK(solo_maintain(fixture.store, &e), e);
     CHECK_EQ(storage_durable_index(fixture.store, STORE_REGION), 1);
     fixture_free(&fixture);
 }
@@ -205,7 +205,7 @@ TEST(a_lasting_shortage_refuses_writes_and_starts)
         CHECK_EQ(rc, ERR_DISK_FULL);
         unsigned refused = 0;
         for (unsigned i = 0; i < 100; i++) {
-            CHECK_OK(storage_maintain(fixture.store, &e), e);
+            CHECK_OK(solo_maintain(fixture.store, &e), e);
             rc = storage_preallocate(fixture.store, &e);
             CHECK(rc == ERR_OK || rc == ERR_DISK_FULL);
             rc = storage_put_raw(fixture.store, 1, BYTES("more"), BYTES("v"), &e);

@@ -16,7 +16,7 @@ static struct fixture open_store(uint64_t seed)
 {
     struct err e = { 0 };
     struct fixture fixture = fixture_new(seed);
-    fixture.config.without_raft = false;
+    fixture.replays = false;
     fixture.config.accept_panic = true;
     CHECK_OK(fixture_init(&fixture, &e), e);
     CHECK_OK(fixture_open(&fixture, &e), e);

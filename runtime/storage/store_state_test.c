@@ -8,7 +8,7 @@ static struct fixture open_store(uint64_t seed)
 {
     struct err e = { 0 };
     struct fixture fixture = fixture_new(seed);
-    fixture.config.without_raft = false;
+    fixture.replays = false;
     fixture.config.accept_panic = true;
     CHECK_OK(fixture_init(&fixture, &e), e);
     CHECK_OK(fixture_open(&fixture, &e), e);
@@ -82,7 +82,6 @@ TEST(entries_of_many_regions_are_one_batch)
     }
     CHECK_EQ(storage_apply_meta(apply, 256, BYTES("of 256")), ERR_OK);
     CHECK_EQ(storage_apply_meta(apply, 9, BYTES("a child")), ERR_OK);
-    CHECK_EQ(storage_apply_count(apply), 8);
     CHECK(storage_apply_bytes(apply) > 8 * STORAGE_COMMAND_HEADER);
     uint64_t before = last_engine_batch(&fixture);
     CHECK_OK(storage_apply_run(fixture.store, apply, &e), e);
@@ -297,7 +296,7 @@ TEST(init_creates_the_first_region_or_no_store)
         struct fixture fixture = fixture_new(n);
         struct storage_ident ident = { .store_id = 7, .incarnation = 0x1234 };
         struct storage_first first = { .region = 1, .meta = BYTES("peers, range, epoch") };
-        fixture.config.without_raft = false;
+        fixture.replays = false;
         sim_disk_stop_at(fixture.disk, n);
         err_t rc = storage_init(fixture.env, &fixture.config, &ident, &first, &e);
         bool stopped = sim_disk_stopped(fixture.disk);

@@ -83,7 +83,7 @@ TEST(writes_survive_a_clean_stop_a_kill_and_a_power_cut)
     fixture_put(&fixture, "stopped", "1");
     storage_close(fixture.store);
     fixture_reopen(&fixture);
-    CHECK_EQ(fixture.store->replayed, 0); /* because the close has flushed the engine */
+    CHECK_EQ(fixture.replayed, 0); /* because the close has flushed the engine */
     /* the close has written the mark of a clean stop */
     CHECK_EQ(storage_local(fixture.store, STORAGE_LOCAL_CLEAN).len, 8);
     fixture_put(&fixture, "killed", "2");
@@ -92,7 +92,7 @@ TEST(writes_survive_a_clean_stop_a_kill_and_a_power_cut)
              e);
     fixture_crash(&fixture, SIM_CRASH_KILL);
     fixture_reopen(&fixture);
-    CHECK_EQ(fixture.store->replayed, 2);
+    CHECK_EQ(fixture.replayed, 2);
     /* after a kill there is no mark of a clean stop */
     CHECK_EQ(storage_local(fixture.store, STORAGE_LOCAL_CLEAN).len, 0);
     fixture_put(&fixture, "cut", "3");

@@ -1,14 +1,14 @@
-/* Tests a store that many threads use at once, on the real machine: concurrent writes share syncs, each version of a
+/* Tests a store that many threads use at once, on the real machine: no concurrent write is lost, each version of a
  * key has one writer, and readers find all entries while others write. */
 #include "base/test.h"
 
 #include <pthread.h>
 #include <stdatomic.h>
-#include <unistd.h>
 
 #include "storage/engine_mem.h"
 #include "store_int.h"
 #include "uv/world.h"
+#include "storage_testing/solo.h"
 
 struct fixture {
     struct world *world;
@@ -21,7 +21,7 @@ struct fixture {
 static void fixture_open(struct fixture *fixture)
 {
     struct err e = { 0 };
-    CHECK_OK(storage_open(fixture->env, &fixture->config, &fixture->store, &e), e);
+    CHECK_OK(solo_open(fixture->env, &fixture->config, &fixture->store, NULL, &e), e);
 }
 
 static struct fixture fixture_new(void)
@@ -30,9 +30,9 @@ static struct fixture fixture_new(void)
     struct err e = { 0 };
     CHECK_OK(world_open(&fixture.world, &e), e);
     fixture.env = world_env(fixture.world);
-    fixture.config = (struct storage_config){
-        .path = fixture.dir, .engine = &engine_mem, .segment_bytes = 1 << 20, .without_raft = true
-    };
+    fixture.config = (struct storage_config){ .path = fixture.dir,
+                                              .engine = &engine_mem,
+                                              .segment_bytes = 1 << 20 };
     struct storage_ident ident = { .store_id = 1, .incarnation = 2 };
     CHECK_OK(storage_init(fixture.env, &fixture.config, &ident, NULL, &e), e);
     fixture_open(&fixture);
@@ -117,14 +117,12 @@ struct writer {
     struct fixture *fixture;
     pthread_t thread;
     unsigned id;
-    _Atomic unsigned *started; /* how many writers have started */
 };
 
 /* Overwrites a key of its own again and again, and reads each value back. */
 static void *write_key(void *arg)
 {
     struct writer *writer = arg;
-    atomic_fetch_add(writer->started, 1);
     for (unsigned i = 0; i < WRITES; i++) {
         char key[32], value[32];
         struct err e = { 0 };
@@ -145,38 +143,28 @@ static void *maintain_repeatedly(void *arg)
     struct writer *writer = arg;
     for (unsigned i = 0; i < 40; i++) {
         struct err e = { 0 };
-        THREAD_OK(storage_maintain(writer->fixture->store, &e), e);
+        THREAD_OK(solo_maintain(writer->fixture->store, &e), e);
         THREAD_OK(storage_preallocate(writer->fixture->store, &e), e);
     }
     return NULL;
 }
 
-TEST(writers_share_syncs_and_no_write_is_lost)
+TEST(no_write_is_lost_beside_the_maintenance)
 {
     struct fixture fixture = fixture_new();
     struct writer writers[WRITERS + 1]; /* the last one runs the maintenance */
-    struct storage_stats before, stats;
-    _Atomic unsigned started = 0;
-    storage_stats(fixture.store, &before);
-    /* locks the log until all writers have started, so that their first writes queue up and share a log entry */
-    store_stage_enter(&fixture.store->log_stage);
+    struct storage_stats stats;
     for (unsigned i = 0; i <= WRITERS; i++) {
-        writers[i] = (struct writer){ .fixture = &fixture, .id = i, .started = &started };
+        writers[i] = (struct writer){ .fixture = &fixture, .id = i };
         CHECK_EQ(pthread_create(&writers[i].thread, NULL,
                                 i < WRITERS ? write_key : maintain_repeatedly, &writers[i]),
                  0);
     }
-    while (atomic_load(&started) < WRITERS)
-        usleep(1000);
-    store_stage_leave(&fixture.store->log_stage);
     for (unsigned i = 0; i <= WRITERS; i++)
         pthread_join(writers[i].thread, NULL);
     storage_stats(fixture.store, &stats);
     CHECK_EQ(stats.commands, WRITERS * WRITES);
     CHECK_EQ(stats.applied, stats.last);
-    raft_index entries = stats.last - before.last;
-    print_message("%d commands in %d entries\n", (int)stats.commands, (int)entries);
-    CHECK(entries <= stats.commands - WRITERS / 2); /* some commands have shared an entry */
     /* the last value of each writer survives a kill */
     storage_abandon(fixture.store);
     fixture_open(&fixture);
@@ -190,42 +178,6 @@ TEST(writers_share_syncs_and_no_write_is_lost)
         CHECK_BYTES(buf_bytes(&got), BYTES(want));
         buf_free(&got);
     }
-    fixture_free(&fixture);
-}
-
-/* Writes large and small values in turn. The concurrent writes of all threads are often too large for one log
- * entry, so the store must split them over several entries. */
-static void *write_large(void *arg)
-{
-    struct writer *writer = arg;
-    static const size_t sizes[] = { 10, 300000, 900000, 40000 };
-    for (unsigned i = 0; i < 8; i++) {
-        char key[32];
-        struct err e = { 0 };
-        size_t len = sizes[(i + writer->id) % 4];
-        uint8_t *value = malloc(len);
-        memset(value, (int)writer->id, len);
-        snprintf(key, sizeof key, "l%u", writer->id);
-        THREAD_OK(
-            storage_put_raw(writer->fixture->store, 1, BYTES(key), bytes_from(value, len), &e), e);
-        free(value);
-    }
-    return NULL;
-}
-
-TEST(groups_larger_than_an_entry_are_divided)
-{
-    struct fixture fixture = fixture_new();
-    struct writer writers[16];
-    for (unsigned i = 0; i < 16; i++) {
-        writers[i] = (struct writer){ .fixture = &fixture, .id = i };
-        CHECK_EQ(pthread_create(&writers[i].thread, NULL, write_large, &writers[i]), 0);
-    }
-    for (unsigned i = 0; i < 16; i++)
-        pthread_join(writers[i].thread, NULL);
-    struct storage_stats stats;
-    storage_stats(fixture.store, &stats);
-    CHECK_EQ(stats.commands, 16 * 8);
     fixture_free(&fixture);
 }
 
@@ -384,9 +336,8 @@ TEST(readers_find_entries_beside_writers_and_freed_segments)
 {
     struct fixture fixture = fixture_new();
     struct err e = { 0 };
-    /* opens the store again as a node does; with small sizes, so that segments are freed during the test */
+    /* opens the store again with small sizes, so that segments are freed during the test */
     storage_close(fixture.store);
-    fixture.config.without_raft = false;
     fixture.config.segment_bytes = 64 << 10;
     fixture.config.engine_config.memtable_bytes = 8 << 10;
     fixture_open(&fixture);

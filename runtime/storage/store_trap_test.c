@@ -12,7 +12,7 @@ static struct fixture open_store(uint64_t seed)
 {
     struct err e = { 0 };
     struct fixture fixture = fixture_new(seed);
-    fixture.config.without_raft = false;
+    fixture.replays = false;
     /* When the simulated machine stops, the store sees a disk error and may leave the file PANIC. The next start must
      * not be refused because of that file. */
     fixture.config.accept_panic = true;

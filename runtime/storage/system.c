@@ -1,7 +1,6 @@
 /* The system namespace (system.h has the picture). */
 #include "system.h"
 
-#include <assert.h>
 #include <stdlib.h>
 
 #include "base/codec.h"

@@ -244,13 +244,6 @@ err_t tls_sign_subject(const struct tls_pair *authority, const struct tls_subjec
     return rc;
 }
 
-err_t tls_sign(const struct tls_pair *authority, enum tls_owner owner, const char *name,
-               int64_t now, unsigned days, struct tls_pair *ret, struct err *e)
-{
-    const struct tls_subject subject = { .owner = owner, .name = name };
-    return tls_sign_subject(authority, &subject, now, days, ret, e);
-}
-
 err_t tls_make_request(struct tls_pair *ret, struct err *e)
 {
     EVP_PKEY *key = EVP_EC_gen("P-256");

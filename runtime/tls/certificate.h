@@ -1,6 +1,6 @@
 /* Makes the certificates of a cluster: that of its certificate authority, and those of nodes and users.
  *
- *   all in one place                 tls_sign: a new key and its certificate
+ *   all in one place                 tls_sign_subject: a new key and its certificate
  *   the key stays with its owner     tls_make_request --request--> tls_sign_request --certificate--> the owner */
 #pragma once
 
@@ -55,9 +55,6 @@ MUST_USE err_t tls_check_authority(const struct tls_pair *authority, struct err 
  * and key, or a name in `subject` is not valid. */
 MUST_USE err_t tls_sign_subject(const struct tls_pair *authority, const struct tls_subject *subject,
                                 int64_t now, unsigned days, struct tls_pair *ret, struct err *e);
-/* Like tls_sign_subject(), for a certificate without alternative names. */
-MUST_USE err_t tls_sign(const struct tls_pair *authority, enum tls_owner owner, const char *name,
-                        int64_t now, unsigned days, struct tls_pair *ret, struct err *e);
 
 /* Makes a new key, and a request (PKCS #10, as PEM text) to sign a certificate for it. The request is in
  * ret->certificate. */

@@ -43,8 +43,14 @@ TEST(nodes_may_serve_and_users_may_not)
     struct tls_pair authority, node, user;
     struct err e = { 0 };
     CHECK_OK(tls_make_authority("cluster", NOW, AUTHORITY_DAYS, &authority, &e), e);
-    CHECK_OK(tls_sign(&authority, TLS_NODE, "store 1", NOW, CERTIFICATE_DAYS, &node, &e), e);
-    CHECK_OK(tls_sign(&authority, TLS_USER, "anna", NOW, CERTIFICATE_DAYS, &user, &e), e);
+    CHECK_OK(tls_sign_subject(&authority,
+                              &(struct tls_subject){ .owner = TLS_NODE, .name = "store 1" }, NOW,
+                              CERTIFICATE_DAYS, &node, &e),
+             e);
+    CHECK_OK(tls_sign_subject(&authority,
+                              &(struct tls_subject){ .owner = TLS_USER, .name = "anna" }, NOW,
+                              CERTIFICATE_DAYS, &user, &e),
+             e);
     CHECK_EQ(verify(&authority, &node, X509_PURPOSE_SSL_SERVER, NOW), X509_V_OK);
     CHECK_EQ(verify(&authority, &node, X509_PURPOSE_SSL_CLIENT, NOW), X509_V_OK);
     CHECK_EQ(verify(&authority, &user, X509_PURPOSE_SSL_CLIENT, NOW), X509_V_OK);
@@ -64,7 +70,10 @@ TEST(an_authority_that_was_made_while_the_clock_was_ahead_can_be_used)
     struct tls_pair authority, node;
     struct err e = { 0 };
     CHECK_OK(tls_make_authority("cluster", NOW + 10 * DAY, AUTHORITY_DAYS, &authority, &e), e);
-    CHECK_OK(tls_sign(&authority, TLS_NODE, "store 1", NOW, CERTIFICATE_DAYS, &node, &e), e);
+    CHECK_OK(tls_sign_subject(&authority,
+                              &(struct tls_subject){ .owner = TLS_NODE, .name = "store 1" }, NOW,
+                              CERTIFICATE_DAYS, &node, &e),
+             e);
     CHECK_EQ(verify(&authority, &node, X509_PURPOSE_SSL_SERVER, NOW), X509_V_OK);
     tls_pair_free(&authority);
     tls_pair_free(&node);
@@ -75,12 +84,18 @@ TEST(only_an_authority_signs)
     struct tls_pair authority, node, none = { 0 };
     struct err e = { 0 };
     CHECK_OK(tls_make_authority("cluster", NOW, AUTHORITY_DAYS, &authority, &e), e);
-    CHECK_OK(tls_sign(&authority, TLS_NODE, "store 1", NOW, CERTIFICATE_DAYS, &node, &e), e);
-    CHECK_EQ(tls_sign(&node, TLS_NODE, "store 2", NOW, CERTIFICATE_DAYS, &none, &e),
+    CHECK_OK(tls_sign_subject(&authority,
+                              &(struct tls_subject){ .owner = TLS_NODE, .name = "store 1" }, NOW,
+                              CERTIFICATE_DAYS, &node, &e),
+             e);
+    CHECK_EQ(tls_sign_subject(&node, &(struct tls_subject){ .owner = TLS_NODE, .name = "store 2" },
+                              NOW, CERTIFICATE_DAYS, &none, &e),
              ERR_INVALID_ARGUMENT);
-    CHECK_EQ(tls_sign(&none, TLS_NODE, "store 2", NOW, CERTIFICATE_DAYS, &none, &e),
+    CHECK_EQ(tls_sign_subject(&none, &(struct tls_subject){ .owner = TLS_NODE, .name = "store 2" },
+                              NOW, CERTIFICATE_DAYS, &none, &e),
              ERR_INVALID_ARGUMENT);
-    CHECK_EQ(tls_sign(&authority, TLS_NODE, "", NOW, CERTIFICATE_DAYS, &none, &e),
+    CHECK_EQ(tls_sign_subject(&authority, &(struct tls_subject){ .owner = TLS_NODE, .name = "" },
+                              NOW, CERTIFICATE_DAYS, &none, &e),
              ERR_INVALID_ARGUMENT);
     tls_pair_free(&authority);
     tls_pair_free(&node);

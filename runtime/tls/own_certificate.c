@@ -8,7 +8,7 @@
 
 #include "tls_int.h"
 
-/* COMMON_NAME_MAX: bytes of the longest name that tls_sign() accepts. */
+/* COMMON_NAME_MAX: bytes of the longest name that tls_sign_subject() accepts. */
 enum { FILE_MAX = 1024 * 1024, COMMON_NAME_MAX = 64 };
 
 void tls_directory_paths(const char *data_dir, struct tls_directory *ret)

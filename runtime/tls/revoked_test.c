@@ -159,8 +159,9 @@ TEST(open_connections_end_when_their_authority_is_removed)
     struct err e = { 0 };
     exchange_messages(p);
     CHECK_OK(tls_make_authority("test", wall_seconds(p->server.env), /* days */ 30, &next, &e), e);
-    CHECK_OK(
-        tls_sign(&next, TLS_NODE, "next", wall_seconds(p->server.env), /* days */ 30, &own, &e), e);
+    CHECK_OK(tls_sign_subject(&next, &(struct tls_subject){ .owner = TLS_NODE, .name = "next" },
+                              wall_seconds(p->server.env), /* days */ 30, &own, &e),
+             e);
     replace_authorities(p, &next.certificate);
     /* The new ca.crt lacks the authority that has signed the server's own certificate. The server assumes that a wrong
      * file was installed, and keeps the connection open. */
@@ -197,9 +198,9 @@ TEST(a_handshake_does_not_outlast_the_removal_of_its_authority)
         /* the server gets a certificate of the next authority; both sides trust the old and the next one */
         CHECK_OK(tls_make_authority("test", wall_seconds(p->server.env), /* days */ 30, &next, &e),
                  e);
-        CHECK_OK(
-            tls_sign(&next, TLS_NODE, "next", wall_seconds(p->server.env), /* days */ 30, &own, &e),
-            e);
+        CHECK_OK(tls_sign_subject(&next, &(struct tls_subject){ .owner = TLS_NODE, .name = "next" },
+                                  wall_seconds(p->server.env), /* days */ 30, &own, &e),
+                 e);
         CHECK_EQ(buf_append(&both, buf_bytes(&next.certificate)), ERR_OK);
         CHECK_EQ(buf_append(&both, buf_bytes(&authority.certificate)), ERR_OK);
         write_file(p->server.env, "/test", "node.crt", &own.certificate);
@@ -279,9 +280,9 @@ TEST(a_node_starts_after_its_authority_was_replaced)
     tls_save_revoked(p->server.tls);
     CHECK_OK(tls_make_authority("other", wall_seconds(p->client.env), /* days */ 30, &other, &e),
              e);
-    CHECK_OK(
-        tls_sign(&other, TLS_NODE, "next", wall_seconds(p->server.env), /* days */ 30, &own, &e),
-        e);
+    CHECK_OK(tls_sign_subject(&other, &(struct tls_subject){ .owner = TLS_NODE, .name = "next" },
+                              wall_seconds(p->server.env), /* days */ 30, &own, &e),
+             e);
     write_file(p->server.env, "/test", "node.crt", &own.certificate);
     write_file(p->server.env, "/test", "node.key", &own.key);
     write_file(p->server.env, "/test", "ca.crt", &other.certificate);

@@ -237,7 +237,10 @@ TEST(a_node_warns_before_its_certificate_and_the_authority_expire)
 static err_t reload_certificate(struct end *x, int64_t made, unsigned days, struct err *e)
 {
     struct tls_pair own;
-    CHECK_OK(tls_sign(&authority, TLS_NODE, "test", made, days, &own, e), *e);
+    CHECK_OK(tls_sign_subject(&authority,
+                              &(struct tls_subject){ .owner = TLS_NODE, .name = "test" }, made,
+                              days, &own, e),
+             *e);
     write_file(x->env, "/test", "node.crt", &own.certificate);
     write_file(x->env, "/test", "node.key", &own.key);
     tls_pair_free(&own);
@@ -353,9 +356,10 @@ TEST(a_certificate_without_a_purpose_belongs_to_no_node)
         /* a user's certificate first, because a reload does not replace a node's by a worse one */
         open_tls(x, &authority, TLS_USER, wall_seconds(x->env));
         open_tls(on_server ? &p->client : &p->server, &authority, TLS_NODE, wall_seconds(x->env));
-        CHECK_OK(
-            tls_sign(&authority, TLS_USER, "test", wall_seconds(x->env), /* days */ 30, &own, &e),
-            e);
+        CHECK_OK(tls_sign_subject(&authority,
+                                  &(struct tls_subject){ .owner = TLS_USER, .name = "test" },
+                                  wall_seconds(x->env), /* days */ 30, &own, &e),
+                 e);
         remove_purpose(&own);
         write_file(x->env, "/test", "node.crt", &own.certificate);
         write_file(x->env, "/test", "node.key", &own.key);
@@ -379,7 +383,10 @@ static void open_with_own_certificates(struct end *x, int64_t made)
     struct tls_pair own;
     struct err e = { 0 };
     tls_directory_paths("/test", &d);
-    CHECK_OK(tls_sign(&authority, TLS_NODE, "test", made, TLS_NODE_DAYS, &own, &e), e);
+    CHECK_OK(tls_sign_subject(&authority,
+                              &(struct tls_subject){ .owner = TLS_NODE, .name = "test" }, made,
+                              TLS_NODE_DAYS, &own, &e),
+             e);
     CHECK_EQ(buf_append(&own.certificate, buf_bytes(&own.key)), ERR_OK);
     CHECK_OK(tls_directory_save(x->env, &d, buf_bytes(&authority.certificate),
                                 buf_bytes(&authority.key), buf_bytes(&own.certificate), &e),
@@ -546,8 +553,9 @@ TEST(files_are_read_again)
     open_tls(&p->server, &authority, TLS_NODE, wall_seconds(p->server.env));
     int64_t before = tls_expiry(p->server.tls).at;
     CHECK_EQ(before, wall_seconds(p->server.env) + 30 * 24 * 3600);
-    CHECK_OK(tls_sign(&authority, TLS_NODE, "next", wall_seconds(p->server.env), /* days */ 60,
-                      &next, &e),
+    CHECK_OK(tls_sign_subject(&authority,
+                              &(struct tls_subject){ .owner = TLS_NODE, .name = "next" },
+                              wall_seconds(p->server.env), /* days */ 60, &next, &e),
              e);
     write_file(p->server.env, "/test", "node.crt", &next.certificate);
     /* the key is still the old one */
@@ -576,8 +584,9 @@ TEST(a_node_keeps_its_certificate_if_the_new_one_is_for_clients)
     open_tls(&p->client, &authority, TLS_USER, wall_seconds(p->client.env));
     CHECK_OK(tls_check_own(p->server.tls, &e), e);
     CHECK_EQ(tls_check_own(p->client.tls, &e), ERR_INVALID_ARGUMENT);
-    CHECK_OK(tls_sign(&authority, TLS_USER, "anna", wall_seconds(p->server.env), /* days */ 60,
-                      &user, &e),
+    CHECK_OK(tls_sign_subject(&authority,
+                              &(struct tls_subject){ .owner = TLS_USER, .name = "anna" },
+                              wall_seconds(p->server.env), /* days */ 60, &user, &e),
              e);
     write_file(p->server.env, "/test", "node.crt", &user.certificate);
     write_file(p->server.env, "/test", "node.key", &user.key);

@@ -138,18 +138,10 @@ static struct txn_row read_row(struct txn_batch *b, struct txn_slot *s)
     return (struct txn_row){ 0 };
 }
 
-static struct bytes name_of(uint32_t ns, struct bytes key, uint8_t out[NS_BYTES + KEYS_LEN_MAX])
-{
-    uint8_t *at = out;
-    put_u32_be(&at, ns);
-    put_bytes(&at, key);
-    return bytes_from(out, NS_BYTES + key.len);
-}
-
 struct txn_slot *txn_slot_of(struct txn_batch *b, uint32_t ns, struct bytes key, bool has_no_row)
 {
     uint8_t room[NS_BYTES + KEYS_LEN_MAX];
-    struct bytes name = name_of(ns, key, room);
+    struct bytes name = keys_encode(ns, key, room);
     struct txn_slot *s = map_get(&b->slots, name);
     if (s != NULL)
         return s;
@@ -272,7 +264,7 @@ static void write_slot(struct txn_batch *b, struct txn_slot *s)
 void txn_batch_evict(struct txn_batch *b, uint32_t ns, struct bytes key)
 {
     uint8_t room[NS_BYTES + KEYS_LEN_MAX];
-    struct txn_slot *s = map_remove(&b->slots, name_of(ns, key, room));
+    struct txn_slot *s = map_remove(&b->slots, keys_encode(ns, key, room));
     if (s != NULL)
         write_slot(b, s);
 }

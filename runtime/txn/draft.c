@@ -100,6 +100,12 @@ bool txn_draft_has_written(const struct txn_draft *d, struct bytes key)
     return at->edit != 0 && bytes_equal(at->key, key);
 }
 
+uint32_t txn_draft_rows_read(const struct txn_draft *d, size_t *bytes)
+{
+    *bytes = d->used.read_bytes;
+    return d->used.rows;
+}
+
 /* Returns the greater of `most` and the part that is used. */
 static double most_spent(double most, size_t used, size_t max, size_t room)
 {

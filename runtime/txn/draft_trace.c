@@ -1,7 +1,6 @@
 #include "txn/draft_trace.h"
 
 #include "base/hlc.h"
-#include "base/msgpack.h"
 #include "base/value_msgpack.h"
 #include "draft_int.h"
 
@@ -13,20 +12,11 @@ static void set_cut(struct value *map, const char *name, struct bytes text, size
 /* Nobody can read MessagePack, so a value that is a map in it, such as the row of a table, is added as JSON. */
 static void set_json(struct value *map, struct bytes value)
 {
-    struct buf list = { 0 }, json = { 0 };
-    struct msgpack_writer w = { .out = &list };
-    struct value *decoded = NULL;
-    struct err e = { 0 };
-    msgpack_put_list(&w, /* count */ 1);
-    msgpack_put_raw(&w, value);
-    if (w.rc == ERR_OK && value_msgpack_decode(buf_bytes(&list), &decoded, &e) == ERR_OK &&
-        decoded->items[0].kind == VALUE_MAP &&
-        value_to_json(&decoded->items[0], /* pretty */ false, &json) == ERR_OK) {
+    struct buf json = { 0 };
+    if (value_msgpack_map_to_json(value, &json)) {
         set_cut(map, "json", buf_bytes(&json), TXN_TRACE_JSON_BYTES);
         value_set_number(map, "json_bytes", (double)json.len);
     }
-    value_free(decoded);
-    buf_free(&list);
     buf_free(&json);
 }
 
@@ -130,8 +120,7 @@ static void put_write(const struct txn_draft *d, struct txn_op op, struct value 
 
 static void set_writes(const struct txn_draft *d, struct value *trace)
 {
-    struct value *list = value_set(trace, "writes");
-    value_put_list(list);
+    struct value *list = value_set_list(trace, "writes");
     for (uint32_t i = 0; i < d->edit_count && i < TXN_TRACE_ITEMS; i++)
         put_write(d, txn_draft_op_of(&d->edits[i]), value_add(list));
     value_set_number(trace, "write_count", d->edit_count);
@@ -141,8 +130,7 @@ static void set_writes(const struct txn_draft *d, struct value *trace)
 
 void txn_trace_set_use(struct value *budget, const char *name, uint64_t used, uint64_t max)
 {
-    struct value *use = value_set(budget, name);
-    value_put_map(use);
+    struct value *use = value_set_map(budget, name);
     value_set_number(use, "used", (double)used);
     value_set_number(use, "max", (double)max);
 }

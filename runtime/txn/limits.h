@@ -45,7 +45,8 @@ struct txn_limits {
     } watch;
     struct {
         uint32_t keep_s, room_kib; /* as in struct txn_keep */
-        uint32_t part_bytes; /* a larger reply is stored in parts; at most TXN_KEPT_RESULT_MAX */
+        uint32_t part_bytes;  /* a larger reply is stored in parts; at most TXN_KEPT_RESULT_MAX */
+        uint32_t whole_bytes; /* another node downloads a larger one, in such parts */
     } reply;
     struct {
         /* A batch takes no further call when it has reached one of these four. */
@@ -65,9 +66,14 @@ struct txn_limits {
         uint32_t timers;      /* that a store runs at a time */
         uint32_t retry_ms;    /* after the first failure of a timer */
         uint32_t worker_apps; /* that a worker keeps loaded */
-        uint32_t gather_ms;   /* for which Redis commands wait to share a call; 0: one turn */
-        uint32_t block_rows;  /* as in struct txn_draft_call */
-        uint32_t step_rows;   /* of a Redis command that works in steps; 0: by its budget */
+        uint32_t lua_bytes;   /* replaces the limit of the account of procedures; 0: it does not */
+        uint32_t
+            assured_bytes;   /* of Lua, and of rows, for a small call while that account is full */
+        uint32_t lean_bytes; /* a larger Lua state is the first to be closed */
+        uint32_t idle_ms;    /* after which an unused one is closed */
+        uint32_t gather_ms;  /* for which Redis commands wait to share a call; 0: one turn */
+        uint32_t block_rows; /* as in struct txn_draft_call */
+        uint32_t step_rows;  /* of a Redis command that works in steps; 0: by its budget */
     } call;
 };
 extern const struct txn_limits txn_limits_default;

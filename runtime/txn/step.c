@@ -135,8 +135,9 @@ static bool is_complete(const struct txn_step *step, unsigned count)
         return false;
     switch (step->kind) {
     case TXN_REPLY:
-        return count == 1 && lock->attempt != 0 && step->result.len > 0 &&
-               step->number < step->keep.reply_bytes &&
+        if (lock->attempt == 0)
+            return count == 1 && step->result.len == 0;
+        return count == 1 && step->result.len > 0 && step->number < step->keep.reply_bytes &&
                step->number + step->result.len <= step->keep.reply_bytes;
     case TXN_LOCK:
         return lock->primary.len > 0 && lock->deadline != 0 && lock->commit == 0;

@@ -16,7 +16,8 @@ enum {
     TXN_REWRITE_BYTES_MAX = 4 << 20,
     TXN_RESULT_MAX = 64 << 10,     /* bytes of a step's `result` */
     TXN_KEPT_RESULT_MAX = 1 << 20, /* the same with `keep` */
-    TXN_REPLY_MAX = 16 << 20,      /* bytes of a result in parts */
+    TXN_REPLY_MAX = 128 << 20,     /* bytes of a result in parts */
+    TXN_OLD_REPLY_MAX = 16 << 20,  /* before cluster version 6 */
 };
 
 /* The numbers are on disk.
@@ -66,7 +67,10 @@ enum txn_step_kind {
     /* One op: the primary. Stores `result` as the part at the offset `number` of the result that the DECIDE of
      * `lock.attempt` will record. It has the client and number of that DECIDE, and may find them recorded, but does not
      * record them. The first part removes those of earlier attempts. ABORTED: the part before it is missing. Needs
-     * `keep`. May be repeated. */
+     * `keep`. May be repeated.
+     *
+     * Without an attempt and a `result`, it reads the recorded part at that offset. The number is the size of all
+     * parts; 0: the result has none, and is returned whole. Cluster version 6. */
     TXN_REPLY = 13,
 };
 

@@ -64,7 +64,7 @@ err_t world_file_open(struct env *env, const char *path, unsigned flags, struct 
     struct file *file = must_calloc(1, sizeof *file + len);
     file->base.env = env;
     file->fd = fd;
-    memcpy(file->path, path, len);
+    file->base.path = memcpy(file->path, path, len);
     *ret = &file->base;
     return ERR_OK;
 }

@@ -3,7 +3,7 @@
 
 local msgpack = require 'client.lua.flotilla.msgpack' ---@diagnostic disable-line: different-requires
 
-local SUBJECTS = { 'pauses', 'tables', 'jobs' } -- each has a module here, and a procedure of its name
+local SUBJECTS = { 'pauses', 'tables', 'jobs', 'modules' } -- each has a module here, and a procedure of its name
 local PROCEDURES = { 'job_key', unpack(SUBJECTS) }
 -- The app is not pushed yet, a built-in procedure refuses, or the time is over between two attempts.
 local WITHOUT_RESULT = { NOT_FOUND = true, CALL_REFUSED = true, CALL_ELSEWHERE = true, CALL_WAITS = true, RESULT_LOST = true }
@@ -84,6 +84,14 @@ end
 ---@param ... any
 ---@return any ...
 function actor:call(action, ...) return self:call_other(self.subject, action, ...) end
+
+--- The same for an action that needs a larger budget than some seeds have.
+---@param action string
+---@param ... any
+function actor:try(action, ...)
+  local is_done, problem = pcall(self.call, self, action, ...)
+  if not is_done and not problem:find '%-> CALL_OVER_BUDGET' then error(problem, 0) end
+end
 
 --- Pushes the app. A push that arrives late does not replace a later one.
 ---@param tables string  the text of tables.lua

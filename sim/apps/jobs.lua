@@ -3,6 +3,7 @@
 -- 1. A job has done exactly the keys that it counts, each once, and nothing of a key that fails or is refused.
 -- 2. `done` runs once, after the last key. After the faults every job ends.
 -- 3. A periodic timer runs at most once in a period, and goes on after a refusal.
+-- 4. A start with `replace = false` leaves exactly the unfinished jobs alone.
 
 local random = math.random
 

@@ -154,7 +154,7 @@ TEST(d90_store_refuses_a_forwarded_assertion_of_a_shard_that_it_does_not_lead)
 {
     struct sim_cluster *c = start_with_gateway(3, NODES, "assertion:8");
     struct buf record = sign("s", "a");
-    uint16_t shard = assertion_row_bucket(BYTES("s"), BUCKETS);
+    uint16_t shard = slots_find((struct slots){ .buckets = BUCKETS }, BYTES("s"));
     split_into_regions(c, /* per_region */ 4);
     separate_leaders(c);
     struct appended refused =

@@ -18,6 +18,7 @@
 
 #include "testing/assertions_fixture.inc"
 #include "testing/no_relays.inc"
+#include "storage_testing/digest.h"
 
 /* Submits the assertion to one node after the other, beginning with `node`, until one acknowledges it. */
 static struct appended append_with_retries(struct sim_cluster *c, unsigned node,
@@ -565,8 +566,9 @@ TEST(assertion_is_found_by_its_id_while_other_shards_are_unreachable)
     struct buf reachable = { 0 }, unreachable = { 0 };
     /* `reachable` is an assertion in one of the shards 0 to 3, `unreachable` in one of the shards 4 to 7 */
     for (char name[] = "a"; reachable.len == 0 || unreachable.len == 0; name[0]++) {
-        struct buf *one =
-            assertion_row_bucket(BYTES(name), BUCKETS) < 4 ? &reachable : &unreachable;
+        struct buf *one = slots_find((struct slots){ .buckets = BUCKETS }, BYTES(name)) < 4
+                              ? &reachable
+                              : &unreachable;
         buf_free(one);
         *one = sign(name, "x");
     }
@@ -608,8 +610,9 @@ static void delete_index_rows(struct sim_cluster *c, const struct buf *record, u
     for (int index = 0; index < ASSERTION_INDEXES; index++) {
         struct assertion_row_key key;
         struct buf body = { 0 };
-        assertion_row_index((enum assertion_index)index, assertion_row_bucket(a.subject, BUCKETS),
-                            &a, stamp, &id, &key);
+        assertion_row_index((enum assertion_index)index,
+                            slots_find((struct slots){ .buckets = BUCKETS }, a.subject), &a, stamp,
+                            &id, &key);
         /* RawDeleteRequest: namespace_id 2, key 3 */
         pb_append_u64(&body, 2, NS);
         pb_append_bytes(&body, 3, bytes_from(key.data, key.len));

@@ -1,4 +1,4 @@
-/* The callers inside a node, Redis and the console, beside leaders that are slow, lost or cut off. */
+/* The callers inside a node: beside leaders that are slow, lost or cut off, and as load. */
 #include "sim_cluster/cluster.h"
 
 #include "base/must.h"
@@ -8,6 +8,7 @@
 #include "fields/storepb.h"
 #include "net/rpc.h"
 #include "net/status.h"
+#include "node/sim_http.h"
 #include "region/region.h"
 #include "sim_cluster/replicas.h"
 #include "txn/limits.h"
@@ -18,6 +19,7 @@ enum { STORES = 3, TIMEOUT_S = 12 };
 
 static struct sim_cluster *cluster;
 static unsigned leader, other;
+static struct sim_cluster_config extras; /* for the next start() */
 
 static void find_leader(void)
 {
@@ -29,11 +31,18 @@ static void find_leader(void)
 
 static void start(const char *mode)
 {
-    cluster = sim_cluster_new(
-        &(struct sim_cluster_config){ .seed = 1, .nodes = STORES, .clients = 1, .redis = true });
+    cluster = sim_cluster_new(&(struct sim_cluster_config){ .seed = 1,
+                                                            .nodes = STORES,
+                                                            .clients = 1,
+                                                            .redis = true,
+                                                            .gateway = extras.gateway,
+                                                            .trace = extras.trace,
+                                                            .log = extras.log });
+    extras = (struct sim_cluster_config){ 0 };
     for (unsigned i = 0; i < STORES; i++) {
         strcpy(sim_cluster_node_config(cluster, i)->redis.databases, "tested");
         sim_cluster_node_config(cluster, i)->redis.timeout_ms = TIMEOUT_S * 1000;
+        sprintf(sim_cluster_node_config(cluster, i)->cluster.labels, "zone=%u", i);
     }
     start_nodes(cluster, mode);
     sim_cluster_run(cluster, 3 * SECOND);
@@ -62,6 +71,7 @@ static struct connection {
     struct env_connect connect;
     struct env_stream *stream;
     struct env_write write;
+    const char *commands;
     char reply[256];
     size_t len;
     bool has_ended;
@@ -95,19 +105,26 @@ static void written(struct env_write *write, err_t rc)
 static void connected(struct env_connect *connect, err_t rc, struct env_stream *stream)
 {
     static const struct env_stream_ops ops = { give_room, was_read, closed };
-    const struct bytes command = BYTES("INCR c\r\n");
+    const struct bytes command = BYTES(connection.commands);
     (void)connect;
     CHECK_EQ(rc, ERR_OK);
     env_stream_start(connection.stream = stream, &ops, NULL);
     env_stream_write(stream, &command, 1, &connection.write);
 }
 
-static void begin_incr(unsigned node)
+static void begin_redis(unsigned node, const char *commands)
 {
-    connection = (struct connection){ .connect.done = connected, .write.done = written };
+    connection = (struct connection){ .connect.done = connected,
+                                      .write.done = written,
+                                      .commands = commands };
     must(env_connect(sim_cluster_client_env(cluster, 0),
                      sim_cluster_node_config(cluster, node)->redis.address, &connection.connect,
                      NULL));
+}
+
+static void begin_incr(unsigned node)
+{
+    begin_redis(node, "INCR c\r\n");
 }
 
 /* Returns the reply; "": the connection was closed without one. */
@@ -314,6 +331,42 @@ TEST(call_of_the_console_ends_with_its_node)
     sim_command_free(command);
 }
 
+TEST(first_call_of_a_gateway_console_outlives_its_leader)
+{
+    extras.gateway = true;
+    start_with_count("return function(tx) return tx:add('c', 1) end");
+    CHECK_EQ(end_command(begin_count(other)), 2);
+    sim_world_freeze(sim_cluster_world(cluster, leader), 20 * SECOND);
+    struct value *arguments = value_new(VALUE_MAP);
+    value_set_text(arguments, "procedure", "count");
+    value_set_text(arguments, "home", "c");
+    CHECK_EQ(end_command(begin_command(sim_cluster_gateway(cluster), "txn.call", arguments)), 3);
+    sim_cluster_free(cluster);
+}
+
+TEST(command_has_its_trace_on_other_nodes)
+{
+    char *log;
+    size_t len;
+    FILE *file = extras.trace = open_memstream(&log, &len);
+    extras.log = LOGGER_INFO;
+    start_with_count("return function(tx) return tx:add('c', 1) end");
+    for (int is_call = 0; is_call < 2; is_call++) {
+        struct value *arguments = value_new(VALUE_MAP);
+        value_set_text(arguments, "trace", "0123456789abcdef0123456789abcdef");
+        value_set_text(arguments, "procedure", "count");
+        unsigned slow = is_call ? leader : wait_for_leader(cluster);
+        stall_workers(slow, 2 * SECOND);
+        end_command(
+            begin_command((slow + 1) % STORES, is_call ? "txn.call" : "region.split", arguments));
+    }
+    sim_cluster_free(cluster);
+    fclose(file);
+    CHECK(strstr(log, "abcdef method=Call") != NULL);
+    CHECK(strstr(log, "abcdef method=DriverAsk") != NULL);
+    free(log);
+}
+
 TEST(console_calls_again_when_its_clock_is_right_again)
 {
     start_with_count("return function(tx) return tx:add('c', 1) end");
@@ -332,6 +385,166 @@ TEST(console_acknowledges_its_results)
     sim_cluster_txn_limits(cluster, leader)->reply.room_kib = 256;
     for (int count = 2; count < 60; count++)
         CHECK_EQ(end_command(begin_count(other)), count);
+    sim_cluster_free(cluster);
+}
+
+static int run_while_pd_leader_stalls(const char *name, uint64_t ns)
+{
+    unsigned pd = wait_for_leader(cluster);
+    sim_world_freeze(sim_cluster_world(cluster, pd), ns);
+    int ret =
+        end_command(sim_command_start(cluster, (pd + 1) % STORES, name, value_new(VALUE_MAP)));
+    sim_cluster_run(cluster, ns + 5100 * MS);
+    return ret;
+}
+
+TEST(command_outlives_a_stalled_pd_leader_if_it_may_run_twice)
+{
+    start("txn:30");
+    for (uint64_t ms = 1600; ms < 9000; ms += 370)
+        CHECK_EQ(run_while_pd_leader_stalls("store.list", ms * MS), ERR_OK);
+    CHECK_EQ(run_while_pd_leader_stalls("policy.pause", 8 * SECOND), -ERR_UNDETERMINED);
+    sim_cluster_free(cluster);
+}
+
+TEST(change_that_may_run_twice_is_not_reported_as_not_done)
+{
+    start("txn:30");
+    sim_world_freeze(sim_cluster_world(cluster, (wait_for_leader(cluster) + 2) % STORES),
+                     8 * SECOND);
+    CHECK_EQ(run_while_pd_leader_stalls("cluster.finalize", 8 * SECOND), -ERR_UNDETERMINED);
+    sim_cluster_free(cluster);
+}
+
+/* ---- Load ---- */
+
+struct load {
+    uint64_t reads, writes;
+    double of_zone;
+};
+
+static struct load load_of(const char *key, unsigned zone)
+{
+    struct region_info info;
+    CHECK(leader_of(cluster, bytes_from((char[7]){ 0, 0, 0, NS, key[0] }, 7), &info) != NO_NODE);
+    struct load load = { info.reads, info.writes, 0 };
+    for (unsigned i = 0; info.zones != NULL && i < info.zones->count; i++)
+        if (info.zones->items[i].name[0] == '0' + zone)
+            load.of_zone = info.zones->items[i].requests;
+    return load;
+}
+
+/* Sends a request for the key "c" through its leader, and through another node. */
+static void check_load(void (*send)(unsigned node, const char *request), const char *request,
+                       unsigned reads, unsigned writes)
+{
+    for (int is_remote = 0; is_remote < 2; is_remote++) {
+        unsigned node = is_remote ? other : leader;
+        struct load before = load_of("c", node);
+        send(node, request);
+        struct load after = load_of("c", node);
+        CHECK_EQ(after.reads - before.reads, reads);
+        CHECK_EQ(after.writes - before.writes, writes);
+        CHECK_EQ((unsigned)(after.of_zone - before.of_zone + 0.5), reads + writes); /* it decays */
+    }
+}
+
+static void send_redis(unsigned node, const char *commands)
+{
+    begin_redis(node, commands);
+    CHECK(end_incr(5)[0] != '-');
+}
+
+/* `request`: "METHOD PATH BODY" */
+static void send_http(unsigned node, const char *request)
+{
+    char method[8], path[32], body[128] = "";
+    struct buf response = { 0 };
+    unsigned status;
+    CHECK(sscanf(request, "%7s %31s %127s", method, path, body) >= 2);
+    struct node_sim_http_request r = { method, path, value_new(VALUE_MAP), .body = BYTES(body) };
+    value_set_text(r.arguments, "namespace", "tested");
+    struct http_call *call = node_sim_http_send(sim_cluster_node(cluster, node), &r);
+    while ((status = node_sim_http_poll(call, &response)) == 0)
+        sim_cluster_run(cluster, 10 * MS);
+    CHECK_EQ(status / 100, 2);
+    node_sim_http_free(call);
+    buf_free(&response);
+}
+
+static void send_count(unsigned node, const char *request)
+{
+    (void)request;
+    CHECK(end_command(begin_count(node)) > 0);
+}
+
+TEST(redis_command_counts_once_for_the_zone_of_its_node)
+{
+    start_redis();
+    check_load(send_redis, "GET c\r\n", 1, 0);
+    check_load(send_redis, "GET c\r\nGET c\r\nGET c\r\n", 3, 0);
+    check_load(send_redis, "STRLEN c\r\n", 1, 0);
+    check_load(send_redis, "INCR c\r\n", 0, 1);
+    check_load(send_redis, "SET c 1\r\nSET d 1\r\nSET e 1\r\n", 0, 3);
+    check_load(send_redis, "SET c 1\r\nSTRLEN c\r\nSTRLEN c\r\n", 2, 1);
+    sim_cluster_free(cluster);
+}
+
+TEST(http_request_and_call_count_once_for_the_zone_of_their_node)
+{
+    start_with_count("return function(tx) return tx:add('c', 1), tx:get('d') end");
+    check_load(send_http, "PUT /v1/keys/c 7", 0, 1);
+    check_load(send_http, "GET /v1/keys/c", 1, 0);
+    check_load(send_http, "POST /v1/call/count []", 1, 1);
+    check_load(send_count, NULL, 1, 1);
+    sim_cluster_free(cluster);
+}
+
+/* Returns how many calls the node has answered, by its metrics. */
+static unsigned calls_of(unsigned node)
+{
+    struct sim_command *command = sim_command_start(cluster, node, "metrics", NULL);
+    unsigned count = 0;
+    for (size_t i = 0; i < command->result->count; i++) {
+        const struct value *row = &command->result->items[i];
+        if (bytes_starts_with(value_get_bytes(row, "labels", BYTES("")),
+                              BYTES("method=\"Call\",code=")))
+            count += (unsigned)value_get_number(row, "value", 0);
+    }
+    sim_command_free(command);
+    return count;
+}
+
+TEST(call_that_goes_on_to_its_home_is_one_request_on_each_node)
+{
+    start_with_count("return function(tx) return tx:add('c', 1) end");
+    unsigned of_other = calls_of(other), of_leader = calls_of(leader);
+    send_http(other, "POST /v1/call/count []");
+    CHECK_EQ(calls_of(other), of_other + 1);
+    CHECK_EQ(calls_of(leader), of_leader + 1);
+    sim_cluster_free(cluster);
+}
+
+TEST(call_has_its_zone_in_all_its_regions)
+{
+    start_with_count("return function(tx) return tx:add('c', 1), tx:add('x', 1) end");
+    CHECK(replicas_split_at(cluster, bytes_from("\0\0\0\2m", 5)));
+    sim_cluster_run(cluster, 3 * SECOND);
+    unsigned third = (other + 1) % STORES;
+    send_count(third, NULL);
+    CHECK(load_of("c", third).of_zone > 0 && load_of("x", third).of_zone > 0);
+    sim_cluster_free(cluster);
+}
+
+TEST(call_over_regions_counts_the_rows_of_its_own_store)
+{
+    start_with_count("return function(tx) local n = tx:add('c', 1) tx:add('x', 1) "
+                     "for i = 1, 50 do tx:get('d' .. i) end return n end");
+    CHECK(replicas_split_at(cluster, bytes_from("\0\0\0\2m", 5)));
+    sim_cluster_run(cluster, 3 * SECOND);
+    uint64_t before = load_of("c", other).reads;
+    send_count(other, NULL);
+    CHECK_EQ((load_of("c", other).reads - before) / 10, 5);
     sim_cluster_free(cluster);
 }
 

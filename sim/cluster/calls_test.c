@@ -1,4 +1,6 @@
 /* Calls of procedures at moments that random runs seldom hit, or where they cannot tell a right result. */
+#include "pd/version.h"
+
 #include "testing/calls_fixture.inc"
 
 /* ---- Batches ---- */
@@ -82,6 +84,32 @@ TEST(repeat_gets_its_result_after_a_push_has_made_the_procedure_read_only)
         CHECK_RESULT(begin(NET_CALL, calls[i]), "1");
     }
     end_with("c=1 d=1 z=1 ");
+}
+
+TEST(fields_of_a_duplicate_are_recorded_once_all_nodes_know_them)
+{
+    static const char *const files[][2] = {
+        { "procedures/join.lua", "return function(tx, key)\n"
+                                 "  tx:get_many { key, 'z' }\n"
+                                 "  error { message = 'taken', duplicate = 'users.email' }\n"
+                                 "end" },
+    };
+    for (unsigned is_old = 0; is_old < 2; is_old++) {
+        next_version = PD_VERSION_DUPLICATES - is_old;
+        start();
+        push(files, 1);
+        /* in one region, and over two */
+        PbCallRequest *calls[] = { request("join", "y", 1), request("join", "c", 2) };
+        for (size_t i = 0; i < 4; i++) {
+            PbCallRequest *q = calls[i % 2];
+            const PbCallResponse *m =
+                PB_DECODE(CallResponse, wait_for(begin(NET_CALL, q)), &arena, NULL);
+            CHECK(bytes_equal(from_pb(m->status->message), BYTES("procedures/join.lua:3: taken")));
+            CHECK_EQ(m->result.len == 0, is_old && q->is_repeat);
+            q->home_is_final = q->is_repeat = true;
+        }
+        end_with("");
+    }
 }
 
 /* The entry of this call is not applied for two seconds. */

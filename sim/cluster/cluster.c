@@ -9,6 +9,7 @@
 #include "base/container.h"
 #include "base/duration.h"
 #include "base/must.h"
+#include "node/heat.h"
 #include "sim_storm/limits.h"
 #include "sim_storm/promise.h"
 #include "storage/engine_mem.h"
@@ -50,6 +51,7 @@ struct machine { /* machine of a node */
     uint64_t memtable_bytes, block_cache_bytes;
     uint32_t step_value_bytes, stretch_rows, stretch_bytes;
     struct txn_limits txn_limits;
+    struct day_limits day_limits; /* {0}: the defaults */
     struct logger *log;
     bool initialised; /* the disk has a store */
     bool stopped;     /* the node has exited by itself, with exit_code */
@@ -451,6 +453,8 @@ static err_t open_node(struct machine *m, struct err *e)
     err_t rc = node_open(&m->options, &m->node, &code, e);
     if (rc != ERR_OK)
         return start_failed(m, rc, e);
+    if (m->day_limits.bytes != 0)
+        node_heat_day(m->node)->limits = m->day_limits;
     m->state = MACHINE_UP;
     m->start_error[0] = '\0';
     m->config.accept_panic = false;
@@ -657,11 +661,6 @@ void sim_cluster_set_zone(struct sim_cluster *c, unsigned machine, unsigned zone
         sim_world_set_zone(machine_world(c, machine), zone);
 }
 
-unsigned sim_cluster_zone(const struct sim_cluster *c, unsigned machine)
-{
-    return c->zones[machine];
-}
-
 void sim_cluster_cut_zones(struct sim_cluster *c, unsigned from, unsigned to, bool cut)
 {
     unsigned n = machine_count(c);
@@ -794,8 +793,12 @@ static void randomize_limits(struct machine *m)
                                          : (uint32_t)limits_random(&p, 16, 4096);
     limits_draw_procedures(&p, config);
     m->stretch_rows = (uint32_t)limits_random(&p, 1, 8);
-    m->stretch_bytes = (uint32_t)limits_random(&p, 64, 2048);
+    m->stretch_bytes = (uint32_t)limits_random(&p, 256, 32 << 10);
     config->redis.timeout_ms = (uint32_t)limits_random(&p, 1000, 30000);
+    m->day_limits.recent_ms = limits_random(&p, 10000, 120000);
+    m->day_limits.lasting_ms = m->day_limits.recent_ms * prng_range(&p, 1, 8);
+    m->day_limits.bytes = limits_random(&p, 512, 64 << 10);
+    m->day_limits.page_bytes = limits_random(&p, 64, 4096);
 }
 
 void sim_cluster_give_time(struct sim_cluster *c)

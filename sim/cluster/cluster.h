@@ -143,7 +143,6 @@ bool sim_cluster_is_cut(const struct sim_cluster *c, unsigned from, unsigned to)
 /* Puts a machine into a zone of the network, before it has connections. That does not change the zone in its config.
  * sim_world_set_distance() on the base world sets round trips and bandwidths between zones. */
 void sim_cluster_set_zone(struct sim_cluster *c, unsigned machine, unsigned zone);
-unsigned sim_cluster_zone(const struct sim_cluster *c, unsigned machine);
 /* Blocks or restores the links from all machines of one zone to all of another, in one direction. */
 void sim_cluster_cut_zones(struct sim_cluster *c, unsigned from, unsigned to, bool cut);
 /* Sets how far a node's wall clock is ahead of true time. Replaces an earlier offset. */

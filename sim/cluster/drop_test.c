@@ -9,6 +9,8 @@
 #include "pd/pd.h"
 #include "region/region.h"
 #include "sim_cluster/replicas.h"
+#include "storage/damage.h"
+#include "storage/engine_mem.h"
 #include "storage/rows.h"
 
 #include "testing/eventual_fixture.inc"
@@ -179,6 +181,30 @@ TEST(dropped_namespace_gives_up_its_number_of_replicas)
     drop(c);
     sim_cluster_run(c, 5 * SECOND);
     CHECK(pd_is_leader(pd) && pd_get_replicas(pd, NS) == 0);
+    sim_cluster_free(c);
+}
+
+TEST(rows_that_damage_brings_back_on_a_follower_are_purged)
+{
+    struct sim_cluster *c = start_mode(1, NODES, /* pending_max */ 0, "strong");
+    struct err e = { 0 };
+    unsigned leader, ms = 0;
+    write_keys(c, NS, SIM_CLIENT_PUT, 100);
+    CHECK(replicas_find_leader(c, bytes_from((uint8_t[]){ 0, 0, 0, NS, '1' }, 5), &leader));
+    unsigned follower = (leader + 1) % NODES;
+    struct storage *store = node_storage(sim_cluster_node(c, follower));
+    for (drop(c); !storage_has_hidden_rows(store); sim_cluster_run(c, MS))
+        CHECK(ms++ < 10000);
+    CHECK_OK(storage_flush(store, &e), e);
+    CHECK_OK(engine_mem_damage(storage_engine(store), ENGINE_TICK, BYTES(""), BYTES("\xff"), &e),
+             e);
+    sim_cluster_crash(c, follower, SIM_CRASH_KILL, SECOND);
+    for (sim_cluster_run(c, MS); !sim_cluster_is_up(c, follower); sim_cluster_run(c, MS))
+        CHECK(ms++ < 20000);
+    CHECK(bytes_of(c, follower, NS) > 0);
+    sim_cluster_run(c, 30 * SECOND);
+    CHECK_EQ(bytes_of(c, follower, NS), 0);
+    wait_until_equal(c);
     sim_cluster_free(c);
 }
 

@@ -97,7 +97,7 @@ TEST(hash_namespace_does_a_late_exactly_once_write_behind_many_others)
     uint8_t late_bucket[6] = { 0, 0, 0, NS };
     CHECK(commands != NULL && split_at_bucket(c, 8));
     sim_cluster_run(c, 3 * SECOND);
-    store_u16_be(late_bucket + 4, assertion_row_bucket(BYTES("late"), BUCKETS));
+    store_u16_be(late_bucket + 4, slots_find((struct slots){ .buckets = BUCKETS }, BYTES("late")));
     unsigned leader = leader_of(c, bytes_from(late_bucket, sizeof late_bucket), &info),
              other = (leader + 1) % NODES;
     struct sim_client *client = sim_cluster_client(c, other);
@@ -230,7 +230,8 @@ TEST(hash_namespace_reports_a_batch_that_is_done_in_part_as_undetermined)
     sim_cluster_restore_links(c);
     for (unsigned i = 0; i < ROWS; i++)
         check_value(c, far, keys[i],
-                    assertion_row_bucket(BYTES(keys[i]), BUCKETS) < 8 ? "v" : NULL);
+                    slots_find((struct slots){ .buckets = BUCKETS }, BYTES(keys[i])) < 8 ? "v"
+                                                                                         : NULL);
     sim_cluster_free(c);
 }
 

@@ -126,7 +126,7 @@ TEST(hash_namespace_scans_keys_that_are_all_in_one_bucket)
     char key[8];
     for (unsigned i = 0; rows < ROWS; i++) {
         snprintf(key, sizeof key, "%05u", i);
-        if (assertion_row_bucket(BYTES(key), BUCKETS) != 5)
+        if (slots_find((struct slots){ .buckets = BUCKETS }, BYTES(key)) != 5)
             continue;
         request(c, 0, SIM_CLIENT_PUT, key, "v", 0);
         rows++;

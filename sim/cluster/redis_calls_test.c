@@ -129,6 +129,48 @@ TEST(field_that_was_renewed_outlasts_a_reader_of_its_old_deadline)
     end();
 }
 
+/* The home of the script stays locked, because its other key cannot be finished. GET is no call, and STRLEN is one. */
+TEST(stuck_key_is_not_shown_after_its_time)
+{
+    start_with_redis();
+    outage = (struct outage){ .is_on = true, .kind = TXN_FINISH };
+    CHECK_REPLY(
+        send_to(low,
+                EVAL("redis.call('PSETEX', 'c', 3000, 'v') return redis.call('INCR', 'x')", "c")),
+        ":1");
+    sim_cluster_run(cluster, 2 * SECOND);
+    CHECK_REPLY(send_to(low, "GET c\n"), "$1");
+    sim_cluster_run(cluster, 2 * SECOND);
+    struct sent *get = send_to(low, "GET c\n"), *length = send_to(low, "STRLEN c\n");
+    sim_cluster_run(cluster, 2 * SECOND);
+    outage = (struct outage){ 0 };
+    CHECK_REPLY(length, ":0");
+    CHECK_REPLY(get, "$-1");
+    end();
+}
+
+/* ---- Round trips ---- */
+
+/* Each of these lists takes a read of its own. Across a slow link, a thousand reads would outlast any timeout. */
+TEST(scan_reads_another_region_only_a_few_dozen_times)
+{
+    start_with_redis();
+    CHECK_REPLY(
+        send_to(
+            high,
+            EVAL("for i = 1, 50 do redis.call('RPUSH', 'x' .. i, ('a'):rep(40):byte(1, 40)) end",
+                 "x")),
+        "$-1");
+    CHECK_REPLY(
+        send_to(
+            low,
+            EVAL(
+                "redis.call('INCR', 'c') return #redis.call('SCAN', 0, 'MATCH', 'x*', 'COUNT', 1000)[2]",
+                "c")),
+        ":32");
+    end();
+}
+
 /* ---- Failures ---- */
 
 /* A store whose disk has failed refuses all steps until it has ended, and another one leads. */

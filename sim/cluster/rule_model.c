@@ -103,6 +103,18 @@ static void put_gap_key(struct buf *gaps, struct bytes before, struct bytes key)
     must_append(gaps, bytes_from(key.data + shared, key.len - shared));
 }
 
+/* Some rules name their areas: the label's value 1 gets one learner, 2 gets two, and others none. */
+static bool names_areas(const struct model_rule *rule)
+{
+    return rule->learners_each == 2 && rule->learner_label == 0;
+}
+
+static int learners_in(const struct model_table *t, const struct model_rule *rule, size_t column)
+{
+    int area = t->labels[rule->learner_label][column];
+    return !names_areas(rule) ? rule->learners_each : area <= 2 ? area : 0;
+}
+
 static void put_counts(const struct model_table *t, const struct model_rule *rule, struct value *v)
 {
     struct value *max_per = value_set(v, "max_per");
@@ -110,8 +122,14 @@ static void put_counts(const struct model_table *t, const struct model_rule *rul
     for (size_t label = 0; label < MODEL_LABELS; label++)
         if (rule->max_per[label] != 0)
             value_set_number(max_per, labels[label], rule->max_per[label]);
-    if (rule->learners_each != 0) {
+    if (rule->learners_each != 0)
         value_set_text(v, "learner_label", labels[rule->learner_label]);
+    if (names_areas(rule)) {
+        struct value *each = value_set(v, "learners_each");
+        value_put_map(each);
+        value_set_number(each, "\1", 1);
+        value_set_number(each, "\2", 2);
+    } else if (rule->learners_each != 0) {
         value_set_number(v, "learners_each", rule->learners_each);
     }
     if (rule->minimums[0] == 0)
@@ -368,7 +386,7 @@ static bool is_area_full(const struct model_table *t, const struct model_rule *r
         bool stays = p->store != leaving && p->store != r->from && p->store != r->to;
         learners += p->learner && stays && other >= 0 && other != own && areas[other] == areas[own];
     }
-    return learners >= rule->learners_each;
+    return own >= 0 && learners >= learners_in(t, rule, (size_t)own);
 }
 
 /* Returns true if an area has too many learners of the region for one of its keys. */
@@ -496,7 +514,7 @@ static void raise_counts(const struct model_table *t, struct bytes key, unsigned
                         can_serve(t, key, PD_AS_LEARNER, t->stores[i]) &&
                         !has_voter(r, t->stores[i]) &&
                         (rule == NULL ||
-                         ++in_area[t->labels[rule->learner_label][i]] <= rule->learners_each);
+                         ++in_area[t->labels[rule->learner_label][i]] <= learners_in(t, rule, i));
     }
     r->misplaced |= crowds_an_area(t, key, r);
     r->replicas = replicas > r->replicas ? replicas : r->replicas;

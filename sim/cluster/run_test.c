@@ -115,7 +115,7 @@ TEST(run_detects_lost_acknowledged_writes)
     unsigned failed = 0;
     for (uint64_t seed = 1; seed <= 6 && failed < 2; seed++) {
         struct run_plan plan =
-            make_plan(seed, /* nodes */ 1, /* seconds */ 600, "power,blackout,effect,lie");
+            make_plan(seed, /* nodes */ 1, /* seconds */ 60, "power,blackout,effect,lie");
         struct run_result r;
         run_one(&plan, &silent, &r);
         failed += r.verdict == RUN_FAILED;
@@ -164,12 +164,12 @@ TEST(run_with_a_skipped_attack_keeps_the_others)
 TEST(run_that_is_short_repeats_and_disturbs_many_commits)
 {
     uint64_t disturbed = 0, commits = 0;
-    for (uint64_t seed = 1; commits < 200; seed++) {
+    for (uint64_t seed = 1; seed <= 12; seed++) { /* a single run may have most of the commits */
         struct run_plan plan = make_plan(seed, /* nodes */ 3, /* seconds */ 4, "all");
         struct run_result a, b;
         plan.is_short = true;
         run_one(&plan, &silent, &a);
-        if (a.verdict == RUN_FAILED || seed > 20)
+        if (a.verdict == RUN_FAILED)
             fail_msg("flotilla sim --seed %lu --short --seconds 4: %s", (unsigned long)seed, a.why);
         disturbed += a.disturbed_commits;
         commits += a.side[SIDE_TXN] + a.side[SIDE_CALLS];
@@ -178,7 +178,7 @@ TEST(run_that_is_short_repeats_and_disturbs_many_commits)
             CHECK(a.hash == b.hash);
         }
     }
-    CHECK(disturbed > commits / 16);
+    CHECK(commits >= 200 && disturbed > commits / 16);
 }
 
 TEST_MAIN()

@@ -73,12 +73,9 @@ TEST(seeds_shrink_a_failure_to_one_command)
     char *text = NULL;
     size_t len = 0;
     FILE *out = open_memstream(&text, &len);
-    /* Only the first failure is examined, so no other is shrunk. That of seed 4 takes the least time. */
-    for (plan.first.seed = 4; plan.first.seed > 0; plan.first.seed--)
-        if (seeds_run(&plan, out) == RUN_FAILED)
-            plan.shrink = false;
+    for (plan.first.seed = 4; seeds_run(&plan, out) != RUN_FAILED; plan.first.seed--)
+        CHECK(plan.first.seed > 1);
     fclose(out);
-    CHECK(!plan.shrink);
     const char *smaller = strstr(text, "  smaller: flotilla sim --seed ");
     CHECK(smaller != NULL);
     char line[500];

@@ -17,11 +17,12 @@
 
 const char *side_kind_name(enum side_kind kind)
 {
-    static const char *const names[] = {
-        "batches", "eventual",     "assertions", "drops",   "settings", "users",     "rules",
-        "policy",  "transactions", "calls",      "watches", "solo",     "edges",     "waits",
-        "apps",    "library",      "http",       "sweeps",  "backups",  "snapshots", "redis"
-    };
+    static const char *const names[] = { "batches",      "eventual", "assertions", "drops",
+                                         "settings",     "users",    "rules",      "policy",
+                                         "transactions", "calls",    "watches",    "solo",
+                                         "edges",        "waits",    "apps",       "library",
+                                         "http",         "sweeps",   "backups",    "snapshots",
+                                         "redis",        "tours" };
     return names[kind];
 }
 
@@ -233,7 +234,12 @@ bool side_create_namespaces(const struct side_loads *s, struct sim_cluster *c, b
 
 struct bytes side_split_key(const struct side_loads *s, struct prng *prng, uint8_t room[16])
 {
+    static const enum side_kind users[] = { SIDE_BATCHES, SIDE_EVENTUAL, SIDE_ASSERTIONS,
+                                            SIDE_SOLO };
     uint32_t ns = (uint32_t)prng_range(prng, SIDE_NS_HASH, SIDE_NS_REDIS);
+    for (uint32_t i = 0; i < sizeof users / sizeof *users; i++)
+        if ((s->subjects >> users[i] & 1) && prng_chance(prng, 1, 2))
+            ns = SIDE_NS_BATCHES + i;
     if (ns == SIDE_NS_REDIS)
         return side_redis_split_key(prng, room);
     unsigned number = (unsigned)prng_below(prng, 8);
@@ -283,30 +289,34 @@ static void record_change(void *user, const struct txn_change *change)
     s->steps.count++;
 }
 
-/* Leaves a short run one of the loads at which attacks are aimed, and a few others. */
+/* Leaves a short run one of the loads at which attacks are aimed, a second subject, and a few others. */
 static void choose_loads(struct side_loads *s, struct prng *prng)
 {
-    static const enum side_kind subjects[] = { SIDE_TXN,   SIDE_CALLS, SIDE_APPS,
-                                               SIDE_REDIS, SIDE_REDIS, SIDE_LIBRARY };
+    static const enum side_kind subjects[] = { SIDE_TXN, SIDE_CALLS, SIDE_APPS, SIDE_REDIS,
+                                               SIDE_LIBRARY };
+    static const enum side_kind seconds[] = { SIDE_BATCHES, SIDE_EVENTUAL, SIDE_ASSERTIONS,
+                                              SIDE_DROPS,   SIDE_SOLO,     SIDE_HTTP };
     for (unsigned kind = 0; kind < SIDE_KINDS; kind++) {
         bool reads_subject = kind == SIDE_WATCH || kind == SIDE_SNAPSHOTS;
         s->absent |= (uint32_t)!prng_chance(prng, 1, reads_subject ? 3 : 8) << kind;
     }
-    enum side_kind subject = subjects[prng_below(prng, sizeof subjects / sizeof *subjects)];
-    s->absent &= ~(1u << subject | 1u << SIDE_SWEEPS); /* that one checks the tracker */
+    s->subjects = 1u << subjects[prng_below(prng, sizeof subjects / sizeof *subjects)];
+    s->subjects |= 1u << seconds[prng_below(prng, sizeof seconds / sizeof *seconds)];
+    s->subjects |= (uint32_t)prng_chance(prng, 1, 2) << SIDE_BACKUPS;
+    s->absent &= ~(s->subjects | 1u << SIDE_SWEEPS); /* that one checks the tracker */
     s->has_calls = true;
     s->retention_s = 1u << prng_below(prng, 3); /* the run ends when the tombstones are gone */
 }
 
 struct side_loads *side_loads_new(struct sim_cluster *c, uint64_t seed, enum side_pace pace)
 {
-    static const struct side_ops *const ops[] = { &side_batches, &side_eventual,  &side_assertions,
-                                                  &side_drops,   &side_settings,  &side_users,
-                                                  &side_rules,   &side_policy,    &side_txn,
-                                                  &side_calls,   &side_watch,     &side_solo,
-                                                  &side_edges,   &side_waits,     &side_apps,
-                                                  &side_library, &side_http,      &side_sweeps,
-                                                  &side_backups, &side_snapshots, &side_redis };
+    static const struct side_ops *const ops[] = {
+        &side_batches, &side_eventual, &side_assertions, &side_drops,   &side_settings,
+        &side_users,   &side_rules,    &side_policy,     &side_txn,     &side_calls,
+        &side_watch,   &side_solo,     &side_edges,      &side_waits,   &side_apps,
+        &side_library, &side_http,     &side_sweeps,     &side_backups, &side_snapshots,
+        &side_redis,   &side_tours
+    };
     struct side_loads *s = must_calloc(1, sizeof *s);
     struct prng prng;
     prng_seed(&prng, seed);
@@ -325,6 +335,7 @@ struct side_loads *side_loads_new(struct sim_cluster *c, uint64_t seed, enum sid
     s->has_calls = prng_chance(&prng, 3, 4);
     if (s->is_short)
         choose_loads(s, &prng);
+    s->absent |= 1u << SIDE_TOURS; /* drops and backups must know all namespaces */
     s->history_s = prng_chance(&prng, 2, 3) ? (uint32_t)prng_range(&prng, 1, s->retention_s) : 0;
     s->merges = prng_chance(&prng, 1, 3);
     s->bank = bank_new();
@@ -339,7 +350,10 @@ void side_loads_keep_only(struct side_loads *s, enum side_kind kind)
 {
     bool reads_txn = kind == SIDE_WATCH || kind == SIDE_SNAPSHOTS;
     s->absent = ~(1u << kind | 1u << SIDE_SWEEPS | (uint32_t)reads_txn << SIDE_TXN);
-    s->has_calls = true;
+    if (s->loads[kind]->ops->check_restored != NULL)
+        s->absent &= ~(1u << SIDE_BACKUPS);
+    s->subjects = (uint32_t)s->is_short << kind;
+    s->has_calls = s->is_alone = true;
 }
 
 void side_loads_leave_out(struct side_loads *s, enum side_kind kind)
@@ -355,6 +369,8 @@ void side_hurry(struct side_load *load)
     uint64_t pause_ns = load->all->is_dense && load->ops->dense_pause_ns != 0
                             ? load->ops->dense_pause_ns
                             : load->ops->pause_ns;
+    if ((load->all->subjects >> load->kind & 1) && load->ops->subject_pause_ns != 0)
+        pause_ns = load->ops->subject_pause_ns;
     load->next_at = sim_cluster_now(load->cluster) + prng_below(&load->prng, pause_ns);
     load->ops->act(load);
 }

@@ -21,6 +21,7 @@
  *   backups      a backup has the rows of one moment, and a restore brings all of them back    side_backup.c
  *   snapshots    each is a state of the serial order; a key's history has exactly its changes  side_txn.c
  *   redis        a serial run of all commands on a model of Redis gives the same replies       side_redis.c
+ *   tours        libflotilla, with random options, gives exactly the results of a model        side_tours.c
  *
  * Each load pauses, sends some requests to random nodes, checks the responses, and pauses again. */
 #pragma once
@@ -65,6 +66,7 @@ enum side_kind {
     SIDE_BACKUPS,
     SIDE_SNAPSHOTS,
     SIDE_REDIS,
+    SIDE_TOURS,
     SIDE_KINDS
 };
 const char *side_kind_name(enum side_kind kind);

@@ -209,6 +209,19 @@ static void finish(struct side_load *load)
             side_fail(load, "after all faults ended, query %zu fails", subject);
 }
 
+/* An assertion that is submitted again must be found, with its stamp. */
+static void check_restored(struct side_load *load)
+{
+    struct assertions *a = assertions_of(load);
+    for (size_t i = 0; i < a->count; i++)
+        if (a->all[i].stamp != 0) {
+            a->all[i].known_at = 0; /* the new cluster's time begins anew */
+            append(a, i);
+            side_wait(load);
+        }
+    finish(load);
+}
+
 static void check_backup(struct side_load *load, const struct side_backup *backup)
 {
     struct assertions *a = assertions_of(load);
@@ -239,7 +252,9 @@ static void free_assertions(struct side_load *load)
 
 const struct side_ops side_assertions = { .size = sizeof(struct assertions),
                                           .pause_ns = 6 * SECOND,
+                                          .subject_pause_ns = 200 * MS,
                                           .act = act,
                                           .finish = finish,
+                                          .check_restored = check_restored,
                                           .check_backup = check_backup,
                                           .free = free_assertions };

@@ -2,8 +2,8 @@
  *
  *   BackupBegin --> BackupRead, for each region of each store --> BackupEnd          any error drops the backup
  *
- * At the end a backup is restored into a new cluster. A backup of that cluster must have the same rows. The field
- * numbers are those of proto/backuppb.proto. */
+ * At the end a backup is restored into a new cluster. A backup of that cluster must have the same rows, and loads
+ * read their keys there. The field numbers are those of proto/backuppb.proto. */
 #include "side_int.h"
 
 #include <stdlib.h>
@@ -255,6 +255,19 @@ static uint64_t sum_of(struct bytes rows)
     return sum;
 }
 
+static void read_restored(struct side_loads *all, struct sim_cluster *restored)
+{
+    for (unsigned kind = 0; kind < SIDE_KINDS; kind++) {
+        struct side_load *load = all->loads[kind];
+        struct sim_cluster *original = load->cluster;
+        if (load->ops->check_restored == NULL || (all->absent >> kind & 1))
+            continue;
+        load->cluster = restored;
+        load->ops->check_restored(load);
+        load->cluster = original;
+    }
+}
+
 static void finish(struct side_load *load)
 {
     struct backups *b = backups_of(load);
@@ -275,6 +288,8 @@ static void finish(struct side_load *load)
             load,
             "the last backup has %zu bytes of rows; the restored cluster has other rows, of %zu bytes",
             rows.len, b->backup.rows.len);
+    else
+        read_restored(load->all, load->cluster);
     sim_cluster_run(load->cluster, 10 * MS); /* closes the last connection */
     sim_cluster_free(load->cluster);
     load->cluster = original;
@@ -290,6 +305,7 @@ static void free_backups(struct side_load *load)
 
 const struct side_ops side_backups = { .size = sizeof(struct backups),
                                        .pause_ns = 60 * SECOND,
+                                       .subject_pause_ns = 6 * SECOND,
                                        .act = act,
                                        .finish = finish,
                                        .free = free_backups };

@@ -17,19 +17,21 @@
 
 enum { GROUPS = 4, KEYS_STEP = 4, KEYS_MAX = GROUPS * KEYS_STEP };
 
+/* The rows of a group, as a scan or a backup shows them. */
+struct group_rows {
+    unsigned count;
+    uint64_t number; /* the value of the first one */
+    bool differ;
+};
+
 struct batches {
     struct side_load load;
     uint64_t sent;         /* the number of the last batch; batch n is for group n % GROUPS */
     uint64_t stamp;        /* the newest one of a response */
     uint64_t done[GROUPS]; /* the last batch of each group that was acknowledged; 0: none */
     struct buf refused;    /* a byte for each batch; 1: it was certainly not done */
-};
-
-/* The rows of a group, as a scan or a backup shows them. */
-struct group_rows {
-    unsigned count;
-    uint64_t number; /* the value of the first one */
-    bool differ;
+    struct group_rows shown[GROUPS]; /* by the running scan of each group */
+    bool has_pages[GROUPS];          /* that scan; a hash namespace may end a page early */
 };
 
 static struct batches *batches_of(struct side_load *load)
@@ -61,33 +63,50 @@ static void check_group(struct batches *b, size_t group, const struct group_rows
         side_fail(&b->load, "%s shows batch %" PRIu64 ", which was refused", where, rows->number);
 }
 
+static void scan_from(struct side_load *load, size_t group, struct bytes start);
+
 static void scanned(struct side_load *load, size_t group, err_t rc, struct bytes response)
 {
     struct batches *b = batches_of(load);
-    struct group_rows rows = { 0 };
+    struct group_rows *rows = &b->shown[group];
     struct pb_field f;
-    if (rc != ERR_OK || side_field(response, PB_RAW_SCAN_RESPONSE_MORE).value != 0)
+    if (rc != ERR_OK)
         return;
-    while (pb_next(&response, &f))
+    for (struct bytes in = response; pb_next(&in, &f);)
         if (f.number == PB_RAW_SCAN_RESPONSE_ROWS)
-            add_row(&rows, side_field(f.bytes, PB_KEY_VALUE_VALUE).bytes);
-    check_group(b, group, &rows, "a scan");
-    if (rows.count == 0 && b->done[group] != 0)
+            add_row(rows, side_field(f.bytes, PB_KEY_VALUE_VALUE).bytes);
+    if (side_field(response, PB_RAW_SCAN_RESPONSE_MORE).value != 0) {
+        b->has_pages[group] = true;
+        scan_from(load, group, side_field(response, PB_RAW_SCAN_RESPONSE_NEXT_KEY).bytes);
+        return;
+    }
+    if (b->has_pages[group] && (rows->differ || rows->count != keys_of(group)))
+        return; /* a late batch may have come between two pages; finish() insists */
+    check_group(b, group, rows, "a scan");
+    if (rows->count == 0 && b->done[group] != 0)
         side_fail(load, "batch %" PRIu64 " was acknowledged, and is lost", b->done[group]);
     load->checked++;
 }
 
-static void scan(struct side_load *load, size_t group)
+static void scan_from(struct side_load *load, size_t group, struct bytes start)
 {
-    char start[8], end[8];
-    snprintf(start, sizeof start, "g%u/", (unsigned)group % GROUPS);
+    char end[8];
     snprintf(end, sizeof end, "g%u~", (unsigned)group % GROUPS);
     struct sim_client_op op = { .kind = SIM_CLIENT_SCAN,
                                 .ns = SIDE_NS_BATCHES,
-                                .key = BYTES(start),
+                                .key = start,
                                 .end = BYTES(end),
                                 .count = 1000 };
     side_send_op(load, side_random_server(load), &op, NULL, group, scanned);
+}
+
+static void scan(struct side_load *load, size_t group)
+{
+    char start[8];
+    snprintf(start, sizeof start, "g%u/", (unsigned)group % GROUPS);
+    batches_of(load)->shown[group] = (struct group_rows){ 0 };
+    batches_of(load)->has_pages[group] = false;
+    scan_from(load, group, BYTES(start));
 }
 
 static void written(struct side_load *load, size_t number, err_t rc, struct bytes response)
@@ -167,6 +186,7 @@ static void free_batches(struct side_load *load)
 
 const struct side_ops side_batches = { .size = sizeof(struct batches),
                                        .pause_ns = 12 * SECOND,
+                                       .subject_pause_ns = 200 * MS,
                                        .act = write_groups,
                                        .finish = finish,
                                        .check_backup = check_backup,

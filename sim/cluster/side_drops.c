@@ -187,17 +187,27 @@ static void use_keys(struct drops *d, uint32_t id)
 
 /* ---- The administrator --------------------------------------------------------------------------------------- */
 
+static void draw_mode(struct prng *prng, struct value *arguments)
+{
+    static const char *const modes[] = { "hash:4", "eventual", "strong", "assertion:4", "txn:600" };
+    uint64_t mode = prng_below(prng, 5);
+    value_set_text(arguments, "mode", modes[mode]);
+    if (mode < 2 && prng_chance(prng, 1, 2))
+        value_set_text(arguments, mode == 0 ? "shard" : "merge",
+                       mode == 0 ? "return function(key) return key end"
+                                 : "return function(a, b) return a > b and a or b end");
+}
+
 /* Drops the newest namespace, or creates the next one if that is gone. */
 static void start_command(struct drops *d)
 {
-    static const char *const modes[] = { "strong", "hash:4", "eventual", "assertion:4", "txn:600" };
     struct value *arguments = value_new(VALUE_MAP);
     value_set_text(arguments, "name", NAME);
     d->dropping = d->id > d->gone ? d->id : 0;
     if (d->dropping != 0)
         value_set_u64(arguments, "id", d->id);
     else
-        value_set_text(arguments, "mode", modes[prng_below(&d->load.prng, 5)]);
+        draw_mode(&d->load.prng, arguments);
     d->drop_was_sent = true;
     d->command =
         sim_command_start(d->load.cluster, side_random_node(&d->load),
@@ -282,6 +292,7 @@ static void free_drops(struct side_load *load)
 
 const struct side_ops side_drops = { .size = sizeof(struct drops),
                                      .pause_ns = 2 * SECOND,
+                                     .subject_pause_ns = 100 * MS,
                                      .act = act,
                                      .finish = finish,
                                      .free = free_drops };

@@ -2,6 +2,7 @@
  *
  *   always       a read shows a write of its key that was not refused, and none that is older than a write which the
  *                same node has acknowledged, if the node has had its replica of the key since then
+ *                a write gets a stamp above the one that its client has seen
  *   at the end   all nodes show the same write of each key, and no acknowledged write has a greater stamp
  *
  * A store gives its pending writes new stamps after its clock was ahead. So a stamp that was ahead of the true time is
@@ -20,12 +21,13 @@
 #include "fields/kvrpc.h"
 #include "region/region.h"
 
-enum { KEYS = 32, AHEAD_MAX_MS = 100, NEIGHBOURS_MAX = 4, PAGE_ROWS_MAX = 3 };
+enum { KEYS = 32, AHEAD_MAX_MS = 100, SEEN_AHEAD_MS = 20, NEIGHBOURS_MAX = 4, PAGE_ROWS_MAX = 3 };
 
 /* Identifies a replica while its range stays the same. {0}: none. */
 struct replica {
     uint64_t peer, version;
-    bool is_broken; /* then its node accepts no write itself, but forwards it */
+    bool is_broken;  /* then its node accepts no write itself, but forwards it */
+    uint64_t serial; /* a snapshot changes it */
 };
 
 struct write {
@@ -33,6 +35,7 @@ struct write {
     struct replica replica; /* of the key on the node, when the write was sent */
     bool deletes, refused;
     uint64_t stamp; /* 0: unknown */
+    uint64_t seen;  /* the stamp that it carries */
 };
 
 struct eventual {
@@ -72,7 +75,7 @@ static struct replica replica_of(struct side_load *load, unsigned node, struct b
     if (n == NULL ||
         region_info_at(node_regions(n), bytes_from(encoded, 4 + key.len), &info) != ERR_OK)
         return (struct replica){ 0 };
-    return (struct replica){ info.peer_id, info.version, info.broken };
+    return (struct replica){ info.peer_id, info.version, info.broken, info.serial };
 }
 
 static bool is_same_replica(struct replica a, struct replica b)
@@ -91,7 +94,10 @@ static void send(struct side_load *load, unsigned node, enum sim_client_kind kin
                                 .ns = SIDE_NS_EVENTUAL,
                                 .key = key_text(key, text),
                                 .value = bytes_from(value, sizeof value) };
-    side_send_op(load, node, &op, NULL, item, done);
+    struct message_context context = { .stamp = kind != SIM_CLIENT_GET
+                                                    ? eventual_of(load)->writes[item].seen
+                                                    : 0 };
+    side_send_op(load, node, &op, &context, item, done);
 }
 
 /* ---- Checks -------------------------------------------------------------------------------------------------- */
@@ -265,7 +271,13 @@ static void written(struct side_load *load, size_t index, err_t rc, struct bytes
     struct write *w = &eventual_of(load)->writes[index];
     uint64_t stamp = side_field(response, PB_RAW_PUT_RESPONSE_HLC).value,
              now_ms = env_wall(sim_cluster_client_env(load->cluster, 0)) / MS;
+    char room[8];
+    /* a write that has waited for a backup may have met an installation, and then was forwarded */
+    w->replica.is_broken |=
+        replica_of(load, w->node, key_text(w->key, room)).serial != w->replica.serial;
     w->refused = side_is_refusal(rc);
+    if (rc == ERR_OK && stamp <= w->seen)
+        side_fail(load, "write %zu gets a stamp that is not above the one that it carries", index);
     if (rc == ERR_OK && load->all->merges)
         w->stamp = index + 1;
     else if (rc == ERR_OK && hlc_physical(stamp) <= now_ms + AHEAD_MAX_MS)
@@ -289,6 +301,11 @@ static void act(struct side_load *load)
                             .node = node,
                             .replica = replica_of(load, node, key_text(key, room)),
                             .deletes = deletes };
+        if (prng_chance(&load->prng, 1, 4)) /* as from a node whose clock is a little ahead */
+            v->writes[v->count].seen =
+                hlc_pack(env_wall(sim_cluster_client_env(load->cluster, 0)) / MS +
+                             prng_below(&load->prng, SEEN_AHEAD_MS),
+                         0);
         send(load, node, deletes ? SIM_CLIENT_DELETE : SIM_CLIENT_PUT, key, v->count++, written);
     }
     if (load->running == 0)
@@ -338,7 +355,9 @@ static void free_eventual(struct side_load *load)
 
 const struct side_ops side_eventual = { .size = sizeof(struct eventual),
                                         .pause_ns = 4 * SECOND,
+                                        .subject_pause_ns = 60 * MS,
                                         .dense_pause_ns = SECOND / 2,
                                         .act = act,
                                         .finish = finish,
+                                        .check_restored = finish,
                                         .free = free_eventual };

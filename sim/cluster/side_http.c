@@ -2,13 +2,17 @@
  *
  * 1. A transfer with an Idempotency-Key is repeated on other nodes, also while it runs. All results are equal.
  * 2. The reads of a transaction have the sum 0. The pages of a scan show each account once, in order.
- * 3. A request fails only with a status that faults explain. After the faults each kind succeeds. */
+ * 3. A request fails only with a status that faults explain. After the faults each kind succeeds.
+ *
+ * Some transfers are commands of the console instead. */
 #include "bank.h"
 
 #include <inttypes.h>
 
 #include "base/must.h"
+#include "command.h"
 #include "node/sim_http.h"
+#include "txn/step.h"
 
 enum { CLIENTS = 4, COPIES = 2 /* at a time */ };
 enum kind { TRANSFER, CALL, AUDIT, GET, SCAN, WATCH, KINDS };
@@ -23,6 +27,7 @@ struct client {
         struct http_call *call; /* NULL: none runs */
         unsigned node;
     } copies[COPIES];
+    struct sim_command *command; /* of the console; NULL: none runs */
     struct action {
         enum kind kind;
         bool is_running, has_key, has_reads, reverse;
@@ -119,7 +124,50 @@ static void send_copy(struct client *c, struct copy *copy)
     buf_free(&body);
 }
 
-static void start(struct client *c, enum kind kind)
+static struct value *add_map(struct value *list)
+{
+    struct value *map = value_add(list);
+    value_put_map(map);
+    return map;
+}
+
+static void add_write(struct value *writes, unsigned kind, const char *key, int64_t number)
+{
+    struct value *write = add_map(writes);
+    char text[24];
+    snprintf(text, sizeof text, "%" PRId64, number);
+    value_set_number(write, "kind", kind);
+    value_set_text(write, "key", key);
+    value_set_text(write, kind == TXN_WRITE_ADD ? "delta" : "value", text);
+}
+
+static void send_command(struct client *c)
+{
+    const struct bank_transfer *t = &c->a.transfer;
+    struct value *arguments = value_new(VALUE_MAP),
+                 *list = value_set(arguments, c->a.kind == CALL ? "tokens" : "writes");
+    value_put_list(list);
+    if (c->a.kind == CALL) {
+        value_set_number(add_map(list), "list", 5);
+        value_set_text(add_map(list), "value", t->from);
+        value_set_text(add_map(list), "value", t->to);
+        value_set_number(add_map(list), "value", t->amount);
+        value_set_text(add_map(list), "value", t->receipt);
+        value_set_number(add_map(list), "value", (double)t->number);
+        value_set_text(arguments, "procedure", "transfer");
+    } else {
+        add_write(list, TXN_WRITE_ADD, t->from, -t->amount);
+        add_write(list, TXN_WRITE_ADD, t->to, t->amount);
+        add_write(list, TXN_WRITE_PUT, t->receipt, (int64_t)t->number);
+        value_put_list(value_set(arguments, "checks"));
+    }
+    value_set_text(arguments, "namespace", "bank");
+    c->command = sim_command_start(c->load->cluster, side_random_server(c->load),
+                                   c->a.kind == CALL ? "txn.call" : "txn.commit", arguments);
+    c->a.unsent = 0;
+}
+
+static void start(struct client *c, enum kind kind, bool may_use_console)
 {
     c->a = (struct action){ .kind = kind,
                             .is_running = true,
@@ -133,6 +181,10 @@ static void start(struct client *c, enum kind kind)
         return;
     }
     c->a.transfer = bank_begin(c->load);
+    if (may_use_console && draw(c, 4) == 0) {
+        send_command(c);
+        return;
+    }
     c->a.has_reads = kind == TRANSFER && draw(c, 3) == 0;
     c->a.has_key = draw(c, 4) != 0;
     c->a.unsent += c->a.has_key ? draw(c, 4) : 0;
@@ -249,11 +301,36 @@ static void poll_copy(struct client *c, struct copy *copy)
     buf_free(&body);
 }
 
+static void end_command(struct client *c)
+{
+    const struct sim_command *command = c->command;
+    const struct value *values = value_get(command->result, "values");
+    size_t number = c->a.transfer.number;
+    err_t rc = command->rc;
+    bool is_done = rc == ERR_OK && (c->a.kind == TRANSFER ||
+                                    bytes_equal(text_of(command->result, "code"), BYTES("OK")));
+    sim_cluster_trace(c->load->cluster, "side", "console %s %zu -> %s %s", kind_names[c->a.kind],
+                      number, err_name(rc), command->error);
+    if (rc == ERR_INVALID_ARGUMENT || rc == ERR_UNIMPLEMENTED)
+        side_fail(c->load, "a %s of the console fails: %s", kind_names[c->a.kind], command->error);
+    if (is_done && c->a.kind == CALL &&
+        (values == NULL || (size_t)values->items[0].number != number))
+        side_fail(c->load, "transfer %zu of the console has the result of another", number);
+    c->a.outcome = is_done || rc == ERR_RESULT_LOST ? SIM_CLIENT_DONE
+                   : rc == ERR_UNDETERMINED         ? SIM_CLIENT_UNDETERMINED
+                                                    : SIM_CLIENT_NOT_DONE;
+    c->load->checked += is_done;
+    sim_command_free(c->command);
+    c->command = NULL;
+}
+
 /* ---- The load ---- */
 
 static void step(struct client *c)
 {
-    bool waits = false;
+    if (c->command != NULL && sim_command_has_ended(c->command))
+        end_command(c);
+    bool waits = c->command != NULL;
     for (struct copy *copy = c->copies; copy < c->copies + COPIES; copy++) {
         if (copy->call != NULL && is_running(c->load->cluster, copy->node))
             poll_copy(c, copy);
@@ -274,7 +351,7 @@ static void act(struct side_load *load)
     for (struct client *c = s->all; c < s->all + CLIENTS; c++) {
         c->load = load;
         if (!c->a.is_running && starts)
-            start(c, draw(c, KINDS + 2) % KINDS);
+            start(c, draw(c, KINDS + 2) % KINDS, /* may_use_console */ true);
         if (c->a.is_running)
             step(c);
     }
@@ -303,7 +380,7 @@ static void finish(struct side_load *load)
         (void)wait_for(load, c, until);
     for (enum kind kind = 0; kind < KINDS && load->all->error[0] == '\0'; kind++)
         do
-            start(s->all, kind);
+            start(s->all, kind, /* may_use_console */ false);
         while (wait_for(load, s->all, until) && s->all->a.outcome != SIM_CLIENT_DONE);
     bank_finish(load);
 }
@@ -314,6 +391,7 @@ static void free_clients(struct side_load *load)
     for (struct client *c = s->all; c < s->all + CLIENTS; c++) {
         for (unsigned i = 0; i < COPIES; i++)
             node_sim_http_free(c->copies[i].call);
+        sim_command_free(c->command);
         value_free(c->result);
     }
 }

@@ -36,8 +36,9 @@ struct side_backup {
 
 struct side_ops {
     size_t size; /* of the load's struct, which begins with a struct side_load and is zeroed */
-    uint64_t pause_ns;       /* the longest pause between two calls of `act` */
-    uint64_t dense_pause_ns; /* the same in a dense run; 0: as in others */
+    uint64_t pause_ns;         /* the longest pause between two calls of `act` */
+    uint64_t dense_pause_ns;   /* the same in a dense run; 0: as in others */
+    uint64_t subject_pause_ns; /* the same while it is the subject of a short run */
     bool overlaps;
     /* Sends the next requests. Unless the load `overlaps`, all earlier ones have ended. May be NULL. */
     void (*act)(struct side_load *load);
@@ -45,12 +46,14 @@ struct side_ops {
     void (*finish)(struct side_load *load);
     void (*check_backup)(struct side_load *load,
                          const struct side_backup *backup); /* may be NULL */
+    /* Reads load->cluster, which is restored from a backup after `finish`. May be NULL. */
+    void (*check_restored)(struct side_load *load);
     void (*free)(struct side_load *load); /* frees what the load's fields own; may be NULL */
 };
 extern const struct side_ops side_batches, side_eventual, side_assertions, side_drops,
     side_settings, side_users, side_rules, side_policy, side_txn, side_calls, side_watch, side_solo,
     side_edges, side_waits, side_apps, side_library, side_http, side_sweeps, side_backups,
-    side_snapshots, side_redis;
+    side_snapshots, side_redis, side_tours;
 
 struct side_load {
     const struct side_ops *ops;
@@ -69,8 +72,10 @@ struct side_loads {
     struct side_load *loads[SIDE_KINDS];
     struct workload *workload;
     bool is_dense, is_short, has_calls;
-    bool merges;     /* SIDE_NS_EVENTUAL has a merge function */
-    uint32_t absent; /* a bit for each kind of load that the run leaves out */
+    bool merges;       /* SIDE_NS_EVENTUAL has a merge function */
+    bool is_alone;     /* the run was asked for one load */
+    uint32_t subjects; /* a bit for each kind of load that a short run is about */
+    uint32_t absent;   /* a bit for each kind of load that the run leaves out */
     struct { /* steps of transactions and calls; each counts when its first replica applies it */
         uint64_t count, stamp;
         uint8_t key[64]; /* of the last one, encoded; a longer one is cut */

@@ -46,6 +46,7 @@ void side_lua_open(struct side_lua *s, uint32_t ns, const char *module, const lu
                    unsigned slots)
 {
     static const char start[] = "local module, host = ...\n"
+                                "jit.off()\n" /* see sim/lua/sim.lua */
                                 "package.loaders[2] = function(name)\n"
                                 "  local path = name:gsub('%.', '/') .. '.lua'\n"
                                 "  return assert(loadstring(host.sources[path], '@' .. path))\n"
@@ -67,6 +68,7 @@ void side_lua_open(struct side_lua *s, uint32_t ns, const char *module, const lu
     value_set_number(host, "seed", (uint32_t)prng_u64(&s->load.prng));
     value_set_number(host, "retention_ms", 1000 * s->load.all->retention_s);
     value_set_bool(host, "is_traced", config->trace != NULL);
+    value_set_bool(host, "is_alone", s->load.all->is_alone);
     value_set_bool(host, "is_short", s->load.all->is_short);
 
     lua_State *L = s->L = must_have(luaL_newstate());

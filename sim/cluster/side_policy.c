@@ -45,6 +45,8 @@ static void start_change(struct policy *s, struct admin *a)
         value_put_map(file = value_add(files));
         value_set_text(file, "name", "lib/side.lua");
         value_set_text(file, "text", x->text);
+        if (s->count % 2 == 0)
+            value_set_number(arguments, "trial_ms", 60000.0 * s->count / 2);
     } else if (x->action == SET) {
         value_set_text(arguments, "name", "side.text");
         value_set_text(arguments, "value", x->text);
@@ -87,6 +89,22 @@ static bool has_change(const struct pd *pd, const struct change *x)
     return has;
 }
 
+static void check_rollbacks(struct side_load *load, const struct pd *pd)
+{
+    struct value history = { 0 };
+    pd_revisions_describe(pd, PD_POLICY, &history);
+    const struct value *all = value_get(&history, "revisions"); /* the newest first */
+    for (size_t i = 0; i + 1 < all->count; i++) {
+        const struct value *rollback = &all->items[i], *failed = &all->items[i + 1];
+        if (value_get(rollback, "by_guard") != NULL &&
+            (value_get(failed, "trial_ms") == NULL ||
+             value_get_u64(rollback, "restores", 0) + 1 != pd_revision_number(failed)))
+            side_fail(load, "revision %" PRIu64 " undoes more than a trial",
+                      pd_revision_number(rollback));
+    }
+    value_put_nil(&history);
+}
+
 /* Returns the placement driver of the PD leader, if all running nodes have its revision. */
 static struct pd *find_agreed_pd(struct sim_cluster *c)
 {
@@ -113,6 +131,8 @@ static void finish(struct side_load *load)
         sim_cluster_run(load->cluster, SECOND);
     if (pd == NULL)
         side_fail(load, "after all faults ended, the nodes have different revisions of the policy");
+    else
+        check_rollbacks(load, pd);
     for (const struct change *x = s->all; pd != NULL && x < s->all + s->count; x++) {
         if (x->revision == 0 ||
             x->revision + PD_REVISIONS_KEPT <= pd_revision_number(pd_revisions_in_force(pd)))

@@ -11,7 +11,7 @@
 #include "sim_cluster/replicas.h"
 #include "sim_storm/limits.h"
 
-enum { SLOTS = 5, SCENE_SLOTS = 4, FINAL_STEPS_MAX = 120, SEGMENT_BYTES = 1 << 20 };
+enum { SLOTS = 5, SCENE_SLOTS = 4, FINAL_STEPS_MAX = 180, SEGMENT_BYTES = 1 << 20 };
 
 struct redis {
     struct side_lua lua;

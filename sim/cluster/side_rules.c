@@ -237,11 +237,24 @@ static bool is_rolled_back(const struct pd *pd)
     return value_get_bool(pd_revisions_in_force(pd), "is_automatic", false);
 }
 
+/* True if the new table has no rule with the counts of `old`, and with its restrictions of places. */
+static bool is_dropped(const struct model_rule *old, const struct model_table *t)
+{
+    for (const struct model_rule *r = t->rules; r < t->rules + t->count; r++)
+        if (r->voters == old->voters && r->learners == old->learners &&
+            r->restricts[PD_AS_VOTER] >= old->restricts[PD_AS_VOTER] &&
+            r->restricts[PD_AS_LEARNER] >= old->restricts[PD_AS_LEARNER])
+            return false;
+    return old->voters >= 0 || old->learners >= 0 || old->restricts[PD_AS_VOTER] ||
+           old->restricts[PD_AS_LEARNER];
+}
+
 enum fate { REFUSED, ACCEPTED, EITHER };
 
 /* What becomes of a well-formed table. */
 static enum fate fate_of(const struct rules *s, struct pd *pd, const struct pd_view *view,
-                         const struct model_table *old, uint64_t digest, bool is_adopted)
+                         const struct model_table *old, const struct model_table *t,
+                         bool is_adopted)
 {
     bool is_one_up = false, have_all_reported = true;
     for (const struct pd_store_view *v = view->stores; v < view->stores + view->store_count; v++) {
@@ -250,15 +263,21 @@ static enum fate fate_of(const struct rules *s, struct pd *pd, const struct pd_v
     }
     if (pd_check_version(pd, PD_VERSION_RULES, &(struct err){ 0 }) != ERR_OK)
         return REFUSED;
-    if (is_adopted || digest == old->digest)
+    if (is_adopted || t->digest == old->digest)
         return ACCEPTED;
     if (pd_revision_stamp(pd_revisions_in_force(pd)) != s->revision)
         return EITHER; /* a push adopts the next table */
+    if (value_get(pd_revisions_in_force(pd), "by_guard") != NULL) {
+        for (size_t i = 0; i < old->count; i++)
+            if (is_dropped(&old->rules[i], t))
+                return REFUSED;
+        return EITHER;
+    }
     if (is_rolled_back(pd) && has_hard_rule(old))
         return REFUSED;
-    return digest == REPORTED ? (have_all_reported ? ACCEPTED : EITHER)
-           : is_one_up        ? REFUSED
-                              : EITHER;
+    return t->digest == REPORTED ? (have_all_reported ? ACCEPTED : EITHER)
+           : is_one_up           ? REFUSED
+                                 : EITHER;
 }
 
 /* Draws the next table, and returns what must become of it. */
@@ -269,7 +288,8 @@ static enum fate draw_table(struct rules *s, struct pd *pd, const struct pd_view
     bool is_adopted =
         (s->stage == ENDING || draw(s, 3) != 0) && pd_adopt_rules(pd, &(struct err){ 0 }) == ERR_OK;
     if (++s->newest > TABLES_MAX || s->stage == ENDING || draw(s, 5) == 0)
-        return view->rules == NULL ? ACCEPTED : fate_of(s, pd, view, old, 0, is_adopted);
+        return view->rules == NULL ? ACCEPTED
+                                   : fate_of(s, pd, view, old, &s->tables[0], is_adopted);
     struct model_table *t = &s->tables[s->newest];
     model_draw(&s->load.prng, view, s->bounds, t);
     t->number = s->newest;
@@ -287,7 +307,7 @@ static enum fate draw_table(struct rules *s, struct pd *pd, const struct pd_view
     }
     must(value_pack(tree, row));
     value_free(tree);
-    return is_spoilt ? REFUSED : fate_of(s, pd, view, old, t->digest, is_adopted);
+    return is_spoilt ? REFUSED : fate_of(s, pd, view, old, t, is_adopted);
 }
 
 /* Checks what a plan has made of its table, and waits until that is saved. */
@@ -401,14 +421,32 @@ static void try_revision(void *self, const struct pd_view *view,
     done(user, &(struct pd_plan){ 0 });
 }
 
+/* In place of the guards, notes a text and its length. They must come back whole. Often finds harm. */
+static const struct value *judge(struct rules *s, const struct pd_view *view, struct value *verdict)
+{
+    static const char text[4096] = "notes";
+    const struct value *known = value_get(view->question, "memory");
+    size_t len = view->now_ms % sizeof text;
+    if (value_get_bytes(known, "text", BYTES("")).len != value_get_u64(known, "len", 0))
+        side_fail(&s->load, "the memory of the guards is damaged");
+    value_put_map(verdict);
+    struct value *memory = value_set_map(verdict, "memory");
+    value_set_u64(memory, "len", len);
+    value_put_bytes(value_set(memory, "text"), bytes_from(text, len));
+    if (s->stage == CHANGING && len % 2 == 0)
+        value_set_text(verdict, "rollback", "at random");
+    return value_get_bool(view->question, "is_due", false) ? verdict : NULL;
+}
+
 static void plan(void *self, const struct pd_view *view,
                  void (*done)(void *user, const struct pd_plan *plan), void *user)
 {
     struct rules *s = self;
     struct pd *pd = node_pd(sim_cluster_node(s->load.cluster, s->planner));
-    struct value unmet = { 0 };
+    struct value unmet = { 0 }, verdict = { 0 };
     struct pd_plan result = { .revision = pd_revision_stamp(pd_revisions_in_force(pd)),
-                              .unmet_rules = &unmet };
+                              .unmet_rules = &unmet,
+                              .verdict = judge(s, view, &verdict) };
     struct pd_proposal proposal;
     struct buf row = { 0 };
     enum fate fate = EITHER;
@@ -444,6 +482,7 @@ static void plan(void *self, const struct pd_view *view,
         check_unmet(s, pd, result.rules != NULL);
     check_enforcement(s, pd, view->decision_id, before, count);
     value_put_nil(&unmet);
+    value_put_nil(&verdict);
     free(before);
     buf_free(&row);
 }

@@ -530,6 +530,7 @@ static void free_solo(struct side_load *load)
 
 const struct side_ops side_solo = { .size = sizeof(struct solo),
                                     .pause_ns = 30 * SECOND,
+                                    .subject_pause_ns = 100 * MS,
                                     .dense_pause_ns = SECOND / 2,
                                     .act = act,
                                     .finish = finish,

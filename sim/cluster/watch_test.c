@@ -31,14 +31,16 @@ static struct sim_command *begin_poll(struct subject *s, unsigned node, unsigned
     value_set_text(arguments, "namespace", "tested");
     value_set_u64(arguments, "mark", s->mark);
     value_set_u64(arguments, "wait_ms", wait_ms);
-    value_set_bool(arguments, "previous", true);
+    value_set_bool(arguments, "want_previous", true);
+    value_set_bool(arguments, "whole_range", true);
     value_set_bool(arguments, "every_change", s->every_change);
     return sim_command_start(s->c, node, "watch.poll", arguments);
 }
 
 static uint32_t number_in(const struct value *event, const char *field)
 {
-    return load_u32_be(value_get_bytes(event, field, bytes_from("\0\0\0\0", 4)).data);
+    struct bytes value = value_get_bytes(event, field, BYTES(""));
+    return value.len > 0 ? load_u32_be(value.data) : 0;
 }
 
 static uint64_t stamp_in(uint64_t mark)
@@ -61,7 +63,7 @@ static err_t end_poll(struct subject *s, struct sim_command *poll)
         uint64_t stamp = value_get_u64(e, "stamp", 0);
         CHECK(stamp >= earliest && stamp <= stamp_in(s->mark));
         earliest = stamp;
-        if (value_get_bool(e, "catch_up", false))
+        if (value_get_bool(poll->result, "catch_up", false))
             s->catch_ups++;
         else
             CHECK_EQ(number_in(e, "previous"), *seen);

@@ -18,6 +18,7 @@ struct lua_app {
     struct script_app_limits limits;
     struct txn_draft_call call; /* the last one */
     uint64_t revision;
+    uint32_t version; /* of the cluster */
     struct buf result, log, warnings;
     bool is_redis;
     struct value trace; /* of the last call */
@@ -103,8 +104,9 @@ enum tracing { UNTRACED, TRACED, DRY_RUN };
 static int run(lua_State *L, struct lua_app *self, struct script_app_call call, struct bytes timer,
                enum tracing tracing)
 {
-    call.revision =
-        (struct script_app_revision){ .since = self->revision, .number = self->revision };
+    call.revision = (struct script_app_revision){ .since = self->revision,
+                                                  .number = self->revision,
+                                                  .cluster_version = self->version };
     call.draft = self->draft;
     call.seed = self->call.store + self->call.now;
     call.result = &self->result;
@@ -121,9 +123,11 @@ static int run(lua_State *L, struct lua_app *self, struct script_app_call call, 
         txn_draft_undo(self->draft);
     if (rc == ERR_CALL_REFUSED && timer.len > 0)
         must(txn_draft_drop_timer(self->draft, timer, NULL));
+    struct bytes result = buf_bytes(&self->result);
+    script_app_take_duplicate(rc, &result);
     lua_newtable(L);
     set_bytes(L, "code", BYTES(err_name(rc)));
-    set_bytes(L, "result", buf_bytes(&self->result));
+    set_bytes(L, "result", result);
     set_bytes(L, "log", buf_bytes(&self->log));
     values_push(L, &self->trace);
     lua_setfield(L, -2, "trace");
@@ -181,10 +185,12 @@ static int l_load(lua_State *L)
     struct err e;
     luaL_argcheck(L, list != NULL, 2, "expected a list of { name, text }");
     err_t rc = lua_objlen(L, 2) > 0 ? script_app_files_new(list, &files, &e) : ERR_OK;
-    if (files != NULL && !self->call.has_parts && script_app_files_need_version_5(files, &e))
-        rc = e.code;
     if (rc == ERR_OK)
         rc = script_app_open(files, &self->limits, &app, &e);
+    if (rc == ERR_OK && files != NULL && script_app_files_version(files, &e) > self->version) {
+        script_app_close(app);
+        rc = e.code;
+    }
     script_app_files_release(files);
     value_free(list);
     if (rc != ERR_OK)
@@ -219,7 +225,8 @@ int app_new(lua_State *L)
                                         { "__gc", l_close },
                                         { 0 } };
     uint64_t seed = (uint64_t)luaL_checknumber(L, 1);
-    bool is_redis = lua_toboolean(L, 2), has_parts = luaL_optinteger(L, 3, 5) >= 5;
+    uint32_t version = (uint32_t)luaL_optinteger(L, 3, INT32_MAX);
+    bool is_redis = lua_toboolean(L, 2), has_parts = version >= 5;
     uint32_t block_rows = (uint32_t)luaL_optinteger(L, 4, 0);
     bool is_disk_full = lua_toboolean(L, 5);
     struct config *config = lua_newuserdata(L, sizeof *config);
@@ -237,7 +244,8 @@ int app_new(lua_State *L)
                                                  config->procedures.write_bytes },
                                         .block_rows = block_rows,
                                         .is_disk_full = is_disk_full,
-                                        .has_parts = has_parts } };
+                                        .has_parts = has_parts },
+                              .version = version };
     luaL_newmetatable(L, META);
     luaL_register(L, NULL, methods);
     lua_pushvalue(L, -1);

@@ -26,8 +26,9 @@ static void call_ended(struct sim_caller *caller)
     list_push_back(&call->all->ended, &call->link);
 }
 
-unsigned calls_send(struct calls *calls, struct sim_cluster *c, uint32_t ns, struct bytes procedure,
-                    struct bytes arguments, uint64_t timeout_ns, bool is_traced, bool is_dry_run)
+unsigned calls_send(struct calls *calls, struct sim_cluster *c, unsigned client, unsigned node,
+                    uint32_t ns, struct bytes procedure, struct bytes arguments,
+                    uint64_t timeout_ns, bool is_traced, bool is_dry_run)
 {
     struct call *call = must_calloc(1, sizeof *call + procedure.len + arguments.len);
     uint8_t *at = call->bytes;
@@ -39,6 +40,7 @@ unsigned calls_send(struct calls *calls, struct sim_cluster *c, uint32_t ns, str
                                        .is_traced = is_traced,
                                        .is_dry_run = is_dry_run },
                              .timeout_ns = timeout_ns,
+                             .node = node,
                              .done = call_ended };
     put_bytes(&at, arguments);
     if (calls->idle_count > 0)
@@ -47,7 +49,7 @@ unsigned calls_send(struct calls *calls, struct sim_cluster *c, uint32_t ns, str
     call->number = ++calls->count;
     list_init(&call->link);
     list_push_back(&calls->running, &call->link);
-    sim_caller_start(c, /* client */ 0, &call->caller);
+    sim_caller_start(c, client, &call->caller);
     return call->number;
 }
 

@@ -13,9 +13,10 @@ struct calls {
 };
 
 void calls_init(struct calls *calls);
-/* Copies the bytes. Returns the number of the call. */
-unsigned calls_send(struct calls *calls, struct sim_cluster *c, uint32_t ns, struct bytes procedure,
-                    struct bytes arguments, uint64_t timeout_ns, bool is_traced, bool is_dry_run);
+/* Copies the bytes. Returns the number of the call. It goes from the machine of `client` to `node` first. */
+unsigned calls_send(struct calls *calls, struct sim_cluster *c, unsigned client, unsigned node,
+                    uint32_t ns, struct bytes procedure, struct bytes arguments,
+                    uint64_t timeout_ns, bool is_traced, bool is_dry_run);
 /* Pushes the calls that have ended since the last time: number -> { code, result, trace }. */
 void calls_push_ended(struct calls *calls, lua_State *L);
 /* Call it before the cluster is freed. */

@@ -17,6 +17,7 @@
 #include "base/duration.h"
 #include "base/must.h"
 #include "calls.h"
+#include "commands.h"
 #include "founding.h"
 #include "load.h"
 #include "node/node.h"
@@ -40,6 +41,7 @@ struct lua_cluster {
     struct load *loads[LOADS_MAX];
     unsigned load_count;
     struct net_zone zones[CLIENTS]; /* of the clients; empty: not used yet */
+    struct list commands;           /* commands.h */
     struct calls calls;
     struct founding founders[FOUNDERS_MAX];
 };
@@ -576,12 +578,14 @@ static int l_scan(lua_State *L)
     return error != 0 ? error : 1;
 }
 
-/* send(namespace id, procedure, packed arguments, seconds) -> the number of the call */
+/* send(namespace id, procedure, packed arguments, seconds, is traced, is dry run, zone, node) -> its number */
 static int l_send(lua_State *L)
 {
     struct lua_cluster *self = check_cluster(L);
+    unsigned client = lua_isnoneornil(L, 8) ? 0 : client_in_zone(L, self, luaL_checkstring(L, 8));
+    unsigned node = lua_isnoneornil(L, 9) ? 0 : node_argument(L, 9);
     unsigned number =
-        calls_send(&self->calls, self->c, (uint32_t)luaL_checkinteger(L, 2),
+        calls_send(&self->calls, self->c, client, node, (uint32_t)luaL_checkinteger(L, 2),
                    values_check_bytes(L, 3), values_check_bytes(L, 4), duration_argument(L, 5),
                    /* is_traced */ lua_toboolean(L, 6), /* is_dry_run */ lua_toboolean(L, 7));
     lua_pushinteger(L, (lua_Integer)number);
@@ -596,6 +600,25 @@ static int l_run_calls(lua_State *L)
     while ((now = sim_cluster_now(self->c)) < until && list_empty(&self->calls.ended))
         sim_cluster_run(self->c, until - now < MS ? until - now : MS);
     calls_push_ended(&self->calls, L);
+    return 1;
+}
+
+/* send_redis(encoded command, zone or nil, node) -> its number */
+static int l_send_redis(lua_State *L)
+{
+    struct lua_cluster *self = check_cluster(L);
+    struct env *env = sim_cluster_client_env(self->c, client_in_zone(L, self, lua_tostring(L, 3)));
+    const char *address = sim_cluster_node_config(self->c, node_argument(L, 4))->redis.address;
+    if (address[0] == '\0')
+        return luaL_error(L, "Redis commands need sim.cluster { redis = true }");
+    commands_send(&self->commands, ++self->calls.count, env, address, values_check_bytes(L, 2));
+    lua_pushinteger(L, self->calls.count);
+    return 1;
+}
+
+static int l_redis_replies(lua_State *L)
+{
+    commands_push_ended(&check_cluster(L)->commands, L);
     return 1;
 }
 
@@ -672,14 +695,15 @@ static int l_load_result(lua_State *L)
 
 /* ---- Create and close ----------------------------------------------------------------------- */
 
-/* new(seed, nodes, joiners, log level or nil) -> a cluster whose nodes are all down. The last `joiners` nodes are not
- * initial members: they join the others. */
+/* new(seed, nodes, joiners, log level or nil, serves Redis) -> a cluster whose nodes are all down. The last `joiners`
+ * nodes are not initial members: they join the others. */
 static int l_new(lua_State *L)
 {
     struct sim_cluster_config config = { .seed = (uint64_t)luaL_checknumber(L, 1),
                                          .nodes = (unsigned)luaL_checkinteger(L, 2),
                                          .joiners = (unsigned)luaL_checkinteger(L, 3),
                                          .clients = CLIENTS,
+                                         .redis = lua_toboolean(L, 5),
                                          .scripts = true };
     const char *level = luaL_optstring(L, 4, NULL);
     struct err e = { 0 };
@@ -691,6 +715,7 @@ static int l_new(lua_State *L)
     struct lua_cluster *self = lua_newuserdata(L, sizeof *self);
     *self = (struct lua_cluster){ .seed = config.seed };
     calls_init(&self->calls);
+    list_init(&self->commands);
     luaL_getmetatable(L, META);
     lua_setmetatable(L, -2);
     self->c = sim_cluster_new(&config);
@@ -709,6 +734,7 @@ static int l_close(lua_State *L)
     calls_cancel(&self->calls);
     sim_cluster_free(self->c);
     self->c = NULL;
+    commands_free(&self->commands);
     /* the loads are freed after the cluster: as long as it exists, their operations may be in progress */
     for (unsigned i = 0; i < self->load_count; i++)
         load_free(self->loads[i]);
@@ -764,6 +790,8 @@ static const luaL_Reg methods[] = {
     { "op", l_op },
     { "scan", l_scan },
     { "send", l_send },
+    { "send_redis", l_send_redis },
+    { "redis_replies", l_redis_replies },
     { "run_calls", l_run_calls },
     { "load", l_load },
     { "load_stop", l_load_stop },

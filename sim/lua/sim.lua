@@ -19,6 +19,10 @@ if not rawget(_G, 'jit') then -- another Lua would crash in the module below
   error(("flotilla.sim needs LuaJIT, and this is %s: run `flotilla policy test`, or `busted --lua=luajit`"):format(_VERSION), 0)
 end
 
+-- A spec must have one result. The compiler of Debian 12's LuaJIT sometimes ends a loop over pairs() early (LuaJIT's issue 827).
+jit.off()
+jit.flush()
+
 local core = require 'flotilla.simcore'
 ---@class Sim.Cluster
 local cluster = require 'flotilla.sim.cluster'
@@ -45,6 +49,8 @@ local sim = {}
 ---@field zones? integer                default: 3; if `stores` is a number, they are distributed over the zones a, b, ...
 ---@field distances? string             lines such as 'fra nyc 100ms 10MB/s': two zones or labels, a round trip, a bandwidth
 ---@field capture? string               a file of `flotilla policy capture`: its stores, regions, load, scripts and parameters
+---@field redis? boolean          the nodes serve the namespace 'redis' on their Redis ports
+---@field replay? boolean|number  starts at the beginning of the capture's recorded load, or so many seconds before its end
 ---@field policies? string              a folder like a node's lua_dir; what it lacks comes from the shipped scripts
 ---@field policy? string                a file that replaces pd.lua
 ---@field rules? table                  files for rules/: a list of paths, or name -> Lua text
@@ -54,7 +60,8 @@ local sim = {}
 ---@field log? string                   'info', 'warn', ...: writes the nodes' logs to standard error
 
 local OPTIONS = { seed = 'number', stores = 'number or table', zones = 'number', policies = 'string', policy = 'string',
-  rules = 'table', params = 'table', limits = 'table', time_of_day = 'string', log = 'string', capture = 'string' }
+  rules = 'table', params = 'table', limits = 'table', time_of_day = 'string', log = 'string', capture = 'string',
+  redis = 'boolean', replay = 'boolean or number' }
 local ADDED_OPTIONS = { distances = 'string' }
 local LIMITS = { instructions = 'number', memory_bytes = 'number' }
 
@@ -126,6 +133,7 @@ end
 ---@return Sim.Cluster  ready: the PD leader has heartbeats of every store, and every region has its replicas
 function sim.cluster(options)
   local o = tables.check_options('sim.cluster', options or {}, OPTIONS, ADDED_OPTIONS)
+  if o.replay and not o.capture then error("sim.cluster: the option 'replay' needs a 'capture'", 0) end
   local stores = list_stores(o.stores or 3, o.zones or 3)
   local self = setmetatable({
     seed = o.seed or default_seed(), scripts = folder.of_options(o), deleted = {},
@@ -142,7 +150,7 @@ function sim.cluster(options)
   -- all nodes exist from the start, and are down; those after the founders join when c:add() starts them
   -- The number of machines is part of what a seed decides, so a small cluster has only a few of them.
   self.machines = #stores <= FEW_MACHINES and FEW_MACHINES or core.nodes_max
-  self.core = core.new(self.seed, self.machines, self.machines - count_founders(stores), o.log)
+  self.core = core.new(self.seed, self.machines, self.machines - count_founders(stores), o.log, o.redis)
   local now, wall = self.core:now()
   self.began = wall - now + self.clock_offset
   local ok, why = pcall(start, self, stores)
@@ -156,7 +164,7 @@ end
 
 --- Loads an app without a cluster: its procedures run in their sandbox, on keys in memory and in virtual time.
 ---@param source string|table<string, string>  a folder, or its files
----@param options? { mode?: 'txn'|'redis', cluster_version?: 4|5, block_rows?: integer, is_disk_full?: boolean }
+---@param options? { mode?: 'txn'|'redis', cluster_version?: 4|5|6, block_rows?: integer, is_disk_full?: boolean }
 --- with the mode 'redis' it needs no files. The last two are for the specs of Flotilla's own sorted sets
 ---@return Sim.App
 function sim.app(source, options)

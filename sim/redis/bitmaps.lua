@@ -69,7 +69,23 @@ command('SETBIT', '$string $bit (0|1|1)', function(run, args)
   return old
 end)
 
-command('BITCOUNT', '$string [$offset -1]', function(run, args)
+local SHORT_RANGE = '($count $count BYTE|(0|3|8|13) (2|7|8|12|21) BIT)'
+
+--- Returns the offsets in a short range at which a text has this bit.
+---@param text string
+---@param bit number
+---@param args string[] that end with the range
+---@return integer[]
+local function offsets_of(text, bit, args)
+  local unit, found = args[#args] == 'BIT' and 1 or 8, {}
+  for at = args[#args - 2] * unit, math.min((args[#args - 1] + 1) * unit, 8 * #text) - 1 do
+    found[#found + 1] = bit_at(text, at) == bit and at or nil
+  end
+  return found
+end
+
+command('BITCOUNT', '$string [$offset -1|' .. SHORT_RANGE .. ']', function(run, args)
+  if args[5] then return #offsets_of(get(run, args[2]), 1, args) end
   local text, sum = get(run, args[2]):sub((args[3] or 0) + 1), 0
   local function count(block)
     local ones = 0
@@ -80,8 +96,9 @@ command('BITCOUNT', '$string [$offset -1]', function(run, args)
   return sum
 end)
 
-command('BITPOS', '$string 1 [$offset]', function(run, args)
+command('BITPOS', '$string (1 [$offset]|(0|1) ' .. SHORT_RANGE .. ')', function(run, args)
   local text = get(run, args[2])
+  if args[6] then return offsets_of(text, args[3] + 0, args)[1] or args[3] == '0' and not run:find(args[2]) and 0 or -1 end
   local place = text:find('%Z', (args[4] or 0) + 1)
   if not place then return -1 end
   local offset = 8 * (place - 1)

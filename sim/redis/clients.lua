@@ -19,12 +19,16 @@ local ASIDES = { -- must change no reply of the other commands
   { 'INFO', 'keyspace' }, { 'CONFIG', 'SET', 'notify-keyspace-events', 'KEAnm' }, { 'CONFIG', 'SET', 'notify-keyspace-events', '' },
 }
 local CALM_EPISODES, CALM_ROUNDS, TOURS = 3, 6, 3 -- after the faults; the rounds are of each connection
+local TOURS_ALONE, SCENES_ALONE = 24, 5 -- in a run without other loads
 local CALM_PATIENCE_MS = 150000 -- more than all waits of a pipeline
 local TIMEOUT_MS, GATHER_MS_MAX = 30000, 200 -- see host.set_times()
 local STALE_MS_MAX = 2000
-local SCENES = { 'pubsub', 'pubsub', 'events', 'events', 'libraries', 'large', 'sessions', 'answers' }
+local SCENES = { 'pubsub', 'pubsub', 'events', 'events', 'libraries', 'large', 'sessions', 'answers', 'options' }
 local CALM_TRIES = 3 -- of a scene: leaders also change without faults
 local ADDS = { SET = true, HSET = true, LPUSH = true, RPUSH = true, SADD = true, ZADD = true, XADD = true }
+-- With the sizes of an episode, these commands and those with STORE may work in steps (lua/redis/stage.lua).
+local STAGED = { RENAME = true, RENAMENX = true, COPY = true, HSET = true, HMSET = true, LPUSH = true, RPUSH = true, LPUSHX = true,
+  RPUSHX = true, LTRIM = true, LREM = true, SADD = true, SREM = true, ZADD = true, GEOADD = true }
 
 ---@class sim.Host
 ---@field slots integer for the connections of episodes. Four more follow, for a scene
@@ -42,6 +46,7 @@ local ADDS = { SET = true, HSET = true, LPUSH = true, RPUSH = true, SADD = true,
 ---@field allow_megabytes fun(): boolean true once all nodes take such values
 ---@field count_episode fun(is_checked: boolean)
 ---@field is_short boolean the run
+---@field is_alone boolean the run has no other load
 ---@field is_traced boolean
 ---@field trace fun(text: string)
 ---@field count fun(operations: integer) that were checked
@@ -60,6 +65,7 @@ local ADDS = { SET = true, HSET = true, LPUSH = true, RPUSH = true, SADD = true,
 ---@class sim.Clients
 ---@field host sim.Host
 ---@field mirror sim.Mirror
+---@field has_small_steps boolean see host.set_step_rows()
 ---@field stale_ms integer
 ---@field offset_ms integer by which clocks may differ
 ---@field past { time: number, clock: number }[] for each reply: the true time, and the highest clock so far
@@ -71,10 +77,12 @@ local ADDS = { SET = true, HSET = true, LPUSH = true, RPUSH = true, SADD = true,
 ---@field garbage table<string, boolean> keys of earlier episodes that may be left
 ---@field flushes sim.Operation[] that have had no reply
 ---@field calm_left? integer episodes, of which the last are tours; nil: there are still faults
+---@field tours integer
 ---@field was_watched table<string, boolean> see tour.rounds()
 ---@field scene? sim.Scene that runs
 ---@field scenes integer so far
 ---@field calm_kind string of the scene after the faults
+---@field more_scenes integer after that one
 ---@field flaws (string|false)[] of its tries
 ---@field has_strays? boolean a scene has had keys
 ---@field left? any the first row after all keys were deleted; 'none'
@@ -107,6 +115,14 @@ end
 local function is_last(reply)
   local text = type(reply) == 'table' and reply.err or ''
   return text:find '^TRYAGAIN' ~= nil and not text:find 'its source keeps changing'
+end
+
+--- True for a command that gives up if its source keeps changing. The commands behind it are still done.
+---@param request sim.Request
+---@return boolean
+local function is_staged(request)
+  local args = request.commands[1]
+  return request.form == 'plain' and (STAGED[args[1]] or args[1]:find 'STORE$' ~= nil or args[#args - 1] == 'STORE')
 end
 
 --- Waits for the next reply. Returns nil if the connection ends first.
@@ -179,6 +195,7 @@ function clients:record(c, request)
   local previous = c.operations[#c.operations]
   if not previous then c.number, episode.connections[#episode.connections + 1] = #episode.connections + 1, c.operations end
   request.connection, request.has_strays = c.number, self.suffix > 1 or self.has_strays
+  request.may_give_up = self.has_small_steps and request.reply == nil and is_staged(request)
   request.began = self.calm_left and math.max(request.sent, previous and previous.answered or 0)
   if request.form == 'plain' and args[1] == 'XREAD' and args[#args] == '$' then
     local first = model.copy(request)
@@ -237,7 +254,7 @@ function clients:begin_episode()
   local crowded_node = not self.calm_left and random(3) == 1 and random(self.host.nodes) or nil
   local mix
   repeat
-    mix = draw.mix(':' .. self.suffix, (self.calm_left or 0) >= TOURS)
+    mix = draw.mix(':' .. self.suffix, (self.calm_left or 0) >= self.tours)
   until not (self.flushes[2] and table.concat(mix.forms):find 'FLUSH' or crowded_node and mix.keys[3])
   if crowded_node then mix.shapes = { mix.shapes[1] } end
   if self.host.is_short and not self.calm_left then mix.wait_ms = math.min(mix.wait_ms, 100) end
@@ -392,13 +409,14 @@ end
 ---@param host sim.Host
 ---@return sim.Clients
 function clients.new(host)
-  jit.off() -- compiling code with so many branches takes longer than it saves
   math.randomseed(host.seed)
   local stale_ms = math.ceil(STALE_MS_MAX ^ random())
   local offset_ms = host.set_staleness(stale_ms)
-  host.set_step_rows(random(4) == 1 and 2 ^ random(2, 5) or 0)
+  local has_small_steps = random(4) == 1
+  host.set_step_rows(has_small_steps and 2 ^ random(2, 5) or 0)
   return setmetatable({ host = host, threads = {}, rounds = 0, suffix = 1, garbage = {}, flushes = {}, was_watched = {},
-    scenes = 0, calm_kind = scene.any(SCENES), flaws = {},
+    tours = host.is_alone and TOURS_ALONE or TOURS, scenes = 0, calm_kind = scene.any(SCENES), flaws = {},
+    more_scenes = host.is_alone and SCENES_ALONE - 1 or 0, has_small_steps = has_small_steps,
     mirror = mirror.new(offset_ms), stale_ms = stale_ms, offset_ms = offset_ms, past = { { time = 0, clock = 0 } } }, clients)
 end
 
@@ -453,14 +471,17 @@ function clients:finish()
     self:go_on()
     return 'the keys cannot be read'
   end
-  self.calm_left = (self.calm_left or CALM_EPISODES + TOURS) - 1
-  if self.calm_left >= TOURS then
+  self.calm_left = (self.calm_left or CALM_EPISODES + self.tours) - 1
+  if self.calm_left >= self.tours then
     self:act(0)
   elseif self.calm_left >= 0 then
     self:begin_episode()
     self:connect(1, random(self.host.nodes), self.make_tour)
   end
   if self.episode then return 'the keys cannot be used' end
+  if self.flaws[#self.flaws] == false and self.more_scenes > 0 then
+    self.more_scenes, self.calm_kind, self.flaws = self.more_scenes - 1, scene.any(SCENES), {}
+  end
   if self.flaws[#self.flaws] ~= false then
     self:begin_scene(self.calm_kind)
     return 'a scene does not end'

@@ -37,7 +37,12 @@ redis.register_function('%s', function(_, words)
 end)]]
 draw.PROCEDURE = RUN .. [[
 return function(tx, _, ending, ...)
-  if ending == 'rows' then return (tx:scan { from = 'a', limit = 1 }[1] or {}).key or 'none' end -- not those of cursors
+  if ending == 'rows' then -- not those of cursors, which expire by themselves
+    for _, row in ipairs(tx:scan { from = 'a', limit = 24 }) do
+      if not (row.key:find '%z%z~%d+$' and tx:expiry(row.key)) then return row.key end
+    end
+    return 'none'
+  end
   local replies = run(redis.pcall, { ending, ... })
   if ending == 'refuse' then return nil, 'as planned' end
   if ending == 'fail' then error 'as planned' end
@@ -101,6 +106,8 @@ local WORDS = {
   PXAT = function(mix) return math.floor(mix.clock + mix.ttl_ms / scaled(16) * any { 1, 1, 1, 1, 1, -0.001 }) end,
   ms = function(mix) return math.ceil(mix.wait_ms / any { 1, 1, 2, 10 }) end,
 }
+
+function WORDS.beyond(mix) return '(' .. WORDS.id(mix) end
 
 function WORDS.seconds(mix) return WORDS.ms(mix) / 1000 end
 

@@ -76,7 +76,7 @@ reading('HMGET', '{$member}', function(hash, args) return map(args, 3, function(
 reading('HEXISTS', '$member', function(hash, args) return hash[args[3]] and 1 or 0 end)
 reading('HSTRLEN', '$member', function(hash, args) return #(hash[args[3]] or '') end)
 reading('HLEN', '', function(hash) return #sorted_keys(hash) end)
-reading('HSCAN', '0', function(hash) return model.scan(hash, tostring) end)
+reading('HSCAN', '0 [NOVALUES]', function(hash, args) return model.scan(hash, not args[4] and tostring or nil) end)
 reading('HRANDFIELD', '$integer', function(hash, args) return model.some_of(hash, args[3] + 0) end)
 
 for _, name in ipairs { 'HKEYS', 'HVALS', 'HGETALL' } do
@@ -98,37 +98,94 @@ command = group 'deadline'
 
 local FIELDS = 'FIELDS (1 $member|2 $member $member|4 $member $member $member $member)'
 
+---@param args string[]
+---@return integer index
+local function first_field(args) return map(args, 3, function(word, i) return word == 'FIELDS' and i + 2 or nil end)[1] end
+
 --- Returns a reply for each field of a command.
 ---@param run sim.Run
 ---@param args string[]
----@param reply fun(field: string, deadline: number[]?): any for one that exists
+---@param reply fun(field: string, deadline: number[]?, value: string): any for one that exists
 ---@return any[]
 local function for_fields(run, args, reply)
-  local at = 3
-  while args[at] ~= 'FIELDS' do at = at + 1 end
-  return map(args, at + 2, function(field)
+  local absent = not args[1]:find '^HGET' and -2
+  return map(args, first_field(args), function(field)
     local entry = run:find(args[2], 'hash')
-    return entry and entry.value[field] and reply(field, (entry.deadlines or {})[field]) or -2
+    return entry and entry.value[field] and reply(field, (entry.deadlines or {})[field], entry.value[field]) or absent
   end)
+end
+
+--- Returns a function that gives a field a deadline, and returns whether that has passed.
+---@param run sim.Run
+---@param key string
+---@param time number[]
+---@return fun(field: string): boolean
+local function expire_at(run, key, time)
+  local has_passed
+  time[3] = time[1] == time[2] and 0 or run:number()
+  return function(field)
+    if has_passed == nil then has_passed = run:has_passed(time) end
+    local entry = run:edit(key, 'hash')
+    entry.deadlines = entry.deadlines or {}
+    entry.deadlines[field] = not has_passed and time or nil
+    if has_passed then entry.value[field] = nil end
+    return has_passed
+  end
 end
 
 for name, unit in ('HEXPIRE EX HPEXPIRE PX HEXPIREAT EXAT HPEXPIREAT PXAT'):gmatch '(%u+) (%u+)' do
   command(name, ('$hash $%s [[NX|XX|GT|LT]] %s'):format(unit, FIELDS), function(run, args, options)
-    local new, has_passed = run:time(unit, args[3]), nil
-    new[3] = new[1] == new[2] and 0 or run:number()
+    local new = run:time(unit, args[3])
+    local expire = expire_at(run, args[2], new)
     return for_fields(run, args, function(field, old)
       if old and options.NX or not old and (options.XX or options.GT) then return 0 end
       if old and options.GT and not run:decide(new[1] > old[2], new[2] > old[1]) then return 0 end
       if old and options.LT and not run:decide(new[2] < old[1], new[1] < old[2]) then return 0 end
-      if has_passed == nil then has_passed = run:has_passed(new) end
-      local entry = run:edit(args[2], 'hash')
-      entry.deadlines = entry.deadlines or {}
-      entry.deadlines[field] = not has_passed and new or nil
-      if has_passed then entry.value[field] = nil end
-      return has_passed and 2 or 1
+      return expire(field) and 2 or 1
     end)
   end)
 end
+
+local EXPIRY = 'EX $EX|PX $PX|EXAT $EXAT|PXAT $PXAT'
+local PAIRS = 'FIELDS (1 $member $value|3 $member $value $member $value $member $value)'
+
+--- Like expire_at(), if the first option of a command is a time.
+---@param run sim.Run
+---@param args string[]
+---@return (fun(field: string): boolean)?
+local function expiry(run, args) return args[3]:find '^[EP]X' and expire_at(run, args[2], run:time(args[3], args[4])) end
+
+command('HGETEX', ('$hash (|PERSIST|%s) %s'):format(EXPIRY, FIELDS), function(run, args, options)
+  local expire = expiry(run, args)
+  return for_fields(run, args, function(field, deadline, value)
+    if expire then expire(field) end
+    if deadline and options.PERSIST then persist(run:edit(args[2], 'hash'), field) end
+    return value
+  end)
+end)
+
+command('HSETEX', ('$hash (|KEEPTTL|%s) [FNX|FXX] %s'):format(EXPIRY, PAIRS), function(run, args, options)
+  local old, expire = run:read(args[2], 'hash'), expiry(run, args)
+  for i = first_field(args), #args, 2 do
+    if options[old[args[i]] and 'FNX' or 'FXX'] then return 0 end
+  end
+  local entry = run:edit(args[2], 'hash')
+  for i = first_field(args), #args, 2 do
+    entry.value[args[i]] = args[i + 1]
+    if not options.KEEPTTL then persist(entry, args[i]) end
+    if expire then expire(args[i]) end
+  end
+  return 1
+end)
+
+group 'hash'('HGETDEL', '$hash ' .. FIELDS, function(run, args)
+  return for_fields(run, args, function(field, _, value)
+    local entry = run:edit(args[2], 'hash')
+    entry.value[field] = nil
+    persist(entry, field)
+    return value
+  end)
+end)
 
 command('HPERSIST', '$hash ' .. FIELDS, function(run, args)
   return for_fields(run, args, function(field, deadline)

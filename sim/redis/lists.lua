@@ -111,10 +111,13 @@ command('LREM', '$list $integer $member', function(run, args)
   return #places
 end)
 
-command('LPOS', '$list $member [RANK (1|2|-1|-2)] [COUNT $count]', function(run, args, options)
+command('LPOS', '$list $member [RANK (1|2|-1|-2)] [COUNT $count] [MAXLEN $count]', function(run, args, options)
   local rank = tonumber(options.RANK) or 1
   local places = model.slice(search(run:read(args[2], 'list'), args[3], rank < 0), math.abs(rank) - 1, -1)
-  local indexes = model.map(places, 1, function(each) return each - 1 end)
+  local length, most = #run:read(args[2], 'list'), tonumber(options.MAXLEN) or 0
+  local indexes = model.map(places, 1, function(each)
+    return (most == 0 or (rank < 0 and length + 1 - each or each) <= most) and each - 1 or nil
+  end)
   return options.COUNT and model.slice(indexes, 0, options.COUNT - 1) or indexes[1] or false
 end)
 

@@ -37,6 +37,7 @@ local model = {}
 ---@field latest number or more
 ---@field began? number only after the faults: when it had its turn. Once it can end, it must not wait for long
 ---@field may_forget? boolean tombstones may have been removed since its WATCH
+---@field may_give_up? boolean its lost reply may be a refusal, after which the connection goes on
 ---@field has_strays? boolean there may be keys that the state lacks
 ---@field only_reads? boolean in any state
 ---@field follows? sim.Operation of another connection, which must come before it
@@ -126,6 +127,7 @@ function model.reversed(list) return model.map(list, 1, function(_, i) return li
 ---@return any[]
 function model.limit(list, args)
   for i = 3, #args do
+    if args[i] == 'LIMIT' and args[i + 2] == '-1' then return { unpack(list, args[i + 1] + 1) } end
     if args[i] == 'LIMIT' then return { unpack(list, args[i + 1] + 1, math.min(args[i + 1] + args[i + 2], #list)) } end
   end
   return list
@@ -457,6 +459,7 @@ end
 ---@return any reply
 function run:perform()
   local operation = self.operation
+  if self:decide(false, operation.may_give_up) then return end
   local form, replies = operation.form, operation.reply
   if form == 'plain' then replies = { replies } end
   local is_list = type(replies) == 'table' and not replies.err
@@ -501,7 +504,7 @@ function model.scan(members, expected)
     if not page then return false end
     for i = 1, #page, expected and 2 or 1 do
       if expected and not fits(expected(members[page[i]]), page[i + 1]) then return false end
-      found[#found + 1], bytes = page[i], bytes + #(page[i + 1] or '')
+      found[#found + 1], bytes = page[i], bytes + #page[i] + #tostring(members[page[i]])
     end
     return model.some_of(members, reply[1] ~= '0' and bytes > 500000 and #found or math.huge)(found)
   end

@@ -8,6 +8,7 @@ local STEP = 4096 -- of an id, for each millisecond
 ---@class sim.Stream
 ---@field items table<number, string[]>
 ---@field last number
+---@field is_rewound? boolean XSETID has lowered `last`, so new entries may be behind a group
 ---@field groups table<string, { last: number, pending: table<number, { owner: string, deliveries: integer }> }>
 
 ---@param text string
@@ -111,16 +112,17 @@ command('XDEL', '$stream $id [$id]', function(run, args) return remove((edit(run
 command('XSETID', '$stream $id', function(run, args)
   local stream, id = edit(run, args[2]), parse(args[3])
   if not stream or ids_in(stream.items, id + 1, math.huge)[1] then return model.fail() end
-  stream.last = id
+  stream.last, stream.is_rewound = id, id < stream.last or stream.is_rewound
   return 'OK'
 end)
 
 command('XLEN', '$stream', function(run, args) return #sorted_keys(run:read(args[2], 'stream').items or {}) end)
 
-for _, row in ipairs { { 'XRANGE', '(-|$id) (+|$id)', 3, 4 }, { 'XREVRANGE', '(+|$id) (-|$id)', 4, 3 } } do
+for _, row in ipairs { { 'XRANGE', '(-|$id|$beyond) (+|$id|$beyond)', 3, 4 }, { 'XREVRANGE', '(+|$id|$beyond) (-|$id|$beyond)', 4, 3 } } do
   command(row[1], '$stream ' .. row[2] .. ' [COUNT (1|2|3)]', function(run, args, options)
     local stream = run:read(args[2], 'stream')
-    return entries(stream, ids_in(stream.items or {}, parse(args[row[3]]), parse(args[row[4]]), options.COUNT, row[3] == 4))
+    local function bound(text, inward) return text:find '^%(' and parse(text:sub(2)) + inward or parse(text) end
+    return entries(stream, ids_in(stream.items or {}, bound(args[row[3]], 1), bound(args[row[4]], -1), options.COUNT, row[3] == 4))
   end)
 end
 
@@ -142,7 +144,7 @@ end)
 
 local READ = '[COUNT (1|2|3)] [BLOCK $ms]'
 
-command('XREAD', { READ .. ' STREAMS ($stream $id|$stream $stream $id $id)', 'BLOCK $ms STREAMS $stream $' }, function(run, args, options)
+command('XREAD', { READ .. ' STREAMS $stream [$stream $id] ($id|$id|+)', 'BLOCK $ms STREAMS $stream $' }, function(run, args, options)
   local session = run:session()
   local last = session.last
   session.last = nil
@@ -151,6 +153,7 @@ command('XREAD', { READ .. ' STREAMS ($stream $id|$stream $stream $id $id)', 'BL
       local stream = run:awaited(read[1], 'stream')
       if not stream then return nil end
       local ids = ids_in(stream.items, (read[2] ~= '$' and parse(read[2]) or last or stream.last) + 1, math.huge, options.COUNT)
+      if read[2] == '+' then ids = ids_in(stream.items, 0, math.huge, 1, true) end
       return ids[1] and { read[1], entries(stream, ids) }
     end)
     return found[1] and found
@@ -298,6 +301,15 @@ local function consumers(group, field)
   end
 end
 
+--- Judges the lag of a group. It may be unknown, unless the group is at the end.
+---@param stream sim.Stream
+---@param group table
+---@return fun(reply: any): boolean
+local function lag(stream, group)
+  local unread = #ids_in(stream.items, group.last + 1, math.huge)
+  return function(reply) return reply == unread or group.last ~= stream.last and (stream.is_rewound or reply == false) end
+end
+
 command('XINFO', '(STREAM $stream [FULL COUNT 0]|GROUPS $stream|CONSUMERS $stream $group)', function(run, args, options)
   local stream = (run:find(args[3], 'stream') or model.fail()).value
   if options.CONSUMERS then return consumers(stream.groups[args[4]] or model.fail 'NOGROUP', 'pending') end
@@ -307,7 +319,7 @@ command('XINFO', '(STREAM $stream [FULL COUNT 0]|GROUPS $stream|CONSUMERS $strea
       return { text_of(id), group.pending[id].owner, model.anything, group.pending[id].deliveries }
     end)
     return record { name = name, ['last-delivered-id'] = text_of(group.last), pending = options.FULL and pending or #pending,
-      consumers = options.FULL and consumers(group, 'pel-count') }
+      consumers = options.FULL and consumers(group, 'pel-count'), lag = lag(stream, group) }
   end)
   if options.GROUPS then return groups end
   local all = entries(stream, sorted_keys(stream.items))

@@ -110,6 +110,7 @@ command('LCS', '$string $string (LEN|IDX)', function(run, args, options)
     local entry = run:find(key) or { type = 'string', value = '' }
     return entry.type == 'string' and entry.value or model.fail()
   end))
+  if #a * #b > 1000000 then model.fail() end -- the limit of lua/redis/lcs.lua; an error ends a script
   if #a * #b > 10000 then return model.anything end
   local above = {}
   for i = 1, b == '' and 0 or #a do

@@ -56,10 +56,11 @@ command('ZMSCORE', '$zset {$member}', function(run, args)
 end)
 
 for _, name in ipairs { 'ZRANK', 'ZREVRANK' } do
-  command(name, '$zset $member', function(run, args)
-    local members = ranked(run:read(args[2], 'zset'))
-    return map(members, 1, function(member, i) return member == args[3] and (name == 'ZRANK' and i - 1 or #members - i) or nil end)[1]
-      or false
+  command(name, '$zset $member [WITHSCORE]', function(run, args)
+    local zset = run:read(args[2], 'zset')
+    local members = name == 'ZRANK' and ranked(zset) or model.reversed(ranked(zset))
+    local rank = map(members, 1, function(member, i) return member == args[3] and i - 1 or nil end)[1]
+    return rank and args[4] and { rank, score(zset[args[3]]) } or rank or false
   end)
 end
 
@@ -94,7 +95,7 @@ local function range(zset, by, first, last, is_reverse)
   end)
 end
 
-local LIMIT = ' [LIMIT $count $count]'
+local LIMIT = ' [LIMIT $count ($count|$count|-1)]'
 local UP = { RANK = '($index $index|0 -1)', SCORE = '(-inf|$limit) (+inf|$limit)', LEX = '(-|$word) (+|$word)' }
 local DOWN = { RANK = UP.RANK, SCORE = '(+inf|$limit) (-inf|$limit)', LEX = '(+|$word) (-|$word)' }
 
@@ -127,12 +128,15 @@ for _, name in ipairs { 'ZRANGE', 'ZRANGESTORE' } do
   command(name, stores and '$zset ' .. form or form .. ' [WITHSCORES]', function(run, args, options)
     local at, result = stores and 3 or 2, {}
     local zset = run:read(args[at], 'zset')
-    local members = model.limit(range(zset, options.BYSCORE and 'SCORE' or 'RANK', args[at + 1], args[at + 2], options.REV), args)
+    local by = options.BYSCORE and 'SCORE' or options.BYLEX and 'LEX' or 'RANK'
+    local members = model.limit(range(zset, by, args[at + 1], args[at + 2], options.REV), args)
     if not stores then return listed(zset, members, options.WITHSCORES) end
     for _, member in ipairs(members) do result[member] = zset[member] end
     run:put(args[2], { type = 'zset', value = result })
     return #members
   end)
+  model.group 'lex'(name, ('%s $zset (%s BYLEX|%s BYLEX REV)%s'):format(stores and '$zset' or '', UP.LEX, DOWN.LEX, LIMIT),
+    model.by_name[name].run)
 end
 
 -- ---- Pops ----

@@ -24,6 +24,7 @@ struct sim_replay {
     struct pd *pd;
     struct script_host *scripts;
     struct script_limits limits;
+    uint32_t interval_ms;           /* as captured */
     struct value revision, *params; /* a revision that only has these parameters */
 };
 
@@ -91,18 +92,38 @@ static err_t load_scripts(struct sim_replay *r, const struct value *required, st
 /* ---- Requests ----------------------------------------------------------------------------- */
 
 #define REQUEST(name)                                                                              \
-    static err_t name(struct sim_replay *r, const struct value *in __attribute__((unused)),        \
+    static err_t name(struct sim_replay *r __attribute__((unused)),                                \
+                      const struct value *in __attribute__((unused)),                              \
                       struct value *ret __attribute__((unused)),                                   \
                       struct err *e __attribute__((unused)))
+
+/* Runs for `ns`, but stops soon after a plan. Returns the time that is left. */
+static uint64_t run_to_plan(struct sim_replay *r, uint64_t ns)
+{
+    uint64_t plans = pd_replay_plans(r->cluster);
+    while (ns > 0 && pd_replay_plans(r->cluster) == plans) {
+        uint64_t step = ns < 100 * MS ? ns : 100 * MS;
+        sim_world_run_for(r->world, step);
+        ns -= step;
+    }
+    return ns;
+}
 
 REQUEST(run)
 {
     struct pd_stats stats;
+    uint64_t ns = (uint64_t)(number_within(in, "ms", 0, 0, 1e10) * (double)MS), left_ns = 0;
     pd_replay_set_rules(r->cluster, script_host_rules_digest(r->scripts));
-    sim_world_run_for(r->world, (uint64_t)(number_within(in, "ms", 0, 0, 1e10) * (double)MS));
+    pd_replay_set_interval(r->cluster,
+                           (uint32_t)number_within(in, "interval_ms", 0, r->interval_ms, 1e6));
+    if (value_get_bool(in, "stops_at_plan", false))
+        left_ns = run_to_plan(r, ns);
+    else
+        sim_world_run_for(r->world, ns);
     pd_stats(r->pd, &stats);
     value_put_map(ret);
     value_set_number(ret, "now_ms", (double)env_wall(r->env) / (double)MS);
+    value_set_number(ret, "left_ms", (double)left_ns / (double)MS);
     value_set_number(ret, "plans", (double)stats.plans);
     value_set_number(ret, "failed", (double)stats.failed);
     value_set_number(ret, "accepted", (double)stats.accepted);
@@ -137,6 +158,51 @@ REQUEST(add_store)
 REQUEST(change_store)
 {
     return pd_replay_change_store(r->cluster, value_get_u64(in, "id", 0), in, e);
+}
+
+REQUEST(set_load)
+{
+    const struct value *regions = value_get(in, "regions");
+    err_t rc = ERR_OK;
+    for (size_t i = 0; rc == ERR_OK && i < size_of(regions, VALUE_LIST); i++)
+        rc = pd_replay_set_load(r->cluster, &regions->items[i], e);
+    return rc == ERR_OK ? rc : err_wrap(e, rc, "the recorded load is damaged");
+}
+
+REQUEST(list_regions)
+{
+    struct pd_view view = { 0 };
+    err_t rc = pd_get_view(r->pd, &view, e);
+    value_put_list(ret);
+    for (size_t i = 0; i < view.region_count; i++) {
+        const struct pd_region_view *v = &view.regions[i];
+        struct value *row = value_add(ret);
+        value_put_list(row);
+        value_put_number(value_add(row), (double)v->id);
+        value_put_bytes(value_add(row), v->start_key);
+        value_put_number(value_add(row), (double)v->leader_store);
+        for (size_t k = 0; k < v->peer_count; k++)
+            if (!v->peers[k].learner)
+                value_put_number(value_add(row), (double)v->peers[k].store);
+    }
+    return rc;
+}
+
+REQUEST(decode)
+{
+    struct value *fields;
+    if (value_from_json(value_get_bytes(in, "text", BYTES("")), &fields, e) != ERR_OK)
+        return err_wrap(e, ERR_INVALID_ARGUMENT, "the capture is damaged: line %.0f",
+                        value_get_number(in, "number", 0));
+    *ret = *fields;
+    free(fields);
+    return ERR_OK;
+}
+
+REQUEST(encode)
+{
+    value_put_text(ret, "");
+    return value_to_json(in, /* pretty */ false, &ret->bytes);
 }
 
 REQUEST(save_script)
@@ -242,6 +308,10 @@ err_t sim_replay_call(struct sim_replay *r, const char *name, const struct value
         { "replay.scopes", list_scopes },
         { "replay.add_store", add_store },
         { "replay.change_store", change_store },
+        { "replay.set_load", set_load },
+        { "replay.regions", list_regions },
+        { "replay.decode", decode },
+        { "replay.encode", encode },
         { "replay.save_script", save_script },
         { "store.set", set_flags },
         { "namespace.list", list_namespaces },
@@ -265,6 +335,7 @@ static void open_cluster(struct sim_replay *r, const struct value *head)
     int64_t now_ms = (int64_t)(env_wall(r->env) / MS);
     int64_t at_ms = (int64_t)number_within(head, "at_ms", (double)now_ms, 1e12, 4e12);
     sim_world_step_wall(r->world, (at_ms - now_ms) * (int64_t)MS);
+    r->interval_ms = config.interval_ms;
     r->cluster = pd_replay_new(r->env, &config);
     r->pd = pd_replay_pd(r->cluster);
 }
@@ -305,7 +376,10 @@ err_t sim_replay_open(const struct value *options, struct sim_replay **ret, stru
     const struct value *all_params = value_get(options, "all_params");
     add_params(r, all_params != NULL ? all_params : value_get(head, "params"));
     add_params(r, value_get(options, "params"));
+    if (value_get(options, "at_ms") != NULL)
+        value_put_copy(value_set(head, "at_ms"), value_get(options, "at_ms"));
     open_cluster(r, head);
+    pd_replay_limit_copies(r->cluster, value_get_number(options, "copy_bytes_per_s", 0));
     err_t rc = pd_replay_load(r->cluster, capture, captured, e);
     if (rc != ERR_OK)
         rc = err_wrap(e, rc, "the capture is damaged");

@@ -12,7 +12,7 @@ struct sim_replay;
  *   files       a list of { name, text } that replaces the captured scripts
  *   params      script -> name -> value, laid over the captured parameters
  *   all_params  the same, but instead of the captured ones
- *   seed, instructions, memory_bytes
+ *   seed, instructions, memory_bytes, at_ms, copy_bytes_per_s
  *
  * ERR_INVALID_ARGUMENT: the capture is damaged; ERR_SCRIPT: a node would refuse the scripts or their parameters. */
 MUST_USE err_t sim_replay_open(const struct value *options, struct sim_replay **ret, struct err *e);

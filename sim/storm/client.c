@@ -56,9 +56,11 @@ static void make_stale(struct storm_op *op)
         op->stale_ms = storm_random_scaled(s, 10, 3000);
     else
         op->at = writes_recent_stamp(s->writes, storm_random(s, 0, WRITES_BACK));
+    if (op->stale_ms % 4 == 1) /* both, and the age is mostly the stricter one */
+        op->at = writes_recent_stamp(s->writes, op->stale_ms / 4);
     /* the store counts `stale_ms` back from its own clock, which may be behind the client's */
-    op->stale_stamp =
-        op->stale_ms != 0 ? hlc_pack(now_ms - op->stale_ms - CLOCKS_DIFFER_MS, 0) : op->at;
+    uint64_t by_age = op->stale_ms != 0 ? hlc_pack(now_ms - op->stale_ms - CLOCKS_DIFFER_MS, 0) : 0;
+    op->stale_stamp = by_age > op->at ? by_age : op->at;
     op->stale_called = writes_now(s->writes);
 }
 

@@ -13,9 +13,10 @@
 
 struct copy {
     unsigned keys; /* of the tracker, a bit for each */
-    /* By store id: the sender's stamp, if the last part that has arrived there was one of the history, and more
-     * follow. Otherwise 0. */
+    uint64_t region, index;
+    /* By store id: the sender's stamp at the newest part of the history that was not the last part. 0: none came. */
     uint64_t amid_history[STORM_STORES_MAX + 1];
+    bool has_last[STORM_STORES_MAX + 1]; /* the last part has arrived there */
 };
 
 static struct copy *copy_of(struct storm *s, uint64_t snapshot_id)
@@ -28,7 +29,7 @@ static struct copy *copy_of(struct storm *s, uint64_t snapshot_id)
     return copy;
 }
 
-static void take_offer(struct storm *s, struct bytes head)
+static void take_offer(struct storm *s, struct bytes head, uint64_t index)
 {
     uint64_t snapshot_id, stamp;
     struct region_meta meta;
@@ -42,12 +43,19 @@ static void take_offer(struct storm *s, struct bytes head)
             (meta.end_unbounded || bytes_compare(encoded, buf_bytes(&meta.end)) < 0))
             copy_of(s, snapshot_id)->keys |= 1u << key;
     }
+    copy_of(s, snapshot_id)->region = meta.id;
+    copy_of(s, snapshot_id)->index = index;
     region_meta_free(&meta);
 }
 
 static void excuse_if_full(struct storm_machine *m, const struct copy *copy)
 {
     struct storm *s = m->storm;
+    struct region_info info;
+    /* Parts wait for the disk after they have arrived, so only the installation ends a copy. */
+    if (m->regions != NULL && region_info(m->regions, copy->region, &info) == ERR_OK &&
+        info.applied >= copy->index && !info.damaged && copy->has_last[m->id])
+        return;
     for (unsigned key = 0; m->is_full && key < TRACKER_KEYS; key++)
         if ((copy->keys >> key & 1) && copy->amid_history[m->id] > s->copies.history_cut[key]) {
             s->copies.history_cut[key] = copy->amid_history[m->id];
@@ -73,12 +81,13 @@ void storm_copies_arrive(struct storm_machine *m, struct bytes batch)
     err_t rc = region_batch_open(&reader, batch, NULL);
     while (rc == ERR_OK && (rc = region_batch_next(&reader, &one, NULL)) == ERR_OK)
         if (one.raft.snap != NULL) {
-            take_offer(s, one.snap_data);
+            take_offer(s, one.snap_data, one.raft.snap->index);
         } else if (one.raft.type == REGION_MSG_PART && !one.raft.reject) {
             struct copy *copy = copy_of(s, one.part.snapshot_id);
-            if (one.part.last || storage_chunk_is_history(one.part.rows))
-                copy->amid_history[m->id] = one.part.last ? 0 : reader.hlc;
-            if (s->is_short && !s->calm && copy->amid_history[m->id] != 0)
+            copy->has_last[m->id] = one.part.last;
+            if (!one.part.last && storage_chunk_is_history(one.part.rows))
+                copy->amid_history[m->id] = reader.hlc;
+            if (s->is_short && !s->calm && !one.part.last && copy->amid_history[m->id] != 0)
                 perhaps_fill_disk(m);
             excuse_if_full(m, copy);
         }

@@ -63,7 +63,7 @@ void limits_draw_storage(struct prng *prng, struct storage_limits *ret)
     draw(prng, &ret->probes, 1, 8);
     draw(prng, &ret->sessions_in_memory, 1, 64);
     draw(prng, &ret->stretch_rows, 1, 8);
-    draw(prng, &ret->stretch_bytes, 64, 2048);
+    draw(prng, &ret->stretch_bytes, 256, 32 << 10);
     struct prng later = *prng; /* so that the other draws of a seed stay as they are */
     draw(&later, &ret->erase_bytes, 1, 4096);
 }
@@ -126,6 +126,16 @@ void limits_draw_txn(struct prng *prng, struct txn_limits *ret)
         draw(&p, &ret->reply.room_kib, 4, 256);
     if (prng_chance(&p, 7, 8)) /* most sorted sets of the load have fewer than ten members */
         ret->call.block_rows = (uint32_t)prng_range(&p, 2, 5);
+    if (prng_chance(&p, 3,
+                    4)) /* a run with few states spends a fifth of its time on compiling Lua */
+        ret->call.worker_apps = txn_limits_default.call.worker_apps;
+    /* No decision may depend on the size of a Lua state either. So the account is always full, or never. */
+    bool is_full = prng_chance(&p, 1, 8);
+    ret->call.lua_bytes = is_full ? 1 : UINT32_MAX;
+    ret->call.assured_bytes = UINT32_MAX;
+    ret->call.lean_bytes = !is_full && prng_chance(&p, 1, 4) ? 1 : UINT32_MAX;
+    draw(&p, &ret->call.idle_ms, 2000, 60000);
+    draw(&p, &ret->reply.whole_bytes, 16, 1024);
 }
 
 void limits_draw_procedures(struct prng *prng, struct config *config)

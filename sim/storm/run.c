@@ -112,6 +112,7 @@ static void run_storm(struct storm *s)
         storm_check_memory(s);
         storm_bad_blocks_check(s);
         check_safe_times(s);
+        storm_sizes_check(s);
         for (unsigned i = 0; i < s->draw.stores; i++)
             storm_check_promises(&s->machines[i]);
         next_check_ns = storm_now(s) + check_every_ns;

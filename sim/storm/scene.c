@@ -477,6 +477,8 @@ void storm_scene_play_some(struct storm *s)
         storm_scene_recover_late, /* three times, because few runs have a fragile store */
         storm_scene_recover_late,
         storm_scene_recover_late,
+        storm_scene_resume_snapshot,
+        storm_scene_resume_snapshot,
         storm_scene_fill_disk,
         storm_scene_overtake_snapshot,
         storm_scene_stall_copy,

@@ -152,21 +152,71 @@ static bool cause_snapshot(struct storm *s, struct storm_machine *m, uint64_t re
     return false;
 }
 
+/* Returns a wide region of which the fragile store is a follower; 0: there is none. Only that store flushes rarely
+ * enough for a crash to undo snapshots. */
+static uint64_t follow_on_fragile_store(struct storm *s, const struct storm_leader *l)
+{
+    if (s->draw.damaged_store == 0)
+        return 0;
+    struct storm_machine *m = &s->machines[s->draw.damaged_store - 1], *other;
+    struct region_info info;
+    uint64_t region = scene_widest_region_on(s, l->machine);
+    move_to(s, region, m);
+    if (!scene_find_replica(m, region, &info) ||
+        (other = scene_member_except(s, &info, m, NULL)) == NULL)
+        return 0;
+    scene_transfer_to(s, other, region);
+    scene_keep_entries(s, s->draw.region.behind_max); /* an earlier scene may have changed that */
+    return region;
+}
+
+static bool wait_for_replica(struct storm *s, struct storm_machine *m, uint64_t region)
+{
+    struct region_info info;
+    for (uint64_t end = storm_now(s) + 30 * SECOND; storm_now(s) < end;
+         scene_run_with_clients(s, 10 * MS))
+        if (scene_find_replica(m, region, &info))
+            return true;
+    return false;
+}
+
+void storm_scene_resume_snapshot(struct storm *s, const struct storm_leader *l)
+{
+    uint64_t left = follow_on_fragile_store(s, l);
+    if (left == 0)
+        return;
+    struct storm_machine *m = &s->machines[s->draw.damaged_store - 1];
+    if (!storm_machine_is_up(m) || storage_flush(m->storage, NULL) != ERR_OK)
+        return;
+    s->muted = (struct storm_muted){ left, m->id };
+    uint64_t right = scene_split_off_last_key(s, left);
+    s->quiet = right != 0 && cause_snapshot(s, m, left);
+    s->muted = (struct storm_muted){ 0 };
+    if (s->quiet && wait_for_replica(s, m, right)) {
+        storm_trace(s, "scene", "region %llu: s%u resumes its snapshot", (unsigned long long)right,
+                    (unsigned)m->id);
+        s->muted = (struct storm_muted){ right, m->id };
+        m->files_wait = true;
+        scene_restart(s, m);
+        m->files_wait = false;
+        sim_marks_aim(s->home, ENV_MARK_SNAPSHOT_RESUMED, prng_u64(&s->prng),
+                      &s->result->counts.marks);
+        (void)wait_for_replica(s, m, right);
+        sim_marks_end(s->home);
+        s->muted = (struct storm_muted){ 0 };
+    }
+    s->quiet = false;
+}
+
 /* A store repeats splits before it serves, unless their region waits for a snapshot file. So only in this case do
  * messages arrive while its regions are older than they were before the crash. */
 void storm_scene_recover_late(struct storm *s, const struct storm_leader *l)
 {
-    if (s->draw.damaged_store == 0) /* only the fragile store flushes rarely enough */
+    uint64_t whole = follow_on_fragile_store(s, l);
+    if (whole == 0)
         return;
-    struct storm_machine *m = &s->machines[s->draw.damaged_store - 1], *other;
+    struct storm_machine *m = &s->machines[s->draw.damaged_store - 1];
     struct region_info info;
-    uint64_t whole = scene_widest_region_on(s, l->machine);
-    move_to(s, whole, m);
-    if (!scene_find_replica(m, whole, &info) ||
-        (other = scene_member_except(s, &info, m, NULL)) == NULL)
-        return;
-    scene_transfer_to(s, other, whole);
-    scene_keep_entries(s, s->draw.region.behind_max); /* an earlier scene may have changed that */
     uint64_t right = scene_split_off_last_key(s, whole);
     if (right == 0 || !cause_snapshot(s, m, whole))
         return;

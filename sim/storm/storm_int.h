@@ -418,6 +418,15 @@ struct storm {
         uint64_t at_ns;
         bool has_resumed; /* a store has applied a step since the last one */
     } aim;
+    struct { /* the replica at which sizes.c looks */
+        struct storm_machine *machine;
+        uint64_t region, looks, next_ns;
+        struct storm_size {
+            uint64_t version, applied, led_term, set_ns, other_commands;
+            int64_t more_bytes, more_keys; /* than its rows have */
+            bool may_have_locks;
+        } last;
+    } sizes;
 };
 
 /* ---- run.c ---- */
@@ -661,6 +670,9 @@ void storm_scene_miss_merge(struct storm *s, const struct storm_leader *l);
 /* In a run with a fragile store (damage.c): a crash undoes a snapshot, a split and a merge on that store. Its next
  * start cannot open the snapshot's file, so it repeats all three while it serves. */
 void storm_scene_recover_late(struct storm *s, const struct storm_leader *l);
+/* A member skips a split with two snapshots, and crashes. Its start cannot open the file of the left half, so it
+ * suspends the snapshot of the right one. A second fault may come when that resumes. */
+void storm_scene_resume_snapshot(struct storm *s, const struct storm_leader *l);
 /* Splits a region, and moves a half away from a member whose reads are late, whose engine hangs, or which restarts. In
  * the last two cases the member then goes down. */
 void storm_scene_leave_after_split(struct storm *s, const struct storm_leader *l);
@@ -705,6 +717,10 @@ void storm_aim_step(struct storm *s);
 /* Called before a store opens. Sometimes damages its snapshot files, or makes attempts to open them fail. Sets
  * `m->files`. */
 void storm_damage_snapshots(struct storm_machine *m);
+
+/* ---- sizes.c ---- */
+
+void storm_sizes_check(struct storm *s);
 
 /* ---- bad_blocks.c ---- */
 

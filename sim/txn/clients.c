@@ -271,9 +271,7 @@ static void take_row(struct sim_txn_clients *t, struct client *c, unsigned key, 
                          "request %zu does not show key %u as it was at the read stamp %" PRIu64,
                          c->request, key, t->stamp);
     }
-    /* a locked key does not expire */
-    if (!c->stale && key == c->from && shown.expires != 0 && shown.expires < c->reached &&
-        s->locked == 0)
+    if (!c->stale && key == c->from && shown.expires != 0 && shown.expires < c->reached)
         tracker_fail(t->tracker, "request %zu shows key %u, which is overdue", c->request, key);
     if (!c->stale)
         tr->requests[c->request].seen[key] = is_shown ? state : SERIAL_ABSENT;

@@ -65,7 +65,7 @@ err_t sim_file_open(struct env *env, const char *path, unsigned flags, struct en
     file->inode = inode;
     file->flags = flags;
     file->generation = inode->disk->generation;
-    memcpy(file->path, path, len);
+    file->base.path = memcpy(file->path, path, len);
     disk_inode_ref(inode);
     inode->disk->open_files++;
     *ret = &file->base;

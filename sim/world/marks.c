@@ -4,6 +4,7 @@
 #include <inttypes.h>
 
 #include "base/container.h"
+#include "base/duration.h"
 #include "world_int.h"
 
 enum { FIRST_RECOVERY = ENV_MARK_LOG_REPLAYED, EFFECTS_MAX = 8 };
@@ -17,10 +18,23 @@ void sim_marks_begin(struct sim_world *any, uint64_t seed, uint64_t gap_ns,
     m->prng = prng_fork(&m->prng, UINT32_MAX); /* other generators have the same seed */
     for (unsigned mark = 0; mark < ENV_MARKS; mark++) {
         /* too many losses would leave no load */
-        unsigned least = mark == ENV_MARK_MESSAGE_LOST || mark == ENV_MARK_RESPONSE_LOST ? 4 : 1;
+        unsigned least = mark == ENV_MARK_MESSAGE_LOST || mark == ENV_MARK_RESPONSE_LOST ||
+                                 mark == ENV_MARK_CALL_STARVED
+                             ? 4
+                         : mark == ENV_MARK_APPEND_CUT ? 2
+                                                       : 1;
         if (prng_chance(&m->prng, 1, 5))
             m->one_in[mark] = 1u << prng_range(&m->prng, least, least + 3);
     }
+}
+
+void sim_marks_aim(struct sim_world *any, unsigned mark, uint64_t seed,
+                   struct sim_mark_counts *counts)
+{
+    struct sim_marks *m = &any->sim->marks;
+    *m = (struct sim_marks){ .counts = counts, .gap_ns = SECOND };
+    prng_seed(&m->prng, seed);
+    m->one_in[mark] = 2;
 }
 
 void sim_marks_spare(struct sim_world *world)

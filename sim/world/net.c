@@ -65,13 +65,6 @@ void sim_world_set_distance(struct sim_world *world, unsigned zone_a, unsigned z
     world->sim->paths[zone_b][zone_a].distance = distance;
 }
 
-struct sim_distance sim_world_distance(const struct sim_world *world, unsigned zone_a,
-                                       unsigned zone_b)
-{
-    assert(zone_a < SIM_ZONES_MAX && zone_b < SIM_ZONES_MAX);
-    return world->sim->paths[zone_a][zone_b].distance;
-}
-
 uint64_t sim_net_latency(struct sim *sim, const struct sim_path *path)
 {
     return path->distance.round_trip_ns / 2 +

@@ -204,7 +204,9 @@ end
 ---@param w model.World
 local function run_schedule(w)
   local p = back_up(w)
-  if p.code == 0 then w.is_new_cluster = false end
+  local is_made = p.code == 3 and table.concat(p.said):find 'is verified' -- only the retention has failed
+  if is_made and w.is_append_only and next(w.keep) then p.had_fault = true end
+  if p.code == 0 or is_made then w.is_new_cluster = false end
   local last = w.backups[#w.backups]
   if p.code == 1 and not w.awaits_restore and not w.is_new_cluster and last and not promises.is_restorable(w, last)
     and not (w.last_good and w.files[w.last_good.name .. '.sums.0']) then

@@ -7,10 +7,10 @@ local year = dofile 'spec/repository/year.lua'
 
 collectgarbage('setpause', 400)
 
--- Each fault replaces a text in a module of cli/lua/repository.
+-- Each fault replaces a text in a module of cli/lua/repository. The search for it begins with `seed`, or with 1.
 local FAULTS = {
   ['a failed read is damage'] = { 'contents', 'return read and read.digest', 'return read ~= nil and read.digest' },
-  ['RCLONE_PROGRESS reaches rclone'] = { 'rclone', "PASSING = 'S3_.* ", "PASSING = 'PROGRESS S3_.* " },
+  ['RCLONE_PROGRESS reaches rclone'] = { 'rclone', "PASSING = 'S3_.* ", "PASSING = 'PROGRESS S3_.* ", seed = 2 },
   ['a damaged backup expires at once'] = {
     'schedule', 'if i >= count or kept[backup] or', 'if i >= count or kept[backup] and not backup.problem or',
   },
@@ -19,14 +19,14 @@ local FAULTS = {
   ['a recovered cluster is another one'] = { 'catalog', 'if mark == other then', 'if a.marks[1] == b.marks[1] then' },
   ['a loss of rows holds nothing'] = { 'run', 'made.live_rows < rows / 2', 'false' },
   ['the stamp is the time'] = { 'clocks', 'return backup.clocks or {', 'return { first } or {' },
-  ['a leap is believed at once'] = { 'clocks', 'and not is_believed then', 'and false then' },
+  ['a leap is believed at once'] = { 'clocks', 'and not is_believed then', 'and false then', seed = 3 },
   ['files without a manifest are garbage'] = {
     'catalog', 'if name and is_locked[', "if name and not files[name .. '.manifest'] and not is_locked[random:sub(1, 8)] then "
       .. "ids[file] = '' elseif name and is_locked[",
   },
-  ['no run reads older files'] = { 'run', 'r.repo:check_parts(parts)', '', shows_as = 'is called good' },
+  ['no run reads older files'] = { 'run', 'r.repo:check_parts(parts)', '', shows_as = 'is called good', seed = 3 },
   ['retention reads nothing first'] = { 'prune', 'repo:check(catalog.chain(good))', '' },
-  ['an unreadable backup expires'] = { 'schedule', ' or backup.is_unknown', '' },
+  ['an unreadable backup expires'] = { 'schedule', ' or backup.is_unknown', '', seed = 4 },
   ['a lock must be deleted'] = { 'lock', "name ~= own and not files[name .. '.ended'] then", 'name ~= own then' },
 }
 local FAULT_SEEDS = 12
@@ -41,7 +41,7 @@ local function put_back(fault)
     if not from then io.stderr:write(name, ' no longer has "', fault[2], '": update FAULTS\n') os.exit(1) end
     return text:sub(1, from - 1) .. fault[3] .. text:sub(to + 1)
   end)
-  for seed = 1, FAULT_SEEDS do
+  for seed = fault.seed or 1, FAULT_SEEDS do
     local _, failure = year.run(seed, compile)
     if failure and failure:find(fault.shows_as or '') then return failure end
   end

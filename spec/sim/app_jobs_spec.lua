@@ -358,3 +358,62 @@ describe('tx:delete_range', function()
     assert.equal(600, size(app:keys()))
   end)
 end)
+
+describe('the start of a job whose name is in use', function()
+  -- The job fails at its third key while `blocked` is set. `again` starts it with a tail call, which leaves no line.
+  local function blocked_app()
+    local app = app_with(5, "assert(key ~= 'k/0003' or not tx:get 'blocked') " .. COUNT)
+    local again = "return jobs.start(tx, 'j', { prefix = 'k/', each = 'each', replace = replace })"
+    app:push { ['procedures/again.lua'] = procedure('tx, replace', again) }
+    app:put('blocked', 'yes')
+    assert.is_true(app:call('again', false))
+    assert.has_error(function() app:run(0.5) end)
+    app:delete 'blocked'
+    return app
+  end
+
+  it('lets an unfinished one go on with replace = false, and follows one that is done', function()
+    local app = blocked_app()
+    assert.is_false(app:call('again', false))
+    app:run(60)
+    assert.equal(5, counted(app))
+    assert.is_true(app:call('again', false))
+    app:run(1)
+    assert.equal('2', app:get 'n/k/0005')
+    assert.is_true(app:call 'again')
+    assert.same({}, app.warnings)
+  end)
+
+  it('warns when it replaces an unfinished one, unless it has replace = true', function()
+    for replace, count in pairs { [true] = 0, [false] = 1 } do
+      local app = blocked_app()
+      assert.is_true(app:call('again', replace or nil))
+      app:run(1)
+      assert.same({ '2', count }, { app:get 'n/k/0001', #app.warnings })
+    end
+  end)
+
+  it('warns also in a periodic timer', function()
+    local app = app_with(1, COUNT)
+    local once = "jobs.start(tx, 'j', { prefix = 'k/', each = 'each' })"
+    app:push { ['procedures/twice.lua'] = procedure('tx', once .. ' return ' .. once) }
+    app:call('every', 't', '1s', 'twice')
+    app:run(1.5)
+    assert.matches('the unfinished job .?j.? is replaced.*replace = false', app.warnings[1])
+  end)
+
+  it('knows its own step for unfinished', function()
+    local app = app_with(3, "assert(not jobs.delete_range(tx, 'j', { prefix = 'k/', replace = false })) " .. COUNT)
+    start(app)
+    app:run(1)
+    assert.equal(3, counted(app))
+  end)
+
+  it('does not wait for a record that was copied without its timer', function()
+    local key, app = require('flotilla.keys').encode('.jobs', 'j'), app_with(3, COUNT)
+    app:put(key, blocked_app():get(key))
+    start(app, { replace = false })
+    app:run(1)
+    assert.equal(3, counted(app))
+  end)
+end)

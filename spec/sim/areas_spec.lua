@@ -43,6 +43,12 @@ describe('learners for each area', function()
     c:assert_rules_hold()
   end)
 
+  it('are only in the areas that are named, and a name without stores is reported', function()
+    c = cluster('eeeua', rule '{ area = { u = 1, x = 1 } }')
+    assert.equal('u', (learners(c)))
+    assert.error_matches(function() c:assert_rules_hold() end, 'asks for 1 in area=x, but only 0 .* correct the name')
+  end)
+
   it('are spread out if there were as many before', function()
     c = cluster('eeeuua', rule(2, "s.labels.area == 'u'"))
     assert.equal('uu', (learners(c)))

@@ -58,3 +58,45 @@ it('a preferred leader does not wait for a region that has no leader', function(
   c:admin('store.set', { id = best, flags = { best = true } })
   c:wait(function() return c:leaders('a/')[1] == best end, 300)
 end)
+
+-- Returns a rule that prefers store 2 as the leader of the keys k... while the condition holds, and else store 3.
+local function leads_on_2(condition)
+  return ([[return { scope = { prefix = 'k' },
+    prefer_leader = function(store, _, context) return store.id == (%s and 2 or 3) end }]]):format(condition)
+end
+
+local function is_paused() return next(c:ask('cluster.overview').paused or {}) ~= nil end
+
+it('a reload of the scripts ends a pause', function()
+  c = sim.cluster { params = { pd = { cooldown_ms = 1000 } }, rules = { r = leads_on_2 'context.region.leader == 3' } }
+  c:wait(is_paused, 120)
+  local other = c:leaders('k')[1] == 2 and 3 or 2
+  c:script('rules/r.lua', leads_on_2(other == 2))
+  c:wait(function() return c:leaders('k')[1] == other end, 30)
+end)
+
+it('leaders that return after restarts do not count as going back and forth', function()
+  c = sim.cluster { params = { pd = { cooldown_ms = 1000 } }, rules = { r = leads_on_2 'context.now % 60000 < 30000' } }
+  for _ = 1, 8 do
+    c:run(20)
+    local pd_leader, leader = c:regions()[1].leader, c:leaders('k')[1]
+    local id = pd_leader ~= 1 and 1 or leader == 2 and 3 or 2
+    c:stop(id)
+    c:start(id)
+    assert.is_false(is_paused())
+  end
+end)
+
+it('a leader leaves a slow disk during the pause for slow rounds', function()
+  local path = os.tmpname()
+  local file = assert(io.open(path, 'wb'))
+  file:write(require 'spec.sim.made_up_capture' { stores = 3, regions = 2 })
+  file:close()
+  c = sim.cluster { capture = path, rules = { r = leads_on_2 'context.now % 1260000 < 630000' } }
+  os.remove(path)
+  c:run(8 * 630)
+  assert.matches('moved by hand, or too often', tostring(c:why(c:regions('k')[1])))
+  local leader = c:leaders('k')[1]
+  for id = 1, 3 do c:slow(id, id == leader and 200 or 1) end
+  c:wait(function() return c:leaders('k')[1] ~= leader end, 60)
+end)

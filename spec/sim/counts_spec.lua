@@ -131,7 +131,8 @@ describe('relations', function()
   end)
 
   it('move one scope away, then the other, and only then balance', function()
-    local c = with_regions('abcabc', 'a a1 a2 a3 a4 b b1 b2 b3 b4 b5 b6 c d e f g h i j k l')
+    -- The scopes differ so much that their stores cannot be balanced by chance.
+    local c = with_regions('abcabc', 'a a1 a2 a3 a4 b b1 b2 b3 b4 b5 b6 b7 b8 b9 ba bb c d e f g h i j k l')
     local since = c:now()
     c:script('rules/two.lua', "return { { name = 'a', scope = { prefix = 'a' } }, "
       .. "{ name = 'b', scope = { prefix = 'b' }, apart_from = 'a' } }")

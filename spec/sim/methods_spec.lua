@@ -176,3 +176,7 @@ describe('a simulated cluster', function()
     assert.error_matches(function() c:assert_at_rest(60) end, 'not at rest: after %d+ s, [%a_]+ of region %d+: .*drain')
   end)
 end)
+
+describe('a spec', function()
+  it('runs without the compiler, which can end a loop over pairs() early', function() assert.is_false((jit.status())) end)
+end)

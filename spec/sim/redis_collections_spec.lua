@@ -141,6 +141,21 @@ describe('a change with more bytes than a call can write', function()
 end)
 
 describe('a stream', function()
+  it('counts in the lag of a group only what it can still deliver', function()
+    local function lag_after(...)
+      r(...)
+      return r('XINFO', 'GROUPS', 's')[1][12]
+    end
+    local function read(count) return lag_after('XREADGROUP', 'GROUP', 'g', 'c', 'COUNT', count, 'STREAMS', 's', '>') end
+    for id = 1, 20 do r('XADD', 's', id, 'f', 'v') end
+    assert.same({ 20, 18 }, { lag_after('XGROUP', 'CREATE', 's', 'g', 0), read(2) })
+    assert.same({ 10, 7 }, { lag_after('XTRIM', 's', 'MAXLEN', 10), read(3) })
+    assert.same({ false, false, 0 }, { lag_after('XDEL', 's', 14), read(1), read(9) })
+    assert.same({ 8, 0 }, { lag_after('XGROUP', 'SETID', 's', 'g', 18, 'ENTRIESREAD', 12), read(9) }) -- a wrong counter heals
+    for id = 21, 22 do r('XADD', 's', id, 'f', 'v') end
+    assert.same({ false, 0 }, { lag_after('XCLAIM', 's', 'g', 'c', 0, 1, 'LASTID', 21), lag_after('XTRIM', 's', 'MAXLEN', 0) })
+  end)
+
   it('hides trimmed entries at once, and their rows go later', function()
     append('x', 1, 1000)
     assert.equal(300, r('XTRIM', 'x', 'MINID', 301))

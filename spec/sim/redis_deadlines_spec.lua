@@ -1,4 +1,4 @@
--- Fields of a hash that expire. The replies are those of Redis 7.4.
+-- Fields of a hash that expire. The replies are those of Redis 7.4, or of 8.8 for its newer commands.
 local connect = dofile 'spec/sim/redis_client.lua'
 
 local r
@@ -39,6 +39,28 @@ describe('a field with a deadline', function()
     assert.same({ { -2 }, -1 }, { run 'HTTL none FIELDS 1 a', run 'TTL k' })
   end)
 
+  it('is read or written together with it', function()
+    assert.same({ { '1', false }, { '3' } }, { run 'HGETEX k PERSIST FIELDS 2 a x', run 'HGETEX k FIELDS 1 c PX 70' })
+    assert.same({ 0, 0 }, { run 'HSETEX k FNX FIELDS 2 x 0 b 0', run 'HSETEX k FXX FIELDS 2 b 0 x 0' })
+    assert.same({ 1, 1 }, { run 'HSETEX k FXX KEEPTTL FIELDS 1 b 7', run 'HSETEX k FNX EX 9 FIELDS 1 x 8' })
+    assert.same({ -1, 1500, 70, 9000 }, run 'HPTTL k FIELDS 4 a b c x')
+    assert.same({ { '7', false }, { '8', false } }, { run 'HGETDEL k FIELDS 2 b b', run 'HGETEX k EX 0 FIELDS 2 x x' })
+    assert.same({ 1, 0, {} }, { run 'HSETEX k PXAT 1 FIELDS 2 a 1 y 1', r:rows(), r.app:timers() })
+  end)
+
+  it('gets a timer if it replaces the last expired one', function()
+    run 'HDEL k b'
+    leap(1500)
+    assert.same({ 1, 6, 2 }, { run 'HSETEX k FNX EX 5 FIELDS 1 a 1', r:rows(), r:rows(5) })
+  end)
+
+  it('cannot be changed by a user who may only read', function()
+    r.session = { rights = { read = { 'k' }, write = {} } }
+    for _, line in ipairs { 'HGETEX k EX 1 FIELDS 1 a', 'HGETDEL k FIELDS 1 a', 'HSETEX k FIELDS 1 a 1' } do
+      assert.matches('^NOPERM', run(line).err)
+    end
+  end)
+
   it('counts for MEMORY USAGE', function()
     local before = run 'MEMORY USAGE k'
     run 'HPERSIST k FIELDS 1 a'
@@ -54,6 +76,14 @@ describe('a field with a deadline', function()
       ['HEXPIRE k 1 FIELDS 0 a'] = 'Parameter `numFields` should be greater than 0',
       ['HEXPIRE k 1 NX FIELDS 1'] = 'The `numfields` parameter must match the number of arguments',
       ['HPERSIST k FIELDS x a'] = 'Number of fields must be a positive integer',
+      ['HGETDEL k FIELDS 2 a'] = 'The `numfields` parameter must match the number of arguments',
+      ['HGETEX k PERSIST FIELDS 1 a EX 1'] = 'Only one of EX, PX, EXAT, PXAT or PERSIST arguments can be specified',
+      ['HGETEX k FIELDS 1 a EX'] = 'missing expire time',
+      ['HGETEX k KEEPTTL FIELDS 1 a'] = 'unknown argument: KEEPTTL',
+      ['HSETEX k FIELDS 2 a 1 b'] = 'wrong number of arguments',
+      ['HSETEX k FIELDS 0 a 1'] = 'invalid number of fields',
+      ['HSETEX k FNX FXX FIELDS 1 a 1'] = 'Only one of FXX or FNX arguments can be specified',
+      ['SCAN 0 NOVALUES'] = 'NOVALUES option can only be used in HSCAN',
     } do
       assert.same({ err = 'ERR ' .. message }, run(line))
     end
@@ -77,6 +107,7 @@ describe('a field with a deadline', function()
       ['HLEN k'] = 1, ['HGET k b'] = false, ['HEXISTS k a'] = 0, ['HSTRLEN k b'] = 0, ['HMGET k a c'] = { false, '3' },
       ['HGETALL k'] = { 'c', '3' }, ['HSCAN k 0'] = { '0', { 'c', '3' } }, ['HRANDFIELD k -2'] = { 'c', 'c' }, ['HDEL k a b'] = 0,
       ['HPERSIST k FIELDS 1 b'] = { -2 }, ['HEXPIRE k 9 FIELDS 1 b'] = { -2 }, ['SORT list BY none GET *->b'] = { false },
+      ['HSCAN k 0 NOVALUES'] = { '0', { 'c' } }, ['HGETEX k EX 9 FIELDS 1 a'] = { false }, ['HGETDEL k FIELDS 1 a'] = { false },
     } do
       assert.same(reply, run(line), line)
     end
@@ -174,6 +205,7 @@ describe('many fields with deadlines', function()
     r = connect { cluster_version = 4 }
     run 'HSET k a 1'
     assert.matches('cluster finalize', run('HEXPIRE k 1 FIELDS 1 a').err)
+    assert.matches('cluster finalize', run('HSETEX k EX 1 FIELDS 1 b 1').err)
     assert.same({ { -1 }, 2 }, { run 'HTTL k FIELDS 1 a', r:rows() })
   end)
 end)

@@ -256,6 +256,11 @@ describe('a list', function()
 end)
 
 describe('going through all keys', function()
+  it('counts keys for a page of SCAN, and not their elements', function()
+    for i = 1, 300 do fill('list' .. i, i % 10 == 0 and 50 or 10) end
+    assert.same({ 100, 250, 300 }, { #r('SCAN', 0)[2], #r('SCAN', 0, 'COUNT', 250)[2], #scan_all({ 'SCAN', '0' }, 2) })
+  end)
+
   it('passes large collections, and takes steps', function()
     for i = 1, 3 do fill('list' .. i, 2000) end
     for i = 1, 60 do
@@ -342,7 +347,7 @@ it('keeps a user to the keys of their rights', function()
   assert.same({ 'mine:a', 'mine:b', 'shared:a', 'shared:list' }, r('KEYS', '*'))
 
   local read, found, cursor = { 'shared:', 'mine:a', 'mine:' }, {}, '0'
-  for i = 1, 60 do read[#read + 1] = 'none:' .. i end -- more ranges than one step reads
+  for i = 1, 1100 do read[#read + 1] = 'none:' .. i end -- more ranges than one step reads
   r.session = { rights = { read = read, write = {} } }
   repeat
     local reply = r('SCAN', cursor)

@@ -1,5 +1,6 @@
 -- The Redis load of the simulator (sim/redis), without a cluster: it has every command that writes, its model agrees with
 -- lua/redis, and its search rejects what no serial order explains.
+local clients = require 'sim.redis.clients'
 local draw = require 'sim.redis.draw'
 local model = require 'sim.redis.model'
 local order = require 'sim.redis.order'
@@ -105,6 +106,30 @@ describe('the Redis load', function()
     assert.is_true(exists(lost, { { 2, 3, false, 'GET', 'a' } }))
     assert.is_true(exists(lost, { { 2, 3, false, 'GET', 'a' }, { 4, 5, '1', 'GET', 'a' } }))
     assert.is_false(exists(lost, { { 2, 3, '2', 'GET', 'a' } }))
+  end)
+
+  it('leaves out the middle of a pipeline only if it works in steps, and has no reply', function()
+    local function may_skip(request, has_small_steps, reply)
+      local c, read = { operations = {} }, draw.plain { 'MGET', 'a', 'b', 'c' }
+      local episode = { mix = draw.mix ':1', connections = {}, count = 0 }
+      local load = setmetatable({ episode = episode, flushes = {}, suffix = 1, has_small_steps = has_small_steps }, clients)
+      request.reply = reply
+      for _, each in ipairs { draw.plain { 'SET', 'a', '1' }, request, draw.plain { 'SET', 'c', '2' } } do
+        each.sent = 1
+        load:record(c, each)
+      end
+      read.sent, read.answered, read.reply = 2, 3, { '1', false, '2' }
+      load:record({ operations = {} }, read)
+      return (order.exists(episode.connections))
+    end
+    local rename = { 'RENAME', 'a', 'b' }
+    assert.is_true(may_skip(draw.plain(rename), true))
+    assert.is_true(may_skip(draw.plain { 'SUNIONSTORE', 'a', 'd' }, true))
+    assert.is_true(may_skip(draw.plain { 'SORT', 'd', 'STORE', 'a' }, true))
+    assert.is_false(may_skip(draw.plain(rename), false))
+    assert.is_false(may_skip(draw.plain(rename), true, 'OK'))
+    assert.is_false(may_skip(draw.multi { rename }, true))
+    assert.is_false(may_skip(draw.plain { 'INCR', 'b' }, true))
   end)
 
   it('finds the id of an XADD without a reply', function()

@@ -38,6 +38,18 @@ local LIKE_REDIS = {
   { 'return { tonumber(" 0x10 "), tonumber("1e2"), tonumber("z", 36), tonumber(false) or 0 }', '*4 :16 :100 :35 :0' },
   { 'local t = {} table.insert(t, 3, "c") table.remove(t, 9) return { t[3], table.maxn(t), table.getn { 1 } }', '*3 $1 c :3 :1' },
   { 'for _, v in pairs { [{}] = 7 } do return v end', ':7' },
+  { 'math.randomseed(0) return { math.random(1e6), math.random(1e6) }', '*2 :170829 :749902' },
+  { 'local t = {} for i = 1, 3 do math.randomseed(i .. "") t[i] = math.random(1e6) end return t', '*3 :41631 :912433 :783235' },
+  { 'math.randomseed(2^40 + 1.5) return math.random(1e6)', ':41631' },
+  { [[local seen = {}
+      for _, x in ipairs { {}, {}, type, next, redis, cjson, coroutine.create(function() end) } do
+        assert(not seen[tostring(x)] and tostring(x) == tostring(x) and tostring(x):find('^' .. type(x) .. ': 0x%x+$'))
+        seen[tostring(x)] = true
+      end return { tostring 'table', tostring(cjson.null), tostring(setmetatable({}, { __tostring = function() return 'x' end })) }]],
+    '*3 $5 table $15 userdata: (nil) $1 x' },
+  { 'return { type(_G), type(cjson.null), #math, rawget(_G, "x") == nil, rawget(table, "sort") == table.sort }',
+    '*5 $5 table $8 userdata :0 :1 :1' },
+  { 'for _ in ipairs(redis) do return 0 end for name, f in pairs(string) do if f == string.rep then return name end end', '$3 rep' },
   { 'return loadstring("return 1 + 1")()', ':2' },
   { 'return #"\255\254"', ':2' },
   { 'return cjson.encode { 1.5, {}, { a = cjson.null }, "/\\1\255", [6] = 1e15 }', '$42 [1.5,{},{"a":null},"\\/\\u0001\255",null,1e+15]' },
@@ -62,6 +74,20 @@ describe('a script', function()
       local reply = eval(case[1])
       assert.equal(case[2], reply:sub(1, reply:find '^%-' and #case[2] or -1), case[1])
     end
+  end)
+
+  it('is warned of the escapes that release 0.4 read differently', function()
+    local send, eval, app = open()
+    eval [==[return { '\\x41', '\-\xg\065', [[\x41]] } -- "\x41"]==]
+    assert.same({}, app.log)
+    for i, escape in ipairs { 'x41', 'z', 'u{20AC}' } do
+      local command = { 'EVAL', ('return "\\-\\%s\\x42"'):format(escape), '0' }
+      send(nil, command, command)
+      assert.equal(i, #app.log)
+      assert.matches('^warn once: in the Redis script %x+, \\' .. escape .. ' means', app.log[i])
+    end
+    assert.equal('$3 x41', eval('return loadstring(ARGV[1])()', [[return '\x41']]))
+    assert.equal(4, #app.log)
   end)
 
   it('is found by its SHA-1, and speaks the protocol of its connection', function()
@@ -110,6 +136,7 @@ describe('a script', function()
     for _, change in ipairs {
       'x = 1', 'KEYS = 1', '_G.x = 1', 'redis.call = 1', 'string.rep = 1', 'rawset(_G, "x", 1)', 'rawset(cjson, "x", 1)',
       'table.insert(math, 1)', 'setmetatable(table, {})', 'getmetatable(_G).__index = {}', 'loadstring("x = 1")()',
+      'select(2, pairs(redis)).x = 1', 'rawget(_G, "math").x = 1',
     } do
       assert.matches('Attempt to modify a readonly table', eval(change), 1, true)
     end
@@ -122,6 +149,7 @@ describe('a script', function()
     assert.equal(seeded, eval 'math.randomseed(1) return math.random(1e9)')
     assert.not_equal(seeded, eval 'return math.random(1e9)')
     assert.equal('$5 [[0]]', eval 'return cjson.encode { { #ARGV } }')
+    assert.equal(eval 'return tostring {}', (eval 'return tostring {}'))
   end)
 
   it('has the rights of its connection, also on keys that it has not declared', function()

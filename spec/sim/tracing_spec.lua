@@ -157,7 +157,7 @@ describe('on a cluster', function()
     local app, reasons = c:app(FILES), {}
     c:split('m', 'app')
     local callers = app:callers(12, function(number)
-      for _ = 1, 15 do
+      for _ = 1, 100 do -- few dry runs meet a conflict
         local keys = ({ { 'a' }, { 'a', 'z' }, { 'z', 'a' } })[number % 3 + 1]
         if number <= 6 then
           app:call('add', unpack(keys))
@@ -169,7 +169,7 @@ describe('on a cluster', function()
     app:run(0.05)
     c:kill(c:regions('a', 'app')[1].leader)
     callers:wait()
-    assert.same({ a = '90', z = '60' }, app:keys())
+    assert.same({ a = '600', z = '400' }, app:keys())
     assert(reasons.conflict and reasons.regions)
   end)
 

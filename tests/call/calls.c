@@ -15,8 +15,9 @@ int main(void)
         flotilla_namespace_find(db, "shop", &ns, NULL) != FLOTILLA_OK ||
         flotilla_pack(&item, 1, &arguments) != FLOTILLA_OK)
         return 1;
-    int rc = flotilla_call(db, ns, "reserve", flotilla_bytes(arguments.data, arguments.len),
-                           FLOTILLA_NONE, &results, NULL);
+    int rc =
+        flotilla_call_detailed(db, ns, "reserve", flotilla_bytes(arguments.data, arguments.len),
+                               FLOTILLA_NONE, &results, NULL);
     flotilla_unpack(flotilla_bytes(results.data, results.len), &out, 1);
     if (out.kind == FLOTILLA_STRING)
         printf("%s %.*s\n", flotilla_code_name(rc), (int)out.string.len,

@@ -4,7 +4,7 @@ foreach(below base env raft storage uv)
   get_target_property(face layer_${below} FACES)
   target_include_directories(power_store PRIVATE ${face})
 endforeach()
-target_link_libraries(power_store PRIVATE layer_storage layer_uv Threads::Threads)
+target_link_libraries(power_store PRIVATE layer_storage_testing layer_uv Threads::Threads)
 
 add_library(sync_fails SHARED sync_fails.c)
 target_link_libraries(sync_fails PRIVATE ${CMAKE_DL_LIBS})

@@ -25,11 +25,13 @@
 #include <time.h>
 #include <unistd.h>
 
-#include "storage/store.h"
+#include "storage_testing/solo.h"
 #include "uv/world.h"
 
 enum {
-    WRITERS = 8,
+    THREADS = 2, /* one syncs the log while the other applies an entry, like the lanes of a node */
+    SHARING = 8, /* writers whose operations share a log entry, which often has several blocks */
+    WRITERS = THREADS * SHARING,
     KEPT = 20,     /* number of new keys that are kept before the oldest is deleted */
     SLOTS = 16,    /* keys that are overwritten */
     NAMESPACE = 1, /* "default" */
@@ -85,31 +87,32 @@ static struct bytes value_of(char out[2048], uint32_t writer, uint64_t op)
     return bytes_from(out, (size_t)len + random_len);
 }
 
-/* Does operation number `op` of a writer, and waits until it is durable. */
-static err_t run_operation(struct storage *store, uint32_t round, uint32_t writer, uint64_t op,
-                           struct err *e)
+/* Makes operation number `op` of a writer. The command points into `key` and `value`. */
+static struct command command_of(char key[48], char value[2048], uint32_t round, uint32_t writer,
+                                 uint64_t op)
 {
-    char key[48], value[2048];
     uint64_t cycle = op / STEPS;
-    struct bytes bytes = value_of(value, writer, op);
+    struct command command = { .kind = COMMAND_RAW_PUT,
+                               .namespace_id = NAMESPACE,
+                               .value = value_of(value, writer, op) };
     switch (op % STEPS) {
     case PUT_NEW:
-        return storage_put_raw(store, NAMESPACE, fresh_key(key, round, writer, cycle), bytes, e);
+        command.key = fresh_key(key, round, writer, cycle);
+        break;
     case OVERWRITE:
-        return storage_put_raw(store, NAMESPACE, slot_key(key, round, writer, cycle), bytes, e);
-    case SWAP_COUNTER: {
-        struct storage_result result = { 0 };
-        err_t rc = storage_cas(store, NAMESPACE, counter_key(key, round, writer),
-                               /* expected */ cycle, bytes,
-                               /* want_current */ false, &result, e);
-        storage_result_free(&result);
-        return rc;
-    }
+        command.key = slot_key(key, round, writer, cycle);
+        break;
+    case SWAP_COUNTER:
+        command.kind = COMMAND_CAS;
+        command.key = counter_key(key, round, writer);
+        command.expected_version = cycle;
+        break;
     default: /* DELETE_OLD */
-        if (cycle < KEPT)
-            return ERR_OK;
-        return storage_delete_raw(store, NAMESPACE, fresh_key(key, round, writer, cycle - KEPT), e);
+        command.kind = COMMAND_RAW_DELETE;
+        command.key = cycle < KEPT ? BYTES("absent") : fresh_key(key, round, writer, cycle - KEPT);
+        command.value = (struct bytes){ 0 };
     }
+    return command;
 }
 
 /* Returns how many of a writer's first `done` operations are of the kind `step`. */
@@ -143,7 +146,6 @@ static struct storage_config config_of(const char *dir, const char *fails_first)
                            .block_cache_bytes = 8 << 20 },
         .segment_bytes = 1 << 20,
         .spare_segments = flush_fails ? 8 : 1,
-        .without_raft = true,
     };
 }
 
@@ -155,14 +157,20 @@ struct writer {
     pthread_t thread;
 };
 
-/* The thread of a writer: runs its operations in order until one fails, and prints an `ack` after each. */
+/* The thread of SHARING writers: runs their operations in order until one fails, and prints an `ack` after each. */
 static void *run_writer(void *argument)
 {
     struct writer *writer = argument;
     for (uint64_t op = 0; writer->rc == ERR_OK; op++) {
-        writer->rc = run_operation(writer->store, writer->round, writer->index, op, &writer->e);
-        struct ack ack = { writer->index, writer->round, op };
-        if (writer->rc == ERR_OK && write(STDOUT_FILENO, &ack, sizeof ack) != sizeof ack)
+        char keys[SHARING][48], values[SHARING][2048];
+        struct command commands[SHARING];
+        struct ack acks[SHARING];
+        for (uint32_t i = 0; i < SHARING; i++) {
+            acks[i] = (struct ack){ writer->index * SHARING + i, writer->round, op };
+            commands[i] = command_of(keys[i], values[i], writer->round, acks[i].writer, op);
+        }
+        writer->rc = solo_write(writer->store, commands, SHARING, NULL, &writer->e);
+        if (writer->rc == ERR_OK && write(STDOUT_FILENO, acks, sizeof acks) != sizeof acks)
             writer->rc = err_set(&writer->e, ERR_CLOSED, "could not write an acknowledgement");
     }
     return NULL;
@@ -173,7 +181,7 @@ static void *run_maintenance(void *argument)
 {
     struct writer *maintainer = argument;
     while (maintainer->rc == ERR_OK) {
-        maintainer->rc = storage_maintain(maintainer->store, &maintainer->e);
+        maintainer->rc = solo_maintain(maintainer->store, &maintainer->e);
         err_t rc = maintainer->rc == ERR_OK ? storage_preallocate(maintainer->store, &maintainer->e)
                                             : ERR_OK;
         if (rc != ERR_OK && rc != ERR_DISK_FULL)
@@ -186,14 +194,14 @@ static void *run_maintenance(void *argument)
 /* Runs the writers, and a thread for maintenance, until the store fails. Returns the exit code. */
 static int run_writers(struct storage *store, uint32_t round)
 {
-    static struct writer writers[WRITERS + 1];
-    for (uint32_t i = 0; i <= WRITERS; i++) {
+    static struct writer writers[THREADS + 1];
+    for (uint32_t i = 0; i <= THREADS; i++) {
         writers[i] = (struct writer){ .store = store, .round = round, .index = i };
-        if (pthread_create(&writers[i].thread, NULL, i < WRITERS ? run_writer : run_maintenance,
+        if (pthread_create(&writers[i].thread, NULL, i < THREADS ? run_writer : run_maintenance,
                            &writers[i]) != 0)
             return EXIT_BROKEN;
     }
-    for (uint32_t i = 0; i <= WRITERS; i++) /* all end once the store has failed */
+    for (uint32_t i = 0; i <= THREADS; i++) /* all end once the store has failed */
         pthread_join(writers[i].thread, NULL);
     struct err e = { 0 };
     if (storage_health(store, &e) == ERR_OK) {
@@ -357,11 +365,10 @@ static int read_acks(const char *path, uint32_t round, uint64_t done[WRITERS])
 
 /* Checks that the store has all acknowledged operations. `paths`: the acknowledgements of each round. Returns the exit
  * code. */
-static int run_check(struct storage *store, char **paths, int rounds)
+static int run_check(struct storage *store, uint64_t replayed, char **paths, int rounds)
 {
     static uint64_t done[ROUNDS_MAX][WRITERS];
     struct check check = { .store = store };
-    struct storage_stats stats;
     struct err e = { 0 };
     uint64_t min_keys = 0, max_keys = 0;
     for (int round = 0; round < rounds; round++) {
@@ -391,10 +398,9 @@ static int run_check(struct storage *store, char **paths, int rounds)
                 check.keys, min_keys);
         check.errors++;
     }
-    storage_stats(store, &stats);
     printf("acknowledged %" PRIu64 ", in flight and kept %" PRIu64 ", re-applied %" PRIu64
            ", wrong %" PRIu64 "\n",
-           check.acked, check.in_flight, stats.replayed, check.errors);
+           check.acked, check.in_flight, replayed, check.errors);
     return check.errors != 0 ? EXIT_LOST : 0;
 }
 
@@ -453,7 +459,8 @@ int main(int argc, char **argv)
     }
     struct storage_config config = config_of(argv[2], writes && argc == 5 ? argv[4] : NULL);
     config.accept_panic = getenv("ACCEPT_PANIC") != NULL;
-    err_t rc = storage_open(world_env(world), &config, &store, &e);
+    uint64_t replayed;
+    err_t rc = solo_open(world_env(world), &config, &store, &replayed, &e);
     if (rc != ERR_OK) {
         fprintf(stderr, "power_store: %s\n", e.msg);
         world_close(world);
@@ -464,7 +471,7 @@ int main(int argc, char **argv)
         world_close(world);
         return code;
     }
-    int code = run_check(store, argv + 3, argc - 3);
+    int code = run_check(store, replayed, argv + 3, argc - 3);
     storage_abandon(store);
     world_close(world);
     return code;

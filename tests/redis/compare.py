@@ -146,6 +146,8 @@ def draw(patterns: List[List[str]], way: str) -> Command:
         command[at:at + rng.randint(0, 1)] = [rng.choice(WRONG).encode()][:rng.randint(0, 1)]
         if command[:2] == [b'XINFO', b'stream\0']:  # in some runs, Redis takes this for STREAM
             command[1] = b'x'
+        if command[0] in (b'ZRANK', b'ZREVRANK'):  # Redis 7.0 has no option there
+            del command[3:]
     return command
 
 
@@ -154,13 +156,15 @@ def pairs(items: List[Any]) -> List[Any]:
 
 
 def without_times(reply: Reply) -> Reply:
-    """Blanks what XINFO and XPENDING say about times, and about Redis's memory."""
+    """Blanks what XINFO and XPENDING say about times, and about Redis's memory. Redis 7.0
+    miscounts the lag of a group, so sim/redis checks that."""
     if not isinstance(reply.value, list):
         is_time = reply.kind == ':' and int(reply.value) in range(10**12, 10**13)
         return Reply(':', b'time') if is_time else reply
     items = [without_times(item) for item in reply.value]
     for at, item in enumerate(items[:-1]):
-        if item.value in (b'idle', b'radix-tree-keys', b'radix-tree-nodes'):
+        if item.value in (b'idle', b'radix-tree-keys', b'radix-tree-nodes',
+                          b'entries-read', b'lag'):
             items[at + 1] = Reply(':', b'any')
     if [item.kind for item in items] == ['$', '$', ':', ':']:  # id, consumer, idle, deliveries
         items[2] = Reply(':', b'time')
@@ -249,7 +253,8 @@ class Servers:
     def compare_unordered(self, key: bytes, kind: bytes) -> None:
         """Checks the cursor and the random choices of a hash, set or sorted set."""
         letter = kind[:1].upper()
-        pattern, count = rng.choice([b'*', b'a*']), rng.choice([-20, -2, 1, 3, 20])
+        # One HUGE member may be drawn each time, and 15 of them fit into a reply.
+        pattern, count = rng.choice([b'*', b'a*']), rng.choice([-15, -2, 1, 3, 20])
         all_items = self.redis.call(letter + b'SCAN', key, 0, 'COUNT', 1000).value[1].value
         found = self.scan([letter + b'SCAN', key], pattern)
         if kind == b'set':

@@ -167,6 +167,22 @@ def test_stalled_uploads_give_way_to_their_own_user() -> None:
     assert ask(connect('shop'), 'SET', 'page', 'x' * 1_500_000) == b'OK'
 
 
+def test_a_large_reply_does_not_wait_for_all_stalled_clients_of_its_user() -> None:
+    c = connect('shop')
+    assert ask(c, 'SET', 'page', 'x' * 1_000_000) == b'OK'
+    stall_uploads('shop', 40)
+    assert len(ask(c, 'GET', 'page')) == 1_000_000
+    assert ask(observer, 'CLIENT', 'LIST').count(b'user=shop') > 30
+
+
+def test_a_begun_command_does_not_keep_the_buffer_of_a_large_one() -> None:
+    for _ in range(5):
+        c = connect()
+        c.socket.sendall(encode(['ECHO', 'x' * 900_000]) + encode(['ECHO', 'next'])[:-3])
+        assert len(c.read().value) == 900_000
+    assert info('used_memory') < 4_500_000
+
+
 def test_a_user_in_debt_does_not_keep_the_turn() -> None:
     def send(c: Connection) -> None:
         with contextlib.suppress(OSError):

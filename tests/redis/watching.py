@@ -180,6 +180,10 @@ def test_fields_that_expire_are_announced() -> None:
                     'HEXPIREAT h 1 FIELDS 1 a', 'HPEXPIRE h 100 FIELDS 1 b'):
         c(command)
     events.receives('hset h', 'hexpire h', 'hpersist h', 'hdel h', 'hexpire h', 'hexpired h')
+    for command in ('HSETEX h EX 100 FIELDS 1 a 1', 'HGETEX h PERSIST FIELDS 1 a',
+                    'HGETEX h FIELDS 1 a', 'HGETDEL h FIELDS 1 a', 'HSETEX i EX 0 FIELDS 1 a 1'):
+        c(command)
+    events.receives('hset h', 'hexpire h', 'hpersist h', 'hdel h', 'hset i', 'hdel i')
 
 
 def test_scripts_procedures_and_timers_announce_what_they_commit() -> None:

@@ -6,18 +6,20 @@ local native = require 'repository.native'
 local rclone = {}
 
 -- Every option of rclone has a variable. Many change what it prints, lists or deletes, so only these pass: the options of S3,
--- of the connection, and of the log.
+-- of the connection, of transfers, of its config, and of the log.
 local PASSING = 'S3_.* BWLIMIT.* TPSLIMIT.* TIMEOUT CONTIMEOUT EXPECT_CONTINUE_TIMEOUT LOW_LEVEL_RETRIES RETRIES CA_CERT CLIENT_.* '
-  .. 'NO_CHECK_CERTIFICATE BIND DSCP DISABLE_HTTP.* HTTP_PROXY USER_AGENT HEADER HEADER_UPLOAD BUFFER_SIZE USE_MMAP CHECKERS CONFIG '
-  .. 'CONFIG_PASS VERBOSE LOG_LEVEL LOG_FILE'
+  .. 'NO_CHECK_CERTIFICATE BIND DSCP DISABLE_HTTP.* HTTP_PROXY USER_AGENT HEADER.* RETRIES_SLEEP USE_COOKIES NO_GZIP_ENCODING '
+  .. 'BUFFER_SIZE USE_MMAP CHECKERS TRANSFERS FAST_LIST MULTI_THREAD_.* STREAMING_UPLOAD_CUTOFF IGNORE_CHECKSUM METADATA METADATA_SET '
+  .. 'CONFIG CONFIG_PASS PASSWORD_COMMAND ASK_PASSWORD TEMP_DIR CACHE_DIR VERBOSE QUIET LOG_.* USE_JSON_LOG SYSLOG.* STATS.* DUMP.*'
 local HARMFUL = { S3_VERSIONS = true, S3_VERSION_DELETED = true, S3_NO_HEAD_OBJECT = true, S3_DECOMPRESS = true, S3_ENCODING = true }
 
---- A log in /dev/stdout would put the message of a failed request among the bytes of a file.
+--- A log in /dev/stdout would put the message of a failed request among the bytes of a file. Some dumps go there too.
 ---@param option string
 ---@param text string
 ---@return boolean
 local function passes(option, text)
   if option == 'LOG_FILE' and (text:find '^/dev/' or text:find '^/proc/') then return false end
+  if option == 'DUMP' and (text:lower():find 'fil' or text:lower():find 'goroutines') then return false end -- filters, openfiles
   for pattern in PASSING:gmatch '%S+' do
     if option:find('^' .. pattern .. '$') then return not HARMFUL[option] end
   end

@@ -204,8 +204,8 @@ local function back_up(r, held)
   look_at_repository(r)
   r.cluster:report_problem(repo)
   local cannot_delete = prune.tidy(repo)
-  r.cannot_expire = prune.doubt_clocks(held, r.cluster.offset_ms)
-    or cannot_delete and next(r.wanted.keep) and prune.describe_refusal(cannot_delete) or nil
+  local doubt = prune.doubt_clocks(held, r.cluster.offset_ms)
+  r.cannot_expire = doubt or cannot_delete and next(r.wanted.keep) and prune.describe_refusal(cannot_delete) or nil
   choose_base(r, false)
   local backup = make(r, held)
   if backup.problem then
@@ -215,8 +215,9 @@ local function back_up(r, held)
   cli.warn('%s is verified: %s in %s', backup.name, cli.size(backup.data.bytes), repo.place.name)
   cluster.report_good(repo.place.name, backup, r.wanted.alert_after_ms)
   if not cannot_delete then prune.tidy(repo) end
+  if doubt then return cli.warn('%s', doubt) end
   local problem = r.cannot_expire or prune.expire(repo, held, r.wanted.keep)
-  if problem then cli.warn('%s', problem) end
+  if problem then cli.fail(native.FAILED, '%s', problem) end
 end
 
 ---@param given repository.Given

@@ -31,6 +31,12 @@ extern "C" {
 FLOTILLA_API int flotilla_call(struct flotilla *db, uint32_t ns, const char *procedure,
                                struct flotilla_bytes arguments, struct flotilla_bytes home,
                                struct flotilla_value *results, struct flotilla_error *error);
+/* The same, but also CALL_FAILED may have `*results` to free: for a duplicate in a table, an array with its fields as
+ * one string, such as "users.email". FLOTILLA_OP_CALL gives that too. */
+FLOTILLA_API int flotilla_call_detailed(struct flotilla *db, uint32_t ns, const char *procedure,
+                                        struct flotilla_bytes arguments, struct flotilla_bytes home,
+                                        struct flotilla_value *results,
+                                        struct flotilla_error *error);
 /* The calls that were submitted so far no longer stay in tx:wait(): they soon end with CALL_WAITS, unless they have
  * another result first. Without this, flotilla_close() makes a waiting call UNDETERMINED. */
 FLOTILLA_API void flotilla_end_waits(struct flotilla *db);

@@ -104,6 +104,12 @@ end
 ---@return flotilla.Lease?, flotilla.Error?
 function M.lock(db, key, options) return M.elect(db, key, '', options) end
 
+--- Returns a lease that somebody else holds. It is good only for the expiry of keys.
+---@param key string
+---@param token ffi.cdata*
+---@return flotilla.Lease
+function M.of_another(key, token) return setmetatable({ key = key, token = token }, lease_meta) end
+
 ---@alias flotilla.Expiry { ttl_ms: integer?, lease: flotilla.Lease?, keep: boolean? }
 
 --- Returns the C struct, which points into the lease; nil: the key stays.

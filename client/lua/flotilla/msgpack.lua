@@ -85,6 +85,12 @@ local function put(out, x, depth)
   end
 end
 
+-- The compiler of Debian 12's LuaJIT sometimes ends a loop over pairs() early (LuaJIT's issue 827), which would drop fields.
+if rawget(_G, 'jit') then
+  jit.off(measure)
+  jit.off(put)
+end
+
 --- Reads a scalar, or the head of a string, list or map. Returns the position after it, the value or length, and what has this length.
 ---@param s string
 ---@param at integer

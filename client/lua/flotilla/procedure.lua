@@ -7,11 +7,14 @@ local wait_in_slices = require 'flotilla.wait'
 ffi.cdef 'void flotilla_end_waits(flotilla_t *db);'
 
 local lib = core.lib
-local OK, OP_CALL, CALL_REFUSED = 0, 8, 38
+local OK, OP_CALL, CALL_REFUSED, CALL_FAILED = 0, 8, 38, 39
 local OPTIONS = { true, home = true, timeout_ms = true }
 local op_t, completion_t = ffi.typeof 'flotilla_op_t', ffi.typeof 'flotilla_completion_t'
 
 ---@alias flotilla.Procedure string|{ [1]: string, home: string?, timeout_ms: integer? }
+
+---@class (partial) flotilla.Error
+---@field duplicate string?  of a call that has failed at a duplicate in a table, such as 'users.email'
 
 ---@param c any  a flotilla_completion_t
 ---@return any ...
@@ -21,6 +24,8 @@ local function results_of(c)
   if c.code == CALL_REFUSED and c.value.data ~= nil then
     err.reason = msgpack.unpack(ffi.string(c.value.data, c.value.len))
     if type(err.reason) == 'string' then err.message = err.reason end
+  elseif c.code == CALL_FAILED and c.value.len > 0 then
+    err.duplicate = msgpack.unpack(ffi.string(c.value.data, c.value.len))
   end
   return nil, err
 end

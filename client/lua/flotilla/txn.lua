@@ -66,6 +66,7 @@ local function ttl_from(box) return box[0] == TTL_NEVER and math.huge or box[0] 
 ---@field package shared table
 ---@field package box any
 ---@field package finalize function
+---@field package committed ffi.cdata*? gets the struct flotilla_committed, for the program `flotilla`
 local Transaction = {}
 local transaction_meta = { __index = Transaction }
 
@@ -199,7 +200,7 @@ local function conclude(tx, body, returned, ...)
   local e, first, second = tx.shared.error, ...
   local err = not returned and getmetatable(first) == core.error_meta and first or nil
   local failed = not returned or not first and second ~= nil
-  if not failed and lib.flotilla_txn_commit(c_txn(tx), nil, e) ~= OK then failed, err = true, core.error_from(e) end
+  if not failed and lib.flotilla_txn_commit(c_txn(tx), tx.committed, e) ~= OK then failed, err = true, core.error_from(e) end
   local ctrl_c = not returned and type(first) == 'string' and first:find 'interrupted!$'
   if failed and not ctrl_c then
     e.code = OK

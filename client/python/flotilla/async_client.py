@@ -19,7 +19,7 @@ from ._engine import Steps, Task, waiting_for
 from ._handle import Scope, opening
 from ._keys import read_many, read_value, read_versioned, write_versioned
 from .batch import AsyncBatch
-from .errors import Conflict, Refused
+from .errors import CallFailed, Conflict, Refused
 from .lease import AnyLease, AsyncLease, addition_expiry, c_expiry, required_expiry
 from .scan import CHANGES, ROWS, VERSIONED_ROWS, Row, Rows, VersionedRow
 from .snapshot import AsyncSnapshot, take_stamp
@@ -246,7 +246,7 @@ class AsyncClient:
         scope, returned = self._scope, _c.Value()
         if timeout is not None:
             scope = self.options(timeout=timeout)._scope
-        task = Task("call", scope.db, scope.ns, c_text("procedure", procedure),
+        task = Task("call_detailed", scope.db, scope.ns, c_text("procedure", procedure),
                     _msgpack.pack(arguments), binary("home", home), returned)
 
         def run() -> Steps[bytes]:
@@ -256,6 +256,10 @@ class AsyncClient:
                 with contextlib.suppress(ValueError):  # the reason is lost
                     [error.reason] = _msgpack.unpack(take(returned)[0] or b"", text=True)
                     error.args = (error.reason,)
+                raise
+            except CallFailed as error:
+                if fields := take(returned)[0]:
+                    [error.duplicate] = _msgpack.unpack(fields, text=True)
                 raise
             except Exception:
                 take(returned)

@@ -94,7 +94,12 @@ class Refused(Error):
 
 
 class CallFailed(Error):
-    """A procedure has raised an error. The message has its file and line."""
+    """A procedure has raised an error. The message has its file and line.
+
+    If the error is a duplicate in a table, `duplicate` has its fields, such as "users.email".
+    """
+
+    duplicate: str | None = None
 
 
 class OverBudget(CallFailed):

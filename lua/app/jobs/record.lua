@@ -15,6 +15,7 @@ local STEP_KEYS, FIRST_STEP_KEYS = 250, 16
 ---@field prefix? string
 ---@field from? string      where the next step begins; nil: only `done` is left
 ---@field to? string
+---@field turns_at? integer after so many keys it goes down from `to`, and so follows no writer that appends keys
 ---@field step integer      keys of one step, at most
 ---@field size integer      keys that the next step reads
 ---@field revision? string  of the app, when the job last began to fail
@@ -35,6 +36,17 @@ end
 function record.load(tx, name)
   local value = tx:get(record.key(name))
   return value and msgpack.decode(value)
+end
+
+--- Returns true if a job has steps to come. A record that was copied without its timer has none.
+---@param tx flotilla.Tx
+---@param name string
+---@return boolean
+function record.is_unfinished(tx, name)
+  local key = record.key(name)
+  local has_step = native.timer(key) or native.has_written(key) -- a step that is running has removed the timer
+  local job = has_step and record.load(tx, name) or {}
+  return job.state == 'running' or job.state == 'failing'
 end
 
 ---@param args any[]
@@ -63,13 +75,14 @@ end
 ---@param tx flotilla.Tx
 ---@param name string
 ---@param options flotilla.JobOptions
-function record.start(tx, name, options)
+---@param turns_at? integer
+function record.start(tx, name, options, turns_at)
   local args, step = options.args or {}, options.step or STEP_KEYS
   local arg_count = 0 -- the list may have holes
   for i in pairs(args) do arg_count = math.max(arg_count, i) end
   local job = {
     name = name, each = options.each, done = options.done, args = args, arg_count = arg_count,
-    prefix = options.prefix, from = options.from or '', to = options.to,
+    prefix = options.prefix, from = options.from or '', to = options.to, turns_at = turns_at,
     state = 'running', count = 0, step = step, size = math.min(step, FIRST_STEP_KEYS),
   }
   native.must(function() record.save(tx, job) end) -- pcall() must not leave a record without its timer

@@ -4,10 +4,14 @@ local schema = require 'flotilla.tables.schema'
 
 return {
   read_only = true,
-  ---@return table<string, string>  the key and the fields of each table, in JSON
+  ---@return table<string, string>  the key, the fields and the indexes of each table, in JSON
   run = function()
     local declared = {}
-    for name, t in pairs(schema.of_app()) do declared[name] = json.encode { key = t.key, fields = t.fields } end
+    for name, t in pairs(schema.of_app()) do
+      local indexes = {}
+      for _, index in ipairs(t.indexes) do indexes[index.name] = { fields = index.fields, unique = index.unique } end
+      declared[name] = json.encode { key = t.key, fields = t.fields, indexes = indexes }
+    end
     return declared
   end,
 }

@@ -32,7 +32,9 @@ local SHOWN_BYTES = 200       -- of a key or name in an error. Few instructions 
 local function do_keys(tx, job, step)
   local own_key = record.key(job.name)
   tx:cancel(own_key) -- from here on, a timer there is that of a new job
-  local rows, is_cut = tx:scan { prefix = job.prefix, from = job.from, to = job.to, limit = job.size, bytes = STEP_BYTES }
+  local reverse = job.turns_at and job.count >= job.turns_at
+  local rows, is_cut = tx:scan { prefix = job.prefix, from = job.from, to = job.to, reverse = reverse, limit = job.size,
+    bytes = STEP_BYTES }
   step.key = rows[1] and rows[1].key
   local each, count = rows[1] and procedure_of(job.each), job.count
   for _, row in ipairs(rows) do
@@ -54,7 +56,8 @@ local function do_keys(tx, job, step)
   record.check_size(job.args) -- `each` may have changed a table in them
   local has_all = step.passed == #rows
   local is_last = has_all and #rows < job.size and not is_cut
-  job.from = not is_last and native.key_after(step.key or '') or nil
+  if reverse then job.to = step.key else job.from = native.key_after(step.key or '') end
+  if is_last then job.from = nil end
   job.size = has_all and math.min(2 * job.size, job.step) or step.passed
   job.state, job.count, job.key, job.reason = 'running', count, step.key or not job.reason and job.key or nil, nil
   record.save(tx, job)

@@ -1,8 +1,9 @@
 -- flotilla: app/procedures/tables.lua
--- The built-in procedure `.tables`: changes the indexes, for the PD leader and for commands.
+-- The built-in procedure `.tables`: changes indexes and empties tables, for the PD leader and for commands.
 local changes = require 'flotilla.tables.changes'
+local truncate = require 'flotilla.tables.truncate'
 
-local ACTIONS = { settle = changes.settle, rebuild = changes.rebuild }
+local ACTIONS = { settle = changes.settle, rebuild = changes.rebuild, truncate = truncate.by_name }
 
 ---@param tx flotilla.Tx
 ---@param action string

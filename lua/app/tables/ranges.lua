@@ -1,16 +1,17 @@
 -- flotilla: app/tables/ranges.lua
--- Reads ranges of a table, in the order of its key or of an index.
+-- Reads and counts ranges of a table, in the order of its key or of an index.
 local cursor = require 'flotilla.tables.cursor'
 local entries = require 'flotilla.tables.entries'
 local fields = require 'flotilla.tables.fields'
 local keys = require 'flotilla.keys'
 local rows = require 'flotilla.tables.rows'
+local stand_in = require 'flotilla.tables.stand_in'
 local state = require 'flotilla.tables.state'
 
 local ranges = {}
 
 local SAMPLE_KEYS = 2
-local OPTIONS = { from = true, to = true, after = true, limit = true, reverse = true }
+local OPTIONS = { all = true, from = true, to = true, after = true, limit = true, reverse = true }
 
 ---@class flotilla.TableOrder  of a key or an index
 ---@field path string
@@ -39,24 +40,47 @@ local function encode_values(order, skipped, values, count)
 end
 
 -- Checks a range, and returns how many values it begins with.
----@param path string
+---@param call string  such as users:range
 ---@param range any
 ---@return integer
-local function check_range(path, range)
-  if type(range) ~= 'table' then error(('write %s:range(tx, { value, limit = 100 }), with a table'):format(path), 0) end
+local function check_range(call, range)
+  if type(range) ~= 'table' then error(('write %s(tx, { value, limit = 100 }), with a table'):format(call), 0) end
   local count = 0
   for name in pairs(range) do
     if type(name) == 'number' and name >= 1 and name % 1 == 0 then
       count = name
     elseif not OPTIONS[name] then
-      error(('%s:range has no option %s: give values in the order of the fields, and from, to, after, limit or reverse'):format(
-        path, fields.show(name)), 0)
+      error(('%s has no option %s: give values in the order of the fields, and all, from, to, after, limit or reverse'):format(
+        call, fields.show(name)), 0)
     end
   end
   if range.limit ~= nil and not (type(range.limit) == 'number' and range.limit >= 1 and range.limit % 1 == 0) then
-    error(('the limit of %s:range must be a whole number from 1, not %s'):format(path, fields.show(range.limit)), 0)
+    error(('the limit of %s must be a whole number from 1, not %s'):format(call, fields.show(range.limit)), 0)
   end
   return count
+end
+
+-- Lua cannot tell { tenant, limit = 20 } with a nil tenant from { limit = 20 }. So a range without a value says `all`.
+-- A bound is enough only in an order of one field, where no value could stand before it.
+---@param order flotilla.TableOrder
+---@param call string
+---@param range flotilla.TableRange
+local function check_is_meant(order, call, range)
+  if range.all == true or #order.fields == 1 and (range.from ~= nil or range.to ~= nil) then return end
+  local text = ('%s has no value for %s, so it reads the rows of every %s: give one, or write all = true if you mean that'):format(
+    call, order.fields[1], order.fields[1])
+  if native.explicit_ranges then error(text, 0) end
+  native.warn(text)
+end
+
+-- Without a cursor there is one result, so that `return db.users:count(tx, range)` gives the caller just a number.
+---@param list any[]
+---@param after string?
+---@return integer
+---@return string? cursor
+local function counted(list, after)
+  if after then return #list, after end
+  return #list
 end
 
 -- Lets a scan go on after a key.
@@ -70,10 +94,13 @@ end
 
 -- Returns the argument of tx:scan() for a range.
 ---@param order flotilla.TableOrder
+---@param method string
 ---@param range flotilla.TableRange
 ---@return flotilla.TxRange
-local function scan_of(order, range)
-  local count = check_range(order.path, range)
+local function scan_of(order, method, range)
+  local call = order.path .. ':' .. method
+  local count = check_range(call, range)
+  if count == 0 then check_is_meant(order, call, range) end
   local prefix = order.prefix .. encode_values(order, 0, range, count)
   local function bound(given, open)
     if given == nil then return prefix .. open end
@@ -85,7 +112,7 @@ local function scan_of(order, range)
   if range.after ~= nil and range.after ~= json.null then
     local key = cursor.decode(range.after)
     if not key or key:sub(1, #order.prefix) ~= order.prefix then
-      error(('`after` must be a cursor that %s:range has returned, not %s'):format(order.path, fields.show(range.after)), 0)
+      error(('`after` must be a cursor that %s has returned, not %s'):format(call, fields.show(range.after)), 0)
     end
     pass(scan, key)
   end
@@ -94,22 +121,33 @@ end
 
 ---@param tx flotilla.Tx
 ---@param t flotilla.TableSchema
+---@param method string
+---@param range flotilla.TableRange?
+---@return { key: string, value: string }[]
+---@return string? cursor
+local function scan_table(tx, t, method, range)
+  local scan = scan_of({ path = t.name, prefix = t.prefix, fields = t.key, of = t }, method, range or {})
+  local page = tx:scan(scan)
+  return page, #page == scan.limit and cursor.encode(page[#page].key) or nil
+end
+
+---@param tx flotilla.Tx
+---@param t flotilla.TableSchema
 ---@param range flotilla.TableRange?
 ---@return table[]
 ---@return string? cursor
 function ranges.of_table(tx, t, range)
-  local scan = scan_of({ path = t.name, prefix = t.prefix, fields = t.key, of = t }, range or {})
-  local page, found = tx:scan(scan), {}
+  local found, page, after = {}, scan_table(tx, t, 'range', range)
   for i, item in ipairs(page) do found[i] = rows.present(t, rows.decode(item.key, item.value)) end
-  return found, #page == scan.limit and cursor.encode(page[#page].key) or nil
+  return found, after
 end
 
 ---@param tx flotilla.Tx
----@param index flotilla.IndexSchema
-local function check_ready(tx, index)
-  if state.is_ready(tx, index) then return end
-  error(('the index %s is not ready: see flotilla app status; a procedure can ask %s:is_ready(tx)'):format(index.path, index.path), 0)
-end
+---@param t flotilla.TableSchema
+---@param range flotilla.TableRange?
+---@return integer
+---@return string? cursor
+function ranges.count_rows(tx, t, range) return counted(scan_table(tx, t, 'count', range)) end
 
 -- After its first fetch from a region, a call reads from the node's own replica. So a few keys go first.
 ---@param tx flotilla.Tx
@@ -124,23 +162,25 @@ local function read_rows(tx, row_keys)
   return tx:get_many(row_keys)
 end
 
+-- Also a count reads the rows, because only they tell whether an entry counts.
 ---@param tx flotilla.Tx
 ---@param index flotilla.IndexSchema
+---@param method string
 ---@param range flotilla.TableRange?
----@return table[]
+---@return any[]  the rows; for a count, true in place of each
 ---@return string? cursor
-function ranges.of_index(tx, index, range)
-  local scan, t, found = scan_of(index --[[@as flotilla.TableOrder]], range or {}), assert(index.of), {}
+local function scan_index(tx, index, method, range)
+  local scan, t, found = scan_of(index --[[@as flotilla.TableOrder]], method, range or {}), assert(index.of), {}
   local limit, skipped = scan.limit, 0
   while true do
-    local page, row_keys, before = tx:scan(scan), {}, #found
-    check_ready(tx, index) -- after the scan, because a call runs at its first key
+    local page, row_keys, before, last = tx:scan(scan), {}, #found, nil -- before the state, because a call runs at its first key
+    if not state.of_index(tx, index) then page, last = stand_in.scan(tx, index, scan) end
     for i, entry in ipairs(page) do row_keys[i] = (t.prefix .. entry.value):sub(1, entries.KEY_BYTES_MAX) end
     local values = read_rows(tx, row_keys)
     for i, entry in ipairs(page) do
       local row = entries.row(index, entry.key, entry.value, values[row_keys[i]])
-      found[#found + 1] = row and rows.present(t, row)
-      if #found == limit then return found, cursor.encode(entry.key) end
+      found[#found + 1] = row and (method == 'count' or rows.present(t, row))
+      if #found == limit then return found, cursor.encode(last or entry.key) end
     end
     if #page ~= scan.limit then return found, nil end
     pass(scan, page[#page].key)
@@ -148,6 +188,20 @@ function ranges.of_index(tx, index, range)
     scan.limit = limit - #found + skipped -- pages grow while many entries do not count
   end
 end
+
+---@param tx flotilla.Tx
+---@param index flotilla.IndexSchema
+---@param range flotilla.TableRange?
+---@return table[]
+---@return string? cursor
+function ranges.of_index(tx, index, range) return scan_index(tx, index, 'range', range) end
+
+---@param tx flotilla.Tx
+---@param index flotilla.IndexSchema
+---@param range flotilla.TableRange?
+---@return integer
+---@return string? cursor
+function ranges.count_by_index(tx, index, range) return counted(scan_index(tx, index, 'count', range)) end
 
 ---@param tx flotilla.Tx
 ---@param index flotilla.IndexSchema
@@ -160,7 +214,10 @@ function ranges.get_by_index(tx, index, ...)
   end
   local key = index.prefix .. encode_values(index --[[@as flotilla.TableOrder]], 0, { ... }, count)
   local id = #key <= entries.KEY_BYTES_MAX and tx:get(key) or nil
-  check_ready(tx, index)
+  if not state.of_index(tx, index) then
+    local entry = stand_in.scan(tx, index, { from = key, to = #key < entries.KEY_BYTES_MAX and key .. '\1' or key, limit = 1 })[1]
+    id = entry and entry.value
+  end
   local row = entries.read_row(tx, index, key, id)
   return row and rows.present(assert(index.of), row)
 end

@@ -6,8 +6,11 @@ local entries = require 'flotilla.tables.entries'
 local fields = require 'flotilla.tables.fields'
 local jobs = require 'flotilla.jobs'
 local keys = require 'flotilla.keys'
+local record = require 'flotilla.jobs.record'
+local replaced = require 'flotilla.tables.replaced'
 local schema = require 'flotilla.tables.schema'
 local state = require 'flotilla.tables.state'
+local truncate = require 'flotilla.tables.truncate'
 
 local reports = {}
 
@@ -40,14 +43,20 @@ end
 
 ---@param tx flotilla.Tx
 ---@param index flotilla.IndexSchema
----@param known flotilla.IndexState
+---@param stored flotilla.TableState
 ---@return table
-local function describe(tx, index, known)
+local function describe(tx, index, stored)
+  local known, job = stored.indexes[index.name], record.load(tx, state.job_name(index))
   local row = { index = index.path, fields = index.signature, stage = known.stage, problems = known.problems or {} }
-  if known.stage == 'building' or known.stage == 'removing' then
-    local job = jobs.get(tx, state.job_name(index))
+  for _, old in ipairs(known.stage ~= 'removing' and not state.is_whole(known) and stored.replaced or {}) do
+    if replaced.is_successor(index, old) then row.replaces = ('%s (%s)'):format(old.path, old.signature) end
+  end
+  if known.stage == 'ready' and job and native.timer(record.key(job.name)) then row.stage = 'building' end -- a rebuild
+  if row.stage == 'building' or row.stage == 'removing' then
+    row.keys_total = job and job.prefix == index.rows and job.turns_at and math.max(job.turns_at, job.count) or nil
     row.keys_done, row.at = job and job.count, job and job.key and entries.show(job.key)
     if not job or job.reason then table.insert(row.problems, job and tostring(job.reason) or 'its job was cancelled') end
+    if job and not native.timer(record.key(job.name)) then table.insert(row.problems, 'its job has no timer, as after kv load') end
   end
   return row
 end
@@ -67,11 +76,17 @@ function reports.status(tx)
     end
     report.tables[#report.tables + 1] = t and name
     for index_name, known in pairs(stored.indexes) do
-      table.insert(report.indexes, describe(tx, schema.index(name, index_name, known), known))
+      table.insert(report.indexes, describe(tx, schema.index(name, index_name, known), stored))
     end
   end
   return report
 end
+
+--- Returns the job that empties a table.
+---@param tx flotilla.Tx
+---@param name string
+---@return flotilla.Job?
+function reports.truncation(tx, name) return jobs.get(tx, truncate.job_name(name)) end
 
 ---- Whether indexes agree with their rows ----
 
@@ -98,13 +113,15 @@ end
 ---@return { rows: integer, faults: { of: string, text: string }[], after: string? }
 function reports.check(tx, name, after)
   local report, prefix, indexes = { rows = 0, faults = {} }, keys.encode(name), {}
-  for index_name, known in pairs(state.load(tx, name).indexes) do
+  local stored = state.load(tx, name)
+  for index_name, known in pairs(stored.indexes) do
     if known.stage == 'ready' or known.stage == 'stopped' then indexes[#indexes + 1] = schema.index(name, index_name, known) end
   end
   local function note(of, text) report.faults[#report.faults + 1] = text and { of = of, text = text } end
   local function check_entry(key, id)
     for _, index in ipairs(indexes) do
       local is_stale = key:sub(1, #index.prefix) == index.prefix and not entries.read_row(tx, index, key, id)
+        and not replaced.needs(tx, stored.replaced, key, id)
       if is_stale and (tx:ttl(key) or 0) > entries.GRACE_MS then note(index.path, ('the entry %s has no row'):format(entries.show(key))) end
     end
   end
@@ -136,17 +153,44 @@ local function doubtful_fields(new, old, stored_fields)
   return names
 end
 
+---@class flotilla.MovedIndex  its entries may leave the scope of a rule, which is a name and a tenant
+---@field from string
+---@field to string
+---@field lost_field? string  the first one, which was the tenant
+
+-- Returns the indexes that a new declaration gives another name, or another first field than the key has.
+---@param t flotilla.TableSchema
+---@param indexes table<string, flotilla.IndexState>  the new ones
+---@return flotilla.MovedIndex[]?
+local function moved(t, indexes)
+  local found, is_old = {}, {}
+  for _, old in ipairs(t.indexes) do is_old[old.name] = true end
+  local function note(old, name)
+    local first = indexes[name].fields[1]
+    local lost_field = first ~= old.fields[1] and first ~= t.key[1] and old.fields[1] or nil
+    if lost_field or name ~= old.name then found[#found + 1] = { from = old.path, to = t.name .. '.' .. name, lost_field = lost_field } end
+  end
+  for _, old in ipairs(t.indexes) do
+    if indexes[old.name] then note(old, old.name) end
+    for name, new in pairs(indexes[old.name] and {} or indexes) do
+      if not is_old[name] and replaced.is_successor(new, old) then note(old, name) end
+    end
+  end
+  return found[1] and found
+end
+
 --- Looks at a page of the rows of a table, unless its new declaration surely fits them.
 ---@param tx flotilla.Tx
 ---@param name string
 ---@param declaration string  as from `.declared_tables`
 ---@param after string?
 ---@param before string?  after a push: the declaration of the revision before, which may have written until then
----@return { problem: string?, after: string? }
+---@return { problem: string?, after: string?, moved: flotilla.MovedIndex[]? }
 function reports.misread(tx, name, declaration, after, before)
   if pcall(redis.call, 'PING') then return { problem = 'tables need a namespace of the mode txn, and this one has the mode redis' } end
   local new, old, report = json.decode(declaration), before and json.decode(before) or schema.of_app()[name], {}
   local names = doubtful_fields(new, old, before and {} or state.load(tx, name).fields)
+  report.moved = old and not before and moved(old, new.indexes or {}) or nil
   local as_index = schema.index(name, '', { fields = new.key, unique = true })
   local has_other_key = not old or table.concat(old.key, ',') ~= table.concat(new.key, ',')
   if not names[1] and not has_other_key then return report end

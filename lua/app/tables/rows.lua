@@ -5,6 +5,7 @@
 local entries = require 'flotilla.tables.entries'
 local fields = require 'flotilla.tables.fields'
 local keys = require 'flotilla.keys'
+local replaced = require 'flotilla.tables.replaced'
 local state = require 'flotilla.tables.state'
 
 local rows = {}
@@ -74,9 +75,10 @@ local DUPLICATE = { __tostring = function(problem) return problem.code .. ': ' .
 local function raise_duplicate(t, names, row)
   local paths, values = {}, {}
   for i, name in ipairs(names) do paths[i], values[i] = t.name .. '.' .. name, fields.show(row[name]) end
-  local message = ('%s must be unique%s, and another row has %s'):format(table.concat(paths, ', '), names[2] and ' together' or '',
+  local duplicate = table.concat(paths, ', ') -- the caller gets this too
+  local message = ('%s must be unique%s, and another row has %s'):format(duplicate, names[2] and ' together' or '',
     table.concat(values, ', '))
-  error(setmetatable({ code = 'ALREADY_EXISTS', message = message, table = t.name, field = names[1] }, DUPLICATE))
+  error(setmetatable({ code = 'ALREADY_EXISTS', message = message, table = t.name, field = names[1], duplicate = duplicate }, DUPLICATE))
 end
 
 ---@param t flotilla.TableSchema
@@ -109,10 +111,12 @@ end
 -- Deletes the entries that only the old row has. An exclusive key may be of another row, unless the index is ready.
 ---@param tx flotilla.Tx
 ---@param indexes flotilla.IndexSchema[]
+---@param former flotilla.IndexSchema[]?  the replaced ones. If there are any, a write deletes all entries, and makes them anew
 ---@param id string
 ---@param old table
 ---@param new table?
-local function delete_entries(tx, indexes, id, old, new)
+local function delete_entries(tx, indexes, former, id, old, new)
+  if former then return replaced.delete_entries(tx, former, indexes, old, id) end
   for _, index in ipairs(indexes) do
     local key, is_exclusive = entries.key(index, old, id)
     local stays = new and entries.key(index, new, id) == key
@@ -130,9 +134,9 @@ end
 ---@param expiry flotilla.TxExpiry?
 local function write(tx, t, id, old, new, expiry)
   if expiry ~= nil and expiry ~= KEEP then check_expiry(t, expiry) end
-  local key, value, indexes = t.prefix .. id, msgpack.encode(new), state.maintained(tx, t)
+  local key, value, indexes, former = t.prefix .. id, msgpack.encode(new), state.maintained(tx, t)
   if #value > VALUE_BYTES_MAX then error(('a row of %s has %d bytes: at most %d'):format(t.name, #value, VALUE_BYTES_MAX), 0) end
-  if not indexes[1] then return tx:put(key, value, expiry) end
+  if not indexes[1] and not former then return tx:put(key, value, expiry) end
   local added, its_expiry, is_renewed = {}, expiry_of_entries(tx, key, old, expiry or NONE)
   for i = 1, #indexes do
     local index = indexes[i]
@@ -140,16 +144,22 @@ local function write(tx, t, id, old, new, expiry)
     local is_new = not old or entries.key(index, old, id) ~= entry
     if #entry > entries.KEY_BYTES_MAX then
       if is_new then error(entries.too_long(index, id), 0) end
-    elseif is_new or is_renewed then
+    elseif is_new or is_renewed or former then
       local rival = is_exclusive and entries.rival(tx, index, entry, id)
-      if rival and is_new then raise_duplicate(t, index.fields, new) end
+      if is_new and rival or former and is_exclusive and replaced.has_rival(tx, former, index, new, id, old) then
+        raise_duplicate(t, index.fields, new)
+      end
       if not rival then added[#added + 1] = entry end
     end
   end
+  if former then replaced.add_spare_keys(former, new, id, added) end
   native.must(function()
     tx:put(key, value, expiry)
-    for i = 1, #added do tx:put(added[i], id, its_expiry) end
-    if old then delete_entries(tx, indexes, id, old, new) end
+    if old then delete_entries(tx, indexes, former, id, old, new) end
+    for i = 1, #added do
+      if former then replaced.make_room(tx, former, added[i], id) end
+      tx:put(added[i], id, its_expiry)
+    end
   end)
 end
 
@@ -214,6 +224,21 @@ function rows.update(tx, t, which, changes, expiry)
   return rows.present(t, new)
 end
 
+--- Deletes a stored row with its entries, and returns it.
+---@param tx flotilla.Tx
+---@param t flotilla.TableSchema
+---@param id string
+---@param value string
+---@return table
+function rows.remove(tx, t, id, value)
+  local old, indexes, former = entries.decode(value) or NONE, state.maintained(tx, t)
+  native.must(function()
+    tx:delete(t.prefix .. id)
+    delete_entries(tx, indexes, former, id, old, nil)
+  end)
+  return old
+end
+
 ---@param tx flotilla.Tx
 ---@param t flotilla.TableSchema
 ---@param ... any  the key
@@ -222,12 +247,7 @@ function rows.delete(tx, t, ...)
   local id = id_of(t, ...)
   local value = tx:get(t.prefix .. id)
   if not value then return nil end
-  local old, indexes = entries.decode(value) or NONE, state.maintained(tx, t)
-  native.must(function()
-    tx:delete(t.prefix .. id)
-    delete_entries(tx, indexes, id, old, nil)
-  end)
-  return rows.present(t, old)
+  return rows.present(t, rows.remove(tx, t, id, value))
 end
 
 return rows

@@ -76,9 +76,17 @@ function schema.index(table_name, name, of)
   }
 end
 
+--- Returns the schema of a table without fields and indexes.
+---@param name string
+---@return flotilla.TableSchema
+function schema.bare(name)
+  return { name = name, prefix = keys.encode(name), state_key = keys.encode('.tables', name), key = {}, fields = {}, names = {},
+    indexes = {} }
+end
+
 ---@param name string
 ---@param given any
----@param methods table<string, function>  of a table, whose names no index can have
+---@param methods table<string, boolean>  of a table, whose names no index can have
 ---@return flotilla.TableSchema
 local function table_of(name, given, methods)
   if type(given) ~= 'table' or type(given.fields) ~= 'table' or next(given.fields) == nil then
@@ -89,7 +97,7 @@ local function table_of(name, given, methods)
       refuse('%s has only key, fields and a table of indexes, not %s = %s', name, tostring(part), fields.show(value))
     end
   end
-  local t = { name = name, prefix = keys.encode(name), state_key = keys.encode('.tables', name), fields = {}, names = {}, indexes = {} }
+  local t = schema.bare(name)
   for field, kind in pairs(given.fields) do
     check_name(field, 'a field of ' .. name)
     if not fields.allows[kind] then
@@ -113,7 +121,7 @@ local function table_of(name, given, methods)
 end
 
 ---@param declarations any
----@param methods table<string, function>
+---@param methods table<string, boolean>
 ---@return table<string, flotilla.TableSchema>
 function schema.check(declarations, methods)
   if type(declarations) ~= 'table' then refuse('write define { users = { key = ..., fields = ... } }, with a dot before it') end

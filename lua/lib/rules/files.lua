@@ -5,21 +5,28 @@ local keys_of = require 'lib.rules.keys_of'
 local latency = require 'lib.rules.latency'
 local parts_text = require 'lib.parts_text'
 local ranges = require 'lib.rules.ranges'
+local units = require 'lib.units'
 
 local files = {}
 
 local RULES_MAX, KEY_BYTES_MAX, PEERS_MAX = 2000, 1024, 9
 local PIECES_MAX = 20000 -- ranges of keys in the scopes of all rules
 local COUNTED_PIECES_MAX = 100 -- in a scope whose regions each plan counts
+local DOWN_MS_MAX = 14 * 86400000
 local VERSION_4_FIELDS = { 'min_per', 'max_per', 'exclusive', 'except', 'together', 'apart_from', 'max_leaders', 'moves' }
 -- For the fields of each cluster version: the modules that must know them. Any of these may be a user's copy of an earlier one.
-local OBEYED_BY = { [4] = { 'lib.rules.hard' }, [5] = { 'lib.rules.hard', 'lib.rules.relations', 'lib.rules', 'lib.ranks' } }
+local OBEYED_BY = {
+  [4] = { 'lib.rules.hard' },
+  [5] = { 'lib.rules.hard', 'lib.rules.relations', 'lib.rules', 'lib.ranks' },
+  [6] = { 'lib.rules.hard', 'lib.rules.areas', 'lib.rules', 'passes.repairs', 'passes.splits' },
+}
 
 ---@class kv.Scope a checked scope
 ---@field namespace? string  nil: the whole cluster
 ---@field from string        the first key, as clients write it
 ---@field to? string         nil: up to the end of the namespace
 ---@field text string        for people
+---@field indexes? string[]  that it names, as NAMESPACE TABLE.INDEX
 ---@field bounds kv.Bounds    of its keys, as lib/rules/keys_of.lua writes them
 --- Only if it is more than one range; the fields above are then those of the first part. Of the whole cluster: what is left out.
 ---@field parts? kv.ScopePart[]
@@ -31,6 +38,7 @@ local OBEYED_BY = { [4] = { 'lib.rules.hard' }, [5] = { 'lib.rules.hard', 'lib.r
 ---@field given kv.Rule  as the file has returned it
 ---@field apart? table<string, true>  the rules that its `apart_from` names, or whose `apart_from` names it
 ---@field version? integer  of the cluster, which it needs at least
+---@field has_units? boolean  a size or a time was written as text; `given` now has its number
 ---@field where fun(field: string): string  "rules/eu.lua:3": the line that sets the field
 
 -- Loads the encoding only for rules that need it.
@@ -106,13 +114,20 @@ end
 local voters, learners = number(1, PEERS_MAX), number(0, PEERS_MAX - 1)
 local leaders, replicas = number(1, 1000000), number(0, 1000000)
 local hook, switch, key = of_type('function', 'a function'), of_type('boolean', 'true or false'), text(KEY_BYTES_MAX, 'a key')
+local in_area = number(1, PEERS_MAX - 1)
+
+---@param value any
+---@return boolean  it is the count of learners in each area, or the counts of some areas
+local function is_for_areas(value) return in_area.fits(value) or is_map(value, PEERS_MAX, in_area.fits) end
+
 local FIELDS = {
   name = text(100, 'a text'), scope = of_type('table', "a table such as { prefix = 'eu/' }"), params = of_type('table', 'a schema'),
   may_hold = hook, may_lead = hook, may_learn = hook, prefer_replica = hook, prefer_leader = hook, split_at = hook, split_key = hook,
   voters = voters, isolate = text(63, "a label's name"), exclusive = switch,
   except = of_type('table', "a table such as { prefix = 'eu/' }"),
-  learners = { what = learners.what .. " or 'all'", as_table = 'one label with a count from 1 to 8, such as { area = 1 }',
-    fits = function(value) return value == 'all' or learners.fits(value) or is_map(value, 1, number(1, PEERS_MAX - 1).fits) end },
+  learners = { what = learners.what .. " or 'all'",
+    as_table = 'one label with a count from 1 to 8, such as { area = 1 } or { area = { us = 2, au = 1 } }',
+    fits = function(value) return value == 'all' or learners.fits(value) or is_map(value, 1, is_for_areas) end },
   min_per = { what = 'one label with counts from 1 to 9 for its values, such as { zone = { a = 2, b = 1 } }',
     fits = function(value) return is_map(value, 1, function(of_value) return is_map(of_value, PEERS_MAX, voters.fits) end) end },
   max_per = { what = 'labels with counts from 1 to 9, such as { zone = 2 }',
@@ -121,7 +136,7 @@ local FIELDS = {
   max_leaders = { what = leaders.what, as_table = 'labels with such counts, such as { host = 4 }',
     fits = function(value) return leaders.fits(value) or is_map(value, 8, leaders.fits) end },
   max_replicas = { what = replicas.what .. ', or a function', fits = function(value) return replicas.fits(value) or hook.fits(value) end },
-  merge = switch, balance = switch, scatter = switch,
+  merge = switch, balance = switch, scatter = switch, repair_first = switch, max_down_ms = number(0, DOWN_MS_MAX),
   lowest_latency = { what = 'true', fits = function(value) return value == true end },
   split = { what = 'false, or a table such as { max_bytes = 1e8 }',
     fits = function(value) return value == false or type(value) == 'table' end },
@@ -134,7 +149,7 @@ local SCOPE_FIELDS = { namespace = text(64, "a namespace's name"), prefix = key,
   indexes = { what = 'a list of one or more names of indexes', fits = function(value) return is_list(value, name_in_app.fits) end },
   tenant = { what = 'the first part of a key: a string of at most 255 bytes, a number or a boolean',
     fits = function(value) return pcall(encode_parts, value) and #tostring(value) <= 255 end } }
-local SPLIT_FIELDS = { max_bytes = number(1024), max_ops = number(1) }
+local SPLIT_FIELDS = { max_bytes = number(1024), max_keys = number(100), max_ops = number(1) }
 
 -- Returns how many characters must be added, removed or replaced to turn `a` into `b`.
 ---@param a string
@@ -157,7 +172,8 @@ end
 ---@param fields table<string, any>
 ---@return string
 local function suggest(name, fields)
-  local names, nearest, least = {}, nil, 3
+  if fields.split and SPLIT_FIELDS[name] then return ('write split = { %s = ... }'):format(name) end
+  local names, nearest, least = {}, fields[name .. '_ms'] and name .. '_ms', 3
   for known in pairs(fields) do names[#names + 1] = known end
   table.sort(names)
   for _, known in ipairs(names) do
@@ -181,8 +197,11 @@ local function check_fields(rule, owner, given, fields)
     local field = fields[name]
     name = tostring(name)
     if not field then files.fail(rule, name, ('%s has no field "%s": %s'):format(owner, name, suggest(name, fields))) end
-    if not field.fits(value) then
+    local amount = units.number(name, value)
+    if amount then given[name], rule.has_units = amount, true end
+    if not field.fits(amount or value) then
       local advice = type(value) == 'table' and field.as_table and '; a table must have ' .. field.as_table or ''
+      if type(value) == 'string' and not amount then advice = units.advice(name) end
       files.fail(rule, name, ('%s must be %s, not %s%s'):format(name, field.what, show(value), advice))
     end
   end
@@ -237,12 +256,29 @@ local function check_scopes(rule, field)
   return checked
 end
 
+-- Returns the `learners` of a rule if it has a count for each of some areas. It is then written like a `min_per`.
+---@param given kv.Rule
+---@return table?
+local function named_areas(given)
+  local _, each = areas.of(given)
+  return type(each) == 'table' and given.learners --[[@as table]] or nil
+end
+
+-- Returns how many learners a rule asks for at least.
+---@param given kv.Rule
+---@return number
+local function least_learners(given)
+  local named = named_areas(given)
+  if named then return (select(3, counts.minimums(named))) end
+  return tonumber(given.learners) or tonumber((select(2, areas.of(given)))) or 0
+end
+
 -- Checks the fields that need or contradict others.
 ---@param rule kv.CheckedRule
 local function check_combinations(rule)
   local given, scope = rule.given, rule.scope
   local function check(holds, field, message, ...) if not holds then files.fail(rule, field, message:format(...)) end end
-  check((given.voters or 0) + (tonumber(given.learners) or select(2, areas.of(given)) or 0) <= PEERS_MAX, 'learners',
+  check((given.voters or 0) + least_learners(given) <= PEERS_MAX, 'learners',
     'a region has at most %d voters and learners together', PEERS_MAX)
   if given.min_per then
     local names, minimums, sum = counts.minimums(given.min_per)
@@ -286,15 +322,23 @@ local function check_rule(given, name, file, line_of)
   return rule
 end
 
+---@param per_value table<string, table<string, integer>>
+---@return string  such as "2 in zone=a, 1 in zone=b"
+local function show_counts(per_value)
+  local names, numbers = counts.minimums(per_value)
+  for i, name in ipairs(names) do names[i] = ('%d in %s'):format(numbers[i], name) end
+  return table.concat(names, ', ')
+end
+
 -- Returns the counts, thresholds and switches that a rule sets. Of each, the narrowest scope decides.
 ---@param given kv.Rule
 ---@return table<string, number|boolean|string>
 function files.settings(given)
-  local limits = given.split or {}
+  local limits, named = given.split or {}, named_areas(given)
   local settings = { voters = given.voters, learners = given.learners, merge = given.merge, balance = given.balance,
     scatter = given.scatter, max_bytes = limits.max_bytes, max_ops = limits.max_ops, together = given.together,
-    max_leaders = given.max_leaders }
-  if areas.of(given) then settings.learners = ('{ %s = %d }'):format(areas.of(given)) end
+    max_leaders = given.max_leaders, max_keys = limits.max_keys, repair_first = given.repair_first, max_down_ms = given.max_down_ms }
+  if areas.of(given) then settings.learners = named and show_counts(named) or ('{ %s = %d }'):format(areas.of(given)) end
   if given.split ~= nil then settings.split = given.split ~= false end
   if type(given.max_leaders) == 'table' then
     local texts = {}
@@ -302,11 +346,7 @@ function files.settings(given)
     table.sort(texts)
     settings.max_leaders = ('{ %s }'):format(table.concat(texts, ', '))
   end
-  if given.min_per then
-    local names, minimums = counts.minimums(given.min_per)
-    for i, name in ipairs(names) do names[i] = ('%d in %s'):format(minimums[i], name) end
-    settings.min_per = table.concat(names, ', ')
-  end
+  if given.min_per then settings.min_per = show_counts(given.min_per) end
   return settings
 end
 
@@ -314,6 +354,7 @@ end
 ---@param given kv.Rule
 ---@return integer?
 local function version_of(given)
+  if given.repair_first ~= nil or given.max_down_ms or (given.split or {}).max_keys or named_areas(given) then return 6 end
   if given.max_replicas or given.lowest_latency or type(given.max_leaders) == 'table' or areas.of(given) then return 5 end
   for _, scopes in ipairs { given.scope or {}, given.except or {} } do
     for _, scope in ipairs(scopes[1] and scopes or { scopes }) do
@@ -324,6 +365,19 @@ local function version_of(given)
     if given[field] ~= nil then return 4 end
   end
   return (given.learners == 'all' or given.scope and (given.scope.prefixes or given.scope[1])) and 4 or nil
+end
+
+-- Raises an error if the folder has an earlier copy of a module that must know the fields of the rule.
+---@param rule kv.CheckedRule
+local function check_obeyed(rule)
+  for version = 4, rule.version or 3 do
+    for _, name in ipairs(OBEYED_BY[version]) do
+      if (tonumber(require(name).version) or 3) < version then
+        files.fail(rule, '', ("your %s.lua would ignore a newer field of this rule: delete it, or begin with a copy of today's")
+          :format((name:gsub('%.', '/'))))
+      end
+    end
+  end
 end
 
 -- Orders scopes so that one comes after all that contain it.
@@ -391,12 +445,8 @@ function files.check(modules, line_of)
       if twin then files.fail(rule, 'name', ('there is a rule "%s" already, in %s'):format(rule.name, twin.where 'name')) end
       if #rules == RULES_MAX then files.fail(rule, '', ('there are more than %d rules'):format(RULES_MAX)) end
       pieces, rule.version = pieces + #rule.scope.bounds / 2, version_of(given)
-      for _, name in ipairs(OBEYED_BY[rule.version] or {}) do
-        if (require(name).version or 3) < rule.version then
-          files.fail(rule, '', ("your %s.lua would ignore a newer field of this rule: delete it, or begin with a copy of today's")
-            :format((name:gsub('%.', '/'))))
-        end
-      end
+      check_obeyed(rule)
+      if rule.has_units then rule.version = math.max(rule.version or 0, 6) end -- no other module sees the units
       if pieces > PIECES_MAX then files.fail(rule, 'scope', ('the scopes of all rules have more than %d ranges'):format(PIECES_MAX)) end
       rules[#rules + 1], by_name[rule.name] = rule, rule
     end

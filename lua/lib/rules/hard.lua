@@ -16,7 +16,7 @@ local scopes = require 'lib.rules.scopes'
 local soft = require 'lib.rules.soft'
 local values_of = require 'lib.values'
 
-local hard = { version = 5 } -- of the cluster: it knows the fields of rules up to that
+local hard = { version = 6 } -- of the cluster: it knows the fields of rules up to that
 
 local REASONS_MAX, REASON_BYTES_MAX = 255, 120 -- for one rule: an answer is one byte
 local PROBLEMS_MAX = 20 -- that are spelt out, so that the loss of a store hardly lengthens the table
@@ -33,7 +33,7 @@ local PEERS_MAX = 9
 ---@field voters? integer
 ---@field learners? integer|'all'
 ---@field learner_label? string  with 'all': at most `learners_each` learners for each value of this label
----@field learners_each? integer
+---@field learners_each? integer|table<string, integer>
 ---@field isolate? string
 ---@field max_per? table<string, integer>
 ---@field min_per? string[]  such as "zone=a"
@@ -48,6 +48,7 @@ local PEERS_MAX = 9
 ---@field warning? string    a likely mistake in one of its hooks
 ---@field keeps_answers? true  a hook fails, so some answers are those of the table before
 ---@field params? table
+---@field indexes? string[]  those of its scope, if it has may_hold. A push of an app must not rename them
 ---@field divides? true      its split_key says where the buckets of its namespace may be divided
 
 ---@class kv.RuleTable
@@ -58,6 +59,7 @@ local PEERS_MAX = 9
 ---@field places? string  for each segment a byte: the most voters that usable stores can hold for it, if that is too few
 ---@field namespaces integer  the greatest id of the namespaces that it was made for
 ---@field version? integer  of the cluster, if it needs more than 3
+---@field max_down_ms? integer  the greatest of the rules: for so long the PD leader saves a store's silence for the next one
 ---@field machines? integer[]  if stores share machines: for each store the first column of its machine
 ---@field usable? string    with `version`: a byte for each store, 1 if it is usable
 
@@ -168,6 +170,7 @@ end
 local function make_row(rule, stores, range)
   local given, params = rule.given, values_of(rule.given.params)
   local row = { name = rule.name, scope = rule.scope.text, from = range and range.from, to = range and range.to, reasons = {},
+    indexes = rule.given.may_hold and rule.scope.indexes,
     voters = given.voters, learners = areas.of(given) and 'all' or given.learners, isolate = given.isolate,
     params = given.params and params, max_per = given.max_per, gaps = range and range.gaps }
   local limits = counts.limits(given)
@@ -347,7 +350,8 @@ local function check_segment(saved, segment, stores, replicas, report)
   if learning and learning.learner_label then
     local learners, why_short = areas.count(saved, learning, stores, forbidden(segment.rules, 'learner'))
     copies = math.min(copies, learners + (counting and counting.voters or replicas))
-    if why_short then report(learning, 'learners', why_short .. ': add such a store, or leave these out with may_learn') end
+    local remedy = type(learning.learners_each) == 'table' and 'correct the name or the count' or 'leave these out with may_learn'
+    if why_short then report(learning, 'learners', why_short .. ': add such a store, or ' .. remedy) end
     if copies > PEERS_MAX then
       report(learning, 'learners', ('voters and learners add up to %d, but a region has at most %d replicas: allow fewer stores'):format(
         copies, PEERS_MAX))
@@ -502,6 +506,7 @@ function hard.tabulate(rules, digest, stores, namespaces)
       end
     end
     saved.version = rule.version and math.max(rule.version, saved.version or 0) or saved.version
+    if rule.given.max_down_ms then saved.max_down_ms = math.max(rule.given.max_down_ms --[[@as number]], saved.max_down_ms or 0) end
     read_labels(rule, stores)
   end
   saved.usable = saved.version and table.concat(usable)

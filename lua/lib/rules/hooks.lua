@@ -16,13 +16,13 @@ local RETRY_MS, RETRY_ENDLESS_MS = 60000, 600000 -- a change of stores or namesp
 local FAILURES_MAX, TEXT_BYTES_MAX = 20, 300     -- that are reported
 
 --- Like pcall(), but also ends a function that needs too much of the plan's budget; then the third result is true.
----@alias kv.Guard fun(f: function, ...: any): boolean, any, any
+---@alias kv.Protect fun(f: function, ...: any): boolean, any, any
 
 ---@class kv.HookFailure
 ---@field text string      begins with a line of the rule's file
 ---@field retry_at number  the time from which the hook is asked again
 
-local guard ---@type kv.Guard?
+local guard ---@type kv.Protect?
 local now ---@type number?  nil between plans
 local inputs ---@type string?  of the table, in the last plan
 local failed = {} ---@type table<string, table<string, kv.HookFailure>>  by the names of rule and hook
@@ -31,7 +31,7 @@ local loops = {} ---@type table<string, string>  the questions for which hard ho
 local loops_found = 0 -- in all tables so far
 
 --- Forgets all failures.
----@param new_guard? kv.Guard  nil: errors are not caught
+---@param new_guard? kv.Protect  nil: errors are not caught
 function hooks.reset(new_guard) guard, now, inputs, failed, unanswered, loops = new_guard, nil, nil, {}, {}, {} end
 
 --- Begins a plan.

@@ -70,6 +70,19 @@ local function parts_of(bounds)
   return parts
 end
 
+---@param list kv.RuleScope[]
+---@return string[]?  the indexes that the scopes name, as NAMESPACE TABLE.INDEX
+local function indexes_of(list)
+  local names, has = {}, {}
+  for _, given in ipairs(list) do
+    for _, index in ipairs(given.indexes or {}) do
+      local name = ('%s %s.%s'):format(given.namespace, given.table, index)
+      if not has[name] then names[#names + 1], has[name] = name, true end
+    end
+  end
+  return names[1] and names
+end
+
 ---@param included kv.RuleScope[]  none: the whole cluster
 ---@param excluded kv.RuleScope[]
 ---@param quote fun(key: string): string
@@ -82,5 +95,5 @@ return function(included, excluded, quote)
   if not included[1] then return { from = '', text = text, bounds = bounds, parts = excluded[1] and parts_of(left_out) } end
   local parts = parts_of(bounds)
   return parts[1] and { namespace = parts[1].namespace, from = parts[1].from, to = parts[1].to, text = text, bounds = bounds,
-    parts = bounds[3] and parts }
+    parts = bounds[3] and parts, indexes = indexes_of(included) }
 end

@@ -22,18 +22,21 @@ local BUCKET_BYTES = 2
 ---@field prefer_replica kv.PlacedRule[]
 ---@field prefer_leader kv.PlacedRule[]
 ---@field split_key kv.PlacedRule[]
+---@field set_by? table<string, string>  for each of the following, the name of the rule that decides it
 ---@field scatter? kv.PlacedRule
 ---@field related? kv.Relations
 ---@field split? boolean
 ---@field merge? boolean
 ---@field balance? boolean
 ---@field max_bytes? number
+---@field max_keys? number
 ---@field max_ops? number
 
 ---@class kv.SoftRules
 ---@field rules kv.PlacedRule[]
 ---@field segments kv.Segment[]
 ---@field prefs table<kv.PlacedRule[], kv.Prefs>  by the rules of a segment
+---@field spans? kv.Span[]  for lib/rules/repairs.lua
 ---@field ordered table<integer, boolean>  ids of the namespaces whose regions have keys as clients write them
 local placed = {}
 placed.__index = placed
@@ -59,9 +62,11 @@ function placed:prefs_at(key)
   local segment = self.segments[scopes.find(self.segments, key)]
   local prefs = self.prefs[segment.rules]
   if prefs then return prefs end
-  prefs = { prefer_replica = {}, prefer_leader = {}, split_key = {} }
+  prefs = { prefer_replica = {}, prefer_leader = {}, split_key = {}, set_by = {} }
   for _, rule in ipairs(segment.rules) do -- the narrowest scope is the last
-    for name, value in pairs(files.settings(rule.given)) do prefs[name] = name == 'scatter' and value and rule or value end
+    for name, value in pairs(files.settings(rule.given)) do
+      prefs[name], prefs.set_by[name] = name == 'scatter' and value and rule or value, rule.name
+    end
     for _, hook in ipairs { 'prefer_replica', 'prefer_leader', 'split_key' } do
       if rule.given[hook] then table.insert(prefs[hook], rule) end
     end
@@ -97,8 +102,11 @@ end
 
 ---@param now number
 ---@param region? kv.Region
+---@param cluster? kv.Totals
 ---@return kv.RuleContext
-function soft.context(now, region) return { now = now, hour = now / 3600000 % 24, region = region and with_plain_ids(region) } end
+function soft.context(now, region, cluster)
+  return { now = now, hour = now / 3600000 % 24, region = region and with_plain_ids(region), cluster = cluster }
+end
 
 ---@param rule kv.PlacedRule
 ---@param hook 'prefer_replica'|'prefer_leader'
@@ -197,10 +205,10 @@ function placed:split_key(prefs, encoded)
 end
 
 ---@param rule kv.PlacedRule
----@param now number
+---@param context kv.RuleContext
 ---@return string[]  encoded
-local function boundaries_of(rule, now)
-  local list, boundaries = rule.given.split_at(rule.params, soft.context(now)) or {}, {}
+local function boundaries_of(rule, context)
+  local list, boundaries = rule.given.split_at(rule.params, context) or {}, {}
   local function check(holds, message) if not holds then files.fail(rule.checked, 'split_at', message) end end
   check(type(list) == 'table' and #list <= SPLIT_KEYS_MAX, ('split_at must return a list of at most %d keys'):format(SPLIT_KEYS_MAX))
   for i, key in ipairs(list) do
@@ -215,11 +223,12 @@ end
 
 -- Returns the encoded keys that must be boundaries now, each with the name of its rule.
 ---@param now number
+---@param cluster? kv.Totals
 ---@return table<string, string>
-function placed:boundaries(now)
+function placed:boundaries(now, cluster)
   local boundaries = {}
   for _, rule in ipairs(self.rules) do
-    local list = rule.given.split_at and hooks.call(rule.checked, 'split_at', boundaries_of, rule, now)
+    local list = rule.given.split_at and hooks.call(rule.checked, 'split_at', boundaries_of, rule, soft.context(now, nil, cluster))
     for _, key in ipairs(list or {}) do boundaries[key] = rule.name end
   end
   return boundaries

@@ -55,10 +55,11 @@ local function show(cli, given)
   end
   if not indexes then return end
   rows = {}
-  for i, row in ipairs(indexes) do rows[i] = cli.record('namespace index fields stage keys_done at', row) end
+  for i, row in ipairs(indexes) do rows[i] = cli.record('namespace index fields stage keys_done at keys_total', row) end
   say ''
   cli.show(rows)
   for _, row in ipairs(indexes) do
+    if row.replaces then say('%s: %s guards and serves until it is built', row.index, row.replaces) end
     for _, problem in ipairs(row.problems) do say('%s: %s', row.index, problem) end
     if row.problems[1] then
       say('%s: flotilla app indexes -n %s names all such rows; correct them, and add --rebuild', row.index, row.namespace)

@@ -1,6 +1,6 @@
 -- flotilla: lib/verbs/periodic.lua
 --
--- Verbs that show jobs and alerts.
+-- Verbs that show jobs, guards and alerts.
 
 ---@param host kv.Host
 ---@return table[]
@@ -38,6 +38,11 @@ Jobs are the files of jobs/ in the policy folder. last_run_ms: milliseconds sinc
 with another PD leader, and when a change of the scripts restarts the job.
 ]],
     },
+  },
+  {
+    name = 'policy.guards', request = 'policy.rules', doc = 'What the guards say of the policy, and the state of its trial.',
+    run = function(_, host) return require('lib.guards.report').rows(host.call 'policy.rules') end,
+    command = { summary = 'show what the guards say of the policy, and its trial', columns = 'name ok status', columns_on_terminal = true },
   },
   {
     name = 'cluster.alerts', request = 'cluster.overview', doc = 'What is wrong now, and what helps.', run = alerts,

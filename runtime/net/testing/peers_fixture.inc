@@ -93,7 +93,7 @@ static void on_refused(void *user, uint64_t store, err_t rc, struct bytes why)
  * `seen`, and fails if the same number has arrived before. */
 static void count_request(struct node *n, struct net_call *call)
 {
-    struct bytes body = net_call_body(call);
+    struct bytes body = net_call_request(call)->body;
     uint64_t number;
     n->handled++;
     if (take_u64(&body, &number) && number < 4096) {
@@ -105,7 +105,7 @@ static void count_request(struct node *n, struct net_call *call)
 static void echo(void *user, struct net_call *call)
 {
     count_request(user, call);
-    net_call_reply_bytes(call, net_call_body(call));
+    net_call_reply_bytes(call, net_call_request(call)->body);
 }
 
 static void on_cancelled(void *user)
@@ -127,7 +127,7 @@ static void hold_call(void *user, struct net_call *call)
 static void reply_big(void *user, struct net_call *call)
 {
     (void)user;
-    size_t size = load_u32(net_call_body(call).data);
+    size_t size = load_u32(net_call_request(call)->body.data);
     struct buf body = { 0 };
     CHECK(buf_reserve(&body, size) != NULL);
     memset(body.data, 'b', size);
@@ -207,7 +207,7 @@ static void node_open(struct node *n, struct env *env, uint64_t id)
 static void answer_held(struct node *n)
 {
     for (size_t i = 0; i < n->held_count; i++)
-        net_call_reply_bytes(n->held[i], net_call_body(n->held[i]));
+        net_call_reply_bytes(n->held[i], net_call_request(n->held[i])->body);
     n->held_count = 0;
 }
 
@@ -279,8 +279,8 @@ static void ask_done(struct net_peer_call *call, err_t rc, struct bytes body)
 
 /* Sends a request to the store, and stores the result in `a`. `within_ns`: the time until its deadline; NO_DEADLINE:
  * it has none. The caller frees a->body. */
-__attribute__((unused)) static void ask(struct ask *a, struct node *n, uint64_t store, uint16_t method, struct bytes body,
-                uint64_t within_ns)
+__attribute__((unused)) static void ask(struct ask *a, struct node *n, uint64_t store,
+                                        uint16_t method, struct bytes body, uint64_t within_ns)
 {
     *a = (struct ask){ 0 };
     a->call.method = method;

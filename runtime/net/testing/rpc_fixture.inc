@@ -73,7 +73,7 @@ static void echo(void *user, struct net_call *call)
 {
     struct fixture *f = user;
     f->handled++;
-    net_call_reply_bytes(call, net_call_body(call));
+    net_call_reply_bytes(call, net_call_request(call)->body);
 }
 
 static void on_cancelled(void *user)
@@ -96,7 +96,7 @@ static void reply_big(void *user, struct net_call *call)
 {
     struct fixture *f = user;
     f->handled++;
-    size_t size = load_u32(net_call_body(call).data);
+    size_t size = load_u32(net_call_request(call)->body.data);
     struct buf body = { 0 };
     CHECK(buf_reserve(&body, size) != NULL);
     memset(body.data, 'b', size);
@@ -201,7 +201,7 @@ __attribute__((unused)) static struct net_stats stats_of(const struct fixture *f
 __attribute__((unused)) static void answer_held(struct fixture *f)
 {
     for (size_t i = 0; i < f->held_count; i++)
-        net_call_reply_bytes(f->held[i], net_call_body(f->held[i]));
+        net_call_reply_bytes(f->held[i], net_call_request(f->held[i])->body);
     f->held_count = 0;
 }
 

@@ -9,12 +9,13 @@
 #include "base/txn_wire.h"
 #include "base/utf8.h"
 #include "decode/message.h"
-#include "dispatcher/row.h"
+#include "dispatcher/dispatcher.h"
 #include "fields/kvrpc.h"
 #include "fields/pdpb.h"
 #include "fields/txnpb.h"
 #include "misuse.h"
 #include "node_int.h"
+#include "send.h"
 #include "proto/txnpb.h"
 #include "script/app.h"
 
@@ -609,11 +610,11 @@ err_t node_access_check_first_users(const struct node *n, const struct value *ar
     return ERR_OK;
 }
 
-void node_access_ask(struct node *n, const struct value *arguments, uint16_t method,
+void node_access_ask(struct node *n, const struct node_cluster_request *command, uint16_t method,
                      struct buf *body, uint64_t deadline,
                      void (*answer)(void *user, struct bytes response), void *user)
 {
-    struct node_sender s = node_access_sender(arguments);
+    struct node_sender s = node_access_sender(command != NULL ? command->arguments : NULL);
     struct bytes address = s.address.len > 0 ? s.address : s.name;
     struct env_peer peer = { .has_credentials = s.kind == NODE_SENDER_TRUSTED,
                              .has_certificate = s.kind == NODE_SENDER_USER };
@@ -621,10 +622,15 @@ void node_access_ask(struct node *n, const struct value *arguments, uint16_t met
     snprintf(peer.address, sizeof peer.address, "%.*s", (int)address.len,
              (const char *)address.data);
     const struct net_caller caller = { .peer = &peer };
-    const struct net_request request = { .method = method,
-                                         .caller = &caller,
-                                         .deadline = deadline };
-    node_calls_ask(&n->calls, &request, body, answer, user);
+    struct net_request request = { .method = method, .caller = &caller, .deadline = deadline };
+    if (command != NULL) {
+        request.trace = command->trace;
+        request.zone = net_zone_name(&n->zone);
+    }
+    if (method == NET_CALL && command != NULL)
+        node_send_call(n, &request, body, answer, user);
+    else
+        node_calls_ask(&n->calls, &request, body, answer, user);
 }
 
 /* Checks the right `push` for the argument `namespace`. */

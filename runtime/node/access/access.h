@@ -23,6 +23,7 @@
 #include "pd/user_record.h"
 
 struct node;
+struct node_cluster_request;
 
 /* These have the results of all users' HTTP writes (http/steps.h), so a right for a prefix does not count there. */
 #define NODE_IDEMPOTENCY_NAMESPACE "http-idempotency"
@@ -58,9 +59,9 @@ struct node_sender node_access_sender(const struct value *arguments);
 const struct pd_user *node_access_user_of(const struct node *n, const struct value *arguments);
 bool node_access_may_read(const struct node *n, const struct pd_user *user, uint32_t ns,
                           struct bytes key);
-/* Sends a request in the name of the sender of a command, as node_calls_ask() does. `arguments` NULL: in the name of
- * this node. */
-void node_access_ask(struct node *n, const struct value *arguments, uint16_t method,
+/* Sends a request in the name of the sender of a command, as node_calls_ask() does. `command` NULL: in the name of
+ * this node. The NET_CALL of a command is done exactly once, by node_send_call(). */
+void node_access_ask(struct node *n, const struct node_cluster_request *command, uint16_t method,
                      struct buf *body, uint64_t deadline,
                      void (*answer)(void *user, struct bytes response), void *user);
 /* Checks whether the sender of a command may run it. Its rights to keys are checked in node_access_ask(). */

@@ -33,6 +33,7 @@ static const struct {
     { NET_SNAPSHOT, "LNSGawrpoyub" },
     { NET_HISTORY, "LNSGawrp" },
     { NET_TXN_STAMP, "LNSGa" },
+    { NET_DOWNLOAD, "LNSGa" },
     { NET_PUBSUB, "LNSGa" },
     { NET_LED_REGIONS, "LNSGa" },
     { NET_REGION_APP, "LNSa" },

@@ -185,6 +185,7 @@ static void print_arguments(const struct value *arguments, size_t max, struct bu
         struct bytes key = buf_bytes(&arguments->keys[i]);
         if (bytes_equal(key, BYTES("who")) || bytes_equal(key, BYTES("forwarded")) ||
             bytes_equal(key, BYTES(NODE_AUDIT_HASH_ARG)) ||
+            bytes_equal(key, BYTES(NODE_AUDIT_FIELDS_ARG)) ||
             bytes_equal(key, BYTES(NODE_AUDIT_USERS_ARG)) || v->kind == VALUE_NIL ||
             (v->kind == VALUE_BYTES && v->bytes.len == 0))
             continue;

@@ -19,6 +19,8 @@ struct net_request;
 /* Names of command arguments that are never logged: the hash of a password, and users with such hashes. */
 #define NODE_AUDIT_HASH_ARG  "password_hash"
 #define NODE_AUDIT_USERS_ARG "users"
+/* Nor is this one, which repeats the others as the fields of a message (lua/lib/requests.lua). */
+#define NODE_AUDIT_FIELDS_ARG "request_fields"
 
 struct node_audit *node_audit_new(struct node *n);
 void node_audit_stop(struct node_audit *a); /* sends no more records; NULL is allowed */

@@ -218,6 +218,8 @@ static err_t run_key_command(struct fixture *f, const char *name, const struct v
         if (value_get(given, "namespace") != NULL)
             value_put_copy(value_set(arguments, "namespace"), value_get(given, "namespace"));
     }
+    if (strcmp(name, "watch.poll") == 0)
+        value_put_copy(value_set(arguments, "end_key"), value_get(given, "to"));
     if (strcmp(name, "assertion.show") == 0)
         value_set_text(arguments, "id",
                        "010000000000000000000000000000000000000000000000000000000000000000");
@@ -280,7 +282,7 @@ TEST(access_of_every_command_for_every_right)
                 fail_msg("%s of caller %c: %s", name, *letter, err_name(rc));
         }
     }
-    CHECK_EQ(declared, count + 1); /* and audit.add, which no script may run */
+    CHECK_EQ(declared, count + 3); /* no script may run audit.add, namespace.purge, store.history */
     fixture_free(f);
 }
 

@@ -94,7 +94,10 @@ static void set_up_tls(struct fixture *f)
     strcpy(c->tls.ca_file, "/certs/ca.crt");
     CHECK_OK(env_mkdir(env, "/certs", &e), e);
     CHECK_OK(tls_make_authority("test", now, /* days */ 30, &authority, &e), e);
-    CHECK_OK(tls_sign(&authority, TLS_NODE, "node", now, /* days */ 30, &own, &e), e);
+    CHECK_OK(tls_sign_subject(&authority,
+                              &(struct tls_subject){ .owner = TLS_NODE, .name = "node" }, now,
+                              /* days */ 30, &own, &e),
+             e);
     CHECK_OK(tls_fingerprint(buf_bytes(&authority.certificate), fingerprint, &e), e);
     write_file(env, c->tls.cert_file, &own.certificate);
     write_file(env, c->tls.key_file, &own.key);

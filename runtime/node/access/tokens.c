@@ -2,7 +2,6 @@
 #include <stdio.h>
 #include <stdlib.h>
 
-#include "access.h"
 #include "base/hlc.h"
 #include "base/units.h"
 #include "dispatcher/row.h"

@@ -27,8 +27,7 @@ static err_t put_grant(const struct node *n, const struct pd_grant *g, struct va
         return ERR_OK;
     if (g->ns != 0 && ns == NULL)
         return err_set(e, ERR_UNAVAILABLE, "namespace %u is not known yet: try again", g->ns);
-    struct value *one = value_add(keys);
-    value_put_map(one);
+    struct value *one = value_add_map(keys);
     value_put_text(value_set(one, "namespace"), ns != NULL ? ns->name : ALL);
     if (g->kind != PD_GRANT_KEYS) {
         value_set_text(one, "right", pd_grant_name(g));
@@ -45,13 +44,11 @@ static err_t put_user(const struct node *n, const struct pd_user *user, struct v
     err_t rc = ERR_OK;
     value_put_map(ret);
     value_put_bytes(value_set(ret, "name"), user->name);
-    struct value *rights = value_set(ret, "rights");
-    value_put_list(rights);
+    struct value *rights = value_set_list(ret, "rights");
     for (uint32_t right = PD_RIGHT_HIGHEST; right != 0; right >>= 1)
         if ((user->rights & right) != 0)
             value_put_text(value_add(rights), pd_right_name(right));
-    struct value *keys = value_set(ret, "keys");
-    value_put_list(keys);
+    struct value *keys = value_set_list(ret, "keys");
     struct value apps = { .kind = VALUE_LIST };
     for (size_t i = 0; i < user->grant_count && rc == ERR_OK; i++)
         rc =

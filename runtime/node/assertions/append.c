@@ -1,7 +1,6 @@
 /* Appends assertions: checks the records of a request, and sends the new ones to the leaders of their shards. */
 #include "assertions_int.h"
 
-#include <assert.h>
 #include <stdlib.h>
 
 #include "base/container.h"

@@ -3,7 +3,6 @@
 #include <assert.h>
 #include <stdlib.h>
 
-#include "base/container.h"
 #include "base/must.h"
 #include "base/pb.h"
 #include "fields/kvrpc.h"

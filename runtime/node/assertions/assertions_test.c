@@ -69,7 +69,7 @@ static void append_repeatedly(struct fixture *f)
     EXPECT(assertion_decode(buf_bytes(&record), &a) == ASSERTION_NONE);
     struct assertion_id id = assertion_id_of(a.content);
     EXPECT(memcmp(id.bytes, first.id, sizeof id.bytes) == 0);
-    EXPECT(first.shard == assertion_row_bucket(a.subject, /* buckets */ 8));
+    EXPECT(first.shard == slots_find((struct slots){ .buckets = /* buckets */ 8 }, a.subject));
     struct buf new = make_record("a", "2", BYTES(""));
     struct flotilla_bytes both[] = { flotilla_bytes(new.data, new.len),
                                      flotilla_bytes(record.data, record.len) };

@@ -14,7 +14,6 @@
  * If shards have slots (base/slots.h), each slot is asked like a shard. Only the response names whole shards. The same
  * holds for late slots and their bases (place.c). But for a subject only the leader of its slot is asked. It reads the
  * base too, within one epoch of its region, so that it never shows an assertion without the earlier ones. */
-#include <assert.h>
 #include <stdlib.h>
 
 #include "assertions_int.h"
@@ -570,7 +569,7 @@ static const struct fan_out_ops query_ops = { .method = NET_QUERY_ASSERTIONS,
 static bool become_patient(struct query *q)
 {
     struct node_assertions *a = q->base.owner;
-    uint64_t pages_max = config_divide_memory(&a->node->config).requests / q->reading.bytes_max;
+    uint64_t pages_max = a->node->memory.requests.limit / q->reading.bytes_max;
     /* one query always waits, so that the node notices when the shard answers again */
     if (!q->is_patient && (a->patient_queries == 0 || a->patient_queries < pages_max / 2)) {
         q->is_patient = true;

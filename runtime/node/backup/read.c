@@ -4,7 +4,6 @@
  * checksum would get this replica outvoted, so the cursor is sealed.
  *
  *   cursor   | where storage continues; empty: only the verdict is missing | rows u64 | hash u64 | seal u64 | */
-#include <assert.h>
 #include <stdlib.h>
 
 #include "answer.h"

@@ -17,12 +17,15 @@ struct shard_function {
 
 struct node_sharding {
     struct env_lock *lock;
+    struct account *account;
     struct shard_function *functions;
 };
 
-err_t node_sharding_open(struct env *env, struct node_sharding **ret, struct err *e)
+err_t node_sharding_open(struct env *env, struct account *account, struct node_sharding **ret,
+                         struct err *e)
 {
     struct node_sharding *all = must_calloc(1, sizeof *all);
+    all->account = account;
     *ret = all; /* also after an error */
     return env_lock_new(env, &all->lock, e);
 }
@@ -65,7 +68,7 @@ static err_t call_function(struct shard_function *f, struct bytes first, struct 
     err_t rc = ERR_OK;
     env_lock_enter(f->all->lock);
     if (f->script == NULL)
-        rc = script_shard_open(bytes_from(f->text, f->len), &f->script, e);
+        rc = script_shard_open(bytes_from(f->text, f->len), f->all->account, &f->script, e);
     if (rc == ERR_OK)
         rc = script_shard_call(f->script, first, second, ret, e);
     env_lock_leave(f->all->lock);

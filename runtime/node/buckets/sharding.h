@@ -10,13 +10,15 @@
 #include "cores.h"
 #include "storage/store.h"
 
+struct account;
 struct node_sharding;
 struct shard_function;
 
 /* limit for namespaces with a shard function; each needs a Lua state of some hundred KiB */
 enum { SHARDING_FUNCTIONS_MAX = 64 };
 
-MUST_USE err_t node_sharding_open(struct env *env, struct node_sharding **ret, struct err *e);
+MUST_USE err_t node_sharding_open(struct env *env, struct account *account,
+                                  struct node_sharding **ret, struct err *e);
 void node_sharding_close(struct node_sharding *all); /* NULL is allowed */
 
 /* Returns the function of a namespace, valid until node_sharding_close(). NULL: it has none. */

@@ -328,8 +328,9 @@ static void set_certificate(const struct cluster *c, enum tls_owner owner)
     tls_directory_paths(c->first.machine.config.data_dir, &of_store);
     tls_directory_paths(c->gateway_machine.config.data_dir, &of_gateway);
     CHECK_OK(tls_directory_authority(c->first.machine.options.env, &of_store, &authority, &e), e);
-    CHECK_OK(tls_sign(&authority, owner, "gateway", (int64_t)(env_wall(env) / SECOND),
-                      /* days */ 30, &own, &e),
+    CHECK_OK(tls_sign_subject(&authority,
+                              &(struct tls_subject){ .owner = owner, .name = "gateway" },
+                              (int64_t)(env_wall(env) / SECOND), /* days */ 30, &own, &e),
              e);
     CHECK_EQ(buf_append(&own.certificate, buf_bytes(&own.key)), ERR_OK);
     CHECK_OK(env_write_file(env, of_gateway.node, buf_bytes(&own.certificate), &e), e);

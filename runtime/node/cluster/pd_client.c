@@ -610,6 +610,7 @@ static void send_heartbeat(struct node_pd_client *a)
         find_cluster(a);
     if (a->target == 0)
         return;
+    node_reports_scripts(n);
     struct pd_heartbeat head = node_reports_store(n);
     if (!head.store.gateway)
         head.round_trips = node_round_trips_survey(n->peers, &a->metadata, /* first */ now);

@@ -3,12 +3,14 @@
 #include <stdio.h>
 #include <stdlib.h>
 
+#include "base/array.h"
 #include "base/must.h"
 #include "base/pb.h"
 #include "config/labels.h"
 #include "fields/pdpb.h"
 #include "node_int.h"
 #include "pd/check_proposal.h"
+#include "pd/damping.h"
 #include "pd/report.h"
 #include "storage/damage.h"
 #include "tls/tls.h"
@@ -79,6 +81,15 @@ static void describe_damage(const struct node *n, struct pd_damage *ret)
     buf_free(&text);
 }
 
+void node_reports_scripts(struct node *n)
+{
+    struct script_bundle_info scripts;
+    if (n->scripts == NULL || !pd_is_leader(n->pd))
+        return;
+    script_get_bundle_info(n->scripts, &scripts);
+    pd_damping_set_generation(n->pd, scripts.generation);
+}
+
 struct pd_heartbeat node_reports_store(const struct node *n)
 {
     const struct region_stats *s = region_stats(n->regions);
@@ -102,6 +113,7 @@ struct pd_heartbeat node_reports_store(const struct node *n)
                                       .read_bytes_per_s = s->read_bytes_per_s,
                                       .write_bytes_per_s = s->write_bytes_per_s,
                                       .cpu = s->cpu,
+                                      .usage = n->usage,
                                       .sync_ms = s->sync_ms };
     /* Stores that share a disk report equal parts of it, so that the PD leader counts its space once. */
     if (n->config.member.disk_stores > 1) {
@@ -140,15 +152,7 @@ bool node_reports_is_in_joint_change(const struct region_info *info)
 /* Returns the number of samples that are less than the key. */
 static size_t samples_before(const struct heartbeat_builder *builder, struct bytes key)
 {
-    size_t lo = 0, hi = builder->sample_count;
-    while (lo < hi) {
-        size_t mid = (lo + hi) / 2;
-        if (bytes_compare(builder->samples[mid], key) < 0)
-            lo = mid + 1;
-        else
-            hi = mid;
-    }
-    return lo;
+    return array_search(i, builder->sample_count, bytes_compare(builder->samples[i], key) < 0);
 }
 
 /* Adds the region's sampled keys to the report, at most PD_SAMPLES_MAX. */
@@ -197,6 +201,7 @@ void node_reports_fill(const struct region_info *info, struct pd_report *ret)
                                            .writes_per_s = info->writes_per_s,
                                            .read_bytes_per_s = info->read_bytes_per_s,
                                            .write_bytes_per_s = info->write_bytes_per_s,
+                                           .cpu_ms_per_s = info->cpu_ms_per_s,
                                            .reads = info->reads,
                                            .writes = info->writes,
                                            .middle_key = info->middle,

@@ -32,5 +32,7 @@ void node_reports_put_view(struct buf *out, const struct pd_region_view *region)
 struct node;
 /* Returns what a heartbeat says about the store itself, except `min_version` and `cursor`. */
 struct pd_heartbeat node_reports_store(const struct node *n);
+/* On the PD leader, tells the placement driver which scripts run, so that it notices a reload. */
+void node_reports_scripts(struct node *n);
 /* Appends the serial number of the node's certificate to a heartbeat: behind a broken link the PD leader sees none. */
 void node_reports_put_certificate(const struct node *n, struct buf *out);

@@ -2,6 +2,7 @@
 
 #include <stdlib.h>
 
+#include "base/keys.h"
 #include "other_stores.h"
 #include "pd_client.h"
 #include "base/codec.h"
@@ -83,10 +84,8 @@ void node_routes_locate_with(struct node_routes *p,
 
 bool node_routes_find_row(struct node *n, uint32_t ns, struct bytes key, struct kv_route *ret)
 {
-    uint8_t encoded[REGION_KEY_MAX], *at = encoded;
-    put_u32_be(&at, ns);
-    put_bytes(&at, key);
-    return node_routes_find(n->routes, bytes_from(encoded, 4 + key.len), ret);
+    uint8_t encoded[REGION_KEY_MAX];
+    return node_routes_find(n->routes, keys_encode(ns, key, encoded), ret);
 }
 
 uint64_t node_routes_nearest(const struct node *n, const struct kv_route *route)

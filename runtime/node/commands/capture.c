@@ -5,13 +5,14 @@
 #include "base/digest.h"
 #include "base/must.h"
 #include "dispatcher/dispatcher.h"
+#include "node/heat.h"
 #include "node/command.h"
 #include "node_int.h"
 #include "pd/capture.h"
 #include "pd/version.h"
 #include "table.h"
 
-enum { FILES_PAGE_BYTES = 128 << 10, RETRY_MS = 500 };
+enum { PAGE_BYTES = 128 << 10, RETRY_MS = 500 };
 
 static struct value *head_of(struct node *n)
 {
@@ -48,7 +49,7 @@ static bool put_files(struct node *n, struct value *cursor, struct buf *out)
         return false;
     struct value *files = script_host_files(n->scripts);
     uint64_t i = value_get_u64(cursor, "files", 0);
-    for (; i < files->count && out->len < FILES_PAGE_BYTES; i++) {
+    for (; i < files->count && out->len < PAGE_BYTES; i++) {
         struct value *line = pd_capture_line("file");
         value_put_copy(value_set(line, "name"), value_get(&files->items[i], "name"));
         value_put_copy(value_set(line, "text"), value_get(&files->items[i], "text"));
@@ -56,6 +57,19 @@ static bool put_files(struct node *n, struct value *cursor, struct buf *out)
     }
     value_set_u64(cursor, "files", i);
     value_free(files);
+    return out->len > 0;
+}
+
+/* Like put_files(), for the last `history_ms` of the load. Programs up to 0.5 ask for none, and would refuse it. */
+static bool put_history(struct node *n, struct value *cursor, struct buf *out)
+{
+    const struct day *day = node_heat_day(n);
+    uint64_t wanted_ms = value_get_u64(cursor, "history_ms", 0), end_ms = day_newest_ms(day);
+    if (wanted_ms == 0 || value_get(cursor, "regions") != NULL)
+        return false;
+    uint64_t at_ms = value_get_u64(cursor, "at_ms", end_ms > wanted_ms ? end_ms - wanted_ms : 0);
+    while (out->len < PAGE_BYTES && day_next_lines(day, &at_ms, out))
+        value_set_u64(cursor, "at_ms", at_ms);
     return out->len > 0;
 }
 
@@ -73,7 +87,8 @@ NODE_CLUSTER_COMMAND(capture)
     value_put_map(ret);
     if (value_get_u64(given, "basis", UINT64_MAX) == basis) {
         value_put_copy(cursor, given);
-        is_complete = !put_files(n, cursor, &text) && pd_capture_regions(n->pd, cursor, &text);
+        is_complete = !put_files(n, cursor, &text) && !put_history(n, cursor, &text) &&
+                      pd_capture_regions(n->pd, cursor, &text);
     } else if (pd_capture_begin(n->pd, head_of(n), value_get_bool(given, "round_trips", false),
                                 &text)) {
         value_set_u64(cursor, "basis", basis);

@@ -19,8 +19,7 @@ static err_t describe_cluster(struct node *n, struct value *ret, struct err *e)
 {
     struct buf marks = { 0 };
     err_t rc = pd_last_backup_marks(n->pd, &marks, e);
-    struct value *list = value_set(ret, "marks");
-    value_put_list(list);
+    struct value *list = value_set_list(ret, "marks");
     for (size_t at = 0; at < marks.len; at += PD_LAST_BACKUP_MARK_BYTES) {
         char hex[2 * PD_LAST_BACKUP_MARK_BYTES + 1];
         for (size_t i = 0; i < PD_LAST_BACKUP_MARK_BYTES; i++)

@@ -63,8 +63,7 @@ static void put_decision(struct node *n, struct value *v, const struct pd_decisi
     value_set_number(v, "elapsed_us", (double)d->elapsed_ns / 1000);
     if (d->left_out > 0)
         value_set_number(v, "left_out", d->left_out);
-    struct value *list = value_set(v, "proposals");
-    value_put_list(list);
+    struct value *list = value_set_list(v, "proposals");
     for (unsigned i = 0; i < d->count; i++)
         if (wants_proposal(f, &d->proposals[i]))
             put_proposal(n, value_add(list), &d->proposals[i]);

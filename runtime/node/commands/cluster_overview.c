@@ -4,6 +4,7 @@
  * regions are encoded as in heartbeats (pd/report.h), and the node with the web page decodes them in another thread. */
 #include "cluster_commands.h"
 
+#include "base/array.h"
 #include "cluster/reports.h"
 #include "node_int.h"
 #include "pd/damping.h"
@@ -37,10 +38,11 @@ static void put_store(struct value *v, const struct pd *pd, const struct pd_stor
     value_set_number(v, "writes_per_s", s->writes_per_s);
     value_set_number(v, "cpu", s->cpu);
     value_set_number(v, "sync_ms", s->sync_ms);
+    value_set_number(v, "memory_bytes", (double)s->usage.memory_bytes);
+    value_set_number(v, "p99_ms", s->usage.p99_ms);
     if (s->version != 0)
         value_set_number(v, "version", s->version);
-    struct value *labels = value_set(v, "labels");
-    value_put_map(labels);
+    struct value *labels = value_set_map(v, "labels");
     for (size_t i = 0; i < s->label_count; i++)
         value_set_text(labels, s->labels[i].key, s->labels[i].value);
     pd_flags_describe(s, v);
@@ -59,15 +61,10 @@ static void put_store(struct value *v, const struct pd *pd, const struct pd_stor
 /* Returns the index of the first region whose start key is greater than `after`; 0 if `after` is NULL. */
 static size_t first_after(const struct pd_view *view, const struct value *after)
 {
-    size_t low = 0, high = after != NULL && after->kind == VALUE_BYTES ? view->region_count : 0;
-    while (low < high) {
-        size_t middle = low + (high - low) / 2;
-        if (bytes_compare(view->regions[middle].start_key, buf_bytes(&after->bytes)) <= 0)
-            low = middle + 1;
-        else
-            high = middle;
-    }
-    return low;
+    if (after == NULL || after->kind != VALUE_BYTES)
+        return 0;
+    return array_search(i, view->region_count,
+                        bytes_compare(view->regions[i].start_key, buf_bytes(&after->bytes)) <= 0);
 }
 
 /* Returns one page of the overview. Only the first page has the stores, moves, namespaces and decisions. A further page
@@ -99,8 +96,7 @@ NODE_CLUSTER_COMMAND(overview)
     value_set_number(ret, "session_ms", (double)view.session_ms);
     value_set_number(ret, "region_count", (double)view.region_count);
     value_set_number(ret, "configured_replicas", pd_default_replicas(n->pd));
-    struct value *stores = value_set(ret, "stores");
-    value_put_list(stores);
+    struct value *stores = value_set_list(ret, "stores");
     for (size_t s = 0; s < view.store_count; s++)
         put_store(value_add(stores), n->pd, &view.stores[s]);
     pd_describe_moves(n->pd, MOVES_MAX, value_set(ret, "moves"));

@@ -13,7 +13,6 @@
 #include "hashed/hashed.h"
 #include "node_int.h"
 #include "pd/align.h"
-#include "pd/check_proposal.h"
 #include "pd/flags.h"
 #include "pd/stores.h"
 #include "pd/survival.h"
@@ -132,8 +131,7 @@ static void put_store(struct value *v, const struct pd_store_view *s)
     value_set_number(v, "available_bytes", (double)s->available_bytes);
     value_set_number(v, "reads_per_s", s->reads_per_s);
     value_set_number(v, "writes_per_s", s->writes_per_s);
-    struct value *labels = value_set(v, "labels");
-    value_put_map(labels);
+    struct value *labels = value_set_map(v, "labels");
     for (size_t i = 0; i < s->label_count; i++)
         value_set_text(labels, s->labels[i].key, s->labels[i].value);
     if (s->version != 0)
@@ -152,6 +150,8 @@ static void put_store(struct value *v, const struct pd_store_view *s)
         snprintf(program.release, sizeof program.release, "0.%u", (unsigned)s->version);
     value_set_text(v, "release", program.release);
     value_set_text(v, "commit", program.commit);
+    value_set_number(v, "memory_bytes", (double)s->usage.memory_bytes);
+    value_set_number(v, "p99_ms", s->usage.p99_ms);
 }
 
 NODE_CLUSTER_COMMAND(stores)
@@ -181,8 +181,7 @@ struct namespace_list {
 static void list_namespace(void *user, const struct storage_namespace *ns)
 {
     const struct namespace_list *list = user;
-    struct value *v = value_add(list->rows);
-    value_put_map(v);
+    struct value *v = value_add_map(list->rows);
     value_set_number(v, "id", ns->id);
     value_set_text(v, "name", ns->name);
     value_put_bytes(value_set(v, "mode"), mode_shown(&ns->mode));
@@ -212,12 +211,10 @@ NODE_CLUSTER_COMMAND(namespaces)
 
 static void put_peers(struct value *v, const struct pd_region_view *r)
 {
-    struct value *list = value_set(v, "peers");
-    value_put_list(list);
+    struct value *list = value_set_list(v, "peers");
     for (size_t i = 0; i < r->peer_count; i++) {
         const struct pd_peer_view *p = &r->peers[i];
-        struct value *peer = value_add(list);
-        value_put_map(peer);
+        struct value *peer = value_add_map(list);
         value_set_u64(peer, "id", p->id);
         value_set_u64(peer, "store", p->store);
         value_set_text(peer, "role", p->learner ? "learner" : "voter");
@@ -284,8 +281,7 @@ void node_cluster_put_region(struct node *n, struct value *v, const struct pd_re
     put_region(n, v, r);
     value_set_number(v, "read_bytes_per_s", r->read_bytes_per_s);
     value_set_number(v, "write_bytes_per_s", r->write_bytes_per_s);
-    struct value *zones = value_set(v, "request_zones");
-    value_put_map(zones);
+    struct value *zones = value_set_map(v, "request_zones");
     for (size_t i = 0; i < r->zone_count; i++) {
         char name[PD_LABEL_MAX];
         snprintf(name, sizeof name, "%.*s", (int)r->zones[i].name.len,
@@ -401,15 +397,13 @@ NODE_CLUSTER_COMMAND(catalog)
     value_set_u64(ret, "version", s.identity.version);
     value_set_number(ret, "route_count", (double)s.routes.count);
     struct page page = page_of(n, arguments);
-    struct value *list = value_set(ret, "routes");
-    value_put_list(list);
+    struct value *list = value_set_list(ret, "routes");
     for (size_t i = 0; i < s.routes.count && page.rows > 0; i++) {
         const struct route *r = &s.routes.items[i];
         if (was_in_earlier_page(&page, r->start))
             continue;
         take_room(&page, r->start, r->end, ROUTE_VALUES);
-        struct value *v = value_add(list);
-        value_put_map(v);
+        struct value *v = value_add_map(list);
         value_set_u64(v, "id", r->id);
         value_set_u64(v, "region", r->group_id);
         value_set_text(v, "state", route_state_name(r->state));

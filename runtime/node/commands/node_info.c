@@ -4,10 +4,8 @@
 #include "script_api.h"
 #include "cluster_commands.h"
 #include "config/load.h"
-#include "cluster/pd_client.h"
 
 #include <stdio.h>
-#include <string.h>
 
 /* ---- Metrics ------------------------------------------------------------------------------ */
 
@@ -21,8 +19,7 @@ static void add_row(const struct rows *r, const char *name, const char *labels, 
 {
     if (!bytes_starts_with(BYTES(name), r->prefix))
         return;
-    struct value *row = value_add(r->list);
-    value_put_map(row);
+    struct value *row = value_add_map(r->list);
     value_set_text(row, "name", name);
     value_set_text(row, "labels", labels);
     value_set_number(row, "value", x);
@@ -62,12 +59,10 @@ struct value *node_info_metrics(struct node *n, const struct value *arguments)
 
 static void put_peers(struct value *v, const struct region_info *info)
 {
-    struct value *list = value_set(v, "peers");
-    value_put_list(list);
+    struct value *list = value_set_list(v, "peers");
     for (size_t i = 0; i < info->peer_count; i++) {
         const struct region_peer_info *peer = &info->peers[i];
-        struct value *p = value_add(list);
-        value_put_map(p);
+        struct value *p = value_add_map(list);
         value_set_u64(p, "id", peer->id);
         value_set_u64(p, "store", peer->store);
         value_set_text(p, "role", peer->learner ? "learner" : "voter");
@@ -84,8 +79,7 @@ struct region_list {
 static void add_region(void *user, const struct region_info *info)
 {
     const struct region_list *list = user;
-    struct value *v = value_add(list->rows);
-    value_put_map(v);
+    struct value *v = value_add_map(list->rows);
     value_set_u64(v, "id", info->id);
     value_set_u64(v, "conf_ver", info->conf_ver);
     value_set_u64(v, "version", info->version);

@@ -43,8 +43,7 @@ static void put_key(struct value *map, const char *name, struct bytes key)
 static void put_voters(struct value *map, const char *name, const struct region_info *info,
                        bool outgoing)
 {
-    struct value *list = value_set(map, name);
-    value_put_list(list);
+    struct value *list = value_set_list(map, name);
     for (size_t i = 0; i < info->peer_count; i++)
         if (outgoing ? info->peers[i].outgoing : info->peers[i].voter)
             value_put_u64(value_add(list), info->peers[i].store);
@@ -68,8 +67,7 @@ static void add_replica(void *user, const struct region_info *info)
     page->more = page->list->count == PAGE_REPLICAS;
     if (page->more)
         return;
-    struct value *v = value_add(page->list);
-    value_put_map(v);
+    struct value *v = value_add_map(page->list);
     value_put_u64(value_set(v, "id"), info->id);
     value_put_u64(value_set(v, "peer"), info->peer_id);
     value_put_u64(value_set(v, "conf_ver"), info->conf_ver);

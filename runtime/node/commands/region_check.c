@@ -58,8 +58,7 @@ static struct value *list_damaged(const struct pd *pd, const struct pd_view *vie
         const struct pd_damage *damage = pd_damage_of(pd, s->id);
         if (damage->regions[0] == '\0' || strcmp(s->state, "removed") == 0)
             continue;
-        struct value *row = value_add(list);
-        value_put_map(row);
+        struct value *row = value_add_map(list);
         value_set_u64(row, "store", s->id);
         value_set_text(row, "regions", damage->regions);
         value_set_text(row, "cause", damage->cause);

@@ -4,7 +4,7 @@
  *                                              --> about keys and the cluster: where its row says (dispatcher/)
  *
  * Commands about this node only read, except for `config.set`, `log.level`, `net.cut` and those of `flotilla recover`
- * (recover_commands.h). Commands about assertions are requests like those of clients (script_assertions.h). */
+ * (recover_commands.h). */
 #include "script_api.h"
 
 #include <stdlib.h>

@@ -1,5 +1,6 @@
 #include "store_commands.h"
 
+#include "node/heat.h"
 #include "monitoring/procedures.h"
 #include "monitoring/top.h"
 #include "parts.h"
@@ -53,6 +54,17 @@ void node_store_compact(struct node *n, const struct value *arguments,
         return;
     storage_compact(n->store);
     node_store_compaction(n, arguments, request);
+}
+
+void node_store_history(struct node *n, const struct value *arguments,
+                        struct node_cluster_request *request)
+{
+    if (!is_for_this_store(n, arguments, request))
+        return;
+    struct value *result = value_new(VALUE_BYTES);
+    day_export(node_heat_day(n), value_get_u64(arguments, "since_ms", 0),
+               /* with_details */ true, value_get_u64(arguments, "page_bytes", 1), &result->bytes);
+    answer(request, ERR_OK, result);
 }
 
 void node_store_latency(struct node *n, const struct value *arguments,

@@ -8,6 +8,8 @@
 node_command_start node_store_compact;
 /* store.compaction: the size of the store's database, and whether its last full compaction has ended. */
 node_command_start node_store_compaction;
+/* store.history { since_ms, page_bytes }: a page of its copy of the cluster's load (monitoring/heat.h). */
+node_command_start node_store_history;
 /* store.latency: its history (monitoring/latency.h). */
 node_command_start node_store_latency;
 /* store.procedures { namespace }: its apps and their calls (monitoring/procedures.h). */

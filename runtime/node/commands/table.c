@@ -51,8 +51,7 @@ struct value *node_command_rights(void)
 {
     struct value *all = value_new(VALUE_MAP);
     for (const struct node_command *c = node_commands; c->name != NULL; c++) {
-        struct value *rights = value_set(all, c->name);
-        value_put_list(rights);
+        struct value *rights = value_set_list(all, c->name);
         if (c->grant != NULL)
             value_put_text(value_add(rights), c->grant);
         for (uint32_t right = 1; right <= c->rights; right <<= 1)

@@ -8,11 +8,9 @@
 #include "base/msgpack.h"
 #include "base/must.h"
 #include "cluster/pd_client.h"
-#include "cluster/routes.h"
-#include "dispatcher/dispatcher.h"
-#include "leader_call.h"
 #include "node_int.h"
 #include "pd/version.h"
+#include "requests.h"
 #include "txn/row.h"
 
 enum { PAGE_ROWS = 2000, PAGE_BYTES = 128 << 10 }; /* of side rows */
@@ -60,8 +58,7 @@ static err_t add_timer(void *listing, struct bytes key, uint64_t version, struct
     if (rc != ERR_OK || !txn_row_decode(version, stored, &row) || row.timer.id == 0 ||
         !txn_timer_call(&row.timer, &procedure, &arguments))
         return rc == ERR_NOT_FOUND ? ERR_OK : rc; /* it may have run since the scan began */
-    struct value *timer = value_add(l->timers);
-    value_put_map(timer);
+    struct value *timer = value_add_map(l->timers);
     value_put_bytes(value_set(timer, "key"), key);
     value_put_bytes(value_set(timer, "procedure"), procedure);
     value_set_number(timer, "due_in_s", ((double)hlc_physical(row.timer.due) - l->now_ms) / 1000);
@@ -71,26 +68,19 @@ static err_t add_timer(void *listing, struct bytes key, uint64_t version, struct
     return ERR_OK;
 }
 
-/* After ERR_NOT_LEADER the dispatcher runs the command again, on the store that it names. */
 static void scanned(struct region_scan *s)
 {
     struct listing *l = container_of(s, struct listing, scan);
     struct node_cluster_request *request = l->request;
-    struct kv_route route;
-    err_t rc = leader_call_may_repeat(s->rc) ? ERR_NOT_LEADER : s->rc;
-    uint64_t leader = s->hint.leader_store;
-    if (leader == 0 && node_routes_find_row(l->node, s->args.ns, s->args.start, &route))
-        leader = route.leader_store;
-    if (rc == ERR_NOT_LEADER && leader != l->node->node_id)
-        request->leader = leader;
-    if (rc == ERR_OK && s->more)
+    if (s->rc == ERR_OK && s->more)
         value_put_bytes(value_set(l->page, "next"), buf_bytes(&s->next));
     request->error = s->error;
     request->result = l->page;
     buf_free(&s->next);
     buf_free(&l->stored);
+    node_requests_end_page(l->node, request, s->rc, s->hint.leader_store, s->args.ns,
+                           s->args.start);
     free(l);
-    node_cluster_end(request, rc);
 }
 
 void node_command_timers(struct node *n, const struct value *arguments,

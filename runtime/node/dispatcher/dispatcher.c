@@ -8,10 +8,10 @@
 #include "cluster/other_stores.h"
 #include "cluster/pd_client.h"
 #include "decode/message.h"
-#include "leader_call.h"
 #include "node_int.h"
 #include "proto/pdpb.h"
 #include "pd/version.h"
+#include "send.h"
 #include "storage/store.h"
 
 #define TIMEOUT_NS (5000 * MS) /* for a response of another store */
@@ -20,22 +20,17 @@
 #define WAIT_NS  (4000 * MS)
 #define POLL_NS  (20 * MS)  /* interval of the checks whether a change is done */
 #define RETRY_NS (100 * MS) /* pause before another attempt */
-enum { TRIES_MAX = 4 };     /* to how many stores a command is sent before a pause */
 
 struct node_dispatcher {
-    struct list forwarded; /* commands that were forwarded to another store */
     struct list
         waiting_steps; /* commands that wait for their change of a region, or to run again */
-    struct list pauses;
-    bool stopped; /* nothing is forwarded any more */
+    bool stopped;
 };
 
 struct node_dispatcher *node_dispatcher_new(void)
 {
     struct node_dispatcher *d = must_calloc(1, sizeof *d);
-    list_init(&d->forwarded);
     list_init(&d->waiting_steps);
-    list_init(&d->pauses);
     return d;
 }
 
@@ -339,6 +334,8 @@ void node_cluster_run_here(struct node *n, struct bytes name, const struct value
         .until =
             env_now(n->env) + (wait_ns >= 0 && wait_ns < WAIT_NS ? (uint64_t)wait_ns : WAIT_NS),
     };
+    request->trace =
+        net_trace_parse(value_get_bytes(arguments, "trace", BYTES("")), request->trace_room);
     list_init(&request->link);
     attempt(&request->timer);
 }
@@ -347,65 +344,42 @@ void node_cluster_run_here(struct node *n, struct bytes name, const struct value
 
 /* A command that this store forwards if it cannot run the command itself. */
 struct forwarded_request {
-    /* in `forwarded`, except while this store runs the command */
-    struct list link;
-    struct node *node;
+    struct node_send send;
     struct node_cluster_request *request;
     struct node_cluster_request here; /* the attempt to run it on this store */
     const struct node_command *command;
-    uint64_t leader;         /* the region's leader; 0: not known */
-    struct value *arguments; /* kept for another attempt on this store while no leader is known */
-    struct env_timer retry;
-    struct leader_call call;
-    struct buf body;
-    uint64_t deadline;
-    uint64_t to;    /* the store to which the command was sent last */
-    unsigned tries; /* to how many stores it was sent since the last pause */
+    struct value arguments;
+    /* A node that seems to be cut off leaves the command to another one. But if it was in touch when the command
+     * began, the PD leader may have stalled, and the election of the next one gets this time. */
+    uint64_t patient_until;
 };
 
-static void forward_to_leader(struct forwarded_request *p);
-
-static bool is_for_region(const struct forwarded_request *p)
+/* ERR_NOT_LEADER names the store to which the sender then goes. */
+static void ran_here(struct node_cluster_request *here)
 {
-    return p->command->place == NODE_RUNS_ON_LEADER;
+    struct forwarded_request *p = container_of(here, struct forwarded_request, here);
+    const struct net_status status = { here->rc, .message = BYTES(here->error.msg),
+                                       .leader_store = here->leader };
+    p->request->result = here->result;
+    p->send.request.trace = here->trace;
+    node_send_take(&p->send, &status, BYTES(""));
 }
 
-static void end_forwarded(struct forwarded_request *p, err_t rc)
+static void run_here(struct node_send *s)
 {
-    struct node_cluster_request *request = p->request;
-    env_timer_stop(p->node->env, &p->retry);
-    list_remove(&p->link);
-    value_free(p->arguments);
-    buf_free(&p->body);
-    free(p);
-    node_cluster_end(request, rc);
+    struct forwarded_request *p = container_of(s, struct forwarded_request, send);
+    p->here.done = ran_here;
+    node_cluster_run_here(s->node, BYTES(p->command->name), &p->arguments, &p->here);
 }
 
-/* Called when no store could run the command. A region without a leader soon gets one, also region 1 after a start, so
- * the command is tried again until the deadline. */
-static void retry_or_fail(struct forwarded_request *p)
+/* A region without a leader soon gets one, also region 1 after a start. Any other refusal is the command's result. */
+static bool may_repeat(struct node_send *s, const struct net_status *status)
 {
-    struct node *n = p->node;
-    if (n->dispatcher->stopped || node_stores_may_be_cut_off(n) ||
-        env_now(n->env) + RETRY_NS >= p->deadline) {
-        end_forwarded(p, err_set(&p->request->error, ERR_UNAVAILABLE,
-                                 "the %s is not known: try again soon",
-                                 is_for_region(p) ? "leader of the region" : "PD leader"));
-        return;
-    }
-    if (!list_linked(&p->link))
-        list_push_back(&n->dispatcher->forwarded, &p->link);
-    env_timer_start(n->env, &p->retry, RETRY_NS);
-}
-
-static void retry_fired(struct env_timer *timer)
-{
-    struct forwarded_request *p = container_of(timer, struct forwarded_request, retry);
-    /* Take the command out of `forwarded` while it runs on this store. If the node stops meanwhile, the region layer
-     * ends the command, so node_cluster_stop() must not. */
-    list_remove(&p->link);
-    p->tries = 0;
-    node_cluster_run_here(p->node, BYTES(p->command->name), p->arguments, &p->here);
+    struct forwarded_request *p = container_of(s, struct forwarded_request, send);
+    if (s->node->dispatcher->stopped || (status->code != ERR_NOT_LEADER && !s->is_unanswered))
+        return false;
+    return s->hops > 0 || env_now(s->node->env) < p->patient_until ||
+           !node_stores_may_be_cut_off(s->node);
 }
 
 /* Decodes the result in the response of another store. */
@@ -418,95 +392,54 @@ static err_t read_result(struct bytes in, struct value **ret, struct err *e)
     return rc;
 }
 
-/* No response has arrived. If the command is idempotent and is for a region's leader, it is tried again. */
-static void handle_no_response(struct forwarded_request *p, err_t rc)
+static void end_forwarded(struct node_send *s, const struct net_status *status, struct bytes body)
 {
-    struct err *e = &p->request->error;
-    unsigned long long to = p->to;
-    bool may_repeat = p->command->repeat == NODE_MAY_RUN_AGAIN;
-    if (rc == ERR_UNDETERMINED && may_repeat)
-        rc = ERR_UNAVAILABLE; /* tells the sender that it may repeat the command */
-    if (p->node->dispatcher->stopped && rc == ERR_UNDETERMINED)
-        end_forwarded(p, err_set(e, rc,
-                                 "the node is stopping, and store %llu may still do it: check "
-                                 "before you try again",
-                                 to));
-    else if (p->node->dispatcher->stopped)
-        end_forwarded(p, err_set(e, ERR_UNAVAILABLE, "the node is stopping"));
-    else if (is_for_region(p) && may_repeat)
-        retry_or_fail(p);
-    else
-        end_forwarded(p,
-                      err_set(e, rc, "store %llu, which runs this command, has not answered", to));
-}
-
-/* Called when the store to which the command was sent has answered, or cannot be reached. */
-static void forward_done(struct leader_call *call, const struct net_status *status,
-                         struct bytes body)
-{
-    struct forwarded_request *p = container_of(call, struct forwarded_request, call);
+    struct forwarded_request *p = container_of(s, struct forwarded_request, send);
+    struct node_cluster_request *request = p->request;
+    struct err *e = &request->error;
+    unsigned long long to = s->store;
+    bool is_for_region = p->command->place == NODE_RUNS_ON_LEADER,
+         may_run_again = p->command->repeat == NODE_MAY_RUN_AGAIN,
+         is_stopped = s->is_unanswered && s->is_abandoned;
     err_t rc = status->code;
-    if (!call->has_response) {
-        handle_no_response(p, rc);
-        return;
-    }
-    rc = rc == ERR_OK ? read_result(body, &p->request->result, &p->request->error)
-                      : err_set(&p->request->error, rc, "%.*s", (int)status->message.len,
-                                (const char *)status->message.data);
-    p->leader = status->leader_store;
-    if (rc == ERR_UNIMPLEMENTED)
-        err_set(&p->request->error, rc,
+    if (rc != ERR_OK && s->has_lost_response && may_run_again &&
+        node_command_is_audited(p->command, &p->arguments))
+        rc =
+            err_set(e, ERR_UNDETERMINED,
+                    "a store has not answered, and may still do it: the command is safe to repeat");
+    else if (is_stopped && rc == ERR_UNDETERMINED && !may_run_again)
+        err_set(e, rc,
+                "the node is stopping, and store %llu may still do it: check before you try again",
+                to);
+    else if (is_stopped)
+        rc = err_set(e, ERR_UNAVAILABLE, "the node is stopping");
+    else if (rc == ERR_NOT_LEADER || (s->is_unanswered && is_for_region && may_run_again))
+        rc = err_set(e, ERR_UNAVAILABLE, "the %s is not known: try again soon",
+                     is_for_region ? "leader of the region" : "PD leader");
+    else if (s->is_unanswered)
+        rc = err_set(e, rc == ERR_UNDETERMINED && may_run_again ? ERR_UNAVAILABLE : rc,
+                     "store %llu, which runs this command, has not answered", to);
+    else if (rc == ERR_UNIMPLEMENTED && body.len > 0)
+        err_set(e, rc,
                 "store %llu, which runs this command, is of an earlier version: upgrade it first",
-                (unsigned long long)p->to);
-    if (rc == ERR_NOT_LEADER && p->tries < TRIES_MAX)
-        forward_to_leader(p);
-    else if (rc == ERR_NOT_LEADER)
-        retry_or_fail(p);
-    else
-        end_forwarded(p, rc);
-}
-
-/* Sends the command to the region's leader, or to the PD leader. Calls retry_or_fail() if no other store is known to
- * lead. */
-static void forward_to_leader(struct forwarded_request *p)
-{
-    struct node *n = p->node;
-    p->to = is_for_region(p) ? p->leader : node_pd_client_leader(n->pd_client);
-    p->tries++;
-    if (p->to == 0 || p->to == n->node_id) {
-        retry_or_fail(p);
-        return;
-    }
-    p->call.peer = (struct net_peer_call){ .method = NET_DRIVER_ASK,
-                                           .body = buf_bytes(&p->body),
-                                           .deadline = p->deadline,
-                                           .impatient = true };
-    p->call.done = forward_done;
-    leader_call_start(n->peers, p->to, &p->call);
-}
-
-/* Called when the attempt on this store has ended. If another store leads the region, the command goes there. */
-static void local_done(struct node_cluster_request *here)
-{
-    struct forwarded_request *p = container_of(here, struct forwarded_request, here);
-    if (here->rc == ERR_NOT_LEADER && here->leader != 0 && !p->node->dispatcher->stopped) {
-        p->leader = here->leader;
-        list_push_back(&p->node->dispatcher->forwarded, &p->link);
-        forward_to_leader(p);
-        return;
-    }
-    if (here->rc == ERR_NOT_LEADER) {
-        retry_or_fail(p);
-        return;
-    }
-    p->request->error = here->error;
-    p->request->result = here->result;
-    end_forwarded(p, here->rc);
+                to);
+    else if (rc != ERR_OK)
+        err_set(e, rc, "%.*s", (int)status->message.len, (const char *)status->message.data);
+    else if (body.len > 0)
+        rc = read_result(body, &request->result, e);
+    value_put_nil(&p->arguments);
+    buf_free(&s->body);
+    free(p);
+    node_cluster_end(request, rc);
 }
 
 void node_cluster_run(struct node *n, const char *name, const struct value *arguments,
                       struct node_cluster_request *request)
 {
+    static const struct node_send_ops ops = { .run_here = run_here,
+                                              .may_repeat = may_repeat,
+                                              .done = end_forwarded };
+    uint64_t now = env_now(n->env);
     struct buf packed = { 0 };
     const struct node_command *c = node_command_find(n->commands, BYTES(name));
     assert(c != NULL && c->place != NODE_RUNS_HERE);
@@ -519,43 +452,25 @@ void node_cluster_run(struct node *n, const char *name, const struct value *argu
     request->error = (struct err){ 0 };
     request->result = NULL;
     struct forwarded_request *p = must_calloc(1, sizeof *p);
-    struct value nothing = { .kind = VALUE_NIL };
-    must(value_pack(arguments != NULL ? arguments : &nothing, &packed));
-    p->node = n;
     p->request = request;
     p->command = c;
-    p->retry.fire = retry_fired;
-    list_init(&p->link);
-    p->deadline = env_now(n->env) + TIMEOUT_NS;
-    PB_ENCODE(&p->body,
+    p->patient_until = node_stores_may_be_cut_off(n) ? 0 : now + WAIT_NS;
+    p->send = (struct node_send){ &ops,
+                                  { NET_DRIVER_ASK, .deadline = now + TIMEOUT_NS },
+                                  .until = now + TIMEOUT_NS };
+    p->send.once.kind = c->repeat == NODE_MAY_RUN_AGAIN ? NET_ONCE_AT_LEAST : NET_ONCE_AT_MOST;
+    if (arguments != NULL)
+        value_put_copy(&p->arguments, arguments);
+    must(value_pack(&p->arguments, &packed));
+    PB_ENCODE(&p->send.body,
               PB(DriverAskRequest, .name = PB_TEXT(name), .arguments = to_pb(buf_bytes(&packed))));
     buf_free(&packed);
-    p->here.done = local_done;
-    p->arguments = value_new(VALUE_NIL);
-    value_put_copy(p->arguments, arguments != NULL ? arguments : &nothing);
-    node_cluster_run_here(n, BYTES(name), p->arguments, &p->here);
-}
-
-void node_cluster_delay(struct node *n, struct node_cluster_delay *pause, uint64_t ns)
-{
-    assert(!n->dispatcher->stopped);
-    list_push_back(&n->dispatcher->pauses, &pause->link);
-    env_timer_start(n->env, &pause->timer, ns);
-}
-
-bool node_cluster_is_stopped(const struct node *n)
-{
-    return n->dispatcher->stopped;
+    node_send_start(n, &p->send);
 }
 
 void node_cluster_stop(struct node *n)
 {
     n->dispatcher->stopped = true;
-    list_for_each_safe(node, &n->dispatcher->pauses) {
-        struct env_timer *timer = &container_of(node, struct node_cluster_delay, link)->timer;
-        env_timer_stop(n->env, timer);
-        timer->fire(timer);
-    }
     while (!list_empty(&n->dispatcher->waiting_steps)) {
         struct node_cluster_request *request =
             container_of(n->dispatcher->waiting_steps.next, struct node_cluster_request, link);
@@ -565,13 +480,5 @@ void node_cluster_stop(struct node *n)
                      : err_set(&request->error, ERR_UNDETERMINED,
                                "the node is stopping, and the command may still be done: check "
                                "before you try again"));
-    }
-    while (!list_empty(&n->dispatcher->forwarded)) {
-        struct forwarded_request *p =
-            container_of(n->dispatcher->forwarded.next, struct forwarded_request, link);
-        if (env_timer_active(&p->retry))
-            handle_no_response(p, ERR_UNAVAILABLE);
-        else
-            leader_call_cancel(&p->call);
     }
 }

@@ -4,6 +4,7 @@
 #pragma once
 
 #include "base/value.h"
+#include "net/trace.h"
 #include "pd/pd.h"
 #include "row.h"
 
@@ -18,14 +19,16 @@ struct node_cluster_request {
     struct err error;
     struct value *result; /* owned by the caller; NULL: nil, or an error */
     uint64_t leader;      /* with NOT_LEADER: the store that can run the command; 0: not known */
-    const struct node_command *command; /* set by the dispatcher */
-    struct pd_wait wait;                /* for a command that waits until its change is durable */
+    const struct node_command *command; /* set by the dispatcher, like the next two */
+    const struct value *arguments;
+    struct bytes trace;  /* from the argument `trace` */
+    struct pd_wait wait; /* for a command that waits until its change is durable */
 
     /* The rest is private to dispatcher.c: for commands that wait. */
     void (*done_of_caller)(struct node_cluster_request *request);
     unsigned attempts;
     struct node *node;
-    const struct value *arguments;
+    uint8_t trace_room[NET_TRACE_BYTES];
     struct list link;
     struct env_timer timer;
     /* id of the PD's decision; 0: the change is not started yet, or has failed and will be tried again */
@@ -45,14 +48,6 @@ void node_cluster_run(struct node *n, const char *name, const struct value *argu
                       struct node_cluster_request *request);
 /* For the function of a command: ends the request. Unless `rc` is ERR_OK, frees its result. */
 void node_cluster_end(struct node_cluster_request *request, err_t rc);
-/* For the function of a command that tries again by itself. `timer.fire` is called after the pause, or earlier if the
- * node stops. */
-struct node_cluster_delay {
-    struct env_timer timer;
-    struct list link; /* `timer.fire` removes it */
-};
-void node_cluster_delay(struct node *n, struct node_cluster_delay *pause, uint64_t ns);
-bool node_cluster_is_stopped(const struct node *n); /* then there is no pause */
-/* Ends all forwarded and waiting commands: with UNDETERMINED if they may still change something, else with
- * UNAVAILABLE. */
+/* Ends all waiting commands: with UNDETERMINED if they may still change something, else UNAVAILABLE. Call it before
+ * node_sends_stop(), which does the same for the forwarded ones. */
 void node_cluster_stop(struct node *n);

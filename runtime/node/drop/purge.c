@@ -16,7 +16,8 @@
 #define TICK_NS    SECOND
 #define TIMEOUT_NS (10 * TICK_NS) /* of a batch */
 enum {
-    ROUND_TICKS = 10, /* between two rounds, unless another namespace was dropped */
+    ROUND_TICKS = 10,   /* between two rounds, unless another namespace was dropped */
+    REQUESTS_MAX = 256, /* of followers in one round */
     BATCH_COMMANDS = 1024,
     BATCH_BYTES = 32 << 10, /* of their bodies; fits into the smallest log entry */
 };
@@ -25,6 +26,8 @@ struct purge_range {
     struct list link;
     uint64_t region;
     struct buf start, end; /* encoded keys; `start` advances */
+    bool leads;
+    bool is_requested; /* a follower has rows in it */
 };
 
 struct node_purge {
@@ -38,6 +41,9 @@ struct node_purge {
     size_t dropped; /* how many namespaces were dropped then */
     struct list
         ranges; /* struct purge_range: what is left of the round; the first is being purged */
+    unsigned requests; /* of followers, since the last round began */
+    struct node_cluster_request to_leader;
+    struct value *arguments; /* of `to_leader`; NULL: it has ended */
 
     struct env_lane *lane; /* NULL until there is something to purge */
     struct env_job job;
@@ -132,6 +138,9 @@ static void read_keys(struct env_job *job)
     buf_clear(&p->bytes);
     p->count = 0;
     p->rc = add_app(p, r);
+    if (p->rc == ERR_OK && p->count == 0 && r->is_requested)
+        (void)add_clear(p, range.start, /* raw */ true, /* versioned */ true);
+    r->is_requested = false;
     if (p->rc == ERR_OK && p->count == 0)
         p->rc =
             storage_each_key(p->node->store, &range, p->clears ? add_clear : add_key, p, &p->error);
@@ -180,6 +189,26 @@ static void pause_ended(struct env_timer *timer)
     next_batch(container_of(timer, struct node_purge, pause), /* goes_on */ true);
 }
 
+static void leader_answered(struct node_cluster_request *request)
+{
+    struct node_purge *p = container_of(request, struct node_purge, to_leader);
+    value_free(request->result);
+    value_free(p->arguments);
+    p->arguments = NULL;
+}
+
+/* Nothing waits for the answer: the next round finds the rows that are still there. */
+static void tell_leader(struct node_purge *p)
+{
+    if (p->arguments != NULL || p->commands[0].kind != COMMAND_CLEAR)
+        return;
+    p->arguments = value_new(VALUE_MAP);
+    value_set_u64(p->arguments, "region", first_range(p)->region);
+    value_set_u64(p->arguments, "id", p->commands[0].namespace_id);
+    p->to_leader = (struct node_cluster_request){ .done = leader_answered };
+    node_cluster_run(p->node, "namespace.purge", p->arguments, &p->to_leader);
+}
+
 static void keys_read(struct env_job *job)
 {
     struct node_purge *p = container_of(job, struct node_purge, job);
@@ -187,7 +216,10 @@ static void keys_read(struct env_job *job)
     if (p->rc != ERR_OK)
         logger_warn(n->log, "the rows of a dropped namespace could not be read",
                     logger_err(&p->error));
-    if (p->rc != ERR_OK || p->count == 0 || p->stopped) {
+    bool has_batch = p->rc == ERR_OK && p->count > 0 && !p->stopped;
+    if (has_batch && !first_range(p)->leads)
+        tell_leader(p);
+    if (!has_batch || !first_range(p)->leads) {
         next_batch(p, /* goes_on */ false);
         return;
     }
@@ -206,13 +238,16 @@ static void keys_read(struct env_job *job)
 struct walk {
     struct node_purge *purge;
     const struct storage_namespace *at, *end;
+    bool has_followers; /* the walk includes regions that this store does not lead */
+    bool is_requested;
 };
 
 static void add_ranges(void *user, const struct region_info *region)
 {
     struct walk *w = user;
     struct purge_range *r = NULL; /* the range of the namespace before, if that is dropped too */
-    for (const struct storage_namespace *ns = w->at; region->leads && ns < w->end; ns++) {
+    bool takes_part = region->leads || (w->has_followers && !region->broken);
+    for (const struct storage_namespace *ns = w->at; takes_part && ns < w->end; ns++) {
         uint8_t ids[2][4];
         store_u32_be(ids[0], ns->id);
         store_u32_be(ids[1], ns->id + 1);
@@ -226,6 +261,8 @@ static void add_ranges(void *user, const struct region_info *region)
         if (r == NULL || !bytes_equal(buf_bytes(&r->end), start)) {
             r = must_calloc(1, sizeof *r);
             r->region = region->id;
+            r->leads = region->leads;
+            r->is_requested = w->is_requested;
             list_init(&r->link);
             list_push_back(&w->purge->ranges, &r->link);
             set_key(&r->start, bytes_compare(start, region->start) > 0 ? start : region->start);
@@ -238,7 +275,10 @@ static void add_ranges(void *user, const struct region_info *region)
 static void begin_round(struct node_purge *p, const struct pd_metadata *m)
 {
     struct node *n = p->node;
-    struct walk walk = { p, m->namespaces, m->namespaces + m->namespace_count };
+    struct walk walk = { p, m->namespaces, m->namespaces + m->namespace_count,
+                         .has_followers =
+                             p->ticks >= ROUND_TICKS /* after a drop, leaders go first */ };
+    p->ticks = p->requests = 0;
     for (const struct storage_namespace *ns = walk.at; ns < walk.end; ns++)
         if (storage_namespace_is_dropped(ns))
             node_eventual_forget(p->eventual, ns->id);
@@ -247,6 +287,27 @@ static void begin_round(struct node_purge *p, const struct pd_metadata *m)
         return; /* the next round tries again */
     region_each(n->regions, add_ranges, &walk);
     next_batch(p, /* goes_on */ true);
+}
+
+err_t node_purge_for_follower(struct node_purge *p, const struct value *arguments,
+                              struct node_cluster_request *request)
+{
+    struct region_info region = { 0 };
+    if (p == NULL || p->stopped || p->lane == NULL)
+        return err_set(&request->error, ERR_UNAVAILABLE, "this store does not purge now");
+    if (region_info(p->node->regions, value_get_u64(arguments, "region", 0), &region) != ERR_OK ||
+        !region.leads) {
+        request->leader = region.leader_store;
+        return err_set(&request->error, ERR_NOT_LEADER, "this store does not lead the region");
+    }
+    const struct storage_namespace *ns = pd_metadata_find_namespace(
+        node_pd_client_metadata(p->node->pd_client), (uint32_t)value_get_u64(arguments, "id", 0));
+    bool was_idle = list_empty(&p->ranges);
+    if (ns != NULL && p->clears && p->requests++ < REQUESTS_MAX)
+        add_ranges(&(struct walk){ p, ns, ns + 1, .is_requested = true }, &region);
+    if (was_idle)
+        next_batch(p, /* goes_on */ true);
+    return ERR_OK;
 }
 
 static void tick(struct env_timer *timer)
@@ -259,7 +320,6 @@ static void tick(struct env_timer *timer)
     if (dropped > 0 && list_empty(&p->ranges) &&
         (dropped != p->dropped || ++p->ticks >= ROUND_TICKS)) {
         p->dropped = dropped;
-        p->ticks = 0;
         begin_round(p, m);
     }
     env_timer_start(p->node->env, &p->timer, TICK_NS);

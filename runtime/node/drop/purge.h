@@ -7,10 +7,13 @@
  * A round goes through these ranges: it finds the next row in a lane, proposes a COMMAND_CLEAR of its namespace, and
  * repeats. Before cluster version 5 it proposes the deletes of some keys instead. It keeps no durable state. Rounds go
  * on for ever, so they also find the rows that a failure has left, and rows that arrive late, such as the pending
- * writes of a store that was cut off. */
+ * writes of a store that was cut off.
+ *
+ * A damaged file can bring cleared rows back on one replica alone. So followers look too, and tell their leader. */
 #pragma once
 
-struct node;
+#include "dispatcher/dispatcher.h"
+
 struct node_purge;
 struct node_eventual;
 
@@ -18,3 +21,7 @@ struct node_purge *node_purge_new(struct node *n, struct node_eventual *eventual
 /* Call it before the regions stop, and node_purge_free() after that. Both allow NULL. */
 void node_purge_stop(struct node_purge *p);
 void node_purge_free(struct node_purge *p);
+
+/* The command namespace.purge { region, id }: clears a dropped namespace soon, even if the leader has no rows. */
+MUST_USE err_t node_purge_for_follower(struct node_purge *p, const struct value *arguments,
+                                       struct node_cluster_request *request);

@@ -3,7 +3,6 @@
  *   text in the namespace's metadata --first use--> struct eventual_function --first call--> its Lua state
  *
  * The loop thread finds functions and never runs one. Lanes run them, one at a time: a lock guards the Lua states. */
-#include <assert.h>
 #include <stdlib.h>
 
 #include "base/container.h"
@@ -22,6 +21,7 @@ enum {
 
 struct eventual_function {
     struct eventual_functions *all;
+    struct account *account;
     uint32_t ns;
     /* guarded by `all->lock` */
     struct script_merge *script; /* NULL: its Lua state is not open */
@@ -51,6 +51,7 @@ struct eventual_function *eventual_function_find(struct node_eventual *v, uint32
     f = must_calloc(1, sizeof *f + found->function.len);
     must(map_put_u64(&v->functions->by_ns, ns, f, NULL));
     f->all = v->functions;
+    f->account = &v->node->memory.lua;
     f->ns = ns;
     f->len = found->function.len;
     memcpy(f->text, found->function.data, f->len);
@@ -98,7 +99,7 @@ static err_t open_script(struct eventual_function *f, struct err *e)
         (*slot)->script = NULL;
         *slot = NULL;
     }
-    err_t rc = script_merge_open(bytes_from(f->text, f->len), &f->script, e);
+    err_t rc = script_merge_open(bytes_from(f->text, f->len), f->account, &f->script, e);
     if (rc == ERR_OK)
         *slot = f;
     return rc;

@@ -10,7 +10,6 @@
  * If the write kept its first stamp, it would stay pending until tomorrow, and then win against everything that was
  * written meanwhile. */
 #include <assert.h>
-#include <stdlib.h>
 
 #include "base/hlc.h"
 #include "base/must.h"

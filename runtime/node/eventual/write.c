@@ -5,7 +5,6 @@
  * A file of the journal is removed when none of its writes is pending any more. If there are too many files, the
  * pending writes of the oldest one are written again, to the newest one, so that the oldest can be removed. */
 #include <assert.h>
-#include <stdlib.h>
 
 #include "base/container.h"
 #include "base/must.h"

@@ -6,6 +6,7 @@
 #include "sim_world/disk.h"
 #include "sim_world/world.h"
 #include "storage/engine_mem.h"
+#include "storage_testing/solo.h"
 
 /* Checks the keys of a page, one letter each, and where the next page begins; `next` NULL: there is none. */
 static void check(const struct hashed_page *page, const char *keys, const char *next)
@@ -93,9 +94,9 @@ static void check_runs(uint32_t run, uint32_t end)
 {
     struct sim_disk *disk = sim_disk_new(1);
     struct sim_world *world = sim_world_new(1, disk);
-    struct storage_config config = {
-        .path = "/store", .engine = &engine_mem, .segment_bytes = 1 << 20, .without_raft = true
-    };
+    struct storage_config config = { .path = "/store",
+                                     .engine = &engine_mem,
+                                     .segment_bytes = 1 << 20 };
     struct storage_ident ident = { .cluster_id = { 1 }, .store_id = 1, .incarnation = 1 };
     struct storage *store;
     struct err e = { 0 };

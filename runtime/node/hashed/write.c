@@ -217,7 +217,7 @@ static bool gives_up(struct fan_out *s)
     if (p.rc == ERR_SERVER_IS_BUSY && p.done + p.unsure == 0)
         return true;
     /* Without any leader the request goes back to the client: this node may be cut off, and another one may succeed. */
-    return p.is_stuck || (p.done == 0 && fan_out_should_give_up(s->rounds));
+    return p.is_stuck || (p.done == 0 && fan_out_has_tried_enough(s));
 }
 
 static void write_ended(struct fan_out *s)
@@ -251,12 +251,6 @@ static bool find_route(struct fan_out *s, uint32_t item, struct kv_route *ret)
     return node_routes_find_row(s->node, c->namespace_id, c->key, ret);
 }
 
-static void set_reason(struct fan_out *s, const char *why, uint32_t backoff_ms)
-{
-    snprintf(s->why, sizeof s->why, "%s", why);
-    s->backoff_ms = backoff_ms;
-}
-
 /* Settles a command whose result is in `results`, even if that is an error. Exception: an earlier attempt may have been
  * done, and the result is SESSION_EXPIRED. */
 static void record_result(struct fan_out *s, uint32_t item)
@@ -268,7 +262,9 @@ static void record_result(struct fan_out *s, uint32_t item)
     /* The region has forgotten the number of the earlier attempt. The request ends as UNDETERMINED: after
      * SESSION_EXPIRED the client would send the write with a new number, and it could be done twice. */
     fan_out_refuse(s, item, ERR_SESSION_EXPIRED);
-    set_reason(s, "the region no longer remembers the write's sequence number", /* backoff_ms */ 0);
+    fan_out_explain(s, ERR_SESSION_EXPIRED,
+                    BYTES("the region no longer remembers the write's sequence number"),
+                    /* backoff_ms */ 0);
 }
 
 /* ---- A part for a region that this store leads -------------------------------------------- */
@@ -288,7 +284,7 @@ static void write_here_done(struct region_write *w)
     struct hashed_write *op = write_of(p->owner);
     if (w->rc != ERR_OK) {
         fan_out_record(p, w->rc);
-        set_reason(p->owner, w->error.msg, w->backoff_ms);
+        fan_out_explain(p->owner, w->rc, BYTES(w->error.msg), w->backoff_ms);
     }
     for (uint32_t i = 0; i < p->count && w->rc == ERR_OK; i++) {
         const struct storage_result *from = region_write_result(w, i);
@@ -368,7 +364,8 @@ static void decode_response(const struct fan_out_part *p, struct bytes in)
     }
     if (!is_valid || in.len != 0 || count != p->count) {
         fan_out_record(p, ERR_UNDETERMINED);
-        set_reason(p->owner, "the leader's answer cannot be read", /* backoff_ms */ 0);
+        fan_out_explain(p->owner, ERR_UNDETERMINED, BYTES("the leader's answer cannot be read"),
+                        /* backoff_ms */ 0);
         return;
     }
     for (uint32_t i = 0; i < p->count; i++)

@@ -179,9 +179,11 @@ void http_access_ask(struct node *n, const struct http_caller *caller, uint16_t 
                        : (struct env_peer){ .address = "HTTP", .has_credentials = true };
     struct net_caller as_rpc = { .peer = &peer,
                                  .login = caller != NULL ? caller->login.password_id : 0 };
-    struct net_request request = {
-        .method = method, .caller = &as_rpc, .trace = trace, .deadline = deadline
-    };
+    struct net_request request = { .method = method,
+                                   .caller = &as_rpc,
+                                   .trace = trace,
+                                   .zone = net_zone_name(&n->zone),
+                                   .deadline = deadline };
     node_calls_ask(&n->calls, &request, body, answer, user);
 }
 

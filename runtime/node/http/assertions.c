@@ -1,8 +1,5 @@
 #include "assertions.h"
 
-#include <stdio.h>
-#include <stdlib.h>
-
 #include "assert/assertion_json.h"
 #include "base/codec.h"
 #include "base/hex.h"

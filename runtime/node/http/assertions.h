@@ -29,7 +29,7 @@ unsigned http_assertions_answer(const struct http_request *r, struct bytes answe
 /* Makes the HTTP response for an error: returns the status code, and replaces the content of `out` by JSON. */
 unsigned http_assertions_error(err_t rc, const char *name, const char *message, struct buf *out);
 
-/* The functions above use the following ones, and so do scripts (script_assertions.c). */
+/* The functions above use the following ones, and so do scripts (commands/requests.c). */
 
 /* Converts a JSON object, or a list of objects, to records, and appends them to a message for NET_APPEND_ASSERTION. On
  * a fault `e` has the details, and the message must not be sent. */

@@ -6,7 +6,8 @@
  *
  * Each of these steps may set call->refusal instead. A query is QUEUED until there is memory for its result.
  * While it runs, it reserves the most that a query can need. Afterwards it reserves only the size of its response,
- * until the client has read the response.
+ * until the client has read the response. Most scans need far less, so the queued ones get a *trial*, one at a time:
+ * a run without a reservation, whose result is dropped unless it is small.
  *
  * A request for /v1 goes through its steps (steps.h) while it is ASKED. Unless it waits for a change, it needs one of
  * TURNS_MAX turns while the node has it. That limits the responses that are being made, whose size is not known yet. */
@@ -46,8 +47,9 @@ enum { TURNS_MAX = 256 };
 #define DATA_TIMEOUT_NS (10 * SECOND) /* for all attempts of such a request */
 #define NO_POINTERS_NS  (10 * SECOND) /* after one was out of reach, so that few writes wait */
 enum { SMALL_REPLY_BYTES = 512 };     /* needs no reserved memory */
-enum { SMALL_URL_BYTES = 1024 };      /* with its copies: a part of the connection's memory */
-enum { URL_COPIES = 6 };              /* of its keys, in the call and in the node's handlers */
+enum { TRIAL_REPLY_BYTES = 64 << 10 };
+enum { SMALL_URL_BYTES = 1024 }; /* with its copies: a part of the connection's memory */
+enum { URL_COPIES = 6 };         /* of its keys, in the call and in the node's handlers */
 
 #define NO_MEMORY                                                                                  \
     "other requests use all the memory that HTTP may have: try again soon, or raise memory_bytes"
@@ -145,12 +147,13 @@ static void read_password(struct http_call *call)
 /* Counts memory that the call needs for its request. False: there is none, and the call is refused. */
 static bool charge(struct http_call *call, size_t bytes)
 {
-    struct node_http *h = call->http;
-    if (h->body_bytes + bytes > h->memory.max) {
+    struct account *bodies = &call->http->memory->http_bodies;
+    /* Half of the limit is assured: responses can wait for room, and a body cannot. */
+    if (bodies->used + bytes > bodies->limit / 2 && !account_has_room(bodies, bytes)) {
         refuse(call, MHD_HTTP_SERVICE_UNAVAILABLE, ERR_SERVER_IS_BUSY, NO_MEMORY);
         return false;
     }
-    h->body_bytes += bytes;
+    account_add(bodies, (int64_t)bytes);
     call->body_bytes += bytes;
     return true;
 }
@@ -219,9 +222,9 @@ struct http_call *http_call_new(struct MHD_Connection *c, const struct http_head
 void http_call_end(struct http_call *call)
 {
     http_call_set_reserved(call, 0);
-    call->http->body_bytes -= call->body_bytes;
+    account_add(&call->http->memory->http_bodies, -(int64_t)call->body_bytes);
     call->http->call_count--;
-    assert(call->http->call_count > 0 || call->http->body_bytes == 0);
+    assert(call->http->call_count > 0 || call->http->memory->http_bodies.used == 0);
     http_call_release(call);
 }
 
@@ -261,12 +264,11 @@ static void post(struct http_call *call)
  * exceed it. False: there is no room, and `must` is not set. The caller holds the lock. */
 static bool reserve(struct http_call *call, uint64_t bytes, bool must)
 {
-    struct net_shared_memory *used = call->http->memory.used;
-    uint64_t of_others = used->other - call->reserved_bytes;
-    if (!must && of_others > 0 && of_others + used->server + bytes > call->http->memory.max)
+    struct account *results = &call->http->memory->http_results;
+    if (!must && results->used > call->reserved_bytes &&
+        !account_has_room(results, bytes - call->reserved_bytes))
         return false;
-    used->other = of_others + bytes;
-    call->reserved_bytes = bytes;
+    account_hold(results, &call->reserved_bytes, bytes);
     return true;
 }
 
@@ -275,16 +277,33 @@ static struct http_call *first_call(const struct list *calls)
     return list_empty(calls) ? NULL : container_of(calls->next, struct http_call, link);
 }
 
+static struct http_call *first_queued(const struct node_http *h)
+{
+    struct list *link = h->queued.next;
+    if (h->on_trial != NULL && link == &h->on_trial->link)
+        link = link->next;
+    return link != &h->queued ? container_of(link, struct http_call, link) : NULL;
+}
+
 /* Passes QUEUED calls to the loop, the oldest first, while there is memory for them. The caller holds the lock. */
 static void post_queued(struct node_http *h)
 {
     struct http_call *call;
-    while ((call = first_call(&h->queued)) != NULL &&
-           reserve(call, h->memory.per_query, /* must */ false)) {
+    while ((call = first_queued(h)) != NULL && reserve(call, h->query_bytes, /* must */ false)) {
         list_remove(&call->link);
         list_push_back(&h->suspended, &call->link);
         call->state = ASKED;
         post(call);
+    }
+    for (struct list *link = h->queued.next; link != &h->queued && h->on_trial == NULL;
+         link = link->next) {
+        call = container_of(link, struct http_call, link);
+        if (call->endpoint == HTTP_DATA && !call->had_trial) {
+            h->on_trial = call;
+            call->had_trial = true;
+            call->state = ASKED;
+            post(call);
+        }
     }
 }
 
@@ -294,8 +313,7 @@ void http_call_set_reserved(struct http_call *call, uint64_t bytes)
     if (call->reserved_bytes == 0)
         return;
     env_lock_enter(h->lock);
-    h->memory.used->other += bytes - call->reserved_bytes;
-    call->reserved_bytes = bytes;
+    account_hold(&h->memory->http_results, &call->reserved_bytes, bytes);
     post_queued(h);
     env_lock_leave(h->lock);
 }
@@ -372,6 +390,10 @@ static void resume(struct node_http *h, struct http_call *call)
     count(call, -1);
     call->state = call->state == CHECKING ? GATHERING : ANSWERED;
     list_remove(&call->link);
+    if (h->on_trial == call) {
+        h->on_trial = NULL;
+        post_queued(h);
+    }
     h->resumed_at = env_now(h->env);
     if (call->connection != NULL) {
         MHD_resume_connection(call->connection);
@@ -402,7 +424,7 @@ static void hand_back(struct http_call *call, unsigned code, err_t rc, const cha
     struct node_http *h = call->http;
     if (!call->shared->closed) {
         end_turn(call);
-        http_steps_end(&call->steps, &h->loop.numbers);
+        http_steps_end(&call->steps);
         env_lock_enter(h->lock);
         if (code != 0)
             refuse(call, code, rc, why);
@@ -417,7 +439,7 @@ void http_calls_expire(struct node_http *h)
     uint64_t now = env_now(h->env);
     post_queued(h); /* responses of the main port free memory too, and do not tell */
     for (struct http_call *call;
-         (call = first_call(&h->queued)) != NULL && now >= call->suspended_at + QUEUED_MAX_NS;) {
+         (call = first_queued(h)) != NULL && now >= call->suspended_at + QUEUED_MAX_NS;) {
         refuse(call, MHD_HTTP_SERVICE_UNAVAILABLE, ERR_SERVER_IS_BUSY,
                "other queries use all the memory that HTTP may have: try again soon, or raise "
                "memory_bytes");
@@ -498,9 +520,27 @@ static bool reserve_for_reply(struct http_call *call, size_t len, bool must)
     if (len <= SMALL_REPLY_BYTES || 2 * len <= call->reserved_bytes)
         return true;
     env_lock_enter(h->lock);
-    bool fits = reserve(call, 2 * len, must);
+    bool fits = reserve(call, 2 * len, must || h->on_trial == call);
     env_lock_leave(h->lock);
     return fits;
+}
+
+/* True if the call was on trial, and is QUEUED again because its reply is large. */
+static bool fails_trial(struct http_call *call, size_t len)
+{
+    struct node_http *h = call->http;
+    if (!call->had_trial || len <= TRIAL_REPLY_BYTES)
+        return false;
+    env_lock_enter(h->lock);
+    bool fails = h->on_trial == call;
+    if (fails) {
+        end_turn(call);
+        call->state = QUEUED;
+        h->on_trial = NULL;
+        post_queued(h);
+    }
+    env_lock_leave(h->lock);
+    return fails;
 }
 
 static struct http_moment moment_of(struct http_call *call)
@@ -515,7 +555,7 @@ static struct http_moment moment_of(struct http_call *call)
 static void data_answered(void *user, struct bytes response)
 {
     struct http_call *call = user;
-    if (call->shared->closed) {
+    if (call->shared->closed || fails_trial(call, response.len)) {
         http_call_release(call);
         return;
     }
@@ -523,10 +563,10 @@ static void data_answered(void *user, struct bytes response)
     struct http_steps *steps = &call->steps;
     struct http_moment now = moment_of(call);
     struct buf refusal = { 0 };
-    uint64_t pause = leader_call_pause_ns(call->retries, 200 * MS);
-    pause +=
-        env_random_u64(env) % (pause / 2 + 1); /* conflicting transactions must not meet again */
-    now.may_retry = env_now(env) + 2 * pause < call->retries_until &&
+    const struct leader_repeat repeat = { call->retries_until, call->retries_until, call->retries,
+                                          .random = env_random_u64(env) };
+    uint64_t pause;
+    now.may_retry = leader_call_plan(&repeat, env_now(env), &pause) &&
                     (now.is_awaited || steps->state == STEP_READ);
     if (call->connection != NULL && (may_wait(call) || call->data.op == DATA_DELETE_RANGE))
         now.is_awaited = now.is_awaited && !http_conn_has_ended(call->fd);
@@ -766,7 +806,6 @@ void http_calls_init(struct node_http *h)
 void http_calls_stop(struct node_http *h)
 {
     h->shared->closed = true;
-    heap_free(&h->loop.numbers.holds);
     env_lock_enter(h->lock);
     h->closing = true;
     list_splice(&h->suspended, &h->queued);

@@ -81,5 +81,3 @@ MUST_USE err_t http_data_make_request(struct http_data *d, struct bytes key,
 /* Converts the handler's response, and returns the HTTP status. Appends JSON to `out`; or the value, for d->raw. */
 unsigned http_data_answer(const struct http_data *d, struct bytes response, struct buf *out);
 unsigned http_data_status(err_t rc);
-/* True if the error says that nothing was done, and that the same request may soon succeed. */
-bool http_data_is_temporary(err_t rc);

@@ -12,14 +12,9 @@
 #include "base/utf8.h"
 #include "base/value_msgpack.h"
 #include "decode/message.h"
+#include "net/once.h"
 #include "net/status.h"
 #include "proto/txnpb.h"
-
-bool http_data_is_temporary(err_t rc)
-{
-    return rc == ERR_NOT_LEADER || rc == ERR_EPOCH_NOT_MATCH || rc == ERR_REGION_NOT_FOUND ||
-           rc == ERR_SERVER_IS_BUSY || rc == ERR_UNAVAILABLE || rc == ERR_WRITE_FENCED;
-}
 
 unsigned http_data_status(err_t rc)
 {
@@ -56,7 +51,7 @@ unsigned http_data_status(err_t rc)
     };
     if ((size_t)rc < sizeof statuses / sizeof *statuses && statuses[rc] != 0)
         return statuses[rc];
-    return http_data_is_temporary(rc) ? 503 : 500;
+    return net_once_is_passing(rc) ? 503 : 500;
 }
 
 /* ---- Fields ---- */
@@ -110,11 +105,9 @@ static void set_row(const PbTxnRow *row, bool keys_only, struct value *map)
 
 static void set_page(const PbTxnReadResponse *r, bool keys_only, struct value *map)
 {
-    struct value *rows = value_set(map, "rows");
-    value_put_list(rows);
+    struct value *rows = value_set_list(map, "rows");
     for (size_t i = 0; i < r->n_rows; i++) {
-        struct value *row = value_add(rows);
-        value_put_map(row);
+        struct value *row = value_add_map(rows);
         set_bytes(row, "key", r->rows[i]->key);
         set_row(r->rows[i], keys_only, row);
     }
@@ -236,8 +229,7 @@ static void answer_watch(struct answer *a)
     const PbWatchResponse *r = DECODE(WatchResponse, a);
     if (r == NULL)
         return;
-    struct value *events = value_set(a->json, "events");
-    value_put_list(events);
+    struct value *events = value_set_list(a->json, "events");
     for (size_t i = 0; i < r->n_events; i++)
         set_event(r->events[i], /* keys_only */ false, value_add(events));
     set_u64(a->json, "mark", r->mark);
@@ -258,8 +250,7 @@ static void answer_history(struct answer *a)
     const PbHistoryResponse *r = DECODE(HistoryResponse, a);
     if (r == NULL)
         return;
-    struct value *changes = value_set(a->json, "changes");
-    value_put_list(changes);
+    struct value *changes = value_set_list(a->json, "changes");
     for (size_t i = 0; i < r->n_changes; i++)
         set_event(r->changes[i], a->request->keys_only, value_add(changes));
     value_set_bool(a->json, "more", r->cursor.len > 0);
@@ -300,6 +291,8 @@ static void answer_error(struct answer *a, const struct net_status *status)
         value_set_number(a->json, "failed_check", r->failed_check);
     if (status->code == ERR_CALL_REFUSED)
         set_results(a, "reason", /* is_one */ true);
+    if (status->code == ERR_CALL_FAILED)
+        set_results(a, "duplicate", /* is_one */ true);
     if (status->code == ERR_CALL_WAITS)
         err_set(
             &a->error, ERR_CALL_WAITS,

@@ -3,6 +3,7 @@
 
 #include "base/must.h"
 #include "base/test.h"
+#include "net/once.h"
 
 static struct value *read_openapi(void)
 {
@@ -102,7 +103,7 @@ TEST(malformed_transactions_name_the_mistake)
 
 TEST(a_write_with_an_unknown_result_is_not_repeated)
 {
-    CHECK(!http_data_is_temporary(ERR_UNDETERMINED));
+    CHECK(!net_once_is_passing(ERR_UNDETERMINED));
     CHECK_EQ(http_data_status(ERR_UNDETERMINED), 504);
 }
 

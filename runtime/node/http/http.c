@@ -15,7 +15,6 @@
 #include "base/container.h"
 #include "base/duration.h"
 #include "base/must.h"
-#include "config/budget.h"
 #include "parts.h"
 #include "verbs.h"
 
@@ -219,7 +218,7 @@ static bool is_json(struct MHD_Connection *c)
 static enum MHD_Result answer_reply(struct http_call *call)
 {
     struct buf json = { 0 };
-    call->request.json_max = call->http->memory.per_query / PAGES_PER_QUERY * JSON_PERCENT / 100;
+    call->request.json_max = call->http->query_bytes / PAGES_PER_QUERY * JSON_PERCENT / 100;
     unsigned code = http_assertions_answer(&call->request, buf_bytes(&call->reply), &json);
     buf_free(&call->reply);
     enum MHD_Result ok = answer(call->connection, code, "application/json", buf_bytes(&json));
@@ -686,9 +685,8 @@ static struct node_http *server_new(struct node *n, const char *address,
     h->requires_https = config_requires_https(&n->config);
     h->serves_data = n->config.http.data_api;
     h->is_any_address = config_is_any_address(address);
-    h->memory.max = config_divide_memory(&n->config).requests;
-    h->memory.used = &n->calls.memory;
-    h->memory.per_query = PAGES_PER_QUERY * (uint64_t)n->config.region.scan_bytes_max;
+    h->memory = &n->memory;
+    h->query_bytes = PAGES_PER_QUERY * (uint64_t)n->config.region.scan_bytes_max;
     h->published = env_now(n->env);
     snprintf(h->not_ready, sizeof h->not_ready, "starting");
     snprintf(h->not_ready_locally, sizeof h->not_ready_locally, "starting");

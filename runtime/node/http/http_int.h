@@ -54,7 +54,6 @@ struct node_http {
     struct node_http_counts *counts;
     struct http_conns conns; /* used only by the HTTP thread, like the next two */
     unsigned call_count;
-    uint64_t body_bytes; /* of all calls, at most memory.max */
     struct http_shared *shared;
     struct web *web;
     struct node_http_pages pages; /* does not change */
@@ -69,13 +68,11 @@ struct node_http {
     struct env_lock *lock; /* protects the fields below */
     struct buf metrics;
     struct list suspended, queued; /* struct http_call; the second has those that are QUEUED */
+    struct http_call *on_trial;    /* is ASKED, but keeps its place in `queued`; may be NULL */
     unsigned suspended_count, verb_count;
     uint64_t resumed_at; /* env_now() */
-    struct {
-        uint64_t max;
-        struct net_shared_memory *used; /* of `max`; `other` is what HTTP has reserved */
-        uint64_t per_query;             /* what a query reserves while it runs */
-    } memory;                           /* for the results of queries and reads, in bytes */
+    struct node_memory *memory;
+    uint64_t query_bytes; /* what a query or read reserves while it runs */
     atomic_bool closing;
     char not_ready[512], not_ready_locally[512];
     uint64_t published; /* env_now() of the last node_http_publish() */
@@ -185,8 +182,9 @@ struct http_call {
     /* written under http->lock */
     struct list link; /* in http->suspended or http->queued */
     enum http_call_state state;
+    bool had_trial;
     uint64_t suspended_at;   /* env_now() */
-    uint64_t reserved_bytes; /* its part of http->memory.used->other */
+    uint64_t reserved_bytes; /* its part of the account http_results */
     struct {
         unsigned code; /* HTTP status; 0: the request is not refused */
         struct err error;
@@ -197,7 +195,7 @@ struct http_call {
     struct http_data data;
     struct http_steps steps;               /* `data` is set there once they have begun */
     struct buf path, body, message, reply; /* `message` is for the loop, `reply` from it */
-    size_t body_bytes;                     /* its part of http->body_bytes */
+    size_t body_bytes;                     /* its part of the account http_bodies */
     struct value *arguments;
     char namespace_name[80];
     uint64_t received; /* bytes of the body so far, also discarded ones */

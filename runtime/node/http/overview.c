@@ -10,7 +10,7 @@
 #include "cluster/reports.h"
 #include "dispatcher/dispatcher.h"
 #include "http.h"
-#include "monitoring/heat.h"
+#include "node/heat.h"
 #include "monitoring/status.h"
 #include "parts.h"
 #include "tls/tls.h"
@@ -60,8 +60,7 @@ static void put_replica(void *user, const struct region_info *info)
 
 static void add_namespace(void *user, const struct storage_namespace *ns)
 {
-    struct value *v = value_add(user);
-    value_put_map(v);
+    struct value *v = value_add_map(user);
     value_set_number(v, "id", ns->id);
     value_set_text(v, "name", ns->name);
     value_put_bytes(value_set(v, "mode"), mode_shown(&ns->mode));
@@ -73,8 +72,7 @@ static void put_slow_requests(struct node *n, struct value *list)
     const struct slow_request *r;
     value_put_list(list);
     for (uint64_t back = 0; (r = slow_get(&n->calls.slow, back)) != NULL; back++) {
-        struct value *v = value_add(list);
-        value_put_map(v);
+        struct value *v = value_add_map(list);
         value_set_number(v, "at_ms", (double)r->at_ms);
         value_set_text(v, "method", r->method);
         value_set_text(v, "result", r->result);
@@ -119,8 +117,7 @@ static void show_node(struct node_overview *o)
     struct value *stores = node_info_stores(n, /* arguments */ NULL);
     value_put_copy(value_set(v, "stores"), stores);
     value_free(stores);
-    struct value *namespaces = value_set(v, "namespaces");
-    value_put_list(namespaces);
+    struct value *namespaces = value_set_list(v, "namespaces");
     node_pd_client_namespaces(n->pd_client, add_namespace, namespaces);
     put_slow_requests(n, value_set(v, "slow"));
     if (n->options.tls != NULL)

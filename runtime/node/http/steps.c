@@ -118,11 +118,11 @@ static void prepare_send(struct http_steps *s, const struct http_moment *now)
                : s->once.home == NET_ONCE_NO_HOME ? STEP_FIND_HOME
                                                   : STEP_CLAIM;
     s->record.is_shared = s->is_in_doubt = false;
+    bool holds_older = s->hold.id != NULL;
     if (has_key(s))
-        net_once_draw(&s->once, now->numbers, now->stamp);
-    bool holds_older = heap_linked(&s->hold.number) && s->hold.number.due < s->once.seq;
-    if (s->state == STEP_CLAIM)
-        net_once_hold(now->numbers, &s->hold, holds_older ? s->hold.number.due : s->once.seq);
+        net_once_draw(&s->once, now->numbers, &s->hold, s->data->wait_ms > 0, now->stamp);
+    if (s->state == STEP_FIND_HOME && !holds_older) /* this number gets into no record */
+        net_once_release(&s->hold, /* is_needed */ false);
 }
 
 static void begin_attempt(struct http_steps *s, const struct http_moment *now)
@@ -322,7 +322,7 @@ static enum http_step answer_for_range(struct http_steps *s, const struct http_m
             return end_page_of_range(s, now);
     }
     s->state = STEP_READ; /* the region may have been split */
-    if (http_data_is_temporary(rc) && now->may_retry)
+    if (net_once_is_passing(rc) && now->may_retry)
         return HTTP_STEP_RETRY;
     if (http_steps_have_effect(s) || rc == ERR_OK)
         wrap_error(s, ERR_UNDETERMINED, "only a part of the range is deleted: repeat the request",
@@ -424,7 +424,7 @@ static enum http_step take_record(struct http_steps *s, const struct http_moment
     set_buf(&s->data->results, field_of(record, RESULTS).bytes);
     s->data->deleted = field_of(record, DELETED).value;
     if (s->response.len > 0) {
-        net_once_release(now->numbers, &s->hold, /* is_needed */ false);
+        net_once_release(&s->hold, /* is_needed */ false);
         return HTTP_STEP_DONE;
     }
     uint64_t before = field_of(record, SEQ).value - 1, client = field_of(record, CLIENT).value;
@@ -446,12 +446,12 @@ static enum http_step answer_for_record(struct http_steps *s, const struct http_
 {
     err_t rc = net_status_of(response).code;
     bool must_look = s->state == STEP_CLAIM && (rc == ERR_CONFLICT || rc == ERR_UNDETERMINED);
-    if ((must_look || http_data_is_temporary(rc)) && now->may_retry) {
+    if ((must_look || net_once_is_passing(rc)) && now->may_retry) {
         s->state = must_look ? STEP_LOOK : s->state;
         return HTTP_STEP_RETRY;
     }
     if (s->state == STEP_RECORD) { /* if that has failed, a repeat asks the write's region */
-        net_once_release(now->numbers, &s->hold, /* is_needed */ rc != ERR_OK);
+        net_once_release(&s->hold, /* is_needed */ rc != ERR_OK);
         return HTTP_STEP_DONE;
     }
     if (rc != ERR_OK && s->is_in_doubt)
@@ -462,7 +462,7 @@ static enum http_step answer_for_record(struct http_steps *s, const struct http_
         return take_record(s, now, field_of(response, PB_TXN_READ_RESPONSE_ROWS).bytes);
     s->record.version = field_of(response, PB_TXN_RESPONSE_VERSION).value;
     if (!s->record.is_shared)
-        net_once_hold(now->numbers, &s->hold, s->once.seq);
+        net_once_hold_newest(&s->hold);
     s->state = STEP_SEND;
     return HTTP_STEP_NEXT;
 }
@@ -512,7 +512,7 @@ static enum http_step answer_for_pointer(struct http_steps *s, const struct http
         s->state = s->state == STEP_POINT ? STEP_LOOK : STEP_POINT;
     } else if (rc == ERR_CONFLICT && now->may_retry) {
         s->state = STEP_LOOK_AT_POINTER;
-    } else if ((rc == ERR_UNDETERMINED || http_data_is_temporary(rc)) && may_retry) {
+    } else if ((rc == ERR_UNDETERMINED || net_once_is_passing(rc)) && may_retry) {
         return HTTP_STEP_RETRY;
     } else if (s->pointer.is_needed || s->state == STEP_LOOK_AT_OTHER) {
         return refuse_unstored(s, response);
@@ -558,7 +558,7 @@ static enum http_step answer_for_request(struct http_steps *s, const struct http
         return HTTP_STEP_ROUND;
     }
     if (!http_data_writes(d->op))
-        return http_data_is_temporary(rc) && now->may_retry ? HTTP_STEP_RETRY : HTTP_STEP_DONE;
+        return net_once_is_passing(rc) && now->may_retry ? HTTP_STEP_RETRY : HTTP_STEP_DONE;
     const struct net_once_response r = read_response(s, rc, response);
     enum net_once_next next = net_once_take(&s->once, &r);
     if (rc == ERR_HLC_REFUSED && has_key(s))
@@ -633,7 +633,7 @@ enum net_method http_steps_message(const struct http_steps *s, const struct http
     uint64_t left_ms = wait_left_ms(s, now);
     uint32_t wait_ms = left_ms < WAIT_STEP_MS ? (uint32_t)left_ms : WAIT_STEP_MS;
     uint8_t fields[NET_ONCE_CONTEXT_BYTES + NET_ONCE_CALL_BYTES], *at = fields;
-    net_once_put_context(&s->once, has_key(s) ? net_once_answered(now->numbers, &s->once) : 0, &at);
+    net_once_put_context(&s->once, net_once_answered(&s->hold, &s->once), &at);
     if (d->op == DATA_CALL)
         net_once_put_call(&s->once, wait_ms, &at);
     must_append(out, bytes_from(fields, (size_t)(at - fields)));
@@ -654,7 +654,7 @@ static enum http_step answer_for_read(struct http_steps *s, const struct http_mo
         rc == ERR_OK ? PB_DECODE(TxnReadResponse, response, arena, NULL) : NULL;
     if (page != NULL && now->may_retry)
         return take_page(s, now, page, arena);
-    if (http_data_is_temporary(rc) && now->may_retry)
+    if (net_once_is_passing(rc) && now->may_retry)
         return HTTP_STEP_RETRY;
     if (rc == ERR_OK)
         set_error(
@@ -679,9 +679,9 @@ enum http_step http_steps_answer(struct http_steps *s, const struct http_moment 
     return step;
 }
 
-void http_steps_end(struct http_steps *s, struct net_once_ids *numbers)
+void http_steps_end(struct http_steps *s)
 {
-    net_once_release(numbers, &s->hold, /* is_needed */ true);
+    net_once_release(&s->hold, /* is_needed */ true);
 }
 
 void http_steps_free(struct http_steps *s)

@@ -104,7 +104,7 @@ enum net_method http_steps_message(const struct http_steps *s, const struct http
 enum http_step http_steps_answer(struct http_steps *s, const struct http_moment *now,
                                  struct bytes response);
 /* Call it when the request ends, also before HTTP_STEP_DONE, on the thread of `numbers`. */
-void http_steps_end(struct http_steps *s, struct net_once_ids *numbers);
+void http_steps_end(struct http_steps *s);
 void http_steps_free(struct http_steps *s); /* {0} is allowed */
 
 static inline bool http_steps_is_for_pointer(const struct http_steps *s)

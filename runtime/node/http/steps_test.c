@@ -12,7 +12,7 @@
 #include "proto/txnpb.h"
 
 enum { DATA_NS = 1, POINTER_NS, RECORD_NS };
-enum { CLIENTS = 3, NUMBERS_MAX = 256, LATE_MAX = 8, IDS_MAX = 4096, IDS_AHEAD = 64 };
+enum { CLIENTS = 3, NUMBERS_MAX = 256, LATE_MAX = 8, IDS_MAX = 4096 };
 enum age { FROM_BEFORE, UPGRADED, NEW }; /* of a cluster, as a node sees it */
 
 struct cluster {
@@ -101,10 +101,9 @@ struct client {
     struct buf request;
 };
 
-static void client_free(struct client *k, struct net_once_ids *numbers)
+static void client_free(struct client *k)
 {
-    if (numbers != NULL)
-        http_steps_end(&k->steps, numbers);
+    http_steps_end(&k->steps);
     http_steps_free(&k->steps);
     http_data_free(&k->data);
     buf_free(&k->request);
@@ -115,7 +114,7 @@ static void client_begin_with(struct client *k, const struct http_moment *now, e
 {
     const struct value none = { .kind = VALUE_MAP };
     struct err e;
-    client_free(k, now->numbers);
+    client_free(k);
     *k = (struct client){ .data = { .op = DATA_TXN, .ns = DATA_NS } };
     CHECK_OK(http_data_make_request(&k->data, BYTES(""), &none, BYTES(json), &k->request, &e), e);
     k->steps = (struct http_steps){ .data = &k->data,
@@ -149,21 +148,15 @@ static unsigned check_response(const struct cluster *c, const struct client *k)
     return status;
 }
 
-/* A request with another key, and so with another number, acknowledges what it may for all ids. */
+/* A request with another key, and so with another number, acknowledges what it may. */
 static void acknowledge(struct cluster *c, struct net_once_ids *numbers)
 {
     struct net_once other = { 0 };
     struct net_once_hold hold = { 0 };
-    net_once_draw(&other, numbers, /* stamp */ 0);
-    net_once_hold(numbers, &hold, other.seq);
-    /* ids only grow, and fewer than IDS_AHEAD are in use at a time */
-    uint64_t end = other.client + IDS_AHEAD;
-    CHECK(end <= IDS_MAX);
-    for (other.client = 0; other.client < end; other.client++) {
-        uint64_t answered = net_once_answered(numbers, &other);
-        c->answered[other.client] = answered != 0 ? answered : c->answered[other.client];
-    }
-    net_once_release(numbers, &hold, /* is_needed */ false);
+    net_once_draw(&other, numbers, &hold, /* waits */ false, /* stamp */ 0);
+    CHECK(other.client < IDS_MAX);
+    c->answered[other.client] = net_once_answered(&hold, &other);
+    net_once_release(&hold, /* is_needed */ false);
 }
 
 /* Returns how many requests got 200. */
@@ -208,13 +201,13 @@ static unsigned race(uint64_t seed, enum age oldest, enum age newest)
             struct bytes why = net_status_of(buf_bytes(&k->steps.response)).message;
             CHECK(!bytes_starts_with(why, BYTES("an earlier attempt")) || c.effects == 0 ||
                   k->steps.once.seq <= c.floor);
-            http_steps_end(&k->steps, &numbers);
+            http_steps_end(&k->steps);
             k->steps.data = NULL;
         }
         CHECK(c.effects <= 1);
     }
     for (unsigned i = 0; i < CLIENTS; i++)
-        client_free(&clients[i], &numbers);
+        client_free(&clients[i]);
     for (unsigned i = 0; i < LATE_MAX; i++)
         buf_free(&late[i]);
     buf_free(&message);
@@ -259,7 +252,7 @@ static unsigned post(struct cluster *c, enum age age, bool is_cut, const char *j
         arena_free(&arena);
     }
     unsigned status = http_data_answer(&k.data, buf_bytes(&k.steps.response), &message);
-    client_free(&k, &numbers);
+    client_free(&k);
     buf_free(&message);
     buf_free(&response);
     return status;
@@ -315,7 +308,7 @@ TEST(number_is_acknowledged_when_its_result_is_in_the_record)
     }
     uint64_t client = k.steps.once.client, seq = numbers.last;
     CHECK_EQ(c.answered[client], seq);
-    client_free(&k, &numbers);
+    client_free(&k);
     acknowledge(&c, &numbers);
     CHECK(c.answered[client] > seq);
     buf_free(&message);
@@ -344,7 +337,7 @@ TEST(number_from_a_wrong_clock_is_given_up)
     }
     CHECK_EQ(c.effects, 1);
     CHECK_EQ(check_response(&c, &k), 200);
-    client_free(&k, &numbers);
+    client_free(&k);
     buf_free(&message);
     buf_free(&response);
     cluster_free(&c);
@@ -380,7 +373,7 @@ TEST(call_without_a_wait_stays_in_line_until_its_time_is_over_but_not_in_a_wait)
         CHECK_EQ(answer_call(&k, &now, /* is_in_line */ !has_run, &place), HTTP_STEP_DONE);
         CHECK_EQ(place, 33);
         CHECK_EQ(net_status_of(buf_bytes(&k.steps.response)).code, ERR_CALL_WAITS);
-        client_free(&k, NULL);
+        client_free(&k);
     }
 }
 

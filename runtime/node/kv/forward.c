@@ -24,6 +24,7 @@ struct forwarded {
     struct list link;
     struct node_forwards *owner;
     struct node_call call;     /* the client's request */
+    struct buf completed;      /* replaces its body, unless it is empty */
     struct region_hint to;     /* its region, and the store that gets the request */
     struct leader_call leader; /* the call to that store */
     uint64_t next_store;       /* gets a stale read that the first store fails to answer; 0: none */
@@ -33,6 +34,7 @@ struct forwarded {
 static void forwarded_free(struct forwarded *f)
 {
     list_remove(&f->link);
+    buf_free(&f->completed);
     free(f);
 }
 
@@ -64,15 +66,11 @@ static uint64_t deadline_of(const struct forwarded *f)
 
 static void send(struct forwarded *f)
 {
-    const struct net_request *request = f->call.request;
+    struct net_request request = *f->call.request;
+    request.body = f->completed.len > 0 ? buf_bytes(&f->completed) : request.body;
     f->tries++;
-    f->leader.peer = (struct net_peer_call){ .method = request->method,
-                                             .body = request->body,
-                                             .trace = request->trace,
-                                             .zone = request->zone,
-                                             .deadline = deadline_of(f),
-                                             .impatient = true };
-    leader_call_start(f->owner->config.peers, f->to.leader_store, &f->leader);
+    leader_call_pass(f->owner->config.peers, f->to.leader_store, &f->leader, &request,
+                     deadline_of(f));
 }
 
 /* Only on a gateway: sends the request again, to the leader that a response NOT_LEADER names. The client could not do
@@ -123,6 +121,9 @@ static void call_done(struct leader_call *call, const struct net_status *status,
     if (!hides_write && buf_append(&reply, body) == ERR_OK) {
         node_call_reply(&f->call, rc, &reply);
         forwarded_free(f);
+    } else if (hides_write && rc == ERR_OK && f->call.request->method == NET_CALL) {
+        node_call_fail(&f->call, ERR_RESULT_LOST, NODE_RESULT_TOO_LARGE, /* backoff_ms */ 0);
+        forwarded_free(f);
     } else {
         fail_forwarded(f, /* may_be_done */ true);
     }
@@ -149,9 +150,10 @@ static bool forward(const struct node_call *call, const struct region_hint *to, 
                     uint64_t next_store)
 {
     struct node_forwards *owner = call->served->calls->forwards;
-    /* a request that another node has sent is never passed on to a third one */
+    /* a request that another node has sent is never passed on to a third one as it is */
     if (owner == NULL || owner->stopped || to->leader_store == 0 ||
-        call->request->caller->store != 0 || (owner->ends_polls && may_wait_long(call)))
+        (call->request->caller->store != 0 && call->completed == NULL) ||
+        (owner->ends_polls && may_wait_long(call)))
         return false;
     const struct node_forwards_config *config = &owner->config;
     bool client_goes_there =
@@ -166,6 +168,9 @@ static bool forward(const struct node_call *call, const struct region_hint *to, 
     f->owner = owner;
     f->call = *call;
     f->call.is_forwarded = true;
+    f->call.completed = NULL;
+    if (call->completed != NULL)
+        f->completed = buf_take(call->completed);
     f->to = *to;
     f->next_store = next_store;
     f->leader.done = call_done;

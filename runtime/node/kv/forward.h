@@ -4,7 +4,7 @@
  *          <----------- the leader's response --------
  *
  * 1. A request that comes from another store is never forwarded again: two stores with stale routes would send it
- *    back and forth.
+ *    back and forth. Only a call whose home was found here goes on, which happens once.
  * 2. A client that routes by itself gets NOT_LEADER with the leader's address, and sends the request there, which is
  *    faster. Such a client names a region in its request; for the placement driver it says NET_FEATURE_REDIRECTS in its
  *    hello. Its request is forwarded only if the client cannot connect to the leader, or if this node is a gateway,

@@ -356,8 +356,3 @@ void kv_free(struct kv *kv)
     }
     free(kv);
 }
-
-uint64_t kv_under_way(const struct kv *kv)
-{
-    return kv->under_way;
-}

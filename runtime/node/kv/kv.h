@@ -71,6 +71,3 @@ typedef void kv_refuse_fn(struct kv *kv, const struct node_call *call, err_t rc,
                           const char *message, uint32_t backoff_ms, const struct region_hint *hint,
                           const struct command *asked, uint32_t count);
 kv_refuse_fn kv_refuse;
-
-/* Returns the number of operations that have no response yet. */
-uint64_t kv_under_way(const struct kv *kv);

@@ -590,7 +590,7 @@ TEST(kv_requests_without_a_region_are_forwarded_to_the_leader)
     call_handler(f, NET_RAW_PUT, bytes_from(put, sizeof put));
     node_forwards_stop(f->forwards);
     CHECK_EQ(code_of(f), ERR_UNDETERMINED);
-    CHECK_EQ(kv_under_way(f->kv), 0);
+    CHECK_EQ(f->kv->under_way, 0);
     /* after the stop nothing is forwarded */
     send_bytes(f, NET_RAW_PUT, bytes_from(put, sizeof put));
     CHECK_EQ(code_of(f), ERR_NOT_LEADER);

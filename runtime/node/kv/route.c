@@ -8,8 +8,6 @@
  * stale read to the nearest replica. */
 #include "kv_int.h"
 
-#include <stdlib.h>
-
 #include "base/must.h"
 #include "fields/kvrpc.h"
 #include "forward.h"

@@ -27,11 +27,33 @@ void node_latency_tick(struct node_latency *l, const struct node_calls *calls, u
         for (unsigned kind = kind_of(m->method), b = 0;
              kind < LATENCY_KINDS && b < HISTOGRAM_BUCKETS; b++)
             all[kind][b] += m->latency_us.buckets[b];
+    memcpy(all[LATENCY_CALLS], calls->procedures_us.buckets, sizeof *all);
     for (unsigned kind = 0; kind < LATENCY_KINDS; kind++)
         for (unsigned b = 0; b < HISTOGRAM_BUCKETS; b++) {
             step->buckets[kind][b] += (uint32_t)(all[kind][b] - l->counted[kind][b]);
             l->counted[kind][b] = all[kind][b];
         }
+}
+
+double node_latency_p99_ms(const struct node_latency *l, uint64_t now_ms)
+{
+    double buckets[HISTOGRAM_BUCKETS] = { 0 }, count = 0;
+    for (uint64_t back = 0, number = now_ms / LATENCY_STEP_MS; back < 3; back++, number--) {
+        const struct latency_step *step = &l->steps[number % LATENCY_STEPS];
+        for (unsigned kind = 0; kind < LATENCY_KINDS && step->number == number; kind++)
+            for (unsigned b = 0; b < HISTOGRAM_BUCKETS; b++) {
+                buckets[b] += step->buckets[kind][b];
+                count += step->buckets[kind][b];
+            }
+    }
+    if (count < 100)
+        return 0;
+    double rank = 0.99 * count;
+    unsigned b = 0;
+    while (rank > buckets[b])
+        rank -= buckets[b++];
+    /* Without interpolation, the smallest change would be a doubling. */
+    return (double)(1u << b) / 2 * (1 + rank / buckets[b]) / 1000;
 }
 
 /* Leaves out the empty buckets at the end, but not the first one. */
@@ -53,8 +75,7 @@ void node_latency_describe(const struct node_latency *l, uint64_t now_ms, struct
         const struct latency_step *step = &l->steps[number % LATENCY_STEPS];
         if (step->number != number)
             continue;
-        struct value *v = value_add(ret);
-        value_put_map(v);
+        struct value *v = value_add_map(ret);
         value_set_number(v, "at_ms", (double)(number * LATENCY_STEP_MS));
         put_buckets(value_set(v, "reads"), step->buckets[LATENCY_READS]);
         put_buckets(value_set(v, "writes"), step->buckets[LATENCY_WRITES]);

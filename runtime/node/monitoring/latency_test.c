@@ -39,4 +39,17 @@ TEST(the_reads_and_commits_of_transactions_count)
     CHECK_EQ(l.steps[0].buckets[LATENCY_WRITES][2], 1);
 }
 
+TEST(the_p99_needs_100_recent_requests_and_is_interpolated)
+{
+    struct node_calls calls = { 0 };
+    struct node_latency l = { 0 };
+    for (int i = 0; i < 100; i++) {
+        CHECK(node_latency_p99_ms(&l, /* now_ms */ 0) == 0);
+        histogram_add(&calls.procedures_us, i < 98 ? 10 : 1500);
+        node_latency_tick(&l, &calls, /* now_ms */ 0);
+    }
+    CHECK(node_latency_p99_ms(&l, /* now_ms */ 89000) == 1.536);
+    CHECK(node_latency_p99_ms(&l, /* now_ms */ 90000) == 0);
+}
+
 TEST_MAIN()

@@ -18,6 +18,7 @@
 #include "status.h"
 #include "storage/rows.h"
 #include "tls/tls.h"
+#include "watch/watch.h"
 #include "config/budget.h"
 
 enum { LEADERS_MAX = 1000 }; /* at most this many regions have a sample of raft_leader_id */
@@ -339,6 +340,8 @@ static void add_pd(const struct node *n, const struct metrics_sink *s)
           (double)p.policy_revision);
     gauge(s, "flotilla_pd_policy_rolled_back", "1 if an automatic rollback has made that revision",
           p.policy_rolled_back);
+    gauge(s, "flotilla_pd_policy_harms", "guards that find that the policy does harm",
+          p.policy_harms);
     gauge(s, "flotilla_pd_directives", "replicas that are being moved", (double)p.directives);
     gauge(s, "flotilla_pd_moves", "old name of flotilla_pd_directives", (double)p.directives);
 }
@@ -376,7 +379,8 @@ static void add_scripts(const struct node *n, const struct metrics_sink *s)
             v.budget_breaches);
     counter(s, "flotilla_script_cancelled_total", "scripts ended by their user", v.cancelled);
     gauge(s, "flotilla_script_sessions", "console sessions", (double)v.sessions);
-    gauge(s, "flotilla_script_memory_bytes", "memory of all Lua states", (double)v.memory_bytes);
+    gauge(s, "flotilla_script_memory_bytes", "memory of all Lua states, and of the rows of calls",
+          (double)n->memory.lua.used);
     gauge(s, "flotilla_script_last_plan_seconds", "duration of the last plan",
           (double)v.plan_ns_last / 1e9);
     gauge(s, "flotilla_script_last_plan_instructions",
@@ -418,6 +422,34 @@ static void add_certificates(const struct node *n, const struct metrics_sink *s)
           node_misuse_user_as_node(n) != NULL);
 }
 
+static void add_memory(const struct node *n, const struct metrics_sink *s)
+{
+    const struct metric metrics[] = {
+        { "flotilla_memory_limit_bytes", "how memory_bytes is divided", METRIC_GAUGE },
+        { "flotilla_memory_used_bytes", "what each part of memory_bytes holds", METRIC_GAUGE },
+    };
+    const struct region_stats *r = region_stats(n->regions);
+    struct config_memory m = config_divide_memory(&n->config);
+    const struct {
+        const char *labels;
+        uint64_t bytes[2];
+    } parts[] = {
+        { "part=\"block_cache\"", { m.block_cache, r->storage.engine.block_cache_bytes } },
+        { "part=\"memtables\"", { m.memtables, r->storage.engine.memtable_bytes } },
+        { "part=\"requests\"", { m.requests, n->memory.requests.used } },
+        { "part=\"entries\"", { m.entries, r->cache_bytes } },
+        { "part=\"lua\"", { m.lua, n->memory.lua.used } },
+        { "part=\"watch\"",
+          { config_watch_memory(&n->config), node_watches_bytes(n->parts->watches) } },
+        { "part=\"http\"",
+          { m.http, config_http_memory(&n->config, n->parts->http_counts.connections) } },
+        { "part=\"redis\"", { m.redis, n->memory.redis.used } },
+    };
+    for (size_t k = 0; k < 2; k++)
+        for (size_t i = 0; i < sizeof parts / sizeof *parts; i++)
+            s->sample(s->user, &metrics[k], parts[i].labels, (double)parts[i].bytes[k]);
+}
+
 static void add_process(struct node *n, const struct metrics_sink *s)
 {
     char labels[160];
@@ -440,17 +472,7 @@ static void add_process(struct node *n, const struct metrics_sink *s)
     char not_ready[512];
     node_why_not_ready(n, not_ready, sizeof not_ready);
     gauge(s, "flotilla_ready", "1 while requests are served, as /readyz", not_ready[0] == 0);
-    struct config_memory m = config_divide_memory(&n->config);
-    const struct metric memory = { "flotilla_memory_limit_bytes", "how memory_bytes is divided",
-                                   METRIC_GAUGE };
-    s->sample(s->user, &memory, "part=\"block_cache\"", (double)m.block_cache);
-    s->sample(s->user, &memory, "part=\"memtables\"", (double)m.memtables);
-    s->sample(s->user, &memory, "part=\"requests\"", (double)m.requests);
-    s->sample(s->user, &memory, "part=\"entries\"", (double)m.entries);
-    s->sample(s->user, &memory, "part=\"lua\"", (double)m.lua);
-    s->sample(s->user, &memory, "part=\"watch\"", (double)config_watch_memory(&n->config));
-    s->sample(s->user, &memory, "part=\"http\"", (double)m.http);
-    s->sample(s->user, &memory, "part=\"redis\"", (double)m.redis);
+    add_memory(n, s);
     histogram(s, "flotilla_loop_delay_seconds", "how late a timer of the loop fired",
               &n->parts->loop_delay_us);
 }
@@ -474,7 +496,7 @@ static void add_redis(const struct node *n, const struct metrics_sink *s)
     gauge(s, "flotilla_redis_connections", "connected Redis clients", (double)r->connections);
     gauge(s, "flotilla_redis_blocked", "Redis clients in a blocking command", (double)r->blocked);
     gauge(s, "flotilla_redis_memory_bytes", "memory of Redis connections and cached scripts",
-          (double)r->memory_bytes);
+          (double)n->memory.redis.used);
     counter(s, "flotilla_redis_connections_accepted_total", "Redis connections", r->accepted);
     counter(s, "flotilla_redis_commands_total", "Redis commands that have ended", r->commands);
     counter(s, "flotilla_redis_calls_total", "calls of the procedure for them", r->calls);

@@ -1,8 +1,5 @@
 #include "procedures.h"
 
-#include <stdio.h>
-
-#include "base/must.h"
 #include "cluster/pd_client.h"
 #include "parts.h"
 #include "procedure/apps.h"
@@ -118,13 +115,11 @@ static void put_counts(const struct node *n, const struct procedure_counts *c, s
         value_set_number(v, figures[f].field, figure_of(n, c, f));
     value_set_text(v, "error", c->error);
     value_set_number(v, "error_at_ms", (double)c->error_at_ms);
-    struct value *outcomes = value_set(v, "outcomes");
-    value_put_map(outcomes);
+    struct value *outcomes = value_set_map(v, "outcomes");
     for (unsigned code = 0; code < NODE_CODES; code++)
         if (c->outcomes[code] > 0)
             value_set_number(outcomes, err_name((err_t)code), (double)c->outcomes[code]);
-    struct value *buckets = value_set(v, "buckets");
-    value_put_list(buckets);
+    struct value *buckets = value_set_list(v, "buckets");
     for (unsigned b = 0; b < HISTOGRAM_BUCKETS; b++)
         value_put_number(value_add(buckets), (double)c->total_us.buckets[b]);
 }
@@ -142,8 +137,7 @@ static void add_revision(void *user, const struct storage_namespace *ns)
     if ((r->wanted.len > 0 && !bytes_equal(r->wanted, BYTES(ns->name))) ||
         node_apps_find(r->node->parts->apps, ns->id, &app, NULL) != ERR_OK)
         return;
-    struct value *v = value_add(r->list);
-    value_put_map(v);
+    struct value *v = value_add_map(r->list);
     value_set_text(v, "namespace", ns->name);
     value_set_number(v, "revision", (double)app.revision);
     value_set_bool(v, "has_tables", script_app_files_have_tables(app.files));
@@ -154,8 +148,7 @@ void node_procedure_describe(struct node *n, struct bytes namespace, struct valu
     size_t count;
     struct procedure_counts *const *all = procedure_stats_all(n->parts->procedure_stats, &count);
     value_put_map(ret);
-    struct value *list = value_set(ret, "apps");
-    value_put_list(list);
+    struct value *list = value_set_list(ret, "apps");
     node_pd_client_namespaces(n->pd_client, add_revision,
                               &(struct revisions){ n, namespace, list });
     list = value_set(ret, "procedures");

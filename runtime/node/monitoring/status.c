@@ -80,8 +80,7 @@ struct value *node_info_stores(struct node *n, const struct value *arguments)
         const struct pd_store *s = &m->stores[i];
         if (s->desired_state == PD_STORE_REMOVED)
             continue;
-        struct value *v = value_add(list);
-        value_put_map(v);
+        struct value *v = value_add_map(list);
         value_set_u64(v, "id", s->id);
         value_set_text(v, "address", s->address);
         value_set_bool(v, "connected",

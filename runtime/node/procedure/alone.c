@@ -10,6 +10,9 @@
  * Without a lease on the revision (apps.h), a result is CONFIRMING first: the regions that it has touched are asked.
  * So is its home after an FCALL of a library, because this store may have lost the lead without noticing.
  *
+ * A snapshot goes by a copy of the tables' states that was fetched before it began, so it has all builds that the copy
+ * knows of. Its result is CONFIRMING too: a later revision may have removed an index.
+ *
  * Time must not go back among the calls inside one region. So if such a call asks for its time, it is *ordered*: it has
  * the turn, and the batches of its region meanwhile hold back other calls that ask. */
 #include "call.h"
@@ -17,12 +20,13 @@
 #include <assert.h>
 
 #include "base/container.h"
-#include "base/duration.h"
 #include "base/must.h"
 #include "claims.h"
 #include "env/marks.h"
+#include "pd/version.h"
 #include "polls.h"
 #include "region_apps.h"
+#include "storage/apps.h"
 #include "txn/commit.h"
 #include "txn/send.h"
 
@@ -55,6 +59,7 @@ struct procedure_alone {
     bool is_guess;     /* its habit has sent it here, and it has not left its region yet */
     bool was_for_room; /* it has left its batch for the room that an item needs */
     bool is_large, is_ordered, wants_snapshot;
+    bool doubts_copy; /* a region has not confirmed the revision of its snapshot */
     struct procedure_ticket ticket;
     struct env_timer line_end;
     struct procedure_claims claims;
@@ -189,6 +194,25 @@ static void try_again(struct procedure_alone *a)
 
 /* ---- Committing ---- */
 
+/* A snapshot may have no home. Any region will do then. */
+static void ask_home(struct procedure_alone *a, bool of_libraries,
+                     void (*done)(struct region_apps_question *q))
+{
+    const struct procedure_call *c = a->call;
+    struct region_apps_question *q = &a->revisions;
+    struct bytes key =
+        c->home.len > 0 ? c->home : node_routes_near_key(c->owner->node->routes, c->ns);
+    region_apps_free(q);
+    *q = (struct region_apps_question){ .txn = c->owner->txn,
+                                        .ns = c->ns,
+                                        .wants_app = a->state == PREPARING,
+                                        .of_libraries = of_libraries,
+                                        .origin = &a->origin,
+                                        .done = done };
+    region_apps_add(q, &(struct txn_span){ key, .is_key = true });
+    region_apps_ask(q);
+}
+
 static void claim_keys(struct procedure_alone *a, const struct txn_op_list *list, bool whole)
 {
     for (const struct txn_op *op = list->ops; op < list->ops + list->count; op++)
@@ -268,6 +292,19 @@ static bool may_commit(struct txn_call *commit)
     return !a->is_ordered || !a->has_stayed || memcmp(&now, &a->epoch, sizeof now) == 0;
 }
 
+static void home_checked(struct region_apps_question *q)
+{
+    struct procedure_alone *a = container_of(q, struct procedure_alone, revisions);
+    txn_call_checked(&a->commit, q->count == 0 && q->newest == a->stage.app.since);
+}
+
+/* Indexes change only when all regions have a later revision. If the home lacks that now, a build meets the locks. */
+static void check_home(struct txn_call *commit)
+{
+    struct procedure_alone *a = container_of(commit, struct procedure_alone, commit);
+    ask_home(a, /* of_libraries */ false, home_checked);
+}
+
 bool procedure_is_ordering(const struct node_procedures *p, uint64_t region, uint32_t ns)
 {
     struct procedure_ticket *large = p->runners.large.last;
@@ -316,25 +353,23 @@ static void commit(struct procedure_alone *a)
     const struct procedure_answered *latest = &c->owner->answered[c->id[0] % PROCEDURE_ANSWERED];
     if (latest->client == m->context->client_id && latest->answered > m->context->answered)
         m->context->answered = latest->answered < c->id[1] ? latest->answered : c->id[1];
-    a->origin = (struct net_request){ .deadline = c->deadline };
-    if (c->message != NULL)
-        a->origin.trace = c->request.request->trace;
-    a->commit = (struct txn_call){ .ops = a->commit.ops,
-                                   .draft = a->view.draft,
-                                   .message = m,
-                                   .home = c->home,
-                                   .origin = &a->origin,
-                                   .since = c->since,
-                                   .now = a->stage.limits.now,
-                                   .has_parts = a->stage.limits.has_parts,
-                                   .is_ordered = a->is_ordered,
-                                   .patience = patience_of(a),
-                                   .outcome = c->message != NULL
-                                                  ? c->last.rc
-                                                  : ERR_OK, /* a timer that fails writes too */
-                                   .result = result,
-                                   .may_commit = may_commit,
-                                   .ended = committed };
+    a->commit = (struct txn_call){
+        .ops = a->commit.ops,
+        .draft = a->view.draft,
+        .message = m,
+        .home = c->home,
+        .origin = &a->origin,
+        .since = c->since,
+        .now = a->stage.limits.now,
+        .has_parts = a->stage.limits.has_parts,
+        .is_ordered = a->is_ordered,
+        .patience = patience_of(a),
+        .outcome = c->message != NULL ? c->last.rc : ERR_OK, /* a timer that fails writes too */
+        .result = result,
+        .check = c->last.trusts_home && a->view.draft != NULL ? check_home : NULL,
+        .may_commit = may_commit,
+        .ended = committed
+    };
     txn_commit_call(c->owner->txn, &a->commit, c->retention_s);
 }
 
@@ -449,6 +484,7 @@ static void probe(struct procedure_alone *a)
           .seq = c->id[1],
           .answered = c->message->context->answered,
           .deadline = c->deadline,
+          .origin = &a->origin,
           .applied = note_probed,
           .done = probed },
         .home.key = c->home
@@ -470,6 +506,8 @@ static void run(void *alone)
 {
     struct procedure_alone *a = alone;
     struct procedure_call *c = a->call;
+    if (!a->wants_snapshot)
+        procedure_stage_compare(&a->stage);
     procedure_run(&a->ticket.runner->states, &a->stage, c);
     a->has_stayed = txn_draft_is_within(a->view.draft, &a->home_range);
     if (c->last.kind == PROCEDURE_RESULT && c->home.len > 0 && a->view.snapshot == 0)
@@ -503,6 +541,7 @@ static void deliver(struct procedure_alone *a)
 {
     const struct procedure_call *c = a->call;
     uint64_t snapshot = a->view.snapshot;
+    procedure_view_count(&a->view);
     if (a->stage.lacks_time) {
         fail(a, ERR_SERVER_IS_BUSY, PROCEDURE_NO_TIME);
     } else if (c->home.len == 0 || c->last.kind != PROCEDURE_RESULT || snapshot != 0) {
@@ -524,23 +563,27 @@ static void home_answered(struct region_apps_question *q)
         deliver(a);
 }
 
+static void copy_confirmed(struct region_apps_question *q)
+{
+    struct procedure_alone *a = container_of(q, struct procedure_alone, revisions);
+    a->doubts_copy = q->count > 0 || q->newest != a->stage.app.since;
+    if (goes_on(a))
+        (a->doubts_copy ? try_again : deliver)(a);
+}
+
 static void confirm_libraries(struct procedure_alone *a)
 {
     const struct procedure_call *c = a->call;
-    struct region_apps_question *q = &a->revisions;
-    if (c->last.kind != PROCEDURE_RESULT || c->last.libraries_version == 0) {
+    bool has_used_copy = a->view.snapshot != 0 && c->last.trusts_home;
+    if (c->last.kind != PROCEDURE_RESULT || (c->last.libraries_version == 0 && !has_used_copy)) {
         deliver(a);
         return;
     }
     enter(a, CONFIRMING);
-    region_apps_free(q);
-    *q = (struct region_apps_question){ .txn = c->owner->txn,
-                                        .ns = c->ns,
-                                        .of_libraries = true,
-                                        .deadline = c->deadline,
-                                        .done = home_answered };
-    region_apps_add(q, &(struct txn_span){ c->home, .is_key = true });
-    region_apps_ask(q);
+    if (has_used_copy)
+        ask_home(a, /* of_libraries */ false, copy_confirmed);
+    else
+        ask_home(a, /* of_libraries */ true, home_answered);
 }
 
 static void regions_answered(struct region_apps_question *q)
@@ -569,8 +612,9 @@ static void confirm_revision(struct procedure_alone *a)
     uint32_t count;
     const struct txn_span *reads = txn_draft_reads(a->view.draft, &count);
     enter(a, CONFIRMING);
+    region_apps_free(q);
     *q = (struct region_apps_question){
-        .txn = c->owner->txn, .ns = c->ns, .deadline = c->deadline, .done = regions_answered
+        .txn = c->owner->txn, .ns = c->ns, .origin = &a->origin, .done = regions_answered
     };
     for (uint32_t i = 0; i < count && (c->home.len > 0 || a->view.snapshot != 0); i++)
         region_apps_add(q, &reads[i]);
@@ -580,21 +624,6 @@ static void confirm_revision(struct procedure_alone *a)
         region_apps_add(q, &(struct txn_span){ node_routes_near_key(c->owner->node->routes, c->ns),
                                                .is_key = true });
     region_apps_ask(q);
-}
-
-/* True if the call has left its region only for the states of tables. Its habit would otherwise never end. */
-static bool would_stay_in_batch(const struct procedure_alone *a)
-{
-    const struct txn_op_list *written = &a->commit.ops.written;
-    uint32_t count;
-    const struct txn_span *reads = txn_draft_reads(a->view.draft, &count);
-    bool stays = a->call->last.needs_batch;
-    for (uint32_t i = 0; stays && i < written->count; i++)
-        stays = txn_span_has(&a->home_range, written->ops[i].key);
-    for (uint32_t i = 0; stays && i < count; i++)
-        stays = txn_span_contains(&a->home_range, &reads[i]) ||
-                bytes_starts_with(reads[i].start, BYTES(SCRIPT_APP_TABLE_STATES));
-    return stays;
 }
 
 static void conclude(struct procedure_alone *a)
@@ -607,8 +636,7 @@ static void conclude(struct procedure_alone *a)
         kind == PROCEDURE_ALONE ||
         (a->is_guess && !c->home_is_final && first.data != NULL && !procedure_is_home(c, first));
     assert(kind != PROCEDURE_ALONE || c->home.len == 0 || a->is_guess);
-    a->is_guess =
-        a->is_guess && (a->has_stayed || would_stay_in_batch(a)) && kind != PROCEDURE_SNAPSHOT;
+    a->is_guess = a->is_guess && a->has_stayed && kind != PROCEDURE_SNAPSHOT;
     c->report.is_over_regions =
         c->home.len > 0 && !has_wrong_home && !a->is_guess && (!a->has_stayed || snapshot != 0);
     size_t draft_bytes = a->is_large ? 0 : txn_draft_bytes(a->view.draft);
@@ -654,6 +682,7 @@ static void paused_or_ended(struct procedure_job *job)
             conclude(a);
         return;
     }
+    procedure_stage_count(&a->stage);
     enter(a, FETCHING);
     has_failed(a) ? work(a) : procedure_view_serve(&a->view);
 }
@@ -670,6 +699,20 @@ static void work(struct procedure_alone *a)
     } else {
         procedure_work(&p->workers, &a->job);
     }
+}
+
+/* It also replaces a newer copy, which may know of a build that has ended after the snapshot. */
+static err_t read_fetched_copy(struct script_app_libraries *source, uint64_t known,
+                               uint64_t *version, struct buf *ret, struct err *e)
+{
+    struct procedure_alone *a =
+        container_of(source, struct procedure_alone, stage.libraries.source);
+    struct storage_app copy = { 0 };
+    (void)e;
+    if (storage_app_decode(buf_bytes(&a->revisions.app), &copy) && copy.since != known)
+        must_append(ret, copy.files);
+    *version = copy.since;
+    return ERR_OK;
 }
 
 /* The call takes its time only now, after all that it has waited for. */
@@ -697,8 +740,12 @@ static void begin_run(struct procedure_ticket *ticket)
     a->home_range =
         a->epoch.region != 0 ? procedure_range_of(&region, c->ns, &a->memory) : PROCEDURE_NO_KEYS;
     stage->region = &a->home_range;
-    stage->revision.is_alone = true;
+    stage->revision.seeks_home = a->view.is_closed;
     stage->libraries.region = a->epoch.region;
+    if (a->wants_snapshot) {
+        stage->libraries.source.read = read_fetched_copy;
+        stage->revision.is_of_region = !a->doubts_copy;
+    }
     stage->draft = a->view.draft;
     stage->has_snapshot = a->wants_snapshot;
     stage->room.memory_bytes = SMALL_MEMORY_BYTES;
@@ -739,7 +786,7 @@ static void open_view(void *alone, uint64_t snapshot, const struct err *e)
     }
     a->view = (struct procedure_view){ .txn = c->owner->txn,
                                        .ns = c->ns,
-                                       .deadline = c->deadline,
+                                       .origin = &a->origin,
                                        .snapshot = snapshot,
                                        .may_guess = a->unsound < UNSOUND_MAX,
                                        .is_closed = c->home.len == 0 && snapshot == 0,
@@ -754,6 +801,22 @@ static void open_view(void *alone, uint64_t snapshot, const struct err *e)
     procedure_view_wait(&a->view);
 }
 
+static void take_snapshot(struct region_apps_question *q)
+{
+    struct procedure_alone *a = container_of(q, struct procedure_alone, revisions);
+    if (goes_on(a))
+        node_txn_snapshot(a->call->owner->txn, a->call->ns, /* hlc */ 0, &a->origin, open_view, a);
+}
+
+static bool has_tables(const struct procedure_call *c)
+{
+    struct node_app app = { 0 };
+    return node_pd_client_version(c->owner->node->pd_client) >= PD_VERSION_APP_LIBRARY &&
+           !node_txn_is_redis(c->owner->txn, c->ns) &&
+           node_apps_find(c->owner->apps, c->ns, &app, &(struct err){ 0 }) == ERR_OK &&
+           script_app_files_have_tables(app.files);
+}
+
 static void prepare(struct procedure_ticket *ticket)
 {
     struct procedure_alone *a = container_of(ticket, struct procedure_alone, ticket);
@@ -762,8 +825,10 @@ static void prepare(struct procedure_ticket *ticket)
     if (!goes_on(a))
         return;
     enter(a, PREPARING);
-    if (a->wants_snapshot)
-        node_txn_snapshot(c->owner->txn, c->ns, /* hlc */ 0, c->deadline, open_view, a);
+    if (a->wants_snapshot && has_tables(c))
+        ask_home(a, /* of_libraries */ true, take_snapshot);
+    else if (a->wants_snapshot)
+        take_snapshot(&a->revisions);
     else
         open_view(a, /* snapshot */ 0, NULL);
 }
@@ -810,6 +875,7 @@ void procedure_run_alone(struct procedure_call *c, bool is_guess)
     assert(c->queue == NULL);
     *a = (struct procedure_alone){
         .call = c,
+        .origin = procedure_origin(c),
         .is_guess = is_guess,
         .was_for_room =
             c->wait.is_ahead || (c->last.kind == PROCEDURE_LARGE && c->last.rc == ERR_OK),

@@ -314,7 +314,8 @@ struct check {
     struct value *snapshot_file;
     struct script_app_limits limits;
     struct err error;
-    struct err too_new; /* why the app needs cluster version 5, if it does */
+    uint32_t version;   /* of the cluster, which the app needs; 0: any */
+    struct err too_new; /* why */
     struct pd *pd;
     void (*done)(void *user, err_t rc, const char *why);
     void *user;
@@ -329,7 +330,7 @@ static void run_check(struct env_job *job)
         script_app_check(files, &c->limits, &snapshot_file, &c->error) != ERR_OK)
         err_wrap(&c->error, ERR_INVALID_ARGUMENT, "the app does not load, so nothing was changed");
     else
-        script_app_files_need_version_5(files, &c->too_new);
+        c->version = script_app_files_version(files, &c->too_new);
     if (snapshot_file != NULL)
         value_put_text(c->snapshot_file, snapshot_file);
     script_app_files_release(files);
@@ -338,8 +339,7 @@ static void run_check(struct env_job *job)
 static void check_ended(struct env_job *job)
 {
     struct check *c = container_of(job, struct check, job);
-    if (c->too_new.code != ERR_OK &&
-        pd_check_version(c->pd, PD_VERSION_APP_LIBRARY, &c->error) == ERR_UPGRADE_REQUIRED)
+    if (c->version != 0 && pd_check_version(c->pd, c->version, &c->error) == ERR_UPGRADE_REQUIRED)
         err_wrap(&c->error, ERR_UPGRADE_REQUIRED, "%s", c->too_new.msg);
     c->done(c->user, c->error.code, c->error.msg);
     free(c);
@@ -355,7 +355,8 @@ void node_apps_check(struct node_apps *apps, const struct value *files, struct v
                          .snapshot_file = snapshot_file,
                          .limits = { .instructions = config->procedures.instructions,
                                      .memory_bytes = config->procedures.memory_bytes,
-                                     .env = apps->node->env },
+                                     .env = apps->node->env,
+                                     .account = &apps->node->memory.procedures },
                          .pd = apps->node->pd,
                          .done = done,
                          .user = user };

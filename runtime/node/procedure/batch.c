@@ -3,8 +3,8 @@
 #include <assert.h>
 
 #include "base/container.h"
+#include "base/msgpack.h"
 #include "base/must.h"
-#include "storage/log.h"
 #include "txn/send.h"
 #include "txn/stuck.h"
 
@@ -105,6 +105,22 @@ static bool prepare(struct procedure_batch *b, const struct txn_op *ops, uint32_
     return b->used.bytes + COMMAND_BYTES + ops[0].key.len + b->ops.len + result.len <= b->bytes_max;
 }
 
+/* A write may read its row, like a compare-and-set, and still counts once. Each Redis command of a call is load, as a
+ * write as far as there are written rows. Their results are the replies, and how many these are. */
+static void note_load(const struct procedure_batch *b, struct procedure_call *c, uint32_t written)
+{
+    struct bytes in = buf_bytes(&c->last.result);
+    struct msgpack_token list, replies, done;
+    uint32_t rows = txn_draft_rows_read(b->stage.draft, &c->last.read_bytes), commands = 0;
+    if (c->last.rc == ERR_OK && script_app_is_builtin(c->report.procedure) &&
+        msgpack_next(&in, &list) && msgpack_next(&in, &replies) && msgpack_next(&in, &done) &&
+        done.kind == MSGPACK_INT && done.u64 < c->last.result.len)
+        commands = (uint32_t)done.u64;
+    rows = commands > rows ? commands : rows;
+    c->last.reads = rows > written ? rows - written : 0;
+    c->last.writes = commands < written ? commands : written;
+}
+
 /* Adds the command with the call's result, and keeps its writes, unless its reply needs parts. False: no room. */
 static bool record(struct procedure_batch *b, struct procedure_call *c)
 {
@@ -112,6 +128,7 @@ static bool record(struct procedure_batch *b, struct procedure_call *c)
     const struct txn_op *ops = txn_draft_ops(b->stage.draft, &count), home = { .key = c->home };
     struct txn_step step = { .outcome = c->last.rc,
                              .result = procedure_recorded_result(&b->stage, c, count > 0) };
+    note_load(b, c, count);
     if (count == 0 && (c->id[0] == 0 || c->last.is_read_only))
         return true;
     if (count > 0 && c->id[0] != 0 && step.result.len < c->last.result.len &&

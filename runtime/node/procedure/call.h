@@ -32,6 +32,8 @@ struct node_procedures {
     struct list waiting_alone; /* of alone.c: calls in tx:wait() */
     struct map lines;          /* of polls.c: the same, by their conditions */
     struct list paused;        /* calls of procedures that keep exceeding their budget */
+    struct list downloads;
+    struct account large_results; /* with the downloads; a part of the memory for requests */
     struct procedure_habits habits;
     struct map timers; /* the calls that timers have made, by namespace and key */
     struct region_observer observer;
@@ -65,10 +67,12 @@ struct procedure_outcome {
     err_t rc;
     struct buf result, log, events; /* as in struct script_app_call, like the fields below */
     bool is_read_only, is_snapshot, has_read_time;
-    bool needs_batch;
+    bool trusts_home;
     bool has_used_app; /* false after commands of Redis that have not looked for a procedure */
     uint64_t waits_for, libraries_version;
     struct buf locked_key, home;
+    uint32_t reads, writes; /* its load in a batch, like the next; `writes` only of Redis */
+    size_t read_bytes;
 };
 
 /* While a worker has the call, the loop uses only `arrival`, `timer` and `is_cancelled`. */
@@ -85,7 +89,8 @@ struct procedure_call {
     uint64_t deadline; /* env_now() */
 
     struct procedure_outcome last;
-    struct buf keys; /* the first ones that its last run has read (txn_put_key()) */
+    uint64_t counted; /* in `large_results` */
+    struct buf keys;  /* the first ones that its last run has read (txn_put_key()) */
     struct procedure_report report;
     struct procedure_trace *trace; /* NULL: its caller wants none */
     struct hot_sample sample;
@@ -115,12 +120,23 @@ struct procedure_call {
     _Alignas(16) uint8_t room[512];
 };
 
+/* Returns what the requests that a call makes inherit from it: deadline, trace and zone. */
+static inline struct net_request procedure_origin(const struct procedure_call *c)
+{
+    struct net_request origin =
+        c->message != NULL ? *c->request.request : (struct net_request){ 0 };
+    return (
+        struct net_request){ .trace = origin.trace, .zone = origin.zone, .deadline = c->deadline };
+}
+
 /* ---- procedures.c ---- */
 
 struct procedure_call *procedure_call_new(struct node_procedures *p);
 void procedure_call_free(struct procedure_call *c);
 /* Counts its result, and `bytes` of rows, in the node's memory for responses. Errors as for node_call_hold(). */
-MUST_USE err_t procedure_hold_memory(const struct procedure_call *c, size_t bytes, struct err *e);
+MUST_USE err_t procedure_hold_memory(struct procedure_call *c, size_t bytes, struct err *e);
+/* The same for a result that is larger than a frame; it does nothing for others. */
+MUST_USE err_t procedure_hold_large(struct procedure_call *c, size_t bytes, struct err *e);
 /* Counts the call as a waiter, and calls `wake` when its wait must end: by a timer, which may come while it runs.
  * False: it may not wait, and `last` has the error. */
 MUST_USE bool procedure_begin_wait(struct procedure_call *c, void (*wake)(struct env_timer *timer));
@@ -147,6 +163,15 @@ void procedure_answer_repeat(struct procedure_call *c, err_t rc, struct bytes re
 void procedure_refuse(struct procedure_call *c, err_t rc, const char *why, struct region_hint hint);
 void procedure_send_home(struct procedure_call *c); /* after PROCEDURE_WRONG_HOME */
 
+/* ---- downloads.c ---- */
+
+/* Answers the request with the id under which `m` is kept. Takes the last result, which is that of `m`. */
+void procedure_offer_download(struct procedure_call *c, const PbCallResponse *m);
+/* The same for a repeat. False: its original has no download here, and it is not answered. */
+MUST_USE bool procedure_offer_again(const struct procedure_call *c);
+void procedure_handle_download(void *self, const struct node_call *call);
+void procedure_downloads_stop(struct node_procedures *p);
+
 /* ---- run.c ---- */
 
 /* What the runs on one draft share. */
@@ -165,8 +190,11 @@ struct procedure_stage {
         uint64_t region, version; /* 0: it has none; it was not found yet */
     } libraries;
     struct txn_draft *draft;
+    struct account *account;
+    uint64_t counted; /* for the draft */
     struct txn_draft_call limits;
     struct txn_keep keep;
+    bool records_duplicates; /* with their fields, which earlier nodes would show as text */
     struct script_app_room room;
     bool is_large; /* the room does not count */
     bool has_snapshot;
@@ -179,6 +207,9 @@ struct procedure_stage {
 MUST_USE err_t procedure_stage_open(struct node_procedures *p, uint32_t ns, bool needs_time,
                                     bool needs_app, struct procedure_stage *ret, struct err *e);
 void procedure_stage_close(struct procedure_stage *stage); /* {0} is allowed */
+void procedure_stage_count(struct procedure_stage *stage); /* call it when the draft has grown */
+/* On a worker, before a run: sets `revision.is_of_region`. */
+void procedure_stage_compare(struct procedure_stage *stage);
 /* On a worker: runs the call, and sets `c->last`. Afterwards the draft has what the call wants to write. Returns the
  * number of instructions. */
 uint64_t procedure_run(struct procedure_states *states, struct procedure_stage *stage,

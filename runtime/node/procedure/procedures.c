@@ -50,6 +50,7 @@ void procedure_call_free(struct procedure_call *c)
     }
     env_timer_stop(p->node->env, &c->wait.timer);
     txn_waiter_remove(p->txn, &c->pause);
+    account_hold(&p->large_results, &c->counted, 0);
     buf_free(&c->last.result);
     buf_free(&c->last.log);
     buf_free(&c->last.events);
@@ -62,8 +63,24 @@ void procedure_call_free(struct procedure_call *c)
     free(c);
 }
 
-err_t procedure_hold_memory(const struct procedure_call *c, size_t bytes, struct err *e)
+err_t procedure_hold_large(struct procedure_call *c, size_t bytes, struct err *e)
 {
+    struct account *large = &c->owner->large_results;
+    account_hold(large, &c->counted, 0);
+    if (bytes <= SCRIPT_APP_REDIS_VALUES_MAX)
+        return ERR_OK;
+    if (large->used > 0 && !account_has_room(large, bytes))
+        return err_set(e, ERR_SERVER_IS_BUSY,
+                       "other large replies use the memory of this node: try again soon");
+    account_hold(large, &c->counted, bytes);
+    return ERR_OK;
+}
+
+err_t procedure_hold_memory(struct procedure_call *c, size_t bytes, struct err *e)
+{
+    /* On its connection, it would leave no room for the other calls of that node. */
+    if (c->last.result.len > SCRIPT_APP_REDIS_VALUES_MAX)
+        return procedure_hold_large(c, bytes + c->last.result.len, e);
     bytes += c->last.result.len;
     return bytes > NET_ANSWER_SMALL ? node_call_hold(&c->request, bytes, e) : ERR_OK;
 }
@@ -196,6 +213,8 @@ static bool run_timer(void *self, uint32_t ns, struct bytes key)
 static const struct node_method methods[] = {
     NODE_METHOD(NET_CALL, "Call", procedure_handle_call, NEEDS_CALL, GATEWAY_ALLOWED, REPEAT_UNSAFE,
                 AUDIT_NEVER, .may_wait = true),
+    NODE_METHOD(NET_DOWNLOAD, "Download", procedure_handle_download, NEEDS_NODE, GATEWAY_ALLOWED,
+                REPEAT_SAFE, AUDIT_NEVER),
 };
 
 struct node_procedures *node_procedures_new(struct node *n, struct node_txn *txn,
@@ -207,8 +226,17 @@ struct node_procedures *node_procedures_new(struct node *n, struct node_txn *txn
     map_init(&p->lines, p->timers.seed);
     list_init(&p->waiting_alone);
     list_init(&p->paused);
+    list_init(&p->downloads);
+    p->large_results =
+        (struct account){ n->memory.requests.limit / 2, .parent = &n->memory.requests };
     p->habits.seed = p->timers.seed;
-    procedure_workers_init(&p->workers, n, txn->limits->call.worker_apps);
+    /* On a small node Lua has up to half of all memory, so the large call and a console must fit into that too. */
+    uint64_t of_small = n->config.memory_bytes / (n->config.memory_bytes < 384 << 20 ? 8 : 4);
+    if (n->memory.procedures.limit > of_small)
+        n->memory.procedures.limit = of_small;
+    if (txn->limits->call.lua_bytes != 0)
+        n->memory.procedures = (struct account){ .limit = txn->limits->call.lua_bytes };
+    procedure_workers_init(&p->workers, n, txn->limits);
     uint64_t runners = txn->limits->call.runners * n->config.memory_bytes / (512 << 20);
     procedure_runners_init(&p->runners, &p->workers,
                            runners < RUNNERS_MAX ? (uint32_t)runners + (runners == 0) : RUNNERS_MAX,
@@ -234,6 +262,7 @@ void node_procedures_stop(struct node_procedures *p)
     procedure_workers_close(&p->workers);
     procedure_queues_stop(p);
     procedure_alone_stop(p);
+    procedure_downloads_stop(p);
     while (!list_empty(&p->paused))
         pause_ended(&container_of(p->paused.next, struct procedure_call, link)->wait.timer);
 }

@@ -234,6 +234,11 @@ static void succeed(struct list *ran, uint64_t hlc)
 {
     for (struct procedure_call *c; (c = first_of(ran)) != NULL;) {
         list_remove(&c->link);
+        if (c->wait.places == NULL)
+            region_hold_count(c->owner->node->regions, c->ns, c->home, procedure_origin(c).zone,
+                              c->last.reads, c->last.reads > 0 ? c->last.read_bytes : 0,
+                              c->command != 0 && c->last.writes > 1 ? c->last.writes
+                                                                    : c->command != 0);
         c->wait.is_probed = c->wait.is_probed || c->command != 0;
         c->command = 0;
         if (c->wait.places == NULL)
@@ -351,11 +356,7 @@ static void run(struct procedure_job *job, struct procedure_states *states)
                           no_files) == ERR_OK &&
         !node_app_is_accepted(&b->stage.app, since))
         err_set(no_files, ERR_SERVER_IS_BUSY, NODE_APP_IS_OLD);
-    b->stage.revision.is_of_region =
-        script_app_files_are_settled(b->stage.app.files) &&
-        storage_app_since(b->rows.store, q->id[0], b->rows.ns, STORAGE_APP_PROCEDURES, &since,
-                          &(struct err){ 0 }) == ERR_OK &&
-        since == b->stage.app.since;
+    procedure_stage_compare(&b->stage);
     procedure_batch_run(b, states);
 }
 

@@ -242,6 +242,26 @@ void region_apps_free(struct region_apps_question *q)
     *q = (struct region_apps_question){ 0 };
 }
 
+void region_apps_spread(struct region_apps_question *q, uint32_t ns, uint64_t at_least)
+{
+    const struct region_apps_question next = { q->txn, ns, at_least,
+                                               .of_libraries = q->of_libraries, .done = q->done };
+    region_apps_free(q);
+    *q = next;
+    if (at_least != 0)
+        region_apps_add(q, &(struct txn_span){ .start = BYTES("") });
+}
+
+unsigned region_apps_behind(const struct region_apps_question *q, uint64_t *ids, unsigned max)
+{
+    struct kv_route route;
+    unsigned count = 0;
+    for (uint32_t i = 0; i < q->count && count < max; i++)
+        if (node_routes_find_row(q->txn->node, q->ns, buf_bytes(&q->pieces[i].rest), &route))
+            ids[count++] = route.region_id;
+    return count;
+}
+
 /* ---- Asking ---- */
 
 enum { PIECES_AT_ONCE = 256, GIVEN_BYTES_AT_ONCE = 1 << 20 };
@@ -308,11 +328,6 @@ static void decode_response(const struct fan_out_part *part, struct bytes respon
     arena_free(&arena);
 }
 
-static bool gives_up(struct fan_out *fan)
-{
-    return fan_out_should_give_up(fan->rounds);
-}
-
 static void ask_next(struct region_apps_question *q);
 
 /* The pieces without an answer gather before `first`. */
@@ -337,10 +352,9 @@ static void ask_next(struct region_apps_question *q)
     static const struct fan_out_ops ops = { .method = NET_REGION_APP,
                                             .is_eager = true,
                                             .find_route = find_route,
-                                            .run_here = txn_ask_this_store,
                                             .encode_request = encode_request,
                                             .decode_response = decode_response,
-                                            .gives_up = gives_up,
+                                            .gives_up = fan_out_has_tried_enough,
                                             .ended = some_ended };
     uint32_t count = q->count - q->first, max = PIECES_AT_ONCE;
     if (q->given.len > GIVEN_BYTES_AT_ONCE / PIECES_AT_ONCE)
@@ -349,10 +363,9 @@ static void ask_next(struct region_apps_question *q)
         q->done(q);
         return;
     }
-    q->fan = (struct fan_out){
-        .ops = &ops, .ns = q->ns, .count = count < max ? count : max, .deadline = q->deadline
-    };
-    txn_fan_out(q->txn, &q->fan);
+    q->fan = (struct fan_out){ .ops = &ops, .ns = q->ns, .count = count < max ? count : max };
+    q->fan.deadline = q->origin != NULL ? q->origin->deadline : 0;
+    txn_fan_out(q->txn, &q->fan, q->origin);
 }
 
 void region_apps_ask(struct region_apps_question *q)

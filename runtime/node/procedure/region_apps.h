@@ -20,7 +20,7 @@ struct region_apps_question {
     uint64_t at_least, known; /* these five as in a RegionAppRequest */
     bool wants_app, of_libraries;
     struct bytes given;
-    uint64_t deadline; /* 0: that of a step, for each few regions */
+    const struct net_request *origin; /* NULL: each few regions have the time of a step */
     /* `pieces` then has those without an answer, and `fan.why` may have the reason. May free the question, or ask it
      * again. */
     void (*done)(struct region_apps_question *q);
@@ -40,6 +40,10 @@ struct region_apps_question {
 /* Adds the regions that have keys of the span. */
 void region_apps_add(struct region_apps_question *q, const struct txn_span *span);
 void region_apps_ask(struct region_apps_question *q); /* calls `done` once, perhaps at once */
+/* Makes it a question that gives this revision (0: none) to all regions. Only `txn`, `of_libraries` and `done` stay. */
+void region_apps_spread(struct region_apps_question *q, uint32_t ns, uint64_t at_least);
+/* After `done`: finds up to `max` regions without an answer, and returns their number. */
+unsigned region_apps_behind(const struct region_apps_question *q, uint64_t *ids, unsigned max);
 void region_apps_free(struct region_apps_question *q);
 
 /* Handles a RegionAppRequest. */

@@ -6,9 +6,10 @@
 #include "access/access.h"
 #include "answer.h"
 #include "base/codec.h"
+#include "base/container.h"
 #include "base/duration.h"
+#include "base/msgpack.h"
 #include "base/must.h"
-#include "net/status.h"
 #include "pd/version.h"
 #include "txn/read.h"
 
@@ -19,19 +20,24 @@ enum { OTHER_BYTES = 32 };     /* of a response, besides its result */
 
 /* ---- Responses ---- */
 
-/* The connection would replace such a response by TOO_LARGE, which says that nothing was done. */
-static bool hides_effect(const struct procedure_call *c, err_t rc, size_t result_bytes)
-{
-    return rc == ERR_OK && result_bytes + OTHER_BYTES > c->request.request->caller->response_max;
-}
-
 static void reply(struct procedure_call *c, err_t rc, struct bytes result, uint64_t hlc,
                   struct bytes trace)
 {
-    if (hides_effect(c, rc, result.len)) {
+    bool is_download = rc == ERR_OK && c->message->result_max != 0 && c->request.net != NULL &&
+                       result.len > c->owner->txn->limits->reply.whole_bytes;
+    /* The connection would replace such a response by TOO_LARGE, which says that nothing was done. */
+    if (rc == ERR_OK && !is_download &&
+        result.len + OTHER_BYTES > c->request.request->caller->response_max) {
         rc = ERR_RESULT_LOST;
-        result = BYTES("the call was done, but its result is larger than a frame "
-                       "(limits.frame_max): do not call it again; let the procedure return less");
+        result = BYTES(NODE_RESULT_TOO_LARGE);
+    }
+    struct bytes duplicate = script_app_take_duplicate(rc, &result);
+    struct buf fields = { 0 };
+    if (duplicate.len > 0) {
+        struct msgpack_writer w = { .out = &fields };
+        msgpack_put_list(&w, /* count */ 1);
+        msgpack_put_str(&w, duplicate);
+        must(w.rc);
     }
     bool has_values = rc == ERR_OK || rc == ERR_CALL_REFUSED;
     struct bytes message = !has_values ? result
@@ -39,7 +45,7 @@ static void reply(struct procedure_call *c, err_t rc, struct bytes result, uint6
                                ? BYTES("the procedure has refused the call: nothing was done")
                                : BYTES("");
     PbCallResponse *m = PB(CallResponse, .status = PB_STATUS(rc, message), .hlc = hlc,
-                           .result = to_pb(has_values ? result : BYTES("")));
+                           .result = to_pb(has_values ? result : buf_bytes(&fields)));
     m->trace = to_pb(trace);
     m->place = rc == ERR_CALL_WAITS || rc == ERR_SESSION_EXPIRED ? c->turn.due : 0;
     m->is_in_line = rc == ERR_CALL_WAITS && c->wait.is_in_line;
@@ -47,7 +53,11 @@ static void reply(struct procedure_call *c, err_t rc, struct bytes result, uint6
         m->status->detail_case = FLOTILLA__KV__STATUS__DETAIL_BACKOFF_MS;
         m->status->backoff_ms = c->wait.backoff_ms;
     }
-    node_answer(&c->request, rc, &m->base);
+    if (is_download)
+        procedure_offer_download(c, m);
+    else
+        node_answer(&c->request, rc, &m->base);
+    buf_free(&fields);
 }
 
 /* True if the caller would send the same request again, as long as it has time. */
@@ -80,6 +90,7 @@ void procedure_answer(struct procedure_call *c, uint64_t hlc)
     report->log = buf_bytes(&c->last.log);
     report->message =
         rc != ERR_OK && rc != ERR_CALL_REFUSED ? buf_bytes(&c->last.result) : BYTES("");
+    script_app_take_duplicate(rc, &report->message);
     report->request = c->message != NULL ? &c->request : NULL;
     report->total_ns = c->message == NULL   ? report->run_ns
                        : c->wait.began != 0 ? c->wait.began - c->request.began
@@ -101,7 +112,7 @@ void procedure_answer(struct procedure_call *c, uint64_t hlc)
     procedure_call_free(c);
 }
 
-void procedure_answer_repeat(struct procedure_call *c, err_t rc, struct bytes result, uint64_t hlc)
+static void answer_recorded(struct procedure_call *c, err_t rc, struct bytes result, uint64_t hlc)
 {
     if (rc == ERR_SESSION_EXPIRED) {
         result = BYTES("the call's sequence number is older than what the region remembers: "
@@ -117,37 +128,67 @@ void procedure_answer_repeat(struct procedure_call *c, err_t rc, struct bytes re
     procedure_call_free(c);
 }
 
-static void passed_on(void *call, struct bytes response)
+/* A large recorded result is read part by part. In one step it would hold up apply on each replica. */
+struct recall {
+    struct procedure_call *call; /* its last result has the parts so far */
+    struct txn_send send;
+    struct txn_op home;
+    struct txn_result last; /* `number` is the size of all parts */
+};
+
+static bool note_recalled(struct txn_send *send, const struct fan_out_part *part,
+                          const struct txn_result *result)
 {
-    struct procedure_call *c = call;
-    struct buf copy = { 0 };
-    err_t rc = net_status_of(response).code;
-    if (hides_effect(c, rc, response.len)) {
-        reply(c, rc, response, /* hlc */ 0, /* trace */ BYTES(""));
-    } else {
-        must_append(&copy, response);
-        node_call_reply(&c->request, rc, &copy);
-    }
-    buf_free(&copy);
-    procedure_call_free(c);
+    struct recall *r = container_of(send, struct recall, send);
+    (void)part;
+    r->last = *result;
+    if (send->step.number == 0 && result->number <= TXN_REPLY_MAX) /* growing would copy it */
+        must_have(buf_reserve(&r->call->last.result, result->number));
+    must_append(&r->call->last.result, result->value);
+    return true;
 }
 
-/* A request is forwarded with the bytes that it has. So this node asks itself again, with those that the leader needs.
- * It does so as a client, because a request of another node would not be forwarded. */
-static void pass_on(struct procedure_call *c)
+static void recalled(struct txn_send *send, err_t rc)
 {
-    static const struct env_peer this_node = { .has_credentials = true, .is_node = true };
-    struct net_request request = *c->request.request;
-    struct net_caller caller = { .peer = &this_node };
-    PbCallRequest m = *c->message;
-    struct buf body = { 0 };
-    m.key = to_pb(c->home);
-    m.home_is_final = c->home_is_final;
-    m.user = to_pb(c->user);
-    PB_ENCODE(&body, &m);
-    if (request.caller->store != 0)
-        request.caller = &caller;
-    node_calls_ask(&c->owner->node->calls, &request, &body, passed_on, c);
+    struct recall *r = container_of(send, struct recall, send);
+    struct procedure_call *c = r->call;
+    struct bytes result = buf_bytes(&c->last.result);
+    bool has_grown = result.len > send->step.number;
+    send->step.number = result.len;
+    if (rc != ERR_OK || !r->last.is_repeat ||
+        (c->counted == 0 && procedure_hold_large(c, r->last.number, NULL) != ERR_OK))
+        procedure_refuse(c, ERR_UNDETERMINED, "the recorded reply cannot be read now: try again",
+                         (struct region_hint){ 0 });
+    else if (has_grown && result.len < r->last.number)
+        txn_send(c->owner->txn, send);
+    else /* the call was done, also if the region has forgotten it since */
+        answer_recorded(c, ERR_OK, has_grown ? result : BYTES(""), r->last.hlc);
+}
+
+void procedure_answer_repeat(struct procedure_call *c, err_t rc, struct bytes result, uint64_t hlc)
+{
+    bool is_small = result.len > 0 && result.len <= c->owner->txn->limits->reply.whole_bytes;
+    if (rc != ERR_OK || is_small || c->message->result_max == 0) {
+        answer_recorded(c, rc, result, hlc);
+        return;
+    }
+    struct recall *r = must_have(arena_alloc(&c->arena, sizeof *r));
+    *r = (struct recall){ c,
+                          { .ns = c->ns,
+                            .step = { .kind = TXN_REPLY, .retention_s = c->retention_s },
+                            .ops = &r->home,
+                            .count = 1,
+                            .client_id = c->id[0],
+                            .seq = c->id[1],
+                            .deadline = c->deadline,
+                            .applied = note_recalled,
+                            .done = recalled },
+                          .home.key = c->home };
+    env_timer_stop(c->owner->node->env, &c->wait.timer);
+    c->wait.began = 0; /* so nothing wakes it */
+    account_hold(&c->owner->large_results, &c->counted, 0);
+    buf_free(&c->last.result);
+    txn_send(c->owner->txn, &r->send);
 }
 
 void procedure_refuse(struct procedure_call *c, err_t rc, const char *why, struct region_hint hint)
@@ -167,11 +208,15 @@ void procedure_refuse(struct procedure_call *c, err_t rc, const char *why, struc
         procedure_call_free(c);
         return;
     }
-    bool may_forward = rc == ERR_NOT_LEADER || rc == ERR_REGION_NOT_FOUND;
-    if (may_forward && !c->owner->stopped &&
+    struct buf completed = { 0 };
+    if ((rc == ERR_NOT_LEADER || rc == ERR_REGION_NOT_FOUND) &&
         !(bytes_equal(c->home, from_pb(q->key)) && bytes_equal(c->user, from_pb(q->user)))) {
-        pass_on(c);
-        return;
+        PbCallRequest m = *q;
+        m.key = to_pb(c->home);
+        m.home_is_final = c->home_is_final;
+        m.user = to_pb(c->user);
+        PB_ENCODE(&completed, &m);
+        c->request.completed = &completed;
     }
     struct command asked = { .region_id = q->context->region_id,
                              .namespace_id = c->ns,
@@ -179,6 +224,7 @@ void procedure_refuse(struct procedure_call *c, err_t rc, const char *why, struc
                                         ? c->home
                                         : node_routes_near_key(t->node->routes, c->ns) };
     t->refuse(t->kv, &c->request, err_to_wire(rc), why, txn_backoff_ms(rc), &hint, &asked, 1);
+    buf_free(&completed);
     procedure_call_free(c);
 }
 
@@ -220,6 +266,9 @@ static err_t check_request(const struct node_call *call, const PbCallRequest *q,
         return err_set(e, ERR_INVALID_ARGUMENT,
                        "only nodes call \"%s\": send Redis commands with a client of Redis",
                        SCRIPT_APP_REDIS);
+    if (q->result_max != 0 && !script_app_is_builtin(from_pb(q->procedure)))
+        return err_set(e, ERR_INVALID_ARGUMENT,
+                       "result_max is only for Redis commands: leave it out");
     if (q->arguments.len > arguments_max)
         return err_set(e, ERR_TOO_LARGE,
                        "the arguments have %zu bytes: at most %zu; put large data into keys first",
@@ -321,7 +370,9 @@ void node_procedures_call(struct node_procedures *p, const struct node_call *cal
         return;
     }
     take_request(c, q);
-    if (c->home.len == 0 && !config_is_gateway(&n->config))
+    if (q->is_repeat && procedure_offer_again(c))
+        procedure_call_free(c);
+    else if (c->home.len == 0 && !config_is_gateway(&n->config))
         procedure_run_alone(c, /* is_guess */ false);
     else if (q->context->stale_ms != 0 && script_app_is_builtin(c->report.procedure))
         procedure_run_stale(c);

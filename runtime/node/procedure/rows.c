@@ -98,6 +98,8 @@ static err_t add_row(void *user, struct bytes key, uint64_t version, struct byte
         return ERR_KEY_LOCKED;
     }
     l->rows->newest = row.changed > l->rows->newest ? row.changed : l->rows->newest;
+    l->rows->count++;
+    l->rows->bytes += key.len + stored.len;
     if (l->is_key || row.live)
         txn_draft_add(l->draft, key, &row, /* is_whole */ true, l->rows->applied);
     return ERR_OK;
@@ -116,6 +118,7 @@ static err_t load_key(struct procedure_rows *rows, struct txn_draft *d, struct b
         return add_row(&(struct loading){ rows, d, true, e }, key, version, stored);
     if (rc != ERR_NOT_FOUND)
         return rc;
+    rows->count++;
     txn_draft_add(d, key, &(struct txn_row){ 0 }, /* is_whole */ true, rows->applied);
     return ERR_OK;
 }

@@ -15,6 +15,8 @@ struct procedure_rows {
     uint64_t newest;       /* the latest change of the rows and tombstones that were loaded */
     const struct txn_limits *limits;
     uint32_t page_rows; /* of the last page */
+    uint32_t count;     /* of the rows that were loaded; the owner may reset it, like their bytes */
+    size_t bytes;
     bool is_disk_full, has_many_leases;
     struct list reservations; /* copies */
     struct arena memory;

@@ -5,6 +5,7 @@
 #include "base/container.h"
 #include "base/duration.h"
 #include "base/must.h"
+#include "pd/version.h"
 #include "storage/apps.h"
 
 enum { RETRY_DOUBLINGS = 8 }; /* of the pause after a timer has failed */
@@ -66,6 +67,7 @@ err_t procedure_stage_open(struct node_procedures *p, uint32_t ns, bool needs_ti
     script_app_files_retain(app.files);
     *ret = (struct procedure_stage){ .env = n->env,
                                      .app = app,
+                                     .account = &n->memory.procedures,
                                      .is_redis = is_redis,
                                      .libraries = { { read_libraries }, n->store, .ns = ns },
                                      .lacks_time = lacks_time,
@@ -81,10 +83,13 @@ err_t procedure_stage_open(struct node_procedures *p, uint32_t ns, bool needs_ti
                                                  .has_parts = has_parts },
                                      .keep = txn_reply_keep(p->txn),
                                      .room = { limits->call.small_instructions, SMALL_CPU_NS,
-                                               SMALL_MEMORY_BYTES },
+                                               SMALL_MEMORY_BYTES, limits->call.assured_bytes },
                                      .seed = env_random_u64(n->env) };
     ret->revision =
-        (struct script_app_revision){ load_u64(n->cluster_id), app.since, .number = app.revision };
+        (struct script_app_revision){ load_u64(n->cluster_id), app.since, .number = app.revision,
+                                      .ns = ns,
+                                      .cluster_version = node_pd_client_version(n->pd_client) };
+    ret->records_duplicates = node_pd_client_version(n->pd_client) >= PD_VERSION_DUPLICATES;
     if (rc != ERR_OK)
         ret->no_files = *e;
     const char *classes = node_pd_client_metadata(n->pd_client)->redis.event_classes;
@@ -93,8 +98,28 @@ err_t procedure_stage_open(struct node_procedures *p, uint32_t ns, bool needs_ti
     return ERR_OK;
 }
 
+void procedure_stage_compare(struct procedure_stage *stage)
+{
+    const struct procedure_libraries *home = &stage->libraries;
+    uint64_t since;
+    stage->revision.is_of_region =
+        home->region != 0 && stage->app.files != NULL &&
+        script_app_files_have_tables(stage->app.files) &&
+        storage_app_since(home->store, home->region, home->ns, STORAGE_APP_PROCEDURES, &since,
+                          &(struct err){ 0 }) == ERR_OK &&
+        since != 0 && since == stage->app.since;
+}
+
+void procedure_stage_count(struct procedure_stage *stage)
+{
+    enum { STEP_BYTES = 64 << 10 }; /* so most calls leave the account alone */
+    account_hold(stage->account, &stage->counted,
+                 txn_draft_bytes(stage->draft) / STEP_BYTES * STEP_BYTES);
+}
+
 void procedure_stage_close(struct procedure_stage *stage)
 {
+    account_hold(stage->account, &stage->counted, 0);
     script_app_files_release(stage->app.files);
     txn_draft_free(stage->draft);
     *stage = (struct procedure_stage){ 0 };
@@ -130,8 +155,11 @@ struct bytes procedure_recorded_result(const struct procedure_stage *stage,
                                        const struct procedure_call *c, bool writes)
 {
     struct txn_keep keep = writes ? stage->keep : (struct txn_keep){ 0 };
-    bool fits = c->last.result.len <= txn_reply_step_max(c->owner->txn, keep);
-    return c->id[0] != 0 && fits ? buf_bytes(&c->last.result) : BYTES("");
+    struct bytes result = buf_bytes(&c->last.result);
+    if (!stage->records_duplicates)
+        script_app_take_duplicate(c->last.rc, &result);
+    bool fits = result.len <= txn_reply_step_max(c->owner->txn, keep);
+    return c->id[0] != 0 && fits ? result : BYTES("");
 }
 
 void procedure_set_error(struct procedure_call *c, err_t rc, const char *why)
@@ -175,6 +203,16 @@ static void sample_keys(struct procedure_call *c, const struct procedure_stage *
         hot_note(&c->sample, c->ns, writes[i].key, HOT_WRITE);
 }
 
+/* A reply must fit into this node, and into the one that has sent the call. */
+static size_t reply_max_of(const struct procedure_call *c)
+{
+    uint64_t max = c->message != NULL ? c->message->result_max : 0;
+    uint64_t share = c->owner->node->config.memory_bytes / 32, room = c->owner->large_results.limit;
+    max = share < max ? share : max;
+    max = room < max ? room : max;
+    return TXN_REPLY_MAX < max ? TXN_REPLY_MAX : max;
+}
+
 static uint64_t run_procedure(struct procedure_states *states, struct procedure_stage *stage,
                               struct procedure_call *c, struct bytes arguments)
 {
@@ -190,6 +228,7 @@ static uint64_t run_procedure(struct procedure_states *states, struct procedure_
         .draft = stage->draft,
         .seed = stage->seed + c->turn.due,
         .result = &c->last.result,
+        .reply_max = reply_max_of(c),
         .log = &c->last.log,
         .event_classes = stage->event_classes[0] != '\0' ? stage->event_classes : NULL,
         .events = &c->last.events,
@@ -216,9 +255,11 @@ static uint64_t run_procedure(struct procedure_states *states, struct procedure_
     c->last.is_snapshot = call.is_snapshot;
     c->last.has_read_time = call.has_read_time;
     c->last.has_used_app = call.has_used_files || !script_app_is_builtin(call.procedure);
-    c->last.needs_batch = call.needs_batch;
+    c->last.trusts_home = call.trusts_home;
     c->last.waits_for = call.waits_for;
     c->last.libraries_version = call.libraries_version;
+    if (call.trusts_home && call.revision.seeks_home && c->last.kind == PROCEDURE_RESULT)
+        procedure_set_error(c, ERR_CALL_ELSEWHERE, "the call has no home");
     if (stage->app.needs_regions && stage->no_files.code == ERR_SERVER_IS_BUSY &&
         c->last.has_used_app)
         c->last.kind = PROCEDURE_OLD_APP;
@@ -289,8 +330,11 @@ uint64_t procedure_run(struct procedure_states *states, struct procedure_stage *
         procedure_trace_begin_run(c);
     buf_clear(&c->last.log);
     buf_clear(&c->last.events);
-    c->last.has_read_time = c->last.has_used_app = false;
+    c->last.has_read_time = c->last.has_used_app = c->last.trusts_home = false;
     c->last.libraries_version = 0;
+    if (stage->limits.room.read_bytes > stage->room.assured_bytes &&
+        !account_has_room(stage->account, 0))
+        stage->limits.room.read_bytes = stage->room.assured_bytes;
     txn_draft_begin(stage->draft, &stage->limits);
     uint64_t instructions = c->message != NULL
                                 ? run_procedure(states, stage, c, from_pb(c->message->arguments))
@@ -302,5 +346,7 @@ uint64_t procedure_run(struct procedure_states *states, struct procedure_stage *
     report->instructions =
         instructions > report->instructions ? instructions : report->instructions;
     report->runs++;
+    procedure_stage_count(stage);
+    procedure_states_trim(states);
     return instructions;
 }

@@ -6,12 +6,15 @@
 #include "base/duration.h"
 #include "base/must.h"
 
-/* Loading an app costs more than many calls, so a runner is kept for the next burst. */
-#define TRIM_NS (2 * SECOND)
-
 static uint32_t running_max(const struct procedure_runners *all)
 {
     return 16 * all->workers->count;
+}
+
+/* True if the account lacks room for a runner beyond `count`. A few always exist, so that calls pass the large one. */
+static bool lacks_memory(const struct procedure_runners *all, uint32_t count, uint64_t bytes)
+{
+    return count >= 4 && !account_has_room(all->workers->limits.account, bytes);
 }
 
 static void free_runner(struct procedure_runners *all, struct list *link)
@@ -25,23 +28,19 @@ static void free_runner(struct procedure_runners *all, struct list *link)
     all->count--;
 }
 
-static bool has_too_many(const struct procedure_runners *all)
-{
-    return all->idle_count > running_max(all) / 2;
-}
-
+/* Loading an app costs more than many calls, so a runner is kept for the next burst. */
 static void trim_soon(struct procedure_runners *all)
 {
-    if (!has_too_many(all) || all->stopped || env_timer_active(&all->trim))
+    if (all->idle_count == 0 || all->stopped || env_timer_active(&all->trim))
         return;
     all->unused = all->idle_count;
-    env_timer_start(all->workers->env, &all->trim, TRIM_NS);
+    env_timer_start(all->workers->env, &all->trim, all->workers->txn_limits->call.idle_ms * MS);
 }
 
 static void trim(struct env_timer *timer)
 {
     struct procedure_runners *all = container_of(timer, struct procedure_runners, trim);
-    for (; all->unused > 0 && has_too_many(all); all->unused--)
+    for (; all->unused > 0 && all->idle_count > 0; all->unused--)
         free_runner(all, all->idle.prev);
     trim_soon(all);
 }
@@ -57,7 +56,9 @@ static bool give_runner(struct procedure_runners *all, struct procedure_ticket *
         all->idle_count--;
         all->unused = all->unused < all->idle_count ? all->unused : all->idle_count;
         ticket->runner = container_of(list_pop_front(&all->idle), struct procedure_runner, link);
-    } else if (all->count < all->max && (fiber = fiber_open()) != NULL) {
+    } else if (all->count < all->max &&
+               !lacks_memory(all, all->count, all->workers->limits.account->limit / 8) &&
+               (fiber = fiber_open()) != NULL) {
         ticket->runner = must_calloc(1, sizeof *ticket->runner);
         ticket->runner->fiber = fiber;
         list_init(&ticket->runner->link);
@@ -145,6 +146,8 @@ void procedure_return_runner(struct procedure_runners *all, struct procedure_tic
     list_push_front(&all->idle, &ticket->runner->link);
     ticket->runner = NULL;
     all->idle_count++;
+    while (all->idle_count > 0 && lacks_memory(all, all->count - 1, /* bytes */ 0))
+        free_runner(all, all->idle.prev);
     trim_soon(all);
     serve_soon(all);
 }

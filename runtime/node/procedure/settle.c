@@ -1,9 +1,11 @@
 #include "settle.h"
 
 #include "base/container.h"
+#include "base/must.h"
 #include "node_int.h"
 #include "pd/revisions.h"
 #include "script/app.h"
+#include "storage/apps.h"
 
 enum contents { NO_APP, NO_TABLES, TABLES };
 
@@ -35,12 +37,50 @@ static bool needs_call(const struct node *n, const struct pd_app *app)
     return found == TABLES;
 }
 
+static void copy_ended(struct region_apps_question *q)
+{
+    container_of(q, struct node_settle, question)->is_copying = false;
+}
+
+/* Gives the last copy to the regions that may lack it. */
+static void copy_to_regions(struct node_settle *s)
+{
+    struct region_apps_question *q = &s->question;
+    if (s->is_copying)
+        return;
+    if (q->at_least != s->next_version) {
+        region_apps_spread(q, q->ns, s->next_version);
+        buf_clear(&s->copy);
+        must_append(&s->copy, buf_bytes(&s->next));
+    }
+    q->of_libraries = s->is_copying = true;
+    q->given = buf_bytes(&s->copy);
+    q->done = copy_ended;
+    region_apps_ask(q);
+}
+
+/* The result of a store of 0.5 has none of these fields, so the call is repeated until that is upgraded. */
+static void take_result(struct node_settle *s, const struct value *result)
+{
+    struct storage_app copy = { value_get_u64(result, "version", 0), STORAGE_LIBRARIES_REVISION,
+                                value_get_bytes(result, "states", BYTES("")) };
+    if (value_get_bool(result, "is_final", false))
+        s->done_since = s->since;
+    if (copy.since == 0)
+        return;
+    s->next_version = copy.since;
+    buf_clear(&s->next);
+    storage_app_encode(&copy, &s->next);
+    if (!s->question.txn->stopped)
+        copy_to_regions(s);
+}
+
 static void call_ended(struct node_cluster_request *request)
 {
     struct node_settle *s = container_of(request, struct node_settle, request);
-    if (request->rc == ERR_OK &&
-        bytes_equal(value_get_bytes(request->result, "code", BYTES("")), BYTES(err_name(ERR_OK))))
-        s->done_since = s->since;
+    const struct value *values = value_get(request->result, "values");
+    if (request->rc == ERR_OK && values != NULL && values->kind == VALUE_LIST && values->count == 1)
+        take_result(s, &values->items[0]);
     value_free(request->result);
     value_put_nil(&s->arguments);
     s->is_running = false;
@@ -49,14 +89,15 @@ static void call_ended(struct node_cluster_request *request)
 /* Appends a token of txn.call, and returns it. */
 static struct value *add_token(struct value *tokens)
 {
-    struct value *token = value_add(tokens);
-    value_put_map(token);
+    struct value *token = value_add_map(tokens);
     return token;
 }
 
 void node_settle_try(struct node_settle *s, struct node *n, const struct pd_app *app)
 {
     const struct storage_namespace *ns = node_pd_client_namespace_by_id(n->pd_client, app->ns);
+    s->question.ns = app->ns;
+    copy_to_regions(s);
     if (s->is_running || s->done_since == app->since || ns == NULL || ns->restoring)
         return;
     if (ns->mode.is_redis || !needs_call(n, app)) {
@@ -66,13 +107,20 @@ void node_settle_try(struct node_settle *s, struct node *n, const struct pd_app 
     value_put_map(&s->arguments);
     value_set_text(&s->arguments, "namespace", ns->name);
     value_set_text(&s->arguments, "procedure", "." SCRIPT_APP_TABLES);
-    struct value *tokens = value_set(&s->arguments, "tokens");
-    value_put_list(tokens);
-    value_set_number(add_token(tokens), "list", 2);
+    struct value *tokens = value_set_list(&s->arguments, "tokens");
+    value_set_number(add_token(tokens), "list", 3);
     value_set_text(add_token(tokens), "value", "settle");
     value_set_number(add_token(tokens), "value", (double)app->revision);
+    value_set_bool(add_token(tokens), "value", /* wants_copy */ true);
     s->is_running = true;
     s->since = app->since;
     s->request = (struct node_cluster_request){ .done = call_ended };
     node_cluster_run(n, "txn.call", &s->arguments, &s->request);
+}
+
+void node_settle_free(struct node_settle *s)
+{
+    region_apps_free(&s->question);
+    buf_free(&s->copy);
+    buf_free(&s->next);
 }

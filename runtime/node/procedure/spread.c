@@ -38,6 +38,7 @@ struct node_spread {
 static void job_free(struct job *j)
 {
     region_apps_free(&j->question);
+    node_settle_free(&j->settle);
     free(j);
 }
 
@@ -69,15 +70,11 @@ static void round_ended(struct region_apps_question *q)
     struct job *j = container_of(q, struct job, question);
     struct node_spread *s = j->owner;
     struct node *n = s->node;
-    struct kv_route route;
     j->is_running = false;
     s->running--;
     if (s->stopped)
         return;
-    j->behind_count = 0;
-    for (uint32_t i = 0; i < q->count && j->behind_count < NAMED_MAX; i++)
-        if (node_routes_find_row(n, j->ns, buf_bytes(&q->pieces[i].rest), &route))
-            j->behind[j->behind_count++] = route.region_id;
+    j->behind_count = region_apps_behind(q, j->behind, NAMED_MAX);
     snprintf(j->why, sizeof j->why, "%s", q->fan.why);
     bool has_newer = q->newest > q->at_least, is_spread = q->count == 0 && !has_newer;
     j->due =
@@ -98,11 +95,7 @@ static void begin_round(struct job *j)
 {
     struct region_apps_question *q = &j->question;
     if (is_outdated(j)) {
-        region_apps_free(q);
-        *q = (struct region_apps_question){
-            .txn = j->owner->txn, .ns = j->ns, .at_least = j->since, .done = round_ended
-        };
-        region_apps_add(q, &(struct txn_span){ .start = BYTES("") });
+        region_apps_spread(q, j->ns, j->since);
         j->rounds = j->behind_count = 0;
     }
     j->is_running = true;
@@ -144,7 +137,7 @@ static void remove_needless(struct node_spread *s)
     uint32_t *gone = must_calloc(s->jobs.count, sizeof *gone), count = 0;
     map_for_each(entry, &s->jobs) {
         const struct job *j = entry->value;
-        if (j->since == 0 && !j->is_running && !j->settle.is_running)
+        if (j->since == 0 && !j->is_running && !node_settle_is_busy(&j->settle))
             gone[count++] = j->ns;
     }
     while (count > 0)
@@ -165,7 +158,10 @@ void node_spread_update(struct node_spread *s)
             continue;
         if (j == NULL) {
             j = must_malloc(sizeof *j);
-            *j = (struct job){ .owner = s, .ns = app->ns };
+            *j = (struct job){ .owner = s,
+                               .ns = app->ns,
+                               .question = { s->txn, .done = round_ended },
+                               .settle.question.txn = s->txn };
             must(map_put_u64(&s->jobs, app->ns, j, NULL));
         }
         j->since = app->since;

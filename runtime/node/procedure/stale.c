@@ -11,6 +11,7 @@
 #include "base/container.h"
 #include "base/duration.h"
 #include "base/must.h"
+#include "region/hold.h"
 #include "rows.h"
 
 enum { RUNS_MAX = 4 };
@@ -89,6 +90,9 @@ static void run_ended(struct procedure_job *job)
                       writes == 0 &&
                       region_info(c->owner->node->regions, s->region, &now) == ERR_OK &&
                       now.serial == s->serial && now.version == s->version;
+    if (has_result && !is_torn && s->rows.count > 1) /* the read of the home has been counted */
+        region_hold_count(c->owner->node->regions, c->ns, c->home, s->read.context.zone,
+                          s->rows.count - 1, s->rows.bytes, /* commands */ 0);
     procedure_stage_close(&s->stage);
     procedure_rows_close(&s->rows);
     if (has_result && is_torn && s->runs < RUNS_MAX)
@@ -140,13 +144,14 @@ void procedure_run_stale(struct procedure_call *c)
     const PbContext *context = c->message->context;
     uint64_t deadline = env_now(n->env) + CATCH_UP_NS;
     *s = (struct stale_call){ .call = c,
-                              .read = {
-                                  .context = { .stale_ms = context->stale_ms, .at = context->at },
-                                  .cas = true,
-                                  .ns = c->ns,
-                                  .key = c->home,
-                                  .value = &s->home_row,
-                                  .deadline = deadline < c->deadline ? deadline : c->deadline,
-                                  .done = caught_up } };
+                              .read = { .context = { .stale_ms = context->stale_ms,
+                                                     .at = context->at,
+                                                     .zone = procedure_origin(c).zone },
+                                        .cas = true,
+                                        .ns = c->ns,
+                                        .key = c->home,
+                                        .value = &s->home_row,
+                                        .deadline = deadline < c->deadline ? deadline : c->deadline,
+                                        .done = caught_up } };
     region_get(n->regions, &s->read);
 }

@@ -9,9 +9,12 @@
 #include "base/must.h"
 #include "cluster/pd_client.h"
 #include "node_int.h"
+#include "region/hold.h"
 
 /* A timer that has not failed again so long after its time was cancelled, or has another leader. */
 #define OVERDUE_NS (10 * SECOND)
+
+enum { WARNED_MAX = 4096 };
 
 struct failing_timer {
     struct procedure_counts *counts;
@@ -27,6 +30,7 @@ struct procedure_stats {
     struct procedure_counts *all[PROCEDURE_COUNTS_MAX + 1]; /* `by_key.count` of them */
     struct failing_timer failing[PROCEDURE_FAILING_MAX];
     size_t failing_count;
+    struct map warned; /* by the hashes of the lines that warn_once() has written */
 };
 
 /* ---- Counts ---- */
@@ -89,13 +93,28 @@ static struct logger_field namespace_field(const struct procedure_report *r)
     return logger_per_value(logger_u64("namespace", r->ns));
 }
 
-static void log_lines(struct logger *log, const struct procedure_report *r)
+static void warn_once(struct procedure_stats *stats, const struct procedure_report *r,
+                      struct bytes text)
 {
+    uint64_t hash = map_hash_bytes(text, r->ns);
+    if (stats->warned.count >= WARNED_MAX || map_get_u64(&stats->warned, hash) != NULL)
+        return;
+    must(map_put_u64(&stats->warned, hash, stats, NULL));
+    logger_warn(stats->node->log, "a Redis script may need a change", namespace_field(r),
+                logger_per_value(text_field("reason", text)));
+}
+
+static void log_lines(struct procedure_stats *stats, const struct procedure_report *r)
+{
+    const struct bytes once = BYTES("warn once: "); /* see lua/redis/dialect.lua */
     for (size_t i = 0, begin = 0; i < r->log.len; i++)
         if (r->log.data[i] == '\n') {
-            logger_info(log, "a procedure has logged", namespace_field(r),
-                        text_field("procedure", r->procedure),
-                        text_field("text", bytes_from(r->log.data + begin, i - begin)));
+            struct bytes line = bytes_from(r->log.data + begin, i - begin);
+            if (script_app_is_builtin(r->procedure) && bytes_starts_with(line, once))
+                warn_once(stats, r, bytes_from(line.data + once.len, line.len - once.len));
+            else
+                logger_info(stats->node->log, "a procedure has logged", namespace_field(r),
+                            text_field("procedure", r->procedure), text_field("text", line));
             begin = i + 1;
         }
 }
@@ -174,6 +193,19 @@ void procedure_stats_failing_timers(const struct procedure_stats *stats,
 
 /* ---- Calls and ticks ---- */
 
+/* Adds a call to the load of its region, and to the latency of its node. */
+static void add_load(struct node *n, const struct procedure_report *r)
+{
+    /* Virtual time stands still during a run. Its instructions are no measure there: they include allocations, which
+     * differ between two runs of a seed. */
+    enum { VIRTUAL_RUN_NS = 20000 };
+    if (r->home.len > 0)
+        region_hold_count_cpu(n->regions, r->ns, r->home,
+                              r->run_ns > 0 ? r->run_ns : VIRTUAL_RUN_NS);
+    if (r->request != NULL)
+        histogram_add(&n->calls.procedures_us, r->total_ns / 1000);
+}
+
 void procedure_stats_add(struct procedure_stats *stats, const struct procedure_report *r)
 {
     struct procedure_counts *c =
@@ -187,7 +219,8 @@ void procedure_stats_add(struct procedure_stats *stats, const struct procedure_r
     if (r->instructions > c->instructions_max)
         c->instructions_max = r->instructions;
     c->idle_ticks = 0;
-    log_lines(stats->node->log, r);
+    add_load(stats->node, r);
+    log_lines(stats, r);
     if (r->failures > 0 || (r->rc != ERR_OK && r->rc != ERR_CALL_REFUSED &&
                             r->rc != ERR_CALL_WAITS && r->rc != ERR_CONFLICT))
         add_failure(stats->node, c, r);
@@ -227,6 +260,7 @@ struct procedure_stats *procedure_stats_new(struct node *n)
     struct procedure_stats *stats = must_calloc(1, sizeof *stats);
     stats->node = n;
     map_init(&stats->by_key, storage_ident(n->store)->incarnation); /* unknown to clients */
+    map_init(&stats->warned, storage_ident(n->store)->incarnation);
     return stats;
 }
 
@@ -237,5 +271,6 @@ void procedure_stats_free(struct procedure_stats *stats)
     for (size_t i = 0; i < stats->by_key.count; i++)
         free(stats->all[i]);
     map_free(&stats->by_key);
+    map_free(&stats->warned);
     free(stats);
 }

@@ -5,7 +5,6 @@
 #include "call.h"
 
 #include "base/codec.h"
-#include "base/duration.h"
 #include "base/must.h"
 #include "base/value_msgpack.h"
 #include "cluster/routes.h"
@@ -91,8 +90,7 @@ void procedure_trace_end_run(struct procedure_call *c, uint64_t began, uint64_t 
 {
     if (c->trace->attempts.count == ATTEMPTS_MAX)
         return;
-    struct value *attempt = value_add(&c->trace->attempts);
-    value_put_map(attempt);
+    struct value *attempt = value_add_map(&c->trace->attempts);
     value_set_number(attempt, "at_ms", ms_of(began - c->request.began));
     value_set_number(attempt, "ms", ms_of(ended - began));
     value_set_bool(attempt, "is_alone", c->alone != NULL);

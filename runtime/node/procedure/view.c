@@ -3,8 +3,8 @@
 #include <assert.h>
 
 #include "base/container.h"
-#include "base/hlc.h"
 #include "base/must.h"
+#include "region/hold.h"
 #include "txn/fetch.h"
 
 /* The size of a draft before its run. It is small, because any number of calls may wait for a runner. */
@@ -15,6 +15,9 @@ struct procedure_replica {
     uint64_t needed; /* its leader's read stamp at the first fetch */
     uint64_t stamp;  /* that it had applied before the first guess; 0: it is not used yet */
     struct txn_span range;
+    struct bytes first; /* the key for which it was chosen */
+    uint32_t rows;      /* that were guessed, and their bytes */
+    size_t bytes;
 };
 
 struct request {
@@ -30,7 +33,7 @@ static struct bytes key_of(const struct txn_span *span, uint8_t room[KEYS_LEN_MA
 }
 
 /* NULL: the key cannot be guessed. */
-static const struct procedure_replica *replica_at(const struct procedure_view *v, struct bytes key)
+static struct procedure_replica *replica_at(const struct procedure_view *v, struct bytes key)
 {
     for (uint32_t i = 0; i < v->replica_count; i++)
         if (v->replicas[i].stamp != 0 && txn_span_has(&v->replicas[i].range, key))
@@ -43,12 +46,16 @@ static const struct procedure_replica *replica_at(const struct procedure_view *v
 static bool guess(struct procedure_view *v, const struct txn_span *span)
 {
     uint8_t room[KEYS_LEN_MAX];
-    const struct procedure_replica *r = replica_at(v, key_of(span, room));
+    struct procedure_replica *r = replica_at(v, key_of(span, room));
     if (r == NULL)
         return false;
     v->rows.range = r->range;
     v->rows.applied = r->stamp;
-    return procedure_rows_load(&v->rows, v->draft, span, &(struct err){ 0 }) == ERR_OK;
+    v->rows.bytes = v->rows.count = 0;
+    err_t rc = procedure_rows_load(&v->rows, v->draft, span, &(struct err){ 0 });
+    r->rows += v->rows.count;
+    r->bytes += v->rows.bytes;
+    return rc == ERR_OK;
 }
 
 static err_t check_is_open(const struct procedure_view *v, struct err *e)
@@ -122,9 +129,12 @@ static bool use_replica(struct procedure_view *v, struct bytes key, uint64_t nee
     if (r->stamp != 0 || region.applied_hlc < r->needed ||
         txn_stamp_is_old(v->txn, region.applied_hlc, retention_s))
         return false;
-    *r = (struct procedure_replica){ region.id, region.serial, region.version,
+    *r = (struct procedure_replica){ region.id,
+                                     region.serial,
+                                     region.version,
                                      .stamp = region.applied_hlc,
-                                     .range = procedure_range_of(&region, v->ns, &v->rows.memory) };
+                                     .range = procedure_range_of(&region, v->ns, &v->rows.memory),
+                                     .first = from_pb(pb_copy(&v->rows.memory, key)) };
     return true;
 }
 
@@ -160,7 +170,7 @@ static void request(struct procedure_view *v, const struct txn_span *span, uint6
                              .snapshot = v->snapshot,
                              .draft = since == 0 || span->is_key ? v->draft : NULL,
                              .draft_bytes_max = bytes_max,
-                             .deadline = v->deadline,
+                             .origin = v->origin,
                              .done = request_ended },
                            v };
     v->requests++;
@@ -214,6 +224,14 @@ bool procedure_view_is_sound(const struct procedure_view *v)
                               now.serial != r->serial || now.version != r->version))
             return false;
     return true;
+}
+
+void procedure_view_count(const struct procedure_view *v)
+{
+    for (const struct procedure_replica *r = v->replicas; r < v->replicas + v->replica_count; r++)
+        if (r->rows > 0)
+            region_hold_count(v->txn->node->regions, v->ns, r->first, v->origin->zone, r->rows,
+                              r->bytes, /* commands */ 0);
 }
 
 /* A snapshot shows a value until its expiry was logged. */

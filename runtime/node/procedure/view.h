@@ -16,7 +16,7 @@ struct procedure_view {
     /* Set by the owner, which zeroes the rest. */
     struct node_txn *txn;
     uint32_t ns;
-    uint64_t deadline;
+    const struct net_request *origin;
     uint64_t snapshot; /* the stamp at which rows are fetched; 0: the present */
     bool may_guess;
     bool is_closed;            /* the call has no home yet, so its first access ends the run */
@@ -51,3 +51,5 @@ void procedure_view_serve(struct procedure_view *v);
 
 /* False: a replica was removed or replaced during the run, so it may have lacked rows. No check would notice that. */
 bool procedure_view_is_sound(const struct procedure_view *v);
+/* Adds the guessed rows to the load of their replicas. Leaders have counted the fetched ones. */
+void procedure_view_count(const struct procedure_view *v);

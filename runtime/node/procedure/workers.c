@@ -3,6 +3,7 @@
 #include <assert.h>
 
 #include "base/container.h"
+#include "base/duration.h"
 #include "base/must.h"
 #include "node_int.h"
 
@@ -13,6 +14,7 @@ struct loaded_app {
     uint32_t ns;
     struct script_app_files *files;
     struct script_app *app;
+    uint32_t sweeps; /* since its last use */
 };
 
 struct procedure_worker {
@@ -53,16 +55,17 @@ void procedure_states_resume(struct procedure_states *states)
 err_t procedure_states_get(struct procedure_states *states, uint32_t ns,
                            struct script_app_files *files, struct script_app **ret, struct err *e)
 {
-    uint32_t others = 0;
+    uint32_t others = 0, max = states->workers->txn_limits->call.worker_apps;
     list_for_each_safe(node, &states->apps) {
         struct loaded_app *a = container_of(node, struct loaded_app, link);
         if (a->files == files && a->ns == ns) {
             list_remove(node);
             list_push_front(&states->apps, node);
+            a->sweeps = 0;
             *ret = a->app;
             return ERR_OK;
         }
-        if (a->ns == ns || (++others >= states->workers->apps_max && node->next == &states->apps))
+        if (a->ns == ns || (++others >= max && node->next == &states->apps))
             unload(a);
     }
     err_t rc = script_app_open(files, &states->workers->limits, ret, e);
@@ -73,6 +76,41 @@ err_t procedure_states_get(struct procedure_states *states, uint32_t ns,
     list_init(&a->link);
     list_push_front(&states->apps, &a->link);
     return ERR_OK;
+}
+
+static bool is_lean(const struct procedure_states *states, const struct loaded_app *a)
+{
+    return script_app_bytes_held(a->app) <= states->workers->txn_limits->call.lean_bytes;
+}
+
+/* Here and in a sweep, the last used state stays if it is lean: loading it costs more than many calls. */
+void procedure_states_trim(struct procedure_states *states)
+{
+    const struct account *account = states->workers->limits.account;
+    struct list *node = states->apps.prev;
+    while (node != &states->apps && !account_has_room(account, account->limit / 2)) {
+        struct loaded_app *a = container_of(node, struct loaded_app, link);
+        node = node->prev;
+        if (!is_lean(states, a) ||
+            (node != &states->apps && !account_has_room(account, account->limit / 8)))
+            unload(a);
+    }
+}
+
+/* Closes the states of idle workers that were not used since the last sweep. */
+static void sweep(struct env_timer *timer)
+{
+    struct procedure_workers *all = container_of(timer, struct procedure_workers, sweep);
+    for (struct procedure_worker *w = all->all; w <= all->all + all->count; w++) {
+        if (!list_empty(&w->jobs))
+            continue;
+        list_for_each_safe(node, &w->states.apps) {
+            struct loaded_app *a = container_of(node, struct loaded_app, link);
+            if (a->sweeps++ > 0 && (node != w->states.apps.next || !is_lean(&w->states, a)))
+                unload(a);
+        }
+    }
+    env_timer_start(all->env, timer, all->txn_limits->call.idle_ms * MS);
 }
 
 /* ---- Jobs ---- */
@@ -136,7 +174,8 @@ void procedure_work(struct procedure_workers *all, struct procedure_job *job)
 
 /* ---- Opening and closing ---- */
 
-void procedure_workers_init(struct procedure_workers *all, const struct node *n, uint32_t apps_max)
+void procedure_workers_init(struct procedure_workers *all, struct node *n,
+                            const struct txn_limits *limits)
 {
     const struct config *config = &n->config;
     *all = (struct procedure_workers){ .env = n->env,
@@ -144,10 +183,12 @@ void procedure_workers_init(struct procedure_workers *all, const struct node *n,
                                                    .memory_bytes = config->procedures.memory_bytes,
                                                    .redis = script_app_redis_budget(
                                                        config->memory_bytes),
-                                                   .env = n->env },
-                                       .apps_max = apps_max,
+                                                   .env = n->env,
+                                                   .account = &n->memory.procedures },
+                                       .txn_limits = limits,
                                        .count = config->procedures.threads,
-                                       .turn_end.fire = turn_ended };
+                                       .turn_end.fire = turn_ended,
+                                       .sweep.fire = sweep };
     list_init(&all->waiting);
 }
 
@@ -164,6 +205,7 @@ err_t procedure_workers_start(struct procedure_workers *all, struct err *e)
         if (rc == ERR_OK)
             rc = env_lane_open(all->env, ENV_LANE_READ, "procedures", &w->lane, e);
     }
+    sweep(&all->sweep);
     if (rc != ERR_OK)
         procedure_workers_close(all);
     atomic_store(&all->stop.reason, 0);
@@ -181,6 +223,7 @@ void procedure_workers_close(struct procedure_workers *all)
         w->lane = NULL;
         procedure_states_free(&w->states);
     }
+    env_timer_stop(all->env, &all->sweep);
     free(all->all);
     all->all = NULL;
 }

@@ -1,10 +1,15 @@
 /* The threads that run procedures, each with its own Lua state for each app. A thread that becomes idle takes its share
- * of the waiting jobs, so a slow job holds up few others. A further thread runs the node's large call. */
+ * of the waiting jobs, so a slow job holds up few others. A further thread runs the node's large call.
+ *
+ * States and drafts count in one account. While it is full, states are closed, and a call that needs much becomes
+ * large. So it waits in line without holding memory, and then has its whole budget. */
 #pragma once
 
+#include "base/account.h"
 #include "base/list.h"
 #include "env/env.h"
 #include "script/app.h"
+#include "txn/limits.h"
 
 struct node;
 struct procedure_worker;
@@ -26,14 +31,16 @@ struct procedure_workers {
     struct env *env;
     struct script_app_limits limits;
     struct script_stop stop; /* for the run of the large call */
-    uint32_t apps_max;
+    const struct txn_limits *txn_limits;
     struct procedure_worker *all; /* `count`, and that for long jobs. NULL until there is a job */
     uint32_t count, waiting_count;
     struct list waiting;
     struct env_timer turn_end; /* the jobs of a turn of the loop share one wake-up of a worker */
+    struct env_timer sweep;
 };
 
-void procedure_workers_init(struct procedure_workers *all, const struct node *n, uint32_t apps_max);
+void procedure_workers_init(struct procedure_workers *all, struct node *n,
+                            const struct txn_limits *limits);
 /* Starts the threads, unless they run. */
 MUST_USE err_t procedure_workers_start(struct procedure_workers *all, struct err *e);
 /* Ends all jobs first; their `done` must add no new ones. */
@@ -47,5 +54,7 @@ void procedure_states_free(struct procedure_states *states);
 MUST_USE err_t procedure_states_get(struct procedure_states *states, uint32_t ns,
                                     struct script_app_files *files, struct script_app **ret,
                                     struct err *e);
+/* Call it after a run: closes states if memory is short. */
+void procedure_states_trim(struct procedure_states *states);
 /* Call it before a run that has paused goes on. */
 void procedure_states_resume(struct procedure_states *states);

@@ -1,18 +1,14 @@
-/* Makes a call of the procedure `.redis`, wherever its home is led, and repeats it as net/once.h says.
+/* Makes a call of the procedure `.redis`, wherever its home is led, by send.h.
  *
- * redis.timeout_ms limits the time without a leader. A call that is in line at its leader, or runs there, has longer.
- *
- * A region remembers the last 256 results of a client id, and writes a row for each id in each entry. So the calls of a
- * node share as few ids as possible, and an id gets no further call while one that is WINDOW calls older has no
- * outcome. Calls that wait have ids of their own, or each of them would stop an id. */
+ * redis.timeout_ms limits the time without a leader. A call that is in line at its leader, or runs there,
+ * has longer. */
 #pragma once
 
 #include "base/list.h"
 #include "calls.h"
-#include "leader_call.h"
-#include "net/once.h"
+#include "send.h"
 
-enum { REDIS_CLIENT_IDS = 128, REDIS_CALL_HEAD_BYTES = 5 /* of `body`, before the arguments */ };
+enum { REDIS_CALL_HEAD_BYTES = 5 /* of `body`, before the arguments */ };
 
 struct kv_route;
 struct node;
@@ -23,27 +19,21 @@ struct redis_caller {
     struct node *node;
     struct node_procedures *procedures;
     struct net_caller as_node;
-    uint64_t random;   /* the first client id; 0: not chosen yet */
-    uint64_t last_seq; /* the newest number or stamp */
-    struct redis_client_id {
-        struct list pending; /* struct redis_call, the oldest first */
-        uint64_t calls;
-    } ids[REDIS_CLIENT_IDS];
     struct list gathered; /* the rest is of group.c */
     struct env_timer turn_end;
 };
 
 struct redis_call {
     /* Set before redis_call_start(). */
-    uint32_t ns, wait_ms;
+    struct node_send send; /* its `home` and `wait_ms`. `once.place` lasts until the next start */
+    uint32_t ns;
     bool writes;     /* false: it may be done twice */
+    bool is_own;     /* no client has sent it, so it has no zone */
     bool tries_once; /* an attempt that was not done ends it, with ERR_ABORTED */
     /* As in struct region_context. If `stale_ms` is not 0, the first attempt goes to the nearest replica. */
     uint64_t stale_ms, at;
-    struct buf home;
     bool names_no_key; /* its home is any key in reach, and is chosen anew after a refusal */
     const char *user;
-    struct net_once once; /* only its `place` lasts until the next start */
     /* Called once for each start, perhaps inside it. It may start the call again, or free it. `result` is borrowed:
      * with ERR_OK the results of the procedure, else a message. ERR_UNDETERMINED: the call may have been done. After
      * other errors it was not; ERR_UNAVAILABLE: its time is over; ERR_CALL_WAITS: `wait_ms` have passed, or it
@@ -51,35 +41,22 @@ struct redis_call {
     void (*done)(struct redis_call *call, err_t rc, struct bytes result);
 
     struct redis_caller *caller;
-    struct buf body; /* a CallRequest: the arguments, then what each attempt sets */
-    size_t arguments_end;
-    uint64_t began, deadline, sent; /* env_now() */
-    uint64_t pause_ns;              /* before the first attempt of the next start */
-    uint64_t leader; /* the store of the attempt, then the one that its refusal names; 0: none */
-    unsigned attempts, renewals;
-    bool is_abandoned;
-    struct {
-        struct list link;
-        struct redis_client_id *id;
-        uint64_t index;
-    } number;
-    enum {
-        REDIS_CALL_IDLE,
-        REDIS_CALL_PAUSED,
-        REDIS_CALL_LOCAL,
-        REDIS_CALL_REMOTE,
-        REDIS_CALL_JOINED
-    } state;
-    struct { /* while it is JOINED */
+    uint64_t pause_ns; /* before the first attempt of the next start */
+    size_t fresh_len;  /* of the body, without the context of a stale read */
+    unsigned renewals;
+    bool is_abandoned, is_joined;
+    struct { /* while it is joined */
         struct list link;
         struct redis_group *group; /* NULL: it is only gathered */
         size_t command_bytes;
     } member;
-    struct env_timer pause; /* while it is REMOTE, for watch_leader() */
-    struct net_request request;
     struct procedure_call *local;
-    struct leader_call remote;
 };
+
+static inline bool redis_call_is_running(const struct redis_call *call)
+{
+    return call->is_joined || call->send.state != NODE_SEND_IDLE;
+}
 
 void redis_caller_init(struct redis_caller *caller, struct node *n,
                        struct node_procedures *procedures);

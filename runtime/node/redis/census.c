@@ -9,7 +9,6 @@
 #include "base/codec.h"
 #include "base/hlc.h"
 #include "base/pb.h"
-#include "base/units.h"
 #include "fields/storepb.h"
 #include "storage/state.h"
 

@@ -35,7 +35,7 @@ void redis_conn_close(struct redis_conn *c)
     c->is_busy = c->is_busy && !env_timer_active(&c->timer);
     env_timer_stop(r->env, &c->timer);
     env_stream_close(c->io.stream);
-    if (c->call.state != REDIS_CALL_IDLE)
+    if (redis_call_is_running(&c->call))
         redis_call_abandon(&c->call);
 }
 
@@ -58,7 +58,7 @@ static uint64_t sum_buffers(struct redis_conn *c, size_t (*each)(struct buf *b))
 {
     return each(&c->io.queue) + each(&c->io.parser.line) + each(&c->io.out) + each(&c->io.sending) +
            each(&c->session.name) + each(&c->progress.again) + each(&c->progress.outcome) +
-           each(&c->call.body) + each(&c->call.home) + each(&c->multi.commands) +
+           each(&c->call.send.body) + each(&c->call.send.home) + each(&c->multi.commands) +
            each(&c->multi.replies) + each(&c->multi.watched) + each(&c->multi.pushes) +
            each(&c->unpublished.strings) + each(&c->progress.question) +
            each(&c->progress.answers) + each(&c->io.inserts) + each(&c->io.sending_inserts);
@@ -75,7 +75,7 @@ static void conn_free(struct redis_conn *c)
     struct node_redis *r = c->owner;
     redis_unsubscribe_all(c);
     list_remove(&c->monitor);
-    assert(r->memory.leaving >= c->counted && r->stats.memory_bytes >= c->counted);
+    assert(r->memory.leaving >= c->counted && r->memory.all->used >= c->counted);
     r->memory.leaving -= c->counted;
     redis_memory_count(c, sum_buffers(c, free_buffer));
     redis_account_set(c, NULL);
@@ -110,7 +110,7 @@ static void flush(struct redis_conn *c)
 {
     struct redis_io *io = &c->io;
     /* The replies to a pipelined MULTI block leave with that of its EXEC. */
-    bool is_exec = c->multi.state == REDIS_QUEUING && c->call.state != REDIS_CALL_IDLE &&
+    bool is_exec = c->multi.state == REDIS_QUEUING && redis_call_is_running(&c->call) &&
                    io->out.len == sizeof "+OK\r" + c->multi.count * sizeof "+QUEUED\r";
     if (io->sending.len > 0 || is_exec)
         return;
@@ -124,15 +124,18 @@ static void flush(struct redis_conn *c)
     }
 }
 
-static void compact_queue(struct redis_io *io)
+/* While memory is short, a connection must not wait for its turn with the buffer of its last large command. */
+static void compact_queue(struct redis_conn *c)
 {
+    struct redis_io *io = &c->io;
     struct buf rest = { 0 };
     if (io->first == 0 || io->first < io->queue.len / 2)
         return;
     io->queue.len -= io->first;
     memmove(io->queue.data, io->queue.data + io->first, io->queue.len);
     io->first = 0;
-    if (io->queue.cap > 4 * (io->queue.len + READ_AHEAD)) {
+    if (io->queue.cap >
+        4 * (io->queue.len + (redis_memory_is_short(c) ? KEPT_BYTES : READ_AHEAD))) {
         must_append(&rest, buf_bytes(&io->queue));
         buf_free(&io->queue);
         io->queue = rest;
@@ -155,7 +158,7 @@ void redis_conn_settle(struct redis_conn *c)
         redis_memory_end_turn(c);
     }
     if (c->state < REDIS_CLOSING && !is_in_use) {
-        compact_queue(&c->io);
+        compact_queue(c);
         flush(c);
     }
     if (c->state >= REDIS_CLOSING)
@@ -241,7 +244,7 @@ void redis_conn_accept(void *redis, struct env_stream *stream)
     struct node_redis *r = redis;
     struct redis_conn *c = must_calloc(1, sizeof *c);
     /* A command is in memory twice while it runs, in buffers that grow by doubling. */
-    size_t fitting = r->memory.max / 4, most = SCRIPT_APP_REDIS_VALUES_MAX - SESSION_BYTES;
+    size_t fitting = r->memory.all->limit / 4, most = SCRIPT_APP_REDIS_VALUES_MAX - SESSION_BYTES;
     c->owner = r;
     redis_account_set(c, r->accounts.unknown);
     c->id = (r->node->node_id % 1000000) * 1000000000 + ++r->stats.accepted;

@@ -49,7 +49,7 @@ static void read_row(struct redis_spread *s, uint64_t stale_ms)
         return;
     }
     if (ns.id != s->call.ns) {
-        region_apps_free(&s->question);
+        region_apps_spread(&s->question, ns.id, /* at_least */ 0);
         s->everywhere = s->lacking = 0;
     }
     struct msgpack_writer w = { redis_call_arguments(&s->call), ERR_OK };
@@ -78,7 +78,6 @@ static void ask_regions(struct redis_spread *s)
 static void regions_answered(struct region_apps_question *q)
 {
     struct redis_spread *s = container_of(q, struct redis_spread, question);
-    struct kv_route route;
     if (q->count == 0) {
         s->everywhere = q->at_least;
         s->lacking = 0;
@@ -89,9 +88,8 @@ static void regions_answered(struct region_apps_question *q)
         q->given = buf_bytes(&s->copy);
         ask_regions(s);
     } else {
-        bool is_known =
-            node_routes_find_row(s->owner->node, q->ns, buf_bytes(&q->pieces[0].rest), &route);
-        s->lacking = is_known ? route.region_id : 0;
+        s->lacking = 0;
+        (void)region_apps_behind(q, &s->lacking, 1);
         rest(s);
     }
 }
@@ -103,13 +101,7 @@ static void row_read(struct redis_call *call, err_t rc, struct bytes results)
     struct msgpack_token list, version, row;
     if (rc == ERR_OK && msgpack_next(&results, &list) && msgpack_next(&results, &version) &&
         msgpack_next(&results, &row)) {
-        region_apps_free(q);
-        *q = (struct region_apps_question){ .txn = s->owner->txn,
-                                            .ns = call->ns,
-                                            .at_least = version.u64,
-                                            .of_libraries = true,
-                                            .done = regions_answered };
-        region_apps_add(q, &(struct txn_span){ .start = BYTES("") });
+        region_apps_spread(q, call->ns, version.u64);
         buf_clear(&s->copy);
         storage_app_encode(
             &(struct storage_app){ version.u64, STORAGE_LIBRARIES_REVISION, row.bytes }, &s->copy);
@@ -147,8 +139,11 @@ void redis_functions_start(struct node_redis *r)
 {
     r->spreads = must_calloc(r->database_count, sizeof *r->spreads);
     for (struct redis_spread *s = r->spreads; s < r->spreads + r->database_count; s++) {
-        *s = (struct redis_spread){ r, { .user = "", .done = row_read }, .timer.fire = rest_ended };
-        must_append(&s->call.home, bytes_from("\0\1libraries", 11));
+        *s = (struct redis_spread){ r,
+                                    { .is_own = true, .user = "", .done = row_read },
+                                    { r->txn, .of_libraries = true, .done = regions_answered },
+                                    .timer.fire = rest_ended };
+        must_append(&s->call.send.home, bytes_from("\0\1libraries", 11));
         rest(s);
     }
 }
@@ -168,8 +163,8 @@ void redis_functions_free(struct node_redis *r)
         assert(!s->is_running);
         region_apps_free(&s->question);
         buf_free(&s->copy);
-        buf_free(&s->call.home);
-        buf_free(&s->call.body);
+        buf_free(&s->call.send.home);
+        buf_free(&s->call.send.body);
     }
     free(r->spreads);
 }

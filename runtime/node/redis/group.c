@@ -31,20 +31,21 @@ static struct redis_call *take_out(struct redis_call *c)
 {
     list_remove(&c->member.link);
     c->member.group = NULL;
-    c->state = REDIS_CALL_IDLE;
+    c->is_joined = false;
     return c;
 }
 
 static struct bytes command_of(const struct redis_call *c)
 {
     size_t len = c->member.command_bytes;
-    return bytes_from(c->body.data + c->body.len - len, len);
+    return bytes_from(c->send.body.data + c->send.body.len - len, len);
 }
 
 static struct bytes session_of(const struct redis_call *c)
 {
     enum { BEFORE = REDIS_CALL_HEAD_BYTES + 5 }; /* with the head of the list */
-    return bytes_from(c->body.data + BEFORE, c->body.len - BEFORE - c->member.command_bytes);
+    return bytes_from(c->send.body.data + BEFORE,
+                      c->send.body.len - BEFORE - c->member.command_bytes);
 }
 
 /* ---- The end of a group ---- */
@@ -73,7 +74,7 @@ static void group_done(struct redis_call *call, err_t rc, struct bytes result)
         (void)!msgpack_next(&(struct bytes){ result.data, result.len }, &more);
     for (uint64_t i = 0; !list_empty(&g->members); i++) {
         struct redis_call *c = take_out(member_at(g->members.next));
-        c->once.place = rc == ERR_CALL_WAITS ? call->once.place : 0;
+        c->send.once.place = rc == ERR_CALL_WAITS ? call->send.once.place : 0;
         if (i < done.u64)
             answer(c, resp_take_reply(&replies.bytes), BYTES(""), &results);
         else if (i == done.u64 && more.kind == MSGPACK_MAP) /* it has begun, and goes on in steps */
@@ -85,11 +86,11 @@ static void group_done(struct redis_call *call, err_t rc, struct bytes result)
         else if (rc == ERR_CALL_WAITS)
             redis_call_start(c->caller, c);
         else
-            redis_call_start_at(c->caller, c, call->deadline - timeout_ns);
+            redis_call_start_at(c->caller, c, call->send.until - timeout_ns);
     }
     buf_free(&results);
-    buf_free(&call->body);
-    buf_free(&call->home);
+    buf_free(&call->send.body);
+    buf_free(&call->send.home);
     free(g);
 }
 
@@ -107,7 +108,7 @@ void redis_group_abandon(struct redis_call *c)
     list_for_each(node, &g->members)
         if (!member_at(node)->is_abandoned)
             return;
-    if (g->call.state != REDIS_CALL_IDLE)
+    if (redis_call_is_running(&g->call))
         redis_call_abandon(&g->call);
 }
 
@@ -116,7 +117,7 @@ void redis_group_abandon(struct redis_call *c)
 static bool fits(const struct redis_call *c, const struct redis_call *first,
                  const struct kv_route *route)
 {
-    struct bytes home = buf_bytes(&c->home);
+    struct bytes home = buf_bytes(&c->send.home);
     return c->ns == first->ns && c->writes == first->writes && strcmp(c->user, first->user) == 0 &&
            bytes_equal(session_of(c), session_of(first)) &&
            storage_key_compare(c->ns, home, route->start) >= 0 &&
@@ -150,7 +151,7 @@ static void start_group(struct list *calls)
                                    .user = first->user,
                                    .tries_once = true,
                                    .done = group_done };
-    must_append(&g->call.home, buf_bytes(&first->home));
+    must_append(&g->call.send.home, buf_bytes(&first->send.home));
     list_init(&g->members);
     list_push_back(&g->members, &first->member.link);
     list_splice(&g->members, &others);
@@ -175,7 +176,7 @@ static void turn_ended(struct env_timer *timer)
 
 void redis_group_join(struct redis_caller *caller, struct redis_call *c, size_t command_bytes)
 {
-    if (c->body.len > MEMBER_BYTES_MAX || c->once.place != 0) {
+    if (c->send.body.len > MEMBER_BYTES_MAX || c->send.once.place != 0) {
         redis_call_start(caller, c);
         return;
     }
@@ -186,7 +187,7 @@ void redis_group_join(struct redis_caller *caller, struct redis_call *c, size_t 
                         limits != NULL ? limits->call.gather_ms * MS : 0);
     }
     c->caller = caller;
-    c->state = REDIS_CALL_JOINED;
+    c->is_joined = true;
     c->member.command_bytes = command_bytes;
     list_init(&c->member.link);
     list_push_back(&caller->gathered, &c->member.link);

@@ -24,7 +24,7 @@ void redis_memory_add(struct node_redis *r, int64_t bytes)
 {
     if (bytes < 0 && !list_empty(&r->memory.starved))
         env_timer_start(r->env, &r->memory.wake, 0);
-    r->stats.memory_bytes += (uint64_t)bytes;
+    account_add(r->memory.all, bytes);
 }
 
 void redis_memory_count(struct redis_conn *c, uint64_t bytes)
@@ -38,12 +38,12 @@ void redis_memory_count(struct redis_conn *c, uint64_t bytes)
 static uint64_t eighths(const struct node_redis *r, uint64_t count)
 {
     uint64_t fixed = r->stats.connections * r->memory.per_conn + r->scripts.bytes;
-    return fixed < r->memory.max ? (r->memory.max - fixed) / 8 * count : 0;
+    return fixed < r->memory.all->limit ? (r->memory.all->limit - fixed) / 8 * count : 0;
 }
 
 static bool uses_eighths(const struct node_redis *r, uint64_t count)
 {
-    return r->stats.memory_bytes + eighths(r, 8 - count) > r->memory.max;
+    return !account_has_room(r->memory.all, eighths(r, 8 - count));
 }
 
 bool redis_memory_is_short(const struct redis_conn *c)
@@ -80,17 +80,27 @@ bool redis_memory_take_turn(struct redis_conn *c)
     return c->owner->memory.favoured == c;
 }
 
+/* A reply may take a sixteenth of what is left of half of the memory. So larger ones leave room for smaller ones. */
+bool redis_memory_may_reply(struct redis_conn *c, size_t bytes)
+{
+    return bytes <= REDIS_LARGE || redis_memory_take_turn(c) ||
+           account_has_room(c->owner->memory.all, eighths(c->owner, 4) + 16 * bytes);
+}
+
 void redis_memory_end_turn(struct redis_conn *c)
 {
     struct node_redis *r = c->owner;
     struct redis_conn *next = NULL;
     if (r->memory.favoured != c)
         return;
+    /* Those who have come with a slow client may be slow too. So every other turn then goes to the end of the line. */
+    bool takes_last = c->pace.slow_ticks == SLOW_TICKS && r->memory.turns % 2 == 0;
     list_for_each(node, &r->memory.starved) {
         struct redis_conn *other = container_of(node, struct redis_conn, starved);
         bool can_use_it = (other->progress.needs_turn || redis_conn_queued(other).len == 0) &&
                           !redis_is_in_debt(other);
-        if (can_use_it && (next == NULL || other->account->last_turn < next->account->last_turn))
+        if (can_use_it && (next == NULL || other->account->last_turn < next->account->last_turn ||
+                           (takes_last && other->account == next->account)))
             next = other;
     }
     r->memory.favoured = NULL;
@@ -194,7 +204,8 @@ static struct redis_conn *find_worst(struct node_redis *r)
         struct redis_conn *c = container_of(node, struct redis_conn, link);
         uint64_t weight = c->counted + c->io.shared_bytes;
         if (is_to_blame(c))
-            weight += c->account == r->accounts.unknown ? r->memory.max : c->account->blamed_bytes;
+            weight +=
+                c->account == r->accounts.unknown ? r->memory.all->limit : c->account->blamed_bytes;
         if (c->state < REDIS_CLOSING && weight > most) {
             worst = c;
             most = weight;
@@ -205,7 +216,7 @@ static struct redis_conn *find_worst(struct node_redis *r)
 
 void redis_memory_keep_limit(struct node_redis *r)
 {
-    for (struct redis_conn *worst; r->stats.memory_bytes > r->memory.max + r->memory.leaving &&
+    for (struct redis_conn *worst; r->memory.all->used > r->memory.all->limit + r->memory.leaving &&
                                    (worst = find_worst(r)) != NULL;)
         disconnect(worst);
 }

@@ -91,7 +91,7 @@ static size_t room_of(const struct redis_conn *c)
     const struct insert *all = inserts_of(&c->io.sending_inserts, &count);
     if (i == count || !redis_is_encrypted(c))
         return SIZE_MAX;
-    return PIECE_MIN + c->owner->memory.max / 8 / all[i].message->audience;
+    return PIECE_MIN + c->owner->memory.all->limit / 8 / all[i].message->audience;
 }
 
 static void write_more(struct redis_conn *c)

@@ -253,7 +253,8 @@ void redis_subscribe(struct redis_conn *c, struct resp_command args)
             resp_put_error(redis_reply(c), "TRYAGAIN no store gives this gateway its messages");
         return;
     }
-    if (c->subscriber.bytes + (uint64_t)args.count * SUBSCRIPTION_BYTES > r->memory.max / 2) {
+    if (c->subscriber.bytes + (uint64_t)args.count * SUBSCRIPTION_BYTES >
+        r->memory.all->limit / 2) {
         resp_put_error(redis_reply(c), "ERR too many subscriptions: raise redis.memory_bytes");
         return;
     }
@@ -326,7 +327,7 @@ static void push_message(struct redis_conn *c, const struct topic *t, enum redis
         must_append(out, buf_bytes(&d->message->bytes));
     /* A user's credit buys copies for a sixteenth of the memory. Those of the kernel cost a quarter as much. */
     size_t copied = out->len - before + (!is_shared ? 0 : redis_is_encrypted(c) ? len : len / 4);
-    d->work_ns += copied * 16 * REDIS_CREDIT_NS / c->owner->memory.max;
+    d->work_ns += copied * 16 * REDIS_CREDIT_NS / c->owner->memory.all->limit;
     redis_conn_settle(c);
 }
 

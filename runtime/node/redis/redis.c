@@ -19,7 +19,7 @@ struct node_redis *node_redis_new(struct node *n, struct node_txn *txn,
     list_init(&r->conns.strangers);
     map_init(&r->scripts.by_name, storage_ident(n->store)->incarnation); /* unknown to clients */
     r->conns.max = config_divide_descriptors(&n->config, n->options.descriptors).redis;
-    r->memory.max = config_divide_memory(&n->config).redis;
+    r->memory.all = &n->memory.redis;
     r->memory.per_conn = config_redis_connection_bytes(&n->config);
     redis_memory_init(r);
     redis_accounts_init(r);
@@ -169,5 +169,7 @@ void node_redis_free(struct node_redis *r)
     redis_functions_free(r);
     r->state = REDIS_FREED;
     r->node = NULL;
+    r->memory.last = (struct account){ .limit = r->memory.all->limit, .used = r->memory.all->used };
+    r->memory.all = &r->memory.last;
     redis_check_end(r);
 }

@@ -31,7 +31,7 @@ void node_redis_stop(struct node_redis *r);
 void node_redis_free(struct node_redis *r);
 
 struct node_redis_stats {
-    uint64_t connections, blocked, memory_bytes; /* now; the others since the start */
+    uint64_t connections, blocked; /* now; the others since the start */
     uint64_t accepted, commands, calls, messages;
     uint64_t bytes_in, bytes_out;
     uint64_t expired;     /* keys of the regions that this store has led */

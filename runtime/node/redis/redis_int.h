@@ -54,7 +54,9 @@ struct node_redis {
         uint8_t *room;              /* all read into it */
     } conns;
     struct {
-        uint64_t max, per_conn;
+        struct account *all;
+        struct account last; /* replaces `all` for connections that end after the node */
+        uint64_t per_conn;
         uint64_t leaving;            /* counted bytes of closed connections */
         struct list starved;         /* connections that wait for memory */
         struct redis_conn *favoured; /* has the turn */
@@ -147,7 +149,7 @@ struct redis_conn {
         is_busy; /* a call, a login, a request to other nodes or `timer` will call redis_resume() */
     bool is_advancing; /* redis_advance() is on the stack */
     struct env_timer timer;
-    uint64_t counted; /* its part of stats.memory_bytes */
+    uint64_t counted; /* its part of memory.all */
     struct {
         uint64_t moved; /* bytes that it has received, or given to its stream */
         int64_t at_tick;
@@ -299,6 +301,8 @@ bool redis_memory_is_short(const struct redis_conn *c);
 size_t redis_memory_large_input(const struct redis_conn *c);
 /* Returns true if the connection may use much memory now, until its first command is answered. */
 bool redis_memory_take_turn(struct redis_conn *c);
+/* The same for a reply of this size, which may not need the turn. */
+bool redis_memory_may_reply(struct redis_conn *c, size_t bytes);
 void redis_memory_end_turn(struct redis_conn *c); /* if it has the turn */
 /* False: its input must wait. `is_ahead`: it has enough commands behind a running one. */
 bool redis_memory_may_read(struct redis_conn *c, bool is_ahead);

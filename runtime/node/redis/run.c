@@ -84,7 +84,7 @@ static void finish(struct redis_conn *c, uint32_t count)
     c->owner->stats.commands += count;
     c->owner->stats.blocked -= c->progress.blocked_until != 0;
     c->session.skips -= c->session.skips > 0;
-    c->call.once.place = 0;
+    c->call.send.once.place = 0;
     buf_free(&c->progress.again);
     buf_free(&c->progress.outcome);
     buf_free(&c->progress.question);
@@ -217,8 +217,7 @@ static void take_results(struct redis_conn *c, struct bytes results)
     next_token(&results);
     struct bytes replies = next_token(&results).bytes;
     uint64_t done = next_number(&results);
-    c->progress.needs_turn =
-        !c->call.writes && replies.len > REDIS_LARGE && !redis_memory_take_turn(c);
+    c->progress.needs_turn = !c->call.writes && !redis_memory_may_reply(c, replies.len);
     if (c->progress.needs_turn)
         return;
     if (done == 0 && results.len > 0 &&
@@ -266,7 +265,7 @@ static void await_regions(struct env_timer *timer)
     struct redis_conn *c = container_of(timer, struct redis_conn, timer);
     struct err why;
     bool is_done = is_in_force(c, buf_bytes(&c->progress.outcome), &why);
-    if (!is_done && env_now(c->owner->env) < c->call.deadline) {
+    if (!is_done && env_now(c->owner->env) < c->call.send.until) {
         env_timer_start(c->owner->env, timer, SPREAD_POLL_NS);
         return;
     }
@@ -312,7 +311,7 @@ static void call_done(struct redis_call *call, err_t rc, struct bytes result)
     c->is_busy = false;
     c->is_advancing = true;
     if (call->writes)
-        c->session.written = c->owner->caller.last_seq;
+        c->session.written = node_sends_last_stamp(c->owner->node);
     if (c->state != REDIS_OPEN) {
         /* nobody waits for it */
     } else if (rc == ERR_OK) {
@@ -335,7 +334,7 @@ static void call_done(struct redis_call *call, err_t rc, struct bytes result)
         fail_call(c, is_in_block(c) ? "EXECABORT Transaction discarded because of: " : "ERR ",
                   result);
     }
-    buf_clear(&call->body);
+    buf_clear(&call->send.body);
     c->is_advancing = was_advancing;
     redis_advance(c);
 }
@@ -405,14 +404,14 @@ static void add_to_batch(struct redis_conn *c, struct batch *b, const struct red
                          struct resp_command args)
 {
     if (b->count++ == 0)
-        buf_clear(&c->call.home);
+        buf_clear(&c->call.send.home);
     b->bytes += args.encoded.len;
     b->flags |= command->flags;
     b->writes = b->writes || (command->flags & REDIS_READS) == 0;
     b->may_block = b->may_block || find_stream_option(command, args, "block") != 0;
-    uint32_t first_key = c->call.home.len == 0 ? first_key_of(command, args) : 0;
+    uint32_t first_key = c->call.send.home.len == 0 ? first_key_of(command, args) : 0;
     if (first_key != 0 && first_key < args.count)
-        redis_set_home(&c->call.home, resp_argument(args, first_key));
+        redis_set_home(&c->call.send.home, resp_argument(args, first_key));
     if ((command->flags & REDIS_HAS_SOURCE) != 0 && !is_outsider(c)) {
         bool is_loaded = command->first_key == 0;
         redis_script_add(c, resp_argument(args, is_loaded ? 2 : 1), is_loaded);
@@ -469,9 +468,9 @@ static void start_call(struct redis_conn *c, const struct batch *b, struct bytes
     }
     if (must_wait(c, b))
         return;
-    call->wait_ms = until <= now                  ? 0
-                    : until - now > ROUND_MS * MS ? ROUND_MS
-                                                  : (uint32_t)((until - now + MS - 1) / MS);
+    call->send.wait_ms = until <= now                  ? 0
+                         : until - now > ROUND_MS * MS ? ROUND_MS
+                                                       : (uint32_t)((until - now + MS - 1) / MS);
     call->writes = b->writes;
     /* FCALL must run the code of the latest push, and `XREAD BLOCK ... $` must begin at the latest entry. */
     bool needs_leader = b->writes || b->may_block || until != 0 ||
@@ -482,7 +481,7 @@ static void start_call(struct redis_conn *c, const struct batch *b, struct bytes
     call->at = staleness.at;
     call->user = redis_user_name(c);
     call->done = call_done;
-    call->names_no_key = call->home.len == 0;
+    call->names_no_key = call->send.home.len == 0;
     if (call->names_no_key) /* a script may use keys that it has not declared */
         redis_call_choose_home(&r->caller, call);
     struct buf *out = redis_call_arguments(call);

@@ -104,7 +104,7 @@ void redis_script_add(struct redis_conn *c, struct bytes source, bool is_loaded)
     }
     claim->is_loaded |= is_loaded;
     note_use(a, claim);
-    while (r->scripts.bytes > r->memory.max / 4 + CLAIM_BYTES) /* the largest command fits */
+    while (r->scripts.bytes > r->memory.all->limit / 4 + CLAIM_BYTES) /* the largest command fits */
         drop_oldest(r, claims_most(r));
 }
 

@@ -109,7 +109,7 @@ static void put_facts(struct msgpack_writer *w, struct redis_conn *c)
         { "refused", .number = r->stats.refused },
         { "evicted", .number = r->stats.evicted },
         { "commands", .number = r->stats.commands },
-        { "memory_bytes", .number = r->stats.memory_bytes },
+        { "memory_bytes", .number = r->memory.all->used },
         { "scripts", .number = r->scripts.by_name.count },
         { "allocator", .text = resident != 0 ? "jemalloc" : "libc" },
         { "errors", .number = error_count },
@@ -160,7 +160,8 @@ void redis_put_session(struct redis_conn *c, struct bytes commands, unsigned fla
         msgpack_put_raw(&w, buf_bytes(&c->multi.watched));
     }
     if (c->progress.blocked_until != 0)
-        msgpack_put_bool(add_entry(&session, c->call.wait_ms > 0 ? "may_wait" : "timed_out"), true);
+        msgpack_put_bool(add_entry(&session, c->call.send.wait_ms > 0 ? "may_wait" : "timed_out"),
+                         true);
     put_rights(&session, redis_user(c), c->call.ns);
     if ((flags & (RUNS_SCRIPTS | REDIS_NEEDS_FACTS | REDIS_NEEDS_VERSION)) != 0)
         msgpack_put_uint(add_entry(&session, "version"), STORAGE_VERSION);

@@ -8,6 +8,7 @@
 #include "kv/forward.h"
 #include "base/test.h"
 #include "proto/kvrpc.pb-c.h"
+#include "kv/kv_int.h"
 
 /* ---- A call without a connection ---------------------------------------------------------- */
 
@@ -259,7 +260,7 @@ static void send_bytes(struct fake *f, uint16_t method, struct bytes body)
 {
     call_handler(f, method, body);
     CHECK_EQ(f->call.replies, 1);
-    CHECK_EQ(kv_under_way(f->kv), 0);
+    CHECK_EQ(f->kv->under_way, 0);
 }
 
 static void send(struct fake *f, uint16_t method, const ProtobufCMessage *m)

@@ -169,7 +169,7 @@ static struct txn_send *step(struct attempt *a, enum txn_step_kind kind, struct 
         .above = c->newest,
         .since = c->since,
         .deadline = a->deadline,
-        .trace = c->call.request->trace,
+        .origin = c->call.request,
         .in_parts = c->procedure != NULL,
         .applied = note_result,
         .done = done
@@ -327,6 +327,7 @@ static void validate_range(struct attempt *a, uint32_t index)
                                      .committed = a->reach,
                                      .keeps_overdue = has_parts(a),
                                      .deadline = a->deadline,
+                                     .origin = a->commit->call.request,
                                      .done = range_validated },
                                    a,
                                    index };
@@ -349,6 +350,29 @@ static void validate_ranges(struct attempt *a)
         decide(a);
 }
 
+void txn_call_checked(struct txn_call *call, bool holds)
+{
+    struct attempt *a = call->checking;
+    if (!holds)
+        note_failure(a, ERR_CONFLICT, /* index */ 0);
+    a->ranges_running--;
+    if (!a->starts_ranges)
+        validate_ranges(a);
+}
+
+/* A call's own check runs beside those of the ranges, and counts as one. */
+static void validate_rest(struct attempt *a)
+{
+    struct txn_call *call = a->commit->procedure;
+    if (call != NULL && call->check != NULL) {
+        a->starts_ranges = true;
+        a->ranges_running++;
+        call->checking = a;
+        call->check(call);
+    }
+    validate_ranges(a);
+}
+
 static void keys_validated(struct txn_send *s, err_t rc);
 
 static void validate_keys(struct attempt *a)
@@ -360,7 +384,7 @@ static void validate_keys(struct attempt *a)
         txn_draft_next_checks(c->procedure->draft, &a->checked, c->txn->limits->part.ops,
                               &a->unwritten);
     if (a->unwritten.count == 0) {
-        validate_ranges(a);
+        validate_rest(a);
         return;
     }
     struct txn_send *s = step(a, TXN_COMMIT, a->unwritten, keys_validated);

@@ -3,6 +3,7 @@
 #include "answer.h"
 #include "base/codec.h"
 #include "base/container.h"
+#include "base/keys.h"
 #include "base/must.h"
 #include "pd/version.h"
 #include "queues.h"
@@ -205,10 +206,7 @@ static void propose(struct txn_commit *c, const struct region_info *region)
 static struct bytes encode_key(const struct txn_request *r, struct bytes key,
                                uint8_t room[REGION_KEY_MAX])
 {
-    uint8_t *at = room;
-    put_u32_be(&at, r->message->namespace_id);
-    put_bytes(&at, key);
-    return bytes_from(room, (size_t)(at - room));
+    return keys_encode(r->message->namespace_id, key, room);
 }
 
 static bool is_one_step(const struct txn_request *r, const struct region_info *region)

@@ -16,7 +16,7 @@ struct txn_call {
     const struct txn_draft *draft; /* for its other checks; may be NULL */
     PbTxnRequest *message;         /* has the namespace, the context, and the checks of ranges */
     struct bytes home;
-    const struct net_request *origin; /* its deadline and trace id count */
+    const struct net_request *origin; /* its deadline, trace and zone count */
     uint64_t since;                   /* as below */
     uint64_t now;                     /* its time */
     bool has_parts;                   /* as in struct txn_draft_call */
@@ -25,6 +25,9 @@ struct txn_call {
     uint32_t patience;
     err_t outcome; /* these two are recorded if the checks hold */
     struct bytes result;
+    /* If set, it begins a further check while all locks are held, and txn_call_checked() ends that. */
+    void (*check)(struct txn_call *call);
+    struct attempt *checking;                  /* private */
     bool (*may_commit)(struct txn_call *call); /* a last check, while all locks are held */
     /* `recorded` NULL: this request has recorded nothing, unless `rc` is ERR_UNDETERMINED. ERR_CONFLICT: a check has
      * failed. */
@@ -32,6 +35,7 @@ struct txn_call {
                   const char *why);
 };
 void txn_commit_call(struct node_txn *t, struct txn_call *call, uint32_t retention_s);
+void txn_call_checked(struct txn_call *call, bool holds);
 
 struct txn_commit {
     struct node_txn *txn;

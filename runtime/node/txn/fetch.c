@@ -121,6 +121,7 @@ void txn_handle_fetch(void *self, const struct node_call *call)
                   .limit = q->limit != 0 && q->limit < rows_max ? q->limit : rows_max,
                   .limit_bytes = config->region.scan_bytes_max,
                   .down = q->reverse },
+        .context.zone = call->request->zone,
         .one_key = q->one_key,
         .snapshot = q->snapshot,
         .keeps_overdue = q->keeps_overdue,
@@ -204,11 +205,6 @@ static void decode_response(const struct fan_out_part *part, struct bytes respon
     arena_free(&arena);
 }
 
-static bool gives_up(struct fan_out *fan)
-{
-    return fan_out_should_give_up(fan->rounds);
-}
-
 static void ended(struct fan_out *fan)
 {
     struct txn_fetch *f = container_of(fan, struct txn_fetch, fan);
@@ -222,12 +218,12 @@ void txn_fetch(struct node_txn *t, struct txn_fetch *f)
     static const struct fan_out_ops ops = { .method = NET_TXN_FETCH,
                                             .is_eager = true,
                                             .find_route = find_route,
-                                            .run_here = txn_ask_this_store,
                                             .encode_request = encode_request,
                                             .decode_response = decode_response,
-                                            .gives_up = gives_up,
+                                            .gives_up = fan_out_has_tried_enough,
                                             .ended = ended };
     f->keeps_overdue = txn_has_parts(t);
-    f->fan = (struct fan_out){ .ops = &ops, .ns = f->ns, .count = 1, .deadline = f->deadline };
-    txn_fan_out(t, &f->fan);
+    f->fan = (struct fan_out){ .ops = &ops, .ns = f->ns, .count = 1 };
+    f->fan.deadline = f->origin != NULL ? f->origin->deadline : 0;
+    txn_fan_out(t, &f->fan, f->origin);
 }

@@ -14,10 +14,10 @@ struct txn_fetch {
         TXN_FETCH_ROWS,
         TXN_FETCH_RENEW,
         TXN_FETCH_RELEASE
-    } kind;                  /* the last two: only its reservations on that leader */
-    struct txn_draft *draft; /* NULL: the rows are dropped */
-    size_t draft_bytes_max;  /* if not 0, so are rows that would make the draft larger */
-    uint64_t deadline;
+    } kind;                           /* the last two: only its reservations on that leader */
+    struct txn_draft *draft;          /* NULL: the rows are dropped */
+    size_t draft_bytes_max;           /* if not 0, so are rows that would make the draft larger */
+    const struct net_request *origin; /* its deadline, trace and zone count; NULL: none */
     void (*done)(struct txn_fetch *f, err_t rc); /* after an error `fan.why` may have the reason */
 
     uint64_t read_stamp; /* set before `done` */

@@ -4,16 +4,15 @@
 
 #include "base/codec.h"
 #include "base/container.h"
+#include "base/keys.h"
 
 /* Returns the region of this store that serves the key; 0: none. */
 static uint64_t region_of(const struct txn_precheck *c, struct bytes key)
 {
-    uint8_t room[REGION_KEY_MAX], *at = room;
+    uint8_t room[REGION_KEY_MAX];
     struct region_info region;
-    put_u32_be(&at, c->command->namespace_id);
-    put_bytes(&at, key);
-    err_t rc =
-        region_info_at(c->txn->node->regions, bytes_from(room, (size_t)(at - room)), &region);
+    struct bytes encoded = keys_encode(c->command->namespace_id, key, room);
+    err_t rc = region_info_at(c->txn->node->regions, encoded, &region);
     return rc == ERR_OK && !region.fenced ? region.id : 0;
 }
 

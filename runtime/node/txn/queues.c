@@ -5,6 +5,7 @@
 #include "base/codec.h"
 #include "base/container.h"
 #include "base/duration.h"
+#include "base/keys.h"
 #include "base/must.h"
 
 /* ---- The queue of a key; it exists while it has a place ----------------------------------- */
@@ -22,18 +23,10 @@ struct txn_place {
     struct txn_place *next; /* of the same owner */
 };
 
-static struct bytes name_of(uint32_t ns, struct bytes key, uint8_t room[REGION_KEY_MAX])
-{
-    uint8_t *at = room;
-    put_u32_be(&at, ns);
-    put_bytes(&at, key);
-    return bytes_from(room, (size_t)(at - room));
-}
-
 static struct queue *find(const struct map *queues, uint32_t ns, struct bytes key)
 {
     uint8_t room[REGION_KEY_MAX];
-    return queues->count > 0 ? map_get(queues, name_of(ns, key, room)) : NULL;
+    return queues->count > 0 ? map_get(queues, keys_encode(ns, key, room)) : NULL;
 }
 
 static bool is_first(const struct txn_place *place)
@@ -46,7 +39,7 @@ static void join(struct map *queues, uint32_t ns, struct bytes key, void *owner,
                  struct txn_place **places)
 {
     uint8_t room[REGION_KEY_MAX];
-    struct bytes name = name_of(ns, key, room);
+    struct bytes name = keys_encode(ns, key, room);
     struct queue *q = map_get(queues, name);
     if (q == NULL) {
         q = must_malloc(sizeof *q + name.len);

@@ -72,6 +72,7 @@ void txn_handle_range(void *self, const struct node_call *call)
         .keeps_overdue = q->keeps_overdue,
         .passes_locks = q->lists_locks,
         .waits_for_room = true,
+        .context.zone = call->request->zone,
         .unchanged_since = &t->read_stamp,
         .deadline = call->request->deadline,
         .row = test_row,
@@ -118,11 +119,6 @@ static void decode_response(const struct fan_out_part *part, struct bytes respon
     arena_free(&arena);
 }
 
-static bool gives_up(struct fan_out *fan)
-{
-    return fan_out_should_give_up(fan->rounds);
-}
-
 static void page_ended(struct fan_out *fan)
 {
     struct txn_range *r = container_of(fan, struct txn_range, fan);
@@ -140,12 +136,11 @@ void txn_range_check(struct node_txn *t, struct txn_range *r)
 {
     static const struct fan_out_ops ops = { .method = NET_TXN_RANGE,
                                             .find_route = find_route,
-                                            .run_here = txn_ask_this_store,
                                             .encode_request = encode_request,
                                             .decode_response = decode_response,
-                                            .gives_up = gives_up,
+                                            .gives_up = fan_out_has_tried_enough,
                                             .ended = page_ended };
     r->txn = t;
     r->fan = (struct fan_out){ .ops = &ops, .ns = r->ns, .count = 1, .deadline = r->deadline };
-    txn_fan_out(t, &r->fan);
+    txn_fan_out(t, &r->fan, r->origin);
 }

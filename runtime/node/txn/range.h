@@ -15,6 +15,7 @@ struct txn_range {
     struct buf
         *locked; /* if not NULL, nothing is tested: it gets the keys that `attempt` has locked */
     uint64_t deadline;
+    const struct net_request *origin; /* for txn_fan_out() */
     /* ERR_CONFLICT: a key has changed, or the stamp is too old to tell. ERR_KEY_LOCKED. After other errors `fan.why`
      * may have the reason. */
     void (*done)(struct txn_range *r, err_t rc);

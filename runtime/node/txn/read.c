@@ -100,16 +100,24 @@ static err_t cut(struct txn_read *r)
     return STOP;
 }
 
-/* Replaces a stuck row by its next state. In the READ lane. A row that stays locked is waited for like any other. */
+static bool must_expire(const struct txn_read *r, const struct txn_row *row)
+{
+    return !r->keeps_overdue && row->lock.attempt == 0 && txn_row_is_overdue(row, r->began);
+}
+
+/* Replaces a stuck row by its next state, unless that is overdue: no sweep can delete it yet. In the READ lane. A row
+ * that stays locked is waited for like any other. */
 static void see_through(struct txn_read *r, struct bytes key, struct txn_row *row,
                         char room[TXN_SUM_ROOM])
 {
     struct err e;
+    struct txn_row next = *row;
     /* A time to live begins with FINISH, so `now` gives only the earliest expiry. */
     uint64_t stamp = r->needs_expiry ? 0 : r->now;
     buf_clear(&r->side);
-    if (storage_get_raw(r->txn->node->store, r->args.ns, key, &r->side, &e) == ERR_OK)
-        (void)!txn_preview_finish(row, buf_bytes(&r->side), stamp, room);
+    if (storage_get_raw(r->txn->node->store, r->args.ns, key, &r->side, &e) == ERR_OK &&
+        txn_preview_finish(&next, buf_bytes(&r->side), stamp, room) && !must_expire(r, &next))
+        *row = next;
 }
 
 /* Replaces a row by the one of the snapshot, unless that depends on its lock. In the READ lane if the row is newer. */
@@ -138,8 +146,7 @@ static err_t take_row(void *user, struct bytes key, uint64_t version, struct byt
         return cut(r);
     uint64_t changed = row.changed;
     bool is_now = r->snapshot == 0;
-    bool is_overdue =
-        is_now && !r->keeps_overdue && row.lock.attempt == 0 && txn_row_is_overdue(&row, r->began);
+    bool is_overdue = is_now && must_expire(r, &row);
     bool is_stuck = is_now && !r->is_for_mark && txn_is_stuck(r->txn, &row.lock, r->now);
     if (!r->scans && (is_now ? is_stuck : txn_row_since(&row) > r->snapshot)) {
         r->scans = true;

@@ -72,6 +72,9 @@ void txn_reply_send(struct node_txn *t, struct txn_send *s)
     }
     assert(reply.len <= TXN_REPLY_MAX);
     s->step.result = BYTES("");
+    /* The time of the first part must not end before the last one is stored: a second more for each MiB. */
+    if (reply.len > TXN_OLD_REPLY_MAX)
+        s->step.keep.seconds += (uint32_t)(reply.len >> 20);
     s->step.keep.reply_bytes = (uint32_t)reply.len;
     struct parts *p = must_malloc(sizeof *p);
     *p = (struct parts){ .txn = t, .send = *s, .decide = s, .reply = reply };

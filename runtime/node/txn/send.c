@@ -174,6 +174,7 @@ void txn_handle_step(void *self, const struct node_call *call)
                                        .bodies = &p->body,
                                        .count = 1,
                                        .deadline = call->request->deadline,
+                                       .zone = call->request->zone,
                                        .done = proposed_ended } };
     const PbTxnStepRequest *q =
         PB_DECODE(TxnStepRequest, call->request->body, &p->arena, &w->error);
@@ -203,31 +204,13 @@ void txn_handle_step(void *self, const struct node_call *call)
 
 /* ---- The sender --------------------------------------------------------------------------- */
 
-static void this_store_answered(void *part, struct bytes response)
-{
-    struct net_status status = net_status_of(response);
-    fan_out_part_answered(part, &status, response);
-}
-
-void txn_ask_this_store(struct fan_out_part *part)
-{
-    static const struct env_peer peer = { .has_credentials = true };
-    const struct fan_out *fan = part->owner;
-    const struct net_caller caller = { .peer = &peer, .store = part->store, .checks_users = true };
-    const struct net_request request = { .method = fan->ops->method,
-                                         .caller = &caller,
-                                         .trace = fan->trace,
-                                         .deadline = fan->deadline };
-    struct buf body = { 0 };
-    fan->ops->encode_request(part, &body);
-    node_calls_ask(&fan->node->calls, &request, &body, this_store_answered, part);
-}
-
-void txn_fan_out(struct node_txn *t, struct fan_out *fan)
+void txn_fan_out(struct node_txn *t, struct fan_out *fan, const struct net_request *origin)
 {
     uint64_t latest = env_now(t->node->env) + t->limits->step_ms * MS;
     if (fan->deadline == 0 || fan->deadline > latest)
         fan->deadline = latest;
+    fan->trace = origin != NULL ? origin->trace : BYTES("");
+    fan->zone = origin != NULL ? origin->zone : BYTES("");
     fan->node = t->node;
     fan->stopped = t->stopped;
     list_init(&fan->link);
@@ -295,7 +278,7 @@ static bool gives_up(struct fan_out *fan)
 {
     const struct txn_send *s = container_of(fan, struct txn_send, fan);
     bool is_before_decision = s->step.kind == TXN_LOCK || s->step.kind == TXN_COMMIT;
-    return s->is_needless || (is_before_decision && fan_out_should_give_up(fan->rounds));
+    return s->is_needless || (is_before_decision && fan_out_has_tried_enough(fan));
 }
 
 static void send_part(struct txn_send *s);
@@ -326,7 +309,6 @@ static void send_part(struct txn_send *s)
                                             .is_eager = true,
                                             .find_route = find_route,
                                             .joins_previous = has_previous_key,
-                                            .run_here = txn_ask_this_store,
                                             .encode_request = encode_request,
                                             .decode_response = decode_response,
                                             .gives_up = gives_up,
@@ -337,10 +319,9 @@ static void send_part(struct txn_send *s)
                                .ns = s->ns,
                                .count = s->count,
                                .deadline = s->deadline,
-                               .trace = s->trace,
                                .at_most_once = s->step.kind == TXN_LOCK };
     if (s->count > 0)
-        txn_fan_out(s->txn, &s->fan);
+        txn_fan_out(s->txn, &s->fan, s->origin);
     else
         s->done(s, ERR_OK);
 }

@@ -3,7 +3,7 @@
  *   ops --fan_out.h--> TxnStepRequest --> txn_handle_step(), here or on another store --> the region's log */
 #pragma once
 
-#include "buckets/fan_out.h"
+#include "fan_out.h"
 #include "txn/step.h"
 #include "txn_int.h"
 
@@ -26,7 +26,7 @@ struct txn_send {
     uint64_t above;                    /* the log entries get greater stamps; 0: see precheck.h */
     uint64_t since;                    /* for reserve.h */
     uint64_t deadline;                 /* 0, or later than `step_ms` from now: that limit */
-    struct bytes trace;
+    const struct net_request *origin;  /* for txn_fan_out() */
     /* The ops go in parts, one after the other. `ops`, `count` and the time limit are then those of the present one. */
     bool in_parts;
     /* A region has applied the ops part->items. Returns false if the other ops are no longer needed. May be NULL. */
@@ -63,7 +63,6 @@ void txn_ops_sort(struct txn_op *ops, uint32_t count);
 /* Returns true if an op stores a value, which a full disk refuses. */
 bool txn_ops_need_space(const struct txn_op *ops, uint32_t count);
 
-/* Starts a fan_out, of which the caller has set `ops`, `ns`, `count` and `deadline`. */
-void txn_fan_out(struct node_txn *t, struct fan_out *fan);
-/* For fan_out_ops.run_here: handles the part's request as if another store had sent it. */
-void txn_ask_this_store(struct fan_out_part *part);
+/* Starts a fan_out, of which the caller has set `ops`, `ns`, `count` and `deadline`. It gets the trace and zone of
+ * `origin`, unless that is NULL. */
+void txn_fan_out(struct node_txn *t, struct fan_out *fan, const struct net_request *origin);

@@ -322,13 +322,13 @@ static void leaders_asked(struct fan_out *fan)
     free(f);
 }
 
-void node_txn_snapshot(struct node_txn *t, uint32_t ns, uint64_t hlc, uint64_t deadline,
+void node_txn_snapshot(struct node_txn *t, uint32_t ns, uint64_t hlc,
+                       const struct net_request *origin,
                        void (*done)(void *user, uint64_t stamp, const struct err *e), void *user)
 {
     static const struct fan_out_ops ops = { .method = NET_TXN_STAMP,
                                             .is_eager = true,
                                             .find_route = find_route,
-                                            .run_here = txn_ask_this_store,
                                             .encode_request = encode_request,
                                             .decode_response = decode_response,
                                             .ended = leaders_asked };
@@ -340,12 +340,12 @@ void node_txn_snapshot(struct node_txn *t, uint32_t ns, uint64_t hlc, uint64_t d
     }
     struct fresh *f = must_malloc(sizeof *f);
     *f = (struct fresh){ .txn = t,
-                         .fan = { .ops = &ops, .ns = ns, .deadline = deadline },
+                         .fan = { .ops = &ops, .ns = ns, .deadline = origin->deadline },
                          .stamp = hlc,
                          .done = done,
                          .user = user };
     cut_pieces(f);
-    txn_fan_out(t, &f->fan);
+    txn_fan_out(t, &f->fan, origin);
 }
 
 /* ---- The request -------------------------------------------------------------------------- */
@@ -393,7 +393,7 @@ void txn_handle_snapshot(void *self, const struct node_call *call)
     else if (q->at != 0 || q->ago_ms != 0)
         answer(r, given_stamp(self, q, &e), &e);
     else
-        node_txn_snapshot(self, r->ns, q->context != NULL ? q->context->hlc : 0,
-                          call->request->deadline, answer, r);
+        node_txn_snapshot(self, r->ns, q->context != NULL ? q->context->hlc : 0, call->request,
+                          answer, r);
     arena_free(&arena);
 }

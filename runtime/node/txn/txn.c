@@ -7,7 +7,7 @@
 #include "base/hlc.h"
 #include "base/must.h"
 #include "base/restore_mark.h"
-#include "buckets/fan_out.h"
+#include "fan_out.h"
 #include "pd/version.h"
 #include "queues.h"
 #include "reserve.h"

@@ -45,7 +45,8 @@ uint64_t node_txn_still_at(const struct node_txn *t, uint32_t ns);
 MUST_USE err_t node_txn_check_snapshot(const struct node_txn *t, uint32_t ns, uint64_t stamp,
                                        struct err *e);
 /* Finds the stamp of a fresh snapshot, which is not below the client's `hlc`. After an error `stamp` is 0. */
-void node_txn_snapshot(struct node_txn *t, uint32_t ns, uint64_t hlc, uint64_t deadline,
+void node_txn_snapshot(struct node_txn *t, uint32_t ns, uint64_t hlc,
+                       const struct net_request *origin,
                        void (*done)(void *user, uint64_t stamp, const struct err *e), void *user);
 
 /* The operations of region/region.h, for kv/backend.c. `self` is the struct node_txn. */

@@ -1,5 +1,6 @@
 #include "ring.h"
 
+#include "base/array.h"
 #include "base/must.h"
 #include "base/pb.h"
 #include "base/txn_wire.h"
@@ -199,13 +200,7 @@ struct watch_recent watch_ring_recent(const struct watch_ring *ring, uint64_t fr
 
 bool watch_recent_touch(const struct watch_recent *recent, const struct watch_range *range)
 {
-    size_t low = 0, high = recent->count;
-    while (low < high) {
-        size_t middle = low + (high - low) / 2;
-        if (compare_key(recent->records[middle], range->ns, range->start) >= 0)
-            high = middle;
-        else
-            low = middle + 1;
-    }
+    size_t low = array_search(i, recent->count,
+                              compare_key(recent->records[i], range->ns, range->start) < 0);
     return low < recent->count && is_in(recent->records[low], range);
 }

@@ -165,10 +165,14 @@ struct node_watches *node_watches_new(struct node *n, struct kv *kv, struct node
         .timer = { .fire = watch_wait_fired },
     };
     list_init(&w->waiting);
-    list_init(&w->wholes);
     region_observe(n->regions, &w->observer);
     NODE_CALLS_ADD(&n->calls, methods, w);
     return w;
+}
+
+size_t node_watches_bytes(const struct node_watches *w)
+{
+    return w->ring.bytes;
 }
 
 void node_watches_stop(struct node_watches *w)
@@ -179,7 +183,6 @@ void node_watches_stop(struct node_watches *w)
     env_timer_stop(w->node->env, &w->timer);
     while (!list_empty(&w->waiting))
         watch_answer(container_of(list_pop_front(&w->waiting), struct watch_poll, link));
-    watch_whole_stop(w);
 }
 
 void node_watches_free(struct node_watches *w)

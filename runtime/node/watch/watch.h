@@ -6,12 +6,15 @@
  * A node keeps nothing for a watcher between two polls, so a slow watcher costs writers nothing. */
 #pragma once
 
+#include <stddef.h>
+
 struct kv;
 struct node;
 struct node_txn;
 struct node_watches;
 
 struct node_watches *node_watches_new(struct node *n, struct kv *kv, struct node_txn *txn);
+size_t node_watches_bytes(const struct node_watches *w); /* of the latest changes */
 /* Answers the polls that wait. The others end with the requests that they have made. NULL is allowed. */
 void node_watches_stop(struct node_watches *w);
 void node_watches_free(struct node_watches *w); /* after region_store_stop(); NULL is allowed */

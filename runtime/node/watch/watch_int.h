@@ -22,10 +22,9 @@ struct node_watches {
     const struct txn_limits *limits;
     struct region_observer observer;
     struct watch_ring ring;
-    uint32_t polls;      /* that have no response yet */
-    struct list waiting; /* struct watch_poll */
-    struct list wholes;  /* polls with `whole_range` */
-    uint32_t whole_count;
+    uint32_t polls;         /* that have no response yet */
+    struct list waiting;    /* struct watch_poll */
+    uint32_t whole_count;   /* polls with `whole_range` */
     uint64_t examined;      /* the waiting polls need no change before this position of the ring */
     struct env_timer timer; /* for the next look at them */
     bool stopped;
@@ -81,4 +80,3 @@ void watch_wait_fired(struct env_timer *timer);
 /* ---- whole.c ---- */
 
 void watch_whole(struct watch_poll *p);
-void watch_whole_stop(struct node_watches *w);

@@ -10,7 +10,7 @@
  * A range in one region waits there. Others pause between rounds, because a forwarded poll cannot be cancelled. */
 #include "watch_int.h"
 
-#include "leader_call.h"
+#include "send.h"
 
 #define WAIT_NS_MAX         (60 * SECOND)
 #define PATIENCE_NS         (10 * SECOND) /* with a region that does not answer */
@@ -21,11 +21,8 @@
 #define UNFINISHED (UINT64_C(1) << 62) /* above all stamps */
 
 struct whole {
-    struct list link;
     struct watch_poll *poll;
-    struct env_timer timer; /* not active while a request runs */
-    uint64_t deadline;      /* for the next response */
-    unsigned failures;      /* since the last one */
+    struct node_send send;
     bool is_one_region;
     unsigned extra_rounds; /* in a row */
     /* the round */
@@ -92,8 +89,6 @@ static void trim(struct whole *w)
 static struct watch_poll *end(struct whole *w)
 {
     struct watch_poll *p = w->poll;
-    env_timer_stop(p->owner->node->env, &w->timer);
-    list_remove(&w->link);
     p->owner->whole_count--;
     buf_free(&w->next_key);
     free(w);
@@ -103,16 +98,16 @@ static struct watch_poll *end(struct whole *w)
 static void ask_after(struct whole *w, uint64_t pause_ns)
 {
     struct err e;
-    if (w->poll->owner->stopped) {
-        err_set(&e, ERR_UNAVAILABLE, "the node is stopping: try another");
-        watch_refuse(end(w), &e, NULL);
-        return;
-    }
     if (node_call_hold(&w->poll->call, w->poll->events.len, &e) != ERR_OK) {
         watch_refuse(end(w), &e, NULL);
         return;
     }
-    env_timer_start(w->poll->owner->node->env, &w->timer, pause_ns);
+    struct node *n = w->poll->owner->node;
+    uint64_t until = env_now(n->env) + pause_ns + PATIENCE_NS,
+             deadline = w->poll->call.request->deadline;
+    w->send.until = w->send.request.deadline = until < deadline ? until : deadline;
+    w->send.once = (struct net_once){ .kind = NET_ONCE_AT_LEAST };
+    node_send_start_after(n, &w->send, pause_ns);
 }
 
 static void begin_round(struct whole *w, uint64_t reach, uint64_t pause_ns)
@@ -159,7 +154,6 @@ static void end_round(struct whole *w, uint32_t pause_ms)
 static void take(struct whole *w, const PbWatchResponse *r)
 {
     struct watch_poll *p = w->poll;
-    w->failures = 0;
     w->responses++;
     w->lowest = r->mark < w->lowest ? r->mark : w->lowest;
     if (p->mark == 0 && r->mark > w->highest)
@@ -181,21 +175,25 @@ static void take(struct whole *w, const PbWatchResponse *r)
     ask_after(w, /* pause_ns */ 0);
 }
 
-static void answered(void *user, struct bytes response)
+static bool may_repeat(struct node_send *s, const struct net_status *status)
 {
-    struct whole *w = user;
-    const struct node *n = w->poll->owner->node;
+    return leader_call_may_repeat(status->code) && s->node->state == NODE_SERVING;
+}
+
+static void answered(struct node_send *s, const struct net_status *status, struct bytes response)
+{
+    struct whole *w = container_of(s, struct whole, send);
     struct arena arena = { 0 };
     struct err e = { 0 };
     const PbWatchResponse *r = PB_DECODE(WatchResponse, response, &arena, &e);
-    uint64_t pause_ns = leader_call_pause_ns(w->failures++, PAUSE_NS_MAX);
-    if (r != NULL && pb_status(r->status, &e) == ERR_OK) {
+    if (s->is_abandoned && status->code != ERR_OK) {
+        err_set(&e, ERR_UNAVAILABLE, "the node is stopping: try another");
+        watch_refuse(end(w), &e, NULL);
+    } else if (r != NULL && pb_status(r->status, &e) == ERR_OK) {
         take(w, r);
     } else if (!leader_call_may_repeat(e.code)) {
         w->poll->mark = r != NULL ? r->mark : 0;
         watch_refuse(end(w), &e, NULL);
-    } else if (env_now(n->env) + pause_ns < w->deadline && n->state == NODE_SERVING) {
-        ask_after(w, pause_ns);
     } else {
         err_set(&e, ERR_UNAVAILABLE,
                 "a region of the range does not answer (%s): try again with the same mark",
@@ -205,12 +203,11 @@ static void answered(void *user, struct bytes response)
     arena_free(&arena);
 }
 
-static void ask(struct env_timer *timer)
+static void ask(struct node_send *s)
 {
-    struct whole *w = container_of(timer, struct whole, timer);
+    struct whole *w = container_of(s, struct whole, send);
     const struct watch_poll *p = w->poll;
     struct node *n = p->owner->node;
-    struct net_request request = *p->call.request;
     struct buf body = { 0 };
     uint64_t now = env_now(n->env);
     bool waits = w->is_one_region && w->responses == 0 && p->until > now;
@@ -223,15 +220,15 @@ static void ask(struct env_timer *timer)
     q.mark = p->mark;
     q.reach = w->reach;
     q.wait_ms = waits ? (uint32_t)((p->until - now + MS - 1) / MS) : 0;
-    if (w->failures == 0)
-        w->deadline = now + PATIENCE_NS < request.deadline ? now + PATIENCE_NS : request.deadline;
-    request.deadline = w->deadline;
     PB_ENCODE(&body, &q);
-    node_calls_ask(&n->calls, &request, &body, answered, w);
+    node_calls_ask(&n->calls, &s->request, &body, node_send_answer, s);
 }
 
 void watch_whole(struct watch_poll *p)
 {
+    static const struct node_send_ops ops = {
+        .run_here = ask, .stays_here = true, .may_repeat = may_repeat, .done = answered
+    };
     struct err e;
     p->catch_up = p->mark > UNFINISHED && p->mark < 2 * UNFINISHED;
     p->mark -= p->catch_up ? UNFINISHED : 0;
@@ -243,19 +240,8 @@ void watch_whole(struct watch_poll *p)
     }
     struct whole *w = must_calloc(1, sizeof *w);
     w->poll = p;
-    w->timer.fire = ask;
-    list_init(&w->link);
-    list_push_back(&p->owner->wholes, &w->link);
+    w->send = (struct node_send){ &ops, .request = *p->call.request };
     p->owner->whole_count++;
     watch_limit_wait(p, WAIT_NS_MAX);
     begin_round(w, /* reach */ 0, /* pause_ns */ 0);
-}
-
-void watch_whole_stop(struct node_watches *watches)
-{
-    list_for_each_safe(node, &watches->wholes) {
-        struct whole *w = container_of(node, struct whole, link);
-        if (env_timer_active(&w->timer))
-            ask_after(w, /* pause_ns */ 0);
-    }
 }

@@ -56,11 +56,9 @@ static void put_problems(struct regions *all, struct value *ret)
     value_put_map(ret);
     value_set_bool(ret, "lacks_last_keys", all->has_end && !all->starting);
     for (size_t p = 0; p < PROBLEMS; p++) {
-        struct value *group = value_set(ret, names[p]);
-        value_put_map(group);
+        struct value *group = value_set_map(ret, names[p]);
         value_set_number(group, "count", (double)all->with[p].count);
-        struct value *ids = value_set(group, "ids");
-        value_put_list(ids);
+        struct value *ids = value_set_list(group, "ids");
         for (size_t i = 0; i < all->with[p].count && i < IDS_SHOWN; i++)
             value_put_u64(value_add(ids), all->with[p].ids[i]);
     }
@@ -135,8 +133,7 @@ static void take_alerts(void *user, const struct err *e, struct value *result)
         return;
     }
     value_put_list(alerts);
-    struct value *alert = value_add(alerts);
-    value_put_map(alert);
+    struct value *alert = value_add_map(alerts);
     value_set_text(alert, "severity", "error");
     value_set_text(alert, "text",
                    "This node cannot work out the alerts, so others may be missing.");

@@ -1,6 +1,5 @@
 /* Answers /api/cluster with a summary: this node, the stores, totals, alerts, slow requests. */
 #include <stdlib.h>
-#include <string.h>
 
 #include "base/codec.h"
 #include "base/must.h"

@@ -1,7 +1,5 @@
 /* Answers /api/decisions with the latest decisions: one row for each proposal, like `flotilla policy decisions`
  * (lua/lib/decisions.lua). A plan that has failed or proposed nothing has one row. */
-#include <stdio.h>
-
 #include "pd/check_proposal.h"
 #include "web_int.h"
 
@@ -21,8 +19,7 @@ static struct bytes first_line(struct bytes error)
 /* Adds a row that says when a decision was made and by whom. The caller adds what was decided. */
 static struct value *add_row(struct value *list, const struct value *decision, const char *state)
 {
-    struct value *row = value_add(list);
-    value_put_map(row);
+    struct value *row = value_add_map(list);
     value_set_number(row, "at_ms", value_get_number(decision, "at_ms", 0));
     copy_text(row, "by", decision, "by");
     value_set_text(row, "state", state);
@@ -73,8 +70,7 @@ void web_decisions(const struct web_view *view, struct value *ret)
 {
     const struct value *decisions = value_get(view->cluster, "decisions");
     value_put_map(ret);
-    struct value *list = value_set(ret, "decisions");
-    value_put_list(list);
+    struct value *list = value_set_list(ret, "decisions");
     for (size_t i = 0; decisions != NULL && i < decisions->count; i++) {
         const struct value *d = &decisions->items[i], *proposals = value_get(d, "proposals");
         bool ok = value_get_bool(d, "ok", true);

@@ -254,11 +254,9 @@ static void put_region(struct value *v, const struct query *q, const struct pd_r
     if (!r->end_unbounded)
         put_key(value_set(v, "end"), q, r->end_key);
     value_set_u64(v, "leader", h.no_leader ? 0 : r->leader_store);
-    struct value *peers = value_set(v, "replicas");
-    value_put_list(peers);
+    struct value *peers = value_set_list(v, "replicas");
     for (size_t i = 0; i < r->peer_count; i++) {
-        struct value *peer = value_add(peers);
-        value_put_map(peer);
+        struct value *peer = value_add_map(peers);
         value_set_u64(peer, "store", r->peers[i].store);
         value_set_text(peer, "role", r->peers[i].learner ? "learner" : "voter");
         value_set_bool(peer, "alive",

@@ -1,6 +1,5 @@
 #include "web.h"
 
-#include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 

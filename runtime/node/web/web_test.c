@@ -9,10 +9,12 @@
 #include "base/test.h"
 #include "cluster/reports.h"
 #include "commands/cluster_commands.h"
+#include "decode/message.h"
 #include "http/http.h"
-#include "monitoring/heat.h"
+#include "node/day.h"
 #include "parts.h"
 #include "pd/policy.h"
+#include "proto/storepb.h"
 #include "sim_world/disk.h"
 #include "sim_world/world.h"
 
@@ -514,9 +516,14 @@ TEST(web_shows_what_the_node_knows_without_a_pd_leader)
 
 /* ---- Heat --------------------------------------------------------------------------------- */
 
-static struct heat_band band(const char *start, double writes)
+#define BAND(key, per_s) PB(HeatBand, .start = PB_TEXT(key), .writes = UINT64_C(1000) * (per_s))
+
+static void put_column(struct buf *out, uint64_t at_ms, uint64_t revision, PbHeatBand **bands,
+                       size_t count)
 {
-    return (struct heat_band){ .start = BYTES(start), .writes_per_s = writes };
+    PbHeatColumn *c =
+        PB(HeatColumn, .at_ms = at_ms, .revision = revision, .n_bands = count, .bands = bands);
+    PB_ENCODE(out, PB(Heat, .n_columns = 1, .columns = &c));
 }
 
 static double load_at(const struct fixture *f, size_t column, size_t row)
@@ -538,12 +545,13 @@ TEST(web_heat_aligns_columns_with_different_regions)
 {
     struct fixture f = fixture_new();
     struct buf columns = { 0 };
-    struct heat_band before[] = { band("", 4), band("c", 1) };
-    struct heat_band after[] = { band("", 9), band("b", 2), band("c", 1) };
-    struct heat_band later[] = { band("", 9), band("b", 2), band("b", 3), band("c", 1) };
-    heat_put_column(&columns, 30000, before, 2);
-    heat_put_column(&columns, 60000, after, 3);
-    heat_put_column(&columns, 90000, later, 4);
+    PbHeatBand *before[] = { BAND("", 4), BAND("c", 1) };
+    PbHeatBand *after[] = { BAND("", 9), BAND("b", 2), BAND("c", 1) };
+    PbHeatBand *later[] = { BAND("", 9), BAND("b", 2), BAND("b", 3), BAND("c", 1) };
+    put_column(&columns, 30000, /* revision */ 1, before, 2); /* two hours before the others */
+    put_column(&columns, 7230000, /* revision */ 1, before, 2);
+    put_column(&columns, 7260000, /* revision */ 2, after, 3);
+    put_column(&columns, 7290000, /* revision */ 2, later, 4);
     struct value *heat = value_new(VALUE_NIL);
     value_put_bytes(heat, buf_bytes(&columns));
     buf_free(&columns);
@@ -557,6 +565,15 @@ TEST(web_heat_aligns_columns_with_different_regions)
     for (size_t c = 0; c < 3; c++)
         for (size_t row = 0; row < 3; row++)
             CHECK(load_at(&f, c, row) == want[c][row]);
+    set_argument(&f, "last", "day");
+    ask(&f, "/api/heat");
+    CHECK_EQ(value_get(f.answer, "columns")->count, 2);
+    CHECK_EQ(value_get(f.answer, "pushes")->count, 1);
+    CHECK_EQ(value_get_u64(value_get(f.answer, "pushes")->items, "at_ms", 0), 7260000);
+    set_argument(&f, "last", "week");
+    ask(&f, "/api/heat");
+    CHECK_EQ(f.code, 400);
+    set_argument(&f, "last", "hour");
     set_argument(&f, "of", "colours");
     ask(&f, "/api/heat");
     CHECK_EQ(f.code, 400);
@@ -569,12 +586,12 @@ TEST(heat_groups_keep_heavy_items_alone)
     const size_t groups[] = { 0, 0, 0, 0, 2, 3, 3, 3, 3 };
     double before = 0;
     for (size_t i = 0; i < sizeof weights / sizeof *weights; i++) {
-        CHECK_EQ(heat_group(before, weights[i], /* all */ 28, /* groups */ 4), groups[i]);
+        CHECK_EQ(day_group(before, weights[i], /* all */ 28, /* groups */ 4), groups[i]);
         before += weights[i];
     }
     /* an item without weight at the very end, and a sequence without any weight */
-    CHECK_EQ(heat_group(/* before */ 5, /* weight */ 0, /* all */ 5, /* groups */ 4), 3);
-    CHECK_EQ(heat_group(/* before */ 0, /* weight */ 0, /* all */ 0, /* groups */ 4), 0);
+    CHECK_EQ(day_group(/* before */ 5, /* weight */ 0, /* all */ 5, /* groups */ 4), 3);
+    CHECK_EQ(day_group(/* before */ 0, /* weight */ 0, /* all */ 0, /* groups */ 4), 0);
 }
 
 /* ---- Browsers ----------------------------------------------------------------------------- */

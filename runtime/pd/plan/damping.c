@@ -14,6 +14,12 @@ enum {
         4, /* remembered of one region, so that a circle over several stores is found too */
     REASON_BYTES = 100, /* of each reason, including the NUL; two must fit into a verdict */
     FULL_PERCENT = 10, /* a disk with less free space is nearly full, as for the shipped policies */
+    SYNC_MS_MAX = 20,  /* a disk is slow, as for those, if its syncs take longer, */
+    SYNC_FACTOR = 5,   /* and so many times as long as those of others */
+    REST_MS = 90 * 60000,
+    SLOW_RETURNS = 6,
+    SLOW_MEMORY_MS = 4 * 3600000,
+    SLOW_REGIONS_MAX = 4096,
 };
 
 /* The leader, or a replica, has left a store. */
@@ -24,18 +30,25 @@ struct departure {
     char reason[REASON_BYTES];
 };
 
+/* Returns that have followed each other. */
+struct series {
+    unsigned count;
+    uint64_t last; /* env_now() */
+};
+
 struct history {
     struct departure departures[DEPARTURES];
     uint64_t version, stores_up; /* of the region, and hash_stores_up(), at these departures */
     size_t regions;              /* the number of all regions at the last one */
-    unsigned returns;
-    uint64_t last_change, last_return; /* env_now(), or the end of the pause that followed */
-    char why[2 * REASON_BYTES + 64];   /* describes the last return */
+    struct series quick, slow;
+    uint64_t last_change;            /* env_now(), or the end of the pause that followed */
+    char why[2 * REASON_BYTES + 64]; /* describes the last return */
 };
 
 void pd_damping_init(struct pd_damping *t, uint64_t seed)
 {
     map_init(&t->regions, seed);
+    t->slow_regions_max = SLOW_REGIONS_MAX;
 }
 
 void pd_damping_free(struct pd_damping *t)
@@ -98,43 +111,80 @@ static void copy_reason(char to[REASON_BYTES], const char *reason)
     snprintf(to, REASON_BYTES, "%.*s", (int)cut.len, (const char *)cut.data);
 }
 
-static bool is_recent(uint64_t at, uint64_t now)
+/* Returns true if `at`, or else the end of the region's pause, is less than `memory_ms` ago. */
+static bool is_recent(const struct pd_region *r, uint64_t at, uint64_t now, uint64_t memory_ms)
 {
-    return now < at + PD_DAMPING_MEMORY_MS * MS;
+    return now < (at > r->paused_until ? at : r->paused_until) + memory_ms * MS;
+}
+
+/* Adds a return to the series, or begins a new one with it. Returns the count. */
+static unsigned extend(struct series *s, const struct pd_region *r, uint64_t now,
+                       uint64_t memory_ms)
+{
+    s->count = is_recent(r, s->last, now, memory_ms) ? s->count + 1 : 1;
+    s->last = now;
+    return s->count;
+}
+
+/* Counts a return to a store that was left at the time `left`, if it is quick. Returns the pause for it, or 0. */
+static uint64_t quick_pause_ms(struct history *h, const struct pd_region *r, uint64_t left,
+                               uint64_t now)
+{
+    uint64_t ms = PD_DAMPING_PAUSE_MS;
+    if (!is_recent(r, left, now, PD_DAMPING_MEMORY_MS) ||
+        extend(&h->quick, r, now, PD_DAMPING_MEMORY_MS) < PD_DAMPING_RETURNS)
+        return 0;
+    for (unsigned i = PD_DAMPING_RETURNS; i < h->quick.count && ms < PD_DAMPING_PAUSE_MAX_MS; i++)
+        ms *= 2;
+    return ms < PD_DAMPING_PAUSE_MAX_MS ? ms : PD_DAMPING_PAUSE_MAX_MS;
+}
+
+/* The same for the slow count. A shorter pause would end before the region's next turn. */
+static uint64_t slow_pause_ms(struct history *h, const struct pd_region *r, uint64_t left,
+                              uint64_t now)
+{
+    uint64_t away_ms = (now - left) / MS;
+    if (away_ms < PD_DAMPING_MEMORY_MS || extend(&h->slow, r, now, SLOW_MEMORY_MS) < SLOW_RETURNS)
+        return 0;
+    return 2 * away_ms < SLOW_MEMORY_MS ? 2 * away_ms : SLOW_MEMORY_MS;
+}
+
+static void end_slow_count(struct history *h, struct pd_region *r)
+{
+    if (h->slow.count >= SLOW_RETURNS)
+        r->paused_until = 0;
+    h->slow.count = 0;
 }
 
 /* Counts a return to the store of the departure `d`, and pauses the region if it has had too many. */
 static void count_return(struct pd *pd, struct pd_region *r, struct history *h, struct departure *d,
                          const struct pd_proposal *p)
 {
-    uint64_t now = env_now(pd->env), ms = PD_DAMPING_PAUSE_MS;
+    uint64_t now = env_now(pd->env);
+    uint64_t quick_ms = quick_pause_ms(h, r, d->at, now), slow_ms = slow_pause_ms(h, r, d->at, now);
+    uint64_t ms = quick_ms > slow_ms ? quick_ms : slow_ms;
     char reason[REASON_BYTES];
     copy_reason(reason, p->reason);
     snprintf(h->why, sizeof h->why, "%s left store %llu (%s), and returned (%s)",
              p->kind == PD_MOVE ? "a replica" : "its leader", (unsigned long long)d->store,
              d->reason, reason);
     *d = (struct departure){ 0 };
-    h->returns = is_recent(h->last_return, now) ? h->returns + 1 : 1;
-    h->last_return = now;
-    if (h->returns < PD_DAMPING_RETURNS)
+    if (ms == 0)
         return;
-    for (unsigned i = PD_DAMPING_RETURNS; i < h->returns && ms < PD_DAMPING_PAUSE_MAX_MS; i++)
-        ms *= 2;
-    ms = ms < PD_DAMPING_PAUSE_MAX_MS ? ms : PD_DAMPING_PAUSE_MAX_MS;
-    h->last_return = r->paused_until = now + ms * MS;
+    r->paused_until = now + ms * MS;
     logger_warn(pd->log, "a region goes back and forth: policies must leave it alone for a while",
                 logger_u64("region", r->view.id), logger_u64("seconds", ms / 1000),
                 logger_text("reason", h->why));
 }
 
-/* Returns a hash of the ids of the stores that are up, without gateways. */
+/* Returns a hash of the ids and starts of the stores that are up, without gateways. */
 static uint64_t hash_stores_up(const struct pd *pd)
 {
     uint64_t hash = 0;
     for (size_t i = 0; i < pd->stores.count; i++) {
         struct pd_store_view store = pd_stores_view(pd->stores.items[i], env_now(pd->env));
         if (!pd->stores.items[i]->store.gateway && strcmp(store.state, "up") == 0)
-            hash = hash * 1000003 + store.id;
+            hash = (hash * 1000003 + store.id) * 1000003 + store.starts;
     }
     return hash;
 }
@@ -154,16 +204,19 @@ void pd_damping_record(struct pd *pd, const struct pd_proposal *p)
      * many other regions are one too, because they change the counts of the stores. */
     uint64_t stores_up = hash_stores_up(pd);
     size_t regions = pd->regions.count, slack = h->regions / 16;
-    if (h->version != r->view.version || h->stores_up != stores_up ||
-        regions > h->regions + slack || regions < h->regions - slack)
+    bool has_new_cause = h->version != r->view.version || h->stores_up != stores_up ||
+                         regions > h->regions + slack || regions < h->regions - slack;
+    if (has_new_cause)
         memset(h->departures, 0, sizeof h->departures);
+    if (has_new_cause || pd_is_urgent(pd, r, from))
+        end_slow_count(h, r);
     h->version = r->view.version;
     h->stores_up = stores_up;
     h->regions = regions;
     struct departure *oldest = h->departures;
     for (struct departure *d = h->departures; d < h->departures + DEPARTURES; d++) {
         if (d->kind == p->kind && d->store == p->to_store &&
-            is_recent(d->at > r->paused_until ? d->at : r->paused_until, now))
+            is_recent(r, d->at, now, SLOW_MEMORY_MS))
             count_return(pd, r, h, d, p);
         if (d->kind == p->kind && d->store == from) /* an earlier attempt has failed */
             *d = (struct departure){ 0 };
@@ -172,21 +225,63 @@ void pd_damping_record(struct pd *pd, const struct pd_proposal *p)
     *oldest = (struct departure){ .kind = p->kind, .store = from, .at = now };
     copy_reason(oldest->reason, p->reason);
     h->last_change = r->paused_until > now ? r->paused_until : now;
+    if (h->last_change > pd->damping.last_change)
+        pd->damping.last_change = h->last_change;
+}
+
+/* Returns true if the leader's disk is slow, compared with that of another replica. */
+static bool has_slow_leader(const struct pd *pd, const struct pd_region_view *r)
+{
+    const struct pd_store_status *leader = pd_stores_find(&pd->stores, r->leader_store);
+    if (leader == NULL || leader->sync_ms <= SYNC_MS_MAX)
+        return false;
+    for (size_t i = 0; i < r->peer_count; i++) {
+        const struct pd_store_status *other = pd_stores_find(&pd->stores, r->peers[i].store);
+        if (other != NULL && other->sync_ms > 0 && leader->sync_ms > SYNC_FACTOR * other->sync_ms)
+            return true;
+    }
+    return false;
 }
 
 void pd_damping_expire(struct pd *pd)
 {
     enum { AT_ONCE = 64 }; /* entries cannot be removed while the map is traversed */
     uint64_t ids[AT_ONCE];
-    size_t count = 0;
+    size_t count = 0, kept = 0;
     uint64_t now = env_now(pd->env);
+    bool is_at_rest = now >= pd->damping.last_change + REST_MS * MS;
     map_for_each(entry, &pd->damping.regions) {
-        const struct history *h = entry->value;
-        if (count < AT_ONCE && !is_recent(h->last_change, now))
+        struct history *h = entry->value;
+        struct pd_region *r = h->slow.count > 0 ? pd_regions_find(&pd->regions, entry->id) : NULL;
+        if (r != NULL && has_slow_leader(pd, &r->view))
+            end_slow_count(h, r);
+        /* The same regions stay until they are paused. Dropping the oldest would drop each before its next turn. */
+        bool is_paused = h->last_change > now;
+        bool has_room = is_paused || kept++ < pd->damping.slow_regions_max;
+        uint64_t memory_ms = has_room && !is_at_rest ? SLOW_MEMORY_MS : PD_DAMPING_MEMORY_MS;
+        if (count < AT_ONCE && now >= h->last_change + memory_ms * MS)
             ids[count++] = entry->id;
     }
     while (count > 0)
         free(map_remove_u64(&pd->damping.regions, ids[--count]));
+}
+
+void pd_damping_reset(struct pd *pd)
+{
+    map_for_each(entry, &pd->damping.regions) {
+        struct pd_region *r = pd_regions_find(&pd->regions, entry->id);
+        if (r != NULL)
+            r->paused_until = 0;
+        memset(entry->value, 0, sizeof(struct history));
+    }
+    pd->damping.last_change = 0;
+}
+
+void pd_damping_set_generation(struct pd *pd, uint64_t generation)
+{
+    if (generation != pd->damping.generation)
+        pd_damping_reset(pd);
+    pd->damping.generation = generation;
 }
 
 size_t pd_damping_count(const struct pd *pd)
@@ -203,8 +298,7 @@ void pd_damping_describe(const struct pd *pd, size_t max, struct value *ret)
     map_for_each(entry, &pd->damping.regions) {
         if (ret->count == max || pause_ms(pd, entry->id) == 0)
             continue;
-        struct value *v = value_add(ret);
-        value_put_map(v);
+        struct value *v = value_add_map(ret);
         value_set_u64(v, "id", entry->id);
         value_set_number(v, "pause_ms", (double)pause_ms(pd, entry->id));
         value_set_text(v, "why", ((const struct history *)entry->value)->why);

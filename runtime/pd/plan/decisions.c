@@ -13,7 +13,6 @@
 #include <stdio.h>
 #include <stdlib.h>
 
-#include "base/hlc.h"
 #include "base/must.h"
 #include "region/region.h"
 

@@ -5,12 +5,14 @@
  * 1. The table changes before the proposals of a plan are checked, and is saved no later than their directives.
  * 2. If a hook fails, the plan brings no table, so nothing is loosened.
  * 3. Only an administrator's `force` overrides a rule. The region then stays where it is until it is released.
- * 4. Pushed rules come into force at once. An automatic rollback replaces no table that has a hard rule. */
+ * 4. Pushed rules come into force at once. An automatic rollback replaces no table that has a hard rule.
+ *    That of a guard does, if this allows data on no further store, and changes no number of replicas. */
 #include "pd_int.h"
 
 #include <stdio.h>
 #include <stdlib.h>
 
+#include "base/array.h"
 #include "base/duration.h"
 #include "base/must.h"
 #include "pd/check_proposal.h"
@@ -45,6 +47,75 @@ static bool has_hard_rule(const struct pd_rules *table)
     return false;
 }
 
+/* Returns true if `b` has all fields of `a` that say which keys get how many replicas, and how they are spread. */
+static bool has_fields_of(const struct value *a, const struct value *b)
+{
+    static const char others[] =
+        " name scope params reasons problem prefers_none warning voter learner leader ";
+    for (size_t i = 0; i < a->count; i++) {
+        char name[40], word[sizeof name + 2];
+        snprintf(name, sizeof name, "%.*s", (int)a->keys[i].len, (const char *)a->keys[i].data);
+        snprintf(word, sizeof word, " %s ", name);
+        if (strstr(others, word) == NULL &&
+            (value_get(b, name) == NULL || !value_equal(&a->items[i], value_get(b, name))))
+            return false;
+    }
+    return true;
+}
+
+static bool forbids_as_much(struct bytes answers, struct bytes other)
+{
+    for (size_t i = 0; i < answers.len; i++)
+        if (i >= other.len || (answers.data[i] != 0 && other.data[i] == 0))
+            return false;
+    return true;
+}
+
+/* Returns true if `other` has a rule with the same keys and counts, which allows replicas on no further store. */
+static bool has_rule_like(const struct pd_rules *other, const struct pd_rule *rule)
+{
+    for (size_t i = 0; other != NULL && i < other->count; i++) {
+        const struct pd_rule *r = &other->items[i];
+        if (has_fields_of(rule->fields, r->fields) && has_fields_of(r->fields, rule->fields) &&
+            forbids_as_much(rule->answers[PD_AS_VOTER], r->answers[PD_AS_VOTER]) &&
+            forbids_as_much(rule->answers[PD_AS_LEARNER], r->answers[PD_AS_LEARNER]))
+            return true;
+    }
+    return false;
+}
+
+/* Returns true if `other` has the rules of `table` that count replicas; `with_places`: and those that place them. */
+static bool has_rules_of(const struct pd_rules *table, const struct pd_rules *other,
+                         bool with_places)
+{
+    for (size_t i = 0; table != NULL && i < table->count; i++) {
+        const struct pd_rule *rule = &table->items[i];
+        bool counts = rule->voters >= 0 || rule->learners >= 0 || rule->minimums.len > 0;
+        bool places = rule->answers[PD_AS_VOTER].len + rule->answers[PD_AS_LEARNER].len > 0;
+        if ((counts || (places && with_places)) &&
+            !(has_rule_like(other, rule) && value_equal(table->stores, other->stores)))
+            return false;
+    }
+    return true;
+}
+
+/* Then a further forbidden store means fewer replicas. */
+static bool has_learners_everywhere(const struct pd_rules *table)
+{
+    for (size_t i = 0; table != NULL && i < table->count; i++)
+        if (table->items[i].learners == PD_ALL_LEARNERS)
+            return true;
+    return false;
+}
+
+static bool may_rollback_restore(const struct pd *pd, const struct pd_rules *table)
+{
+    if (value_get(pd_revisions_in_force(pd), "by_guard") == NULL)
+        return !has_hard_rule(pd->rules.table);
+    return has_rules_of(pd->rules.table, table, /* with_places */ true) &&
+           has_rules_of(table, pd->rules.table, has_learners_everywhere(table));
+}
+
 /* Checks whether a table may replace the one in force. */
 static err_t check_replacement(struct pd *pd, const struct pd_rules *table, struct err *e)
 {
@@ -54,7 +125,7 @@ static err_t check_replacement(struct pd *pd, const struct pd_rules *table, stru
         rc = pd_check_version_of_rules(pd, table->version, e);
     if (rc != ERR_OK || pd->rules.adopt || digest == digest_of_table(pd->rules.table))
         return rc;
-    if (pd_revisions_was_rolled_back(pd) && has_hard_rule(pd->rules.table))
+    if (pd_revisions_was_rolled_back(pd) && !may_rollback_restore(pd, table))
         return err_set(e, ERR_FAILED_PRECONDITION,
                        "an automatic rollback keeps the hard rules: push a corrected policy, or "
                        "run `flotilla policy rollback` to restore the earlier rules too");
@@ -312,16 +383,9 @@ static bool is_in_scope(const struct pd_rules *t, const struct pd_rule *rule,
 /* Returns the index of the first region of the view whose end key is greater than `key`. */
 static size_t first_ending_after(const struct pd_view *view, struct bytes key)
 {
-    size_t low = 0, high = view->region_count;
-    while (low < high) {
-        size_t middle = low + (high - low) / 2;
-        const struct pd_region_view *r = &view->regions[middle];
-        if (!r->end_unbounded && bytes_compare(r->end_key, key) <= 0)
-            low = middle + 1;
-        else
-            high = middle;
-    }
-    return low;
+    const struct pd_region_view *r = view->regions;
+    return array_search(i, view->region_count,
+                        !r[i].end_unbounded && bytes_compare(r[i].end_key, key) <= 0);
 }
 
 struct pd_rules_tally {
@@ -399,8 +463,8 @@ void pd_enforce_describe_unmet(const struct pd *pd, const struct pd_rule *rule, 
 static void describe_rule(const struct pd *pd, const struct pd_rule *rule,
                           const struct rule_tally *tally, struct value *ret)
 {
-    static const char *const copied[] = { "name",         "scope",   "problem",
-                                          "prefers_none", "warning", "params" };
+    static const char *const copied[] = { "name",    "scope",  "problem", "prefers_none",
+                                          "warning", "params", "indexes" };
     const struct pd_region *first =
         pd_regions_find_by_key(&pd->regions, pd->rules.table->segments[rule->first].from);
     uint64_t example = tally->broken > 0                ? tally->example
@@ -446,13 +510,15 @@ void pd_describe_rules(struct pd *pd, const struct pd_view *view, uint64_t diges
     if (pd_revisions_was_rolled_back(pd))
         value_put_bytes(value_set(ret, "rolled_back"),
                         value_get_bytes(pd_revisions_in_force(pd), "message", BYTES("")));
+    const struct value *report = value_get(&pd->guards.verdict, "report");
+    value_put_copy(value_set(ret, "guards"),
+                   report != NULL ? report : &(struct value){ .kind = VALUE_MAP });
     if (pd->plan_error[0] != '\0')
         value_set_text(ret, "error", pd->plan_error);
     if (pd->revisions.failed_rules.kind != VALUE_NIL)
         value_put_copy(value_set(ret, "failed_rules"), &pd->revisions.failed_rules);
     /* A store that has the rules of the PD leader is not the reason why they are not in force. */
-    struct value *list = value_set(ret, "other_rules_on");
-    value_put_list(list);
+    struct value *list = value_set_list(ret, "other_rules_on");
     for (size_t i = 0; i < pd->stores.count; i++)
         if (pd->stores.items[i]->has_reported &&
             has_other_rules(pd, pd->stores.items[i], in_force) &&

@@ -18,7 +18,7 @@ const struct pd_pause *pd_pause_get(const struct pd *pd)
 err_t pd_pause_set(struct pd *pd, uint64_t ms, bool repairs, struct bytes reason, struct bytes by,
                    struct err *e)
 {
-    struct pd_pause pause = { .repairs = repairs };
+    struct pd_pause pause = { .repairs = repairs, .unsaved = true };
     err_t rc = pd_check_version(pd, PD_VERSION_PAUSE, e);
     if (rc != ERR_OK)
         return rc;
@@ -32,7 +32,6 @@ err_t pd_pause_set(struct pd *pd, uint64_t ms, bool repairs, struct bytes reason
     pd_codec_cut_text(to_pb(utf8_cut(by, sizeof pause.by - 1)), pause.by, sizeof pause.by);
     pause.until_ms = ms > 0 ? pd_now_ms(pd) + ms : 0;
     pd->pause = pause;
-    pd->pause_unsaved = true;
     logger_info(pd->log, "the pause of the policies has changed", logger_text("by", pause.by),
                 logger_u64("seconds", ms / 1000), logger_text("reason", pause.reason));
     pd_schedule_save(pd);
@@ -81,47 +80,27 @@ bool pd_pause_drops(const struct pd *pd, const struct pd_proposal *p)
 
 /* ---- The record ---- */
 
-static err_t load_pause(struct pd *pd, uint64_t id, struct bytes row, struct err *e)
+static bool from_message(const PbPause *m, struct pd_pause *ret)
 {
-    struct arena arena = PD_ARENA;
-    const PbPause *m = PB_DECODE(Pause, row, &arena, NULL);
-    (void)id;
-    if (m != NULL) {
-        pd->pause = (struct pd_pause){ .until_ms = m->until_ms, .repairs = m->repairs };
-        pd_codec_cut_text(m->reason, pd->pause.reason, sizeof pd->pause.reason);
-        pd_codec_cut_text(m->by, pd->pause.by, sizeof pd->pause.by);
-    }
-    arena_free(&arena);
-    return m != NULL ? ERR_OK : err_set(e, ERR_CORRUPTION, "the pause of the policies is damaged");
+    *ret = (struct pd_pause){ .until_ms = m->until_ms, .repairs = m->repairs };
+    pd_codec_cut_text(m->reason, ret->reason, sizeof ret->reason);
+    pd_codec_cut_text(m->by, ret->by, sizeof ret->by);
+    return true;
 }
 
-static bool is_pause_unsaved(const struct pd *pd)
+static PbPause *to_message(const struct pd_pause *p, struct arena *arena)
 {
-    return pd->pause_unsaved;
+    if (p->until_ms == 0)
+        return NULL;
+    return PB_NEW(arena, Pause, .until_ms = p->until_ms, .repairs = p->repairs,
+                  .reason = PB_TEXT(p->reason), .by = PB_TEXT(p->by));
 }
 
-static void save_pause(struct pd *pd, struct pd_rows *rows)
-{
-    const struct pd_pause *p = &pd->pause;
-    PbPause *m = PB(Pause, .until_ms = p->until_ms, .repairs = p->repairs,
-                    .reason = PB_TEXT(p->reason), .by = PB_TEXT(p->by));
-    if (p->until_ms != 0)
-        pd_codec_put_row(rows, pd_pause_record.row, /* id */ 0, &m->base);
-    else
-        pd_rows_remove(rows, pd_pause_record.row, /* id */ 0);
-    pd->pause_unsaved = false;
-}
+#define SETTING         pause
+#define SETTING_TYPE    struct pd_pause
+#define SETTING_MESSAGE PbPause_descriptor
+#define SETTING_RECORD  pd_pause_record
+#define SETTING_DAMAGED "the pause of the policies is damaged"
+#include "records/setting.inc"
 
-static void end_pause(struct pd *pd)
-{
-    pd->pause = (struct pd_pause){ 0 };
-    pd->pause_unsaved = false;
-}
-
-const struct pd_record pd_pause_record = {
-    .row = "!pd|pause",
-    .load = load_pause,
-    .is_unsaved = is_pause_unsaved,
-    .save = save_pause,
-    .end = end_pause,
-};
+const struct pd_record pd_pause_record = { .row = "!pd|pause", SETTING_SAVED };

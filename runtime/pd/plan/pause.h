@@ -18,6 +18,7 @@ struct pd_pause {
     uint64_t until_ms; /* since 1970 */
     bool repairs;      /* they are paused too */
     char reason[201], by[80];
+    bool unsaved;
 };
 
 /* Begins a pause of `ms`, which replaces any other; 0 ends it. The change is durable after pd_wait().

@@ -12,7 +12,6 @@
 
 #include "base/codec.h"
 #include "base/duration.h"
-#include "base/hlc.h"
 #include "base/must.h"
 #include "base/slots.h"
 #include "base/utf8.h"
@@ -32,7 +31,7 @@
 enum { BUILT_IN_MAX = 64 };   /* limit for the proposals in one plan of the built-in policy */
 enum { BUILT_IN_SLICES = 4 }; /* and for the regions that it looks at */
 
-/* Whether damping.h applies to a proposal. */
+/* Whether damping.h and guards.c apply to a proposal. */
 enum { NOT_DAMPED = false, DAMPED = true };
 
 /* ---- Beginning a proposal ----------------------------------------------------------------- */
@@ -286,12 +285,18 @@ static err_t handle_proposal(struct pd *pd, struct pd_decision *d, const struct 
     struct pd_origin origin = pd_decisions_add(d, p);
     e->msg[0] = '\0';
     err_t rc = is_damped ? pd_damping_check(pd, p, e) : ERR_OK;
+    if (rc == ERR_OK && is_damped)
+        rc = pd_guards_check(pd, p, e);
     if (rc == ERR_OK)
         rc = begin_proposal(pd, p, &origin, e);
-    if (rc == ERR_OK && is_damped)
+    if (rc == ERR_OK && is_damped) {
         pd_damping_record(pd, p);
+        pd_guards_count(pd, p);
+    }
     const char *verdict = rc == ERR_OK ? "accepted" : e->msg;
     *(rc == ERR_OK ? &pd->stats.accepted : &pd->stats.refused) += 1;
+    if (rc == ERR_OK)
+        pd->stats.accepted_of[p->kind]++;
     logger_info(pd->log, "proposal", logger_text("by", d->by),
                 logger_text("kind", pd_kind_name(p->kind)), logger_u64("region", p->region_id),
                 logger_u64("from", p->from_store), logger_u64("to", p->to_store),
@@ -313,6 +318,8 @@ err_t pd_propose(struct pd *pd, const struct pd_proposal *p, const char *by, str
         pd_regions_note_admin_move(&pd->regions, r, env_now(pd->env));
     if (rc == ERR_OK && r != NULL && p->kind == PD_MOVE && p->to_store == 0)
         r->no_learner_until = env_now(pd->env) + NO_LEARNER_NS;
+    if (rc == ERR_OK && p->kind == PD_SPLIT)
+        pd_guards_note_admin_split(pd, p->region_id);
     pd_schedule_save(pd);
     return rc == ERR_OK ? rc : err_set(e, rc, "%s", why.msg);
 }
@@ -462,6 +469,7 @@ static void plan_done(void *user, const struct pd_plan *plan)
         start_timer(pd, SOON_NS); /* this node is about to load the revision in force */
         return;
     }
+    pd_guards_obey(pd, plan->verdict);
     /* If other rules come into force, the proposals are outdated. The next plan follows at once. */
     bool is_outdated = plan->rules != NULL && pd_enforce_offer(pd, buf_bytes(plan->rules));
     if (plan->rules == NULL)
@@ -541,6 +549,7 @@ void pd_run_policy(struct env_timer *timer)
     if (pd->has_policy) {
         struct pd_view view = pd_view_for_plan(pd);
         view.lent_regions = view.has_stable_regions ? NULL : pd->region_views.items;
+        view.question = pd_guards_question(pd);
         pd->planning = true;
         pd->policy.plan(pd->policy.self, &view, plan_done, pd);
         return;

@@ -52,6 +52,7 @@ struct pd_region_view {
     double reads_per_s, writes_per_s; /* means of about the last minute; new requests weigh most */
     /* the same for the keys and values that are read, and for the log entries that are written */
     double read_bytes_per_s, write_bytes_per_s;
+    double cpu_ms_per_s;               /* and for the time that its calls run */
     const struct pd_zone_share *zones; /* that the leader's requests come from */
     size_t zone_count;
     uint64_t reads, writes; /* counted by the leader's store since it started */
@@ -113,6 +114,11 @@ struct pd_round_trips {
         double ms;
     } items[PD_ROUND_TRIPS_MAX];
 };
+/* What a node measures of itself; 0: not known. */
+struct pd_usage {
+    uint64_t memory_bytes; /* resident, without mapped files */
+    double p99_ms;         /* of the reads, writes and calls of about the last minute */
+};
 struct pd_store_view {
     uint64_t id;
     const char *address;
@@ -131,8 +137,9 @@ struct pd_store_view {
     /* How many replicas the directives add to the store and take away from it. Policies count them as moved already. */
     uint32_t incoming, outgoing;
     double reads_per_s, writes_per_s, read_bytes_per_s, write_bytes_per_s;
-    double cpu;       /* cores that its process keeps busy: the mean of about the last minute */
-    double sync_ms;   /* usual time to write and sync a batch of its log; 0: not known */
+    double cpu;     /* cores that its process keeps busy: the mean of about the last minute */
+    double sync_ms; /* usual time to write and sync a batch of its log; 0: not known */
+    struct pd_usage usage;
     uint32_t version; /* newest cluster version that its program knows; 0: no heartbeat yet */
     struct pd_program program;
     const struct pd_round_trip *round_trips;
@@ -178,6 +185,8 @@ struct pd_view {
     uint64_t pause_ms; /* time left of a pause of the policies (pause.h); 0: none */
     /* If not NULL, the plan is only a trial of this revision (revisions.h), which lives until `done` is called. */
     const struct value *trial;
+    /* For lua/lib/guards.lua, which runs after the plan if it `is_due`, or the scripts are new. May be NULL. */
+    const struct value *question;
 };
 
 enum pd_kind {
@@ -221,6 +230,8 @@ struct pd_plan {
     const struct value *failed_rules;
     /* A map from the names of the soft rules that are not met to texts that say in what. NULL or nil: none. */
     const struct value *unmet_rules;
+    const struct value
+        *verdict; /* a map that answers pd_view.question; NULL: the guards did not run */
 };
 
 struct pd_policy {

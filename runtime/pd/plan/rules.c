@@ -3,6 +3,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 
+#include "base/array.h"
 #include "base/codec.h"
 #include "base/digest.h"
 #include "base/must.h"
@@ -17,17 +18,15 @@ enum { WHY_BYTES = 128 };
 #define NOT_RATED  BYTES(" (it is not rated yet)")
 #define ABSENT     SIZE_MAX /* the column of a store that is not in the table */
 
+uint64_t pd_rules_longest_wait_ms(const struct pd_rules *t, uint64_t down_ms)
+{
+    uint64_t ms = t != NULL ? value_get_u64(t->tree, "max_down_ms", 0) : 0;
+    return ms > down_ms ? ms : down_ms;
+}
+
 size_t pd_rules_find(const struct pd_rules *t, struct bytes key)
 {
-    size_t low = 0, high = t->segment_count - 1;
-    while (low < high) {
-        size_t middle = (low + high + 1) / 2;
-        if (bytes_compare(t->segments[middle].from, key) <= 0)
-            low = middle;
-        else
-            high = middle - 1;
-    }
-    return low;
+    return array_search(i, t->segment_count - 1, bytes_compare(t->segments[i + 1].from, key) <= 0);
 }
 
 size_t pd_rules_end(const struct pd_rules *t, size_t first, const struct pd_region_view *r)
@@ -43,15 +42,9 @@ bool pd_rules_cover(const struct pd_rules *t, const struct pd_rule *rule, size_t
 {
     if (end <= rule->first || rule->end <= first)
         return false;
-    size_t low = 0,
-           high = rule->gap_keys; /* finds the first key after the segment `first` begins */
-    while (low < high) {
-        size_t middle = (low + high) / 2;
-        if (bytes_compare(buf_bytes(&rule->gaps[middle]), t->segments[first].from) <= 0)
-            low = middle + 1;
-        else
-            high = middle;
-    }
+    /* finds the first key after the segment `first` begins */
+    size_t low = array_search(
+        i, rule->gap_keys, bytes_compare(buf_bytes(&rule->gaps[i]), t->segments[first].from) <= 0);
     return low % 2 == 0 ||
            bytes_compare(buf_bytes(&rule->gaps[low]), t->segments[end - 1].from) <= 0;
 }
@@ -103,15 +96,19 @@ static bool read_count(const struct value *fields, const char *name, int min, in
     return *ret == count;
 }
 
+static const struct value *find_item(const struct value *map, struct bytes key)
+{
+    for (size_t i = 0; map->kind == VALUE_MAP && i < map->count; i++)
+        if (bytes_equal(buf_bytes(&map->keys[i]), key))
+            return &map->items[i];
+    return NULL;
+}
+
 /* Returns a label's value on each store; NULL: the table has no such list. */
 static const struct value *find_label(const struct pd_rules *t, struct bytes label)
 {
-    for (size_t i = 0; t->values->kind == VALUE_MAP && i < t->values->count; i++) {
-        const struct value *list = &t->values->items[i];
-        if (bytes_equal(buf_bytes(&t->values->keys[i]), label))
-            return list->count == t->stores->count && is_list_of(list, VALUE_BYTES) ? list : NULL;
-    }
-    return NULL;
+    const struct value *list = find_item(t->values, label);
+    return is_list_of(list, VALUE_BYTES) && list->count == t->stores->count ? list : NULL;
 }
 
 static bool read_counts_per_label(const struct pd_rules *t, struct pd_rule *rule)
@@ -137,18 +134,24 @@ static bool read_counts_per_label(const struct pd_rules *t, struct pd_rule *rule
 static bool read_areas(const struct pd_rules *t, struct pd_rule *rule)
 {
     struct bytes label = value_get_bytes(rule->fields, "learner_label", NONE);
-    const struct value *values = find_label(t, label);
+    const struct value *values = find_label(t, label),
+                       *each = value_get(rule->fields, "learners_each");
     if (label.len == 0)
         return true;
-    if (values == NULL || rule->learners != PD_ALL_LEARNERS ||
-        !read_count(rule->fields, "learners_each", 1, &rule->learners_each) ||
-        rule->learners_each < 1)
+    if (values == NULL || each == NULL || rule->learners != PD_ALL_LEARNERS)
         return false;
     rule->areas = must_calloc(values->count + 1, sizeof *rule->areas);
-    for (size_t i = 0; i < values->count; i++)
-        while (!bytes_equal(buf_bytes(&values->items[rule->areas[i]].bytes),
-                            buf_bytes(&values->items[i].bytes)))
+    rule->learners_in = must_calloc(values->count + 1, sizeof *rule->learners_in);
+    for (size_t i = 0; i < values->count; i++) {
+        struct bytes area = buf_bytes(&values->items[i].bytes);
+        while (!bytes_equal(buf_bytes(&values->items[rule->areas[i]].bytes), area))
             rule->areas[i]++;
+        const struct value *n = each->kind == VALUE_MAP ? find_item(each, area) : each;
+        if (n != NULL &&
+            !(n->kind == VALUE_NUMBER && n->number >= 1 && n->number <= PD_REPLICAS_MAX))
+            return false;
+        rule->learners_in[i] = n != NULL ? (int)n->number : 0;
+    }
     return true;
 }
 
@@ -269,7 +272,7 @@ static void count_area_machines(const struct pd_rules *t, struct pd_segment *s)
 {
     s->area_machines = must_calloc(t->stores->count + 1, sizeof *s->area_machines);
     for (size_t i = 0; i < t->stores->count; i++)
-        if (s->learns[i] && ++s->area_machines[s->by_area->areas[i]] > s->by_area->learners_each)
+        if (s->learns[i] && ++s->area_machines[s->by_area->areas[i]] > s->by_area->learners_in[i])
             s->learner_machines--;
 }
 
@@ -385,6 +388,7 @@ void pd_rules_free(struct pd_rules *t)
             buf_free(&rule->gaps[i]);
         free(rule->gaps);
         free(rule->areas);
+        free(rule->learners_in);
     }
     free(t->segments);
     free(t->items);
@@ -454,7 +458,7 @@ static bool is_area_full(const struct pd_rules *t, const struct pd_segment *s,
                     id != r->to && column != ABSENT &&
                     s->by_area->areas[column] == s->by_area->areas[own];
     }
-    return own != ABSENT && learners >= s->by_area->learners_each;
+    return own != ABSENT && learners >= s->by_area->learners_in[own];
 }
 
 /* Returns how many learners the region should have for a segment. */
@@ -475,7 +479,7 @@ static int count_learners(const struct pd_rules *t, const struct pd_segment *s,
             int left = s->area_machines[area];
             for (size_t k = 0; k < taken; k++)
                 left -= areas[k] == area;
-            if (left >= s->by_area->learners_each)
+            if (left >= s->by_area->learners_in[area])
                 continue;
         }
         machines--;

@@ -21,7 +21,7 @@
  * 3. Minimums (`min_per`) are counts too. They apply if their sum is at most the region's voters, count only voters on
  *    usable and allowed stores, and ask for no more than there are such stores.
  * 4. An area is the stores with one value of a rule's `learner_label`. It gets at most `learners_each` of the learners
- *    that 'all' asks for. */
+ *    that 'all' asks for. From cluster version 6 on, that may be a map from values to counts; other areas get none. */
 #pragma once
 
 #include "base/value.h"
@@ -47,7 +47,7 @@ struct pd_rule {
     /* At least minimums[n - 1] voters are on the stores whose byte in `groups` is n. Empty: it has no `min_per`. */
     struct bytes minimums, groups;
     int voters, learners; /* -1: not set */
-    int learners_each;
+    int *learners_in;     /* for each store the most learners of its area; only with `areas` */
     size_t *areas; /* for each store the first column of its area; NULL: the rule has no areas */
     size_t first,
         end; /* the segments that it covers, but for gaps; none if its scope does not exist */
@@ -92,6 +92,8 @@ struct pd_rules {
 MUST_USE err_t pd_rules_read(struct bytes row, struct pd_rules **ret, struct err *e);
 void pd_rules_free(struct pd_rules *rules);
 
+/* Returns the table's `max_down_ms`, the longest that a rule waits for a store, or `down_ms` if that is longer. */
+uint64_t pd_rules_longest_wait_ms(const struct pd_rules *rules, uint64_t down_ms);
 /* Returns the index of the segment that has the key. `rules` must not be NULL. */
 size_t pd_rules_find(const struct pd_rules *rules, struct bytes key);
 /* Returns the index after the last segment that the region reaches into. `first`: the segment of its start key. */

@@ -198,6 +198,7 @@ TEST(pd_rules_limit_the_learners_of_an_area)
         "\"learners\":\"all\",\"learner_label\":\"zone\",\"learners_each\":1",
         "\"learners\":\"all\",\"learner_label\":\"zone\"",
         "\"learners\":\"all\",\"learner_label\":\"area\",\"learners_each\":1",
+        "\"learners\":\"all\",\"learner_label\":\"zone\",\"learners_each\":{\"a\":10}",
         "\"learners\":1,\"learner_label\":\"zone\",\"learners_each\":1",
     };
     const struct pd_peer_view peers[] = { { .store = 4 },

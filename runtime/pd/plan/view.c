@@ -198,8 +198,7 @@ void pd_describe_moves(struct pd *pd, size_t max, struct value *ret)
         const struct pd_directive *d = container_of(node, struct pd_directive, node);
         if (d->state == PD_DIRECTIVE_ENDED || ret->count == max)
             continue;
-        struct value *move = value_add(ret);
-        value_put_map(move);
+        struct value *move = value_add_map(ret);
         value_set_u64(move, "region", d->region);
         value_set_u64(move, "from", d->from);
         value_set_u64(move, "to", d->to);

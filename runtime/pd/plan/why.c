@@ -119,8 +119,7 @@ static void describe_rules(const struct question *q, struct value *ret)
         const struct pd_rule *rule = &t->items[k];
         if (!covers(q, rule))
             continue;
-        struct value *v = value_add(ret);
-        value_put_map(v);
+        struct value *v = value_add_map(ret);
         for (size_t i = 0; i < sizeof copied / sizeof *copied; i++)
             if (value_get(rule->fields, copied[i]) != NULL)
                 value_put_copy(value_set(v, copied[i]), value_get(rule->fields, copied[i]));

@@ -7,8 +7,6 @@
  * version of a row in memory for hours. */
 #include "pd_int.h"
 
-#include <stdlib.h>
-
 #include "base/duration.h"
 #include "base/must.h"
 #include "codec.h"

@@ -4,7 +4,6 @@
 #include <stdlib.h>
 
 #include "base/duration.h"
-#include "base/hlc.h"
 #include "base/must.h"
 #include "base/nearest.h"
 #include "base/units.h"

@@ -13,7 +13,7 @@
 enum { SKEW_MS = 15 * 60000 }; /* as in cli/lua/repository/clocks.lua */
 #define IN_FUTURE "a clock was wrong, so its age is unknown"
 
-static void take_message(struct pd_last_backup *b, const PbLastBackup *m)
+static bool from_message(const PbLastBackup *m, struct pd_last_backup *b)
 {
     *b = (struct pd_last_backup){ .time_ms = m->time_ms,
                                   .alert_after_ms = m->alert_after_ms,
@@ -21,7 +21,22 @@ static void take_message(struct pd_last_backup *b, const PbLastBackup *m)
     pd_codec_cut_text(m->repository, b->repository, sizeof b->repository);
     pd_codec_cut_text(m->name, b->name, sizeof b->name);
     pd_codec_cut_text(m->problem, b->problem, sizeof b->problem);
+    return true;
 }
+
+static PbLastBackup *to_message(const struct pd_last_backup *b, struct arena *arena)
+{
+    return PB_NEW(arena, LastBackup, .time_ms = b->time_ms, .alert_after_ms = b->alert_after_ms,
+                  .repository = PB_TEXT(b->repository), .name = PB_TEXT(b->name),
+                  .checked_ms = b->checked_ms, .problem = PB_TEXT(b->problem));
+}
+
+#define SETTING         backup
+#define SETTING_TYPE    struct pd_last_backup
+#define SETTING_MESSAGE PbLastBackup_descriptor
+#define SETTING_RECORD  pd_last_backup_record
+#define SETTING_DAMAGED "the record of the last backup is damaged"
+#include "setting.inc"
 
 err_t pd_last_backup_set(struct pd *pd, const struct pd_last_backup *backup, struct err *e)
 {
@@ -82,21 +97,9 @@ err_t pd_last_backup_marks(const struct pd *pd, struct buf *ret, struct err *e)
     return ERR_OK;
 }
 
-static err_t load_backup(struct pd *pd, uint64_t id, struct bytes row, struct err *e)
-{
-    struct arena arena = PD_ARENA;
-    const PbLastBackup *m = PB_DECODE(LastBackup, row, &arena, NULL);
-    (void)id;
-    if (m != NULL)
-        take_message(&pd->backup, m);
-    arena_free(&arena);
-    return m != NULL ? ERR_OK
-                     : err_set(e, ERR_CORRUPTION, "the record of the last backup is damaged");
-}
-
 static bool is_backup_unsaved(const struct pd *pd)
 {
-    return pd->backup.unsaved || is_found_in_future(pd);
+    return is_setting_unsaved(pd) || is_found_in_future(pd);
 }
 
 static void save_backup(struct pd *pd, struct pd_rows *rows)
@@ -104,22 +107,13 @@ static void save_backup(struct pd *pd, struct pd_rows *rows)
     struct pd_last_backup *b = &pd->backup;
     if (is_found_in_future(pd))
         snprintf(b->problem, sizeof b->problem, "%s", IN_FUTURE);
-    PbLastBackup *m = PB(LastBackup, .time_ms = b->time_ms, .alert_after_ms = b->alert_after_ms,
-                         .repository = PB_TEXT(b->repository), .name = PB_TEXT(b->name),
-                         .checked_ms = b->checked_ms, .problem = PB_TEXT(b->problem));
-    pd_codec_put_row(rows, pd_last_backup_record.row, /* id */ 0, &m->base);
-    b->unsaved = false;
-}
-
-static void end_backup(struct pd *pd)
-{
-    pd->backup = (struct pd_last_backup){ 0 };
+    save_setting(pd, rows);
 }
 
 const struct pd_record pd_last_backup_record = {
     .row = "!pd|backup",
-    .load = load_backup,
+    .load = load_setting,
     .is_unsaved = is_backup_unsaved,
     .save = save_backup,
-    .end = end_backup,
+    .end = end_setting,
 };

@@ -8,11 +8,6 @@
 
 enum { ENTRY_BYTES = 4 + 8 };
 
-#define MESSAGE_OF(all)                                                                            \
-    (&PB(PausedNamespaces, .version = (all)->version,                                              \
-         .entries = to_pb(buf_bytes(&(all)->entries)))                                             \
-          ->base)
-
 struct pd_paused_state pd_paused_find(const struct pd_paused *all, uint32_t ns)
 {
     for (size_t at = 0; at < all->entries.len; at += ENTRY_BYTES)
@@ -54,90 +49,32 @@ err_t pd_paused_set(struct pd *pd, struct storage *store, uint32_t ns, struct pd
 
 /* ---- The record ---- */
 
-static void clear(struct pd_paused *all)
+static bool from_message(const PbPausedNamespaces *m, struct pd_paused *ret)
 {
-    buf_free(&all->entries);
-    *all = (struct pd_paused){ 0 };
+    ret->version = m->version;
+    must_append(&ret->entries, from_pb(m->entries));
+    return m->entries.len % ENTRY_BYTES == 0;
 }
 
-static err_t read_paused(struct bytes in, struct pd_paused *ret, struct err *e)
+static PbPausedNamespaces *to_message(const struct pd_paused *all, struct arena *arena)
 {
-    struct arena arena = PD_ARENA;
-    const PbPausedNamespaces *m = PB_DECODE(PausedNamespaces, in, &arena, NULL);
-    bool is_good = m != NULL && m->entries.len % ENTRY_BYTES == 0;
-    if (is_good) {
-        clear(ret);
-        ret->version = m->version;
-        must_append(&ret->entries, from_pb(m->entries));
-    }
-    arena_free(&arena);
-    return is_good ? ERR_OK
-                   : err_set(e, ERR_CORRUPTION, "the list of paused namespaces is damaged");
+    return PB_NEW(arena, PausedNamespaces, .version = all->version,
+                  .entries = to_pb(buf_bytes(&all->entries)));
 }
 
-static err_t load_paused(struct pd *pd, uint64_t id, struct bytes row, struct err *e)
-{
-    (void)id;
-    return read_paused(row, &pd->paused, e);
-}
-
-static bool is_unsaved(const struct pd *pd)
-{
-    return pd->paused.unsaved;
-}
-
-static void save_paused(struct pd *pd, struct pd_rows *rows)
-{
-    pd_codec_put_row(rows, pd_paused_record.row, /* id */ 0, MESSAGE_OF(&pd->paused));
-    pd->paused.unsaved = false;
-}
-
-static void end_paused(struct pd *pd)
-{
-    clear(&pd->paused);
-}
-
-static uint64_t send_paused(struct pd *pd, uint64_t known, struct buf *out)
-{
-    if (known != pd->paused.version)
-        pd_codec_put_item(out, pd_paused_record.field, MESSAGE_OF(&pd->paused));
-    return 0; /* the message has the version */
-}
-
-static err_t receive_paused(struct pd_metadata *m, const struct bytes *items, size_t count,
-                            struct err *e)
-{
-    (void)count;
-    return read_paused(items[0], &m->paused, e);
-}
-
-static void put_cached(const struct pd_metadata *m, struct buf *out)
-{
-    if (m->paused.version != 0)
-        pd_codec_put_item(out, pd_paused_record.field, MESSAGE_OF(&m->paused));
-}
-
-static void free_cached(struct pd_metadata *m)
-{
-    clear(&m->paused);
-}
-
-static uint64_t cached_version(const struct pd_metadata *m)
-{
-    return m->paused.version;
-}
+#define SETTING         paused
+#define SETTING_TYPE    struct pd_paused
+#define SETTING_MESSAGE PbPausedNamespaces_descriptor
+#define SETTING_RECORD  pd_paused_record
+#define SETTING_DAMAGED "the list of paused namespaces is damaged"
+#define SETTING_FREE(s) buf_free(&(s)->entries)
+#define SETTING_IS_SENT
+#include "setting.inc"
 
 const struct pd_record pd_paused_record = {
     .row = "!pd|namespace_pauses",
-    .load = load_paused,
-    .is_unsaved = is_unsaved,
-    .save = save_paused,
-    .end = end_paused,
+    SETTING_SAVED,
     .field = PB_STORE_HEARTBEAT_RESPONSE_PAUSED,
     .cursor_field = PB_FOLLOW_CURSOR_PAUSED,
-    .send = send_paused,
-    .receive = receive_paused,
-    .put_cached = put_cached,
-    .free_cached = free_cached,
-    .cached_version = cached_version,
+    SETTING_SENT,
 };

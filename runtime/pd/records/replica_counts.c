@@ -2,6 +2,7 @@
 
 #include <stdlib.h>
 
+#include "base/array.h"
 #include "base/codec.h"
 #include "base/must.h"
 #include "codec.h"
@@ -18,15 +19,7 @@ void pd_replicas_free(struct pd_replicas *r)
 /* Returns the index of the first item whose id is at least `id`. */
 static size_t find_index(const struct pd_replicas *r, uint32_t id)
 {
-    size_t low = 0, high = r->count;
-    while (low < high) {
-        size_t middle = low + (high - low) / 2;
-        if (r->items[middle].namespace_id < id)
-            low = middle + 1;
-        else
-            high = middle;
-    }
-    return low;
+    return array_search(i, r->count, r->items[i].namespace_id < id);
 }
 
 uint32_t pd_replicas_get(const struct pd_replicas *r, uint32_t namespace_id)
@@ -115,64 +108,37 @@ void pd_replicas_of_region(const struct pd_replicas *r, uint32_t configured,
 
 /* ---- The record ---------------------------------------------------------------------------- */
 
-err_t pd_replicas_read(struct bytes in, struct pd_replicas *ret, struct err *e)
+static bool from_message(const PbReplicas *m, struct pd_replicas *ret)
 {
-    struct pd_replicas r = { 0 };
-    struct arena arena = { 0 };
-    const PbReplicas *m = PB_DECODE(Replicas, in, &arena, NULL);
-    bool good = m != NULL;
+    bool good = true;
     for (size_t i = 0; good && i < m->n_namespaces; i++) {
         const PbNamespaceReplicas *one = m->namespaces[i];
         good = one->namespace_id != 0 && one->replicas != 0 && one->replicas <= PD_REPLICAS_MAX;
-        pd_replicas_set(&r, one->namespace_id, one->replicas);
+        pd_replicas_set(ret, one->namespace_id, one->replicas);
     }
-    arena_free(&arena);
-    if (!good) {
-        pd_replicas_free(&r);
-        return err_set(e, ERR_CORRUPTION, "the namespaces' numbers of replicas are damaged");
-    }
-    r.unsaved = false;
-    *ret = r;
-    return ERR_OK;
+    ret->unsaved = false;
+    return good;
 }
 
-static err_t load_replicas(struct pd *pd, uint64_t id, struct bytes row, struct err *e)
+static PbReplicas *to_message(const struct pd_replicas *r, struct arena *arena)
 {
-    (void)id;
-    return pd_replicas_read(row, &pd->replicas, e);
-}
-
-static bool are_replicas_unsaved(const struct pd *pd)
-{
-    return pd->replicas.unsaved;
-}
-
-static void save_replicas(struct pd *pd, struct pd_rows *rows)
-{
-    struct pd_replicas *r = &pd->replicas;
-    struct arena arena = { 0 };
-    PbReplicas *m = PB(Replicas);
+    PbReplicas *m = PB_NEW(arena, Replicas, .n_namespaces = 0);
     for (size_t i = 0; i < r->count; i++)
-        PB_ADD(&arena, m, namespaces,
-               PB_NEW(&arena, NamespaceReplicas, .namespace_id = r->items[i].namespace_id,
+        PB_ADD(arena, m, namespaces,
+               PB_NEW(arena, NamespaceReplicas, .namespace_id = r->items[i].namespace_id,
                       .replicas = r->items[i].replicas));
-    pd_codec_put_row(rows, pd_replicas_record.row, /* id */ 0, &m->base);
-    r->unsaved = false;
-    arena_free(&arena);
+    return m;
 }
 
-static void end_replicas(struct pd *pd)
-{
-    pd_replicas_free(&pd->replicas);
-}
+#define SETTING         replicas
+#define SETTING_TYPE    struct pd_replicas
+#define SETTING_MESSAGE PbReplicas_descriptor
+#define SETTING_RECORD  pd_replicas_record
+#define SETTING_DAMAGED "the namespaces' numbers of replicas are damaged"
+#define SETTING_FREE    pd_replicas_free
+#include "setting.inc"
 
-const struct pd_record pd_replicas_record = {
-    .row = "!pd|replicas",
-    .load = load_replicas,
-    .is_unsaved = are_replicas_unsaved,
-    .save = save_replicas,
-    .end = end_replicas,
-};
+const struct pd_record pd_replicas_record = { .row = "!pd|replicas", SETTING_SAVED };
 
 /* ---- Requests of administrators (pd.h) ----------------------------------------------------- */
 

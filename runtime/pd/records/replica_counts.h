@@ -33,6 +33,3 @@ uint32_t pd_replicas_get(const struct pd_replicas *r, uint32_t namespace_id);
  * it. */
 void pd_replicas_of_region(const struct pd_replicas *r, uint32_t configured,
                            struct pd_region_view *region);
-
-/* Decodes pd.Replicas. After ERR_CORRUPTION `ret` is not changed. */
-MUST_USE err_t pd_replicas_read(struct bytes in, struct pd_replicas *ret, struct err *e);

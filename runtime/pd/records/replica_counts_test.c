@@ -3,6 +3,7 @@
 
 #include "pd/replica_counts.h"
 #include "pd/version.h"
+#include "pd_int.h"
 
 #define KEY(text)                                                                                  \
     (struct bytes)                                                                                 \
@@ -99,11 +100,11 @@ TEST(a_damaged_row_is_refused)
     /* truncated; no number of replicas; no namespace; ten replicas, more than PD_REPLICAS_MAX */
     static const char *const damaged[] = { "\x0a\x04\x08\x05\x10", "\x0a\x02\x08\x05",
                                            "\x0a\x02\x10\x05", "\x0a\x04\x08\x05\x10\x0a" };
-    struct pd_replicas all = { 0 };
+    static struct pd pd;
     struct err e = { 0 };
     for (size_t i = 0; i < sizeof damaged / sizeof *damaged; i++)
-        CHECK_EQ(pd_replicas_read(BYTES(damaged[i]), &all, &e), ERR_CORRUPTION);
-    CHECK_EQ(all.count, 0);
+        CHECK_EQ(pd_replicas_record.load(&pd, /* id */ 0, BYTES(damaged[i]), &e), ERR_CORRUPTION);
+    CHECK_EQ(pd.replicas.count, 0);
 }
 
 TEST_MAIN()

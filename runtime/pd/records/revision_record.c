@@ -107,6 +107,7 @@ static void append(struct pd *pd, struct pd_history *h, struct value *revision)
     s->failures = 0;
     value_put_nil(&s->failed_rules);
     s->awaits_plan = true;
+    pd_damping_reset(pd);
     pd->config.repair = s->configured;
     pd_revision_checks(revision, &pd->config.repair);
 }

@@ -3,6 +3,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 
+#include "base/amount.h"
 #include "base/codec.h"
 #include "base/duration.h"
 #include "base/must.h"
@@ -43,7 +44,9 @@ bool pd_revisions_has_app(const struct pd *pd, uint32_t app)
 static double param_within(const struct value *revision, const char *name, double min, double max,
                            double otherwise)
 {
-    double x = value_get_number(value_get(revision, "params"), name, otherwise);
+    const struct value *params = value_get(revision, "params");
+    double x = value_get_number(params, name, otherwise);
+    (void)amount_parse(BYTES(name), value_get_bytes(params, name, BYTES("")), &x);
     return x >= min && x <= max ? x : otherwise;
 }
 
@@ -192,6 +195,14 @@ static err_t restore(const struct pd *pd, struct value *draft, uint64_t number,
     return rc;
 }
 
+static err_t put_on_trial(struct pd *pd, struct value *draft, double ms, struct err *e)
+{
+    if (!(ms >= 60000 && ms <= 7 * 86400000.0) || value_get(draft, "files") == NULL)
+        return err_set(e, ERR_INVALID_ARGUMENT, "a trial needs files, and lasts from 1m to 7d");
+    value_set_number(draft, "trial_ms", ms);
+    return pd_check_version(pd, PD_VERSION_TRIALS, e);
+}
+
 err_t pd_revisions_draft(struct pd *pd, uint32_t app, const char *action,
                          const struct value *arguments, struct value **ret, struct err *e)
 {
@@ -207,6 +218,8 @@ err_t pd_revisions_draft(struct pd *pd, uint32_t app, const char *action,
         put_content(draft, arguments, /* change */ NULL);
         if (app != PD_POLICY)
             value_put_map(value_set(draft, "params"));
+        else if (value_get(arguments, "trial_ms") != NULL)
+            rc = put_on_trial(pd, draft, value_get_number(arguments, "trial_ms", 0), e);
     } else if (strcmp(action, "set") == 0) {
         rc = pd_revisions_check_confirmed(pd, e);
         if (rc == ERR_OK)
@@ -354,7 +367,8 @@ static void judge_rollback(void *user, const struct pd_plan *plan)
 {
     struct trial *t = user;
     struct pd *pd = t->pd;
-    bool is_due = pd_is_leader(pd) && pd->revisions.failures > 0;
+    bool is_due = pd_is_leader(pd) &&
+                  (pd->revisions.failures > 0 || value_get(t->rollback, "by_guard") != NULL);
     bool is_better =
         plan->rc == ERR_OK || (plan->failed_rules != NULL && do_whole_plans_fail(&pd->revisions));
     if (is_due && !is_better)
@@ -368,7 +382,7 @@ static void judge_rollback(void *user, const struct pd_plan *plan)
 }
 
 /* Tries to restore the revision before the one in force, but not its number of replicas: that could remove some. */
-static void roll_back(struct pd *pd, const char *error)
+static void roll_back(struct pd *pd, struct bytes why, bool by_guard)
 {
     char text[PD_REVISION_MESSAGE_MAX];
     const struct value *failed = pd_revisions_in_force(pd);
@@ -377,9 +391,13 @@ static void roll_back(struct pd *pd, const char *error)
     struct value *draft = new_draft(pd, PD_POLICY, "rollback", NULL),
                  *change = value_new(VALUE_MAP);
     struct err e = { 0 };
-    snprintf(text, sizeof text, "the plans of revision %llu kept failing: %.*s",
-             (unsigned long long)pd_revision_number(failed),
-             (int)utf8_cut(bytes_from(error, strcspn(error, "\n")), 400).len, error);
+    snprintf(text, sizeof text,
+             by_guard ? "revision %llu failed its trial: %.*s"
+                      : "the plans of revision %llu kept failing: %.*s",
+             (unsigned long long)pd_revision_number(failed), (int)utf8_cut(why, 400).len,
+             (const char *)why.data);
+    if (by_guard)
+        value_set_bool(draft, "by_guard", true);
     value_set_text(change, "name", "repair.replicas");
     if (replicas != NULL)
         value_put_copy(value_set(change, "value"), replicas);
@@ -394,6 +412,11 @@ static void roll_back(struct pd *pd, const char *error)
     else
         value_free(draft);
     value_free(change);
+}
+
+void pd_revisions_fail_trial(struct pd *pd, struct bytes harm)
+{
+    roll_back(pd, harm, /* by_guard */ true);
 }
 
 bool pd_revisions_accept_plan(struct pd *pd, const struct pd_plan *plan)
@@ -414,7 +437,8 @@ bool pd_revisions_accept_plan(struct pd *pd, const struct pd_plan *plan)
         env_now(pd->env) - s->failing_since >= PD_ROLLBACK_AFTER_MS * MS &&
         value_get(r, "digest") != NULL && value_get(r, "restores") == NULL) {
         s->failing_since = env_now(pd->env); /* the next attempt waits as long again */
-        roll_back(pd, plan->error != NULL ? plan->error : "");
+        const char *error = plan->error != NULL ? plan->error : "";
+        roll_back(pd, bytes_from(error, strcspn(error, "\n")), /* by_guard */ false);
     }
     return true;
 }
@@ -425,8 +449,7 @@ void pd_revisions_describe(const struct pd *pd, uint32_t app, struct value *ret)
 {
     const struct pd_history *h = pd_history_of(pd, app);
     value_put_map(ret);
-    struct value *list = value_set(ret, "revisions");
-    value_put_list(list);
+    struct value *list = value_set_list(ret, "revisions");
     for (size_t i = h->count; i > 0; i--)
         copy_without(value_add(list), h->items[i - 1], BYTES("params"));
     list = value_set(ret, "nodes");
@@ -439,8 +462,7 @@ void pd_revisions_describe(const struct pd *pd, uint32_t app, struct value *ret)
         for (size_t k = 0; app != PD_POLICY && k < h->count; k++)
             if (pd_revision_since(h->items[k]) <= s->apps_stamp)
                 revision = pd_revision_number(h->items[k]);
-        struct value *node = value_add(list);
-        value_put_map(node);
+        struct value *node = value_add_map(list);
         value_set_u64(node, "id", s->store.id);
         value_set_bool(node, "is_up", pd_stores_is_up(s, env_now(pd->env)));
         value_set_number(node, "revision", (double)revision);

@@ -8,6 +8,7 @@
  *   stamp         identifies it, also if a recovery has lost revisions and their numbers are used again
  *   at_ms, who, message, action ("push", "set" or "rollback"), is_automatic, restores (a number)
  *   back          the revision that a rollback from this one restores
+ *   trial_ms      for so long a guard may roll it back (plan/guards.c); that rollback has `by_guard`
  *   params        "script.name" -> value
  *   sets, unsets  the name of the parameter that it has changed; value: the new one, if that is short
  *   digest        names the row !pd|scripts|DIGEST with its files; none: the nodes' folders are in force
@@ -23,7 +24,7 @@
  * 1. No node learns of a revision before it is durable, so a crash leaves all with the old one or all with the new one.
  * 2. A draft is added only if no other revision was added since it was made.
  * 3. A plan counts only if it was made with the revision in force.
- * 4. After an automatic rollback the hard rules stay in force, and no other one follows.
+ * 4. After an automatic rollback the hard rules stay in force, and no other one follows. A guard may undo `may_lead`.
  * 5. An automatic rollback restores only a revision that does better on the cluster as it is now. */
 #pragma once
 

@@ -100,6 +100,21 @@ TEST(apps_are_refused_before_their_version)
     fixture_free(f);
 }
 
+TEST(trials_are_refused_before_their_version)
+{
+    struct fixture *f = fixture_new(/* seed */ 5, /* stores */ 3);
+    struct value *arguments = value_new(VALUE_MAP), *draft = NULL;
+    struct err e = { 0 };
+    value_set_number(arguments, "files", 1);
+    value_set_number(arguments, "trial_ms", 60000);
+    f->min_version = PD_VERSION_TRIALS - 1;
+    fixture_run(f, 3 * SECOND);
+    CHECK_EQ(pd_revisions_draft(f->pd, PD_POLICY, "push", arguments, &draft, &e),
+             ERR_UPGRADE_REQUIRED);
+    value_free(arguments);
+    fixture_free(f);
+}
+
 TEST(another_node_can_read_a_history_of_long_parameters)
 {
     struct fixture *f = fixture_new(/* seed */ 2, /* stores */ 3);

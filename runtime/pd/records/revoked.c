@@ -76,104 +76,36 @@ static PbRevoked *to_message(const struct pd_revoked *r, struct arena *arena)
     return m;
 }
 
-/* Replaces `ret` by the list in a pd.Revoked. After ERR_CORRUPTION it is not changed. */
-static err_t read_list(struct bytes in, struct pd_revoked *ret, struct err *e)
+static bool from_message(const PbRevoked *m, struct pd_revoked *ret)
 {
-    struct arena arena = PD_ARENA;
-    const PbRevoked *m = PB_DECODE(Revoked, in, &arena, NULL);
-    bool good = m != NULL && m->n_revocations <= PD_REVOKED_MAX;
-    struct pd_revoked r = { .version = good ? m->version : 0 };
+    bool good = m->n_revocations <= PD_REVOKED_MAX;
+    ret->version = m->version;
     for (size_t i = 0; good && i < m->n_revocations; i++) {
         const PbRevocation *item = m->revocations[i];
         struct pd_revocation one = { .time_ms = item->time_ms };
         good = pd_codec_text(item->name, one.name, sizeof one.name) &&
                pd_codec_text(item->serial, one.serial, sizeof one.serial) &&
                item->name.len + item->serial.len > 0;
-        append(&r, &one);
+        append(ret, &one);
     }
-    arena_free(&arena);
-    pd_revoked_free(good ? ret : &r);
-    if (!good)
-        return err_set(e, ERR_CORRUPTION, "the list of revoked certificates is damaged");
-    *ret = r;
-    return ERR_OK;
+    return good;
 }
 
-static err_t load_revoked(struct pd *pd, uint64_t id, struct bytes row, struct err *e)
-{
-    (void)id;
-    return read_list(row, &pd->revoked, e);
-}
-
-static bool is_revoked_unsaved(const struct pd *pd)
-{
-    return pd->revoked.unsaved;
-}
-
-static void save_revoked(struct pd *pd, struct pd_rows *rows)
-{
-    struct arena arena = { 0 };
-    pd_codec_put_row(rows, pd_revoked_record.row, /* id */ 0,
-                     &to_message(&pd->revoked, &arena)->base);
-    pd->revoked.unsaved = false;
-    arena_free(&arena);
-}
-
-static void end_revoked(struct pd *pd)
-{
-    pd_revoked_free(&pd->revoked);
-}
-
-static void put_item(struct buf *out, const struct pd_revoked *r)
-{
-    struct arena arena = { 0 };
-    PB_ENCODE(out, PB(StoreHeartbeatResponse, .revoked = to_message(r, &arena)));
-    arena_free(&arena);
-}
-
-static uint64_t send_revoked(struct pd *pd, uint64_t known, struct buf *out)
-{
-    if (known != pd->revoked.version)
-        put_item(out, &pd->revoked);
-    return 0; /* the list itself has the version */
-}
-
-static err_t receive_revoked(struct pd_metadata *m, const struct bytes *items, size_t count,
-                             struct err *e)
-{
-    (void)count;
-    return read_list(items[0], &m->revoked, e);
-}
-
-static void put_cached_revoked(const struct pd_metadata *m, struct buf *out)
-{
-    if (m->revoked.version != 0)
-        put_item(out, &m->revoked);
-}
-
-static void free_cached_revoked(struct pd_metadata *m)
-{
-    pd_revoked_free(&m->revoked);
-}
-
-static uint64_t cached_version(const struct pd_metadata *m)
-{
-    return m->revoked.version;
-}
+#define SETTING         revoked
+#define SETTING_TYPE    struct pd_revoked
+#define SETTING_MESSAGE PbRevoked_descriptor
+#define SETTING_RECORD  pd_revoked_record
+#define SETTING_DAMAGED "the list of revoked certificates is damaged"
+#define SETTING_FREE    pd_revoked_free
+#define SETTING_IS_SENT
+#include "setting.inc"
 
 const struct pd_record pd_revoked_record = {
     .row = "!pd|revoked",
-    .load = load_revoked,
-    .is_unsaved = is_revoked_unsaved,
-    .save = save_revoked,
-    .end = end_revoked,
+    SETTING_SAVED,
     .field = PB_STORE_HEARTBEAT_RESPONSE_REVOKED,
     .cursor_field = PB_FOLLOW_CURSOR_REVOKED,
-    .send = send_revoked,
-    .receive = receive_revoked,
-    .put_cached = put_cached_revoked,
-    .free_cached = free_cached_revoked,
-    .cached_version = cached_version,
+    SETTING_SENT,
 };
 
 /* ---- Requests of administrators (pd.h) ---- */

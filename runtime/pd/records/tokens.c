@@ -3,7 +3,6 @@
 #include <stdlib.h>
 
 #include "base/codec.h"
-#include "base/hlc.h"
 #include "base/must.h"
 #include "codec.h"
 #include "pd_int.h"

@@ -2,6 +2,7 @@
 
 #include <stdlib.h>
 
+#include "base/array.h"
 #include "base/codec.h"
 #include "base/digest.h"
 #include "base/must.h"
@@ -108,21 +109,9 @@ void pd_users_free(struct pd_users *u)
 /* Returns the index of the user, or, with `*found` false, the index at which to insert one with this name. */
 static size_t user_index(const struct pd_users *u, struct bytes name, bool *found)
 {
-    size_t lo = 0, hi = u->count;
-    *found = false;
-    while (lo < hi) {
-        size_t mid = lo + (hi - lo) / 2;
-        int order = bytes_compare(u->items[mid].name, name);
-        if (order == 0) {
-            *found = true;
-            return mid;
-        }
-        if (order < 0)
-            lo = mid + 1;
-        else
-            hi = mid;
-    }
-    return lo;
+    size_t at = array_search(i, u->count, bytes_compare(u->items[i].name, name) < 0);
+    *found = at < u->count && bytes_equal(u->items[at].name, name);
+    return at;
 }
 
 /* Returns the index of the user's grant with the namespace, kind and prefix of `g`, or, with `*found` false, the index
@@ -381,7 +370,7 @@ static err_t check_last_admin(const struct pd_users *u, const struct pd_user *us
 
 err_t pd_users_remove(struct pd_users *u, struct bytes name, struct err *e)
 {
-    struct pd_user *user;
+    struct pd_user *user = NULL;
     err_t rc = find_user(u, name, &user, e);
     if (rc == ERR_OK && u->count > 1) /* the only user may be removed: then no rights are checked */
         rc = check_last_admin(u, user, e);
@@ -395,7 +384,7 @@ err_t pd_users_remove(struct pd_users *u, struct bytes name, struct err *e)
 err_t pd_users_grant(struct pd_users *u, struct bytes name, uint32_t right,
                      const struct pd_grant *grant, struct err *e)
 {
-    struct pd_user *user;
+    struct pd_user *user = NULL;
     bool found;
     err_t rc = find_user(u, name, &user, e);
     if (rc != ERR_OK)
@@ -424,7 +413,7 @@ err_t pd_users_grant(struct pd_users *u, struct bytes name, uint32_t right,
 err_t pd_users_revoke(struct pd_users *u, struct bytes name, uint32_t right,
                       const struct pd_grant *grant, struct err *e)
 {
-    struct pd_user *user;
+    struct pd_user *user = NULL;
     bool has = false;
     size_t at = 0;
     err_t rc = find_user(u, name, &user, e);
@@ -455,7 +444,7 @@ err_t pd_users_revoke(struct pd_users *u, struct bytes name, uint32_t right,
 
 err_t pd_users_set_password(struct pd_users *u, struct bytes name, struct bytes hash, struct err *e)
 {
-    struct pd_user *user;
+    struct pd_user *user = NULL;
     err_t rc = find_user(u, name, &user, e);
     if (rc != ERR_OK)
         return rc;

@@ -57,9 +57,13 @@ enum {
     PD_VERSION_SAFE_STAMPS = 5,  /* earlier leaders may make stamps below a safe time */
     PD_VERSION_CLEAR = 5,        /* dropped namespaces are deleted by range */
     PD_VERSION_PAUSED = 6,       /* earlier stores run the timers of paused namespaces */
+    PD_VERSION_TRIALS = 6,       /* earlier PD leaders run no guards */
     PD_VERSION_TRACES = 5,       /* traces and dry runs of calls */
     PD_VERSION_APP_LIBRARY = 5,  /* built-in modules and procedures of apps; settings */
+    PD_VERSION_DUPLICATES = 6,   /* the recorded message of a call may begin with fields */
     PD_VERSION_DAMAGE = 6,       /* replicas confirm the rows of copies and backups */
+    PD_VERSION_LOAD_HISTORY = 6, /* stores copy the day of load from each other */
+    PD_VERSION_DOWNLOADS = 6,    /* replies of Redis that are larger than a frame */
 };
 
 /* Returns ERR_OK if the cluster has at least this version. ERR_UPGRADE_REQUIRED: an administrator must upgrade a store,

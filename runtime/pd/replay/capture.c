@@ -65,8 +65,7 @@ static void put_store(struct pd *pd, const struct pd_store_status *status, bool 
     value_set_u64(line, "id", s.id);
     value_set_text(line, "address", s.address);
     value_set_text(line, "state", s.state);
-    struct value *labels = value_set(line, "labels");
-    value_put_map(labels);
+    struct value *labels = value_set_map(line, "labels");
     for (size_t i = 0; i < s.label_count; i++)
         value_set_text(labels, s.labels[i].key, s.labels[i].value);
     pd_flags_view(pd, &status->saved_flags, &s);
@@ -130,33 +129,47 @@ static void set_load(struct value *line, const struct pd_region_view *r)
     if (r->zone_count > 0)
         value_put_map(v = value_set(line, "request_zones"));
     for (size_t i = 0; i < r->zone_count; i++)
-        value_put_number(value_set_bytes(v, r->zones[i].name), r->zones[i].share);
+        value_put_number(value_set_bytes(v, r->zones[i].name),
+                         round(r->zones[i].share * 1000) / 1000);
     if (r->sample_count > 0)
         value_put_list(v = value_set(line, "samples"));
     for (size_t i = 0; i < r->sample_count; i++)
         value_put_bytes(value_add(v), r->samples[i]);
 }
 
-static void put_region(struct pd *pd, const struct pd_region *region, struct buf *out)
+static void set_size(struct value *line, const struct pd_region_view *r)
+{
+    set_count(line, "bytes", r->approx_bytes);
+    set_count(line, "keys", r->approx_keys);
+    if (r->middle_key.len > 0)
+        value_put_bytes(value_set(line, "middle_key"), r->middle_key);
+}
+
+static void set_layout(struct value *line, const struct pd_region_view *r)
+{
+    value_set_u64(line, "id", r->id);
+    value_put_bytes(value_set(line, "start_key"), r->start_key);
+    set_count(line, "leader", r->leader_store);
+    set_peers(line, r, /* learners */ false);
+    set_peers(line, r, /* learners */ true);
+    set_size(line, r);
+    set_count(line, "age_ms", r->age_ms);
+}
+
+static void put_region(struct pd *pd, const struct pd_region *region, bool with_cpu,
+                       struct buf *out)
 {
     struct pd_region_view r = pd_view_region(pd, region);
     struct value *line = pd_capture_line("region");
-    value_set_u64(line, "id", r.id);
-    value_put_bytes(value_set(line, "start_key"), r.start_key);
-    set_count(line, "leader", r.leader_store);
-    set_peers(line, &r, /* learners */ false);
-    set_peers(line, &r, /* learners */ true);
-    set_count(line, "bytes", r.approx_bytes);
-    set_count(line, "keys", r.approx_keys);
-    if (r.middle_key.len > 0)
-        value_put_bytes(value_set(line, "middle_key"), r.middle_key);
-    set_count(line, "age_ms", r.age_ms);
+    set_layout(line, &r);
     set_count(line, "cooldown_ms", pd_regions_cooldown_ms(region, env_now(pd->env)));
     set_flag(line, "forced", r.forced);
     set_count(line, "from", r.from);
     set_count(line, "to", r.to);
     set_flag(line, "to_learner", r.to_learner);
     set_load(line, &r);
+    if (with_cpu) /* programs up to 0.5 refuse it */
+        set_rate(line, "cpu_ms_per_s", r.cpu_ms_per_s);
     pd_capture_put(line, out);
 }
 
@@ -170,7 +183,7 @@ bool pd_capture_regions(struct pd *pd, struct value *cursor, struct buf *out)
     while (count > 0 && i < t->count && bytes_compare(t->items[i]->view.start_key, after) <= 0)
         i++;
     for (; i < t->count && out->len < PAGE_BYTES; i++) {
-        put_region(pd, t->items[i], out);
+        put_region(pd, t->items[i], value_get(cursor, "history_ms") != NULL, out);
         value_put_bytes(value_set(cursor, "after"), t->items[i]->view.start_key);
         value_set_u64(cursor, "regions", ++count);
     }
@@ -180,4 +193,49 @@ bool pd_capture_regions(struct pd *pd, struct value *cursor, struct buf *out)
     value_set_u64(end, "regions", count);
     pd_capture_put(end, out);
     return true;
+}
+
+/* ---- The past ----------------------------------------------------------------------------- */
+
+void pd_capture_layout(const struct pd_view *view, struct buf *out)
+{
+    struct value *line = pd_capture_line("layout");
+    value_set_u64(line, "at_ms", view->now_ms);
+    struct value *regions = value_set_list(line, "regions");
+    for (size_t i = 0; i < view->region_count; i++)
+        set_layout(value_add_map(regions), &view->regions[i]);
+    pd_capture_put(line, out);
+}
+
+struct value *pd_capture_load(const struct pd_view *view)
+{
+    struct value *line = pd_capture_line("load");
+    value_set_u64(line, "at_ms", view->now_ms);
+    struct value *stores = value_set_list(line, "stores");
+    for (const struct pd_store_view *s = view->stores; s < view->stores + view->store_count; s++) {
+        if (strcmp(s->state, "gateway") == 0 || strcmp(s->state, "removed") == 0)
+            continue;
+        struct value *v = value_add_map(stores);
+        value_set_u64(v, "id", s->id);
+        value_set_text(v, "state", s->state);
+        if (s->heartbeat_age_ms >= PD_DOWN_MS) {
+            set_count(v, "last_heartbeat_ms", s->heartbeat_age_ms);
+            continue;
+        }
+        set_rate(v, "cpu", s->cpu);
+        set_count(v, "memory_bytes", s->usage.memory_bytes);
+        set_rate(v, "p99_ms", s->usage.p99_ms);
+        set_rate(v, "sync_ms", s->sync_ms);
+    }
+    return line;
+}
+
+void pd_capture_add_range(struct value *list, const struct pd_region_view *sum, size_t regions)
+{
+    struct value *range = value_add_map(list);
+    value_put_bytes(value_set(range, "start_key"), sum->start_key);
+    set_count(range, "regions", regions);
+    set_size(range, sum);
+    set_load(range, sum);
+    set_rate(range, "cpu_ms_per_s", sum->cpu_ms_per_s);
 }

@@ -1,12 +1,13 @@
 /* A capture: what the PD leader knows of the cluster, as JSON Lines. docs/reference/policy-preview.md lists the fields.
  *
- *   capture   namespace ...   store ...   file ...   region ...   end          the `type` of each line
+ *   capture   namespace ...   store ...   file ...   layout, load ...   region ...   end    the `type` of each line
  *
  * A region's line has only its start key, which never changes. So the lines cover all keys exactly once, although
  * regions split and merge while the pages are read. replay.h reads them. */
 #pragma once
 
 #include "base/value.h"
+#include "pd/policy.h"
 
 struct pd;
 
@@ -26,3 +27,8 @@ bool pd_capture_begin(struct pd *pd, struct value *head, bool with_round_trips, 
 /* Only for the PD leader. Appends a page of regions: those that `cursor`, a map, has not passed yet. Advances the
  * cursor, which is empty at first. True: the last line is appended too. */
 bool pd_capture_regions(struct pd *pd, struct value *cursor, struct buf *out);
+
+/* For the history of the load: appends a line `layout`; begins a line `load`; adds an item to its `ranges`. */
+void pd_capture_layout(const struct pd_view *view, struct buf *out);
+struct value *pd_capture_load(const struct pd_view *view);
+void pd_capture_add_range(struct value *list, const struct pd_region_view *sum, size_t regions);

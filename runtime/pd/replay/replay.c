@@ -183,12 +183,16 @@ err_t pd_replay_change_store(struct pd_replay *r, uint64_t id, const struct valu
     struct ideal_store *s = map_get_u64(&r->stores, id);
     if (s == NULL)
         return err_set(e, ERR_NOT_FOUND, "there is no store %llu", (unsigned long long)id);
+    struct pd_store_status *status = pd_stores_find(&r->pd->stores, id);
     s->heartbeat.sync_ms = value_get_number(changes, "sync_ms", s->heartbeat.sync_ms);
+    s->heartbeat.cpu = value_get_number(changes, "cpu", s->heartbeat.cpu);
     s->up = value_get_bool(changes, "up", s->up);
+    if (value_get(changes, "drains") != NULL && status->saved_state != PD_STORE_REMOVED)
+        status->store.desired_state = status->saved_state =
+            value_get_bool(changes, "drains", false) ? PD_STORE_DRAINING : PD_STORE_SERVING;
     if (value_get(changes, "silent_ms") != NULL)
-        pd_stores_find(&r->pd->stores, id)->last_heartbeat =
-            env_now(r->pd->env) - value_get_u64(changes, "silent_ms", 0) * MS;
-    for (size_t i = 0; i < r->pd->regions.count; i++)
+        status->last_heartbeat = env_now(r->pd->env) - value_get_u64(changes, "silent_ms", 0) * MS;
+    for (size_t i = 0; value_get(changes, "up") != NULL && i < r->pd->regions.count; i++)
         if (pd_check_find_peer(&r->pd->regions.items[i]->view, id) != NULL)
             must(pd_replay_report(r, &r->pd->regions.items[i]->view, e));
     return ERR_OK;
@@ -198,6 +202,21 @@ void pd_replay_set_rules(struct pd_replay *r, uint64_t digest)
 {
     r->rules_digest = digest;
     send_heartbeats(&r->heartbeat_timer);
+}
+
+void pd_replay_limit_copies(struct pd_replay *r, double bytes_per_s)
+{
+    r->copy_bytes_per_s = bytes_per_s;
+}
+
+void pd_replay_set_interval(struct pd_replay *r, uint32_t ms)
+{
+    r->pd->config.interval_ms = ms;
+}
+
+uint64_t pd_replay_plans(const struct pd_replay *r)
+{
+    return r->pd->stats.plans;
 }
 
 bool pd_replay_is_planning(const struct pd_replay *r)
@@ -226,15 +245,14 @@ void pd_replay_describe(struct pd_replay *r, struct value *ret)
     value_set_number(ret, "leaderless", leaderless);
     value_set_number(ret, "cooldown_ms", cooldown_ms);
     value_set_bool(ret, "has_pd_leader", has_pd_leader(r));
-    struct value *list = value_set(ret, "stores");
-    value_put_list(list);
+    struct value *list = value_set_list(ret, "stores");
     for (size_t i = 0; i < pd->stores.count; i++) {
         const struct ideal_store *s = map_get_u64(&r->stores, pd->stores.items[i]->store.id);
-        struct value *row = value_add(list);
-        value_put_map(row);
+        struct value *row = value_add_map(list);
         value_set_u64(row, "id", s->heartbeat.store.id);
         value_set_bool(row, "up", s->up);
         value_set_number(row, "bytes", s->bytes);
+        value_set_number(row, "ops_per_s", s->rates.reads + s->rates.writes);
     }
 }
 
@@ -267,6 +285,7 @@ struct pd_replay *pd_replay_new(struct env *env, const struct pd_config *config)
     r->write_timer.fire = end_write;
     r->heartbeat_timer.fire = send_heartbeats;
     r->operator_timer.fire = carry_out_operators;
+    r->copy_timer.fire = pd_replay_copy;
     map_init(&r->stores, /* seed */ 1);
     value_put_list(&r->changes);
     r->pd = pd_new(env, /* log */ NULL, &system, /* policy */ NULL, &own);
@@ -291,6 +310,7 @@ void pd_replay_free(struct pd_replay *r)
     env_timer_stop(r->pd->env, &r->write_timer);
     env_timer_stop(r->pd->env, &r->heartbeat_timer);
     env_timer_stop(r->pd->env, &r->operator_timer);
+    env_timer_stop(r->pd->env, &r->copy_timer);
     pd_close(r->pd);
     map_for_each(entry, &r->stores)
         free(entry->value);

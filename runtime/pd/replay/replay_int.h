@@ -11,6 +11,8 @@ struct ideal_store {
     double bytes; /* of its replicas */
     double room;  /* what its disk would have free without them */
     struct pd_rates rates;
+    double received;      /* bytes of the copies that are under way, */
+    uint64_t received_at; /* until this env_now() */
 };
 
 struct pd_replay {
@@ -20,7 +22,8 @@ struct pd_replay {
     size_t namespace_count, namespace_cap;
     uint64_t rules_digest;
     bool hurries;
-    struct env_timer heartbeat_timer, operator_timer;
+    double copy_bytes_per_s; /* 0: a copy takes no time */
+    struct env_timer heartbeat_timer, operator_timer, copy_timer;
     struct value changes;
     /* region 1 */
     struct mvcc_mem *memory;
@@ -39,3 +42,4 @@ void pd_replay_heartbeat(struct pd_replay *r, struct ideal_store *s);
 MUST_USE err_t pd_replay_report(struct pd_replay *r, const struct pd_region_view *region,
                                 struct err *e);
 void pd_replay_carry_out(struct pd_replay *r, const struct pd_running_operator *running);
+void pd_replay_copy(struct env_timer *copy_timer);

@@ -3,7 +3,6 @@
 #include "replay_int.h"
 
 #include <ctype.h>
-#include <stdio.h>
 #include <stdlib.h>
 
 #include "base/must.h"
@@ -19,7 +18,7 @@ static const char field_names[] =
     "has_function address state labels flags maintenance_ms last_heartbeat_ms capacity_bytes "
     "available_bytes cpu sync_ms text start_key leader voters learners bytes keys middle_key age_ms "
     "cooldown_ms forced from to to_learner reads_per_s writes_per_s read_bytes_per_s "
-    "write_bytes_per_s request_zones samples regions round_trips_ms ";
+    "write_bytes_per_s request_zones samples regions round_trips_ms cpu_ms_per_s ";
 
 /* `words`: each is followed by a space. */
 static bool is_one_of(struct bytes word, const char *words)
@@ -216,13 +215,18 @@ static void read_peers(struct pd_replay *r, struct line *l, bool learners, struc
     ret->region.peers = ret->peers;
 }
 
-static void read_load(struct line *l, struct pd_report *ret)
+static void read_size_and_load(struct line *l, struct pd_report *ret)
 {
     struct pd_region_view *v = &ret->region;
     const struct value *samples = field(l, "samples", VALUE_LIST),
                        *zones = field(l, "request_zones", VALUE_MAP);
+    v->middle_key = text(l, "middle_key");
+    v->approx_bytes = (uint64_t)number(l, "bytes");
+    v->approx_keys = (uint64_t)number(l, "keys");
+    v->sample_count = v->zone_count = 0;
     v->reads_per_s = number(l, "reads_per_s");
     v->writes_per_s = number(l, "writes_per_s");
+    v->cpu_ms_per_s = number(l, "cpu_ms_per_s");
     v->read_bytes_per_s = number(l, "read_bytes_per_s");
     v->write_bytes_per_s = number(l, "write_bytes_per_s");
     for (size_t i = 0; i < samples->count && check(l, "samples", i < PD_SAMPLES_MAX); i++)
@@ -234,6 +238,19 @@ static void read_load(struct line *l, struct pd_report *ret)
                                     number_in(l, "request_zones", &zones->items[i], 1) };
     v->samples = ret->samples;
     v->zones = ret->zones;
+}
+
+err_t pd_replay_set_load(struct pd_replay *r, const struct value *line, struct err *e)
+{
+    struct line l = { .fields = line };
+    const struct pd_region *region = pd_regions_find(&r->pd->regions, (uint64_t)number(&l, "id"));
+    if (region == NULL)
+        return err_set(e, ERR_INVALID_ARGUMENT, "there is no such region");
+    struct pd_report report = { .region = region->view };
+    read_size_and_load(&l, &report);
+    report.region.reads += (uint64_t)number(&l, "reads");
+    report.region.writes += (uint64_t)number(&l, "writes");
+    return l.wrong == NULL ? pd_replay_report(r, &report.region, e) : result_of(&l, e);
 }
 
 /* Restores what the PD leader knows of a region beside its report. */
@@ -268,15 +285,12 @@ static err_t add_region(struct pd_replay *r, struct line *l, const struct value 
                     .end_key = value_get_bytes(next, "start_key", BYTES("")),
                     .end_unbounded =
                         bytes_equal(value_get_bytes(next, "type", BYTES("")), BYTES("end")),
-                    .middle_key = text(l, "middle_key"),
-                    .approx_bytes = (uint64_t)number(l, "bytes"),
-                    .approx_keys = (uint64_t)number(l, "keys"),
                     .leader_store = store_in(r, l, "leader", value_get(l->fields, "leader")) }
     };
     const struct pd_region_view *v = &report.region;
     read_peers(r, l, /* learners */ false, &report);
     read_peers(r, l, /* learners */ true, &report);
-    read_load(l, &report);
+    read_size_and_load(l, &report);
     (void)check(l, "id", v->id != 0 && pd_regions_find(t, v->id) == NULL);
     (void)check(l, "start_key",
                 t->count == 0 || bytes_equal(t->items[t->count - 1]->view.end_key, v->start_key));
@@ -339,6 +353,10 @@ static err_t add_line(struct pd_replay *r, const struct value *fields, const str
     struct bytes type = text(&l, "type");
     size_t regions = r->pd->regions.count;
     uint64_t id;
+    if (is_one_of(type, "layout load ") && regions == 0 && next != NULL) {
+        (void)check(&l, "at_ms", number(&l, "at_ms") > 0); /* lua/lib/replay reads the rest */
+        return result_of(&l, e);
+    }
     for (size_t i = 0; fields->kind == VALUE_MAP && i < fields->count; i++) {
         struct bytes name = buf_bytes(&fields->keys[i]);
         if (!is_one_of(name, field_names))

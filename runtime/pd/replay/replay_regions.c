@@ -12,6 +12,8 @@
 #include "pd/check_proposal.h"
 #include "region/meta.h"
 
+#define COPY_NS (250 * MS) /* between two steps of the copies */
+
 /* ---- Reports ------------------------------------------------------------------------------ */
 
 /* Adds the size and the load of a region to its stores (`sign` 1), or subtracts them (-1). */
@@ -131,6 +133,7 @@ static void report_half(struct pd_replay *r, struct pd_region_view half, double 
         half.middle_key.len = half.sample_count = 0;
     half.reads_per_s *= load;
     half.writes_per_s *= load;
+    half.cpu_ms_per_s *= load;
     half.read_bytes_per_s *= load;
     half.write_bytes_per_s *= load;
     must(pd_replay_report(r, &half, NULL));
@@ -192,6 +195,7 @@ static void merge(struct pd_replay *r, struct pd_region_view left, const struct 
     left.approx_keys += right->approx_keys;
     left.reads_per_s += right->reads_per_s;
     left.writes_per_s += right->writes_per_s;
+    left.cpu_ms_per_s += right->cpu_ms_per_s;
     left.read_bytes_per_s += right->read_bytes_per_s;
     left.write_bytes_per_s += right->write_bytes_per_s;
     count(r, right->id, -1);
@@ -210,7 +214,10 @@ static void change_peers_or_leader(struct pd_replay *r, struct pd_region_view v,
         while (at < v.peer_count && peers[at].id != p->peer)
             at++;
         if (at == v.peer_count)
-            peers[v.peer_count++] = (struct pd_peer_view){ .id = p->peer, .store = p->store };
+            peers[v.peer_count++] =
+                (struct pd_peer_view){ .id = p->peer,
+                                       .store = p->store,
+                                       .behind = r->copy_bytes_per_s > 0 ? PD_BEHIND_SNAPSHOT : 0 };
         peers[at].learner = p->role == PD_ROLE_LEARNER;
         if (p->role == PD_ROLE_REMOVED)
             memmove(peers + at, peers + at + 1, (--v.peer_count - at) * sizeof *peers);
@@ -222,11 +229,10 @@ static void change_peers_or_leader(struct pd_replay *r, struct pd_region_view v,
     must(pd_replay_report(r, &v, NULL));
 }
 
-static struct value *add_change(struct pd_replay *r, enum pd_kind kind,
-                                const struct pd_region_view *v, uint64_t from, uint64_t to)
+static void add_change(struct pd_replay *r, enum pd_kind kind, const struct pd_region_view *v,
+                       uint64_t from, uint64_t to, const char *reason)
 {
-    struct value *change = value_add(&r->changes);
-    value_put_map(change);
+    struct value *change = value_add_map(&r->changes);
     value_set_text(change, "kind", pd_kind_name(kind));
     value_set_u64(change, "region", v->id);
     if (from != 0)
@@ -235,7 +241,16 @@ static struct value *add_change(struct pd_replay *r, enum pd_kind kind,
         value_set_u64(change, "to", to);
     value_set_number(change, "bytes", (double)v->approx_bytes);
     value_put_bytes(value_set(change, "end_key"), v->end_key);
-    return change;
+    value_put_bytes(value_set(change, "start_key"), v->start_key);
+    value_set_text(change, "reason", reason);
+}
+
+static void update_progress(struct pd_replay *r, const struct pd_region *region)
+{
+    const struct pd_directive *d = pd_directives_find(&r->pd->directives, region->view.id);
+    if (d != NULL && pd_directives_is_done(d, &region->view))
+        add_change(r, PD_MOVE, &region->view, d->from, d->to, d->reason);
+    pd_update_progress(r->pd, region);
 }
 
 void pd_replay_carry_out(struct pd_replay *r, const struct pd_running_operator *running)
@@ -243,18 +258,54 @@ void pd_replay_carry_out(struct pd_replay *r, const struct pd_running_operator *
     const struct pd_operator *o = &running->op;
     const struct pd_region *region = pd_regions_find(&r->pd->regions, o->region);
     const struct pd_region_view *v = &region->view;
-    const struct pd_directive *d = pd_directives_find(&r->pd->directives, v->id);
     if (v->leader_store == 0)
         return;
     if (o->kind != PD_OPERATOR_CHANGE_PEERS)
-        (void)add_change(r, running->kind, v, v->leader_store, running->to);
+        add_change(r, running->kind, v, v->leader_store, running->to, running->reason);
     if (o->kind == PD_OPERATOR_SPLIT)
         split(r, v, o);
     else if (o->kind == PD_OPERATOR_MERGE)
         merge(r, *v, o);
     else
         change_peers_or_leader(r, *v, o);
-    if (d != NULL && pd_directives_is_done(d, v))
-        value_set_text(add_change(r, PD_MOVE, v, d->from, d->to), "reason", d->reason);
-    pd_update_progress(r->pd, region);
+    if (running->kind == PD_ADD && r->copy_bytes_per_s > 0 && !env_timer_active(&r->copy_timer))
+        env_timer_start(r->pd->env, &r->copy_timer, COPY_NS);
+    update_progress(r, region);
+}
+
+/* Continues the copy of a region to one of its peers. The copies to a store share its rate. */
+static void copy(struct pd_replay *r, const struct pd_region *region, size_t peer)
+{
+    struct pd_peer_view peers[RAFT_MAX_PEERS];
+    struct pd_region_view v = region->view;
+    struct ideal_store *s = map_get_u64(&r->stores, v.peers[peer].store);
+    uint64_t now = env_now(r->pd->env);
+    if (now - s->received_at >= 2 * COPY_NS) /* it was idle */
+        s->received = 0;
+    if (now != s->received_at)
+        s->received += r->copy_bytes_per_s * (double)COPY_NS / (double)SECOND;
+    s->received_at = now;
+    if (s->received < (double)v.approx_bytes)
+        return;
+    s->received -= (double)v.approx_bytes;
+    v.peers = memcpy(peers, v.peers, v.peer_count * sizeof *peers);
+    peers[peer].behind = 0;
+    must(pd_replay_report(r, &v, NULL));
+    update_progress(r, region);
+    pd_schedule_plan(r->pd);
+}
+
+void pd_replay_copy(struct env_timer *copy_timer)
+{
+    struct pd_replay *r = container_of(copy_timer, struct pd_replay, copy_timer);
+    for (size_t i = 0; i < r->pd->regions.count; i++) {
+        const struct pd_region *region = r->pd->regions.items[i];
+        for (size_t k = 0; k < region->view.peer_count; k++) {
+            if (region->view.peers[k].behind == 0)
+                continue;
+            env_timer_start(r->pd->env, copy_timer, COPY_NS);
+            if (region->view.peers[k].alive && region->view.leader_store != 0)
+                copy(r, region, k);
+        }
+    }
 }

@@ -10,7 +10,6 @@
 #include "script.h"
 
 #include <inttypes.h>
-#include <stdio.h>
 #include <stdlib.h>
 
 #include "base/must.h"

@@ -2,7 +2,6 @@
 #include "file.h"
 
 #include <inttypes.h>
-#include <stdio.h>
 #include <stdlib.h>
 
 #include "base/codec.h"

@@ -5,6 +5,7 @@
  * nothing to renew, and is kept. */
 #include "app_int.h"
 
+#include <assert.h>
 #include <stdatomic.h>
 
 #include "base/duration.h"
@@ -27,7 +28,7 @@ static const char PROCEDURES[] = "procedures/", SUFFIX[] = ".lua";
 
 struct script_app_files {
     atomic_uint references;
-    atomic_bool are_settled;
+    atomic_uint settings_version; /* of the cluster, which they need; set by a load */
     size_t count;
     struct file {
         char *name, *module; /* "lib/stock.lua", "lib.stock" */
@@ -121,16 +122,6 @@ bool script_app_files_have_tables(const struct script_app_files *files)
     return found;
 }
 
-bool script_app_files_are_settled(const struct script_app_files *files)
-{
-    return files != NULL && files->are_settled;
-}
-
-void script_app_files_settle(struct script_app_files *files)
-{
-    files->are_settled = true;
-}
-
 static bool is_procedure(const struct file *file)
 {
     return strncmp(file->name, PROCEDURES, strlen(PROCEDURES)) == 0;
@@ -155,21 +146,24 @@ static bool needs_library(const void *user, struct bytes module)
     return true;
 }
 
-bool script_app_files_need_version_5(const struct script_app_files *files, struct err *why)
+uint32_t script_app_files_version(const struct script_app_files *files, struct err *why)
 {
     struct script_finding found;
     if (settings_of(files) != NULL) {
-        err_set(why, ERR_UPGRADE_REQUIRED, SCRIPT_APP_SETTINGS " needs cluster version 5");
-        return true;
+        uint32_t version = files->settings_version;
+        assert(version != 0);
+        err_set(why, ERR_UPGRADE_REQUIRED, "%s" SCRIPT_APP_SETTINGS " needs cluster version %u",
+                version > SCRIPT_APP_VERSION_LIBRARY ? "explicit_ranges in " : "", version);
+        return version;
     }
     for (const struct file *file = files->list; file < files->list + files->count; file++) {
         if (script_lint_requires(buf_bytes(&file->text), needs_library, files, &found)) {
             err_set(why, ERR_UPGRADE_REQUIRED, "%s:%u: the module '%s' needs cluster version 5",
                     file->name, found.line, found.name);
-            return true;
+            return SCRIPT_APP_VERSION_LIBRARY;
         }
     }
-    return false;
+    return 0;
 }
 
 /* ---- A call ---- */
@@ -318,6 +312,7 @@ static int l_describe(lua_State *L)
     struct script_app *app = script_app_of(L);
     if (lua_istable(L, 1)) {
         app->run.rc = script_app_tx_code(L, 1);
+        script_app_put_duplicate(L, 1, app->run.call->result);
         lua_pushliteral(L, "message");
         lua_rawget(L, 1);
         if (!lua_isstring(L, -1) && !luaL_getmetafield(L, 1, "__tostring"))
@@ -390,7 +385,7 @@ static bool has_outgrown_room(const struct script_app *app)
     const struct script_state *s = app->state;
     const struct script_app_room *budget = &app->run.budget;
     return !app->run.has_left &&
-           (s->breach == ERR_NOMEM ? s->memory_max < budget->memory_bytes
+           (s->breach == ERR_NOMEM ? s->has_starved || s->memory_max < budget->memory_bytes
             : s->breach == ERR_BUDGET
                 ? s->budget < budget->instructions
                 : s->breach != ERR_OK && s->clock.cpu_max_ns < budget->cpu_ns);
@@ -414,6 +409,7 @@ static err_t explain(struct script_app *app, int status)
     struct bytes text = BYTES("an error without a message");
     if (status == LUA_ERRMEM && s->breach == ERR_OK)
         s->breach = ERR_NOMEM;
+    buf_clear(call->result);
     if (s->breach == ERR_OK && !app->run.has_left) {
         lua_pushvalue(s->L, DESCRIBE);
         lua_insert(s->L, -2);
@@ -436,7 +432,8 @@ static err_t explain(struct script_app *app, int status)
         rc = ERR_CALL_OVER_BUDGET;
         advice = ": does a function call itself without end?";
     }
-    buf_clear(call->result);
+    if (rc != ERR_CALL_FAILED) /* it is no duplicate, whatever l_describe() has found */
+        buf_clear(call->result);
     bool needs_place = !has_place(text) && !(app->run.has_left && is_error_of_store(rc));
     if (needs_place && app->place[0] != '\0' && !bytes_starts_with(text, BYTES(app->place)))
         must_append(call->result, BYTES(app->place));
@@ -491,6 +488,7 @@ static void set_budgets(struct script_app *app, bool is_builtin, const struct sc
         greater(limits->memory_bytes, is_builtin ? limits->redis.memory_bytes : 0) +
         (app->refs.redis != 0 ? app->loaded_bytes : 0);
     budget->cpu_ns = INSTRUCTION_NS * greater(budget->instructions, TIMED_MIN);
+    s->assured = room != NULL ? s->memory + room->assured_bytes : 0;
     room = room != NULL ? room : budget;
     s->budget = lesser(budget->instructions, room->instructions);
     s->memory_max = lesser(budget->memory_bytes, app->loaded_bytes + room->memory_bytes);
@@ -563,6 +561,7 @@ err_t script_app_call(struct script_app *app, struct script_app_call *call)
     lua_settop(s->L, DESCRIBE);
     forget_modules(app);
     app->run.call = NULL;
+    s->assured = 0;
     if (app->text.cap > SCRIPT_APP_VALUES_MAX)
         buf_free(&app->text);
     /* garbage counts for the limit, so the next call must not find much */
@@ -604,7 +603,7 @@ static int l_prepare(lua_State *L)
     struct script_app *app = script_app_of(L);
     const struct file *settings = settings_of(app->files);
     if (settings != NULL)
-        script_app_read_settings(L, app, buf_bytes(&settings->text));
+        app->files->settings_version = script_app_read_settings(L, app, buf_bytes(&settings->text));
     script_app_globals_open(L, app);
     script_app_library_open(L, app);
     script_app_tx_open(L, app);
@@ -726,7 +725,8 @@ static err_t open_app(struct script_app_files *files, const struct script_app_li
 {
     struct script_state_config config = { .memory_bytes = limits->memory_bytes,
                                           .instructions = UINT64_MAX,
-                                          .charges_memory = true };
+                                          .charges_memory = true,
+                                          .account = limits->account };
     struct script_app *app = must_calloc(1, sizeof *app);
     app->files = script_app_files_retain(files != NULL ? files : must_calloc(1, sizeof *files));
     err_t rc = script_state_open(&config, &app->state, e);
@@ -751,6 +751,11 @@ err_t script_app_open(struct script_app_files *files, const struct script_app_li
                       struct script_app **ret, struct err *e)
 {
     return open_app(files, limits, /* is_check */ false, ret, e);
+}
+
+uint64_t script_app_bytes_held(const struct script_app *app)
+{
+    return app->state->counted;
 }
 
 void script_app_close(struct script_app *app)

@@ -43,9 +43,8 @@ void script_app_sha1(struct bytes text, char ret[SCRIPT_APP_SHA1_ROOM]);
 /* Returns the first keyspace notification in `script_app_call.events`, and advances. False: there is none. */
 bool script_app_take_event(struct bytes *events, struct bytes *name, struct bytes *key);
 
-/* The module of an app that declares its tables, and the beginning of the keys of their states (lua/app/tables). */
-#define SCRIPT_APP_TABLES       "tables"
-#define SCRIPT_APP_TABLE_STATES "\260.tables"
+/* The module of an app that declares its tables (lua/app/tables). */
+#define SCRIPT_APP_TABLES "tables"
 
 /* False for the procedures that report stored rows, and list or cancel jobs and timers: all these outlast their app. */
 static inline bool script_app_needs_files(struct bytes procedure)
@@ -62,11 +61,8 @@ MUST_USE err_t script_app_files_new(const struct value *files, struct script_app
                                     struct err *e);
 struct script_app_files *script_app_files_retain(struct script_app_files *files);
 void script_app_files_release(struct script_app_files *files); /* NULL is allowed, in both */
-/* True if the files use what a node of cluster version 4 lacks; `why` then says what and where. */
-bool script_app_files_need_version_5(const struct script_app_files *files, struct err *why);
-
-/* True once a call has seen that the stored state of the tables follows these files. */
-bool script_app_files_are_settled(const struct script_app_files *files);
+/* Returns the cluster version that the files need, once they were loaded; `why` says for what. 0: any. */
+uint32_t script_app_files_version(const struct script_app_files *files, struct err *why);
 
 bool script_app_files_have_tables(const struct script_app_files *files);
 
@@ -84,12 +80,14 @@ struct script_app_limits {
     struct script_app_budget redis;
     /* If set, a run also ends after much more CPU time than its instructions should take. Reads do not count. */
     struct env *env;
+    struct account *account; /* of the state; may be NULL */
 };
 
 /* What a run may use where others wait for it. A run that needs more, within its budget, ends with ERR_BUDGET. */
 struct script_app_room {
     uint64_t instructions, cpu_ns;
-    uint64_t memory_bytes; /* in addition to what the state has between calls */
+    uint64_t memory_bytes;  /* in addition to what the state has between calls */
+    uint64_t assured_bytes; /* by which the state may grow although its account is full */
 };
 
 struct script_app;
@@ -99,6 +97,8 @@ MUST_USE err_t script_app_open(struct script_app_files *files,
                                const struct script_app_limits *limits, struct script_app **ret,
                                struct err *e);
 void script_app_close(struct script_app *app); /* NULL is allowed */
+uint64_t script_app_bytes_held(
+    const struct script_app *app); /* of its account, until it is closed */
 
 /* Loads the files like script_app_open(), and also refuses unknown globals and an app without procedures.
  * `snapshot_file`, which may be NULL, gets the name in `files` of a procedure that needs a history, or NULL. */
@@ -108,12 +108,13 @@ MUST_USE err_t script_app_check(struct script_app_files *files,
 
 struct script_app_revision {
     uint64_t cluster, since, number;
-    bool
-        is_of_region; /* the call is in a batch, whose region has this revision. It may stay false */
-    bool is_alone;    /* the call reads only committed rows */
+    uint32_t ns, cluster_version;
+    bool is_of_region; /* the region of the call's home has this revision. It may stay false */
+    bool seeks_home;   /* the run ends at its first key */
 };
 
-/* The copy of a Redis database's libraries in the region of a call's home. */
+/* The copy of a Redis database's libraries in the region of a call's home. A namespace of the mode txn has a copy of
+ * the states of its tables there. */
 struct script_app_libraries {
     /* Sets `version`; 0: there is no copy. Appends the copy to `ret` if it is newer than `known`. */
     err_t (*read)(struct script_app_libraries *self, uint64_t known, uint64_t *version,
@@ -128,6 +129,7 @@ struct script_app_call {
     struct txn_draft *draft; /* after txn_draft_begin(); the caller keeps or undoes the writes */
     uint64_t seed;           /* of math.random */
     struct buf *result;      /* is replaced */
+    size_t reply_max;        /* counts if it is above SCRIPT_APP_REDIS_VALUES_MAX */
     struct buf *log;         /* lines are appended, up to a limit; each ends with a newline */
     struct buf *warnings;    /* the same for likely mistakes, in specs and traces; may be NULL */
     bool lacks_snapshot;     /* a procedure that wants one does not run: ERR_CALL_ELSEWHERE */
@@ -147,7 +149,7 @@ struct script_app_call {
     bool is_known;       /* set by the call: the app has this procedure */
     bool is_read_only;   /* the procedure is declared so */
     bool is_snapshot;    /* the same; it is also read-only */
-    bool needs_batch;    /* it has read the state of a table, which it would not in a batch */
+    bool trusts_home;    /* it counts only if `revision.is_of_region` holds at its commit */
     bool has_used_files; /* SCRIPT_APP_REDIS has looked for a procedure */
     bool has_read_time;  /* a procedure has used tx.now or tx:unique() */
     uint64_t
@@ -171,5 +173,8 @@ MUST_USE err_t script_app_call(struct script_app *app, struct script_app_call *c
 /* The same for a call with an empty `log`. Replaces `trace` with a map of what it has done (lua/lib/trace.lua). */
 MUST_USE err_t script_app_trace(struct script_app *app, struct script_app_call *call,
                                 struct value *trace);
+/* If a call has failed at a duplicate in a table, its `result` has more than the message. Removes that, and returns the
+ * fields, such as "users.email". Empty: it is no duplicate. */
+struct bytes script_app_take_duplicate(err_t rc, struct bytes *result);
 /* Call it when the draft's source has paused the run: it may be in another thread now. */
 void script_app_resume(struct script_app *app);

@@ -25,8 +25,9 @@ struct script_app {
     const char *snapshot_file; /* of some procedure with `snapshot = true`, in `files`; or NULL */
     lua_CFunction tonumber;    /* of the sandbox */
     struct buf packed, text;
-    bool lists_keep_nulls;                /* the setting; `state->spell` stands for exact_numbers */
-    uint64_t rounded_numbers, lost_nulls; /* how often the lack of a setting has shown */
+    bool lists_keep_nulls; /* the setting; `state->spell` stands for exact_numbers */
+    bool explicit_ranges;  /* the setting */
+    uint64_t rounded_numbers, lost_nulls, lost_work; /* how often each damage has shown */
 
     struct script_app_run {
         struct script_app_call *call; /* NULL: the files are being loaded */
@@ -63,7 +64,6 @@ static inline void script_app_push_bytes(lua_State *L, struct bytes b)
 
 /* ---- app.c ---- */
 
-void script_app_files_settle(struct script_app_files *files);
 /* Pushes the function of `call->procedure`, and sets the call's flags. False: there is none. */
 bool script_app_push_procedure(lua_State *L, struct script_app *app, struct script_app_call *call);
 /* True if the run has ended for a cause that is not in the procedure, such as a lock, or too little room. */
@@ -87,12 +87,20 @@ void script_app_library_show(lua_State *L, int index);
 /* ---- mistakes.c ---- */
 
 #define SCRIPT_APP_SETTINGS "app.settings.lua" /* no module can have this name */
-void script_app_read_settings(lua_State *L, struct script_app *app, struct bytes text);
+enum { SCRIPT_APP_VERSION_LIBRARY = 5, SCRIPT_APP_VERSION_EXPLICIT_RANGES = 6 };
+/* Returns the cluster version that the settings need. */
+uint32_t script_app_read_settings(lua_State *L, struct script_app *app, struct bytes text);
+void script_app_mistakes_open(lua_State *L); /* adds to the table `native`, on top of the stack */
 /* Tells specs and traces of a likely mistake in the running line. Changes nothing else, not even the budget. */
 void script_app_warn(lua_State *L, const char *text);
 /* Warns if a text that is stored has a rounded number. */
 void script_app_check_digits(lua_State *L, struct script_app *app, struct bytes text);
 void script_app_warn_of_nulls(lua_State *L);
+
+/* ---- duplicate.c ---- */
+
+/* If the table at `index` is the error of a duplicate, appends what script_app_take_duplicate() takes. */
+void script_app_put_duplicate(lua_State *L, int index, struct buf *out);
 
 /* ---- digits.c ---- */
 
@@ -120,6 +128,8 @@ int script_app_pass_on(lua_State *L);
 int script_app_write_reply(lua_State *L);
 int script_app_write_rows(lua_State *L);
 int script_app_to_strings(lua_State *L);
+size_t script_app_reply_max(lua_State *L);
+void script_app_refuse_reply(lua_State *L); /* raises the error for a larger one */
 
 /* ---- bits.c, hyperloglog.c, records.c: add their functions to 'redis.native', which is on top of the stack ---- */
 

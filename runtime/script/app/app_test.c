@@ -2,6 +2,7 @@
 #include <dirent.h>
 #include <time.h>
 
+#include "base/account.h"
 #include "base/hlc.h"
 #include "base/must.h"
 #include "base/test.h"
@@ -709,8 +710,8 @@ TEST(cpu_time_is_limited_but_reads_do_not_count)
 
 TEST(a_run_that_outgrows_its_room_is_not_over_its_budget)
 {
-    static const struct script_app_room rooms[] = { { 50000, UINT64_MAX, 1 << 30 },
-                                                    { UINT64_MAX, UINT64_MAX, 1 << 20 } };
+    static const struct script_app_room rooms[] = { { 50000, UINT64_MAX, 1 << 30, 0 },
+                                                    { UINT64_MAX, UINT64_MAX, 1 << 20, 0 } };
     struct fixture f = { 0 };
     for (f.room = rooms; f.room < rooms + 2; f.room++) {
         ok(&f, "local _ = ('x'):rep(1000):rep(10)");
@@ -721,6 +722,35 @@ TEST(a_run_that_outgrows_its_room_is_not_over_its_budget)
     f.room = rooms + 1;
     expect(&f, "while true do end", ERR_CALL_OVER_BUDGET, "instructions");
     finish(&f);
+}
+
+TEST(a_full_account_takes_the_room_of_a_call_but_not_its_budget)
+{
+    struct account account = { .limit = 1 };
+    struct script_app_limits limits = LIMITS;
+    struct fixture f = { .room = &(struct script_app_room){ UINT64_MAX, UINT64_MAX, 1 << 30,
+                                                            512 << 10 } };
+    struct err e;
+    limits.account = &account;
+    limits.instructions *= 10;
+    CHECK_OK(try_load(&f, &limits,
+                      FILES("procedures/small.lua", "return function() return #('x'):rep(1e5) end",
+                            "procedures/block.lua",
+                            "return function() pcall(string.rep, ('x'):rep(1e4), 400) end",
+                            "procedures/list.lua",
+                            "return function() local l for _ = 1, 3e4 do l = { l } end end"),
+                      &e),
+             e);
+    CHECK_EQ(call(&f, "small", BYTES("")), ERR_OK);
+    CHECK_EQ(call(&f, "block", BYTES("")), ERR_BUDGET);
+    CHECK_EQ(call(&f, "list", BYTES("")), ERR_BUDGET);
+    CHECK(account.used < 2000000);
+    f.room = NULL;
+    CHECK_EQ(call(&f, "block", BYTES("")), ERR_OK);
+    CHECK_EQ(call(&f, "list", BYTES("")), ERR_OK);
+    CHECK(account.used > 4000000);
+    finish(&f);
+    CHECK_EQ(account.used, 0);
 }
 
 TEST(a_check_limits_the_time_for_compiling)

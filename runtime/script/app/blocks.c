@@ -5,6 +5,7 @@
 #include <assert.h>
 #include <stdlib.h>
 
+#include "base/array.h"
 #include "base/codec.h"
 #include "base/must.h"
 
@@ -57,15 +58,9 @@ static bool read_parts(struct node *node, struct bytes in)
 /* Never looks at the first fence, which a change may lower. */
 static struct part *locate(const struct node *node, struct bytes place)
 {
-    size_t low = 0, high = node->count - 1;
-    while (low < high) {
-        size_t middle = (low + high + 1) / 2;
-        if (bytes_compare(place, node->parts[middle].fence) < 0)
-            high = middle - 1;
-        else
-            low = middle;
-    }
-    return &node->parts[low];
+    size_t at =
+        array_search(i, node->count - 1, bytes_compare(place, node->parts[i + 1].fence) >= 0);
+    return &node->parts[at];
 }
 
 /* Saturates, because the weight of a block that nobody has read is the greatest number. */

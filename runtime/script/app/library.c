@@ -194,6 +194,7 @@ void script_app_library_open(lua_State *L, struct script_app *app)
     lua_setfield(L, -2, "require");
     script_app_native_open(L);
     script_app_revision_open(L);
+    script_app_mistakes_open(L);
     lua_pushcfunction(L, l_seal_copy);
     lua_setfield(L, -2, "seal");
     lua_setfield(L, -2, "native");

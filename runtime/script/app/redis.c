@@ -192,6 +192,12 @@ static int l_read_bytes_max(lua_State *L)
     return 1;
 }
 
+static int l_reply_bytes_max(lua_State *L)
+{
+    lua_pushinteger(L, (lua_Integer)script_app_reply_max(L));
+    return 1;
+}
+
 static int l_wait_for(lua_State *L)
 {
     luaL_checkstring(L, 1);
@@ -354,6 +360,7 @@ int script_app_redis_load(lua_State *L)
                                        { "may_repeat", l_may_repeat },
                                        { "end_value", l_end_value },
                                        { "read_bytes_max", l_read_bytes_max },
+                                       { "reply_bytes_max", l_reply_bytes_max },
                                        { "wait_for", l_wait_for },
                                        { "has_procedure", l_has_procedure },
                                        { "procedure", l_procedure },
@@ -368,8 +375,6 @@ int script_app_redis_load(lua_State *L)
     lua_newtable(L);
     lua_newtable(L);
     luaL_setfuncs(L, native, 0);
-    lua_pushinteger(L, SCRIPT_APP_REDIS_VALUES_MAX);
-    lua_setfield(L, -2, "REPLY_BYTES_MAX");
     script_app_bits_open(L);
     script_app_hyperloglog_open(L);
     script_app_records_open(L);

@@ -12,13 +12,28 @@ enum { ELEMENT_COST = 4, FRACTION_COST = 100 }; /* instructions */
 enum { TEXT_KEPT = 64 << 10, NUMBER_ROOM = 32 };
 enum { REPLY = 1, KIND, LINE, TEXT, COUNT }; /* the stack of script_app_write_reply() */
 
+size_t script_app_reply_max(lua_State *L)
+{
+    const struct script_app_call *call = script_app_of(L)->run.call;
+    return call != NULL && call->reply_max > SCRIPT_APP_REDIS_VALUES_MAX
+               ? call->reply_max
+               : SCRIPT_APP_REDIS_VALUES_MAX;
+}
+
+void script_app_refuse_reply(lua_State *L)
+{
+    size_t max = script_app_reply_max(L);
+    script_app_raise(
+        L,
+        "the reply has more than %zu bytes: ask for fewer elements, or for a range of a string%s",
+        max, max < TXN_REPLY_MAX ? ", or give the nodes more memory_bytes" : "");
+}
+
 static void put(lua_State *L, struct buf *out, struct bytes text)
 {
-    if (out->len + text.len > SCRIPT_APP_REDIS_VALUES_MAX)
-        script_app_raise(
-            L,
-            "the reply has more than %d bytes: ask for fewer elements, or for a range of a string",
-            SCRIPT_APP_REDIS_VALUES_MAX);
+    size_t len = out->len + text.len;
+    if (len > SCRIPT_APP_REDIS_VALUES_MAX && len > script_app_reply_max(L))
+        script_app_refuse_reply(L);
     must_append(out, text);
 }
 

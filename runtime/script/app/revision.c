@@ -18,32 +18,60 @@ static int l_revision(lua_State *L)
     snprintf(name, sizeof name, "%016" PRIx64 "-%016" PRIx64, r->cluster, r->since);
     lua_pushstring(L, name);
     lua_pushnumber(L, (lua_Number)r->number);
-    return 2;
+    lua_pushnumber(L, r->ns);
+    return 3;
 }
 
-static int l_is_settled(lua_State *L)
+static int l_cluster_version(lua_State *L)
 {
-    struct script_app *app = script_app_of(L);
-    struct script_app_call *call = call_of(L);
-    bool is_settled = script_app_files_are_settled(app->files);
-    call->needs_batch |= is_settled && call->revision.is_alone;
-    lua_pushboolean(L, is_settled && call->revision.is_of_region);
+    lua_pushnumber(L, call_of(L)->revision.cluster_version);
     return 1;
 }
 
-static int l_note_settled(lua_State *L)
+static int l_is_latest(lua_State *L)
+{
+    struct script_app_call *call = call_of(L);
+    call->trusts_home |= call->revision.is_of_region;
+    lua_pushboolean(L, call->revision.is_of_region);
+    return 1;
+}
+
+static int l_seeks_home(lua_State *L)
+{
+    struct script_app_call *call = call_of(L);
+    call->trusts_home |= call->revision.seeks_home;
+    lua_pushboolean(L, call->revision.seeks_home);
+    return 1;
+}
+
+static int l_is_snapshot(lua_State *L)
+{
+    lua_pushboolean(L, call_of(L)->is_snapshot);
+    return 1;
+}
+
+static int l_copy_of_states(lua_State *L)
 {
     struct script_app *app = script_app_of(L);
-    if (call_of(L)->revision.is_alone)
-        script_app_files_settle(app->files);
-    return 0;
+    const struct script_app_call *call = call_of(L);
+    uint64_t known = (uint64_t)luaL_checknumber(L, 1), version = 0;
+    buf_clear(&app->text);
+    if (call->libraries != NULL && !call->is_redis &&
+        call->libraries->read(call->libraries, known, &version, &app->text, &app->error) != ERR_OK)
+        script_app_leave(L, app, app->error.code);
+    lua_pushnumber(L, (lua_Number)version);
+    script_app_push_bytes(L, buf_bytes(&app->text));
+    return 2;
 }
 
 void script_app_revision_open(lua_State *L)
 {
     static const luaL_Reg functions[] = { { "revision", l_revision },
-                                          { "is_settled", l_is_settled },
-                                          { "note_settled", l_note_settled },
+                                          { "cluster_version", l_cluster_version },
+                                          { "is_latest", l_is_latest },
+                                          { "seeks_home", l_seeks_home },
+                                          { "is_snapshot", l_is_snapshot },
+                                          { "copy_of_states", l_copy_of_states },
                                           { 0 } };
     luaL_setfuncs(L, functions, 0);
 }

@@ -26,8 +26,7 @@ void script_app_note_stack(lua_State *L, struct buf *stack)
 
 static void set_lines(struct value *trace, const char *name, struct bytes text)
 {
-    struct value *list = value_set(trace, name);
-    value_put_list(list);
+    struct value *list = value_set_list(trace, name);
     for (size_t i = 0, begin = 0; i < text.len; i++) {
         if (text.data[i] != '\n')
             continue;

@@ -202,10 +202,7 @@ static void pack(lua_State *L, struct packer *p, int index, int depth)
     if (len <= p->bytes_max && p->w.out->len <= p->bytes_max && p->w.rc == ERR_OK)
         return;
     if (script_app_of(L)->run.is_trusted)
-        script_app_raise(
-            L,
-            "the reply has more than %zu bytes: ask for fewer elements, or for a range of a string",
-            p->bytes_max);
+        script_app_refuse_reply(L);
     script_app_raise(L, "the values have more than %zu bytes: pass or return less", p->bytes_max);
 }
 
@@ -216,7 +213,7 @@ void script_app_pack(lua_State *L, int first, int count, struct buf *out)
     bool is_trusted =
         script_app_of(L)->run.is_trusted; /* no client needs to know which strings are UTF-8 */
     p.put_string = is_trusted ? msgpack_put_bin : msgpack_put_string;
-    p.bytes_max = is_trusted ? SCRIPT_APP_REDIS_VALUES_MAX : SCRIPT_APP_VALUES_MAX;
+    p.bytes_max = is_trusted ? script_app_reply_max(L) : SCRIPT_APP_VALUES_MAX;
     buf_clear(out);
     luaL_checkstack(L, 8, "a value");
     msgpack_put_list(&p.w, (size_t)count);

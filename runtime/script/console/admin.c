@@ -74,7 +74,8 @@ static void verb_run(struct script_task *task)
     struct script_verb *work = container_of(task, struct script_verb, run.task);
     const struct script_limits *limits = &task->host->config.session;
     const struct script_state_config config = { .memory_bytes = limits->memory_bytes,
-                                                .instructions = limits->instructions };
+                                                .instructions = limits->instructions,
+                                                .account = limits->account };
     struct script_state *s = NULL;
     struct err e = { 0 };
     if (work->sources == NULL)
@@ -86,6 +87,8 @@ static void verb_run(struct script_task *task)
     if (work->rc == ERR_OK) {
         s->sources = work->sources;
         s->caller = &work->run.caller;
+        s->turn = &task->host->memory_turn;
+        s->runs_once = true;
         work->rc = script_state_run(s, &task->stop, call_verb, work, &e);
     }
     if (work->rc == ERR_OK && value_to_json(s->value, /* pretty */ false, &work->result) != ERR_OK)
@@ -150,12 +153,4 @@ struct script_verb *script_verb_start(
 void script_verb_abandon(struct script_verb *verb)
 {
     verb->run.caller.is_abandoned = true;
-}
-
-void script_admin(struct script_host *host, struct bytes verb, struct bytes arguments_json,
-                  const char *who, const char *trace,
-                  void (*done)(void *user, err_t rc, struct bytes result_json_or_error), void *user)
-{
-    (void)script_verb_start(host, verb, arguments_json, who, trace, /* waits_until */ 0, done,
-                            user);
 }

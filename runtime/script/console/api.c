@@ -319,6 +319,9 @@ static int l_call(lua_State *L)
     script_limit_charge(L, /* instructions */ 100);
     script_marshal_read(L, 2, SCRIPT_MARSHAL_STRICT);
     struct value *arguments = script_marshal_take(s), *result = NULL;
+    /* Not for short requests: another console could take the memory that this statement needs to end. */
+    if (strcmp(name, "watch.poll") == 0)
+        script_limit_end_turn(s);
     err_t rc = script_api_call(s->caller, name, arguments, &result, &e);
     /* The state owns the result from here on, so that it does not leak if a call below raises a Lua error. */
     s->value = result;
@@ -361,6 +364,7 @@ static int l_sleep(lua_State *L)
     luaL_argcheck(L, caller != NULL && ms >= 0, 1, "not a time that a script can wait here");
     struct script_host *host = caller->host;
     uint64_t now = env_now(host->env), end = now + (uint64_t)((ms < 1e12 ? ms : 1e12) * 1e6);
+    script_limit_end_turn(script_state_of(L));
     env_lock_enter(host->lock);
     const char *why = admit_sleeper(caller, end);
     if (why == NULL)
@@ -375,21 +379,30 @@ static int l_sleep(lua_State *L)
     return 2;
 }
 
-void script_api_open(lua_State *L)
+/* Replaces the function on top of the stack by wrapper(function, set_order), from an embedded file: a full copy of the
+ * scripts of an earlier version lacks that. */
+static void wrap_call(lua_State *L, const char *file, const char *wrapper)
 {
     const char *name = "";
     struct bytes text = { 0 };
-    /* the embedded file, because a full copy of an earlier version has none */
-    for (size_t i = 0; strcmp(name, "lib/scan.lua") != 0 && script_embedded(i, &name, &text);)
+    for (size_t i = 0; strcmp(name, file) != 0 && script_embedded(i, &name, &text);)
         i++;
-    lua_newtable(L);
     if (script_sources_compile(L, text, "=host.call") != 0)
         lua_error(L);
     lua_call(L, 0, 1);
-    lua_getfield(L, -1, "with_pages");
+    lua_getfield(L, -1, wrapper);
     lua_remove(L, -2);
+    lua_insert(L, -2);
+    lua_pushcfunction(L, script_marshal_record);
+    lua_call(L, 2, 1);
+}
+
+void script_api_open(lua_State *L)
+{
+    lua_newtable(L);
     lua_pushcfunction(L, l_call);
-    lua_call(L, 1, 1);
+    wrap_call(L, "lib/requests.lua", "with_messages");
+    wrap_call(L, "lib/scan.lua", "with_pages");
     lua_setfield(L, -2, "call");
     lua_pushcfunction(L, l_sleep);
     lua_setfield(L, -2, "sleep");

@@ -19,7 +19,7 @@ struct script_caller {
     const struct script_stop *stop;
     /* who runs the script, such as "console:uid 0"; each request gets it as the argument `who` */
     char who[176];
-    /* trace id of the admin request; "": none. Each request gets it as the argument `trace` */
+    /* trace id of the verb or statement; "": none. Each request gets it as the argument `trace` */
     char trace[33];
     char job_rights[64]; /* for SCRIPT_JOB_RIGHTS_ARG; "": the script is no job */
     bool is_remote;      /* a console on the node's port (script_session_open_remote) */

@@ -2,7 +2,6 @@
 
 #include <math.h>
 #include <stdio.h>
-#include <stdlib.h>
 
 #include "base/codec.h"
 #include "base/must.h"
@@ -13,7 +12,7 @@ enum { COLUMNS_MAX = 32, NAME_MAX_BYTES = 48 };
 
 /* The columns of known tables, the most useful ones first. A layout is for the rows that have its first two columns. */
 static const char *const layouts[] = {
-    ("id address state regions leaders flags available_bytes labels reads_per_s writes_per_s "
+    ("id address state regions leaders available_bytes flags labels reads_per_s writes_per_s "
      "last_heartbeat_ms incoming outgoing capacity_bytes version"),
     "id start_key end_key leader stores peers bytes keys reads_per_s writes_per_s",
     "time what reason result by",
@@ -270,8 +269,7 @@ static void put_table(const struct value *list, const struct columns *c, struct 
     }
     value_put_list(ret);
     for (size_t r = 0; r < list->count; r++) {
-        struct value *row = value_add(ret);
-        value_put_map(row);
+        struct value *row = value_add_map(ret);
         for (size_t i = 0; i < c->count; i++)
             put_cell(&list->items[r], c->names[i], value_set(row, headings.names[i]));
     }

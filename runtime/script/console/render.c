@@ -8,6 +8,7 @@
 #include "base/key_parts.h"
 #include "base/must.h"
 #include "base/utf8.h"
+#include "base/value_msgpack.h"
 #include "readable.h"
 #include "script.h"
 
@@ -152,11 +153,14 @@ static void put_lua(struct out *o, const struct value *v, size_t depth)
 
 /* ---- Tables -------------------------------------------------------------------------------- */
 
-/* Appends text for a terminal: keys of several parts become ('users', 42), and other invisible characters \xNN.
- * `keep_line_ends`: newlines and tabs are kept. */
+/* Appends text for a terminal: keys of several parts become ('users', 42), the row of a table JSON, and other invisible
+ * characters \xNN. `keep_line_ends`: newlines and tabs are kept. */
 static void put_escaped(struct out *o, struct bytes s, bool keep_line_ends)
 {
     char text[8];
+    struct buf json = { 0 };
+    if (value_msgpack_is_row(s) && value_msgpack_map_to_json(s, &json))
+        s = buf_bytes(&json);
     for (size_t i = 0, n; i < s.len; i += n) {
         uint8_t c = s.data[i];
         n = keep_line_ends && (c == '\n' || c == '\t')
@@ -172,6 +176,12 @@ static void put_escaped(struct out *o, struct bytes s, bool keep_line_ends)
         put_text(o, text);
         n = 1;
     }
+    buf_free(&json);
+}
+
+static bool is_row(const struct value *v)
+{
+    return v != NULL && v->kind == VALUE_BYTES && value_msgpack_is_row(buf_bytes(&v->bytes));
 }
 
 /* Returns the key of a map as text for a terminal. The caller frees it. */
@@ -286,7 +296,7 @@ static struct buf table_cell(const struct out *o, const struct value *v)
 {
     bool wraps = o->terminal != NULL && v != NULL && v->kind == VALUE_BYTES && v->bytes.len > 0 &&
                  memchr(v->bytes.data, ' ', v->bytes.len) != NULL;
-    return cell_of(v, wraps ? WRAPPED_MAX : CELL_MAX);
+    return cell_of(v, wraps || is_row(v) ? WRAPPED_MAX : CELL_MAX);
 }
 
 static struct column measure_column(const struct out *o, const struct value *list,
@@ -407,7 +417,7 @@ static void put_in_table_format(struct out *o, const struct value *v, size_t dep
 static bool is_multiline(const struct value *v)
 {
     return v->kind == VALUE_BYTES && v->bytes.len > 0 &&
-           memchr(v->bytes.data, '\n', v->bytes.len) != NULL;
+           memchr(v->bytes.data, '\n', v->bytes.len) != NULL && !is_row(v);
 }
 
 /* Appends the lines of `block`, each indented by 2 * `depth` spaces. */

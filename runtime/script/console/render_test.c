@@ -37,6 +37,14 @@ TEST(render_scalars)
     check("true", "no such format", "true");
 }
 
+/* The row { id = 10 } ends with the byte of a newline. */
+TEST(render_the_row_of_a_table_is_json_only_for_people)
+{
+    check("{\"base64\":\"gaJpZAo=\"}", "table", "{\"id\":10}");
+    check("{\"value\":{\"base64\":\"gaJpZAo=\"}}", "table", "value  {\"id\":10}");
+    check("{\"base64\":\"gaJpZAo=\"}", "lua", "'\\129\\162id\\n'");
+}
+
 TEST(render_rows_are_aligned_by_characters)
 {
     check("[{\"id\":1,\"name\":\"\xC3\xA4\xC3\xB6\"},{\"id\":100,\"name\":\"abc\",\"more\":true}]",
@@ -94,13 +102,28 @@ TEST(render_for_a_terminal_leaves_out_aliases_and_the_least_useful_columns)
         "[{\"id\":1,\"address\":\"a:1\",\"heard_ms\":5,\"starts\":2,\"available_bytes\":1536,"
         "\"labels\":{},\"last_heartbeat_ms\":5,\"flags\":{\"weight\":2,\"tier\":\"ssd\"}}]";
     check_terminal(stores, 80,
-                   "id  address  flags              available  last_heartbeat  starts\n"
-                   " 1  a:1      weight=2 tier=ssd    1.5 KiB          5.0 ms       2");
+                   "id  address  available  flags              last_heartbeat  starts\n"
+                   " 1  a:1        1.5 KiB  weight=2 tier=ssd          5.0 ms       2");
     check_terminal(stores, 41,
-                   "id  address  flags              available\n"
-                   " 1  a:1      weight=2 tier=ssd    1.5 KiB\n"
+                   "id  address  available  flags\n"
+                   " 1  a:1        1.5 KiB  weight=2 tier=ssd\n"
                    "(2 more columns: ask)");
     check_terminal("{\"coming\":1,\"going\":2,\"outgoing\":2}", 80, "coming    1\noutgoing  2");
+}
+
+TEST(render_for_a_terminal_fits_a_store_with_long_names_into_120_columns)
+{
+    check_terminal(
+        "[{\"id\":1002,\"address\":\"flotilla-10.flotilla.production.svc.cluster.local:7700\","
+        "\"state\":\"draining\",\"regions\":12000,\"leaders\":4000,\"starts\":2,"
+        "\"available_bytes\":1503238553000,\"flags\":{\"leaders\":false,\"tier\":\"nvme\"},"
+        "\"labels\":{\"zone\":\"eu-central-1a\",\"host\":\"ip-10-120-33-201\"}}]",
+        120,
+        "  id  address                   state     regions  leaders  available  flags                    labels\n"
+        "1002  flotilla-10.flotilla.pro  draining    12000     4000    1.4 TiB  leaders=false tier=nvme  zone=eu-central-1a\n"
+        "      duction.svc.cluster.loca                                                                  host=ip-10-120-33-201\n"
+        "      l:7700\n"
+        "(1 more column: ask)");
 }
 
 TEST(render_for_a_terminal_names_a_procedure_before_its_counts)

@@ -3,7 +3,6 @@
  * their verbs and modules. Globals that the user sets stay until the session ends. */
 #include "session.h"
 
-#include <assert.h>
 #include <stdio.h>
 #include <stdlib.h>
 
@@ -13,7 +12,6 @@
 #include "sandbox/marshal.h"
 #include "readable.h"
 #include "render.h"
-#include "sandbox/sandbox.h"
 
 enum { SHORTHAND_MAX = 200 }; /* bytes; a longer statement is always Lua */
 
@@ -170,13 +168,15 @@ static err_t make_state(struct script_session *session, const struct script_stop
 {
     const struct script_limits *limits = &session->host->config.session;
     const struct script_state_config config = { .memory_bytes = limits->memory_bytes,
-                                                .instructions = limits->instructions };
+                                                .instructions = limits->instructions,
+                                                .account = limits->account };
     struct script_state *s = NULL;
     err_t rc = script_state_open(&config, &s, e);
     if (rc != ERR_OK)
         return rc;
     s->sources = session->sources;
     s->caller = &session->caller;
+    s->turn = &session->host->memory_turn;
     s->hides_sources = session->caller.is_remote;
     rc = script_state_run(s, stop, fill_globals, NULL, e);
     if (rc != ERR_OK) {
@@ -403,6 +403,11 @@ void script_session_eval(struct script_session *session, struct bytes text, cons
 void script_session_set_width(struct script_session *session, uint32_t width)
 {
     session->width = width;
+}
+
+void script_session_set_trace(struct script_session *session, const char *trace)
+{
+    snprintf(session->caller.trace, sizeof session->caller.trace, "%s", trace);
 }
 
 void script_session_cancel(struct script_session *session)

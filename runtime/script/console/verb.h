@@ -5,7 +5,9 @@
 
 struct script_verb; /* valid until `done` is called */
 
-/* Like script_admin(). The verb may sleep until the time `waits_until` (env_now). */
+/* Runs an admin verb of lua/admin.lua in a Lua state of its own. Arguments and result are JSON. `trace`: the trace id
+ * of the request, as text, or "". `done` is called once, on the loop thread.
+ * The verb may sleep until the time `waits_until` (env_now). */
 struct script_verb *script_verb_start(
     struct script_host *host, struct bytes verb, struct bytes arguments_json, const char *who,
     const char *trace, uint64_t waits_until,

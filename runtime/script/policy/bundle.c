@@ -5,6 +5,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "base/amount.h"
 #include "base/must.h"
 #include "base/utf8.h"
 #include "sandbox/limit.h"
@@ -220,6 +221,23 @@ static bool read_text(lua_State *L, struct loading *loading, const char *field, 
            schema_error(loading, field, "%s must be a text of 1 to %zu bytes", field, size - 1);
 }
 
+/* Replaces texts such as "64KiB" by numbers, in the schema on top of the stack. */
+static void convert_units(lua_State *L, struct loading *loading, const char *name)
+{
+    static const char *const fields[] = { "default", "min", "max" };
+    for (size_t i = 0; i < sizeof fields / sizeof *fields; i++) {
+        double x;
+        lua_getfield(L, -1, fields[i]);
+        if (!lua_isnumber(L, -1) && lua_isstring(L, -1) &&
+            amount_parse(BYTES(name), BYTES(lua_tostring(L, -1)), &x)) {
+            lua_pushnumber(L, x);
+            lua_setfield(L, -3, fields[i]);
+            loading->b->version = SCRIPT_VERSION_PASSES;
+        }
+        lua_pop(L, 1);
+    }
+}
+
 /* Checks the schema of parameter `name`: the table { type, default, doc, min, max } on top of the stack. */
 static bool check_param(lua_State *L, struct loading *loading, const char *name)
 {
@@ -238,6 +256,8 @@ static bool check_param(lua_State *L, struct loading *loading, const char *name)
             loading, name,
             "params.%s: type must be number, integer, boolean, string, list or map, not \"%s\"",
             name, type);
+    if (number)
+        convert_units(L, loading, name);
     lua_getfield(L, -1, "default");
     lua_getfield(L, -2, "value");
     bool has_value = !lua_isnil(L, -1);
@@ -258,7 +278,8 @@ static bool check_param(lua_State *L, struct loading *loading, const char *name)
             "params.%s: a script must set \"default\"; \"value\" comes from the node's config",
             name);
     if (!default_has_type || (integer && default_number != (lua_Number)(int64_t)default_number))
-        return schema_error(loading, name, "params.%s: the default is not a %s", name, type);
+        return schema_error(loading, name, "params.%s: the default is not a %s%s", name, type,
+                            number ? amount_advice(BYTES(name)) : "");
     return in_bounds ||
            schema_error(loading, name, "params.%s: the default is outside of min and max", name);
 }
@@ -309,6 +330,15 @@ static void set_main_policy(lua_State *L, const char *file)
     lua_setfield(L, LUA_REGISTRYINDEX, "script.main");
 }
 
+static bool add_policy(struct loading *loading, const struct script_policy_info *info)
+{
+    struct script_bundle *b = loading->b;
+    if (b->policy_count == sizeof b->policies / sizeof b->policies[0])
+        return schema_error(loading, "api", "more than %zu files with a schema", b->policy_count);
+    b->policies[b->policy_count++] = *info;
+    return true;
+}
+
 /* Checks the schema of a script: the fields `api`, `name`, `version`, `kind` and `params` of the table on top of the
  * stack. Adds the script to b->policies. A placement policy in the file b->preferred becomes the one that runs, instead
  * of pd.lua. */
@@ -340,10 +370,7 @@ static bool check_schema(lua_State *L, struct loading *loading)
     if (b->preferred != NULL && strcmp(loading->file, b->preferred) == 0 &&
         strcmp(info.kind, "placement") == 0)
         set_main_policy(L, loading->file);
-    if (b->policy_count == sizeof b->policies / sizeof b->policies[0])
-        return schema_error(loading, "api", "more than %zu files with a schema", b->policy_count);
-    b->policies[b->policy_count++] = info;
-    return true;
+    return add_policy(loading, &info);
 }
 
 /* Runs the files of the bundle, and checks the schemas in the tables that they return. Stops at the first error. An
@@ -403,6 +430,80 @@ static int load_rules(lua_State *L)
     return 0;
 }
 
+/* Returns true if file number `i` is the user's, is in passes/, and replaces no shipped file. */
+static bool may_be_pass(const struct script_sources *s, size_t i)
+{
+    const char *name = script_sources_name(s, i), *shipped;
+    struct bytes unused;
+    if (!script_sources_is_own(s, i) || !bytes_starts_with(BYTES(name), BYTES("passes/")))
+        return false;
+    for (size_t k = 0; script_embedded(k, &shipped, &unused); k++)
+        if (strcmp(name, shipped) == 0)
+            return script_sources_is_namesake(s, name);
+    return true;
+}
+
+/* Pushes a function of lib/pass_files.lua. False: there are no passes, or the folder is an earlier full copy. */
+static bool push_pass_function(lua_State *L, const struct script_sources *s, const char *name)
+{
+    struct bytes unused;
+    bool found = false;
+    for (size_t i = 0; i < script_sources_count(s); i++)
+        found = found || may_be_pass(s, i);
+    if (!found || !script_sources_find(s, "lib/pass_files.lua", &unused))
+        return false;
+    lua_getglobal(L, "require");
+    script_sources_push_shipped(s, L, "lib.pass_files");
+    lua_call(L, 1, 1);
+    lua_getfield(L, -1, name);
+    return true;
+}
+
+/* Loads the user's passes, and adds them to b->policies, so that they take parameters like any script. */
+static int load_passes(lua_State *L)
+{
+    struct loading *loading = lua_touserdata(L, 1);
+    const struct script_sources *s = loading->b->sources;
+    if (!push_pass_function(L, s, "load"))
+        return 0;
+    lua_newtable(L);
+    for (size_t i = 0; i < script_sources_count(s); i++) {
+        struct bytes text = script_sources_text(s, i);
+        if (!may_be_pass(s, i) || text.len == 0)
+            continue;
+        lua_pushlstring(L, (const char *)text.data, text.len);
+        lua_setfield(L, -2, script_sources_name(s, i));
+    }
+    lua_call(L, 1, 1);
+    luaL_checktype(L, -1, LUA_TTABLE);
+    for (int i = 1; i <= (int)lua_objlen(L, -1); i++) {
+        struct script_policy_info info = { .kind = "pass", .version = "-" };
+        lua_rawgeti(L, -1, i);
+        lua_getfield(L, -1, "name");
+        snprintf(info.name, sizeof info.name, "%s", luaL_checkstring(L, -1));
+        snprintf(info.file, sizeof info.file, "passes/%s.lua", info.name);
+        lua_getfield(L, -2, "given");
+        if (!check_params(L, loading) || !add_policy(loading, &info))
+            return luaL_error(L, "%s: in 'params': %s", info.file, loading->what);
+        loading->b->version = SCRIPT_VERSION_PASSES;
+        lua_pop(L, 3);
+    }
+    return 0;
+}
+
+/* Sets b->warning if the dry run has left out a pass. */
+static int find_unused_pass(lua_State *L)
+{
+    struct script_bundle *b = lua_touserdata(L, 1);
+    if (!push_pass_function(L, b->sources, "find_unused"))
+        return 0;
+    script_object_push_view(L);
+    lua_call(L, 1, 1);
+    if (lua_isstring(L, -1))
+        snprintf(b->warning, sizeof b->warning, "%s", lua_tostring(L, -1));
+    return 0;
+}
+
 /* The files that every bundle must have, with the kind of each, and the error if a file has another kind. */
 static const struct {
     const char *file, *kind, *error;
@@ -434,10 +535,13 @@ struct configuring {
 };
 
 /* Returns true if the script takes parameters. Admin verbs and consoles take none: they run in other Lua states, where
- * parameters are not set. Also sets `module` to the name of the script's file without ".lua". */
+ * parameters are not set. Also sets `module` to the name under which require() loads it. */
 static bool takes_params(const struct script_policy_info *info, char module[64])
 {
     snprintf(module, 64, "%.*s", (int)strlen(info->file) - 4, info->file);
+    char *slash = strchr(module, '/');
+    if (slash != NULL)
+        *slash = '.';
     return strcmp(info->kind, "admin") != 0 && strcmp(info->kind, "console") != 0;
 }
 
@@ -489,7 +593,9 @@ static bool configure_rules(lua_State *L, struct configuring *c)
         snprintf(why, sizeof why, ": there is no such rule");
         if (lua_isnil(L, -1) && !has_key(c->b->required, key))
             continue;
-        if (lua_isnil(L, -1) || !script_params_set(L, &c->params->items[i], why)) {
+        struct value *with_units = value_set_bytes(c->b->with_units, key);
+        value_put_map(with_units);
+        if (lua_isnil(L, -1) || !script_params_set(L, &c->params->items[i], with_units, why)) {
             snprintf(c->why, sizeof c->why, "%.*s%s", (int)key.len, (const char *)key.data, why);
             return false;
         }
@@ -514,7 +620,8 @@ static int configure_all(lua_State *L)
         lua_getglobal(L, "require");
         lua_pushstring(L, module);
         lua_call(L, 1, 1);
-        if (given != NULL && !script_params_set(L, given, why)) {
+        if (given != NULL &&
+            !script_params_set(L, given, value_set_map(c->b->with_units, module), why)) {
             snprintf(c->why, sizeof c->why, "%s%s", module, why);
             return 0;
         }
@@ -533,6 +640,7 @@ static err_t configure(struct script_bundle *b, const struct script_stop *stop,
                        const struct value *params, struct err *e)
 {
     struct configuring c = { .b = b, .params = params };
+    b->with_units = value_new(VALUE_MAP);
     err_t rc = params != NULL ? check_script_names(b, b->required, e) : ERR_OK;
     if (rc == ERR_OK)
         rc = script_state_run(b->state, stop, configure_all, &c, e);
@@ -639,7 +747,9 @@ static err_t dry_run(struct script_bundle *b, const struct script_stop *stop, st
     struct err hook = { 0 };
     if (rc == ERR_OK) {
         b->state->view = view;
-        rc = script_state_run(b->state, stop, script_rules_try, b, &hook);
+        rc = script_state_run(b->state, stop, find_unused_pass, b, &hook);
+        if (rc == ERR_OK)
+            rc = script_state_run(b->state, stop, script_rules_try, b, &hook);
         b->state->view = NULL;
     }
     if (rc != ERR_OK) {
@@ -704,6 +814,8 @@ static err_t check_bundle(struct script_bundle *b, const struct script_stop *sto
     if (rc == ERR_OK)
         rc = script_state_run(b->state, stop, load_rules, &loading, e);
     if (rc == ERR_OK)
+        rc = script_state_run(b->state, stop, load_passes, &loading, e);
+    if (rc == ERR_OK)
         rc = configure(b, stop, params, e);
     /* The dry run gets a fresh policy state, which it may change. The state of `old` is carried over afterwards. */
     if (rc == ERR_OK)
@@ -735,7 +847,8 @@ err_t script_bundle_complete(const struct script_bundle *given, const struct scr
                              struct script_bundle *old, struct script_bundle **ret, struct err *e)
 {
     const struct script_state_config config = { .memory_bytes = limits->memory_bytes,
-                                                .instructions = limits->instructions };
+                                                .instructions = limits->instructions,
+                                                .account = limits->account };
     struct script_bundle *b = must_calloc(1, sizeof *b);
     *b = *given;
     b->rules_digest = script_rules_digest(b->sources, params);
@@ -762,6 +875,7 @@ void script_bundle_free(struct script_bundle *b)
     script_sources_release(b->sources);
     value_free(b->params);
     value_free(b->given);
+    value_free(b->with_units);
     buf_free(&b->rules);
     free(b);
 }

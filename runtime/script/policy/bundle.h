@@ -13,6 +13,9 @@
 #include "sources.h"
 #include "sandbox/state.h"
 
+/* Programs before this cluster version ignore the places of passes, and refuse parameters with units. */
+enum { SCRIPT_VERSION_PASSES = 6 };
+
 struct script_bundle {
     struct script_sources *sources;
     struct script_state *state;
@@ -26,9 +29,15 @@ struct script_bundle {
     char warning[400]; /* for people: what will not work as the user expects; "": nothing */
     /* The bundle only stands in for scripts that cannot be loaded: it has verbs and consoles, but its plans fail. */
     bool is_stand_in;
+    bool was_judged; /* by its guards; only for the loop thread */
+    uint32_t
+        version; /* the cluster version that its files need, apart from fields of rules; 0: any */
+    /* script -> name -> true, for the numbers among the parameters that were set as texts like "10m" */
+    struct value *with_units;
     uint64_t rules_digest; /* script_rules_digest() */
     struct buf rules; /* the row of the table of its hard rules, as the last plan has made it */
-    /* All scripts that have a schema (the fields api, name, version, kind), including admin.lua and console.lua. */
+    /* All scripts that have a schema (the fields api, name, version, kind), including admin.lua and console.lua;
+     * then the user's passes. */
     struct script_policy_info policies[32];
     size_t policy_count;
     /* one item for each of `policies`: a map from the names of its parameters to their values; an empty list if it has

@@ -1,6 +1,5 @@
 /* `flotilla policy check`: builds a bundle as a node does, and describes it for people. */
 #include <stdio.h>
-#include <stdlib.h>
 
 #include "base/must.h"
 #include "bundle.h"
@@ -36,7 +35,7 @@ static bool is_periodic(const char *name)
 }
 
 /* What an own file is. The last three have the name of a shipped file. */
-enum role { RULES, VERBS, PERIODIC, MODULE, NAMESAKE, REPLACES, SAME };
+enum role { RULES, PASSES, VERBS, PERIODIC, MODULE, NAMESAKE, REPLACES, SAME };
 
 static enum role role_of(const struct script_sources *s, size_t i)
 {
@@ -48,6 +47,8 @@ static enum role role_of(const struct script_sources *s, size_t i)
         return bytes_equal(shipped, text) ? SAME : REPLACES;
     if (bytes_starts_with(BYTES(name), BYTES("rules/")))
         return RULES;
+    if (bytes_starts_with(BYTES(name), BYTES("passes/")))
+        return PASSES;
     if (is_periodic(name) && !script_sources_is_full_copy(s))
         return PERIODIC;
     return bytes_starts_with(BYTES(name), BYTES("verbs/")) ? VERBS : MODULE;
@@ -130,6 +131,7 @@ static void describe_folder(const struct script_bundle *b, const char *dir, stru
                 b->check_proposals, (unsigned long long)b->check_instructions,
                 script_sources_digest(s));
     list_files(s, RULES, "rules", report);
+    list_files(s, PASSES, "passes", report);
     list_files(s, VERBS, "verbs", report);
     list_files(s, MODULE, "other scripts (not rules or verbs)", report);
     if (list_files(s, NAMESAKE, "have the names of shipped files, but do not replace them",
@@ -185,6 +187,7 @@ static const char *name_in_bundle(const char *path)
     while (folder > path && folder[-1] != '/')
         folder--;
     bool has_folder = bytes_starts_with(BYTES(folder), BYTES("rules/")) ||
+                      bytes_starts_with(BYTES(folder), BYTES("passes/")) ||
                       bytes_starts_with(BYTES(folder), BYTES("verbs/")) || is_periodic(folder) ||
                       find_shipped(folder, &unused);
     return has_folder ? folder : slash + 1;

@@ -24,7 +24,7 @@ struct region_iterator {
     double remaining; /* how many regions may still be returned */
     /* options of the filter (filter.h); `store` and `on` are ids, 0: any store */
     uint64_t store, on;
-    double hot, larger, smaller; /* negative: any */
+    double hot, larger, smaller, more_keys; /* negative: any */
     enum { ANY, MOVING, NOT_MOVING } moving;
     enum { ANY_QUORUM, WITH_QUORUM, WITHOUT_QUORUM } quorum;
     bool silent, mixed, misplaced, misled;
@@ -32,7 +32,7 @@ struct region_iterator {
     unsigned usable_machines; /* and of their machines */
     unsigned level; /* with `unhealthy`: the urgency of the regions that are being returned */
     double per_level, of_level; /* how many regions of one level may be returned, and have been */
-    uint8_t *urgency; /* of each region (urgency_of); NULL: the filter has no `unhealthy` */
+    uint8_t *urgency; /* urgency_of() each region from `begin` on; NULL without `unhealthy` */
     /* For `crowded = label`: each store's value of that label, as a number. Equal values have equal numbers. 0: the
      * store is lost, or does not have the label. NULL: the filter has no `crowded` */
     uint32_t *label_values;
@@ -74,12 +74,13 @@ static bool matches(const struct region_iterator *it, struct view *view,
                     const struct pd_region_view *r, size_t index)
 {
     const struct script_view_summary *s = &it->summaries[index];
-    if ((it->urgency != NULL && it->urgency[index] != it->level) ||
+    if ((it->urgency != NULL && it->urgency[index - it->begin] != it->level) ||
         (it->moving != ANY && s->moves != (it->moving == MOVING)) ||
         (it->quorum != ANY_QUORUM && s->quorum != (it->quorum == WITH_QUORUM)) ||
         (it->store != 0 && s->leader_store != it->store) ||
         (it->hot >= 0 && s->ops_per_s < it->hot) ||
         (it->larger >= 0 && (double)s->bytes <= it->larger) ||
+        (it->more_keys >= 0 && (double)r->approx_keys <= it->more_keys) ||
         (it->smaller >= 0 && (!s->measured || (double)s->bytes > it->smaller)) ||
         (it->silent && !s->silent) || (it->mixed && !s->mixed) ||
         (it->misplaced && !s->misplaced) || (it->misled && !s->misled) ||
@@ -93,7 +94,7 @@ static bool matches(const struct region_iterator *it, struct view *view,
 static unsigned next_level(const struct region_iterator *it, unsigned level)
 {
     unsigned next = NO_LEVEL;
-    for (size_t i = it->begin; it->urgency != NULL && i < it->begin + it->count; i++)
+    for (size_t i = 0; it->urgency != NULL && i < it->count; i++)
         if (it->urgency[i] > level && it->urgency[i] < next)
             next = it->urgency[i];
     return next;
@@ -191,7 +192,7 @@ static bool fill_label_values(struct region_iterator *it, const struct pd_view *
 static const char *const option_names[] = {
     "store", "on", "hot", "larger", "smaller", "moving", "quorum", "silent", "crowded", "unhealthy",
     "lost", "sampled", "limit", "mixed", "misplaced", "misled", "start_key", "end_key",
-    "per_urgency",
+    "per_urgency", "more_keys",
     /* the names of `unhealthy` and `sampled` up to version 0.1 */
     "unwell", "drawn"
 };
@@ -218,7 +219,7 @@ static void check_option_names(lua_State *L)
                 L,
                 "regions{}: there is no filter \"%s\"; there are store, on, hot, larger, "
                 "smaller, moving, quorum, silent, crowded, unhealthy, lost, mixed, misplaced, misled, "
-                "start_key, end_key, per_urgency, sampled and limit",
+                "start_key, end_key, more_keys, per_urgency, sampled and limit",
                 key);
     }
 }
@@ -298,6 +299,7 @@ static void read_options(lua_State *L, struct region_iterator *it)
     it->on = store_option(L, "on");
     it->hot = number_option(L, "hot", -1);
     it->larger = number_option(L, "larger", -1);
+    it->more_keys = number_option(L, "more_keys", -1);
     it->smaller = number_option(L, "smaller", -1);
     it->remaining = number_option(L, "limit", 1e18);
     it->per_level = number_option(L, "per_urgency", 1e18);
@@ -350,9 +352,12 @@ static struct region_iterator *new_iterator(lua_State *L, const struct pd_view *
     /* rounded up, so that the array after `marks` is aligned */
     size_t marks_bytes = (v->store_count + 7) & ~(size_t)7;
     size_t label_bytes = crowded ? v->store_count * sizeof(uint32_t) : 0;
-    struct region_iterator *it = lua_newuserdata(L, sizeof *it + marks_bytes + label_bytes +
-                                                        (unhealthy ? v->region_count : 0));
-    *it = (struct region_iterator){ .plan = script_state_of(L)->plan_number };
+    size_t begin, count = range_option(L, v, &begin);
+    struct region_iterator *it =
+        lua_newuserdata(L, sizeof *it + marks_bytes + label_bytes + (unhealthy ? count : 0));
+    *it = (struct region_iterator){ .plan = script_state_of(L)->plan_number,
+                                    .begin = begin,
+                                    .count = count };
     it->label_values = crowded ? (uint32_t *)(void *)(it->marks + marks_bytes) : NULL;
     it->urgency = unhealthy ? it->marks + marks_bytes + label_bytes : NULL;
     return it;
@@ -381,13 +386,14 @@ static void fill_urgency(lua_State *L, struct region_iterator *it, struct view *
 {
     const struct pd_view *v = script_view_pd(view);
     bool trusts_summaries = wanted == WANTED_PER_REGION && it->usable_stores == v->store_count;
-    script_limit_charge(L, v->region_count / 16);
+    script_limit_charge(L, it->count / 16);
     for (size_t i = it->begin; i < it->begin + it->count; i++) {
         const struct pd_region_view *r = &v->regions[i];
-        it->urgency[i] = trusts_summaries && it->summaries[i].complete
-                             ? HEALTHY
-                             : urgency_of(it, r, script_view_store_indexes(view, r),
-                                          wanted == WANTED_PER_REGION ? r->replicas : wanted);
+        it->urgency[i - it->begin] =
+            trusts_summaries && it->summaries[i].complete
+                ? HEALTHY
+                : urgency_of(it, r, script_view_store_indexes(view, r),
+                             wanted == WANTED_PER_REGION ? r->replicas : wanted);
     }
     it->level = next_level(it, HEALTHY);
 }
@@ -409,7 +415,6 @@ int script_filter_regions(lua_State *L)
     int label_index = lua_gettop(L);
     struct region_iterator *it = new_iterator(L, v, crowded, /* unhealthy */ wanted > 0);
     it->summaries = script_view_summaries(view);
-    it->count = range_option(L, v, &it->begin);
     read_options(L, it);
     mark_stores(L, it, view);
     if (boolean_option(L, name_or_alias(L, "sampled", "drawn"), &sampled) && sampled &&

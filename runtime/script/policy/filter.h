@@ -5,6 +5,7 @@
  *   on = id          the store has a replica of the region
  *   hot = n          at least n operations per second
  *   larger = n       more than n bytes
+ *   more_keys = n    more than n keys
  *   smaller = n      at most n bytes; a region whose size is only estimated does not match
  *   crowded = label  two voters are on stores with the same value of this label
  *   moving = b       true: the region has a directive; false: it has none

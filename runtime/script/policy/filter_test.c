@@ -108,7 +108,7 @@ static struct script_bundle *build_bundle(void)
 {
     static const struct script_limits limits = { /* memory_bytes */ 64 << 20,
                                                  /* instructions */ 500000000,
-                                                 /* no deadline */ 0 };
+                                                 /* no deadline */ 0, NULL };
     struct err e = { 0 };
     struct buf reference = read_reference(), text = { 0 };
     struct script_bundle *bundle = NULL;

@@ -1,7 +1,6 @@
 #include "last_good.h"
 
 #include <stdio.h>
-#include <stdlib.h>
 
 #include "base/must.h"
 

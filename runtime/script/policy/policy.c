@@ -10,6 +10,7 @@
 #include "view_objects.h"
 #include "params.h"
 #include "rules.h"
+#include "sandbox/marshal.h"
 #include "sandbox/sandbox.h"
 #include "sandbox/u64.h"
 
@@ -335,5 +336,94 @@ void script_policy_free(struct script_plan *plan)
     buf_free(&plan->rules);
     value_free(plan->failed_rules);
     value_free(plan->unmet_rules);
+    value_free(plan->verdict);
     *plan = (struct script_plan){ 0 };
+}
+
+/* ---- Guards -------------------------------------------------------------------------------- */
+
+bool script_policy_has_guards(const struct script_sources *sources)
+{
+    return script_sources_find(sources, "lib/guards.lua", &(struct bytes){ 0 });
+}
+
+/* Pushes a table with those modules of the table at index 1 that have parameters. */
+static void push_configured_modules(lua_State *L)
+{
+    lua_newtable(L);
+    int copy = lua_gettop(L);
+    for (lua_pushnil(L); lua_next(L, 1) != 0; lua_settop(L, copy + 1)) {
+        if (!lua_istable(L, -1))
+            continue;
+        lua_pushliteral(L, "params");
+        lua_rawget(L, -2);
+        if (!lua_istable(L, -1))
+            continue;
+        lua_pushvalue(L, copy + 1);
+        lua_pushvalue(L, copy + 2);
+        lua_rawset(L, copy);
+    }
+}
+
+/* isolate(f, ...): returns the first result of f(...). The modules that it requires run anew, and are forgotten
+ * afterwards. Those with parameters are shared, since they would lose their values. */
+static int isolate(lua_State *L)
+{
+    script_limit_check_depth(L);
+    luaL_checkany(L, 1);
+    lua_getfield(L, LUA_REGISTRYINDEX, "script.modules");
+    lua_insert(L, 1);
+    push_configured_modules(L);
+    lua_setfield(L, LUA_REGISTRYINDEX, "script.modules");
+    int status = lua_pcall(L, lua_gettop(L) - 2, 1, 0);
+    lua_pushvalue(L, 1);
+    lua_setfield(L, LUA_REGISTRYINDEX, "script.modules");
+    return status == 0 ? 1 : lua_error(L);
+}
+
+static int call_judge(lua_State *L)
+{
+    const struct value *const *question = lua_touserdata(L, 1);
+    const struct script_sources *sources = script_state_of(L)->sources;
+    lua_getglobal(L, "require");
+    script_sources_push_shipped(sources, L, "lib.guards");
+    lua_call(L, 1, 1);
+    script_object_push_view(L);
+    script_marshal_push(L, *question);
+    lua_pushstring(L, script_sources_digest(sources));
+    lua_newtable(L);
+    for (size_t i = 0; i < script_sources_count(sources); i++) {
+        const char *name = script_sources_name(sources, i);
+        if (strstr(name, "guards/") == NULL)
+            continue;
+        struct bytes text = script_sources_text(sources, i);
+        if (script_sources_is_own(sources, i))
+            lua_pushlstring(L, text.len > 0 ? (const char *)text.data : "", text.len);
+        else
+            lua_pushboolean(L, false);
+        lua_setfield(L, -2, name);
+    }
+    lua_pushcfunction(L, script_limit_guard);
+    lua_pushcfunction(L, isolate);
+    lua_call(L, 6, 1);
+    script_marshal_read(L, lua_gettop(L), SCRIPT_MARSHAL_STRICT);
+    return 0;
+}
+
+void script_policy_judge(struct script_bundle *b, const struct script_stop *stop, struct view *view,
+                         const struct value *question, struct script_plan *plan)
+{
+    struct err e = { 0 };
+    b->state->view = view;
+    if (script_policy_has_guards(b->sources) &&
+        script_state_run(b->state, stop, call_judge, &question, &e) == ERR_OK)
+        plan->verdict = script_marshal_take(b->state);
+    b->state->view = NULL;
+    if (value_get(plan->verdict, "memory") == NULL) {
+        value_free(plan->verdict);
+        plan->verdict = value_new(VALUE_MAP);
+    }
+    if (e.code != ERR_OK)
+        value_set_text(value_set_map(plan->verdict, "report"), "error", e.msg);
+    plan->pd.verdict = plan->verdict;
 }

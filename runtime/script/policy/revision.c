@@ -11,6 +11,7 @@
 #include "last_good.h"
 #include "pd/revisions.h"
 #include "pd/rules.h"
+#include "policy.h"
 
 /* Returns "rules.eu" for "rules.eu.zones". */
 static struct bytes script_of(struct bytes param)
@@ -141,6 +142,32 @@ struct trial {
     void *user;
 };
 
+/* Returns true if a parameter such as "split.max_bytes" is a number, and was set as a text. */
+static bool has_unit(const struct script_bundle *built, struct bytes param)
+{
+    const struct bytes script = script_of(param);
+    const struct value *names = params_of(built->with_units, script);
+    for (size_t i = 0; i < names->count; i++)
+        if (bytes_equal(buf_bytes(&names->keys[i]),
+                        bytes_from(param.data + script.len + 1, param.len - script.len - 1)))
+            return true;
+    return false;
+}
+
+/* Returns the cluster version that a revision needs, apart from fields of rules; 0: any. */
+static uint32_t version_of(const struct value *revision, const struct script_bundle *built)
+{
+    const struct value *set = value_get(revision, "params");
+    if (script_revision_is_pushed(revision) && built->version != 0)
+        return built->version;
+    if (value_get(set, "placement.leaders_per_min") != NULL)
+        return SCRIPT_VERSION_PASSES;
+    for (size_t i = 0; set != NULL && i < set->count; i++)
+        if (has_unit(built, buf_bytes(&set->keys[i])))
+            return SCRIPT_VERSION_PASSES;
+    return 0;
+}
+
 static void trial_run(struct script_task *task)
 {
     struct trial *t = container_of(task, struct trial, task);
@@ -153,13 +180,20 @@ static void trial_run(struct script_task *task)
     if (t->rc != ERR_OK &&
         script_revision_build_last_good(&t->how, &built, &(struct err){ 0 }) == ERR_OK)
         t->rc = ERR_OK;
+    if (t->rc == ERR_OK && value_get(t->how.revision, "trial_ms") != NULL &&
+        !script_policy_has_guards(built->sources))
+        t->rc = err_set(&t->e, ERR_FAILED_PRECONDITION,
+                        "a full copy of earlier scripts has no guards, so it can have no trial: "
+                        "keep only the files that you have changed");
     /* Only a push is refused for a wrong job: a rollback must always be possible. */
     if (t->rc == ERR_OK && script_revision_is_pushed(t->how.revision) &&
         bytes_equal(value_get_bytes(t->how.revision, "action", BYTES("")), BYTES("push")))
         t->rc = script_periodic_check(built->sources, &task->host->config.policy, &task->stop,
                                       /* report */ NULL, &t->e);
+    if (t->rc == ERR_OK)
+        t->version = version_of(t->how.revision, built);
     if (t->rc == ERR_OK && pd_rules_read(buf_bytes(&built->rules), &rules, &t->e) == ERR_OK &&
-        rules != NULL)
+        rules != NULL && rules->version > t->version)
         t->version = rules->version;
     if (t->rc == ERR_OK && t->content != NULL) {
         value_put_map(t->content);

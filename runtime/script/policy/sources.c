@@ -235,8 +235,7 @@ void script_sources_export(const struct script_sources *s, struct value *ret)
     for (size_t i = 0; i < s->count; i++) {
         if (!s->files[i].is_own)
             continue;
-        struct value *file = value_add(ret);
-        value_put_map(file);
+        struct value *file = value_add_map(ret);
         value_set_text(file, "name", s->files[i].name);
         value_put_bytes(value_set(file, "text"), buf_bytes(&s->files[i].text));
     }

@@ -123,7 +123,7 @@ static struct script_plan run(const char *body, uint64_t decision)
 {
     static const struct script_limits limits = { /* memory_bytes */ 32 << 20,
                                                  /* instructions */ 20000000,
-                                                 /* deadline_ms */ 0 };
+                                                 /* deadline_ms */ 0, NULL };
     struct err e = { 0 };
     struct script_bundle *bundle = NULL;
     struct view *view = cluster(decision);
@@ -243,6 +243,8 @@ TEST(filter_returns_matching_regions)
         { "{ hot = 2 }", "24" },
         { "{ larger = 100 }", "2" },
         { "{ larger = 99 }", "23" },
+        { "{ more_keys = 4 }", "2" },
+        { "{ more_keys = 5 }", "" },
         { "{ moving = true }", "3" },
         { "{ moving = false, store = 1 }", "14" },
         { "{ quorum = true }", "1234" },

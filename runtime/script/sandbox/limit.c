@@ -13,6 +13,8 @@
 #include <stdio.h>
 
 #include "base/duration.h"
+#include "env/env.h"
+#include "env/marks.h"
 #include "env/thread_cpu.h"
 
 enum {
@@ -25,7 +27,9 @@ enum {
     UNCHECKED_BYTES_MAX = 1 << 20,
     /* the last 1/16 of the memory is kept for handling the out-of-memory error */
     RESERVE_DIVISOR = 16,
-    GUARDED_DIVISOR = 4, /* of the budget, for one call of script_limit_guard() */
+    COUNT_STEP_BYTES = 64 << 10, /* that a state takes from its account in advance */
+    NEVER_WAITS_BYTES = 4 << 20, /* of a state: enough for usual commands of a console */
+    GUARDED_DIVISOR = 4,         /* of the budget, for one call of script_limit_guard() */
     /* limit of nested C frames in one run, in bytes; threads have at least 1 MiB */
     C_STACK_MAX = 192 << 10,
 };
@@ -59,6 +63,63 @@ static int hook_interval(const struct script_state *s)
 
 /* ---- Memory -------------------------------------------------------------------------------- */
 
+/* One idle console alone must not keep out the others. */
+static bool is_overdrawn(const struct script_state *s)
+{
+    return s->account->used > s->account->limit + s->memory_max / 2;
+}
+
+void script_limit_end_turn(const struct script_state *s)
+{
+    struct script_turn *turn = s->turn;
+    const struct script_state *self = s;
+    /* Verbs pass a keeper, so only the turn limits what they hold together. */
+    if (turn == NULL || (s->runs_once && s->counted > 0))
+        return;
+    if (s->counted == 0)
+        atomic_compare_exchange_strong(&turn->keeper, &self, NULL);
+    else if (turn->holder == s)
+        turn->keeper = is_overdrawn(s) ? s : NULL;
+    if (turn->holder == s)
+        turn->holder = NULL;
+}
+
+/* Waits for room or for the turn. False: another thread has ended the run first. */
+static bool wait_for_room(struct script_state *s, uint64_t bytes)
+{
+    struct script_turn *turn = s->turn;
+    env_lock_enter(turn->lock);
+    while (turn->holder != s && !account_has_room(s->account, bytes) && stop_reason(s) == 0) {
+        if (turn->holder == NULL &&
+            (s->runs_once || turn->keeper == NULL || turn->keeper == s || !is_overdrawn(s)))
+            turn->holder = s;
+        else
+            (void)env_lock_wait(turn->lock, 10 * MS);
+    }
+    env_lock_leave(turn->lock);
+    return stop_reason(s) == 0;
+}
+
+/* Counts a new peak. If the run must end instead, it still gets small blocks, with which it reports the error. */
+static bool count_peak(struct script_state *s, uint64_t peak)
+{
+    uint64_t more = peak + COUNT_STEP_BYTES - s->counted;
+    if (s->breach == ERR_OK && !account_has_room(s->account, more)) {
+        if (s->assured != 0 && peak > s->assured)
+            s->breach = ERR_NOMEM;
+        else if (s->turn != NULL && peak > NEVER_WAITS_BYTES && !wait_for_room(s, more))
+            s->breach = (err_t)stop_reason(s);
+        s->has_starved = s->breach != ERR_OK;
+    }
+    if (s->has_starved) {
+        set_hook(s, 1);
+        if (more > HEAVY_BYTES)
+            return false;
+    }
+    account_hold(s->account, &s->counted, s->counted + more);
+    return true;
+}
+
 /* The allocator of a state. LuaJIT needs addresses of at most 47 bits, and malloc() may return larger ones on arm64. So
  * the memory comes from LuaJIT's own allocator, and is only counted and limited here. */
 void *script_limit_allocate(void *user, void *block, size_t old_size, size_t size)
@@ -85,6 +146,8 @@ void *script_limit_allocate(void *user, void *block, size_t old_size, size_t siz
              * instruction. The hook's message has the line number; the message of a failed allocation has none. */
             set_hook(s, 1);
         }
+        if (memory_after > s->counted && s->account != NULL && !count_peak(s, memory_after))
+            return NULL;
     }
     void *new_block = s->alloc(s->alloc_user, block, old_size, size);
     if (new_block == NULL)
@@ -115,7 +178,9 @@ const char *script_limit_text(const struct script_state *s, char *out, size_t si
     case ERR_CANCELLED:
         return "cancelled";
     case ERR_DEADLINE_EXCEEDED:
-        return "the deadline of the script has passed";
+        return s->has_starved
+                   ? "the deadline has passed while the script waited for memory: close other consoles"
+                   : "the deadline of the script has passed";
     case ERR_CALL_OVER_BUDGET:
         snprintf(out, size, "the budget of %llu ms of CPU time is used up",
                  (unsigned long long)(s->clock.cpu_max_ns / MS));
@@ -160,6 +225,13 @@ void script_limit_resume(struct script_state *s, uint64_t paused_at)
 {
     if (paused_at != 0 && s->clock.cpu_at != 0)
         s->clock.cpu_at += env_now(s->clock.env) - paused_at;
+    /* Not in the allocator, whose calls differ between two runs of a seed. */
+    if (s->assured != 0 && s->breach == ERR_OK && s->clock.env != NULL &&
+        env_rare(s->clock.env, ENV_MARK_CALL_STARVED)) {
+        s->breach = ERR_NOMEM;
+        s->has_starved = true;
+        set_hook(s, 1);
+    }
 }
 
 /* Charges `n` instructions to the budget. If s->charges_memory, also charges the bytes allocated since the last call.

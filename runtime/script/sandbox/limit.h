@@ -11,6 +11,8 @@ enum { SCRIPT_BYTES_PER_INSTRUCTION = 16 }; /* work on this many bytes counts as
 void *script_limit_allocate(void *user, void *block, size_t old_size, size_t size);
 /* Makes Lua call the hook that checks the limits. Call it when a run begins, or continues (script_state_continue). */
 void script_limit_begin(struct script_state *s);
+/* Call it when a state becomes idle, and when it has given back its memory. */
+void script_limit_end_turn(const struct script_state *s);
 /* Returns the error text for s->breach: a constant, or a text in `out`. */
 const char *script_limit_text(const struct script_state *s, char *out, size_t size);
 

@@ -2,8 +2,6 @@
  * ascending, false, true. For keys of other types there is no such order, so iterating over them is an error. */
 #include "sandbox.h"
 
-#include <stdlib.h>
-
 #include "limit.h"
 #include "u64.h"
 

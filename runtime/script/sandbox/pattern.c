@@ -577,10 +577,7 @@ static int l_gsub(lua_State *L)
 void script_pattern_open(lua_State *L)
 {
     static const luaL_Reg functions[] = {
-        { "find", l_find }, { "match", l_match }, { "gmatch", l_gmatch }, { "gsub", l_gsub }
+        { "find", l_find }, { "match", l_match }, { "gmatch", l_gmatch }, { "gsub", l_gsub }, { 0 }
     };
-    for (size_t i = 0; i < sizeof functions / sizeof functions[0]; i++) {
-        lua_pushcfunction(L, functions[i].func);
-        lua_setfield(L, -2, functions[i].name);
-    }
+    luaL_setfuncs(L, functions, 0);
 }

@@ -3,7 +3,6 @@
 #include "sandbox.h"
 
 #include <luajit.h>
-#include <stdlib.h>
 
 #include "limit.h"
 #include "marshal.h"

@@ -202,6 +202,7 @@ err_t script_state_continue(struct script_state *s, lua_CFunction body, void *ar
     script_limit_begin(s);
     int cpcall_status = lua_cpcall(s->L, enter, &entry);
     lua_settop(s->L, 0);
+    script_limit_end_turn(s);
     return run_result(s, cpcall_status != 0 ? cpcall_status : entry.status, e);
 }
 
@@ -210,6 +211,7 @@ static void renew_budget(struct script_state *s, const struct script_stop *stop)
     s->instructions = 0;
     s->unchecked_bytes = 0;
     s->breach = ERR_OK;
+    s->has_starved = false;
     s->stop = stop;
     s->clock.next_look = s->clock.next_reading = s->clock.cpu_at = 0;
     s->clock.used_ns = 0;
@@ -239,6 +241,7 @@ err_t script_state_open(const struct script_state_config *config, struct script_
     if (s == NULL)
         return err_set(e, ERR_NOMEM, "no memory for a Lua state");
     s->memory_max = config->memory_bytes;
+    s->account = config->account;
     s->fail_at = config->fail_at;
     s->charges_memory = config->charges_memory;
     prng_seed(&s->prng, 0);
@@ -274,6 +277,8 @@ void script_state_close(struct script_state *s)
         lua_setallocf(s->L, s->alloc, s->alloc_user); /* from here on memory is freed directly */
         lua_close(s->L);
     }
+    account_hold(s->account, &s->counted, 0);
+    script_limit_end_turn(s);
     value_free(s->value);
     buf_free(&s->error_text);
     buf_free(&s->trace);

@@ -14,6 +14,7 @@
 #include <lua.h>
 #include <lualib.h>
 
+#include "base/account.h"
 #include "base/buf.h"
 #include "base/err.h"
 #include "base/prng.h"
@@ -37,6 +38,14 @@ struct script_clock {
     int64_t used_ns;
 };
 
+/* Of the states that share a turn, one may exceed their account. The others wait for room. */
+struct script_turn {
+    struct env_lock *lock;
+    const struct script_state *_Atomic holder;
+    /* The last holder, if it has left the account overdrawn. While that lasts, other consoles get no turn. */
+    const struct script_state *_Atomic keeper;
+};
+
 /* A Lua state with its limits; used by one thread at a time. C functions that Lua calls get it with script_state_of().
  * A Lua error may end such a function at any call into Lua. So the function must store its allocations in
  * this struct: in local variables they would leak. */
@@ -48,8 +57,15 @@ struct script_state {
     uint64_t memory, memory_peak, memory_max, allocations;
     uint64_t
         memory_elsewhere; /* if above memory_max: the run could have this, so it must not catch a lack of less */
-    uint64_t fail_at; /* for tests: this allocation and all later ones fail; 0: none */
-    bool heavy;       /* had a large block of memory, so a single instruction may be slow */
+    uint64_t fail_at;        /* for tests: this allocation and all later ones fail; 0: none */
+    bool heavy;              /* had a large block of memory, so a single instruction may be slow */
+    struct account *account; /* may be NULL */
+    uint64_t counted; /* its part of the account: its peak, because LuaJIT keeps freed pages */
+    /* If the account is full, the state waits for `turn`, or its run ends above `assured`. With neither it goes on. */
+    struct script_turn *turn;
+    uint64_t assured;
+    bool runs_once;   /* so it keeps no memory, and may pass the keeper of its turn */
+    bool has_starved; /* the full account has ended this run */
     /* instructions */
     uint64_t instructions, budget;
     uint64_t hook_instructions; /* instructions between two calls of the hook */
@@ -89,6 +105,7 @@ struct script_state_config {
     /* If set, 16 allocated bytes count as an instruction. Set it for runs without a deadline (script_stop). Otherwise a
      * few instructions could copy long strings for a very long time. */
     bool charges_memory;
+    struct account *account; /* must outlive the state; may be NULL */
 };
 
 /* Opens a state with the globals of the sandbox. ERR_BUDGET: memory_bytes is too small for them. */

@@ -338,16 +338,13 @@ static int l_format(lua_State *L)
 
 void script_strings_open(lua_State *L)
 {
-    static const luaL_Reg functions[] = { { "len", l_len },      { "sub", l_sub },
-                                          { "byte", l_byte },    { "char", l_char },
-                                          { "rep", l_rep },      { "lower", l_lower },
-                                          { "upper", l_upper },  { "reverse", l_reverse },
-                                          { "format", l_format } };
+    static const luaL_Reg functions[] = { { "len", l_len },       { "sub", l_sub },
+                                          { "byte", l_byte },     { "char", l_char },
+                                          { "rep", l_rep },       { "lower", l_lower },
+                                          { "upper", l_upper },   { "reverse", l_reverse },
+                                          { "format", l_format }, { 0 } };
     lua_newtable(L);
-    for (size_t i = 0; i < sizeof functions / sizeof functions[0]; i++) {
-        lua_pushcfunction(L, functions[i].func);
-        lua_setfield(L, -2, functions[i].name);
-    }
+    luaL_setfuncs(L, functions, 0);
     script_pattern_open(L);
     /* Strings have the same functions as methods: ("x"):rep(3). Scripts cannot get the metatable itself. */
     lua_pushliteral(L, "");

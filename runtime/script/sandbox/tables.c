@@ -170,16 +170,11 @@ static int l_sort(lua_State *L)
 
 void script_tables_open(lua_State *L)
 {
-    static const luaL_Reg functions[] = { { "insert", l_insert },
-                                          { "remove", l_remove },
-                                          { "concat", l_concat },
-                                          { "sort", l_sort },
-                                          { "unpack", l_unpack } };
+    static const luaL_Reg functions[] = { { "insert", l_insert }, { "remove", l_remove },
+                                          { "concat", l_concat }, { "sort", l_sort },
+                                          { "unpack", l_unpack }, { 0 } };
     lua_newtable(L);
-    for (size_t i = 0; i < sizeof functions / sizeof functions[0]; i++) {
-        lua_pushcfunction(L, functions[i].func);
-        lua_setfield(L, -2, functions[i].name);
-    }
+    luaL_setfuncs(L, functions, 0);
     lua_setfield(L, -2, "table");
     lua_pushcfunction(L, l_unpack);
     lua_setfield(L, -2, "unpack");

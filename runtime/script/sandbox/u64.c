@@ -174,15 +174,12 @@ static int l_new(lua_State *L)
 /* Creates the metatable and the pool of u64 values. Adds the function u64() to the table on top of the stack. */
 void script_u64_open(lua_State *L)
 {
-    static const luaL_Reg methods[] = { { "__lt", l_lt },        { "__le", l_le },
-                                        { "__add", l_add },      { "__sub", l_sub },
-                                        { "__mod", l_mod },      { "__tostring", l_text },
-                                        { "__concat", l_concat } };
+    static const luaL_Reg methods[] = { { "__lt", l_lt },         { "__le", l_le },
+                                        { "__add", l_add },       { "__sub", l_sub },
+                                        { "__mod", l_mod },       { "__tostring", l_text },
+                                        { "__concat", l_concat }, { 0 } };
     lua_newtable(L);
-    for (size_t i = 0; i < sizeof methods / sizeof methods[0]; i++) {
-        lua_pushcfunction(L, methods[i].func);
-        lua_setfield(L, -2, methods[i].name);
-    }
+    luaL_setfuncs(L, methods, 0);
     lua_pushliteral(L, "u64"); /* getmetatable() gives scripts this string, not the metatable */
     lua_setfield(L, -2, "__metatable");
     lua_setfield(L, LUA_REGISTRYINDEX, META);

@@ -5,6 +5,7 @@
 #include "sim_world/world.h"
 #include "policy/policy.h"
 #include "policy/sources.h"
+#include "console/verb.h"
 
 struct fixture {
     struct sim_world *world;
@@ -14,7 +15,7 @@ struct fixture {
 };
 
 /* memory_bytes, instructions, deadline_ms */
-static const struct script_limits limits = { 32 << 20, 5000000, 10000 };
+static const struct script_limits limits = { 32 << 20, 5000000, 10000, NULL };
 
 /* Answers the requests of scripts in place of a node. */
 static inline void answer_call(void *user, const char *name, const struct value *arguments,
@@ -58,8 +59,9 @@ static inline void put_scripts(struct env *env, const char *dir)
     char path[256];
     struct script_sources *s = script_sources_embedded(NULL, (struct bytes){ 0 });
     CHECK_OK(env_mkdir(env, dir, &e), e);
-    static const char *const folders[] = { "lib",   "lib/rules", "lib/verbs",
-                                           "admin", "passes",    "flotilla" };
+    static const char *const folders[] = { "lib",        "lib/rules", "lib/verbs",
+                                           "lib/replay", "admin",     "passes",
+                                           "flotilla",   "guards",    "lib/guards" };
     for (size_t i = 0; i < sizeof folders / sizeof *folders; i++) {
         snprintf(path, sizeof path, "%s/%s", dir, folders[i]);
         CHECK_OK(env_mkdir(env, path, &e), e);
@@ -163,7 +165,8 @@ static inline void on_admin(void *user, err_t rc, struct bytes text)
 static inline struct answer admin(struct fixture *f, const char *verb, const char *json)
 {
     struct answer a = { 0 };
-    script_admin(f->host, BYTES(verb), BYTES(json), /* who */ "test", /* trace */ "", on_admin, &a);
+    script_verb_start(f->host, BYTES(verb), BYTES(json), /* who */ "test", /* trace */ "",
+                      /* waits_until */ 0, on_admin, &a);
     wait_for(f, &a);
     return a;
 }

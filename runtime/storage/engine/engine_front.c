@@ -1,7 +1,6 @@
 #include "engine_front.h"
 
 #include <assert.h>
-#include <stdlib.h>
 
 #include "base/codec.h"
 #include "base/must.h"

@@ -17,7 +17,9 @@
  *    version 7.8 may then wait forever for a flush, also in close and at exit: see rocks_close().
  * 5. RocksDB writes nothing but a heading to its text log: see engine_rocks_options.c.
  * 6. Handles of families are destroyed before close, because Debian's build has RocksDB's assertions on.
- * 7. No range tombstone is written: see engine_rocks_scan.c. */
+ * 7. No range tombstone is written: see engine_rocks_scan.c.
+ * 8. All flushes have the same cause, a full write buffer. If flushes of two causes overlap, an assertion of version
+ *    7.8 aborts the process (its pull request 11111). So limit_memtables() does the work of db_write_buffer_size. */
 #include "storage/engine.h"
 
 #include <assert.h>
@@ -341,6 +343,7 @@ err_t engine_rocks_open_with(struct env *env, const struct engine_config *config
             return rc;
     }
     struct engine *engine = engine_new(env, config->path);
+    engine->memtable_bytes = engine_rocks_memtable_bytes(config);
     rc = engine_rocks_caches_init(&engine->caches, env, config, e);
     if (rc == ERR_OK)
         rc = env_lock_new(env, &engine->lock, e);
@@ -499,6 +502,44 @@ static err_t write_through_stall(struct engine *engine, rocksdb_writebatch_t *ro
     return text == NULL ? ERR_OK : engine_rocks_error(e, text, "could not apply a batch");
 }
 
+/* Checks before a flush whether the disk has room for it, because a flush that runs out of space stops
+ * the database. */
+static err_t check_room(struct engine *engine, struct err *e)
+{
+    uint64_t available, need = engine_rocks_property_sum(engine, "rocksdb.cur-size-all-mem-tables");
+    if (!env_disk_lacks(engine->env, engine->path, need + FILL_BYTES + 1, &available))
+        return ERR_OK;
+    return err_set(e, ERR_DISK_FULL, "no room to flush %llu bytes: %llu are free on the disk",
+                   (unsigned long long)need, (unsigned long long)available);
+}
+
+/* Like engine_rocks_request_flush(), but waits during a stall. While writes are delayed, RocksDB would refuse each
+ * request that follows a batch, and yet delay the next batch for its bytes. */
+static err_t start_flush(struct engine *engine)
+{
+    char *fill = must_calloc(1, FILL_BYTES);
+    rocksdb_writebatch_t *row = must_have(rocksdb_writebatch_create());
+    rocksdb_writebatch_put_cf(row, engine->handles[ENGINE_TICK], "fill", 4, fill, FILL_BYTES);
+    free(fill);
+    err_t rc = write_through_stall(engine, row, NULL);
+    rocksdb_writebatch_destroy(row);
+    return rc == ERR_OK ? write_unnumbered_row(engine, BYTES("fill"), BYTES(""), NULL) : rc;
+}
+
+/* Starts a flush when the memtables of all families together are near their limit. Measuring them takes RocksDB's
+ * mutex, so most writes skip it. */
+static void limit_memtables(struct engine *engine, size_t written_bytes)
+{
+    engine->unmeasured_bytes += written_bytes;
+    if (engine->unmeasured_bytes < engine->memtable_bytes / 32)
+        return;
+    engine->unmeasured_bytes = 0;
+    if (engine_rocks_property_sum(engine, "rocksdb.cur-size-active-mem-table") >
+            engine->memtable_bytes / 8 * 7 &&
+        check_room(engine, NULL) == ERR_OK)
+        (void)!start_flush(engine); /* the next measurement tries again */
+}
+
 static err_t rocks_write(struct engine *engine, struct engine_batch *batch, uint64_t n,
                          struct err *e)
 {
@@ -509,6 +550,7 @@ static err_t rocks_write(struct engine *engine, struct engine_batch *batch, uint
     if (rc != ERR_OK)
         return rc;
     atomic_store_explicit(&engine->last, n, memory_order_release);
+    limit_memtables(engine, rocks_batch_bytes(batch));
     return ERR_OK;
 }
 
@@ -547,17 +589,6 @@ static err_t flush_until(struct engine *engine, uint64_t want, struct bytes fill
             return rc;
         pause_for(engine, flush_poll_ns);
     }
-}
-
-/* Checks before a flush whether the disk has room for it, because a flush that runs out of space stops
- * the database. */
-static err_t check_room(struct engine *engine, struct err *e)
-{
-    uint64_t available, need = engine_rocks_property_sum(engine, "rocksdb.cur-size-all-mem-tables");
-    if (!env_disk_lacks(engine->env, engine->path, need + FILL_BYTES + 1, &available))
-        return ERR_OK;
-    return err_set(e, ERR_DISK_FULL, "no room to flush %llu bytes: %llu are free on the disk",
-                   (unsigned long long)need, (unsigned long long)available);
 }
 
 err_t engine_rocks_request_flush(struct engine *engine, struct err *e)

@@ -63,6 +63,8 @@ struct engine {
     /* `probing`: while writes are stalled, a write returns an error instead of waiting */
     rocksdb_writeoptions_t *writing, *probing;
     rocksdb_writebatch_t *no_rows;
+    /* the limit for all memtables, and what was written since limit_memtables() has measured them */
+    uint64_t memtable_bytes, unmeasured_bytes;
     /* `cached`: without disk I/O; `persisted`: only what survives a crash */
     rocksdb_readoptions_t *reading, *cached, *persisted;
     rocksdb_options_t *file_options; /* for the data files that are ingested */
@@ -146,6 +148,8 @@ void engine_rocks_caches_balance(struct rocks_caches *caches);
 
 /* Returns the number of flushes and compactions that may run at once. */
 int engine_rocks_jobs(const struct engine_config *config);
+/* Returns the limit for the memtables of all families. */
+uint64_t engine_rocks_memtable_bytes(const struct engine_config *config);
 
 /* The options of the families. */
 struct rocks_options {

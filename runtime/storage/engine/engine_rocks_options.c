@@ -76,6 +76,11 @@ int engine_rocks_jobs(const struct engine_config *config)
     return config->background_jobs > JOBS_MIN ? (int)config->background_jobs : JOBS_MIN;
 }
 
+uint64_t engine_rocks_memtable_bytes(const struct engine_config *config)
+{
+    return config->memtable_bytes != 0 ? config->memtable_bytes : memtables_default;
+}
+
 static void set_table_options(rocksdb_options_t *options, rocksdb_cache_t *cache)
 {
     rocksdb_block_based_table_options_t *table = must_have(rocksdb_block_based_options_create());
@@ -128,7 +133,7 @@ static rocksdb_options_t *options_without_rewrites(const rocksdb_options_t *base
 static rocksdb_options_t *options_new(const struct engine_config *config, bool atomic,
                                       rocksdb_cache_t *cache, struct err *e)
 {
-    uint64_t memtables = config->memtable_bytes != 0 ? config->memtable_bytes : memtables_default;
+    uint64_t memtables = engine_rocks_memtable_bytes(config);
     rocksdb_options_t *base = must_have(rocksdb_options_create());
     rocksdb_options_set_create_if_missing(base, config->create);
     rocksdb_options_set_create_missing_column_families(base, 1);
@@ -140,7 +145,6 @@ static rocksdb_options_t *options_new(const struct engine_config *config, bool a
     rocksdb_options_set_atomic_flush(base, atomic);
     rocksdb_options_set_allow_concurrent_memtable_write(base, 0); /* there is only one writer */
     rocksdb_options_set_max_background_jobs(base, engine_rocks_jobs(config));
-    rocksdb_options_set_db_write_buffer_size(base, memtables);
     rocksdb_options_set_write_buffer_size(base,
                                           memtables < MEMTABLE_BYTES ? memtables : MEMTABLE_BYTES);
     rocksdb_options_set_max_write_buffer_number(base, 4);

@@ -3,6 +3,7 @@
 #include "testing/engine_contract.h"
 
 #include <pthread.h>
+#include <rocksdb/c.h>
 #include <signal.h>
 #include <stdatomic.h>
 #include <sys/resource.h>
@@ -10,6 +11,7 @@
 #include <unistd.h>
 
 #include "engine_int.h"
+#include "engine_rocks.h"
 #include "uv/world.h"
 #include "testing/self.h"
 
@@ -130,16 +132,63 @@ static void invert_bytes(const char *path, uint64_t offset, size_t len)
 
 /* ---- Families ---- */
 
-/* Returns true if the manifest of the database contains `text`, the name of a family. */
-static bool in_manifest(const char *path, const char *text)
+/* Returns true if the database's newest file with this prefix contains `text`. */
+static bool in_file(const char *path, const char *prefix, const char *text)
 {
-    struct search manifest = find_file(path, "MANIFEST-", "");
+    struct search file = find_file(path, prefix, "");
     struct buf content = { 0 };
     struct err e = { 0 };
-    CHECK_OK(env_read_file(shared_env(), manifest.found, 1 << 20, &content, &e), e);
+    CHECK_OK(env_read_file(shared_env(), file.found, 1 << 20, &content, &e), e);
     bool found = memmem(content.data, content.len, text, strlen(text)) != NULL;
     buf_free(&content);
     return found;
+}
+
+static void check_limit_for_memtables(bool is_delayed)
+{
+    static const uint8_t value[512 << 10]; /* takes 30 ms while writes are delayed */
+    struct engine_subject subject = subject_new();
+    char path[512];
+    struct engine_config config = config_in(path, sizeof path, subject.dir, /* create */ true);
+    config.memtable_bytes = 8 << 20;
+    struct engine *engine = NULL;
+    struct err e = { 0 };
+    CHECK_OK(engine_rocks.open(shared_env(), &config, &engine, &e), e);
+    /* with that option RocksDB 7.8 can abort: see engine_rocks.c */
+    CHECK(in_file(path, "OPTIONS-", "db_write_buffer_size=0\n"));
+    if (is_delayed) {
+        const char *option = "level0_slowdown_writes_trigger", *files = "0";
+        char *text = NULL;
+        rocksdb_set_options(engine->db, 1, &option, &files, &text);
+        CHECK(text == NULL &&
+              engine_rocks_property(engine, "rocksdb.actual-delayed-write-rate") > 0);
+    }
+    struct engine_batch *batch = engine_rocks.batch_new(engine);
+    for (uint64_t n = 1; n <= config.memtable_bytes / sizeof value; n++) {
+        engine_rocks.batch_clear(batch);
+        engine_rocks.put(batch, (enum engine_family)(n % ENGINE_TICK), bytes_from(&n, sizeof n),
+                         bytes_from(value, sizeof value));
+        CHECK_OK(engine_rocks.write(engine, batch, n, &e), e);
+    }
+    uint64_t durable = 0;
+    for (int waits = 0; durable == 0 && waits < 6000; waits++) {
+        usleep(10000);
+        CHECK_OK(engine_rocks.durable(engine, &durable, &e), e);
+    }
+    CHECK(durable > config.memtable_bytes / sizeof value / 2);
+    engine_rocks.batch_free(batch);
+    engine_rocks.close(engine);
+    subject_free(&subject);
+}
+
+TEST(families_share_the_limit_for_memtables)
+{
+    check_limit_for_memtables(/* is_delayed */ false);
+}
+
+TEST(limit_for_memtables_holds_while_writes_are_delayed)
+{
+    check_limit_for_memtables(/* is_delayed */ true);
 }
 
 TEST(unknown_family_is_kept)
@@ -160,9 +209,9 @@ TEST(unknown_family_is_kept)
         CHECK_OK(engine_rocks.flush(engine, &e), e);
         CHECK_EQ(engine_contract_check_prefix(&subject, engine, n), n);
         engine_rocks.close(engine);
-        CHECK(in_manifest(path, "from_the_future")); /* each open writes a new manifest */
+        CHECK(in_file(path, "MANIFEST-", "from_the_future")); /* each open writes a new manifest */
     }
-    CHECK(!in_manifest(path, "from_the_past"));
+    CHECK(!in_file(path, "MANIFEST-", "from_the_past"));
     subject_free(&subject);
 }
 
@@ -176,12 +225,12 @@ TEST(missing_family_is_created)
     struct engine_rocks_test_options test_options = { .without_tick = true };
     CHECK_OK(engine_rocks_open_with(shared_env(), &config, &test_options, &engine, &e), e);
     engine_rocks.close(engine);
-    CHECK(!in_manifest(path, "tick"));
+    CHECK(!in_file(path, "MANIFEST-", "tick"));
     engine = engine_contract_open(&subject);
     engine_contract_write(&subject, engine, 1);
     CHECK_OK(engine_rocks.flush(engine, &e), e);
     engine_rocks.close(engine);
-    CHECK(in_manifest(path, "tick"));
+    CHECK(in_file(path, "MANIFEST-", "tick"));
     engine = engine_contract_open(&subject);
     CHECK_EQ(engine_contract_check_prefix(&subject, engine, 1), 1);
     engine_rocks.close(engine);

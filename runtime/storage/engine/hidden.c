@@ -3,6 +3,7 @@
 #include <assert.h>
 #include <stdlib.h>
 
+#include "base/array.h"
 #include "base/codec.h"
 #include "base/must.h"
 
@@ -66,15 +67,7 @@ static bool ends_after(const struct hidden_range *range, enum engine_family fami
 
 static size_t index_after(const struct hidden *set, enum engine_family family, struct bytes key)
 {
-    size_t low = 0;
-    for (size_t high = set->count; low < high;) {
-        size_t middle = (low + high) / 2;
-        if (ends_after(set->ranges[middle], family, key))
-            high = middle;
-        else
-            low = middle + 1;
-    }
-    return low;
+    return array_search(i, set->count, !ends_after(set->ranges[i], family, key));
 }
 
 /* Returns range `i` if it exists and belongs to the family. */

@@ -39,7 +39,6 @@ static inline struct storage *bulk_open_rocks(const char *dir)
     struct storage_config config = { .path = dir,
                                      .engine = &engine_rocks,
                                      .segment_bytes = FIXTURE_SEGMENT,
-                                     .without_raft = true,
                                      .limits.erase_bytes = 4096 };
     struct storage *store;
     struct err e = { 0 };
@@ -47,7 +46,7 @@ static inline struct storage *bulk_open_rocks(const char *dir)
         CHECK_OK(world_open(&world, &e), e);
     (void)!storage_init(world_env(world), &config,
                         &(struct storage_ident){ .store_id = 1, .incarnation = 1 }, NULL, NULL);
-    CHECK_OK(storage_open(world_env(world), &config, &store, &e), e);
+    CHECK_OK(solo_open(world_env(world), &config, &store, NULL, &e), e);
     return store;
 }
 

@@ -8,6 +8,8 @@
 #include "sim_world/world.h"
 #include "storage/engine_mem.h"
 #include "storage/state.h"
+#include "storage_testing/digest.h"
+#include "storage_testing/solo.h"
 
 struct fixture {
     struct sim_disk *disk;
@@ -16,6 +18,8 @@ struct fixture {
     struct storage_config config;
     struct storage *store;
     uint64_t seed;
+    bool replays;      /* fixture_open() applies the entries of region 1 that the engine has lost */
+    uint64_t replayed; /* their number */
 };
 
 enum { FIXTURE_SEGMENT = 64 << 10 }; /* bytes; small, so that tests fill several segments */
@@ -29,13 +33,12 @@ static inline void fixture_boot(struct fixture *fixture)
 /* Returns a machine with an empty disk and no store. */
 static inline struct fixture fixture_new(uint64_t seed)
 {
-    struct fixture fixture = { .disk = sim_disk_new(seed), .seed = seed };
+    struct fixture fixture = { .disk = sim_disk_new(seed), .seed = seed, .replays = true };
     fixture.config = (struct storage_config){ .path = "/store",
                                               .engine = &engine_mem,
                                               .engine_config = { .memtable_bytes = 16 << 10 },
                                               .segment_bytes = FIXTURE_SEGMENT,
-                                              .spare_segments = 1,
-                                              .without_raft = true };
+                                              .spare_segments = 1 };
     fixture_boot(&fixture);
     return fixture;
 }
@@ -51,6 +54,8 @@ static inline err_t fixture_init(struct fixture *fixture, struct err *e)
 static inline err_t fixture_open(struct fixture *fixture, struct err *e)
 {
     fixture->store = NULL;
+    if (fixture->replays)
+        return solo_open(fixture->env, &fixture->config, &fixture->store, &fixture->replayed, e);
     return storage_open(fixture->env, &fixture->config, &fixture->store, e);
 }
 

@@ -23,7 +23,7 @@ static inline struct replica replica_open(void)
 {
     struct err e = { 0 };
     struct replica r = { .fixture = fixture_new(1), .ms = 5000 };
-    r.fixture.config.without_raft = false;
+    r.fixture.replays = false;
     r.fixture.config.engine_config.memtable_bytes = 64 << 20;
     CHECK_OK(fixture_init(&r.fixture, &e), e);
     CHECK_OK(fixture_open(&r.fixture, &e), e);

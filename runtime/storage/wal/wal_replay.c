@@ -7,10 +7,8 @@
  *   | 41 | 42 | zeros ]   [ 44 | ...           damage  */
 #include "wal_int.h"
 
-#include <assert.h>
 #include <inttypes.h>
 #include <stdio.h>
-#include <stdlib.h>
 
 #include "base/codec.h"
 

@@ -264,7 +264,7 @@ err_t wal_segment_make(struct wal *wal, uint64_t number, uint64_t from, uint64_t
     if (rc == ERR_OK)
         rc = write_header(wal, file, number, bytes, &seed, e);
     if (rc == ERR_OK)
-        rc = env_rename(wal->env, unfinished, name, e);
+        rc = env_file_rename(file, name, e);
     if (rc == ERR_OK)
         rc = env_dir_sync(wal->env, wal->dir, e);
     if (rc != ERR_OK) {

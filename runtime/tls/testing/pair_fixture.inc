@@ -34,7 +34,9 @@ static struct tls *open_as(struct env *env, struct logger *log, const char *dir,
     static const char *const names[] = { "node.crt", "node.key", "ca.crt" };
     for (unsigned i = 0; i < 3; i++)
         snprintf(paths[i], sizeof paths[i], "%s/%s", dir, names[i]);
-    CHECK_OK(tls_sign(signer, owner, "test", now, /* days */ 30, &own, &e), e);
+    CHECK_OK(tls_sign_subject(signer, &(struct tls_subject){ .owner = owner, .name = "test" }, now,
+                              /* days */ 30, &own, &e),
+             e);
     write_file(env, dir, names[0], &own.certificate);
     write_file(env, dir, names[1], &own.key);
     write_file(env, dir, names[2], &authority.certificate);

@@ -14,11 +14,14 @@ local function number(tx, key) return tonumber(tx:get(key) or 0) or 0 end
 ---@param tx flotilla.Tx
 ---@param skipped number
 ---@param step integer
+---@return boolean has_started
 local function start(tx, skipped, step)
-  tx:put('job/skipped', skipped)
-  jobs.start(tx, 'count', {
+  local has_started = jobs.start(tx, 'count', {
     from = ('count/%02d'):format(skipped + 1), to = 'count0', each = 'job_key', done = 'jobs', args = { 'done', { skipped } }, step = step,
+    replace = false,
   })
+  if has_started then tx:put('job/skipped', skipped) end
+  return has_started
 end
 
 function actions.create(tx, counters, period_ms)
@@ -49,10 +52,12 @@ function actions.advance(tx, may_start, step, obstacle, at)
     tx:delete 'job/obstacle'
   end
   if job.state == 'stopped' then
-    start(tx, passed, step)
+    assert(start(tx, passed, step), 'a job that has stopped is not started again')
   elseif job.state == 'done' and may_start then
     tx:put('job/obstacle', ('count/%02d %s'):format(at, obstacle))
-    start(tx, 0, step)
+    assert(start(tx, 0, step), 'a job that is done is not started again')
+  elseif job.state ~= 'done' then
+    assert(not start(tx, 0, step), 'an unfinished job was replaced')
   end
   return job.state
 end

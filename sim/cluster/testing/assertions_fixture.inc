@@ -203,7 +203,7 @@ static inline const char *subject_in(uint16_t bucket, char ret[16])
     unsigned number = 0;
     do
         snprintf(ret, 16, "s%u", number++);
-    while (assertion_row_bucket(BYTES(ret), BUCKETS) != bucket);
+    while (slots_find((struct slots){ .buckets = BUCKETS }, BYTES(ret)) != bucket);
     return ret;
 }
 

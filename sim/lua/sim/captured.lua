@@ -4,9 +4,11 @@
 local core = require 'flotilla.simcore'
 local cluster = require 'flotilla.sim.cluster'
 local folder = require 'flotilla.sim.folder'
+local shipped = require 'flotilla.sim.shipped'
 local tables = require 'flotilla.sim.tables'
 
 local CAPACITY = 2 ^ 40 -- of a new store
+local REPLAY_STEP = 5   -- seconds, in which the PD leader makes fewer decisions than it keeps
 
 -- ---- The machines: what module.c is to other clusters. The number of a node is the id of its store ---------------
 
@@ -14,7 +16,9 @@ local CAPACITY = 2 ^ 40 -- of a new store
 ---@field replay any       a userdata with the methods of replay.c
 ---@field state table      the last result of replay.describe
 ---@field progress table   the last result of replay.run
+---@field nodes table      those of the cluster
 ---@field seconds number
+---@field player kv.Player|false
 local machines = {}
 
 -- Any other method of module.c is refused.
@@ -30,19 +34,25 @@ function machines:request(name, arguments)
   return answer
 end
 
+function machines:_describe()
+  self.state = self:request 'replay.describe'
+  for _, store in ipairs(self.state.stores) do self.nodes[store.id] = store.id end
+end
+
 --- Sends a request that changes the stores.
 ---@param name string
 ---@param arguments table
 function machines:change(name, arguments)
   local answer = self:request(name, arguments)
-  self.state = self:request 'replay.describe'
+  self:_describe()
   return answer
 end
 
 ---@param seconds number
 function machines:run(seconds)
-  self.progress = self:request('replay.run', { ms = seconds * 1000 })
+  self.progress = self.player and self.player:run(seconds * 1000) or self:request('replay.run', { ms = seconds * 1000 })
   self.seconds = self.seconds + seconds
+  if self.player then self:_describe() end
 end
 
 ---@param id integer
@@ -80,9 +90,7 @@ function captured:add(store)
   for _, given in ipairs { store.labels or {}, { zone = store.zone, host = store.host } } do
     for name, value in pairs(given) do labels[name] = tostring(value) end
   end
-  local id = self.core:change('replay.add_store', { labels = labels, capacity_bytes = capacity, available_bytes = capacity })
-  self.nodes[id] = id
-  return id
+  return self.core:change('replay.add_store', { labels = labels, capacity_bytes = capacity, available_bytes = capacity })
 end
 
 ---@param name string
@@ -90,6 +98,18 @@ end
 function captured:script(name, text)
   self.core:request('replay.save_script', { name = name, text = text })
   self.scripts[name], self.edited_at, self.verbs = text, self:now(), nil
+end
+
+--- Advances time to the end of the recorded load. Returns what the policy has done since the start.
+---@return kv.Played
+function captured:replay()
+  local player = self.core.player or cluster.replay(self)
+  while not player:is_over() do
+    self.core:run(math.min(REPLAY_STEP, math.ceil(player.length_ms - player.ms) / 1000))
+    self:copy_decisions(--[[ limit ]] 2)
+  end
+  self:assert_policy_works()
+  return shipped('lib.replay.measure').total(player, player.length_ms)
 end
 
 function captured:_refuse() self.core:cut() end
@@ -103,19 +123,31 @@ function captured:_paused() return self.core.progress.paused end
 ---@param self any
 ---@param options Sim.Options
 return function(self, options)
-  for _, name in ipairs { 'stores', 'zones', 'distances', 'time_of_day', 'log' } do
+  for _, name in ipairs { 'stores', 'zones', 'distances', 'time_of_day', 'log', 'redis' } do
     if options[name] then error(("sim.cluster: the option '%s' does not go with 'capture'"):format(name), 0) end
   end
   local files = {}
   for i, name in ipairs(tables.sorted_keys(self.scripts)) do files[i] = { name = name, text = self.scripts[name] } end
-  local replay, _, why = core.replay {
-    capture = folder.read(options.capture), files = (options.policies or options.policy or options.rules) and files,
-    params = self.params, seed = self.seed, instructions = self.limits.instructions, memory_bytes = self.limits.memory_bytes,
-  }
-  if not replay then error(options.capture .. ': ' .. why, 0) end
-  self.core = setmetatable({ replay = replay, state = replay:call 'replay.describe', seconds = 0 }, machines)
+  local day = shipped('lib.replay.day').read(folder.read(options.capture))
+  local function open(start)
+    start.files, start.params, start.seed = (options.policies or options.policy or options.rules) and files, self.params, self.seed
+    start.instructions, start.memory_bytes = self.limits.instructions, self.limits.memory_bytes
+    local replay, _, why = core.replay(start)
+    if not replay then error(options.capture .. ': ' .. why, 0) end
+    self.core = setmetatable({ replay = replay, nodes = self.nodes, seconds = 0, player = false }, machines)
+  end
+  open { capture = day.today }
+  if options.replay then
+    if day:keep_last((tonumber(options.replay) or math.huge) * 1000) == 0 then
+      error(options.capture .. " has no recorded load: take a new capture, or leave out the option 'replay'", 0)
+    end
+    local start = day:rewind(function(...) return self.core:request(...) end)
+    self.core:close()
+    open(start)
+    self.core.player = shipped('lib.replay.player').new(day)
+  end
+  self.core:_describe()
   self.core:run(0)
   self.began, self.settle_limit = math.floor(self.core.progress.now_ms) / 1000, cluster.settle_limit + 2 * self.core.state.regions
-  for _, store in ipairs(self.core.state.stores) do self.nodes[store.id] = store.id end
   setmetatable(self, captured)
 end

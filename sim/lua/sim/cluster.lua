@@ -3,6 +3,7 @@
 
 local core = require 'flotilla.simcore'
 
+local requests = assert(loadstring(core.scripts()['lib/requests.lua'], '@lib/requests.lua'))()
 local scan = assert(loadstring(core.scripts()['lib/scan.lua'], '@lib/scan.lua'))()
 
 ---@class Sim.Cluster
@@ -48,7 +49,7 @@ end
 ---@param name string
 ---@param arguments? table
 function cluster:ask(name, arguments)
-  local answer = scan.with_pages(function(...) return self:_request(...) end)(name, arguments)
+  local answer = scan.with_pages(requests.with_messages(function(...) return self:_request(...) end))(name, arguments)
   if name == 'policy.list' then self:_mark_seen(answer.last_error) end
   for _, decision in ipairs(name == 'policy.decisions' and answer or name == 'plan.last' and { answer } or {}) do
     self:_mark_seen(decision.error)

@@ -1,5 +1,6 @@
 -- Data and load: what clients send to the cluster.
 
+local call_load = require 'flotilla.sim.call_load'
 local tables = require 'flotilla.sim.tables'
 ---@class Sim.Cluster
 local cluster = require 'flotilla.sim.cluster'
@@ -35,10 +36,13 @@ function cluster:get(key, namespace) return run_operation(self, 'get', key, nil,
 ---@field bytes? integer       size of a value; default: 100
 ---@field reads? number        fraction of the operations that read, from 0 to 1; default: 0
 ---@field zone? string         the requests come from this zone
+---@field call? fun(key: string): string, ...   returns a procedure and its arguments, which is called instead
+---@field redis? fun(key: string): string, ...  the same for the words of a Redis command
 ---@field background? boolean  c:load() returns at once, and the load runs while time advances
 
 local OPTIONS = { prefix = 'string', namespace = 'string', first = 'number', keys = 'number', zipf = 'number',
   seconds = 'number', rate = 'number', bytes = 'number', reads = 'number', zone = 'string', background = 'boolean' }
+local ADDED_OPTIONS = { call = 'function', redis = 'function' }
 local SECONDS_MAX = 1e6
 
 ---@class Sim.LoadResult
@@ -47,6 +51,7 @@ local SECONDS_MAX = 1e6
 ---@field failed integer
 ---@field doubtful integer  operations whose outcome is unknown
 ---@field late integer      operations that were skipped because too many were in progress
+---@field error? string     of the first call or Redis command that has failed
 
 --- A load that runs in the background. Calling it is the same as load:result().
 ---@class Sim.Load
@@ -74,15 +79,17 @@ end
 ---@param options? Sim.LoadOptions
 ---@return Sim.LoadResult|Sim.Load  the result; with `background`, the running load
 function cluster:load(options)
-  local o = tables.check_options('load', options or {}, OPTIONS)
+  local o = tables.check_options('load', options or {}, OPTIONS, ADDED_OPTIONS)
   local seconds, keys = o.seconds or 10, o.keys or 1000
   if seconds == math.huge and not (o.rate and o.background) then error('load: an endless load needs `rate` and `background`', 2) end
   if o.zone and o.zone ~= '' then self:_client_in(o.zone) end
-  local running = setmetatable({ cluster = self, number = self.core:load {
+  local plan = {
     prefix = o.prefix or 'user', namespace = o.namespace and self:_namespace_id(o.namespace) or 0, first = o.first or 1,
     keys = keys, zipf = o.zipf or 0, seconds = seconds == math.huge and SECONDS_MAX or seconds, rate = o.rate or keys / seconds,
     bytes = o.bytes or 100, reads = o.reads or 0, zone = o.zone,
-  } }, load)
+  }
+  local running = (o.call or o.redis) and call_load.start(self, plan, o)
+    or setmetatable({ cluster = self, number = self.core:load(plan) }, load)
   if o.background then return running end
   self:run(seconds)
   return running:stop()

@@ -69,6 +69,11 @@ local function advance(c, seconds)
   end
 end
 
+function cluster:_allow_calls()
+  self.calls = self.calls or {}
+  self.scheduler = self.scheduler or scheduler.new(function() return self:now() end, function(seconds) advance(self, seconds) end)
+end
+
 --- Pushes an app. Creates its namespace if that does not exist.
 ---@param source string|table<string, string>  a folder, or its files
 ---@param namespace? string                    default: 'app'
@@ -77,8 +82,7 @@ function cluster:app(source, namespace)
   namespace = namespace or 'app'
   local is_new = not pcall(self._namespace_id, self, namespace)
   if is_new then self:namespace(namespace, { mode = 'txn' }) end
-  self.calls = self.calls or {}
-  self.scheduler = self.scheduler or scheduler.new(function() return self:now() end, function(seconds) advance(self, seconds) end)
+  self:_allow_calls()
   local fields = { cluster = self, scheduler = self.scheduler, namespace = namespace, id = self:_namespace_id(namespace), is_new = is_new }
   return setmetatable(fields, hosted):_open(source)
 end

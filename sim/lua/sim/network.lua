@@ -139,6 +139,18 @@ function cluster:_client_in(zone, node)
   self.core:client(zone, node or (network.distances[1] or network.cuts[1]) and near or nil)
 end
 
+--- Returns the nodes that are up.
+---@param zone? string  only those in this zone
+---@return integer[]
+function cluster:_nodes_in(zone)
+  local nodes = {}
+  for _, machine in ipairs(network_of(self).machines) do
+    local is_up = machine.number <= self.count and self.core:store(machine.number)
+    nodes[#nodes + 1] = is_up and (not zone or tostring(machine.labels.zone) == zone) and machine.number or nil
+  end
+  return nodes
+end
+
 --- Parses a word such as '100ms'.
 ---@param word string
 ---@param units table<string, number>

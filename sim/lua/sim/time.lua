@@ -3,7 +3,7 @@
 ---@class Sim.Cluster
 local cluster = require 'flotilla.sim.cluster'
 
-local replay = assert(loadstring(require('flotilla.simcore').scripts()['lib/replay.lua'], '@lib/replay.lua'))()
+local replay = require 'flotilla.sim.shipped' 'lib.replay'
 
 local STEP = 1             -- seconds after which c:wait() checks its condition again, and c:run() copies new decisions
 cluster.settle_limit = 600 -- seconds
@@ -18,6 +18,7 @@ function cluster:hash() return self.core:hash() end
 --- Advances time.
 ---@param seconds number
 function cluster:run(seconds)
+  if not tonumber(seconds) then error(('c:run() takes a number of seconds, not "%s"'):format(tostring(seconds)), 0) end
   if self.scheduler and self.scheduler.current then return self.scheduler:wait(seconds) end -- a caller pauses
   local deadline = self:now() + seconds
   while deadline - self:now() > 1e-6 do
@@ -52,6 +53,8 @@ function cluster:capture(path)
   assert(file:write(text))
   assert(file:close())
 end
+
+function cluster.replay(_) error('c:replay() needs sim.cluster { capture = FILE, replay = true }', 0) end
 
 -- Returns what keeps the cluster from being settled, or nil.
 local function unsettled(self, since, quiet)

@@ -3,16 +3,17 @@
 // for the regions of the chosen cell.
 import { bytes, minute, rate } from './units.js'
 
-const SLOTS_MIN = 20, SLOTS_MAX = 120
+const SLOTS_MIN = 20, SLOTS_MAX = 288
 const LABEL_HEIGHT = 0.06 // as a part of the map's height
+const PUSH_LABEL_PX = 110
 const canvas = document.getElementById('heat')
 const readout = document.getElementById('heat-cell')
 let map, chosen // map: the result of arrange(); chosen: { row, slot }
 
 const unitOf = { writes: (x) => rate(x) + ' writes/s', reads: (x) => rate(x) + ' reads/s', bytes: (x) => bytes(x) }
 
-// Puts each column into the slot of its half minute. Slots without a column stay empty. While the history is shorter
-// than an hour, the map has fewer slots.
+// Puts each column into the slot of its time. Slots without a column stay empty. While the history is shorter
+// than the chosen period, the map has fewer slots.
 function arrange(answer) {
   const { columns, step_ms: step } = answer
   const place = (column) => Math.floor(column.at_ms / step)
@@ -99,10 +100,27 @@ function rowLabels() {
   })
 }
 
+// Returns a mark for each change of the policy after `start`. Marks that are close together share the last one's label.
+function pushMarks(start) {
+  const labelMs = (map.end - start) * PUSH_LABEL_PX / canvas.clientWidth
+  let first
+  return (map.pushes ?? []).filter((push) => push.at_ms >= start).map((push, i, pushes) => {
+    first ??= push
+    const isCovered = i + 1 < pushes.length && pushes[i + 1].at_ms - push.at_ms < labelMs
+    const text = first === push ? `revision ${push.revision}` : `revisions ${first.revision}–${push.revision}`
+    const mark = label(isCovered ? '' : text)
+    if (!isCovered) first = undefined
+    mark.title = `The policy changed at about ${minute(push.at_ms)} UTC`
+    mark.style.right = `${(map.end - push.at_ms) / (map.end - start) * 100}%`
+    return mark
+  })
+}
+
 function labelAxes() {
   const steps = map.columns.length > 0 ? [0, 1, 2, 3, 4] : []
   const start = map.end - map.slots.length * map.step_ms
   document.getElementById('heat-times').replaceChildren(...steps.map((i) => label(minute(start + i / 4 * (map.end - start)))))
+  document.getElementById('heat-pushes').replaceChildren(...pushMarks(start))
   document.getElementById('heat-keys').replaceChildren(...rowLabels())
   document.getElementById('heat-most').textContent = map.most > 0 ? `full colour: ${unitOf[map.of](map.most)}` : 'no load so far'
 }

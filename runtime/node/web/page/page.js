@@ -78,6 +78,8 @@ function showStores(cluster) {
       number(known ? count(s.leaders) : '', known ? part(s, 'leaders') : 0),
       number(known ? rate(s.reads_per_s) : '', known ? part(s, 'reads_per_s') : 0),
       number(known ? rate(s.writes_per_s) : '', known ? part(s, 'writes_per_s') : 0),
+      { text: known && s.cpu > 0 ? `${Math.round(s.cpu * 100)} %` : '', className: 'number wide' },
+      { text: known && s.memory_bytes > 0 ? bytes(s.memory_bytes) : '', className: 'number wide' },
       { text: s.capacity_bytes > 0 ? `${bytes(s.available_bytes)}, ${Math.floor(free * 100)} %` : '',
         className: 'number ' + (free < 0.05 ? 'bad' : free < 0.1 ? 'weak' : '') },
       { text: s.version ?? '', className: 'wide' },
@@ -190,7 +192,7 @@ async function showDecisions() {
 
 // ---- The heat map ----
 
-const loadHeat = async () => showHeat(await ask('api/heat?of=' + new FormData($('heat-of')).get('of')))
+const loadHeat = async () => showHeat(await ask('api/heat?' + new URLSearchParams(new FormData($('heat-of')))))
 
 // ---- Keeping it current ----
 

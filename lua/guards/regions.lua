@@ -1,0 +1,26 @@
+-- flotilla: guards/regions.lua
+--
+-- Every region costs memory and heartbeats. New data explains new regions, and so does load. This guard objects if splits
+-- without either make four times as many regions, or very many tiny ones.
+
+local FACTOR, SURPLUS_MIN, TINY_MAX = 4, 50, 500
+local REGION_BYTES_MIN = 8192 -- new data explains no smaller regions, even if the cluster was empty
+
+---@type kv.Guard
+return {
+  doc = 'regions that multiply without data',
+  harm = function(before, now)
+    local region_bytes = math.max(before.bytes / math.max(before.regions, 1), REGION_BYTES_MIN)
+    local explained = before.regions + math.max(0, now.bytes - before.bytes) / region_bytes
+    local surplus, too_many = now.regions - explained, math.max(SURPLUS_MIN, (FACTOR - 1) * explained)
+    local quiet, tiny, worst = 0, 0, now.causes[1]
+    for _, cause in ipairs(now.causes) do
+      quiet, tiny = quiet + cause.quiet_splits, tiny + cause.tiny_splits
+      if cause.quiet_splits > worst.quiet_splits then worst = cause end
+    end
+    if math.min(surplus, quiet) >= too_many or math.min(surplus, tiny) >= TINY_MAX then
+      local kib = now.bytes / now.regions / 1024
+      return ('%d regions have become %d, of %.1f KiB on average'):format(before.regions, now.regions, kib), worst
+    end
+  end,
+}

@@ -1,0 +1,215 @@
+-- flotilla: lib/guards.lua
+--
+-- Runs the files of guards/ every ten seconds, after a plan, and decides on a trial. Previews and specs run it too.
+--
+--   a new policy --> `before` --> guard.harm(before, now) --> it has lasted --> an alert; in a trial, a rollback
+--
+-- The placement driver keeps the memory, also for the next PD leader, and obeys the verdict (runtime/pd/plan/guards.c). It
+-- writes each change of the memory, so that must not change while nothing happens.
+
+local causes = require 'lib.guards.causes'
+local facts = require 'lib.guards.facts'
+local files = require 'lib.guards.files'
+
+local REPORTS_MS = 15000  -- until a new PD leader knows the leaders, and which stores are down
+local MISSED_MS = 45000   -- and until it has looked for changes that were not counted
+local RENEW_MS = 86400000 -- `before` gets no older while all is well
+local PASSED_MAX_MS = 60000 -- a longer gap between two runs does not count for a trial
+local OVERTIME_MS = 900000 -- in this time the ration allows four times as many regions
+local UNDONE_MS, BY_HAND_MAX = 3600000, 64
+local NEW_CLUSTER_REGIONS = 6
+local NEEDED_BYTES_MIN = 2 ^ 25 -- new data needs no smaller regions
+local RATION_MIN, REGIONS_PER_RATION = 8, 24 -- splits from one run to the next: a quarter more regions in a minute
+
+---@class kv.GuardQuestion
+---@field stamp kv.U64  of the revision
+---@field is_pushed boolean
+---@field trial_ms number  0: it has no trial
+---@field next_id kv.U64  later regions have at least this id
+---@field memory? kv.GuardMemory
+---@field passed_ms number  since the last run, as are the next three
+---@field changes kv.Accepted[]
+---@field split_by_hand kv.U64[]  the new regions, ascending. Some may be repeated from the last run
+---@field has_held_splits boolean
+
+---@class kv.GuardMemory
+---@field policy string  identifies the scripts and parameters
+---@field before kv.Facts
+---@field is_early? boolean  a new PD leader has taken `before`, perhaps without sizes and load
+---@field tally kv.GuardTally
+---@field since table<string, number>  guard -> since when it returns harm
+---@field found table<string, string>  guard -> the first harm of this policy that has lasted
+---@field trial? { left_ms: number, first_id: kv.U64 }  `left_ms` is negative in overtime
+---@field has_passed? boolean
+---@field undone? { first_id: kv.U64, end_id: kv.U64, at_ms: number }  the regions of a trial that was not passed
+---@field by_hand? { first_id: kv.U64, last_id: kv.U64 }[]  but an administrator has made these
+
+---@class kv.GuardRow
+---@field name string
+---@field doc? string
+---@field harm? string
+---@field suspects? string  harm that has not lasted yet
+---@field found? string
+---@field error? string
+
+---@class kv.GuardReport
+---@field guards? kv.GuardRow[]
+---@field trial_left_ms? number
+---@field has_passed? boolean  its trial; false: the overtime has run out
+---@field error? string  no guard has run
+
+--- Returns the memory for a policy that has just come into force.
+---@param question kv.GuardQuestion
+---@param policy string
+---@param now kv.Facts
+---@return kv.GuardMemory
+local function begin(question, policy, now)
+  local old = question.memory
+  local memory = { policy = policy, before = facts.to_keep(now), tally = causes.new(now), since = {}, found = {} }
+  if old then memory.undone, memory.by_hand = old.undone, old.by_hand end
+  if old and old.trial then
+    memory.undone = { first_id = (old.undone or old.trial).first_id, end_id = question.next_id, at_ms = now.at_ms }
+  end
+  if question.trial_ms > 0 then memory.trial = { left_ms = question.trial_ms, first_id = question.next_id } end
+  return memory
+end
+
+--- Takes `before` again if reports were missing: old data would count as new, and explain any number of regions. In a
+--- cluster that was just founded it is new.
+---@param memory kv.GuardMemory
+---@param now kv.Facts
+local function complete_before(memory, now)
+  local regions = memory.before.regions
+  if now.bytes > 1.1 * memory.before.bytes and (memory.trial or regions >= NEW_CLUSTER_REGIONS) then
+    memory.before = facts.to_keep(now)
+    memory.before.regions = regions
+  end
+  memory.is_early = nil
+end
+
+--- Returns the ranges with further ids. If they are too many, the last one grows.
+---@param ranges { first_id: kv.U64, last_id: kv.U64 }[]
+---@param ids kv.U64[]
+local function with_ids(ranges, ids)
+  for _, id in ipairs(ids) do
+    if not ranges[1] or id > ranges[#ranges].last_id then
+      if #ranges < BY_HAND_MAX then ranges[#ranges + 1] = { first_id = id, last_id = id } end
+      ranges[#ranges].last_id = id
+    end
+  end
+  return ranges
+end
+
+---@param memory kv.GuardMemory
+---@param now kv.Facts
+local function forget_old(memory, now)
+  if memory.undone and now.at_ms - memory.undone.at_ms > UNDONE_MS then memory.undone = nil end
+  if now.at_ms - memory.before.at_ms > RENEW_MS and not memory.trial and not next(memory.since) then
+    memory.before = facts.to_keep(now)
+    causes.restart(memory.tally)
+  end
+end
+
+--- In the first runs of a new PD leader, counts the transfers that the last one could not.
+---@param view kv.View
+---@param memory kv.GuardMemory
+---@param now kv.Facts
+---@param protect function  the user's placement.lua may fail
+local function count_missed(view, memory, now, protect)
+  if view.session_ms > MISSED_MS or now.at_ms - view.session_ms <= memory.before.at_ms then return end
+  local gains = causes.unexplained(memory.tally, memory.before, now)
+  if not next(gains) then return end
+  local ok, changes = protect(function() return require('lib.guards.missed')(view, gains) end)
+  if ok then causes.count(memory.tally, changes, now) end
+end
+
+--- Asks one guard, and notes since when it returns harm.
+---@param file kv.GuardFile
+---@param memory kv.GuardMemory
+---@param now kv.FactsNow
+---@return kv.GuardRow
+local function ask(file, memory, now)
+  local name = file.name
+  local harm, failure = files.run(file, memory.before, now)
+  memory.since[name] = harm and (memory.since[name] or now.at_ms)
+  local row = { name = name, doc = file.doc, error = failure }
+  if harm and now.at_ms - memory.since[name] >= file.lasting_ms then
+    row.harm, memory.found[name] = harm, memory.found[name] or harm
+  else
+    row.suspects = harm
+  end
+  row.found = memory.found[name]
+  return row
+end
+
+--- Counts the time of a trial. It has overtime while a guard suspects harm, the ration may hide some, or a rollback is due.
+---@param memory kv.GuardMemory
+---@param question kv.GuardQuestion
+local function advance_trial(memory, question)
+  local trial = assert(memory.trial)
+  local is_open = next(memory.since) or next(memory.found) or question.has_held_splits
+  trial.left_ms = trial.left_ms - math.min(question.passed_ms, PASSED_MAX_MS)
+  if trial.left_ms <= (is_open and -OVERTIME_MS or 0) then memory.trial, memory.has_passed = nil, not is_open end
+end
+
+--- Returns the splits that a trial may make until the next run. Those that new data needs come on top of the ration.
+---@param memory kv.GuardMemory
+---@param now kv.Facts
+---@return integer
+local function allowed_splits(memory, now)
+  local before = memory.before
+  local region_bytes = math.max(before.bytes / math.max(before.regions, 1), NEEDED_BYTES_MIN)
+  local needed = memory.is_early and 0 or math.floor((now.bytes - before.bytes) / region_bytes + 0.5)
+  local missing = math.max(0, needed - math.max(0, now.regions - before.regions))
+  return math.max(RATION_MIN, math.ceil(before.regions / REGIONS_PER_RATION)) + missing
+end
+
+---@param memory kv.GuardMemory
+---@param question kv.GuardQuestion
+---@param rows kv.GuardRow[]
+---@param now kv.Facts
+---@return { memory: kv.GuardMemory, report: kv.GuardReport, harms: integer, is_calm: boolean?, splits: integer?, rollback: string? }
+local function verdict_of(memory, question, rows, now)
+  local trial = memory.trial
+  local report = { guards = rows, trial_left_ms = trial and math.max(0, trial.left_ms), has_passed = memory.has_passed }
+  local verdict = { memory = memory, report = report, harms = 0 }
+  verdict.is_calm = rows[1] and not (trial or next(memory.since) or question.changes[1]) -- the next run may wait longer
+  if trial then verdict.splits = allowed_splits(memory, now) end
+  for _, row in ipairs(rows) do
+    if row.harm then verdict.harms = verdict.harms + 1 end
+    if row.found and trial then verdict.rollback = verdict.rollback or ('guard %s: %s'):format(row.name, row.found) end
+  end
+  return verdict
+end
+
+---@param view kv.View
+---@param question kv.GuardQuestion
+---@param digest string  of this node's scripts
+---@param paths table<string, string|false>  files that may be guards -> the source, if it is the user's
+---@param protect function  like pcall(), and also ends an endless loop
+---@param isolate function  calls a function, and forgets the modules that it has loaded
+return function(view, question, digest, paths, protect, isolate)
+  local policy = tostring(question.stamp) .. (question.is_pushed and '' or ' ' .. digest)
+  local memory, now, rows = question.memory, facts.of(view), {}
+  local is_informed = view.session_ms >= REPORTS_MS
+  if not memory or memory.policy ~= policy then
+    memory = begin(question, policy, now)
+    memory.is_early = not is_informed or nil
+    question.changes, question.passed_ms = {}, 0 -- those of the policy before
+  end
+  if is_informed then
+    if memory.is_early then complete_before(memory, now) end
+    forget_old(memory, now)
+    causes.forget(memory.tally, now)
+  end
+  causes.count(memory.tally, question.changes, now)
+  if is_informed then
+    count_missed(view, memory, now, protect)
+    local explained = causes.explain(memory.tally, now)
+    for i, file in ipairs(files.load(paths, protect, isolate)) do rows[i] = ask(file, memory, explained) end
+    if memory.trial and view.pause_ms == 0 then advance_trial(memory, question) end
+  end
+  memory.by_hand = (memory.trial or memory.undone) and with_ids(memory.by_hand or {}, question.split_by_hand)
+  view.trace.undone, view.trace.by_hand = memory.undone, memory.by_hand -- for passes/merges.lua
+  return verdict_of(memory, question, rows, now)
+end

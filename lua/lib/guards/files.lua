@@ -1,0 +1,156 @@
+-- flotilla: lib/guards/files.lua
+--
+-- Loads and calls the files of guards/. One that fails or loops gives no verdict, and the others go on. The folder may also
+-- have plain modules: a guard is a table with the function `harm`.
+
+local facts = require 'lib.guards.facts'
+local units = require 'lib.units'
+
+local files = {}
+
+local FIELDS = { doc = true, harm = true, lasting_ms = true }
+local TEXT_BYTES_MAX = 220
+local RETRY_MS = 600000 -- a guard that did not end would delay plans, so it rests for this long
+local ENDLESS = 'it does not end within its limits of instructions and memory: does it loop?'
+
+---@class kv.GuardFile
+---@field name string
+---@field doc? string
+---@field lasting_ms number
+---@field call fun(before: kv.Facts, now: kv.FactsNow): boolean, any, any  results as of pcall(); after an error, true: it looped
+---@field rests_until? number
+
+local loaded = {} ---@type table<string, kv.GuardFile|false>  by path; false: a plain module
+
+--- Returns the first line, cut between two characters.
+---@param text string
+---@return string
+local function shortened(text)
+  text = text:sub(1, TEXT_BYTES_MAX + 1):match '^[^\n]*'
+  return #text <= TEXT_BYTES_MAX and text or text:gsub('[\192-\255][\128-\191]*$', '') .. '...'
+end
+
+---@param path string
+---@return string
+local function module_of(path) return (path:sub(1, -#'.lua' - 1):gsub('/', '.')) end
+
+---@param given any
+---@return boolean
+local function is_guard(given) return type(given) == 'table' and type(rawget(given, 'harm')) == 'function' end
+
+--- For a file that does not load.
+---@param text string  its source
+---@return boolean
+local function looks_like_guard(text) return text:find '%f[%w_]harm%s*[=(]' ~= nil end
+
+--- Checks the fields of a guard.
+---@param guard kv.Guard
+---@return number? lasting_ms
+---@return string? mistake
+local function check(guard)
+  for field in pairs(guard) do
+    if not FIELDS[field] then return nil, ("unknown field '%s' (there are doc, harm, lasting_ms)"):format(tostring(field)) end
+  end
+  if type(rawget(guard, 'doc')) ~= 'string' then return nil, "a guard needs the text 'doc', which says what it watches for" end
+  local given = rawget(guard, 'lasting_ms') or 0
+  local ms = units.number('lasting_ms', given) or given
+  if type(ms) == 'number' and ms >= 0 then return ms end
+  return nil, [['lasting_ms' must be a time, such as 30000 or "2m"]]
+end
+
+--- Checks a file for `policy check` and a push, as describe() of lib/periodic.lua does. A plain module need not load.
+---@param path string
+---@param text string  its source
+---@return { summary: string }
+function files.describe(path, text)
+  local ok, guard = pcall(require, module_of(path))
+  if not ok and looks_like_guard(text) then error(guard, 0) end
+  if not is_guard(guard) then return { summary = 'no guard, but a plain module: it returns no table with the function `harm`' } end
+  local _, mistake = check(guard)
+  if mistake then error(path .. ': ' .. mistake, 0) end
+  return { summary = 'a guard: ' .. guard.doc }
+end
+
+--- Calls a guard, and returns its harm with the cause as one text.
+---@param guard kv.Guard
+---@param before kv.Facts
+---@param now kv.FactsNow
+---@return string?
+local function describe_harm(guard, before, now)
+  local harm, cause = guard.harm(before, now)
+  if not harm then return nil end
+  if type(harm) ~= 'string' or cause and (type(cause) ~= 'table' or type(cause.reason) ~= 'string') then
+    error('harm() must return nothing, or a text and perhaps one of now.causes', 0)
+  end
+  if not cause then return shortened(harm) end
+  return ('%s, because of %s'):format(shortened(harm), cause.is_rule and cause.name or ('proposals such as "%s"'):format(cause.reason))
+end
+
+---@param name string
+---@param why any
+---@return kv.GuardFile
+local function broken(name, why) return { name = name, lasting_ms = 0, call = function() return false, why, false end } end
+
+--- A user's file and its modules run anew each time, and get copies. So they neither fill the plans' memory, nor spoil the facts.
+---@param isolate function
+---@param module string
+---@param before kv.Facts
+---@param now kv.FactsNow
+---@return string?
+local function describe_own_harm(isolate, module, before, now)
+  return isolate(describe_harm, isolate(require, module), facts.copy(before), facts.copy(now))
+end
+
+---@param path string
+---@param name string
+---@param own_text string|false
+---@param protect function
+---@param isolate function
+---@return kv.GuardFile|false
+local function load_file(path, name, own_text, protect, isolate)
+  local ok, guard, has_looped = protect(isolate, require, module_of(path))
+  if not ok and own_text and not looks_like_guard(own_text) then return false end
+  if not ok then return broken(name, has_looped and ENDLESS or guard) end
+  if not is_guard(guard) then return false end
+  local lasting_ms, mistake = check(guard)
+  if not lasting_ms then return broken(name, mistake) end
+  local function call(before, now)
+    if own_text then return protect(describe_own_harm, isolate, module_of(path), before, now) end
+    return protect(describe_harm, guard, before, now)
+  end
+  return { name = name, doc = shortened(guard.doc), lasting_ms = lasting_ms, call = call }
+end
+
+--- Returns the guards, sorted by name.
+---@param paths table<string, string|false>
+---@param protect function
+---@param isolate function
+---@return kv.GuardFile[]
+function files.load(paths, protect, isolate)
+  local list = {}
+  for path, own_text in pairs(paths) do
+    local namesake = path:match '^%(shipped%)/guards/(.+)%.lua$'
+    local name = namesake and namesake .. ' (shipped)' or path:match '^guards/([^.]+)%.lua$'
+    if name and loaded[path] == nil then loaded[path] = load_file(path, name, own_text, protect, isolate) end
+    list[#list + 1] = loaded[path] or nil
+  end
+  table.sort(list, function(a, b) return a.name < b.name end)
+  return list
+end
+
+---@param file kv.GuardFile
+---@param before kv.Facts
+---@param now kv.FactsNow
+---@return string? harm
+---@return string? failure
+function files.run(file, before, now)
+  if now.at_ms < (file.rests_until or 0) then return nil, ENDLESS end
+  file.rests_until = now.at_ms + RETRY_MS -- also if it ends the run of all guards
+  local ok, result, has_looped = file.call(before, now)
+  if has_looped then return nil, ENDLESS end
+  file.rests_until = nil
+  if ok then return result end
+  return nil, type(result) == 'string' and shortened(result) or 'it raises an error that is no text'
+end
+
+return files

@@ -1,0 +1,56 @@
+-- flotilla: lib/guards/report.lua
+--
+-- Puts the verdicts of the guards into words, for previews and `flotilla policy guards`.
+
+local report = {}
+
+---@param given kv.GuardReport
+---@return string[] harms  also those that are over
+---@return string[] failures
+function report.warnings(given)
+  local harms, failures = {}, { given.error and 'the guards give no verdict: ' .. given.error:match '^[^\n]*' }
+  for _, guard in ipairs(given.guards or {}) do
+    if guard.found then harms[#harms + 1] = ('guard %s: %s'):format(guard.name, guard.harm or guard.found) end
+    if guard.error then failures[#failures + 1] = ('guard %s gives no verdict: %s'):format(guard.name, guard.error) end
+  end
+  return harms, failures
+end
+
+---@param guard kv.GuardRow
+---@return string
+local function status_of(guard)
+  if guard.error then return 'no verdict: ' .. guard.error end
+  if guard.harm then return guard.harm end
+  if guard.suspects then return 'waits whether this lasts: ' .. guard.suspects end
+  return guard.found and 'no harm now; earlier: ' .. guard.found or 'watches for ' .. guard.doc
+end
+
+---@param given kv.GuardReport
+---@return string?
+local function trial_status(given)
+  if given.trial_left_ms == 0 then return 'goes on while a guard suspects harm, or splits are held back' end
+  if given.trial_left_ms then return ('%d min left'):format(math.ceil(given.trial_left_ms / 60000)) end
+  if given.has_passed == false then return 'ended after its overtime, neither passed nor rolled back' end
+  return given.has_passed and 'passed' or nil
+end
+
+---@param answer table  the result of the request policy.rules
+---@return { name: string, ok: boolean, status: string, left_ms: number? }[]
+function report.rows(answer)
+  local given, rows = answer.guards or { error = 'the PD leader runs an earlier version' }, {}
+  if answer.rolled_back then
+    rows[1] = { name = '(rollback)', ok = false, status = answer.rolled_back }
+  elseif trial_status(given) then
+    rows[1] = { name = '(trial)', ok = given.has_passed ~= false, status = trial_status(given), left_ms = given.trial_left_ms }
+  end
+  for _, guard in ipairs(given.guards or {}) do
+    rows[#rows + 1] = { name = guard.name, ok = not guard.harm and not guard.error, status = status_of(guard) }
+  end
+  if not (given.guards or {})[1] then
+    local why = given.error or 'the PD leader is new, or its scripts have no guards'
+    rows[#rows + 1] = { name = '(all)', ok = false, status = 'no verdict: ' .. why }
+  end
+  return rows
+end
+
+return report

@@ -1,0 +1,17 @@
+local cause = require 'lib.cause'
+
+describe('the cause of a proposal', function()
+  it('is the rules that its reason names', function()
+    assert.same({ 'rule eu-2', true }, { cause 'store 3 is forbidden by rule eu-2 (may_hold)' })
+    assert.same({ 'rules a, b', true }, { cause 'rules a, b prefer store 1 to store 2' })
+  end)
+
+  it('is otherwise the same for reasons that differ in numbers or remarks', function()
+    assert.same({ 'store # leads #, store # #', false }, { cause 'store 1 leads 7.5, store 12 3.0; rule eu allows it' })
+  end)
+end)
+
+it('takes no word after "a rule" for a name', function()
+  local boundary = 'the scope of a rule begins or ends there'
+  assert.same({ boundary, false }, { cause(boundary) })
+end)

@@ -1,0 +1,119 @@
+local judge = require 'lib.guards'
+local latency = require 'guards.latency'
+local regions = require 'guards.regions'
+
+local function with(facts, changes) return setmetatable(changes, { __index = facts }) end
+
+describe('the guard of latency', function()
+  local cause = { moved_ops_per_s = 500 }
+  local before = { p99_ms = 20, ops_per_s = 1000, usable = 3, sync_ms = 1 }
+  local now = with(before, { p99_ms = 40, calm_ms = 600000, causes = { { moved_ops_per_s = 1 }, cause } })
+
+  it('blames what has moved the most load', function()
+    assert.same({ 'the p99 of requests has risen from 20.0 to 40.0 ms', cause }, { latency.harm(before, now) })
+  end)
+
+  it('accepts other explanations', function()
+    for _, other in ipairs { { p99_ms = 39 }, { ops_per_s = 2000 }, { usable = 2 }, { calm_ms = 0 }, { sync_ms = 9 }, { causes = {} } } do
+      assert.is_nil((latency.harm(before, with(now, other))))
+    end
+    assert.is_nil((latency.harm(with(before, { p99_ms = 0 }), now)))
+  end)
+end)
+
+describe('the guard of regions', function()
+  local before = { regions = 1000, bytes = 2 ^ 35 }
+  local function objects(count, bytes, quiet, tiny)
+    return regions.harm(before, { regions = count, bytes = bytes, causes = { { quiet_splits = quiet, tiny_splits = tiny } } }) ~= nil
+  end
+
+  it('objects to four times as many, unless data or load explain them', function()
+    assert.is_true(objects(4000, 2 ^ 35, 3000, 0))
+    assert.is_false(objects(3999, 2 ^ 35, 2999, 0))
+    assert.is_false(objects(4000, 2 ^ 36, 3000, 0))
+    assert.is_false(objects(4000, 2 ^ 35, 0, 0))
+  end)
+
+  it('finds one small scope that is shredded in a large cluster', function() assert.is_true(objects(1500, 2 ^ 35, 500, 500)) end)
+end)
+
+describe('a trial', function()
+  local view, question, stores, harm
+  package.loaded['guards.made_up'] = { doc = 'x', lasting_ms = 20000, harm = function() return harm end }
+
+  local function add_store()
+    stores[#stores + 1] = { id = u64(#stores + 1), state = 'up', flags = {}, labels = {}, available_bytes = 1, capacity_bytes = 1,
+      sync_ms = 1, p99_ms = 0, expected = { regions = 10, leaders = 10, ops_per_s = 0, bytes = 2 ^ 29 } }
+  end
+
+  local function each(list)
+    return coroutine.wrap(function()
+      for _, item in ipairs(list) do coroutine.yield(item) end
+    end)
+  end
+
+  --- Returns the last verdict.
+  local function run(seconds)
+    local verdict
+    for _ = 1, seconds / 10 do
+      view.now, view.session_ms = view.now + 10000, view.session_ms + 10000
+      verdict = judge(view, question, '', { ['guards/made_up.lua'] = false }, pcall, function(f, ...) return f(...) end)
+      question.memory, question.passed_ms = verdict.memory, 10000
+    end
+    return verdict
+  end
+
+  before_each(function()
+    stores, harm = {}, nil
+    add_store()
+    view = { now = 0, session_ms = 60000, pause_ms = 0, region_count = 10, trace = {},
+      stores = function() return each(stores) end, regions = function() return each {} end }
+    question = { stamp = 1, trial_ms = 60000, next_id = 1, passed_ms = 10000, changes = {}, split_by_hand = {} }
+  end)
+
+  it('does not count a pause', function()
+    view.pause_ms = 1
+    assert.equal(60000, run(100).report.trial_left_ms)
+  end)
+
+  it('goes on while splits are held back, but not forever', function()
+    question.has_held_splits = true
+    assert.equal(8, run(600).splits)
+    assert.is_nil(run(600).splits)
+    assert.is_false(run(10).report.has_passed)
+  end)
+
+  it('asks for the rollback again if that was lost, also when the harm is over', function()
+    harm = 'bad'
+    assert.equal('guard made_up: bad', run(30).rollback)
+    harm = nil
+    assert.equal('guard made_up: bad', run(60).rollback)
+  end)
+
+  it('allows the splits that new data needs', function()
+    run(10)
+    stores[1].expected.bytes = 11 * 2 ^ 29
+    assert.equal(108, run(10).splits)
+    view.region_count, stores[1].expected.regions = 110, 110
+    assert.equal(8, run(10).splits)
+  end)
+
+  it('does not take a cluster for empty because its PD leader is new', function()
+    view.session_ms, stores[1].expected.bytes = -9000, 0
+    run(10)
+    stores[1].expected.bytes = 2 ^ 29
+    assert.equal(8, run(10).splits)
+    assert.equal(2 ^ 29, run(10).memory.before.bytes)
+  end)
+
+  it('remembers only the stores to which most was brought', function()
+    run(10)
+    for id = 2, 1000 do
+      add_store()
+      question.changes[id - 1] = { kind = 'transfer_leader', reason = 'x', region = id, from = 1, to = id, ops_per_s = id }
+    end
+    local brought = run(10).memory.tally.brought.ops_per_s
+    assert.is_table(brought['1000'])
+    assert.is_nil(brought['900'])
+  end)
+end)
