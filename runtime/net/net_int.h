@@ -107,7 +107,7 @@ struct net_conn {
     /* Unsent bytes of the stream at the last check. While the number stays the same, the client does not read its
      * responses. Only updated while memory is short. */
     size_t checked_backlog;
-    uint64_t backlog_same_since; /* env_now() when `checked_backlog` last changed */
+    uint32_t stuck_ticks; /* in a row, at which `checked_backlog` was the same, and not 0 */
     /* env_now() when the connection was accepted, at its last traffic in either direction, and at its last output */
     uint64_t opened, last_traffic, last_output;
     /* Times of env_now(); 0: does not apply.

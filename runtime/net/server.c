@@ -102,7 +102,7 @@ static void resume_if_no_longer_crowded(struct net_server *s)
 }
 
 /* Called at each tick. If memory is short, closes one connection: of the peers that have read nothing for
- * NET_STUCK_MS, the one with the most unsent bytes. */
+ * NET_STUCK_MS, the one with the most unsent bytes. That time is counted in ticks, so a stalled node blames nobody. */
 static void close_stuck_connection(struct net_server *s, uint64_t now)
 {
     struct net_conn *worst = NULL;
@@ -115,16 +115,15 @@ static void close_stuck_connection(struct net_server *s, uint64_t now)
         return;
     list_for_each(node, &s->conns) {
         struct net_conn *c = container_of(node, struct net_conn, link);
-        if (c->state == NET_CONN_CLOSED || c->unsent == 0)
+        if (c->state == NET_CONN_CLOSED)
             continue;
         size_t backlog = env_stream_backlog(c->stream);
-        if (shortage_is_new || backlog != c->checked_backlog) {
-            c->checked_backlog = backlog;
-            c->backlog_same_since = now;
-        } else if (now - c->backlog_same_since >= NET_STUCK_MS * UINT64_C(1000000) &&
-                   (worst == NULL || c->unsent > worst->unsent)) {
+        bool is_stuck = !shortage_is_new && backlog > 0 && backlog == c->checked_backlog;
+        c->checked_backlog = backlog;
+        c->stuck_ticks = is_stuck ? c->stuck_ticks + 1 : 0;
+        if (c->stuck_ticks >= NET_STUCK_MS / NET_TICK_MS &&
+            (worst == NULL || c->unsent > worst->unsent))
             worst = c;
-        }
     }
     if (worst == NULL)
         return;

@@ -368,6 +368,26 @@ TEST(net_server_serves_others_while_some_do_not_read)
     finish();
 }
 
+/* A response is unsent from its handler until the kernel has taken it. A tick may fall in between. */
+TEST(net_server_keeps_a_client_that_reads_while_memory_is_short)
+{
+    begin(27, usual_limits());
+    struct peer p;
+    struct net_frame frame;
+    peer_greet(&p, f);
+    f->server->refusing_until = UINT64_MAX;
+    for (uint64_t id = 2; id < 5; id++) {
+        peer_request(&p, LATER, id, BYTES("small"));
+        run_seconds(3);
+        answer_held(f);
+        f->server->tick.fire(&f->server->tick);
+        CHECK_EQ(stats_of(f).slow_closed, 0);
+        WAIT(peer_frame(&p, &frame));
+    }
+    peer_end(&p);
+    finish();
+}
+
 /* A client sends short requests one by one, and reads nothing. Each response is written in another turn, so it gets a
  * buffer of its own, of 4 KiB. The whole buffers must count towards backlog_max, not only the bytes in them. */
 TEST(net_server_counts_the_buffers_of_short_unread_responses)
