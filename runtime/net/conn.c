@@ -542,7 +542,7 @@ static void check_session(struct net_conn *c)
     /* The server notices a revoked certificate only when it reads, and it does not read from a paused connection. A
      * client could use this to keep its request running: it causes a pause, by sending further requests or by not
      * reading responses. Such a client is disconnected. */
-    if (c->paused && c->inflight > 0 && (c->inflight > 1 || c->unsent > 0)) {
+    if (c->paused && c->inflight > 0 && (c->inflight > 1 || env_stream_backlog(c->stream) > 0)) {
         net_hello_refuse(c, ERR_RESOURCE_EXHAUSTED,
                          "too many requests or unread responses for a session: wait for each "
                          "response");

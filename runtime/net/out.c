@@ -64,6 +64,8 @@ static void free_pieces(struct net_out *o)
 /* Counts `len` bytes of new output, and has net_out_flush() called at the end of the turn. */
 static void add_unsent(struct net_conn *c, size_t len)
 {
+    if (c->unsent == 0) /* a client that has waited long for this is not idle */
+        c->last_traffic = env_now(c->server->env);
     c->unsent += len;
     c->server->unsent += len;
     if (!list_linked(&c->dirty)) {

@@ -118,7 +118,8 @@ static void close_stuck_connection(struct net_server *s, uint64_t now)
         if (c->state == NET_CONN_CLOSED)
             continue;
         size_t backlog = env_stream_backlog(c->stream);
-        bool is_stuck = !shortage_is_new && backlog > 0 && backlog == c->checked_backlog;
+        bool is_stuck =
+            !shortage_is_new && c->unsent > 0 && backlog > 0 && backlog == c->checked_backlog;
         c->checked_backlog = backlog;
         c->stuck_ticks = is_stuck ? c->stuck_ticks + 1 : 0;
         if (c->stuck_ticks >= NET_STUCK_MS / NET_TICK_MS &&

@@ -388,6 +388,25 @@ TEST(net_server_keeps_a_client_that_reads_while_memory_is_short)
     finish();
 }
 
+TEST(net_server_sends_the_response_to_a_request_that_has_outlasted_the_idle_limit)
+{
+    struct net_limits limits = usual_limits();
+    struct peer p;
+    struct net_frame frame;
+    limits.idle_ms = 1000;
+    begin(27, limits);
+    peer_greet(&p, f);
+    peer_request(&p, LATER, 2, BYTES("small"));
+    run_seconds(3);
+    answer_held(f);
+    struct net_conn *c = container_of(f->server->conns.next, struct net_conn, link);
+    CHECK(net_conn_check_timeouts(c, env_now(the_env())) != 0);
+    WAIT(peer_frame(&p, &frame));
+    CHECK(bytes_equal(frame.body, BYTES("small")));
+    peer_end(&p);
+    finish();
+}
+
 /* A client sends short requests one by one, and reads nothing. Each response is written in another turn, so it gets a
  * buffer of its own, of 4 KiB. The whole buffers must count towards backlog_max, not only the bytes in them. */
 TEST(net_server_counts_the_buffers_of_short_unread_responses)
