@@ -632,14 +632,16 @@ static void print_head(struct text *t, const struct metric *m)
     print(t->out, "# HELP %s %s\n# TYPE %s %s\n", m->name, m->help, m->name, kinds[m->kind]);
 }
 
+/* The text is made every second, and printf takes far longer for a double. So whole numbers are printed as such. */
 static void text_sample(void *user, const struct metric *m, const char *labels, double value)
 {
     struct text *t = user;
+    const char *open = labels[0] != 0 ? "{" : "", *close = labels[0] != 0 ? "}" : "";
     print_head(t, m);
-    if (labels[0] != 0)
-        print(t->out, "%s{%s} %.17g\n", m->name, labels, value);
+    if (value >= 0 && value < 1e17 && value == (double)(unsigned long long)value)
+        print(t->out, "%s%s%s%s %llu\n", m->name, open, labels, close, (unsigned long long)value);
     else
-        print(t->out, "%s %.17g\n", m->name, value);
+        print(t->out, "%s%s%s%s %.17g\n", m->name, open, labels, close, value);
 }
 
 static void text_histogram(void *user, const struct metric *m, const char *labels,
@@ -653,8 +655,9 @@ static void text_histogram(void *user, const struct metric *m, const char *label
     /* the last bucket has no bound: it follows as "+Inf" */
     for (unsigned b = 0; b + 1 < HISTOGRAM_BUCKETS; b++) {
         cumulative += h->buckets[b];
-        print(t->out, "%s_bucket{%s%sle=\"%.6f\"} %llu\n", m->name, labels, comma,
-              (double)histogram_bound(b) / 1e6, (unsigned long long)cumulative);
+        unsigned long long us = histogram_bound(b);
+        print(t->out, "%s_bucket{%s%sle=\"%llu.%06llu\"} %llu\n", m->name, labels, comma,
+              us / 1000000, us % 1000000, (unsigned long long)cumulative);
     }
     print(t->out, "%s_bucket{%s%sle=\"+Inf\"} %llu\n", m->name, labels, comma,
           (unsigned long long)h->count);
