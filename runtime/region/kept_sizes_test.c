@@ -122,6 +122,30 @@ TEST(a_busy_region_gets_a_new_middle_when_it_has_grown_by_half)
     cluster_free(c);
 }
 
+static void put_raw(struct cluster *c, unsigned count)
+{
+    while (count-- > 0)
+        put_big(c, leader(c), ROWS * VALUE_BYTES / 2);
+    run_for(c, 3 * SECOND);
+}
+
+/* Each raw put has a fortieth of the region's size, and counts as growth until the next measurement. */
+TEST(raw_puts_cause_a_measurement_at_a_half_or_later_at_an_eighth)
+{
+    for (int is_slow = 0; is_slow < 2; is_slow++) {
+        struct cluster *c = loaded_cluster(20 * VALUE_BYTES);
+        struct region_load *load = &region_find(leader(c)->regions, 1)->load;
+        uint64_t before = load->measured_ns = env_now(leader(c)->env);
+        load->writes_per_s = 1000;
+        put_raw(c, is_slow ? 12 : 19);
+        CHECK_EQ(measured_ns(c), before);
+        run_for(c, is_slow ? 15 * SECOND : 0);
+        put_raw(c, 2);
+        CHECK(measured_ns(c) > before);
+        cluster_free(c);
+    }
+}
+
 /* The size stays the same, as that of a queue does. */
 TEST(a_region_whose_bytes_move_gets_a_new_middle)
 {

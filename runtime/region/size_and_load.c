@@ -13,11 +13,12 @@
  * (storage/size.h). Writes cause a measurement when they amount to this part of the region:
  *
  *                        steps, which move the middle     other commands, which also make the size uncertain
- *   at once              growth or loss of a half         estimated growth of an eighth
- *   after CHECK_NS       a half added or removed          a half written
+ *   at once              growth or loss of a half         estimated growth of a half
+ *   after CHECK_NS       a half added or removed          a half written, or estimated growth of an eighth
  *   when it is quiet     an eighth added or removed       an eighth written or deleted
  *
- * So steps that replace values by others of the same size cause none.
+ * So steps that replace values by others of the same size cause none, and a region that is loaded quickly is read
+ * about four times in all.
  *
  * A store measures only the regions that it leads, one at a time, in a lane of its own. kept_sizes.c passes the result
  * on to the followers and to the next start. */
@@ -78,7 +79,7 @@ static bool needs_measurement(const struct region *r)
 {
     const struct region_load *load = &r->load;
     bool has_other_size = (uint64_t)llabs(load->since.bytes) > part_of(r, 2) ||
-                          estimated_growth(load) > part_of(r, GROWTH_DIVISOR);
+                          estimated_growth(load) > part_of(r, 2);
     bool had_many_writes = load->since.shifted > load->size.bytes / GROWTH_DIVISOR ||
                            load->since.other_commands > load->size.keys / GROWTH_DIVISOR ||
                            load->since.other_bytes > part_of(r, GROWTH_DIVISOR);
@@ -87,13 +88,13 @@ static bool needs_measurement(const struct region *r)
 }
 
 /* Returns true if the estimated size or the middle of the region may be wrong: this store leads the region, the last
- * measurement is older than CHECK_NS, and half its size may have changed since then. */
+ * measurement is older than CHECK_NS, and much of it may have changed since then. */
 static bool size_may_be_wrong(const struct region *r)
 {
     const struct region_load *load = &r->load;
     return r->role == RAFT_LEADER &&
-           (load->since.shifted > load->size.bytes / 2 ||
-            load->since.other_bytes > part_of(r, 2)) &&
+           (load->since.shifted > load->size.bytes / 2 || load->since.other_bytes > part_of(r, 2) ||
+            estimated_growth(load) > part_of(r, GROWTH_DIVISOR)) &&
            env_now(r->rs->env) - load->measured_ns > CHECK_NS;
 }
 
