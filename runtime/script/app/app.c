@@ -266,8 +266,12 @@ static int l_run(lua_State *L)
     struct script_app *app = script_app_of(L);
     struct script_app_call *call = app->run.call;
     if (app->run.is_builtin) {
-        lua_rawgeti(L, LUA_REGISTRYINDEX, app->refs.redis);
         call->is_known = true;
+        if (script_app_run_plain_sets(L, app)) {
+            app->run.rc = ERR_OK;
+            return 0;
+        }
+        lua_rawgeti(L, LUA_REGISTRYINDEX, app->refs.redis);
     } else if (call->no_files != NULL &&
                (call->no_files->code != ERR_NOT_FOUND || script_app_needs_files(call->procedure))) {
         app->error = *call->no_files;

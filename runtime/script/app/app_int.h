@@ -122,6 +122,11 @@ void script_app_native_open(lua_State *L); /* pushes the table `native` */
 void script_app_redis_open(lua_State *L); /* pushes the table `redis` */
 int script_app_redis_load(lua_State *L);  /* sets refs.redis and refs.redis_call */
 
+/* ---- plain_sets.c ---- */
+
+/* Runs a call of lua/redis, and sets its results. False: it has written nothing, and Lua must run it. */
+bool script_app_run_plain_sets(lua_State *L, struct script_app *app);
+
 /* ---- blocks.c, replies.c: functions of 'redis.native' ---- */
 
 int script_app_pass_on(lua_State *L);
@@ -151,6 +156,7 @@ _Noreturn void script_app_raise(lua_State *L, const char *format, ...) PRINTF_LI
 
 /* ---- tx.c ---- */
 
+uint64_t script_app_now_ms(struct script_app *app);            /* tx.now */
 void script_app_tx_open(lua_State *L, struct script_app *app); /* pushes `tx` */
 struct script_app_page {
     const struct txn_item *items; /* valid until the call next uses its draft */

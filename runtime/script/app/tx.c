@@ -586,13 +586,17 @@ static int l_is_near(lua_State *L)
     return 1;
 }
 
+uint64_t script_app_now_ms(struct script_app *app)
+{
+    return hlc_physical(txn_draft_clock(txn_draft_call(draft_for_time(app))));
+}
+
 static int l_field(lua_State *L)
 {
     const struct script_app_call *call = script_app_of(L)->run.call;
     struct bytes name = script_app_bytes(L, 2);
     if (bytes_equal(name, BYTES("now")))
-        script_integer_push(
-            L, hlc_physical(txn_draft_clock(txn_draft_call(draft_for_time(script_app_of(L))))));
+        script_integer_push(L, script_app_now_ms(script_app_of(L)));
     else if (bytes_equal(name, BYTES("user")) && call->user.len > 0)
         script_app_push_bytes(L, call->user);
     else
