@@ -87,7 +87,14 @@ struct env_job {
 /* A lane is a queue of jobs with one thread that runs them in order. In the simulator there is no
  * thread, and the duration of each job depends on the seed. If the machine allows it, the threads of BULK
  * lanes have a low priority. */
-enum env_lane_kind { ENV_LANE_LOG, ENV_LANE_APPLY, ENV_LANE_READ, ENV_LANE_BULK, ENV_LANE_SCRIPT };
+enum env_lane_kind {
+    ENV_LANE_LOG,
+    ENV_LANE_APPLY,
+    ENV_LANE_READ,
+    ENV_LANE_BULK,
+    ENV_LANE_DRAIN,
+    ENV_LANE_SCRIPT
+};
 struct env_lane;
 
 /* Opens a lane. `name` (at most 15 characters) is the name of its thread. */

@@ -65,6 +65,12 @@ struct region_applier {
     /* until this time (env_now()) all batches use the APPLY lane, because one on the loop thread was slow */
     uint64_t lane_until;
     struct region_observer *observers; /* changes.h */
+    struct {                           /* storage_drain() */
+        struct env_job job;
+        bool running;
+        err_t rc;
+        struct err error;
+    } drain;
 };
 
 void region_apply_open(struct region_store *rs);
@@ -76,6 +82,8 @@ void region_apply_drop(struct region *r);
 void region_apply_continue(struct region *r);
 /* Starts the next batch, if none is being applied. Returns true if the batch was applied during this call. */
 bool region_apply_pump(struct region_store *rs);
+/* Starts a drain of the engine, if none runs and at least so much waits for one. */
+void region_apply_drain(struct region_store *rs, enum engine_backlog least);
 void region_apply_close(struct region_store *rs);
 /* Passes the changes of an entry of the applied batch to the observers (changes.c). */
 void region_changes_report(struct region *r, uint32_t slot);

@@ -101,6 +101,7 @@ static void maintenance_done(struct env_job *job)
     region_load_tick(rs);
     region_kept_sizes_tick(rs);
     region_idle_tick(rs);
+    region_apply_drain(rs, ENGINE_BACKLOG_SOME);
     start_preallocation(rs);
     env_timer_start(rs->env, &rs->maintenance.timer, rs->config.limits.maintenance_ms * MS);
 }

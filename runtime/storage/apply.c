@@ -96,7 +96,6 @@ void apply_close(struct apply *apply)
     free(apply->clears.items);
     free(apply->next.regions);
     free(apply->next.states);
-    free(apply->raw.items);
     free(apply->replaced.items);
     arena_free(&apply->replaced.memory);
     buf_free(&apply->key);
@@ -131,7 +130,7 @@ void apply_begin(struct apply *apply, uint32_t versioned, bool fills, struct txn
     apply->single_versioned = versioned <= 1;
     apply->batch_id++;
     apply->conflict_bytes = 0;
-    apply->next.count = apply->raw.count = apply->apps.count = apply->clears.count = 0;
+    apply->next.count = apply->apps.count = apply->clears.count = 0;
     apply->ops->batch_clear(apply->batch);
     for (unsigned f = 0; f < STRETCHES_FAMILIES; f++)
         buf_clear(&apply->written_keys[f]);
@@ -244,48 +243,14 @@ static void put_state(struct apply *apply, uint64_t id, const struct layout_appl
         apply->ops->del(apply->batch, ENGINE_RAFT_STATE, bytes_from(key, sizeof key));
 }
 
-static int compare_raw_writes(const void *left, const void *right)
-{
-    const struct raw_write *a = left, *b = right;
-    if (a->command->namespace_id != b->command->namespace_id)
-        return a->command->namespace_id < b->command->namespace_id ? -1 : 1;
-    int by_key = bytes_compare(a->command->key, b->command->key);
-    return by_key != 0 ? by_key : (a->order > b->order) - (a->order < b->order);
-}
-
-err_t apply_put_raw_writes(struct apply *apply, struct err *e)
-{
-    struct raw_writes *raw = &apply->raw;
-    if (raw->count > 1)
-        qsort(raw->items, raw->count, sizeof *raw->items, compare_raw_writes);
-    for (uint32_t i = 0; i < raw->count; i++) {
-        const struct command *command = raw->items[i].command;
-        buf_clear(&apply->key);
-        if (layout_key(command->namespace_id, command->key, &apply->key) != ERR_OK)
-            return err_set(e, ERR_NOMEM, "no memory for a key");
-        struct bytes key = buf_bytes(&apply->key);
-        if (command->kind == COMMAND_RAW_DELETE) {
-            stretches_put_deleted(&apply->written_keys[ENGINE_DEFAULT], key, /* changed */ 0);
-            apply->ops->del(apply->batch, ENGINE_DEFAULT, key);
-        } else {
-            stretches_put_key(&apply->written_keys[ENGINE_DEFAULT], key);
-            apply->ops->put(apply->batch, ENGINE_DEFAULT, key, command->value);
-        }
-    }
-    raw->count = 0;
-    return ERR_OK;
-}
-
 err_t apply_commit(struct apply *apply, struct err *e)
 {
     struct next_states *next = &apply->next;
     assert(apply->begun);
     for (uint32_t i = 0; i < next->count; i++)
         put_state(apply, next->regions[i]->id, &next->states[i]);
-    err_t rc = apply_put_raw_writes(apply, e);
     apply->begun = false;
-    if (rc == ERR_OK && apply->steps != NULL)
-        rc = txn_batch_flush(apply->steps, e);
+    err_t rc = apply->steps != NULL ? txn_batch_flush(apply->steps, e) : ERR_OK;
     apply_put_history(apply, apply->batch);
     guard_put_holes(apply->guard, apply->batch);
     if (rc == ERR_OK)
@@ -615,18 +580,21 @@ err_t apply_purge(struct apply *apply, const struct command *command, struct err
 
 err_t apply_raw(struct apply *apply, const struct command *command, struct err *e)
 {
-    struct raw_writes *raw = &apply->raw;
-    if (!array_reserve(raw->items, raw->cap, raw->count, 1))
-        return err_set(e, ERR_NOMEM, "no memory to apply a command");
-    raw->items[raw->count] = (struct raw_write){ command, raw->count };
-    raw->count++;
-    if (!apply->reads_raw)
-        return ERR_OK;
     buf_clear(&apply->key);
     if (layout_key(command->namespace_id, command->key, &apply->key) != ERR_OK)
         return err_set(e, ERR_NOMEM, "no memory for a key");
+    struct bytes key = buf_bytes(&apply->key);
     bool live = command->kind != COMMAND_RAW_DELETE;
-    return add_to_overlay(apply, &apply->raw_overlay, command, live, /* version */ 0, e);
+    if (live) {
+        stretches_put_key(&apply->written_keys[ENGINE_DEFAULT], key);
+        apply->ops->put(apply->batch, ENGINE_DEFAULT, key, command->value);
+    } else {
+        stretches_put_deleted(&apply->written_keys[ENGINE_DEFAULT], key, /* changed */ 0);
+        apply->ops->del(apply->batch, ENGINE_DEFAULT, key);
+    }
+    return apply->reads_raw
+               ? add_to_overlay(apply, &apply->raw_overlay, command, live, /* version */ 0, e)
+               : ERR_OK;
 }
 
 /* Like apply_read_current(), for a raw key. Needs `reads_raw`. */
@@ -814,8 +782,10 @@ err_t apply_command(struct apply *apply, const struct command *command, uint64_t
         return apply_namespace_change(apply, command, hlc, result, e);
     if (command->kind == COMMAND_PURGE)
         return apply_purge(apply, command, e);
-    if (command->kind == COMMAND_CLEAR)
-        return apply_clear(apply, command, e);
+    if (command->kind == COMMAND_CLEAR) {
+        apply_clear(apply, command);
+        return ERR_OK;
+    }
     if (command->kind == COMMAND_TSO) {
         apply_tso_window(apply, command, result);
         return ERR_OK;

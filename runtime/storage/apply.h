@@ -3,7 +3,7 @@
  *   apply_begin     begins with an empty engine batch and an empty overlay
  *   apply_command   reads through   overlay (writes of this batch)  ->  engine (earlier batches)
  *                   writes to       engine batch, and the overlay, where later commands of the batch see it
- *                   raw keys, the rows of steps and their history join it only at the commit, sorted
+ *                   the rows of steps and their history join it only at the commit
  *   apply_advance   sets the region's applied index
  *   apply_commit    writes the batch and the applied indexes, atomically
  *

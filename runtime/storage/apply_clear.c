@@ -18,14 +18,11 @@ static void clear_overlay(struct map *overlay, const struct range *range)
     }
 }
 
-err_t apply_clear(struct apply *apply, const struct command *command, struct err *e)
+void apply_clear(struct apply *apply, const struct command *command)
 {
     if (apply->steps != NULL)
         txn_batch_evict_namespace(apply->steps, command->namespace_id);
     apply_put_history(apply, apply->batch);
-    err_t rc = apply_put_raw_writes(apply, e);
-    if (rc != ERR_OK)
-        return rc;
     struct range range;
     range_of_keys(&range, command->namespace_id, command->key, command->value);
     for (const struct range_part *part = range.parts; part < range.parts + range.count; part++)
@@ -35,7 +32,6 @@ err_t apply_clear(struct apply *apply, const struct command *command, struct err
     range_free(&range);
     must_grow(apply->clears.items, apply->clears.cap, apply->clears.count + 1);
     apply->clears.items[apply->clears.count++] = command;
-    return ERR_OK;
 }
 
 bool apply_is_cleared(const struct apply *apply, const struct command *command)

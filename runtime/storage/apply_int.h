@@ -21,21 +21,10 @@ struct next_states {
     uint32_t count, cap;
 };
 
-/* The writes of raw keys in the current batch. They go to the engine in the order of their keys, because a memtable
- * finds the place of a key much sooner if it is near the one before. */
-struct raw_writes {
-    struct raw_write {
-        const struct command *command;
-        uint32_t order; /* of two writes of a key, the later one must stay the later one */
-    } * items;
-    uint32_t count, cap;
-};
-
-/* The rows that the current batch adds to the history. They are sorted too. */
+/* The rows that the current batch adds to the history. */
 struct replaced_rows {
     struct replaced_row {
         struct bytes key, value;
-        uint32_t order;
     } * items;
     uint32_t count, cap;
     size_t bytes;
@@ -81,7 +70,6 @@ struct apply {
     uint64_t batch_id;       /* identifies the current batch, see struct progress_region */
     uint64_t meta_batch;     /* apply_last_meta_batch() */
     struct next_states next;
-    struct raw_writes raw;
     struct app_writes apps;
     struct clears clears;
     _Atomic uint64_t tso; /* the end of the TSO window, for readers on any thread */
@@ -121,10 +109,9 @@ void apply_set_conflict(struct apply *apply, const struct command *command,
                         const struct current *current, struct storage_result *result);
 err_t apply_raw(struct apply *apply, const struct command *command, struct err *e);
 err_t apply_purge(struct apply *apply, const struct command *command, struct err *e);
-err_t apply_put_raw_writes(struct apply *apply, struct err *e); /* empties `raw` */
 
 /* apply_clear.c */
-err_t apply_clear(struct apply *apply, const struct command *command, struct err *e);
+void apply_clear(struct apply *apply, const struct command *command);
 /* Returns true if the current batch has cleared the command's key, so that its row in the engine does not count. */
 bool apply_is_cleared(const struct apply *apply, const struct command *command);
 

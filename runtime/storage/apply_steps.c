@@ -71,19 +71,11 @@ static err_t write_for_step(void *self, const struct txn_stored *row, struct err
     return ERR_OK;
 }
 
-static int compare_replaced(const void *left, const void *right)
-{
-    const struct replaced_row *a = left, *b = right;
-    int by_key = bytes_compare(a->key, b->key);
-    return by_key != 0 ? by_key : (a->order > b->order) - (a->order < b->order);
-}
-
 void apply_put_history(struct apply *apply, struct engine_batch *batch)
 {
     struct replaced_rows *rows = &apply->replaced;
     if (rows->count == 0)
         return;
-    qsort(rows->items, rows->count, sizeof *rows->items, compare_replaced);
     for (uint32_t i = 0; i < rows->count; i++)
         apply->ops->put(batch, ENGINE_HISTORY, rows->items[i].key, rows->items[i].value);
     free(rows->items);
@@ -97,8 +89,7 @@ static void add_replaced(struct replaced_rows *rows, struct bytes key, struct by
     must_grow(rows->items, rows->cap, rows->count + 1);
     rows->items[rows->count] =
         (struct replaced_row){ .key = bytes_from(copy, key.len),
-                               .value = bytes_from(copy + key.len, value.len),
-                               .order = rows->count };
+                               .value = bytes_from(copy + key.len, value.len) };
     rows->count++;
     rows->bytes += key.len + value.len;
     put_bytes(&copy, key);

@@ -164,9 +164,6 @@ err_t storage_data_files_take(struct storage_data_files *files, const struct sto
 static err_t ingest(struct storage *store, enum engine_family family, const char *path,
                     struct err *e)
 {
-    bool stops_writes = !store->ops->flushes_beside_writes;
-    if (stops_writes)
-        store_stage_enter(&store->applying);
     err_t rc = storage_health(store, e);
     if (rc == ERR_OK)
         rc = store->ops->ingest(store->engine, family, path, e);
@@ -174,8 +171,6 @@ static err_t ingest(struct storage *store, enum engine_family family, const char
         rc = ERR_DISK_FULL;
     if (rc != ERR_OK && rc != ERR_DISK_FULL && rc != ERR_NOMEM)
         rc = store_fail(store, rc, e);
-    if (stops_writes)
-        store_stage_leave(&store->applying);
     return rc;
 }
 

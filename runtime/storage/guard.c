@@ -151,7 +151,7 @@ static err_t guarded_get_durable(struct engine *engine, enum engine_family famil
     return notice(guard, guard->inner->get_durable(engine, family, key, ret, &cause), &cause, e);
 }
 
-/* An engine reports the damage that a compaction has met to the next write, flush or `durable`. */
+/* An engine reports the damage that a compaction has met to the next drain, flush or `durable`. A write may drain. */
 static err_t guarded_write(struct engine *engine, struct engine_batch *batch, uint64_t n,
                            struct err *e)
 {
@@ -159,6 +159,13 @@ static err_t guarded_write(struct engine *engine, struct engine_batch *batch, ui
     struct err cause;
     cause.msg[0] = '\0';
     return notice(guard, guard->inner->write(engine, batch, n, &cause), &cause, e);
+}
+
+static err_t guarded_drain(struct engine *engine, struct err *e)
+{
+    struct guard *guard = guard_of(engine);
+    struct err cause = { 0 };
+    return notice(guard, guard->inner->drain(engine, &cause), &cause, e);
 }
 
 static err_t guarded_flush(struct engine *engine, struct err *e)
@@ -332,6 +339,7 @@ err_t guard_open(struct guard *guard, struct env *env, const struct engine_ops *
     guard->ops.get = guarded_get;
     guard->ops.get_durable = guarded_get_durable;
     guard->ops.write = guarded_write;
+    guard->ops.drain = guarded_drain;
     guard->ops.flush = guarded_flush;
     guard->ops.durable = guarded_durable;
     guard->ops.ingest = guarded_ingest;

@@ -199,7 +199,7 @@ static err_t row_writer_flush(struct row_writer *writer, struct err *e)
     struct storage *store = writer->store;
     if (writer->rows == 0)
         return ERR_OK;
-    store_stage_enter_last(&store->applying);
+    store_begin_bulk_write(store);
     err_t rc = storage_health(store, e);
     if (rc == ERR_OK) {
         for (unsigned f = 0; f < STRETCHES_FAMILIES; f++)

@@ -97,6 +97,11 @@ uint64_t storage_batch(const struct storage *store);
  * the disk. */
 MUST_USE err_t storage_durable_batch(struct storage *store, uint64_t *ret, struct err *e);
 
+/* As `backlog` and `drain` in engine.h. Any thread. Without these calls, applying drains when it must, and so takes
+ * long now and then. On any error the store has failed. */
+enum engine_backlog storage_backlog(struct storage *store);
+MUST_USE err_t storage_drain(struct storage *store, struct err *e);
+
 /* BULK lane. Flushes the engine, so that all entries that were applied before this call become durable. If
  * the disk is full or very slow, or memory is short, the flush gives up, and the function still returns ERR_OK: after
  * the next storage_maintain(), storage_durable_index() shows what is durable. On any error the store has failed. */

@@ -125,7 +125,7 @@ static err_t sweep(struct storage *store, const struct range_part *part, struct 
                                e);
         if (rc != ERR_OK)
             break;
-        store_stage_enter_last(&store->applying);
+        store_begin_bulk_write(store);
         rc = write_batch(store, batch, e);
         store_stage_leave(&store->applying);
         size_t bytes = swept.bytes + swept.rows_max * ROW_BYTES;

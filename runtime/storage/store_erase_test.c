@@ -126,6 +126,8 @@ static unsigned count_stored(struct storage *store)
     const struct engine_back *back = ((struct engine_front *)store->engine)->back;
     struct engine_iter *iter;
     unsigned count = 0;
+    while (storage_backlog(store) != ENGINE_BACKLOG_NONE)
+        must(storage_drain(store, NULL));
     must(back->scan(store->engine, &(struct engine_scan){ .family = ENGINE_DEFAULT }, &iter, NULL));
     for (struct bytes key, value; back->iter_next(iter, &key, &value);)
         count++;

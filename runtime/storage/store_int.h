@@ -224,6 +224,9 @@ MUST_USE err_t store_each_region(struct storage *store,
 
 /* The work of storage_maintain(). */
 MUST_USE err_t store_maintain_log(struct storage *store, struct err *e);
+/* Enters the stage `applying` for a batch of background work. Drains first if the batch would: inside the stage, a
+ * drain would hold up the entries of all regions. */
+void store_begin_bulk_write(struct storage *store);
 /* If stalled regions (for example without quorum) still need entries in the oldest segment, copies these entries to the
  * end of the log, so that the segment can be freed (store_relocate.c). `*moved`: some were copied. */
 MUST_USE err_t store_relocate_stalled(struct storage *store, bool *moved, struct err *e);

@@ -150,17 +150,33 @@ static err_t save_metas(struct storage *store, struct err *e)
     return rc == ERR_OK || err_is_shortage(rc) ? ERR_OK : store_fail(store, rc, e);
 }
 
+enum engine_backlog storage_backlog(struct storage *store)
+{
+    return store->ops->backlog(store->engine);
+}
+
+err_t storage_drain(struct storage *store, struct err *e)
+{
+    err_t rc = storage_health(store, e);
+    if (rc != ERR_OK)
+        return rc;
+    rc = store->ops->drain(store->engine, e);
+    return rc == ERR_OK ? ERR_OK : store_fail(store, rc, e);
+}
+
+void store_begin_bulk_write(struct storage *store)
+{
+    if (storage_backlog(store) == ENGINE_BACKLOG_FULL)
+        (void)!storage_drain(store, &(struct err){ 0 }); /* after an error the store has failed */
+    store_stage_enter_last(&store->applying);
+}
+
 err_t storage_flush(struct storage *store, struct err *e)
 {
-    bool stops_writes = !store->ops->flushes_beside_writes;
     err_t rc = save_metas(store, e);
     if (rc != ERR_OK)
         return rc;
-    if (stops_writes)
-        store_stage_enter(&store->applying);
     rc = store->ops->flush(store->engine, e);
-    if (stops_writes)
-        store_stage_leave(&store->applying);
     /* This is no failure: the log has all entries, and a later flush makes their rows durable. Not every shortage is
      * harmless: ERR_RESOURCE_EXHAUSTED means that the engine has stopped. */
     if (rc == ERR_DISK_FULL || rc == ERR_NOMEM || rc == ERR_DEADLINE_EXCEEDED)

@@ -276,30 +276,10 @@ void txn_batch_evict_namespace(struct txn_batch *b, uint32_t ns)
             txn_batch_evict(b, ns, s->key);
 }
 
-static int compare_slots(const void *left, const void *right)
-{
-    const struct txn_slot *const *a = left, *const *b = right;
-    if ((*a)->ns != (*b)->ns)
-        return (*a)->ns < (*b)->ns ? -1 : 1;
-    return bytes_compare((*a)->key, (*b)->key);
-}
-
-/* Writes in the order of the keys, because an engine finds the place of a key sooner if it is near the one before. */
 err_t txn_batch_flush(struct txn_batch *b, struct err *e)
 {
-    struct txn_slot **changed = NULL;
-    size_t count = 0, cap = 0;
-    for (struct txn_slot *s = b->first; s != NULL; s = s->next) {
-        if (!s->row_changed && !s->side_changed)
-            continue;
-        must_grow(changed, cap, count + 1);
-        changed[count++] = s;
-    }
-    if (count > 1)
-        qsort(changed, count, sizeof changed[0], compare_slots);
-    for (size_t i = 0; i < count; i++)
-        write_slot(b, changed[i]);
-    free(changed);
+    for (struct txn_slot *s = b->first; s != NULL; s = s->next)
+        write_slot(b, s);
     b->unflushed_bytes = 0;
     return b->rc == ERR_OK ? ERR_OK : err_set(e, b->rc, "%s", b->error.msg);
 }

@@ -227,9 +227,12 @@ static unsigned keep_one_replica(struct sim_cluster *c, struct bytes key)
 }
 
 /* Restarts a store with a clock that is an hour ahead. Only the PD leader can reach the store, so it cannot compare its
- * clock with a majority of the others, and does not find out that it is wrong. */
+ * clock with a majority of the others, and does not find out that it is wrong. The store is flushed first:
+ * a replica with a configuration change to replay would wait for an election timeout. */
 static void restart_an_hour_ahead(struct sim_cluster *c, unsigned store)
 {
+    struct err e;
+    CHECK_OK(storage_flush(node_storage(sim_cluster_node(c, store)), &e), e);
     unsigned pd_leader = wait_for_leader(c);
     for (unsigned node = 0; node < NODES; node++)
         if (node != store && node != pd_leader)

@@ -493,9 +493,10 @@ TEST(a_copy_of_a_region_leaves_out_the_history_that_would_fill_the_disk)
                          NULL));
     sim_cluster_run(cluster, SECOND);
     CHECK_EQ(leader_of(cluster, key, &info), target);
+    /* the old leader could answer for the past: a read of the present makes the gateway look for the new one */
+    check_text(content_at(fresh()), "a=1 ");
     CHECK_EQ(ASK(NET_TXN_READ, TxnRead, KEY("a"), .snapshot = first)->n_rows, 1);
     check_text(content_at(last), "SNAPSHOT_EXPIRED");
-    check_text(content_at(fresh()), "a=1 ");
     end_with("a=1 ");
 }
 

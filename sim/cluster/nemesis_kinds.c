@@ -218,7 +218,7 @@ static void set_lane_delay(const struct nemesis *n, const struct attack *a, uint
                            uint64_t max_ns)
 {
     struct sim_world *world = sim_cluster_world(n->c, a->node);
-    for (unsigned kind = ENV_LANE_LOG; world != NULL && kind <= ENV_LANE_BULK; kind++)
+    for (unsigned kind = ENV_LANE_LOG; world != NULL && kind <= ENV_LANE_DRAIN; kind++)
         sim_world_set_lane_delay(world, (enum env_lane_kind)kind, per_million, max_ns);
 }
 

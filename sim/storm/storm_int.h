@@ -27,7 +27,7 @@ enum {
     STORM_SLOTS = 12,    /* keys of exactly_once.c; each has one write at a time */
     STORM_BATCH_MAX = 6, /* writes of one request */
     STORM_REGIONS_MAX = 64,
-    STORM_LANES = 4,        /* log, apply, read, bulk */
+    STORM_LANES = 5,        /* log, apply, read, bulk, drain */
     STORM_TXN_NS = 1000,    /* id of the transactional namespace; above those of system.c */
     STORM_PLANNED_MAX = 16, /* faults that are planned at the same time */
 };

@@ -563,8 +563,8 @@ static bool jobs_done(void *user)
 
 void env_contract_lane_is_a_fifo(struct env_contract *c)
 {
-    static const enum env_lane_kind kinds[] = { ENV_LANE_LOG, ENV_LANE_APPLY, ENV_LANE_READ,
-                                                ENV_LANE_BULK, ENV_LANE_SCRIPT };
+    static const enum env_lane_kind kinds[] = { ENV_LANE_LOG,  ENV_LANE_APPLY, ENV_LANE_READ,
+                                                ENV_LANE_BULK, ENV_LANE_DRAIN, ENV_LANE_SCRIPT };
     for (size_t k = 0; k < sizeof kinds / sizeof kinds[0]; k++) {
         struct test_lane *l = test_lane_new(c, kinds[k], job_is_done);
         for (int i = 0; i < JOBS; i++)

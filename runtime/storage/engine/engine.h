@@ -6,19 +6,20 @@
  * A crash may undo the newest batches, but never a part of one. durable() returns the number of the last batch that
  * survives a crash. The write-ahead log keeps the entries of all later batches, and a start applies them again.
  *
+ * New rows wait in a table, which all reads see, until `drain` or `flush` passes them on (write_back.h).
+ *
  * A deleted range is hidden at first: reads skip it, until drop_files and sweep have removed its rows. The family
  * `tick` records the hidden ranges. It belongs to the engine, so a copy of all rows into a new engine leaves `tick`
  * out. The copy needs no record, because scans return no hidden row.
  *
  * A data file that is damaged, cut off, missing or unreadable gives ERR_CORRUPTION, and never a wrong or short
- * result. If a compaction meets it, `durable`, `flush` and `write` return that error.
+ * result. If a compaction meets it, `durable`, `flush` and `drain` return that error.
  *
  * There are two engines: engine_rocks.c (RocksDB without its own log), and engine_mem.c for tests and the simulator.
  * They pass the same tests (engine_contract.c).
  *
- * Threads: the loop thread calls open. Only one thread at a time may call write, flush or close (but see
- * flushes_beside_writes). Any thread may call the other functions, but only one at a time may use the same batch or
- * iterator. */
+ * Threads: the loop thread calls open. Only one thread at a time may call write or close. Any thread may call the other
+ * functions, but only one at a time may flush, or use the same batch or iterator. */
 #pragma once
 
 #include <stdbool.h>
@@ -57,7 +58,7 @@ struct engine_config {
     const char *path;           /* the store's db/ directory */
     bool create;                /* set only to initialize a store, never at a start */
     uint64_t block_cache_bytes; /* 0: 64 MiB */
-    /* limit for the memtables of all families; 0: 64 MiB. For engine_mem: bytes between two syncs; 0: 1 MiB */
+    /* for the rows that are only in memory: in tables and memtables. 0: 64 MiB, or 1 MiB for engine_mem */
     uint64_t memtable_bytes;
     uint32_t background_jobs; /* flushes and compactions at a time; below 3 means 3 */
     /* how many data files may be open at once; 0: no limit, and a start opens and checks all of them */
@@ -110,11 +111,18 @@ struct engine_reclaim {
         full_lacks_bytes; /* the same for the latest full compaction; kept until the next one begins */
 };
 
+/* The rows that wait for `drain`. */
+enum engine_backlog {
+    ENGINE_BACKLOG_NONE,
+    ENGINE_BACKLOG_SOME, /* a drain in about a second is soon enough */
+    ENGINE_BACKLOG_DUE,  /* a second table has begun, or is about to */
+    ENGINE_BACKLOG_FULL, /* that one is full too: a write waits for the drain, or does it itself */
+};
+
 struct engine_ops {
     const char *name; /* "rocks", "mem" */
     /* Returns the budget of the engine's own background work. NULL instead of a function: it has none. */
     struct env_budget *(*budget)(struct engine *engine);
-    bool flushes_beside_writes; /* another thread may call write while flush runs */
     /* Opens the database. With `create`, creates it if there is none; then the caller must sync the parent directory.
      * Adds missing families, and keeps unknown ones. ERR_NOT_FOUND: no directory; ERR_DATA_LOSS: the file CURRENT is
      * missing, and there are data files or `create` is not set; ERR_CORRUPTION; ERR_LOCKED. */
@@ -149,14 +157,18 @@ struct engine_ops {
      * was written, and the process must exit. If a resource has run out (err_is_shortage), the database is not
      * damaged, and the next start can open it. */
     err_t (*write)(struct engine *engine, struct engine_batch *batch, uint64_t n, struct err *e);
+    enum engine_backlog (*backlog)(struct engine *engine);
+    /* Passes the oldest table of rows on, beside writes and reads. Errors as for `write`, which then fails too. */
+    err_t (*drain)(struct engine *engine, struct err *e);
     /* Gets the number of the last batch, durable or not. 0: none. */
     err_t (*last)(struct engine *engine, uint64_t *n, struct err *e);
     /* Gets the number of the last durable batch. 0: none. While disk space, file descriptors or memory are short, the
      * number may lag behind. An error means that a flush or compaction has failed, and the process must exit. */
     err_t (*durable)(struct engine *engine, uint64_t *n, struct err *e);
     /* Requests a flush, and waits until everything written so far is durable. For shutdown, for tests, and when the log
-     * is too long. ERR_DEADLINE_EXCEEDED: nothing became durable for a minute; ERR_DISK_FULL, ERR_NOMEM: there is no
-     * room or no memory to begin the flush. After these three errors the engine still works. */
+     * is too long. ERR_DEADLINE_EXCEEDED: there was no progress for a minute; ERR_DISK_FULL, ERR_NOMEM: there is no
+     * room or no memory to begin the flush. After these three errors the engine still works. If the engine stops
+     * taking rows in the middle of a drain, the flush waits for that drain without a limit. */
     err_t (*flush)(struct engine *engine, struct err *e);
 
     /* Writes a data file at `path`, where no file may be. It needs at least one row, in ascending order of keys.

@@ -6,14 +6,16 @@
 #include "base/must.h"
 #include "engine_int.h"
 
+struct engine_batch {
+    struct buf steps; /* in order */
+    struct row_cache_write write;
+    bool is_sweep;
+    uint64_t changes; /* of the engine, when the sweep began */
+};
+
 static struct engine_front *front_of(struct engine *engine)
 {
     return (struct engine_front *)engine;
-}
-
-static struct engine_front_batch *keys_of(struct engine_batch *batch)
-{
-    return (struct engine_front_batch *)batch;
 }
 
 static struct engine_front_iter *view_of(struct engine_iter *iter)
@@ -92,7 +94,17 @@ static err_t read_records(struct engine *engine, struct hidden *set, struct err 
     return rc;
 }
 
-err_t engine_front_open(struct engine *engine, const struct engine_config *config, struct err *e)
+/* The two tables get half of the memory, and RocksDB's memtables the other half. */
+err_t engine_front_open(struct engine *engine, struct env *env, uint64_t last,
+                        uint64_t memory_bytes, struct err *e)
+{
+    struct engine_front *front = front_of(engine);
+    front->tables = (struct write_back){ front->back, engine, .bytes_max = memory_bytes / 4 };
+    return write_back_open(&front->tables, env, last, e);
+}
+
+err_t engine_front_read_hidden(struct engine *engine, const struct engine_config *config,
+                               struct err *e)
 {
     struct engine_front *front = front_of(engine);
     struct hidden *set = hidden_copy(NULL);
@@ -105,72 +117,86 @@ err_t engine_front_open(struct engine *engine, const struct engine_config *confi
 
 void engine_front_free(struct engine_front *front)
 {
+    write_back_close(&front->tables);
     hidden_release(front->hidden);
 }
 
 /* ---- Batches ---- */
 
-/* In engine_front_batch.steps, followed by its keys. */
+/* In engine_batch.steps, followed by `key` and `rest`: a value, or the end of a range. */
 struct step {
-    enum { STEP_PUT, STEP_HIDE, STEP_SHOW } kind;
-    enum engine_family family;
-    uint32_t start_len, end_len;
+    enum { STEP_PUT, STEP_DELETE, STEP_HIDE, STEP_SHOW } kind : 8;
+    enum engine_family family : 8;
+    uint32_t key_len, rest_len;
 };
 
-static void add_step(struct engine_batch *batch, struct step step, struct bytes start,
-                     struct bytes end)
+static void add_step(struct engine_batch *batch, struct step step, struct bytes key,
+                     struct bytes rest)
 {
-    struct buf *steps = &keys_of(batch)->steps;
-    uint8_t *at = must_have(buf_reserve(steps, sizeof step + start.len + end.len));
-    step.start_len = (uint32_t)start.len;
-    step.end_len = (uint32_t)end.len;
+    uint8_t *at = must_have(buf_reserve(&batch->steps, sizeof step + key.len + rest.len));
+    assert((unsigned)step.family < ENGINE_FAMILIES);
+    step.key_len = (uint32_t)key.len;
+    step.rest_len = (uint32_t)rest.len;
     put_bytes(&at, bytes_from(&step, sizeof step));
-    put_bytes(&at, start);
-    put_bytes(&at, end);
-    steps->len = (size_t)(at - steps->data);
+    put_bytes(&at, key);
+    put_bytes(&at, rest);
+    batch->steps.len = (size_t)(at - batch->steps.data);
 }
 
-void engine_front_batch_free(struct engine_front_batch *batch)
+static bool take_step(struct bytes *steps, struct step *step, struct bytes *key, struct bytes *rest)
 {
+    struct bytes head;
+    if (!take_bytes(steps, sizeof *step, &head))
+        return false;
+    memcpy(step, head.data, sizeof *step);
+    return take_bytes(steps, step->key_len, key) && take_bytes(steps, step->rest_len, rest);
+}
+
+struct engine_batch *engine_front_batch_new(struct engine *engine)
+{
+    (void)engine;
+    return must_calloc(1, sizeof(struct engine_batch));
+}
+
+void engine_front_batch_free(struct engine_batch *batch)
+{
+    if (batch == NULL)
+        return;
     row_cache_write_free(&batch->write);
     buf_free(&batch->steps);
+    free(batch);
 }
 
 void engine_front_batch_clear(struct engine_batch *batch)
 {
-    row_cache_write_clear(&keys_of(batch)->write);
-    buf_clear(&keys_of(batch)->steps);
-    keys_of(batch)->is_sweep = false;
-    keys_of(batch)->back->batch_clear(batch);
+    row_cache_write_clear(&batch->write);
+    buf_clear(&batch->steps);
+    batch->is_sweep = false;
 }
 
-static void add_key(struct engine_front_batch *keys, enum engine_family family, struct bytes key,
-                    struct bytes value)
+size_t engine_front_batch_bytes(const struct engine_batch *batch)
 {
-    assert((unsigned)family < ENGINE_FAMILIES);
-    row_cache_write_add(&keys->write, family, key, value);
+    return batch->steps.len;
 }
 
 void engine_front_put(struct engine_batch *batch, enum engine_family family, struct bytes key,
                       struct bytes value)
 {
-    add_key(keys_of(batch), family, key, value);
-    if (engine_has_user_rows(family))
-        add_step(batch, (struct step){ STEP_PUT, .family = family }, key, BYTES(""));
-    keys_of(batch)->back->put(batch, family, key, value);
+    row_cache_write_add(&batch->write, family, key, value);
+    add_step(batch, (struct step){ STEP_PUT, .family = family }, key, value);
 }
 
 void engine_front_del(struct engine_batch *batch, enum engine_family family, struct bytes key)
 {
-    add_key(keys_of(batch), family, key, BYTES(""));
-    keys_of(batch)->back->del(batch, family, key);
+    row_cache_write_add(&batch->write, family, key, BYTES(""));
+    add_step(batch, (struct step){ STEP_DELETE, .family = family }, key, BYTES(""));
 }
 
 void engine_front_del_range(struct engine_batch *batch, enum engine_family family,
                             struct bytes start, struct bytes end)
 {
     assert(engine_has_user_rows(family) && bytes_compare(start, end) < 0);
-    keys_of(batch)->write.has_range = true;
+    batch->write.has_range = true;
     add_step(batch, (struct step){ STEP_HIDE, .family = family }, start, end);
 }
 
@@ -186,17 +212,14 @@ static void show_key(struct hidden *set, enum engine_family family, struct bytes
 }
 
 /* Returns the hidden ranges after batch `n`; NULL: they stay as they are. Sets `*shows` if keys leave them. */
-static struct hidden *take_steps(const struct hidden *before, struct bytes steps, uint64_t n,
-                                 bool *shows)
+static struct hidden *hidden_after_steps(const struct hidden *before, struct bytes steps,
+                                         uint64_t n, bool *shows)
 {
     struct hidden *after = NULL;
-    for (size_t at = 0; at < steps.len;) {
-        struct step s;
-        memcpy(&s, steps.data + at, sizeof s);
-        struct bytes start = bytes_from(steps.data + at + sizeof s, s.start_len);
-        struct bytes end = bytes_from(start.data + start.len, s.end_len);
-        at += sizeof s + start.len + end.len;
-        if (s.kind == STEP_PUT && !hidden_at(after != NULL ? after : before, s.family, start))
+    struct step s;
+    for (struct bytes start, end; take_step(&steps, &s, &start, &end);) {
+        if (s.kind == STEP_DELETE ||
+            (s.kind == STEP_PUT && !hidden_at(after != NULL ? after : before, s.family, start)))
             continue;
         after = after != NULL ? after : hidden_copy(before);
         *shows = *shows || s.kind != STEP_HIDE;
@@ -210,35 +233,72 @@ static struct hidden *take_steps(const struct hidden *before, struct bytes steps
     return after;
 }
 
+static err_t write_rows(struct write_back *tables, struct bytes steps, uint64_t n, struct err *e)
+{
+    struct step s;
+    err_t rc = write_back_begin(tables, n, e);
+    if (rc != ERR_OK)
+        return rc;
+    for (struct bytes key, value; take_step(&steps, &s, &key, &value);)
+        if (s.kind == STEP_PUT || s.kind == STEP_DELETE)
+            write_back_put(tables, s.family, key, s.kind == STEP_PUT ? &value : NULL);
+    write_back_end(tables);
+    return ERR_OK;
+}
+
 err_t engine_front_write(struct engine *engine, struct engine_batch *batch, uint64_t n,
                          struct err *e)
 {
     struct engine_front *front = front_of(engine);
-    struct engine_front_batch *keys = keys_of(batch);
     struct hidden *before = front->hidden, *after = NULL;
     bool shows = false;
     uint8_t number[8];
-    if (keys->is_sweep && keys->changes != front->changes)
+    if (batch->is_sweep && batch->changes != front->changes)
         engine_front_batch_clear(batch);
-    if (before != NULL || keys->write.has_range)
-        after = take_steps(before, buf_bytes(&keys->steps), n, &shows);
+    if (before != NULL || batch->write.has_range)
+        after = hidden_after_steps(before, buf_bytes(&batch->steps), n, &shows);
     if (after != NULL) {
         hidden_each_not_in(before, after, delete_record, batch);
         hidden_each_not_in(after, before, put_record, batch);
     }
     engine_tick_encode(n, number);
     engine_front_put(batch, ENGINE_TICK, engine_tick_key(), bytes_from(number, sizeof number));
-    row_cache_begin_write(front->rows, &keys->write);
-    err_t rc = front->back->write(engine, batch, n, e);
+    row_cache_begin_write(front->rows, &batch->write);
+    err_t rc = write_rows(&front->tables, buf_bytes(&batch->steps), n, e);
     if (after != NULL && rc == ERR_OK) {
         publish(front, after);
-        front->hides += keys->write.has_range;
+        front->hides += batch->write.has_range;
         front->changes += shows;
     } else {
         hidden_release(after);
     }
-    row_cache_end_write(front->rows, &keys->write, rc == ERR_OK);
+    row_cache_end_write(front->rows, &batch->write, rc == ERR_OK);
     return rc;
+}
+
+enum engine_backlog engine_front_backlog(struct engine *engine)
+{
+    return front_of(engine)->tables.backlog;
+}
+
+err_t engine_front_drain(struct engine *engine, struct err *e)
+{
+    return write_back_drain_oldest(&front_of(engine)->tables, e);
+}
+
+err_t engine_front_last(struct engine *engine, uint64_t *n, struct err *e)
+{
+    (void)e;
+    *n = front_of(engine)->tables.last;
+    return ERR_OK;
+}
+
+/* A failed drain has stopped the engine, so it must not return an error after which a flush may be tried again. */
+err_t engine_front_drain_all(struct engine *engine, struct err *e)
+{
+    struct write_back *tables = &front_of(engine)->tables;
+    err_t rc = write_back_drain(tables, tables->last, e);
+    return err_is_shortage(rc) ? err_wrap(e, ERR_RESOURCE_EXHAUSTED, "could not drain") : rc;
 }
 
 /* ---- Files ---- */
@@ -265,6 +325,9 @@ err_t engine_front_drop_files(struct engine *engine, enum engine_family family, 
 
 /* ---- Sweeps ---- */
 
+static err_t open_scan(struct engine *engine, const struct engine_scan *scan,
+                       struct engine_iter **ret, struct err *e);
+
 bool engine_front_find_hidden(struct engine *engine, enum engine_family family, struct bytes start,
                               struct bytes end, struct engine_hidden *ret)
 {
@@ -289,24 +352,23 @@ static err_t sweep_rows(struct engine *engine, struct engine_batch *batch,
                         const struct engine_scan *scan, struct engine_sweep *sweep, struct err *e)
 {
     enum { BYTES_MAX = 1 << 20 }; /* that one batch reads */
-    const struct engine_back *back = front_of(engine)->back;
     struct engine_iter *iter;
     struct bytes key, value;
     bool more;
-    err_t rc = back->scan(engine, scan, &iter, e);
+    err_t rc = open_scan(engine, scan, &iter, e);
     if (rc != ERR_OK)
         return rc;
-    while ((more = back->iter_next(iter, &key, &value)) && sweep->rows < sweep->rows_max &&
-           sweep->bytes < BYTES_MAX) {
+    while ((more = write_back_scan_next(&view_of(iter)->rows, &key, &value)) &&
+           sweep->rows < sweep->rows_max && sweep->bytes < BYTES_MAX) {
         engine_front_del(batch, scan->family, key);
         sweep->rows++;
         sweep->bytes += key.len + value.len;
     }
-    rc = back->iter_error(iter, e);
+    rc = engine_front_iter_error(iter, e);
     if (rc == ERR_OK)
         add_step(batch, (struct step){ STEP_SHOW, .family = scan->family }, scan->start,
                  more ? key : scan->end);
-    back->iter_close(iter);
+    engine_front_iter_close(iter);
     return rc;
 }
 
@@ -318,8 +380,8 @@ err_t engine_front_sweep(struct engine *engine, struct engine_batch *batch,
     assert(sweep->rows_max > 0);
     sweep->rows = sweep->bytes = 0;
     engine_front_batch_clear(batch);
-    keys_of(batch)->is_sweep = true;
-    keys_of(batch)->changes = front_of(engine)->changes;
+    batch->is_sweep = true;
+    batch->changes = front_of(engine)->changes;
     if (!engine_front_find_hidden(engine, family, start, end, &range))
         return ERR_NOT_FOUND;
     struct engine_scan scan = { .family = family,
@@ -346,7 +408,7 @@ static err_t get_unless_hidden(struct engine *engine, enum engine_family family,
         hidden_release(set);
         if (is_hidden)
             return ERR_NOT_FOUND;
-        err_t rc = front->back->get(engine, family, key, cached_only, ret, e);
+        err_t rc = write_back_get(&front->tables, family, key, cached_only, ret, e);
         if (rc != ERR_OK || hides == front->hides)
             return rc;
     }
@@ -381,18 +443,21 @@ static err_t open_scan(struct engine *engine, const struct engine_scan *scan,
     for (struct engine_iter *iter;; engine_front_iter_close(iter)) {
         uint64_t hides = front->hides;
         struct hidden *set = snapshot != NULL ? hidden_share(snapshot->hidden) : hidden_now(front);
+        struct write_back_view tables = snapshot != NULL
+                                            ? write_back_view_share(&snapshot->tables)
+                                            : write_back_view(&front->tables, scan->family);
         err_t rc = front->back->scan(engine, scan, &iter, e);
         if (rc != ERR_OK) {
+            write_back_view_release(&tables);
             hidden_release(set);
             return rc;
         }
         *view_of(iter) = (struct engine_front_iter){
-            .back = front->back,
+            .rows = { tables, iter, scan->family, .down = scan->down },
             .hidden = set,
-            .family = scan->family,
-            .down = scan->down,
         };
-        if (hides == front->hides) {
+        if (hides == front->hides && (snapshot != NULL || !write_back_view_is_late(&tables))) {
+            write_back_scan_open(&view_of(iter)->rows, scan->start, scan->end);
             *ret = iter;
             return ERR_OK;
         }
@@ -423,28 +488,45 @@ err_t engine_front_scan_at(struct engine *engine, const struct engine_snapshot *
 
 bool engine_front_iter_next(struct engine_iter *iter, struct bytes *key, struct bytes *value)
 {
-    const struct engine_front_iter *view = view_of(iter);
-    while (view->back->iter_next(iter, key, value)) {
+    struct engine_front_iter *view = view_of(iter);
+    while (write_back_scan_next(&view->rows, key, value)) {
         const struct hidden_range *range =
-            view->hidden != NULL ? hidden_at(view->hidden, view->family, *key) : NULL;
+            view->hidden != NULL ? hidden_at(view->hidden, view->rows.family, *key) : NULL;
         if (range == NULL)
             return true;
-        view->back->iter_skip(iter, view->down ? range->start : range->end);
+        write_back_scan_skip(&view->rows, view->rows.down ? range->start : range->end);
     }
+    view->has_ended = true;
     return false;
 }
 
 err_t engine_front_iter_error(struct engine_iter *iter, struct err *e)
 {
-    return view_of(iter)->back->iter_error(iter, e);
+    view_of(iter)->was_checked = true;
+    return view_of(iter)->rows.view.of->back->iter_error(iter, e);
+}
+
+/* A caller that has not asked for the error would mistake a corrupt block for the end. */
+static void assert_end_was_checked(const struct engine_front_iter *view)
+{
+    assert(!view->has_ended || view->was_checked);
+}
+
+void engine_front_iter_move(struct engine_iter *iter, struct bytes start, struct bytes end)
+{
+    struct engine_front_iter *view = view_of(iter);
+    assert_end_was_checked(view);
+    view->has_ended = view->was_checked = false;
+    write_back_scan_move(&view->rows, start, end);
 }
 
 void engine_front_iter_close(struct engine_iter *iter)
 {
     if (iter == NULL)
         return;
+    assert_end_was_checked(view_of(iter));
     hidden_release(view_of(iter)->hidden);
-    view_of(iter)->back->iter_close(iter);
+    write_back_scan_close(&view_of(iter)->rows);
 }
 
 struct engine_snapshot *engine_front_snapshot(struct engine *engine)
@@ -453,10 +535,11 @@ struct engine_snapshot *engine_front_snapshot(struct engine *engine)
     for (struct engine_snapshot *snapshot;; engine_front_snapshot_free(engine, snapshot)) {
         uint64_t hides = front->hides;
         struct hidden *set = hidden_now(front);
+        struct write_back_view tables = write_back_view(&front->tables, ENGINE_FAMILIES);
         front->snapshots++;
         snapshot = front->back->snapshot(engine);
-        ((struct engine_front_snapshot *)snapshot)->hidden = set;
-        if (hides == front->hides)
+        *(struct engine_front_snapshot *)snapshot = (struct engine_front_snapshot){ tables, set };
+        if (hides == front->hides && !write_back_view_is_late(&tables))
             return snapshot;
     }
 }
@@ -465,6 +548,7 @@ void engine_front_snapshot_free(struct engine *engine, struct engine_snapshot *s
 {
     if (snapshot == NULL)
         return;
+    write_back_view_release(&((struct engine_front_snapshot *)snapshot)->tables);
     hidden_release(((struct engine_front_snapshot *)snapshot)->hidden);
     front_of(engine)->back->snapshot_free(engine, snapshot);
     front_of(engine)->snapshots--;

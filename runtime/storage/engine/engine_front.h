@@ -1,7 +1,7 @@
-/* What both engines do first in writes and reads: they use the cache of rows, and they hide deleted ranges.
+/* What both engines do first in writes and reads: they cache rows, hide deleted ranges, and collect new rows.
  *
  *   engine_ops --> engine_front_*() --> row_cache.h, hidden.h
- *                        '------------> struct engine_back: RocksDB, or the rows in memory
+ *                        '------------> write_back.h --> struct engine_back: RocksDB, or the rows in memory
  *
  * So the simulators run the same code as a node does. The life of a hidden range:
  *
@@ -17,6 +17,7 @@
 #include "hidden.h"
 #include "row_cache.h"
 #include "storage/engine.h"
+#include "write_back.h"
 
 /* A hidden range in the family `tick`:    'x' | family u8 | end  ->  start */
 enum { ENGINE_HIDDEN_MARK = 'x' };
@@ -29,14 +30,11 @@ struct engine_scan {
     bool is_bulk; /* as in scan_at */
 };
 
-/* These functions of struct engine_ops, without the cache, and with the rows of hidden ranges. */
+/* These functions of struct engine_ops, without the cache and the tables, and with the rows of hidden ranges. */
 struct engine_back {
-    void (*batch_clear)(struct engine_batch *batch);
-    void (*put)(struct engine_batch *batch, enum engine_family family, struct bytes key,
-                struct bytes value);
-    void (*del)(struct engine_batch *batch, enum engine_family family, struct bytes key);
-    /* The batch already has its rows of the family `tick`. */
-    err_t (*write)(struct engine *engine, struct engine_batch *batch, uint64_t n, struct err *e);
+    /* Writes the newest version of each row at once, as all batches up to `n`. The rows of the family `tick` are among
+     * them. One thread at a time, beside all other functions. */
+    err_t (*write)(struct engine *engine, const struct row_tree *rows, uint64_t n, struct err *e);
     err_t (*ingest)(struct engine *engine, enum engine_family family, const char *path,
                     struct err *e);
     err_t (*drop_files)(struct engine *engine, enum engine_family family, struct bytes start,
@@ -50,6 +48,7 @@ struct engine_back {
      * the scan goes down. */
     void (*iter_skip)(struct engine_iter *iter, struct bytes key);
     err_t (*iter_error)(struct engine_iter *iter, struct err *e);
+    void (*iter_move)(struct engine_iter *iter, struct bytes start, struct bytes end);
     void (*iter_close)(struct engine_iter *iter);
     struct engine_snapshot *(*snapshot)(struct engine *engine);
     void (*snapshot_free)(struct engine *engine, struct engine_snapshot *snapshot);
@@ -60,6 +59,7 @@ struct engine_front {
     const struct engine_back *back;
     struct row_cache *rows;
     struct env_lock *lock; /* for sharing and replacing `hidden` */
+    struct write_back tables;
     struct hidden *_Atomic hidden;
     _Atomic uint64_t hides; /* how often `hidden` has grown */
     /* how often it has shrunk, or files were dropped: a sweep that began before is out of date */
@@ -68,25 +68,16 @@ struct engine_front {
     struct guard *guard;        /* that the store has put before the engine (guard.h) */
 };
 
-/* The first field of each struct engine_batch. The engine sets `back`. */
-struct engine_front_batch {
-    const struct engine_back *back;
-    struct row_cache_write write;
-    struct buf steps; /* what may change the hidden ranges, in order */
-    bool is_sweep;
-    uint64_t changes; /* of the engine, when the sweep began */
-};
-
 /* The first field of each struct engine_iter. */
 struct engine_front_iter {
-    const struct engine_back *back;
+    struct write_back_scan rows;
     struct hidden *hidden;
-    enum engine_family family;
-    bool down;
+    bool has_ended, was_checked; /* iter_next has returned false; iter_error was called */
 };
 
 /* The first field of each struct engine_snapshot. */
 struct engine_front_snapshot {
+    struct write_back_view tables;
     struct hidden *hidden;
 };
 
@@ -97,14 +88,19 @@ static inline bool engine_has_user_rows(enum engine_family family)
            family == ENGINE_HISTORY;
 }
 
-/* The last step of an open: reads the hidden ranges. */
-MUST_USE err_t engine_front_open(struct engine *engine, const struct engine_config *config,
-                                 struct err *e);
-/* Both are for the engine's own functions that free these structs. */
+/* The last steps of an open. `last`: the last batch. `memory_bytes`: config.memtable_bytes, or its default. */
+MUST_USE err_t engine_front_open(struct engine *engine, struct env *env, uint64_t last,
+                                 uint64_t memory_bytes, struct err *e);
+MUST_USE err_t engine_front_read_hidden(struct engine *engine, const struct engine_config *config,
+                                        struct err *e);
 void engine_front_free(struct engine_front *front);
-void engine_front_batch_free(struct engine_front_batch *batch);
+/* The first step of a flush. After an error the process must exit. */
+MUST_USE err_t engine_front_drain_all(struct engine *engine, struct err *e);
 
 /* As in struct engine_ops. */
+struct engine_batch *engine_front_batch_new(struct engine *engine);
+void engine_front_batch_free(struct engine_batch *batch);
+size_t engine_front_batch_bytes(const struct engine_batch *batch);
 void engine_front_batch_clear(struct engine_batch *batch);
 void engine_front_put(struct engine_batch *batch, enum engine_family family, struct bytes key,
                       struct bytes value);
@@ -113,6 +109,9 @@ void engine_front_del_range(struct engine_batch *batch, enum engine_family famil
                             struct bytes start, struct bytes end);
 err_t engine_front_write(struct engine *engine, struct engine_batch *batch, uint64_t n,
                          struct err *e);
+enum engine_backlog engine_front_backlog(struct engine *engine);
+err_t engine_front_drain(struct engine *engine, struct err *e);
+err_t engine_front_last(struct engine *engine, uint64_t *n, struct err *e);
 err_t engine_front_ingest(struct engine *engine, enum engine_family family, const char *path,
                           struct err *e);
 err_t engine_front_drop_files(struct engine *engine, enum engine_family family, struct bytes start,
@@ -133,6 +132,21 @@ err_t engine_front_scan_at(struct engine *engine, const struct engine_snapshot *
                            struct engine_iter **ret, struct err *e);
 bool engine_front_iter_next(struct engine_iter *iter, struct bytes *key, struct bytes *value);
 err_t engine_front_iter_error(struct engine_iter *iter, struct err *e);
+void engine_front_iter_move(struct engine_iter *iter, struct bytes start, struct bytes end);
 void engine_front_iter_close(struct engine_iter *iter);
 struct engine_snapshot *engine_front_snapshot(struct engine *engine);
 void engine_front_snapshot_free(struct engine *engine, struct engine_snapshot *snapshot);
+
+/* The members of struct engine_ops that are the same for both engines. */
+#define ENGINE_FRONT_OPS                                                                           \
+    .batch_new = engine_front_batch_new, .batch_free = engine_front_batch_free,                    \
+    .batch_clear = engine_front_batch_clear, .put = engine_front_put, .del = engine_front_del,     \
+    .del_range = engine_front_del_range, .batch_bytes = engine_front_batch_bytes,                  \
+    .write = engine_front_write, .backlog = engine_front_backlog, .drain = engine_front_drain,     \
+    .last = engine_front_last, .ingest = engine_front_ingest,                                      \
+    .drop_files = engine_front_drop_files, .find_hidden = engine_front_find_hidden,                \
+    .sweep = engine_front_sweep, .get = engine_front_get, .scan = engine_front_scan,               \
+    .scan_down = engine_front_scan_down, .iter_next = engine_front_iter_next,                      \
+    .iter_error = engine_front_iter_error, .iter_move = engine_front_iter_move,                    \
+    .iter_close = engine_front_iter_close, .snapshot = engine_front_snapshot,                      \
+    .snapshot_free = engine_front_snapshot_free, .scan_at = engine_front_scan_at

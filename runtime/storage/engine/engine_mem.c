@@ -5,8 +5,10 @@
  *                          ^synced          ^written             ^last
  *          |<- durable() ->|<- a crash may remove any suffix of this ->|
  *
+ * A batch here is a drained table (write_back.h), so their numbers have gaps.
+ *
  * All rows are in memory, each version with the number of its batch. write() changes the rows at once. When the
- * unsynced batches reach half of `memtable_bytes`, write() also writes them to the file, and when they reach
+ * unsynced tables reach half of `memtable_bytes`, write() also writes them to the file, and when they reach
  * `memtable_bytes`, it syncs the file. The disk decides which unsynced batches survive a crash; a simulated disk draws
  * that from its seed. An open reads the file up to the first invalid batch, and cuts off the rest. So incomplete
  * batches, and batches after a missing one, never reappear.
@@ -49,7 +51,7 @@ struct engine_iter {
     struct buf from, end, key, value;
     bool down;    /* reads the keys in descending order */
     bool bounded; /* `end` is the end key; otherwise there is none */
-    bool begun, ended, error_checked;
+    bool begun, ended;
     err_t rc; /* the error that has ended the scan */
     struct engine_iter *prev, *next;
 };
@@ -59,28 +61,25 @@ struct engine_snapshot {
     struct engine_iter reader; /* only `as_of` and the links of the list are used */
 };
 
-struct engine_batch {
-    struct engine_front_batch front;
-    struct buf rows;
-};
-
 struct engine {
     struct engine_front front;
     struct env *env;
-    /* protects `rows`, `readers`, `last` and `durable`; only the writer uses the file */
+    /* protects `rows`, `readers`, `last` and `durable` */
     struct env_lock *lock;
     struct buf path;
     struct mem_rows *rows;
     struct engine_iter *readers; /* iterators and snapshots */
     uint64_t last, durable;      /* numbers of batches */
 
+    struct env_lock *writing; /* for changing rows, and for the fields below; taken before `lock` */
     struct env_file *file;
     struct buf pending;      /* encoded batches that are not yet in the file */
     struct buf ends;         /* array of uint64_t: file offset where each unsynced batch ends */
     uint64_t file_end;       /* size of the file */
+    uint64_t synced_end;     /* its size at the last sync */
     uint64_t next_end;       /* size of the file after `pending` is written */
     size_t sync_after_bytes; /* write() syncs the file when `unsynced_bytes` reaches this */
-    size_t unsynced_bytes;   /* size of all batches since the last sync, also those in `pending` */
+    size_t unsynced_bytes;   /* size of all tables since the last sync, also those in `pending` */
     bool sync_on_flush_only; /* see engine_mem_hold() */
     struct mem_damage damage;
 };
@@ -97,41 +96,10 @@ static void prune_versions(struct engine *engine)
 
 /* ---- Batches ---- */
 
-static struct engine_batch *mem_batch_new(struct engine *engine)
+static void add_row(void *rows, enum engine_family family, const struct tree_row *row)
 {
-    struct engine_batch *batch = must_malloc(sizeof *batch);
-    *batch = (struct engine_batch){ .front.back = engine->front.back };
-    return batch;
-}
-
-static void mem_batch_free(struct engine_batch *batch)
-{
-    if (batch == NULL)
-        return;
-    buf_free(&batch->rows);
-    engine_front_batch_free(&batch->front);
-    free(batch);
-}
-
-static void mem_batch_clear(struct engine_batch *batch)
-{
-    buf_clear(&batch->rows);
-}
-
-static void mem_put(struct engine_batch *batch, enum engine_family family, struct bytes key,
-                    struct bytes value)
-{
-    mem_file_add_row(&batch->rows, ROW_PUT, family, key, value);
-}
-
-static void mem_del(struct engine_batch *batch, enum engine_family family, struct bytes key)
-{
-    mem_file_add_row(&batch->rows, ROW_DELETE, family, key, (struct bytes){ 0 });
-}
-
-static size_t mem_batch_bytes(const struct engine_batch *batch)
-{
-    return batch->rows.len;
+    mem_file_add_row(rows, row->is_deleted ? ROW_DELETE : ROW_PUT, family, row_tree_key(row),
+                     row_tree_value(row));
 }
 
 /* Applies the rows of batch `n` in memory. mem_file.h shows their format. ERR_CORRUPTION: a row is malformed.
@@ -232,7 +200,8 @@ static err_t rewrite_file(struct engine *engine, struct err *e)
         engine->file = NULL;
         rc = env_file_open(engine->env, (const char *)engine->path.data,
                            ENV_OPEN_READ | ENV_OPEN_WRITE, &engine->file, e);
-        engine->file_end = engine->next_end = sizeof magic + FRAME_HEADER + rows.len;
+        engine->file_end = engine->synced_end = engine->next_end =
+            sizeof magic + FRAME_HEADER + rows.len;
     }
     buf_free(&rows);
     return rc;
@@ -248,6 +217,7 @@ static err_t sync_all(struct engine *engine, struct err *e)
         return rc;
     buf_clear(&engine->ends);
     engine->unsynced_bytes = 0;
+    engine->synced_end = engine->file_end;
     env_lock_enter(engine->lock);
     engine->durable = engine->last;
     prune_versions(engine);
@@ -266,7 +236,6 @@ static err_t add_frame(struct engine *engine, struct bytes rows, uint64_t n, str
     if (rc != ERR_OK)
         return err_set(e, rc, "no memory for batch %llu", (unsigned long long)n);
     engine->next_end += engine->pending.len - pending_before;
-    engine->unsynced_bytes += engine->pending.len - pending_before;
     rc = buf_append(&engine->ends, bytes_from(&engine->next_end, sizeof engine->next_end));
     env_lock_enter(engine->lock);
     if (rc == ERR_OK)
@@ -279,19 +248,32 @@ static err_t add_frame(struct engine *engine, struct bytes rows, uint64_t n, str
     return ERR_OK;
 }
 
-static err_t mem_write(struct engine *engine, struct engine_batch *batch, uint64_t n, struct err *e)
+/* Writes the file, or syncs it, if that is due. */
+static err_t limit_unsynced(struct engine *engine, struct err *e)
 {
-    assert(n == engine->last + 1);
+    if (engine->sync_on_flush_only || engine->unsynced_bytes < engine->sync_after_bytes / 2)
+        return ERR_OK;
+    return engine->unsynced_bytes >= engine->sync_after_bytes
+               ? sync_all(engine, e)
+               : write_out(engine, engine->pending.len, e);
+}
+
+static err_t mem_write(struct engine *engine, const struct row_tree *table, uint64_t n,
+                       struct err *e)
+{
+    struct buf rows = { 0 };
+    row_tree_each(table, add_row, &rows);
+    env_lock_enter(engine->writing);
+    assert(n > engine->last);
+    engine->unsynced_bytes += row_tree_bytes(table);
     err_t rc = mem_damage_check_compaction(&engine->damage, e);
     if (rc == ERR_OK)
-        rc = add_frame(engine, buf_bytes(&batch->rows), n, e);
-    if (rc != ERR_OK || engine->sync_on_flush_only)
-        return rc;
-    if (engine->unsynced_bytes >= engine->sync_after_bytes)
-        return sync_all(engine, e);
-    if (engine->unsynced_bytes >= engine->sync_after_bytes / 2)
-        return write_out(engine, engine->pending.len, e);
-    return ERR_OK;
+        rc = add_frame(engine, buf_bytes(&rows), n, e);
+    if (rc == ERR_OK)
+        rc = limit_unsynced(engine, e);
+    env_lock_leave(engine->writing);
+    buf_free(&rows);
+    return rc;
 }
 
 /* Applies the batches of `content` up to the first invalid one. `*end` gets the offset where the valid ones end. */
@@ -304,10 +286,8 @@ static err_t load_batches(struct engine *engine, struct bytes content, uint64_t 
         if (head[0] > content.len - at - FRAME_HEADER)
             break;
         struct bytes body = bytes_from(content.data + at + FRAME_HEADER, head[0]);
-        /* the first batch may have any number, because rewrite_file() merges all earlier batches into it */
-        bool first = at == sizeof magic;
-        bool follows = head[1] == engine->last + 1 || head[1] == engine->last /* ingested rows */;
-        if (head[2] != frame_checksum(head, body) || (!first && !follows))
+        /* ingested rows have the number of the batch before them */
+        if (head[2] != frame_checksum(head, body) || head[1] < engine->last)
             break;
         err_t rc = apply_rows(engine, body, head[1]);
         if (rc != ERR_OK)
@@ -364,7 +344,7 @@ static err_t load_file(struct engine *engine, struct err *e)
         rc = sync_directory(engine, e);
     if (rc != ERR_OK)
         return rc;
-    engine->file_end = engine->next_end = end;
+    engine->file_end = engine->synced_end = engine->next_end = end;
     engine->durable = engine->last;
     prune_versions(engine);
     mem_rows_clear_cache(engine->rows); /* after an open no key counts as cached */
@@ -385,6 +365,7 @@ static void mem_close(struct engine *engine)
     mem_rows_free(engine->rows);
     env_file_close(engine->file);
     env_lock_free(engine->lock);
+    env_lock_free(engine->writing);
     buf_free(&engine->path);
     buf_free(&engine->pending);
     buf_free(&engine->ends);
@@ -415,6 +396,8 @@ static err_t mem_open(struct env *env, const struct engine_config *config, struc
         rc = env_lock_new(env, &engine->lock, e);
     engine->front.lock = engine->lock;
     if (rc == ERR_OK)
+        rc = env_lock_new(env, &engine->writing, e);
+    if (rc == ERR_OK)
         rc = row_cache_new(env, cache_bytes, &engine->front.rows, e);
     if (rc == ERR_OK && !found) {
         rc = env_mkdir(env, config->path, e);
@@ -427,7 +410,9 @@ static err_t mem_open(struct env *env, const struct engine_config *config, struc
     if (rc == ERR_OK)
         rc = mem_damage_open(&engine->damage, env, config->path, e);
     if (rc == ERR_OK)
-        rc = engine_front_open(engine, config, e);
+        rc = engine_front_open(engine, env, engine->last, engine->sync_after_bytes, e);
+    if (rc == ERR_OK)
+        rc = engine_front_read_hidden(engine, config, e);
     if (rc != ERR_OK) {
         mem_close(engine);
         return err_wrap(e, rc, "could not open the memory engine at \"%s\"", config->path);
@@ -438,7 +423,10 @@ static err_t mem_open(struct env *env, const struct engine_config *config, struc
 
 void engine_mem_hold(struct engine *engine, bool hold)
 {
+    struct write_back *tables = &engine->front.tables;
     engine->sync_on_flush_only = hold;
+    tables->bytes_max = hold ? 0 : engine->sync_after_bytes / 4; /* 0: a table for each batch */
+    must(hold ? write_back_drain(tables, tables->last, NULL) : ERR_OK);
 }
 
 err_t engine_mem_damage(struct engine *engine, enum engine_family family, struct bytes start,
@@ -498,10 +486,12 @@ static err_t mem_clone(struct engine *engine, const char *path, const char *erro
 
 err_t engine_mem_crash(struct engine *engine, uint64_t keep, struct err *e)
 {
+    must(write_back_drain(&engine->front.tables, engine->front.tables.last, NULL));
     assert(keep >= engine->durable && keep <= engine->last);
+    assert(engine->ends.len == (engine->last - engine->durable) * sizeof(uint64_t));
     const uint64_t *ends = (const uint64_t *)(const void *)engine->ends.data;
     /* the file is cut off at `end`, where batch `keep` ends; first assume that `keep` is the last durable batch */
-    uint64_t end = engine->next_end - engine->unsynced_bytes;
+    uint64_t end = engine->synced_end;
     if (keep > engine->durable)
         end = ends[keep - engine->durable - 1];
     err_t rc = ERR_OK;
@@ -517,15 +507,6 @@ err_t engine_mem_crash(struct engine *engine, uint64_t keep, struct err *e)
 
 /* ---- Reading ---- */
 
-static err_t mem_last(struct engine *engine, uint64_t *n, struct err *e)
-{
-    (void)e;
-    env_lock_enter(engine->lock);
-    *n = engine->last;
-    env_lock_leave(engine->lock);
-    return ERR_OK;
-}
-
 static err_t mem_durable(struct engine *engine, uint64_t *n, struct err *e)
 {
     env_lock_enter(engine->lock);
@@ -536,7 +517,12 @@ static err_t mem_durable(struct engine *engine, uint64_t *n, struct err *e)
 
 static err_t mem_flush(struct engine *engine, struct err *e)
 {
-    err_t rc = engine->durable == engine->last ? ERR_OK : sync_all(engine, e);
+    err_t rc = engine_front_drain_all(engine, e);
+    if (rc != ERR_OK)
+        return rc;
+    env_lock_enter(engine->writing);
+    rc = engine->durable == engine->last ? ERR_OK : sync_all(engine, e);
+    env_lock_leave(engine->writing);
     /* ERR_NOMEM would promise that the engine still works, but rewrite_file() may have closed its file */
     return rc == ERR_NOMEM ? err_wrap(e, ERR_RESOURCE_EXHAUSTED, "could not flush") : rc;
 }
@@ -722,7 +708,6 @@ static void mem_iter_skip(struct engine_iter *iter, struct bytes key)
 
 static err_t mem_iter_error(struct engine_iter *iter, struct err *e)
 {
-    iter->error_checked = true;
     if (iter->rc == ERR_CORRUPTION)
         return mem_damage_error(iter->family, e);
     return iter->rc == ERR_OK ? ERR_OK : err_set(e, iter->rc, "a scan ended early");
@@ -731,17 +716,15 @@ static err_t mem_iter_error(struct engine_iter *iter, struct err *e)
 static void mem_iter_move(struct engine_iter *iter, struct bytes start, struct bytes end)
 {
     assert(iter->from.len > 0 && iter->end.len > 0 && start.len > 0 && end.len > 0);
-    assert(!iter->ended || iter->error_checked);
     buf_clear(&iter->from);
     buf_clear(&iter->end);
     must_append(&iter->from, start);
     must_append(&iter->end, end);
-    iter->begun = iter->ended = iter->error_checked = false;
+    iter->begun = iter->ended = false;
 }
 
 static void mem_iter_close(struct engine_iter *iter)
 {
-    assert(!iter->ended || iter->error_checked);
     reader_remove(iter->engine, iter);
     iter_free(iter);
 }
@@ -750,8 +733,8 @@ static void mem_stats(struct engine *engine, struct engine_stats *ret)
 {
     *ret = (struct engine_stats){ 0 };
     env_lock_enter(engine->lock);
-    ret->approximate_bytes = mem_rows_bytes(engine->rows);
-    ret->memtable_bytes = mem_rows_bytes(engine->rows);
+    ret->approximate_bytes = ret->memtable_bytes =
+        mem_rows_bytes(engine->rows) + engine->front.tables.bytes;
     env_lock_leave(engine->lock);
 }
 
@@ -770,21 +753,33 @@ static err_t mem_file_new(struct engine *engine, const char *path, struct engine
     return mem_file_open(engine->env, path, ret, e);
 }
 
-/* The rows become a second frame of the last batch. */
+/* Adds rows as a second frame of the last batch, and frees them. */
+static err_t add_durably(struct engine *engine, struct buf *rows, struct err *e)
+{
+    err_t rc = add_frame(engine, buf_bytes(rows), engine->last, e);
+    buf_free(rows);
+    return rc == ERR_OK ? sync_all(engine, e) : rc;
+}
+
 static err_t mem_ingest(struct engine *engine, enum engine_family family, const char *path,
                         struct err *e)
 {
     struct buf rows = { 0 };
-    err_t rc = engine_check_room_for_copy(engine->env, path, engine->pending.len, e);
+    err_t rc = engine_front_drain_all(engine, e);
+    if (rc != ERR_OK)
+        return rc;
+    env_lock_enter(engine->writing);
+    uint64_t pending = engine->pending.len;
+    env_lock_leave(engine->writing);
+    rc = engine_check_room_for_copy(engine->env, path, pending, e);
     if (rc == ERR_OK)
         rc = env_read_file(engine->env, path, SIZE_MAX, &rows, e);
     if (rc != ERR_OK)
         return err_is_shortage(rc) ? err_wrap(e, ERR_DISK_FULL, "could not ingest") : rc;
     mem_file_set_family(&rows, family);
-    rc = add_frame(engine, buf_bytes(&rows), engine->last, e);
-    buf_free(&rows);
-    if (rc == ERR_OK)
-        rc = sync_all(engine, e);
+    env_lock_enter(engine->writing);
+    rc = add_durably(engine, &rows, e);
+    env_lock_leave(engine->writing);
     return err_is_shortage(rc) ? err_wrap(e, ERR_RESOURCE_EXHAUSTED, "could not ingest") : rc;
 }
 
@@ -823,20 +818,18 @@ static err_t mem_drop_files(struct engine *engine, enum engine_family family, st
                             struct bytes end, struct err *e)
 {
     struct buf rows = { 0 };
+    env_lock_enter(engine->writing);
     env_lock_enter(engine->lock);
     err_t rc = engine->readers != NULL ? ERR_UNAVAILABLE : ERR_OK;
     bool found = rc == ERR_OK && find_file(engine, family, start, end, &rows);
     env_lock_leave(engine->lock);
     if (found)
-        rc = add_frame(engine, buf_bytes(&rows), engine->last, e);
-    buf_free(&rows);
-    return found && rc == ERR_OK ? sync_all(engine, e) : rc;
+        rc = add_durably(engine, &rows, e);
+    env_lock_leave(engine->writing);
+    return rc;
 }
 
 static const struct engine_back back = {
-    .batch_clear = mem_batch_clear,
-    .put = mem_put,
-    .del = mem_del,
     .write = mem_write,
     .ingest = mem_ingest,
     .drop_files = mem_drop_files,
@@ -845,47 +838,26 @@ static const struct engine_back back = {
     .iter_next = mem_iter_next,
     .iter_skip = mem_iter_skip,
     .iter_error = mem_iter_error,
+    .iter_move = mem_iter_move,
     .iter_close = mem_iter_close,
     .snapshot = mem_snapshot,
     .snapshot_free = mem_snapshot_free,
 };
 
 const struct engine_ops engine_mem = {
+    ENGINE_FRONT_OPS,
     .name = "mem",
     .open = mem_open,
     .close = mem_close,
     .clone = mem_clone,
-    .batch_new = mem_batch_new,
-    .batch_free = mem_batch_free,
-    .batch_clear = engine_front_batch_clear,
-    .put = engine_front_put,
-    .del = engine_front_del,
-    .del_range = engine_front_del_range,
-    .batch_bytes = mem_batch_bytes,
-    .write = engine_front_write,
-    .last = mem_last,
     .durable = mem_durable,
     .flush = mem_flush,
     .file_new = mem_file_new,
     .file_put = mem_file_put,
     .file_finish = mem_file_finish,
     .file_free = mem_file_free,
-    .ingest = engine_front_ingest,
     .files_within = mem_files_within,
-    .drop_files = engine_front_drop_files,
-    .find_hidden = engine_front_find_hidden,
-    .sweep = engine_front_sweep,
-    .get = engine_front_get,
     .get_durable = mem_get_durable,
-    .scan = engine_front_scan,
-    .scan_down = engine_front_scan_down,
-    .iter_next = engine_front_iter_next,
-    .iter_error = engine_front_iter_error,
-    .iter_move = mem_iter_move,
-    .iter_close = engine_front_iter_close,
-    .snapshot = engine_front_snapshot,
-    .snapshot_free = engine_front_snapshot_free,
-    .scan_at = engine_front_scan_at,
     .stats = mem_stats,
     .reclaim = mem_reclaim,
 };

@@ -4,11 +4,12 @@
 
 #include "storage/engine.h"
 
-/* While `hold` is set, batches become durable only by flush(). */
+/* While `hold` is set, batches become durable only by flush(), and are drained one by one. */
 void engine_mem_hold(struct engine *engine, bool hold);
 
 /* Simulates a crash that undoes all batches above `keep`, where durable() <= keep <= last(). The next open finds
- * exactly the batches up to `keep`. Frees the engine; all iterators and snapshots must be freed before. */
+ * exactly the batches up to `keep`. Frees the engine; all iterators and snapshots must be freed before. All batches
+ * that are not durable must have been held. */
 MUST_USE err_t engine_mem_crash(struct engine *engine, uint64_t keep, struct err *e);
 
 /* Gives the engine a bad block, which stays in its directory: reads of the keys in [start, end) fail. `end.data` NULL:

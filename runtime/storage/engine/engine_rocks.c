@@ -1,6 +1,6 @@
 /* Implements the engine with RocksDB 7.8 and its C API. Scans and disk space have their own files.
  *
- *   batch n  { rows of any family, tick: "n" = n } --write, own log off--> memtables of all families
+ *   a table  { rows of any family, tick: "n" = n } --write, own log off--> memtables of all families
  *                                                                              | automatic flush: all families
  *   durable() = persisted-tier get of tick: "n"  <-- manifest <-- SST files <--+ up to the same batch
  *
@@ -40,12 +40,6 @@ enum {
 };
 static const uint64_t flush_limit_ns = 60000000000u, flush_poll_ns = 1000000u;
 enum read_tier { TIER_ALL = 0, TIER_CACHED = 1, TIER_PERSISTED = 2 }; /* rocksdb::ReadTier */
-
-struct engine_batch {
-    struct engine_front_batch front;
-    struct engine *engine;
-    rocksdb_writebatch_t *rows;
-};
 
 static const struct engine_back back; /* defined at the end */
 
@@ -208,6 +202,7 @@ static void rocks_close(struct engine *engine)
     rocksdb_readoptions_destroy(engine->cached);
     rocksdb_readoptions_destroy(engine->reading);
     rocksdb_writebatch_destroy(engine->no_rows);
+    rocksdb_writebatch_destroy(engine->spare);
     rocksdb_writeoptions_destroy(engine->probing);
     rocksdb_writeoptions_destroy(engine->writing);
     engine_rocks_caches_free(&engine->caches);
@@ -322,11 +317,13 @@ static err_t read_state(struct engine *engine, const struct engine_config *confi
     err_t rc = tick_get(engine, engine->reading, &last, e);
     if (rc != ERR_OK && (!config->salvages || err_is_shortage(rc)))
         return rc;
-    atomic_store(&engine->last, last);
+    rc = engine_front_open(engine, engine->env, last, engine_rocks_memtable_bytes(config), e);
+    if (rc != ERR_OK)
+        return rc;
     for (enum engine_family family = 0; family < ENGINE_FAMILIES; family++)
         if (engine_has_user_rows(family))
             engine_rocks_find_tombstones(engine, family);
-    return may_hide_ranges(engine) ? engine_front_open(engine, config, e) : ERR_OK;
+    return may_hide_ranges(engine) ? engine_front_read_hidden(engine, config, e) : ERR_OK;
 }
 
 err_t engine_rocks_open_with(struct env *env, const struct engine_config *config,
@@ -343,7 +340,7 @@ err_t engine_rocks_open_with(struct env *env, const struct engine_config *config
             return rc;
     }
     struct engine *engine = engine_new(env, config->path);
-    engine->memtable_bytes = engine_rocks_memtable_bytes(config);
+    engine->flush_bytes = engine_rocks_memtable_bytes(config) / 2;
     rc = engine_rocks_caches_init(&engine->caches, env, config, e);
     if (rc == ERR_OK)
         rc = env_lock_new(env, &engine->lock, e);
@@ -371,56 +368,6 @@ static err_t rocks_open(struct env *env, const struct engine_config *config, str
 }
 
 /* ---- Writing ---- */
-
-static struct engine_batch *rocks_batch_new(struct engine *engine)
-{
-    struct engine_batch *batch = must_malloc(sizeof *batch);
-    *batch = (struct engine_batch){ .front.back = engine->front.back,
-                                    .engine = engine,
-                                    .rows = must_have(rocksdb_writebatch_create()) };
-    return batch;
-}
-
-static void rocks_batch_free(struct engine_batch *batch)
-{
-    if (batch == NULL)
-        return;
-    rocksdb_writebatch_destroy(batch->rows);
-    engine_front_batch_free(&batch->front);
-    free(batch);
-}
-
-static void rocks_batch_clear(struct engine_batch *batch)
-{
-    rocksdb_writebatch_clear(batch->rows);
-}
-
-static void rocks_put(struct engine_batch *batch, enum engine_family family, struct bytes key,
-                      struct bytes value)
-{
-    rocksdb_writebatch_put_cf(batch->rows, batch->engine->handles[family], (const char *)key.data,
-                              key.len, (const char *)value.data, value.len);
-}
-
-static void rocks_del(struct engine_batch *batch, enum engine_family family, struct bytes key)
-{
-    rocksdb_writebatch_delete_cf(batch->rows, batch->engine->handles[family],
-                                 (const char *)key.data, key.len);
-}
-
-static size_t rocks_batch_bytes(const struct engine_batch *batch)
-{
-    size_t size;
-    (void)rocksdb_writebatch_data(batch->rows, &size);
-    return size;
-}
-
-static err_t rocks_last(struct engine *engine, uint64_t *n, struct err *e)
-{
-    (void)e;
-    *n = atomic_load_explicit(&engine->last, memory_order_acquire);
-    return ERR_OK;
-}
 
 /* Writes a single row to the family `tick`, either to fill its write buffer or to test whether RocksDB accepts writes.
  * The row belongs to no numbered batch. If writes are stalled, the function writes nothing, but returns ERR_OK. */
@@ -479,6 +426,22 @@ static void pause_for(struct engine *engine, uint64_t ns)
     env_lock_leave(engine->lock);
 }
 
+/* ERR_DEADLINE_EXCEEDED: RocksDB has kept writes stopped for `limit_ns`. */
+static err_t await_writes(struct engine *engine, uint64_t limit_ns, struct err *e)
+{
+    uint64_t began = env_now(engine->env);
+    while (engine_rocks_property(engine, "rocksdb.is-write-stopped") != 0) {
+        err_t rc = check_background(engine, e);
+        if (rc != ERR_OK)
+            return rc;
+        if (env_now(engine->env) - began > limit_ns)
+            return err_set(e, ERR_DEADLINE_EXCEEDED,
+                           "RocksDB takes no writes: the disk is too slow or hangs");
+        pause_for(engine, flush_poll_ns);
+    }
+    return ERR_OK;
+}
+
 /* While writes are stopped, this function waits instead of RocksDB: version 9.10 would go on waiting after a flush has
  * run out of space. A mere delay is left to RocksDB. An empty batch goes first, because RocksDB counts the bytes
  * of a refused write too, and would delay the writer for twice as long. */
@@ -491,12 +454,9 @@ static err_t write_through_stall(struct engine *engine, rocksdb_writebatch_t *ro
     if (text != NULL && begins_with(text, "Result incomplete")) { /* nothing was written */
         rocksdb_free(text);
         text = NULL;
-        while (engine_rocks_property(engine, "rocksdb.is-write-stopped") != 0) {
-            err_t rc = check_background(engine, e);
-            if (rc != ERR_OK)
-                return rc;
-            pause_for(engine, flush_poll_ns);
-        }
+        err_t rc = await_writes(engine, UINT64_MAX, e);
+        if (rc != ERR_OK)
+            return rc;
         rocksdb_write(engine->db, engine->writing, rows, &text);
     }
     return text == NULL ? ERR_OK : engine_rocks_error(e, text, "could not apply a batch");
@@ -506,52 +466,68 @@ static err_t write_through_stall(struct engine *engine, rocksdb_writebatch_t *ro
  * the database. */
 static err_t check_room(struct engine *engine, struct err *e)
 {
-    uint64_t available, need = engine_rocks_property_sum(engine, "rocksdb.cur-size-all-mem-tables");
+    uint64_t available, need = engine_rocks_unflushed_bytes(engine);
     if (!env_disk_lacks(engine->env, engine->path, need + FILL_BYTES + 1, &available))
         return ERR_OK;
     return err_set(e, ERR_DISK_FULL, "no room to flush %llu bytes: %llu are free on the disk",
                    (unsigned long long)need, (unsigned long long)available);
 }
 
-/* Like engine_rocks_request_flush(), but waits during a stall. While writes are delayed, RocksDB would refuse each
- * request that follows a batch, and yet delay the next batch for its bytes. */
-static err_t start_flush(struct engine *engine)
+/* Fills the write buffer of `tick` by the share that a table has of `flush_bytes`. So the rows of all families together
+ * cause a flush, and so do those that were replaced in their table, whose entries a start would apply again. Any other
+ * flush empties the buffer too. A stall is waited for: RocksDB would refuse the row, and yet count its bytes. */
+static err_t limit_memtables(struct engine *engine, uint64_t table_bytes, struct err *e)
 {
-    char *fill = must_calloc(1, FILL_BYTES);
+    if (check_room(engine, NULL) != ERR_OK)
+        return ERR_OK;
+    size_t size = table_bytes < engine->flush_bytes
+                      ? table_bytes * ROCKS_TICK_BYTES / engine->flush_bytes
+                      : FILL_BYTES;
+    char *fill = must_calloc(1, size);
     rocksdb_writebatch_t *row = must_have(rocksdb_writebatch_create());
-    rocksdb_writebatch_put_cf(row, engine->handles[ENGINE_TICK], "fill", 4, fill, FILL_BYTES);
+    rocksdb_writebatch_put_cf(row, engine->handles[ENGINE_TICK], "fill", 4, fill, size);
     free(fill);
-    err_t rc = write_through_stall(engine, row, NULL);
+    err_t rc = write_through_stall(engine, row, e);
     rocksdb_writebatch_destroy(row);
-    return rc == ERR_OK ? write_unnumbered_row(engine, BYTES("fill"), BYTES(""), NULL) : rc;
+    /* the write after the one that fills a buffer starts the flush */
+    return rc == ERR_OK ? write_unnumbered_row(engine, BYTES("fill"), BYTES(""), e) : rc;
 }
 
-/* Starts a flush when the memtables of all families together are near their limit. Measuring them takes RocksDB's
- * mutex, so most writes skip it. */
-static void limit_memtables(struct engine *engine, size_t written_bytes)
+struct rocks_batch {
+    struct engine *engine;
+    rocksdb_writebatch_t *rows;
+};
+
+static void add_row(void *user, enum engine_family family, const struct tree_row *row)
 {
-    engine->unmeasured_bytes += written_bytes;
-    if (engine->unmeasured_bytes < engine->memtable_bytes / 32)
-        return;
-    engine->unmeasured_bytes = 0;
-    if (engine_rocks_property_sum(engine, "rocksdb.cur-size-active-mem-table") >
-            engine->memtable_bytes / 8 * 7 &&
-        check_room(engine, NULL) == ERR_OK)
-        (void)!start_flush(engine); /* the next measurement tries again */
+    const struct rocks_batch *batch = user;
+    rocksdb_column_family_handle_t *handle = batch->engine->handles[family];
+    struct bytes key = row_tree_key(row), value = row_tree_value(row);
+    if (row->is_deleted)
+        rocksdb_writebatch_delete_cf(batch->rows, handle, (const char *)key.data, key.len);
+    else
+        rocksdb_writebatch_put_cf(batch->rows, handle, (const char *)key.data, key.len,
+                                  (const char *)value.data, value.len);
 }
 
-static err_t rocks_write(struct engine *engine, struct engine_batch *batch, uint64_t n,
+/* One write, because RocksDB may flush between any two. */
+static err_t rocks_write(struct engine *engine, const struct row_tree *rows, uint64_t n,
                          struct err *e)
 {
-    assert(n == atomic_load_explicit(&engine->last, memory_order_relaxed) + 1);
+    struct rocks_batch batch = { engine, atomic_exchange(&engine->spare, NULL) };
+    if (batch.rows == NULL)
+        batch.rows = must_have(rocksdb_writebatch_create());
+    (void)n; /* a row of the family `tick` has it */
+    row_tree_each(rows, add_row, &batch);
     engine_rocks_disable_perf_counters();
-    err_t rc = write_through_stall(engine, batch->rows, e);
+    err_t rc = write_through_stall(engine, batch.rows, e);
+    rocksdb_writebatch_clear(batch.rows);
+    if (row_tree_bytes(rows) >= engine->front.tables.bytes_max / 2) /* the next may be as large */
+        engine->spare = batch.rows;
+    else
+        rocksdb_writebatch_destroy(batch.rows);
     engine_rocks_caches_balance(&engine->caches);
-    if (rc != ERR_OK)
-        return rc;
-    atomic_store_explicit(&engine->last, n, memory_order_release);
-    limit_memtables(engine, rocks_batch_bytes(batch));
-    return ERR_OK;
+    return rc == ERR_OK ? limit_memtables(engine, row_tree_bytes(rows), e) : rc;
 }
 
 /* Causes a flush, and waits until batch `want` is durable. `fill` is a value that fills the write buffer of the family
@@ -605,13 +581,20 @@ err_t engine_rocks_request_flush(struct engine *engine, struct err *e)
                : rc;
 }
 
+/* A drain waits for stopped writes without a limit, so none is begun while they are stopped. */
 static err_t rocks_flush(struct engine *engine, struct err *e)
 {
-    uint64_t durable, want = atomic_load(&engine->last);
+    uint64_t durable, want = engine->front.tables.last;
     err_t rc = rocks_durable(engine, &durable, e);
-    if (rc != ERR_OK || durable >= want)
+    if (rc != ERR_OK)
         return rc;
+    if (durable >= want) /* the table may still be there, and would hide ingested rows */
+        return write_back_drain(&engine->front.tables, want, e);
     rc = check_room(engine, e);
+    if (rc == ERR_OK)
+        rc = await_writes(engine, flush_limit_ns, e);
+    if (rc == ERR_OK)
+        rc = engine_front_drain_all(engine, e);
     if (rc != ERR_OK)
         return rc;
     uint8_t *fill = calloc(1, FILL_BYTES);
@@ -665,9 +648,6 @@ static err_t rocks_get_durable(struct engine *engine, enum engine_family family,
 }
 
 static const struct engine_back back = {
-    .batch_clear = rocks_batch_clear,
-    .put = rocks_put,
-    .del = rocks_del,
     .write = rocks_write,
     .ingest = engine_rocks_ingest,
     .drop_files = engine_rocks_drop_files,
@@ -676,49 +656,27 @@ static const struct engine_back back = {
     .iter_next = engine_rocks_iter_next,
     .iter_skip = engine_rocks_iter_skip,
     .iter_error = engine_rocks_iter_error,
+    .iter_move = engine_rocks_iter_move,
     .iter_close = engine_rocks_iter_close,
     .snapshot = engine_rocks_snapshot,
     .snapshot_free = engine_rocks_snapshot_free,
 };
 
 const struct engine_ops engine_rocks = {
+    ENGINE_FRONT_OPS,
     .name = "rocks",
     .budget = engine_rocks_budget,
-    .flushes_beside_writes = true,
     .open = rocks_open,
     .close = rocks_close,
     .clone = engine_rocks_clone,
-    .batch_new = rocks_batch_new,
-    .batch_free = rocks_batch_free,
-    .batch_clear = engine_front_batch_clear,
-    .put = engine_front_put,
-    .del = engine_front_del,
-    .del_range = engine_front_del_range,
-    .batch_bytes = rocks_batch_bytes,
-    .write = engine_front_write,
-    .last = rocks_last,
     .durable = rocks_durable,
     .flush = rocks_flush,
     .file_new = engine_rocks_file_new,
     .file_put = engine_rocks_file_put,
     .file_finish = engine_rocks_file_finish,
     .file_free = engine_rocks_file_free,
-    .ingest = engine_front_ingest,
     .files_within = engine_rocks_files_within,
-    .drop_files = engine_front_drop_files,
-    .find_hidden = engine_front_find_hidden,
-    .sweep = engine_front_sweep,
-    .get = engine_front_get,
     .get_durable = rocks_get_durable,
-    .scan = engine_front_scan,
-    .scan_down = engine_front_scan_down,
-    .iter_next = engine_front_iter_next,
-    .iter_error = engine_front_iter_error,
-    .iter_move = engine_rocks_iter_move,
-    .iter_close = engine_front_iter_close,
-    .snapshot = engine_front_snapshot,
-    .snapshot_free = engine_front_snapshot_free,
-    .scan_at = engine_front_scan_at,
     .stats = engine_rocks_stats,
     .reclaim = engine_rocks_reclaim,
     .release_history = engine_rocks_release_history,

@@ -63,12 +63,12 @@ struct engine {
     /* `probing`: while writes are stalled, a write returns an error instead of waiting */
     rocksdb_writeoptions_t *writing, *probing;
     rocksdb_writebatch_t *no_rows;
-    /* the limit for all memtables, and what was written since limit_memtables() has measured them */
-    uint64_t memtable_bytes, unmeasured_bytes;
+    /* The empty batch of the last drain; may be NULL. A new one would have to grow into fresh pages. */
+    rocksdb_writebatch_t *_Atomic spare;
+    uint64_t flush_bytes; /* of drained tables, after which limit_memtables() causes a flush */
     /* `cached`: without disk I/O; `persisted`: only what survives a crash */
     rocksdb_readoptions_t *reading, *cached, *persisted;
     rocksdb_options_t *file_options; /* for the data files that are ingested */
-    _Atomic uint64_t last;           /* the number of the last written batch */
     _Atomic uint64_t durable;        /* the highest number that rocks_durable() has read */
     /* how much was read of each family since its files were merged for that reason: merge_for_reads() */
     _Atomic uint64_t read_bytes[ENGINE_FAMILIES];
@@ -154,11 +154,8 @@ uint64_t engine_rocks_memtable_bytes(const struct engine_config *config);
 /* The options of the families. */
 struct rocks_options {
     rocksdb_options_t *plain;
-    /* `raft_state`: the same few keys of 9 bytes are written again and again. The memtable remembers their places. */
-    rocksdb_options_t *hinted;
-    /* `tick`: each batch writes about 40 bytes to this family. When its write buffer is full, RocksDB flushes all
-     * families. rocks_flush() fills the buffer to start a flush, so it is small: 1 MiB. With only 64 KiB, two thousand
-     * small batches would fill it, and each flush would write seven tiny files. */
+    /* `tick`: when its write buffer is full, RocksDB flushes all families. engine_rocks.c fills the buffer to start a
+     * flush, so it is small. */
     rocksdb_options_t *tick;
     /* `default`, `cas` and `meta`: these get most reads of single keys, and most of the keys are in no memtable. Bloom
      * filters save the search in each memtable, which is a third of the CPU time of a get. */
@@ -193,6 +190,8 @@ void engine_rocks_pace_update(struct engine *engine, uint64_t level0_files, bool
 /* Return a numeric property of the database, or its sum over all families; 0 if it cannot be read. */
 uint64_t engine_rocks_property(struct engine *engine, const char *name);
 uint64_t engine_rocks_property_sum(struct engine *engine, const char *name);
+/* Returns the size of the memtables, and of the tables that will follow them. */
+uint64_t engine_rocks_unflushed_bytes(struct engine *engine);
 /* Returns the files of a family. The caller frees `files`; their keys point into `all`. */
 struct garbage_tree engine_rocks_tree(struct engine *engine, enum engine_family family,
                                       const rocksdb_livefiles_t *all);

@@ -160,7 +160,7 @@ static void check_gets(struct model *m, enum engine_family family, unsigned n)
     for (; batch >= m->last_hiding &&
            !is_answer(rc, &got, m->states[batch % STATES].values[family][n]);
          batch++)
-        CHECK(batch < m->engine->last);
+        CHECK(batch < m->engine->front.tables.last);
     buf_free(&got);
 }
 
@@ -173,7 +173,7 @@ static void flush(struct model *m)
 
 static void commit(struct model *m, struct engine_batch *batch)
 {
-    uint64_t n = m->engine->last + 1;
+    uint64_t n = m->engine->front.tables.last + 1;
     if (n - durable_batch(m) >= STATES)
         flush(m);
     CHECK_OK(ops->write(m->engine, batch, n, &m->e), m->e);
@@ -236,7 +236,7 @@ static void write_old_tombstone(struct model *m, struct span s)
 {
     range_tombstone_write(m->engine, s.family, KEY(s.from), KEY(s.to));
     memset(&m->now.values[s.family][s.from], 0, (s.to - s.from) * sizeof(uint32_t));
-    m->states[m->engine->last % STATES] = m->now;
+    m->states[m->engine->front.tables.last % STATES] = m->now;
 }
 
 /* Stands for other regions, which write between the flush of an ingestion and its end. */
@@ -272,7 +272,7 @@ static void ingest(struct model *m, struct span s)
         if (rc == ERR_DISK_FULL) /* a marker of `reclaim` is in the way */
             continue;
         CHECK_OK(rc, m->e);
-        m->states[m->engine->last % STATES] = m->now = next;
+        m->states[m->engine->front.tables.last % STATES] = m->now = next;
     }
     CHECK_EQ(unlink(path), 0);
     free(path);
@@ -313,11 +313,11 @@ static void close_engine(struct model *m)
 
 static void restart(struct model *m)
 {
-    uint64_t durable = durable_batch(m), last = m->engine->last;
+    uint64_t durable = durable_batch(m), last = m->engine->front.tables.last;
     close_engine(m);
     open_engine(m);
-    CHECK(m->engine->last >= durable && m->engine->last <= last);
-    m->now = m->states[m->engine->last % STATES];
+    CHECK(m->engine->front.tables.last >= durable && m->engine->front.tables.last <= last);
+    m->now = m->states[m->engine->front.tables.last % STATES];
     for (unsigned family = 0; family < FAMILIES; family++)
         check_scan(m, NULL, (struct span){ family, 0, KEYS });
 }

@@ -25,9 +25,8 @@ static const char more_options[] =
     "periodic_compaction_seconds=0;"
     "ttl=0;" /* else files are compacted after a month, even without room */
     "memtable_whole_key_filtering=true";
-/* With an insert hint, a memtable searches the place of a key from that of the last key with the same prefix. */
-static const char state_hints[] = "memtable_insert_with_hint_prefix_extractor=capped:9";
-/* All keys share one hint, because those of a batch are sorted. */
+/* With an insert hint, a memtable searches the place of a key from that of the last key with the same prefix. All keys
+ * share one hint, because those of a drain are sorted. */
 static const char row_hints[] = "memtable_insert_with_hint_prefix_extractor=capped:0";
 
 /* A shard of the cache must have room for the whole filter of a file of an earlier release, which may have several MiB.
@@ -179,8 +178,7 @@ err_t engine_rocks_options_init(struct rocks_options *all, const struct engine_c
     *all = (struct rocks_options){ .plain = options_new(config, atomic, cache, e) };
     if (all->plain == NULL)
         return ERR_INTERNAL;
-    all->hinted = options_with(all->plain, state_hints, e);
-    all->history = all->hinted != NULL ? options_with(all->plain, row_hints, e) : NULL;
+    all->history = options_with(all->plain, row_hints, e);
     if (all->history == NULL) {
         engine_rocks_options_free(all);
         return ERR_INTERNAL;
@@ -195,7 +193,6 @@ err_t engine_rocks_options_init(struct rocks_options *all, const struct engine_c
 void engine_rocks_options_free(struct rocks_options *all)
 {
     rocksdb_options_destroy(all->plain);
-    rocksdb_options_destroy(all->hinted);
     rocksdb_options_destroy(all->tick);
     rocksdb_options_destroy(all->history);
     rocksdb_options_destroy(all->filtered);
@@ -208,7 +205,5 @@ rocksdb_options_t *engine_rocks_options_of(const struct rocks_options *all,
         return all->tick;
     if (family == ENGINE_HISTORY)
         return all->history;
-    if (family == ENGINE_RAFT_STATE)
-        return all->hinted;
     return engine_has_user_rows(family) ? all->filtered : all->plain;
 }

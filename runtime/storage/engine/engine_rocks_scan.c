@@ -31,8 +31,7 @@ struct engine_iter {
     const rocksdb_snapshot_t *snapshot; /* for the gets, if the scan has none */
     char *error;                        /* of a get, from RocksDB */
     enum { AT_BOUND, AT_SKIP, AT_ROW, AT_END } at;
-    struct buf skip;    /* the key of engine_rocks_iter_skip() */
-    bool error_checked; /* the caller has called iter_error(), as it must after the end */
+    struct buf skip; /* the key of engine_rocks_iter_skip() */
 };
 
 struct engine_snapshot {
@@ -192,7 +191,6 @@ void engine_rocks_iter_skip(struct engine_iter *iter, struct bytes key)
 err_t engine_rocks_iter_error(struct engine_iter *iter, struct err *e)
 {
     char *text = iter->error != NULL ? must_strdup(iter->error) : NULL;
-    iter->error_checked = true;
     if (text == NULL)
         rocksdb_iter_get_error(iter->rows, &text);
     return text == NULL ? ERR_OK : engine_rocks_error(e, text, "a scan ended early");
@@ -201,7 +199,6 @@ err_t engine_rocks_iter_error(struct engine_iter *iter, struct err *e)
 void engine_rocks_iter_move(struct engine_iter *iter, struct bytes start, struct bytes end)
 {
     assert(iter->start.len > 0 && iter->end.len > 0 && start.len > 0 && end.len > 0);
-    assert(iter->at != AT_END || iter->error_checked);
     buf_clear(&iter->start);
     buf_clear(&iter->end);
     must_append(&iter->start, start);
@@ -210,14 +207,11 @@ void engine_rocks_iter_move(struct engine_iter *iter, struct bytes start, struct
     rocksdb_free(iter->error);
     iter->error = NULL;
     iter->at = AT_BOUND;
-    iter->error_checked = false;
 }
 
 void engine_rocks_iter_close(struct engine_iter *iter)
 {
     struct engine *engine = iter->engine;
-    /* after the end, the caller must call iter_error(): otherwise it would mistake a corrupt block for the end */
-    assert(iter->at != AT_END || iter->error_checked);
     if (!iter->is_bulk)
         atomic_fetch_add_explicit(&engine->read_bytes[iter->family], iter->bytes,
                                   memory_order_relaxed);

@@ -70,6 +70,11 @@ uint64_t engine_rocks_property_sum(struct engine *engine, const char *name)
     return sum;
 }
 
+uint64_t engine_rocks_unflushed_bytes(struct engine *engine)
+{
+    return engine_rocks_property_sum(engine, MEMTABLES_BYTES) + engine->front.tables.waiting_bytes;
+}
+
 static uint64_t count_files(struct engine *engine, size_t family, int level)
 {
     char name[64];
@@ -93,7 +98,8 @@ void engine_rocks_stats(struct engine *engine, struct engine_stats *ret)
     *ret = (struct engine_stats){
         .history_bytes = family_property(engine, ENGINE_HISTORY, FILES_BYTES) +
                          family_property(engine, ENGINE_HISTORY, MEMTABLES_BYTES),
-        .memtable_bytes = engine_rocks_property_sum(engine, MEMTABLES_BYTES),
+        .memtable_bytes =
+            engine_rocks_property_sum(engine, MEMTABLES_BYTES) + engine->front.tables.bytes,
         .block_cache_bytes = engine_rocks_property(engine, "rocksdb.block-cache-usage") +
                              row_cache_bytes(engine->caches.rows),
         .sst_files = files,
@@ -162,8 +168,7 @@ struct garbage_tree engine_rocks_tree(struct engine *engine, enum engine_family 
 /* Returns how many bytes the disk lacks for a compaction that writes `bytes`, and for a flush beside it. */
 static uint64_t lacking(struct engine *engine, uint64_t bytes)
 {
-    uint64_t available,
-        need = bytes + engine_rocks_property_sum(engine, "rocksdb.cur-size-all-mem-tables");
+    uint64_t available, need = bytes + engine_rocks_unflushed_bytes(engine);
     return env_disk_lacks(engine->env, engine->path, need, &available) ? need - available : 0;
 }
 
@@ -567,8 +572,10 @@ static bool examine(struct engine *engine, struct survey *all, struct engine_rec
 void engine_rocks_reclaim(struct engine *engine, struct engine_reclaim *r)
 {
     struct rocks_space *s = &engine->space;
+    if (engine->front.tables.backlog == ENGINE_BACKLOG_NONE) /* the load has ended */
+        rocksdb_writebatch_destroy(atomic_exchange(&engine->spare, NULL));
     if (r->full == ENGINE_FULL_BEGIN) {
-        s->full.batch = atomic_load(&engine->last);
+        s->full.batch = engine->front.tables.last;
         s->full.newest = 0;
         s->full.level = 0;
         r->full = ENGINE_FULL_RUNNING;

@@ -72,7 +72,7 @@ static void write_keys(struct db *db, unsigned from, unsigned to, unsigned step,
         else
             engine_rocks.put(batch, ENGINE_DEFAULT, BYTES(key), bytes_from(value, (size_t)len));
     }
-    CHECK_OK(engine_rocks.write(db->engine, batch, db->engine->last + 1, &e), e);
+    CHECK_OK(engine_rocks.write(db->engine, batch, db->engine->front.tables.last + 1, &e), e);
     engine_rocks.batch_free(batch);
 }
 
@@ -94,6 +94,8 @@ static void run_seconds(struct db *db, unsigned seconds)
     uint64_t durable;
     for (unsigned i = 0; i < seconds; i++) {
         CHECK_OK(engine_rocks.durable(db->engine, &durable, &e), e);
+        while (engine_rocks.backlog(db->engine) != ENGINE_BACKLOG_NONE)
+            CHECK_OK(engine_rocks.drain(db->engine, &e), e);
         engine_rocks.reclaim(db->engine, &db->reclaim);
         wait_until_idle(db);
     }
@@ -320,7 +322,7 @@ TEST(new_rows_and_little_garbage_wait_for_a_full_compaction)
 {
     struct db db = db_new();
     fill(&db, 4);
-    uint64_t batches = db.engine->last;
+    uint64_t batches = db.engine->front.tables.last;
     write_keys(&db, 100, 116, 1, LARGE);
     write_keys(&db, 0, 2, 1, DELETE);
     run_seconds(&db, 40);
@@ -499,6 +501,7 @@ TEST(blocks_get_the_memory_that_cached_rows_do_not_use)
     struct buf value = { 0 };
     struct err e = { 0 };
     write_keys(&db, 0, ROWS, 1, ROW_BYTES);
+    CHECK_OK(engine_rocks.drain(db.engine, &e), e);
     uint64_t before = block_cache_mib(&db);
     for (unsigned i = 0; i < ROWS; i++) {
         char key[16];
@@ -510,6 +513,7 @@ TEST(blocks_get_the_memory_that_cached_rows_do_not_use)
     }
     CHECK(block_cache_mib(&db) <= before - ROWS * ROW_BYTES / MIB);
     write_keys(&db, 0, ROWS, 1, DELETE);
+    CHECK_OK(engine_rocks.drain(db.engine, &e), e);
     CHECK_EQ(block_cache_mib(&db), before);
     buf_free(&value);
     db_free(&db);
@@ -571,7 +575,8 @@ TEST(compactions_drop_exactly_the_released_history)
         }
         if (is_written)
             break;
-        CHECK_EQ(engine_rocks.write(db.engine, batch, db.engine->last + 1, NULL), ERR_OK);
+        CHECK_EQ(engine_rocks.write(db.engine, batch, db.engine->front.tables.last + 1, NULL),
+                 ERR_OK);
         db.reclaim.full = ENGINE_FULL_BEGIN;
         for (unsigned seconds = 0; db.reclaim.full != ENGINE_FULL_NONE; seconds++) {
             CHECK(seconds < 100);
@@ -604,7 +609,8 @@ TEST(size_of_the_history_has_its_memtable_and_files_and_no_other_rows)
     engine_rocks.put(batch, ENGINE_CAS, BYTES("k"), bytes_from(value, MIB));
     engine_rocks.put(batch, ENGINE_HISTORY, BYTES("k"), bytes_from(value, MIB));
     CHECK(history_bytes(&db) < LARGE);
-    CHECK_EQ(engine_rocks.write(db.engine, batch, db.engine->last + 1, NULL), ERR_OK);
+    CHECK_EQ(engine_rocks.write(db.engine, batch, db.engine->front.tables.last + 1, NULL), ERR_OK);
+    CHECK_EQ(engine_rocks.drain(db.engine, NULL), ERR_OK);
     CHECK_EQ(history_bytes(&db) / MIB, 1);
     CHECK_EQ(engine_rocks.flush(db.engine, NULL), ERR_OK);
     CHECK_EQ(history_bytes(&db) / MIB, 1);

@@ -169,13 +169,14 @@ static void check_limit_for_memtables(bool is_delayed)
         engine_rocks.put(batch, (enum engine_family)(n % ENGINE_TICK), bytes_from(&n, sizeof n),
                          bytes_from(value, sizeof value));
         CHECK_OK(engine_rocks.write(engine, batch, n, &e), e);
+        CHECK_OK(engine_rocks.drain(engine, &e), e);
     }
     uint64_t durable = 0;
     for (int waits = 0; durable == 0 && waits < 6000; waits++) {
         usleep(10000);
         CHECK_OK(engine_rocks.durable(engine, &durable, &e), e);
     }
-    CHECK(durable > config.memtable_bytes / sizeof value / 2);
+    CHECK(durable > config.memtable_bytes / sizeof value / 4); /* the tables have the other half */
     engine_rocks.batch_free(batch);
     engine_rocks.close(engine);
     subject_free(&subject);
@@ -189,6 +190,47 @@ TEST(families_share_the_limit_for_memtables)
 TEST(limit_for_memtables_holds_while_writes_are_delayed)
 {
     check_limit_for_memtables(/* is_delayed */ true);
+}
+
+static const struct engine_back *real_back;
+
+/* Ends long after its rows are durable, as a drain does whose last write is stalled. */
+static err_t write_slowly(struct engine *engine, const struct row_tree *rows, uint64_t n,
+                          struct err *e)
+{
+    err_t rc = real_back->write(engine, rows, n, e);
+    for (uint64_t durable = 0; rc == ERR_OK && durable < n; usleep(10000))
+        if ((rc = engine_rocks_request_flush(engine, e)) == ERR_OK)
+            rc = engine_rocks.durable(engine, &durable, e);
+    usleep(300000);
+    return rc;
+}
+
+static void *drain_once(void *engine)
+{
+    return engine_rocks.drain(engine, NULL) == ERR_OK ? engine : NULL;
+}
+
+/* The deletes in a table would hide the rows that are ingested after the flush. */
+TEST(flush_waits_for_the_end_of_a_drain_whose_rows_are_durable)
+{
+    struct engine_subject subject = subject_new();
+    struct engine *engine = engine_contract_create(&subject);
+    struct engine_back back = *(real_back = engine->front.back);
+    pthread_t drainer;
+    void *drained;
+    back.write = write_slowly;
+    engine->front.tables.back = &back;
+    engine_contract_write(&subject, engine, 1);
+    CHECK_EQ(pthread_create(&drainer, NULL, drain_once, engine), 0);
+    for (uint64_t durable = 0; durable == 0; usleep(1000))
+        CHECK_EQ(engine_rocks.durable(engine, &durable, NULL), ERR_OK);
+    CHECK_EQ(engine_rocks.flush(engine, NULL), ERR_OK);
+    enum engine_backlog backlog = engine_rocks.backlog(engine);
+    pthread_join(drainer, &drained);
+    CHECK(drained == engine && backlog == ENGINE_BACKLOG_NONE);
+    engine_rocks.close(engine);
+    subject_free(&subject);
 }
 
 TEST(unknown_family_is_kept)

@@ -830,15 +830,28 @@ static void *scan_repeatedly(void *argument)
     return NULL;
 }
 
+/* Drains all the time, so also in the middle of batches, and while scans are opened. */
+static void *drain_repeatedly(void *argument)
+{
+    struct reader *drainer = argument;
+    while (!atomic_load(&drainer->stop))
+        if (drainer->t->ops->drain(drainer->engine, NULL) != ERR_OK)
+            drainer->wrong = "a drain has failed";
+    return NULL;
+}
+
 void engine_contract_readers_see_whole_batches(subject_t t)
 {
-    struct reader readers[2] = { { 0 } };
-    pthread_t threads[2];
+    enum { THREADS = 3 };
+    struct reader readers[THREADS] = { { 0 } };
+    pthread_t threads[THREADS];
     struct engine *engine = engine_contract_create(t);
-    for (int i = 0; i < 2; i++) {
+    for (int i = 0; i < THREADS; i++) {
         readers[i].t = t;
         readers[i].engine = engine;
-        CHECK_EQ(pthread_create(&threads[i], NULL, scan_repeatedly, &readers[i]), 0);
+        CHECK_EQ(pthread_create(&threads[i], NULL, i < 2 ? scan_repeatedly : drain_repeatedly,
+                                &readers[i]),
+                 0);
     }
     struct err e = { 0 };
     err_t rc = ERR_OK;
@@ -860,14 +873,14 @@ void engine_contract_readers_see_whole_batches(subject_t t)
         if (rc == ERR_OK && n % 1000 == 0)
             rc = t->ops->flush(engine, &e);
     }
-    for (int i = 0; i < 2; i++) {
+    for (int i = 0; i < THREADS; i++) {
         atomic_store(&readers[i].stop, true);
         pthread_join(threads[i], NULL);
     }
     CHECK_OK(rc, e);
-    for (int i = 0; i < 2; i++) {
+    for (int i = 0; i < THREADS; i++) {
         CHECK(readers[i].wrong == NULL);
-        CHECK(atomic_load(&readers[i].scans) >= 200);
+        CHECK(i == 2 || atomic_load(&readers[i].scans) >= 200);
     }
     t->ops->batch_free(batch);
     t->ops->close(engine);
