@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
 # Gives this version and the last release the same loads, each on three nodes, and prints the ratios of their rates.
 #
-#   bench/release.sh [keys|txn|calls|redis|regions|values]...      default: all, in about twenty minutes
+#   bench/release.sh [keys|txn|calls|redis|regions|values|cpu|delays]...      default: all, in about half an hour
 #
 #   keys      puts, gets, scans and mixes in one region
 #   txn       a namespace of that mode: puts, gets, transactions in one region and in two, events to 100 watchers
@@ -9,12 +9,14 @@
 #   redis     commands, singly and in pipelines, and jobs of BullMQ
 #   regions   puts and gets in 64 regions, and how soon all accept writes again after kill -9 of a node under load
 #   values    of 4 KiB and of 32 KiB
+#   cpu       no rates, but the CPU time of all nodes for an operation, with the work that follows in the background
+#   delays    the p99 of puts at half of the release's peak rate, and the time of a start after kill -9
 #
 # The speed of a shared machine changes within seconds. So both clusters run at the same time, and get each load
 # alternately, TURNS (4) times for SECONDS_EACH (1). All this is done CLUSTERS (2) times, with new clusters. A row has
 # geometric means, and the 95 % confidence interval of the ratio.
 #
-# ROWS is a regular expression that selects rows. RELEASED names the other program; without it, release 0.4 is built once.
+# ROWS is a regular expression that selects rows. RELEASED names the other program; without it, release 0.5 is built once.
 set -uo pipefail
 cd "$(dirname "$0")/.." || exit 2
 # shellcheck source=../scripts/lib.sh
@@ -26,11 +28,11 @@ cd "$(dirname "$0")/.." || exit 2
 need_program
 current=$flotilla released=${RELEASED:-} bin=$(dirname "$flotilla")
 [[ -x $bin/loadgen && -x $bin/callgen ]] || die "$bin lacks the benchmarks: run make build-all first"
-parts=(keys txn calls redis regions values)
+parts=(keys txn calls redis regions values cpu delays)
 for part; do [[ " ${parts[*]} " = *" $part "* ]] || die "unknown part \"$part\" (${parts[*]})"; done
 [ $# = 0 ] || parts=("$@")
-[ -n "$released" ] || build_released e2913320
-keys=64000 regions=64 each=${SECONDS_EACH:-1} order=(released current)
+[ -n "$released" ] || build_released c70f6ca4
+keys=64000 regions=64 jobs=1500 each=${SECONDS_EACH:-1} order=(released current)
 dir=$(mktemp -d "${TMPDIR:-/tmp}/flotilla-bench-XXXXXX")
 declare -A program=([released]=$released [current]=$current)
 trap 'kill_clusters; rm -rf "$dir"' EXIT
@@ -57,7 +59,7 @@ redis() {
     redis-benchmark -h 127.0.0.1 -p "$(redis_port_of 1)" -c 64 -d 128 -r 100000 --csv -t "$1" -n "$2" "${@:3}" | rate_in_csv
 }
 
-bullmq() { NODE_PATH=build/npm/node_modules node bench/peers/bullmq.cjs "$(redis_port_of 1)" 1500 | rate_in_csv; }
+bullmq() { NODE_PATH=build/npm/node_modules node bench/peers/bullmq.cjs "$(redis_port_of 1)" "$jobs" | rate_in_csv; }
 
 # Kills a node under load, and waits until every region has acknowledged a write: the rate is that of such recoveries.
 # Then starts the node again, and gives it its leaderships back.
@@ -114,7 +116,7 @@ row() {
             on "$name" "${@:2}" >"$dir/rate" || die "the load has failed: $1, $name"
             read -r "rate[$name]" _ <"$dir/rate"
         done
-        printf '%s\t%s\t%s\n' "$1" "${rate[released]}" "${rate[current]}" >>"$dir/turns"
+        printf '%s\t%s\t%s\t%s\n' "$1" "${rate[released]}" "${rate[current]}" "${goal:-}" >>"$dir/${table:-turns}"
         order=("${order[1]}" "${order[0]}")
     done
 }
@@ -173,14 +175,99 @@ values_part() {
     done
 }
 
-: >"$dir/turns"
+# ---- CPU time: the first word that each load prints is its number of operations ----
+
+# lasting LOAD...: for one of loadgen, on keys that exist if it needs them.
+lasting() { each=$cpu_each load "$@" --warm 0 --no-fill | awk -v seconds="$cpu_each" '{ print $1 * seconds }'; }
+counting() { "${@:2}" >/dev/null && echo "$1"; }
+requests() { counting "$2" redis "$@"; }
+waiting() { counting 1 sleep "$cpu_each"; }
+settle() { wait_until_idle 1; }
+
+# cpu_row NAME GOAL LOAD...: a turn lasts until both clusters are idle again, so it has their drains, flushes and compactions.
+cpu_row() {
+    local turn name
+    local -A ticks count
+    [[ $1 =~ ${ROWS:-.} ]] || return 0
+    for ((turn = 0; turn < ${TURNS:-4}; turn++)); do
+        for name in "${order[@]}"; do
+            ticks[$name]=$(on "$name" cpu_ticks)
+            count[$name]=$(on "$name" "${@:3}") || die "the load has failed: $1, $name"
+            [ "$3" = waiting ] || on "$name" settle
+            ticks[$name]=$(($(on "$name" cpu_ticks) - ticks[$name]))
+        done
+        echo "${ticks[released]} ${count[released]} ${ticks[current]} ${count[current]}" |
+            awk -v row="$1" -v goal="$2" '{ printf "%s\t%f\t%f\t%s\n", row, $1 * 1e4 / $2, $3 * 1e4 / $4, goal }' >>"$dir/cpu"
+        order=("${order[1]}" "${order[0]}")
+    done
+}
+
+# before PATTERN COMMAND...: prepares both clusters for the rows that match, if one of them is selected.
+before() { [[ ! $1 =~ ${ROWS:-.} ]] || { both "${@:2}" >/dev/null && both settle; }; }
+
+cpu_part() {
+    local command cpu_each=${SECONDS_EACH:-2}
+    before 'an idle node' true
+    cpu_row 'an idle node' 1.05 waiting
+    before 'get, scan, YCSB E, put, 1 caller' load get 1 --seconds 0.1
+    cpu_row 'get' 1.05 lasting get 256
+    cpu_row 'scan' 1.05 lasting scan 16
+    cpu_row 'YCSB E' 1.05 lasting ycsb-e 64
+    cpu_row 'put, 1 caller' 1.05 lasting put 1
+    cpu_row 'put' 0.67 lasting put 256 --keys 1000000
+
+    both admin namespace create two --mode txn # its id is 2
+    before 'txn: one region, txn: two regions' load get 1 --seconds 0.1 --namespace 2
+    cpu_row 'txn: one region' 0.8 lasting txn 256 --namespace 2
+    before 'txn: two regions' split_for 2 two "$(first_key $((regions / 2)))"
+    cpu_row 'txn: two regions' 0.8 lasting txn 256 --namespace 2
+
+    both create_redis_namespace
+    cpu_row 'SET' 0.8 requests SET 50000
+    cpu_row 'SET in pipelines' 0.65 requests SET 100000 -P 16
+    for command in LPUSH LPOP HSET ZADD; do cpu_row $command 0.9 requests $command 40000; done
+    [ ! -d build/npm/node_modules/bullmq ] || cpu_row 'jobs of BullMQ' 0.9 counting $jobs bullmq
+
+    keys=1000000 regions=1024 before 'put, 1,024 regions' split_keys
+    cpu_row 'put, 1,024 regions' 0.65 lasting put 256 --keys 1000000
+    kill_clusters
+    start_clusters
+    cpu_row 'loading 4 KiB' 0.85 lasting put 64 --value 4096 --keys 10000000
+}
+
+# ---- Delays: each load prints milliseconds ----
+
+p99_at() { each=4 load put 256 --keys 1000000 --no-fill --rate "$1" | cut -d' ' -f3; }
+
+# The load overwrites few keys, so RocksDB has little reason to flush.
+start_after_kill() {
+    local began
+    each=4 load put 256 --keys 1000 >/dev/null && cluster_kill 3 || return
+    began=$(date +%s%3N)
+    cluster_start 3 >/dev/null && echo $(($(date +%s%3N) - began))
+}
+
+delays_part() {
+    local peak
+    peak=$(on released load put 256 --keys 1000000 --no-fill | cut -d' ' -f1)
+    table=delays goal=1 row 'p99 of puts' p99_at $((peak / 2))
+    table=delays goal=none row 'start after kill -9' start_after_kill
+}
+
+start_clusters() {
+    local name
+    for name in "${order[@]}"; do start_cluster_with_redis "$name" "${program[$name]}" "$dir/$name" 3; done
+}
+
 for ((rep = 1; rep <= ${CLUSTERS:-2}; rep++)); do
     for part in "${parts[@]}"; do
         echo "bench: $part, clusters $rep" >&2
-        for name in "${order[@]}"; do start_cluster_with_redis "$name" "${program[$name]}" "$dir/$name" 3; done
+        start_clusters
         "${part}_part"
         kill_clusters
     done
     order=("${order[1]}" "${order[0]}") # the cluster that starts second tends to be slower
 done
-awk -f bench/ratios.awk "$dir/turns"
+[ ! -e "$dir/turns" ] || awk -v unit='per second' -f bench/ratios.awk "$dir/turns"
+[ ! -e "$dir/cpu" ] || awk -v unit='microseconds of CPU' -f bench/ratios.awk "$dir/cpu"
+[ ! -e "$dir/delays" ] || awk -v unit=milliseconds -f bench/ratios.awk "$dir/delays"
