@@ -32,33 +32,31 @@ static void put_text(struct writer *w, const char *text)
     put(w, text, strlen(text));
 }
 
+/* The letters of the escapes that have two characters. */
+static const char escape_letters[128] = {
+    ['"'] = '"', ['\\'] = '\\', ['\b'] = 'b', ['\f'] = 'f', ['\n'] = 'n', ['\r'] = 'r', ['\t'] = 't'
+};
+
 /* Writes a JSON string. Also escapes characters that would change how a terminal shows other text. A byte that is not
  * UTF-8 becomes U+FFFD. */
 static void put_string(struct writer *w, struct bytes s)
 {
-    /* Pairs of a character and the letter of its escape, for example a newline and 'n'. */
-    static const char escapes[] = "\"\"\\\\\bb\ff\nn\rr\tt";
-    char escape[8];
     put(w, "\"", 1);
     /* the bytes in [from, i) need no escape, and are not written yet */
     size_t from = 0, i = 0;
     while (i < s.len) {
         struct bytes rest = bytes_from(s.data + i, s.len - i);
-        size_t n = utf8_next_visible(rest);
-        if (n > 0 && s.data[i] != '"' && s.data[i] != '\\') {
+        char letter = s.data[i] < sizeof escape_letters ? escape_letters[s.data[i]] : '\0';
+        size_t n = letter != 0 ? 0 : utf8_next_visible(rest);
+        if (n > 0) {
             i += n;
             continue;
         }
-        n = utf8_next(rest); /* 0: not UTF-8 */
-        const char *pair = NULL;
-        for (size_t k = 0; k + 1 < sizeof escapes - 1; k += 2)
-            if (n > 0 && (uint8_t)escapes[k] == s.data[i])
-                pair = escapes + k;
-        if (pair != NULL)
-            snprintf(escape, sizeof escape, "\\%c", pair[1]);
-        else
-            snprintf(escape, sizeof escape, "\\u%04x", n > 0 ? utf8_point(rest) : 0xFFFDu);
         put(w, s.data + from, i - from);
+        n = utf8_next(rest); /* 0: not UTF-8 */
+        char escape[8] = { '\\', letter };
+        if (letter == 0) /* rare, so that snprintf() is fast enough */
+            snprintf(escape, sizeof escape, "\\u%04x", n > 0 ? utf8_point(rest) : 0xFFFDu);
         put_text(w, escape);
         from = i += n > 0 ? n : 1;
     }
