@@ -522,12 +522,13 @@ static err_t rocks_write(struct engine *engine, const struct row_tree *rows, uin
     engine_rocks_disable_perf_counters();
     err_t rc = write_through_stall(engine, batch.rows, e);
     rocksdb_writebatch_clear(batch.rows);
-    if (row_tree_bytes(rows) >= engine->front.tables.bytes_max / 2) /* the next may be as large */
+    uint64_t bytes = row_tree_bytes(rows), usual = engine->front.tables.bytes_max;
+    if (bytes >= usual / 2 && bytes <= usual * 2) /* the next may be as large */
         engine->spare = batch.rows;
     else
         rocksdb_writebatch_destroy(batch.rows);
     engine_rocks_caches_balance(&engine->caches);
-    return rc == ERR_OK ? limit_memtables(engine, row_tree_bytes(rows), e) : rc;
+    return rc == ERR_OK ? limit_memtables(engine, bytes, e) : rc;
 }
 
 /* Causes a flush, and waits until batch `want` is durable. `fill` is a value that fills the write buffer of the family

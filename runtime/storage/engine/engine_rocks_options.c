@@ -146,7 +146,8 @@ static rocksdb_options_t *options_new(const struct engine_config *config, bool a
     rocksdb_options_set_max_background_jobs(base, engine_rocks_jobs(config));
     rocksdb_options_set_write_buffer_size(base,
                                           memtables < MEMTABLE_BYTES ? memtables : MEMTABLE_BYTES);
-    rocksdb_options_set_max_write_buffer_number(base, 4);
+    /* Writes wait while so many memtables are not flushed. With little memory, four would be far above the limit. */
+    rocksdb_options_set_max_write_buffer_number(base, memtables >= 4 * MEMTABLE_BYTES ? 4 : 2);
     rocksdb_options_set_level_compaction_dynamic_level_bytes(base, 1);
     rocksdb_options_set_level0_file_num_compaction_trigger(base, ROCKS_LEVEL0_FILES);
     /* A compaction needs room for its output. With the default, 1.6 GB, a nearly full disk could not free space. */

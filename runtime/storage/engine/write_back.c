@@ -36,12 +36,24 @@ void write_back_close(struct write_back *w)
 
 /* ---- Drains. The static functions need the lock. ---- */
 
+static enum engine_backlog backlog_of(const struct write_back *w)
+{
+    if (w->active == NULL && w->frozen == NULL)
+        return ENGINE_BACKLOG_NONE;
+    if ((w->frozen != NULL && w->is_full) || w->waiting_bytes >= WRITE_BACK_TABLES * w->bytes_max)
+        return ENGINE_BACKLOG_FULL;
+    return w->frozen != NULL ? ENGINE_BACKLOG_DUE : ENGINE_BACKLOG_SOME;
+}
+
 static void announce_change(struct write_back *w)
 {
-    w->backlog = w->frozen != NULL   ? (w->is_full ? ENGINE_BACKLOG_FULL : ENGINE_BACKLOG_DUE)
-                 : w->active != NULL ? ENGINE_BACKLOG_SOME
-                                     : ENGINE_BACKLOG_NONE;
+    w->backlog = backlog_of(w);
     env_lock_wake(w->lock);
+}
+
+static uint64_t last_of_oldest(const struct write_back *w)
+{
+    return w->frozen != NULL ? w->frozen->last : w->last;
 }
 
 static void freeze(struct write_back *w)
@@ -102,7 +114,7 @@ err_t write_back_drain(struct write_back *w, uint64_t n, struct err *e)
 err_t write_back_drain_oldest(struct write_back *w, struct err *e)
 {
     env_lock_enter(w->lock);
-    err_t rc = drain_up_to(w, w->frozen != NULL ? w->frozen->last : w->last, e);
+    err_t rc = drain_up_to(w, last_of_oldest(w), e);
     env_lock_leave(w->lock);
     return rc;
 }
@@ -113,7 +125,9 @@ err_t write_back_begin(struct write_back *w, uint64_t n, struct err *e)
 {
     assert(n == w->last + 1);
     env_lock_enter(w->lock);
-    err_t rc = drain_up_to(w, w->backlog == ENGINE_BACKLOG_FULL ? w->frozen->last : 0, e);
+    err_t rc = drain_up_to(w, /* n: only looks for a failure */ 0, e);
+    while (rc == ERR_OK && w->backlog == ENGINE_BACKLOG_FULL)
+        rc = drain_up_to(w, last_of_oldest(w), e);
     if (rc == ERR_OK && w->is_full)
         freeze(w);
     if (rc == ERR_OK && w->active == NULL) {

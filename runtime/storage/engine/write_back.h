@@ -9,7 +9,8 @@
  * 2. Readers see a batch from the moment at which it becomes `last`.
  * 3. A scan or snapshot keeps the tables of its moment, and opens the engine's rows after that. These may have the
  *    frozen table already, which changes nothing. They must not have later batches: see write_back_view_is_late().
- * 4. A write that finds the active table full and the frozen one still there drains that, or waits for its drain.
+ * 4. A write that finds the active table full and the frozen one still there drains that, or waits for its drain. It
+ *    does the same while a large batch takes the room of both tables.
  *
  * Threads as in engine.h. */
 #pragma once

@@ -215,6 +215,16 @@ TEST(write_drains_only_when_both_tables_are_full)
     finish();
 }
 
+TEST(one_large_batch_takes_the_room_of_both_tables)
+{
+    begin(1, /* memory_bytes */ 4096);
+    write_batch(200);
+    CHECK(drained() == 0 && engine_mem.backlog(t.engine) == ENGINE_BACKLOG_FULL);
+    write_batch(1);
+    CHECK(drained() == t.last - 1 && engine_mem.backlog(t.engine) == ENGINE_BACKLOG_SOME);
+    finish();
+}
+
 /* The real engine runs beside other threads. Here they get their turn just before it opens the rows. */
 static const struct engine_back *real;
 static unsigned interruptions;
