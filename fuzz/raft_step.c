@@ -252,6 +252,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t len)
     unsigned flags = next_byte(&in), second_byte = next_byte(&in);
     flags |= (second_byte & 3) << 8; /* bits 8 and 9 of the flags */
     boot.restarted = second_byte & 4;
+    flags |= second_byte & 128 ? RAFT_APPEND_ROUNDS : 0;
     struct fixture f = { .async = flags & RAFT_ASYNC };
     if (flags & RAFT_LEASE_READ) /* leases need CHECK_QUORUM */
         flags |= RAFT_CHECK_QUORUM;

@@ -7,9 +7,13 @@ static void commit_to(struct raft *r, raft_index index)
         r->log.commit = index;
 }
 
-static void ack(struct raft *r, raft_id to, raft_index index)
+/* Answers an append or a snapshot. If `m` carries a round of heartbeats, this is the answer to that too. */
+static void ack(struct raft *r, const struct raft_msg *m, raft_index index)
 {
-    raft_send(r, (struct raft_msg){ .type = RAFT_MSG_APP_RESP, .to = to, .index = index });
+    if (m->ctx != 0)
+        raft_vote_renew_promise(r, m);
+    raft_send(r, (struct raft_msg){
+                     .type = RAFT_MSG_APP_RESP, .to = m->from, .index = index, .ctx = m->ctx });
 }
 
 /* Appends the new entries of the message. Returns false if they contradict committed entries. Entries that the log
@@ -40,7 +44,7 @@ void raft_follower_handle_append(struct raft *r, const struct raft_msg *m)
     raft_term hint_term;
     /* A stale append, which begins below our commit index. Acknowledge that index: up to there the logs are equal. */
     if (m->index < r->log.commit) {
-        ack(r, m->from, r->log.commit);
+        ack(r, m, r->log.commit);
         return;
     }
     if (raft_log_match(&r->log, m->index, m->log_term)) {
@@ -49,7 +53,7 @@ void raft_follower_handle_append(struct raft *r, const struct raft_msg *m)
             return;
         /* our entries after those of the message may differ from the leader's, so they are not committed */
         commit_to(r, m->commit < last_in_message ? m->commit : last_in_message);
-        ack(r, m->from, last_in_message);
+        ack(r, m, last_in_message);
         return;
     }
     /* the rejection names the last entry at which the two logs may agree */
@@ -128,7 +132,7 @@ void raft_follower_handle_snapshot(struct raft *r, const struct raft_msg *m)
 {
     bool accepted = accept_snapshot(r, m->snap);
     if (r->why_broken == NULL)
-        ack(r, m->from, accepted ? raft_log_last(&r->log) : r->log.commit);
+        ack(r, m, accepted ? raft_log_last(&r->log) : r->log.commit);
 }
 
 err_t raft_follower_step(struct raft *r, const struct raft_msg *m)

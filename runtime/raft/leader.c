@@ -14,8 +14,9 @@ bool raft_leader_send_snapshot(struct raft *r, unsigned place)
 {
     struct raft_peer *p = &r->peers[place];
     struct raft_snap snap;
-    if (!p->active || !r->cfg.log.snapshot(r->cfg.log.ctx, r->conf.id[place], &snap) ||
-        snap.index == 0)
+    /* a member that gets no appends is not `active` between a check of the quorum and its next heartbeat */
+    if (!(p->active || p->was_active) ||
+        !r->cfg.log.snapshot(r->cfg.log.ctx, r->conf.id[place], &snap) || snap.index == 0)
         return false;
     struct raft_snap *copy = raft_snap_copy(r, &snap);
     if (copy == NULL)
@@ -43,20 +44,50 @@ bool raft_leader_send(struct raft *r, unsigned place, bool even_if_empty)
                            raft_peer_room(p, &r->window, r->cfg.max_msg_bytes), &bytes);
     if (n == 0 && !even_if_empty)
         return false;
+    bool has_round = raft_flag(r, RAFT_APPEND_ROUNDS);
     raft_send(r, (struct raft_msg){ .type = RAFT_MSG_APP,
                                     .to = r->conf.id[place],
                                     .index = p->next - 1,
                                     .log_term = previous_term,
                                     .first = p->next,
                                     .nents = n,
-                                    .commit = announced(r) });
+                                    .commit = announced(r),
+                                    .ctx = has_round ? r->read_seq : 0,
+                                    .hint = has_round ? r->promise.ended_transfer : 0 });
     raft_peer_sent(p, &r->window, n, bytes);
     p->sent_commit = announced(r);
     return true;
 }
 
+/* Begins a round that renews the lease. False: one is under way, or there can be no lease now. */
+static bool begin_lease_round(struct raft *r)
+{
+    if (!raft_flag(r, RAFT_LEASE_READ) || r->lease_seq != 0 || r->transferee != RAFT_NONE)
+        return false;
+    r->lease_seq = ++r->read_seq;
+    r->lease_sent = r->ticks;
+    return true;
+}
+
+/* True if appends to all members may take the place of the next heartbeats. An append can wait behind others, and its
+ * response for the member's disk. So heartbeats go on until each member has answered the last round that way. */
+static bool appends_may_begin_round(const struct raft *r)
+{
+    if (!raft_flag(r, RAFT_APPEND_ROUNDS) || r->heartbeat_elapsed == 0)
+        return false;
+    for (unsigned i = 0; i < r->conf.n; i++) {
+        const struct raft_peer *p = &r->peers[i];
+        if (r->conf.id[i] != r->cfg.id && (p->state != RAFT_REPLICATE || p->paused ||
+                                           p->read_ack != r->read_seq || !p->acks_rounds))
+            return false;
+    }
+    return true;
+}
+
 void raft_leader_broadcast(struct raft *r)
 {
+    if (appends_may_begin_round(r) && begin_lease_round(r))
+        r->heartbeat_elapsed = 0;
     for (unsigned i = 0; i < r->conf.n; i++)
         if (r->conf.id[i] != r->cfg.id)
             raft_leader_send(r, i, /* even_if_empty */ true);
@@ -73,11 +104,7 @@ static void broadcast_soon(struct raft *r)
 
 void raft_leader_send_heartbeats(struct raft *r)
 {
-    if (raft_flag(r, RAFT_LEASE_READ) && r->lease_seq == 0 && r->transferee == RAFT_NONE) {
-        /* No renewal of the lease is under way (lease_seq is 0), so this round of heartbeats starts one. */
-        r->lease_seq = ++r->read_seq;
-        r->lease_sent = r->ticks;
-    }
+    (void)begin_lease_round(r);
     for (unsigned i = 0; i < r->conf.n; i++) {
         struct raft_peer *p = &r->peers[i];
         if (r->conf.id[i] == r->cfg.id)
@@ -222,6 +249,16 @@ bool raft_leader_has_committed(const struct raft *r)
 
 /* ---- Responses ---- */
 
+/* Records that the member has answered a round of heartbeats. */
+static void round_answered(struct raft *r, struct raft_peer *p, uint64_t round)
+{
+    if (round > p->read_ack && round <= r->read_seq) {
+        p->read_ack = round;
+        p->acks_rounds = false;
+        raft_read_confirmed(r);
+    }
+}
+
 static void append_rejected(struct raft *r, unsigned place, const struct raft_msg *m)
 {
     struct raft_peer *p = &r->peers[place];
@@ -300,11 +337,7 @@ static void heartbeat_answered(struct raft *r, unsigned place, const struct raft
         raft_peer_probe(p);
     if (p->match < raft_log_last(&r->log) || p->state == RAFT_PROBE)
         raft_leader_send(r, place, /* even_if_empty */ true);
-    /* `ctx`: the round of heartbeats that the member has answered */
-    if (m->ctx > p->read_ack && m->ctx <= r->read_seq) {
-        p->read_ack = m->ctx;
-        raft_read_confirmed(r);
-    }
+    round_answered(r, p, m->ctx);
 }
 
 /* ---- Transfer (thesis 3.10) ---- */
@@ -377,6 +410,8 @@ err_t raft_leader_step(struct raft *r, const struct raft_msg *m)
         if (found < 0)
             return ERR_OK;
         r->peers[place].active = true;
+        round_answered(r, &r->peers[place], m->ctx);
+        r->peers[place].acks_rounds = m->ctx == r->peers[place].read_ack;
         if (m->reject)
             append_rejected(r, place, m);
         else

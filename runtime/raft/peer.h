@@ -39,8 +39,9 @@ struct raft_peer {
     struct raft_flight flight;
     uint8_t state;        /* enum raft_peer_state */
     bool paused;          /* an append is unanswered (probe), or the window is full (replicate) */
-    bool active;          /* a message has come since the last check of the quorum */
-    bool was_active;      /* `active` as it was just before that check */
+    bool active : 1;      /* a message has come since the last check of the quorum */
+    bool was_active : 1;  /* `active` as it was just before that check */
+    bool acks_rounds : 1; /* a response to an append has had the round `read_ack` */
     uint32_t acked_bytes; /* acknowledged since the last probe; at most UINT32_MAX */
 };
 

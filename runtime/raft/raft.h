@@ -175,10 +175,11 @@ struct raft_msg {
     /* A number, whose meaning depends on the type:
      *
      *   HEARTBEAT, HEARTBEAT_RESP    the sequence number of the round of heartbeats (read.c)
+     *   APP, APP_RESP                the same, with RAFT_APPEND_ROUNDS; 0: none
      *   READ, READ_RESP              the id of the request, as passed to raft_read_index()
      *   TIMEOUT_NOW, `forced` VOTE   the sequence number of the leadership transfer
      *
-     * A HEARTBEAT also has the number of the last transfer that has ended, in `hint`. */
+     * A HEARTBEAT or APP with a round also has the number of the last transfer that has ended, in `hint`. */
     uint64_t ctx;
     raft_index first;
     uint32_t nents;
@@ -221,6 +222,8 @@ enum raft_flags {
     /* vote requests, and most responses to them, have the commit index of their sender */
     RAFT_COMMIT_IN_VOTE = 1 << 8,
     RAFT_GATHER = 1 << 9, /* appends are sent once per Ready, not once per proposal */
+    /* with LEASE_READ: appends carry the rounds of heartbeats, so a busy group needs no heartbeats */
+    RAFT_APPEND_ROUNDS = 1 << 10,
 };
 
 /* Message queues that the groups of one thread share. A group has them only while it has messages, so the few that are

@@ -4,7 +4,8 @@
  *   request     The read gets `index`, the current commit index, and `seq`, the number of the next round. If the leader
  *               has committed nothing in its term yet, `index` and `seq` are set after the first commit. With a valid
  *               lease no round is needed: the read is answered at once.
- *   heartbeat   Each heartbeat and its response have the number of the round.
+ *   heartbeat   Each heartbeat and its response have the number of the round. With RAFT_APPEND_ROUNDS, so have each
+ *               append and its acknowledgement.
  *   answer      The read is answered when a quorum has responded to round `seq` or a later one. In a joint
  *               configuration, a quorum of each half is needed.
  *

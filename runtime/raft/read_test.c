@@ -151,4 +151,130 @@ TEST(d38_a_lease_ends_with_the_beginning_of_a_transfer)
     raft_close(r);
 }
 
+enum { ROUNDS = RAFT_LEASE_READ | RAFT_CHECK_QUORUM | RAFT_APPEND_ROUNDS };
+
+/* The member acknowledges all entries. `round` 0: as release 0.5 does. */
+static void acknowledge(struct raft *r, raft_id from, uint64_t round)
+{
+    step(r, (struct raft_msg){ .type = RAFT_MSG_APP_RESP,
+                               .from = from,
+                               .to = 1,
+                               .term = 3,
+                               .index = raft_last(r),
+                               .ctx = round });
+    handle_readys(r);
+}
+
+/* Returns a leader without a lease, whose members have all entries. */
+static struct raft *leader_with_rounds(void)
+{
+    struct raft *r = leader(ROUNDS, "12");
+    handle_readys(r);
+    acknowledge(r, 2, 0);
+    acknowledge(r, 3, 0);
+    return r;
+}
+
+/* Lets a tick pass, which must send nothing, and then proposes an entry. Returns the round of its appends. */
+static uint64_t tick_and_propose(struct raft *r)
+{
+    raft_tick(r, 1);
+    CHECK_EQ(sent(r, 2).type, RAFT_MSG_TYPES);
+    CHECK_EQ(raft_propose(r, &(struct raft_ent){ 0 }, 1), ERR_OK);
+    struct raft_msg m = sent(r, 2);
+    CHECK(m.type == RAFT_MSG_APP && m.ctx != 0);
+    return m.ctx;
+}
+
+TEST(a_group_that_sends_entries_keeps_its_lease_without_heartbeats)
+{
+    struct raft *r = leader_with_rounds();
+    for (int i = 0; i < 3 * ELECTION_TICKS; i++) {
+        uint64_t round = tick_and_propose(r);
+        CHECK_EQ(raft_lease_valid(r), i > 0);
+        acknowledge(r, 2, round);
+        acknowledge(r, 3, round);
+    }
+    raft_close(r);
+}
+
+TEST(an_acknowledgement_without_the_round_renews_no_lease)
+{
+    struct raft *r = leader_with_rounds();
+    uint64_t round = tick_and_propose(r);
+    acknowledge(r, 2, 0);
+    acknowledge(r, 3, round - 1);
+    CHECK(!raft_lease_valid(r));
+    acknowledge(r, 3, round);
+    CHECK(raft_lease_valid(r));
+    raft_close(r);
+}
+
+TEST(heartbeats_return_while_one_member_does_not_answer_the_round)
+{
+    struct raft *r = leader_with_rounds();
+    for (int i = 0; i < HEARTBEAT_TICKS; i++)
+        acknowledge(r, 2, tick_and_propose(r));
+    raft_tick(r, 1);
+    CHECK_EQ(sent(r, 3).type, RAFT_MSG_HEARTBEAT);
+    raft_close(r);
+}
+
+TEST(a_member_that_answers_only_heartbeats_gets_them_as_often_as_ever)
+{
+    struct raft *r = leader_with_rounds();
+    (void)tick_and_propose(r);
+    for (int i = 1; i <= 5 * HEARTBEAT_TICKS; i++) {
+        raft_tick(r, 1);
+        struct raft_msg m = sent(r, 3);
+        CHECK_EQ(m.type == RAFT_MSG_HEARTBEAT, i % HEARTBEAT_TICKS == 0);
+        for (raft_id from = 2; from <= 3 && m.type == RAFT_MSG_HEARTBEAT; from++)
+            step(r, (struct raft_msg){ .type = RAFT_MSG_HEARTBEAT_RESP,
+                                       .from = from,
+                                       .to = 1,
+                                       .term = 3,
+                                       .ctx = m.ctx });
+        CHECK_EQ(raft_propose(r, &(struct raft_ent){ 0 }, 1), ERR_OK);
+        acknowledge(r, 2, sent(r, 2).ctx);
+        acknowledge(r, 3, 0);
+    }
+    raft_close(r);
+}
+
+/* As after a heartbeat, the promise even holds against a transfer that the leader has given up (`hint`). */
+TEST(a_follower_that_acknowledges_a_round_keeps_its_promise)
+{
+    struct raft *r = member(ROUNDS, /* term */ 2, /* commit */ 0, "12");
+    step(r, (struct raft_msg){ .type = RAFT_MSG_APP,
+                               .from = 2,
+                               .to = 1,
+                               .term = 2,
+                               .index = 2,
+                               .log_term = 2,
+                               .ctx = 7,
+                               .hint = 1 });
+    struct raft_msg ack = sent(r, 2);
+    CHECK(ack.type == RAFT_MSG_APP_RESP && ack.ctx == 7);
+    step(r, (struct raft_msg){ .type = RAFT_MSG_VOTE,
+                               .forced = true,
+                               .from = 3,
+                               .to = 1,
+                               .term = 3,
+                               .index = 2,
+                               .log_term = 2,
+                               .ctx = 1 });
+    CHECK_EQ(sent(r, 3).type, RAFT_MSG_TYPES);
+    raft_close(r);
+}
+
+TEST(an_append_after_a_transfer_names_it_as_given_up)
+{
+    struct raft *r = leader_with_rounds();
+    CHECK_EQ(raft_transfer(r, 2), ERR_OK);
+    CHECK_EQ(raft_transfer(r, 1), ERR_OK); /* gives it up */
+    CHECK_EQ(raft_propose(r, &(struct raft_ent){ 0 }, 1), ERR_OK);
+    CHECK_EQ(sent(r, 3).hint, 1);
+    raft_close(r);
+}
+
 TEST_MAIN()

@@ -229,12 +229,13 @@ TEST(copy_waits_for_replicas_that_read_slowly)
     cluster_free(c);
 }
 
-/* Returns how long a copy takes between distant stores, while the region is written. */
-static uint64_t time_of_distant_copy(uint64_t round_trip_ns, bool confirms)
+/* Returns how long a copy takes between distant stores, while the region is written. It begins after `delay_ns`. */
+static uint64_t time_of_distant_copy(uint64_t round_trip_ns, uint64_t delay_ns, bool confirms)
 {
     struct cluster *c = filled_cluster(7551);
     struct machine *m = leader(c);
     static struct put puts[1000];
+    run_for(c, delay_ns);
     c->in_order = true;
     for (unsigned i = 0; i < c->count; i++) {
         c->machines[i].distance_ns = round_trip_ns / 4;
@@ -256,8 +257,10 @@ static uint64_t time_of_distant_copy(uint64_t round_trip_ns, bool confirms)
 TEST(copy_over_a_slow_link_takes_at_most_two_more_round_trips)
 {
     const uint64_t round_trip_ns = 200 * MS, step_ns = 20 * MS;
-    CHECK(time_of_distant_copy(round_trip_ns, true) <=
-          time_of_distant_copy(round_trip_ns, false) + 2 * round_trip_ns + step_ns);
+    for (uint64_t delay = 0; delay <= SECOND;
+         delay += 100 * MS) /* at each tick of an election timeout */
+        CHECK(time_of_distant_copy(round_trip_ns, delay, true) <=
+              time_of_distant_copy(round_trip_ns, delay, false) + 2 * round_trip_ns + step_ns);
 }
 
 /* ---- Comparisons -------------------------------------------------------------------------- */

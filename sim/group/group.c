@@ -284,6 +284,8 @@ static void randomize_swarm(struct group *g)
         s->flags |= RAFT_LEASE_READ | RAFT_CHECK_QUORUM;
         if (prng_chance(p, 1, 2))
             randomize_lease_swarm(p, s);
+        if (prng_chance(p, 1, 2))
+            s->flags |= RAFT_APPEND_ROUNDS;
     }
 }
 
