@@ -53,6 +53,12 @@ bool region_is_unused(const struct region *r)
            r->rs->ticks - r->ticks.last_request >= r->rs->config.limits.quiet_ticks;
 }
 
+bool region_is_being_written(const struct region *r)
+{
+    return r->ticks.last_entry != 0 &&
+           r->rs->ticks - r->ticks.last_entry < r->rs->config.election_ticks;
+}
+
 void region_heartbeat_sleep(struct region *r)
 {
     if (r->role != RAFT_LEADER || region_is_alone(r) || !region_is_unused(r) ||

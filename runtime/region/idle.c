@@ -42,7 +42,8 @@ static bool has_released_all(const struct region *r)
 static bool may_idle(const struct region *r)
 {
     return !list_linked(&r->awake) && r->meta.fence.by == 0 && list_empty(&r->apply.blocked) &&
-           !has_windows(r) && has_released_all(r) && !region_kept_size_is_outdated(r);
+           !has_windows(r) && has_released_all(r) && !region_kept_size_is_outdated(r) &&
+           !region_is_being_written(r); /* it may be measured when that has ended */
 }
 
 /* Returns true if a restart needs the region's commit index, and the log was not given that index yet. */

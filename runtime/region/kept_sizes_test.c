@@ -146,6 +146,22 @@ TEST(raw_puts_cause_a_measurement_at_a_half_or_later_at_an_eighth)
     }
 }
 
+/* Five writes a second, as a region has that shares a load with thousands. */
+TEST(a_region_with_few_but_steady_writes_is_measured_when_they_end)
+{
+    struct cluster *c = loaded_cluster(VALUE_BYTES);
+    struct region_load *load = &region_find(leader(c)->regions, 1)->load;
+    uint64_t before = load->measured_ns = env_now(leader(c)->env);
+    for (int i = 0; i < ROWS / 4; i++) {
+        CHECK_EQ(put_now(c, leader(c), "a", "b"), ERR_OK);
+        run_for(c, 200 * MS);
+    }
+    CHECK_EQ(load->measured_ns, before);
+    run_for(c, 3 * SECOND);
+    CHECK(load->measured_ns > before);
+    cluster_free(c);
+}
+
 /* The size stays the same, as that of a queue does. */
 TEST(a_region_whose_bytes_move_gets_a_new_middle)
 {

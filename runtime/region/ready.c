@@ -183,13 +183,6 @@ static void stop_broken_replica(struct region *r)
     region_forget_role(r);
 }
 
-/* A follower gets no requests, so its entries show that the region is in use. */
-static bool is_being_written(const struct region *r)
-{
-    return r->ticks.last_entry != 0 &&
-           r->rs->ticks - r->ticks.last_entry < r->rs->config.heartbeat_ticks;
-}
-
 void region_ready(struct region *r)
 {
     region_mark_changed(r);
@@ -205,6 +198,7 @@ void region_ready(struct region *r)
         env_timer_start(r->rs->env, &r->rs->again, 0);
     if (r->log.wanted != 0)
         region_window_read(r);
-    if (region_is_unused(r) && !is_being_written(r))
+    /* a follower gets no requests, so its entries show that the region is in use */
+    if (region_is_unused(r) && !region_is_being_written(r))
         raft_trim(r->raft); /* frees memory now: thousands of regions may be awake at once */
 }

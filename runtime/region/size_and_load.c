@@ -17,6 +17,8 @@
  *   after CHECK_NS       a half added or removed          a half written, or estimated growth of an eighth
  *   when it is quiet     an eighth added or removed       an eighth written or deleted
  *
+ * A region is quiet if it has few writes, and either has had none for an election timeout, or CHECK_NS has passed.
+ *
  * So steps that replace values by others of the same size cause none, and a region that is loaded quickly is read
  * about four times in all.
  *
@@ -34,7 +36,7 @@
 #define SHORTAGE_NS (10 * SECOND) /* without measurements after a shortage */
 enum { GROWTH_DIVISOR = 8 };
 static const double RATE_MIN = 0.01;   /* requests per second; lower rates are treated as 0 */
-static const double QUIET_MAX = 10;    /* a region with fewer writes per second is quiet */
+static const double QUIET_MAX = 10;    /* writes per second of a quiet region */
 static const double SHARE_MIN = 0.001; /* of a region's requests; a zone with less is forgotten */
 
 static uint64_t plus(uint64_t size, int64_t growth)
@@ -73,6 +75,18 @@ static uint64_t part_of(const struct region *r, unsigned divisor)
     return part > least ? part : least;
 }
 
+static bool is_measurement_old(const struct region *r)
+{
+    return env_now(r->rs->env) - r->load.measured_ns > CHECK_NS;
+}
+
+/* A load that is spread over many regions gives each a low rate. They must not be measured every few writes. */
+static bool is_quiet(const struct region *r)
+{
+    return r->load.writes_per_s < QUIET_MAX &&
+           (!region_is_being_written(r) || is_measurement_old(r));
+}
+
 /* Returns true if this store leads the region, and the region was not measured since its range changed, has grown or
  * shrunk much since the last measurement, or is quiet after many writes. */
 static bool needs_measurement(const struct region *r)
@@ -83,8 +97,8 @@ static bool needs_measurement(const struct region *r)
     bool had_many_writes = load->since.shifted > load->size.bytes / GROWTH_DIVISOR ||
                            load->since.other_commands > load->size.keys / GROWTH_DIVISOR ||
                            load->since.other_bytes > part_of(r, GROWTH_DIVISOR);
-    return r->role == RAFT_LEADER && (!load->measured || has_other_size ||
-                                      (had_many_writes && load->writes_per_s < QUIET_MAX));
+    return r->role == RAFT_LEADER &&
+           (!load->measured || has_other_size || (had_many_writes && is_quiet(r)));
 }
 
 /* Returns true if the estimated size or the middle of the region may be wrong: this store leads the region, the last
@@ -95,7 +109,7 @@ static bool size_may_be_wrong(const struct region *r)
     return r->role == RAFT_LEADER &&
            (load->since.shifted > load->size.bytes / 2 || load->since.other_bytes > part_of(r, 2) ||
             estimated_growth(load) > part_of(r, GROWTH_DIVISOR)) &&
-           env_now(r->rs->env) - load->measured_ns > CHECK_NS;
+           is_measurement_old(r);
 }
 
 /* Returns the fraction (0 to 1) of the written bytes that has made the region larger. The other bytes have replaced
