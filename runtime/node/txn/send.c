@@ -88,8 +88,10 @@ bool txn_ops_need_space(const struct txn_op *ops, uint32_t count)
 
 struct proposed {
     struct node_txn *txn;
-    struct node_call call;
+    struct node_call call;     /* of another store's step */
+    struct fan_out_part *part; /* of this store's own step; else NULL */
     struct arena arena;
+    struct buf own_body;
     struct bytes body;
     struct command command;
     struct region_write write;
@@ -99,15 +101,47 @@ struct proposed {
 
 static void proposed_free(struct proposed *p)
 {
+    if (p->part != NULL)
+        fan_out_part_end(p->part);
     arena_free(&p->arena);
+    buf_free(&p->own_body);
     free(p);
+}
+
+static void take_result(const struct fan_out_part *part, const struct txn_result *r)
+{
+    struct txn_send *s = container_of(part->owner, struct txn_send, fan);
+    fan_out_record(part, ERR_OK);
+    if (s->applied != NULL)
+        s->is_needless = !s->applied(s, part, r) || s->is_needless;
+}
+
+/* This and the next function end the step, and free it. */
+static void answer(struct proposed *p, const struct txn_result *r)
+{
+    if (p->part != NULL)
+        take_result(p->part, r);
+    else
+        NODE_ANSWER(&p->call, TxnStepResponse, .hlc = r->hlc, .code = r->rc, .number = r->number,
+                    .committed = r->committed, .is_repeat = r->is_repeat, .value = to_pb(r->value));
+    proposed_free(p);
+}
+
+static void refuse(struct proposed *p, err_t rc, const char *why, uint32_t backoff_ms)
+{
+    if (p->part != NULL) {
+        fan_out_record(p->part, err_to_wire(rc));
+        fan_out_explain(p->part->owner, err_to_wire(rc), BYTES(why), backoff_ms);
+    } else {
+        node_call_fail(&p->call, rc, why, backoff_ms);
+    }
+    proposed_free(p);
 }
 
 static void rechecked(struct txn_recheck *c, err_t rc, uint32_t index)
 {
     struct proposed *p = container_of(c, struct proposed, recheck);
-    NODE_ANSWER(&p->call, TxnStepResponse, .hlc = p->write.hlc, .code = rc, .number = index);
-    proposed_free(p);
+    answer(p, &(struct txn_result){ rc, index, .hlc = p->write.hlc });
 }
 
 static void proposed_ended(struct region_write *w)
@@ -124,82 +158,89 @@ static void proposed_ended(struct region_write *w)
                                            .deadline = w->deadline,
                                            .done = rechecked };
         txn_recheck(p->txn, &p->recheck);
-        return;
-    }
-    if (r != NULL && r->no_room && !r->committed) {
-        node_call_fail(&p->call, ERR_SERVER_IS_BUSY,
-                       "too many large replies are being repeated: try again soon", TXN_BACKOFF_MS);
+    } else if (r != NULL && r->no_room && !r->committed) {
+        refuse(p, ERR_SERVER_IS_BUSY, "too many large replies are being repeated: try again soon",
+               TXN_BACKOFF_MS);
     } else if (r != NULL) {
-        NODE_ANSWER(&p->call, TxnStepResponse, .hlc = w->hlc, .code = err_to_wire(r->rc),
-                    .number = r->version, .committed = r->committed, .is_repeat = r->is_repeat,
-                    .value = to_pb(buf_bytes(&r->value)));
+        answer(p, &(struct txn_result){ err_to_wire(r->rc), r->version, r->committed,
+                                        buf_bytes(&r->value), w->hlc, r->is_repeat });
     } else if (w->rc == ERR_KEY_LOCKED) {
-        NODE_ANSWER(&p->call, TxnStepResponse, .code = ERR_KEY_LOCKED);
+        answer(p, &(struct txn_result){ .rc = ERR_KEY_LOCKED });
     } else {
-        node_call_fail(&p->call, w->rc, w->error.msg, w->backoff_ms);
+        refuse(p, w->rc, w->error.msg, w->backoff_ms);
     }
-    proposed_free(p);
 }
 
 static void prechecked(struct txn_precheck *c, bool has_passed)
 {
     struct proposed *p = container_of(c, struct proposed, precheck);
-    if (!has_passed) {
+    if (has_passed)
+        answer(p, &(struct txn_result){ .rc = ERR_OK });
+    else
         region_propose(p->txn->node->regions, &p->write);
-        return;
-    }
-    NODE_ANSWER(&p->call, TxnStepResponse, .code = ERR_OK);
-    proposed_free(p);
 }
 
 /* Returns the stamp that the step's entry must exceed; 0: none. Apply lets values expire at the time of a call, so the
  * region must reach that time, or its next calls would miss these values before their end. */
-static uint64_t stamp_to_exceed(const PbTxnStepRequest *q, const struct command *command)
+static uint64_t stamp_to_exceed(uint64_t hlc, const struct command *command)
 {
     struct txn_step step;
-    if (q->hlc != 0)
-        return q->hlc;
+    if (hlc != 0)
+        return hlc;
     return txn_step_decode(command->value, &step) && step.kind == TXN_COMMIT ? step.version : 0;
 }
 
-void txn_handle_step(void *self, const struct node_call *call)
+static struct proposed *proposed_new(struct node_txn *t, uint64_t deadline, struct bytes zone)
 {
-    struct region_store *regions = ((struct node_txn *)self)->node->regions;
     struct proposed *p = must_malloc(sizeof *p);
-    struct region_write *w = &p->write;
-    uint64_t above = 0;
-    *p = (struct proposed){ .txn = self,
-                            .call = *call,
+    *p = (struct proposed){ .txn = t,
                             .write = { .commands = &p->command,
                                        .bodies = &p->body,
                                        .count = 1,
-                                       .deadline = call->request->deadline,
-                                       .zone = call->request->zone,
+                                       .deadline = deadline,
+                                       .zone = zone,
                                        .done = proposed_ended } };
-    const PbTxnStepRequest *q =
-        PB_DECODE(TxnStepRequest, call->request->body, &p->arena, &w->error);
-    w->rc = w->error.code;
-    if (q != NULL) {
-        p->body = from_pb(q->command);
-        w->when_full = q->when_full;
-        w->rc = command_decode(COMMAND_TXN, p->body, &p->command, &w->error);
-        above = w->rc == ERR_OK ? stamp_to_exceed(q, &p->command) : 0;
-        /* a stamp of another store is too far ahead for a moment at most */
-        if (above != 0 && region_hlc_observe(regions, above, &w->error) != ERR_OK)
-            w->rc = ERR_UNAVAILABLE;
-    }
+    return p;
+}
+
+/* Runs p->command, or ends with p->write.rc. `hlc` and `since` are those of a TxnStepRequest. */
+static void propose(struct proposed *p, uint64_t hlc, uint64_t since)
+{
+    struct node_txn *t = p->txn;
+    struct region_write *w = &p->write;
+    uint64_t above = w->rc == ERR_OK ? stamp_to_exceed(hlc, &p->command) : 0;
+    /* a stamp of another store is too far ahead for a moment at most */
+    if (above != 0 && region_hlc_observe(t->node->regions, above, &w->error) != ERR_OK)
+        w->rc = ERR_UNAVAILABLE;
     if (w->rc == ERR_OK)
-        w->rc = txn_check_leases(self, &p->command, &w->error);
+        w->rc = txn_check_leases(t, &p->command, &w->error);
     if (w->rc == ERR_OK &&
-        (txn_overtakes_waiter(self, &p->command) || txn_is_reserved(self, &p->command, q->since)))
+        (txn_overtakes_waiter(t, &p->command) || txn_is_reserved(t, &p->command, since)))
         w->rc = ERR_KEY_LOCKED;
     p->precheck = (struct txn_precheck){ &p->command, w->deadline, .done = prechecked };
     if (w->rc != ERR_OK)
         proposed_ended(w);
-    else if (q->hlc == 0 && above != 0) /* the checks of a call */
-        txn_precheck(self, &p->precheck);
+    else if (hlc == 0 && above != 0) /* the checks of a call */
+        txn_precheck(t, &p->precheck);
     else
-        region_propose(regions, w);
+        region_propose(t->node->regions, w);
+}
+
+void txn_handle_step(void *self, const struct node_call *call)
+{
+    struct proposed *p = proposed_new(self, call->request->deadline, call->request->zone);
+    struct region_write *w = &p->write;
+    p->call = *call;
+    const PbTxnStepRequest *q =
+        PB_DECODE(TxnStepRequest, call->request->body, &p->arena, &w->error);
+    if (q == NULL) {
+        refuse(p, w->error.code, w->error.msg, /* backoff_ms */ 0);
+        return;
+    }
+    p->body = from_pb(q->command);
+    w->when_full = q->when_full;
+    w->rc = command_decode(COMMAND_TXN, p->body, &p->command, &w->error);
+    propose(p, q->hlc, q->since);
 }
 
 /* ---- The sender --------------------------------------------------------------------------- */
@@ -232,14 +273,16 @@ static bool has_previous_key(struct fan_out *fan, uint32_t item)
     return item > 0 && bytes_equal(s->ops[item].key, s->ops[item - 1].key);
 }
 
-static void encode_request(const struct fan_out_part *part, struct buf *request)
+/* Makes the step of a part. It may be invalid if it is made of damaged rows. */
+static err_t make_command(const struct fan_out_part *part, struct command *ret, struct buf *body,
+                          struct err *e)
 {
     const struct txn_send *s = container_of(part->owner, struct txn_send, fan);
-    struct command command = {
+    struct txn_step step = s->step;
+    struct buf ops = { 0 };
+    *ret = (struct command){
         .namespace_id = s->ns, .client_id = s->client_id, .seq = s->seq, .answered = s->answered
     };
-    struct txn_step step = s->step;
-    struct buf ops = { 0 }, body = { 0 };
     step.keys = (struct bytes){ 0 }; /* only the primary's lock has them */
     for (uint32_t i = 0; i < part->count; i++) {
         const struct txn_op *op = &s->ops[part->items[i]];
@@ -247,29 +290,47 @@ static void encode_request(const struct fan_out_part *part, struct buf *request)
         step.keys = bytes_equal(op->key, step.lock.primary) ? s->step.keys : step.keys;
     }
     step.ops = buf_bytes(&ops);
-    /* A step that is made of damaged rows may be invalid. Its leader then refuses the empty request. */
-    if (command_make_txn(&command, &step, &body, NULL) == ERR_OK)
+    err_t rc = command_make_txn(ret, &step, body, e);
+    buf_free(&ops);
+    return rc;
+}
+
+static void run_here(struct fan_out_part *part)
+{
+    const struct txn_send *s = container_of(part->owner, struct txn_send, fan);
+    struct proposed *p = proposed_new(s->txn, s->fan.deadline, s->fan.zone);
+    p->part = part;
+    p->write.when_full = !txn_ops_need_space(s->ops, s->count);
+    if (make_command(part, &p->command, &p->own_body, &p->write.error) != ERR_OK)
+        p->write.rc = ERR_INVALID_ARGUMENT; /* as from another store */
+    p->body = buf_bytes(&p->own_body);
+    propose(p, s->above, s->since);
+}
+
+static void encode_request(const struct fan_out_part *part, struct buf *request)
+{
+    const struct txn_send *s = container_of(part->owner, struct txn_send, fan);
+    struct command command;
+    struct buf body = { 0 };
+    if (make_command(part, &command, &body, NULL) ==
+        ERR_OK) /* the leader refuses an empty request */
         PB_ENCODE(request,
                   PB(TxnStepRequest, .command = to_pb(buf_bytes(&body)), .hlc = s->above,
                      .since = s->since, .when_full = !txn_ops_need_space(s->ops, s->count)));
-    buf_free(&ops);
     buf_free(&body);
 }
 
 static void decode_response(const struct fan_out_part *part, struct bytes response)
 {
-    struct txn_send *s = container_of(part->owner, struct txn_send, fan);
     _Alignas(16) uint8_t room[SMALL_MESSAGE];
     struct arena arena;
     arena_init(&arena, PB_ARENA_BYTES_MAX, room, sizeof room);
     const PbTxnStepResponse *m = PB_DECODE(TxnStepResponse, response, &arena, NULL);
-    bool is_valid = m != NULL && err_is_wire(m->code);
-    fan_out_record(part, is_valid ? ERR_OK : ERR_UNDETERMINED);
-    if (is_valid && s->applied != NULL) {
-        struct txn_result r = { (err_t)m->code,    m->number, m->committed,
-                                from_pb(m->value), m->hlc,    m->is_repeat };
-        s->is_needless = !s->applied(s, part, &r) || s->is_needless;
-    }
+    if (m != NULL && err_is_wire(m->code))
+        take_result(part, &(struct txn_result){ (err_t)m->code, m->number, m->committed,
+                                                from_pb(m->value), m->hlc, m->is_repeat });
+    else
+        fan_out_record(part, ERR_UNDETERMINED);
     arena_free(&arena);
 }
 
@@ -309,6 +370,7 @@ static void send_part(struct txn_send *s)
                                             .is_eager = true,
                                             .find_route = find_route,
                                             .joins_previous = has_previous_key,
+                                            .run_here = run_here,
                                             .encode_request = encode_request,
                                             .decode_response = decode_response,
                                             .gives_up = gives_up,

@@ -1,6 +1,9 @@
 /* Sends a step to the leaders of its keys. Each region gets a step with its own ops.
  *
- *   ops --fan_out.h--> TxnStepRequest --> txn_handle_step(), here or on another store --> the region's log */
+ *   ops --fan_out.h--> this store leads the region -------------------------> the region's log
+ *                  '-> TxnStepRequest --> txn_handle_step() on its leader ---'
+ *
+ * The steps that wait for a region share its next log entry, whatever their attempts are. */
 #pragma once
 
 #include "fan_out.h"
