@@ -608,18 +608,32 @@ struct text {
     char family[64]; /* the metric whose HELP and TYPE lines were written last */
 };
 
-static void print(struct buf *b, const char *fmt, ...) PRINTF_LIKE(2, 3);
-static void print(struct buf *b, const char *fmt, ...)
+enum { NUMBER_ROOM = 32 };
+
+/* The text is made every second, and printf would take a third of an idle node's CPU time. So lines are joined from
+ * strings. Without memory the line is missing from this scrape, which is harmless. */
+#define PRINT(t, ...) print(t, (const char *const[]){ __VA_ARGS__, "\n", NULL })
+static void print(struct text *t, const char *const *strings)
 {
-    char line[1024];
-    va_list args;
-    va_start(args, fmt);
-    int len = vsnprintf(line, sizeof line, fmt, args);
-    va_end(args);
-    if (len > 0 && (size_t)len < sizeof line &&
-        buf_append(b, bytes_from(line, (size_t)len)) != ERR_OK)
-        /* no memory: this line is missing from this scrape, which is harmless */
-        return;
+    size_t before = t->out->len;
+    for (; *strings != NULL; strings++)
+        if (buf_append(t->out, BYTES(*strings)) != ERR_OK) {
+            t->out->len = before;
+            return;
+        }
+}
+
+/* Returns `n` with `decimals` of its digits behind the point, somewhere in `room`. */
+static const char *fixed_point(uint64_t n, unsigned decimals, char room[NUMBER_ROOM])
+{
+    char *at = room + NUMBER_ROOM;
+    *--at = 0;
+    for (unsigned i = 0; n > 0 || i <= decimals; i++, n /= 10) {
+        if (i == decimals && i > 0)
+            *--at = '.';
+        *--at = (char)('0' + n % 10);
+    }
+    return at;
 }
 
 /* Writes the HELP and TYPE lines before the first sample of a metric. */
@@ -629,41 +643,41 @@ static void print_head(struct text *t, const struct metric *m)
     if (strcmp(t->family, m->name) == 0)
         return;
     snprintf(t->family, sizeof t->family, "%s", m->name);
-    print(t->out, "# HELP %s %s\n# TYPE %s %s\n", m->name, m->help, m->name, kinds[m->kind]);
+    PRINT(t, "# HELP ", m->name, " ", m->help, "\n# TYPE ", m->name, " ", kinds[m->kind]);
 }
 
-/* The text is made every second, and printf takes far longer for a double. So whole numbers are printed as such. */
+static void print_sample(struct text *t, const struct metric *m, const char *suffix,
+                         const char *labels, const char *value)
+{
+    bool has_labels = labels[0] != 0;
+    PRINT(t, m->name, suffix, has_labels ? "{" : "", labels, has_labels ? "} " : " ", value);
+}
+
 static void text_sample(void *user, const struct metric *m, const char *labels, double value)
 {
-    struct text *t = user;
-    const char *open = labels[0] != 0 ? "{" : "", *close = labels[0] != 0 ? "}" : "";
-    print_head(t, m);
-    if (value >= 0 && value < 1e17 && value == (double)(unsigned long long)value)
-        print(t->out, "%s%s%s%s %llu\n", m->name, open, labels, close, (unsigned long long)value);
-    else
-        print(t->out, "%s%s%s%s %.17g\n", m->name, open, labels, close, value);
+    char room[NUMBER_ROOM];
+    bool is_whole = value >= 0 && value < 1e17 && value == (double)(uint64_t)value;
+    if (!is_whole)
+        snprintf(room, sizeof room, "%.17g", value);
+    print_head(user, m);
+    print_sample(user, m, "", labels, is_whole ? fixed_point((uint64_t)value, 0, room) : room);
 }
 
 static void text_histogram(void *user, const struct metric *m, const char *labels,
                            const struct histogram *h)
 {
-    struct text *t = user;
-    const char *comma = labels[0] != 0 ? "," : "", *open = labels[0] != 0 ? "{" : "",
-               *close = labels[0] != 0 ? "}" : "";
+    char bound[NUMBER_ROOM], count[NUMBER_ROOM];
     uint64_t cumulative = 0;
-    print_head(t, m);
-    /* the last bucket has no bound: it follows as "+Inf" */
-    for (unsigned b = 0; b + 1 < HISTOGRAM_BUCKETS; b++) {
-        cumulative += h->buckets[b];
-        unsigned long long us = histogram_bound(b);
-        print(t->out, "%s_bucket{%s%sle=\"%llu.%06llu\"} %llu\n", m->name, labels, comma,
-              us / 1000000, us % 1000000, (unsigned long long)cumulative);
+    print_head(user, m);
+    for (unsigned b = 0; b < HISTOGRAM_BUCKETS; b++) {
+        bool is_last = b + 1 == HISTOGRAM_BUCKETS;
+        cumulative = is_last ? h->count : cumulative + h->buckets[b];
+        PRINT(user, m->name, "_bucket{", labels, labels[0] != 0 ? ",le=\"" : "le=\"",
+              is_last ? "+Inf" : fixed_point(histogram_bound(b), 6, bound), "\"} ",
+              fixed_point(cumulative, 0, count));
     }
-    print(t->out, "%s_bucket{%s%sle=\"+Inf\"} %llu\n", m->name, labels, comma,
-          (unsigned long long)h->count);
-    print(t->out, "%s_sum%s%s%s %.6f\n", m->name, open, labels, close, (double)h->sum / 1e6);
-    print(t->out, "%s_count%s%s%s %llu\n", m->name, open, labels, close,
-          (unsigned long long)h->count);
+    print_sample(user, m, "_sum", labels, fixed_point(h->sum, 6, count));
+    print_sample(user, m, "_count", labels, fixed_point(h->count, 0, count));
 }
 
 void node_metrics_text(struct node *n, struct buf *ret)
