@@ -45,6 +45,7 @@ add_fuzz(damage MUTANTS 1500 USES storage raft env sim_world INCLUDES ${CMAKE_SO
 add_fuzz(txn MUTANTS 20000 USES txn)
 add_fuzz(txn_request MUTANTS 30000 USES proto decode txn storage node INCLUDES ${CMAKE_SOURCE_DIR}/runtime/node/txn)
 add_fuzz(procedure MUTANTS 3000 USES txn script LINKS PkgConfig::luajit INCLUDES ${CMAKE_SOURCE_DIR}/runtime/script)
+add_fuzz(plain_sets MUTANTS 60 USES txn script)
 add_fuzz(hyperloglog MUTANTS 3000 USES txn script INCLUDES ${CMAKE_SOURCE_DIR}/runtime/script)
 add_fuzz(records MUTANTS 2000 USES txn script LINKS PkgConfig::luajit INCLUDES ${CMAKE_SOURCE_DIR}/runtime/script)
 embed_files(fuzz_records records_file ${CMAKE_CURRENT_SOURCE_DIR} records.lua)
