@@ -8,6 +8,7 @@
 # on at most 4 connections. Then measures puts of new keys for SUSTAINED seconds (0 skips this). Flotilla and etcd
 # acknowledge a put when a majority has synced it, Tarantool when its master has. Progress is printed to stderr; the
 # results stay in build/release/bench-cluster.rows. The other systems, PEERS, are optional (make deps-bench).
+# ETCD names another program than the etcd in PATH.
 set -uo pipefail
 # shellcheck source=../scripts/lib.sh
 . "$(dirname "$0")/../scripts/lib.sh"
@@ -57,13 +58,14 @@ flotilla_start() {
 etcd_start() {
     local i peers='' ports=() peer_ports=()
     etcd_endpoints=''
+    say_version "$etcd"
     for i in 0 1 2; do
         ports[i]=$(free_port) && peer_ports[i]=$(free_port) || return 1
         peers+=${peers:+,}n$i=http://127.0.0.1:${peer_ports[i]}
         etcd_endpoints+=${etcd_endpoints:+,}127.0.0.1:${ports[i]}
     done
     for i in 0 1 2; do
-        etcd --name "n$i" --data-dir "$dir/etcd$i" --initial-cluster "$peers" --initial-cluster-state new \
+        "$etcd" --name "n$i" --data-dir "$dir/etcd$i" --initial-cluster "$peers" --initial-cluster-state new \
             --listen-client-urls "http://127.0.0.1:${ports[i]}" --advertise-client-urls "http://127.0.0.1:${ports[i]}" \
             --listen-peer-urls "http://127.0.0.1:${peer_ports[i]}" \
             --initial-advertise-peer-urls "http://127.0.0.1:${peer_ports[i]}" \
@@ -119,7 +121,7 @@ measure() {
 flotilla_start
 if [[ $wanted != *etcd* ]]; then
     :
-elif command -v etcd >/dev/null && command -v go >/dev/null &&
+elif command -v "$etcd" >/dev/null && command -v go >/dev/null &&
     GO111MODULE=off GOPATH=/usr/share/gocode GOCACHE=$(realpath "$bin/..")/gocache go build -o "$dir/etcdload" bench/peers/etcdload.go 2>"$dir/go.log"; then
     etcd_start || die "etcd does not answer"
     systems+=(etcd)

@@ -18,7 +18,7 @@ need_program
 bin=$(dirname "$flotilla") reps=${REPS:-3} each=${SECONDS_EACH:-2}
 [[ -x $bin/loadgen && -x $bin/net_floor ]] || die "$bin lacks the benchmarks: run make build-all first"
 wanted=${SYSTEMS:-redis everysec strong txn floor}
-if ! command -v redis-server >/dev/null; then
+if ! command -v "$redis_server" >/dev/null; then
     echo 'bench: Redis is not installed (make deps-bench): measured without it'
     wanted=${wanted/redis/} wanted=${wanted/everysec/}
 fi

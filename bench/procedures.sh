@@ -91,7 +91,7 @@ hot_part() {
     read -ra systems <<<"${SYSTEMS:-put procedure tarantool redis tarantool-async redis-async}"
     start_with_app hot
     ! has tarantool tarantool || port[tarantool]=$tarantool_port
-    ! has redis redis-server || port[redis]=$redis_port
+    ! has redis "$redis_server" || port[redis]=$redis_port
     for callers in ${CALLERS:-1 16 64 256}; do
         for ((rep = 0; rep < reps; rep++)); do
             for system in "${systems[@]}"; do

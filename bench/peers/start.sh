@@ -2,6 +2,15 @@
 # kills them. Source it after scripts/lib.sh.
 # shellcheck shell=bash disable=SC2034,SC2154 # the variables of the caller
 
+# Debian 12 has old peers. ETCD and REDIS_SERVER name other programs; bench/README.md says where to get them.
+etcd=${ETCD:-etcd} redis_server=${REDIS_SERVER:-redis-server}
+for variable in ETCD REDIS_SERVER; do
+    [ -z "${!variable:-}" ] || "${!variable}" --version >/dev/null || die "$variable must name the peer's program, not \"${!variable}\""
+done
+
+# say_version PROGRAM
+say_version() { echo "bench: the peer is $("$1" --version | sed -n '1s/ sha=.*//; 1p')" >&2; }
+
 # Starts a master and two replicas.
 tarantool_start() {
     local i tries port master=''
@@ -23,10 +32,11 @@ tarantool_start() {
 # redis_start [SERVERS]: starts a master and two replicas, or fewer. All sync their append-only file before they answer.
 redis_start() {
     local i tries port master='' ready='eady to accept connections'
+    say_version "$redis_server"
     for ((i = 1; i <= ${1:-3}; i++)); do
         port=$(free_port) && mkdir "$dir/redis$i" || return 1
         : >"$dir/redis$i.log"
-        redis-server --port "$port" --bind 127.0.0.1 --dir "$dir/redis$i" --appendonly yes --appendfsync always --save '' \
+        "$redis_server" --port "$port" --bind 127.0.0.1 --dir "$dir/redis$i" --appendonly yes --appendfsync always --save '' \
             --repl-diskless-sync-delay 0 ${master:+--replicaof 127.0.0.1 "$master"} >"$dir/redis$i.log" 2>&1 &
         pids[redis]+=${pids[redis]:+,}$!
         for ((tries = 0; tries < 200; tries++)); do
