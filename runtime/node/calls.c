@@ -186,6 +186,15 @@ static err_t refuse_without_room(const struct node_call *c, err_t rc, struct buf
     return e.code;
 }
 
+uint64_t node_call_count(const struct node_call *c, err_t rc)
+{
+    unsigned code = (unsigned)err_to_wire(rc);
+    uint64_t us = (env_now(c->served->calls->env) - c->began) / 1000;
+    c->served->outcomes[code < NODE_CODES ? code : ERR_INTERNAL]++;
+    histogram_add(&c->served->latency_us, us);
+    return us;
+}
+
 void node_call_reply(const struct node_call *c, err_t rc, struct buf *body)
 {
     struct node_served *served = c->served;
@@ -194,10 +203,7 @@ void node_call_reply(const struct node_call *c, err_t rc, struct buf *body)
         rc = authorize_again(c, body);
     if (body->len > NET_ANSWER_SMALL)
         rc = refuse_without_room(c, rc, body);
-    unsigned code = (unsigned)err_to_wire(rc);
-    uint64_t us = (env_now(calls->env) - c->began) / 1000;
-    served->outcomes[code < NODE_CODES ? code : ERR_INTERNAL]++;
-    histogram_add(&served->latency_us, us);
+    uint64_t us = node_call_count(c, rc);
     if (!c->is_forwarded && (rc == ERR_OK || rc == ERR_NOT_FOUND || rc == ERR_CONFLICT))
         hot_offer_request(calls->hot, served->method, c->request->body);
     if (us > SLOW_MS * 1000 || is_failure(rc))

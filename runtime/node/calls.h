@@ -105,6 +105,8 @@ static inline void node_call_run(struct node_served *served, const struct net_re
 void node_calls_ask(struct node_calls *calls, const struct net_request *request, struct buf *body,
                     void (*answer)(void *user, struct bytes response), void *user);
 
+/* Adds a call that ends with `rc` to its method's metrics, as each response does. Returns its microseconds. */
+uint64_t node_call_count(const struct node_call *c, err_t rc);
 /* Sends the response `body`, whose status is `rc`. Afterwards `body` is empty, but may still have memory: use it again,
  * or free it. If there is no room for a large response, and the request has changed nothing, sends SERVER_IS_BUSY. */
 void node_call_reply(const struct node_call *c, err_t rc, struct buf *body);

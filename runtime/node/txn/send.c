@@ -88,7 +88,7 @@ bool txn_ops_need_space(const struct txn_op *ops, uint32_t count)
 
 struct proposed {
     struct node_txn *txn;
-    struct node_call call;     /* of another store's step */
+    struct node_call call;     /* of this store's own step only what node_call_count() needs */
     struct fan_out_part *part; /* of this store's own step; else NULL */
     struct arena arena;
     struct buf own_body;
@@ -119,17 +119,20 @@ static void take_result(const struct fan_out_part *part, const struct txn_result
 /* This and the next function end the step, and free it. */
 static void answer(struct proposed *p, const struct txn_result *r)
 {
-    if (p->part != NULL)
+    if (p->part != NULL) {
+        (void)node_call_count(&p->call, ERR_OK);
         take_result(p->part, r);
-    else
+    } else {
         NODE_ANSWER(&p->call, TxnStepResponse, .hlc = r->hlc, .code = r->rc, .number = r->number,
                     .committed = r->committed, .is_repeat = r->is_repeat, .value = to_pb(r->value));
+    }
     proposed_free(p);
 }
 
 static void refuse(struct proposed *p, err_t rc, const char *why, uint32_t backoff_ms)
 {
     if (p->part != NULL) {
+        (void)node_call_count(&p->call, rc);
         fan_out_record(p->part, err_to_wire(rc));
         fan_out_explain(p->part->owner, err_to_wire(rc), BYTES(why), backoff_ms);
     } else {
@@ -299,6 +302,9 @@ static void run_here(struct fan_out_part *part)
 {
     const struct txn_send *s = container_of(part->owner, struct txn_send, fan);
     struct proposed *p = proposed_new(s->txn, s->fan.deadline, s->fan.zone);
+    struct node *n = s->txn->node;
+    p->call.served = node_calls_find(&n->calls, NET_TXN_STEP);
+    p->call.began = env_now(n->env);
     p->part = part;
     p->write.when_full = !txn_ops_need_space(s->ops, s->count);
     if (make_command(part, &p->command, &p->own_body, &p->write.error) != ERR_OK)
@@ -312,8 +318,8 @@ static void encode_request(const struct fan_out_part *part, struct buf *request)
     const struct txn_send *s = container_of(part->owner, struct txn_send, fan);
     struct command command;
     struct buf body = { 0 };
-    if (make_command(part, &command, &body, NULL) ==
-        ERR_OK) /* the leader refuses an empty request */
+    /* after an error the request stays empty, and the leader refuses it */
+    if (make_command(part, &command, &body, NULL) == ERR_OK)
         PB_ENCODE(request,
                   PB(TxnStepRequest, .command = to_pb(buf_bytes(&body)), .hlc = s->above,
                      .since = s->since, .when_full = !txn_ops_need_space(s->ops, s->count)));
