@@ -21,7 +21,7 @@ static int fail(const struct stream *s, const char *what)
                : cli_fail(s->cli, CLI_UNREACHABLE, "could not %s %s: %s", what, s->name, why);
 }
 
-static bool connect_to(struct stream *s, const struct addrinfo *a)
+static bool connect_once(struct stream *s, const struct addrinfo *a)
 {
     uint32_t ms = s->cli->timeout_ms != 0 ? s->cli->timeout_ms : TIMEOUT_DEFAULT_MS;
     struct timeval limit = { ms / 1000, (long)(ms % 1000) * 1000 };
@@ -33,6 +33,15 @@ static bool connect_to(struct stream *s, const struct addrinfo *a)
     setsockopt(s->fd, SOL_SOCKET, SO_RCVTIMEO, &limit, sizeof limit);
     setsockopt(s->fd, IPPROTO_TCP, TCP_NODELAY, &(int){ 1 }, sizeof(int));
     return connect(s->fd, a->ai_addr, a->ai_addrlen) == 0;
+}
+
+/* A program that was stopped gets EINTR when it continues. */
+static bool connect_to(struct stream *s, const struct addrinfo *a)
+{
+    for (errno = EINTR; errno == EINTR && !*s->interrupted;)
+        if (connect_once(s, a))
+            return true;
+    return false;
 }
 
 int stream_open(struct stream *s, const char *host, const char *port,
@@ -47,7 +56,7 @@ int stream_open(struct stream *s, const char *host, const char *port,
     if (rc != 0)
         return cli_fail(s->cli, CLI_UNREACHABLE, "could not find the host \"%s\": %s", host,
                         gai_strerror(rc));
-    for (a = found; a != NULL && (*s->interrupted || !connect_to(s, a));)
+    for (a = found; a != NULL && !connect_to(s, a);)
         a = a->ai_next;
     int code = a == NULL ? fail(s, "connect to") : CLI_OK;
     freeaddrinfo(found);
