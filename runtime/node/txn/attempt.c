@@ -299,6 +299,8 @@ static void range_validated(struct txn_range *r, err_t rc)
     struct attempt *a = check->attempt;
     if (r->newest > a->commit->newest)
         a->commit->newest = r->newest;
+    if (r->hlc > a->commit->newest) /* locks, expiries and timers are not in `newest` */
+        a->commit->newest = r->hlc;
     if (rc == ERR_OK && a->committed != 0 && r->newest > a->committed) {
         a->must_retry = true;
     } else if (rc == ERR_CONFLICT) {

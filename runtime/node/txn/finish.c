@@ -72,11 +72,16 @@ static void send_step(struct finish *f, enum txn_step_kind kind, const struct tx
     txn_send(f->txn, &f->send);
 }
 
+static void stay_above(struct txn_send *s, uint64_t stamp)
+{
+    s->above = stamp > s->above ? stamp : s->above;
+}
+
 /* A step that a region has applied without effect counts as refused. */
 static bool note_unlocked(struct txn_send *s, const struct fan_out_part *part,
                           const struct txn_result *r)
 {
-    (void)s;
+    stay_above(s, r->hlc);
     fan_out_record(part, r->rc);
     return true;
 }
@@ -152,6 +157,7 @@ static void list_locks(struct txn_range *r, err_t rc)
     struct finish *f = container_of(r, struct finish, range);
     struct bytes first, last;
     f->failure = rc != ERR_OK ? rc : f->failure;
+    stay_above(&f->send, r->hlc); /* of the keys that are finished already */
     if (!txn_take_key(&f->later_ranges, &first) || !txn_take_key(&f->later_ranges, &last)) {
         unlock(f);
         return;

@@ -4,7 +4,9 @@
  *                           --aborted----> RELEASE
  *
  * The primary is last, because its lock is the only record of the commit. If it lists ranges, their leaders first say
- * which keys are still locked. Many keys go in parts. */
+ * which keys are still locked. Many keys go in parts.
+ *
+ * The primary is also last by its stamp. So the rows as of any stamp have that record while another key is locked. */
 #pragma once
 
 #include "txn/row.h"

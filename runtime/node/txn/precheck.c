@@ -49,6 +49,7 @@ static void read_rows(struct region_barrier *b)
     for (size_t bytes = 0; has_passed && txn_take_op(&c->step.ops, &op); bytes += stored.len)
         has_passed = bytes <= c->txn->limits->part.bytes && passes(c, &op, &stored);
     buf_free(&stored);
+    c->hlc = region_hlc_certain(c->txn->node->regions);
     c->done(c, has_passed);
 }
 

@@ -14,6 +14,7 @@ struct txn_precheck {
     const struct command *command; /* a TXN_COMMIT with the time of its call */
     uint64_t deadline;
     void (*done)(struct txn_precheck *c, bool has_passed); /* perhaps at once */
+    uint64_t hlc; /* set before `done`: no row that was read has a greater stamp */
 
     struct node_txn *txn; /* the rest is private */
     struct txn_step step;

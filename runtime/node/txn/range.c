@@ -37,7 +37,8 @@ static void page_tested(struct txn_read *r, err_t rc, const struct err *e,
     if (rc == ERR_OK)
         NODE_ANSWER(&t->call, TxnRangeResponse, .next_key = to_pb(buf_bytes(&r->next)),
                     .locked_keys = to_pb(buf_bytes(&t->locked)),
-                    .newest = r->deleted.newest > t->newest ? r->deleted.newest : t->newest);
+                    .newest = r->deleted.newest > t->newest ? r->deleted.newest : t->newest,
+                    .hlc = region_hlc_certain(t->regions));
     else
         node_call_fail(&t->call, rc, e->msg, txn_backoff_ms(rc));
     buf_free(&r->next);
@@ -112,6 +113,7 @@ static void decode_response(const struct fan_out_part *part, struct bytes respon
         must_append(&r->next, from_pb(m->next_key));
         r->start = buf_bytes(&r->next);
         r->newest = m->newest > r->newest ? m->newest : r->newest;
+        r->hlc = m->hlc > r->hlc ? m->hlc : r->hlc;
         if (r->locked != NULL)
             must_append(r->locked, from_pb(m->locked_keys));
     }

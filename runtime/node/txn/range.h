@@ -21,6 +21,7 @@ struct txn_range {
     void (*done)(struct txn_range *r, err_t rc);
     uint64_t region; /* set before `done`: that of the last page; 0: not known */
     uint64_t newest; /* the same: no key has changed after this stamp */
+    uint64_t hlc;    /* the same: no entry that has written the range has a greater stamp */
 
     struct node_txn *txn; /* the rest is private */
     struct buf next;

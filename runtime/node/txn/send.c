@@ -178,7 +178,7 @@ static void prechecked(struct txn_precheck *c, bool has_passed)
 {
     struct proposed *p = container_of(c, struct proposed, precheck);
     if (has_passed)
-        answer(p, &(struct txn_result){ .rc = ERR_OK });
+        answer(p, &(struct txn_result){ .rc = ERR_OK, .hlc = c->hlc });
     else
         region_propose(p->txn->node->regions, &p->write);
 }
