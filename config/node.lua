@@ -223,6 +223,13 @@ return {
     polls_max = 10000,
   },
 
+  -- The changes that `flotilla backup follow` reads.
+  backup = {
+    -- Memory for the latest changes while somebody follows them, beyond memory_bytes; 0: a quarter of that.
+    -- A follower that is further behind leaves a gap.
+    buffer_bytes = 0,
+  },
+
   -- The hybrid logical clock, which stamps every write.
   hlc = {
     -- A stamp is refused if it is ahead of this machine's clock by more than this.

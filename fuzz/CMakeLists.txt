@@ -55,6 +55,7 @@ add_fuzz(http_data MUTANTS 10000 USES net node INCLUDES ${CMAKE_SOURCE_DIR}/runt
 add_fuzz(resp MUTANTS 50000 USES node INCLUDES ${CMAKE_SOURCE_DIR}/runtime/node)
 add_fuzz(redis_reply MUTANTS 1500 USES txn script)
 embed_files(fuzz_redis_reply redis_client_file ${CMAKE_SOURCE_DIR}/cli/lua redis_client.lua)
+add_fuzz(changes MUTANTS 2000 USES backup)
 add_fuzz(import MUTANTS 5000 USES import)
 add_fuzz(config MUTANTS 150 USES env pd config INCLUDES ${CMAKE_SOURCE_DIR}/runtime/config)
 add_fuzz(cgroup MUTANTS 3000 USES env pd config sim_world)

@@ -179,6 +179,12 @@ groups:
         annotations:
           summary: "The last good backup is {{ $value | humanizeDuration }} old."
           help: "The job that makes backups fails or does not run. Read its log: journalctl -u flotilla-backup."
+      - alert: FlotillaChangesBehind
+        expr: flotilla_pd_changes_delay_seconds > (flotilla_pd_changes_alert_after_seconds > 0)
+        labels: { severity: warning }
+        annotations:
+          summary: "The repository of the changes, or this standby, is {{ $value | humanizeDuration }} behind."
+          help: "flotilla backup status names the cause if it is known. Read the log: journalctl -u flotilla-follow, or -u flotilla-standby."
       - alert: FlotillaTimerFails
         expr: flotilla_procedure_failing_timers{procedure!=".index_stopped"} > 0
         for: 1m

@@ -288,10 +288,22 @@ end
 ---@param add kv.AddAlert
 ---@param last table  the result of backup.status
 local function check_backup(add, last)
-  if last.ok or not last.time then return end
+  local is_too_old = (last.alert_after_ms or 0) > 0 and last.age_ms > last.alert_after_ms
+  if not (last.time and (last.problem or is_too_old)) then return end
   add('warning', last.problem and ('The last backup in %s no longer counts as good: %s.'):format(last.repository, last.problem)
     or ('The last good backup in %s is %s old.'):format(last.repository, duration(last.age_ms)),
     'The job that makes backups fails or does not run. Read its log, for example with journalctl -u flotilla-backup.', 'backup status')
+end
+
+---@param add kv.AddAlert
+---@param last table  the result of backup.status
+local function check_changes(add, last)
+  if (last.changes_alert_after_ms or 0) == 0 or last.changes_delay_ms <= last.changes_alert_after_ms then return end
+  local text = last.is_standby and 'This standby of %s is %s behind%s.' or 'The changes in %s are %s behind%s.'
+  local reason = last.changes_problem and ': ' .. last.changes_problem or ''
+  add('warning', text:format(last.changes_repository, duration(last.changes_delay_ms), reason),
+    last.is_standby and 'Read the logs of `flotilla restore --follow`, and of the follower of the first cluster.'
+      or 'The follower fails or does not run. Read its log, for example with journalctl -u flotilla-follow.', 'backup status')
 end
 
 --- Adds what a user's alerts have found, and the failures of those and of jobs.
@@ -335,6 +347,7 @@ return function(_, facts, record)
     check_rules(add, cluster.rules or {})
     check_guards(add, (cluster.rules or {}).guards or {})
     check_backup(add, cluster.backup or {})
+    check_changes(add, cluster.backup or {})
     check_own(add, cluster.periodic or {})
   end
   return alerts

@@ -22,9 +22,14 @@ err_t backup_row_put(struct buf *ret, const struct backup_row *row)
 static bool header_is_valid(const struct backup_row *row, uint64_t ns, uint64_t key_len,
                             uint64_t value_len)
 {
-    if (ns == 0 || ns > UINT32_MAX || key_len == 0 || key_len > BACKUP_KEY_MAX ||
-        value_len > BACKUP_VALUE_MAX)
+    if (ns > UINT32_MAX || key_len > BACKUP_KEY_MAX || value_len > BACKUP_VALUE_MAX)
         return false;
+    if (row->kind == BACKUP_NAMESPACE || row->kind == BACKUP_SYSTEM)
+        return true;
+    if (ns == 0 || key_len == 0)
+        return false;
+    if (backup_row_is_absent(row))
+        return row->version == 0 && value_len == 0;
     if (row->kind == BACKUP_RAW)
         return row->version == 0;
     return row->version != 0 &&
@@ -32,6 +37,11 @@ static bool header_is_valid(const struct backup_row *row, uint64_t ns, uint64_t 
 }
 
 bool backup_row_take(struct bytes *in, struct backup_row *ret)
+{
+    return in->len > 0 && in->data[0] <= BACKUP_DELETED && backup_row_take_any(in, ret);
+}
+
+bool backup_row_take_any(struct bytes *in, struct backup_row *ret)
 {
     struct bytes rest = *in;
     struct backup_row row;

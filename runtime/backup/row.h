@@ -13,6 +13,12 @@ enum backup_row_kind {
     /* a value with a version: of a versioned key, an assertion, or a key of an eventual namespace */
     BACKUP_VERSIONED = 2,
     BACKUP_DELETED = 3, /* the version of a deleted versioned key; it has no value */
+    /* Only changes (change.h) have the other kinds. These two have neither a version nor a value: */
+    BACKUP_NO_RAW = 4,       /* the raw key was deleted */
+    BACKUP_NO_VERSIONED = 5, /* the versioned key has no row, not even a tombstone */
+    /* A namespace was created, changed or dropped. The key is its name, the value its stored mode (base/mode.h). */
+    BACKUP_NAMESPACE = 6,
+    BACKUP_SYSTEM = 7, /* the row of the system namespace with this key was put; it has no value */
 };
 
 enum {
@@ -32,3 +38,16 @@ MUST_USE err_t backup_row_put(struct buf *ret, const struct backup_row *row);
 /* Takes the next row from `in`; `ret` points into the same memory. False: `in` is empty, or begins with a malformed
  * row. */
 MUST_USE bool backup_row_take(struct bytes *in, struct backup_row *ret);
+/* The same, but also takes the kinds of changes. */
+MUST_USE bool backup_row_take_any(struct bytes *in, struct backup_row *ret);
+
+static inline bool backup_row_is_raw(const struct backup_row *row)
+{
+    return row->kind == BACKUP_RAW || row->kind == BACKUP_NO_RAW;
+}
+
+/* Returns true if the row only says that its key has none. */
+static inline bool backup_row_is_absent(const struct backup_row *row)
+{
+    return row->kind == BACKUP_NO_RAW || row->kind == BACKUP_NO_VERSIONED;
+}

@@ -44,6 +44,9 @@ enum net_method {
     NET_RESTORE_ROWS = 0x0805, /* a BatchRequest with the rows of a backup */
     NET_RESTORE_BEGIN = 0x0806,
     NET_RESTORE_END = 0x0807,
+    NET_CHANGES_PLAN = 0x0808,
+    NET_CHANGES_READ = 0x0809,
+    NET_CHANGES_SURVEY = 0x080a, /* only nodes may call this */
     NET_TXN = 0x0901,
     NET_TXN_READ = 0x0902,
     NET_WATCH = 0x0903,

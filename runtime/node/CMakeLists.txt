@@ -8,7 +8,7 @@ add_layer(node USES base backup assert eventual txn env fields proto decode raft
           access/tokens.c access/users.c access/users_copy.c
           assertions/append.c assertions/assertions.c assertions/query.c assertions/read.c assertions/reindex.c
           assertions/place.c assertions/silent_shards.c assertions/write.c
-          backup/backup.c backup/begin.c backup/cut.c backup/read.c backup/restore.c
+          backup/backup.c backup/begin.c backup/changes_plan.c backup/changes_store.c backup/cut.c backup/read.c backup/restore.c
           buckets/cores.c buckets/local_read.c buckets/sharding.c
           cluster/join.c cluster/other_stores.c cluster/pd_client.c cluster/pd_service.c cluster/reports.c cluster/round_trips.c cluster/routes.c
           cluster/run_operators.c cluster/store_check.c cluster/stores_file.c cluster/survey.c

@@ -8,6 +8,7 @@
 #include "base/container.h"
 #include "base/must.h"
 #include "cluster/pd_service.h"
+#include "cluster/standby.h"
 #include "drop/drop.h"
 #include "hashed/hashed.h"
 #include "node_int.h"
@@ -142,6 +143,8 @@ static err_t check_request(struct node_namespaces *n, struct node_namespace_crea
         return err_set(&c->error, ERR_INVALID_ARGUMENT,
                        "a namespace name must have 1 to %d characters from a-z, 0-9, _ and -",
                        NAME_MAX_LEN);
+    if (!c->restoring && node_is_standby_for(n->node->pd_client, PD_PAUSED_STANDBY))
+        return err_set(&c->error, ERR_FAILED_PRECONDITION, NODE_IS_STANDBY);
     err_t rc = choose_mode(n, c);
     if (rc == ERR_OK && c->restoring)
         rc = node_pd_service_check_version(n->node, PD_VERSION_RESTORE, &c->error);

@@ -8,6 +8,7 @@
 #include "pd/directives.h"
 #include "pd/ids.h"
 #include "pd/operators.h"
+#include "pd/archive.h"
 #include "pd/last_backup.h"
 #include "pd/pause.h"
 #include "pd/pd.h"
@@ -157,6 +158,7 @@ struct pd {
     struct pd_damping damping;
     struct pd_pause pause;
     struct pd_last_backup backup;
+    struct pd_archive archive;
     struct pd_tokens tokens;
     struct pd_revoked revoked;
     struct pd_redis_options redis;

@@ -431,6 +431,8 @@ err_t apply_write_version(struct apply *apply, const struct command *command, bo
         rc = layout_cas_value(version, live ? command->value : (struct bytes){ 0 }, &apply->value);
     if (rc != ERR_OK)
         return err_set(e, rc, "no memory to apply a command");
+    apply_note_change(apply, live ? BACKUP_VERSIONED : BACKUP_DELETED, command->namespace_id,
+                      version, command->key, live ? command->value : BYTES(""));
     if (live) {
         if (command->kind != COMMAND_CAS && command->kind != COMMAND_EVENTUAL)
             /* a step, or a restore */
@@ -573,6 +575,8 @@ err_t apply_purge(struct apply *apply, const struct command *command, struct err
         return err_set(e, rc, "no memory to apply a command");
     apply->ops->del(apply->batch, ENGINE_CAS, buf_bytes(&apply->key));
     apply->ops->del(apply->batch, ENGINE_META, buf_bytes(&apply->value));
+    apply_note_change(apply, BACKUP_NO_VERSIONED, command->namespace_id, /* version */ 0,
+                      command->key, BYTES(""));
     return ERR_OK;
 }
 
@@ -584,7 +588,9 @@ err_t apply_raw(struct apply *apply, const struct command *command, struct err *
     if (layout_key(command->namespace_id, command->key, &apply->key) != ERR_OK)
         return err_set(e, ERR_NOMEM, "no memory for a key");
     struct bytes key = buf_bytes(&apply->key);
-    bool live = command->kind != COMMAND_RAW_DELETE;
+    bool live = command->kind != COMMAND_RAW_DELETE && !command->deleted;
+    apply_note_change(apply, live ? BACKUP_RAW : BACKUP_NO_RAW, command->namespace_id,
+                      /* version */ 0, command->key, live ? command->value : BYTES(""));
     if (live) {
         stretches_put_key(&apply->written_keys[ENGINE_DEFAULT], key);
         apply->ops->put(apply->batch, ENGINE_DEFAULT, key, command->value);
@@ -673,6 +679,13 @@ static err_t apply_fill(struct apply *apply, const struct command *command,
     struct current current;
     if (command->fill == COMMAND_FILL_RAW)
         return fill_raw(apply, command, e);
+    if (command->fill == COMMAND_REPLACE_RAW)
+        return apply_raw(apply, command, e);
+    if (command->fill == COMMAND_REPLACE_VERSIONED)
+        return command->expected_version == 0
+                   ? apply_purge(apply, command, e)
+                   : apply_write_version(apply, command, !command->deleted,
+                                         command->expected_version, e);
     err_t rc = apply_read_current(apply, command, &current, e);
     if (rc == ERR_CORRUPTION || (rc == ERR_OK && current.version == UINT64_MAX)) {
         result->rc = rc == ERR_OK ? ERR_OVERFLOW : rc;
@@ -709,6 +722,9 @@ static err_t apply_namespace(struct apply *apply, const struct command *command,
         return err_set(e, rc, "no memory to apply a command");
     apply->ops->put(apply->batch, ENGINE_META, bytes_from(key, sizeof key),
                     buf_bytes(&apply->value));
+    apply_note_change(apply, BACKUP_NAMESPACE, command->namespace_id,
+                      BACKUP_IS_NEW | (command->restoring ? BACKUP_IS_RESTORING : 0), command->key,
+                      command->value);
     return ERR_OK;
 }
 
@@ -738,6 +754,9 @@ static err_t apply_namespace_change(struct apply *apply, const struct command *c
         rc = mode_put_stored(&ns->mode, ns->function, &mode);
     if (rc == ERR_OK)
         rc = layout_namespace(BYTES(ns->name), buf_bytes(&mode), ns->restoring, &apply->value);
+    if (rc == ERR_OK)
+        apply_note_change(apply, BACKUP_NAMESPACE, ns->id, ns->restoring ? BACKUP_IS_RESTORING : 0,
+                          BYTES(ns->name), buf_bytes(&mode));
     buf_free(&mode);
     if (rc != ERR_OK)
         return err_set(e, rc, "no memory to apply a command");
@@ -762,6 +781,23 @@ static void apply_tso_window(struct apply *apply, const struct command *command,
     apply->tso_staged = result->version = command->window_end_ms;
 }
 
+static err_t apply_system(struct apply *apply, const struct command *command, uint64_t hlc,
+                          struct storage_result *result, struct err *e)
+{
+    struct mvcc_batch batch = { 0 };
+    err_t rc = system_apply(apply->system, apply->batch, command, hlc, result, e);
+    if (rc == ERR_OK && result->rc == ERR_OK && apply->changes != NULL) {
+        struct arena arena = { .cap = SIZE_MAX };
+        rc = mvcc_batch_decode(command->value, &arena, &batch, e);
+        for (size_t i = 0; rc == ERR_OK && i < batch.count; i++)
+            if (!batch.mutations[i].remove && batch.mutations[i].key.len <= BACKUP_KEY_MAX)
+                apply_note_change(apply, BACKUP_SYSTEM, /* ns */ 0, /* version */ 0,
+                                  batch.mutations[i].key, BYTES(""));
+        arena_free(&arena);
+    }
+    return rc;
+}
+
 /* ---- Any command ---- */
 
 err_t apply_command(struct apply *apply, const struct command *command, uint64_t hlc,
@@ -773,8 +809,10 @@ err_t apply_command(struct apply *apply, const struct command *command, uint64_t
         struct txn_step step = apply_step_of(command);
         return apply_step(apply, command, &step, hlc, result, e);
     }
-    if (apply->steps != NULL)
+    if (apply->steps != NULL) {
+        apply_note_steps(apply);
         txn_batch_evict(apply->steps, command->namespace_id, command->key);
+    }
     if (command->kind == COMMAND_NAMESPACE)
         return apply_namespace(apply, command, result, e);
     if (command->kind == COMMAND_RENAME || command->kind == COMMAND_DROP ||
@@ -793,7 +831,7 @@ err_t apply_command(struct apply *apply, const struct command *command, uint64_t
     if (command_is_admin(command->kind))
         return ERR_OK; /* the region layer applies administrative commands */
     if (command->kind == COMMAND_SYSTEM)
-        return system_apply(apply->system, apply->batch, command, hlc, result, e);
+        return apply_system(apply, command, hlc, result, e);
     if (command->kind == COMMAND_RAW_PUT || command->kind == COMMAND_RAW_DELETE)
         return apply_raw(apply, command, e);
     if (command->kind == COMMAND_EVENTUAL)

@@ -81,8 +81,8 @@ static void visit_rows(struct visit *v, const struct command *c)
     case COMMAND_EVENTUAL:
     case COMMAND_PURGE:
     case COMMAND_ROW:
-        visit_key(v, c->namespace_id, c->key, c->fill == COMMAND_FILL_RAW,
-                  c->fill != COMMAND_FILL_RAW);
+        visit_key(v, c->namespace_id, c->key, command_fill_is_raw(c->fill),
+                  !command_fill_is_raw(c->fill));
         return;
     case COMMAND_TXN:
         for (struct txn_op op; txn_take_op(&ops, &op);) /* side rows are raw */

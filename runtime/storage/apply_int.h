@@ -2,6 +2,7 @@
 #pragma once
 
 #include "apply.h"
+#include "backup/change.h"
 #include "base/arena.h"
 #include "base/map.h"
 #include "txn/step.h"
@@ -87,7 +88,17 @@ struct apply {
     struct replaced_rows replaced;
     struct engine_batch *history; /* writes them ahead when they exceed HISTORY_BYTES_MAX */
     struct buf key, value, read;  /* reused: an encoded key, an encoded value, and what was read */
+    struct buf *changes;          /* storage_apply_note_changes(); NULL: none are noted */
+    uint64_t stamp;               /* of the entry that is being applied */
 };
+
+static inline void apply_note_change(struct apply *apply, enum backup_row_kind kind, uint32_t ns,
+                                     uint64_t version, struct bytes key, struct bytes value)
+{
+    if (apply->changes != NULL)
+        backup_change_put(apply->changes, &(struct backup_change){
+                                              apply->stamp, { kind, ns, version, key, value } });
+}
 
 /* The newest state of a versioned key. */
 struct current {
@@ -139,6 +150,8 @@ bool apply_share_holes(struct apply *apply, uint64_t region, uint64_t right);
 err_t apply_app(struct apply *apply, uint64_t region, const struct command *command, struct err *e);
 
 /* apply_steps.c */
+/* Notes the rows that steps have changed since the last call. They are written only at the commit. */
+void apply_note_steps(struct apply *apply);
 void apply_put_history(struct apply *apply, struct engine_batch *batch); /* empties `replaced` */
 struct txn_step apply_step_of(const struct command *command); /* {0} for any other command */
 err_t apply_step(struct apply *apply, const struct command *command, const struct txn_step *step,

@@ -54,8 +54,13 @@ static err_t write_for_step(void *self, const struct txn_stored *row, struct err
 {
     struct apply *apply = self;
     enum engine_family family = row->is_side ? ENGINE_DEFAULT : ENGINE_CAS;
-    if (apply->begun)
-        return write_evicted(apply, row, e);
+    if (apply->begun) {
+        struct buf *changes = apply->changes;
+        apply->changes = NULL; /* apply_note_steps() has noted the row, with its own stamp */
+        err_t rc = write_evicted(apply, row, e);
+        apply->changes = changes;
+        return rc;
+    }
     buf_clear(&apply->key);
     buf_clear(&apply->value);
     if (layout_key(row->ns, row->key, &apply->key) != ERR_OK ||
@@ -69,6 +74,25 @@ static err_t write_for_step(void *self, const struct txn_stored *row, struct err
         apply->ops->put(apply->batch, family, buf_bytes(&apply->key),
                         row->is_side ? row->bytes : buf_bytes(&apply->value));
     return ERR_OK;
+}
+
+static err_t note_for_step(void *self, const struct txn_stored *row, struct err *e)
+{
+    bool exists = row->bytes.len > 0;
+    (void)e;
+    if (row->is_side)
+        apply_note_change(self, exists ? BACKUP_RAW : BACKUP_NO_RAW, row->ns, /* version */ 0,
+                          row->key, row->bytes);
+    else
+        apply_note_change(self, exists ? BACKUP_VERSIONED : BACKUP_NO_VERSIONED, row->ns,
+                          row->version, row->key, row->bytes);
+    return ERR_OK;
+}
+
+void apply_note_steps(struct apply *apply)
+{
+    if (apply->changes != NULL && apply->steps != NULL)
+        txn_batch_report(apply->steps, note_for_step);
 }
 
 void apply_put_history(struct apply *apply, struct engine_batch *batch)

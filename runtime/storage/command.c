@@ -292,6 +292,10 @@ static bool fits_fill(const struct command *c)
         return false;
     if (c->fill == COMMAND_FILL_RAW)
         return c->expected_version == 0 && !c->deleted && c->value.len <= COMMAND_VALUE_MAX;
+    if (c->fill == COMMAND_REPLACE_RAW)
+        return c->expected_version == 0 && c->value.len <= COMMAND_VALUE_MAX;
+    if (c->fill == COMMAND_REPLACE_VERSIONED)
+        return c->expected_version != 0 || c->deleted;
     if (c->fill == COMMAND_FILL_EVENTUAL)
         return eventual_row_decode_version(c->expected_version, c->value, &row) && !row.merges;
     if (c->fill == COMMAND_FILL_MERGED)

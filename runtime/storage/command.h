@@ -58,7 +58,16 @@ enum command_fill {
     COMMAND_FILL_VERSIONED = 2, /* its version is raised above that of a tombstone */
     COMMAND_FILL_EVENTUAL = 3,  /* it gets the lowest stamp that wins over a tombstone */
     COMMAND_FILL_MERGED = 4,    /* the same in a namespace with a merge function */
+    /* A standby stores its rows whatever their keys have. A versioned one with the version 0 removes the key and its
+     * tombstone. Only the sequence numbers keep late requests out. Cluster version 6 */
+    COMMAND_REPLACE_RAW = 5,
+    COMMAND_REPLACE_VERSIONED = 6,
 };
+
+static inline bool command_fill_is_raw(uint32_t fill)
+{
+    return fill == COMMAND_FILL_RAW || fill == COMMAND_REPLACE_RAW;
+}
 
 enum {
     COMMAND_KEY_MAX = 4096,       /* bytes */

@@ -76,6 +76,7 @@ struct storage_apply {
     bool any_values;         /* at least one result owns a value, which must be freed */
     bool has_steps;          /* a command of the decoded items is a COMMAND_TXN */
     struct txn_batch *steps; /* NULL until one was */
+    struct buf *changes;     /* storage_apply_note_changes() */
 };
 
 struct storage_apply *storage_apply_new(struct storage *store)
@@ -215,6 +216,11 @@ void storage_apply_take_over(struct storage_apply *apply, uint64_t from)
 {
     assert(apply->snap_count > 0 && !apply->ran);
     apply->snaps[apply->snap_count - 1].from = from;
+}
+
+void storage_apply_note_changes(struct storage_apply *apply, struct buf *changes)
+{
+    apply->changes = changes;
 }
 
 size_t storage_apply_bytes(const struct storage_apply *apply)
@@ -366,6 +372,8 @@ static err_t apply_item(struct storage *store, struct storage_apply *apply, stru
                         struct err *e)
 {
     err_t rc = ERR_OK;
+    store->apply->changes = apply->changes;
+    store->apply->stamp = item->hlc;
     for (uint32_t done = 0, count; done < item->count && rc == ERR_OK; done += count) {
         struct command_with_result *request = &apply->commands[item->first + done];
         count = 1;
@@ -380,6 +388,7 @@ static err_t apply_item(struct storage *store, struct storage_apply *apply, stru
             apply->any_values = apply->any_values || request[i].result.value.data != NULL;
     }
     if (apply->has_steps) {
+        apply_note_steps(store->apply);
         txn_batch_changes(apply->steps, &item->changes_end);
         item->growth = txn_batch_take_growth(apply->steps);
     }

@@ -109,7 +109,7 @@ static void set_row(const struct run *r, struct txn_slot *s, enum txn_change_kin
     s->had_side = s->had_side || txn_row_has_side(&s->row);
     s->row = row;
     s->pending = s->keys = (struct bytes){ 0 };
-    s->side_changed = true;
+    s->side_changed = s->side_unreported = true;
     txn_slot_mark_changed(r->batch, s);
 }
 

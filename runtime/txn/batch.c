@@ -18,6 +18,7 @@ struct txn_batch {
     struct txn_rows rows;
     struct map slots;               /* by namespace and key */
     struct txn_slot *first, **last; /* the same, in the order in which they were read */
+    struct txn_slot *unreported;    /* those with `row_unreported` */
     struct arena memory;
     size_t keep_bytes, kept_bytes, unflushed_bytes;
     struct txn_change *changes;
@@ -64,7 +65,7 @@ void txn_batch_reset(struct txn_batch *b)
     else
         map_clear(&b->slots);
     arena_reset(&b->memory);
-    b->first = NULL;
+    b->first = b->unreported = NULL;
     b->last = &b->first;
     b->kept_bytes = b->unflushed_bytes = b->change_count = 0;
 }
@@ -202,7 +203,11 @@ void txn_slot_mark_changed(struct txn_batch *b, struct txn_slot *s)
     b->growth.bytes += s->counted_bytes - bytes;
     b->growth.rows += s->counted_rows - rows;
     b->growth.shifted += (uint64_t)llabs(s->counted_bytes - bytes);
-    s->row_changed = true;
+    if (!s->row_unreported) {
+        s->next_unreported = b->unreported;
+        b->unreported = s;
+    }
+    s->row_changed = s->row_unreported = true;
     b->unflushed_bytes += s->row.value.len;
 }
 
@@ -211,11 +216,12 @@ size_t txn_batch_unflushed_bytes(const struct txn_batch *b)
     return b->unflushed_bytes;
 }
 
-static void write_encoded(struct txn_batch *b, const struct txn_slot *s, bool is_side)
+static void write_encoded(struct txn_batch *b, txn_row_writer *write, const struct txn_slot *s,
+                          bool is_side)
 {
     struct txn_stored stored = { s->ns, s->key, is_side, s->row.version, buf_bytes(&b->encoded) };
     if (b->rc == ERR_OK)
-        b->rc = b->rows.write(b->rows.self, &stored, &b->error);
+        b->rc = write(b->rows.self, &stored, &b->error);
     buf_clear(&b->encoded);
 }
 
@@ -242,23 +248,38 @@ void txn_slot_keep(struct txn_batch *b, struct txn_slot *s, const struct txn_row
     buf_clear(&b->encoded);
 }
 
-static void write_slot(struct txn_batch *b, struct txn_slot *s)
+static void write_rows(struct txn_batch *b, txn_row_writer *write, struct txn_slot *s,
+                       bool row_changed, bool side_changed)
 {
     bool has_side = txn_row_has_side(&s->row);
-    if (s->row_changed) {
+    if (row_changed) {
         struct txn_row row = whole_row(b, s);
         if (row.version != 0)
             txn_row_encode(&row, &b->encoded);
-        write_encoded(b, s, /* is_side */ false);
+        write_encoded(b, write, s, /* is_side */ false);
     }
-    if (s->side_changed && (has_side || s->had_side)) {
+    if (side_changed && (has_side || s->had_side)) {
         struct txn_side side = { s->row, s->pending, s->keys };
         side.row.lock.commit = 0; /* TXN_DECIDE leaves the side row as it is */
         if (has_side)
             txn_side_encode(&side, &b->encoded);
-        write_encoded(b, s, /* is_side */ true);
+        write_encoded(b, write, s, /* is_side */ true);
     }
+}
+
+static void write_slot(struct txn_batch *b, struct txn_slot *s)
+{
+    write_rows(b, b->rows.write, s, s->row_changed, s->side_changed);
     s->row_changed = s->side_changed = false;
+}
+
+void txn_batch_report(struct txn_batch *b, txn_row_writer *report)
+{
+    for (struct txn_slot *s = b->unreported; s != NULL; s = s->next_unreported) {
+        write_rows(b, report, s, /* row_changed */ true, s->side_unreported);
+        s->row_unreported = s->side_unreported = false;
+    }
+    b->unreported = NULL;
 }
 
 void txn_batch_evict(struct txn_batch *b, uint32_t ns, struct bytes key)

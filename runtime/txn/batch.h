@@ -19,12 +19,14 @@ struct txn_stored {
     struct bytes bytes; /* empty: there is no such row */
 };
 
+typedef err_t txn_row_writer(void *self, const struct txn_stored *row, struct err *e);
+
 /* Where the rows are. An error is a failure of this machine, except ERR_CORRUPTION from `read`: the row is malformed on
  * every replica. */
 struct txn_rows {
     /* Sets `version` and `bytes`, which are valid until the next call. */
     err_t (*read)(void *self, struct txn_stored *row, struct err *e);
-    err_t (*write)(void *self, const struct txn_stored *row, struct err *e);
+    txn_row_writer *write;
     /* Adds a versioned row to the key's history. `next` has replaced it. */
     err_t (*keep)(void *self, const struct txn_stored *row, const struct txn_row *next,
                   struct err *e);
@@ -52,6 +54,8 @@ struct txn_batch;
 struct txn_batch *txn_batch_new(struct txn_rows rows, uint64_t seed, size_t keep_bytes);
 void txn_batch_free(struct txn_batch *b); /* NULL is allowed */
 void txn_batch_reset(struct txn_batch *b);
+/* Calls `report`, like `write`, for the rows that have changed since the last call. A flush may skip these states. */
+void txn_batch_report(struct txn_batch *b, txn_row_writer *report);
 
 /* These take a step whose bytes have passed txn_step_check(). After an error of `rows` their results mean nothing, and
  * txn_batch_flush() returns that error. */

@@ -14,6 +14,9 @@ struct txn_slot {
     bool row_changed, side_changed;
     int64_t counted_bytes, counted_rows; /* of `row`, when it was read or last marked as changed */
     struct txn_slot *next;
+    /* like the two `changed`, but since the last txn_batch_report() */
+    bool row_unreported, side_unreported;
+    struct txn_slot *next_unreported;
 };
 
 /* Reads the key's row when the batch first meets it, unless it is known to have none. */

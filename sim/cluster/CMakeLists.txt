@@ -3,7 +3,7 @@ add_layer(sim_cluster USES assert backup recover base env fields proto decode ne
   FACE caller.h disaster.h side.h seeds.h run.h nemesis.h admin.h replicas.h workload.h cluster.h client.h values.h
   SOURCES client.c library.c message.c cluster.c workload.c record.c oracle.c admin.c nemesis.c nemesis_kinds.c replicas.c run.c seeds.c
           bank.c caller.c command.c disaster.c disaster_rows.c rule_model.c values.c
-          side.c side_apps.c side_lua.c side_assertions.c side_backup.c side_batches.c side_calls.c side_cut.c side_drops.c side_edges.c side_eventual.c side_http.c side_library.c side_links.c side_policy.c side_redis.c side_rules.c side_settings.c side_solo.c side_sweeps.c side_txn.c side_users.c side_waits.c
+          side.c side_apps.c side_lua.c side_assertions.c side_backup.c side_batches.c side_calls.c side_changes.c side_cut.c side_drops.c side_edges.c side_eventual.c side_http.c side_library.c side_links.c side_policy.c side_redis.c side_rules.c side_settings.c side_solo.c side_sweeps.c side_txn.c side_users.c side_waits.c
           side_tours.c tour_assertions.c tour_keys.c tour_txn.c
   LINKS PkgConfig::luajit
   TEST_USES eventual script storage_testing

@@ -798,6 +798,7 @@ static void randomize_limits(struct machine *m)
     m->day_limits.recent_ms = limits_random(&p, 10000, 120000);
     m->day_limits.lasting_ms = m->day_limits.recent_ms * prng_range(&p, 1, 8);
     m->day_limits.bytes = limits_random(&p, 512, 64 << 10);
+    config->backup.buffer_bytes = limits_random(&p, 4 << 10, 16 << 20);
     m->day_limits.page_bytes = limits_random(&p, 64, 4096);
 }
 

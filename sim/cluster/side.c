@@ -22,7 +22,7 @@ const char *side_kind_name(enum side_kind kind)
                                          "transactions", "calls",    "watches",    "solo",
                                          "edges",        "waits",    "apps",       "library",
                                          "http",         "sweeps",   "backups",    "snapshots",
-                                         "redis",        "tours" };
+                                         "redis",        "tours",    "changes" };
     return names[kind];
 }
 
@@ -302,7 +302,7 @@ static void choose_loads(struct side_loads *s, struct prng *prng)
     }
     s->subjects = 1u << subjects[prng_below(prng, sizeof subjects / sizeof *subjects)];
     s->subjects |= 1u << seconds[prng_below(prng, sizeof seconds / sizeof *seconds)];
-    s->subjects |= (uint32_t)prng_chance(prng, 1, 2) << SIDE_BACKUPS;
+    s->subjects |= prng_chance(prng, 1, 2) ? 1u << SIDE_BACKUPS | 1u << SIDE_CHANGES : 0;
     s->absent &= ~(s->subjects | 1u << SIDE_SWEEPS); /* that one checks the tracker */
     s->has_calls = true;
     s->retention_s = 1u << prng_below(prng, 3); /* the run ends when the tombstones are gone */
@@ -315,7 +315,7 @@ struct side_loads *side_loads_new(struct sim_cluster *c, uint64_t seed, enum sid
         &side_users,   &side_rules,    &side_policy,     &side_txn,     &side_calls,
         &side_watch,   &side_solo,     &side_edges,      &side_waits,   &side_apps,
         &side_library, &side_http,     &side_sweeps,     &side_backups, &side_snapshots,
-        &side_redis,   &side_tours
+        &side_redis,   &side_tours,    &side_changes
     };
     struct side_loads *s = must_calloc(1, sizeof *s);
     struct prng prng;
@@ -352,6 +352,8 @@ void side_loads_keep_only(struct side_loads *s, enum side_kind kind)
     s->absent = ~(1u << kind | 1u << SIDE_SWEEPS | (uint32_t)reads_txn << SIDE_TXN);
     if (s->loads[kind]->ops->check_restored != NULL)
         s->absent &= ~(1u << SIDE_BACKUPS);
+    if (kind == SIDE_CHANGES) /* it writes nothing itself */
+        s->absent &= ~(1u << SIDE_BACKUPS | 1u << SIDE_TXN | 1u << SIDE_CALLS);
     s->subjects = (uint32_t)s->is_short << kind;
     s->has_calls = s->is_alone = true;
 }

@@ -22,6 +22,7 @@
  *   snapshots    each is a state of the serial order; a key's history has exactly its changes  side_txn.c
  *   redis        a serial run of all commands on a model of Redis gives the same replies       side_redis.c
  *   tours        libflotilla, with random options, gives exactly the results of a model        side_tours.c
+ *   changes      a backup and the changes since give each later moment, also in a standby      side_changes.c
  *
  * Each load pauses, sends some requests to random nodes, checks the responses, and pauses again. */
 #pragma once
@@ -67,6 +68,7 @@ enum side_kind {
     SIDE_SNAPSHOTS,
     SIDE_REDIS,
     SIDE_TOURS,
+    SIDE_CHANGES,
     SIDE_KINDS
 };
 const char *side_kind_name(enum side_kind kind);

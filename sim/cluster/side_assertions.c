@@ -28,6 +28,7 @@ struct statement {
 
 struct assertions {
     struct side_load load;
+    bool is_restored; /* it asks a new cluster, whose time has begun anew */
     struct sign_key key;
     struct statement *all;
     size_t count;
@@ -150,7 +151,8 @@ static void queried(struct side_load *load, size_t subject, err_t rc, struct byt
     for (size_t i = 0; i < a->count; i++) {
         const struct statement *s = &a->all[i];
         bool is_due = (subject == ANY_SUBJECT || subject == i % SUBJECTS) && s->stamp != 0 &&
-                      s->known_at < a->query.asked_at && (!more || has_passed(a, s->stamp));
+                      (a->is_restored || s->known_at < a->query.asked_at) &&
+                      (!more || has_passed(a, s->stamp));
         if (is_due && s->seen_in[QUERY] != a->listings[QUERY])
             side_fail(load, "a query lacks assertion %zu, which was stored before", i);
     }
@@ -213,13 +215,14 @@ static void finish(struct side_load *load)
 static void check_restored(struct side_load *load)
 {
     struct assertions *a = assertions_of(load);
+    a->is_restored = true;
     for (size_t i = 0; i < a->count; i++)
         if (a->all[i].stamp != 0) {
-            a->all[i].known_at = 0; /* the new cluster's time begins anew */
             append(a, i);
             side_wait(load);
         }
     finish(load);
+    a->is_restored = false;
 }
 
 static void check_backup(struct side_load *load, const struct side_backup *backup)

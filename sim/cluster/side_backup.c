@@ -245,6 +245,16 @@ bool side_restore(struct side_loads *s, struct sim_cluster *c, struct bytes rows
     return ok && side_insist(&b.load, end_restore, 0);
 }
 
+bool side_read_rows(struct side_loads *s, struct sim_cluster *c, struct buf *ret)
+{
+    struct backups b = { .load = *s->loads[SIDE_BACKUPS], .is_copy = true };
+    b.load.cluster = c;
+    bool ok = side_insist(&b.load, begin, 0);
+    *ret = b.backup.rows;
+    buf_free(&b.parts);
+    return ok;
+}
+
 /* Returns the sum of the hashes of the rows, which does not depend on their order. */
 static uint64_t sum_of(struct bytes rows)
 {

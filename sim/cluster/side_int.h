@@ -53,7 +53,7 @@ struct side_ops {
 extern const struct side_ops side_batches, side_eventual, side_assertions, side_drops,
     side_settings, side_users, side_rules, side_policy, side_txn, side_calls, side_watch, side_solo,
     side_edges, side_waits, side_apps, side_library, side_http, side_sweeps, side_backups,
-    side_snapshots, side_redis, side_tours;
+    side_snapshots, side_redis, side_tours, side_changes;
 
 struct side_load {
     const struct side_ops *ops;
@@ -133,5 +133,7 @@ void side_hurry(struct side_load *load);
 struct sim_cluster *side_cluster_for(struct side_load *load, const struct side_backup *backup);
 /* Starts that cluster, and restores the rows. `slowly`: one by one, with pauses. */
 bool side_restore(struct side_loads *s, struct sim_cluster *c, struct bytes rows, bool slowly);
+/* Makes a backup of another cluster, and moves its rows into `ret`. */
+bool side_read_rows(struct side_loads *s, struct sim_cluster *c, struct buf *ret);
 /* Creates the namespaces in a cluster whose nodes were started. `restoring`: for a restore. False: it has no leader. */
 bool side_create_namespaces(const struct side_loads *s, struct sim_cluster *c, bool restoring);

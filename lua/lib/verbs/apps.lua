@@ -108,7 +108,10 @@ an earlier revision; calls go on meanwhile. An app that does not load is refused
   },
   {
     name = 'app.export', doc = 'The app of a namespace, for a backup.', command = false,
-    args = { { name = 'namespace_id', type = 'u64', required = true, doc = 'the id of the namespace' } },
+    args = {
+      { name = 'namespace_id', type = 'u64', required = true, doc = 'the id of the namespace' },
+      { name = 'revision', type = 'integer', min = 1, doc = 'default: the one in force' },
+    },
   },
   {
     name = 'app.import', request = 'app.push', doc = 'Pushes the app of a backup, unless the namespace has one.', command = false,

@@ -62,6 +62,9 @@ static const struct {
     { NET_RESTORE_ROWS, "LNSGa" },
     { NET_RESTORE_BEGIN, "LNSGa" },
     { NET_RESTORE_END, "LNSGa" },
+    { NET_CHANGES_PLAN, "LNSGab" },
+    { NET_CHANGES_READ, "LNSGab" },
+    { NET_CHANGES_SURVEY, "LNSGa" },
     { NET_RAFT, "LNSa" },
     { NET_WAKE, "LNSa" },
 };

@@ -165,6 +165,8 @@ static const struct {
     { "app.export", "ab" },
     { "backup.status", "awrpoyub" },
     { "backup.record", "ab" },
+    { "backup.progress", "ab" },
+    { "backup.standby", "a" },
     { "store.procedures", "aoy" },
 };
 

@@ -5,6 +5,7 @@
 
 #include "base/must.h"
 #include "base/pb.h"
+#include "cluster/standby.h"
 #include "fields/kvrpc.h"
 #include "node_int.h"
 
@@ -45,6 +46,8 @@ err_t assertions_find_namespace(struct assertions_op *op, struct err *e)
     struct node *n = op->owner->node;
     struct fan_out *s = &op->fan_out;
     const struct storage_namespace *ns = node_pd_client_namespace_by_id(n->pd_client, s->ns);
+    if (node_is_standby_for(n->pd_client, s->ns))
+        return err_set(e, ERR_FAILED_PRECONDITION, NODE_IS_STANDBY);
     if (ns != NULL && ns->mode.kind == MODE_ASSERTION) {
         s->slots = ns->mode.slots;
         s->late_bits = late_slots_bits(&ns->mode);

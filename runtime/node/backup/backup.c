@@ -6,6 +6,7 @@
 #include "backup_int.h"
 #include "base/container.h"
 #include "base/must.h"
+#include "changes.h"
 #include "decode/message.h"
 #include "proto/backuppb.h"
 
@@ -51,6 +52,12 @@ static const struct node_method methods[] = {
                 REPEAT_SAFE, AUDIT_REFUSALS, .audit_name = "backup"),
     NODE_METHOD(NET_BACKUP_STEP, "BackupStep", handle_step, NEEDS_NODE, GATEWAY_ALLOWED,
                 REPEAT_SAFE, AUDIT_NEVER),
+    NODE_METHOD(NET_CHANGES_PLAN, "ChangesPlan", changes_handle_plan, NEEDS_BACKUP, GATEWAY_ALLOWED,
+                REPEAT_SAFE, AUDIT_REFUSALS, .audit_name = "backup"),
+    NODE_METHOD(NET_CHANGES_READ, "ChangesRead", changes_handle_read, NEEDS_BACKUP, GATEWAY_ALLOWED,
+                REPEAT_SAFE, AUDIT_REFUSALS, .audit_name = "backup"),
+    NODE_METHOD(NET_CHANGES_SURVEY, "ChangesSurvey", changes_handle_survey, NEEDS_NODE,
+                GATEWAY_ALLOWED, REPEAT_SAFE, AUDIT_NEVER),
 };
 
 struct node_backups *node_backups_new(struct node *n, struct node_eventual *eventual,
@@ -64,6 +71,7 @@ struct node_backups *node_backups_new(struct node *n, struct node_eventual *even
     list_init(&b->cuts);
     list_init(&b->begins);
     list_init(&b->reads);
+    list_init(&b->plans);
     NODE_CALLS_ADD(&n->calls, methods, b);
     return b;
 }
@@ -74,6 +82,7 @@ void node_backups_stop(struct node_backups *b)
         return;
     b->stopped = true;
     backup_begin_stop(b);
+    changes_plan_stop(b);
     backup_read_continue(b);
     backup_cut_stop(b);
     env_lane_close(b->lane);

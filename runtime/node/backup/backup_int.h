@@ -73,6 +73,7 @@ struct node_backups {
     struct list cuts;                /* struct backup_cut */
     struct list begins;              /* requests that this node coordinates (begin.c) */
     struct list reads;               /* requests that wait for a confirmation (read.c) */
+    struct list plans;               /* requests that wait for stores (changes_plan.c) */
     struct backup_cut *blocking_cut; /* the backup for which this store's writes wait; NULL: none */
     struct env_timer timer;
     struct env_lane *lane; /* reads rows; NULL: not open */

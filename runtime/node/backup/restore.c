@@ -9,6 +9,7 @@
 #include "drop/drop.h"
 #include "eventual/row.h"
 #include "backup_int.h"
+#include "cluster/standby.h"
 #include "hashed/hashed.h"
 #include "kv/backend.h"
 #include "pd/version.h"
@@ -63,7 +64,7 @@ static bool is_being_restored(const struct storage_namespace *ns)
 static bool decode_txn_row(const struct command *c, struct txn_side *ret)
 {
     *ret = (struct txn_side){ 0 };
-    return c->kind == COMMAND_RAW_PUT || c->fill == COMMAND_FILL_RAW
+    return c->kind == COMMAND_RAW_PUT || command_fill_is_raw(c->fill)
                ? txn_side_decode(c->value, ret)
                : txn_row_decode(c->expected_version, c->value, &ret->row);
 }
@@ -149,7 +150,7 @@ static bool may_fill(struct mode mode, enum command_fill fill)
 static err_t check_txn_row(const struct storage_namespace *ns, struct command *c)
 {
     struct txn_side side;
-    if (!ns->restoring || c->fill > COMMAND_FILL_VERSIONED)
+    if (!ns->restoring || c->fill == COMMAND_FILL_EVENTUAL || c->fill == COMMAND_FILL_MERGED)
         return ERR_FAILED_PRECONDITION;
     if (!decode_txn_row(c, &side))
         return ERR_INVALID_ARGUMENT;
@@ -158,6 +159,20 @@ static err_t check_txn_row(const struct storage_namespace *ns, struct command *c
     c->client_hlc = 0;
     for (size_t i = 0; i < sizeof stamps / sizeof *stamps; i++)
         c->client_hlc = stamps[i] > c->client_hlc ? stamps[i] : c->client_hlc;
+    return ERR_OK;
+}
+
+/* Only a standby takes rows that replace others. Its flag needs cluster version 6. */
+static err_t check_replacing_row(struct node_pd_client *pd_client,
+                                 const struct storage_namespace *ns, struct command *c)
+{
+    if (ns == NULL && c->namespace_id != 1)
+        return node_pd_client_check_namespace(pd_client, c->namespace_id);
+    if (!node_is_standby_for(pd_client, c->namespace_id))
+        return ERR_FAILED_PRECONDITION;
+    if (ns != NULL && ns->mode.kind == MODE_TXN && !c->deleted)
+        return check_txn_row(ns, c);
+    c->client_hlc = ns != NULL ? stamp_of(ns, c) : 0;
     return ERR_OK;
 }
 
@@ -173,6 +188,8 @@ err_t node_check_restored_row(void *self, struct command *c)
     struct node_pd_client *pd_client = ((struct node_modes *)self)->node->pd_client;
     const struct storage_namespace *ns =
         c->namespace_id != 1 ? node_pd_client_namespace_by_id(pd_client, c->namespace_id) : NULL;
+    if (c->fill >= COMMAND_REPLACE_RAW)
+        return check_replacing_row(pd_client, ns, c);
     if (ns != NULL && ns->mode.kind == MODE_TXN)
         return check_txn_row(ns, c);
     if (c->fill != COMMAND_FILL_NONE && (ns != NULL || c->namespace_id == 1))

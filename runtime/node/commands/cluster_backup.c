@@ -1,11 +1,14 @@
-/* Commands about the last good backup (pd/last_backup.h). */
+/* Commands about the last good backup (pd/last_backup.h), and the changes since (pd/archive.h). */
 #include <stdio.h>
 
 #include "base/duration.h"
+#include "base/hlc.h"
 #include "base/units.h"
 #include "cluster_commands.h"
 #include "node_int.h"
+#include "pd/archive.h"
 #include "pd/last_backup.h"
+#include "pd/paused.h"
 
 static void set_time(struct value *map, const char *name, uint64_t ms)
 {
@@ -14,10 +17,37 @@ static void set_time(struct value *map, const char *name, uint64_t ms)
     value_set_text(map, name, text);
 }
 
-/* Adds what `flotilla backup run` must know about the cluster itself. */
+static bool is_standby(const struct node *n)
+{
+    return pd_paused_get(n->pd, PD_PAUSED_STANDBY).is_paused;
+}
+
+struct settings {
+    struct pd *pd;
+    struct value *list;
+};
+
+static void add_settings(void *user, const struct storage_namespace *ns)
+{
+    const struct settings *s = user;
+    struct value *v = value_add_map(s->list);
+    struct pd_paused_state pause = pd_paused_get(s->pd, ns->id);
+    value_set_number(v, "id", ns->id);
+    value_set_number(v, "replicas", pd_get_replicas(s->pd, ns->id));
+    if (pause.is_paused)
+        value_set_number(v, "still_ms", (double)hlc_physical(pause.still_at));
+}
+
+/* Adds what the commands for repositories must know about the cluster itself. */
 static err_t describe_cluster(struct node *n, struct value *ret, struct err *e)
 {
+    const struct pd_archive *archive = pd_archive_get(n->pd);
     struct buf marks = { 0 };
+    value_set_text(ret, "owner", archive->owner);
+    value_set_text(ret, "state", archive->state);
+    value_set_number(ret, "reported_ms", (double)archive->reported_ms);
+    storage_namespaces(n->store, add_settings,
+                       &(struct settings){ n->pd, value_set_list(ret, "namespaces") });
     err_t rc = pd_last_backup_marks(n->pd, &marks, e);
     struct value *list = value_set_list(ret, "marks");
     for (size_t at = 0; at < marks.len; at += PD_LAST_BACKUP_MARK_BYTES) {
@@ -32,16 +62,34 @@ static err_t describe_cluster(struct node *n, struct value *ret, struct err *e)
     return rc;
 }
 
+static void describe_changes(struct node *n, struct value *ret)
+{
+    const struct pd_archive *a = pd_archive_get(n->pd);
+    if (is_standby(n))
+        value_set_bool(ret, "is_standby", true);
+    if (a->time_ms == 0)
+        return;
+    set_time(ret, "changes_time", a->time_ms);
+    value_set_number(ret, "changes_delay_ms", (double)pd_archive_delay_ms(n->pd));
+    value_set_number(ret, "changes_alert_after_ms", (double)a->alert_after_ms);
+    value_set_text(ret, "changes_repository", a->repository);
+    if (a->problem[0] != '\0')
+        value_set_text(ret, "changes_problem", a->problem);
+}
+
 NODE_CLUSTER_COMMAND(backup_status)
 {
     const struct pd_last_backup *b = pd_last_backup_get(n->pd);
     const char *problem = pd_last_backup_problem(n->pd);
     uint64_t age_ms = pd_last_backup_age_ms(n->pd);
+    uint64_t delay_max_ms = pd_archive_get(n->pd)->alert_after_ms;
+    bool is_good = b->time_ms != 0 && problem[0] == '\0' &&
+                   (b->alert_after_ms == 0 || age_ms <= b->alert_after_ms);
     (void)durable;
     value_put_map(ret);
     value_set_bool(ret, "ok",
-                   b->time_ms != 0 && problem[0] == '\0' &&
-                       (b->alert_after_ms == 0 || age_ms <= b->alert_after_ms));
+                   (is_good || is_standby(n)) &&
+                       (delay_max_ms == 0 || pd_archive_delay_ms(n->pd) <= delay_max_ms));
     if (b->time_ms != 0) {
         set_time(ret, "time", b->time_ms);
         value_set_number(ret, "age_ms", (double)age_ms);
@@ -53,6 +101,7 @@ NODE_CLUSTER_COMMAND(backup_status)
         set_time(ret, "checked", b->checked_ms);
     if (problem[0] != '\0')
         value_set_text(ret, "problem", problem);
+    describe_changes(n, ret);
     return value_get_bool(arguments, "with_cluster", false) ? describe_cluster(n, ret, e) : ERR_OK;
 }
 
@@ -75,4 +124,34 @@ NODE_CLUSTER_COMMAND(backup_record)
     err_t rc = pd_last_backup_set(n->pd, &b, e);
     *durable = true;
     return rc == ERR_OK ? node_cluster_backup_status(n, arguments, ret, durable, e) : rc;
+}
+
+/* Only the owner replaces the record, or whoever names that owner: so of two processes one goes on. */
+NODE_CLUSTER_COMMAND(backup_progress)
+{
+    const char *owner = pd_archive_get(n->pd)->owner;
+    struct pd_archive a = { .time_ms = value_get_u64(arguments, "time_ms", 0),
+                            .alert_after_ms = value_get_u64(arguments, "alert_after_ms", 0) };
+    take_text(arguments, "owner", a.owner, sizeof a.owner);
+    take_text(arguments, "repository", a.repository, sizeof a.repository);
+    take_text(arguments, "problem", a.problem, sizeof a.problem);
+    take_text(arguments, "state", a.state, sizeof a.state);
+    if (value_get_bool(arguments, "is_standby", false) != is_standby(n))
+        return err_set(e, ERR_FAILED_PRECONDITION, "this cluster is %s standby",
+                       is_standby(n) ? "a" : "no");
+    bool is_owner = a.owner[0] == '\0' || strcmp(a.owner, owner) == 0 ||
+                    bytes_equal(value_get_bytes(arguments, "replaces", BYTES("")), BYTES(owner));
+    value_put_map(ret);
+    value_set_bool(ret, "is_owner", is_owner);
+    value_set_u64(ret, "stamp", region_hlc(n->regions));
+    *durable = true;
+    return is_owner ? pd_archive_set(n->pd, &a, e) : ERR_OK;
+}
+
+NODE_CLUSTER_COMMAND(backup_standby)
+{
+    struct pd_paused_state state = { .is_paused = value_get_bool(arguments, "is_standby", false) };
+    value_put_map(ret);
+    *durable = true;
+    return pd_paused_set(n->pd, n->store, PD_PAUSED_STANDBY, state, e);
 }

@@ -195,7 +195,7 @@ static void list_namespace(void *user, const struct storage_namespace *ns)
     if (ns->mode.history_s > 0)
         value_set_number(v, "history_s", ns->mode.history_s);
     struct pd_paused_state pause = pd_paused_get(list->node->pd, ns->id);
-    if (pause.is_paused)
+    if (pause.is_paused && ns->id != PD_PAUSED_STANDBY)
         value_set_text(v, "paused", pause.still_at != 0 ? "timers, expiry" : "timers");
 }
 

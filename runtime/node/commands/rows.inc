@@ -114,6 +114,8 @@ COMMAND("app.export",         ON_PD,            answer,   node_cluster_app_expor
 /* the last good backup */
 COMMAND("backup.status",      ON_PD,            answer,   node_cluster_backup_status,   USER,      NEVER,       AGAIN)
 COMMAND("backup.record",      ON_PD,            answer,   node_cluster_backup_record,   BACKUP,    ALWAYS,      AGAIN)
+COMMAND("backup.progress",    ON_PD,            answer,   node_cluster_backup_progress, BACKUP,    NEVER,       AGAIN)
+COMMAND("backup.standby",     ON_PD,            answer,   node_cluster_backup_standby,  ADMIN,     ALWAYS,      AGAIN)
 
 /* Redis */
 COMMAND("redis.notify",       ON_PD,            answer,   node_cluster_notify,          OPERATE,   ALWAYS,      AGAIN)

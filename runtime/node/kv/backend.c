@@ -5,6 +5,7 @@
 #include "hashed/hashed.h"
 #include "node_int.h"
 #include "cluster/pd_client.h"
+#include "cluster/standby.h"
 #include "txn/txn.h"
 
 /* ---- Strong namespaces: regions have their keys as they are ------------------------------- */
@@ -135,7 +136,10 @@ static uint64_t read_hlc(void *self, uint64_t region, uint32_t ns, struct bytes 
 static err_t check_namespace(void *self, uint32_t id)
 {
     /* In this order: another thread may add the namespace between the two lookups. */
-    err_t rc = node_pd_client_check_namespace(((struct node_modes *)self)->node->pd_client, id);
+    struct node_pd_client *pd_client = ((struct node_modes *)self)->node->pd_client;
+    err_t rc = node_pd_client_check_namespace(pd_client, id);
+    if (node_is_standby_for(pd_client, id))
+        return ERR_FAILED_PRECONDITION;
     return rc == ERR_OK && modes[kind_of(self, id)].get == NULL ? ERR_MODE_MISMATCH : rc;
 }
 

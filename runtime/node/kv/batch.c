@@ -88,7 +88,8 @@ static err_t check_namespace(const struct kv_op *op, struct command *c, struct e
     const struct kv_method *m = op->method;
     const struct kv_backend *b = &op->kv->backend;
     uint32_t id = c->namespace_id;
-    if (m->restored) {
+    /* another store passes on the rows of a standby, which this one must check too */
+    if (m->restored || c->fill >= COMMAND_REPLACE_RAW) {
         err_t rc = b->check_restored_row(b->self, c);
         if (rc == ERR_FAILED_PRECONDITION)
             return err_set(e, rc, "namespace %u is in use: rows of a backup are no longer accepted",

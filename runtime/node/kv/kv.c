@@ -7,6 +7,8 @@
 
 #include "base/container.h"
 #include "base/must.h"
+#include "cluster/pd_client.h"
+#include "cluster/standby.h"
 #include "fields/kvrpc.h"
 
 enum {
@@ -82,6 +84,8 @@ err_t kv_check_namespace(struct kv *kv, uint32_t id, struct err *e)
         return ERR_OK;
     if (rc == ERR_SERVER_IS_BUSY)
         return err_set(e, rc, "namespace %u is not known here yet: try again soon", id);
+    if (rc == ERR_FAILED_PRECONDITION)
+        return err_set(e, rc, NODE_IS_STANDBY);
     if (rc == ERR_MODE_MISMATCH)
         return err_set(e, rc,
                        "namespace %u is for signed assertions, not for keys and values: flotilla "

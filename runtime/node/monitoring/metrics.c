@@ -11,6 +11,7 @@
 #include "redis/redis.h"
 #include "procedures.h"
 #include "txn/txn.h"
+#include "pd/archive.h"
 #include "pd/last_backup.h"
 #include "pd/pause.h"
 #include "pd/tso.h"
@@ -326,6 +327,11 @@ static void add_pd(const struct node *n, const struct metrics_sink *s)
     gauge(s, "flotilla_pd_backup_alert_after_seconds",
           "age at which that backup is too old; 0: never",
           (double)pd_last_backup_get(n->pd)->alert_after_ms / 1000);
+    gauge(s, "flotilla_pd_changes_delay_seconds",
+          "age of the last moment in the repository, or of a standby's own; 0: nobody follows",
+          (double)pd_archive_delay_ms(n->pd) / 1000);
+    gauge(s, "flotilla_pd_changes_alert_after_seconds", "delay at which that is too old; 0: never",
+          (double)pd_archive_get(n->pd)->alert_after_ms / 1000);
     uint64_t pause_ms = pd_pause_left_ms(n->pd);
     gauge(s, "flotilla_pd_pause_seconds", "time left of a pause of the policies",
           (double)pause_ms / 1000);

@@ -7,6 +7,7 @@
 #include "base/hlc.h"
 #include "base/must.h"
 #include "base/restore_mark.h"
+#include "cluster/standby.h"
 #include "fan_out.h"
 #include "pd/version.h"
 #include "queues.h"
@@ -33,6 +34,8 @@ err_t txn_check_key(const struct node_txn *t, uint32_t id, struct bytes key, uin
             "namespace \"%s\" has no transactions, expiry or watches: make one that has them "
             "with flotilla namespace create NAME --mode txn",
             ns != NULL ? ns->name : "default");
+    if (node_is_standby_for(t->node->pd_client, id))
+        return err_set(e, ERR_FAILED_PRECONDITION, NODE_IS_STANDBY);
     /* Until all rows are there, a committed transaction may look aborted, and a lease dead. */
     if (ns->restoring && !bytes_equal(key, BYTES(BACKUP_MARK)))
         return err_set(e, ERR_SERVER_IS_BUSY,

@@ -3,10 +3,15 @@
  *   app.pause --> row !pd|namespace_pauses --heartbeat responses--> every node, and its file STORES
  *
  * In a *still* namespace values do not expire either: they are overdue only if they were so at a fixed stamp, the
- * moment of its backup. A node learns of a pause no later than of the end of the restore. */
+ * moment of its backup. A node learns of a pause no later than of the end of the restore.
+ *
+ * "default" has no timers. Its entry makes the cluster a *standby*, which serves neither that namespace nor those that
+ * are being restored. */
 #pragma once
 
 #include "base/buf.h"
+
+enum { PD_PAUSED_STANDBY = 1 }; /* the id of "default" */
 
 struct pd_paused {
     uint64_t version;   /* a stamp, which grows with each change; 0: there was none */

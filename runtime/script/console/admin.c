@@ -117,12 +117,21 @@ static void verb_done(struct script_task *task)
  * scripts, so a policy cannot break them. */
 static bool replaces_policy(struct bytes verb)
 {
-    static const char *const verbs[] = {
-        "policy.history",       "policy.nodes", "policy.revision",  "policy.push",
-        "policy.rollback",      "policy.set",   "policy.unset",     "policy.export_with_revision",
-        "app.export",           "app.import",   "app.import_pause", "backup.record_last_good",
-        "backup.read_last_good"
-    };
+    static const char *const verbs[] = { "policy.history",
+                                         "policy.nodes",
+                                         "policy.revision",
+                                         "policy.push",
+                                         "policy.rollback",
+                                         "policy.set",
+                                         "policy.unset",
+                                         "policy.export_with_revision",
+                                         "app.export",
+                                         "app.import",
+                                         "app.import_pause",
+                                         "backup.record_last_good",
+                                         "backup.read_last_good",
+                                         "backup.record_changes",
+                                         "backup.set_standby" };
     for (size_t i = 0; i < sizeof verbs / sizeof *verbs; i++)
         if (bytes_equal(verb, BYTES(verbs[i])))
             return true;

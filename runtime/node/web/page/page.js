@@ -31,6 +31,11 @@ function showAlerts(alerts) {
   if (alerts.length === 0) $('alerts').append(element('li', 'Nothing is wrong.'))
 }
 
+function describeChanges(backup) {
+  if (!backup?.changes_time) return backup?.is_standby ? 'standby' : 'not followed'
+  return `${backup.is_standby ? 'standby, ' : ''}${age(backup.changes_delay_ms)} behind`
+}
+
 function showTotals(cluster) {
   const t = cluster.totals
   const up = cluster.stores.filter((s) => ['up', 'draining', 'connected'].includes(s.state)).length
@@ -39,6 +44,7 @@ function showTotals(cluster) {
     ['stores up', `${up} of ${all}`], ['regions', count(t.regions)], ['data', bytes(t.bytes)], ['keys, about', count(t.keys)],
     ['reads', rate(t.reads_per_s) + '/s'], ['writes', rate(t.writes_per_s) + '/s'], ['moving', count(cluster.moves?.length ?? 0)],
     ['last backup', cluster.backup?.time ? `${age(cluster.backup.age_ms)} ago` : 'unknown'],
+    ['changes', describeChanges(cluster.backup)],
   ]
   const list = $('totals')
   if (list.children.length === 0)
