@@ -3,6 +3,7 @@ std = 'luajit'
 max_line_length = 140
 local sandbox = { 'keys', 'modules', 'u64' }
 files['lua'] = { read_globals = sandbox, std = 'lua51' }
+files['cli/lua'] = { read_globals = { 'u64' } }
 files['lua/app'] = { read_globals = { 'json', 'msgpack', 'log', 'i64', 'redis', 'native' } }
 files['lua/types'] = { ignore = { '' } }
 files['examples'] = { read_globals = sandbox, std = 'lua51' }

@@ -1,14 +1,14 @@
 # The program `flotilla`: commands over libflotilla, and a node.
 include(GNUInstallDirs)
 add_subdirectory(import)
-add_layer(cli USES base import txn assert backup recover env uv fields proto decode client client_assertion net pd script storage config tls node sim_world sim_check sim_cluster sim_storm sim_replay
-  LINKS PkgConfig::libedit PkgConfig::libsodium
+add_layer(cli USES base import eventual txn assert backup recover env uv fields proto decode client client_assertion net pd script storage config tls node sim_world sim_check sim_cluster sim_storm sim_replay
+  LINKS PkgConfig::libedit PkgConfig::libsodium PkgConfig::libzstd
   FACE cli.h
   SOURCES run.c primitives.c primitives_data.c primitives_process.c connect.c password.c text.c show.c data/input.c data/jsonl.c new_file.c policy/policy_files.c progress.c stream.c editor.c
           admin.c backup/backup_create.c backup/backup_chain.c backup/backup_disk.c backup/backup_settings.c backup/backup_inspect.c cert.c config.c console.c data/kv.c data/kv_dump.c data/kv_load.c data/kv_range.c node.c policy/policy.c policy/policy_folder.c recover.c backup/restore.c backup/restore_buckets.c backup/restore_fill.c backup/restore_rows.c backup/restore_rules.c sim.c local_node.c
           data/at.c data/expiry.c data/resume.c
           repository/mechanisms.c repository/repository.c repository/sealed.c repository/transfer.c repository/watchdog.c backup/backup_live.c backup/restore_pause.c
-          backup/backup_fetch.c
+          backup/backup_fetch.c backup/backup_moment.c backup/restore_standby.c repository/changes.c
   TESTS backup/backup_create_test.c text_test.c show_test.c data/input_test.c data/jsonl_test.c new_file_test.c progress_test.c run_test.c)
 target_include_directories(layer_cli PRIVATE ${CMAKE_CURRENT_SOURCE_DIR})
 embed_files(layer_cli cli_scripts ${CMAKE_CURRENT_SOURCE_DIR}/lua cli.lua commands.lua help.lua main.lua dispatch.lua run.lua preview.lua comparison.lua forecast.lua forecast_text.lua latencies.lua survival.lua history.lua policy_changes.lua app_changes.lua param_value.lua param_labels.lua
@@ -16,6 +16,8 @@ embed_files(layer_cli cli_scripts ${CMAKE_CURRENT_SOURCE_DIR}/lua cli.lua comman
   repository/actions.lua repository/catalog.lua repository/contents.lua repository/hex.lua repository/key_files.lua repository/lock.lua
   repository/manifest.lua repository/native.lua repository/options.lua repository/place.lua repository/run.lua repository/schedule.lua
   repository/clocks.lua repository/cluster.lua repository/prune.lua repository/rclone.lua repository/scrub.lua
+  repository/archive.lua repository/feed.lua repository/follow.lua repository/key_changes.lua repository/moments.lua
+  repository/progress.lua repository/replica.lua repository/settings.lua repository/stamps.lua repository/standby.lua
   programs.lua client.lua posix.lua data/call.lua data/child.lua data/lease.lua data/lock.lua data/tso.lua data/txn.lua data/watch.lua
   assertions/author.lua assertions/chain.lua assertions/listing.lua assertions/read.lua assertions/records.lua assertions/search.lua
   assertions/verify.lua demo/cluster.lua demo/counter.lua demo/writers.lua demo/prompt.lua demo/tour.lua demo/traffic.lua

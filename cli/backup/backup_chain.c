@@ -9,6 +9,7 @@
 #include <time.h>
 #include <unistd.h>
 
+#include "backup_moment.h"
 #include "base/must.h"
 #include "progress.h"
 #include "repository/repository.h"
@@ -24,10 +25,11 @@ struct file {
 
 struct backup_chain {
     struct cli *cli;
-    int count, current;     /* number of files; index of the one that is being read */
-    struct buf kept;        /* copy of those rows of a block that no later file replaces */
-    uint64_t rows;          /* number of rows that were returned */
-    uint64_t earlier_bytes; /* size of the files before `current` */
+    int count, current;           /* number of files; index of the one that is being read */
+    struct buf kept;              /* copy of those rows of a block that no later file replaces */
+    uint64_t rows;                /* number of rows that were returned */
+    uint64_t earlier_bytes;       /* size of the files before `current` */
+    struct backup_moment *moment; /* the changes after the last file; NULL: none */
     struct file files[];
 };
 
@@ -176,11 +178,15 @@ int backup_chain_open_sealed(struct cli *cli, const struct value *streams,
 
 static int open_repository(struct cli *cli, char **names, int count, struct backup_chain **ret)
 {
-    struct value streams = { 0 };
-    int code = repository_run(cli, "find", count, names, &streams);
+    struct value found = { 0 };
+    bool restores = strcmp(cli->command->name, "restore") == 0;
+    int code = repository_run(cli, restores ? "find_moment" : "find", count, names, &found);
+    const struct value *streams = value_get(&found, "streams"); /* NULL: `found` is that list */
     if (code == CLI_OK)
-        code = backup_chain_open_sealed(cli, &streams, ret);
-    value_put_nil(&streams);
+        code = backup_chain_open_sealed(cli, streams != NULL ? streams : &found, ret);
+    if (code == CLI_OK && streams != NULL)
+        (*ret)->moment = backup_moment_new(cli, names[0], &found);
+    value_put_nil(&found);
     return code;
 }
 
@@ -217,6 +223,7 @@ void backup_chain_close(struct backup_chain *c)
         sealed_free(c->files[i].sealed);
         free(c->files[i].name);
     }
+    backup_moment_free(c->moment);
     buf_free(&c->kept);
     free(c);
 }
@@ -230,10 +237,10 @@ static bool is_replaced(const struct backup_chain *c, const struct backup_row *r
     for (int i = c->current + 1; i < c->count; i++)
         if (backup_sums_changed(backup_reader_head(c->files[i].reader)->changed, row))
             return true;
-    return false;
+    return c->moment != NULL && backup_moment_replaces(c->moment, row);
 }
 
-int backup_chain_rows(struct backup_chain *c, struct bytes *rows, bool *end)
+static int rows_of_files(struct backup_chain *c, struct bytes *rows, bool *end)
 {
     struct file *f = &c->files[c->current];
     struct err e = { 0 };
@@ -256,18 +263,35 @@ int backup_chain_rows(struct backup_chain *c, struct bytes *rows, bool *end)
     }
     /* Rows of the last file are returned as they are, because no later file can replace them. For an earlier file, the
      * rows that are still current are copied to `kept` and returned from there. */
+    bool is_final = is_last_file && c->moment == NULL;
     *rows = in;
     buf_clear(&c->kept);
     while (backup_row_take(&in, &row)) {
         if (is_replaced(c, &row))
             continue;
         c->rows++;
-        if (!is_last_file)
+        if (!is_final)
             must(backup_row_put(&c->kept, &row));
     }
-    if (!is_last_file)
+    if (!is_final)
         *rows = buf_bytes(&c->kept);
     return CLI_OK;
+}
+
+int backup_chain_rows(struct backup_chain *c, struct bytes *rows, bool *end)
+{
+    if (c->moment == NULL || !backup_moment_has_rows(c->moment))
+        return rows_of_files(c, rows, end);
+    buf_clear(&c->kept);
+    int code = backup_moment_rows(c->moment, &c->kept);
+    *rows = buf_bytes(&c->kept);
+    *end = false;
+    return code;
+}
+
+static const struct backup_head *last_head(const struct backup_chain *c)
+{
+    return backup_reader_head(c->files[c->count - 1].reader);
 }
 
 /* Compares the checksums of the rows that were read with those in the last file. */
@@ -293,12 +317,11 @@ int backup_chain_check(struct backup_chain *c)
     int code = CLI_OK;
     /* If there are several files, their combined rows must match the checksums in the last file. A single file needs no
      * such comparison. */
-    struct backup_sums *sums =
-        c->count > 1 ? backup_sums_new(backup_chain_head(c)->sums_key) : NULL;
+    struct backup_sums *sums = c->count > 1 ? backup_sums_new(last_head(c)->sums_key) : NULL;
     progress_begin(&progress, c->cli->err, backup_chain_size(c));
     while (code == CLI_OK && !end) {
         code = backup_chain_interrupted(c) ? cli_fail(c->cli, CLI_INTERRUPTED, "interrupted")
-                                           : backup_chain_rows(c, &rows, &end);
+                                           : rows_of_files(c, &rows, &end);
         if (code == CLI_OK && sums != NULL)
             backup_sums_add(sums, rows);
         progress_update(&progress, backup_chain_bytes(c), c->rows);
@@ -333,7 +356,7 @@ int backup_chain_open_checked(struct cli *cli, char **names, int count, struct b
 
 const struct backup_head *backup_chain_head(const struct backup_chain *c)
 {
-    return backup_reader_head(c->files[c->count - 1].reader);
+    return c->moment != NULL ? backup_moment_head(c->moment) : last_head(c);
 }
 
 struct bytes backup_chain_sums(const struct backup_chain *c)

@@ -5,7 +5,10 @@
  *   wednesday   incremental   the groups of rows that have changed since tuesday
  *
  * Each group of rows is read from the newest file that contains it. The head (the backup's header) and the checksums
- * are read from the newest file of all. */
+ * are read from the newest file of all.
+ *
+ * For a restore from a repository, changes may follow the last file (backup_moment.h). The head and the rows are then
+ * those of that moment, and the rows can be read only once. */
 #pragma once
 
 #include "backup_int.h"

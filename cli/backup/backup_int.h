@@ -33,6 +33,10 @@ int backup_lock(int fd, const char *name);
 int backup_create_sealed(struct cli *cli, const char *folder, const struct value *order,
                          struct value *ret);
 
+/* Writes rows into a standby; lua/repository/replica.lua describes `order`. `ret` gets the last sequence number.
+ * Returns like backup_create_sealed(). */
+int restore_write_standby(struct cli *cli, const struct value *order, struct value *ret);
+
 /* The commands that only read backups (backup_inspect.c). */
 int backup_run_verify(struct cli *cli, int argc, char **argv);
 int backup_run_show(struct cli *cli, int argc, char **argv);

@@ -90,11 +90,11 @@ static int call_and_wait(struct restore *r, uint16_t method, const struct buf *b
     return r->code;
 }
 
-/* Waits up to END_MS for the requests that still run, and then ends them by closing the handle. When the restore is
- * run again, it sends their rows again. */
-static void end_requests(struct restore *r)
+void restore_end_requests(struct restore *r)
 {
     uint64_t began = progress_now();
+    if (r->cli->db == NULL)
+        return;
     while (flotilla_pending(r->cli->db) > 0 && progress_now() - began < END_MS)
         flotilla_wait(r->cli->db, 100);
     if (flotilla_pending(r->cli->db) > 0) {
@@ -640,7 +640,7 @@ static void restore(struct restore *r)
     if (r->code != CLI_OK)
         return;
     restore_namespaces(r);
-    end_requests(r);
+    restore_end_requests(r);
     if (r->code != CLI_OK)
         remove_late_mark(r);
     if (r->code == CLI_OK && r->has_default && r->marked->stay_deleted > 0)
@@ -670,30 +670,18 @@ static int restore_settings(struct cli *cli, char **names, int count)
     return code;
 }
 
-static int run_restore(struct cli *cli, int argc, char **argv)
+struct restore *restore_new(struct cli *cli)
 {
-    const char *as = cli_given(cli, "as");
-    if (as != NULL && !cli->namespace_given)
-        return cli_usage(cli, "--as requires --namespace, the namespace to restore under the new "
-                              "name");
-    if (as != NULL && (as[0] == '\0' || strlen(as) > 64 ||
-                       as[strspn(as, "abcdefghijklmnopqrstuvwxyz0123456789_-")] != '\0' ||
-                       strcmp(as, "default") == 0))
-        return cli_usage(cli, "\"%s\" cannot be the name of a new namespace", as);
-    if (cli_given(cli, "buckets") != NULL && !cli->namespace_given)
-        return cli_usage(cli, "--buckets requires --namespace, the namespace that gets them");
-    if (cli_given(cli, "users") != NULL || cli_given(cli, "scripts") != NULL ||
-        cli_given(cli, "policy") != NULL)
-        return restore_settings(cli, argv, argc);
     struct restore *r = must_calloc(1, sizeof *r);
     r->cli = cli;
+    r->interrupted = cli->catch_interrupts(/* and_sigterm */ false);
     for (int i = 0; i < BATCHES_MAX; i++)
         r->batches[i].restore = r;
-    r->code = backup_chain_open(cli, argv, argc, /* allow_incremental */ false, &r->chain);
-    if (r->code == CLI_OK)
-        restore(r);
-    if (r->code == CLI_OK && !cli->namespace_given)
-        backup_mention_settings(cli, backup_chain_head(r->chain));
+    return r;
+}
+
+int restore_free(struct restore *r)
+{
     int code = r->code;
     for (int i = 0; i < BATCHES_MAX; i++) {
         buf_free(&r->batches[i].body);
@@ -708,6 +696,33 @@ static int run_restore(struct cli *cli, int argc, char **argv)
     return code;
 }
 
+static int run_restore(struct cli *cli, int argc, char **argv)
+{
+    const char *as = cli_given(cli, "as");
+    if (cli_given(cli, "follow") != NULL || cli_given(cli, "promote") != NULL ||
+        cli_given(cli, "alert-after") != NULL || cli_given(cli, "as-is") != NULL)
+        return repository_run(cli, "standby", argc, argv, NULL);
+    if (as != NULL && !cli->namespace_given)
+        return cli_usage(cli, "--as requires --namespace, the namespace to restore under the new "
+                              "name");
+    if (as != NULL && (as[0] == '\0' || strlen(as) > 64 ||
+                       as[strspn(as, "abcdefghijklmnopqrstuvwxyz0123456789_-")] != '\0' ||
+                       strcmp(as, "default") == 0))
+        return cli_usage(cli, "\"%s\" cannot be the name of a new namespace", as);
+    if (cli_given(cli, "buckets") != NULL && !cli->namespace_given)
+        return cli_usage(cli, "--buckets requires --namespace, the namespace that gets them");
+    if (cli_given(cli, "users") != NULL || cli_given(cli, "scripts") != NULL ||
+        cli_given(cli, "policy") != NULL)
+        return restore_settings(cli, argv, argc);
+    struct restore *r = restore_new(cli);
+    r->code = backup_chain_open(cli, argv, argc, /* allow_incremental */ false, &r->chain);
+    if (r->code == CLI_OK)
+        restore(r);
+    if (r->code == CLI_OK && !cli->namespace_given)
+        backup_mention_settings(cli, backup_chain_head(r->chain));
+    return restore_free(r);
+}
+
 static const struct cli_option options[] = {
     { "as", 0, "NEW", "the name of the restored namespace, with --namespace" },
     { "paused", 0, NULL, "keep timers, jobs and expiry paused, until `flotilla app resume`" },
@@ -718,6 +733,11 @@ static const struct cli_option options[] = {
     { "scripts", 0, "FOLDER", "write the policy's scripts into a new folder instead" },
     REPOSITORY_KEY_OPTION,
     REPOSITORY_AT_OPTION,
+    { "follow", 0, NULL, "make this empty cluster a standby, and keep it up to date" },
+    { "alert-after", 0, "DURATION",
+      "with --follow: the standby alerts when it is this far behind; 0: never (default: 5m)" },
+    { "promote", 0, NULL, "let the standby serve, at its last whole moment" },
+    { "as-is", 0, NULL, "with --promote: do not look for later changes in the repository" },
     { 0 },
 };
 
@@ -731,13 +751,16 @@ const struct cli_command cli_restore_commands[] = {
           "that one gets the rows, and keys that programs write meanwhile keep their values. If a restore is\n"
           "interrupted, run it again: it continues with the same namespaces. After a full backup name the incremental ones up\n"
           "to the wanted moment, in their order: nothing is written unless they are complete.\n"
-          "Of a repository it takes the latest backup, or that of --at, and needs restore.key.\n"
+          "Of a repository it takes the latest backup, or that of --at, and needs restore.key. If `flotilla backup follow` has\n"
+          "added the changes, it takes the latest moment, or exactly that of --at.\n"
           "Restore the users after the namespaces, which their rights refer to. You must be an administrator in the backup.\n",
       .examples = "flotilla restore s3://vault/shop --key restore.key --at 2026-12-21T09:00:00Z\n"
                   "flotilla restore monday.backup\n"
                   "flotilla restore monday.backup tuesday.backup wednesday.backup\n"
                   "flotilla restore monday.backup --namespace orders --as orders-monday --paused\n"
-                  "flotilla restore monday.backup --users\n",
+                  "flotilla restore monday.backup --users\n"
+                  "flotilla restore s3://vault/shop --key restore.key --follow\n"
+                  "flotilla restore s3://vault/shop --key restore.key --promote\n",
       .options = options,
       .least = 1,
       .most = -1,

@@ -1,5 +1,5 @@
 /* Shared by the files of `flotilla restore`: restore.c, which explains the steps, restore_rows.c,
- * restore_buckets.c, restore_fill.c, restore_pause.c and restore_rules.c. */
+ * restore_buckets.c, restore_fill.c, restore_pause.c, restore_rules.c and restore_standby.c. */
 #pragma once
 
 #include <string.h>
@@ -63,6 +63,8 @@ struct batch {
 struct restore {
     struct cli *cli;
     struct backup_chain *chain;
+    const volatile sig_atomic_t *interrupted; /* set by Ctrl-C */
+    bool replaces;                            /* the rows are for a standby (restore_standby.c) */
     struct target *targets;
     size_t target_count;
     bool has_default; /* rows are written into the namespace "default" */
@@ -75,7 +77,7 @@ struct restore {
     /* when restore_stop_if_replaced() last read the mark, on the clock of progress_now() */
     uint64_t mark_checked;
     bool replaced; /* another restore has taken over */
-    /* The request of call_and_wait() or get_mark(). After Ctrl-C it runs on until end_requests(). */
+    /* The request of call_and_wait() or get_mark(). After Ctrl-C it runs on until restore_end_requests(). */
     struct {
         bool running;
         struct flotilla_error error;
@@ -109,8 +111,14 @@ static inline bool is_eventual(const struct target *t)
 /* Returns false after an error or Ctrl-C. */
 static inline bool may_continue(const struct restore *r)
 {
-    return r->code == CLI_OK && !backup_chain_interrupted(r->chain);
+    return r->code == CLI_OK && !*r->interrupted;
 }
+
+struct restore *restore_new(struct cli *cli);
+int restore_free(struct restore *r); /* returns its exit code */
+/* Waits a moment for the requests that still run, and then ends them by closing the handle. When the restore is run
+ * again, it sends their rows again. */
+void restore_end_requests(struct restore *r);
 
 /* Ends this restore if another restore has changed or removed the mark (the raw key BACKUP_MARK, which names the
  * running restore). Without this check, a process that was paused for a while could write rows after the other restore
@@ -121,6 +129,10 @@ void restore_stop_if_replaced(struct restore *r);
  * they are stored. */
 void restore_copy_rows(struct restore *r);
 
+/* Writes a row if its namespace has a target. */
+void restore_take_row(struct restore *r, const struct backup_row *row);
+/* Sends the last batch, and waits until all rows are stored. */
+void restore_finish_rows(struct restore *r);
 /* Adds a row to a batch, and sends that if it is full. */
 void restore_write_row(struct restore *r, struct target *t, const struct backup_row *row);
 

@@ -16,6 +16,8 @@ enum {
     FILL_VERSIONED = 2,
     FILL_EVENTUAL = 3,
     FILL_MERGED = 4,
+    REPLACE_RAW = 5,
+    REPLACE_VERSIONED = 6,
 };
 
 static void batch_done(void *user, int code, const char *message, struct flotilla_bytes body);
@@ -86,7 +88,7 @@ static void batch_done(void *user, int code, const char *message, struct flotill
     }
     /* Low sequence numbers are a risk: a region that remembers too many clients forgets those with the lowest numbers,
      * and then refuses their writes. */
-    if (outcome.hlc > r->last_number)
+    if (outcome.hlc > r->last_number && !r->replaces)
         r->last_number = outcome.hlc;
     r->rows += b->rows;
     b->rows = 0;
@@ -159,8 +161,11 @@ static struct target *target_of(const struct restore *r, uint32_t source_id)
     return NULL;
 }
 
-static unsigned fill_of(const struct backup_row *row, const struct target *t)
+static unsigned fill_of(const struct restore *r, const struct backup_row *row,
+                        const struct target *t)
 {
+    if (r->replaces)
+        return backup_row_is_raw(row) ? REPLACE_RAW : REPLACE_VERSIONED;
     if (is_eventual(t))
         return t->source->function.len > 0 ? FILL_MERGED : FILL_EVENTUAL;
     return row->kind == BACKUP_RAW ? FILL_RAW : FILL_VERSIONED;
@@ -174,7 +179,7 @@ static unsigned fill_of(const struct backup_row *row, const struct target *t)
 static void add_row(struct restore *r, const struct backup_row *row, struct target *t)
 {
     enum { CONTEXT_BYTES = 3 * 9 }; /* three fixed64 fields, each with a tag of one byte */
-    bool fills = t->fills != 0 || t->mode.kind == MODE_TXN;
+    bool fills = t->fills != 0 || t->mode.kind == MODE_TXN || r->replaces;
     bool raw = row->kind == BACKUP_RAW && !fills;
     struct batch *b = r->filling;
     struct buf *to = &r->row;
@@ -199,10 +204,11 @@ static void add_row(struct restore *r, const struct backup_row *row, struct targ
     else {
         pb_append_u64(to, PB_RESTORED_ROW_VERSION, row->version);
         pb_append_bytes(to, PB_RESTORED_ROW_VALUE, row->value);
-        pb_append_u64(to, PB_RESTORED_ROW_DELETED, row->kind == BACKUP_DELETED);
+        pb_append_u64(to, PB_RESTORED_ROW_DELETED,
+                      row->kind == BACKUP_DELETED || backup_row_is_absent(row));
     }
     if (fills)
-        pb_append_u64(to, PB_RESTORED_ROW_FILL, fill_of(row, t));
+        pb_append_u64(to, PB_RESTORED_ROW_FILL, fill_of(r, row, t));
     b->sent[b->rows].target = t;
     b->sent[b->rows].version = row->kind == BACKUP_VERSIONED ? row->version : 0;
     uint32_t command = raw ? PB_COMMAND_RAW_PUT : ROW_FIELD;
@@ -217,8 +223,20 @@ void restore_write_row(struct restore *r, struct target *t, const struct backup_
         return;
     restore_note_timer(r, t, row);
     add_row(r, row, t);
-    if (r->filling->body.len >= BATCH_BYTES || r->filling->rows >= BATCH_ROWS)
+    if (r->filling->body.len < BATCH_BYTES && r->filling->rows < BATCH_ROWS)
+        return;
+    /* Late slots scatter a batch, so a region cannot remember all its numbers, and would refuse an earlier batch. */
+    if (t->late_bits != 0 && r->replaces)
+        restore_finish_rows(r);
+    else
         send_filling_batch(r);
+}
+
+void restore_take_row(struct restore *r, const struct backup_row *row)
+{
+    struct target *t = target_of(r, row->ns);
+    if (t != NULL && !t->gets_no_rows)
+        restore_place_row(r, t, row);
 }
 
 /* Writes the rows of r->block that belong to targets. Its thread owns all of `r` except the chain. */
@@ -227,11 +245,8 @@ static void *write_block(void *user)
     struct restore *r = user;
     struct bytes rows = buf_bytes(&r->block);
     struct backup_row row;
-    while (may_continue(r) && backup_row_take(&rows, &row)) {
-        struct target *t = target_of(r, row.ns);
-        if (t != NULL && !t->gets_no_rows)
-            restore_place_row(r, t, &row);
-    }
+    while (may_continue(r) && backup_row_take(&rows, &row))
+        restore_take_row(r, &row);
     progress_update(&r->progress, r->bytes, r->rows);
     return NULL;
 }
@@ -262,6 +277,11 @@ void restore_copy_rows(struct restore *r)
         backup_job_start(&job, write_block, r);
     }
     buf_free(&r->block);
+    restore_finish_rows(r);
+}
+
+void restore_finish_rows(struct restore *r)
+{
     if (may_continue(r))
         send_filling_batch(r);
     while (may_continue(r) && is_writing(r))

@@ -20,7 +20,10 @@ local ORDER = 'init join start kv txn call app lease lock elect watch redis back
 local VERBS_FIRST = { config = true, cluster = true, policy = true } -- in other groups they follow the commands in C
 
 -- The commands in C that are newer than some users' verbs: see repository_gives_way().
-commands.giving_way = { ['backup init'] = true, ['backup list'] = true, ['backup prune'] = true, ['backup run'] = true }
+commands.giving_way = {
+  ['backup init'] = true, ['backup list'] = true, ['backup prune'] = true, ['backup run'] = true, ['backup follow'] = true,
+  ['backup changes'] = true,
+}
 
 local PLACEHOLDERS = { number = 'N', integer = 'N', u64 = 'N', ids = 'N,...', table = 'JSON', boolean = 'true|false' }
 

@@ -13,11 +13,13 @@
 #include <unistd.h>
 
 #include "backup/backup_chain.h"
+#include "backup/backup_moment.h"
 #include "base/digest.h"
 #include "base/hlc.h"
 #include "base/must.h"
 #include "base/sign.h"
 #include "base/units.h"
+#include "changes.h"
 #include "new_file.h"
 #include "repository.h"
 #include "sealed.h"
@@ -183,14 +185,14 @@ static err_t is_signed(struct call *c)
 
 static err_t read_small(struct call *c)
 {
-    char text[SMALL_FILE_BYTES];
+    size_t max = c->text[1] != NULL ? (size_t)c->in[1].number : SMALL_FILE_BYTES;
     WATCHDOG_FOR_BLOCK();
     FILE *file = fopen(c->text[0], "re");
     if (file == NULL)
         return errno == ENOENT ? ERR_OK : err_errno(&c->e, errno, "could not read %s", c->text[0]);
-    size_t len = fread(text, 1, sizeof text, file);
-    err_t rc = ferror(file) ? err_errno(&c->e, errno, "could not read %s", c->text[0])
-                            : return_bytes(c, text, len);
+    value_put_text(c->ret, "");
+    c->ret->bytes.len = fread(must_have(buf_reserve(&c->ret->bytes, max + 1)), 1, max, file);
+    err_t rc = ferror(file) ? err_errno(&c->e, errno, "could not read %s", c->text[0]) : ERR_OK;
     fclose(file);
     return rc;
 }
@@ -237,7 +239,7 @@ static err_t list_folder(struct call *c)
 static err_t remove_file(struct call *c)
 {
     WATCHDOG_FOR_BLOCK();
-    return unlink(c->text[0]) == 0 || errno == ENOENT
+    return remove(c->text[0]) == 0 || errno == ENOENT
                ? transfer_sync_folder(c->text[0], &c->e)
                : err_errno(&c->e, errno, "could not delete %s", c->text[0]);
 }
@@ -306,6 +308,58 @@ static err_t create(struct call *c)
     return ERR_OK;
 }
 
+static err_t read_head(struct call *c)
+{
+    struct backup_chain *chain = NULL;
+    c->code = backup_chain_open_sealed(c->cli, &c->in[0], &chain);
+    if (c->code == CLI_OK)
+        backup_head_to_value(backup_chain_head(chain), c->ret);
+    backup_chain_close(chain);
+    return ERR_OK;
+}
+
+/* ---- Changes ---- */
+
+static err_t request(struct call *c)
+{
+    return changes_request(c->cli, c->text[0], &c->in[1], c->ret, &c->code, &c->e);
+}
+
+static err_t seal(struct call *c)
+{
+    value_put_text(c->ret, "");
+    return changes_seal(c->bytes[0], c->bytes[1], &c->ret->bytes, &c->e);
+}
+
+static err_t unseal(struct call *c)
+{
+    value_put_text(c->ret, "");
+    return changes_unseal(c->bytes[0], c->bytes[1], &c->ret->bytes, &c->e);
+}
+
+static err_t divide_changes(struct call *c)
+{
+    return changes_divide(c->bytes[0], c->ret, &c->e);
+}
+
+static err_t find_changes(struct call *c)
+{
+    return changes_find(c->bytes[0], &c->in[1], c->ret, &c->e);
+}
+
+static err_t write_standby(struct call *c)
+{
+    c->code = restore_write_standby(c->cli, &c->in[0], c->ret);
+    return ERR_OK;
+}
+
+static err_t to_json(struct call *c)
+{
+    value_put_text(c->ret, "");
+    must(value_to_json(&c->in[0], /* pretty */ false, &c->ret->bytes));
+    return ERR_OK;
+}
+
 int repository_mechanism(struct cli *cli, const struct value *in, struct value *ret)
 {
 #define ROW(name)                                                                                  \
@@ -322,7 +376,9 @@ int repository_mechanism(struct cli *cli, const struct value *in, struct value *
         ROW(recipient),     ROW(sign),          ROW(is_signed),      ROW(read_small),
         ROW(make_folders),  ROW(write_secret),  ROW(list_folder),    ROW(remove_file),
         ROW(put),           ROW(rclone),        ROW(write_stream),   ROW(read_stream),
-        ROW(digest_stream), ROW(check_rows),    ROW(create),
+        ROW(digest_stream), ROW(check_rows),    ROW(create),         ROW(read_head),
+        ROW(request),       ROW(seal),          ROW(unseal),         ROW(divide_changes),
+        ROW(find_changes),  ROW(write_standby), ROW(to_json),
     };
     const struct value *arguments = value_get(in, "arguments");
     value_put_map(ret);

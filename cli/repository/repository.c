@@ -5,6 +5,7 @@
 #include <sys/stat.h>
 
 #include "primitives.h"
+#include "text.h"
 
 bool repository_is_meant(const struct cli *cli, const char *name)
 {
@@ -16,11 +17,25 @@ bool repository_is_meant(const struct cli *cli, const char *name)
 
 int repository_run(struct cli *cli, const char *action, int argc, char **argv, struct value *ret)
 {
-    struct value request = { .kind = VALUE_MAP };
     if (argc > 1)
         return cli_usage(cli, "name only the repository: --at chooses one of its backups");
+    return repository_run_with(cli, action, argv[0], /* with */ NULL, ret);
+}
+
+int repository_run_with(struct cli *cli, const char *action, const char *repository,
+                        const struct value *with, struct value *ret)
+{
+    struct value request = { .kind = VALUE_MAP };
     value_set_text(&request, "action", action);
-    value_set_text(&request, "repository", argv[0]);
+    value_set_text(&request, "repository", repository);
+    if (with != NULL)
+        value_put_copy(value_set(&request, "with"), with);
+    if (cli->namespace_given)
+        value_set_text(&request, "namespace", cli->namespace_name);
+    if (cli->endpoint != NULL)
+        value_set_text(&request, "endpoint", cli->endpoint);
+    if (cli->password_file != NULL)
+        value_set_text(&request, "password-file", cli->password_file);
     for (const struct cli_option *o = cli->command->options; o->name != NULL; o++)
         if (cli_given(cli, o->name) != NULL)
             value_set_text(&request, o->name, cli_given(cli, o->name));
@@ -31,7 +46,13 @@ int repository_run(struct cli *cli, const char *action, int argc, char **argv, s
 
 static int run_action(struct cli *cli, int argc, char **argv)
 {
-    return repository_run(cli, cli->command->name + strlen("backup "), argc, argv, NULL);
+    struct value key = { 0 }; /* the second argument, which only `backup changes` has */
+    if (argc > 1)
+        value_put_text(&key, argv[1]);
+    int code =
+        repository_run_with(cli, cli->command->name + strlen("backup "), argv[0], &key, NULL);
+    value_put_nil(&key);
+    return code;
 }
 
 bool repository_gives_way(const struct cli_command *c, int count, char **words)
@@ -74,6 +95,24 @@ static const struct cli_option run_options[] = {
     { "dry-run", 0, NULL, "only say what is due, and what would be deleted" },
     { 0 },
 };
+static const struct cli_option follow_options[] = {
+    REPOSITORY_KEY_OPTION,
+    { "every", 0, "DURATION", "add a file of changes this often (default: 3s)" },
+    { "alert-after", 0, "DURATION",
+      "the cluster alerts when the repository is this far behind; 0: never (default: 5m)" },
+    { "new-cluster", 0, NULL, "go on although the last backup is of another cluster" },
+    { 0 },
+};
+static const struct cli_option changes_options[] = {
+    REPOSITORY_KEY_OPTION,
+    { "prefix", 0, "PREFIX", "all keys that begin with this, in place of KEY" },
+    { "since", 0, "WHEN", "a time or date in UTC, or an age like -2h (default: -1d)" },
+    { "until", 0, "WHEN", "the same for the end (default: now)" },
+    { "event", 0, "EVENT", "only put, delete, expire or drop" },
+    { "limit", 0, "N", "stop after so many; 0: never (default: 100)" },
+    CODING_OPTIONS,
+    { 0 },
+};
 
 const struct cli_command cli_repository_commands[] = {
     { .name = "backup init",
@@ -105,6 +144,36 @@ const struct cli_command cli_repository_commands[] = {
       .most = 1,
       .connects = true,
       .run = run_action },
+    { .name = "backup follow",
+      .arguments = "REPOSITORY",
+      .summary =
+          "keep adding the changes of the cluster to a repository, for a restore to any second",
+      .detail =
+          "Runs until it is stopped, and continues where it was when it is started again. No write waits for it.\n"
+          "Changes build on a backup. So at first, and after it has missed any, it makes one. Keep the schedule of\n"
+          "`flotilla backup run`: that shortens restores, and deletes expired changes.\n",
+      .examples = "flotilla backup follow s3://vault/shop --key backup.key\n",
+      .options = follow_options,
+      .least = 1,
+      .most = 1,
+      .connects = true,
+      .run = run_action },
+    { .name = "backup changes",
+      .arguments = "REPOSITORY [KEY]",
+      .summary =
+          "list when a key, a prefix or a namespace has changed, to find the moment before a mistake",
+      .detail =
+          "Reads what `flotilla backup follow` has added, and needs restore.key, but no cluster. Give the column `before`\n"
+          "of the first wrong change to `flotilla restore --at`. In a namespace of Redis, keys are those of its commands.\n",
+      .examples =
+          "flotilla backup changes /mnt/backups --key restore.key -n orders order/1\n"
+          "flotilla backup changes /mnt/backups --key restore.key -n redis --event delete --since -2h\n",
+      .options = changes_options,
+      .least = 1,
+      .most = 2,
+      .formats = true,
+      .has_namespace = true,
+      .run = run_action },
     { .name = "backup prune",
       .arguments = "REPOSITORY",
       .summary =
@@ -121,7 +190,8 @@ const struct cli_command cli_repository_commands[] = {
       .arguments = "REPOSITORY",
       .summary = "list the moments that a repository can restore",
       .detail =
-          "Checks the signatures, and the names and sizes of the files. `flotilla backup verify` also reads them.\n",
+          "Checks the signatures, and the names and sizes of the files. `flotilla backup verify` also reads them.\n"
+          "With the changes of `flotilla backup follow`, any moment from a backup's `time` up to its `until` can be restored.\n",
       .examples = "flotilla backup list s3://vault/shop --key backup.key\n",
       .options = list_options,
       .least = 1,

@@ -8,10 +8,10 @@
     {                                                                                              \
         "key", 0, "FILE", "the key file of a repository (default: $FLOTILLA_BACKUP_KEY)"           \
     }
-#define REPOSITORY_AT_OPTION                                                                             \
-    {                                                                                                    \
-        "at", 0, "WHEN",                                                                                 \
-            "of a repository: a backup's name, or the last up to a time or date in UTC, or age like -2d" \
+#define REPOSITORY_AT_OPTION                                                                       \
+    {                                                                                              \
+        "at", 0, "WHEN",                                                                           \
+            "of a repository: a time or date in UTC, an age like -2d, or the name of a backup"     \
     }
 
 extern const struct cli_command cli_repository_commands[];
@@ -23,5 +23,8 @@ bool repository_gives_way(const struct cli_command *c, int count, char **words);
 /* Runs a function of lua/repository/actions.lua with the arguments and options of the command. Returns the exit code.
  * `ret` gets its result, and may be NULL. */
 int repository_run(struct cli *cli, const char *action, int argc, char **argv, struct value *ret);
+/* The same; the function also gets `with`, unless that is NULL. */
+int repository_run_with(struct cli *cli, const char *action, const char *repository,
+                        const struct value *with, struct value *ret);
 /* Runs one of mechanisms.c for Lua. Returns CLI_OK, or the exit code of an error that was printed. */
 int repository_mechanism(struct cli *cli, const struct value *in, struct value *ret);

@@ -5,12 +5,18 @@ local cli = require 'cli'
 local contents = require 'repository.contents'
 local key_files = require 'repository.key_files'
 local manifest = require 'repository.manifest'
+local moments = require 'repository.moments'
 local native = require 'repository.native'
 local options = require 'repository.options'
 local place = require 'repository.place'
 local run = require 'repository.run'
 
-local actions = { run = run.back_up, prune = run.prune }
+local actions = { run = run.back_up, prune = run.prune, read_group = moments.read_group }
+
+-- These load the client library, which the others do not need.
+function actions.follow(given) return require 'repository.follow'(given) end
+function actions.standby(given) return require 'repository.standby'(given) end
+function actions.changes(given) return require 'repository.key_changes'(given) end
 
 --- Adds what is missing of the keys and the repository, so it may be repeated.
 ---@param given repository.Given
@@ -52,18 +58,21 @@ end
 
 ---@param given repository.Given
 function actions.list(given)
-  local rows = cli.json '[]'
-  for i, backup in ipairs(listed(contents.open(given.repository, given.key))) do
+  local rows, repo = cli.json '[]', contents.open(given.repository, given.key)
+  local stretches = moments.list(repo)
+  for i, backup in ipairs(listed(repo)) do
     local notes = { backup.held_ms and 'held' }
     notes[#notes + 1] = backup.earliest_ms ~= backup.latest_ms and 'time in doubt' or nil
     notes[#notes + 1] = (backup.unconfirmed_regions or 0) > 0 and 'unconfirmed' or nil
-    rows[i] = cli.record('name time kind rows bytes state cluster founding note', {
+    rows[i] = cli.record('name time kind rows bytes state cluster founding note until', {
       time = native.print_time(backup.time_ms), kind = backup.parent and 'incremental' or backup.data and 'full' or 'unknown',
       rows = backup.rows or 0, bytes = backup.data and backup.data.bytes or 0, name = backup.name, state = backup.problem or 'ok',
       cluster = backup.cluster or '', founding = backup.marks and backup.marks[1] or '', note = table.concat(notes, ', '),
+      ['until'] = stretches and moments.until_of(stretches, backup),
     })
   end
   cli.show(rows)
+  if stretches then moments.describe(stretches) end
 end
 
 --- Returns the backup that --at means, and those before it.
@@ -74,7 +83,7 @@ end
 ---@return repository.Backup[] earlier
 local function choose(repo, backups, at)
   local first = backups[1] or cli.fail(cli.NO, '%s has no backup yet: `flotilla backup run` makes one', repo.place.name)
-  local ms = not (at or ''):find '^%d+%-%d+T%d+Z%-' and options.at(at)
+  local ms = not options.is_backup(at) and options.at(at)
   local last, index = catalog.last(backups, function(backup) return backup.name == at or ms and backup.time_ms <= ms end)
   if not last and not ms then cli.fail(cli.NO, 'there is no backup %s: `flotilla backup list` shows them', at) end
   if ms and not last then
@@ -85,15 +94,6 @@ local function choose(repo, backups, at)
   local earlier = {}
   for i = 1, index - 1 do earlier[i] = backups[i] end
   return assert(last), earlier
-end
-
----@param repo repository.Contents
----@param backup repository.Backup
----@return table[]
-local function streams_of(repo, backup)
-  local streams = {}
-  for i, link in ipairs(catalog.chain(backup)) do streams[i] = repo:stream(link, 'data', repo.keys.secret) end
-  return streams
 end
 
 --- Returns the last held backup that is good. One that was held only because its manifest was away does not count.
@@ -113,10 +113,10 @@ end
 
 --- Returns the streams that `restore` and `backup show` read. An older backup never silently replaces a damaged one.
 ---@param given repository.Given
+---@param opened repository.Contents?
 ---@return table[]
-function actions.find(given)
-  local repo = contents.open(given.repository, given.key)
-  if not repo.keys.secret then cli.fail(cli.NO, 'this key cannot read backups: give --key the restore.key of the repository') end
+function actions.find(given, opened)
+  local repo = opened or contents.open_to_read(given)
   local backup, earlier = choose(repo, listed(repo), given.at)
   local good = catalog.last(earlier, catalog.is_good)
   if backup.problem then
@@ -129,7 +129,15 @@ function actions.find(given)
   if held then
     cli.warn('after %s most rows were gone, or the cluster was another. For that backup, give its name with --at', held.name)
   end
-  return streams_of(repo, backup)
+  return repo:streams_of(backup)
+end
+
+--- Returns what `restore` reads: a moment among the changes, or else the streams of a backup.
+---@param given repository.Given
+---@return repository.Moment|table[]
+function actions.find_moment(given)
+  local repo = contents.open_to_read(given)
+  return moments.find(repo, given.at) or actions.find(given, repo)
 end
 
 --- Returns the newest backup if it cannot be restored. One that its run may not have finished does not count.
@@ -155,10 +163,11 @@ function actions.verify(given)
       contents.warn_of(backup)
       if backup.is_unknown then unknown = unknown + 1 else bad = bad + 1 end
     else
-      if repo.keys.secret and not is_base[backup] then native.check_rows(streams_of(repo, backup)) end
+      if repo.keys.secret and not is_base[backup] then native.check_rows(repo:streams_of(backup)) end
       is_base[backup.base or backup] = true
     end
   end
+  local bad_changes = not given.at and moments.verify(repo) or 0
   local lost = lost_newest(repo)
   local advice = lost and '\nthe last backup cannot be restored: make a new one now with `flotilla backup run`' or ''
   if bad > 0 then
@@ -166,6 +175,10 @@ function actions.verify(given)
       catalog.last(repo.backups, catalog.is_good) and '; `flotilla backup list` shows the others' or '', advice)
   end
   if lost and not given.at then cli.fail(cli.NO, '%s has no manifest%s', lost.name, advice) end
+  if bad_changes > 0 then
+    cli.fail(cli.NO, 'files of changes are missing or damaged in %d place%s: the time from there to the next backup cannot be restored',
+      bad_changes, bad_changes == 1 and '' or 's')
+  end
   if unknown > 0 then cli.fail(native.FAILED, '%d of %d backups could not be read: try again later', unknown, #backups) end
   local unlisted = given.at and 0 or #repo.backups - #backups
   cli.warn('%s whole%s; %s', #backups == 1 and '1 backup is' or #backups .. ' backups are',

@@ -20,6 +20,7 @@ function cluster.ask()
   local version, asked_ms = tonumber(tostring(status.cluster_version)) or 0, native.describe_process().now_ms
   local can_remember = version < 2 or version >= 5 -- a new cluster begins with 1
   local known = (can_remember and cli.call or cli.ask) 'backup.read_last_good' or {}
+  if known.is_standby then cli.fail(cli.NO, 'this cluster is a standby: its data is in the repository already') end
   return setmetatable({
     cluster = status.cluster_id, marks = known.marks, offset_ms = known.now_ms and known.now_ms - asked_ms, can_remember = can_remember,
     last_good = known,

@@ -86,6 +86,24 @@ function contents:stream(backup, kind, secret)
   return stream
 end
 
+--- Returns the streams that a restore of the backup reads.
+---@param backup repository.Backup
+---@return table[]
+function contents:streams_of(backup)
+  local streams = {}
+  for i, link in ipairs(catalog.chain(backup)) do streams[i] = self:stream(link, 'data', self.keys.secret) end
+  return streams
+end
+
+--- Opens a repository whose rows are to be read.
+---@param given repository.Given
+---@return repository.Contents
+function contents.open_to_read(given)
+  local repo = contents.open(given.repository, given.key)
+  if not repo.keys.secret then cli.fail(cli.NO, 'this key cannot read backups: give --key the restore.key of the repository') end
+  return repo
+end
+
 --- Reads a part, and returns whether it is right. nil: that is unknown.
 ---@param part repository.Part
 ---@return boolean?

@@ -18,11 +18,11 @@ local cli = require 'cli'
 ---@field recipient fun(secret: string): string            the public key
 ---@field sign fun(text: string, seed: string): string
 ---@field is_signed fun(text: string, seed: string, signature: string): boolean
----@field read_small fun(path: string): string?            at most 4 KiB of a local file; nil: it does not exist
+---@field read_small fun(path: string, bytes: number?): string?  at most so much, or 4 KiB, of a local file; nil: it does not exist
 ---@field make_folders fun(path: string)                   up to the last slash
 ---@field write_secret fun(path: string, text: string)     never replaces a file
 ---@field list_folder fun(path: string): repository.File[]
----@field remove_file fun(path: string)
+---@field remove_file fun(path: string)                   or an empty folder
 ---@field put fun(path: string, text: string)
 ---@field rclone fun(input: string, ...: string): string
 ---@field write_stream fun(stream: table, bytes: string): repository.Stream  streams are described in sealed.h
@@ -30,6 +30,14 @@ local cli = require 'cli'
 ---@field digest_stream fun(stream: table): { digest: string, parts: string[] }
 ---@field check_rows fun(chain: table[])
 ---@field create fun(folder: string, order: table): table  backup_create_sealed()
+---@field read_head fun(chain: table[]): repository.Head
+---@field request fun(method: string, request: table): table  messages of proto/backuppb.proto
+---@field seal fun(text: string, recipient: string): string   compresses and encrypts
+---@field unseal fun(box: string, secret: string): string
+---@field divide_changes fun(changes: string): { rows: string, settings: repository.SettingRow[] }
+---@field find_changes fun(rows: string, query: table): { stamp: any, event: string, key: string?, bytes: integer }[]
+---@field write_standby fun(order: repository.StandbyOrder): any  the last sequence number
+---@field to_json fun(value: any): string
 local native = { FAILED = 3 }
 
 ---@param name string

@@ -26,14 +26,30 @@ local function ms_of(name, text) return math.floor(amount(name, text, 'ns') / 1e
 
 --- A date stands for the end of that day.
 ---@param text string?  --at, unless it is the name of a backup
+---@param name string?  of the option, if it is another
 ---@return number ms
-function options.at(text)
+function options.at(text, name)
   if not text or text == 'now' then return math.huge end
-  if text:find '^%-' then return native.describe_process().now_ms - ms_of('at', text:sub(2)) end
-  local ms = native.parse_time(text:find '^%d+%-%d+%-%d+$' and text .. 'T23:59:59.999Z' or text)
-    or cli.usage('--at must be a time like 2026-01-02T03:04:05Z, a date, an age like -2d, or the name of a backup; not "%s"', text)
+  if text:find '^%-' then return native.describe_process().now_ms - ms_of(name or 'at', text:sub(2)) end
+  local ms = native.parse_time(options.is_date(text) and text .. 'T23:59:59.999Z' or text)
+    or cli.usage('--%s must be a time like 2026-01-02T03:04:05Z, a date, %s; not "%s"', name or 'at',
+      name and 'or an age like -2d' or 'an age like -2d, or the name of a backup', text)
   return assert(ms)
 end
+
+---@param text string?
+---@return boolean
+function options.is_date(text) return (text or ''):find '^%d+%-%d+%-%d+$' ~= nil end
+
+---@param text string?
+---@return boolean
+function options.is_backup(text) return (text or ''):find '^%d+%-%d+T%d+Z%-' ~= nil end
+
+---@param given repository.Given
+---@param name string
+---@param default string
+---@return integer ms
+function options.duration(given, name, default) return ms_of(name, given[name] or default) end
 
 ---@class repository.RunOptions
 ---@field keep repository.Retention

@@ -38,6 +38,12 @@ function place.open(text)
   return setmetatable({ name = name, prefix = prefix, is_s3 = path ~= nil }, { __index = place })
 end
 
+---@param folder string  its path from this place
+---@return repository.Place
+function place:within(folder)
+  return setmetatable({ name = self.name .. '/' .. folder, prefix = self.prefix .. folder .. '/', is_s3 = self.is_s3 }, { __index = place })
+end
+
 --- Returns true if a request has ended at the time limit of cli/repository/transfer.c.
 ---@param problem string?
 ---@return boolean
@@ -76,18 +82,34 @@ function place:list()
   return files or cli.fail(native.FAILED, '%s', problem) or {}
 end
 
---- Returns the contents of small files, joined in any order.
----@param files repository.File[]  at least one
+--- Returns the names of the folders. Those of local files may be among them.
+---@return string[]
+function place:list_folders()
+  local names = {}
+  if not self.is_s3 then
+    for name in pairs(self:list()) do names[#names + 1] = name end
+    return names
+  end
+  local output, problem = self:persist(rclone.run, self.prefix, {}, 'lsf', '--dirs-only')
+  if problem then cli.fail(native.FAILED, 'could not list %s: %s', self.name, problem) end
+  for name in output:gmatch '([^\n]+)/\n' do names[#names + 1] = name end
+  return names
+end
+
+--- Returns the contents of files, joined in any order.
+---@param files { name: string, bytes: number }[]  at least one
+---@param bytes_max number?  of each; default: they are small
 ---@return string
 ---@return string? problem  some of them are left out, or are not whole
-function place:read(files)
+function place:read(files, bytes_max)
   local names, texts, bytes, problem = {}, {}, 0, nil
-  for i, file in ipairs(files) do names[i], bytes = file.name, bytes + math.min(file.bytes, SMALL_BYTES) end
+  bytes_max = bytes_max or SMALL_BYTES
+  for i, file in ipairs(files) do names[i], bytes = file.name, bytes + math.min(file.bytes, bytes_max) end
   if self.is_s3 then
-    texts[1], problem = rclone.run(self.prefix, names, 'cat', '--head=' .. SMALL_BYTES)
+    texts[1], problem = rclone.run(self.prefix, names, 'cat', '--head=' .. bytes_max)
   else
     for i, name in ipairs(names) do
-      local text, its_problem = native.try('read_small', self.prefix .. name)
+      local text, its_problem = native.try('read_small', self.prefix .. name, math.min(files[i].bytes + 1, bytes_max))
       texts[i], problem = text or '', its_problem or problem
     end
   end

@@ -1,6 +1,7 @@
 -- All that deletes other runs' files. Only retention deletes a backup, only on facts that it has seen, and never because
 -- something has failed. Besides, there is garbage: what ended runs have left unfinished, their locks, and outdated checksums.
 
+local archive = require 'repository.archive'
 local catalog = require 'repository.catalog'
 local cli = require 'cli'
 local clocks = require 'repository.clocks'
@@ -74,13 +75,34 @@ local function explain(repo)
   end
 end
 
+--- Returns the files of changes that end before every backup from the horizon on, oldest first.
+---@param repo repository.Contents
+---@param backups repository.Backup[]
+---@param keep repository.Retention
+---@return repository.ChangesFile[]
+local function expired_changes(repo, backups, keep)
+  local first, expired = schedule.horizon(backups, keep), {}
+  local horizon = backups[first]
+  if not (horizon and horizon.stamp and archive.exists(repo)) then return expired end
+  local needed = {} -- the mark of a cluster -> the lowest stamp of its backups; the stamps of two clusters say nothing of each other
+  for i = #backups, first, -1 do
+    local mark, stamp = (backups[i].marks or {})[1], backups[i].stamp and u64(backups[i].stamp)
+    if mark and not (needed[mark] and needed[mark] < stamp) then needed[mark] = stamp end
+  end
+  for _, file in ipairs(archive.list(repo, nil, u64(horizon.stamp))) do
+    local is_old = file.to < u64(horizon.stamp) and file.stored_ms <= horizon.stored_ms and file.to_ms < horizon.earliest_ms
+    if is_old and not (needed[file.chain.mark] and file.to >= needed[file.chain.mark]) then expired[#expired + 1] = file end
+  end
+  return expired
+end
+
 --- Deletes the expired backups, if all that the last good one needs can be read and is right.
 ---@param repo repository.Contents
 ---@param held repository.Lock
 ---@param keep repository.Retention
 ---@return string? problem  why expired backups are left
 ---@return integer? exit_code
-function prune.expire(repo, held, keep)
+local function expire_backups(repo, held, keep)
   if next(keep) then explain(repo) end
   local good = catalog.last(repo.backups, catalog.is_good)
   if not good or not schedule.expired(repo.backups, keep, native.print_time)[1] then return nil end
@@ -101,6 +123,22 @@ function prune.expire(repo, held, keep)
   return problem and prune.describe_refusal(problem), native.FAILED
 end
 
+--- The same, and then deletes the expired changes.
+---@param repo repository.Contents
+---@param held repository.Lock
+---@param keep repository.Retention
+---@return string? problem
+---@return integer? exit_code
+function prune.expire(repo, held, keep)
+  local problem, code = expire_backups(repo, held, keep)
+  if problem or not archive.exists(repo) then return problem, code end
+  repo:update(held.list())
+  local expired = expired_changes(repo, repo.backups, keep)
+  problem = archive.remove(repo, expired)
+  if expired[1] and not problem then cli.warn('deleted the changes up to %s', native.print_time(expired[#expired].to_ms)) end
+  return problem and prune.describe_refusal(problem), native.FAILED
+end
+
 --- Names every file that tidy() and expire() would delete. Without a lock, the clock of the storage is unknown.
 ---@param repo repository.Contents
 ---@param keep repository.Retention
@@ -118,6 +156,10 @@ function prune.preview(repo, keep)
       is_named[file] = true
     end
   end
+  local kept = {}
+  for _, backup in ipairs(repo.backups) do kept[#kept + 1] = not is_named[backup.name .. '.manifest'] and backup or nil end
+  local changes = expired_changes(repo, kept, keep)
+  if changes[1] then cli.warn('would delete %d files of changes, up to %s', #changes, native.print_time(changes[#changes].to_ms)) end
   if expired[1] then cli.warn 'without --dry-run, these backups go only if the last good one can be read whole, and the clocks agree' end
 end
 

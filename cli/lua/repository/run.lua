@@ -2,6 +2,7 @@
 --
 --   lock -> delete garbage -> read older parts -> upload -> read back -> checksums -> manifest -> report -> retention
 
+local archive = require 'repository.archive'
 local catalog = require 'repository.catalog'
 local cli = require 'cli'
 local cluster = require 'repository.cluster'
@@ -223,6 +224,7 @@ end
 ---@param given repository.Given
 function run.back_up(given)
   local r = { wanted = options.of_run(given), repo = contents.open(given.repository, given.key), is_stranger = false }
+  if archive.exists(r.repo) then schedule.make_room_for_changes(r.wanted.keep) end
   if given['dry-run'] then
     r.cluster = cluster.ask()
     look_at_repository(r)
@@ -242,6 +244,7 @@ end
 function run.prune(given)
   local keep = options.of_run(given).keep
   local repo = contents.open(given.repository, given.key)
+  if archive.exists(repo) then schedule.make_room_for_changes(keep) end
   for _, backup in ipairs(repo.backups) do contents.warn_of(backup) end
   if given['dry-run'] then return prune.preview(repo, keep) end
   lock.hold(repo.place, function(files, held)

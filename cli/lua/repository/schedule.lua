@@ -100,6 +100,33 @@ local function is_held(backup, following, now_ms, keep, units)
   return now_ms - (keep.ms or 0) < end_ms
 end
 
+--- Returns the backups up to the last good one whose time is believed.
+---@param backups repository.Backup[]
+---@return repository.Backup[]
+local function believed_of(backups)
+  local believed = {}
+  for i = 1, (clocks.find_leap(backups) or #backups + 1) - 1 do believed[i] = backups[i] end
+  local _, count = catalog.last(believed, function(backup) return not backup.problem and backup.latest_ms < math.huge end)
+  for i = count + 1, #believed do believed[i] = nil end
+  return believed
+end
+
+--- Changes stay for the time of `--keep`, and need the backups of that time. With only other options, that is a day.
+---@param keep repository.Retention
+function schedule.make_room_for_changes(keep) keep.ms = keep.ms or next(keep) and DAY_MS end
+
+--- Returns the index of the backup before which the changes have expired; 0: none have.
+---@param backups repository.Backup[]
+---@param keep repository.Retention
+---@return integer
+function schedule.horizon(backups, keep)
+  local believed = believed_of(backups)
+  if not (believed[1] and keep.ms) then return 0 end
+  local since_ms = believed[#believed].earliest_ms - keep.ms
+  local _, index = catalog.last(believed, function(backup) return not backup.problem and backup.latest_ms <= since_ms end)
+  return index == 0 and not backups[1].problem and 1 or index
+end
+
 --- Returns the backups to delete, newest first: in that order, none loses its base. Ages count from the last good backup whose
 --- time is believed, so nothing expires while backups fail.
 ---@param backups repository.Backup[]  oldest first
@@ -107,11 +134,9 @@ end
 ---@param print_time fun(ms: number): string
 ---@return repository.Backup[]
 function schedule.expired(backups, keep, print_time)
-  local believed, kept, units = {}, {}, units_of(print_time)
-  for i = 1, (clocks.find_leap(backups) or #backups + 1) - 1 do believed[i] = backups[i] end
-  local newest, count = catalog.last(believed, function(backup) return not backup.problem and backup.latest_ms < math.huge end)
+  local believed, kept, units = believed_of(backups), {}, units_of(print_time)
+  local newest, count = believed[#believed], #believed
   if not newest or not next(keep) then return {} end
-  for i = count + 1, #believed do believed[i] = nil end
   if keep.ms then keep_since(kept, believed, newest.earliest_ms - keep.ms) end
   for name, unit in pairs(units) do
     if keep[name] then unit.reach_ms = keep_periods(kept, believed, keep[name], unit.period_of) end

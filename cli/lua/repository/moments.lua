@@ -1,0 +1,214 @@
+-- The moments that the changes of a repository can restore: for `restore`, `backup list` and `backup verify`.
+--
+--   backups      B         B            B          B
+--   changes    --------------x--------      -------------      x: a damaged file
+--   stretches    [===========]          |          [=====]
+
+local archive = require 'repository.archive'
+local catalog = require 'repository.catalog'
+local cli = require 'cli'
+local key_files = require 'repository.key_files'
+local native = require 'repository.native'
+local options = require 'repository.options'
+local place = require 'repository.place'
+local settings = require 'repository.settings'
+local stamps = require 'repository.stamps'
+
+local moments = {}
+
+local GROUP_BYTES, GROUP_FILES = 64 * 2 ^ 20, 500 -- a restore has the rows of a group in memory
+
+---@class repository.Moment  for cli/backup/backup_moment.h
+---@field streams table[]  of its backup
+---@field from any         the stamp of that
+---@field head table
+---@field groups { folder: string, name: string }[][]  its files with rows, oldest first
+
+local function time(ms) return native.print_time(math.max(ms, 0)) end
+
+-- ---- Listing ----
+
+--- Returns all stretches; nil: the repository has no changes.
+---@param repo repository.Contents
+---@return repository.Stretch[]?
+function moments.list(repo) return archive.exists(repo) and archive.stretches(repo.backups, archive.list(repo)) or nil end
+
+--- Returns up to when the changes continue a backup; empty: none do.
+---@param stretches repository.Stretch[]
+---@param backup repository.Backup
+---@return string
+function moments.until_of(stretches, backup)
+  for _, stretch in ipairs(stretches) do
+    if stretch.files[1] and catalog.last(stretch.backups, function(its) return its == backup end) then return time(stretch.to_ms) end
+  end
+  return ''
+end
+
+--- Prints the stretches, and returns how many are cut short by a file.
+---@param stretches repository.Stretch[]
+---@return integer
+function moments.describe(stretches)
+  local cut = 0
+  for _, stretch in ipairs(stretches) do
+    cli.warn('any moment from %s to %s can be restored%s', time(stretch.from_ms), time(stretch.to_ms),
+      stretch.cut_by and '; then ' .. stretch.cut_by or '')
+    cut = cut + (stretch.cut_by and 1 or 0)
+  end
+  if not stretches[1] then cli.warn 'the repository has changes, but none of them follows a good backup' end
+  return cut
+end
+
+--- Reads all files of changes, and returns in how many places one that a restore would need is missing or damaged.
+---@param repo repository.Contents
+---@return integer
+function moments.verify(repo)
+  if not archive.exists(repo) then return 0 end
+  local files, readable, secret = archive.list(repo), {}, repo.keys.secret
+  for _, file in ipairs(files) do readable[#readable + 1] = file.problem ~= 'has a wrong size' and file or nil end
+  local count, bytes = 0, 0
+  archive.read(repo, readable, function(file, changes)
+    if changes and secret then
+      settings.decode(native.unseal(changes.sealed_settings, secret))
+      native.find_changes(native.unseal(changes.sealed_rows, secret), { id = 0 })
+    end
+    count, bytes = count + 1, bytes + file.bytes
+    cli.progress(count, bytes)
+  end)
+  cli.progress()
+  return moments.describe(archive.stretches(repo.backups, files))
+end
+
+-- ---- Choosing ----
+
+--- Returns the stretch that has a time, and the stamp of that. After a clock was set back, several have it.
+---@param stretches repository.Stretch[]
+---@param ms number
+---@return repository.Stretch?
+---@return any stamp
+local function stretch_at(stretches, ms)
+  for i = #stretches, 1, -1 do
+    local stretch = stretches[i]
+    for k = #stretch.files, 1, -1 do
+      local file = stretch.files[k]
+      local has_time = ms <= file.to_ms and (ms > file.from_ms or ms == file.to_ms or k == 1 and ms == file.from_ms)
+      local stamp = has_time and stamps.at_time(file, ms)
+      if stamp and stamp >= stretch.from then return stretch, stamp end
+    end
+  end
+end
+
+--- Fails because no stretch has a time, and names the nearest moments.
+---@param repo repository.Contents
+---@param stretches repository.Stretch[]
+---@param ms number
+local function refuse(repo, stretches, ms)
+  local before, after, cut_by = -math.huge, math.huge, nil
+  for _, backup in ipairs(repo.backups) do
+    if not backup.problem and backup.time_ms <= ms then before = math.max(before, backup.time_ms) end
+    if not backup.problem and backup.time_ms > ms then after = math.min(after, backup.time_ms) end
+  end
+  for _, stretch in ipairs(stretches) do
+    if stretch.to_ms <= ms and stretch.to_ms >= before then before, cut_by = stretch.to_ms, stretch.cut_by end
+  end
+  local nearest = { before > -math.huge and '--at ' .. time(before) or nil }
+  nearest[#nearest + 1] = after < math.huge and '--at ' .. time(after) or nil
+  local why = after < math.huge and 'the repository lacks the changes of that time' or 'the repository does not reach so far'
+  cli.fail(cli.NO, '%s cannot be restored: %s%s', time(ms), cut_by or why,
+    nearest[1] and ('\nfor the nearest moment%s, give %s'):format(nearest[2] and 's' or '', table.concat(nearest, ' or ')) or '')
+end
+
+--- Returns the stretch and the stamp that --at means; nil: it means a backup.
+---@param repo repository.Contents
+---@param files repository.ChangesFile[]
+---@param ms number
+---@param wants_latest boolean  the last moment up to then will do
+---@return repository.Stretch?
+---@return any stamp
+local function choose(repo, files, ms, wants_latest)
+  local stretches = archive.stretches(repo.backups, files)
+  local stretch, stamp = stretch_at(stretches, ms)
+  if stretch then return stretch, stamp end
+  local backup = catalog.last(repo.backups, function(its) return its.has_manifest and its.time_ms <= ms end)
+  local last ---@type repository.ChangesFile?
+  for _, file in ipairs(files) do
+    local is_of_backup = not backup or not backup.marks or backup.marks[1] == file.chain.mark or file.stored_ms > backup.stored_ms
+    if is_of_backup and (ms == math.huge or file.from_ms < ms) and (not last or file.to > last.to) then last = file end
+  end
+  if not last or backup and backup.time_ms == ms then return nil end -- the time is before all changes, or that of a backup
+  if not wants_latest then return refuse(repo, stretches, ms) end
+  if backup and backup.stamp and u64(backup.stamp) >= last.to then return nil end
+  for _, its in ipairs(stretches) do
+    if its.to == last.to then return its, its.to end
+  end
+  return refuse(repo, stretches, math.min(last.to_ms, ms))
+end
+
+--- Reads the files up to a stamp, and returns the moment; nil: one of them is damaged.
+---@param repo repository.Contents
+---@param stretch repository.Stretch
+---@param stamp any
+---@return repository.Moment?
+local function read_moment(repo, stretch, stamp)
+  local base = assert(catalog.last(stretch.backups, function(backup) return u64(backup.stamp) <= stamp end))
+  local moment, files = { streams = repo:streams_of(base), from = u64(base.stamp), groups = {} }, {}
+  for _, file in ipairs(stretch.files) do files[#files + 1] = file.to > moment.from and file.from < stamp and file or nil end
+  local all, group, group_bytes, count, bytes = settings.of_backup(native.read_head(moment.streams)), nil, 0, 0, 0
+  archive.read(repo, files, function(file, changes)
+    if not changes then return true end
+    settings.apply(all, settings.decode(native.unseal(changes.sealed_settings, repo.keys.secret)), moment.from, stamp)
+    if changes.row_bytes > 0 then
+      if not group or #group == GROUP_FILES or group_bytes + changes.row_bytes > GROUP_BYTES then
+        group, group_bytes = {}, 0
+        table.insert(moment.groups, group)
+      end
+      group[#group + 1], group_bytes = { folder = file.folder, name = file.name }, group_bytes + changes.row_bytes
+    end
+    count, bytes = count + 1, bytes + file.bytes
+    cli.progress(count, bytes)
+  end)
+  cli.progress()
+  if count < #files then return nil end
+  local ms = files[1] and stamps.time_at(files[#files], stamp) or stretch.from_ms
+  cli.warn('reading the moment %s: the backup of %s, and %d file%s of changes', time(ms), time(base.time_ms), count,
+    count == 1 and '' or 's')
+  if settings.lacking(all) then
+    cli.warn('this moment lacks "%s", which was being restored during that backup: the next backup has it', settings.lacking(all))
+  end
+  settings.warn_of_doubts(all)
+  moment.head = settings.head(all, stamp)
+  return moment
+end
+
+--- Returns the moment that --at means, once all its files were read; nil: it means a backup.
+---@param repo repository.Contents
+---@param at string?
+---@return repository.Moment?
+function moments.find(repo, at)
+  if not archive.exists(repo) or options.is_backup(at) then return nil end
+  local ms = options.at(at)
+  ms = ms < math.huge and math.floor(ms) or ms
+  local base = catalog.last(repo.backups, function(backup) return not backup.problem and backup.time_ms <= ms end)
+  local files = archive.list(repo, base and u64(base.stamp))
+  while true do -- a file that turns out to be damaged changes the stretches
+    local stretch, stamp = choose(repo, files, ms, ms > native.describe_process().now_ms or options.is_date(at))
+    if not stretch then return nil end
+    local moment = read_moment(repo, stretch, stamp)
+    if moment and not at then cli.warn('for the same moment in another command, give --at %s', time(stretch.to_ms)) end
+    if moment then return moment end
+  end
+end
+
+--- Returns the rows of a group of files.
+---@param given { repository: string, key: string?, with: { folder: string, name: string }[] }
+---@return string
+function moments.read_group(given)
+  local repo, files, rows = { place = place.open(given.repository), keys = key_files.read(given.key) }, {}, {}
+  for i, file in ipairs(given.with) do files[i] = archive.file_named({ name = file.folder }, file.name) end
+  archive.read(repo, files, function(file, changes)
+    if not changes then cli.fail(cli.NO, '%s was changed', archive.path_of(file)) end
+    rows[#rows + 1] = native.unseal(assert(changes).sealed_rows, repo.keys.secret)
+  end)
+  return table.concat(rows)
+end
+
+return moments

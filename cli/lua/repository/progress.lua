@@ -1,0 +1,65 @@
+-- What a follower or a standby tells its cluster about itself (runtime/pd/records/archive.h).
+--
+-- Each record has a new name, and replaces only the one that this process has read or written. So of two processes one goes on.
+
+local cli = require 'cli'
+local hex = require 'repository.hex'
+local native = require 'repository.native'
+local options = require 'repository.options'
+
+---@class repository.Progress
+---@field fixed table      the fields that every record has
+---@field id string        begins the names of its records
+---@field last string      the name of the record that the next one replaces
+---@field problem string?  as last printed
+local progress = {}
+
+---@param count integer
+---@return string
+local function random_hex(count) return hex.encode(native.random_key():sub(1, count)) end
+
+---@param given repository.Given
+---@param repository string
+---@param is_standby boolean
+---@return repository.Progress
+function progress.new(given, repository, is_standby)
+  local fixed = { repository = repository, is_standby = is_standby, alert_after_ms = options.duration(given, 'alert-after', '5m') }
+  return setmetatable({ fixed = fixed, id = random_hex(4), last = '' }, { __index = progress })
+end
+
+--- Returns the present record, with the status of the backups.
+---@return table
+function progress.read() return cli.call 'backup.read_last_good' end
+
+--- Lets the next record replace this one.
+---@param status table
+function progress:take_over(status) self.last = status.owner end
+
+--- Replaces the record, and returns a stamp from before. Otherwise another process has written it, and its status is returned.
+---@param time_ms number
+---@param state string?
+---@return any stamp
+---@return table? status
+function progress:record(time_ms, state)
+  local owner = self.id .. random_hex(4)
+  local record = { time_ms = math.floor(time_ms), problem = self.problem, state = state, owner = owner, replaces = self.last }
+  for name, value in pairs(self.fixed) do record[name] = value end
+  local result = cli.call('backup.record_changes', record)
+  if result.is_owner then
+    self.last = owner
+    return u64(result.stamp)
+  end
+  local status = progress.read()
+  if status.owner:sub(1, #self.id) ~= self.id then return nil, status end
+  self:take_over(status) -- an earlier call has seemed to fail, but was done
+  return self:record(time_ms, state)
+end
+
+--- Sets the problem of the next records, and prints it if it is new.
+---@param problem string?
+function progress:note(problem)
+  if problem ~= self.problem then cli.warn('%s', problem or 'it goes on') end
+  self.problem = problem
+end
+
+return progress

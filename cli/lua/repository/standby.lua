@@ -1,0 +1,343 @@
+-- flotilla restore --follow and --promote: a restore that does not end until it is told to.
+--
+--   loading -----> following ---------------------------------> promoting
+--     ^              | record `begun`, write the files, record `done`
+--     '--------------' the next file is missing or damaged, and a later backup has what follows
+--
+-- The state is in the standby itself (progress.lua). Its rows are those of one moment only while `done` is `begun`. Writing files again
+-- changes nothing, so whoever takes over begins after `done`.
+
+local archive = require 'repository.archive'
+local catalog = require 'repository.catalog'
+local cli = require 'cli'
+local contents = require 'repository.contents'
+local hex = require 'repository.hex'
+local native = require 'repository.native'
+local place = require 'repository.place'
+local posix = require 'posix'
+local progress = require 'repository.progress'
+local replica = require 'repository.replica'
+local settings = require 'repository.settings'
+
+local PIECE_BYTES = 64 * 2 ^ 20 -- of changes that are written together
+local POLL_MS, RETRY_MS = 1000, 5000
+local TAKE_OVER_MS = 1000 -- then the clock is above all sequence numbers that the last process may still use
+local WATCH_MS_MAX = 8000 -- for so long a promotion looks for another file
+local LOOK_MS = 60000 -- without new files, it looks for a later backup this often; and one is later if it is by that much
+local MARKS_MAX = 16
+local TAKEN_OVER = { code = cli.OK }
+local IS_LOADING = 'it has not loaded a backup yet, so it cannot be promoted'
+
+---@class repository.StandbyState  stamps are decimal texts
+---@field phase 'loading'|'following'|'promoting'
+---@field client string
+---@field generation string
+---@field backup string?  the name of the one that was loaded
+---@field marks string[]?  of its cluster
+---@field chain string?   of the files since
+---@field done string?
+---@field done_ms number?
+---@field begun string?
+---@field next_ms number?  as in the last file
+
+---@class repository.Standby
+---@field repo repository.Contents
+---@field progress repository.Progress
+---@field state repository.StandbyState
+---@field replica repository.Replica?
+---@field look_at number  posix.now() of the next look for a later backup
+
+local function now_ms() return native.describe_process().now_ms end
+
+--- Saves the state with these fields changed, and returns a stamp for the next writes. Ends the command if it was taken over.
+---@param s repository.Standby
+---@param changed table?  false removes a field
+---@return any
+local function save(s, changed)
+  local state = {}
+  for name, value in pairs(s.state) do state[name] = value end
+  for name, value in pairs(changed or {}) do state[name] = value or nil end
+  local stamp = s.progress:record(state.done_ms or now_ms(), native.to_json(state))
+  if not stamp then error(TAKEN_OVER) end
+  s.state = state
+  return stamp
+end
+
+---@param s repository.Standby
+---@return repository.Replica
+local function replica_of(s)
+  s.replica = s.replica or replica.open(s.state.generation, s.state.client)
+  return s.replica
+end
+
+---@param state repository.StandbyState
+---@return boolean
+local function is_whole(state) return state.phase ~= 'loading' and u64(state.done) >= u64(state.begun) end
+
+-- ---- Loading a backup ----
+
+--- Returns the last good backup. One of another cluster must not replace the data of this one.
+---@param s repository.Standby
+---@return repository.Backup?
+local function last_backup(s)
+  s.repo:update(s.repo.place:list())
+  return (catalog.last(s.repo.backups, function(backup) return not backup.problem and not catalog.are_strangers(s.state, backup) end))
+end
+
+--- Replaces all data by a backup, once that was read whole.
+---@param s repository.Standby
+---@param backup repository.Backup
+local function load(s, backup)
+  local streams = s.repo:streams_of(backup)
+  cli.warn('loading the backup of %s', native.print_time(backup.time_ms))
+  native.check_rows(streams)
+  local all = settings.of_backup(native.read_head(streams))
+  s.progress.problem = IS_LOADING
+  local continues = s.state.phase == 'loading' and s.state.backup == backup.name
+  save(s, {
+    phase = 'loading', backup = backup.name, generation = continues and s.state.generation or hex.encode(native.random_key():sub(1, 8)),
+    marks = backup.marks and { unpack(backup.marks, 1, math.min(#backup.marks, MARKS_MAX)) } or false, chain = false,
+    done_ms = s.state.done_ms or now_ms(),
+  })
+  local data = replica.open(s.state.generation, s.state.client, s.replica)
+  s.replica = data
+  data:set(all)
+  data:match()
+  data:clear_default(function() return save(s) end)
+  data:write(save(s), { streams = streams })
+  s.progress.problem = nil
+  save(s, { phase = 'following', done = backup.stamp, begun = backup.stamp, done_ms = math.floor(backup.time_ms) })
+  cli.warn 'the backup is loaded: the standby can be promoted, and follows the changes'
+end
+
+-- ---- Following ----
+
+---@class repository.Piece  files that are written together
+---@field rows string[]
+---@field bytes number
+---@field events repository.Event[]
+---@field last repository.ChangesFile?
+---@field next_ms number?
+
+---@param s repository.Standby
+---@param piece repository.Piece
+local function write_piece(s, piece)
+  local data, last, from, all = replica_of(s), assert(piece.last), u64(s.state.done), {}
+  local begun = tostring(last.to > u64(s.state.begun) and last.to or s.state.begun)
+  if piece.bytes > 0 or piece.events[1] then
+    local number = save(s, { begun = begun, chain = last.chain.id })
+    for name, text in pairs(data.settings) do all[name] = text end
+    settings.apply(all, piece.events, from, last.to)
+    data:set(all)
+    data:write(number, { changes = table.concat(piece.rows), from = from, to = last.to })
+  end
+  save(s, { done = tostring(last.to), begun = begun, done_ms = last.to_ms, chain = last.chain.id, next_ms = piece.next_ms })
+end
+
+--- Writes files, up to the first damaged one.
+---@param s repository.Standby
+---@param files repository.ChangesFile[]
+local function write_files(s, files)
+  local piece, secret = { rows = {}, bytes = 0, events = {} }, assert(s.repo.keys.secret)
+  archive.read(s.repo, files, function(file, changes)
+    if not changes then return true end
+    table.insert(piece.rows, native.unseal(changes.sealed_rows, secret))
+    for _, event in ipairs(settings.decode(native.unseal(changes.sealed_settings, secret))) do table.insert(piece.events, event) end
+    piece.bytes, piece.last, piece.next_ms = piece.bytes + changes.row_bytes, file, changes.next_ms
+    if piece.bytes < PIECE_BYTES then return end
+    write_piece(s, piece)
+    piece = { rows = {}, bytes = 0, events = {} }
+  end)
+  if piece.last then write_piece(s, piece) end
+end
+
+--- Returns the chain that continues the standby. After a load it is the one in which the backup was made.
+---@param state repository.StandbyState
+---@param files repository.ChangesFile[]
+---@return string?
+local function chain_of(state, files)
+  local found ---@type repository.Chain?
+  for _, file in ipairs(files) do
+    local chain = file.chain
+    local may_follow = chain.mark == (state.marks or {})[1] and chain.start <= u64(state.done)
+    if may_follow and not (found and found.start > chain.start) then found = chain end
+  end
+  return state.chain or found and found.id
+end
+
+--- Writes all files that follow. Returns why later ones cannot be reached, if there are any.
+---@param s repository.Standby
+---@return string? problem
+local function catch_up(s)
+  if not archive.exists(s.repo) then s.repo:update(s.repo.place:list()) end
+  local files = archive.list(s.repo, u64(s.state.done))
+  local chain = chain_of(s.state, files) or ''
+  write_files(s, (archive.path_from(files, chain, u64(s.state.done))))
+  local done = u64(s.state.done)
+  local _, beyond = archive.path_from(files, chain, done)
+  if beyond then return archive.describe_hole(done, beyond) end
+  for _, file in ipairs(files) do
+    if file.to > done then return ('the repository lacks the changes after %s'):format(native.print_time(s.state.done_ms)) end
+  end
+end
+
+--- Returns a backup that has much more than the standby, or any more if the files do not lead on.
+---@param s repository.Standby
+---@param is_stuck any
+---@return repository.Backup?
+local function later_backup(s, is_stuck)
+  local backup = last_backup(s)
+  local is_later = backup and u64(backup.stamp) > u64(s.state.done) and (is_stuck or backup.time_ms > s.state.done_ms + LOOK_MS)
+  return backup and backup.name > s.state.backup and (is_later or settings.lacking(replica_of(s).settings)) and backup or nil
+end
+
+--- Brings the standby as far as the repository reaches.
+---@param s repository.Standby
+local function update(s)
+  if s.state.phase == 'loading' then
+    local first = last_backup(s)
+    if not first then cli.fail(cli.NO, '%s has no good backup yet: `flotilla backup follow` makes one', s.repo.place.name) end
+    load(s, assert(first))
+  end
+  local done = s.state.done
+  local problem, lacking = catch_up(s), settings.lacking(replica_of(s).settings)
+  problem = problem or lacking and ('it lacks "%s", which was being restored during its backup'):format(lacking)
+  local is_due = s.state.done == done and posix.now() >= s.look_at
+  if is_due or s.state.done ~= done then s.look_at = posix.now() + LOOK_MS end
+  local backup = (problem or is_due) and later_backup(s, problem)
+  if backup then
+    cli.warn('%s: beginning again from a later backup', problem or 'no changes follow')
+    load(s, backup)
+    return update(s)
+  end
+  local before = s.progress.problem
+  s.progress:note(problem and problem .. '; the standby waits for the next backup')
+  if s.progress.problem ~= before then save(s) end
+end
+
+-- ---- The commands ----
+
+--- Makes this process the one that writes the standby.
+---@param s repository.Standby
+local function take_over(s)
+  repeat
+    local status = progress.read()
+    s.state = status.state ~= '' and cli.json(status.state)
+      or { phase = 'loading', generation = '', client = ('%.0f'):format(1 + tonumber(hex.encode(native.random_key():sub(1, 6)), 16)) }
+    s.state.client = tostring(s.state.client)
+    s.progress.problem = s.state.phase == 'loading' and IS_LOADING or nil
+    s.progress:take_over(status)
+  until s.progress:record(s.state.done_ms or now_ms(), native.to_json(s.state))
+  cli.sleep(TAKE_OVER_MS)
+end
+
+---@param s repository.Standby
+---@param given repository.Given
+---@param status table
+local function follow(s, given, status)
+  s.repo = contents.open_to_read(given)
+  if status.state ~= '' and cli.json(status.state).phase == 'promoting' then
+    cli.fail(cli.NO, 'the promotion of this standby has begun: finish it with --promote')
+  end
+  if not status.is_standby then replica.begin() end
+  take_over(s)
+  while true do
+    local ok, failure = pcall(update, s)
+    if not ok and (type(failure) ~= 'table' or failure.code == cli.INTERRUPTED) then error(failure, 0) end
+    if not ok and not s.progress.problem then
+      s.progress.problem = 'it has failed, and tries again: its log says why'
+      cli.quietly(save, s)
+    end
+    local record = cli.quietly(progress.read)
+    if failure == TAKEN_OVER or record and record.owner:sub(1, #s.progress.id) ~= s.progress.id then
+      return cli.warn 'another `flotilla restore` has taken over or promoted the standby: this one stops'
+    end
+    cli.sleep(ok and not s.progress.problem and POLL_MS or RETRY_MS)
+  end
+end
+
+--- Takes the last files, and looks for a while whether more follow. Returns a backup that has much more.
+---@param s repository.Standby
+---@param given repository.Given
+---@return repository.Backup?
+local function take_last_files(s, given)
+  cli.warn('looking for the last changes in %s; if that hangs, give --as-is', given.repository)
+  s.repo = contents.open_to_read(given)
+  local problem = s.state.phase == 'following' and catch_up(s)
+  if not is_whole(s.state) then update(s) end
+  local done, until_ms = s.state.done, posix.now() + math.min(2 * (s.state.next_ms or 0), WATCH_MS_MAX)
+  while s.state.done == done and posix.now() < until_ms do
+    cli.sleep(POLL_MS)
+    problem = catch_up(s)
+  end
+  if problem then cli.warn('%s', problem) end
+  if s.state.done ~= done then
+    cli.warn 'the first cluster is still adding changes, which this one will lack: stop the programs that use it'
+  elseif now_ms() - s.state.done_ms < (s.state.next_ms or 0) + POLL_MS then
+    cli.warn 'the first cluster was idle, and may still run: see that no program uses it'
+  end
+  return later_backup(s, problem)
+end
+
+--- Completes the last moment, and gives the namespaces their names.
+---@param s repository.Standby
+---@param given repository.Given
+local function end_restore(s, given)
+  take_over(s)
+  if s.state.phase ~= 'promoting' then
+    local ok, result = true, nil ---@type boolean, any
+    if not given['as-is'] then ok, result = pcall(take_last_files, s, given) end
+    if not ok and (type(result) ~= 'table' or result == TAKEN_OVER or result.code == cli.INTERRUPTED or result.code == cli.USAGE) then
+      error(result, 0)
+    end
+    if not is_whole(s.state) then
+      cli.fail(native.FAILED, 'the standby has no whole moment, and needs %s from the repository: run the command again',
+        s.state.phase == 'loading' and 'a backup' or 'the rest')
+    elseif not ok then
+      cli.warn 'the repository may have later changes, which the standby will lack'
+    elseif result then
+      cli.fail(cli.NO, 'the standby is at %s, but the backup of %s has more. Let `flotilla restore --follow` load that first, or '
+        .. 'give --as-is to do without it', native.print_time(s.state.done_ms), native.print_time(result.time_ms))
+    end
+    save(s, { phase = 'promoting' })
+  end
+  local count, lacking = replica_of(s):give_names(), settings.lacking(replica_of(s).settings)
+  if lacking then cli.warn('"%s" is left out: it was being restored during the backup', lacking) end
+  settings.warn_of_doubts(replica_of(s).settings)
+  cli.warn('promoted at the moment %s, which is %.0f s old; %d namespace%s', native.print_time(s.state.done_ms),
+    math.max(now_ms() - s.state.done_ms, 0) / 1000, count, count == 1 and '' or 's')
+end
+
+---@param s repository.Standby
+---@param given repository.Given
+---@param status table
+local function promote(s, given, status)
+  if not status.is_standby and status.state == '' then
+    cli.fail(cli.NO, 'this cluster is no standby: check --endpoint. `flotilla restore REPOSITORY --follow` makes one')
+  end
+  if status.is_standby then end_restore(s, given) end
+  replica.finish()
+  cli.call('backup.record_changes', { time_ms = 0 })
+  cli.warn('the cluster serves. For the users and the policy, run the command with --users and --policy in place of --promote. '
+    .. 'Its backups need a repository of their own, or --new-cluster')
+end
+
+---@param given repository.Given
+return function(given)
+  for option in ('namespace as paused buckets users policy scripts at'):gmatch '%S+' do
+    if given[option] then cli.usage('a standby has the whole cluster at its last moment, so --%s does not go with it', option) end
+  end
+  if not given.follow == not given.promote or given.follow and given['as-is'] then
+    cli.usage 'give either --follow, perhaps with --alert-after, or --promote, perhaps with --as-is'
+  end
+  local s = { progress = progress.new(given, place.open(given.repository).name, true), look_at = 0 }
+  if given.promote and not native.get_variable 'FLOTILLA_REPOSITORY_TIMEOUT' then
+    native.set_variable('FLOTILLA_REPOSITORY_TIMEOUT', '10s')
+  end
+  cli.catch_interrupts(true)
+  local status = progress.read()
+  if not status.owner then cli.fail(cli.NO, 'a standby needs cluster version 6: upgrade all stores, and run flotilla cluster finalize') end
+  local ok, failure = pcall(given.follow and follow or promote, s, given, status)
+  if failure == TAKEN_OVER then cli.fail(cli.NO, 'another `flotilla restore` has taken over the standby: stop it, and run this again') end
+  if not ok then error(failure, 0) end
+end

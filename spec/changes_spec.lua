@@ -1,0 +1,142 @@
+-- Which moments the files of changes restore, and which files retention deletes (cli/lua/repository). Stamps are plain numbers here.
+local function print_time(ms) return os.date('!%Y-%m-%dT%H:%M:%SZ', ms / 1000) end
+local modules = { cli = { warn = function() end }, ['repository.native'] = { print_time = print_time }, posix = {} }
+local function load(name)
+  local globals = setmetatable({ require = load, u64 = tonumber }, { __index = _G })
+  modules[name] = modules[name] or setfenv(assert(loadfile('cli/lua/' .. name:gsub('%.', '/') .. '.lua')), globals)()
+  return modules[name]
+end
+local archive, prune, stamps = load 'repository.archive', load 'repository.prune', load 'repository.stamps'
+
+local MS, HOUR = stamps.PER_MS, 3600000
+
+local function file_of(chain, from_ms, to_ms)
+  local file = { chain = chain, folder = chain.id, from = from_ms * MS, to = to_ms * MS, from_ms = from_ms, to_ms = to_ms }
+  file.stored_ms, file.name = to_ms, stamps.text(file.from) .. '-' .. stamps.text(file.to)
+  return file
+end
+
+local function backup_at(ms, mark, problem)
+  return {
+    name = stamps.text(ms), number = 1, stamp = tostring(ms * MS), marks = { mark }, problem = problem, has_manifest = true, files = {},
+    time_ms = ms, stored_ms = ms, earliest_ms = ms, latest_ms = ms, clocks = { ms, ms, ms },
+  }
+end
+
+describe('the stretches of a repository', function()
+  --- Two chains up to the time 100, each written by one or two followers. Some files are missing or damaged.
+  local function random_repository()
+    local files, backups, second = {}, {}, math.random(30, 70)
+    for _, range in ipairs { { 1, second - math.random(0, 5) }, { second, 100 } } do
+      local chain = archive.new_chain('aa', 0, range[1] * MS)
+      for _ = 1, math.random(2) do
+        local at = range[1]
+        while at < range[2] do
+          local file = file_of(chain, at, math.min(at + math.random(8), range[2]))
+          file.problem = math.random(12) == 1 and 'was changed' or nil
+          files[#files + 1], at = math.random(12) > 1 and file or nil, file.to_ms
+        end
+      end
+    end
+    for ms = 1, 100 do
+      local backup = backup_at(ms, math.random(6) > 1 and 'aa' or 'bb', math.random(6) == 1 and 'bad' or nil)
+      backups[#backups + 1] = math.random(15) == 1 and backup or nil
+    end
+    table.sort(files, function(a, b) return a.name < b.name end)
+    return backups, files
+  end
+
+  local function has_millisecond(files, chain, ms)
+    for _, file in ipairs(files) do
+      if file.chain == chain and not file.problem and file.from_ms < ms and ms <= file.to_ms then return true end
+    end
+  end
+
+  it('have exactly the moments to which whole files of one chain lead from a good backup of its cluster', function()
+    for seed = 1, 500 do
+      math.randomseed(seed)
+      local backups, files = random_repository()
+      local wanted, listed = {}, {}
+      for _, backup in ipairs(backups) do
+        for _, chain in ipairs { files[1].chain, files[#files].chain } do
+          local ms = backup.time_ms + 1
+          while not backup.problem and backup.marks[1] == 'aa' and has_millisecond(files, chain, ms) do wanted[ms], ms = true, ms + 1 end
+        end
+      end
+      for _, stretch in ipairs(archive.stretches(backups, files)) do
+        for ms = stretch.from_ms + 1, stretch.to_ms do
+          listed[ms] = true
+          assert(has_millisecond(stretch.files, stretch.files[1].chain, ms), seed)
+        end
+      end
+      assert.same(wanted, listed, 'seed ' .. seed)
+    end
+  end)
+
+  it('name the file that ends them', function()
+    local chain = archive.new_chain('aa', 0, MS)
+    local files = { file_of(chain, 1, 5), file_of(chain, 5, 9), file_of(chain, 12, 20) }
+    assert.matches('is missing', archive.stretches({ backup_at(2, 'aa') }, files)[1].cut_by)
+    files[2].problem = 'was changed'
+    assert.matches(files[2].name .. ' was changed', archive.stretches({ backup_at(2, 'aa') }, files)[1].cut_by, 1, true)
+  end)
+end)
+
+describe('a span', function()
+  it('gives a time all stamps of its millisecond, and no later one', function()
+    local span = { from = 1000 * MS + 7, from_ms = 1000, to = 1010 * MS + 3, to_ms = 1010 }
+    assert.equal(1005 * MS - 1, stamps.at_time(span, 1004))
+    assert.equal(span.to, stamps.at_time(span, 1010))
+    assert.equal(1004, stamps.time_at(span, 1005 * MS - 1))
+  end)
+
+  it('spreads stamps that stand still in the future over its time', function()
+    local span = { from = 9000 * MS, from_ms = 1000, to = 9000 * MS + 100, to_ms = 1010 }
+    assert.equal(9000 * MS + 40, stamps.at_time(span, 1004))
+    assert.equal(1004, stamps.time_at(span, 9000 * MS + 40))
+    assert.same({ from = span.from, from_ms = 1000, to = span.from + 50, to_ms = 1005 }, stamps.cut(span, 50))
+  end)
+end)
+
+describe('retention', function()
+  local files, backups
+  before_each(function()
+    local chain = archive.new_chain('aa', 0, 0)
+    files, backups = {}, { backup_at(10 * HOUR + 1, 'aa'), backup_at(20 * HOUR + 1, 'aa') }
+    for hour = 1, 21 do files[hour] = file_of(chain, (hour - 1) * HOUR, hour * HOUR) end
+  end)
+
+  --- Returns the hours at which the deleted files end.
+  local function expire(keep)
+    local deleted = {}
+    function archive.list() return files end
+    function archive.remove(_, expired)
+      for i, file in ipairs(expired) do deleted[i] = file.to_ms / HOUR end
+    end
+    local repo = { backups = backups, files = { changes = {} }, place = {}, update = function() end }
+    assert.is_nil((prune.expire(repo, { list = function() end }, keep)))
+    return table.concat(deleted, ' ')
+  end
+
+  it('deletes the changes before the backup that its time needs', function()
+    assert.equal('1 2 3 4 5 6 7 8 9 10', expire { ms = 5 * HOUR })
+    assert.equal('', expire {})
+  end)
+
+  it('keeps a file that any clock or stamp puts later', function()
+    files[2].stored_ms, files[4].to_ms, files[6].to = 15 * HOUR, 15 * HOUR, 15 * HOUR * MS
+    assert.equal('1 3 5 7 8 9 10', expire { ms = 5 * HOUR })
+  end)
+
+  it('keeps the changes of a later cluster whose stamps are lower', function()
+    local chain = archive.new_chain('bb', 0, 0)
+    backups[2].marks, backups[2].stamp = { 'bb' }, tostring(8 * HOUR * MS + 1)
+    for hour = 8, 10 do files[hour].chain = chain end
+    assert.equal('1 2 3 4 5 6 7 8', expire { ms = 5 * HOUR })
+  end)
+
+  it('deletes nothing while the backup that it would rely on is damaged', function()
+    backups[1].problem = 'was changed'
+    assert.equal('', expire { ms = 5 * HOUR })
+  end)
+end)
