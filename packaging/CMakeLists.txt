@@ -9,6 +9,7 @@
 set(here ${CMAKE_CURRENT_SOURCE_DIR})
 install(FILES ${here}/node.lua DESTINATION /etc/flotilla COMPONENT server EXCLUDE_FROM_ALL)
 install(FILES ${here}/flotilla.service ${here}/flotilla-backup.service ${here}/flotilla-backup.timer
+  ${here}/flotilla-follow.service ${here}/flotilla-standby.service
   DESTINATION /usr/lib/systemd/system COMPONENT server EXCLUDE_FROM_ALL)
 install(FILES ${here}/sysusers.conf DESTINATION /usr/lib/sysusers.d RENAME flotilla.conf COMPONENT server EXCLUDE_FROM_ALL)
 install(FILES /usr/share/doc/librocksdb-dev/copyright DESTINATION share/doc/flotilla RENAME copyright.rocksdb

@@ -4,7 +4,7 @@
 #   host_new N         makes the host nodeN with the address 10.0.0.N; /root there gets the files in $tmp/packages
 #   on N COMMAND...    runs the command as root on that host, in /root
 #   run_guide PAGE     executes the blocks of the kind "console" in docs/guides/PAGE.md
-#   hosts_end          stops the nodes, and removes the hosts
+#   hosts_end          stops the services, and removes the hosts
 #
 # In such a block:
 #   node2# COMMAND     runs on host 2, and "$ COMMAND" on host 9. It is repeated until it succeeds, or fails if its comment
@@ -34,7 +34,8 @@ mount -t tmpfs none "$tmp" || skip "no tmpfs may be mounted"
 mount -t tmpfs none /run && mkdir /run/netns "$tmp/packages" || exit 2 # ip netns keeps its names in /run
 ip link add bridge0 type bridge && ip link set bridge0 up || exit 2    # connects the hosts, and nothing else
 host_pids=() host_exports=() host_stores=() token=''
-host_zones=('' a b c b a)
+host_zones=('' a b c b a a)
+declare -A unit_pids=() # of the other services, by "N UNIT"
 
 make_packages() { run 0 cpack --config "${flotilla%/bin/*}/CPackConfig.cmake" -B "$1"; }
 
@@ -90,6 +91,26 @@ host_stop() {
     wait "$node" || [ $? = 3 ]
 }
 
+# unit_start N UNIT: starts another service with the user, the variables, the credential and the command of its unit.
+unit_start() {
+    local root=$tmp/host$1 credentials=/tmp/$2 unit user key variables
+    unit=$root/usr/lib/systemd/system/$2.service
+    user=$(sed -n 's/^User=//p' "$unit") key=$(sed -n 's/^LoadCredential=//p' "$unit")
+    readarray -t variables < <(grep -v '^#' "$root$(sed -n 's/^EnvironmentFile=//p' "$unit")")
+    on "$1" install -D -m 400 -o "$user" "${key#*:}" "$credentials/${key%%:*}" || return
+    ip netns exec "host$1" chroot "$root" setpriv --reuid "$user" --regid "$user" --clear-groups env -i "${variables[@]}" \
+        /bin/sh -c "exec $(sed -n "s,%d,$credentials,; s/^ExecStart=//p" "$unit")" >>"$tmp/log$1" 2>&1 &
+    unit_pids["$1 $2"]=$!
+}
+
+# unit_stop 'N UNIT': fails unless it ends cleanly, or has done so.
+unit_stop() {
+    local process=${unit_pids[$1]}
+    unset 'unit_pids[$1]'
+    kill -TERM "$process" 2>/dev/null
+    wait "$process" || [ $? = 130 ]
+}
+
 # type_on N LINE: runs a command line of a guide on host N.
 type_on() {
     local words target
@@ -98,6 +119,10 @@ type_on() {
     'systemctl enable --now flotilla' | 'systemctl start flotilla') host_start "$1" ;;
     'systemctl disable --now flotilla' | 'systemctl stop flotilla') host_stop "$1" ;;
     'systemctl reload flotilla') kill -HUP "${host_pids[$1]}" ;;
+    'systemctl enable --now flotilla-backup.timer') ;; # tests/service.sh has a real one
+    'systemctl enable --now flotilla-'*) unit_start "$1" "${words[3]}" ;;
+    'systemctl disable --now flotilla-'*) unit_stop "$1 ${words[3]}" ;;
+    'editor /etc/flotilla/'*.env) sed -n "\,^# ${words[1]},,/^\`/ { /^\`/!p }" docs/guides/backup.md >"$tmp/host$1${words[1]}" ;;
     'apt install '*) on "$1" sh -c "$2" && if [ -n "${host_pids[$1]:-}" ]; then host_stop "$1" && host_start "$1"; fi ;;
     'editor /etc/flotilla/node.lua')
         sed -n "/^-- \/etc\/flotilla\/node.lua/,/^}/ { s/10.0.0.1/10.0.0.$1/; s/node1/node$1/; s/zone=a/zone=${host_zones[$1]}/; p }" \
@@ -167,6 +192,7 @@ run_guide() {
 
 hosts_end() {
     local i
+    for i in "${!unit_pids[@]}"; do unit_stop "$i" || failed "node$i does not stop cleanly"; done
     for i in "${!host_pids[@]}"; do host_stop "$i" || failed "node$i does not stop cleanly"; done
     # Not rm -rf: if something is still mounted, that would remove the devices of this machine.
     umount -R "$tmp" && rmdir "$tmp"

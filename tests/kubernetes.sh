@@ -42,7 +42,7 @@ serve kube-apiserver --etcd-servers "$etcd_url" --bind-address 127.0.0.1 --adver
 until_does kubectl get --raw /readyz
 [ "$failures" = 0 ] || die "$(tail -n 5 "$tmp"/*.log)"
 serve kube-controller-manager --kubeconfig "$KUBECONFIG" --secure-port 0 --leader-elect=false \
-    --controllers serviceaccount,statefulset,job,disruption
+    --controllers serviceaccount,statefulset,job,deployment,replicaset,disruption
 
 use_namespace() {
     run 0 kubectl create namespace "$1"
@@ -54,7 +54,7 @@ apply() { run 0 kubectl apply --validate=strict --warnings-as-errors -f "$1"; }
 field() { kubectl get "$1" -o "jsonpath={.items[*].$2}"; }
 volumes() { field pvc metadata.uid && field pods 'spec.volumes[*].persistentVolumeClaim.claimName'; }
 
-case_of 'a restricted namespace admits the pods of stores and backups'
+case_of 'a restricted namespace admits the pods of stores, backups and the follower'
 use_namespace new
 restrict new
 apply $files/kubernetes.yaml
@@ -63,6 +63,8 @@ apply $files/backup.yaml
 until_says 'flotilla-0 flotilla-1 flotilla-2' field pods metadata.name
 run 0 kubectl create job now --from cronjob/flotilla-backup
 until_says now- field pods metadata.name
+apply $files/follow.yaml
+until_says flotilla-follow- field pods metadata.name
 
 case_of 'it refuses a pod without the seccomp profile'
 grep -v seccompProfile $files/backup.yaml >"$tmp/backup.yaml"

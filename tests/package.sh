@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
 # Makes the Debian packages, and installs, uses and removes them as an administrator would. Then executes the guides for
-# administrators on five hosts, except for the upgrade from 0.3 (package-upgrade.sh).
+# administrators on six hosts, except for the upgrade from 0.3 (package-upgrade.sh).
 # shellcheck source=hosts-lib.sh
 . "$(dirname "$0")/hosts-lib.sh"
 inside() { on 9 "$@"; }
@@ -25,7 +25,9 @@ run 0 inside stat -c '%U %a' /var/lib/flotilla
 is 'flotilla 700'
 run 0 inside test -f /usr/share/man/man1/flotilla.1.gz
 run 0 as_flotilla flotilla init --config /etc/flotilla/node.lua
-if command -v systemd-analyze >/dev/null; then run 0 inside systemd-analyze verify --man=no /usr/lib/systemd/system/flotilla{.service,-backup.service,-backup.timer}; fi
+if command -v systemd-analyze >/dev/null; then
+    run 0 inside systemd-analyze verify --man=no /usr/lib/systemd/system/flotilla{{,-backup,-follow,-standby}.service,-backup.timer}
+fi
 
 case_of 'certificates that only root can read'
 run 0 inside flotilla cert authority /var/lib/flotilla/data/tls
@@ -84,7 +86,7 @@ says 'the data stays'
 run 1 inside test -e /etc/flotilla/node.lua
 run 0 inside test -f /var/lib/flotilla/data/IDENT
 
-for i in 1 2 3 4 5; do host_new $i; done
+for i in 1 2 3 4 5 6; do host_new $i; done
 begun=$SECONDS
 run_guide cluster
 echo "three hosts are a cluster after $((SECONDS - begun)) s"
@@ -105,6 +107,7 @@ errs 'does not accept our certificate'
 
 run_guide stores
 until_says "${host_stores[3]}" on 1 flotilla --certs anna -e 10.0.0.1:7700 region list
-mkdir -p "$tmp"/host{1,5}/mnt/backups && mount --bind "$tmp"/host{1,5}/mnt/backups
+mkdir -p "$tmp"/host{1,5,6}/mnt/backups
+for i in 5 6; do mount --bind "$tmp"/host{1,$i}/mnt/backups; done
 run_guide backup
 hosts_end

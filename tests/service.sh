@@ -88,6 +88,12 @@ run 0 inside systemctl enable --now flotilla-backup.timer
 until_says 00000002- inside flotilla -e 127.0.0.1:7700 backup status
 run 0 inside flotilla backup verify /mnt/backups --key /root/restore.key && errs '2 backups are whole'
 
+case_of 'the follower runs until it is stopped'
+run 0 inside systemctl start flotilla-follow
+until_says changes_time inside flotilla -e 127.0.0.1:7700 backup status
+run 0 inside systemctl stop flotilla-follow
+run 0 inside systemctl show flotilla-follow --property ActiveState && is ActiveState=inactive
+
 case_of 'it does not start again after a mistake in the config'
 echo mistake >"$tree/etc/flotilla/node.lua"
 run 1 inside systemctl restart flotilla
