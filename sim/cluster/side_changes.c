@@ -29,6 +29,7 @@ enum { LOST_ROUNDS = 4, REQUEST_BYTES = 32 << 10 };
 struct changes {
     struct side_load load;
     bool has_chain;
+    bool is_last; /* the other loads have finished */
     uint64_t start, reach;
     uint64_t present;   /* as in the last plan */
     uint64_t to;        /* of the span that is being read */
@@ -333,7 +334,8 @@ static void planned(struct side_load *load, size_t item, err_t rc, struct bytes 
     if (!c->has_chain) {
         c->has_chain = true;
         c->start = c->reach = c->to;
-        side_hurry(load->all->loads[SIDE_BACKUPS]);
+        if (!c->is_last) /* a backup would start other loads again */
+            side_hurry(load->all->loads[SIDE_BACKUPS]);
     }
     c->chain.len = c->whole;
     c->part = 0;
@@ -492,6 +494,7 @@ static void check_standby(struct changes *c)
 static void finish(struct side_load *load)
 {
     struct changes *c = changes_of(load);
+    c->is_last = true;
     bool ok = side_insist(load, follow, 0);
     for (uint64_t present = c->present; ok && c->reach < present;)
         ok = side_insist(load, follow, 0);
