@@ -2,40 +2,24 @@
 # A week of backups into SeaweedFS on loopback, at speed: with kills, behind a proxy with faults, in a bucket with Object
 # Lock, and from the fourth day on with credentials that cannot delete. Then a new cluster restores every listed moment.
 #
-#   WEED           the program (default: weed); micromamba create -p DIR -c conda-forge seaweedfs
+#   WEED           the S3 server: see s3-lib.sh
 #   RUNS_PER_DAY   each follows one that is killed (default: 1)
 #   ROWS           of 1,000 bytes (default: 500)
 #   FAULT_PERCENT  of the requests (default: 5)
-weed=$(command -v "${WEED:-weed}")
-if [ -z "$weed" ] || ! command -v rclone >/dev/null; then
-    echo 'SKIP: no rclone, or no S3 server: put weed of SeaweedFS into PATH, or set WEED'
-    exit 77
-fi
 # shellcheck source=setup.sh
 . "$(dirname "$0")/setup.sh"
 # shellcheck source=repository-lib.sh
 . tests/repository-lib.sh
-repo=s3://vault/shop server='' proxy='' port=$(free_ports 9)
+# shellcheck source=s3-lib.sh
+. tests/s3-lib.sh
+repo=s3://vault/shop proxy=''
 clean_up() { for process in $server $proxy; do kill -9 "$process" && wait "$process"; done 2>/dev/null; }
-export AWS_ACCESS_KEY_ID=tester AWS_SECRET_ACCESS_KEY=hidden-word AWS_ENDPOINT_URL=http://127.0.0.1:$port AWS_EC2_METADATA_DISABLED=true
 
-mkdir "$tmp/s3" "$tmp/bin"
-jq -n '{identities: [["tester", "Admin"], ["writer"]] | map({name: .[0], actions: (.[1:] + ["Read", "Write", "List"]),
-  credentials: [{accessKey: .[0], secretKey: "hidden-word"}]})}' >"$tmp/s3.json"
-"$weed" -logtostderr server -dir "$tmp/s3" -ip 127.0.0.1 -ip.bind 127.0.0.1 -master.telemetry=false -master.peers none \
-    -master.volumeSizeLimitMB 256 -volume.max 30 -s3 -s3.config "$tmp/s3.json" -s3.port.iceberg 0 \
-    -s3.port "$port" -s3.port.grpc $((port + 1)) -master.port $((port + 2)) -master.port.grpc $((port + 3)) \
-    -volume.port $((port + 4)) -volume.port.grpc $((port + 5)) -filer.port $((port + 6)) -filer.port.grpc $((port + 7)) \
-    -s3.localSocket "$tmp/s3.sock" -filer.localSocket "$tmp/filer.sock" >"$tmp/s3.log" 2>&1 &
-server=$!
-until_does curl -s --noproxy '*' "$AWS_ENDPOINT_URL"
+mkdir "$tmp/bin"
+start_s3
 s3() {
     rclone --config /dev/null --s3-provider Other --s3-endpoint "$AWS_ENDPOINT_URL" --s3-access-key-id tester \
         --s3-secret-access-key hidden-word "$@"
-}
-put() {
-    curl -sf --noproxy '*' --aws-sigv4 aws:amz:us-east-1:s3 -u tester:hidden-word -H 'x-amz-content-sha256: UNSIGNED-PAYLOAD' \
-        -X PUT "$AWS_ENDPOINT_URL/$1" "${@:2}"
 }
 until_does put vault -H 'x-amz-bucket-object-lock-enabled: true'
 run 0 put 'vault?object-lock=' -H 'Content-Type: application/xml' -d '<ObjectLockConfiguration><ObjectLockEnabled>Enabled</ObjectLockEnabled><Rule>
