@@ -2,7 +2,7 @@
  *
  *   ChangesPlan --> ChangesRead, for each part       any error drops the span; lost changes begin a new chain
  *
- * 1. A backup and the changes up to the next one have exactly the rows of that.
+ * 1. A backup and the changes up to the next one have exactly the rows of that. No change of a transaction is missing.
  * 2. A random stamp between them is a moment: the other loads check it like a backup, and side_sweeps.c restores it.
  * 3. The steps of each attempt, and the reads of each transaction, are in the order of their stamps.
  * 4. A standby gets the rows of the last moment, although old requests arrive again, and serves none of them.
@@ -266,10 +266,31 @@ static void check_reads(struct changes *c)
     }
 }
 
+/* Fails if the chain lacks a state that a replica has given to a key of the tracker. */
+static void check_states(struct changes *c)
+{
+    const struct tracker *tr = &c->load.all->tracker;
+    struct backup_change change;
+    for (unsigned key = 0; key < TRACKER_KEYS; key++) {
+        const struct tracker_key *k = &tr->keys[key];
+        const struct tracker_state *s = k->states, *end = k->states + k->count;
+        while (s < end && s->stamp <= c->start)
+            s++;
+        for (struct bytes in = bytes_from(c->chain.data, c->whole);
+             s < end && backup_change_take(&in, &change);)
+            while (s < end && s->stamp == change.stamp && change.row.ns == SIDE_NS_TXN &&
+                   bytes_equal(change.row.key, tracker_name(key)))
+                s++;
+        if (s < end && s->stamp <= c->reach)
+            side_fail(&c->load, "the change of key %u at %" PRIu64 " is missing", key, s->stamp);
+    }
+}
+
 /* ---- Following ----------------------------------------------------------------------------------------------- */
 
 static void end_chain(struct changes *c)
 {
+    check_states(c);
     check_attempts(c);
     buf_free(&c->base.rows);
     buf_free(&c->next.rows);
@@ -500,6 +521,7 @@ static void finish(struct side_load *load)
         ok = side_insist(load, follow, 0);
     if (!ok)
         side_fail(load, "after all faults ended, the changes do not reach the present");
+    check_states(c);
     check_attempts(c);
     check_reads(c);
     if (ok && c->base.stamp != 0 && c->base.stamp < c->reach && prng_chance(&load->prng, 1, 2))
