@@ -82,6 +82,20 @@ describe('the stretches of a repository', function()
   end)
 end)
 
+describe('a time between two chains', function()
+  it('is refused, also if the first has ended long before the last backup', function()
+    local moments, backups = load 'repository.moments', { backup_at(HOUR, 'aa'), backup_at(5 * HOUR, 'aa'), backup_at(7 * HOUR, 'aa') }
+    local chain = archive.new_chain('aa', 0, 0)
+    modules.cli.fail = function(_, text, ...) error(text:format(...)) end
+    modules['repository.native'].describe_process = function() return { now_ms = 9 * HOUR } end
+    load('repository.options').at = function() return 6 * HOUR end
+    function archive.folders() return { { chain = chain, first = 2 * HOUR * MS } } end
+    function archive.list() return {} end
+    assert.error_matches(function() moments.find({ backups = backups, files = { changes = {} }, place = {} }, '-3h') end,
+      'give %-%-at 1970%-01%-01T05:00:00Z or %-%-at 1970%-01%-01T07')
+  end)
+end)
+
 describe('a span', function()
   it('gives a time all stamps of its millisecond, and no later one', function()
     local span = { from = 1000 * MS + 7, from_ms = 1000, to = 1010 * MS + 3, to_ms = 1010 }

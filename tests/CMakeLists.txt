@@ -114,6 +114,7 @@ if(NOT FLOTILLA_SANITIZE) # programs without sanitizers could not load libraries
   add_script_test(applications 12)
   add_script_test(app_tutorial 5 SMOKE)
   add_script_test(tables_tutorial 4 SMOKE)
+  add_script_test(backup_site 75)
   add_script_test(bank 30)
   add_script_test(work_queue 25)
   add_script_test(call 9)

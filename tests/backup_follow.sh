@@ -133,6 +133,14 @@ run 130 stop follower TERM
 run 0 test "$(backups)" = 1
 restores_to 4 --at "$moment"
 
+case_of 'a namespace that was dropped in the standby is loaded again'
+until_does has_reached "$moment" -e "$second"
+stop standby
+run 0 "$f" -e "$second" namespace drop "$("$f" -e "$second" namespace list -o json | jq -r '.[].name' | grep plain)" --yes
+run 1 "$f" -e "$second" restore "$repo" --promote && errs '"plain" was dropped'
+start_standby
+until_says 'is loaded' cat "$tmp/standby"
+
 case_of 'a changed or missing file limits the time, and is named'
 until_does has_reached "$moment" -e "$second"
 file=$(files | sed -n 5p) # from before the second follower, whose files would stand in

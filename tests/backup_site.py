@@ -1,9 +1,9 @@
 """The writers of tests/backup_site.sh, and the checks of what they leave in a restored cluster.
 
-    backup_site.py run LEDGER SEED | check LEDGER MOMENT | lacking LEDGER TIME
+    backup_site.py run RECEIPTS SEED | check RECEIPTS MOMENT | lacking RECEIPTS TIME
 
 Three writers number their writes: keys in "default", users in the table of "shop", and jobs of
-BullMQ. The ledger has the wall time at which each write began, and at which it was acknowledged.
+BullMQ. The file RECEIPTS has the wall time at which each write began, and at which it was acknowledged.
 A fourth writer changes and removes a few other users, who compete for their emails.
 
 `run` prints a line whenever all four have made progress. `lacking` prints for how many seconds
@@ -49,8 +49,8 @@ def user_of(number: int) -> dict[str, object]:
     return {"id": number, "email": f"{number % 10}.{number}@shop", "city": f"city{number % 7}"}
 
 
-def run(ledger: str, seed: str) -> None:
-    notes = os.open(ledger, os.O_WRONLY | os.O_CREAT | os.O_APPEND)
+def run(receipts: str, seed: str) -> None:
+    notes = os.open(receipts, os.O_WRONLY | os.O_CREAT | os.O_APPEND)
     default, shop, dice = connect("default"), connect("shop"), random.Random(seed)
     producer = subprocess.Popen(["node", BULLMQ, "produce"], text=True, bufsize=1,
                                 stdin=subprocess.PIPE, stdout=subprocess.PIPE)
@@ -163,16 +163,16 @@ def stored() -> set[tuple[str, int]]:
     return {(kind, number) for kind, numbers in found.items() for number in numbers}
 
 
-def read_ledger(ledger: str) -> tuple[Times, Times]:
+def read_receipts(receipts: str) -> tuple[Times, Times]:
     times: dict[str, Times] = {"begun": {}, "acknowledged": {}}
-    for event, kind, number, at in map(str.split, Path(ledger).read_text().splitlines()):
+    for event, kind, number, at in map(str.split, Path(receipts).read_text().splitlines()):
         if kind != "rival":
             times[event][kind, int(number)] = float(at)
     return times["begun"], times["acknowledged"]
 
 
-def check(ledger: str, moment: float) -> None:
-    (begun, acknowledged), writes = read_ledger(ledger), stored()
+def check(receipts: str, moment: float) -> None:
+    (begun, acknowledged), writes = read_receipts(receipts), stored()
     due = {write for write, at in acknowledged.items() if at < moment - MARGIN}
     allowed = {write for write, at in begun.items() if at <= moment + MARGIN}
     assert len({kind for kind, _ in due}) == 3, "the moment is too early to show anything"
@@ -182,8 +182,8 @@ def check(ledger: str, moment: float) -> None:
     print(f"{len(writes)} writes")
 
 
-def lacking(ledger: str, end: float) -> None:
-    (_, acknowledged), writes = read_ledger(ledger), stored()
+def lacking(receipts: str, end: float) -> None:
+    (_, acknowledged), writes = read_receipts(receipts), stored()
     first = min((at for write, at in acknowledged.items() if write not in writes), default=end)
     print(f"{max(end - first, 0):.1f}")
 

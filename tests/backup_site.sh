@@ -70,7 +70,7 @@ has_moment() {
     FLOTILLA_ENDPOINT=$second run 0 timeout 100 python3 tests/bank.py audit bank
     transfers=$out
     run 0 test "$transfers" -ge "$(transfers_before $(($1 - 1000)))"
-    FLOTILLA_ENDPOINT=$second run 0 timeout 100 python3 tests/backup_site.py check "$tmp/ledger" "$(seconds "$1")"
+    FLOTILLA_ENDPOINT=$second run 0 timeout 100 python3 tests/backup_site.py check "$tmp/receipts" "$(seconds "$1")"
     out="$transfers transfers, $out"
 }
 
@@ -97,7 +97,7 @@ run 0 python3 tests/bank.py open
 run 0 "$f" backup init $repo --keys "$tmp/keys"
 
 : >"$tmp/clients"
-setsid python3 tests/backup_site.py run "$tmp/ledger" "$RANDOM" >"$tmp/clients" 2>&1 &
+setsid python3 tests/backup_site.py run "$tmp/receipts" "$RANDOM" >"$tmp/clients" 2>&1 &
 clients=$!
 python3 tests/bank.py run "$RANDOM" 0.1 > >(with_times >"$tmp/bank") 2>&1 &
 bank=$!
@@ -153,7 +153,7 @@ last=$(date -d "$(sed -n 's/.*promoted at the moment \([^,]*\),.*/\1/p' <<<"$err
 until_does "$f" -e "$second" kv get -n bank account/000000
 served=$(($(now_ms) - commanded))
 run 0 test $served -le 30000
-FLOTILLA_ENDPOINT=$second run 0 timeout 100 python3 tests/backup_site.py lacking "$tmp/ledger" "$(seconds "$destroyed")"
+FLOTILLA_ENDPOINT=$second run 0 timeout 100 python3 tests/backup_site.py lacking "$tmp/receipts" "$(seconds "$destroyed")"
 lacking=$out
 run 0 jq -ne "$lacking <= 10"
 has_moment "$last"

@@ -36,5 +36,5 @@ new_second_cluster() {
 
 # has_reached TIME [OPTION]...: the repository, or with -e the standby
 has_reached() {
-    "$f" "${@:2}" backup status -o json | jq -e --arg time "$1" '.changes_time > $time and .changes_problem == null'
+    "$f" "${@:2}" backup status -o json | jq -e --arg time "$1" '.changes_time[:19] > $time[:19] and .changes_problem == null'
 }

@@ -131,6 +131,17 @@ function archive.list(repo, since, up_to)
   return files
 end
 
+--- Returns true if the cluster of a backup has files that archive.list() leaves out as too early for it.
+---@param repo repository.Contents
+---@param backup repository.Backup
+---@return boolean
+function archive.has_earlier(repo, backup)
+  for _, folder in ipairs(backup.marks and archive.folders(repo) or {}) do
+    if folder.chain.mark == backup.marks[1] and folder.first + FOLDER_STAMPS <= u64(backup.stamp) then return true end
+  end
+  return false
+end
+
 -- ---- Writing ----
 
 ---@param file { folder: string, name: string }
@@ -291,16 +302,15 @@ function archive.may_follow(chain, backup)
   return not backup.problem and (backup.marks or {})[1] == chain.mark and u64(backup.stamp) >= chain.start
 end
 
---- Returns the files of a chain that follow a stamp without a hole, and the first one that they do not reach.
+--- Returns the files that follow a stamp without a hole, and the first one that they do not reach.
 ---@param files repository.ChangesFile[]  by their first stamps
----@param chain string  its id
 ---@param stamp any
 ---@return repository.ChangesFile[]
 ---@return repository.ChangesFile? beyond
-function archive.path_from(files, chain, stamp)
+function archive.path_from(files, stamp)
   local path, beyond = {}, nil
   for _, file in ipairs(files) do
-    if file.chain.id == chain and file.to > stamp then
+    if file.to > stamp then
       if file.from <= stamp and not file.problem then
         path[#path + 1], stamp, beyond = file, file.to, nil
       else
@@ -323,11 +333,10 @@ end
 
 ---@param backup repository.Backup
 ---@param files repository.ChangesFile[]
----@param chain repository.Chain
 ---@return repository.Stretch
-local function stretch_from(backup, files, chain)
+local function stretch_from(backup, files)
   local stamp = u64(backup.stamp)
-  local path, beyond = archive.path_from(files, chain.id, stamp)
+  local path, beyond = archive.path_from(files, stamp)
   local final = path[#path] or { to = stamp, to_ms = backup.time_ms }
   return {
     backups = { backup }, files = path, from = stamp, from_ms = path[1] and stamps.time_at(path[1], stamp) or backup.time_ms,
@@ -354,7 +363,7 @@ function archive.stretches(backups, files)
       if stamp and last and stamp >= last.from and stamp <= last.to then
         table.insert(last.backups, backup)
       elseif stamp and (its_files[1].from <= stamp or backup == latest) then -- else the changes after it have expired
-        last = stretch_from(backup, its_files, chain)
+        last = stretch_from(backup, its_files)
         stretches[#stretches + 1] = last
       end
     end

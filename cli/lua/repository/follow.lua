@@ -78,12 +78,12 @@ local function resume(f)
   local mark, folders = identify(f), archive.folders(f.repo)
   local present, failure = feed.present()
   local limit = (present or cli.fail(cli.UNREACHABLE, '%s', assert(failure).text)).stamp + AHEAD_MS * stamps.PER_MS
+  local last ---@type repository.ChangesFile?
   for i = #folders, 1, -1 do
-    local last ---@type repository.ChangesFile?
     for _, file in ipairs(folders[i].chain.mark == mark and archive.files_in(f.repo, folders[i]) or {}) do
       if not file.problem and file.to <= limit and (not last or file.to > last.to) then last = file end
     end
-    if last then
+    if last and (i == 1 or folders[i - 1].first < folders[i].first) then -- another chain may have the same half hour
       continue_at(f, last.chain, { stamp = last.to, ms = last.to_ms })
       f.uploaded = last
       return cli.warn('continuing after %s', native.print_time(last.to_ms))
@@ -196,8 +196,9 @@ local function leads_from_backup(f)
   f.repo:update(f.repo.place:list())
   local base = catalog.last(f.repo.backups, function(backup) return archive.may_follow(f.chain, backup) end)
   if not base then return false end
-  local stamp = u64(base.stamp)
-  local path, beyond = archive.path_from(archive.list(f.repo, stamp), f.chain.id, stamp)
+  local stamp, files = u64(base.stamp), {}
+  for _, file in ipairs(archive.list(f.repo, stamp)) do files[#files + 1] = file.chain.id == f.chain.id and file or nil end
+  local path, beyond = archive.path_from(files, stamp)
   local reach = path[1] and path[#path].to or stamp
   if not f.uploaded or reach >= f.uploaded.to then return true end
   cli.warn('%s. A backup will close the gap', beyond and archive.describe_hole(reach, beyond) or 'the last files of changes are gone')

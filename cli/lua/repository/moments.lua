@@ -134,9 +134,9 @@ local function choose(repo, files, ms, wants_latest)
     local is_of_backup = not backup or not backup.marks or backup.marks[1] == file.chain.mark or file.stored_ms > backup.stored_ms
     if is_of_backup and (ms == math.huge or file.from_ms < ms) and (not last or file.to > last.to) then last = file end
   end
-  if not last or backup and backup.time_ms == ms then return nil end -- the time is before all changes, or that of a backup
-  if not wants_latest then return refuse(repo, stretches, ms) end
-  if backup and backup.stamp and u64(backup.stamp) >= last.to then return nil end
+  if backup and backup.time_ms == ms then return nil end
+  if not wants_latest and (last or backup and archive.has_earlier(repo, backup)) then return refuse(repo, stretches, ms) end
+  if not last or backup and backup.stamp and u64(backup.stamp) >= last.to then return nil end
   for _, its in ipairs(stretches) do
     if its.to == last.to then return its, its.to end
   end

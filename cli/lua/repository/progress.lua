@@ -9,6 +9,7 @@ local options = require 'repository.options'
 
 ---@class repository.Progress
 ---@field fixed table      the fields that every record has
+---@field verb string      replaces the record
 ---@field id string        begins the names of its records
 ---@field last string      the name of the record that the next one replaces
 ---@field problem string?  as last printed
@@ -23,8 +24,9 @@ local function random_hex(count) return hex.encode(native.random_key():sub(1, co
 ---@param is_standby boolean
 ---@return repository.Progress
 function progress.new(given, repository, is_standby)
-  local fixed = { repository = repository, is_standby = is_standby, alert_after_ms = options.duration(given, 'alert-after', '5m') }
-  return setmetatable({ fixed = fixed, id = random_hex(4), last = '' }, { __index = progress })
+  local fixed = { repository = repository, alert_after_ms = options.duration(given, 'alert-after', '5m') }
+  local verb = is_standby and 'backup.record_standby' or 'backup.record_changes'
+  return setmetatable({ fixed = fixed, verb = verb, id = random_hex(4), last = '' }, { __index = progress })
 end
 
 --- Returns the present record, with the status of the backups.
@@ -44,7 +46,7 @@ function progress:record(time_ms, state)
   local owner = self.id .. random_hex(4)
   local record = { time_ms = math.floor(time_ms), problem = self.problem, state = state, owner = owner, replaces = self.last }
   for name, value in pairs(self.fixed) do record[name] = value end
-  local result = cli.call('backup.record_changes', record)
+  local result = cli.call(self.verb, record)
   if result.is_owner then
     self.last = owner
     return u64(result.stamp)

@@ -4,7 +4,8 @@
 --   orders, with the id 7          restoring-orders-1a2b3c4d: the digits come from the id and from the generation
 --   the settings (settings.lua)    keys of the namespace "flotilla-standby", so a promotion needs no repository
 --
--- Each load of a backup is a new *generation*.
+-- Each load of a backup is a new *generation*. A process that was taken over may go on at any line, and must do no harm. So a
+-- setting is written only together with a check of the key "owner", and a namespace is dropped only if it was listed before a `fence`.
 
 local cli = require 'cli'
 local client = require 'client'
@@ -16,7 +17,10 @@ local settings = require 'repository.settings'
 ---@field generation string
 ---@field client string  the id of its exactly-once writes
 ---@field number any     the sequence number of the last one
+---@field fence fun(): any  ends the command if it was taken over, and else returns the present stamp
+---@field owner string     the value of that key
 ---@field settings repository.Settings
+---@field created table<string, string>  the ids of the namespaces that may have got rows, by their digits
 ---@field targets repository.Target[]?  nil: not known since the settings have changed
 local replica = {}
 
@@ -51,7 +55,7 @@ function replica.begin()
     cli.fail(cli.NO, 'a standby must be an empty cluster, but this one has %s "%s": check --endpoint',
       used == 'default' and 'keys in' or 'the namespace', used)
   end
-  if not has_home then cli.call('namespace.create', { name = HOME }) end
+  if not has_home then cli.call('namespace.create', { name = HOME, mode = 'txn' }) end
   cli.call('backup.set_standby', { is_standby = true })
 end
 
@@ -62,33 +66,50 @@ function replica.finish()
   if home then cli.call('namespace.drop', { name = HOME, id = home }) end
 end
 
----@param generation string
----@param client_id string
+function replica:claim()
+  client.check(client.open(HOME):put('owner', self.owner))
+  self.fence()
+end
+
+---@param state { generation: string, client: string }
+---@param fence fun(): any
 ---@param before repository.Replica?  the one that this process has written so far
 ---@return repository.Replica
-function replica.open(generation, client_id, before)
-  local all = {}
-  for _, row in ipairs(client.check(client.open(HOME):scan {})) do all[row.key] = row.value end
-  return setmetatable({ generation = generation, client = client_id, number = before and before.number or u64(0), settings = all },
-    { __index = replica })
+function replica.open(state, fence, before)
+  local self = setmetatable({
+    generation = state.generation, client = state.client, number = before and before.number or u64(0), fence = fence,
+    owner = native.random_key(), settings = {}, created = {},
+  }, { __index = replica })
+  self:claim()
+  for _, row in ipairs(client.check(client.open(HOME):scan {})) do
+    if row.key:find ':' then self.settings[row.key] = row.value end
+    if row.key:find '^created ' then self.created[row.key:sub(-8)] = row.value end
+  end
+  return self
 end
 
 -- ---- Settings and namespaces ----
 
+---@param key string
+---@param text string?  nil: deletes it
+function replica:put(key, text)
+  local function write(tx)
+    if tx:get 'owner' ~= self.owner then return false end
+    if text then tx:put(key, text) else tx:delete(key) end
+    return true
+  end
+  while not client.check(client.open(HOME):transaction(write)) do self:claim() end
+end
+
 --- Replaces the settings. Those of the whole cluster are left out: `restore --users` and `--policy` read them.
 ---@param all repository.Settings
 function replica:set(all)
-  local function home() return client.open(HOME) end
-  for name, text in pairs(all) do
-    if name:find ':' and text ~= self.settings[name] then
-      client.check(home():put(name, text))
-      self.settings[name], self.targets = text, nil
-    end
-  end
-  for name in pairs(self.settings) do
-    if not all[name] then
-      client.check(home():delete(name))
-      self.settings[name], self.targets = nil, nil
+  for _, names in ipairs { all, self.settings } do
+    for name in pairs(names) do
+      if name:find ':' and all[name] ~= self.settings[name] then
+        self:put(name, all[name])
+        self.settings[name], self.targets = all[name], nil
+      end
     end
   end
 end
@@ -117,20 +138,46 @@ local function create(ns, digits)
   return cli.call('namespace.create', arguments)
 end
 
---- Creates, changes and drops namespaces until they are as the settings say.
+---@param digits string
+---@param id string?
+function replica:note_created(digits, id)
+  self:put('created ' .. digits, id)
+  self.created[digits] = id
+end
+
+--- Returns the name of a namespace that somebody else has dropped in the standby.
+---@return string?
+function replica:missing()
+  local exists = {}
+  for _, own in ipairs(cli.call 'namespace.list') do exists[tostring(own.id)] = true end
+  for _, ns in ipairs(self.targets or settings.namespaces(self.settings)) do
+    local id = self.created[self:digits_of(ns)]
+    if id and not exists[id] then return ns.name end
+  end
+end
+
+--- Drops, creates and changes namespaces until they are as the settings say. In that order, because their number is limited.
 ---@return repository.Target[]
 function replica:match()
   if self.targets then return self.targets end
-  local found, targets, replicas = restoring(), settings.namespaces(self.settings), {}
-  for _, ns in ipairs(cli.call('backup.read_last_good').namespaces) do replicas[ns.id] = ns.replicas end
+  local found, targets, wanted, replicas = restoring(), settings.namespaces(self.settings), {}, {}
   ---@cast targets repository.Target[]
+  for _, ns in ipairs(targets) do wanted[self:digits_of(ns)] = true end
+  self.fence()
+  for digits in pairs(self.created) do
+    if not wanted[digits] then self:note_created(digits, nil) end
+  end
+  for digits, own in pairs(found) do
+    if not wanted[digits] then cli.call('namespace.drop', { name = own.name, id = own.id }) end
+  end
+  for _, ns in ipairs(cli.call('backup.read_last_good').namespaces) do replicas[ns.id] = ns.replicas end
   for _, ns in ipairs(targets) do
     local digits = self:digits_of(ns)
     local own = ns.id == DEFAULT_ID and { id = DEFAULT_ID, name = 'default' } or found[digits] or create(ns, digits)
+    if not self.created[digits] then self:note_created(digits, tostring(own.id)) end
     if (replicas[own.id] or ns.replicas) ~= ns.replicas then cli.call('namespace.alter', { name = own.name, replicas = ns.replicas }) end
-    ns.target, ns.app, found[digits] = own.id, nil, nil
+    ns.target, ns.app = own.id, nil
   end
-  for _, other in pairs(found) do cli.call('namespace.drop', { name = other.name, id = other.id }) end
   self.targets = targets
   return targets
 end
@@ -161,12 +208,11 @@ end
 
 --- Deletes all rows of "default", which cannot be dropped. Only a backup of the standby shows them, with the tombstones.
 --- Before that each region gets a write, after which it refuses those of an earlier process.
----@param next_number fun(): any
-function replica:clear_default(next_number)
+function replica:clear_default()
   local default = { { id = DEFAULT_ID, target = DEFAULT_ID, name = 'default', mode = 'strong' } }
   repeat
     local keys = keys_of_default()
-    self:write(next_number(), { namespaces = default, keys = keys })
+    self:write(self.fence(), { namespaces = default, keys = keys })
   until table.concat(keys_of_default(), '\0') == table.concat(keys, '\0')
   local begun = native.request('BackupBegin', { saves_apps = true })
   for _, part in ipairs(begun.parts) do
@@ -174,7 +220,7 @@ function replica:clear_default(next_number)
       local request = { id = begun.id, store = part.store, region = region }
       repeat
         local page = native.request('BackupRead', request)
-        if page.rows ~= '' then self:write(next_number(), { namespaces = default, removed = page.rows }) end
+        if page.rows ~= '' then self:write(self.fence(), { namespaces = default, removed = page.rows }) end
         request.after = page.next
       until page.next == ''
     end
@@ -201,20 +247,19 @@ end
 --- Gives the namespaces their apps, and all at once their names. It may be repeated.
 ---@return integer count
 function replica:give_names()
-  local found, renames, count = restoring(), {}, 0
+  local found, renames = restoring(), {}
   for _, ns in ipairs(settings.namespaces(self.settings)) do
     local own = found[self:digits_of(ns)]
-    if own and ns.is_restoring then
-      cli.warn('"%s" is left out: its restore in the first cluster had not ended', ns.name)
+    if own and (ns.is_restoring or tostring(own.id) ~= self.created[self:digits_of(ns)]) then
+      cli.warn('"%s" is left out: its restore had not ended', ns.name)
       cli.call('namespace.drop', { name = own.name, id = own.id })
     elseif own then
       prepare(ns, own)
       renames[#renames + 1] = { id = own.id, name = ns.name, restoring = own.name }
     end
-    count = count + (ns.is_restoring and 0 or 1)
   end
   if renames[1] then native.request('RestoreEnd', { namespaces = renames }) end
-  return count
+  return #cli.call 'namespace.list' - 1 -- without HOME
 end
 
 return replica

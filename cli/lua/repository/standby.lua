@@ -34,7 +34,7 @@ local IS_LOADING = 'it has not loaded a backup yet, so it cannot be promoted'
 ---@field generation string
 ---@field backup string?  the name of the one that was loaded
 ---@field marks string[]?  of its cluster
----@field chain string?   of the files since
+---@field recoveries number?  of that, as the files since say
 ---@field done string?
 ---@field done_ms number?
 ---@field begun string?
@@ -66,7 +66,9 @@ end
 ---@param s repository.Standby
 ---@return repository.Replica
 local function replica_of(s)
-  s.replica = s.replica or replica.open(s.state.generation, s.state.client)
+  if not s.replica or s.replica.generation ~= s.state.generation then
+    s.replica = replica.open(s.state, function() return save(s) end, s.replica)
+  end
   return s.replica
 end
 
@@ -93,17 +95,16 @@ local function load(s, backup)
   native.check_rows(streams)
   local all = settings.of_backup(native.read_head(streams))
   s.progress.problem = IS_LOADING
-  local continues = s.state.phase == 'loading' and s.state.backup == backup.name
+  local continues = s.state.phase == 'loading' and s.state.backup == backup.name and not replica_of(s):missing()
   save(s, {
     phase = 'loading', backup = backup.name, generation = continues and s.state.generation or hex.encode(native.random_key():sub(1, 8)),
-    marks = backup.marks and { unpack(backup.marks, 1, math.min(#backup.marks, MARKS_MAX)) } or false, chain = false,
+    marks = backup.marks and { unpack(backup.marks, 1, math.min(#backup.marks, MARKS_MAX)) } or false, recoveries = false,
     done_ms = s.state.done_ms or now_ms(),
   })
-  local data = replica.open(s.state.generation, s.state.client, s.replica)
-  s.replica = data
+  local data = replica_of(s)
   data:set(all)
   data:match()
-  data:clear_default(function() return save(s) end)
+  data:clear_default()
   data:write(save(s), { streams = streams })
   s.progress.problem = nil
   save(s, { phase = 'following', done = backup.stamp, begun = backup.stamp, done_ms = math.floor(backup.time_ms) })
@@ -125,13 +126,13 @@ local function write_piece(s, piece)
   local data, last, from, all = replica_of(s), assert(piece.last), u64(s.state.done), {}
   local begun = tostring(last.to > u64(s.state.begun) and last.to or s.state.begun)
   if piece.bytes > 0 or piece.events[1] then
-    local number = save(s, { begun = begun, chain = last.chain.id })
+    local number = save(s, { begun = begun, recoveries = last.chain.recoveries })
     for name, text in pairs(data.settings) do all[name] = text end
     settings.apply(all, piece.events, from, last.to)
     data:set(all)
     data:write(number, { changes = table.concat(piece.rows), from = from, to = last.to })
   end
-  save(s, { done = tostring(last.to), begun = begun, done_ms = last.to_ms, chain = last.chain.id, next_ms = piece.next_ms })
+  save(s, { done = tostring(last.to), begun = begun, done_ms = last.to_ms, recoveries = last.chain.recoveries, next_ms = piece.next_ms })
 end
 
 --- Writes files, up to the first damaged one.
@@ -151,18 +152,20 @@ local function write_files(s, files)
   if piece.last then write_piece(s, piece) end
 end
 
---- Returns the chain that continues the standby. After a load it is the one in which the backup was made.
+--- Returns the files that may continue the standby: those of its cluster, without a recovery between. They may be of any chain.
 ---@param state repository.StandbyState
 ---@param files repository.ChangesFile[]
----@return string?
-local function chain_of(state, files)
-  local found ---@type repository.Chain?
+---@return repository.ChangesFile[]
+local function own_files(state, files)
+  local mark, own, loaded_in = (state.marks or {})[1], {}, nil
   for _, file in ipairs(files) do
     local chain = file.chain
-    local may_follow = chain.mark == (state.marks or {})[1] and chain.start <= u64(state.done)
-    if may_follow and not (found and found.start > chain.start) then found = chain end
+    local is_earlier = chain.mark == mark and chain.start <= u64(state.done)
+    if is_earlier and not (loaded_in and loaded_in.start > chain.start) then loaded_in = chain end
   end
-  return state.chain or found and found.id
+  local recoveries = state.recoveries or loaded_in and loaded_in.recoveries
+  for _, file in ipairs(files) do own[#own + 1] = file.chain.mark == mark and file.chain.recoveries == recoveries and file or nil end
+  return own
 end
 
 --- Writes all files that follow. Returns why later ones cannot be reached, if there are any.
@@ -171,11 +174,11 @@ end
 local function catch_up(s)
   if not archive.exists(s.repo) then s.repo:update(s.repo.place:list()) end
   local files = archive.list(s.repo, u64(s.state.done))
-  local chain = chain_of(s.state, files) or ''
-  write_files(s, (archive.path_from(files, chain, u64(s.state.done))))
+  local own = own_files(s.state, files)
+  write_files(s, (archive.path_from(own, u64(s.state.done))))
   local done = u64(s.state.done)
-  local _, beyond = archive.path_from(files, chain, done)
-  if beyond then return archive.describe_hole(done, beyond) end
+  local _, beyond = archive.path_from(own, done)
+  if beyond and beyond.chain.start <= done then return archive.describe_hole(done, beyond) end
   for _, file in ipairs(files) do
     if file.to > done then return ('the repository lacks the changes after %s'):format(native.print_time(s.state.done_ms)) end
   end
@@ -194,7 +197,9 @@ end
 --- Brings the standby as far as the repository reaches.
 ---@param s repository.Standby
 local function update(s)
-  if s.state.phase == 'loading' then
+  local missing = s.state.phase == 'following' and replica_of(s):missing()
+  if missing then cli.warn('"%s" was dropped in the standby: beginning again', missing) end
+  if s.state.phase == 'loading' or missing then
     local first = last_backup(s)
     if not first then cli.fail(cli.NO, '%s has no good backup yet: `flotilla backup follow` makes one', s.repo.place.name) end
     load(s, assert(first))
@@ -219,11 +224,15 @@ end
 
 --- Makes this process the one that writes the standby.
 ---@param s repository.Standby
-local function take_over(s)
+---@param promotes boolean
+local function take_over(s, promotes)
   repeat
     local status = progress.read()
     s.state = status.state ~= '' and cli.json(status.state)
       or { phase = 'loading', generation = '', client = ('%.0f'):format(1 + tonumber(hex.encode(native.random_key():sub(1, 6)), 16)) }
+    if s.state.phase == 'promoting' and not promotes then
+      cli.fail(cli.NO, 'the promotion of this standby has begun: finish it with --promote')
+    end
     s.state.client = tostring(s.state.client)
     s.progress.problem = s.state.phase == 'loading' and IS_LOADING or nil
     s.progress:take_over(status)
@@ -236,11 +245,8 @@ end
 ---@param status table
 local function follow(s, given, status)
   s.repo = contents.open_to_read(given)
-  if status.state ~= '' and cli.json(status.state).phase == 'promoting' then
-    cli.fail(cli.NO, 'the promotion of this standby has begun: finish it with --promote')
-  end
   if not status.is_standby then replica.begin() end
-  take_over(s)
+  take_over(s, false)
   while true do
     local ok, failure = pcall(update, s)
     if not ok and (type(failure) ~= 'table' or failure.code == cli.INTERRUPTED) then error(failure, 0) end
@@ -283,7 +289,7 @@ end
 ---@param s repository.Standby
 ---@param given repository.Given
 local function end_restore(s, given)
-  take_over(s)
+  take_over(s, true)
   if s.state.phase ~= 'promoting' then
     local ok, result = true, nil ---@type boolean, any
     if not given['as-is'] then ok, result = pcall(take_last_files, s, given) end
@@ -298,6 +304,11 @@ local function end_restore(s, given)
     elseif result then
       cli.fail(cli.NO, 'the standby is at %s, but the backup of %s has more. Let `flotilla restore --follow` load that first, or '
         .. 'give --as-is to do without it', native.print_time(s.state.done_ms), native.print_time(result.time_ms))
+    end
+    local missing = replica_of(s):missing()
+    if missing then
+      cli.fail(given['as-is'] and cli.OK or cli.NO, '"%s" was dropped in the standby%s', missing,
+        given['as-is'] and '' or '. Let `flotilla restore --follow` load it again, or give --as-is to do without it')
     end
     save(s, { phase = 'promoting' })
   end

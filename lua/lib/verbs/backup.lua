@@ -4,6 +4,16 @@
 
 local MS_MAX = 253402300799999 -- the end of the year 9999
 
+local progress = {
+  { name = 'time_ms', type = 'integer', required = true, min = 0, max = MS_MAX, doc = 'the last moment, since 1970; 0: none' },
+  { name = 'alert_after_ms', type = 'integer', min = 0, max = MS_MAX, doc = 'the delay at which that is too old' },
+  { name = 'repository', type = 'string', doc = 'where the changes are' },
+  { name = 'problem', type = 'string', doc = 'why they do not advance' },
+  { name = 'owner', type = 'string', doc = 'a new name for the record' },
+  { name = 'replaces', type = 'string', doc = 'with owner: nothing is done unless that is its present name' },
+  { name = 'state', type = 'string', doc = 'for the next owner' },
+}
+
 ---@type kv.Verb[]
 return {
   {
@@ -39,16 +49,12 @@ with 1 if that is too far behind.
   {
     name = 'backup.record_changes', request = 'backup.progress', command = false,
     doc = 'Replaces what the cluster knows of how far its changes have got.',
-    args = {
-      { name = 'time_ms', type = 'integer', required = true, min = 0, max = MS_MAX, doc = 'the last moment, since 1970; 0: none' },
-      { name = 'alert_after_ms', type = 'integer', min = 0, max = MS_MAX, doc = 'the delay at which that is too old' },
-      { name = 'repository', type = 'string', doc = 'where the changes are' },
-      { name = 'problem', type = 'string', doc = 'why they do not advance' },
-      { name = 'owner', type = 'string', doc = 'a new name for the record' },
-      { name = 'replaces', type = 'string', doc = 'with owner: nothing is done unless that is its present name' },
-      { name = 'state', type = 'string', doc = 'for the next owner' },
-      { name = 'is_standby', type = 'boolean', doc = 'nothing is done unless that is so' },
-    },
+    args = progress,
+  },
+  {
+    name = 'backup.record_standby', request = 'standby.progress', command = false,
+    doc = 'Replaces what a standby knows of how far it has got.',
+    args = progress,
   },
   {
     name = 'backup.set_standby', request = 'backup.standby', command = false,

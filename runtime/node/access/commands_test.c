@@ -166,6 +166,7 @@ static const struct {
     { "backup.status", "awrpoyub" },
     { "backup.record", "ab" },
     { "backup.progress", "ab" },
+    { "standby.progress", "a" },
     { "backup.standby", "a" },
     { "store.procedures", "aoy" },
 };

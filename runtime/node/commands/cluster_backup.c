@@ -127,7 +127,8 @@ NODE_CLUSTER_COMMAND(backup_record)
 }
 
 /* Only the owner replaces the record, or whoever names that owner: so of two processes one goes on. */
-NODE_CLUSTER_COMMAND(backup_progress)
+static err_t record_progress(struct node *n, const struct value *arguments, bool of_standby,
+                             struct value *ret, struct err *e)
 {
     const char *owner = pd_archive_get(n->pd)->owner;
     struct pd_archive a = { .time_ms = value_get_u64(arguments, "time_ms", 0),
@@ -136,7 +137,7 @@ NODE_CLUSTER_COMMAND(backup_progress)
     take_text(arguments, "repository", a.repository, sizeof a.repository);
     take_text(arguments, "problem", a.problem, sizeof a.problem);
     take_text(arguments, "state", a.state, sizeof a.state);
-    if (value_get_bool(arguments, "is_standby", false) != is_standby(n))
+    if (of_standby != is_standby(n))
         return err_set(e, ERR_FAILED_PRECONDITION, "this cluster is %s standby",
                        is_standby(n) ? "a" : "no");
     bool is_owner = a.owner[0] == '\0' || strcmp(a.owner, owner) == 0 ||
@@ -144,8 +145,20 @@ NODE_CLUSTER_COMMAND(backup_progress)
     value_put_map(ret);
     value_set_bool(ret, "is_owner", is_owner);
     value_set_u64(ret, "stamp", region_hlc(n->regions));
-    *durable = true;
     return is_owner ? pd_archive_set(n->pd, &a, e) : ERR_OK;
+}
+
+NODE_CLUSTER_COMMAND(backup_progress)
+{
+    *durable = true;
+    return record_progress(n, arguments, /* of_standby */ false, ret, e);
+}
+
+/* It needs more rights, because the record of a standby decides which rows that has. */
+NODE_CLUSTER_COMMAND(standby_progress)
+{
+    *durable = true;
+    return record_progress(n, arguments, /* of_standby */ true, ret, e);
 }
 
 NODE_CLUSTER_COMMAND(backup_standby)
