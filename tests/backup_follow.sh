@@ -203,6 +203,7 @@ run 0 diff <("$f" namespace list -o json | jq -c '.[] | [.name, .mode, .history_
 run 0 "$f" -e "$second" call -n shop begin && says last
 run 0 redis-cli -p "$second_redis_port" hget user7 name && is 7
 run 1 "$f" -e "$second" restore "$repo" --follow && errs 'must be an empty cluster'
+run '1|3' "$f" -e "$second" admin backup.set_standby is_standby=true home=2 && errs 'was promoted'
 run 1 "$f" -e "$second" backup follow "$repo" && errs 'another cluster'
 [ "$failures" = 0 ] || tail -n 30 "$tmp/follower" "$tmp/standby"
 finish

@@ -3,7 +3,7 @@
     backup_site.py run RECEIPTS SEED | check RECEIPTS MOMENT | lacking RECEIPTS TIME
 
 Three writers number their writes: keys in "default", users in the table of "shop", and jobs of
-BullMQ. The file RECEIPTS has the wall time at which each write began, and at which it was acknowledged.
+BullMQ. RECEIPTS has the wall time at which each write began, and at which it was acknowledged.
 A fourth writer changes and removes a few other users, who compete for their emails.
 
 `run` prints a line whenever all four have made progress. `lacking` prints for how many seconds

@@ -143,7 +143,8 @@ static err_t check_request(struct node_namespaces *n, struct node_namespace_crea
         return err_set(&c->error, ERR_INVALID_ARGUMENT,
                        "a namespace name must have 1 to %d characters from a-z, 0-9, _ and -",
                        NAME_MAX_LEN);
-    if (!c->restoring && node_is_standby_for(n->node->pd_client, PD_PAUSED_STANDBY))
+    const struct node_pd_client *pd_client = n->node->pd_client;
+    if (!c->restoring && pd_client != NULL && node_is_standby_for(pd_client, PD_PAUSED_STANDBY))
         return err_set(&c->error, ERR_FAILED_PRECONDITION, NODE_IS_STANDBY);
     err_t rc = choose_mode(n, c);
     if (rc == ERR_OK && c->restoring)

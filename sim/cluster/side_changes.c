@@ -448,6 +448,7 @@ static bool become_standby(struct side_loads *all, struct sim_cluster *standby)
         return false;
     struct value *arguments = value_new(VALUE_MAP);
     value_set_bool(arguments, "is_standby", true);
+    value_set_number(arguments, "home", SIDE_NS_HASH);
     struct sim_command *command = sim_command_start(standby, 0, "backup.standby", arguments);
     while (!sim_command_has_ended(command))
         sim_cluster_run(standby, 10 * MS);

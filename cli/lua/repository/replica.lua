@@ -43,20 +43,24 @@ local NAME_BYTES = 45 -- of the final name in a temporary one, as in any restore
 
 -- ---- Beginning and ending ----
 
---- Makes an empty cluster a standby.
-function replica.begin()
-  local default, has_home = client.open 'default', false
+local function check_empty()
+  local default = client.open 'default'
   local used = (client.check(default:scan { limit = 1 })[1] or client.check(default:cas_scan { limit = 1 })[1]) and 'default'
   for _, ns in ipairs(cli.call 'namespace.list') do
-    has_home = has_home or ns.name == HOME
     used = used or ns.id ~= DEFAULT_ID and ns.name ~= HOME and ns.name
   end
   if used then
     cli.fail(cli.NO, 'a standby must be an empty cluster, but this one has %s "%s": check --endpoint',
       used == 'default' and 'keys in' or 'the namespace', used)
   end
-  if not has_home then cli.call('namespace.create', { name = HOME, mode = 'txn' }) end
-  cli.call('backup.set_standby', { is_standby = true })
+end
+
+--- Makes an empty cluster a standby. Another process may do that meanwhile, and even promote it.
+function replica.begin()
+  check_empty()
+  local home = cli.find_namespace(HOME) or cli.call('namespace.create', { name = HOME, mode = 'txn' }).id
+  check_empty()
+  cli.call('backup.set_standby', { is_standby = true, home = home })
 end
 
 --- Lets the cluster serve. The drop returns when every store has heard of both.
@@ -255,7 +259,8 @@ function replica:give_names()
       cli.call('namespace.drop', { name = own.name, id = own.id })
     elseif own then
       prepare(ns, own)
-      renames[#renames + 1] = { id = own.id, name = ns.name, restoring = own.name }
+      if ns.name == HOME then cli.warn('"%s" gets the name "%s"', HOME, HOME .. '-' .. ns.id) end
+      renames[#renames + 1] = { id = own.id, name = ns.name == HOME and HOME .. '-' .. ns.id or ns.name, restoring = own.name }
     end
   end
   if renames[1] then native.request('RestoreEnd', { namespaces = renames }) end

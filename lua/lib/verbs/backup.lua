@@ -59,6 +59,9 @@ with 1 if that is too far behind.
   {
     name = 'backup.set_standby', request = 'backup.standby', command = false,
     doc = 'Makes the cluster refuse its clients, or ends that; for `restore --follow` and `--promote`.',
-    args = { { name = 'is_standby', type = 'boolean', required = true, doc = 'true: it refuses them' } },
+    args = {
+      { name = 'is_standby', type = 'boolean', required = true, doc = 'true: it refuses them' },
+      { name = 'home', type = 'integer', min = 0, max = 2 ^ 32 - 1, doc = 'with true: the id of a namespace that must exist' },
+    },
   },
 }

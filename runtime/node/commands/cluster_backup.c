@@ -161,9 +161,18 @@ NODE_CLUSTER_COMMAND(standby_progress)
     return record_progress(n, arguments, /* of_standby */ true, ret, e);
 }
 
+/* A late request must not stop a cluster that was promoted meanwhile. A promotion drops the namespace `home`, and only
+ * then the state. */
 NODE_CLUSTER_COMMAND(backup_standby)
 {
     struct pd_paused_state state = { .is_paused = value_get_bool(arguments, "is_standby", false) };
+    const struct storage_namespace *home =
+        storage_namespace_by_id(n->store, (uint32_t)value_get_u64(arguments, "home", 0));
+    if (state.is_paused && !is_standby(n) &&
+        (home == NULL || storage_namespace_is_dropped(home) ||
+         pd_archive_get(n->pd)->state[0] != '\0'))
+        return err_set(e, ERR_FAILED_PRECONDITION,
+                       "this cluster was promoted, and cannot become a standby again");
     value_put_map(ret);
     *durable = true;
     return pd_paused_set(n->pd, n->store, PD_PAUSED_STANDBY, state, e);
