@@ -57,7 +57,7 @@ local function find_in(search, all, changes, span)
   local function note_namespaces()
     for _, ns in ipairs(settings.namespaces(all)) do named[ns.id] = ns.name == search.namespace and ns or named[ns.id] end
   end
-  if events[1] or not search.named then note_namespaces() else named = search.named end
+  if events[1] or not search.named then note_namespaces() else named = assert(search.named) end
   for _, event in ipairs(events) do
     local ns = event.name:find '^namespace:' and cli.json(event.text)
     if ns and ns.mode == 'dropped' and ns.name == search.namespace then found[#found + 1] = { stamp = event.stamp, event = 'drop' } end
