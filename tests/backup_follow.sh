@@ -195,6 +195,7 @@ change 7
 run 0 "$f" call -n shop begin
 stop standby
 until_does has_reached "$(now)"
+run 1 "$f" -e "$second" restore "$repo" --promote --key "$tmp/keys/backup.key" && errs 'cannot read' && errs as-is
 run 0 "$f" -e "$second" restore "$repo" --promote && errs 'still adding changes' && errs 'promoted at the moment'
 until_does test "$("$f" kv get -n shop order >/dev/null 2>&1; echo $?)" = 1
 run 0 diff "$tmp/state7" <(dump -e "$second")

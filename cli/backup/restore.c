@@ -389,6 +389,8 @@ static void print_unfinished(struct restore *r)
     for (size_t i = 0; code == CLI_OK && i < all->count; i++) {
         struct bytes name = value_get_bytes(&all->items[i], "name", BYTES(""));
         bool is_foreign = value_get_bool(&all->items[i], "restoring", false);
+        if (bytes_equal(name, BYTES("flotilla-standby"))) /* the later ones are a standby's data */
+            break;
         for (size_t t = 0; t < r->target_count && is_foreign; t++)
             is_foreign = !bytes_equal(name, BYTES(r->targets[t].temporary_name));
         if (is_foreign)

@@ -56,7 +56,7 @@ static const char *find_obstacle(struct restore *r, const struct target *t, cons
     if (t->mode.kind == MODE_ASSERTION)
         return "is for assertions";
     if (t->mode.kind == MODE_TXN) /* its users would see parts of transactions */
-        return "is for transactions";
+        return t->mode.is_redis ? "is for Redis" : "is for transactions";
     if (!continues && restore_has_rows(r, t->fills, !is_eventual(t)))
         return "has keys";
     return NULL;

@@ -152,7 +152,7 @@ return function(given)
   if not search.has_namespace then cli.fail(cli.NO, 'there was no namespace "%s" in that time', search.namespace) end
   if search.left < 0 then return cli.warn 'more follow: raise --limit, or give a later --since' end
   for _, stretch in ipairs(stretches) do
-    cli.warn('searched from %s to %s', native.print_time(math.max(stretch.from_ms, search.since_ms)),
+    cli.warn('searched "%s" from %s to %s', search.namespace, native.print_time(math.max(stretch.from_ms, search.since_ms)),
       native.print_time(math.min(stretch.to_ms, search.until_ms)))
   end
 end

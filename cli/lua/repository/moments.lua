@@ -189,8 +189,12 @@ function moments.find(repo, at)
   ms = ms < math.huge and math.floor(ms) or ms
   local base = catalog.last(repo.backups, function(backup) return not backup.problem and backup.time_ms <= ms end)
   local files = archive.list(repo, base and u64(base.stamp))
+  local is_future = ms > native.describe_process().now_ms
+  if at and is_future and not options.is_date(at) then
+    cli.warn('%s is in the future, so it means the latest moment. A time without a zone is UTC', at)
+  end
   while true do -- a file that turns out to be damaged changes the stretches
-    local stretch, stamp = choose(repo, files, ms, ms > native.describe_process().now_ms or options.is_date(at))
+    local stretch, stamp = choose(repo, files, ms, is_future or options.is_date(at))
     if not stretch then return nil end
     local moment = read_moment(repo, stretch, stamp)
     if moment and not at then cli.warn('for the same moment in another command, give --at %s', time(stretch.to_ms)) end

@@ -264,11 +264,8 @@ end
 
 --- Takes the last files, and looks for a while whether more follow. Returns a backup that has much more.
 ---@param s repository.Standby
----@param given repository.Given
 ---@return repository.Backup?
-local function take_last_files(s, given)
-  cli.warn('looking for the last changes in %s; if that hangs, give --as-is', given.repository)
-  s.repo = contents.open_to_read(given)
+local function take_last_files(s)
   local problem = s.state.phase == 'following' and catch_up(s)
   if not is_whole(s.state) then update(s) end
   local done, until_ms = s.state.done, posix.now() + math.min(2 * (s.state.next_ms or 0), WATCH_MS_MAX)
@@ -285,25 +282,24 @@ local function take_last_files(s, given)
   return later_backup(s, problem)
 end
 
---- Completes the last moment, and gives the namespaces their names.
+--- Completes the last moment, and gives the namespaces their names. That cannot be undone, so any doubt stops it.
 ---@param s repository.Standby
 ---@param given repository.Given
-local function end_restore(s, given)
+---@param status table
+local function end_restore(s, given, status)
+  if not given['as-is'] and not (status.state ~= '' and cli.json(status.state).phase == 'promoting') then
+    cli.warn('looking for the last changes in %s; if that is lost or hangs, give --as-is', given.repository)
+    s.repo = contents.open_to_read(given)
+  end
   take_over(s, true)
   if s.state.phase ~= 'promoting' then
-    local ok, result = true, nil ---@type boolean, any
-    if not given['as-is'] then ok, result = pcall(take_last_files, s, given) end
-    if not ok and (type(result) ~= 'table' or result == TAKEN_OVER or result.code == cli.INTERRUPTED or result.code == cli.USAGE) then
-      error(result, 0)
-    end
+    local later = s.repo and take_last_files(s)
     if not is_whole(s.state) then
-      cli.fail(native.FAILED, 'the standby has no whole moment, and needs %s from the repository: run the command again',
+      cli.fail(native.FAILED, 'the standby has no whole moment, and needs %s from the repository: leave out --as-is',
         s.state.phase == 'loading' and 'a backup' or 'the rest')
-    elseif not ok then
-      cli.warn 'the repository may have later changes, which the standby will lack'
-    elseif result then
+    elseif later then
       cli.fail(cli.NO, 'the standby is at %s, but the backup of %s has more. Let `flotilla restore --follow` load that first, or '
-        .. 'give --as-is to do without it', native.print_time(s.state.done_ms), native.print_time(result.time_ms))
+        .. 'give --as-is to do without it', native.print_time(s.state.done_ms), native.print_time(later.time_ms))
     end
     local missing = replica_of(s):missing()
     if missing then
@@ -324,9 +320,9 @@ end
 ---@param status table
 local function promote(s, given, status)
   if not status.is_standby and status.state == '' then
-    cli.fail(cli.NO, 'this cluster is no standby: check --endpoint. `flotilla restore REPOSITORY --follow` makes one')
+    cli.fail(cli.NO, 'this cluster is no standby, or was promoted already: check --endpoint')
   end
-  if status.is_standby then end_restore(s, given) end
+  if status.is_standby then end_restore(s, given, status) end
   replica.finish()
   cli.call('backup.record_changes', { time_ms = 0 })
   cli.warn('the cluster serves. For the users and the policy, run the command with --users and --policy in place of --promote. '
@@ -350,5 +346,9 @@ return function(given)
   if not status.owner then cli.fail(cli.NO, 'a standby needs cluster version 6: upgrade all stores, and run flotilla cluster finalize') end
   local ok, failure = pcall(given.follow and follow or promote, s, given, status)
   if failure == TAKEN_OVER then cli.fail(cli.NO, 'another `flotilla restore` has taken over the standby: stop it, and run this again') end
+  if not ok and given.promote and s.state then
+    cli.warn('the promotion has not ended, and nothing follows the changes: run this again%s',
+      s.state.phase == 'promoting' and '' or ', or start --follow')
+  end
   if not ok then error(failure, 0) end
 end
