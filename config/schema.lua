@@ -192,11 +192,6 @@ return {
       doc = 'Requests of watchers on this node, one for each watch and region; above that: RESOURCE_EXHAUSTED.' },
   } },
 
-  { name = 'backup', type = 'table', doc = 'The changes that `flotilla backup follow` reads.', options = {
-    { name = 'buffer_bytes', type = 'size', default = 0, min = 0, max = '1TiB',
-      doc = 'Memory for the latest changes while somebody follows them, beyond memory_bytes; 0: a quarter of that.' },
-  } },
-
   { name = 'hlc', type = 'table', doc = 'The hybrid logical clock, which stamps every write.', options = {
     { name = 'max_offset_ms', type = 'duration', default = '500ms', min = 1, max = '10s',
       doc = "Maximum clock offset: a stamp further ahead of this machine's clock is refused. "
@@ -276,5 +271,10 @@ return {
       doc = 'How many stores run here. They share memory_bytes, and each further one listens on the next ports.' },
     { name = 'data_dirs', type = 'text', default = '', empty = 'store-2, store-3, ... in data_dir',
       doc = 'Comma-separated directories of the second and the following stores, such as one on each disk.' },
+  } },
+
+  { name = 'backup', type = 'table', doc = 'The changes that `flotilla backup follow` reads.', options = {
+    { name = 'buffer_bytes', type = 'size', default = 0, min = 0, max = '1TiB',
+      doc = 'Memory for the latest changes while somebody follows them, beyond memory_bytes; 0: a quarter of that.' },
   } },
 }
