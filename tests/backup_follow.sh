@@ -168,7 +168,7 @@ until_says 'are missed' cat "$tmp/follower"
 until_says 'it goes on' cat "$tmp/follower"
 run 0 test "$(backups)" = 2
 run 1 "$f" restore "$repo" --at "$lost" -n plain --as never && errs 'nearest moments'
-until_says 'beginning again' cat "$tmp/standby"
+until_says 'beginning again from a later backup' cat "$tmp/standby"
 
 case_of 'a full repository loses nothing'
 mv "$repo/changes" "$tmp/changes" && touch "$repo/changes"
@@ -192,10 +192,13 @@ case_of 'the standby is promoted, and only then runs its timers'
 push last 1s
 run 0 "$f" namespace alter shop --history 1m
 change 7
+until_does has_reached "$moment" -e "$second"
 run 0 "$f" call -n shop begin
 stop standby
 until_does has_reached "$(now)"
 run 1 "$f" -e "$second" restore "$repo" --promote --key "$tmp/keys/backup.key" && errs 'cannot read' && errs as-is
+run 0 "$f" backup init "$tmp/other" --keys "$tmp/other-keys"
+run 1 "$f" -e "$second" restore "$tmp/other" --promote --key "$tmp/other-keys/restore.key" && errs 'name the right repository'
 run 0 "$f" -e "$second" restore "$repo" --promote && errs 'still adding changes' && errs 'promoted at the moment'
 until_does test "$("$f" kv get -n shop order >/dev/null 2>&1; echo $?)" = 1
 run 0 diff "$tmp/state7" <(dump -e "$second")

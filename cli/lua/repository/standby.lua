@@ -268,6 +268,9 @@ end
 local function take_last_files(s)
   local problem = s.state.phase == 'following' and catch_up(s)
   if not is_whole(s.state) then update(s) end
+  if not last_backup(s) then
+    cli.fail(cli.NO, '%s has no good backup of the first cluster: name the right repository, or give --as-is', s.repo.place.name)
+  end
   local done, until_ms = s.state.done, posix.now() + math.min(2 * (s.state.next_ms or 0), WATCH_MS_MAX)
   while s.state.done == done and posix.now() < until_ms do
     cli.sleep(POLL_MS)
