@@ -1,8 +1,10 @@
-/* `region check` raises no false alarm while regions are split. */
+/* `region check` raises no false alarm while regions are split or elect leaders. */
 #include "command.h"
 
 #include "base/duration.h"
 #include "base/test.h"
+#include "region/region.h"
+#include "sim_cluster/replicas.h"
 
 enum { NODES = 3 };
 
@@ -63,6 +65,58 @@ TEST(region_check_accepts_a_split_right_after_a_transfer)
         sim_command_free(transfer);
     }
     CHECK(transfers >= 20);
+    sim_cluster_free(c);
+}
+
+/* The leaders hand over by themselves, so the PD leader knows of it only from their reports. */
+static void check_during_elections(struct bytes key)
+{
+    struct sim_cluster *c = start_cluster();
+    struct prng prng;
+    prng_seed(&prng, 1);
+    CHECK(replicas_split_at(c, bytes_from("\0\0\0\1a", 5)));
+    /* so a new leader often reports before its followers have answered */
+    sim_world_set_distance(sim_cluster_base_world(c), 0, 0, (struct sim_distance){ 60 * MS, 0 });
+    sim_cluster_run(c, 10 * SECOND);
+    for (int round = 0, transfers = 0; transfers < 10; round++) {
+        CHECK(round < 100);
+        transfers += replicas_transfer_leader_at(c, key, &prng);
+        for (uint64_t end = sim_cluster_now(c) + 500 * MS; sim_cluster_now(c) < end;)
+            check_regions(c);
+    }
+    sim_cluster_free(c);
+}
+
+TEST(region_check_accepts_an_election_that_the_pd_leader_has_not_ordered)
+{
+    check_during_elections(bytes_from("\0\0\0\1z", 5));
+}
+
+TEST(region_check_accepts_the_election_of_a_pd_leader)
+{
+    check_during_elections(bytes_from("\0\0\0\0", 4));
+}
+
+/* People stop the next node when the check has passed, so an election must not excuse a replica. */
+TEST(region_check_fails_after_a_leader_has_crashed)
+{
+    struct sim_cluster *c = start_cluster();
+    unsigned leader;
+    CHECK(replicas_find_system_leader(c, &leader));
+    sim_cluster_keep_down(c, leader);
+    sim_cluster_crash(c, leader, SIM_CRASH_KILL, SECOND);
+    while (!replicas_find_system_leader(c, &leader))
+        sim_cluster_run(c, 5 * MS);
+    for (int round = 0; round < 2; round++) {
+        uint64_t began = sim_cluster_now(c);
+        struct sim_command *check = sim_command_start(c, leader, "region.check", NULL);
+        while (!sim_command_has_ended(check))
+            sim_cluster_run(c, 5 * MS);
+        CHECK(!value_get_bool(check->result, "ok", true));
+        /* by the second round the store has been silent for long */
+        CHECK(round == 0 || sim_cluster_now(c) - began < 100 * MS);
+        sim_command_free(check);
+    }
     sim_cluster_free(c);
 }
 

@@ -1,12 +1,15 @@
 /* The command region.check: copies the facts of all regions at one moment for lua/lib/region_check.lua. */
 #include <stdlib.h>
 
+#include "base/duration.h"
 #include "base/must.h"
 #include "dispatcher/dispatcher.h"
 #include "monitoring/region_health.h"
 #include "node_int.h"
 #include "pd/heartbeat.h"
 #include "script/report.h"
+
+#define PAUSE_NS (250 * MS) /* not shorter, because each attempt copies all regions */
 
 node_command_start node_region_check;
 
@@ -66,6 +69,22 @@ static struct value *list_damaged(const struct pd *pd, const struct pd_view *vie
     return list;
 }
 
+/* Returns true if the region's stores send heartbeats, but its leader is not known or has not heard from a voter. After
+ * an election that is so until the next reports. Only these show whether a replica is missing. */
+static bool awaits_reports(const struct pd_region_view *r,
+                           const struct region_health_cluster *cluster)
+{
+    bool is_unknown = r->leader_store == 0;
+    for (size_t i = 0; i < r->peer_count; i++)
+        is_unknown = is_unknown || (!r->peers[i].learner && r->peers[i].behind == PD_BEHIND_ALL);
+    for (size_t i = 0; is_unknown && i < r->peer_count; i++) {
+        const struct pd_store_view *s = region_health_find_store(cluster, r->peers[i].store);
+        if (s == NULL || s->heartbeat_age_ms >= PD_REPORTS_MS)
+            return false;
+    }
+    return is_unknown;
+}
+
 void node_region_check(struct node *n, const struct value *arguments,
                        struct node_cluster_request *request)
 {
@@ -78,6 +97,9 @@ void node_region_check(struct node *n, const struct value *arguments,
     }
     struct region_health_cluster cluster =
         region_health_cluster_of(view.stores, view.store_count, pd_default_replicas(n->pd));
+    for (const struct pd_region_view *r = view.regions; r < view.regions + view.region_count; r++)
+        if (!r->starting && awaits_reports(r, &cluster) && node_cluster_repeat(request, PAUSE_NS))
+            return;
     struct check *c = must_malloc(sizeof *c + view.region_count * sizeof *c->regions);
     c->request = request;
     c->damaged = list_damaged(n->pd, &view);

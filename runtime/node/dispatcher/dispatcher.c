@@ -302,21 +302,26 @@ static bool may_be_starting(struct node *n)
            pd_check_version(n->pd, STORAGE_VERSION, &(struct err){ 0 }) == ERR_SERVER_IS_BUSY;
 }
 
+bool node_cluster_repeat(struct node_cluster_request *request, uint64_t pause_ns)
+{
+    struct node *n = request->node; /* NULL: node_command_without_node() */
+    if (n == NULL || env_now(n->env) >= request->until || n->dispatcher->stopped)
+        return false;
+    value_free(request->result);
+    request->result = NULL;
+    request->timer.fire = attempt;
+    list_push_back(&n->dispatcher->waiting_steps, &request->link);
+    env_timer_start(n->env, &request->timer, pause_ns);
+    return true;
+}
+
 /* All commands wait out a start in the same way: ERR_SERVER_IS_BUSY means that nothing was done, so they run again. */
 static void attempt_ended(struct node_cluster_request *request)
 {
-    struct node *n = request->node;
-    if (request->rc == ERR_SERVER_IS_BUSY && env_now(n->env) < request->until &&
-        !n->dispatcher->stopped &&
-        (request->command->place == NODE_RUNS_ON_PD_UNTIL_FREE || may_be_starting(n))) {
-        value_free(request->result);
-        request->result = NULL;
-        request->timer.fire = attempt;
-        list_push_back(&n->dispatcher->waiting_steps, &request->link);
-        env_timer_start(n->env, &request->timer,
-                        leader_call_pause_ns(request->attempts++, RETRY_NS));
+    if (request->rc == ERR_SERVER_IS_BUSY && !request->node->dispatcher->stopped &&
+        (request->command->place == NODE_RUNS_ON_PD_UNTIL_FREE || may_be_starting(request->node)) &&
+        node_cluster_repeat(request, leader_call_pause_ns(request->attempts++, RETRY_NS)))
         return;
-    }
     request->done = request->done_of_caller;
     request->done(request);
 }

@@ -175,5 +175,5 @@ function cluster:is_healthy()
     for _, peer in ipairs(region.peers) do learners = learners + (peer.role == 'voter' and 0 or 1) end
     if region.from or region.to or region.busy or learners > (region.learners or 0) then return false end
   end
-  return self:ask('region.check').ok
+  return self:ask('region.check', { wait_ms = 0 }).ok
 end
