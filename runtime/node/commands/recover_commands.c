@@ -214,22 +214,38 @@ static uint64_t living_leader(struct node *n, uint64_t region)
     return s != NULL && s->desired_state == PD_STORE_REMOVED ? 0 : info.leader_store;
 }
 
+/* Returns true if the routes give the replica's first key to another region, and not to one from before its split. */
+static bool is_replaced(struct node *n, const struct region_info *info)
+{
+    struct pd_region_location location;
+    struct pd_report other;
+    return pd_metadata_locate(node_pd_client_metadata(n->pd_client), info->start, &location) &&
+           pd_report_read_region(location.region, &other, NULL) == ERR_OK &&
+           other.region.id != info->id && other.region.version >= info->version;
+}
+
 void node_recovery_drop(struct node *n, const struct value *arguments, struct script_call *call)
 {
     struct region_info info;
     uint64_t region = value_get_u64(arguments, "region", 0);
     uint64_t leader = living_leader(n, region);
     struct err e = { 0 };
-    /* This command is only for regions that no longer exist. Such a region has no majority, and so no leader. If there
-     * is a leader, the region is in use. */
-    if (leader != 0) {
-        reply(
-            call,
+    err_t rc = ERR_OK;
+    /* This command is only for regions that no longer exist. Such a region has no majority, and so no leader. But a
+     * region that is in use has none either during an election. */
+    if (leader != 0)
+        rc =
             err_set(&e, ERR_FAILED_PRECONDITION,
                     "store %llu leads region %llu, so the replica here is in use: to take it away, "
                     "run flotilla region move",
-                    (unsigned long long)leader, (unsigned long long)region),
-            &e);
+                    (unsigned long long)leader, (unsigned long long)region);
+    else if (region_info(n->regions, region, &info) == ERR_OK && !is_replaced(n, &info))
+        rc = err_set(&e, ERR_FAILED_PRECONDITION,
+                     "this node knows no newer region with the keys of region %llu, so the replica "
+                     "here may be in use",
+                     (unsigned long long)region);
+    if (rc != ERR_OK) {
+        reply(call, rc, &e);
         return;
     }
     region_drop_old(n->regions, region);

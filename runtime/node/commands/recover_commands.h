@@ -30,7 +30,8 @@ struct value *node_recovery_inspect(struct node *n, const struct value *argument
 /* Commits the log of this store's replica of a region, even if no majority has it (region_commit_log). */
 void node_recovery_commit(struct node *n, const struct value *arguments, struct script_call *call);
 /* Deletes this store's replica of a region (region_drop_old). The result is true when the replica is gone; until then,
- * repeat the command. ERR_FAILED_PRECONDITION: the region has a leader. */
+ * repeat the command. ERR_FAILED_PRECONDITION: the region has a leader, or this node knows no region that has replaced
+ * it. */
 void node_recovery_drop(struct node *n, const struct value *arguments, struct script_call *call);
 void node_recovery_plan(struct node *n, const struct value *arguments, struct script_call *call);
 void node_recovery_restart(struct node *n, const struct value *arguments, struct script_call *call);
