@@ -641,4 +641,24 @@ TEST(client_that_is_closed_as_it_blocks_does_not_count_as_blocked)
     end();
 }
 
+/* ---- CONFIG SET ---- */
+
+/* The late store answers the client's node, but cannot fetch the setting from the PD leader. */
+TEST(config_set_waits_some_seconds_for_a_late_store)
+{
+    unsigned leader;
+    start_with_redis();
+    CHECK(replicas_find_system_leader(cluster, &leader));
+    unsigned asked = (leader + 1) % STORES, late = (leader + 2) % STORES;
+    sim_cluster_forbid_relays(cluster);
+    sim_cluster_cut_link(cluster, late, leader);
+    struct sent *set = send_to(asked, "CONFIG SET notify-keyspace-events KEA\n");
+    sim_cluster_run(cluster, 3 * SECOND);
+    CHECK_STR(set->reply, "");
+    sim_cluster_run(cluster, 2 * SECOND);
+    CHECK_STR(set->reply, "+OK");
+    sim_cluster_restore_links(cluster);
+    end();
+}
+
 TEST_MAIN()

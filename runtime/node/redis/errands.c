@@ -12,7 +12,9 @@
 #include "dispatcher/dispatcher.h"
 #include "fields/storepb.h"
 
-enum { ASKS_MAX = 10 }; /* the pauses between them double, and add up to half a second */
+/* The pauses between asks double. They add up to half a second for a count, and to four seconds for the options: a
+ * store fetches those with a heartbeat, and may first have to wait until an earlier one has timed out. */
+enum { COUNT_ASKS_MAX = 10, OPTIONS_ASKS_MAX = 13 };
 
 struct saving {
     struct node_cluster_request request;
@@ -77,7 +79,8 @@ void redis_run_errand(struct redis_conn *c)
     } else if (!p->has_outcome) {
         ask_stores(c);
     } else if (redis_find_field(buf_bytes(&p->outcome), PB_PUB_SUB_RESPONSE_IS_BEHIND).value != 0 &&
-               ++p->errand.asks < ASKS_MAX) {
+               ++p->errand.asks <
+                   (p->errand.kind == REDIS_COUNT_KEYS ? COUNT_ASKS_MAX : OPTIONS_ASKS_MAX)) {
         p->has_outcome = false;
         redis_pause(c, MS / 2 << p->errand.asks);
     } else {
