@@ -162,8 +162,8 @@ return {
     name = 'region.move', doc = 'Moves a replica from one store to another.', example = 'region.move id=7 from=1 to=4',
     args = {
       region,
-      { name = 'from', type = 'u64', doc = 'the source store; omit it to add a replica' },
-      { name = 'to', type = 'u64', doc = 'the target store; omit it to remove a replica' },
+      { name = 'from', type = 'u64', doc = 'the source store; `admin region.move` without it adds a replica' },
+      { name = 'to', type = 'u64', doc = 'the target store; `admin region.move` without it removes a replica' },
       { name = 'force', type = 'boolean', default = false,
         doc = 'allow fewer replicas than repair.replicas, and a store that a rule forbids; noted in policy.decisions' },
       dry_run.argument,
