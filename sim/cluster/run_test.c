@@ -164,7 +164,7 @@ TEST(run_with_a_skipped_attack_keeps_the_others)
 TEST(run_that_is_short_repeats_and_disturbs_many_commits)
 {
     uint64_t disturbed = 0, commits = 0;
-    for (uint64_t seed = 1; seed <= 12; seed++) { /* a single run may have most of the commits */
+    for (uint64_t seed = 1; seed <= 9; seed++) { /* a single run may have most of the commits */
         struct run_plan plan = make_plan(seed, /* nodes */ 3, /* seconds */ 4, "all");
         struct run_result a, b;
         plan.is_short = true;

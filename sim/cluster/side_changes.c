@@ -242,13 +242,11 @@ static void check_attempts(struct changes *c)
     arena_free(&l.arena);
 }
 
-/* A stuck key shows its next state before that has a stamp. */
-static bool has_preview(const struct tracker *tr, unsigned key, size_t state)
+/* Returns the stamp from which reads may show a state. A stuck primary shows it once it is decided, before its FINISH. */
+static uint64_t readable_from(const struct tracker_key *k, size_t state)
 {
-    for (size_t i = 0; i < tr->preview_count; i++)
-        if (tr->previews[i].key == key && tr->previews[i].state == state)
-            return true;
-    return false;
+    const struct tracker_state *s = &k->states[state];
+    return state > 0 && s[-1].locked != 0 && s->version < s->stamp ? s->version : s->stamp;
 }
 
 static void check_reads(struct changes *c)
@@ -258,8 +256,7 @@ static void check_reads(struct changes *c)
         const struct tracker_request *q = &tr->requests[i];
         for (unsigned key = 0; key < TRACKER_KEYS && q->stamp != 0 && tracker_has_written(q); key++)
             if (q->seen[key] < tr->keys[key].count &&
-                tr->keys[key].states[q->seen[key]].stamp > q->stamp &&
-                !has_preview(tr, key, q->seen[key]))
+                readable_from(&tr->keys[key], q->seen[key]) > q->stamp)
                 side_fail(&c->load,
                           "request %zu commits before the state of key %u that it has read", i,
                           key);

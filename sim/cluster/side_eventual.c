@@ -291,11 +291,15 @@ static void act(struct side_load *load)
     struct eventual *v = eventual_of(load);
     unsigned key = (unsigned)prng_below(&load->prng, KEYS);
     char room[8];
-    /* writes of one key to several nodes at once, which may be separated from each other */
-    for (uint64_t left = prng_range(&load->prng, 0, 2); left > 0; left--) {
+    /* Writes of one key go at once to several nodes, which may be separated from each other. Or many go to one node,
+     * where they share a batch, and arrive in any order. */
+    bool is_burst = prng_chance(&load->prng, 1, 4);
+    unsigned node = side_random_node(load);
+    for (uint64_t left = prng_range(&load->prng, 0, is_burst ? SIDE_REQUESTS_MAX : 2); left > 0;
+         left--) {
         v->writes = must_realloc(v->writes, (v->count + 1) * sizeof *v->writes);
         bool deletes = prng_chance(&load->prng, 1, 5) && !load->all->merges;
-        unsigned node = side_random_node(load);
+        node = is_burst ? node : side_random_node(load);
         v->writes[v->count] =
             (struct write){ .key = key,
                             .node = node,

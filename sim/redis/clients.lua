@@ -196,6 +196,7 @@ function clients:record(c, request)
   if not previous then c.number, episode.connections[#episode.connections + 1] = #episode.connections + 1, c.operations end
   request.connection, request.has_strays = c.number, self.suffix > 1 or self.has_strays
   request.may_give_up = self.has_small_steps and request.reply == nil and is_staged(request)
+  request.may_be_cut = not self.calm_left
   request.began = self.calm_left and math.max(request.sent, previous and previous.answered or 0)
   if request.form == 'plain' and args[1] == 'XREAD' and args[#args] == '$' then
     local first = model.copy(request)
@@ -324,7 +325,8 @@ function clients:make_tour(c)
   local mix = self.episode.mix
   mix.clock, mix.wait_ms = select(3, self.host.clocks()), 10
   if not self:greet(c) then return end
-  for requests in tour.rounds(mix, self.was_watched) do
+  local function takes_steps(request) return self.has_small_steps and is_staged(request) end
+  for requests in tour.rounds(mix, self.was_watched, takes_steps) do
     if not self:exchange(c, requests) then return end
     mix.clock = select(3, self.host.clocks())
   end

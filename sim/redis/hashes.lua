@@ -76,7 +76,9 @@ reading('HMGET', '{$member}', function(hash, args) return map(args, 3, function(
 reading('HEXISTS', '$member', function(hash, args) return hash[args[3]] and 1 or 0 end)
 reading('HSTRLEN', '$member', function(hash, args) return #(hash[args[3]] or '') end)
 reading('HLEN', '', function(hash) return #sorted_keys(hash) end)
-reading('HSCAN', '0 [NOVALUES]', function(hash, args) return model.scan(hash, not args[4] and tostring or nil) end)
+command('HSCAN', '$hash 0 [NOVALUES]', function(run, args)
+  return model.scan(run:read(args[2], 'hash'), not args[4] and tostring or nil, run.operation.may_be_cut)
+end)
 reading('HRANDFIELD', '$integer', function(hash, args) return model.some_of(hash, args[3] + 0) end)
 
 for _, name in ipairs { 'HKEYS', 'HVALS', 'HGETALL' } do

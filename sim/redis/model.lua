@@ -36,6 +36,7 @@ local model = {}
 ---@field earliest number no node's clock showed less while it ran
 ---@field latest number or more
 ---@field began? number only after the faults: when it had its turn. Once it can end, it must not wait for long
+---@field may_be_cut? boolean during the faults, a mark may end any page of rows early
 ---@field may_forget? boolean tombstones may have been removed since its WATCH
 ---@field may_give_up? boolean its lost reply may be a refusal, after which the connection goes on
 ---@field has_strays? boolean there may be keys that the state lacks
@@ -497,8 +498,9 @@ end
 --- Judges the reply of HSCAN, SSCAN or ZSCAN from cursor 0. Only large values may fill its page.
 ---@param members table<string, any>
 ---@param expected? fun(value: any): any for what follows a member
+---@param may_be_cut? boolean
 ---@return fun(reply: any): boolean
-function model.scan(members, expected)
+function model.scan(members, expected, may_be_cut)
   return function(reply)
     local page, found, bytes = type(reply) == 'table' and reply[2], {}, 0
     if not page then return false end
@@ -506,7 +508,7 @@ function model.scan(members, expected)
       if expected and not fits(expected(members[page[i]]), page[i + 1]) then return false end
       found[#found + 1], bytes = page[i], bytes + #page[i] + #tostring(members[page[i]])
     end
-    return model.some_of(members, reply[1] ~= '0' and bytes > 500000 and #found or math.huge)(found)
+    return model.some_of(members, reply[1] ~= '0' and (may_be_cut or bytes > 500000) and #found or math.huge)(found)
   end
 end
 

@@ -86,8 +86,9 @@ end
 --- Iterates over the rounds of a tour.
 ---@param mix sim.Mix whose keys are absent
 ---@param was_watched table<string, boolean> by the names of commands; the tour adds to it
+---@param takes_steps fun(request: sim.Request): boolean which a command can only outside of a block
 ---@return fun(): sim.Request[]?
-function tour.rounds(mix, was_watched)
+function tour.rounds(mix, was_watched, takes_steps)
   local state, left = model.empty(), mix.is_large and COMMANDS / 5 or COMMANDS
   local planned, reads = {}, {}
   return function()
@@ -104,6 +105,7 @@ function tour.rounds(mix, was_watched)
         was_watched[args[1]] = true
         return { draw.multi(block), draw.plain { 'WATCH', changed[random(#changed)] }, draw.plain(args), draw.multi { front.command(mix) } }
       end
+      if changed[1] and takes_steps(draw.plain(args)) then return { draw.multi(block), draw.plain(args) } end
       block[#block + 1] = args
     end
     return block[2] and { draw.multi(block) }

@@ -49,7 +49,7 @@ command('ZREM', '$zset {$member}', function(run, args) return model.remove(run, 
 command('ZCARD', '$zset', function(run, args) return #ranked(run:read(args[2], 'zset')) end)
 command('ZSCORE', '$zset $member', function(run, args) return score(run:read(args[2], 'zset')[args[3]]) end)
 command('ZRANDMEMBER', '$zset $integer', function(run, args) return model.some_of(run:read(args[2], 'zset'), args[3] + 0) end)
-command('ZSCAN', '$zset 0', function(run, args) return model.scan(run:read(args[2], 'zset'), score) end)
+command('ZSCAN', '$zset 0', function(run, args) return model.scan(run:read(args[2], 'zset'), score, run.operation.may_be_cut) end)
 command('ZMSCORE', '$zset {$member}', function(run, args)
   local zset = run:read(args[2], 'zset')
   return map(args, 3, function(member) return score(zset[member]) end)

@@ -122,6 +122,14 @@ static err_t scan_row(void *user, struct bytes key, uint64_t version, struct byt
     return ERR_OK;
 }
 
+/* A client that goes on at `next` must get no row again, and come to an end. */
+static bool has_advanced(const struct storm_op *op, struct bytes next)
+{
+    if (!op->down)
+        return bytes_compare(next, BYTES(op->start_text)) > 0;
+    return op->end == op->client->storm->draw.keys || bytes_compare(next, BYTES(op->end_text)) < 0;
+}
+
 /* Called when a scan has ended: records a read of each key that the page covers. If there are more rows, the page
  * covers only the keys that come before `next` in the direction of the scan. */
 static void scan_done(struct region_scan *scan)
@@ -131,6 +139,9 @@ static void scan_done(struct region_scan *scan)
     check_no_loss(op, scan->rc);
     if (!op->machine->dead && scan->rc == ERR_OK) {
         s->result->counts.acknowledged++;
+        if (scan->more && !has_advanced(op, buf_bytes(&scan->next)))
+            storm_fail(s, "a page from %s to %s ends before it has begun", op->start_text,
+                       op->end_text);
         for (unsigned k = 0; k < s->draw.keys; k++) {
             char text[8];
             storm_key_text(k, text);

@@ -128,12 +128,23 @@ static void draw_read(struct plan *p)
     }
 }
 
+/* An add must keep its key's lease, but a lease lasts too briefly for chance to bring them together. */
+static bool add_to_leased(struct plan *p)
+{
+    for (unsigned key = p->from; key < p->to && p->request.adds == 0; key++)
+        if (tracker_newest(p->host->tracker, key)->lease_state != 0 && !(p->used >> key & 1)) {
+            plan_add(p, key);
+            return true;
+        }
+    return false;
+}
+
 static void draw_write(struct plan *p)
 {
     struct tracker_request *q = &p->request;
     unsigned key = draw_key(p), lease = draw_key(p), kind = draw(p, 8), bit = 1u << key;
     const struct tracker_state *s;
-    if (p->used & bit)
+    if ((p->used & bit) || (kind % 2 == 0 && add_to_leased(p)))
         return;
     p->used |= bit;
     if (kind == 0) {

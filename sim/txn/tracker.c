@@ -195,6 +195,16 @@ static void trace_put(struct tracker *tr, unsigned key, struct tracker_state *s,
     tracker_fail(tr, "key %u has got the value %" PRIu64 " from no request", key, s->value);
 }
 
+/* Compares the stored lease of a new value with the one that its request has given or left it. */
+static void check_lease(struct tracker *tr, unsigned key, const struct tracker_state *s,
+                        struct txn_lease stored)
+{
+    bool has_lease = stored.key.len > 0;
+    if (has_lease != (s->lease_state != 0) ||
+        (has_lease && tracker_key_at(stored.key) != s->lease_key))
+        tracker_fail(tr, "request %zu leaves key %u with a wrong lease", s->request, key);
+}
+
 static bool has_state(const struct tracker_key *k, const struct tracker_state *s)
 {
     const struct tracker_state *known = &k->states[k->count - 1];
@@ -247,8 +257,10 @@ void tracker_apply(struct tracker *tr, const struct txn_change *change)
             key, s.stamp, k->sealed);
     if (s.kind == TXN_CHANGE_PUT && s.value == 0)
         tracker_fail(tr, "%.*s", (int)change->value.len, (const char *)change->value.data);
-    if (s.kind == TXN_CHANGE_PUT)
+    if (s.kind == TXN_CHANGE_PUT) {
         trace_put(tr, key, &s, change->due);
+        check_lease(tr, key, &s, change->lease);
+    }
     add_state(k, s);
     tracker_apply_expiry(tr, key, change);
 }

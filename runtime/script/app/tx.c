@@ -10,6 +10,7 @@
 #include "base/hlc.h"
 #include "base/keys.h"
 #include "base/units.h"
+#include "env/marks.h"
 
 enum { METHOD_COST = 40, ERROR_COST = 1000 }; /* instructions */
 /* A time below this is more likely one in seconds, or a duration. */
@@ -315,6 +316,9 @@ struct script_app_page script_app_scan(lua_State *L)
         range.limit = (uint32_t)fmin((double)unsigned_at(L, LIMIT, "limit"), UINT32_MAX);
     if (!lua_isnil(L, BYTES_MAX))
         range.bytes = (uint32_t)fmin((double)unsigned_at(L, BYTES_MAX, "bytes"), UINT32_MAX);
+    struct env *env = app->state->clock.env;
+    if (range.bytes != 0 && env != NULL && env_rare(env, ENV_MARK_PAGE_ENDS_EARLY))
+        range.bytes = 1;
     raise_unless_ok(L, app, txn_draft_scan(draft_of(app), &range, &items, &count, &app->error));
     script_limit_charge(L, count);
     size_t bytes = 0;
