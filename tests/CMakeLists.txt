@@ -121,6 +121,7 @@ if(NOT FLOTILLA_SANITIZE) # programs without sanitizers could not load libraries
   add_script_test(call 9)
   add_script_test(python 25)
   add_script_test(released_tests 300)
+  add_script_test(released_specs 90 ENV FLOTILLA_BUILD=${PROJECT_BINARY_DIR})
   add_script_test(luarocks 3 SMOKE)
   add_script_test(policy_changes 45)
   add_script_test(policy_tutorial 20)
@@ -130,7 +131,6 @@ if(NOT FLOTILLA_SANITIZE) # programs without sanitizers could not load libraries
 endif()
 
 add_sim_test(sim.seeds 80 tests/sim-seeds.sh)
-add_sim_test(sim.released_specs 30 tests/released_specs.sh)
 add_sim_test(sim.repository_years 60 luajit spec/repository/years.lua 1 5)
 add_sim_test(sim.repository_faults 60 luajit spec/repository/years.lua --faults)
 add_sim_test(sim.policy_examples 15 flotilla policy test examples/placement)

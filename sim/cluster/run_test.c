@@ -127,6 +127,7 @@ TEST(run_detects_lost_acknowledged_writes)
 static char *trace_without(const char *skip)
 {
     struct run_plan plan = make_plan(6, /* nodes */ 1, /* seconds */ 120, "all");
+    plan.load = "settings"; /* the other side loads would take most of the time */
     char *trace = NULL;
     size_t len = 0;
     struct run_output out = { .trace = open_memstream(&trace, &len), .log = LOGGER_ERROR };

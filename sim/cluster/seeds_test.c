@@ -44,11 +44,13 @@ static int seeds_run_to_text(struct seeds_plan *plan, char **text)
 
 TEST(seeds_run_in_parallel_and_are_summed)
 {
-    struct seeds_plan plan = { .first = { .seed = 1, .nodes = 1, .seconds = 60 },
-                               .count = 4,
-                               .jobs = 2,
-                               .repeat_every = 2,
-                               .output.log = LOGGER_ERROR };
+    struct seeds_plan plan = {
+        .first = { .seed = 1, .nodes = 1, .seconds = 60, .load = "settings" },
+        .count = 4,
+        .jobs = 2,
+        .repeat_every = 2,
+        .output.log = LOGGER_ERROR
+    };
     plan.first.faults.allowed = NEMESIS_DEFAULT_MASK;
     char *text = NULL;
     CHECK_EQ(seeds_run_to_text(&plan, &text), RUN_PASSED);
@@ -64,7 +66,7 @@ TEST(seeds_run_in_parallel_and_are_summed)
 TEST(seeds_shrink_a_failure_to_one_command)
 {
     char bad[32];
-    struct seeds_plan plan = { .first = { .nodes = 1, .seconds = 120 },
+    struct seeds_plan plan = { .first = { .nodes = 1, .seconds = 120, .load = "settings" },
                                .count = 1,
                                .jobs = 1,
                                .shrink = true,
