@@ -171,6 +171,21 @@ bool replicas_agree(struct sim_cluster *c, char *why, size_t len)
     return cmp.agree;
 }
 
+static void note_sleeping_learner(void *is_found, const struct region_info *info)
+{
+    for (const struct region_peer_info *p = info->peers; p < info->peers + info->peer_count; p++)
+        *(bool *)is_found |= info->asleep && p->id == info->peer_id && p->learner;
+}
+
+bool replicas_have_sleeping_learner(struct sim_cluster *c)
+{
+    bool is_found = false;
+    for (unsigned i = 0; i < sim_cluster_config(c)->nodes; i++)
+        if (sim_cluster_node(c, i) != NULL)
+            region_each(node_regions(sim_cluster_node(c, i)), note_sleeping_learner, &is_found);
+    return is_found;
+}
+
 bool replicas_find_leader(struct sim_cluster *c, struct bytes key, unsigned *ret)
 {
     raft_term newest = 0;

@@ -11,6 +11,8 @@
  * with the same rows. Otherwise `why` gets the reason. The reason may be temporary: for example, a replica is catching
  * up. Call this function only while no client writes. */
 bool replicas_agree(struct sim_cluster *c, char *why, size_t len);
+/* Returns true if a node that is up has a hibernating learner. */
+bool replicas_have_sleeping_learner(struct sim_cluster *c);
 
 /* Gives the engine of a node that is up a random bad block. */
 void replicas_damage(struct sim_cluster *c, unsigned node, struct prng *prng);

@@ -21,6 +21,8 @@ static const uint64_t undrain_timeout_ns = 60 * SECOND; /* until no store is dra
 static const uint64_t settle_ns = 20 * SECOND;          /* fixed time of load without faults */
 static const uint64_t idle_timeout_ns = 40 * SECOND;    /* until no operation is in flight */
 static const uint64_t compare_timeout_ns = 90 * SECOND; /* until the replicas are equal */
+/* until a hibernating learner asks whether it has missed its removal (region/receive.c) */
+static const uint64_t learner_sleep_ns = 300 * SECOND;
 
 enum {
     CLIENTS = 3,
@@ -280,8 +282,11 @@ static void compare_replicas(struct run *r)
 {
     uint64_t end = sim_cluster_now(r->cluster) + compare_timeout_ns;
     char why[256];
+    bool has_sleeper = false;
     while (!replicas_agree(r->cluster, why, sizeof why)) {
-        if (sim_cluster_now(r->cluster) >= end) {
+        if (sim_cluster_now(r->cluster) < end)
+            has_sleeper = replicas_have_sleeping_learner(r->cluster);
+        if (sim_cluster_now(r->cluster) >= end + (has_sleeper ? learner_sleep_ns : 0)) {
             fail(r, "%s", why);
             return;
         }

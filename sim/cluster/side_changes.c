@@ -242,7 +242,7 @@ static void check_attempts(struct changes *c)
     arena_free(&l.arena);
 }
 
-/* Returns the stamp from which reads may show a state. A stuck primary shows it once it is decided, before its FINISH. */
+/* Returns the stamp from which reads may show a state. A stuck primary shows it before its FINISH. */
 static uint64_t readable_from(const struct tracker_key *k, size_t state)
 {
     const struct tracker_state *s = &k->states[state];
