@@ -8,7 +8,7 @@ PREFIX ?= /usr/local
 help:
 	@echo "make demo        install what is needed, build, run the tour, leave a shell (the first thing to try)"
 	@echo "make test        install what is needed, build, run the tests that have one result"
-	@echo "make test-system the tests of real clusters, whose timing varies"
+	@echo "make test-system the tests of real clusters and threads, whose timing varies"
 	@echo "make build       the release build: build/release/bin/flotilla"
 	@echo "make check       what every commit passes: the quick tests with ASan and UBSan, and the checks of the source"
 	@echo "make test-deep   MINUTES=60: kills, power cuts, seeds, fuzzing, for as long as told"
@@ -49,7 +49,7 @@ test: deps-test
 	@JOBS=$(JOBS) scripts/test.sh
 
 test-system: deps-test
-	@JOBS=$(JOBS) scripts/test.sh system
+	@JOBS=$(JOBS) scripts/test.sh system tsan
 
 test-deep: deps-test
 	@scripts/test-deep.sh $(MINUTES)

@@ -25,6 +25,14 @@ function(add_long_tests)
   endif()
 endfunction()
 
+# For long tests of RocksDB. Its threads decide their timing, so the lane `system` runs them instead of `sim`.
+function(add_long_system_tests)
+  add_long_tests(${ARGN})
+  if(NOT FLOTILLA_SANITIZE)
+    set_tests_properties(${ARGN} PROPERTIES LABELS system)
+  endif()
+endfunction()
+
 # Makes `target` depend on all programs and libraries in and below `directory`, except unit tests and fuzz targets.
 function(depend_on_all_but_unit_tests target directory)
   get_directory_property(candidates DIRECTORY ${directory} BUILDSYSTEM_TARGETS)

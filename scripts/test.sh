@@ -1,10 +1,10 @@
 #!/usr/bin/env bash
 # Builds and runs the tests in groups (lanes). Exits with 1 if anything failed; no test gets a second try.
 #
-#   scripts/test.sh [LANE]...      default: smoke sim dev tsan, which is make test
+#   scripts/test.sh [LANE]...      default: smoke sim dev, which is make test; make test-system is system tsan
 #
 #   smoke   release build: a dozen tests with real processes, which assert no time and no leader (tests/README.md)
-#   system  release build: all other tests with real processes, one for each core: make test-system
+#   system  release build: all other tests with real processes, and the long ones of RocksDB, one for each core
 #   sim     release build: seeds and long tests of the simulators, and specs of policies on simulated clusters
 #   dev     ASan and UBSan: unit tests, fuzz targets, Lua specs, checks of the source
 #   check   the same without the tests in tests/slow.txt, and those that no change can affect: make check
@@ -17,7 +17,7 @@ set -uo pipefail
 cd "$(dirname "$0")/.." || exit 2
 jobs=${JOBS:-$(nproc)}
 lanes=("$@")
-[ ${#lanes[@]} -gt 0 ] || lanes=(smoke sim dev tsan)
+[ ${#lanes[@]} -gt 0 ] || lanes=(smoke sim dev)
 for name in "${lanes[@]}"; do
     [[ $name =~ ^(smoke|system|sim|dev|check|tsan|long)$ ]] && continue
     echo "test: unknown lane \"$name\" (smoke, system, sim, dev, check, tsan, long)" >&2
@@ -163,7 +163,7 @@ for name in "${lanes[@]}"; do
     lanes=("${lanes[@]:1}") # the later ones
     case $name in
     smoke) lane smoke release node_tests -L smoke -j"$jobs" ;;
-    system) lane system release node_tests -L node -LE smoke -j"$jobs" ;;
+    system) lane system release node_tests -L 'node|system' -LE smoke -j"$jobs" ;;
     sim) lane sim release node_tests -L sim -j$((jobs + 1)) ;;
     dev) ASAN_OPTIONS=$short_stacks lane dev dev all -L 'unit|spec|tidy' -j$((jobs + 1)) ;;
     check) lane check dev all -L 'unit|spec|tidy' -j$((jobs + 1)) ;;

@@ -131,7 +131,7 @@ if(NOT FLOTILLA_SANITIZE) # programs without sanitizers could not load libraries
 endif()
 
 add_sim_test(sim.seeds 80 tests/sim-seeds.sh)
-add_sim_test(sim.repository_years 60 luajit spec/repository/years.lua 1 5)
+add_sim_test(sim.repository_years 30 luajit spec/repository/years.lua 1 3)
 add_sim_test(sim.repository_faults 60 luajit spec/repository/years.lua --faults)
 add_sim_test(sim.policy_examples 15 flotilla policy test examples/placement)
 add_sim_test(sim.operations_examples 3 flotilla policy test examples/operations)

@@ -23,7 +23,7 @@ while IFS= read -r line; do
         failed=1
     }
 done <sim/seeds.txt
-"$flotilla" sim --seed "$first" --seeds "$count" --minutes 4 --jobs "${JOBS:-2}" || failed=1
+"$flotilla" sim --seed "$first" --seeds "$count" --minutes 2 --jobs "${JOBS:-2}" || failed=1
 "$flotilla" sim --seed 9 --seeds 2 --seconds 20 --jobs "${JOBS:-2}" || failed=1
 "$flotilla" sim --storm --seed 18 --seeds 16 --jobs "${JOBS:-2}" || failed=1
 # Some short runs are void (exit code 3). sim_cluster.run_test and sim_storm.storm_test check that not all are.

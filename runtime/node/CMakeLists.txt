@@ -72,6 +72,7 @@ if(PROJECT_IS_TOP_LEVEL)
 endif()
 add_thread_tests(node.node_uv_test node.node_uv_calls_test)
 set_tests_properties(node.node_uv_calls_test PROPERTIES TIMEOUT 600)
+add_long_tests(node.http_steps_test)
 target_link_options(node_cluster_join_test PRIVATE -Wl,--wrap=arena_free)
 foreach(function region_hlc region_each region_leads region_observe region_propose region_background_slowdown
                  region_background_written node_pd_client_metadata storage_has_holes storage_ident storage_scan node_txn_history_s txn_onsets_tick

@@ -31,6 +31,7 @@ target_link_libraries(storage_contract PUBLIC layer_storage layer_test)
 
 # The thread sanitizer runs with the memory engine: RocksDB is not built for it.
 add_thread_tests(storage.engine_row_cache_test storage.engine_mem_threads_test storage.store_threads_test storage.system_threads_test)
-add_long_tests(storage.data_files_crash_test storage.engine_rocks_model_test
-               storage.engine_rocks_space_test storage.engine_rocks_damage_test storage.salvage_rocks_test)
+add_long_tests(storage.data_files_crash_test)
+add_long_system_tests(storage.engine_rocks_model_test storage.engine_rocks_space_test storage.engine_rocks_damage_test
+                      storage.salvage_rocks_test)
 target_link_options(storage_engine_shortage_test PRIVATE LINKER:--wrap=rocksdb_delete_file_in_range_cf)

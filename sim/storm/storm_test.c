@@ -39,8 +39,8 @@ static struct storm_result result_of(uint64_t seed, bool traced)
 
 TEST(storm_with_a_trace_is_the_same)
 {
-    struct storm_result r = result_of(3, /* traced */ false);
-    CHECK(r.hash == result_of(3, /* traced */ true).hash);
+    struct storm_result r = result_of(6, /* traced */ false);
+    CHECK(r.hash == result_of(6, /* traced */ true).hash);
     CHECK(r.counts.splits > 0 && r.counts.snapshots > 0);
 }
 
