@@ -260,22 +260,27 @@ static void update_locations(struct pd_metadata *m, struct bytes in)
     }
 }
 
-/* Returns true if the start key of the location's region now belongs to another region with a greater version. That
- * the catalog lacks the region proves nothing: a location is sent only once, and may arrive before its route. */
-static bool was_merged(const struct pd_metadata *m, const struct location *p)
+bool pd_metadata_has_newer(const struct pd_metadata *m, struct bytes key, uint64_t region,
+                           uint64_t version)
 {
-    struct pd_report own, other;
+    struct pd_report other;
     struct pd_region_location owner;
-    if (pd_report_read_region(bytes_from(p->region, p->len), &own, NULL) != ERR_OK)
-        return true; /* it is of no use */
-    struct bytes key = own.region.start_key;
-    if (!pd_metadata_locate(m, key, &owner) || owner.id == own.region.id ||
+    if (!pd_metadata_locate(m, key, &owner) || owner.id == region ||
         pd_report_read_region(owner.region, &other, NULL) != ERR_OK)
         return false;
     /* the route may be older than the location, and have keys that were split off since */
     bool has_key = bytes_compare(other.region.start_key, key) <= 0 &&
                    (other.region.end_unbounded || bytes_compare(key, other.region.end_key) < 0);
-    return has_key && other.region.version > own.region.version;
+    return has_key && other.region.version > version;
+}
+
+/* That the catalog lacks a region proves nothing: a location is sent only once, and may arrive before its route. */
+static bool was_merged(const struct pd_metadata *m, const struct location *p)
+{
+    struct pd_report own;
+    if (pd_report_read_region(bytes_from(p->region, p->len), &own, NULL) != ERR_OK)
+        return true; /* it is of no use */
+    return pd_metadata_has_newer(m, own.region.start_key, own.region.id, own.region.version);
 }
 
 static void drop_merged(const struct pd_metadata *m, struct map *shard)

@@ -106,3 +106,6 @@ struct pd_region_location {
 /* Finds the region of an encoded key. False: it is not known. */
 bool pd_metadata_locate(const struct pd_metadata *m, struct bytes key,
                         struct pd_region_location *ret);
+/* Returns true if the encoded key is known to belong to another region than `region`, with a greater version. */
+bool pd_metadata_has_newer(const struct pd_metadata *m, struct bytes key, uint64_t region,
+                           uint64_t version);

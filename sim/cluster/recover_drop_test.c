@@ -71,6 +71,28 @@ TEST(recover_drop_refuses_during_the_first_election_after_a_split)
     sim_cluster_free(c);
 }
 
+/* The new location of the left half arrives before the routes. Slow links prolong the right half's election. */
+TEST(recover_drop_refuses_while_the_routes_of_a_split_arrive)
+{
+    struct sim_cluster *c = start_cluster();
+    const struct bytes key = bytes_from("\0\0\0\1m", 5);
+    struct region_info info;
+    unsigned leader, tries = 0;
+    CHECK(replicas_find_system_leader(c, &leader));
+    sim_world_set_distance(sim_cluster_base_world(c), 0, 0, (struct sim_distance){ 200 * MS, 0 });
+    CHECK(replicas_split_at(c, key));
+    for (int step = 0; step < 3000; step++, sim_cluster_run(c, MS))
+        for (unsigned node = 0; node < NODES; node++) {
+            CHECK_EQ(region_info_at(node_regions(sim_cluster_node(c, node)), key, &info), ERR_OK);
+            if (info.id == REGION_SYSTEM || info.leader_store != 0)
+                continue;
+            tries++;
+            CHECK_EQ(drop(c, node, info.id), ERR_FAILED_PRECONDITION);
+        }
+    CHECK(tries > 100);
+    sim_cluster_free(c);
+}
+
 /* One store misses the merge, but gets the routes from the PD leader. */
 TEST(recover_drop_accepts_a_region_that_was_merged)
 {

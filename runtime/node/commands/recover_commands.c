@@ -214,16 +214,6 @@ static uint64_t living_leader(struct node *n, uint64_t region)
     return s != NULL && s->desired_state == PD_STORE_REMOVED ? 0 : info.leader_store;
 }
 
-/* Returns true if the routes give the replica's first key to another region, and not to one from before its split. */
-static bool is_replaced(struct node *n, const struct region_info *info)
-{
-    struct pd_region_location location;
-    struct pd_report other;
-    return pd_metadata_locate(node_pd_client_metadata(n->pd_client), info->start, &location) &&
-           pd_report_read_region(location.region, &other, NULL) == ERR_OK &&
-           other.region.id != info->id && other.region.version >= info->version;
-}
-
 void node_recovery_drop(struct node *n, const struct value *arguments, struct script_call *call)
 {
     struct region_info info;
@@ -239,7 +229,9 @@ void node_recovery_drop(struct node *n, const struct value *arguments, struct sc
                     "store %llu leads region %llu, so the replica here is in use: to take it away, "
                     "run flotilla region move",
                     (unsigned long long)leader, (unsigned long long)region);
-    else if (region_info(n->regions, region, &info) == ERR_OK && !is_replaced(n, &info))
+    else if (region_info(n->regions, region, &info) == ERR_OK &&
+             !pd_metadata_has_newer(node_pd_client_metadata(n->pd_client), info.start, region,
+                                    info.version))
         rc = err_set(&e, ERR_FAILED_PRECONDITION,
                      "this node knows no newer region with the keys of region %llu, so the replica "
                      "here may be in use",
