@@ -3,6 +3,7 @@
 
 #include "base/duration.h"
 #include "base/test.h"
+#include "pd/pd.h"
 #include "region/region.h"
 #include "sim_cluster/replicas.h"
 
@@ -95,6 +96,31 @@ TEST(region_check_accepts_an_election_that_the_pd_leader_has_not_ordered)
 TEST(region_check_accepts_the_election_of_a_pd_leader)
 {
     check_during_elections(bytes_from("\0\0\0\0", 4));
+}
+
+/* Each check begins on a new PD leader, which waits for reports, and hands over meanwhile. */
+TEST(region_check_follows_the_pd_leader_while_it_waits)
+{
+    struct sim_cluster *c = start_cluster();
+    struct prng prng;
+    unsigned leader;
+    prng_seed(&prng, 1);
+    CHECK(replicas_split_at(c, bytes_from("\0\0\0\1a", 5)));
+    sim_world_set_distance(sim_cluster_base_world(c), 0, 0, (struct sim_distance){ 60 * MS, 0 });
+    sim_cluster_run(c, 10 * SECOND);
+    for (int round = 0; round < 10; round++) {
+        while (!replicas_find_system_leader(c, &leader) ||
+               !pd_is_leader(node_pd(sim_cluster_node(c, leader))))
+            sim_cluster_run(c, MS);
+        struct sim_command *check = sim_command_start(c, leader, "region.check", NULL);
+        (void)replicas_transfer_system_leader(c, leader, &prng);
+        do
+            sim_cluster_run(c, 100 * MS);
+        while (!sim_command_has_ended(check));
+        CHECK_STR(check->error, "");
+        sim_command_free(check);
+    }
+    sim_cluster_free(c);
 }
 
 /* People stop the next node when the check has passed, so an election must not excuse a replica. */
