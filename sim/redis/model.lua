@@ -495,7 +495,7 @@ function model.remove(self, args, type)
   return count
 end
 
---- Judges the reply of HSCAN, SSCAN or ZSCAN from cursor 0. Only large values may fill its page.
+--- Judges the reply of HSCAN, SSCAN or ZSCAN from cursor 0. Only large values, or a mark, may end its page early.
 ---@param members table<string, any>
 ---@param expected? fun(value: any): any for what follows a member
 ---@param may_be_cut? boolean

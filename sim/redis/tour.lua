@@ -86,7 +86,7 @@ end
 --- Iterates over the rounds of a tour.
 ---@param mix sim.Mix whose keys are absent
 ---@param was_watched table<string, boolean> by the names of commands; the tour adds to it
----@param takes_steps fun(request: sim.Request): boolean which a command can only outside of a block
+---@param takes_steps fun(request: sim.Request): boolean true if the command would work in steps, which it cannot in a block
 ---@return fun(): sim.Request[]?
 function tour.rounds(mix, was_watched, takes_steps)
   local state, left = model.empty(), mix.is_large and COMMANDS / 5 or COMMANDS

@@ -70,7 +70,7 @@ static struct value *list_damaged(const struct pd *pd, const struct pd_view *vie
 }
 
 /* Returns true if the region's stores send heartbeats, but its leader is not known or has not heard from a voter. After
- * an election that is so until the next reports. Only these show whether a replica is missing. */
+ * an election, only the next reports show whether a replica is missing. */
 static bool awaits_reports(const struct pd_region_view *r,
                            const struct region_health_cluster *cluster)
 {

@@ -48,7 +48,8 @@ void node_cluster_run(struct node *n, const char *name, const struct value *argu
                       struct node_cluster_request *request);
 /* For the function of a command: ends the request. Unless `rc` is ERR_OK, frees its result. */
 void node_cluster_end(struct node_cluster_request *request, err_t rc);
-/* Instead of that: runs the command again after a pause. False: its time to wait is over, so end it. */
+/* For the function of a command: runs the command again after a pause. Returns false if the request may wait no
+ * longer; then the caller must end it. */
 bool node_cluster_repeat(struct node_cluster_request *request, uint64_t pause_ns);
 /* Ends all waiting commands: with UNDETERMINED if they may still change something, else UNAVAILABLE. Call it before
  * node_sends_stop(), which does the same for the forwarded ones. */
