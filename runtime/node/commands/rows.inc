@@ -75,7 +75,7 @@ COMMAND("region.list",        ON_PD,            answer,   node_cluster_regions, 
 COMMAND("region.show",        ON_PD,            answer,   node_cluster_region,          INSIGHT,   NEVER,       AGAIN)
 COMMAND("region.at",          ON_PD,            answer,   node_cluster_at,              INSIGHT,   NEVER,       AGAIN)
 COMMAND("region.why",         ON_PD,            start,    node_region_why,              INSIGHT,   NEVER,       AGAIN)
-COMMAND("region.check",       ON_PD_UNTIL_FREE, start,    node_region_check,            INSIGHT,   NEVER,       AGAIN)
+COMMAND("region.check",       ON_PD,            start,    node_region_check,            INSIGHT,   NEVER,       AGAIN)
 COMMAND("region.try",         ON_PD,            answer,   node_cluster_try_region,      INSIGHT,   NEVER,       AGAIN)
 COMMAND("region.split",       ON_PD_UNTIL_DONE, answer,   node_cluster_split,           OPERATE,   ALWAYS,      ONCE)
 COMMAND("region.merge",       ON_PD_UNTIL_DONE, answer,   node_cluster_merge,           OPERATE,   ALWAYS,      ONCE)

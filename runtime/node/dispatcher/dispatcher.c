@@ -448,11 +448,6 @@ void node_cluster_run(struct node *n, const char *name, const struct value *argu
     struct buf packed = { 0 };
     const struct node_command *c = node_command_find(n->commands, BYTES(name));
     assert(c != NULL && c->place != NODE_RUNS_HERE);
-    /* a command that waits may have to follow the PD leadership */
-    if (c->place == NODE_RUNS_ON_PD && pd_is_leader(n->pd)) {
-        node_cluster_run_here(n, BYTES(name), arguments, request);
-        return;
-    }
     request->error = (struct err){ 0 };
     request->result = NULL;
     struct forwarded_request *p = must_calloc(1, sizeof *p);

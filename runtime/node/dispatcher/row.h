@@ -36,7 +36,7 @@ struct node_command {
         /* on the leader of a region, or on a certain store: `start` ends with ERR_NOT_LEADER and names the store */
         NODE_RUNS_ON_LEADER,
         NODE_RUNS_ON_PD, /* on the PD leader: `answer` or `start` */
-        /* on the PD leader; the command may wait, and runs again after ERR_SERVER_IS_BUSY, not only during a start */
+        /* on the PD leader; the command runs again after ERR_SERVER_IS_BUSY, not only during a start */
         NODE_RUNS_ON_PD_UNTIL_FREE,
         /* on the PD leader: `answer` proposes a change of a region, and the response waits until that is done. A
          * result with an `outcome` says that nothing is left to do */
