@@ -55,6 +55,10 @@ is_healed 1 1
 run '0|1' "$f" cluster alerts
 says 'Store 1 had a damaged file'
 says '.sst'
+for store in 1 2; do
+    run 0 "$f" -e "$cluster_host:${cluster_ports[store]}" metrics --prefix flotilla_disk_recent_damages -o json
+    says "\"value\": $((store == 1))"
+done
 
 case_of 'two damaged stores wait for the whole one, and say so'
 stop 1

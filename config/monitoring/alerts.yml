@@ -65,6 +65,19 @@ groups:
         annotations:
           summary: "One of 100 syncs of {{ $labels.instance }} takes {{ $value | humanizeDuration }} or longer."
           help: "Every write waits for syncs on a majority. Look for other programs that write to this disk."
+      - alert: FlotillaFileDamaged
+        expr: flotilla_disk_recent_damages > 0
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $labels.instance }} had a damaged file within the last day."
+          help: "flotilla cluster alerts names the file. Check the disk and the memory: dmesg, SMART."
+      - alert: FlotillaReplicasDamaged
+        expr: flotilla_replicas_damaged > 0
+        for: 15m
+        labels: { severity: critical }
+        annotations:
+          summary: "{{ $value }} replicas on {{ $labels.instance }} have lost rows, and are not healed."
+          help: "A whole replica heals them: start the stores that are down (docs/reference/troubleshooting.md, damaged files)."
       - alert: FlotillaEngineStalled
         expr: flotilla_engine_stalled > 0
         for: 1m

@@ -17,6 +17,7 @@
 #include "pd/tso.h"
 #include "script/periodic.h"
 #include "status.h"
+#include "storage/damage.h"
 #include "storage/rows.h"
 #include "tls/tls.h"
 #include "watch/watch.h"
@@ -277,6 +278,9 @@ static void add_storage(const struct node *n, const struct metrics_sink *s)
     gauge(s, "flotilla_disk_total_bytes", "size of the file system of data_dir",
           (double)r->disk_total);
     gauge(s, "flotilla_disk_full", "1 while writes answer DISK_FULL", r->disk_full);
+    const char *cause;
+    gauge(s, "flotilla_disk_recent_damages", "how often files were damaged within the last day",
+          storage_salvages(n->store, &cause));
 }
 
 static void add_pd(const struct node *n, const struct metrics_sink *s)
