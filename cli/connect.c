@@ -46,7 +46,7 @@ int cli_error(struct cli *cli, const struct flotilla_error *error)
     }
     if (is_verb_missing(cli, error))
         hint =
-            "\nthe node runs an earlier version, or lua_dir has outdated scripts: delete its admin.lua, "
+            "\nif the node runs an earlier version, upgrade it. Else lua_dir has outdated scripts: delete its admin.lua, "
             "console.lua and lib/verb_files.lua, or copy these and the missing files of admin/ and lib/ "
             "from share/flotilla/lua of the node's version; then run flotilla policy reload. Do the same "
             "in the folder of a pushed policy, and push it again";

@@ -43,6 +43,15 @@ copies=$(count_unconfirmed_copies)
 
 restart 3
 restart 4
+# A store that has only just stopped does not keep the others from finalizing, and the operator must learn that.
+has_noted() { "$current" cluster alerts | grep "$1"; }
+gate_until 'store 1 leads' leads 1
+gate_until 'the stores can go back' has_noted 'All stores run version 6'
+cluster_kill 4
+"$current" cluster finalize 2>"$gate_dir/refusal" && die 'the upgrade was finalized without store 4'
+grep -q 'finalizing has begun' "$gate_dir/refusal" || die "finalize says: $(cat "$gate_dir/refusal")"
+gate_until 'an alert says so too' has_noted 'downgrade no store'
+cluster_start 4 || die 'node 4 does not start again'
 gate_until 'the upgrade is final' "$current" cluster finalize
 gate_until 'a confirmed backup' is_confirmed
 gate_until 'a backup by the release' back_up "$released"

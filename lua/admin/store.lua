@@ -233,8 +233,8 @@ that a running backup needs stay.
     command = {
       summary = 'finalize an upgrade; stores cannot be downgraded afterwards', run = finalize,
       detail = [[
-Run it when all stores run the new version and you do not need to roll back. Region merges and the new features
-of this version are disabled until then.
+Run it when all stores run the new version and you do not need to roll back. The new features of this version are
+disabled until then. If it fails, it may have begun: flotilla cluster alerts says so. Then downgrade no store.
 ]],
     },
   },

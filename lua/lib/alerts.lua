@@ -142,7 +142,7 @@ end
 ---@param store table
 local function check_damage(add, store)
   if not store.salvages or store.state == 'removed' then return end
-  local id, cause = tostring(store.id), is_set(store.damage) and ': ' .. store.damage or '.'
+  local id, cause = tostring(store.id), is_set(store.damage) and ': ' .. store.damage .. '.' or '.'
   if is_set(store.damaged_regions) then
     add('error', ('Store %s has damaged replicas, of the regions %s%s'):format(id, store.damaged_regions, cause),
       'A whole replica heals them. If this persists, none is running, and keys are lost: see "damaged files" in the troubleshooting page.')
@@ -160,7 +160,8 @@ end
 ---@param add kv.AddAlert
 ---@param stores table[]
 ---@param in_use number  the version of the cluster
-local function check_versions(add, stores, in_use)
+---@param is_finalizing boolean?
+local function check_versions(add, stores, in_use, is_finalizing)
   local lowest, highest = math.huge, 0
   for _, store in ipairs(stores) do
     if (store.version or 0) > 0 and store.state ~= 'removed' then -- a store has no version before its first heartbeat
@@ -168,7 +169,10 @@ local function check_versions(add, stores, in_use)
     end
   end
   if in_use == 0 or highest <= in_use then return end
-  if lowest < highest then
+  if is_finalizing then
+    add('note', ('The cluster has begun to change to version %.0f, so downgrade no store.'):format(highest),
+      'When all stores run, and have that version, finish the change:', 'cluster finalize')
+  elseif lowest < highest then
     add('note', ('Stores run different versions, %.0f to %.0f.'):format(lowest, highest),
       'Upgrade the others. Until then, new features stay disabled.')
   else
@@ -248,7 +252,9 @@ end
 ---@param report kv.GuardReport
 local function check_guards(add, report)
   if report.trial_left_ms then
-    add('note', ('The policy is on trial for at least another %s.'):format(duration(report.trial_left_ms)),
+    local how_long = report.trial_left_ms > 0 and 'for at least another ' .. duration(report.trial_left_ms)
+      or 'beyond its time, because a guard suspects harm or splits are held back'
+    add('note', ('The policy is on trial %s.'):format(how_long),
       'Splits are rationed, and a guard that finds harm rolls the policy back:', 'policy guards')
   end
   if report.error then
@@ -341,7 +347,7 @@ return function(_, facts, record)
       check_store(add, store)
       check_damage(add, store)
     end
-    check_versions(add, cluster.stores or {}, node.cluster_version or 0)
+    check_versions(add, cluster.stores or {}, node.cluster_version or 0, cluster.is_finalizing)
     check_regions(add, regions or {})
     check_policy(add, cluster)
     check_rules(add, cluster.rules or {})

@@ -10,6 +10,7 @@
 #include "pd/damping.h"
 #include "pd/flags.h"
 #include "pd/stores.h"
+#include "pd/version.h"
 #include "script/periodic.h"
 #include "web/alerts.h"
 
@@ -96,6 +97,8 @@ NODE_CLUSTER_COMMAND(overview)
     value_set_number(ret, "session_ms", (double)view.session_ms);
     value_set_number(ret, "region_count", (double)view.region_count);
     value_set_number(ret, "configured_replicas", pd_default_replicas(n->pd));
+    if (pd_is_finalizing(n->pd))
+        value_set_bool(ret, "is_finalizing", true);
     struct value *stores = value_set_list(ret, "stores");
     for (size_t s = 0; s < view.store_count; s++)
         put_store(value_add(stores), n->pd, &view.stores[s]);

@@ -160,6 +160,15 @@ err_t pd_check_version_of_rules(struct pd *pd, uint32_t version, struct err *e)
                           fields);
 }
 
+bool pd_is_finalizing(const struct pd *pd)
+{
+    bool has_begun = pd->version.required > pd->version.saved;
+    for (size_t i = 0; !has_begun && i < pd->stores.count; i++)
+        has_begun = limits_version(pd->stores.items[i]) &&
+                    pd->stores.items[i]->min_version > pd->version.saved;
+    return has_begun;
+}
+
 static err_t check_is_upgraded(const struct pd *pd, const struct pd_store_status *s,
                                uint32_t target, struct err *e)
 {
@@ -196,6 +205,8 @@ err_t pd_finalize(struct pd *pd, struct pd_finalization *ret, struct err *e)
         if (s->version == 0) /* a new leader has not heard it yet */
             ret->waits_for = s->store.id;
     }
+    if (rc != ERR_OK && pd_is_finalizing(pd))
+        return err_wrap(e, rc, "finalizing has begun, so downgrade no store, but it cannot end");
     if (rc != ERR_OK || ret->waits_for != 0)
         return rc;
     /* the responses to their next heartbeats make the stores raise their min_version */

@@ -11,6 +11,7 @@
  * cluster has the newest version as soon as all its stores have sent a heartbeat. */
 #pragma once
 
+#include <stdbool.h>
 #include <stdint.h>
 
 #include "base/err.h"
@@ -86,3 +87,5 @@ struct pd_finalization {
  * upgrade is final. ERR_UPGRADE_REQUIRED: a store does not know that version; ERR_FAILED_PRECONDITION: a store is
  * down; ERR_NOT_LEADER. */
 MUST_USE err_t pd_finalize(struct pd *pd, struct pd_finalization *ret, struct err *e);
+/* Returns true if stores may have raised their min_version already, but the upgrade is not final yet. */
+bool pd_is_finalizing(const struct pd *pd);

@@ -30,6 +30,7 @@ TEST(pd_version_grows_when_an_upgrade_is_finalized)
     fixture_run(r, 11 * SECOND);
     CHECK_EQ(pd_finalize(r->pd, &f, &e), ERR_FAILED_PRECONDITION);
     CHECK_CONTAINS(e.msg, "store 3 sends no heartbeats");
+    CHECK(!pd_is_finalizing(r->pd) && strstr(e.msg, "has begun") == NULL);
     /* with all stores up, pd_finalize() succeeds, and the stores are told to raise their min_version */
     r->stores[2].up = true;
     fixture_run(r, SECOND);
@@ -72,6 +73,30 @@ TEST(pd_version_is_finalized_by_a_new_leader_when_it_has_heard_all_stores)
     CHECK_OK(pd_finalize(r->pd, &f, &e), e);
     fixture_run(r, SECOND);
     CHECK_EQ(r->stores[1].require_version, STORAGE_VERSION);
+    fixture_free(r);
+}
+
+/* A store that has only just stopped still counts as up, so the others raise their min_version. */
+TEST(pd_version_says_that_a_failed_finalization_has_begun)
+{
+    struct fixture *r = fixture_new(/* seed */ 3, /* stores */ 3);
+    struct pd_finalization f;
+    struct err e = { 0 };
+    r->min_version = 1;
+    fixture_run(r, 2 * SECOND);
+    r->stores[2].up = false;
+    CHECK_OK(pd_finalize(r->pd, &f, &e), e);
+    r->min_version = STORAGE_VERSION;
+    for (int leader = 0; leader < 2; leader++) {
+        fixture_run(r, 11 * SECOND);
+        CHECK_EQ(pd_finalize(r->pd, &f, &e), ERR_FAILED_PRECONDITION);
+        CHECK_CONTAINS(e.msg, "finalizing has begun");
+        fixture_stop(r);
+        fixture_start(r);
+    }
+    r->stores[2].up = true;
+    fixture_run(r, 2 * SECOND);
+    CHECK(pd_version(r->pd) == STORAGE_VERSION && !pd_is_finalizing(r->pd));
     fixture_free(r);
 }
 
