@@ -101,6 +101,7 @@ until_does has_reached "$(now)"
 run 0 "$f" backup changes "$repo" -n plain key1 -o json
 run 0 jq -r 'map(.event) | join(" ")' <(echo "$out") && is 'put delete'
 run 0 "$f" backup changes "$repo" -n spread --prefix key --limit 1 && says key && errs 'more follow'
+run 0 "$f" backup changes "$repo" -n plain no-such-key && errs 'found no change'
 run 1 "$f" backup changes "$repo" -n nothing && errs 'no namespace'
 before=$("$f" backup changes "$repo" -n cache --event delete -o json | jq -r '.[0].before')
 run 0 "$f" restore "$repo" --at "$before" -n cache --as cache-old
@@ -112,6 +113,8 @@ run 0 "$f" kv get -n shop-old order && is open
 case_of 'the standby serves nothing'
 run 3 "$f" -e "$second" kv get last && errs standby
 run 3 "$f" -e "$second" kv put last wrong && errs standby
+run 3 "$f" -e "$second" kv get -n plain key1 && errs standby
+run 0 redis-cli -p "$second_redis_port" get key1 && says standby
 run '1|3' "$f" -e "$second" namespace create plain && errs standby
 run 1 "$f" -e "$second" backup follow "$repo" && errs standby
 run 0 "$f" -e "$second" backup status -o json && says '"is_standby": true'

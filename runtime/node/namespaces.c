@@ -131,6 +131,12 @@ static err_t choose_mode(struct node_namespaces *n, struct node_namespace_create
                : node_pd_service_check_version(n->node, PD_VERSION_MODES, &c->error);
 }
 
+static bool is_standby(const struct node_namespaces *n)
+{
+    const struct node_pd_client *pd_client = n->node->pd_client;
+    return pd_client != NULL && node_is_standby_for(pd_client, PD_PAUSED_STANDBY);
+}
+
 /* Checks whether the namespace can be created, and sets n->mode. */
 static err_t check_request(struct node_namespaces *n, struct node_namespace_create *c)
 {
@@ -143,8 +149,7 @@ static err_t check_request(struct node_namespaces *n, struct node_namespace_crea
         return err_set(&c->error, ERR_INVALID_ARGUMENT,
                        "a namespace name must have 1 to %d characters from a-z, 0-9, _ and -",
                        NAME_MAX_LEN);
-    const struct node_pd_client *pd_client = n->node->pd_client;
-    if (!c->restoring && pd_client != NULL && node_is_standby_for(pd_client, PD_PAUSED_STANDBY))
+    if (!c->restoring && is_standby(n))
         return err_set(&c->error, ERR_FAILED_PRECONDITION, NODE_IS_STANDBY);
     err_t rc = choose_mode(n, c);
     if (rc == ERR_OK && c->restoring)
@@ -435,6 +440,8 @@ static void read_answer(struct region_barrier *barrier)
     } else if (storage_namespace_find(op->owner->node->store, from_pb(op->get->name), &ns) ==
                ERR_OK) {
         answer_get(op, &ns);
+    } else if (is_standby(op->owner)) {
+        op_fail(op, ERR_FAILED_PRECONDITION, NODE_IS_STANDBY);
     } else {
         op_fail(op, ERR_NOT_FOUND, "there is no namespace of that name: create it");
     }

@@ -110,6 +110,10 @@ local SUBJECTS = { users = 'a user', ['revision|'] = 'the policy', replicas = 'a
 ---@return string id
 local function kind_of(change) return (change.row or ''):match '^!pd|([%l_]+|?)(.*)' end
 
+---@param change repository.SettingRow
+---@return boolean
+local function is_drop(change) return change.namespace ~= nil and change.namespace.mode == 'dropped' end
+
 --- Returns the events that say from when to when a setting is in doubt: it was read only after its next change. A drop takes a
 --- namespace's pause with it.
 ---@param rows repository.SettingRow[]
@@ -117,13 +121,12 @@ local function kind_of(change) return (change.row or ''):match '^!pd|([%l_]+|?)(
 local function find_doubts(rows)
   local events, last = {}, {}
   for _, change in ipairs(rows) do
-    local is_drop = change.namespace and change.namespace.mode == 'dropped'
-    local kind = is_drop and 'namespace_pauses' or kind_of(change) or ''
+    local kind = is_drop(change) and 'namespace_pauses' or kind_of(change) or ''
     if last[kind] then
       events[#events + 1] = { stamp = last[kind], name = 'doubt:' .. kind, text = SUBJECTS[kind] }
       events[#events + 1] = { stamp = change.stamp, name = 'doubt:' .. kind, text = '' }
     end
-    last[kind] = SUBJECTS[kind] and not is_drop and change.stamp or nil
+    last[kind] = SUBJECTS[kind] and not is_drop(change) and change.stamp or nil
   end
   return events
 end
@@ -159,7 +162,11 @@ function feed.fetch(plan, bytes_max)
       local page, problem = native.try('request', 'ChangesRead', part)
       if problem then return miss('failed', 'store %s: %s', tostring(part.store), problem) end
       local divided = native.divide_changes(page.changes)
-      for _, row in ipairs(divided.settings) do setting_rows[#setting_rows + 1] = row end
+      for _, row in ipairs(divided.settings) do
+        table.insert(setting_rows, row)
+        -- a drop ends the rights to its namespace, but does not write the row of the users
+        if is_drop(row) then table.insert(setting_rows, { stamp = row.stamp, row = '!pd|users' }) end
+      end
       pages[#pages + 1], bytes, part.position = divided.rows, bytes + #divided.rows, page.position
       if bytes > bytes_max then return miss('large', 'the span is too large for a file') end
     end

@@ -22,6 +22,7 @@ local DAY_MS = 86400000
 ---@field until_ms number
 ---@field left number     rows that may still be shown
 ---@field has_namespace boolean
+---@field has_found boolean?
 ---@field named table<integer, repository.Namespace>?  those that have had its name, by their ids
 ---@field locked_ms table<string, number>  since when a transaction has had each key
 
@@ -90,7 +91,7 @@ local function show(search, file, found, from)
     locked_ms[key] = change.event == 'lock' and began_ms or nil
     local is_wanted = EVENTS[change.event] and (search.event or change.event) == change.event
     if is_wanted and ms and ms >= search.since_ms and ms <= search.until_ms then
-      search.left = search.left - 1
+      search.left, search.has_found = search.left - 1, true
       if search.left < 0 then break end
       rows[#rows + 1] = cli.record('key time event bytes before', {
         time = native.print_time(ms), event = change.event, key = key, bytes = change.bytes or 0, before = native.print_time(began_ms - 1),
@@ -155,4 +156,5 @@ return function(given)
     cli.warn('searched "%s" from %s to %s', search.namespace, native.print_time(math.max(stretch.from_ms, search.since_ms)),
       native.print_time(math.min(stretch.to_ms, search.until_ms)))
   end
+  if not search.has_found then cli.warn 'found no change; the last seconds may not be in the repository yet' end
 end

@@ -64,11 +64,19 @@ function replica.begin()
 end
 
 --- Lets the cluster serve. The drop returns when every store has heard of both.
-function replica.finish()
+---@param use_users fun(users: string)?  gets the saved users of the first cluster. If it fails, they are kept
+function replica.finish(use_users)
   cli.call('backup.set_standby', { is_standby = false })
   local home = cli.find_namespace(HOME)
-  if home then cli.call('namespace.drop', { name = HOME, id = home }) end
+  if not home then return end
+  if use_users then use_users(client.check(client.open(HOME):get 'users') or '') end
+  cli.call('namespace.drop', { name = HOME, id = home })
 end
+
+--- Returns true for the name of a setting that the standby keeps. The policy is restored before it begins.
+---@param name string
+---@return boolean
+local function is_kept(name) return name == 'users' or name:find ':' ~= nil end
 
 function replica:claim()
   client.check(client.open(HOME):put('owner', self.owner))
@@ -86,7 +94,7 @@ function replica.open(state, fence, before)
   }, { __index = replica })
   self:claim()
   for _, row in ipairs(client.check(client.open(HOME):scan {})) do
-    if row.key:find ':' then self.settings[row.key] = row.value end
+    if is_kept(row.key) then self.settings[row.key] = row.value end
     if row.key:find '^created ' then self.created[row.key:sub(-8)] = row.value end
   end
   return self
@@ -105,12 +113,12 @@ function replica:put(key, text)
   while not client.check(client.open(HOME):transaction(write)) do self:claim() end
 end
 
---- Replaces the settings. Those of the whole cluster are left out: `restore --users` and `--policy` read them.
+--- Replaces the settings.
 ---@param all repository.Settings
 function replica:set(all)
   for _, names in ipairs { all, self.settings } do
     for name in pairs(names) do
-      if name:find ':' and all[name] ~= self.settings[name] then
+      if is_kept(name) and all[name] ~= self.settings[name] then
         self:put(name, all[name])
         self.settings[name], self.targets = all[name], nil
       end

@@ -318,6 +318,17 @@ local function end_restore(s, given, status)
     math.max(now_ms() - s.state.done_ms, 0) / 1000, count, count == 1 and '' or 's')
 end
 
+--- Does the work of `restore --users`, which needs the repository.
+---@param users string
+local function import_users(users)
+  if cli.call('user.list')[1] then return cli.warn 'the cluster has users already, and gets no others' end
+  if users == '' or not cli.json(users)[1] then return cli.warn 'the standby has saved no users, so every client may do everything' end
+  local ok, failure = pcall(cli.call, 'user.import', { users = users })
+  if ok then return cli.warn 'the users of the first cluster are restored. From now on every node checks its clients' end
+  cli.warn 'the cluster serves, but lacks the users. Run this again when the cause is gone, or without --as-is to do without them'
+  error(failure, 0)
+end
+
 ---@param s repository.Standby
 ---@param given repository.Given
 ---@param status table
@@ -326,10 +337,11 @@ local function promote(s, given, status)
     cli.fail(cli.NO, 'this cluster is no standby, or was promoted already: check --endpoint')
   end
   if status.is_standby then end_restore(s, given, status) end
-  replica.finish()
+  s.state = nil -- the promotion is done, whatever fails now
+  replica.finish(given['as-is'] and import_users or nil)
   cli.call('backup.record_changes', { time_ms = 0 })
-  cli.warn('the cluster serves. For the users and the policy, run the command with --users and --policy in place of --promote. '
-    .. 'Its backups need a repository of their own, or --new-cluster')
+  cli.warn('the cluster serves. %sIts backups need a repository of their own, or --new-cluster',
+    given['as-is'] and '' or 'If the first cluster had users, run the command with --users in place of --promote. ')
 end
 
 ---@param given repository.Given

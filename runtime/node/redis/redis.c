@@ -1,5 +1,6 @@
 #include "redis_int.h"
 
+#include "cluster/standby.h"
 #include "config/budget.h"
 
 struct node_redis *node_redis_new(struct node *n, struct node_txn *txn,
@@ -76,6 +77,8 @@ err_t redis_find_database(struct node_redis *r, uint32_t number, uint32_t *ret, 
     if (rc == ERR_SERVER_IS_BUSY)
         return err_set(e, rc, "TRYAGAIN this node does not know the namespace %.*s yet",
                        RESP_QUOTE(d->name));
+    if (node_is_standby_for(r->node->pd_client, PD_PAUSED_STANDBY))
+        return err_set(e, ERR_FAILED_PRECONDITION, "ERR " NODE_IS_STANDBY);
     if (rc == ERR_OK)
         return err_set(e, ERR_FAILED_PRECONDITION,
                        "ERR the namespace %.*s does not have the mode redis: if its keys are not "

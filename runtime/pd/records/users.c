@@ -84,7 +84,7 @@ static err_t import_users(struct pd_users *u, const struct pd_change *c, struct 
         return err_set(
             e, ERR_FAILED_PRECONDITION,
             "the cluster has users already: users can only be imported into a cluster that "
-            "has none");
+            "has none, so remove them first (flotilla user remove)");
     err_t rc = pd_users_read(c->imported, &new, e);
     if (rc != ERR_OK)
         return rc;
