@@ -53,6 +53,7 @@ TEST(cli_errors_name_the_mistake_in_a_command_line)
         { "get k1", "there is no command \"get\"; did you mean \"kv get\"?" },
         { "kv", "flotilla kv: the command is incomplete" },
         { "kv gte k1", "there is no command \"kv gte\"; did you mean \"kv get\"?" },
+        { "kv set k v", "did you mean \"kv put\"?" },
         { "backup restore x", "no command \"backup restore\"; did you mean \"restore\"?" },
         { "kv frobnicate", "there is no command \"kv frobnicate\"" },
         { "kv get", "flotilla kv get: an argument is missing\n"

@@ -55,6 +55,7 @@ commands.add {
   detail = [[
 Copies each database into the database with the same number, through the Redis port of the node.
 A key that exists is replaced. The copy is no snapshot: stop the programs that write first.
+With --db the source may be Flotilla, for example to take keys from a restored namespace.
 Without --match it also copies the libraries of functions, and notify-keyspace-events.
 Exits with 1 if it has skipped a key, and names the reason.
 ]],
@@ -99,6 +100,7 @@ commands.add {
 ---@param word string?  nil: `noun` is no group
 ---@return string?
 local function suggestion(noun, word)
+  if noun == 'kv' and word == 'set' then return 'kv put' end -- "kv get" is spelt more alike
   local sorted, known = commands.sorted()
   for _, c in ipairs(word and {} or sorted) do
     if c.name:match ' (.*)' == noun then return c.name end -- "flotilla get" probably means "flotilla kv get"

@@ -23,6 +23,7 @@ local GONE = {} -- raised for a key that has expired while it was read
 ---@field target kv.RedisClient
 ---@field has_expiry_time boolean the source has PEXPIRETIME, as Redis has since 7.0
 ---@field fields_may_expire boolean it has hashes whose fields do
+---@field may_be_paused boolean the source is Flotilla, whose paused namespaces keep the keys that are overdue
 ---@field has_lost_expiry? boolean of a field
 ---@field written { key: string, is_expiry: boolean?, is_last: boolean? }[] for each command whose reply is outstanding
 ---@field refusal? string the first error of the key whose replies are being read
@@ -133,26 +134,36 @@ local function find_types(run, keys)
   return found
 end
 
+---@param server kv.RedisClient
+---@return number ms
+local function time_of(server)
+  local time = server:call { 'TIME' }
+  return time[1] * 1000 + math.floor(time[2] / 1000)
+end
+
 ---@param run kv.RedisImport
 ---@param keys string[]
 local function copy_batch(run, keys)
-  local source, batch, now_ms = run.source, find_types(run, keys), nil
-  if not run.has_expiry_time then
-    local time = source:call { 'TIME' }
-    now_ms = time[1] * 1000 + math.floor(time[2] / 1000)
-  end
+  local source, batch = run.source, find_types(run, keys)
+  local now_ms = not run.has_expiry_time and time_of(source)
+  if run.may_be_paused then flush(run) end
+  local overdue_ms = run.may_be_paused and time_of(run.target) or 0 -- the clock of a paused namespace stands still
   for _, found in ipairs(batch) do
     source:send(found.type.first(found.key))
-    source:send { now_ms and 'PTTL' or 'PEXPIRETIME', found.key }
+    source:send { run.has_expiry_time and 'PEXPIRETIME' or 'PTTL', found.key }
   end
   for _, found in ipairs(batch) do
     found.page = source:check('to read ' .. quoted(found.key), source:receive())
     local ms = source:check('to tell the expiry of ' .. quoted(found.key), source:receive())
     found.is_gone = ms == '-2'
-    if ms:sub(1, 1) ~= '-' then found.expires = now_ms and ('%d'):format(now_ms + ms) or ms end
+    if ms:sub(1, 1) ~= '-' then found.expires = run.has_expiry_time and ms or ('%d'):format(now_ms + ms) end
   end
   for _, found in ipairs(batch) do
-    if not found.is_gone then copy_key(run, found) end
+    if found.expires and tonumber(found.expires) <= overdue_ms then
+      skip(run, '%s is not copied: its time to live is over', quoted(found.key))
+    elseif not found.is_gone then
+      copy_key(run, found)
+    end
   end
 end
 
@@ -279,6 +290,10 @@ local function info_of(server, advice)
   return reply
 end
 
+---@param info string
+---@return boolean
+local function is_flotilla(info) return info:find '\nflotilla_version:' ~= nil end
+
 ---@param address string
 ---@param given table
 ---@return kv.RedisClient
@@ -290,8 +305,8 @@ local function open_source(address, given)
   local source = open(address, { stream = SOURCE, is_encrypted = given.from_tls, certs = given.from_certs }, '--from-tls, --from-certs')
   if password then source:call(given.from_user and { 'AUTH', given.from_user, password } or { 'AUTH', password }) end
   local info = info_of(source, advice)
-  if info:find '\nflotilla_version:' then
-    cli.fail(FAILED, '%s is Flotilla, not Redis: name the Redis to read from. `flotilla backup` copies a namespace', address)
+  if is_flotilla(info) and not given.db then
+    cli.fail(FAILED, '%s is Flotilla, not Redis: name the Redis to read from, or one of these databases with --db', address)
   end
   if info:find '\nredis_mode:sentinel' then cli.fail(FAILED, '%s is a Sentinel, and has no keys: name its master', address) end
   if info:find '\nredis_mode:cluster' then cli.warn('%s is a node of a Redis Cluster: import each master', address) end
@@ -319,7 +334,7 @@ local function open_target(address, login)
   local password = login.user and cli.primitive('read_password', {})
   local target = open(address, { stream = TARGET, certs = login.certs, is_anonymous = login.user ~= nil }, '--certs')
   if password then target:call { 'AUTH', login.user, password } end
-  if not info_of(target, 'give --certs, and --user for a password'):find '\nflotilla_version:' then
+  if not is_flotilla(info_of(target, 'give --certs, and --user for a password')) then
     cli.fail(FAILED, '%s is not Flotilla, so nothing is written to it: --to names the redis.address of a node', address)
   end
   return target
@@ -334,6 +349,18 @@ local function choose_databases(given, info)
   local databases = {}
   for number in info:gmatch '\ndb(%d+):keys=' do databases[#databases + 1] = { from = number, to = number } end
   return databases
+end
+
+--- A key that is copied onto itself is deleted before all of it was read. Each node numbers the databases in its own
+--- way, so only a write shows whether the selected ones differ.
+---@param source kv.RedisClient
+---@param target kv.RedisClient
+local function check_differ(source, target)
+  local probe = 'flotilla-import:' .. table.concat(target:call { 'TIME' }, '.')
+  target:call { 'SET', probe, '', 'PX', '3600000' }
+  local is_same = source:call { 'EXISTS', probe } ~= '0'
+  target:call { 'DEL', probe }
+  if is_same then cli.fail(FAILED, 'that would copy a database onto itself, so nothing was copied: name another with --to-db') end
 end
 
 ---@param given table
@@ -357,12 +384,15 @@ function import.run(given, address)
       cli.fail(FAILED, '%s cannot take database %s, so nothing was copied: %s\n--db and --to-db choose a database and its number here',
         target.address, database.from, refusal)
     end
+    if is_flotilla(info) then check_differ(source, target) end
   end
 
   ---@type kv.RedisImport
   local run = {
     source = source, target = target, has_expiry_time = not client.error_of(source:ask { 'PEXPIRETIME', '' }),
-    fields_may_expire = (info:find ',subexpiry=[1-9]' or info:find ',keys_with_volatile_items=[1-9]') ~= nil, -- Redis; Valkey
+    fields_may_expire = (info:find ',subexpiry=[1-9]' or info:find ',keys_with_volatile_items=[1-9]') ~= nil -- Redis; Valkey
+      or is_flotilla(info),
+    may_be_paused = is_flotilla(info),
     written = {}, refused = {}, foreign = {}, keys = 0, libraries = 0, bytes = 0, skipped = 0,
   }
   local code = cli.attempt(function()

@@ -42,6 +42,31 @@ run 0 import "$from"
 says '"keys": 2539'
 run 0 python3 tests/redis/import_data.py compare "${from#*:}" "${to#*:}"
 
+case_of 'from one database of Flotilla to another, and back'
+run 3 import "$to" --db 0
+errs 'onto itself'
+for step in '0 1' '1 0'; do
+    run 0 new -n "${step#* }" flushdb
+    run 0 import "$to" --db "${step% *}" --to-db "${step#* }"
+done
+run 0 new -n 1 flushdb
+run 0 import "$from" --db 1
+run 0 python3 tests/redis/import_data.py compare "${from#*:}" "${to#*:}"
+
+case_of 'an overdue key of a paused copy deletes no live one'
+run 0 new -n 1 set session old px 8000
+run 0 "$f" backup create "$tmp/backup"
+run 0 "$f" namespace drop zero --yes
+run 0 "$f" restore "$tmp/backup" -n one --as zero --paused
+until_says 0 new -n 1 exists session
+run 0 new -n 1 set session renewed
+run 1 import "$to" --db 0 --to-db 1 --match session
+errs 'its time to live is over'
+run 0 new -n 1 get session
+is renewed
+run 0 "$f" namespace drop zero --yes
+run 0 "$f" namespace create zero --mode redis
+
 case_of 'a HyperLogLog, a library and notifications'
 run 0 old -n 5 pfadd visitors anna ben
 run 0 old function load $'#!lua name=shop\nredis.register_function("one", function() return 1 end)'
