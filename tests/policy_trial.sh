@@ -55,6 +55,8 @@ run 1 "$f" policy push "$tmp/one" --strict
 errs 'the preview finds harm, so nothing was pushed'
 run 0 "$f" policy push "$tmp/one" --trial 30m
 errs 'guard leaders: store 2 leads'
+run 0 "$f" policy push "$tmp/one" --trial 1h
+errs 'no trial has begun or changed'
 is_rolled_back one leaders
 patiently has_spread_leaders
 

@@ -37,6 +37,10 @@ preview 1 --drain 1,2,3,4
 says 'problem: the drain of store'
 preview 0 --set split.max_bytes=32MiB
 says '60 splits'
+run 1 grep 'not counted' <<<"$out"
+sed 's/"keys":[^,]*,//' "$tmp/six" >"$tmp/uncounted"
+run 0 "$f" policy preview --from "$tmp/uncounted" --set split.max_bytes=32MiB
+says 'warning: there may be far more splits'
 sed -i '3s/"id"/"maintenance_ms":3600000,"id"/' "$tmp/six"
 preview 0 --lose 1
 says '30 moves'

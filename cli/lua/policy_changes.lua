@@ -121,7 +121,10 @@ function changes.push(given, words)
   local files = history.read_pushable(POLICY, words[1], 'leave out unchanged copies of the shipped scripts')
   local old = in_force()
   local new = { files = files, params = old.params }
-  if not history.announce(old, new, old.digest and not old.is_automatic) then return end
+  if not history.announce(old, new, old.digest and not old.is_automatic) then
+    if trial_ms then cli.warn 'so no trial has begun or changed. For a new one, run `flotilla policy rollback --to N`, and push again' end
+    return
+  end
   confirm(new, given)
   commit('policy.push', { files = files, params = new.params, base = old.revision, message = given.message, trial_ms = trial_ms },
     given.yes or given.no_preview)

@@ -186,6 +186,16 @@ local function read_capture(candidate)
   return days.read(replay.capture(cli.call, cli.sleep, ms and ms + HOUR_MS or 0)) -- a replay begins at the layout before
 end
 
+--- Returns true if a region has data, but no count of its keys. The model cannot split the halves of such a region.
+---@param day kv.Day
+---@return boolean
+local function lacks_counts(day)
+  for _, line in ipairs(day.lines) do
+    if line.type == 'region' and line.text:find '"bytes"%s*:%s*[1-9]' and not line.text:find '"keys"%s*:%s*[1-9]' then return true end
+  end
+  return false
+end
+
 ---@param candidate kv.Candidate
 ---@return kv.Forecast
 function preview.run(candidate)
@@ -195,6 +205,9 @@ function preview.run(candidate)
   local layout = latencies.layout(call)
   local report = forecast.run(call, what_if_of(candidate))
   report.latencies = report.at_rest and latencies.compare(call, layout) or {}
+  if report.splits > 0 and lacks_counts(day) then
+    table.insert(report.warnings, 'there may be far more splits: the keys of new data are not counted yet, which takes some seconds')
+  end
   if candidate.replay then add_replay(report, day, candidate) end
   local paused = not candidate.from and (cli.ask 'policy.list' or {}).paused
   if paused then table.insert(report.warnings, 'this ignores that the policies are paused ' .. paused) end

@@ -20,7 +20,7 @@ return {
     end
     if math.min(surplus, quiet) >= too_many or math.min(surplus, tiny) >= TINY_MAX then
       local kib = now.bytes / now.regions / 1024
-      return ('%d regions have become %d, of %.1f KiB on average'):format(before.regions, now.regions, kib), worst
+      return ('the regions have grown from %d to %d, of %.1f KiB on average'):format(before.regions, now.regions, kib), worst
     end
   end,
 }

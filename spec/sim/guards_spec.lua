@@ -143,7 +143,7 @@ describe('a trial', function()
     push({ ['rules/size.lua'] = rule 'split = { max_bytes = 1024 }' }, 60000)
     c:run(40)
     restart_pd_leader()
-    wait_for('(rollback)', ('guard regions: %d regions have become [5-7]%%d,.*rule size'):format(regions), 200)
+    wait_for('(rollback)', ('guard regions: the regions have grown from %d to [5-7]%%d,.*rule size'):format(regions), 200)
     restart_pd_leader()
     c:wait(function() return #c:regions() <= regions + 2 end, 300) -- the bounds of a namespace stay
     c:run(30)

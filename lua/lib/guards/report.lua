@@ -47,7 +47,7 @@ function report.rows(answer)
     rows[#rows + 1] = { name = guard.name, ok = not guard.harm and not guard.error, status = status_of(guard) }
   end
   if not (given.guards or {})[1] then
-    local why = given.error or 'the PD leader is new, or its scripts have no guards'
+    local why = given.error or 'a new PD leader needs up to 30 s for it. If this stays, its scripts have no guards'
     rows[#rows + 1] = { name = '(all)', ok = false, status = 'no verdict: ' .. why }
   end
   return rows
