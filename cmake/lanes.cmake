@@ -19,7 +19,10 @@ function(add_long_tests)
   if(FLOTILLA_SANITIZE)
     set_tests_properties(${ARGN} PROPERTIES LABELS long TIMEOUT 300)
   else()
-    set_tests_properties(${ARGN} PROPERTIES LABELS sim COST 10 TIMEOUT 900) # they start before the short specs
+    set_tests_properties(${ARGN} PROPERTIES LABELS sim COST 10) # they start before the short specs
+    if(NOT CMAKE_CROSSCOMPILING_EMULATOR) # which has a longer limit
+      set_tests_properties(${ARGN} PROPERTIES TIMEOUT 900)
+    endif()
     string(REPLACE "." "_" programs "${ARGN}")
     add_dependencies(node_tests ${programs})
   endif()

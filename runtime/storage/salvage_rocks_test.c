@@ -12,6 +12,7 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
+#include "env/env_ops.h"
 #include "testing/bulk.h"
 
 enum { KEYS = 40 };
@@ -153,6 +154,13 @@ static bool count_row(struct engine_iter *iter, struct bytes *key, struct bytes 
     return engine_rocks.iter_next(iter, key, value);
 }
 
+/* The search for other damaged files has a time limit, which a slow machine would reach. */
+static uint64_t clock_stands_still(struct env *env)
+{
+    (void)env;
+    return 0;
+}
+
 TEST(many_damaged_files_are_found_in_one_pass)
 {
     enum { ROWS = 400 }; /* in two families */
@@ -161,8 +169,11 @@ TEST(many_damaged_files_are_found_in_one_pass)
     struct storage_config config = store->config;
     struct engine_ops counting = engine_rocks;
     struct env *env = store->env;
+    const struct env_ops *real = env->ops;
+    struct env_ops still = *real;
     struct err e = { 0 };
     glob_t files;
+    still.now = clock_stands_still;
     counting.iter_next = count_row;
     config.engine = &counting;
     config.path = dir;
@@ -175,7 +186,9 @@ TEST(many_damaged_files_are_found_in_one_pass)
         if (stat(files.gl_pathv[i], &file) == 0 && file.st_size > 8000 && ++large > 10)
             damage_file(files.gl_pathv[i], large == 20 ? CUT_OFF : FLIPPED);
     }
+    env->ops = &still;
     CHECK_OK(solo_open(env, &config, &store, NULL, &e), e);
+    env->ops = real;
     CHECK(storage_has_holes(store));
     CHECK(rows_scanned > ROWS && rows_scanned < 3 * ROWS);
     storage_close(store);
