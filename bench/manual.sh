@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Measures all figures of docs/benchmarks.md in one run, in about 30 minutes. Prints each command, and its table.
+# Measures the figures of docs/benchmarks.md in one run, in about 30 minutes. Prints each command, and its table.
 #
 #   bench/manual.sh      after make deps-bench and make build-all, on an idle machine with 20 GB of free disk
 set -uo pipefail
