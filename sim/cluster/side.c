@@ -46,6 +46,13 @@ void side_fail(struct side_load *load, const char *fmt, ...)
     va_end(args);
 }
 
+void side_allow_watches(struct side_load *load)
+{
+    for (unsigned i = 0; i < sim_cluster_config(load->cluster)->nodes; i++)
+        if (sim_cluster_node(load->cluster, i) != NULL)
+            node_config(sim_cluster_node(load->cluster, i))->watch.polls_max += 64;
+}
+
 /* ---- Requests ------------------------------------------------------------------------------------------------ */
 
 struct pb_field side_field(struct bytes message, uint32_t number)

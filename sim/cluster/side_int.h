@@ -100,6 +100,8 @@ unsigned side_random_node(struct side_load *load);
 unsigned side_random_server(struct side_load *load);
 /* Returns the placement driver of the PD leader, and sets `node`. NULL: none runs. */
 struct pd *side_find_pd(struct sim_cluster *c, unsigned *node);
+/* Raises `watch.polls_max`: a watch needs a poll for each of its regions, which a drawn limit may not allow. */
+void side_allow_watches(struct side_load *load);
 /* Sends a request to a node. Takes ownership of `body`. `done` is called later, and may send further requests. */
 void side_send(struct side_load *load, unsigned node, uint16_t method, struct buf *body,
                size_t item,

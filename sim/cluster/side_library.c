@@ -524,6 +524,7 @@ static void finish(struct side_load *load)
     for (unsigned i = 0; i < ACTIONS && load->all->error[0] == '\0'; i++) {
         struct program *p = &s->all[i % PROGRAMS];
         uint64_t until = sim_cluster_now(load->cluster) + FINISH_NS;
+        side_allow_watches(load);
         do
             start(p, &actions[i]);
         while (wait_for(p, until) && p->code != FLOTILLA_OK);

@@ -211,21 +211,13 @@ static void wait_for_tour(struct tours *s)
     }
 }
 
-/* A watch needs a poll for each of its regions, which a drawn limit may not allow. */
-static void allow_watches(struct sim_cluster *c)
-{
-    for (unsigned i = 0; i < sim_cluster_config(c)->nodes; i++)
-        if (sim_cluster_node(c, i) != NULL)
-            node_config(sim_cluster_node(c, i))->watch.polls_max += 64;
-}
-
 static void finish(struct side_load *load)
 {
     struct tours *s = container_of(load, struct tours, load);
     sim_cluster_give_time(load->cluster);
     wait_for_tour(s);
     for (unsigned kind = 0, failures = 0; kind < KINDS && load->all->error[0] == '\0';) {
-        allow_watches(load->cluster);
+        side_allow_watches(load);
         begin(s, &kinds[kind], /* is_calm */ true);
         wait_for_tour(s);
         if (!s->tour.has_ended)
