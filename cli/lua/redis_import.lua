@@ -141,13 +141,23 @@ local function time_of(server)
   return time[1] * 1000 + math.floor(time[2] / 1000)
 end
 
+--- Returns true if the copy of a key would expire at once, and so only delete the key that it replaces.
+---@param source kv.RedisClient
+---@param found { key: string, type: kv.RedisType, page: any, expires: string? }
+---@param now_ms number
+---@return boolean
+local function is_overdue(source, found, now_ms)
+  if found.expires and tonumber(found.expires) <= now_ms then return true end
+  return found.type.is_overdue ~= nil and found.type.is_overdue(source, found.key, found.page, now_ms)
+end
+
 ---@param run kv.RedisImport
 ---@param keys string[]
 local function copy_batch(run, keys)
   local source, batch = run.source, find_types(run, keys)
   local now_ms = not run.has_expiry_time and time_of(source)
   if run.may_be_paused then flush(run) end
-  local overdue_ms = run.may_be_paused and time_of(run.target) or 0 -- the clock of a paused namespace stands still
+  local target_ms = run.may_be_paused and time_of(run.target) -- the clock of a paused namespace stands still
   for _, found in ipairs(batch) do
     source:send(found.type.first(found.key))
     source:send { run.has_expiry_time and 'PEXPIRETIME' or 'PTTL', found.key }
@@ -159,7 +169,7 @@ local function copy_batch(run, keys)
     if ms:sub(1, 1) ~= '-' then found.expires = run.has_expiry_time and ms or ('%d'):format(now_ms + ms) end
   end
   for _, found in ipairs(batch) do
-    if found.expires and tonumber(found.expires) <= overdue_ms then
+    if target_ms and not found.is_gone and is_overdue(source, found, target_ms) then
       skip(run, '%s is not copied: its time to live is over', quoted(found.key))
     elseif not found.is_gone then
       copy_key(run, found)

@@ -54,14 +54,19 @@ run 0 import "$from" --db 1
 run 0 python3 tests/redis/import_data.py compare "${from#*:}" "${to#*:}"
 
 case_of 'an overdue key of a paused copy deletes no live one'
+run 0 new -n 1 hset session:fields user old
+run 0 new -n 1 hpexpire session:fields 8000 fields 1 user
 run 0 new -n 1 set session old px 8000
 run 0 "$f" backup create "$tmp/backup"
 run 0 "$f" namespace drop zero --yes
 run 0 "$f" restore "$tmp/backup" -n one --as zero --paused
 until_says 0 new -n 1 exists session
 run 0 new -n 1 set session renewed
-run 1 import "$to" --db 0 --to-db 1 --match session
+run 0 new -n 1 hset session:fields user renewed
+run 1 import "$to" --db 0 --to-db 1 --match 'session*'
 errs 'its time to live is over'
+run 0 new -n 1 hget session:fields user
+is renewed
 run 0 new -n 1 get session
 is renewed
 run 0 "$f" namespace drop zero --yes

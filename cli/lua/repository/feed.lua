@@ -103,7 +103,9 @@ local READERS = {
   end,
 }
 READERS.namespace_pauses = READERS.replicas
-local SUBJECTS = { users = 'a user', ['revision|'] = 'the policy', replicas = 'a number of replicas', namespace_pauses = 'a pause' }
+local SUBJECTS = {
+  users = 'a user or a right', ['revision|'] = 'the policy', replicas = 'a number of replicas', namespace_pauses = 'a pause',
+}
 
 ---@param change repository.SettingRow
 ---@return string? kind
@@ -113,6 +115,12 @@ local function kind_of(change) return (change.row or ''):match '^!pd|([%l_]+|?)(
 ---@param change repository.SettingRow
 ---@return boolean
 local function is_drop(change) return change.namespace ~= nil and change.namespace.mode == 'dropped' end
+
+---@return boolean
+local function may_have_users()
+  local users = cli.ask 'user.export'
+  return not users or users[1] ~= nil
+end
 
 --- Returns the events that say from when to when a setting is in doubt: it was read only after its next change. A drop takes a
 --- namespace's pause with it.
@@ -165,7 +173,7 @@ function feed.fetch(plan, bytes_max)
       for _, row in ipairs(divided.settings) do
         table.insert(setting_rows, row)
         -- a drop ends the rights to its namespace, but does not write the row of the users
-        if is_drop(row) then table.insert(setting_rows, { stamp = row.stamp, row = '!pd|users' }) end
+        if is_drop(row) and may_have_users() then table.insert(setting_rows, { stamp = row.stamp, row = '!pd|users' }) end
       end
       pages[#pages + 1], bytes, part.position = divided.rows, bytes + #divided.rows, page.position
       if bytes > bytes_max then return miss('large', 'the span is too large for a file') end

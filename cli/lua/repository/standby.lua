@@ -325,7 +325,8 @@ local function import_users(users)
   if users == '' or not cli.json(users)[1] then return cli.warn 'the standby has saved no users, so every client may do everything' end
   local ok, failure = pcall(cli.call, 'user.import', { users = users })
   if ok then return cli.warn 'the users of the first cluster are restored. From now on every node checks its clients' end
-  cli.warn 'the cluster serves, but lacks the users. Run this again when the cause is gone, or without --as-is to do without them'
+  cli.warn('the cluster serves, but lacks the users. Mend the cause, for example create a missing namespace, and run this again. '
+    .. 'Without --as-is it discards them')
   error(failure, 0)
 end
 
