@@ -3,6 +3,9 @@
 --   Redis --SCAN; the types of a batch of keys; their first pages and expiry--> here --one pipeline--> a node's Redis port
 --
 -- The libraries of functions and notify-keyspace-events follow the keys, so the copying itself is not announced.
+--
+-- Keys from Flotilla, as from a restored namespace, replace live ones. So each is written under another name, and renamed when
+-- it is whole. One that is refused, or expires on the way, then deletes nothing.
 
 local cli = require 'cli'
 local client = require 'redis_client'
@@ -16,6 +19,7 @@ local SCAN_KEYS, BATCH_KEYS = 2000, 100
 local PIPELINE_COMMANDS, PIPELINE_BYTES = 1000, 1024 * 1024
 local REFUSED_MAX = 20
 local EVENTS = 'notify-keyspace-events'
+local STAGED = '.flotilla-import'
 local GONE = {} -- raised for a key that has expired while it was read
 
 ---@class kv.RedisImport
@@ -23,7 +27,8 @@ local GONE = {} -- raised for a key that has expired while it was read
 ---@field target kv.RedisClient
 ---@field has_expiry_time boolean the source has PEXPIRETIME, as Redis has since 7.0
 ---@field fields_may_expire boolean it has hashes whose fields do
----@field may_be_paused boolean the source is Flotilla, whose paused namespaces keep the keys that are overdue
+---@field suffix string of the name under which a key is written; empty: it is written in place
+---@field staged string[] keys that are whole under that name
 ---@field has_lost_expiry? boolean of a field
 ---@field written { key: string, is_expiry: boolean?, is_last: boolean? }[] for each command whose reply is outstanding
 ---@field refusal? string the first error of the key whose replies are being read
@@ -76,12 +81,31 @@ local function flush(run)
     if command.is_last and run.refusal then
       skip(run, '%s is not copied: %s', quoted(command.key), run.refusal)
       run.refused[#run.refused + 1], run.refusal = command.key, nil
+    elseif command.is_last and run.suffix ~= '' then
+      table.insert(run.staged, command.key)
     elseif command.is_last then
       run.keys = run.keys + 1
     end
   end
   run.written = {}
   cli.progress(run.keys, run.bytes)
+end
+
+--- Gives the staged keys their names.
+---@param run kv.RedisImport
+local function rename_staged(run)
+  flush(run)
+  for _, key in ipairs(run.staged) do run.target:send { 'RENAME', key .. run.suffix, key } end
+  for _, key in ipairs(run.staged) do
+    local refusal = client.error_of(run.target:receive())
+    if refusal then
+      skip(run, '%s is not copied: %s', quoted(key), refusal == 'ERR no such key' and 'its time to live is over' or refusal)
+      if refusal ~= 'ERR no such key' then table.insert(run.refused, key) end
+    else
+      run.keys = run.keys + 1
+    end
+  end
+  run.staged = {}
 end
 
 --- Replaces a key of the target.
@@ -91,6 +115,9 @@ local function copy_key(run, found)
   local key = found.key
   local function write(words, is_expiry)
     if #run.written >= PIPELINE_COMMANDS or run.target.output_bytes >= PIPELINE_BYTES then flush(run) end
+    local at = words[1] == 'XGROUP' and 3 or 2 -- where the command has its key
+    assert(words[at] == key)
+    words[at] = key .. run.suffix
     run.target:send(words)
     run.written[#run.written + 1] = { key = key, is_expiry = is_expiry }
   end
@@ -134,46 +161,26 @@ local function find_types(run, keys)
   return found
 end
 
----@param server kv.RedisClient
----@return number ms
-local function time_of(server)
-  local time = server:call { 'TIME' }
-  return time[1] * 1000 + math.floor(time[2] / 1000)
-end
-
---- Returns true if the copy of a key would expire at once, and so only delete the key that it replaces.
----@param source kv.RedisClient
----@param found { key: string, type: kv.RedisType, page: any, expires: string? }
----@param now_ms number
----@return boolean
-local function is_overdue(source, found, now_ms)
-  if found.expires and tonumber(found.expires) <= now_ms then return true end
-  return found.type.is_overdue ~= nil and found.type.is_overdue(source, found.key, found.page, now_ms)
-end
-
 ---@param run kv.RedisImport
 ---@param keys string[]
 local function copy_batch(run, keys)
-  local source, batch = run.source, find_types(run, keys)
-  local now_ms = not run.has_expiry_time and time_of(source)
-  if run.may_be_paused then flush(run) end
-  local target_ms = run.may_be_paused and time_of(run.target) -- the clock of a paused namespace stands still
+  local source, batch, now_ms = run.source, find_types(run, keys), nil
+  if not run.has_expiry_time then
+    local time = source:call { 'TIME' }
+    now_ms = time[1] * 1000 + math.floor(time[2] / 1000)
+  end
   for _, found in ipairs(batch) do
     source:send(found.type.first(found.key))
-    source:send { run.has_expiry_time and 'PEXPIRETIME' or 'PTTL', found.key }
+    source:send { now_ms and 'PTTL' or 'PEXPIRETIME', found.key }
   end
   for _, found in ipairs(batch) do
     found.page = source:check('to read ' .. quoted(found.key), source:receive())
     local ms = source:check('to tell the expiry of ' .. quoted(found.key), source:receive())
     found.is_gone = ms == '-2'
-    if ms:sub(1, 1) ~= '-' then found.expires = run.has_expiry_time and ms or ('%d'):format(now_ms + ms) end
+    if ms:sub(1, 1) ~= '-' then found.expires = now_ms and ('%d'):format(now_ms + ms) or ms end
   end
   for _, found in ipairs(batch) do
-    if target_ms and not found.is_gone and is_overdue(source, found, target_ms) then
-      skip(run, '%s is not copied: its time to live is over', quoted(found.key))
-    elseif not found.is_gone then
-      copy_key(run, found)
-    end
+    if not found.is_gone then copy_key(run, found) end
   end
 end
 
@@ -188,10 +195,11 @@ local function copy_database(run, pattern)
     table.sort(keys) -- neighbours in one region share a commit
     for first = 1, #keys, BATCH_KEYS do
       copy_batch(run, { unpack(keys, first, math.min(first + BATCH_KEYS - 1, #keys)) })
+      if run.suffix ~= '' then rename_staged(run) end
       if #run.refused >= REFUSED_MAX then break end
     end
     flush(run)
-    for _, key in ipairs(run.refused) do run.target:ask { 'DEL', key } end
+    for _, key in ipairs(run.refused) do run.target:ask { 'DEL', key .. run.suffix } end
     if #run.refused >= REFUSED_MAX then cli.fail(FAILED, 'too many keys are refused; --match chooses the others') end
     cursor, run.refused = page[1], {}
   until cursor == '0'
@@ -361,7 +369,7 @@ local function choose_databases(given, info)
   return databases
 end
 
---- A key that is copied onto itself is deleted before all of it was read. Each node numbers the databases in its own
+--- A database that is copied onto itself would lose the writes made meanwhile. Each node numbers the databases in its own
 --- way, so only a write shows whether the selected ones differ.
 ---@param source kv.RedisClient
 ---@param target kv.RedisClient
@@ -402,7 +410,7 @@ function import.run(given, address)
     source = source, target = target, has_expiry_time = not client.error_of(source:ask { 'PEXPIRETIME', '' }),
     fields_may_expire = (info:find ',subexpiry=[1-9]' or info:find ',keys_with_volatile_items=[1-9]') ~= nil -- Redis; Valkey
       or is_flotilla(info),
-    may_be_paused = is_flotilla(info),
+    suffix = is_flotilla(info) and STAGED or '', staged = {},
     written = {}, refused = {}, foreign = {}, keys = 0, libraries = 0, bytes = 0, skipped = 0,
   }
   local code = cli.attempt(function()
@@ -415,8 +423,9 @@ function import.run(given, address)
   end)
   cli.progress()
   if code ~= cli.OK then
-    cli.fail(code, '%s after %d keys. Further keys may be incomplete, or lack their expiry: the same command replaces them',
-      code == cli.INTERRUPTED and 'interrupted' or 'stopped', run.keys)
+    cli.fail(code, '%s after %d keys. %s', code == cli.INTERRUPTED and 'interrupted' or 'stopped', run.keys,
+      run.suffix == '' and 'Further keys may be incomplete, or lack their expiry: the same command replaces them'
+        or ('Run the same command again, or delete the keys that end with %s'):format(run.suffix))
   end
   cli.show(cli.record('keys skipped databases libraries',
     { keys = run.keys, skipped = run.skipped, databases = #databases, libraries = run.libraries }))

@@ -14,7 +14,6 @@ local fields_of = require('redis_client').fields_of
 ---@class kv.RedisType
 ---@field first fun(key: string): kv.RedisWords reads the first page; these commands of many keys are sent together
 ---@field copy fun(c: kv.RedisCopy, page: any) writes that page, and the rest
----@field is_overdue? fun(source: kv.RedisClient, key: string, page: any, now_ms: number): boolean all its elements are
 
 local PAGE = 200 -- elements
 local SHORT_STRING_BYTES, WRITE_BYTES = 16 * 1024, 512 * 1024
@@ -77,19 +76,12 @@ local function scanned(scan, write)
   }
 end
 
----@param key string
----@param items string[]  fields and values
----@return kv.RedisWords
-local function ask_deadlines(key, items)
-  local question = { 'HPEXPIRETIME', key, 'FIELDS', #items / 2 }
-  for i = 1, #items, 2 do question[#question + 1] = items[i] end
-  return question
-end
-
 types.hash = scanned('HSCAN', function(c, items)
   write_elements(c, 'HSET', items, 2)
   if not (c.fields_may_expire and items[1]) then return end
-  local times = c.read(ask_deadlines(c.key, items), true)
+  local question = { 'HPEXPIRETIME', c.key, 'FIELDS', #items / 2 }
+  for i = 1, #items, 2 do question[#question + 1] = items[i] end
+  local times = c.read(question, true)
   for i = 1, times and #items / 2 or 0 do
     local field, ms = items[2 * i - 1], times[i] or '-2'
     if ms == '-2' then -- it has expired since the scan
@@ -99,16 +91,6 @@ types.hash = scanned('HSCAN', function(c, items)
     end
   end
 end)
-
-function types.hash.is_overdue(source, key, page, now_ms)
-  while true do
-    for _, ms in ipairs(page[2][1] and source:call(ask_deadlines(key, page[2])) or {}) do
-      if ms == '-1' or tonumber(ms) > now_ms then return false end
-    end
-    if page[1] == '0' then return true end
-    page = source:call { 'HSCAN', key, page[1], 'COUNT', PAGE }
-  end
-end
 
 types.set = scanned('SSCAN', function(c, items) write_elements(c, 'SADD', items, 1) end)
 types.zset = scanned('ZSCAN', function(c, items)

@@ -69,6 +69,8 @@ run 0 new -n 1 hget session:fields user
 is renewed
 run 0 new -n 1 get session
 is renewed
+run 0 new -n 1 keys '*flotilla-import*'
+is ''
 run 0 "$f" namespace drop zero --yes
 run 0 "$f" namespace create zero --mode redis
 
