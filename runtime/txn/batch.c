@@ -97,7 +97,7 @@ void txn_batch_add_change(struct txn_batch *b, const struct txn_change *change)
 
 const struct txn_change *txn_batch_changes(const struct txn_batch *b, uint32_t *count)
 {
-    *count = b->change_count;
+    *count = b->rc == ERR_OK ? b->change_count : 0;
     return b->changes;
 }
 

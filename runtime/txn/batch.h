@@ -78,5 +78,5 @@ size_t txn_batch_unflushed_bytes(const struct txn_batch *b);
 MUST_USE err_t txn_batch_flush(struct txn_batch *b, struct err *e);
 /* Returns the growth since the last call. */
 struct txn_growth txn_batch_take_growth(struct txn_batch *b);
-/* All changes so far, in their order. The array moves when a step is applied. */
+/* All changes so far, in their order; none after an error of `rows`. The array moves when a step is applied. */
 const struct txn_change *txn_batch_changes(const struct txn_batch *b, uint32_t *count);
