@@ -118,6 +118,19 @@ end
 
 function actions.is_guarded(tx) return (ready(tx, 'by_score') or ready(tx, 'by_points')) ~= nil end
 
+--- Returns true if a unique index has both fields. One on the score alone may have duplicates, whose city it ignores.
+---@param tx flotilla.Tx
+---@return boolean
+local function guards_city(tx)
+  local stored = msgpack.decode((assert(tx:get(keys.encode('.tables', 'people')))))
+  for _, all in ipairs { stored.indexes, stored.replaced } do
+    for _, index in pairs(all) do
+      if index.fields[2] == 'city' and index.stage ~= 'removing' then return true end
+    end
+  end
+  return false
+end
+
 -- Tries to store the score and the city of each row again, in a new row and in an old one, and looks them up.
 -- The index may be in any stage.
 function actions.copy_rows(tx)
@@ -128,7 +141,7 @@ function actions.copy_rows(tx)
       assert(not is_done, 'a duplicate that all revisions forbid got in: ' .. text_of(row))
       assert(problem.code == 'ALREADY_EXISTS', problem)
       for _, other in ipairs(rows) do
-        local is_changed = other ~= row and other.score == row.score and not other.is_brief
+        local is_changed = other ~= row and other.score == row.score and not other.is_brief and guards_city(tx)
           and pcall(people.update, people, tx, other.id, { city = row.city })
         assert(not is_changed, 'an update has made a duplicate that all revisions forbid: ' .. text_of(row))
       end
