@@ -1,8 +1,9 @@
 # Sets `ret` to the name of a test within its layer: kv/kv_test.c is kv_test, and hashed/page_test.c is hashed_page_test.
+# Further arguments are folders that do not become part of a name.
 function(test_name source ret)
   get_filename_component(folder ${source} DIRECTORY)
   get_filename_component(name ${source} NAME_WE)
-  if(folder AND NOT name MATCHES "^${folder}_")
+  if(folder AND NOT folder IN_LIST ARGN AND NOT name MATCHES "^${folder}_")
     set(name ${folder}_${name})
   endif()
   set(${ret} ${name} PARENT_SCOPE)
@@ -12,13 +13,13 @@ endfunction()
 # A header is included as "layer/face.h": a symbolic link farm per layer in the build tree makes that the only way.
 #
 #   add_layer(<name> USES <layers> TEST_USES <layers> LINKS <libs> TEST_LINKS <libs>
-#             FACE <headers> SOURCES <c> TESTS <c>)
+#             GROUPS <folders> FACE <headers> SOURCES <c> TESTS <c>)
 #
 # TESTS: one program per file, with the layer's own sight plus TEST_USES. Inside a layer, its other headers are
 # included by their path in its folder ("wal/wal_int.h"); a face header always with its layer and without its
-# folder ("storage/engine.h").
+# folder ("storage/engine.h"). GROUPS: folders that only sort files by subject; the names of tests leave them out.
 function(add_layer name)
-  cmake_parse_arguments(L "" "" "USES;TEST_USES;LINKS;TEST_LINKS;FACE;SOURCES;TESTS" ${ARGN})
+  cmake_parse_arguments(L "" "" "USES;TEST_USES;LINKS;TEST_LINKS;GROUPS;FACE;SOURCES;TESTS" ${ARGN})
   if(L_UNPARSED_ARGUMENTS)
     message(FATAL_ERROR "add_layer(${name}): unknown words: ${L_UNPARSED_ARGUMENTS}")
   endif()
@@ -48,7 +49,7 @@ function(add_layer name)
     return()
   endif()
   foreach(test IN LISTS L_TESTS)
-    test_name(${test} t)
+    test_name(${test} t ${L_GROUPS})
     add_executable(${name}_${t} ${test})
     # Optimising a fixture takes longer than running it. Without inlining, gcc takes a buffer's address for a read of it.
     target_compile_options(${name}_${t} PRIVATE -O0 $<$<C_COMPILER_ID:GNU>:-Wno-maybe-uninitialized>)

@@ -44,7 +44,7 @@ tries_of() {
 build() { (cd "$copy" && cmake --build --preset "$1" -j"$jobs" --target "${@:2}") >"$log" 2>&1; }
 
 # program_of TEST_FILE: prints the name of the program that cmake/layers.cmake makes of this file.
-program_of() { sed -E 's,^runtime/,,; s,^([^/]+)/([^/]+)/\2_,\1/\2_,; s,/,_,g; s,\.c$,,' <<<"$1"; }
+program_of() { sed -n "s|.*/CMakeFiles/\([^/]*\)\.dir/.* -c .*/$1\",\$|\1|p" "$copy/build/dev/compile_commands.json"; }
 
 # unit_tests PRESET [TEST_FILE NAME]...: runs the tests whose names contain NAME, until one fails.
 unit_tests() {
