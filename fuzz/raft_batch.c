@@ -1,4 +1,4 @@
-/* Batches of Raft messages between stores (runtime/region/message.c). The decoder must read the same as protobuf-c.
+/* Batches of Raft messages between stores (runtime/region/messages/message.c). The decoder must read the same as protobuf-c.
  * Writing a batch and reading it again must not change it. */
 #include "region/message.h"
 #include "region/safe_report.h"

@@ -2,7 +2,7 @@
  * its disk had not synced. d54 is the number of a trap in docs/internals/traps.md. */
 #include "region/meta.h"
 #include "region/region.h"
-#include "size_and_load.h"
+#include "maintenance/size_and_load.h"
 
 #include <stdlib.h>
 

@@ -1,8 +1,8 @@
 /* Tests known ways to lose data while regions change. A test is named after its trap in docs/internals/traps.md:
  * d02_... is for D2. Traps of other subjects are tested in other files, for example late messages in receive_test.c. */
-#include "merge.h"
+#include "admin/merge.h"
 #include "testing/fixture_change.inc"
-#include "split_entry.h"
+#include "admin/split_entry.h"
 
 /* ---- Reads -------------------------------------------------------------------------------- */
 

@@ -5,9 +5,9 @@
 
 #include "base/container.h"
 #include "env/marks.h"
-#include "merge.h"
+#include "admin/merge.h"
 #include "region_int.h"
-#include "split_entry.h"
+#include "admin/split_entry.h"
 
 void region_run_job(struct region_store *rs, struct env_lane *lane, struct env_job *job)
 {

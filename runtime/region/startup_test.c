@@ -1,7 +1,7 @@
 /* Everything that a crash takes from the engine is restored before the store serves: no region, and no half of one, is
  * lost by a restart. */
 #include "testing/fixture_change.inc"
-#include "merge.h"
+#include "admin/merge.h"
 
 /* Store B gets a snapshot of the left half from after a split, and does not have the right half yet. Store A is killed
  * before the split is durable in its engine. The other stores have deleted the log entries of the left half that A

@@ -10,7 +10,7 @@
 
 #include "base/hlc.h"
 
-#define TRUSTS_ITS_CLOCK_NS (3 * SECOND) /* COMPARE_NS of runtime/region/clock.c */
+#define TRUSTS_ITS_CLOCK_NS (3 * SECOND) /* COMPARE_NS of runtime/region/time/clock.c */
 
 void storm_clock_set(struct storm_machine *m, int64_t error_ns, uint64_t ns)
 {

@@ -1,6 +1,6 @@
 /* A snapshot replaces older replicas: two regions never have a key in common, and after a crash the snapshot is
  * installed completely or not at all. */
-#include "merge.h"
+#include "admin/merge.h"
 
 #include "testing/fixture_change.inc"
 

@@ -1,7 +1,7 @@
 /* Applies committed entries to the engine (apply.c). */
 #pragma once
 
-#include "admin.h"
+#include "admin/admin.h"
 #include "base/list.h"
 #include "entries.h"
 #include "env/env.h"

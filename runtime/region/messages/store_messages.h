@@ -2,10 +2,10 @@
  * (heartbeat.c). */
 #pragma once
 
-#include "clock.h"
+#include "time/clock.h"
 #include "flow.h"
 #include "region/message.h"
-#include "safe_time.h"
+#include "time/safe_time.h"
 
 struct region;
 
