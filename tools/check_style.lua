@@ -98,8 +98,8 @@ end
 local other_prefixes = {
   ['runtime/config/schema_check.h'] = { 'config' },
   ['runtime/base/codec.h'] = { 'load', 'put', 'store', 'take', 'varint' },
-  ['runtime/base/buf.h'] = { 'bytes' }, ['runtime/storage/store.h'] = { 'storage' },
-  ['runtime/storage/command.h'] = { 'storage' }, ['runtime/uv/world.h'] = { 'world' },
+  ['runtime/base/buf.h'] = { 'bytes' }, ['runtime/storage/store/store.h'] = { 'storage' },
+  ['runtime/storage/apply/command.h'] = { 'storage' }, ['runtime/uv/world.h'] = { 'world' },
 }
 local function check_names(file)
   local layer, folder, stem = file.path:match('^runtime/([%w_]+)/([%w_/]-)([%w_]+)%.h$')
@@ -196,7 +196,7 @@ local exceptions = {
   ['boo' .. 'ts'] = { '^proto/', '^docs/reference/wire', '^runtime/storage/testing/fixture%.h$', '/snapshot/damage_test%.c$' },
   ['unw' .. 'ell'] = { '^docs/reference/own%-policy', '^runtime/script/policy/filter%.c$', '^runtime/script/policy/view_test%.c$' },
   ['bor' .. 'der'] = { '%.css$', '^spec/admin_spec', '^docs/reference/own%-policy', '^docs/internals/traps',
-    '^runtime/storage/sessions_test%.c$', '^runtime/script/policy/sources%.c$' },
+    '^runtime/storage/apply/sessions_test%.c$', '^runtime/script/policy/sources%.c$' },
 }
 
 local function is_exception(word, path)

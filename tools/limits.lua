@@ -21,8 +21,8 @@ local SOURCES = {
   'runtime/pd/records/store_record.h', 'runtime/pd/records/tokens.h', 'runtime/pd/records/user_record.h',
   'runtime/script/app/app.c', 'runtime/script/app/app.h', 'runtime/script/app/globals.c', 'runtime/script/merge.c',
   'runtime/script/merge.h', 'runtime/script/policy/sources.h', 'runtime/script/shard.c', 'runtime/script/shard.h',
-  'runtime/storage/command.h', 'runtime/storage/layout.h', 'runtime/storage/namespaces.h', 'runtime/txn/draft.h',
-  'runtime/txn/row.h', 'runtime/txn/step.h', 'runtime/txn/limits.h', 'runtime/storage/results.h',
+  'runtime/storage/apply/command.h', 'runtime/storage/layout.h', 'runtime/storage/apply/namespaces.h', 'runtime/txn/draft.h',
+  'runtime/txn/row.h', 'runtime/txn/step.h', 'runtime/txn/limits.h', 'runtime/storage/apply/results.h',
 }
 
 local TEXT = [[

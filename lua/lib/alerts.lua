@@ -8,7 +8,7 @@ local RULES_SHOWN = 5
 -- Limits for the free fraction of a disk. Below FREE_LOW, the placement policy moves replicas away; below FREE_TOO_LOW, the store
 -- refuses writes. These are the defaults of `free_min` (placement policy) and of storage.disk_reserve_percent.
 local FREE_LOW, FREE_TOO_LOW = 0.1, 0.05
-local BAD_DISK_SALVAGES = 3 -- within a day; as in runtime/storage/damage.h
+local BAD_DISK_SALVAGES = 3 -- within a day; as in runtime/storage/damage/damage.h
 
 --- Adds an alert. `text` says what is wrong, `help` what to do. `command`: the arguments of a `flotilla` command to suggest.
 ---@alias kv.AddAlert fun(severity: 'note'|'warning'|'error', text: string, help: string, command: string?)

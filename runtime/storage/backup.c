@@ -9,7 +9,7 @@
 #include "base/must.h"
 #include "layout.h"
 #include "range.h"
-#include "store_int.h"
+#include "store/store_int.h"
 
 struct storage_backup {
     struct storage *store;

@@ -5,7 +5,7 @@
 #include "base/crc32c.h"
 #include "base/must.h"
 #include "chunk.h"
-#include "store_int.h"
+#include "store/store_int.h"
 
 enum {
     DATA_FILES_VERSION = 5

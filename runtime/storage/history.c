@@ -1,7 +1,7 @@
 #include "storage/history.h"
 
 #include "base/must.h"
-#include "store_int.h"
+#include "store/store_int.h"
 
 struct storage_history {
     struct storage *store;

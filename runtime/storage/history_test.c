@@ -5,7 +5,7 @@
 #include "base/prng.h"
 #include "storage/history.h"
 #include "storage/rows.h"
-#include "store_int.h"
+#include "store/store_int.h"
 #include "txn/step.h"
 
 enum { REGION = 5, NS = 1, KEYS = 5, CHANGES_MAX = 600 };

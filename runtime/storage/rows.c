@@ -8,8 +8,8 @@
 #include "base/must.h"
 #include "chunk.h"
 #include "range.h"
-#include "results.h"
-#include "store_int.h"
+#include "apply/results.h"
+#include "store/store_int.h"
 
 /* Limits one engine batch, as limits.batch_rows does: other regions cannot apply entries while it is written. A single
  * row may be larger. */

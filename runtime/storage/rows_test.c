@@ -6,7 +6,7 @@
 #include "range.h"
 #include "testing/fixture.h"
 #include "storage/backup.h"
-#include "store_int.h"
+#include "store/store_int.h"
 #include "uv/world.h"
 
 /* ---- Stores of both engines ---- */

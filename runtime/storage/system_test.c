@@ -5,7 +5,7 @@
 #include "base/prng.h"
 #include "testing/fixture.h"
 #include "storage/rows.h"
-#include "store_int.h"
+#include "store/store_int.h"
 
 enum { KEYS = 12, CHANGES_MAX = 3 };
 #define HOUR ((uint64_t)3600 * 1000 << 16) /* the difference of two stamps that are an hour apart */

@@ -8,7 +8,7 @@
 #include "mvcc/mvcc.h"
 #include "storage/engine_mem.h"
 #include "storage/rows.h"
-#include "store_int.h"
+#include "store/store_int.h"
 #include "uv/world.h"
 
 enum { CHANGES = 3000, ROWS = 700, MOVES = 25 };

@@ -16,7 +16,7 @@
 #include "base/crc32c.h"
 #include "base/must.h"
 #include "engine_rocks.h"
-#include "holes.h"
+#include "damage/holes.h"
 
 enum {
     BLOCK_BYTES = 32 << 10, /* of the manifest; a whole record lies within one */

@@ -2,7 +2,7 @@
  * file in the engine's directory, so it goes wherever the engine's files go. */
 #pragma once
 
-#include "holes.h"
+#include "damage/holes.h"
 
 struct mem_damage {
     struct env *env;

@@ -6,7 +6,7 @@
 #include "chunk.h"
 #include "fixture.h"
 #include "storage/data_files.h"
-#include "store_int.h"
+#include "store/store_int.h"
 #include "uv/world.h"
 
 enum { BULK_NS = 2, BULK_VALUE_BYTES = 2048, BULK_KEY_BYTES = 8 };

@@ -11,7 +11,7 @@
  * rows.c has the digest of a single range. */
 #include "storage_testing/digest.h"
 
-#include "store_int.h"
+#include "store/store_int.h"
 
 /* True if the digest leaves the row out: a row of `raft_state` that belongs to this replica alone, or has a malformed
  * key. */

@@ -3,7 +3,7 @@
 
 #include "base/test.h"
 
-#include "command_int.h"
+#include "apply/command_int.h"
 #include "sim_world/disk.h"
 #include "sim_world/world.h"
 #include "storage/engine_mem.h"

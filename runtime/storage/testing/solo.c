@@ -4,7 +4,7 @@
 
 #include "base/hlc.h"
 #include "base/must.h"
-#include "store_int.h"
+#include "store/store_int.h"
 
 enum { EPOCH_VERSION = 1, REPLAY_ENTRIES = 256, REPLAY_BYTES = 1 << 20 };
 

@@ -2,7 +2,7 @@
 
 #include "base/hlc.h"
 #include "base/must.h"
-#include "store_int.h"
+#include "store/store_int.h"
 #include "txn/step.h"
 
 enum { REGION = 5, NS = 1, RETENTION_S = 1 };

@@ -17,14 +17,14 @@
  * One thread at a time may call these functions, unless their comment says "any thread". */
 #pragma once
 
-#include "guard.h"
+#include "damage/guard.h"
 #include "layout.h"
 #include "namespaces.h"
 #include "progress.h"
 #include "sessions.h"
 #include "storage/command.h"
 #include "storage/engine.h"
-#include "stretches.h"
+#include "store/stretches.h"
 #include "system.h"
 
 struct apply;

@@ -6,7 +6,7 @@
  *   a split, merge or recovery          passes on the mark, and a hole in the deduplication records
  *
  * The mark is a hole at the region's id in the family `raft_log`, which has no rows. */
-#include "apply_int.h"
+#include "apply/apply_int.h"
 
 #include "base/codec.h"
 #include "base/must.h"

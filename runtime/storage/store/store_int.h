@@ -9,13 +9,13 @@
 
 #include <stdatomic.h>
 
-#include "apply.h"
+#include "apply/apply.h"
 #include "base/logger.h"
-#include "command_int.h"
+#include "apply/command_int.h"
 #include "ident.h"
 #include "wal/wal_index.h"
-#include "namespaces.h"
-#include "progress.h"
+#include "apply/namespaces.h"
+#include "apply/progress.h"
 #include "storage/state.h"
 #include "stretches.h"
 #include "unapplied.h"

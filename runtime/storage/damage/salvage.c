@@ -17,7 +17,7 @@
 #include "base/must.h"
 #include "chunk.h"
 #include "engine/engine_front.h"
-#include "store_int.h"
+#include "store/store_int.h"
 
 enum {
     BATCH_BYTES = 1 << 20,

@@ -1,12 +1,12 @@
 /* A store with a bad block keeps its other rows (damage.h). Its engine is the one in memory. */
 #include "storage/damage.h"
 
-#include "apply_int.h"
+#include "apply/apply_int.h"
 #include "chunk.h"
 #include "layout.h"
 #include "storage/apps.h"
 #include "storage/rows.h"
-#include "store_int.h"
+#include "store/store_int.h"
 #include "testing/fixture.h"
 #include "txn/step.h"
 

@@ -6,7 +6,7 @@
 #include <assert.h>
 #include <stdlib.h>
 
-#include "apply_int.h"
+#include "apply/apply_int.h"
 #include "base/array.h"
 #include "base/must.h"
 #include "storage/damage.h"

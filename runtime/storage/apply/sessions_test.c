@@ -4,7 +4,7 @@
 #include "base/map.h"
 #include "base/prng.h"
 #include "storage/rows.h"
-#include "store_int.h"
+#include "store/store_int.h"
 
 enum { REGION = 5, RIGHT = 9 };
 

@@ -5,7 +5,7 @@
 #include "apply_int.h"
 #include "base/codec.h"
 #include "base/must.h"
-#include "store_int.h"
+#include "store/store_int.h"
 
 #define MARK (UINT64_MAX - 1)
 enum { KEY_BYTES = 24, NS_AT = 16, HEAD_BYTES = 8 };

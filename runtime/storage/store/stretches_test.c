@@ -4,7 +4,7 @@
 #include <limits.h>
 #include <time.h>
 
-#include "apply_int.h"
+#include "apply/apply_int.h"
 #include "base/hlc.h"
 #include "base/keys.h"
 #include "base/must.h"

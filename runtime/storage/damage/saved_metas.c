@@ -14,7 +14,7 @@
 #include "base/crc32c.h"
 #include "base/must.h"
 #include "chunk.h"
-#include "store_int.h"
+#include "store/store_int.h"
 
 enum { CRC_BYTES = 4, FILE_BYTES_MAX = 1 << 30, FIRST_VERSION = 6 };
 

@@ -8,12 +8,12 @@
 #include <assert.h>
 #include <inttypes.h>
 
-#include "apply_int.h"
+#include "apply/apply_int.h"
 #include "base/container.h"
 #include "base/duration.h"
 #include "base/must.h"
 #include "env/marks.h"
-#include "store_int.h"
+#include "store/store_int.h"
 
 enum { DAY_S = 24 * 60 * 60, SALVAGED_BYTES_MAX = 1 << 20 };
 
