@@ -29,7 +29,7 @@ for source in $(sources_in "${paths[@]}" | grep -xFf <(release_commands flotilla
 done
 wait
 compile_like sim/process/process.c sim/process/process.c $work/process.o -DFLOTILLA_COVERAGE
-compile_like sim/cluster/side_lua.c sim/reach/lua_lines.c $work/lua_lines.o
+compile_like sim/cluster/loads/side_lua.c sim/reach/lua_lines.c $work/lua_lines.o
 link_like flotilla $work/flotilla --coverage -Wl,--wrap=lua_sethook "$PWD/$work/"{process,lua_lines}.o "${objects[@]}"
 
 # A process that ends with an assertion writes no counters.

@@ -8,7 +8,7 @@ local PROCEDURES = { 'job_key', unpack(SUBJECTS) }
 -- The app is not pushed yet, a built-in procedure refuses, or the time is over between two attempts.
 local WITHOUT_RESULT = { NOT_FOUND = true, CALL_REFUSED = true, CALL_ELSEWHERE = true, CALL_WAITS = true, RESULT_LOST = true }
 
----@class sim.AppsHost  sim/cluster/side_apps.c, and side_lua.h
+---@class sim.AppsHost  sim/cluster/loads/side_apps.c, and side_lua.h
 ---@field call fun(slot: integer, procedure: string, arguments: string)
 ---@field command fun(slot: integer, name: string, arguments: table)
 ---@field now fun(): number            the true time in ms

@@ -1,4 +1,4 @@
--- The clients of a simulated cluster, one coroutine for each connection. sim/cluster/side_redis.c carries their bytes.
+-- The clients of a simulated cluster, one coroutine for each connection. sim/cluster/loads/side_redis.c carries their bytes.
 --
 --   an episode: a new mix --> bursts of rounds --> all keys are read --> order.exists() --> the keys are deleted
 --

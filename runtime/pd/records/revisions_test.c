@@ -1,4 +1,4 @@
-/* The rows of the history. sim/cluster/policy_test.c has whole nodes. */
+/* The rows of the history. sim/cluster/tests/policy_test.c has whole nodes. */
 #include "testing/fixture.inc"
 
 #include "pd/revisions.h"
