@@ -33,7 +33,7 @@ cpu() { # prints the CPU time of all processes in $servers, in clock ticks
 
 # measure NAMESPACE CONNECTIONS BATCH TOTAL [SUBJECTS]: submits TOTAL assertions to $endpoint, BATCH in each request.
 # Prints the throughput, and the CPU time of the processes in $servers. $checks: how often these processes together
-# check each signature. bench/assertion_bench.c explains SUBJECTS.
+# check each signature. bench/programs/assertion_bench.c explains SUBJECTS.
 measure() {
     local before alone rate
     # The baseline: signature checks alone. It is measured anew each time, because other work on the machine changes it.

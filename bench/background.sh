@@ -111,7 +111,7 @@ run_move() {
     calm=$(calm_load --op put --rate "$rate") || exit 1
     echo before >"$tmp/phases"
     for i in 1 2 3 4; do nodes+=("${cluster_pids[i]}=$(sed -n 's/.*http on //p' "$dir/$i.ready")"); done
-    exec 3< <(exec python3 bench/pressure.py "$tmp/phases" "${nodes[@]}")
+    exec 3< <(exec python3 bench/programs/pressure.py "$tmp/phases" "${nodes[@]}")
     writer=$!
     read -r -u 3 _ || die 'the nodes cannot be sampled'
     change_regions >"$tmp/changes" &

@@ -43,7 +43,7 @@ for part in "${parts[@]}"; do
         start_nodes "$name"
         clusters+=("$(sed -n 's/^ready.* redis on [^:]*:\([0-9]*\).*/\1/p' "$cluster_dir/1.ready") ${cluster_pids[*]}")
     done
-    PYTHONPATH=tests/redis python3 -B bench/calls_load.py "$part" "${REPS:-5}" "${SCALE:-1}" "${clusters[@]}" ||
+    PYTHONPATH=tests/redis python3 -B bench/programs/calls_load.py "$part" "${REPS:-5}" "${SCALE:-1}" "${clusters[@]}" ||
         die "the part $part has failed"
     kill_clusters
 done

@@ -21,6 +21,6 @@ for part; do
     node_start || exit 1
     retry "$flotilla" namespace create redis --mode redis
     retry "$flotilla" app push bench/table_app -n app
-    /usr/bin/python3 bench/deleted_load.py "$part" "$pid" "$port" "${ENDED:-200000}" || die "$part has failed"
+    /usr/bin/python3 bench/programs/deleted_load.py "$part" "$pid" "$port" "${ENDED:-200000}" || die "$part has failed"
     node_kill
 done

@@ -11,7 +11,7 @@ set -uo pipefail
 # shellcheck source=../scripts/lib.sh
 . "$(dirname "$0")/../scripts/lib.sh"
 need_program
-load=$(dirname "$0")/http_load.py
+load=$(dirname "$0")/programs/http_load.py
 ulimit -n "$(ulimit -Hn)"
 tmp=$(mktemp -d "${TMPDIR:-/tmp}/flotilla-bench-XXXXXX")
 trap 'cluster_kill_all; rm -rf "$tmp"' EXIT

@@ -20,7 +20,7 @@ cluster_run "$tmp" 1 'storage = { ballast_bytes = 0 },'
 # measure NAME ROOT WAY
 measure() {
     local result
-    result=$(PYTHONPATH=$2/client/python /usr/bin/python3 bench/python_gets.py "$3" "${SECONDS_EACH:-2}") || die "$1 has failed"
+    result=$(PYTHONPATH=$2/client/python /usr/bin/python3 bench/programs/python_gets.py "$3" "${SECONDS_EACH:-2}") || die "$1 has failed"
     echo "$1|${result/ /|}" >>"$tmp/results"
 }
 for ((turn = 0; turn < ${TURNS:-5}; turn++)); do

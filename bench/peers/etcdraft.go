@@ -1,4 +1,4 @@
-// etcdraft: measures etcd's Raft library as bench/raft_core.c measures ours: three members in one process, messages in
+// etcdraft: measures etcd's Raft library as bench/programs/raft_core.c measures ours: three members in one process, messages in
 // memory, its own MemoryStorage, payloads of 128 bytes, single proposals and batches of 64.
 //
 //	GO111MODULE=off GOPATH=/usr/share/gocode go build -o build/etcdraft bench/peers/etcdraft.go     (make deps-bench)
