@@ -1,1 +1,0 @@
-../bench/cluster.sh

@@ -1,1 +1,0 @@
-../tests/check-install.sh

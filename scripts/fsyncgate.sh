@@ -1,1 +1,0 @@
-../tests/power/fsyncgate.sh

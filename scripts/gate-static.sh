@@ -1,1 +1,0 @@
-../tests/gate-static.sh

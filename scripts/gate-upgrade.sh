@@ -1,1 +1,0 @@
-../tests/gate-upgrade.sh

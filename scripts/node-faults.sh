@@ -1,1 +1,0 @@
-../tests/node-faults.sh

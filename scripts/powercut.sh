@@ -1,1 +1,0 @@
-../tests/power/powercut.sh
