@@ -10,8 +10,8 @@ set -uo pipefail
 cd "$(dirname "$0")/.." || exit 2
 # shellcheck source=../scripts/lib.sh
 . scripts/lib.sh
-# shellcheck source=../tests/chain.sh
-. tests/chain.sh
+# shellcheck source=../tests/lib/chain.sh
+. tests/lib/chain.sh
 need_program
 loadgen=$(dirname "$flotilla")/loadgen
 [ -x "$loadgen" ] || die "there is no $loadgen: run make build-all first"

@@ -66,7 +66,7 @@ wait_until_idle 3
 all_rows=$(dump) || die 'the first dump has failed'
 read_all &
 clients+=($!)
-FLOTILLA_LIBRARY=$bin/../lib/libflotilla.so luajit tests/steady-client.lua "$FLOTILLA_ENDPOINT" 1000 "$dir/stop" &
+FLOTILLA_LIBRARY=$bin/../lib/libflotilla.so luajit tests/lib/steady-client.lua "$FLOTILLA_ENDPOINT" 1000 "$dir/stop" &
 clients+=($!)
 
 echo "| $mb MB | seconds until whole |"

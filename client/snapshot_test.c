@@ -1,4 +1,4 @@
-/* Snapshots against a scripted server. tests/snapshots.sh has those against a cluster. */
+/* Snapshots against a scripted server. tests/clients/snapshots.sh has those against a cluster. */
 #include "flotilla/snapshot.h"
 
 #include "decode/message.h"

@@ -1,4 +1,4 @@
-/* Watches against a scripted server. tests/watch.sh has those against a cluster. */
+/* Watches against a scripted server. tests/clients/watch.sh has those against a cluster. */
 #include "flotilla/watch.h"
 
 #include <stdlib.h>

@@ -25,7 +25,7 @@ test=(
     redis-server ruby-sidekiq python3-celery python3-rq python3-django-redis prometheus-redis-exporter # for the Redis protocol
     dpkg-dev file lintian # for make package, and to check the packages
     iproute2 # for tests in which a node can send to another one, but not receive from it
-    chromium chromium-driver # tests/web.sh looks at the web page; without them it skips that part
+    chromium chromium-driver # tests/clients/web.sh looks at the web page; without them it skips that part
 )
 package=(dpkg-dev file)
 bench=(jq redis-server redis-tools etcd-server golang-go golang-etcd-server-dev tarantool linux-perf)

@@ -53,7 +53,7 @@ test_debian13() {
     inside tests/isolated.sh make demo </dev/null
     run_tests '^node\.(verify_core|gate_(static|split|move)|txn_cli|apps|tables|tls)$'
     copy_program
-    inside tests/isolated.sh tests/other_build.sh /other/flotilla
+    inside tests/isolated.sh tests/upgrade/other_build.sh /other/flotilla
     run_unit_tests '^storage\..*(rocks|shortage|data_files|erase|rows|stretches)'
 }
 
@@ -76,7 +76,7 @@ for part; do
     case $part in
     debian13) make build; test_debian13 ;;
     arm64) test_arm64 ;;
-    image | service) make package; "tests/$part.sh" || [ $? = 77 ] ;;
+    image | service) make package; "tests/packaging/$part.sh" || [ $? = 77 ] ;;
     *) die "unknown part \"$part\" (debian13, arm64, image, service)" ;;
     esac
 done

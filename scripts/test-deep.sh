@@ -115,37 +115,37 @@ while $has_work && [ $SECONDS -lt $ends ] && [ $failed -eq 0 ]; do
     run_kind storms 200 build/release/bin/flotilla sim --storm --short --seed "$seed" --seeds 200 --jobs "$jobs"
     run_kind sim-seeds 50 build/release/bin/flotilla sim --short --seed "$seed" --seeds 50 --jobs "$jobs"
     run_kind sim-seeds 20 build/release/bin/flotilla sim --seed "$seed" --seeds 20 --jobs "$jobs"
-    [ -n "${rounds[old-seeds]:-}" ] || run_kind old-seeds 1 env LONG=1 tests/sim-seeds.sh
+    [ -n "${rounds[old-seeds]:-}" ] || run_kind old-seeds 1 env LONG=1 tests/sim/sim-seeds.sh
     run_kind sanitized-seeds 4 build/dev/bin/flotilla sim --seed $((seed + 20)) --seeds 4 --jobs "$jobs"
-    run_kind sim-compilers 3 tests/sim-compilers.sh "$seed" 3
+    run_kind sim-compilers 3 tests/sim/sim-compilers.sh "$seed" 3
     run_kind kill-rounds 20 build/release/bin/kill_loop 20 8 "$seed"
     run_kind power-cuts 5 tests/power/powercut.sh 5 "$seed"
-    run_kind node-faults 3 env FAULTS_SEED="$seed" tests/node-faults.sh 3
-    run_kind shards 1 tests/shards.sh limited
-    run_kind bank-rounds 6 env BANK_ROUNDS=6 BANK_PAUSE=0 BANK_SEED="$seed" BANK_ACCOUNTS=$((seed / 1000 % 2 ? 100000 : 32)) tests/bank.sh
-    run_kind queue-rounds 6 env QUEUE_ROUNDS=6 QUEUE_PAUSE=0.001 QUEUE_SEED="$seed" tests/work_queue.sh
+    run_kind node-faults 3 env FAULTS_SEED="$seed" tests/faults/node-faults.sh 3
+    run_kind shards 1 tests/modes/shards.sh limited
+    run_kind bank-rounds 6 env BANK_ROUNDS=6 BANK_PAUSE=0 BANK_SEED="$seed" BANK_ACCOUNTS=$((seed / 1000 % 2 ? 100000 : 32)) tests/apps/bank.sh
+    run_kind queue-rounds 6 env QUEUE_ROUNDS=6 QUEUE_PAUSE=0.001 QUEUE_SEED="$seed" tests/apps/work_queue.sh
     run_kind redis-programs 3 env PROGRAMS_ROUNDS=3 PROGRAMS_SEED="$seed" tests/redis/programs.sh
-    run_kind redis-seeds 3 tests/redis_compare.sh 500 0 "$seed" $((seed + 1))
+    run_kind redis-seeds 3 tests/redis/redis_compare.sh 500 0 "$seed" $((seed + 1))
     run_kind split-seeds 1 tests/redis/regions.sh 600 "$seed"
     run_kind split-seeds 1 env SEED="$seed" busted --run=sim spec/sim/calls_anywhere_spec.lua
     [ -n "${rounds[redis-backlog]:-}" ] || run_kind redis-backlog 1 env PROGRAMS_BACKLOG=50000 PROGRAMS_SEED="$seed" tests/redis/programs.sh
-    [ -n "${rounds[redis-million]:-}" ] || run_kind redis-million 1 tests/redis_million.sh
+    [ -n "${rounds[redis-million]:-}" ] || run_kind redis-million 1 tests/redis/redis_million.sh
     [ -n "${rounds[continents]:-}" ] || run_kind continents 5 tests/continents/run.sh sun lossy slow broken cut
     run_kind copy-cuts 10 tests/power/copies.sh 10 "$seed"
     run_kind fsyncgate 1 tests/power/fsyncgate.sh
-    run_kind upgrades 1 tests/gate-upgrade.sh
-    run_kind upgrades 1 tests/gate-upgrade-users.sh
-    run_kind upgrades 1 tests/gate-upgrade-rules.sh
-    run_kind upgrades 1 tests/gate-upgrade-calls.sh
-    run_kind upgrades 1 tests/gate-upgrade-http.sh
-    run_kind upgrades 1 tests/gate-upgrade-copies.sh
-    run_kind upgrades 1 tests/gate-upgrade-backup.sh
-    run_kind upgrades 1 tests/gate-upgrade-confirm.sh
-    run_kind upgrades 1 tests/gate-upgrade-tables.sh
-    run_kind upgrades 1 tests/gate-upgrade-gateway.sh
-    run_kind upgrades 1 tests/package-upgrade.sh
-    run_kind upgrade-kills 2 tests/gate-upgrade-killed.sh 2
-    [ -n "${rounds[released-specs]:-}" ] || run_kind released-specs 1 tests/released_specs.sh all # its seeds are fixed
+    run_kind upgrades 1 tests/upgrade/gate-upgrade.sh
+    run_kind upgrades 1 tests/upgrade/gate-upgrade-users.sh
+    run_kind upgrades 1 tests/upgrade/gate-upgrade-rules.sh
+    run_kind upgrades 1 tests/upgrade/gate-upgrade-calls.sh
+    run_kind upgrades 1 tests/upgrade/gate-upgrade-http.sh
+    run_kind upgrades 1 tests/upgrade/gate-upgrade-copies.sh
+    run_kind upgrades 1 tests/upgrade/gate-upgrade-backup.sh
+    run_kind upgrades 1 tests/upgrade/gate-upgrade-confirm.sh
+    run_kind upgrades 1 tests/upgrade/gate-upgrade-tables.sh
+    run_kind upgrades 1 tests/upgrade/gate-upgrade-gateway.sh
+    run_kind upgrades 1 tests/upgrade/package-upgrade.sh
+    run_kind upgrade-kills 2 tests/upgrade/gate-upgrade-killed.sh 2
+    [ -n "${rounds[released-specs]:-}" ] || run_kind released-specs 1 tests/upgrade/released_specs.sh all # its seeds are fixed
     run_kind rule-seeds 10 env SEED="$seed" SEEDS=10 busted --run=sim spec/sim/combinations_spec.lua
     run_kind why-cases 1000 env SEED="$seed" SEEDS=10 busted --run=sim spec/sim/why_random_spec.lua
     [ -n "${rounds[previews]:-}" ] || run_kind previews 50 env SEEDS=50 busted --run=sim spec/sim/forecast_spec.lua

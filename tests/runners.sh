@@ -3,7 +3,7 @@
 # whose programs are shell scripts.
 set -uo pipefail
 cd "$(dirname "$0")/.." || exit 2
-. tests/expect.sh
+. tests/lib/expect.sh
 trap 'rm -rf "$tmp"' EXIT
 unset "${!GIT_@}" # in a git hook they name the real repository
 mkdir -p "$tmp"/project/{runtime/sum/mutations,sim/storm,sim/cluster,docs/internals}

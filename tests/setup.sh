@@ -8,8 +8,8 @@ cd "$(dirname "${BASH_SOURCE[0]}")/.." || exit 2
 # shellcheck source=../scripts/lib.sh
 . scripts/lib.sh
 need_program
-# shellcheck source=expect.sh
-. tests/expect.sh
+# shellcheck source=lib/expect.sh
+. tests/lib/expect.sh
 f=$flotilla
 
 clean_up() { :; }

@@ -3,7 +3,7 @@ add_test(NAME tidy.tree COMMAND luajit -joff ${CMAKE_CURRENT_SOURCE_DIR}/check_s
 set_tests_properties(tidy.tree PROPERTIES LABELS tidy TIMEOUT 120)
 add_test(NAME tidy.runners COMMAND ${CMAKE_SOURCE_DIR}/tests/runners.sh)
 set_tests_properties(tidy.runners PROPERTIES LABELS tidy TIMEOUT 300)
-add_test(NAME tidy.deps COMMAND ${CMAKE_SOURCE_DIR}/tests/deps.sh)
+add_test(NAME tidy.deps COMMAND ${CMAKE_SOURCE_DIR}/tests/packaging/deps.sh)
 set_tests_properties(tidy.deps PROPERTIES LABELS tidy TIMEOUT 120)
 foreach(checker shellcheck luacheck types eslint flake8 mypy)
   add_test(NAME tidy.${checker} COMMAND ${CMAKE_CURRENT_SOURCE_DIR}/check_new_files.sh ${checker})

@@ -192,7 +192,7 @@ local exceptions = {
   ['gue' .. 'st'] = { '^bench/peers/' },
   ['led' .. 'ger'] = { '^examples/apps/', '^docs/%a+/procedures%.md$', '^tests/CMakeLists%.txt$' },
   ['wi' .. 'sh'] = { '^proto/', '^docs/reference/wire', '/cluster_changes%.c$', '^runtime/script/README', '/readable%.c$',
-    '^spec/sim/aliases_spec', '^tests/formats%.txt$' },
+    '^spec/sim/aliases_spec', '^tests/upgrade/formats%.txt$' },
   ['boo' .. 'ts'] = { '^proto/', '^docs/reference/wire', '^runtime/storage/testing/fixture%.h$', '/snapshot/damage_test%.c$' },
   ['unw' .. 'ell'] = { '^docs/reference/own%-policy', '^runtime/script/policy/filter%.c$', '^runtime/script/policy/view_test%.c$' },
   ['bor' .. 'der'] = { '%.css$', '^spec/admin_spec', '^docs/reference/own%-policy', '^docs/internals/traps',

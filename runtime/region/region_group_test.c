@@ -410,7 +410,7 @@ TEST(d43_group_trusts_a_jump_that_corrects_the_clock)
 }
 
 /* The leader's clock is set back, so the stamps of all other stores seem too far ahead. The leader must not refuse
- * their messages for that: no write would end until another leader is elected. Found by tests/node-faults.sh. */
+ * their messages for that: no write would end until another leader is elected. Found by tests/faults/node-faults.sh. */
 TEST(d43_group_leader_whose_clock_is_set_back_continues)
 {
     struct cluster *c = cluster_new(83);
@@ -508,7 +508,7 @@ TEST(group_read_at_a_future_stamp_is_refused)
 }
 
 /* The leader's disk hangs, but the leader still sends heartbeats, so no follower starts an election. The leader must
- * transfer its leadership, or no write would end. Found by tests/node-faults.sh. */
+ * transfer its leadership, or no write would end. Found by tests/faults/node-faults.sh. */
 TEST(group_leader_whose_disk_hangs_transfers_its_leadership)
 {
     struct cluster *c = cluster_new(75);

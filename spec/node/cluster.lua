@@ -88,7 +88,7 @@ end
 
 -- ---- Processes ------------------------------------------------------------------------------------------------
 
---- Starts nodes and waits until they are ready. Adds their process ids to dir/pids: tests/node-faults.sh kills those
+--- Starts nodes and waits until they are ready. Adds their process ids to dir/pids: tests/faults/node-faults.sh kills those
 --- that still run at its end.
 function cluster:start(...)
   for _, i in ipairs { ... } do

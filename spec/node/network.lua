@@ -6,7 +6,7 @@
 --                       |---- cut(i, j) ----> the device `hole`, which drops and counts them
 --                       '---- slow_down() --> the device `slow` (delay.lua), which passes them on to node j later
 --
--- tests/node-faults.sh runs this program in Linux namespaces of its own, so these networks disappear when it ends,
+-- tests/faults/node-faults.sh runs this program in Linux namespaces of its own, so these networks disappear when it ends,
 -- however it ends. If the script may not create namespaces, network.own is false: then all nodes use loopback
 -- addresses, and no packets can be dropped or delayed.
 local network = { own = os.getenv 'OWN_NETWORK' == 'yes' }

@@ -3,7 +3,7 @@
 --   start --> load -----------------------------------------------> end of the load --> linearizable? replicas equal?
 --                  begin fault -- a few seconds -- proof that it took effect -- heal -- writes work?
 --
---   luajit run.lua DIR ROUNDS WORDS GROUP GROUPS       called by tests/node-faults.sh
+--   luajit run.lua DIR ROUNDS WORDS GROUP GROUPS       called by tests/faults/node-faults.sh
 --
 -- Runs the scenarios whose names contain WORDS and that belong to GROUP (1 to GROUPS). Writes its counts to DIR/counts,
 -- from which totals.lua makes the verdict.

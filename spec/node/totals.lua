@@ -1,6 +1,6 @@
 -- Adds up the counts of the groups of a campaign (run.lua), prints them, and exits with 1 unless it has passed.
 --
---   luajit totals.lua FILE...       called by tests/node-faults.sh; a file has pairs of a name and a number
+--   luajit totals.lua FILE...       called by tests/faults/node-faults.sh; a file has pairs of a name and a number
 
 -- A campaign is void if a kind of change was tried in so many scenarios and has never succeeded. In fewer scenarios
 -- that can happen by chance: about every second one has no merge.

@@ -1,4 +1,4 @@
--- Bitmaps, HyperLogLog and geo: their sizes, bad input, and rights. tests/redis_compare.sh compares their replies with Redis's.
+-- Bitmaps, HyperLogLog and geo: their sizes, bad input, and rights. tests/redis/redis_compare.sh compares their replies with Redis's.
 local connect = dofile 'spec/sim/redis_client.lua'
 
 local CHUNK = 256 * 1024

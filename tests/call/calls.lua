@@ -1,4 +1,4 @@
--- Calls from LuaJIT, for tests/call.sh.
+-- Calls from LuaJIT, for tests/apps/call.sh.
 local flotilla = require 'flotilla'
 local db = assert(assert(flotilla.open { endpoint = os.getenv 'FLOTILLA_ENDPOINT' }):namespace 'shop')
 

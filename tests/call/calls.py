@@ -1,4 +1,4 @@
-"""Calls from Python, for tests/call.sh."""
+"""Calls from Python, for tests/apps/call.sh."""
 
 import asyncio
 import signal

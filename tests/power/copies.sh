@@ -4,10 +4,10 @@
 #
 #   tests/power/copies.sh [ROUNDS [SEED]]      default: 3 rounds, seed 1
 cd "$(dirname "$0")/../.." || exit 2
-# shellcheck source=../gate.sh
-. tests/gate.sh
-# shellcheck source=../lone-region-lib.sh
-. tests/lone-region-lib.sh
+# shellcheck source=../lib/gate.sh
+. tests/lib/gate.sh
+# shellcheck source=../lib/lone-region-lib.sh
+. tests/lib/lone-region-lib.sh
 rounds=${1:-3} RANDOM=${2:-1}
 trap 'cluster_kill_all; disk_remove; gate_leave' EXIT
 # shellcheck source=disk-lib.sh

@@ -13,8 +13,8 @@
 # connect to it: they pop a job before they record it, so with any server they lose one whose reply is lost.
 # shellcheck source=../setup.sh
 . "$(dirname "$0")/../setup.sh"
-# shellcheck source=../faults-lib.sh
-. tests/faults-lib.sh
+# shellcheck source=../lib/faults-lib.sh
+. tests/lib/faults-lib.sh
 namespace=jobs sources=$PWD/tests/redis/programs
 RANDOM=${PROGRAMS_SEED:-1}
 export PATH=/usr/bin:$PATH PYTHONDONTWRITEBYTECODE=1 NODE_PATH=$PWD/build/npm/node_modules

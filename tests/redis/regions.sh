@@ -5,8 +5,8 @@
 #   tests/redis/regions.sh [ROUNDS [SEED]]
 # shellcheck source=../setup.sh
 . "$(dirname "$0")/../setup.sh"
-# shellcheck source=../python-lib.sh
-. tests/python-lib.sh
+# shellcheck source=../lib/python-lib.sh
+. tests/lib/python-lib.sh
 rounds=${1:-200} seed=${2:-1}
 
 cluster_run "$tmp" 3 "storage = { ballast_bytes = 0 }, policy = { interval_ms = 0 },

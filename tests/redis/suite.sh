@@ -10,8 +10,8 @@
 suite=${1:+$(realpath -m "$1")}
 # shellcheck source=../setup.sh
 . "$(dirname "$0")/../setup.sh"
-# shellcheck source=../python-lib.sh
-. tests/python-lib.sh
+# shellcheck source=../lib/python-lib.sh
+. tests/lib/python-lib.sh
 suite=${suite:-$(realpath -m "${FLOTILLA_SHARED:-../shared}/redis-7.0.15")}
 if [ ! -f "$suite/tests/test_helper.tcl" ]; then
     echo "SKIP: there is no $suite/tests/test_helper.tcl; name the folder with the source of Redis 7.0.15"

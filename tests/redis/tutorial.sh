@@ -5,8 +5,8 @@ cd "$(dirname "$0")/../.." || exit 2
 # shellcheck source=../../scripts/lib.sh
 . scripts/lib.sh
 need_program
-# shellcheck source=../tutorial-lib.sh
-. tests/tutorial-lib.sh
+# shellcheck source=../lib/tutorial-lib.sh
+. tests/lib/tutorial-lib.sh
 PATH=$(dirname "$flotilla"):/usr/bin:$PATH # Debian's python3 has RQ
 run_tutorial docs/guides/job-queue.md 14
 

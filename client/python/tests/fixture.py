@@ -1,4 +1,4 @@
-"""Gives each test a namespace on the node that tests/python.sh has started."""
+"""Gives each test a namespace on the node that tests/clients/python.sh has started."""
 
 import os
 import secrets

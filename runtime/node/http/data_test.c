@@ -1,4 +1,4 @@
-/* tests/http_data.sh tests the requests on a node. */
+/* tests/clients/http_data.sh tests the requests on a node. */
 #include "data.h"
 
 #include "base/must.h"

@@ -1,5 +1,5 @@
 /* Requests with one idempotency key race against a model of the cluster, which delays, loses and refuses messages, and
- * forgets numbers. tests/http_data.sh tests the other steps on a node. */
+ * forgets numbers. tests/clients/http_data.sh tests the other steps on a node. */
 #include "steps.h"
 
 #include "base/must.h"

@@ -1,5 +1,5 @@
 /* The shards of a namespace for assertions, placed by the Lua policies: the load is even, a new store gets only its
- * share, and a lost shard does not stop the others. tests/shards.sh checks the same with real processes. */
+ * share, and a lost shard does not stop the others. tests/modes/shards.sh checks the same with real processes. */
 #include "sim_cluster/cluster.h"
 
 #include <stdlib.h>

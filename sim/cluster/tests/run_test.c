@@ -34,7 +34,7 @@ TEST(run_hash_depends_only_on_the_seed)
     }
 }
 
-/* Runs with three replicas pass and repeat exactly. tests/sim-seeds.sh runs more seeds. */
+/* Runs with three replicas pass and repeat exactly. tests/sim/sim-seeds.sh runs more seeds. */
 TEST(run_with_three_nodes_passes_and_repeats)
 {
     for (uint64_t seed = 1; seed <= 2; seed++) {

@@ -1,0 +1,190 @@
+#!/usr/bin/env bash
+# What the commands for apps do for tables, and tables in backups, on one node.
+# shellcheck disable=SC2119 # node_start needs no arguments
+# shellcheck source=../setup.sh
+. "$(dirname "$0")/../setup.sh"
+unset FLOTILLA_CERTS
+app=$tmp/app
+
+"$f" cert authority "$tmp/ca" >/dev/null
+"$f" cert node "$tmp/ca" "$tmp/certs" >/dev/null
+for user in anna dev; do "$f" cert user "$tmp/ca" "$tmp/$user" >/dev/null; done
+node_new "$tmp/node" "storage = { ballast_bytes = 0, segment_bytes = '4MiB' },
+  tls = { cert_file = '$tmp/certs/node.crt', key_file = '$tmp/certs/node.key', ca_file = '$tmp/certs/ca.crt' }," || die 'init failed'
+node_start || die 'the node did not start'
+anna() { "$f" --certs "$tmp/anna" "$@"; }
+dev() { "$f" --certs "$tmp/dev" "$@"; }
+
+# declare_users TYPE_OF_EMAIL INDEXES
+declare_users() {
+    echo "return require('flotilla.tables').define {
+      users = { key = { 'id' }, fields = { id = 'integer', email = '$1' }, indexes = { $2 } } }" >"$app/tables.lua"
+}
+mkdir -p "$app/procedures"
+echo "return function(tx, from, to, email)
+  for id = from + 0, to + 0 do require('tables').users:put(tx, { id = id, email = email or 'e' .. id }) end
+end" >"$app/procedures/fill.lua"
+echo "return function(tx, email) return require('tables').users.by_email:get(tx, email).id end" >"$app/procedures/find.lua"
+unique="by_email = { 'email', unique = true }"
+
+case_of 'the indexes of a new table are ready when its push has ended'
+declare_users string "$unique"
+run 0 anna app push "$app" -n shop
+run 0 anna call -n shop fill 1 700
+run 0 anna call -n shop find e7
+is 7
+for user in anna dev; do run 0 anna user create $user; done
+run 0 anna user grant dev push -n shop
+until_does dev app history -n shop
+
+case_of 'the console has the tables'
+console() { anna console --eval "db = use 'shop' users = db:require('tables').users $1"; }
+run 0 console "users:insert(db, { id = 900, email = 'new' })
+  print(users.by_email:get(db, 'new').id, #users:range(db, { from = 699 }), users:delete(db, 900).email)"
+says $'900\t3\tnew'
+run 1 console "users:update(db, 1, { email = 'e2' })"
+errs "users.email must be unique, and another row has 'e2'"
+
+case_of 'a push that would misread rows is refused, also in a namespace without an app'
+declare_users integer ''
+run 1 dev app push "$app" -n shop
+errs "would misread the stored row ('users', 1): users.email must be an integer"
+run 0 dev app rollback -n shop --to 0
+run 1 dev app push "$app" -n shop
+errs 'would misread'
+
+case_of 'a unique index stops at duplicates with an alert, and the advice works'
+has_no_alert() { out=$(anna cluster alerts) && [[ $out != *timer* ]]; }
+metrics() { curl --noproxy '*' -s "http://$(sed 's/.*http on //' "$node_dir/ready")/metrics"; }
+gauge='flotilla_procedure_failing_timers{namespace="shop",procedure=".index_stopped"}'
+declare_users string ''
+run 0 dev app push "$app" -n shop
+run 0 anna call -n shop fill 699 700 e1
+run 0 dev app rollback -n shop --to 1
+until_says "the rows ('users', 1) and ('users', 700) have the same email" dev app status -n shop
+until_says 'the index users.by_email has stopped' anna cluster alerts
+says 'app indexes -n shop'
+until_says "$gauge 1" metrics
+until_says stopped dev app status -n shop
+run 1 dev app indexes -n shop
+errs "('users', 699)"
+errs '2 faults'
+run 0 anna call -n shop fill 699 700
+run 0 dev app indexes users.by_email -n shop --rebuild
+until_does dev app indexes -n shop
+says 700
+until_does has_no_alert
+until_says "$gauge 0" metrics
+run 1 dev app indexes nothing -n shop
+errs 'no table or index nothing'
+
+case_of 'the command finds a plain write, and repairs a lost state'
+run 0 anna kv delete -n shop --parts "('users.by_email', 'e5')"
+run 1 dev app indexes users -n shop
+errs "the row ('users', 5) has no entry"
+run 0 anna kv delete -n shop --parts "('.tables', 'users')"
+run 0 dev app indexes -n shop --rebuild
+until_says 5 anna call -n shop find e5
+until_does dev app indexes -n shop
+
+case_of 'a restore keeps an index that is ready, and can then change it'
+run 0 anna backup create "$tmp/backup"
+run 0 anna restore "$tmp/backup" --namespace shop --as copy
+run 0 anna call -n copy find e7
+state_of() { anna kv get -n "$1" --parts "('.tables', 'users')" -o raw | cksum; }
+is_settled_anew() { [ "$(state_of copy)" != "$(state_of shop)" ]; }
+until_does is_settled_anew
+run 0 anna call -n copy fill 701 701
+run 0 anna app indexes -n copy
+says 701
+declare_users string "by_email = { 'email', 'id' }"
+run 0 anna app push "$app" -n copy
+until_does anna app indexes -n copy
+
+case_of 'a build goes on in a restored copy'
+# No step has the budget to decode this list of 2^19 numbers, so the build stays in the middle of the rows.
+echo "return function(tx)
+  tx:put(require('flotilla.keys').encode('users', 350.5), string.char(221, 0, 8, 0, 0) .. ('1'):rep(2 ^ 19))
+end" >"$app/procedures/block.lua"
+run 0 anna app push "$app" -n copy
+run 0 anna call -n copy block
+declare_users string "$unique"
+run 0 anna app push "$app" -n copy
+until_says "('users', 350.5)" anna app status -n copy
+run 0 anna backup create "$tmp/half"
+run 0 anna restore "$tmp/half" --namespace copy --as half
+run 3 anna call -n half find e7
+errs 'is not ready'
+run 0 anna call -n half fill 1 1 changed
+run 0 anna kv delete -n half --parts "('users', 350.5)"
+until_does anna app indexes -n half
+says 701
+run 0 anna call -n half find changed
+is 1
+
+case_of 'a push that is repeated finds a row that only the revision before can read'
+declare_users 'string?' ''
+run 0 anna app push "$app" -n half
+run 0 anna console --eval "db = use 'half' db:require('tables').users:insert(db, { id = 800 })"
+run 0 anna app rollback -n half
+declare_users string "$unique"
+run 1 anna app push "$app" -n half
+errs "the new revision is in force, but it misreads the row ('users', 800)"
+run 0 anna call -n half fill 800 800
+run 0 anna app push "$app" -n half
+
+case_of 'an index is renamed only if the hard rules that name it cover its new name'
+name_in_rule() {
+    mkdir -p "$tmp/policy/rules"
+    echo "return { scope = { namespace = 'shop', table = 'users', tenant = 'e1', indexes = { $1 } },
+      may_hold = function() return true end }" >"$tmp/policy/rules/home.lua"
+    run 0 anna policy push "$tmp/policy" --yes --no-preview
+}
+name_in_rule "'by_email'"
+until_says by_email anna policy rules
+declare_users string "by_address = { 'email', unique = true }"
+run 1 anna app push "$app" -n shop
+errs 'the rule "home" covers the index users.by_email, but not users.by_address'
+name_in_rule "'by_email', 'by_address'"
+until_says by_address anna policy rules
+run 0 anna app push "$app" -n shop
+
+case_of 'such an index keeps the tenant as its first field'
+declare_users string "by_address = { 'id', 'email' }"
+run 0 anna app push "$app" -n shop
+declare_users string "by_address = { 'email', 'id' }"
+run 1 anna app push "$app" -n shop
+errs 'let users.by_address begin with id'
+
+case_of 'a table is emptied with its indexes'
+run 2 dev app truncate users -n shop
+errs 'add --yes'
+run 1 dev app truncate user -n shop --yes
+errs 'never had this table'
+run 0 dev app truncate users -n shop --yes
+errs "--cancel --job 'truncate users'"
+errs '700 rows of users'
+until_does dev app indexes -n shop
+
+case_of 'a push says if it changes more indexes than one call can'
+# declare_many FIRST_FIELD
+declare_many() {
+    echo "local t = { key = { 'f1' }, fields = {}, indexes = {} }
+      for i = 1, 300 do t.fields['f' .. i] = 'integer' end
+      for i = 1, 100 do t.indexes['x' .. i] = { 'f' .. $1 + i, 'f1', 'f2', 'f3', 'f4', 'f5', 'f6', 'f7', 'f8' } end
+      return require('flotilla.tables').define { users = t }" >"$app/tables.lua"
+}
+declare_many 100
+run 0 anna app push "$app" -n many
+declare_many 200
+run 1 anna app push "$app" -n many
+errs 'change them in several pushes'
+run 0 anna app rollback -n many
+run 0 anna app indexes -n many
+
+case_of 'a namespace of Redis has no tables'
+run 0 anna namespace create cache --mode redis
+run 1 anna app push "$app" -n cache
+errs 'tables need a namespace of the mode txn'
+
+finish

@@ -1,0 +1,48 @@
+#!/usr/bin/env bash
+# Tests ranges of keys with the command line, in every mode: prefixes, reverse scans and deletes.
+# shellcheck source=../setup.sh
+. "$(dirname "$0")/../setup.sh"
+kv() { "$f" -n "$mode" kv "$@"; }
+keys() { kv scan --keys-only -o raw "$@" | xargs; }
+# shows KEYS OPTION...: checks a scan. In an eventual namespace a node may show the keys a moment later.
+shows() {
+    [ "$mode" != eventual ] || until_does has_keys "$@"
+    run 0 keys "${@:2}"
+    is "$1"
+}
+has_keys() { [ "$(keys "${@:2}")" = "$1" ]; }
+
+cluster_run "$tmp" 3 "storage = { ballast_bytes = 0, segment_bytes = '4MiB' },"
+cluster_gateway 4
+for i in {1000..3499}; do echo "{\"key_text\":\"job/$i\",\"value_text\":\"v\"}"; done >"$tmp/rows"
+for mode in strong hash eventual; do
+    case_of "a $mode namespace with several regions"
+    until_does "$f" namespace create $mode --mode $mode
+    run 0 kv load "$tmp/rows"
+    for key in job job0 $'\xff'; do run 0 kv put "$key" v; done
+    for key in job/2000 job/3499; do until_does "$f" region split -n $mode $key; done
+    until_says 'job/3499 job/3498' keys --prefix job/ --reverse --limit 2
+    until_says 'job/2001 job/2000 job/1999' keys --from job/1999 --to job/2002 --reverse
+    run 0 keys --hex --reverse --limit 1
+    says ff
+    for node in 1 4; do
+        shows "job0 $(seq -f 'job/%g' 3499 -1 1000 | xargs) job" --reverse --limit 0 --prefix job -e "127.0.0.1:${cluster_ports[node]}"
+    done
+    run 0 kv delete --prefix job/ -o raw
+    is 2500
+    shows 'job job0' --prefix job
+done
+
+case_of 'versioned keys, and mistakes'
+mode='hash'
+for key in a/1 a/2 b; do run 0 kv cas $key --expect 0 v; done
+run 0 kv delete --cas --prefix a/ -o json
+says '"deleted": 2'
+run 0 kv scan --cas --reverse --keys-only -o json
+says '"b"'
+run 2 kv delete --prefix ''
+run 2 kv delete
+run 2 kv delete b --prefix b
+run 2 kv scan --reverse --from b --to a
+errs 'swap the keys'
+finish

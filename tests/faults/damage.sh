@@ -1,0 +1,146 @@
+#!/usr/bin/env bash
+# Damages the data files of real nodes. A cluster heals without a command; a single node keeps its other keys.
+# shellcheck source=../setup.sh
+. "$(dirname "$0")/../setup.sh"
+options="storage = { ballast_bytes = 0, segment_bytes = '4MiB' }, policy = { interval_ms = 0 },"
+head -c 1200000 /dev/urandom | base64 -w 800 |
+    awk '{ printf "{\"key_text\":\"k%05d\",\"value_text\":\"%s\"}\n", NR, $0 }' >"$tmp/rows"
+
+fill() {
+    until_does "$f" namespace create orders
+    run 0 "$f" kv load -n orders "$tmp/rows"
+    until_does "$f" kv dump -n orders
+    all=$out
+}
+# file_of DIR KEY: prints the data file with the key's value, and the value's offset.
+file_of() { grep -aboF -- "$(grep "\"$2\"" "$tmp/rows" | cut -c100-130)" /dev/null "$1"/db/*.sst | head -1 | cut -d: -f1,2; }
+flip() {
+    local place
+    place=$(file_of "$@")
+    printf '!' | dd of="${place%:*}" bs=1 seek="${place#*:}" conv=notrunc status=none || failed "no file of $1 has $2"
+}
+stop() {
+    until_does "$f" region check
+    kill "${cluster_pids[$1]}"
+    wait "${cluster_pids[$1]}"
+    cluster_pids[$1]=''
+}
+start() { cluster_start "$1" || failed "store $1 does not start"; }
+# A transfer to the leader is refused.
+leads() { "$f" region transfer-leader 1 "$1"; "$f" region show 1 -o json | grep -q "\"leader\": *\"\\?$1\\b"; }
+has_all_rows() { [[ $("$f" kv dump -n orders) == "$all" ]]; }
+has_logged() { (($(grep -c "$2" "$tmp/$1.log") >= $3)); }
+# is_healed STORE TIMES
+is_healed() {
+    until_does has_logged "$1" 'the damaged files were deleted' "$2"
+    until_does leads "$1"
+    until_does has_all_rows
+    until_does "$f" region check
+}
+
+cluster_run "$tmp" 3 "$options"
+fill
+for store in 1 2 3; do stop $store && start $store; done # a stop writes the rows into a file
+
+case_of 'another replica answers for a damaged leader, which heals'
+stop 1
+flip "$tmp/1" k01000
+start 1
+for _ in {1..50}; do
+    has_logged 1 'a file is damaged' 1 && break
+    leads 1 >/dev/null 2>&1 && run 0 "$f" kv get -n orders k01000 --timeout 60000
+    sleep 0.2
+done
+is_healed 1 1
+run '0|1' "$f" cluster alerts
+says 'Store 1 had a damaged file'
+says '.sst'
+for store in 1 2; do
+    run 0 "$f" -e "$cluster_host:${cluster_ports[store]}" metrics --prefix flotilla_disk_recent_damages -o json
+    says "\"value\": $((store == 1))"
+done
+
+case_of 'two damaged stores wait for the whole one, and say so'
+stop 1
+start 1
+stop 3
+cluster_kill 1
+cluster_kill 2
+place=$(file_of "$tmp/1" k00500)
+truncate -s 100000 "${place%:*}"
+place=$(file_of "$tmp/2" k00500)
+rm "${place%:*}"
+start 1
+start 2
+until_says 'store 2 has damaged replicas, of the regions 1' "$f" region check
+until_says 'Store 1 has damaged replicas, of the regions 1' "$f" cluster alerts
+start 3
+is_healed 1 2
+is_healed 2 1
+
+case_of 'a store whose engine does not open is filled again; its third damage names a bad disk'
+stop 1
+printf 'garbage!' | dd of="$(echo "$tmp"/1/db/MANIFEST-*)" bs=1 seek=20 conv=notrunc status=none
+start 1
+is_healed 1 3
+until_says 'Store 1 has a bad disk' "$f" cluster alerts
+for file in CURRENT 'MANIFEST-*'; do
+    stop 3
+    find "$tmp/3/db" -maxdepth 1 -name "$file" -delete
+    start 3
+    until_does leads 3
+    until_does has_all_rows
+done
+cluster_stop || failed 'a store has not stopped cleanly'
+
+case_of 'a single node serves its other keys, and names the lost ones'
+node_new "$tmp/alone" "$options" || die 'init has failed'
+node_start || die 'the node did not start'
+fill
+run 0 "$f" backup create "$tmp/backup"
+node_stop
+flip "$tmp/alone/data" k01000
+node_start || die 'the damaged node did not start'
+until_says 'has cost this store' bash -c "'$f' kv get -n orders k01000 2>&1"
+until_does "$f" kv get -n orders k00980
+run 0 "$f" kv get -n orders k01020
+run 3 "$f" kv get -n orders k01000
+errs 'has cost this store the keys ["k009'
+run 3 "$f" kv put -n orders k01000 new
+run 3 "$f" kv dump -n orders
+run 3 "$f" backup create "$tmp/incomplete"
+
+case_of 'the lost keys come back from a backup, as the manual says'
+node_stop
+node_start --accept-loss || die 'the node did not start with --accept-loss'
+until_does "$f" restore "$tmp/backup" --namespace orders --as saved
+"$f" kv dump -n saved --from k00980 --to k01020 >"$tmp/lost"
+run 0 "$f" kv load -n orders "$tmp/lost"
+node_kill
+node_start || die 'the repaired node did not start'
+until_does has_all_rows
+until_does "$f" region check
+
+case_of 'writes in the log survive the loss of the deduplication records'
+node_stop
+node_start || die 'the node did not start'
+sed 's/"k0/"new0/' "$tmp/rows" >"$tmp/new"
+until_does "$f" kv load -n orders "$tmp/new"
+until_does "$f" kv dump -n orders
+all=$out
+node_kill
+grep -la 'name.*sessions' "$tmp"/alone/data/db/*.sst | xargs truncate -s 100
+node_start || die 'the node without its records did not start'
+until_does has_all_rows
+
+case_of 'a cut manifest costs no file'
+until_does "$f" store compact
+node_stop
+files=$(cd "$tmp/alone/data/db" && ls -i -- *.sst)
+truncate -s 2000 "$tmp"/alone/data/db/MANIFEST-*
+node_start 2>/dev/null
+node_stop
+while read -r inode name; do
+    [ -n "$(find "$tmp/alone/data/db" -inum "$inode" -name "$name")" ] || failed "$name was deleted"
+done <<<"$files"
+finish

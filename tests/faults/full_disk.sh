@@ -1,0 +1,120 @@
+#!/usr/bin/env bash
+# Tests a completely full disk and the procedure of docs/reference/troubleshooting.md: the node does not start; after its ballast
+# file is removed it starts, serves reads and deletes, and refuses writes until there is space. Exits with 77 where
+# the test cannot mount a file system.
+# shellcheck source=../setup.sh
+. "$(dirname "$0")/../setup.sh"
+mount=$tmp/disk
+clean_up() {
+    node_kill
+    ! mountpoint -q "$mount" || umount "$mount" || umount -l "$mount"
+}
+skip() { echo "SKIP: full_disk: $1"; exit 77; }
+[ "$(id -u)" -eq 0 ] || skip "needs root, to mount a file system of its own"
+command -v mkfs.ext4 >/dev/null || skip "mkfs.ext4 is missing (package e2fsprogs)"
+
+# The ballast file takes at most 1 % of the disk, so it has its full 64 MiB only on a disk of 6.4 GiB or more. The
+# image is sparse: it needs only the space that is written.
+mkdir "$mount"
+{ truncate -s 7G "$tmp/image" && mkfs.ext4 -q -F -m 0 "$tmp/image"; } || skip "could not make an ext4 image"
+mount -o loop "$tmp/image" "$mount" 2>"$tmp/why" || skip "could not mount a loop device: $(head -1 "$tmp/why")"
+free() { df -B1 --output=avail "$mount" | tail -1 | tr -d ' '; }
+
+# fill NAME: fills the disk with the files NAME and NAME.rest. fallocate reserves space without writing.
+fill() {
+    local size
+    for size in 64M 4K; do
+        while fallocate -o "$(stat -c %s "$1" 2>/dev/null || echo 0)" -l $size "$1" 2>/dev/null; do :; done
+    done
+    dd if=/dev/zero of="$1.rest" bs=512 2>/dev/null
+}
+
+# eventually CODE COMMAND...: repeats the command until it exits with CODE. A node checks its disk once a second.
+eventually() {
+    local want=$1 tries
+    shift
+    for ((tries = 0; tries < 300; tries++)); do
+        "$@" >/dev/null 2>&1 </dev/null
+        [ $? -ne "$want" ] || break
+        sleep 0.1
+    done
+    run "$want" "$@"
+}
+
+# The data directory is on the mounted disk; the config and the log are not.
+mkdir "$tmp/node"
+ln -s "$mount/data" "$tmp/node/data"
+mkdir "$mount/data"
+case_of 'a disk with room'
+node_new "$tmp/node" || die 'init failed'
+node_start || die 'start failed'
+checks=$((checks + 1))
+[ "$(stat -c %s "$mount/data/BALLAST")" = 67108864 ] || failed 'there is no BALLAST of 64 MiB'
+run 0 "$f" kv put keep this
+run 0 "$f" kv put drop that
+
+case_of 'a backup onto the disk of the store'
+until_does fallocate -l "$(($(free) - 300000000))" "$mount/others"
+run 3 "$f" backup create "$mount/backup"
+errs 'backup aborted'
+[ ! -e "$mount/backup" ] && [ ! -e "$mount/backup.partial" ] || failed 'a backup without room has left a file'
+rm "$mount/others"
+# The store refuses writes if less than 5 % of its disk is free. Now only a little more is free, so a backup onto this
+# disk must be refused.
+until_does fallocate -l "$(($(free) - 480000000))" "$mount/others"
+eventually 3 "$f" backup create "$mount/backup" # the cluster knows the new free space a few seconds later
+errs 'is on the disk of store 1'
+run 0 "$f" kv put keep this
+rm "$mount/others"
+run 0 "$f" backup create "$mount/backup"
+run 0 rm "$mount/backup"
+
+case_of 'deleted keys make room'
+head -c 1000000 /dev/urandom >"$tmp/value"
+for i in {1..30}; do "$f" kv put "large/$i" - <"$tmp/value"; done
+run 0 "$f" store compact # so that the values are in files
+reserve=$(($(df -B1 --output=size "$mount" | tail -1) / 20))
+until_does fallocate -l "$(($(free) - reserve + 10000000))" "$mount/others"
+eventually 3 "$f" kv put keep this
+run 0 "$f" kv delete --prefix large/
+eventually 0 "$f" kv put keep this
+rm "$mount/others"
+
+case_of 'a full disk'
+fill "$mount/others"
+eventually 3 "$f" kv put more of-it
+errs 'of the disk is free'
+run 0 "$f" kv get keep
+is this
+run 0 node_stop # the final flush finds no space, which is not a failure
+[ ! -e "$mount/data/PANIC" ] || failed "PANIC: $(cat "$mount/data/PANIC")"
+fill "$mount/others-too"
+[ "$(free)" -lt 8192 ] || die "void: $(free) bytes are still free"
+run 1 timeout 60 "$f" start --config "$tmp/node/node.lua"
+errs 'No space left on device'
+
+case_of 'without the ballast'
+run 0 rm "$mount/data/BALLAST"
+node_start || die 'start failed'
+run 0 "$f" kv get keep
+is this
+run 0 "$f" kv delete drop
+eventually 3 "$f" kv put more of-it
+sleep 4 # longer than tso.window_ms, so the node must save a new window of timestamps
+run 0 "$f" tso
+[ ! -e "$mount/data/BALLAST" ] || failed 'the ballast was created again and uses the free space'
+
+case_of 'free space again'
+rm "$mount"/others*
+eventually 0 "$f" kv put more of-it
+run 0 node_stop
+node_start || die 'start failed'
+checks=$((checks + 1))
+[ "$(stat -c %s "$mount/data/BALLAST")" = 67108864 ] || failed 'the ballast was not created again'
+run 0 "$f" kv get more
+is of-it
+run 1 "$f" kv get drop
+run 0 node_stop
+
+echo "full_disk.sh: $checks checks, $failures failed"
+[ $failures -eq 0 ]

@@ -1,0 +1,48 @@
+# shellcheck shell=bash disable=SC2034
+# For the scripts that run the tests of releases on today's product. Source it first.
+#
+#   $releases   the commits in the release notes, oldest first
+#   $last       the newest of them
+set -uo pipefail
+cd "$(dirname "${BASH_SOURCE[0]}")/../.." || exit 2
+# shellcheck source=../../scripts/lib.sh
+. scripts/lib.sh
+need_program
+FLOTILLA_BUILD=$(cd "$(dirname "$flotilla")/.." && pwd)
+export FLOTILLA_BUILD FLOTILLA=$FLOTILLA_BUILD/bin/flotilla
+releases=$(sed -n 's/^## .* (commit \(.*\))$/\1/p' CHANGELOG.md | tac | grep .) || die 'no releases in CHANGELOG.md'
+last=${releases##*$'\n'} failed=0
+tmp=$(mktemp -d)
+trap 'rm -rf "$tmp"' EXIT
+
+skip() { echo "SKIP: $*" && exit 77; }
+need_commit() { git cat-file -e "$1" 2>/dev/null || skip "commit $1 is not in this clone's history"; }
+
+# changed PATH...: prints the files of the last release that are different today, or gone.
+changed() { git diff --name-only --no-renames --diff-filter=a "$last" -- "$@"; }
+
+# amend RELEASE: applies its part of released_differences.txt to `dir`.
+amend() {
+    local file command
+    while read -r file command; do
+        sed "$command" "$dir/$file" >"$tmp/amended" || die "$1: this fails: $file $command"
+        ! cmp -s "$tmp/amended" "$dir/$file" || die "$1: this changes nothing: $file $command"
+        cp "$tmp/amended" "$dir/$file"
+    done < <(sed -n "/^\[$1\]/,/^\[/ { /^[^[#]/p }" tests/upgrade/released_differences.txt)
+}
+
+# unpack RELEASE own|today: sets `dir` to a copy of the release, with its own scripts and clients or with today's.
+unpack() {
+    # verbs_spec.lua compares the scripts with the node's table of requests.
+    local product=(lua client/{include,lua,python/flotilla} pyproject.toml cli/flotilla.bash runtime/node/commands/rows.inc)
+    dir=$tmp/$1-$2
+    [ ! -d "$dir" ] || return 0
+    mkdir "$dir"
+    git archive "$1" | tar -x -C "$dir" || die "no copy of $1"
+    if [ "$2" = today ]; then
+        find "${product[@]/#/$dir/}" -type f ! -name README.md -delete 2>/dev/null # specs run a README's examples
+        tar -c --exclude README.md "${product[@]}" | tar -x -C "$dir" || die "no copy of today's scripts"
+    fi
+    install -D tests/lib/has_words.lua "$dir/tests/has_words.lua"
+    amend "$1"
+}

@@ -1,0 +1,13 @@
+#!/usr/bin/env bash
+# Runs containers.py in namespaces of its own for users, network, mounts and processes.
+# shellcheck source=../setup.sh
+. "$(dirname "$0")/../setup.sh"
+# shellcheck source=../lib/python-lib.sh
+. tests/lib/python-lib.sh
+PATH=$PATH:/usr/sbin:/sbin
+own=(unshare --map-root-user --net --mount --pid --fork --kill-child --mount-proc)
+"${own[@]}" ip link add test type veth 2>/dev/null || {
+    echo 'SKIP: this machine allows no namespaces'
+    exit 77
+}
+"${own[@]}" python3 tests/packaging/containers.py "$flotilla" "$tmp" "$@"

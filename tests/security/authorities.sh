@@ -1,0 +1,151 @@
+#!/usr/bin/env bash
+# shellcheck disable=SC2119
+# Tests certificates that other tools have made: intermediate authorities, the default usages of Vault and cfssl,
+# Ed25519 keys, and certificates that cannot serve their purpose.
+# shellcheck source=../setup.sh
+. "$(dirname "$0")/../setup.sh"
+
+authority='basicConstraints=critical,CA:TRUE keyUsage=keyCertSign,cRLSign'
+both=extendedKeyUsage=serverAuth,clientAuth
+
+# issue NAME SIGNER EXTENSIONS [DAYS]: makes NAME/user.key, and NAME/user.crt with the signer's certificate after it.
+# NAME/ca.crt is that of the authority "ours". For a root, SIGNER is NAME.
+issue() {
+    local dir=$tmp/$1 by=(-CA "$tmp/$2/user.crt" -CAkey "$tmp/$2/user.key")
+    [ "$1" != "$2" ] || by=(-key "$dir/user.key")
+    mkdir "$dir"
+    ln -s ../ours.crt "$dir/ca.crt"
+    openssl ecparam -genkey -name prime256v1 -out "$dir/user.key"
+    openssl req -new -key "$dir/user.key" -subj "/CN=$1" |
+        openssl x509 -req "${by[@]}" -days "${4:-90}" -extfile <(tr ' ' '\n' <<<"$3") -out "$dir/user.crt" 2>/dev/null ||
+        die "no certificate for $1"
+    [ "$1" = "$2" ] || openssl x509 -in "$tmp/$2/user.crt" >>"$dir/user.crt"
+}
+# configure CERTIFICATE CA_FILE [NODE_NAMES [OPTIONS]]: writes the config of the node.
+configure() {
+    node_dir=$tmp
+    echo "return { data_dir = '$tmp/data', address = '127.0.0.1:0', http = { address = '127.0.0.1:0' },
+      storage = { ballast_bytes = 0, segment_bytes = '4MiB' }, ${4:-}
+      tls = { cert_file = '$tmp/$1/user.crt', key_file = '$tmp/$1/user.key', ca_file = '$tmp/$2', node_names = '${3:-}' } }" \
+        >"$tmp/node.lua"
+}
+restart() {
+    node_stop
+    configure "$@"
+    node_start || die 'the node did not start'
+}
+as() { "$f" --certs "$tmp/$1" "${@:2}"; }
+http() { curl --noproxy '*' -sS --max-time 20 "http://$(sed 's/.*http on //' "$tmp/ready")$1"; }
+
+issue root root "$authority"
+issue ours root "$authority"
+issue sibling root "$authority"
+openssl x509 -in "$tmp/ours/user.crt" >"$tmp/ours.crt"
+issue db1 ours $both
+issue anna ours extendedKeyUsage=clientAuth
+issue shop ours $both
+issue db2 sibling $both
+
+case_of 'certificates that cannot serve their purpose'
+issue server ours extendedKeyUsage=serverAuth
+issue plain ours basicConstraints=CA:FALSE
+issue narrow root "$authority extendedKeyUsage=serverAuth"
+issue below narrow $both
+issue expired ours $both -1
+openssl x509 -in "$tmp/db1/user.crt" >"$tmp/leaf.crt"
+while read -r code certificate ca names text; do
+    configure "$certificate" "$ca" "${names#-}" "cluster = { join = '127.0.0.1:1' },"
+    for what in init start; do
+        run "$code" timeout 20 "$f" $what --config "$tmp/node.lua"
+        errs "$text"
+    done
+done <<'CASES'
+2 anna ours.crt - is not for servers
+2 plain ours.crt - is not for servers
+2 server ours.crt - is not for clients
+2 below root/user.crt - is not for clients
+2 shop ours.crt db* is not in tls.node_names
+1 db1 leaf.crt - no CA certificate found
+CASES
+run 2 as server status
+errs 'is not for clients'
+
+configure expired ours.crt '' "cluster = { join = '127.0.0.1:1' },"
+for what in init start; do
+    run '1|2' timeout 20 "$f" $what --config "$tmp/node.lua"
+    errs 'has expired'
+done
+
+case_of 'a store without others is created with such a certificate, and serves the clients of its machine'
+for certificate in server expired; do
+    configure $certificate ours.crt
+    run 0 "$f" init --config "$tmp/node.lua"
+    errs 'other nodes refuse'
+    node_start || die 'the node did not start'
+    until_does "$f" kv put k v
+    node_stop
+    rm -r "$tmp/data"
+done
+configure anna ours.crt
+run 2 "$f" init --config "$tmp/node.lua"
+
+case_of 'an intermediate authority as ca_file'
+configure db1 ours.crt
+run 0 "$f" init --config "$tmp/node.lua"
+restart db1 ours.crt
+until_does as anna user create anna
+run 4 as db2 status
+errs 'does not accept our certificate'
+
+case_of 'a store without others starts with a certificate that only its clients may accept'
+restart plain ours.crt
+until_does grep 'level=warn.*is not for servers' "$tmp/log"
+restart server ours.crt
+until_does grep 'level=warn.*is not for clients' "$tmp/log"
+until_does as anna kv put k v
+cp "$tmp"/anna/user.* "$tmp/server"
+kill -HUP "$pid"
+until_does grep 'level=error.*is not for servers' "$tmp/log"
+run 0 as anna kv get k
+restart db1 ours.crt
+
+case_of 'without node_names, a user with both usages counts as a node and raises an alert'
+run 0 as anna user create shop
+until_says '"alerts":[]' http /api/cluster
+run 0 as shop kv put k v
+until_says 'The certificate of the user \"shop\" counts as a node' http /api/cluster
+until_says 'flotilla_user_has_node_certificate 1' http /metrics
+until_does grep 'level=warn.*tls.node_names.*user=shop' "$tmp/log"
+
+case_of 'without node_names, a root in ca_file stays trusted, with a warning'
+restart db1 ours/user.crt
+run 0 as db2 status
+until_does grep 'level=warn.*an intermediate authority and its parent' "$tmp/log"
+
+case_of 'with node_names'
+restart db1 ours/user.crt 'gateway, db*'
+until_does as anna kv put k v
+run 3 as shop kv put k v
+errs 'user "shop" may not write'
+run 4 as db2 status
+errs 'does not accept our certificate'
+until_says 'flotilla_user_has_node_certificate 0' http /metrics
+
+case_of 'a client with node names'
+FLOTILLA_NODE_NAMES='db*' run 0 as anna status
+FLOTILLA_NODE_NAMES=db2 run 4 as anna status
+errs 'not one of the node names "db2"'
+
+for algorithm in ed25519 ed448; do
+    case_of "an authority with a key of $algorithm"
+    ca=$tmp/$algorithm
+    mkdir "$ca"
+    run 0 openssl req -x509 -newkey $algorithm -nodes -subj /CN=ca -keyout "$ca/ca.key" -out "$ca/ca.crt"
+    run 0 "$f" cert node "$ca" "$ca/node"
+    run 0 "$f" cert user "$ca" "$ca/anna"
+    mv "$ca/node/node.crt" "$ca/node/user.crt" && mv "$ca/node/node.key" "$ca/node/user.key"
+    restart $algorithm/node $algorithm/ca.crt
+    until_says v as $algorithm/anna kv get k
+done
+node_stop || failed 'the node did not stop cleanly'
+finish

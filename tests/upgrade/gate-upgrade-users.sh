@@ -1,0 +1,167 @@
+#!/usr/bin/env bash
+# Tests the rolling upgrade from the second release to cluster version 6, in a cluster that makes its own certificates
+# and has users, a gateway, and namespaces of all modes:
+#   - The nodes get the new program one by one, and one goes back for a while. Clients see no error and no long pause.
+#   - After each step every node applies the same rights, passwords and revocations, and serves namespaces of all modes.
+#   - What version 3 adds is refused until the upgrade is final, and works afterwards.
+#   - Its namespaces, which have no slots, are split inside their buckets. It can still restore them.
+#   - Rows, the audit log, a join token and a backup of the released version stay good.
+#
+#   tests/upgrade/gate-upgrade-users.sh [RELEASED_PROGRAM]     default: builds commit 48b6aeb3 from the project's history, once
+#
+# PAUSE_MAX_MS (1000): the longest time that a request of the client may take.
+released=${1:-}
+# shellcheck source=../lib/lib-upgrade.sh
+. "$(dirname "$0")/../lib/lib-upgrade.sh"
+[ -n "$released" ] || build_released 48b6aeb3
+flotilla=$released
+gateway=5
+
+at() { echo "127.0.0.1:${cluster_ports[$1]}"; }
+as() { "$flotilla" --certs "$gate_dir/$1" "${@:2}"; }
+as_bob() { FLOTILLA_PASSWORD=secret as anna --user bob "$@"; }
+must() { "$@" >"$gate_dir/said" 2>&1 || die "$*: $(cat "$gate_dir/said")"; }
+# refused TEXT COMMAND...: the command must fail, and say TEXT.
+refused() {
+    "${@:2}" >"$gate_dir/said" 2>&1 && die "${*:2} is not refused"
+    grep -q "$1" "$gate_dir/said" || die "${*:2} does not say \"$1\": $(cat "$gate_dir/said")"
+}
+
+new_token() {
+    gate_until 'a token is made' "$flotilla" cluster token --config "$gate_dir/1.lua"
+    token=$(grep -x '[^ ]*' "$gate_dir/said")
+}
+# join I [EXTRA_LUA]: adds a node with $token.
+join() {
+    cluster_ports[$1]=$(free_port) || die 'there is no free port'
+    echo "return { data_dir = '$gate_dir/$1', address = '$(at "$1")', http = { address = '' }, $gate_config ${2:-} }" \
+        >"$gate_dir/$1.lua"
+    must "$flotilla" init --config "$gate_dir/$1.lua" --join "$(at 1)" --token "$token"
+    cluster_start "$1" || die "node $1 did not start"
+}
+
+check_access() {
+    local i
+    for i in 1 2 3 4 $gateway; do
+        gate_until "shop writes on node $i" as shop -e "$(at "$i")" kv put shop/k v
+        refused 'may not write' as shop -e "$(at "$i")" kv put other v
+        gate_until "bob reads on node $i" as_bob -e "$(at "$i")" kv get shop/k
+        refused 'may not write' as_bob -e "$(at "$i")" kv put shop/k v
+        refused 'revoked' as eve -e "$(at "$i")" kv get shop/k
+    done
+}
+
+# Prints the rows of the namespaces that are not strong.
+other_rows() {
+    "$flotilla" -n hashed kv dump | grep '"key' && "$flotilla" -n loose kv dump | grep '"key' &&
+        "$flotilla" -n facts assert query valve -o json | grep -o '"id": *"[^"]*"'
+}
+
+# Each node passes writes and scans of these namespaces on to leaders, which may run the other version.
+check_modes() {
+    local i name
+    for i in 1 2 3 4 $gateway; do
+        for name in hashed loose; do
+            gate_until "$name is written on node $i" "$flotilla" -e "$(at "$i")" -n $name kv put "k$i" "v$i"
+        done
+        gate_until "an assertion is added on node $i" \
+            "$flotilla" -e "$(at "$i")" -n facts assert new pump is "$1 $i" --key "$gate_dir/author"
+        FLOTILLA_ENDPOINT=$(at "$i") gate_until "node $i has the rows of all modes" has_other_rows
+    done
+}
+has_other_rows() { other_rows 2>/dev/null | cmp - "$gate_dir/rows"; }
+
+# The cluster of the released version.
+cluster_new "$gate_dir" 4 "$gate_config" || die 'init failed'
+must "$flotilla" cert authority "$gate_dir/tls"
+for i in 1 2 3 4; do
+    cp -r "$gate_dir/tls" "$gate_dir/$i/"
+    cluster_start $i || die "node $i did not start"
+done
+new_token && join $gateway "role = 'gateway', cluster = { join = '$(at 1),$(at 2)' },"
+new_token # used after the upgrade
+export FLOTILLA_CERTS=$gate_dir/anna
+for name in anna shop eve nightly; do must "$flotilla" cert user "$gate_dir/tls" "$gate_dir/$name"; done
+gate_until 'there is an administrator' "$flotilla" user create anna
+for name in shop bob eve nightly; do must "$flotilla" user create $name; done
+must "$flotilla" user grant shop write -n default --prefix shop/
+must "$flotilla" user grant bob read -n default
+must "$flotilla" user grant eve read -n default
+must "$flotilla" user password bob --file <(echo secret)
+must "$flotilla" cert revoke eve
+must "$flotilla" namespace create hashed --mode hash --buckets 4
+must "$flotilla" namespace create loose --mode eventual
+must "$flotilla" namespace create facts --mode assertion --buckets 2
+must "$flotilla" namespace create customers --mode hash --buckets 1 \
+    --shard-by <(echo "return function(key) return key:match('^[^/]*') end")
+for key in {alice,bob,carol,dave}/{1,2,3}; do
+    gate_until 'a customer is written' "$flotilla" -n customers kv put "$key" "$(printf %0500d 0)"
+done
+must "$flotilla" assert keygen "$gate_dir/author"
+for i in {1..10}; do
+    for name in hashed loose; do gate_until "$name is written" "$flotilla" -n $name kv put "k$i" "v$i"; done
+    gate_until 'an assertion is added' "$flotilla" -n facts assert new valve is "open $i" --key "$gate_dir/author"
+done
+gate_until 'all regions are healthy' gate_is_healthy
+gate_until 'a backup is made' "$flotilla" backup create "$gate_dir/old.backup"
+other_rows >"$gate_dir/rows" 2>/dev/null
+[ "$(wc -l <"$gate_dir/rows")" -eq 30 ] || die 'void: rows are missing'
+check_access
+
+# step PROGRAM NODE NAME
+step() {
+    replace "$@"
+    check_access
+    check_modes "$3"
+}
+readarray -t order < <(shuf -i 1-4)
+step "$current" "${order[0]}" upgraded1
+step "$current" "${order[1]}" upgraded2
+step "$released" "${order[0]}" taken-back
+step "$current" "${order[2]}" upgraded3
+refused 'pgrade' "$flotilla" cluster finalize
+step "$current" "${order[0]}" upgraded4
+step "$current" "${order[3]}" upgraded5
+gate_until 'all regions are healthy' gate_is_healthy
+refused 'cluster finalize' "$flotilla" user grant nightly backup
+step "$current" $gateway upgraded6
+gate_until 'the upgrade is final' "$flotilla" cluster finalize
+has_version_6() { "$flotilla" -e "$(at "$1")" status -o json | grep -q '"cluster_version": 6'; }
+for i in 1 2 3 4; do gate_until "store $i has version 6" has_version_6 $i; done
+
+# cuts NAMESPACE SHARD_KEY PATTERN: succeeds if the region of the shard key begins with the pattern, after its bucket.
+cuts() { "$flotilla" region find -n "$1" "shard=$2" | grep -E ":.x00.x0[01]$3" | grep -q start; }
+cut_facts() { "$flotilla" region split -n facts "shard=$1" && cuts facts "$1" .x; }
+for subject in valve pump; do gate_until "the shard of $subject is divided" cut_facts $subject; done
+must "$flotilla" -n facts assert new valve is 'open 1' --key "$gate_dir/author" # a duplicate
+check_modes divided
+[ "$("$flotilla" -n facts assert query pump -o json | grep -c '"stamp"')" -eq 40 ] || die 'assertions are missing'
+mkdir -p "$gate_dir/divide/rules"
+echo "return { scope = { namespace = 'customers' }, split = { max_bytes = 2000 },
+  split_key = function(key) return key:match('^[^/]*') end }" >"$gate_dir/divide/rules/customers.lua"
+must "$flotilla" policy push "$gate_dir/divide" --no-preview
+gate_until 'the rule divides the bucket' cuts customers dave '(bob|carol|dave)$'
+[ "$("$flotilla" -n customers kv dump 2>/dev/null | grep -c '"key')" -eq 12 ] || die 'customers are missing'
+
+must "$flotilla" user grant nightly backup
+gate_until 'the backup job works' as nightly backup create "$gate_dir/new.backup" --since "$gate_dir/old.backup"
+must "$flotilla" backup verify "$gate_dir/old.backup" "$gate_dir/new.backup"
+step "$current" "${order[0]}" restarted
+for name in upgraded{1..6} taken-back restarted; do gate_read "$name"; done
+upgrade_compare_replicas
+must "$flotilla" audit verify
+join 6
+
+cluster_kill 1
+refused 'needs storage version 6' "$released" start --config "$gate_dir/1.lua"
+cluster_start 1 || die 'node 1 did not start again'
+upgrade_check_logs "$gate_dir"/?.log
+
+cluster_stop || die 'a node did not exit cleanly'
+unset FLOTILLA_CERTS
+flotilla=$released
+cluster_run "$gate_dir/released" 1 'storage = { ballast_bytes = 0 },'
+must "$released" restore "$gate_dir"/{old,new}.backup --namespace facts
+has_all_facts() { [ "$("$released" -n facts assert query pump -o json | grep -c '"stamp"')" -eq 40 ]; }
+gate_until 'the released version finds the assertions of late slots' has_all_facts
+gate_end

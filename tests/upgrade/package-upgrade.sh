@@ -1,0 +1,13 @@
+#!/usr/bin/env bash
+# Executes docs/guides/upgrade.md on three hosts, which docs/guides/cluster.md has set up with the program of 0.5. That is
+# built from the project's history, once, and put into a copy of the present package.
+# shellcheck source=../lib/hosts-lib.sh
+. "$(dirname "$0")/../lib/hosts-lib.sh"
+build_released c70f6ca4
+make_packages "$tmp/present"
+repack "$tmp"/present/flotilla_*.deb 0.5.0 "$released" "$tmp/packages"
+for i in 1 2 3; do host_new $i; done
+run_guide cluster
+for i in 1 2 3; do cp "$tmp"/present/flotilla_*.deb "$tmp/host$i/root/"; done
+run_guide upgrade
+hosts_end

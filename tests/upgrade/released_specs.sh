@@ -1,0 +1,98 @@
+#!/usr/bin/env bash
+# Runs the specs of the released versions, taken from the project's history, on today's product.
+#
+#   tests/upgrade/released_specs.sh            the quick ones
+#   tests/upgrade/released_specs.sh changed    those of the last release that differ from today's
+#   tests/upgrade/released_specs.sh all
+#
+# A spec runs either with the scripts of its own release, as in a user's full copy of lua/, or with today's. Of the
+# first release's plain specs only two can run with today's scripts. The others bring their own imitation of a view,
+# which has only the old names of fields, or expect messages for which the next release's specs expect other words.
+# shellcheck source=../lib/released-lib.sh
+. "$(dirname "$0")/../lib/released-lib.sh"
+export LUA_INIT='if jit then jit.off() end' # as today's spec/helper.lua does
+unset SEED
+[ -e "$FLOTILLA_BUILD/lua/flotilla/simcore.so" ] || die 'there is no flotilla.sim: run make build first'
+
+first=c9a489a second=48b6aeb3
+later=$(grep -v -e $first -e $second <<<"$releases")
+command -v busted >/dev/null || skip 'the specs of released versions need busted (scripts/deps.sh test)'
+for release in $first $second $later; do need_commit "$release"; done
+
+# passes TITLE COMMAND...: runs specs in `dir`. A run without any spec fails.
+passes() {
+    if ! (cd "$dir" && "${@:2}") >"$tmp/out" 2>&1 || ! grep -q '^[1-9][0-9]* success' "$tmp/out"; then
+        failed=1
+        cat "$tmp/out"
+    fi
+    echo "$1: $(grep '^[0-9]* success' "$tmp/out")"
+}
+
+# check RELEASE own|today ARGUMENT...: runs busted with these arguments on the specs of RELEASE.
+check() {
+    unpack "$1" "$2"
+    passes "$1, $2 scripts, busted ${*:3}" busted "${@:3}"
+}
+
+# check_examples RELEASE PATTERN: runs the specs of the release's examples in these folders, as their users do.
+check_examples() {
+    local spec kind
+    unpack "$1" own
+    for spec in $(git ls-tree -r -d --name-only "$1" examples | grep "^examples/$2/spec$"); do
+        [[ $spec == examples/apps/* ]] && kind=app || kind=policy
+        passes "$1, flotilla $kind test ${spec%/spec}" "$FLOTILLA_BUILD/bin/flotilla" $kind test "${spec%/spec}"
+    done
+}
+
+# rewritten PATH...: as `changed`, but without the specs that have only gained whole cases.
+rewritten() {
+    local file
+    for file in $(changed "$@"); do
+        git diff --no-color --no-ext-diff -U0 "$last" -- "$file" | awk '
+            /^@@/ { in_hunks = at_start = 1; next }
+            !in_hunks || /^. *(--.*)?$/ { next }
+            /^-/ || at_start && !/^\+ *(it|describe)\(/ { exit 1 }
+            { at_start = 0 }' || echo "$file"
+    done
+}
+
+if [ "${1:-}" = changed ]; then
+    # The first needs a node. The other two test a part of the program, and the simulator's model.
+    for spec in $(rewritten 'spec/*_spec.lua' ':!spec/'{client,repository,sim/redis_model}_spec.lua); do
+        case ${spec%/*} in
+        spec) check "$last" today "$spec" ;;
+        spec/sim) check "$last" today --run=sim "$spec" ;;
+        esac
+    done
+    # The apps are among the quick ones.
+    for folder in $(rewritten examples ':!*.md' ':!examples/apps' | cut -d / -f 2 | uniq); do
+        check_examples "$last" "$folder"
+    done
+    exit $failed
+fi
+
+check $first own --run=sim
+check $first today spec/{split,values}_spec.lua
+if [ "${1:-}" = all ]; then
+    check $first today --run=sim
+    check $second own --run=sim
+    check $second today --run=sim
+    check $second today --exclude-pattern=^client # that spec needs a node, and runs no policy
+    for release in $later; do
+        check "$release" own --run=sim
+        check "$release" today --run=sim
+        check "$release" today --exclude-pattern=^client
+        check_examples "$release" '.*'
+    done
+else
+    check $second own --run=sim spec/sim/{aliases,cluster,disks,leaders,replicas}_spec.lua
+    check $second today spec/{admin,balance,examples,merge,move,placement,repair,replicas,split,values}_spec.lua
+    check 8ff4508a today spec/round_spec.lua # slow, and the same file up to c70f6ca4
+    for release in $later; do
+        check "$release" own --run=sim spec/sim/{aliases,decisions,leaders,pause}_spec.lua
+        check "$release" today --run=sim spec/sim/{leaders,pause}_spec.lua
+        check "$release" today spec/{admin,examples,merge,move,placement,repair,split,verbs}_spec.lua
+        check_examples "$release" 'apps/.*'
+    done
+fi
+exit $failed
