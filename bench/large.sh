@@ -25,7 +25,7 @@ cd "$(dirname "$0")/.." || exit 2
 need_program
 current=$flotilla released=${1:-} loadgen=$(dirname "$flotilla")/loadgen
 [ -x "$loadgen" ] || die "there is no $loadgen: run make build-all first"
-[[ -n $released || ${SIDES:-} = now ]] || build_released c70f6ca4
+[[ -n $released || ${SIDES:-} = now ]] || build_released 0.5
 mb=${MB:-4000} value=${VALUE:-1000} patience=${PATIENCE:-70} config='storage = { ballast_bytes = 0 },' client=''
 keys=$((mb * 1000000 / (value + 16)))
 tmp=$(mktemp -d "${TMPDIR:-/tmp}/flotilla-bench-XXXXXX")

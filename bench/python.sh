@@ -14,7 +14,7 @@ trap 'exit 130' INT TERM
 FLOTILLA_LIBRARY=$(dirname "$flotilla")/../lib/libflotilla.so
 export FLOTILLA_LIBRARY PYTHONDONTWRITEBYTECODE=1
 
-git archive 8ff4508a client/python | tar -x -C "$tmp" || die "commit 8ff4508a is not in this clone's history"
+git archive "$(commit_of 0.3)" client/python | tar -x -C "$tmp" || die "release 0.3 is not in this clone's history"
 cluster_run "$tmp" 1 'storage = { ballast_bytes = 0 },'
 
 # measure NAME ROOT WAY

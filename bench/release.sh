@@ -31,7 +31,7 @@ current=$flotilla released=${RELEASED:-} bin=$(dirname "$flotilla")
 parts=(keys txn calls redis regions values cpu delays)
 for part; do [[ " ${parts[*]} " = *" $part "* ]] || die "unknown part \"$part\" (${parts[*]})"; done
 [ $# = 0 ] || parts=("$@")
-[ -n "$released" ] || build_released c70f6ca4
+[ -n "$released" ] || build_released 0.5
 keys=64000 regions=64 jobs=1500 each=${SECONDS_EACH:-1} order=(released current)
 dir=$(mktemp -d "${TMPDIR:-/tmp}/flotilla-bench-XXXXXX")
 declare -A program=([released]=$released [current]=$current)

@@ -100,9 +100,9 @@ regions_part() {
 
 # Measures the CPU time of two idle clusters with REGIONS regions, of release 0.4 and of this version, in the same minutes.
 idle_part() {
-    local wanted=${REGIONS:-10000} flotilla=$flotilla released commit=e2913320 name rep old new idle=60
-    git cat-file -e $commit 2>/dev/null || { echo "bench: commit $commit is not in this clone"; return; }
-    build_released $commit
+    local wanted=${REGIONS:-10000} flotilla=$flotilla released name rep old new idle=60
+    has_release 0.4 || { echo "bench: release 0.4 is not in this clone"; return; }
+    build_released 0.4
     local -A program=([released]=$released [current]=$flotilla)
     for name in released current; do
         start_cluster $name "${program[$name]}" "$dir/$name" 3
@@ -138,9 +138,9 @@ raft_part() {
 # Prints the scorecard of today's policies, and of the released ones if this clone has them in its history.
 # That release has neither rules nor flags, so it runs only the first cases.
 scorecard_part() {
-    local release=48b6aeb3
+    local release=0.2
     scorecard today=lua
-    if git cat-file -e $release 2>/dev/null && git archive $release lua | tar -x -C "$dir"; then
+    if has_release $release && git archive "$(commit_of $release)" lua | tar -x -C "$dir"; then
         scorecard "$release=$dir/lua" hot-regions hot-range zipf hot-writes moving-spot slow-store added-stores
     fi
 }

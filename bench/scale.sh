@@ -9,7 +9,7 @@
 # The speed of a shared machine changes, so the clusters take REPS turns (A B B A). A row has their means.
 #
 # Values have 128 bytes, every key exists, and the policies run. RELEASED names the program of the last release; without
-# it, that is built from the history. VERSIONS=now measures only this version, and 'now e2913320' starts it first.
+# it, that is built from the history. VERSIONS=now measures only this version, and 'now 0.4' starts it first.
 set -uo pipefail
 # shellcheck source=../scripts/lib.sh
 . "$(dirname "$0")/../scripts/lib.sh"
@@ -23,10 +23,10 @@ loadgen=$(dirname "$current")/loadgen
 [ -x "$loadgen" ] || die "there is no $loadgen: run make build-all first"
 [ $# -gt 0 ] || set -- regions data
 for part; do [[ $part =~ ^(regions|data)$ ]] || die "unknown part \"$part\" (regions, data)"; done
-read -ra versions <<<"${VERSIONS:-e2913320 now}"
-[[ -n $released || ${versions[*]} = now ]] || build_released e2913320
+read -ra versions <<<"${VERSIONS:-0.4 now}"
+[[ -n $released || ${versions[*]} = now ]] || build_released 0.4
 dir=$(mktemp -d "${TMPDIR:-/tmp}/flotilla-bench-XXXXXX")
-declare -A program=([e2913320]=$released [now]=$current)
+declare -A program=([0.4]=$released [now]=$current)
 trap 'kill_clusters; rm -rf "$dir"' EXIT
 trap 'exit 130' INT TERM
 

@@ -15,7 +15,8 @@
 #   cluster_stop               SIGTERM to all nodes, and waits; fails if one of them does not exit with 0
 #
 # These functions end only processes that they have started, by their ids.
-flotilla=${FLOTILLA:-$(cd "$(dirname "${BASH_SOURCE[0]}")/.." && pwd)/build/release/bin/flotilla}
+project_root=$(cd "$(dirname "${BASH_SOURCE[0]}")/.." && pwd)
+flotilla=${FLOTILLA:-$project_root/build/release/bin/flotilla}
 pid='' endpoint='' node_dir=''
 
 die() {
@@ -27,15 +28,21 @@ need_program() {
     [ -x "$flotilla" ] || die "there is no $flotilla: run make build first (or set FLOTILLA)"
 }
 
-# build_released [COMMIT]: sets $released to the program of a released commit, by default the first. Builds it from the
+# The releases of releases.txt, such as 0.1. commit_of also accepts a commit, and prints it unchanged.
+all_releases() { awk '/^[0-9]/ { print $1 }' "$project_root/releases.txt"; }
+last_release() { all_releases | tail -1; }
+commit_of() { awk -v name="$1" '$1 == name "" { name = $2 } END { print name }' "$project_root/releases.txt"; }
+has_release() { git -C "$project_root" cat-file -e "$(commit_of "$1")" 2>/dev/null; }
+
+# build_released [RELEASE]: sets $released to the program of a release, by default the first. Builds it from the
 # project's history, once.
 build_released() {
-    local commit=${1:-c9a489a} root tree
-    root=$(cd "$(dirname "${BASH_SOURCE[0]}")/.." && pwd)
+    local commit root=$project_root tree
+    commit=$(commit_of "${1:-0.1}")
     tree=$root/build/released-$commit
     released=$tree/build/release/bin/flotilla
     [ -x "$released" ] && return
-    git -C "$root" cat-file -e "$commit" 2>/dev/null || {
+    has_release "$commit" || {
         echo "SKIP: commit $commit is not in this clone's history"
         exit 77
     }

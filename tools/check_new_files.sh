@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Runs a checker on the files that were added after commit 48b6aeb3. Older files were not written for these checkers.
+# Runs a checker on the files that were added after release 0.2. Older files were not written for these checkers.
 #
 #   tools/check_new_files.sh shellcheck | luacheck | types | eslint | flake8 | mypy
 #   tools/check_new_files.sh app_types PROGRAM      what `flotilla app new` writes, with its own settings for editors
@@ -9,7 +9,8 @@
 # (exit code 77), or fails if CI=true.
 set -euo pipefail
 cd "$(dirname "$0")/.."
-base=48b6aeb3
+. scripts/lib.sh
+base=$(commit_of 0.2)
 luals_version=3.17.1
 eslint_version=9.39.1
 
@@ -32,7 +33,7 @@ all_files() {
 
 # A file that was moved is not new.
 only_new() {
-    grep -xFf <(git diff --name-only -C -l0 --diff-filter=A $base -- '*.sh' '*.bash' '*.lua' '*.py' &&
+    grep -xFf <(git diff --name-only -C -l0 --diff-filter=A "$base" -- '*.sh' '*.bash' '*.lua' '*.py' &&
         git ls-files --others --exclude-standard) || true
 }
 without_tests() { grep -vE '(^|/)(spec|tests|hostile|fuzz)/'; }
@@ -106,7 +107,7 @@ check_javascript() {
     echo 'eslint: no findings'
 }
 
-git cat-file -e $base 2>/dev/null || missing "commit $base is not in this clone's history, so the new files are not known"
+has_release "$base" || missing "commit $base is not in this clone's history, so the new files are not known"
 case ${1:-} in
 shellcheck) check '\.(sh|bash)$' '\.(sh|bash|shellcheckrc)$' shellcheck --external-sources --source-path=SCRIPTDIR --source-path=. ;;
 luacheck) check '\.lua$' '^\.luacheckrc$' luacheck --quiet --no-color ;;

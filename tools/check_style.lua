@@ -284,6 +284,18 @@ local function check_manual(files)
   end
 end
 
+-- The release notes and releases.txt name the same releases and commits.
+local function check_releases()
+  local listed, noted = {}, {}
+  for release, commit in read('releases.txt'):gmatch '\n([%d.]+) +(%x+)' do listed[#listed + 1] = release .. ' ' .. commit end
+  for release, commit in read('CHANGELOG.md'):gmatch '\n## ([%d.]+) %(commit (%x+)%)' do
+    table.insert(noted, 1, release .. ' ' .. commit)
+  end
+  if table.concat(listed, ', ') ~= table.concat(noted, ', ') then
+    bad('releases.txt', 1, 'differs from the headings of CHANGELOG.md: ' .. table.concat(noted, ', '))
+  end
+end
+
 -- Returns the anchors of a page's headings, as a set.
 local known_anchors = {}
 local function anchors_of(text)
@@ -458,6 +470,7 @@ for _, file in ipairs(files) do
 end
 check_readmes(files)
 check_manual(files)
+check_releases()
 check_traps(files)
 check_faults()
 check_metrics(files)

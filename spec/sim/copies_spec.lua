@@ -1,14 +1,20 @@
 -- A folder with one changed script of an earlier release, among today's shipped ones. The copies come from the history.
 local sim = require 'flotilla.sim'
 
+local commits = {}
+for line in io.lines 'releases.txt' do
+  local release, commit = line:match '^([%d.]+) +(%x+)'
+  if release then commits[release] = commit end
+end
+
 local function released(release, file)
-  local git = assert(io.popen(('git show %s:lua/%s 2>/dev/null'):format(release, file)))
+  local git = assert(io.popen(('git show %s:lua/%s 2>/dev/null'):format(commits[release], file)))
   local text = git:read '*a'
   git:close()
   return text ~= '' and text or nil
 end
 
-if not released('c9a489a', 'pd.lua') then return pending 'the releases are not in the history of this clone' end
+if not released('0.1', 'pd.lua') then return pending 'the releases are not in the history of this clone' end
 
 ---@type Sim.Cluster
 local c
@@ -27,7 +33,7 @@ end
 local FILES = { 'balance.lua', 'merge.lua', 'move.lua', 'placement.lua', 'repair.lua', 'split.lua', 'lib/answer.lua',
   'lib/args.lua', 'lib/round.lua', 'lib/values.lua' }
 
-for _, release in ipairs { 'c9a489a', '48b6aeb3' } do
+for _, release in ipairs { '0.1', '0.2' } do
   describe('a copy from ' .. release, function()
     after_each(function() c:close() end)
 

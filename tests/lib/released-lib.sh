@@ -1,8 +1,7 @@
 # shellcheck shell=bash disable=SC2034
 # For the scripts that run the tests of releases on today's product. Source it first.
 #
-#   $releases   the commits in the release notes, oldest first
-#   $last       the newest of them
+#   $last   the newest release
 set -uo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")/../.." || exit 2
 # shellcheck source=../../scripts/lib.sh
@@ -10,16 +9,15 @@ cd "$(dirname "${BASH_SOURCE[0]}")/../.." || exit 2
 need_program
 FLOTILLA_BUILD=$(cd "$(dirname "$flotilla")/.." && pwd)
 export FLOTILLA_BUILD FLOTILLA=$FLOTILLA_BUILD/bin/flotilla
-releases=$(sed -n 's/^## .* (commit \(.*\))$/\1/p' CHANGELOG.md | tac | grep .) || die 'no releases in CHANGELOG.md'
-last=${releases##*$'\n'} failed=0
+last=$(last_release) failed=0
 tmp=$(mktemp -d)
 trap 'rm -rf "$tmp"' EXIT
 
 skip() { echo "SKIP: $*" && exit 77; }
-need_commit() { git cat-file -e "$1" 2>/dev/null || skip "commit $1 is not in this clone's history"; }
+need_release() { has_release "$1" || skip "release $1 is not in this clone's history"; }
 
 # changed PATH...: prints the files of the last release that are different today, or gone.
-changed() { git diff --name-only --no-renames --diff-filter=a "$last" -- "$@"; }
+changed() { git diff --name-only --no-renames --diff-filter=a "$(commit_of "$last")" -- "$@"; }
 
 # amend RELEASE: applies its part of released_differences.txt to `dir`.
 amend() {
@@ -38,7 +36,7 @@ unpack() {
     dir=$tmp/$1-$2
     [ ! -d "$dir" ] || return 0
     mkdir "$dir"
-    git archive "$1" | tar -x -C "$dir" || die "no copy of $1"
+    git archive "$(commit_of "$1")" | tar -x -C "$dir" || die "no copy of $1"
     if [ "$2" = today ]; then
         find "${product[@]/#/$dir/}" -type f ! -name README.md -delete 2>/dev/null # specs run a README's examples
         tar -c --exclude README.md "${product[@]}" | tar -x -C "$dir" || die "no copy of today's scripts"

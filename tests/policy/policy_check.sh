@@ -74,40 +74,41 @@ find "$own" -name '*.lua' -exec sed -i '$a -- changed' {} +
 run 0 "$flotilla" policy check "$own"
 [[ $out != *'do not replace'* ]] || failed "a shipped file lacks its mark (lua/README.md): $out"
 
-if git cat-file -e e2913320 2>/dev/null; then
+if has_release 0.4; then
     case_of "each file of a release, among today's others"
-    for release in c9a489a 48b6aeb3 8ff4508a e2913320; do
-        for file in $(git diff --name-only --diff-filter=M --relative=lua $release -- lua ':!lua/types' ':!lua/redis' ':!*.md'); do
+    for release in 0.1 0.2 0.3 0.4; do
+        commit=$(commit_of $release)
+        for file in $(git diff --name-only --diff-filter=M --relative=lua "$commit" -- lua ':!lua/types' ':!lua/redis' ':!*.md'); do
             rm -r "$own" && mkdir -p "$own/$(dirname "$file")"
-            { git show "$release:lua/$file" && echo '-- changed'; } >"$own/$file"
+            { git show "$commit:lua/$file" && echo '-- changed'; } >"$own/$file"
             run 0 "$flotilla" policy check "$own"
-            [[ $file == lib/args.lua && $release =~ c9a489a|48b6aeb3 ]] || says "differ from them: $file"
+            [[ $file == lib/args.lua && $release == 0.[12] ]] || says "differ from them: $file"
             [[ $out != *warning:* ]] || failed "$out"
         done
     done
 
     case_of 'a copy that would ignore a newer field of a rule'
     rm -r "$own" && mkdir -p "$own/lib/rules" "$own/rules"
-    git show 8ff4508a:lua/lib/rules/hard.lua >"$own/lib/rules/hard.lua"
+    git show "$(commit_of 0.3)":lua/lib/rules/hard.lua >"$own/lib/rules/hard.lua"
     check 0 'voters = 3'
     check 1 'max_per = { zone = 1 }'
     errs 'rules/eu.lua:1: your lib/rules/hard.lua'
-    git show 8ff4508a:lua/lib/rules.lua >"$own/lib/rules.lua"
+    git show "$(commit_of 0.3)":lua/lib/rules.lua >"$own/lib/rules.lua"
     check 0 'voters = 3'
     check 1 'max_per = { zone = 1 }'
     errs 'rules/eu.lua:1: your lib/rules/hard.lua'
 
     for file in lib/rules/hard lib/rules/relations lib/rules lib/ranks; do
         rm -r "${own:?}/lib" && mkdir -p "$own/lib/rules"
-        git show "e2913320:lua/$file.lua" >"$own/$file.lua"
+        git show "$(commit_of 0.4):lua/$file.lua" >"$own/$file.lua"
         check 0 'together = true, max_leaders = 2'
         check 1 'max_replicas = 2'
         errs "rules/eu.lua:1: your $file.lua"
     done
 
     case_of 'the advice for a full copy'
-    for release in c9a489a 48b6aeb3 8ff4508a; do
-        rm -r "$own" && mkdir "$own" && git archive $release:lua | tar -x -C "$own"
+    for release in 0.1 0.2 0.3; do
+        rm -r "$own" && mkdir "$own" && git archive "$(commit_of $release)":lua | tar -x -C "$own"
         run 0 "$flotilla" policy check "$own"
         [[ $out != *'so delete them'* ]] || failed "$out"
         says 'make a new folder with only the files that you have added, and pd.lua'

@@ -130,13 +130,13 @@ fi
 run 3 env PATH=/nowhere "$f" policy test "$new"
 errs 'apt-get install luajit'
 
-for release in c9a489a 48b6aeb3; do
+for release in 0.1 0.2; do
     case_of "the scripts of $release"
-    if ! git cat-file -e $release 2>/dev/null; then
-        echo "SKIP: commit $release is not in this clone's history"
+    if ! has_release $release; then
+        echo "SKIP: release $release is not in this clone's history"
         continue
     fi
-    rm -r "$own" && mkdir "$own" && git archive $release:lua | tar -x -C "$own"
+    rm -r "$own" && mkdir "$own" && git archive "$(commit_of $release)":lua | tar -x -C "$own"
     agree 0
     run 0 "$f" status
     for file in "$own"/*.lua "$own"/lib/*.lua; do run 0 "$f" policy check "$file"; done

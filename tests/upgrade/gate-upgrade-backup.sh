@@ -2,11 +2,11 @@
 # Redis keys have new rows from cluster version 5 on, which the fourth release misreads. Tests that a backup made before
 # the upgrade is final goes back to that release, and that a later one is refused there, by both programs.
 #
-#   tests/upgrade/gate-upgrade-backup.sh [RELEASED_PROGRAM]     default: builds commit e2913320 from the project's history, once
+#   tests/upgrade/gate-upgrade-backup.sh [RELEASED_PROGRAM]     default: builds release 0.4 from the project's history, once
 released=${1:-}
 # shellcheck source=../lib/gate.sh
 . "$(dirname "$0")/../lib/gate.sh"
-[ -n "$released" ] || build_released e2913320
+[ -n "$released" ] || build_released 0.4
 current=$flotilla
 gate_config+=" redis = { address = '127.0.0.1:0' },"
 

@@ -5,13 +5,13 @@
 #   - Keys of every type that the release has written stay as they are.
 #   - A script that writes more than the release allows is refused until the upgrade is final. Large replies work always.
 #
-#   tests/upgrade/gate-upgrade-calls.sh [RELEASED_PROGRAM]     default: builds commit e2913320 from the project's history, once
+#   tests/upgrade/gate-upgrade-calls.sh [RELEASED_PROGRAM]     default: builds release 0.4 from the project's history, once
 #
 # PAUSE_MAX_MS (1000): the longest time that a request of the client may take.
 released=${1:-}
 # shellcheck source=../lib/lib-upgrade.sh
 . "$(dirname "$0")/../lib/lib-upgrade.sh"
-[ -n "$released" ] || build_released e2913320
+[ -n "$released" ] || build_released 0.4
 flotilla=$released
 gate_config+=" redis = { address = '127.0.0.1:0' },"
 gate_begin 4

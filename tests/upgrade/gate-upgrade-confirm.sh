@@ -2,11 +2,11 @@
 # Replicas confirm copies and backups from cluster version 6 on. Tests that both work beside stores of the fifth release,
 # unconfirmed, and that the program of that release makes backups of the upgraded cluster.
 #
-#   tests/upgrade/gate-upgrade-confirm.sh [RELEASED_PROGRAM]     default: builds commit c70f6ca4 from the project's history, once
+#   tests/upgrade/gate-upgrade-confirm.sh [RELEASED_PROGRAM]     default: builds release 0.5 from the project's history, once
 released=${1:-}
 # shellcheck source=../lib/lib-upgrade.sh
 . "$(dirname "$0")/../lib/lib-upgrade.sh"
-[ -n "$released" ] || build_released c70f6ca4
+[ -n "$released" ] || build_released 0.5
 
 restart() {
     flotilla=$current

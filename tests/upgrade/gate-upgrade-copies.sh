@@ -2,13 +2,13 @@
 # Tests that the only replica of a large region moves between the fourth release and this version, in both directions,
 # and as data files once the upgrade is final. Then its namespace is dropped, and the space must come back.
 #
-#   tests/upgrade/gate-upgrade-copies.sh [RELEASED_PROGRAM]     default: builds commit e2913320 from the project's history, once
+#   tests/upgrade/gate-upgrade-copies.sh [RELEASED_PROGRAM]     default: builds release 0.4 from the project's history, once
 released=${1:-}
 # shellcheck source=../lib/lib-upgrade.sh
 . "$(dirname "$0")/../lib/lib-upgrade.sh"
 # shellcheck source=../lib/lone-region-lib.sh
 . "$(dirname "$0")/../lib/lone-region-lib.sh"
-[ -n "$released" ] || build_released e2913320
+[ -n "$released" ] || build_released 0.4
 flotilla=$released
 gate_begin 2
 

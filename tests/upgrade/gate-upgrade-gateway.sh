@@ -4,11 +4,11 @@
 #   - The gateway does not know that built-in procedures need the right `push`. The store refuses them all the same.
 #   - No node of that release takes a dry run for a call.
 #
-#   tests/upgrade/gate-upgrade-gateway.sh [RELEASED_PROGRAM]     default: builds commit e2913320 from the project's history, once
+#   tests/upgrade/gate-upgrade-gateway.sh [RELEASED_PROGRAM]     default: builds release 0.4 from the project's history, once
 released=${1:-}
 # shellcheck source=../lib/lib-upgrade.sh
 . "$(dirname "$0")/../lib/lib-upgrade.sh"
-[ -n "$released" ] || build_released e2913320
+[ -n "$released" ] || build_released 0.4
 flotilla=$released
 app=$gate_dir/app
 

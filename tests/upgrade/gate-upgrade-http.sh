@@ -2,11 +2,11 @@
 # Tests that a write with an Idempotency-Key takes effect once across the upgrade from the fourth release, whichever
 # program gets its repeat. Nodes 1 and 2 are stores, and node 3 is a gateway that is upgraded last.
 #
-#   tests/upgrade/gate-upgrade-http.sh [RELEASED_PROGRAM]     default: builds commit e2913320 from the project's history, once
+#   tests/upgrade/gate-upgrade-http.sh [RELEASED_PROGRAM]     default: builds release 0.4 from the project's history, once
 released=${1:-}
 # shellcheck source=../lib/gate.sh
 . "$(dirname "$0")/../lib/gate.sh"
-[ -n "$released" ] || build_released e2913320
+[ -n "$released" ] || build_released 0.4
 current=$flotilla flotilla=$released
 export FLOTILLA_HTTP_DATA_API=true
 gate_begin 2

@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
 # Kills a cluster of the released version during splits, merges and moves, and starts this version on its data.
 #
-#   tests/upgrade/gate-upgrade-killed.sh [ROUNDS [RELEASED_PROGRAM]]      default: 2 rounds; builds commit c9a489a, once
+#   tests/upgrade/gate-upgrade-killed.sh [ROUNDS [RELEASED_PROGRAM]]      default: 2 rounds; builds release 0.1, once
 #
 # Each kill ends all four nodes of a new cluster at once, while a client writes. Then this version must open the stores,
 # have every acknowledged write, make all regions healthy, hold equal replicas, and log no error.

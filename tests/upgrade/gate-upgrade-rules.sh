@@ -6,13 +6,13 @@
 #   - Upgraded nodes have a Redis port. Pub/sub works at once; keys are refused until the upgrade is final.
 #   - Then 2+2+1 holds, serves through the loss of each zone, and holds again.
 #
-#   tests/upgrade/gate-upgrade-rules.sh [RELEASED_PROGRAM]     default: builds commit 8ff4508a from the project's history, once
+#   tests/upgrade/gate-upgrade-rules.sh [RELEASED_PROGRAM]     default: builds release 0.3 from the project's history, once
 #
 # PAUSE_MAX_MS (1000): the longest time that a request of the client may take.
 released=${1:-}
 # shellcheck source=../lib/lib-upgrade.sh
 . "$(dirname "$0")/../lib/lib-upgrade.sh"
-[ -n "$released" ] || build_released 8ff4508a
+[ -n "$released" ] || build_released 0.3
 flotilla=$released
 zones=('' a b c a b)
 

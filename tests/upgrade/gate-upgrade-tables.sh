@@ -1,11 +1,11 @@
 #!/usr/bin/env bash
 # Tests that indexes which the fifth release has begun to build end exact, while stores of both releases build and write.
 #
-#   tests/upgrade/gate-upgrade-tables.sh [RELEASED_PROGRAM]     default: builds commit c70f6ca4 from the project's history, once
+#   tests/upgrade/gate-upgrade-tables.sh [RELEASED_PROGRAM]     default: builds release 0.5 from the project's history, once
 released=${1:-}
 # shellcheck source=../lib/lib-upgrade.sh
 . "$(dirname "$0")/../lib/lib-upgrade.sh"
-[ -n "$released" ] || build_released c70f6ca4
+[ -n "$released" ] || build_released 0.5
 
 restart() {
     flotilla=$current

@@ -7,13 +7,13 @@
 #   - Its namespaces, which have no slots, are split inside their buckets. It can still restore them.
 #   - Rows, the audit log, a join token and a backup of the released version stay good.
 #
-#   tests/upgrade/gate-upgrade-users.sh [RELEASED_PROGRAM]     default: builds commit 48b6aeb3 from the project's history, once
+#   tests/upgrade/gate-upgrade-users.sh [RELEASED_PROGRAM]     default: builds release 0.2 from the project's history, once
 #
 # PAUSE_MAX_MS (1000): the longest time that a request of the client may take.
 released=${1:-}
 # shellcheck source=../lib/lib-upgrade.sh
 . "$(dirname "$0")/../lib/lib-upgrade.sh"
-[ -n "$released" ] || build_released 48b6aeb3
+[ -n "$released" ] || build_released 0.2
 flotilla=$released
 gateway=5
 

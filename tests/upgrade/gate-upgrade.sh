@@ -6,7 +6,7 @@
 #   - After the upgrade the nodes are restarted one by one. Again clients see no error and no long pause.
 #   - At the end the replicas are equal, and no node has logged an error.
 #
-#   tests/upgrade/gate-upgrade.sh [RELEASED_PROGRAM]      default: builds commit c9a489a from the project's history, once
+#   tests/upgrade/gate-upgrade.sh [RELEASED_PROGRAM]      default: builds release 0.1 from the project's history, once
 #
 # PAUSE_MAX_MS (1000): the longest time that a request of the client may take.
 # FLOTILLA_SHARED (../shared): its folder `released` has data of released versions. With CI=true it must be there.

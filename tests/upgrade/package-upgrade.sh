@@ -3,7 +3,7 @@
 # built from the project's history, once, and put into a copy of the present package.
 # shellcheck source=../lib/hosts-lib.sh
 . "$(dirname "$0")/../lib/hosts-lib.sh"
-build_released c70f6ca4
+build_released 0.5
 make_packages "$tmp/present"
 repack "$tmp"/present/flotilla_*.deb 0.5.0 "$released" "$tmp/packages"
 for i in 1 2 3; do host_new $i; done

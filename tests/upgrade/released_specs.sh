@@ -14,10 +14,10 @@ export LUA_INIT='if jit then jit.off() end' # as today's spec/helper.lua does
 unset SEED
 [ -e "$FLOTILLA_BUILD/lua/flotilla/simcore.so" ] || die 'there is no flotilla.sim: run make build first'
 
-first=c9a489a second=48b6aeb3
-later=$(grep -v -e $first -e $second <<<"$releases")
+first=0.1 second=0.2
+later=$(all_releases | tail -n +3)
 command -v busted >/dev/null || skip 'the specs of released versions need busted (scripts/deps.sh test)'
-for release in $first $second $later; do need_commit "$release"; done
+for release in $first $second $later; do need_release "$release"; done
 
 # passes TITLE COMMAND...: runs specs in `dir`. A run without any spec fails.
 passes() {
@@ -38,7 +38,7 @@ check() {
 check_examples() {
     local spec kind
     unpack "$1" own
-    for spec in $(git ls-tree -r -d --name-only "$1" examples | grep "^examples/$2/spec$"); do
+    for spec in $(git ls-tree -r -d --name-only "$(commit_of "$1")" examples | grep "^examples/$2/spec$"); do
         [[ $spec == examples/apps/* ]] && kind=app || kind=policy
         passes "$1, flotilla $kind test ${spec%/spec}" "$FLOTILLA_BUILD/bin/flotilla" $kind test "${spec%/spec}"
     done
@@ -48,7 +48,7 @@ check_examples() {
 rewritten() {
     local file
     for file in $(changed "$@"); do
-        git diff --no-color --no-ext-diff -U0 "$last" -- "$file" | awk '
+        git diff --no-color --no-ext-diff -U0 "$(commit_of "$last")" -- "$file" | awk '
             /^@@/ { in_hunks = at_start = 1; next }
             !in_hunks || /^. *(--.*)?$/ { next }
             /^-/ || at_start && !/^\+ *(it|describe)\(/ { exit 1 }
@@ -87,7 +87,7 @@ if [ "${1:-}" = all ]; then
 else
     check $second own --run=sim spec/sim/{aliases,cluster,disks,leaders,replicas}_spec.lua
     check $second today spec/{admin,balance,examples,merge,move,placement,repair,replicas,split,values}_spec.lua
-    check 8ff4508a today spec/round_spec.lua # slow, and the same file up to c70f6ca4
+    check 0.3 today spec/round_spec.lua # slow, and the same file up to 0.5
     for release in $later; do
         check "$release" own --run=sim spec/sim/{aliases,decisions,leaders,pause}_spec.lua
         check "$release" today --run=sim spec/sim/{leaders,pause}_spec.lua

@@ -6,7 +6,7 @@
 #   tests/upgrade/released_tests.sh TEST...    these, such as tests/http.sh
 # shellcheck source=../lib/released-lib.sh
 . "$(dirname "$0")/../lib/released-lib.sh"
-need_commit "$last"
+need_release "$last"
 export FLOTILLA_LIBRARY=$FLOTILLA_BUILD/lib/libflotilla.so
 export FLOTILLA_ASSERTION_LIBRARY=$FLOTILLA_BUILD/lib/libflotilla_assertion.so
 
