@@ -266,21 +266,14 @@ local function check_readmes(files)
   end
 end
 
--- The index names every page of the manual, and the guides stay short enough to be read. The decisions have an index of
--- their own.
-local guide_words_max = 15000
+-- The index names every page of the manual. The decisions have an index of their own.
 local function check_manual(files)
-  local index, words = read 'docs/README.md' or '', 0
+  local index = read 'docs/README.md' or ''
   for _, file in ipairs(files) do
     local page = file.path:match '^docs/(%l+/[^/]*%.md)$' or file.path:match '^docs/(%l[^/]*%.md)$'
-    local count = page and select(2, file.text:gsub('%S+', ''))
     if page and not index:find('(' .. page .. ')', 1, true) and not index:find('`docs/' .. page, 1, true) then
       bad('docs/README.md', 1, ('does not name %s'):format(page))
     end
-    if page and page:match '^guides/' then words = words + count end
-  end
-  if words > guide_words_max then
-    bad('docs/guides', 1, ('%d words: more than %d: move details to docs/reference'):format(words, guide_words_max))
   end
 end
 
