@@ -1,5 +1,6 @@
 # Functions for the gates that upgrade a cluster of the released version (gate-upgrade*.sh). Source this file.
-# Afterwards $current is the program of this version, and a failure keeps the logs and the data of the nodes.
+# Afterwards $current is the program of this version, and $current_version its cluster version. A failure keeps the
+# logs and the data of the nodes.
 #
 #   replace PROGRAM NODE NAME    restarts a node with another program, while clients work and regions change
 #   upgrade_compare_replicas     exits the script unless the replicas of every region have the same rows
@@ -9,6 +10,8 @@
 . "$(dirname "${BASH_SOURCE[0]}")/gate.sh"
 root=$(cd "$(dirname "${BASH_SOURCE[0]}")/../.." && pwd)
 current=$flotilla
+current_version=$(sed -n 's/.* STORAGE_VERSION = \([0-9]*\) .*/\1/p' "$root/runtime/storage/store/store.h")
+[ -n "$current_version" ] || die 'store.h has no STORAGE_VERSION'
 export FLOTILLA_LIBRARY=${FLOTILLA_LIBRARY:-$root/build/release/lib/libflotilla.so}
 [ -r "$FLOTILLA_LIBRARY" ] || die "there is no $FLOTILLA_LIBRARY: run make build first (or set FLOTILLA_LIBRARY)"
 

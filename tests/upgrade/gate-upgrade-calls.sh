@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Tests the rolling upgrade from the fourth release to cluster version 6, with Redis data and an app:
+# Tests the rolling upgrade from the fourth release to this version, with Redis data and an app:
 #   - The nodes get the new program one by one, and one goes back for a while. Clients see no error and no long pause.
 #   - At every step a script and a procedure count in two regions. Each call takes effect once, and gets its reply.
 #   - Keys of every type that the release has written stay as they are.
@@ -108,6 +108,6 @@ upgrade_check_logs "$gate_dir"/?.log
 
 cluster_kill 1
 "$released" start --config "$gate_dir/1.lua" >"$gate_dir/said" 2>&1
-grep -q 'needs storage version 6' "$gate_dir/said" || die "the released program does not refuse the data: $(cat "$gate_dir/said")"
+grep -q "needs storage version $current_version" "$gate_dir/said" || die "the released program does not refuse the data: $(cat "$gate_dir/said")"
 cluster_start 1 || die 'node 1 did not start again'
 gate_end

@@ -46,7 +46,7 @@ restart 4
 # A store that has only just stopped does not keep the others from finalizing, and the operator must learn that.
 has_noted() { "$current" cluster alerts | grep "$1"; }
 gate_until 'store 1 leads' leads 1
-gate_until 'the stores can go back' has_noted 'All stores run version 6'
+gate_until 'the stores can go back' has_noted "All stores run version $current_version"
 cluster_kill 4
 "$current" cluster finalize 2>"$gate_dir/refusal" && die 'the upgrade was finalized without store 4'
 grep -q 'finalizing has begun' "$gate_dir/refusal" || die "finalize says: $(cat "$gate_dir/refusal")"

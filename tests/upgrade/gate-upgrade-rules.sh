@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Tests the rolling upgrade from the third release to cluster version 6, on five nodes in three zones, with rules:
+# Tests the rolling upgrade from the third release to this version, on five nodes in three zones, with rules:
 #   - The nodes get the new program one by one, and one goes back for a while. Clients see no error and no long pause.
 #   - Rules of the release can be pushed at every step. Those that need version 4 are refused until the upgrade is final.
 #     So are a history, larger transactions, and the writes for expiry that the release cannot apply.
@@ -104,6 +104,6 @@ upgrade_check_logs "$gate_dir"/?.log
 cluster_kill 1
 sed -i '/^redis = /d' "$gate_dir/1.lua"
 "$released" start --config "$gate_dir/1.lua" >"$gate_dir/said" 2>&1
-grep -q 'needs storage version 6' "$gate_dir/said" || die "the released program does not refuse the data: $(cat "$gate_dir/said")"
+grep -q "needs storage version $current_version" "$gate_dir/said" || die "the released program does not refuse the data: $(cat "$gate_dir/said")"
 cluster_start 1 || die 'node 1 did not start again'
 gate_end

@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Tests the rolling upgrade from the second release to cluster version 6, in a cluster that makes its own certificates
+# Tests the rolling upgrade from the second release to this version, in a cluster that makes its own certificates
 # and has users, a gateway, and namespaces of all modes:
 #   - The nodes get the new program one by one, and one goes back for a while. Clients see no error and no long pause.
 #   - After each step every node applies the same rights, passwords and revocations, and serves namespaces of all modes.
@@ -126,8 +126,8 @@ gate_until 'all regions are healthy' gate_is_healthy
 refused 'cluster finalize' "$flotilla" user grant nightly backup
 step "$current" $gateway upgraded6
 gate_until 'the upgrade is final' "$flotilla" cluster finalize
-has_version_6() { "$flotilla" -e "$(at "$1")" status -o json | grep -q '"cluster_version": 6'; }
-for i in 1 2 3 4; do gate_until "store $i has version 6" has_version_6 $i; done
+has_current_version() { "$flotilla" -e "$(at "$1")" status -o json | grep -q "\"cluster_version\": $current_version"; }
+for i in 1 2 3 4; do gate_until "store $i has version $current_version" has_current_version $i; done
 
 # cuts NAMESPACE SHARD_KEY PATTERN: succeeds if the region of the shard key begins with the pattern, after its bucket.
 cuts() { "$flotilla" region find -n "$1" "shard=$2" | grep -E ":.x00.x0[01]$3" | grep -q start; }
@@ -153,7 +153,7 @@ must "$flotilla" audit verify
 join 6
 
 cluster_kill 1
-refused 'needs storage version 6' "$released" start --config "$gate_dir/1.lua"
+refused "needs storage version $current_version" "$released" start --config "$gate_dir/1.lua"
 cluster_start 1 || die 'node 1 did not start again'
 upgrade_check_logs "$gate_dir"/?.log
 

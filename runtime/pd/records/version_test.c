@@ -13,7 +13,10 @@ TEST(pd_version_grows_when_an_upgrade_is_finalized)
     CHECK_EQ(pd_check_version(r->pd, 2, &e), ERR_UPGRADE_REQUIRED);
     CHECK_CONTAINS(e.msg, "store 1 runs an earlier version");
     CHECK_EQ(pd_finalize(r->pd, &f, &e), ERR_UPGRADE_REQUIRED);
-    CHECK_CONTAINS(e.msg, "store 1 runs an earlier version (1 of 6)");
+    char expected[64];
+    snprintf(expected, sizeof expected, "store 1 runs an earlier version (1 of %d)",
+             STORAGE_VERSION);
+    CHECK_CONTAINS(e.msg, expected);
     /* all stores run a new program, but the earlier one can still open their data directories */
     r->version = STORAGE_VERSION;
     r->min_version = 1;
