@@ -1,5 +1,5 @@
 # Thin names over CMake presets and scripts. On a fresh Debian 12, `make demo` and `make test` need nothing else.
-.PHONY: deps deps-test deps-bench build build-all build-dev check demo test test-system test-deep soak soak-coverage test-mutations bench install uninstall package lint format clean help
+.PHONY: deps deps-smoke deps-test deps-bench build build-all build-dev check demo test test-all test-system test-deep soak soak-coverage test-mutations bench install uninstall package lint format clean help
 JOBS ?= $(shell nproc)
 MINUTES ?= 60
 HOURS ?= 1
@@ -7,10 +7,12 @@ PREFIX ?= /usr/local
 
 help:
 	@echo "make demo        install what is needed, build, run the tour, leave a shell (the first thing to try)"
-	@echo "make test        install what is needed, build, run the tests that have one result"
+	@echo "make test        install what is needed, build, run tests of every layer in a few minutes"
+	@echo "make test-all    also sanitizers, linters, long simulations and test-system: what CI runs"
 	@echo "make test-system the tests of real clusters and threads, whose timing varies"
 	@echo "make build       the release build: build/release/bin/flotilla"
 	@echo "make check       what every commit passes: the quick tests with ASan and UBSan, and the checks of the source"
+	@echo "make check LAYER=storage   only the quick tests of one layer"
 	@echo "make test-deep   MINUTES=60: kills, power cuts, seeds, fuzzing, for as long as told"
 	@echo "make soak        HOURS=1: fresh seeds of the simulators on all cores; keeps those that fail"
 	@echo "make soak-coverage   ten CPU minutes of them: what never ran on the path of data"
@@ -22,6 +24,8 @@ help:
 
 deps:
 	@scripts/deps.sh build
+deps-smoke:
+	@scripts/deps.sh build smoke
 deps-test:
 	@scripts/deps.sh build test
 deps-bench:
@@ -40,13 +44,16 @@ build-dev: deps-test
 	@cmake --build --preset dev -j$(JOBS)
 
 check: deps-test
-	@JOBS=$(JOBS) scripts/test.sh check
+	@JOBS=$(JOBS) LAYER=$(LAYER) scripts/test.sh check
 
 demo: build
 	@scripts/demo.sh
 
-test: deps-test
-	@JOBS=$(JOBS) scripts/test.sh
+test: deps-smoke
+	@JOBS=$(JOBS) scripts/test.sh smoke
+
+test-all: deps-test
+	@JOBS=$(JOBS) scripts/test.sh smoke rest
 
 test-system: deps-test
 	@JOBS=$(JOBS) scripts/test.sh system tsan

@@ -10,7 +10,7 @@ function(add_thread_tests)
   add_dependencies(thread_tests ${programs})
 endfunction()
 
-# node_tests: what the lanes `smoke`, `system` and `sim` run.
+# node_tests: what the lanes `system` and `sim` run.
 add_custom_target(node_tests)
 
 # For unit tests that simulate for long, which sanitizers make five times slower. The lane `sim` runs them in the release
@@ -53,16 +53,15 @@ endfunction()
 
 # Adds a test with real processes (label "node"). It runs beside others, see tests/isolated.sh.
 #
-#   add_node_test(<name> <seconds> [SMOKE] [ALONE] [HUGE_PAGES] [ENV <NAME=value>...] COMMAND <command>...)
+#   add_node_test(<name> <seconds> [ALONE] [HUGE_PAGES] [ENV <NAME=value>...] COMMAND <command>...)
 #
 # <seconds> is its usual duration: long tests start first. Its time limit is generous, because each wait in a test has
-# a limit of its own. ALONE: no other test runs meanwhile. SMOKE: it asserts no time and no leader, and runs in
-# `make test`; the others run in `make test-system`.
+# a limit of its own. ALONE: no other test and no build runs meanwhile.
 #
 # Short-lived processes spend a tenth of their time on clearing huge pages. So these are off, except in tests that measure
 # time (ALONE) or memory (HUGE_PAGES).
 function(add_node_test name seconds)
-  cmake_parse_arguments(T "SMOKE;ALONE;HUGE_PAGES" "" "ENV;COMMAND" ${ARGN})
+  cmake_parse_arguments(T "ALONE;HUGE_PAGES" "" "ENV;COMMAND" ${ARGN})
   if(NOT T_ALONE AND NOT T_HUGE_PAGES)
     list(APPEND T_ENV MALLOC_CONF=thp:default)
   endif()
@@ -71,8 +70,8 @@ function(add_node_test name seconds)
   math(EXPR limit "300 + 6 * ${seconds}")
   set_tests_properties(${name} PROPERTIES LABELS node COST ${seconds} TIMEOUT ${limit} RUN_SERIAL ${T_ALONE}
                        SKIP_RETURN_CODE 77)
-  if(T_SMOKE)
-    set_property(TEST ${name} APPEND PROPERTY LABELS smoke)
+  if(T_ALONE)
+    set_property(TEST ${name} APPEND PROPERTY LABELS alone)
   endif()
 endfunction()
 

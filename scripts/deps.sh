@@ -2,7 +2,7 @@
 # Installs the Debian packages that Flotilla needs and prints their names. Only the group npm downloads anything else:
 # the programs for Redis that Debian lacks, into build/npm.
 #
-#   scripts/deps.sh [build|test|package|bench|npm|platforms|tree|arm64]...      default: build test
+#   scripts/deps.sh [build|smoke|test|package|bench|npm|platforms|tree|arm64]...      default: build test
 #
 # Run it as root or with the right to use sudo. If all packages are installed, it does nothing and needs no network.
 # On a machine without apt it only looks for the build tools; cmake/packages.cmake then looks for the libraries.
@@ -14,17 +14,18 @@ build=(
     libmicrohttpd-dev libjansson-dev libedit-dev libcsv-dev libxxhash-dev liblz4-dev libzstd-dev libjemalloc-dev libcmocka-dev
     luajit redis-tools # for the table of Redis commands, and the tour, make demo
 )
-# For the tests: clang, the linters, busted for the Lua specs, and programs that the tests call.
+# For make test: busted for the Lua specs, and programs that its tests call.
+smoke=(lua-busted lua-filesystem python3 curl jq expect tzdata iproute2 util-linux)
+# For all tests: also clang, the linters, and more programs.
 test=(
-    expect tzdata
-    clang clang-format clang-tidy libclang-rt-dev lld lua-busted lua-check lua-filesystem luarocks shellcheck
-    git curl jq openssl strace e2fsprogs mount util-linux procps
-    python3 python3-pip python3-setuptools python3-wheel python3-gevent mypy flake8 # for the Python client
+    "${smoke[@]}"
+    clang clang-format clang-tidy libclang-rt-dev lld lua-check luarocks shellcheck
+    git openssl strace e2fsprogs mount procps
+    python3-pip python3-setuptools python3-wheel python3-gevent mypy flake8 # for the Python client
     python3-yaml # reads the files of examples/containers
     rclone # for backups in S3
     redis-server ruby-sidekiq python3-celery python3-rq python3-django-redis prometheus-redis-exporter # for the Redis protocol
     dpkg-dev file lintian # for make package, and to check the packages
-    iproute2 # for tests in which a node can send to another one, but not receive from it
     chromium chromium-driver # tests/clients/web.sh looks at the web page; without them it skips that part
 )
 package=(dpkg-dev file)
@@ -54,6 +55,7 @@ wanted=()
 for group in "${groups[@]}"; do
     case $group in
     build) wanted+=("${build[@]}") ;;
+    smoke) wanted+=("${smoke[@]}") ;;
     test) wanted+=("${test[@]}") ;;
     package) wanted+=("${package[@]}") ;;
     bench) wanted+=("${bench[@]}") ;;
@@ -62,7 +64,7 @@ for group in "${groups[@]}"; do
     arm64) wanted+=("${arm64[@]}") ;;
     npm) command -v npm >/dev/null || wanted+=(nodejs npm) ;;
     *)
-        echo "deps: unknown group \"$group\" (build, test, package, bench, npm, platforms, tree, arm64)" >&2
+        echo "deps: unknown group \"$group\" (build, smoke, test, package, bench, npm, platforms, tree, arm64)" >&2
         exit 2
         ;;
     esac

@@ -1,39 +1,89 @@
 #!/usr/bin/env bash
 # Builds and runs the tests in groups (lanes). Exits with 1 if anything failed; no test gets a second try.
 #
-#   scripts/test.sh [LANE]...      default: smoke sim dev, which is make test; make test-system is system tsan
+#   scripts/test.sh [--list] [LANE]...      default: smoke. --list only prints the lane, preset and name of each test
 #
-#   smoke   release build: a dozen tests with real processes, which assert no time and no leader (tests/README.md)
+#   smoke   release build: some tests of every layer (tests/smoke.txt), which is make test
 #   system  release build: all other tests with real processes, and the long ones of RocksDB, one for each core
-#   sim     release build: seeds and long tests of the simulators, and specs of policies on simulated clusters
-#   dev     ASan and UBSan: unit tests, fuzz targets, Lua specs, checks of the source
-#   check   the same without the tests in tests/slow.txt, and those that no change can affect: make check
 #   tsan    thread sanitizer: the tests of threads
-#   long    ASan and UBSan: those long tests and specs; part of make test-deep
+#   sim     release build: all other seeds and long tests of the simulators, and specs on simulated clusters
+#   dev     ASan and UBSan: unit tests, fuzz targets, checks of the source
+#   rest    system tsan sim dev: what make test-all adds to make test
+#   check   dev and the plain specs, without tests/slow.txt and the tests that no change can affect: make check.
+#           LAYER=storage builds and runs only the tests of that layer
+#   long    ASan and UBSan: the long tests and specs of sim; part of make test-deep
 #
 # JOBS is the number of cores to use. Seeds are fixed and runs are limited by counts, not by time, so a commit always
 # gets the same result (docs/internals/decisions/0003).
 set -uo pipefail
-cd "$(dirname "$0")/.." || exit 2
-jobs=${JOBS:-$(nproc)}
-lanes=("$@")
-[ ${#lanes[@]} -gt 0 ] || lanes=(smoke sim dev)
-for name in "${lanes[@]}"; do
-    [[ $name =~ ^(smoke|system|sim|dev|check|tsan|long)$ ]] && continue
-    echo "test: unknown lane \"$name\" (smoke, system, sim, dev, check, tsan, long)" >&2
-    exit 2
+cd -P "$(dirname "$0")/.." || exit 2
+jobs=${JOBS:-$(nproc)} layer=${LAYER:-} list='' lanes=()
+unset LAYER MAKEFLAGS MAKEOVERRIDES # they are no inputs of tests
+[ "${1:-}" != --list ] || { list=yes && shift; }
+for name in "${@:-smoke}"; do
+    case $name in
+    smoke | tsan | sim | dev | check | long) lanes+=("$name") ;;
+    system) lanes+=(alone system) ;;
+    rest) lanes+=(alone system tsan sim dev) ;;
+    *) echo "test: unknown lane \"$name\" (smoke, system, tsan, sim, dev, rest, check, long)" >&2 && exit 2 ;;
+    esac
 done
 
 passed=0 failed=0 skipped=0
 times=() skips=() failures=() # lines of the summary
 
+fail() {
+    failed=$((failed + 1))
+    failures+=("FAILED: $1")
+    echo "FAILED: $1"
+}
+
+# ---- Selecting ------------------------------------------------------------------------------------------------
+
+# names PRESET CTEST_OPTION...
+names() { ctest --test-dir "build/$1" -N "${@:2}" | sed -n 's/^ *Test *#[0-9]*: //p'; }
+
+# only LIST, without LIST: filter names by a file of regular expressions.
+only() { grep -xEf <(sed '/^#/d; /^$/d' "$1") "${@:2}"; }
+without() { only "$1" -v; }
+
+# tests_of LANE. `alone` is the part of the lane `system` that must have the machine to itself.
+tests_of() {
+    case $1 in
+    smoke) names release | only tests/smoke.txt ;;
+    alone) names release -L alone ;;
+    system) names release -L 'node|system' -LE alone | without tests/smoke.txt ;;
+    sim) names release -L sim | without tests/smoke.txt ;;
+    tsan) names tsan -L threads ;;
+    dev) names dev -L 'unit|spec|tidy' -E '^spec.busted$' ;; # it uses no build, and the lane `smoke` has it
+    long) names dev -L long ;;
+    check)
+        if [ -n "$layer" ]; then names dev -L 'unit|spec' -R "^${layer}[.]"; else names dev -L 'unit|spec|tidy'; fi |
+            without tests/slow.txt
+        ;;
+    esac
+}
+
+# programs_of PRESET TEST...: prints the programs and libraries that the commands of these tests name, as targets.
+programs_of() {
+    grep -rhF --include=CTestTestfile.cmake "$(printf 'add_test([=[%s]=]\n' "${@:2}")" "build/$1" |
+        grep -oP "/build/$1/\K(bin|lib)/[^\"]+" | sort -u
+}
+
 # ---- Building -------------------------------------------------------------------------------------------------
 
-# build PRESET TARGET: prints a line for each tenth of the work, and the compiler's messages if it fails.
+declare -A configured=()
+configure() { # PRESET
+    [ -z "${configured[$1]:-}" ] || return 0
+    mkdir -p "build/$1"
+    cmake --preset "$1" >"build/$1/build.log" && configured[$1]=yes
+}
+
+# build PRESET TARGET...: prints a line for each tenth of the work, and the compiler's messages if it fails.
 build() {
     local log=build/$1/build.log line tenths=0
-    mkdir -p "build/$1"
-    { cmake --preset "$1" && NINJA_STATUS='[%f/%t] ' cmake --build "build/$1" -t "$2" -j"$jobs"; } 2>&1 | tee "$log" |
+    [ $# -gt 1 ] || return 0
+    NINJA_STATUS='[%f/%t] ' cmake --build "build/$1" -j"$jobs" -t "${@:2}" 2>&1 | tee "$log" |
         while read -r line; do
             [[ $line =~ ^\[([0-9]+)/([0-9]{3,})\] ]] || continue
             ((10 * BASH_REMATCH[1] / BASH_REMATCH[2] > tenths)) || continue
@@ -44,27 +94,37 @@ build() {
     return 1
 }
 
-# Tests often wait, most of all those with real processes. Meanwhile the builds of later lanes run at the lowest priority,
-# in a session of their own (see tests/isolated.sh). Each lane then finishes its build, and reports any error.
+# Tests often wait, most of all those with real processes. Meanwhile the builds and linters of later lanes run at the lowest
+# priority, in a session of their own (see tests/isolated.sh). They have no time limit there. Each lane then finishes
+# what is left, and counts any error.
 ahead=''
-start_building_ahead() { # PRESET: that of the running tests, which is left alone
-    local work=''
-    [[ $1 = dev || ! ${lanes[*]} =~ dev|check ]] ||
-        work+="cmake --preset dev && cmake --build build/dev -j$jobs && scripts/lint.sh;"
-    [[ $1 = tsan || ! ${lanes[*]} =~ tsan ]] || work+="cmake --preset tsan && cmake --build build/tsan -j$jobs -t thread_tests;"
-    [[ $1 = dev || ! ${lanes[*]} =~ dev|check ]] || work+='tools/check_new_files.sh shellcheck' # it records what has passed
-    [ -n "$work" ] || return 0
-    setsid chrt --idle 0 bash -c "echo 19 >/proc/self/autogroup; $work" >/dev/null 2>&1 &
+work_ahead() { # PRESET...
+    local preset
+    { echo 19 >/proc/self/autogroup; } 2>/dev/null
+    for preset; do
+        [ -e "build/$preset/build.ninja" ] || cmake --preset "$preset" >/dev/null
+        case $preset in
+        tsan) build tsan thread_tests ;;
+        dev) build dev all && scripts/lint.sh && tools/check_new_files.sh shellcheck ;; # they record what has passed
+        esac 2>&1 | sed -u 's/^/meanwhile: /'
+    done
+}
+start_working_ahead() { # PRESET: that of the running tests, which is left alone
+    local presets=()
+    [[ $1 = tsan || ! ${lanes[*]} =~ tsan ]] || presets+=(tsan)
+    [[ $1 = dev || ! ${lanes[*]} =~ dev ]] || presets+=(dev)
+    [ ${#presets[@]} -gt 0 ] || return 0
+    setsid chrt --idle 0 bash -o pipefail -c "jobs=$jobs; $(declare -f build work_ahead); work_ahead ${presets[*]}" &
     ahead=$!
 }
-stop_building_ahead() {
+stop_working_ahead() {
     [ -n "$ahead" ] || return 0
     kill -TERM -- -"$ahead" 2>/dev/null
     wait "$ahead" 2>/dev/null
     while pgrep -g "$ahead" -r R,S,D >/dev/null; do sleep 0.1; done # ninja first ends its compilers
     ahead=''
 }
-trap stop_building_ahead EXIT
+trap stop_working_ahead EXIT
 trap 'exit 130' INT TERM HUP
 
 # ---- Running --------------------------------------------------------------------------------------------------
@@ -72,12 +132,13 @@ trap 'exit 130' INT TERM HUP
 # total FILE ATTRIBUTE: prints a total from ctest's JUnit report. ATTRIBUTE is tests, failures or skipped.
 total() { sed -n "/<testcase/q; s/.*\b$2=\"\([0-9]*\)\".*/\1/p" "$1"; }
 
-# run_tests LANE PRESET CTEST_OPTION...: adds the results to the summary.
+# run_tests LANE PRESET JOBS TEST...: adds the results to the summary.
 run_tests() {
     local dir=$PWD/build/$2 status=0 fails=0 not_run
-    local report=$dir/$1.xml log=$dir/$1.log
+    local report=$dir/$1.xml log=$dir/$1.log numbers
+    numbers=$(names "$2" | grep -nxF "$(printf '%s\n' "${@:4}")" | cut -d : -f 1 | paste -sd ,)
     rm -f "$report"
-    ctest --test-dir "$dir" --no-tests=error --output-on-failure --output-junit "$report" "${@:3}" |
+    ctest --test-dir "$dir" --no-tests=error --output-on-failure --output-junit "$report" -j"$3" -I "0,0,0,$numbers" |
         grep --line-buffered -v '^ *Start *[0-9]*: ' || status=1
     if [ -f "$report" ]; then
         cp "$dir/Testing/Temporary/LastTest.log" "$log"
@@ -88,45 +149,53 @@ run_tests() {
         mapfile -t -O ${#failures[@]} failures < <(
             sed -n "s|.*<testcase name=\"\([^\"]*\)\".*status=\"fail\".*|FAILED: \1 (build/$2/$1.log)|p" "$report")
     fi
-    if [ $status -ne 0 ] && [ "$fails" -eq 0 ]; then
-        fails=1
-        failures+=("FAILED: ctest could not run all tests of lane $1")
-    fi
+    [[ $status = 0 || $fails != 0 ]] || fail "ctest could not run all tests of lane $1"
     failed=$((failed + fails))
 }
 
-# Prints "TEST CHECKSUM" for the tests of the dev build that no .c file or internal header can affect, except through
-# their own program. The checksum covers this program, all other files of the tree, the installed packages and
-# the environment.
-test_inputs() {
-    local common name program
-    common=$({
-        git ls-files -z --cached --others --exclude-standard -- ':!*.c' ':!runtime/*.h' ':!sim/*.h' |
-            xargs -0 cksum /var/lib/dpkg/status runtime/net/method.h # node.access_test reads it as text
+# checksum PATHSPEC...: of these files of the tree, the installed packages and the environment.
+checksum() {
+    {
+        # node.access_test and spec.busted read the two named files as text
+        git ls-files -z --cached --others --exclude-standard -- "$@" |
+            xargs -0 cksum /var/lib/dpkg/status runtime/net/method.h lua/README.md
         env -u _ -u OLDPWD -u SHLVL | sort
-    } 2>&1 | cksum)
-    ctest --test-dir build/dev -N | sed -n 's/^ *Test *#[0-9]*: //p' | while read -r name; do
+    } 2>&1 | cksum
+}
+
+# test_inputs TEST...: prints "TEST CHECKSUM" for these tests of the dev build. Prose affects only its own checks.
+# A .c file or an internal header affects a unit test only through its program.
+test_inputs() {
+    local all code data name program
+    all=$(checksum) code=$(checksum ':!*.md') data=$(checksum ':!*.md' ':!*.c' ':!runtime/*.h' ':!sim/*.h')
+    for name; do
         program=build/dev/bin/${name/./_}
         case $name in
-        spec.busted | tidy.eslint | tidy.runners | tidy.types) echo "$name $common" ;;
-        *_test | fuzz.*) [ ! -f "$program" ] || echo "$name $common $(cksum <"$program")" ;;
+        tidy.manual | tidy.node_order | tidy.tree) echo "$name $all" ;;
+        spec.busted | tidy.eslint | tidy.runners | tidy.types) echo "$name $data" ;;
+        *) if [ -f "$program" ]; then echo "$name $data $(cksum <"$program")"; else echo "$name $code"; fi ;;
         esac
     done
 }
 
-# run_affected_tests CTEST_OPTION...: leaves out the slow tests, and those that have passed with the same inputs.
+# run_affected_tests JOBS TEST...: leaves out those that have passed with the same inputs.
+unaffected=0
 run_affected_tests() {
-    local record=build/dev/check.passed inputs='' same left_out
+    local record=build/dev/check.passed inputs affected
     # Without git the files are not known, and a random seed is a new input.
-    [[ ! -e .git || ${FUZZ_SEED:-} = random ]] || inputs=$(test_inputs)
-    mapfile -t same < <(grep -sxFf $record <<<"$inputs" | grep .)
-    left_out=$(printf '%s\n' "${same[@]%% *}" | sed 's/ *#.*//; /^$/d' tests/slow.txt - | paste -sd'|')
-    run_tests check dev -E "^($left_out)\$" "$@"
-    [ ${#same[@]} -eq 0 ] || skips+=("not repeated: ${#same[@]} tests that have passed with the same inputs ($record)")
-    {
-        printf '%s\n' "${same[@]}"
-        sed -n 's/.*<testcase name="\([^"]*\)".*status="run".*/^\1 /p' build/dev/check.xml | grep -f - <(echo "$inputs")
-    } >$record
+    if [[ ! -e .git || ${FUZZ_SEED:-} = random ]]; then
+        run_tests check dev "$@"
+        return
+    fi
+    touch $record
+    inputs=$(test_inputs "${@:2}")
+    mapfile -t affected < <(grep -vxFf $record <<<"$inputs" | cut -d ' ' -f 1)
+    unaffected=$(($# - 1 - ${#affected[@]}))
+    [ $unaffected -eq 0 ] || skips+=("not repeated: $unaffected tests that have passed with the same inputs ($record)")
+    [ ${#affected[@]} -gt 0 ] || return 0
+    run_tests check dev "$1" "${affected[@]}"
+    sed -i "$(printf '/^%s /d\n' "${affected[@]}")" $record
+    sed -n 's/.*<testcase name="\([^"]*\)".*status="run".*/^\1 /p' build/dev/check.xml | grep -f - <(echo "$inputs") >>$record
 }
 
 # Sets `cpu` to the CPU seconds of all child processes that have ended.
@@ -136,21 +205,25 @@ read_cpu() {
     cpu=$(((stat[15] + stat[16]) / 100))
 }
 
-# lane NAME PRESET TARGET CTEST_OPTION...
+# lane NAME PRESET JOBS [TARGET]: runs so many tests at a time, after building their programs and the target.
 lane() {
-    local began=$SECONDS built cpu_before
+    local began=$SECONDS built cpu_before tests programs
     read_cpu
     cpu_before=$cpu
-    printf '\n== lane %s, after %d s\n' "$1" $SECONDS
-    if ! build "$2" "$3"; then
-        failed=$((failed + 1))
-        failures+=("FAILED: the build of lane $1 (build/$2/build.log)")
+    [ -n "$list" ] || printf '\n== lane %s, after %d s\n' "$1" $SECONDS
+    configure "$2" || { fail "CMake could not configure lane $1" && return; }
+    mapfile -t tests < <(tests_of "$1")
+    if [ ${#tests[@]} -eq 0 ]; then
+        fail "lane $1 has no tests${layer:+ of \"$layer\". The layers: $(names "$2" -L 'unit|spec' | cut -d . -f 1 | sort -u | xargs)}"
         return
     fi
+    [ -z "$list" ] || { printf '%s\n' "${tests[@]/#/$1 $2 }" && return; }
+    mapfile -t programs < <(programs_of "$2" "${tests[@]}")
+    build "$2" "${@:4}" "${programs[@]}" || { fail "the build of lane $1 (build/$2/build.log)" && return; }
     built=$SECONDS
-    start_building_ahead "$2"
-    if [ "$1" = check ]; then run_affected_tests "${@:4}"; else run_tests "$1" "$2" "${@:4}"; fi
-    stop_building_ahead
+    [ "$1" = alone ] || start_working_ahead "$2"
+    if [ "$1" = check ]; then run_affected_tests "$3" "${tests[@]}"; else run_tests "$1" "$2" "$3" "${tests[@]}"; fi
+    stop_working_ahead
     read_cpu
     times+=("$(printf '%-6s %6d %6d %6d' "$1" $((built - began)) $((SECONDS - built)) $((cpu - cpu_before)))")
 }
@@ -162,17 +235,19 @@ short_stacks=malloc_context_size=3:${ASAN_OPTIONS:-}
 for name in "${lanes[@]}"; do
     lanes=("${lanes[@]:1}") # the later ones
     case $name in
-    smoke) lane smoke release node_tests -L smoke -j"$jobs" ;;
-    system) lane system release node_tests -L 'node|system' -LE smoke -j"$jobs" ;;
-    sim) lane sim release node_tests -L sim -j$((jobs + 1)) ;;
-    dev) ASAN_OPTIONS=$short_stacks lane dev dev all -L 'unit|spec|tidy' -j$((jobs + 1)) ;;
-    check) lane check dev all -L 'unit|spec|tidy' -j$((jobs + 1)) ;;
-    tsan) lane tsan tsan thread_tests -L threads -j1 ;;
-    long) lane long dev all -L long -j"$jobs" ;;
+    smoke) lane smoke release "$jobs" product ;;
+    alone) lane alone release 1 node_tests ;;
+    system) lane system release "$jobs" node_tests ;;
+    tsan) lane tsan tsan 1 thread_tests ;;
+    sim) lane sim release $((jobs + 1)) node_tests ;;
+    dev) ASAN_OPTIONS=$short_stacks lane dev dev $((jobs + 1)) all ;;
+    check) if [ -n "$layer" ]; then lane check dev $((jobs + 1)); else lane check dev $((jobs + 1)) all; fi ;;
+    long) lane long dev "$jobs" all ;;
     esac
 done
+[ -z "$list" ] || exit $((failed > 0))
 
 printf '\nlane    build  tests    CPU (seconds)\n'
 printf '%s\n' "${times[@]}" '' "${skips[@]}" "${failures[@]}"
 echo "flotilla: $passed passed, $failed failed, $skipped skipped in $SECONDS s"
-[ $failed -eq 0 ] && [ $passed -gt 0 ]
+[ $failed -eq 0 ] && [ $((passed + unaffected)) -gt 0 ]

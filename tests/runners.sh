@@ -13,14 +13,17 @@ cat >CMakeLists.txt <<'END'
 cmake_minimum_required(VERSION 3.24)
 project(small NONE)
 enable_testing()
-foreach(name fuzz_programs sum_sum_test script_reload_soak)
-  add_custom_target(${name} ALL install -D ${CMAKE_SOURCE_DIR}/program bin/${name})
+foreach(name fuzz_programs sum_sum_test script_reload_soak product node_tests thread_tests)
+  add_custom_target(${name} ALL install -D ${CMAKE_SOURCE_DIR}/program bin/${name} BYPRODUCTS bin/${name})
 endforeach()
+file(WRITE ${CMAKE_BINARY_DIR}/compile_commands.json
+     "cc -o runtime/sum/CMakeFiles/sum_sum_test.dir/sum_test.c.o -c /runtime/sum/sum_test.c\",\n")
 add_test(good true)
 add_test(program ${CMAKE_SOURCE_DIR}/tests/isolated.sh ${CMAKE_SOURCE_DIR}/program)
-add_test(sum.sum_test bin/sum_sum_test)
+add_test(sum.sum_test ${CMAKE_BINARY_DIR}/bin/sum_sum_test)
 set_tests_properties(sum.sum_test PROPERTIES LABELS "$ENV{SUM_LABEL}")
 set_tests_properties(good program PROPERTIES LABELS "unit;long" SKIP_RETURN_CODE 77)
+include(more.cmake OPTIONAL)
 END
 touch sim/{storm,cluster}/mutations.txt docs/internals/traps.md runtime/sum/sum_test.c
 echo right >runtime/sum/sum.c
@@ -29,6 +32,15 @@ echo build >.gitignore
 git init -q && git add .
 
 program_is() { printf '#!/bin/sh\n%s\n' "$1" >program && chmod +x program; }
+
+# more_tests NAME:LABELS...: gives the project these further tests, which pass.
+more_tests() {
+    local test
+    for test; do
+        echo "add_test(${test%:*} true)"
+        echo "set_tests_properties(${test%:*} PROPERTIES LABELS \"${test#*:}\")"
+    done >more.cmake
+}
 
 case_of 'a test that fails once, or is killed, fails the suite'
 for body in '[ -e tried ] || { touch tried; exit 1; }' 'kill -KILL $$'; do
@@ -48,14 +60,50 @@ case_of 'make check repeats a test unless it has passed with the same inputs'
 quick_check() { SUM_LABEL=unit scripts/test.sh check; }
 echo program >>.gitignore # like a .c file, it now counts only through the program that is built from it
 program_is true
-for passed in 3 2 2; do
+for passed in 3 0 0; do
     run 0 quick_check
     says "$passed passed"
 done
-says 'not repeated: 1 tests'
+says 'not repeated: 3 tests'
 touch data
 run 0 quick_check
 says '3 passed'
+touch other.c
+run 0 quick_check
+says '2 passed'
+
+case_of 'changed prose repeats only its own checks'
+more_tests tidy.tree:tidy
+run 0 quick_check
+touch README.md
+run 0 quick_check
+says '1 passed'
+says tidy.tree
+
+case_of 'make check builds and runs one layer, and shares its record with the whole check'
+rm -r build/dev/bin
+program_is 'exit 0'
+LAYER=sum run 0 quick_check
+says '1 passed'
+run 0 ls build/dev/bin
+is sum_sum_test
+run 0 quick_check
+says 'not repeated: 4 tests'
+LAYER=summ run 1 quick_check
+says 'no tests of "summ". The layers: good program sum'
+
+case_of 'the lanes run each test of a build once'
+more_tests node.quick:node node.quick_not:node 'node.timed:node;alone' sim.quick:sim sim.long:sim base.lock:threads
+echo '(node|sim).quick' >tests/smoke.txt
+printf '#!/bin/sh\n' | tee scripts/lint.sh >tools/check_new_files.sh && chmod +x scripts/lint.sh tools/check_new_files.sh
+run 0 scripts/test.sh smoke rest
+out=$(sed -n 's/^== lane \(.*\),.*/\1/p; s/.*Test *#[0-9]*: \([a-z]*\.[a-z_]*\) .*/\1/p' <<<"$out" | xargs)
+says 'quick alone node.timed system node.quick_not tsan base.lock sim sim.long dev'
+run 0 scripts/test.sh --list
+is $'smoke release node.quick\nsmoke release sim.quick'
+more_tests
+
+case_of 'make check repeats a test that has failed'
 program_is false
 for _ in 1 2; do
     run 1 quick_check

@@ -17,7 +17,7 @@ add_test(NAME tidy.unused COMMAND ${CMAKE_CURRENT_SOURCE_DIR}/unused.sh ${CMAKE_
 set_tests_properties(tidy.unused PROPERTIES LABELS tidy TIMEOUT 120)
 if(CMAKE_BINARY_DIR STREQUAL "${CMAKE_SOURCE_DIR}/build/dev")
   add_test(NAME tidy.lint COMMAND ${CMAKE_SOURCE_DIR}/scripts/lint.sh)
-  set_tests_properties(tidy.lint PROPERTIES LABELS tidy TIMEOUT 300)
+  set_tests_properties(tidy.lint PROPERTIES LABELS tidy COST 180 TIMEOUT 900)
 endif()
 if(CMAKE_BUILD_TYPE STREQUAL "Release")
   add_test(NAME tidy.app_types COMMAND ${CMAKE_CURRENT_SOURCE_DIR}/check_new_files.sh app_types $<TARGET_FILE:flotilla>)

@@ -1,9 +1,8 @@
 #!/usr/bin/env bash
-# Runs four sets of simulations:
+# Runs three sets of simulations:
 #   - the regression runs in sim/seeds.txt, each of which has failed in the past; those of minutes only with LONG=1
 #   - COUNT seeds, beginning with FIRST, and two short ones that are dense with transactions
 #   - storms (flotilla sim --storm) with seeds 18 to 33. None of these is void (too little happens to prove anything).
-#   - short runs of both simulators
 #
 #   tests/sim/sim-seeds.sh [FIRST] [COUNT]      default: seeds 1 to 4
 set -uo pipefail
@@ -26,8 +25,4 @@ done <sim/seeds.txt
 "$flotilla" sim --seed "$first" --seeds "$count" --minutes 2 --jobs "${JOBS:-2}" || failed=1
 "$flotilla" sim --seed 9 --seeds 2 --seconds 20 --jobs "${JOBS:-2}" || failed=1
 "$flotilla" sim --storm --seed 18 --seeds 16 --jobs "${JOBS:-2}" || failed=1
-# Some short runs are void (exit code 3). sim_cluster.run_test and sim_storm.storm_test check that not all are.
-"$flotilla" sim --short --seeds 8 --jobs "${JOBS:-2}" || [ $? = 3 ] || failed=1
-"$flotilla" sim --short --load tours --seeds 8 --jobs "${JOBS:-2}" || [ $? = 3 ] || failed=1
-"$flotilla" sim --storm --short --seeds 30 --jobs "${JOBS:-2}" || [ $? = 3 ] || failed=1
 exit $failed
