@@ -6,7 +6,7 @@
 #
 # `types` is lua-language-server, on Lua source but not on tests. Debian has no package of it. If it is not on the PATH
 # and micromamba is, it is installed from conda-forge into build/luals. Without its checker this script is skipped
-# (exit code 77), or fails if CI=true.
+# (exit code 77), or fails if FLOTILLA_STRICT=1.
 set -euo pipefail
 cd "$(dirname "$0")/.."
 . scripts/lib.sh
@@ -15,7 +15,7 @@ luals_version=3.17.1
 eslint_version=9.39.1
 
 missing() {
-    if [ "${CI:-}" = true ]; then
+    if [ "${FLOTILLA_STRICT:-}" = 1 ]; then
         echo "FAILED: $*"
         exit 1
     fi

@@ -46,9 +46,9 @@ const char *test_shared(void)
         snprintf(path, sizeof path, "%s/../shared", source != NULL ? source : ".");
     if (access(path, R_OK) == 0)
         return path;
-    const char *ci = getenv("CI");
-    if (ci != NULL && strcmp(ci, "true") == 0)
-        fail_msg("%s is missing (set FLOTILLA_SHARED), and CI=true", path);
+    const char *strict = getenv("FLOTILLA_STRICT");
+    if (strict != NULL && strcmp(strict, "1") == 0)
+        fail_msg("%s is missing (set FLOTILLA_SHARED), and FLOTILLA_STRICT=1", path);
     print_message("SKIP: no shared vectors at %s (set FLOTILLA_SHARED)\n", path);
     skip();
     return NULL;

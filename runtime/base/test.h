@@ -108,7 +108,7 @@ int test_main(int argc, char **argv);
  * frees the returned path. */
 char *test_dir(void);
 /* Returns the folder with the shared test vectors: $FLOTILLA_SHARED, or else the folder `shared` beside the source
- * tree. If it is missing, the test is skipped with a message; with CI=true it fails. The returned path is static. */
+ * tree. If it is missing, the test is skipped; with FLOTILLA_STRICT=1 it fails. The returned path is static. */
 const char *test_shared(void);
 /* Decodes hexadecimal digits. The caller frees the result. Aborts if they are malformed. */
 struct buf test_hex(const char *hex);

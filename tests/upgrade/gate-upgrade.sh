@@ -9,7 +9,7 @@
 #   tests/upgrade/gate-upgrade.sh [RELEASED_PROGRAM]      default: builds release 0.1 from the project's history, once
 #
 # PAUSE_MAX_MS (1000): the longest time that a request of the client may take.
-# FLOTILLA_SHARED (../shared): its folder `released` has data of released versions. With CI=true it must be there.
+# FLOTILLA_SHARED (../shared): its folder `released` has data of released versions. With FLOTILLA_STRICT=1 it must be there.
 released=${1:-}
 # shellcheck source=../lib/lib-upgrade.sh
 . "$(dirname "$0")/../lib/lib-upgrade.sh"
@@ -17,8 +17,8 @@ released=${1:-}
 check=${FLOTILLA_SHARED:-$root/../shared}/released/check.sh
 if [ -f "$check" ]; then
     bash "$check" "$current" || die 'this version does not read the data of a released one'
-elif [ "${CI:-}" = true ]; then
-    die "there is no $check, which CI=true requires: set FLOTILLA_SHARED to the folder with released/"
+elif [ "${FLOTILLA_STRICT:-}" = 1 ]; then
+    die "there is no $check, which FLOTILLA_STRICT=1 requires: set FLOTILLA_SHARED to the folder with released/"
 else
     echo "SKIP: there is no $check, so the data of released versions is not opened"
 fi

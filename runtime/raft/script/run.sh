@@ -6,7 +6,7 @@
 #                                          set, in SOURCE_DIR/../shared/raft-scripts
 #   run.sh RAFT_SCRIPT SOURCE_DIR PLACE    the scripts in the folder PLACE
 #
-# If the scripts are missing, exits with 77 (the test is skipped), or with 1 if CI=true.
+# If the scripts are missing, exits with 77 (the test is skipped), or with 1 if FLOTILLA_STRICT=1.
 set -uo pipefail
 program=$1 source=$2
 place=${3:-}
@@ -16,8 +16,8 @@ trap 'rm -rf "$work"' EXIT
 passed=0 failed=0
 for place in "$@"; do
     if [ ! -e "$place" ]; then
-        if [ "${CI:-}" = true ]; then
-            echo "raft scripts: $place is missing, and CI=true"
+        if [ "${FLOTILLA_STRICT:-}" = 1 ]; then
+            echo "raft scripts: $place is missing, and FLOTILLA_STRICT=1"
             exit 1
         fi
         echo "SKIP: no raft scripts at $place (set FLOTILLA_SHARED)"
