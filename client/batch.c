@@ -8,7 +8,7 @@
 
 /* The server writes a batch as one log entry, whose size is limited. */
 enum {
-    /* bytes of the entry's header, plus those that the server reserves (LOCAL_OVERHEAD in region/log.c) */
+    /* bytes of the entry's header, plus those that the server reserves (LOCAL_OVERHEAD in region/log/log.c) */
     ENTRY_OVERHEAD = 24 + 64,
     ENTRY_COMMAND_HEADER = 8, /* bytes of the header that each command has in the entry */
     COUNT_MAX = 65535         /* most writes in a batch */

@@ -6,7 +6,7 @@
 #include "client_int.h"
 #include "storage/command.h"
 
-/* Sizes of a log entry's parts (storage/command.h). RESERVED_BYTES: LOCAL_OVERHEAD of region/log.c. */
+/* Sizes of a log entry's parts (storage/command.h). RESERVED_BYTES: LOCAL_OVERHEAD of region/log/log.c. */
 enum { ENTRY_HEADER = 24, COMMAND_HEADER = 8, RESERVED_BYTES = 64 };
 
 /* Returns the size of the log entry that a server writes for the batch. */

@@ -1,5 +1,5 @@
-/* Batches of Raft messages between stores (runtime/region/messages/message.c). The decoder must read the same as protobuf-c.
- * Writing a batch and reading it again must not change it. */
+/* Batches of Raft messages between stores (runtime/region/messages/message.c). The decoder must read the same as
+ * protobuf-c. Writing a batch and reading it again must not change it. */
 #include "region/message.h"
 #include "region/safe_report.h"
 

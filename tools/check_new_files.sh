@@ -31,11 +31,14 @@ all_files() {
     done
 }
 
-# A file that was moved is not new.
-only_new() {
-    grep -xFf <(git diff --name-only -C -l0 --diff-filter=A "$base" -- '*.sh' '*.bash' '*.lua' '*.py' &&
-        git ls-files --others --exclude-standard) || true
+# A file that was moved is not new. Git misses the move of a file that has also changed much, so a script in tests/ is
+# recognised by its name too.
+added_files() {
+    git diff --name-only -C -l0 --diff-filter=A "$base" -- '*.sh' '*.bash' '*.lua' '*.py' |
+        grep -vxf <(git ls-tree --name-only "$base" tests/ | sed 's|/|/[a-z]*/|')
+    git ls-files --others --exclude-standard
 }
+only_new() { grep -xFf <(added_files) || true; }
 without_tests() { grep -vE '(^|/)(spec|tests|hostile|fuzz)/'; }
 
 # check PATTERN SHARED_PATTERN COMMAND...: runs the command on the new files that match PATTERN, unless they have passed

@@ -243,8 +243,8 @@ err_t promises_check_epoch(const struct promises *p, const struct region_info *r
                            struct err *e)
 {
     const struct promise *promised = map_get_u64(&p->by_peer, replica->peer_id);
-    /* A learner that applies its own removal keeps the old meta on disk (region/apply_admin.c). So after a crash it may
-     * lack this one change of peers. */
+    /* A learner that applies its own removal keeps the old meta on disk (region/admin/apply_admin.c). So after a crash
+     * it may lack this one change of peers. */
     uint64_t conf_ver = replica->conf_ver + is_learner(replica);
     if (promised == NULL ||
         (conf_ver >= promised->epoch.conf_ver && replica->version >= promised->epoch.version))

@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
 # Accidents that must not cost a backup, with real processes: a new founding, lost rows, wrong clocks, and a storage that
 # refuses or hangs. spec/repository has all their combinations, in virtual time.
-# shellcheck disable=SC2119 source=setup.sh
+# shellcheck disable=SC2119 source=../setup.sh
 . "$(dirname "$0")/../setup.sh"
 # shellcheck source=../lib/repository-lib.sh
 . tests/lib/repository-lib.sh

@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
 # `backup follow` on one node, into a folder: moments of all modes, a mistake that is found and undone, damaged files, gaps,
 # retention, and a standby through all of it.
-# shellcheck disable=SC2119,SC2034 source=setup.sh
+# shellcheck disable=SC2119,SC2034 source=../setup.sh
 . "$(dirname "$0")/../setup.sh"
 repo=$tmp/repo rival='' copies=0
 # shellcheck source=../lib/follow-lib.sh

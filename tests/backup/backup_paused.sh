@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
 # A restored copy keeps still until it is resumed, and the timers of a live app can be paused.
-# shellcheck disable=SC2119 source=setup.sh
+# shellcheck disable=SC2119 source=../setup.sh
 . "$(dirname "$0")/../setup.sh"
 node_new "$tmp/node" "redis = { address = '127.0.0.1:0', databases = { 'cache', 'old-cache' } }, storage = { ballast_bytes = 0 }," &&
     node_start || exit 2

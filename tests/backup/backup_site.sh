@@ -6,7 +6,7 @@
 #   MOMENTS=3 LOAD_SECONDS=10 SITE_SEED=1 tests/backup/backup_site.sh      in full: MOMENTS=20 LOAD_SECONDS=60
 #
 # Rounds begin for LOAD_SECONDS. s3-lib.sh says what the S3 server needs, and backup_site.py what a moment must have.
-# shellcheck disable=SC2119 source=setup.sh
+# shellcheck disable=SC2119 source=../setup.sh
 . "$(dirname "$0")/../setup.sh"
 repo=s3://vault/site
 # shellcheck source=../lib/follow-lib.sh

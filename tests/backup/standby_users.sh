@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
 # A standby that is promoted without its repository gets the users of the first cluster.
-# shellcheck disable=SC2119 source=setup.sh
+# shellcheck disable=SC2119 source=../setup.sh
 . "$(dirname "$0")/../setup.sh"
 repo=$tmp/repo
 # shellcheck source=../lib/follow-lib.sh

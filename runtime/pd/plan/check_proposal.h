@@ -1,7 +1,7 @@
 /* The checks that every proposal must pass, whether it is from a policy, the built-in repair or a person.
  *
  * A policy may be wrong, late or malicious. A refusal gives the reason. The leader of the region checks each
- * operator again, against the present state of the region (region/propose_change.c). */
+ * operator again, against the present state of the region (region/admin/propose_change.c). */
 #pragma once
 
 #include "pd/repair.h"

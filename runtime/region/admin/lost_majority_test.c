@@ -212,7 +212,7 @@ TEST(sole_replica_leaves_out_an_uncommitted_split_and_later_writes)
     cluster_free(c);
 }
 
-/* A start drops the first entries of a long log from memory (storage/unapplied.c). Here the test drops them. */
+/* A start drops the first entries of a long log from memory (storage/store/unapplied.c). Here the test drops them. */
 TEST(sole_replica_reads_entries_that_are_not_in_memory)
 {
     struct err e = { 0 };

@@ -1,5 +1,5 @@
-/* Watches with one mark for a range of several regions, as HTTP and the console have them. tests/clients/watch.sh tests those
- * of the client library. */
+/* Watches with one mark for a range of several regions, as HTTP and the console have them. tests/clients/watch.sh
+ * tests those of the client library. */
 #include "sim_cluster/cluster.h"
 
 #include <stdlib.h>
