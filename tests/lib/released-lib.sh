@@ -16,8 +16,22 @@ trap 'rm -rf "$tmp"' EXIT
 skip() { echo "SKIP: $*" && exit 77; }
 need_release() { has_release "$1" || skip "release $1 is not in this clone's history"; }
 
-# changed PATH...: prints the files of the last release that are different today, or gone.
-changed() { git diff --name-only --no-renames --diff-filter=a "$(commit_of "$last")" -- "$@"; }
+# Filters out of a test what depends on the folders in tests/.
+without_folders() { sed -E '/^ *# shellcheck /d; s#/\.\.##g; s#(tests|"\$0"\))/[a-z]+/#\1/#g'; }
+
+# changed PATH...: prints the files of the last release that are different today, or gone. A test that has only moved
+# is not different.
+changed() {
+    local commit file today
+    commit=$(commit_of "$last")
+    git diff --name-only --no-renames --diff-filter=a "$commit" -- "$@" | while read -r file; do
+        for today in "$file" tests/*/"${file#tests/}"; do
+            [ -f "$today" ] || continue
+            cmp -s <(git show "$commit:$file" | without_folders) <(without_folders <"$today") && continue 2
+        done
+        echo "$file"
+    done
+}
 
 # amend RELEASE: applies its part of released_differences.txt to `dir`.
 amend() {

@@ -57,8 +57,8 @@ rewritten() {
 }
 
 if [ "${1:-}" = changed ]; then
-    # The first needs a node. The other two test a part of the program, and the simulator's model.
-    for spec in $(rewritten 'spec/*_spec.lua' ':!spec/'{client,repository,sim/redis_model}_spec.lua); do
+    # The first needs a node, and the second the history. The others test a part of the program, and the simulator's model.
+    for spec in $(rewritten 'spec/*_spec.lua' ':!spec/'{client,sim/copies,repository,sim/redis_model}_spec.lua); do
         case ${spec%/*} in
         spec) check "$last" today "$spec" ;;
         spec/sim) check "$last" today --run=sim "$spec" ;;

@@ -3,7 +3,7 @@
 # released_differences.txt has the differences that are allowed.
 #
 #   tests/upgrade/released_tests.sh            the tests and specs whose files have changed since; the others run anyway
-#   tests/upgrade/released_tests.sh TEST...    these, such as tests/http.sh
+#   tests/upgrade/released_tests.sh TEST...    these, by their paths in that release, such as tests/http.sh
 # shellcheck source=../lib/released-lib.sh
 . "$(dirname "$0")/../lib/released-lib.sh"
 need_release "$last"
@@ -16,6 +16,8 @@ tests=(
     # Commands
     tests/{apps,jobs,key_parts,own_verb,policy_check,policy_folder,policy_push,ranges,snapshots,tables,timers,tracing,txn_cli}.sh
     'tests/assertions.sh tests/assertions_proxy.lua'
+    tests/{backup_follow,standby_users}.sh' tests/follow-lib.sh'
+    tests/backup_paused.sh
     'tests/backup_repository.sh tests/repository-lib.sh'
     'tests/cli_test.sh config/dev.lua config/node.lua'
     'tests/console_test.sh tests/console*.exp'
