@@ -261,7 +261,7 @@ local function check_readmes(files)
   for dir in pairs(folders) do
     if not have[dir .. '/README.md'] then bad(dir .. '/README.md', 1, 'a top-level folder or a layer has a README.md') end
   end
-  for _, path in ipairs { 'README.md', 'ARCHITECTURE.md', 'CONTRIBUTING.md', 'CHANGELOG.md', 'LICENSE' } do
+  for _, path in ipairs { 'README.md', 'ARCHITECTURE.md', 'CONTRIBUTING.md', 'CHANGELOG.md', 'SECURITY.md', 'LICENSE' } do
     if not have[path] then bad(path, 1, 'is missing') end
   end
 end
