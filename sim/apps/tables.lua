@@ -3,7 +3,8 @@
 --
 -- 1. The table has exactly the rows that were written, and an index that answers gives them in its order (procedures/tables.lua).
 -- 2. A ready unique index has no value twice. In half of the runs all revisions forbid the same score twice in a city:
---    then no write gets such a row in, and a lookup by both never fails.
+--    then no write gets such a row in, and a lookup by both never fails. Some name the city by its `zip`, so a push may
+--    exchange a field.
 -- 3. After the faults every index becomes ready, and no other entry remains.
 
 local keys = require 'lua.app.keys'
@@ -13,12 +14,13 @@ local random = math.random
 local ORDERS = { 'id', 'by_score', 'by_city', 'by_points' }
 local SCORE_INDEXES = { "by_score = { 'score', unique = true },", "by_score = { 'score' },", '' }
 local STRICT_INDEXES = { "by_score = { 'score', unique = true },", "by_points = { 'score', unique = true },",
-  "by_score = { 'score', 'city', unique = true },", "by_points = { 'score', 'city', unique = true }," }
+  "by_score = { 'score', 'city', unique = true },", "by_points = { 'score', 'city', unique = true },",
+  "by_score = { 'score', 'zip', unique = true },", "by_points = { 'score', 'zip', unique = true }," }
 local CITY_INDEXES = { "by_city = { 'city' },", "by_city = { 'city' },", "by_city = { 'city', 'score' },",
   "by_city = { 'city', 'score', unique = true },", '' } -- a score that is an id gives the unique one a key of the first
 local DECLARATION = [[
 return require('flotilla.tables').define {
-  people = { key = { 'id' }, fields = { id = 'integer', score = 'number', city = 'integer?', is_brief = 'boolean?' },
+  people = { key = { 'id' }, fields = { id = 'integer', score = 'number', city = 'integer?', zip = 'integer?', is_brief = 'boolean?' },
              indexes = { %s %s } },
   orders = { key = { 'shop', 'number' }, -- for modules.lua
              fields = { shop = 'string', number = 'integer', price = 'number', code = 'string?', items = 'table' },

@@ -104,6 +104,22 @@ describe('an index that is replaced', function()
     end)
   end
 
+  -- With the same name, each row wants the key that the old index has for the next one.
+  for _, name in ipairs { 'x', 'y' } do
+    it('guards at each step of the build if its field is exchanged: ' .. name, function()
+      local app = sim.app(files(UNIQUE))
+      for id = 1, ROWS do assert(put(app, id, id, id + 1)) end
+      app:push(files(name .. " = { 'b', unique = true }"))
+      assert.is_true(put(app, -1, ROWS, -1)) -- only the old index forbids it
+      repeat
+        for id = 1, ROWS do assert(not put(app, 0, id, id + 1) and not put(app, -1, id, id + 1), 'a duplicate got in') end
+        app:run(0.001)
+      until not next(app:timers())
+      assert.same({ 1, 'ready', {} }, { #status(app), status(app)[1].stage, app:call('.table_report', 'check', 't').faults })
+      assert.equal(ROWS + 1, count(app, 't.x') + count(app, 't.y'))
+    end)
+  end
+
   it('stays while its successor has stopped', function()
     local app = sim.app(files "x = { 'a', 'b', unique = true }")
     assert(put(app, 1, 1, 1) and put(app, 2, 1, 2) and put(app, 3, 3, 3))
@@ -174,7 +190,8 @@ describe('an index that is replaced', function()
     assert.same({ false, true }, { insert(2, 1), insert(2, 2) })
     app:run(1)
     assert.same({ 0, 2 }, { count(app, 't.x99'), count(app, 't.y99') })
-    app:push(hundred('z', 101)) -- none of these is a successor
+    app:push(hundred('z', 101)) -- each of these succeeds all
+    assert.is_false(insert(3, 2))
     app:run(1)
     assert.same({ 0, 2 }, { count(app, 't.y99'), count(app, 't.z99') })
   end)

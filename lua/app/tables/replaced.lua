@@ -15,7 +15,7 @@ local replaced = {}
 ---@param new flotilla.IndexSchema|flotilla.IndexState
 ---@param old flotilla.IndexSchema|flotilla.IndexState
 ---@return boolean
-function replaced.is_successor(new, old)
+function replaced.resembles(new, old)
   local more, fewer = new.fields, old.fields
   if #more < #fewer and new.unique and old.unique then more, fewer = fewer, more end
   for i = #fewer, 1, -1 do
@@ -27,6 +27,13 @@ function replaced.is_successor(new, old)
   end
   return true
 end
+
+--- Returns true if `old` stays until `new` is whole. Any unique index may succeed another one: only the app knows whether a
+--- field follows from another, as a lower-case address does.
+---@param new flotilla.IndexSchema|flotilla.IndexState
+---@param old flotilla.IndexSchema|flotilla.IndexState
+---@return boolean
+function replaced.is_successor(new, old) return new.unique and old.unique or replaced.resembles(new, old) end
 
 --- Returns those that have their entries among the ones of `index`.
 ---@param all flotilla.IndexSchema[]?
@@ -106,28 +113,49 @@ function replaced.make_room(tx, all, key, id)
   end
 end
 
---- Returns true if one of them knows another row that would have the exclusive key of `row` in `index`.
---- A write that changes the key in neither index makes no duplicate, even if the row has one.
----@param tx flotilla.Tx
----@param all flotilla.IndexSchema[]
+-- Returns the exclusive key of a row that is written, if it has one, and whether the write changes it.
 ---@param index flotilla.IndexSchema
 ---@param row table
 ---@param id string
----@param before table?  the stored row
+---@param before table?
+---@return string?
 ---@return boolean
-function replaced.has_rival(tx, all, index, row, id, before)
-  local wanted = entries.key(index, row, id)
-  for _, old in ipairs(all) do
-    if old.unique and replaced.is_successor(index, old) then
-      local key, is_exclusive = entries.key(old, row, id)
-      local guards = is_exclusive and #key < entries.KEY_BYTES_MAX
-      local stays = guards and before and entries.key(old, before, id) == key and entries.key(index, before, id) == wanted
-      for _, entry in ipairs(guards and not stays and tx:scan { from = key, to = key .. '\1' } or {}) do
-        if entry.value ~= id and entries.read_row(tx, index, wanted, entry.value) then return true end
+local function claim(index, row, id, before)
+  local key, is_exclusive = entries.key(index, row, id)
+  if not is_exclusive or #key >= entries.KEY_BYTES_MAX then return nil, false end
+  return key, not before or entries.key(index, before, id) ~= key
+end
+
+--- Returns the one of `indexes` in which `row` would duplicate a row that it also duplicates in a replaced index.
+--- A write that changes the key in neither index makes no duplicate, even if the row has one.
+---@param tx flotilla.Tx
+---@param all flotilla.IndexSchema[]
+---@param indexes flotilla.IndexSchema[]
+---@param row table
+---@param id string
+---@param before table?  the stored row
+---@return flotilla.IndexSchema?
+function replaced.find_violated(tx, all, indexes, row, id, before)
+  local wanted, is_new, is_any_new = {}, {}, false
+  for i, index in ipairs(indexes) do
+    wanted[i], is_new[i] = claim(index, row, id, before)
+    is_any_new = is_any_new or is_new[i]
+  end
+  local is_cleared = { [id] = true } -- rows that are duplicates in none of `indexes`
+  for _, old in ipairs(next(wanted) and all or {}) do
+    local key, is_new_in_old = claim(old, row, id, before)
+    for _, entry in ipairs(key and (is_new_in_old or is_any_new) and tx:scan { from = key, to = key .. '\1' } or {}) do
+      local other = entry.value
+      local rival = not is_cleared[other] and read_row(tx, old, other)
+      if rival and entries.key(old, rival, other) == key then
+        for i, index in ipairs(indexes) do
+          if wanted[i] and (is_new_in_old or is_new[i]) and entries.key(index, rival, other) == wanted[i] then return index end
+        end
+        is_cleared[other] = is_new_in_old
       end
     end
   end
-  return false
+  return nil
 end
 
 --- Deletes all entries of a row, in a table that has replaced indexes. Any key may be of another row there.

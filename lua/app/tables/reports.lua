@@ -49,7 +49,8 @@ local function describe(tx, index, stored)
   local known, job = stored.indexes[index.name], record.load(tx, state.job_name(index))
   local row = { index = index.path, fields = index.signature, stage = known.stage, problems = known.problems or {} }
   for _, old in ipairs(known.stage ~= 'removing' and not state.is_whole(known) and stored.replaced or {}) do
-    if replaced.is_successor(index, old) then row.replaces = ('%s (%s)'):format(old.path, old.signature) end
+    local is_closer = not row.replaces or old.name == index.name or replaced.resembles(index, old)
+    if is_closer and replaced.is_successor(index, old) then row.replaces = ('%s (%s)'):format(old.path, old.signature) end
   end
   if known.stage == 'ready' and job and native.timer(record.key(job.name)) then row.stage = 'building' end -- a rebuild
   if row.stage == 'building' or row.stage == 'removing' then
@@ -173,7 +174,7 @@ local function moved(t, indexes)
   for _, old in ipairs(t.indexes) do
     if indexes[old.name] then note(old, old.name) end
     for name, new in pairs(indexes[old.name] and {} or indexes) do
-      if not is_old[name] and replaced.is_successor(new, old) then note(old, name) end
+      if not is_old[name] and replaced.resembles(new, old) then note(old, name) end
     end
   end
   return found[1] and found

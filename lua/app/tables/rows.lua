@@ -146,12 +146,12 @@ local function write(tx, t, id, old, new, expiry)
       if is_new then error(entries.too_long(index, id), 0) end
     elseif is_new or is_renewed or former then
       local rival = is_exclusive and entries.rival(tx, index, entry, id)
-      if is_new and rival or former and is_exclusive and replaced.has_rival(tx, former, index, new, id, old) then
-        raise_duplicate(t, index.fields, new)
-      end
+      if is_new and rival then raise_duplicate(t, index.fields, new) end
       if not rival then added[#added + 1] = entry end
     end
   end
+  local violated = former and replaced.find_violated(tx, former, indexes, new, id, old)
+  if violated then raise_duplicate(t, violated.fields, new) end
   if former then replaced.add_spare_keys(former, new, id, added) end
   native.must(function()
     tx:put(key, value, expiry)

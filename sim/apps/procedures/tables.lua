@@ -58,9 +58,41 @@ local function may_have_duplicates(tx, name)
   return not (known and known.stage == 'ready' and known.signature == 'score; unique')
 end
 
+--- Returns true if a unique index has the city or its zip. One on the score alone may have duplicates, which stay writable.
+---@param tx flotilla.Tx
+---@return boolean
+local function guards_city(tx)
+  local stored = msgpack.decode((assert(tx:get(keys.encode('.tables', 'people')))))
+  for _, all in ipairs { stored.indexes, stored.replaced } do
+    for _, index in pairs(all) do
+      if index.unique and index.fields[2] and index.stage ~= 'removing' then return true end
+    end
+  end
+  return false
+end
+
+---@param method function  of the table
+---@param ... any
+---@return boolean
+local function is_refused(method, ...)
+  local is_done, problem = pcall(method, people, ...)
+  return not is_done and assert(problem.code == 'ALREADY_EXISTS', problem)
+end
+
+--- Notes a row that has moved to the city of another one with its score, while no index could refuse that.
+---@param tx flotilla.Tx
+---@param moved table
+local function note_unguarded(tx, moved)
+  for _, row in ipairs(people:range(tx)) do
+    local is_twin = row.id ~= moved.id and row.score == moved.score and row.city == moved.city
+    if is_twin and not guards_city(tx) then tx:put('unguarded/' .. row.score, '') end
+  end
+end
+
 function actions.write(tx, how, id, score, city, ttl_ms)
   local old, expiry = people:get(tx, id), ttl_ms > 0 and { ttl_ms = ttl_ms } or nil
-  local new = { id = id, score = score, city = city > 0 and city or nil, is_brief = expiry ~= nil } ---@type table?
+  local zip = city > 0 and city % 3 + 1 or nil -- is another city too, so the keys of different indexes collide
+  local new = { id = id, score = score, city = city > 0 and city or nil, zip = zip, is_brief = expiry ~= nil } ---@type table?
   assert(text_of(old) == tx:get('truth/' .. id), 'a row is not the one that was written')
   local is_done, problem = pcall(function()
     if how == 'delete' then
@@ -75,6 +107,7 @@ function actions.write(tx, how, id, score, city, ttl_ms)
   end)
   if not is_done then return assert(type(problem) == 'table' and problem.code == 'ALREADY_EXISTS', problem) end
   assert(not (old and how == 'insert'), 'an insert has replaced a row')
+  if old and new and old.score == score and old.city ~= new.city then note_unguarded(tx, new) end
   local text = text_of(new)
   if not old then tx:delete('doomed/' .. id) end
   if text then tx:put('truth/' .. id, text) else tx:delete('truth/' .. id) end
@@ -118,38 +151,30 @@ end
 
 function actions.is_guarded(tx) return (ready(tx, 'by_score') or ready(tx, 'by_points')) ~= nil end
 
---- Returns true if a unique index has both fields. One on the score alone may have duplicates, whose city it ignores.
----@param tx flotilla.Tx
----@return boolean
-local function guards_city(tx)
-  local stored = msgpack.decode((assert(tx:get(keys.encode('.tables', 'people')))))
-  for _, all in ipairs { stored.indexes, stored.replaced } do
-    for _, index in pairs(all) do
-      if index.fields[2] == 'city' and index.stage ~= 'removing' then return true end
-    end
-  end
-  return false
-end
-
 -- Tries to store the score and the city of each row again, in a new row and in an old one, and looks them up.
 -- The index may be in any stage.
 function actions.copy_rows(tx)
   local rows = people:range(tx)
   for _, row in ipairs(rows) do
     if row.city and not row.is_brief then
-      local is_done, problem = pcall(people.insert, people, tx, { id = 0, score = row.score, city = row.city }) ---@type boolean, any
-      assert(not is_done, 'a duplicate that all revisions forbid got in: ' .. text_of(row))
-      assert(problem.code == 'ALREADY_EXISTS', problem)
+      local copy, twins, count = { id = 0, score = row.score, city = row.city, zip = row.zip }, 0, 0
+      assert(is_refused(people.insert, tx, copy), 'a duplicate that all revisions forbid got in: ' .. text_of(row))
       for _, other in ipairs(rows) do
-        local is_changed = other ~= row and other.score == row.score and not other.is_brief and guards_city(tx)
-          and pcall(people.update, people, tx, other.id, { city = row.city })
-        assert(not is_changed, 'an update has made a duplicate that all revisions forbid: ' .. text_of(row))
+        local is_rival = other.score == row.score and not other.is_brief
+        if is_rival and other.city == row.city then
+          twins = twins + 1
+        elseif is_rival and is_refused(people.update, tx, other.id, { city = row.city, zip = row.zip }) then
+          assert(guards_city(tx), 'an update was refused that changes no unique key: ' .. text_of(other))
+        elseif is_rival then
+          assert(not guards_city(tx), 'an update has made a duplicate that all revisions forbid: ' .. text_of(row))
+          people:put(tx, other)
+        end
       end
-      local count = 0
+      assert(twins == 1 or tx:get('unguarded/' .. row.score), 'a duplicate that all revisions forbid is stored: ' .. text_of(row))
       for _, found in ipairs((declared 'by_score' or people.by_points):range(tx, { row.score })) do
         if found.city == row.city and not found.is_brief then count = count + 1 end
       end
-      assert(count == 1, ('the index has %d rows like %s'):format(count, text_of(row)))
+      assert(count == twins, ('the index has %d of %d rows like %s'):format(count, twins, text_of(row)))
     end
   end
   return true
