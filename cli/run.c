@@ -6,6 +6,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "abbreviations.h"
 #include "base/must.h"
 #include "base/nearest.h"
 #include "base/quoted.h"
@@ -194,17 +195,32 @@ static int print_bad_option(struct cli *cli, const struct parser *p, char **argv
                              : "");
     char name[NAME_BYTES_MAX];
     snprintf(name, sizeof name, "%.*s", (int)strcspn(word + 2, "="), word + 2);
+    const struct cli_option *o = abbreviations_find(cli->command, name);
+    if (o != NULL)
+        return cli_usage(cli, "the option --%s %s argument", o->name,
+                         o->argument != NULL ? "needs an" : "takes no");
     const char *names[LONG_OPTIONS_MAX];
-    for (size_t i = 0; i < p->count; i++) {
+    for (size_t i = 0; i < p->count; i++)
         names[i] = p->longs[i].name;
-        /* the option exists, so the mistake is the "=" after it */
-        if (strcmp(names[i], name) == 0)
-            return cli_usage(cli, "the option --%s takes no argument", name);
-    }
     const char *meant = nearest(name, names, p->count);
     if (meant != NULL)
         return cli_usage(cli, "there is no option --%s; did you mean --%s?", name, meant);
     return cli_usage(cli, "there is no option --%s", name);
+}
+
+/* Resolves the long option that getopt_long() has just refused, if it abbreviates several. Returns like that function. */
+static int take_abbreviation(struct cli *cli, const struct parser *p, int argc, char **argv)
+{
+    char *word = argv[optind - 1], *equals = strchr(word, '='), name[NAME_BYTES_MAX];
+    snprintf(name, sizeof name, "%.*s", (int)strcspn(word + 2, "="), word + 2);
+    const struct cli_option *o = abbreviations_find(cli->command, name);
+    if (o == NULL || (o->argument == NULL ? equals != NULL : equals == NULL && optind == argc))
+        return '?';
+    optarg = o->argument == NULL ? NULL : equals != NULL ? equals + 1 : argv[optind++];
+    const struct option *known = p->longs;
+    while (known->name != o->name)
+        known++;
+    return known->val;
 }
 
 /* Keeps the long option that getopt_long() has just refused, if it may be an option of a config. */
@@ -219,6 +235,8 @@ static bool take_flag(struct cli *cli, const struct parser *p, int argc, char **
     for (size_t i = 0; i < p->count; i++)
         if (nearest_distance(name, p->longs[i].name) <= 2) /* a typing error in one of these */
             return false;
+    if (abbreviations_find(cli->command, name) != NULL)
+        return false;
     bool has_value = strchr(word, '=') == NULL && optind < argc && argv[optind][0] != '-';
     cli->flags[cli->flag_count][0] = word + 2;
     cli->flags[cli->flag_count++][1] = has_value ? argv[optind++] : NULL;
@@ -307,6 +325,8 @@ static int parse_options(struct cli *cli, int argc, char **argv, const char *mod
         int option = getopt_long(argc, argv, p.shorts, p.longs, NULL);
         if (option == -1)
             return -1;
+        if (option == '?' && optopt == 0)
+            option = take_abbreviation(cli, &p, argc, argv);
         if (option == '?' && take_flag(cli, &p, argc, argv))
             continue;
         if (option == '?' || option == ':')
