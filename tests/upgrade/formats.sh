@@ -17,6 +17,7 @@ ip link set lo up && ip address add 10.99.0.1/32 dev lo || exit 2
 . "$(dirname "$0")/../setup.sh"
 root=$PWD cluster_dir=$tmp
 export FLOTILLA_ENDPOINT=10.99.0.1:7701 FLOTILLA_CERTS=$tmp/anna
+clean_up() { [ ! -f "$tmp/follower" ] || kill "$(<"$tmp/follower")"; }
 
 # add_node N [OPTION...]: the options are those of `init`.
 add_node() {
