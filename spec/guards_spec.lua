@@ -21,6 +21,16 @@ describe('the guard of latency', function()
   end)
 end)
 
+describe('--strict', function()
+  it('accepts only the leaders and requests that a rule gathers', function()
+    local refuses, pile = require('lib.guards.report').refuses, 'guard leaders: store 2 leads 9 of 9 regions, because of '
+    assert.is_false(refuses { pile .. 'rule a', 'in the replay, guard traffic: store 2 serves all, because of rules a and b' })
+    assert.is_true(refuses { pile .. 'proposals such as "mine"' })
+    assert.is_true(refuses { pile .. 'rule a', 'guard movement: region 1 has gone back, because of rule a' })
+    assert.is_true(refuses { 'in the replay, a plan fails: guard leaders: no' })
+  end)
+end)
+
 describe('the guard of regions', function()
   local before = { regions = 1000, bytes = 2 ^ 35 }
   local function objects(count, bytes, quiet, tiny)

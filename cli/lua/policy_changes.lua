@@ -1,6 +1,7 @@
 -- The commands of the verbs in lua/admin/revisions.lua.
 
 local cli = require 'cli'
+local guard_report = require 'lib.guards.report'
 local history = require 'history'
 local param_labels = require 'param_labels'
 local parse_value = require 'param_value'
@@ -99,7 +100,7 @@ local function confirm(new, given)
     local report = preview.run { files = new.files, replay = 'brief' }
     cli.note('\n' .. preview.text(report) .. '\n')
     is_sound, lowers = report.ok, report.lowered[1] ~= nil
-    if given.strict and report.harms[1] then cli.fail(cli.NO, HARM, 'pushed') end
+    if given.strict and guard_report.refuses(report.harms) then cli.fail(cli.NO, HARM, 'pushed') end
     if given.strict and not report.at_rest then cli.fail(cli.NO, UNKNOWN_SURVIVAL, 'pushed') end
   end
   if lowers and given.strict then cli.fail(cli.NO, LOWER_SURVIVAL, 'pushed') end
@@ -143,7 +144,7 @@ local function confirm_survival(given, candidate, question, done)
   local report = given.strict and preview() or cli.quietly(preview)
   if given.strict and not report.at_rest then cli.fail(cli.NO, UNKNOWN_SURVIVAL, done) end
   for _, text in ipairs(report and report.harms or {}) do cli.warn('%s', text) end
-  if given.strict and report.harms[1] then cli.fail(cli.NO, HARM, done) end
+  if given.strict and guard_report.refuses(report.harms) then cli.fail(cli.NO, HARM, done) end
   if not (report and report.lowered[1]) then return end
   for _, text in ipairs(report.lowered) do cli.warn('%s', text) end
   if given.strict then cli.fail(cli.NO, LOWER_SURVIVAL, done) end

@@ -4,6 +4,7 @@ local cli = require 'cli'
 local comparison = require 'comparison'
 local days = require 'lib.replay.day'
 local forecast = require 'forecast'
+local guard_report = require 'lib.guards.report'
 local latencies = require 'latencies'
 local parse_value = require 'param_value'
 local posix = require 'posix'
@@ -257,7 +258,7 @@ function preview.command(given, dir)
   given.replay = replay_of(given)
   local report = preview.run(given)
   local code = preview.show(report)
-  return given.strict and (report.lowered[1] or report.harms[1]) and cli.NO or code
+  return given.strict and (report.lowered[1] or guard_report.refuses(report.harms)) and cli.NO or code
 end
 
 --- Runs `flotilla policy capture`.

@@ -16,6 +16,18 @@ function report.warnings(given)
   return harms, failures
 end
 
+--- Returns true if --strict refuses a policy with these harms. A rule may ask for all leaders in one place, as for a primary
+--- site, and their requests go with them. So such a pile counts only if the proposals of a pass have made it.
+---@param harms string[]  of a preview
+---@return boolean
+function report.refuses(harms)
+  for _, harm in ipairs(harms) do
+    local guard = harm:gsub('^in the replay, ', ''):match '^guard (.-):'
+    if guard ~= 'leaders' and guard ~= 'traffic' or harm:find ', because of proposals ' then return true end
+  end
+  return false
+end
+
 ---@param guard kv.GuardRow
 ---@return string
 local function status_of(guard)
