@@ -58,6 +58,15 @@ static void print_text(FILE *out, const char *text, size_t len)
         fputc('\n', out);
 }
 
+static int evaluate(struct console *c, const char *format, struct flotilla_output *ret,
+                    struct flotilla_error *error)
+{
+    *ret = (struct flotilla_output){ 0 };
+    return flotilla_console_eval(c->cli->db, (char *)c->statement.data, format,
+                                 text_terminal_width(c->cli->out), /* budget_ms */ 0,
+                                 c->interrupted, ret, error);
+}
+
 /* Runs the statement in c->statement, prints its result, and sets `*code` to the exit code for it. Clears c->statement
  * unless the result is INCOMPLETE. */
 static enum outcome run_statement(struct console *c, int *code)
@@ -68,9 +77,13 @@ static enum outcome run_statement(struct console *c, int *code)
     append(&c->statement, bytes_from("", 1)); /* a NUL after the text, which `len` does not count */
     c->statement.len--;
     *c->interrupted = 0;
-    int rc = flotilla_console_eval(cli->db, (char *)c->statement.data, c->format,
-                                   text_terminal_width(cli->out), /* budget_ms */ 0, c->interrupted,
-                                   &output, &error);
+    bool escapes = strcmp(c->format, "table") == 0 && text_escapes_rows();
+    int rc = evaluate(c, escapes ? "escaped" : c->format, &output, &error);
+    if (escapes && rc == FLOTILLA_INVALID_ARGUMENT && output.instructions == 0 &&
+        strstr(error.message, "the format must be") != NULL) { /* a node before release 0.7 */
+        flotilla_free(output.text);
+        rc = evaluate(c, c->format, &output, &error);
+    }
     *c->interrupted = 0; /* a Ctrl-C during the statement must not end the next one */
     *code = CLI_OK;
     enum outcome outcome = DONE;

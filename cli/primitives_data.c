@@ -78,7 +78,9 @@ PRIMITIVE(encode)
     const struct value *v = value_get(in, "value");
     enum cli_coding coding = (enum cli_coding)value_get_u64(in, "coding", CLI_TEXT);
     value_put_text(ret, "");
-    if (v->kind == VALUE_BYTES && coding == CLI_TEXT)
+    if (v->kind == VALUE_BYTES && coding == CLI_TEXT && value_get_bool(in, "is_key", false))
+        text_escape_key(buf_bytes(&v->bytes), /* max */ 0, &ret->bytes);
+    else if (v->kind == VALUE_BYTES && coding == CLI_TEXT)
         text_escape(buf_bytes(&v->bytes), value_get_u64(in, "max", 0), &ret->bytes);
     else if (v->kind == VALUE_BYTES)
         text_encode(buf_bytes(&v->bytes), coding, &ret->bytes);

@@ -207,6 +207,18 @@ static void append_cell(const struct value *v, enum cli_coding coding, size_t cu
     }
 }
 
+/* Appends field `i` of a map as a cell of a table. A key is never cut. */
+static void append_field(const struct value *map, size_t i, enum cli_coding coding, size_t cut,
+                         struct buf *out)
+{
+    const struct value *v = &map->items[i];
+    if (coding == CLI_TEXT && v->kind == VALUE_BYTES &&
+        bytes_equal(buf_bytes(&map->keys[i]), BYTES("key")))
+        text_escape_key(buf_bytes(&v->bytes), /* max */ 0, out);
+    else
+        append_cell(v, coding, cut, /* raw */ false, out);
+}
+
 /* Returns the rank of a column; lower ranks are printed first. A table begins with ids and names, and ends with long
  * texts. Columns of the same rank keep the order of the row, which is alphabetical if the row comes from Lua. */
 static int column_rank(struct bytes name)
@@ -262,7 +274,7 @@ static void print_table_line(struct cli *cli, const struct value *row, bool name
         if (names)
             text_escape(buf_bytes(&row->keys[order[i]]), /* max */ 0, &line);
         else
-            append_cell(&row->items[order[i]], coding, cut, /* raw */ false, &line);
+            append_field(row, order[i], coding, cut, &line);
         if (i + 1 < n) {
             pad(&line, from, widths[i]);
             exit_unless_ok(buf_append(&line, BYTES("  ")));
@@ -283,7 +295,7 @@ static void update_widths(const struct cli *cli, const struct value *row, enum c
         text_escape(buf_bytes(&row->keys[order[i]]), /* max */ 0, &b);
         size_t name_width = text_width(buf_bytes(&b));
         buf_clear(&b);
-        append_cell(&row->items[order[i]], coding, cut, /* raw */ false, &b);
+        append_field(row, order[i], coding, cut, &b);
         size_t value_width = text_width(buf_bytes(&b));
         buf_free(&b);
         widths[i] = value_width > widths[i] ? value_width : widths[i];
@@ -344,7 +356,7 @@ static void print_map(struct cli *cli, const struct value *map)
     size_t widest = 0;
     for (size_t i = 0; i < map->count; i++) {
         struct buf name = { 0 };
-        text_escape(buf_bytes(&map->keys[i]), /* max */ 0, &name);
+        text_escape_key(buf_bytes(&map->keys[i]), /* max */ 0, &name);
         size_t width = text_width(buf_bytes(&name));
         widest = width > widest ? width : widest;
         buf_free(&name);
@@ -352,12 +364,12 @@ static void print_map(struct cli *cli, const struct value *map)
     for (size_t i = 0; i < map->count; i++) {
         const struct value *v = &map->items[i];
         struct buf line = { 0 };
-        text_escape(buf_bytes(&map->keys[i]), /* max */ 0, &line);
+        text_escape_key(buf_bytes(&map->keys[i]), /* max */ 0, &line);
         bool is_table = v->kind == VALUE_LIST && v->count > 0 && v->items[0].kind == VALUE_MAP;
         if (!is_table) {
             pad(&line, 0, widest);
             exit_unless_ok(buf_append(&line, BYTES("  ")));
-            append_cell(v, CLI_TEXT, /* cut */ 0, /* raw */ false, &line);
+            append_field(map, i, CLI_TEXT, /* cut */ 0, &line);
         }
         exit_unless_ok(buf_append(&line, BYTES(is_table ? ":\n" : "\n")));
         print_buf(cli, &line);
@@ -429,7 +441,8 @@ void show(struct cli *cli, const struct value *v)
 
 void show_fitted(struct cli *cli, struct value *v)
 {
-    struct script_terminal terminal = { text_terminal_width(cli->out), "see -o json" };
+    struct script_terminal terminal = { text_terminal_width(cli->out), "see -o json",
+                                        text_escapes_rows() };
     bool has_rows = v->kind == VALUE_LIST && v->count > 0 && v->items[0].kind == VALUE_MAP;
     struct value chosen = { 0 };
     struct buf b = { 0 };

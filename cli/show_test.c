@@ -29,6 +29,16 @@ static const char *show_as(enum cli_format format, const char *json)
     return (char *)room;
 }
 
+TEST(show_never_cuts_or_decodes_a_key)
+{
+    char json[700];
+    snprintf(json, sizeof json, "[{\"key\":\"%0600d\"}]", 7);
+    CHECK_CONTAINS(show_as(CLI_TABLE, json), "007\n");
+    CHECK_STR(show_as(CLI_TABLE,
+                      "[{\"key\":{\"base64\":\"gaFhAQ==\"},\"value\":{\"base64\":\"gaFhAQ==\"}}]"),
+              "key            value\n\\x81\\xa1a\\x01  {\"a\":1}\n");
+}
+
 TEST(show_tables_align_their_columns)
 {
     CHECK_STR(

@@ -134,11 +134,18 @@ static size_t printable_length(struct bytes in, size_t at, int *width)
     return *width >= 0 ? n : 0;
 }
 
-void text_escape(struct bytes in, size_t max, struct buf *out)
+bool text_escapes_rows(void)
+{
+    const char *value = getenv("FLOTILLA_ESCAPE_VALUES");
+    return value != NULL && value[0] != '\0' && strcmp(value, "0") != 0;
+}
+
+static void escape(struct bytes in, size_t max, bool is_key, struct buf *out)
 {
     struct buf json = { 0 };
     size_t len = in.len;
-    bool is_row = value_msgpack_is_row(in) && value_msgpack_map_to_json(in, &json);
+    bool is_row = !is_key && value_msgpack_is_row(in) && !text_escapes_rows() &&
+                  value_msgpack_map_to_json(in, &json);
     if (is_row) {
         in = buf_bytes(&json);
         max = max != 0 && max < ROW_BYTES_MIN ? ROW_BYTES_MIN : max;
@@ -147,7 +154,8 @@ void text_escape(struct bytes in, size_t max, struct buf *out)
     size_t end = cut ? max : in.len;
     for (size_t i = 0; i < end;) {
         int width;
-        size_t n = key_parts_show(bytes_from(in.data, end), i, out);
+        struct bytes shown = bytes_from(in.data, end);
+        size_t n = is_key ? key_parts_show_distinct(shown, i, out) : key_parts_show(shown, i, out);
         if (n > 0) {
             i += n;
             continue;
@@ -167,6 +175,16 @@ void text_escape(struct bytes in, size_t max, struct buf *out)
     if (cut)
         exit_unless_ok(buf_printf(out, "... (%zu bytes)", len));
     buf_free(&json);
+}
+
+void text_escape(struct bytes in, size_t max, struct buf *out)
+{
+    escape(in, max, /* is_key */ false, out);
+}
+
+void text_escape_key(struct bytes key, size_t max, struct buf *out)
+{
+    escape(key, max, /* is_key */ true, out);
 }
 
 void text_print(FILE *out, struct bytes in)

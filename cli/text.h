@@ -39,6 +39,10 @@ bool text_parse_or_read(struct cli *cli, const char *what, const char *argument,
  * of a table JSON; all other bytes become \xNN. If `in` has more than `max` bytes (0: no limit),
  * the rest is replaced by "..." and the length of `in`. */
 void text_escape(struct bytes in, size_t max, struct buf *out);
+/* Like text_escape(), but a key never becomes JSON. Different keys give different texts, unless they are cut. */
+void text_escape_key(struct bytes key, size_t max, struct buf *out);
+/* Returns true if $FLOTILLA_ESCAPE_VALUES asks for rows as escaped bytes, and not as JSON. */
+bool text_escapes_rows(void);
 /* Prints a message or report that may contain names from files, scripts and servers. Characters
  * that would control the terminal become \xNN; line ends and tabs stay. */
 void text_print(FILE *out, struct bytes text);

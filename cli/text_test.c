@@ -47,6 +47,39 @@ TEST(text_escape_shows_a_row_as_json)
     buf_free(&shown);
 }
 
+TEST(text_escape_escapes_a_row_on_request)
+{
+    setenv("FLOTILLA_ESCAPE_VALUES", "1", /* overwrite */ 1);
+    CHECK_ESCAPED("\x81\xa1s\x01", 4, 0, "\\x81\\xa1s\\x01");
+    unsetenv("FLOTILLA_ESCAPE_VALUES");
+}
+
+TEST(text_escape_key_tells_a_key_from_its_text)
+{
+    static const struct {
+        const char *key;
+        size_t len;
+        const char *shown, *text_shown;
+    } rows[] = {
+        { "\x81\xa1s\x01", 4, "\\x81\\xa1s\\x01", "\\\\x81\\\\xa1s\\\\x01" },
+        { "\xb0s\0\1x", 5, "('s')x", "\\x28's')x" },
+        { "\x91\xb0s\0\1", 5, "(true, 's')", "\\x28true, 's')" },
+        { "n/\xa1*\0", 5, "n/(42)", "n/\\x2842)" },
+        { "n \xa1*\0", 5, "n \\xa1*\\x00", "n \\\\xa1*\\\\x00" },
+        { "n ", 2, "n\\x20", "n\\\\x20" },
+        { "(555) 1 (42)", 12, "(555) 1 (42)", "(555) 1 (42)" },
+    };
+    for (size_t i = 0; i < sizeof rows / sizeof rows[0]; i++) {
+        struct buf b = { 0 };
+        text_escape_key(bytes_from(rows[i].key, rows[i].len), /* max */ 0, &b);
+        CHECK_BYTES(buf_bytes(&b), BYTES(rows[i].shown));
+        buf_clear(&b);
+        text_escape_key(BYTES(rows[i].shown), /* max */ 0, &b);
+        CHECK_BYTES(buf_bytes(&b), BYTES(rows[i].text_shown));
+        buf_free(&b);
+    }
+}
+
 TEST(text_escape_cuts)
 {
     CHECK_ESCAPED("0123456789", 10, 10, "0123456789");

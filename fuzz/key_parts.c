@@ -11,6 +11,10 @@ static void check_shown(struct bytes key)
     FUZZ_CHECK((len == 0) == (text.len == 0) && utf8_is_valid(buf_bytes(&text)));
     FUZZ_CHECK((key_parts_parse(buf_bytes(&text), &again, NULL) == ERR_OK) == (len > 0));
     FUZZ_CHECK(bytes_equal(buf_bytes(&again), bytes_from(key.data, len)));
+    buf_clear(&again); /* a key that is this text must look different */
+    FUZZ_CHECK(len == 0 || key_parts_show_distinct(buf_bytes(&text), 0, &again) == 1);
+    for (size_t at = 0; at < key.len && at < 64; at++)
+        FUZZ_CHECK(key_parts_show_distinct(key, at, &again) <= key.len - at);
     buf_free(&text), buf_free(&again);
 }
 

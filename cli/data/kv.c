@@ -73,7 +73,7 @@ static int choose_moment(struct cli *cli, uint64_t *snapshot)
 static const char *printable_key(const struct buf *key, char out[120])
 {
     struct buf b = { 0 };
-    text_escape(buf_bytes(key), /* max */ 60, &b);
+    text_escape_key(buf_bytes(key), /* max */ 60, &b);
     snprintf(out, 120, "%.*s", (int)b.len, (const char *)b.data);
     buf_free(&b);
     return out;

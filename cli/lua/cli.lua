@@ -73,7 +73,7 @@ function cli.decode_value(what, text, may_read)
   return primitive('decode', { what = what, text = text, is_value = true, may_read = may_read })
 end
 function cli.coding() return primitive 'parse_coding' end
-function cli.encode(value, coding) return primitive('encode', { value = value, coding = coding }) end
+function cli.encode(value, coding, is_key) return primitive('encode', { value = value, coding = coding, is_key = is_key }) end
 function cli.duration(option, least, most) return primitive('parse_duration', { option = option, least_ms = least, most_ms = most }) end
 function cli.time(ms) return primitive('print_time', { ms = ms }) end
 function cli.read_file(file, max) return primitive('read_file', { file = file, max = max }) end

@@ -152,6 +152,9 @@ The password.
 FLOTILLA_NODE_NAMES
 With certificates: servers with other names are refused, as by the option tls.node_names.
 .TP
+FLOTILLA_ESCAPE_VALUES
+With 1, tables show a MessagePack map as escaped bytes, and not as JSON.
+.TP
 XDG_STATE_HOME
 Where the console keeps its history (flotilla/history; default: ~/.local/state).
 ]]

@@ -63,7 +63,7 @@ host = { call = function() end, verb = function() end, sleep = function() end, w
 ---@field stream_rows fun(layout: kv.Layout, produce: function, ...) prints the rows that `produce` passes to add_rows()
 ---@field add_rows fun(rows: table[])
 ---@field coding fun(): integer what --hex or --base64 selects; 0: text
----@field encode fun(value: string|table, coding: integer?): string bytes in a coding; a table as a line of -o json or -o lua
+---@field encode fun(value: string|table, coding: integer?, is_key: boolean?): string bytes in a coding; a table as a line of JSON or Lua
 ---@field decode_value fun(what: string, text: string, may_read: boolean?): string with `may_read`, - is standard input
 ---@field duration fun(option: string, least: integer?, most: integer?): integer in ms; by default within the limits of --ttl
 ---@field time fun(ms: number): string in UTC, to the second

@@ -257,3 +257,31 @@ err_t key_parts_parse(struct bytes text, struct buf *out, struct err *e)
                    "bits, true and false, as in \"('users', 42)\"",
                    text.len - in.len + 1);
 }
+
+/* ---- Keys that look alike ---- */
+
+/* Returns true if key_parts_show() may print the beginning of `text`: parts up to a string, or up to the end. */
+static bool looks_like_parts(struct bytes text)
+{
+    struct buf unused = { 0 };
+    bool has_string = false, is_valid = text.data[0] == '(' && take_word(&text, "(");
+    for (bool more = is_valid; more; more = is_valid && take_word(&text, ",")) {
+        has_string = take_word(&text, "'");
+        is_valid = !has_string && parse_part(&text, &unused);
+    }
+    buf_free(&unused);
+    return has_string || (is_valid && bytes_equal(text, BYTES(")")));
+}
+
+size_t key_parts_show_distinct(struct bytes key, size_t at, struct buf *out)
+{
+    struct bytes rest = bytes_from(key.data + at, key.len - at);
+    bool may_have_parts = at == 0 || memchr(":/\"", key.data[at - 1], 3) != NULL;
+    if (rest.data[0] == '\\')
+        must_append(out, BYTES("\\\\"));
+    else if (bytes_equal(rest, BYTES(" ")) || (may_have_parts && looks_like_parts(rest)))
+        must_printf(out, "\\x%02x", rest.data[0]);
+    else
+        return may_have_parts ? key_parts_show(key, at, out) : 0;
+    return 1;
+}

@@ -15,8 +15,8 @@ local function line_of(event, coding)
     return cli.encode(cli.record('kind key value previous version stamp catch_up mark', event))
   end
   local line, is_raw = event.kind, cli.format == 'raw' and coding == 0
-  for _, bytes in ipairs { event.key, event.value or event.previous and '', event.previous } do
-    line = line .. '\t' .. (is_raw and bytes or cli.encode(bytes, coding))
+  for i, bytes in ipairs { event.key, event.value or event.previous and '', event.previous } do
+    line = line .. '\t' .. (is_raw and bytes or cli.encode(bytes, coding, --[[ is_key ]] i == 1))
   end
   return line
 end

@@ -23,6 +23,8 @@ struct out {
     struct buf *to;
     err_t rc;                               /* the first error; nothing is appended after it */
     const struct script_terminal *terminal; /* NULL: the text is not for a terminal */
+    bool escapes_rows;                      /* a row does not become JSON */
+    bool is_key;                            /* the text is a key, which must look like no other */
 };
 
 static void put(struct out *o, struct bytes b)
@@ -153,16 +155,23 @@ static void put_lua(struct out *o, const struct value *v, size_t depth)
 
 /* ---- Tables -------------------------------------------------------------------------------- */
 
+static bool is_row(const struct out *o, struct bytes s)
+{
+    return !o->escapes_rows && !o->is_key && value_msgpack_is_row(s);
+}
+
 /* Appends text for a terminal: keys of several parts become ('users', 42), the row of a table JSON, and other invisible
  * characters \xNN. `keep_line_ends`: newlines and tabs are kept. */
 static void put_escaped(struct out *o, struct bytes s, bool keep_line_ends)
 {
     char text[8];
     struct buf json = { 0 };
-    if (value_msgpack_is_row(s) && value_msgpack_map_to_json(s, &json))
+    if (is_row(o, s) && value_msgpack_map_to_json(s, &json))
         s = buf_bytes(&json);
     for (size_t i = 0, n; i < s.len; i += n) {
         uint8_t c = s.data[i];
+        if (o->is_key && (n = key_parts_show_distinct(s, i, o->to)) > 0)
+            continue;
         n = keep_line_ends && (c == '\n' || c == '\t')
                 ? 1
                 : utf8_next_visible(bytes_from(s.data + i, s.len - i));
@@ -170,7 +179,7 @@ static void put_escaped(struct out *o, struct bytes s, bool keep_line_ends)
             put(o, bytes_from(s.data + i, n));
             continue;
         }
-        if ((n = key_parts_show(s, i, o->to)) > 0)
+        if (!o->is_key && (n = key_parts_show(s, i, o->to)) > 0)
             continue;
         snprintf(text, sizeof text, "\\x%02x", c);
         put_text(o, text);
@@ -179,16 +188,16 @@ static void put_escaped(struct out *o, struct bytes s, bool keep_line_ends)
     buf_free(&json);
 }
 
-static bool is_row(const struct value *v)
+static bool is_key_field(struct bytes name, const struct value *v)
 {
-    return v != NULL && v->kind == VALUE_BYTES && value_msgpack_is_row(buf_bytes(&v->bytes));
+    return v != NULL && v->kind == VALUE_BYTES && bytes_equal(name, BYTES("key"));
 }
 
-/* Returns the key of a map as text for a terminal. The caller frees it. */
+/* Returns a key as text for a terminal. The caller frees it. */
 static struct buf escaped_key(struct bytes key)
 {
     struct buf name = { 0 };
-    struct out o = { .to = &name };
+    struct out o = { .to = &name, .is_key = true };
     put_escaped(&o, key, /* keep_line_ends */ false);
     must(o.rc);
     return name;
@@ -196,10 +205,10 @@ static struct buf escaped_key(struct bytes key)
 
 /* Returns `v` as text on one line. Lists and maps become JSON. Text of more than `max` bytes is cut, and ends with
  * "...". The caller frees it. */
-static struct buf cell_of(const struct value *v, size_t max)
+static struct buf cell_of(const struct out *parent, const struct value *v, size_t max)
 {
     struct buf cell = { 0 };
-    struct out o = { .to = &cell };
+    struct out o = { .to = &cell, .escapes_rows = parent->escapes_rows };
     char text[32];
     switch (v == NULL ? VALUE_NIL : v->kind) {
     case VALUE_NIL:
@@ -292,11 +301,13 @@ struct column {
 };
 
 /* Returns the cell of a row. On a terminal a sentence may be longer, because it is wrapped. */
-static struct buf table_cell(const struct out *o, const struct value *v)
+static struct buf table_cell(const struct out *o, struct bytes name, const struct value *v)
 {
-    bool wraps = o->terminal != NULL && v != NULL && v->kind == VALUE_BYTES && v->bytes.len > 0 &&
-                 memchr(v->bytes.data, ' ', v->bytes.len) != NULL;
-    return cell_of(v, wraps || is_row(v) ? WRAPPED_MAX : CELL_MAX);
+    if (is_key_field(name, v))
+        return escaped_key(buf_bytes(&v->bytes));
+    struct bytes text = v != NULL && v->kind == VALUE_BYTES ? buf_bytes(&v->bytes) : BYTES("");
+    bool wraps = o->terminal != NULL && text.len > 0 && memchr(text.data, ' ', text.len) != NULL;
+    return cell_of(o, v, wraps || is_row(o, text) ? WRAPPED_MAX : CELL_MAX);
 }
 
 static struct column measure_column(const struct out *o, const struct value *list,
@@ -306,7 +317,7 @@ static struct column measure_column(const struct out *o, const struct value *lis
     c.width = c.least = width_of(buf_bytes(&c.cell));
     for (size_t i = 0; i < list->count; i++) {
         const struct value *v = item_of(&list->items[i], name);
-        struct buf cell = table_cell(o, v);
+        struct buf cell = table_cell(o, name, v);
         size_t width = width_of(buf_bytes(&cell));
         c.width = width > c.width ? width : c.width;
         c.align_right = c.align_right && (v == NULL || is_right_aligned(o, v));
@@ -394,7 +405,7 @@ static void put_rows(struct out *o, const struct value *list, const struct bytes
     for (size_t i = 0; i < list->count; i++) {
         for (struct column *c = columns; c < columns + shown; c++) {
             buf_free(&c->cell);
-            c->cell = table_cell(o, item_of(&list->items[i], c->name));
+            c->cell = table_cell(o, c->name, item_of(&list->items[i], c->name));
             c->printed = 0;
         }
         put_text(o, "\n");
@@ -414,10 +425,10 @@ static void put_rows(struct out *o, const struct value *list, const struct bytes
 static void put_in_table_format(struct out *o, const struct value *v, size_t depth);
 
 /* Returns true for a text with several lines, which is printed below its name. */
-static bool is_multiline(const struct value *v)
+static bool is_multiline(const struct out *o, const struct value *v)
 {
     return v->kind == VALUE_BYTES && v->bytes.len > 0 &&
-           memchr(v->bytes.data, '\n', v->bytes.len) != NULL && !is_row(v);
+           memchr(v->bytes.data, '\n', v->bytes.len) != NULL && !is_row(o, buf_bytes(&v->bytes));
 }
 
 /* Appends the lines of `block`, each indented by 2 * `depth` spaces. */
@@ -434,7 +445,7 @@ static void put_indented(struct out *o, struct bytes block, size_t depth)
 static void put_multiline(struct out *o, const struct value *v, size_t depth)
 {
     struct buf block = { 0 };
-    struct out inner = { .to = &block };
+    struct out inner = { .to = &block, .escapes_rows = o->escapes_rows };
     put_escaped(&inner, buf_bytes(&v->bytes), /* keep_line_ends */ true);
     put_indented(o, buf_bytes(&block), depth);
     buf_free(&block);
@@ -461,11 +472,14 @@ static void put_map(struct out *o, const struct value *v, size_t depth)
         put_spaces(o, 2 * depth);
         put(o, buf_bytes(&name));
         buf_free(&name);
-        if (is_multiline(item)) {
+        bool is_key = is_key_field(buf_bytes(&v->keys[i]), item);
+        if (!is_key && is_multiline(o, item)) {
             put_text(o, "\n");
             put_multiline(o, item, depth + 1);
         } else if (is_scalar(item)) {
-            struct buf cell = cell_of(item, o->terminal != NULL ? WRAPPED_MAX : VALUE_MAX);
+            struct buf cell = is_key
+                                  ? escaped_key(buf_bytes(&item->bytes))
+                                  : cell_of(o, item, o->terminal != NULL ? WRAPPED_MAX : VALUE_MAX);
             put_spaces(o, width - name_width + 2);
             put(o, buf_bytes(&cell));
             buf_free(&cell);
@@ -483,7 +497,7 @@ static void put_map(struct out *o, const struct value *v, size_t depth)
 static void put_list(struct out *o, const struct value *v, size_t depth)
 {
     for (size_t i = 0; i < v->count; i++) {
-        struct buf cell = cell_of(&v->items[i], VALUE_MAX);
+        struct buf cell = cell_of(o, &v->items[i], VALUE_MAX);
         if (i > 0)
             put_text(o, "\n");
         put_spaces(o, 2 * depth);
@@ -499,7 +513,8 @@ static void put_in_table_format(struct out *o, const struct value *v, size_t dep
     size_t count;
     if (v->kind == VALUE_LIST && columns_of(v, columns, &count)) {
         struct buf block = { 0 };
-        struct out inner = { &block, o->rc, o->terminal };
+        struct out inner = *o;
+        inner.to = &block;
         put_rows(&inner, v, columns, count, 2 * depth);
         put_indented(o, buf_bytes(&block), depth);
         buf_free(&block);
@@ -514,7 +529,7 @@ static void put_in_table_format(struct out *o, const struct value *v, size_t dep
     } else if (v->kind == VALUE_BYTES) {
         put_escaped(o, buf_bytes(&v->bytes), /* keep_line_ends */ true);
     } else if (v->kind == VALUE_U64) {
-        struct buf cell = cell_of(v, VALUE_MAX);
+        struct buf cell = cell_of(o, v, VALUE_MAX);
         put(o, buf_bytes(&cell));
         buf_free(&cell);
     } else {
@@ -525,7 +540,7 @@ static void put_in_table_format(struct out *o, const struct value *v, size_t dep
 err_t script_render_for_terminal(struct value *v, const struct script_terminal *terminal,
                                  struct buf *ret)
 {
-    struct out o = { .to = ret, .terminal = terminal };
+    struct out o = { .to = ret, .terminal = terminal, .escapes_rows = terminal->escapes_rows };
     struct value readable = { 0 };
     script_readable_drop_aliases(v);
     script_readable(v, &readable);
@@ -536,7 +551,7 @@ err_t script_render_for_terminal(struct value *v, const struct script_terminal *
 
 err_t script_render(const struct value *v, const char *format, struct buf *ret)
 {
-    struct out o = { .to = ret };
+    struct out o = { .to = ret, .escapes_rows = strcmp(format, "escaped") == 0 };
     if (strcmp(format, "json") == 0)
         return value_to_json(v, /* pretty */ true, ret);
     if (strcmp(format, "lua") == 0)

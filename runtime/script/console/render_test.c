@@ -45,6 +45,14 @@ TEST(render_the_row_of_a_table_is_json_only_for_people)
     check("{\"base64\":\"gaJpZAo=\"}", "lua", "'\\129\\162id\\n'");
 }
 
+TEST(render_escapes_keys_and_on_request_rows)
+{
+    const char *rows = "[{\"key\":{\"base64\":\"gaFhAQ==\"},\"value\":{\"base64\":\"gaFhAQ==\"}}]";
+    check(rows, "table", "key            value\n\\x81\\xa1a\\x01  {\"a\":1}");
+    check(rows, "escaped", "key            value\n\\x81\\xa1a\\x01  \\x81\\xa1a\\x01");
+    check("[{\"key\":\"\\u0001\"},{\"key\":\"\\\\x01\"}]", "table", "key\n\\x01\n\\\\x01");
+}
+
 TEST(render_rows_are_aligned_by_characters)
 {
     check("[{\"id\":1,\"name\":\"\xC3\xA4\xC3\xB6\"},{\"id\":100,\"name\":\"abc\",\"more\":true}]",
@@ -89,7 +97,7 @@ static void check_terminal(const char *json, size_t width, const char *want)
     struct value *v = NULL;
     struct buf out = { 0 };
     CHECK_OK(value_from_json(BYTES(json), &v, &e), e);
-    CHECK_EQ(script_render_for_terminal(v, &(struct script_terminal){ width, "ask" }, &out),
+    CHECK_EQ(script_render_for_terminal(v, &(struct script_terminal){ width, "ask", false }, &out),
              ERR_OK);
     CHECK_BYTES(buf_bytes(&out), BYTES(want));
     buf_free(&out);
