@@ -26,6 +26,11 @@ run 1 "$f" policy set rules.cash.zone a --strict
 errs 'there is no such rule'
 run 1 "$f" policy rollback --to 77 --strict
 errs 'there is no revision 77'
+mkdir "$tmp/new/guards"
+echo "return { doc = 'anything', lasting_ms = 0, harm = function() return 'always' end }" >"$tmp/new/guards/any.lua"
+run 1 "$f" policy push "$tmp/new" --strict
+errs 'the preview finds harm, so nothing was pushed'
+rm -r "$tmp/new/guards"
 run 0 "$f" policy set split.max_ops 5000
 says 'Revision 3 '
 run 0 "$f" policy rollback --strict
