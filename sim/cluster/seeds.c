@@ -10,7 +10,7 @@
 
 enum {
     JOBS_MAX = 64,
-    WALL_SECONDS_MAX = 900, /* real time of one run; a longer one counts as failed */
+    RUN_SECONDS_MAX = 900, /* CPU time of one run; a longer one counts as failed */
     SHRINK_RUNS_MAX = 60,
     FAILURES_MAX = 10,
 };
@@ -46,7 +46,7 @@ static void child_run(void *arg, void *result)
 static struct child child_start(const struct run_plan *plan, const struct run_output *output)
 {
     struct child c = { .plan = *plan, .output = output };
-    c.process = sim_process_start(child_run, &c, sizeof(struct run_result), WALL_SECONDS_MAX);
+    c.process = sim_process_start(child_run, &c, sizeof(struct run_result), RUN_SECONDS_MAX);
     return c;
 }
 

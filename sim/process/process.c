@@ -8,6 +8,7 @@
 #include <stdlib.h>
 #include <string.h>
 #include <sys/mman.h>
+#include <sys/time.h>
 #include <sys/wait.h>
 #include <unistd.h>
 
@@ -88,7 +89,7 @@ struct sim_process sim_process_start(void (*run)(void *arg, void *result), void 
         if (result == NULL)
             abort();
         close(ends[0]);
-        alarm(seconds_max);
+        setitimer(ITIMER_PROF, &(struct itimerval){ .it_value.tv_sec = seconds_max }, NULL);
         prepare_memory();
         run(arg, result);
         fflush(NULL);
@@ -109,8 +110,8 @@ bool sim_process_end(struct sim_process *p, void *result, size_t size, char *why
     if (complete)
         return true;
     memset(result, 0, size);
-    if (signal_number == SIGALRM)
-        snprintf(why, cap, "the run did not end within %u s of real time", p->seconds_max);
+    if (signal_number == SIGPROF)
+        snprintf(why, cap, "the run did not end within %u s of CPU time", p->seconds_max);
     else
         snprintf(why, cap,
                  "the code under test ended the process (%s %d); its output above says why",

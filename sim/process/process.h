@@ -13,7 +13,7 @@ struct sim_process {
 };
 
 /* Starts a process that calls `run(arg, result)` and sends the `size` bytes of `result` back. The process has a copy of
- * the caller's memory, and `arg` points into this copy. After `seconds_max` of real time the process is killed. Aborts
+ * the caller's memory, and `arg` points into this copy. After `seconds_max` of CPU time the process is killed. Aborts
  * the caller if no process can be started. */
 struct sim_process sim_process_start(void (*run)(void *arg, void *result), void *arg, size_t size,
                                      unsigned seconds_max);

@@ -9,7 +9,7 @@
 
 enum {
     JOBS_MAX = 64,
-    RUN_SECONDS_MAX = 300, /* of real time */
+    RUN_SECONDS_MAX = 300, /* of CPU time */
     PROGRESS_SECONDS = 10, /* seconds between two lines of progress */
     TWICE_EVERY = 50,      /* one of this many seeds is run twice: both runs must be equal */
 };
