@@ -450,9 +450,15 @@ static int compare_keys(const struct row *a, const struct row *b)
     return order != 0 ? order : a->versioned - b->versioned;
 }
 
-static bool may_be_filled_again(const struct row *row)
+static bool may_be_filled_again(const struct row *old, const struct row *now)
 {
-    return row->fate.may_be_lost && load_u32_be(row->key.data) == SIDE_NS_EVENTUAL;
+    uint32_t ns = load_u32_be(old->key.data);
+    struct bytes key = bytes_from(old->key.data + 4, old->key.len - 4);
+    bool is_of_libraries =
+        ns == SIDE_NS_REDIS && (bytes_equal(key, bytes_from("\0\1libraries", 11)) ||
+                                bytes_equal(key, bytes_from("\0\1everywhere", 12)));
+    return old->fate.may_be_lost &&
+           (ns == SIDE_NS_EVENTUAL || (is_of_libraries && now->version > old->version));
 }
 
 static err_t compare_rows(const struct rows *old, const struct rows *now, struct err *e)
@@ -465,7 +471,8 @@ static err_t compare_rows(const struct rows *old, const struct rows *now, struct
             return row_error(&now->items[k], "was not there before", e);
         if (order < 0 && !old->items[i].fate.may_be_lost && !old->items[i].fate.may_expire)
             return row_error(&old->items[i], "is lost", e);
-        if (order == 0 && !may_be_filled_again(&old->items[i]) && !old->items[i].fate.may_expire &&
+        if (order == 0 && !may_be_filled_again(&old->items[i], &now->items[k]) &&
+            !old->items[i].fate.may_expire &&
             (old->items[i].version != now->items[k].version ||
              !digest_equal(&old->items[i].value, &now->items[k].value)))
             return row_error(&old->items[i], "has changed", e);

@@ -10,6 +10,7 @@
  * 4. A row may be missing only if a plan has shown its key as lost. The first plan must not show a key as lost that is
  *    in a replica that counts.
  *    In an eventual namespace, an older write from a survivor's journal may fill such a key again.
+ *    The Redis front end writes the lost rows of its libraries anew, with a later version (lua/redis/functions.lua).
  * 5. Timestamps grow. */
 #pragma once
 
