@@ -28,7 +28,10 @@ kinds=(
     '4 --storm'
     '2 --minutes 2 --no-shrink'
     '1 --minutes 2 --nodes 5 --joiners 2 --no-shrink'
+    '2 --minutes 10 --nodes 5 --no-shrink'
 )
+# A run of the last kind takes about this CPU time, in hundredths of a second. It waits until its share covers that.
+long_run=12000
 
 jobs=${JOBS:-$(nproc)}
 if [[ $# != 1 || ! $1 =~ ^([0-9]+\.?[0-9]*|\.[0-9]+)$ || ! $jobs =~ ^[1-9][0-9]*$ ]]; then
@@ -67,6 +70,7 @@ run_seed() {
 # work: always runs the kind that is furthest behind its share.
 work() {
     local spent=() next i used
+    spent[${#kinds[@]} - 1]=$long_run
     trap 'rm -f "$dir/running-$BASHPID"' EXIT
     ulimit -c 0
     while ((SECONDS < ends)); do
