@@ -72,4 +72,4 @@ simulate_for() {
     return 1
 }
 
-reason() { { grep -m1 -E 'Assertion|FAILED.' "$1" || tail -1 "$1"; } | cut -c1-160; }
+reason() { { grep -m1 -E 'Assertion|broken invariant|FAILED.' "$1" || tail -1 "$1"; } | cut -c1-160; }

@@ -10,9 +10,9 @@
 #include "base/duration.h"
 #include "base/must.h"
 #include "node/heat.h"
+#include "sim_invariants/invariants.h"
 #include "sim_storm/limits.h"
 #include "sim_storm/promise.h"
-#include "storage/engine_mem.h"
 #include "txn/change.h"
 #include "txn/limits.h"
 
@@ -278,6 +278,7 @@ static void free_crashed(struct machine *m)
 {
     if (m->state != MACHINE_CRASHED)
         return;
+    invariants_forget(m->cluster->config.invariants, m->world);
     node_abandon(m->node);
     sim_world_close(m->world);
     m->node = NULL;
@@ -306,6 +307,7 @@ static void handle_exit(struct machine *m)
     bool clean = m->exit_code == NODE_EXIT_CLEAN;
     sim_cluster_trace(c, m->name, "ended with %d", (int)m->exit_code);
     *(clean ? &c->counts.exits_clean : &c->counts.exits_failed) += 1;
+    invariants_forget(m->cluster->config.invariants, m->world);
     node_close(m->node);
     sim_world_close(m->world);
     m->node = NULL;
@@ -365,7 +367,7 @@ static struct node_options make_node_options(struct machine *m)
     return (struct node_options){ .env = sim_world_env(m->world),
                                   .uses_relays = &m->cluster->uses_relays,
                                   .log = m->log,
-                                  .engine = &engine_mem,
+                                  .engine = invariants_engine(m->cluster->config.invariants),
                                   .config = &m->config,
                                   .version = "sim",
                                   .memtable_bytes = m->memtable_bytes,
@@ -455,6 +457,7 @@ static err_t open_node(struct machine *m, struct err *e)
         return start_failed(m, rc, e);
     if (m->day_limits.bytes != 0)
         node_heat_day(m->node)->limits = m->day_limits;
+    invariants_watch(m->cluster->config.invariants, m->world, node_regions(m->node));
     m->state = MACHINE_UP;
     m->start_error[0] = '\0';
     m->config.accept_panic = false;

@@ -40,6 +40,7 @@ struct sim_cluster_config {
     FILE *trace;           /* receives a line per action and the nodes' logs; NULL: none */
     enum logger_level log; /* lowest log level in the trace */
     FILE *events;          /* receives every event (docs/internals/sim.md); NULL: none */
+    struct invariants *invariants; /* checks the stores (sim/invariants); NULL: nothing does */
 };
 
 struct sim_cluster_counts {

@@ -4,6 +4,7 @@
 #include "base/codec.h"
 #include "base/duration.h"
 #include "sim_cluster/replicas.h"
+#include "sim_invariants/invariants.h"
 #include "sim_storm/limits.h"
 #include "sim_storm/safe_times.h"
 #include "sim_txn/tracker.h"
@@ -36,6 +37,7 @@ struct run {
     const struct run_output *output;
     struct run_result *ret;
     struct sim_cluster *cluster;
+    struct invariants *invariants;
     struct workload *load;
     struct side_loads *side;
     struct admin *admin;
@@ -149,6 +151,7 @@ static void set_up(struct run *r)
     /* One seed in six has large values and small frames. These seeds are odd, so they have random limits. */
     bool small_frames = attacks_pd && r->plan->seed % 2 == 1;
     prng_seed(&prng, r->plan->seed);
+    r->invariants = invariants_new(SIDE_NS_SOLO, SIDE_NS_APPS);
     struct sim_cluster_config config = {
         .seed = r->plan->seed,
         .nodes = r->plan->nodes,
@@ -162,6 +165,7 @@ static void set_up(struct run *r)
         .gateway = r->plan->seed % 17 >= 13 && r->plan->joiners == 0,
         /* two seeds in three: regions forget clients all the time */
         .sessions_max = r->plan->seed / 4 % 3 * 2,
+        .invariants = r->invariants,
         .trace = r->output->trace,
         .log = r->output->log,
         .events = r->output->events
@@ -350,6 +354,7 @@ static void check_disaster(struct run *r)
 {
     struct err e = { 0 };
     sim_cluster_check_promises(r->cluster, false); /* a recovery gives up terms and entries */
+    invariants_allow_divergence(r->invariants);
     if (!r->plan->is_short && r->plan->seed % 7 >= 4 && r->plan->nodes >= 2 &&
         disaster_run(r->cluster, r->plan->seed, &r->ret->disaster, &e) != ERR_OK)
         fail(r, "after the loss of stores: %s", e.msg);
@@ -440,6 +445,7 @@ void run_one(const struct run_plan *plan, const struct run_output *output, struc
     nemesis_free(r.nemesis);
     side_loads_free(r.side);
     sim_cluster_free(r.cluster);
+    invariants_free(r.invariants);
     workload_free(r.load);
     admin_free(r.admin);
 }

@@ -5,7 +5,6 @@
 #include "region/meta.h"
 #include "sim_storm/limits.h"
 #include "sim_txn/load.h"
-#include "storage/engine_mem.h"
 #include "txn/step.h"
 
 uint64_t storm_random(struct storm *s, uint64_t lo, uint64_t hi)
@@ -33,7 +32,7 @@ static uint64_t random_or_zero(struct storm *s, uint32_t per_million, uint64_t l
 void storm_draw_storage(struct storm *s, struct storage_config *ret)
 {
     ret->path = "/store";
-    ret->engine = &engine_mem;
+    ret->engine = invariants_engine(s->invariants);
     ret->sessions_max = s->draw.sessions_max;
     ret->engine_config.memtable_bytes = storm_random_scaled(s, 1 << 10, 1 << 20);
     /* most segments are small, because filling large ones takes the simulator much time */

@@ -157,6 +157,7 @@ static bool open_store(struct storm_machine *m)
     if (rc == ERR_OK)
         rc = region_store_open(m->env, m->log, m->storage, &config, &m->regions, &e);
     if (rc == ERR_OK) {
+        invariants_watch(s->invariants, m->world, m->regions);
         set_others(m);
         region_store_keep_sizes(m->regions, true);
         region_store_confirm(m->regions, !s->draw.is_version_5);
@@ -301,6 +302,7 @@ static void prepare_stop(struct storm_machine *m)
 
 static void close_regions(struct storm_machine *m, bool clean)
 {
+    invariants_forget(m->storm->invariants, m->world);
     node_bare_stop(m->node);
     region_store_stop(m->regions, clean);
     node_bare_close(m->node);

@@ -6,6 +6,7 @@
 
 #include "base/logger.h"
 #include "base/must.h"
+#include "region/change_log.h"
 #include "sim_storm/safe_times.h"
 
 /* A run with fewer acknowledged operations proves nothing. */
@@ -51,6 +52,7 @@ static void begin(struct storm *s)
 {
     list_init(&s->messages);
     list_init(&s->ops);
+    s->invariants = invariants_new(STORM_TXN_NS, STORM_TXN_NS);
     s->history = history_new();
     s->writes = writes_new();
     promises_init(&s->promises);
@@ -82,6 +84,16 @@ static void check_safe_times(struct storm *s)
         storm_fail(s, "%s", e.msg);
 }
 
+/* In one run of three, stores keep change logs from some time after their start. sim/invariants reads them. */
+static void keep_changes(struct storm *s)
+{
+    if (s->seed / 9 % 3 != 0 || !storm_chance(s, 5 * PERCENT))
+        return;
+    struct storm_machine *m = storm_machine_random(s);
+    if (m != NULL)
+        region_change_log_keep(m->regions, storm_random_scaled(s, 1 << 10, 256 << 10));
+}
+
 /* The phase with faults: clients send requests while regions change. Checks every 5 ms that the ranges of regions do
  * not overlap, that memory is limited, and that replicas keep the promises of their messages (promise.h). */
 static void run_storm(struct storm *s)
@@ -108,6 +120,7 @@ static void run_storm(struct storm *s)
         storm_system_step(s, step_ns);
         if (storm_now(s) < next_check_ns)
             continue;
+        keep_changes(s);
         storm_check_ranges(s);
         storm_check_memory(s);
         storm_bad_blocks_check(s);
@@ -225,6 +238,7 @@ static void free_run(struct storm *s)
     }
     if (s->txns != NULL)
         storm_txns_end(s);
+    invariants_free(s->invariants);
     history_free(s->history);
     writes_free(s->writes);
     free(s->stamps);

@@ -85,6 +85,7 @@ void storm_scene_copy_wrong_row(struct storm *s)
                 (unsigned long long)region, (unsigned)wrong->id, (unsigned)receiver->id);
     for (unsigned i = 0; i < s->draw.stores; i++)
         s->machines[i].has_met_wrong_rows = true;
+    invariants_allow_divergence(s->invariants);
     add_row(wrong, &w);
     /* If messages are lost or late, the others may not be at hand. Otherwise they are. */
     const bool is_calm = s->calm = storm_chance(s, 30 * PERCENT);

@@ -10,6 +10,7 @@
 #include "region/region.h"
 #include "sim_check/history.h"
 #include "sim_check/writes.h"
+#include "sim_invariants/invariants.h"
 #include "sim_storm/storm.h"
 #include "sim_txn/tracker.h"
 #include "sim_world/world.h"
@@ -314,6 +315,7 @@ struct storm {
     uint64_t seed;
     bool is_short;
     FILE *trace;
+    struct invariants *invariants;
     struct storm_result *result;
     jmp_buf failed; /* storm_fail() jumps there */
     struct prng prng;

@@ -144,7 +144,7 @@ static err_t keep_for_step(void *self, const struct txn_stored *row, const struc
 struct txn_batch *apply_new_steps(struct apply *apply, size_t keep_bytes)
 {
     struct txn_rows rows = { read_for_step, write_for_step, keep_for_step, apply,
-                             .checks_claims = apply->guard->inner == &engine_mem };
+                             .checks_claims = apply->ops->name == engine_mem.name };
     return txn_batch_new(rows, apply->overlay.seed, keep_bytes);
 }
 

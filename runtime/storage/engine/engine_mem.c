@@ -421,6 +421,11 @@ static err_t mem_open(struct env *env, const struct engine_config *config, struc
     return ERR_OK;
 }
 
+const struct mem_rows *engine_mem_rows(const struct engine *engine)
+{
+    return engine->rows;
+}
+
 void engine_mem_hold(struct engine *engine, bool hold)
 {
     struct write_back *tables = &engine->front.tables;

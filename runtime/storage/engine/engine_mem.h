@@ -4,6 +4,9 @@
 
 #include "storage/engine.h"
 
+/* Returns the rows behind the cache, the tables and the hidden ranges (mem_rows.h). */
+const struct mem_rows *engine_mem_rows(const struct engine *engine);
+
 /* While `hold` is set, batches become durable only by flush(), and are drained one by one. */
 void engine_mem_hold(struct engine *engine, bool hold);
 

@@ -288,6 +288,11 @@ bool stretches_exist(struct stretches *s)
     return exist;
 }
 
+const struct stretch_array *stretches_all(const struct stretches *s)
+{
+    return &s->all;
+}
+
 /* Returns false if the stretch is outside of the scan's range. */
 static bool tell(struct stretches *s, struct stretches_scan *scan, struct stretch *x)
 {

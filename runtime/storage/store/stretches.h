@@ -54,6 +54,8 @@ MUST_USE err_t stretches_open(struct env *env, enum engine_family family, uint32
                               size_t bytes_max, struct stretches **ret, struct err *e);
 void stretches_close(struct stretches *s); /* NULL is allowed */
 bool stretches_exist(struct stretches *s);
+/* For simulations, which need no lock. */
+const struct stretch_array *stretches_all(const struct stretches *s);
 
 /* Call these around an engine batch. `keys`: those of the table's rows that it puts (stretches_put_key());
  * borrowed between the two. */
