@@ -1,5 +1,6 @@
 #!/usr/bin/env bash
 # Runs containers.py in namespaces of its own for users, network, mounts and processes.
+(($# > 0)) || exec "$(dirname "$0")/../lib/side-by-side.sh" "$0" image alone compose kubernetes
 # shellcheck source=../setup.sh
 . "$(dirname "$0")/../setup.sh"
 # shellcheck source=../lib/python-lib.sh
