@@ -7,9 +7,10 @@
 # shellcheck source=../lib/chain.sh
 . tests/lib/chain.sh
 clean_up() { chain_stop; }
+storage="storage = { ballast_bytes = 0, segment_bytes = '8MiB' },"
 
 case_of 'a cluster with rows of all kinds'
-cluster_run "$tmp" 3 'storage = { ballast_bytes = 0 },'
+cluster_run "$tmp" 3 "$storage"
 until_does "$f" namespace create events --mode hash --buckets 8 --replicas 5
 run 0 "$f" namespace alter default --replicas 7
 until_does "$f" namespace create carts --mode eventual --merge union
@@ -91,12 +92,14 @@ kill $reader
 
 case_of 'a backup that nohup has started, and whose terminal is closed'
 mkfifo "$tmp/other-pipe" # the first pipe may still have bytes of the interrupted backup
-{ sleep 4 && cat; } <"$tmp/other-pipe" >"$tmp/nohup" &
+{ dd bs=1 count=1 status=none && until_does test -e "$tmp/hung-up" && cat; } <"$tmp/other-pipe" >"$tmp/nohup" &
 reader=$!
 (trap '' HUP && exec "$f" backup create - >"$tmp/other-pipe" 2>"$tmp/log") &
 backup=$!
-sleep 2
+until_does test -s "$tmp/nohup"
 kill -HUP $backup
+sleep 0.5 # a backup that takes the signal would end now
+touch "$tmp/hung-up"
 run 0 wait $backup
 wait $reader
 run 0 "$f" backup verify "$tmp/nohup"
@@ -183,7 +186,7 @@ run 0 chain_check chain-killed "$chain_before"
 run 0 cluster_stop
 
 case_of 'everything into an empty node'
-node_new "$tmp/one" "storage = { ballast_bytes = 0 }, policy = { lua_dir = '$PWD/lua' }," || die 'init failed'
+node_new "$tmp/one" "$storage policy = { lua_dir = '$PWD/lua' }," || die 'init failed'
 node_start || die 'the node did not start'
 run 1 "$f" restore "$tmp/cut"
 errs 'the backup is incomplete'
@@ -239,7 +242,7 @@ node_kill
 case_of 'a lua_dir whose scripts are of an earlier version'
 cp -r lua "$tmp/lua"
 sed -i "s/'user.export'/'user.other'/; s/'recover.inspect'/'recover.other'/" "$tmp"/lua/admin/{user,recover}.lua
-node_new "$tmp/two" "storage = { ballast_bytes = 0 }, policy = { lua_dir = '$tmp/lua' }," && node_start || die 'the node did not start'
+node_new "$tmp/two" "$storage policy = { lua_dir = '$tmp/lua' }," && node_start || die 'the node did not start'
 run 0 "$f" backup create "$tmp/own"
 errs "has no users: there is no verb 'user.export'"
 run 3 "$f" recover --lost 2
@@ -254,13 +257,13 @@ case $err in *'has no users'*) failed 'an error that has passed has left the use
 node_kill
 
 case_of 'a shard function that fails for the key with which a restore marks a namespace'
-node_new "$tmp/picky" 'storage = { ballast_bytes = 0 },' && node_start || die 'the node did not start'
+node_new "$tmp/picky" "$storage" && node_start || die 'the node did not start'
 echo "return function(key) if not key:find('^flotilla:') then return key end end" >"$tmp/picky.lua"
 until_does "$f" namespace create accounts --mode hash --shard-by "$tmp/picky.lua"
 until_does "$f" -n accounts kv put alice 5
 run 0 "$f" backup create "$tmp/accounts"
 node_kill
-node_new "$tmp/picky-again" 'storage = { ballast_bytes = 0 },' && node_start || die 'the node did not start'
+node_new "$tmp/picky-again" "$storage" && node_start || die 'the node did not start'
 run 1 bash -c "head -c -50 '$tmp/accounts' | '$f' restore -"
 run 0 "$f" restore "$tmp/accounts"
 run 0 "$f" restore "$tmp/accounts" --namespace accounts --as copy
@@ -268,7 +271,7 @@ for name in accounts copy; do until_says 5 "$f" -n $name kv get alice; done
 node_kill
 
 case_of 'keys that were deleted before the restore'
-node_new "$tmp/three" 'storage = { ballast_bytes = 0 },' && node_start || die 'the node did not start'
+node_new "$tmp/three" "$storage" && node_start || die 'the node did not start'
 for i in 1 2 3; do # so the deleted key has a higher version than in the backup
     run 0 "$f" kv cas counter --expect 0 x
     run 0 "$f" kv delete --cas counter
@@ -298,7 +301,7 @@ is later
 run 0 "$f" kv get k007 # the other keys have the values of the backup
 run 0 "$f" backup create "$tmp/after"
 node_kill
-node_new "$tmp/four" 'storage = { ballast_bytes = 0 },' && node_start || die 'the node did not start'
+node_new "$tmp/four" "$storage" && node_start || die 'the node did not start'
 run 0 "$f" kv cas counter --expect 0 x
 run 0 "$f" kv delete --cas counter # now the deleted key has the same version as in the backup
 run 1 "$f" restore "$tmp/all" --namespace default

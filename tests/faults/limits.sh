@@ -3,6 +3,7 @@
 # addresses, a log that is a named pipe, little memory. Everything uses loopback.
 # shellcheck source=../setup.sh
 . "$(dirname "$0")/../setup.sh"
+storage="storage = { ballast_bytes = 0, segment_bytes = '8MiB' },"
 
 case_of 'a new volume'
 mkdir -p "$tmp/n/data/lost+found"
@@ -46,7 +47,7 @@ node_stop || failed 'the node did not stop cleanly'
 
 case_of 'a log that is a named pipe'
 log=$tmp/pipe/node.log
-node_new "$tmp/pipe" "storage = { ballast_bytes = 0 }, log = { file = '$log' }," || die 'init failed'
+node_new "$tmp/pipe" "$storage log = { file = '$log' }," || die 'init failed'
 rm "$log" && mkfifo "$log"
 run 124 timeout 3 "$f" start --config "$tmp/pipe/node.lua"
 errs 'waiting for its reader'
@@ -84,32 +85,16 @@ node_kill
 
 case_of 'more memory_bytes than the machine has, and a log in /dev/stderr'
 too_much='memory_bytes is more than this machine has'
-node_new "$tmp/large" "memory_bytes = '16TiB', storage = { ballast_bytes = 0 }, log = { file = '/dev/stderr' }," &&
+node_new "$tmp/large" "memory_bytes = '16TiB', $storage log = { file = '/dev/stderr' }," &&
     node_start || die 'the node did not start'
 run 0 grep "$too_much" "$node_dir/log"
 node_kill
-
-# Writes and reads 200 values of 1 MB. The node's peak memory must stay below twice memory_bytes: the margin is for its
-# code, its stacks, and freed memory that malloc keeps. A node that cached all the values would take about 270 MiB.
-case_of 'large values with little memory'
-node_new "$tmp/small" "memory_bytes = '96MiB', storage = { ballast_bytes = 0 },
-    policy = { memory_bytes = '16MiB', session_memory_bytes = '16MiB' }," && node_start || die 'the node did not start'
-head -c 1000000 /dev/zero >"$tmp/value"
-seq 200 >"$tmp/keys"
-run 0 xargs -a "$tmp/keys" -P 16 -I KEY sh -c '"$0" kv put --timeout 60000 KEY - <"$1"' "$f" "$tmp/value"
-run 0 xargs -a "$tmp/keys" -P 16 -I KEY sh -c '"$0" kv get --timeout 60000 -o raw KEY >/dev/null' "$f"
-peak=$(awk '/^VmHWM/ { print int($2 / 1024) }' "/proc/$pid/status")
-echo "200 values of 1 MB with memory_bytes = 96 MiB: the node took $peak MiB"
-run 0 test "$peak" -lt 192
-run 1 grep "$too_much" "$node_dir/log"
-node_kill
-node_dir=$tmp/n
 
 # Store 3 gets a new address while all nodes are stopped. The configs of nodes 1 and 2 still have its old address. Then
 # only nodes 1 and 3 run, and later only 2 and 3. Writes need two of the three stores, so they succeed only if the two
 # running nodes have found each other.
 case_of 'a store with a new address'
-cluster_run "$tmp/c" 3 'storage = { ballast_bytes = 0 },'
+cluster_run "$tmp/c" 3 "$storage"
 run 0 "$f" kv put moved 1
 cluster_stop || failed 'the cluster did not stop cleanly'
 port=$(free_port)
@@ -127,9 +112,25 @@ cluster_start 2 && cluster_start 3 || die 'the nodes did not start'
 export FLOTILLA_ENDPOINT=127.0.0.1:${cluster_ports[2]},127.0.0.1:$port
 until_does "$f" kv put moved 4
 until_says ":$port " "$f" admin store.list
+cluster_kill 2 # during the next case, node 3 notices that it has no quorum
+
+# Writes and reads 200 values of 1 MB. The node's peak memory must stay below twice memory_bytes: the margin is for its
+# code, its stacks, and freed memory that malloc keeps. A node that cached all the values would take about 270 MiB.
+case_of 'large values with little memory'
+node_new "$tmp/small" "memory_bytes = '96MiB', storage = { ballast_bytes = 0 },
+    policy = { memory_bytes = '16MiB', session_memory_bytes = '16MiB' }," && node_start || die 'the node did not start'
+head -c 1000000 /dev/zero >"$tmp/value"
+seq 200 >"$tmp/keys"
+run 0 xargs -a "$tmp/keys" -P 16 -I KEY sh -c '"$0" kv put --timeout 60000 KEY - <"$1"' "$f" "$tmp/value"
+run 0 xargs -a "$tmp/keys" -P 16 -I KEY sh -c '"$0" kv get --timeout 60000 -o raw KEY >/dev/null' "$f"
+peak=$(awk '/^VmHWM/ { print int($2 / 1024) }' "/proc/$pid/status")
+echo "200 values of 1 MB with memory_bytes = 96 MiB: the node took $peak MiB"
+run 0 test "$peak" -lt 192
+run 1 grep "$too_much" "$node_dir/log"
+node_kill
+node_dir=$tmp/n
 
 case_of 'a node without a quorum'
-cluster_kill 2
 http=$(sed -n 's/.* http on 127.0.0.1:\([0-9]*\).*/\1/p' "$cluster_dir/3.ready")
 ready() { # prints the first line of the response to GET /readyz
     local probe line

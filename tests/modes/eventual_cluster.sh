@@ -12,7 +12,7 @@ at() { # NODE COMMAND...: runs `flotilla kv COMMAND` at one node, in the eventua
 has() { [ "$(at "$1" get "$2" 2>/dev/null)" = "$3" ]; } # NODE KEY VALUE: true if the node returns this value
 
 case_of 'an eventual namespace'
-cluster_run "$tmp" 3 'policy = { interval_ms = 500 }, storage = { ballast_bytes = 0 },'
+cluster_run "$tmp" 3 "policy = { interval_ms = 500 }, storage = { ballast_bytes = 0, segment_bytes = '8MiB' },"
 cluster_gateway 4
 until_does "$f" namespace create carts --mode eventual
 for i in 1 2 3; do until_does at $i put "from-$i" "$i"; done

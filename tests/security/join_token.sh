@@ -31,7 +31,8 @@ trap 'exit 130' INT TERM
 # config N [OPTIONS]: writes the config of node N, which has the address 10.99.0.N.
 config() {
     cluster_ports[$1]=7700
-    echo "return { data_dir = '$tmp/$1', address = '10.99.0.$1:7700', http = { address = '127.0.0.1:0' }, ${2:-} }" >"$tmp/$1.lua"
+    echo "return { data_dir = '$tmp/$1', address = '10.99.0.$1:7700', http = { address = '127.0.0.1:0' },
+      storage = { ballast_bytes = 0, segment_bytes = '4MiB' }, ${2:-} }" >"$tmp/$1.lua"
 }
 # joins N TOKEN [M]: runs `flotilla init` for node N, which joins the cluster through node M (default: 1).
 joins() { "$f" init --config "$tmp/$1.lua" --join "10.99.0.${3:-1}:7700" --token "$2"; }
