@@ -7,12 +7,13 @@ cd "$(dirname "$0")/../.." || exit 2
 need_program
 # shellcheck source=../lib/tutorial-lib.sh
 . tests/lib/tutorial-lib.sh
-# The search for libraries and dependencies is slow, and tests/packaging/package.sh checks it.
+# Compression and the search for libraries and dependencies are slow, and tests/packaging/package.sh checks them.
 cpack --config "$(dirname "$flotilla")/../CPackConfig.cmake" -B "$work/packages" -D CPACK_COMPONENTS_ALL=server \
-    -D CPACK_DEBIAN_PACKAGE_SHLIBDEPS=OFF -D CPACK_DEBIAN_PACKAGE_GENERATE_SHLIBS=OFF >cpack.log 2>&1 ||
-    die "cpack failed: $(tail -3 cpack.log)"
+    -D CPACK_DEBIAN_PACKAGE_SHLIBDEPS=OFF -D CPACK_DEBIAN_PACKAGE_GENERATE_SHLIBS=OFF \
+    -D CPACK_DEBIAN_COMPRESSION_TYPE=none >cpack.log 2>&1 || die "cpack failed: $(tail -3 cpack.log)"
 dpkg -x packages/flotilla_*.deb . || die 'the package cannot be unpacked'
 PATH=$work/usr/bin:$PATH
+export FLOTILLA_STORAGE_SEGMENT_BYTES=4MiB FLOTILLA_STORAGE_BALLAST_BYTES=0 # or each node writes 256 MiB first
 run_tutorial docs/guides/policy-changes.md 11
 reads=$(grep -c customer client.log)
 [ "$reads" -ge 10 ] || die "the client has read only $reads keys"

@@ -72,7 +72,8 @@ cmake -S examples/c -B "$work/cmake" -DCMAKE_PREFIX_PATH="$work/usr" >"$work/cma
     cmake --build "$work/cmake" >>"$work/cmake.log" || fail "the examples do not build with CMake: $(tail -5 "$work/cmake.log")"
 # In a git checkout FetchContent clones HEAD, so this step does not test uncommitted changes.
 if [ -e .git ] && commit=$(git rev-parse HEAD); then
-    sources="GIT_REPOSITORY \"file://$PWD\" GIT_TAG $commit"
+    git clone -q --bare --depth 1 "file://$PWD" "$work/flotilla.git" # the history would only take time
+    sources="GIT_REPOSITORY \"file://$work/flotilla.git\" GIT_TAG $commit"
 else
     say "SKIP: this is no git checkout, so FetchContent gets a folder instead of a git URL"
     sources="SOURCE_DIR \"$PWD\""
@@ -86,8 +87,9 @@ FetchContent_Declare(flotilla $sources OVERRIDE_FIND_PACKAGE)
 add_subdirectory("$PWD/examples/c" examples)
 install(TARGETS quickstart)
 CMAKE
-# MinSizeRel defines NDEBUG, so this also tests that the library builds in a project that defines it.
-cmake -S "$work/fetch" -B "$work/fetched" -DCMAKE_BUILD_TYPE=MinSizeRel -DCMAKE_RULE_MESSAGES=OFF >"$work/cmake.log" &&
+# This also tests that the library builds in a project that defines NDEBUG. Optimisation would only take time.
+cmake -S "$work/fetch" -B "$work/fetched" -DCMAKE_BUILD_TYPE=MinSizeRel -DCMAKE_C_FLAGS_MINSIZEREL=-DNDEBUG \
+    -DCMAKE_RULE_MESSAGES=OFF >"$work/cmake.log" &&
     cmake --build "$work/fetched" -j"$(nproc)" --target quickstart event_loop agent >>"$work/cmake.log" 2>&1 ||
     fail "the examples do not build with FetchContent: $(tail -5 "$work/cmake.log")"
 cmake --install "$work/fetched" --prefix "$work/app" >"$work/cmake.log" && [ -n "$(find "$work/app" -name libflotilla.so.0)" ] ||

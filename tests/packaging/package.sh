@@ -15,7 +15,6 @@ version=$("$flotilla" --version | cut -d ' ' -f 2)
 run 0 dpkg --compare-versions "$version" gt 0.1.0 # the version of all packages up to 0.3
 run 0 dpkg-deb --field "$tmp/packages/python3-flotilla_${version}_all.deb" Depends
 says "libflotilla0 (>= $version)"
-run 0 lintian --fail-on error "$tmp"/packages/*.deb
 
 case_of 'installation'
 host_new 9
@@ -105,9 +104,16 @@ cp "$tmp/host1/root/anna/ca.crt" "$tmp/host1/root/old/"
 run 4 on 1 flotilla --certs old -e 10.0.0.1:7700 kv get greeting
 errs 'does not accept our certificate'
 
+# The next guides mostly wait. In a session of its own, lintian leaves the nodes their share of the CPU (isolated.sh).
+setsid --wait lintian --fail-on error "$tmp"/packages/*.deb >"$tmp/lintian" 2>&1 &
+lintian=$!
+
 run_guide stores
 until_says "${host_stores[3]}" on 1 flotilla --certs anna -e 10.0.0.1:7700 region list
 mkdir -p "$tmp"/host{1,5,6}/mnt/backups
 for i in 5 6; do mount --bind "$tmp"/host{1,$i}/mnt/backups; done
 run_guide backup
+
+case_of 'lintian'
+wait $lintian || failed "$(cat "$tmp/lintian")"
 hosts_end
