@@ -140,5 +140,6 @@ encrypted() {
     cluster_stop || failed 'a node did not stop cleanly'
 }
 
+declare -F "$1" >/dev/null || die "there is no part \"$1\""
 "$1"
 finish

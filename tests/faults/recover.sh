@@ -124,5 +124,6 @@ interrupted() {
     grep -q 'nothing is to be recovered' "$gate_dir/said" || die "the recovery has not ended: $(cat "$gate_dir/said")"
 }
 
+declare -F "$1" >/dev/null || die "there is no part \"$1\""
 "$1"
 gate_end

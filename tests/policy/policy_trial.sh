@@ -90,6 +90,7 @@ patiently has_spread_leaders
 PAUSE_MS=50 luajit tests/lib/steady-client.lua "$FLOTILLA_ENDPOINT" 3000 "$tmp/stop" >"$tmp/steady" 2>&1 &
 client=$!
 
+declare -F "$1" >/dev/null || die "there is no part \"$1\""
 "$1"
 
 touch "$tmp/stop"
