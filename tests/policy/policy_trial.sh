@@ -47,8 +47,8 @@ harm_leaders() {
     case_of 'all leaders on one store'
     policy one 'may_lead = function(store) return store.id == 2 end'
     run 2 "$f" policy push "$tmp/one" --trial 5s
-    run 1 "$f" policy push "$tmp/one" --strict
-    errs 'the preview finds harm, so nothing was pushed'
+    run 0 "$f" policy preview "$tmp/one" --strict
+    says 'warning: guard leaders: store 2 leads'
     run 0 "$f" policy push "$tmp/one" --trial 30m
     errs 'guard leaders: store 2 leads'
     run 0 "$f" policy push "$tmp/one" --trial 1h
