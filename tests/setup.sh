@@ -5,10 +5,8 @@
 #   clean_up    a test may define this function to end its other processes. It runs before the nodes are killed
 set -uo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")/.." || exit 2
-# shellcheck source=../scripts/lib.sh
 . scripts/lib.sh
 need_program
-# shellcheck source=lib/expect.sh
 . tests/lib/expect.sh
 f=$flotilla
 
