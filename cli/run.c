@@ -208,7 +208,7 @@ static int print_bad_option(struct cli *cli, const struct parser *p, char **argv
     return cli_usage(cli, "there is no option --%s", name);
 }
 
-/* Resolves the long option that getopt_long() has just refused, if it abbreviates several. Returns like that function. */
+/* Resolves the long option that getopt_long() has refused, if it abbreviates several. Returns like that function. */
 static int take_abbreviation(struct cli *cli, const struct parser *p, int argc, char **argv)
 {
     char *word = argv[optind - 1], *equals = strchr(word, '='), name[NAME_BYTES_MAX];
