@@ -9,6 +9,7 @@
  * there: its rows belong to its left neighbour, and stay. Only `flotilla recover` can bring a merged region back. */
 #include "region_int.h"
 
+#include <assert.h>
 #include <stdlib.h>
 
 #include "base/container.h"
@@ -134,6 +135,9 @@ static void clear_done(struct env_job *job)
 
 static void start_clearing(struct region_removal *removal)
 {
+    assert(removal->range == NULL ||
+           (removal->range->state == REGION_REMOVING && removal->range->region == NULL));
+    assert(removal->range == NULL || !removal->meta.ended); /* the rows of a merged region stay */
     removal->rs->bulk_writes++;
     removal->error = (struct err){ 0 };
     removal->job = (struct env_job){ .run = clear_run, .done = clear_done };

@@ -235,6 +235,7 @@ static bool report_differences(struct region_confirmation *c)
                      logger_u64("other_rows", t.first->sum.rows),
                      logger_text("verdict", p->is_outvoted ? "the first is outvoted"
                                                            : "none: replace the wrong one"));
+        assert(!p->is_outvoted || (t.equal > 1 && t.equal > t.sums - t.equal));
         rs->stats.differing++;
         if (r != NULL)
             region_compare_note(r, t.sums - t.equal);
@@ -263,6 +264,11 @@ static void advance(struct env_timer *timer)
     c->verdict = decide(c);
     if (c->verdict == REGION_PENDING)
         return;
+    unsigned with_own = 0, sums = count_sums(c).sums;
+    for (unsigned i = 0; i < c->count; i++)
+        with_own += agree(c->members, &c->members[i]);
+    assert((c->verdict == REGION_CONFIRMED) == (with_own > 1 && with_own > sums - with_own));
+    assert(c->verdict != REGION_UNCONFIRMED || sums <= 1);
     bool is_outvoted = report_differences(c);
     c->order.decided(c->order.user); /* may free `c` */
     if (is_outvoted)

@@ -171,6 +171,7 @@ static err_t open_rows(struct region_kept_rows *k, struct region *r, struct err 
 {
     struct storage *store = r->rs->store;
     struct storage_range keys = region_meta_keys(&r->meta);
+    assert(r->damage == NULL && !r->meta.ended);
     if (k->kind == REGION_ROWS_BACKUP) {
         k->reader.backup = storage_backup_open(store);
         must(region_meta_copy(&r->meta, &k->reader.meta));

@@ -71,6 +71,7 @@ static void drain_frozen(struct write_back *w)
 {
     struct write_back_table *table = w->frozen;
     struct err e = { 0 };
+    assert(table->last > w->drained && table->last <= w->last);
     w->is_draining = true;
     env_lock_leave(w->lock);
     err_t rc = w->back->write(w->engine, table->rows, table->last, &e);

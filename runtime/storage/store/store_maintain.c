@@ -13,6 +13,8 @@
  * After a crash before the segment is freed, the log has the rewritten records twice, which is harmless. */
 #include "store_int.h"
 
+#include <assert.h>
+
 /* 100 ms: how long free_unused_segments() may rewrite entries of stalled regions (store_relocate.c) */
 #define RELOCATE_NS UINT64_C(100000000)
 
@@ -48,6 +50,7 @@ static err_t free_oldest(struct storage *store, struct err *e)
         if (rc != ERR_OK)
             return store_fail(store, err_set(e, rc, "no memory for the index of the log"), e);
     }
+    assert(wal_oldest(store->wal) == store->wal_index.segments[0].segment);
     err_t rc = wal_free_oldest(store->wal, e);
     if (rc != ERR_OK)
         return wal_broken(store->wal) ? store_fail(store, rc, e) : rc;
