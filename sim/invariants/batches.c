@@ -88,6 +88,16 @@ static bool note_state(struct watched *w, struct bytes key)
     return kind == LAYOUT_APPLY_STATE;
 }
 
+static void note_split(struct watched *w)
+{
+    const struct region_admin *admin = &w->rs->applier.batch.admin;
+    if (admin->kind != REGION_ADMIN_SPLIT || map_get_u64(&w->all->splits, admin->right.id) != NULL)
+        return;
+    struct split *split = must_malloc(sizeof *split);
+    *split = (struct split){ admin->region->meta.id, admin->region->applied + 1 };
+    must(map_put_u64(&w->all->splits, admin->right.id, split, NULL));
+}
+
 void invariants_of_batches(void *watched, struct bytes keys, bool has_range)
 {
     struct watched *w = watched;
@@ -97,6 +107,7 @@ void invariants_of_batches(void *watched, struct bytes keys, bool has_range)
         applies |= row.family == ENGINE_RAFT_STATE && note_state(w, row.key);
     if (!invariants_apply_to(w))
         return;
+    note_split(w);
     REQUIRE(w, 0, !applies || (!w->store->guard.has_changed && w->store->guard.planned.len == 0),
             "holes are written in one batch with the applied index");
     for (struct bytes rest = keys; chunk_take_row(&rest, &row);) {

@@ -84,12 +84,16 @@ static void turn_ended(struct env_turn *hook)
 {
     struct watched *w = container_of(hook, struct watched, hook);
     bool has_changed = w->opened != w->rs->opened || w->holes.len != w->store->guard.holes.len ||
+                       w->outvoted != w->rs->stats.outvoted ||
+                       w->files.has_met_damage != w->store->damage.is_met ||
                        w->is_covered != w->store->damage.is_covered;
     if ((++w->turns % LOOK_TURNS != 0 && !has_changed) || !invariants_apply_to(w))
         return;
     bool is_thorough = has_changed || w->turns % THOROUGH_TURNS == 0;
     w->opened = w->rs->opened;
     invariants_of_store(w, is_thorough);
+    if (is_thorough || w->holes.len > 0)
+        invariants_of_healing(w);
     invariants_of_replicas(w, is_thorough);
     invariants_of_changes(w);
 }
@@ -137,7 +141,12 @@ struct invariants *invariants_new(uint32_t first_txn_ns, uint32_t last_txn_ns)
 
 void invariants_free(struct invariants *all)
 {
-    for (unsigned i = 0; all != NULL && i < SAMPLES; i++)
+    if (all == NULL)
+        return;
+    map_for_each(entry, &all->splits)
+        free(entry->value);
+    map_free(&all->splits);
+    for (unsigned i = 0; i < SAMPLES; i++)
         buf_free(&all->samples[i]);
     free(all);
 }

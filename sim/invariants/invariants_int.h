@@ -13,11 +13,18 @@
 #define NEWEST UINT64_MAX /* as a version of rows */
 enum { STATES_KEPT = 32, SAMPLES = 12 };
 
+/* The log entry that has made a region. */
+struct split {
+    uint64_t left;
+    raft_index index;
+};
+
 struct invariants {
     struct engine_ops engine;
     uint32_t first_txn_ns, last_txn_ns;
     bool may_diverge;
     struct list stores;
+    struct map splits;           /* id of the right half -> struct split */
     struct buf samples[SAMPLES]; /* changes from any change log; each is about twice as old */
     uint64_t sampled;
 };
@@ -25,7 +32,7 @@ struct invariants {
 /* A replica with one range, as it was at the last look. */
 struct seen_replica {
     uint64_t serial, version, applied_hlc, admin_batch;
-    raft_index applied, released;
+    raft_index applied, released, first;
     bool is_damaged;
     raft_term damaged_in; /* its term when that was first seen */
     bool is_compared;     /* with another replica, since it was opened or its holes changed */
@@ -45,6 +52,14 @@ struct seen_region {
     raft_index unsaved_index;
 };
 
+/* A store's directory at the last check of it. */
+struct seen_files {
+    bool are_known;
+    uint64_t faults; /* of its disk */
+    unsigned old_engines;
+    bool needs_them, has_met_damage;
+};
+
 /* A store, from its start to its end. */
 struct watched {
     struct list link;
@@ -55,7 +70,8 @@ struct watched {
     struct storage *store;
     struct model *model;
     struct map regions; /* id -> struct seen_region */
-    uint64_t turns, opened;
+    uint64_t turns, opened, outvoted;
+    struct seen_files files;
     uint64_t stretches_at, changes_at; /* when these are checked again; their work adds to it */
     struct buf holes;
     bool is_covered;
@@ -87,6 +103,7 @@ bool invariants_in_hole(const struct watched *w, enum engine_family family, stru
 /* Each is in the file of its name. `is_thorough`: also what changes rarely and costs much. */
 void invariants_of_store(struct watched *w, bool is_thorough);
 void invariants_of_replicas(struct watched *w, bool is_thorough);
+void invariants_of_healing(struct watched *w);
 void invariants_of_rows(struct watched *w, const struct region *r, struct seen_replica *seen);
 void invariants_of_leases(const struct watched *w, const struct region *r);
 void invariants_of_batches(void *watched, struct bytes keys, bool has_range);

@@ -2,6 +2,7 @@
 #include "invariants_int.h"
 
 #include "apply/apply_int.h"
+#include "raft_int.h"
 
 /* ---- What a restart needs ---- */
 
@@ -110,6 +111,9 @@ static void check_damage(const struct watched *w, const struct region *r,
             !seen->is_damaged || r->log.released <= seen->released ||
                 r->log.released <= r->log.replicated,
             "a damaged replica releases no entry that a member lacks");
+    if (r->meta.start.len == 0 && invariants_in_hole(w, ENGINE_SYSTEM, BYTES("\xff")))
+        REQUIRE(w, id, region_stands_aside(r),
+                "no replica serves without the cluster's own records");
     check_healer(w, r);
 }
 
@@ -153,6 +157,7 @@ static void check_replica(struct watched *w, const struct region *r, bool is_tho
     seen->applied = r->applied;
     seen->applied_hlc = r->applied_hlc;
     seen->admin_batch = r->apply.admin_batch;
+    seen->first = r->raft->log.base + 1;
     seen->released = r->log.released;
     seen->damaged_in = seen->is_damaged ? seen->damaged_in : r->hs.term;
     seen->is_damaged = r->damage != NULL;
@@ -182,7 +187,7 @@ void invariants_of_replicas(struct watched *w, bool is_thorough)
         leaders += r->role == RAFT_LEADER;
         damaged += r->damage != NULL;
         healing += r->damage != NULL && r->damage->step != DAMAGE_WAITING;
-        if (r->range != NULL && (is_thorough || list_linked(&r->awake)))
+        if (r->range != NULL && (is_thorough || w->holes.len > 0 || list_linked(&r->awake)))
             check_replica(w, r, is_thorough);
     }
     REQUIRE(w, 0,
