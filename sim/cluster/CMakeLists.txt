@@ -13,7 +13,7 @@ file(GLOB_RECURSE lua_loads RELATIVE ${CMAKE_SOURCE_DIR} CONFIGURE_DEPENDS ${CMA
   ${CMAKE_SOURCE_DIR}/sim/apps/*.lua)
 embed_files(layer_sim_cluster side_lua_files ${CMAKE_SOURCE_DIR} ${lua_loads} client/lua/flotilla/msgpack.lua lua/app/keys.lua)
 target_link_options(sim_cluster_codecs_test PRIVATE -Wl,--wrap=net_peers_call)
-# loads_test is not among them, so that make test has the random workload with sanitizers.
+# loads_test is not among them, so that the lane dev has the random workload with sanitizers.
 foreach(subject assertions assertions_load backup eventual eventual_load eventual_read hashed merge placement policy queries
                 redis_calls run seeds slow_link txn)
   add_long_tests(sim_cluster.${subject}_test)

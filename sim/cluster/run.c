@@ -22,7 +22,7 @@ static const uint64_t undrain_timeout_ns = 60 * SECOND; /* until no store is dra
 static const uint64_t settle_ns = 20 * SECOND;          /* fixed time of load without faults */
 static const uint64_t idle_timeout_ns = 40 * SECOND;    /* until no operation is in flight */
 static const uint64_t compare_timeout_ns = 90 * SECOND; /* until the replicas are equal */
-/* until a hibernating learner asks whether it has missed its removal (region/receive.c) */
+/* until a hibernating learner asks whether it has missed its removal (region/messages/receive.c) */
 static const uint64_t learner_sleep_ns = 300 * SECOND;
 
 enum {

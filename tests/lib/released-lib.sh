@@ -17,7 +17,7 @@ skip() { echo "SKIP: $*" && exit 77; }
 need_release() { has_release "$1" || skip "release $1 is not in this clone's history"; }
 
 # Filters out of a test what depends on the folders in tests/.
-without_folders() { sed -E '/^ *# shellcheck /d; s#/\.\.##g; s#(tests|"\$0"\))/[a-z]+/#\1/#g'; }
+without_folders() { sed -E '/^ *# shellcheck /d; s#/\.\.##g; s#(tests|0"\))/[a-z]+/#\1/#g'; }
 
 # changed PATH...: prints the files of the last release that are different today, or gone. A test that has only moved
 # is not different.
