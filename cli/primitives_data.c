@@ -11,6 +11,7 @@
 #include "base/txn_wire.h"
 #include "base/value_msgpack.h"
 #include "data/expiry.h"
+#include "date.h"
 #include "flotilla/procedure.h"
 #include "new_file.h"
 #include "primitives_int.h"
@@ -54,11 +55,14 @@ PRIMITIVE(parse_duration)
     return code;
 }
 
-/* With `is_literal`, a number is always a stamp. */
+/* With `is_literal`, a number is always a stamp. Otherwise the text is that of --at. */
 PRIMITIVE(parse_stamp)
 {
     uint64_t now_ms = value_get_bool(in, "is_literal", false) ? 0 : (uint64_t)time(NULL) * 1000,
              stamp;
+    struct err e = { 0 };
+    if (now_ms != 0 && date_check_zone(field(r, in, "text"), now_ms, &e) != ERR_OK)
+        return cli_usage(r->cli, "--at: %s", e.msg);
     if (text_stamp(field(r, in, "text"), now_ms, &stamp))
         value_put_u64(ret, stamp);
     return CLI_OK;

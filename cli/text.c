@@ -4,7 +4,6 @@
 #include <errno.h>
 #include <stdlib.h>
 #include <sys/ioctl.h>
-#include <time.h>
 #include <wchar.h>
 
 #include "base/base64.h"
@@ -13,6 +12,7 @@
 #include "base/key_parts.h"
 #include "base/utf8.h"
 #include "base/value_msgpack.h"
+#include "date.h"
 
 /* ORACLE_BITS: bits of the counter in a timestamp of the timestamp oracle (`flotilla tso`) */
 enum { ORACLE_BITS = 18, DAY_MS = 86400000 };
@@ -216,47 +216,6 @@ void text_encode(struct bytes in, enum cli_coding coding, struct buf *out)
         text_escape(in, /* max */ 0, out);
 }
 
-/* Returns true if the month of this date has such a day. timegm() would take 30 February for 2 March. */
-static bool is_date(const struct tm *t)
-{
-    struct tm date = { .tm_year = t->tm_year, .tm_mon = t->tm_mon, .tm_mday = t->tm_mday };
-    return timegm(&date) != -1 && date.tm_mday == t->tm_mday;
-}
-
-/* Parses the end of a time: nothing or Z for UTC, or an offset such as +01:00. */
-static bool parse_zone(const char *text, long *seconds_east)
-{
-    struct tm tm = { 0 };
-    const char *end = text;
-    if (*text != '\0' && (strlen(text) == strlen("+01:00") || *text == 'Z'))
-        end = strptime(text, "%z", &tm);
-    *seconds_east = tm.tm_gmtoff;
-    return end != NULL && *end == '\0';
-}
-
-/* Parses a time such as "2026-01-02T03:04:05", with or without a fraction of three or more digits and a zone. */
-static bool parse_time(const char *text, uint64_t *ms)
-{
-    struct tm tm = { 0 };
-    const char *at = strptime(text, "%Y-%m-%dT%H:%M:%S", &tm);
-    unsigned milliseconds = 0;
-    long seconds_east;
-    if (at == NULL || !is_date(&tm))
-        return false;
-    if (*at == '.') {
-        size_t digits = strspn(++at, "0123456789");
-        if (digits < 3)
-            return false;
-        for (size_t i = 0; i < 3; i++)
-            milliseconds = milliseconds * 10 + (unsigned)(at[i] - '0');
-        at += digits;
-    }
-    if (!parse_zone(at, &seconds_east) || timegm(&tm) < seconds_east)
-        return false;
-    *ms = (uint64_t)(timegm(&tm) - seconds_east) * 1000 + milliseconds;
-    return true;
-}
-
 void text_time(uint64_t ms, char out[UNITS_TEXT_MAX])
 {
     units_print_time((int64_t)ms, out);
@@ -284,7 +243,7 @@ bool text_stamp(const char *text, uint64_t now_ms, uint64_t *ret)
         *ret = is_from_tso ? hlc_pack(n >> ORACLE_BITS, 0) : n;
         return true;
     }
-    if (!parse_time(text, &ms))
+    if (!date_parse(text, now_ms, &ms))
         return false;
     *ret = hlc_pack(ms, 0);
     return true;

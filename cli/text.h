@@ -49,7 +49,7 @@ void text_print(FILE *out, struct bytes text);
 /* Appends bytes in a coding. CLI_TEXT: like text_escape() without a limit. */
 void text_encode(struct bytes in, enum cli_coding coding, struct buf *out);
 /* Converts text to a stamp, a value of the hybrid logical clock. The text may be a stamp that a write has returned, a
- * TSO timestamp (`flotilla tso`), a time in UTC or with an offset, or seconds or milliseconds since 1970. False: it is
+ * TSO timestamp (`flotilla tso`), a time that date_parse() reads, or seconds or milliseconds since 1970. False: it is
  * none of these.
  *
  * The logical counter of a stamp has 16 bits, that of a TSO timestamp 18. So a TSO timestamp that is read as a stamp

@@ -171,9 +171,9 @@ TEST(text_stamp_reads_numbers_of_writes_and_tso_and_times)
                                            "-5",
                                            "12s",
                                            "2026-01-02",
-                                           "2026-01-02T03:04:05.6Z",
+                                           "2026-01-02T03:04:05.Z",
                                            "2026-02-30T03:04:05Z",
-                                           "2026-01-02T03:04:05+01",
+                                           "2026-01-02T03:04:05+1",
                                            "99999999999999999999" };
     for (size_t i = 0; i < sizeof invalid / sizeof *invalid; i++)
         CHECK(!text_stamp(invalid[i], now, &stamp));

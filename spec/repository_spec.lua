@@ -201,7 +201,10 @@ describe('a backup repository', function()
       native.print_time = print_time
       function native.parse_time(text) return tonumber(text) and 0 end
       function native.describe_process() return { now_ms = MONDAY + today * DAY } end
-      function native.try(_, stream) return { digest = rotten[stream.name] and 'wrong' or 'right' } end
+      function native.try(name, argument)
+        if name == 'parse_time' then return native.parse_time(argument) end
+        return { digest = rotten[argument.name] and 'wrong' or 'right' }
+      end
       function modules.cli.warn(format, ...) said[#said + 1] = format:format(...) end
       function modules.cli.fail(_, format, ...) error('failed: ' .. format:format(...), 0) end
     end)

@@ -4,6 +4,7 @@
 
 #include "base/duration.h"
 #include "base/units.h"
+#include "date.h"
 #include "flotilla/snapshot.h"
 #include "text.h"
 
@@ -15,7 +16,11 @@ int at_snapshot(struct cli *cli, bool or_later, uint64_t *snapshot)
     *snapshot = 0;
     if (text == NULL)
         return CLI_OK;
-    bool is_stamp = text_stamp(text, (uint64_t)time(NULL) * 1000, &stamp);
+    uint64_t now_ms = (uint64_t)time(NULL) * 1000;
+    struct err e = { 0 };
+    if (date_check_zone(text, now_ms, &e) != ERR_OK)
+        return cli_usage(cli, "--at: %s", e.msg);
+    bool is_stamp = text_stamp(text, now_ms, &stamp);
     if (!is_stamp && strcmp(text, "now") != 0 &&
         (text[0] != '-' || units_parse_ns(text + 1, &ago_ns, NULL) != ERR_OK))
         return cli_usage(cli,

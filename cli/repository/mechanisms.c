@@ -20,6 +20,7 @@
 #include "base/sign.h"
 #include "base/units.h"
 #include "changes.h"
+#include "date.h"
 #include "new_file.h"
 #include "repository.h"
 #include "sealed.h"
@@ -111,10 +112,10 @@ static err_t stop_beating(struct call *c)
 
 static err_t parse_time(struct call *c)
 {
-    uint64_t stamp;
-    if (text_stamp(c->text[0], (uint64_t)time(NULL) * 1000, &stamp))
+    uint64_t stamp, now_ms = (uint64_t)time(NULL) * 1000;
+    if (text_stamp(c->text[0], now_ms, &stamp))
         value_put_number(c->ret, (double)hlc_physical(stamp));
-    return ERR_OK;
+    return date_check_zone(c->text[0], now_ms, &c->e);
 }
 
 static err_t print_time(struct call *c)

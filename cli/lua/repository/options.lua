@@ -31,9 +31,12 @@ local function ms_of(name, text) return math.floor(amount(name, text, 'ns') / 1e
 function options.at(text, name)
   if not text or text == 'now' then return math.huge end
   if text:find '^%-' then return native.describe_process().now_ms - ms_of(name or 'at', text:sub(2)) end
-  local ms = native.parse_time(options.is_date(text) and text .. 'T23:59:59.999Z' or text)
-    or cli.usage('--%s must be a time like 2026-01-02T03:04:05Z, a date, %s; not "%s"', name or 'at',
+  local ms, problem = native.try('parse_time', options.is_date(text) and text .. 'T23:59:59.999Z' or text)
+  if problem then cli.usage('--%s: %s', name or 'at', problem) end
+  if not ms then
+    cli.usage('--%s must be a time like 2026-01-02T03:04:05Z, a date, %s; not "%s"', name or 'at',
       name and 'or an age like -2d' or 'an age like -2d, or the name of a backup', text)
+  end
   return assert(ms)
 end
 
