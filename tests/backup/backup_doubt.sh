@@ -5,11 +5,13 @@
 . "$(dirname "$0")/../setup.sh"
 # shellcheck source=../lib/repository-lib.sh
 . tests/lib/repository-lib.sh
+# shellcheck source=../lib/clock-lib.sh
+. tests/lib/clock-lib.sh
 repo=$tmp/repo
 back_up() { run "$1" "$f" backup run "$repo" "${@:2}"; }
 found() {
     node_kill
-    node_new "$tmp/$1" "init = { cluster_id = '00112233445566778899aabbccddeeff' }, storage = { ballast_bytes = 0 }," && node_start || exit 2
+    node_new "$tmp/$1" "init = { cluster_id = '00112233445566778899aabbccddeeff' }, storage = { ballast_bytes = 0, segment_bytes = '4MiB' }," && node_start || exit 2
     until_does "$f" namespace create app --mode txn
 }
 found first
@@ -66,20 +68,7 @@ back_up 1 --keep-daily 1 && errs 'founded again'
 back_up 0 --keep-daily 1 --new-cluster && errs 'it is the last of another cluster'
 run 0 listed '[.[].founding] | unique | length' && is 2
 
-cc -shared -fPIC -o "$tmp/ahead.so" -x c - <<'C' || exit 2
-#define _GNU_SOURCE
-#include <sys/syscall.h>
-#include <time.h>
-#include <unistd.h>
-int clock_gettime(clockid_t id, struct timespec *t)
-{
-    int rc = (int)syscall(SYS_clock_gettime, id, t);
-    t->tv_sec += id == CLOCK_REALTIME || id == CLOCK_REALTIME_COARSE ? 365 * 86400 : 0;
-    return rc;
-}
-C
 case_of 'the machine starts once with a clock that is a year ahead'
-ahead() { LD_PRELOAD=$tmp/ahead.so ASAN_OPTIONS=verify_asan_link_order=0 "$@"; }
 node_kill && ahead node_start
 until_does "$f" kv put year next
 ahead back_up 0 --full --keep 1ms && errs 'the clocks disagree'

@@ -17,7 +17,8 @@ dump() {
     for name in "${namespaces[@]}"; do "$f" "$@" kv dump -n "$name" || echo "no $name"; done
     "$f" "$@" assert query -n "facts" --predicate temperature -o json | jq -r '.. | .subject? // empty' | sort
 }
-# Changes every namespace, and sets $moment to a time after that.
+has_no_pending_writes() { [ "$("$f" console --eval "metrics('flotilla_eventual_pending_writes')[1].value == 0")" = true ]; }
+# change NUMBER [unseen]: changes every namespace, and sets $moment to a time after that. `unseen`: no check needs that state
 change() {
     local name
     for name in default plain spread carts scores shop; do
@@ -30,9 +31,9 @@ change() {
     run 0 redis hset "user$1" name "$1"
     run 0 "$f" assert new -n facts --key "$tmp/author.key" "sensor$1" temperature "$1"
     until_says "$1" "$f" kv get -n scores last
-    sleep 0.3 # for the pending writes of eventual namespaces
+    until_does has_no_pending_writes
     moment=$(now)
-    dump >"$tmp/state$1"
+    [ "${2:-}" = unseen ] || dump >"$tmp/state$1"
 }
 # restores_to NUMBER [OPTION]...: a new cluster gets the state after that change
 restores_to() {
@@ -50,7 +51,7 @@ push() {
 files() { find "$repo/changes" -type f -name '*[0-9]' -printf '%f %p\n' | sort | cut -d ' ' -f 2; }
 backups() { "$f" backup list "$repo" -o json 2>/dev/null | jq length; }
 
-cluster_run "$tmp" 1 "storage = { ballast_bytes = 0 }, backup = { buffer_bytes = '1MiB' },
+cluster_run "$tmp" 1 "storage = { ballast_bytes = 0, segment_bytes = '4MiB' }, backup = { buffer_bytes = '1MiB' },
   redis = { address = '127.0.0.1:$redis_port', databases = { 'cache' } },"
 mkdir -p "$tmp/app/procedures"
 echo "return function(tx) tx:delete('order') end" >"$tmp/app/procedures/tidy.lua"
@@ -122,7 +123,7 @@ run 0 "$f" -e "$second" backup status -o json && says '"is_standby": true'
 case_of 'kills, and a second follower'
 stop follower
 stop standby
-change 3
+change 3 unseen
 start_follower --every 500ms --alert-after 8s
 start_standby
 until_says 'continuing after' cat "$tmp/follower"
@@ -159,15 +160,16 @@ cp "$tmp/saved" "$file"
 run 0 "$f" backup verify "$repo"
 
 case_of 'a follower that was away for too long says so, and closes the gap'
-run 0 "$f" admin backup.record_changes time_ms=1000 alert_after_ms=8000 repository=somewhere
+receipts=$("$f" admin backup.read_last_good -o json | jq -r .state)
+run 0 "$f" admin backup.record_changes time_ms=1000 alert_after_ms=8000 repository=somewhere state="$receipts"
 run 1 "$f" backup status
 lost=$(now)
 run 0 "$f" kv put gone-in-the-gap 1
 head -c 3000000 /dev/urandom | base64 -w 1000 | awk '{ printf "{\"key_text\":\"k%d\",\"value_text\":\"%s\"}\n", NR % 50, $0 }' >"$tmp/rows"
 for _ in 1 2; do run 0 "$f" kv load -n nearest "$tmp/rows"; done
-change 5
+change 5 unseen
 start_follower --every 500ms
-until_says 'are missed' cat "$tmp/follower"
+until_says 'are missed: no store has' cat "$tmp/follower"
 until_says 'it goes on' cat "$tmp/follower"
 run 0 test "$(backups)" = 2
 run 1 "$f" restore "$repo" --at "$lost" -n plain --as never && errs 'nearest moments'

@@ -108,9 +108,9 @@ case_of 'the follower and the standby begin under load'
 start_follower
 new_site standby-node
 clients_go_on
-sleep 1 # so that the first moment must have some writes of each kind
+first=$(($(now_ms) + 1000)) # so that the first moment must have some writes of each kind
 until_says 'it goes on' cat "$tmp/follower"
-first=$(now_ms)
+first=$((first > $(now_ms) ? first : $(now_ms)))
 start_standby
 [ "$failures" = 0 ] || die "$(cat "$tmp/follower")"
 

@@ -29,12 +29,13 @@ stop() {
 new_second_cluster() {
     local first=$FLOTILLA_ENDPOINT
     node_kill
-    node_new "$tmp/$1" "storage = { ballast_bytes = 0 }, ${2:-}" && node_start || exit 2
+    node_new "$tmp/$1" "storage = { ballast_bytes = 0, segment_bytes = '4MiB' }, ${2:-}" && node_start || exit 2
     second=$endpoint FLOTILLA_ENDPOINT=$first
     until_does "$f" -e "$second" store list
 }
 
 # has_reached TIME [OPTION]...: the repository, or with -e the standby
 has_reached() {
-    "$f" "${@:2}" backup status -o json | jq -e --arg time "$1" '.changes_time[:19] > $time[:19] and .changes_problem == null'
+    local status
+    status=$("$f" "${@:2}" backup status) && [[ $status != *changes_problem* && $status =~ changes_time\ +(.{19}) && ${BASH_REMATCH[1]} > ${1:0:19} ]]
 }
