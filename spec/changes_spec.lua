@@ -52,15 +52,18 @@ describe('the stretches of a repository', function()
     end
   end
 
-  it('have exactly the moments to which whole files of one chain lead from a good backup of its cluster', function()
+  it('have exactly the moments to which whole files of one chain lead from a good backup of its cluster, until it is replaced', function()
     for seed = 1, 500 do
       math.randomseed(seed)
       local backups, files = random_repository()
-      local wanted, listed = {}, {}
+      local wanted, listed, taken_at = {}, {}, {}
+      for _, backup in ipairs(backups) do taken_at[backup.time_ms] = backup.marks[1] == 'bb' end
       for _, backup in ipairs(backups) do
         for _, chain in ipairs { files[1].chain, files[#files].chain } do
           local ms = backup.time_ms + 1
-          while not backup.problem and backup.marks[1] == 'aa' and has_millisecond(files, chain, ms) do wanted[ms], ms = true, ms + 1 end
+          while not backup.problem and backup.marks[1] == 'aa' and has_millisecond(files, chain, ms) and not taken_at[ms] do
+            wanted[ms], ms = true, ms + 1
+          end
         end
       end
       for _, stretch in ipairs(archive.stretches(backups, files)) do
@@ -71,6 +74,16 @@ describe('the stretches of a repository', function()
       end
       assert.same(wanted, listed, 'seed ' .. seed)
     end
+  end)
+
+  it('do not mix two histories with the same stamps', function()
+    local old, new = archive.new_chain('aa', 0, MS), archive.new_chain('aa', 0, 10 * MS)
+    local before, after = backup_at(30, 'aa'), backup_at(12, 'aa')
+    after.name, after.undone = 'later', { tostring(old.start) }
+    local files = { file_of(old, 1, 50), file_of(new, 10, 40) }
+    local found = {}
+    for i, stretch in ipairs(archive.stretches({ before, after }, files)) do found[i] = { stretch.backups, stretch.files } end
+    assert.same({ { { before }, { files[1] } }, { { after }, { files[2] } } }, found)
   end)
 
   it('name the file that ends them', function()
@@ -93,6 +106,40 @@ describe('a time between two chains', function()
     function archive.list() return {} end
     assert.error_matches(function() moments.find({ backups = backups, files = { changes = {} }, place = {} }, '-3h') end,
       'give %-%-at 1970%-01%-01T05:00:00Z or %-%-at 1970%-01%-01T07')
+  end)
+end)
+
+describe('receipts', function()
+  local receipts = load 'repository.receipts'
+  local chain, other = archive.new_chain('aa', 0, MS), archive.new_chain('aa', 0, 2 * MS)
+  local function stored(kept) return receipts.of { state = kept:encode(), owner = 'x', reported_ms = 9 * HOUR } end
+
+  it('cover each chain up to its highest stamp, whatever other processes add', function()
+    local kept = receipts.of { state = '', owner = '', reported_ms = 9 * HOUR }
+    assert.is_false(kept:cover(chain, file_of(chain, HOUR, 2 * HOUR)))
+    kept:add(chain, 2 * HOUR * MS)
+    kept:add(chain, HOUR * MS)
+    kept:add(other, 5 * HOUR * MS)
+    assert.is_true(stored(kept):cover(chain, file_of(chain, HOUR, 2 * HOUR)))
+    assert.is_false(stored(kept):cover(chain, file_of(chain, HOUR, 2 * HOUR + 1)))
+  end)
+
+  it('keep the last report of release 0.6 for the chains of all repositories', function()
+    local kept = receipts.of { state = '', owner = 'x', reported_ms = HOUR }
+    kept:add(other, 5 * HOUR * MS)
+    assert.is_true(stored(kept):cover(chain, file_of(chain, HOUR, HOUR + 3000)))
+    assert.is_false(stored(kept):cover(chain, file_of(chain, HOUR + 3000, HOUR + 6000)))
+  end)
+
+  it('fit into the record, and drop the chains that have ended', function()
+    local kept = receipts.of { state = '', owner = '' }
+    for i = 10, 200 do
+      kept:add(archive.new_chain('aa', 0, i * MS), HOUR * MS)
+      kept = stored(kept)
+      assert.equal(i > 10, kept:find(chain) ~= nil)
+      kept:add(chain, HOUR * MS)
+    end
+    assert.is_true(#kept:encode() < 2048)
   end)
 end)
 

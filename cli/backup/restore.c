@@ -740,6 +740,7 @@ static const struct cli_option options[] = {
       "with --follow: the standby alerts when it is this far behind; 0: never (default: 5m)" },
     { "promote", 0, NULL, "let the standby serve, at its last whole moment" },
     { "as-is", 0, NULL, "with --promote: do without the repository, also for the users" },
+    REPOSITORY_CLUSTER_OPTION,
     { 0 },
 };
 

@@ -11,6 +11,7 @@ bool repository_is_meant(const struct cli *cli, const char *name)
 {
     struct stat st;
     return cli_given(cli, "key") != NULL || cli_given(cli, "at") != NULL ||
+           cli_given(cli, "cluster") != NULL ||
            (stat(name, &st) == 0 ? S_ISDIR(st.st_mode) && strcmp(name, "-") != 0
                                  : strstr(name, "://") != NULL);
 }
@@ -111,6 +112,7 @@ static const struct cli_option changes_options[] = {
     { "event", 0, "EVENT", "only put, delete, expire or drop" },
     { "limit", 0, "N", "stop after so many; 0: never (default: 100)" },
     CODING_OPTIONS,
+    REPOSITORY_CLUSTER_OPTION,
     { 0 },
 };
 

@@ -13,6 +13,11 @@
         "at", 0, "WHEN",                                                                           \
             "of a repository: a time or date in UTC, an age like -2d, or the name of a backup"     \
     }
+#define REPOSITORY_CLUSTER_OPTION                                                                  \
+    {                                                                                              \
+        "cluster", 0, "FOUNDING",                                                                  \
+            "of a repository: only this cluster, also after another has replaced it"               \
+    }
 
 extern const struct cli_command cli_repository_commands[];
 

@@ -7,8 +7,8 @@
 -- A *chain* is a time without a gap. Its files need no numbers and no lock: whoever has fetched a span has got the same rows, so any
 -- files that cover the stamps will do. The signature covers the path, so a listing says what a reading would confirm.
 
-local catalog = require 'repository.catalog'
 local cli = require 'cli'
+local history = require 'repository.history'
 local native = require 'repository.native'
 local stamps = require 'repository.stamps'
 
@@ -129,6 +129,21 @@ function archive.list(repo, since, up_to)
   end
   table.sort(files, function(a, b) return a.name < b.name end)
   return files
+end
+
+--- Returns the intact file with the highest stamp among the wanted chains.
+---@param repo repository.Contents
+---@param is_wanted fun(chain: repository.Chain): boolean
+---@param limit any  later stamps do not count; nil: all do
+---@return repository.ChangesFile?
+function archive.last_file(repo, is_wanted, limit)
+  local folders, last = archive.folders(repo), nil
+  for i = #folders, 1, -1 do
+    for _, file in ipairs(is_wanted(folders[i].chain) and archive.files_in(repo, folders[i]) or {}) do
+      if not file.problem and file.to <= (limit or file.to) and (not last or file.to > last.to) then last = file end
+    end
+    if last and (i == 1 or folders[i - 1].first < folders[i].first) then return last end -- another chain may have the same half hour
+  end
 end
 
 --- Returns true if the cluster of a backup has files that archive.list() leaves out as too early for it.
@@ -293,6 +308,7 @@ end
 ---@field backups repository.Backup[]     the good ones in it
 ---@field files repository.ChangesFile[]  each has stamps that those before it lack
 ---@field cut_by string?                  the file that ends it, although its chain goes on
+---@field is_replaced boolean?            another cluster ends it, although its chain goes on
 
 --- Returns true if a backup is of the cluster, and of the time, of a chain.
 ---@param chain repository.Chain
@@ -300,6 +316,7 @@ end
 ---@return boolean
 function archive.may_follow(chain, backup)
   return not backup.problem and (backup.marks or {})[1] == chain.mark and u64(backup.stamp) >= chain.start
+    and not history.is_undone(chain, backup)
 end
 
 --- Returns the files that follow a stamp without a hole, and the first one that they do not reach.
@@ -333,15 +350,37 @@ end
 
 ---@param backup repository.Backup
 ---@param files repository.ChangesFile[]
+---@param successor repository.Backup?  the stretch ends before it
 ---@return repository.Stretch
-local function stretch_from(backup, files)
+local function stretch_from(backup, files, successor)
   local stamp = u64(backup.stamp)
   local path, beyond = archive.path_from(files, stamp)
   local final = path[#path] or { to = stamp, to_ms = backup.time_ms }
-  return {
+  local stretch = {
     backups = { backup }, files = path, from = stamp, from_ms = path[1] and stamps.time_at(path[1], stamp) or backup.time_ms,
     to = final.to, to_ms = final.to_ms, cut_by = beyond and archive.describe_hole(final.to, beyond),
   }
+  local end_ms = successor and math.max(math.ceil(successor.time_ms) - 1, stretch.from_ms) or math.huge
+  if stretch.to_ms <= end_ms then return stretch end
+  while path[2] and path[#path].from_ms >= end_ms do path[#path] = nil end
+  stretch.to, stretch.to_ms, stretch.cut_by, stretch.is_replaced = stamps.at_time(path[#path], end_ms), end_ms, nil, true
+  return stretch
+end
+
+--- Returns the backups in a chain, oldest first. One with a higher stamp than the next is from before a rollback.
+---@param chain repository.Chain
+---@param backups repository.Backup[]
+---@param limit any  the last stamp of the chain
+---@return repository.Backup[]
+local function backups_in(chain, backups, limit)
+  local found = {}
+  for i = #backups, 1, -1 do
+    if archive.may_follow(chain, backups[i]) and u64(backups[i].stamp) <= limit then
+      table.insert(found, 1, backups[i])
+      limit = u64(backups[i].stamp)
+    end
+  end
+  return found
 end
 
 --- Returns the stretches, in the order of their first backups.
@@ -349,21 +388,20 @@ end
 ---@param files repository.ChangesFile[]  by their first stamps
 ---@return repository.Stretch[]
 function archive.stretches(backups, files)
-  local stretches, chains, files_of = {}, {}, {}
+  local stretches, chains, files_of, successors = {}, {}, {}, history.successors(backups)
   for _, file in ipairs(files) do
     if not files_of[file.chain.id] then chains[#chains + 1], files_of[file.chain.id] = file.chain, {} end
     table.insert(files_of[file.chain.id], file)
   end
   for _, chain in ipairs(chains) do
     local its_files, last = files_of[chain.id], nil
-    local function is_its(backup) return archive.may_follow(chain, backup) and u64(backup.stamp) <= its_files[#its_files].to end
-    local latest = catalog.last(backups, is_its)
-    for _, backup in ipairs(backups) do
-      local stamp = is_its(backup) and u64(backup.stamp)
-      if stamp and last and stamp >= last.from and stamp <= last.to then
+    local its_backups = backups_in(chain, backups, its_files[#its_files].to)
+    for i, backup in ipairs(its_backups) do
+      local stamp = u64(backup.stamp)
+      if last and stamp <= last.to and successors[backup] == successors[last.backups[1]] then
         table.insert(last.backups, backup)
-      elseif stamp and (its_files[1].from <= stamp or backup == latest) then -- else the changes after it have expired
-        last = stretch_from(backup, its_files)
+      elseif its_files[1].from <= stamp or i == #its_backups then -- else the changes after it have expired
+        last = stretch_from(backup, its_files, successors[backup])
         stretches[#stretches + 1] = last
       end
     end

@@ -2,6 +2,7 @@
 
 local catalog = require 'repository.catalog'
 local cli = require 'cli'
+local history = require 'repository.history'
 local native = require 'repository.native'
 
 ---@class repository.Cluster
@@ -37,6 +38,16 @@ function cluster:is_stranger_to(backups)
     or catalog.last(backups, function(backup) return backup.has_manifest end)
   if not last or catalog.are_strangers(last, self) then return last ~= nil end
   return not (last.marks and self.marks) and self.can_remember and not own
+end
+
+--- Says why a stranger may not write to the repository, and what to do.
+---@param repo repository.Contents
+---@return string
+function cluster:describe_refusal(repo)
+  local _, replaced = history.replacement(repo.backups, self)
+  return replaced and replaced .. '. Give this one a repository of its own, or take it back with `flotilla backup run --new-cluster`'
+    or ('the last backup in %s is of another cluster, or this one was founded again. Restore it first, and then give '
+      .. '--new-cluster once. Two clusters need two repositories'):format(repo.place.name)
 end
 
 ---@return string[]?

@@ -3,6 +3,7 @@
 local catalog = require 'repository.catalog'
 local cli = require 'cli'
 local clocks = require 'repository.clocks'
+local history = require 'repository.history'
 local key_files = require 'repository.key_files'
 local manifest = require 'repository.manifest'
 local native = require 'repository.native'
@@ -16,6 +17,8 @@ local place = require 'repository.place'
 ---@field unread table<string, string>                  why a file of a backup could not be read
 ---@field whole table<string, boolean>                  backups whose files were all read, and are right
 ---@field backups repository.Backup[]                   oldest first
+---@field founding string?                              of --cluster: `backups` has only those of that cluster
+---@field foundings table<string, boolean>              of all backups
 local contents = {}
 
 local READINGS_MAX = 3
@@ -58,6 +61,9 @@ function contents:update(files)
   self:read_manifests()
   self.backups = catalog.backups(files, self.manifests, self.unread, native.parse_time)
   clocks.date(self.backups, native.describe_process().now_ms)
+  self.foundings = {}
+  for _, backup in ipairs(self.backups) do self.foundings[(backup.marks or {})[1] or ''] = true end
+  if self.founding then self.backups = history.only(self.backups, self.founding) end
 end
 
 ---@param name string
@@ -101,6 +107,8 @@ end
 function contents.open_to_read(given)
   local repo = contents.open(given.repository, given.key)
   if not repo.keys.secret then cli.fail(cli.NO, 'this key cannot read backups: give --key the restore.key of the repository') end
+  repo.founding = given.cluster
+  if repo.founding then repo:update(repo.files) end
   return repo
 end
 

@@ -1,10 +1,10 @@
 -- flotilla backup follow: adds the changes of the cluster to a repository, round by round.
 --
 --   the present -> fetch the span up to it -> a file -> queue -> upload, read back -> tell the cluster
---                    | the stores have lost changes
+--                    | the stores have lost changes, or the cluster lacks its receipt for saved ones
 --                    '-> a new chain, and beside it a child process: flotilla backup run
 --
--- All state is in the names of the files, so a kill loses nothing that is listed.
+-- Its position is in the names of the files, so a kill loses nothing that is listed.
 
 local archive = require 'repository.archive'
 local catalog = require 'repository.catalog'
@@ -12,10 +12,12 @@ local cli = require 'cli'
 local cluster = require 'repository.cluster'
 local contents = require 'repository.contents'
 local feed = require 'repository.feed'
+local history = require 'repository.history'
 local native = require 'repository.native'
 local options = require 'repository.options'
 local posix = require 'posix'
 local progress = require 'repository.progress'
+local receipts = require 'repository.receipts'
 local stamps = require 'repository.stamps'
 
 local FILE_BYTES = 64 * 2 ^ 20   -- of changes; a span with more is halved
@@ -24,8 +26,12 @@ local SETTLE_MS, LATE_TRIES = 250, 8        -- until the replicas know that they
 local LOST_MS = 10000                       -- for so long another replica may still turn up with lost changes
 local IDLE_MS, IDLE_FILE_MS = 60000, 30000  -- after so long without changes, files are that far apart
 local CHECK_MS, BACKUP_RETRY_MS = 600000, 30000
+local LOOK_ROUNDS = 10 -- it looks this often whether another cluster has taken the repository
+local RECORD_TRIES = 5
 local AHEAD_MS = 15000 -- the last file may seem to be this far in the future
 local TIMEOUT, RUN_TIMEOUT = '15s', '90s' -- the stores do not keep their changes while an upload hangs
+local UNRECORDED = { kind = 'failed', text = 'the placement driver does not record the progress' }
+local ROLLED_BACK = 'the cluster cannot prove that it still has those before, as after going back to copies of its data directories'
 
 ---@class repository.Follower
 ---@field given repository.Given
@@ -35,6 +41,10 @@ local TIMEOUT, RUN_TIMEOUT = '15s', '90s' -- the stores do not keep their change
 ---@field chain repository.Chain?      nil: the next round begins one
 ---@field fetched { stamp: any, ms: number }  the changes up to here are in files, or there were none
 ---@field filed { stamp: any, ms: number }    the end of the last file
+---@field saved { to: any, from_ms: number }  the last span, for which the cluster must have a receipt
+---@field logs table<string, boolean>  the ids of the change logs that it was read from; a store's restart gives a new one
+---@field cluster repository.Cluster
+---@field begun_after string          the name of a backup that is older than the chain, whatever its stamp is; or empty
 ---@field step number                  the most stamps that are fetched at once
 ---@field queue repository.NewFile[]
 ---@field uploaded repository.Span?    the last file
@@ -43,12 +53,58 @@ local TIMEOUT, RUN_TIMEOUT = '15s', '90s' -- the stores do not keep their change
 ---@field filed_at number
 ---@field lost_at number?
 ---@field check_at number
+---@field look_at number
+---@field reported_ms number           of the last record that it has read
 ---@field has_backup boolean           the files lead from a good backup to the present
 ---@field child integer?               the process that makes one
 ---@field alert_after_ms number?       of the last backup
 ---@field knows_twin boolean?          it has warned of another follower
 
+-- ---- The record in the cluster ----
+
+--- Notes a second follower. It does no harm, so both go on, and the better one counts.
+---@param f repository.Follower
+---@param status table
+local function note_twin(f, status)
+  local is_new = status.owner ~= f.progress.last and not f.progress:owns(status) and status.reported_ms >= f.reported_ms
+  f.reported_ms = status.reported_ms
+  if not is_new or status.changes_repository ~= f.repo.place.name then return end
+  if not f.knows_twin then cli.warn 'another follower adds to this repository too, so it gets all changes twice' end
+  f.knows_twin, f.reach_ms = true, math.max(f.reach_ms, native.parse_time(status.changes_time) or 0)
+end
+
+--- Tells the cluster how far the repository reaches. True: that is durable, and `edit` has last seen the receipts that it replaced.
+---@param f repository.Follower
+---@param edit fun(kept: repository.Receipts, status: table)?
+---@return boolean
+local function record(f, edit)
+  for _ = 1, RECORD_TRIES do
+    local status = cli.quietly(progress.read)
+    if not (status and status.owner) then return false end
+    local kept = receipts.of(status)
+    if edit then edit(kept, status) end
+    note_twin(f, status)
+    f.progress:take_over(status)
+    local answer = cli.quietly(function() return { stamp = f.progress:replace(f.reach_ms, kept:encode()) } end)
+    if not answer or answer.stamp then return answer ~= nil end
+  end
+  return false
+end
+
 -- ---- Chains ----
+
+--- Ends the command if the repository is that of another cluster. A service may still have --new-cluster among its options, so
+--- that does not take a repository back.
+---@param f repository.Follower
+local function check_owner(f)
+  if not f.cluster:is_stranger_to(f.repo.backups) then
+    f.given['new-cluster'] = nil
+  elseif not f.given['new-cluster'] or history.replacement(f.repo.backups, f.cluster) then
+    f.progress.problem = f.cluster:describe_refusal(f.repo)
+    if f.chain then record(f) end
+    cli.fail(cli.NO, '%s', f.progress.problem)
+  end
+end
 
 --- Returns the first mark of the cluster. Fails if the repository is that of another.
 ---@param f repository.Follower
@@ -56,10 +112,8 @@ local TIMEOUT, RUN_TIMEOUT = '15s', '90s' -- the stores do not keep their change
 local function identify(f)
   local own = cluster.ask()
   if not own.marks then cli.fail(cli.NO, 'following needs cluster version 6: upgrade all stores, and run flotilla cluster finalize') end
-  if own:is_stranger_to(f.repo.backups) and not f.given['new-cluster'] then
-    cli.fail(cli.NO, 'the last backup in %s is of another cluster, or this one was founded again. Restore it first, and then give '
-      .. '--new-cluster once. Two clusters need two repositories', f.repo.place.name)
-  end
+  f.cluster = own
+  check_owner(f)
   f.reach_ms = own.last_good.changes_time and native.parse_time(own.last_good.changes_time) or f.reach_ms
   f.alert_after_ms = own.last_good.alert_after_ms
   return own.marks[1]
@@ -75,20 +129,15 @@ end
 --- Continues after the last file of this cluster, if there is one.
 ---@param f repository.Follower
 local function resume(f)
-  local mark, folders = identify(f), archive.folders(f.repo)
+  local mark = identify(f)
   local present, failure = feed.present()
   local limit = (present or cli.fail(cli.UNREACHABLE, '%s', assert(failure).text)).stamp + AHEAD_MS * stamps.PER_MS
-  local last ---@type repository.ChangesFile?
-  for i = #folders, 1, -1 do
-    for _, file in ipairs(folders[i].chain.mark == mark and archive.files_in(f.repo, folders[i]) or {}) do
-      if not file.problem and file.to <= limit and (not last or file.to > last.to) then last = file end
-    end
-    if last and (i == 1 or folders[i - 1].first < folders[i].first) then -- another chain may have the same half hour
-      continue_at(f, last.chain, { stamp = last.to, ms = last.to_ms })
-      f.uploaded = last
-      return cli.warn('continuing after %s', native.print_time(last.to_ms))
-    end
-  end
+  local backup = history.last_of(f.repo.backups, f.cluster)
+  local last = archive.last_file(f.repo, function(chain) return chain.mark == mark and not history.is_undone(chain, backup) end, limit)
+  if not last then return end
+  continue_at(f, last.chain, { stamp = last.to, ms = last.to_ms })
+  f.uploaded, f.saved = last, last
+  cli.warn('continuing after %s', native.print_time(last.to_ms))
 end
 
 --- Begins a chain at the present, if the stores keep all changes from there on.
@@ -98,7 +147,10 @@ end
 local function begin_chain(f, present)
   local plan, failure = feed.plan { from = present.stamp, to = present.stamp }
   if not plan then return failure end
-  continue_at(f, archive.new_chain(identify(f), plan.recoveries, present.stamp), present)
+  local chain = archive.new_chain(identify(f), plan.recoveries, present.stamp)
+  if not record(f, function(kept) kept:add(chain, present.stamp) end) then return UNRECORDED end
+  continue_at(f, chain, present)
+  f.saved, f.begun_after = { to = present.stamp, from_ms = present.ms }, (history.last_of(f.repo.backups, f.cluster) or {}).name or ''
   cli.warn('following the changes from %s on', native.print_time(present.ms))
 end
 
@@ -107,6 +159,52 @@ end
 local function end_chain(f, why)
   cli.warn('the changes after %s are missed: %s. A backup will close the gap', native.print_time(f.filed.ms), why)
   f.chain, f.has_backup = nil, false
+end
+
+--- Returns the last file and the last backup of the chain, which other processes may have added.
+---@param f repository.Follower
+---@return { file: repository.ChangesFile?, backup: repository.Backup? }
+local function last_in_repository(f)
+  f.repo:update(f.repo.place:list())
+  local backup = history.last_of(f.repo.backups, f.cluster)
+  return {
+    file = archive.last_file(f.repo, function(chain) return chain.id == f.chain.id end),
+    backup = backup and archive.may_follow(f.chain, backup) and backup or nil,
+  }
+end
+
+--- Returns true if a backup is later than the last receipt, and the cluster remembers an earlier one although its run has ended.
+---@param f repository.Follower
+---@param backup repository.Backup
+---@param kept repository.Receipts
+---@param status table
+---@return boolean
+local function is_forgotten(f, backup, kept, status)
+  return status.repository == f.repo.place.name and status.name < backup.name and not catalog.has_lock(backup, f.repo.files)
+    and not kept:cover(f.chain, { to = u64(backup.stamp), from_ms = backup.time_ms })
+end
+
+--- Ends the chain unless the cluster still has all that was saved, and leaves a receipt for the span of a plan. A rollback
+--- restarts the stores, so if the plan can be read afterwards, its rows and the receipt are of one history.
+---@param f repository.Follower
+---@param plan { parts: table[] }?
+---@param span repository.Span?
+---@return repository.Miss?
+local function prove(f, plan, span)
+  local chain, logs, has_kept_running, is_proven = assert(f.chain), {}, false, false
+  for _, part in ipairs(plan and plan.parts or {}) do
+    logs[tostring(part.log)], has_kept_running = true, has_kept_running or f.logs[tostring(part.log)]
+  end
+  local last = plan and not has_kept_running and not f.queue[1] and cli.quietly(last_in_repository, f) or {}
+  local is_recorded = record(f, function(kept, status)
+    local has_backup = not last.backup or not is_forgotten(f, last.backup, kept, status)
+    is_proven = has_backup and kept:cover(chain, f.saved) and kept:cover(chain, last.file or f.saved)
+      or has_kept_running and not kept:find(chain) -- an operator has erased the record
+    if is_proven and span then kept:add(chain, span.to) end
+  end)
+  if not is_recorded then return UNRECORDED end
+  if not is_proven then return end_chain(f, ROLLED_BACK) end
+  if span then f.saved, f.logs = span, logs end
 end
 
 -- ---- Files ----
@@ -154,6 +252,8 @@ local function fetch_span(f, present)
   local plan, failure = feed.plan(span)
   if not plan then return failure end
   if plan.recoveries ~= f.chain.recoveries then return end_chain(f, '`flotilla recover` may have undone changes') end
+  failure = prove(f, plan, span)
+  if failure or not f.chain then return failure end
   local length = stamps.number_of(span.to - span.from)
   local content, miss = feed.fetch(plan, length > 1 and FILE_BYTES or math.huge)
   if not content then
@@ -173,6 +273,7 @@ local function fetch(f)
   local present, failure = feed.present()
   local tries = 0
   if present then cli.sleep(SETTLE_MS) end
+  if present and f.chain and present.stamp < f.fetched.stamp then failure = prove(f) end
   while present and (not f.chain or f.fetched.stamp < present.stamp) and not is_queue_full(f) do
     failure = (f.chain and fetch_span or begin_chain)(f, present)
     if failure and (failure.kind ~= 'late' or tries == LATE_TRIES) then break end
@@ -182,6 +283,8 @@ local function fetch(f)
     end
   end
   if failure and failure.kind == 'lost' and f.chain then
+    if not f.lost_at then prove(f) end -- after a rollback, waiting is of no use
+    if not f.chain then return nil end
     f.lost_at = f.lost_at or posix.now()
     if posix.now() - f.lost_at >= LOST_MS then end_chain(f, failure.text) end
   end
@@ -194,7 +297,9 @@ end
 ---@return boolean
 local function leads_from_backup(f)
   f.repo:update(f.repo.place:list())
-  local base = catalog.last(f.repo.backups, function(backup) return archive.may_follow(f.chain, backup) end)
+  local base = catalog.last(f.repo.backups, function(backup)
+    return backup.name > f.begun_after and archive.may_follow(f.chain, backup)
+  end)
   if not base then return false end
   local stamp, files = u64(base.stamp), {}
   for _, file in ipairs(archive.list(f.repo, stamp)) do files[#files + 1] = file.chain.id == f.chain.id and file or nil end
@@ -237,26 +342,27 @@ end
 
 -- ---- Rounds ----
 
---- Tells the cluster how far the repository reaches. A second follower does no harm, so both go on, and the better one counts.
+--- Looks whether a backup has ended this cluster's turn in the repository, or its chain.
 ---@param f repository.Follower
-local function report(f)
-  if f.has_backup and f.uploaded then f.reach_ms = f.uploaded.to_ms end
-  local rival = cli.quietly(function() return select(2, f.progress:record(f.reach_ms)) end)
-  if not rival then return end
-  local is_twin = rival.changes_repository == f.repo.place.name
-  if is_twin and not f.knows_twin then cli.warn 'another follower adds to this repository too, so it gets all changes twice' end
-  f.knows_twin = f.knows_twin or is_twin
-  f.progress:take_over(rival)
-  cli.quietly(f.progress.record, f.progress, math.max(f.reach_ms, is_twin and native.parse_time(rival.changes_time) or 0))
+local function look_at_backups(f)
+  f.look_at = posix.now() + LOOK_ROUNDS * f.every_ms
+  local files = f.repo.place:try_list()
+  if not files then return end
+  f.repo:update(files)
+  f.cluster = f.cluster:is_stranger_to(f.repo.backups) and cluster.ask() or f.cluster
+  check_owner(f)
+  if f.chain and history.is_undone(f.chain, history.last_of(f.repo.backups, f.cluster)) then end_chain(f, ROLLED_BACK) end
 end
 
 ---@param f repository.Follower
 local function do_round(f)
+  if posix.now() >= f.look_at and not f.queue[1] then look_at_backups(f) end
   local problem = fetch(f)
   problem = upload(f) or problem
   if cli.attempt(keep_backup, f) == cli.INTERRUPTED then cli.fail(cli.INTERRUPTED, 'interrupted') end
   f.progress:note(problem or not f.has_backup and 'the changes can be restored once a backup is made' or nil)
-  report(f)
+  if f.has_backup and f.uploaded then f.reach_ms = f.uploaded.to_ms end
+  record(f)
 end
 
 ---@param given repository.Given
@@ -265,7 +371,7 @@ return function(given)
   local f = {
     given = given, repo = repo, progress = progress.new(given, repo.place.name, false), every_ms = options.duration(given, 'every', '3s'),
     step = math.huge, reach_ms = native.describe_process().now_ms, changed_at = now, filed_at = now, check_at = 0, has_backup = false,
-    queue = {},
+    queue = {}, logs = {}, look_at = 0, reported_ms = 0, begun_after = '',
   }
   if f.every_ms < 500 or f.every_ms > 600000 then cli.usage '--every must be from 500ms to 10m' end
   given.timeout = native.get_variable 'FLOTILLA_REPOSITORY_TIMEOUT' or RUN_TIMEOUT

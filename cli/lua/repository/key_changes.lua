@@ -83,10 +83,11 @@ end
 ---@param file repository.ChangesFile
 ---@param found table[]
 ---@param from any
-local function show(search, file, found, from)
+---@param to any
+local function show(search, file, found, from, to)
   local rows, locked_ms = {}, search.locked_ms
   for _, change in ipairs(found) do
-    local ms, key = change.stamp > from and stamps.time_at(file, change.stamp), change.key or ''
+    local ms, key = change.stamp > from and change.stamp <= to and stamps.time_at(file, change.stamp), change.key or ''
     local began_ms = locked_ms[key] or ms
     locked_ms[key] = change.event == 'lock' and began_ms or nil
     local is_wanted = EVENTS[change.event] and (search.event or change.event) == change.event
@@ -111,7 +112,7 @@ local function search_stretch(search, stretch)
   search.named, search.locked_ms = nil, {}
   archive.read(search.repo, files, function(file, changes)
     if not changes then cli.fail(cli.NO, '%s was changed: run the command again for the other times', archive.path_of(file)) end
-    show(search, file, find_in(search, all, assert(changes), { from = from, to = file.to }), from)
+    show(search, file, find_in(search, all, assert(changes), { from = from, to = file.to }), from, stretch.to)
     from = file.to
     return search.left < 0
   end)

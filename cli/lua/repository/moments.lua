@@ -7,6 +7,7 @@
 local archive = require 'repository.archive'
 local catalog = require 'repository.catalog'
 local cli = require 'cli'
+local history = require 'repository.history'
 local key_files = require 'repository.key_files'
 local native = require 'repository.native'
 local options = require 'repository.options'
@@ -52,6 +53,9 @@ function moments.describe(stretches)
   for _, stretch in ipairs(stretches) do
     cli.warn('any moment from %s to %s can be restored%s', time(stretch.from_ms), time(stretch.to_ms),
       stretch.cut_by and '; then ' .. stretch.cut_by or '')
+    if stretch.is_replaced then
+      cli.warn('then another cluster took over; for later times of the old one, give --cluster %s', stretch.backups[1].marks[1])
+    end
     cut = cut + (stretch.cut_by and 1 or 0)
   end
   if not stretches[1] then cli.warn 'the repository has changes, but none of them follows a good backup' end
@@ -92,7 +96,7 @@ local function stretch_at(stretches, ms)
       local file = stretch.files[k]
       local has_time = ms <= file.to_ms and (ms > file.from_ms or ms == file.to_ms or k == 1 and ms == file.from_ms)
       local stamp = has_time and stamps.at_time(file, ms)
-      if stamp and stamp >= stretch.from then return stretch, stamp end
+      if stamp and stamp >= stretch.from and stamp <= stretch.to then return stretch, stamp end
     end
   end
 end
@@ -117,6 +121,26 @@ local function refuse(repo, stretches, ms)
     nearest[1] and ('\nfor the nearest moment%s, give %s'):format(nearest[2] and 's' or '', table.concat(nearest, ' or ')) or '')
 end
 
+--- Returns the last file up to a time, in the history of a backup. If its manifest does not tell that, the latest chain does.
+---@param repo repository.Contents
+---@param files repository.ChangesFile[]
+---@param backup repository.Backup?
+---@param ms number
+---@return repository.ChangesFile?
+local function last_file(repo, files, backup, ms)
+  local last ---@type repository.ChangesFile?
+  for _, file in ipairs(files) do
+    if file.from_ms < ms and history.may_continue(repo, backup, file) then
+      if last and file.chain.mark ~= last.chain.mark and not (backup and backup.marks) then
+        last = file.chain.start > last.chain.start and file or last
+      elseif not last or file.to > last.to then
+        last = file
+      end
+    end
+  end
+  return last
+end
+
 --- Returns the stretch and the stamp that --at means; nil: it means a backup.
 ---@param repo repository.Contents
 ---@param files repository.ChangesFile[]
@@ -129,16 +153,12 @@ local function choose(repo, files, ms, wants_latest)
   local stretch, stamp = stretch_at(stretches, ms)
   if stretch then return stretch, stamp end
   local backup = catalog.last(repo.backups, function(its) return its.has_manifest and its.time_ms <= ms end)
-  local last ---@type repository.ChangesFile?
-  for _, file in ipairs(files) do
-    local is_of_backup = not backup or not backup.marks or backup.marks[1] == file.chain.mark or file.stored_ms > backup.stored_ms
-    if is_of_backup and (ms == math.huge or file.from_ms < ms) and (not last or file.to > last.to) then last = file end
-  end
+  local last = last_file(repo, files, backup, ms)
   if backup and backup.time_ms == ms then return nil end
   if not wants_latest and (last or backup and archive.has_earlier(repo, backup)) then return refuse(repo, stretches, ms) end
   if not last or backup and backup.stamp and u64(backup.stamp) >= last.to then return nil end
   for _, its in ipairs(stretches) do
-    if its.to == last.to then return its, its.to end
+    if its.to == last.to and its.backups[1].marks[1] == last.chain.mark then return its, its.to end
   end
   return refuse(repo, stretches, math.min(last.to_ms, ms))
 end

@@ -37,22 +37,34 @@ function progress.read() return cli.call 'backup.read_last_good' end
 ---@param status table
 function progress:take_over(status) self.last = status.owner end
 
---- Replaces the record, and returns a stamp from before. Otherwise another process has written it, and its status is returned.
+--- Replaces the record, and returns a stamp from before; nil: it is not the one that this process has last seen.
 ---@param time_ms number
----@param state string?
+---@param state string
 ---@return any stamp
----@return table? status
-function progress:record(time_ms, state)
+function progress:replace(time_ms, state)
   local owner = self.id .. random_hex(4)
   local record = { time_ms = math.floor(time_ms), problem = self.problem, state = state, owner = owner, replaces = self.last }
   for name, value in pairs(self.fixed) do record[name] = value end
   local result = cli.call(self.verb, record)
-  if result.is_owner then
-    self.last = owner
-    return u64(result.stamp)
-  end
+  if not result.is_owner then return nil end
+  self.last = owner
+  return u64(result.stamp)
+end
+
+--- Returns true if this process has written the record.
+---@param status table
+---@return boolean
+function progress:owns(status) return status.owner:sub(1, #self.id) == self.id end
+
+--- Like replace(), but returns nil only if another process has written the record.
+---@param time_ms number
+---@param state string
+---@return any stamp
+function progress:record(time_ms, state)
+  local stamp = self:replace(time_ms, state)
+  if stamp then return stamp end
   local status = progress.read()
-  if status.owner:sub(1, #self.id) ~= self.id then return nil, status end
+  if not self:owns(status) then return nil end
   self:take_over(status) -- an earlier call has seemed to fail, but was done
   return self:record(time_ms, state)
 end

@@ -11,6 +11,7 @@ local cli = require 'cli'
 local client = require 'client'
 local hex = require 'repository.hex'
 local native = require 'repository.native'
+local receipts = require 'repository.receipts'
 local settings = require 'repository.settings'
 
 ---@class repository.Replica
@@ -56,8 +57,12 @@ local function check_empty()
 end
 
 --- Makes an empty cluster a standby. Another process may do that meanwhile, and even promote it.
-function replica.begin()
+---@param status table  of progress.read()
+function replica.begin(status)
   check_empty()
+  if receipts.are_in(status.state) then -- the cluster would take them for the state of a promotion
+    cli.call('backup.record_changes', { time_ms = 0, owner = 'standby', replaces = status.owner })
+  end
   local home = cli.find_namespace(HOME) or cli.call('namespace.create', { name = HOME, mode = 'txn' }).id
   check_empty()
   cli.call('backup.set_standby', { is_standby = true, home = home })

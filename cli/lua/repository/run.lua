@@ -7,6 +7,7 @@ local catalog = require 'repository.catalog'
 local cli = require 'cli'
 local cluster = require 'repository.cluster'
 local contents = require 'repository.contents'
+local history = require 'repository.history'
 local lock = require 'repository.lock'
 local manifest = require 'repository.manifest'
 local native = require 'repository.native'
@@ -14,10 +15,11 @@ local options = require 'repository.options'
 local prune = require 'repository.prune'
 local schedule = require 'repository.schedule'
 local scrub = require 'repository.scrub'
+local stamps = require 'repository.stamps'
 
 local run = {}
 
-local PART_DIGEST_BYTES, HOLDS_MAX = 16, 24 -- a manifest is small
+local PART_DIGEST_BYTES, HOLDS_MAX, UNDONE_MAX = 16, 24, 8 -- a manifest is small
 
 ---@class repository.Run
 ---@field repo repository.Contents
@@ -43,8 +45,7 @@ local function look_at_repository(r)
   local repo, name = r.repo, remembered(r)
   r.is_stranger = r.cluster:is_stranger_to(repo.backups)
   if r.is_stranger and not r.wanted.is_new_cluster then -- an empty new cluster must not push out the backups that it is waiting for
-    cli.fail(cli.NO, 'the last backup in %s is of another cluster, or this one was founded again. Restore it first, and then give '
-      .. '--new-cluster once. Two clusters need two repositories', repo.place.name)
+    cli.fail(cli.NO, '%s', r.cluster:describe_refusal(repo))
   end
   local last = catalog.last(repo.backups, function(backup) return backup.has_manifest end)
   if name and (not last or last.name < name) then
@@ -170,18 +171,35 @@ local function hold_earlier(r, made)
   made.holds = holds[1] and holds
 end
 
+--- Returns the field `undone` of a manifest. Stamps only grow, so an earlier file with a higher stamp shows a rollback.
+---@param r repository.Run
+---@param files repository.ChangesFile[]  listed before the backup began
+---@param made table
+---@return string[]?
+local function undone_chains(r, files, made)
+  local known = { undone = { unpack((history.last_of(r.repo.backups, r.cluster) or {}).undone or {}) } } ---@type table
+  for _, file in ipairs(files) do
+    if file.chain.mark == (made.marks or {})[1] and file.to > u64(made.stamp) and not history.is_undone(file.chain, known) then
+      table.insert(known.undone, 1, tostring(file.chain.start))
+    end
+  end
+  return known.undone[1] and { unpack(known.undone, 1, math.min(#known.undone, UNDONE_MAX)) }
+end
+
 --- Makes the backup, and returns it as the repository shows it.
 ---@param r repository.Run
 ---@param held repository.Lock
 ---@return repository.Backup
 local function make(r, held)
   local repo, began_ms = r.repo, now_ms()
+  local recent = archive.exists(repo) and cli.quietly(archive.list, repo, stamps.of_ms(began_ms + (r.cluster.offset_ms or 0))) or {}
   local made, checksums = upload(r, held), repo.keys.checksums
   read_back(repo, made)
   made.parent = made.is_incremental and r.base.name or nil
   made.scrub = made.parent and r.scrub or scrub.complete(began_ms)
   made.cluster, made.marks = r.cluster.cluster, r.cluster:marks_to_save()
   made.clocks = { r.cluster:moment(made.ms, made.created_ms), made.created_ms, made.created_ms + held.storage_offset_ms }
+  made.undone = undone_chains(r, recent, made)
   hold_earlier(r, made)
   if checksums then
     made.sums = native.write_stream({

@@ -23,6 +23,11 @@ local function u64_of(n) return u64(('%.0f'):format(n)) end
 ---@return number
 function stamps.ms_of(stamp) return number_of(stamp - stamp % stamps.PER_MS) / stamps.PER_MS end
 
+--- Returns the first stamp of a millisecond.
+---@param ms number
+---@return any
+function stamps.of_ms(ms) return u64_of(math.floor(ms) * stamps.PER_MS) end
+
 --- Returns 20 digits, which sort like the stamps.
 ---@param stamp any
 ---@return string

@@ -12,10 +12,12 @@ local catalog = require 'repository.catalog'
 local cli = require 'cli'
 local contents = require 'repository.contents'
 local hex = require 'repository.hex'
+local history = require 'repository.history'
 local native = require 'repository.native'
 local place = require 'repository.place'
 local posix = require 'posix'
 local progress = require 'repository.progress'
+local receipts = require 'repository.receipts'
 local replica = require 'repository.replica'
 local settings = require 'repository.settings'
 
@@ -24,6 +26,7 @@ local POLL_MS, RETRY_MS = 1000, 5000
 local TAKE_OVER_MS = 1000 -- then the clock is above all sequence numbers that the last process may still use
 local WATCH_MS_MAX = 8000 -- for so long a promotion looks for another file
 local LOOK_MS = 60000 -- without new files, it looks for a later backup this often; and one is later if it is by that much
+local LIST_MS = 10000 -- it looks this often whether a backup has ended its history
 local MARKS_MAX = 16
 local TAKEN_OVER = { code = cli.OK }
 local IS_LOADING = 'it has not loaded a backup yet, so it cannot be promoted'
@@ -35,6 +38,8 @@ local IS_LOADING = 'it has not loaded a backup yet, so it cannot be promoted'
 ---@field backup string?  the name of the one that was loaded
 ---@field marks string[]?  of its cluster
 ---@field recoveries number?  of that, as the files since say
+---@field undone string?  the latest such chain of that backup
+---@field replaced string?  says that another cluster has the repository, for a promotion without that
 ---@field done string?
 ---@field done_ms number?
 ---@field begun string?
@@ -46,6 +51,7 @@ local IS_LOADING = 'it has not loaded a backup yet, so it cannot be promoted'
 ---@field state repository.StandbyState
 ---@field replica repository.Replica?
 ---@field look_at number  posix.now() of the next look for a later backup
+---@field list_at number  the same for the next listing of the backups
 
 local function now_ms() return native.describe_process().now_ms end
 
@@ -99,7 +105,7 @@ local function load(s, backup)
   save(s, {
     phase = 'loading', backup = backup.name, generation = continues and s.state.generation or hex.encode(native.random_key():sub(1, 8)),
     marks = backup.marks and { unpack(backup.marks, 1, math.min(#backup.marks, MARKS_MAX)) } or false, recoveries = false,
-    done_ms = s.state.done_ms or now_ms(),
+    done_ms = s.state.done_ms or now_ms(), undone = backup.undone and backup.undone[1] or false,
   })
   local data = replica_of(s)
   data:set(all)
@@ -168,12 +174,40 @@ local function own_files(state, files)
   return own
 end
 
+--- Returns true if a backup shows a rollback that the standby has not followed. Its stamps are then no guide.
+---@param state repository.StandbyState
+---@param backup repository.Backup?
+---@return boolean
+local function is_rolled_back(state, backup)
+  return backup ~= nil and backup.undone ~= nil and backup.name > state.backup and backup.undone[1] ~= tostring(state.undone)
+end
+
+--- Returns the files from the standby's position on, without those of another history.
+---@param s repository.Standby
+---@param backup repository.Backup?     the last of its cluster
+---@param successor repository.Backup?
+---@return repository.ChangesFile[]
+local function list_files(s, backup, successor)
+  local files = {}
+  for _, file in ipairs(archive.list(s.repo, u64(s.state.done))) do
+    local is_late = successor and file.to_ms >= successor.time_ms and file.from >= u64(s.state.begun)
+    files[#files + 1] = not is_late and history.may_continue(s.repo, backup, file) and file or nil
+  end
+  return files
+end
+
 --- Writes all files that follow. Returns why later ones cannot be reached, if there are any.
 ---@param s repository.Standby
 ---@return string? problem
 local function catch_up(s)
-  if not archive.exists(s.repo) then s.repo:update(s.repo.place:list()) end
-  local files = archive.list(s.repo, u64(s.state.done))
+  if not archive.exists(s.repo) or posix.now() >= s.list_at then
+    s.repo:update(s.repo.place:list())
+    s.list_at = posix.now() + LIST_MS
+  end
+  local backup, successor, replaced = history.last_of(s.repo.backups, s.state), history.replacement(s.repo.backups, s.state)
+  if backup and replaced ~= s.state.replaced then save(s, { replaced = replaced or false }) end
+  if is_rolled_back(s.state, backup) then return 'the first cluster was rolled back' end
+  local files = list_files(s, backup, successor)
   local own = own_files(s.state, files)
   write_files(s, (archive.path_from(own, u64(s.state.done))))
   local done = u64(s.state.done)
@@ -191,6 +225,7 @@ end
 local function later_backup(s, is_stuck)
   local backup = last_backup(s)
   local is_later = backup and u64(backup.stamp) > u64(s.state.done) and (is_stuck or backup.time_ms > s.state.done_ms + LOOK_MS)
+    or is_rolled_back(s.state, backup)
   return backup and backup.name > s.state.backup and (is_later or settings.lacking(replica_of(s).settings)) and backup or nil
 end
 
@@ -216,11 +251,16 @@ local function update(s)
     return update(s)
   end
   local before = s.progress.problem
-  s.progress:note(problem and problem .. '; the standby waits for the next backup')
+  s.progress:note(s.state.replaced and s.state.replaced .. '; this standby has the old one, so make a new standby'
+    or problem and problem .. '; the standby waits for the next backup')
   if s.progress.problem ~= before then save(s) end
 end
 
 -- ---- The commands ----
+
+---@param status table
+---@return repository.StandbyState?
+local function state_of(status) return status.state ~= '' and not receipts.are_in(status.state) and cli.json(status.state) or nil end
 
 --- Makes this process the one that writes the standby.
 ---@param s repository.Standby
@@ -228,7 +268,7 @@ end
 local function take_over(s, promotes)
   repeat
     local status = progress.read()
-    s.state = status.state ~= '' and cli.json(status.state)
+    s.state = state_of(status)
       or { phase = 'loading', generation = '', client = ('%.0f'):format(1 + tonumber(hex.encode(native.random_key():sub(1, 6)), 16)) }
     if s.state.phase == 'promoting' and not promotes then
       cli.fail(cli.NO, 'the promotion of this standby has begun: finish it with --promote')
@@ -245,7 +285,7 @@ end
 ---@param status table
 local function follow(s, given, status)
   s.repo = contents.open_to_read(given)
-  if not status.is_standby then replica.begin() end
+  if not status.is_standby then replica.begin(status) end
   take_over(s, false)
   while true do
     local ok, failure = pcall(update, s)
@@ -255,7 +295,7 @@ local function follow(s, given, status)
       cli.quietly(save, s)
     end
     local record = cli.quietly(progress.read)
-    if failure == TAKEN_OVER or record and record.owner:sub(1, #s.progress.id) ~= s.progress.id then
+    if failure == TAKEN_OVER or record and not s.progress:owns(record) then
       return cli.warn 'another `flotilla restore` has taken over or promoted the standby: this one stops'
     end
     cli.sleep(ok and not s.progress.problem and POLL_MS or RETRY_MS)
@@ -285,18 +325,33 @@ local function take_last_files(s)
   return later_backup(s, problem)
 end
 
+--- Refuses to promote the standby of a cluster that another one has replaced.
+---@param repo repository.Contents
+---@param state repository.StandbyState
+local function check_not_replaced(repo, state)
+  local _, replaced = history.replacement(repo.backups, state)
+  if not replaced then return end
+  cli.fail(cli.NO, '%s, and this standby has none of its writes. Restore the repository into an empty cluster, or give --cluster %s '
+    .. 'to promote the old data', replaced, assert(history.last_of(repo.backups, state)).marks[1])
+end
+
 --- Completes the last moment, and gives the namespaces their names. That cannot be undone, so any doubt stops it.
 ---@param s repository.Standby
 ---@param given repository.Given
 ---@param status table
 local function end_restore(s, given, status)
-  if not given['as-is'] and not (status.state ~= '' and cli.json(status.state).phase == 'promoting') then
+  local state = state_of(status)
+  if not given['as-is'] and not (state and state.phase == 'promoting') then
     cli.warn('looking for the last changes in %s; if that is lost or hangs, give --as-is', given.repository)
     s.repo = contents.open_to_read(given)
+    if state then check_not_replaced(s.repo, state) end
+  elseif state and state.replaced then
+    cli.warn('%s, and this standby has none of its writes', state.replaced)
   end
   take_over(s, true)
   if s.state.phase ~= 'promoting' then
     local later = s.repo and take_last_files(s)
+    if s.repo then check_not_replaced(s.repo, s.state) end
     if not is_whole(s.state) then
       cli.fail(native.FAILED, 'the standby has no whole moment, and needs %s from the repository: leave out --as-is',
         s.state.phase == 'loading' and 'a backup' or 'the rest')
@@ -334,7 +389,7 @@ end
 ---@param given repository.Given
 ---@param status table
 local function promote(s, given, status)
-  if not status.is_standby and status.state == '' then
+  if not status.is_standby and not state_of(status) then
     cli.fail(cli.NO, 'this cluster is no standby, or was promoted already: check --endpoint')
   end
   if status.is_standby then end_restore(s, given, status) end
@@ -353,7 +408,7 @@ return function(given)
   if not given.follow == not given.promote or given.follow and given['as-is'] then
     cli.usage 'give either --follow, perhaps with --alert-after, or --promote, perhaps with --as-is'
   end
-  local s = { progress = progress.new(given, place.open(given.repository).name, true), look_at = 0 }
+  local s = { progress = progress.new(given, place.open(given.repository).name, true), look_at = 0, list_at = 0 }
   if given.promote and not native.get_variable 'FLOTILLA_REPOSITORY_TIMEOUT' then
     native.set_variable('FLOTILLA_REPOSITORY_TIMEOUT', '10s')
   end

@@ -1,0 +1,67 @@
+-- The proof that a cluster still has the changes that were saved. Before `backup follow` reads a span, it leaves a *receipt* for
+-- it in the cluster. Data directories that are put back lose the receipt together with the rows.
+--
+-- The receipts are the `state` of the progress record (progress.lua), which the processes of all repositories share:
+--
+--   receipts REPORTED_MS START=TO START=TO ...      for each chain its first and last stamp, the latest receipt first
+--
+-- Release 0.6 leaves no receipts, and erases them. The time of its last report stands in for them.
+
+local stamps = require 'repository.stamps'
+
+---@class repository.Receipts
+---@field reported_ms number  0: release 0.6 has not reported
+---@field chains { start: string, to: string }[]  as stamps.text() prints them
+local receipts = {}
+
+local CHAINS_MAX = 32 -- a state has up to 2 KiB
+local SKEW_MS = 500   -- between the clocks of two stores
+
+---@param state string
+---@return boolean
+function receipts.are_in(state) return state:find '^receipts ' ~= nil end
+
+---@param status table  of progress.read()
+---@return repository.Receipts
+function receipts.of(status)
+  local is_released = status.state == '' and status.owner ~= ''
+  local self = { reported_ms = is_released and status.reported_ms or tonumber(status.state:match '^receipts (%d+)' or '0'), chains = {} }
+  for start, to in status.state:gmatch ' (%d+)=(%d+)' do table.insert(self.chains, { start = start, to = to }) end
+  return setmetatable(self, { __index = receipts })
+end
+
+---@return string
+function receipts:encode()
+  local words = { ('receipts %.0f'):format(self.reported_ms) }
+  for i = 1, math.min(#self.chains, CHAINS_MAX) do words[i + 1] = self.chains[i].start .. '=' .. self.chains[i].to end
+  return table.concat(words, ' ')
+end
+
+---@param chain repository.Chain
+---@return integer? index
+function receipts:find(chain)
+  for i, its in ipairs(self.chains) do
+    if its.start == stamps.text(chain.start) then return i end
+  end
+end
+
+--- Returns true if the cluster has the changes of a chain up to the end of a span. Release 0.6 reports after an upload, and may
+--- have been stopped in between, so its last file is believed.
+---@param chain repository.Chain
+---@param span { to: any, from_ms: number }
+---@return boolean
+function receipts:cover(chain, span)
+  local index = self:find(chain)
+  if index then return self.chains[index].to >= stamps.text(span.to) end
+  return self.reported_ms + SKEW_MS >= span.from_ms
+end
+
+---@param chain repository.Chain
+---@param stamp any
+function receipts:add(chain, stamp)
+  local index, to = self:find(chain), stamps.text(stamp)
+  local before = index and table.remove(self.chains, index).to or ''
+  table.insert(self.chains, 1, { start = stamps.text(chain.start), to = before > to and before or to })
+end
+
+return receipts
