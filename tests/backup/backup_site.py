@@ -1,4 +1,4 @@
-"""The writers of tests/backup/backup_site.sh, and the checks of what they leave in a restored cluster.
+"""The writers of backup_site.sh, and the checks of what they leave in a restored cluster.
 
     backup_site.py run RECEIPTS SEED | check RECEIPTS MOMENT | lacking RECEIPTS TIME
 

@@ -1,4 +1,4 @@
-"""Tests what the Redis front end does with connections. tests/redis/redis_front.sh starts the nodes.
+"""Tests what the Redis front end does with connections. redis_front.sh starts the nodes.
 
 usage: redis_front.py PROGRAM FOLDER PID,PID,PID,GATEWAY_PID [TEST...]
 """
