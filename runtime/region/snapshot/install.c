@@ -11,7 +11,7 @@
  * it waits until no other region has the snapshot's keys (WAITING), and repeats WRITING. The Raft core never installs a
  * snapshot itself: a replica is opened with the snapshot as the base of its log, and with the hard state of the older
  * replica, so that no vote is forgotten. */
-#include "region_int.h"
+#include "install_int.h"
 
 #include <assert.h>
 #include <stdlib.h>
@@ -20,51 +20,6 @@
 #include "base/must.h"
 #include "env/marks.h"
 #include "region/lost_majority.h"
-
-enum stage {
-    RETIRING,
-    LOGGING,
-    WAITING, /* until no other region has the snapshot's keys; only before the store serves */
-    WRITING,
-    SERVING,
-    REMOVING_FILE, /* the snapshot's file is being deleted */
-    /* The installation cannot continue: another region still has some of the snapshot's keys, or the snapshot's file is
-     * damaged. It ends when another snapshot arrives, or continues when the keys are free. */
-    SUSPENDED,
-};
-/* The steps of WRITING. DELETE_REPLACED: each job deletes one replaced replica. DELETE_OLD: deletes all rows that are
- * left in the snapshot's range. */
-enum step { DELETE_REPLACED, DELETE_OLD, WRITE_ROWS, WRITE_META, DONE };
-
-struct region_install {
-    struct list node; /* rs->snapshots.installs */
-    struct region_store *rs;
-    enum stage stage;
-    enum step step;
-    struct region_snapshot_offer offer;
-    struct region_meta *replaced; /* metas of the replaced replicas */
-    /* number of replicas in `replaced`; how many of them are deleted; how many still have running jobs */
-    unsigned replaced_count, cleared, retiring;
-    /* id of a right neighbour that was merged into this region, if this store has lost its rows. The installation
-     * writes its tombstone. 0: none. */
-    uint64_t lost_right;
-    struct region_range *range;     /* reserves the region's keys until SERVING */
-    struct buf end;                 /* the end key of `range` */
-    struct raft_hs old_hs;          /* hard state of the older replica */
-    struct region_log_state logged; /* state of the region's log when the installation ends */
-    uint64_t offset;                /* position of the next part in the file */
-    /* the file is damaged: the rows written so far are deleted again */
-    bool damaged;
-    unsigned read_errors; /* in a row */
-    bool in_shortage;     /* it waits for disk space or another resource that has run out */
-    uint64_t progress_at; /* rs->ticks of its last progress */
-    struct storage_records *records;
-    struct storage_apply *apply;
-    bool busy;
-    struct env_job job;
-    err_t rc;
-    struct err error;
-};
 
 /* ---- Objects ------------------------------------------------------------------------------ */
 
@@ -240,134 +195,6 @@ static void suspend(struct region_install *install, const char *reason)
 
 /* ---- WRITING ------------------------------------------------------------------------------ */
 
-/* Deletes the rows of a replaced replica, then its meta. If the store stops in between, its next start finds the meta,
- * and deletes the rows again. */
-static err_t clear_replaced(struct region_install *install, const struct region_meta *m)
-{
-    struct storage *store = install->rs->store;
-    struct storage_range keys = region_meta_keys(m);
-    err_t rc = storage_delete_range(store, &keys, &install->error);
-    struct storage_apply *apply = storage_apply_new(store);
-    if (rc == ERR_OK)
-        rc = storage_apply_meta(apply, m->id, /* delete */ (struct bytes){ 0 });
-    if (rc == ERR_OK)
-        rc = storage_apply_run(store, apply, &install->error);
-    storage_apply_free(apply);
-    return rc;
-}
-
-/* Deletes all rows in the range of the snapshot, and the region's applied index: a suspended installation may have left
- * that of an older replica. If the file is damaged, also makes the deletion durable. Otherwise a crash could bring the
- * rows back after a snapshot with a smaller range has replaced this one. Some of these rows would then belong to no
- * region. */
-static err_t delete_old_rows(struct region_install *install)
-{
-    err_t rc = clear_replaced(install, &install->offer.meta);
-    return rc == ERR_OK && install->damaged
-               ? storage_make_durable(install->rs->store, &install->error)
-               : rc;
-}
-
-/* Returns ERR_DISK_FULL if the disk has too little space for the rest of the snapshot and the engine's memtables.
- * Without this check, a full disk could make the engine fail, and with it the whole store, at every start again. */
-static err_t check_room(struct region_install *install)
-{
-    const struct region_store *rs = install->rs;
-    struct storage_stats stats;
-    uint64_t file_bytes, available;
-    bool is_dir;
-    if (env_stat(rs->env, install->offer.file.path, &is_dir, &file_bytes, NULL) != ERR_OK)
-        return ERR_OK; /* region_snapshot_file_import() reports it */
-    storage_stats(rs->store, &stats);
-    uint64_t need = file_bytes - (install->offset < file_bytes ? install->offset : file_bytes) +
-                    stats.engine.memtable_bytes;
-    if (!env_disk_lacks(rs->env, rs->config.path, need, &available))
-        return ERR_OK;
-    return err_set(&install->error, ERR_DISK_FULL,
-                   "the disk has %llu bytes free, the snapshot needs %llu",
-                   (unsigned long long)available, (unsigned long long)need);
-}
-
-/* Writes the next part. Returns ERR_NOT_FOUND if there are no more parts. */
-static err_t write_next_part(struct region_install *install)
-{
-    struct storage_range keys = region_meta_keys(&install->offer.meta);
-    err_t rc = check_room(install);
-    return rc != ERR_OK ? rc
-                        : region_snapshot_file_import(&install->offer.file, install->rs->store,
-                                                      &keys, &install->offset, &install->error);
-}
-
-/* Called when all rows are written: writes the applied index and the meta. From then on the replica exists also after
- * a crash. */
-static err_t write_meta(struct region_install *install)
-{
-    struct storage *store = install->rs->store;
-    const struct region_snapshot_offer *o = &install->offer;
-    /* the first region has the system's rows, which are also in memory */
-    err_t rc = o->meta.start.len == 0 ? storage_reload(store, &install->error) : ERR_OK;
-    if (rc != ERR_OK)
-        return rc;
-    storage_apply_free(install->apply); /* may be left from an attempt that has failed */
-    install->apply = storage_apply_new(store);
-    rc = region_offer_apply(o, install->apply);
-    return rc == ERR_OK ? storage_apply_run(store, install->apply, &install->error) : rc;
-}
-
-/* Returns the step after the current one. If the file is damaged, DELETE_OLD is the last step. */
-static enum step step_after(const struct region_install *install)
-{
-    return install->damaged ? DONE : install->step + 1;
-}
-
-/* True if the failed job is repeated. Only a lasting read error is damage, because a majority may need the file. */
-static bool may_pass(const struct region_install *install)
-{
-    enum { READ_ERRORS_MAX = 30 };
-    return err_is_shortage(install->rc) ||
-           (install->read_errors > 0 && install->read_errors < READ_ERRORS_MAX);
-}
-
-/* Writes the next part, and chooses the next step: WRITE_ROWS again, WRITE_META after the last part, DELETE_OLD if the
- * file is damaged. */
-static void write_part(struct region_install *install)
-{
-    install->rc = write_next_part(install);
-    bool is_healthy = storage_health(install->rs->store, NULL) == ERR_OK;
-    install->read_errors = install->rc == ERR_IO && is_healthy ? install->read_errors + 1 : 0;
-    if (install->rc == ERR_OK || may_pass(install))
-        return;
-    /* ERR_NOT_FOUND: all parts are written. Any other error is the file's fault, unless the storage has failed. */
-    install->damaged = install->rc != ERR_NOT_FOUND && is_healthy;
-    if (install->damaged)
-        logger_error(install->rs->log,
-                     "the file of a snapshot is damaged: the region needs another one",
-                     logger_u64("region", install->offer.meta.id), logger_err(&install->error));
-    if (install->damaged || install->rc == ERR_NOT_FOUND)
-        install->rc = ERR_OK;
-    install->step = install->damaged ? DELETE_OLD : WRITE_META;
-}
-
-/* Does the current step of the stage WRITING, or a part of it: clears one replaced replica, or writes one part. */
-static void write_run(struct env_job *job)
-{
-    struct region_install *install = container_of(job, struct region_install, job);
-    if (install->step == WRITE_ROWS) {
-        write_part(install);
-        return;
-    }
-    if (install->step == DELETE_REPLACED && install->cleared < install->replaced_count) {
-        install->rc = clear_replaced(install, &install->replaced[install->cleared]);
-        install->cleared += install->rc == ERR_OK;
-        return;
-    }
-    install->rc = install->step == DELETE_REPLACED ? ERR_OK /* all of them are deleted */
-                  : install->step == DELETE_OLD    ? delete_old_rows(install)
-                                                   : write_meta(install);
-    if (install->rc == ERR_OK)
-        install->step = step_after(install);
-}
-
 static void start_writing(struct region_install *install);
 
 /* Called when a job of the stage WRITING has ended: starts the next job. After the last one it opens the replica, or
@@ -377,7 +204,7 @@ static void write_done(struct env_job *job)
     struct region_install *install = container_of(job, struct region_install, job);
     install->rs->bulk_writes--;
     /* try again every second; other regions are served */
-    bool again = may_pass(install);
+    bool again = region_install_may_retry(install);
     if (again && !install->in_shortage)
         logger_warn(install->rs->log, "a snapshot cannot be installed now: its region waits",
                     logger_u64("region", install->offer.meta.id), logger_err(&install->error));
@@ -400,7 +227,7 @@ static void start_writing(struct region_install *install)
 {
     install->stage = WRITING;
     install->rs->bulk_writes++;
-    run_job(install, install->rs->lanes.bulk, write_run, write_done);
+    run_job(install, install->rs->lanes.bulk, region_install_write, write_done);
 }
 
 /* ---- LOGGING ------------------------------------------------------------------------------ */
