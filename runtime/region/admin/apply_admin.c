@@ -337,6 +337,7 @@ static void split_applied(struct region_store *rs, struct region_admin *admin)
     struct region *left = admin->region;
     struct err e = { 0 };
     adopt_meta(left, &admin->meta);
+    left->log.splits_end = raft_last(left->raft); /* includes the confirmation (split_commit.h) */
     rs->stats.splits++;
     logger_info(rs->log, "a region was split", logger_u64("region", left->meta.id),
                 logger_u64("right", admin->right.id));

@@ -106,11 +106,45 @@ static bool knows_whole(const struct region *r)
     return r->damage->whole_term != 0 && r->damage->whole_term == r->hs.term;
 }
 
-/* True if no whole replica of a damaged region is known, and a store that has missed its split may have one. */
-static bool may_need_split(const struct region *right)
+static bool has_unreplicated_split(const struct region *r)
+{
+    return r->log.replicated < r->log.splits_end && r->log.released < r->log.splits_end;
+}
+
+/* True if a member of the damaged region `right` may have missed the split that made it, and may need the log of `left`
+ * to get there. A member that has acknowledged anything to `right` has not missed it. */
+static bool may_need_split(const struct region *right, const struct region *left)
 {
     raft_term term;
-    return !knows_whole(right) && raft_term_of(right->raft, STORAGE_FIRST_INDEX, &term);
+    if (right->log.replicated != 0 || !has_unreplicated_split(left) ||
+        !raft_term_of(right->raft, STORAGE_FIRST_INDEX, &term) ||
+        bytes_compare(buf_bytes(&right->meta.start), buf_bytes(&left->meta.start)) <= 0)
+        return false;
+    for (unsigned i = 0; i < right->meta.conf.n; i++)
+        if (right->meta.conf.id[i] != right->peer &&
+            region_meta_peer(&left->meta, right->meta.store[i]) != RAFT_NONE)
+            return true;
+    return false;
+}
+
+/* Returns a damaged region on this store that may need a split in the log of `left`; 0: none. `is_urgent`: only one of
+ * which no intact replica is known. */
+static uint64_t find_dependent(const struct region *left, bool is_urgent)
+{
+    if (!has_unreplicated_split(left))
+        return 0;
+    list_for_each(node, &left->rs->damaged) {
+        const struct region *right = container_of(node, struct region_damage, node)->region;
+        if (may_need_split(right, left) && !(is_urgent && knows_whole(right)))
+            return right->meta.id;
+    }
+    return 0;
+}
+
+bool region_damage_keeps_log(const struct region *r)
+{
+    return r->damage != NULL || r->rs->ticks < r->log_offer.until ||
+           find_dependent(r, /* is_urgent */ false) != 0;
 }
 
 /* A voter that needs a snapshot itself cannot take over. Only a leader knows that. */
@@ -151,8 +185,7 @@ uint64_t region_damage_needs_log(const struct region *r)
             return r->log_offer.damaged;
     list_for_each(node, &r->rs->damaged) {
         const struct region *right = container_of(node, struct region_damage, node)->region;
-        if (!may_need_split(right) ||
-            bytes_compare(buf_bytes(&right->meta.start), buf_bytes(&r->meta.start)) <= 0)
+        if (knows_whole(right) || !may_need_split(right, r))
             continue;
         for (unsigned i = 0; i < r->meta.conf.n; i++)
             if (region_meta_peer(&right->meta, r->meta.store[i]) != RAFT_NONE &&
@@ -373,14 +406,15 @@ static bool forget_stray_holes(struct region_store *rs)
     return list_empty(&rs->damaged);
 }
 
-/* Members that are not damaged know of no damage. So this store tells them which logs `right` may need. */
-static void offer_logs(const struct region *right)
+/* Members that are not damaged know of no damage. So this store tells them which logs its damaged replicas may
+ * need. */
+static void offer_logs(struct region_store *rs)
 {
-    list_for_each(node, &right->rs->regions) {
+    list_for_each(node, &rs->regions) {
         struct region *r = container_of(node, struct region, node);
         struct raft_status s;
-        if (r->log.replicated >= r->applied || !region_meta_is_voter(&r->meta, r->peer) ||
-            bytes_compare(buf_bytes(&right->meta.start), buf_bytes(&r->meta.start)) <= 0)
+        uint64_t dependent = find_dependent(r, /* is_urgent */ true);
+        if (dependent == 0 || !region_meta_is_voter(&r->meta, r->peer))
             continue;
         raft_status(r->raft, &s);
         for (unsigned i = 0; i < s.conf.n; i++)
@@ -389,7 +423,7 @@ static void offer_logs(const struct region *right)
                                                .to = s.conf.id[i],
                                                .term = r->hs.term,
                                                .commit = s.first,
-                                               .hint = right->meta.id,
+                                               .hint = dependent,
                                                .ctx = SAYS_HAS_LOG });
     }
 }
@@ -398,21 +432,16 @@ void region_damage_tick(struct region_store *rs)
 {
     uint64_t damaged = rs->stats.damaged;
     bool all_know_whole = !list_empty(&rs->damaged);
-    const struct region *last_needy = NULL; /* in the order of keys */
     list_for_each_safe(node, &rs->damaged) {
         struct region_damage *d = container_of(node, struct region_damage, node);
         struct region *r = d->region;
         if (d->step != DAMAGE_WAITING && (rs->ticks >= d->until || r->hs.term != d->term))
             give_up(r);
         all_know_whole = all_know_whole && knows_whole(r);
-        if (may_need_split(r) &&
-            (last_needy == NULL ||
-             bytes_compare(buf_bytes(&r->meta.start), buf_bytes(&last_needy->meta.start)) > 0))
-            last_needy = r;
         (r->role == RAFT_LEADER ? lead : follow)(r);
     }
-    if (last_needy != NULL && rs->ticks % rs->config.election_ticks == 0)
-        offer_logs(last_needy);
+    if (!list_empty(&rs->damaged) && rs->ticks % rs->config.election_ticks == 0)
+        offer_logs(rs);
     if (all_know_whole)
         storage_release_old_files(rs->store);
     bool has_changed = forget_stray_holes(rs) || rs->stats.damaged < damaged;

@@ -1,5 +1,5 @@
 /* A damaged replica: its store has lost some of its rows (storage/damage.h). It votes, keeps its log and applies it
- * like any other, but it serves nothing, gives no snapshot, and its store releases no entry that a member lacks.
+ * like any other, but it serves nothing, gives no snapshot, and releases no entry that a member lacks.
  *
  *   follower   WAITING --its leader is whole--> PAUSED --the leader has applied more--> FETCHING --> a new replica
  *                 ^                             applies no more entries                 rejects appends, so that
@@ -55,6 +55,9 @@ err_t region_damage_refuse(struct region *r, struct region_hint *hint, struct er
 raft_index region_apply_limit(const struct region *r);
 /* True if the replica needs a snapshot although it has the log: it is being healed, or cannot apply a merge. */
 bool region_needs_rows(const struct region *r);
+/* True if the log must keep all entries that a member lacks. That member may have the only intact rows: of this region,
+ * or of a damaged one whose split it has missed. */
+bool region_damage_keeps_log(const struct region *r);
 /* Returns a damaged region that may need the log of `r`, which leads; 0: none. A member that has missed their split may
  * have the only whole rows of the right half. Its removal would delete them, and so would a leader that lacks the log
  * and sends a snapshot. So meanwhile `r` removes, promotes and heals no member. */

@@ -107,6 +107,69 @@ TEST(the_log_of_a_split_is_kept_for_the_whole_replica)
     cluster_free(c);
 }
 
+/* While `away` is cut off, region 1 shortens its log on `m`, and heals its replica there. */
+static void check_left_half_is_free(struct cluster *c, struct machine *m, struct machine *away)
+{
+    write_and_flush(c, 1, "k1", away);
+    CHECK(info_of(m, 1).first > info_of(away, 1).last + 1);
+    region_outvoted(region_find(m->regions, 1), /* index */ 0);
+    run_for(c, 30 * SECOND);
+    CHECK(!info_of(m, 1).damaged && info_of(m, 20).damaged);
+}
+
+TEST(a_damaged_region_with_one_replica_holds_up_no_other_region)
+{
+    struct cluster *c = two_regions(622, /* behind_max */ 8);
+    struct machine *m = machine(c, 1), *away = machine(c, 3);
+    hand_over(c, 20, m);
+    remove_peer(c, 20, info_of(machine(c, 2), 20).peer_id);
+    remove_peer(c, 20, info_of(away, 20).peer_id);
+    run_for(c, 3 * SECOND);
+    away->isolated = true;
+    damage(m, KEY("k7"), KEY("k7\1"));
+    run_for(c, 10 * SECOND);
+    check_left_half_is_free(c, m, away);
+    cluster_free(c);
+}
+
+TEST(a_damaged_region_whose_split_all_members_have_holds_up_no_other_region)
+{
+    struct cluster *c = two_regions(623, /* behind_max */ 8);
+    struct machine *m = machine(c, 1), *away = machine(c, 3);
+    hand_over(c, 20, m);
+    run_for(c, 3 * SECOND);
+    away->isolated = true;
+    region_outvoted(region_find(m->regions, 20), /* index */ 0);
+    region_outvoted(region_find(machine(c, 2)->regions, 20), /* index */ 0);
+    run_for(c, 10 * SECOND);
+    check_left_half_is_free(c, m, away);
+    away->isolated = false;
+    check_healed(c);
+    cluster_free(c);
+}
+
+TEST(a_missed_split_keeps_only_the_log_that_has_it)
+{
+    struct cluster *c = two_regions(624, /* behind_max */ 8);
+    struct machine *m = machine(c, 1), *away = machine(c, 3);
+    hand_over(c, 1, m);
+    hand_over(c, 20, m);
+    run_for(c, 3 * SECOND);
+    away->isolated = true;
+    split_at(c, 20, "k8", 30);
+    run_for(c, 5 * SECOND);
+    region_outvoted(region_find(m->regions, 30), /* index */ 0);
+    region_outvoted(region_find(machine(c, 2)->regions, 30), /* index */ 0);
+    write_and_flush(c, 1, "k1", away);
+    write_and_flush(c, 20, "k6", away);
+    CHECK(info_of(m, 1).first > info_of(away, 1).last + 1);
+    CHECK(info_of(m, 20).first <= info_of(away, 20).last + 1);
+    away->isolated = false;
+    check_healed(c);
+    CHECK_STR(get_now(c, leader_of(c, 30), "k9"), value);
+    cluster_free(c);
+}
+
 TEST(the_replica_that_has_lost_least_is_the_last_resort)
 {
     for (unsigned least = 0; least < MEMBERS; least++) {

@@ -41,6 +41,8 @@ struct region_log {
     raft_index previous_commit; /* the commit index a second ago (idle.c) */
     /* every member is known to have the entries up to here */
     raft_index replicated;
+    /* a member that has the entries up to here can apply every split in this log; 0: it has no split */
+    raft_index splits_end;
     /* the last entry of a member that could decide a dispute, and the tick until which the log waits for it */
     raft_index awaited;
     uint64_t awaited_until;

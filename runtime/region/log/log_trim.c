@@ -69,10 +69,7 @@ static void release_entries(struct region *r, bool log_is_long)
     raft_index replicated = r->log.replicated, behind_max = rs->config.behind_max;
     raft_index keep_after = r->applied > behind_max ? r->applied - behind_max : 0;
     raft_term term;
-    /* The member that lacks entries may have the only whole copy of a damaged replica. It may also need the log of
-     * another region for that, if it has missed their split. */
-    bool keeps_all = !list_empty(&rs->damaged);
-    keeps_all = keeps_all || rs->ticks < r->log_offer.until;
+    bool keeps_all = region_damage_keeps_log(r);
     if (replicated < keep_after && !keeps_all)
         replicated = keep_after;
     if ((!log_is_long || keeps_all) && replicated < release_to)
