@@ -107,6 +107,8 @@ bool region_is_caught_up(const struct region *r, const struct raft_status *s, ra
 {
     if (id == r->peer)
         return true;
+    if (region_snapshot_is_used(r, id))
+        return false; /* one that is being healed takes entries, but applies none */
     for (unsigned i = 0; i < s->conf.n; i++)
         if (s->conf.id[i] == id)
             return s->peers[i].heard && s->peers[i].state == RAFT_REPLICATE &&
@@ -137,7 +139,9 @@ err_t region_split(struct region_store *rs, uint64_t id, struct region_epoch epo
     err_t rc = region_change_find(rs, id, epoch, &r, e);
     if (rc != ERR_OK)
         return rc;
-    if (may_cost_whole_rows(r))
+    /* A member applies no split until it has its snapshot, so the right half might have no majority. */
+    if (may_cost_whole_rows(r) ||
+        (region_damage_is_fetching(r, r->heals.peer) && region_snapshot_is_used(r, r->heals.peer)))
         return err_set(e, ERR_FAILED_PRECONDITION,
                        "region %llu is damaged: split it when it has healed",
                        (unsigned long long)id);

@@ -15,7 +15,9 @@ enum {
     SAYS_WORSE = 3, /* the answer of a last resort that has lost more, and hands over */
     SAYS_HAS_LOG =
         4, /* to all members. `commit`: its first entry; `hint`: the region that may need it */
+    SAYS_FETCHING = 5, /* to a leader whose SAYS_WHOLE had BESIDE_LOG, in every tick */
 };
+enum { BESIDE_LOG = 1 }; /* a bit in the `hint` of SAYS_WHOLE */
 /* Times, in election timeouts. */
 enum {
     PATIENCE = 5,  /* for the leader's answer, and for its offer */
@@ -99,6 +101,16 @@ raft_index region_apply_limit(const struct region *r)
 bool region_needs_rows(const struct region *r)
 {
     return r->merge.lost_right != 0 || (r->damage != NULL && r->damage->step == DAMAGE_FETCHING);
+}
+
+bool region_rejects_appends(const struct region *r)
+{
+    return r->merge.lost_right != 0 || (region_needs_rows(r) && !r->damage->is_beside_log);
+}
+
+bool region_damage_is_fetching(const struct region *r, raft_id peer)
+{
+    return r->heals.peer == peer && r->rs->ticks < r->heals.fetches_until;
 }
 
 static bool knows_whole(const struct region *r)
@@ -278,7 +290,9 @@ static void send_member(struct region *r, raft_id to, uint64_t says, raft_index 
                                        .to = to,
                                        .term = r->hs.term,
                                        .commit = commit,
-                                       .hint = says == SAYS_DAMAGED ? extent(r) : 0,
+                                       .hint = says == SAYS_DAMAGED ? extent(r)
+                                               : says == SAYS_WHOLE ? BESIDE_LOG
+                                                                    : 0,
                                        .ctx = says });
 }
 
@@ -287,6 +301,22 @@ static void give_up(struct region *r)
     r->damage->step = DAMAGE_WAITING;
     r->rs->healing--;
     region_apply_continue(r);
+}
+
+static void keep_fetching(struct region *r)
+{
+    struct region_damage *d = r->damage;
+    bool is_running = region_fetch_is_running(r->rs, r->meta.id);
+    if (is_running)
+        d->until = r->rs->ticks + elections(r, PATIENCE);
+    if (!region_rejects_appends(r))
+        send_member(r, r->lead, SAYS_FETCHING, /* commit */ 0);
+    else if (!is_running) /* an idle leader sends no append that could be rejected */
+        region_send(r, &(struct raft_msg){ .type = RAFT_MSG_APP_RESP,
+                                           .reject = true,
+                                           .from = r->peer,
+                                           .to = r->lead,
+                                           .term = d->term });
 }
 
 static void follow(struct region *r)
@@ -300,20 +330,14 @@ static void follow(struct region *r)
         return;
     if (d->step == DAMAGE_PAUSED)
         send_member(r, r->lead, SAYS_DAMAGED, d->paused_at);
-    else if (d->step == DAMAGE_FETCHING && region_fetch_is_running(r->rs, r->meta.id))
-        d->until = now + elections(r, PATIENCE);
-    else if (d->step == DAMAGE_FETCHING) /* an idle leader sends no append that could be rejected */
-        region_send(r, &(struct raft_msg){ .type = RAFT_MSG_APP_RESP,
-                                           .reject = true,
-                                           .from = r->peer,
-                                           .to = r->lead,
-                                           .term = d->term });
+    else if (d->step == DAMAGE_FETCHING)
+        keep_fetching(r);
     else if ((now + r->meta.id) % elections(r, 1) == 0) /* the regions take turns */
         send_member(r, r->lead, SAYS_DAMAGED, /* commit */ 0);
 }
 
 /* Called when the leader has said that it is whole, and has applied so much. */
-static void leader_is_whole(struct region *r, raft_index applied)
+static void leader_is_whole(struct region *r, raft_index applied, bool is_beside_log)
 {
     struct region_damage *d = r->damage;
     struct region_store *rs = r->rs;
@@ -329,6 +353,7 @@ static void leader_is_whole(struct region *r, raft_index applied)
     if (d->step == DAMAGE_PAUSED && applied > d->paused_at) {
         env_mark(rs->env, ENV_MARK_HEALING_BEGUN);
         d->step = DAMAGE_FETCHING;
+        d->is_beside_log = is_beside_log;
         d->until = rs->ticks + elections(r, PATIENCE);
     }
 }
@@ -337,18 +362,27 @@ static void leader_is_whole(struct region *r, raft_index applied)
 
 static void answer_as_whole(struct region *r, const struct raft_msg *m)
 {
-    /* A member that fetches acknowledges no entries, so two at a time could stop the region. */
+    /* A member that installs a snapshot acknowledges no entries, so two at a time could stop the region. */
     if (r->led_term == 0 || region_snapshot_floor(r) != UINT64_MAX ||
         (r->heals.peer != m->from && r->rs->ticks < r->heals.until) ||
         region_damage_needs_log(r) != 0)
         return;
     if (m->commit != 0) {
         r->heals.peer = m->from;
+        r->heals.fetches_until = 0;
         r->heals.until = r->rs->ticks + elections(r, PATIENCE);
     }
     if (m->commit != 0 && m->commit >= raft_last(r->raft))
         region_propose_nothing(r);
     send_member(r, m->from, SAYS_WHOLE, m->commit != 0 ? r->applied : 0);
+}
+
+static void answer_fetching(struct region *r, const struct raft_msg *m)
+{
+    if (m->from != r->heals.peer || m->term != r->led_term)
+        return;
+    r->heals.fetches_until = r->rs->ticks + elections(r, 1);
+    region_snapshot_send_beside_log(r, m->from);
 }
 
 static void answer_as_damaged(struct region *r, const struct raft_msg *m)
@@ -381,9 +415,11 @@ void region_damage_receive(struct region *r, const struct raft_msg *m)
 {
     bool is_answer = r->damage != NULL && m->from == r->lead && m->term == r->hs.term;
     if (m->ctx == SAYS_WHOLE && is_answer)
-        leader_is_whole(r, m->commit);
+        leader_is_whole(r, m->commit, (m->hint & BESIDE_LOG) != 0);
     else if (m->ctx == SAYS_WORSE && is_answer)
         r->damage->invited_until = r->rs->ticks + elections(r, REMEMBERS);
+    else if (m->ctx == SAYS_FETCHING)
+        answer_fetching(r, m);
     else if (m->ctx == SAYS_HAS_LOG)
         take_log_offer(r, m);
     else if (m->ctx == SAYS_DAMAGED && r->role == RAFT_LEADER)

@@ -2,8 +2,8 @@
  * like any other, but it serves nothing, gives no snapshot, and releases no entry that a member lacks.
  *
  *   follower   WAITING --its leader is whole--> PAUSED --the leader has applied more--> FETCHING --> a new replica
- *                 ^                             applies no more entries                 rejects appends, so that
- *                 '------------ too long, or another leader -------------------------   Raft sends a snapshot
+ *                 ^                             applies no more entries                 asks for a snapshot, and
+ *                 '------------ too long, or another leader -------------------------   still acknowledges entries
  *
  *   leader     passes on its log, removes no member, and hands over, if need be to a learner that it promotes. If no
  *              member can take over, it serves as the last resort: keys in holes get DATA_LOSS, and all others are
@@ -11,6 +11,10 @@
  *
  * The pause makes the snapshot later than all that the replica has applied, as every snapshot is. So the old rows stay
  * until the whole snapshot is on the disk, and a crash during the installation needs no rule of its own.
+ *
+ * The majority may need the follower, so the snapshot goes beside the log: the leader's Raft group does not know of it.
+ * The installation keeps the entries after the snapshot (snapshot/install.c). A leader of release 0.6 sends a snapshot
+ * only if the follower rejects its appends.
  *
  * Both sides send REGION_MSG_MEMBER without an index, which earlier releases take for a question about membership. */
 #pragma once
@@ -30,6 +34,7 @@ struct region_damage {
     raft_index paused_at; /* no later entry is applied */
     raft_term term;       /* of the leader that gives the snapshot */
     uint64_t until;       /* rs->ticks at which it gives up */
+    bool is_beside_log;   /* that leader sends the snapshot beside the log */
 
     /* On a leader, in rs->ticks: when it did not lead yet, and when each member last said that it is damaged. */
     uint64_t followed_at, heard_at[RAFT_MAX_PEERS];
@@ -55,6 +60,10 @@ err_t region_damage_refuse(struct region *r, struct region_hint *hint, struct er
 raft_index region_apply_limit(const struct region *r);
 /* True if the replica needs a snapshot although it has the log: it is being healed, or cannot apply a merge. */
 bool region_needs_rows(const struct region *r);
+/* True if such a replica must reject appends to get its snapshot. */
+bool region_rejects_appends(const struct region *r);
+/* On a leader: true while the member asks for a snapshot beside the log. */
+bool region_damage_is_fetching(const struct region *r, raft_id peer);
 /* True if the log must keep all entries that a member lacks. That member may have the only intact rows: of this region,
  * or of a damaged one whose split it has missed. */
 bool region_damage_keeps_log(const struct region *r);

@@ -424,6 +424,90 @@ TEST(two_distant_followers_of_a_busy_leader_fetch_in_turn)
     free(puts);
 }
 
+/* Store 1 leads region 20, and store 3 is cut off. Store 2 has begun a snapshot that takes about ten seconds. */
+static struct cluster *heal_a_needed_voter(uint64_t seed)
+{
+    struct cluster *c = two_regions(seed, /* behind_max */ 0);
+    struct machine *m = machine(c, 1), *f = machine(c, 2);
+    hand_over(c, 20, m);
+    m->regions->config.limits.part_bytes = 64;
+    damage(f, KEY("k7"), KEY("k7\1"));
+    f->regions->config.copy_bytes_per_s = 20;
+    machine(c, 3)->isolated = true;
+    for (unsigned ms = 0; !region_fetch_is_running(f->regions, 20); ms++, run_for(c, MS))
+        CHECK(ms < 30000);
+    return c;
+}
+
+TEST(writes_go_on_while_a_needed_voter_fetches_its_snapshot)
+{
+    struct cluster *c = heal_a_needed_voter(625);
+    struct machine *m = machine(c, 1), *f = machine(c, 2);
+    struct region_info info = info_of(m, 20);
+    for (unsigned i = 0; i < 30; i++, run_for(c, 100 * MS))
+        CHECK_EQ(put_now(c, m, "k7", "new"), ERR_OK);
+    CHECK(region_fetch_is_running(f->regions, 20));
+    CHECK_EQ(region_split(m->regions, 20, epoch_of(&info), encoded("k6"), 30,
+                          (uint64_t[]){ 301, 302, 303 }, MEMBERS, NULL),
+             ERR_FAILED_PRECONDITION);
+    for (unsigned i = 0; region_stats(f->regions)->snapshots_received == 0; i++) {
+        CHECK(i < 300 && put_now(c, m, "k8", "new") == ERR_OK);
+        run_for(c, 100 * MS);
+    }
+    run_for(c, 100 * MS);
+    CHECK(list_empty(&m->regions->snapshots.outgoing));
+    CHECK_EQ(region_stats(m->regions)->snapshots_sent, 1);
+    machine(c, 3)->isolated = false;
+    check_healed(c);
+    cluster_free(c);
+}
+
+/* The power fails before each effect on the disk in turn. Then the leader is lost, so only store 2 has the write. */
+TEST(entries_acknowledged_during_a_fetch_survive_a_crash_of_the_installation)
+{
+    bool has_crashed = true;
+    for (uint64_t effects = 1; has_crashed; effects++) {
+        struct cluster *c = heal_a_needed_voter(626);
+        struct machine *m = machine(c, 1), *f = machine(c, 2);
+        CHECK_EQ(put_now(c, m, "k7", "acknowledged"), ERR_OK);
+        CHECK(region_fetch_is_running(f->regions, 20));
+        f->dead = true;
+        sim_disk_stop_at(f->disk, sim_disk_effects(f->disk) + effects);
+        for (unsigned i = 0;
+             !sim_disk_stopped(f->disk) && (region_stats(f->regions)->snapshots_received == 0 ||
+                                            !list_empty(&f->regions->snapshots.installs));
+             i++, run_for(c, 100 * MS)) {
+            CHECK(i < 600);
+            if (region_stats(f->regions)->snapshots_received > 0)
+                (void)!storage_flush(f->store, NULL);
+        }
+        has_crashed = sim_disk_stopped(f->disk);
+        sim_disk_stop_at(f->disk, /* never */ 0);
+        restart(f, effects % 2 == 0 ? SIM_CRASH_LOSE : SIM_CRASH_RANDOM);
+        m->isolated = true;
+        machine(c, 3)->isolated = false;
+        run_for(c, 30 * SECOND);
+        hand_over(c, 20, f);
+        CHECK_STR(get_now(c, f, "k7"), "acknowledged");
+        cluster_free(c);
+    }
+}
+
+/* A follower of release 0.6 does this, and so does a later one under a leader of 0.6. */
+TEST(a_follower_that_rejects_appends_is_healed_too)
+{
+    struct cluster *c = two_regions(627, /* behind_max */ 0);
+    struct machine *f = follower(c, 20);
+    damage(f, KEY("k7"), KEY("k7\1"));
+    struct region *r = region_find(f->regions, 20);
+    for (unsigned ms = 0; !region_needs_rows(r); ms++, run_for(c, MS))
+        CHECK(ms < 30000);
+    CHECK_EQ(region_stats(leader_of(c, 20)->regions)->snapshots_sent, 0);
+    r->damage->is_beside_log = false;
+    check_healed(c);
+    cluster_free(c);
+}
+
 TEST(a_replica_without_room_for_a_snapshot_still_acknowledges_entries)
 {
     struct cluster *c = two_regions(613, /* behind_max */ 0);

@@ -255,8 +255,8 @@ static void step_group(struct region *r, struct region_message *m)
         r->log.replicated = m->replicated;
     /* The response may show that the member has installed its snapshot: then this store drops the snapshot. A response
      * of an older term does not count, because the Raft group ignores it. In that case give_up() in snapshot/send.c
-     * ends the snapshot when the member fetches no more parts. */
-    if (m->raft.type == RAFT_MSG_APP_RESP && !m->raft.reject &&
+     * ends the snapshot when the member fetches no more parts. `hint`: it still needs the rows (region_send()). */
+    if (m->raft.type == RAFT_MSG_APP_RESP && !m->raft.reject && m->raft.hint == 0 &&
         !list_empty(&rs->snapshots.outgoing) && m->raft.term == raft_term_now(r->raft))
         region_snapshot_acked(r, m->raft.from, m->raft.index);
     region_schedule(r);
@@ -328,11 +328,11 @@ static void handle_message(struct region_store *rs, uint64_t store, struct regio
         rs->stats.messages_refused++;
         return;
     }
-    /* A replica that needs rows takes no more entries. One that is being healed still answers heartbeats: if two of
-     * them did not, they could elect another leader. */
+    /* A replica that rejects appends in order to be healed still answers heartbeats: if two of them did
+     * not, they could elect another leader. */
     bool is_refused = m->raft.type == RAFT_MSG_APP ||
                       (m->raft.type == RAFT_MSG_HEARTBEAT && r->merge.lost_right != 0);
-    if (region_needs_rows(r) && is_refused && r->role != RAFT_LEADER &&
+    if (region_rejects_appends(r) && is_refused && r->role != RAFT_LEADER &&
         m->raft.term >= raft_term_now(r->raft)) {
         r->ticks.last_message = rs->ticks;
         request_snapshot(rs, store, m);

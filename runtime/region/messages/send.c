@@ -166,6 +166,9 @@ void region_send(struct region *r, const struct raft_msg *m)
     out.raft.nresp = 0;
     if (m->type == RAFT_MSG_TIMEOUT_NOW) /* for region_transfer_decline() */
         out.raft.hint = r->damage != NULL;
+    /* The replica has the entries, but its snapshot must go on: it is being fetched, or is replacing this replica. */
+    if (m->type == RAFT_MSG_APP_RESP && !m->reject)
+        out.raft.hint = region_needs_rows(r) || r->retired != NULL;
     if (!fill_entries(r, &out.raft))
         return; /* as if the message was lost: Raft sends the entries again */
     if (m->snap != NULL) {

@@ -287,12 +287,27 @@ bool region_snapshot_begin(struct region *r, raft_id to, struct raft_snap *ret)
     return true;
 }
 
+void region_snapshot_send_beside_log(struct region *r, raft_id to)
+{
+    struct raft_snap snap;
+    if (raft_role(r->raft) == RAFT_LEADER && region_meta_store(&r->meta, to) != 0 &&
+        find_snapshot(r->rs, r->meta.id, to) == NULL && region_snapshot_begin(r, to, &snap))
+        region_send(r, &(struct raft_msg){ .type = RAFT_MSG_SNAP,
+                                           .from = r->peer,
+                                           .to = to,
+                                           .term = raft_term_now(r->raft),
+                                           .snap = &snap });
+}
+
 static void begin_again(struct region *r, raft_id peer)
 {
     if (r == NULL || r->rs->closing || r->rs->stats.store_failed)
         return;
     region_update_time(r);
-    raft_send_snapshot(r->raft, peer);
+    if (region_damage_is_fetching(r, peer))
+        region_snapshot_send_beside_log(r, peer);
+    else
+        raft_send_snapshot(r->raft, peer);
     region_schedule(r);
 }
 

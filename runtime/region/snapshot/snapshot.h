@@ -37,6 +37,9 @@ enum { REGION_SNAPSHOT_HEAD = 16 };
 /* Takes a snapshot for the member `to`. `ret`: its index, term and configuration. Returns false if that is not possible
  * now; the next heartbeat tries again. */
 bool region_snapshot_begin(struct region *r, raft_id to, struct raft_snap *ret);
+/* Offers a snapshot to a damaged member, unless it has one. Raft goes on sending it entries. If that is not possible
+ * now, the member asks again. */
+void region_snapshot_send_beside_log(struct region *r, raft_id to);
 /* Called when a batch was applied: sends the snapshots that region_snapshot_begin() could not take during the batch,
  * or has planned for an index that is applied now. */
 void region_snapshot_retry(struct region_store *rs);
