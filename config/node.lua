@@ -213,6 +213,9 @@ return {
     behind_max = 1000000,
     -- The highest rate at which this store receives snapshots, all of them together.
     copy_bytes_per_s = '64MiB',
+    -- Leaders answer reads under a lease, which relies on their clocks. Set it to false on all nodes if virtual
+    -- machines may be paused: reads then wait for a round trip to a majority.
+    lease_reads = true,
   },
 
   -- Watches of keys in namespaces of the mode txn.

@@ -183,6 +183,9 @@ return {
       doc = 'Log entries that are kept for a lagging replica of a region; above that it gets a snapshot.' },
     { name = 'copy_bytes_per_s', type = 'size', default = '64MiB', min = '1MiB', max = '16GiB', live = true,
       doc = 'Limit on the total rate at which this store receives snapshots.' },
+    { name = 'lease_reads', type = 'boolean', default = true,
+      doc = 'Leaders answer reads under a lease, which relies on their clocks. Set it to false on all nodes if virtual '
+        .. 'machines may be paused: reads then wait for a round trip to a majority.' },
   } },
 
   { name = 'watch', type = 'table', doc = 'Watches of keys in namespaces of the mode txn.', options = {

@@ -319,6 +319,7 @@ static err_t open_store(struct node *n, struct err *e)
     const struct config *config = &n->config;
     struct region_config regions_config = changeable_region_config(config);
     regions_config.samples = config->region.samples;
+    regions_config.without_leases = !config->region.lease_reads;
     regions_config.cache_bytes = config_divide_memory(config).entries;
     regions_config.disk_reserve_percent = config->storage.disk_reserve_percent;
     regions_config.max_offset_ms = config->hlc.max_offset_ms;

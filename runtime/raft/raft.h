@@ -224,6 +224,8 @@ enum raft_flags {
     RAFT_GATHER = 1 << 9, /* appends are sent once per Ready, not once per proposal */
     /* with LEASE_READ: appends carry the rounds of heartbeats, so a busy group needs no heartbeats */
     RAFT_APPEND_ROUNDS = 1 << 10,
+    /* with LEASE_READ: this node uses no lease, but keeps the promises on which the leases of others rest */
+    RAFT_NO_OWN_LEASE = 1 << 11,
 };
 
 /* Message queues that the groups of one thread share. A group has them only while it has messages, so the few that are

@@ -126,6 +126,7 @@ void raft_read_end_lease(struct raft *r)
 bool raft_lease_valid(const struct raft *r)
 {
     return r->role == RAFT_LEADER && raft_flag(r, RAFT_LEASE_READ) &&
-           raft_leader_has_committed(r) && r->ticks < r->lease_until && raft_role_promotable(r) &&
+           !raft_flag(r, RAFT_NO_OWN_LEASE) && raft_leader_has_committed(r) &&
+           r->ticks < r->lease_until && raft_role_promotable(r) &&
            !raft_log_has_conf(&r->log, r->log.applied, r->log.commit);
 }

@@ -80,6 +80,25 @@ TEST(a_leader_limits_the_reads_that_followers_forward)
     raft_close(r);
 }
 
+TEST(a_leader_without_its_own_lease_confirms_the_reads_of_followers_too)
+{
+    struct raft *r = leader(RAFT_LEASE_READ | RAFT_CHECK_QUORUM | RAFT_NO_OWN_LEASE, "12");
+    step(r,
+         (struct raft_msg){ .type = RAFT_MSG_APP_RESP, .from = 2, .to = 1, .term = 3, .index = 3 });
+    raft_tick(r, HEARTBEAT_TICKS);
+    struct raft_msg answer = { .type = RAFT_MSG_HEARTBEAT_RESP, .from = 3, .to = 1, .term = 3 };
+    answer.ctx = sent(r, 3).ctx;
+    step(r, answer);
+    CHECK(!raft_lease_valid(r));
+    step(r, (struct raft_msg){ .type = RAFT_MSG_READ, .from = 2, .to = 1, .term = 3, .ctx = 77 });
+    struct raft_msg heartbeat = sent(r, 2);
+    CHECK_EQ(heartbeat.type, RAFT_MSG_HEARTBEAT);
+    answer.ctx = heartbeat.ctx;
+    step(r, answer);
+    CHECK_EQ(sent(r, 2).type, RAFT_MSG_READ_RESP);
+    raft_close(r);
+}
+
 /* Applying a configuration change must end the lease. After two changes, a quorum might contain none of the voters that
  * have granted the lease, and could elect another leader. */
 TEST(a_lease_ends_with_its_configuration)

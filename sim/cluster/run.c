@@ -80,6 +80,11 @@ static bool has_damage(const struct run_plan *plan)
     return plan->seed % 23 >= 18 && plan->nodes - plan->joiners >= 3;
 }
 
+static bool has_pauses(const struct run_plan *plan)
+{
+    return plan->seed % 29 >= 24;
+}
+
 static bool has_scripts(const struct run_plan *plan)
 {
     return plan->seed % 19 >= 17;
@@ -152,6 +157,9 @@ static void set_up(struct run *r)
     bool small_frames = attacks_pd && r->plan->seed % 2 == 1;
     prng_seed(&prng, r->plan->seed);
     r->invariants = invariants_new(SIDE_NS_SOLO, SIDE_NS_APPS);
+    if (r->plan
+            ->keeps_leases) /* or the overlap of leases would abort the run before a client notices it */
+        invariants_allow_divergence(r->invariants);
     struct sim_cluster_config config = {
         .seed = r->plan->seed,
         .nodes = r->plan->nodes,
@@ -184,6 +192,8 @@ static void set_up(struct run *r)
         load.hash_ns = SIDE_NS_HASH;
     for (unsigned i = 0; i < config.nodes; i++) {
         struct err e = { 0 };
+        sim_cluster_node_config(r->cluster, i)->region.lease_reads =
+            !has_pauses(r->plan) || r->plan->keeps_leases;
         if (sim_cluster_start(r->cluster, i, &e) != ERR_OK)
             fail(r, "n%u did not start at first: %s", i + 1, e.msg);
     }
@@ -196,6 +206,7 @@ static void set_up(struct run *r)
                                        .side = r->side,
                                        .admin = r->admin,
                                        .damages = has_damage(r->plan),
+                                       .pauses = has_pauses(r->plan),
                                        .pd = attacks_pd,
                                        .is_short = r->plan->is_short };
     r->nemesis = nemesis_new(&targets, prng_u64(&prng), &r->plan->faults);

@@ -28,7 +28,8 @@ struct run_plan {
     /* virtual time under load and faults; the final checks come after it */
     uint64_t seconds;
     bool is_short; /* it has only some side loads, and many brief attacks that are aimed at them */
-    const char *load; /* the name of its only side load; NULL: the seed chooses them */
+    const char *load;  /* the name of its only side load; NULL: the seed chooses them */
+    bool keeps_leases; /* although machines are paused: shows that the checks notice old values */
     struct nemesis_plan faults;
 };
 

@@ -63,15 +63,18 @@ err_t node_apps_find(struct node_apps *apps, uint32_t ns, struct node_app *ret, 
     const struct node *n = apps->node;
     const struct entry *x = map_get_u64(&apps->by_namespace, ns);
     uint64_t now = env_now(n->env);
-    if (x != NULL && x->app.files != NULL && now < x->valid_until) {
+    bool regions_can_judge = n->pd != NULL /* not bare.h */ &&
+                             node_pd_client_version(n->pd_client) >= PD_VERSION_REGION_APPS;
+    bool trusts_clock = n->config.region.lease_reads || !regions_can_judge;
+    if (trusts_clock && x != NULL && x->app.files != NULL && now < x->valid_until) {
         *ret = x->app;
         return ERR_OK;
     }
     bool has_none = x == NULL || (x->app.files == NULL && x->app.since == x->listed.since);
-    if (has_none && (apps->is_assumed || (apps->known_at != 0 && now - apps->known_at < FRESH_NS)))
+    if (trusts_clock && has_none &&
+        (apps->is_assumed || (apps->known_at != 0 && now - apps->known_at < FRESH_NS)))
         *ret = (struct node_app){ 0 };
-    else if (n->pd != NULL /* not bare.h */ &&
-             node_pd_client_version(n->pd_client) >= PD_VERSION_REGION_APPS)
+    else if (regions_can_judge)
         *ret = without_lease(n, x, ns);
     else
         return err_set(e, ERR_SERVER_IS_BUSY,

@@ -129,7 +129,8 @@ struct onset {
 bool txn_may_have_snapshots(const struct node_txn *t, uint32_t ns)
 {
     const struct node_pd_client *pd = t->node->pd_client;
-    bool has_lease = node_pd_client_has_heard(pd) && node_pd_client_heartbeat_age(pd) < LEASE_NS;
+    bool has_lease = t->node->config.region.lease_reads && node_pd_client_has_heard(pd) &&
+                     node_pd_client_heartbeat_age(pd) < LEASE_NS;
     return !has_lease || find_namespace(t, ns)->mode.history_since != 0;
 }
 

@@ -83,6 +83,8 @@ static void begin_attack(struct nemesis *n, struct bytes key)
         aim(n, &a, &kind);
     if ((n->swarm >> DAMAGE & 1) && number % (n->is_short ? 24 : 4) == 1)
         kind = DAMAGE;
+    if ((n->swarm >> PAUSE & 1) && number % (n->is_short ? 96 : 4) == 2)
+        kind = PAUSE;
     if (kind == AHEAD || kind == LAG || kind == BOUNCE)
         (void)replicas_find_system_leader(n->c,
                                           &a.node); /* without a leader, the chosen node stays */
@@ -188,6 +190,8 @@ struct nemesis *nemesis_new(const struct nemesis_targets *targets, uint64_t seed
             n->swarm |= UINT64_C(1) << i;
     if (node_count(n) > 3 && prng_chance(&p, 1, 2))
         n->swarm |= UINT64_C(1) << DEPOSE;
+    if (targets->pauses)
+        n->swarm |= UINT64_C(1) << PAUSE;
     if (targets->damages)
         n->swarm = (n->swarm | UINT64_C(1) << DAMAGE) & ~(UINT64_C(1) << MOVE);
     n->is_short = targets->is_short;

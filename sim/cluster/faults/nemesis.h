@@ -11,7 +11,7 @@
 #include "sim_cluster/side.h"
 #include "sim_cluster/workload.h"
 
-enum { NEMESIS_DEFAULT_KINDS = 37, NEMESIS_KINDS = 40, NEMESIS_ATTACKS_MAX = 1024 };
+enum { NEMESIS_DEFAULT_KINDS = 38, NEMESIS_KINDS = 41, NEMESIS_ATTACKS_MAX = 1024 };
 /* The kinds 0 to NEMESIS_DEFAULT_KINDS - 1, from which a seed draws its swarm; the last of them only with
  * nemesis_targets.pd. The later kinds run only on demand, that is, if nemesis_plan.allowed has them. An example is a
  * disk that lies about syncs. No store can avoid data loss on such a disk, so this kind serves to show that the checks
@@ -36,6 +36,7 @@ struct nemesis_targets {
     struct side_loads *side;
     struct admin *admin;
     bool damages; /* engines often get bad blocks. Regions must keep three voters */
+    bool pauses;  /* machines are often paused with their clocks, which breaks leases */
     bool pd;      /* the swarm also has attacks on the PD leader */
     bool
         is_short; /* attacks are brief, follow each other closely, and are aimed at steps of the side loads */

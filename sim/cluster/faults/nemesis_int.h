@@ -44,6 +44,7 @@ enum kind_number {
     BOUNCE,
     DRAIN,
     DEPOSE, /* in half of the swarms of clusters with more than three nodes */
+    PAUSE,  /* only with nemesis_targets.pauses */
     DAMAGE, /* only with nemesis_targets.damages, and then instead of MOVE */
     JUMP,   /* from here on: on-demand kinds, which no seed draws (NEMESIS_DEFAULT_MASK) */
     LIE,
@@ -56,7 +57,7 @@ struct attack {
     unsigned node;
     unsigned pace;           /* divides its times */
     struct bytes key;        /* at which it is aimed; empty: none. Valid only while it begins */
-    unsigned learner, steps; /* of DEPOSE */
+    unsigned learner, steps; /* of DEPOSE and PAUSE */
     uint64_t ends_at;        /* true time at which it ends */
     uint64_t next_step_at;   /* true time of the next step, for attacks with several steps */
 };

@@ -489,6 +489,43 @@ static void step_depose(struct nemesis *n, struct attack *a)
     workload_request_newest(n->load);
 }
 
+/* Pauses a machine with its clocks, mostly the leader of the first key. Clients reach it half a second before the other
+ * nodes do, and before its wall clock is corrected. */
+static bool begin_pause(struct nemesis *n, struct attack *a)
+{
+    uint64_t ns = random_between(a, 500 * MS, n->is_short ? 3 * SECOND : 15 * SECOND);
+    if (prng_chance(&a->prng, 2, 3))
+        (void)replicas_find_leader(n->c, FIRST_KEY, &a->node);
+    a->ends_at = sim_cluster_now(n->c);
+    if (!sim_cluster_is_up(n->c, a->node))
+        return false;
+    sim_world_pause(sim_cluster_world(n->c, a->node), ns);
+    workload_note_pause(n->load, ns);
+    for (unsigned i = 0; i < node_count(n); i++)
+        cut_both(n, i, a->node);
+    a->next_step_at = a->ends_at + ns - 500 * MS;
+    a->ends_at += ns + 500 * MS;
+    return true;
+}
+
+/* Writes through another node just before the pause ends, and then reads from the paused one. */
+static void step_pause(struct nemesis *n, struct attack *a)
+{
+    if (a->steps++ == 0)
+        workload_request_put(n->load, (a->node + 1) % node_count(n));
+    else if (sim_cluster_is_up(n->c, a->node) &&
+             !sim_world_frozen(sim_cluster_world(n->c, a->node)))
+        workload_request_get(n->load, a->node);
+}
+
+static void end_pause(struct nemesis *n, struct attack *a)
+{
+    if (sim_cluster_is_up(n->c, a->node)) /* a calm may end the attack early */
+        sim_world_pause(sim_cluster_world(n->c, a->node), 0);
+    end_cuts(n, a);
+    end_wall(n, a);
+}
+
 /* ---- The PD leader ------------------------------------------------------------------------------------------- */
 
 /* Sets the wall clock ahead by a second to a year. The other stores' clocks show that it is wrong. */
@@ -602,6 +639,8 @@ const struct kind nemesis_kinds[NEMESIS_KINDS] = {
     [DEPOSE] = { "depose", begin_depose, end_cuts, -1,
                  "a leader and a learner are cut off, and clients read from the learner what a new leader has "
                  "written; needs four nodes" },
+    [PAUSE] = { "pause", begin_pause, end_pause, -1,
+                "a machine and its clocks stop for up to 15 s; in seeds with region.lease_reads = false" },
     [DAMAGE] = { "damage", begin_damage, end_damage, -1,
                  "a node's engine has a bad block, which a read or a compaction meets" },
     [JUMP] = { "jump", begin_jump, end_wall, -1,
@@ -632,6 +671,7 @@ void nemesis_kinds_step(struct nemesis *n)
     } stepped_kinds[] = { { MOVE, step_move, 2 * SECOND },
                           { MERGE, step_merge, 2 * SECOND },
                           { BOUNCE, step_bounce, 20 * MS },
+                          { PAUSE, step_pause, 100 * MS },
                           { DEPOSE, step_depose, 20 * MS } };
     for (unsigned i = 0; i < sizeof stepped_kinds / sizeof *stepped_kinds; i++) {
         struct attack *a = &n->active[stepped_kinds[i].kind];

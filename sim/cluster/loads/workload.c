@@ -329,13 +329,30 @@ void workload_request_timestamp(struct workload *w)
     start_op(s, SIM_CLIENT_TSO, /* key */ 0);
 }
 
-void workload_request_put(struct workload *w, unsigned endpoint)
+static void request_first_key(struct workload *w, enum sim_client_kind kind, unsigned endpoint)
 {
     struct slot *s = take_extra_slot(w, 5 * SECOND);
     if (s == NULL)
         return;
     sim_client_set_leader(sim_cluster_client(w->cluster, s->client), endpoint);
-    start_op(s, SIM_CLIENT_PUT, /* key */ 0);
+    start_op(s, kind, /* key */ 0);
+}
+
+void workload_request_put(struct workload *w, unsigned endpoint)
+{
+    request_first_key(w, SIM_CLIENT_PUT, endpoint);
+}
+
+void workload_request_get(struct workload *w, unsigned endpoint)
+{
+    request_first_key(w, SIM_CLIENT_GET, endpoint);
+}
+
+void workload_note_pause(struct workload *w, uint64_t ns)
+{
+    uint64_t now = sim_cluster_now(w->cluster);
+    w->pauses.ns = ns + (now < w->pauses.until ? w->pauses.ns : 0);
+    w->pauses.until = now + ns + STALE_MS_MAX * MS + SECOND;
 }
 
 void workload_request_newest(struct workload *w)

@@ -63,6 +63,10 @@ struct workload {
     uint64_t known_versions[SIM_CLUSTER_CLIENTS_MAX][KEYS_MAX];
     uint64_t clock_error_ms; /* greatest error of any node's wall clock so far */
     struct buf past;         /* a uint64_t for each PAST_STEP_NS of true time: writes_now() then */
+    /* Until this true time, a node may underestimate the age of its rows by `ns`. */
+    struct {
+        uint64_t until, ns;
+    } pauses;
     struct workload_counts counts;
     char error[300];
     /* the probe (workload_probe): its slot and progress */

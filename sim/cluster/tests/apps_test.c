@@ -411,6 +411,33 @@ TEST(a_store_that_has_missed_a_push_answers_no_call_without_keys_from_old_code)
     sim_cluster_free(c);
 }
 
+TEST(a_store_that_was_paused_during_a_push_runs_old_code_only_with_leases)
+{
+    for (unsigned leases = 0; leases < 2; leases++) {
+        unsigned leader;
+        struct sim_cluster *c = start(9, &leader);
+        unsigned paused = wait_for_leader(c); /* it has no replica of the namespace */
+        sim_cluster_crash(c, paused, SIM_CRASH_KILL, SECOND);
+        sim_cluster_node_config(c, paused)->region.lease_reads = leases;
+        sim_cluster_run(c, 10 * SECOND);
+        value_free(
+            try_command(c, "app.push",
+                        "{\"namespace\":\"tested\",\"files\":[{\"name\":\"procedures/number.lua\","
+                        "\"text\":\"return function() return 1 end\"}]}"));
+        CHECK_EQ(wait_for_stores(c, 1), STORES);
+        sim_world_pause(sim_cluster_world(c, paused), 30 * SECOND);
+        for (unsigned node = 0; node <= GATEWAY; node++)
+            sim_cluster_cut_link(c, node, paused);
+        sim_cluster_run(c, 8 * SECOND);
+        push(c, 2);
+        CHECK_EQ(wait_for_stores(c, 2), STORES - 1);
+        while (sim_world_frozen(sim_cluster_world(c, paused)))
+            sim_cluster_run(c, 10 * MS);
+        CHECK_EQ(call_at(c, paused), leases ? 1 : 2);
+        sim_cluster_free(c);
+    }
+}
+
 /* So many reads of any store's replica, for a question, find no revision: a merge has just deleted the row. */
 static unsigned missing_rows;
 

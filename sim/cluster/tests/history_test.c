@@ -421,6 +421,18 @@ TEST(only_a_namespace_that_never_had_a_history_saves_the_tick_of_a_range)
     end_with("a=1 ");
 }
 
+TEST(a_store_without_leases_never_saves_the_tick_of_a_range)
+{
+    start();
+    for (unsigned node = 0; node < sim_cluster_config(cluster)->nodes; node++) {
+        sim_cluster_crash(cluster, node, SIM_CRASH_KILL, SECOND);
+        sim_cluster_node_config(cluster, node)->region.lease_reads = false;
+    }
+    sim_cluster_run(cluster, 15 * SECOND);
+    CHECK(range_passes_lock(begin_with_range()));
+    end_with("a=1 ");
+}
+
 static void lead_with(const char *key, unsigned node)
 {
     struct region_info info;

@@ -123,6 +123,23 @@ TEST(run_detects_lost_acknowledged_writes)
     CHECK(failed >= 2);
 }
 
+/* These seeds pause machines with their clocks. With leases, some fail earlier, on a timestamp that goes back. */
+TEST(run_detects_old_values_of_a_paused_leader_unless_leases_are_off)
+{
+    struct run_plan plan;
+    struct run_result r = { 0 };
+    for (uint64_t seed = 25; strstr(r.why, "NOT linearizable") == NULL; seed += 29) {
+        CHECK(seed < 1000);
+        plan = make_plan(seed, /* nodes */ 3, /* seconds */ 40, "pause");
+        plan.load = "settings"; /* the other side loads would take most of the time */
+        plan.keeps_leases = true;
+        run_one(&plan, &silent, &r);
+    }
+    plan.keeps_leases = false;
+    run_one(&plan, &silent, &r);
+    CHECK_STR(r.why, "");
+}
+
 /* Executes a run without the attacks in the list `skip`, and returns its trace. The caller frees it. */
 static char *trace_without(const char *skip)
 {
