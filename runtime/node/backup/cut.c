@@ -384,7 +384,7 @@ static void prove_leaderships(struct backup_cut *cut, struct backup_step *step)
         r->barrier.region_id = cut->regions[i].id;
         r->barrier.deadline = env_now(n->env) + PROOF_NS;
         r->barrier.done = region_barrier_done;
-        region_barrier(n->regions, &r->barrier);
+        region_barrier_unlimited(n->regions, &r->barrier);
     }
     proof_count_down(p);
 }

@@ -31,8 +31,8 @@ enum {
 
 /* Returns ERR_OK if this store may begin a read now. With ERR_SERVER_IS_BUSY, the client should try again after
  * `*backoff_ms`. */
-static err_t check_store_can_read(struct region_store *rs, uint64_t now, uint64_t deadline,
-                                  uint32_t *backoff_ms, struct err *e)
+static err_t check_store_can_read(struct region_store *rs, uint32_t reads_max, uint64_t now,
+                                  uint64_t deadline, uint32_t *backoff_ms, struct err *e)
 {
     e->code = ERR_OK;
     e->msg[0] = 0;
@@ -40,7 +40,7 @@ static err_t check_store_can_read(struct region_store *rs, uint64_t now, uint64_
     err_t rc = region_store_check_serving(rs, e);
     if (rc != ERR_OK)
         return rc;
-    if (rs->stats.reads_waiting >= rs->config.reads_max) {
+    if (rs->stats.reads_waiting >= reads_max) {
         rs->stats.refused_busy++;
         *backoff_ms = rs->config.busy_backoff_ms;
         return err_set(e, ERR_SERVER_IS_BUSY, "region.reads_max is reached: try again in %u ms",
@@ -447,7 +447,8 @@ void region_get(struct region_store *rs, struct region_read *q)
     q->version = 0;
     q->hint = (struct region_hint){ 0 };
     uint64_t now = env_now(rs->env);
-    err_t rc = check_store_can_read(rs, now, q->deadline, &q->backoff_ms, &q->error);
+    err_t rc =
+        check_store_can_read(rs, rs->config.reads_max, now, q->deadline, &q->backoff_ms, &q->error);
     if (rc == ERR_OK)
         rc = region_route(rs, &q->context, q->ns, q->key, &r, &q->error);
     bool is_new_enough = false;
@@ -577,7 +578,8 @@ void region_scan(struct region_store *rs, struct region_scan *s)
     s->end_of_region = (struct buf){ 0 };
     s->hint = (struct region_hint){ 0 };
     uint64_t now = env_now(rs->env);
-    err_t rc = check_store_can_read(rs, now, s->deadline, &s->backoff_ms, &s->error);
+    err_t rc =
+        check_store_can_read(rs, rs->config.reads_max, now, s->deadline, &s->backoff_ms, &s->error);
     if (rc == ERR_OK)
         rc = region_route(rs, &s->context, s->args.ns, region_scan_key(&s->args, key), &r,
                           &s->error);
@@ -613,12 +615,12 @@ static void continue_barrier(struct region_wait *w, err_t rc)
     b->done(b);
 }
 
-void region_barrier(struct region_store *rs, struct region_barrier *b)
+static void begin_barrier(struct region_store *rs, struct region_barrier *b, uint32_t reads_max)
 {
     struct region *r = NULL;
     b->hint = (struct region_hint){ 0 };
     uint64_t now = env_now(rs->env);
-    err_t rc = check_store_can_read(rs, now, b->deadline, &b->backoff_ms, &b->error);
+    err_t rc = check_store_can_read(rs, reads_max, now, b->deadline, &b->backoff_ms, &b->error);
     if (rc == ERR_OK) {
         r = region_find(rs, b->region_id);
         rc = r == NULL ? err_set(&b->error, ERR_REGION_NOT_FOUND, "region %llu is not here",
@@ -632,4 +634,14 @@ void region_barrier(struct region_store *rs, struct region_barrier *b)
     }
     if (wait_for(r, &b->wait, /* is_new_enough */ false, now, b->deadline, continue_barrier))
         barrier_end(b);
+}
+
+void region_barrier(struct region_store *rs, struct region_barrier *b)
+{
+    begin_barrier(rs, b, rs->config.reads_max);
+}
+
+void region_barrier_unlimited(struct region_store *rs, struct region_barrier *b)
+{
+    begin_barrier(rs, b, UINT32_MAX);
 }

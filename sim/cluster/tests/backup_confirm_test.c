@@ -214,6 +214,24 @@ TEST(backup_never_has_the_rows_of_the_replica_that_differs)
     }
 }
 
+/* Of four regions, some store leads two. */
+TEST(backup_without_leases_proves_more_leaderships_than_reads_max)
+{
+    struct run r;
+    start(&r, /* seed */ 1);
+    CHECK(replicas_split_at(r.c, bytes_from("\0\0\0\1f", 5)));
+    CHECK(replicas_split_at(r.c, bytes_from("\0\0\0\1t", 5)));
+    sim_cluster_run(r.c, 3 * SECOND);
+    for (unsigned i = 0; i < NODES; i++) {
+        sim_cluster_crash(r.c, i, SIM_CRASH_KILL, SECOND);
+        sim_cluster_node_config(r.c, i)->region.lease_reads = false;
+        sim_cluster_node_config(r.c, i)->region.reads_max = 1;
+    }
+    sim_cluster_run(r.c, 15 * SECOND);
+    CHECK_EQ(read_all(&r, begin(&r)).rows, KEYS);
+    finish(&r);
+}
+
 TEST(backup_goes_on_unconfirmed_if_no_third_replica_decides)
 {
     struct run r;
