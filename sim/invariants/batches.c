@@ -1,6 +1,7 @@
 /* Checks the rows of each engine batch, when the model has just got them. */
 #include "invariants_int.h"
 
+#include "apply/apply_int.h"
 #include "txn/row.h"
 
 /* ---- Transactions (runtime/txn/README.md) ---- */
@@ -98,6 +99,33 @@ static void note_split(struct watched *w)
     must(map_put_u64(&w->all->splits, admin->right.id, split, NULL));
 }
 
+/* If the batch is a split or a merge, the region that gets keys must also get what is missing of them. */
+static void check_heir(struct watched *w)
+{
+    static const enum engine_family by_region[] = { ENGINE_RAFT_LOG, ENGINE_SESSIONS };
+    const struct region_admin *admin = &w->rs->applier.batch.admin;
+    bool is_split = admin->kind == REGION_ADMIN_SPLIT;
+    if ((!is_split && admin->kind != REGION_ADMIN_MERGE) ||
+        invariants_applied(w->model->rows, w->model->version - 1, admin->meta.id) ==
+            invariants_applied(w->model->rows, NEWEST, admin->meta.id))
+        return;
+    const struct region *from = is_split ? admin->region : admin->merged;
+    const struct region_meta *heir = is_split ? &admin->right : &admin->meta;
+    struct bytes holes = model_get(w->model->rows, w->model->version - 1, ENGINE_RAFT_STATE,
+                                   BYTES(LAYOUT_HOLES_KEY));
+    invariants_region(w, heir->id)->inherited =
+        (struct inherited){ heir->version, from->apply.logged_since, from->apply.changes_since };
+    for (size_t i = 0; i < sizeof by_region / sizeof *by_region && from->damage != NULL; i++) {
+        uint8_t ids[2][APPLY_REGION_IDS];
+        struct range_part hole, old = apply_part_of_region(by_region[i], from->meta.id, ids[0]),
+                                new = apply_part_of_region(by_region[i], heir->id, ids[1]);
+        REQUIRE(w, heir->id,
+                !holes_find(holes, &old, /* down */ false, &hole) ||
+                    invariants_in_hole(w, new.family, new.start),
+                "a split or merge passes on that deduplication records are missing");
+    }
+}
+
 void invariants_of_batches(void *watched, struct bytes keys, bool has_range)
 {
     struct watched *w = watched;
@@ -108,6 +136,7 @@ void invariants_of_batches(void *watched, struct bytes keys, bool has_range)
     if (!invariants_apply_to(w))
         return;
     note_split(w);
+    check_heir(w);
     REQUIRE(w, 0, !applies || (!w->store->guard.has_changed && w->store->guard.planned.len == 0),
             "holes are written in one batch with the applied index");
     for (struct bytes rest = keys; chunk_take_row(&rest, &row);) {

@@ -87,6 +87,11 @@ static void turn_ended(struct env_turn *hook)
                        w->outvoted != w->rs->stats.outvoted ||
                        w->files.has_met_damage != w->store->damage.is_met ||
                        w->is_covered != w->store->damage.is_covered;
+    if (w->store->guard.unsaved != 0) { /* the metas may be saved before the next look */
+        uint64_t durable_changes = progress_durable_changes(w->store->progress);
+        has_changed |= durable_changes != w->durable_changes;
+        w->durable_changes = durable_changes;
+    }
     if ((++w->turns % LOOK_TURNS != 0 && !has_changed) || !invariants_apply_to(w))
         return;
     bool is_thorough = has_changed || w->turns % THOROUGH_TURNS == 0;

@@ -50,6 +50,10 @@ struct seen_region {
     /* the first change of its meta that was not found in the file REGIONS yet; 0: none */
     uint64_t unsaved_batch;
     raft_index unsaved_index;
+    /* from this version on, the region has keys whose changes are known only above these stamps */
+    struct inherited {
+        uint64_t version, logged_since, changes_since;
+    } inherited;
 };
 
 /* A store's directory at the last check of it. */
@@ -70,7 +74,7 @@ struct watched {
     struct storage *store;
     struct model *model;
     struct map regions; /* id -> struct seen_region */
-    uint64_t turns, opened, outvoted;
+    uint64_t turns, opened, outvoted, durable_changes;
     struct seen_files files;
     uint64_t stretches_at, changes_at; /* when these are checked again; their work adds to it */
     struct buf holes;

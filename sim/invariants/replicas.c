@@ -145,6 +145,11 @@ static void check_replica(struct watched *w, const struct region *r, bool is_tho
         check_departure(w, r->meta.id, seen);
     if (seen->serial != r->serial || seen->version != r->meta.version)
         *seen = (struct seen_replica){ .serial = r->serial, .version = r->meta.version };
+    const struct inherited *least = &invariants_region(w, r->meta.id)->inherited;
+    REQUIRE(w, r->meta.id,
+            r->meta.version != least->version || (r->apply.logged_since >= least->logged_since &&
+                                                  r->apply.changes_since >= least->changes_since),
+            "a split or merge passes on that changes are missing");
     check_progress(w, r, seen);
     check_log(w, r);
     check_damage(w, r, seen);
