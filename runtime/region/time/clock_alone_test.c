@@ -346,4 +346,20 @@ TEST(clock_of_the_only_store_is_trusted_although_two_new_ones_have_another_time)
     cluster_free(c);
 }
 
+/* Such a store trusts its wrong clock while it is isolated. A continuous backup must not make it save that time. */
+TEST(store_without_regions_saves_no_stamp_for_a_continuous_backup)
+{
+    struct cluster *c = cluster_of(12, /* stores */ 4, /* behind_max */ 0);
+    struct machine *m = machine(c, 4);
+    m->isolated = true;
+    restart_with_clock(m, (int64_t)(3600 * SECOND));
+    region_store_bind_stamps(m->regions, true);
+    region_change_log_keep(m->regions, /* bytes_max */ 1 << 20);
+    run_for(c, 10 * SECOND);
+    m->isolated = false;
+    restart_with_clock(m, 0);
+    CHECK(!stamps_are_ahead(m));
+    cluster_free(c);
+}
+
 TEST_MAIN()
