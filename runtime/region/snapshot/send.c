@@ -167,6 +167,7 @@ static bool snapshot_take(struct region_snapshot *s, struct region *r, uint64_t 
     struct storage_range range = region_meta_keys(&r->meta);
     struct err e = { 0 };
     assert(s->rows != NULL || s->snap.index == r->applied);
+    assert(r->damage == NULL);
     s->planned_for = RAFT_NONE;
     s->version = r->meta.version;
     s->snap.conf = r->meta.conf;
@@ -352,6 +353,7 @@ static struct part *part_of(struct region_snapshot *s, uint64_t number)
 static void send_next_part(struct region_snapshot *s)
 {
     struct part *part = part_of(s, s->next);
+    assert(s->is_cleared || !s->last || s->next + 1 < s->parts); /* the last one needs a verdict */
     struct region_message m = {
         .region_id = s->region_id,
         .part = { .snapshot_id = s->id,
