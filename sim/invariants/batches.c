@@ -79,7 +79,9 @@ static bool note_state(struct watched *w, struct bytes key)
     struct seen_region *seen = invariants_region(w, id);
     const struct region *r = region_find(w->rs, id);
     raft_index index = invariants_applied(w->model->rows, NEWEST, id);
-    if (kind == LAYOUT_META && (seen->unsaved_batch == 0 || index < seen->unsaved_index)) {
+    /* the end of a merged region is an entry in the log of its neighbour */
+    if (kind == LAYOUT_META && (seen->unsaved_batch == 0 || index < seen->unsaved_index) &&
+        index != invariants_applied(w->model->rows, w->model->version - 1, id)) {
         seen->unsaved_batch = index != 0 ? storage_batch(w->store) + 1 : 0;
         seen->unsaved_index = index;
     }

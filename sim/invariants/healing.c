@@ -62,7 +62,13 @@ static void check_split_is_kept(struct watched *w, const struct region *right)
     const struct split *split = map_get_u64(&w->all->splits, right->meta.id);
     const struct region *left = split != NULL ? region_find(w->rs, split->left) : NULL;
     raft_term term;
-    if (left == NULL || right->log.replicated != 0 || !share_another_store(left, right) ||
+    if (left == NULL || left->applied < split->index)
+        return;
+    REQUIRE(w, split->left,
+            left->log.splits_end >= split->index ||
+                !raft_term_of(left->raft, split->index - 1, &term),
+            "a replica knows of the splits in its log");
+    if (right->log.replicated != 0 || !share_another_store(left, right) ||
         !raft_term_of(right->raft, STORAGE_FIRST_INDEX, &term))
         return;
     const struct seen_replica *seen = &invariants_region(w, split->left)->replica;

@@ -25,6 +25,8 @@ void invariants_of_leases(const struct watched *w, const struct region *r)
     unsigned unbound = 0;
     if (lease_ns <= 0)
         return;
+    REQUIRE(w, r->meta.id, !w->rs->config.without_leases,
+            "a store that trusts no clock has no lease");
     REQUIRE(w, r->meta.id, r->raft->transferee == RAFT_NONE, "a transfer ends the lease");
     for (unsigned i = 0; i < conf->n; i++) {
         const struct watched *other = invariants_store(w->all, r->meta.store[i]);
