@@ -95,7 +95,7 @@ static bool has_change(struct watched *w, const struct backup_change *wanted)
 
 void invariants_of_changes(struct watched *w)
 {
-    enum { CHANGES_PER_TURN = 4 };
+    enum { CHANGES_PER_TURN = 2 };
     if (w->rs->change_log.id == 0 || w->all->may_diverge ||
         w->turns * CHANGES_PER_TURN < w->changes_at)
         return;

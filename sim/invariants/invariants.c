@@ -3,7 +3,7 @@
 
 #include <inttypes.h>
 
-enum { LOOK_TURNS = 32, THOROUGH_TURNS = 8 * LOOK_TURNS };
+enum { LOOK_TURNS = 32, THOROUGH_TURNS = 16 * LOOK_TURNS };
 
 void invariants_fail(const struct watched *w, uint64_t region, const struct row *row,
                      const char *rule, const char *condition)

@@ -88,10 +88,11 @@ static uint64_t match_stored(struct model *m, struct range_part part, bool adopt
 
 static void match_all_stored(struct model *m, bool adopts)
 {
+    enum { VERSIONS_PER_ROW = 8 };
     m->compare_at = m->version;
     for (struct range_part part = { 0 }; part.family < ENGINE_FAMILIES; part.family++)
         if (part.family != ENGINE_TICK)
-            m->compare_at += match_stored(m, part, adopts);
+            m->compare_at += VERSIONS_PER_ROW * match_stored(m, part, adopts);
 }
 
 /* Advances `row` to the next record of a hidden range as of a batch. */

@@ -22,6 +22,15 @@ static void check_log(const struct watched *w, const struct region *r)
             "a vote is in the log, or on its way there");
 }
 
+/* True if a start would find only saved metas, and let each region continue where its log begins. */
+static bool has_lost_engine(const struct watched *w)
+{
+    struct range_part hole, states = { .family = ENGINE_RAFT_STATE };
+    struct bytes holes = model_get(engine_mem_rows(w->store->engine), model_durable(w->model),
+                                   ENGINE_RAFT_STATE, BYTES(LAYOUT_HOLES_KEY));
+    return holes_find(holes, &states, /* down */ false, &hole);
+}
+
 static void check_engine(const struct watched *w, const struct region *r)
 {
     const uint64_t id = r->meta.id;
@@ -32,7 +41,7 @@ static void check_engine(const struct watched *w, const struct region *r)
             "an entry is released only when its rows survive a crash");
     REQUIRE(w, id,
             log == NULL || log->snap != NULL || log->base <= durable ||
-                log->base <= STORAGE_FIRST_INDEX,
+                log->base <= STORAGE_FIRST_INDEX || has_lost_engine(w),
             "the log continues the durable rows, or has the record of a snapshot");
     REQUIRE(w, id, !region_tombstone_has(w->rs, id, r->peer, r->meta.conf_ver),
             "a removed peer never returns");

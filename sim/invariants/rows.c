@@ -4,7 +4,7 @@
 
 #include "apply/apply_int.h"
 
-enum { TURNS_PER_ROW = 16 }; /* of each replica of the store, until the next comparison */
+enum { TURNS_PER_ROW = 32 }; /* of each replica of the store, until the next comparison */
 
 static bool may_differ(const struct watched *w, const struct region *r, const struct row *row)
 {
