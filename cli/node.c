@@ -276,6 +276,8 @@ const struct cli_command cli_node_commands[] = {
           "\n"
           "A node that meets a damaged data file restarts, keeps all rows that it can read, and gets the others from another\n"
           "replica. If there is none, these keys give DATA_LOSS. One start with --accept-loss gives them up.\n"
+          "A file that is missing or cannot be read is given up only if other stores are intact, or if you create the file\n"
+          "SALVAGE_NOW in the data directory. Otherwise a start that needs it exits with 1.\n"
           "\n"
           "Exit codes: 0 stopped as asked; 1 no memory, threads, disk space or valid certificates at the start; 2 a mistake in\n"
           "the command line or the config; 3 the store was refused (missing, in use, damaged, or PANIC); 4 an address is in\n"

@@ -49,9 +49,13 @@ static void put_record(struct env *env, enum record record, struct bytes in)
         must_append(&file, in);
         must(env_write_file(env, "/store/REGIONS", buf_bytes(&file), NULL));
         must(env_rename(env, "/store/db/CURRENT", "/store/db/lost", NULL));
+        must(storage_order_salvage(env, "/store", /* running */ NULL, NULL));
     } else {
         must(env_write_file(env, "/store/SALVAGED", in, NULL));
         must(env_write_file(env, "/store/DAMAGED", in, NULL));
+        must_printf(&file, "IO error: /store/db/CURRENT ");
+        must_append(&file, in);
+        must(env_write_file(env, "/store/UNREADABLE", buf_bytes(&file), NULL));
     }
     buf_free(&file);
 }

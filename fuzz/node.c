@@ -51,6 +51,7 @@ static const struct method methods[] = {
     METHOD(NET_LED_REGIONS, pd, led_regions),
     METHOD(NET_REGION_APP, txn, region_app),
     METHOD(NET_DOWNLOAD, txn, download),
+    METHOD(NET_INTACT_REPLICAS, pd, intact_replicas),
 };
 enum { METHODS = sizeof methods / sizeof *methods };
 

@@ -141,6 +141,10 @@ end
 ---@param add kv.AddAlert
 ---@param store table
 local function check_damage(add, store)
+  if store.read_error and store.state ~= 'removed' then
+    add('error', ('Store %s cannot read a file: %s.'):format(tostring(store.id), store.read_error),
+      'It retries, and heals if other stores are intact. Check its disk (dmesg, SMART), and see "read errors" in the troubleshooting page.')
+  end
   if not store.salvages or store.state == 'removed' then return end
   local id, cause = tostring(store.id), is_set(store.damage) and ': ' .. store.damage .. '.' or '.'
   if is_set(store.damaged_regions) then

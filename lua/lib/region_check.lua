@@ -23,7 +23,9 @@ return function(count, facts_of, record)
   for i = 1, count do
     local id, gap, is_unbounded, is_starting, no_leader, is_degraded, voters, caught_up, replicas, differing, damaged = facts_of(i)
     for _, row in ipairs(damaged or {}) do -- only the first region has this list
-      add(nil, 'store %s has damaged replicas, of the regions %s: %s', tostring(row.store), row.regions, row.cause)
+      local store = tostring(row.store)
+      if row.regions ~= '' then add(nil, 'store %s has damaged replicas, of the regions %s: %s', store, row.regions, row.cause) end
+      if row.read_error ~= '' then add(nil, 'store %s cannot read a file: %s', store, row.read_error) end
     end
     if gap < 0 then
       add(id, 'it begins within the region before it')

@@ -31,6 +31,7 @@ enum net_method {
     NET_CREATE_TOKEN = 0x0211,      /* called by stores, and on the console's socket */
     NET_RENEW_CERTIFICATE = 0x0212, /* called by nodes without the authority's key */
     NET_LED_REGIONS = 0x0250,       /* only nodes may call this */
+    NET_INTACT_REPLICAS = 0x0251,   /* called by a store that cannot read its files */
     NET_ADMIN = 0x0301,
     NET_LOGIN = 0x0302, /* name and password; then the connection has the rights of this user */
     NET_CONSOLE_EVAL = 0x0401,

@@ -14,7 +14,6 @@
 #include <stdlib.h>
 #include <string.h>
 #include <sys/prctl.h>
-#include <sys/resource.h>
 #include <sys/socket.h>
 #include <sys/stat.h>
 #include <time.h>
@@ -28,6 +27,7 @@
 #include "empty.h"
 #include "init.h"
 #include "node/cgroup.h"
+#include "node/evidence.h"
 #include "node/node.h"
 #include "node_int.h"
 #include "region/region.h"
@@ -49,6 +49,7 @@ struct process {
     const char *commit;            /* as in node_options */
     const struct tls_token *token; /* with which the node joins a cluster; NULL: none */
     bool initialises;              /* the process creates the store, and does not run it */
+    bool is_restart;               /* the node has served in this process before */
     bool founds;                   /* the decision of empty.h */
     bool renews_certificates;      /* the certificates in data_dir are used and renewed */
     uint64_t descriptors;          /* how many files this process may open */
@@ -244,23 +245,11 @@ void node_main_signals(void)
 
 enum { START_AGAIN = -1 }; /* returned instead of an exit code: the node is to be opened again */
 
-/* Keeps the error for print_failure(), and returns the exit code. */
+/* Keeps the error for the end of with_world(), and returns the exit code. */
 static int fail(struct process *p, enum node_exit code, const struct err *e)
 {
     p->failure = *e;
     return (int)code;
-}
-
-static void print_failure(const struct err *e)
-{
-    if (geteuid() != 0 && strstr(e->msg, strerror(EACCES)) != NULL)
-        node_service_print(
-            stderr,
-            "flotilla: %s\nif root has created the node's files, give them to this user: sudo "
-            "chown -R %u DATA_DIR\n",
-            e->msg, (unsigned)geteuid());
-    else if (e->msg[0] != '\0')
-        node_service_print(stderr, "flotilla: %s\n", e->msg);
 }
 
 /* ---- Memory ------------------------------------------------------------------------------- */
@@ -304,24 +293,6 @@ static void return_memory(struct env_timer *timer)
     /* Beyond half of the manual's margin, what is freed between two checks could use up the rest. */
     bool is_urgent = bytes > p->config->memory_bytes + (50 << 20);
     env_timer_start(p->env, &p->idle_timer, MEMORY_CHECK_NS / (is_urgent ? 5 : 1));
-}
-
-/* Raises the soft limit of open files to the hard limit, or to ENOUGH if that is less. Returns the new limit; 0: not
- * known. */
-static uint64_t raise_descriptor_limit(void)
-{
-    enum { ENOUGH = 1 << 20 };
-    struct rlimit limit;
-    if (getrlimit(RLIMIT_NOFILE, &limit) != 0)
-        return 0;
-    /* RLIM_INFINITY is greater than ENOUGH */
-    rlim_t wanted = limit.rlim_max < ENOUGH ? limit.rlim_max : ENOUGH;
-    if (limit.rlim_cur < wanted) {
-        struct rlimit raised = { .rlim_cur = wanted, .rlim_max = limit.rlim_max };
-        if (setrlimit(RLIMIT_NOFILE, &raised) == 0)
-            limit = raised;
-    }
-    return limit.rlim_cur;
 }
 
 static struct node_options make_options(struct process *p)
@@ -578,6 +549,20 @@ static void keep_port(char *address, size_t size, const char *bound)
         snprintf(port, size - (size_t)(port - address), "%s", bound);
 }
 
+static void stop_loop(void *env)
+{
+    env_stop(env);
+}
+
+/* After a read error: asks the other stores for evidence, and returns START_AGAIN. */
+static int inquire(struct process *p, const struct node_options *o)
+{
+    struct node_inquiry *q = node_inquiry_begin(o, stop_loop, p->env);
+    world_run(p->world);
+    node_inquiry_free(q);
+    return START_AGAIN;
+}
+
 /* Opens the node, serves until it stops, and closes it. Returns the exit code, or START_AGAIN. */
 static int run(struct process *p, FILE *ready)
 {
@@ -594,7 +579,15 @@ static int run(struct process *p, FILE *ready)
     err_t rc = world_on_signal(p->world, SIGHUP, on_reload, p, &e);
     if (rc != ERR_OK)
         return fail(p, code, &e);
-    rc = node_open(&o, &p->node, &code, &e);
+    /* A first start gives up after a few attempts, because somebody waits for it. */
+    for (unsigned attempt = 1;; attempt++) {
+        rc = node_open(&o, &p->node, &code, &e);
+        if (p->is_restart ? rc != ERR_UNAVAILABLE && rc != ERR_IO
+                          : rc != ERR_UNAVAILABLE || attempt == 4)
+            break;
+        logger_error(p->log, "the store does not open: retrying", logger_err(&e));
+        inquire(p, &o);
+    }
     if (rc != ERR_OK)
         return fail(p, code, &e);
     wait_for_stamps(p);
@@ -616,6 +609,7 @@ static int run(struct process *p, FILE *ready)
     env_timer_stop(p->env, &p->second_timer);
     env_timer_stop(p->env, &p->idle_timer);
     bool starts_again = node_starts_again(p->node),
+         is_in_doubt = storage_is_in_doubt(node_storage(p->node), NULL),
          is_damaged = storage_has_met_damage(node_storage(p->node));
     keep_port(p->again->address, sizeof p->again->address, node_address(p->node));
     keep_port(p->again->http.address, sizeof p->again->http.address,
@@ -629,6 +623,8 @@ static int run(struct process *p, FILE *ready)
     logger_info(p->log, "stopped", logger_u64("exit_code", p->code));
     if (is_damaged && p->code != NODE_EXIT_STORE)
         return START_AGAIN;
+    if (is_in_doubt && p->code == NODE_EXIT_WRITE_ERROR && !p->must_end)
+        return inquire(p, &o);
     return starts_again && p->code == NODE_EXIT_CLEAN ? START_AGAIN : (int)p->code;
 }
 
@@ -691,9 +687,10 @@ static int with_world(const struct config *config, struct config *again, const c
 {
     struct process p = { .own = *config,
                          .again = again,
+                         .is_restart = config == again,
                          .commit = commit,
                          .initialises = body != run,
-                         .descriptors = raise_descriptor_limit(),
+                         .descriptors = node_service_raise_descriptor_limit(),
                          .lines.output = { -1, -1 },
                          .code = NODE_EXIT_FAILED };
     p.config = &p.own;
@@ -707,7 +704,7 @@ static int with_world(const struct config *config, struct config *again, const c
         code = NODE_EXIT_CLEAN;
     logger_free(p.log);
     output_close(&p.lines.output, NODE_SERVICE_READER_MS);
-    print_failure(&p.failure);
+    node_service_print_failure(&p.failure);
     umask(p.umask);
     return code;
 }

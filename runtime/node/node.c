@@ -44,6 +44,7 @@
 #include "monitoring/metrics.h"
 #include "namespaces.h"
 #include "node/console.h"
+#include "node/evidence.h"
 #include "parts.h"
 #include "pd/revisions.h"
 #include "pd/tso.h"
@@ -424,6 +425,7 @@ static void make_handlers(struct node *n)
     p->backups = node_backups_new(n, p->eventual, p->drops);
     node_eventual_serve(p->eventual);
     node_console_serve(n);
+    p->evidence = node_evidence_new(n);
 }
 
 /* Returns the HLC stamp that a new client gets when it connects. The client gives its exactly-once writes sequence
@@ -603,7 +605,7 @@ static err_t open_http(struct node *n, struct err *e)
  * After a failed write a restart does no harm: if there is damage, the next start finds the file PANIC. */
 static enum node_exit store_exit_code(const struct node *n, err_t rc)
 {
-    if (err_is_shortage(rc))
+    if (err_is_shortage(rc) || rc == ERR_UNAVAILABLE) /* a read error may pass too */
         return NODE_EXIT_FAILED;
     if (n->store != NULL && storage_health(n->store, NULL) != ERR_OK)
         return NODE_EXIT_WRITE_ERROR;
@@ -629,6 +631,8 @@ static err_t open_all(struct node *n, enum node_exit *code, struct err *e)
     if (rc != ERR_OK)
         return rc;
     if ((rc = open_store(n, e)) != ERR_OK) {
+        if (n->store != NULL && storage_is_in_doubt(n->store, NULL))
+            rc = ERR_UNAVAILABLE;
         *code = store_exit_code(n, rc);
         return err_wrap(e, rc, "could not open the store in \"%s\"", n->config.data_dir);
     }
@@ -738,6 +742,7 @@ static err_t close_all(struct node *n, bool clean)
     env_timer_stop(n->env, &p->drain_timer);
     env_timer_stop(n->env, &p->publish_timer);
     env_timer_stop(n->env, &p->loop_delay_timer);
+    node_evidence_free(p->evidence);
     node_heat_stop(p->heat);
     node_overview_stop(p->overview);
     node_http_close(p->http);

@@ -34,6 +34,7 @@ struct node_parts {
     struct node_tso *tso; /* handles requests for timestamps */
     struct node_admin *admin;
     struct node_enroll *enroll;
+    struct node_evidence *evidence;
     struct node_logins *logins;
     struct node_console *console;
     struct node_http *http;

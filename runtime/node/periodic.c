@@ -5,6 +5,7 @@
 #include "base/container.h"
 #include "base/duration.h"
 #include "http/http.h"
+#include "node/evidence.h"
 #include "node/heat.h"
 #include "monitoring/metrics.h"
 #include "pd/pause.h"
@@ -65,6 +66,7 @@ static void publish_fired(struct env_timer *timer)
     n->usage.p99_ms = node_latency_p99_ms(&p->latency, node_wall_ms(n));
     count_region_problems(n);
     node_misuse_tick(n);
+    node_evidence_tick(p->evidence);
     procedure_stats_tick(p->procedure_stats, p->apps);
     run_periodic_scripts(n);
     if (p->http != NULL) {

@@ -1,10 +1,12 @@
 #include "service.h"
 
+#include <errno.h>
 #include <fcntl.h>
 #include <stdarg.h>
 #include <stddef.h>
 #include <stdlib.h>
 #include <string.h>
+#include <sys/resource.h>
 #include <sys/socket.h>
 #include <sys/un.h>
 #include <unistd.h>
@@ -47,4 +49,32 @@ uint64_t node_service_watchdog_us(void)
     const char *us = getenv("WATCHDOG_USEC"), *pid = getenv("WATCHDOG_PID");
     return us != NULL && (pid == NULL || strtol(pid, NULL, 10) == getpid()) ? strtoull(us, NULL, 10)
                                                                             : 0;
+}
+
+void node_service_print_failure(const struct err *e)
+{
+    if (geteuid() != 0 && strstr(e->msg, strerror(EACCES)) != NULL)
+        node_service_print(
+            stderr,
+            "flotilla: %s\nif root has created the node's files, give them to this user: sudo "
+            "chown -R %u DATA_DIR\n",
+            e->msg, (unsigned)geteuid());
+    else if (e->msg[0] != '\0')
+        node_service_print(stderr, "flotilla: %s\n", e->msg);
+}
+
+uint64_t node_service_raise_descriptor_limit(void)
+{
+    enum { ENOUGH = 1 << 20 };
+    struct rlimit limit;
+    if (getrlimit(RLIMIT_NOFILE, &limit) != 0)
+        return 0;
+    /* RLIM_INFINITY is greater than ENOUGH */
+    rlim_t wanted = limit.rlim_max < ENOUGH ? limit.rlim_max : ENOUGH;
+    if (limit.rlim_cur < wanted) {
+        struct rlimit raised = { .rlim_cur = wanted, .rlim_max = limit.rlim_max };
+        if (setrlimit(RLIMIT_NOFILE, &raised) == 0)
+            limit = raised;
+    }
+    return limit.rlim_cur;
 }

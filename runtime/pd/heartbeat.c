@@ -78,6 +78,7 @@ void pd_heartbeat_put(struct buf *out, const struct pd_heartbeat *b)
         .failing_timers = b->timers.count, .timer_error = to_pb(BYTES(b->timers.text)),
         .salvages = b->damage.salvages, .damage = to_pb(BYTES(b->damage.cause)),
         .damaged_regions = to_pb(BYTES(b->damage.regions)),
+        .read_error = to_pb(BYTES(b->damage.read_error)),
         .release = to_pb(BYTES(b->program.release)), .commit = to_pb(BYTES(b->program.commit)));
     for (size_t i = 0; i < b->round_trips.count; i++) {
         const struct pd_round_trip *trip = &b->round_trips.items[i];
@@ -134,6 +135,7 @@ static err_t from_message(const PbStoreHeartbeatRequest *m, struct pd_heartbeat 
     pd_codec_cut_text(m->timer_error, b.timers.text, sizeof b.timers.text);
     b.damage.salvages = m->salvages;
     pd_codec_cut_text(m->damage, b.damage.cause, sizeof b.damage.cause);
+    pd_codec_cut_text(m->read_error, b.damage.read_error, sizeof b.damage.read_error);
     read_shown(m->damaged_regions, b.damage.regions, sizeof b.damage.regions);
     if (!pd_cursor_from_message(m->cursor, &b.cursor))
         return err_set(e, ERR_INVALID_ARGUMENT, "a heartbeat's cursor is malformed");

@@ -36,9 +36,10 @@ const struct pd_failing_timers *pd_failing_timers_of(const struct pd *pd, uint64
 
 /* The damaged files of a store (storage/damage.h). */
 struct pd_damage {
-    uint32_t salvages; /* within the last day */
-    char cause[400];   /* of the last one */
-    char regions[120]; /* ids of the first replicas that are not healed yet; empty: none */
+    uint32_t salvages;    /* within the last day */
+    char cause[400];      /* of the last one */
+    char regions[120];    /* ids of the first replicas that are not healed yet; empty: none */
+    char read_error[400]; /* while the store is in doubt; else empty */
 };
 /* As pd_failing_timers_of(). */
 const struct pd_damage *pd_damage_of(const struct pd *pd, uint64_t store);

@@ -8,7 +8,7 @@ add_layer(storage USES base eventual txn backup env fields proto raft mvcc
           checksum.c layout.c apply/command.c apply/command_txn.c apply/session.c apply/sessions.c apply/results.c apply/namespaces.c system.c apply/progress.c apply/apply.c apply/apply_once.c apply/apply_steps.c apply/apply_clear.c apply/apps.c wal/wal_index.c store/unapplied.c
           store/store.c store/store_init.c store/store_recover.c store/store_records.c store/store_entries.c store/store_maintain.c store/store_relocate.c store/store_apply.c
           store/store_read.c store/store_skip.c store/stretches.c store/store_measure.c store/store_space.c store/store_erase.c range.c chunk.c rows.c data_files.c size.c backup.c history.c
-          damage/guard.c damage/holes.c damage/apply_holes.c damage/salvage.c damage/saved_metas.c damage/store_damage.c engine/engine_rocks_clone.c engine/mem_damage.c engine/mem_file.c
+          damage/doubt.c damage/guard.c damage/holes.c damage/apply_holes.c damage/salvage.c damage/saved_metas.c damage/store_damage.c engine/engine_rocks_clone.c engine/mem_damage.c engine/mem_file.c
   TEST_USES sim_world uv
   TEST_LINKS storage_contract layer_storage_testing
   TESTS start_history_test.c engine/engine_mem_test.c engine/engine_mem_threads_test.c engine/engine_rocks_test.c engine/engine_rocks_space_test.c engine/engine_rocks_model_test.c engine/engine_rocks_damage_test.c engine/row_cache_test.c engine/write_back_test.c engine/engine_shortage_test.c

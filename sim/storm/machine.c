@@ -154,6 +154,10 @@ static bool open_store(struct storm_machine *m)
     /* After a disk error a store starts only if an administrator accepts the damage. A shortage damages nothing. */
     m->config.accept_panic = m->io_errors_until != 0 || m->may_have_panic_file;
     err_t rc = storage_open(m->env, &m->config, &m->storage, &e);
+    /* In place of a node's inquiry: the other stores are intact while one is damaged (bad_blocks.c). */
+    if (rc == ERR_UNAVAILABLE && m->is_damaged &&
+        (rc = storage_order_salvage(m->env, m->config.path, /* running */ NULL, &e)) == ERR_OK)
+        rc = storage_open(m->env, &m->config, &m->storage, &e);
     if (rc == ERR_OK)
         rc = region_store_open(m->env, m->log, m->storage, &config, &m->regions, &e);
     if (rc == ERR_OK) {

@@ -20,14 +20,13 @@ flip() {
     printf '!' | dd of="${place%:*}" bs=1 seek="${place#*:}" conv=notrunc status=none || failed "no file of $1 has $2"
 }
 stop() {
-    until_does "$f" region check
     kill "${cluster_pids[$1]}"
     wait "${cluster_pids[$1]}"
     cluster_pids[$1]=''
 }
 start() { cluster_start "$1" || failed "store $1 does not start"; }
 # A transfer to the leader is refused.
-leads() { "$f" region transfer-leader 1 "$1"; "$f" region show 1 -o json | grep -q "\"leader\": *\"\\?$1\\b"; }
+leads() { "$f" region transfer-leader "$region" "$1"; "$f" region show "$region" -o json | grep -q "\"leader\": *\"\\?$1\\b"; }
 has_all_rows() { [[ $("$f" kv dump -n orders) == "$all" ]]; }
 has_logged() { (($(grep -c "$2" "$tmp/$1.log") >= $3)); }
 # is_healed STORE TIMES
@@ -40,16 +39,19 @@ is_healed() {
 
 cluster_run "$tmp" 3 "$options"
 fill
-for store in 1 2 3; do stop $store && start $store; done # a stop writes the rows into a file
+# With damage in the first region, the cluster would report nothing for a minute while a store is down.
+until_does "$f" region split -n orders k -o json
+region=$(sed -n 's/.*"new_region": *\([0-9]*\).*/\1/p' <<<"$out")
+until_does "$f" region check
+cluster_stop # which writes the rows into files
 
 case_of 'another replica answers for a damaged leader, which heals'
-stop 1
 flip "$tmp/1" k01000
-start 1
-for _ in {1..50}; do
+for store in 1 2 3; do start $store; done
+for _ in {1..300}; do
     has_logged 1 'a file is damaged' 1 && break
     leads 1 >/dev/null 2>&1 && run 0 "$f" kv get -n orders k01000 --timeout 60000
-    sleep 0.2
+    sleep 0.1
 done
 is_healed 1 1
 run '0|1' "$f" cluster alerts
@@ -61,36 +63,36 @@ for store in 1 2; do
 done
 
 case_of 'two damaged stores wait for the whole one, and say so'
-stop 1
-start 1
-stop 3
-cluster_kill 1
-cluster_kill 2
-place=$(file_of "$tmp/1" k00500)
-truncate -s 100000 "${place%:*}"
-place=$(file_of "$tmp/2" k00500)
-rm "${place%:*}"
+cluster_stop
+for store in 1 2; do
+    place=$(file_of "$tmp/$store" k00500)
+    if ((store == 1)); then truncate -s 100000 "${place%:*}"; else rm "${place%:*}"; fi
+done
+run 1 "$f" start --config "$tmp/2.lua"
+errs 'keeps its files until other stores confirm'
+touch "$tmp"/{1,2}/SALVAGE_NOW
 start 1
 start 2
-until_says 'store 2 has damaged replicas, of the regions 1' "$f" region check
-until_says 'Store 1 has damaged replicas, of the regions 1' "$f" cluster alerts
+until_says "store 2 has damaged replicas, of the regions $region" "$f" region check
+until_says "Store 1 has damaged replicas, of the regions $region" "$f" cluster alerts
 start 3
 is_healed 1 2
 is_healed 2 1
 
-case_of 'a store whose engine does not open is filled again; its third damage names a bad disk'
+case_of 'stores whose engines do not open are filled again from the intact one; a third damage names a bad disk'
 stop 1
+stop 3
 printf 'garbage!' | dd of="$(echo "$tmp"/1/db/MANIFEST-*)" bs=1 seek=20 conv=notrunc status=none
+rm "$tmp/3/db/CURRENT"
 start 1
+start 3
 is_healed 1 3
 until_says 'Store 1 has a bad disk' "$f" cluster alerts
-for file in CURRENT 'MANIFEST-*'; do
-    stop 3
-    find "$tmp/3/db" -maxdepth 1 -name "$file" -delete
-    start 3
-    until_does leads 3
-    until_does has_all_rows
-done
+is_healed 3 1
+stop 2
+rm "$tmp"/2/db/MANIFEST-*
+start 2
+is_healed 2 2
 cluster_stop || failed 'a store has not stopped cleanly'
 
 case_of 'a single node serves its other keys, and names the lost ones'
@@ -120,6 +122,7 @@ node_kill
 node_start || die 'the repaired node did not start'
 until_does has_all_rows
 until_does "$f" region check
+run 0 ls "$tmp"/alone/data/db/kept-*/*.sst
 
 case_of 'writes in the log survive the loss of the deduplication records'
 node_stop
@@ -130,6 +133,7 @@ until_does "$f" kv dump -n orders
 all=$out
 node_kill
 grep -la 'name.*sessions' "$tmp"/alone/data/db/*.sst | xargs truncate -s 100
+touch "$tmp/alone/data/SALVAGE_NOW"
 node_start || die 'the node without its records did not start'
 until_does has_all_rows
 

@@ -10,9 +10,10 @@ static const struct {
     /* letters from the table `callers`: who may call the method when there are users */
     const char *allowed;
 } methods[] = {
-    { NET_JOIN, "LNSGawrpoyub12345" },          /* its handler requires a node's certificate */
-    { NET_JOIN_BY_TOKEN, "LNSGawrpoyub12345" }, /* its handler checks the token */
-    { NET_LOGIN, "LNSGawrpoyub12345" },         /* its handler checks the password */
+    { NET_JOIN, "LNSGawrpoyub12345" },            /* its handler requires a node's certificate */
+    { NET_INTACT_REPLICAS, "LNSGawrpoyub12345" }, /* likewise */
+    { NET_JOIN_BY_TOKEN, "LNSGawrpoyub12345" },   /* its handler checks the token */
+    { NET_LOGIN, "LNSGawrpoyub12345" },           /* its handler checks the password */
     { NET_RAW_PUT, "LNSGawp" },
     { NET_RAW_GET, "LNSGawrp" },
     { NET_RAW_DELETE, "LNSGawp" },

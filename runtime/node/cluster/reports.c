@@ -70,6 +70,10 @@ static void describe_damage(const struct node *n, struct pd_damage *ret)
     size_t named = region_store_damaged(n->regions, ids, NAMED_MAX);
     struct buf text = { 0 };
     const char *cause;
+    struct err doubt;
+    if (storage_is_in_doubt(n->store, &doubt))
+        snprintf(ret->read_error, sizeof ret->read_error, "%.*s", (int)sizeof ret->read_error - 1,
+                 doubt.msg);
     ret->salvages = storage_salvages(n->store, &cause);
     snprintf(ret->cause, sizeof ret->cause, "%.*s", (int)strcspn(cause, "\n"), cause);
     for (size_t i = 0; i < named; i++)

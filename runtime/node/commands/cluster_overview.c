@@ -52,6 +52,8 @@ static void put_store(struct value *v, const struct pd *pd, const struct pd_stor
     if (timers->count > 0)
         value_set_text(v, "timer_error", timers->text);
     const struct pd_damage *damage = pd_damage_of(pd, s->id);
+    if (damage->read_error[0] != '\0')
+        value_set_text(v, "read_error", damage->read_error);
     if (damage->salvages > 0 || damage->regions[0] != '\0') {
         value_set_number(v, "salvages", damage->salvages);
         value_set_text(v, "damage", damage->cause);

@@ -59,12 +59,14 @@ static struct value *list_damaged(const struct pd *pd, const struct pd_view *vie
     struct value *list = value_new(VALUE_LIST);
     for (const struct pd_store_view *s = view->stores; s < view->stores + view->store_count; s++) {
         const struct pd_damage *damage = pd_damage_of(pd, s->id);
-        if (damage->regions[0] == '\0' || strcmp(s->state, "removed") == 0)
+        if ((damage->regions[0] == '\0' && damage->read_error[0] == '\0') ||
+            strcmp(s->state, "removed") == 0)
             continue;
         struct value *row = value_add_map(list);
         value_set_u64(row, "store", s->id);
         value_set_text(row, "regions", damage->regions);
         value_set_text(row, "cause", damage->cause);
+        value_set_text(row, "read_error", damage->read_error);
     }
     return list;
 }

@@ -130,7 +130,10 @@ bool region_transfer_decline(struct region *r, const struct raft_msg *m)
 {
     const struct region_store *rs = r->rs;
     /* `hint`: the leader is damaged. Healing it needs no clock, and it cannot take the leadership back before. */
-    bool can_lead = !rs->handing_over && (!rs->clock.suspect || m->hint != 0) && !rs->engine_hangs;
+    bool can_lead = !rs->handing_over && (!rs->clock.suspect || m->hint != 0);
+    /* A store in doubt serves most keys, and a damaged leader none. */
+    can_lead =
+        can_lead && (!rs->engine_hangs || (m->hint != 0 && storage_is_in_doubt(rs->store, NULL)));
     can_lead = can_lead && (r->damage == NULL || rs->ticks < r->damage->invited_until);
     if (m->type != RAFT_MSG_TIMEOUT_NOW || can_lead)
         return false;

@@ -18,6 +18,8 @@ enum {
     SAYS_FETCHING = 5, /* to a leader whose SAYS_WHOLE had BESIDE_LOG, in every tick */
 };
 enum { BESIDE_LOG = 1 }; /* a bit in the `hint` of SAYS_WHOLE */
+/* Another bit of that `hint`: the leader may have given up keys, which the member's old files may have. */
+enum { KEEPS_FILES = 2 };
 /* Times, in election timeouts. */
 enum {
     PATIENCE = 5,  /* for the leader's answer, and for its offer */
@@ -285,13 +287,14 @@ static void lead(struct region *r)
 
 static void send_member(struct region *r, raft_id to, uint64_t says, raft_index commit)
 {
+    uint64_t keeps = storage_has_kept_files(r->rs->store) ? KEEPS_FILES : 0;
     region_send(r, &(struct raft_msg){ .type = REGION_MSG_MEMBER,
                                        .from = r->peer,
                                        .to = to,
                                        .term = r->hs.term,
                                        .commit = commit,
                                        .hint = says == SAYS_DAMAGED ? extent(r)
-                                               : says == SAYS_WHOLE ? BESIDE_LOG
+                                               : says == SAYS_WHOLE ? BESIDE_LOG | keeps
                                                                     : 0,
                                        .ctx = says });
 }
@@ -362,6 +365,8 @@ static void leader_is_whole(struct region *r, raft_index applied, bool is_beside
 
 static void answer_as_whole(struct region *r, const struct raft_msg *m)
 {
+    if (storage_is_in_doubt(r->rs->store, NULL))
+        return;
     /* A member that installs a snapshot acknowledges no entries, so two at a time could stop the region. */
     if (r->led_term == 0 || region_snapshot_floor(r) != UINT64_MAX ||
         (r->heals.peer != m->from && r->rs->ticks < r->heals.until) ||
@@ -414,7 +419,8 @@ static void take_log_offer(struct region *r, const struct raft_msg *m)
 void region_damage_receive(struct region *r, const struct raft_msg *m)
 {
     bool is_answer = r->damage != NULL && m->from == r->lead && m->term == r->hs.term;
-    if (m->ctx == SAYS_WHOLE && is_answer)
+    if (m->ctx == SAYS_WHOLE && is_answer &&
+        (!(m->hint & KEEPS_FILES) || storage_keep_old_files(r->rs->store)))
         leader_is_whole(r, m->commit, (m->hint & BESIDE_LOG) != 0);
     else if (m->ctx == SAYS_WORSE && is_answer)
         r->damage->invited_until = r->rs->ticks + elections(r, REMEMBERS);
@@ -478,8 +484,9 @@ void region_damage_tick(struct region_store *rs)
     }
     if (!list_empty(&rs->damaged) && rs->ticks % rs->config.election_ticks == 0)
         offer_logs(rs);
-    if (all_know_whole)
-        storage_release_old_files(rs->store);
+    /* A leader may yet fail to read its rows. So the old files go early only if the snapshots need their space. */
+    bool needs_space = rs->stats.disk_available < rs->stats.disk_total / 5;
+    storage_release_old_files(rs->store, all_know_whole && needs_space);
     bool has_changed = forget_stray_holes(rs) || rs->stats.damaged < damaged;
     struct err e = { 0 };
     /* a start that still found the holes would skip the writes that follow */

@@ -68,6 +68,12 @@ TEST(two_damaged_replicas_keep_the_log_for_the_whole_one)
     cluster_free(c);
 }
 
+static err_t count_kept(void *count, const char *name, bool is_dir)
+{
+    *(unsigned *)count += is_dir && strncmp(name, "kept-", 5) == 0;
+    return ERR_OK;
+}
+
 TEST(without_a_whole_replica_nothing_is_discarded_until_the_loss_is_accepted)
 {
     struct cluster *c = two_regions(603, /* behind_max */ 0);
@@ -83,6 +89,10 @@ TEST(without_a_whole_replica_nothing_is_discarded_until_the_loss_is_accepted)
     m->regions->config.accept_loss = true;
     check_healed(c);
     CHECK_STR(get_now(c, leader_of(c, 20), "k7"), "");
+    unsigned kept = 0; /* the old files of any store may have the key */
+    for (m = c->machines; m < c->machines + c->count; m++)
+        CHECK_EQ(env_dir_list(m->env, "/store/db", count_kept, &kept, NULL), ERR_OK);
+    CHECK_EQ(kept, MEMBERS);
     cluster_free(c);
 }
 
@@ -205,6 +215,7 @@ TEST(a_store_without_its_engine_is_filled_again)
     machine_crash(m, SIM_CRASH_KILL);
     CHECK_EQ(sim_disk_truncate_file(m->disk, "/store/db/CURRENT", 3), ERR_OK);
     machine_boot(m);
+    CHECK_EQ(storage_order_salvage(m->env, "/store", /* running */ NULL, NULL), ERR_OK);
     machine_open(m);
     CHECK_EQ(region_stats(m->regions)->damaged, 2);
     /* its records of writes and apps are lost too, which holes in the keys do not pass on to other regions */

@@ -7,7 +7,9 @@
  * 1. A read gives the right rows or an error: ERR_UNAVAILABLE until the restart, then ERR_DATA_LOSS in a hole.
  * 2. A command that reads a key in a hole is not applied, and all its keys become holes. So a replica with holes goes
  *    on with its log, and its other rows stay right.
- * 3. The old files stay until no hole is left, or whole replicas are known.
+ * 3. The old files stay until no hole is left. After an accepted loss they stay for good.
+ * 4. Only wrong bytes in a data file prove damage. Any other error may pass, so it makes no hole without an order
+ *    (doubt.c). Until then reads that fail give ERR_UNAVAILABLE, and so does a storage_open() that fails.
  *
  * Only a store with storage_config.has_other_replicas does this. Any other passes the engine's errors on.
  * docs/internals/decisions/0019-damage-becomes-a-hole.md has the reasons. */
@@ -17,6 +19,18 @@
 
 /* True if the store has met damage since its start. It should be closed, and opened again. Any thread. */
 bool storage_has_met_damage(const struct storage *store);
+
+/* True from a read error until the same read succeeds. `cause` (may be NULL) then gets the error. Any thread. */
+bool storage_is_in_doubt(const struct storage *store, struct err *cause);
+#define STORAGE_ORDER "SALVAGE_NOW" /* a file in the store's directory */
+/* Lets the next start give up what it cannot read. `running`: the store if it is open; it has then met damage. */
+MUST_USE err_t storage_order_salvage(struct env *env, const char *dir, struct storage *running,
+                                     struct err *e);
+/* For a store that is not open: reads its identity, and calls `each` with the saved meta of every replica and the index
+ * after which its log begins. Needs no engine. ERR_NOT_FOUND: no metas are saved. */
+MUST_USE err_t storage_each_saved_replica(
+    struct env *env, const struct storage_config *config, struct storage_ident *ident,
+    err_t (*each)(void *user, struct bytes meta, raft_index log_base), void *user, struct err *e);
 
 /* A store that was salvaged so often within a day has a bad disk. At limits.salvages_max it no longer starts. */
 enum { STORAGE_BAD_DISK_SALVAGES = 3 };
@@ -42,7 +56,8 @@ MUST_USE err_t storage_check_command(struct storage *store, uint64_t region,
 /* Marks the range, because its rows differ from those of other replicas. With the next batch all its keys become a
  * hole. A crash may undo that. */
 void storage_distrust(struct storage *store, const struct storage_range *range);
-/* Logs and removes the holes of the range. Until storage_save_holes() a crash undoes that. */
+/* Logs and removes the holes of the range, if storage_keep_old_files() succeeds. Until storage_save_holes() a crash
+ * undoes that. */
 void storage_accept_loss(struct storage *store, const struct storage_range *range);
 /* Removes all holes. Call it only if none of them is in a replica. */
 void storage_forget_holes(struct storage *store);
@@ -51,8 +66,13 @@ void storage_forget_holes(struct storage *store);
 MUST_USE err_t storage_save_holes(struct storage *store, struct err *e);
 /* For an ascending scan of raw keys that has met a hole: appends the key behind it to `next`. False: there is none. */
 bool storage_skip_hole(struct storage *store, const struct storage_scan *scan, struct buf *next);
-/* Call it when a whole replica is known for every hole: healing may need the space. */
-void storage_release_old_files(struct storage *store);
+/* While this is set, old files are deleted in spite of holes. A whole replica must be known for every hole. */
+void storage_release_old_files(struct storage *store, bool are_released);
+/* Leaves the old files to the operator, because they may have rows that were given up. Blocks. False: that has failed,
+ * and was logged. */
+bool storage_keep_old_files(struct storage *store);
+/* True if the store has had such files since its start. */
+bool storage_has_kept_files(const struct storage *store);
 
 /* For simulations, which damage it. */
 struct engine *storage_engine(struct storage *store);

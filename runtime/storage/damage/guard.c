@@ -32,7 +32,7 @@ static err_t notice(struct guard *guard, err_t rc, const struct err *cause, stru
     if (rc != ERR_CORRUPTION || guard->noticed == NULL)
         return err_set(e, rc, "%s", cause->msg);
     guard->noticed(guard, cause);
-    return err_set(e, ERR_UNAVAILABLE, "this store has a damaged file, and restarts: try again");
+    return err_set(e, ERR_UNAVAILABLE, "this store cannot read one of its files: try again");
 }
 
 /* ---- The holes ---- */

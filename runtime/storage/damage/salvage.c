@@ -12,6 +12,8 @@
  *   db/new is built --> db/ready: old files go to db/damaged-ID --> db/moving: its files go to db/
  *
  * A start deletes db/new, and continues the other steps. */
+#include <assert.h>
+
 #include "base/codec.h"
 #include "base/duration.h"
 #include "base/must.h"
@@ -24,7 +26,10 @@ enum {
     CLONES_MAX = 32,  /* each further one leaves out another damaged file */
     READ_S = 10,      /* for finding other damaged files, each of which would cost a restart */
     PREFIX_MAX = 256, /* of a key, in the search for the end of the damage */
-    IDS_MAX = 10000,  /* of regions in one hole, whose states are looked up */
+    /* Limits of narrow_holes(). Each key that it saves splits a hole, and every read looks at all holes. */
+    LOOKUPS_MAX = 10000,
+    NARROWED_BYTES_MAX = 512 << 10,
+    IDS_MAX = 10000, /* of regions in one hole, whose states are looked up */
 };
 
 struct salvage {
@@ -37,6 +42,7 @@ struct salvage {
     enum engine_family read_family; /* with `read_key`: how far that search has come */
     struct buf read_key;
     bool is_clone;
+    bool lacks_order;        /* it only finds out whether the store could be filled again */
     struct buf spans, holes; /* `spans`: where the new engine has wrong rows */
 };
 
@@ -112,6 +118,9 @@ static err_t mirror(struct salvage *s, struct engine *from, const struct range_p
     s->ops->iter_close(old.iter);
     s->ops->iter_close(new.iter);
     *is_damaged = old.rc == ERR_CORRUPTION;
+    if (rc == ERR_OK && new.rc == ERR_OK &&*is_damaged && !s->store->doubt.has_order &&
+        !store_has_read_wrong_bytes(e->msg))
+        return ERR_UNAVAILABLE;
     if (rc == ERR_OK)
         rc = new.rc != ERR_OK ? new.rc : *is_damaged ? ERR_OK : old.rc;
     return rc == ERR_OK ? write_batch(s, /* bytes_min */ 0, e) : rc;
@@ -241,6 +250,51 @@ static err_t look_up_states(struct salvage *s, struct err *e)
     return rc == ERR_CORRUPTION ? ERR_OK : rc;
 }
 
+/* True if the saved metas show that no snapshot will heal any replica. */
+static bool is_alone(struct salvage *s)
+{
+    struct saved_metas saved;
+    uint64_t region;
+    struct bytes meta;
+    bool is_alone = store_read_metas(s->store, /* old */ NULL, &saved, NULL) == ERR_OK;
+    while (is_alone && store_next_meta(&saved, &region, &meta))
+        is_alone = !s->store->config.has_other_replicas(meta);
+    buf_free(&saved.file);
+    return is_alone;
+}
+
+/* Takes the keys of other files out of the holes, if the old engine still answers a get for them. The gaps between
+ * them stay holes, because the keys of a lost block are not known. */
+static err_t narrow_holes(struct salvage *s, struct err *e)
+{
+    struct buf wide = { 0 }, after = { 0 };
+    struct range_part hole;
+    unsigned lookups = 0;
+    err_t rc = ERR_OK;
+    must_append(&wide, buf_bytes(&s->holes));
+    for (struct bytes rest = buf_bytes(&wide); rc == ERR_OK && holes_next(&rest, &hole);) {
+        if (hole.family != ENGINE_DEFAULT && hole.family != ENGINE_CAS)
+            continue;
+        struct cursor c = open_cursor(s, s->new, &hole, /* down */ false, NULL);
+        for (; rc == ERR_OK && c.has_row && lookups++ < LOOKUPS_MAX &&
+               s->holes.len < NARROWED_BYTES_MAX;
+             advance(s, &c, NULL)) {
+            if (copy_row(s, hole.family, c.key, NULL) != ERR_OK)
+                continue;
+            buf_clear(&after);
+            must_append(&after, c.key);
+            must_append(&after, bytes_from("", 1));
+            (void)holes_remove(&s->holes,
+                               &(struct range_part){ hole.family, c.key, buf_bytes(&after) });
+            rc = write_batch(s, BATCH_BYTES, e);
+        }
+        s->ops->iter_close(c.iter);
+    }
+    buf_free(&wide);
+    buf_free(&after);
+    return rc;
+}
+
 /* ---- The new engine ---- */
 
 static void add_family(struct buf *parts, enum engine_family family)
@@ -324,6 +378,8 @@ static err_t fill_engine(struct salvage *s, struct err *e)
         rc = look_up_window(s, e);
     if (rc == ERR_OK)
         rc = look_up_states(s, e);
+    if (rc == ERR_OK && s->holes.len > 0 && is_alone(s))
+        rc = narrow_holes(s, e);
     if (s->old == NULL) {
         add_family(&s->holes, ENGINE_DEFAULT);
         add_family(&s->holes, ENGINE_CAS);
@@ -334,6 +390,8 @@ static err_t fill_engine(struct salvage *s, struct err *e)
         (s->old == NULL ||
          holes_remove(&s->holes, &(struct range_part){ .family = ENGINE_RAFT_STATE })))
         rc = put_saved_metas(s, e);
+    if (rc == ERR_OK && s->lacks_order)
+        return ERR_UNAVAILABLE;
     if (rc == ERR_OK)
         rc = put_holes(s, e);
     return rc == ERR_OK ? store_keep_metas_exact(s->store, s->old, s->new, e) : rc;
@@ -428,7 +486,7 @@ static err_t build_from_old(struct salvage *s, const char *cause, struct err *e)
         errors = more;
     }
     free(errors);
-    if (rc == ERR_OK || rc == ERR_DATA_LOSS || err_is_shortage(rc))
+    if (rc == ERR_OK || rc == ERR_DATA_LOSS || rc == ERR_UNAVAILABLE || err_is_shortage(rc))
         return rc;
     logger_warn(s->store->log_to, "the engine cannot be cloned: copying all its rows",
                 logger_err(e));
@@ -518,6 +576,7 @@ static err_t remove_unfinished(struct storage *store, const char *path, struct e
 
 err_t store_finish_salvage(struct storage *store, struct err *e)
 {
+    assert(store->lock_file != NULL && store->engine == NULL);
     err_t rc = if_present(store, "new", remove_unfinished, e);
     if (rc == ERR_OK)
         rc = if_present(store, "ready", move_old_out, e);
@@ -538,6 +597,7 @@ err_t store_salvage(struct storage *store, const struct err *cause, bool reads_a
     err_t rc =
         cause->code == ERR_DATA_LOSS ? ERR_CORRUPTION : s.ops->open(store->env, &config, &s.old, e);
     bool has_no_rows = rc == ERR_CORRUPTION;
+    s.lacks_order = has_no_rows && !store->doubt.has_order;
     if (rc == ERR_OK) {
         rc = build_from_old(&s, cause->msg, e);
         has_no_rows = rc == ERR_DATA_LOSS;
@@ -546,6 +606,10 @@ err_t store_salvage(struct storage *store, const struct err *cause, bool reads_a
     s.old = NULL;
     if (has_no_rows)
         rc = build(&s, /* errors */ NULL, e);
+    if (rc == ERR_UNAVAILABLE && s.lacks_order)
+        *e = *cause;
+    assert(rc != ERR_OK || store->doubt.has_order ||
+           (!s.lacks_order && store_has_read_wrong_bytes(cause->msg)));
     if (rc == ERR_OK)
         rc = rename_to(store, s.path, "ready", e);
     else

@@ -7,9 +7,11 @@
  *                           [-----]                                  - deleted */
 #include "storage/damage.h"
 
+#include <errno.h>
 #include <fcntl.h>
 #include <glob.h>
 #include <sys/stat.h>
+#include <sys/syscall.h>
 #include <unistd.h>
 
 #include "env/env_ops.h"
@@ -29,6 +31,17 @@ int fsync(int fd)
 int fdatasync(int fd)
 {
     return (void)fd, 0;
+}
+
+static _Atomic ino_t failing_file; /* 0: none */
+static _Atomic int failing_errno;
+
+ssize_t pread(int fd, void *buf, size_t nbytes, off_t offset)
+{
+    struct stat file;
+    if (failing_file != 0 && fstat(fd, &file) == 0 && file.st_ino == failing_file)
+        return errno = failing_errno, -1;
+    return syscall(SYS_pread64, fd, buf, nbytes, offset);
 }
 
 #pragma GCC visibility pop
@@ -95,6 +108,11 @@ static void damage_file(const char *path, enum damage how)
     close(fd);
 }
 
+static void order(struct env *env, const char *dir)
+{
+    must(storage_order_salvage(env, dir, /* running */ NULL, NULL));
+}
+
 /* Damages the data file number `i` of a new store. Returns false if it has fewer. */
 static bool salvage_file(size_t i, enum damage how, unsigned *lost)
 {
@@ -114,6 +132,10 @@ static bool salvage_file(size_t i, enum damage how, unsigned *lost)
     bool exists = i < files.gl_pathc;
     if (exists)
         damage_file(files.gl_pathv[i], how);
+    if (exists && (how == CUT_OFF || how == MISSING)) {
+        CHECK_EQ(solo_open(env, &config, &store, NULL, &e), ERR_UNAVAILABLE);
+        order(env, dir);
+    }
     for (bool restarts = true; restarts; storage_close(store)) {
         CHECK_OK(solo_open(env, &config, &store, NULL, &e), e);
         *lost = count_lost(store);
@@ -186,6 +208,7 @@ TEST(many_damaged_files_are_found_in_one_pass)
         if (stat(files.gl_pathv[i], &file) == 0 && file.st_size > 8000 && ++large > 10)
             damage_file(files.gl_pathv[i], large == 20 ? CUT_OFF : FLIPPED);
     }
+    order(env, dir);
     env->ops = &still;
     CHECK_OK(solo_open(env, &config, &store, NULL, &e), e);
     env->ops = real;
@@ -294,6 +317,8 @@ TEST(a_cut_manifest_costs_no_data_file)
         free(find(&s, "/found", strrchr(path, '/')));
     }
     s.config.has_other_replicas = has_others;
+    CHECK_EQ(solo_open(s.env, &s.config, &s.store, NULL, NULL), ERR_UNAVAILABLE);
+    order(s.env, s.dir);
     must(solo_open(s.env, &s.config, &s.store, NULL, NULL));
     free(find(&s, "/damaged-*/found", strrchr(path, '/')));
     free(find(&s, "/*", "/")); /* no other directory is left */
@@ -310,6 +335,7 @@ TEST(the_older_rows_of_a_cut_manifest_do_not_get_the_newest_applied_index)
     free(cut_off_a_file(&s, /* shortens_log */ false));
     damage_file(states, MISSING); /* as after a compaction whose record is cut off too */
     s.config.has_other_replicas = has_others;
+    order(s.env, s.dir);
     must(solo_open(s.env, &s.config, &s.store, NULL, NULL));
     CHECK_EQ(storage_get_raw(s.store, 1, BYTES("z"), &value, NULL), ERR_DATA_LOSS);
     storage_close(s.store);
@@ -372,6 +398,153 @@ TEST(damage_to_a_replaced_applied_index_costs_nothing)
 {
     CHECK(survives(ENGINE_RAFT_STATE, /* is_replaced */ true));
     CHECK(!survives(ENGINE_RAFT_STATE, /* is_replaced */ false));
+}
+
+/* ---- Errors that may pass ---- */
+
+static err_t get(struct single *s, const char *key)
+{
+    struct buf value = { 0 };
+    err_t rc = storage_get_raw(s->store, 1, BYTES(key), &value, NULL);
+    buf_free(&value);
+    return rc;
+}
+
+static err_t restart(struct single *s)
+{
+    storage_close(s->store);
+    s->store = NULL;
+    return solo_open(s->env, &s->config, &s->store, NULL, NULL);
+}
+
+/* Returns the path of a new data file that has only this key. */
+static char *file_with(struct single *s, const char *key)
+{
+    put_and_flush(s, key);
+    return newest_file(s, ENGINE_DEFAULT);
+}
+
+static void fail_reads(const char *path, int number)
+{
+    struct stat file;
+    CHECK_EQ(stat(path, &file), 0);
+    failing_errno = number;
+    failing_file = file.st_ino;
+}
+
+static bool doubts_after_retry(struct single *s)
+{
+    s->store->doubt.lasts_until = 1;
+    storage_reclaim(s->store, /* disk_full */ false);
+    return storage_is_in_doubt(s->store, NULL);
+}
+
+static void single_free(struct single *s, char *path)
+{
+    failing_file = 0;
+    storage_close(s->store);
+    free(s->dir);
+    free(path);
+}
+
+TEST(a_read_error_that_passes_costs_nothing)
+{
+    static const int errors[] = { EIO, EUCLEAN, EBADMSG, ESTALE };
+    struct single s = single_new();
+    char *path = file_with(&s, "a");
+    put_and_flush(&s, "b");
+    for (size_t i = 0; i < sizeof errors / sizeof *errors; i++) {
+        CHECK_EQ(restart(&s), ERR_OK);
+        fail_reads(path, errors[i]);
+        CHECK_EQ(get(&s, "a"), ERR_UNAVAILABLE);
+        CHECK_EQ(get(&s, "b"), ERR_OK);
+        CHECK(doubts_after_retry(&s) || errors[i] == ESTALE);
+        CHECK_EQ(storage_has_met_damage(s.store), errors[i] == ESTALE); /* it reopens its files */
+        if (i % 2 == 1)
+            CHECK_EQ(restart(&s), ERR_UNAVAILABLE);
+        failing_file = 0;
+        if (i % 2 == 1)
+            CHECK_EQ(restart(&s), ERR_OK);
+        CHECK(!doubts_after_retry(&s));
+        CHECK_EQ(get(&s, "a"), ERR_OK);
+    }
+    single_free(&s, path);
+}
+
+TEST(an_operator_gives_up_a_file_that_stays_unreadable)
+{
+    struct single s = single_new();
+    char *path = file_with(&s, "a");
+    put_and_flush(&s, "z");
+    CHECK_EQ(restart(&s), ERR_OK);
+    fail_reads(path, EIO);
+    CHECK_EQ(get(&s, "a"), ERR_UNAVAILABLE);
+    order(s.env, s.dir);
+    CHECK(doubts_after_retry(&s) && storage_has_met_damage(s.store));
+    CHECK_EQ(restart(&s), ERR_OK);
+    CHECK(get(&s, "a") == ERR_DATA_LOSS && get(&s, "z") == ERR_OK && !store_has_order(s.store));
+    storage_accept_loss(s.store, &(struct storage_range){ .end_unbounded = true, .region = 1 });
+    must(storage_save_holes(s.store, NULL));
+    CHECK_EQ(restart(&s), ERR_OK);
+    CHECK(!doubts_after_retry(&s) && storage_has_kept_files(s.store));
+    free(find(&s, "/kept-*", strrchr(path, '/')));
+    single_free(&s, path);
+}
+
+TEST(wrong_bytes_in_one_file_do_not_cost_another_that_is_unreadable)
+{
+    struct single s = single_new();
+    char *flipped = file_with(&s, "a"), *path = file_with(&s, "z");
+    damage_file(flipped, FLIPPED);
+    CHECK_EQ(restart(&s), ERR_OK);
+    CHECK_EQ(get(&s, "a"), ERR_UNAVAILABLE);
+    fail_reads(path, EIO);
+    CHECK_EQ(restart(&s), ERR_UNAVAILABLE);
+    failing_file = 0;
+    CHECK_EQ(restart(&s), ERR_OK);
+    CHECK(get(&s, "a") == ERR_DATA_LOSS && get(&s, "z") == ERR_OK);
+    free(flipped);
+    single_free(&s, path);
+}
+
+TEST(a_file_that_is_put_back_survives_the_next_start)
+{
+    struct single s = single_new();
+    char *path = file_with(&s, "a"), *away = store_path_join(s.dir, "away");
+    for (unsigned is_given_up = 0; is_given_up < 2; is_given_up++) {
+        CHECK_EQ(rename(path, away), 0);
+        if (is_given_up)
+            order(s.env, s.dir);
+        CHECK_EQ(restart(&s), is_given_up ? ERR_OK : ERR_UNAVAILABLE);
+        storage_close(s.store);
+        s.store = NULL;
+        CHECK_EQ(rename(away, path), 0);
+        CHECK_EQ(restart(&s), ERR_OK);
+        CHECK_EQ(get(&s, "a"), is_given_up ? ERR_DATA_LOSS : ERR_OK);
+    }
+    free(find(&s, "/returned", strrchr(path, '/')));
+    free(away);
+    single_free(&s, path);
+}
+
+TEST(a_wide_bad_block_spares_the_keys_that_its_filter_excludes)
+{
+    struct single s = single_new();
+    for (char key[2] = "a"; key[0] < 'g'; key[0]++)
+        must(storage_put_raw(s.store, 1, BYTES(key), BYTES("old"), NULL));
+    put_and_flush(&s, "g");
+    must(storage_put_raw(s.store, 1, BYTES("a"), BYTES("new"), NULL));
+    must(storage_put_raw(s.store, 1, BYTES("bb"), BYTES("new"), NULL));
+    must(storage_delete_raw(s.store, 1, BYTES("d"), NULL));
+    char *path = file_with(&s, "g");
+    put_and_flush(&s, "a"); /* a newer file has this key */
+    damage_file(path, FLIPPED);
+    store_write_mark(s.store, "DAMAGED", ERR_CORRUPTION, path);
+    CHECK_EQ(restart(&s), ERR_OK);
+    for (char key[2] = "a"; key[0] <= 'g'; key[0]++)
+        CHECK_EQ(get(&s, key), strchr("dg", key[0]) != NULL ? ERR_DATA_LOSS : ERR_OK);
+    CHECK_EQ(get(&s, "bb"), ERR_DATA_LOSS);
+    single_free(&s, path);
 }
 
 TEST_MAIN()

@@ -14,6 +14,7 @@
 #include "base/crc32c.h"
 #include "base/must.h"
 #include "chunk.h"
+#include "storage/damage.h"
 #include "store/store_int.h"
 
 enum { CRC_BYTES = 4, FILE_BYTES_MAX = 1 << 30, FIRST_VERSION = 6 };
@@ -37,6 +38,17 @@ err_t store_read_metas(struct storage *store, struct engine *old, struct saved_m
         rc = store->config.engine->last(old, &last, e);
     ret->is_exact = ret->last_batch != 0 && last >= ret->last_batch;
     return rc;
+}
+
+bool store_next_meta(struct saved_metas *saved, uint64_t *region, struct bytes *meta)
+{
+    enum layout_state kind;
+    for (struct row row; chunk_take_row(&saved->rows, &row);)
+        if (layout_take_raft_state_key(row.key, region, &kind) == ERR_OK && kind == LAYOUT_META) {
+            *meta = row.value;
+            return true;
+        }
+    return false;
 }
 
 /* Appends the rows of `iter` as a chunk, and closes it. */
@@ -150,5 +162,62 @@ err_t store_skip_lost_entries(struct storage *store, const struct storage_region
     if (rc == ERR_OK)
         rc = store_apply_for_recovery(store, apply, e);
     storage_apply_free(apply);
+    return rc;
+}
+
+/* ---- A store that is not open ---- */
+
+/* Notes in the map `bases` after which index the log of each region begins. */
+static err_t note_base(void *bases, const struct wal_place *place, const struct wal_record *record,
+                       struct err *e)
+{
+    (void)place, (void)e;
+    if (record->kind != WAL_COMPACT && record->kind != WAL_SNAPSHOT &&
+        record->kind != WAL_SNAPSHOT_KEEP_LOG)
+        return ERR_OK;
+    raft_index index = record->kind == WAL_COMPACT ? record->compact.index : record->snap.index,
+               *base = map_get_u64(bases, record->region);
+    if (base == NULL) {
+        base = must_calloc(1, sizeof *base);
+        must(map_put_u64(bases, record->region, base, NULL));
+    }
+    *base = index > *base ? index : *base;
+    return ERR_OK;
+}
+
+err_t storage_each_saved_replica(struct env *env, const struct storage_config *config,
+                                 struct storage_ident *ident,
+                                 err_t (*each)(void *user, struct bytes meta, raft_index log_base),
+                                 void *user, struct err *e)
+{
+    struct storage closed = { .env = env, .path = must_strdup(config->path) };
+    char *ident_path = store_path_join(config->path, "IDENT"),
+         *wal_path = store_path_join(config->path, "wal");
+    struct saved_metas saved = { 0 };
+    struct map bases;
+    struct bytes meta;
+    map_init(&bases, env_random_u64(env));
+    err_t rc = ident_read(env, ident_path, ident, e);
+    if (rc == ERR_OK)
+        rc = store_lock_directory(env, config->path, &closed.lock_file, e);
+    if (rc == ERR_OK)
+        rc = store_read_metas(&closed, /* old */ NULL, &saved, e);
+    if (rc == ERR_OK) {
+        struct wal_config log = store_wal_config(config, wal_path, ident->incarnation);
+        rc = wal_open(env, &log, note_base, &bases, &closed.wal, e);
+    }
+    for (uint64_t region; rc == ERR_OK && store_next_meta(&saved, &region, &meta);) {
+        const raft_index *base = map_get_u64(&bases, region);
+        rc = each(user, meta, base != NULL ? *base : 0);
+    }
+    map_for_each(entry, &bases)
+        free(entry->value);
+    map_free(&bases);
+    wal_close(closed.wal);
+    env_file_close(closed.lock_file);
+    buf_free(&saved.file);
+    free(closed.path);
+    free(ident_path);
+    free(wal_path);
     return rc;
 }

@@ -2,7 +2,9 @@
  *
  *   DAMAGED        the engine's error. The next start salvages the engine, and removes the file
  *   SALVAGED       a line for each salvage of the last day: its time in seconds since 1970, and the engine's error
- *   db/damaged-ID  the files of an old engine */
+ *   db/damaged-ID  the files of an old engine
+ *   db/kept-ID     the same after an accepted loss. No release deletes these
+ *   db/returned    data files that were put back after a salvage had given them up */
 #include "storage/damage.h"
 
 #include <assert.h>
@@ -15,6 +17,7 @@
 #include "env/marks.h"
 #include "store/store_int.h"
 
+#define FOR_GOOD_PREFIX "kept-"
 enum { DAY_S = 24 * 60 * 60, SALVAGED_BYTES_MAX = 1 << 20 };
 
 /* ---- Meeting damage ---- */
@@ -22,6 +25,10 @@ enum { DAY_S = 24 * 60 * 60, SALVAGED_BYTES_MAX = 1 << 20 };
 void store_noticed_damage(struct guard *guard, const struct err *e)
 {
     struct storage *store = container_of(guard, struct storage, guard);
+    if (!store_has_read_wrong_bytes(e->msg)) {
+        store_begin_doubt(store, e->msg);
+        return;
+    }
     env_lock_enter(store->failure_lock);
     if (!store->damage.is_met) {
         logger_error(store->log_to, "a file is damaged: the store restarts to salvage its rows",
@@ -44,9 +51,8 @@ struct engine *storage_engine(struct storage *store)
     return store->engine;
 }
 
-/* Reads a file of the store as text. A missing one is empty. */
-static err_t read_text(struct storage *store, const char *name, struct buf *ret, bool *exists,
-                       struct err *e)
+err_t store_read_text(struct storage *store, const char *name, struct buf *ret, bool *exists,
+                      struct err *e)
 {
     char *path = store_path_join(store->path, name);
     err_t rc = env_read_file(store->env, path, SALVAGED_BYTES_MAX, ret, e);
@@ -94,13 +100,26 @@ static err_t record_salvage(struct storage *store, const char *cause, struct err
     must_append(&lines, bytes_from("", 1));
     buf_free(&store->damage.salvaged);
     store->damage.salvaged = lines;
+    if (rc == ERR_OK)
+        rc = store_remove_mark(store, "UNREADABLE", e);
     return rc == ERR_OK ? store_remove_mark(store, "DAMAGED", e) : rc;
+}
+
+static err_t await_order(const struct storage *store, struct err cause, struct err *e)
+{
+    return err_set(
+        e, ERR_UNAVAILABLE,
+        "%s\nThe store keeps its files until other stores confirm that they are intact. Start those, or "
+        "make the file readable. To give it up instead, create the file \"%s/" STORAGE_ORDER "\"",
+        cause.msg, store->path);
 }
 
 static err_t salvage(struct storage *store, const struct err *cause, struct err *e)
 {
     unsigned earlier = recent_salvages(store, NULL, NULL);
     uint64_t began = env_now(store->env);
+    if (!store->doubt.has_order && !store_has_read_wrong_bytes(cause->msg))
+        return await_order(store, *cause, e);
     if (earlier >= store->config.limits.salvages_max)
         return err_set(e, ERR_DATA_LOSS,
                        "its disk is bad: files were damaged %u times within a day, and now again: "
@@ -110,6 +129,8 @@ static err_t salvage(struct storage *store, const struct err *cause, struct err 
     logger_warn(store->log_to, "salvaging the rows of a damaged engine", logger_err(cause));
     /* a disk that fails again has more damage, and each restart would find only one */
     err_t rc = store_salvage(store, cause, earlier + 1 >= STORAGE_BAD_DISK_SALVAGES, e);
+    if (rc == ERR_UNAVAILABLE)
+        return await_order(store, *e, e);
     if (rc == ERR_DATA_LOSS)
         return err_wrap(e, cause->code,
                         "%s\nReplace this replica, or restore the store: it cannot be filled again",
@@ -121,6 +142,13 @@ static err_t salvage(struct storage *store, const struct err *cause, struct err 
     return record_salvage(store, cause->msg, e);
 }
 
+static err_t note_kept_files(void *store, const char *name, bool is_dir)
+{
+    if (is_dir && bytes_starts_with(BYTES(name), BYTES(FOR_GOOD_PREFIX)))
+        ((struct storage *)store)->damage.has_kept_files = true;
+    return ERR_OK;
+}
+
 err_t store_salvage_if_damaged(struct storage *store, const struct err *found, struct err *e)
 {
     struct buf mark = { 0 };
@@ -130,10 +158,14 @@ err_t store_salvage_if_damaged(struct storage *store, const struct err *found, s
     if (rc != ERR_OK || store->config.has_other_replicas == NULL)
         return rc;
     store->damage.may_have_old_files = true;
-    rc = read_text(store, "SALVAGED", &store->damage.salvaged, &exists, e);
+    store->doubt.has_order = store_has_order(store);
+    (void)!env_dir_list(store->env, store->db_path, note_kept_files, store, NULL);
+    rc = store_read_text(store, "SALVAGED", &store->damage.salvaged, &exists, e);
     if (rc == ERR_OK)
-        rc = read_text(store, "DAMAGED", &mark, &exists, e);
-    if (rc == ERR_OK && exists && cause.code == ERR_OK)
+        rc = store_read_text(store, "DAMAGED", &mark, &exists, e);
+    if (rc == ERR_OK && !store_has_read_wrong_bytes((const char *)mark.data))
+        rc = store_remove_mark(store, "DAMAGED", e); /* release 0.6 has written it */
+    else if (rc == ERR_OK && exists && cause.code == ERR_OK)
         err_set(&cause, ERR_CORRUPTION, "%s", (const char *)mark.data);
     buf_free(&mark);
     return rc == ERR_OK && cause.code != ERR_OK ? salvage(store, &cause, e) : rc;
@@ -152,7 +184,7 @@ static err_t find_old_files(void *user, const char *name, bool is_dir)
 void store_remove_old_files(struct storage *store)
 {
     char *name = NULL;
-    if (!store->damage.may_have_old_files ||
+    if (!store->damage.may_have_old_files || store->doubt.is_on || store->damage.is_met ||
         (storage_has_holes(store) && !store->damage.is_covered) ||
         env_dir_list(store->env, store->db_path, find_old_files, &name, NULL) != ERR_OK)
         return;
@@ -167,9 +199,86 @@ void store_remove_old_files(struct storage *store)
     free(name);
 }
 
-void storage_release_old_files(struct storage *store)
+void storage_release_old_files(struct storage *store, bool are_released)
 {
-    store->damage.is_covered = true;
+    store->damage.is_covered = are_released;
+}
+
+static err_t keep_for_good(void *user, const char *name, bool is_dir)
+{
+    struct storage *store = user;
+    if (!is_dir || !bytes_starts_with(BYTES(name), BYTES(STORE_KEPT_PREFIX)))
+        return ERR_OK;
+    char *from = store_path_join(store->db_path, name),
+         *to = must_format("%s/" FOR_GOOD_PREFIX "%s", store->db_path,
+                           name + strlen(STORE_KEPT_PREFIX));
+    err_t rc = env_rename(store->env, from, to, NULL);
+    if (rc == ERR_OK)
+        logger_warn(store->log_to,
+                    "old files may have keys that were given up: they stay until you delete them",
+                    logger_text("path", to));
+    free(from);
+    free(to);
+    return rc;
+}
+
+bool storage_keep_old_files(struct storage *store)
+{
+    err_t rc = ERR_OK;
+    if (store->damage.may_have_old_files &&
+        (rc = env_dir_list(store->env, store->db_path, keep_for_good, store, NULL)) == ERR_OK)
+        rc = env_dir_sync(store->env, store->db_path, NULL);
+    if (rc != ERR_OK) {
+        logger_error(store->log_to, "could not rename the old files: trying again",
+                     logger_text("error", err_name(rc)));
+        return false;
+    }
+    store->damage.may_have_old_files = false;
+    store->damage.has_kept_files = true;
+    return true;
+}
+
+bool storage_has_kept_files(const struct storage *store)
+{
+    return store->damage.has_kept_files;
+}
+
+/* The open has deleted each data file that the engine does not know. Saves one that has caused a salvage. */
+static err_t keep_if_returned(void *user, const char *name, bool is_dir)
+{
+    struct storage *store = user;
+    const char *db = store->db_path;
+    uint64_t size;
+    if (strstr(name, ".sst") == NULL ||
+        strstr((const char *)store->damage.salvaged.data, name) == NULL)
+        return ERR_OK;
+    char *live = store_path_join(db, name), *link = must_format("%s/" ENGINE_FOUND "/%s", db, name),
+         *dir = store_path_join(db, "returned"), *to = store_path_join(dir, name);
+    err_t rc = env_stat(store->env, live, &is_dir, &size, NULL);
+    if (rc == ERR_NOT_FOUND) {
+        logger_warn(store->log_to, "a file is back after it was given up: it is kept, but not used",
+                    logger_text("path", to));
+        (void)!env_mkdir(store->env, dir, NULL);
+        if ((rc = env_rename(store->env, link, to, NULL)) == ERR_OK)
+            rc = env_dir_sync(store->env, dir, NULL);
+    }
+    free(live);
+    free(link);
+    free(dir);
+    free(to);
+    return rc;
+}
+
+err_t store_remove_found(struct storage *store, struct err *e)
+{
+    assert(store->wal != NULL && store->damage.cause.code != ERR_DATA_LOSS);
+    char *found = store_path_join(store->db_path, ENGINE_FOUND);
+    err_t rc = ERR_OK;
+    if (store->damage.salvaged.len <= 1 ||
+        env_dir_list(store->env, found, keep_if_returned, store, NULL) == ERR_OK)
+        rc = store_remove_tree(store->env, found, e);
+    free(found);
+    return rc;
 }
 
 /* ---- Holes ---- */
@@ -231,6 +340,8 @@ void storage_accept_loss(struct storage *store, const struct storage_range *rang
     struct buf holes = { 0 }, left = { 0 };
     struct range_part hole;
     struct err lost;
+    if (!storage_keep_old_files(store))
+        return;
     guard_copy_holes(&store->guard, &holes);
     store_remove_holes(store, range);
     guard_copy_holes(&store->guard, &left);

@@ -440,6 +440,11 @@ err_t engine_mem_damage(struct engine *engine, enum engine_family family, struct
     return mem_damage_add(&engine->damage, &(struct range_part){ family, start, end }, e);
 }
 
+void engine_mem_fail_reads(struct engine *engine, unsigned families)
+{
+    engine->damage.unreadable = families;
+}
+
 bool engine_mem_compact(struct engine *engine)
 {
     return engine->damage.is_compacted = engine->damage.blocks.len > 0;
@@ -714,7 +719,7 @@ static void mem_iter_skip(struct engine_iter *iter, struct bytes key)
 static err_t mem_iter_error(struct engine_iter *iter, struct err *e)
 {
     if (iter->rc == ERR_CORRUPTION)
-        return mem_damage_error(iter->family, e);
+        return mem_damage_error(&iter->engine->damage, iter->family, e);
     return iter->rc == ERR_OK ? ERR_OK : err_set(e, iter->rc, "a scan ended early");
 }
 

@@ -21,3 +21,6 @@ MUST_USE err_t engine_mem_damage(struct engine *engine, enum engine_family famil
                                  struct bytes start, struct bytes end, struct err *e);
 /* Lets a compaction meet a bad block, so that all writes fail until the engine is closed. False: there is none. */
 bool engine_mem_compact(struct engine *engine);
+/* Until the next call or the close, reads of these families fail with an I/O error of the file CURRENT. Bit i stands
+ * for family i. */
+void engine_mem_fail_reads(struct engine *engine, unsigned families);

@@ -57,17 +57,12 @@ static bool is_failed_sync(const char *text)
     return strstr(text, "While fdatasync") != NULL || strstr(text, "While fsync") != NULL;
 }
 
-/* True if a file has wrong content, or a data file is missing or has a bad sector. RocksDB also calls it corruption if
- * it may not look at a file. */
+/* True if a file has wrong content, or cannot be read for whatever reason. ESTALE comes without its operation. */
 static bool is_damage(const char *text)
 {
-    bool is_read = strstr(text, "While pread") != NULL || strstr(text, "for random read") != NULL ||
-                   (strstr(text, "/MANIFEST-") != NULL && strstr(text, "reading") != NULL),
-         is_lost = strstr(text, "No such file") != NULL ||
-                   strstr(text, "Input/output error") != NULL ||
-                   strstr(text, "Bad message") != NULL; /* a checksum of the file system */
-    return begins_with(text, "Corruption") ? is_lost || strstr(text, "IO error") == NULL
-                                           : is_read && is_lost;
+    return begins_with(text, "Corruption") || strstr(text, "While pread") != NULL ||
+           strstr(text, "While prefetching") != NULL || strstr(text, "for random read") != NULL ||
+           strstr(text, " sequentially") != NULL || strstr(text, "Stale file handle") != NULL;
 }
 
 /* Finds the kind of an error in its text: RocksDB's C API returns nothing else. */
@@ -95,6 +90,9 @@ static err_t error_kind(const char *text)
 
 err_t engine_rocks_error(struct err *e, char *text, const char *what)
 {
+    char *ending = strstr(text, ".ldb:"); /* RocksDB names a missing data file as LevelDB would */
+    if (ending != NULL)
+        memcpy(ending, ".sst:", sizeof ".sst:" - 1);
     err_t rc = err_set(e, error_kind(text), "%s: RocksDB: %s", what, text);
     rocksdb_free(text);
     return rc;

@@ -96,11 +96,20 @@ static err_t link_file(const char *from, const char *to, const char *name, struc
     return rc == ERR_NOT_FOUND ? ERR_CORRUPTION : rc;
 }
 
-static err_t keep_file(void *db, const char *name, bool is_dir)
+struct keeping {
+    const char *db;
+    bool is_retry; /* an earlier start has failed, and its links are still there */
+};
+
+/* A store may retry its start for days. The text logs and manifests of these attempts must not pile up. */
+static err_t keep_file(void *user, const char *name, bool is_dir)
 {
-    char *old = must_format("%s/%s", (char *)db, name),
-         *new = must_format("%s/" ENGINE_FOUND "/%s", (char *)db, name);
-    if (!is_dir)
+    const struct keeping *k = user;
+    char *old = must_format("%s/%s", k->db, name),
+         *new = must_format("%s/" ENGINE_FOUND "/%s", k->db, name);
+    if (bytes_starts_with(BYTES(name), BYTES("LOG.old.")))
+        (void)unlink(old);
+    else if (!is_dir && (!k->is_retry || strstr(name, ".sst") != NULL))
         (void)!link(old, new); /* the file of an earlier start stays */
     free(old);
     free(new);
@@ -110,8 +119,8 @@ static err_t keep_file(void *db, const char *name, bool is_dir)
 void engine_rocks_keep_files(struct engine *engine)
 {
     char *path = must_format("%s/" ENGINE_FOUND, engine->path);
-    (void)!env_mkdir(engine->env, path, NULL);
-    (void)!env_dir_list(engine->env, engine->path, keep_file, engine->path, NULL);
+    struct keeping k = { engine->path, env_mkdir(engine->env, path, NULL) == ERR_ALREADY_EXISTS };
+    (void)!env_dir_list(engine->env, engine->path, keep_file, &k, NULL);
     (void)!env_dir_sync(engine->env, path, NULL); /* RocksDB syncs the parent */
     free(path);
 }

@@ -32,9 +32,18 @@ err_t mem_damage_add(struct mem_damage *damage, const struct range_part *block, 
     return save(damage->env, damage->dir, buf_bytes(&damage->blocks), e);
 }
 
-err_t mem_damage_error(enum engine_family family, struct err *e)
+static err_t bad_block(enum engine_family family, struct err *e)
 {
     return err_set(e, ERR_CORRUPTION, "a bad block in the file <%s>", engine_family_name(family));
+}
+
+err_t mem_damage_error(const struct mem_damage *damage, enum engine_family family, struct err *e)
+{
+    struct range_part block;
+    if (!holes_find(buf_bytes(&damage->blocks), &(struct range_part){ .family = family },
+                    /* down */ false, &block))
+        return err_set(e, ERR_CORRUPTION, "IO error: %s/CURRENT: injected", damage->dir);
+    return bad_block(family, e);
 }
 
 err_t mem_damage_check(const struct mem_damage *damage, struct range_part keys, bool includes_end,
@@ -42,6 +51,8 @@ err_t mem_damage_check(const struct mem_damage *damage, struct range_part keys, 
 {
     struct range_part block;
     struct buf after = { 0 };
+    if (damage->unreadable >> keys.family & 1)
+        return mem_damage_error(damage, keys.family, e);
     if (damage->blocks.len == 0)
         return ERR_OK;
     if (includes_end) {
@@ -51,14 +62,14 @@ err_t mem_damage_check(const struct mem_damage *damage, struct range_part keys, 
     }
     bool is_bad = holes_find(buf_bytes(&damage->blocks), &keys, /* down */ false, &block);
     buf_free(&after);
-    return is_bad ? mem_damage_error(keys.family, e) : ERR_OK;
+    return is_bad ? bad_block(keys.family, e) : ERR_OK;
 }
 
 err_t mem_damage_check_compaction(const struct mem_damage *damage, struct err *e)
 {
     struct bytes blocks = buf_bytes(&damage->blocks);
     struct range_part first;
-    return damage->is_compacted && holes_next(&blocks, &first) ? mem_damage_error(first.family, e)
+    return damage->is_compacted && holes_next(&blocks, &first) ? bad_block(first.family, e)
                                                                : ERR_OK;
 }
 
@@ -69,7 +80,7 @@ err_t mem_damage_clone(const struct mem_damage *damage, const char *dir, const c
     must_append(&shared, buf_bytes(&damage->blocks));
     for (struct range_part file = { 0 }; file.family < ENGINE_FAMILIES; file.family++) {
         struct err named;
-        (void)mem_damage_error(file.family, &named);
+        (void)bad_block(file.family, &named);
         if (strstr(errors, named.msg) == NULL)
             continue;
         (void)holes_add(spans, &file);

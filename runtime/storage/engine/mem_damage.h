@@ -9,6 +9,7 @@ struct mem_damage {
     char *dir;
     struct buf blocks; /* as a set of holes */
     bool is_compacted;
+    unsigned unreadable; /* engine_mem_fail_reads() */
 };
 
 /* Call mem_damage_free() also after an error. */
@@ -19,7 +20,7 @@ MUST_USE err_t mem_damage_add(struct mem_damage *damage, const struct range_part
                               struct err *e);
 
 /* Returns ERR_CORRUPTION, with a text that names the family's file. */
-err_t mem_damage_error(enum engine_family family, struct err *e);
+err_t mem_damage_error(const struct mem_damage *damage, enum engine_family family, struct err *e);
 /* These two return that error if the keys touch a bad block, and if a compaction has met one. */
 err_t mem_damage_check(const struct mem_damage *damage, struct range_part keys, bool includes_end,
                        struct err *e);

@@ -4,9 +4,11 @@
  *   close     flush of the engine, clean mark as the log's last record, WATERMARK
  *   failure   stops all writes; writes PANIC with the reason, unless it is a shortage */
 #include <assert.h>
+#include <errno.h>
 #include <stdlib.h>
 
 #include "base/must.h"
+#include "storage/damage.h"
 #include "store_int.h"
 
 char *store_path_join(const char *path, const char *name)
@@ -92,7 +94,8 @@ err_t store_remove_mark(struct storage *store, const char *name, struct err *e)
 err_t store_fail(struct storage *store, err_t rc, struct err *e)
 {
     assert(rc != ERR_OK);
-    bool damage = !err_is_shortage(rc) && !(rc == ERR_UNAVAILABLE && store->damage.is_met);
+    bool is_read = rc == ERR_UNAVAILABLE && (store->damage.is_met || store->doubt.lasts_until != 0);
+    bool damage = !err_is_shortage(rc) && !is_read;
     /* A shortage code would tell the caller that its write was not applied. Here the write may have been applied, so
      * the caller gets ERR_IO. */
     if (!damage)
@@ -226,13 +229,18 @@ static err_t open_engine(struct storage *store, struct err *e)
     bool has_files = false; /* an empty db/ may be a volume that is not mounted */
     if (rc == ERR_DATA_LOSS)
         (void)!env_dir_list(store->env, store->db_path, note_file, &has_files, NULL);
+    if (rc == ERR_CORRUPTION && strstr(e->msg, strerror(EACCES)) != NULL)
+        return ERR_PERMISSION_DENIED; /* the files have the wrong owner, which no salvage corrects */
     if (rc == ERR_CORRUPTION || has_files)
         store->damage.cause = *e;
     if (rc != ERR_OK)
         return rc;
     store->guard.noticed = store->config.has_other_replicas != NULL ? store_noticed_damage : NULL;
     store->ops = &store->guard.ops;
-    return guard_open(&store->guard, store->env, store->config.engine, store->engine, e);
+    rc = store_resume_doubt(store, e);
+    return rc == ERR_OK
+               ? guard_open(&store->guard, store->env, store->config.engine, store->engine, e)
+               : rc;
 }
 
 /* Locks the directory, checks its marks, and opens the engine. Then recovers from the log. `damage`: as for
@@ -308,7 +316,7 @@ static void store_free(struct storage *store)
     system_close(store->system);
     namespaces_close(store->namespaces);
     if (store->engine != NULL)
-        store->ops->close(store->engine);
+        store->config.engine->close(store->engine);
     guard_close(&store->guard);
     buf_free(&store->damage.salvaged);
     wal_close(store->wal);
@@ -381,6 +389,10 @@ static err_t try_open(struct env *env, const struct storage_config *config, stru
         rc = store_save_metas(store, /* is_exact */ false, e);
     }
     *damage = store->damage.cause;
+    if (store->doubt.has_order && rc == ERR_OK)
+        rc = store_remove_mark(store, STORAGE_ORDER, e);
+    else if (store->doubt.has_order && damage->code == ERR_OK) /* no further attempt follows */
+        (void)!store_remove_mark(store, STORAGE_ORDER, NULL);
     if (rc != ERR_OK) {
         err_wrap(e, rc, "could not open store \"%s\"", store->path);
         store_free(store);

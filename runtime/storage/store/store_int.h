@@ -106,9 +106,16 @@ struct storage {
          * entries */
         struct err cause;
         struct buf salvaged; /* the file SALVAGED, and a 0 */
-        bool may_have_old_files;
-        _Atomic bool is_covered;  /* storage_release_old_files() */
-    } damage;                     /* store_damage.c */
+        _Atomic bool may_have_old_files, has_kept_files;
+        _Atomic bool is_covered; /* storage_release_old_files() */
+    } damage;                    /* store_damage.c */
+    struct {
+        _Atomic bool is_on;
+        _Atomic uint64_t
+            lasts_until;          /* env_now(), at least; 0: no read has failed since the start */
+        struct err cause;         /* needs `failure_lock` */
+        bool has_order;           /* this start has found the file STORAGE_ORDER */
+    } doubt;                      /* doubt.c */
     struct env_lock *saving_lock; /* saved_metas.c */
     bool has_saved_metas;         /* the file REGIONS is there */
 
@@ -150,6 +157,11 @@ MUST_USE err_t store_remove_tree(struct env *env, const char *path, struct err *
 
 #define STORE_KEPT_PREFIX "damaged-" /* of the directories in db/ that have old engines */
 void store_noticed_damage(struct guard *guard, const struct err *e);
+/* Reads a file of the store as text. A missing one is empty. */
+MUST_USE err_t store_read_text(struct storage *store, const char *name, struct buf *ret,
+                               bool *exists, struct err *e);
+/* Deletes the links in ENGINE_FOUND. The log must have all that the engine lacks. */
+MUST_USE err_t store_remove_found(struct storage *store, struct err *e);
 /* Before the engine is opened. `found`: the `damage.cause` of an attempt to open the store; {0}: there was none. */
 MUST_USE err_t store_salvage_if_damaged(struct storage *store, const struct err *found,
                                         struct err *e);
@@ -158,10 +170,22 @@ void store_remove_old_files(struct storage *store);
 /* For a replica whose rows are about to be deleted. The log must already say so. */
 void store_remove_holes(struct storage *store, const struct storage_range *range);
 
+/* doubt.c */
+
+/* For the text of an engine's ERR_CORRUPTION. False: bytes could not be read, which may pass. */
+bool store_has_read_wrong_bytes(const char *error);
+void store_begin_doubt(struct storage *store, const char *error);
+/* After the engine has opened. If the last run's error persists and a salvage is ordered, fails with `damage.cause`. */
+MUST_USE err_t store_resume_doubt(struct storage *store, struct err *e);
+/* BULK lane, about once a second. */
+void store_retry_read(struct storage *store);
+bool store_has_order(struct storage *store);
+
 /* salvage.c: for an engine that is not open */
 
 /* `cause`: as in `damage`. `reads_all`: looks for damage in all other files, however long that takes. ERR_DATA_LOSS:
- * nothing was changed, because the store would have to be filled again, and cannot. */
+ * nothing was changed, because the store would have to be filled again, and cannot. ERR_UNAVAILABLE: nothing was
+ * changed, because that needs an order. */
 MUST_USE err_t store_salvage(struct storage *store, const struct err *cause, bool reads_all,
                              struct err *e);
 /* Completes or undoes a salvage that was interrupted. */
@@ -184,6 +208,8 @@ struct saved_metas {
 /* ERR_NOT_FOUND; ERR_CORRUPTION. */
 MUST_USE err_t store_read_metas(struct storage *store, struct engine *old, struct saved_metas *ret,
                                 struct err *e);
+/* Takes the next meta from `saved->rows`. False: there is none. */
+bool store_next_meta(struct saved_metas *saved, uint64_t *region, struct bytes *meta);
 /* In an engine that has only saved metas: lets the region continue where its log begins. */
 MUST_USE err_t store_skip_lost_entries(struct storage *store,
                                        const struct storage_region_state *group, struct err *e);

@@ -319,10 +319,7 @@ static err_t read_log(struct storage *store, struct recovery *recovery, struct e
     if (rc != ERR_OK)
         return rc;
     wal_index_begin_segment(&store->wal_index, wal_segment(store->wal));
-    /* the log has all that the engine lacks */
-    char *found = store_path_join(store->db_path, ENGINE_FOUND);
-    rc = store_remove_tree(store->env, found, e);
-    free(found);
+    rc = store_remove_found(store, e);
     return err_is_shortage(rc) ? ERR_OK : rc;
 }
 

@@ -17,6 +17,7 @@ void storage_reclaim(struct storage *store, bool disk_full)
     }
     store_erase_cleared(store);
     store_remove_old_files(store);
+    store_retry_read(store);
     r->disk_full = disk_full;
     store->ops->reclaim(store->engine, r);
     if (r->lacks_bytes > 0 && !lacked_room)
