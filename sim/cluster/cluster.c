@@ -9,10 +9,13 @@
 #include "base/container.h"
 #include "base/duration.h"
 #include "base/must.h"
+#include "first_config.h"
+#include "node/evidence.h"
 #include "node/heat.h"
 #include "sim_invariants/invariants.h"
 #include "sim_storm/limits.h"
 #include "sim_storm/promise.h"
+#include "storage/damage.h"
 #include "txn/change.h"
 #include "txn/limits.h"
 
@@ -21,20 +24,8 @@ enum { MACHINES_MAX = SIM_CLUSTER_NODES_MAX + SIM_CLUSTER_CLIENTS_MAX, PPM = 100
 /* Interval of check_machine(). */
 static const uint64_t check_interval_ns = 20 * MS;
 
-/* Small sizes, so that in an hour of virtual time many segments of the log fill up, many memtables are written, and
- * many replicas need snapshots. */
-enum {
-    SEGMENT_BYTES = 256 << 10,
-    LAG_MAX = 200, /* entries: a replica that lags further gets a snapshot */
-    MEMTABLE_BYTES = 4 << 10,
-    BALLAST_BYTES = 16 << 10,
-    SPARE_SEGMENTS = 1,
-};
-
 /* MACHINE_CRASHED: as MACHINE_DOWN, but `node` and `world` still have to be freed. */
 enum machine_state { MACHINE_DOWN, MACHINE_UP, MACHINE_CRASHED, MACHINE_JOINING };
-
-enum { DOWN_MS = 60000 }; /* a store that is down for longer loses its replicas to other stores */
 
 struct machine { /* machine of a node */
     struct sim_cluster *cluster;
@@ -59,6 +50,9 @@ struct machine { /* machine of a node */
     enum node_exit exit_code;
     struct node_options options; /* of the current start */
     struct node_join_init join;
+    /* After a read error a start begins with an inquiry. Meanwhile the machine counts as joining. */
+    bool inquires;
+    struct node_inquiry *inquiry;
     bool join_ended; /* `join_rc` has the result */
     err_t join_rc;
     uint64_t start_at;     /* true time of the next start, while down or crashed */
@@ -308,6 +302,7 @@ static void handle_exit(struct machine *m)
     sim_cluster_trace(c, m->name, "ended with %d", (int)m->exit_code);
     *(clean ? &c->counts.exits_clean : &c->counts.exits_failed) += 1;
     invariants_forget(m->cluster->config.invariants, m->world);
+    m->inquires = !clean && storage_is_in_doubt(node_storage(m->node), NULL);
     node_close(m->node);
     sim_world_close(m->world);
     m->node = NULL;
@@ -453,6 +448,7 @@ static err_t open_node(struct machine *m, struct err *e)
 {
     enum node_exit code = NODE_EXIT_CLEAN;
     err_t rc = node_open(&m->options, &m->node, &code, e);
+    m->inquires = rc == ERR_UNAVAILABLE;
     if (rc != ERR_OK)
         return start_failed(m, rc, e);
     if (m->day_limits.bytes != 0)
@@ -475,6 +471,14 @@ static void join_done(struct node_join_init *join, err_t rc)
     m->join_rc = rc;
 }
 
+static void end_inquiry(void *user)
+{
+    struct machine *m = user;
+    node_inquiry_free(m->inquiry);
+    m->inquiry = NULL;
+    join_done(&m->join, ERR_OK);
+}
+
 /* Called when a join has ended: starts the node, or after an error schedules another join. */
 static void finish_joining(struct machine *m)
 {
@@ -490,6 +494,8 @@ static void finish_joining(struct machine *m)
 /* Crashes the machine of a node that is joining, and frees its sim_world. */
 static void stop_joining(struct machine *m)
 {
+    if (m->inquiry != NULL)
+        end_inquiry(m);
     if (!m->join_ended)
         node_init_join_stop(&m->join);
     sim_world_crash(m->world, SIM_CRASH_RANDOM);
@@ -514,6 +520,12 @@ err_t sim_cluster_start(struct sim_cluster *c, unsigned node, struct err *e)
         m->state = MACHINE_JOINING;
         m->join = (struct node_join_init){ .options = m->options, .done = join_done };
         node_init_join(&m->join);
+        return ERR_OK;
+    }
+    if (m->initialised && m->inquires) {
+        m->join_ended = false;
+        m->state = MACHINE_JOINING;
+        m->inquiry = node_inquiry_begin(&m->options, end_inquiry, m);
         return ERR_OK;
     }
     err_t rc = m->initialised ? ERR_OK : node_init(&m->options, e);
@@ -715,49 +727,6 @@ struct env *sim_cluster_client_env(struct sim_cluster *c, unsigned client)
 
 /* ---- Create and free ----------------------------------------------------------------------------------------- */
 
-/* Sets the config of a node, with the small sizes at the top of this file (SEGMENT_BYTES, ...) and the addresses of the
- * initial members. */
-static void set_config(struct machine *m)
-{
-    const struct sim_cluster *c = m->cluster;
-    struct config *config = &m->config;
-    config_defaults(config);
-    strcpy(config->data_dir, "/store");
-    if (m->index == sim_cluster_gateway(c))
-        strcpy(config->role, "gateway");
-    config->allow_remote = true;
-    config->http.address[0] = '\0';
-    strcpy(config->console.address, "off");
-    config->storage.segment_bytes = SEGMENT_BYTES;
-    config->region.behind_max = LAG_MAX;
-    config->storage.spare_segments = SPARE_SEGMENTS;
-    config->storage.ballast_bytes = BALLAST_BYTES;
-    config->init.store_id = m->index + 1;
-    snprintf(config->init.cluster_id, sizeof config->init.cluster_id, "%032" PRIx64,
-             c->config.seed);
-    snprintf(config->address, sizeof config->address, "10.0.0.%u:7700", m->index + 1);
-    if (c->config.redis)
-        snprintf(config->redis.address, sizeof config->redis.address, "10.0.0.%u:6379",
-                 m->index + 1);
-    unsigned initial_members = c->config.nodes - c->config.joiners;
-    for (unsigned i = 0; i < initial_members; i++) {
-        struct config_store *s = &config->cluster.stores[i];
-        s->id = i + 1;
-        snprintf(s->address, sizeof s->address, "10.0.0.%u:7700", i + 1);
-        /* a joiner gets the addresses in `join`, separated by commas */
-        if (m->index >= initial_members)
-            snprintf(config->cluster.join + strlen(config->cluster.join),
-                     sizeof config->cluster.join - strlen(config->cluster.join), "%s%s",
-                     i > 0 ? "," : "", s->address);
-    }
-    /* neither a joiner nor a node that founds a cluster alone has a list of members */
-    config->cluster.count =
-        initial_members == 1 || m->index >= initial_members ? 0 : initial_members;
-    config->policy.params.items[config->policy.params.count++] = (struct config_param){
-        .script = "placement", .name = "max_down_ms", .kind = CONFIG_PARAM_NUMBER, .number = DOWN_MS
-    };
-}
-
 /* Gives a node random limits: the nodes of a cluster may be configured differently. */
 static void randomize_limits(struct machine *m)
 {
@@ -821,7 +790,7 @@ static void machine_new(struct sim_cluster *c, unsigned i)
     m->disk = sim_disk_new(prng_u64(&c->prng));
     m->memtable_bytes = MEMTABLE_BYTES;
     m->txn_limits = txn_limits_default;
-    set_config(m);
+    first_config(&c->config, i, i == sim_cluster_gateway(c), &m->config);
     if (c->config.random_limits)
         randomize_limits(m);
     if (c->config.trace != NULL)

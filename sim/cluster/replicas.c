@@ -32,12 +32,21 @@ void replicas_damage(struct sim_cluster *c, unsigned node, struct prng *prng)
                              has_namespaces ? bytes_from(end, 5) : (struct bytes){ 0 }, NULL);
 }
 
+void replicas_withhold(struct sim_cluster *c, unsigned node, err_t rc, unsigned families)
+{
+    sim_disk_return_files(sim_cluster_disk(c, node));
+    sim_disk_withhold(sim_cluster_disk(c, node), "/store/db/CURRENT", rc);
+    if (sim_cluster_is_up(c, node))
+        engine_mem_fail_reads(storage_engine(node_storage(sim_cluster_node(c, node))), families);
+}
+
 bool replicas_are_whole(struct sim_cluster *c, unsigned node)
 {
     if (!sim_cluster_is_up(c, node))
         return false;
     struct storage *store = node_storage(sim_cluster_node(c, node));
-    return !engine_mem_compact(storage_engine(store)) && !storage_has_holes(store);
+    return !engine_mem_compact(storage_engine(store)) && !storage_has_holes(store) &&
+           !storage_is_in_doubt(store, NULL);
 }
 
 /* ---- Checks -------------------------------------------------------------------------------------------------- */

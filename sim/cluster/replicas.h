@@ -16,6 +16,9 @@ bool replicas_have_sleeping_learner(struct sim_cluster *c);
 
 /* Gives the engine of a node that is up a random bad block. */
 void replicas_damage(struct sim_cluster *c, unsigned node, struct prng *prng);
+/* Makes the file of a node's engine fail to open with `rc`, and a running engine fail to read these families (bit i
+ * stands for family i). No byte changes. ERR_OK and 0 end that. */
+void replicas_withhold(struct sim_cluster *c, unsigned node, err_t rc, unsigned families);
 /* Returns true if the node is up, and has no bad block and no hole. Otherwise a compaction meets its bad block. */
 bool replicas_are_whole(struct sim_cluster *c, unsigned node);
 

@@ -133,3 +133,7 @@ MUST_USE err_t sim_disk_zero_bytes(struct sim_disk *disk, const char *path, uint
 MUST_USE err_t sim_disk_truncate_file(struct sim_disk *disk, const char *path, uint64_t size);
 /* Removes the name from the current and the durable state, as if a directory block were lost. */
 MUST_USE err_t sim_disk_remove_name(struct sim_disk *disk, const char *path);
+/* Until sim_disk_return_files(), opening this file fails with `rc`, also under a new name. With ERR_NOT_FOUND so does
+ * env_stat(). No byte changes. Does nothing if there is no such file. */
+void sim_disk_withhold(struct sim_disk *disk, const char *path, err_t rc);
+void sim_disk_return_files(struct sim_disk *disk);

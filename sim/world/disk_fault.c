@@ -155,3 +155,16 @@ void disk_take_time(struct sim_disk *disk, const char *path, uint64_t min_ns)
     if (disk->host.elapsed != NULL)
         disk->host.elapsed(disk->host.user, ns);
 }
+
+void sim_disk_withhold(struct sim_disk *disk, const char *path, err_t rc)
+{
+    struct disk_inode *inode = disk_find(disk, path);
+    if (inode != NULL)
+        inode->withheld = rc;
+}
+
+void sim_disk_return_files(struct sim_disk *disk)
+{
+    list_for_each(node, &disk->inodes)
+        container_of(node, struct disk_inode, link)->withheld = ERR_OK;
+}

@@ -51,6 +51,7 @@ struct disk_inode {
     unsigned watched;               /* number of watches on this directory */
     uint64_t last_offset, last_len; /* range of the last write, if `written` */
     bool written;
+    err_t withheld;          /* sim_disk_withhold() */
     struct disk_inode *copy; /* this inode in the copy that sim_disk_copy() is making */
 };
 

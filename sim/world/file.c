@@ -47,6 +47,8 @@ err_t sim_file_open(struct env *env, const char *path, unsigned flags, struct en
     if (rc != ERR_OK)
         return rc;
     struct disk_inode *inode = disk_find(disk_of(env), path);
+    if (inode != NULL && inode->withheld != ERR_OK)
+        return err_set(e, inode->withheld, "could not open \"%s\": injected", path);
     if (inode == NULL && !(flags & ENV_OPEN_CREATE))
         return err_set(e, ERR_NOT_FOUND, "could not open \"%s\": no such file or directory", path);
     if (inode != NULL && (flags & ENV_OPEN_CREATE) && (flags & ENV_OPEN_EXCL))
@@ -209,7 +211,7 @@ err_t sim_file_stat(struct env *env, const char *path, bool *is_dir, uint64_t *s
     if (rc != ERR_OK)
         return rc;
     struct disk_inode *inode = disk_find(disk_of(env), path);
-    if (inode == NULL)
+    if (inode == NULL || inode->withheld == ERR_NOT_FOUND)
         return err_set(e, ERR_NOT_FOUND, "\"%s\": no such file or directory", path);
     *is_dir = inode->is_dir;
     *size = inode->current.len;

@@ -181,9 +181,37 @@ static void end_space(struct nemesis *n, struct attack *a)
     sim_disk_set_capacity(sim_cluster_disk(n->c, a->node), /* the default */ 0);
 }
 
+/* Such a run changes no byte, so it must lose no row, however many stores it strikes. */
+static bool has_passing_damage(const struct nemesis *n)
+{
+    return sim_cluster_config(n->c)->seed / 23 % 2 == 1;
+}
+
+/* The engine's file vanishes or cannot be read: on one node, on all others, or on all. */
+static bool begin_passing_damage(struct nemesis *n, struct attack *a)
+{
+    enum { ONE, OTHERS, ALL };
+    uint64_t victims = random_between(a, ONE, ALL);
+    err_t rc = prng_chance(&a->prng, 2, 3) ? ERR_NOT_FOUND : ERR_IO;
+    unsigned families = (unsigned)prng_below(&a->prng, 1u << ENGINE_FAMILIES);
+    if (prng_chance(&a->prng, 1, 2)) /* few writes read this one, so the nodes keep running */
+        families = 1u << ENGINE_DEFAULT;
+    a->ends_at += random_time(a, 0, 20 * SECOND);
+    for (unsigned i = 0; i < node_count(n); i++) {
+        if (victims == (i == a->node ? OTHERS : ONE))
+            continue;
+        replicas_withhold(n->c, i, rc, families);
+        if (prng_chance(&a->prng, 1, 4))
+            sim_cluster_crash(n->c, i, SIM_CRASH_KILL, SECOND);
+    }
+    return true;
+}
+
 /* Gives the engine a bad block. A region needs a whole voter, so the last victim must have healed. */
 static bool begin_damage(struct nemesis *n, struct attack *a)
 {
+    if (has_passing_damage(n))
+        return begin_passing_damage(n, a);
     if (n->counts[DAMAGE] > 0 && !replicas_are_whole(n->c, n->damaged))
         a->node = n->damaged;
     if (!sim_cluster_is_up(n->c, a->node))
@@ -196,6 +224,8 @@ static bool begin_damage(struct nemesis *n, struct attack *a)
 
 static void end_damage(struct nemesis *n, struct attack *a)
 {
+    for (unsigned i = 0; i < node_count(n); i++)
+        replicas_withhold(n->c, i, ERR_OK, /* families */ 0);
     (void)replicas_are_whole(n->c, a->node);
 }
 
@@ -642,7 +672,7 @@ const struct kind nemesis_kinds[NEMESIS_KINDS] = {
     [PAUSE] = { "pause", begin_pause, end_pause, -1,
                 "a machine and its clocks stop for up to 15 s; in seeds with region.lease_reads = false" },
     [DAMAGE] = { "damage", begin_damage, end_damage, -1,
-                 "a node's engine has a bad block, which a read or a compaction meets" },
+                 "an engine has a bad block; or files of some or all engines vanish or fail for a while" },
     [JUMP] = { "jump", begin_jump, end_wall, -1,
                "a wall clock is set ahead by up to an hour; on demand only" },
     [LIE] = { "lie", begin_lie, end_lie, SIM_FAULT_LIE,

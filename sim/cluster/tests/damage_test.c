@@ -1,4 +1,4 @@
-/* Healing beside a placement driver that has plans of its own. */
+/* Healing in whole nodes: beside a placement driver that has plans of its own, and after errors that may pass. */
 #include "sim_cluster/cluster.h"
 
 #include "base/duration.h"
@@ -46,6 +46,109 @@ TEST(a_learner_that_nobody_wants_heals_three_damaged_voters)
         voters += info.peers[i].voter;
     CHECK_EQ(voters, 3);
     sim_cluster_free(c);
+}
+
+/* ---- Healing waits for evidence ---- */
+
+static void note_end(struct sim_client_op *op)
+{
+    op->done = NULL;
+}
+
+/* Puts or gets a value that is too large for the cache of rows. Returns true if that succeeds within five seconds. */
+static bool does(struct sim_cluster *c, enum sim_client_kind kind)
+{
+    static const uint8_t value[32 << 10];
+    struct sim_client_op op = { .kind = kind,
+                                .key = BYTES("k"),
+                                .value = bytes_from(value, sizeof value),
+                                .timeout_ns = 5 * SECOND,
+                                .done = note_end };
+    sim_client_send(sim_cluster_client(c, 0), &op);
+    while (op.done != NULL)
+        sim_cluster_run(c, 10 * MS);
+    buf_free(&op.result);
+    return op.outcome == SIM_CLIENT_DONE && (kind == SIM_CLIENT_PUT || op.found);
+}
+
+static struct sim_cluster *filled(unsigned nodes)
+{
+    struct sim_cluster *c =
+        sim_cluster_new(&(struct sim_cluster_config){ .seed = 1, .nodes = nodes, .clients = 1 });
+    sim_cluster_run(c, 10 * SECOND);
+    CHECK(does(c, SIM_CLIENT_PUT));
+    sim_cluster_run(c, 5 * SECOND);
+    return c;
+}
+
+static void lose_file(struct sim_cluster *c, unsigned node)
+{
+    sim_cluster_crash(c, node, SIM_CRASH_KILL, SECOND);
+    replicas_withhold(c, node, ERR_NOT_FOUND, /* families */ 0);
+}
+
+/* Waits until all is well again, frees the cluster, and returns the number of salvages. */
+static unsigned salvages_at_end(struct sim_cluster *c, bool errors_pass)
+{
+    unsigned nodes = sim_cluster_config(c)->nodes, salvages = 0;
+    const char *cause;
+    sim_cluster_run(c, 40 * SECOND);
+    for (unsigned i = 0; errors_pass && i < nodes; i++)
+        replicas_withhold(c, i, ERR_OK, /* families */ 0);
+    sim_cluster_run(c, 40 * SECOND);
+    CHECK(does(c, SIM_CLIENT_GET));
+    for (unsigned i = 0; i < nodes; i++) {
+        CHECK(replicas_are_whole(c, i));
+        salvages += storage_salvages(node_storage(sim_cluster_node(c, i)), &cause);
+    }
+    sim_cluster_free(c);
+    return salvages;
+}
+
+TEST(a_leader_that_cannot_read_steps_aside_and_heals_only_if_that_lasts)
+{
+    for (unsigned lasts = 0; lasts < 2; lasts++) {
+        struct sim_cluster *c = filled(3);
+        unsigned leader;
+        CHECK(replicas_find_system_leader(c, &leader));
+        replicas_withhold(c, leader, ERR_NOT_FOUND, 1u << ENGINE_DEFAULT);
+        CHECK(does(c, SIM_CLIENT_GET));
+        CHECK(storage_is_in_doubt(node_storage(sim_cluster_node(c, leader)), NULL));
+        if (!lasts)
+            replicas_withhold(c, leader, ERR_OK, /* families */ 0);
+        CHECK_EQ(salvages_at_end(c, /* errors_pass */ false), lasts);
+    }
+}
+
+TEST(the_same_error_on_all_stores_changes_nothing)
+{
+    for (unsigned round = 0; round < 4; round++) {
+        struct sim_cluster *c = filled(round < 2 ? 1 : 3);
+        for (unsigned i = 0; i < sim_cluster_config(c)->nodes; i++)
+            if (round % 2 == 0)
+                replicas_withhold(c, i, ERR_NOT_FOUND, 1u << ENGINE_DEFAULT);
+            else
+                lose_file(c, i);
+        CHECK(!does(c, SIM_CLIENT_GET));
+        CHECK_EQ(salvages_at_end(c, /* errors_pass */ true), 0);
+    }
+}
+
+TEST(two_stores_heal_from_the_third_unless_their_logs_cannot_bring_it_up_to_date)
+{
+    for (unsigned lags = 0; lags < 2; lags++) {
+        struct sim_cluster *c = filled(3);
+        sim_cluster_keep_down(c, 2);
+        sim_cluster_crash(c, 2, SIM_CRASH_KILL, SECOND);
+        sim_cluster_run(c, 5 * SECOND);
+        for (unsigned i = 0; i < (lags ? 400 : 1); i++)
+            CHECK(does(c, SIM_CLIENT_PUT));
+        sim_cluster_run(c, 10 * SECOND);
+        lose_file(c, 0);
+        lose_file(c, 1);
+        sim_cluster_allow_restart(c, 2);
+        CHECK_EQ(salvages_at_end(c, /* errors_pass */ lags), lags ? 0 : 2);
+    }
 }
 
 TEST_MAIN()
