@@ -52,6 +52,8 @@ static bool fails_again(struct storage *store, const char *error)
     env_file_close(file);
     free(room);
     free(path);
+    if (rc == ERR_NOT_FOUND) /* a compaction may have read and deleted it meanwhile */
+        return strstr(error, "No such file") != NULL;
     /* a read ahead may reach beyond the end of an intact file */
     return rc != ERR_OK || (got < len && strstr(error, " len ") == NULL);
 }

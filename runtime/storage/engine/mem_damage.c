@@ -42,7 +42,7 @@ err_t mem_damage_error(const struct mem_damage *damage, enum engine_family famil
     struct range_part block;
     if (!holes_find(buf_bytes(&damage->blocks), &(struct range_part){ .family = family },
                     /* down */ false, &block))
-        return err_set(e, ERR_CORRUPTION, "IO error: %s/CURRENT: injected", damage->dir);
+        return err_set(e, ERR_CORRUPTION, "IO error: %s/CURRENT: No such file", damage->dir);
     return bad_block(family, e);
 }
 
