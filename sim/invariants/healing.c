@@ -17,7 +17,7 @@ static void check_marks(const struct watched *w, const struct seen_files *now)
     const struct disk_names *names =
         &disk_find(sim_world_disk(w->world), w->store->path)->current_names;
     bool could_write = w->files.are_known && now->faults == w->files.faults;
-    unsigned marks = count_names(names, "DAMAGED");
+    unsigned marks = count_names(names, "DAMAGED") - count_names(names, "DAMAGED.tmp");
     REQUIRE(w, 0, now->has_met_damage || marks == 0, "a salvage removes the record of its damage");
     if (could_write && now->has_met_damage && !w->files.has_met_damage)
         REQUIRE(w, 0, marks + count_names(names, "SALVAGE_NOW") > 0,
