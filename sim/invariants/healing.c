@@ -17,11 +17,16 @@ static void check_marks(const struct watched *w, const struct seen_files *now)
     const struct disk_names *names =
         &disk_find(sim_world_disk(w->world), w->store->path)->current_names;
     bool could_write = w->files.are_known && now->faults == w->files.faults;
-    unsigned marks = count_names(names, "DAMAGED") - count_names(names, "DAMAGED.tmp");
-    REQUIRE(w, 0, now->has_met_damage || marks == 0, "a salvage removes the record of its damage");
+    bool is_marked = disk_names_get(names, "DAMAGED") != NULL;
+    REQUIRE(w, 0, now->has_met_damage || !is_marked, "a salvage removes the record of its damage");
     if (could_write && now->has_met_damage && !w->files.has_met_damage)
-        REQUIRE(w, 0, marks + count_names(names, "SALVAGE_NOW") > 0,
+        REQUIRE(w, 0, is_marked || disk_names_get(names, STORAGE_ORDER) != NULL,
                 "the next start finds a record of the damage");
+    if (could_write && now->is_in_doubt && !w->files.is_in_doubt)
+        REQUIRE(w, 0, disk_names_get(names, "UNREADABLE") != NULL, "a doubt survives a restart");
+    if (w->files.is_in_doubt && now->is_in_doubt)
+        REQUIRE(w, 0, now->old_engines >= w->files.old_engines,
+                "a store in doubt deletes no old file");
 }
 
 static void check_files(struct watched *w)
@@ -34,9 +39,12 @@ static void check_files(struct watched *w)
                        count_names(&db->current_names, "kept-"),
         .needs_them = w->holes.len > 0 && !w->store->damage.is_covered,
         .has_met_damage = w->store->damage.is_met,
+        .is_in_doubt = w->store->doubt.is_on,
     };
     for (enum sim_fault fault = 0; fault < SIM_FAULT_COUNT; fault++)
-        now.faults += fault != SIM_FAULT_STALL ? sim_disk_fault_count(disk, fault) : 0;
+        now.faults += fault != SIM_FAULT_STALL && fault != SIM_FAULT_READ
+                          ? sim_disk_fault_count(disk, fault)
+                          : 0;
     REQUIRE(w, 0,
             !now.needs_them || !w->files.needs_them || now.old_engines >= w->files.old_engines,
             "no old file is deleted while it may have the only copy of a row");

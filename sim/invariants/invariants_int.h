@@ -61,7 +61,7 @@ struct seen_files {
     bool are_known;
     uint64_t faults; /* of its disk */
     unsigned old_engines;
-    bool needs_them, has_met_damage;
+    bool needs_them, has_met_damage, is_in_doubt;
 };
 
 /* A store, from its start to its end. */
