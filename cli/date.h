@@ -6,10 +6,10 @@
 
 #include "base/err.h"
 
-/* Sets `ret` to milliseconds since 1970. A time without a zone is UTC. A zone is an offset, UTC, GMT, or the name of the
- * local one: other names are ambiguous. Without a year, it is the last such time up to a day after `now_ms`.
+/* Sets `ret` to milliseconds since 1970. A time without a zone is UTC. A zone is an offset, UTC, GMT, or the name of
+ * the local one: other names are ambiguous. Without a year, it is the last such time up to a day after `now_ms`.
  * False: the text is no such time. */
 bool date_parse(const char *text, uint64_t now_ms, uint64_t *ret);
-/* For a time that must be in the past. ERR_INVALID_ARGUMENT, with both spellings: it has no zone, is over a minute ahead
- * as UTC, and has passed as local time. Any other text gives ERR_OK. */
+/* For a time that must be in the past. ERR_INVALID_ARGUMENT, with both spellings: it has no zone, is over a minute
+ * ahead as UTC, and has passed as local time. Any other text gives ERR_OK. */
 MUST_USE err_t date_check_zone(const char *text, uint64_t now_ms, struct err *e);
