@@ -175,15 +175,16 @@ static bool same_stores(const struct region_meta *a, const struct region_meta *b
     return true;
 }
 
-/* Returns true if every other member is alive (`heard`), receives new entries (RAFT_REPLICATE) and has all entries up
- * to `index`. */
+/* Returns true if every other member is alive (`heard`), receives new entries (RAFT_REPLICATE), fetches no snapshot,
+ * and has all entries up to `index`. */
 static bool all_members_have(const struct region *r, raft_index index)
 {
     struct raft_status s;
     raft_status(r->raft, &s);
     for (unsigned i = 0; i < s.conf.n; i++)
         if (s.conf.id[i] != r->peer &&
-            (s.peers[i].match < index || !s.peers[i].heard || s.peers[i].state != RAFT_REPLICATE))
+            (s.peers[i].match < index || !s.peers[i].heard || s.peers[i].state != RAFT_REPLICATE ||
+             region_snapshot_is_used(r, s.conf.id[i])))
             return false;
     return true;
 }

@@ -457,6 +457,7 @@ TEST(writes_go_on_while_a_needed_voter_fetches_its_snapshot)
     struct region_info info = info_of(m, 20);
     for (unsigned i = 0; i < 30; i++, run_for(c, 100 * MS))
         CHECK_EQ(put_now(c, m, "k7", "new"), ERR_OK);
+    CHECK(info_of(m, 20).peers[1].needs_snapshot); /* for the placement driver */
     CHECK(region_fetch_is_running(f->regions, 20));
     CHECK_EQ(region_split(m->regions, 20, epoch_of(&info), encoded("k6"), 30,
                           (uint64_t[]){ 301, 302, 303 }, MEMBERS, NULL),
@@ -502,6 +503,62 @@ TEST(entries_acknowledged_during_a_fetch_survive_a_crash_of_the_installation)
         CHECK_STR(get_now(c, f, "k7"), "acknowledged");
         cluster_free(c);
     }
+}
+
+TEST(entries_acknowledged_during_a_fetch_survive_the_loss_of_the_leader)
+{
+    struct cluster *c = heal_a_needed_voter(640);
+    CHECK_EQ(put_now(c, machine(c, 1), "k7", "acknowledged"), ERR_OK);
+    machine(c, 1)->isolated = true;
+    machine(c, 3)->isolated = false;
+    run_for(c, 10 * SECOND);
+    CHECK_STR(get_now(c, machine(c, 3), "k7"), "acknowledged");
+    machine(c, 1)->isolated = false;
+    check_healed(c);
+    cluster_free(c);
+}
+
+/* The merge would end the snapshot, and make the store's intact left half a part of the damaged replica. */
+TEST(a_region_does_not_merge_while_a_member_fetches_its_snapshot)
+{
+    struct cluster *c = heal_a_needed_voter(641);
+    struct machine *m = machine(c, 1);
+    machine(c, 3)->isolated = false;
+    hand_over(c, 1, m);
+    CHECK_EQ(put_now(c, m, "k1", "new"), ERR_OK);
+    run_for(c, 2 * SECOND);
+    CHECK(region_fetch_is_running(machine(c, 2)->regions, 20));
+    struct region_info left = info_of(m, 1), right = info_of(m, 20);
+    CHECK_EQ(region_merge(m->regions, 1, epoch_of(&left), epoch_of(&right), NULL),
+             ERR_FAILED_PRECONDITION);
+    check_healed(c);
+    merge(c, 1, 20);
+    wait_until_removed(c, 20);
+    cluster_free(c);
+}
+
+/* Store 2 has paused, and its leader has not taken the snapshot yet. */
+TEST(writes_go_on_if_a_split_is_requested_just_before_a_fetch)
+{
+    struct cluster *c = two_regions(642, /* behind_max */ 0);
+    struct machine *m = machine(c, 1), *f = machine(c, 2);
+    hand_over(c, 20, m);
+    m->regions->config.limits.part_bytes = 64;
+    damage(f, KEY("k7"), KEY("k7\1"));
+    f->regions->config.copy_bytes_per_s = 20;
+    machine(c, 3)->isolated = true;
+    for (unsigned ms = 0; !region_needs_rows(region_find(f->regions, 20)); ms++, run_for(c, MS))
+        CHECK(ms < 30000);
+    struct region_info info = info_of(m, 20);
+    CHECK_EQ(region_split(m->regions, 20, epoch_of(&info), encoded("k8"), 30,
+                          (uint64_t[]){ 301, 302, 303 }, MEMBERS, NULL),
+             ERR_OK);
+    run_for(c, SECOND);
+    CHECK_EQ(info_of(f, 30).id, 30);
+    CHECK_EQ(put_now(c, leader_of(c, 30), "k9", "new"), ERR_OK);
+    machine(c, 3)->isolated = false;
+    check_healed(c);
+    cluster_free(c);
 }
 
 /* A follower of release 0.6 does this, and so does a later one under a leader of 0.6. */

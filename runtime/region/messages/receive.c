@@ -228,6 +228,15 @@ static bool asks_in_vain(const struct region *r, const struct raft_msg *m)
     return r->damage != NULL && m->type == RAFT_MSG_APP_RESP && m->reject && m->hint == 0;
 }
 
+/* Ends the pause of a damaged replica in the next tick, if the region has split or merged since. The right half may
+ * need this store for its majority, and no later snapshot is accepted before the split is applied (overlap.c). */
+static void end_outdated_pause(struct region *r, const struct region_message *m)
+{
+    if (m->version > r->meta.version && r->applied == region_apply_limit(r) &&
+        r->applied < raft_commit(r->raft))
+        r->damage->until = r->rs->ticks;
+}
+
 /* Gives a message to the region's Raft group. */
 static void step_group(struct region *r, struct region_message *m)
 {
@@ -259,6 +268,7 @@ static void step_group(struct region *r, struct region_message *m)
     if (m->raft.type == RAFT_MSG_APP_RESP && !m->raft.reject && m->raft.hint == 0 &&
         !list_empty(&rs->snapshots.outgoing) && m->raft.term == raft_term_now(r->raft))
         region_snapshot_acked(r, m->raft.from, m->raft.index);
+    end_outdated_pause(r, m);
     region_schedule(r);
 }
 
