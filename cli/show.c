@@ -207,13 +207,18 @@ static void append_cell(const struct value *v, enum cli_coding coding, size_t cu
     }
 }
 
+static bool is_text_key(const struct value *map, size_t i, enum cli_coding coding)
+{
+    return coding == CLI_TEXT && map->items[i].kind == VALUE_BYTES &&
+           bytes_equal(buf_bytes(&map->keys[i]), BYTES("key"));
+}
+
 /* Appends field `i` of a map as a cell of a table. A key is never cut. */
 static void append_field(const struct value *map, size_t i, enum cli_coding coding, size_t cut,
                          struct buf *out)
 {
     const struct value *v = &map->items[i];
-    if (coding == CLI_TEXT && v->kind == VALUE_BYTES &&
-        bytes_equal(buf_bytes(&map->keys[i]), BYTES("key")))
+    if (is_text_key(map, i, coding))
         text_escape_key(buf_bytes(&v->bytes), /* max */ 0, out);
     else
         append_cell(v, coding, cut, /* raw */ false, out);
@@ -295,7 +300,8 @@ static void update_widths(const struct cli *cli, const struct value *row, enum c
         text_escape(buf_bytes(&row->keys[order[i]]), /* max */ 0, &b);
         size_t name_width = text_width(buf_bytes(&b));
         buf_clear(&b);
-        append_field(row, order[i], coding, cut, &b);
+        if (!is_text_key(row, order[i], coding) || row->items[order[i]].bytes.len <= CELL_BYTES)
+            append_field(row, order[i], coding, cut, &b); /* a very long key sticks out instead */
         size_t value_width = text_width(buf_bytes(&b));
         buf_free(&b);
         widths[i] = value_width > widths[i] ? value_width : widths[i];

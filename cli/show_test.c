@@ -39,6 +39,13 @@ TEST(show_never_cuts_or_decodes_a_key)
               "key            value\n\\x81\\xa1a\\x01  {\"a\":1}\n");
 }
 
+TEST(show_a_very_long_key_widens_only_its_own_line)
+{
+    char json[700];
+    snprintf(json, sizeof json, "[{\"key\":\"%0600d\",\"n\":1},{\"key\":\"k\",\"n\":2}]", 7);
+    CHECK_CONTAINS(show_as(CLI_TABLE, json), "007  1\nk    2\n");
+}
+
 TEST(show_tables_align_their_columns)
 {
     CHECK_STR(

@@ -446,7 +446,7 @@ static int run_expire(struct cli *cli, int argc, char **argv)
 
 /* ---- scan ---- */
 
-/* Without --limit, a scan shows SCAN_LIMIT rows. Tables cut keys and values after SCAN_CUT bytes, except with --hex and
+/* Without --limit, a scan shows SCAN_LIMIT rows. Tables cut values after SCAN_CUT bytes, except with --hex and
  * --base64. */
 enum { SCAN_LIMIT = 100, SCAN_CUT = 80 };
 

@@ -277,11 +277,9 @@ size_t key_parts_show_distinct(struct bytes key, size_t at, struct buf *out)
 {
     struct bytes rest = bytes_from(key.data + at, key.len - at);
     bool may_have_parts = at == 0 || memchr(":/\"", key.data[at - 1], 3) != NULL;
-    if (rest.data[0] == '\\')
-        must_append(out, BYTES("\\\\"));
-    else if (bytes_equal(rest, BYTES(" ")) || (may_have_parts && looks_like_parts(rest)))
+    if (bytes_equal(rest, BYTES(" ")) || (may_have_parts && looks_like_parts(rest))) {
         must_printf(out, "\\x%02x", rest.data[0]);
-    else
-        return may_have_parts ? key_parts_show(key, at, out) : 0;
-    return 1;
+        return 1;
+    }
+    return may_have_parts ? key_parts_show(key, at, out) : 0;
 }

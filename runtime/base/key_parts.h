@@ -14,8 +14,8 @@
  * of them is a string, or if one is a number and they reach the end of the text. */
 size_t key_parts_show(struct bytes text, size_t at, struct buf *out);
 
-/* Like key_parts_show(), for a list in which different keys must look different. Also escapes a backslash, a final
- * space, and the parenthesis of a text that looks like parts. No parts begin after a space, so "Alien (1979)" stays. */
+/* Like key_parts_show(), for a list in which different keys must look different. Also escapes a final space, and
+ * the parenthesis of a text that looks like parts. No parts begin after a space, so "Alien (1979)" stays. */
 size_t key_parts_show_distinct(struct bytes key, size_t at, struct buf *out);
 
 /* Appends the key for a text such as ('users', 42). Escaped bytes may follow the parentheses, which are optional

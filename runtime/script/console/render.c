@@ -160,6 +160,13 @@ static bool is_row(const struct out *o, struct bytes s)
     return !o->escapes_rows && !o->is_key && value_msgpack_is_row(s);
 }
 
+/* Returns true if `s` has the text \xNN at offset `at`. */
+static bool looks_like_escape(struct bytes s, size_t at)
+{
+    const uint8_t *p = s.data + at;
+    return at + 3 < s.len && p[0] == '\\' && p[1] == 'x' && isxdigit(p[2]) && isxdigit(p[3]);
+}
+
 /* Appends text for a terminal: keys of several parts become ('users', 42), the row of a table JSON, and other invisible
  * characters \xNN. `keep_line_ends`: newlines and tabs are kept. */
 static void put_escaped(struct out *o, struct bytes s, bool keep_line_ends)
@@ -175,7 +182,7 @@ static void put_escaped(struct out *o, struct bytes s, bool keep_line_ends)
         n = keep_line_ends && (c == '\n' || c == '\t')
                 ? 1
                 : utf8_next_visible(bytes_from(s.data + i, s.len - i));
-        if (n > 0) {
+        if (n > 0 && !(o->is_key && looks_like_escape(s, i))) {
             put(o, bytes_from(s.data + i, n));
             continue;
         }
@@ -319,7 +326,8 @@ static struct column measure_column(const struct out *o, const struct value *lis
         const struct value *v = item_of(&list->items[i], name);
         struct buf cell = table_cell(o, name, v);
         size_t width = width_of(buf_bytes(&cell));
-        c.width = width > c.width ? width : c.width;
+        if (o->terminal != NULL || width <= VALUE_MAX || !is_key_field(name, v))
+            c.width = width > c.width ? width : c.width; /* a very long key sticks out instead */
         c.align_right = c.align_right && (v == NULL || is_right_aligned(o, v));
         buf_free(&cell);
     }
@@ -353,13 +361,13 @@ static size_t fit_columns(struct column *columns, size_t count, size_t room)
     return shown;
 }
 
-/* Takes as much of the column's cell as fits into a line. Breaks it at a space if there is one. */
-static struct bytes take_line(struct column *c)
+/* Takes as much of the column's cell as fits into `room` characters. Breaks it at a space if there is one. */
+static struct bytes take_line(struct column *c, size_t room)
 {
     size_t from = c->printed, end = from, space = 0;
     for (size_t width = 0; end < c->cell.len; end++) {
         space = c->cell.data[end] == ' ' ? end : space;
-        if ((c->cell.data[end] & 0xC0) != 0x80 && width++ == c->width)
+        if ((c->cell.data[end] & 0xC0) != 0x80 && width++ == room)
             break;
     }
     bool at_space = end < c->cell.len && space > from;
@@ -375,8 +383,8 @@ static void put_cells(struct out *o, struct column *columns, size_t count)
         size_t pad = 0; /* spaces are put only before a text, so that no line ends with one */
         more = false;
         for (struct column *c = columns; c < columns + count; c++) {
-            struct bytes line = take_line(c);
-            size_t spare = c->width - width_of(line);
+            struct bytes line = take_line(c, o->terminal != NULL ? c->width : SIZE_MAX);
+            size_t width = width_of(line), spare = width < c->width ? c->width - width : 0;
             pad += c->align_right ? spare : 0;
             if (line.len > 0) {
                 put_spaces(o, pad);

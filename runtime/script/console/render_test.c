@@ -50,7 +50,16 @@ TEST(render_escapes_keys_and_on_request_rows)
     const char *rows = "[{\"key\":{\"base64\":\"gaFhAQ==\"},\"value\":{\"base64\":\"gaFhAQ==\"}}]";
     check(rows, "table", "key            value\n\\x81\\xa1a\\x01  {\"a\":1}");
     check(rows, "escaped", "key            value\n\\x81\\xa1a\\x01  \\x81\\xa1a\\x01");
-    check("[{\"key\":\"\\u0001\"},{\"key\":\"\\\\x01\"}]", "table", "key\n\\x01\n\\\\x01");
+    check("[{\"key\":\"\\u0001\"},{\"key\":\"\\\\x01\"}]", "table", "key\n\\x01\n\\x5cx01");
+    check("[{\"key\":\"App\\\\User\\\\xml\"}]", "table", "key\nApp\\User\\xml");
+}
+
+TEST(render_a_very_long_key_widens_only_its_own_line)
+{
+    char json[700], want[700];
+    snprintf(json, sizeof json, "[{\"key\":\"%0600d\",\"n\":1},{\"key\":\"k\",\"n\":2}]", 7);
+    snprintf(want, sizeof want, "key  n\n%0600d  1\nk    2", 7);
+    check(json, "table", want);
 }
 
 TEST(render_rows_are_aligned_by_characters)
