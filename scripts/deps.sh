@@ -15,12 +15,12 @@ build=(
     luajit redis-tools # for the table of Redis commands, and the tour, make demo
 )
 # For make test: busted for the Lua specs, and programs that its tests call.
-smoke=(lua-busted lua-filesystem python3 curl jq expect tzdata iproute2 util-linux)
+smoke=(lua-busted lua-filesystem python3 curl jq expect tzdata iproute2 procps util-linux)
 # For all tests: also clang, the linters, and more programs.
 test=(
     "${smoke[@]}"
     clang clang-format clang-tidy libclang-rt-dev lld lua-check luarocks shellcheck
-    git openssl strace e2fsprogs mount procps
+    git openssl strace e2fsprogs mount
     python3-pip python3-setuptools python3-wheel python3-gevent mypy flake8 # for the Python client
     python3-yaml # reads the files of examples/containers
     rclone # for backups in S3

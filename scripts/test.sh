@@ -44,7 +44,8 @@ fail() {
 names() { ctest --test-dir "build/$1" -N "${@:2}" | sed -n 's/^ *Test *#[0-9]*: //p'; }
 
 # only LIST, without LIST: filter names by a file of regular expressions.
-only() { grep -xEf <(sed '/^#/d; /^$/d' "$1") "${@:2}"; }
+patterns() { sed '/^#/d; /^$/d' "$1"; }
+only() { grep -xEf <(patterns "$1") "${@:2}"; }
 without() { only "$1" -v; }
 
 # tests_of LANE. `alone` is the part of the lane `system` that must have the machine to itself.
@@ -62,6 +63,15 @@ tests_of() {
             without tests/slow.txt
         ;;
     esac
+}
+
+# CMake leaves out the tests whose tool is missing. Then make test would pass without a whole layer.
+check_smoke_list() { # TEST...
+    local pattern
+    while read -r pattern; do
+        grep -qxE "$pattern" <(printf '%s\n' "$@") ||
+            fail "no test matches \"$pattern\" of tests/smoke.txt: is a package of scripts/deps.sh smoke missing?"
+    done < <(patterns tests/smoke.txt)
 }
 
 # programs_of PRESET TEST...: prints the programs and libraries that the commands of these tests name, as targets.
@@ -217,6 +227,7 @@ lane() {
         fail "lane $1 has no tests${layer:+ of \"$layer\". The layers: $(names "$2" -L 'unit|spec' | cut -d . -f 1 | sort -u | xargs)}"
         return
     fi
+    [ "$1" != smoke ] || check_smoke_list "${tests[@]}"
     [ -z "$list" ] || { printf '%s\n' "${tests[@]/#/$1 $2 }" && return; }
     mapfile -t programs < <(programs_of "$2" "${tests[@]}")
     build "$2" "${@:4}" "${programs[@]}" || { fail "the build of lane $1 (build/$2/build.log)" && return; }

@@ -101,6 +101,12 @@ out=$(sed -n 's/^== lane \(.*\),.*/\1/p; s/.*Test *#[0-9]*: \([a-z]*\.[a-z_]*\) 
 says 'quick alone node.timed system node.quick_not tsan base.lock sim sim.long dev'
 run 0 scripts/test.sh --list
 is $'smoke release node.quick\nsmoke release sim.quick'
+
+case_of 'make test fails if the build lacks the tests of a line in its list'
+echo spec.busted >>tests/smoke.txt
+run 1 scripts/test.sh smoke
+says 'FAILED: no test matches "spec.busted"'
+says '2 passed, 1 failed'
 more_tests
 
 case_of 'make check repeats a test that has failed'
