@@ -1,4 +1,5 @@
-# The lanes of make test-all, one job each. The tests that need data of other projects are skipped (tests/README.md).
+# The lanes of make test-all, one job each. Tests that need data of other projects, or a tool that Debian lacks, such as
+# lua-language-server, are skipped (tests/README.md).
 name: test
 
 on:
