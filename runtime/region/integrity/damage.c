@@ -484,9 +484,8 @@ void region_damage_tick(struct region_store *rs)
     }
     if (!list_empty(&rs->damaged) && rs->ticks % rs->config.election_ticks == 0)
         offer_logs(rs);
-    /* A leader may yet fail to read its rows. So the old files go early only if the snapshots need their space. */
-    bool needs_space = rs->stats.disk_available < rs->stats.disk_total / 5;
-    storage_release_old_files(rs->store, all_know_whole && needs_space);
+    /* A leader may yet fail to read its rows. So the old files go early only if a full disk stops the healing. */
+    storage_release_old_files(rs->store, all_know_whole && rs->stats.disk_full);
     bool has_changed = forget_stray_holes(rs) || rs->stats.damaged < damaged;
     struct err e = { 0 };
     /* a start that still found the holes would skip the writes that follow */

@@ -74,6 +74,36 @@ static err_t count_kept(void *count, const char *name, bool is_dir)
     return ERR_OK;
 }
 
+static err_t count_old(void *count, const char *name, bool is_dir)
+{
+    *(unsigned *)count += is_dir && strncmp(name, "damaged-", 8) == 0;
+    return ERR_OK;
+}
+
+static unsigned old_engines_with(struct cluster *c, struct machine *m, unsigned free_percent)
+{
+    uint64_t available, total;
+    unsigned count = 0;
+    CHECK_EQ(env_disk_free(m->env, "/store", &available, &total, NULL), ERR_OK);
+    sim_disk_set_capacity(m->disk, (total - available) * 100 / (100 - free_percent));
+    run_for(c, 10 * SECOND);
+    CHECK_EQ(env_dir_list(m->env, "/store/db", count_old, &count, NULL), ERR_OK);
+    return count;
+}
+
+TEST(old_files_stay_while_the_disk_has_room_to_heal)
+{
+    struct cluster *c = two_regions(631, /* behind_max */ 0);
+    struct machine *m = follower(c, 20);
+    damage(m, KEY("k7"), KEY("k7\1"));
+    m->regions->config.limits.snapshots_in = 0;
+    m->regions->config.disk_reserve_percent = 5;
+    run_for(c, 10 * SECOND);
+    CHECK_EQ(old_engines_with(c, m, /* free_percent */ 15), 1);
+    CHECK_EQ(old_engines_with(c, m, /* free_percent */ 3), 0);
+    cluster_free(c);
+}
+
 TEST(without_a_whole_replica_nothing_is_discarded_until_the_loss_is_accepted)
 {
     struct cluster *c = two_regions(603, /* behind_max */ 0);
