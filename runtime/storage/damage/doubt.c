@@ -4,7 +4,7 @@
  *                       '--the file SALVAGE_NOW appears--> the next start salvages the engine
  *
  *   UNREADABLE    the engine's error, so that the doubt survives a restart
- *   SALVAGE_NOW   the order to give up what cannot be read. It counts for one start */
+ *   SALVAGE_NOW   the order to give up what cannot be read. It counts for one start, and for no later error */
 #include "storage/damage.h"
 
 #include "base/duration.h"
@@ -68,6 +68,9 @@ void store_begin_doubt(struct storage *store, const char *error)
         err_set(&store->doubt.cause, ERR_CORRUPTION, "%s", error);
         logger_error(store->log_to, "a file cannot be read: the store steps aside, and retries",
                      logger_text("error", error));
+        if (!store->doubt.has_order && !store->damage.is_met && store_has_order(store) &&
+            store_remove_mark(store, STORAGE_ORDER, NULL) == ERR_OK)
+            logger_warn(store->log_to, STORAGE_ORDER " is older than this error, and was removed");
         store_write_mark(store, "UNREADABLE", ERR_IO, error);
         store->doubt.is_on = true;
     }

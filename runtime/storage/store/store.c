@@ -393,6 +393,7 @@ static err_t try_open(struct env *env, const struct storage_config *config, stru
         rc = store_remove_mark(store, STORAGE_ORDER, e);
     else if (store->doubt.has_order && damage->code == ERR_OK) /* no further attempt follows */
         (void)!store_remove_mark(store, STORAGE_ORDER, NULL);
+    store->doubt.has_order = false;
     if (rc != ERR_OK) {
         err_wrap(e, rc, "could not open store \"%s\"", store->path);
         store_free(store);
