@@ -522,8 +522,50 @@ TEST(a_file_that_is_put_back_survives_the_next_start)
         CHECK_EQ(restart(&s), ERR_OK);
         CHECK_EQ(get(&s, "a"), is_given_up ? ERR_DATA_LOSS : ERR_OK);
     }
-    free(find(&s, "/returned", strrchr(path, '/')));
+    free(find(&s, "/damaged-*", strrchr(path, '/')));
     free(away);
+    single_free(&s, path);
+}
+
+TEST(files_that_are_put_back_into_a_running_store_are_kept)
+{
+    struct single s = single_new();
+    char *paths[2], *away[2];
+    for (unsigned i = 0; i < 2; i++) {
+        paths[i] = file_with(&s, i == 0 ? "a" : "z");
+        away[i] = must_format("%s/away%u", s.dir, i);
+        CHECK_EQ(rename(paths[i], away[i]), 0);
+    }
+    order(s.env, s.dir);
+    CHECK_EQ(restart(&s), ERR_OK);
+    must(store_remove_mark(s.store, "SALVAGED", NULL)); /* it names only one file, for a day */
+    for (unsigned i = 0; i < 2; i++) {
+        CHECK_EQ(rename(away[i], paths[i]), 0);
+        CHECK_EQ(restart(&s), ERR_OK);
+        storage_reclaim(s.store, /* disk_full */ false);
+        storage_accept_loss(s.store, &(struct storage_range){ .end_unbounded = true, .region = 1 });
+        storage_forget_holes(s.store);
+        must(storage_save_holes(s.store, NULL));
+        free(find(&s, "/kept-*", strrchr(paths[i], '/')));
+        free(away[i]);
+    }
+    free(paths[0]);
+    single_free(&s, paths[1]);
+}
+
+TEST(an_order_does_not_count_for_a_later_error)
+{
+    struct single s = single_new();
+    char *path = file_with(&s, "a");
+    order(s.env, s.dir); /* a start uses this one up */
+    CHECK_EQ(restart(&s), ERR_OK);
+    order(s.env, s.dir);
+    fail_reads(path, EIO);
+    CHECK_EQ(get(&s, "a"), ERR_UNAVAILABLE);
+    CHECK_EQ(restart(&s), ERR_UNAVAILABLE);
+    failing_file = 0;
+    CHECK_EQ(restart(&s), ERR_OK);
+    CHECK_EQ(get(&s, "a"), ERR_OK);
     single_free(&s, path);
 }
 

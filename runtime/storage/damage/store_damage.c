@@ -3,8 +3,7 @@
  *   DAMAGED        the engine's error. The next start salvages the engine, and removes the file
  *   SALVAGED       a line for each salvage of the last day: its time in seconds since 1970, and the engine's error
  *   db/damaged-ID  the files of an old engine
- *   db/kept-ID     the same after an accepted loss. No release deletes these
- *   db/returned    data files that were put back after a salvage had given them up */
+ *   db/kept-ID     the same after an accepted loss. No release deletes these */
 #include "storage/damage.h"
 
 #include <assert.h>
@@ -243,23 +242,29 @@ bool storage_has_kept_files(const struct storage *store)
     return store->damage.has_kept_files;
 }
 
-/* The open has deleted each data file that the engine does not know. Saves one that has caused a salvage. */
-static err_t keep_if_returned(void *user, const char *name, bool is_dir)
+/* The open has deleted each data file that the engine does not know. While keys are lost, such a file may have been put
+ * back after a salvage gave it up. So it becomes an old file. */
+static err_t keep_if_unknown(void *user, const char *name, bool is_dir)
 {
     struct storage *store = user;
     const char *db = store->db_path;
+    bool has_holes = storage_has_holes(store), has_kept = store->damage.has_kept_files;
     uint64_t size;
     if (strstr(name, ".sst") == NULL ||
-        strstr((const char *)store->damage.salvaged.data, name) == NULL)
+        !(has_holes || has_kept || strstr((const char *)store->damage.salvaged.data, name) != NULL))
         return ERR_OK;
     char *live = store_path_join(db, name), *link = must_format("%s/" ENGINE_FOUND "/%s", db, name),
-         *dir = store_path_join(db, "returned"), *to = store_path_join(dir, name);
+         *dir = must_format("%s/%s%016" PRIx64, db,
+                            has_holes && !has_kept ? STORE_KEPT_PREFIX : FOR_GOOD_PREFIX,
+                            env_random_u64(store->env)),
+         *to = store_path_join(dir, name);
     err_t rc = env_stat(store->env, live, &is_dir, &size, NULL);
     if (rc == ERR_NOT_FOUND) {
-        logger_warn(store->log_to, "a file is back after it was given up: it is kept, but not used",
+        logger_warn(store->log_to, "a data file may have lost keys: it is kept, but not used",
                     logger_text("path", to));
-        (void)!env_mkdir(store->env, dir, NULL);
-        if ((rc = env_rename(store->env, link, to, NULL)) == ERR_OK)
+        if ((rc = env_mkdir(store->env, dir, NULL)) == ERR_OK &&
+            (rc = env_dir_sync(store->env, db, NULL)) == ERR_OK &&
+            (rc = env_rename(store->env, link, to, NULL)) == ERR_OK)
             rc = env_dir_sync(store->env, dir, NULL);
     }
     free(live);
@@ -274,8 +279,8 @@ err_t store_remove_found(struct storage *store, struct err *e)
     assert(store->wal != NULL && store->damage.cause.code != ERR_DATA_LOSS);
     char *found = store_path_join(store->db_path, ENGINE_FOUND);
     err_t rc = ERR_OK;
-    if (store->damage.salvaged.len <= 1 ||
-        env_dir_list(store->env, found, keep_if_returned, store, NULL) == ERR_OK)
+    if (store->config.has_other_replicas == NULL ||
+        env_dir_list(store->env, found, keep_if_unknown, store, NULL) == ERR_OK)
         rc = store_remove_tree(store->env, found, e);
     free(found);
     return rc;

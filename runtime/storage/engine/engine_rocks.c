@@ -179,6 +179,23 @@ static void exit_without_closing(int status, void *unused)
 
 static err_t check_background(struct engine *engine, struct err *e);
 
+static err_t refuse_directory(void *user, const char *name, bool is_dir)
+{
+    (void)user, (void)name;
+    return is_dir ? ERR_ALREADY_EXISTS : ERR_OK;
+}
+
+/* A close deletes the files that RocksDB does not know. After a salvage, which leaves a subdirectory, somebody may have
+ * put one back. So they stay for the next open, which can keep them (engine_config.keeps_files). */
+static void close_db(struct engine *engine)
+{
+    char *text = NULL;
+    if (env_dir_list(engine->env, engine->path, refuse_directory, NULL, NULL) != ERR_OK)
+        rocksdb_disable_file_deletions(engine->db, &text);
+    rocksdb_free(text); /* only a read-only database refuses */
+    rocksdb_close(engine->db);
+}
+
 static void rocks_close(struct engine *engine)
 {
     if (engine == NULL)
@@ -194,7 +211,7 @@ static void rocks_close(struct engine *engine)
         rocksdb_column_family_handle_destroy(engine->handles[i]);
     free(engine->handles);
     if (engine->db != NULL)
-        rocksdb_close(engine->db);
+        close_db(engine);
     rocksdb_options_destroy(engine->file_options);
     rocksdb_readoptions_destroy(engine->persisted);
     rocksdb_readoptions_destroy(engine->cached);

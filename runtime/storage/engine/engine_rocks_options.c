@@ -155,6 +155,8 @@ static rocksdb_options_t *options_new(const struct engine_config *config, bool a
     rocksdb_options_set_compression(base, rocksdb_lz4_compression);
     /* syncs a new file after each MiB, because one long sync at its end would delay the syncs of the store's log */
     rocksdb_options_set_bytes_per_sync(base, 1 << 20);
+    /* no periodic search for unknown files: it would delete one that was put back after a salvage */
+    rocksdb_options_set_delete_obsolete_files_period_micros(base, INT64_MAX);
     rocksdb_options_set_stats_dump_period_sec(base, 0);
     /* On a full or failing disk, writes to RocksDB's text log fail too. In Debian's build an assertion aborts the
      * process at the next write to that log, before the store has recorded the failure in its file PANIC. So the text
