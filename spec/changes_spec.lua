@@ -86,6 +86,15 @@ describe('the stretches of a repository', function()
     assert.same({ { { before }, { files[1] } }, { { after }, { files[2] } } }, found)
   end)
 
+  it('miss no file if retention has left only the late ones of a history that has ended', function()
+    local chain, rolled_back = archive.new_chain('aa', 0, MS), backup_at(20, 'aa')
+    local files = { file_of(chain, 19, 22) }
+    rolled_back.undone = { tostring(chain.start) }
+    assert.matches('is missing', archive.stretches({ backup_at(2, 'aa') }, files)[1].cut_by)
+    assert.same({}, archive.stretches({ backup_at(2, 'aa'), backup_at(20, 'bb') }, files))
+    assert.same({}, archive.stretches({ backup_at(2, 'aa'), rolled_back }, files))
+  end)
+
   it('name the file that ends them', function()
     local chain = archive.new_chain('aa', 0, MS)
     local files = { file_of(chain, 1, 5), file_of(chain, 5, 9), file_of(chain, 12, 20) }
@@ -106,6 +115,23 @@ describe('a time between two chains', function()
     function archive.list() return {} end
     assert.error_matches(function() moments.find({ backups = backups, files = { changes = {} }, place = {} }, '-3h') end,
       'give %-%-at 1970%-01%-01T05:00:00Z or %-%-at 1970%-01%-01T07')
+  end)
+end)
+
+describe('the latest moment, while a new cluster makes its first backup,', function()
+  it('is that of the old cluster only with --cluster, whichever has written last', function()
+    local moments, old, new = load 'repository.moments', archive.new_chain('aa', 0, MS), archive.new_chain('bb', 0, 10 * MS)
+    modules.cli.fail = function(_, text, ...) error(text:format(...)) end
+    modules['repository.native'].describe_process = function() return { now_ms = HOUR } end
+    load('repository.options').at = function() return math.huge end
+    for _, old_ms in ipairs { 19, 21 } do
+      local repo = { backups = { backup_at(2, 'aa') }, foundings = { aa = true }, files = { changes = {} }, place = {} }
+      function repo.streams_of(_, backup) error('it reads ' .. backup.marks[1]) end
+      function archive.list() return { file_of(old, 1, old_ms), file_of(new, 10, 20) } end
+      assert.error_matches(function() moments.find(repo) end, 'cannot be restored')
+      repo.founding = 'aa'
+      assert.error_matches(function() moments.find(repo) end, 'it reads aa')
+    end
   end)
 end)
 

@@ -76,7 +76,7 @@ start_standby
 until_says 'was rolled back' cat "$tmp/standby"
 until_says 'is loaded' cat "$tmp/standby"
 
-# The first site does not see the new manifest yet, like a follower of release 0.6.
+# The first site cannot read the new manifest yet, and so goes on like a follower of release 0.6.
 case_of 'another cluster takes the repository, and the first one adds later files'
 saved -e "$second"
 stop standby
@@ -89,11 +89,21 @@ take_over() {
     node_kill
 }
 take_over
+manifests=("$tmp/view"/0*.manifest)
+unreadable=$repo/${manifests[-1]##*/}
+mkdir -p "$unreadable/folder"
+run 0 "$f" restore "$repo" -n default --as doubted && errs 'another cluster may have replaced'
+out=$("$f" kv scan -n doubted --keys-only -o raw | xargs) && is 'a b'
+run 3 "$f" -e "$second" restore "$repo" --promote && errs 'may be of another cluster'
+start_standby
+saved -e "$second"
+kill -STOP "$standby"
 run 0 "$f" kv put late 1
 late=$(now)
 saved
+rm -r "$unreadable"
 cp -an "$tmp/view"/0* "$repo"
-start_standby
+kill -CONT "$standby"
 restores new
 restores new --at "$late"
 restores 'a b late' --cluster "$founding"

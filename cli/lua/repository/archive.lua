@@ -398,9 +398,10 @@ function archive.stretches(backups, files)
     local its_backups = backups_in(chain, backups, its_files[#its_files].to)
     for i, backup in ipairs(its_backups) do
       local stamp = u64(backup.stamp)
+      local is_superseded = i < #its_backups or successors[backup] or history.is_undone(chain, backups[#backups])
       if last and stamp <= last.to and successors[backup] == successors[last.backups[1]] then
         table.insert(last.backups, backup)
-      elseif its_files[1].from <= stamp or i == #its_backups then -- else the changes after it have expired
+      elseif its_files[1].from <= stamp or not is_superseded then -- else the changes after it have expired
         last = stretch_from(backup, its_files, successors[backup])
         stretches[#stretches + 1] = last
       end

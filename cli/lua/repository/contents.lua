@@ -66,6 +66,15 @@ function contents:update(files)
   if self.founding then self.backups = history.only(self.backups, self.founding) end
 end
 
+--- Lists the files again, and repeats the readings that have failed: a long-running command must not miss a backup for good.
+---@return boolean  true, for cli.quietly()
+function contents:refresh()
+  local files = self.place:list()
+  self.unread = {}
+  self:update(files)
+  return true
+end
+
 ---@param name string
 ---@param key_file string?
 ---@return repository.Contents

@@ -165,7 +165,7 @@ end
 ---@param f repository.Follower
 ---@return { file: repository.ChangesFile?, backup: repository.Backup? }
 local function last_in_repository(f)
-  f.repo:update(f.repo.place:list())
+  f.repo:refresh()
   local backup = history.last_of(f.repo.backups, f.cluster)
   return {
     file = archive.last_file(f.repo, function(chain) return chain.id == f.chain.id end),
@@ -276,6 +276,7 @@ local function fetch(f)
   if present and f.chain and present.stamp < f.fetched.stamp then failure = prove(f) end
   while present and (not f.chain or f.fetched.stamp < present.stamp) and not is_queue_full(f) do
     failure = (f.chain and fetch_span or begin_chain)(f, present)
+    if not (failure or f.chain) then return fetch(f) end -- the chain has ended, and `present` may be from before a rollback
     if failure and (failure.kind ~= 'late' or tries == LATE_TRIES) then break end
     if failure then
       tries = tries + 1
@@ -296,7 +297,7 @@ end
 ---@param f repository.Follower
 ---@return boolean
 local function leads_from_backup(f)
-  f.repo:update(f.repo.place:list())
+  f.repo:refresh()
   local base = catalog.last(f.repo.backups, function(backup)
     return backup.name > f.begun_after and archive.may_follow(f.chain, backup)
   end)
@@ -346,9 +347,7 @@ end
 ---@param f repository.Follower
 local function look_at_backups(f)
   f.look_at = posix.now() + LOOK_ROUNDS * f.every_ms
-  local files = f.repo.place:try_list()
-  if not files then return end
-  f.repo:update(files)
+  if not cli.quietly(f.repo.refresh, f.repo) then return end
   f.cluster = f.cluster:is_stranger_to(f.repo.backups) and cluster.ask() or f.cluster
   check_owner(f)
   if f.chain and history.is_undone(f.chain, history.last_of(f.repo.backups, f.cluster)) then end_chain(f, ROLLED_BACK) end

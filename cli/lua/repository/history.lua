@@ -78,9 +78,9 @@ end
 ---@return boolean
 function history.may_continue(repo, backup, file)
   local chain = file.chain
-  if not (backup and backup.marks) then return true end
+  if not (backup and backup.marks) then return not history.is_undone(chain, history.last_of(repo.backups, { marks = { chain.mark } })) end
   if chain.mark == backup.marks[1] then return not history.is_undone(chain, backup) end
-  return not repo.foundings[chain.mark] and chain.start > u64(backup.stamp)
+  return not repo.founding and not repo.foundings[chain.mark] and chain.start > u64(backup.stamp)
 end
 
 return history

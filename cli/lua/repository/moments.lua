@@ -121,7 +121,7 @@ local function refuse(repo, stretches, ms)
     nearest[1] and ('\nfor the nearest moment%s, give %s'):format(nearest[2] and 's' or '', table.concat(nearest, ' or ')) or '')
 end
 
---- Returns the last file up to a time, in the history of a backup. If its manifest does not tell that, the latest chain does.
+--- Returns the last file up to a time, in the history of a backup. Of two clusters, the one with the later chain counts.
 ---@param repo repository.Contents
 ---@param files repository.ChangesFile[]
 ---@param backup repository.Backup?
@@ -131,7 +131,7 @@ local function last_file(repo, files, backup, ms)
   local last ---@type repository.ChangesFile?
   for _, file in ipairs(files) do
     if file.from_ms < ms and history.may_continue(repo, backup, file) then
-      if last and file.chain.mark ~= last.chain.mark and not (backup and backup.marks) then
+      if last and file.chain.mark ~= last.chain.mark then
         last = file.chain.start > last.chain.start and file or last
       elseif not last or file.to > last.to then
         last = file
@@ -159,6 +159,9 @@ local function choose(repo, files, ms, wants_latest)
   if not last or backup and backup.stamp and u64(backup.stamp) >= last.to then return nil end
   for _, its in ipairs(stretches) do
     if its.to == last.to and its.backups[1].marks[1] == last.chain.mark then return its, its.to end
+  end
+  if backup and backup.marks and backup.marks[1] ~= last.chain.mark then
+    cli.warn('a new or recovered cluster has changes, but no backup yet; for the one before it, give --cluster %s', backup.marks[1])
   end
   return refuse(repo, stretches, math.min(last.to_ms, ms))
 end
@@ -208,6 +211,7 @@ function moments.find(repo, at)
   local ms = options.at(at)
   ms = ms < math.huge and math.floor(ms) or ms
   local base = catalog.last(repo.backups, function(backup) return not backup.problem and backup.time_ms <= ms end)
+  local last = catalog.last(repo.backups, function(backup) return backup.has_manifest and backup.time_ms <= ms end)
   local files = archive.list(repo, base and u64(base.stamp))
   local is_future = ms > native.describe_process().now_ms
   if at and is_future and not options.is_date(at) then
@@ -217,6 +221,9 @@ function moments.find(repo, at)
     local stretch, stamp = choose(repo, files, ms, is_future or options.is_date(at))
     if not stretch then return nil end
     local moment = read_moment(repo, stretch, stamp)
+    if moment and last and not last.stamp then
+      cli.warn('another cluster may have replaced this one: %s would tell, but %s', last.name, last.problem)
+    end
     if moment and not at then cli.warn('for the same moment in another command, give --at %s', time(stretch.to_ms)) end
     if moment then return moment end
   end

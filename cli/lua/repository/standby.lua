@@ -88,7 +88,7 @@ local function is_whole(state) return state.phase ~= 'loading' and u64(state.don
 ---@param s repository.Standby
 ---@return repository.Backup?
 local function last_backup(s)
-  s.repo:update(s.repo.place:list())
+  s.repo:refresh()
   return (catalog.last(s.repo.backups, function(backup) return not backup.problem and not catalog.are_strangers(s.state, backup) end))
 end
 
@@ -201,7 +201,7 @@ end
 ---@return string? problem
 local function catch_up(s)
   if not archive.exists(s.repo) or posix.now() >= s.list_at then
-    s.repo:update(s.repo.place:list())
+    s.repo:refresh()
     s.list_at = posix.now() + LIST_MS
   end
   local backup, successor, replaced = history.last_of(s.repo.backups, s.state), history.replacement(s.repo.backups, s.state)
@@ -325,10 +325,14 @@ local function take_last_files(s)
   return later_backup(s, problem)
 end
 
---- Refuses to promote the standby of a cluster that another one has replaced.
+--- Refuses to promote the standby of a cluster that another one has replaced, or may have.
 ---@param repo repository.Contents
 ---@param state repository.StandbyState
 local function check_not_replaced(repo, state)
+  local last = catalog.last(repo.backups, function(backup) return backup.has_manifest end)
+  if last and repo.unread[last.name] then
+    cli.fail(native.FAILED, '%s may be of another cluster, and %s. Run this again, or give --as-is', last.name, last.problem)
+  end
   local _, replaced = history.replacement(repo.backups, state)
   if not replaced then return end
   cli.fail(cli.NO, '%s, and this standby has none of its writes. Restore the repository into an empty cluster, or give --cluster %s '
