@@ -69,13 +69,18 @@ const struct region_range *invariants_range_at(const struct watched *w, struct b
     return region_ranges_at(&w->rs->ranges, load_u32_be(key.data), after(key, LAYOUT_KEY_HEAD));
 }
 
-bool invariants_in_hole(const struct watched *w, enum engine_family family, struct bytes key)
+bool invariants_in_ranges(const struct buf *ranges, enum engine_family family, struct bytes key)
 {
-    struct range_part hole;
-    for (struct bytes rest = buf_bytes(&w->store->guard.holes); holes_next(&rest, &hole);)
-        if (hole.family == family && model_part_has(&hole, key))
+    struct range_part part;
+    for (struct bytes rest = buf_bytes(ranges); holes_next(&rest, &part);)
+        if (part.family == family && model_part_has(&part, key))
             return true;
     return false;
+}
+
+bool invariants_in_hole(const struct watched *w, enum engine_family family, struct bytes key)
+{
+    return invariants_in_ranges(&w->store->guard.holes, family, key);
 }
 
 /* ---- Stores ---- */
@@ -126,6 +131,7 @@ void invariants_forget(struct invariants *all, const struct sim_world *world)
         struct watched *w = container_of(node, struct watched, link);
         if (w->world != world)
             continue;
+        invariants_of_rows_at_end(w);
         w->model->written = NULL;
         env_turn_remove(w->rs->env, &w->hook);
         list_remove(node);
@@ -154,6 +160,7 @@ void invariants_free(struct invariants *all)
     map_free(&all->splits);
     for (unsigned i = 0; i < SAMPLES; i++)
         buf_free(&all->samples[i]);
+    buf_free(&all->unhidden);
     free(all);
 }
 

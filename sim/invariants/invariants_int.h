@@ -27,6 +27,7 @@ struct invariants {
     struct map splits;           /* id of the right half -> struct split */
     struct buf samples[SAMPLES]; /* changes from any change log; each is about twice as old */
     uint64_t sampled;
+    struct buf unhidden; /* hidden ranges whose records some store has lost (holes.h) */
 };
 
 /* A replica with one range, as it was at the last look. */
@@ -102,6 +103,7 @@ struct bytes invariants_state(const struct mem_rows *rows, uint64_t version, uin
 raft_index invariants_applied(const struct mem_rows *rows, uint64_t version, uint64_t region);
 /* Returns the range that has an encoded key, or NULL. */
 const struct region_range *invariants_range_at(const struct watched *w, struct bytes key);
+bool invariants_in_ranges(const struct buf *ranges, enum engine_family family, struct bytes key);
 bool invariants_in_hole(const struct watched *w, enum engine_family family, struct bytes key);
 
 /* Each is in the file of its name. `is_thorough`: also what changes rarely and costs much. */
@@ -109,6 +111,7 @@ void invariants_of_store(struct watched *w, bool is_thorough);
 void invariants_of_replicas(struct watched *w, bool is_thorough);
 void invariants_of_healing(struct watched *w);
 void invariants_of_rows(struct watched *w, const struct region *r, struct seen_replica *seen);
+void invariants_of_rows_at_end(const struct watched *w);
 void invariants_of_leases(const struct watched *w, const struct region *r);
 void invariants_of_batches(void *watched, struct bytes keys, bool has_range);
 void invariants_of_changes(struct watched *w);

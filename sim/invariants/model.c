@@ -107,6 +107,19 @@ static bool next_hidden(const struct model *m, uint64_t batch, struct row *row,
     return true;
 }
 
+void model_add_hidden(const struct model *m, struct buf *ranges)
+{
+    const struct hidden *set = front_of(m)->hidden;
+    struct range_part record;
+    for (uint64_t batch = model_durable(m); batch <= front_of(m)->tables.drained; batch++)
+        for (struct row row = { 0 }; next_hidden(m, batch, &row, &record);)
+            (void)holes_add(ranges, &record);
+    for (size_t i = 0; set != NULL && i < set->count; i++) {
+        const struct hidden_range *r = set->ranges[i];
+        (void)holes_add(ranges, &(struct range_part){ r->family, r->start, r->end });
+    }
+}
+
 static void check_hidden_records(const struct model *m)
 {
     const struct hidden *set = front_of(m)->hidden;

@@ -31,6 +31,8 @@ struct engine_ops model_ops(void);
 struct model *model_of(struct engine *engine);
 /* Returns the last batch that survives a crash. */
 uint64_t model_durable(const struct model *m);
+/* Adds the ranges that the next start may have to hide to a set (holes.h). */
+void model_add_hidden(const struct model *m, struct buf *ranges);
 
 /* Returns a value; `data` NULL: there is no row. */
 struct bytes model_get(const struct mem_rows *rows, uint64_t version, enum engine_family family,

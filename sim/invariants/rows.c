@@ -6,9 +6,24 @@
 
 enum { TURNS_PER_ROW = 32 }; /* of each replica of the store, until the next comparison */
 
+/* A bad block in the records of hidden ranges brings rows of dropped namespaces back at the next start. No client can
+ * read them, but snapshots copy them until they are purged again (node/drop/purge.h). */
+void invariants_of_rows_at_end(const struct watched *w)
+{
+    static const uint8_t mark = ENGINE_HIDDEN_MARK;
+    struct buf blocks = { 0 };
+    char *path = store_path_join(w->store->db_path, "BAD");
+    if (sim_disk_read_file(sim_world_disk(w->world), path, &blocks) == ERR_OK &&
+        invariants_in_ranges(&blocks, ENGINE_TICK, bytes_from(&mark, 1)))
+        model_add_hidden(w->model, &w->all->unhidden);
+    buf_free(&blocks);
+    free(path);
+}
+
 static bool may_differ(const struct watched *w, const struct region *r, const struct row *row)
 {
-    if (invariants_in_hole(w, row->family, row->key))
+    if (invariants_in_hole(w, row->family, row->key) ||
+        invariants_in_ranges(&w->all->unhidden, row->family, row->key))
         return true;
     if (is_tombstone(row)) /* it is read only after the key's row */
         return invariants_in_hole(w, ENGINE_CAS, after(row->key, 1));

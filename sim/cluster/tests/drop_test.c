@@ -9,6 +9,7 @@
 #include "pd/pd.h"
 #include "region/region.h"
 #include "sim_cluster/replicas.h"
+#include "sim_invariants/invariants.h"
 #include "storage/damage.h"
 #include "storage/engine_mem.h"
 #include "storage/rows.h"
@@ -186,9 +187,12 @@ TEST(dropped_namespace_gives_up_its_number_of_replicas)
 
 TEST(rows_that_damage_brings_back_on_a_follower_are_purged)
 {
-    struct sim_cluster *c = start_mode(1, NODES, /* pending_max */ 0, "strong");
+    struct invariants *all = invariants_new(/* no transactions */ NS + 1, NS);
+    struct sim_cluster *c = sim_cluster_new(&(struct sim_cluster_config){
+        .seed = 1, .nodes = NODES, .clients = NODES, .invariants = all });
     struct err e = { 0 };
     unsigned leader, ms = 0;
+    start_nodes(c, "strong");
     write_keys(c, NS, SIM_CLIENT_PUT, 100);
     CHECK(replicas_find_leader(c, bytes_from((uint8_t[]){ 0, 0, 0, NS, '1' }, 5), &leader));
     unsigned follower = (leader + 1) % NODES;
@@ -206,6 +210,7 @@ TEST(rows_that_damage_brings_back_on_a_follower_are_purged)
     CHECK_EQ(bytes_of(c, follower, NS), 0);
     wait_until_equal(c);
     sim_cluster_free(c);
+    invariants_free(all);
 }
 
 TEST_MAIN()
