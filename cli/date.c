@@ -110,7 +110,14 @@ err_t date_check_zone(const char *text, uint64_t now_ms, struct err *e)
 {
     struct date d;
     time_t now = (time_t)(now_ms / 1000);
-    if (!read_date(text, now, &d) || d.zone[0] != '\0' || seconds_of(&d) <= now + MINUTE_S)
+    if (!read_date(text, now, &d))
+        return ERR_OK;
+    if (isalpha((unsigned char)d.zone[0]) && timegm(&d.tm) >= 0 && seconds_of(&d) < 0)
+        return err_set(e, ERR_INVALID_ARGUMENT,
+                       "\"%s\" is not the local time zone on that day, and other names are "
+                       "ambiguous. Write an offset such as -05:00 in its place",
+                       d.zone);
+    if (d.zone[0] != '\0' || seconds_of(&d) <= now + MINUTE_S)
         return ERR_OK;
     struct tm local = d.tm;
     local.tm_isdst = -1;

@@ -76,4 +76,13 @@ TEST(date_check_zone_refuses_only_what_has_passed_as_local_time_alone)
     CHECK_EQ(date_check_zone("2026-01-02 14:00:00", THEN_MS, &e), ERR_OK);
 }
 
+TEST(date_check_zone_names_a_zone_that_is_not_the_local_one)
+{
+    struct err e = { 0 };
+    date_set_zone(BERLIN);
+    CHECK_EQ(date_check_zone("Fri Jan  2 14:04:05 CET 2026", THEN_MS, &e), ERR_OK);
+    CHECK_EQ(date_check_zone("Fri Jan  2 08:04:05 EST 2026", THEN_MS, &e), ERR_INVALID_ARGUMENT);
+    CHECK(strstr(e.msg, "\"EST\" is not the local time zone"));
+}
+
 TEST_MAIN()
