@@ -120,6 +120,7 @@ run 1 timeout 60 "$f" backup follow "$repo" --new-cluster && errs 'take it back'
 
 case_of 'its standby says so, and is promoted only on request'
 until_says 'another cluster has replaced' "$f" -e "$second" backup status
+run 1 "$f" -e "$second" backup status
 run 1 "$f" -e "$second" restore "$repo" --promote && errs "give --cluster $founding"
 run 0 "$f" -e "$second" restore "$repo" --promote --cluster "$founding"
 out=$("$f" -e "$second" kv scan --keys-only -o raw | xargs) && is 'a b late'

@@ -13,6 +13,7 @@ local options = require 'repository.options'
 ---@field id string        begins the names of its records
 ---@field last string      the name of the record that the next one replaces
 ---@field problem string?  as last printed
+---@field is_final boolean?  it will not advance again, so any delay raises the alert
 local progress = {}
 
 ---@param count integer
@@ -45,6 +46,7 @@ function progress:replace(time_ms, state)
   local owner = self.id .. random_hex(4)
   local record = { time_ms = math.floor(time_ms), problem = self.problem, state = state, owner = owner, replaces = self.last }
   for name, value in pairs(self.fixed) do record[name] = value end
+  if self.is_final then record.alert_after_ms = 1 end
   local result = cli.call(self.verb, record)
   if not result.is_owner then return nil end
   self.last = owner

@@ -63,6 +63,7 @@ local function save(s, changed)
   local state = {}
   for name, value in pairs(s.state) do state[name] = value end
   for name, value in pairs(changed or {}) do state[name] = value or nil end
+  s.progress.is_final = state.replaced ~= nil
   local stamp = s.progress:record(state.done_ms or now_ms(), native.to_json(state))
   if not stamp then error(TAKEN_OVER) end
   s.state = state
