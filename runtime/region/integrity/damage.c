@@ -4,6 +4,7 @@
 #include "base/container.h"
 #include "base/must.h"
 #include "env/marks.h"
+#include "kept_files.h"
 #include "region_int.h"
 
 /* The field `ctx` of REGION_MSG_MEMBER. */
@@ -18,8 +19,6 @@ enum {
     SAYS_FETCHING = 5, /* to a leader whose SAYS_WHOLE had BESIDE_LOG, in every tick */
 };
 enum { BESIDE_LOG = 1 }; /* a bit in the `hint` of SAYS_WHOLE */
-/* Another bit of that `hint`: the leader may have given up keys, which the member's old files may have. */
-enum { KEEPS_FILES = 2 };
 /* Times, in election timeouts. */
 enum {
     PATIENCE = 5,  /* for the leader's answer, and for its offer */
@@ -287,7 +286,7 @@ static void lead(struct region *r)
 
 static void send_member(struct region *r, raft_id to, uint64_t says, raft_index commit)
 {
-    uint64_t keeps = storage_has_kept_files(r->rs->store) ? KEEPS_FILES : 0;
+    uint64_t keeps = storage_has_kept_files(r->rs->store) ? REGION_KEEPS_FILES : 0;
     region_send(r, &(struct raft_msg){ .type = REGION_MSG_MEMBER,
                                        .from = r->peer,
                                        .to = to,
@@ -420,7 +419,7 @@ void region_damage_receive(struct region *r, const struct raft_msg *m)
 {
     bool is_answer = r->damage != NULL && m->from == r->lead && m->term == r->hs.term;
     if (m->ctx == SAYS_WHOLE && is_answer &&
-        (!(m->hint & KEEPS_FILES) || storage_keep_old_files(r->rs->store)))
+        (!(m->hint & REGION_KEEPS_FILES) || storage_keep_old_files(r->rs->store)))
         leader_is_whole(r, m->commit, (m->hint & BESIDE_LOG) != 0);
     else if (m->ctx == SAYS_WORSE && is_answer)
         r->damage->invited_until = r->rs->ticks + elections(r, REMEMBERS);

@@ -126,6 +126,33 @@ TEST(without_a_whole_replica_nothing_is_discarded_until_the_loss_is_accepted)
     cluster_free(c);
 }
 
+TEST(a_store_that_has_missed_an_accepted_loss_keeps_its_old_files)
+{
+    for (unsigned i = 0; i < 4; i++) {
+        bool is_lost = i / 2 == 1, is_removed = i % 2 == 1;
+        struct cluster *c = two_regions(643, /* behind_max */ 2);
+        struct machine *away = follower(c, 20);
+        away->isolated = true;
+        damage(away, KEY("k6"), KEY("k6\1"));
+        for (struct machine *m = c->machines; is_lost && m < c->machines + MEMBERS; m++)
+            if (m != away) {
+                damage(m, KEY("k7"), KEY("k7\1"));
+                m->regions->config.accept_loss = true;
+            }
+        run_for(c, 180 * SECOND);
+        write_and_flush(c, 20, "k9", away);
+        if (is_removed)
+            remove_peer(c, 20, info_of(away, 20).peer_id);
+        away->isolated = false;
+        run_for(c, 60 * SECOND);
+        unsigned kept = 0;
+        CHECK(!storage_has_holes(away->store));
+        CHECK_EQ(env_dir_list(away->env, "/store/db", count_kept, &kept, NULL), ERR_OK);
+        CHECK_EQ(kept, is_lost);
+        cluster_free(c);
+    }
+}
+
 /* A snapshot of the left half would replace all the rows that the whole store has from before the split. */
 TEST(the_log_of_a_split_is_kept_for_the_whole_replica)
 {

@@ -6,6 +6,7 @@
  *                                    candidate may get a vote (uninitialized.c); other messages are dropped
  *   for a peer that was removed      dropped
  *   for a region that was merged     the response reports that, and the sender removes its replica */
+#include "integrity/kept_files.h"
 #include "region_int.h"
 
 #include <stdlib.h>
@@ -299,6 +300,9 @@ static bool is_from_before_recovery(const struct region *r, const struct region_
 static void handle_message(struct region_store *rs, uint64_t store, struct region_message *m)
 {
     struct region *r = region_find(rs, m->region_id);
+    if (region_message_ends_replica(m) && (m->raft.hint & REGION_KEEPS_FILES) &&
+        storage_has_holes(rs->store) && !storage_keep_old_files(rs->store))
+        return; /* as if the message was lost */
     switch (m->raft.type) {
     case REGION_MSG_FETCH:
         region_snapshot_requested(rs, store, m);

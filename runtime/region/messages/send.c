@@ -1,5 +1,6 @@
 /* Sends messages to other stores. All messages of one turn to the same store are one batch, which is sent at the end of
  * the turn. Votes and heartbeats are a batch of their own, which goes first, and overtakes a backlog of the link. */
+#include "integrity/kept_files.h"
 #include "region_int.h"
 
 #include <stdlib.h>
@@ -131,6 +132,12 @@ void region_send_to(struct region_store *rs, uint64_t store, const struct region
 {
     if (rs->recovery.running)
         return; /* before the store serves, messages are dropped */
+    struct region_message marked;
+    if (region_message_ends_replica(m) && storage_has_kept_files(rs->store)) {
+        marked = *m;
+        marked.raft.hint = REGION_KEEPS_FILES;
+        m = &marked;
+    }
     struct region_link *link = region_link_of(rs, store);
     struct buf *batch = is_urgent(m) ? batch_for_urgent(rs, link) : &link->out;
     err_t rc =
