@@ -60,6 +60,14 @@ static bool fails_again(struct storage *store, const char *error)
 
 /* ---- Doubt ---- */
 
+/* For a store that is not in doubt. */
+static void remove_stale_order(struct storage *store)
+{
+    if (!store->doubt.has_order && !store->damage.is_met && store_has_order(store) &&
+        store_remove_mark(store, STORAGE_ORDER, NULL) == ERR_OK)
+        logger_warn(store->log_to, STORAGE_ORDER " was removed: it counts for no later error");
+}
+
 void store_begin_doubt(struct storage *store, const char *error)
 {
     env_lock_enter(store->failure_lock);
@@ -68,9 +76,7 @@ void store_begin_doubt(struct storage *store, const char *error)
         err_set(&store->doubt.cause, ERR_CORRUPTION, "%s", error);
         logger_error(store->log_to, "a file cannot be read: the store steps aside, and retries",
                      logger_text("error", error));
-        if (!store->doubt.has_order && !store->damage.is_met && store_has_order(store) &&
-            store_remove_mark(store, STORAGE_ORDER, NULL) == ERR_OK)
-            logger_warn(store->log_to, STORAGE_ORDER " is older than this error, and was removed");
+        remove_stale_order(store);
         store_write_mark(store, "UNREADABLE", ERR_IO, error);
         store->doubt.is_on = true;
     }
@@ -92,8 +98,10 @@ bool storage_is_in_doubt(const struct storage *store, struct err *cause)
 void store_retry_read(struct storage *store)
 {
     struct err cause;
-    if (!storage_is_in_doubt(store, &cause))
+    if (!storage_is_in_doubt(store, &cause)) {
+        remove_stale_order(store);
         return;
+    }
     /* Without a file's name, as for a stale handle, only a restart can retry the read. */
     if (store_has_order(store) || strstr(cause.msg, store->db_path) == NULL)
         store->damage.is_met = true;
