@@ -598,6 +598,8 @@ err_t store_salvage(struct storage *store, const struct err *cause, bool reads_a
         cause->code == ERR_DATA_LOSS ? ERR_CORRUPTION : s.ops->open(store->env, &config, &s.old, e);
     bool has_no_rows = rc == ERR_CORRUPTION;
     s.lacks_order = has_no_rows && !store->doubt.has_order;
+    if (!s.lacks_order)
+        logger_warn(store->log_to, "salvaging the rows of a damaged engine", logger_err(cause));
     if (rc == ERR_OK) {
         rc = build_from_old(&s, cause->msg, e);
         has_no_rows = rc == ERR_DATA_LOSS;

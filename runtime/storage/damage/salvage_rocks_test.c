@@ -569,6 +569,39 @@ TEST(an_order_does_not_count_for_a_later_error)
     single_free(&s, path);
 }
 
+TEST(an_order_without_an_error_does_not_wait_for_the_next_start)
+{
+    struct single s = single_new();
+    char *path = file_with(&s, "a");
+    order(s.env, s.dir);
+    CHECK(!doubts_after_retry(&s));
+    damage_file(path, MISSING);
+    CHECK_EQ(restart(&s), ERR_UNAVAILABLE);
+    single_free(&s, path);
+}
+
+static bool refusal_says(struct single *s, const char *text)
+{
+    struct err e = { 0 };
+    CHECK(storage_open(s->env, &s->config, &s->store, &e) != ERR_OK);
+    return strstr(e.msg, text) != NULL;
+}
+
+TEST(a_refused_start_says_what_an_order_would_cost)
+{
+    struct single s = single_new();
+    char *path = file_with(&s, "a"), *current = find(&s, "", "/CURRENT");
+    damage_file(path, MISSING);
+    CHECK_EQ(restart(&s), ERR_UNAVAILABLE);
+    CHECK(refusal_says(&s, "give up the rows of that file") && !refusal_says(&s, ">CURRENT"));
+    CHECK_EQ(truncate(current, 0), 0);
+    CHECK(refusal_says(&s, ">CURRENT"));
+    s.config.has_other_replicas = has_others;
+    CHECK(refusal_says(&s, "give up ALL rows") && refusal_says(&s, ">CURRENT"));
+    free(current);
+    single_free(&s, path);
+}
+
 TEST(a_wide_bad_block_spares_the_keys_that_its_filter_excludes)
 {
     struct single s = single_new();

@@ -104,13 +104,24 @@ static err_t record_salvage(struct storage *store, const char *cause, struct err
     return rc == ERR_OK ? store_remove_mark(store, "DAMAGED", e) : rc;
 }
 
+/* Returns a line of advice for the engine's error, or "". */
+static const char *known_repair(const char *error)
+{
+    return strstr(error, "CURRENT") != NULL
+               ? "\nTo repair CURRENT, run this in db/: ls MANIFEST-* | tail -1 >CURRENT"
+               : "";
+}
+
 static err_t await_order(const struct storage *store, struct err cause, struct err *e)
 {
     return err_set(
         e, ERR_UNAVAILABLE,
-        "%s\nThe store keeps its files until other stores confirm that they are intact. Start those, or "
-        "make the file readable. To give it up instead, create the file \"%s/" STORAGE_ORDER "\"",
-        cause.msg, store->path);
+        "%s%s\nPut the file back, or make it readable. A store of a cluster keeps its files until other "
+        "stores confirm that they are intact, and then heals.\nTo give up %s instead, create the file "
+        "\"%s/" STORAGE_ORDER "\"",
+        cause.msg, known_repair(cause.msg),
+        strstr(cause.msg, ".sst") != NULL ? "the rows of that file" : "ALL rows of this store",
+        store->path);
 }
 
 static err_t salvage(struct storage *store, const struct err *cause, struct err *e)
@@ -125,15 +136,15 @@ static err_t salvage(struct storage *store, const struct err *cause, struct err 
                        "%s\nReplace this store. To try it once more, delete its file SALVAGED",
                        earlier, cause->msg);
     env_mark(store->env, ENV_MARK_ENGINE_SALVAGED);
-    logger_warn(store->log_to, "salvaging the rows of a damaged engine", logger_err(cause));
     /* a disk that fails again has more damage, and each restart would find only one */
     err_t rc = store_salvage(store, cause, earlier + 1 >= STORAGE_BAD_DISK_SALVAGES, e);
     if (rc == ERR_UNAVAILABLE)
         return await_order(store, *e, e);
     if (rc == ERR_DATA_LOSS)
-        return err_wrap(e, cause->code,
-                        "%s\nReplace this replica, or restore the store: it cannot be filled again",
-                        cause->msg);
+        return err_wrap(
+            e, cause->code,
+            "%s%s\nReplace this replica, or restore the store: it cannot be filled again",
+            cause->msg, known_repair(cause->msg));
     if (rc != ERR_OK)
         return err_wrap(e, rc, "could not salvage the damaged engine");
     logger_info(store->log_to, "the engine was salvaged",
