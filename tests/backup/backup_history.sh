@@ -76,6 +76,19 @@ start_standby
 until_says 'was rolled back' cat "$tmp/standby"
 until_says 'is loaded' cat "$tmp/standby"
 
+case_of 'without a follower, the standby loads the first backup after a rollback'
+run 0 "$f" kv put mistake 1
+saved -e "$second"
+stop follower
+stop standby
+put_back
+run 0 "$f" backup run "$repo"
+run 1 "$f" -e "$second" restore "$repo" --promote && errs 'has more'
+start_standby
+until_says 'is loaded' cat "$tmp/standby"
+start_follower --every 500ms
+until_says 'is verified' cat "$tmp/follower"
+
 # The first site cannot read the new manifest yet, and so goes on like a follower of release 0.6.
 case_of 'another cluster takes the repository, and the first one adds later files'
 saved -e "$second"
@@ -134,13 +147,17 @@ restores 'a b late returned'
 restores new --at "$late"
 run 1 grep missed "$tmp/follower"
 
-case_of 'a chain does not continue over a backup that the cluster has forgotten'
-stop follower
-name=$("$f" backup status -o json | jq -r .name)
-run 0 "$f" backup run "$repo"
-run 0 "$f" admin backup.record_last_good time_ms=1000 repository="$repo" name="$name"
-start_follower --every 500ms
-until_says 'cannot prove' cat "$tmp/follower"
-until_says 'is verified' cat "$tmp/follower"
+for later in 0 1; do
+    case_of "a chain does not continue over a backup that the cluster has forgotten, with $later after it"
+    saved
+    stop follower
+    name=$("$f" backup status -o json | jq -r .name)
+    run 0 "$f" backup run "$repo"
+    run 0 "$f" admin backup.record_last_good time_ms=1000 repository="$repo" name="$name"
+    [ "$later" = 0 ] || run 0 "$f" backup run "$repo"
+    start_follower --every 500ms
+    until_says 'cannot prove' cat "$tmp/follower"
+    until_says 'is verified' cat "$tmp/follower"
+done
 [ "$failures" = 0 ] || tail -n 30 "$tmp/follower" "$tmp/standby"
 finish

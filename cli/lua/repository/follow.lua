@@ -173,15 +173,21 @@ local function last_in_repository(f)
   }
 end
 
---- Returns true if a backup is later than the last receipt, and the cluster remembers an earlier one although its run has ended.
+--- Returns true if the cluster has forgotten a backup that is later than the last receipt. Of the last one, its own record tells
+--- once the run has ended; of each other one, the next manifest does.
 ---@param f repository.Follower
----@param backup repository.Backup
+---@param backup repository.Backup  the last one
 ---@param kept repository.Receipts
 ---@param status table
 ---@return boolean
 local function is_forgotten(f, backup, kept, status)
+  local function is_beyond(its, stamp) return not kept:cover(f.chain, { to = u64(stamp), from_ms = its.time_ms }) end
+  for _, its in ipairs(f.repo.backups) do
+    local is_witness = its.forgotten and archive.may_follow(f.chain, its) and u64(its.stamp) <= u64(backup.stamp)
+    if is_witness and is_beyond(its, its.stamp) and is_beyond(its, its.forgotten) then return true end
+  end
   return status.repository == f.repo.place.name and status.name < backup.name and not catalog.has_lock(backup, f.repo.files)
-    and not kept:cover(f.chain, { to = u64(backup.stamp), from_ms = backup.time_ms })
+    and is_beyond(backup, backup.stamp)
 end
 
 --- Ends the chain unless the cluster still has all that was saved, and leaves a receipt for the span of a plan. A rollback

@@ -33,6 +33,7 @@ local FORMAT = 1
 ---@field holds number[]?          the number and `held_ms` of each held backup
 ---@field unconfirmed_regions integer?  whose rows no second replica has confirmed
 ---@field undone string[]?         the first stamps of chains whose last stamps a rollback has given out again, the latest first
+---@field forgotten string?        the stamp of an earlier backup or change file that the cluster had no record of, as after a rollback
 
 ---@param list any[]
 ---@param convert function
@@ -66,11 +67,11 @@ local SCRUB = {
   function(w) return w[3] and { checked_ms = tonumber(w[1]), round_ms = tonumber(w[2]), done = tonumber(w[3]) } end,
 }
 local ORDER = 'name parent ms stamp id cluster rows data sums live_rows marks clocks part_bytes parts scrub holds unconfirmed_regions'
-  .. ' undone'
+  .. ' undone forgotten'
 local KINDS = {
   ms = NUMBER, rows = NUMBER, data = STREAM, sums = STREAM, live_rows = NUMBER, marks = TEXTS, clocks = NUMBERS, part_bytes = NUMBER,
   parts = DIGESTS, scrub = SCRUB, flotilla_repository = NUMBER, name = TEXT, parent = TEXT, stamp = TEXT, id = TEXT, cluster = TEXT,
-  holds = NUMBERS, unconfirmed_regions = NUMBER, undone = TEXTS,
+  holds = NUMBERS, unconfirmed_regions = NUMBER, undone = TEXTS, forgotten = TEXT,
 }
 
 --- The line has a newline on both sides, so that a damaged file does not spoil the one that is read after it.

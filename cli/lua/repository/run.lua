@@ -12,7 +12,9 @@ local lock = require 'repository.lock'
 local manifest = require 'repository.manifest'
 local native = require 'repository.native'
 local options = require 'repository.options'
+local progress = require 'repository.progress'
 local prune = require 'repository.prune'
+local receipts = require 'repository.receipts'
 local schedule = require 'repository.schedule'
 local scrub = require 'repository.scrub'
 local stamps = require 'repository.stamps'
@@ -186,6 +188,21 @@ local function undone_chains(r, files, made)
   return known.undone[1] and { unpack(known.undone, 1, math.min(#known.undone, UNDONE_MAX)) }
 end
 
+--- Returns the field `forgotten` of a manifest. The cluster remembers only its last backup, so later nobody could tell.
+---@param r repository.Run
+---@return string?
+local function forgotten_stamp(r)
+  local backup = history.last_of(r.repo.backups, r.cluster)
+  if not backup then return nil end
+  local name = (r.cluster.last_good.name or '') == '' and '' or remembered(r)
+  if name and name < backup.name then return backup.stamp end
+  local file = archive.exists(r.repo) and cli.quietly(archive.last_file, r.repo, function(chain)
+    return archive.may_follow(chain, backup)
+  end)
+  local status = file and file.to > u64(backup.stamp) and cli.quietly(progress.read)
+  return status and status.owner and not receipts.of(status):cover(file.chain, file) and tostring(file.to) or nil
+end
+
 --- Makes the backup, and returns it as the repository shows it.
 ---@param r repository.Run
 ---@param held repository.Lock
@@ -199,7 +216,7 @@ local function make(r, held)
   made.scrub = made.parent and r.scrub or scrub.complete(began_ms)
   made.cluster, made.marks = r.cluster.cluster, r.cluster:marks_to_save()
   made.clocks = { r.cluster:moment(made.ms, made.created_ms), made.created_ms, made.created_ms + held.storage_offset_ms }
-  made.undone = undone_chains(r, recent, made)
+  made.undone, made.forgotten = undone_chains(r, recent, made), forgotten_stamp(r)
   hold_earlier(r, made)
   if checksums then
     made.sums = native.write_stream({

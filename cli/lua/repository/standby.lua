@@ -225,7 +225,11 @@ end
 ---@return repository.Backup?
 local function later_backup(s, is_stuck)
   local backup = last_backup(s)
-  local is_later = backup and u64(backup.stamp) > u64(s.state.done) and (is_stuck or backup.time_ms > s.state.done_ms + LOOK_MS)
+  local done = u64(s.state.done)
+  is_stuck = is_stuck or catalog.last(s.repo.backups, function(its)
+    return its.forgotten and its.name > s.state.backup and u64(its.stamp) > done
+  end)
+  local is_later = backup and u64(backup.stamp) > done and (is_stuck or backup.time_ms > s.state.done_ms + LOOK_MS)
     or is_rolled_back(s.state, backup)
   return backup and backup.name > s.state.backup and (is_later or settings.lacking(replica_of(s).settings)) and backup or nil
 end
