@@ -135,6 +135,21 @@ describe('the latest moment, while a new cluster makes its first backup,', funct
   end)
 end)
 
+describe('a history that was ahead of its time, and was rolled back,', function()
+  it('answers for its own times, but not for a date or for the time of a later backup', function()
+    local moments, chain, after = load 'repository.moments', archive.new_chain('aa', 0, MS), backup_at(20, 'aa')
+    local repo = { backups = { backup_at(2, 'aa'), after }, foundings = { aa = true }, files = { changes = {} }, place = {} }
+    after.undone = { tostring(chain.start) }
+    modules['repository.native'].describe_process = function() return { now_ms = HOUR } end
+    load('repository.options').at = function(text) return tonumber(text) or 24 * HOUR - 1 end
+    function repo.streams_of() error 'it reads the old history' end
+    function archive.list() return { file_of(chain, 1, 48 * HOUR) } end
+    assert.error_matches(function() moments.find(repo, tostring(30 * HOUR)) end, 'the old history')
+    assert.is_nil(moments.find(repo, '1970-01-01'))
+    assert.is_nil(moments.find(repo, '20'))
+  end)
+end)
+
 describe('receipts', function()
   local receipts = load 'repository.receipts'
   local chain, other = archive.new_chain('aa', 0, MS), archive.new_chain('aa', 0, 2 * MS)

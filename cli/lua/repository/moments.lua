@@ -146,13 +146,15 @@ end
 ---@param files repository.ChangesFile[]
 ---@param ms number
 ---@param wants_latest boolean  the last moment up to then will do
+---@param is_date boolean       like the time of a backup, a date never means what a rollback has undone by then
 ---@return repository.Stretch?
 ---@return any stamp
-local function choose(repo, files, ms, wants_latest)
+local function choose(repo, files, ms, wants_latest, is_date)
   local stretches = archive.stretches(repo.backups, files)
   local stretch, stamp = stretch_at(stretches, ms)
-  if stretch then return stretch, stamp end
   local backup = catalog.last(repo.backups, function(its) return its.has_manifest and its.time_ms <= ms end)
+  local is_undone = stretch and history.is_undone(stretch.files[1].chain, backup)
+  if stretch and not (is_undone and (is_date or assert(backup).time_ms == ms)) then return stretch, stamp end
   local last = last_file(repo, files, backup, ms)
   if backup and backup.time_ms == ms then return nil end
   if not wants_latest and (last or backup and archive.has_earlier(repo, backup)) then return refuse(repo, stretches, ms) end
@@ -218,7 +220,7 @@ function moments.find(repo, at)
     cli.warn('%s is in the future, so it means the latest moment. A time without a zone is UTC', at)
   end
   while true do -- a file that turns out to be damaged changes the stretches
-    local stretch, stamp = choose(repo, files, ms, is_future or options.is_date(at))
+    local stretch, stamp = choose(repo, files, ms, is_future or options.is_date(at), options.is_date(at))
     if not stretch then return nil end
     local moment = read_moment(repo, stretch, stamp)
     if moment and last and not last.stamp then

@@ -200,7 +200,7 @@ local function forgotten_stamp(r)
     return archive.may_follow(chain, backup)
   end)
   local status = file and file.to > u64(backup.stamp) and cli.quietly(progress.read)
-  return status and status.owner and not receipts.of(status):cover(file.chain, file) and tostring(file.to) or nil
+  return file and status and status.owner and not receipts.of(status):cover(file.chain, file) and tostring(file.to) or nil
 end
 
 --- Makes the backup, and returns it as the repository shows it.
