@@ -147,17 +147,30 @@ restores 'a b late returned'
 restores new --at "$late"
 run 1 grep missed "$tmp/follower"
 
-for later in 0 1; do
-    case_of "a chain does not continue over a backup that the cluster has forgotten, with $later after it"
-    saved
-    stop follower
+back_up_unrecorded() {
+    local name
     name=$("$f" backup status -o json | jq -r .name)
     run 0 "$f" backup run "$repo"
     run 0 "$f" admin backup.record_last_good time_ms=1000 repository="$repo" name="$name"
+}
+
+case_of 'a run that was killed before its report is no sign of a rollback, if a later receipt is there'
+back_up_unrecorded
+saved
+run 0 "$f" backup run "$repo"
+manifests=("$repo"/0*.manifest)
+run 1 grep forgotten "${manifests[-1]}"
+
+for later in 0 1; do
+    case_of "a chain does not continue over a backup that the cluster has forgotten, with $later after it"
+    stop follower
+    : >"$tmp/follower"
+    back_up_unrecorded
     [ "$later" = 0 ] || run 0 "$f" backup run "$repo"
     start_follower --every 500ms
     until_says 'cannot prove' cat "$tmp/follower"
     until_says 'is verified' cat "$tmp/follower"
+    saved
 done
 [ "$failures" = 0 ] || tail -n 30 "$tmp/follower" "$tmp/standby"
 finish

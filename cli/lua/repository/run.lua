@@ -194,13 +194,17 @@ end
 local function forgotten_stamp(r)
   local backup = history.last_of(r.repo.backups, r.cluster)
   if not backup then return nil end
-  local name = (r.cluster.last_good.name or '') == '' and '' or remembered(r)
-  if name and name < backup.name then return backup.stamp end
   local file = archive.exists(r.repo) and cli.quietly(archive.last_file, r.repo, function(chain)
     return archive.may_follow(chain, backup)
   end)
   local status = file and file.to > u64(backup.stamp) and cli.quietly(progress.read)
-  return file and status and status.owner and not receipts.of(status):cover(file.chain, file) and tostring(file.to) or nil
+  if file and status and status.owner then
+    local kept = receipts.of(status)
+    if not kept:cover(file.chain, file) then return tostring(file.to) end
+    if kept:find(file.chain) then return nil end -- the receipt proves the backup too, even if its run was killed before the report
+  end
+  local name = (r.cluster.last_good.name or '') == '' and '' or remembered(r)
+  return name and name < backup.name and backup.stamp or nil
 end
 
 --- Makes the backup, and returns it as the repository shows it.
