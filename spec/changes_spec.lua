@@ -148,6 +148,20 @@ describe('a history that was ahead of its time, and was rolled back,', function(
     assert.is_nil(moments.find(repo, '1970-01-01'))
     assert.is_nil(moments.find(repo, '20'))
   end)
+
+  it('stays undone after a backup by release 0.6, for its own cluster', function()
+    local files, manifests = {}, {}
+    for i, mark in ipairs { 'aa', 'aa', 'bb', 'aa' } do
+      local name = ('%08d-19700101T000000Z-00000000'):format(i)
+      files[name .. '.manifest'] = { ms = i, bytes = 1 }
+      manifests[name] = { name = name, marks = { mark }, undone = i == 2 and { '7' } or nil }
+    end
+    local undone = {}
+    for i, backup in ipairs(load('repository.catalog').backups(files, manifests, {}, function() end)) do
+      undone[i] = load('repository.history').is_undone(archive.new_chain('aa', 0, 7), backup)
+    end
+    assert.same({ false, true, false, true }, undone)
+  end)
 end)
 
 describe('receipts', function()

@@ -124,6 +124,17 @@ local function take_holds(backups)
   end
 end
 
+--- Passes `undone` on to the later backups of a cluster: a manifest of release 0.6 does not repeat it.
+---@param backups repository.Backup[]
+local function inherit_undone(backups)
+  local by_mark = {}
+  for _, backup in ipairs(backups) do
+    local mark = (backup.marks or {})[1] or ''
+    backup.undone = backup.undone or by_mark[mark]
+    by_mark[mark] = backup.undone
+  end
+end
+
 ---@param files repository.Files
 ---@param manifests table<string, repository.Manifest>  those with a good signature; they become the backups
 ---@param unread table<string, string>                  why a file of a backup could not be read
@@ -147,6 +158,7 @@ function catalog.backups(files, manifests, unread, parse_time)
   end
   table.sort(backups, function(a, b) return a.name < b.name end)
   take_holds(backups)
+  inherit_undone(backups)
   for _, backup in ipairs(backups) do
     local name = backup.name
     local manifest = files[name .. '.manifest']
