@@ -67,7 +67,7 @@ function contents:update(files)
 end
 
 --- Lists the files again, and repeats the readings that have failed: a long-running command must not miss a backup for good.
----@return boolean  true, for cli.quietly()
+---@return boolean  # true, for cli.quietly()
 function contents:refresh()
   local files = self.place:list()
   self.unread = {}
