@@ -3,7 +3,7 @@
  *   a read fails --> in doubt --the same read succeeds--> intact
  *                       '--the file SALVAGE_NOW appears--> the next start salvages the engine
  *
- *   UNREADABLE    the engine's error, so that the doubt survives a restart
+ *   UNREADABLE    the engine's error, so that the doubt survives a restart. RocksDB then holds its compactions
  *   SALVAGE_NOW   the order to give up what cannot be read. It counts for one start, and for no later error */
 #include "storage/damage.h"
 

@@ -10,10 +10,12 @@
 #include <errno.h>
 #include <fcntl.h>
 #include <glob.h>
+#include <rocksdb/c.h>
 #include <sys/stat.h>
 #include <sys/syscall.h>
 #include <unistd.h>
 
+#include "engine/engine_rocks.h"
 #include "env/env_ops.h"
 #include "testing/bulk.h"
 
@@ -35,11 +37,13 @@ int fdatasync(int fd)
 
 static _Atomic ino_t failing_file; /* 0: none */
 static _Atomic int failing_errno;
+static _Atomic bool fails_first_block_only;
 
 ssize_t pread(int fd, void *buf, size_t nbytes, off_t offset)
 {
     struct stat file;
-    if (failing_file != 0 && fstat(fd, &file) == 0 && file.st_ino == failing_file)
+    if (failing_file != 0 && (offset == 0 || !fails_first_block_only) && fstat(fd, &file) == 0 &&
+        file.st_ino == failing_file)
         return errno = failing_errno, -1;
     return syscall(SYS_pread64, fd, buf, nbytes, offset);
 }
@@ -442,6 +446,7 @@ static bool doubts_after_retry(struct single *s)
 static void single_free(struct single *s, char *path)
 {
     failing_file = 0;
+    fails_first_block_only = false;
     storage_close(s->store);
     free(s->dir);
     free(path);
@@ -468,6 +473,46 @@ TEST(a_read_error_that_passes_costs_nothing)
         CHECK(!doubts_after_retry(&s));
         CHECK_EQ(get(&s, "a"), ERR_OK);
     }
+    single_free(&s, path);
+}
+
+static bool compacts(const struct single *s)
+{
+    return engine_rocks_property_sum(s->store->engine, "rocksdb.compaction-pending") > 0 ||
+           engine_rocks_property(s->store->engine, "rocksdb.num-running-compactions") > 0;
+}
+
+TEST(a_store_whose_compaction_cannot_read_serves_after_one_restart)
+{
+    struct single s = single_new();
+    for (char key[2] = "a"; key[0] < 'm'; key[0]++) { /* an open reads all of a small file */
+        uint64_t value[256];
+        for (size_t i = 0; i < sizeof value / sizeof *value; i++)
+            value[i] = env_random_u64(s.env);
+        must(storage_put_raw(s.store, 1, BYTES(key), bytes_from(value, sizeof value), NULL));
+    }
+    char *path = file_with(&s, "z");
+    CHECK_EQ(restart(&s), ERR_OK);
+    storage_reclaim(s.store, /* disk_full */ false);
+    fails_first_block_only = true;
+    fail_reads(path, EIO);
+    for (unsigned i = 0; storage_put_raw(s.store, 1, BYTES("m"), BYTES("value"), NULL) == ERR_OK &&
+                         storage_flush(s.store, NULL) == ERR_OK;
+         i++)
+        CHECK(i < 100); /* RocksDB stops writes earlier, until it has compacted */
+    struct err e = { 0 };
+    storage_close(s.store);
+    CHECK_OK(solo_open(s.env, &s.config, &s.store, NULL, &e), e);
+    for (unsigned i = 0; i < 3; i++) {
+        CHECK(doubts_after_retry(&s) && !compacts(&s));
+        put_and_flush(&s, "m");
+        CHECK(get(&s, "m") == ERR_OK && get(&s, "a") == ERR_UNAVAILABLE);
+    }
+    failing_file = 0;
+    CHECK(!doubts_after_retry(&s));
+    for (unsigned ms = 0; access(path, F_OK) == 0; ms++) /* until it is compacted */
+        CHECK(ms < 60000 && usleep(1000) == 0);
+    CHECK_EQ(get(&s, "a"), ERR_OK);
     single_free(&s, path);
 }
 

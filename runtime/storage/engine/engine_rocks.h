@@ -15,7 +15,8 @@ enum { ROCKS_LEVEL_BYTES = 256 << 20 };
 
 /* The state of engine_rocks_reclaim(). */
 struct rocks_space {
-    unsigned pause; /* calls until the files are examined again */
+    bool is_suspended; /* the store has been in doubt since the open */
+    unsigned pause;    /* calls until the files are examined again */
     /* calls since a memtable of the family began to hide rows in files; 0: it hides none */
     unsigned hiding_for[ENGINE_FAMILIES];
     bool merging[ENGINE_FAMILIES]; /* merge_for_reads() waits for its flush */
