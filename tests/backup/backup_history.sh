@@ -68,9 +68,10 @@ until_does is_ahead
 stop follower
 stop standby
 put_back
-start_follower --every 500ms
+start_follower # its backup ends before its second round
 until_says 'is verified' cat "$tmp/follower"
 saved
+run 0 grep -c 'following the changes' "$tmp/follower" && is 1
 restores 'a b'
 start_standby
 until_says 'was rolled back' cat "$tmp/standby"

@@ -150,6 +150,8 @@ local function begin_chain(f, present)
   local chain = archive.new_chain(identify(f), plan.recoveries, present.stamp)
   if not record(f, function(kept) kept:add(chain, present.stamp) end) then return UNRECORDED end
   continue_at(f, chain, present)
+  f.logs = {}
+  for _, part in ipairs(plan.parts) do f.logs[tostring(part.log)] = true end
   f.saved, f.begun_after = { to = present.stamp, from_ms = present.ms }, (history.last_of(f.repo.backups, f.cluster) or {}).name or ''
   cli.warn('following the changes from %s on', native.print_time(present.ms))
 end
