@@ -78,6 +78,8 @@ struct nemesis {
     uint64_t active_set; /* bit set of the kinds whose attack in `active` still lasts */
     uint64_t counts[NEMESIS_KINDS];
     unsigned damaged; /* the last node that DAMAGE has hit */
+    /* bit set of the nodes that were the last to run without a doubt during this DAMAGE */
+    uint64_t last_intact;
 };
 
 /* Returns a random number from [min, max]. Call it at most once in an argument list: compilers differ in the order in

@@ -2,6 +2,7 @@
 #include "nemesis_int.h"
 
 #include "sim_storm/limits.h"
+#include "storage/damage.h"
 
 #include <assert.h>
 
@@ -187,6 +188,26 @@ static bool has_passing_damage(const struct nemesis *n)
     return sim_cluster_config(n->c)->seed / 23 % 2 == 1;
 }
 
+/* A store asks the others a second after its error at the earliest. So the last one to meet the error must keep its
+ * files. With more than three nodes it may have no replica, and then needs no confirmation. */
+static void check_salvage_orders(struct nemesis *n)
+{
+    uint64_t intact = 0, ordered = 0; /* bit sets of nodes */
+    for (unsigned i = 0; i < node_count(n); i++) {
+        struct buf order = { 0 };
+        if (sim_disk_read_file(sim_cluster_disk(n->c, i), "/store/" STORAGE_ORDER, &order) ==
+            ERR_OK)
+            ordered |= UINT64_C(1) << i;
+        buf_free(&order);
+        if (sim_cluster_is_up(n->c, i) &&
+            !storage_is_in_doubt(node_storage(sim_cluster_node(n->c, i)), NULL))
+            intact |= UINT64_C(1) << i;
+    }
+    if (intact != 0)
+        n->last_intact = intact & ~ordered;
+    assert(node_count(n) > 3 || (n->last_intact & ordered) == 0);
+}
+
 /* The engine's file vanishes or cannot be read: on one node, on all others, or on all. */
 static bool begin_passing_damage(struct nemesis *n, struct attack *a)
 {
@@ -197,6 +218,8 @@ static bool begin_passing_damage(struct nemesis *n, struct attack *a)
     if (prng_chance(&a->prng, 1, 2)) /* few writes read this one, so the nodes keep running */
         families = 1u << ENGINE_DEFAULT;
     a->ends_at += random_time(a, 0, 20 * SECOND);
+    n->last_intact = 0;
+    check_salvage_orders(n);
     for (unsigned i = 0; i < node_count(n); i++) {
         if (victims == (i == a->node ? OTHERS : ONE))
             continue;
@@ -703,6 +726,8 @@ void nemesis_kinds_step(struct nemesis *n)
                           { BOUNCE, step_bounce, 20 * MS },
                           { PAUSE, step_pause, 100 * MS },
                           { DEPOSE, step_depose, 20 * MS } };
+    if ((n->active_set >> DAMAGE & 1) && has_passing_damage(n))
+        check_salvage_orders(n);
     for (unsigned i = 0; i < sizeof stepped_kinds / sizeof *stepped_kinds; i++) {
         struct attack *a = &n->active[stepped_kinds[i].kind];
         if (!(n->active_set >> stepped_kinds[i].kind & 1) ||
