@@ -325,6 +325,10 @@ function clients:make_tour(c)
   local mix = self.episode.mix
   mix.clock, mix.wait_ms = select(3, self.host.clocks()), 10
   if not self:greet(c) then return end
+  local key = mix.keys[random(#mix.keys)]
+  if not (self:exchange(c, draw.plain_sets(mix, key)) and self:exchange(c, { draw.dump { key }, draw.plain { 'DEL', key } })) then
+    return
+  end
   local function takes_steps(request) return self.has_small_steps and is_staged(request) end
   for requests in tour.rounds(mix, self.was_watched, takes_steps) do
     if not self:exchange(c, requests) then return end

@@ -279,6 +279,16 @@ local SHAPES = {
 ---@return sim.Request[]
 function draw.round(mix) return random(24) == 1 and { draw.dump { any(mix.keys) } } or any(mix.shapes)(mix) end
 
+--- Returns a pipeline of only plain SETs, which a node runs without Lua.
+---@param mix sim.Mix
+---@param key string
+---@return sim.Request[]
+function draw.plain_sets(mix, key)
+  local pipeline = {}
+  for i = 1, random(2, 5) do pipeline[i] = draw.plain(draw.command(mix, 'SET ' .. key .. ' $text [EX $EX|PX $PX]')) end
+  return pipeline
+end
+
 --- Lets later commands name the script, and the entries that were added or delivered.
 ---@param mix sim.Mix
 ---@param operation sim.Operation with its reply
