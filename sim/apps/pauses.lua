@@ -18,7 +18,7 @@ end
 local function pause_once(a)
   a:rest(5)
   local now_ms = a:await('the app answers', function() return a:call 'look' end).now
-  local is_still = random(3) > 1
+  local is_still = random(2) == 1
   if random(2) == 1 then a.host.split 'pause/c' end
   a:await('the app is paused', function() return a:command('app.pause', { still_ms = is_still and now_ms or 0 }) end)
   local function all_know() return a.host.paused_nodes() == a.host.nodes end
@@ -26,12 +26,17 @@ local function pause_once(a)
   a:sleep(1500) -- a sweeper looks once a second
   a:await('all nodes still know of the pause', all_know)
   a:await('the timer is set', function() return a:call('arm', random(300)) end)
+  if random(2) == 1 then a.host.split 'pause/d' end -- these regions begin in the pause
   for _ = 1, random(3, 10) do
     a:rest(3)
     check_listing(a, is_still)
     local seen = a:call(random(2) == 1 and 'look' or 'note')
     assert(not (seen and seen.has_rung), 'a timer has run during a pause')
     assert(not (seen and is_still) or seen.has_value and seen.now <= now_ms, 'time has passed in a still namespace')
+  end
+  if random(2) == 1 then -- no new leader then makes up for one that misses the end of the pause
+    a:await('the faults have ended', function() return a.is_calm end)
+    a:sleep(1500)
   end
   repeat -- an earlier copy of the pause may arrive late
     local is_last = a.is_calm
