@@ -1,5 +1,7 @@
 #include "send.h"
 
+#include <assert.h>
+
 #include "base/container.h"
 #include "base/must.h"
 #include "base/pb.h"
@@ -232,6 +234,9 @@ static void append_call_fields(struct node_send *s)
         net_once_draw(&s->once, ids, &s->hold, /* waits */ s->wait_ms > 0,
                       config_is_gateway(&n->config) ? 0 : region_hlc_certain(n->regions));
     }
+    /* A call in doubt holds its number while its id is in use, or another call would acknowledge its result. */
+    for (size_t i = 0; net_once_is_in_doubt(&s->once) && i < NET_ONCE_IDS; i++)
+        assert(ids->items[i].client != s->once.client || s->hold.id == &ids->items[i]);
     net_once_put_context(&s->once, net_once_answered(&s->hold, &s->once), &at);
     net_once_put_call(&s->once, waited_ms < s->wait_ms ? s->wait_ms - (uint32_t)waited_ms : 0, &at);
     must_append(&s->body, bytes_from(fields, (size_t)(at - fields)));
