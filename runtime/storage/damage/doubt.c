@@ -60,6 +60,21 @@ static bool fails_again(struct storage *store, const char *error)
 
 /* ---- Doubt ---- */
 
+static bool has_mark(struct storage *store, const char *name)
+{
+    char *path = store_path_join(store->path, name);
+    bool is_dir;
+    uint64_t size;
+    err_t rc = env_stat(store->env, path, &is_dir, &size, NULL);
+    free(path);
+    return rc == ERR_OK;
+}
+
+bool store_was_in_doubt(struct storage *store)
+{
+    return has_mark(store, "UNREADABLE");
+}
+
 /* For a store that is not in doubt. */
 static void remove_stale_order(struct storage *store)
 {
@@ -142,12 +157,7 @@ err_t store_resume_doubt(struct storage *store, struct err *e)
 
 bool store_has_order(struct storage *store)
 {
-    char *path = store_path_join(store->path, STORAGE_ORDER);
-    bool is_dir;
-    uint64_t size;
-    err_t rc = env_stat(store->env, path, &is_dir, &size, NULL);
-    free(path);
-    return rc == ERR_OK;
+    return has_mark(store, STORAGE_ORDER);
 }
 
 err_t storage_order_salvage(struct env *env, const char *dir, struct storage *running,

@@ -70,6 +70,7 @@ struct engine_config {
     /* RocksDB takes a manifest that is cut off for an older one, and deletes the newer data files. With this option,
      * open first links all files into the subdirectory ENGINE_FOUND, if the disk allows. The caller deletes it. */
     bool keeps_files;
+    bool holds_compactions; /* until the first `reclaim` without `holds` */
 };
 #define ENGINE_FOUND "found"
 
@@ -102,6 +103,7 @@ struct engine_stats {
 /* The arguments and results of `reclaim`. The caller keeps it between calls, and begins with {0}. */
 struct engine_reclaim {
     bool disk_full; /* frees space sooner, and also where that is expensive */
+    bool holds;     /* the compactions that `open` has held stay held */
     /* A full compaction frees the space of all rows that were deleted or replaced before it began, unless a snapshot
      * or an iterator has them. The caller sets BEGIN; the engine sets RUNNING, and NONE at the end. */
     enum { ENGINE_FULL_NONE, ENGINE_FULL_BEGIN, ENGINE_FULL_RUNNING } full;

@@ -258,7 +258,7 @@ static err_t open_db(struct engine *engine, const struct engine_config *config, 
     if (rc != ERR_OK)
         return rc;
     engine->file_options = must_have(rocksdb_options_create_copy(all.plain));
-    engine_rocks_space_open(engine, &all);
+    engine_rocks_space_open(engine, &all, config->holds_compactions);
     engine_rocks_pace_open(engine, &all);
     struct families families;
     rc = families_init(&families, config->path, found, &all, test_options, e);

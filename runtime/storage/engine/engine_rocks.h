@@ -15,8 +15,7 @@ enum { ROCKS_LEVEL_BYTES = 256 << 20 };
 
 /* The state of engine_rocks_reclaim(). */
 struct rocks_space {
-    bool is_suspended; /* the store has been in doubt since the open */
-    unsigned pause;    /* calls until the files are examined again */
+    unsigned pause; /* calls until the files are examined again */
     /* calls since a memtable of the family began to hide rows in files; 0: it hides none */
     unsigned hiding_for[ENGINE_FAMILIES];
     bool merging[ENGINE_FAMILIES]; /* merge_for_reads() waits for its flush */
@@ -197,7 +196,7 @@ uint64_t engine_rocks_unflushed_bytes(struct engine *engine);
 struct garbage_tree engine_rocks_tree(struct engine *engine, enum engine_family family,
                                       const rocksdb_livefiles_t *all);
 /* Called before the database is opened. Changes the options. */
-void engine_rocks_space_open(struct engine *engine, const struct rocks_options *all);
+void engine_rocks_space_open(struct engine *engine, const struct rocks_options *all, bool holds);
 /* As in struct engine_ops. */
 void engine_rocks_stats(struct engine *engine, struct engine_stats *ret);
 void engine_rocks_reclaim(struct engine *engine, struct engine_reclaim *r);

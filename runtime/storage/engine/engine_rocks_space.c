@@ -399,26 +399,11 @@ static void update_level0(struct family *f)
     rocksdb_free(error);
 }
 
-/* True if the store has a file that it cannot read (damage/doubt.c). A compaction of it would stop the database. */
-static bool is_store_in_doubt(const struct engine *engine)
-{
-    const char *slash = strrchr(engine->path, '/'); /* not "..": the directory may be a link */
-    char *mark = must_format("%.*sUNREADABLE", slash != NULL ? (int)(slash + 1 - engine->path) : 0,
-                             engine->path);
-    bool is_dir;
-    uint64_t size;
-    err_t rc = env_stat(engine->env, mark, &is_dir, &size, NULL);
-    free(mark);
-    return rc == ERR_OK;
-}
-
-void engine_rocks_space_open(struct engine *engine, const struct rocks_options *all)
+void engine_rocks_space_open(struct engine *engine, const struct rocks_options *all, bool holds)
 {
     uint64_t available;
-    engine->space.is_suspended = is_store_in_doubt(engine);
     /* held until the first engine_rocks_reclaim(): RocksDB would begin to compact at once */
-    bool holds = engine->space.is_suspended ||
-                 env_disk_lacks(engine->env, engine->path, ANY_COMPACTION_BYTES, &available);
+    holds = holds || env_disk_lacks(engine->env, engine->path, ANY_COMPACTION_BYTES, &available);
     for (enum engine_family i = 0; i < ENGINE_FAMILIES; i++) {
         rocksdb_options_t *options = engine_rocks_options_of(all, i);
         engine->space.level_bytes[i] = holds ? UINT64_C(1) << 44 : ROCKS_LEVEL_BYTES;
@@ -589,8 +574,7 @@ void engine_rocks_reclaim(struct engine *engine, struct engine_reclaim *r)
     struct rocks_space *s = &engine->space;
     if (engine->front.tables.backlog == ENGINE_BACKLOG_NONE) /* the load has ended */
         rocksdb_writebatch_destroy(atomic_exchange(&engine->spare, NULL));
-    s->is_suspended = s->is_suspended && is_store_in_doubt(engine);
-    if (s->is_suspended)
+    if (r->holds)
         return;
     if (r->full == ENGINE_FULL_BEGIN) {
         s->full.batch = engine->front.tables.last;

@@ -225,6 +225,8 @@ static err_t open_engine(struct storage *store, struct err *e)
     config.path = store->db_path;
     config.create = false;
     config.keeps_files = store->config.has_other_replicas != NULL;
+    /* a compaction of the unreadable file would stop the engine again */
+    config.holds_compactions = store->space.reclaim.holds = store_was_in_doubt(store);
     err_t rc = store->config.engine->open(store->env, &config, &store->engine, e);
     bool has_files = false; /* an empty db/ may be a volume that is not mounted */
     if (rc == ERR_DATA_LOSS)

@@ -177,6 +177,8 @@ bool store_has_read_wrong_bytes(const char *error);
 void store_begin_doubt(struct storage *store, const char *error);
 /* After the engine has opened. If the last run's error persists and a salvage is ordered, fails with `damage.cause`. */
 MUST_USE err_t store_resume_doubt(struct storage *store, struct err *e);
+/* Returns true if the directory has the record of a doubt. */
+bool store_was_in_doubt(struct storage *store);
 /* BULK lane, about once a second. */
 void store_retry_read(struct storage *store);
 bool store_has_order(struct storage *store);
