@@ -56,7 +56,7 @@ local function is_c(path) return path:match('%.[ch]$') ~= nil end
 local third_party = {
   { '^uv%.h$', { '^runtime/uv/', '^client/uv', '^bench/' } },
   { '^rocksdb/', { '^runtime/storage/engine/engine_rocks[^/]*%.c$', '/engine_shortage_test%.c$', '/range_tombstone%.h$',
-    '^bench/' } },
+    '/salvage_rocks_test%.c$', '^bench/' } },
   { '^sodium', { '^runtime/base/sign[^/]*%.c$', '^runtime/base/digest[^/]*%.c$', '^runtime/base/password%.c$',
     '^runtime/base/sha256%.c$', '^cli/repository/sealed%.c$', '^cli/repository/changes%.c$',
     '^runtime/net/seal[^/]*%.c$' } },

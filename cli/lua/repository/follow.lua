@@ -185,8 +185,8 @@ end
 local function is_forgotten(f, backup, kept, status)
   local function is_beyond(its, stamp) return not kept:cover(f.chain, { to = u64(stamp), from_ms = its.time_ms }) end
   for _, its in ipairs(f.repo.backups) do
-    local is_witness = its.forgotten and archive.may_follow(f.chain, its) and u64(its.stamp) <= u64(backup.stamp)
-    if is_witness and is_beyond(its, its.stamp) and is_beyond(its, its.forgotten) then return true end
+    local is_on_the_way = its.forgotten and archive.may_follow(f.chain, its) and u64(its.stamp) <= u64(backup.stamp)
+    if is_on_the_way and is_beyond(its, its.stamp) and is_beyond(its, its.forgotten) then return true end
   end
   return status.repository == f.repo.place.name and status.name < backup.name and not catalog.has_lock(backup, f.repo.files)
     and is_beyond(backup, backup.stamp)

@@ -1,6 +1,6 @@
-/* After an accepted loss, the old files of a damaged store may have the only copy of a row. That store may have been down
- * meanwhile. So a store that has kept its own old files says so in each message that can end a damaged replica, and
- * the receiver keeps its files too. Earlier releases ignore that. */
+/* After an accepted loss, the old files of a damaged store may have the only copy of a row. That store may have been
+ * down meanwhile. So a store that has kept its own old files says so in each message that can end a damaged replica,
+ * and the receiver keeps its files too. Earlier releases ignore that. */
 #pragma once
 
 #include "messages/message.h"
