@@ -131,6 +131,7 @@ if(NOT FLOTILLA_SANITIZE) # programs without sanitizers could not load libraries
   add_script_test(guides/policy_tutorial 20)
   add_script_test(guides/continents_tutorial 4)
   add_script_test(guides/txn_tutorial 6)
+  add_script_test(guides/examples 60)
   add_node_test(node.check_install 45 COMMAND tests/packaging/check-install.sh ${PROJECT_BINARY_DIR})
 endif()
 

@@ -289,7 +289,7 @@ local function check_releases()
   end
 end
 
--- Returns the anchors of a page's headings, as a set.
+-- Returns the anchors of a page as a set: its headings, and the <a id> that a renamed one has left.
 local known_anchors = {}
 local function anchors_of(text)
   if known_anchors[text] then return known_anchors[text] end
@@ -298,6 +298,7 @@ local function anchors_of(text)
   for heading in ('\n' .. text:gsub('\n```.-\n```', '')):gmatch '\n#+ ([^\n]*)' do
     anchors[heading:lower():gsub('[^%w_ -]', ''):gsub(' ', '-')] = true
   end
+  for id in text:gmatch '<a id="(.-)">' do anchors[id] = true end
   return anchors
 end
 

@@ -47,9 +47,9 @@ run_block() {
     esac
 }
 
-# run_tutorial PAGE LEAST_BLOCKS: runs all of a guide, or the section "Tutorial" of another page
+# run_tutorial PAGE LEAST_BLOCKS: runs all of a guide, or the section "Example" of another page
 run_tutorial() {
-    local part='/^## Tutorial/,/^## /'
+    local part='/^## Example$/,/^## /'
     [[ $1 != docs/guides/* ]] || part=
     mapfile -t lines < <(sed -n "$part { s/127\.0\.0\.1/$address/g; p }" "$root/$1")
     local kind='' block=() text
