@@ -6,6 +6,9 @@
 --
 --   page                              source of the generated part
 --   docs/reference/command-line.md    `flotilla help --markdown`
+--   docs/reference/commands/*.md      `flotilla help`; this entire folder is generated
+--   docs/reference/metrics.md         the definitions of the metrics in runtime/
+--   docs/reference/alerts.md          config/monitoring/alerts.yml
 --   docs/reference/configuration.md   config/schema.lua
 --   docs/reference/redis.md           the commands that lua/redis declares
 --   docs/reference/limits.md          tools/limits.lua, with the constants of the sources
@@ -20,22 +23,13 @@ local function read(path)
   return text
 end
 
--- Returns a command's entry in the index: its usage, its summary, its alias and the names of its options. `section` is its help.
-local function index_entry(command, section)
-  local entry, options = section:match '[^\n]*' .. (section:match '\nAlias: [^\n]*' or ''), {}
-  for name in section:gmatch '\n%- `[^`]-(%-%-[%w-]+)' do options[#options + 1] = name end
-  if #options > 0 then entry = ('%s\nOptions: `%s`.'):format(entry, table.concat(options, '`, `')) end
-  return ('### %s\n\n%s\n\n'):format(command, entry)
-end
-
--- Each of the functions commands(), configuration() and redis() returns the generated part of one page.
-local function commands()
-  local pipe = assert(io.popen(("'%s' help --markdown"):format(program)))
+-- Returns the output of a shell command, which must succeed. LuaJIT does not report the exit code of a pipe.
+local function output(command)
+  local pipe = assert(io.popen(command .. ' && echo ok'))
   local text = pipe:read '*a'
   pipe:close()
-  assert(text ~= '', 'the program prints no reference')
-  -- a section ends before the next heading, so the last one gets a "#" for the match
-  return (text .. '\n#'):gsub('### ([^\n]+)\n\n(.-)\n\n%f[#]', index_entry):sub(1, -3)
+  assert(text:sub(-3) == 'ok\n', command .. ' failed')
+  return text:sub(1, -4)
 end
 
 -- ---- Options of a node -------------------------------------------------------------------------------------------
@@ -109,25 +103,59 @@ end
 
 -- ---- Pages -------------------------------------------------------------------------------------------------------
 
-local function limits() return dofile(root .. '/tools/limits.lua')(root, read) end
+local function help(arguments) return output(("'%s' help %s"):format(program, arguments)) end
 
-local pages = { ['command-line'] = commands, configuration = configuration, redis = redis, limits = limits }
+local function metric_sources()
+  local sources = {}
+  local find = "grep -rlE 'METRIC_(COUNTER|GAUGE|HISTOGRAM)' --include='*.c' --exclude='*_test.c' '%s/runtime' | LC_ALL=C sort"
+  for path in output(find:format(root)):gmatch '[^\n]+' do sources[#sources + 1] = read(path) end
+  return sources
+end
+
+local function path_of(page) return ('%s/docs/reference/%s.md'):format(root, page) end
+
 local stale = 0
-for page, make in pairs(pages) do
-  local path = ('%s/docs/reference/%s.md'):format(root, page)
+
+-- Changes a page from the text `old` to `new`, or with --check reports the difference. nil: the page does not exist.
+local function update(page, old, new)
+  if new == old then return end
+  if check then
+    stale = stale + 1
+    print(('docs/reference/%s.md is out of date: run luajit tools/manual.lua PROGRAM'):format(page))
+  elseif new then
+    local file = assert(io.open(path_of(page), 'wb'))
+    file:write(new)
+    file:close()
+    print(('docs/reference/%s.md: written'):format(page))
+  else
+    assert(os.remove(path_of(page)))
+    print(('docs/reference/%s.md: removed'):format(page))
+  end
+end
+
+local function update_part(page, part)
+  local path = path_of(page)
   local text = read(path)
   local _, first = text:find '<!%-%- generated[^\n]*\n'
   assert(first, path .. ' has no generated part')
   local last = assert(text:find('<!-- end of the generated part -->', first, true), path .. ': the end is missing')
-  local new = text:sub(1, first) .. '\n' .. make() .. '\n' .. text:sub(last)
-  if new ~= text and check then
-    stale = stale + 1
-    print(('docs/reference/%s.md is out of date: run luajit tools/manual.lua PROGRAM'):format(page))
-  elseif new ~= text then
-    local file = assert(io.open(path, 'wb'))
-    file:write(new)
-    file:close()
-    print(('docs/reference/%s.md: written'):format(page))
-  end
+  update(page, text, text:sub(1, first) .. '\n' .. part .. '\n' .. text:sub(last))
 end
+
+local function update_commands()
+  local index, pages = dofile(root .. '/tools/manual/commands.lua')(help)
+  update_part('command-line', index)
+  for name in output(("ls '%s/docs/reference/commands'"):format(root)):gmatch '([^\n]+)%.md\n' do
+    update('commands/' .. name, read(path_of('commands/' .. name)), pages[name])
+    pages[name] = nil
+  end
+  for name, text in pairs(pages) do update('commands/' .. name, nil, text) end
+end
+
+update_commands()
+update_part('configuration', configuration())
+update_part('redis', redis())
+update_part('limits', dofile(root .. '/tools/limits.lua')(root, read))
+update_part('metrics', dofile(root .. '/tools/manual/metrics.lua')(metric_sources()))
+update_part('alerts', dofile(root .. '/tools/manual/alerts.lua')(read(root .. '/config/monitoring/alerts.yml')))
 os.exit(stale == 0 and 0 or 1)

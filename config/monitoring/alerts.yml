@@ -13,14 +13,14 @@ groups:
         labels: { severity: critical }
         annotations:
           summary: "Node {{ $labels.instance }} does not answer."
-          help: "Start it again: systemctl status flotilla, journalctl -u flotilla."
+          help: "Find the cause with `systemctl status flotilla` and `journalctl -u flotilla`, and start the node again."
       - alert: FlotillaNotReady
         expr: flotilla_ready == 0
         for: 1m
         labels: { severity: critical }
         annotations:
           summary: "Node {{ $labels.instance }} serves nothing."
-          help: "/readyz at {{ $labels.instance }} says why."
+          help: "Request `/readyz` at {{ $labels.instance }} for the reason. Then fix the clock, the disk or the connection to the other stores. See docs/reference/troubleshooting.md."
       - alert: FlotillaNoPdLeader
         # nodes of the first release have only the alias
         expr: sum(flotilla_pd_is_leader or flotilla_pd_drives) < 1
@@ -28,7 +28,7 @@ groups:
         labels: { severity: critical }
         annotations:
           summary: "The cluster has no PD leader: nothing is repaired or balanced."
-          help: "More than half of the stores must run and reach each other. If their data is lost for good: flotilla help recover."
+          help: "Restore the quorum: more than half of the stores must run and reach each other. If their data is permanently lost, see `flotilla help recover` and docs/guides/quorum-loss.md."
       - alert: FlotillaRegionsWithoutLeader
         # The PD leader also knows regions of which no replica runs. While there is no PD leader, the replicas tell.
         expr: max(flotilla_pd_regions_without_leader) > 0 or count(max by (region) (raft_leader_id) == 0)
@@ -36,7 +36,7 @@ groups:
         labels: { severity: critical }
         annotations:
           summary: "{{ $value }} regions have no leader: their keys cannot be read or written."
-          help: "flotilla region check names them. Most of their replicas must run. If these are lost for good: flotilla help recover."
+          help: "`flotilla region check` lists the regions. Start the stores that hold a majority of their replicas. If those are permanently lost, see `flotilla help recover` and docs/guides/quorum-loss.md."
       - alert: FlotillaRegionsDegraded
         # nodes of earlier releases have only the first metric
         expr: max(flotilla_pd_regions_degraded - flotilla_pd_regions_in_maintenance or flotilla_pd_regions_degraded) > 0
@@ -44,177 +44,177 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: "{{ $value }} regions lack a replica: another lost store could stop them."
-          help: "flotilla region check names them, and flotilla policy decisions says why they are not repaired."
+          help: "`flotilla region check` lists the regions, and `flotilla policy decisions` shows why they are not repaired. Start the stores that are down, or add a store if too few are left."
       - alert: FlotillaDiskFull
         expr: flotilla_disk_full > 0
         labels: { severity: critical }
         annotations:
           summary: "The disk of {{ $labels.instance }} is nearly full: writes are refused."
-          help: "Free space, or add a store (docs/reference/troubleshooting.md)."
+          help: "Free disk space, or add a store. See docs/reference/troubleshooting.md#the-disk-is-full."
       - alert: FlotillaDiskFills
         expr: flotilla_disk_available_bytes / flotilla_disk_total_bytes < 0.1
         for: 10m
         labels: { severity: warning }
         annotations:
           summary: "{{ $labels.instance }} has {{ $value | humanizePercentage }} of its disk left."
-          help: "Free space, or add a store."
+          help: "Free disk space, or add a store."
       - alert: FlotillaDiskSlow
         expr: histogram_quantile(0.99, rate(flotilla_log_sync_seconds_bucket[5m])) > 0.05
         for: 10m
         labels: { severity: warning }
         annotations:
           summary: "One of 100 syncs of {{ $labels.instance }} takes {{ $value | humanizeDuration }} or longer."
-          help: "Every write waits for syncs on a majority. Look for other programs that write to this disk."
+          help: "Look for other programs that write to this disk. Slow syncs add latency, because every write waits for a sync on a majority of its replicas."
       - alert: FlotillaFileDamaged
         expr: flotilla_disk_recent_damages > 0
         labels: { severity: warning }
         annotations:
           summary: "{{ $labels.instance }} had a damaged file within the last day."
-          help: "flotilla cluster alerts names the file. Check the disk and the memory: dmesg, SMART."
+          help: "`flotilla cluster alerts` names the corrupt file. Check the disk and the memory with `dmesg` and SMART. See docs/guides/corruption.md."
       - alert: FlotillaReplicasDamaged
         expr: flotilla_replicas_damaged > 0
         for: 15m
         labels: { severity: critical }
         annotations:
           summary: "{{ $value }} replicas on {{ $labels.instance }} have lost rows, and are not healed."
-          help: "A whole replica heals them: start the stores that are down (docs/reference/troubleshooting.md, damaged files)."
+          help: "Start the stores that are down, so that an intact replica can repair the corrupt ones. See docs/reference/troubleshooting.md#damaged-files."
       - alert: FlotillaEngineStalled
         expr: flotilla_engine_stalled > 0
         for: 1m
         labels: { severity: warning }
         annotations:
           summary: "RocksDB delays the writes of {{ $labels.instance }}."
-          help: "Its disk is slower than the writes. Move regions to other stores, or write less."
+          help: "The disk cannot keep up with the writes. Move regions to other stores, or reduce the write load."
       - alert: FlotillaClockWrong
         expr: flotilla_clock_suspect > 0 or increase(flotilla_clock_jumps_total[1h]) > 0
         labels: { severity: warning }
         annotations:
           summary: "The clock of {{ $labels.instance }} is wrong, or has jumped."
-          help: "Check the time service of the machine: chronyc tracking, or timedatectl."
+          help: "Check the machine's time synchronization (NTP) with `chronyc tracking` or `timedatectl`. See docs/reference/troubleshooting.md#clocks."
       - alert: FlotillaReplicasDiffer
         expr: increase(flotilla_replicas_differing_total[1d]) > 0
         labels: { severity: critical }
         annotations:
           summary: "{{ $labels.instance }} has found replicas that hold different data."
-          help: "flotilla region check names the regions (docs/reference/troubleshooting.md, replicas that differ)."
+          help: "`flotilla region check` lists the regions. Follow the steps in docs/reference/troubleshooting.md#replicas-that-differ."
       - alert: FlotillaPolicyFails
         expr: increase(flotilla_policy_plans_failed_total[10m]) > 0 or increase(flotilla_script_budget_breaches_total[10m]) > 0
         for: 5m
         labels: { severity: warning }
         annotations:
           summary: "The placement policy fails on {{ $labels.instance }}."
-          help: "flotilla policy decisions says why."
+          help: "`flotilla policy decisions` shows the error. Fix the policy, or undo its last change with `flotilla policy rollback`."
       - alert: FlotillaPolicyRolledBack
         expr: max(flotilla_pd_policy_rolled_back) > 0
         labels: { severity: warning }
         annotations:
           summary: "A pushed policy kept failing or did harm, and was rolled back."
-          help: "flotilla policy history says why. Push a corrected policy, or confirm with flotilla policy rollback."
+          help: "`flotilla policy history` shows the reason. Push a corrected policy, or confirm the rollback with `flotilla policy rollback`."
       - alert: FlotillaPolicyDoesHarm
         expr: max(flotilla_pd_policy_harms) > 0
         labels: { severity: warning }
         annotations:
           summary: "A guard finds that the policy does harm."
-          help: "flotilla policy guards names the rule."
+          help: "`flotilla policy guards` names the rule. Fix the policy or roll it back. If the effect is intended, turn the guard off. See docs/reference/guards.md."
       - alert: FlotillaRuleCannotHold
         expr: max(flotilla_pd_rules_cannot_hold) > 0
         for: 5m
         labels: { severity: warning }
         annotations:
           summary: "{{ $value }} placement rules cannot hold."
-          help: "flotilla policy rules says which, and why."
+          help: "`flotilla policy rules` shows which rules cannot hold, and why. Start or add stores that satisfy them, or change the rules."
       - alert: FlotillaPoliciesPaused
         expr: max(max_over_time(flotilla_pd_pause_seconds[2m])) > 0
         for: 6h
         labels: { severity: warning }
         annotations:
           summary: "The policies have been paused for 6 hours: no region is split or balanced."
-          help: "flotilla policy list says by whom, and why. flotilla policy resume ends the pause."
+          help: "`flotilla policy list` shows who paused them, and why. End the pause with `flotilla policy resume`."
       - alert: FlotillaRepairsPaused
         expr: max(flotilla_pd_repairs_paused) > 0
         for: 5m
         labels: { severity: warning }
         annotations:
           summary: "Repairs are paused: lost replicas are not replaced."
-          help: "flotilla policy list says by whom, and why. flotilla policy resume ends the pause."
+          help: "`flotilla policy list` shows who paused them, and why. End the pause with `flotilla policy resume`."
       - alert: FlotillaRegionsGoBackAndForth
         expr: max_over_time(flotilla_pd_regions_paused[5m]) > 0
         labels: { severity: warning }
         annotations:
           summary: "Policies send {{ $value }} regions back and forth."
-          help: "The web page and the log of {{ $labels.instance }} name both reasons."
+          help: "The web page and the log of {{ $labels.instance }} show the reasons for both directions. Change the policy so that they no longer conflict."
       - alert: FlotillaScriptsRefused
         expr: flotilla_script_refused == 1
         labels: { severity: warning }
         annotations:
           summary: "{{ $labels.instance }} refuses the scripts in its lua_dir; the last good ones run, if there are any."
-          help: "flotilla policy list says why."
+          help: "`flotilla policy list` shows the error. Fix the script, test it with `flotilla policy check`, and run `flotilla policy reload`."
       - alert: FlotillaCertificateExpires
         expr: flotilla_certificate_expiry_timestamp_seconds - time() < 7 * 86400 unless flotilla_certificate_warning_timestamp_seconds > time()
         labels: { severity: warning }
         annotations:
           summary: "The certificate of {{ $labels.instance }} expires in {{ $value | humanizeDuration }}."
-          help: "flotilla cert node makes a new one. If the cluster makes its own: the log of the node says why it was not renewed."
+          help: "Issue a new certificate with `flotilla cert node`. If the cluster issues its own certificates, the node's log shows why the renewal failed."
       - alert: FlotillaAuthorityExpires
         expr: flotilla_authority_expiry_timestamp_seconds - time() < 60 * 86400 unless flotilla_authority_warning_timestamp_seconds > time()
         labels: { severity: warning }
         annotations:
           summary: "The authority of the certificates expires in {{ $value | humanizeDuration }}. Then nodes and users refuse each other."
-          help: "Replace it before (docs/guides/certificates.md)."
+          help: "Replace the certificate authority (CA) before it expires. See docs/guides/certificates.md."
       - alert: FlotillaClientCertificateExpires
         expr: flotilla_client_certificate_expiry_timestamp_seconds - time() < 30 * 86400
         labels: { severity: warning }
         annotations:
           summary: "The certificate of a client of {{ $labels.instance }} expires in {{ $value | humanizeDuration }}. Then it cannot connect any more."
-          help: "The log of the node has its name. flotilla cert user makes a new one."
+          help: "The node's log names the certificate. Issue a new one with `flotilla cert user`."
       - alert: FlotillaUserHasNodeCertificate
         expr: flotilla_user_has_node_certificate == 1
         labels: { severity: critical }
         annotations:
           summary: "The certificate of a user counts as a node's at {{ $labels.instance }}, so the user's rights do not limit it."
-          help: "The log of the node has its name. Set tls.node_names on all nodes."
+          help: "The node's log names the certificate. Set `tls.node_names` on all nodes."
       - alert: FlotillaCalledByOtherCluster
         expr: flotilla_called_by_other_cluster == 1
         for: 1m
         labels: { severity: critical }
         annotations:
           summary: "Another cluster keeps calling {{ $labels.instance }}."
-          help: "Stores whose disks were replaced have founded a cluster of their own. Stop them, keep all data directories, and see docs/reference/troubleshooting.md."
+          help: "Stores whose disks were replaced have bootstrapped a second cluster. Stop them, keep all data directories, and see docs/reference/troubleshooting.md#the-cluster-was-founded-twice."
       - alert: FlotillaPendingWritesWait
         expr: flotilla_eventual_pending_age_seconds > 300
         labels: { severity: warning }
         annotations:
           summary: "Writes of eventual namespaces have waited on {{ $labels.instance }} for {{ $value | humanizeDuration }}."
-          help: "Only that node has them. It must reach the leaders of their regions."
+          help: "Only that node has these writes, so keep its data directory. Make sure that their regions have leaders, and that the node reaches them."
       - alert: FlotillaBackupTooOld
         expr: flotilla_pd_backup_age_seconds > (flotilla_pd_backup_alert_after_seconds > 0)
         labels: { severity: warning }
         annotations:
           summary: "The last good backup is {{ $value | humanizeDuration }} old."
-          help: "The job that makes backups fails or does not run. Read its log: journalctl -u flotilla-backup."
+          help: "The backup job fails or does not run. Find the cause with `journalctl -u flotilla-backup`, fix it, and run the job again."
       - alert: FlotillaChangesBehind
         expr: flotilla_pd_changes_delay_seconds > (flotilla_pd_changes_alert_after_seconds > 0)
         labels: { severity: warning }
         annotations:
           summary: "The repository of the changes, or this standby, is {{ $value | humanizeDuration }} behind."
-          help: "flotilla backup status names the cause if it is known. Read the log: journalctl -u flotilla-follow, or -u flotilla-standby."
+          help: "`flotilla backup status` shows the cause, if it is known. Check that the continuous backup or the standby's restore is running, and read its log: `journalctl -u flotilla-follow`, or `-u flotilla-standby`."
       - alert: FlotillaTimerFails
         expr: flotilla_procedure_failing_timers{procedure!=".index_stopped"} > 0
         for: 1m
         labels: { severity: warning }
         annotations:
           summary: "{{ $value }} timers of {{ $labels.procedure }} in namespace {{ $labels.namespace }} fail."
-          help: "flotilla app status shows the error. Push an app in which the procedure works."
+          help: "`flotilla app status` shows the error. Fix the procedure, and push the app again."
       - alert: FlotillaIndexStopped
         expr: flotilla_procedure_failing_timers{procedure=".index_stopped"} > 0
         for: 1m
         labels: { severity: warning }
         annotations:
           summary: "{{ $value }} indexes in namespace {{ $labels.namespace }} have stopped."
-          help: "Correct the rows that flotilla app indexes -n {{ $labels.namespace }} names, and run it again with --rebuild."
+          help: "Correct the rows that `flotilla app indexes -n {{ $labels.namespace }}` lists, and run that command again with `--rebuild`."
       - alert: FlotillaMergeFunctionFails
         expr: increase(flotilla_eventual_lost_total[1h]) > 0
         labels: { severity: critical }
         annotations:
           summary: "A merge function could not join {{ $value }} values."
-          help: "Correct the function (docs/reference/eventual.md)."
+          help: "Fix the merge function. See docs/reference/eventual.md#merge-functions."

@@ -1,0 +1,118 @@
+-- The generated part of docs/reference/metrics.md, for tools/manual.lua. It reads the C sources, because a running node
+-- omits the metrics of features that it does not use.
+
+-- The title of each section, and the prefixes of its metrics after "flotilla_". The longest prefix wins.
+local SECTIONS = {
+  { 'Node, memory and clock', 'build uptime ready called loop memory clock log_lines' },
+  { 'Requests and connections', 'request connections protocol http network refused undetermined expired' },
+  { 'Regions and Raft replication', 'region leaders elections raft entry apply write' },
+  { 'Corruption and consistency checks', 'replicas regions_compared oldest snapshots stray disk_recent' },
+  { 'Write-ahead log, RocksDB and disk', 'log engine background disk' },
+  { 'Placement driver', 'pd' },
+  { 'Backups', 'pd_backup pd_changes' },
+  { 'Policies and scripts', 'policy script' },
+  { 'Transactions and timestamps', 'txn tso' },
+  { 'Stored procedures', 'procedure' },
+  { 'Redis', 'redis' },
+  { 'Eventual namespaces and assertions', 'eventual assertions' },
+  { 'TLS certificates', 'certificate authority client_certificate revocation user' },
+}
+
+-- What the manual adds to a help text.
+local NOTES = {
+  flotilla_loop_delay_seconds = 'Scripts, compactions and other processes delay the event loop.',
+  flotilla_memory_limit_bytes = '[Memory](memory.md) describes the parts.',
+  flotilla_request_seconds = 'This is the request latency within the node.',
+  flotilla_redis_disconnects_total = 'The reason is `refused`, `memory`, `protocol`, or `undetermined` if the outcome of a command '
+    .. 'is unknown.',
+  flotilla_oldest_comparison_seconds = 'About a day is normal. A new leader assumes a random age of less than a day.',
+  flotilla_snapshots_unconfirmed_total = 'These copies are Raft snapshots.',
+  flotilla_stray_keys_total = 'This applies once all stores run this version.',
+  flotilla_txn_resolved_total = 'This happens, for example, after the loss of a node.',
+  flotilla_procedure_runs_total = 'A call runs again after a wait, a lock or a conflict, and when it leaves its batch.',
+  flotilla_log_sync_running_seconds = 'After 1 s, a leader transfers leadership to a store that has written more. After 5 s, the '
+    .. 'node is not ready.',
+  flotilla_log_user_bytes_total = 'Divide `flotilla_log_bytes_total` by this to get the write amplification of the log.',
+  flotilla_engine_history_bytes = 'This share of `flotilla_engine_bytes` includes [history](snapshots.md#limits-and-costs) that '
+    .. 'has expired but is not removed yet.',
+  flotilla_pd_changes_delay_seconds = 'This is the lag of [continuous backup or a standby cluster](moments.md).',
+  raft_commit_duration_ms = 'The quantiles are 0.5, 0.9 and 0.99, in milliseconds.',
+}
+
+---@class manual.Metric
+---@field name string
+---@field kind string
+---@field help string
+---@field labels string[]
+
+---Returns the labels that some C code writes. Of the metrics that share such code, only those "by outcome" have `code`.
+---@param code string
+---@param help string of the metric
+---@return string[]
+local function labels_in(code, help)
+  local labels, skip = {}, { code = not help:find 'by outcome' }
+  for _, pattern in ipairs { '([%l_]+)=\\"', 'metrics_add_label%([^,]*, "([%l_]+)"' } do
+    for label in code:gmatch(pattern) do
+      if not skip[label] then labels[#labels + 1], skip[label] = label, true end
+    end
+  end
+  return labels
+end
+
+---Appends the metrics of a C file. A `struct metric` has the labels that its function writes, or else those of its file.
+---@param metrics manual.Metric[]
+---@param source string
+local function add_metrics(metrics, source)
+  source = source:gsub('/%*.-%*/', ''):gsub('"\n%s*"', '')
+  for block in source:gmatch '.-\n}' do
+    local found = {}
+    for before, name, help, after in block:gsub('%s+', ' '):gmatch '([%w_(, ]*)"([%l%d_]+)", "([^"]*)", ([%u_]*)' do
+      local declared = after:match '^METRIC_(%u+)'
+      local kind = declared or before:match 'METRIC_(%u+), $' or before:match '(%l+)%(s, $'
+      if kind then
+        local labels = declared and labels_in(block, help) or {}
+        if declared and #labels == 0 then labels = labels_in(source, help) end
+        metrics[#metrics + 1], found[name] = { name = name, kind = kind:lower(), help = help, labels = labels }, true
+      end
+    end
+    for name in block:gmatch '"(flotilla_[%w_]+)"' do
+      assert(found[name], 'tools/manual/metrics.lua cannot parse the definition of ' .. name)
+    end
+  end
+end
+
+---@param name string of a metric
+---@return string title
+local function section_of(name)
+  local short, title, longest = name:gsub('^flotilla_', ''), nil, 0
+  for _, section in ipairs(SECTIONS) do
+    for prefix in section[2]:gmatch '%S+' do
+      if #prefix > longest and short:sub(1, #prefix) == prefix then title, longest = section[1], #prefix end
+    end
+  end
+  return (assert(title, ('tools/manual/metrics.lua: add a prefix of %s to SECTIONS'):format(name)))
+end
+
+---@param metric manual.Metric
+---@return string
+local function row(metric)
+  local labels, note = table.concat(metric.labels, ', '):gsub('[%l_]+', '`%0`'), NOTES[metric.name]
+  return ('| `%s` | %s | %s | %s.%s |\n')
+    :format(metric.name, metric.kind, labels, metric.help:gsub('^%l', string.upper), note and ' ' .. note or '')
+end
+
+---@param sources string[] the C code that defines metrics
+---@return string
+return function(sources)
+  local metrics, known, rows, parts = {}, {}, {}, {}
+  for _, source in ipairs(sources) do add_metrics(metrics, source) end
+  for _, metric in ipairs(metrics) do
+    local title = section_of(metric.name)
+    rows[title], known[metric.name] = (rows[title] or '') .. row(metric), true
+  end
+  for name in pairs(NOTES) do assert(known[name], 'tools/manual/metrics.lua: NOTES has the unknown metric ' .. name) end
+  for i, section in ipairs(SECTIONS) do
+    parts[i] = ('## %s\n\n| metric | type | labels | meaning |\n|---|---|---|---|\n'):format(section[1]) .. rows[section[1]]
+  end
+  return table.concat(parts, '\n')
+end
