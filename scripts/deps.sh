@@ -23,6 +23,7 @@ test=(
     git openssl strace e2fsprogs mount
     python3-pip python3-setuptools python3-wheel python3-gevent mypy flake8 # for the Python client
     python3-yaml # reads the files of examples/containers
+    fscrypt # for the guide to encryption at rest
     rclone # for backups in S3
     redis-server ruby-sidekiq python3-celery python3-rq python3-django-redis prometheus-redis-exporter # for the Redis protocol
     dpkg-dev file lintian # for make package, and to check the packages
