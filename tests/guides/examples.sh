@@ -9,6 +9,9 @@ cd "$(dirname "$0")/../.." || exit 2
 need_program
 # shellcheck source=../lib/python-lib.sh
 . tests/lib/python-lib.sh
+# The C and Lua examples use the client of this tree as if it were installed.
+export CPATH=$PWD/client/include LUA_PATH="$PWD/client/lua/?.lua;;"
+export LIBRARY_PATH=${FLOTILLA_LIBRARY%/*} LD_LIBRARY_PATH=${FLOTILLA_LIBRARY%/*}
 
 run_example() (
     # shellcheck source=../lib/tutorial-lib.sh
