@@ -103,7 +103,14 @@ end
 
 -- ---- Pages -------------------------------------------------------------------------------------------------------
 
-local function help(arguments) return output(("'%s' help %s"):format(program, arguments)) end
+-- `flotilla help COMMAND` may ask a node, whose own verb would then replace the shipped one. The endpoint here is an empty
+-- regular file, on which no node can listen.
+local function help(arguments)
+  local no_node = os.tmpname()
+  local text = output(("'%s' --endpoint 'unix:%s' --timeout 1 help %s"):format(program, no_node, arguments))
+  os.remove(no_node)
+  return text
+end
 
 local function metric_sources()
   local sources = {}
