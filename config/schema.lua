@@ -65,7 +65,7 @@ return {
       doc = '32 hexadecimal digits. Required if cluster.stores is set. Each new cluster needs a new id.' },
     { name = 'if_safe', type = 'boolean', default = false,
       doc = '`flotilla start` initialises an empty data directory: it joins the cluster at cluster.join. The first '
-        .. 'node of that list founds one, if all the others say that they are empty too.' },
+        .. 'node of that list bootstraps one, if all the others say that they are empty too.' },
     { name = 'ca_dir', type = 'path', default = '', empty = 'none',
       doc = "A directory from `flotilla cert authority`, which becomes the cluster's CA. Stores that have it "
         .. 'join without a token.' },
@@ -195,12 +195,12 @@ return {
       doc = 'Requests of watchers on this node, one for each watch and region; above that: RESOURCE_EXHAUSTED.' },
   } },
 
-  { name = 'hlc', type = 'table', doc = 'The hybrid logical clock, which stamps every write.', options = {
+  { name = 'hlc', type = 'table', doc = 'The hybrid logical clock, which timestamps every write.', options = {
     { name = 'max_offset_ms', type = 'duration', default = '500ms', min = 1, max = '10s',
-      doc = "Maximum clock offset: a stamp further ahead of this machine's clock is refused. "
+      doc = "Maximum clock offset: a timestamp further ahead of this machine's clock is refused. "
         .. 'Keep it above twice the time that a message takes from one store to another.' },
     { name = 'window_ms', type = 'duration', default = '500ms', min = '100ms', max = '1m',
-      doc = 'How far ahead of the clock a bound is saved, so stamps never go back after a crash; '
+      doc = 'How far ahead of the clock a bound is saved, so timestamps never go back after a crash; '
         .. 'at most max_offset_ms.' },
   } },
 

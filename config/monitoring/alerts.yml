@@ -50,14 +50,14 @@ groups:
         labels: { severity: critical }
         annotations:
           summary: "The disk of {{ $labels.instance }} is nearly full: writes are refused."
-          help: "Free disk space, or add a store. See docs/reference/troubleshooting.md#the-disk-is-full."
+          help: "Free disk space outside the data directory, or add a store. See docs/reference/troubleshooting.md#the-disk-is-full."
       - alert: FlotillaDiskFills
         expr: flotilla_disk_available_bytes / flotilla_disk_total_bytes < 0.1
         for: 10m
         labels: { severity: warning }
         annotations:
           summary: "{{ $labels.instance }} has {{ $value | humanizePercentage }} of its disk left."
-          help: "Free disk space, or add a store."
+          help: "Free disk space outside the data directory, or add a store."
       - alert: FlotillaDiskSlow
         expr: histogram_quantile(0.99, rate(flotilla_log_sync_seconds_bucket[5m])) > 0.05
         for: 10m
@@ -69,7 +69,7 @@ groups:
         expr: flotilla_disk_recent_damages > 0
         labels: { severity: warning }
         annotations:
-          summary: "{{ $labels.instance }} had a damaged file within the last day."
+          summary: "{{ $labels.instance }} had a corrupt file within the last day."
           help: "`flotilla cluster alerts` names the corrupt file. Check the disk and the memory with `dmesg` and SMART. See docs/guides/corruption.md."
       - alert: FlotillaReplicasDamaged
         expr: flotilla_replicas_damaged > 0
@@ -103,13 +103,13 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: "The placement policy fails on {{ $labels.instance }}."
-          help: "`flotilla policy decisions` shows the error. Fix the policy, or undo its last change with `flotilla policy rollback`."
+          help: "`flotilla policy decisions` shows the error. Fix the policy. If `flotilla policy history` shows that its last change is the cause and is still in force, `flotilla policy rollback` undoes that change, including its hard rules."
       - alert: FlotillaPolicyRolledBack
         expr: max(flotilla_pd_policy_rolled_back) > 0
         labels: { severity: warning }
         annotations:
           summary: "A pushed policy kept failing or did harm, and was rolled back."
-          help: "`flotilla policy history` shows the reason. Push a corrected policy, or confirm the rollback with `flotilla policy rollback`."
+          help: "`flotilla policy history` shows the reason. Push a corrected policy, or confirm the rollback with `flotilla policy rollback`. Confirming also restores the previous hard rules, which may let data move to stores that are now forbidden."
       - alert: FlotillaPolicyDoesHarm
         expr: max(flotilla_pd_policy_harms) > 0
         labels: { severity: warning }
@@ -171,8 +171,8 @@ groups:
         expr: flotilla_user_has_node_certificate == 1
         labels: { severity: critical }
         annotations:
-          summary: "The certificate of a user counts as a node's at {{ $labels.instance }}, so the user's rights do not limit it."
-          help: "The node's log names the certificate. Set `tls.node_names` on all nodes."
+          summary: "The certificate of a user counts as a node's at {{ $labels.instance }}, so the user's permissions do not limit it."
+          help: "The node's log names the certificate. Set `tls.node_names` on all nodes, so that it matches every store and gateway, but no user."
       - alert: FlotillaCalledByOtherCluster
         expr: flotilla_called_by_other_cluster == 1
         for: 1m
