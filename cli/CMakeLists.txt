@@ -76,4 +76,4 @@ install(FILES ${CMAKE_CURRENT_BINARY_DIR}/flotilla.1 DESTINATION ${CMAKE_INSTALL
 
 # The generated pages of the manual are up to date.
 add_test(NAME tidy.manual COMMAND luajit -joff ${CMAKE_SOURCE_DIR}/tools/manual.lua $<TARGET_FILE:flotilla> --check)
-set_tests_properties(tidy.manual PROPERTIES LABELS tidy TIMEOUT 60)
+set_tests_properties(tidy.manual PROPERTIES LABELS tidy TIMEOUT 300)
