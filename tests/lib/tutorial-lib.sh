@@ -17,7 +17,7 @@ prints() {
     for _ in $(seq 90); do
         output=$(eval "$command" 2>&1 </dev/null) missing=
         for line; do
-            line=${line// .../*} line=${line//(/[(]} # *(...) would be a pattern of its own
+            line=${line// .../*} line=${line//[/[[]} line=${line//(/[(]} # [...] and *(...) would be patterns
             # shellcheck disable=SC2053 # the line is a pattern
             [[ $output == *${line//... /*}* ]] || missing=$line
         done
