@@ -16,18 +16,23 @@ trap 'rm -rf "$tmp"' EXIT
 skip() { echo "SKIP: $*" && exit 77; }
 need_release() { has_release "$1" || skip "release $1 is not in this clone's history"; }
 
-# Filters out of a test what depends on the folders in tests/.
-without_folders() { sed -E '/^ *# shellcheck /d; s#/\.\.##g; s#(tests|0"\))/[a-z]+/#\1/#g'; }
+# essence FILE: filters its text. A page keeps only its code blocks, and a test loses what depends on the folders in tests/.
+essence() {
+    case $1 in
+    *.md) awk '/^ *```/ { in_block = !in_block } in_block' ;;
+    *) sed -E '/^ *# shellcheck /d; s#/\.\.##g; s#(tests|0"\))/[a-z]+/#\1/#g' ;;
+    esac
+}
 
 # changed PATH...: prints the files of the last release that are different today, or gone. A test that has only moved
-# is not different.
+# is not different, nor is a page whose prose has changed.
 changed() {
     local commit file today
     commit=$(commit_of "$last")
     git diff --name-only --no-renames --diff-filter=a "$commit" -- "$@" | while read -r file; do
         for today in "$file" tests/*/"${file#tests/}"; do
             [ -f "$today" ] || continue
-            cmp -s <(git show "$commit:$file" | without_folders) <(without_folders <"$today") && continue 2
+            cmp -s <(git show "$commit:$file" | essence "$file") <(essence "$file" <"$today") && continue 2
         done
         echo "$file"
     done
