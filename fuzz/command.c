@@ -3,7 +3,7 @@
  * body. */
 #include "storage/command.h"
 
-#include "command_int.h"
+#include "apply/command_int.h"
 #include "decode/decode.h"
 #include "fuzz.h"
 #include "proto/kvrpc.pb-c.h"
