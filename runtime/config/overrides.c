@@ -172,10 +172,10 @@ static bool is_foreign(const char *variable)
     static const char *const patterns[] = {
         /* of clients, and of flotilla lock */
         "ENDPOINT=*", "CERTS=*", "USER=*", "PASSWORD=*", "NODE_NAMES=*", "*LIBRARY=*", "LOCK=*",
-        "LOCK_TOKEN=*", "BACKUP_KEY=*", "REPOSITORY_TIMEOUT=*",
+        "LOCK_TOKEN=*", "BACKUP_KEY=*", "REPOSITORY_TIMEOUT=*", "ESCAPE_VALUES=*",
         /* of builds and tests */
         "VERSION=*", "PREFIX=*", "SOURCE=*", "BUILD=*", "SHARED=*", "SANITIZE=*", "COVERAGE=*",
-        "*_TEST=*",
+        "STRICT=*", "*_TEST=*",
         /* Kubernetes sets these for each Service whose name begins with flotilla */
         "*PORT=*://*", "*PORT_[0-9]*_*=*", "*SERVICE_HOST=*", "*SERVICE_PORT*=*"
     };
