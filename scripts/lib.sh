@@ -69,6 +69,7 @@ LUA
     }
 }
 
+# shellcheck disable=SC2120 # the options are optional
 node_start() {
     : >"$node_dir/ready"
     "$flotilla" start --config "$node_dir/node.lua" "$@" >"$node_dir/ready" 2>>"$node_dir/log" &

@@ -112,7 +112,7 @@ check_javascript() {
 
 has_release "$base" || missing "commit $base is not in this clone's history, so the new files are not known"
 case ${1:-} in
-shellcheck) check '\.(sh|bash)$' '\.(sh|bash|shellcheckrc)$' shellcheck --external-sources --source-path=SCRIPTDIR --source-path=. ;;
+shellcheck) check '\.(sh|bash)$' '\.(sh|bash|shellcheckrc)$' shellcheck --external-sources --source-path=SCRIPTDIR:.:tests/lib ;;
 luacheck) check '\.lua$' '^\.luacheckrc$' luacheck --quiet --no-color ;;
 types) check_types ;;
 app_types) check_app_types "$2" ;;
