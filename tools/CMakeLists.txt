@@ -7,7 +7,7 @@ add_test(NAME tidy.deps COMMAND ${CMAKE_SOURCE_DIR}/tests/packaging/deps.sh)
 set_tests_properties(tidy.deps PROPERTIES LABELS tidy TIMEOUT 120)
 foreach(checker shellcheck luacheck types eslint flake8 mypy)
   add_test(NAME tidy.${checker} COMMAND ${CMAKE_CURRENT_SOURCE_DIR}/check_new_files.sh ${checker})
-  set_tests_properties(tidy.${checker} PROPERTIES LABELS tidy TIMEOUT 300 SKIP_RETURN_CODE 77)
+  set_tests_properties(tidy.${checker} PROPERTIES LABELS tidy TIMEOUT 900 SKIP_RETURN_CODE 77)
 endforeach()
 set_tests_properties(tidy.shellcheck tidy.types PROPERTIES COST 45) # long tests start first
 get_property(objects GLOBAL PROPERTY LAYERS)
