@@ -97,6 +97,7 @@ static err_t link_file(const char *from, const char *to, const char *name, struc
 }
 
 struct keeping {
+    struct env *env;
     const char *db;
     bool is_retry; /* an earlier start has failed, and its links are still there */
 };
@@ -108,7 +109,7 @@ static err_t keep_file(void *user, const char *name, bool is_dir)
     char *old = must_format("%s/%s", k->db, name),
          *new = must_format("%s/" ENGINE_FOUND "/%s", k->db, name);
     if (bytes_starts_with(BYTES(name), BYTES("LOG.old.")))
-        (void)unlink(old);
+        (void)!env_remove(k->env, old, NULL);
     else if (!is_dir && (!k->is_retry || strstr(name, ".sst") != NULL))
         (void)!link(old, new); /* the file of an earlier start stays */
     free(old);
@@ -119,7 +120,8 @@ static err_t keep_file(void *user, const char *name, bool is_dir)
 void engine_rocks_keep_files(struct engine *engine)
 {
     char *path = must_format("%s/" ENGINE_FOUND, engine->path);
-    struct keeping k = { engine->path, env_mkdir(engine->env, path, NULL) == ERR_ALREADY_EXISTS };
+    struct keeping k = { engine->env, engine->path,
+                         env_mkdir(engine->env, path, NULL) == ERR_ALREADY_EXISTS };
     (void)!env_dir_list(engine->env, engine->path, keep_file, &k, NULL);
     (void)!env_dir_sync(engine->env, path, NULL); /* RocksDB syncs the parent */
     free(path);
