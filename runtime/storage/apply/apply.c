@@ -285,9 +285,9 @@ err_t apply_rows(struct apply *apply, uint64_t region, struct engine_batch *batc
     return rc == ERR_OK ? rc : err_wrap(e, rc, "could not write rows of a region");
 }
 
-bool apply_sessions_loaded(const struct apply *apply, uint64_t region)
+bool apply_sessions_loaded(const struct apply *apply, uint64_t region, uint64_t client)
 {
-    return sessions_loaded(apply->sessions, region);
+    return sessions_loaded(apply->sessions, region, client);
 }
 
 err_t apply_reload(struct apply *apply, struct err *e)

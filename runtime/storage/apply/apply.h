@@ -89,8 +89,8 @@ MUST_USE err_t apply_commit(struct apply *apply, struct err *e);
  * batches of commands. */
 MUST_USE err_t apply_rows(struct apply *apply, uint64_t region, struct engine_batch *batch,
                           struct err *e);
-/* True if the region's deduplication records are in memory. Call it between two batches. */
-bool apply_sessions_loaded(const struct apply *apply, uint64_t region);
+/* As sessions_loaded(). Call it between two batches. */
+bool apply_sessions_loaded(const struct apply *apply, uint64_t region, uint64_t client);
 /* Reads namespaces, the TSO window and the system namespace into memory again, after a snapshot has
  * replaced their rows in the engine. Call it between two batches. */
 MUST_USE err_t apply_reload(struct apply *apply, struct err *e);

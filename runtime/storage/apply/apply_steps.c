@@ -218,25 +218,28 @@ static bool fits(const struct results *r, size_t bytes, uint64_t room)
     return r->weight + bytes <= room || r->count == 0;
 }
 
-/* True if the region can keep a result of `bytes`, after others of the same request. If room is short, it first deletes
- * what the command acknowledges, and what is beyond its time.
+/* Gives the command ERR_SERVER_IS_BUSY if the region cannot keep a result of `bytes`, after others of the same
+ * request. If room is short, it first deletes what the command acknowledges, and what is beyond its time.
  *
  * Small results get a quarter more room, so that they pass large ones. So does a client's oldest call, because the
  * client cannot acknowledge later results before it. */
-static bool find_room(struct apply *apply, uint64_t region, const struct command *command,
-                      struct txn_keep keep, size_t bytes, size_t others, uint64_t hlc)
+static err_t find_room(struct apply *apply, uint64_t region, struct command_with_result *c,
+                       struct txn_keep keep, size_t bytes, size_t others, uint64_t hlc,
+                       struct err *e)
 {
+    const struct command *command = &c->command;
     struct results *r = sessions_results(apply->sessions, region);
     uint64_t room = (uint64_t)keep.room_kib << 10;
     if (keep.seconds == 0 || bytes == 0 || fits(r, others + bytes, room))
-        return true;
-    must(sessions_acknowledge(apply->sessions, region, command, /* adds */ false, apply->batch,
-                              NULL));
-    results_trim(r, 0, 0, hlc, apply->batch);
+        return ERR_OK;
+    sessions_acknowledge(apply->sessions, region, command, /* adds */ false, apply->batch);
+    err_t rc = sessions_expire_results(apply->sessions, region, hlc, apply->batch, e);
     bool is_favoured =
         bytes <= SMALL_RESULT || (command->seq == command->answered &&
                                   sessions_pins(apply->sessions, region, command)->count > 0);
-    return fits(r, others + bytes, is_favoured ? room + room / 4 : room);
+    if (!fits(r, others + bytes, is_favoured ? room + room / 4 : room))
+        c->result.rc = ERR_SERVER_IS_BUSY;
+    return rc;
 }
 
 /* Adds a row with the step's result, with a part of it, or with the end of its parts. */
@@ -268,15 +271,13 @@ static err_t apply_reply(struct apply *apply, uint64_t region, struct command_wi
     if (end == 0) {
         results_drop_parts(sessions_results(apply->sessions, region), pins, command->seq,
                            apply->batch);
-        if (!find_room(apply, region, command, step->keep,
-                       results_weight_of_parts(step->keep.reply_bytes), 0, hlc)) {
-            c->result.rc = ERR_SERVER_IS_BUSY;
-            return ERR_OK;
-        }
+        err_t rc = find_room(apply, region, c, step->keep,
+                             results_weight_of_parts(step->keep.reply_bytes), 0, hlc, e);
+        if (rc != ERR_OK || c->result.rc != ERR_OK)
+            return rc;
     }
-    err_t rc =
-        sessions_acknowledge(apply->sessions, region, command, /* adds */ true, apply->batch, e);
-    return rc == ERR_OK ? record_step(apply, region, command, step, hlc, e) : rc;
+    sessions_acknowledge(apply->sessions, region, command, /* adds */ true, apply->batch);
+    return record_step(apply, region, command, step, hlc, e);
 }
 
 err_t apply_step_once(struct apply *apply, uint64_t region, struct command_with_result *c,
@@ -292,12 +293,13 @@ err_t apply_step_once(struct apply *apply, uint64_t region, struct command_with_
         c->result = (struct storage_result){ .rc = ERR_ABORTED };
         return ERR_OK;
     }
-    if (step.result.len > 0 &&
-        !find_room(apply, region, command, step.keep, step.result.len, 0, hlc)) {
-        c->result = (struct storage_result){ .rc = ERR_SERVER_IS_BUSY };
-        return ERR_OK;
-    }
-    err_t rc = apply_step(apply, command, &step, hlc, &c->result, e);
+    c->result = (struct storage_result){ 0 };
+    err_t rc = step.result.len > 0
+                   ? find_room(apply, region, c, step.keep, step.result.len, 0, hlc, e)
+                   : ERR_OK;
+    if (rc != ERR_OK || c->result.rc != ERR_OK)
+        return rc;
+    rc = apply_step(apply, command, &step, hlc, &c->result, e);
     if (rc != ERR_OK || c->result.rc == ERR_KEY_LOCKED || c->result.rc == ERR_ABORTED)
         return rc;
     rc = sessions_record(apply->sessions, region, command, &c->result, apply->batch, e);
@@ -332,21 +334,21 @@ static bool ascend(const struct final_call *calls, uint32_t count)
     return true;
 }
 
-/* Gives ERR_SERVER_IS_BUSY to the calls whose results find no room. False: there is such a call. */
-static bool find_room_for_calls(struct apply *apply, uint64_t region,
-                                const struct final_call *calls, uint32_t count, uint64_t hlc)
+/* Gives ERR_SERVER_IS_BUSY to the calls whose results find no room, and then sets the `refusal` of the others. */
+static err_t find_room_for_calls(struct apply *apply, uint64_t region,
+                                 const struct final_call *calls, uint32_t count, uint64_t hlc,
+                                 err_t *refusal, struct err *e)
 {
     size_t bytes = 0;
-    bool has_room = true;
-    for (const struct final_call *f = calls; f < calls + count; f++) {
-        if (find_room(apply, region, &f->c->command, f->keep, f->result.len, bytes, hlc)) {
+    err_t rc = ERR_OK;
+    for (const struct final_call *f = calls; f < calls + count && rc == ERR_OK; f++) {
+        rc = find_room(apply, region, f->c, f->keep, f->result.len, bytes, hlc, e);
+        if (f->c->result.rc == ERR_OK)
             bytes += f->result.len;
-        } else {
-            f->c->result.rc = ERR_SERVER_IS_BUSY;
-            has_room = false;
-        }
+        else
+            *refusal = ERR_ABORTED;
     }
-    return has_room;
+    return rc;
 }
 
 static err_t record_calls(struct apply *apply, uint64_t region, const struct final_call *calls,
@@ -398,9 +400,8 @@ err_t apply_calls(struct apply *apply, uint64_t region, struct command_with_resu
         is_blocked = is_blocked || !ascend(finals, final_count); /* a number has two results */
     }
     err_t refusal = has_repeat ? ERR_ABORTED : is_blocked ? ERR_KEY_LOCKED : ERR_OK;
-    if (rc == ERR_OK && refusal == ERR_OK &&
-        !find_room_for_calls(apply, region, finals, final_count, hlc))
-        refusal = ERR_ABORTED;
+    if (rc == ERR_OK && refusal == ERR_OK)
+        rc = find_room_for_calls(apply, region, finals, final_count, hlc, &refusal, e);
     for (struct command_with_result *c = commands; c < commands + count && rc == ERR_OK; c++) {
         if (refusal == ERR_OK)
             rc = apply_step(apply, &c->command, &steps[c - commands], hlc, &c->result, e);

@@ -1,6 +1,7 @@
 #include "results.h"
 
 #include "base/codec.h"
+#include "base/hlc.h"
 #include "base/must.h"
 #include "txn/step.h"
 
@@ -77,6 +78,20 @@ static struct results_head take_head(struct bytes *value)
     return head;
 }
 
+uint64_t results_next_client(struct bytes *value)
+{
+    struct result result;
+    (void)take_head(value);
+    return take_result(value, &result) ? result.client : 0;
+}
+
+static void make_key(const struct results *r, uint64_t stamp, uint8_t out[RESULTS_KEY])
+{
+    store_u64_be(out, r->region);
+    store_u64_be(out + 8, UINT64_MAX);
+    store_u64_be(out + 16, stamp);
+}
+
 /* ---- Adding ---- */
 
 size_t results_weight_of_parts(uint32_t total)
@@ -107,14 +122,10 @@ static struct row *insert(struct results *r, struct list *next, uint64_t stamp, 
     struct row *row = must_malloc(sizeof *row);
     *row = (struct row){ .len = value->len };
     row->head = take_head(value);
-    store_u64_be(row->key, r->region);
-    store_u64_be(row->key + 8, UINT64_MAX);
-    store_u64_be(row->key + 16, stamp);
+    make_key(r, stamp, row->key);
     list_init(&row->pins);
     list_init(&row->held);
     list_push_back(next, &row->link);
-    r->count++;
-    r->bytes += row->len;
     r->store->objects++;
     for (struct result first, other; take_result(value, &first);) {
         uint64_t last = first.seq;
@@ -131,8 +142,14 @@ static struct row *insert(struct results *r, struct list *next, uint64_t stamp, 
         must(heap_push(heap, &pin->node));
         r->store->objects++;
     }
-    r->weight += weight_of(row);
     return row;
+}
+
+static void count_row(struct results *r, const struct row *row)
+{
+    r->count++;
+    r->bytes += row->len;
+    r->weight += weight_of(row);
 }
 
 static void delete_row(struct results *r, struct row *row, struct engine_batch *batch);
@@ -141,6 +158,7 @@ static void insert_new(struct results *r, struct list *next, uint64_t stamp, str
 {
     struct bytes rest = value;
     struct row *row = insert(r, next, stamp, &rest);
+    count_row(r, row);
     must_append(&row->value, value);
     list_push_back(&r->store->held, &row->held);
     if (list_empty(&row->pins))
@@ -149,15 +167,24 @@ static void insert_new(struct results *r, struct list *next, uint64_t stamp, str
 
 void results_add(struct results *r, uint64_t stamp, struct bytes value)
 {
-    uint64_t newest = r->count > 0 ? stamp_of(row_at(r->rows.prev)) : 0;
+    uint64_t newest = !list_empty(&r->rows) ? stamp_of(row_at(r->rows.prev)) : 0;
     insert_new(r, &r->rows, stamp > newest ? stamp : newest + 1, value);
 }
 
-bool results_load(struct results *r, struct bytes key, struct bytes value)
+bool results_load(struct results *r, struct list **cursor, struct bytes key, struct bytes value)
 {
     if (key.len != RESULTS_KEY || load_u64_be(key.data + 8) != UINT64_MAX || value.len == 0)
         return false;
-    insert(r, &r->rows, load_u64_be(key.data + 16), &value)->is_stored = true;
+    uint64_t stamp = load_u64_be(key.data + 16);
+    struct list *next;
+    while ((next = (*cursor)->next) != &r->rows && stamp_of(row_at(next)) < stamp)
+        *cursor = next;
+    if (next != &r->rows && stamp_of(row_at(next)) == stamp)
+        return true;
+    struct row *row = insert(r, next, stamp, &value);
+    row->is_stored = true;
+    if (!r->is_partial)
+        count_row(r, row);
     return value.len == 0;
 }
 
@@ -313,20 +340,34 @@ static void unpin(struct results *r, struct pin *pin)
     r->store->objects--;
 }
 
-static void delete_row(struct results *r, struct row *row, struct engine_batch *batch)
+static void free_row(struct results *r, struct row *row)
 {
-    if (row->is_stored && batch != NULL)
-        r->store->ops->del(batch, ENGINE_SESSIONS, bytes_from(row->key, RESULTS_KEY));
     list_for_each_safe(node, &row->pins)
         unpin(r, container_of(node, struct pin, link));
-    r->count--;
-    r->bytes -= row->len;
-    r->weight -= weight_of(row);
     r->store->objects--;
     list_remove(&row->link);
     list_remove(&row->held);
     buf_free(&row->value);
     free(row);
+}
+
+void results_delete_key(struct results *r, struct bytes key, struct engine_batch *batch)
+{
+    r->store->ops->del(batch, ENGINE_SESSIONS, key);
+    if (!r->is_partial)
+        return;
+    void *copy = memcpy(must_have(arena_alloc(&r->store->keys, key.len)), key.data, key.len);
+    must(map_put(&r->store->deleted, bytes_from(copy, key.len), copy, NULL));
+}
+
+static void delete_row(struct results *r, struct row *row, struct engine_batch *batch)
+{
+    if (row->is_stored)
+        results_delete_key(r, bytes_from(row->key, RESULTS_KEY), batch);
+    r->count--;
+    r->bytes -= row->len;
+    r->weight -= weight_of(row);
+    free_row(r, row);
 }
 
 void results_release(struct results *r, struct heap *pins, uint64_t floor,
@@ -371,4 +412,38 @@ void results_flush(struct results_store *store, struct engine_batch *batch)
         row->is_stored = true;
         buf_free(&row->value);
     }
+    map_free(&store->deleted);
+    arena_reset(&store->keys);
+}
+
+/* ---- Rows that are only in the engine ---- */
+
+void results_note_lag(struct results *r, const struct heap *pins, uint64_t newest)
+{
+    for (size_t i = 0; i < pins->count; i++) {
+        int64_t lag =
+            (int64_t)(hlc_physical(stamp_of(pin_at(pins, i)->row)) - hlc_physical(newest));
+        r->lag_min_ms = lag < r->lag_min_ms ? lag : r->lag_min_ms;
+        r->lag_max_ms = lag > r->lag_max_ms ? lag : r->lag_max_ms;
+    }
+}
+
+void results_unload(struct results *r)
+{
+    if (!list_empty(&r->rows) && stamp_of(row_at(r->rows.prev)) > r->unloaded_max)
+        r->unloaded_max = stamp_of(row_at(r->rows.prev));
+    list_for_each_safe(node, &r->rows)
+        free_row(r, row_at(node));
+    r->is_partial = true;
+}
+
+bool results_range(const struct results *r, uint64_t newest, uint8_t start[RESULTS_KEY],
+                   uint8_t end[RESULTS_KEY])
+{
+    int64_t ms = (int64_t)hlc_physical(newest), max_ms = (int64_t)hlc_physical(r->unloaded_max);
+    int64_t first = ms + r->lag_min_ms > 0 ? ms + r->lag_min_ms : 0;
+    int64_t last = ms + r->lag_max_ms < max_ms ? ms + r->lag_max_ms : max_ms;
+    make_key(r, hlc_pack((uint64_t)first, 0), start);
+    make_key(r, hlc_pack((uint64_t)last + 1, 0), end);
+    return r->unloaded_max != 0 && first <= last;
 }

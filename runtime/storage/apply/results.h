@@ -13,8 +13,10 @@
  * count: a merge may bring back those of another attempt. Rows need cluster version 4, and heads version 5. */
 #pragma once
 
+#include "base/arena.h"
 #include "base/heap.h"
 #include "base/list.h"
+#include "base/map.h"
 #include "storage/command.h"
 #include "storage/engine.h"
 
@@ -36,6 +38,9 @@ struct results_store {
     struct engine *engine;
     struct list held; /* rows whose bytes are in memory */
     size_t objects;   /* rows and pins in memory */
+    /* The keys that the current batch deletes in partial regions: reads of the engine still find them. */
+    struct map deleted;
+    struct arena keys; /* of `deleted` */
 };
 
 /* The rows of one region. */
@@ -44,19 +49,34 @@ struct results {
     uint64_t region;
     /* Returns the pins of a client. NULL: it has no record, or `seq` is at or below its floor. */
     struct heap *(*pins_of)(struct results *r, uint64_t client, uint64_t seq);
-    struct list rows; /* the oldest is first */
-    size_t count, bytes;
-    size_t weight; /* like `bytes`, but the first part of a result stands for all of them */
+    struct list rows;      /* those in memory; the oldest is first */
+    size_t count, bytes;   /* of all rows */
+    size_t weight;         /* like `bytes`, but the first part of a result stands for all of them */
+    bool is_partial;       /* some records and rows may be only in the engine */
+    uint64_t unloaded_max; /* no such row has a higher stamp; 0: there is none */
+    /* The stamps of such rows, minus the newest numbers of the clients that pin them, lie between these. Numbers follow
+     * the clock, so that leaves few rows in which to look for a client's results. */
+    int64_t lag_min_ms, lag_max_ms;
 };
 
 /* Begins the value of a row. Appends nothing if `until` is 0. */
 void results_put_head(struct buf *value, const struct results_head *head);
 /* Appends a result to the value of a row. Those of one client should be together, and must then ascend. */
 void results_put(struct buf *value, uint64_t client, uint64_t seq, struct bytes result);
-/* Adds a row as the newest one. */
+/* Takes the next result from the value of a row, and returns its client. 0: there is none. */
+uint64_t results_next_client(struct bytes *value);
+/* Adds a row as the newest one. `stamp` must be above `unloaded_max`. */
 void results_add(struct results *r, uint64_t stamp, struct bytes value);
-/* Takes note of a row of the engine, in the order of the keys. False: it is malformed. */
-MUST_USE bool results_load(struct results *r, struct bytes key, struct bytes value);
+/* Takes note of a row of the engine, unless it is in memory. The records of its clients must be there. Rows must come
+ * in the order of their keys, with one `cursor`, which begins as &r->rows. False: the row is malformed. */
+MUST_USE bool results_load(struct results *r, struct list **cursor, struct bytes key,
+                           struct bytes value);
+/* Removes all rows from memory, after a flush. Call results_note_lag() for each client in memory first. */
+void results_unload(struct results *r);
+void results_note_lag(struct results *r, const struct heap *pins, uint64_t newest);
+/* Sets the range of keys with all unloaded rows that a client pins. `newest` as in results_note_lag(). False: empty. */
+bool results_range(const struct results *r, uint64_t newest, uint8_t start[RESULTS_KEY],
+                   uint8_t end[RESULTS_KEY]);
 /* Adds the rows of `from` that `r` does not have. Errors, here and in results_find(): a failed read. */
 MUST_USE err_t results_copy(struct results *r, struct results *from, struct err *e);
 /* Sets the value of `ret`, if there is such a result; or `no_room`, if it has more than `bytes_max`. Of a result in
@@ -70,6 +90,8 @@ size_t results_parts_end(const struct heap *pins, uint64_t seq, uint64_t attempt
 /* Returns the highest pinned number; 0: none. */
 uint64_t results_newest(const struct heap *pins);
 
+/* Deletes the key of a row or record from the engine. */
+void results_delete_key(struct results *r, struct bytes key, struct engine_batch *batch);
 /* Deletes the parts that any attempt has stored for a call that is not recorded. */
 void results_drop_parts(struct results *r, struct heap *pins, uint64_t seq,
                         struct engine_batch *batch);
@@ -77,7 +99,7 @@ void results_drop_parts(struct results *r, struct heap *pins, uint64_t seq,
 void results_release(struct results *r, struct heap *pins, uint64_t floor,
                      struct engine_batch *batch);
 /* Deletes the oldest rows until the others are within both limits, or the oldest is kept beyond the stamp `now`.
- * `batch` NULL: only from memory. */
+ * A partial region must be within the limits. */
 void results_trim(struct results *r, size_t count_max, size_t bytes_max, uint64_t now,
                   struct engine_batch *batch);
 void results_flush(struct results_store *store, struct engine_batch *batch);

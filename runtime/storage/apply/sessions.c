@@ -12,31 +12,41 @@
 #include "base/must.h"
 #include "storage/apps.h"
 
-/* The most records in memory, of all regions together. If there are more, all of them are dropped, and read again when
- * they are needed. */
+/* The most records in memory, of all regions together. */
 enum { IN_MEMORY_MAX = 1 << 16 };
 enum { OBJECTS_PER_RECORD = 16 }; /* so many rows and pins of results.h count as one record */
+enum { OLDEST_SHARE = 32 };       /* `oldest` has one or two of so many records */
 
 struct row {
     struct session session;
-    struct list dirty; /* position in the list sessions->dirty, if the record has changed */
+    struct list
+        dirty; /* position in the list sessions->dirty if the record has changed, or in the queue of load_client() */
     uint64_t region;
     struct heap pins; /* results.h */
 };
 
-/* The records of one region, sorted by client. The first one, with client 0, has no results: its
- * floor is that of all clients without a record. */
+struct age {
+    uint64_t newest, client;
+};
+
+/* The records of one region that are in memory, sorted by client. The first one, with client 0, has no results: its
+ * floor is that of all clients without a record. A record and the rows that it pins are in memory together. */
 struct table {
     uint64_t region;
     struct row **rows;
     uint32_t count, cap;
     struct results results;
+    struct list used;   /* position in sessions->used; in no list after unload_records() */
+    uint32_t unloaded;  /* records that are only in the engine */
+    struct age *oldest; /* the first of these in the order of eviction */
+    uint32_t oldest_count, oldest_cap;
 };
 
 struct sessions {
     const struct engine_ops *ops;
     struct engine *engine;
     struct map tables; /* region -> struct table */
+    struct list used;  /* tables; the least recently used one is first */
     struct list dirty;
     uint32_t max;     /* records of clients in one table */
     size_t in_memory; /* records in all tables */
@@ -76,13 +86,6 @@ static struct heap *pins_of(struct results *r, uint64_t client, uint64_t seq)
     return row != NULL && seq > row->session.floor ? &row->pins : NULL;
 }
 
-static void trim_results(const struct sessions *s, struct table *t, uint64_t now,
-                         struct engine_batch *batch)
-{
-    results_trim(&t->results, (size_t)s->max * SESSIONS_RESULT_ROWS,
-                 (size_t)s->max * SESSIONS_RESULT_BYTES, now, batch);
-}
-
 /* Returns the first record: its floor is that of all clients without a record. */
 static struct session *floor_record(const struct table *t)
 {
@@ -90,15 +93,12 @@ static struct session *floor_record(const struct table *t)
     return &t->rows[0]->session;
 }
 
-/* Adds an empty record for a client. NULL: out of memory. */
+/* Adds an empty record for a client. */
 static struct row *add_record(struct sessions *s, struct table *t, uint64_t client)
 {
     uint32_t at = lower_bound(t, client);
-    if (!array_reserve(t->rows, t->cap, t->count, 1))
-        return NULL;
-    struct row *row = calloc(1, sizeof *row);
-    if (row == NULL)
-        return NULL;
+    must_grow(t->rows, t->cap, t->count + 1);
+    struct row *row = must_calloc(1, sizeof *row);
     row->session.client = client;
     row->region = t->region;
     list_init(&row->dirty);
@@ -109,12 +109,13 @@ static struct row *add_record(struct sessions *s, struct table *t, uint64_t clie
     return row;
 }
 
-/* NULL: out of memory. */
 static struct row *find_or_add_record(struct sessions *s, struct table *t, uint64_t client)
 {
     struct row *row = find_record(t, client);
-    if (row == NULL && (row = add_record(s, t, client)) != NULL)
+    if (row == NULL) {
+        row = add_record(s, t, client);
         row->session.floor = floor_record(t)->floor;
+    }
     return row;
 }
 
@@ -141,75 +142,223 @@ static void table_free(struct sessions *s, struct table *t)
 {
     if (t == NULL)
         return;
-    results_trim(&t->results, 0, 0, UINT64_MAX, /* only from memory */ NULL);
+    results_unload(&t->results);
     while (t->count > 0)
         remove_at(s, t, t->count - 1);
+    list_remove(&t->used);
+    free(t->oldest);
     free(t->rows);
     free(t);
 }
 
-/* ---- Rows ---- */
+/* ---- Unloading ---- */
 
-/* Adds a row of the engine to the region's table: the record of a client, or the floor of all clients without one. Rows
- * of results come after all these. */
-static err_t load_row(struct sessions *s, struct table *t, struct bytes key, struct bytes value,
-                      struct err *e)
+/* The parts of a result are stored before its write is recorded. */
+static uint64_t newest_of(const struct row *row)
 {
-    uint64_t region, client;
-    if (storage_app_is_row(key) || results_load(&t->results, key, value))
-        return ERR_OK;
-    if (!take_u64_be(&key, &region) || !take_u64_be(&key, &client) || key.len != 0)
-        return err_set(e, ERR_CORRUPTION, "a row of family sessions is damaged");
-    struct row *row = client == 0 ? t->rows[0] : add_record(s, t, client);
-    err_t rc = row != NULL ? session_decode(value, &row->session) : ERR_NOMEM;
+    uint64_t recorded = session_newest(&row->session), pinned = results_newest(&row->pins);
+    return pinned > recorded ? pinned : recorded;
+}
+
+/* Returns the newest number that the record itself shows. */
+static uint64_t last_seen(const struct session *session)
+{
+    return session->count > 0 ? session_newest(session) : session->floor;
+}
+
+static bool is_older(struct age a, struct age b)
+{
+    return a.newest != b.newest ? a.newest < b.newest : a.client < b.client;
+}
+
+/* The room differs between regions, so that new clients do not use up all lists at the same time. */
+static void note_unloaded(const struct sessions *s, struct table *t, struct age age)
+{
+    uint32_t share = (s->max + OLDEST_SHARE - 1) / OLDEST_SHARE, count = t->oldest_count;
+    size_t at = array_search(i, count, is_older(t->oldest[i], age));
+    bool lists_all = count == t->unloaded++;
+    if (at == count && !lists_all)
+        return;
+    must(array_reserve(t->oldest, t->oldest_cap, count, 1) ? ERR_OK : ERR_NOMEM);
+    memmove(t->oldest + at + 1, t->oldest + at, (count - at) * sizeof age);
+    t->oldest[at] = age;
+    t->oldest_count += count < share + t->region % share;
+}
+
+/* Leaves only the floor in memory. No record or row may have changed since the last flush. */
+static void unload_records(struct sessions *s, struct table *t)
+{
+    for (uint32_t i = 1; i < t->count; i++) {
+        const struct row *row = t->rows[i];
+        note_unloaded(s, t, (struct age){ newest_of(row), row->session.client });
+        results_note_lag(&t->results, &row->pins, last_seen(&row->session));
+    }
+    results_unload(&t->results);
+    while (t->count > 1)
+        remove_at(s, t, t->count - 1);
+    struct row **rows = memcpy(must_malloc(sizeof *rows), t->rows, sizeof *rows);
+    free(t->rows);
+    t->rows = rows;
+    t->cap = 1;
+}
+
+static bool is_memory_full(const struct sessions *s)
+{
+    return s->in_memory + s->results.objects / OBJECTS_PER_RECORD > s->in_memory_max;
+}
+
+/* ---- Loading ---- */
+
+/* A read of all records of a region, or of one client's. */
+struct load {
+    struct sessions *sessions;
+    struct table *table;
+    uint64_t client;     /* whose rows of results are wanted; 0: all rows and records */
+    struct list queue;   /* records whose rows are still to be read */
+    struct list *cursor; /* for results_load() */
+};
+
+static err_t decode_record(struct row *row, struct bytes value, struct err *e)
+{
+    err_t rc = session_decode(value, &row->session);
     if (rc == ERR_CORRUPTION)
         return err_set(e, rc, "region %llu has a damaged record of client %llx",
-                       (unsigned long long)region, (unsigned long long)client);
+                       (unsigned long long)row->region, (unsigned long long)row->session.client);
     return rc == ERR_OK ? ERR_OK : no_memory(e);
 }
 
-static err_t load_rows(struct sessions *s, struct table *t, struct err *e)
+/* Reads the client's record into the queue, if it has one that is not in memory. */
+static err_t load_record(struct load *l, uint64_t client, struct err *e)
 {
-    uint8_t start[SESSIONS_KEY], end[SESSIONS_KEY];
+    struct sessions *s = l->sessions;
+    struct table *t = l->table;
+    uint8_t room[SESSIONS_KEY];
+    sessions_key(t->region, client, room);
+    struct bytes key = bytes_from(room, sizeof room);
+    if (t->unloaded == 0 || find_record(t, client) != NULL ||
+        map_get(&s->results.deleted, key) != NULL)
+        return ERR_OK;
+    buf_clear(&s->scratch);
+    err_t rc = s->ops->get(s->engine, ENGINE_SESSIONS, key, ENGINE_READ_DISK, &s->scratch, e);
+    if (rc != ERR_OK)
+        return rc == ERR_NOT_FOUND ? ERR_OK : rc;
+    t->unloaded--;
+    for (uint32_t i = 0; i < t->oldest_count; i++)
+        if (t->oldest[i].client == client)
+            memmove(t->oldest + i, t->oldest + i + 1, (--t->oldest_count - i) * sizeof *t->oldest);
+    struct row *row = add_record(s, t, client);
+    list_push_back(&l->queue, &row->dirty);
+    return decode_record(row, buf_bytes(&s->scratch), e);
+}
+
+/* Adds a row of the engine to the region's table: the record of a client, or the floor of all clients without one. Rows
+ * of results come after all these. What is in memory stays, because it may be newer. */
+static err_t load_row(struct load *l, struct bytes key, struct bytes value, struct err *e)
+{
+    struct table *t = l->table;
+    uint64_t region, client = 0;
+    err_t rc = ERR_OK;
+    for (struct bytes rest = value; client != l->client;)
+        if ((client = results_next_client(&rest)) == 0)
+            return ERR_OK;
+    for (struct bytes rest = value; rc == ERR_OK && client != 0;
+         client = results_next_client(&rest))
+        rc = load_record(l, client, e);
+    if (rc != ERR_OK || storage_app_is_row(key) ||
+        results_load(&t->results, &l->cursor, key, value))
+        return rc;
+    if (!take_u64_be(&key, &region) || !take_u64_be(&key, &client) || key.len != 0)
+        return err_set(e, ERR_CORRUPTION, "a row of family sessions is damaged");
+    if (t->results.is_partial && find_record(t, client) != NULL)
+        return ERR_OK;
+    return decode_record(client == 0 ? t->rows[0] : add_record(l->sessions, t, client), value, e);
+}
+
+static err_t load_rows(struct load *l, struct bytes start, struct bytes end, struct err *e)
+{
+    struct sessions *s = l->sessions;
     struct engine_iter *iter = NULL;
     struct bytes key, value;
-    sessions_key(t->region, 0, start);
-    sessions_key(t->region + 1, 0, end);
-    err_t rc = s->ops->scan(s->engine, ENGINE_SESSIONS, bytes_from(start, sizeof start),
-                            bytes_from(end, sizeof end), &iter, e);
+    err_t rc = s->ops->scan(s->engine, ENGINE_SESSIONS, start, end, &iter, e);
     if (rc != ERR_OK)
         return rc;
+    l->cursor = &l->table->results.rows;
     while (rc == ERR_OK && s->ops->iter_next(iter, &key, &value))
-        rc = load_row(s, t, key, value, e);
+        if (map_get(&s->results.deleted, key) == NULL)
+            rc = load_row(l, key, value, e);
     if (rc == ERR_OK)
         rc = s->ops->iter_error(iter, e);
     s->ops->iter_close(iter);
     return rc;
 }
 
-/* Returns the region's records, with the changes of the current batch. Reads them from the engine if they are not in
- * memory. */
+/* Reads the client's record with the rows that it pins, and likewise for the other clients of these rows. */
+static err_t load_client(struct sessions *s, struct table *t, uint64_t client, struct err *e)
+{
+    struct load l = { .sessions = s, .table = t };
+    uint8_t start[RESULTS_KEY], end[RESULTS_KEY];
+    list_init(&l.queue);
+    err_t rc = load_record(&l, client, e);
+    while (!list_empty(&l.queue)) {
+        const struct row *row = container_of(list_pop_front(&l.queue), struct row, dirty);
+        l.client = row->session.client;
+        if (rc == ERR_OK && results_range(&t->results, last_seen(&row->session), start, end))
+            rc = load_rows(&l, bytes_from(start, sizeof start), bytes_from(end, sizeof end), e);
+    }
+    return rc;
+}
+
+static err_t load_all(struct sessions *s, struct table *t, struct err *e)
+{
+    uint8_t start[SESSIONS_KEY], end[SESSIONS_KEY];
+    struct results *r = &t->results;
+    sessions_key(t->region, 0, start);
+    sessions_key(t->region + 1, 0, end);
+    err_t rc = load_rows(&(struct load){ .sessions = s, .table = t },
+                         bytes_from(start, sizeof start), bytes_from(end, sizeof end), e);
+    r->is_partial = false;
+    r->unloaded_max = t->unloaded = t->oldest_count = 0;
+    r->lag_min_ms = r->lag_max_ms = 0;
+    return rc;
+}
+
+static err_t load_rest(struct sessions *s, struct table *t, struct err *e)
+{
+    return t->results.is_partial ? load_all(s, t, e) : ERR_OK;
+}
+
+/* Returns the region's table, with the changes of the current batch. Its first use reads all records, to count them. */
 static err_t find_or_load_table(struct sessions *s, uint64_t region, struct table **ret,
                                 struct err *e)
 {
-    *ret = map_get_u64(&s->tables, region);
-    if (*ret != NULL)
-        return ERR_OK;
-    struct table *t = calloc(1, sizeof *t);
-    if (t == NULL)
-        return no_memory(e);
-    t->region = region;
-    t->results = (struct results){ .store = &s->results, .region = region, .pins_of = pins_of };
-    list_init(&t->results.rows);
-    err_t rc = add_record(s, t, /* client */ 0) != NULL ? load_rows(s, t, e) : no_memory(e);
-    if (rc == ERR_OK && map_put_u64(&s->tables, region, t, NULL) != ERR_OK)
-        rc = no_memory(e);
-    if (rc != ERR_OK) {
-        table_free(s, t);
-        return rc;
+    struct table *t = map_get_u64(&s->tables, region);
+    if (t == NULL) {
+        t = must_calloc(1, sizeof *t);
+        t->region = region;
+        t->results = (struct results){ .store = &s->results, .region = region, .pins_of = pins_of };
+        list_init(&t->results.rows);
+        list_init(&t->used);
+        add_record(s, t, /* client */ 0);
+        err_t rc = load_all(s, t, e);
+        if (rc != ERR_OK) {
+            table_free(s, t);
+            return rc;
+        }
+        must(map_put_u64(&s->tables, region, t, NULL));
+        if (is_memory_full(s))
+            unload_records(s, t);
     }
+    list_remove(&t->used);
+    list_push_back(&s->used, &t->used);
     *ret = t;
     return ERR_OK;
+}
+
+static struct table *loaded_table(const struct sessions *s, uint64_t region)
+{
+    struct table *t = map_get_u64(&s->tables, region);
+    assert(t != NULL);
+    return t;
 }
 
 /* Deletes a record from memory and engine. */
@@ -218,7 +367,7 @@ static void delete_record(struct sessions *s, struct table *t, uint32_t at,
 {
     uint8_t key[SESSIONS_KEY];
     sessions_key(t->region, t->rows[at]->session.client, key);
-    s->ops->del(batch, ENGINE_SESSIONS, bytes_from(key, sizeof key));
+    results_delete_key(&t->results, bytes_from(key, sizeof key), batch);
     results_release(&t->results, &t->rows[at]->pins, UINT64_MAX, batch);
     remove_at(s, t, at);
 }
@@ -230,6 +379,8 @@ err_t sessions_check(struct sessions *s, uint64_t region, const struct command *
 {
     struct table *t;
     err_t rc = find_or_load_table(s, region, &t, e);
+    if (rc == ERR_OK)
+        rc = load_client(s, t, command->client_id, e);
     if (rc != ERR_OK)
         return rc;
     const struct row *row = find_record(t, command->client_id);
@@ -248,19 +399,17 @@ err_t sessions_check(struct sessions *s, uint64_t region, const struct command *
     return ERR_OK;
 }
 
-/* The parts of a result are stored before its write is recorded. */
-static uint64_t newest_of(const struct row *row)
-{
-    uint64_t recorded = session_newest(&row->session), pinned = results_newest(&row->pins);
-    return pinned > recorded ? pinned : recorded;
-}
-
 /* While the region has too many records, deletes the one whose newest write has the lowest number. Raises
  * the region's floor to this number, so that no write of this client is applied again. A call that has lost the parts
  * of its result is refused too: with that number it could never store them. */
-static void evict_oldest(struct sessions *s, struct table *t, struct engine_batch *batch)
+static err_t evict_oldest(struct sessions *s, struct table *t, struct engine_batch *batch,
+                          struct err *e)
 {
-    while (t->count - 1 > s->max) { /* rows[0] is the floor record, not a client */
+    while (t->count - 1 + t->unloaded > s->max) { /* rows[0] is the floor record, not a client */
+        err_t rc =
+            t->oldest_count > 0 ? load_client(s, t, t->oldest[0].client, e) : load_rest(s, t, e);
+        if (rc != ERR_OK)
+            return rc;
         uint32_t oldest = 1;
         uint64_t lowest = newest_of(t->rows[1]);
         for (uint32_t i = 2; i < t->count; i++) {
@@ -274,19 +423,26 @@ static void evict_oldest(struct sessions *s, struct table *t, struct engine_batc
         mark_dirty(s, t->rows[0]);
         delete_record(s, t, oldest, batch);
     }
+    return ERR_OK;
+}
+
+/* Deletes the results that are beyond their time, and beyond the room for so many `clients`. */
+static err_t trim_results(struct sessions *s, struct table *t, size_t clients, uint64_t now,
+                          struct engine_batch *batch, struct err *e)
+{
+    size_t rows = clients * SESSIONS_RESULT_ROWS, bytes = clients * SESSIONS_RESULT_BYTES;
+    err_t rc = t->results.count > rows || t->results.bytes > bytes ? load_rest(s, t, e) : ERR_OK;
+    if (rc == ERR_OK)
+        results_trim(&t->results, rows, bytes, now, batch);
+    return rc;
 }
 
 err_t sessions_record(struct sessions *s, uint64_t region, const struct command *command,
                       const struct storage_result *result, struct engine_batch *batch,
                       struct err *e)
 {
-    struct table *t;
-    err_t rc = find_or_load_table(s, region, &t, e);
-    if (rc != ERR_OK)
-        return rc;
+    struct table *t = loaded_table(s, region);
     struct row *row = find_or_add_record(s, t, command->client_id);
-    if (row == NULL)
-        return no_memory(e);
     struct session_run run = { .seq = command->seq,
                                .count = 1,
                                .version = result->version,
@@ -298,28 +454,25 @@ err_t sessions_record(struct sessions *s, uint64_t region, const struct command 
         return no_memory(e);
     mark_dirty(s, row);
     results_release(&t->results, &row->pins, row->session.floor, batch);
-    evict_oldest(s, t, batch);
-    return ERR_OK;
+    return evict_oldest(s, t, batch, e);
 }
 
 err_t sessions_record_bytes(struct sessions *s, uint64_t region, uint64_t stamp,
                             struct bytes results, struct engine_batch *batch, struct err *e)
 {
-    struct table *t;
-    err_t rc = find_or_load_table(s, region, &t, e);
+    struct table *t = loaded_table(s, region);
+    err_t rc = stamp <= t->results.unloaded_max ? load_rest(s, t, e) : ERR_OK;
     if (rc != ERR_OK)
         return rc;
     results_add(&t->results, stamp, results);
-    trim_results(s, t, stamp, batch);
-    evict_oldest(s, t, batch);
-    return ERR_OK;
+    rc = trim_results(s, t, s->max, stamp, batch, e);
+    return rc == ERR_OK ? evict_oldest(s, t, batch, e) : rc;
 }
 
-static struct table *loaded_table(const struct sessions *s, uint64_t region)
+err_t sessions_expire_results(struct sessions *s, uint64_t region, uint64_t now,
+                              struct engine_batch *batch, struct err *e)
 {
-    struct table *t = map_get_u64(&s->tables, region);
-    assert(t != NULL);
-    return t;
+    return trim_results(s, loaded_table(s, region), /* clients */ 0, now, batch, e);
 }
 
 struct results *sessions_results(struct sessions *s, uint64_t region)
@@ -335,19 +488,18 @@ struct heap *sessions_pins(struct sessions *s, uint64_t region, const struct com
 }
 
 /* The runs stay: if the record is evicted, its newest one says which writes must not be applied again. */
-err_t sessions_acknowledge(struct sessions *s, uint64_t region, const struct command *command,
-                           bool adds, struct engine_batch *batch, struct err *e)
+void sessions_acknowledge(struct sessions *s, uint64_t region, const struct command *command,
+                          bool adds, struct engine_batch *batch)
 {
     struct table *t = loaded_table(s, region);
     struct row *row =
         adds ? find_or_add_record(s, t, command->client_id) : find_record(t, command->client_id);
     if (row == NULL)
-        return adds ? no_memory(e) : ERR_OK;
+        return;
     if (command->answered > row->session.floor)
         row->session.floor = command->answered - 1;
     mark_dirty(s, row);
     results_release(&t->results, &row->pins, row->session.floor, batch);
-    return ERR_OK;
 }
 
 /* ---- Splits and merges ---- */
@@ -369,7 +521,7 @@ static err_t merge_tables(struct sessions *s, struct table *t, struct table *fro
     for (uint32_t i = 1; i < from->count; i++) {
         const struct session *other = &from->rows[i]->session;
         struct row *row = find_or_add_record(s, t, other->client);
-        if (row == NULL || session_merge(&row->session, other) != ERR_OK)
+        if (session_merge(&row->session, other) != ERR_OK)
             return no_memory(e);
         mark_dirty(s, row);
     }
@@ -395,12 +547,16 @@ static void delete_all_records(struct sessions *s, struct table *t, struct engin
     s->ops->del(batch, ENGINE_SESSIONS, bytes_from(key, sizeof key));
 }
 
-/* Gets the tables of the two regions of a split or merge. */
+/* Gets the complete tables of the two regions of a split or merge. */
 static err_t find_or_load_both(struct sessions *s, uint64_t left_id, uint64_t right_id,
                                struct table **left, struct table **right, struct err *e)
 {
     err_t rc = find_or_load_table(s, left_id, left, e);
-    return rc == ERR_OK ? find_or_load_table(s, right_id, right, e) : rc;
+    if (rc == ERR_OK)
+        rc = find_or_load_table(s, right_id, right, e);
+    if (rc == ERR_OK)
+        rc = load_rest(s, *left, e);
+    return rc == ERR_OK ? load_rest(s, *right, e) : rc;
 }
 
 err_t sessions_split(struct sessions *s, uint64_t region, uint64_t right_id,
@@ -421,22 +577,15 @@ err_t sessions_merge(struct sessions *s, uint64_t region, uint64_t right_id,
     err_t rc = find_or_load_both(s, region, right_id, &left, &right, e);
     if (rc == ERR_OK)
         rc = merge_tables(s, left, right, batch, e);
+    if (rc == ERR_OK)
+        rc = evict_oldest(s, left, batch, e);
     if (rc != ERR_OK)
         return rc;
-    evict_oldest(s, left, batch);
-    trim_results(s, left, /* now */ 0, batch);
     delete_all_records(s, right, batch);
-    return ERR_OK;
+    return trim_results(s, left, s->max, /* now */ 0, batch, e);
 }
 
 /* ---- Engine and memory ---- */
-
-static void free_tables(struct sessions *s)
-{
-    map_for_each(entry, &s->tables)
-        table_free(s, entry->value);
-    map_clear(&s->tables);
-}
 
 err_t sessions_flush(struct sessions *s, struct engine_batch *batch, struct err *e)
 {
@@ -451,8 +600,12 @@ err_t sessions_flush(struct sessions *s, struct engine_batch *batch, struct err 
         list_remove(&row->dirty);
     }
     results_flush(&s->results, batch);
-    if (s->in_memory + s->results.objects / OBJECTS_PER_RECORD > s->in_memory_max)
-        free_tables(s);
+    while (is_memory_full(s) && !list_empty(&s->used)) {
+        struct table *t = container_of(list_pop_front(&s->used), struct table, used);
+        unload_records(s, t);
+        if (t->unloaded == 0) /* as after a merge */
+            sessions_unload(s, t->region);
+    }
     return ERR_OK;
 }
 
@@ -461,9 +614,10 @@ void sessions_unload(struct sessions *s, uint64_t region)
     table_free(s, map_remove_u64(&s->tables, region));
 }
 
-bool sessions_loaded(const struct sessions *s, uint64_t region)
+bool sessions_loaded(const struct sessions *s, uint64_t region, uint64_t client)
 {
-    return map_get_u64(&s->tables, region) != NULL;
+    const struct table *t = map_get_u64(&s->tables, region);
+    return t != NULL && (!t->results.is_partial || find_record(t, client) != NULL);
 }
 
 struct sessions *sessions_new(const struct engine_ops *ops, struct engine *engine, uint64_t seed)
@@ -474,9 +628,12 @@ struct sessions *sessions_new(const struct engine_ops *ops, struct engine *engin
     s->max = SESSIONS_MAX;
     s->in_memory_max = IN_MEMORY_MAX;
     map_init(&s->tables, seed);
+    list_init(&s->used);
     list_init(&s->dirty);
     s->results = (struct results_store){ .ops = ops, .engine = engine };
     list_init(&s->results.held);
+    map_init(&s->results.deleted, seed);
+    arena_init(&s->results.keys, SIZE_MAX, NULL, 0);
     return s;
 }
 
@@ -490,7 +647,10 @@ void sessions_free(struct sessions *s)
 {
     if (s == NULL)
         return;
-    free_tables(s);
+    map_for_each(entry, &s->tables)
+        table_free(s, entry->value);
+    map_free(&s->results.deleted);
+    arena_free(&s->results.keys);
     map_free(&s->tables);
     buf_free(&s->scratch);
     free(s);

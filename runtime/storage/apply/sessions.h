@@ -20,8 +20,12 @@
  * 5. The bytes that calls have returned are in further rows (results.h). They may be gone before the rest of a result,
  *    but not before the time that their step has asked for (struct txn_keep), unless the whole record is deleted.
  *
- * A region's records are read at its first exactly-once write. They stay in memory until all regions together have too
- * many. Changes are written with the engine batch that causes them. Only the apply thread may call these functions. */
+ * Memory is a cache, on which no decision depends. A region's first exactly-once write reads all its records. If all
+ * regions together have too many, the least recently used region keeps only its floor, its counts, and the list of the
+ * next 32 to 63 clients to evict. From then on it reads each record when its client writes or is evicted. It reads all
+ * of them again when that list is used up, when it has too many results, and for a split or merge.
+ *
+ * Changes are written with the engine batch that causes them. Only the apply thread may call these functions. */
 #pragma once
 
 #include "results.h"
@@ -47,6 +51,9 @@ void sessions_free(struct sessions *sessions); /* NULL is allowed */
 MUST_USE err_t sessions_check(struct sessions *sessions, uint64_t region,
                               const struct command *command, bool *is_new,
                               struct storage_result *ret, struct err *e);
+
+/* The next six need a sessions_check() of their commands in the same batch. */
+
 /* Records the result of a new write. If the region then has more than SESSIONS_MAX records, deletes the one whose
  * newest write has the lowest number. */
 MUST_USE err_t sessions_record(struct sessions *sessions, uint64_t region,
@@ -56,18 +63,17 @@ MUST_USE err_t sessions_record(struct sessions *sessions, uint64_t region,
 MUST_USE err_t sessions_record_bytes(struct sessions *sessions, uint64_t region, uint64_t stamp,
                                      struct bytes results, struct engine_batch *batch,
                                      struct err *e);
-
-/* The next three need the region's records in memory, as after sessions_check(). */
-
+/* Deletes the oldest rows of results, as far as they are not kept beyond the stamp `now`. */
+MUST_USE err_t sessions_expire_results(struct sessions *sessions, uint64_t region, uint64_t now,
+                                       struct engine_batch *batch, struct err *e);
 struct results *sessions_results(struct sessions *sessions, uint64_t region);
 /* Returns the pins of the command's client, which are valid until a record is added; an empty heap if it has none. */
 struct heap *sessions_pins(struct sessions *sessions, uint64_t region,
                            const struct command *command);
 /* Takes the `answered` of a command that is not recorded. With `adds`, a client without a record gets one; the caller
  * must then record bytes for it. */
-MUST_USE err_t sessions_acknowledge(struct sessions *sessions, uint64_t region,
-                                    const struct command *command, bool adds,
-                                    struct engine_batch *batch, struct err *e);
+void sessions_acknowledge(struct sessions *sessions, uint64_t region, const struct command *command,
+                          bool adds, struct engine_batch *batch);
 
 /* Copies all records of `region` to `right`. */
 MUST_USE err_t sessions_split(struct sessions *sessions, uint64_t region, uint64_t right,
@@ -81,8 +87,8 @@ MUST_USE err_t sessions_flush(struct sessions *sessions, struct engine_batch *ba
 /* Drops the region's records from memory. Call it after their rows in the engine were changed directly, by an import or
  * a delete. */
 void sessions_unload(struct sessions *sessions, uint64_t region);
-/* True if the region's records are in memory. */
-bool sessions_loaded(const struct sessions *sessions, uint64_t region);
+/* True if a write of the client needs no record from the engine. */
+bool sessions_loaded(const struct sessions *sessions, uint64_t region, uint64_t client);
 
 enum { SESSIONS_KEY = 16 };
 void sessions_key(uint64_t region, uint64_t client, uint8_t out[SESSIONS_KEY]);

@@ -1,7 +1,9 @@
 /* Tests that no exactly-once write is applied twice: in a store, and in regions that split and merge at random. */
 #include "testing/fixture.h"
 
+#include "base/hlc.h"
 #include "base/map.h"
+#include "base/must.h"
 #include "base/prng.h"
 #include "storage/rows.h"
 #include "store/store_int.h"
@@ -481,6 +483,130 @@ TEST(sessions_no_write_is_applied_twice_over_random_splits_and_merges)
             commit(&run);
     }
     CHECK(run.expired > 0); /* otherwise no record was deleted, and the test has tested nothing */
+    random_run_end(&run);
+    fixture_free(&fixture);
+}
+
+/* ---- Memory ---- */
+
+/* Records new calls of these clients, with one row for their results. */
+static void call(struct random_run *run, uint64_t region, const struct command *calls,
+                 unsigned count, uint64_t stamp)
+{
+    struct buf row = { 0 };
+    struct storage_result result;
+    for (const struct command *c = calls; c < calls + count; c++) {
+        bool is_new;
+        must(sessions_check(run->sessions, region, c, &is_new, &result, NULL));
+        if (!is_new)
+            continue;
+        must(sessions_record(run->sessions, region, c, &(struct storage_result){ 0 }, run->batch,
+                             NULL));
+        results_put(&row, c->client_id, c->seq, BYTES("result"));
+    }
+    if (row.len > 0)
+        must(
+            sessions_record_bytes(run->sessions, region, stamp, buf_bytes(&row), run->batch, NULL));
+    buf_free(&row);
+}
+
+/* Makes one random change of regions 1 to 3. Clocks differ, and numbers and stamps are often equal. */
+static void change_at_random(struct random_run *run, uint64_t clients, uint64_t ms)
+{
+    struct prng *p = &run->prng;
+    struct command calls[3];
+    uint64_t region = prng_range(p, 1, 3), other = region % 3 + 1, client = prng_below(p, clients);
+    unsigned count = prng_chance(p, 1, 4) ? 3 : 1;
+    for (unsigned i = 0; i < count; i++) {
+        uint64_t seq = hlc_pack(ms - 10 + prng_below(p, 20), 0);
+        calls[i] = (struct command){ .client_id = ++client, .seq = seq };
+        calls[i].answered = region != 3 && prng_chance(p, 2, 3) ? seq : 0;
+    }
+    call(run, region, calls, count, hlc_pack(ms, 0));
+    if (prng_chance(p, 1, 1000))
+        must(sessions_expire_results(run->sessions, region, 0, run->batch, NULL));
+    if (prng_chance(p, 1, 300))
+        must((prng_chance(p, 1, 2) ? sessions_split : sessions_merge)(run->sessions, region, other,
+                                                                      run->batch, NULL));
+}
+
+static uint64_t hash_rows(struct random_run *run, uint64_t hash)
+{
+    struct engine_iter *iter;
+    struct bytes key, value;
+    must(
+        engine_mem.scan(run->engine, ENGINE_SESSIONS, BYTES(""), (struct bytes){ 0 }, &iter, NULL));
+    while (engine_mem.iter_next(iter, &key, &value))
+        hash = map_hash_bytes(value, map_hash_bytes(key, hash));
+    must(engine_mem.iter_error(iter, NULL));
+    engine_mem.iter_close(iter);
+    return hash;
+}
+
+/* Returns a hash of the rows after each batch of a random run. */
+static uint64_t hash_of_run(uint32_t max, uint32_t in_memory)
+{
+    struct fixture fixture = fixture_new(max);
+    struct random_run run = random_run_begin(&fixture);
+    uint64_t hash = 0;
+    sessions_set_max(run.sessions, max, in_memory);
+    for (unsigned i = 0; i < 4000; i++) {
+        change_at_random(&run, max + max / 4, /* ms */ 100 + i * 4 / 5);
+        if (prng_chance(&run.prng, 1, 8)) {
+            commit(&run);
+            hash = hash_rows(&run, hash);
+        }
+    }
+    random_run_end(&run);
+    fixture_free(&fixture);
+    return hash;
+}
+
+/* The hashes are those of release 0.6, whose replicas may be in the same region. */
+TEST(sessions_rows_do_not_depend_on_what_is_in_memory)
+{
+    for (uint32_t regions = 0; regions <= 4; regions += 2) { /* that fit into memory */
+        CHECK_EQ(hash_of_run(4, 1 + 5 * regions), 0x02f4e75f005a27f6);
+        CHECK_EQ(hash_of_run(100, 1 + 125 * regions), 0xf78f384258358a22);
+    }
+}
+
+static unsigned rows_read;
+
+static bool counting_next(struct engine_iter *iter, struct bytes *key, struct bytes *value)
+{
+    rows_read++;
+    return engine_mem.iter_next(iter, key, value);
+}
+
+/* The region is full of clients that have left a result, and memory has no room at all. */
+TEST(sessions_a_write_reads_few_rows_of_clients_that_have_left)
+{
+    enum { CALLS = 200 };
+    struct fixture fixture = fixture_new(9);
+    struct random_run run = random_run_begin(&fixture);
+    struct engine_ops ops = engine_mem;
+    uint64_t ms = 0;
+    ops.iter_next = counting_next;
+    sessions_free(run.sessions);
+    run.sessions = sessions_new(&ops, run.engine, fixture.seed);
+    sessions_set_max(run.sessions, 0, /* in_memory */ 1);
+    const struct {
+        unsigned calls, client /* 0: a new one each time */, rows_per_call;
+    } phases[] = { { SESSIONS_MAX, 0, 1 }, { CALLS, 7, 2 }, { CALLS, 0, 64 } };
+    for (unsigned phase = 0; phase < 3; phase++) {
+        rows_read = 0;
+        for (unsigned i = 0; i < phases[phase].calls; i++) {
+            uint64_t now = hlc_pack(++ms, 0), client = phases[phase].client;
+            struct command c = { .client_id = client != 0 ? client : ms,
+                                 .seq = now,
+                                 .answered = now };
+            call(&run, REGION, &c, 1, now);
+            commit(&run);
+        }
+        CHECK(rows_read <= phases[phase].calls * phases[phase].rows_per_call);
+    }
+    CHECK_EQ(sessions_results(run.sessions, REGION)->count, SESSIONS_MAX);
     random_run_end(&run);
     fixture_free(&fixture);
 }

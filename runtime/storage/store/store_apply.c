@@ -331,12 +331,15 @@ bool storage_apply_is_cached(struct storage_apply *apply)
         return true;                      /* storage_apply_run() will return the error */
     if (apply->fills || apply->has_steps) /* they may read raw keys, which are not probed */
         return false;
-    /* an exactly-once write needs the deduplication records of its region in memory; apps are not probed */
-    for (uint32_t i = 0; i < apply->count; i++)
-        if (apply->items[i].has_app ||
-            (apply->items[i].exactly_once &&
-             !apply_sessions_loaded(store->apply, apply->items[i].region)))
+    for (uint32_t i = 0; i < apply->count; i++) {
+        const struct item *item = &apply->items[i];
+        if (item->has_app) /* apps are not probed */
             return false;
+        for (uint32_t k = 0; item->exactly_once && k < item->count; k++)
+            if (!apply_sessions_loaded(store->apply, item->region,
+                                       apply->commands[item->first + k].command.client_id))
+                return false;
+    }
     for (uint32_t i = 0; i < apply->command_count && probes < apply->versioned; i++) {
         const struct command *command = &apply->commands[i].command;
         if (!is_versioned(command))
