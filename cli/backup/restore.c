@@ -622,9 +622,10 @@ static void restore_namespaces(struct restore *r)
         r->code = cli_fail(r->cli, CLI_INTERRUPTED, "interrupted");
     if (r->code == CLI_OK)
         fprintf(r->cli->err,
-                "flotilla restore: %" PRIu64 " rows in %.1f s, %.0f rows/s; %zu namespace%s\n",
-                r->rows, (double)ms / 1000, (double)r->rows * 1000 / (double)(ms > 0 ? ms : 1),
-                r->target_count, r->target_count == 1 ? "" : "s");
+                "flotilla restore: %" PRIu64 " row%s in %.1f s, %.0f rows/s; %zu namespace%s\n",
+                r->rows, r->rows == 1 ? "" : "s", (double)ms / 1000,
+                (double)r->rows * 1000 / (double)(ms > 0 ? ms : 1), r->target_count,
+                r->target_count == 1 ? "" : "s");
     else if (!r->replaced)
         fprintf(r->cli->err, "flotilla restore: the restore is not finished: run it again\n");
     if (r->code == CLI_OK)
