@@ -53,6 +53,8 @@ static void put_record(struct env *env, enum record record, struct bytes in)
     } else {
         must(env_write_file(env, "/store/SALVAGED", in, NULL));
         must(env_write_file(env, "/store/DAMAGED", in, NULL));
+        if (in.len % 2 == 1)
+            must(env_write_file(env, "/store/" STORAGE_ORDER, in, NULL));
         must_printf(&file, "IO error: /store/db/CURRENT ");
         must_append(&file, in);
         must(env_write_file(env, "/store/UNREADABLE", buf_bytes(&file), NULL));

@@ -37,7 +37,7 @@ static void check_files(struct watched *w)
         .are_known = true,
         .old_engines = count_names(&db->current_names, STORE_KEPT_PREFIX) +
                        count_names(&db->current_names, "kept-"),
-        .needs_them = w->holes.len > 0 && !w->store->damage.is_covered,
+        .needs_them = w->holes.len > 0,
         .has_met_damage = w->store->damage.is_met,
         .is_in_doubt = w->store->doubt.is_on,
     };

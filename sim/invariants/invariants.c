@@ -91,8 +91,7 @@ static void turn_ended(struct env_turn *hook)
     bool has_changed = w->opened != w->rs->opened || w->holes.len != w->store->guard.holes.len ||
                        w->outvoted != w->rs->stats.outvoted ||
                        w->files.has_met_damage != w->store->damage.is_met ||
-                       w->files.is_in_doubt != w->store->doubt.is_on ||
-                       w->is_covered != w->store->damage.is_covered;
+                       w->files.is_in_doubt != w->store->doubt.is_on;
     if (w->store->guard.unsaved != 0) { /* the metas may be saved before the next look */
         uint64_t durable_changes = progress_durable_changes(w->store->progress);
         has_changed |= durable_changes != w->durable_changes;

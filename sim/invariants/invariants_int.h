@@ -79,7 +79,6 @@ struct watched {
     struct seen_files files;
     uint64_t stretches_at, changes_at; /* when these are checked again; their work adds to it */
     struct buf holes;
-    bool is_covered;
 };
 
 /* `w` may be NULL, and `region` 0. `rule` says what must be true. */

@@ -77,15 +77,6 @@ static void check_holes(struct watched *w)
         assign(&w->holes, holes);
         check_new_holes(w);
     }
-    list_for_each(node, &w->rs->damaged) {
-        const struct region_damage *d = container_of(node, struct region_damage, node);
-        /* a replica that has not been looked at may be younger than the release */
-        bool is_known = invariants_region(w, d->region->meta.id)->replica.is_damaged;
-        REQUIRE(w, d->region->meta.id,
-                w->is_covered || !w->store->damage.is_covered || !is_known || d->whole_term != 0,
-                "the old files stay until an intact replica is known for every hole");
-    }
-    w->is_covered = w->store->damage.is_covered;
 }
 
 /* ---- The file REGIONS ---- */

@@ -54,6 +54,7 @@ for _ in {1..300}; do
     sleep 0.1
 done
 is_healed 1 1
+run 0 ls "$tmp"/1/db/abandoned-*/*.sst
 run '0|1' "$f" cluster alerts
 says 'Store 1 had a damaged file'
 says '.sst'

@@ -472,19 +472,15 @@ static void offer_logs(struct region_store *rs)
 void region_damage_tick(struct region_store *rs)
 {
     uint64_t damaged = rs->stats.damaged;
-    bool all_know_whole = !list_empty(&rs->damaged);
     list_for_each_safe(node, &rs->damaged) {
         struct region_damage *d = container_of(node, struct region_damage, node);
         struct region *r = d->region;
         if (d->step != DAMAGE_WAITING && (rs->ticks >= d->until || r->hs.term != d->term))
             give_up(r);
-        all_know_whole = all_know_whole && knows_whole(r);
         (r->role == RAFT_LEADER ? lead : follow)(r);
     }
     if (!list_empty(&rs->damaged) && rs->ticks % rs->config.election_ticks == 0)
         offer_logs(rs);
-    /* A leader may yet fail to read its rows. So the old files go early only if a full disk stops the healing. */
-    storage_release_old_files(rs->store, all_know_whole && rs->stats.disk_full);
     bool has_changed = forget_stray_holes(rs) || rs->stats.damaged < damaged;
     struct err e = { 0 };
     /* a start that still found the holes would skip the writes that follow */

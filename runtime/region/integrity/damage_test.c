@@ -91,7 +91,7 @@ static unsigned old_engines_with(struct cluster *c, struct machine *m, unsigned 
     return count;
 }
 
-TEST(old_files_stay_while_the_disk_has_room_to_heal)
+TEST(old_files_stay_until_the_store_has_healed_even_on_a_full_disk)
 {
     struct cluster *c = two_regions(631, /* behind_max */ 0);
     struct machine *m = follower(c, 20);
@@ -100,7 +100,7 @@ TEST(old_files_stay_while_the_disk_has_room_to_heal)
     m->regions->config.disk_reserve_percent = 5;
     run_for(c, 10 * SECOND);
     CHECK_EQ(old_engines_with(c, m, /* free_percent */ 15), 1);
-    CHECK_EQ(old_engines_with(c, m, /* free_percent */ 3), 0);
+    CHECK_EQ(old_engines_with(c, m, /* free_percent */ 3), 1);
     cluster_free(c);
 }
 

@@ -7,7 +7,8 @@
  * 1. A read gives the right rows or an error: ERR_UNAVAILABLE until the restart, then ERR_DATA_LOSS in a hole.
  * 2. A command that reads a key in a hole is not applied, and all its keys become holes. So a replica with holes goes
  *    on with its log, and its other rows stay right.
- * 3. The old files stay until no hole is left. After an accepted loss they stay for good.
+ * 3. The old files stay until no hole is left. After an accepted loss they stay for good, and those that the new
+ *    engine lacks always do (abandoned.h).
  * 4. Only wrong bytes in a data file prove damage. Any other error may pass, so it makes no hole without an order
  *    (doubt.c). Until then reads that fail give ERR_UNAVAILABLE, and so does a storage_open() that fails.
  *
@@ -66,8 +67,6 @@ void storage_forget_holes(struct storage *store);
 MUST_USE err_t storage_save_holes(struct storage *store, struct err *e);
 /* For an ascending scan of raw keys that has met a hole: appends the key behind it to `next`. False: there is none. */
 bool storage_skip_hole(struct storage *store, const struct storage_scan *scan, struct buf *next);
-/* While this is set, old files are deleted in spite of holes. A whole replica must be known for every hole. */
-void storage_release_old_files(struct storage *store, bool are_released);
 /* Leaves the old files to the operator, because they may have rows that were given up. Blocks. False: that has failed,
  * and was logged. */
 bool storage_keep_old_files(struct storage *store);

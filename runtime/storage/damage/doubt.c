@@ -4,7 +4,8 @@
  *                       '--the file SALVAGE_NOW appears--> the next start salvages the engine
  *
  *   UNREADABLE    the engine's error, so that the doubt survives a restart. RocksDB then holds its compactions
- *   SALVAGE_NOW   the order to give up what cannot be read. It counts for one start, and for no later error */
+ *   SALVAGE_NOW   the order to give up what cannot be read. It counts for one start, and for no later error.
+ *                 Unless it is empty, it counts only for the data files that it names */
 #include "storage/damage.h"
 
 #include "base/duration.h"
@@ -118,7 +119,7 @@ void store_retry_read(struct storage *store)
         return;
     }
     /* Without a file's name, as for a stale handle, only a restart can retry the read. */
-    if (store_has_order(store) || strstr(cause.msg, store->db_path) == NULL)
+    if (store_has_order_for(store, cause.msg) || strstr(cause.msg, store->db_path) == NULL)
         store->damage.is_met = true;
     if (fails_again(store, cause.msg))
         return;
@@ -146,7 +147,7 @@ err_t store_resume_doubt(struct storage *store, struct err *e)
         rc = store_remove_mark(store, "UNREADABLE", e);
     }
     buf_free(&mark);
-    if (!store->doubt.is_on || !store->doubt.has_order ||
+    if (!store->doubt.is_on || !store_has_order_for(store, store->doubt.cause.msg) ||
         storage_salvages(store, &error) >= store->config.limits.salvages_max)
         return rc;
     *e = store->damage.cause = store->doubt.cause;
@@ -158,6 +159,22 @@ err_t store_resume_doubt(struct storage *store, struct err *e)
 bool store_has_order(struct storage *store)
 {
     return has_mark(store, STORAGE_ORDER);
+}
+
+bool store_has_order_for(struct storage *store, const char *error)
+{
+    struct buf order = { 0 };
+    bool exists, names_all = strstr(error, ".sst") != NULL;
+    (void)!store_read_text(store, STORAGE_ORDER, &order, &exists, NULL);
+    for (const char *slash = error; (slash = strchr(slash, '/')) != NULL; slash++) {
+        char *name = must_format("%.*s.sst", (int)strspn(slash + 1, "0123456789"), slash + 1);
+        if (bytes_starts_with(BYTES(slash + 1), BYTES(name)))
+            names_all = names_all && strstr((const char *)order.data, name) != NULL;
+        free(name);
+    }
+    bool is_empty = order.len == 1;
+    buf_free(&order);
+    return exists && (is_empty || names_all);
 }
 
 err_t storage_order_salvage(struct env *env, const char *dir, struct storage *running,

@@ -9,11 +9,12 @@
  *
  * The directory db/ may be a volume, so the engines change places inside of it:
  *
- *   db/new is built --> db/ready: old files go to db/damaged-ID --> db/moving: its files go to db/
+ *   db/new is built --> db/ready: old files go to db/abandoned-ID, db/damaged-ID --> db/moving: its files go to db/
  *
  * A start deletes db/new, and continues the other steps. */
 #include <assert.h>
 
+#include "abandoned.h"
 #include "base/codec.h"
 #include "base/duration.h"
 #include "base/must.h"
@@ -45,6 +46,11 @@ struct salvage {
     bool lacks_order;        /* it only finds out whether the store could be filled again */
     struct buf spans, holes; /* `spans`: where the new engine has wrong rows */
 };
+
+static bool needs_order(const struct salvage *s, const char *error)
+{
+    return !store_has_read_wrong_bytes(error) && !store_has_order_for(s->store, error);
+}
 
 /* ---- Rows ---- */
 
@@ -118,8 +124,7 @@ static err_t mirror(struct salvage *s, struct engine *from, const struct range_p
     s->ops->iter_close(old.iter);
     s->ops->iter_close(new.iter);
     *is_damaged = old.rc == ERR_CORRUPTION;
-    if (rc == ERR_OK && new.rc == ERR_OK &&*is_damaged && !s->store->doubt.has_order &&
-        !store_has_read_wrong_bytes(e->msg))
+    if (rc == ERR_OK && new.rc == ERR_OK &&*is_damaged && needs_order(s, e->msg))
         return ERR_UNAVAILABLE;
     if (rc == ERR_OK)
         rc = new.rc != ERR_OK ? new.rc : *is_damaged ? ERR_OK : old.rc;
@@ -161,8 +166,9 @@ static err_t cut_out_damage(struct salvage *s, struct range_part part, struct er
         part.end = buf_bytes(&reached);
     if (rc == ERR_OK && is_damaged && holes_add(&s->holes, &part)) {
         (void)holes_error(&part, &lost);
-        logger_error(s->store->log_to, "rows cannot be read",
-                     logger_text("family", engine_family_name(part.family)), logger_err(&lost));
+        if (part.family != ENGINE_TICK) /* copy_hidden_ranges() removes that hole */
+            logger_error(s->store->log_to, "rows cannot be read",
+                         logger_text("family", engine_family_name(part.family)), logger_err(&lost));
         if (!range_part_is_bulk(&part))
             rc = mirror(s, /* no rows */ NULL, &part, /* down */ false, NULL, &is_damaged, e);
     }
@@ -481,6 +487,8 @@ static err_t build_from_old(struct salvage *s, const char *cause, struct err *e)
     err_t rc = ERR_CORRUPTION;
     for (unsigned i = 0; i < CLONES_MAX && rc == ERR_CORRUPTION; i++) {
         rc = build(s, errors, e);
+        if (rc == ERR_CORRUPTION && s->store->doubt.has_order && needs_order(s, e->msg))
+            rc = ERR_UNAVAILABLE; /* the order does not name this file */
         char *more = must_format("%s\n%s", errors, e->msg);
         free(errors);
         errors = more;
@@ -495,26 +503,55 @@ static err_t build_from_old(struct salvage *s, const char *cause, struct err *e)
 
 /* ---- Changing places ---- */
 
-static err_t add_file_name(void *names, const char *name, bool is_dir)
+struct selection {
+    const char *list; /* the text of ABANDONED_LIST; NULL: there is none */
+    struct buf names;
+};
+
+static err_t select_any(void *user, const char *name, bool is_dir)
 {
-    return is_dir ? ERR_OK : buf_append(names, bytes_from(name, strlen(name) + 1));
+    struct selection *s = user;
+    if (!is_dir || strcmp(name, ENGINE_FOUND) == 0)
+        must_append(&s->names, bytes_from(name, strlen(name) + 1));
+    return ERR_OK;
 }
 
-static err_t move_files(struct env *env, const char *from, const char *to, struct err *e)
+static err_t select_abandoned(void *user, const char *name, bool is_dir)
 {
-    struct buf names = { 0 };
-    err_t rc = env_dir_list(env, from, add_file_name, &names, e);
-    for (size_t at = 0; rc == ERR_OK && at < names.len;) {
-        const char *name = (const char *)names.data + at;
+    const struct selection *s = user;
+    bool is_abandoned = s->list != NULL ? strstr(s->list, name) != NULL
+                                        : is_dir || strstr(name, ".sst") != NULL ||
+                                              strstr(name, "MANIFEST") != NULL;
+    return is_abandoned ? select_any(user, name, is_dir) : ERR_OK;
+}
+
+/* Moves the selected files into db/, or into a new directory there if `prefix` is not NULL. */
+static err_t move_files(struct storage *store, const char *from, const char *prefix,
+                        err_t (*select)(void *user, const char *name, bool is_dir),
+                        const char *list, struct err *e)
+{
+    struct env *env = store->env;
+    struct selection s = { .list = list };
+    err_t rc = env_dir_list(env, from, select, &s, e);
+    bool is_new = rc == ERR_OK && prefix != NULL && s.names.len > 0;
+    char *to = is_new ? must_format("%s/%s%016llx", store->db_path, prefix,
+                                    (unsigned long long)env_random_u64(env))
+                      : must_strdup(store->db_path);
+    if (is_new && (rc = env_mkdir(env, to, e)) == ERR_OK && select == select_abandoned)
+        logger_warn(store->log_to, "abandoned files stay until you delete them",
+                    logger_text("path", to));
+    for (size_t at = 0; rc == ERR_OK && at < s.names.len;) {
+        const char *name = (const char *)s.names.data + at;
         char *old = store_path_join(from, name), *new = store_path_join(to, name);
         rc = env_rename(env, old, new, e);
         at += strlen(name) + 1;
         free(old);
         free(new);
     }
-    buf_free(&names);
     if (rc == ERR_OK)
         rc = env_dir_sync(env, to, e);
+    buf_free(&s.names);
+    free(to);
     return rc == ERR_OK ? env_dir_sync(env, from, e) : rc;
 }
 
@@ -546,26 +583,21 @@ static err_t rename_to(struct storage *store, const char *path, const char *name
 
 static err_t move_old_out(struct storage *store, const char *ready, struct err *e)
 {
-    char *kept = must_format("%s/" STORE_KEPT_PREFIX "%016llx", store->db_path,
-                             (unsigned long long)env_random_u64(store->env));
-    char *found = store_path_join(store->db_path, ENGINE_FOUND),
-         *to = store_path_join(kept, ENGINE_FOUND);
-    bool is_dir;
-    uint64_t size;
-    err_t rc = env_mkdir(store->env, kept, e);
-    if (rc == ERR_OK && env_stat(store->env, found, &is_dir, &size, NULL) != ERR_NOT_FOUND)
-        rc = env_rename(store->env, found, to, e);
+    struct buf list = { 0 };
+    bool is_clone;
+    err_t rc = store_read_text(store, "db/ready/" ABANDONED_LIST, &list, &is_clone, e);
     if (rc == ERR_OK)
-        rc = move_files(store->env, store->db_path, kept, e);
-    free(to);
-    free(found);
-    free(kept);
+        rc = move_files(store, store->db_path, ABANDONED_PREFIX, select_abandoned,
+                        is_clone ? (const char *)list.data : NULL, e);
+    if (rc == ERR_OK)
+        rc = move_files(store, store->db_path, STORE_KEPT_PREFIX, select_any, NULL, e);
+    buf_free(&list);
     return rc == ERR_OK ? rename_to(store, ready, "moving", e) : rc;
 }
 
 static err_t move_new_in(struct storage *store, const char *moving, struct err *e)
 {
-    err_t rc = move_files(store->env, moving, store->db_path, e);
+    err_t rc = move_files(store, moving, /* prefix */ NULL, select_any, NULL, e);
     return rc == ERR_OK ? env_remove(store->env, moving, e) : rc;
 }
 
@@ -597,7 +629,7 @@ err_t store_salvage(struct storage *store, const struct err *cause, bool reads_a
     err_t rc =
         cause->code == ERR_DATA_LOSS ? ERR_CORRUPTION : s.ops->open(store->env, &config, &s.old, e);
     bool has_no_rows = rc == ERR_CORRUPTION;
-    s.lacks_order = has_no_rows && !store->doubt.has_order;
+    s.lacks_order = has_no_rows && !store_has_order_for(store, /* any file */ "");
     if (!s.lacks_order)
         logger_warn(store->log_to, "salvaging the rows of a damaged engine", logger_err(cause));
     if (rc == ERR_OK) {
@@ -610,8 +642,7 @@ err_t store_salvage(struct storage *store, const struct err *cause, bool reads_a
         rc = build(&s, /* errors */ NULL, e);
     if (rc == ERR_UNAVAILABLE && s.lacks_order)
         *e = *cause;
-    assert(rc != ERR_OK || store->doubt.has_order ||
-           (!s.lacks_order && store_has_read_wrong_bytes(cause->msg)));
+    assert(rc != ERR_OK || !s.lacks_order);
     if (rc == ERR_OK)
         rc = rename_to(store, s.path, "ready", e);
     else

@@ -324,7 +324,9 @@ TEST(a_cut_manifest_costs_no_data_file)
     CHECK_EQ(solo_open(s.env, &s.config, &s.store, NULL, NULL), ERR_UNAVAILABLE);
     order(s.env, s.dir);
     must(solo_open(s.env, &s.config, &s.store, NULL, NULL));
-    free(find(&s, "/damaged-*/found", strrchr(path, '/')));
+    storage_forget_holes(s.store);
+    storage_reclaim(s.store, /* disk_full */ false);
+    free(find(&s, "/abandoned-*/found", strrchr(path, '/')));
     free(find(&s, "/*", "/")); /* no other directory is left */
     storage_close(s.store);
     free(path);
@@ -532,7 +534,7 @@ TEST(an_operator_gives_up_a_file_that_stays_unreadable)
     must(storage_save_holes(s.store, NULL));
     CHECK_EQ(restart(&s), ERR_OK);
     CHECK(!doubts_after_retry(&s) && storage_has_kept_files(s.store));
-    free(find(&s, "/kept-*", strrchr(path, '/')));
+    free(find(&s, "/abandoned-*", strrchr(path, '/')));
     single_free(&s, path);
 }
 
@@ -567,7 +569,7 @@ TEST(a_file_that_is_put_back_survives_the_next_start)
         CHECK_EQ(restart(&s), ERR_OK);
         CHECK_EQ(get(&s, "a"), is_given_up ? ERR_DATA_LOSS : ERR_OK);
     }
-    free(find(&s, "/damaged-*", strrchr(path, '/')));
+    free(find(&s, "/abandoned-*", strrchr(path, '/')));
     free(away);
     single_free(&s, path);
 }
@@ -583,17 +585,59 @@ TEST(files_that_are_put_back_into_a_running_store_are_kept)
     }
     order(s.env, s.dir);
     CHECK_EQ(restart(&s), ERR_OK);
-    must(store_remove_mark(s.store, "SALVAGED", NULL)); /* it names only one file, for a day */
     for (unsigned i = 0; i < 2; i++) {
         CHECK_EQ(rename(away[i], paths[i]), 0);
-        CHECK_EQ(restart(&s), ERR_OK);
+        if (i == 1)
+            CHECK_EQ(restart(&s), ERR_OK);
         storage_reclaim(s.store, /* disk_full */ false);
         storage_accept_loss(s.store, &(struct storage_range){ .end_unbounded = true, .region = 1 });
         storage_forget_holes(s.store);
         must(storage_save_holes(s.store, NULL));
-        free(find(&s, "/kept-*", strrchr(paths[i], '/')));
+        free(find(&s, "/abandoned-*", strrchr(paths[i], '/')));
         free(away[i]);
     }
+    free(paths[0]);
+    single_free(&s, paths[1]);
+}
+
+TEST(only_the_abandoned_file_outlasts_the_holes)
+{
+    struct single s = single_new();
+    char *path = file_with(&s, "a");
+    put_and_flush(&s, "z");
+    damage_file(path, FLIPPED);
+    store_write_mark(s.store, "DAMAGED", ERR_CORRUPTION, path);
+    CHECK_EQ(restart(&s), ERR_OK);
+    storage_forget_holes(s.store);
+    must(storage_save_holes(s.store, NULL));
+    storage_reclaim(s.store, /* disk_full */ false);
+    char *kept = store_path_join(s.dir, "db/kept-0"),
+         *leftover = store_path_join(s.dir, "db/000001.sst");
+    must(env_mkdir(s.env, kept, NULL));
+    must(env_write_file(s.env, leftover, BYTES("of a compaction"), NULL));
+    CHECK_EQ(restart(&s), ERR_OK);
+    free(find(&s, "/abandoned-*", strrchr(path, '/')));
+    free(find(&s, "/*", "/*.sst")); /* there is no other */
+    free(kept);
+    free(leftover);
+    single_free(&s, path);
+}
+
+TEST(an_order_with_names_costs_no_other_file)
+{
+    struct single s = single_new();
+    char *paths[] = { file_with(&s, "a"), file_with(&s, "z") },
+         *mark = store_path_join(s.dir, STORAGE_ORDER);
+    damage_file(paths[0], MISSING);
+    damage_file(paths[1], MISSING);
+    for (unsigned named = 0; named < 4; named++) { /* a bit set */
+        char *text = must_format("%s\n%s\n", named & 1 ? strrchr(paths[0], '/') + 1 : "0",
+                                 named & 2 ? strrchr(paths[1], '/') + 1 : ".sst");
+        must(env_write_file(s.env, mark, BYTES(text), NULL));
+        CHECK_EQ(restart(&s), named == 3 ? ERR_OK : ERR_UNAVAILABLE);
+        free(text);
+    }
+    free(mark);
     free(paths[0]);
     single_free(&s, paths[1]);
 }

@@ -2,13 +2,14 @@
  *
  *   DAMAGED        the engine's error. The next start salvages the engine, and removes the file
  *   SALVAGED       a line for each salvage of the last day: its time in seconds since 1970, and the engine's error
- *   db/damaged-ID  the files of an old engine
+ *   db/damaged-ID  the files of an old engine, except for the abandoned ones (abandoned.h)
  *   db/kept-ID     the same after an accepted loss. No release deletes these */
 #include "storage/damage.h"
 
 #include <assert.h>
 #include <inttypes.h>
 
+#include "abandoned.h"
 #include "apply/apply_int.h"
 #include "base/container.h"
 #include "base/duration.h"
@@ -117,10 +118,12 @@ static err_t await_order(const struct storage *store, struct err cause, struct e
     return err_set(
         e, ERR_UNAVAILABLE,
         "%s%s\nPut the file back, or make it readable. A store of a cluster keeps its files until other "
-        "stores confirm that they are intact, and then heals.\nTo give up %s instead, create the file "
+        "stores confirm that they are intact, and then heals.\nTo give up %s the file "
         "\"%s/" STORAGE_ORDER "\"",
         cause.msg, known_repair(cause.msg),
-        strstr(cause.msg, ".sst") != NULL ? "the rows of that file" : "ALL rows of this store",
+        strstr(cause.msg, ".sst") != NULL
+            ? "the rows of that file instead, list all such files (NUMBER.sst) in"
+            : "ALL rows of this store instead, create",
         store->path);
 }
 
@@ -128,7 +131,7 @@ static err_t salvage(struct storage *store, const struct err *cause, struct err 
 {
     unsigned earlier = recent_salvages(store, NULL, NULL);
     uint64_t began = env_now(store->env);
-    if (!store->doubt.has_order && !store_has_read_wrong_bytes(cause->msg))
+    if (!store_has_order_for(store, cause->msg) && !store_has_read_wrong_bytes(cause->msg))
         return await_order(store, *cause, e);
     if (earlier >= store->config.limits.salvages_max)
         return err_set(e, ERR_DATA_LOSS,
@@ -195,7 +198,7 @@ void store_remove_old_files(struct storage *store)
 {
     char *name = NULL;
     if (!store->damage.may_have_old_files || store->doubt.is_on || store->damage.is_met ||
-        (storage_has_holes(store) && !store->damage.is_covered) ||
+        storage_has_holes(store) ||
         env_dir_list(store->env, store->db_path, find_old_files, &name, NULL) != ERR_OK)
         return;
     store->damage.may_have_old_files = name != NULL;
@@ -204,14 +207,9 @@ void store_remove_old_files(struct storage *store)
     char *path = store_path_join(store->db_path, name);
     if (store_remove_tree(store->env, path, NULL) == ERR_OK)
         logger_info(store->log_to,
-                    "the damaged files were deleted: whole replicas have their rows");
+                    "the damaged files were deleted, except for db/" ABANDONED_PREFIX "*");
     free(path);
     free(name);
-}
-
-void storage_release_old_files(struct storage *store, bool are_released)
-{
-    store->damage.is_covered = are_released;
 }
 
 static err_t keep_for_good(void *user, const char *name, bool is_dir)
@@ -259,15 +257,11 @@ static err_t keep_if_unknown(void *user, const char *name, bool is_dir)
 {
     struct storage *store = user;
     const char *db = store->db_path;
-    bool has_holes = storage_has_holes(store), has_kept = store->damage.has_kept_files;
     uint64_t size;
-    if (strstr(name, ".sst") == NULL ||
-        !(has_holes || has_kept || strstr((const char *)store->damage.salvaged.data, name) != NULL))
+    if (strstr(name, ".sst") == NULL)
         return ERR_OK;
     char *live = store_path_join(db, name), *link = must_format("%s/" ENGINE_FOUND "/%s", db, name),
-         *dir = must_format("%s/%s%016" PRIx64, db,
-                            has_holes && !has_kept ? STORE_KEPT_PREFIX : FOR_GOOD_PREFIX,
-                            env_random_u64(store->env)),
+         *dir = must_format("%s/" STORE_KEPT_PREFIX "%016" PRIx64, db, env_random_u64(store->env)),
          *to = store_path_join(dir, name);
     err_t rc = env_stat(store->env, live, &is_dir, &size, NULL);
     if (rc == ERR_NOT_FOUND) {
@@ -290,7 +284,7 @@ err_t store_remove_found(struct storage *store, struct err *e)
     assert(store->wal != NULL && store->damage.cause.code != ERR_DATA_LOSS);
     char *found = store_path_join(store->db_path, ENGINE_FOUND);
     err_t rc = ERR_OK;
-    if (store->config.has_other_replicas == NULL ||
+    if (store->config.has_other_replicas == NULL || !storage_has_holes(store) ||
         env_dir_list(store->env, found, keep_if_unknown, store, NULL) == ERR_OK)
         rc = store_remove_tree(store->env, found, e);
     free(found);

@@ -135,6 +135,8 @@ err_t engine_rocks_drop_files(struct engine *engine, enum engine_family family, 
 err_t engine_rocks_clone(struct engine *engine, const char *path, const char *errors,
                          struct buf *spans, struct err *e);
 void engine_rocks_keep_files(struct engine *engine); /* engine_config.keeps_files */
+/* Links the abandoned files that were put back: RocksDB deletes them at an open, and after a failed job. */
+void engine_rocks_keep_abandoned(struct engine *engine);
 
 /* ---- engine_rocks_options.c ---- */
 

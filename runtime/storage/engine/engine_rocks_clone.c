@@ -10,12 +10,15 @@
  * RocksDB checks the manifest when it opens the clone. If it refuses, the store copies all rows instead. */
 #include <errno.h>
 #include <rocksdb/c.h>
+#include <stdio.h>
+#include <sys/stat.h>
 #include <unistd.h>
 
 #include "base/codec.h"
 #include "base/crc32c.h"
 #include "base/must.h"
 #include "engine_rocks.h"
+#include "damage/abandoned.h"
 #include "damage/holes.h"
 
 enum {
@@ -122,6 +125,7 @@ void engine_rocks_keep_files(struct engine *engine)
     char *path = must_format("%s/" ENGINE_FOUND, engine->path);
     struct keeping k = { engine->env, engine->path,
                          env_mkdir(engine->env, path, NULL) == ERR_ALREADY_EXISTS };
+    engine_rocks_keep_abandoned(engine);
     (void)!env_dir_list(engine->env, engine->path, keep_file, &k, NULL);
     (void)!env_dir_sync(engine->env, path, NULL); /* RocksDB syncs the parent */
     free(path);
@@ -138,11 +142,35 @@ static err_t transfer(struct env *env, const char *dir, struct bytes name, bool 
     return rc;
 }
 
+/* The directory is named after the file's inode, so each copy gets one link, and replaces no other. */
+void engine_rocks_keep_abandoned(struct engine *engine)
+{
+    struct buf list = { 0 };
+    char name[32];
+    (void)transfer(engine->env, engine->path, BYTES(ABANDONED_LIST), false, &list, NULL);
+    must_append(&list, bytes_from("", 1));
+    for (int at = 0, len; sscanf((char *)list.data + at, "%31s%n", name, &len) == 1; at += len) {
+        struct stat file;
+        char *path = must_format("%s%s", engine->path, name);
+        if (stat(path, &file) == 0) {
+            char *dir = must_format("%s/" ABANDONED_PREFIX "%016llx", engine->path,
+                                    (unsigned long long)file.st_ino);
+            (void)!env_mkdir(engine->env, dir, NULL);
+            if (link_file(engine->path, dir, name, NULL) == ERR_OK)
+                (void)!env_dir_sync(engine->env, dir, NULL); /* RocksDB syncs the parent */
+            free(dir);
+        }
+        free(path);
+    }
+    buf_free(&list);
+}
+
 err_t engine_rocks_clone(struct engine *engine, const char *path, const char *errors,
                          struct buf *spans, struct err *e)
 {
     const rocksdb_livefiles_t *files = rocksdb_livefiles(engine->db);
-    struct buf current = { 0 }, manifest = { 0 };
+    struct buf current = { 0 }, manifest = { 0 }, list = { 0 };
+    (void)transfer(engine->env, engine->path, BYTES(ABANDONED_LIST), false, &list, NULL);
     err_t rc = transfer(engine->env, engine->path, BYTES("CURRENT"), false, &current, e);
     struct bytes manifest_name = bytes_from(current.data, current.len - (current.len > 0));
     if (rc == ERR_OK)
@@ -152,13 +180,18 @@ err_t engine_rocks_clone(struct engine *engine, const char *path, const char *er
         bool is_damaged =
             strstr(errors, name) != NULL ||
             (strstr(errors, "Corrupt or unsupported") != NULL && has_bad_footer(engine, files, i));
+        if (is_damaged)
+            must_printf(&list, "%s\n", name);
         rc = is_damaged ? leave_out(engine, files, i, &manifest, spans, e)
                         : link_file(engine->path, path, name, e);
     }
     if (rc == ERR_OK)
+        rc = transfer(engine->env, path, BYTES(ABANDONED_LIST), true, &list, e);
+    if (rc == ERR_OK)
         rc = transfer(engine->env, path, manifest_name, true, &manifest, e);
     if (rc == ERR_OK)
         rc = transfer(engine->env, path, BYTES("CURRENT"), true, &current, e);
+    buf_free(&list);
     buf_free(&current);
     buf_free(&manifest);
     rocksdb_livefiles_destroy(files);

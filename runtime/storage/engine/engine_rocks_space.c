@@ -574,6 +574,7 @@ void engine_rocks_reclaim(struct engine *engine, struct engine_reclaim *r)
     struct rocks_space *s = &engine->space;
     if (engine->front.tables.backlog == ENGINE_BACKLOG_NONE) /* the load has ended */
         rocksdb_writebatch_destroy(atomic_exchange(&engine->spare, NULL));
+    engine_rocks_keep_abandoned(engine);
     if (r->holds)
         return;
     if (r->full == ENGINE_FULL_BEGIN) {

@@ -107,8 +107,7 @@ struct storage {
         struct err cause;
         struct buf salvaged; /* the file SALVAGED, and a 0 */
         _Atomic bool may_have_old_files, has_kept_files;
-        _Atomic bool is_covered; /* storage_release_old_files() */
-    } damage;                    /* store_damage.c */
+    } damage; /* store_damage.c */
     struct {
         _Atomic bool is_on;
         _Atomic uint64_t
@@ -181,6 +180,8 @@ MUST_USE err_t store_resume_doubt(struct storage *store, struct err *e);
 bool store_was_in_doubt(struct storage *store);
 /* BULK lane, about once a second. */
 void store_retry_read(struct storage *store);
+/* True if there is an order that is empty, or names the data file of the engine's error. */
+bool store_has_order_for(struct storage *store, const char *error);
 bool store_has_order(struct storage *store);
 
 /* salvage.c: for an engine that is not open */
