@@ -21,8 +21,8 @@ void sim_marks_begin(struct sim_world *any, uint64_t seed, uint64_t gap_ns,
         unsigned least = mark == ENV_MARK_MESSAGE_LOST || mark == ENV_MARK_RESPONSE_LOST ||
                                  mark == ENV_MARK_CALL_STARVED
                              ? 4
-                         : mark == ENV_MARK_APPEND_CUT ? 2
-                                                       : 1;
+                         : mark == ENV_MARK_APPEND_CUT || mark == ENV_MARK_COMPACTION_DEBT ? 2
+                                                                                           : 1;
         if (prng_chance(&m->prng, 1, 5))
             m->one_in[mark] = 1u << prng_range(&m->prng, least, least + 3);
     }

@@ -54,14 +54,18 @@ struct engine_iter;
 struct engine_file;     /* a data file that is being written, outside of the database */
 struct engine_snapshot; /* all rows as they were at one moment */
 
+enum { ENGINE_MEMTABLE_BYTES = 64 << 20, ENGINE_DEBT_MAX = 100 };
+
 struct engine_config {
     const char *path;           /* the store's db/ directory */
     bool create;                /* set only to initialize a store, never at a start */
     uint64_t block_cache_bytes; /* 0: 64 MiB */
-    /* for the rows that are only in memory: in tables and memtables. 0: 64 MiB, or 1 MiB for engine_mem */
+    /* for the rows that are only in memory: in tables and memtables. 0: 64 MiB, or 1 MiB for engine_mem.
+     * RocksDB uses more than ENGINE_MEMTABLE_BYTES only in a large store. */
     uint64_t memtable_bytes;
+    uint64_t file_bytes; /* of a data file; the sizes of the levels follow from it. 0: 64 MiB */
     uint32_t background_jobs; /* flushes and compactions at a time; below 3 means 3 */
-    /* how many data files may be open at once; 0: no limit, and a start opens and checks all of them */
+    /* how many data files may be open at once; 0: no limit. A start checks all of them */
     uint32_t open_files_max;
     /* For copying the readable rows out of a damaged engine: open succeeds in spite of damaged or missing data files,
      * and nothing changes them. Only gets, scans, `last`, `clone` and `close` may follow. `last` is 0 if it cannot be
@@ -98,6 +102,10 @@ struct engine_stats {
     uint64_t memtable_bytes, block_cache_bytes, sst_files, running_compactions, running_flushes;
     uint64_t background_errors; /* failed flushes and compactions; above 0: the node must exit */
     bool stalled;               /* writes are delayed or stopped */
+    uint64_t flushes;           /* since the open */
+    unsigned levels; /* level 0 and the others that have files, in the family with the most */
+    /* How far compactions are behind. Above 0 writers should slow down, and at ENGINE_DEBT_MAX they should stop. */
+    unsigned debt;
 };
 
 /* The arguments and results of `reclaim`. The caller keeps it between calls, and begins with {0}. */
@@ -188,6 +196,10 @@ struct engine_ops {
     err_t (*ingest)(struct engine *engine, enum engine_family family, const char *path,
                     struct err *e);
 
+    /* Estimates from the indexes of the data files how many of their bytes are in [start, end). That is after
+     * compression, with deleted and replaced rows, and without new rows or unreadable files. */
+    uint64_t (*bytes_within)(struct engine *engine, enum engine_family family, struct bytes start,
+                             struct bytes end);
     /* Counts the data files that lie within [start, end), and that drop_files may delete. */
     size_t (*files_within)(struct engine *engine, enum engine_family family, struct bytes start,
                            struct bytes end);

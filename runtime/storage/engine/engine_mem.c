@@ -28,6 +28,7 @@
 #include "base/must.h"
 #include "engine_front.h"
 #include "engine_int.h"
+#include "env/marks.h"
 #include "mem_damage.h"
 #include "mem_file.h"
 #include "mem_rows.h"
@@ -745,7 +746,27 @@ static void mem_stats(struct engine *engine, struct engine_stats *ret)
     env_lock_enter(engine->lock);
     ret->approximate_bytes = ret->memtable_bytes =
         mem_rows_bytes(engine->rows) + engine->front.tables.bytes;
+    if (env_rare(engine->env, ENV_MARK_COMPACTION_DEBT))
+        ret->debt = ENGINE_DEBT_MAX - (unsigned)(engine->last % 3);
     env_lock_leave(engine->lock);
+}
+
+/* Inexact on purpose: rows count once or twice, in a pattern that changes with each sync, and only the first count. */
+static uint64_t mem_bytes_within(struct engine *engine, enum engine_family family,
+                                 struct bytes start, struct bytes end)
+{
+    enum { ROWS_MAX = 64 };
+    struct bytes key = start, value;
+    uint64_t sum = 0;
+    env_lock_enter(engine->lock);
+    for (unsigned i = 0;
+         i < ROWS_MAX &&
+         mem_rows_seek(engine->rows, family, key, i > 0, engine->last, &key, &value) &&
+         bytes_compare(key, end) < 0;
+         i++)
+        sum += (key.len + value.len) << ((engine->durable + value.len) % 4 == 0);
+    env_lock_leave(engine->lock);
+    return sum;
 }
 
 /* A deleted row is freed as soon as no reader needs it. */
@@ -866,6 +887,7 @@ const struct engine_ops engine_mem = {
     .file_put = mem_file_put,
     .file_finish = mem_file_finish,
     .file_free = mem_file_free,
+    .bytes_within = mem_bytes_within,
     .files_within = mem_files_within,
     .get_durable = mem_get_durable,
     .stats = mem_stats,

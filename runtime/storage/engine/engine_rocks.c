@@ -329,7 +329,11 @@ static bool may_hide_ranges(struct engine *engine)
 static err_t read_state(struct engine *engine, const struct engine_config *config, struct err *e)
 {
     uint64_t last = 0;
-    err_t rc = tick_get(engine, engine->reading, &last, e);
+    err_t rc = config->salvages || config->open_files_max == 0
+                   ? ERR_OK
+                   : engine_rocks_open_files(engine, config->open_files_max, e);
+    if (rc == ERR_OK)
+        rc = tick_get(engine, engine->reading, &last, e);
     if (rc != ERR_OK && (!config->salvages || err_is_shortage(rc)))
         return rc;
     rc = engine_front_open(engine, engine->env, last, engine_rocks_memtable_bytes(config), e);
@@ -355,7 +359,7 @@ err_t engine_rocks_open_with(struct env *env, const struct engine_config *config
             return rc;
     }
     struct engine *engine = engine_new(env, config->path);
-    engine->flush_bytes = engine_rocks_memtable_bytes(config) / 2;
+    engine->sizes = engine_rocks_sizes(config);
     rc = engine_rocks_caches_init(&engine->caches, env, config, e);
     if (rc == ERR_OK)
         rc = env_lock_new(env, &engine->lock, e);
@@ -429,6 +433,7 @@ static err_t rocks_durable(struct engine *engine, uint64_t *n, struct err *e)
     uint64_t highest = atomic_load(&engine->durable);
     while (highest < found && !atomic_compare_exchange_weak(&engine->durable, &highest, found))
         ;
+    engine->flushes += highest != 0 && found > highest;
     *n = found > highest ? found : highest;
     return ERR_OK;
 }
@@ -495,9 +500,9 @@ static err_t limit_memtables(struct engine *engine, uint64_t table_bytes, struct
 {
     if (check_room(engine, NULL) != ERR_OK)
         return ERR_OK;
-    size_t size = table_bytes < engine->flush_bytes
-                      ? table_bytes * ROCKS_TICK_BYTES / engine->flush_bytes
-                      : FILL_BYTES;
+    uint64_t flush_bytes = engine->sizes.flush * engine->space.scale;
+    size_t size =
+        table_bytes < flush_bytes ? table_bytes * ROCKS_TICK_BYTES / flush_bytes : FILL_BYTES;
     char *fill = must_calloc(1, size);
     rocksdb_writebatch_t *row = must_have(rocksdb_writebatch_create());
     rocksdb_writebatch_put_cf(row, engine->handles[ENGINE_TICK], "fill", 4, fill, size);
@@ -537,6 +542,7 @@ static err_t rocks_write(struct engine *engine, const struct row_tree *rows, uin
     engine_rocks_disable_perf_counters();
     err_t rc = write_through_stall(engine, batch.rows, e);
     rocksdb_writebatch_clear(batch.rows);
+    (void)rocks_durable(engine, &(uint64_t){ 0 }, NULL); /* so that it counts every flush */
     uint64_t bytes = row_tree_bytes(rows), usual = engine->front.tables.bytes_max;
     if (bytes >= usual / 2 && bytes <= usual * 2) /* the next may be as large */
         engine->spare = batch.rows;
@@ -691,6 +697,7 @@ const struct engine_ops engine_rocks = {
     .file_put = engine_rocks_file_put,
     .file_finish = engine_rocks_file_finish,
     .file_free = engine_rocks_file_free,
+    .bytes_within = engine_rocks_bytes_within,
     .files_within = engine_rocks_files_within,
     .get_durable = rocks_get_durable,
     .stats = engine_rocks_stats,

@@ -8,8 +8,23 @@
 #include "storage/engine.h"
 
 enum { ROCKS_LEVELS = 7, ROCKS_LEVEL0_FILES = 8 /* RocksDB compacts level 0 at this many files */ };
-/* RocksDB compacts the level after level 0 at between a tenth of this size and all of it: about a full level 0. */
-enum { ROCKS_LEVEL_BYTES = 256 << 20 };
+/* The debt (engine_stats) begins and is full at these numbers of files in level 0. RocksDB delays writes later. */
+enum {
+    ROCKS_DEBT_FILES = 20,
+    ROCKS_FULL_DEBT_FILES = 36,
+    ROCKS_DELAY_FILES = 48,
+    ROCKS_STOP_FILES = 64
+};
+
+/* The sizes of the LSM tree. A large store multiplies them by rocks_space.scale, and so needs fewer levels. */
+struct rocks_sizes {
+    uint64_t memtable; /* of one family */
+    uint64_t flush;    /* of drained tables, after which limit_memtables() causes a flush */
+    /* RocksDB compacts the level after level 0 at between a tenth of this size and all of it: about a full level 0. */
+    uint64_t level;
+    uint64_t file; /* not multiplied */
+    unsigned scale_max;
+};
 #define ROCKS_BACKGROUND_ERRORS "rocksdb.background-errors"
 #define ROCKS_SNAPSHOTS         "rocksdb.num-snapshots"
 
@@ -20,8 +35,18 @@ struct rocks_space {
     unsigned hiding_for[ENGINE_FAMILIES];
     bool merging[ENGINE_FAMILIES]; /* merge_for_reads() waits for its flush */
     /* when RocksDB compacts a family's level 0: at ROCKS_LEVEL0_FILES files, at a single one, or at no number */
-    enum rocks_level0 { LEVEL0_NORMAL, LEVEL0_EAGER, LEVEL0_HELD } level0[ENGINE_FAMILIES];
-    uint64_t level_bytes[ENGINE_FAMILIES]; /* ROCKS_LEVEL_BYTES, or more while room is short */
+    _Atomic enum rocks_level0 { LEVEL0_NORMAL, LEVEL0_EAGER, LEVEL0_HELD } level0[ENGINE_FAMILIES];
+    _Atomic uint64_t level_bytes[ENGINE_FAMILIES]; /* as in rocks_sizes; more while room is short */
+    _Atomic unsigned scale;
+    /* the sums of the files without statistics: guess_statistics() */
+    struct rocks_unknown {
+        uint64_t bytes, puts, deletions;
+    } unknown[ENGINE_FAMILIES][ROCKS_LEVELS];
+    /* merge_small_files() has worked on this run for `calls` calls, and is done with those of lower numbers */
+    struct rocks_merge {
+        uint64_t run;
+        unsigned calls;
+    } small[ENGINE_FAMILIES];
     /* A scan has found too many rows for the free space. None follows for `calls` calls, unless the files change. */
     struct {
         unsigned calls;
@@ -65,7 +90,8 @@ struct engine {
     rocksdb_writebatch_t *no_rows;
     /* The empty batch of the last drain; may be NULL. A new one would have to grow into fresh pages. */
     rocksdb_writebatch_t *_Atomic spare;
-    uint64_t flush_bytes; /* of drained tables, after which limit_memtables() causes a flush */
+    struct rocks_sizes sizes;
+    _Atomic uint64_t flushes; /* how often `durable` has risen */
     /* `cached`: without disk I/O; `persisted`: only what survives a crash */
     rocksdb_readoptions_t *reading, *cached, *persisted;
     rocksdb_options_t *file_options; /* for the data files that are ingested */
@@ -110,6 +136,8 @@ void engine_rocks_iter_move(struct engine_iter *iter, struct bytes start, struct
 void engine_rocks_iter_close(struct engine_iter *iter);
 struct engine_snapshot *engine_rocks_snapshot(struct engine *engine);
 void engine_rocks_snapshot_free(struct engine *engine, struct engine_snapshot *snapshot);
+/* Returns the sums of the statistics of a level's files, for rocksdb_free(). NULL: a file cannot be read. */
+char *engine_rocks_level_properties(struct engine *engine, enum engine_family family, int level);
 /* Sets `tombstone_levels` of the family. Call it at the open, and again while that is not 0. One thread at a time. */
 void engine_rocks_find_tombstones(struct engine *engine, enum engine_family family);
 /* Returns true if the iterator has a snapshot of its own. */
@@ -125,6 +153,10 @@ err_t engine_rocks_file_finish(struct engine_file *file, struct err *e);
 void engine_rocks_file_free(struct engine_file *file);
 err_t engine_rocks_ingest(struct engine *engine, enum engine_family family, const char *path,
                           struct err *e);
+uint64_t engine_rocks_bytes_within(struct engine *engine, enum engine_family family,
+                                   struct bytes start, struct bytes end);
+/* Opens up to `most` data files. Returns an error if any file cannot be opened. */
+MUST_USE err_t engine_rocks_open_files(struct engine *engine, uint32_t most, struct err *e);
 size_t engine_rocks_files_within(struct engine *engine, enum engine_family family,
                                  struct bytes start, struct bytes end);
 err_t engine_rocks_drop_files(struct engine *engine, enum engine_family family, struct bytes start,
@@ -150,8 +182,9 @@ void engine_rocks_caches_balance(struct rocks_caches *caches);
 
 /* Returns the number of flushes and compactions that may run at once. */
 int engine_rocks_jobs(const struct engine_config *config);
-/* Returns the limit for the memtables of all families. */
+/* Returns the limit for the tables and memtables of all families in a small store. */
 uint64_t engine_rocks_memtable_bytes(const struct engine_config *config);
+struct rocks_sizes engine_rocks_sizes(const struct engine_config *config);
 
 /* The options of the families. */
 struct rocks_options {

@@ -115,6 +115,67 @@ err_t engine_rocks_ingest(struct engine *engine, enum engine_family family, cons
     return rc == ERR_OK ? add_file(engine, family, path, /* moves */ false, e) : rc;
 }
 
+/* ---- Reading ---- */
+
+uint64_t engine_rocks_bytes_within(struct engine *engine, enum engine_family family,
+                                   struct bytes start, struct bytes end)
+{
+    const char *from = (const char *)start.data, *to = (const char *)end.data;
+    char *error = NULL;
+    uint64_t bytes = 0;
+    if (bytes_compare(start, end) < 0)
+        rocksdb_approximate_sizes_cf(engine->db, engine->handles[family], 1, &from, &start.len, &to,
+                                     &end.len, &bytes, &error);
+    rocksdb_free(error);
+    return bytes;
+}
+
+/* Makes RocksDB open the file. Only if it `reads` the first row does it report an error. */
+static err_t open_file(struct engine *engine, enum engine_family family,
+                       const struct garbage_file *file, bool reads, struct err *e)
+{
+    struct buf end = { 0 };
+    struct engine_iter *rows;
+    struct bytes key, value;
+    err_t rc = ERR_OK;
+    must_append(&end, file->smallest);
+    must_append(&end, bytes_from("", 1));
+    struct engine_scan scan = {
+        .family = family, .start = file->smallest, .end = buf_bytes(&end), .is_bulk = true
+    };
+    if (reads || bytes_equal(file->smallest, file->largest) /* its size needs no index */) {
+        must(engine_rocks_scan(engine, &scan, &rows, NULL));
+        (void)engine_rocks_iter_next(rows, &key, &value);
+        rc = engine_rocks_iter_error(rows, reads ? e : NULL);
+        engine_rocks_iter_close(rows);
+    } else
+        (void)engine_rocks_bytes_within(engine, family, scan.start, scan.end);
+    buf_free(&end);
+    return reads ? rc : ERR_OK;
+}
+
+/* With any limit on open files, RocksDB itself opens and checks only 16. But a store must not serve with a file that it
+ * cannot open, and an open file stays readable if somebody deletes it. */
+err_t engine_rocks_open_files(struct engine *engine, uint32_t most, struct err *e)
+{
+    const rocksdb_livefiles_t *all = rocksdb_livefiles(engine->db);
+    err_t rc = ERR_OK;
+    for (enum engine_family family = 0; family < ENGINE_FAMILIES && rc == ERR_OK; family++) {
+        struct garbage_tree tree = engine_rocks_tree(engine, family, all);
+        for (size_t i = 0; i < tree.count && most > 0; i++, most--)
+            (void)open_file(engine, family, &tree.files[i], /* reads */ false, NULL);
+        /* NULL if a file is unreadable; only a read says which one, and why */
+        char *properties = rocksdb_property_value_cf(engine->db, engine->handles[family],
+                                                     "rocksdb.aggregated-table-properties");
+        for (size_t i = 0; i < tree.count && properties == NULL && rc == ERR_OK; i++)
+            rc = open_file(engine, family, &tree.files[i], /* reads */ true, e);
+        rocksdb_free(properties);
+        free(tree.files);
+    }
+    rocksdb_livefiles_destroy(all);
+    return rc;
+}
+
 /* ---- Dropping ---- */
 
 static int by_last_key(const void *a, const void *b)

@@ -6,14 +6,15 @@
 #include "garbage.h"
 
 enum {
-    /* size of one family's memtable; a larger one does not fit into the CPU's cache */
+    /* size of one family's memtable in a small store; a larger one does not fit into the CPU's cache */
     MEMTABLE_BYTES = 16 << 20,
     BLOCK_BYTES = 8 << 10, /* a get reads a whole block; smaller ones make scans slower */
+    MANIFEST_BYTES_MIN = 2 << 20,
     BLOOM_BITS = 10,
     JOBS_MIN = 3,  /* with fewer threads, a long compaction can delay a flush */
     LOG_FATAL = 4, /* rocksdb::InfoLogLevel: see options_new() */
 };
-static const uint64_t memtables_default = 64 << 20, cache_default = 64 << 20; /* bytes */
+static const uint64_t file_default = 64 << 20, cache_default = 64 << 20; /* bytes */
 
 /* Options without a setter in the C API. */
 static const char more_options[] =
@@ -24,6 +25,8 @@ static const char more_options[] =
     /* else a compaction filter would have all files rewritten each month */
     "periodic_compaction_seconds=0;"
     "ttl=0;" /* else files are compacted after a month, even without room */
+    /* RocksDB's estimate of pending work jumps with the size of the store. A real backlog shows in level 0. */
+    "soft_pending_compaction_bytes_limit=1T;hard_pending_compaction_bytes_limit=0;"
     "memtable_whole_key_filtering=true";
 /* With an insert hint, a memtable searches the place of a key from that of the last key with the same prefix. All keys
  * share one hint, because those of a drain are sorted. */
@@ -77,7 +80,21 @@ int engine_rocks_jobs(const struct engine_config *config)
 
 uint64_t engine_rocks_memtable_bytes(const struct engine_config *config)
 {
-    return config->memtable_bytes != 0 ? config->memtable_bytes : memtables_default;
+    uint64_t bytes = config->memtable_bytes;
+    return bytes != 0 && bytes < ENGINE_MEMTABLE_BYTES ? bytes : ENGINE_MEMTABLE_BYTES;
+}
+
+struct rocks_sizes engine_rocks_sizes(const struct engine_config *config)
+{
+    uint64_t all = engine_rocks_memtable_bytes(config),
+             file = config->file_bytes != 0 ? config->file_bytes : file_default;
+    return (struct rocks_sizes){ .memtable = all < MEMTABLE_BYTES ? all : MEMTABLE_BYTES,
+                                 .flush = all / 2,
+                                 .level = 4 * file,
+                                 .file = file,
+                                 .scale_max = config->memtable_bytes > all
+                                                  ? (unsigned)(config->memtable_bytes / all)
+                                                  : 1 };
 }
 
 static void set_table_options(rocksdb_options_t *options, rocksdb_cache_t *cache)
@@ -133,23 +150,30 @@ static rocksdb_options_t *options_new(const struct engine_config *config, bool a
                                       rocksdb_cache_t *cache, struct err *e)
 {
     uint64_t memtables = engine_rocks_memtable_bytes(config);
+    struct rocks_sizes sizes = engine_rocks_sizes(config);
     rocksdb_options_t *base = must_have(rocksdb_options_create());
     rocksdb_options_set_create_if_missing(base, config->create);
     rocksdb_options_set_create_missing_column_families(base, 1);
     /* without these checks, a data file that cannot be opened fails only the reads that need it */
     rocksdb_options_set_paranoid_checks(base, !config->salvages);
-    /* -1: all files are opened and checked at the start */
     rocksdb_options_set_max_open_files(
         base, config->open_files_max != 0 ? (int)config->open_files_max : -1);
     rocksdb_options_set_atomic_flush(base, atomic);
     rocksdb_options_set_allow_concurrent_memtable_write(base, 0); /* there is only one writer */
     rocksdb_options_set_max_background_jobs(base, engine_rocks_jobs(config));
-    rocksdb_options_set_write_buffer_size(base,
-                                          memtables < MEMTABLE_BYTES ? memtables : MEMTABLE_BYTES);
+    /* only one compaction of a family's level 0 runs at a time, so it gets several threads */
+    rocksdb_options_set_max_subcompactions(base, (uint32_t)engine_rocks_jobs(config) / 2);
+    rocksdb_options_set_write_buffer_size(base, sizes.memtable);
+    rocksdb_options_set_target_file_size_base(base, sizes.file);
+    /* A start reads the whole manifest. A new one begins with the list of all files, which must be far smaller. */
+    rocksdb_options_set_max_manifest_file_size(
+        base, sizes.file > MANIFEST_BYTES_MIN ? sizes.file : MANIFEST_BYTES_MIN);
     /* Writes wait while so many memtables are not flushed. With little memory, four would be far above the limit. */
     rocksdb_options_set_max_write_buffer_number(base, memtables >= 4 * MEMTABLE_BYTES ? 4 : 2);
     rocksdb_options_set_level_compaction_dynamic_level_bytes(base, 1);
     rocksdb_options_set_level0_file_num_compaction_trigger(base, ROCKS_LEVEL0_FILES);
+    rocksdb_options_set_level0_slowdown_writes_trigger(base, ROCKS_DELAY_FILES);
+    rocksdb_options_set_level0_stop_writes_trigger(base, ROCKS_STOP_FILES);
     /* A compaction needs room for its output. With the default, 1.6 GB, a nearly full disk could not free space. */
     rocksdb_options_set_max_compaction_bytes(base, GARBAGE_COMPACTION_BYTES);
     rocksdb_options_set_compression(base, rocksdb_lz4_compression);

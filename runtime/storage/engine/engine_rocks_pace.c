@@ -9,7 +9,7 @@
 #include "layout.h"
 
 enum {
-    /* The pauses get shorter as level 0 grows, and end at this many files. RocksDB delays writes at 20. */
+    /* The pauses get shorter as level 0 grows, and end at this many files. The debt begins at 20. */
     LEVEL0_URGENT = 16,
 };
 

@@ -41,12 +41,17 @@ struct engine_snapshot {
 
 /* ---- Range tombstones of release 0.5 ---- */
 
-/* Also returns true if a file of the level cannot be read. */
-static bool level_has_tombstones(struct engine *engine, enum engine_family family, int level)
+char *engine_rocks_level_properties(struct engine *engine, enum engine_family family, int level)
 {
     char name[64];
     snprintf(name, sizeof name, "rocksdb.aggregated-table-properties-at-level%d", level);
-    char *text = rocksdb_property_value_cf(engine->db, engine->handles[family], name);
+    return rocksdb_property_value_cf(engine->db, engine->handles[family], name);
+}
+
+/* Also returns true if a file of the level cannot be read. */
+static bool level_has_tombstones(struct engine *engine, enum engine_family family, int level)
+{
+    char *text = engine_rocks_level_properties(engine, family, level);
     bool has_none = text != NULL && strstr(text, "# range deletions=0;") != NULL;
     rocksdb_free(text);
     return !has_none;

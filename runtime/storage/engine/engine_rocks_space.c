@@ -47,6 +47,7 @@ enum {
 /* ---- Statistics ---- */
 
 static const char FILES_BYTES[] = "rocksdb.live-sst-files-size";
+static const char FILES_VERSION[] = "rocksdb.current-super-version-number";
 static const char MEMTABLES_BYTES[] = "rocksdb.cur-size-all-mem-tables";
 
 uint64_t engine_rocks_property(struct engine *engine, const char *name)
@@ -75,26 +76,43 @@ uint64_t engine_rocks_unflushed_bytes(struct engine *engine)
     return engine_rocks_property_sum(engine, MEMTABLES_BYTES) + engine->front.tables.waiting_bytes;
 }
 
-static uint64_t count_files(struct engine *engine, size_t family, int level)
+/* Adds the files and levels of a family to `stats`. Returns the number of files in its level 0. Large ones count as
+ * several, because RocksDB merges them there when it is behind. */
+static uint64_t count_files(struct engine *engine, enum engine_family family,
+                            struct engine_stats *stats)
 {
-    char name[64];
-    snprintf(name, sizeof name, "rocksdb.num-files-at-level%d", level);
-    char *text = rocksdb_property_value_cf(engine->db, engine->handles[family], name);
-    uint64_t count = text != NULL ? strtoull(text, NULL, 10) : 0;
+    enum { FLUSHES_PER_LEVEL = 12 };
+    /* a heading, a line of dashes, and for each level its number, files and rounded MiB */
+    char *text =
+        rocksdb_property_value_cf(engine->db, engine->handles[family], "rocksdb.levelstats");
+    char *at = text != NULL ? strrchr(text, '-') : NULL;
+    uint64_t in_level0 = 0;
+    unsigned levels = 1;
+    for (int i = 0; at != NULL && i < ROCKS_LEVELS; i++) {
+        uint64_t level = strtoull(at + 1, &at, 10), files = strtoull(at, &at, 10),
+                 mib = strtoull(at, &at, 10);
+        uint64_t flushes =
+            ((mib - (mib > 0)) << 20) * FLUSHES_PER_LEVEL / engine->space.level_bytes[family];
+        if (level == 0)
+            in_level0 = files > flushes ? files : flushes;
+        levels += level > 0 && files > 0;
+        stats->sst_files += files;
+    }
     rocksdb_free(text);
-    return count;
+    stats->levels = levels > stats->levels ? levels : stats->levels;
+    return in_level0;
+}
+
+static unsigned debt_of(uint64_t level0_files)
+{
+    enum { SPAN = ROCKS_FULL_DEBT_FILES - ROCKS_DEBT_FILES };
+    uint64_t excess = level0_files > ROCKS_DEBT_FILES ? level0_files - ROCKS_DEBT_FILES : 0;
+    return excess < SPAN ? (unsigned)excess * ENGINE_DEBT_MAX / SPAN : ENGINE_DEBT_MAX;
 }
 
 void engine_rocks_stats(struct engine *engine, struct engine_stats *ret)
 {
-    uint64_t files = 0, most_in_level0 = 0;
-    for (size_t i = 0; i < engine->handle_count; i++) {
-        uint64_t in_level0 = count_files(engine, i, 0);
-        most_in_level0 = in_level0 > most_in_level0 ? in_level0 : most_in_level0;
-        files += in_level0;
-        for (int level = 1; level < ROCKS_LEVELS; level++)
-            files += count_files(engine, i, level);
-    }
+    uint64_t most_in_level0 = 0;
     *ret = (struct engine_stats){
         .history_bytes = family_property(engine, ENGINE_HISTORY, FILES_BYTES) +
                          family_property(engine, ENGINE_HISTORY, MEMTABLES_BYTES),
@@ -102,7 +120,7 @@ void engine_rocks_stats(struct engine *engine, struct engine_stats *ret)
             engine_rocks_property_sum(engine, MEMTABLES_BYTES) + engine->front.tables.bytes,
         .block_cache_bytes = engine_rocks_property(engine, "rocksdb.block-cache-usage") +
                              row_cache_bytes(engine->caches.rows),
-        .sst_files = files,
+        .flushes = engine->flushes,
         .running_compactions = engine_rocks_property(engine, "rocksdb.num-running-compactions"),
         .running_flushes = engine_rocks_property(engine, "rocksdb.num-running-flushes"),
         .background_errors = engine_rocks_property(engine, ROCKS_BACKGROUND_ERRORS),
@@ -112,6 +130,14 @@ void engine_rocks_stats(struct engine *engine, struct engine_stats *ret)
     /* The size of all files. RocksDB's estimate of live data would be too low: it leaves out overlapping files of level
      * 0, and most files of a new store are such files. */
     ret->approximate_bytes = engine_rocks_property_sum(engine, FILES_BYTES) + ret->memtable_bytes;
+    ret->debt = ret->stalled ? ENGINE_DEBT_MAX / 3 : 0; /* flushes are behind */
+    for (enum engine_family i = 0; i < ENGINE_FAMILIES; i++) {
+        uint64_t files = count_files(engine, i, ret);
+        most_in_level0 = files > most_in_level0 ? files : most_in_level0;
+        /* waiting does not help while compactions are held */
+        if (engine->space.level0[i] != LEVEL0_HELD && debt_of(files) > ret->debt)
+            ret->debt = debt_of(files);
+    }
     engine_rocks_pace_update(engine, most_in_level0, ret->stalled);
 }
 
@@ -161,9 +187,50 @@ struct garbage_tree engine_rocks_tree(struct engine *engine, enum engine_family 
     return tree;
 }
 
-/* ---- Starting compactions ---- */
+/* Returns by how much the number after `name` exceeds `known`. */
+static uint64_t count_beyond(const char *properties, const char *name, uint64_t known)
+{
+    const char *at = properties != NULL ? strstr(properties, name) : NULL;
+    uint64_t all = at != NULL ? strtoull(at + strlen(name), NULL, 10) : 0;
+    return all > known ? all - known : 0;
+}
 
-#define FILES_VERSION "rocksdb.current-super-version-number"
+/* With a limit on open files, RocksDB loads the statistics of only 20 files at a start, and of the others never. These
+ * share what the sums of their level have beyond the known files. The sums may need the disk, so that is remembered. */
+static void guess_statistics(struct family *f, int level)
+{
+    struct rocks_unknown now = { 0 }, *rest = &f->engine->space.unknown[f->id][level];
+    uint64_t files = 0;
+    for (const struct garbage_file *g = f->tree.files; g < f->tree.files + f->tree.count; g++) {
+        if (g->level != level)
+            continue;
+        files += g->entries == 0;
+        now.bytes += g->entries == 0 ? g->bytes : 0;
+        now.puts += g->entries - g->deletions;
+        now.deletions += g->deletions;
+    }
+    if (files == 0)
+        return;
+    if (now.bytes != rest->bytes) {
+        char *sums = engine_rocks_level_properties(f->engine, f->id, level);
+        now.puts =
+            count_beyond(sums, "# entries=", now.puts + count_beyond(sums, "# deletions=", 0));
+        now.deletions = count_beyond(sums, "# deletions=", now.deletions);
+        rocksdb_free(sums);
+        if (family_property(f->engine, f->id, FILES_VERSION) != f->version)
+            return;
+        *rest = now;
+    }
+    for (struct garbage_file *g = f->tree.files; g < f->tree.files + f->tree.count; g++)
+        if (g->level == level && g->entries == 0) {
+            /* the files of level 0 are compacted together, so each stands for all */
+            g->deletions = level == 0 ? rest->deletions : (rest->deletions + files - 1) / files;
+            g->entries = g->deletions +
+                         (uint64_t)((double)rest->puts * (double)g->bytes / (double)rest->bytes);
+        }
+}
+
+/* ---- Starting compactions ---- */
 
 /* Returns how many bytes the disk lacks for a compaction that writes `bytes`, and for a flush beside it. */
 static uint64_t lacking(struct engine *engine, uint64_t bytes)
@@ -245,27 +312,27 @@ static bool starts_with(const struct family *f, const struct garbage_file *file,
 static uint64_t most_writes_together(struct family *f, const struct garbage_file *file)
 {
     uint64_t sum = 0;
-    for (const struct garbage_file *g = f->tree.files; g < f->tree.files + f->tree.count; g++) {
+    const struct garbage_file all = { .level = GARBAGE_MEMTABLE },
+                              *near = f->tree.last_level == 0 ? &all : file;
+    garbage_for_each(g, &f->tree, near) {
         if (!starts_with(f, file, g))
             continue;
         struct garbage_cost cost = garbage_cost(&f->tree, g);
         bool is_counted = false; /* with an earlier input of the same compaction */
-        for (const struct garbage_file *h = f->tree.files; h < g && !is_counted; h++)
-            is_counted =
-                h->level == g->level && starts_with(f, file, h) && garbage_overlap(&cost.own, h);
+        garbage_for_each(h, &f->tree, &cost.own)
+            is_counted |= h < g && h->level == g->level && starts_with(f, file, h);
         sum += is_counted ? 0 : most_writes(f, &cost, sum);
     }
     return sum;
 }
 
-/* Returns the lowest file that overlaps a file of the last level from above. NULL: there is none. */
+/* Returns the lowest file that overlaps a file from above. NULL: there is none. */
 static const struct garbage_file *file_above(const struct family *f,
                                              const struct garbage_file *file)
 {
     const struct garbage_file *ret = NULL;
-    for (const struct garbage_file *g = f->tree.files; g < f->tree.files + f->tree.count; g++)
-        if (g->level < file->level && garbage_overlap(g, file) &&
-            (ret == NULL || g->level > ret->level))
+    garbage_for_each(g, &f->tree, file)
+        if (g->level < file->level && (ret == NULL || g->level > ret->level))
             ret = g;
     return ret;
 }
@@ -347,15 +414,28 @@ static uint64_t size_out_of_reach(const struct family *f)
     return 2 * (bytes + 2 * deletions * row_bytes);
 }
 
+/* Larger memtables and levels save compactions, but need room, and make a start apply more of the log. */
+static void update_scale(struct engine *engine)
+{
+    enum { STEP_LEVELS = 8 /* 2 GiB */ };
+    uint64_t step = STEP_LEVELS * engine->sizes.level,
+             scale = 1 + engine_rocks_property_sum(engine, FILES_BYTES) / step;
+    scale = scale < engine->sizes.scale_max ? scale : engine->sizes.scale_max;
+    while (scale > 1 && lacking(engine, scale * step) > 0)
+        scale--;
+    engine->space.scale = (unsigned)scale;
+}
+
 /* Tells RocksDB from which size on it compacts a level by itself. The size is raised no more than necessary: if it
  * exceeds that of the last level, level 0 skips the empty levels, and its compaction needs much more room. */
 static void update_level_size(struct family *f)
 {
-    static const char *const name = "max_bytes_for_level_base";
+    static const char *const names[] = { "max_bytes_for_level_base", "write_buffer_size" };
     struct engine *engine = f->engine;
-    char text[24], *error = NULL;
-    uint64_t base = level_bytes(f, f->tree.base_level), next = ROCKS_LEVEL_BYTES;
-    if (f->tree.base_level == ROCKS_LEVELS - 1 && base > ROCKS_LEVEL_BYTES)
+    char text[24], memtable[24], *error = NULL;
+    uint64_t base = level_bytes(f, f->tree.base_level),
+             next = engine->sizes.level * engine->space.scale;
+    if (f->tree.base_level == ROCKS_LEVELS - 1 && base > next)
         base = 0; /* with the normal size, level 0 goes to an empty level */
     if (lacking(engine, 2 * ANY_COMPACTION_BYTES + level_bytes(f, 0) + base) > 0)
         for (uint64_t least = size_out_of_reach(f); next < least;)
@@ -363,8 +443,10 @@ static void update_level_size(struct family *f)
     if (engine->space.level_bytes[f->id] == next)
         return;
     snprintf(text, sizeof text, "%llu", (unsigned long long)next);
-    rocksdb_set_options_cf(engine->db, engine->handles[f->id], 1, &name,
-                           (const char *const[]){ text }, &error);
+    snprintf(memtable, sizeof memtable, "%llu",
+             (unsigned long long)engine->sizes.memtable * engine->space.scale);
+    rocksdb_set_options_cf(engine->db, engine->handles[f->id], f->id == ENGINE_TICK ? 1 : 2, names,
+                           (const char *const[]){ text, memtable }, &error);
     if (error == NULL)
         engine->space.level_bytes[f->id] = next;
     rocksdb_free(error);
@@ -378,13 +460,15 @@ static void update_level0(struct family *f)
     static const char *const names[] = { "level0_file_num_compaction_trigger",
                                          "level0_slowdown_writes_trigger",
                                          "level0_stop_writes_trigger" };
-    static const char *const values[][3] = { [LEVEL0_NORMAL] = { "8", "20", "36" },
+    static const char *const values[][3] = { [LEVEL0_NORMAL] = { "8", "48", "64" },
                                              [LEVEL0_EAGER] = { "1", "1000", "1000" },
                                              [LEVEL0_HELD] = { "1000", "1000", "1000" } };
-    _Static_assert(ROCKS_LEVEL0_FILES == 8 && NEVER == 1000, "as in `values`");
+    _Static_assert(ROCKS_LEVEL0_FILES == 8 && ROCKS_DELAY_FILES == 48 && ROCKS_STOP_FILES == 64 &&
+                       NEVER == 1000,
+                   "as in `values`");
     uint64_t most = *f->automatic + level_bytes(f, 0) + level_bytes(f, f->tree.base_level);
     char *error = NULL;
-    enum rocks_level0 *now = &f->engine->space.level0[f->id];
+    _Atomic enum rocks_level0 *now = &f->engine->space.level0[f->id];
     enum rocks_level0 next = f->eager                       ? LEVEL0_EAGER
                              : lacking(f->engine, most) > 0 ? LEVEL0_HELD
                                                             : LEVEL0_NORMAL;
@@ -402,11 +486,12 @@ static void update_level0(struct family *f)
 void engine_rocks_space_open(struct engine *engine, const struct rocks_options *all, bool holds)
 {
     uint64_t available;
+    engine->space.scale = 1;
     /* held until the first engine_rocks_reclaim(): RocksDB would begin to compact at once */
     holds = holds || env_disk_lacks(engine->env, engine->path, ANY_COMPACTION_BYTES, &available);
     for (enum engine_family i = 0; i < ENGINE_FAMILIES; i++) {
         rocksdb_options_t *options = engine_rocks_options_of(all, i);
-        engine->space.level_bytes[i] = holds ? UINT64_C(1) << 44 : ROCKS_LEVEL_BYTES;
+        engine->space.level_bytes[i] = holds ? UINT64_C(1) << 44 : engine->sizes.level;
         rocksdb_options_set_max_bytes_for_level_base(options, engine->space.level_bytes[i]);
         if (!holds)
             continue;
@@ -494,6 +579,34 @@ static bool merge_for_reads(struct family *f)
     return false;
 }
 
+/* RocksDB moves a file down as it is if it overlaps no other. So ascending keys would leave a file for each flush. A
+ * run of small files gets a marker in each, and the file of these markers is compacted until it has joined them. Runs
+ * take turns, because a compaction on the way may drop the markers. Returns true if it needs a flush. */
+static bool merge_small_files(struct family *f)
+{
+    enum { TURN_CALLS = 20, RETRY_CALLS = 600 };
+    struct rocks_merge *m = &f->engine->space.small[f->id];
+    if (f->request->disk_full || f->has_marker)
+        return false;
+    struct garbage_run run =
+        garbage_find_run(&f->tree, f->engine->sizes.file, m->run + (++m->calls > TURN_CALLS));
+    if (run.count == 0) {
+        m->run = m->calls < RETRY_CALLS ? m->run : 0;
+    } else if (run.number == m->run) {
+        const struct garbage_file *above = file_above(f, &run.files[run.count / 2]);
+        if (above != NULL && above->deletions > 0)
+            (void)compact(f, above);
+    } else {
+        char *error = NULL;
+        for (size_t i = 0; i < run.count && error == NULL; i++)
+            put_marker(f, &run.files[i], &error);
+        if (error == NULL)
+            *m = (struct rocks_merge){ .run = run.number };
+        rocksdb_free(error);
+    }
+    return f->has_marker;
+}
+
 /* ---- Starting flushes ---- */
 
 /* `calls`: how many have passed since the last time. */
@@ -557,12 +670,15 @@ static bool examine(struct engine *engine, struct survey *all, struct engine_rec
                             .version = all->versions[id],
                             .promised = &all->promised,
                             .automatic = &automatic };
+        for (int level = 0; level <= f.tree.last_level; level++)
+            guess_statistics(&f, level);
         update_level_size(&f);
         if (engine_has_user_rows(id)) {
             *flush = merge_for_reads(&f) || *flush;
             waits = compact_family(&f) || waits;
             *flush = needs_flush(&f, 1 + engine->space.pause) || *flush;
         }
+        *flush = merge_small_files(&f) || *flush;
         update_level0(&f);
         free(f.tree.files);
     }
@@ -590,6 +706,7 @@ void engine_rocks_reclaim(struct engine *engine, struct engine_reclaim *r)
     /* read before the list of files, so that the list has the files of the flush */
     bool flush = r->full == ENGINE_FULL_RUNNING && atomic_load(&engine->durable) < s->full.batch;
     bool moves_files = r->full == ENGINE_FULL_RUNNING && !flush;
+    update_scale(engine);
     struct survey surveyed = survey(engine);
     const rocksdb_livefiles_t *all = surveyed.files;
     s->pause = (unsigned)rocksdb_livefiles_count(all) / FILES_PER_PAUSE;

@@ -619,4 +619,189 @@ TEST(size_of_the_history_has_its_memtable_and_files_and_no_other_rows)
     db_free(&db);
 }
 
+static struct engine_stats stats_of(struct db *db)
+{
+    struct engine_stats stats;
+    engine_rocks.stats(db->engine, &stats);
+    return stats;
+}
+
+/* Counts the files of the family `default` that have at most this many rows; 0 rows: not known. */
+static size_t files_up_to(struct db *db, uint64_t rows)
+{
+    const rocksdb_livefiles_t *all = rocksdb_livefiles(db->engine->db);
+    struct garbage_tree tree = engine_rocks_tree(db->engine, ENGINE_DEFAULT, all);
+    size_t count = 0;
+    for (size_t i = 0; i < tree.count; i++)
+        count += tree.files[i].entries <= rows;
+    free(tree.files);
+    rocksdb_livefiles_destroy(all);
+    return count;
+}
+
+static void reopen_with(struct db *db, struct engine_config config)
+{
+    struct err e = { 0 };
+    engine_rocks.close(db->engine);
+    config.path = db->dir;
+    CHECK_OK(engine_rocks.open(world_env(db->world), &config, &db->engine, &e), e);
+}
+
+TEST(small_files_of_ascending_keys_merge_in_any_level_and_then_rest)
+{
+    for (unsigned shape = 0; shape < 4; shape++) {
+        unsigned rows = 1 + shape % 2, large_files = shape / 2 * 12;
+        struct db db = db_new();
+        for (unsigned i = 0; i < 40; i++) {
+            write_keys(&db, 1000 + i * rows, 1000 + (i + 1) * rows, 1, 10);
+            flush(&db);
+        }
+        fill(&db, large_files); /* with these, there are levels above the small files */
+        reopen_with(&db, (struct engine_config){ .file_bytes = 64 << 10, .open_files_max = 100 });
+        CHECK(files_up_to(&db, rows) >= 40);
+        run_seconds(&db, 30);
+        CHECK(files_up_to(&db, rows) < 16);
+        uint64_t version = engine_rocks_property(db.engine, "rocksdb.current-super-version-number");
+        run_seconds(&db, 30);
+        CHECK_EQ(engine_rocks_property(db.engine, "rocksdb.current-super-version-number"), version);
+        struct buf values = { 0 };
+        for (unsigned i = 0; i < 40 * rows; i++) {
+            char key[16];
+            snprintf(key, sizeof key, "%09u", 1000 + i);
+            CHECK_EQ(engine_rocks.get(db.engine, ENGINE_DEFAULT, BYTES(key), ENGINE_READ_DISK,
+                                      &values, NULL),
+                     ERR_OK);
+        }
+        buf_free(&values);
+        db_free(&db);
+    }
+}
+
+/* Overwrites the end of the file with the last keys in the last level, which RocksDB opens last. */
+static void damage_last_file(struct db *db)
+{
+    const rocksdb_livefiles_t *all = rocksdb_livefiles(db->engine->db);
+    struct garbage_tree tree = engine_rocks_tree(db->engine, ENGINE_DEFAULT, all);
+    char path[512];
+    snprintf(path, sizeof path, "%s/%06u.sst", db->dir,
+             (unsigned)tree.files[tree.count - 1].number);
+    FILE *file = fopen(path, "r+");
+    CHECK(file != NULL && fseek(file, -4, SEEK_END) == 0 && fputs("oops", file) >= 0 &&
+          fclose(file) == 0);
+    free(tree.files);
+    rocksdb_livefiles_destroy(all);
+}
+
+TEST(limit_on_open_files_hides_no_damage_from_a_start)
+{
+    struct db db = db_new();
+    struct engine_config config = { .path = db.dir,
+                                    .file_bytes = 64 << 10,
+                                    .open_files_max = 1000 };
+    for (unsigned i = 0; i < 70; i++) {
+        write_keys(&db, 2 * i, 2 * i + 2, 1, 4000);
+        flush(&db);
+    }
+    CHECK_EQ(stats_of(&db).flushes, 69); /* after the first */
+    CHECK_EQ(stats_of(&db).levels, 2);
+    reopen_with(&db, config);
+    damage_last_file(&db);
+    char *text = rocksdb_property_value(db.engine->db, "rocksdb.aggregated-table-properties");
+    CHECK(text != NULL); /* the file was open already */
+    rocksdb_free(text);
+    engine_rocks.close(db.engine);
+    db.engine = NULL;
+    CHECK_EQ(engine_rocks.open(world_env(db.world), &config, &db.engine, NULL), ERR_CORRUPTION);
+    db_free(&db);
+}
+
+TEST(restart_forgets_no_tombstones_in_files_without_statistics)
+{
+    struct db db = db_new();
+    fill(&db, 8);
+    free_bytes = 0;
+    run_seconds(&db, 1); /* holds the compactions */
+    free_bytes = UINT64_C(1) << 40;
+    write_keys(&db, 0, 16 * 8, 1, DELETE);
+    for (unsigned i = 0; i < 25; i++) {
+        flush(&db);
+        write_keys(&db, 1000 + i, 1001 + i, 1, 10);
+    }
+    reopen_with(&db, (struct engine_config){ .open_files_max = 100, .holds_compactions = true });
+    db.engine->space.level0[ENGINE_DEFAULT] = LEVEL0_NORMAL; /* so RocksDB's trigger stays off */
+    CHECK(files_up_to(&db, 0) > 8);
+    run_seconds(&db, 10);
+    CHECK(file_bytes(&db) < MIB);
+    db_free(&db);
+}
+
+TEST(debt_follows_the_files_and_bytes_of_level_0_unless_compactions_lack_room)
+{
+    struct db db = db_new();
+    set_option(&db, "level0_file_num_compaction_trigger", "40");
+    for (unsigned files = 1; files <= 36; files++) {
+        write_keys(&db, 0, 5, 1, 10);
+        flush(&db);
+        CHECK_EQ(stats_of(&db).debt, files > 20 ? (files - 20) * 100 / 16 : 0);
+        CHECK(!stats_of(&db).stalled);
+    }
+    free_bytes = 0;
+    run_seconds(&db, 1);
+    CHECK_EQ(stats_of(&db).debt, 0);
+    free_bytes = UINT64_C(1) << 40;
+    reopen_with(&db, (struct engine_config){ .file_bytes = MIB / 4 });
+    run_seconds(&db, 1);
+    CHECK_EQ(stats_of(&db).debt, 0);
+    set_option(&db, "disable_auto_compactions", "true");
+    write_keys(&db, 0, 64, 1, LARGE);
+    CHECK_EQ(engine_rocks.flush(db.engine, NULL), ERR_OK);
+    for (unsigned tries = 0; stats_of(&db).debt != 100; tries++, usleep(1000))
+        CHECK(tries < 60000);
+    db_free(&db);
+}
+
+TEST(memtables_and_levels_grow_with_the_store_within_memory_and_free_space)
+{
+    struct db db = db_new();
+    reopen_with(&db, (struct engine_config){ .file_bytes = 64 << 10, .memtable_bytes = 192 * MIB });
+    run_seconds(&db, 1);
+    CHECK_EQ(db.engine->space.scale, 1);
+    fill(&db, 9);
+    run_seconds(&db, 1);
+    CHECK_EQ(db.engine->space.level_bytes[ENGINE_DEFAULT], 3 * (256 << 10));
+    fill(&db, 1); /* only the next memtable is larger */
+    for (unsigned i = 0; i < 10; i++) {
+        write_keys(&db, 1000 + 64 * i, 1064 + 64 * i, 1, LARGE);
+        run_seconds(&db, 1);
+    }
+    CHECK(file_bytes(&db) < 11 * MIB); /* these 40 MiB are not flushed */
+    free_bytes = MIB;
+    run_seconds(&db, 1);
+    CHECK_EQ(db.engine->space.scale, 1);
+    db_free(&db);
+}
+
+TEST(binary_search_finds_the_same_files_as_a_look_at_each)
+{
+    struct garbage_file files[60];
+    struct garbage_tree tree = { files, .count = 60 };
+    uint8_t keys[60][2];
+    struct prng prng;
+    prng_seed(&prng, 1);
+    for (int i = 0; i < 60; i++) {
+        keys[i][0] = (uint8_t)(i < 15 ? prng_below(&prng, 99)
+                                      : (i % 15 > 0 ? keys[i - 1][1] : 0) + prng_below(&prng, 4));
+        keys[i][1] = (uint8_t)(keys[i][0] + prng_below(&prng, 12));
+        files[i] = (struct garbage_file){ i / 15, .smallest = { keys[i], 1 },
+                                          .largest = { keys[i] + 1, 1 } };
+    }
+    for (const struct garbage_file *f = files; f < files + 60; f++) {
+        uint64_t found = 0;
+        garbage_for_each(g, &tree, f)
+            found |= UINT64_C(1) << (g - files);
+        for (unsigned i = 0; i < 60; i++)
+            CHECK_EQ(found >> i & 1, garbage_overlap(f, &files[i]));
+    }
+}
+
 TEST_MAIN()

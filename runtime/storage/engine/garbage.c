@@ -14,6 +14,45 @@ bool garbage_overlap(const struct garbage_file *a, const struct garbage_file *b)
                                             bytes_compare(b->smallest, a->largest) <= 0);
 }
 
+const struct garbage_file *garbage_next(const struct garbage_tree *tree,
+                                        const struct garbage_file *range, size_t from)
+{
+    while (from < tree->count) {
+        const struct garbage_file *f = &tree->files[from++];
+        if (garbage_overlap(range, f))
+            return f;
+        bool is_past = bytes_compare(f->smallest, range->largest) > 0;
+        for (size_t end = f->level > 0 ? tree->count : from; from < end;) {
+            size_t middle = from + (end - from) / 2;
+            const struct garbage_file *g = &tree->files[middle];
+            if (g->level == f->level && (is_past || bytes_compare(g->largest, range->smallest) < 0))
+                from = middle + 1;
+            else
+                end = middle;
+        }
+    }
+    return NULL;
+}
+
+struct garbage_run garbage_find_run(const struct garbage_tree *tree, uint64_t file_bytes,
+                                    uint64_t number)
+{
+    enum { FILES_MIN = 16, FILES_MAX = 256 };
+    struct garbage_run best = { 0 };
+    for (size_t i = 0, n; i<tree->count; i += n> 0 ? n : 1) {
+        const struct garbage_file *f = &tree->files[i];
+        uint64_t bytes = 0;
+        for (n = 0; i + n < tree->count && n < FILES_MAX && f[n].level == f->level &&
+                    f[n].bytes < file_bytes / FILES_MIN && bytes + f[n].bytes <= file_bytes;
+             n++)
+            bytes += f[n].bytes;
+        if (f->level > 0 && n >= FILES_MIN && f[1].number >= number &&
+            (best.count == 0 || f[1].number < best.number))
+            best = (struct garbage_run){ f, n, f[1].number };
+    }
+    return best;
+}
+
 static bool is_above(const struct garbage_file *a, const struct garbage_file *b)
 {
     bool is_newer =
@@ -38,12 +77,12 @@ uint64_t garbage_gain(const struct garbage_tree *tree, const struct garbage_file
     double bytes_below = 0, rows_below = 0, largest_row = 0, deletable = 0;
     if (f->entries == 0)
         return 0;
-    for (const struct garbage_file *g = tree->files; g < tree->files + tree->count; g++) {
+    garbage_for_each(g, tree, f) {
         if (!is_above(f, g))
             continue;
         double bytes = (double)g->bytes, row = row_bytes(g);
         bytes_below += bytes;
-        rows_below += bytes / row;
+        rows_below += bytes / (g->entries != 0 ? row : row_bytes(f));
         largest_row = row > largest_row ? row : largest_row;
         deletable += lower(bytes, deletions * row);
     }
@@ -64,8 +103,8 @@ static struct garbage_file files_in(const struct garbage_tree *tree, int level,
                                     const struct garbage_file *range)
 {
     struct garbage_file sum = { level, .smallest = range->smallest, .largest = range->largest };
-    for (const struct garbage_file *g = tree->files; g < tree->files + tree->count; g++) {
-        if (g->level != level || !garbage_overlap(range, g))
+    garbage_for_each(g, tree, range) {
+        if (g->level != level)
             continue;
         sum.bytes += g->bytes;
         sum.deletions += g->deletions;
@@ -89,7 +128,7 @@ static struct garbage_file group_in(const struct garbage_tree *tree, int level,
 static bool is_hidden(const struct garbage_tree *tree, const struct garbage_cost *c,
                       const struct garbage_file *f)
 {
-    for (const struct garbage_file *g = tree->files; g < tree->files + tree->count; g++)
+    garbage_for_each(g, tree, f)
         if (is_above(g, f) && !(g->level == c->own.level && garbage_overlap(&c->own, g)))
             return true;
     return false;
@@ -99,8 +138,8 @@ static uint64_t likely_writes(const struct garbage_tree *tree, const struct garb
 {
     uint64_t puts = 0;
     double largest_row = 0;
-    for (const struct garbage_file *g = tree->files; g < tree->files + tree->count; g++) {
-        if (g->level < c->own.level || !garbage_overlap(&c->own, g))
+    garbage_for_each(g, tree, &c->own) {
+        if (g->level < c->own.level)
             continue;
         puts += g->entries - g->deletions;
         largest_row = row_bytes(g) > largest_row ? row_bytes(g) : largest_row;
@@ -123,8 +162,8 @@ struct garbage_cost garbage_cost(const struct garbage_tree *tree, const struct g
     c.all.bytes += c.own.bytes;
     c.most_hidden = neighbours.bytes - c.own.bytes;
     c.most_writes = c.all.bytes + c.most_hidden;
-    for (const struct garbage_file *g = tree->files; g < tree->files + tree->count; g++) {
-        bool is_input = (g->level == f->level || g->level == next) && garbage_overlap(&c.own, g);
+    garbage_for_each(g, tree, &c.own) {
+        bool is_input = g->level == f->level || g->level == next;
         bool keeps_tombstones = next < tree->last_level && (g->deletions > 0 || g->entries == 0);
         if (is_input && (keeps_tombstones || is_hidden(tree, &c, g)))
             c.most_hidden += g->bytes;

@@ -26,7 +26,7 @@ struct garbage_file {
     uint64_t entries, deletions; /* `entries` includes `deletions`; 0 entries: not known */
 };
 
-/* The files of one column family, in any order. */
+/* The files of one column family, by level, and from level 1 on by key. */
 struct garbage_tree {
     struct garbage_file *files;
     size_t count;
@@ -39,6 +39,23 @@ uint64_t garbage_gain(const struct garbage_tree *tree, const struct garbage_file
 
 /* Returns true if the ranges of keys of the two files overlap. */
 bool garbage_overlap(const struct garbage_file *a, const struct garbage_file *b);
+
+/* Returns the first file from `from` on that overlaps `range`, by binary search. NULL: there is none. */
+const struct garbage_file *garbage_next(const struct garbage_tree *tree,
+                                        const struct garbage_file *range, size_t from);
+#define garbage_for_each(g, tree, range)                                                           \
+    for (const struct garbage_file *g = garbage_next(tree, range, 0); (g) != NULL;                 \
+         (g) = garbage_next(tree, range, (size_t)((g) - (tree)->files) + 1))
+
+/* Many small neighbours in one level, which fit into one file. */
+struct garbage_run {
+    const struct garbage_file *files;
+    size_t count;
+    uint64_t number; /* of its second file: the first one may outlast a merge */
+};
+/* Returns the run with the lowest number from `number` on; {0}: there is none. */
+struct garbage_run garbage_find_run(const struct garbage_tree *tree, uint64_t file_bytes,
+                                    uint64_t number);
 
 /* The compaction of a file into the next level, or the rewriting of a file of the last level. */
 struct garbage_cost {
