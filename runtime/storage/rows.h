@@ -85,6 +85,9 @@ struct storage_compaction storage_compaction(struct storage *store); /* any thre
  * error. Otherwise the caller frees it. */
 MUST_USE err_t storage_measure(struct storage *store, const struct storage_range *range,
                                struct storage_size *ret, struct err *e);
+/* The same, but reads only about a tenth of the rows, if the result is then within an eighth of `expected` bytes. */
+MUST_USE err_t storage_estimate(struct storage *store, const struct storage_range *range,
+                                uint64_t expected, struct storage_size *ret, struct err *e);
 
 /* After storage_apply_run(): how an entry has changed the size of its region. */
 struct storage_growth storage_apply_growth(const struct storage_apply *apply, uint32_t slot);

@@ -2,6 +2,7 @@
  * stopped at each write. */
 #include "storage/rows.h"
 
+#include "base/prng.h"
 #include "mvcc/mvcc.h"
 #include "range.h"
 #include "testing/fixture.h"
@@ -763,6 +764,73 @@ TEST(background_work_on_a_single_row_is_paced)
     storage_size_free(&size);
     buf_free(&rows);
     buf_free(&after);
+    subject_free(&subject);
+}
+
+static uint64_t rows_read;
+static bool (*real_next)(struct engine_iter *iter, struct bytes *key, struct bytes *value);
+
+static bool counted_next(struct engine_iter *iter, struct bytes *key, struct bytes *value)
+{
+    rows_read++;
+    return real_next(iter, key, value);
+}
+
+/* Writes 10,000 rows of 1 KB with random keys after `prefix`. They compress to about `random_bytes`. */
+static void put_random_rows(struct storage *store, struct prng *prng, const char *prefix,
+                            size_t random_bytes)
+{
+    struct engine_batch *batch = store->ops->batch_new(store->engine);
+    uint64_t last;
+    for (unsigned i = 0; i < 10000; i++) {
+        uint8_t key[64], value[1000] = { 0 };
+        char text[60];
+        snprintf(text, sizeof text, "%s%016llx", prefix, (unsigned long long)prng_u64(prng));
+        prng_fill(prng, value, random_bytes);
+        store->ops->put(batch, ENGINE_DEFAULT, encode(text, key), bytes_from(value, sizeof value));
+    }
+    CHECK_EQ(store->ops->last(store->engine, &last, NULL), ERR_OK);
+    CHECK_EQ(store->ops->write(store->engine, batch, last + 1, NULL), ERR_OK);
+    store->ops->batch_free(batch);
+}
+
+static bool is_near(uint64_t a, uint64_t b, unsigned percent)
+{
+    return (a > b ? a - b : b - a) * 100 <= b * percent;
+}
+
+TEST(estimate_reads_few_rows_unless_the_files_disagree_with_what_was_written)
+{
+    struct subject subject = subject_new(/* rocks */ true, 1);
+    struct storage *store = subject.store;
+    struct storage_range all = { .end_unbounded = true };
+    struct storage_size exact, size, left;
+    struct prng prng;
+    prng_seed(&prng, 1);
+    for (unsigned i = 0; i < 5; i++) {
+        put_random_rows(store, &prng, i < 3 ? "1:a/long/common/prefix/" : "2:", i < 3 ? 1000 : 500);
+        CHECK_EQ(store->ops->flush(store->engine, NULL), ERR_OK);
+    }
+    CHECK_EQ(storage_measure(store, &all, &exact, NULL), ERR_OK);
+    real_next = store->ops->iter_next;
+    store->guard.ops.iter_next = counted_next;
+    CHECK_EQ(storage_estimate(store, &all, exact.bytes, &size, NULL), ERR_OK);
+    printf("read %u rows, and estimated %u of 50000\n", (unsigned)rows_read, (unsigned)size.keys);
+    CHECK(size.is_sampled && rows_read < exact.keys / 6);
+    CHECK(is_near(size.bytes, exact.bytes, 5) && is_near(size.keys, exact.keys, 5));
+    CHECK_EQ(storage_measure(store, &(struct storage_range){ .end = buf_bytes(&size.middle) },
+                             &left, NULL),
+             ERR_OK);
+    CHECK(is_near(left.bytes, exact.bytes / 2, 12));
+    storage_size_free(&size);
+
+    put_random_rows(store, &prng, "1:a/long/common/prefix/0888",
+                    1000); /* in the first gap, and in no file */
+    CHECK_EQ(storage_estimate(store, &all, exact.bytes / 5 * 6, &size, NULL), ERR_OK);
+    CHECK_EQ(size.keys, 60000);
+    storage_size_free(&size);
+    storage_size_free(&left);
+    storage_size_free(&exact);
     subject_free(&subject);
 }
 

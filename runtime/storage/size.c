@@ -33,7 +33,9 @@ static bool find_cut(const struct storage_size *size, struct bytes key, struct s
 static struct storage_size part_between(const struct storage_size *whole, struct storage_cut from,
                                         struct storage_cut to)
 {
-    struct storage_size part = { .bytes = to.bytes - from.bytes, .keys = to.keys - from.keys };
+    struct storage_size part = { .bytes = to.bytes - from.bytes,
+                                 .keys = to.keys - from.keys,
+                                 .is_sampled = whole->is_sampled };
     uint64_t half = part.bytes / 2, least_off = part.bytes / OFF_CENTRE_DIVISOR;
     struct storage_cut cut;
     for (struct bytes in = buf_bytes(&whole->cuts); take_cut(&in, &cut) && cut.bytes < to.bytes;) {

@@ -15,6 +15,7 @@ struct storage_size {
      * with rows on both sides. Empty: there is none. */
     struct buf middle;
     struct buf cuts; /* packed, in the order of their keys */
+    bool is_sampled; /* not all rows were read */
 };
 
 /* How entries have changed the size of a range. Steps read the rows that they replace, so their effect is counted. Of

@@ -1,7 +1,7 @@
 /* Compares the sizes that replicas keep with their rows. A size may be an estimate, so two looks are compared:
  *
  *   between them the replica has applied only steps      its size has changed exactly as its rows have
- *   it has led, applied nothing, and measured            its size is exact */
+ *   it has led, applied nothing, and measured            its size is exact, unless it has read only a sample */
 #include "storm_int.h"
 
 #include "base/codec.h"
@@ -35,6 +35,7 @@ static bool look(struct storm_machine *m, uint64_t region, struct storm_size *re
                                 .applied = info.applied,
                                 .led_term = info.leads ? info.term : 0,
                                 .set_ns = set_ns,
+                                .is_sampled = kept.is_sampled,
                                 .other_commands = kept.since.other_commands,
                                 .more_bytes = (int64_t)(kept.bytes - rows.bytes) + kept.since.bytes,
                                 .more_keys = (int64_t)(kept.keys - rows.keys) + kept.since.keys };
@@ -63,7 +64,7 @@ void storm_sizes_check(struct storm *s)
         return;
     bool has_counted = now.set_ns == last->set_ns && now.other_commands == last->other_commands;
     bool has_measured = now.set_ns != last->set_ns && now.applied == last->applied &&
-                        now.led_term != 0 && now.led_term == last->led_term;
+                        now.led_term != 0 && now.led_term == last->led_term && !now.is_sampled;
     long long bytes = now.more_bytes - (has_counted ? last->more_bytes : 0),
               keys = now.more_keys - (has_counted ? last->more_keys : 0);
     if (has_counted && (now.may_have_locks || last->may_have_locks))

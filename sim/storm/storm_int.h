@@ -426,7 +426,7 @@ struct storm {
         struct storm_size {
             uint64_t version, applied, led_term, set_ns, other_commands;
             int64_t more_bytes, more_keys; /* than its rows have */
-            bool may_have_locks;
+            bool may_have_locks, is_sampled;
         } last;
     } sizes;
 };

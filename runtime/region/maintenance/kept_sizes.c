@@ -17,6 +17,7 @@ static struct region_size_record record_of(const struct region *r)
 {
     const struct region_load *load = &r->load;
     return (struct region_size_record){ .measured = load->measured,
+                                        .is_sampled = load->size.is_sampled,
                                         .version = r->meta.version,
                                         .index = r->applied,
                                         .bytes = load->size.bytes,

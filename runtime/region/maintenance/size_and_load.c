@@ -19,8 +19,9 @@
  *
  * A region is quiet if it has few writes, and either has had none for an election timeout, or CHECK_NS has passed.
  *
- * So steps that replace values by others of the same size cause none, and a region that is loaded quickly is read
- * about four times in all.
+ * So steps that replace values by others of the same size cause none, and a region that is loaded quickly is measured
+ * about four times in all. While a large region is being written, a measurement reads only a tenth of it, and takes the
+ * rest from the indexes of the data files.
  *
  * A store measures only the regions that it leads, one at a time, in a lane of its own. kept_sizes.c passes the result
  * on to the followers and to the next start. */
@@ -35,6 +36,7 @@
 #define CHECK_NS    (15 * SECOND)
 #define SHORTAGE_NS (10 * SECOND) /* without measurements after a shortage */
 enum { GROWTH_DIVISOR = 8 };
+enum { SAMPLED_MIN = 24 }; /* times limits.growth_bytes: a smaller region is read completely */
 static const double RATE_MIN = 0.01;   /* requests per second; lower rates are treated as 0 */
 static const double QUIET_MAX = 10;    /* writes per second of a quiet region */
 static const double SHARE_MIN = 0.001; /* of a region's requests; a zone with less is forgotten */
@@ -126,7 +128,9 @@ static void measure_run(struct env_job *job)
     struct region_measurement *m = container_of(job, struct region_measurement, job);
     struct storage_range range = { buf_bytes(&m->start), buf_bytes(&m->end), m->end_unbounded,
                                    /* region */ 0 };
-    m->rc = storage_measure(m->rs->store, &range, &m->size, &m->error);
+    m->rc = m->expected > 0
+                ? storage_estimate(m->rs->store, &range, m->expected, &m->size, &m->error)
+                : storage_measure(m->rs->store, &range, &m->size, &m->error);
 }
 
 static void save_measurement(struct region *r, struct region_measurement *m)
@@ -196,6 +200,9 @@ static void start_measurement(struct region *r)
     m->region = r;
     m->version = r->meta.version;
     m->since = r->load.since;
+    if (region_is_being_written(r) &&
+        region_load_bytes(&r->load) / SAMPLED_MIN >= r->rs->config.limits.growth_bytes)
+        m->expected = region_load_bytes(&r->load);
     m->end_unbounded = r->meta.end_unbounded;
     if (buf_append(&m->start, buf_bytes(&r->meta.start)) != ERR_OK ||
         buf_append(&m->end, buf_bytes(&r->meta.end)) != ERR_OK) {

@@ -32,6 +32,7 @@ struct region_measurement {
     /* the region's version and load.since when the measurement began */
     uint64_t version;
     struct storage_growth since;
+    uint64_t expected; /* for storage_estimate(); 0: all rows are read */
     struct storage_size size;
     struct env_job job;
     err_t rc;

@@ -13,6 +13,7 @@
 /* size_and_load.h explains the fields. */
 struct region_size_record {
     bool measured;
+    bool is_sampled;         /* only for region_kept_size(): it is not encoded */
     uint64_t version, index; /* of the region's range, and of its last applied entry */
     uint64_t bytes, keys;
     uint64_t new_permille; /* 0 to 1000 */

@@ -3,18 +3,27 @@
  *   default      a=..      c=....      e=.         reads the three parts together, in key order, so that all rows
  *   cas               b=.  c=..                    of `c` are on the same side of the cut
  *   tombstones             c      d
- *                          ^ the key with the middle byte */
+ *                          ^ the key with the middle byte
+ *
+ * An estimate reads only stretches of rows. The indexes of the data files say how large the gaps between them are, and
+ * the stretch before a gap says how many rows and bytes of users that means.
+ *
+ *   ##..........##..........##..........####       # read     . skipped */
+#include "base/codec.h"
+#include "base/must.h"
 #include "range.h"
 #include "store_int.h"
 
 enum side { RAW, VERSIONED, TOMBSTONES, SIDES };
 enum { SAMPLES_MAX = 256 };
+enum { STRETCH_DIVISOR = 256 /* of the range */, GAP_STRETCHES = 12 };
 enum { BYTES_PER_CUT_BYTE = 32 << 10 }; /* the cuts of 64 MiB take about 2 KiB of memory */
 
 /* Reads the rows of all sides together, in the order of their keys. `keys` and `values` have the next row of each
  * side, if `has` is true for it. */
 struct reader {
     const struct engine_ops *ops;
+    struct range range;
     struct engine_iter *iters[SIDES];
     bool has[SIDES];
     struct bytes keys[SIDES], values[SIDES];
@@ -36,19 +45,25 @@ static err_t read_next_row(struct reader *reader, unsigned side, struct err *e)
     return reader->has[side] ? ERR_OK : reader->ops->iter_error(reader->iters[side], e);
 }
 
-static err_t reader_open(struct storage *store, const struct range *range, struct reader *reader,
-                         struct err *e)
+static const struct range_part *part_of(const struct range *range, unsigned side)
 {
-    err_t rc = ERR_OK;
+    return &range->parts[side == TOMBSTONES ? range->tombstones : side];
+}
+
+static err_t reader_open(struct storage *store, const struct storage_range *keys,
+                         struct reader *reader, struct err *e)
+{
+    struct range range = { 0 };
+    err_t rc = range_init(&range, keys, e);
     *reader = (struct reader){ .ops = store->ops };
     for (unsigned side = 0; side < SIDES && rc == ERR_OK; side++) {
-        const struct range_part *part =
-            &range->parts[side == TOMBSTONES ? range->tombstones : side];
+        const struct range_part *part = part_of(&range, side);
         rc = store->ops->scan_at(store->engine, /* snapshot */ NULL, part->family, part->start,
                                  part->end, &reader->iters[side], e);
         if (rc == ERR_OK)
             rc = read_next_row(reader, side, e);
     }
+    reader->range = range;
     return rc;
 }
 
@@ -56,6 +71,7 @@ static void reader_close(struct reader *reader)
 {
     for (unsigned side = 0; side < SIDES; side++)
         reader->ops->iter_close(reader->iters[side]);
+    range_free(&reader->range);
 }
 
 /* Returns the size of the user's key and value in the current row, without the bytes that layout.h adds. The value of
@@ -98,20 +114,16 @@ err_t storage_each_key(struct storage *store, const struct storage_range *range,
                        bool (*each)(void *user, struct bytes key, bool raw, bool versioned),
                        void *user, struct err *e)
 {
-    struct range parts = { 0 };
-    struct reader reader = { .ops = store->ops };
+    struct reader reader;
     struct key_size next;
     struct buf key = { 0 };
-    err_t rc = range_init(&parts, range, e);
-    if (rc == ERR_OK)
-        rc = reader_open(store, &parts, &reader, e);
+    err_t rc = reader_open(store, range, &reader, e);
     for (bool end = false; rc == ERR_OK && !end;) {
         rc = read_next_key(&reader, &key, &next, &end, e);
         if (rc == ERR_OK && !end)
             end = !each(user, next.key, next.has[RAW], next.has[VERSIONED] || next.has[TOMBSTONES]);
     }
     reader_close(&reader);
-    range_free(&parts);
     buf_free(&key);
     return rc;
 }
@@ -181,50 +193,162 @@ static void choose_cuts(struct samples *samples, struct storage_size *size)
         size->middle = buf_take(&samples->at[middle].key);
 }
 
-/* Reads all rows of the range. `sum` gets their number and size, `samples` a sample of their keys. */
-static err_t measure_rows(struct storage *store, const struct range *range, struct samples *samples,
-                          struct storage_size *sum, struct err *e)
+/* Returns about how many bytes the data files have for the keys in [start, end). */
+static uint64_t file_bytes(struct storage *store, struct bytes start, struct bytes end)
 {
+    struct range range;
+    uint64_t sum = 0;
+    if (bytes_compare(start, end) >= 0)
+        return 0;
+    must(range_init(&range, &(struct storage_range){ .start = start, .end = end }, NULL));
+    for (unsigned side = 0; side < SIDES; side++) {
+        const struct range_part *part = part_of(&range, side);
+        sum += store->ops->bytes_within(store->engine, part->family, part->start, part->end);
+    }
+    range_free(&range);
+    return sum;
+}
+
+/* Sets `ret` to the first `len` bytes of `key`, followed by `number`. */
+static struct bytes key_with(struct bytes key, size_t len, uint64_t number, struct buf *ret)
+{
+    uint8_t tail[sizeof number];
+    store_u64_be(tail, number);
+    buf_clear(ret);
+    must_append(ret, bytes_from(key.data, len));
+    must_append(ret, bytes_from(tail, sizeof tail));
+    return buf_bytes(ret);
+}
+
+/* Finds the `end` of a gap from `start` that has up to `most` bytes in files, and returns these bytes. One binary
+ * search finds the prefix that both keys share, and a second one the next eight bytes. */
+static uint64_t find_gap(struct storage *store, struct bytes start, uint64_t most, struct buf *end)
+{
+    size_t shared = 0;
+    uint64_t number = 0, gap = 0;
+    for (size_t above = start.len + 1; shared + 1 < above;) {
+        size_t len = (shared + above) / 2;
+        if (file_bytes(store, start, key_with(start, len, UINT64_MAX, end)) > most)
+            shared = len;
+        else
+            above = len;
+    }
+    for (uint64_t bit = UINT64_C(1) << 63; bit > 0 && gap < most - most / 4; bit >>= 1) {
+        uint64_t bytes = file_bytes(store, start, key_with(start, shared, number | bit, end));
+        if (bytes <= most) {
+            number |= bit;
+            gap = bytes;
+        }
+    }
+    (void)key_with(start, shared, number, end);
+    return gap;
+}
+
+struct measurement {
+    struct storage *store;
+    const struct storage_range *range;
     struct reader reader;
-    struct env_pace pace = store_pace(store);
+    struct samples samples;
+    struct storage_size sum;
+    uint64_t stretch_bytes; /* 0: all rows are read */
+    struct sample stretch;  /* where the present one has begun */
+    uint64_t stretch_end;   /* compared with sum.bytes */
+};
+
+/* Skips a gap that begins with `key`, and counts its rows. Does not set `*skipped` if the stretch is too small a part
+ * of the files to tell, or if the range ends soon. */
+static err_t skip_gap(struct measurement *m, struct bytes key, bool *skipped, struct err *e)
+{
+    struct storage_range rest = *m->range;
+    struct buf end = { 0 };
+    uint64_t bytes = m->sum.bytes - m->stretch.bytes_before,
+             keys = m->sum.keys - m->stretch.keys_before;
+    uint64_t in_files = file_bytes(m->store, buf_bytes(&m->stretch.key), key),
+             most = in_files * GAP_STRETCHES * m->stretch_bytes / bytes, gap = 0;
+    if (in_files > m->stretch_bytes / 4 && most > in_files &&
+        file_bytes(m->store, key, rest.end_unbounded ? BYTES("\xff\xff\xff\xff") : rest.end) > most)
+        gap = find_gap(m->store, key, most, &end);
+    rest.start = buf_bytes(&end);
+    *skipped = gap > 0 && (rest.end_unbounded || bytes_compare(rest.start, rest.end) < 0);
+    if (!*skipped) {
+        buf_free(&end);
+        return ERR_OK;
+    }
+    m->sum.bytes += bytes * gap / in_files;
+    m->sum.keys += (keys * gap + in_files / 2) / in_files;
+    m->sum.is_sampled = true;
+    buf_free(&m->stretch.key);
+    m->stretch = (struct sample){ end, m->sum.bytes, m->sum.keys };
+    reader_close(&m->reader);
+    return reader_open(m->store, &rest, &m->reader, e);
+}
+
+/* Sets `m->sum` to the number and size of the rows, and `m->samples` to a sample of their keys. */
+static err_t measure_rows(struct measurement *m, struct err *e)
+{
+    struct env_pace pace = store_pace(m->store);
     struct key_size key_size = { 0 };
     struct buf key = { 0 };
-    bool end = false;
-    err_t rc = reader_open(store, range, &reader, e);
-    *sum = (struct storage_size){ 0 };
+    err_t rc = reader_open(m->store, m->range, &m->reader, e);
+    must_append(&m->stretch.key, m->range->start);
     while (rc == ERR_OK) {
-        rc = read_next_key(&reader, &key, &key_size, &end, e);
+        bool end = false, skipped = false;
+        rc = read_next_key(&m->reader, &key, &key_size, &end, e);
         if (rc != ERR_OK || end)
             break;
-        if (add_sample(samples, key_size.key, sum) != ERR_OK)
+        if (add_sample(&m->samples, key_size.key, &m->sum) != ERR_OK) {
             rc = err_set(e, ERR_NOMEM, "no memory for a key");
+        } else if (m->stretch_bytes > 0 && m->sum.bytes >= m->stretch_end) {
+            rc = skip_gap(m, key_size.key, &skipped, e);
+            m->stretch_end = m->sum.bytes + m->stretch_bytes;
+        }
         env_pace(&pace, key_size.bytes, ENV_SLOWDOWN_MAX);
-        sum->bytes += key_size.bytes;
-        sum->keys += key_size.rows;
+        m->sum.bytes += skipped ? 0 : key_size.bytes;
+        m->sum.keys += skipped ? 0 : key_size.rows;
     }
-    reader_close(&reader);
+    reader_close(&m->reader);
+    buf_free(&m->stretch.key);
     buf_free(&key);
     store_pace_end(&pace, ENV_SLOWDOWN_MAX);
     return rc;
 }
 
+static err_t measure(struct storage *store, const struct storage_range *range,
+                     uint64_t stretch_bytes, struct storage_size *ret, struct err *e)
+{
+    struct measurement m = { store, range, .samples.spacing = stretch_bytes,
+                             .stretch_bytes = stretch_bytes, .stretch_end = stretch_bytes };
+    err_t rc = storage_health(store, e);
+    if (rc == ERR_OK)
+        rc = measure_rows(&m, e);
+    if (rc == ERR_OK) {
+        choose_cuts(&m.samples, &m.sum);
+        *ret = m.sum;
+    }
+    for (unsigned i = 0; i < m.samples.count; i++)
+        buf_free(&m.samples.at[i].key);
+    return rc == ERR_OK ? ERR_OK : err_wrap(e, rc, "could not measure a region");
+}
+
 err_t storage_measure(struct storage *store, const struct storage_range *range,
                       struct storage_size *ret, struct err *e)
 {
-    struct range parts = { 0 };
-    struct samples samples = { 0 };
-    struct storage_size size;
-    err_t rc = storage_health(store, e);
-    if (rc == ERR_OK)
-        rc = range_init(&parts, range, e);
-    if (rc == ERR_OK)
-        rc = measure_rows(store, &parts, &samples, &size, e);
-    range_free(&parts);
-    if (rc == ERR_OK) {
-        choose_cuts(&samples, &size);
-        *ret = size;
+    return measure(store, range, /* stretch_bytes */ 0, ret, e);
+}
+
+/* A gap may differ from its stretch: by deleted rows, by compression, or by rows that are in no file yet. */
+err_t storage_estimate(struct storage *store, const struct storage_range *range, uint64_t expected,
+                       struct storage_size *ret, struct err *e)
+{
+    struct storage_size size = { 0 };
+    err_t rc = measure(store, range, expected / STRETCH_DIVISOR, &size, e);
+    uint64_t off = size.bytes > expected ? size.bytes - expected : expected - size.bytes;
+    if (rc != ERR_OK)
+        return rc;
+    if (size.middle.len == 0 || (size.is_sampled && off > expected / 8)) {
+        storage_size_free(&size);
+        return storage_measure(store, range, ret, e);
     }
-    for (unsigned i = 0; i < samples.count; i++)
-        buf_free(&samples.at[i].key);
-    return rc == ERR_OK ? ERR_OK : err_wrap(e, rc, "could not measure a region");
+    *ret = size;
+    return ERR_OK;
 }
