@@ -35,6 +35,7 @@ void region_background_tick(struct region_store *rs)
 void region_background_report(struct region_store *rs, struct region_store_status *status)
 {
     status->slowdown = storage_budget(rs->store)->slowdown;
+    status->debt = rs->stats.storage.engine.debt;
     status->background_writes =
         rs->maintenance.activity.writes || rs->maintenance.last_activity.writes;
 }

@@ -238,7 +238,8 @@ err_t region_batch_end(struct buf *out, const struct region_store_status *status
                   pb_u64_size(PB_RAFT_BATCH_ASKS_TIME, status->asks_time) +
                   pb_u64_size(PB_RAFT_BATCH_STARTS, status->starts) +
                   pb_u64_size(PB_RAFT_BATCH_SLOWDOWN, status->slowdown) +
-                  pb_u64_size(PB_RAFT_BATCH_BACKGROUND_WRITES, status->background_writes);
+                  pb_u64_size(PB_RAFT_BATCH_BACKGROUND_WRITES, status->background_writes) +
+                  pb_u64_size(PB_RAFT_BATCH_DEBT, status->debt);
     uint8_t *at = buf_reserve(out, size);
     if (at == NULL)
         return ERR_NOMEM;
@@ -250,6 +251,7 @@ err_t region_batch_end(struct buf *out, const struct region_store_status *status
     pb_put_u64(&at, PB_RAFT_BATCH_STARTS, status->starts);
     pb_put_u64(&at, PB_RAFT_BATCH_SLOWDOWN, status->slowdown);
     pb_put_u64(&at, PB_RAFT_BATCH_BACKGROUND_WRITES, status->background_writes);
+    pb_put_u64(&at, PB_RAFT_BATCH_DEBT, status->debt);
     out->len += size;
     return ERR_OK;
 }
@@ -565,7 +567,9 @@ static bool take_field(struct region_batch_reader *r, const struct pb_field *f)
         r->status.slowdown = f->value;
     else if (f->number == PB_RAFT_BATCH_BACKGROUND_WRITES)
         r->status.background_writes = f->value != 0;
-    return f->number > PB_RAFT_BATCH_BACKGROUND_WRITES || f->type == want;
+    else if (f->number == PB_RAFT_BATCH_DEBT)
+        r->status.debt = f->value;
+    return f->number > PB_RAFT_BATCH_DEBT || f->type == want;
 }
 
 err_t region_batch_open(struct region_batch_reader *r, struct bytes in, struct err *e)

@@ -99,6 +99,7 @@ struct region_store_status {
     uint64_t starts;        /* how many times the sender was started */
     uint64_t slowdown;      /* of the sender's background work (governor.h) */
     bool background_writes; /* the sender has just proposed some */
+    uint64_t debt;          /* of the sender's compactions (throttle.h) */
 };
 /* Ends a batch with the status. Even a full batch has room for it. After ERR_NOMEM the batch can be sent without a
  * status. */

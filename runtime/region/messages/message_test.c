@@ -657,7 +657,8 @@ TEST(batch_ends_with_the_status_of_its_store)
                                               .certain_hlc = UINT64_MAX - i,
                                               .starts = 100 * i,
                                               .slowdown = i,
-                                              .background_writes = i % 2 };
+                                              .background_writes = i % 2,
+                                              .debt = i };
         struct region_batch_reader r = { 0 };
         struct region_message m;
         struct buf out = { 0 };
@@ -669,14 +670,15 @@ TEST(batch_ends_with_the_status_of_its_store)
         CHECK_EQ(p->synced, status.synced);
         CHECK_EQ(p->certain_hlc, status.certain_hlc);
         CHECK_EQ(p->starts, status.starts);
-        CHECK(p->slowdown == i && p->background_writes == status.background_writes);
+        CHECK(p->debt == i && p->slowdown == i && p->background_writes == status.background_writes);
         flotilla__raft__raft_batch__free_unpacked(p, NULL);
         CHECK_EQ(region_batch_open(&r, in, NULL), ERR_OK);
         CHECK(r.status.clock_us == status.clock_us && r.status.ahead_us == status.ahead_us);
         CHECK_EQ(r.status.synced, status.synced);
         CHECK_EQ(r.status.certain_hlc, status.certain_hlc);
         CHECK_EQ(r.status.starts, status.starts);
-        CHECK(r.status.slowdown == i && r.status.background_writes == status.background_writes);
+        CHECK(r.status.debt == i && r.status.slowdown == i &&
+              r.status.background_writes == status.background_writes);
         CHECK_EQ(region_batch_next(&r, &m, NULL), ERR_NOT_FOUND);
         region_batch_reader_free(&r);
         buf_free(&out);

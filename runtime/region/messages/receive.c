@@ -412,6 +412,7 @@ err_t region_store_receive(struct region_store *rs, uint64_t from, struct bytes 
     }
     region_heartbeat_received(rs, from, reader->status.starts);
     region_background_received(rs, &reader->status);
+    link->debt = (struct region_debt){ reader->status.debt, env_now(rs->env) };
     if (reader->safe_report.len > 0)
         rc = region_safe_receive(rs, link, reader->safe_report, e);
     while (rc == ERR_OK && (rc = region_batch_next(reader, &m, e)) == ERR_OK) {

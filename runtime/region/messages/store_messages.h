@@ -4,6 +4,7 @@
 
 #include "time/clock.h"
 #include "flow.h"
+#include "requests/throttle.h"
 #include "region/message.h"
 #include "time/safe_time.h"
 
@@ -15,6 +16,7 @@ struct region_link {
     uint64_t store;
     struct buf out;    /* messages of this turn: one batch */
     struct buf urgent; /* those that overtake a backlog: another one */
+    struct region_debt debt;
     struct region_flow flow;
     /* rs->ticks when the last batch was sent with no backlog before it, and when the last one arrived */
     uint64_t sent, received;

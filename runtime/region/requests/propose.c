@@ -6,7 +6,7 @@
  *   proposal                         keeps the writes until the entry is applied and their results are known
  *
  * While one log batch is synced, the next writes are collected in the queue: this is the group commit. They also
- * wait there while the links to a majority are full (flow.h).
+ * wait there while the links to a majority are full (flow.h), or compactions are behind (throttle.h).
  *
  * The results of a write that has become a part of an entry:
  *   OK             its entry was applied at its index, in its term
@@ -259,9 +259,10 @@ static void propose_entry(struct region *r, uint64_t now)
     uint64_t hlc, bytes_max = region_flow_entry_bytes(r);
     if (bytes_max == 0)
         return;
-    if (!region_clock_stamp(rs, &hlc)) {
+    bool is_early = container_of(r->writes.queue.next, struct region_write, node)->not_before > now;
+    if (is_early || !region_clock_stamp(rs, &hlc)) {
         /* this timer causes another turn, which tries again */
-        env_timer_start(rs->env, &rs->clock.retry, /* ns */ 1000000);
+        env_timer_start(rs->env, &rs->clock.retry, is_early ? 5 * MS : MS);
         return;
     }
     struct region_proposal *p = proposal_new(rs);
@@ -545,8 +546,8 @@ static err_t write_route(struct region_store *rs, struct region_write *w, struct
     return ERR_OK;
 }
 
-/* Returns an error if the write needs lost keys, is too large, too many writes have no result yet, or the disk is too
- * full for it. */
+/* Returns an error if the write needs lost keys, is too large, too many writes have no result yet, the disk is too
+ * full for it, or compactions are too far behind. */
 static err_t check_limits(struct region *r, struct region_write *w)
 {
     struct region_store *rs = r->rs;
@@ -583,7 +584,7 @@ static err_t check_limits(struct region *r, struct region_write *w)
             "(deletes and reads are served)",
             rs->config.disk_reserve_percent);
     }
-    return ERR_OK;
+    return region_throttle_admit(r, w);
 }
 
 static void enqueue(struct region *r, struct region_write *w)
@@ -610,6 +611,7 @@ static void write_begin(struct region_write *w, struct region_hold *hold)
     w->error.code = ERR_OK;
     w->error.msg[0] = 0;
     w->cost = 0;
+    w->not_before = 0;
 }
 
 static void add_cost(struct region_write *w)

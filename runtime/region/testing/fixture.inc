@@ -26,6 +26,7 @@ enum { MEMBERS = 3, MACHINES = 5 };
 
 struct cluster;
 struct machine {
+    const struct engine_ops *engine; /* NULL: engine_mem */
     struct cluster *cluster;
     uint64_t id;
     struct sim_disk *disk;
@@ -186,6 +187,8 @@ static inline struct storage_config store_config(void)
 static inline struct storage_config machine_store_config(const struct machine *m)
 {
     struct storage_config c = store_config();
+    if (m->engine != NULL)
+        c.engine = m->engine;
     if (m->segment_bytes != 0)
         c.segment_bytes = m->segment_bytes;
     return c;

@@ -1,0 +1,60 @@
+#include "region_int.h"
+
+#include <math.h>
+
+#include "base/duration.h"
+
+#define REPORT_NS   (3 * SECOND) /* for which the report of another store counts */
+#define WAIT_MAX_NS (250 * MS)
+#define BURST_NS    (20 * MS) /* of unused throughput that later writes may use, at the least debt */
+enum { HALVING_DEBT = 12, MINORITY_DEBT_MAX = 60 /* 8 MB/s */ };
+static const double BYTES_PER_NS = 0.256; /* at the least debt */
+
+static uint64_t debt_of(struct region *r, uint64_t now)
+{
+    struct region_store *rs = r->rs;
+    uint64_t own = rs->stats.storage.engine.debt, most = 0;
+    unsigned voters = 0, able = 0;
+    for (unsigned i = 0; i < r->meta.conf.n; i++) {
+        if ((r->meta.conf.voters >> i & 1) == 0)
+            continue;
+        struct region_debt debt = r->meta.store[i] == rs->store_id
+                                      ? (struct region_debt){ own, now }
+                                      : region_link_of(rs, r->meta.store[i])->debt;
+        voters++;
+        if (now - debt.received_ns > REPORT_NS)
+            continue;
+        able += debt.amount <= MINORITY_DEBT_MAX;
+        most = debt.amount > most ? debt.amount : most;
+    }
+    if (able > voters / 2 && most > MINORITY_DEBT_MAX)
+        most = MINORITY_DEBT_MAX;
+    return own > most ? own : most;
+}
+
+err_t region_throttle_admit(struct region *r, struct region_write *w)
+{
+    struct region_store *rs = r->rs;
+    /* The PD and the steps that end locks must go on. A hold has `when_full` only because its calls check for space. */
+    if (w->when_full && w->hold == NULL)
+        return ERR_OK;
+    uint64_t now = env_now(rs->env), debt = debt_of(r, now), *turn = &rs->maintenance.next_write_ns;
+    if (debt == 0)
+        return ERR_OK;
+    uint64_t wait = *turn > now ? *turn - now : 0;
+    if (debt >= ENGINE_DEBT_MAX || wait > WAIT_MAX_NS ||
+        (wait > 0 && now + 2 * wait > w->deadline)) {
+        rs->stats.refused_busy++;
+        w->backoff_ms = WAIT_MAX_NS / MS / 2;
+        return err_set(
+            &w->error, ERR_SERVER_IS_BUSY,
+            "the stores of the region get more writes than they can compact: nothing was "
+            "done; try again in %u ms",
+            w->backoff_ms);
+    }
+    uint64_t burst = BURST_NS * (ENGINE_DEBT_MAX - debt) / ENGINE_DEBT_MAX;
+    w->not_before = *turn + burst > now ? *turn : now - burst;
+    *turn = w->not_before +
+            (uint64_t)((double)w->cost / BYTES_PER_NS * exp2((double)debt / HALVING_DEBT));
+    return ERR_OK;
+}

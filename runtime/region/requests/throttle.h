@@ -1,0 +1,24 @@
+/* Slows writes down while compactions are behind, so that no engine has to stall the entries of all regions.
+ *
+ *   debt (engine.h)   0          1 ................. 99                      100
+ *   writes            pass       256 MB/s ... 0.8 MB/s, for the whole store   get SERVER_IS_BUSY
+ *
+ * So the debt grows until the throughput is what the compactions can sustain. A write that would wait too long for its
+ * turn is refused too.
+ *
+ * A region has the greatest debt of its voters' stores. But followers that no majority needs can only slow it down so
+ * far: one broken disk must not stop the cluster. */
+#pragma once
+
+#include "region/region.h"
+
+struct region;
+
+/* What another store has reported. */
+struct region_debt {
+    uint64_t amount;
+    uint64_t received_ns; /* env_now() */
+};
+
+/* Sets `w->not_before`, or returns ERR_SERVER_IS_BUSY and sets the write's error. */
+MUST_USE err_t region_throttle_admit(struct region *r, struct region_write *w);

@@ -1,0 +1,114 @@
+/* Writes while the compactions of some stores are behind. */
+#include "region_int.h"
+
+#include "testing/fixture.inc"
+
+static struct {
+    struct engine *engine;
+    unsigned debt;
+} debts[MEMBERS];
+static unsigned opened;
+
+static err_t open_noted(struct env *env, const struct engine_config *config, struct engine **ret,
+                        struct err *e)
+{
+    CHECK_EQ(engine_mem.open(env, config, ret, e), ERR_OK);
+    debts[opened].engine = *ret;
+    debts[opened].debt = 0;
+    return ERR_OK;
+}
+
+static void stats_with_debt(struct engine *engine, struct engine_stats *ret)
+{
+    engine_mem.stats(engine, ret);
+    for (unsigned i = 0; i < MEMBERS; i++)
+        ret->debt += debts[i].engine == engine ? debts[i].debt : 0;
+}
+
+static struct cluster *cluster_with_debts(void)
+{
+    static struct engine_ops ops;
+    struct cluster *c = cluster_new(1);
+    ops = engine_mem;
+    ops.open = open_noted;
+    ops.stats = stats_with_debt;
+    for (opened = 0; opened < MEMBERS; opened++) {
+        struct machine *m = machine(c, opened + 1);
+        machine_crash(m, SIM_CRASH_KILL);
+        m->engine = &ops;
+        machine_boot(m);
+        machine_open(m);
+    }
+    return c;
+}
+
+/* Returns the leader, which gets the first debt. */
+static struct machine *set_debts(struct cluster *c, unsigned own, unsigned second, unsigned third)
+{
+    struct machine *m = leader(c);
+    debts[m->id - 1].debt = own;
+    debts[m->id % MEMBERS].debt = second;
+    debts[(m->id + 1) % MEMBERS].debt = third;
+    run_for(c, 3 * SECOND);
+    return m;
+}
+
+/* Starts writes of 4 MB at once. Returns how many of the 100 succeed. */
+static unsigned flood(struct cluster *c, struct machine *m)
+{
+    static struct put puts[100];
+    struct buf bodies[100] = { 0 };
+    unsigned done = 0;
+    for (unsigned i = 0; i < 100; i++)
+        big_start(m, &puts[i], &bodies[i], 40000);
+    for (unsigned i = 0; i < 100; i++) {
+        wait_for(c, &puts[i]);
+        CHECK(puts[i].write.rc == ERR_OK || puts[i].write.rc == ERR_SERVER_IS_BUSY);
+        done += puts[i].write.rc == ERR_OK;
+        buf_free(&bodies[i]);
+    }
+    return done;
+}
+
+TEST(writes_slow_down_and_are_then_refused_until_the_debt_is_paid)
+{
+    struct cluster *c = cluster_with_debts();
+    struct machine *m = set_debts(c, /* 1 MB/s */ 96, 0, 0);
+    uint64_t began = env_now(m->env);
+    for (unsigned i = 0; i < 11; i++)
+        put_big(c, m, 50000);
+    CHECK(env_now(m->env) - began >= 499 * MS);
+    CHECK_EQ(flood(c, set_debts(c, 96, 0, 0)), 7);
+    CHECK_EQ(flood(c, set_debts(c, 100, 0, 0)), 0);
+    CHECK_EQ(flood(c, set_debts(c, 0, 0, 0)), 100);
+    cluster_free(c);
+}
+
+TEST(followers_slow_writes_down_but_stop_them_only_if_a_majority_needs_them)
+{
+    struct cluster *c = cluster_with_debts();
+    CHECK_EQ(flood(c, set_debts(c, 0, 100, 100)), 0);
+    struct machine *m = set_debts(c, 0, 100, 0);
+    CHECK_EQ(flood(c, m), 52);
+    machine_crash(machine(c, m->id % 3 + 1), SIM_CRASH_KILL);
+    run_for(c, 5 * SECOND);
+    CHECK_EQ(flood(c, m), 100);
+    cluster_free(c);
+}
+
+TEST(writes_that_the_cluster_needs_pass_at_any_debt)
+{
+    struct cluster *c = cluster_with_debts();
+    struct machine *m = set_debts(c, 100, 100, 100);
+    struct put p;
+    put_start(m, &p, "k", "v", 10 * SECOND);
+    CHECK(p.done && p.write.rc == ERR_SERVER_IS_BUSY && p.write.backoff_ms > 0);
+    p.done = false;
+    p.write.when_full = true;
+    region_propose(m->regions, &p.write);
+    wait_for(c, &p);
+    CHECK_EQ(p.write.rc, ERR_OK);
+    cluster_free(c);
+}
+
+TEST_MAIN()
