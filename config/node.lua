@@ -164,6 +164,9 @@ return {
     segment_bytes = '64MiB',
     -- Empty segments that are kept ready. A value above 16 counts as 16.
     spare_segments = 2,
+    -- Memory for rows that are not flushed yet. Below 64 MiB, data files and levels shrink with it.
+    -- 0: about an eighth of memory_bytes, from 16 to 512 MiB.
+    memtable_bytes = 0,
     -- Flushes and compactions that RocksDB may run at a time. At least 3: with fewer it can stall.
     background_jobs = 3,
     -- With less free disk space than this, writes get DISK_FULL; reads and deletes continue.

@@ -135,6 +135,9 @@ return {
       doc = 'The length of a log segment. Segments are filled with zeros once, then recycled.' },
     { name = 'spare_segments', type = 'integer', default = 2, min = 1, max = 64,
       doc = 'Empty segments that are kept ready. A value above 16 counts as 16.' },
+    { name = 'memtable_bytes', type = 'size', default = 0, min = 0, max = '4GiB',
+      doc = 'Memory for rows that are not flushed yet. Below 64 MiB, data files and levels shrink with it. '
+        .. '0: about an eighth of memory_bytes, from 16 to 512 MiB.' },
     { name = 'background_jobs', type = 'integer', default = 3, min = 3, max = 64,
       doc = 'Maximum number of concurrent RocksDB flushes and compactions.' },
     { name = 'disk_reserve_percent', type = 'integer', default = 5, min = 0, max = 50,

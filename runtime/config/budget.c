@@ -89,6 +89,10 @@ struct config_memory config_divide_memory(const struct config *config)
     uint64_t rest = total > ret.lua ? total - ret.lua : total / 2;
     /* an eighth, but between 16 and 64 MiB */
     ret.memtables = rest / 8 < MIB(16) ? MIB(16) : rest / 8 > MIB(64) ? MIB(64) : rest / 8;
+    if (total >= MIB(1024) && rest >= total / 2) /* 64 MiB for each 512 MiB, up to 512 MiB */
+        ret.memtables = (total < MIB(4096) ? total : MIB(4096)) / MIB(512) * MIB(64);
+    if (config->storage.memtable_bytes != 0)
+        ret.memtables = config->storage.memtable_bytes;
     ret.requests =
         config->limits.inflight_bytes_max != 0 ? config->limits.inflight_bytes_max : rest / 4;
     if (ret.requests < 2 * (uint64_t)config->limits.frame_max)
@@ -115,12 +119,14 @@ struct config_descriptors config_divide_descriptors(const struct config *config,
                                                     uint64_t descriptors)
 {
     enum {
-        OTHERS = 320,   /* for the log, connections to other stores, HTTP and the console */
-        HTTPS = 384,    /* added to OTHERS: an HTTPS connection needs three descriptors */
-        LEAST = 16,     /* RocksDB gets at least this many, and so do clients */
-        PLENTY = 16384, /* if the process may have this many, RocksDB may keep all its files open */
+        OTHERS = 320,          /* for the log, connections to other stores, HTTP and the console */
+        HTTPS = 384,           /* added to OTHERS: an HTTPS connection needs three descriptors */
+        LEAST = 16,            /* RocksDB gets at least this many, and so do clients */
+        ENGINE_MOST = 1 << 16, /* an open data file also takes memory */
+        PLENTY = 16384,        /* from this many on, RocksDB gets as many as clients */
     };
-    struct config_descriptors ret = { .connections = config->limits.connections_max,
+    struct config_descriptors ret = { .engine = ENGINE_MOST,
+                                      .connections = config->limits.connections_max,
                                       .http = config_http_connections(config),
                                       .redis = redis_connections(config) };
     if (descriptors == 0)
@@ -133,13 +139,9 @@ struct config_descriptors config_divide_descriptors(const struct config *config,
              http = wanted < room ? wanted : room;
     ret.http -= (uint32_t)(wanted - http);
     rest -= http * each;
-    uint64_t clients = rest / 2;
-    /* With PLENTY or more descriptors, RocksDB gets no limit: its half is enough for 500 GB of data files. With fewer,
-     * RocksDB is limited to a third, and clients get two thirds. */
-    if (descriptors - http * each < PLENTY) {
-        ret.engine = (uint32_t)(rest / 3 > LEAST ? rest / 3 : LEAST);
-        clients = rest - rest / 3;
-    }
+    uint64_t clients = descriptors - http * each < PLENTY ? rest - rest / 3 : rest / 2,
+             engine = rest - clients;
+    ret.engine = (uint32_t)(engine < LEAST ? LEAST : engine < ENGINE_MOST ? engine : ENGINE_MOST);
     if (clients < LEAST)
         clients = LEAST;
     if (ret.redis > clients / 2)

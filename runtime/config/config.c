@@ -323,6 +323,12 @@ err_t config_check(const struct config *c, struct err *e)
             e, ERR_INVALID_ARGUMENT,
             "storage.background_jobs is %u: at least 3, or a flush can wait behind compactions",
             c->storage.background_jobs);
+    if (c->storage.memtable_bytes != 0 &&
+        (c->storage.memtable_bytes < 64 << 10 || c->storage.memtable_bytes > c->memory_bytes / 2))
+        return err_set(
+            e, ERR_INVALID_ARGUMENT,
+            "storage.memtable_bytes is %llu: write 0, or from 64KiB to half of memory_bytes",
+            (unsigned long long)c->storage.memtable_bytes);
     if (c->storage.disk_reserve_percent > 50)
         return err_set(e, ERR_INVALID_ARGUMENT, "storage.disk_reserve_percent is %u: write 0 to 50",
                        c->storage.disk_reserve_percent);

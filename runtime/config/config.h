@@ -105,7 +105,7 @@ struct config_memory config_divide_memory(const struct config *config);
 /* How the file descriptors of the process are divided. The rest is for the log, connections to other stores and the
  * console. */
 struct config_descriptors {
-    uint32_t engine;      /* data files that RocksDB may keep open; 0: all of them */
+    uint32_t engine;      /* data files that RocksDB may keep open */
     uint32_t connections; /* connections of clients: limits.connections_max, or fewer */
     uint32_t http;        /* connections of the HTTP server: config_http_connections(), or fewer */
     uint32_t redis;       /* connections of Redis clients: redis.connections_max, or fewer */

@@ -171,14 +171,14 @@ TEST(config_divide_descriptors_leaves_some_for_everybody)
 {
     struct config c = valid_config();
     struct config_descriptors shares = config_divide_descriptors(&c, /* no limit */ 0);
-    CHECK_EQ(shares.engine, 0);
+    CHECK_EQ(shares.engine, 65536);
     CHECK_EQ(shares.connections, 10000);
     for (uint64_t limit = 512; limit <= 1 << 20; limit *= 2) {
         shares = config_divide_descriptors(&c, limit);
         CHECK(shares.connections >= 100 && shares.connections <= 10000);
         /* at least 256 are left for the log, other stores, HTTP and the console */
         CHECK(shares.connections + shares.engine + 256 <= limit);
-        CHECK(shares.engine >= 64 || limit >= 16384);
+        CHECK(shares.engine >= 64);
     }
     c.limits.connections_max = 5;
     CHECK_EQ(config_divide_descriptors(&c, 1024).connections, 5);

@@ -23,6 +23,7 @@ struct storage_config node_storage_config(const struct node_options *o)
     struct config_memory memory = config_divide_memory(o->config);
     /* A gateway needs only a small log: it holds no entries, only an upper bound of the gateway's HLC stamps. */
     bool gateway = config_is_gateway(o->config);
+    uint64_t chosen = o->config->storage.memtable_bytes;
     return (struct storage_config){
         .path = o->config->data_dir,
         .engine = o->engine,
@@ -30,6 +31,7 @@ struct storage_config node_storage_config(const struct node_options *o)
                                                                           : memory.block_cache,
                            .memtable_bytes =
                                o->memtable_bytes != 0 ? o->memtable_bytes : memory.memtables,
+                           .file_bytes = chosen < ENGINE_MEMTABLE_BYTES ? chosen : 0,
                            .background_jobs = o->config->storage.background_jobs,
                            .open_files_max =
                                config_divide_descriptors(o->config, o->descriptors).engine },

@@ -267,7 +267,12 @@ static void add_storage(const struct node *n, const struct metrics_sink *s)
     gauge(s, "flotilla_engine_background_errors",
           "failed flushes and compactions: above 0 the node exits",
           (double)v->engine.background_errors);
-    gauge(s, "flotilla_engine_stalled", "1 while the engine delays writes", v->engine.stalled);
+    counter(s, "flotilla_engine_flushes_total", "flushes of the memtables", v->engine.flushes);
+    gauge(s, "flotilla_engine_levels", "levels of the LSM tree that are in use", v->engine.levels);
+    gauge(s, "flotilla_engine_compaction_debt",
+          "above 0 writes are throttled, at 1 they get SERVER_IS_BUSY",
+          (double)v->engine.debt / ENGINE_DEBT_MAX);
+    gauge(s, "flotilla_engine_stalled", "1 while the engine delays writes", v->engine.debt > 0);
     const struct env_budget *budget = storage_budget(n->store);
     gauge(s, "flotilla_background_slowdown", "how much background work yields to requests: 1 to 8",
           env_budget_slowdown(budget, ENV_SLOWDOWN_MAX));
