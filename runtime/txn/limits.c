@@ -21,6 +21,7 @@ const struct txn_limits txn_limits_default = {
               .range_bytes = 16 << 20 },
     .sweep = { .agenda_bytes = 32 << 20,
                .soon_ms = 30000,
+               .span_rows = 32,
                .batch_keys = TXN_SWEEP_KEYS_MAX,
                .batch_bytes = 32 << 10,
                .page_bytes = 256 << 10,

@@ -29,6 +29,7 @@ struct txn_limits {
     struct {
         uint32_t agenda_bytes;
         uint32_t soon_ms;     /* keys that are due later are left to a scan */
+        uint32_t span_rows;   /* side rows that a scan reads to find one such key */
         uint32_t batch_keys;  /* of one TXN_SWEEP; at most TXN_SWEEP_KEYS_MAX */
         uint32_t batch_bytes; /* must fit into the smallest log entry */
         uint32_t page_bytes;  /* of side rows */

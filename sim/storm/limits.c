@@ -136,6 +136,7 @@ void limits_draw_txn(struct prng *prng, struct txn_limits *ret)
     ret->call.lean_bytes = !is_full && prng_chance(&p, 1, 4) ? 1 : UINT32_MAX;
     draw(&p, &ret->call.idle_ms, 2000, 60000);
     draw(&p, &ret->reply.whole_bytes, 16, 1024);
+    draw(&p, &ret->sweep.span_rows, 1, 4);
 }
 
 void limits_draw_procedures(struct prng *prng, struct config *config)

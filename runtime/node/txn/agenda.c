@@ -22,9 +22,9 @@ void agenda_free(struct agenda *a)
     map_free(&a->leases);
 }
 
-void agenda_part_init(struct agenda_part *p, struct agenda *a)
+void agenda_part_init(struct agenda_part *p, struct agenda *a, struct spans *spans)
 {
-    *p = (struct agenda_part){ .agenda = a };
+    *p = (struct agenda_part){ .agenda = a, .spans = spans };
     map_init(&p->keys, a->leases.seed);
 }
 
@@ -138,7 +138,7 @@ void agenda_lease_read(struct agenda_lease *lease, bool has_ended, uint64_t agai
         entry->action = has_ended ? AGENDA_LEASE_ENDED : AGENDA_NOTHING;
         agenda_postpone(entry, 0);
         if (!has_ended)
-            entry->part->rescan = 0;
+            spans_note(entry->part->spans, entry->key, /* due */ 0);
     }
     lease_free(lease);
 }
@@ -212,10 +212,17 @@ static bool deserves_entry(const struct agenda *a, const struct txn_change *key,
            (key->due <= now + hlc_pack(a->soon_ms, 0) && a->timed_bytes < a->bytes_max);
 }
 
+uint64_t agenda_lookahead_ms(const struct agenda *a)
+{
+    uint64_t most = a->soon_ms - a->lead_ms;
+    return a->timed_bytes < a->bytes_max ? most - most * a->timed_bytes / a->bytes_max : 0;
+}
+
 static void leave_to_scan(struct agenda_part *p, const struct txn_change *key)
 {
-    uint64_t due = is_leased(key) ? 0 : key->due;
-    p->rescan = due < p->rescan ? due : p->rescan;
+    uint64_t due = is_leased(key) ? 0 : key->due, lead = hlc_pack(p->agenda->lead_ms, 0);
+    if (due != UINT64_MAX)
+        spans_note(p->spans, key->key, due > lead ? due - lead : 0);
 }
 
 void agenda_changed(struct agenda_part *p, const struct txn_change *key, uint64_t now)
@@ -232,12 +239,12 @@ void agenda_changed(struct agenda_part *p, const struct txn_change *key, uint64_
         add(p, &(struct txn_change){ .key = key->key })->action = AGENDA_NOTHING;
 }
 
+/* An entry without an action may be older than the scan, which has cleared the key's span. */
 void agenda_found(struct agenda_part *p, const struct txn_change *key, uint64_t now)
 {
-    if (map_get(&p->keys, key->key) != NULL)
-        return;
-    if (key->due <= now || is_leased(key) || deserves_entry(p->agenda, key, now))
+    const struct agenda_entry *old = map_get(&p->keys, key->key);
+    if (old == NULL && (key->due <= now || is_leased(key) || deserves_entry(p->agenda, key, now)))
         add(p, key);
-    else
+    else if (old == NULL || old->action == AGENDA_NOTHING)
         leave_to_scan(p, key);
 }

@@ -2,10 +2,10 @@
  *
  *   applied changes ---.                 .--> entries, by due stamp: locks, keys with a lease, keys that are due soon
  *                       >--- a part ----<
- *   pages of side rows -'                '--> `rescan`: when the first of all other keys is due
+ *   pages of side rows -'                '--> spans (spans.h): where and when all other keys are due
  *
  * 1. Each key with a side row has an entry, or is being swept, or a running scan will reach it, or it is not due before
- *    `rescan`.
+ *    its span.
  * 2. An entry has its key's newest state. A page may be older than a change, so it replaces no entry, and while a page
  *    is read every change leaves one.
  * 3. If the keys with leases do not fit, they take turns: those of a living lease make room, and a scan finds them
@@ -15,11 +15,13 @@
 #include "base/heap.h"
 #include "base/list.h"
 #include "base/map.h"
+#include "spans.h"
 #include "txn/change.h"
 
 struct agenda {
     size_t bytes_max; /* for each of the next two; locks and one page for each part may exceed it */
     uint32_t soon_ms;
+    uint32_t lead_ms; /* a scan looks for a key so long before it is due */
     size_t timed_bytes, leased_bytes;
     struct map leases;
     struct list queue; /* leases that are not being read; the first is read next */
@@ -29,8 +31,8 @@ struct agenda_part {
     struct agenda *agenda;
     struct map keys;
     struct heap entries;
-    uint64_t rescan; /* a stamp. The sweeper sets it to UINT64_MAX when it begins a scan */
-    bool reading;    /* the sweeper sets it while a page is read */
+    struct spans *spans; /* borrowed */
+    bool reading;        /* the sweeper sets it while a page is read */
 };
 
 struct agenda_entry {
@@ -56,13 +58,15 @@ struct agenda_lease {
 
 void agenda_init(struct agenda *a, uint64_t seed, size_t bytes_max, uint32_t soon_ms);
 void agenda_free(struct agenda *a); /* after its parts, and when no lease is being read */
-void agenda_part_init(struct agenda_part *p, struct agenda *a);
+void agenda_part_init(struct agenda_part *p, struct agenda *a, struct spans *spans);
 void agenda_part_free(struct agenda_part *p);
 
 /* These take a key's state: from an applied change, or from a page. `now` is a stamp. */
 void agenda_changed(struct agenda_part *p, const struct txn_change *key, uint64_t now);
 void agenda_found(struct agenda_part *p, const struct txn_change *key, uint64_t now);
 bool agenda_has_room_for_page(const struct agenda *a);
+/* Returns how far a scan should look ahead: the less room there is for entries, the smaller a part of `soon_ms`. */
+uint64_t agenda_lookahead_ms(const struct agenda *a);
 
 /* Returns the first entry that is due; NULL: none. The caller postpones it, or takes it out and later calls free(). */
 struct agenda_entry *agenda_due(const struct agenda_part *p, uint64_t now);

@@ -31,21 +31,25 @@ enum {
 /* The keys of one namespace in one region, while term, epoch and pause stay the same. */
 struct range {
     struct node_sweeper *sweeper;
-    struct list link;
-    uint64_t id[2]; /* region, namespace */
+    struct list link, turn; /* in `ranges` and `waiting` */
+    uint64_t id[2];         /* region, namespace */
     uint64_t term, version, seen_at;
     uint32_t ns, retention_s;
     struct pd_paused_state pause;
     struct buf start, end; /* user keys; an empty end: none */
+    struct spans spans;
     struct agenda_part agenda;
     struct txn_timers_part timers;
     uint64_t until;     /* entries that are due up to this stamp are being swept */
     uint64_t caught_up; /* the last stamp at which nothing was due, and no scan was running */
     bool busy;          /* with a struct task */
     bool is_behind;     /* its last batch was full */
-    bool scanning;      /* `next` is where the scan continues */
-    struct buf next;
-    uint64_t scan_at; /* env_now() before which no scan begins */
+    struct {
+        struct buf runs;     /* of spans_begin_scan() */
+        struct bytes unread; /* the rest of `runs`; empty: no scan is running */
+        struct buf next;     /* where the first of these continues; empty: at its start */
+        uint64_t not_before; /* env_now() */
+    } scan;
 };
 
 /* Reads a page of side rows, or writes a TXN_SWEEP. */
@@ -54,8 +58,9 @@ struct task {
     struct buf
         bytes; /* the page: a list of keys and rows with their lengths; or the body of the command */
     struct env_job job;
+    struct bytes unread; /* with `next`: the state of the scan after the page */
     struct buf next;
-    bool more;
+    struct buf ops;
     struct command command;
     struct bytes body;
     uint64_t began; /* a stamp */
@@ -71,12 +76,14 @@ struct node_sweeper {
     struct env_timer pause; /* while it runs, ranges that are behind wait */
     struct env_lane *lane;  /* NULL until there is a range */
     struct agenda agenda;
+    struct spans_budget spans;
     struct txn_timers timers;
     struct txn_trim trim;
     struct map by_id;
-    struct list ranges; /* the one that has waited longest for a task is first */
-    uint64_t looked_at; /* env_now() */
-    uint64_t now;       /* the stamp at the last tick */
+    struct list ranges;
+    struct list waiting; /* ranges that may have work, in the order of their turns */
+    uint64_t looked_at;  /* env_now() */
+    uint64_t now;        /* the stamp at the last tick */
     unsigned busy, lease_reads;
     unsigned busy_behind; /* the part of `busy` that the slowdown limits */
     bool stopped;
@@ -101,7 +108,9 @@ static void range_free(struct range *r)
 {
     buf_free(&r->start);
     buf_free(&r->end);
-    buf_free(&r->next);
+    buf_free(&r->scan.runs);
+    buf_free(&r->scan.next);
+    spans_free(&r->spans);
     free(r);
 }
 
@@ -110,6 +119,7 @@ static void range_end(struct range *r)
 {
     map_remove(&r->sweeper->by_id, bytes_from(r->id, sizeof r->id));
     list_remove(&r->link);
+    list_remove(&r->turn);
     agenda_part_free(&r->agenda);
     txn_timers_part_free(&r->timers);
     if (!r->busy)
@@ -138,8 +148,10 @@ static struct range *range_new(struct node_sweeper *s, const struct region_info 
     append_boundary(&r->start, region->start, ns->id);
     if (!region->end_unbounded)
         append_boundary(&r->end, region->end, ns->id);
-    agenda_part_init(&r->agenda, &s->agenda);
-    txn_timers_part_init(&r->timers, &s->timers, ns->id);
+    spans_init(&r->spans, &s->spans, buf_bytes(&r->start));
+    agenda_part_init(&r->agenda, &s->agenda, &r->spans);
+    txn_timers_part_init(&r->timers, &s->timers, ns->id, &r->spans);
+    list_init(&r->turn);
     list_init(&r->link);
     list_push_back(&s->ranges, &r->link);
     must(map_put(&s->by_id, bytes_from(r->id, sizeof r->id), r, NULL));
@@ -245,40 +257,37 @@ static struct task *task_new(struct range *r)
     r->busy = true;
     r->sweeper->busy++;
     r->sweeper->busy_behind += r->is_behind;
-    list_remove(&r->link);
-    list_push_back(&r->sweeper->ranges, &r->link);
     return t;
 }
 
 /* Gives the ranges their turns, until enough of them are busy. */
 static void work_all(struct node_sweeper *s)
 {
-    struct list *node = s->ranges.next;
-    for (size_t left = s->by_id.count; left > 0 && s->busy < s->txn->limits->sweep.busy; left--) {
-        struct range *r = container_of(node, struct range, link);
-        node = node->next;
-        if (!r->busy)
-            work(r);
+    list_for_each_safe(node, &s->waiting) {
+        if (s->busy >= s->txn->limits->sweep.busy)
+            return;
+        work(container_of(node, struct range, turn));
     }
 }
 
-/* After a failure, a new scan finds what the task has left undone. Only a failure can come from inside work(). */
+/* After a failure, the range waits for the next tick. Only a failure can come from inside work(). */
 static void task_end(struct task *t, bool succeeded)
 {
     struct range *r = t->range;
     struct node_sweeper *s = r->sweeper;
     buf_free(&t->bytes);
     buf_free(&t->next);
+    buf_free(&t->ops);
     free(t);
     r->busy = false;
     s->busy--;
     s->busy_behind -= r->is_behind;
-    if (!succeeded)
-        r->agenda.rescan = 0;
-    if (!list_linked(&r->link))
+    if (!list_linked(&r->link)) {
         range_free(r);
-    else if (succeeded)
+    } else if (succeeded) {
+        list_push_back(&s->waiting, &r->turn);
         work_all(s);
+    }
 }
 
 /* ---- Scanning ---- */
@@ -299,18 +308,31 @@ static void read_page(struct env_job *job)
 {
     struct task *t = container_of(job, struct task, job);
     const struct range *r = t->range;
-    struct storage_scan scan = { .ns = r->ns,
-                                 .start = buf_bytes(&r->next),
-                                 .end = r->end.len > 0 ? buf_bytes(&r->end) : (struct bytes){ 0 },
-                                 .limit = UINT32_MAX,
-                                 .limit_bytes =
-                                     r->sweeper->txn->limits->sweep.page_bytes / t->slowdown + 1 };
-    t->write.rc = storage_scan(r->sweeper->node->store, &scan, add_to_page, t, &t->more, &t->next,
-                               &t->write.error);
-    if (t->write.rc == ERR_DATA_LOSS) { /* the keys behind a hole expire all the same */
-        t->more = storage_skip_hole(r->sweeper->node->store, &scan, &t->next);
-        t->write.rc = ERR_OK;
+    struct storage *store = r->sweeper->node->store;
+    size_t room = r->sweeper->txn->limits->sweep.page_bytes / t->slowdown + 1;
+    struct bytes runs = t->unread = r->scan.unread, next = buf_bytes(&r->scan.next), start, end;
+    while (t->bytes.len < room && spans_take_run(&runs, &start, &end)) {
+        struct storage_scan scan = { .ns = r->ns,
+                                     .start = bytes_compare(next, start) > 0 ? next : start,
+                                     .end = end.len > 0 ? end : (struct bytes){ 0 },
+                                     .limit = UINT32_MAX,
+                                     .limit_bytes = room - t->bytes.len };
+        bool more;
+        t->write.rc = storage_scan(store, &scan, add_to_page, t, &more, &t->next, &t->write.error);
+        if (t->write.rc == ERR_DATA_LOSS) { /* the keys behind a hole expire all the same */
+            more = storage_skip_hole(store, &scan, &t->next);
+            t->write.rc = ERR_OK;
+        }
+        if (t->write.rc != ERR_OK || more)
+            return;
+        t->unread = runs;
     }
+}
+
+static bool take_from_page(struct bytes *page, struct bytes *key, struct bytes *row)
+{
+    uint32_t len;
+    return txn_take_key(page, key) && take_u32(page, &len) && take_bytes(page, len, row);
 }
 
 static void note_page(struct range *r, struct bytes page)
@@ -319,8 +341,11 @@ static void note_page(struct range *r, struct bytes page)
     uint64_t damaged = 0, now = region_hlc(n->regions);
     struct bytes key, row;
     struct txn_side side;
-    uint32_t len;
-    while (txn_take_key(&page, &key) && take_u32(&page, &len) && take_bytes(&page, len, &row)) {
+    struct spans_cursor cursor = { 0 };
+    spans_split(&r->spans, buf_bytes(&r->scan.next));
+    for (struct bytes rest = page; take_from_page(&rest, &key, &row);)
+        spans_pass(&r->spans, &cursor, key);
+    while (take_from_page(&page, &key, &row)) {
         if (!txn_side_decode(row, &side)) {
             damaged++;
             continue;
@@ -346,32 +371,41 @@ static void page_read(struct env_job *job)
     struct task *t = container_of(job, struct task, job);
     struct range *r = t->range;
     struct node *n = r->sweeper->node;
+    buf_free(&r->scan.next);
+    r->scan.next = buf_take(&t->next);
+    r->scan.unread = t->write.rc == ERR_OK ? t->unread : (struct bytes){ 0 };
+    r->scan.not_before = env_now(n->env) + pause_ns(r->sweeper);
     if (list_linked(&r->link)) {
         note_page(r, buf_bytes(&t->bytes));
         txn_timers_end_page(&r->timers);
     }
-    if (t->write.rc != ERR_OK)
+    if (t->write.rc != ERR_OK) {
         logger_warn(n->log, "the keys that may expire could not be read",
                     logger_err(&t->write.error));
+        spans_free(&r->spans); /* the next scan reads all rows */
+        spans_init(&r->spans, &r->sweeper->spans, buf_bytes(&r->start));
+    }
     r->agenda.reading = false;
-    r->scanning = t->write.rc == ERR_OK && t->more;
-    r->scan_at = env_now(n->env) + pause_ns(r->sweeper);
-    buf_free(&r->next);
-    r->next = buf_take(&t->next);
+    if (r->scan.unread.len == 0) {
+        spans_end_scan(&r->spans);
+        buf_free(&r->scan.runs);
+        buf_free(&r->scan.next);
+    }
     task_end(t, t->write.rc == ERR_OK);
 }
 
 static void scan_if_needed(struct range *r, uint64_t now)
 {
     struct node_sweeper *s = r->sweeper;
-    bool is_needed = r->agenda.rescan <= now || txn_timers_need_scan(&r->timers, now);
-    if (!r->scanning && is_needed && r->scan_at <= env_now(s->node->env)) {
-        r->scanning = true;
-        r->agenda.rescan = r->timers.agenda.rescan = UINT64_MAX;
-        buf_clear(&r->next);
-        must_append(&r->next, buf_bytes(&r->start));
+    if (r->scan.unread.len == 0 && r->spans.due <= now &&
+        r->scan.not_before <= env_now(s->node->env)) {
+        uint64_t keys_ms = agenda_lookahead_ms(&s->agenda),
+                 timers_ms = agenda_lookahead_ms(&s->timers.agenda);
+        spans_begin_scan(&r->spans, now + hlc_pack(keys_ms < timers_ms ? keys_ms : timers_ms, 0),
+                         buf_bytes(&r->end), &r->scan.runs);
+        r->scan.unread = buf_bytes(&r->scan.runs);
     }
-    if (!r->scanning || !agenda_has_room_for_page(&s->agenda) ||
+    if (r->scan.unread.len == 0 || !agenda_has_room_for_page(&s->agenda) ||
         !txn_timers_have_room_for_page(&r->timers, now))
         return;
     struct task *t = task_new(r);
@@ -382,7 +416,7 @@ static void scan_if_needed(struct range *r, uint64_t now)
 
 /* ---- Sweeping ---- */
 
-/* If the clock was set back, the keys were not due for the entry. */
+/* If the clock was set back, the keys were not due for the entry. A scan finds those that may be left. */
 static void swept(struct region_write *w)
 {
     struct task *t = container_of(w, struct task, write);
@@ -392,7 +426,11 @@ static void swept(struct region_write *w)
         if (t->range->is_behind && !env_timer_active(&s->pause))
             env_timer_start(s->node->env, &s->pause, pause);
     }
-    task_end(t, w->rc == ERR_OK && w->hlc >= t->began);
+    bool succeeded = w->rc == ERR_OK && w->hlc >= t->began;
+    struct txn_op op;
+    for (struct bytes ops = buf_bytes(&t->ops); !succeeded && txn_take_op(&ops, &op);)
+        spans_note(&t->range->spans, op.key, /* due */ 0);
+    task_end(t, succeeded);
 }
 
 static int compare_entries(const void *left, const void *right)
@@ -406,22 +444,20 @@ static void sweep(struct range *r, struct agenda_entry **entries, size_t count, 
 {
     struct node *n = r->sweeper->node;
     struct task *t = task_new(r);
-    struct buf ops = { 0 };
     qsort(entries, count, sizeof(void *), compare_entries);
     for (size_t i = 0; i < count; i++) {
         struct txn_op op = { .key = entries[i]->key, .number = entries[i]->version };
         if (entries[i]->action == AGENDA_LEASE_ENDED)
             op.check = TXN_CHECK_VERSION;
-        txn_put_op(&ops, &op);
+        txn_put_op(&t->ops, &op);
         free(entries[i]);
     }
     struct txn_step step = { .kind = TXN_SWEEP,
                              .retention_s = r->retention_s,
                              .keeps_history = node_txn_history_s(r->sweeper->txn, r->ns) != 0,
-                             .ops = buf_bytes(&ops) };
+                             .ops = buf_bytes(&t->ops) };
     t->command.namespace_id = r->ns;
     must(command_make_txn(&t->command, &step, &t->bytes, NULL));
-    buf_free(&ops);
     t->body = buf_bytes(&t->bytes);
     t->began = now;
     t->write = (struct region_write){ .commands = &t->command,
@@ -460,6 +496,7 @@ static void work(struct range *r)
     if (r->is_behind &&
         (env_timer_active(&s->pause) || s->busy_behind * slowdown >= limits->sweep.busy))
         return;
+    list_remove(&r->turn);
     while (count * slowdown < limits->sweep.batch_keys &&
            bytes * slowdown < limits->sweep.batch_bytes &&
            (entry = agenda_due(&r->agenda, r->until)) != NULL) {
@@ -483,7 +520,7 @@ static void work(struct range *r)
         return;
     }
     r->until = s->now;
-    r->caught_up = r->scanning ? r->caught_up : s->now;
+    r->caught_up = r->scan.unread.len > 0 ? r->caught_up : s->now;
     scan_if_needed(r, s->now);
 }
 
@@ -534,6 +571,11 @@ static void tick(struct env_timer *timer)
     s->now = region_hlc(s->node->regions);
     txn_release_expired(s->txn);
     read_leases(s);
+    list_for_each_safe(node, &s->ranges) {
+        struct range *r = container_of(node, struct range, link);
+        if (!r->busy && !list_linked(&r->turn))
+            list_push_back(&s->waiting, &r->turn);
+    }
     work_all(s);
     env_timer_start(env, timer, pause_ns(s) / (list_empty(&s->ranges) ? 2 : 10));
 }
@@ -544,6 +586,8 @@ struct node_sweeper *node_sweeper_new(struct node *n, struct node_txn *txn)
     uint64_t seed = storage_ident(n->store)->incarnation; /* unknown to clients */
     *s = (struct node_sweeper){ .node = n,
                                 .txn = txn,
+                                .spans = { .bytes_max = txn->limits->sweep.agenda_bytes,
+                                           .rows = txn->limits->sweep.span_rows },
                                 .observer.changed = changed,
                                 .timer.fire = tick,
                                 .pause.fire = pause_ended };
@@ -553,6 +597,7 @@ struct node_sweeper *node_sweeper_new(struct node *n, struct node_txn *txn)
     txn_trim_init(&s->trim, txn, seed);
     map_init(&s->by_id, seed);
     list_init(&s->ranges);
+    list_init(&s->waiting);
     region_observe(n->regions, &s->observer);
     env_timer_start(n->env, &s->timer, pause_ns(s) / 2);
     return s;

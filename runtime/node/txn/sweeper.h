@@ -5,8 +5,10 @@
  *   a lock is past its deadline                                      node_txn_resolve()
  *   a timer is due                                                   timers.h
  *
- * It scans the side rows when it begins to lead a range, and then follows the applied changes (agenda.h). It has no
- * durable state. It leaves a namespace alone while that is restored: a primary or a lease may not have arrived yet.
+ * It scans all side rows when it begins to lead a range, and then follows the applied changes (agenda.h). Later scans
+ * read only the rows around due keys (spans.h). It has no durable state.
+ *
+ * It leaves a namespace alone while that is restored: a primary or a lease may not have arrived yet.
  * In a paused namespace (pd/paused.h) it starts no timers, and in a still one it only resolves locks. */
 #pragma once
 

@@ -1,4 +1,5 @@
-/* How the sweeper follows the governor. The test takes the place of the regions: region N has all of namespace N. */
+/* How the sweeper follows the governor, and how much it reads. The test takes the place of the regions: region N has
+ * all of namespace N. */
 #include "sweeper.h"
 
 #include "base/codec.h"
@@ -10,7 +11,7 @@
 #include "txn/step.h"
 #include "txn_int.h"
 
-enum { REGIONS = 2 };
+enum { REGIONS = 2, SESSIONS = 50000, DAY_S = 86400 };
 
 static struct {
     struct sim_disk *disk;
@@ -25,6 +26,11 @@ static struct {
     struct region_write *writes[REGIONS + 1]; /* that run, by region */
     unsigned slowdown, resolves;
     uint32_t stored, found; /* overdue keys of region 1 that only a scan finds */
+    struct txn_limits limits;
+    struct {
+        uint64_t expires[SESSIONS]; /* 0: there is no row */
+        unsigned read, swept, failing_scans;
+    } sessions; /* the keys of region 2: their numbers, big-endian */
 } t;
 
 #pragma GCC diagnostic ignored "-Wmissing-prototypes"
@@ -88,19 +94,60 @@ const struct storage_ident *__wrap_storage_ident(const struct storage *store)
     return &t.ident;
 }
 
+static uint32_t session_at(struct bytes boundary)
+{
+    uint8_t key[4] = { 0 }, *at = key;
+    put_bytes(&at, boundary);
+    return load_u32_be(key);
+}
+
+static err_t scan_sessions(const struct storage_scan *scan,
+                           err_t (*row)(void *, struct bytes, uint64_t, struct bytes), void *user,
+                           bool *more, struct buf *next)
+{
+    uint32_t end = scan->end.data != NULL ? session_at(scan->end) : SESSIONS;
+    size_t bytes = 0;
+    *more = false;
+    for (uint32_t i = session_at(scan->start); i < end; i++) {
+        struct txn_side side = {
+            .row = { .version = 1, .changed = 1, .expires = t.sessions.expires[i], .live = true }
+        };
+        struct buf stored = { 0 };
+        uint8_t key[4];
+        if (side.row.expires == 0)
+            continue;
+        store_u32_be(key, i);
+        *more = bytes >= scan->limit_bytes;
+        if (*more)
+            return buf_append(next, bytes_from(key, 4));
+        txn_side_encode(&side, &stored);
+        CHECK_EQ(row(user, bytes_from(key, 4), 0, buf_bytes(&stored)), ERR_OK);
+        bytes += stored.len;
+        t.sessions.read++;
+        buf_free(&stored);
+    }
+    return ERR_OK;
+}
+
 err_t __wrap_storage_scan(struct storage *store, const struct storage_scan *scan,
                           err_t (*row)(void *user, struct bytes key, uint64_t version,
                                        struct bytes value),
                           void *user, bool *more, struct buf *next, struct err *e)
 {
+    if (scan->ns == 2 && t.sessions.failing_scans > 0) {
+        t.sessions.failing_scans--;
+        return err_set(e, ERR_UNAVAILABLE, "the disk has failed");
+    }
+    if (scan->ns == 2)
+        return scan_sessions(scan, row, user, more, next);
     struct buf side = { 0 };
     txn_side_encode(
         &(struct txn_side){ .row = { .version = 1, .changed = 1, .expires = 1, .live = true } },
         &side);
-    for (int i = 0; i < TXN_SWEEP_KEYS_MAX && scan->ns == 1 && t.found < t.stored; i++, t.found++)
+    for (int i = 0; i < TXN_SWEEP_KEYS_MAX && t.found < t.stored; i++, t.found++)
         CHECK_EQ(row(user, bytes_from(&t.found, sizeof t.found), 0, buf_bytes(&side)), ERR_OK);
     buf_free(&side);
-    *more = scan->ns == 1 && t.found < t.stored;
+    *more = t.found < t.stored;
     return ERR_OK;
 }
 
@@ -132,7 +179,8 @@ static void begin_with_rows(unsigned slowdown, uint32_t stored)
                                         .mode = { .kind = MODE_TXN, .retention_s = 60 } };
     t.metadata = (struct pd_metadata){ .namespaces = t.namespaces, .namespace_count = REGIONS };
     t.node.env = sim_world_env(t.world);
-    t.txn = (struct node_txn){ .node = &t.node, .limits = &txn_limits_default };
+    t.limits = txn_limits_default;
+    t.txn = (struct node_txn){ .node = &t.node, .limits = &t.limits };
     list_init(&t.txn.reservations);
     t.sweeper = node_sweeper_new(&t.node, &t.txn);
     sim_world_run_for(t.world, 2 * SECOND);
@@ -272,5 +320,114 @@ TEST(a_still_namespace_only_resolves_locks_until_it_is_resumed)
     t.found = 0;
     sim_world_run_for(t.world, 2 * SECOND);
     CHECK_EQ(end_sweep(1), 3);
+    end();
+}
+
+/* ---- What expiry reads ---- */
+
+static void put_session(uint32_t i, uint64_t ttl_s)
+{
+    uint8_t key[4];
+    uint64_t now = __wrap_region_hlc(NULL), due = now + hlc_pack(ttl_s * 1000, 0);
+    store_u32_be(key, i);
+    t.sessions.expires[i] = due;
+    t.observer->changed(
+        t.observer, 2,
+        &(struct txn_change){
+            .ns = 2, .key = bytes_from(key, 4), .version = 1, .stamp = now, .due = due });
+}
+
+/* Ends each sweep with `rc`, and checks that it comes on time. */
+static void run_sessions(unsigned seconds, err_t rc)
+{
+    t.sessions.read = t.sessions.swept = 0;
+    for (unsigned i = 0; i < seconds * 10; i++) {
+        sim_world_run_for(t.world, 100 * MS);
+        struct txn_step step;
+        uint64_t now = __wrap_region_hlc(NULL);
+        if (t.writes[2] == NULL)
+            continue;
+        CHECK(txn_step_decode(t.writes[2]->commands->value, &step));
+        for (struct txn_op op; rc == ERR_OK && txn_take_op(&step.ops, &op); t.sessions.swept++) {
+            uint64_t *expires = &t.sessions.expires[session_at(op.key)];
+            CHECK(*expires <= now && now < *expires + hlc_pack(5000, 0));
+            *expires = 0;
+        }
+        t.writes[2]->rc = rc;
+        end_sweep(2);
+    }
+}
+
+/* After 100 s, one of the first `brief` sessions ends each second. They are scattered among the others. */
+static void begin_sessions(uint32_t brief)
+{
+    begin(/* slowdown */ 1);
+    for (uint32_t i = 0; i < SESSIONS; i++)
+        put_session(i * 7919 % SESSIONS, i < brief ? 100 + i : DAY_S);
+    run_sessions(10, ERR_OK);
+    CHECK_EQ(t.sessions.read, SESSIONS);
+}
+
+static void restart(void)
+{
+    node_sweeper_stop(t.sweeper);
+    node_sweeper_free(t.sweeper);
+    t.sweeper = node_sweeper_new(&t.node, &t.txn);
+    run_sessions(2, ERR_OK);
+}
+
+TEST(an_expiry_reads_one_span_also_after_a_restart)
+{
+    begin_sessions(/* brief */ 200);
+    run_sessions(190, ERR_OK);
+    CHECK(t.sessions.swept == 100 && t.sessions.read <= 130 * t.limits.sweep.span_rows);
+    restart();
+    unsigned swept = t.sessions.swept;
+    run_sessions(200, ERR_OK);
+    CHECK(swept + t.sessions.swept == 100 && t.sessions.read <= 100 * t.limits.sweep.span_rows);
+    end();
+}
+
+TEST(renewed_sessions_are_read_less_often_than_they_are_written)
+{
+    unsigned read = 0, swept = 0;
+    begin_sessions(/* brief */ 0);
+    for (uint32_t round = 0; round < 10; round++) { /* each leaves out ten more */
+        for (uint32_t i = round * 10; i < SESSIONS; i++)
+            put_session(i * 7919 % SESSIONS, 450 + i % 10 * 5);
+        run_sessions(100, ERR_OK);
+        read += t.sessions.read;
+        swept += t.sessions.swept;
+    }
+    CHECK(swept == 60 && read < 3 * SESSIONS);
+    end();
+}
+
+TEST(spans_get_longer_when_memory_is_short)
+{
+    begin_sessions(/* brief */ 20);
+    t.limits.sweep.agenda_bytes = 8 << 10; /* for 370 spans */
+    restart();
+    run_sessions(200, ERR_OK);
+    CHECK_EQ(t.sessions.swept, 20);
+    CHECK(t.sessions.read > 20 * SESSIONS / 370 && t.sessions.read < SESSIONS / 2);
+    end();
+}
+
+TEST(a_failed_sweep_rereads_only_the_spans_of_its_keys)
+{
+    begin_sessions(/* brief */ 1);
+    run_sessions(92, ERR_UNAVAILABLE);
+    run_sessions(10, ERR_OK);
+    CHECK(t.sessions.swept == 1 && t.sessions.read <= t.limits.sweep.span_rows);
+    end();
+}
+
+TEST(a_failed_scan_loses_no_key)
+{
+    begin_sessions(/* brief */ 50);
+    t.sessions.failing_scans = 1;
+    run_sessions(200, ERR_OK);
+    CHECK(t.sessions.failing_scans == 0 && t.sessions.swept == 50);
     end();
 }

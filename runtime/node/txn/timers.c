@@ -55,9 +55,9 @@ static bool start_first(struct txn_timers *t, struct txn_timers_part *p, uint64_
         txn_put_key(&p->outdated, entry->key);
         agenda_postpone(entry, UINT64_MAX);
     } else {
+        if (is_timer)
+            spans_note(p->agenda.spans, entry->key, now);
         free(agenda_take(entry));
-        if (is_timer && again < p->agenda.rescan)
-            p->agenda.rescan = again;
     }
     reorder(t, p);
     return true;
@@ -117,20 +117,16 @@ void txn_timers_end_page(struct txn_timers_part *p)
     reorder(owner_of(p), p);
 }
 
-bool txn_timers_need_scan(const struct txn_timers_part *p, uint64_t now)
-{
-    return p->agenda.rescan <= now + hlc_pack(p->agenda.agenda->soon_ms / 4, 0);
-}
-
 bool txn_timers_have_room_for_page(const struct txn_timers_part *p, uint64_t now)
 {
     return !is_full(owner_of(p)) || agenda_due(&p->agenda, now) == NULL;
 }
 
-void txn_timers_part_init(struct txn_timers_part *p, struct txn_timers *t, uint32_t ns)
+void txn_timers_part_init(struct txn_timers_part *p, struct txn_timers *t, uint32_t ns,
+                          struct spans *spans)
 {
     *p = (struct txn_timers_part){ .ns = ns };
-    agenda_part_init(&p->agenda, &t->agenda);
+    agenda_part_init(&p->agenda, &t->agenda, spans);
 }
 
 void txn_timers_part_free(struct txn_timers_part *p)
@@ -147,6 +143,7 @@ void txn_timers_init(struct txn_timers *t, struct node_txn *txn, uint64_t seed)
 {
     *t = (struct txn_timers){ .txn = txn, .wake.fire = wake, .worked = region_background_worked };
     agenda_init(&t->agenda, seed, txn->limits->sweep.agenda_bytes, txn->limits->sweep.soon_ms);
+    t->agenda.lead_ms = t->agenda.soon_ms / 4; /* so that a scan does not make a timer late */
 }
 
 void txn_timers_free(struct txn_timers *t)

@@ -30,7 +30,8 @@ struct txn_timers_part {
 
 void txn_timers_init(struct txn_timers *t, struct node_txn *txn, uint64_t seed);
 void txn_timers_free(struct txn_timers *t); /* after its parts */
-void txn_timers_part_init(struct txn_timers_part *p, struct txn_timers *t, uint32_t ns);
+void txn_timers_part_init(struct txn_timers_part *p, struct txn_timers *t, uint32_t ns,
+                          struct spans *spans);
 void txn_timers_part_free(struct txn_timers_part *p);
 
 /* Takes a key's state, like agenda_changed() or, if it `is_found`, like agenda_found(). */
@@ -38,7 +39,5 @@ void txn_timers_note(struct txn_timers_part *p, const struct txn_change *key, bo
                      uint64_t now);
 /* Clears `agenda.reading`, after the page's keys were noted. */
 void txn_timers_end_page(struct txn_timers_part *p);
-/* True a while before the first timer without an entry is due, so that the scan does not make it late. */
-bool txn_timers_need_scan(const struct txn_timers_part *p, uint64_t now);
 /* False while the memory is used up, and timers of this part wait for their start. */
 bool txn_timers_have_room_for_page(const struct txn_timers_part *p, uint64_t now);

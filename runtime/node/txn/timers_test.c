@@ -14,6 +14,8 @@ static struct {
     struct node_txn txn;
     struct txn_timers timers;
     struct txn_timers_part parts[2];
+    struct spans_budget budget;
+    struct spans spans[2];
     unsigned room, runs; /* of run_timer() */
     char last;           /* key that it has got */
 } t;
@@ -59,16 +61,22 @@ static void begin(uint32_t agenda_bytes)
     t.room = 1000;
     txn_timers_init(&t.timers, &t.txn, /* seed */ 1);
     t.timers.worked = pause_as_long;
+    t.budget = (struct spans_budget){ .bytes_max = SIZE_MAX, .rows = 1 };
     for (uint32_t i = 0; i < 2; i++) {
-        txn_timers_part_init(&t.parts[i], &t.timers, /* ns */ i);
-        t.parts[i].agenda.rescan = UINT64_MAX;
+        txn_timers_part_init(&t.parts[i], &t.timers, /* ns */ i, &t.spans[i]);
+        spans_init(&t.spans[i], &t.budget, BYTES(""));
+        struct buf runs = { 0 };
+        spans_begin_scan(&t.spans[i], UINT64_MAX, BYTES(""), &runs);
+        buf_free(&runs);
     }
 }
 
 static void end(void)
 {
-    for (unsigned i = 0; i < 2; i++)
+    for (unsigned i = 0; i < 2; i++) {
         txn_timers_part_free(&t.parts[i]);
+        spans_free(&t.spans[i]);
+    }
     CHECK(t.timers.agenda.timed_bytes == 0 && !env_timer_active(&t.timers.wake));
     txn_timers_free(&t.timers);
     sim_world_close(t.world);
@@ -153,14 +161,13 @@ TEST(timers_that_are_far_off_or_do_not_fit_are_left_to_a_scan)
     begin(/* agenda_bytes */ 1);
     note(0, "a", in_ms(60000), /* is_found */ false);
     CHECK_EQ(t.timers.agenda.timed_bytes, 0);
-    CHECK(!txn_timers_need_scan(&t.parts[0], in_ms(50000)) &&
-          txn_timers_need_scan(&t.parts[0], in_ms(55000)));
+    CHECK(t.spans[0].due > in_ms(50000) && t.spans[0].due <= in_ms(55000));
     note(1, "b", in_ms(0), /* is_found */ true);
     note(1, "c", in_ms(0), /* is_found */ true);
     CHECK(!txn_timers_have_room_for_page(&t.parts[1], in_ms(0)) &&
           txn_timers_have_room_for_page(&t.parts[0], in_ms(0)));
     CHECK(runs_in(5) == 2 && t.timers.agenda.timed_bytes == 0);
-    CHECK(txn_timers_need_scan(&t.parts[1], in_ms(0)));
+    CHECK(t.spans[1].due <= in_ms(0));
     end();
 }
 
