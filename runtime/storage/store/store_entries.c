@@ -67,18 +67,13 @@ static bool is_full(const struct copying *copying, size_t entry_bytes)
             (copied_bytes > copying->max_bytes || entry_bytes > copying->max_bytes - copied_bytes));
 }
 
-/* Copies the entries of `part` from `batch` to `copying`. Sets `*full` if a limit of `copying` is reached.
- * ERR_DATA_LOSS: the batch does not have the record that the index of the log describes. */
+/* Copies the entries of `part` from its record `in` to `copying`. Sets `*full` if a limit of `copying` is reached.
+ * ERR_DATA_LOSS: it is not the record that the index of the log describes. */
 static err_t copy_part(struct copying *copying, uint64_t region, const struct part *part,
-                       struct bytes batch, bool *full, struct err *e)
+                       struct bytes in, bool *full, struct err *e)
 {
     struct wal_record record = { 0 };
-    struct bytes in = batch;
-    err_t rc = ERR_DATA_LOSS;
-    if (part->place.offset < batch.len) {
-        in = bytes_from(batch.data + part->place.offset, batch.len - part->place.offset);
-        rc = wal_format_take_record(&in, &record);
-    }
+    err_t rc = wal_format_take_record(&in, &record);
     if (rc != ERR_OK || record.kind != WAL_APPEND || record.region != region ||
         record.append.first != part->place.first ||
         record.append.first + record.append.count < part->first + part->count)
@@ -115,6 +110,17 @@ static void set_data_pointers(struct copying *copying)
     }
 }
 
+/* Returns how many bytes are worth one read: up to the first gap of a block between the records. */
+static size_t dense_bytes(const struct part *parts, uint32_t count, size_t max)
+{
+    size_t start = parts[0].place.extent.offset, end = start;
+    for (uint32_t i = 0; i < count && parts[i].place.segment == parts[0].place.segment &&
+                         parts[i].place.extent.offset < end + WAL_BLOCK;
+         i++)
+        end = parts[i].place.extent.offset + parts[i].place.extent.bytes;
+    return end - start < max ? end - start : max;
+}
+
 err_t storage_entries(struct storage *store, uint64_t region, raft_index lo, raft_index hi,
                       size_t max_bytes, uint32_t cap, struct buf *bytes, struct raft_ent *ents,
                       uint32_t *n, struct err *e)
@@ -128,18 +134,17 @@ err_t storage_entries(struct storage *store, uint64_t region, raft_index lo, raf
     if (rc != ERR_OK)
         return err_set(e, rc, "entry %" PRIu64 " of region %" PRIu64 " is not in the log", lo,
                        region);
-    struct wal_cursor cursor = { .wal = store->wal,
-                                 .ahead = count > 1 ? store->config.limits.read_ahead_bytes : 0 };
+    struct wal_cursor cursor = { .wal = store->wal };
     struct copying copying = {
         .max_bytes = max_bytes, .cap = cap, .from = bytes->len, .bytes = bytes, .ents = ents
     };
     bool full = false;
     for (uint32_t i = 0; i < count && rc == ERR_OK && !full; i++) {
-        struct bytes batch;
-        rc = wal_cursor_read(&cursor, parts[i].place.segment,
-                             (uint64_t)parts[i].place.block * WAL_BLOCK, &batch, e);
+        struct bytes record;
+        cursor.ahead = dense_bytes(parts + i, count - i, store->config.limits.read_ahead_bytes);
+        rc = wal_cursor_read(&cursor, parts[i].place.segment, parts[i].place.extent, &record, e);
         if (rc == ERR_OK)
-            rc = copy_part(&copying, region, &parts[i], batch, &full, e);
+            rc = copy_part(&copying, region, &parts[i], record, &full, e);
     }
     wal_cursor_end(&cursor);
     if (rc != ERR_OK) {

@@ -124,7 +124,8 @@ struct storage {
     uint64_t local_tso_ms;
     uint64_t log_hlc; /* the newest stamp that the open has found in the log */
     _Atomic uint64_t batches, syncs, commands, wal_bytes, user_bytes, segments;
-    _Atomic uint64_t synced; /* the last synced batch */
+    uint64_t flush_at_wal_bytes; /* of storage_preallocate(): a long log is then flushed again */
+    _Atomic uint64_t synced;     /* the last synced batch */
     struct storage_starts starts;
 };
 

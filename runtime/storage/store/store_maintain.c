@@ -17,6 +17,7 @@
 
 /* 100 ms: how long free_unused_segments() may rewrite entries of stalled regions (store_relocate.c) */
 #define RELOCATE_NS UINT64_C(100000000)
+enum { FREE_BYTES = 1 << 30 }; /* about so much is freed in one call, because writers wait */
 
 static err_t write_watermark(struct storage *store, struct err *e)
 {
@@ -76,9 +77,12 @@ static bool oldest_is_unused(struct storage *store)
 static err_t free_unused_segments(struct storage *store, struct err *e)
 {
     uint64_t newest = wal_segment(store->wal), began = env_now(store->env);
+    uint64_t last = wal_oldest(store->wal) +
+                    FREE_BYTES / store_wal_config(&store->config, NULL, 0).segment_bytes;
     err_t rc = ERR_OK;
     bool goes_on = true;
-    while (rc == ERR_OK && goes_on && wal_oldest(store->wal) < newest) {
+    while (rc == ERR_OK && goes_on && wal_oldest(store->wal) < newest &&
+           wal_oldest(store->wal) <= last) {
         if (oldest_is_unused(store))
             rc = free_oldest(store, e);
         else if (newest - wal_oldest(store->wal) < store->config.limits.segments_max ||
@@ -139,11 +143,17 @@ static bool oldest_segment_needs_flush(struct storage *store)
 }
 
 /* Flushes the engine if the log is too long because of rows that are only in the engine's memory.
- * Then the next maintenance can free the segments with their entries. */
+ * Then the next maintenance can free the segments with their entries. A log that stays long for a replica that is
+ * behind causes a flush every `segments_max` segments, so that a start has few entries to apply. */
 static err_t flush_if_log_is_long(struct storage *store, struct err *e)
 {
-    bool is_long = atomic_load(&store->segments) > store->config.limits.segments_max;
-    return is_long && oldest_segment_needs_flush(store) ? storage_flush(store, e) : ERR_OK;
+    uint64_t usual = store->config.limits.segments_max, written = atomic_load(&store->wal_bytes);
+    bool is_long = atomic_load(&store->segments) > usual;
+    if (is_long && written <= store->flush_at_wal_bytes && !oldest_segment_needs_flush(store))
+        return ERR_OK;
+    store->flush_at_wal_bytes =
+        written + usual * store_wal_config(&store->config, NULL, 0).segment_bytes;
+    return is_long ? storage_flush(store, e) : ERR_OK;
 }
 
 /* A change of a meta does not count as durable before this. */

@@ -20,7 +20,7 @@ struct pending_record {
             struct raft_hs hs;
             raft_index first;
             uint32_t count;
-            uint32_t at; /* offset of the record in the batch */
+            struct wal_extent extent; /* its offset counts from the beginning of the batch */
             /* the record's elements in storage_records.runs: index of the first one, and their number */
             uint32_t run, run_count;
         } append;
@@ -173,7 +173,8 @@ err_t storage_records_append(struct storage_records *records, uint64_t region, s
     record->append.hs = hs;
     record->append.first = n > 0 ? ents[0].index : 0;
     record->append.count = n;
-    record->append.at = (uint32_t)records->batch.length;
+    record->append.extent.offset = (uint32_t)records->batch.length;
+    record->append.extent.bytes = (uint32_t)bytes;
     rc = add_runs(records, record, ents, n);
     if (rc != ERR_OK)
         return records->batch.rc = rc;
@@ -282,8 +283,8 @@ static err_t index_record(struct storage *store, const struct storage_records *r
                                              .count = record->append.count,
                                              .runs = records->runs + record->append.run,
                                              .run_count = record->append.run_count,
-                                             .offset = wal_last_batch_offset(store->wal),
-                                             .at = record->append.at };
+                                             .extent = record->append.extent };
+        entries.extent.offset += (uint32_t)wal_last_batch_offset(store->wal);
         return wal_index_append(wal_index, record->region, record->append.hs, &entries);
     }
     case WAL_COMPACT:
@@ -311,6 +312,11 @@ err_t store_write_records(struct storage *store, struct storage_records *records
         rc = store_write_batch(store, &records->batch, e);
     if (rc != ERR_OK)
         return rc;
+    for (uint32_t i = 0; i < records->count; i++) {
+        struct wal_extent *extent = &records->pending[i].append.extent;
+        if (records->pending[i].kind == WAL_APPEND)
+            extent->crc = wal_batch_crc(&records->batch, extent->offset, extent->bytes);
+    }
     env_lock_enter(store->wal_index_lock);
     for (uint32_t i = 0; i < records->count && rc == ERR_OK; i++)
         rc = index_record(store, records, &records->pending[i]);

@@ -18,6 +18,7 @@
 #include <stdlib.h>
 
 #include "base/array.h"
+#include "base/crc32c.h"
 #include "store_int.h"
 
 struct recovery {
@@ -74,12 +75,15 @@ static err_t replay_append(struct recovery *recovery, const struct wal_place *pl
     }
     const uint8_t *record_begin =
         record->append.entries.data - WAL_APPEND_HEADER - WAL_RECORD_HEADER;
+    size_t bytes = WAL_RECORD_HEADER + WAL_APPEND_HEADER + record->append.entries.len;
+    struct wal_extent extent = { (uint32_t)place->offset +
+                                     (uint32_t)(record_begin - place->batch.data),
+                                 (uint32_t)bytes, crc32c(0, bytes_from(record_begin, bytes)) };
     struct wal_index_entries entries = { .first = record->append.first,
                                          .count = record->append.count,
                                          .runs = recovery->runs,
                                          .run_count = recovery->run_count,
-                                         .offset = place->offset,
-                                         .at = (uint32_t)(record_begin - place->batch.data),
+                                         .extent = extent,
                                          .last_change = last_change };
     if (rc == ERR_OK)
         rc = wal_index_append(wal_index, record->region, record->append.hs, &entries);
@@ -206,7 +210,7 @@ static err_t check_gap(const struct wal_index_region *region, struct err *e)
             "%016" PRIx64 ", offset %" PRIu64 ", and there is no record that they were released. "
             "Replace this replica",
             region->base + 1, first->first - 1, region->id, first->segment,
-            (uint64_t)first->block * WAL_BLOCK);
+            (uint64_t)first->extent.offset / WAL_BLOCK * WAL_BLOCK);
     return ERR_OK;
 }
 

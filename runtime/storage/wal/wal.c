@@ -188,6 +188,7 @@ static err_t rotate(struct wal *wal, uint64_t bytes, struct err *e)
     wal->spare_count--;
     memmove(wal->spares, wal->spares + 1, wal->spare_count * sizeof wal->spares[0]);
     assert(next.number == full->number + 1 && next.file != NULL);
+    full->is_full = true;
     /* a cursor that needs the file later opens it again */
     if (full->readers == 0) {
         env_file_close(full->file);

@@ -69,7 +69,7 @@ bool wal_broken(const struct wal *wal);
  * wal_write(). */
 uint64_t wal_last_batch_offset(const struct wal *wal);
 
-/* A cursor reads batches of live segments while the writer appends new ones. Any thread may have cursors, but threads
+/* A cursor reads records of live segments while the writer appends new ones. Any thread may have cursors, but threads
  * must not share one. Initialize a cursor with { .wal, .ahead }: each read of the file fetches at least `ahead`
  * bytes. */
 struct wal_cursor {
@@ -83,10 +83,15 @@ struct wal_cursor {
     uint64_t offset; /* the file offset of `window` */
     struct buf window;
 };
-/* Reads the batch at `offset`. `batch` is valid until the next read. The segment is not freed before the cursor reads
- * another segment or ends. ERR_NOT_FOUND: the segment was freed earlier; ERR_DATA_LOSS: the batch is damaged. */
-MUST_USE err_t wal_cursor_read(struct wal_cursor *cursor, uint64_t segment, uint64_t offset,
-                               struct bytes *batch, struct err *e);
+/* The bytes of one record in its segment. The checksum is kept only in memory: with it, a record is read without the
+ * rest of its batch, which may have the entries of a thousand other regions. */
+struct wal_extent {
+    uint32_t offset, bytes, crc;
+};
+/* `record` is valid until the next read. The segment is not freed before the cursor reads another segment or ends.
+ * ERR_NOT_FOUND: the segment was freed earlier; ERR_DATA_LOSS: the record is damaged. */
+MUST_USE err_t wal_cursor_read(struct wal_cursor *cursor, uint64_t segment,
+                               struct wal_extent extent, struct bytes *record, struct err *e);
 void wal_cursor_end(struct wal_cursor *cursor);
 /* Reads one batch into `ret`, whose content is replaced. */
 MUST_USE err_t wal_read(struct wal *wal, uint64_t segment, uint64_t offset, struct buf *ret,

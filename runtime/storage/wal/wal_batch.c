@@ -271,3 +271,17 @@ err_t wal_batch_seal(struct wal_batch *batch, uint64_t number, uint32_t seed, un
     *n = (unsigned)batch->piece_count + (padding > 0);
     return ERR_OK;
 }
+
+uint32_t wal_batch_crc(const struct wal_batch *batch, size_t offset, size_t len)
+{
+    const struct bytes *piece = batch->iov;
+    uint32_t crc = 0;
+    for (; offset >= piece->len; piece++)
+        offset -= piece->len;
+    for (; len > 0; piece++, offset = 0) {
+        size_t n = len < piece->len - offset ? len : piece->len - offset;
+        crc = crc32c(crc, bytes_from(piece->data + offset, n));
+        len -= n;
+    }
+    return crc;
+}

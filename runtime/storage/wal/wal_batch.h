@@ -60,6 +60,8 @@ void wal_batch_local(struct wal_batch *batch, uint32_t kind, struct bytes value)
  * `seed`: wal_format_seed() of the segment. ERR_NOMEM; ERR_TOO_LARGE above wal_batch_max(). May be called again with
  * another number or seed. */
 MUST_USE err_t wal_batch_seal(struct wal_batch *batch, uint64_t number, uint32_t seed, unsigned *n);
+/* Returns the checksum of `len` bytes from `offset` on, of a sealed batch. */
+uint32_t wal_batch_crc(const struct wal_batch *batch, size_t offset, size_t len);
 /* How many bytes the batch may have, without the padding. */
 size_t wal_batch_max(const struct wal_batch *batch);
 /* Bytes that the batch takes in its segment: a multiple of WAL_BLOCK. */

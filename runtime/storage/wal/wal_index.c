@@ -173,6 +173,11 @@ static void set_base(struct wal_index_region *region, raft_index index, raft_ter
     if (region->place_count > 0) {
         memmove(region->places, region->places + drop,
                 region->place_count * sizeof region->places[0]);
+        if (region->place_count < region->place_cap / 4) { /* after a long log */
+            region->place_cap = 2 * region->place_count;
+            region->places =
+                must_realloc(region->places, region->place_cap * sizeof region->places[0]);
+        }
     } else {
         free(region->places); /* so that an idle region needs little memory */
         region->places = NULL;
@@ -267,8 +272,9 @@ static err_t add_entries(struct wal_index *wal_index, struct wal_index_region *r
     region->places[region->place_count++] =
         (struct wal_index_place){ .first = first,
                                   .segment = newest_segment(wal_index)->segment,
-                                  .block = (uint32_t)(entries->offset / WAL_BLOCK),
-                                  .offset = entries->at };
+                                  .extent = entries->extent,
+                                  .bytes_before = region->appended_bytes };
+    region->appended_bytes += entries->extent.bytes;
     for (uint32_t i = 0; i < entries->run_count; i++)
         add_run(region, first - 1 + entries->runs[i].last, entries->runs[i].term,
                 entries->runs[i].conf);

@@ -31,8 +31,8 @@ enum { WAL_LOCAL_KINDS = 8 }; /* kinds of LOCAL records are below this */
 struct wal_index_place {
     raft_index first;
     uint64_t segment;
-    uint32_t block;  /* where the batch begins: offset / WAL_BLOCK */
-    uint32_t offset; /* offset of the record in the batch */
+    struct wal_extent extent;
+    uint32_t bytes_before; /* the region's `appended_bytes` before this record */
 };
 
 /* A snapshot that is being installed. The installation ends with a COMPACT record at or above its
@@ -68,6 +68,7 @@ struct wal_index_region {
 
     struct wal_index_place *places; /* in the order of `first`, and of the log */
     struct raft_run *runs;          /* terms and kinds of the entries base + 1 ... last */
+    uint32_t appended_bytes;        /* of all its places so far, modulo 2^32 */
     uint32_t place_count, place_cap, run_count, run_cap;
     struct wal_index_snapshot *snap;             /* NULL: none */
     struct wal_index_peer_removed *removed_peer; /* NULL: none */
@@ -111,8 +112,7 @@ struct wal_index_entries {
     /* terms and kinds of the entries; runs[i].last is a position in the record (1 ... count), not an index */
     const struct raft_run *runs;
     uint32_t run_count;
-    uint64_t offset; /* where the batch begins in its segment */
-    uint32_t at;     /* where the record begins in the batch */
+    struct wal_extent extent;
     /* At a start: index of the last of these entries that changes the region itself (its peers, its range); 0: none */
     raft_index last_change;
 };

@@ -13,9 +13,11 @@ static void append(struct wal_index *wal_index, uint64_t id, raft_index first, u
                    raft_term term, err_t want)
 {
     struct raft_run run = { .last = n, .term = term };
-    struct wal_index_entries entries = {
-        .first = first, .count = n, .runs = &run, .run_count = 1, .offset = first * WAL_BLOCK
-    };
+    struct wal_index_entries entries = { .first = first,
+                                         .count = n,
+                                         .runs = &run,
+                                         .run_count = 1,
+                                         .extent.offset = (uint32_t)first * WAL_BLOCK };
     struct raft_hs hs = { .term = term };
     CHECK_EQ(wal_index_append(wal_index, id, hs, &entries), want);
 }

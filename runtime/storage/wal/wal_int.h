@@ -13,6 +13,7 @@ struct wal_segment {
     uint32_t seed;         /* initial value of its batches' checksums; valid while `file` is open */
     struct env_file *file; /* NULL: opened when it is needed */
     uint32_t readers;      /* cursors in this segment; protected by the log's `lock` */
+    bool is_full;          /* it is not written any more, so its last cursor closes `file` */
     bool freeing;          /* it is being freed: new cursors are refused */
     bool renamed;          /* its file has the suffix .free, but perhaps not durably */
 };

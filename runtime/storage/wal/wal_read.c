@@ -1,14 +1,16 @@
-/* Reads batches of the log by segment and offset: in the replay at a start, and afterwards on any thread, also while
- * the writer appends.
+/* Reads the log by segment and offset: batches in the replay at a start, and afterwards records, on any thread, also
+ * while the writer appends.
  *
  *   cursor ──pin──> segment 7          a pinned segment is not freed: wal_free_oldest() waits
  *     window [ 41 | 42 | 43 ]          one read of the file serves several batches
  *
- * The checksum of a whole batch is checked before any of its bytes are returned. */
+ * The checksum of a batch or record is checked before any of its bytes are returned. */
 #include "wal_int.h"
 
 #include <assert.h>
 #include <inttypes.h>
+
+#include "base/crc32c.h"
 
 /* Sets `ret` to the `len` bytes at `offset` of the cursor's segment. Reads the file only if cursor->window does not
  * have them. */
@@ -101,27 +103,34 @@ static void unpin(struct wal_cursor *cursor)
     assert(segment != NULL && segment->readers > 0);
     if (--segment->readers == 0)
         env_lock_wake(wal->lock);
+    if (segment->readers == 0 && segment->is_full) {
+        env_file_close(segment->file);
+        segment->file = NULL;
+    }
     env_lock_leave(wal->lock);
     cursor->pinned = false;
 }
 
-err_t wal_cursor_read(struct wal_cursor *cursor, uint64_t segment, uint64_t offset,
-                      struct bytes *batch, struct err *e)
+static err_t has_changed(uint64_t segment, uint64_t offset, struct err *e)
 {
-    assert(offset >= WAL_BLOCK && offset % WAL_BLOCK == 0);
+    return err_set(e, ERR_DATA_LOSS,
+                   "log segment %016" PRIx64 " has changed at offset %" PRIu64
+                   ": the disk, or memory, is failing",
+                   segment, offset);
+}
+
+err_t wal_cursor_read(struct wal_cursor *cursor, uint64_t segment, struct wal_extent extent,
+                      struct bytes *record, struct err *e)
+{
     err_t rc = ERR_OK;
     if (!cursor->pinned || cursor->segment != segment) {
         unpin(cursor);
         rc = pin(cursor, segment, e);
     }
-    struct wal_batch_header header;
     if (rc == ERR_OK)
-        rc = wal_cursor_take(cursor, offset, &header, batch, e);
-    if (rc == ERR_CORRUPTION)
-        rc = err_set(e, ERR_DATA_LOSS,
-                     "log segment %016" PRIx64 " has no batch at offset %" PRIu64
-                     " any more: the disk, or memory, is failing",
-                     segment, offset);
+        rc = read_window(cursor, extent.offset, extent.bytes, record, e);
+    if (rc == ERR_OK && crc32c(0, *record) != extent.crc)
+        rc = has_changed(segment, extent.offset, e);
     return rc;
 }
 
@@ -135,11 +144,14 @@ err_t wal_read(struct wal *wal, uint64_t segment, uint64_t offset, struct buf *r
 {
     struct wal_cursor cursor = { .wal = wal };
     struct bytes batch;
-    err_t rc = wal_cursor_read(&cursor, segment, offset, &batch, e);
+    struct wal_batch_header header;
+    err_t rc = pin(&cursor, segment, e);
+    if (rc == ERR_OK)
+        rc = wal_cursor_take(&cursor, offset, &header, &batch, e);
     if (rc == ERR_OK) {
         buf_clear(ret);
         rc = buf_append(ret, batch);
     }
     wal_cursor_end(&cursor);
-    return rc;
+    return rc == ERR_CORRUPTION ? has_changed(segment, offset, e) : rc;
 }

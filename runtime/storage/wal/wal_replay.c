@@ -140,6 +140,7 @@ static err_t replay_segment(struct replay *replay, size_t segment, struct err *e
         struct wal_segment *previous = &replay->wal->live[segment - 1];
         env_file_close(previous->file);
         previous->file = NULL;
+        previous->is_full = true;
     }
     return check_nothing_follows(replay, segment, offset, replay->end_segment, replay->end_offset,
                                  e);

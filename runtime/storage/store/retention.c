@@ -1,0 +1,36 @@
+#include "storage/retention.h"
+
+#include "store_int.h"
+
+uint32_t storage_log_bytes_after(const struct storage *store, uint64_t id, raft_index index)
+{
+    uint32_t at, bytes = 0;
+    env_lock_enter(store->wal_index_lock);
+    const struct wal_index_region *region = wal_index_region(&store->wal_index, id);
+    if (region != NULL &&
+        wal_index_find(region, (index > region->base ? index : region->base) + 1, &at))
+        bytes = region->appended_bytes - region->places[at].bytes_before;
+    env_lock_leave(store->wal_index_lock);
+    return bytes;
+}
+
+const char *storage_log_exceeds(const struct storage *store, uint64_t data_bytes,
+                                uint64_t free_bytes)
+{
+    enum { LONGEST = 8 }; /* times segments_max; a start reads them all */
+    uint64_t segments = atomic_load(&store->segments), usual = store->config.limits.segments_max,
+             segment_bytes = store_wal_config(&store->config, NULL, 0).segment_bytes,
+             cache_bytes = store->config.engine_config.block_cache_bytes, places = 0;
+    if (segments > LONGEST * usual)
+        return "number of segments";
+    if (segments * segment_bytes > free_bytes / 2)
+        return "free disk space";
+    if (segments > usual + 1 + 2 * data_bytes / segment_bytes)
+        return "size of the store";
+    env_lock_enter(store->wal_index_lock);
+    map_for_each(entry, &store->wal_index.regions)
+        places += ((const struct wal_index_region *)entry->value)->place_count;
+    env_lock_leave(store->wal_index_lock);
+    return cache_bytes != 0 && places * sizeof(struct wal_index_place) > cache_bytes / 4 ? "memory"
+                                                                                         : NULL;
+}
