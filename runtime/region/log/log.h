@@ -21,7 +21,8 @@ struct region_window {
     raft_index lo, hi; /* [lo, hi) is in memory, or being read */
     struct region_entry **entries;
     bool reading;
-    uint64_t used; /* rs->ticks of the last access */
+    uint64_t bytes_max; /* of that read */
+    uint64_t used;      /* rs->ticks of the last access */
     struct env_job job;
     /* what the job has read: `count` entries in `read_ents`, with their data in `bytes` */
     struct buf bytes;
@@ -100,6 +101,7 @@ struct region_log_writer {
     /* Bytes in memory that are not durable yet. `unwritten`: appends that were given to the log; `received`: entries
      * that have arrived from leaders in this turn. */
     uint64_t unwritten, received;
+    uint32_t windows;       /* of all regions */
     struct env_timer retry; /* a batch waits for disk space, or for the next turn */
 };
 
@@ -118,6 +120,8 @@ void region_log_stop(struct region_store *rs);
 /* Called when the store stops, after the LOG lane was closed. If `clean` is true, writes the remaining appends and the
  * last stamp of the hybrid logical clock. */
 void region_log_finish(struct region_store *rs, bool clean);
+/* On the leader: finds the last entry that all members have. The followers get its index with the leader's messages. */
+void region_log_find_replicated(struct region *r);
 /* Every second: frees entries in memory, and lets the log delete entries that no member needs (log_trim.c). */
 void region_log_trim_tick(struct region_store *rs);
 void region_log_close(struct region_store *rs);

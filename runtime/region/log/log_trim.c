@@ -1,17 +1,21 @@
 /* Shortens the Raft logs of regions: deletes entries that are applied and that all members have. A member that is too
- * far behind is not waited for: it gets a snapshot. */
+ * far behind is not waited for: it gets a snapshot.
+ *
+ *   the store's log is short           entries that a member lacks are kept
+ *   it is long                         they are kept in the regions where they cost less than a snapshot
+ *   storage_log_exceeds() a limit      they are deleted */
 #include "region_int.h"
 
 #include "base/container.h"
 #include "base/duration.h"
+#include "storage/retention.h"
 
 /* A log that stays too long is reported once. Before the next warning, its length must be normal for this time. */
 #define LENGTH_WARNING_INTERVAL_NS (60000 * MS)
 /* The leader gives up on a third replica that takes no entry for so many election timeouts. */
 enum { AWAITED_ELECTIONS = 60 };
 
-/* On the leader: finds the last entry that all members have. The followers get its index with the leader's messages. */
-static void find_replicated(struct region *r)
+void region_log_find_replicated(struct region *r)
 {
     if (r->role != RAFT_LEADER)
         return;
@@ -57,11 +61,22 @@ static raft_index dispute_floor(struct region *r)
     return rs->ticks < r->log.awaited_until ? index : UINT64_MAX;
 }
 
+/* Returns true if the entries that members lack cost less than the snapshots that they would get instead. */
+static bool log_is_cheaper(const struct region *r)
+{
+    if (r->log.replicated < r->log.released)
+        return false; /* a snapshot is needed anyway */
+    /* a member that skips a split needs snapshots of all regions that have come from it */
+    return r->log.replicated < r->log.splits_end || !r->load.is_known ||
+           storage_log_bytes_after(r->rs->store, r->meta.id, r->log.replicated) <=
+               region_load_bytes(&r->load) + r->rs->config.limits.part_bytes;
+}
+
 /* Lets the log delete entries that are durable in the engine and that all members have. Entries that a member lacks are
  * kept on every replica, because each replica may become the leader and have to send them. There are two exceptions, in
- * which the member gets a snapshot instead: it lacks more than behind_max entries, or the log is too long. While a
+ * which the member gets a snapshot instead: it lacks more than behind_max entries, or `prefers_snapshot`. While a
  * snapshot is being sent, all entries after it are kept, because its receiver needs them next. */
-static void release_entries(struct region *r, bool log_is_long)
+static void release_entries(struct region *r, bool prefers_snapshot)
 {
     struct region_store *rs = r->rs;
     raft_index release_to = storage_durable_index(rs->store, r->meta.id),
@@ -72,7 +87,7 @@ static void release_entries(struct region *r, bool log_is_long)
     bool keeps_all = region_damage_keeps_log(r);
     if (replicated < keep_after && !keeps_all)
         replicated = keep_after;
-    if ((!log_is_long || keeps_all) && replicated < release_to)
+    if ((!prefers_snapshot || keeps_all) && replicated < release_to)
         release_to = replicated;
     if (snapshot_index < release_to)
         release_to = snapshot_index;
@@ -96,16 +111,20 @@ static void release_entries(struct region *r, bool log_is_long)
     r->log.released = release_to;
 }
 
-/* Returns true if the log is too long, and warns about it. */
-static bool log_is_long(struct region_store *rs)
+/* Returns true if a long log must be given up, and warns about it. */
+static bool log_exceeds_limit(struct region_store *rs, uint64_t pinning_region)
 {
-    uint64_t pinning_region = 0, now = env_now(rs->env);
-    if (!storage_log_is_long(rs->store, &pinning_region))
+    uint64_t now = env_now(rs->env), available = rs->stats.disk_available,
+             reserve = rs->stats.disk_total / 100 * rs->config.disk_reserve_percent;
+    const char *limit =
+        storage_log_exceeds(rs->store, rs->maintenance.storage.engine.approximate_bytes,
+                            rs->stats.disk_full ? 0 : available - reserve);
+    if (limit == NULL)
         return false;
     if (now >= rs->maintenance.next_length_warning_ns)
         logger_warn(rs->log, "the log is long: members that are behind will get snapshots",
                     logger_u64("segments", rs->maintenance.storage.segments),
-                    logger_u64("region", pinning_region));
+                    logger_u64("region", pinning_region), logger_text("limit", limit));
     rs->maintenance.next_length_warning_ns = now + LENGTH_WARNING_INTERVAL_NS;
     return true;
 }
@@ -121,9 +140,10 @@ static void free_entries(struct region *r)
 
 void region_log_trim_tick(struct region_store *rs)
 {
-    uint64_t cached_bytes = 0;
+    uint64_t cached_bytes = 0, pinning_region;
     bool cache_is_full = rs->stats.cache_bytes > rs->config.cache_bytes;
-    bool is_long = log_is_long(rs);
+    bool is_long = storage_log_is_long(rs->store, &pinning_region);
+    bool is_too_long = is_long && log_exceeds_limit(rs, pinning_region);
     region_merge_find_doubts(rs);
     list_for_each(node, &rs->busy) { /* idle regions have no entries in memory */
         struct region *r = container_of(node, struct region, busy);
@@ -132,8 +152,8 @@ void region_log_trim_tick(struct region_store *rs)
             free_entries(r);
         cached_bytes += r->log.entries.bytes;
         region_window_trim(r);
-        find_replicated(r);
-        release_entries(r, is_long);
+        region_log_find_replicated(r);
+        release_entries(r, is_too_long || (is_long && !log_is_cheaper(r)));
     }
     rs->stats.cache_bytes = cached_bytes;
 }

@@ -37,6 +37,7 @@ static void window_clear(struct region_window *w)
 static void window_free(struct region_window *w)
 {
     window_clear(w);
+    w->region->rs->log_writer.windows--;
     buf_free(&w->bytes);
     free(w->read_ents);
     free(w);
@@ -48,7 +49,7 @@ static void read_run(struct env_job *job)
     struct region_window *w = container_of(job, struct region_window, job);
     struct region_store *rs = w->region->rs;
     const struct region_limits *limits = &rs->config.limits;
-    w->rc = storage_entries(rs->store, w->region->meta.id, w->lo, w->hi, limits->window_bytes,
+    w->rc = storage_entries(rs->store, w->region->meta.id, w->lo, w->hi, w->bytes_max,
                             limits->window_max, &w->bytes, w->read_ents, &w->count, &w->error);
 }
 
@@ -116,6 +117,7 @@ static struct region_window *window_to_fill(struct region *r)
         if (w == NULL) {
             w = r->log.windows[i] = must_calloc(1, sizeof *w);
             w->region = r;
+            r->rs->log_writer.windows++;
             w->job = (struct env_job){ .run = read_run, .done = read_done };
             return w;
         }
@@ -139,6 +141,10 @@ void region_window_read(struct region *r)
     if (w->read_ents == NULL &&
         (w->read_ents = malloc(r->rs->config.limits.window_max * sizeof *w->read_ents)) == NULL)
         return;
+    /* a store that returns needs entries of all regions at once */
+    w->bytes_max = r->rs->config.cache_bytes / 2 / r->rs->log_writer.windows;
+    if (w->bytes_max > r->rs->config.limits.window_bytes)
+        w->bytes_max = r->rs->config.limits.window_bytes;
     w->lo = lo;
     w->hi = hi;
     w->reading = true;

@@ -238,6 +238,17 @@ static void end_outdated_pause(struct region *r, const struct region_message *m)
         r->damage->until = r->rs->ticks;
 }
 
+/* A store that applies a split late has reported an empty log for the right half, so its leader offers only snapshots.
+ * Turns a heartbeat of that leader into a stale append, whose response tells it where the log ends now. */
+static void correct_empty_log(const struct region *r, struct raft_msg *m)
+{
+    if (m->type == RAFT_MSG_HEARTBEAT && m->commit == 0 && r->applied == STORAGE_FIRST_INDEX &&
+        raft_last(r->raft) == STORAGE_FIRST_INDEX && !region_needs_rows(r))
+        *m = (struct raft_msg){
+            .type = RAFT_MSG_APP, .from = m->from, .to = m->to, .term = m->term
+        };
+}
+
 /* Gives a message to the region's Raft group. */
 static void step_group(struct region *r, struct region_message *m)
 {
@@ -256,6 +267,7 @@ static void step_group(struct region *r, struct region_message *m)
         rs->stats.messages_refused++;
         return;
     }
+    correct_empty_log(r, &m->raft);
     err_t rc = raft_step(r->raft, &m->raft);
     for (uint32_t i = 0; i < m->raft.nents; i++) /* the log has its own references */
         region_entry_unref(region_entry_of(m->raft.ents[i].data));

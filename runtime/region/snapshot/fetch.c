@@ -33,6 +33,8 @@ enum {
     RETRIES_MAX = 4, /* repeated requests for one part before the fetch is given up */
     /* After so many election timeouts without progress, this store no longer asks the leader to keep the snapshot. */
     STUCK_ELECTIONS = 600,
+    /* A refused snapshot is offered again within so many election timeouts (send.c). */
+    OFFER_ELECTIONS = 9,
     FAR_MS = 10, /* a leader with a shorter round trip sends its snapshot itself */
 };
 
@@ -517,18 +519,31 @@ static bool read_offer(const struct region_store *rs, uint64_t store,
            region_meta_peer(&o->meta, rs->store_id) == o->peer;
 }
 
+/* Returns true if the snapshot gets one of the `snapshots_in` slots. Repairs go before moves: while voters wait for a
+ * slot, learners get none. */
+static bool gets_slot(struct region_store *rs, const struct region_snapshot_offer *o)
+{
+    unsigned used = 0;
+    list_for_each(node, &rs->snapshots.fetches)
+        used++;
+    bool is_free = used < rs->config.limits.snapshots_in;
+    if (!region_meta_is_voter(&o->meta, o->peer))
+        return is_free && rs->ticks >= rs->snapshots.voters_first_until;
+    if (!is_free)
+        rs->snapshots.voters_first_until =
+            rs->ticks + OFFER_ELECTIONS * (uint64_t)rs->config.election_ticks;
+    return is_free;
+}
+
 /* Returns true if the snapshot can be fetched now. Otherwise it is refused, and the leader offers another one later. */
 static bool can_fetch(struct region_store *rs, const struct region_snapshot_offer *o)
 {
-    unsigned fetch_count = 0;
     const struct region *r = region_find(rs, o->meta.id);
     if (r != NULL && region_needs_rows(r) && is_too_old(r, o))
         return false; /* a later snapshot is needed */
-    list_for_each(node, &rs->snapshots.fetches)
-        fetch_count++;
-    return !rs->stats.disk_full && fetch_count < rs->config.limits.snapshots_in &&
+    return !rs->stats.disk_full &&
            !region_uninit_needs_later_snapshot(rs, o->meta.id, o->index, o->term) &&
-           region_install_is_allowed(rs, &o->meta);
+           region_install_is_allowed(rs, &o->meta) && gets_slot(rs, o);
 }
 
 /* Handles an offer for which nothing has to be fetched: ignores it, responds that this replica already has the entries,

@@ -633,8 +633,14 @@ void region_snapshot_requested(struct region_store *rs, uint64_t store,
 void region_snapshot_acked(struct region *r, raft_id peer, raft_index index)
 {
     struct region_snapshot *s = find_snapshot(r->rs, r->meta.id, peer);
-    if (s == NULL || index < s->snap.index)
+    raft_term term;
+    if (s == NULL)
         return;
+    if (index < s->snap.index) {
+        if (index == STORAGE_FIRST_INDEX && raft_term_of(r->raft, index, &term))
+            give_up(s); /* a split has given it the rows meanwhile, and the log has the rest */
+        return;
+    }
     /* If the peer's store has skipped the region's last split, the right half need not wait for it (receive.c). */
     struct region *right = region_right_neighbour(r);
     if (right != NULL && s->version == r->meta.version)

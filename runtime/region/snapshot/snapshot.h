@@ -21,7 +21,8 @@ struct region_snapshots {
     struct list fetches;    /* struct region_fetch */
     struct list installs;   /* struct region_install */
     uint64_t kept_alive_at; /* rs->ticks when region_fetch_keep_all_alive() last sent something */
-    uint64_t fetch_due;     /* env_now() at which the rate limit allows the next fetch */
+    uint64_t voters_first_until; /* rs->ticks until which learners get no snapshot (fetch.c) */
+    uint64_t fetch_due;          /* env_now() at which the rate limit allows the next fetch */
 };
 
 /* The most parts that a receiver allows after the one that it needs next (raft.hint of REGION_MSG_FETCH). Releases up
