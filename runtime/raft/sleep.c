@@ -9,7 +9,9 @@
  * In a sleeping group no member notices that the leader is dead. So the driver must detect dead stores itself. All
  * other rules of Raft stay the same: a message wakes the member, which then votes, steps down and answers as usual
  * (interrupts_sleep() has the exceptions). A sleeping leader has no lease, so reads are safe even if another leader was
- * elected meanwhile. */
+ * elected meanwhile.
+ *
+ * A majority may sleep without members that are silent. The driver wakes the leader when such a member is back. */
 #include "raft_int.h"
 
 /* True if the member is active, has all entries, and was sent a commit index that covers them. */
@@ -35,10 +37,13 @@ bool raft_quiet(const struct raft *r)
     if (r->role != RAFT_LEADER || !settled(r) || r->transferee != RAFT_NONE ||
         r->nwaiting_reads > 0 || raft_has_ready(r))
         return false;
+    uint16_t done = 0;
     for (unsigned i = 0; i < r->conf.n; i++)
-        if (!caught_up(r, i))
+        if (caught_up(r, i))
+            done |= conf_bit(i);
+        else if (r->peers[i].active || r->peers[i].was_active)
             return false;
-    return true;
+    return quorum_has(r->conf.voters, r->conf.outgoing, done);
 }
 
 static void send_sleep(struct raft *r, raft_id to)
@@ -53,8 +58,8 @@ err_t raft_sleep(struct raft *r)
         return ERR_DATA_LOSS;
     if (r->asleep)
         return ERR_OK;
-    /* Without RAFT_CHECK_QUORUM every member counts as active, so the group would sleep although a
-     * member is lost. */
+    /* Without RAFT_CHECK_QUORUM every member counts as active, so the group would sleep although its
+     * majority is lost. */
     if (!raft_flag(r, RAFT_CHECK_QUORUM) || !raft_quiet(r))
         return ERR_FAILED_PRECONDITION;
     err_t rc = raft_reserve(r, 0);

@@ -212,7 +212,7 @@ static void check_lease(struct member *m, const struct raft_status *s)
 }
 
 /* A sleeping member (hibernated: it has no timer running) must have nothing left to do. For a sleeping leader, all
- * members must also have acknowledged its whole log. */
+ * members that are not silent must also have acknowledged its whole log. */
 static void check_sleep(struct member *m, const struct raft_status *s)
 {
     struct group *g = m->g;
@@ -221,7 +221,7 @@ static void check_sleep(struct member *m, const struct raft_status *s)
     bool done = s->applied == s->last && s->stable == s->last && s->conf.outgoing == 0 &&
                 s->transferee == RAFT_NONE && raft_deadline(m->r) == UINT32_MAX;
     for (unsigned i = 0; s->role == RAFT_LEADER && i < s->conf.n; i++)
-        done = done && s->peers[i].match == s->last;
+        done = done && (s->peers[i].match == s->last || !s->peers[i].heard);
     if (!done)
         group_fail(g, "%lu sleeps although it has work left (D40)", U(m->id));
 }

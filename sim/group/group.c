@@ -384,14 +384,21 @@ static void change_membership(struct member *m)
         g->ret->counts.changes++;
 }
 
-/* Does what a store does for its sleeping groups (raft.h): wakes them when the store of their leader seems to be lost.
- * A store may notice the loss late, or report one by mistake. */
+/* Does what a store does for its sleeping groups (raft.h): wakes them when the store of their leader seems to be lost,
+ * or that of a silent member is back. A store may notice the loss late, or report one by mistake. */
 static void maybe_wake(struct member *m)
 {
     struct group *g = m->g;
     raft_id lead = raft_lead(m->r);
     bool leader_lost = lead != m->id && (!g->members[lead - 1].up || g->cut[lead - 1][m->id - 1]);
-    if (!chance(g, leader_lost ? 100 : 1))
+    struct raft_status s;
+    bool is_back = false;
+    raft_status(m->r, &s);
+    for (unsigned i = 0; lead == m->id && i < s.conf.n; i++) {
+        raft_id id = s.conf.id[i];
+        is_back |= !s.peers[i].heard && g->members[id - 1].up && !g->cut[id - 1][m->id - 1];
+    }
+    if (!chance(g, leader_lost || is_back ? 100 : 1))
         return;
     raft_wake(m->r, leader_lost || prng_chance(&g->prng, 1, 2));
     g->ret->counts.lost_leaders += leader_lost;

@@ -7,7 +7,8 @@
  *                                               compared (clock.c)
  *   a store was silent for longer than an
  *   election timeout, or has restarted          regions that it led wake up and elect another leader
- *   a store has restarted                       leaders wake up, and find out whether it still has their replicas
+ *   a store has restarted, or was lost and      leaders wake up, and find out what its replicas lack
+ *   is back
  *   a replica got no message for an hour        it wakes up, and checks whether it is still a member (receive.c)
  *
  * So the traffic of an idle cluster grows with its stores, not with its regions. */
@@ -17,6 +18,8 @@
 #include <string.h>
 
 #include "base/container.h"
+
+#define RARE_READS_PER_S 0.01
 
 void region_heartbeat_find_stores(struct region_store *rs)
 {
@@ -59,16 +62,34 @@ bool region_is_being_written(const struct region *r)
            r->rs->ticks - r->ticks.last_entry < r->rs->config.election_ticks;
 }
 
+/* Returns true if the leader of a quiet group may sleep. A silent member must be on a lost store, whose return wakes
+ * the leader. The remaining stores have more to do then, so a region that needs no lease for reads sleeps sooner. */
+static bool may_sleep(const struct region *r)
+{
+    struct raft_status s;
+    bool lacks_member = false;
+    raft_status(r->raft, &s);
+    for (unsigned i = 0; i < s.conf.n; i++) {
+        if (s.peers[i].heard)
+            continue;
+        if (!region_link_of(r->rs, region_meta_store(&r->meta, s.conf.id[i]))->lost)
+            return false;
+        lacks_member = true;
+    }
+    bool is_read = r->load.reads != r->load.last_reads || r->load.reads_per_s > RARE_READS_PER_S;
+    return region_is_unused(r) || (lacks_member && !is_read && r->meta.fence.by == 0);
+}
+
 void region_heartbeat_sleep(struct region *r)
 {
-    if (r->role != RAFT_LEADER || region_is_alone(r) || !region_is_unused(r) ||
-        !raft_quiet(r->raft))
+    if (r->role != RAFT_LEADER || region_is_alone(r) ||
+        r->rs->ticks - r->ticks.last_request < r->rs->config.heartbeat_ticks ||
+        !raft_quiet(r->raft) || !may_sleep(r))
         return;
     region_update_time(r);
     if (raft_sleep(r->raft) != ERR_OK)
         return; /* region_update_time() has given ticks to the group, so it has new work */
-    /* a group can sleep only if all members have all entries; the followers learn that from RAFT_MSG_SLEEP */
-    r->log.replicated = raft_last(r->raft);
+    region_log_find_replicated(r); /* the followers get it with RAFT_MSG_SLEEP */
 }
 
 void region_wake(struct region *r)
@@ -125,6 +146,8 @@ void region_heartbeat_received(struct region_store *rs, uint64_t store, uint64_t
      * most of them, but not those whose replicas it has lost. */
     if (starts != link->starts) {
         wake_regions_led_by(rs, store);
+        wake_leaders_with_peer_on(rs, store);
+    } else if (link->lost) {
         wake_leaders_with_peer_on(rs, store);
     }
     link->starts = starts;

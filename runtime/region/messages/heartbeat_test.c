@@ -113,4 +113,41 @@ TEST(heartbeat_replicas_that_wake_up_keep_their_leader)
     cluster_free(c);
 }
 
+/* The learner never campaigns, so its store's return must wake the leader. */
+TEST(heartbeat_region_hibernates_beside_lost_stores_until_they_are_back)
+{
+    struct cluster *c = cluster_with_learner(813);
+    struct machine *m = leader(c), *f = follower(c, 1), *learner = machine(c, 4);
+    f->isolated = learner->isolated = true;
+    CHECK_EQ(put_now(c, m, "a", "1"), ERR_OK);
+    run_for(c, 10 * SECOND);
+    CHECK(info_of(m, 1).asleep && info_of(third_member(c, m, f), 1).asleep);
+    uint64_t before = m->regions->stats.messages_out;
+    CHECK_EQ(put_now(c, m, "a", "2"), ERR_OK);
+    run_for(c, 10 * SECOND);
+    /* to three members: the entry, its commit, two heartbeats, SLEEP and the size */
+    CHECK(m->regions->stats.messages_out - before <= 3 * 6);
+    write_and_flush(c, 1, "a", /* away */ NULL);
+    learner->isolated = false;
+    run_for(c, SECOND);
+    CHECK_EQ(info_of(learner, 1).applied, info_of(m, 1).applied);
+    f->isolated = false;
+    settle(c, 1, STORES_1_TO_4);
+    CHECK_EQ(f->regions->stats.snapshots_received, 0);
+    cluster_free(c);
+}
+
+TEST(heartbeat_learner_that_was_added_on_a_lost_empty_store_gets_its_snapshot)
+{
+    struct cluster *c = cluster_of(814, /* stores */ 4, /* behind_max */ 0);
+    region_store_set_others(machine(c, 4)->regions, NULL, 0); /* it sends nothing unasked */
+    machine(c, 4)->isolated = true;
+    change_one(c, 1, RAFT_CC_LEARNER, /* peer */ 100, /* store */ 4);
+    run_for(c, 30 * SECOND);
+    CHECK(info_of(leader(c), 1).asleep);
+    machine(c, 4)->isolated = false;
+    settle(c, 1, STORES_1_TO_4);
+    cluster_free(c);
+}
+
 TEST_MAIN()

@@ -83,6 +83,6 @@ void region_heartbeat_received(struct region_store *rs, uint64_t store, uint64_t
 bool region_is_unused(const struct region *r);
 /* Returns true if the region's log got an entry with data within the last election timeout. */
 bool region_is_being_written(const struct region *r);
-/* Lets the region hibernate, if it is unused and nothing is in progress. */
+/* Lets the region hibernate, if it is idle and nothing is in progress. */
 void region_heartbeat_sleep(struct region *r);
 void region_wake(struct region *r); /* ends hibernation */

@@ -32,7 +32,7 @@ TEST(install_refuses_a_snapshot_of_a_half_that_is_being_split_off)
         run_for(c, 12 * SECOND);
         write_and_flush(c, 30, "k7", late);
         late->regions->config.apply_inline_bytes = 0;
-        sim_world_stall_lane(late->world, ENV_LANE_APPLY, SECOND);
+        sim_world_stall_lane(late->world, ENV_LANE_APPLY, 3 * SECOND);
         late->isolated = false;
         bool offered = false;
         /* while the split is being applied, no installation may begin */
