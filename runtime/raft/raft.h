@@ -137,7 +137,7 @@ enum raft_msg_type {
     RAFT_MSG_TIMEOUT_NOW,
     RAFT_MSG_READ,
     RAFT_MSG_READ_RESP,
-    RAFT_MSG_SLEEP, /* begins a hibernation; `index`: the last log entry, which all members have */
+    RAFT_MSG_SLEEP, /* begins a hibernation; `index`: the last log entry, which a majority has */
     /* this and the next three go to and from the storage threads, in asynchronous mode only */
     RAFT_MSG_STORE_APPEND,
     RAFT_MSG_STORE_APPEND_RESP,
@@ -408,9 +408,9 @@ void raft_trim(struct raft *r);
 /* Hibernation (sleep.c has the picture). A sleeping group needs no ticks: raft_deadline() is UINT32_MAX, and the driver
  * passes the ticks in later, all at once. Any request wakes it, and so do most messages. The driver decides when an
  * idle group sleeps. It also watches the other stores: when one is lost, it calls raft_wake(r, true) for every group
- * whose leader was there. */
-/* True if this node leads and nothing is under way: all members have caught up, everything is
- * applied, and no change, transfer or read is pending. */
+ * whose leader was there. When it is back, it wakes the leaders that have a member there. */
+/* True if this node leads and nothing is under way: a majority has caught up, the others are silent,
+ * everything is applied, and no change, transfer or read is pending. */
 bool raft_quiet(const struct raft *r);
 /* Begins the hibernation: the leader sleeps from now on, and the followers do when they get its RAFT_MSG_SLEEP.
  * ERR_FAILED_PRECONDITION: raft_quiet() is false, or CHECK_QUORUM is not set. */

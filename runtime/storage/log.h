@@ -151,7 +151,7 @@ raft_index storage_durable_index(const struct storage *store, uint64_t region);
  * applied durably (storage_durable_index()). storage_maintain() frees their segments later. Any thread. */
 void storage_release(struct storage *store, uint64_t region, raft_index index, raft_term term);
 /* Returns true if the log has too many segments. Then `*region` gets a region whose entries pin an old segment,
- * although they are applied durably. That region should call storage_release() now, even if a slow follower then needs
- * a snapshot. `*region` is 0 if the entries that pin the segment are not applied durably yet; storage_preallocate()
+ * although they are applied durably. That region keeps them for a slow follower, within the limits of
+ * retention.h. `*region` is 0 if the entries that pin the segment are not applied durably yet; storage_preallocate()
  * then flushes the engine. Any thread. */
 bool storage_log_is_long(const struct storage *store, uint64_t *region);
