@@ -39,9 +39,10 @@ struct node_options {
     uint32_t min_version;      /* of a new cluster; 0: the newest. Simulations set an earlier one */
     uint32_t sessions_max;     /* storage_config.sessions_max. Simulations set a small one */
     uint32_t step_value_bytes; /* storage_config.step_value_bytes; likewise */
-    uint32_t stretch_rows, stretch_bytes; /* of struct storage_limits; likewise */
-    const struct region_limits *limits;   /* NULL: the defaults. Simulations choose random limits */
-    const struct txn_limits *txn_limits;  /* likewise; must outlive the node */
+    uint32_t stretch_rows, stretch_bytes,
+        sessions_in_memory;              /* of struct storage_limits; likewise */
+    const struct region_limits *limits;  /* NULL: the defaults. Simulations choose random limits */
+    const struct txn_limits *txn_limits; /* likewise; must outlive the node */
     /* how many files the process may open (RLIMIT_NOFILE); 0: no limit */
     uint64_t descriptors;
     struct tls *tls; /* encrypts the connections of `env`; NULL: they are not encrypted */

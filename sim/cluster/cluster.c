@@ -40,7 +40,7 @@ struct machine { /* machine of a node */
     struct config config;
     struct region_limits limits; /* a member that is 0 stands for its default */
     uint64_t memtable_bytes, block_cache_bytes;
-    uint32_t step_value_bytes, stretch_rows, stretch_bytes;
+    uint32_t step_value_bytes, stretch_rows, stretch_bytes, sessions_in_memory;
     struct txn_limits txn_limits;
     struct day_limits day_limits; /* {0}: the defaults */
     struct logger *log;
@@ -370,6 +370,7 @@ static struct node_options make_node_options(struct machine *m)
                                   .step_value_bytes = m->step_value_bytes,
                                   .stretch_rows = m->stretch_rows,
                                   .stretch_bytes = m->stretch_bytes,
+                                  .sessions_in_memory = m->sessions_in_memory,
                                   .min_version = m->cluster->config.version,
                                   .sessions_max = m->cluster->config.sessions_max,
                                   .limits = &m->limits,
@@ -772,6 +773,7 @@ static void randomize_limits(struct machine *m)
     m->day_limits.bytes = limits_random(&p, 512, 64 << 10);
     config->backup.buffer_bytes = limits_random(&p, 4 << 10, 16 << 20);
     m->day_limits.page_bytes = limits_random(&p, 64, 4096);
+    m->sessions_in_memory = (uint32_t)limits_random(&p, 1, 256);
 }
 
 void sim_cluster_give_time(struct sim_cluster *c)
