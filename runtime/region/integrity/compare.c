@@ -8,6 +8,7 @@
 enum {
     RANGES_PER_TICK = 256, /* number of ranges that one tick considers */
     PAUSE_FACTOR = 100,    /* pause after a comparison, as a multiple of the time that it took */
+    HURRIED_FACTOR = 4,    /* the least, on a store whose regions would not all get their turn */
     /* The pause has a limit, because a comparison may have waited for a replica instead of reading. */
     PAUSE_MAX_S = 300,
     AGAIN_S = 60, /* after a difference: the replica may have healed, or a third one may be back */
@@ -30,14 +31,23 @@ void region_compare_note(struct region *r, unsigned differing)
     region_mark_changed(r);
 }
 
+/* The pauses after all regions that the store leads should take at most half of the period. */
+static uint64_t pause_after(const struct region_store *rs, uint64_t took_ns)
+{
+    uint64_t period_s = rs->config.limits.compare_s;
+    uint64_t max_ns = (period_s < PAUSE_MAX_S ? period_s : PAUSE_MAX_S) * SECOND;
+    uint64_t ns = period_s * SECOND / (2 * rs->stats.leaders + 1);
+    ns = ns < PAUSE_FACTOR * took_ns ? ns : PAUSE_FACTOR * took_ns;
+    ns = ns > HURRIED_FACTOR * took_ns ? ns : HURRIED_FACTOR * took_ns;
+    return ns < max_ns ? ns : max_ns;
+}
+
 static void comparison_ended(void *user)
 {
     struct region_store *rs = user;
     struct region_comparison *c = &rs->comparison;
     struct region *r = region_find(rs, c->region);
-    uint64_t now = env_now(rs->env), pause_ns = PAUSE_FACTOR * (now - c->began_ns);
-    uint64_t period_s = rs->config.limits.compare_s;
-    uint64_t pause_max_ns = (period_s < PAUSE_MAX_S ? period_s : PAUSE_MAX_S) * SECOND;
+    uint64_t now = env_now(rs->env);
     unsigned differing;
     bool has_compared = region_confirm_count(c->running, &differing) >= 2;
     rs->stats.compared += has_compared;
@@ -47,7 +57,7 @@ static void comparison_ended(void *user)
     }
     region_confirm_end(c->running);
     c->running = NULL;
-    c->due_ns = now + (pause_ns < pause_max_ns ? pause_ns : pause_max_ns);
+    c->due_ns = now + pause_after(rs, now - c->began_ns);
 }
 
 static void begin_comparison(struct region *r, uint64_t now)

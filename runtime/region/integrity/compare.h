@@ -3,8 +3,9 @@
  * Without a majority the difference is only reported.
  *
  * Every region is compared about once in `compare_s` (a day), by the store that leads it, and again soon after a
- * difference. A store runs one comparison at a time, and then pauses for a hundred times as long as that took. After a
- * start, the first comparison of each region comes at a random time within `compare_s`. */
+ * difference. A store runs one comparison at a time, and then pauses for a hundred times as long as that took, or less
+ * if it leads too many regions for that. After a start, the first comparison of each region comes at a random time
+ * within `compare_s`. */
 #pragma once
 
 #include "region/confirm.h"

@@ -131,4 +131,24 @@ TEST(compare_keeps_its_rate_on_machines_that_reboot_often)
     cluster_free(c);
 }
 
+/* A hundred times the duration of one comparison is about the whole period. */
+TEST(compare_keeps_its_period_on_a_store_with_much_to_read)
+{
+    enum { PERIOD_S = 100, REGIONS = 10 };
+    struct cluster *c = cluster_new(530);
+    put_many(leader(c), 10);
+    for (unsigned i = REGIONS - 1; i > 0; i--) {
+        split_at(c, 1, (char[]){ 'k', (char)('0' + i), 0 }, 20 * i);
+        run_for(c, 2 * SECOND);
+    }
+    for (unsigned i = 0; i < c->count; i++) {
+        c->machines[i].regions->config.limits.compare_s = PERIOD_S;
+        sim_world_set_lane_time(c->machines[i].world, ENV_LANE_BULK, SECOND, SECOND);
+    }
+    run_for(c, 4 * PERIOD_S * SECOND);
+    for (unsigned i = 0; i < c->count; i++)
+        CHECK(region_stats(c->machines[i].regions)->oldest_comparison_s <= PERIOD_S + 20);
+    cluster_free(c);
+}
+
 TEST_MAIN()
