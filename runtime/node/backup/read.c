@@ -9,6 +9,7 @@
 #include "answer.h"
 #include "backup/row.h"
 #include "backup_int.h"
+#include "base/array.h"
 #include "base/codec.h"
 #include "base/container.h"
 #include "base/duration.h"
@@ -66,10 +67,8 @@ static void read_free(struct read *q)
 
 static bool has_id(const struct backup_ids *ids, uint32_t ns)
 {
-    for (uint32_t i = 0; i < ids->count; i++)
-        if (ids->items[i] == ns)
-            return true;
-    return false;
+    size_t at = array_search(i, ids->count, ids->items[i] < ns);
+    return at < ids->count && ids->items[at] == ns;
 }
 
 static void add_id(void *user, const struct storage_namespace *ns)
@@ -78,7 +77,10 @@ static void add_id(void *user, const struct storage_namespace *ns)
     if (has_id(ids, ns->id))
         return;
     must_grow(ids->items, ids->cap, ids->count + 1);
-    ids->items[ids->count++] = ns->id;
+    uint32_t at = ids->count++;
+    for (; at > 0 && ids->items[at - 1] > ns->id; at--)
+        ids->items[at] = ids->items[at - 1];
+    ids->items[at] = ns->id;
 }
 
 void backup_cut_note_dropped(struct backup_cut *cut)
