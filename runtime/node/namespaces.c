@@ -15,6 +15,7 @@
 #include "pd/version.h"
 #include "proto/pdpb.h"
 #include "region/lost_majority.h"
+#include "storage/namespaces.h"
 
 enum { NAME_MAX_LEN = 64, MODE_MAX_LEN = 15, WAITING_MAX = 1024, DROP_BACKOFF_MS = 100 };
 
@@ -239,8 +240,11 @@ static void create_written(struct region_write *w)
         storage_namespaces(n->node->store, count_one, &count);
         storage_namespaces_dropped(n->node->store, count_one, &dropped);
         err_set(&c->error, rc,
-                "there are %u namespaces, the most that a cluster can have after %u drops", count,
-                dropped);
+                "there are %u namespaces, the most that a cluster can have after %u drops: %s",
+                count, dropped,
+                count + dropped >= NAMESPACES_EVER_MAX ? "restore a backup into a new cluster"
+                : count >= NAMESPACES_MAX              ? "drop one"
+                                                       : "finalize the upgrade to allow more");
     } else if (rc != ERR_OK) {
         err_set(&c->error, rc, "namespace %u could not be created: %s", n->id, err_name(rc));
     } else {
@@ -275,6 +279,12 @@ static uint32_t next_id(const struct node_namespaces *n)
     uint32_t next = storage_namespace_next(n->node->store), lowest_allowed = 0;
     if (region_info(n->node->regions, REGION_SYSTEM, &system) == ERR_OK)
         lowest_allowed = (uint32_t)region_recoveries(system.conf_ver) << 16;
+    unsigned ever = 0;
+    storage_namespaces(n->node->store, count_one, &ever);
+    storage_namespaces_dropped(n->node->store, count_one, &ever);
+    if (ever >= NAMESPACES_EARLY_MAX &&
+        node_pd_client_version(n->node->pd_client) >= PD_VERSION_LATE_IDS)
+        lowest_allowed += NAMESPACES_LATE_ID;
     return next > lowest_allowed ? next : lowest_allowed;
 }
 

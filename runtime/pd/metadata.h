@@ -43,6 +43,8 @@ struct pd_metadata {
     struct storage_namespace *namespaces;
     struct arena namespace_memory; /* of `namespaces` and the Lua text of their functions */
     size_t namespace_count;
+    const struct storage_namespace **named; /* all but the dropped ones whose names are free */
+    size_t named_count;
     struct pd_users users;
     bool users_known; /* false: the list of users has not been received yet */
     /* Grows whenever `users` is replaced. Pointers to the former users are invalid then. */

@@ -805,9 +805,9 @@ void node_pd_client_namespaces(const struct node_pd_client *a,
                                void *user)
 {
     storage_namespaces(a->node->store, each, user);
-    for (size_t i = 0; i < a->metadata.namespace_count; i++)
-        if (!storage_namespace_is_dropped(&a->metadata.namespaces[i]))
-            each(user, &a->metadata.namespaces[i]);
+    for (size_t i = 0; i < a->metadata.named_count; i++)
+        if (!storage_namespace_is_dropped(a->metadata.named[i]))
+            each(user, a->metadata.named[i]);
 }
 
 bool node_pd_client_namespace_by_name(const struct node_pd_client *a, struct bytes name,

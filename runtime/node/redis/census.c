@@ -206,9 +206,9 @@ static void see_region(void *census, const struct region_info *region)
     struct redis_census *c = census;
     const struct pd_metadata *m = node_pd_client_metadata(c->node->pd_client);
     c->credit -= REGION_ROWS;
-    for (size_t i = 0; region->leads && i < m->namespace_count; i++) {
-        uint32_t ns = m->namespaces[i].id;
-        if (m->namespaces[i].mode.is_redis &&
+    for (size_t i = 0; region->leads && i < m->named_count; i++) {
+        uint32_t ns = m->named[i]->id;
+        if (m->named[i]->mode.is_redis &&
             storage_key_compare(ns + 1, BYTES(""), region->start) > 0 &&
             (region->end_unbounded || storage_key_compare(ns, BYTES(""), region->end) < 0))
             see_range(c, region, ns);

@@ -24,9 +24,9 @@ const struct storage_namespace *pd_metadata_find_namespace(const struct pd_metad
 const struct storage_namespace *pd_metadata_find_namespace_by_name(const struct pd_metadata *m,
                                                                    struct bytes name)
 {
-    for (size_t i = 0; i < m->namespace_count; i++)
-        if (bytes_equal(BYTES(m->namespaces[i].name), name))
-            return &m->namespaces[i];
+    for (size_t i = 0; i < m->named_count; i++)
+        if (bytes_equal(BYTES(m->named[i]->name), name))
+            return m->named[i];
     return NULL;
 }
 
@@ -57,9 +57,10 @@ static err_t receive_namespaces(struct pd_metadata *m, const struct bytes *items
 {
     struct arena arena = { .cap = PB_ARENA_BYTES_MAX };
     struct storage_namespace *all = arena_zalloc(&arena, count, sizeof *all);
+    const struct storage_namespace **named = arena_zalloc(&arena, count, sizeof *named);
     for (size_t i = 0; i < count; i++) {
         const PbNamespace *one = PB_DECODE(Namespace, items[i], &arena, NULL);
-        if (all == NULL || one == NULL) {
+        if (all == NULL || named == NULL || one == NULL) {
             arena_free(&arena);
             return err_set(e, ERR_CORRUPTION, "the list of namespaces is damaged");
         }
@@ -73,6 +74,11 @@ static err_t receive_namespaces(struct pd_metadata *m, const struct bytes *items
     m->namespaces = all;
     m->namespace_count = count;
     m->namespace_memory = arena;
+    m->named = named;
+    m->named_count = 0;
+    for (size_t i = 0; i < count; i++)
+        if (all[i].name[0] != '\0')
+            named[m->named_count++] = &all[i];
     return ERR_OK;
 }
 

@@ -9,11 +9,14 @@
 #include "base/must.h"
 #include "layout.h"
 
+struct rows {
+    const struct storage_namespace **items; /* sorted by id; tables share rows */
+    size_t count, cap;
+};
+
 struct table {
-    struct table *older; /* the table that this one has replaced; NULL once that is freed */
-    size_t count;
-    size_t dropped;                         /* how many of the `count` rows are */
-    const struct storage_namespace *rows[]; /* sorted by id; tables share rows */
+    struct table *older;    /* the table that this one has replaced; NULL once that is freed */
+    struct rows all, named; /* in an old cluster, most rows are dropped and have no name */
 };
 
 struct row {
@@ -36,15 +39,16 @@ static const struct table *current_table(const struct namespaces *all)
 
 static const struct storage_namespace *find_by_id(const struct table *table, uint32_t id)
 {
-    size_t at = array_search(i, table->count, table->rows[i]->id < id);
-    return at < table->count && table->rows[at]->id == id ? table->rows[at] : NULL;
+    const struct rows *rows = &table->all;
+    size_t at = array_search(i, rows->count, rows->items[i]->id < id);
+    return at < rows->count && rows->items[at]->id == id ? rows->items[at] : NULL;
 }
 
 static const struct storage_namespace *find_by_name(const struct table *table, struct bytes name)
 {
-    for (size_t i = 0; i < table->count && name.len > 0; i++)
-        if (bytes_equal(BYTES(table->rows[i]->name), name))
-            return table->rows[i];
+    for (size_t i = 0; i < table->named.count && name.len > 0; i++)
+        if (bytes_equal(BYTES(table->named.items[i]->name), name))
+            return table->named.items[i];
     return NULL;
 }
 
@@ -75,22 +79,51 @@ static const struct storage_namespace *find_or_add_row(struct namespaces *all, u
     return &row->ns;
 }
 
-/* Returns a copy of `table` with one more row. */
-static struct table *copy_with_row(const struct table *table, const struct storage_namespace *row)
+static struct rows copy_rows(struct rows rows)
 {
-    size_t count = table != NULL ? table->count : 0, at = 0;
-    struct table *next = malloc(sizeof *next + (count + 1) * sizeof next->rows[0]);
-    if (next == NULL)
-        return NULL;
-    while (at < count && table->rows[at]->id < row->id)
-        at++;
-    for (size_t i = 0; i < count; i++)
-        next->rows[i < at ? i : i + 1] = table->rows[i];
-    next->rows[at] = row;
-    next->count = count + 1;
-    next->dropped = (table != NULL ? table->dropped : 0) + storage_namespace_is_dropped(row);
-    next->older = NULL;
-    return next;
+    size_t bytes = rows.count * sizeof *rows.items;
+    return (struct rows){ memcpy(must_malloc(bytes), rows.items, bytes), rows.count, rows.count };
+}
+
+/* Removes the row with this id, if there is one. Then adds `row`, if it `belongs` to them. */
+static void set_row(struct rows *rows, const struct storage_namespace *row, bool belongs)
+{
+    size_t at = array_search(i, rows->count, rows->items[i]->id < row->id);
+    size_t after = at + (at < rows->count && rows->items[at]->id == row->id),
+           rest = rows->count - after;
+    must_grow(rows->items, rows->cap, rows->count + 1);
+    memmove(rows->items + at + belongs, rows->items + after, rest * sizeof *rows->items);
+    if (belongs)
+        rows->items[at] = row;
+    rows->count = at + belongs + rest;
+}
+
+/* Stages `row` as the namespace with its id, and sets `*ret` to it. `row` NULL: ERR_NOMEM. */
+static err_t stage_row(struct namespaces *all, const struct storage_namespace *row,
+                       const struct storage_namespace **ret)
+{
+    if (row == NULL)
+        return ERR_NOMEM;
+    if (all->staged == NULL) {
+        all->staged = must_calloc(1, sizeof *all->staged);
+        all->staged->all = copy_rows(current_table(all)->all);
+        all->staged->named = copy_rows(current_table(all)->named);
+    }
+    set_row(&all->staged->all, row, /* belongs */ true);
+    set_row(&all->staged->named, row, row->name[0] != '\0');
+    *ret = row;
+    return ERR_OK;
+}
+
+static void free_tables(struct table *table)
+{
+    while (table != NULL) {
+        struct table *older = table->older;
+        free(table->all.items);
+        free(table->named.items);
+        free(table);
+        table = older;
+    }
 }
 
 static const struct table *newest_table(const struct namespaces *all)
@@ -141,7 +174,7 @@ err_t namespaces_load(struct namespaces *all, const struct engine_ops *ops, stru
     else
         err_set(e, rc, "no memory for namespaces");
     if (rc != ERR_OK) {
-        free(all->staged);
+        free_tables(all->staged);
         all->staged = NULL;
         return rc;
     }
@@ -162,20 +195,11 @@ err_t namespaces_open(const struct engine_ops *ops, struct engine *engine, struc
     return ERR_OK;
 }
 
-static void free_tables(struct table *table)
-{
-    while (table != NULL) {
-        struct table *older = table->older;
-        free(table);
-        table = older;
-    }
-}
-
 void namespaces_close(struct namespaces *all)
 {
     if (all == NULL)
         return;
-    free(all->staged);
+    free_tables(all->staged);
     free_tables(atomic_load(&all->current));
     while (all->rows != NULL) {
         struct row *older = all->rows->older;
@@ -187,46 +211,28 @@ void namespaces_close(struct namespaces *all)
 
 /* ---- Changing the table ---- */
 
+static bool has_room(const struct table *table, uint32_t id)
+{
+    size_t in_use = 0;
+    for (size_t i = 0; i < table->named.count; i++)
+        in_use += !storage_namespace_is_dropped(table->named.items[i]);
+    return in_use < NAMESPACES_MAX &&
+           table->all.count <
+               ((uint16_t)id >= NAMESPACES_LATE_ID ? NAMESPACES_EVER_MAX : NAMESPACES_EARLY_MAX);
+}
+
 err_t namespaces_stage(struct namespaces *all, uint32_t id, struct bytes name, struct bytes mode,
                        bool restoring)
 {
     const struct table *base = newest_table(all);
-    if (base != NULL && (find_by_id(base, id) != NULL || find_by_name(base, name) != NULL))
+    if (find_by_id(base, id) != NULL || find_by_name(base, name) != NULL)
         return ERR_ALREADY_EXISTS;
     struct bytes function;
     struct mode parsed = mode_parse_stored(mode, &function);
-    bool is_dropped = parsed.kind == MODE_DROPPED; /* only while the table is loaded */
-    if (base != NULL && !is_dropped &&
-        (base->count - base->dropped == NAMESPACES_MAX || base->count == NAMESPACES_EVER_MAX))
+    if (parsed.kind != MODE_DROPPED /* only while the table is loaded */ && !has_room(base, id))
         return ERR_RESOURCE_EXHAUSTED;
-    const struct storage_namespace *row =
-        find_or_add_row(all, id, name, parsed, function, restoring);
-    struct table *next = row != NULL ? copy_with_row(base, row) : NULL;
-    if (next == NULL)
-        return ERR_NOMEM;
-    free(all->staged); /* no reader has seen it */
-    all->staged = next;
-    return ERR_OK;
-}
-
-/* Stages a table in which `row` replaces the namespace with its id, and sets `*ret` to it. `row` NULL: ERR_NOMEM. */
-static err_t stage_replacement(struct namespaces *all, const struct storage_namespace *row,
-                               const struct storage_namespace **ret)
-{
-    const struct table *base = newest_table(all);
-    struct table *next =
-        row != NULL ? malloc(sizeof *next + base->count * sizeof next->rows[0]) : NULL;
-    if (next == NULL)
-        return ERR_NOMEM;
-    *next = (struct table){ .count = base->count };
-    for (size_t i = 0; i < base->count; i++) {
-        next->rows[i] = base->rows[i]->id == row->id ? row : base->rows[i];
-        next->dropped += storage_namespace_is_dropped(next->rows[i]);
-    }
-    free(all->staged); /* no reader has seen it */
-    all->staged = next;
-    *ret = row;
-    return ERR_OK;
+    const struct storage_namespace *row;
+    return stage_row(all, find_or_add_row(all, id, name, parsed, function, restoring), &row);
 }
 
 err_t namespaces_stage_drop(struct namespaces *all, uint32_t id, bool frees_name,
@@ -238,8 +244,8 @@ err_t namespaces_stage_drop(struct namespaces *all, uint32_t id, bool frees_name
     struct bytes name = BYTES(frees_name ? "" : old->name);
     struct mode dropped = mode_make(MODE_DROPPED, (struct slots){ 0 }, /* merges */ false);
     dropped.history_since = old->mode.history_since;
-    return stage_replacement(
-        all, find_or_add_row(all, id, name, dropped, BYTES(""), /* restoring */ false), ret);
+    return stage_row(all, find_or_add_row(all, id, name, dropped, BYTES(""), /* restoring */ false),
+                     ret);
 }
 
 err_t namespaces_stage_rename(struct namespaces *all, uint32_t id, struct bytes from,
@@ -258,7 +264,7 @@ err_t namespaces_stage_rename(struct namespaces *all, uint32_t id, struct bytes 
         mode.history_since = stamp;
     const struct storage_namespace *row =
         find_or_add_row(all, id, to, mode, old->function, /* restoring */ false);
-    return stage_replacement(all, row, ret);
+    return stage_row(all, row, ret);
 }
 
 err_t namespaces_stage_history(struct namespaces *all, uint32_t id, uint64_t history_s,
@@ -270,7 +276,7 @@ err_t namespaces_stage_history(struct namespaces *all, uint32_t id, uint64_t his
     struct mode mode = history_s != old->mode.history_s
                            ? mode_with_history(&old->mode, (uint32_t)history_s, stamp)
                            : old->mode;
-    return stage_replacement(
+    return stage_row(
         all, find_or_add_row(all, id, BYTES(old->name), mode, old->function, old->restoring), ret);
 }
 
@@ -305,9 +311,10 @@ void namespaces_each(struct namespaces *all, bool dropped,
                      void (*each)(void *user, const struct storage_namespace *ns), void *user)
 {
     const struct table *table = read_begin(all);
-    for (size_t i = 0; i < table->count; i++)
-        if (storage_namespace_is_dropped(table->rows[i]) == dropped)
-            each(user, table->rows[i]);
+    const struct rows *rows = dropped ? &table->all : &table->named;
+    for (size_t i = 0; i < rows->count; i++)
+        if (storage_namespace_is_dropped(rows->items[i]) == dropped)
+            each(user, rows->items[i]);
     read_end(all);
 }
 
@@ -337,7 +344,7 @@ err_t namespaces_find(struct namespaces *all, struct bytes name, struct storage_
 uint32_t namespaces_next(struct namespaces *all)
 {
     const struct table *table = read_begin(all); /* never empty: namespace 1 always exists */
-    uint32_t next = table->rows[table->count - 1]->id + 1;
+    uint32_t next = table->all.items[table->all.count - 1]->id + 1;
     read_end(all);
     return next;
 }

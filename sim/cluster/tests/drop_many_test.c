@@ -1,0 +1,83 @@
+/* A cluster that has created and dropped tens of thousands of namespaces. */
+#include "sim_cluster/cluster.h"
+
+#include "pd/version.h"
+#include "proto/backuppb.h"
+#include "proto/pdpb.h"
+#include "storage/namespaces.h"
+
+#include "testing/txn_fixture.inc"
+
+/* Creates and drops namespaces, so that `end` is the next id. */
+static void use_ids(uint32_t end)
+{
+    enum { BATCH = 1000 };
+    static struct command commands[BATCH];
+    struct node *n = sim_cluster_node(cluster, wait_for_leader(cluster));
+    for (uint32_t id = storage_namespace_next(node_storage(n)); id < end;) {
+        struct buf encoded[BATCH] = { 0 };
+        struct bytes bodies[BATCH];
+        struct namespace_write w = { .write = { .commands = commands,
+                                                .bodies = bodies,
+                                                .deadline = UINT64_MAX,
+                                                .done = namespace_written } };
+        for (uint32_t i = 0; i < BATCH && id < end; w.write.count = ++i) {
+            bool creates = i % 2 == 0;
+            if (creates) {
+                PB_ENCODE(&encoded[i], PB(Namespace, .id = id, .name = PB_TEXT("brief"),
+                                          .mode = PB_TEXT("strong")));
+            } else {
+                struct command drop = { .kind = COMMAND_DROP,
+                                        .namespace_id = id++,
+                                        .deleted = true };
+                must(command_encode(&drop, &encoded[i]));
+            }
+            bodies[i] = buf_bytes(&encoded[i]);
+            must(command_decode(creates ? COMMAND_NAMESPACE : COMMAND_DROP, bodies[i], &commands[i],
+                                NULL));
+        }
+        for (region_propose(node_regions(n), &w.write); !w.done;)
+            sim_cluster_run(cluster, MS);
+        CHECK_OK(w.write.rc, w.write.error);
+        for (uint32_t i = 0; i < BATCH; i++)
+            buf_free(&encoded[i]);
+    }
+    CHECK_EQ(storage_namespace_next(node_storage(n)), end);
+}
+
+static err_t create(const char *name)
+{
+    return code_of(begin(NET_CREATE_NAMESPACE,
+                         PB(CreateNamespaceRequest, .name = PB_TEXT(name), .forward = true)));
+}
+
+TEST(the_limit_of_namespaces_rises_with_the_cluster_version)
+{
+    struct pd_finalization upgrade = { 0 };
+    next_version = PD_VERSION_LATE_IDS - 1;
+    start();
+    use_ids(NAMESPACES_EARLY_MAX);
+    CHECK_EQ(create("early"), ERR_OK);
+    CHECK_EQ(create("late"), ERR_RESOURCE_EXHAUSTED);
+    for (int i = 0; i < 30 && upgrade.version < PD_VERSION_LATE_IDS; i++) {
+        must(pd_finalize(node_pd(sim_cluster_node(cluster, wait_for_leader(cluster))), &upgrade,
+                         NULL));
+        sim_cluster_run(cluster, 2 * SECOND);
+    }
+    CHECK_EQ(create("late"), ERR_OK);
+    use_ids(NAMESPACES_EVER_MAX + 1); /* one id was skipped */
+    CHECK_EQ(create("last"), ERR_OK);
+    sim_cluster_run(cluster, 5 * SECOND);
+
+    unsigned restarted = (wait_for_leader(cluster) + 1) % STORES;
+    must(storage_flush(node_storage(sim_cluster_node(cluster, restarted)), NULL));
+    sim_cluster_crash(cluster, restarted, SIM_CRASH_KILL, SECOND);
+    sim_cluster_run(cluster, 10 * SECOND);
+    CHECK(storage_namespace_exists(node_storage(sim_cluster_node(cluster, restarted)),
+                                   NAMESPACES_EVER_MAX + 1));
+    CHECK_EQ(create("more"), ERR_RESOURCE_EXHAUSTED);
+    CHECK_EQ(code_of(begin(NET_BACKUP_BEGIN, PB(BackupBeginRequest))), ERR_OK);
+    end_with("");
+}
+
+TEST_MAIN()
