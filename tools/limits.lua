@@ -23,6 +23,7 @@ local SOURCES = {
   'runtime/script/merge.h', 'runtime/script/policy/sources.h', 'runtime/script/shard.c', 'runtime/script/shard.h',
   'runtime/storage/apply/command.h', 'runtime/storage/layout.h', 'runtime/storage/apply/namespaces.h', 'runtime/txn/draft.h',
   'runtime/txn/row.h', 'runtime/txn/step.h', 'runtime/txn/limits.h', 'runtime/storage/apply/results.h',
+  'runtime/storage/apply/sessions.h', 'runtime/storage/apply/sessions.c', 'client/client_int.h',
 }
 
 local TEXT = [[
@@ -43,7 +44,7 @@ local TEXT = [[
 
 | limit | maximum |
 |---|---|
-| namespaces per cluster | {count NAMESPACES_MAX} at a time, and {count NAMESPACES_EVER_MAX} including all dropped ones |
+| namespaces per cluster | {count NAMESPACES_MAX} at a time, and {count NAMESPACES_EVER_MAX} including all dropped ones. Before cluster version 7: {count NAMESPACES_EARLY_MAX} |
 | length of a namespace name | {size LAYOUT_NAME_MAX} |
 | `--retention`, which also limits the [history](snapshots.md) | {days MODE_RETENTION_MAX_S} |
 | buckets times [slots](hash.md#slots) of a `hash` namespace | {count MODE_HASH_SLOTS_MAX} |
@@ -211,6 +212,30 @@ There is no fixed limit on the number of stores or regions, or on the amount of 
 | clock skew between two nodes | {option hlc.max_offset_ms} |
 | connections per node | {option limits.connections_max} |
 | in-flight requests per connection | {option limits.inflight_max}. [The wire protocol](wire.md#limits) says what a busy node does |
+
+## Large and old clusters
+
+With default settings, 500 GB are about 11,000 regions.
+
+| what | limit | beyond it |
+|---|---|---|
+| clients whose [retries](wire.md) a region recognizes | {count SESSIONS_MAX} | a retry of the client that has been idle longest gets `SESSION_EXPIRED` |
+| these deduplication records in a store's memory | {count IN_MEMORY_MAX}, plus up to 1.5 KiB per region | a write reads its client's record. A region reads all its records once after a start, after every 32 to 63 new clients, and when it trims the results of calls |
+| the daily [comparison of replicas](troubleshooting.md#replicas-that-differ) | a fifth of the time: about 4 s per region, if a store leads 4,000 | a round takes more than a day, as `flotilla_oldest_comparison_seconds` shows |
+| regions whose new size and load a store reports | 256 per heartbeat | the others follow in later heartbeats |
+| routes that a client caches | {count CLIENT_REGIONS_MAX} | it looks some up again |
+| regions for the automatic [replay](policy-preview.md#replaying-the-last-hours) of a policy | 10,000 | the replay is skipped |
+| duration of a backup | none, but the stores keep all replaced rows until it ends | it [starts over](operations.md#failures-during-a-backup) if a store restarts, so avoid rolling restarts meanwhile |
+| changed keys for which an [incremental backup](operations.md#incremental-backups) saves space | about a million | it is nearly as large as a full one |
+
+These grow with age:
+
+| what | what frees it |
+|---|---|
+| tombstones of deleted versioned and [eventual](eventual.md#deletes) keys | dropping their namespace. A `txn` namespace removes its own |
+| a tombstone for each replica that a store has given up | replacing the store |
+| an entry for each dropped namespace, whose id is never reused. Each creation or drop sends the whole list to every node | restoring a backup into a new cluster |
+| `log.file`, if you set it | rotation, for example by logrotate: rename the file, then send SIGHUP |
 
 ## Users
 
