@@ -25,13 +25,14 @@
 enum {
     OP_BYTES = 20, /* of an op, besides its key */
     RESOLVE_AGAIN_MS = 500,
-    LATE_MS = 20000, /* each time that a range is so much further behind, it slows down less */
+    SPANS_SHARE = 64, /* of memory_bytes */
+    LATE_MS = 20000,  /* each time that a range is so much further behind, it slows down less */
 };
 
 /* The keys of one namespace in one region, while term, epoch and pause stay the same. */
 struct range {
     struct node_sweeper *sweeper;
-    struct list link, turn; /* in `ranges` and `waiting` */
+    struct list link, turn; /* in `ranges`; in `waiting` or `later`, unless it is busy or idle */
     uint64_t id[2];         /* region, namespace */
     uint64_t term, version, seen_at;
     uint32_t ns, retention_s;
@@ -82,6 +83,7 @@ struct node_sweeper {
     struct map by_id;
     struct list ranges;
     struct list waiting; /* ranges that may have work, in the order of their turns */
+    struct list later;   /* these join them at the next tick */
     uint64_t looked_at;  /* env_now() */
     uint64_t now;        /* the stamp at the last tick */
     unsigned busy, lease_reads;
@@ -124,6 +126,22 @@ static void range_end(struct range *r)
     txn_timers_part_free(&r->timers);
     if (!r->busy)
         range_free(r);
+}
+
+/* An idle range has no work before the next look_at_regions(), unless a key changes. */
+static bool is_idle(const struct range *r)
+{
+    const struct node_sweeper *s = r->sweeper;
+    return r->agenda.keys.count == 0 && r->scan.unread.len == 0 &&
+           r->spans.due > s->now + hlc_pack(s->txn->limits->sweep.pause_ms, 0);
+}
+
+static void wake_if_needed(struct range *r)
+{
+    if (r->busy || list_linked(&r->turn) || is_idle(r))
+        return;
+    r->until = r->caught_up = r->sweeper->now;
+    list_push_back(&r->sweeper->later, &r->turn);
 }
 
 /* Appends the user key of a region's boundary, if that lies in the namespace. */
@@ -212,6 +230,8 @@ static void look_at_regions(struct node_sweeper *s)
         struct range *r = container_of(node, struct range, link);
         if (r->seen_at != s->looked_at)
             range_end(r);
+        else
+            wake_if_needed(r);
     }
 }
 
@@ -236,6 +256,7 @@ static void changed(struct region_observer *o, uint64_t region, const struct txn
     struct txn_change state = unless_paused(r, *change);
     agenda_changed(&r->agenda, &state, change->stamp);
     txn_timers_note(&r->timers, &state, /* is_found */ false, change->stamp);
+    wake_if_needed(r);
 }
 
 /* ---- Tasks ---- */
@@ -287,6 +308,8 @@ static void task_end(struct task *t, bool succeeded)
     } else if (succeeded) {
         list_push_back(&s->waiting, &r->turn);
         work_all(s);
+    } else {
+        list_push_back(&s->later, &r->turn);
     }
 }
 
@@ -496,7 +519,6 @@ static void work(struct range *r)
     if (r->is_behind &&
         (env_timer_active(&s->pause) || s->busy_behind * slowdown >= limits->sweep.busy))
         return;
-    list_remove(&r->turn);
     while (count * slowdown < limits->sweep.batch_keys &&
            bytes * slowdown < limits->sweep.batch_bytes &&
            (entry = agenda_due(&r->agenda, r->until)) != NULL) {
@@ -515,6 +537,7 @@ static void work(struct range *r)
     }
     r->is_behind = count * slowdown >= limits->sweep.batch_keys ||
                    bytes * slowdown >= limits->sweep.batch_bytes;
+    list_remove(&r->turn);
     if (count > 0) {
         sweep(r, batch, count, r->until);
         return;
@@ -522,6 +545,8 @@ static void work(struct range *r)
     r->until = s->now;
     r->caught_up = r->scan.unread.len > 0 ? r->caught_up : s->now;
     scan_if_needed(r, s->now);
+    if (!r->busy && !is_idle(r))
+        list_push_back(&s->later, &r->turn);
 }
 
 /* ---- Leases ---- */
@@ -571,11 +596,7 @@ static void tick(struct env_timer *timer)
     s->now = region_hlc(s->node->regions);
     txn_release_expired(s->txn);
     read_leases(s);
-    list_for_each_safe(node, &s->ranges) {
-        struct range *r = container_of(node, struct range, link);
-        if (!r->busy && !list_linked(&r->turn))
-            list_push_back(&s->waiting, &r->turn);
-    }
+    list_splice(&s->waiting, &s->later);
     work_all(s);
     env_timer_start(env, timer, pause_ns(s) / (list_empty(&s->ranges) ? 2 : 10));
 }
@@ -591,6 +612,8 @@ struct node_sweeper *node_sweeper_new(struct node *n, struct node_txn *txn)
                                 .observer.changed = changed,
                                 .timer.fire = tick,
                                 .pause.fire = pause_ended };
+    if (n->config.memory_bytes / SPANS_SHARE < s->spans.bytes_max)
+        s->spans.bytes_max = n->config.memory_bytes / SPANS_SHARE + 1;
     agenda_init(&s->agenda, seed, txn->limits->sweep.agenda_bytes, txn->limits->sweep.soon_ms);
     txn->agenda = &s->agenda;
     txn_timers_init(&s->timers, txn, seed);
@@ -598,6 +621,7 @@ struct node_sweeper *node_sweeper_new(struct node *n, struct node_txn *txn)
     map_init(&s->by_id, seed);
     list_init(&s->ranges);
     list_init(&s->waiting);
+    list_init(&s->later);
     region_observe(n->regions, &s->observer);
     env_timer_start(n->env, &s->timer, pause_ns(s) / 2);
     return s;

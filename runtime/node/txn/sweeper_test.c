@@ -24,7 +24,7 @@ static struct {
     struct node_sweeper *sweeper;
     struct region_observer *observer;
     struct region_write *writes[REGIONS + 1]; /* that run, by region */
-    unsigned slowdown, resolves;
+    unsigned slowdown, resolves, turns;
     uint32_t stored, found; /* overdue keys of region 1 that only a scan finds */
     struct txn_limits limits;
     struct {
@@ -70,6 +70,7 @@ void __wrap_region_propose(struct region_store *rs, struct region_write *w)
 
 unsigned __wrap_region_background_slowdown(struct region_store *rs, unsigned most)
 {
+    t.turns++;
     return t.slowdown < most ? t.slowdown : most;
 }
 
@@ -179,6 +180,7 @@ static void begin_with_rows(unsigned slowdown, uint32_t stored)
                                         .mode = { .kind = MODE_TXN, .retention_s = 60 } };
     t.metadata = (struct pd_metadata){ .namespaces = t.namespaces, .namespace_count = REGIONS };
     t.node.env = sim_world_env(t.world);
+    t.node.config.memory_bytes = 1 << 30;
     t.limits = txn_limits_default;
     t.txn = (struct node_txn){ .node = &t.node, .limits = &t.limits };
     list_init(&t.txn.reservations);
@@ -406,11 +408,28 @@ TEST(renewed_sessions_are_read_less_often_than_they_are_written)
 TEST(spans_get_longer_when_memory_is_short)
 {
     begin_sessions(/* brief */ 20);
-    t.limits.sweep.agenda_bytes = 8 << 10; /* for 370 spans */
+    t.node.config.memory_bytes = 512 << 10; /* for 370 spans */
     restart();
     run_sessions(200, ERR_OK);
     CHECK_EQ(t.sessions.swept, 20);
     CHECK(t.sessions.read > 20 * SESSIONS / 370 && t.sessions.read < SESSIONS / 2);
+    end();
+}
+
+TEST(a_range_gets_no_turns_until_a_key_comes_due)
+{
+    begin_sessions(/* brief */ 1);
+    t.turns = 0;
+    run_sessions(80, ERR_OK);
+    CHECK_EQ(t.turns, 0);
+    for (unsigned i = 1; i <= 5; i++) { /* at each tick between two looks at the regions */
+        put_session(i, /* ttl_s */ 0);
+        sim_world_run_for(t.world, 200 * MS);
+        t.sessions.expires[i] = 0;
+        CHECK_EQ(end_sweep(2), 1);
+    }
+    run_sessions(10, ERR_OK);
+    CHECK_EQ(t.sessions.swept, 1);
     end();
 }
 
