@@ -5,7 +5,7 @@
  *
  *   UNREADABLE    the engine's error, so that the doubt survives a restart. RocksDB then holds its compactions
  *   SALVAGE_NOW   the order to give up what cannot be read. It counts for one start, and for no later error.
- *                 Unless it is empty, it counts only for the data files that it names */
+ *                 Unless it is blank, it counts only for the data files that it names */
 #include "storage/damage.h"
 
 #include "base/duration.h"
@@ -161,20 +161,37 @@ bool store_has_order(struct storage *store)
     return has_mark(store, STORAGE_ORDER);
 }
 
+/* Returns the number of the next NUMBER.sst in the text, and advances past it. 0: there is none. */
+static uint64_t next_data_file(const char **text)
+{
+    for (const char *digits; (digits = strpbrk(*text, "123456789")) != NULL;) {
+        *text = digits + strspn(digits, "0123456789");
+        if (strncmp(*text, ".sst", 4) == 0)
+            return strtoull(digits, NULL, 10);
+    }
+    return 0;
+}
+
+static bool names_file(const char *text, uint64_t file)
+{
+    for (uint64_t named; (named = next_data_file(&text)) != 0;)
+        if (named == file)
+            return true;
+    return false;
+}
+
 bool store_has_order_for(struct storage *store, const char *error)
 {
     struct buf order = { 0 };
-    bool exists, names_all = strstr(error, ".sst") != NULL;
+    bool exists;
     (void)!store_read_text(store, STORAGE_ORDER, &order, &exists, NULL);
-    for (const char *slash = error; (slash = strchr(slash, '/')) != NULL; slash++) {
-        char *name = must_format("%.*s.sst", (int)strspn(slash + 1, "0123456789"), slash + 1);
-        if (bytes_starts_with(BYTES(slash + 1), BYTES(name)))
-            names_all = names_all && strstr((const char *)order.data, name) != NULL;
-        free(name);
-    }
-    bool is_empty = order.len == 1;
+    const char *text = (const char *)order.data;
+    bool is_blank = strspn(text, " \t\r\n") == order.len - 1,
+         names_all = names_file(text, next_data_file(&error));
+    for (uint64_t file; names_all && (file = next_data_file(&error)) != 0;)
+        names_all = names_file(text, file);
     buf_free(&order);
-    return exists && (is_empty || names_all);
+    return exists && (is_blank || names_all);
 }
 
 err_t storage_order_salvage(struct env *env, const char *dir, struct storage *running,

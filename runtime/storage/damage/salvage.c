@@ -642,6 +642,7 @@ err_t store_salvage(struct storage *store, const struct err *cause, bool reads_a
         rc = build(&s, /* errors */ NULL, e);
     if (rc == ERR_UNAVAILABLE && s.lacks_order)
         *e = *cause;
+    assert(store->doubt.has_order || store_has_read_wrong_bytes(cause->msg));
     assert(rc != ERR_OK || !s.lacks_order);
     if (rc == ERR_OK)
         rc = rename_to(store, s.path, "ready", e);

@@ -642,6 +642,31 @@ TEST(an_order_with_names_costs_no_other_file)
     single_free(&s, paths[1]);
 }
 
+TEST(an_order_is_blank_or_has_whole_names)
+{
+    static const char file[] = "IO error: /db/000012.sst: gone", current[] = "/a.sst/db/CURRENT";
+    static const struct {
+        const char *text, *error;
+        bool counts;
+    } cases[] = {
+        { "\n", file, true },
+        { " \r\n", current, true },
+        { "yes\n", file, false },
+        { "1000012.sst\n", file, false },
+        { "1000012.sst db/000012.sst\r\n", file, true },
+        { "000012.sst\n", current, false },
+        { "000013.sst\n", "file 000012.sst is too short", false },
+        { "000012.sst\n", "file 000012.sst is too short", true },
+    };
+    struct single s = single_new();
+    char *mark = store_path_join(s.dir, STORAGE_ORDER);
+    for (size_t i = 0; i < sizeof cases / sizeof *cases; i++) {
+        must(env_write_file(s.env, mark, BYTES(cases[i].text), NULL));
+        CHECK_EQ(store_has_order_for(s.store, cases[i].error), cases[i].counts);
+    }
+    single_free(&s, mark);
+}
+
 TEST(an_order_does_not_count_for_a_later_error)
 {
     struct single s = single_new();

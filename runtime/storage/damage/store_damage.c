@@ -131,7 +131,8 @@ static err_t salvage(struct storage *store, const struct err *cause, struct err 
 {
     unsigned earlier = recent_salvages(store, NULL, NULL);
     uint64_t began = env_now(store->env);
-    if (!store_has_order_for(store, cause->msg) && !store_has_read_wrong_bytes(cause->msg))
+    bool has_order = store->doubt.has_order && store_has_order_for(store, cause->msg);
+    if (!has_order && !store_has_read_wrong_bytes(cause->msg))
         return await_order(store, *cause, e);
     if (earlier >= store->config.limits.salvages_max)
         return err_set(e, ERR_DATA_LOSS,
