@@ -89,8 +89,6 @@ struct config_memory config_divide_memory(const struct config *config)
     uint64_t rest = total > ret.lua ? total - ret.lua : total / 2;
     /* an eighth, but between 16 and 64 MiB */
     ret.memtables = rest / 8 < MIB(16) ? MIB(16) : rest / 8 > MIB(64) ? MIB(64) : rest / 8;
-    if (total >= MIB(1024) && rest >= total / 2) /* 64 MiB for each 512 MiB, up to 512 MiB */
-        ret.memtables = (total < MIB(4096) ? total : MIB(4096)) / MIB(512) * MIB(64);
     if (config->storage.memtable_bytes != 0)
         ret.memtables = config->storage.memtable_bytes;
     ret.requests =
@@ -112,6 +110,12 @@ struct config_memory config_divide_memory(const struct config *config)
     uint64_t moved = lack < spare ? lack : spare;
     ret.lua += moved;
     ret.block_cache -= moved;
+    /* Memtables grow to an eighth of a larger node, while the cache stays the larger part. */
+    while (config->storage.memtable_bytes == 0 && ret.memtables < MIB(512) &&
+           ret.memtables + MIB(64) <= total / 8 && ret.block_cache >= 2 * ret.memtables + MIB(64)) {
+        ret.memtables += MIB(64);
+        ret.block_cache -= MIB(64);
+    }
     return ret;
 }
 

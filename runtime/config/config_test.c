@@ -202,6 +202,20 @@ TEST(http_connections_are_a_part_of_memory_and_descriptors)
     }
 }
 
+TEST(memtables_follow_the_memory_unless_they_are_set)
+{
+    struct config c = valid_config();
+    c.memory_bytes = UINT64_C(2) << 30;
+    CHECK_EQ(config_divide_memory(&c).memtables, 256 << 20);
+    c.memory_bytes = UINT64_C(64) << 30;
+    CHECK_EQ(config_divide_memory(&c).memtables, 512 << 20);
+    c.storage.memtable_bytes = 64 << 10;
+    CHECK_EQ(config_divide_memory(&c).memtables, 64 << 10);
+    CHECK_EQ(config_check(&c, NULL), ERR_OK);
+    c.storage.memtable_bytes--;
+    CHECK_EQ(config_check(&c, NULL), ERR_INVALID_ARGUMENT);
+}
+
 TEST(config_divide_memory_gives_parts_that_fit)
 {
     struct config c = valid_config();
