@@ -155,7 +155,7 @@ err_t engine_rocks_ingest(struct engine *engine, enum engine_family family, cons
                           struct err *e);
 uint64_t engine_rocks_bytes_within(struct engine *engine, enum engine_family family,
                                    struct bytes start, struct bytes end);
-/* Opens up to `most` data files. Returns an error if any file cannot be opened. */
+/* Opens up to `most` data files. Returns an error if the statistics of any file cannot be read. */
 MUST_USE err_t engine_rocks_open_files(struct engine *engine, uint32_t most, struct err *e);
 size_t engine_rocks_files_within(struct engine *engine, enum engine_family family,
                                  struct bytes start, struct bytes end);

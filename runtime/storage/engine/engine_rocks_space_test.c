@@ -677,16 +677,16 @@ TEST(small_files_of_ascending_keys_merge_in_any_level_and_then_rest)
     }
 }
 
-/* Overwrites the end of the file with the last keys in the last level, which RocksDB opens last. */
-static void damage_last_file(struct db *db)
+/* Overwrites the end of a file that is not among the few that RocksDB opens by itself. */
+static void damage_middle_file(struct db *db)
 {
     const rocksdb_livefiles_t *all = rocksdb_livefiles(db->engine->db);
     struct garbage_tree tree = engine_rocks_tree(db->engine, ENGINE_DEFAULT, all);
     char path[512];
     snprintf(path, sizeof path, "%s/%06u.sst", db->dir,
-             (unsigned)tree.files[tree.count - 1].number);
+             (unsigned)tree.files[tree.count / 2].number);
     FILE *file = fopen(path, "r+");
-    CHECK(file != NULL && fseek(file, -4, SEEK_END) == 0 && fputs("oops", file) >= 0 &&
+    CHECK(file != NULL && fseek(file, -512, SEEK_END) == 0 && fprintf(file, "%512s", "") > 0 &&
           fclose(file) == 0);
     free(tree.files);
     rocksdb_livefiles_destroy(all);
@@ -705,7 +705,7 @@ TEST(limit_on_open_files_hides_no_damage_from_a_start)
     CHECK_EQ(stats_of(&db).flushes, 69); /* after the first */
     CHECK_EQ(stats_of(&db).levels, 2);
     reopen_with(&db, config);
-    damage_last_file(&db);
+    damage_middle_file(&db);
     char *text = rocksdb_property_value(db.engine->db, "rocksdb.aggregated-table-properties");
     CHECK(text != NULL); /* the file was open already */
     rocksdb_free(text);
