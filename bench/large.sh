@@ -41,15 +41,6 @@ usage() {
         "/proc/$1/"{stat,io,status} 2>/dev/null | grep .
 }
 
-# within SECONDS COMMAND...: repeats the command until it succeeds.
-within() {
-    local ends=$((SECONDS + $1))
-    until "${@:2}"; do
-        ((SECONDS < ends)) || return 1
-        sleep 0.5
-    done
-}
-
 regions() { "$flotilla" region list -o raw 2>/dev/null | awk -F'\t' "$@"; }
 # shellcheck disable=SC2016 # programs of awk
 {

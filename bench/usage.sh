@@ -16,3 +16,12 @@ is_idle() {
 
 # wait_until_idle SECONDS: waits until the nodes were idle for so long, but at most twelve times as long.
 wait_until_idle() { for _ in {1..12}; do ! is_idle "$1" $((10 + $1)) || break; done; }
+
+# within SECONDS COMMAND...: repeats the command until it succeeds.
+within() {
+    local ends=$((SECONDS + $1))
+    until "${@:2}"; do
+        ((SECONDS < ends)) || return 1
+        sleep 0.5
+    done
+}
