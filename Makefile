@@ -1,7 +1,6 @@
 # Thin names over CMake presets and scripts. On a fresh Debian 12, `make demo` and `make test` need nothing else.
-.PHONY: deps deps-smoke deps-test deps-bench build build-all build-dev check demo test test-all test-system test-deep soak soak-coverage test-mutations bench install uninstall package lint format clean help
+.PHONY: deps deps-smoke deps-test deps-bench build build-all build-dev check demo test test-all test-system test-deep endurance soak soak-coverage test-mutations bench install uninstall package lint format clean help
 JOBS ?= $(shell nproc)
-MINUTES ?= 60
 HOURS ?= 1
 PREFIX ?= /usr/local
 
@@ -14,6 +13,7 @@ help:
 	@echo "make check       what every commit passes: the quick tests with ASan and UBSan, and the checks of the source"
 	@echo "make check LAYER=storage   only the quick tests of one layer"
 	@echo "make test-deep   MINUTES=60: kills, power cuts, seeds, fuzzing, for as long as told"
+	@echo "make endurance   MINUTES=30: three real stores age by a year; no cost may keep rising"
 	@echo "make soak        HOURS=1: fresh seeds of the simulators on all cores; keeps those that fail"
 	@echo "make soak-coverage   ten CPU minutes of them: what never ran on the path of data"
 	@echo "make test-mutations  known bugs, compiled in one by one: who notices"
@@ -59,7 +59,10 @@ test-system: deps-test
 	@JOBS=$(JOBS) scripts/test.sh system tsan
 
 test-deep: deps-test
-	@scripts/test-deep.sh $(MINUTES)
+	@scripts/test-deep.sh $(or $(MINUTES),60)
+
+endurance: deps-smoke build
+	@tests/isolated.sh tests/endurance/run.sh $(MINUTES)
 
 soak: deps
 	@JOBS=$(JOBS) scripts/soak.sh $(HOURS)
