@@ -150,4 +150,24 @@ TEST(heartbeat_learner_that_was_added_on_a_lost_empty_store_gets_its_snapshot)
     cluster_free(c);
 }
 
+/* A voter campaigns, and a learner asks whether it is still a member. Both wake only the followers. */
+TEST(heartbeat_member_that_is_cut_off_from_the_leader_alone_causes_no_election)
+{
+    for (unsigned i = 0; i < 4; i++) {
+        struct cluster *c = cluster_with_learner(815 + i);
+        struct machine *m = leader(c), *cut = i < 2 ? follower(c, 1) : machine(c, 4);
+        raft_term term = info_of(m, 1).term;
+        c->lost[cut->id][m->id] = true;
+        c->lost[m->id][cut->id] = i % 2 == 0;
+        for (unsigned k = 0; k < 10; k++) {
+            CHECK_EQ(put_now(c, m, "a", "1"), ERR_OK);
+            run_for(c, 4 * SECOND);
+            CHECK_EQ(info_of(m, 1).term, term);
+        }
+        c->lost[cut->id][m->id] = c->lost[m->id][cut->id] = false;
+        settle(c, 1, STORES_1_TO_4);
+        cluster_free(c);
+    }
+}
+
 TEST_MAIN()
