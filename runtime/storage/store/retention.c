@@ -17,11 +17,12 @@ uint32_t storage_log_bytes_after(const struct storage *store, uint64_t id, raft_
 const char *storage_log_exceeds(const struct storage *store, uint64_t data_bytes,
                                 uint64_t free_bytes)
 {
-    enum { LONGEST = 8 }; /* times segments_max; a start reads them all */
+    /* A start reads all segments: up to LONGEST times segments_max, or this fraction of a large store. */
+    enum { LONGEST = 8, FRACTION = 20 };
     uint64_t segments = atomic_load(&store->segments), usual = store->config.limits.segments_max,
              segment_bytes = store_wal_config(&store->config, NULL, 0).segment_bytes,
              cache_bytes = store->config.engine_config.block_cache_bytes, places = 0;
-    if (segments > LONGEST * usual)
+    if (segments > LONGEST * usual && segments * segment_bytes > data_bytes / FRACTION)
         return "number of segments";
     if (segments * segment_bytes > free_bytes / 2)
         return "free disk space";

@@ -63,7 +63,10 @@ TEST(a_long_log_needs_no_more_descriptors_and_has_limits)
     f.store->config.engine_config.block_cache_bytes = last * sizeof(struct wal_index_place);
     CHECK_STR(storage_log_exceeds(f.store, plenty, plenty), "memory");
     f.store->config.limits.segments_max = 2;
-    CHECK_STR(storage_log_exceeds(f.store, plenty, plenty), "number of segments");
+    f.store->config.engine_config.block_cache_bytes = plenty;
+    uint64_t log_bytes = f.store->segments * FIXTURE_SEGMENT;
+    CHECK_STR(storage_log_exceeds(f.store, 19 * log_bytes, plenty), "number of segments");
+    CHECK(storage_log_exceeds(f.store, 20 * log_bytes, plenty) == NULL);
     fixture_free(&f);
 }
 
