@@ -119,7 +119,9 @@ struct engine_reclaim {
         lacks_bytes; /* a compaction was left out, because it needs this much more free space */
     uint64_t
         full_lacks_bytes; /* the same for the latest full compaction; kept until the next one begins */
+    uint64_t lent_bytes; /* of block_cache_bytes, which the caller uses for something else */
 };
+enum { ENGINE_LENDS = 3 }; /* the cache shrinks by at most its size divided by this */
 
 /* The rows that wait for `drain`. */
 enum engine_backlog {

@@ -67,7 +67,8 @@ struct rocks_caches {
     struct row_cache *rows; /* the same as in struct engine_front */
     rocksdb_cache_t *blocks;
     uint64_t bytes;
-    _Atomic uint64_t rows_mib; /* what the capacity of `blocks` leaves to `rows` */
+    _Atomic uint64_t lent_bytes; /* as in struct engine_reclaim */
+    _Atomic uint64_t left_mib;   /* what the capacity of `blocks` leaves to that and to `rows` */
 };
 
 enum { ROCKS_RELEASED_MAX = 2048 };

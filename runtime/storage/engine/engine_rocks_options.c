@@ -66,10 +66,10 @@ void engine_rocks_caches_free(struct rocks_caches *caches)
 
 void engine_rocks_caches_balance(struct rocks_caches *caches)
 {
-    uint64_t mib = row_cache_bytes(caches->rows) >> 20;
-    if (mib == caches->rows_mib)
+    uint64_t mib = (row_cache_bytes(caches->rows) + caches->lent_bytes) >> 20;
+    if (mib == caches->left_mib)
         return;
-    caches->rows_mib = mib;
+    caches->left_mib = mib;
     rocksdb_cache_set_capacity(caches->blocks, caches->bytes - (mib << 20));
 }
 

@@ -119,7 +119,7 @@ void engine_rocks_stats(struct engine *engine, struct engine_stats *ret)
         .memtable_bytes =
             engine_rocks_property_sum(engine, MEMTABLES_BYTES) + engine->front.tables.bytes,
         .block_cache_bytes = engine_rocks_property(engine, "rocksdb.block-cache-usage") +
-                             row_cache_bytes(engine->caches.rows),
+                             row_cache_bytes(engine->caches.rows) + engine->caches.lent_bytes,
         .flushes = engine->flushes,
         .running_compactions = engine_rocks_property(engine, "rocksdb.num-running-compactions"),
         .running_flushes = engine_rocks_property(engine, "rocksdb.num-running-flushes"),
@@ -690,6 +690,9 @@ void engine_rocks_reclaim(struct engine *engine, struct engine_reclaim *r)
     struct rocks_space *s = &engine->space;
     if (engine->front.tables.backlog == ENGINE_BACKLOG_NONE) /* the load has ended */
         rocksdb_writebatch_destroy(atomic_exchange(&engine->spare, NULL));
+    uint64_t most = engine->caches.bytes / ENGINE_LENDS;
+    engine->caches.lent_bytes = r->lent_bytes < most ? r->lent_bytes : most;
+    engine_rocks_caches_balance(&engine->caches);
     engine_rocks_keep_abandoned(engine);
     if (r->holds)
         return;

@@ -804,4 +804,22 @@ TEST(binary_search_finds_the_same_files_as_a_look_at_each)
     }
 }
 
+static uint64_t cache_after_lending(struct db *db, uint64_t bytes)
+{
+    db->reclaim.lent_bytes = bytes;
+    engine_rocks.reclaim(db->engine, &db->reclaim);
+    return rocksdb_cache_get_capacity(db->engine->caches.blocks);
+}
+
+TEST(the_block_cache_lends_a_part_of_its_memory)
+{
+    struct db db = db_new();
+    uint64_t whole = cache_after_lending(&db, 0);
+    CHECK_EQ(cache_after_lending(&db, 2 * MIB), whole - 2 * MIB);
+    uint64_t least = cache_after_lending(&db, 2 * whole);
+    CHECK(least > whole / 2 && least < whole);
+    CHECK_EQ(cache_after_lending(&db, 0), whole);
+    db_free(&db);
+}
+
 TEST_MAIN()

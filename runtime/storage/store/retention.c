@@ -14,6 +14,18 @@ uint32_t storage_log_bytes_after(const struct storage *store, uint64_t id, raft_
     return bytes;
 }
 
+uint64_t store_long_index_bytes(const struct storage *store)
+{
+    uint64_t places = 0;
+    if (atomic_load(&store->segments) <= store->config.limits.segments_max)
+        return 0;
+    env_lock_enter(store->wal_index_lock);
+    map_for_each(entry, &store->wal_index.regions)
+        places += ((const struct wal_index_region *)entry->value)->place_cap;
+    env_lock_leave(store->wal_index_lock);
+    return places * sizeof(struct wal_index_place);
+}
+
 const char *storage_log_exceeds(const struct storage *store, uint64_t data_bytes,
                                 uint64_t free_bytes)
 {
@@ -21,17 +33,13 @@ const char *storage_log_exceeds(const struct storage *store, uint64_t data_bytes
     enum { LONGEST = 8, FRACTION = 20 };
     uint64_t segments = atomic_load(&store->segments), usual = store->config.limits.segments_max,
              segment_bytes = store_wal_config(&store->config, NULL, 0).segment_bytes,
-             cache_bytes = store->config.engine_config.block_cache_bytes, places = 0;
+             cache_bytes = store->config.engine_config.block_cache_bytes;
     if (segments > LONGEST * usual && segments * segment_bytes > data_bytes / FRACTION)
         return "number of segments";
     if (segments * segment_bytes > free_bytes / 2)
         return "free disk space";
     if (segments > usual + 1 + 2 * data_bytes / segment_bytes)
         return "size of the store";
-    env_lock_enter(store->wal_index_lock);
-    map_for_each(entry, &store->wal_index.regions)
-        places += ((const struct wal_index_region *)entry->value)->place_count;
-    env_lock_leave(store->wal_index_lock);
-    return cache_bytes != 0 && places * sizeof(struct wal_index_place) > cache_bytes / 4 ? "memory"
-                                                                                         : NULL;
+    bool fits = cache_bytes == 0 || store_long_index_bytes(store) <= cache_bytes / ENGINE_LENDS;
+    return fits ? NULL : "memory";
 }

@@ -1,6 +1,7 @@
 /* A long log: its limits, and what it costs to read from it. */
 #include "storage/retention.h"
 
+#include "storage/rows.h"
 #include "store_int.h"
 #include "testing/fixture.h"
 
@@ -56,6 +57,8 @@ TEST(a_long_log_needs_no_more_descriptors_and_has_limits)
         CHECK_EQ(read_entry(&f, A, index), ERR_OK);
     CHECK_EQ(sim_disk_open_files(f.disk), open_files);
     CHECK_EQ(storage_log_bytes_after(f.store, A, last - 5) / PAYLOAD, 5);
+    storage_reclaim(f.store, /* disk_full */ false);
+    CHECK(f.store->space.reclaim.lent_bytes >= 2 * last * sizeof(struct wal_index_place));
     f.store->config.engine_config.block_cache_bytes = plenty;
     CHECK(storage_log_exceeds(f.store, plenty, plenty) == NULL);
     CHECK_STR(storage_log_exceeds(f.store, 0, plenty), "size of the store");

@@ -282,6 +282,11 @@ MUST_USE err_t store_scan_skipping(struct storage *store, const struct storage_s
                                    struct bytes start, struct bytes end, store_take_fn *take,
                                    void *user, struct err *e);
 
+/* ---- retention.c ---- */
+
+/* Returns the memory that the index of a long log takes from the block cache; 0: the log is short. Any thread. */
+uint64_t store_long_index_bytes(const struct storage *store);
+
 /* ---- store_erase.c ---- */
 
 struct range_part;

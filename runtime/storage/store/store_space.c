@@ -19,6 +19,7 @@ void storage_reclaim(struct storage *store, bool disk_full)
     store_remove_old_files(store);
     store_retry_read(store);
     r->disk_full = disk_full;
+    r->lent_bytes = store_long_index_bytes(store);
     r->holds = r->holds && store->doubt.is_on;
     store->ops->reclaim(store->engine, r);
     if (r->lacks_bytes > 0 && !lacked_room)
