@@ -21,7 +21,8 @@ struct region_maintenance {
 
     uint64_t flushed_seen;           /* storage.flushed when idle.c last read it */
     uint64_t next_length_warning_ns; /* env_now() from which a long log is reported again */
-    uint64_t next_write_ns; /* env_now() from which the next throttled write may go (throttle.h) */
+    /* env_now() from which the next throttled write may go: a small one, a large one (throttle.h) */
+    uint64_t next_write_ns[2];
 
     struct governor governor;
     struct governor_requests background_writes; /* region_background_written() */

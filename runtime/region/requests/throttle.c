@@ -7,7 +7,7 @@
 #define REPORT_NS   (3 * SECOND) /* for which the report of another store counts */
 #define WAIT_MAX_NS (250 * MS)
 #define BURST_NS    (20 * MS) /* of unused throughput that later writes may use, at the least debt */
-enum { HALVING_DEBT = 12, MINORITY_DEBT_MAX = 60 /* 8 MB/s */ };
+enum { HALVING_DEBT = 12, MINORITY_DEBT_MAX = 60 /* 8 MB/s */, SMALL_BYTES = 16 << 10 };
 static const double BYTES_PER_NS = 0.256; /* at the least debt */
 
 static uint64_t debt_of(struct region *r, uint64_t now)
@@ -38,7 +38,8 @@ err_t region_throttle_admit(struct region *r, struct region_write *w)
     /* The PD and the steps that end locks must go on. A hold has `when_full` only because its calls check for space. */
     if (w->when_full && w->hold == NULL)
         return ERR_OK;
-    uint64_t now = env_now(rs->env), debt = debt_of(r, now), *turn = &rs->maintenance.next_write_ns;
+    uint64_t now = env_now(rs->env), debt = debt_of(r, now);
+    uint64_t *turn = &rs->maintenance.next_write_ns[w->cost > SMALL_BYTES];
     if (debt == 0)
         return ERR_OK;
     uint64_t wait = *turn > now ? *turn - now : 0;

@@ -4,7 +4,7 @@
  *   writes            pass       256 MB/s ... 0.8 MB/s, for the whole store   get SERVER_IS_BUSY
  *
  * So the debt grows until the throughput is what the compactions can sustain. A write that would wait too long for its
- * turn is refused too.
+ * turn is refused too. Small and large writes each have this throughput, so a bulk load does not shut out the others.
  *
  * A region has the greatest debt of its voters' stores. But followers that no majority needs can only slow it down so
  * far: one broken disk must not stop the cluster. */

@@ -111,4 +111,21 @@ TEST(writes_that_the_cluster_needs_pass_at_any_debt)
     cluster_free(c);
 }
 
+TEST(bulk_load_beside_one_slow_follower_does_not_shut_out_small_writes)
+{
+    static struct put puts[100];
+    struct buf bodies[100] = { 0 };
+    struct cluster *c = cluster_with_debts();
+    struct machine *m = set_debts(c, 0, 100, 0);
+    for (unsigned i = 0; i < 100; i++)
+        big_start(m, &puts[i], &bodies[i], 40000);
+    CHECK_EQ(puts[99].write.rc, ERR_SERVER_IS_BUSY);
+    put_big(c, m, 100);
+    for (unsigned i = 0; i < 100; i++) {
+        wait_for(c, &puts[i]);
+        buf_free(&bodies[i]);
+    }
+    cluster_free(c);
+}
+
 TEST_MAIN()
