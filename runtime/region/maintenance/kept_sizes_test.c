@@ -274,4 +274,20 @@ TEST(the_size_is_deleted_with_its_replica)
     cluster_free(c);
 }
 
+TEST(sampled_size_becomes_exact_when_the_writes_end)
+{
+    struct cluster *c = loaded_cluster(VALUE_BYTES);
+    struct region_load *load = &region_find(leader(c)->regions, 1)->load;
+    put_steps(c, 40, 50, VALUE_BYTES + 301);
+    put_steps(c, ROWS - 50, ROWS - 40, VALUE_BYTES + 301);
+    leader(c)->regions->config.limits.growth_bytes = 4 * VALUE_BYTES;
+    load->measured = false;
+    while (!load->measured)
+        put_steps(c, 0, 1, VALUE_BYTES);
+    CHECK(load->size.is_sampled);
+    run_for(c, 60 * SECOND);
+    check_exact(leader(c));
+    cluster_free(c);
+}
+
 TEST_MAIN()

@@ -21,7 +21,7 @@
  *
  * So steps that replace values by others of the same size cause none, and a region that is loaded quickly is measured
  * about four times in all. While a large region is being written, a measurement reads only a tenth of it, and takes the
- * rest from the indexes of the data files.
+ * rest from the indexes of the data files. It is read completely when the writes end.
  *
  * A store measures only the regions that it leads, one at a time, in a lane of its own. kept_sizes.c passes the result
  * on to the followers and to the next start. */
@@ -90,7 +90,7 @@ static bool is_quiet(const struct region *r)
 }
 
 /* Returns true if this store leads the region, and the region was not measured since its range changed, has grown or
- * shrunk much since the last measurement, or is quiet after many writes. */
+ * shrunk much since the last measurement, is quiet after many writes, or has only a sample and no writes. */
 static bool needs_measurement(const struct region *r)
 {
     const struct region_load *load = &r->load;
@@ -100,7 +100,8 @@ static bool needs_measurement(const struct region *r)
                            load->since.other_commands > load->size.keys / GROWTH_DIVISOR ||
                            load->since.other_bytes > part_of(r, GROWTH_DIVISOR);
     return r->role == RAFT_LEADER &&
-           (!load->measured || has_other_size || (had_many_writes && is_quiet(r)));
+           (!load->measured || has_other_size || (had_many_writes && is_quiet(r)) ||
+            (load->size.is_sampled && !region_is_being_written(r)));
 }
 
 /* Returns true if the estimated size or the middle of the region may be wrong: this store leads the region, the last
