@@ -1,6 +1,7 @@
 /* A cluster that has created and dropped tens of thousands of namespaces. */
 #include "sim_cluster/cluster.h"
 
+#include "backup/row.h"
 #include "pd/version.h"
 #include "proto/backuppb.h"
 #include "proto/pdpb.h"
@@ -77,6 +78,54 @@ TEST(the_limit_of_namespaces_rises_with_the_cluster_version)
                                    NAMESPACES_EVER_MAX + 1));
     CHECK_EQ(create("more"), ERR_RESOURCE_EXHAUSTED);
     CHECK_EQ(code_of(begin(NET_BACKUP_BEGIN, PB(BackupBeginRequest))), ERR_OK);
+    end_with("");
+}
+
+/* Returns a bit for each namespace that has a row in a backup. */
+static uint32_t namespaces_in_backup(void)
+{
+    uint32_t found = 0;
+    struct backup_row row;
+    const PbBackupBeginResponse *b =
+        PB_DECODE(BackupBeginResponse, wait_for(begin(NET_BACKUP_BEGIN, PB(BackupBeginRequest))),
+                  &arena, NULL);
+    CHECK_EQ(b->status->code, ERR_OK);
+    for (size_t i = 0; i < b->n_parts; i++) {
+        PbBackupReadRequest *q = PB(BackupReadRequest, .id = b->id, .store = b->parts[i]->store);
+        while (q->region < b->parts[i]->regions) {
+            const PbBackupReadResponse *m =
+                PB_DECODE(BackupReadResponse, wait_for(begin(NET_BACKUP_READ, q)), &arena, NULL);
+            CHECK_EQ(m->status->code, ERR_OK);
+            for (struct bytes in = from_pb(m->rows); backup_row_take(&in, &row);)
+                found |= 1u << row.ns;
+            q->after = m->next;
+            q->region += m->next.len == 0;
+        }
+    }
+    return found;
+}
+
+TEST(backup_leaves_out_exactly_the_rows_of_dropped_namespaces)
+{
+    enum { FIRST = NS + 1, END = 16, DROPPED = 0x5638 /* a bit for each id */ };
+    struct buf body = { 0 };
+    start();
+    for (uint32_t id = FIRST; id < END; id++)
+        CHECK_EQ(create((char[]){ (char)('a' + id), 0 }), ERR_OK);
+    sim_cluster_run(cluster, 3 * SECOND);
+    for (uint32_t id = FIRST; id < END; id++)
+        CHECK_EQ(
+            code_of(begin(NET_RAW_PUT, PB(RawPutRequest, .namespace_id = id, .key = PB_TEXT("k")))),
+            ERR_OK);
+    for (uint32_t id = END - 1; id >= FIRST; id--) {
+        buf_clear(&body);
+        must(command_encode(&(struct command){ .kind = COMMAND_DROP, .namespace_id = id }, &body));
+        if (DROPPED >> id & 1)
+            write_to_region_1(cluster, COMMAND_DROP, buf_bytes(&body));
+    }
+    buf_free(&body);
+    sim_cluster_run(cluster, 100 * MS); /* all stores know, but the rows are still there */
+    CHECK_EQ(namespaces_in_backup(), (1u << END) - (1u << FIRST) - DROPPED);
     end_with("");
 }
 
