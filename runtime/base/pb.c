@@ -81,14 +81,6 @@ static void put_tag(uint8_t **at, uint32_t number, enum pb_type type)
     put_varint(at, (uint64_t)number << 3 | type);
 }
 
-void pb_put_u64(uint8_t **at, uint32_t number, uint64_t v)
-{
-    if (v == 0)
-        return;
-    put_tag(at, number, PB_VARINT);
-    put_varint(at, v);
-}
-
 void pb_put_fixed64(uint8_t **at, uint32_t number, uint64_t v)
 {
     if (v == 0)

@@ -65,7 +65,13 @@ static inline size_t pb_bytes_size(uint32_t number, size_t len)
 
 /* ---- Writing at a cursor: each writes as many bytes as its size function returns ---- */
 
-void pb_put_u64(uint8_t **at, uint32_t number, uint64_t v);
+static inline void pb_put_u64(uint8_t **at, uint32_t number, uint64_t v)
+{
+    if (v == 0)
+        return;
+    put_varint(at, (uint64_t)number << 3 | PB_VARINT);
+    put_varint(at, v);
+}
 void pb_put_fixed64(uint8_t **at, uint32_t number, uint64_t v);
 void pb_put_bytes(uint8_t **at, uint32_t number, struct bytes v);
 void pb_put_item(uint8_t **at, uint32_t number, struct bytes v);

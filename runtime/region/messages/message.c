@@ -123,6 +123,7 @@ static void snap_size(const struct region_message *m, struct sizes *s)
 static struct sizes message_size(const struct region_message *m, const uint64_t v[INT_FIELDS])
 {
     struct sizes s = { 0 };
+#pragma GCC unroll 32
     for (uint32_t i = 1; i < INT_FIELDS; i++)
         s.message += pb_u64_size(i, v[i]);
     for (uint32_t i = 0; i < m->raft.nents; i++)
@@ -133,6 +134,15 @@ static struct sizes message_size(const struct region_message *m, const uint64_t 
     }
     s.message += pb_bytes_size(PB_RAFT_MESSAGE_ROWS, m->part.rows.len);
     return s;
+}
+
+/* Writes the integer fields [from, to), and returns their end. In an unrolled loop the tags are constants. */
+static inline uint8_t *put_numbers(uint8_t *at, const uint64_t *v, uint32_t from, uint32_t to)
+{
+#pragma GCC unroll 32
+    for (uint32_t i = from; i < to; i++)
+        pb_put_u64(&at, i, v[i]);
+    return at;
 }
 
 static void put_entry(uint8_t **at, const struct raft_ent *ent)
@@ -204,14 +214,12 @@ err_t region_batch_add(struct buf *out, const struct region_message *m)
         return ERR_NOMEM;
     pb_put_head(&at, PB_RAFT_BATCH_MESSAGES, s.message);
     /* the fields are written in the order of their numbers, as protobuf libraries do */
-    for (uint32_t i = 1; i < PB_RAFT_MESSAGE_ENTRIES; i++)
-        pb_put_u64(&at, i, v[i]);
+    at = put_numbers(at, v, 1, PB_RAFT_MESSAGE_ENTRIES);
     for (uint32_t i = 0; i < m->raft.nents; i++)
         put_entry(&at, &m->raft.ents[i]);
     if (m->raft.snap != NULL)
         put_snap(&at, m, &s);
-    for (uint32_t i = PB_RAFT_MESSAGE_SNAPSHOT + 1; i < INT_FIELDS; i++)
-        pb_put_u64(&at, i, v[i]);
+    at = put_numbers(at, v, PB_RAFT_MESSAGE_SNAPSHOT + 1, INT_FIELDS);
     pb_put_bytes(&at, PB_RAFT_MESSAGE_ROWS, m->part.rows);
     assert(at == out->data + out->len + size);
     out->len += size;
