@@ -147,6 +147,7 @@ measure_one() {
     measure_transactions 2
     grow 2 10
     grow 10 20
+    mkdir "$dir/grown" && cp "$cluster_dir"/1/db/OPTIONS-* "$dir/grown" # memtables and levels grow with the store
     print_failures
     say "the load has written $(calculate %.1f "$loaded_bytes / $one_rows / $ROW_BYTES") bytes per byte;" \
         "$(metric refused_busy_total) requests got SERVER_IS_BUSY"
@@ -168,6 +169,7 @@ measure_rocksdb() {
     start_cluster rocksdb "$flotilla" "$dir/rocksdb" 1 "$config"
     cache=$(metric memory_limit_bytes 1 block_cache)
     on rocksdb cluster_stop
+    [ ! -d "$dir/grown" ] || cp "$dir"/grown/* "$cluster_dir/1/db"
     # with the allocator of a node, and with the same pauses as `one`
     LD_PRELOAD=libjemalloc.so.2 luajit bench/programs/size_rocks.lua "$cluster_dir/1/db" "$cluster_dir/alone" "$cache" \
         $((one_rows / 20)) $((one_rows / 10)) $((one_rows / 2)) "$one_rows" | while read -r rows us bytes; do
