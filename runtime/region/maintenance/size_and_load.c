@@ -21,7 +21,8 @@
  *
  * So steps that replace values by others of the same size cause none, and a region that is loaded quickly is measured
  * about four times in all. While a large region is being written, a measurement reads only a tenth of it, and takes the
- * rest from the indexes of the data files. It is read completely when the writes end.
+ * rest from the indexes of the data files. The next one then waits for a growth of a quarter, not an eighth. The
+ * region is read completely when it is quiet, and the writes have ended.
  *
  * A store measures only the regions that it leads, one at a time, in a lane of its own. kept_sizes.c passes the result
  * on to the followers and to the next start. */
@@ -101,7 +102,7 @@ static bool needs_measurement(const struct region *r)
                            load->since.other_bytes > part_of(r, GROWTH_DIVISOR);
     return r->role == RAFT_LEADER &&
            (!load->measured || has_other_size || (had_many_writes && is_quiet(r)) ||
-            (load->size.is_sampled && !region_is_being_written(r)));
+            (load->size.is_sampled && !region_is_being_written(r) && is_quiet(r)));
 }
 
 /* Returns true if the estimated size or the middle of the region may be wrong: this store leads the region, the last
@@ -111,7 +112,7 @@ static bool size_may_be_wrong(const struct region *r)
     const struct region_load *load = &r->load;
     return r->role == RAFT_LEADER &&
            (load->since.shifted > load->size.bytes / 2 || load->since.other_bytes > part_of(r, 2) ||
-            estimated_growth(load) > part_of(r, GROWTH_DIVISOR)) &&
+            estimated_growth(load) > part_of(r, load->size.is_sampled ? 4 : GROWTH_DIVISOR)) &&
            is_measurement_old(r);
 }
 
