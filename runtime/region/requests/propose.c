@@ -597,6 +597,13 @@ static void enqueue(struct region *r, struct region_write *w)
     w->version = r->meta.version;
     r->ticks.last_request = r->rs->ticks;
     list_push_back(&r->writes.queue, &w->node);
+    /* no write waits for the turn of an earlier one (throttle.h) */
+    for (struct list *at = w->node.prev; at != &r->writes.queue; at = at->prev) {
+        struct region_write *earlier = container_of(at, struct region_write, node);
+        if (earlier->not_before <= w->not_before)
+            break;
+        earlier->not_before = w->not_before;
+    }
     if (!list_linked(&r->proposing))
         list_push_back(&r->rs->proposing, &r->proposing);
     /* deadlines are checked only for regions in rs->awake */

@@ -6,7 +6,9 @@
 
 #define REPORT_NS   (3 * SECOND) /* for which the report of another store counts */
 #define WAIT_MAX_NS (250 * MS)
-#define BURST_NS    (20 * MS) /* of unused throughput that later writes may use, at the least debt */
+/* A batch has a part in each of its regions, and is undetermined if only some are refused. So it waits for longer. */
+#define BULK_WAIT_MAX_NS (5 * SECOND)
+#define BURST_NS         (20 * MS) /* of unused throughput that later writes may use, at the least debt */
 enum { HALVING_DEBT = 12, MINORITY_DEBT_MAX = 60 /* 8 MB/s */, SMALL_BYTES = 16 << 10 };
 static const double BYTES_PER_NS = 0.256; /* at the least debt */
 
@@ -39,11 +41,12 @@ err_t region_throttle_admit(struct region *r, struct region_write *w)
     if (w->when_full && w->hold == NULL)
         return ERR_OK;
     uint64_t now = env_now(rs->env), debt = debt_of(r, now);
-    uint64_t *turn = &rs->maintenance.next_write_ns[w->cost > SMALL_BYTES];
+    bool is_bulk = w->cost > SMALL_BYTES || w->count > 1;
+    uint64_t *turn = &rs->maintenance.next_write_ns[is_bulk];
     if (debt == 0)
         return ERR_OK;
     uint64_t wait = *turn > now ? *turn - now : 0;
-    if (debt >= ENGINE_DEBT_MAX || wait > WAIT_MAX_NS ||
+    if (debt >= ENGINE_DEBT_MAX || wait > (is_bulk ? BULK_WAIT_MAX_NS : WAIT_MAX_NS) ||
         (wait > 0 && now + 2 * wait > w->deadline)) {
         rs->stats.refused_busy++;
         w->backoff_ms = WAIT_MAX_NS / MS / 2;

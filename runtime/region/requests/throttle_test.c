@@ -53,14 +53,14 @@ static struct machine *set_debts(struct cluster *c, unsigned own, unsigned secon
     return m;
 }
 
-/* Starts writes of 4 MB at once. Returns how many of the 100 succeed. */
+/* Starts writes of 10 MB at once. Returns how many of the 100 succeed. */
 static unsigned flood(struct cluster *c, struct machine *m)
 {
     static struct put puts[100];
     struct buf bodies[100] = { 0 };
     unsigned done = 0;
     for (unsigned i = 0; i < 100; i++)
-        big_start(m, &puts[i], &bodies[i], 40000);
+        big_start(m, &puts[i], &bodies[i], 100000);
     for (unsigned i = 0; i < 100; i++) {
         wait_for(c, &puts[i]);
         CHECK(puts[i].write.rc == ERR_OK || puts[i].write.rc == ERR_SERVER_IS_BUSY);
@@ -78,7 +78,7 @@ TEST(writes_slow_down_and_are_then_refused_until_the_debt_is_paid)
     for (unsigned i = 0; i < 11; i++)
         put_big(c, m, 50000);
     CHECK(env_now(m->env) - began >= 499 * MS);
-    CHECK_EQ(flood(c, set_debts(c, 96, 0, 0)), 7);
+    CHECK_EQ(flood(c, set_debts(c, 96, 0, 0)), 50);
     CHECK_EQ(flood(c, set_debts(c, 100, 0, 0)), 0);
     CHECK_EQ(flood(c, set_debts(c, 0, 0, 0)), 100);
     cluster_free(c);
@@ -89,10 +89,14 @@ TEST(followers_slow_writes_down_but_stop_them_only_if_a_majority_needs_them)
     struct cluster *c = cluster_with_debts();
     CHECK_EQ(flood(c, set_debts(c, 0, 100, 100)), 0);
     struct machine *m = set_debts(c, 0, 100, 0);
-    CHECK_EQ(flood(c, m), 52);
+    uint64_t began = env_now(m->env);
+    CHECK_EQ(flood(c, m), 100);
+    CHECK(env_now(m->env) > began + SECOND / 2);
     machine_crash(machine(c, m->id % 3 + 1), SIM_CRASH_KILL);
     run_for(c, 5 * SECOND);
+    began = env_now(m->env);
     CHECK_EQ(flood(c, m), 100);
+    CHECK(env_now(m->env) < began + SECOND / 2);
     cluster_free(c);
 }
 
@@ -117,10 +121,12 @@ TEST(bulk_load_beside_one_slow_follower_does_not_shut_out_small_writes)
     struct buf bodies[100] = { 0 };
     struct cluster *c = cluster_with_debts();
     struct machine *m = set_debts(c, 0, 100, 0);
+    uint64_t began = env_now(m->env);
     for (unsigned i = 0; i < 100; i++)
-        big_start(m, &puts[i], &bodies[i], 40000);
-    CHECK_EQ(puts[99].write.rc, ERR_SERVER_IS_BUSY);
+        big_start(m, &puts[i], &bodies[i], 100000);
+    CHECK(puts[99].write.not_before > began + SECOND);
     put_big(c, m, 100);
+    CHECK(env_now(m->env) < began + SECOND / 2);
     for (unsigned i = 0; i < 100; i++) {
         wait_for(c, &puts[i]);
         buf_free(&bodies[i]);
