@@ -243,7 +243,7 @@ static void add_unmeasured(struct region_store *rs, bool (*needs)(const struct r
 void region_load_tick(struct region_store *rs)
 {
     add_unmeasured(rs, needs_measurement);
-    if (list_empty(&rs->unmeasured))
+    if (list_empty(&rs->unmeasured) && rs->stats.storage.engine.debt == 0)
         add_unmeasured(rs, size_may_be_wrong);
     measure_next(rs);
 }
