@@ -233,8 +233,11 @@ TEST(merge_that_fails_keeps_the_delete_before_the_lost_value)
     sim_cluster_restore_links(c);
     sim_cluster_run(c, 10 * SECOND);
     check_value(c, leader, "k", "old,x");
-    /* the leader merges values in this lane, so the row of `store` stays pending during the stall */
-    sim_world_stall_lane(sim_cluster_world(c, wait_for_leader(c)), ENV_LANE_READ, 10 * SECOND);
+    /* The leader's merge of another key stalls, so the row of `store` waits and stays pending. Without that merge the
+     * stall could hit the read of the log entries that `store` lacks. */
+    sim_world_stall_lane(sim_cluster_world(c, wait_for_leader(c)), ENV_LANE_READ, 11 * SECOND);
+    CHECK_EQ(put(c, leader, "other", "a"), ERR_OK);
+    sim_cluster_run(c, SECOND);
     sim_cluster_allow_restart(c, store);
     sim_cluster_restart_soon(c);
     sim_cluster_run(c, 8 * SECOND);
