@@ -80,21 +80,8 @@ static bool may_sleep(const struct region *r)
     return region_is_unused(r) || (lacks_member && !is_read && r->meta.fence.by == 0);
 }
 
-/* A member that is cut off from the leader alone wakes the followers, while the leader sleeps without it. So a follower
- * wakes its leader half an election timeout before it would campaign. */
-static void wake_silent_leader(struct region *r)
-{
-    uint64_t soon = r->rs->ticks + r->rs->config.election_ticks / 2;
-    if (r->ticks.given_to_raft + raft_deadline(r->raft) == soon && r->lead != RAFT_NONE &&
-        r->log.replicated < raft_last(r->raft))
-        region_send(
-            r, &(struct raft_msg){ .type = REGION_MSG_MEMBER, .from = r->peer, .to = r->lead });
-}
-
 void region_heartbeat_sleep(struct region *r)
 {
-    if (r->role == RAFT_FOLLOWER)
-        wake_silent_leader(r);
     if (r->role != RAFT_LEADER || region_is_alone(r) ||
         r->rs->ticks - r->ticks.last_request < r->rs->config.heartbeat_ticks ||
         !raft_quiet(r->raft) || !may_sleep(r))

@@ -307,6 +307,16 @@ static bool is_from_before_recovery(const struct region *r, const struct region_
     return m->version != 0 && region_recoveries(m->version) < region_recoveries(r->meta.version);
 }
 
+/* A member that is cut off from a hibernating leader wakes only the followers. The voters among them wake the leader:
+ * without its heartbeats they would elect another one. */
+static void wake_leader_too(struct region *r, raft_id sender)
+{
+    if (r->role == RAFT_FOLLOWER && sender != r->lead && r->lead != RAFT_NONE &&
+        raft_asleep(r->raft) && region_meta_is_voter(&r->meta, r->peer))
+        region_send(
+            r, &(struct raft_msg){ .type = REGION_MSG_MEMBER, .from = r->peer, .to = r->lead });
+}
+
 /* Passes a message to the code for its type. Raft's messages go to the region's group if this replica is the receiver;
  * others are answered here, or dropped. */
 static void handle_message(struct region_store *rs, uint64_t store, struct region_message *m)
@@ -354,6 +364,7 @@ static void handle_message(struct region_store *rs, uint64_t store, struct regio
         rs->stats.messages_refused++;
         return;
     }
+    wake_leader_too(r, m->raft.from);
     /* A replica that rejects appends in order to be healed still answers heartbeats: if two of them did
      * not, they could elect another leader. */
     bool is_refused = m->raft.type == RAFT_MSG_APP ||
