@@ -16,7 +16,7 @@
 # alternately, TURNS (4) times for SECONDS_EACH (1). All this is done CLUSTERS (2) times, with new clusters. A row has
 # geometric means, and the 95 % confidence interval of the ratio.
 #
-# ROWS is a regular expression that selects rows. RELEASED names the other program; without it, release 0.5 is built once.
+# ROWS is a regular expression that selects rows. RELEASED names the other program; without it, release 0.6 is built once.
 set -uo pipefail
 cd "$(dirname "$0")/.." || exit 2
 # shellcheck source=../scripts/lib.sh
@@ -31,7 +31,7 @@ current=$flotilla released=${RELEASED:-} bin=$(dirname "$flotilla")
 parts=(keys txn calls redis regions values cpu delays)
 for part; do [[ " ${parts[*]} " = *" $part "* ]] || die "unknown part \"$part\" (${parts[*]})"; done
 [ $# = 0 ] || parts=("$@")
-[ -n "$released" ] || build_released 0.5
+[ -n "$released" ] || build_released 0.6
 keys=64000 regions=64 jobs=1500 each=${SECONDS_EACH:-1} order=(released current)
 dir=$(mktemp -d "${TMPDIR:-/tmp}/flotilla-bench-XXXXXX")
 declare -A program=([released]=$released [current]=$current)
