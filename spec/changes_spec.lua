@@ -104,6 +104,41 @@ describe('the stretches of a repository', function()
   end)
 end)
 
+describe('the reach of a chain', function()
+  --- Returns a repository in which two followers have written five hours of the chain. Some files are missing.
+  local function repository_with(chain)
+    local folders, names = {}, {}
+    for _ = 1, 2 do
+      local at = 0
+      while at < 5 * HOUR do
+        local file = file_of(chain, at, at + math.random(20) * 60000)
+        local folder = stamps.text(file.to - file.to % (HOUR / 2 * MS)) .. '-' .. chain.id
+        if not folders[folder] then names[#names + 1], folders[folder] = folder, {} end
+        folders[folder][('%s-%d-%d-9'):format(file.name, at, file.to_ms)] = math.random(8) > 1 and { bytes = 9, ms = 0 } or nil
+        at = file.to_ms
+      end
+    end
+    local function within(_, path)
+      return { list_folders = function() return names end, list = function() return folders[path:match '/(.*)'] end }
+    end
+    return { files = { changes = {} }, place = { within = within } }
+  end
+
+  it('is the same folder by folder as with all files at once', function()
+    local chain, holes = archive.new_chain('aa', 0, 0), 0
+    for seed = 1, 100 do
+      math.randomseed(seed)
+      local repo, stamp = repository_with(chain), math.random(HOUR) * MS
+      local path, beyond = archive.path_from(archive.list(repo), stamp)
+      local reach, unreached = archive.reach(repo, chain, stamp)
+      assert.same({ path[1] and path[#path].to or stamp, beyond ~= nil }, { reach, unreached ~= nil }, 'seed ' .. seed)
+      assert.equal(stamp, (archive.reach(repo, archive.new_chain('bb', 0, 0), stamp)))
+      holes = holes + (beyond and 1 or 0)
+    end
+    assert.is_true(holes > 10 and holes < 90)
+  end)
+end)
+
 describe('a time between two chains', function()
   it('is refused, also if the first has ended long before the last backup', function()
     local moments, backups = load 'repository.moments', { backup_at(HOUR, 'aa'), backup_at(5 * HOUR, 'aa'), backup_at(7 * HOUR, 'aa') }

@@ -338,6 +338,26 @@ function archive.path_from(files, stamp)
   return path, beyond
 end
 
+--- Returns where the path of a chain from a stamp ends, and the first file beyond it. Only one folder is in memory at a time.
+---@param repo repository.Contents
+---@param chain repository.Chain
+---@param stamp any
+---@return any stamp
+---@return repository.ChangesFile? beyond
+function archive.reach(repo, chain, stamp)
+  local beyond
+  for _, folder in ipairs(archive.folders(repo)) do
+    if folder.chain.id == chain.id and folder.first + FOLDER_STAMPS > stamp then
+      local files = archive.files_in(repo, folder)
+      table.sort(files, function(a, b) return a.name < b.name end)
+      local path, unreached = archive.path_from(files, stamp)
+      if path[1] then stamp, beyond = path[#path].to, nil end
+      beyond = beyond or unreached
+    end
+  end
+  return stamp, beyond
+end
+
 --- Says why a path does not reach the file `beyond`.
 ---@param stamp any  where the path ends
 ---@param beyond repository.ChangesFile

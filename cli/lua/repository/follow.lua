@@ -310,10 +310,7 @@ local function leads_from_backup(f)
     return backup.name > f.begun_after and archive.may_follow(f.chain, backup)
   end)
   if not base then return false end
-  local stamp, files = u64(base.stamp), {}
-  for _, file in ipairs(archive.list(f.repo, stamp)) do files[#files + 1] = file.chain.id == f.chain.id and file or nil end
-  local path, beyond = archive.path_from(files, stamp)
-  local reach = path[1] and path[#path].to or stamp
+  local reach, beyond = archive.reach(f.repo, f.chain, u64(base.stamp))
   if not f.uploaded or reach >= f.uploaded.to then return true end
   cli.warn('%s. A backup will close the gap', beyond and archive.describe_hole(reach, beyond) or 'the last files of changes are gone')
   return false
