@@ -14,7 +14,7 @@ import workloads
 from continuous_backup import ContinuousBackup
 from figures import Figures
 from stores import Cluster
-from waiting import require, retried
+from waiting import retried
 from workload import FULL_MINUTES, GROWING_TENTHS, Plan
 
 LEVELS, REGIONS, FLUSHES, CLIENTS = 4, 2000, 10000, 100000  # what a full run must reach
@@ -125,7 +125,8 @@ class Run:
         print("the restore from the continuous backup has the right rows")
         if await self.backup.gaps():
             faults.append(f"the continuous backup has a gap: see {self.backup.process.log}")
-        require(not faults, "; ".join(faults))
+        if faults:
+            sys.exit("FAILED: " + "; ".join(faults))
 
 
 def main() -> None:
