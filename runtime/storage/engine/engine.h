@@ -65,7 +65,7 @@ struct engine_config {
     uint64_t memtable_bytes;
     uint64_t file_bytes; /* of a data file; the sizes of the levels follow from it. 0: 64 MiB */
     uint32_t background_jobs; /* flushes and compactions at a time; below 3 means 3 */
-    /* how many data files may be open at once; 0: no limit. A start checks all of them */
+    /* how many data files may be open at once; 0: no limit. A start reads the properties of all */
     uint32_t open_files_max;
     /* For copying the readable rows out of a damaged engine: open succeeds in spite of damaged or missing data files,
      * and nothing changes them. Only gets, scans, `last`, `clone` and `close` may follow. `last` is 0 if it cannot be
