@@ -134,4 +134,19 @@ TEST(bulk_load_beside_one_slow_follower_does_not_shut_out_small_writes)
     cluster_free(c);
 }
 
+TEST(small_parts_of_a_batch_wait_where_single_writes_are_refused)
+{
+    struct cluster *c = cluster_with_debts();
+    struct machine *m = set_debts(c, /* 1 MB/s */ 96, 0, 0);
+    unsigned admitted[3] = { 0 };
+    for (uint32_t count = 1; count <= 2; count++)
+        for (unsigned i = 0; i < 250; i++) {
+            struct region_write w = { .count = count, .cost = 8000, .deadline = UINT64_MAX };
+            admitted[count] += region_throttle_admit(region_find(m->regions, 1), &w) == ERR_OK;
+        }
+    CHECK(admitted[1] < 50);
+    CHECK_EQ(admitted[2], 250);
+    cluster_free(c);
+}
+
 TEST_MAIN()
