@@ -24,7 +24,6 @@ static void draw(struct prng *prng, uint32_t *limit, uint32_t lo, uint32_t hi)
 void limits_draw(struct prng *prng, struct region_limits *ret)
 {
     ret->ready_max = (uint32_t)limits_random(prng, 1, 16);
-    ret->ready_regions = (uint32_t)limits_random(prng, 1, 6);
     ret->keep_max = (uint32_t)limits_random(prng, 1, 256);
     ret->keep_bytes = limits_random(prng, 16, 1 << 20);
     ret->window_max = (uint32_t)limits_random(prng, 1, 4096);

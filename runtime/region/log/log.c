@@ -63,6 +63,7 @@ static void append_enqueue(struct region_log_append *a)
 static void deliver(struct region *r, const struct raft_msg *m)
 {
     if (m->to == r->peer) {
+        region_prefetch(r);
         (void)!raft_step(r->raft, m);
         region_schedule(r);
     } else {
@@ -268,12 +269,8 @@ static void batch_done(struct region_log_batch *b)
         b->rs->clock.durable_bound = b->stamp_bound;
     for (size_t i = 0; i < b->reply_count; i++) {
         struct region_log_reply reply = b->replies[i];
-        if (i == 0 || reply.region != b->replies[i - 1].region)
-            region_prefetch(reply.region);
         if (reply.marker_only) {
             append_done(reply.region, reply.commit);
-            if (b->held_count > 0) /* else no write may follow in this turn */
-                region_store_work_early(b->rs);
         } else {
             deliver(reply.region, &reply.msg);
         }
@@ -344,6 +341,7 @@ static bool messages_go_first(const struct region_store *rs)
 void region_log_start_write(struct region_store *rs)
 {
     struct region_log_batch *b = rs->log_writer.next_batch;
+    rs->log_writer.received = 0; /* region_log_add() has counted these entries in `unwritten` */
     if (rs->stats.store_failed || rs->log_writer.syncing || rs->lanes.log == NULL)
         return;
     fill_batch(b);

@@ -444,7 +444,6 @@ err_t region_store_receive(struct region_store *rs, uint64_t from, struct bytes 
         if (m.raft.type == RAFT_MSG_VOTE_RESP && !m.raft.reject)
             region_clock_observe(rs, end_stamp != 0 ? end_stamp : reader->hlc);
         handle_message(rs, from, &m);
-        region_store_work_early(rs);
     }
     return rc == ERR_NOT_FOUND ? ERR_OK : rc;
 }

@@ -312,11 +312,8 @@ void region_propose_turn(struct region_store *rs)
     if (rs->paused || rs->log_writer.syncing)
         return;
     uint64_t now = env_now(rs->env);
-    struct list visited;
-    list_init(&visited);
-    while (!list_empty(&rs->proposing)) {
-        struct region *r = container_of(list_pop_front(&rs->proposing), struct region, proposing);
-        list_push_back(&visited, &r->proposing);
+    list_for_each_safe(node, &rs->proposing) {
+        struct region *r = container_of(node, struct region, proposing);
         region_prefetch(r);
         queue_expire(r, now);
         route_again(r);
@@ -324,9 +321,7 @@ void region_propose_turn(struct region_store *rs)
             propose_entry(r, now);
         if (list_empty(&r->writes.queue))
             list_remove(&r->proposing);
-        region_store_work_early(rs);
     }
-    list_splice(&rs->proposing, &visited);
 }
 
 /* ---- Results ------------------------------------------------------------------------------ */
