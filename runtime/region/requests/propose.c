@@ -587,18 +587,23 @@ static err_t check_limits(struct region *r, struct region_write *w)
     return region_throttle_admit(r, w);
 }
 
-static void enqueue(struct region *r, struct region_write *w)
+/* No write waits for the turn of an earlier one (throttle.h). */
+static void hasten_earlier_writes(struct region *r, const struct region_write *w)
 {
-    w->version = r->meta.version;
-    r->ticks.last_request = r->rs->ticks;
-    list_push_back(&r->writes.queue, &w->node);
-    /* no write waits for the turn of an earlier one (throttle.h) */
     for (struct list *at = w->node.prev; at != &r->writes.queue; at = at->prev) {
         struct region_write *earlier = container_of(at, struct region_write, node);
         if (earlier->not_before <= w->not_before)
             break;
         earlier->not_before = w->not_before;
     }
+}
+
+static void enqueue(struct region *r, struct region_write *w)
+{
+    w->version = r->meta.version;
+    r->ticks.last_request = r->rs->ticks;
+    list_push_back(&r->writes.queue, &w->node);
+    hasten_earlier_writes(r, w);
     if (!list_linked(&r->proposing))
         list_push_back(&r->rs->proposing, &r->proposing);
     /* deadlines are checked only for regions in rs->awake */
@@ -714,6 +719,8 @@ void region_hold_propose(struct region_hold *h)
     if (rc != ERR_OK) {
         list_remove(&w->node);
         write_end(rs, w, rc);
+    } else if (w->node.next != &h->region->writes.queue) {
+        hasten_earlier_writes(h->region, container_of(w->node.next, struct region_write, node));
     }
 }
 

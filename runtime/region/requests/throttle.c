@@ -41,7 +41,8 @@ err_t region_throttle_admit(struct region *r, struct region_write *w)
     if (w->when_full && w->hold == NULL)
         return ERR_OK;
     uint64_t now = env_now(rs->env), debt = debt_of(r, now);
-    bool is_bulk = w->cost > SMALL_BYTES || w->count > 1;
+    /* the commands of a hold are separate calls, not a batch */
+    bool is_bulk = w->cost > SMALL_BYTES || (w->count > 1 && w->hold == NULL);
     uint64_t *turn = &rs->maintenance.next_write_ns[is_bulk];
     if (debt == 0)
         return ERR_OK;

@@ -1,6 +1,7 @@
 /* Writes while the compactions of some stores are behind. */
 #include "region_int.h"
 
+#include "region/hold.h"
 #include "testing/fixture.inc"
 
 static struct {
@@ -146,6 +147,56 @@ TEST(small_parts_of_a_batch_wait_where_single_writes_are_refused)
         }
     CHECK(admitted[1] < 50);
     CHECK_EQ(admitted[2], 250);
+    cluster_free(c);
+}
+
+/* Returns a leader whose next large write has to wait for three seconds. */
+static struct machine *leader_under_bulk_load(struct cluster *c)
+{
+    struct machine *m = set_debts(c, /* 1 MB/s */ 96, 0, 0);
+    struct region_write w = { .count = 1, .cost = 3000000, .deadline = UINT64_MAX };
+    CHECK_EQ(region_throttle_admit(region_find(m->regions, 1), &w), ERR_OK);
+    return m;
+}
+
+TEST(small_calls_that_share_an_entry_do_not_wait_for_a_bulk_load)
+{
+    struct cluster *c = cluster_with_debts();
+    struct machine *m = leader_under_bulk_load(c);
+    struct region_hold h = {
+        .write = { .hold = &h, .count = 2, .cost = 200, .deadline = env_now(m->env) + 5 * SECOND }
+    };
+    CHECK_EQ(region_throttle_admit(region_find(m->regions, 1), &h.write), ERR_OK);
+    CHECK(h.write.not_before <= env_now(m->env));
+    cluster_free(c);
+}
+
+static void check_written(struct region_write *w)
+{
+    CHECK_EQ(w->rc, ERR_OK);
+}
+
+static void propose_when_granted(struct region_hold *h)
+{
+    h->write.count = 1;
+    region_hold_propose(h);
+}
+
+TEST(small_write_does_not_wait_for_the_turn_of_a_large_call_before_it)
+{
+    struct cluster *c = cluster_with_debts();
+    struct put large;
+    struct buf body = { 0 };
+    big_start(leader(c), &large, &body, 100000);
+    wait_for(c, &large);
+    struct machine *m = leader_under_bulk_load(c);
+    struct region_hold h = { .write = large.write, .granted = propose_when_granted };
+    uint64_t began = env_now(m->env);
+    h.write.done = check_written;
+    region_hold(m->regions, 1, &h);
+    put_big(c, m, 100);
+    CHECK(env_now(m->env) < began + SECOND / 2);
+    buf_free(&body);
     cluster_free(c);
 }
 
