@@ -10,7 +10,7 @@ enum { LEASE_NAME_HEAD = 12 }; /* namespace and version, before the key */
 
 void agenda_init(struct agenda *a, uint64_t seed, size_t bytes_max, uint32_t soon_ms)
 {
-    *a = (struct agenda){ .bytes_max = bytes_max, .soon_ms = soon_ms };
+    *a = (struct agenda){ .bytes_max = bytes_max, .leased_max = bytes_max, .soon_ms = soon_ms };
     map_init(&a->leases, seed);
     list_init(&a->queue);
 }
@@ -102,12 +102,12 @@ static void leave_lease(struct agenda_entry *entry)
 /* The other half of the memory is for the keys whose turn it is. */
 static bool has_many_leased(const struct agenda *a)
 {
-    return a->leased_bytes > a->bytes_max / 2;
+    return a->leased_bytes > a->leased_max / 2;
 }
 
 bool agenda_has_room_for_page(const struct agenda *a)
 {
-    return a->leased_bytes < a->bytes_max;
+    return a->leased_bytes < a->leased_max;
 }
 
 /* A lease without keys is freed only here. So it keeps its place in the queue when its only key is written again. */

@@ -19,7 +19,8 @@
 #include "txn/change.h"
 
 struct agenda {
-    size_t bytes_max; /* for each of the next two; locks and one page for each part may exceed it */
+    /* of `timed_bytes` and `leased_bytes`; locks and one page for each part may exceed them */
+    size_t bytes_max, leased_max;
     uint32_t soon_ms;
     uint32_t lead_ms; /* a scan looks for a key so long before it is due */
     size_t timed_bytes, leased_bytes;

@@ -26,6 +26,7 @@ enum {
     OP_BYTES = 20, /* of an op, besides its key */
     RESOLVE_AGAIN_MS = 500,
     SPANS_SHARE = 64, /* of memory_bytes */
+    SOON_SHARE = 16,  /* likewise: for the keys that are due soon, and again for the timers */
     LATE_MS = 20000,  /* each time that a range is so much further behind, it slows down less */
 };
 
@@ -617,6 +618,8 @@ struct node_sweeper *node_sweeper_new(struct node *n, struct node_txn *txn)
     agenda_init(&s->agenda, seed, txn->limits->sweep.agenda_bytes, txn->limits->sweep.soon_ms);
     txn->agenda = &s->agenda;
     txn_timers_init(&s->timers, txn, seed);
+    if (n->config.memory_bytes / SOON_SHARE < s->agenda.bytes_max)
+        s->agenda.bytes_max = s->timers.agenda.bytes_max = n->config.memory_bytes / SOON_SHARE + 1;
     txn_trim_init(&s->trim, txn, seed);
     map_init(&s->by_id, seed);
     list_init(&s->ranges);

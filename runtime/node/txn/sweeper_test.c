@@ -2,6 +2,7 @@
  * all of namespace N. */
 #include "sweeper.h"
 
+#include "agenda.h"
 #include "base/codec.h"
 #include "base/duration.h"
 #include "base/hlc.h"
@@ -413,6 +414,19 @@ TEST(spans_get_longer_when_memory_is_short)
     run_sessions(200, ERR_OK);
     CHECK_EQ(t.sessions.swept, 20);
     CHECK(t.sessions.read > 20 * SESSIONS / 370 && t.sessions.read < SESSIONS / 2);
+    end();
+}
+
+TEST(a_small_node_remembers_fewer_keys_and_still_sweeps_them_on_time)
+{
+    begin(/* slowdown */ 1);
+    t.node.config.memory_bytes = 1 << 20;
+    restart();
+    for (uint32_t i = 0; i < 2000; i++)
+        put_session(i, 5 + i % 20);
+    CHECK(t.txn.agenda->timed_bytes < t.node.config.memory_bytes / 15);
+    run_sessions(30, ERR_OK);
+    CHECK_EQ(t.sessions.swept, 2000);
     end();
 }
 
