@@ -135,7 +135,7 @@ if(NOT FLOTILLA_SANITIZE) # programs without sanitizers could not load libraries
   add_script_test(guides/continents_tutorial 4)
   add_script_test(guides/txn_tutorial 6)
   add_script_test(guides/examples 60)
-  add_node_test(node.endurance 30 COMMAND tests/endurance/run.sh 0.2)
+  add_node_test(node.endurance 40 COMMAND tests/endurance/run.sh 0.2)
   add_node_test(node.check_install 45 COMMAND tests/packaging/check-install.sh ${PROJECT_BINARY_DIR})
 endif()
 

@@ -2,7 +2,7 @@
 
 import contextlib
 import json
-from datetime import datetime, timedelta, timezone
+from datetime import datetime, timezone
 from pathlib import Path
 
 from stores import Cluster, Process
@@ -21,21 +21,25 @@ class ContinuousBackup:
             self.folder / "backup.log", "-e", self.cluster.endpoint, "backup", "follow",
             self.repository, "--key", self.folder / "backup.key", "--every", "1s")
         cleanup.callback(self.process.kill)
-        await eventually(self.saved_until)
+        await self.catch_up()
 
-    async def saved_until(self) -> str:
-        status = json.loads(await self.cluster.command("backup", "status", "-o", "json"))
-        require(status.get("changes_time"), f"no change is saved: see {self.process.log}")
-        return str(status["changes_time"])
+    async def saved_beyond(self, time: str) -> str:
+        """Waits until the repository reaches a later second than `time`, and returns that."""
+        async def ask() -> str:
+            status = json.loads(await self.cluster.command("backup", "status", "-o", "json"))
+            saved = str(status.get("changes_time", ""))[:len(time)]
+            require(saved > time, f"the continuous backup lags. {self.process.quote_log()}")
+            return saved
+
+        return await eventually(ask)
 
     async def catch_up(self) -> None:
-        """Waits until the repository has all acknowledged writes, whatever the clocks' offset."""
-        goal = (datetime.now(timezone.utc) + timedelta(seconds=2)).strftime("%FT%T")
+        """Waits until all acknowledged writes are saved, and a store may stop (moments.md).
 
-        async def has_caught_up() -> None:
-            require(await self.saved_until() >= goal, f"the backup lags: see {self.process.log}")
-
-        await eventually(has_caught_up)
+        A store keeps changes once a round has asked it. The next round saves those that it lacks.
+        """
+        asked = await self.saved_beyond(datetime.now(timezone.utc).strftime("%FT%T"))
+        await self.saved_beyond(asked)
 
     async def restore(self, target: Cluster) -> None:
         await target.command("restore", self.repository, "--key", self.folder / "restore.key")

@@ -56,14 +56,20 @@ class Run:
         """Restarts all stores in the second tenth, and all but the first store in each later one.
 
         So the tenths of the second half are alike, and the first store shows what a process leaks.
+        A short run restarts each store once, in a tenth of its own, so that it happens under load.
         """
-        if tenth < 2 or (tenth > 2 and self.plan.tenth_seconds < RESTARTS_SECONDS):
+        if tenth < 2:
             return
         restarts = list(zip(self.cluster.stores, [signal.SIGTERM, signal.SIGTERM, signal.SIGKILL]))
-        for store, how in restarts if tenth == 2 else restarts[1:]:
+        if self.plan.tenth_seconds < RESTARTS_SECONDS:
+            restarts = restarts[tenth - 2:tenth - 1]
+        elif tenth > 2:
+            restarts = restarts[1:]
+        for store, how in restarts:
             await asyncio.sleep(self.plan.tenth_seconds / 10)
             await store.restart(how)
             await self.cluster.until_healthy()
+            await self.backup.catch_up()
 
     async def run_tenth(self, tenth: int, figures: Figures) -> None:
         await figures.begin_tenth()
@@ -124,7 +130,7 @@ class Run:
         await self.check_restore()
         print("the restore from the continuous backup has the right rows")
         if await self.backup.gaps():
-            faults.append(f"the continuous backup has a gap: see {self.backup.process.log}")
+            faults.append(f"the continuous backup has a gap. {self.backup.process.quote_log()}")
         if faults:
             sys.exit("FAILED: " + "; ".join(faults))
 

@@ -12,7 +12,9 @@ from collections import Counter
 from pathlib import Path
 
 import flotilla
-from waiting import PATIENCE_SECONDS, PROGRAM, command, eventually, require, retried
+from waiting import PATIENCE_SECONDS, PROGRAM, Failure, command, eventually, require, retried
+
+QUOTED_LINES = 100
 
 
 def free_address() -> str:
@@ -32,9 +34,14 @@ class Process:
             self.child = subprocess.Popen(
                 [PROGRAM, *map(str, arguments)], stdout=output, stderr=output)
 
+    def quote_log(self) -> str:
+        """For the message of a failure, because CI does not keep the file."""
+        lines = self.log.read_text(errors="replace").splitlines()
+        return "\n    ".join([f"{self.log} ends with:", *lines[-QUOTED_LINES:]])
+
     def require_running(self) -> None:
-        require(self.child.poll() is None,
-                f"a process has ended with {self.child.returncode}: see {self.log}")
+        if self.child.poll() is not None:
+            raise Failure(f"a process has ended with {self.child.returncode}. {self.quote_log()}")
 
     def proc(self, name: str) -> Path:
         self.require_running()
@@ -58,7 +65,8 @@ class Process:
         self.require_running()
         self.child.send_signal(how)
         code = await asyncio.to_thread(self.child.wait, PATIENCE_SECONDS)
-        require(code == 0 or how == signal.SIGKILL, f"a stop has ended with {code}: see {self.log}")
+        if code != 0 and how != signal.SIGKILL:
+            raise Failure(f"a stop has ended with {code}. {self.quote_log()}")
 
     def kill(self) -> None:
         self.child.kill()

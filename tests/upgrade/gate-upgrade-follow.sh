@@ -25,8 +25,8 @@ roll() {
     for node in $(shuf -i 1-3); do
         replace "$1" "$node" "$2$node"
         gate_until 'all regions are healthy' gate_is_healthy
+        end_phase "$2" # the node has lost the changes that were not saved yet
     done
-    end_phase "$2"
 }
 follow_with() {
     stop follower TERM
