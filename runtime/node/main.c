@@ -71,7 +71,8 @@ struct process {
     bool must_end;
     struct env_timer idle_timer; /* for return_memory() */
     uint64_t busy_ns;            /* busy time of the loop at the last check */
-    uint32_t memory_checks;
+    uint64_t next_idle_check;    /* env_now() */
+    bool is_short_of_memory;
     bool was_busy;
 };
 
@@ -256,6 +257,7 @@ static int fail(struct process *p, enum node_exit code, const struct err *e)
 
 #define MEMORY_CHECK_NS (100 * MS)
 #define IDLE_CHECK_NS   (10 * SECOND)
+#define LUA_BURST_BYTES (UINT64_C(64) << 20)
 
 #pragma weak mallctl /* NULL in tests, and with sanitizers */
 
@@ -268,6 +270,24 @@ static uint64_t resident_bytes(void)
     return bytes;
 }
 
+/* While memory is short, jemalloc returns pages as they are freed. */
+static void set_short_of_memory(struct process *p, bool is_short)
+{
+    unsigned arenas = 0;
+    ssize_t decay_ms = 0;
+    if (is_short == p->is_short_of_memory || mallctl == NULL)
+        return;
+    p->is_short_of_memory = is_short;
+    (void)mallctl("opt.narenas", &arenas, &(size_t){ sizeof arenas }, NULL, 0);
+    if (!is_short)
+        (void)mallctl("opt.dirty_decay_ms", &decay_ms, &(size_t){ sizeof decay_ms }, NULL, 0);
+    for (unsigned i = 0; i < arenas; i++) {
+        char name[40];
+        snprintf(name, sizeof name, "arena.%u.dirty_decay_ms", i);
+        (void)mallctl(name, NULL, NULL, &decay_ms, sizeof decay_ms);
+    }
+}
+
 /* Timer callback. When the node has become idle, returns the freed memory to the system, which jemalloc does only
  * while it is called. A busy node keeps this memory, because getting the pages from the system again would be the
  * slowest part of a request with a large value. But it does not keep more than memory_bytes. */
@@ -276,22 +296,26 @@ static void return_memory(struct env_timer *timer)
     struct process *p = container_of(timer, struct process, idle_timer);
     if (p->node != NULL)
         p->node->usage.memory_bytes = node_cgroup_own_bytes();
-    /* Lua counts twice, because it may double until the next check. */
-    uint64_t bytes = p->node != NULL ? p->node->usage.memory_bytes + p->node->memory.lua.used : 0;
-    bool returns = bytes > p->config->memory_bytes;
-    if (++p->memory_checks % (IDLE_CHECK_NS / MEMORY_CHECK_NS) == 0) {
+    /* Lua cannot use the pages that jemalloc keeps. Until the next check it may double, or begin a large script. */
+    uint64_t limit = p->config->memory_bytes, lua = p->node != NULL ? p->node->memory.lua.used : 0;
+    uint64_t burst = limit / 4 < LUA_BURST_BYTES ? limit / 4 : LUA_BURST_BYTES;
+    uint64_t bytes =
+        p->node != NULL ? p->node->usage.memory_bytes + (lua > burst ? lua : burst) : 0;
+    bool returns = false;
+    set_short_of_memory(p, bytes > limit);
+    if (env_now(p->env) >= p->next_idle_check) {
         struct world_stats s;
         world_stats(p->world, &s);
         bool busy = s.busy_ns - p->busy_ns > IDLE_CHECK_NS / 20; /* more than 5 % of the time */
-        returns = returns || (p->was_busy && !busy);
+        returns = p->was_busy && !busy;
+        p->next_idle_check = env_now(p->env) + IDLE_CHECK_NS;
         p->busy_ns = s.busy_ns;
         p->was_busy = busy;
     }
     _Static_assert(MALLCTL_ARENAS_ALL == 4096, "as in the name");
     if (returns && mallctl != NULL)
         (void)mallctl("arena.4096.purge", NULL, NULL, NULL, 0);
-    /* Beyond half of the manual's margin, what is freed between two checks could use up the rest. */
-    bool is_urgent = bytes > p->config->memory_bytes + (50 << 20);
+    bool is_urgent = bytes + burst / 2 > limit;
     env_timer_start(p->env, &p->idle_timer, MEMORY_CHECK_NS / (is_urgent ? 5 : 1));
 }
 
