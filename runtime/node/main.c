@@ -5,7 +5,6 @@
 #include <dirent.h>
 #include <errno.h>
 #include <fcntl.h>
-#include <jemalloc/jemalloc.h>
 #include <limits.h>
 #include <poll.h>
 #include <pwd.h>
@@ -19,6 +18,7 @@
 #include <time.h>
 #include <unistd.h>
 
+#include "allocator.h"
 #include "base/container.h"
 #include "base/digest.h"
 #include "base/duration.h"
@@ -259,35 +259,6 @@ static int fail(struct process *p, enum node_exit code, const struct err *e)
 #define IDLE_CHECK_NS   (10 * SECOND)
 #define LUA_BURST_BYTES (UINT64_C(64) << 20)
 
-#pragma weak mallctl /* NULL in tests, and with sanitizers */
-
-static uint64_t resident_bytes(void)
-{
-    uint64_t epoch = 1;
-    size_t bytes = 0, len = sizeof bytes;
-    if (mallctl != NULL && mallctl("epoch", NULL, NULL, &epoch, sizeof epoch) == 0)
-        (void)mallctl("stats.resident", &bytes, &len, NULL, 0);
-    return bytes;
-}
-
-/* While memory is short, jemalloc returns pages as they are freed. */
-static void set_short_of_memory(struct process *p, bool is_short)
-{
-    unsigned arenas = 0;
-    ssize_t decay_ms = 0;
-    if (is_short == p->is_short_of_memory || mallctl == NULL)
-        return;
-    p->is_short_of_memory = is_short;
-    (void)mallctl("opt.narenas", &arenas, &(size_t){ sizeof arenas }, NULL, 0);
-    if (!is_short)
-        (void)mallctl("opt.dirty_decay_ms", &decay_ms, &(size_t){ sizeof decay_ms }, NULL, 0);
-    for (unsigned i = 0; i < arenas; i++) {
-        char name[40];
-        snprintf(name, sizeof name, "arena.%u.dirty_decay_ms", i);
-        (void)mallctl(name, NULL, NULL, &decay_ms, sizeof decay_ms);
-    }
-}
-
 /* Timer callback. When the node has become idle, returns the freed memory to the system, which jemalloc does only
  * while it is called. A busy node keeps this memory, because getting the pages from the system again would be the
  * slowest part of a request with a large value. But it does not keep more than memory_bytes. */
@@ -301,20 +272,19 @@ static void return_memory(struct env_timer *timer)
     uint64_t burst = limit / 4 < LUA_BURST_BYTES ? limit / 4 : LUA_BURST_BYTES;
     uint64_t bytes =
         p->node != NULL ? p->node->usage.memory_bytes + (lua > burst ? lua : burst) : 0;
-    bool returns = false;
-    set_short_of_memory(p, bytes > limit);
+    if (p->is_short_of_memory != (bytes > limit))
+        node_allocator_set_short(bytes > limit);
+    p->is_short_of_memory = bytes > limit;
     if (env_now(p->env) >= p->next_idle_check) {
         struct world_stats s;
         world_stats(p->world, &s);
         bool busy = s.busy_ns - p->busy_ns > IDLE_CHECK_NS / 20; /* more than 5 % of the time */
-        returns = p->was_busy && !busy;
+        if (p->was_busy && !busy)
+            node_allocator_purge();
         p->next_idle_check = env_now(p->env) + IDLE_CHECK_NS;
         p->busy_ns = s.busy_ns;
         p->was_busy = busy;
     }
-    _Static_assert(MALLCTL_ARENAS_ALL == 4096, "as in the name");
-    if (returns && mallctl != NULL)
-        (void)mallctl("arena.4096.purge", NULL, NULL, NULL, 0);
     bool is_urgent = bytes + burst / 2 > limit;
     env_timer_start(p->env, &p->idle_timer, MEMORY_CHECK_NS / (is_urgent ? 5 : 1));
 }
@@ -333,7 +303,7 @@ static struct node_options make_options(struct process *p)
                                   .tls = p->tls,
                                   .cores = (cores + stores - 1) / stores,
                                   .numeric = world_numeric_address,
-                                  .resident_bytes = resident_bytes,
+                                  .resident_bytes = node_allocator_resident_bytes,
                                   .stopped = on_stopped,
                                   .user = p };
 }
