@@ -269,7 +269,8 @@ static void return_memory(struct env_timer *timer)
         p->node->usage.memory_bytes = node_cgroup_own_bytes();
     /* Lua cannot use the pages that jemalloc keeps. Until the next check it may double, or begin a large script. */
     uint64_t limit = p->config->memory_bytes, lua = p->node != NULL ? p->node->memory.lua.used : 0;
-    uint64_t burst = limit / 4 < LUA_BURST_BYTES ? limit / 4 : LUA_BURST_BYTES;
+    /* A long turn delays the check. A small node has no room for that, so it allows for all of its Lua pool. */
+    uint64_t burst = limit <= 256 << 20 ? limit / 2 : LUA_BURST_BYTES;
     uint64_t bytes =
         p->node != NULL ? p->node->usage.memory_bytes + (lua > burst ? lua : burst) : 0;
     if (p->is_short_of_memory != (bytes > limit))
@@ -285,7 +286,7 @@ static void return_memory(struct env_timer *timer)
         p->busy_ns = s.busy_ns;
         p->was_busy = busy;
     }
-    bool is_urgent = bytes + burst / 2 > limit;
+    bool is_urgent = bytes + burst / 4 > limit;
     env_timer_start(p->env, &p->idle_timer, MEMORY_CHECK_NS / (is_urgent ? 5 : 1));
 }
 
