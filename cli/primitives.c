@@ -94,13 +94,14 @@ PRIMITIVE(parse)
     const struct value *options = value_get(in, "options");
     for (size_t i = 0; i < options->count && i < CLI_OPTIONS_MAX; i++) {
         const char *letter = field(r, &options->items[i], "letter");
-        r->options[i] = (struct cli_option){ .name = field(r, &options->items[i], "name"),
-                                             .letter = *(letter != NULL ? letter : ""),
-                                             .argument = field(r, &options->items[i], "argument") };
+        r->options[i] =
+            (struct cli_option){ .name = kept_field(r, &options->items[i], "name"),
+                                 .letter = *(letter != NULL ? letter : ""),
+                                 .argument = kept_field(r, &options->items[i], "argument") };
     }
     r->command =
-        (struct cli_command){ .name = field(r, in, "name"),
-                              .arguments = field(r, in, "arguments"),
+        (struct cli_command){ .name = kept_field(r, in, "name"),
+                              .arguments = kept_field(r, in, "arguments"),
                               .options = r->options,
                               .least = (int)value_get_number(in, "least", 0),
                               .most = (int)value_get_number(in, "most", 0),
@@ -164,7 +165,7 @@ PRIMITIVE(connect_early)
     for (int i = 0; cli_global_options()[i].name != NULL; i++) {
         const struct cli_option *o = &cli_global_options()[i];
         if (o->argument != NULL && value_get(in, o->name) != NULL)
-            (void)cli_apply_global_option(guess, i, field(r, in, o->name), &help);
+            (void)cli_apply_global_option(guess, i, kept_field(r, in, o->name), &help);
     }
     if (value_get_bool(in, "is_brief", false)) {
         if (password_needs_input(guess))
@@ -236,7 +237,7 @@ PRIMITIVE(show_value)
     struct value v = { 0 };
     if (value_get(in, "value") != NULL)
         value_put_copy(&v, value_get(in, "value"));
-    r->command.columns = field(r, in, "columns");
+    r->command.columns = kept_field(r, in, "columns");
     r->command.columns_on_terminal = value_get_bool(in, "on_terminal", false);
     if (bytes_equal(how, BYTES("fitted")))
         show_fitted(r->cli, &v);
@@ -248,7 +249,7 @@ PRIMITIVE(show_value)
 
 PRIMITIVE(begin_rows)
 {
-    r->command.columns = field(r, in, "columns");
+    r->command.columns = kept_field(r, in, "columns");
     show_rows_begin(&r->rows, r->cli, (enum cli_coding)value_get_u64(in, "coding", CLI_TEXT),
                     value_get_u64(in, "cut", 0));
     return CLI_OK;
@@ -533,14 +534,14 @@ PRIMITIVE(read_password)
 PRIMITIVE(open_stream)
 {
     struct stream *s = &r->streams[value_get_u64(in, "stream", 0)];
-    const struct tls_foreign_config tls = { field(r, in, "host"), field(r, in, "certs"),
+    const struct tls_foreign_config tls = { kept_field(r, in, "host"), kept_field(r, in, "certs"),
                                             value_get_bool(in, "is_anonymous", false) };
     bool is_encrypted = tls.certs != NULL || value_get_bool(in, "is_encrypted", false);
     r->interrupted = r->cli->catch_interrupts(/* and_sigterm */ true);
     *s = (struct stream){ .cli = r->cli,
                           .interrupted = r->interrupted,
-                          .name = field(r, in, "name") };
-    return stream_open(s, tls.host, field(r, in, "port"), is_encrypted ? &tls : NULL);
+                          .name = kept_field(r, in, "name") };
+    return stream_open(s, tls.host, kept_field(r, in, "port"), is_encrypted ? &tls : NULL);
 }
 
 PRIMITIVE(exchange)
@@ -651,10 +652,12 @@ static void run_primitive(void *user, const char *name, const struct value *in, 
     FILE *nowhere = value_get_bool(in, "is_quiet", false) ? fopen("/dev/null", "we") : NULL;
     r->cli->err = nowhere != NULL ? nowhere : err;
     value_put_map(ret);
+    value_put_list(&r->texts);
     for (size_t i = 0; i < sizeof lists / sizeof lists[0]; i++)
         for (const struct primitive *p = lists[i]; p->name != NULL; p++)
             if (strcmp(name, p->name) == 0)
                 value_set_number(ret, "code", p->run(r, in, value_set(ret, "value")));
+    value_put_nil(&r->texts);
     r->cli->err = err;
     if (nowhere != NULL)
         fclose(nowhere);
@@ -662,7 +665,7 @@ static void run_primitive(void *user, const char *name, const struct value *in, 
 
 int cli_run_in_lua(struct cli *cli, int count, char **words, bool wants_help)
 {
-    struct run r = { .cli = cli, .count = count, .words = words, .texts.kind = VALUE_LIST };
+    struct run r = { .cli = cli, .count = count, .words = words, .kept_texts.kind = VALUE_MAP };
     const struct script_program program = { cli_scripts, cli_scripts_count, run_primitive, &r };
     struct value line = { .kind = VALUE_MAP }, *result = NULL;
     struct err e = { 0 };
@@ -681,13 +684,13 @@ int cli_run_in_lua(struct cli *cli, int count, char **words, bool wants_help)
         stream_close(&r.streams[i]);
     value_free(result);
     value_put_nil(&line);
-    value_put_nil(&r.texts);
+    value_put_nil(&r.kept_texts);
     return code;
 }
 
 int cli_ask_lua(struct cli *cli, const struct value *request, struct value *ret)
 {
-    struct run r = { .cli = cli, .texts.kind = VALUE_LIST };
+    struct run r = { .cli = cli, .kept_texts.kind = VALUE_MAP };
     const struct script_program program = { cli_scripts, cli_scripts_count, run_primitive, &r };
     struct value *result = NULL;
     struct err e = { 0 };
@@ -697,6 +700,6 @@ int cli_ask_lua(struct cli *cli, const struct value *request, struct value *ret)
     if (ret != NULL && value_get(result, "value") != NULL)
         value_put_copy(ret, value_get(result, "value"));
     value_free(result);
-    value_put_nil(&r.texts);
+    value_put_nil(&r.kept_texts);
     return code;
 }

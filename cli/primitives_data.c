@@ -19,7 +19,7 @@
 /* Returns the address of the handle, and the id of the namespace `name`. */
 PRIMITIVE(open_namespace)
 {
-    r->cli->namespace_name = field(r, in, "name");
+    r->cli->namespace_name = kept_field(r, in, "name");
     r->cli->wait_ms = (uint32_t)value_get_u64(in, "wait_ms", 0);
     int code = cli_namespace(r->cli);
     value_put_map(ret);

@@ -34,6 +34,7 @@ struct run {
     struct sim_replay *replay;          /* NULL: none is open */
     volatile sig_atomic_t *interrupted; /* NULL: Ctrl-C ends the process */
     struct value texts;                 /* a list that owns the results of text_of() */
+    struct value kept_texts;            /* a map that owns the results of kept_field() */
 };
 
 /* Begins the definition of a primitive, which returns an exit code and may fill `ret`. */
@@ -48,7 +49,7 @@ struct primitive {
 };
 extern const struct primitive primitives_data[], primitives_process[];
 
-/* Returns bytes as a string that lives as long as the run. NULL: `v` is NULL, or not bytes. */
+/* Returns bytes as a string that lives until the primitive returns. NULL: `v` is NULL, or not bytes. */
 static inline char *text_of(struct run *r, const struct value *v)
 {
     if (v == NULL || v->kind != VALUE_BYTES)
@@ -62,6 +63,17 @@ static inline char *text_of(struct run *r, const struct value *v)
 static inline const char *field(struct run *r, const struct value *map, const char *name)
 {
     return text_of(r, value_get(map, name));
+}
+
+/* Like field(), but the string lives as long as the run. Equal ones are stored once. */
+static inline const char *kept_field(struct run *r, const struct value *map, const char *name)
+{
+    const char *text = field(r, map, name);
+    if (text == NULL)
+        return NULL;
+    if (value_get(&r->kept_texts, text) == NULL)
+        value_put_bytes(value_set(&r->kept_texts, text), bytes_from(text, strlen(text) + 1));
+    return (const char *)value_get(&r->kept_texts, text)->bytes.data;
 }
 
 /* Returns a list of texts as strings, followed by NULL. The caller frees only the array. */
