@@ -114,12 +114,13 @@ describe('the reach of a chain', function()
         local file = file_of(chain, at, at + math.random(20) * 60000)
         local folder = stamps.text(file.to - file.to % (HOUR / 2 * MS)) .. '-' .. chain.id
         if not folders[folder] then names[#names + 1], folders[folder] = folder, {} end
-        folders[folder][('%s-%d-%d-9'):format(file.name, at, file.to_ms)] = math.random(8) > 1 and { bytes = 9, ms = 0 } or nil
+        if math.random(8) > 1 then table.insert(folders[folder], ('%s-%d-%d-9/9/0/'):format(file.name, at, file.to_ms)) end
         at = file.to_ms
       end
     end
+    for _, entries in pairs(folders) do table.sort(entries) end
     local function within(_, path)
-      return { list_folders = function() return names end, list = function() return folders[path:match '/(.*)'] end }
+      return { list_folders = function() return names end, listing = function() return table.concat(folders[path:match '/(.*)']) end }
     end
     return { files = { changes = {} }, place = { within = within } }
   end
@@ -136,6 +137,39 @@ describe('the reach of a chain', function()
       holes = holes + (beyond and 1 or 0)
     end
     assert.is_true(holes > 10 and holes < 90)
+  end)
+
+  it('is found, like the last file, without keeping the files of a folder', function()
+    local chain, file_named, entries = archive.new_chain('aa', 0, 0), archive.file_named, {}
+    for ms = 1, 10 do entries[ms] = ('%s-%d-%d-9/9/0/'):format(file_of(chain, ms - 1, ms).name, ms - 1, ms) end
+    local place = {
+      within = function(self) return self end,
+      list_folders = function() return { stamps.text(0) .. '-' .. chain.id } end,
+      listing = function() return table.concat(entries) end,
+    }
+    local repo, kept = { files = { changes = {} }, place = place }, setmetatable({}, { __mode = 'v' })
+    finally(function() archive.file_named = file_named end)
+    rawset(archive, 'file_named', function(...)
+      local file = file_named(...)
+      kept[file.to_ms] = file
+      if file.to_ms < 10 then return file end
+      collectgarbage()
+      assert.is_nil(kept[5])
+      return file
+    end)
+    assert.equal(10 * MS, (archive.reach(repo, chain, 0)))
+    assert.equal(10, archive.last_file(repo, function() return true end).to_ms)
+  end)
+end)
+
+describe('a repository that stays open', function()
+  it('forgets a manifest with the last file of its backup', function()
+    local repo = setmetatable({
+      manifests = { whole = {}, partial = {}, deleted = {} }, whole = {}, update = function(self, files) self.files = files end,
+      place = { list = function() return { ['whole.manifest'] = {}, ['partial.data.0'] = {} } end },
+    }, { __index = load 'repository.contents' })
+    repo:refresh()
+    assert.same({ whole = {}, partial = {} }, repo.manifests)
   end)
 end)
 

@@ -5,7 +5,7 @@ local ffi = require 'ffi'
 
 ffi.cdef [[
 int getpid(void), getpgrp(void), tcgetpgrp(int fd), kill(int pid, int signal), raise(int signal), usleep(unsigned us);
-int waitpid(int pid, int *status, int options);
+int waitpid(int pid, int *status, int options), prctl(int option, unsigned long, unsigned long, unsigned long, unsigned long);
 int gethostname(char *name, size_t size);
 int clock_gettime(int clock, long ret[2]);
 char *getenv(const char *name), *strerror(int number), *mkdtemp(char *pattern);
@@ -23,6 +23,7 @@ int bind(int fd, const struct sockaddr_in *address, unsigned size), getsockname(
 
 local C = ffi.C
 local CLOCK_MONOTONIC, WNOHANG, FTW_PHYS, FTW_DEPTH, AF_INET, SOCK_STREAM, PATH_MAX = 1, 1, 1, 8, 2, 1, 4096
+local PR_SET_THP_DISABLE = 41
 local EXIT_SIGNALS = 128 -- as in shells
 
 local posix = {
@@ -46,6 +47,9 @@ end
 
 ---@param ms number
 function posix.sleep(ms) C.usleep(ms * 1000) end
+
+--- For a small process that runs long: the kernel would fill up its freed memory to huge pages of 2 MiB. Children inherit this.
+function posix.avoid_huge_pages() C.prctl(PR_SET_THP_DISABLE, 1, 0, 0, 0) end
 
 ---@param text string
 ---@return any n  an int64_t; nil: it is no whole number of 64 bits

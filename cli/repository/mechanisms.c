@@ -215,26 +215,24 @@ static err_t write_secret(struct call *c)
 static err_t list_folder(struct call *c)
 {
     WATCHDOG_FOR_BLOCK();
-    DIR *folder = opendir(c->text[0]);
-    const struct dirent *entry;
-    struct stat st;
-    value_put_list(c->ret);
-    while (folder != NULL && (errno = 0, entry = readdir(folder)) != NULL) {
-        if (fstatat(dirfd(folder), entry->d_name, &st, 0) != 0) {
-            if (errno == ENOENT)
-                continue;
-            break; /* a file that is left out would count as absent */
-        }
-        struct value *file = value_add(c->ret);
-        value_put_map(file);
-        value_set_text(file, "name", entry->d_name);
-        value_set_number(file, "bytes", (double)st.st_size);
-        value_set_number(file, "ms", (double)st.st_mtime * 1000);
+    struct dirent **entries = NULL;
+    int folder = open(c->text[0], O_RDONLY | O_DIRECTORY | O_CLOEXEC);
+    int count = folder >= 0 ? scandirat(folder, ".", &entries, NULL, alphasort) : -1;
+    int error = count >= 0 ? 0 : errno;
+    value_put_text(c->ret, "");
+    for (int i = 0; i < count; i++) {
+        struct stat st;
+        if (error == 0 && fstatat(folder, entries[i]->d_name, &st, 0) == 0)
+            must_printf(&c->ret->bytes, "%s/%lld/%lld000/", entries[i]->d_name,
+                        (long long)st.st_size, (long long)st.st_mtime);
+        else if (error == 0 && errno != ENOENT)
+            error = errno; /* a file that is left out would count as absent */
+        free(entries[i]);
     }
-    err_t rc = errno == 0 ? ERR_OK : err_errno(&c->e, errno, "could not list %s", c->text[0]);
-    if (folder != NULL)
-        closedir(folder);
-    return rc;
+    free(entries);
+    if (folder >= 0)
+        close(folder);
+    return error == 0 ? ERR_OK : err_errno(&c->e, error, "could not list %s", c->text[0]);
 }
 
 static err_t remove_file(struct call *c)

@@ -65,8 +65,9 @@ function storage.mechanisms(world, process)
 
   function m.list_folder()
     local list, problem = {}, ERRORS[world:fate(process)]
-    for name, file in pairs(files) do list[#list + 1] = { name = name, bytes = file.bytes, ms = file.ms } end
-    return not problem and list or nil, problem
+    for name, file in pairs(files) do list[#list + 1] = ('%s/%.0f/%.0f/'):format(name, file.bytes, file.ms) end
+    table.sort(list)
+    return not problem and table.concat(list) or nil, problem
   end
 
   function m.read_small(path)

@@ -8,6 +8,7 @@
 -- files that cover the stamps will do. The signature covers the path, so a listing says what a reading would confirm.
 
 local cli = require 'cli'
+local entries = require('repository.place').entries
 local history = require 'repository.history'
 local native = require 'repository.native'
 local stamps = require 'repository.stamps'
@@ -98,21 +99,21 @@ function archive.file_named(folder, name)
   }
 end
 
---- Returns the files of a folder, in any order.
+--- Calls `each` for the files of a folder, by their first stamps.
 ---@param repo repository.Contents
 ---@param folder { name: string, chain: repository.Chain }
----@return repository.ChangesFile[]
-function archive.files_in(repo, folder)
-  local listed, files = place_of(repo, folder.name):list(), {}
-  for name, about in pairs(listed) do
+---@param each fun(file: repository.ChangesFile)
+local function visit(repo, folder, each)
+  local listing, is_marked = place_of(repo, folder.name):listing(), {}
+  for name in entries(listing) do is_marked[name:match '^([^.]*)%.damaged$' or ''] = true end
+  for name, bytes, ms in entries(listing) do
     local file = archive.file_named(folder, name)
     if file then
-      file.stored_ms, file.is_marked = about.ms, listed[name .. '.damaged'] ~= nil
-      file.problem = about.bytes ~= file.bytes and 'has a wrong size' or file.is_marked and 'was changed' or nil
-      files[#files + 1] = file
+      file.stored_ms, file.is_marked = assert(tonumber(ms)), is_marked[name] or false
+      file.problem = tonumber(bytes) ~= file.bytes and 'has a wrong size' or file.is_marked and 'was changed' or nil
+      each(file)
     end
   end
-  return files
 end
 
 --- Returns the files that end from `since` up to `up_to`, and some others, by their first stamps.
@@ -124,7 +125,7 @@ function archive.list(repo, since, up_to)
   local files = {}
   for _, folder in ipairs(archive.folders(repo)) do
     if not (since and folder.first < since - since % FOLDER_STAMPS or up_to and folder.first > up_to) then
-      for _, file in ipairs(archive.files_in(repo, folder)) do files[#files + 1] = file end
+      visit(repo, folder, function(file) files[#files + 1] = file end)
     end
   end
   table.sort(files, function(a, b) return a.name < b.name end)
@@ -138,10 +139,11 @@ end
 ---@return repository.ChangesFile?
 function archive.last_file(repo, is_wanted, limit)
   local folders, last = archive.folders(repo), nil
+  local function consider(file)
+    if not file.problem and file.to <= (limit or file.to) and (not last or file.to > last.to) then last = file end
+  end
   for i = #folders, 1, -1 do
-    for _, file in ipairs(is_wanted(folders[i].chain) and archive.files_in(repo, folders[i]) or {}) do
-      if not file.problem and file.to <= (limit or file.to) and (not last or file.to > last.to) then last = file end
-    end
+    if is_wanted(folders[i].chain) then visit(repo, folders[i], consider) end
     if last and (i == 1 or folders[i - 1].first < folders[i].first) then return last end -- another chain may have the same half hour
   end
 end
@@ -319,43 +321,44 @@ function archive.may_follow(chain, backup)
     and not history.is_undone(chain, backup)
 end
 
+--- Moves the end of a path over the next file, and returns true, if that continues it.
+---@param tip { stamp: any, beyond: repository.ChangesFile? }  the end, and the first file that it does not reach
+---@param file repository.ChangesFile
+---@return boolean
+local function extend(tip, file)
+  if file.to <= tip.stamp then return false end
+  local continues = file.from <= tip.stamp and not file.problem
+  if continues then tip.stamp, tip.beyond = file.to, nil else tip.beyond = tip.beyond or file end
+  return continues
+end
+
 --- Returns the files that follow a stamp without a hole, and the first one that they do not reach.
 ---@param files repository.ChangesFile[]  by their first stamps
 ---@param stamp any
 ---@return repository.ChangesFile[]
 ---@return repository.ChangesFile? beyond
 function archive.path_from(files, stamp)
-  local path, beyond = {}, nil
+  local path, tip = {}, { stamp = stamp }
   for _, file in ipairs(files) do
-    if file.to > stamp then
-      if file.from <= stamp and not file.problem then
-        path[#path + 1], stamp, beyond = file, file.to, nil
-      else
-        beyond = beyond or file
-      end
-    end
+    if extend(tip, file) then path[#path + 1] = file end
   end
-  return path, beyond
+  return path, tip.beyond
 end
 
---- Returns where the path of a chain from a stamp ends, and the first file beyond it. Only one folder is in memory at a time.
+--- Returns where the path of a chain from a stamp ends, and the first file beyond it. Only one listing is in memory at a time.
 ---@param repo repository.Contents
 ---@param chain repository.Chain
 ---@param stamp any
 ---@return any stamp
 ---@return repository.ChangesFile? beyond
 function archive.reach(repo, chain, stamp)
-  local beyond
+  local tip = { stamp = stamp }
   for _, folder in ipairs(archive.folders(repo)) do
-    if folder.chain.id == chain.id and folder.first + FOLDER_STAMPS > stamp then
-      local files = archive.files_in(repo, folder)
-      table.sort(files, function(a, b) return a.name < b.name end)
-      local path, unreached = archive.path_from(files, stamp)
-      if path[1] then stamp, beyond = path[#path].to, nil end
-      beyond = beyond or unreached
+    if folder.chain.id == chain.id and folder.first + FOLDER_STAMPS > tip.stamp then
+      visit(repo, folder, function(file) extend(tip, file) end)
     end
   end
-  return stamp, beyond
+  return tip.stamp, tip.beyond
 end
 
 --- Says why a path does not reach the file `beyond`.

@@ -66,12 +66,22 @@ function contents:update(files)
   if self.founding then self.backups = history.only(self.backups, self.founding) end
 end
 
+--- Forgets the manifests of backups that have no files any more.
+function contents:forget_deleted()
+  local is_listed = {}
+  for file in pairs(self.files) do is_listed[file:match '[^.]*'] = true end
+  for name in pairs(self.manifests) do
+    if not is_listed[name] then self.manifests[name], self.whole[name] = nil, nil end
+  end
+end
+
 --- Lists the files again, and repeats the readings that have failed: a long-running command must not miss a backup for good.
 ---@return boolean  # true, for cli.quietly()
 function contents:refresh()
   local files = self.place:list()
   self.unread = {}
   self:update(files)
+  self:forget_deleted()
   return true
 end
 

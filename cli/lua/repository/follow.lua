@@ -381,6 +381,7 @@ return function(given)
   given.timeout = native.get_variable 'FLOTILLA_REPOSITORY_TIMEOUT' or RUN_TIMEOUT
   native.set_variable('FLOTILLA_REPOSITORY_TIMEOUT', native.get_variable 'FLOTILLA_REPOSITORY_TIMEOUT' or TIMEOUT)
   cli.catch_interrupts(true)
+  posix.avoid_huge_pages()
   resume(f)
   f.progress:take_over(progress.read())
   while true do

@@ -21,7 +21,7 @@ local cli = require 'cli'
 ---@field read_small fun(path: string, bytes: number?): string?  at most so much, or 4 KiB, of a local file; nil: it does not exist
 ---@field make_folders fun(path: string)                   up to the last slash
 ---@field write_secret fun(path: string, text: string)     never replaces a file
----@field list_folder fun(path: string): repository.File[]
+---@field list_folder fun(path: string): repository.Listing
 ---@field remove_file fun(path: string)                   or an empty folder
 ---@field put fun(path: string, text: string)
 ---@field rclone fun(input: string, ...: string): string

@@ -11,6 +11,7 @@ local rclone = require 'repository.rclone'
 ---@field ms number  when it was written, by the clock of the storage
 
 ---@alias repository.Files table<string, repository.File>  by name
+---@alias repository.Listing string  NAME/BYTES/MS/ for each file, sorted. Tables would need ten times the memory
 
 ---@class repository.Place
 ---@field name string    for people
@@ -62,32 +63,51 @@ function place:persist(f, ...)
   return result, problem
 end
 
----@return repository.Files?
+---@return repository.Listing?
 ---@return string? problem
-function place:try_list()
-  local list, problem
-  if self.is_s3 then list, problem = self:persist(rclone.list, self.prefix) else list, problem = native.try('list_folder', self.prefix) end
-  if problem then return nil, problem end
-  local files = {}
-  for _, file in ipairs(list) do files[file.name] = file end
-  return files
+function place:try_listing()
+  if self.is_s3 then return self:persist(rclone.list, self.prefix) end
+  local listing, problem = native.try('list_folder', self.prefix)
+  return listing, problem
 end
 
----@return repository.Files
-function place:list()
-  local files, problem = self:try_list()
+---@return repository.Listing
+function place:listing()
+  local listing, problem = self:try_listing()
   if problem and self.is_s3 then
     problem = ('could not use %s: %s\ncheck that the bucket exists, the credentials, and AWS_ENDPOINT_URL'):format(self.name, problem)
   end
-  return files or cli.fail(native.FAILED, '%s', problem) or {}
+  return listing or cli.fail(native.FAILED, '%s', problem) or ''
 end
+
+---@param listing repository.Listing
+---@return fun(): string, string, string  an iterator over NAME, BYTES and MS
+function place.entries(listing) return listing:gmatch '([^/]*)/([^/]*)/([^/]*)/' end
+
+---@param listing repository.Listing
+---@return repository.Files
+local function files_of(listing)
+  local files = {}
+  for name, bytes, ms in place.entries(listing) do files[name] = { name = name, bytes = tonumber(bytes), ms = tonumber(ms) } end
+  return files
+end
+
+---@return repository.Files?
+---@return string? problem
+function place:try_list()
+  local listing, problem = self:try_listing()
+  return listing and files_of(listing), problem
+end
+
+---@return repository.Files
+function place:list() return files_of(self:listing()) end
 
 --- Returns the names of the folders. Those of local files may be among them.
 ---@return string[]
 function place:list_folders()
   local names = {}
   if not self.is_s3 then
-    for name in pairs(self:list()) do names[#names + 1] = name end
+    for name in place.entries(self:listing()) do names[#names + 1] = name end
     return names
   end
   local output, problem = self:persist(rclone.run, self.prefix, {}, 'lsf', '--dirs-only')

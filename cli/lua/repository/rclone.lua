@@ -67,7 +67,7 @@ function rclone.run(prefix, names, command, ...)
 end
 
 ---@param prefix string
----@return repository.File[]?
+---@return repository.Listing?
 ---@return string? problem
 function rclone.list(prefix)
   local output, problem = rclone.run(prefix, {}, 'lsf', '--files-only', '--format=tsp', '--use-server-modtime')
@@ -76,9 +76,10 @@ function rclone.list(prefix)
   for line in output:gmatch '[^\n]+' do
     local day, time, bytes, name = line:match '^(%S+) ([%d:]+);(%d+);(.*)'
     if not name then return nil, ('rclone has printed "%s" in a listing'):format(line:sub(1, 100)) end
-    files[#files + 1] = { name = name, bytes = tonumber(bytes), ms = native.parse_time(day .. 'T' .. time .. 'Z') or 0 }
+    files[#files + 1] = ('%s/%s/%.0f/'):format(name:gsub('/', '?'), bytes, native.parse_time(day .. 'T' .. time .. 'Z') or 0)
   end
-  return files
+  table.sort(files)
+  return table.concat(files)
 end
 
 return rclone
