@@ -24,6 +24,8 @@ void node_allocator_set_short(bool is_short)
     (void)mallctl("opt.narenas", &arenas, &(size_t){ sizeof arenas }, NULL, 0);
     if (!is_short)
         (void)mallctl("opt.dirty_decay_ms", &decay_ms, &(size_t){ sizeof decay_ms }, NULL, 0);
+    /* for arenas that are created later */
+    (void)mallctl("arenas.dirty_decay_ms", NULL, NULL, &decay_ms, sizeof decay_ms);
     for (unsigned i = 0; i < arenas; i++) {
         char name[40];
         snprintf(name, sizeof name, "arena.%u.dirty_decay_ms", i);

@@ -286,7 +286,7 @@ static void return_memory(struct env_timer *timer)
         p->busy_ns = s.busy_ns;
         p->was_busy = busy;
     }
-    bool is_urgent = bytes + burst / 4 > limit;
+    bool is_urgent = !p->is_short_of_memory && bytes + burst / 4 > limit;
     env_timer_start(p->env, &p->idle_timer, MEMORY_CHECK_NS / (is_urgent ? 5 : 1));
 }
 
