@@ -677,6 +677,25 @@ TEST(small_files_of_ascending_keys_merge_in_any_level_and_then_rest)
     }
 }
 
+TEST(small_files_that_are_scattered_over_large_ones_are_no_run)
+{
+    enum { COUNT = 20, FILE_BYTES = 1 << 20 };
+    uint8_t keys[COUNT];
+    struct garbage_file files[2 * COUNT];
+    for (size_t i = 0; i < COUNT; i++) {
+        keys[i] = (uint8_t)i;
+        struct bytes key = bytes_from(&keys[i], 1);
+        files[i] = (struct garbage_file){ 5, 100 + i, key, key, .bytes = 1000 };
+        files[COUNT + i] = (struct garbage_file){ 6, 1 + i, key, key, .bytes = FILE_BYTES };
+    }
+    struct garbage_tree tree = { files, COUNT + COUNT, .base_level = 5, .last_level = 6 };
+    CHECK_EQ(garbage_find_run(&tree, FILE_BYTES, 0).count, 0);
+
+    files[COUNT].largest = files[COUNT - 1].largest; /* one file is below all of them */
+    tree.count = COUNT + 1;
+    CHECK_EQ(garbage_find_run(&tree, FILE_BYTES, 0).count, COUNT);
+}
+
 /* Overwrites the end of a file that is not among the few that RocksDB opens by itself. */
 static void damage_middle_file(struct db *db)
 {

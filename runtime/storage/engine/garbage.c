@@ -34,6 +34,20 @@ const struct garbage_file *garbage_next(const struct garbage_tree *tree,
     return NULL;
 }
 
+/* Returns true if the range from `first` to `last` overlaps several files of a lower level. RocksDB may cut the output of
+ * a compaction between those, so merging the range could yield the same small files again, without end. */
+static bool spans_lower_files(const struct garbage_tree *tree, const struct garbage_file *first,
+                              const struct garbage_file *last)
+{
+    struct garbage_file range = { .smallest = first->smallest, .largest = last->largest };
+    for (const struct garbage_file *g = last, *next; g != NULL; g = next) {
+        next = garbage_next(tree, &range, (size_t)(g - tree->files) + 1);
+        if (next != NULL && next->level == g->level && g->level > last->level)
+            return true;
+    }
+    return false;
+}
+
 struct garbage_run garbage_find_run(const struct garbage_tree *tree, uint64_t file_bytes,
                                     uint64_t number)
 {
@@ -43,7 +57,8 @@ struct garbage_run garbage_find_run(const struct garbage_tree *tree, uint64_t fi
         const struct garbage_file *f = &tree->files[i];
         uint64_t bytes = 0;
         for (n = 0; i + n < tree->count && n < FILES_MAX && f[n].level == f->level &&
-                    f[n].bytes < file_bytes / FILES_MIN && bytes + f[n].bytes <= file_bytes;
+                    f[n].bytes < file_bytes / FILES_MIN && bytes + f[n].bytes <= file_bytes &&
+                    !spans_lower_files(tree, f, &f[n]);
              n++)
             bytes += f[n].bytes;
         if (f->level > 0 && n >= FILES_MIN && f[1].number >= number &&

@@ -47,7 +47,7 @@ const struct garbage_file *garbage_next(const struct garbage_tree *tree,
     for (const struct garbage_file *g = garbage_next(tree, range, 0); (g) != NULL;                 \
          (g) = garbage_next(tree, range, (size_t)((g) - (tree)->files) + 1))
 
-/* Many small neighbours in one level, which fit into one file. */
+/* Many small neighbours in one level, which a compaction would join into one file. */
 struct garbage_run {
     const struct garbage_file *files;
     size_t count;
