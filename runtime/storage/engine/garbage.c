@@ -34,8 +34,8 @@ const struct garbage_file *garbage_next(const struct garbage_tree *tree,
     return NULL;
 }
 
-/* Returns true if the range from `first` to `last` overlaps several files of a lower level. RocksDB may cut the output of
- * a compaction between those, so merging the range could yield the same small files again, without end. */
+/* Returns true if the range from `first` to `last` overlaps several files of a lower level. RocksDB may cut the
+ * output of a compaction between those files, so each merge of the range could yield the same small files. */
 static bool spans_lower_files(const struct garbage_tree *tree, const struct garbage_file *first,
                               const struct garbage_file *last)
 {
