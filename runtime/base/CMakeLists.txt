@@ -34,6 +34,7 @@ add_layer(base
     nearest.h
     password.h
     pb.h
+    pool.h
     prefetch.h
     prng.h
     quoted.h
@@ -71,6 +72,7 @@ add_layer(base
     nearest.c
     password.c
     pb.c
+    pool.c
     prng.c
     quoted.c
     sha256.c
@@ -109,6 +111,7 @@ add_layer(base
     nearest_test.c
     password_test.c
     pb_test.c
+    pool_test.c
     prng_test.c
     quoted_test.c
     sign_test.c

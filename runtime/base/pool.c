@@ -1,0 +1,31 @@
+/* The amounts are stored in place of the map's pointers, so an owner needs no allocation. */
+#include "base/pool.h"
+
+#include <assert.h>
+
+uint64_t pool_held(const struct pool *p, uint64_t owner)
+{
+    return (uintptr_t)map_get_u64(&p->owners, owner);
+}
+
+bool pool_has_room(const struct pool *p, uint64_t owner, uint64_t amount, uint64_t limit)
+{
+    return p->used + amount <= limit ||
+           pool_allows(pool_held(p, owner) + amount, p->used + amount, limit);
+}
+
+void pool_add(struct pool *p, uint64_t owner, int64_t amount)
+{
+    assert(amount >= 0 || (uint64_t)-amount <= p->used);
+    p->used += (uint64_t)amount;
+    int64_t held = (int64_t)pool_held(p, owner) + amount;
+    /* NOLINTNEXTLINE(performance-no-int-to-ptr) */
+    if (held <= 0 || map_put_u64(&p->owners, owner, (void *)(uintptr_t)held, NULL) != ERR_OK)
+        map_remove_u64(&p->owners, owner);
+}
+
+void pool_free(struct pool *p)
+{
+    map_free(&p->owners);
+    p->used = 0;
+}

@@ -1,0 +1,41 @@
+/* The rule by which owners (namespaces or users) share a limited number of places or bytes.
+ *
+ *   0 ......................................... limit ... limit + limit / 8
+ *   [ for anybody                                    | reserve ]
+ *
+ * An owner may hold at most eight times what it leaves free, the reserve included. So:
+ * 1. Nobody is refused below the limit, and an owner that is alone gets exactly the limit.
+ * 2. Only owners that hold less get the reserve, and each leaves a part of it for the next.
+ * 3. Owners that keep giving back and asking for more end up with equal shares.
+ *
+ * A pool only counts, on one thread. {0} is an empty pool. */
+#pragma once
+
+#include "base/map.h"
+
+enum { POOL_RESERVE_DIVISOR = 8 };
+
+struct pool {
+    uint64_t used;
+    struct map owners; /* owner -> the amount that it holds, if that is not 0 */
+};
+
+/* The rule alone. `held` (by one owner) and `used` (by all) include what the owner asks for. */
+static inline bool pool_allows(uint64_t held, uint64_t used, uint64_t limit)
+{
+    return used <= limit || held + POOL_RESERVE_DIVISOR * (used - limit) <= limit;
+}
+
+/* True if `owner` may take `amount` more. */
+bool pool_has_room(const struct pool *p, uint64_t owner, uint64_t amount, uint64_t limit);
+/* Counts `amount` for `owner`, even beyond the limit. A negative amount is given back. Without memory for a new owner,
+ * only `used` counts it. */
+void pool_add(struct pool *p, uint64_t owner, int64_t amount);
+uint64_t pool_held(const struct pool *p, uint64_t owner);
+void pool_free(struct pool *p);
+
+/* Returns the number of an owner that is known by its name. */
+static inline uint64_t pool_owner(struct bytes name)
+{
+    return map_hash_bytes(name, 0);
+}
