@@ -43,6 +43,7 @@ add_layer(base
     sign.h
     slab.h
     slots.h late_slots.h
+    tally.h
     test.h
     tso.h
     txn_wire.h
@@ -79,6 +80,7 @@ add_layer(base
     sign.c
     slab.c
     slots.c late_slots.c
+    tally.c
     tso_allocator.c
     units.c amount.c
     utf8.c
@@ -117,6 +119,7 @@ add_layer(base
     sign_test.c
     slab_test.c
     slots_test.c
+    tally_test.c
     tso_allocator_test.c
     units_test.c
     utf8_test.c

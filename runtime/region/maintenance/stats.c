@@ -172,6 +172,7 @@ static void update_size(struct region_store *rs)
 void region_stats_update(struct region_store *rs)
 {
     update_rates(rs);
+    tally_tick(&rs->tally, env_now(rs->env));
     update_sync_time(rs);
     update_size(rs);
 }
@@ -217,6 +218,7 @@ err_t region_stats_open(struct region_store *rs, struct err *e)
 
 void region_stats_close(struct region_store *rs)
 {
+    tally_free(&rs->tally);
     free(rs->reservoir.samples);
     free(rs->reservoir.sorted);
     rs->reservoir.samples = NULL;
@@ -226,4 +228,9 @@ void region_stats_close(struct region_store *rs)
 const struct region_stats *region_stats(const struct region_store *rs)
 {
     return &rs->stats;
+}
+
+struct tally *region_tally(struct region_store *rs)
+{
+    return &rs->tally;
 }
