@@ -16,6 +16,7 @@ add_layer(base
     duration.h
     embed.h
     err.h
+    fair.h
     fiber.h
     heap.h
     hex.h
@@ -58,6 +59,7 @@ add_layer(base
     crc32c.c
     digest.c
     err.c
+    fair.c
     fiber.c
     heap.c
     hex.c
@@ -95,6 +97,7 @@ add_layer(base
     crc32c_test.c
     digest_test.c
     err_test.c
+    fair_test.c
     heap_test.c
     hex_test.c
     histogram_test.c

@@ -1,0 +1,129 @@
+#include "base/fair.h"
+
+#include <assert.h>
+#include <stdlib.h>
+
+#include "base/container.h"
+#include "base/duration.h"
+
+#define TURN_NS     1000       /* charged for each item at once */
+#define PATIENCE_NS (500 * MS) /* a longer wait is long */
+#define FINISH_NS   (250 * MS) /* for the commit and the response of work that has waited long */
+enum { SAMPLE_MIN = 8 };       /* pieces of work from which the pace of a line is known */
+
+/* ---- The queue ---- */
+
+/* NULL: there is no memory. */
+static struct fair_line *open_line(struct fair_queue *q, uint32_t ns)
+{
+    struct fair_line *line = fair_line_of(q, ns);
+    if (line != NULL || (line = malloc(sizeof *line)) == NULL)
+        return line;
+    *line = (struct fair_line){ .used.due = q->used, .ns = ns };
+    if (heap_push(&q->lines, &line->used) == ERR_OK &&
+        map_put_u64(&q->by_ns, ns, line, NULL) == ERR_OK)
+        return line;
+    heap_remove(&q->lines, &line->used);
+    free(line);
+    return NULL;
+}
+
+static struct fair_line *first_line(const struct fair_queue *q)
+{
+    return container_of(q->lines.nodes[0], struct fair_line, used);
+}
+
+static void close_first_line(struct fair_queue *q)
+{
+    struct fair_line *line = container_of(heap_pop(&q->lines), struct fair_line, used);
+    map_remove_u64(&q->by_ns, line->ns);
+    heap_free(&line->items);
+    free(line);
+}
+
+static void charge(struct fair_queue *q, struct fair_line *line, uint64_t took)
+{
+    heap_remove(&q->lines, &line->used);
+    line->used.due += took;
+    if (heap_push(&q->lines, &line->used) != ERR_OK)
+        assert(!"the heap keeps the room of a removed node");
+}
+
+err_t fair_push(struct fair_queue *q, struct fair_item *item)
+{
+    struct fair_line *line = open_line(q, item->ns);
+    err_t rc = line != NULL ? heap_push(&line->items, &item->place) : ERR_NOMEM;
+    q->count += rc == ERR_OK;
+    return rc;
+}
+
+struct fair_item *fair_pop(struct fair_queue *q)
+{
+    if (q->count == 0)
+        return NULL;
+    while (first_line(q)->items.count == 0)
+        close_first_line(q);
+    struct fair_line *line = first_line(q);
+    q->count--;
+    q->used = line->used.due;
+    charge(q, line, TURN_NS);
+    return container_of(heap_pop(&line->items), struct fair_item, place);
+}
+
+void fair_remove(struct fair_queue *q, struct fair_item *item)
+{
+    if (!heap_linked(&item->place))
+        return;
+    heap_remove(&fair_line_of(q, item->ns)->items, &item->place);
+    q->count--;
+}
+
+void fair_charge(struct fair_queue *q, uint32_t ns, uint64_t took)
+{
+    struct fair_line *line = open_line(q, ns);
+    if (line != NULL)
+        charge(q, line, took);
+}
+
+void fair_free(struct fair_queue *q)
+{
+    while (q->lines.count > 0)
+        close_first_line(q);
+    heap_free(&q->lines);
+    map_free(&q->by_ns);
+    q->count = 0;
+}
+
+/* ---- Refusing early ---- */
+
+static uint64_t quarter_up_to(uint64_t time, uint64_t max)
+{
+    return time / 4 < max ? time / 4 : max;
+}
+
+bool fair_is_late(struct fair_backlog *b, size_t waiting, uint64_t began, uint64_t deadline,
+                  uint64_t now)
+{
+    if (deadline <= now)
+        return true;
+    uint64_t timeout = deadline - began, patience = quarter_up_to(timeout, PATIENCE_NS);
+    if (now <= began + patience || waiting == 0) {
+        b->since = 0;
+        return false;
+    }
+    if (b->since == 0)
+        *b = (struct fair_backlog){ now, waiting, /* served */ 0, b->shed_until, b->shed_timeout };
+    bool knows_pace = b->served >= SAMPLE_MIN && now - b->since >= patience;
+    uint64_t pace = knows_pace ? (now - b->since) / b->served : 0;
+    if (now >= b->shed_until)
+        b->shed_timeout = 0;
+    if (waiting > b->waiting + SAMPLE_MIN && pace * waiting > timeout && timeout > b->shed_timeout)
+        b->shed_timeout = timeout + timeout / 2; /* those of one client differ a little */
+    if (timeout <= b->shed_timeout) {
+        b->shed_until = now + SECOND;
+        return true;
+    }
+    bool is_late = deadline - now < pace + quarter_up_to(now - began, FINISH_NS);
+    b->served += !is_late;
+    return is_late;
+}
