@@ -3,6 +3,7 @@
  *   default   closed loop: each caller starts its next operation when the last one has ended
  *   --rate    open loop: operations start at fixed times, even if earlier ones have not ended. Latency counts from the
  *             planned start, so it includes the time for which an operation waits for a free caller
+ *   --burst   an open loop that has another rate for a while
  *
  * One thread serves all connections. Its CPU time is printed too: if it is near one core, loadgen is the bottleneck and
  * not the server. Exit code: 0; 1 if an operation failed, or a read did not find a written value; 2 for wrong
@@ -33,14 +34,15 @@ enum {
     FILL_BATCH = 200,
     KEY_SIZE = 20,
     SCAN_ROWS = 100,
+    BURST_PAUSE_US = 2000,
     /* number of random bytes from which every written value is taken, so that values do not compress */
     VALUES_SIZE = 1 << 20,
 };
 
 /* ---- The load ---- */
 
-enum kind { PUT, GET, CAS, SCAN, TXN, KINDS };
-static const char *const kind_names[KINDS] = { "put", "get", "cas", "scan", "txn" };
+enum kind { PUT, GET, CAS, SCAN, TXN, CALL, KINDS };
+static const char *const kind_names[KINDS] = { "put", "get", "cas", "scan", "txn", "call" };
 
 struct load;
 
@@ -48,7 +50,8 @@ struct load;
 struct caller {
     struct load *load;
     struct flotilla *db;
-    uint64_t start_ns; /* actual start, or with --rate the planned one */
+    uint64_t start_ns;     /* actual start, or with --rate the planned one */
+    uint64_t submitted_ns; /* with --trace */
     enum kind kind;
     uint32_t key, rows; /* `rows`: that a scan still expects */
     struct flotilla_scan *scan;
@@ -57,17 +60,17 @@ struct caller {
 struct load {
     const char *endpoint;
     const char *certs; /* directory of certificates (flotilla --certs); NULL: not encrypted */
-    unsigned callers, connections, value_size, keys;
+    unsigned callers, connections, value_size, keys, timeout_ms;
     uint32_t ns;             /* namespace id */
     unsigned percent[KINDS]; /* share of each kind, in percent */
     double seconds, warm_seconds;
-    double *weights;               /* zipf_weights(), if `ycsb` is set */
-    double rate;                   /* operations per second; 0: closed loop */
-    pid_t pids[PIDS_MAX];          /* servers whose CPU time is measured; a 0 ends the list */
-    bool ycsb;                     /* keys are zipfian, and scans have random lengths */
-    bool brief, fill, once, fresh; /* options, see the usage text */
-    int64_t snapshot_ago_ms;       /* below 0: scans read the present */
-    uint64_t snapshot;             /* its stamp */
+    double *weights;      /* zipf_weights(), if `ycsb` is set */
+    double rate;          /* operations per second; 0: closed loop */
+    pid_t pids[PIDS_MAX]; /* servers whose CPU time is measured; a 0 ends the list */
+    bool ycsb;            /* keys are zipfian, and scans have random lengths */
+    bool brief, fill, once, fresh, trace;  /* options, see the usage text */
+    int64_t snapshot_ago_ms;               /* below 0: scans read the present */
+    uint64_t snapshot;                     /* its stamp */
     struct flotilla *db[CONNECTIONS_MAX];  /* the connections */
     struct pollfd polled[CONNECTIONS_MAX]; /* their events in the last wait */
     struct caller *all;                    /* the callers */
@@ -76,6 +79,10 @@ struct load {
     uint64_t fresh_keys;                   /* number of fresh keys that were written (--fresh) */
     uint64_t random;                       /* state of random_u64() */
     uint64_t next_start_ns;                /* with --rate: planned start of the next operation */
+    uint64_t began_ns;
+    struct {
+        double rate, from, to; /* seconds after began_ns */
+    } burst;
     bool measuring, stopping;
     struct latencies latencies[KINDS];
     uint64_t errors, conflicts;
@@ -173,10 +180,13 @@ static void op_done(void *user, const struct flotilla_result *r)
         return;
     flotilla_scan_close(c->scan);
     c->scan = NULL;
+    if (l->trace)
+        printf("%" PRIu64 " %" PRIu64 " %" PRIu64 " %s\n", c->start_ns - l->began_ns,
+               c->submitted_ns - l->began_ns, now - l->began_ns, flotilla_code_name(r->code));
     bool ok = r->code == FLOTILLA_OK || (c->kind == CAS && r->code == FLOTILLA_CONFLICT);
     if (ok && l->measuring)
         latencies_record(&l->latencies[c->kind], now - c->start_ns);
-    if (!ok && l->errors++ == 0)
+    if (!ok && !l->trace && l->errors++ == 0)
         snprintf(l->first_error, sizeof l->first_error, "%s: %s: %s", kind_names[c->kind],
                  flotilla_code_name(r->code), r->message);
     l->conflicts += r->code == FLOTILLA_CONFLICT;
@@ -202,7 +212,7 @@ static int submit_scan(struct caller *c, struct flotilla_bytes start, struct flo
     return rc != FLOTILLA_OK ? rc : flotilla_scan_submit(c->scan, op_done, c, e);
 }
 
-/* Checks that a key of the lower half and one of the upper half exist, and writes both. */
+/* Writes a key of the lower half and one of the upper half. Without --fresh, it checks that both exist. */
 static int submit_txn(struct caller *c, struct flotilla_error *e)
 {
     struct load *l = c->load;
@@ -211,7 +221,9 @@ static int submit_txn(struct caller *c, struct flotilla_error *e)
     int rc = flotilla_txn_begin(c->db, l->ns, &tx, e);
     for (uint32_t i = 0, half = l->keys / 2; i < 2 && rc == FLOTILLA_OK; i++) {
         key_text(key, TXN, i * half + random_key(l, half));
-        rc = flotilla_txn_check(tx, FLOTILLA_TEXT(key), FLOTILLA_CHECK_EXISTS, 0, FLOTILLA_NONE, e);
+        if (!l->fresh)
+            rc = flotilla_txn_check(tx, FLOTILLA_TEXT(key), FLOTILLA_CHECK_EXISTS, 0, FLOTILLA_NONE,
+                                    e);
         if (rc == FLOTILLA_OK)
             rc = flotilla_txn_put(tx, FLOTILLA_TEXT(key), random_value(l), NULL, e);
     }
@@ -219,6 +231,18 @@ static int submit_txn(struct caller *c, struct flotilla_error *e)
         rc = flotilla_txn_submit(tx, op_done, c, e);
     flotilla_txn_close(tx);
     return rc;
+}
+
+static int submit_call(struct caller *c, const char *key, struct flotilla_error *e)
+{
+    char arguments[KEY_SIZE + 3]; /* in MessagePack: an array of one string of 16 bytes */
+    snprintf(arguments, sizeof arguments, "\x91\xb0%s", key);
+    struct flotilla_op op = { .kind = FLOTILLA_OP_CALL,
+                              .ns = c->load->ns,
+                              .procedure = "slow",
+                              .key = FLOTILLA_TEXT(key),
+                              .value = FLOTILLA_TEXT(arguments) };
+    return flotilla_submit(c->db, &op, op_done, c, e);
 }
 
 /* Submits the operation that start_op() has chosen for the caller. */
@@ -233,6 +257,8 @@ static int submit(struct caller *c, struct flotilla_error *e)
     key_text(key, c->kind, c->key);
     if (c->kind == PUT && l->fresh)
         fresh_text(key, ++l->fresh_keys);
+    if (c->kind == CALL)
+        return submit_call(c, key, e);
     if (c->kind == SCAN)
         return submit_scan(c, FLOTILLA_TEXT(key), e);
     struct flotilla_op op = { .kind = kinds[c->kind], .ns = l->ns, .key = FLOTILLA_TEXT(key) };
@@ -259,6 +285,7 @@ static void start_op(struct caller *c, uint64_t start_ns)
     if (c->kind == CAS)
         c->key = c->key / l->callers * l->callers + (unsigned)(c - l->all);
     c->start_ns = start_ns;
+    c->submitted_ns = l->trace ? now_ns() : 0;
     if (submit(c, &e) == FLOTILLA_OK)
         return;
     if (l->errors++ == 0)
@@ -269,14 +296,20 @@ static void start_op(struct caller *c, uint64_t start_ns)
     l->free_callers[l->free_count++] = c;
 }
 
+static bool is_in_burst(const struct load *l)
+{
+    double at = (double)(l->next_start_ns - l->began_ns) / 1e9;
+    return at >= l->burst.from && at < l->burst.to;
+}
+
 /* Open loop: starts the operations that are due. Returns the nanoseconds until the next operation is due, or -1 if
  * it is overdue because no caller is free. */
 static int64_t start_due(struct load *l)
 {
-    uint64_t now = now_ns(), step = (uint64_t)(1e9 / l->rate);
+    uint64_t now = now_ns();
     while (l->next_start_ns <= now && l->free_count > 0 && !l->stopping) {
         start_op(l->free_callers[--l->free_count], l->next_start_ns);
-        l->next_start_ns += step;
+        l->next_start_ns += (uint64_t)(1e9 / (is_in_burst(l) ? l->burst.rate : l->rate));
     }
     /* An operation that waits for a free caller keeps its planned start, so the delay counts as latency. */
     if (l->next_start_ns <= now)
@@ -351,9 +384,10 @@ static void process_connections(struct load *l, int64_t wait_ns)
 /* Opens the connections and allocates the callers and the random values. */
 static bool open_all(struct load *l)
 {
-    struct flotilla_options o = {
-        .size = sizeof o, .endpoint = l->endpoint, .timeout_ms = 30000, .identity = "loadgen"
-    };
+    struct flotilla_options o = { .size = sizeof o,
+                                  .endpoint = l->endpoint,
+                                  .timeout_ms = l->timeout_ms,
+                                  .identity = "loadgen" };
     struct flotilla_error e;
     char paths[3][4096];
     if (l->certs != NULL) {
@@ -505,6 +539,8 @@ static void run_until(struct load *l, uint64_t end_ns)
 {
     while (!l->stopping && now_ns() < end_ns) {
         int64_t max_ns = 100000000, wait = max_ns;
+        if (is_in_burst(l)) /* waking for each operation would take a core from the servers */
+            usleep(BURST_PAUSE_US);
         if (l->rate > 0)
             wait = start_due(l);
         process_connections(l, wait < 0 || wait > max_ns ? max_ns : wait);
@@ -562,7 +598,7 @@ static int run(struct load *l)
         return 1;
     uint64_t start = now_ns();
     l->random = start | 1; /* the keys of the last run would be in the caches */
-    l->next_start_ns = start;
+    l->next_start_ns = l->began_ns = start;
     /* closed loop: all callers start now; in an open loop run_until() starts them */
     while (l->rate <= 0 && l->free_count > 0 && !l->stopping)
         start_op(l->free_callers[--l->free_count], start);
@@ -578,7 +614,8 @@ static int run(struct load *l)
     l->stopping = true;
     while (l->free_count < l->callers) /* waits for the operations that are still running */
         process_connections(l, 100000000);
-    print_results(l, seconds, server_cpu, own_cpu);
+    if (!l->trace)
+        print_results(l, seconds, server_cpu, own_cpu);
     for (unsigned i = 0; i < l->watchers.count; i++)
         flotilla_watch_close(l->watchers.all[i]);
     for (unsigned i = 0; i < l->connections; i++)
@@ -606,28 +643,30 @@ static void parse_pids(struct load *l, const char *text)
 }
 
 static const char usage[] =
-    "usage: loadgen [--endpoint HOST:PORT] [--op put|get|cas|scan|txn|mix|ycsb-X] [--callers N] [--connections N]\n"
+    "usage: loadgen [--endpoint HOST:PORT] [--op put|get|cas|scan|txn|call|mix|ycsb-X] [--callers N] [--connections N]\n"
     "               [--seconds N] [--warm SECONDS] [--rate PER_SECOND] [--value BYTES] [--keys N] [--watchers N]\n"
     "               [--pid SERVER,...] [--no-fill] [--brief] [--once] [--fresh] [--namespace ID] [--certs DIR]\n"
-    "               [--snapshot AGO_MS]\n"
+    "               [--snapshot AGO_MS] [--timeout MS] [--burst PER_SECOND,FROM_SECOND,TO_SECOND] [--trace]\n"
     "mix is 50 % get, 40 % put, 10 % cas; a scan reads 100 rows. --rate: open loop. --once: exactly-once writes, so that\n"
     "the library can retry them. --fresh: every put has a new key (on a new cluster). --brief prints: operations per second, p50 ms,\n"
     "p99 ms, p99.9 ms, server CPU us per operation.\n"
     "ycsb-a, -b and -c are 50, 95 and 100 % gets, else puts; ycsb-e is 95 % scans of 1 to 100 rows, else puts of new keys.\n"
     "Their keys are zipfian. txn checks and writes two keys. Watchers get every change, and --brief counts their events.\n"
-    "--snapshot: all scans read one snapshot, of so long before the start; 0: a fresh one.\n";
+    "--snapshot: all scans read one snapshot, of so long before the start; 0: a fresh one.\n"
+    "call runs the procedure `slow` of bench/tenant_app. With --fresh, txn checks nothing. --trace prints only a line for each\n"
+    "operation, which may fail: the ns of its planned start, its real start and its end, and its code.\n";
 
 /* Sets the share of each kind of operation. Returns false if `op` is unknown. */
 static bool set_op(struct load *l, const char *op)
 {
     static const struct {
         const char *name;
-        unsigned percent[KINDS]; /* put, get, cas, scan, txn */
+        unsigned percent[KINDS]; /* put, get, cas, scan, txn, call */
     } ops[] = {
-        { "put", { 100 } },           { "get", { 0, 100 } },     { "cas", { 0, 0, 100 } },
-        { "scan", { 0, 0, 0, 100 } }, { "mix", { 40, 50, 10 } }, { "ycsb-a", { 50, 50 } },
-        { "ycsb-b", { 5, 95 } },      { "ycsb-c", { 0, 100 } },  { "ycsb-e", { 5, 0, 0, 95 } },
-        { "txn", { [TXN] = 100 } }
+        { "put", { 100 } },           { "get", { 0, 100 } },       { "cas", { 0, 0, 100 } },
+        { "scan", { 0, 0, 0, 100 } }, { "mix", { 40, 50, 10 } },   { "ycsb-a", { 50, 50 } },
+        { "ycsb-b", { 5, 95 } },      { "ycsb-c", { 0, 100 } },    { "ycsb-e", { 5, 0, 0, 95 } },
+        { "txn", { [TXN] = 100 } },   { "call", { [CALL] = 100 } }
     };
     l->ycsb = strncmp(op, "ycsb", 4) == 0;
     l->fresh = l->fresh || strcmp(op, "ycsb-e") == 0;
@@ -642,25 +681,17 @@ static bool set_op(struct load *l, const char *op)
 int main(int argc, char **argv)
 {
     static const struct option options[] = {
-        { "endpoint", 1, NULL, 'e' },
-        { "op", 1, NULL, 'o' },
-        { "callers", 1, NULL, 'c' },
-        { "connections", 1, NULL, 'n' },
-        { "seconds", 1, NULL, 's' },
-        { "rate", 1, NULL, 'r' },
-        { "value", 1, NULL, 'v' },
-        { "keys", 1, NULL, 'k' },
-        { "pid", 1, NULL, 'p' },
-        { "brief", 0, NULL, 'b' },
-        { "no-fill", 0, NULL, 'f' },
-        { "warm", 1, NULL, 'w' },
-        { "once", 0, NULL, 'O' },
-        { "fresh", 0, NULL, 'F' },
-        { "namespace", 1, NULL, 'N' },
-        { "certs", 1, NULL, 'C' },
-        { "watchers", 1, NULL, 'W' },
-        { "snapshot", 1, NULL, 'S' },
-        { 0 },
+        { "endpoint", 1, NULL, 'e' },  { "op", 1, NULL, 'o' },
+        { "callers", 1, NULL, 'c' },   { "connections", 1, NULL, 'n' },
+        { "seconds", 1, NULL, 's' },   { "rate", 1, NULL, 'r' },
+        { "value", 1, NULL, 'v' },     { "keys", 1, NULL, 'k' },
+        { "pid", 1, NULL, 'p' },       { "brief", 0, NULL, 'b' },
+        { "no-fill", 0, NULL, 'f' },   { "warm", 1, NULL, 'w' },
+        { "once", 0, NULL, 'O' },      { "fresh", 0, NULL, 'F' },
+        { "namespace", 1, NULL, 'N' }, { "certs", 1, NULL, 'C' },
+        { "watchers", 1, NULL, 'W' },  { "snapshot", 1, NULL, 'S' },
+        { "timeout", 1, NULL, 't' },   { "burst", 1, NULL, 'B' },
+        { "trace", 0, NULL, 'T' },     { 0 },
     };
     static struct load l; /* static, because its histograms are large */
     l = (struct load){ .endpoint = getenv("FLOTILLA_ENDPOINT"),
@@ -671,6 +702,7 @@ int main(int argc, char **argv)
                        .warm_seconds = 1,
                        .value_size = 128,
                        .keys = 100000,
+                       .timeout_ms = 30000,
                        .snapshot_ago_ms = -1,
                        .random = 88172645463325252u,
                        .fill = true };
@@ -734,13 +766,24 @@ int main(int argc, char **argv)
         case 'F':
             l.fresh = true;
             break;
+        case 't':
+            l.timeout_ms = number;
+            break;
+        case 'B':
+            ok = sscanf(optarg, "%lf,%lf,%lf", &l.burst.rate, &l.burst.from, &l.burst.to) == 3 &&
+                 l.burst.rate > 0;
+            break;
+        case 'T':
+            l.trace = true;
+            break;
         default:
             ok = false;
         }
     }
     if (!ok || optind != argc || l.callers == 0 || l.connections == 0 ||
-        l.connections > CONNECTIONS_MAX || !(l.seconds > 0) || l.keys < l.callers ||
-        l.keys < SCAN_ROWS || l.value_size > 1 << 20) {
+        l.connections > CONNECTIONS_MAX || !(l.seconds > 0) ||
+        (l.percent[CAS] > 0 && l.keys < l.callers) || l.keys < SCAN_ROWS ||
+        l.value_size > 1 << 20) {
         fputs(usage, stderr);
         return 2;
     }
