@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Measures the figures of docs/benchmarks.md in one run, in about 30 minutes. Prints each command, and its table.
+# Measures the figures of docs/benchmarks.md in one run, in about 35 minutes. Prints each command, and its table.
 #
 #   bench/manual.sh      after make deps-bench and make build-all, on an idle machine with 20 GB of free disk
 set -uo pipefail
@@ -21,6 +21,8 @@ measure REPS=1 bench/node.sh
 measure SECONDS_EACH=4 MB=200 bench/values.sh
 measure REPS=1 SECONDS_EACH=5 VERSIONS=now bench/scale.sh
 measure REPS=1 bench/background.sh
+measure bench/overload.sh
+measure bench/neighbours.sh
 measure MB=2000 SIDES=now bench/large.sh
 measure SECONDS_EACH=100 bench/hot-spots.sh hot-regions
 measure bench/run.sh regions

@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
 # Measures Flotilla and comparable systems alternately. Prints tables; docs/benchmarks.md explains them.
 #
-#   bench/run.sh [storage|rows|node|assertions|cluster|applications|history|procedures|redis|calls|release|scale|regions|idle|script|load|raft|route|pd]...      default: all
+#   bench/run.sh [storage|rows|node|assertions|cluster|applications|history|procedures|redis|calls|overload|release|scale|regions|idle|script|load|raft|route|pd]...      default: all
 #
 # REPS (3): repetitions. SECONDS_EACH (3): duration of each measurement. REGIONS (10000): regions in the parts "regions"
 # and "idle".
@@ -17,7 +17,7 @@ bin=$(dirname "$flotilla")
 reps=${REPS:-3}
 each=${SECONDS_EACH:-3}
 parts=("$@")
-[ ${#parts[@]} -gt 0 ] || parts=(storage rows node assertions cluster applications history procedures redis calls release scale regions idle script load raft route pd)
+[ ${#parts[@]} -gt 0 ] || parts=(storage rows node assertions cluster applications history procedures redis calls overload release scale regions idle script load raft route pd)
 dir=$(mktemp -d "${TMPDIR:-/tmp}/flotilla-bench-XXXXXX")
 clean_up() {
     kill_clusters
@@ -194,6 +194,12 @@ for part in "${parts[@]}"; do
         printf '\n== calls over regions, and large calls\n'
         bench/calls.sh || die "bench/calls.sh failed"
         ;;
+    overload)
+        printf '\n== three times the load that a cluster can serve\n'
+        bench/overload.sh || die "bench/overload.sh failed"
+        printf '\n== a light application beside careless ones\n'
+        bench/neighbours.sh || die "bench/neighbours.sh failed"
+        ;;
     release)
         printf '\n== rates beside those of the last release\n'
         bench/release.sh || [ $? = 77 ] || die "bench/release.sh failed"
@@ -238,6 +244,6 @@ for part in "${parts[@]}"; do
         "$bin/pd_bench" 100000 100 || die "pd_bench failed"
         bench/preview.sh || die "bench/preview.sh failed"
         ;;
-    *) die "unknown part \"$part\" (storage, rows, node, assertions, cluster, applications, history, procedures, redis, calls, release, scale, regions, idle, script, load, raft, route, pd)" ;;
+    *) die "unknown part \"$part\" (storage, rows, node, assertions, cluster, applications, history, procedures, redis, calls, overload, release, scale, regions, idle, script, load, raft, route, pd)" ;;
     esac
 done
