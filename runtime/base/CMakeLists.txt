@@ -10,6 +10,7 @@ add_layer(base
     buf.h
     codec.h
     container.h
+    contention.h
     crc32c.h
     decimal.h
     digest.h

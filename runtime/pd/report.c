@@ -163,6 +163,11 @@ static void put_report_fields(struct buf *out, const struct pd_report *report)
         pb_append_u64(out, PB_ZONE_SHARE_SHARE, share);
     }
     pb_append_u64(out, PB_REGION_REPORT_CPU_RATE, encode_rate(r->cpu_ms_per_s));
+    pb_append_u64(out, PB_REGION_REPORT_CONTENTION, encode_rate(r->contention.share));
+    pb_append_u64(out, PB_REGION_REPORT_CONTENTION_CAUSE, r->contention.cause);
+    pb_append_u64(out, PB_REGION_REPORT_CONTENTION_VICTIM, r->contention.victim);
+    pb_append_u64(out, PB_REGION_REPORT_BATCHED_MIN, r->contention.batched_min);
+    pb_append_u64(out, PB_REGION_REPORT_BATCHED_MAX, r->contention.batched_max);
 }
 
 void pd_report_put(struct buf *out, uint32_t number, const struct pd_report *report)
@@ -257,6 +262,21 @@ static void read_number(const struct pb_field *f, struct pd_report *ret)
         break;
     case PB_REGION_REPORT_CPU_RATE:
         r->cpu_ms_per_s = (double)f->value / thousand;
+        break;
+    case PB_REGION_REPORT_CONTENTION:
+        r->contention.share = (double)f->value / thousand;
+        break;
+    case PB_REGION_REPORT_CONTENTION_CAUSE:
+        r->contention.cause = (uint32_t)f->value;
+        break;
+    case PB_REGION_REPORT_CONTENTION_VICTIM:
+        r->contention.victim = (uint32_t)f->value;
+        break;
+    case PB_REGION_REPORT_BATCHED_MIN:
+        r->contention.batched_min = (uint32_t)f->value;
+        break;
+    case PB_REGION_REPORT_BATCHED_MAX:
+        r->contention.batched_max = (uint32_t)f->value;
         break;
     default:
         break;

@@ -206,6 +206,7 @@ void node_reports_fill(const struct region_info *info, struct pd_report *ret)
                                            .read_bytes_per_s = info->read_bytes_per_s,
                                            .write_bytes_per_s = info->write_bytes_per_s,
                                            .cpu_ms_per_s = info->cpu_ms_per_s,
+                                           .contention = info->contention,
                                            .reads = info->reads,
                                            .writes = info->writes,
                                            .middle_key = info->middle,

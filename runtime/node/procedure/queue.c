@@ -533,6 +533,7 @@ static struct region_hold *begin_batch(struct procedure_queue *q)
     struct region_hold *h = &q->next->hold;
     procedure_batch_begin(&q->batch, &q->next->entry);
     h->granted = granted;
+    h->ns = (uint32_t)q->id[1];
     h->write = (struct region_write){ .deadline = env_now(q->owner->node->env) + HOLD_NS,
                                       .when_full = true, /* rows.c decides for each call */
                                       .done = hold_ended };

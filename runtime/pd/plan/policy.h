@@ -15,6 +15,7 @@
 #pragma once
 
 #include "base/buf.h"
+#include "base/contention.h"
 #include "base/err.h"
 #include "base/mode.h"
 
@@ -55,6 +56,7 @@ struct pd_region_view {
     double cpu_ms_per_s;               /* and for the time that its calls run */
     const struct pd_zone_share *zones; /* that the leader's requests come from */
     size_t zone_count;
+    struct contention contention;
     uint64_t reads, writes; /* counted by the leader's store since it started */
     /* sorted sample of the keys that were read or written lately; a busy key occurs several times */
     const struct bytes *samples;

@@ -32,6 +32,7 @@
 
 #include "base/container.h"
 #include "base/duration.h"
+#include "region/hold.h"
 #include "storage/rows.h"
 
 #define CHECK_NS    (15 * SECOND)
@@ -299,6 +300,9 @@ void region_load_split(struct region *r, struct region *right)
     divide(&load->read_bytes_per_s, &right->load.read_bytes_per_s, share);
     divide(&load->write_bytes_per_s, &right->load.write_bytes_per_s, share);
     divide(&load->cpu_ms_per_s, &right->load.cpu_ms_per_s, share);
+    load->contention.share = 0;
+    load->heavy.has_delayed = false;
+    right->load.contention = load->contention;
 }
 
 void region_load_merged(struct region *r, struct region *right)
@@ -354,6 +358,46 @@ void region_load_zones_decay(struct region_zones *zones, double factor)
     zones->count = kept;
 }
 
+void region_load_note_wait(struct region_load *load, uint32_t ns, uint64_t began)
+{
+    if (began >= load->heavy.ended || ns == load->heavy.ns || ns == 0 || load->heavy.ns == 0)
+        return;
+    load->heavy.has_delayed = true;
+    load->contention.cause = load->heavy.ns;
+    load->contention.victim = ns;
+}
+
+static void note_heavy_work(struct region *r, uint32_t ns)
+{
+    r->load.heavy.ns = ns;
+    r->load.heavy.ended = env_now(r->rs->env);
+}
+
+void region_load_note_hold(const struct region_hold *h)
+{
+    enum { LONG_MS = 2 };
+    if (env_now(h->region->rs->env) - h->granted_at >= LONG_MS * MS)
+        note_heavy_work(h->region, h->ns);
+}
+
+void region_load_note_write(struct region *r, const struct region_write *w)
+{
+    enum { LARGE_BYTES = 64 << 10 };
+    struct contention *c = &r->load.contention;
+    uint32_t min = w->commands[0].namespace_id, max = min;
+    for (const struct command *each = w->commands + 1; each < w->commands + w->count; each++) {
+        min = each->namespace_id < min ? each->namespace_id : min;
+        max = each->namespace_id > max ? each->namespace_id : max;
+    }
+    if (min < max) {
+        c->batched_min = c->batched_max == 0 || min < c->batched_min ? min : c->batched_min;
+        c->batched_max = max > c->batched_max ? max : c->batched_max;
+    }
+    region_load_note_wait(&r->load, min, w->began);
+    if (w->cost >= LARGE_BYTES)
+        note_heavy_work(r, min);
+}
+
 /* Returns true if the region had requests since its rates were updated last. */
 static bool had_requests(const struct region_load *load)
 {
@@ -377,6 +421,9 @@ static void update_rates(struct region *r, double seconds)
         region_stats_decay(load->write_bytes_per_s, load->new_write_bytes, seconds);
     load->cpu_ms_per_s =
         region_stats_decay(load->cpu_ms_per_s * MS, load->new_cpu_ns, seconds) / MS;
+    load->contention.share =
+        region_stats_decay(load->contention.share, load->heavy.has_delayed, seconds);
+    load->heavy.has_delayed = false;
     region_load_zones_decay(load->zones, region_stats_decay(1, 0, seconds));
     if (r->role != RAFT_LEADER) { /* if it leads again, its earlier callers must not count */
         free(load->zones);
@@ -388,7 +435,7 @@ static void update_rates(struct region *r, double seconds)
     if (load->reads_per_s < RATE_MIN && load->writes_per_s < RATE_MIN &&
         load->cpu_ms_per_s < RATE_MIN) {
         load->reads_per_s = load->writes_per_s = load->read_bytes_per_s = load->write_bytes_per_s =
-            load->cpu_ms_per_s = 0;
+            load->cpu_ms_per_s = load->contention.share = 0;
         free(load->zones);
         load->zones = NULL;
         list_remove(&r->rated);

@@ -21,6 +21,13 @@ struct region_load {
     bool measured;        /* `size` comes from a measurement of the rows in the present range */
     bool is_known;        /* `size` is at least derived from a measurement, on any store */
     raft_index kept_at; /* the applied index of the last record (kept_sizes.c); 0: it is outdated */
+    struct contention contention;
+    struct {
+        uint64_t ended; /* env_now() */
+        uint32_t ns;
+        bool
+            has_delayed; /* such work has delayed another namespace since the rates were last updated */
+    } heavy;             /* the last long hold or large write */
 };
 
 /* The measurement that is running. */
@@ -51,6 +58,12 @@ struct region_kept_sizes {
 void region_load_zones_add(struct region_zones **zones, struct bytes name, uint64_t requests);
 /* Multiplies all counts by `factor`, and removes zones with less than a thousandth of the requests. NULL is allowed. */
 void region_load_zones_decay(struct region_zones *zones, double factor);
+
+/* These measure the contention. Call them when a write or a hold that has waited since `began` has its turn; when a hold
+ * has computed its commands; and when a write is applied. */
+void region_load_note_wait(struct region_load *load, uint32_t ns, uint64_t began);
+void region_load_note_hold(const struct region_hold *h);
+void region_load_note_write(struct region *r, const struct region_write *w);
 
 /* every second: measures the next regions that need it */
 void region_load_tick(struct region_store *rs);

@@ -15,11 +15,13 @@ struct region_hold {
      * commands, or with an error at any earlier time. ERR_EPOCH_NOT_MATCH: the hold was broken. */
     struct region_write write;
     void (*granted)(struct region_hold *h);
+    uint32_t ns; /* of its commands */
 
     size_t bytes_max; /* set before `granted`: of all commands, each with STORAGE_COMMAND_HEADER */
 
     struct region *region; /* the rest is private to region/ */
     struct list link;      /* until it is granted */
+    uint64_t granted_at;   /* env_now() */
     raft_index last;
     raft_term term;
     bool shares_entry; /* with later writes. One that has timed out is still in it */

@@ -140,6 +140,13 @@ static bool queue_is_ready(struct region *r)
     return false;
 }
 
+static void grant(struct region_hold *h)
+{
+    region_load_note_wait(&h->region->load, h->ns, h->write.began);
+    h->granted_at = env_now(h->region->rs->env);
+    h->granted(h);
+}
+
 static void grant_holds(struct region_store *rs)
 {
     struct list waiting; /* a list of its own, because `granted` may bring a new hold */
@@ -151,7 +158,7 @@ static void grant_holds(struct region_store *rs)
         h->last = r->applied;
         h->term = r->hs.term;
         if (r->writes.queue.next == &h->write.node && hold_is_intact(h))
-            h->granted(h);
+            grant(h);
         else
             list_push_back(&rs->holds, &h->link);
     }
@@ -333,6 +340,7 @@ static void count_write(struct region_store *rs, const struct region_write *w)
         const struct command *c = &w->commands[i];
         rs->stats.conflicts += region_write_result(w, i)->rc == ERR_CONFLICT;
         region_stats_sample(rs, c->namespace_id, c->key);
+        tally_add(&rs->tally, c->namespace_id, TALLY_WRITTEN_BYTES, w->bodies[i].len);
         if (c->kind == COMMAND_RAW_PUT || c->kind == COMMAND_CAS)
             region_stats_row(rs, c->key.len, c->value.len);
     }
@@ -360,6 +368,7 @@ static void end_writes(struct region *r, struct region_proposal *p, uint32_t slo
         w->apply = apply;
         w->slot = slot;
         count_write(rs, w);
+        region_load_note_write(r, w);
         region_load_zones_add(&r->load.zones, w->zone, w->count);
     }
     proposal_end(r, p, ERR_OK, NULL);
@@ -698,7 +707,7 @@ bool region_hold_behind(struct region_hold *h, const struct region_hold *earlier
     write_begin(&h->write, h);
     list_init(&h->link);
     h->write.count = 0;
-    h->write.began = env_now(r->rs->env);
+    h->granted_at = h->write.began = env_now(r->rs->env);
     h->region = r;
     h->bytes_max = earlier->bytes_max;
     h->last = earlier->last + 1;
@@ -711,6 +720,7 @@ void region_hold_propose(struct region_hold *h)
 {
     struct region_store *rs = h->region->rs;
     struct region_write *w = &h->write;
+    region_load_note_hold(h);
     add_cost(w);
     err_t rc = check_limits(h->region, w);
     w->began = env_now(rs->env);
@@ -726,6 +736,7 @@ void region_hold_propose(struct region_hold *h)
 
 bool region_hold_release(struct region_hold *h)
 {
+    region_load_note_hold(h);
     list_remove(&h->write.node);
     return hold_is_intact(h);
 }

@@ -304,8 +304,10 @@ static err_t check_range(const struct region *r, uint32_t ns, struct bytes key)
 /* ---- Gets --------------------------------------------------------------------------------- */
 
 /* Adds keys that were read, and the bytes of their rows, to the statistics. */
-static void count_reads(struct region *r, struct bytes zone, uint64_t keys, uint64_t bytes)
+static void count_reads(struct region *r, uint32_t ns, struct bytes zone, uint64_t keys,
+                        uint64_t bytes)
 {
+    tally_add(&r->rs->tally, ns, TALLY_READ_BYTES, bytes);
     r->rs->stats.reads += keys;
     r->rs->traffic.new_read_bytes += bytes;
     r->load.reads += keys;
@@ -319,7 +321,7 @@ void region_hold_count(struct region_store *rs, uint32_t ns, struct bytes key, s
     struct region *r = region_at(rs, ns, key);
     if (r == NULL)
         return;
-    count_reads(r, zone, rows, bytes);
+    count_reads(r, ns, zone, rows, bytes);
     region_load_zones_add(&r->load.zones, zone, commands);
     r->load.writes += commands > 1 ? commands - 1 : 0;
     if (rows > 0)
@@ -340,7 +342,8 @@ void region_hold_count_cpu(struct region_store *rs, uint32_t ns, struct bytes ke
 static void get_end(struct region_store *rs, struct region_read *q, err_t rc)
 {
     q->rc = rc;
-    count_reads(q->wait.region, q->context.zone, 1, rc == ERR_OK ? q->key.len + q->value->len : 0);
+    count_reads(q->wait.region, q->ns, q->context.zone, 1,
+                rc == ERR_OK ? q->key.len + q->value->len : 0);
     region_stats_sample(rs, q->ns, q->key);
     if (rc == ERR_OK)
         region_stats_row(rs, q->key.len, q->value->len);
@@ -531,7 +534,7 @@ static void scan_done(struct env_job *job)
     struct region_store *rs = r->rs;
     s->rc = lane_ended(&s->wait, s->rc, &s->hint, &s->error);
     set_next(s);
-    count_reads(r, s->context.zone, s->rows, s->row_bytes);
+    count_reads(r, s->args.ns, s->context.zone, s->rows, s->row_bytes);
     if (s->rows > 0) {
         rs->traffic.row_count += s->rows;
         rs->traffic.row_bytes += s->row_bytes;
