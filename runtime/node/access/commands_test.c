@@ -161,6 +161,8 @@ static const struct {
     { "app.revision", "a" },
     { "app.history", "aoy" },
     { "app.timers", "a" },
+    { "app.cancel", "a" },
+    { "app.truncate", "a" },
     { "app.pause", "a" },
     { "app.export", "ab" },
     { "backup.status", "awrpoyub" },
