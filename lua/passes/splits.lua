@@ -2,9 +2,11 @@
 --
 -- A region is the unit that moves, and one store leads it. If it is too large it moves slowly, and if it is too busy no
 -- store can serve it. This pass splits such regions, at the key that split.lua chooses and their rules allow. First it
--- makes the boundaries that rules ask for with `split_at`.
+-- makes the boundaries that rules ask for with `split_at`, and those between namespaces that keep delaying each other.
+-- merge.lua never removes a boundary between namespaces.
 --
--- Parameters: those of split.lua; a rule may set other limits for its scope. No state.
+-- Parameters: those of split.lua; a rule may set other limits for its scope.
+-- State: `batched`, the ranges of namespaces that batches have written to.
 
 local redis_groups = require 'lib.redis_groups'
 local split = require 'split'
@@ -13,6 +15,12 @@ local pass = { name = 'splits', params = split.params, version = 6 } -- as in li
 
 local REGIONS_PER_PROPOSAL = 4 -- so many are considered for each proposal that a plan may make: some cannot be split now
 local REDIS_KEY_REGIONS = 8 -- a key of Redis, or a group, stays whole up to so many times max_bytes: three million members of a sorted set
+local CONTENTION_VERSION = 7 -- of the cluster
+local CONTENTION_MAX = 0.05 -- is exceeded by delays in four seconds in a row, or in more than three of every minute
+local SHARED_REGIONS_MAX = 256 -- that one plan looks at
+local BATCHED_MS = 7 * 24 * 3600 * 1000 -- so long the pass remembers batches, because a region's next leader knows none
+
+---@alias kv.Batched table<string, { min: integer, max: integer, seen: number }>
 
 --- Splits regions at the keys that rules name with `split_at`.
 ---@param round kv.Round
@@ -28,6 +36,52 @@ local function split_at_boundaries(round)
   for _, list in pairs(inside) do
     local key = list[math.ceil(#list / 2)] -- the middle key first, so that n keys take log(n) plans
     round:split_once(list.region, key, ('rule %s wants a boundary there'):format(boundaries[key]))
+  end
+end
+
+--- Returns the first key of a namespace between the two of a region's contention, as near to the cause as batches allow.
+---@param region kv.Region
+---@param batched kv.Batched
+---@return string?
+local function boundary_between(region, batched)
+  local victim, is_upwards = region.contention_victim, region.contention_victim > region.contention_cause
+  local id = region.contention_cause + (is_upwards and 1 or 0)
+  repeat
+    local before = id
+    for _, range in pairs(batched) do
+      if range.min < id and id <= range.max then id = is_upwards and range.max + 1 or range.min end
+    end
+  until id == before
+  if (id <= victim) ~= is_upwards then return nil end
+  return string.char(math.floor(id / 2 ^ 24), math.floor(id / 2 ^ 16) % 256, math.floor(id / 2 ^ 8) % 256, id % 256)
+end
+
+---@param round kv.Round
+---@param region kv.Region
+---@param batched kv.Batched
+local function separate(round, region, batched)
+  if region.busy or region.straddles or round.stores.rules:at(region).prefs.split == false then return end
+  local key = boundary_between(region, batched)
+  local reason = ('namespaces keep delaying each other; namespace %d waits for %d'):format(region.contention_victim, region.contention_cause)
+  if not key then
+    round.result:note(region, reason .. ', but a split would divide batches')
+  elseif key > region.start_key and (region.end_key == keys.INF or key < region.end_key) then
+    round:split_once(region, key, reason)
+  end
+end
+
+--- While a region runs calls, all its writes wait. Separates the namespaces that suffer from this.
+---@param round kv.Round
+---@param batched kv.Batched
+local function split_between_namespaces(round, batched)
+  local now = round.view.now
+  for name, range in pairs(batched) do
+    if now - range.seen > BATCHED_MS then batched[name] = nil end
+  end
+  for region in round.view:regions { shared = true, moving = false, quorum = true, sampled = true, limit = SHARED_REGIONS_MAX } do
+    local min, max = region.batched_min, region.batched_max
+    if max > 0 then batched[min .. ' ' .. max] = { min = min, max = max, seen = now } end
+    if region.contention > CONTENTION_MAX then separate(round, region, batched) end
   end
 end
 
@@ -74,8 +128,13 @@ end
 
 ---@param round kv.Round
 ---@param params table
-function pass.run(round, params)
+---@param state? { batched: kv.Batched? }  nil from a wrapper that does not pass it on
+function pass.run(round, params, state)
   split_at_boundaries(round)
+  if state and (round.view.cluster_version or 0) >= CONTENTION_VERSION then
+    state.batched = state.batched or {}
+    split_between_namespaces(round, state.batched)
+  end
   split_range(round, {}, params)
   for _, rule in ipairs(round.stores.rules:list()) do
     if rule.given.split then split_range(round, rule, rule.given.split --[[@as table]]) end

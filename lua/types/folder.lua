@@ -90,6 +90,6 @@ function modules(folder) end
 ---@field merges number
 ---@field moved_bytes number
 ---@field moved_ops_per_s number the load of the regions in its moves and transfers
----@field quiet_splits number of regions with little load, and not for `split_at`
+---@field quiet_splits number of regions with little load, and neither for `split_at` nor for contention
 ---@field tiny_splits number those of them with little data
 ---@field returns number[] for a sample of the regions that it keeps moving: how often each went back to a store under the same load

@@ -219,7 +219,8 @@ end
 local function count_change(tally, change, at_ms)
   local cause, kind = find_cause(tally, change.reason), change.kind
   cause.reason, cause.at_ms, cause[COUNTS[kind]] = change.reason, at_ms, cause[COUNTS[kind]] + 1
-  if kind == 'split' and change.ops_per_s < QUIET_OPS and not change.reason:find 'wants a boundary' then
+  local is_wanted = change.reason:find 'wants a boundary' or change.reason:find '^namespaces keep delaying'
+  if kind == 'split' and change.ops_per_s < QUIET_OPS and not is_wanted then
     cause.quiet_splits = cause.quiet_splits + 1
     if change.bytes < TINY_BYTES then cause.tiny_splits = cause.tiny_splits + 1 end
   end

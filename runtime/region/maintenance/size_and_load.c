@@ -302,7 +302,8 @@ void region_load_split(struct region *r, struct region *right)
     divide(&load->cpu_ms_per_s, &right->load.cpu_ms_per_s, share);
     load->contention.share = 0;
     load->heavy.has_delayed = false;
-    right->load.contention = load->contention;
+    if (region_meta_holds(&right->meta, load->contention.batched_max, BYTES("")))
+        right->load.contention = load->contention;
 }
 
 void region_load_merged(struct region *r, struct region *right)

@@ -152,3 +152,34 @@ TEST(hold_ends_at_its_deadline_and_is_refused_by_a_follower)
 }
 
 TEST_MAIN()
+
+/* For some seconds, a put to namespace 1 waits for a hold of `ns` that takes `took`. */
+static struct contention contention_beside(struct cluster *c, uint32_t ns, uint64_t took)
+{
+    for (int i = 0; i < 5; i++) {
+        struct holder h;
+        struct put put;
+        hold(leader(c), &h, 10 * SECOND);
+        h.hold.ns = ns;
+        put_start(h.machine, &put, "k", "v", 10 * SECOND);
+        run_for(c, took);
+        CHECK(h.is_granted && region_hold_release(&h.hold));
+        run_for(c, SECOND);
+        CHECK(put.done);
+    }
+    return info_of(leader(c), 1).contention;
+}
+
+TEST(only_long_holds_of_another_namespace_are_contention)
+{
+    struct cluster *c = cluster_new(1);
+    leader(c);
+    run_for(c, SECOND);
+    CHECK(contention_beside(c, 1, 50 * MS).share == 0);
+    CHECK(contention_beside(c, 2, MS).share == 0);
+    struct contention found = contention_beside(c, 2, 50 * MS);
+    CHECK(found.share > 0.05 && found.cause == 2 && found.victim == 1 && found.batched_max == 0);
+    run_for(c, 60 * SECOND);
+    CHECK(info_of(leader(c), 1).contention.share < 0.05);
+    cluster_free(c);
+}

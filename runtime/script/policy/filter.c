@@ -27,7 +27,7 @@ struct region_iterator {
     double hot, larger, smaller, more_keys; /* negative: any */
     enum { ANY, MOVING, NOT_MOVING } moving;
     enum { ANY_QUORUM, WITH_QUORUM, WITHOUT_QUORUM } quorum;
-    bool silent, mixed, misplaced, misled;
+    bool silent, mixed, shared, misplaced, misled;
     unsigned usable_stores;   /* number of stores that are not lost */
     unsigned usable_machines; /* and of their machines */
     unsigned level; /* with `unhealthy`: the urgency of the regions that are being returned */
@@ -83,6 +83,7 @@ static bool matches(const struct region_iterator *it, struct view *view,
         (it->more_keys >= 0 && (double)r->approx_keys <= it->more_keys) ||
         (it->smaller >= 0 && (!s->measured || (double)s->bytes > it->smaller)) ||
         (it->silent && !s->silent) || (it->mixed && !s->mixed) ||
+        (it->shared && r->contention.share == 0 && r->contention.batched_max == 0) ||
         (it->misplaced && !s->misplaced) || (it->misled && !s->misled) ||
         (it->on != 0 && pd_check_find_peer(r, it->on) == NULL))
         return false;
@@ -192,7 +193,7 @@ static bool fill_label_values(struct region_iterator *it, const struct pd_view *
 static const char *const option_names[] = {
     "store", "on", "hot", "larger", "smaller", "moving", "quorum", "silent", "crowded", "unhealthy",
     "lost", "sampled", "limit", "mixed", "misplaced", "misled", "start_key", "end_key",
-    "per_urgency", "more_keys",
+    "per_urgency", "more_keys", "shared",
     /* the names of `unhealthy` and `sampled` up to version 0.1 */
     "unwell", "drawn"
 };
@@ -219,7 +220,7 @@ static void check_option_names(lua_State *L)
                 L,
                 "regions{}: there is no filter \"%s\"; there are store, on, hot, larger, "
                 "smaller, moving, quorum, silent, crowded, unhealthy, lost, mixed, misplaced, misled, "
-                "start_key, end_key, more_keys, per_urgency, sampled and limit",
+                "start_key, end_key, more_keys, shared, per_urgency, sampled and limit",
                 key);
     }
 }
@@ -309,6 +310,7 @@ static void read_options(lua_State *L, struct region_iterator *it)
         it->quorum = value ? WITH_QUORUM : WITHOUT_QUORUM;
     boolean_option(L, "silent", &it->silent);
     boolean_option(L, "mixed", &it->mixed);
+    boolean_option(L, "shared", &it->shared);
     boolean_option(L, "misplaced", &it->misplaced);
     boolean_option(L, "misled", &it->misled);
 }
