@@ -21,6 +21,18 @@ local PROCEDURES = {
   list = 'procedures', name = 'procedure', rates = { 'calls_per_s', 'run_ms_per_s' },
   load = function(row) return row.calls_per_s end,
 }
+---@type table<string, kv.TopKind>
+local TENANTS = {
+  namespace = {
+    list = 'namespaces', name = 'namespace', load = function(row) return row.load end,
+    rates = { 'load', 'requests_per_s', 'refused_per_s', 'read_bytes_per_s', 'write_bytes_per_s', 'run_ms_per_s', 'read_ms_per_s',
+      'queued_ms_per_s', 'watches', 'leases' },
+  },
+  user = {
+    list = 'users', name = 'user', load = function(row) return row.load end,
+    rates = { 'load', 'requests_per_s', 'run_ms_per_s', 'connections' },
+  },
+}
 
 ---@param answers table[]
 ---@param kind kv.TopKind
@@ -29,8 +41,8 @@ local PROCEDURES = {
 local function hottest(answers, kind, limit)
   local names, by_name = {}, {}
   for _, answer in ipairs(answers) do
-    for _, row in ipairs(answer[kind.list]) do
-      local name = row.namespace .. '\0' .. row[kind.name]
+    for _, row in ipairs(answer[kind.list] or {}) do
+      local name = (row.namespace or '') .. '\0' .. row[kind.name]
       local sum = by_name[name]
       if sum then
         for _, rate in ipairs(kind.rates) do sum[rate] = sum[rate] + row[rate] end
@@ -48,16 +60,25 @@ local function hottest(answers, kind, limit)
   for i = 1, math.min(#names, limit) do
     rows[i] = by_name[names[i]]
     for _, rate in ipairs(kind.rates) do rows[i][rate] = math.floor(rows[i][rate] * 10 + 0.5) / 10 end
+    rows[i].load = nil
   end
   return rows
 end
 
 --- The verb top.
----@param arguments { namespace: string?, limit: integer }
+---@param arguments { namespace: string?, limit: integer, by: string? }
 ---@param host kv.Host
----@return { keys: table[], procedures: table[], missing: table[] }
+---@return table<string, table[]>  `missing`, and either `keys` and `procedures`, or `namespaces`, or `users`
 return function(arguments, host)
   local answers, missing = ask_stores(host, 'store.top', arguments.namespace)
+  local tenants = TENANTS[arguments.by]
+  for i = 1, #answers do
+    if tenants and not answers[i][tenants.list] then
+      missing[#missing + 1] = { store = answers[i].id, why = 'it runs an earlier version' }
+    end
+    for _, gateway in ipairs(answers[i].gateways or {}) do answers[#answers + 1] = gateway end
+  end
+  if tenants then return { [tenants.list] = hottest(answers, tenants, arguments.limit), missing = missing } end
   local top = { keys = hottest(answers, KEYS, arguments.limit), procedures = hottest(answers, PROCEDURES, arguments.limit) }
   for _, row in ipairs(top.keys) do row.text, row.procedure = keys.text(row.key), row.procedure or '' end
   top.missing = missing

@@ -62,7 +62,8 @@ end
 local function separate(round, region, batched)
   if region.busy or region.straddles or round.stores.rules:at(region).prefs.split == false then return end
   local key = boundary_between(region, batched)
-  local reason = ('namespaces keep delaying each other; namespace %d waits for %d'):format(region.contention_victim, region.contention_cause)
+  local reason = ('namespaces keep delaying each other; namespace %d waits for %d')
+    :format(region.contention_victim, region.contention_cause)
   if not key then
     round.result:note(region, reason .. ', but a split would divide batches')
   elseif key > region.start_key and (region.end_key == keys.INF or key < region.end_key) then
@@ -70,7 +71,7 @@ local function separate(round, region, batched)
   end
 end
 
---- While a region runs calls, all its writes wait. Separates the namespaces that suffer from this.
+--- A region has one log, so small writes wait behind large ones. Separates the namespaces that suffer from this.
 ---@param round kv.Round
 ---@param batched kv.Batched
 local function split_between_namespaces(round, batched)

@@ -8,6 +8,7 @@
 #include "base/container.h"
 #include "base/must.h"
 #include "base/pb.h"
+#include "base/pool.h"
 #include "fields/kvrpc.h"
 #include "fields/pdpb.h"
 #include "hot.h"
@@ -105,6 +106,11 @@ static bool is_failure(err_t rc)
     }
 }
 
+static const char *user_of(const struct env_peer *peer)
+{
+    return peer->has_certificate && !peer->is_node && !peer->is_gateway ? peer->name : "";
+}
+
 /* Called for a request that was slow or has failed. Logs it if it has a trace id, and adds it to the list of slow
  * requests if it was slow. That list leaves out requests of other stores without a trace id, because the store that has
  * forwarded them lists them. */
@@ -121,13 +127,14 @@ static void report_slow_or_failed(const struct node_call *c, err_t rc, uint64_t 
     if (r.trace[0] == '\0' && (us <= SLOW_MS * 1000 || caller->store != 0))
         return;
     snprintf(r.client, sizeof r.client, "%s", caller->peer->address);
+    snprintf(r.user, sizeof r.user, "%s", user_of(caller->peer));
     if (r.ms > SLOW_MS && !c->served->method->may_wait)
         slow_add(&calls->slow, &r, c->request->body);
     if (r.trace[0] != '\0' && calls->log != NULL)
         logger_info(calls->log, "a traced request was slow, or has failed",
                     logger_text("trace", r.trace), logger_text("method", r.method),
                     logger_text("result", r.result), logger_double("ms", r.ms),
-                    logger_text("client", r.client));
+                    logger_text("client", r.client), logger_text("user", r.user));
 }
 
 /* Replaces the response by a refusal if the caller no longer has the right to its request. Returns the status. */
@@ -186,6 +193,14 @@ static err_t refuse_without_room(const struct node_call *c, err_t rc, struct buf
     return e.code;
 }
 
+void node_calls_tally(struct node_calls *calls, const struct env_peer *client, uint32_t ns,
+                      uint32_t requests)
+{
+    tally_add(calls->by_namespace, ns, TALLY_REQUESTS, requests);
+    if (user_of(client)[0] != '\0')
+        tally_add(&calls->by_user, pool_owner(BYTES(client->name)), TALLY_REQUESTS, requests);
+}
+
 uint64_t node_call_count(const struct node_call *c, err_t rc)
 {
     unsigned code = (unsigned)err_to_wire(rc);
@@ -206,6 +221,10 @@ void node_call_reply(const struct node_call *c, err_t rc, struct buf *body)
     uint64_t us = node_call_count(c, rc);
     if (!c->is_forwarded && (rc == ERR_OK || rc == ERR_NOT_FOUND || rc == ERR_CONFLICT))
         hot_offer_request(calls->hot, served->method, c->request->body);
+    if (calls->by_namespace != NULL && c->request->caller->store == 0 && rc != ERR_NOT_LEADER &&
+        rc != ERR_CALL_ELSEWHERE)
+        node_calls_tally(calls, c->request->caller->peer,
+                         slow_namespace_of(served->method->need, c->request->body), 1);
     if (us > SLOW_MS * 1000 || is_failure(rc))
         report_slow_or_failed(c, rc, us);
     if (served->method->audit == AUDIT_ALWAYS && calls->record != NULL)

@@ -41,6 +41,8 @@ struct node_calls {
         place[NODE_METHOD_NUMBERS]; /* by a method's number: 1 + its index in `served`; 0: none */
     struct slow_list slow;
     struct histogram procedures_us; /* the latency of their calls, without tx:wait() */
+    struct tally *by_namespace;     /* NULL: requests are counted neither there nor by user */
+    struct tally by_user;           /* by the pool_owner() of the name */
     struct hot *hot;                /* NULL: no sample is taken */
     struct logger *log;             /* NULL: nothing is logged */
     /* Returns the address of a store; NULL: not known. The function pointer may be NULL. */
@@ -105,6 +107,9 @@ static inline void node_call_run(struct node_served *served, const struct net_re
 void node_calls_ask(struct node_calls *calls, const struct net_request *request, struct buf *body,
                     void (*answer)(void *user, struct bytes response), void *user);
 
+/* Counts requests of a client that is connected to this node. `ns` 0: they are for no namespace. */
+void node_calls_tally(struct node_calls *calls, const struct env_peer *client, uint32_t ns,
+                      uint32_t requests);
 /* Adds a call that ends with `rc` to its method's metrics, as each response does. Returns its microseconds. */
 uint64_t node_call_count(const struct node_call *c, err_t rc);
 /* Sends the response `body`, whose status is `rc`. Afterwards `body` is empty, but may still have memory: use it again,

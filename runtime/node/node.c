@@ -40,6 +40,7 @@
 #include "init.h"
 #include "kv/backend.h"
 #include "kv/forward.h"
+#include "monitoring/top.h"
 #include "node/heat.h"
 #include "monitoring/metrics.h"
 #include "namespaces.h"
@@ -405,6 +406,7 @@ static void make_handlers(struct node *n)
     node_pd_service_open(n);
     p->pd_requests = node_pd_requests_new(n);
     p->heat = node_heat_new(n);
+    p->top = node_top_new(n);
     n->users = node_users_new(n);
     p->enroll = node_enroll_new(n);
     p->logins = node_logins_new(n);
@@ -823,6 +825,7 @@ static err_t close_all(struct node *n, bool clean)
     if (clean)
         node_heat_save(p->heat);
     node_heat_free(p->heat);
+    node_top_free(n);
     buf_free(&p->metrics_text);
     free(n->misuse);
     free(n->dispatcher);

@@ -39,6 +39,7 @@ struct node_parts {
     struct node_console *console;
     struct node_http *http;
     struct node_redis *redis;
+    struct node_top *top;
     struct node_heat *heat;         /* load by range of keys, for the web page */
     struct node_overview *overview; /* content of the web page; NULL without HTTP */
 

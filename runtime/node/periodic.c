@@ -6,6 +6,7 @@
 #include "base/duration.h"
 #include "http/http.h"
 #include "node/evidence.h"
+#include "monitoring/top.h"
 #include "node/heat.h"
 #include "monitoring/metrics.h"
 #include "pd/pause.h"
@@ -62,6 +63,7 @@ static void publish_fired(struct env_timer *timer)
     struct node *n = &p->node;
     logger_tick(n->log);
     node_heat_tick(p->heat);
+    node_top_tick(n);
     node_latency_tick(&p->latency, &p->node.calls, node_wall_ms(&p->node));
     n->usage.p99_ms = node_latency_p99_ms(&p->latency, node_wall_ms(n));
     count_region_problems(n);

@@ -33,6 +33,17 @@ static void read_key(struct bytes body, struct slow_request *ret)
         slow_set_key(ret, (uint32_t)ns, key);
 }
 
+uint32_t slow_namespace_of(enum node_need need, struct bytes body)
+{
+    if (need < NEEDS_READ_KEY || need == NEEDS_SOME_KEY || need == NEEDS_NODE)
+        return 0;
+    body = need == NEEDS_WRITE_BATCH ? first_command(body) : body;
+    for (struct pb_field f; pb_next(&body, &f);)
+        if (f.number == PB_KEY_REQUEST_NAMESPACE_ID && f.type == PB_VARINT)
+            return (uint32_t)f.value;
+    return 0;
+}
+
 void slow_set_key(struct slow_request *request, uint32_t ns, struct bytes key)
 {
     size_t len = key.len < SLOW_KEY_MAX ? key.len : SLOW_KEY_MAX;

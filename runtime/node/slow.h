@@ -3,6 +3,7 @@
 #pragma once
 
 #include "base/buf.h"
+#include "method.h"
 #include "net/trace.h"
 
 enum {
@@ -10,6 +11,7 @@ enum {
     SLOW_KEPT = 50,
     SLOW_KEY_MAX = 64,
     SLOW_CLIENT_MAX = 64,
+    SLOW_USER_MAX = 64,
     SLOW_PROCEDURE_MAX = 128
 };
 
@@ -19,6 +21,7 @@ struct slow_request {
     const char *result;                     /* "OK", "DEADLINE_EXCEEDED"; static */
     double ms;                              /* from the request to the response */
     char client[SLOW_CLIENT_MAX];           /* the client's address */
+    char user[SLOW_USER_MAX + 1];           /* "": none */
     char trace[NET_TRACE_TEXT];             /* "": the request has no trace id */
     char procedure[SLOW_PROCEDURE_MAX + 1]; /* "": it is no call */
     /* the id of the namespace in four bytes, then the beginning of the first key */
@@ -30,6 +33,8 @@ struct slow_list {
     uint64_t count;                       /* of all requests ever added */
 };
 
+/* Returns the namespace of a request, or of the first command of a batch; 0: it has none. */
+uint32_t slow_namespace_of(enum node_need need, struct bytes body);
 void slow_set_key(struct slow_request *request, uint32_t ns, struct bytes key);
 /* Adds a request. `body`: the request's body; if it is a key-value request, its first key is read from it. */
 void slow_add(struct slow_list *list, const struct slow_request *request, struct bytes body);

@@ -164,6 +164,7 @@ errs 'never had this table'
 run 0 dev app truncate users -n shop --yes
 errs "--cancel --job 'truncate users'"
 errs '700 rows of users'
+until_says 'app.truncate namespace=shop table=users' anna audit list
 until_does dev app indexes -n shop
 
 case_of 'a push says if it changes more indexes than one call can'

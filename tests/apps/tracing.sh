@@ -108,4 +108,17 @@ is ''
 run 0 after_call curl -sS --max-time 60 "http://$http/api/verbs/top"
 says PERMISSION_DENIED
 
+case_of 'top and the metrics say who causes the load'
+until_says $'shop\t' after_call as ops top --by namespace -o raw
+until_says $'anna\t' after_call as ops top --by user -o raw
+run 0 after_call as web top --by namespace
+is ''
+until_says $'web\t' after_call as web top --by user -o raw
+lacks anna
+run 2 as ops top --by user -n shop
+run 0 as ops metrics --prefix flotilla_user_run
+says anna
+run 0 as ops metrics --prefix flotilla_namespace_write
+says shop
+
 finish

@@ -5,6 +5,7 @@
 local SECTIONS = {
   { 'Node, memory and clock', 'build uptime ready called loop memory clock log_lines' },
   { 'Requests and connections', 'request connections protocol http network refused undetermined expired' },
+  { 'The 100 busiest namespaces and users', 'namespace user_requests user_run user_connections' },
   { 'Regions and Raft replication', 'region leaders elections raft entry apply write' },
   { 'Corruption and consistency checks', 'replicas regions_compared oldest snapshots stray disk_recent' },
   { 'Write-ahead log, RocksDB and disk', 'log engine background disk' },
@@ -71,6 +72,7 @@ local function add_metrics(metrics, source)
       local kind = declared or before:match 'METRIC_(%u+), $' or before:match '(%l+)%(s, $'
       if kind then
         local labels = declared and labels_in(block, help) or {}
+        if block:find 'TENANT_' then labels = { name:match '^flotilla_(%l+)' } end
         if declared and #labels == 0 then labels = labels_in(source, help) end
         metrics[#metrics + 1], found[name] = { name = name, kind = kind:lower(), help = help, labels = labels }, true
       end

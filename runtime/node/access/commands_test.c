@@ -287,7 +287,7 @@ TEST(access_of_every_command_for_every_right)
                 fail_msg("%s of caller %c: %s", name, *letter, err_name(rc));
         }
     }
-    CHECK_EQ(declared, count + 3); /* no script may run audit.add, namespace.purge, store.history */
+    CHECK_EQ(declared, count + 4); /* and audit.add, gateway.top, namespace.purge, store.history */
     fixture_free(f);
 }
 

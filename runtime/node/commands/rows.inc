@@ -65,6 +65,7 @@ COMMAND("store.history",      ON_LEADER,        start,    node_store_history,   
 COMMAND("store.latency",      ON_LEADER,        start,    node_store_latency,           OPERATE,   NEVER,       AGAIN)
 COMMAND("store.procedures",   ON_LEADER,        start,    node_store_procedures,        PUSH_OR_INSIGHT, NEVER, AGAIN)
 COMMAND("store.top",          ON_LEADER,        start,    node_store_top,               USER,      NEVER,       AGAIN)
+COMMAND("gateway.top",        ON_PD,            answer,   node_cluster_gateway_top,     NODE,      NEVER,       AGAIN)
 COMMAND("store.confirm_drop", ON_LEADER,        start,    node_store_confirm_drop,      ADMIN,     NEVER,       AGAIN)
 COMMAND("cluster.finalize",   ON_PD,            answer,   node_cluster_finalize,        OPERATE,   ALWAYS,      AGAIN)
 COMMAND("cluster.overview",   ON_PD,            answer,   node_cluster_overview,        INSIGHT,   NEVER,       AGAIN)

@@ -78,6 +78,7 @@ static void put_slow_requests(struct node *n, struct value *list)
         value_set_text(v, "result", r->result);
         value_set_number(v, "ms", r->ms);
         value_set_text(v, "client", r->client);
+        value_set_text(v, "user", r->user);
         value_set_text(v, "trace", r->trace);
         value_set_text(v, "procedure", r->procedure);
         value_put_bytes(value_set(v, "key"), bytes_from(r->key, r->key_len));

@@ -10,6 +10,7 @@
 #include "parts.h"
 #include "redis/redis.h"
 #include "procedures.h"
+#include "tenants.h"
 #include "txn/txn.h"
 #include "pd/archive.h"
 #include "pd/last_backup.h"
@@ -612,6 +613,8 @@ void node_metrics(struct node *n, const struct metrics_sink *s)
     add_redis(n, s);
     add_txn(n, s);
     node_procedure_metrics(n, s);
+    node_tenants_metrics(n, TENANT_NAMESPACE, s);
+    node_tenants_metrics(n, TENANT_USER, s);
     add_pd(n, s);
     add_scripts(n, s);
 }

@@ -87,6 +87,7 @@ void procedure_answer(struct procedure_call *c, uint64_t hlc)
     report->ns = c->ns;
     report->rc = rc;
     report->home = c->home;
+    report->user = c->user;
     report->log = buf_bytes(&c->last.log);
     report->message =
         rc != ERR_OK && rc != ERR_CALL_REFUSED ? buf_bytes(&c->last.result) : BYTES("");

@@ -7,6 +7,7 @@
 #include "base/duration.h"
 #include "base/map.h"
 #include "base/must.h"
+#include "base/pool.h"
 #include "cluster/pd_client.h"
 #include "node_int.h"
 #include "region/hold.h"
@@ -147,6 +148,7 @@ static void add_slow(struct node *n, const struct procedure_report *r)
         snprintf(slow.client, sizeof slow.client, "%s", request->caller->peer->address);
     }
     copy_text(slow.procedure, sizeof slow.procedure, r->procedure);
+    copy_text(slow.user, sizeof slow.user, r->user);
     slow_set_key(&slow, r->ns, r->home);
     slow_add(&n->calls.slow, &slow, /* body */ BYTES(""));
 }
@@ -204,6 +206,8 @@ static void add_load(struct node *n, const struct procedure_report *r)
                               r->run_ns > 0 ? r->run_ns : VIRTUAL_RUN_NS);
     if (r->request != NULL)
         histogram_add(&n->calls.procedures_us, r->total_ns / 1000);
+    if (r->user.len > 0 && n->calls.by_namespace != NULL)
+        tally_add(&n->calls.by_user, pool_owner(r->user), TALLY_WORKER_NS, r->run_ns);
 }
 
 void procedure_stats_add(struct procedure_stats *stats, const struct procedure_report *r)

@@ -22,7 +22,7 @@ struct procedure_report {
     uint32_t runs;         /* more than one: it was woken, met a lock, or fetched rows */
     bool is_over_regions;
     const struct node_call *request; /* NULL: a timer has made it */
-    struct bytes home;
+    struct bytes home, user;
     uint32_t failures; /* of a timer, with this one */
     uint64_t retry_ms; /* after which that timer runs again */
 };

@@ -36,6 +36,12 @@ void redis_accounts_free(struct node_redis *r)
     map_free(&r->accounts.by_name);
 }
 
+uint64_t node_redis_connections_of(const struct node_redis *r, struct bytes user)
+{
+    const struct redis_account *a = map_get(&r->accounts.by_name, user);
+    return a != NULL ? a->conns : 0;
+}
+
 void redis_account_set(struct redis_conn *c, struct redis_account *a)
 {
     struct redis_account *old = c->account;

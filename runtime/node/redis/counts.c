@@ -85,6 +85,8 @@ struct bytes redis_count(struct redis_conn *c, struct bytes commands, uint32_t c
     struct err e;
     advance_second(r->counts, now);
     r->counts->per_second[0] += count;
+    node_calls_tally(&r->node->calls, &c->session.peer, r->databases[c->session.database].ns,
+                     count);
     while (count-- > 0) {
         struct resp_command args = resp_take_command(&commands);
         struct bytes reply = count > 0 ? resp_take_reply(&replies) : replies;

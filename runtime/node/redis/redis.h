@@ -40,3 +40,4 @@ struct node_redis_stats {
         malformed; /* connections that were closed for this reason */
 };
 const struct node_redis_stats *node_redis_stats(const struct node_redis *r);
+uint64_t node_redis_connections_of(const struct node_redis *r, struct bytes user);

@@ -7,7 +7,7 @@ import { showLatency, showThroughput } from './history.js'
 import { showNamespaces, showZones } from './placement.js'
 import { showPolicy, showRules } from './policy.js'
 import { showProcedures } from './procedures.js'
-import { showTop } from './top.js'
+import { showTenants, showTop } from './top.js'
 import { age, bytes, clock, count, duration, rate } from './units.js'
 import { showWhy, whyLink } from './why.js'
 
@@ -106,6 +106,7 @@ function showSlow(slow) {
     { text: r.key, className: 'key', title: r.key },
     { text: r.result },
     { text: r.client, className: 'wide', title: r.trace ? `trace ${r.trace}` : '' },
+    { text: r.user, className: 'wide' },
   ])
 }
 
@@ -253,6 +254,7 @@ repeat(showPolicy, 2 * REFRESH_MS)
 repeat(showRules, 2 * REFRESH_MS)
 repeat(showProcedures, 2 * REFRESH_MS)
 repeat(showTop, 2 * REFRESH_MS)
+repeat(showTenants, 2 * REFRESH_MS)
 repeat(showWhy, 5 * REFRESH_MS)
 repeat(showThroughput, 5 * REFRESH_MS)
 repeat(showLatency, 5 * REFRESH_MS)

@@ -1,13 +1,37 @@
-// The hottest keys and procedures. The node sends only those that the reader may see.
+// The hottest keys, procedures, namespaces and users. The node sends only those that the reader may see.
 import { verb } from './api.js'
 import { $, fillTable, largest, number, setText } from './dom.js'
-import { rate } from './units.js'
+import { bytes, count, rate } from './units.js'
+
+const noteOf = (missing) => missing.map((one) => `The load of store ${one.store} is missing.`).join(' ')
+
+// `formats` has a function for each column after the name.
+async function showBy(by, formats) {
+  const answer = await verb('top', { by }).catch((error) => ({ refusal: error.message }))
+  const rows = answer[`${by}s`] ?? []
+  setText($('tenants-notes'), answer.refusal ?? noteOf(answer.missing))
+  fillTable($(`top-${by}s`), rows, (row) => [
+    { text: row[by] },
+    ...Object.entries(formats).map(([name, format]) => number(format(row[name]), row[name] / largest(rows, name))),
+  ])
+  return rows
+}
+
+export async function showTenants() {
+  const size = (x) => bytes(Math.round(x))
+  await showBy('namespace', {
+    requests_per_s: rate, refused_per_s: rate, run_ms_per_s: rate, read_ms_per_s: rate, queued_ms_per_s: rate,
+    read_bytes_per_s: size, write_bytes_per_s: size, watches: count,
+  })
+  const users = await showBy('user', { requests_per_s: rate, run_ms_per_s: rate, connections: count })
+  $('top-users').hidden = users.length === 0
+}
 
 export async function showTop() {
   const { keys, procedures, missing, refusal } = await verb('top', {})
     .catch((error) => ({ keys: [], procedures: [], missing: [], refusal: error.message }))
   const most = Math.max(largest(keys, 'reads_per_s'), largest(keys, 'writes_per_s'))
-  setText($('top-notes'), refusal ?? missing.map((one) => `The load of store ${one.store} is missing.`).join(' '))
+  setText($('top-notes'), refusal ?? noteOf(missing))
   fillTable($('top-keys'), keys, (k) => [
     { text: k.namespace },
     { text: k.text },

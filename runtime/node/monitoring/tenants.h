@@ -1,0 +1,11 @@
+/* What the busiest namespaces and users cost this node, from its tallies (base/tally.h). */
+#pragma once
+
+#include "base/value.h"
+#include "metrics.h"
+
+enum tenant_kind { TENANT_NAMESPACE, TENANT_USER };
+
+/* Sets `ret` to a list of the active tenants, the busiest first, each with its rates and what it holds. */
+void node_tenants_describe(struct node *n, enum tenant_kind kind, struct value *ret);
+void node_tenants_metrics(struct node *n, enum tenant_kind kind, const struct metrics_sink *sink);
