@@ -1,7 +1,8 @@
-/* A write that is computed from the rows. Its owner has the region for itself meanwhile, so nothing can conflict.
+/* A write that is computed from the rows. Its owner has one namespace of the region for itself meanwhile, so nothing
+ * can conflict. The writes and holds of other namespaces pass it.
  *
  *   queue   [w][w][hold][w][w]     1. the writes before it are proposed and applied; those behind it wait
- *                 [hold][w][w]     2. granted: the engine has the region's whole log, and any thread may read it
+ *                 [hold][w][w]     2. granted: the engine has all earlier writes, and any thread may read them
  *   entry   [commands w w]         3. region_hold_propose(), or region_hold_release()
  *
  * Splits, merges and changes of peers do not wait for a hold, and neither does a new leader. They break it: what was
@@ -15,14 +16,15 @@ struct region_hold {
      * commands, or with an error at any earlier time. ERR_EPOCH_NOT_MATCH: the hold was broken. */
     struct region_write write;
     void (*granted)(struct region_hold *h);
-    uint32_t ns; /* of its commands */
+    uint32_t ns; /* of its commands, and of all that it reads */
 
     size_t bytes_max; /* set before `granted`: of all commands, each with STORAGE_COMMAND_HEADER */
 
-    struct region *region; /* the rest is private to region/ */
-    struct list link;      /* until it is granted */
-    uint64_t granted_at;   /* env_now() */
-    raft_index last;
+    struct region *region;  /* the rest is private to region/ */
+    struct list link;       /* until it is granted */
+    uint64_t granted_at;    /* env_now() */
+    raft_index last;        /* must be applied before it is granted */
+    uint64_t other_entries; /* in the log at that time: those that are not from the queue */
     raft_term term;
     bool shares_entry; /* with later writes. One that has timed out is still in it */
 };

@@ -23,7 +23,7 @@ static void ended(struct region_write *w)
 
 static void hold(struct machine *m, struct holder *h, uint64_t timeout_ns)
 {
-    *h = (struct holder){ .machine = m, .hold.granted = granted };
+    *h = (struct holder){ .machine = m, .hold.granted = granted, .hold.ns = 1 };
     h->hold.write =
         (struct region_write){ .deadline = env_now(m->env) + timeout_ns, .done = ended };
     region_hold(m->regions, 1, &h->hold);
@@ -75,9 +75,27 @@ TEST(hold_begins_after_earlier_writes_and_keeps_later_ones_waiting)
     cluster_free(c);
 }
 
+TEST(other_namespaces_pass_a_hold_and_leave_it_intact)
+{
+    struct cluster *c = cluster_new(1);
+    struct holder h,
+        second = { .hold = { { .deadline = UINT64_MAX, .done = ended }, granted, .ns = 3 } };
+    struct put own, other = { .bytes = "\x10\x02\x1a\x01k" };
+    hold_now(c, &h);
+    put_start(h.machine, &own, "k", "after", 10 * SECOND);
+    region_hold(h.machine->regions, 1, &second.hold);
+    put_propose(h.machine, &other, COMMAND_RAW_PUT, other.bytes + 5, 10 * SECOND);
+    run_for(c, SECOND);
+    CHECK(second.is_granted && other.done && other.write.rc == ERR_OK && !own.done);
+    CHECK_EQ(propose(c, &h), ERR_OK);
+    CHECK_STR(get_now(c, h.machine, "k"), "after");
+    CHECK(region_hold_release(&second.hold));
+    cluster_free(c);
+}
+
 static bool hold_behind(struct holder *h, const struct holder *earlier)
 {
-    *h = (struct holder){ .machine = earlier->machine };
+    *h = (struct holder){ .machine = earlier->machine, .hold.ns = 1 };
     h->hold.write = (struct region_write){ .deadline = UINT64_MAX, .done = ended };
     return region_hold_behind(&h->hold, &earlier->hold);
 }

@@ -119,19 +119,49 @@ static err_t hold_broken(struct err *e)
     return err_set(e, ERR_EPOCH_NOT_MATCH, "the region has changed: nothing was done");
 }
 
-/* Returns true if the region's log and rows are still those of the moment when the hold was granted. */
+static uint64_t namespace_bit(uint32_t ns)
+{
+    return UINT64_C(1) << ns % 64;
+}
+
+static uint64_t other_entries(const struct region *r)
+{
+    return raft_last(r->raft) - r->writes.entries;
+}
+
+/* Returns true if the log has grown only by writes that the queue has let pass the hold. */
 static bool hold_is_intact(const struct region_hold *h)
 {
     const struct region *r = h->region;
     return raft_role(r->raft) == RAFT_LEADER && r->led_term == h->term &&
-           raft_last(r->raft) == h->last && r->meta.version == h->write.version;
+           other_entries(r) == h->other_entries && r->meta.version == h->write.version;
+}
+
+/* Moves writes ahead of the hold that is first in the queue. Those of one namespace keep their order. Returns false if
+ * none may pass. */
+static bool let_pass(struct region *r, uint64_t now)
+{
+    struct list *first = r->writes.queue.next;
+    uint64_t blocked = 0;
+    list_for_each_safe(node, &r->writes.queue) {
+        const struct region_write *w = container_of(node, struct region_write, node);
+        if (w->count == 0 || w->not_before > now || (w->namespaces & blocked) != 0) {
+            blocked |= w->namespaces;
+        } else {
+            list_remove(node);
+            list_push_back(first, node);
+        }
+    }
+    return r->writes.queue.next != first;
 }
 
 /* Returns true if the first write of the queue can be proposed. */
-static bool queue_is_ready(struct region *r)
+static bool queue_is_ready(struct region *r, uint64_t now)
 {
     while (!list_empty(&r->writes.queue)) {
         struct region_write *w = container_of(r->writes.queue.next, struct region_write, node);
+        if (w->count == 0 && let_pass(r, now))
+            continue;
         if (w->hold == NULL || w->count == 0 || hold_is_intact(w->hold))
             return w->count > 0;
         list_remove(&w->node);
@@ -147,6 +177,21 @@ static void grant(struct region_hold *h)
     h->granted(h);
 }
 
+/* Returns true if all earlier writes of the hold's namespace are applied. */
+static bool hold_has_turn(struct region_hold *h)
+{
+    const struct region *r = h->region;
+    for (struct list *at = h->write.node.prev; at != &r->writes.queue; at = at->prev)
+        if ((container_of(at, struct region_write, node)->namespaces & h->write.namespaces) != 0)
+            return false;
+    if (h->last == 0 || !hold_is_intact(h)) {
+        h->last = raft_last(r->raft);
+        h->other_entries = other_entries(r);
+        h->term = r->hs.term;
+    }
+    return r->applied >= h->last && hold_is_intact(h);
+}
+
 static void grant_holds(struct region_store *rs)
 {
     struct list waiting; /* a list of its own, because `granted` may bring a new hold */
@@ -154,10 +199,7 @@ static void grant_holds(struct region_store *rs)
     list_splice(&waiting, &rs->holds);
     while (!list_empty(&waiting)) {
         struct region_hold *h = container_of(list_pop_front(&waiting), struct region_hold, link);
-        const struct region *r = h->region;
-        h->last = r->applied;
-        h->term = r->hs.term;
-        if (r->writes.queue.next == &h->write.node && hold_is_intact(h))
+        if (hold_has_turn(h))
             grant(h);
         else
             list_push_back(&rs->holds, &h->link);
@@ -288,6 +330,7 @@ static void propose_entry(struct region *r, uint64_t now)
     err_t rc = has_only_plain_writes(p) ? region_announce_propose(r, &ent, now)
                                         : raft_propose(r->raft, &ent, 1);
     if (rc == ERR_OK) {
+        r->writes.entries++;
         p->index = ent.index;
         p->term = ent.term;
         list_push_back(&r->writes.proposals, &p->node);
@@ -324,7 +367,7 @@ void region_propose_turn(struct region_store *rs)
         region_prefetch(r);
         queue_expire(r, now);
         route_again(r);
-        if (r->role == RAFT_LEADER && queue_is_ready(r))
+        if (r->role == RAFT_LEADER && queue_is_ready(r, now))
             propose_entry(r, now);
         if (list_empty(&r->writes.queue))
             list_remove(&r->proposing);
@@ -624,6 +667,7 @@ static void write_begin(struct region_write *w, struct region_hold *hold)
 {
     list_init(&w->node);
     w->hold = hold;
+    w->namespaces = hold != NULL ? namespace_bit(hold->ns) : 0;
     if (hold != NULL)
         hold->shares_entry = false;
     w->backoff_ms = 0;
@@ -638,8 +682,10 @@ static void write_begin(struct region_write *w, struct region_hold *hold)
 static void add_cost(struct region_write *w)
 {
     assert(w->count > 0);
-    for (uint32_t i = 0; i < w->count; i++)
+    for (uint32_t i = 0; i < w->count; i++) {
         w->cost += STORAGE_COMMAND_HEADER + w->bodies[i].len;
+        w->namespaces |= namespace_bit(w->commands[i].namespace_id);
+    }
 }
 
 void region_propose(struct region_store *rs, struct region_write *w)
@@ -689,6 +735,7 @@ void region_hold(struct region_store *rs, uint64_t region, struct region_hold *h
     }
     w->began = env_now(rs->env);
     h->bytes_max = rs->log_writer.entry_max - STORAGE_ENTRY_HEADER;
+    h->last = 0;
     list_push_back(&rs->holds, &h->link);
     enqueue(r, w);
     if (!env_timer_active(&rs->again)) /* this turn may have looked at the holds already */
@@ -711,6 +758,7 @@ bool region_hold_behind(struct region_hold *h, const struct region_hold *earlier
     h->region = r;
     h->bytes_max = earlier->bytes_max;
     h->last = earlier->last + 1;
+    h->other_entries = earlier->other_entries;
     h->term = earlier->term;
     enqueue(r, &h->write);
     return true;

@@ -16,6 +16,7 @@ struct region_writes {
     struct list proposals; /* struct region_proposal, by term and index */
     /* index of the last administrative entry that this leader has proposed in its term; 0: none */
     raft_index last_change;
+    uint64_t entries; /* that were proposed from the queue */
 };
 
 struct region_reads {
