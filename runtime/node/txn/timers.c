@@ -40,7 +40,7 @@ static void set_wake(struct txn_timers *t, uint64_t now)
     env_timer_start(t->txn->node->env, &t->wake, (ms < ms_max ? ms : ms_max) * MS);
 }
 
-/* False: too many are running. */
+/* False: too many of its namespace are running. */
 static bool start_first(struct txn_timers *t, struct txn_timers_part *p, uint64_t now)
 {
     struct agenda_entry *entry = agenda_due(&p->agenda, now);
@@ -63,24 +63,39 @@ static bool start_first(struct txn_timers *t, struct txn_timers_part *p, uint64_
     return true;
 }
 
+/* False: some are left. */
+static bool start_due(struct txn_timers *t, uint64_t now)
+{
+    uint32_t left = t->txn->limits->call.timers; /* of this turn of the loop */
+    struct heap refused = { 0 };                 /* so that other namespaces pass these parts */
+    for (struct heap_node *top;
+         left > 0 && (top = heap_top(&t->parts)) != NULL && top->due <= now;) {
+        if (start_first(t, container_of(top, struct txn_timers_part, node), now))
+            left--;
+        else
+            must(heap_push(&refused, heap_pop(&t->parts)));
+    }
+    while (refused.count > 0)
+        must(heap_push(&t->parts, heap_pop(&refused)));
+    heap_free(&refused);
+    return t->parts.count == 0 || heap_top(&t->parts)->due > now;
+}
+
 static void wake(struct env_timer *timer)
 {
     struct txn_timers *t = container_of(timer, struct txn_timers, wake);
     uint64_t now = region_hlc(t->txn->node->regions);
-    uint32_t left = t->txn->limits->call.timers; /* of this turn of the loop */
     if (env_rare(t->txn->node->env, ENV_MARK_TIMER_LATE)) {
         t->wake_at = 0;
         env_timer_start(t->txn->node->env, timer, 300 * MS);
         return;
     }
-    for (struct heap_node *top; (top = heap_top(&t->parts)) != NULL && top->due <= now; left--) {
-        if (left == 0 || !start_first(t, container_of(top, struct txn_timers_part, node), now)) {
-            t->wake_at = 0;
-            env_timer_start(t->txn->node->env, timer, FULL_PAUSE_MS * MS);
-            return;
-        }
+    if (start_due(t, now)) {
+        set_wake(t, now);
+    } else {
+        t->wake_at = 0;
+        env_timer_start(t->txn->node->env, timer, FULL_PAUSE_MS * MS);
     }
-    set_wake(t, now);
 }
 
 void txn_timers_note(struct txn_timers_part *p, const struct txn_change *key, bool is_found,

@@ -17,6 +17,7 @@ static struct {
     struct spans_budget budget;
     struct spans spans[2];
     unsigned room, runs; /* of run_timer() */
+    bool is_full[2];     /* by namespace */
     char last;           /* key that it has got */
 } t;
 
@@ -40,8 +41,8 @@ static uint64_t in_ms(uint64_t ms)
 
 static bool run_timer(void *procedures, uint32_t ns, struct bytes key)
 {
-    (void)procedures, (void)ns;
-    if (t.room == 0)
+    (void)procedures;
+    if (t.room == 0 || t.is_full[ns])
         return false;
     t.room--;
     t.runs++;
@@ -153,6 +154,18 @@ TEST(a_backlog_goes_on_soon_and_in_its_order)
         t.room = 1;
         CHECK(runs_in(10) == 1 && t.last == key);
     }
+    end();
+}
+
+TEST(a_timer_passes_the_backlog_of_another_namespace)
+{
+    begin(UINT32_MAX);
+    t.is_full[0] = true;
+    note(0, "a", in_ms(1), /* is_found */ false);
+    note(1, "b", in_ms(20), /* is_found */ false);
+    CHECK(runs_in(30) == 1 && t.last == 'b');
+    t.is_full[0] = false;
+    CHECK(runs_in(10) == 1 && t.last == 'a');
     end();
 }
 
