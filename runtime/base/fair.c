@@ -57,12 +57,19 @@ err_t fair_push(struct fair_queue *q, struct fair_item *item)
     return rc;
 }
 
-struct fair_item *fair_pop(struct fair_queue *q)
+struct fair_item *fair_first(struct fair_queue *q)
 {
     if (q->count == 0)
         return NULL;
     while (first_line(q)->items.count == 0)
         close_first_line(q);
+    return container_of(first_line(q)->items.nodes[0], struct fair_item, place);
+}
+
+struct fair_item *fair_pop(struct fair_queue *q)
+{
+    if (fair_first(q) == NULL)
+        return NULL;
     struct fair_line *line = first_line(q);
     q->count--;
     q->used = line->used.due;
@@ -106,13 +113,20 @@ bool fair_is_late(struct fair_backlog *b, size_t waiting, uint64_t began, uint64
 {
     if (deadline <= now)
         return true;
-    uint64_t timeout = deadline - began, patience = quarter_up_to(timeout, PATIENCE_NS);
+    uint64_t timeout = deadline - began;
+    if (b->timeout_max != 0 && b->timeout_max < timeout)
+        timeout = b->timeout_max;
+    uint64_t patience = quarter_up_to(timeout, PATIENCE_NS);
     if (now <= began + patience || waiting == 0) {
         b->since = 0;
+        b->timeout_max = now < b->shed_until ? b->timeout_max : 0;
         return false;
     }
-    if (b->since == 0)
-        *b = (struct fair_backlog){ now, waiting, /* served */ 0, b->shed_until, b->shed_timeout };
+    if (b->since == 0) {
+        b->since = now;
+        b->waiting = waiting;
+        b->served = 0;
+    }
     bool knows_pace = b->served >= SAMPLE_MIN && now - b->since >= patience;
     uint64_t pace = knows_pace ? (now - b->since) / b->served : 0;
     if (now >= b->shed_until)

@@ -17,6 +17,7 @@ struct fair_backlog {
     uint64_t since;         /* all work since then has waited long; 0: the last has not */
     size_t waiting, served; /* at that time; after it */
     uint64_t shed_until, shed_timeout; /* an overload, and the timeouts that it concerns */
+    uint64_t timeout_max; /* its owner has seen that callers wait no longer; 0 after the backlog */
 };
 
 struct fair_line {
@@ -42,12 +43,13 @@ struct fair_queue {
 
 /* On ERR_NOMEM the item is not added. */
 MUST_USE err_t fair_push(struct fair_queue *q, struct fair_item *item);
-/* Removes and returns the next item; NULL: there is none. Without charges, the namespaces take turns. */
+/* These two return the next item; NULL: there is none. Without charges, the namespaces take turns. */
+struct fair_item *fair_first(struct fair_queue *q);
 struct fair_item *fair_pop(struct fair_queue *q);
 /* Does nothing if the item is in no queue. */
 void fair_remove(struct fair_queue *q, struct fair_item *item);
 void fair_charge(struct fair_queue *q, uint32_t ns, uint64_t took);
-/* The line of an item that waits, or was popped last. It is valid until the next fair_pop(). */
+/* The line of an item that waits, or was popped last. It is valid until the next fair_first() or fair_pop(). */
 static inline struct fair_line *fair_line_of(const struct fair_queue *q, uint32_t ns)
 {
     return map_get_u64(&q->by_ns, ns);

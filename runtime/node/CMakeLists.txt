@@ -30,7 +30,7 @@ add_layer(node USES base backup assert eventual txn env fields proto decode raft
           monitoring/region_health.c monitoring/status.c monitoring/tenants.c monitoring/top.c
           procedure/alone.c procedure/apps.c procedure/batch.c procedure/claims.c procedure/habits.c procedure/procedures.c procedure/queue.c procedure/request.c procedure/rows.c
           procedure/region_apps.c procedure/settle.c procedure/spread.c procedure/trace.c
-          procedure/downloads.c procedure/polls.c procedure/run.c procedure/runners.c procedure/stale.c procedure/stats.c procedure/view.c procedure/waiters.c procedure/workers.c
+          procedure/downloads.c procedure/polls.c procedure/probe.c procedure/run.c procedure/runners.c procedure/stale.c procedure/stats.c procedure/view.c procedure/waiters.c procedure/workers.c
           redis/accounts.c redis/memory.c redis/output.c
           redis/caller.c redis/client.c redis/commands.c redis/conn.c redis/get.c redis/group.c redis/pubsub.c redis/redis.c redis/resp.c redis/run.c
           redis/functions.c redis/questions.c

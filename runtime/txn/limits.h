@@ -66,7 +66,7 @@ struct txn_limits {
         uint32_t polls; /* of calls that wait over regions; further ones look again after a pause */
         uint32_t timers;      /* that a store runs at a time */
         uint32_t retry_ms;    /* after the first failure of a timer */
-        uint32_t worker_apps; /* that a worker keeps loaded */
+        uint32_t worker_jobs; /* that a worker takes at a time */
         uint32_t lua_bytes;   /* replaces the limit of the account of procedures; 0: it does not */
         uint32_t
             assured_bytes;   /* of Lua, and of rows, for a small call while that account is full */

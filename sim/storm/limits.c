@@ -103,7 +103,7 @@ void limits_draw_txn(struct prng *prng, struct txn_limits *ret)
     draw(&p, &ret->call.polls, 1, 16);
     draw(&p, &ret->call.timers, 1, 4);
     draw(&p, &ret->call.retry_ms, 4, 1000);
-    draw(&p, &ret->call.worker_apps, 1, 2);
+    draw(&p, &ret->call.worker_jobs, 1, 2);
     draw(&p, &ret->call.gather_ms, 1, 200);
     ret->call.small_instructions = prng_chance(&p, 1, 16) ? 1 : UINT32_MAX;
     if (prng_chance(&p, 1, 2)) { /* else few calls would stay in batches */
@@ -126,9 +126,8 @@ void limits_draw_txn(struct prng *prng, struct txn_limits *ret)
         draw(&p, &ret->reply.room_kib, 4, 256);
     if (prng_chance(&p, 7, 8)) /* most sorted sets of the load have fewer than ten members */
         ret->call.block_rows = (uint32_t)prng_range(&p, 2, 5);
-    if (prng_chance(&p, 3,
-                    4)) /* a run with few states spends a fifth of its time on compiling Lua */
-        ret->call.worker_apps = txn_limits_default.call.worker_apps;
+    if (prng_chance(&p, 3, 4))
+        ret->call.worker_jobs = txn_limits_default.call.worker_jobs;
     /* No decision may depend on the size of a Lua state either. So the account is always full, or never. */
     bool is_full = prng_chance(&p, 1, 8);
     ret->call.lua_bytes = is_full ? 1 : UINT32_MAX;

@@ -433,63 +433,21 @@ static void wait_for_change(struct procedure_alone *a)
     drop_rows(a);
 }
 
-struct probe {
-    struct procedure_alone *alone;
-    struct txn_send send;
-    struct txn_op home;
-    struct txn_result result; /* its `value` is in the call's last result */
-};
-
-static bool note_probed(struct txn_send *send, const struct fan_out_part *part,
-                        const struct txn_result *r)
+static void probed(struct procedure_call *c, err_t rc, const struct txn_result *r)
 {
-    struct probe *probe = container_of(send, struct probe, send);
-    struct buf *value = &probe->alone->call->last.result;
-    (void)part;
-    probe->result = *r;
-    buf_clear(value);
-    must_append(value, r->value);
-    return true;
-}
-
-static void probed(struct txn_send *send, err_t rc)
-{
-    struct probe *probe = container_of(send, struct probe, send);
-    struct procedure_alone *a = probe->alone;
-    struct procedure_call *c = a->call;
-    struct txn_result r = probe->result;
-    free(probe);
-    c->wait.is_probed = true;
     if (rc != ERR_OK || c->owner->stopped)
-        fail(a, ERR_SERVER_IS_BUSY, "");
-    else if (r.is_repeat)
-        procedure_answer_repeat(alone_end(a), r.rc, buf_bytes(&c->last.result), r.hlc);
+        fail(c->alone, ERR_SERVER_IS_BUSY, "");
+    else if (r->is_repeat)
+        procedure_answer_repeat(alone_end(c->alone), r->rc, buf_bytes(&c->last.result), r->hlc);
     else
-        wait_for_change(a);
+        wait_for_change(c->alone);
 }
 
 /* As in a batch, a repeat must not wait for what its original has taken. */
 static void probe(struct procedure_alone *a)
 {
-    const struct procedure_call *c = a->call;
-    struct probe *probe = must_malloc(sizeof *probe);
     enter(a, PROBING);
-    *probe = (struct probe){
-        a,
-        { .ns = c->ns,
-          .step = { .kind = TXN_CALL, .retention_s = c->retention_s, .outcome = ERR_ABORTED },
-          .ops = &probe->home,
-          .count = 1,
-          .client_id = c->id[0],
-          .seq = c->id[1],
-          .answered = c->message->context->answered,
-          .deadline = c->deadline,
-          .origin = &a->origin,
-          .applied = note_probed,
-          .done = probed },
-        .home.key = c->home
-    };
-    txn_send(c->owner->txn, &probe->send);
+    procedure_probe(a->call, &a->origin, probed);
 }
 
 void procedure_alone_stop(struct node_procedures *p)
@@ -697,7 +655,7 @@ static void work(struct procedure_alone *a)
         resume(&a->job, NULL);
         paused_or_ended(&a->job);
     } else {
-        procedure_work(&p->workers, &a->job);
+        procedure_work(&p->workers, a->call->ns, &a->job);
     }
 }
 
@@ -762,6 +720,19 @@ static void begin_run(struct procedure_ticket *ticket)
 
 /* ---- The beginning of a try ---- */
 
+/* A call that has got as far as a turn or a commit goes on. */
+static void runner_granted(struct procedure_ticket *ticket)
+{
+    struct procedure_alone *a = container_of(ticket, struct procedure_alone, ticket);
+    struct procedure_call *c = a->call;
+    struct fair_line *line = fair_line_of(&c->owner->runners.for_runner, c->ns);
+    if (a->conflicts == 0 && ticket->turns == NULL && !c->owner->stopped &&
+        procedure_is_late(c, &line->backlog, line->items.count, ticket->got_runner))
+        procedure_refuse_late(alone_end(a));
+    else
+        begin_run(ticket);
+}
+
 static void rows_ready(struct procedure_view *view)
 {
     struct procedure_alone *a = container_of(view, struct procedure_alone, view);
@@ -770,7 +741,7 @@ static void rows_ready(struct procedure_view *view)
         return;
     }
     enter(a, NEEDS_RUNNER);
-    a->ticket.granted = begin_run;
+    a->ticket.granted = runner_granted;
     if (goes_on(a) && procedure_take_runner(&a->call->owner->runners, &a->ticket))
         begin_run(&a->ticket);
 }
@@ -882,7 +853,7 @@ void procedure_run_alone(struct procedure_call *c, bool is_guess)
         .is_large = c->last.kind == PROCEDURE_LARGE,
         .is_ordered = c->last.kind == PROCEDURE_LARGE && c->last.has_read_time,
         .wants_snapshot = c->last.kind == PROCEDURE_SNAPSHOT,
-        .ticket.place.due = c->turn.due,
+        .ticket.item = { .place.due = c->turn.due, .ns = c->ns },
         .line_end.fire = line_ended,
         .claims = { .txn = p->txn, .ns = c->ns, .since = c->since },
         .polls = { p, .changed.fire = changed, .place.due = c->turn.due }

@@ -263,6 +263,7 @@ static bool has_room(const struct procedure_batch *b)
 void procedure_batch_run(struct procedure_batch *b, struct procedure_states *states)
 {
     struct heap *turns = b->waiters->turns;
+    uint64_t began = env_now(b->stage.env), ran_ns = 0;
     assert(list_empty(&b->left) || b->stage.draft != NULL);
     b->waiters->unmet = 0;
     if (b->stage.draft == NULL)
@@ -273,7 +274,7 @@ void procedure_batch_run(struct procedure_batch *b, struct procedure_states *sta
         if (twin != NULL && twin != c)
             break; /* a repeat, which the next batch finds in the records */
         bool sleeps_on = procedure_waiters_sleeps_on(b->waiters, c, b->stage.draft);
-        if (!sleeps_on && !has_room(b))
+        if (!sleeps_on && (!has_room(b) || procedure_should_yield(states, ran_ns)))
             break;
         heap_pop(turns);
         if (sleeps_on)
@@ -287,8 +288,11 @@ void procedure_batch_run(struct procedure_batch *b, struct procedure_states *sta
                                 "the deadline passed before the call has run: nothing was done");
         } else if (!txn_span_has(&b->rows.range, c->home)) {
             procedure_set_error(c, ERR_EPOCH_NOT_MATCH, "the region was split");
-        } else {
+        } else if (c->report.runs > 0 ||
+                   !procedure_is_late(c, &b->backlog, turns->count, began + ran_ns)) {
+            uint64_t earlier_ns = c->report.run_ns;
             b->used.instructions += procedure_run(states, &b->stage, c);
+            ran_ns += c->report.run_ns - earlier_ns;
             b->used.result_bytes += c->last.result.len + c->last.events.len;
             b->stage.limits.number = txn_draft_call(b->stage.draft)->number;
             has_ended_values = delete_ended(b);

@@ -41,6 +41,7 @@ struct procedure_batch {
 
     struct buf ops; /* the rest is private */
     struct map by_id;
+    struct fair_backlog backlog;
     struct procedure_batch_use {
         uint32_t runs;
         uint64_t instructions;

@@ -3,6 +3,7 @@
 
 #include "apps.h"
 #include "base/heap.h"
+#include "base/pool.h"
 #include "decode/message.h"
 #include "habits.h"
 #include "hot.h"
@@ -43,7 +44,8 @@ struct node_procedures {
     struct procedure_answered {
         uint64_t client, answered;
     } answered[PROCEDURE_ANSWERED];
-    uint32_t waiters, polls;
+    struct pool waiters, running_timers; /* by namespace */
+    uint32_t polls;
     procedure_events_fn *on_events; /* NULL: they are dropped */
     void *events_user;
     bool stopped;
@@ -63,6 +65,7 @@ struct procedure_outcome {
         PROCEDURE_AGAIN,      /* it runs in a later batch, perhaps of another region */
         PROCEDURE_OLD_APP,    /* its region has a newer revision than this store */
         PROCEDURE_NO_TIMER,   /* its timer is gone, or not due */
+        PROCEDURE_LATE,       /* procedure_is_late() */
     } kind;
     err_t rc;
     struct buf result, log, events; /* as in struct script_app_call, like the fields below */
@@ -75,7 +78,7 @@ struct procedure_outcome {
     size_t read_bytes;
 };
 
-/* While a worker has the call, the loop uses only `arrival`, `timer` and `is_cancelled`. */
+/* While a worker has the call, the loop uses only `arrival`, `timer`, `is_cancelled` and `abandoned`. */
 struct procedure_call {
     struct node_procedures *owner;
     struct node_call request;
@@ -83,10 +86,11 @@ struct procedure_call {
     uint32_t ns, retention_s;
     struct bytes home, user;
     bool home_is_final;
-    bool is_admitted;  /* the leader of its home has looked at the habit of its procedure */
-    uint64_t id[2];    /* client and number of an exactly-once write; else 0 */
-    uint64_t since;    /* the stamp at its arrival */
-    uint64_t deadline; /* env_now() */
+    bool is_admitted;   /* the leader of its home has looked at the habit of its procedure */
+    uint64_t id[2];     /* client and number of an exactly-once write; else 0 */
+    uint64_t since;     /* the stamp at its arrival */
+    uint64_t deadline;  /* env_now() */
+    uint64_t queued_ns; /* until its latest turn, without its runs */
 
     struct procedure_outcome last;
     uint64_t counted; /* in `large_results` */
@@ -114,6 +118,7 @@ struct procedure_call {
         bool is_in_line; /* for a turn (runners.h), and not in tx:wait() */
     } wait;
     bool is_cancelled;
+    _Atomic uint64_t abandoned; /* env_now() when its caller has gone; 0: it has not */
 
     struct txn_pause pause; /* after it has met a lock */
     struct arena arena;
@@ -141,6 +146,12 @@ MUST_USE err_t procedure_hold_large(struct procedure_call *c, size_t bytes, stru
  * False: it may not wait, and `last` has the error. */
 MUST_USE bool procedure_begin_wait(struct procedure_call *c, void (*wake)(struct env_timer *timer));
 
+void procedure_abandon(void *call);
+/* On any thread, when the call's turn in a queue has come. True: it must not run, by fair_is_late() or because its
+ * caller has gone. Its outcome is then PROCEDURE_LATE. */
+MUST_USE bool procedure_is_late(struct procedure_call *c, struct fair_backlog *backlog,
+                                size_t waiting, uint64_t now);
+
 /* Called once, on the leader of the call's home. True: the habit of its procedure keeps it out of the batch. */
 bool procedure_follows_habit(struct procedure_call *c);
 /* A call over regions locks its home. So that should be its own first key, and no guess that other calls share. */
@@ -161,7 +172,8 @@ void procedure_answer(struct procedure_call *c, uint64_t hlc);
 void procedure_answer_repeat(struct procedure_call *c, err_t rc, struct bytes result, uint64_t hlc);
 /* Without a result. May name the right store, or pass the request on to it. */
 void procedure_refuse(struct procedure_call *c, err_t rc, const char *why, struct region_hint hint);
-void procedure_send_home(struct procedure_call *c); /* after PROCEDURE_WRONG_HOME */
+void procedure_refuse_late(struct procedure_call *c); /* after PROCEDURE_LATE */
+void procedure_send_home(struct procedure_call *c);   /* after PROCEDURE_WRONG_HOME */
 
 /* ---- downloads.c ---- */
 
@@ -180,7 +192,7 @@ struct procedure_stage {
     struct node_app app;
     struct script_app_revision revision; /* of `app` */
     struct err no_files;                 /* if it is set, only SCRIPT_APP_REDIS runs */
-    bool is_redis;
+    bool is_redis, are_timers_paused;
     char event_classes[PD_REDIS_CLASSES_ROOM];
     const struct txn_span *region; /* the keys of the region of the calls' homes */
     struct procedure_libraries {   /* this store's replica of that region has them */
@@ -248,6 +260,14 @@ void procedure_enqueue(struct procedure_call *c);
 void procedure_wake_waiters(const struct procedure_call *c);
 void procedure_queues_open(struct node_procedures *p);
 void procedure_queues_stop(struct node_procedures *p);
+
+/* ---- probe.c ---- */
+
+struct txn_result;
+typedef void procedure_probed_fn(struct procedure_call *c, err_t rc, const struct txn_result *r);
+/* Finds out whether the call is a repeat. The recorded value then replaces its last result. */
+void procedure_probe(struct procedure_call *c, const struct net_request *origin,
+                     procedure_probed_fn *done);
 
 /* ---- stale.c ---- */
 

@@ -10,6 +10,7 @@
 
 enum { NO_ROOM_BACKOFF_MS = 100, RUNNERS_MAX = 4096 };
 #define TIMER_NS (60 * SECOND) /* deadline of a timer's call */
+#define BRIEF_NS (250 * MS)    /* a call that has waited less runs even if its caller has gone */
 
 #define PAUSE_NS (2 * SECOND) /* the longest of a call whose procedure keeps exceeding its budget */
 
@@ -40,12 +41,16 @@ void procedure_call_free(struct procedure_call *c)
     struct node_procedures *p = c->owner;
     assert(c->queue == NULL && c->alone == NULL && c->wait.places == NULL &&
            !list_linked(&c->link));
-    if (c->request.request == NULL)
+    if (c->request.request == NULL) {
         map_remove(&p->timers, timer_name(c));
+        pool_add(&p->running_timers, c->ns, -1);
+    }
+    if (c->queued_ns > 0)
+        tally_add(p->workers.tally, c->ns, TALLY_QUEUED_NS, c->queued_ns);
     if (c->wait.is_ahead && !p->stopped)
         procedure_wake_waiters(c);
     if (c->wait.counts != NULL) {
-        p->waiters--;
+        pool_add(&p->waiters, c->ns, -1);
         c->wait.counts->waiters--;
     }
     env_timer_stop(p->node->env, &c->wait.timer);
@@ -94,6 +99,34 @@ bool procedure_region_at(const struct node *n, uint32_t ns, struct bytes key,
     return region_info_at(n->regions, bytes_from(room, (size_t)(at - room)), ret) == ERR_OK;
 }
 
+/* ---- Overload ---- */
+
+void procedure_abandon(void *call)
+{
+    struct procedure_call *c = call;
+    c->abandoned = env_now(c->owner->node->env);
+}
+
+/* A refusal would leave a repeat in doubt, and cost a waiter its place. Redis clients send no deadline, but show it
+ * when they give up. */
+bool procedure_is_late(struct procedure_call *c, struct fair_backlog *backlog, size_t waiting,
+                       uint64_t now)
+{
+    uint64_t began = c->request.began, abandoned = c->abandoned;
+    if (c->message == NULL || c->message->is_repeat || c->message->place != 0 || c->wait.began != 0)
+        return false;
+    c->queued_ns = now > began + c->report.run_ns ? now - began - c->report.run_ns : 0;
+    if (abandoned > began + BRIEF_NS)
+        backlog->timeout_max = abandoned - began;
+    else if (backlog->timeout_max == 0 && script_app_is_builtin(c->report.procedure))
+        backlog->timeout_max = c->owner->node->config.redis.timeout_ms * MS;
+    if (abandoned != 0 ? c->queued_ns < BRIEF_NS
+                       : !fair_is_late(backlog, waiting, began, c->deadline, now))
+        return false;
+    c->last.kind = PROCEDURE_LATE;
+    return true;
+}
+
 /* ---- Habits ---- */
 
 static void pause_ended(struct env_timer *timer)
@@ -134,6 +167,7 @@ bool procedure_follows_habit(struct procedure_call *c)
 
 void node_procedures_cancel(struct procedure_call *c)
 {
+    procedure_abandon(c);
     c->is_cancelled = true;
     if (c->wait.began != 0)
         env_timer_start(c->owner->node->env, &c->wait.timer, 0);
@@ -150,7 +184,8 @@ bool procedure_begin_wait(struct procedure_call *c, void (*wake)(struct env_time
     const struct node *n = p->node;
     uint64_t now = env_now(n->env);
     struct err e;
-    if (c->wait.began == 0 && p->waiters >= n->config.procedures.waiters) {
+    if (c->wait.began == 0 && !pool_has_room(&p->waiters, c->ns, 1, n->config.procedures.waiters)) {
+        tally_add(p->workers.tally, c->ns, TALLY_REFUSALS, 1);
         err_set(&e, ERR_RESOURCE_EXHAUSTED,
                 "too many calls are in tx:wait() on this node (procedures.waiters is %u): nothing "
                 "was done; let fewer wait, or raise the option",
@@ -161,7 +196,7 @@ bool procedure_begin_wait(struct procedure_call *c, void (*wake)(struct env_time
     c->wait.timer.fire = wake;
     bool has_room = c->request.net == NULL || net_call_park(c->request.net);
     if (c->wait.began == 0) {
-        p->waiters++;
+        pool_add(&p->waiters, c->ns, 1);
         c->wait.counts = procedure_stats_find(p->stats, c->ns, c->report.procedure);
         c->wait.counts->waiters++;
         c->wait.began = now;
@@ -184,7 +219,7 @@ static bool run_timer(void *self, uint32_t ns, struct bytes key)
 {
     struct node_procedures *p = self;
     uint32_t retention_s;
-    if (p->timers.count >= p->txn->limits->call.timers)
+    if (!pool_has_room(&p->running_timers, ns, 1, p->txn->limits->call.timers))
         return false;
     if (p->stopped || node_txn_check_namespace(p->txn, ns, &retention_s, NULL) != ERR_OK ||
         pd_paused_find(&node_pd_client_metadata(p->node->pd_client)->paused, ns).is_paused)
@@ -200,6 +235,7 @@ static bool run_timer(void *self, uint32_t ns, struct bytes key)
         return true;
     }
     must(map_put(&p->timers, timer_name(c), c, NULL));
+    pool_add(&p->running_timers, ns, 1);
     c->ns = ns;
     c->retention_s = retention_s;
     c->home_is_final = c->is_admitted = true;
@@ -271,10 +307,13 @@ void node_procedures_free(struct node_procedures *p)
 {
     if (p == NULL)
         return;
-    assert(p->queues.count == 0 && p->timers.count == 0 && p->waiters == 0 && p->lines.count == 0);
+    assert(p->queues.count == 0 && p->timers.count == 0 && p->waiters.used == 0 &&
+           p->lines.count == 0);
     procedure_runners_free(&p->runners);
     map_free(&p->queues);
     map_free(&p->timers);
     map_free(&p->lines);
+    pool_free(&p->waiters);
+    pool_free(&p->running_timers);
     free(p);
 }

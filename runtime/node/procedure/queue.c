@@ -196,6 +196,9 @@ static void send_on(struct procedure_call *c)
     case PROCEDURE_NO_TIMER:
         procedure_call_free(c);
         break;
+    case PROCEDURE_LATE:
+        procedure_refuse_late(c);
+        break;
     case PROCEDURE_OLD_APP:
         node_apps_learn(c->owner->apps, c->ns, c->home);
         procedure_refuse(c, ERR_SERVER_IS_BUSY, NODE_APP_IS_OLD, (struct region_hint){ 0 });
@@ -510,7 +513,7 @@ static void begin_round(struct procedure_queue *q)
     b->is_ordering = procedure_is_ordering(p, q->id[0], ns);
     b->bytes_max = q->next->hold.bytes_max;
     b->began = env_now(p->node->env);
-    procedure_work(&p->workers, &q->job);
+    procedure_work(&p->workers, ns, &q->job);
 }
 
 static void granted(struct region_hold *h)

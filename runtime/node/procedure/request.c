@@ -200,7 +200,7 @@ void procedure_refuse(struct procedure_call *c, err_t rc, const char *why, struc
         procedure_call_free(c);
         return;
     }
-    if (c->wait.began != 0 && c->request.net != NULL) {
+    if (c->request.net != NULL) {
         net_call_on_cancel(c->request.net, NULL, NULL);
         env_timer_stop(t->node->env, &c->wait.timer);
     }
@@ -226,6 +226,23 @@ void procedure_refuse(struct procedure_call *c, err_t rc, const char *why, struc
                                         : node_routes_near_key(t->node->routes, c->ns) };
     t->refuse(t->kv, &c->request, err_to_wire(rc), why, txn_backoff_ms(rc), &hint, &asked, 1);
     buf_free(&completed);
+    procedure_call_free(c);
+}
+
+void procedure_refuse_late(struct procedure_call *c)
+{
+    uint64_t now = env_now(c->owner->node->env);
+    uint32_t left_ms = c->deadline > now ? (uint32_t)((c->deadline - now) / MS) : 0;
+    if (c->abandoned != 0) {
+        procedure_refuse(c, ERR_CANCELLED, "nothing was done", (struct region_hint){ 0 });
+        return;
+    }
+    tally_add(c->owner->workers.tally, c->ns, TALLY_REFUSALS, 1);
+    node_call_fail(
+        &c->request, ERR_SERVER_IS_BUSY,
+        "the namespace gets more calls than this node can run in time: nothing was done; "
+        "send fewer, or spread their keys over more regions",
+        left_ms + TXN_BACKOFF_MS);
     procedure_call_free(c);
 }
 
@@ -371,6 +388,8 @@ void node_procedures_call(struct node_procedures *p, const struct node_call *cal
         return;
     }
     take_request(c, q);
+    if (call->net != NULL)
+        net_call_on_cancel(call->net, procedure_abandon, c);
     if (q->is_repeat && procedure_offer_again(c))
         procedure_call_free(c);
     else if (c->home.len == 0 && !config_is_gateway(&n->config))

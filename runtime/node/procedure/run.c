@@ -89,6 +89,8 @@ err_t procedure_stage_open(struct node_procedures *p, uint32_t ns, bool needs_ti
         (struct script_app_revision){ load_u64(n->cluster_id), app.since, .number = app.revision,
                                       .ns = ns,
                                       .cluster_version = node_pd_client_version(n->pd_client) };
+    ret->are_timers_paused =
+        pd_paused_find(&node_pd_client_metadata(n->pd_client)->paused, ns).is_paused;
     ret->records_duplicates = node_pd_client_version(n->pd_client) >= PD_VERSION_DUPLICATES;
     if (rc != ERR_OK)
         ret->no_files = *e;
@@ -281,9 +283,10 @@ static uint64_t run_timer(struct procedure_states *states, struct procedure_stag
 {
     struct txn_draft *d = stage->draft;
     struct bytes procedure = BYTES(""), arguments;
-    struct txn_timer timer;
+    struct txn_timer timer = { 0 };
     struct err e;
-    err_t rc = txn_draft_timer(d, c->home, &timer, &e);
+    err_t rc = stage->are_timers_paused ? err_set(&e, ERR_CANCELLED, "timers are paused")
+                                        : txn_draft_timer(d, c->home, &timer, &e);
     if (rc == ERR_OK && (timer.id == 0 || timer.due > stage->limits.now))
         rc = err_set(&e, ERR_CANCELLED, "no timer is due");
     /* The stage may have been opened for another call, which needs no app. */

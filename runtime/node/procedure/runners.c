@@ -50,6 +50,7 @@ static bool give_runner(struct procedure_runners *all, struct procedure_ticket *
 {
     struct fiber *fiber;
     assert(ticket->runner == NULL);
+    ticket->got_runner = env_now(all->workers->env);
     if (all->count - all->idle_count - all->paused >= running_max(all))
         return all->stopped;
     if (all->idle_count > 0) {
@@ -68,22 +69,35 @@ static bool give_runner(struct procedure_runners *all, struct procedure_ticket *
     return ticket->runner != NULL || all->count == 0 || all->stopped;
 }
 
-static struct procedure_ticket *first_of(const struct heap *line)
+static struct procedure_ticket *first_of(struct fair_queue *line)
 {
-    return line->count > 0 ? container_of(heap_top(line), struct procedure_ticket, place) : NULL;
+    return line->count > 0 ? container_of(fair_first(line), struct procedure_ticket, item) : NULL;
+}
+
+/* What nobody waits for is free. */
+static void charge(const struct procedure_runners *all, struct fair_queue *line,
+                   const struct procedure_ticket *ticket, uint64_t since)
+{
+    if (line->count > 0)
+        fair_charge(line, ticket->item.ns, env_now(all->workers->env) - since);
+}
+
+static void give_turn(const struct procedure_runners *all, struct procedure_ticket *ticket)
+{
+    ticket->turns->free--;
+    ticket->turns->last = ticket;
+    ticket->got_turn = env_now(all->workers->env);
 }
 
 static void serve_turns(struct procedure_runners *all, struct procedure_turns *turns)
 {
     struct procedure_ticket *next;
     while ((turns->free > 0 || all->stopped) && (next = first_of(&turns->line)) != NULL) {
-        heap_pop(&turns->line);
-        if (all->stopped) {
+        fair_pop(&turns->line);
+        if (all->stopped)
             next->turns = NULL;
-        } else {
-            turns->free--;
-            turns->last = next;
-        }
+        else
+            give_turn(all, next);
         next->granted(next);
     }
 }
@@ -95,7 +109,7 @@ static void serve_lines(struct env_timer *timer)
     serve_turns(all, &all->large);
     serve_turns(all, &all->reserving);
     while ((next = first_of(&all->for_runner)) != NULL && give_runner(all, next)) {
-        heap_pop(&all->for_runner);
+        fair_pop(&all->for_runner);
         next->granted(next);
     }
 }
@@ -110,24 +124,23 @@ bool procedure_take_runner(struct procedure_runners *all, struct procedure_ticke
 {
     if (all->for_runner.count == 0 && give_runner(all, ticket))
         return true;
-    must(heap_push(&all->for_runner, &ticket->place));
+    must(fair_push(&all->for_runner, &ticket->item));
     return false;
 }
 
 bool procedure_take_turn(struct procedure_runners *all, struct procedure_turns *turns,
                          struct procedure_ticket *ticket)
 {
-    assert(!all->stopped && !heap_linked(&ticket->place));
+    assert(!all->stopped && !heap_linked(&ticket->item.place));
     if (ticket->turns == turns)
         return true;
     procedure_return_turn(all, ticket);
     ticket->turns = turns;
     if (turns->free == 0 || turns->line.count > 0) {
-        must(heap_push(&turns->line, &ticket->place));
+        must(fair_push(&turns->line, &ticket->item));
         return false;
     }
-    turns->free--;
-    turns->last = ticket;
+    give_turn(all, ticket);
     return true;
 }
 
@@ -143,6 +156,7 @@ void procedure_return_runner(struct procedure_runners *all, struct procedure_tic
     if (ticket->runner == NULL)
         return;
     assert(!fiber_has_function(ticket->runner->fiber));
+    charge(all, &all->for_runner, ticket, ticket->got_runner);
     list_push_front(&all->idle, &ticket->runner->link);
     ticket->runner = NULL;
     all->idle_count++;
@@ -157,9 +171,12 @@ void procedure_return_turn(struct procedure_runners *all, struct procedure_ticke
     struct procedure_turns *turns = ticket->turns;
     if (turns == NULL)
         return;
-    turns->free += !heap_linked(&ticket->place);
+    if (!heap_linked(&ticket->item.place)) {
+        turns->free++;
+        charge(all, &turns->line, ticket, ticket->got_turn);
+    }
     turns->last = turns->last != ticket ? turns->last : NULL;
-    heap_remove(&turns->line, &ticket->place);
+    fair_remove(&turns->line, &ticket->item);
     ticket->turns = NULL;
     serve_soon(all);
 }
@@ -189,7 +206,7 @@ void procedure_runners_free(struct procedure_runners *all)
     while (all->idle_count > 0)
         free_runner(all, all->idle.next);
     assert(all->count == 0 && all->large.free == 1);
-    heap_free(&all->for_runner);
-    heap_free(&all->large.line);
-    heap_free(&all->reserving.line);
+    fair_free(&all->for_runner);
+    fair_free(&all->large.line);
+    fair_free(&all->reserving.line);
 }

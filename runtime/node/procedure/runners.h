@@ -1,4 +1,5 @@
-/* What a call needs to run alone, and the lines of the calls that wait for it. The oldest call is first.
+/* What a call needs to run alone, and the lines of the calls that wait for it. Namespaces share both by the time
+ * for which they hold them. Within a namespace, the oldest call is first.
  *
  *   a runner   a stack and a Lua state, so that the call can pause. It is held from the start of a run to its end
  *   a turn     to be large, or to reserve. A call has it until it has committed
@@ -8,7 +9,6 @@
 #pragma once
 
 #include "base/fiber.h"
-#include "base/heap.h"
 #include "workers.h"
 
 struct procedure_runner {
@@ -19,12 +19,13 @@ struct procedure_runner {
 
 struct procedure_turns {
     uint32_t free;
-    struct heap line;
+    struct fair_queue line;
     struct procedure_ticket *last; /* the latest holder; NULL once its turn has ended */
 };
 
 struct procedure_ticket {
-    struct heap_node place;                           /* `due` is set by its owner */
+    struct fair_item item;                            /* set by its owner */
+    uint64_t got_runner, got_turn;                    /* env_now() */
     void (*granted)(struct procedure_ticket *ticket); /* also if the node stops */
     struct procedure_runner *runner;                  /* NULL after `granted`: there is none */
     struct procedure_turns *turns; /* it has one of them, or is in their line; NULL: neither */
@@ -35,7 +36,7 @@ struct procedure_runners {
     uint32_t count, max, idle_count, paused;
     uint32_t unused; /* runners that have been idle since `trim` was started */
     struct list idle;
-    struct heap for_runner;
+    struct fair_queue for_runner;
     struct procedure_turns large, reserving;
     struct env_timer timer, trim;
     bool stopped;

@@ -125,7 +125,7 @@ static void begin_run(struct stale_call *s)
     s->stage.draft =
         txn_draft_new((struct txn_source){ load, refuse_write, refuse_end, .self = &s->rows });
     s->job = (struct procedure_job){ .run = run, .done = run_ended };
-    procedure_work(&p->workers, &s->job);
+    procedure_work(&p->workers, c->ns, &s->job);
 }
 
 static void caught_up(struct region_read *q)

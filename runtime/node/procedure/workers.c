@@ -7,7 +7,8 @@
 #include "base/must.h"
 #include "node_int.h"
 
-enum { JOBS_MAX = 64 }; /* that a worker takes at a time */
+#define SLICE_NS (1 * MS)  /* for which a namespace keeps a worker that another one waits for */
+#define JOBS_NS  (20 * MS) /* after which a worker delivers its results in any case */
 
 struct loaded_app {
     struct list link; /* the one that was used last is first */
@@ -21,7 +22,10 @@ struct procedure_worker {
     struct procedure_workers *all;
     struct env_lane *lane;
     struct env_job job;
-    struct list jobs; /* empty: it is idle */
+    struct list jobs;      /* empty: it is idle */
+    struct list *last_run; /* of these */
+    uint32_t ns;
+    uint64_t began, ran_ns;
     struct procedure_states states;
 };
 
@@ -55,7 +59,6 @@ void procedure_states_resume(struct procedure_states *states)
 err_t procedure_states_get(struct procedure_states *states, uint32_t ns,
                            struct script_app_files *files, struct script_app **ret, struct err *e)
 {
-    uint32_t others = 0, max = states->workers->txn_limits->call.worker_apps;
     list_for_each_safe(node, &states->apps) {
         struct loaded_app *a = container_of(node, struct loaded_app, link);
         if (a->files == files && a->ns == ns) {
@@ -65,7 +68,7 @@ err_t procedure_states_get(struct procedure_states *states, uint32_t ns,
             *ret = a->app;
             return ERR_OK;
         }
-        if (a->ns == ns || (++others >= max && node->next == &states->apps))
+        if (a->ns == ns)
             unload(a);
     }
     err_t rc = script_app_open(files, &states->workers->limits, ret, e);
@@ -115,17 +118,39 @@ static void sweep(struct env_timer *timer)
 
 /* ---- Jobs ---- */
 
+static void start_jobs(struct procedure_worker *w, uint32_t ns)
+{
+    w->ns = ns;
+    w->began = env_now(w->all->env);
+    env_work(w->lane, &w->job);
+}
+
+/* They are of one namespace, because all are answered after the last. */
+static void take_jobs(struct procedure_worker *w)
+{
+    struct procedure_workers *all = w->all;
+    uint32_t ns = fair_first(&all->waiting)->ns, max = all->txn_limits->call.worker_jobs;
+    size_t share = (all->waiting.count + all->count - 1) / all->count;
+    for (size_t i = 0; i < share && i < max && fair_first(&all->waiting)->ns == ns; i++)
+        list_push_back(&w->jobs,
+                       &container_of(fair_pop(&all->waiting), struct procedure_job, item)->link);
+    start_jobs(w, ns);
+}
+
 static void hand_out(struct procedure_workers *all)
 {
-    for (uint32_t i = 0; i < all->count && all->waiting_count > 0; i++) {
-        struct procedure_worker *w = &all->all[i];
-        uint32_t share = (all->waiting_count + all->count - 1) / all->count;
-        if (!list_empty(&w->jobs) || w->lane == NULL)
-            continue;
-        for (uint32_t k = 0; k < share && k < JOBS_MAX; k++, all->waiting_count--)
-            list_push_back(&w->jobs, list_pop_front(&all->waiting));
-        env_work(w->lane, &w->job);
-    }
+    for (uint32_t i = 0; i < all->count && all->waiting.count > 0; i++)
+        if (list_empty(&all->all[i].jobs) && all->all[i].lane != NULL)
+            take_jobs(&all->all[i]);
+    const struct fair_item *next = fair_first(&all->waiting);
+    for (uint32_t i = 0; i < all->count && all->all != NULL; i++)
+        atomic_store_explicit(&all->all[i].states.is_wanted,
+                              next != NULL && next->ns != all->all[i].ns, memory_order_relaxed);
+}
+
+bool procedure_should_yield(const struct procedure_states *of_worker, uint64_t ran_ns)
+{
+    return ran_ns >= SLICE_NS && atomic_load(&of_worker->is_wanted);
 }
 
 static void turn_ended(struct env_timer *timer)
@@ -136,19 +161,33 @@ static void turn_ended(struct env_timer *timer)
 static void run_jobs(struct env_job *job)
 {
     struct procedure_worker *w = container_of(job, struct procedure_worker, job);
+    uint64_t began = env_now(w->all->env);
     list_for_each(node, &w->jobs) {
         struct procedure_job *next = container_of(node, struct procedure_job, link);
         next->run(next, &w->states);
+        w->last_run = node;
+        w->ran_ns = env_now(w->all->env) - began;
+        if (w->ran_ns >= JOBS_NS || procedure_should_yield(&w->states, w->ran_ns))
+            break;
     }
 }
 
 static void jobs_done(struct env_job *job)
 {
     struct procedure_worker *w = container_of(job, struct procedure_worker, job);
+    struct procedure_workers *all = w->all;
+    tally_add(all->tally, w->ns, TALLY_WORKER_NS, w->ran_ns);
+    if (w < all->all + all->count)
+        fair_charge(&all->waiting, w->ns, env_now(all->env) - w->began);
+    while (w->last_run->next != &w->jobs) {
+        struct procedure_job *left = container_of(w->last_run->next, struct procedure_job, link);
+        list_remove(&left->link);
+        must(fair_push(&all->waiting, &left->item));
+    }
     struct list done;
     list_init(&done);
     list_splice(&done, &w->jobs);
-    hand_out(w->all);
+    hand_out(all);
     while (!list_empty(&done)) {
         struct procedure_job *next =
             container_of(list_pop_front(&done), struct procedure_job, link);
@@ -156,18 +195,18 @@ static void jobs_done(struct env_job *job)
     }
 }
 
-void procedure_work(struct procedure_workers *all, struct procedure_job *job)
+void procedure_work(struct procedure_workers *all, uint32_t ns, struct procedure_job *job)
 {
     struct procedure_worker *of_long = &all->all[all->count];
     list_init(&job->link);
     if (job->is_long) {
         assert(list_empty(&of_long->jobs));
         list_push_back(&of_long->jobs, &job->link);
-        env_work(of_long->lane, &of_long->job);
+        start_jobs(of_long, ns);
         return;
     }
-    list_push_back(&all->waiting, &job->link);
-    all->waiting_count++;
+    job->item = (struct fair_item){ .place.due = ++all->last_place, .ns = ns };
+    must(fair_push(&all->waiting, &job->item));
     if (!env_timer_active(&all->turn_end))
         env_timer_start(all->env, &all->turn_end, 0);
 }
@@ -179,6 +218,7 @@ void procedure_workers_init(struct procedure_workers *all, struct node *n,
 {
     const struct config *config = &n->config;
     *all = (struct procedure_workers){ .env = n->env,
+                                       .tally = region_tally(n->regions),
                                        .limits = { .instructions = config->procedures.instructions,
                                                    .memory_bytes = config->procedures.memory_bytes,
                                                    .redis = script_app_redis_budget(
@@ -189,7 +229,6 @@ void procedure_workers_init(struct procedure_workers *all, struct node *n,
                                        .count = config->procedures.threads,
                                        .turn_end.fire = turn_ended,
                                        .sweep.fire = sweep };
-    list_init(&all->waiting);
 }
 
 err_t procedure_workers_start(struct procedure_workers *all, struct err *e)
@@ -224,6 +263,8 @@ void procedure_workers_close(struct procedure_workers *all)
         procedure_states_free(&w->states);
     }
     env_timer_stop(all->env, &all->sweep);
+    assert(all->waiting.count == 0);
+    fair_free(&all->waiting);
     free(all->all);
     all->all = NULL;
 }

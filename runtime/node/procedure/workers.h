@@ -1,11 +1,12 @@
-/* The threads that run procedures, each with its own Lua state for each app. A thread that becomes idle takes its share
- * of the waiting jobs, so a slow job holds up few others. A further thread runs the node's large call.
+/* The threads that run procedures, each with its own Lua state for each app. A thread that becomes idle takes waiting jobs
+ * of the namespace that has used the threads least. A further thread runs the node's large call.
  *
  * States and drafts count in one account. While it is full, states are closed, and a call that needs much becomes
  * large. So it waits in line without holding memory, and then has its whole budget. */
 #pragma once
 
 #include "base/account.h"
+#include "base/fair.h"
 #include "base/list.h"
 #include "env/env.h"
 #include "script/app.h"
@@ -18,23 +19,27 @@ struct procedure_worker;
 struct procedure_states {
     const struct procedure_workers *workers;
     struct list apps;
+    atomic_bool is_wanted; /* their worker: by another namespace */
 };
 
 struct procedure_job {
     void (*run)(struct procedure_job *job, struct procedure_states *of_worker); /* on a thread */
     void (*done)(struct procedure_job *job);                                    /* on the loop */
     bool is_long; /* only one such job may exist */
+    struct fair_item item;
     struct list link;
 };
 
 struct procedure_workers {
     struct env *env;
+    struct tally *tally;
     struct script_app_limits limits;
     struct script_stop stop; /* for the run of the large call */
     const struct txn_limits *txn_limits;
     struct procedure_worker *all; /* `count`, and that for long jobs. NULL until there is a job */
-    uint32_t count, waiting_count;
-    struct list waiting;
+    uint32_t count;
+    struct fair_queue waiting;
+    uint64_t last_place;
     struct env_timer turn_end; /* the jobs of a turn of the loop share one wake-up of a worker */
     struct env_timer sweep;
 };
@@ -45,7 +50,9 @@ void procedure_workers_init(struct procedure_workers *all, struct node *n,
 MUST_USE err_t procedure_workers_start(struct procedure_workers *all, struct err *e);
 /* Ends all jobs first; their `done` must add no new ones. */
 void procedure_workers_close(struct procedure_workers *all);
-void procedure_work(struct procedure_workers *all, struct procedure_job *job);
+void procedure_work(struct procedure_workers *all, uint32_t ns, struct procedure_job *job);
+/* On a worker: true if work that has run for this time should leave the thread to another namespace. */
+bool procedure_should_yield(const struct procedure_states *of_worker, uint64_t ran_ns);
 
 void procedure_states_init(struct procedure_states *states,
                            const struct procedure_workers *workers);

@@ -64,7 +64,8 @@ static void ended(struct node_send *s, const struct net_status *status, struct b
         if (env_now(s->node->env) - s->began < s->wait_ms * MS / 2)
             c->pause_ns = (status->backoff_ms + 10) * MS;
     } else if (s->once.state != NET_ONCE_ENDED && !net_once_is_in_doubt(&s->once)) {
-        bool has_time = !s->is_abandoned && env_now(s->node->env) < s->until;
+        bool has_time =
+            !s->is_abandoned && env_now(s->node->env) + status->backoff_ms * MS < s->until;
         rc = c->tries_once && has_time ? ERR_ABORTED : ERR_UNAVAILABLE;
     }
     c->done(c, rc, rc == ERR_OK ? s->result : status->message);

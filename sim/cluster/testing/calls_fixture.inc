@@ -74,10 +74,10 @@ static const char *const app[][2] = {
 };
 enum { FILES = sizeof app / sizeof *app };
 
-static inline void push(const char *const (*texts)[2], unsigned count)
+static inline void push_to(const char *namespace, const char *const (*texts)[2], unsigned count)
 {
     struct value *arguments = value_new(VALUE_MAP);
-    value_set_text(arguments, "namespace", "tested");
+    value_set_text(arguments, "namespace", namespace);
     struct value *files = value_set(arguments, "files"), *file;
     value_put_list(files);
     for (unsigned i = 0; i < count; i++) {
@@ -91,6 +91,11 @@ static inline void push(const char *const (*texts)[2], unsigned count)
     CHECK_STR(command->rc == ERR_OK ? "" : command->error, "");
     sim_command_free(command);
     sim_cluster_run(cluster, 500 * MS);
+}
+
+static inline void push(const char *const (*texts)[2], unsigned count)
+{
+    push_to("tested", texts, count);
 }
 
 static inline void start_with_app(void)

@@ -1,5 +1,7 @@
-/* Calls that wait, and timers, at moments that random runs seldom hit. */
+/* Calls that wait for a change or in a queue, and timers, at moments that random runs seldom hit. */
 #include "testing/calls_fixture.inc"
+
+#include "txn/limits.h"
 
 /* ---- Waiters ---- */
 
@@ -181,6 +183,138 @@ TEST(refusal_ends_a_timer_whose_procedure_has_used_all_its_reads)
     commit(TXN(PUT("d", "0")), ERR_OK);
     sim_cluster_run(cluster, 5 * SECOND);
     end_with("d=0 ");
+}
+
+/* ---- Queues ---- */
+
+/* Lets each run take 10 ms on the leader of the keys from "m" on. Returns that node. */
+static unsigned slow_down(void)
+{
+    unsigned leader = leader_at('n', &(struct region_info){ 0 });
+    struct txn_limits *limits = sim_cluster_txn_limits(cluster, leader);
+    limits->call.batch_calls = limits->call.worker_jobs = 1;
+    sim_world_set_lane_time(sim_cluster_world(cluster, leader), ENV_LANE_READ, 10 * MS, 10 * MS);
+    return leader;
+}
+
+static unsigned number_at(const char *key)
+{
+    return (unsigned)strtoul(result_of(begin(NET_CALL, request("count", key, 0))), NULL, 10) - 1;
+}
+
+static struct outcomes {
+    unsigned ok, refused, given_up;
+} outcomes;
+
+static void count_outcome(struct net_ask *ask, err_t rc, struct bytes response)
+{
+    (void)ask;
+    outcomes.given_up += rc != ERR_OK;
+    outcomes.ok += rc == ERR_OK && net_status_of(response).code == ERR_OK;
+    outcomes.refused += rc == ERR_OK && net_status_of(response).code == ERR_SERVER_IS_BUSY;
+}
+
+/* Each caller closes its connection after a second. Returns when the last has ended. */
+static void offer(unsigned node, const PbCallRequest *q, unsigned count, uint64_t gap_ns)
+{
+    struct buf body = { 0 };
+    struct net_ask *asks = must_calloc(count, sizeof *asks);
+    pb_encode(&body, &q->base);
+    outcomes = (struct outcomes){ 0 };
+    for (unsigned i = 0; i < count; i++) {
+        asks[i] = (struct net_ask){ sim_cluster_address(cluster, node), NET_CALL, buf_bytes(&body),
+                                    SECOND, .done = count_outcome };
+        net_ask(sim_cluster_client_env(cluster, 0), &asks[i]);
+        sim_cluster_run(cluster, gap_ns);
+    }
+    sim_cluster_run(cluster, 1100 * MS);
+    CHECK_EQ(outcomes.ok + outcomes.refused + outcomes.given_up, count);
+    free(asks);
+    buf_free(&body);
+}
+
+TEST(a_burst_is_served_and_an_overload_is_refused_without_effect)
+{
+    start_with_app();
+    unsigned leader = slow_down();
+    offer(leader, request("count", "n", 0), 60, MS);
+    CHECK_EQ(outcomes.ok, 60);
+    offer(leader, request("count", "o", 0), 1200, 4 * MS);
+    unsigned done = number_at("o");
+    CHECK(outcomes.ok > 350 && outcomes.refused > 600);
+    CHECK(done >= outcomes.ok && done < outcomes.ok + 50);
+    end_with(content());
+}
+
+TEST(an_overload_of_calls_over_regions_is_refused)
+{
+    start_with_app();
+    commit(TXN(PUT("n", "x")), ERR_OK);
+    unsigned leader = slow_down();
+    for (int i = 0; i < 20; i++) /* by habit, later calls skip the batch */
+        CHECK_RESULT(send_to(leader, request("pair", "n", 0)), "x-");
+    offer(leader, request("pair", "n", 0), 2400, 2 * MS);
+    CHECK(outcomes.ok > 600 && outcomes.refused > 800);
+    end_with("n=x ");
+}
+
+TEST(queued_calls_of_closed_connections_do_not_run)
+{
+    start_with_app();
+    offer(slow_down(), request("count", "n", 0), 300, MS / 10);
+    CHECK(outcomes.given_up > 150);
+    CHECK(number_at("n") < outcomes.ok + 10);
+    end_with(content());
+}
+
+/* A call without a home needs a runner and a worker to find it, and then a batch. */
+TEST(a_call_passes_the_backlog_of_another_namespace)
+{
+    enum { GREEDY = 200 };
+    struct bytes *greedy[GREEDY];
+    start_with_app();
+    create_namespace(cluster, NS + 1, "light", "txn:30");
+    sim_cluster_run(cluster, 2 * SECOND);
+    push_to("light", app, FILES);
+    unsigned leader = slow_down(), passed = 0;
+    PbCallRequest *q = request("count", "n", 1);
+    q->key = PB_TEXT("");
+    for (unsigned i = 0; i < GREEDY; i++)
+        greedy[i] = send_to(leader, q);
+    q->namespace_id = NS + 1;
+    q->context = NULL;
+    CHECK_RESULT(send_to(leader, q), "1");
+    for (unsigned i = 0; i < GREEDY; i++)
+        passed += greedy[i]->len > 0;
+    CHECK(passed < 20);
+    CHECK_RESULT(greedy[GREEDY - 1], "CALL_ELSEWHERE");
+    end_with("");
+}
+
+TEST(a_pause_holds_timers_that_are_queued)
+{
+    static const char *const many[][2] = {
+        { "procedures/count.lua", "return function(tx, key) return tostring(tx:add(key, 1)) end" },
+        { "procedures/many.lua", "return function(tx, key)\n"
+                                 "  for i = 1, 500 do tx:schedule(key .. i, 1, 'count', key) end\n"
+                                 "  return 'set'\n"
+                                 "end" },
+    };
+    start();
+    push(many, 2);
+    CHECK_RESULT(send_to(slow_down(), request("many", "n", 0)), "set");
+    sim_cluster_run(cluster, 200 * MS);
+    for (int is_paused = 1; is_paused >= 0; is_paused--) {
+        struct value *arguments = value_new(VALUE_MAP);
+        value_set_text(arguments, "namespace", "tested");
+        value_set_bool(arguments, "paused", is_paused);
+        struct sim_command *command = sim_command_start(cluster, 0, "app.pause", arguments);
+        sim_cluster_run(cluster, 15 * SECOND);
+        CHECK(sim_command_has_ended(command) && command->rc == ERR_OK);
+        sim_command_free(command);
+        CHECK(!is_paused || number_at("n") < 250);
+    }
+    end_with("n=501 ");
 }
 
 TEST_MAIN()
