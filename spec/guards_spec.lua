@@ -44,6 +44,14 @@ describe('the guard of regions', function()
     assert.is_false(objects(4000, 2 ^ 35, 0, 0))
   end)
 
+  it('does not count the splits between namespaces that delay each other', function()
+    for reason, count in pairs { ['namespaces keep delaying each other; namespace 1 waits for 2'] = 0, ['for fun'] = 1 } do
+      local tally = { causes = {}, brought = {} }
+      require('lib.guards.causes').count(tally, { { kind = 'split', from = 0, ops_per_s = 0, bytes = 0, reason = reason } }, { at_ms = 0 })
+      assert.equal(count, select(2, next(tally.causes)).quiet_splits)
+    end
+  end)
+
   it('finds one small scope that is shredded in a large cluster', function() assert.is_true(objects(1500, 2 ^ 35, 500, 500)) end)
 end)
 

@@ -75,3 +75,19 @@ describe('a change of a region', function()
     end
   end)
 end)
+
+it('a namespace whose large writes delay another one gets its own region, and keeps it', function()
+  local c = small { stores = 3, params = { split = { max_bytes = 2 ^ 26 }, merge = { cooldown_ms = 0 } } }
+  finally(function() c:close() end)
+  c:namespace 'blobs'
+  c:settle()
+  local function regions_after(bytes)
+    c:load { keys = 10, rate = 200, seconds = 15, background = true }
+    c:load { namespace = 'blobs', keys = 2, rate = 13, seconds = 15, bytes = bytes }
+    c:run(120)
+    return #c:regions()
+  end
+  assert.equal(1, regions_after(100))
+  assert.equal(2, regions_after(70000))
+  assert.not_equal(c:regions('user')[1].id, c:regions('user', 'blobs')[1].id)
+end)

@@ -363,14 +363,17 @@ void region_load_note_wait(struct region_load *load, uint32_t ns, uint64_t began
 {
     if (began >= load->heavy.ended || ns == load->heavy.ns || ns == 0 || load->heavy.ns == 0)
         return;
+    if (load->heavy.is_hold && ns % 64 != load->heavy.ns % 64) /* it has passed the hold */
+        return;
     load->heavy.has_delayed = true;
     load->contention.cause = load->heavy.ns;
     load->contention.victim = ns;
 }
 
-static void note_heavy_work(struct region *r, uint32_t ns)
+static void note_heavy_work(struct region *r, uint32_t ns, bool is_hold)
 {
     r->load.heavy.ns = ns;
+    r->load.heavy.is_hold = is_hold;
     r->load.heavy.ended = env_now(r->rs->env);
 }
 
@@ -378,7 +381,7 @@ void region_load_note_hold(const struct region_hold *h)
 {
     enum { LONG_MS = 2 };
     if (env_now(h->region->rs->env) - h->granted_at >= LONG_MS * MS)
-        note_heavy_work(h->region, h->ns);
+        note_heavy_work(h->region, h->ns, /* is_hold */ true);
 }
 
 void region_load_note_write(struct region *r, const struct region_write *w)
@@ -396,7 +399,7 @@ void region_load_note_write(struct region *r, const struct region_write *w)
     }
     region_load_note_wait(&r->load, min, w->began);
     if (w->cost >= LARGE_BYTES)
-        note_heavy_work(r, min);
+        note_heavy_work(r, min, /* is_hold */ false);
 }
 
 /* Returns true if the region had requests since its rates were updated last. */

@@ -25,6 +25,7 @@ struct region_load {
     struct {
         uint64_t ended; /* env_now() */
         uint32_t ns;
+        bool is_hold;
         bool
             has_delayed; /* such work has delayed another namespace since the rates were last updated */
     } heavy;             /* the last long hold or large write */

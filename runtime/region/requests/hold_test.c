@@ -171,14 +171,14 @@ TEST(hold_ends_at_its_deadline_and_is_refused_by_a_follower)
 
 TEST_MAIN()
 
-/* For some seconds, a put to namespace 1 waits for a hold of `ns` that takes `took`. */
+/* For some seconds, a put to namespace 1 follows a hold of `ns` that takes `took`. */
 static struct contention contention_beside(struct cluster *c, uint32_t ns, uint64_t took)
 {
     for (int i = 0; i < 5; i++) {
-        struct holder h;
+        struct holder h = { { { .deadline = UINT64_MAX, .done = ended }, granted, .ns = ns },
+                            .machine = leader(c) };
         struct put put;
-        hold(leader(c), &h, 10 * SECOND);
-        h.hold.ns = ns;
+        region_hold(h.machine->regions, 1, &h.hold);
         put_start(h.machine, &put, "k", "v", 10 * SECOND);
         run_for(c, took);
         CHECK(h.is_granted && region_hold_release(&h.hold));
@@ -188,16 +188,32 @@ static struct contention contention_beside(struct cluster *c, uint32_t ns, uint6
     return info_of(leader(c), 1).contention;
 }
 
-TEST(only_long_holds_of_another_namespace_are_contention)
+TEST(only_long_holds_that_stop_another_namespace_are_contention)
 {
     struct cluster *c = cluster_new(1);
     leader(c);
     run_for(c, SECOND);
     CHECK(contention_beside(c, 1, 50 * MS).share == 0);
-    CHECK(contention_beside(c, 2, MS).share == 0);
-    struct contention found = contention_beside(c, 2, 50 * MS);
-    CHECK(found.share > 0.05 && found.cause == 2 && found.victim == 1 && found.batched_max == 0);
+    CHECK(contention_beside(c, 2, 3 * MS).share == 0);
+    CHECK(contention_beside(c, 65, MS).share == 0);
+    struct contention found = contention_beside(c, 65, 50 * MS);
+    CHECK(found.share > 0.05 && found.cause == 65 && found.victim == 1 && found.batched_max == 0);
     run_for(c, 60 * SECOND);
     CHECK(info_of(leader(c), 1).contention.share < 0.05);
+    cluster_free(c);
+}
+
+TEST(region_reports_the_namespaces_that_a_batch_has_written_to)
+{
+    struct cluster *c = cluster_new(1);
+    struct bytes bodies[] = { BYTES("\x10\x03\x1a\x01k"), BYTES("\x10\x01\x1a\x01k") };
+    struct command commands[2];
+    struct put batch = { .write = { commands, bodies, 2, UINT64_MAX, .done = put_done } };
+    for (int i = 0; i < 2; i++)
+        CHECK_EQ(command_decode(COMMAND_RAW_PUT, bodies[i], &commands[i], NULL), ERR_OK);
+    region_propose(leader(c)->regions, &batch.write);
+    run_for(c, 600 * SECOND);
+    struct contention found = info_of(leader(c), 1).contention;
+    CHECK(found.batched_min == 1 && found.batched_max == 3);
     cluster_free(c);
 }
