@@ -178,7 +178,7 @@ def main() -> None:
     if peak <= 0:
         sys.exit('overload.py: no request succeeds, even without overload')
     elections_before = cluster.elections()
-    report(generator.open_loop(min(peak / 10, 500), 3 * peak), peak)
+    report(generator.open_loop(min(peak // 10 + 1, 500), 3 * peak), peak)
     elections = cluster.elections() - elections_before
     row('elections', elections, 'none', elections == 0)
     row('generator', f'at most {generator.cpu_seconds / BURST_SECONDS:.2f} cores')
