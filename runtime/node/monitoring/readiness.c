@@ -59,7 +59,7 @@ static const char *area_of(const struct node *n, uint64_t store)
     return "";
 }
 
-struct tally {
+struct region_counts {
     const struct node *node;
     bool has_voter, has_majority; /* of any region */
     uint64_t own,
@@ -70,7 +70,7 @@ struct tally {
  * region 1. */
 static void tally_region(void *user, const struct region_info *region)
 {
-    struct tally *t = user;
+    struct region_counts *t = user;
     const struct node *n = t->node;
     unsigned voters = 0, reached = 0, in_area = 0;
     bool votes = false;
@@ -93,7 +93,7 @@ static void tally_region(void *user, const struct region_info *region)
 
 static void check_regions(const struct node *n, bool reaches_store, char *out, size_t len)
 {
-    struct tally t = { .node = n };
+    struct region_counts t = { .node = n };
     region_each(n->regions, tally_region, &t);
     out[0] = 0;
     if (t.own != 0 || (t.has_voter && !t.has_majority))

@@ -26,7 +26,7 @@ struct count {
 };
 
 /* The keys of one namespace in one region, while its range stays the same. */
-struct tally {
+struct key_count {
     struct list link;
     struct tally_id {
         uint64_t region, version, ns;
@@ -71,7 +71,7 @@ static uint64_t end_of(const struct txn_row *row)
 static err_t count_row(void *census, struct bytes key, uint64_t version, struct bytes stored)
 {
     struct redis_census *c = census;
-    struct tally *t = container_of(c->tallies.prev, struct tally, link);
+    struct key_count *t = container_of(c->tallies.prev, struct key_count, link);
     struct txn_row row;
     c->credit -= 1 + (int64_t)stored.len / ROW_BYTES;
     if (!txn_row_decode(version, stored, &row))
@@ -87,7 +87,7 @@ static err_t count_row(void *census, struct bytes key, uint64_t version, struct 
 }
 
 /* A page that ends among the elements of a key goes on behind that key. */
-static void count_page(struct redis_census *c, struct tally *t)
+static void count_page(struct redis_census *c, struct key_count *t)
 {
     struct storage_scan scan = { .cas = true,
                                  .ns = (uint32_t)t->id.ns,
@@ -116,7 +116,7 @@ static void count_pages(struct env_job *job)
 {
     struct redis_census *c = container_of(job, struct redis_census, job);
     for (size_t idle = 0; c->credit > 0 && idle < c->by_id.count;) {
-        struct tally *t = container_of(list_pop_front(&c->tallies), struct tally, link);
+        struct key_count *t = container_of(list_pop_front(&c->tallies), struct key_count, link);
         list_push_back(&c->tallies, &t->link);
         idle = t->is_counting ? 0 : idle + 1;
         if (t->is_counting)
@@ -132,7 +132,7 @@ static void add_up(struct redis_census *c)
     struct count *sums = must_calloc(m->namespace_count + 1, sizeof *sums);
     struct buf item = { 0 };
     list_for_each(node, &c->tallies) {
-        const struct tally *t = container_of(node, struct tally, link);
+        const struct key_count *t = container_of(node, struct key_count, link);
         const struct storage_namespace *ns = pd_metadata_find_namespace(m, (uint32_t)t->id.ns);
         struct count *sum = &sums[ns != NULL ? (size_t)(ns - m->namespaces) : m->namespace_count];
         const struct count *its = t->has_last ? &t->last : &t->now;
@@ -178,10 +178,10 @@ static void append_boundary(struct buf *to, struct bytes boundary, uint32_t ns)
 static void see_range(struct redis_census *c, const struct region_info *region, uint32_t ns)
 {
     struct tally_id id = { region->id, region->version, ns };
-    struct tally *t = map_get(&c->by_id, bytes_from(&id, sizeof id));
+    struct key_count *t = map_get(&c->by_id, bytes_from(&id, sizeof id));
     if (t == NULL) {
         t = must_malloc(sizeof *t);
-        *t = (struct tally){ .id = id };
+        *t = (struct key_count){ .id = id };
         append_boundary(&t->start, region->start, ns);
         if (!region->end_unbounded)
             append_boundary(&t->end, region->end, ns);
@@ -218,7 +218,7 @@ static void see_region(void *census, const struct region_info *region)
 static void remove_unseen(struct redis_census *c)
 {
     list_for_each_safe(node, &c->tallies) {
-        struct tally *t = container_of(node, struct tally, link);
+        struct key_count *t = container_of(node, struct key_count, link);
         if (t->seen_at == c->looks)
             continue;
         map_remove(&c->by_id, bytes_from(&t->id, sizeof t->id));

@@ -142,7 +142,7 @@ static bool agree(const struct member *a, const struct member *b)
            storage_checksum_equal(a->sum, b->sum);
 }
 
-struct tally {
+struct votes {
     unsigned sums, equal;       /* all checksums; the largest group of equal ones */
     const struct member *first; /* of that group */
     bool has_majority;
@@ -150,9 +150,9 @@ struct tally {
     bool awaited, is_promised; /* a checksum may still come; one is likely to come soon */
 };
 
-static struct tally count_sums(const struct region_confirmation *c)
+static struct votes count_sums(const struct region_confirmation *c)
 {
-    struct tally t = { .first = c->members };
+    struct votes t = { .first = c->members };
     for (const struct member *p = c->members; p < c->members + c->count; p++) {
         unsigned equal = 0;
         for (unsigned i = 0; i < c->count; i++)
@@ -173,7 +173,7 @@ static struct tally count_sums(const struct region_confirmation *c)
 
 unsigned region_confirm_count(const struct region_confirmation *c, unsigned *differing)
 {
-    struct tally t = count_sums(c);
+    struct votes t = count_sums(c);
     *differing = t.sums - t.equal;
     return t.sums;
 }
@@ -201,7 +201,7 @@ static enum region_verdict decide(struct region_confirmation *c)
 {
     while (c->order.asks_all && ask_next(c))
         continue;
-    struct tally t = count_sums(c);
+    struct votes t = count_sums(c);
     bool lacks_own = !c->order.asks_all && c->members[0].state != REGION_SUM_DONE;
     bool has_enough = !c->order.asks_all && (lacks_own ? t.sums > 0 : t.has_majority);
     if (!has_enough && ((!t.is_promised && ask_next(c)) || t.awaited))
@@ -221,7 +221,7 @@ static bool report_differences(struct region_confirmation *c)
 {
     struct region_store *rs = c->rs;
     struct region *r = region_find(rs, c->replica.region);
-    struct tally t = count_sums(c);
+    struct votes t = count_sums(c);
     bool is_outvoted = false;
     for (struct member *p = c->members; p < c->members + c->count; p++) {
         if (p->state != REGION_SUM_DONE || agree(p, t.first) || p->is_outvoted)
