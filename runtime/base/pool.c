@@ -5,7 +5,7 @@
 
 uint64_t pool_held(const struct pool *p, uint64_t owner)
 {
-    return (uintptr_t)map_get_u64(&p->owners, owner);
+    return owner == p->first ? p->first_held : (uintptr_t)map_get_u64(&p->owners, owner);
 }
 
 bool pool_has_room(const struct pool *p, uint64_t owner, uint64_t amount, uint64_t limit)
@@ -17,7 +17,13 @@ bool pool_has_room(const struct pool *p, uint64_t owner, uint64_t amount, uint64
 void pool_add(struct pool *p, uint64_t owner, int64_t amount)
 {
     assert(amount >= 0 || (uint64_t)-amount <= p->used);
+    if (p->used == 0)
+        p->first = owner;
     p->used += (uint64_t)amount;
+    if (owner == p->first) {
+        p->first_held += (uint64_t)amount;
+        return;
+    }
     int64_t held = (int64_t)pool_held(p, owner) + amount;
     /* NOLINTNEXTLINE(performance-no-int-to-ptr) */
     if (held <= 0 || map_put_u64(&p->owners, owner, (void *)(uintptr_t)held, NULL) != ERR_OK)
@@ -27,5 +33,5 @@ void pool_add(struct pool *p, uint64_t owner, int64_t amount)
 void pool_free(struct pool *p)
 {
     map_free(&p->owners);
-    p->used = 0;
+    p->used = p->first_held = 0;
 }

@@ -17,7 +17,8 @@ enum { POOL_RESERVE_DIVISOR = 8 };
 
 struct pool {
     uint64_t used;
-    struct map owners; /* owner -> the amount that it holds, if that is not 0 */
+    uint64_t first, first_held; /* the owner that found the pool empty: alone, it needs no map */
+    struct map owners;          /* each other owner -> the amount that it holds, if that is not 0 */
 };
 
 /* The rule alone. `held` (by one owner) and `used` (by all) include what the owner asks for. */

@@ -13,6 +13,7 @@
 
 #include "net/status.h"
 #include "net/trace.h"
+#include "owner.h"
 
 /* Returns what follows the trace id of a request (zone.h). */
 static struct bytes forwarded_zone(const struct net_frame *f)
@@ -182,7 +183,9 @@ static bool refuse_early(struct net_conn *c, const struct net_frame *f, const st
                        "no client certificate was presented: log in with a password (flotilla "
                        "--user NAME), or get a certificate (flotilla cert user)",
                        0);
-    } else if (c->inflight >= s->limits.inflight_max && !h->internal) {
+    } else if (c->inflight >= s->limits.inflight_max && !h->internal &&
+               !pool_has_room(&c->by_owner, net_request_owner(f->method, f->body), 1,
+                              s->limits.inflight_max)) {
         /* only a store's request gets here, because at this limit the server stops reading from a client */
         respond_status(c, f->method, f->request_id, ERR_SERVER_IS_BUSY,
                        "too many requests of this store are unanswered; nothing was done",
@@ -272,6 +275,10 @@ void net_call_start(struct net_conn *c, const struct net_frame *f, const struct 
     if (f->raw.len > 0)
         memcpy(call->raw, f->raw.data, f->raw.len);
     list_push_back(&c->calls, &call->link);
+    if (c->store != 0) {
+        call->owner = net_request_owner(f->method, f->body);
+        pool_add(&c->by_owner, call->owner, 1);
+    }
     c->inflight++;
     s->stats.inflight++;
     s->stats.inflight_bytes += f->body.len;
@@ -307,6 +314,8 @@ static void end_call(struct net_call *call)
     s->expected -= call->expected;
     c->expected -= call->expected;
     c->inflight--;
+    if (c->store != 0)
+        pool_add(&c->by_owner, call->owner, -1);
     call_free(s, call);
     net_server_memory_freed(s);
     if (s->draining)

@@ -13,6 +13,7 @@
 
 #include "base/codec.h"
 #include "base/list.h"
+#include "base/pool.h"
 #include "base/slab.h"
 #include "net/frame.h"
 #include "net/rpc.h"
@@ -86,12 +87,13 @@ struct net_conn {
     bool stranger;
     bool gateway; /* the peer has a gateway's certificate: pushes are refused */
     uint32_t inflight;
-    struct list link;               /* server->conns */
-    struct list before_hello;       /* server->before_hello, while the state is NET_CONN_HELLO */
-    struct list among_strangers;    /* server->strangers */
-    struct list wheel;              /* server->wheel */
-    struct list dirty;              /* server->dirty, while it has unwritten output */
-    struct list ready;              /* server->ready, when a pause has ended */
+    struct pool by_owner;        /* the same requests by namespace, on the connection of a store */
+    struct list link;            /* server->conns */
+    struct list before_hello;    /* server->before_hello, while the state is NET_CONN_HELLO */
+    struct list among_strangers; /* server->strangers */
+    struct list wheel;           /* server->wheel */
+    struct list dirty;           /* server->dirty, while it has unwritten output */
+    struct list ready;           /* server->ready, when a pause has ended */
     struct list waiting_for_memory; /* server->waiting_for_memory, while its next request waits */
     size_t need;                    /* expected size of the response to the request that waits */
     struct list calls;              /* calls without a response */
@@ -137,6 +139,7 @@ struct net_call {
     struct net_request request;
     struct net_origin *origin; /* owned; NULL: the caller is that of the connection */
     uint64_t id;
+    uint32_t owner;         /* in conn->by_owner */
     uint32_t *mean;         /* net_response_sizes.mean of the method */
     size_t expected;        /* expected response size */
     size_t held;            /* the part of `expected` that is in memory: net_call_hold() */

@@ -18,6 +18,7 @@
 
 #include "env/marks.h"
 #include "net/status.h"
+#include "owner.h"
 
 static const uint64_t ms = 1000000;
 
@@ -64,7 +65,7 @@ void net_peers_frame_uncount(struct net_peers_store *s, struct net_peers_frame *
         s->messages--;
         s->message_bytes -= f->body.len;
     } else {
-        s->call_bytes -= f->body.len;
+        pool_add(&s->call_bytes, f->owner, -(int64_t)f->body.len);
     }
 }
 
@@ -140,7 +141,7 @@ static void forget_call(struct net_peer_call *call)
     map_remove_u64(&call->peers->calls, call->id);
     env_timer_stop(call->peers->env, &call->timer);
     list_remove(&call->link);
-    s->call_count--;
+    pool_add(&s->call_count, call->owner, -1);
     if (call->frame != NULL) {
         call->frame->call = NULL;
         if (call->frame->conn == NULL)
@@ -283,7 +284,9 @@ static void end_all(struct net_peers_store *s, err_t rc_if_sent)
     /* The remaining messages were passed to the stream. They are counted as dropped, although they may have arrived. */
     s->dropped += s->messages;
     s->messages = 0;
-    s->message_bytes = s->call_bytes = 0;
+    s->message_bytes = 0;
+    pool_free(&s->call_count);
+    pool_free(&s->call_bytes);
     env_timer_stop(p->env, &s->timer);
     if (s->may_lose_messages)
         report_lost(s);
@@ -558,8 +561,8 @@ static err_t check_call(struct net_peers *p, struct net_peers_store *s,
         s->wanted = true;
         return ERR_UNAVAILABLE;
     }
-    if (!c->urgent && (s->call_count >= l->calls_max || c->body.len > l->call_bytes_max ||
-                       s->call_bytes > l->call_bytes_max - c->body.len))
+    if (!c->urgent && (!pool_has_room(&s->call_count, c->owner, 1, l->calls_max) ||
+                       !pool_has_room(&s->call_bytes, c->owner, c->body.len, l->call_bytes_max)))
         return ERR_SERVER_IS_BUSY;
     return ERR_OK;
 }
@@ -575,6 +578,7 @@ void net_peers_start_call(struct net_peers *p, struct net_peers_store *s,
     if (call->urgent)
         s = for_urgent(s);
     call->relayed_to = e != NULL ? e->to : 0;
+    call->owner = net_request_owner(call->method, call->body);
     call->peers = p;
     call->store = NULL;
     call->frame = NULL;
@@ -600,12 +604,13 @@ void net_peers_start_call(struct net_peers *p, struct net_peers_store *s,
     if (f->zone_len > 0)
         memcpy(f->raw + NET_TRACE_BYTES, call->zone.data, f->zone_len);
     f->call = call;
+    f->owner = call->owner;
     call->frame = f;
     call->store = s;
     call->body = (struct bytes){ 0 }; /* the frame has a copy */
     list_push_back(&s->calls, &call->link);
-    s->call_count++;
-    s->call_bytes += f->body.len;
+    pool_add(&s->call_count, call->owner, 1);
+    pool_add(&s->call_bytes, call->owner, (int64_t)f->body.len);
     if (call->deadline != UINT64_MAX)
         env_timer_start(p->env, &call->timer, call->deadline - env_now(p->env));
     enqueue(s, f);
@@ -777,7 +782,7 @@ bool net_peers_status(const struct net_peers *p, uint64_t store, struct net_peer
         .address = s->current_address,
         .reached = s->reached,
         .messages = s->messages,
-        .calls = s->call_count,
+        .calls = (uint32_t)s->call_count.used,
         .message_bytes = s->message_bytes,
         .sent = s->sent,
         .sent_bytes = s->sent_bytes,

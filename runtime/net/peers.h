@@ -184,6 +184,7 @@ struct net_peer_call {
     struct net_peers_frame *frame; /* NULL: the kernel has accepted the whole request */
     uint64_t id;
     uint64_t relayed_to; /* the receiver, if the request has an envelope; else 0 */
+    uint32_t owner;      /* its namespace, for calls_max and call_bytes_max (base/pool.h) */
     err_t rc;
 };
 /* Starts a call. The caller sets method, body, trace, zone, deadline, urgent, impatient and done; other fields may be

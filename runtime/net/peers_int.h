@@ -12,6 +12,7 @@
 #pragma once
 
 #include "base/map.h"
+#include "base/pool.h"
 #include "envelope.h"
 #include "net/frame.h"
 #include "net/peers.h"
@@ -47,7 +48,8 @@ struct net_peers_frame {
     enum net_frame_kind kind;
     uint16_t method;
     uint64_t id;
-    bool counted; /* included in the limits of its store */
+    uint32_t owner; /* of its call */
+    bool counted;   /* included in the limits of its store */
     bool has_trace;
     uint8_t zone_len;
     uint8_t raw[NET_TRACE_BYTES + NET_ZONE_MAX]; /* the trace id or zeros, then the zone */
@@ -129,8 +131,9 @@ struct net_peers_store {
 
     unsigned failures; /* in a row */
     /* current usage, which is compared with net_peers_limits */
-    uint32_t messages, call_count;
-    uint64_t message_bytes, call_bytes;
+    uint32_t messages;
+    uint64_t message_bytes;
+    struct pool call_count, call_bytes;
     /* as in struct net_peer_status */
     uint64_t sent, sent_bytes, dropped, connected, lost;
     uint64_t round_trips[PEERS_ROUND_TRIPS]; /* ns, the latest first; 0: none */

@@ -46,6 +46,7 @@ void net_server_remove_conn(struct net_conn *c)
     s->stats.connections--;
     if (list_empty(&s->conns))
         env_timer_stop(s->env, &s->tick);
+    pool_free(&c->by_owner);
     free(c->zone);
     free(c);
     if (s->closing && list_empty(&s->conns))

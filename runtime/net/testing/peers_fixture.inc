@@ -9,6 +9,7 @@
 #include "base/container.h"
 #include "base/prng.h"
 #include "base/test.h"
+#include "net/method.h"
 #include "net/frame.h"
 #include "net/peers.h"
 #include "net/rpc.h"
@@ -155,18 +156,20 @@ static struct net_limits usual_limits(void)
 static void serve(struct node *n, struct net_limits limits, const char *address, uint64_t id,
                   const uint8_t cluster[16])
 {
-    static struct net_handler handlers[NODES + 2][3];
+    static struct net_handler handlers[NODES + 2][4];
     struct net_handler *h = handlers[n->id];
     h[0] = (struct net_handler){ .method = ECHO, .name = "Echo", .handle = echo, .user = n };
     h[1] = (struct net_handler){
         .method = LATER, .name = "Later", .handle = hold_call, .user = n, .internal = true
     };
     h[2] = (struct net_handler){ .method = BIG, .name = "Big", .handle = reply_big, .user = n };
+    h[3] =
+        (struct net_handler){ .method = NET_CALL, .name = "Call", .handle = hold_call, .user = n };
     struct net_server_config config = {
         .address = address != NULL ? address : "127.0.0.1:0",
         .limits = limits,
         .handlers = h,
-        .handler_count = 3,
+        .handler_count = 4,
         .cluster_id = bytes_from(cluster, 16),
         .node_id = id,
         .identity = "flotilla/test",
