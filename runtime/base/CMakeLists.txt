@@ -19,6 +19,7 @@ add_layer(base
     err.h
     fair.h
     fiber.h
+    forecast.h
     heap.h
     hex.h
     histogram.h

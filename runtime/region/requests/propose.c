@@ -33,11 +33,19 @@ enum { DEPOSED_ELECTIONS = 2 };
 
 /* ---- Ending writes ------------------------------------------------------------------------ */
 
+static void uncount(struct region_store *rs, struct region_write *w, err_t rc)
+{
+    region_share_end(rs, w);
+    if (rc == ERR_SERVER_IS_BUSY) {
+        rs->stats.refused_busy++;
+        tally_add(&rs->tally, w->owner, TALLY_REFUSALS, 1);
+    }
+}
+
 /* Ends a write with the result `rc`: subtracts it from the uncommitted writes, and calls its `done`. */
 static void write_end(struct region_store *rs, struct region_write *w, err_t rc)
 {
-    rs->stats.uncommitted -= w->count;
-    rs->stats.uncommitted_bytes -= w->cost;
+    uncount(rs, w, rc);
     rs->stats.undetermined += rc == ERR_UNDETERMINED;
     w->rc = rc;
     if (w->hold != NULL)
@@ -46,9 +54,8 @@ static void write_end(struct region_store *rs, struct region_write *w, err_t rc)
     w->done(w);
 }
 
-static err_t refuse_for_links(struct region_store *rs, struct region_write *w, uint32_t backoff_ms)
+static err_t refuse_for_links(struct region_write *w, uint32_t backoff_ms)
 {
-    rs->stats.refused_busy++;
     w->backoff_ms = backoff_ms;
     return err_set(&w->error, ERR_SERVER_IS_BUSY,
                    "the region gets more writes than the network carries to its replicas: nothing "
@@ -113,6 +120,7 @@ static void queue_expire(struct region *r, uint64_t now)
 
 static err_t write_route(struct region_store *rs, struct region_write *w, struct region **ret);
 static void enqueue(struct region *r, struct region_write *w);
+static void unpark(struct region *r, uint64_t window);
 
 static err_t hold_broken(struct err *e)
 {
@@ -208,15 +216,16 @@ static void grant_holds(struct region_store *rs)
 
 /* Called before queued writes are proposed. The region may have been split, fenced or merged since a write was queued.
  * Then the write moves to the region that has its keys now, or ends with an error. */
-static void route_again(struct region *r)
+static void route_again(struct region *r, struct list *writes)
 {
     struct region_store *rs = r->rs;
-    list_for_each_safe(node, &r->writes.queue) {
+    list_for_each_safe(node, writes) {
         struct region_write *w = container_of(node, struct region_write, node);
         struct region *owner = NULL;
         if (w->version == r->meta.version)
             continue;
         list_remove(&w->node);
+        region_share_leave(rs, w);
         err_t rc = w->hold != NULL ? hold_broken(&w->error) : write_route(rs, w, &owner);
         if (rc == ERR_OK)
             rc = region_check_leads(owner, &w->hint, &w->error);
@@ -331,6 +340,10 @@ static void propose_entry(struct region *r, uint64_t now)
                                         : raft_propose(r->raft, &ent, 1);
     if (rc == ERR_OK) {
         r->writes.entries++;
+        list_for_each(node, &p->writes) {
+            const struct region_write *w = container_of(node, struct region_write, node);
+            tally_add(&rs->tally, w->owner, TALLY_QUEUED_NS, now > w->began ? now - w->began : 0);
+        }
         p->index = ent.index;
         p->term = ent.term;
         list_push_back(&r->writes.proposals, &p->node);
@@ -365,11 +378,13 @@ void region_propose_turn(struct region_store *rs)
     list_for_each_safe(node, &rs->proposing) {
         struct region *r = container_of(node, struct region, proposing);
         region_prefetch(r);
+        route_again(r, &r->writes.queue);
+        route_again(r, &r->writes.parked);
+        unpark(r, region_share_window(r, now));
         queue_expire(r, now);
-        route_again(r);
         if (r->role == RAFT_LEADER && queue_is_ready(r, now))
             propose_entry(r, now);
-        if (list_empty(&r->writes.queue))
+        if (list_empty(&r->writes.queue) && list_empty(&r->writes.parked))
             list_remove(&r->proposing);
     }
 }
@@ -411,6 +426,8 @@ static void end_writes(struct region *r, struct region_proposal *p, uint32_t slo
         w->apply = apply;
         w->slot = slot;
         count_write(rs, w);
+        if (w->owner != 0 && w->hold == NULL)
+            forecast_note(&r->writes.forecast, w->ahead, w->began, rs->applier.batch.ended);
         region_load_note_write(r, w);
         region_load_zones_add(&r->load.zones, w->zone, w->count);
     }
@@ -459,6 +476,7 @@ void region_propose_deposed(struct region *r)
             w->deadline = w->deadline < until ? w->deadline : until;
         }
     }
+    unpark(r, /* window */ UINT64_MAX);
     while (!list_empty(&r->writes.queue) && !region_awaits_leader(r)) {
         struct region_write *w =
             container_of(list_pop_front(&r->writes.queue), struct region_write, node);
@@ -466,18 +484,15 @@ void region_propose_deposed(struct region *r)
     }
 }
 
-/* Refuses the writes that have waited half of their time for full links. Otherwise, under overload, each write would
- * be proposed just before its deadline, and the link would carry only writes that end as UNDETERMINED. */
-static void refuse_late_writes(struct region *r, uint64_t now)
+/* Refuses the writes that have waited half of their time for full links or windows. Otherwise, under overload, each
+ * would be proposed just before its deadline, and the link would carry only writes that end as UNDETERMINED. */
+static void refuse_late_writes(struct region *r, struct list *writes, uint64_t now)
 {
-    struct region_store *rs = r->rs;
-    if (list_empty(&r->writes.queue) || region_flow_entry_bytes(r) > 0)
-        return;
     struct list late; /* a list of its own, because `done` may change the queue */
     list_init(&late);
-    list_for_each_safe(node, &r->writes.queue) {
+    list_for_each_safe(node, writes) {
         struct region_write *w = container_of(node, struct region_write, node);
-        if (w->hold == NULL && w->deadline > now && w->deadline - now < now - w->began) {
+        if (w->hold == NULL && now > w->began && now + (now - w->began) > w->deadline) {
             list_remove(node);
             list_push_back(&late, node);
         }
@@ -486,16 +501,19 @@ static void refuse_late_writes(struct region *r, uint64_t now)
         struct region_write *w = container_of(list_pop_front(&late), struct region_write, node);
         /* The pause is too long for another attempt with the same deadline, which would be too late as well. */
         uint64_t waited_ms = (now - w->began) / MS;
-        write_end(
-            rs, w,
-            refuse_for_links(rs, w, waited_ms < UINT32_MAX ? (uint32_t)waited_ms : UINT32_MAX));
+        err_t rc = refuse_for_links(w, waited_ms < UINT32_MAX ? (uint32_t)waited_ms : UINT32_MAX);
+        if (writes == &r->writes.parked)
+            err_set(&w->error, rc, REGION_TOO_MANY_WRITES);
+        write_end(r->rs, w, rc);
     }
 }
 
 void region_propose_expire(struct region *r, uint64_t now)
 {
     queue_expire(r, now);
-    refuse_late_writes(r, now);
+    if (!list_empty(&r->writes.queue) && region_flow_entry_bytes(r) == 0)
+        refuse_late_writes(r, &r->writes.queue, now);
+    refuse_late_writes(r, &r->writes.parked, now);
     if (r->role != RAFT_LEADER && !list_empty(&r->writes.queue))
         region_propose_deposed(r);
     list_for_each_safe(node, &r->writes.proposals) {
@@ -520,6 +538,7 @@ void region_propose_expire(struct region *r, uint64_t now)
 
 void region_propose_refuse(struct region *r, err_t rc, const char *why)
 {
+    unpark(r, /* window */ UINT64_MAX);
     while (!list_empty(&r->writes.queue)) {
         struct region_write *w =
             container_of(list_pop_front(&r->writes.queue), struct region_write, node);
@@ -538,6 +557,10 @@ void region_propose_undetermined(struct region *r, const char *why)
 void region_propose_close(struct region_store *rs)
 {
     env_timer_stop(rs->env, &rs->clock.retry);
+    pool_free(&rs->shares.commands);
+    pool_free(&rs->shares.bytes);
+    pool_free(&rs->shares.windows);
+    pool_free(&rs->shares.reads);
     while (!list_empty(&rs->spare_proposals))
         free(container_of(list_pop_front(&rs->spare_proposals), struct region_proposal, node));
 }
@@ -579,9 +602,7 @@ static err_t write_route(struct region_store *rs, struct region_write *w, struct
                                           .version = c->epoch_version,
                                           .peer_id = c->peer_id,
                                           .hlc = c->client_hlc > c->seq ? c->client_hlc : c->seq };
-        bool is_system_command = c->kind == COMMAND_NAMESPACE || c->kind == COMMAND_RENAME ||
-                                 c->kind == COMMAND_DROP || c->kind == COMMAND_HISTORY ||
-                                 c->kind == COMMAND_TSO;
+        bool is_system_command = region_is_system_command(c);
         if (is_system_command)
             context = (struct region_context){ .region_id = REGION_SYSTEM };
         struct region *r = NULL;
@@ -614,20 +635,13 @@ static err_t check_limits(struct region *r, struct region_write *w)
             "requests",
             w->count, w->cost, (unsigned)COMMAND_COUNT_MAX,
             (unsigned)(rs->log_writer.entry_max - STORAGE_ENTRY_HEADER));
-    if (rs->stats.uncommitted + w->count > rs->config.uncommitted_max ||
-        rs->stats.uncommitted_bytes + w->cost > rs->config.uncommitted_bytes_max) {
-        rs->stats.refused_busy++;
-        w->backoff_ms = rs->config.busy_backoff_ms;
-        bool by_count = rs->stats.uncommitted + w->count > rs->config.uncommitted_max;
-        return err_set(e, ERR_SERVER_IS_BUSY, "%s is reached: try again in %u ms",
-                       by_count ? "region.uncommitted_max" : "region.uncommitted_bytes_max",
-                       w->backoff_ms);
-    }
+    if (region_share_check(r, w) != ERR_OK)
+        return ERR_SERVER_IS_BUSY;
     /* regions that wait for their links leave half of both limits to the others */
-    if ((rs->stats.uncommitted > rs->config.uncommitted_max / 2 ||
-         rs->stats.uncommitted_bytes > rs->config.uncommitted_bytes_max / 2) &&
-        region_flow_entry_bytes(r) == 0)
-        return refuse_for_links(rs, w, rs->config.busy_backoff_ms);
+    if ((rs->stats.uncommitted - w->count > rs->config.uncommitted_max / 2 ||
+         rs->stats.uncommitted_bytes - w->cost > rs->config.uncommitted_bytes_max / 2) &&
+        w->owner != 0 && !region_share_is_light(rs, w) && region_flow_entry_bytes(r) == 0)
+        return refuse_for_links(w, rs->config.busy_backoff_ms);
     if (rs->stats.disk_full && !is_accepted_when_full(w)) {
         rs->stats.refused_disk++;
         return err_set(
@@ -650,12 +664,50 @@ static void hasten_earlier_writes(struct region *r, const struct region_write *w
     }
 }
 
+static void join_queue(struct region *r, struct region_write *w)
+{
+    struct list *next = &r->writes.queue;
+    for (; w->owner == 0 && w->hold == NULL && next->prev != &r->writes.queue; next = next->prev) {
+        const struct region_write *earlier = container_of(next->prev, struct region_write, node);
+        if (earlier->owner == 0 || earlier->hold != NULL ||
+            earlier->cost <= REGION_SMALL_WRITE_BYTES)
+            break;
+    }
+    list_push_back(next, &w->node);
+    hasten_earlier_writes(r, w);
+}
+
+static void unpark(struct region *r, uint64_t window)
+{
+    uint32_t full = 0; /* the last namespace that had no room */
+    list_for_each_safe(node, &r->writes.parked) {
+        struct region_write *w = container_of(node, struct region_write, node);
+        if (w->owner != full && region_share_enter(r, w, window)) {
+            list_remove(node);
+            join_queue(r, w);
+        } else {
+            full = w->owner;
+        }
+    }
+}
+
+static bool must_park(struct region *r, struct region_write *w)
+{
+    const struct region_store *rs = r->rs;
+    return w->owner != 0 && w->hold == NULL &&
+           (!list_empty(&r->writes.parked) ||
+            (w->began < rs->shares.shared_until &&
+             !region_share_enter(r, w, /* the least window */ rs->config.limits.link_bytes)));
+}
+
 static void enqueue(struct region *r, struct region_write *w)
 {
     w->version = r->meta.version;
     r->ticks.last_request = r->rs->ticks;
-    list_push_back(&r->writes.queue, &w->node);
-    hasten_earlier_writes(r, w);
+    if (must_park(r, w))
+        list_push_back(&r->writes.parked, &w->node);
+    else
+        join_queue(r, w);
     if (!list_linked(&r->proposing))
         list_push_back(&r->rs->proposing, &r->proposing);
     /* deadlines are checked only for regions in rs->awake */
@@ -676,7 +728,7 @@ static void write_begin(struct region_write *w, struct region_hold *hold)
     w->error.code = ERR_OK;
     w->error.msg[0] = 0;
     w->cost = 0;
-    w->not_before = 0;
+    w->not_before = w->window = w->owner = 0;
 }
 
 static void add_cost(struct region_write *w)
@@ -693,6 +745,8 @@ void region_propose(struct region_store *rs, struct region_write *w)
     struct region *r = NULL;
     write_begin(w, /* hold */ NULL);
     add_cost(w);
+    w->began = env_now(rs->env);
+    region_share_begin(rs, w);
     err_t rc = region_store_check_serving(rs, &w->error);
     if (rc == ERR_OK)
         rc = write_route(rs, w, &r);
@@ -701,13 +755,11 @@ void region_propose(struct region_store *rs, struct region_write *w)
     if (rc == ERR_OK)
         rc = check_limits(r, w);
     if (rc != ERR_OK) {
+        uncount(rs, w, rc);
         w->rc = rc;
         w->done(w);
         return;
     }
-    w->began = env_now(rs->env);
-    rs->stats.uncommitted += w->count;
-    rs->stats.uncommitted_bytes += w->cost;
     enqueue(r, w);
 }
 
@@ -770,10 +822,9 @@ void region_hold_propose(struct region_hold *h)
     struct region_write *w = &h->write;
     region_load_note_hold(h);
     add_cost(w);
-    err_t rc = check_limits(h->region, w);
     w->began = env_now(rs->env);
-    rs->stats.uncommitted += w->count;
-    rs->stats.uncommitted_bytes += w->cost;
+    region_share_begin(rs, w);
+    err_t rc = check_limits(h->region, w);
     if (rc != ERR_OK) {
         list_remove(&w->node);
         write_end(rs, w, rc);

@@ -29,10 +29,24 @@ enum {
 
 /* ---- Checks ------------------------------------------------------------------------------- */
 
+static void count_refusal(struct region_store *rs, uint32_t ns)
+{
+    rs->stats.refused_busy++;
+    tally_add(&rs->tally, ns, TALLY_REFUSALS, 1);
+}
+
+static void count_waiting(const struct region_wait *w, int change)
+{
+    struct region_store *rs = w->region->rs;
+    pool_add(&rs->shares.reads, w->ns, change);
+    rs->stats.reads_waiting = rs->shares.reads.used;
+}
+
 /* Returns ERR_OK if this store may begin a read now. With ERR_SERVER_IS_BUSY, the client should try again after
  * `*backoff_ms`. */
-static err_t check_store_can_read(struct region_store *rs, uint32_t reads_max, uint64_t now,
-                                  uint64_t deadline, uint32_t *backoff_ms, struct err *e)
+static err_t check_store_can_read(struct region_store *rs, uint32_t ns, uint32_t reads_max,
+                                  uint64_t now, uint64_t deadline, uint32_t *backoff_ms,
+                                  struct err *e)
 {
     e->code = ERR_OK;
     e->msg[0] = 0;
@@ -40,8 +54,8 @@ static err_t check_store_can_read(struct region_store *rs, uint32_t reads_max, u
     err_t rc = region_store_check_serving(rs, e);
     if (rc != ERR_OK)
         return rc;
-    if (rs->stats.reads_waiting >= reads_max) {
-        rs->stats.refused_busy++;
+    if (!pool_has_room(&rs->shares.reads, ns, 1, reads_max)) {
+        count_refusal(rs, ns);
         *backoff_ms = rs->config.busy_backoff_ms;
         return err_set(e, ERR_SERVER_IS_BUSY, "region.reads_max is reached: try again in %u ms",
                        *backoff_ms);
@@ -116,7 +130,7 @@ static uint64_t stamp_of_rows(const struct region *r, const struct region_contex
 /* Ends a wait: calls its `done`, which continues the read or ends it with the error `rc`. */
 static void end_wait(struct region_wait *w, err_t rc)
 {
-    w->region->rs->stats.reads_waiting--;
+    count_waiting(w, -1);
     list_remove(&w->node);
     w->done(w, rc);
 }
@@ -139,11 +153,11 @@ static bool has_lease(struct region *r, uint64_t now)
 /* Lets a read wait until the replica has applied all entries that are committed now, unless it `is_new_enough`.
  * Returns true if the read may be served at once. Otherwise calls `then` later, with an error if the wait has failed.
  * `now` must not be from before the read's arrival, because the lease is checked for that time. */
-static bool wait_for(struct region *r, struct region_wait *w, bool is_new_enough, uint64_t now,
-                     uint64_t deadline, void (*then)(struct region_wait *w, err_t rc))
+static bool wait_for(struct region *r, struct region_wait *w, uint32_t ns, bool is_new_enough,
+                     uint64_t now, uint64_t deadline, void (*then)(struct region_wait *w, err_t rc))
 {
     r->ticks.last_request = r->rs->ticks;
-    *w = (struct region_wait){ .region = r, .deadline = deadline, .done = then };
+    *w = (struct region_wait){ .region = r, .ns = ns, .deadline = deadline, .done = then };
     list_init(&w->node);
     if (is_new_enough)
         return true;
@@ -156,14 +170,15 @@ static bool wait_for(struct region *r, struct region_wait *w, bool is_new_enough
         list_push_back(&r->reads.unconfirmed, &w->node);
     }
     region_schedule(r); /* also with a lease: deadlines are checked only for regions in rs->awake */
-    r->rs->stats.reads_waiting++;
+    count_waiting(w, 1);
     return false;
 }
 
 bool region_read_wait(struct region *r, struct region_wait *w, uint64_t deadline,
                       void (*then)(struct region_wait *w, err_t rc))
 {
-    return wait_for(r, w, /* is_new_enough */ false, env_now(r->rs->env), deadline, then);
+    return wait_for(r, w, /* ns */ 0, /* is_new_enough */ false, env_now(r->rs->env), deadline,
+                    then);
 }
 
 /* Returns true if the leader has not answered for a while, so the request or its answer may be lost. The reads keep
@@ -350,14 +365,26 @@ static void get_end(struct region_store *rs, struct region_read *q, err_t rc)
     q->done(q);
 }
 
+/* Runs in the READ lane. The backoff leaves no time for another attempt. */
+static err_t check_in_time(const struct region_read_job *j, uint32_t *backoff_ms, struct err *e)
+{
+    if (j->deadline <= j->began)
+        return err_set(e, ERR_DEADLINE_EXCEEDED, "the deadline passed in the queue");
+    if (!j->is_late)
+        return ERR_OK;
+    *backoff_ms = (uint32_t)((j->deadline - j->began) / MS) + 1;
+    return err_set(
+        e, ERR_SERVER_IS_BUSY,
+        "the namespace gets more reads than its store serves in time: read less at a time");
+}
+
 /* Reads the value, in the READ lane. */
 static void get_run(struct env_job *job)
 {
-    struct region_read *q = container_of(job, struct region_read, job);
+    struct region_read *q = container_of(job, struct region_read, job.work);
     struct region_store *rs = q->wait.region->rs;
-    if (q->deadline <= env_now(rs->env))
-        q->rc = err_set(&q->error, ERR_DEADLINE_EXCEEDED, "the deadline passed in the queue");
-    else
+    q->rc = check_in_time(&q->job, &q->backoff_ms, &q->error);
+    if (q->rc == ERR_OK)
         q->rc = storage_read(rs->store, q->cas, q->ns, q->key, /* cached_only */ false, &q->version,
                              q->value, &q->error);
 }
@@ -367,7 +394,7 @@ static void lane_begins(struct region_wait *w)
 {
     struct region *r = w->region;
     r->rs->stats.reads_lane++;
-    r->rs->stats.reads_waiting++;
+    count_waiting(w, 1);
     r->reads.running++;
     w->version = r->meta.version;
 }
@@ -378,8 +405,10 @@ static err_t lane_ended(struct region_wait *w, err_t rc, struct region_hint *hin
 {
     struct region *r = w->region;
     bool is_unchanged = r->retired == NULL && r->meta.version == w->version;
-    r->rs->stats.reads_waiting--;
+    count_waiting(w, -1);
     r->reads.running--;
+    if (rc == ERR_SERVER_IS_BUSY)
+        count_refusal(r->rs, w->ns);
     if (region_stands_aside(r))
         return region_not_leader(r, hint, e);
     return is_unchanged || (rc != ERR_OK && rc != ERR_NOT_FOUND)
@@ -390,7 +419,7 @@ static err_t lane_ended(struct region_wait *w, err_t rc, struct region_hint *hin
 /* Called on the loop thread when get_run() has ended. */
 static void get_done(struct env_job *job)
 {
-    struct region_read *q = container_of(job, struct region_read, job);
+    struct region_read *q = container_of(job, struct region_read, job.work);
     struct region_store *rs = q->wait.region->rs;
     q->rc = lane_ended(&q->wait, q->rc, &q->hint, &q->error);
     get_end(rs, q, q->rc);
@@ -426,7 +455,9 @@ static void get_start(struct region_store *rs, struct region_read *q)
     lane_begins(&q->wait);
     q->error.code = ERR_OK;
     q->error.msg[0] = 0;
-    q->job = (struct env_job){ .run = get_run, .done = get_done };
+    q->job = (struct region_read_job){ .work = { .run = get_run, .done = get_done },
+                                       .item.ns = q->ns,
+                                       .deadline = q->deadline };
     region_readers_work(&rs->lanes.gets, &q->job);
 }
 
@@ -450,8 +481,8 @@ void region_get(struct region_store *rs, struct region_read *q)
     q->version = 0;
     q->hint = (struct region_hint){ 0 };
     uint64_t now = env_now(rs->env);
-    err_t rc =
-        check_store_can_read(rs, rs->config.reads_max, now, q->deadline, &q->backoff_ms, &q->error);
+    err_t rc = check_store_can_read(rs, q->ns, rs->config.reads_max, now, q->deadline,
+                                    &q->backoff_ms, &q->error);
     if (rc == ERR_OK)
         rc = region_route(rs, &q->context, q->ns, q->key, &r, &q->error);
     bool is_new_enough = false;
@@ -462,7 +493,7 @@ void region_get(struct region_store *rs, struct region_read *q)
         q->done(q);
         return;
     }
-    if (wait_for(r, &q->wait, is_new_enough, now, q->deadline, continue_get))
+    if (wait_for(r, &q->wait, q->ns, is_new_enough, now, q->deadline, continue_get))
         get_start(rs, q);
 }
 
@@ -480,13 +511,12 @@ static err_t scan_row(void *user, struct bytes key, uint64_t version, struct byt
 /* Reads the rows. Runs in a READ lane that is reserved for scans. */
 static void scan_run(struct env_job *job)
 {
-    struct region_scan *s = container_of(job, struct region_scan, job);
+    struct region_scan *s = container_of(job, struct region_scan, job.work);
     struct region_store *rs = s->wait.region->rs;
     if (env_rare(rs->env, ENV_MARK_PAGE_ENDS_EARLY))
         s->args.limit_bytes = 1;
-    if (s->deadline <= env_now(rs->env))
-        s->rc = err_set(&s->error, ERR_DEADLINE_EXCEEDED, "the deadline passed in the queue");
-    else
+    s->rc = check_in_time(&s->job, &s->backoff_ms, &s->error);
+    if (s->rc == ERR_OK)
         s->rc = storage_scan(rs->store, &s->args, scan_row, s, &s->more, &s->next, &s->error);
 }
 
@@ -529,7 +559,7 @@ static void set_next(struct region_scan *s)
 
 static void scan_done(struct env_job *job)
 {
-    struct region_scan *s = container_of(job, struct region_scan, job);
+    struct region_scan *s = container_of(job, struct region_scan, job.work);
     struct region *r = s->wait.region;
     struct region_store *rs = r->rs;
     s->rc = lane_ended(&s->wait, s->rc, &s->hint, &s->error);
@@ -552,7 +582,9 @@ static void scan_start(struct region_store *rs, struct region_scan *s)
     }
     s->applied_hlc = stamp_of_rows(r, &s->context);
     lane_begins(&s->wait);
-    s->job = (struct env_job){ .run = scan_run, .done = scan_done };
+    s->job = (struct region_read_job){ .work = { .run = scan_run, .done = scan_done },
+                                       .item.ns = s->args.ns,
+                                       .deadline = s->deadline };
     region_readers_work(&rs->lanes.scans, &s->job);
 }
 
@@ -581,8 +613,8 @@ void region_scan(struct region_store *rs, struct region_scan *s)
     s->end_of_region = (struct buf){ 0 };
     s->hint = (struct region_hint){ 0 };
     uint64_t now = env_now(rs->env);
-    err_t rc =
-        check_store_can_read(rs, rs->config.reads_max, now, s->deadline, &s->backoff_ms, &s->error);
+    err_t rc = check_store_can_read(rs, s->args.ns, rs->config.reads_max, now, s->deadline,
+                                    &s->backoff_ms, &s->error);
     if (rc == ERR_OK)
         rc = region_route(rs, &s->context, s->args.ns, region_scan_key(&s->args, key), &r,
                           &s->error);
@@ -594,7 +626,7 @@ void region_scan(struct region_store *rs, struct region_scan *s)
         s->done(s);
         return;
     }
-    if (wait_for(r, &s->wait, is_new_enough, now, s->deadline, continue_scan))
+    if (wait_for(r, &s->wait, s->args.ns, is_new_enough, now, s->deadline, continue_scan))
         scan_start(rs, s);
 }
 
@@ -623,7 +655,8 @@ static void begin_barrier(struct region_store *rs, struct region_barrier *b, uin
     struct region *r = NULL;
     b->hint = (struct region_hint){ 0 };
     uint64_t now = env_now(rs->env);
-    err_t rc = check_store_can_read(rs, reads_max, now, b->deadline, &b->backoff_ms, &b->error);
+    err_t rc = check_store_can_read(rs, /* ns */ 0, reads_max, now, b->deadline, &b->backoff_ms,
+                                    &b->error);
     if (rc == ERR_OK) {
         r = region_find(rs, b->region_id);
         rc = r == NULL ? err_set(&b->error, ERR_REGION_NOT_FOUND, "region %llu is not here",
@@ -635,7 +668,8 @@ static void begin_barrier(struct region_store *rs, struct region_barrier *b, uin
         b->done(b);
         return;
     }
-    if (wait_for(r, &b->wait, /* is_new_enough */ false, now, b->deadline, continue_barrier))
+    if (wait_for(r, &b->wait, /* ns */ 0, /* is_new_enough */ false, now, b->deadline,
+                 continue_barrier))
         barrier_end(b);
 }
 

@@ -2,6 +2,7 @@
 #include "readers.h"
 
 #include "base/container.h"
+#include "base/must.h"
 
 enum {
     BATCHES = 2 * REGION_READERS,
@@ -9,32 +10,43 @@ enum {
     BATCH_JOBS_MAX = 32,
 };
 
+static struct region_read_job *read_of(struct env_job *work)
+{
+    return container_of(work, struct region_read_job, work);
+}
+
 static void run_batch(struct env_job *job)
 {
     struct region_read_batch *b = container_of(job, struct region_read_batch, job);
     struct env *env = b->reader->all->env;
-    uint64_t until = env_now(env) + BATCH_NS;
+    uint64_t now = env_now(env), until = now + BATCH_NS;
     b->rest = b->first;
     do {
+        read_of(b->rest)->began = now;
         b->rest->run(b->rest);
+        read_of(b->rest)->ended = now = env_now(env);
         b->rest = b->rest->next;
-    } while (b->rest != NULL && env_now(env) < until);
+    } while (b->rest != NULL && now < until);
 }
 
-/* Takes the oldest waiting jobs, as many as are one batch's share. NULL: none is waiting. */
-static struct env_job *take_waiting(struct region_readers *all)
+/* Starts the jobs whose turn it is, as many as are one batch's share. */
+static void start_batch(struct region_read_batch *b, uint64_t now)
 {
-    struct env_job *taken = all->first, **end = &taken;
-    for (unsigned n = 0; *end != NULL && n <= all->jobs / BATCHES && n < BATCH_JOBS_MAX; n++)
-        end = &(*end)->next;
-    all->first = *end;
+    struct region_readers *all = b->reader->all;
+    struct env_job **end = &b->first;
+    for (unsigned n = 0; all->waiting.count > 0 && n <= all->jobs / BATCHES && n < BATCH_JOBS_MAX;
+         n++) {
+        struct region_read_job *j =
+            container_of(fair_pop(&all->waiting), struct region_read_job, item);
+        struct fair_line *line = fair_line_of(&all->waiting, j->item.ns);
+        if (!j->had_turn)
+            j->is_late = fair_is_late(&line->backlog, line->items.count, j->item.place.due,
+                                      j->deadline, now);
+        j->had_turn = true;
+        *end = &j->work;
+        end = &j->work.next;
+    }
     *end = NULL;
-    return taken;
-}
-
-static void start_batch(struct region_read_batch *b)
-{
-    b->first = b->rest != NULL ? b->rest : take_waiting(b->reader->all);
     if (b->first != NULL)
         env_work(b->reader->lane, &b->job);
 }
@@ -47,7 +59,15 @@ static void end_batch(struct env_job *job)
     uint64_t now = env_now(all->env);
     all->busy_ns += now - b->reader->busy_since;
     b->reader->busy_since = now;
-    start_batch(b);
+    for (struct env_job *work = ended; work != rest; work = work->next) {
+        const struct region_read_job *j = read_of(work);
+        fair_charge(&all->waiting, j->item.ns, j->ended - j->began);
+        tally_add(all->tally, j->item.ns, TALLY_READER_NS, j->ended - j->began);
+        tally_add(all->tally, j->item.ns, TALLY_QUEUED_NS, j->began - j->item.place.due);
+    }
+    for (struct env_job *work = rest; work != NULL; work = work->next)
+        must(fair_push(&all->waiting, &read_of(work)->item));
+    start_batch(b, now);
     while (ended != rest) {
         struct env_job *next = ended->next;
         all->jobs--;
@@ -57,18 +77,17 @@ static void end_batch(struct env_job *job)
     }
 }
 
-void region_readers_work(struct region_readers *all, struct env_job *job)
+void region_readers_work(struct region_readers *all, struct region_read_job *job)
 {
-    job->next = NULL;
-    *(all->first == NULL ? &all->first : &all->last->next) = job;
-    all->last = job;
+    uint64_t now = job->item.place.due = env_now(all->env);
+    must(fair_push(&all->waiting, &job->item));
     all->jobs++;
     for (struct region_read_batch *b = all->batches; b < all->batches + BATCHES; b++) {
         if (b->first != NULL)
             continue;
         if (env_lane_depth(b->reader->lane) == 0)
-            b->reader->busy_since = env_now(all->env);
-        start_batch(b);
+            b->reader->busy_since = now;
+        start_batch(b, now);
         return;
     }
 }
@@ -81,11 +100,12 @@ bool region_readers_hang(const struct region_readers *all, uint64_t ns)
     return false;
 }
 
-err_t region_readers_open(struct region_readers *all, struct env *env, const char *name,
-                          struct err *e)
+err_t region_readers_open(struct region_readers *all, struct env *env, struct tally *tally,
+                          const char *name, struct err *e)
 {
     err_t rc = ERR_OK;
     all->env = env;
+    all->tally = tally;
     for (unsigned i = 0; i < BATCHES; i++)
         all->batches[i] =
             (struct region_read_batch){ .job = { .run = run_batch, .done = end_batch },
@@ -103,4 +123,5 @@ void region_readers_close(struct region_readers *all)
         env_lane_close(all->readers[i].lane);
         all->readers[i].lane = NULL;
     }
+    fair_free(&all->waiting);
 }

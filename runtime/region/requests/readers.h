@@ -1,12 +1,12 @@
 /* Threads that read from the engine. Jobs that arrive while all of them are busy go to them in batches, so that threads
  * wake each other less often, and responses share a write to their socket.
  *
- *   region_readers_work --> waiting --> batch --> READ lane: run, run, run --> loop: done, done, done
+ *   region_readers_work --> fair queue --> batch --> READ lane: run, run, run --> loop: done, done, done
  *
  * A lane has two batches, so it has work while the loop handles the results of one. Jobs end in any order. */
 #pragma once
 
-#include "env/env.h"
+#include "region/region.h"
 
 enum { REGION_READERS = 2 };
 
@@ -25,19 +25,20 @@ struct region_read_batch {
 
 struct region_readers {
     struct env *env;
-    struct env_job *first, *last; /* the waiting jobs */
-    unsigned jobs;                /* whose `done` was not called yet */
-    uint64_t ended, busy_ns;      /* jobs, and the time that the threads took for them */
+    struct tally *tally;
+    struct fair_queue waiting;
+    unsigned jobs;           /* whose `done` was not called yet */
+    uint64_t ended, busy_ns; /* jobs, and the time that the threads took for them */
     struct region_reader readers[REGION_READERS];
     struct region_read_batch batches[2 * REGION_READERS];
 };
 
 /* `all` is {0}, and must not move. Close it also after an error. */
-MUST_USE err_t region_readers_open(struct region_readers *all, struct env *env, const char *name,
-                                   struct err *e);
+MUST_USE err_t region_readers_open(struct region_readers *all, struct env *env, struct tally *tally,
+                                   const char *name, struct err *e);
 /* Ends all jobs first; their `done` must add no new ones. */
 void region_readers_close(struct region_readers *all);
-/* Like env_work(). */
-void region_readers_work(struct region_readers *all, struct env_job *job);
+/* Like env_work(). The caller sets `work`, `item.ns` and `deadline`, and zeroes the rest. */
+void region_readers_work(struct region_readers *all, struct region_read_job *job);
 /* Returns true if a thread has had work for `ns`, and has ended none. */
 bool region_readers_hang(const struct region_readers *all, uint64_t ns);

@@ -1,8 +1,19 @@
 /* Requests of clients that wait inside a region: writes (propose.c) and reads (read.c). */
 #pragma once
 
+#include "base/forecast.h"
 #include "log/entries.h"
 #include "region/region.h"
+
+#define REGION_TOO_MANY_WRITES                                                                     \
+    "the namespace gets more writes than its store does in time: nothing was done; write less at a time"
+
+/* True for a command that belongs to region 1, whatever namespace it names. */
+static inline bool region_is_system_command(const struct command *c)
+{
+    return c->kind == COMMAND_NAMESPACE || c->kind == COMMAND_RENAME || c->kind == COMMAND_DROP ||
+           c->kind == COMMAND_HISTORY || c->kind == COMMAND_TSO;
+}
 
 /* Writes that share one log entry which is not applied yet. */
 struct region_proposal {
@@ -12,11 +23,13 @@ struct region_proposal {
 };
 
 struct region_writes {
+    struct list parked;    /* struct region_write: not in the queue yet (share.h) */
     struct list queue;     /* struct region_write: not in an entry yet */
     struct list proposals; /* struct region_proposal, by term and index */
     /* index of the last administrative entry that this leader has proposed in its term; 0: none */
     raft_index last_change;
     uint64_t entries; /* that were proposed from the queue */
+    struct forecast forecast;
 };
 
 struct region_reads {

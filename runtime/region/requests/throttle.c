@@ -9,7 +9,7 @@
 /* A batch has a part in each of its regions, and is undetermined if only some are refused. So it waits for longer. */
 #define BULK_WAIT_MAX_NS (5 * SECOND)
 #define BURST_NS         (20 * MS) /* of unused throughput that later writes may use, at the least debt */
-enum { HALVING_DEBT = 12, MINORITY_DEBT_MAX = 60 /* 8 MB/s */, SMALL_BYTES = 16 << 10 };
+enum { HALVING_DEBT = 12, MINORITY_DEBT_MAX = 60 /* 8 MB/s */ };
 static const double BYTES_PER_NS = 0.256; /* at the least debt */
 
 static uint64_t debt_of(struct region *r, uint64_t now)
@@ -40,16 +40,17 @@ err_t region_throttle_admit(struct region *r, struct region_write *w)
     /* The PD and the steps that end locks must go on. A hold has `when_full` only because its calls check for space. */
     if (w->when_full && w->hold == NULL)
         return ERR_OK;
-    uint64_t now = env_now(rs->env), debt = debt_of(r, now);
+    uint64_t now = w->began, debt = debt_of(r, now);
     /* the commands of a hold are separate calls, not a batch */
-    bool is_bulk = w->cost > SMALL_BYTES || (w->count > 1 && w->hold == NULL);
+    bool is_bulk = w->cost > REGION_SMALL_WRITE_BYTES || (w->count > 1 && w->hold == NULL);
     uint64_t *turn = &rs->maintenance.next_write_ns[is_bulk];
     if (debt == 0)
         return ERR_OK;
     uint64_t wait = *turn > now ? *turn - now : 0;
+    if (wait > 0 && debt < ENGINE_DEBT_MAX && region_share_is_light(rs, w))
+        return ERR_OK;
     if (debt >= ENGINE_DEBT_MAX || wait > (is_bulk ? BULK_WAIT_MAX_NS : WAIT_MAX_NS) ||
         (wait > 0 && now + 2 * wait > w->deadline)) {
-        rs->stats.refused_busy++;
         w->backoff_ms = WAIT_MAX_NS / MS / 2;
         return err_set(
             &w->error, ERR_SERVER_IS_BUSY,

@@ -1,0 +1,108 @@
+#include "region_int.h"
+
+#include "txn/step.h"
+
+#define SHARED_NS (5 * SECOND)   /* for which a namespace counts as a writer */
+enum { WINDOW_NS_PER_BYTE = 8 }; /* so distance alone does not slow a region below 125 MB/s */
+
+static bool ends_lock_or_renews_lease(const struct command *c)
+{
+    struct txn_step step;
+    struct txn_op op;
+    bool touches = false;
+    if (c->kind != COMMAND_TXN || !txn_step_decode(c->value, &step))
+        return false;
+    while (step.kind == TXN_COMMIT && txn_take_op(&step.ops, &op)) {
+        if (op.write != 0 && op.write != TXN_WRITE_TOUCH)
+            return false;
+        touches |= op.write != 0;
+    }
+    return touches || step.kind == TXN_DECIDE || step.kind == TXN_FINISH ||
+           step.kind == TXN_RELEASE || step.kind == TXN_RESOLVE || step.kind == TXN_EXTEND;
+}
+
+static void count(struct region_store *rs, const struct region_write *w, int64_t sign)
+{
+    pool_add(&rs->shares.commands, w->owner, sign * w->count);
+    pool_add(&rs->shares.bytes, w->owner, sign * (int64_t)w->cost);
+    rs->stats.uncommitted = rs->shares.commands.used;
+    rs->stats.uncommitted_bytes = rs->shares.bytes.used;
+}
+
+void region_share_begin(struct region_store *rs, struct region_write *w)
+{
+    struct region_shares *s = &rs->shares;
+    uint32_t ns = region_is_system_command(w->commands) ? 0 : w->commands->namespace_id;
+    w->owner = w->when_full && ends_lock_or_renews_lease(w->commands) ? 0 : ns;
+    w->ahead = pool_held(&s->commands, w->owner);
+    count(rs, w, 1);
+    if (ns == 0)
+        return;
+    if (ns != s->last_writer && s->last_writer != 0)
+        s->shared_until = s->last_write + SHARED_NS;
+    s->last_writer = ns;
+    s->last_write = w->began;
+}
+
+void region_share_end(struct region_store *rs, struct region_write *w)
+{
+    count(rs, w, -1);
+    region_share_leave(rs, w);
+}
+
+err_t region_share_check(struct region *r, struct region_write *w)
+{
+    const struct region_shares *s = &r->rs->shares;
+    const struct region_config *config = &r->rs->config;
+    bool by_count = !pool_has_room(&s->commands, w->owner, 0, config->uncommitted_max);
+    if (by_count || !pool_has_room(&s->bytes, w->owner, 0, config->uncommitted_bytes_max)) {
+        w->backoff_ms = config->busy_backoff_ms;
+        return err_set(&w->error, ERR_SERVER_IS_BUSY, "%s is reached: try again in %u ms",
+                       by_count ? "region.uncommitted_max" : "region.uncommitted_bytes_max",
+                       w->backoff_ms);
+    }
+    /* The calls of a hold have run already. A batch is undetermined if only some of its regions refuse it. */
+    if (w->owner == 0 || w->hold != NULL || w->count > 1 ||
+        !forecast_is_late(&r->writes.forecast, w->ahead, w->deadline, w->began))
+        return ERR_OK;
+    w->backoff_ms = config->busy_backoff_ms;
+    return err_set(&w->error, ERR_SERVER_IS_BUSY, REGION_TOO_MANY_WRITES);
+}
+
+bool region_share_is_light(const struct region_store *rs, const struct region_write *w)
+{
+    return w->began < rs->shares.shared_until &&
+           pool_held(&rs->shares.bytes, w->owner) <= REGION_SMALL_WRITE_BYTES;
+}
+
+uint64_t region_share_window(const struct region *r, uint64_t now)
+{
+    const struct region_transport *t = &r->rs->config.transport;
+    uint64_t farthest = 0;
+    if (now >= r->rs->shares.shared_until)
+        return UINT64_MAX;
+    for (unsigned i = 0; i < r->meta.conf.n && t->round_trip_ns != NULL; i++) {
+        bool is_other_voter = r->meta.conf.voters >> i & 1 && r->meta.store[i] != r->rs->store_id;
+        uint64_t ns = is_other_voter ? t->round_trip_ns(t->user, r->meta.store[i]) : 0;
+        farthest = ns > farthest ? ns : farthest;
+    }
+    uint64_t bytes = farthest / WINDOW_NS_PER_BYTE, least = r->rs->config.limits.link_bytes;
+    return bytes > least ? bytes : least;
+}
+
+bool region_share_enter(struct region *r, struct region_write *w, uint64_t window)
+{
+    uint64_t id = r->serial << 32 | w->owner;
+    if (pool_held(&r->rs->shares.windows, id) >= window)
+        return false;
+    w->window = id;
+    pool_add(&r->rs->shares.windows, id, (int64_t)w->cost);
+    return true;
+}
+
+void region_share_leave(struct region_store *rs, struct region_write *w)
+{
+    if (w->window != 0)
+        pool_add(&rs->shares.windows, w->window, -(int64_t)w->cost);
+    w->window = 0;
+}

@@ -1,0 +1,39 @@
+/* How namespaces share the way of writes.
+ *
+ *   write --> pools --> parked --> queue of the region --> log --> links --> apply
+ *                                  '---------------- a window ----------------'
+ *
+ * From the queue on, no write can pass another. So while several namespaces write to this store, each has only a window
+ * of bytes there for each region. Its other writes are parked, in order. A namespace that is alone has no window.
+ *
+ * *Urgent* writes are the system's rows, renewals of leases, and steps that end locks. They count for namespace 0, so
+ * they get the reserve of the pools. They are never parked, and they pass the large writes at the end of the queue. */
+#pragma once
+
+#include "base/pool.h"
+#include "region/region.h"
+
+enum { REGION_SMALL_WRITE_BYTES = 16 << 10 };
+
+struct region_shares {
+    struct pool commands, bytes;       /* of the writes without a result, by namespace */
+    struct pool windows;               /* bytes, by region and namespace */
+    struct pool reads;                 /* that wait or run, by namespace */
+    uint32_t last_writer;              /* a namespace */
+    uint64_t last_write, shared_until; /* env_now() */
+};
+
+/* Counts a write whose `cost` and `began` are set, and sets its `owner`, until region_share_end(). */
+void region_share_begin(struct region_store *rs, struct region_write *w);
+void region_share_end(struct region_store *rs, struct region_write *w);
+/* Returns ERR_SERVER_IS_BUSY if the counted write exceeds the share of its namespace, or would end too late. */
+MUST_USE err_t region_share_check(struct region *r, struct region_write *w);
+/* True if the store is shared, and the write's namespace has so little under way that it causes no overload. */
+bool region_share_is_light(const struct region_store *rs, const struct region_write *w);
+
+/* Returns the bytes of a window in this region; UINT64_MAX: there are no windows now. */
+uint64_t region_share_window(const struct region *r, uint64_t now);
+/* Adds the write to its window. False: that is full. One write may exceed it. */
+bool region_share_enter(struct region *r, struct region_write *w, uint64_t window);
+/* Does nothing if the write is in no window. */
+void region_share_leave(struct region_store *rs, struct region_write *w);

@@ -1,0 +1,139 @@
+/* Writes beside a flood in namespace 1. */
+#include "testing/fixture_change.inc"
+#include "txn/step.h"
+
+enum { BLOBS = 40, BLOB_BYTES = 300000 };
+
+struct flood {
+    struct cluster *c;
+    struct machine *m;
+    struct put puts[BLOBS];
+    struct buf bodies[BLOBS];
+};
+
+static err_t put_in(struct flood *f, uint8_t ns)
+{
+    const uint8_t body[] = { 2 << 3, ns, 3 << 3 | 2, 1, 'k' };
+    struct put p = { 0 };
+    memcpy(p.bytes, body, sizeof body);
+    put_propose(f->m, &p, COMMAND_RAW_PUT, p.bytes + sizeof body, 10 * SECOND);
+    wait_for(f->c, &p);
+    return p.write.rc;
+}
+
+static void begin(struct flood *f, bool is_shared)
+{
+    *f = (struct flood){ .c = cluster_new(1) };
+    f->m = leader(f->c);
+    run_for(f->c, 3 * SECOND);
+    CHECK_EQ(put_in(f, is_shared ? 2 : 1), ERR_OK);
+    sim_world_set_lane_time(f->m->world, ENV_LANE_APPLY, 20 * MS, 20 * MS);
+    for (unsigned i = 0; i < BLOBS; i++)
+        big_start_at(f->m, &f->puts[i], &f->bodies[i], "k7", BLOB_BYTES);
+}
+
+static unsigned count_results(const struct flood *f, err_t rc)
+{
+    unsigned count = 0;
+    for (unsigned i = 0; i < BLOBS; i++)
+        count += f->puts[i].done && f->puts[i].write.rc == rc;
+    return count;
+}
+
+static void end(struct flood *f)
+{
+    for (unsigned i = 0; i < BLOBS; i++) {
+        wait_for(f->c, &f->puts[i]);
+        buf_free(&f->bodies[i]);
+    }
+    CHECK_EQ(f->m->regions->shares.windows.used, 0);
+    CHECK_EQ(f->m->regions->shares.bytes.used, 0);
+    cluster_free(f->c);
+}
+
+TEST(a_put_waits_for_one_window_of_another_namespace)
+{
+    struct flood f;
+    begin(&f, /* is_shared */ true);
+    CHECK_EQ(put_in(&f, 2), ERR_OK);
+    CHECK(count_results(&f, ERR_OK) <= 2);
+    end(&f);
+    CHECK_EQ(count_results(&f, ERR_OK), BLOBS);
+    for (unsigned i = 1; i < BLOBS; i++)
+        CHECK(f.puts[i].write.hlc > f.puts[i - 1].write.hlc);
+}
+
+TEST(a_namespace_alone_has_no_window_and_leaves_a_reserve)
+{
+    struct flood f;
+    begin(&f, /* is_shared */ false);
+    CHECK(list_empty(&region_find(f.m->regions, 1)->writes.parked));
+    f.m->regions->config.uncommitted_max = BLOBS;
+    CHECK_EQ(put_in(&f, 1), ERR_SERVER_IS_BUSY);
+    CHECK_EQ(put_in(&f, 2), ERR_OK);
+    CHECK_EQ(tally_find(&f.m->regions->tally, 1)->totals[TALLY_REFUSALS], 1);
+    end(&f);
+}
+
+TEST(a_step_that_ends_a_lock_passes_the_flood_of_its_own_namespace)
+{
+    struct flood f;
+    struct buf ops = { 0 }, body = { 0 };
+    struct err e = { 0 };
+    struct put p = { .command.namespace_id = 1 };
+    begin(&f, /* is_shared */ false);
+    f.m->regions->config.uncommitted_max = BLOBS;
+    txn_put_op(&ops, &(struct txn_op){ .key = BYTES("a") });
+    struct txn_step step = { TXN_RELEASE, .retention_s = 60, .lock.attempt = 1,
+                             .ops = buf_bytes(&ops) };
+    CHECK_OK(command_make_txn(&p.command, &step, &body, &e), e);
+    p.body = buf_bytes(&body);
+    p.write = (struct region_write){ &p.command, &p.body,           1,
+                                     UINT64_MAX, .when_full = true, .done = put_done };
+    region_propose(f.m->regions, &p.write);
+    end(&f);
+    CHECK(p.done && p.write.rc == ERR_OK && p.write.hlc <= f.puts[0].write.hlc);
+    buf_free(&ops);
+    buf_free(&body);
+}
+
+TEST(parked_writes_follow_a_split)
+{
+    struct flood f;
+    begin(&f, /* is_shared */ true);
+    split_at(f.c, 1, "k5", 20);
+    wait_for(f.c, &f.puts[BLOBS - 1]);
+    CHECK_EQ(f.puts[BLOBS - 1].write.rc, ERR_OK);
+    CHECK(info_of(f.m, 20).last > BLOBS / 2);
+    end(&f);
+}
+
+TEST(parked_writes_of_a_deposed_leader_are_not_in_doubt)
+{
+    struct flood f;
+    begin(&f, /* is_shared */ true);
+    f.m->isolated = true;
+    end(&f);
+    CHECK_EQ(count_results(&f, ERR_NOT_LEADER), BLOBS - 1);
+}
+
+TEST(writes_that_would_be_late_are_refused_on_arrival)
+{
+    enum { FIRST = 40, BURST = 200 };
+    static struct put puts[BURST];
+    struct cluster *c = cluster_new(1);
+    struct machine *m = leader(c);
+    put_many(m, 1);
+    sim_world_set_lane_time(m->world, ENV_LANE_LOG, 200 * MS, 200 * MS);
+    for (unsigned i = 0; i < FIRST; i++)
+        put_start(m, &puts[i], "k", "v", SECOND);
+    wait_for(c, &puts[FIRST - 1]);
+    for (unsigned i = 0; i < BURST; i++)
+        put_start(m, &puts[i], "k", "v", i < BURST - 1 ? SECOND : 10 * SECOND);
+    CHECK(puts[BURST - 2].done && puts[BURST - 2].write.rc == ERR_SERVER_IS_BUSY);
+    wait_for(c, &puts[BURST - 1]);
+    CHECK(puts[FIRST].write.rc == ERR_OK && puts[BURST - 1].write.rc == ERR_OK);
+    cluster_free(c);
+}
+
+TEST_MAIN()
