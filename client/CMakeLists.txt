@@ -2,7 +2,7 @@
 include(GNUInstallDirs)
 include(CMakePackageConfigHelpers)
 
-set(sources watch.c marks.c handle.c loop.c servers.c one_cluster.c route.c retry.c regions.c find_region.c batch_split.c conn.c op.c error.c message.c exactly_once.c kv.c scan.c range.c batch.c admin.c assertion.c call.c
+set(sources watch.c marks.c handle.c loop.c servers.c one_cluster.c route.c retry.c window.c regions.c find_region.c batch_split.c conn.c op.c error.c message.c exactly_once.c kv.c scan.c range.c batch.c admin.c assertion.c call.c
     queue.c tls.c revoked.c)
 # Transactions, leases and calls of procedures.
 list(APPEND sources txn.c txn_read.c txn_commit.c lease.c keeper.c procedure.c tokens.c)
@@ -12,7 +12,7 @@ set_source_files_properties(handle.c PROPERTIES COMPILE_DEFINITIONS FLOTILLA_VER
 add_layer(client USES base fields net TEST_USES proto decode tls TEST_LINKS PkgConfig::openssl
   FACE console.h call.h host.h client_int.h fiber.h # the last three for sim/cluster
   SOURCES ${sources}
-  TESTS marks_test.c snapshot_test.c watch_test.c error_test.c batch_test.c servers_test.c one_cluster_test.c regions_test.c client_test.c servers_failover_test.c exactly_once_test.c procedure_test.c kv_stamp_test.c route_test.c queue_test.c task_test.c message_test.c message_seeded_test.c wire_seeded_test.c nomem_test.c tls_test.c)
+  TESTS marks_test.c snapshot_test.c watch_test.c error_test.c batch_test.c servers_test.c one_cluster_test.c regions_test.c client_test.c servers_failover_test.c exactly_once_test.c procedure_test.c kv_stamp_test.c route_test.c queue_test.c window_test.c task_test.c message_test.c message_seeded_test.c wire_seeded_test.c nomem_test.c tls_test.c)
 if(PROJECT_IS_TOP_LEVEL)
   target_link_options(client_nomem_test PRIVATE -Wl,--wrap=malloc,--wrap=calloc,--wrap=realloc)
   get_target_property(limits layer_storage FACES) # a batch must fit the server

@@ -13,7 +13,7 @@
  *   exactly_once.c   exactly-once writes                 batch_split.c  batches over several regions
  *   tls.c revoked.c  encryption, revocation lists        queue.c        completion queues, instead of callbacks
  *   one_cluster.c    endpoints of two clusters           procedure.c    calls: their homes and waits
- *   task.c fiber.c   blocking calls as tasks
+ *   task.c fiber.c   blocking calls as tasks             window.c       congestion control
  *   kv.c scan.c batch.c assertion.c admin.c              the functions of client.h, by subject
  *
  * No function of the library aborts the process or has global state: the process belongs to the embedding program. */
@@ -21,6 +21,7 @@
 
 #include <netdb.h>
 
+#include "base/fair.h"
 #include "base/list.h"
 #include "base/pb.h"
 #include "base/prng.h"
@@ -112,6 +113,8 @@ struct client_op {
     struct client_conn *conn;          /* the server that was chosen last */
     struct client_conn *preferred;     /* gets the first attempt if it is ready; NULL: none */
     uint64_t id, deadline, not_before; /* not_before: in `delayed`, when its pause ends */
+    uint64_t began, sent; /* times of its submission (0: by the library), and of its last attempt */
+    uint32_t ticket, ahead; /* its number in the queue of `conn`; requests in flight before it */
     /* attempts: retries after a pause or a lost connection; redirects: immediate retries after a refusal */
     unsigned flags, attempts, redirects;
     uint16_t method;
@@ -191,6 +194,15 @@ struct client_name {
     char name[65];    /* "": the name may belong to another id by now */
 };
 
+/* The state of window.c. */
+struct client_window {
+    uint64_t places,
+        until;        /* a further limit of unanswered requests, and its end; 0: there is none */
+    uint32_t tickets; /* requests that were queued so far */
+    bool was_full;    /* some stayed in the queue when the last ones were sent */
+    struct fair_backlog backlog;
+};
+
 /* A server, and the connection to it if there is one. */
 struct client_conn {
     struct flotilla *f;
@@ -232,6 +244,7 @@ struct client_conn {
     struct list *unsent;   /* first request of `in_flight` with unsent bytes; &in_flight: none */
     size_t unsent_at;      /* bytes of that request that were sent */
     size_t wire_count;
+    struct client_window window;
     /* received bytes; those before in_at are processed */
     struct buf in;
     size_t in_at;
@@ -441,6 +454,13 @@ bool client_op_may_be_stale(const struct client_op *op);
 /* Handles a response with an error. If nothing was done and a retry may succeed, sends the operation to another server,
  * or again after a pause. False: the operation is not sent again, and the error is its result. */
 bool client_retry(struct flotilla *f, struct client_op *op, const struct client_reply *reply);
+
+/* ---- window.c ---- */
+
+/* Called for each response, with its code. */
+void client_window_adjust(struct client_conn *c, const struct client_op *op, int code);
+/* Called for each request that leaves the queue. True: it would be too late, and has ended with SERVER_IS_BUSY. */
+bool client_window_refuses(struct client_conn *c, struct client_op *op, uint64_t now);
 
 /* ---- exactly_once.c ---- */
 

@@ -519,7 +519,7 @@ static void finish_connect(struct client_conn *c, uint64_t now)
 bool client_conn_can_send(const struct client_conn *c)
 {
     return c->state == CLIENT_READY && c->wire_count < c->inflight_max && !list_empty(&c->queue) &&
-           c->f->compare_until == 0;
+           c->f->compare_until == 0 && (c->window.until == 0 || c->wire_count < c->window.places);
 }
 
 /* Appends the trace id to a request, if the server accepts trace ids and the frame has room for it. */
@@ -539,7 +539,7 @@ static void move_queue_to_wire(struct client_conn *c, uint64_t now)
         c->silent_since = now;
     while (client_conn_can_send(c)) {
         struct client_op *op = container_of(list_pop_front(&c->queue), struct client_op, link);
-        if (client_once_block(c->f, op))
+        if (client_window_refuses(c, op, now) || client_once_block(c->f, op))
             continue;
         client_once_assign_seq(c->f, op);
         if (op->method == NET_CALL)
@@ -554,6 +554,8 @@ static void move_queue_to_wire(struct client_conn *c, uint64_t now)
         }
         uint64_t left_ms = op->deadline > now ? (op->deadline - now + ms - 1) / ms : 1;
         encode_header(op, NET_FRAME_REQUEST, left_ms > UINT32_MAX ? UINT32_MAX : (uint32_t)left_ms);
+        op->sent = now;
+        op->ahead = (uint32_t)c->wire_count;
         put_on_wire(c, op, &c->in_flight);
     }
 }
@@ -827,6 +829,8 @@ uint64_t client_conn_due(const struct client_conn *c)
         due = c->attempt_until;
     if (c->probe_until != 0 && c->probe_until < due)
         due = c->probe_until;
+    if (c->window.until != 0 && c->window.until < due && !list_empty(&c->queue))
+        due = c->window.until;
     return client_conn_can_send(c) ? 0 : due;
 }
 
@@ -865,8 +869,11 @@ void client_conn_receive(struct client_conn *c, bool readable, uint64_t now)
 
 void client_conn_send(struct client_conn *c, uint64_t now)
 {
+    if (now >= c->window.until)
+        c->window.until = 0;
     if (client_conn_can_send(c))
         move_queue_to_wire(c, now);
+    c->window.was_full = c->state == CLIENT_READY && !list_empty(&c->queue);
     if (c->state == CLIENT_HELLO || c->state == CLIENT_READY)
         send_wire(c, now);
 }

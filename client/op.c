@@ -133,7 +133,8 @@ int client_op_submit(struct flotilla *f, struct client_op *op, uint32_t timeout_
     }
     f->pending++;
     f->pending_bytes += op->size;
-    client_op_start(f, op, client_now(f) + (timeout_ms != 0 ? timeout_ms : f->timeout_ms) * ms);
+    op->began = client_now(f);
+    client_op_start(f, op, op->began + (timeout_ms != 0 ? timeout_ms : f->timeout_ms) * ms);
     return FLOTILLA_OK;
 }
 
@@ -289,6 +290,7 @@ void client_op_handle_response(struct flotilla *f, struct client_op *op,
         reply.code = unclear_code;
     if (f->host != NULL)
         f->host->attempted(f->host, op, &reply);
+    client_window_adjust(op->conn, op, reply.code);
     client_once_note_stamp(f, op, &reply);
     if (reply.code != FLOTILLA_OK) {
         snprintf(text, sizeof text, "%.*s",

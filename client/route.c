@@ -170,6 +170,7 @@ void client_route_to(struct flotilla *f, struct client_op *op, const struct clie
     put_context(f, op, r != NULL ? r->epoch : (struct client_epoch){ 0 });
     if (op->keys == CLIENT_KEYS_RANGE)
         put_range_end(op, r);
+    op->ticket = ++op->conn->window.tickets;
     list_push_back(&op->conn->queue, &op->link);
 }
 
