@@ -18,7 +18,11 @@ static void peer_done(struct net_peer_call *peer, err_t rc, struct bytes respons
 {
     struct leader_call *call = container_of(peer, struct leader_call, peer);
     if (rc != ERR_OK) {
-        end_without_response(call, rc, "the leader of the region did not answer");
+        end_without_response(
+            call, rc,
+            rc == ERR_SERVER_IS_BUSY
+                ? "too many requests of the namespace wait for the leader of the region: send fewer at a time"
+                : "the leader of the region did not answer");
         return;
     }
     struct net_status status = net_status_of(response);

@@ -63,8 +63,14 @@ static bool repeat(struct node_send *s, const struct net_status *status, bool is
     s->hops = (named != 0 || is_corrected) && s->hops < HOPS_MAX ? s->hops + 1 : 0;
     if (s->is_abandoned || (s->ops->may_repeat != NULL && !s->ops->may_repeat(s, status)))
         return false;
-    const struct leader_repeat r = { s->until, s->request.deadline, s->pauses / 2,
-                                     status->backoff_ms, .knows_where = s->hops > 0 };
+    bool is_busy = status->code == ERR_SERVER_IS_BUSY;
+    const struct leader_repeat r = { s->until,
+                                     s->request.deadline,
+                                     s->pauses / 2,
+                                     status->backoff_ms,
+                                     is_busy,
+                                     .knows_where = s->hops > 0,
+                                     .random = is_busy ? env_random_u64(s->node->env) : 0 };
     if (!leader_call_plan(&r, env_now(s->node->env), &pause_ns))
         return false;
     s->pauses += pause_ns > 0;

@@ -563,7 +563,13 @@ static void data_answered(void *user, struct bytes response)
     struct http_steps *steps = &call->steps;
     struct http_moment now = moment_of(call);
     struct buf refusal = { 0 };
-    const struct leader_repeat repeat = { call->retries_until, call->retries_until, call->retries,
+    const struct net_status status = net_status_of(response);
+    bool is_busy = status.code == ERR_SERVER_IS_BUSY;
+    const struct leader_repeat repeat = { call->retries_until,
+                                          call->retries_until,
+                                          call->retries,
+                                          is_busy ? status.backoff_ms : 0,
+                                          is_busy,
                                           .random = env_random_u64(env) };
     uint64_t pause;
     now.may_retry = leader_call_plan(&repeat, env_now(env), &pause) &&

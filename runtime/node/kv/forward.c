@@ -11,6 +11,7 @@
 #include "proto/txnpb.h"
 
 enum { TRIES_MAX = 3 }; /* how many times a gateway sends a request, each time to another leader */
+enum { BUSY_BACKOFF_MS = 20 };
 #define REPLICA_NS (2 * SECOND) /* for a stale read, before the leader is asked */
 
 struct node_forwards {
@@ -101,6 +102,14 @@ static void call_done(struct leader_call *call, const struct net_status *status,
         node_call_fail(&f->call, rc,
                        "the request is larger than the region's leader accepts (limits.frame_max)",
                        /* backoff_ms */ 0);
+        forwarded_free(f);
+        return;
+    }
+    if (!call->has_response && rc == ERR_SERVER_IS_BUSY && f->owner->config.gateway) {
+        node_call_fail(
+            &f->call, rc,
+            "too many requests of this namespace wait for the region's leader: nothing was done; send fewer at a time",
+            BUSY_BACKOFF_MS);
         forwarded_free(f);
         return;
     }

@@ -13,6 +13,8 @@
 
 static void commit_free(struct txn_commit *c)
 {
+    if (c->is_admitted)
+        pool_add(&c->txn->admitted, c->request.message->namespace_id, -1);
     txn_turn_free(c->turn);
     buf_free(&c->encoded);
     arena_free(&c->arena);
@@ -57,6 +59,8 @@ void txn_commit_answer(struct txn_commit *c, const struct txn_result *result)
         commit_free(c);
         return;
     }
+    if (c->is_admitted && c->pause.count == 0) /* a wait for a lock is no sign of overload */
+        forecast_note(&c->txn->forecast, c->ahead, c->call.began, env_now(c->txn->node->env));
     if (rc == ERR_CONFLICT && number >= txn_lease_index(c->request.message))
         rc = ERR_LEASE_EXPIRED;
     PbTxnResponse *m = PB(TxnResponse, .status = PB_STATUS(rc, BYTES(text_of(rc))), .hlc = hlc);
@@ -87,7 +91,8 @@ static void refuse(struct txn_commit *c, err_t rc, const char *why, struct regio
     struct command asked = { .region_id = q->context->region_id,
                              .namespace_id = q->namespace_id,
                              .key = c->request.primary };
-    c->txn->refuse(c->txn->kv, &c->call, rc, why, txn_backoff_ms(rc), &hint, &asked, 1);
+    uint32_t backoff_ms = rc == ERR_SERVER_IS_BUSY ? c->write.backoff_ms : 0;
+    c->txn->refuse(c->txn->kv, &c->call, rc, why, backoff_ms, &hint, &asked, 1);
     commit_free(c);
 }
 
@@ -231,6 +236,19 @@ static void attempt_in_turn(struct txn_commit *c)
         give_up(c, &e);
 }
 
+/* A refusal of one of its steps would waste the others, so a transaction that would be late does not begin. */
+static bool admit(struct txn_commit *c)
+{
+    struct node_txn *t = c->txn;
+    uint32_t ns = c->request.message->namespace_id;
+    c->ahead = pool_held(&t->admitted, ns);
+    c->is_admitted =
+        !forecast_is_late(&t->forecast, c->ahead, c->call.request->deadline, env_now(t->node->env));
+    pool_add(&t->admitted, ns, c->is_admitted);
+    tally_add(region_tally(t->node->regions), ns, TALLY_REFUSALS, !c->is_admitted);
+    return c->is_admitted;
+}
+
 static void try_once(struct txn_pause *pause)
 {
     struct txn_commit *c = container_of(pause, struct txn_commit, pause);
@@ -253,8 +271,12 @@ static void try_once(struct txn_pause *pause)
     else if (region_hlc_check(regions, context->hlc > context->seq ? context->hlc : context->seq,
                               &e) != ERR_OK)
         txn_commit_fail(c, e.code, e.msg);
-    else
+    else if (c->is_admitted || admit(c))
         attempt_in_turn(c);
+    else
+        txn_commit_fail(
+            c, ERR_SERVER_IS_BUSY,
+            "the namespace gets more transactions than its stores commit in time: nothing was done; send fewer at a time");
 }
 
 static void extend_ttls(struct txn_commit *c)

@@ -51,7 +51,8 @@ struct txn_commit {
     uint64_t blocked_by; /* the region that has last made an attempt fail; 0: none */
 
     struct txn_pause pause; /* this field and the following ones are private to commit.c */
-    bool checks_stuck_key;
+    bool checks_stuck_key, is_admitted;
+    uint64_t ahead; /* admitted transactions of its namespace when it joined them */
     struct command command;
     struct buf encoded;
     struct bytes body;

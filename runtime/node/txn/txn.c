@@ -225,6 +225,7 @@ void node_txn_free(struct node_txn *t)
     map_for_each(entry, &t->onsets)
         free(entry->value);
     map_free(&t->onsets);
+    pool_free(&t->admitted);
     free(t);
 }
 

@@ -1,7 +1,9 @@
 /* Shared by the files that serve requests of txn namespaces. */
 #pragma once
 
+#include "base/forecast.h"
 #include "base/map.h"
+#include "base/pool.h"
 #include "node_int.h"
 #include "region/changes.h"
 #include "txn.h"
@@ -28,6 +30,8 @@ struct node_txn {
     bool (*run_timer)(void *procedures, uint32_t ns, struct bytes key);
     void *procedures;
     struct list reservations; /* of reserve.c */
+    struct pool admitted;     /* of commit.c: transactions that make attempts, by namespace */
+    struct forecast forecast;
     bool stopped;
     struct node_txn_stats stats;
 };
