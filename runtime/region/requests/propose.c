@@ -476,7 +476,8 @@ void region_propose_deposed(struct region *r)
             w->deadline = w->deadline < until ? w->deadline : until;
         }
     }
-    unpark(r, /* window */ UINT64_MAX);
+    if (!region_awaits_leader(r))
+        unpark(r, /* window */ UINT64_MAX);
     while (!list_empty(&r->writes.queue) && !region_awaits_leader(r)) {
         struct region_write *w =
             container_of(list_pop_front(&r->writes.queue), struct region_write, node);
@@ -514,7 +515,7 @@ void region_propose_expire(struct region *r, uint64_t now)
     if (!list_empty(&r->writes.queue) && region_flow_entry_bytes(r) == 0)
         refuse_late_writes(r, &r->writes.queue, now);
     refuse_late_writes(r, &r->writes.parked, now);
-    if (r->role != RAFT_LEADER && !list_empty(&r->writes.queue))
+    if (r->role != RAFT_LEADER && !(list_empty(&r->writes.queue) && list_empty(&r->writes.parked)))
         region_propose_deposed(r);
     list_for_each_safe(node, &r->writes.proposals) {
         struct region_proposal *p = container_of(node, struct region_proposal, node);
