@@ -45,7 +45,8 @@ void procedure_rows_open(struct procedure_rows *rows, struct node_txn *t, uint32
     rows->now = now;
     rows->applied = region->applied_hlc;
     rows->is_disk_full = region_stats(t->node->regions)->disk_full;
-    rows->has_many_leases = t->agenda->leases.count >= t->limits->store_leases;
+    rows->has_many_leases =
+        !pool_has_room(&t->agenda->lease_counts, ns, 1, t->limits->store_leases);
     rows->range = procedure_range_of(region, ns, &rows->memory);
     list_init(&rows->reservations);
     txn_release_expired(t);

@@ -20,6 +20,7 @@ void agenda_free(struct agenda *a)
     map_for_each(lease, &a->leases)
         free(lease->value);
     map_free(&a->leases);
+    pool_free(&a->lease_counts);
 }
 
 void agenda_part_init(struct agenda_part *p, struct agenda *a, struct spans *spans)
@@ -79,6 +80,7 @@ static struct agenda_lease *lease_of(struct agenda *a, uint32_t ns, struct txn_l
     list_init(&lease->link);
     list_push_back(&a->queue, &lease->link);
     must(map_put(&a->leases, lease->name, lease, NULL));
+    pool_add(&a->lease_counts, ns, 1);
     a->leased_bytes += sizeof *lease + name.len;
     return lease;
 }
@@ -86,6 +88,7 @@ static struct agenda_lease *lease_of(struct agenda *a, uint32_t ns, struct txn_l
 static void lease_free(struct agenda_lease *lease)
 {
     lease->agenda->leased_bytes -= sizeof *lease + lease->name.len;
+    pool_add(&lease->agenda->lease_counts, lease->ns, -1);
     map_remove(&lease->agenda->leases, lease->name);
     free(lease);
 }

@@ -15,6 +15,7 @@
 #include "base/heap.h"
 #include "base/list.h"
 #include "base/map.h"
+#include "base/pool.h"
 #include "spans.h"
 #include "txn/change.h"
 
@@ -25,7 +26,8 @@ struct agenda {
     uint32_t lead_ms; /* a scan looks for a key so long before it is due */
     size_t timed_bytes, leased_bytes;
     struct map leases;
-    struct list queue; /* leases that are not being read; the first is read next */
+    struct pool lease_counts; /* by namespace */
+    struct list queue;        /* leases that are not being read; the first is read next */
 };
 
 struct agenda_part {

@@ -34,9 +34,11 @@ static void begin(struct fixture *f, size_t bytes_max)
 
 static void end(struct fixture *f)
 {
+    CHECK_EQ(pool_held(&f->agenda.lease_counts, 0), f->agenda.leases.count);
     agenda_part_free(&f->part);
     CHECK(agenda_lease_to_read(&f->agenda, UINT64_MAX) == NULL);
     CHECK(f->agenda.timed_bytes == 0 && f->agenda.leased_bytes == 0);
+    CHECK_EQ(f->agenda.lease_counts.used, 0);
     spans_free(&f->spans);
     agenda_free(&f->agenda);
 }

@@ -77,7 +77,8 @@ err_t txn_check_leases(const struct node_txn *t, const struct command *command, 
 {
     struct txn_step step;
     struct txn_op op;
-    if (t->agenda->leases.count < t->limits->store_leases ||
+    if (pool_has_room(&t->agenda->lease_counts, command->namespace_id, 1,
+                      t->limits->store_leases) ||
         !txn_step_decode(command->value, &step))
         return ERR_OK;
     while (txn_take_op(&step.ops, &op))

@@ -1,21 +1,35 @@
 #include "ring.h"
 
 #include "base/array.h"
+#include "base/container.h"
+#include "base/hlc.h"
 #include "base/must.h"
 #include "base/pb.h"
 #include "base/txn_wire.h"
 #include "fields/txnpb.h"
 
 enum { OVERHEAD_BYTES = 32 }; /* of the allocator, and for a record's place in the ring */
+enum { OLD_MS = 60000 };
 
 struct watch_record {
-    uint64_t stamp;
+    uint64_t position, stamp;
     uint64_t highest; /* of the stamps up to this record, for a binary search */
     struct bytes key; /* in `event` */
     uint32_t ns;
     uint32_t len, short_len; /* of `event`, with and without the previous value at its end */
     bool previous_lost;
     uint8_t event[];
+};
+
+/* The changes of one namespace. */
+struct queue {
+    struct watch_record **records; /* indexes are taken modulo `cap`, a power of two */
+    uint64_t first, next;
+    size_t cap, bytes;
+    uint64_t last_position;
+    uint64_t forgotten; /* the highest stamp that it has dropped */
+    struct heap_node largest, oldest;
+    struct list changed;
 };
 
 /* ---- Encoding ---- */
@@ -85,9 +99,9 @@ static struct watch_record *record_new(const struct txn_change *c)
 
 /* ---- The ring ---- */
 
-static struct watch_record *record_at(const struct watch_ring *ring, uint64_t position)
+static struct watch_record *record_at(const struct queue *queue, uint64_t index)
 {
-    return ring->records[position & (ring->cap - 1)];
+    return queue->records[index & (queue->cap - 1)];
 }
 
 static size_t cost(const struct watch_record *r)
@@ -95,38 +109,84 @@ static size_t cost(const struct watch_record *r)
     return sizeof *r + r->len + OVERHEAD_BYTES;
 }
 
-static void grow(struct watch_ring *ring)
+static void resize(struct queue *queue, size_t cap)
 {
-    size_t cap = ring->cap > 0 ? 2 * ring->cap : 4;
     struct watch_record **records = must_calloc(cap, sizeof(void *));
-    for (uint64_t i = ring->first; i < ring->next; i++)
-        records[i & (cap - 1)] = record_at(ring, i);
-    free(ring->records);
-    ring->records = records;
-    ring->cap = cap;
+    for (uint64_t i = queue->first; i < queue->next; i++)
+        records[i & (cap - 1)] = record_at(queue, i);
+    free(queue->records);
+    queue->records = records;
+    queue->cap = cap;
+}
+
+static void reorder(struct watch_ring *ring, struct queue *queue)
+{
+    heap_remove(&ring->largest, &queue->largest);
+    heap_remove(&ring->oldest, &queue->oldest);
+    if (queue->bytes == 0)
+        return;
+    queue->largest.due = UINT64_MAX - queue->bytes;
+    queue->oldest.due = hlc_physical(record_at(queue, queue->first)->highest);
+    must(heap_push(&ring->largest, &queue->largest));
+    must(heap_push(&ring->oldest, &queue->oldest));
+}
+
+static void drop_one(struct watch_ring *ring)
+{
+    struct queue *queue = container_of(ring->oldest.nodes[0], struct queue, oldest);
+    if (queue->oldest.due + OLD_MS > hlc_physical(ring->highest))
+        queue = container_of(ring->largest.nodes[0], struct queue, largest);
+    struct watch_record *oldest = record_at(queue, queue->first++);
+    queue->forgotten = oldest->stamp > queue->forgotten ? oldest->stamp : queue->forgotten;
+    queue->bytes -= cost(oldest);
+    ring->bytes -= cost(oldest);
+    ring->dropped(ring, oldest->ns, oldest->key, oldest->stamp);
+    free(oldest);
+    if (queue->next - queue->first < queue->cap / 4)
+        resize(queue, queue->cap / 2);
+    reorder(ring, queue);
+}
+
+void watch_ring_init(struct watch_ring *ring)
+{
+    list_init(&ring->changed);
 }
 
 void watch_ring_add(struct watch_ring *ring, const struct txn_change *change)
 {
+    struct queue *queue = map_get_u64(&ring->queues, change->ns);
+    if (queue == NULL) {
+        queue = must_calloc(1, sizeof *queue);
+        list_init(&queue->changed);
+        must(map_put_u64(&ring->queues, change->ns, queue, NULL));
+    }
     struct watch_record *r = record_new(change);
     r->highest = ring->highest = r->stamp > ring->highest ? r->stamp : ring->highest;
-    if (ring->next - ring->first == ring->cap)
-        grow(ring);
-    ring->records[ring->next++ & (ring->cap - 1)] = r;
+    r->position = queue->last_position = ring->next++;
+    if (queue->next - queue->first == queue->cap)
+        resize(queue, queue->cap > 0 ? 2 * queue->cap : 4);
+    queue->records[queue->next++ & (queue->cap - 1)] = r;
+    queue->bytes += cost(r);
     ring->bytes += cost(r);
-    while (ring->bytes > ring->bytes_max) {
-        struct watch_record *oldest = record_at(ring, ring->first++);
-        ring->bytes -= cost(oldest);
-        ring->dropped(ring, oldest->ns, oldest->key, oldest->stamp);
-        free(oldest);
-    }
+    list_remove(&queue->changed);
+    list_push_front(&ring->changed, &queue->changed);
+    reorder(ring, queue);
+    while (ring->bytes > ring->bytes_max)
+        drop_one(ring);
 }
 
 void watch_ring_free(struct watch_ring *ring)
 {
-    while (ring->first < ring->next)
-        free(record_at(ring, ring->first++));
-    free(ring->records);
+    heap_free(&ring->largest);
+    heap_free(&ring->oldest);
+    map_for_each(entry, &ring->queues) {
+        struct queue *queue = entry->value;
+        while (queue->first < queue->next)
+            free(record_at(queue, queue->first++));
+        free(queue->records);
+        free(queue);
+    }
+    map_free(&ring->queues);
 }
 
 /* ---- Reading ---- */
@@ -142,28 +202,30 @@ static bool is_in(const struct watch_record *r, const struct watch_range *range)
            (range->end.len == 0 || bytes_compare(r->key, range->end) < 0);
 }
 
-/* Returns the first position that the query has to look at. */
-static uint64_t seek(const struct watch_ring *ring, const struct watch_query *q)
+/* Returns the first index whose position is at least `from`, and whose stamp may be above `mark`. */
+static uint64_t seek(const struct queue *queue, uint64_t from, uint64_t mark)
 {
-    uint64_t low = q->from > ring->first ? q->from : ring->first, high = ring->next;
-    while (low < high) {
-        uint64_t middle = low + (high - low) / 2;
-        if (record_at(ring, middle)->highest > q->mark)
-            high = middle;
-        else
-            low = middle + 1;
-    }
-    return low;
+    uint64_t most = from <= queue->last_position ? queue->last_position + 1 - from : 0;
+    uint64_t low = most < queue->next - queue->first ? queue->next - most : queue->first;
+    return low + array_search(i, queue->next - low,
+                              record_at(queue, low + i)->position < from ||
+                                  record_at(queue, low + i)->highest <= mark);
 }
 
 uint64_t watch_ring_read(const struct watch_ring *ring, const struct watch_query *q,
                          struct buf *events)
 {
     uint64_t newest = q->mark; /* stamp in the page */
+    const struct queue *queue = map_get_u64(&ring->queues, q->range.ns);
     if (q->mark >= q->applied)
         return q->mark;
-    for (uint64_t i = seek(ring, q); i < ring->next; i++) {
-        const struct watch_record *r = record_at(ring, i);
+    if (queue == NULL)
+        return q->applied;
+    /* A dropped change of the range has raised both. */
+    if (q->mark < q->forgotten && q->mark < queue->forgotten)
+        return 0;
+    for (uint64_t i = seek(queue, q->from, q->mark); i < queue->next; i++) {
+        const struct watch_record *r = record_at(queue, i);
         if (r->stamp <= q->mark || !is_in(r, &q->range))
             continue;
         if (r->stamp > newest && events->len >= q->page_bytes) {
@@ -190,10 +252,17 @@ static int by_key(const void *a, const void *b)
 
 struct watch_recent watch_ring_recent(const struct watch_ring *ring, uint64_t from)
 {
-    from = from > ring->first ? from : ring->first;
-    struct watch_recent recent = { .records = must_calloc(ring->next - from, sizeof(void *)) };
-    while (from < ring->next)
-        recent.records[recent.count++] = record_at(ring, from++);
+    struct watch_recent recent = { .records = must_calloc(1, sizeof(void *)) };
+    size_t cap = 1;
+    list_for_each(node, &ring->changed) {
+        const struct queue *queue = container_of(node, struct queue, changed);
+        if (queue->last_position < from)
+            break;
+        for (uint64_t i = seek(queue, from, /* mark */ 0); i < queue->next; i++) {
+            must_grow(recent.records, cap, recent.count + 1);
+            recent.records[recent.count++] = record_at(queue, i);
+        }
+    }
     qsort(recent.records, recent.count, sizeof(void *), by_key);
     return recent;
 }

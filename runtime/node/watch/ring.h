@@ -1,23 +1,32 @@
 /* The latest changes of all replicas of a store, in the order in which they were applied.
  *
- *   first                                          next
- *     | change | change | change | ... | change |          positions only grow
+ *   namespace 2   | 0 | 1 |   | 3 | 4 |   | 6 |   next      positions only grow
+ *   namespace 7           | 2 |       | 5 |
  *
  * Each change is kept as an encoded WatchEvent, so all watchers share that work. Stamps grow for each key,
- * but not along the ring. */
+ * but not along the ring.
+ *
+ * A full ring drops the oldest change of the namespace that holds most. But changes that are older than a minute go
+ * first, so that idle namespaces leave all room to a busy one. */
 #pragma once
 
+#include "base/heap.h"
+#include "base/list.h"
+#include "base/map.h"
 #include "txn/change.h"
 
 struct watch_ring {
-    /* Positions are taken modulo `cap`, a power of two. */
-    struct watch_record **records;
-    uint64_t first, next;
-    size_t cap, bytes, bytes_max;
+    struct map queues;           /* one for each namespace that has had a change */
+    struct heap largest, oldest; /* those that are not empty */
+    struct list changed;         /* all, by their last change, the latest first */
+    uint64_t next;
+    size_t bytes, bytes_max;
     uint64_t highest; /* of all stamps so far */
     /* Called for each change that leaves the ring. */
     void (*dropped)(struct watch_ring *ring, uint32_t ns, struct bytes key, uint64_t stamp);
 };
+/* Call it with `bytes_max` and `dropped` set, and the other fields 0. */
+void watch_ring_init(struct watch_ring *ring);
 void watch_ring_add(struct watch_ring *ring, const struct txn_change *change);
 void watch_ring_free(struct watch_ring *ring);
 
@@ -29,14 +38,14 @@ struct watch_range {
 struct watch_query {
     struct watch_range range; /* within one region */
     uint64_t mark;
-    uint64_t applied, merged; /* as in struct region_changes */
-    uint64_t from;            /* no wanted change is before this position */
+    uint64_t applied, forgotten, merged; /* as in struct region_changes */
+    uint64_t from;                       /* no wanted change is before this position */
     bool want_previous;
     size_t page_bytes; /* the page ends with the stamp at which it has this size */
     size_t bytes_max;
 };
 /* Appends the changes after the mark to `events`, an empty buffer, as fields of a WatchResponse. Returns the new mark.
- * 0, with no events: the page would exceed `bytes_max`, or a wanted previous value is not known. */
+ * 0, with no events: the page would exceed `bytes_max`, or a wanted change or previous value is not known. */
 uint64_t watch_ring_read(const struct watch_ring *ring, const struct watch_query *q,
                          struct buf *events);
 /* Appends a change in the same form. */

@@ -1,6 +1,7 @@
 #include "watch_int.h"
 
 #include "answer.h"
+#include "base/tally.h"
 #include "config/budget.h"
 
 /* ---- Responses ---- */
@@ -8,6 +9,8 @@
 static void poll_free(struct watch_poll *p)
 {
     p->owner->polls--;
+    if (p->pool != NULL)
+        pool_add(p->pool, p->range.ns, -1);
     list_remove(&p->link);
     buf_free(&p->events);
     arena_free(&p->arena);
@@ -99,13 +102,29 @@ static err_t read_request(struct watch_poll *p, struct err *e)
     return node_txn_check_namespace(p->owner->txn, q->namespace_id, &p->retention_s, e);
 }
 
+static err_t admit(struct watch_poll *p, struct err *e)
+{
+    struct node_watches *w = p->owner;
+    struct pool *pool = p->request->whole_range ? &w->whole : &w->of_regions;
+    uint32_t polls_max = w->node->config.watch.polls_max;
+    if (!pool_has_room(pool, p->range.ns, 1, polls_max)) {
+        tally_add(region_tally(w->node->regions), p->range.ns, TALLY_REFUSALS, 1);
+        return err_set(e, ERR_RESOURCE_EXHAUSTED,
+                       "too many watches on this node (watch.polls_max is %u): watch one prefix "
+                       "instead of many keys, or raise the option",
+                       polls_max);
+    }
+    p->pool = pool;
+    pool_add(pool, p->range.ns, 1);
+    return ERR_OK;
+}
+
 static void handle_watch(void *self, const struct node_call *call)
 {
     enum { REQUEST_BYTES_MAX = 3 * KEYS_LEN_MAX }; /* a waiting poll keeps its request */
     struct node_watches *w = self;
     struct watch_poll *p = must_malloc(sizeof *p);
     struct err e = { 0 };
-    uint32_t polls_max = w->node->config.watch.polls_max;
     err_t rc;
     *p = (struct watch_poll){ .owner = w, .call = *call };
     list_init(&p->link);
@@ -115,13 +134,8 @@ static void handle_watch(void *self, const struct node_call *call)
         rc = err_set(&e, ERR_TOO_LARGE, "a watch request has at most %d bytes", REQUEST_BYTES_MAX);
     else
         rc = read_request(p, &e);
-    /* A poll for a whole range makes polls for regions. The limit is for each kind, so that it does not count twice. */
-    if (rc == ERR_OK &&
-        (p->request->whole_range ? w->whole_count + 1 : w->polls - w->whole_count) > polls_max)
-        rc = err_set(&e, ERR_RESOURCE_EXHAUSTED,
-                     "too many watches on this node (watch.polls_max is %u): watch one prefix "
-                     "instead of many keys, or raise the option",
-                     polls_max);
+    if (rc == ERR_OK)
+        rc = admit(p, &e);
     if (rc != ERR_OK)
         watch_refuse(p, &e, NULL);
     else if (p->request->whole_range)
@@ -165,6 +179,7 @@ struct node_watches *node_watches_new(struct node *n, struct kv *kv, struct node
         .timer = { .fire = watch_wait_fired },
     };
     list_init(&w->waiting);
+    watch_ring_init(&w->ring);
     region_observe(n->regions, &w->observer);
     NODE_CALLS_ADD(&n->calls, methods, w);
     return w;
@@ -173,6 +188,11 @@ struct node_watches *node_watches_new(struct node *n, struct kv *kv, struct node
 size_t node_watches_bytes(const struct node_watches *w)
 {
     return w->ring.bytes;
+}
+
+const struct pool *node_watches_polls(const struct node_watches *w)
+{
+    return &w->of_regions;
 }
 
 void node_watches_stop(struct node_watches *w)
@@ -187,7 +207,10 @@ void node_watches_stop(struct node_watches *w)
 
 void node_watches_free(struct node_watches *w)
 {
-    if (w != NULL)
-        watch_ring_free(&w->ring);
+    if (w == NULL)
+        return;
+    watch_ring_free(&w->ring);
+    pool_free(&w->of_regions);
+    pool_free(&w->whole);
     free(w);
 }

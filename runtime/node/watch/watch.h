@@ -12,9 +12,11 @@ struct kv;
 struct node;
 struct node_txn;
 struct node_watches;
+struct pool;
 
 struct node_watches *node_watches_new(struct node *n, struct kv *kv, struct node_txn *txn);
-size_t node_watches_bytes(const struct node_watches *w); /* of the latest changes */
+size_t node_watches_bytes(const struct node_watches *w);             /* of the latest changes */
+const struct pool *node_watches_polls(const struct node_watches *w); /* by namespace */
 /* Answers the polls that wait. The others end with the requests that they have made. NULL is allowed. */
 void node_watches_stop(struct node_watches *w);
 void node_watches_free(struct node_watches *w); /* after region_store_stop(); NULL is allowed */

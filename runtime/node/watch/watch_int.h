@@ -4,6 +4,7 @@
 #include "base/duration.h"
 #include "base/must.h"
 #include "base/pb.h"
+#include "base/pool.h"
 #include "decode/message.h"
 #include "fields/txnpb.h"
 #include "node_int.h"
@@ -22,9 +23,10 @@ struct node_watches {
     const struct txn_limits *limits;
     struct region_observer observer;
     struct watch_ring ring;
-    uint32_t polls;         /* that have no response yet */
-    struct list waiting;    /* struct watch_poll */
-    uint32_t whole_count;   /* polls with `whole_range` */
+    uint32_t polls;      /* that have no response yet */
+    struct list waiting; /* struct watch_poll */
+    /* The admitted polls by namespace. One with `whole_range` makes polls for regions, so each kind has the limit. */
+    struct pool of_regions, whole;
     uint64_t examined;      /* the waiting polls need no change before this position of the ring */
     struct env_timer timer; /* for the next look at them */
     bool stopped;
@@ -34,6 +36,7 @@ struct node_watches {
 struct watch_poll {
     struct list link;
     struct node_watches *owner;
+    struct pool *pool; /* that counts it; NULL: none */
     struct node_call call;
     struct arena arena;
     uint8_t first_chunk[320]; /* enough for most requests: the arena's own take 4 KiB */

@@ -89,7 +89,6 @@ static void trim(struct whole *w)
 static struct watch_poll *end(struct whole *w)
 {
     struct watch_poll *p = w->poll;
-    p->owner->whole_count--;
     buf_free(&w->next_key);
     free(w);
     return p;
@@ -144,7 +143,7 @@ static void end_round(struct whole *w, uint32_t pause_ms)
         return;
     }
     uint64_t pause_ns = w->is_one_region ? pause_ms * MS : w->responses * PAUSE_PER_REGION_NS;
-    uint64_t fair_ns = pause_ns > 0 ? REQUEST_GAP_NS * w->responses * p->owner->whole_count : 0,
+    uint64_t fair_ns = pause_ns > 0 ? REQUEST_GAP_NS * w->responses * p->owner->whole.used : 0,
              left_ns = p->until - env_now(p->owner->node->env);
     pause_ns = pause_ns < PAUSE_NS_MAX ? pause_ns : PAUSE_NS_MAX;
     pause_ns = fair_ns > pause_ns ? fair_ns : pause_ns;
@@ -241,7 +240,6 @@ void watch_whole(struct watch_poll *p)
     struct whole *w = must_calloc(1, sizeof *w);
     w->poll = p;
     w->send = (struct node_send){ &ops, .request = *p->call.request };
-    p->owner->whole_count++;
     watch_limit_wait(p, WAIT_NS_MAX);
     begin_round(w, /* reach */ 0, /* pause_ns */ 0);
 }

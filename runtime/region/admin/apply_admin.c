@@ -355,6 +355,7 @@ static void split_applied(struct region_store *rs, struct region_admin *admin)
     right->ticks.split_off = rs->ticks > 0 ? rs->ticks : 1; /* 0 would mean: no split */
     right->ticks.last_request = left->ticks.last_request;
     right->apply.changes_since = left->apply.changes_since;
+    right->apply.forgotten_hlc = left->apply.forgotten_hlc;
     right->apply.logged_since = left->apply.logged_since;
     right->apply.merged_hlc = left->apply.merged_hlc;
     region_load_split(left, right);
@@ -375,6 +376,8 @@ static void merge_applied(struct region_store *rs, struct region_admin *admin)
         left->apply.changes_since = right->apply.changes_since;
     if (left->apply.logged_since < right->apply.logged_since)
         left->apply.logged_since = right->apply.logged_since;
+    if (left->apply.forgotten_hlc < right->apply.forgotten_hlc)
+        left->apply.forgotten_hlc = right->apply.forgotten_hlc;
     left->apply.merged_hlc = admin->hlc;
     region_ranges_remove(&rs->ranges, right->range);
     right->range = NULL;

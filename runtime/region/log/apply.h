@@ -35,7 +35,7 @@ struct region_apply_state {
     raft_index recover_to; /* entries up to here are applied before the store serves (startup.h) */
     /* number of the engine batch with the last administrative entry that has changed this region */
     uint64_t admin_batch;
-    uint64_t changes_since, merged_hlc; /* `since` and `merged` of changes.h */
+    uint64_t changes_since, forgotten_hlc, merged_hlc; /* as in struct region_changes */
     uint64_t logged_since; /* all its changes above this stamp went into the log (change_log.h) */
 };
 

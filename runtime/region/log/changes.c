@@ -36,6 +36,7 @@ err_t region_changes_at(struct region_store *rs, const struct region_context *co
     struct bytes end = buf_bytes(&r->meta.end);
     *ret = (struct region_changes){ .region = r->meta.id,
                                     .since = r->apply.changes_since,
+                                    .forgotten = r->apply.forgotten_hlc,
                                     .applied = r->applied_hlc,
                                     .merged = r->apply.merged_hlc };
     if (!r->meta.end_unbounded && end.len > 4 && load_u32_be(end.data) == ns)
@@ -46,6 +47,6 @@ err_t region_changes_at(struct region_store *rs, const struct region_context *co
 void region_changes_forget(struct region_store *rs, uint32_t ns, struct bytes key, uint64_t stamp)
 {
     struct region *r = region_at(rs, ns, key);
-    if (r != NULL && r->apply.changes_since < stamp)
-        r->apply.changes_since = stamp;
+    if (r != NULL && r->apply.forgotten_hlc < stamp)
+        r->apply.forgotten_hlc = stamp;
 }

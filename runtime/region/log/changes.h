@@ -21,6 +21,7 @@ void region_observe(struct region_store *rs, struct region_observer *o);
 struct region_changes {
     uint64_t region;
     uint64_t since, applied;
+    uint64_t forgotten; /* see region_changes_forget(); splits and merges pass it on like `since` */
     /* stamp of the last merge. Earlier changes come from several logs, so they were not reported in stamp order */
     uint64_t merged;
     /* where the region ends in the key's namespace, borrowed until the next turn; empty: not in this namespace */
@@ -30,5 +31,5 @@ struct region_changes {
 MUST_USE err_t region_changes_at(struct region_store *rs, const struct region_context *context,
                                  uint32_t ns, struct bytes key, struct region_changes *ret,
                                  struct region_hint *hint, struct err *e);
-/* Raises `since` of the key's region to `stamp`, because a change with this stamp is no longer known. */
+/* Raises `forgotten` of the key's region to `stamp`, because a change with this stamp is no longer known. */
 void region_changes_forget(struct region_store *rs, uint32_t ns, struct bytes key, uint64_t stamp);
