@@ -13,7 +13,7 @@
 
 #include "base/map.h"
 
-enum { POOL_RESERVE_DIVISOR = 8 };
+enum { POOL_RESERVE_DIVISOR = 8, POOL_ADMIN_PLACES = 8 };
 
 struct pool {
     uint64_t used;
@@ -25,6 +25,13 @@ struct pool {
 static inline bool pool_allows(uint64_t held, uint64_t used, uint64_t limit)
 {
     return used <= limit || held + POOL_RESERVE_DIVISOR * (used - limit) <= limit;
+}
+
+/* For connections: an administrator gets a few, even if others have used up the reserve. */
+static inline bool pool_allows_admin(uint64_t held, uint64_t used, uint64_t limit)
+{
+    return held < used && held <= POOL_ADMIN_PLACES &&
+           used <= limit + limit / POOL_RESERVE_DIVISOR + POOL_ADMIN_PLACES;
 }
 
 /* True if `owner` may take `amount` more. */

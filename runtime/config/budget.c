@@ -1,6 +1,8 @@
 /* Divides the memory and the file descriptors that the node may use among its parts. */
 #include "config/budget.h"
 
+#include "base/pool.h"
+
 #define MIB(n) ((uint64_t)(n) << 20)
 
 uint64_t config_watch_memory(const struct config *config)
@@ -153,5 +155,10 @@ struct config_descriptors config_divide_descriptors(const struct config *config,
     clients -= ret.redis;
     if (ret.connections > clients)
         ret.connections = (uint32_t)clients;
+    /* Users need TLS. If nothing else is left for their reserve of connections, RocksDB gets fewer. */
+    clients = (uint64_t)ret.connections + ret.redis;
+    clients += clients / POOL_RESERVE_DIVISOR;
+    if (encrypts(config) && ret.engine + clients > rest && rest >= clients + LEAST)
+        ret.engine = (uint32_t)(rest - clients);
     return ret;
 }

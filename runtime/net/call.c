@@ -487,11 +487,13 @@ uint64_t net_call_connection(const struct net_call *call)
     return call->conn->id;
 }
 
-bool net_call_log_in(struct net_call *call, const char *name, uint64_t login)
+err_t net_call_log_in(struct net_call *call, const char *name, uint64_t login)
 {
     struct net_conn *c = call->conn;
     if (c->inflight > 1 || c->session.method != 0) /* the login request itself is in flight */
-        return false;
+        return ERR_FAILED_PRECONDITION;
+    if (!net_server_take_place(c, name))
+        return ERR_RESOURCE_EXHAUSTED;
     struct env_peer *peer = &c->peer;
     (void)peer_of(c); /* fill c->peer first, or a later peer_of() would overwrite the name */
     snprintf(peer->name, sizeof peer->name, "%s", name);
@@ -503,7 +505,7 @@ bool net_call_log_in(struct net_call *call, const char *name, uint64_t login)
                                      .follows_redirects = c->caller.follows_redirects,
                                      .response_max = c->caller.response_max,
                                      .login = login };
-    return true;
+    return ERR_OK;
 }
 
 void net_call_begin_session(struct net_call *call, uint32_t idle_ms)

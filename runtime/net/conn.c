@@ -451,6 +451,7 @@ void net_conn_hello_ended(struct net_conn *c)
 /* Subtracts a closing connection from the numbers of clients, of strangers, and of connections without a hello. */
 static void uncount_client(struct net_conn *c)
 {
+    net_server_leave_place(c);
     net_server_remove_stranger(c);
     net_conn_hello_ended(c);
     c->server->clients -= c->store == 0;

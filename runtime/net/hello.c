@@ -254,9 +254,9 @@ void net_hello_handle(struct net_conn *c, const struct net_frame *f)
     char why[NET_WHY_MAX] = "";
     read_certificate(c);
     err_t rc = check_hello(c, &h, why, sizeof why);
-    uint32_t greeted = s->clients - s->before_hello_count; /* clients whose hello was accepted */
-    if (rc == ERR_OK && h.node_id == 0 && greeted >= s->limits.connections_max &&
-        !net_server_evict_idle(s)) {
+    struct env_peer peer = { 0 };
+    env_stream_peer(c->stream, &peer); /* now, because answer_hello() may close the stream */
+    if (rc == ERR_OK && h.node_id == 0 && !net_server_take_place(c, peer.name)) {
         refuse_full(c);
         return;
     }
@@ -264,8 +264,6 @@ void net_hello_handle(struct net_conn *c, const struct net_frame *f)
         rc = ERR_UNAVAILABLE;
         snprintf(why, sizeof why, "the node is stopping");
     }
-    struct env_peer peer = { 0 };
-    env_stream_peer(c->stream, &peer); /* now, because answer_hello() may close the stream */
     answer_hello(c, f->request_id, rc, why, h.node_id != 0);
     if (rc == ERR_OK) {
         net_conn_hello_ended(c);

@@ -85,7 +85,8 @@ struct net_conn {
      * - it uses TLS, but has neither shown a certificate nor logged in; it may only call handlers `for_strangers`;
      * - the callback server->has_no_rights returns true for it. */
     bool stranger;
-    bool gateway; /* the peer has a gateway's certificate: pushes are refused */
+    bool gateway;  /* the peer has a gateway's certificate: pushes are refused */
+    uint64_t user; /* for whom it counts in server->places; 0: it has no place */
     uint32_t inflight;
     struct pool by_owner;        /* the same requests by namespace, on the connection of a store */
     struct list link;            /* server->conns */
@@ -175,6 +176,7 @@ struct net_server {
                        char *why, size_t size);
     void *authorize_user;
     bool (*has_no_rights)(void *user, struct net_caller *caller);
+    bool (*is_admin)(void *user, const char *name);
     err_t (*check_store)(void *user, const struct net_store_hello *hello, struct err *e);
     void *check_store_user;
     err_t (*push)(void *user, uint64_t store, uint64_t incarnation, uint16_t method,
@@ -222,6 +224,7 @@ struct net_server {
     void (*drained)(void *user);
     void *drained_user;
     uint32_t clients;   /* open connections of clients; limited by connections_max */
+    struct pool places; /* those whose hello was accepted, by user */
     uint32_t lingering; /* connections in NET_CONN_LINGER */
     struct net_stats stats;
 };
@@ -235,9 +238,10 @@ void net_server_remove_conn(struct net_conn *c);
 /* Returns true if too many requests are running, or too many slabs are in use. This limits the memory that
  * inflight_bytes_max does not include. */
 bool net_server_is_crowded(const struct net_server *s);
-/* Makes room for a new client at connections_max: closes the client that has been idle for the longest time. Never
- * closes a connection that still waits for its hello. Returns false if no client is idle. */
-bool net_server_evict_idle(struct net_server *s);
+/* Counts the client for the user `name`. At connections_max it replaces the client that has been idle for the longest
+ * time, or uses the reserve (base/pool.h). False: there is no room, and nothing has changed. */
+bool net_server_take_place(struct net_conn *c, const char *name);
+void net_server_leave_place(struct net_conn *c);
 /* Checks again whether a client is a stranger, and updates server->strangers. If there are too many strangers, closes
  * the oldest idle one. Does nothing before the hello, and for connections of stores. */
 void net_server_update_stranger(struct net_conn *c);

@@ -79,7 +79,7 @@ struct net_request {
 struct net_limits {
     uint32_t frame_max; /* bytes of a frame after hello; before hello the limit is 4 KiB */
     /* Number of clients. A further one replaces the client that has been idle for the longest time;
-     * if none is idle, the new one is refused. Stores are not counted. */
+     * if none is idle, only users with few connections get one (base/pool.h). Stores are not counted. */
     uint32_t connections_max;
     /* Running requests of one connection. Above this the server stops reading from a client, and
      * answers a store with SERVER_IS_BUSY. */
@@ -135,6 +135,8 @@ struct net_server_config {
      * strict limits as a stranger (net_handler). Called with `authorize_user` whenever bytes of the client have
      * arrived. NULL: all have rights. */
     bool (*has_no_rights)(void *user, struct net_caller *caller);
+    /* Called with `authorize_user`. NULL: no user is an administrator. */
+    bool (*is_admin)(void *user, const char *name);
     /* Checks a store that sends a hello. Any code but ERR_OK refuses the store, with the text of `e`. Of a peer with a
      * gateway certificate it gets only `directories`, and `store` is 0. NULL: all stores are accepted. */
     err_t (*check_store)(void *user, const struct net_store_hello *hello, struct err *e);
@@ -177,10 +179,10 @@ const struct net_server *net_call_server(const struct net_call *call);
  * connection. */
 uint64_t net_call_connection(const struct net_call *call);
 /* Call it when the peer has proved that it is the user `name`. From now on its connection has the rights that it would
- * have with a certificate of this user. `name` must fit into env_peer.name; `login` becomes net_caller.login. Returns
- * false, and changes nothing, while the connection has a session or other running requests: these must not change
- * their user midway. */
-bool net_call_log_in(struct net_call *call, const char *name, uint64_t login);
+ * have with a certificate of this user. `name` must fit into env_peer.name; `login` becomes net_caller.login. An error
+ * changes nothing. ERR_FAILED_PRECONDITION: the connection has a session or other running requests, which must not
+ * change their user midway. ERR_RESOURCE_EXHAUSTED: the user has too many connections. */
+MUST_USE err_t net_call_log_in(struct net_call *call, const char *name, uint64_t login);
 /* Call it when the handler keeps state for the connection, such as a console's Lua state. From now on:
  * - the connection is closed after `idle_ms` without traffic, instead of limits.idle_ms;
  * - it is never closed to make room for a new client, so the handler must limit the number of sessions;
@@ -223,4 +225,5 @@ struct net_stats {
     uint64_t denied;         /* requests that the caller had no right to make */
     uint64_t foreign_stores; /* hellos of stores or gateways of another cluster */
 };
+uint64_t net_server_connections_of(const struct net_server *server, struct bytes user);
 void net_server_stats(const struct net_server *server, struct net_stats *ret);

@@ -21,6 +21,7 @@ static void server_free(struct net_server *s)
     slab_pool_free(s->slabs);
     buf_free(&s->cluster_id);
     buf_free(&s->identity);
+    pool_free(&s->places);
     free(s->response_sizes);
     free(s);
 }
@@ -227,17 +228,44 @@ static void evict(struct net_conn *c)
                      "unanswered requests were not executed");
 }
 
-bool net_server_evict_idle(struct net_server *s)
+/* Closes an idle connection of `user` or a stranger; with `of_anybody` also of another user. False: there is none. */
+static bool evict_idle(struct net_server *s, uint64_t user, bool of_anybody)
 {
     uint64_t now = env_now(s->env);
     list_for_each(node, &s->conns) {
         struct net_conn *c = container_of(node, struct net_conn, link);
-        if (is_idle(c, now)) {
+        if (is_idle(c, now) && (of_anybody || c->user == user || c->stranger)) {
             evict(c);
             return true;
         }
     }
     return false;
+}
+
+void net_server_leave_place(struct net_conn *c)
+{
+    if (c->user != 0)
+        pool_add(&c->server->places, c->user, -1);
+    c->user = 0;
+}
+
+bool net_server_take_place(struct net_conn *c, const char *name)
+{
+    struct net_server *s = c->server;
+    uint64_t user = pool_owner(BYTES(name)), limit = s->limits.connections_max;
+    uint64_t held = pool_held(&s->places, user) + 1, used = s->places.used + (c->user == 0);
+    if (c->user == user || c->state > NET_CONN_OPEN || c->store != 0)
+        return true;
+    /* A client without a name is local, or is checked again at its login. */
+    bool is_admin =
+        name[0] == '\0' || (s->is_admin != NULL && s->is_admin(s->authorize_user, name));
+    if (used > limit && !evict_idle(s, user, pool_allows(held, used - 1, limit)) &&
+        !pool_allows(held, used, limit) && !(is_admin && pool_allows_admin(held, used, limit)))
+        return false;
+    net_server_leave_place(c);
+    c->user = user;
+    pool_add(&s->places, user, 1);
+    return true;
 }
 
 /* Adds `c` to s->strangers. If there are now more than NET_STRANGERS_MAX, closes the oldest idle one. */
@@ -376,6 +404,7 @@ static err_t server_new(struct env *env, struct logger *log, const struct net_se
     s->authorize = config->authorize;
     s->authorize_user = config->authorize_user;
     s->has_no_rights = config->has_no_rights;
+    s->is_admin = config->is_admin;
     s->check_store = config->check_store;
     s->check_store_user = config->check_store_user;
     s->push = config->push;
@@ -490,6 +519,11 @@ void net_server_on_disconnect(struct net_server *server,
 {
     server->on_disconnect = ended;
     server->on_disconnect_user = user;
+}
+
+uint64_t net_server_connections_of(const struct net_server *server, struct bytes user)
+{
+    return pool_held(&server->places, pool_owner(user));
 }
 
 void net_server_stats(const struct net_server *server, struct net_stats *ret)

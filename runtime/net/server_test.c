@@ -84,12 +84,12 @@ TEST(net_server_logs_in_a_connection_without_other_requests)
     peer_request(&p, LATER, 3, BYTES("another request"));
     WAIT(f->held_count == 2);
     CHECK_EQ(f->lookups, 1);
-    CHECK(!net_call_log_in(f->held[0], "anna", /* login */ 7));
+    CHECK_EQ(net_call_log_in(f->held[0], "anna", /* login */ 7), ERR_FAILED_PRECONDITION);
     CHECK_STR(net_call_request(f->held[0])->caller->peer->name, "");
     /* when the other request is answered, the login succeeds */
     net_call_reply_bytes(f->held[1], BYTES("done"));
     f->held_count = 1;
-    CHECK(net_call_log_in(f->held[0], "anna", 7));
+    CHECK_EQ(net_call_log_in(f->held[0], "anna", 7), ERR_OK);
     CHECK_STR(net_call_request(f->held[0])->caller->peer->name, "anna");
     CHECK(net_call_request(f->held[0])->caller->peer->has_certificate);
     answer_held(f);
@@ -146,7 +146,7 @@ TEST(net_server_keeps_a_session_until_its_own_idle_limit)
     limits.connections_max = 2;
     begin(26, limits);
     begin_session(&p);
-    CHECK(!net_call_log_in(f->held[0], "anna", /* login */ 7));
+    CHECK_EQ(net_call_log_in(f->held[0], "anna", /* login */ 7), ERR_FAILED_PRECONDITION);
     answer_held(f);
     WAIT(peer_frame(&p, &frame));
     peer_greet(&other, f);
@@ -510,7 +510,7 @@ TEST(net_server_replaces_the_oldest_of_too_many_strangers)
     greet_as_stranger(&logged_in);
     peer_request(&logged_in, LATER, 2, BYTES("a login"));
     WAIT(f->held_count == 1);
-    CHECK(net_call_log_in(f->held[0], "anna", /* login */ 7));
+    CHECK_EQ(net_call_log_in(f->held[0], "anna", /* login */ 7), ERR_OK);
     answer_held(f);
     greet_as_stranger(&busy);
     peer_request(&busy, LATER, 2, BYTES("a login"));
@@ -674,6 +674,47 @@ TEST(net_server_reads_clients_again_when_there_are_no_longer_too_many_requests)
     run_seconds(1);
     CHECK_EQ(f->held_count, 2);
     peer_end(&p);
+    finish();
+}
+
+static bool is_root(void *user, const char *name)
+{
+    (void)user;
+    return strcmp(name, "root") == 0;
+}
+
+/* Opens busy connections of a user until a login is refused, and closes that one. Returns their number. */
+static size_t connect_all(struct peer *peers, const char *name)
+{
+    for (size_t count = 0;; count++) {
+        size_t at = f->held_count;
+        peer_greet(&peers[at], f);
+        peer_request(&peers[at], LATER, 2, BYTES("busy"));
+        WAIT(f->held_count == at + 1);
+        if (net_call_log_in(f->held[at], name, /* login */ 7) == ERR_OK)
+            continue;
+        net_call_reply_bytes(f->held[--f->held_count], BYTES(""));
+        peer_end(&peers[at]);
+        WAIT(stats_of(f).connections == at);
+        return count;
+    }
+}
+
+TEST(net_server_keeps_connections_for_other_users_and_for_administrators)
+{
+    static struct peer peers[40];
+    struct net_limits limits = usual_limits();
+    limits.connections_max = 24;
+    begin(40, limits);
+    f->server->is_admin = is_root;
+    CHECK_EQ(connect_all(peers, "noisy"), 24);
+    CHECK_EQ(connect_all(peers, "light"), 2);
+    CHECK_EQ(connect_all(peers, "late"), 0);
+    CHECK_EQ(connect_all(peers, "root"), POOL_ADMIN_PLACES);
+    for (size_t i = 0; i < f->held_count; i++)
+        peer_end(&peers[i]);
+    answer_held(f);
+    WAIT(f->server->places.used == 0);
     finish();
 }
 

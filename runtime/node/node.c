@@ -522,6 +522,7 @@ static err_t open_server(struct node *n, struct err *e)
         .authorize = node_access_authorize,
         .authorize_user = n,
         .has_no_rights = node_access_has_no_rights,
+        .is_admin = node_access_is_admin,
         .check_store = node_stores_handle_hello,
         .check_store_user = n,
         .push = node_stores_handle_push,

@@ -421,6 +421,12 @@ bool node_access_has_no_rights(void *node, struct net_caller *caller)
     return m->users.count > 0 && caller->login == 0 && user_of(node, caller) == &no_rights;
 }
 
+bool node_access_is_admin(void *node, const char *name)
+{
+    const struct pd_user *user = pd_users_find(&metadata_of(node)->users, BYTES(name));
+    return user != NULL && (user->rights & PD_RIGHT_ADMIN) != 0;
+}
+
 err_t node_access_find_user(struct node *n, struct net_caller *caller, const struct pd_user **ret)
 {
     const struct pd_metadata *m = metadata_of(n);

@@ -358,10 +358,14 @@ static void log_in(struct login_call *c)
 {
     char name[PD_USER_NAME_MAX + 1] = "";
     memcpy(name, c->login.name.data, c->login.name.len);
-    if (!net_call_log_in(c->call.net, name, c->login.password_id)) {
-        node_call_fail(&c->call, ERR_FAILED_PRECONDITION,
-                       "other requests of this connection are in progress: log in before sending "
-                       "requests",
+    err_t rc = net_call_log_in(c->call.net, name, c->login.password_id);
+    if (rc != ERR_OK) {
+        node_call_fail(&c->call, rc,
+                       rc == ERR_RESOURCE_EXHAUSTED
+                           ? "the node has no room for more connections of this user: close some, "
+                             "or raise limits.connections_max"
+                           : "other requests of this connection are in progress: log in before "
+                             "sending requests",
                        /* backoff_ms */ 0);
         return;
     }

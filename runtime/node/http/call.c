@@ -244,8 +244,10 @@ void http_call_set_idempotency_key(struct http_call *call, const char *key)
 
 void http_call_take_place(struct http_call *call)
 {
+    const struct http_caller *caller = &call->caller;
+    struct bytes user = caller->has_password ? caller->login.name : BYTES(caller->peer.name);
     if ((call->endpoint == HTTP_ASSERTIONS || call->endpoint == HTTP_DATA) &&
-        call->refusal.code == 0 && !http_conn_take_place(http_conn_of(call->connection)))
+        call->refusal.code == 0 && !http_conn_take_place(http_conn_of(call->connection), user))
         refuse(call, MHD_HTTP_SERVICE_UNAVAILABLE, ERR_UNAVAILABLE,
                "this node has too many connections; nothing was done: try again soon, or raise "
                "http.connections_max");
@@ -340,8 +342,18 @@ static void count(const struct http_call *call, int change)
     h->suspended_count += (unsigned)change;
     if (call->endpoint == HTTP_VERB && call->state == ASKED)
         h->verb_count += (unsigned)change;
-    if (may_wait(call))
-        h->counts->watches += (uint64_t)change;
+    if (may_wait(call)) {
+        pool_add(&h->watches, call->data.ns, change);
+        h->counts->watches = h->watches.used;
+    }
+}
+
+/* The reserve of watches leaves half of the other places. The caller holds the lock. */
+static bool has_room_to_wait(const struct node_http *h, uint32_t ns)
+{
+    uint64_t limit = h->counts->watches_max;
+    return pool_has_room(&h->watches, ns, 1, limit) &&
+           h->watches.used < (limit + h->conns.places_max) / 2;
 }
 
 /* Suspends the connection in `state`, and lets the loop call `run_on_loop`. If the node is stopping, or the
@@ -352,7 +364,7 @@ static bool suspend(struct http_call *call, enum http_call_state state,
     struct node_http *h = call->http;
     const char *why = NULL;
     env_lock_enter(h->lock);
-    bool too_many_watches = may_wait(call) && h->counts->watches == h->counts->watches_max;
+    bool too_many_watches = may_wait(call) && !has_room_to_wait(h, call->data.ns);
     if (h->closing)
         why = "the node is stopping";
     else if (too_many_watches)
@@ -832,5 +844,6 @@ void http_calls_stop(struct node_http *h)
 
 void http_calls_free(struct node_http *h)
 {
+    pool_free(&h->watches);
     shared_release(h->shared);
 }

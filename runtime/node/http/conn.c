@@ -8,6 +8,7 @@
  * 2. A connection is evicted only if another needs its room, and it has been unused for seconds. It gets 503 too,
  *    in case a request is on its way. A client in a handshake cannot get that 503, and one with many connections may
  *    need long for them all. So after a TLS hello only http.idle_s limits the wait for the first request.
+ *    A user who has fewer places need not wait for those seconds.
  * 3. While places are short, each connection ends after its response, so that all clients get a turn.
  * 4. While no tunnel is free, new connections stay in the backlog. libmicrohttpd would accept them, and they would have
  *    to be closed. So http_conns_accept() accepts in its place. */
@@ -127,9 +128,9 @@ static void forget_connection(struct http_conn *conn)
         return;
     conn->is_evicted = true;
     list_remove(&conn->link);
-    h->conns.places -= conn->has_place;
+    pool_add(&h->conns.places, conn->user, -(int64_t)conn->has_place);
     h->counts->connections = --h->conns.open;
-    assert(h->conns.places <= h->conns.open);
+    assert(h->conns.places.used <= h->conns.open);
 }
 
 void http_conn_refuse(struct http_conn *conn, const char *status, err_t rc, const char *why)
@@ -147,12 +148,9 @@ void http_conn_refuse(struct http_conn *conn, const char *status, err_t rc, cons
     buf_free(&response);
 }
 
-/* Closes the first connection of a list, unless it was used in the last `kept_ns`, or its client is sending. */
-static bool evict_oldest(struct list *conns, uint64_t kept_ns)
+/* Closes a connection, unless it was used in the last `kept_ns`, or its client is sending. */
+static bool evict(struct http_conn *conn, uint64_t kept_ns)
 {
-    if (list_empty(conns))
-        return false;
-    struct http_conn *conn = container_of(conns->next, struct http_conn, link);
     uint8_t next;
     if (env_now(conn->http->env) - conn->used_at < kept_ns ||
         recv(conn->fd, &next, 1, MSG_PEEK | MSG_DONTWAIT) > 0)
@@ -166,22 +164,43 @@ static bool evict_oldest(struct list *conns, uint64_t kept_ns)
     return true;
 }
 
+static bool evict_oldest(struct list *conns, uint64_t kept_ns)
+{
+    return !list_empty(conns) && evict(container_of(conns->next, struct http_conn, link), kept_ns);
+}
+
+/* Closes a connection between two requests, whose user has at least twice as many as `user` would. */
+static bool evict_for(struct http_conns *all, uint64_t user)
+{
+    uint64_t least = 2 * (pool_held(&all->places, user) + 1);
+    if (least > all->places.used)
+        return false;
+    list_for_each(node, &all->placed) {
+        struct http_conn *conn = container_of(node, struct http_conn, link);
+        if (conn->path.len == 0 && pool_held(&all->places, conn->user) >= least && evict(conn, 0))
+            return true;
+    }
+    return false;
+}
+
 void http_conns_make_room(struct http_conns *all)
 {
     while (all->open + 8 > all->open_max && evict_oldest(&all->placeless, PLACELESS_KEPT_NS))
         continue;
 }
 
-bool http_conn_take_place(struct http_conn *conn)
+bool http_conn_take_place(struct http_conn *conn, struct bytes user)
 {
     struct http_conns *all = &conn->http->conns;
     if (conn->has_place)
         return true;
-    if (all->places == all->places_max && !evict_oldest(&all->placed, PLACED_KEPT_NS)) {
+    conn->user = pool_owner(user);
+    if (all->places.used == all->places_max && !evict_oldest(&all->placed, PLACED_KEPT_NS) &&
+        !evict_for(all, conn->user)) {
         all->crowded_until = env_now(conn->http->env) + SECOND;
         return false;
     }
-    all->places++;
+    pool_add(&all->places, conn->user, 1);
     conn->has_place = true;
     http_conn_mark_used(conn);
     return true;

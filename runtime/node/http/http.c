@@ -806,6 +806,7 @@ void node_http_close(struct node_http *h)
     env_timer_stop(h->env, &h->loop.drain_timer);
     http_tunnel_set_close(h->tunnels);
     http_calls_free(h);
+    pool_free(&h->conns.places);
     env_lock_free(h->lock);
     web_free(h->web);
     buf_free(&h->metrics);

@@ -10,6 +10,7 @@
 
 #include "base/duration.h"
 #include "base/list.h"
+#include "base/pool.h"
 #include "config/config.h"
 #include "http.h"
 #include "access.h"
@@ -31,7 +32,8 @@ enum { BODY_MAX = 2 << 20, TXN_BODY_MAX = VALUE_TEXT_MAX, DISCARDED_MAX = 8 << 2
 
 struct http_conns { /* conn.c has the picture */
     unsigned places_max, open_max, idle_s;
-    unsigned places, open; /* without evicted connections */
+    unsigned open;      /* without evicted connections */
+    struct pool places; /* by user */
     /* Connections that are not suspended, evicted, or between TLS hello and request; the least recently used first. */
     struct list placed, placeless;
     uint64_t crowded_until; /* env_now(); a request has found no place lately */
@@ -69,6 +71,7 @@ struct node_http {
     struct buf metrics;
     struct list suspended, queued; /* struct http_call; the second has those that are QUEUED */
     struct http_call *on_trial;    /* is ASKED, but keeps its place in `queued`; may be NULL */
+    struct pool watches;           /* suspended calls that may wait, by namespace */
     unsigned suspended_count, verb_count;
     uint64_t resumed_at; /* env_now() */
     struct node_memory *memory;
@@ -110,6 +113,7 @@ struct http_conn {
     struct buf path;            /* of the current request, decoded; it may contain NUL bytes */
     struct http_tunnel *tunnel; /* NULL: `fd` is the client's TCP socket */
     uint64_t used_at;           /* env_now() */
+    uint64_t user;              /* who has taken its place */
     bool has_place, is_evicted;
     bool is_answered; /* the current request has a response */
 };
@@ -124,7 +128,7 @@ bool http_conns_accept(struct node_http *h);
 /* Closes stalled connections if there are so many that hardly another one can be accepted. */
 void http_conns_make_room(struct http_conns *all);
 /* Returns false if the connection has no place, and gets none. */
-bool http_conn_take_place(struct http_conn *conn);
+bool http_conn_take_place(struct http_conn *conn, struct bytes user);
 /* Returns true if a connection should end after its response. */
 bool http_conn_is_last_response(const struct http_conn *conn);
 /* Writes a last response to the socket itself, and ends this direction of it. `status`: "413 Content Too Large", and

@@ -638,6 +638,16 @@ static bool close_outsider(struct node_redis *r)
     return false;
 }
 
+/* Returns true if a new connection may stay. Outsiders get the reserve too: their first command may be SELECT. */
+static bool find_place(struct redis_conn *c, const struct pd_user *user)
+{
+    struct node_redis *r = c->owner;
+    uint64_t held = c->account->conns, used = r->conns.members + 1, limit = r->conns.max;
+    return used <= limit || (!is_outsider(c) && close_outsider(r)) ||
+           pool_allows(held, used, limit) ||
+           ((user->rights & PD_RIGHT_ADMIN) != 0 && pool_allows_admin(held, used, limit));
+}
+
 /* Checks that the connection may send the command now. */
 static err_t admit(struct redis_conn *c, const struct redis_command *command, struct err *e)
 {
@@ -653,7 +663,8 @@ static err_t admit(struct redis_conn *c, const struct redis_command *command, st
             e, rc,
             "NOAUTH Authentication required. Send AUTH with the name and password of a user, or show a user's certificate");
     if (rc == ERR_OK && list_linked(&c->stranger)) {
-        if (r->conns.members >= r->conns.max && (is_outsider(c) || !close_outsider(r))) {
+        redis_account_choose(c);
+        if (!find_place(c, user)) {
             r->stats.refused++;
             logger_warn(r->node->log,
                         "a Redis client was refused because the node has as many as fit: raise "
@@ -663,7 +674,6 @@ static err_t admit(struct redis_conn *c, const struct redis_command *command, st
         }
         r->conns.members++;
         list_remove(&c->stranger);
-        redis_account_choose(c);
     }
     if (redis_is_subscribed(c) && c->session.protocol == 2 &&
         (command->flags & REDIS_WHILE_SUBSCRIBED) == 0)
