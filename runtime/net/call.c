@@ -110,7 +110,8 @@ static bool exceeds_memory_limit(const struct net_conn *c, const struct net_fram
     uint64_t others = c->unsent + c->expected; /* bytes of this connection's other responses */
     if (h->internal)
         return false;
-    return s->stats.inflight_bytes + f->body.len > s->limits.inflight_bytes_max ||
+    return !pool_allows(c->bodies + f->body.len, s->stats.inflight_bytes + f->body.len,
+                        s->limits.inflight_bytes_max) ||
            (c->store != 0 && !h->fans_out &&
             (!net_server_has_room(s, response) ||
              (others > 0 && others + response > s->limits.backlog_max)));
@@ -282,6 +283,7 @@ void net_call_start(struct net_conn *c, const struct net_frame *f, const struct 
     c->inflight++;
     s->stats.inflight++;
     s->stats.inflight_bytes += f->body.len;
+    c->bodies += f->body.len;
     c->expected += call->expected;
     s->expected += call->expected;
     (f->method == NET_RELAY ? net_relay_handler.handle : h->handle)(h->user, call);
@@ -309,6 +311,7 @@ static void end_call(struct net_call *call)
     slab_unref(call->slab);
     free(call->origin);
     s->stats.inflight_bytes -= call->request.body.len;
+    c->bodies -= call->request.body.len;
     s->stats.inflight--;
     s->held -= call->held;
     s->expected -= call->expected;

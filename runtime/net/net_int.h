@@ -107,6 +107,7 @@ struct net_conn {
     struct net_out *out, *out_last; /* output of this turn, as a list */
     size_t unsent;   /* response bytes that the kernel has not taken, with their padding (out.c) */
     size_t expected; /* expected response bytes of running calls */
+    size_t bodies;   /* bytes of their requests */
     /* Unsent bytes of the stream at the last check. While the number stays the same, the client does not read its
      * responses. Only updated while memory is short. */
     size_t checked_backlog;

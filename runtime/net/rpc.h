@@ -85,7 +85,8 @@ struct net_limits {
      * answers a store with SERVER_IS_BUSY. */
     uint32_t inflight_max;
     /* Memory for the requests and responses of all connections, in bytes.
-     * - If the bodies of the running requests alone fill it, a new request gets SERVER_IS_BUSY.
+     * - If the bodies of the running requests alone fill it, a new request gets SERVER_IS_BUSY, unless its connection
+     *   has few of them (base/pool.h).
      * - If these bodies plus the expected and unsent responses fill it, a client's new request waits, and a store's
      *   gets SERVER_IS_BUSY.
      * - A response that is larger than expected needs room too: net_call_hold(). */

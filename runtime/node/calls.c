@@ -8,7 +8,6 @@
 #include "base/container.h"
 #include "base/must.h"
 #include "base/pb.h"
-#include "base/pool.h"
 #include "fields/kvrpc.h"
 #include "fields/pdpb.h"
 #include "hot.h"
@@ -29,6 +28,86 @@ void node_calls_add(struct node_calls *calls, const struct node_method *rows, si
             (struct node_served){ .method = m, .calls = calls, .self = self };
         calls->place[m->number] = (uint8_t)calls->count;
     }
+}
+
+/* ---- The memory of writes -------------------------------------------------------------------- */
+
+enum {
+    SMALL_WRITE_BYTES = 8 << 10, /* is not counted: a renewal of a lease always passes */
+    TXN_ITEM_BYTES = 1024,  /* a check or write: its message, its op, and the lists of an attempt */
+    BATCH_ITEM_BYTES = 512, /* a command, its form for the namespace's mode, and its result */
+    BACKOFF_MS = 50,
+};
+
+static uint64_t count_items(struct bytes body)
+{
+    uint64_t count = 0;
+    for (struct pb_field f; pb_next(&body, &f);)
+        count += f.type == PB_BYTES;
+    return count;
+}
+
+/* Returns the memory that a write takes while it runs; 0 for other requests. It is computed from the body, because
+ * decoding each refused request would overload the loop. */
+static uint64_t memory_of(enum node_need need, struct bytes body)
+{
+    switch (need) {
+    case NEEDS_TXN: /* as received, decoded, and in its steps */
+        return 3 * body.len + count_items(body) * TXN_ITEM_BYTES;
+    case NEEDS_WRITE_BATCH:
+        return body.len + count_items(body) * BATCH_ITEM_BYTES;
+    case NEEDS_CALL:
+        return 2 * body.len;
+    case NEEDS_WRITE_KEY:
+    case NEEDS_WRITE_ALL:
+        return body.len;
+    default:
+        return 0;
+    }
+}
+
+static void count_charge(const struct node_call *c, int64_t sign)
+{
+    struct node_calls *calls = c->served->calls;
+    pool_add(&calls->writes.held, c->charge.ns, sign * c->charge.bytes);
+    account_add(calls->writes.account, sign * c->charge.decoded); /* its server counts the body */
+}
+
+/* Returns false if there is no room. A quarter of the memory stays free for reads and small writes. No write counts
+ * for more than half of the rest, and a namespace's first one may exceed the limit, so that none waits for ever. */
+static bool charge(struct node_call *c, uint64_t bytes)
+{
+    struct node_calls *calls = c->served->calls;
+    const struct pool *held = &calls->writes.held;
+    struct bytes body = c->request->body;
+    uint64_t limit = calls->writes.account->limit / 4 * 3;
+    uint32_t ns = slow_namespace_of(c->served->method->need, body);
+    bytes = bytes < limit / 2 ? bytes : limit / 2;
+    if (!pool_has_room(held, ns, bytes, limit) && (held->used > limit || pool_held(held, ns) > 0)) {
+        if (calls->by_namespace != NULL)
+            tally_add(calls->by_namespace, ns, TALLY_REFUSALS, 1);
+        return false;
+    }
+    c->charge.ns = ns;
+    c->charge.bytes = (uint32_t)bytes;
+    c->charge.decoded = bytes > body.len ? (uint32_t)(bytes - body.len) : 0;
+    count_charge(c, 1);
+    return true;
+}
+
+void node_call_run(struct node_served *served, const struct net_request *request,
+                   struct net_call *net,
+                   void (*reply)(const struct node_call *call, struct buf *response))
+{
+    struct node_call call = { served, request, net, reply, .began = env_now(served->calls->env) };
+    uint64_t bytes = memory_of(served->method->need, request->body);
+    if (bytes <= SMALL_WRITE_BYTES || served->calls->writes.account == NULL || charge(&call, bytes))
+        served->method->handle(served->self, &call);
+    else
+        node_call_fail(&call, ERR_SERVER_IS_BUSY,
+                       "large writes use all the memory that this namespace gets on this node; "
+                       "nothing was done: send fewer at a time, or raise memory_bytes",
+                       BACKOFF_MS);
 }
 
 /* ---- Requests from this process -------------------------------------------------------------- */
@@ -182,7 +261,6 @@ bool node_method_only_reads(const struct node_method *m)
  * response without room by a refusal if the request has changed nothing. Returns the status. */
 static err_t refuse_without_room(const struct node_call *c, err_t rc, struct buf *response)
 {
-    enum { BACKOFF_MS = 50 };
     const struct node_method *m = c->served->method;
     struct err e;
     bool may_refuse = node_method_only_reads(m) || (rc == ERR_CONFLICT && m->need != NEEDS_NODE);
@@ -214,6 +292,8 @@ void node_call_reply(const struct node_call *c, err_t rc, struct buf *body)
 {
     struct node_served *served = c->served;
     struct node_calls *calls = served->calls;
+    if (c->charge.bytes != 0)
+        count_charge(c, -1);
     if (served->method->is_long_poll && rc == ERR_OK && calls->authorize != NULL)
         rc = authorize_again(c, body);
     if (body->len > NET_ANSWER_SMALL)

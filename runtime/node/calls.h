@@ -9,6 +9,7 @@
 
 #include "base/buf.h"
 #include "base/histogram.h"
+#include "base/pool.h"
 #include "env/env.h"
 #include "method.h"
 #include "net/rpc.h"
@@ -39,6 +40,10 @@ struct node_calls {
     unsigned count;
     uint8_t
         place[NODE_METHOD_NUMBERS]; /* by a method's number: 1 + its index in `served`; 0: none */
+    struct {
+        struct account *account; /* of all requests; NULL: no limit */
+        struct pool held;        /* bytes by namespace */
+    } writes;                    /* the memory of large writes and calls */
     struct slow_list slow;
     struct histogram procedures_us; /* the latency of their calls, without tx:wait() */
     struct tally *by_namespace;     /* NULL: requests are counted neither there nor by user */
@@ -77,6 +82,9 @@ struct node_call {
     bool is_forwarded; /* another store serves it */
     /* If set, a forward takes and sends this body instead: a call with its home and user. */
     struct buf *completed;
+    struct {
+        uint32_t ns, bytes, decoded; /* `decoded`: the part of `bytes` beyond the body */
+    } charge;                        /* in node_calls.writes, until the response */
 };
 
 /* Serves the methods in the array `rows`, which must be static. Their handlers get `self`. */
@@ -91,14 +99,11 @@ static inline struct node_served *node_calls_find(struct node_calls *calls, uint
     return place != 0 ? &calls->served[place - 1] : NULL;
 }
 
-/* Passes a request, whose caller has the right to it, to its handler. */
-static inline void node_call_run(struct node_served *served, const struct net_request *request,
-                                 struct net_call *net,
-                                 void (*reply)(const struct node_call *call, struct buf *response))
-{
-    struct node_call call = { served, request, net, reply, .began = env_now(served->calls->env) };
-    served->method->handle(served->self, &call);
-}
+/* Passes a request, whose caller has the right to it, to its handler. A large write for which its namespace has no
+ * memory gets SERVER_IS_BUSY instead. */
+void node_call_run(struct node_served *served, const struct net_request *request,
+                   struct net_call *net,
+                   void (*reply)(const struct node_call *call, struct buf *response));
 
 /* Handles a request that comes from this process as if a client had sent it, with the same checks of rights. The node
  * forwards it where a client would follow a redirect. `request` is copied with its caller, but its trace id is borrowed

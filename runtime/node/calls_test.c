@@ -6,6 +6,7 @@
 
 #include "base/pb.h"
 #include "base/test.h"
+#include "fields/txnpb.h"
 #include "net/status.h"
 #include "proto/kvrpc.pb-c.h"
 
@@ -46,6 +47,7 @@ static const struct node_method methods[] = {
                 AUDIT_NEVER),
     NODE_METHOD(NET_APPEND_ASSERTION, "AppendAssertion", keep_call, NEEDS_WRITE_ALL,
                 GATEWAY_ALLOWED, REPEAT_SAFE, AUDIT_NEVER),
+    NODE_METHOD(NET_TXN, "Txn", keep_call, NEEDS_TXN, GATEWAY_ALLOWED, REPEAT_UNSAFE, AUDIT_NEVER),
     NODE_METHOD(NET_ADMIN, "Admin", keep_call, NEEDS_VERB, GATEWAY_REFUSED, REPEAT_UNSAFE,
                 AUDIT_NEVER, .may_wait = true),
 };
@@ -261,6 +263,39 @@ TEST(a_request_from_this_process_has_the_checks_and_the_handler_of_any_other)
     CHECK_EQ(net_status_of(buf_bytes(&response)).code, ERR_CONFLICT);
     CHECK_EQ(calls.served[0].outcomes[ERR_CONFLICT], 1);
     buf_free(&response);
+}
+
+TEST(writes_count_as_decoded_and_leave_memory_for_other_namespaces)
+{
+    static const struct {
+        uint32_t ns, writes;
+        bool runs;
+    } cases[] = { { 2, 370, true }, { 2, 370, true }, { 2, 30, false }, { 2, 2, true },
+                  { 3, 30, true },  { 3, 30, true },  { 3, 370, false } };
+    enum { COUNT = sizeof cases / sizeof *cases };
+    struct account memory = { .limit = 1 << 20 };
+    struct node_calls calls = { .writes.account = &memory };
+    struct net_call nets[COUNT];
+    struct node_call running[COUNT];
+    for (size_t i = 0; i < COUNT; i++) {
+        nets[i] = (struct net_call){ .method = NET_TXN };
+        pb_append_u64(&nets[i].body, PB_TXN_REQUEST_NAMESPACE_ID, cases[i].ns);
+        for (uint32_t k = 0; k < cases[i].writes; k++)
+            pb_append_bytes(&nets[i].body, PB_TXN_REQUEST_WRITES, BYTES("w"));
+        running[i] = begin(&calls, &nets[i]);
+        CHECK_EQ(nets[i].reply.len == 0, cases[i].runs);
+    }
+    CHECK(memory.used > memory.limit / 2 && memory.used < memory.limit);
+    for (size_t i = 0; i < COUNT; i++) {
+        if (cases[i].runs)
+            node_call_fail(&running[i], ERR_CONFLICT, "", 0);
+        else
+            CHECK_EQ(net_status_of(buf_bytes(&nets[i].reply)).code, ERR_SERVER_IS_BUSY);
+        buf_free(&nets[i].body);
+        buf_free(&nets[i].reply);
+    }
+    CHECK(memory.used == 0 && calls.writes.held.used == 0);
+    pool_free(&calls.writes.held);
 }
 
 TEST_MAIN()

@@ -383,6 +383,7 @@ static void make_handlers(struct node *n)
     bool gateway = config_is_gateway(&n->config);
     n->calls.env = n->env;
     n->calls.log = n->log;
+    n->calls.writes.account = &n->memory.requests;
     /* clients of a gateway are not sent to other nodes, which they may be unable to reach */
     n->calls.address_of = gateway ? NULL : address_of;
     p->forwards = node_forwards_new(
@@ -827,6 +828,7 @@ static err_t close_all(struct node *n, bool clean)
         node_heat_save(p->heat);
     node_heat_free(p->heat);
     node_top_free(n);
+    pool_free(&n->calls.writes.held);
     buf_free(&p->metrics_text);
     free(n->misuse);
     free(n->dispatcher);

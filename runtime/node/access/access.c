@@ -356,7 +356,9 @@ static err_t check_user(const struct refusal *r, const struct pd_user *user, enu
         return check_batch(r, user, body);
     case NEEDS_SOME_KEY:
         return check_route(r, user, body);
-    case NEEDS_TXN:
+    case NEEDS_TXN: /* decoding is expensive, and the request may still be refused */
+        if (read_target(body, last_field, &t) && may_use(r->node, user, NEEDS_WRITE_ALL, &t))
+            return ERR_OK;
         return check_txn(r, user, body);
     case NEEDS_CALL:
     case NEEDS_READ_KEYS:

@@ -188,7 +188,8 @@ err_t txn_request_decode(struct bytes in, struct arena *arena, struct txn_reques
     if (q->n_writes == 0) /* repeating it is harmless */
         c->client_id = c->seq = c->answered = 0;
     r->message = q;
-    r->ops = must_have(arena_alloc(arena, (q->n_checks + 2 * q->n_writes) * sizeof *r->ops));
+    size_t leases = q->n_writes <= TXN_LEASES_MAX ? q->n_writes : TXN_LEASES_MAX + 1;
+    r->ops = must_have(arena_alloc(arena, (q->n_checks + q->n_writes + leases) * sizeof *r->ops));
     err_t rc = ERR_OK;
     for (uint32_t i = 0; i < q->n_writes && rc == ERR_OK; i++)
         rc = add_write(r, i, e);
