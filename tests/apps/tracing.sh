@@ -115,6 +115,11 @@ run 0 after_call as web top --by namespace
 is ''
 until_says $'web\t' after_call as web top --by user -o raw
 lacks anna
+until_says '"connections": 1' as web top --by user -o json
+"$f" --certs "$tmp/anna" watch -n shop stock/pear >/dev/null &
+watcher=$!
+until_says '"watches": 1' as ops top --by namespace -o json
+kill $watcher
 run 2 as ops top --by user -n shop
 run 0 as ops metrics --prefix flotilla_user_run
 says anna

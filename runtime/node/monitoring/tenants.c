@@ -6,6 +6,9 @@
 #include "base/pool.h"
 #include "parts.h"
 #include "redis/redis.h"
+#include "txn/agenda.h"
+#include "txn/txn_int.h"
+#include "watch/watch.h"
 
 enum { METRICS_TENANTS = 100, WATCHES = TALLY_COUNTS, LEASES, CONNECTIONS, AMOUNTS };
 
@@ -91,6 +94,8 @@ static struct tenant *rank(struct node *n, enum tenant_kind kind, size_t *count)
     for (size_t i = 0; kind == TENANT_USER && i < users->count; i++, t++) {
         t->name = users->items[i].name;
         t->totals[CONNECTIONS] = (double)node_redis_connections_of(n->parts->redis, t->name);
+        if (n->server != NULL)
+            t->totals[CONNECTIONS] += (double)net_server_connections_of(n->server, t->name);
         measure(t, tally, map_get_u64(&tally->rows, pool_owner(t->name)), now);
     }
     const struct map_entry *entry;
@@ -101,6 +106,8 @@ static struct tenant *rank(struct node *n, enum tenant_kind kind, size_t *count)
         if (ns == NULL || ns->id == 0)
             continue;
         t->name = BYTES(ns->name);
+        t->totals[WATCHES] = (double)pool_held(node_watches_polls(n->parts->watches), ns->id);
+        t->totals[LEASES] = (double)pool_held(&n->parts->txn->agenda->lease_counts, ns->id);
         measure(t++, tally, entry->value, now);
     }
     *count = (size_t)(t - all);
