@@ -59,7 +59,10 @@ local function hottest(answers, kind, limit)
   local rows = {}
   for i = 1, math.min(#names, limit) do
     rows[i] = by_name[names[i]]
-    for _, rate in ipairs(kind.rates) do rows[i][rate] = math.floor(rows[i][rate] * 10 + 0.5) / 10 end
+    for _, rate in ipairs(kind.rates) do
+      local scale = rows[i][rate] < 1e5 and 10 or 1 -- a large number with a fraction would be printed with an exponent
+      rows[i][rate] = math.floor(rows[i][rate] * scale + 0.5) / scale
+    end
     rows[i].load = nil
   end
   return rows
