@@ -57,3 +57,5 @@ TEST(tally_that_is_full_makes_room_for_a_busy_row_within_seconds)
     CHECK(map_get_u64(&t.rows, 1) != NULL);
     tally_free(&t);
 }
+
+TEST_MAIN()

@@ -169,8 +169,6 @@ TEST(hold_ends_at_its_deadline_and_is_refused_by_a_follower)
     cluster_free(c);
 }
 
-TEST_MAIN()
-
 /* For some seconds, a put to namespace 1 follows a hold of `ns` that takes `took`. */
 static struct contention contention_beside(struct cluster *c, uint32_t ns, uint64_t took)
 {
@@ -217,3 +215,5 @@ TEST(region_reports_the_namespaces_that_a_batch_has_written_to)
     CHECK(found.batched_min == 1 && found.batched_max == 3);
     cluster_free(c);
 }
+
+TEST_MAIN()
