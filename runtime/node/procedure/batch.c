@@ -280,7 +280,6 @@ void procedure_batch_run(struct procedure_batch *b, struct procedure_states *sta
         if (sleeps_on)
             continue;
         bool has_ended_values = true;
-        b->used.runs++;
         b->rows.call = c;
         b->rows.ended_bytes = 0;
         if (c->deadline <= b->began) {
@@ -291,6 +290,7 @@ void procedure_batch_run(struct procedure_batch *b, struct procedure_states *sta
         } else if (c->report.runs > 0 ||
                    !procedure_is_late(c, &b->backlog, turns->count, began + ran_ns)) {
             uint64_t earlier_ns = c->report.run_ns;
+            b->used.runs++;
             b->used.instructions += procedure_run(states, &b->stage, c);
             ran_ns += c->report.run_ns - earlier_ns;
             b->used.result_bytes += c->last.result.len + c->last.events.len;
