@@ -40,6 +40,7 @@ local commands = {}
 ---@class redis.Command: redis.Declaration
 ---@field name string in lower case
 ---@field is_internal boolean its name begins with a dot: only `again` can name it
+---@field is_exempt boolean? a full disk accepts what it writes, as Redis does at its maxmemory
 ---@field group string
 ---@field keys redis.Keys
 ---@field is table<string, boolean> its flags
@@ -61,6 +62,7 @@ function commands.group(group)
     command.name, command.group, command.run, command.keys, command.is = name, group, run, command.keys or ONE_KEY, {}
     command.is_internal = name:sub(1, 1) == '.'
     for flag in command.flags:gmatch '%S+' do command.is[flag] = true end
+    command.is_exempt = command.is.write and not command.is.denyoom or command.has_cursor
     commands.list[#commands.list + 1] = command
     commands.by_name[name], commands.by_name[name:upper()] = command, command
   end
@@ -96,7 +98,9 @@ function commands.execute(call, command, args)
   if #args ~= arity and (arity > 0 or #args < -arity) then return resp.error(resp.wrong_arity(command.name)) end
   local refusal = call.session.rights and rights.refusal(call.session.rights, command, commands.keys_of(command, args))
   if refusal then return resp.error(refusal) end
+  if command.is_exempt then native.exempt(true) end
   local ok, reply, unfinished = pcall(native.announces() and events.wrap(command) or command.run, call, args)
+  if command.is_exempt then native.exempt(false) end
   if not ok and not resp.is_error(reply) then
     if call.fallback and call.is_first and type(reply) == 'table' and reply.code == 'TOO_LARGE' then
       native.undo()

@@ -311,6 +311,7 @@ end
 function heads.reclaim(call, row, generation, position, was_alive)
   local tx, marker = call.tx, heads.marker(row, generation)
   local text = tx:get(row)
+  native.exempt(true)
   local head = text and decode(row, text)
   if head and head.generation == generation then
     if deadlines.exist(head) then deadlines.advance(call, head) end

@@ -2,6 +2,7 @@
 -- Commands for keys of any type.
 local deadlines = require 'redis.deadlines'
 local heads = require 'redis.heads'
+local native = require 'redis.native'
 local packed = require 'redis.packed'
 local parse = require 'redis.parse'
 local resp = require 'redis.resp'
@@ -85,6 +86,7 @@ end)
 ---@return boolean? is_done if not, the command returns both results
 ---@return redis.More?
 local function copy(call, args, source)
+  native.exempt(false) -- unlike in Redis, RENAME takes space
   if not source.value then return stage.copy(call, args, source, args[3]) end
   texts.put(call, args[3], heads.find(call, args[3]), source.value, heads.expiry(call, source))
   return true

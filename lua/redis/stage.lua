@@ -174,6 +174,7 @@ end)
 local function write_batches(call, args, staged, batches)
   local head, first, bytes = staged.head, (tonumber(staged.position) or 0) + 1, 0
   for i = 1, #args do bytes = bytes + #args[i] end
+  native.exempt(false) -- a large copy takes space, even if its command removes elements
   write_batch(call, head, batches[first])
   local again, last = { '.batches', head.row, head.generation, '' }, first
   while batches[last + 1] and bytes + #batches[last + 1] <= CARRY_BYTES do

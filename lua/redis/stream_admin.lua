@@ -3,6 +3,7 @@
 local groups = require 'redis.groups'
 local heads = require 'redis.heads'
 local ids = require 'redis.ids'
+local native = require 'redis.native'
 local parse = require 'redis.parse'
 local resp = require 'redis.resp'
 local streams = require 'redis.streams'
@@ -13,6 +14,7 @@ local array, bulk, fail, integer, lower = resp.array, resp.bulk, resp.fail, resp
 ---@class redis.Subcommand
 ---@field arity integer
 ---@field usage string
+---@field takes_space? boolean so a full disk refuses it
 ---@field run redis.Run
 
 --- Declares a command whose first argument names what it does, and whose second is the key. Adds HELP.
@@ -36,6 +38,7 @@ local function declare(name, flags, subcommands)
     if not subcommand then fail(("ERR unknown subcommand '%s'. Try %s HELP."):format(args[2]:sub(1, 128), name:upper())) end
     local arity = subcommand.arity
     if #args < math.abs(arity) or arity > 0 and #args > arity then fail(resp.wrong_arity(name .. '|' .. args[2])) end
+    if subcommand.takes_space then native.exempt(false) end
     return subcommand.run(call, args)
   end)
 end
@@ -131,10 +134,10 @@ local function delete_consumer(call, args)
 end
 
 declare('xgroup', 'write', {
-  create = { arity = -5, usage = ' key group id|$ [MKSTREAM] [ENTRIESREAD n]', run = create },
+  create = { arity = -5, usage = ' key group id|$ [MKSTREAM] [ENTRIESREAD n]', run = create, takes_space = true },
   setid = { arity = -5, usage = ' key group id|$ [ENTRIESREAD n]', run = set_id },
   destroy = { arity = 4, usage = ' key group', run = destroy },
-  createconsumer = { arity = 5, usage = ' key group consumer', run = create_consumer },
+  createconsumer = { arity = 5, usage = ' key group consumer', run = create_consumer, takes_space = true },
   delconsumer = { arity = 5, usage = ' key group consumer', run = delete_consumer },
 })
 

@@ -13,6 +13,11 @@ function native.spent() end
 ---@return boolean
 function native.has_written(key) end
 
+--- Says whether the next writes are the bookkeeping of a removal, which a full disk accepts even if it takes space.
+---@param is_exempt boolean
+---@return boolean was_exempt
+function native.exempt(is_exempt) end
+
 --- Drops all writes of the call. If a timer has made the call, that timer is there again.
 function native.undo() end
 

@@ -177,8 +177,13 @@ function native.announce(class, name, key) end
 ---@return integer bytes
 ---@return boolean has_version_5 the cluster has
 ---@return integer block_rows of a sorted set that share one count (counts.lua)
----@return boolean is_disk_full so a put would fail the call
+---@return boolean is_disk_full so the call fails if it makes the data grow
 function native.limits() end
+
+--- Says whether the next writes are the bookkeeping of a removal, which a full disk accepts even if it takes space.
+---@param is_exempt boolean
+---@return boolean was_exempt
+function native.exempt(is_exempt) end
 
 --- Whether the front end has taken all commands of this call for reads. It then repeats the call if it gets no response.
 ---@return boolean

@@ -207,6 +207,7 @@ static err_t begin_edit(struct txn_draft *d, const struct txn_op *op, struct txn
     d->used.write_bytes = total;
     struct txn_edit *edit = &d->edits[entry->edit - 1];
     edit->was_put = edit->was_put || (d->leaves_tombstones && op->write == TXN_WRITE_PUT);
+    edit->is_counted |= !d->is_exempt && (op->write == TXN_WRITE_PUT || op->timer.id != 0);
     if (op->write < TXN_WRITE_TOUCH || edit->write == TXN_WRITE_KEEP)
         edit->write = op->write;
     return ERR_OK;
@@ -410,17 +411,46 @@ err_t txn_draft_cancel(struct txn_draft *d, struct bytes key, bool *existed, str
     return rc;
 }
 
+/* ---- Space ---- */
+
+static int64_t space_of(struct bytes key, const struct txn_cell *row)
+{
+    return (row->live ? txn_space_of(key, row->value.len + row->lease->key.len) : 0) +
+           (row->timer->id != 0 ? txn_space_of(key, row->timer->call.len) : 0);
+}
+
+int64_t txn_draft_growth(const struct txn_draft *d)
+{
+    int64_t counted = 0, exempt = 0;
+    for (uint32_t i = 0; i < d->edit_count; i++) {
+        const struct txn_edit *edit = &d->edits[i];
+        const struct txn_entry *at = edit->entry;
+        int64_t growth = space_of(at->key, &at->row) - space_of(at->key, &edit->before);
+        if (edit->write == TXN_WRITE_PUT || edit->was_put)
+            growth += txn_put_cost(at->row.value.len, d->call.keeps_history);
+        *(edit->is_counted ? &counted : &exempt) += growth;
+    }
+    return counted + (exempt < 0 ? exempt : 0);
+}
+
+bool txn_draft_exempt(struct txn_draft *d, bool is_exempt)
+{
+    bool was_exempt = d->is_exempt;
+    d->is_exempt = is_exempt;
+    return was_exempt;
+}
+
 /* ---- The end of a call ---- */
 
 /* A commit divides its parts by the sizes of old values, and takes an unknown one for the largest. */
 err_t txn_draft_load_written(struct txn_draft *d, struct err *e)
 {
     enum { FEW = 4, AHEAD = 64 };
-    uint32_t unknown = 0, announced = 0;
+    uint32_t unknown = 0, announced = 0, few = d->call.is_disk_full ? 0 : FEW;
     err_t rc = ERR_OK;
     for (uint32_t i = 0; i < d->edit_count; i++)
         unknown += !d->edits[i].was_known;
-    for (uint32_t i = 0; i < d->edit_count && unknown > FEW && rc == ERR_OK; i++) {
+    for (uint32_t i = 0; i < d->edit_count && unknown > few && rc == ERR_OK; i++) {
         struct txn_edit *edit = &d->edits[i];
         for (; announced < d->edit_count && announced < i + AHEAD; announced++)
             if (!d->edits[announced].was_known && d->source.will_read != NULL)
@@ -475,6 +505,7 @@ static void forget_edits(struct txn_draft *d)
     while (d->edit_count > 0)
         d->edits[--d->edit_count].entry->edit = 0;
     d->used.key_bytes = d->used.largest_value = d->used.write_bytes = 0;
+    d->is_exempt = false;
 }
 
 uint64_t txn_draft_keep(struct txn_draft *d)

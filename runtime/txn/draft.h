@@ -73,7 +73,8 @@ struct txn_draft_call {
     size_t kept_bytes;      /* if not 0, a draft of this size keeps no further rows of long scans */
     uint32_t block_rows;    /* of a sorted set that share one count; from 2. 0: TXN_BLOCK_ROWS */
     bool has_parts;         /* it can commit in parts: the cluster has version 5 */
-    bool is_disk_full;      /* so a put would fail it */
+    bool is_disk_full;      /* so it fails if it makes the data grow */
+    bool keeps_history;     /* its namespace does */
     bool is_wide;           /* set by txn_draft_widen() */
 };
 /* Returns the time that the call sees, and at which values are overdue or not. */
@@ -168,9 +169,33 @@ double txn_draft_spent(const struct txn_draft *d);
 enum { TXN_UNIQUE_ROOM = 41 };
 struct bytes txn_draft_unique(struct txn_draft *d, char room[TXN_UNIQUE_ROOM]);
 
+/* ---- Space: a full disk accepts a call or transaction unless its growth is above 0 ---- */
+
+#define TXN_DISK_IS_FULL                                                                           \
+    "the disk is nearly full, and accepts only writes that shrink the data: nothing was done; "    \
+    "delete keys, or free space in another way"
+
+/* Returns the bytes that a value, or the call of a timer, counts for. */
+static inline int64_t txn_space_of(struct bytes key, size_t len)
+{
+    enum { ROW_BYTES = 32 };
+    return (int64_t)(ROW_BYTES + key.len + len);
+}
+/* Returns what a put costs besides that. It is not 0, so a value cannot be rewritten for ever. */
+static inline int64_t txn_put_cost(size_t len, bool keeps_history)
+{
+    return 1 + (keeps_history ? (int64_t)len : 0);
+}
+/* Returns the bytes that the call adds, less those that it removes. Unknown old rows count as absent. */
+int64_t txn_draft_growth(const struct txn_draft *d);
+/* Says whether the next writes are the bookkeeping of a removal, such as the timer that deletes a list's elements.
+ * Together they never count as growth. Returns the previous setting, which is false after an undo. */
+bool txn_draft_exempt(struct txn_draft *d, bool is_exempt);
+
 /* ---- The end of a call ---- */
 
-/* Loads the keys that the call has written unread, unless they are few. Their old values count as read. */
+/* Loads the keys that the call has written unread, unless they are few and the disk has room. Their old values count as
+ * read. */
 MUST_USE err_t txn_draft_load_written(struct txn_draft *d, struct err *e);
 /* Returns a check for each value that has ended during the call, in no order. */
 const struct txn_op *txn_draft_ended(const struct txn_draft *d, uint32_t *count);

@@ -11,7 +11,8 @@ struct txn_edit {
     bool was_known; /* `before` */
     bool is_blind;  /* it was not, at the first write */
     bool sets_timer;
-    bool was_put; /* only with `leaves_tombstones` */
+    bool is_counted; /* it has got a value or timer that is not exempt */
+    bool was_put;    /* only with `leaves_tombstones` */
     enum txn_write_kind write;
 };
 
@@ -19,7 +20,7 @@ struct txn_draft {
     struct txn_source source;
     struct txn_table table;
     struct arena written; /* by calls */
-    bool has_kept, leaves_tombstones;
+    bool has_kept, leaves_tombstones, is_exempt;
     bool is_passing; /* the page that is being loaded */
     struct txn_draft_call call;
     struct txn_edit *edits;

@@ -106,6 +106,8 @@ uint64_t sim_disk_fault_count(const struct sim_disk *disk, enum sim_fault fault)
 uint64_t sim_disk_crash_count(const struct sim_disk *disk, enum sim_crash how);
 /* Sets the capacity of the disk. A write that would exceed it returns ERR_DISK_FULL. 0 (the default): 1 TiB. */
 void sim_disk_set_capacity(struct sim_disk *disk, uint64_t bytes);
+/* While this is on, the disk reports at most 2 % of free space. No write fails because of it. */
+void sim_disk_set_nearly_full(struct sim_disk *disk, bool on);
 /* Leaves so many bytes of the capacity out of the size that the disk reports, as if their files were on another
  * disk. */
 void sim_disk_hide(struct sim_disk *disk, uint64_t bytes);

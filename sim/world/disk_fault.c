@@ -49,6 +49,11 @@ uint64_t sim_disk_crash_count(const struct sim_disk *disk, enum sim_crash how)
     return disk->crashes[how];
 }
 
+void sim_disk_set_nearly_full(struct sim_disk *disk, bool on)
+{
+    disk->is_nearly_full = on;
+}
+
 void sim_disk_set_capacity(struct sim_disk *disk, uint64_t bytes)
 {
     disk->capacity = bytes == 0 ? (uint64_t)1 << 40 : bytes;

@@ -97,6 +97,7 @@ struct sim_disk {
     size_t open_files;
     bool stopped;
     uint64_t used, capacity, hidden, stall_ns, sync_delay_ns;
+    bool is_nearly_full;
     uint32_t per_million[SIM_FAULT_COUNT]; /* rate of each fault */
     const char *spared;                    /* from sim_disk_spare() */
     /* how many times each fault and each kind of crash has occurred */

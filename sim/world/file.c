@@ -230,6 +230,8 @@ err_t sim_file_disk_free(struct env *env, const char *path, uint64_t *available,
     uint64_t used = disk->used > disk->hidden ? disk->used : disk->hidden;
     *available = used < disk->capacity ? disk->capacity - used : 0;
     *total = disk->capacity - disk->hidden;
+    if (disk->is_nearly_full && *available > *total / 50)
+        *available = *total / 50;
     return ERR_OK;
 }
 

@@ -46,7 +46,8 @@ mkdir "$tmp/node"
 ln -s "$mount/data" "$tmp/node/data"
 mkdir "$mount/data"
 case_of 'a disk with room'
-node_new "$tmp/node" || die 'init failed'
+port=$(free_port)
+node_new "$tmp/node" "redis = { address = '127.0.0.1:$port' }," || die 'init failed'
 node_start || die 'start failed'
 checks=$((checks + 1))
 [ "$(stat -c %s "$mount/data/BALLAST")" = 67108864 ] || failed 'there is no BALLAST of 64 MiB'
@@ -77,6 +78,18 @@ reserve=$(($(df -B1 --output=size "$mount" | tail -1) / 20))
 until_does fallocate -l "$(($(free) - reserve + 10000000))" "$mount/others"
 eventually 3 "$f" kv put keep this
 run 0 "$f" kv delete --prefix large/
+eventually 0 "$f" kv put keep this
+rm "$mount/others"
+
+case_of 'a queue that is drained makes room'
+run 0 "$f" namespace create redis --mode redis
+for i in {1..30}; do redis-cli -p "$port" -x rpush jobs <"$tmp/value" >/dev/null; done
+run 0 "$f" store compact
+until_does fallocate -l "$(($(free) - reserve + 10000000))" "$mount/others"
+eventually 3 "$f" kv put keep this
+redis-cli -p "$port" -r 29 lpop jobs >/dev/null
+run 0 redis-cli -p "$port" llen jobs
+is 1
 eventually 0 "$f" kv put keep this
 rm "$mount/others"
 

@@ -57,11 +57,10 @@ function record.check_size(args)
   end
 end
 
---- Stores the record. A job that has work left gets its next step.
 ---@param tx flotilla.Tx
 ---@param job flotilla.JobRecord
 ---@param delay_ms? integer
-function record.save(tx, job, delay_ms)
+local function store(tx, job, delay_ms)
   local key = record.key(job.name)
   tx:put(key, msgpack.encode(job), job.state == 'done' and { ttl_ms = DONE_MS } or nil)
   if job.state == 'done' or job.state == 'stopped' then
@@ -69,6 +68,16 @@ function record.save(tx, job, delay_ms)
   else
     native.schedule(tx, key, delay_ms or 0, '.job', job.name)
   end
+end
+
+--- Stores the record, even on a full disk. A job that has work left gets its next step.
+---@param tx flotilla.Tx
+---@param job flotilla.JobRecord
+---@param delay_ms? integer
+function record.save(tx, job, delay_ms)
+  local was_exempt = native.exempt(true)
+  store(tx, job, delay_ms)
+  native.exempt(was_exempt)
 end
 
 --- Stores a new job. Unlike jobs.start() it checks nothing, so the library can name its own procedures.
@@ -85,7 +94,8 @@ function record.start(tx, name, options, turns_at)
     prefix = options.prefix, from = options.from or '', to = options.to, turns_at = turns_at,
     state = 'running', count = 0, step = step, size = math.min(step, FIRST_STEP_KEYS),
   }
-  native.must(function() record.save(tx, job) end) -- pcall() must not leave a record without its timer
+  local save = job.each:find '^%.' and record.save or store -- a full disk lets only the library's jobs begin
+  native.must(function() save(tx, job) end) -- pcall() must not leave a record without its timer
 end
 
 --- Returns the fields that are not private.

@@ -9,4 +9,7 @@ local ACTIONS = { settle = changes.settle, rebuild = changes.rebuild, truncate =
 ---@param action string
 ---@param ... any
 ---@return any ...
-return function(tx, action, ...) return assert(ACTIONS[action], 'use flotilla app indexes')(tx, ...) end
+return function(tx, action, ...)
+  native.exempt(true) -- it writes only the states of tables, so an index can be removed from a full disk
+  return assert(ACTIONS[action], 'use flotilla app indexes')(tx, ...)
+end

@@ -538,7 +538,7 @@ static struct region_hold *begin_batch(struct procedure_queue *q)
     h->granted = granted;
     h->ns = (uint32_t)q->id[1];
     h->write = (struct region_write){ .deadline = env_now(q->owner->node->env) + HOLD_NS,
-                                      .when_full = true, /* rows.c decides for each call */
+                                      .when_full = true, /* run.c decides for each call */
                                       .done = hold_ended };
     return h;
 }

@@ -5,7 +5,6 @@
 #include "base/must.h"
 #include "txn/agenda.h"
 #include "txn/reserve.h"
-#include "txn/send.h"
 
 enum { PAGE_ROWS_MAX = 1024, PAGE_BYTES = 256 << 10 };
 
@@ -44,7 +43,6 @@ void procedure_rows_open(struct procedure_rows *rows, struct node_txn *t, uint32
     procedure_rows_init(rows, t, ns);
     rows->now = now;
     rows->applied = region->applied_hlc;
-    rows->is_disk_full = region_stats(t->node->regions)->disk_full;
     rows->has_many_leases =
         !pool_has_room(&t->agenda->lease_counts, ns, 1, t->limits->store_leases);
     rows->range = procedure_range_of(region, ns, &rows->memory);
@@ -220,10 +218,6 @@ static err_t will_write(void *self, struct txn_draft *d, const struct txn_op *op
         rc = check_reservations(rows, op->key, e);
     if (rc != ERR_OK)
         return rc;
-    if (rows->is_disk_full && txn_ops_need_space(op, 1))
-        return err_set(e, ERR_DISK_FULL,
-                       "the disk is nearly full: nothing was done; delete keys, or free space in "
-                       "another way");
     if (rows->has_many_leases && op->lease.key.len > 0)
         return err_set(e, ERR_RESOURCE_EXHAUSTED,
                        "the keys of this store have too many different leases: nothing was done; "

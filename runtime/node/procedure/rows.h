@@ -1,7 +1,7 @@
 /* The rows of a region in the engine: the source of a batch's draft, and the guesses of a call that runs alone.
  *
  * Errors of the draft: ERR_CALL_ELSEWHERE, a key of another region; ERR_KEY_LOCKED; ERR_WRITE_FENCED, a key that an
- * older call has reserved; ERR_DISK_FULL; ERR_RESOURCE_EXHAUSTED, too many leases; ERR_EPOCH_NOT_MATCH, many values
+ * older call has reserved; ERR_RESOURCE_EXHAUSTED, too many leases; ERR_EPOCH_NOT_MATCH, many values
  * have to expire first; those of the engine. */
 #pragma once
 
@@ -17,7 +17,7 @@ struct procedure_rows {
     uint32_t page_rows; /* of the last page */
     uint32_t count;     /* of the rows that were loaded; the owner may reset it, like their bytes */
     size_t bytes;
-    bool is_disk_full, has_many_leases;
+    bool has_many_leases;
     struct list reservations; /* copies */
     struct arena memory;
     struct buf stored;

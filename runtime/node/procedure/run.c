@@ -85,6 +85,7 @@ err_t procedure_stage_open(struct node_procedures *p, uint32_t ns, bool needs_ti
                                      .room = { limits->call.small_instructions, SMALL_CPU_NS,
                                                SMALL_MEMORY_BYTES, limits->call.assured_bytes },
                                      .seed = env_random_u64(n->env) };
+    ret->limits.keeps_history = node_txn_history_s(p->txn, ns) != 0;
     ret->revision =
         (struct script_app_revision){ load_u64(n->cluster_id), app.since, .number = app.revision,
                                       .ns = ns,
@@ -269,6 +270,8 @@ static uint64_t run_procedure(struct procedure_states *states, struct procedure_
         c->last.kind = PROCEDURE_SNAPSHOT;
     if (c->last.rc == ERR_OK && txn_draft_load_written(stage->draft, &e) != ERR_OK)
         procedure_set_error(c, e.code, e.msg);
+    if (c->last.rc == ERR_OK && stage->limits.is_disk_full && txn_draft_growth(stage->draft) > 0)
+        procedure_set_error(c, ERR_DISK_FULL, TXN_DISK_IS_FULL);
     c->report.is_known = call.is_known;
     if (c->last.rc != ERR_OK || procedure_is_dry_run(c))
         txn_draft_undo(stage->draft);

@@ -49,6 +49,7 @@ struct txn_commit {
     uint32_t
         primary_ops; /* an attempt has moved so many to the front of its writes, to lock them first */
     uint64_t blocked_by; /* the region that has last made an attempt fail; 0: none */
+    enum { TXN_UNMEASURED, TXN_SHRINKS, TXN_GROWS } space;
 
     struct txn_pause pause; /* this field and the following ones are private to commit.c */
     bool checks_stuck_key, is_admitted;
@@ -63,6 +64,8 @@ struct txn_commit {
 
 /* Makes one attempt, which ends with one of the three functions below. */
 void txn_attempt(struct txn_commit *c);
+/* After ERR_DISK_FULL: sets `space`, and then retries or fails. */
+void txn_retry_if_it_shrinks(struct txn_commit *c);
 
 /* Sends the final result, whose `rc` and `number` are those of a TXN_COMMIT. */
 void txn_commit_answer(struct txn_commit *c, const struct txn_result *result);

@@ -8,7 +8,6 @@
 #include "queues.h"
 #include "recheck.h"
 #include "reserve.h"
-#include "script/app.h"
 
 enum { SMALL_MESSAGE = 1024 }; /* bytes on the stack, in which most messages are decoded */
 
@@ -67,19 +66,10 @@ uint32_t txn_part_count(const struct node_txn *t, const struct txn_op *ops, uint
     return count;
 }
 
-/* The timers of the Redis commands delete the elements of deleted keys, so a full disk must take them. */
-static bool is_new_work(const struct txn_timer *timer)
-{
-    struct bytes procedure, arguments;
-    return timer->id != 0 && timer->failures == 0 &&
-           !(txn_timer_call(timer, &procedure, &arguments) && script_app_is_builtin(procedure));
-}
-
 bool txn_ops_need_space(const struct txn_op *ops, uint32_t count)
 {
     for (uint32_t i = 0; i < count; i++)
-        if (ops[i].write == TXN_WRITE_PUT || ops[i].write == TXN_WRITE_ADD ||
-            is_new_work(&ops[i].timer))
+        if (ops[i].write == TXN_WRITE_PUT || ops[i].write == TXN_WRITE_ADD || ops[i].timer.id != 0)
             return true;
     return false;
 }
@@ -306,7 +296,7 @@ static void run_here(struct fan_out_part *part)
     p->call.served = node_calls_find(&n->calls, NET_TXN_STEP);
     p->call.began = env_now(n->env);
     p->part = part;
-    p->write.when_full = !txn_ops_need_space(s->ops, s->count);
+    p->write.when_full = s->shrinks || !txn_ops_need_space(s->ops, s->count);
     if (make_command(part, &p->command, &p->own_body, &p->write.error) != ERR_OK)
         p->write.rc = ERR_INVALID_ARGUMENT; /* as from another store */
     p->body = buf_bytes(&p->own_body);
@@ -320,9 +310,9 @@ static void encode_request(const struct fan_out_part *part, struct buf *request)
     struct buf body = { 0 };
     /* after an error the request stays empty, and the leader refuses it */
     if (make_command(part, &command, &body, NULL) == ERR_OK)
-        PB_ENCODE(request,
-                  PB(TxnStepRequest, .command = to_pb(buf_bytes(&body)), .hlc = s->above,
-                     .since = s->since, .when_full = !txn_ops_need_space(s->ops, s->count)));
+        PB_ENCODE(request, PB(TxnStepRequest, .command = to_pb(buf_bytes(&body)), .hlc = s->above,
+                              .since = s->since,
+                              .when_full = s->shrinks || !txn_ops_need_space(s->ops, s->count)));
     buf_free(&body);
 }
 

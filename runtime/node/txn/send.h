@@ -32,6 +32,7 @@ struct txn_send {
     const struct net_request *origin;  /* for txn_fan_out() */
     /* The ops go in parts, one after the other. `ops`, `count` and the time limit are then those of the present one. */
     bool in_parts;
+    bool shrinks; /* its transaction does, so a full disk accepts any op */
     /* A region has applied the ops part->items. Returns false if the other ops are no longer needed. May be NULL. */
     bool (*applied)(struct txn_send *s, const struct fan_out_part *part,
                     const struct txn_result *r);
@@ -63,7 +64,7 @@ void txn_extend(struct node_txn *t, uint32_t ns, const struct txn_lock *lock);
 struct txn_op *txn_ops_of_keys(struct bytes keys, uint32_t *count);
 /* Sorts by key; the ops that write a key come before its checks. */
 void txn_ops_sort(struct txn_op *ops, uint32_t count);
-/* Returns true if an op stores a value, which a full disk refuses. */
+/* Returns true if an op stores a value or timer, which a full disk refuses at first (shrink.c). */
 bool txn_ops_need_space(const struct txn_op *ops, uint32_t count);
 
 /* Starts a fan_out, of which the caller has set `ops`, `ns`, `count` and `deadline`. It gets the trace and zone of

@@ -170,6 +170,7 @@ uint64_t script_app_delay_at(lua_State *L, struct script_app *app, int index);
 /* native.schedule(): only the library may schedule its procedures. An app may have the name of a timer's procedure from
  * a caller who lacks the right to them. */
 int script_app_schedule_built_in(lua_State *L);
+int script_app_exempt(lua_State *L); /* txn_draft_exempt() */
 /* Ends the call with `rc` and the message in app->error. pcall() cannot catch that. */
 void script_app_leave(lua_State *L, struct script_app *app, err_t rc);
 /* Ends the call, or raises an error table, unless `rc` is ERR_OK. The message is in app->error. */

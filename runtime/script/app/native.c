@@ -46,6 +46,12 @@ static int l_has_written(lua_State *L)
     return 1;
 }
 
+int script_app_exempt(lua_State *L)
+{
+    lua_pushboolean(L, txn_draft_exempt(running(L)->run.call->draft, lua_toboolean(L, 1)));
+    return 1;
+}
+
 static void undo(const struct script_app_call *call)
 {
     txn_draft_undo(call->draft);
@@ -225,6 +231,7 @@ void script_app_native_open(lua_State *L)
     static const luaL_Reg functions[] = {
         { "spent", l_spent },
         { "has_written", l_has_written },
+        { "exempt", script_app_exempt },
         { "undo", l_undo },
         { "try", l_try },
         { "must", l_must },

@@ -354,6 +354,7 @@ int script_app_redis_load(lua_State *L)
                                        { "next", l_next },
                                        { "place", l_place },
                                        { "undo", l_undo },
+                                       { "exempt", script_app_exempt },
                                        { "announces", l_announces },
                                        { "announce", l_announce },
                                        { "limits", l_limits },

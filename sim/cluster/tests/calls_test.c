@@ -327,61 +327,6 @@ TEST(call_whose_result_fits_into_no_frame_is_not_reported_as_failed)
     end_with("c=3 ");
 }
 
-/* Returns its size before. */
-static uint64_t fill_disk(unsigned leader)
-{
-    uint64_t total, available;
-    CHECK_EQ(env_disk_free(sim_world_env(sim_cluster_world(cluster, leader)), "/store", &available,
-                           &total, NULL),
-             ERR_OK);
-    sim_disk_set_capacity(sim_cluster_disk(cluster, leader), (total - available) * 100 / 97);
-    for (int ms = 0;
-         ms < 20000 && !region_stats(node_regions(sim_cluster_node(cluster, leader)))->disk_full;
-         ms++)
-        sim_cluster_run(cluster, MS);
-    return total;
-}
-
-TEST(full_disk_refuses_only_the_calls_that_need_space)
-{
-    struct region_info info;
-    start_with_app();
-    commit(TXN(PUT("c", "1"), PUT("d", "1")), ERR_OK);
-    unsigned leader = leader_at('c', &info);
-    uint64_t total = fill_disk(leader);
-    struct bytes *count = send_to(leader, request("count", "c", 1));
-    CHECK_RESULT(send_to(leader, request("drop", "d", 2)), "dropped");
-    CHECK_RESULT(count, "DISK_FULL");
-    sim_disk_set_capacity(sim_cluster_disk(cluster, leader), total);
-    sim_cluster_run(cluster, 10 * SECOND);
-    end_with("c=1 ");
-}
-
-TEST(full_disk_lets_a_large_redis_key_be_deleted)
-{
-    static const char *const lists[][2] = {
-        { "procedures/fill.lua", "return function(_, key)\n"
-                                 "  for i = 1, 100 do redis.call('RPUSH', key, i) end\n"
-                                 "  return 'filled'\n"
-                                 "end" },
-        { "procedures/drop.lua",
-          "return function(_, key) return tostring(redis.call('DEL', key)) end" },
-    };
-    struct region_info info;
-    arena_init(&arena, PB_ARENA_BYTES_MAX, NULL, 0);
-    cluster =
-        sim_cluster_new(&(struct sim_cluster_config){ .seed = 1, .nodes = STORES, .clients = 1 });
-    start_nodes(cluster, "redis:30");
-    push(lists, 2);
-    unsigned leader = leader_at('c', &info);
-    CHECK_RESULT(send_to(leader, request("fill", "c", 1)), "filled");
-    fill_disk(leader);
-    CHECK_RESULT(send_to(leader, request("fill", "c", 2)), "DISK_FULL");
-    CHECK_RESULT(send_to(leader, request("drop", "c", 3)), "1");
-    sim_cluster_free(cluster);
-    arena_free(&arena);
-}
-
 TEST(user_reaches_the_leader_but_a_client_cannot_name_one)
 {
     start_with_app();
