@@ -25,6 +25,7 @@ kinds=(
     '3 --short --seconds 3 --load redis --no-shrink'
     '1 --short --load tours --no-shrink'
     '1 --short --load apps --no-shrink'
+    '1 --short --load greedy --no-shrink'
     '4 --storm'
     '2 --minutes 2 --no-shrink'
     '1 --minutes 2 --nodes 5 --joiners 2 --no-shrink'

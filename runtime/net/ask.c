@@ -96,6 +96,7 @@ static void send_request(struct ask_request *q, uint16_t method, uint64_t id, st
     struct net_frame f = {
         .kind = NET_FRAME_REQUEST, .method = method, .request_id = id, .body = body
     };
+    f.deadline_ms = id != HELLO_ID ? q->ask->deadline_ms : 0;
     buf_clear(&q->out); /* the previous request was answered, so its bytes are no longer needed */
     if (net_frame_append(&q->out, &f) != ERR_OK)
         abort(); /* the allocation is too small to fail in practice */

@@ -17,8 +17,9 @@
 struct net_ask {
     const char *address; /* in the form of env_connect(); borrowed until `done` */
     uint16_t method;
-    struct bytes body;   /* borrowed until `done` */
-    uint64_t timeout_ns; /* for connecting, hello and the request together */
+    struct bytes body;    /* borrowed until `done` */
+    uint64_t timeout_ns;  /* for connecting, hello and the request together */
+    uint32_t deadline_ms; /* that the server is told; 0: none */
     /* Called once, after net_ask() has returned. ERR_OK: `body` is the response message, whose Status may still be an
      * error; it is valid only until `done` returns. With any other code `body` is empty, and `error` has the reason. */
     void (*done)(struct net_ask *ask, err_t rc, struct bytes body);

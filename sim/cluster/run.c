@@ -90,6 +90,12 @@ static bool has_scripts(const struct run_plan *plan)
     return plan->seed % 19 >= 17;
 }
 
+static bool has_greedy_tenant(const struct run_plan *plan)
+{
+    return plan->load != NULL ? side_kind_named(plan->load) == SIDE_GREEDY
+                              : plan->seed % 31 / 3 == 9;
+}
+
 /* Creates the side loads, and splits their namespaces into some regions. */
 static void add_side_loads(struct run *r, struct prng prng)
 {
@@ -99,6 +105,8 @@ static void add_side_loads(struct run *r, struct prng prng)
     r->side = side_loads_new(r->cluster, prng_u64(&prng), pace);
     if (r->plan->load != NULL)
         side_loads_keep_only(r->side, side_kind_named(r->plan->load));
+    if (has_greedy_tenant(r->plan))
+        side_loads_add_greedy(r->side);
     /* a rule may leave a region one voter; the policies publish their own table of rules */
     if (has_damage(r->plan) || has_scripts(r->plan))
         side_loads_leave_out(r->side, SIDE_RULES);
@@ -194,6 +202,8 @@ static void set_up(struct run *r)
         struct err e = { 0 };
         sim_cluster_node_config(r->cluster, i)->region.lease_reads =
             !has_pauses(r->plan) || r->plan->keeps_leases;
+        if (has_greedy_tenant(r->plan) && config.random_limits)
+            side_greedy_limit(sim_cluster_node_config(r->cluster, i), prng_fork(&prng, 3 + i));
         if (sim_cluster_start(r->cluster, i, &e) != ERR_OK)
             fail(r, "n%u did not start at first: %s", i + 1, e.msg);
     }
@@ -240,6 +250,7 @@ static void run_load(struct run *r)
     }
     sim_marks_end(sim_cluster_base_world(r->cluster));
     set_distances(r, /* is_far */ false);
+    side_greedy_fill_disks(r->cluster, /* none */ 0);
     nemesis_heal(r->nemesis);
 }
 

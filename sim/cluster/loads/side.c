@@ -22,7 +22,7 @@ const char *side_kind_name(enum side_kind kind)
                                          "transactions", "calls",    "watches",    "solo",
                                          "edges",        "waits",    "apps",       "library",
                                          "http",         "sweeps",   "backups",    "snapshots",
-                                         "redis",        "tours",    "changes" };
+                                         "redis",        "tours",    "changes",    "greedy" };
     return names[kind];
 }
 
@@ -284,6 +284,7 @@ static void record_change(void *user, const struct txn_change *change)
         side_redis_apply(s->loads[SIDE_REDIS], change);
     if (change->ns == SIDE_NS_BANK)
         bank_apply(s->bank, change);
+    side_greedy_apply(s->loads[SIDE_GREEDY], change);
     if (change->stamp <= s->steps.stamp || change->ns > SIDE_NS_LAST)
         return;
     uint8_t *at = s->steps.key;
@@ -303,7 +304,7 @@ static void choose_loads(struct side_loads *s, struct prng *prng)
                                                SIDE_LIBRARY };
     static const enum side_kind seconds[] = { SIDE_BATCHES, SIDE_EVENTUAL, SIDE_ASSERTIONS,
                                               SIDE_DROPS,   SIDE_SOLO,     SIDE_HTTP };
-    for (unsigned kind = 0; kind < SIDE_KINDS; kind++) {
+    for (unsigned kind = 0; kind < SIDE_GREEDY; kind++) {
         bool reads_subject = kind == SIDE_WATCH || kind == SIDE_SNAPSHOTS;
         s->absent |= (uint32_t)!prng_chance(prng, 1, reads_subject ? 3 : 8) << kind;
     }
@@ -322,7 +323,7 @@ struct side_loads *side_loads_new(struct sim_cluster *c, uint64_t seed, enum sid
         &side_users,   &side_rules,    &side_policy,     &side_txn,     &side_calls,
         &side_watch,   &side_solo,     &side_edges,      &side_waits,   &side_apps,
         &side_library, &side_http,     &side_sweeps,     &side_backups, &side_snapshots,
-        &side_redis,   &side_tours,    &side_changes
+        &side_redis,   &side_tours,    &side_changes,    &side_greedy
     };
     struct side_loads *s = must_calloc(1, sizeof *s);
     struct prng prng;
@@ -343,6 +344,7 @@ struct side_loads *side_loads_new(struct sim_cluster *c, uint64_t seed, enum sid
     if (s->is_short)
         choose_loads(s, &prng);
     s->absent |= 1u << SIDE_TOURS; /* drops and backups must know all namespaces */
+    s->absent |= 1u << SIDE_GREEDY;
     s->history_s = prng_chance(&prng, 2, 3) ? (uint32_t)prng_range(&prng, 1, s->retention_s) : 0;
     s->merges = prng_chance(&prng, 1, 3);
     s->bank = bank_new();

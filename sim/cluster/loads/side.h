@@ -23,6 +23,7 @@
  *   redis        a serial run of all commands on a model of Redis gives the same replies       side_redis.c
  *   tours        libflotilla, with random options, gives exactly the results of a model        side_tours.c
  *   changes      a backup and the changes since give each later moment, also in a standby      side_changes.c
+ *   greedy       a tenant that fills all pools stops no other; a refused write has no effect   side_greedy.c
  *
  * Each load pauses, sends some requests to random nodes, checks the responses, and pauses again. */
 #pragma once
@@ -69,6 +70,7 @@ enum side_kind {
     SIDE_REDIS,
     SIDE_TOURS,
     SIDE_CHANGES,
+    SIDE_GREEDY, /* only after side_loads_add_greedy() */
     SIDE_KINDS
 };
 const char *side_kind_name(enum side_kind kind);
@@ -87,6 +89,11 @@ struct side_loads *side_loads_new(struct sim_cluster *c, uint64_t seed, enum sid
 /* Call these before the first step. */
 void side_loads_keep_only(struct side_loads *s, enum side_kind kind);
 void side_loads_leave_out(struct side_loads *s, enum side_kind kind);
+void side_loads_add_greedy(struct side_loads *s); /* in place of SIDE_APPS */
+/* Gives a node, before it starts, pools that this load can fill. */
+void side_greedy_limit(struct config *config, struct prng prng);
+/* Makes the disks of these nodes nearly full, and no others: a bit for each. Call it with 0 when the faults end. */
+void side_greedy_fill_disks(struct sim_cluster *c, uint64_t nodes);
 /* Sends the requests that are due. Call it every few milliseconds of virtual time. Backups are compared with the writes
  * of `workload` too. */
 void side_loads_step(struct side_loads *s, struct workload *workload);

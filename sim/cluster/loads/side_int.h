@@ -53,7 +53,7 @@ struct side_ops {
 extern const struct side_ops side_batches, side_eventual, side_assertions, side_drops,
     side_settings, side_users, side_rules, side_policy, side_txn, side_calls, side_watch, side_solo,
     side_edges, side_waits, side_apps, side_library, side_http, side_sweeps, side_backups,
-    side_snapshots, side_redis, side_tours, side_changes;
+    side_snapshots, side_redis, side_tours, side_changes, side_greedy;
 
 struct side_load {
     const struct side_ops *ops;
@@ -125,6 +125,8 @@ struct sim_txn_host side_txn_host(struct side_load *load,
                                                 struct buf *body));
 /* Takes a change in SIDE_NS_REDIS that a replica has applied. */
 void side_redis_apply(struct side_load *load, const struct txn_change *change);
+void side_greedy_apply(struct side_load *load,
+                       const struct txn_change *change); /* in any namespace */
 /* Like side_split_key(), for SIDE_NS_REDIS. */
 struct bytes side_redis_split_key(struct prng *prng, uint8_t room[16]);
 /* True if `flotilla app push` ends with 0 after this result of app.history. */

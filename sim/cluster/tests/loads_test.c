@@ -38,4 +38,10 @@ TEST(the_client_library_runs_against_its_model)
             .seed = seed, .nodes = 3, .seconds = 4, .is_short = true, .load = "tours" });
 }
 
+TEST(a_greedy_tenant_stops_no_other)
+{
+    run((struct run_plan){
+        .seed = 1, .nodes = 3, .seconds = 4, .is_short = true, .load = "greedy" });
+}
+
 TEST_MAIN()
