@@ -22,7 +22,7 @@ TENTHS_MAX = 20  # a busy machine combines flushes, and may need more than ten t
 
 # Caches and buffers are so small that they fill in the first half.
 OPTIONS = """
-    memory_bytes = '128MiB', backup = { buffer_bytes = '16MiB' },
+    memory_bytes = '128MiB', backup = { buffer_bytes = '16MiB' }, watch = { polls_max = %d },
     storage = { memtable_bytes = '64KiB', segment_bytes = '2MiB', ballast_bytes = 0 },
     policy = {
         lua_dir = '%s', memory_bytes = '48MiB', session_memory_bytes = '16MiB',
@@ -46,7 +46,7 @@ class Run:
         for workload in self.workloads:
             if workload.regions:
                 (rules / f"{workload.name}.lua").write_text(FIXED_REGIONS % workload.name)
-        await self.cluster.start(OPTIONS % rules.parent)
+        await self.cluster.start(OPTIONS % (workloads.Neighbour.POLLS_MAX, rules.parent))
         for workload in self.workloads:
             db = await self.cluster.connect()
             workload.db = await db.create_namespace(workload.name, workload.mode)

@@ -4,7 +4,7 @@ import asyncio
 import zlib
 
 import flotilla
-from waiting import eventually, require, retried
+from waiting import PATIENCE_SECONDS, eventually, require, retried
 from workload import Workload, position
 
 
@@ -156,4 +156,43 @@ class Tenants(Workload):
         await super().check(await db.namespace(names[0]))
 
 
-ALL: list[type[Workload]] = [Documents, Orders, Bank, Queue, Sessions, Visitors, Tenants]
+class Neighbour(Workload):
+    """Watches a key while a greedy tenant, which leaks watches, is being refused."""
+
+    period = 10
+    POLLS_MAX, LEAKS = 64, 80
+
+    async def step(self) -> None:
+        async def create_tenant() -> None:
+            if "greedy" not in await self.db.namespaces():
+                await self.db.create_namespace("greedy", "txn")
+
+        async def leak() -> None:
+            async with await greedy.watch(key=b"unchanged") as watch:
+                await watch.next()
+
+        await eventually(create_tenant)
+        async with await self.cluster.connect("greedy") as greedy:
+            leaks = [asyncio.create_task(retried(leak)) for _ in range(self.LEAKS)]
+            try:
+                ended, _ = await asyncio.wait(
+                    leaks, timeout=PATIENCE_SECONDS, return_when=asyncio.FIRST_COMPLETED)
+                require({type(task.exception()) for task in ended} == {flotilla.ResourceExhausted},
+                        f"neighbour: the leaked watches were not refused: {ended}")
+                await retried(self.watch_a_write)
+            finally:
+                for task in leaks:
+                    task.cancel()
+                await asyncio.gather(*leaks, return_exceptions=True)
+
+    async def watch_a_write(self) -> None:
+        value = b"%08d" % self.steps
+        async with await self.db.watch(key=b"setting") as watch:
+            await self.write({b"setting": value})
+            while event := await watch.next(PATIENCE_SECONDS):
+                if event.value == value:
+                    break
+            require(event, "neighbour: its watch has missed a write")
+
+
+ALL: list[type[Workload]] = [Documents, Orders, Bank, Queue, Sessions, Visitors, Tenants, Neighbour]
