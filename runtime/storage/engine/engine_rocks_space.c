@@ -673,8 +673,11 @@ static bool examine(struct engine *engine, struct survey *all, struct engine_rec
         for (int level = 0; level <= f.tree.last_level; level++)
             guess_statistics(&f, level);
         update_level_size(&f);
-        if (engine_has_user_rows(id)) {
+        if (engine_has_user_rows(id))
             *flush = merge_for_reads(&f) || *flush;
+        /* the recorded results of calls can be as large as the rows that these have removed */
+        if (engine_has_user_rows(id) ||
+            (id == ENGINE_SESSIONS && (r->disk_full || r->full != ENGINE_FULL_NONE))) {
             waits = compact_family(&f) || waits;
             *flush = needs_flush(&f, 1 + engine->space.pause) || *flush;
         }

@@ -28,6 +28,7 @@ struct db {
     struct engine *engine;
     struct engine_reclaim reclaim;
     struct prng prng;
+    enum engine_family family; /* of write_keys() */
 };
 
 static void db_open(struct db *db)
@@ -40,7 +41,7 @@ static void db_open(struct db *db)
 
 static struct db db_new(void)
 {
-    struct db db = { .dir = test_dir() };
+    struct db db = { .dir = test_dir(), .family = ENGINE_DEFAULT };
     struct err e = { 0 };
     free_bytes = UINT64_C(1) << 40;
     prng_seed(&db.prng, 1);
@@ -68,9 +69,9 @@ static void write_keys(struct db *db, unsigned from, unsigned to, unsigned step,
         for (int word = 0; word * 8 < len; word++)
             value[word] = prng_u64(&db->prng);
         if (len == DELETE)
-            engine_rocks.del(batch, ENGINE_DEFAULT, BYTES(key));
+            engine_rocks.del(batch, db->family, BYTES(key));
         else
-            engine_rocks.put(batch, ENGINE_DEFAULT, BYTES(key), bytes_from(value, (size_t)len));
+            engine_rocks.put(batch, db->family, BYTES(key), bytes_from(value, (size_t)len));
     }
     CHECK_OK(engine_rocks.write(db->engine, batch, db->engine->front.tables.last + 1, &e), e);
     engine_rocks.batch_free(batch);
@@ -150,6 +151,22 @@ TEST(deleted_and_shrunk_rows_free_their_space_in_any_level)
             CHECK(file_bytes(&db) > LARGE && file_bytes(&db) < 2 * LARGE); /* one row is left */
             db_free(&db);
         }
+}
+
+TEST(results_of_calls_free_their_space_on_a_full_disk_and_on_request)
+{
+    const struct engine_reclaim requests[] = { { .disk_full = true },
+                                               { .full = ENGINE_FULL_BEGIN } };
+    for (unsigned i = 0; i < 2; i++) {
+        struct db db = db_new();
+        db.family = ENGINE_SESSIONS;
+        fill(&db, 2);
+        write_keys(&db, 0, 32, 1, DELETE);
+        db.reclaim = requests[i];
+        run_seconds(&db, 10);
+        CHECK(engine_rocks_property_sum(db.engine, "rocksdb.live-sst-files-size") < LARGE);
+        db_free(&db);
+    }
 }
 
 static void set_option(struct db *db, const char *name, const char *value)

@@ -544,6 +544,24 @@ TEST(a_long_log_flushes_the_engine)
     fixture_free(&fixture);
 }
 
+TEST(a_full_disk_keeps_the_log_at_one_segment)
+{
+    struct fixture fixture = fixture_ready(17);
+    struct err e = { 0 };
+    struct storage_stats stats;
+    engine_mem_hold(fixture.store->engine, true);
+    do {
+        fixture_put(&fixture, "k", "v");
+        storage_stats(fixture.store, &stats);
+    } while (stats.segments < 2);
+    storage_reclaim(fixture.store, /* disk_full */ true);
+    CHECK_OK(storage_preallocate(fixture.store, &e), e);
+    CHECK_OK(solo_maintain(fixture.store, &e), e);
+    storage_stats(fixture.store, &stats);
+    CHECK_EQ(stats.segments, 1);
+    fixture_free(&fixture);
+}
+
 TEST(a_new_segment_size_is_used_after_a_restart)
 {
     struct fixture fixture = fixture_ready(15);

@@ -144,11 +144,12 @@ static bool oldest_segment_needs_flush(struct storage *store)
 
 /* Flushes the engine if the log is too long because of rows that are only in the engine's memory.
  * Then the next maintenance can free the segments with their entries. A log that stays long for a replica that is
- * behind causes a flush every `segments_max` segments, so that a start has few entries to apply. */
+ * behind causes a flush every `segments_max` segments, so that a start has few entries to apply. On a full disk even
+ * a second segment is too much: the replies of a queue that is being drained pass through the log. */
 static err_t flush_if_log_is_long(struct storage *store, struct err *e)
 {
     uint64_t usual = store->config.limits.segments_max, written = atomic_load(&store->wal_bytes);
-    bool is_long = atomic_load(&store->segments) > usual;
+    bool is_long = atomic_load(&store->segments) > (store->space.reclaim.disk_full ? 1 : usual);
     if (is_long && written <= store->flush_at_wal_bytes && !oldest_segment_needs_flush(store))
         return ERR_OK;
     store->flush_at_wal_bytes =

@@ -18,6 +18,7 @@ void storage_reclaim(struct storage *store, bool disk_full)
     store_erase_cleared(store);
     store_remove_old_files(store);
     store_retry_read(store);
+    wal_set_disk_full(store->wal, disk_full);
     r->disk_full = disk_full;
     r->lent_bytes = store_long_index_bytes(store);
     r->holds = r->holds && store->doubt.is_on;

@@ -105,6 +105,8 @@ size_t wal_spares(struct wal *wal);             /* how many spare segments there
 /* `allowed`: on a full disk, wal_write() may use the last spare segment. Allow it only for writes that help to free
  * segments. Only the writer may call this function. */
 void wal_allow_last_spare(struct wal *wal, bool allowed);
+/* While this is set, a freed file is kept only in place of a missing spare segment. Any thread may call it. */
+void wal_set_disk_full(struct wal *wal, bool is_full);
 /* Frees the oldest segment, durably. It must not be the segment that is being written. Waits until no cursor reads it.
  * ERR_DISK_FULL: a shortage; the segment is still the oldest one, but cursors may get ERR_NOT_FOUND for it. */
 MUST_USE err_t wal_free_oldest(struct wal *wal, struct err *e);

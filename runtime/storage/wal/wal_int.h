@@ -43,7 +43,7 @@ struct wal {
     uint64_t rotated_at;   /* env_now() when the writer last began a segment */
     uint64_t next_segment; /* number of the next segment that will be created */
     bool preparing;        /* a thread is creating a spare segment; only one may */
-    _Atomic bool broken;
+    _Atomic bool broken, is_disk_full;
 };
 
 /* ---- wal_segment.c ---- */

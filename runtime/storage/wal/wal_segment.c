@@ -298,11 +298,18 @@ err_t wal_segment_free(struct wal *wal, struct wal_segment *segment, struct err 
     return rc == ERR_OK ? ERR_OK : err_wrap(e, rc, "could not free log segment \"%s\"", name);
 }
 
+void wal_set_disk_full(struct wal *wal, bool is_full)
+{
+    atomic_store(&wal->is_disk_full, is_full);
+}
+
 /* A busy log frees several segments at once, and needs as many soon after. To fill new ones with zeros would double its
  * writes. */
 bool wal_segment_keeps_freed(const struct wal *wal, size_t count)
 {
     uint64_t available;
+    if (atomic_load(&wal->is_disk_full))
+        return count + wal->spare_count <= wal->config.spares;
     return count + wal->spare_count <= (size_t)wal->config.spares + 1 ||
            (count <= BUSY_FREED_MAX && wal->rotated_at != 0 &&
             env_now(wal->env) - wal->rotated_at < BUSY_NS &&

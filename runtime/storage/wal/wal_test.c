@@ -468,6 +468,10 @@ TEST(a_busy_log_gives_its_freed_files_to_a_disk_that_fills)
     for (bool more = true; more;)
         CHECK_OK(wal_preallocate(model->wal, &more, &e), e);
     CHECK_EQ(model->wal->freed_count + wal_spares(model->wal), model->config.spares + 1);
+    wal_set_disk_full(model->wal, true);
+    for (bool more = true; more;)
+        CHECK_OK(wal_preallocate(model->wal, &more, &e), e);
+    CHECK_EQ(model->wal->freed_count + wal_spares(model->wal), model->config.spares);
     model_free(model);
 }
 
