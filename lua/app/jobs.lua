@@ -136,7 +136,10 @@ function jobs.every(tx, key, period, procedure, ...)
   local period_ms = native.milliseconds(delay --[[@as number|string]])
   if period_ms == 0 then error('a period must be above 0', 0) end
   check_procedure(procedure)
-  native.schedule(tx, key, period_ms - (tx.now - at) % period_ms, '.every', procedure, period_ms, at, key, ...)
+  native.exempt(true) -- a full disk accepts the timer, which may be the one that cleans up
+  local ok, problem = pcall(native.schedule, tx, key, period_ms - (tx.now - at) % period_ms, '.every', procedure, period_ms, at, key, ...)
+  native.exempt(false)
+  if not ok then error(problem, 0) end
 end
 
 return jobs

@@ -415,22 +415,28 @@ err_t txn_draft_cancel(struct txn_draft *d, struct bytes key, bool *existed, str
 
 static int64_t space_of(struct bytes key, const struct txn_cell *row)
 {
-    return (row->live ? txn_space_of(key, row->value.len + row->lease->key.len) : 0) +
-           (row->timer->id != 0 ? txn_space_of(key, row->timer->call.len) : 0);
+    enum { ROW_BYTES = 32 };
+    return (int64_t)((row->live ? ROW_BYTES + key.len + row->value.len + row->lease->key.len : 0) +
+                     (row->timer->id != 0 ? ROW_BYTES + key.len + row->timer->call.len : 0));
 }
 
-int64_t txn_draft_growth(const struct txn_draft *d)
+err_t txn_draft_check_space(const struct txn_draft *d, struct err *e)
 {
     int64_t counted = 0, exempt = 0;
-    for (uint32_t i = 0; i < d->edit_count; i++) {
+    for (uint32_t i = 0; d->call.is_disk_full && i < d->edit_count; i++) {
         const struct txn_edit *edit = &d->edits[i];
         const struct txn_entry *at = edit->entry;
         int64_t growth = space_of(at->key, &at->row) - space_of(at->key, &edit->before);
+        /* a put is never free, so that a value cannot be rewritten for ever */
         if (edit->write == TXN_WRITE_PUT || edit->was_put)
-            growth += txn_put_cost(at->row.value.len, d->call.keeps_history);
+            growth += 1 + (d->call.keeps_history ? (int64_t)at->row.value.len : 0);
         *(edit->is_counted ? &counted : &exempt) += growth;
     }
-    return counted + (exempt < 0 ? exempt : 0);
+    if (counted + (exempt < 0 ? exempt : 0) <= 0)
+        return ERR_OK;
+    return err_set(e, ERR_DISK_FULL,
+                   "the disk is nearly full, and accepts only writes that shrink the data: nothing "
+                   "was done; delete keys, or free space in another way");
 }
 
 bool txn_draft_exempt(struct txn_draft *d, bool is_exempt)

@@ -169,25 +169,10 @@ double txn_draft_spent(const struct txn_draft *d);
 enum { TXN_UNIQUE_ROOM = 41 };
 struct bytes txn_draft_unique(struct txn_draft *d, char room[TXN_UNIQUE_ROOM]);
 
-/* ---- Space: a full disk accepts a call or transaction unless its growth is above 0 ---- */
+/* ---- Space ---- */
 
-#define TXN_DISK_IS_FULL                                                                           \
-    "the disk is nearly full, and accepts only writes that shrink the data: nothing was done; "    \
-    "delete keys, or free space in another way"
-
-/* Returns the bytes that a value, or the call of a timer, counts for. */
-static inline int64_t txn_space_of(struct bytes key, size_t len)
-{
-    enum { ROW_BYTES = 32 };
-    return (int64_t)(ROW_BYTES + key.len + len);
-}
-/* Returns what a put costs besides that. It is not 0, so a value cannot be rewritten for ever. */
-static inline int64_t txn_put_cost(size_t len, bool keeps_history)
-{
-    return 1 + (keeps_history ? (int64_t)len : 0);
-}
-/* Returns the bytes that the call adds, less those that it removes. Unknown old rows count as absent. */
-int64_t txn_draft_growth(const struct txn_draft *d);
+/* ERR_DISK_FULL: the disk is full, and the call adds more bytes than it removes. Call txn_draft_load_written() first. */
+MUST_USE err_t txn_draft_check_space(const struct txn_draft *d, struct err *e);
 /* Says whether the next writes are the bookkeeping of a removal, such as the timer that deletes a list's elements.
  * Together they never count as growth. Returns the previous setting, which is false after an undo. */
 bool txn_draft_exempt(struct txn_draft *d, bool is_exempt);

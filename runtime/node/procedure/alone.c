@@ -59,7 +59,8 @@ struct procedure_alone {
     bool is_guess;     /* its habit has sent it here, and it has not left its region yet */
     bool was_for_room; /* it has left its batch for the room that an item needs */
     bool is_large, is_ordered, wants_snapshot;
-    bool doubts_copy; /* a region has not confirmed the revision of its snapshot */
+    bool doubts_copy;       /* a region has not confirmed the revision of its snapshot */
+    bool has_met_full_disk; /* of any store, so its further tries must shrink the data */
     struct procedure_ticket ticket;
     struct env_timer line_end;
     struct procedure_claims claims;
@@ -271,6 +272,9 @@ static void committed(struct txn_call *commit, const struct txn_result *recorded
         if (a->view.draft != NULL)
             claim_rows(a);
         try_again(a);
+    } else if (rc == ERR_DISK_FULL && !commit->shrinks) {
+        a->has_met_full_disk = true;
+        try_again(a);
     } else {
         fail(a, rc, why);
     }
@@ -362,6 +366,7 @@ static void commit(struct procedure_alone *a)
         .since = c->since,
         .now = a->stage.limits.now,
         .has_parts = a->stage.limits.has_parts,
+        .shrinks = a->stage.limits.is_disk_full,
         .is_ordered = a->is_ordered,
         .patience = patience_of(a),
         .outcome = c->message != NULL ? c->last.rc : ERR_OK, /* a timer that fails writes too */
@@ -706,6 +711,7 @@ static void begin_run(struct procedure_ticket *ticket)
     }
     stage->draft = a->view.draft;
     stage->has_snapshot = a->wants_snapshot;
+    stage->limits.is_disk_full |= a->has_met_full_disk;
     stage->room.memory_bytes = SMALL_MEMORY_BYTES;
     stage->limits.room.read_bytes = SMALL_READ_BYTES;
     if (a->is_large) {

@@ -270,8 +270,8 @@ static uint64_t run_procedure(struct procedure_states *states, struct procedure_
         c->last.kind = PROCEDURE_SNAPSHOT;
     if (c->last.rc == ERR_OK && txn_draft_load_written(stage->draft, &e) != ERR_OK)
         procedure_set_error(c, e.code, e.msg);
-    if (c->last.rc == ERR_OK && stage->limits.is_disk_full && txn_draft_growth(stage->draft) > 0)
-        procedure_set_error(c, ERR_DISK_FULL, TXN_DISK_IS_FULL);
+    if (c->last.rc == ERR_OK && txn_draft_check_space(stage->draft, &e) != ERR_OK)
+        procedure_set_error(c, e.code, e.msg);
     c->report.is_known = call.is_known;
     if (c->last.rc != ERR_OK || procedure_is_dry_run(c))
         txn_draft_undo(stage->draft);

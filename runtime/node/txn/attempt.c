@@ -171,7 +171,7 @@ static struct txn_send *step(struct attempt *a, enum txn_step_kind kind, struct 
         .deadline = a->deadline,
         .origin = c->call.request,
         .in_parts = c->procedure != NULL,
-        .shrinks = c->space == TXN_SHRINKS,
+        .shrinks = c->procedure != NULL && c->procedure->shrinks,
         .applied = note_result,
         .done = done
     };

@@ -76,10 +76,6 @@ void txn_commit_answer(struct txn_commit *c, const struct txn_result *result)
 
 void txn_commit_fail(struct txn_commit *c, err_t rc, const char *why)
 {
-    if (rc == ERR_DISK_FULL && c->space == TXN_UNMEASURED) {
-        txn_retry_if_it_shrinks(c);
-        return;
-    }
     why = why != NULL ? why : text_of(rc);
     if (c->procedure != NULL)
         c->procedure->ended(c->procedure, NULL, rc, why);
@@ -123,8 +119,7 @@ static void give_up(struct txn_commit *c, struct err *e)
 void txn_commit_retry(struct txn_commit *c)
 {
     struct err e;
-    /* a full disk would refuse the first attempt of the call's next run too */
-    if (c->procedure != NULL && c->pause.count >= c->procedure->patience && c->space != TXN_SHRINKS)
+    if (c->procedure != NULL && c->pause.count >= c->procedure->patience)
         txn_commit_fail(c, ERR_CONFLICT, NULL);
     else if (txn_pause(c->txn, &c->pause, c->call.request->deadline, &e) != ERR_OK)
         give_up(c, &e);
@@ -164,8 +159,6 @@ static void written(struct region_write *w)
         txn_commit_answer(c, &(struct txn_result){ r->rc, r->version, .hlc = w->hlc });
     else if (w->rc == ERR_UNDETERMINED && c->request.message->n_writes == 0)
         txn_commit_fail(c, ERR_UNAVAILABLE, "no quorum has answered in time: try again");
-    else if (w->rc == ERR_DISK_FULL)
-        txn_commit_fail(c, w->rc, w->error.msg);
     else
         refuse(c, w->rc, w->error.msg, w->hint);
 }
@@ -193,8 +186,7 @@ static void propose(struct txn_commit *c, const struct region_info *region)
                                 .bodies = &c->body,
                                 .count = 1,
                                 .deadline = c->call.request->deadline,
-                                .when_full = c->space == TXN_SHRINKS ||
-                                             !txn_ops_need_space(r->ops, r->count),
+                                .when_full = !txn_ops_need_space(r->ops, r->count),
                                 .zone = c->call.request->zone,
                                 .done = written };
     err_t rc = command_make_txn(&c->command, &step, &c->encoded, &w->error);

@@ -20,6 +20,7 @@ struct txn_call {
     uint64_t since;                   /* as below */
     uint64_t now;                     /* its time */
     bool has_parts;                   /* as in struct txn_draft_call */
+    bool shrinks;                     /* its run has checked that, so a full disk accepts it */
     bool is_ordered; /* it must see the batches of its region that have an earlier time */
     /* After this many pauses a lock is a conflict too, because its holder probably changes what was read. */
     uint32_t patience;
@@ -49,7 +50,6 @@ struct txn_commit {
     uint32_t
         primary_ops; /* an attempt has moved so many to the front of its writes, to lock them first */
     uint64_t blocked_by; /* the region that has last made an attempt fail; 0: none */
-    enum { TXN_UNMEASURED, TXN_SHRINKS, TXN_GROWS } space;
 
     struct txn_pause pause; /* this field and the following ones are private to commit.c */
     bool checks_stuck_key, is_admitted;
@@ -64,8 +64,6 @@ struct txn_commit {
 
 /* Makes one attempt, which ends with one of the three functions below. */
 void txn_attempt(struct txn_commit *c);
-/* After ERR_DISK_FULL: sets `space`, and then retries or fails. */
-void txn_retry_if_it_shrinks(struct txn_commit *c);
 
 /* Sends the final result, whose `rc` and `number` are those of a TXN_COMMIT. */
 void txn_commit_answer(struct txn_commit *c, const struct txn_result *result);

@@ -201,10 +201,6 @@ static void decode_response(const struct fan_out_part *part, struct bytes respon
         (void)!region_hlc_observe(f->fan.node->regions, f->snapshot == 0 ? m->read_stamp : 0,
                                   &(struct err){ 0 });
     }
-    struct txn_row row;
-    if (is_valid && m->n_rows > 0 &&
-        txn_row_decode(m->rows[0]->version, from_pb(m->rows[0]->value), &row) && row.live)
-        f->space = txn_space_of(from_pb(m->rows[0]->key), row.value.len + row.lease.key.len);
     fan_out_record(part, is_valid ? ERR_OK : ERR_CORRUPTION);
     arena_free(&arena);
 }

@@ -21,7 +21,6 @@ struct txn_fetch {
     void (*done)(struct txn_fetch *f, err_t rc); /* after an error `fan.why` may have the reason */
 
     uint64_t read_stamp; /* set before `done` */
-    int64_t space;       /* the same: txn_space_of() the first row's value; 0: it has none */
 
     bool keeps_overdue; /* private */
     struct fan_out fan;

@@ -3,7 +3,7 @@
  *
  * 1. A write that was refused for lack of time, room or disk space never takes effect. An acknowledged one does.
  * 2. After the faults, another namespace is served in the middle of a volley. Its call passes most of the tenant's.
- * 3. Full disks accept the transactions and calls that shrink the data, and no put. */
+ * 3. Full disks accept the calls that shrink the data, and no put. */
 #include "side_int.h"
 
 #include "base/must.h"
@@ -261,7 +261,7 @@ static void finish(struct side_load *load)
     expect(g, PUT, /* volley */ 0, ERR_OK);
     side_greedy_fill_disks(c, UINT64_MAX);
     expect(g, PUT, /* volley */ 0, ERR_DISK_FULL);
-    expect(g, prng_chance(&load->prng, 1, 2) ? TXN : CALL, /* volley */ 0, ERR_OK);
+    expect(g, CALL, /* volley */ 0, ERR_OK);
     side_greedy_fill_disks(c, 0);
     sim_cluster_run(c, 3 * SECOND);
 }

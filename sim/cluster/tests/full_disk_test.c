@@ -36,30 +36,32 @@ static void start_in_mode(const char *mode)
     part_leaders(&first, &second);
 }
 
-TEST(transaction_must_remove_more_than_it_adds)
+TEST(transaction_may_only_remove)
 {
     start();
-    commit(TXN(PUT("a", LONG), PUT("b", LONG), PUT("y", LONG), PUT("z", LONG)), ERR_OK);
+    commit(TXN(PUT("a", LONG), PUT("b", "1"), PUT("y", LONG), PUT("z", LONG)), ERR_OK);
     fill_all();
-    commit(TXN(PUT("a", LONG)), ERR_DISK_FULL);
     commit(TXN(WRITE(DELETE, "absent"), PUT("c", "1")), ERR_DISK_FULL);
     commit(TXN(WRITE(DELETE, "a"), PUT("x", LONG)), ERR_DISK_FULL);
-    commit(TXN(WRITE(DELETE, "a"), ADD("c", 1)), ERR_OK);
-    commit(once(TXN(WRITE(DELETE, "z"), ADD("c", 1))), ERR_OK);
-    commit(TXN(PUT("b", "short")), ERR_OK);
+    commit(once(TXN(WRITE(DELETE, "a"), WRITE(DELETE, "z"))), ERR_OK);
     commit(TXN(WRITE(EXPIRE, "y", TTL(100))), ERR_OK);
     sim_cluster_run(cluster, 2 * SECOND);
-    end_with("b=short c=2 ");
+    end_with("b=1 ");
 }
 
 TEST(value_that_shrinks_slowly_cannot_fill_a_history)
 {
+    static const char *const files[][2] = {
+        { "procedures/cut.lua",
+          "return function(tx, n) tx:put('a', tx:get('a'):sub(1, tonumber(n))) return 'done' end" },
+    };
     start_in_mode("txn:30+30");
-    commit(TXN(PUT("a", LONG "123")), ERR_OK);
+    push(files, 1);
+    commit(TXN(PUT("a", LONG)), ERR_OK);
     fill_all();
-    commit(TXN(PUT("a", LONG)), ERR_DISK_FULL);
-    commit(TXN(PUT("a", "short")), ERR_OK);
-    end_with("a=short ");
+    call("cut", "55", "DISK_FULL");
+    call("cut", "7", "done");
+    end_with("a=a value ");
 }
 
 static const char *const queue[][2] = {
@@ -74,12 +76,12 @@ static const char *const queue[][2] = {
       "  for i = 1, 40 do rows:insert(tx, { id = i, n = i }) tx:put('k' .. i, '') end\n"
       "  tx:put('c', '0')\n"
       "  tx:schedule('d', '1h', 'act', 'count')\n"
-      "  jobs.every(tx, 'e', '20s', 'act', 'pop')\n"
       "end\n"
       "function act.count(tx) tx:add('c', 1) end\n"
       "function act.pop(tx) tx:delete(tx:scan { prefix = 'k', limit = 1 }[1].key) act.count(tx) end\n"
       "function act.cancel(tx) tx:cancel('d') tx:cancel('e') act.count(tx) end\n"
-      "function act.every(tx) jobs.every(tx, 'f', '1h', 'act', 'count') end\n"
+      "function act.every(tx) jobs.every(tx, 'e', '20s', 'act', 'pop') end\n"
+      "function act.catch(tx) pcall(jobs.every, tx, 'f', '1h', 'act', act) tx:put('g', '') end\n"
       "function act.job(tx) jobs.start(tx, 'own', { prefix = 'k', each = 'take' }) end\n"
       "function act.delete(tx) rows:delete(tx, 1) end\n"
       "function act.clear(tx) rows:truncate(tx) jobs.delete_range(tx, 'k', { prefix = 'k' }) end\n"
@@ -101,9 +103,11 @@ TEST(call_over_regions_shrinks_whichever_disk_is_full)
 {
     struct region_info info;
     start();
-    push(queue + 1, 1);
     commit(TXN(PUT("c", "0"), PUT("x", LONG), PUT("y", LONG), PUT("z", "0")), ERR_OK);
-    set_full(leader_at('z', &info), true);
+    fill_all();
+    push(queue + 1, 1);
+    for (unsigned node = 0; node < STORES; node++)
+        set_full(node, node == leader_at('z', &info));
     call("take", "x", "1");
     call("take", "x", "DISK_FULL");
     fill_all();
@@ -119,11 +123,12 @@ TEST(queues_tables_and_timers_can_be_emptied)
     call("act", "fill", "done");
     fill_all();
     call("act", "count", "DISK_FULL");
-    call("act", "every", "DISK_FULL");
+    call("act", "catch", "DISK_FULL");
     call("act", "job", "DISK_FULL");
     call("act", "smuggle", "DISK_FULL");
     call("act", "pop", "done");
-    sim_cluster_run(cluster, 20 * SECOND); /* the periodic timer pops once */
+    call("act", "every", "done");
+    sim_cluster_run(cluster, 25 * SECOND); /* the periodic timer pops once */
     call("act", "cancel", "done");
     call("act", "delete", "done");
     call("act", "clear", "done");
