@@ -3,6 +3,7 @@
 #include <stdlib.h>
 
 #include "client_int.h"
+#include "net/method.h"
 
 struct call {
     flotilla_answered *done;
@@ -44,8 +45,9 @@ int flotilla_request_near(struct flotilla *db, uint32_t ns, struct flotilla_byte
 {
     client_error_clear(error);
     struct call *call = malloc(sizeof *call);
+    unsigned flags = method == NET_RESTORE_ROWS ? CLIENT_WRITE : 0;
     struct client_op *op =
-        call != NULL ? client_op_new(method, /* flags */ 0, body.len, /* tail */ 0) : NULL;
+        call != NULL ? client_op_new(method, flags, body.len, /* tail */ 0) : NULL;
     if (op == NULL) {
         free(call);
         return client_error(error, FLOTILLA_RESOURCE_EXHAUSTED, "no memory for a request");

@@ -12,7 +12,7 @@ typedef void flotilla_answered(void *user, int code, const char *message,
 
 /* Sends a request that any server can answer. The library repeats it until it is answered, or `timeout_ms` have passed
  * (0: the timeout of the handle). So the request must be idempotent. If the function returns an error, `done`
- * is not called. `done` may be NULL. */
+ * is not called. `done` may be NULL. Restored rows are a write: if their response is lost, they get UNDETERMINED. */
 int flotilla_request(struct flotilla *db, uint16_t method, struct flotilla_bytes body,
                      uint32_t timeout_ms, flotilla_answered *done, void *user,
                      struct flotilla_error *error);

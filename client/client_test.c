@@ -1,5 +1,6 @@
 /* The client against a single server that closes connections, refuses requests, answers late or
  * damages frames. */
+#include "call.h"
 #include "testing/fake_server.inc"
 #include "net/trace.h"
 #include "net/zone.h"
@@ -842,6 +843,27 @@ TEST(flotilla_lost_connection_is_not_reported_again_while_a_child_has_it)
     close(child_waits[0]);
     close(child_waits[1]);
     CHECK_EQ(waitpid(child, NULL, 0), child);
+    flotilla_close(db);
+    fake_stop(&s);
+}
+
+static void note_code(void *user, int code, const char *message, struct flotilla_bytes body)
+{
+    (void)message, (void)body;
+    *(int *)user = code;
+}
+
+TEST(restored_rows_whose_response_is_lost_are_in_doubt)
+{
+    struct fake s = { .scripts = { receive_one_and_close } };
+    int code = -1;
+    fake_start(&s);
+    struct flotilla *db = fake_connect(&s, 10000);
+    CHECK_EQ(flotilla_request(db, NET_RESTORE_ROWS, FLOTILLA_NONE, 0, note_code, &code, NULL),
+             FLOTILLA_OK);
+    while (code == -1)
+        flotilla_wait(db, -1);
+    CHECK_EQ(code, FLOTILLA_UNDETERMINED);
     flotilla_close(db);
     fake_stop(&s);
 }
