@@ -194,7 +194,6 @@ static struct client_op *make_part(struct client_op *from, const struct piece *p
     }
     part->keys = CLIENT_KEYS_MANY;
     part->count = (uint32_t)n;
-    part->began = from->began;
     part->attempts = from->attempts;
     part->redirects = from->redirects;
     client_once_inherit(part, from);

@@ -196,10 +196,10 @@ struct client_name {
 
 /* The state of window.c. */
 struct client_window {
-    uint64_t places,
-        until;        /* a further limit of unanswered requests, and its end; 0: there is none */
-    uint32_t tickets; /* requests that were queued so far */
-    bool was_full;    /* some stayed in the queue when the last ones were sent */
+    uint64_t used, places; /* by unanswered requests; their limit */
+    uint64_t until;        /* the end of that limit; 0: there is none */
+    uint32_t tickets;      /* requests that were queued so far */
+    bool was_full;         /* some stayed in the queue when the last ones were sent */
     struct fair_backlog backlog;
 };
 
@@ -457,6 +457,7 @@ bool client_retry(struct flotilla *f, struct client_op *op, const struct client_
 
 /* ---- window.c ---- */
 
+bool client_window_counts(const struct client_op *op);
 /* Called for each response, with its code. */
 void client_window_adjust(struct client_conn *c, const struct client_op *op, int code);
 /* Called for each request that leaves the queue. True: it would be too late, and has ended with SERVER_IS_BUSY. */

@@ -114,7 +114,7 @@ static void take_unanswered(struct client_conn *c, struct list *lost, bool serve
     }
     c->unsent = &c->in_flight;
     c->unsent_at = 0;
-    c->wire_count = 0;
+    c->wire_count = c->window.used = 0;
 }
 
 /* Closes the connection. Its requests are sent again or fail. `server_did_none`: the server has reported that it has
@@ -519,7 +519,7 @@ static void finish_connect(struct client_conn *c, uint64_t now)
 bool client_conn_can_send(const struct client_conn *c)
 {
     return c->state == CLIENT_READY && c->wire_count < c->inflight_max && !list_empty(&c->queue) &&
-           c->f->compare_until == 0 && (c->window.until == 0 || c->wire_count < c->window.places);
+           c->f->compare_until == 0 && (c->window.until == 0 || c->window.used < c->window.places);
 }
 
 /* Appends the trace id to a request, if the server accepts trace ids and the frame has room for it. */
@@ -555,7 +555,8 @@ static void move_queue_to_wire(struct client_conn *c, uint64_t now)
         uint64_t left_ms = op->deadline > now ? (op->deadline - now + ms - 1) / ms : 1;
         encode_header(op, NET_FRAME_REQUEST, left_ms > UINT32_MAX ? UINT32_MAX : (uint32_t)left_ms);
         op->sent = now;
-        op->ahead = (uint32_t)c->wire_count;
+        op->ahead = (uint32_t)c->window.used;
+        c->window.used += client_window_counts(op);
         put_on_wire(c, op, &c->in_flight);
     }
 }
@@ -635,6 +636,7 @@ bool client_conn_unsend(struct client_conn *c, struct client_op *op)
                 c->unsent = node->next;
             list_remove(node);
             c->wire_count--;
+            c->window.used -= client_window_counts(op);
             return true;
         }
         partly_sent = false; /* only the first of these requests can have been sent in part */
@@ -710,6 +712,7 @@ static void handle_frame(struct client_conn *c, const struct net_frame *frame, u
             continue;
         list_remove(node);
         c->wire_count--;
+        c->window.used -= client_window_counts(op);
         if (op->flags & CLIENT_CONTROL) {
             bool is_login = op->method == NET_LOGIN;
             client_op_free(op);

@@ -14,7 +14,8 @@ struct model {
     struct client_host host;
     struct flotilla *db;
     uint64_t now, ids[INFLIGHT_MAX];
-    unsigned room; /* for waiting puts; further ones get SERVER_IS_BUSY */
+    unsigned room;  /* for waiting puts; further ones get SERVER_IS_BUSY */
+    unsigned calls; /* are sent first, and never answered */
     unsigned received, accepted, answered, results[256];
     struct buf out;
 };
@@ -49,7 +50,7 @@ static ssize_t take_frames(struct client_host *h, int socket, const struct iovec
         CHECK_EQ(
             net_frame_decode(bytes_from(iov->iov_base, iov->iov_len), NET_FRAME_MAX, &f, &size),
             ERR_OK);
-        if (f.kind != NET_FRAME_REQUEST)
+        if (f.kind != NET_FRAME_REQUEST || f.method == NET_CALL)
             continue;
         m->received++;
         if (f.method != NET_RAW_PUT)
@@ -119,7 +120,14 @@ static void offer(struct model *m, unsigned per_ms, unsigned ms, uint32_t timeou
     m->host = (struct client_host){ now_of,      now_of,      open_socket,  no_error,
                                     take_frames, give_frames, close_socket, ignore };
     CHECK_EQ(client_open_on(&m->host, &o, &m->db, &e), FLOTILLA_OK);
-    for (unsigned t = 0; t < ms || flotilla_pending(m->db) > 0; t++, m->now += MS) {
+    struct flotilla_op call = { .kind = FLOTILLA_OP_CALL,
+                                .ns = 1,
+                                .procedure = "wait",
+                                .key = put.key,
+                                .timeout_ms = 100 * timeout_ms };
+    for (unsigned i = 0; i < m->calls; i++)
+        CHECK_EQ(flotilla_submit(m->db, &call, count_result, m, &e), FLOTILLA_OK);
+    for (unsigned t = 0; t < ms || flotilla_pending(m->db) > m->calls; t++, m->now += MS) {
         for (unsigned i = 0; t < ms && i < per_ms; i++)
             CHECK_EQ(flotilla_submit(m->db, &put, count_result, m, &e), FLOTILLA_OK);
         if (m->answered < m->accepted)
@@ -154,6 +162,13 @@ TEST(a_burst_that_fits_its_deadline_is_served)
     CHECK_EQ(queues.results[FLOTILLA_OK], 9000);
     offer(&refuses, 5000, 1, 10 * TIMEOUT_MS);
     CHECK_EQ(refuses.results[FLOTILLA_OK], 5000);
+}
+
+TEST(calls_that_wait_take_no_places)
+{
+    struct model m = { .room = INFLIGHT_MAX, .calls = 1000 };
+    offer(&m, 3, 5000, TIMEOUT_MS);
+    CHECK(m.results[FLOTILLA_OK] >= 5000);
 }
 
 TEST_MAIN()

@@ -36,6 +36,7 @@ static struct fair_line *first_line(const struct fair_queue *q)
 static void close_first_line(struct fair_queue *q)
 {
     struct fair_line *line = container_of(heap_pop(&q->lines), struct fair_line, used);
+    q->used = line->used.due; /* or its namespace would begin again without its debt */
     map_remove_u64(&q->by_ns, line->ns);
     heap_free(&line->items);
     free(line);
@@ -108,27 +109,38 @@ static uint64_t quarter_up_to(uint64_t time, uint64_t max)
     return time / 4 < max ? time / 4 : max;
 }
 
+uint64_t fair_guess_timeout(struct fair_backlog *b, uint64_t began, uint64_t gave_up)
+{
+    if (gave_up > b->gave_up.at + 100 * MS) { /* the callers of a process that ends count once */
+        b->gave_up.count = gave_up < b->gave_up.at + SECOND ? b->gave_up.count + 1 : 1;
+        b->gave_up.at = gave_up;
+        b->gave_up.after = gave_up - began;
+    }
+    return b->gave_up.count >= SAMPLE_MIN ? b->gave_up.after : 0;
+}
+
 bool fair_is_late(struct fair_backlog *b, size_t waiting, uint64_t began, uint64_t deadline,
-                  uint64_t now)
+                  uint64_t timeout_max, uint64_t now)
 {
     if (deadline <= now)
         return true;
-    uint64_t timeout = deadline - began;
-    if (b->timeout_max != 0 && b->timeout_max < timeout)
-        timeout = b->timeout_max;
+    uint64_t timeout = deadline - began < timeout_max ? deadline - began : timeout_max;
     uint64_t patience = quarter_up_to(timeout, PATIENCE_NS);
     if (now <= began + patience || waiting == 0) {
         b->since = 0;
-        b->timeout_max = now < b->shed_until ? b->timeout_max : 0;
+        b->gave_up.count =
+            now < b->shed_until || now < b->gave_up.at + SECOND ? b->gave_up.count : 0;
         return false;
     }
     if (b->since == 0) {
-        b->since = now;
+        b->since = b->last = now;
         b->waiting = waiting;
-        b->served = 0;
+        b->served = b->stall = 0;
     }
-    bool knows_pace = b->served >= SAMPLE_MIN && now - b->since >= patience;
-    uint64_t pace = knows_pace ? (now - b->since) / b->served : 0;
+    b->stall = now > b->last + b->stall ? now - b->last : b->stall;
+    b->last = now > b->last ? now : b->last;
+    uint64_t busy = b->last - b->since - b->stall;
+    uint64_t pace = b->served >= SAMPLE_MIN && busy >= patience ? busy / b->served : 0;
     if (now >= b->shed_until)
         b->shed_timeout = 0;
     if (waiting > b->waiting + SAMPLE_MIN && pace * waiting > timeout && timeout > b->shed_timeout)

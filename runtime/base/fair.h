@@ -16,8 +16,12 @@
 struct fair_backlog {
     uint64_t since;         /* all work since then has waited long; 0: the last has not */
     size_t waiting, served; /* at that time; after it */
+    uint64_t last,
+        stall; /* the latest turn; the longest gap between two, which says nothing of the pace */
     uint64_t shed_until, shed_timeout; /* an overload, and the timeouts that it concerns */
-    uint64_t timeout_max; /* its owner has seen that callers wait no longer; 0 after the backlog */
+    struct {
+        uint64_t count, at, after;
+    } gave_up; /* callers in close succession; when the last one did, and after what wait */
 };
 
 struct fair_line {
@@ -37,7 +41,7 @@ struct fair_item {
 struct fair_queue {
     struct map by_ns;
     struct heap lines;
-    uint64_t used; /* of the line that was served last */
+    uint64_t used; /* of the line that was served or closed last */
     size_t count;  /* of items */
 };
 
@@ -62,6 +66,9 @@ void fair_free(struct fair_queue *q);
  *
  * A line is overloaded if it has grown beyond what it serves within the work's timeout, and then until it has refused
  * nothing for a second. So a burst, a stall or a fixed number of callers is no overload, and an overload leaves no long
- * line behind. Tell the caller to back off until its deadline; otherwise the line only moves to the clients. */
+ * line behind. Tell the caller to back off until its deadline; otherwise the line only moves to the clients.
+ * `timeout_max` is for callers that send no deadline: it only decides what an overload is. */
 MUST_USE bool fair_is_late(struct fair_backlog *b, size_t waiting, uint64_t began,
-                           uint64_t deadline, uint64_t now);
+                           uint64_t deadline, uint64_t timeout_max, uint64_t now);
+/* Returns the wait after which such callers keep giving up, or 0. `gave_up`: when this one did; 0: it still waits. */
+uint64_t fair_guess_timeout(struct fair_backlog *b, uint64_t began, uint64_t gave_up);

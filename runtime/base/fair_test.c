@@ -66,11 +66,41 @@ TEST(a_pause_cancels_no_debt)
     fair_free(&q);
 }
 
+TEST(light_namespaces_that_alternate_do_not_starve_a_heavy_one)
+{
+    struct fair_queue q = { 0 };
+    struct fair_item heavy, light[2], *running;
+    push_all(&q, &heavy, 1, 1);
+    fair_charge(&q, 1, 50 * MS);
+    push_all(&q, &light[0], 1, 2);
+    for (unsigned i = 1; (running = fair_pop(&q)) != &heavy; i++) {
+        CHECK(i < 200 && fair_first(&q) == &heavy);
+        push_all(&q, &light[i % 2], 1, 2 + i % 2);
+        fair_charge(&q, running->ns, MS);
+    }
+    fair_free(&q);
+}
+
+TEST(only_callers_that_keep_giving_up_show_their_timeout)
+{
+    struct fair_backlog b = { 0 };
+    for (uint64_t i = 0; i < 100; i++)
+        CHECK_EQ(fair_guess_timeout(&b, i * MS, SECOND + i), 0);
+    for (uint64_t began = 2 * SECOND; began < 60 * SECOND; began += 2 * SECOND)
+        CHECK_EQ(fair_guess_timeout(&b, began, began + SECOND), 0);
+    for (uint64_t began = 60 * SECOND; began < 61 * SECOND; began += MS)
+        fair_guess_timeout(&b, began, began + SECOND);
+    CHECK_EQ(fair_guess_timeout(&b, 61 * SECOND, 0), SECOND);
+    CHECK(!fair_is_late(&b, 1, 70 * SECOND, 80 * SECOND, SECOND, 70 * SECOND));
+    CHECK_EQ(fair_guess_timeout(&b, 70 * SECOND, 0), 0);
+}
+
 /* A line whose work takes 3 ms a piece, and has 10 s. */
 struct load {
-    uint64_t count, gap; /* of arrivals */
-    uint64_t stall;      /* before the first piece */
-    uint64_t patient;    /* each such piece has ten minutes; 0: none */
+    uint64_t count, gap;   /* of arrivals */
+    uint64_t stall;        /* before the first piece */
+    uint64_t second_stall; /* after the tenth */
+    uint64_t patient;      /* each such piece has ten minutes; 0: none */
     uint64_t served, ended;
 };
 
@@ -83,11 +113,11 @@ static struct load run(struct load l)
         uint64_t began = i * l.gap, deadline = began + (is_patient ? 600 : 10) * SECOND;
         now = now > began ? now : began;
         uint64_t arrived = now / l.gap < l.count ? now / l.gap + 1 : l.count;
-        if (fair_is_late(&b, arrived - i - 1, began, deadline, now)) {
+        if (fair_is_late(&b, arrived - i - 1, began, deadline, UINT64_MAX, now)) {
             CHECK(!is_patient);
             continue;
         }
-        now += 3 * MS;
+        now += 3 * MS + (i == 10 ? l.second_stall : 0);
         l.served++;
         CHECK(now + 100 * MS < deadline);
     }
@@ -100,6 +130,12 @@ TEST(work_that_can_end_in_time_is_not_refused)
     CHECK_EQ(run((struct load){ .count = 3200, .gap = 1 }).served, 3200);
     CHECK_EQ(run((struct load){ .count = 4500, .gap = MS }).served, 4500);
     CHECK_EQ(run((struct load){ .count = 9000, .gap = 4 * MS, .stall = 8 * SECOND }).served, 9000);
+}
+
+TEST(a_stall_within_a_backlog_is_no_overload)
+{
+    struct load l = { .count = 3000, .gap = 4 * MS, .stall = SECOND, .second_stall = SECOND };
+    CHECK_EQ(run(l).served, 3000);
 }
 
 TEST(a_burst_that_is_too_large_loses_only_its_end)

@@ -733,7 +733,7 @@ static void runner_granted(struct procedure_ticket *ticket)
     struct procedure_call *c = a->call;
     struct fair_line *line = fair_line_of(&c->owner->runners.for_runner, c->ns);
     if (a->conflicts == 0 && ticket->turns == NULL && !c->owner->stopped &&
-        procedure_is_late(c, &line->backlog, line->items.count, ticket->got_runner))
+        procedure_is_late(c, &line->backlog, line->items.count, env_now(c->owner->node->env)))
         procedure_refuse_late(alone_end(a));
     else
         begin_run(ticket);

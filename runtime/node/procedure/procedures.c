@@ -112,16 +112,16 @@ void procedure_abandon(void *call)
 bool procedure_is_late(struct procedure_call *c, struct fair_backlog *backlog, size_t waiting,
                        uint64_t now)
 {
-    uint64_t began = c->request.began, abandoned = c->abandoned;
+    uint64_t began = c->request.began, abandoned = c->abandoned, timeout = UINT64_MAX;
     if (c->message == NULL || c->message->is_repeat || c->message->place != 0 || c->wait.began != 0)
         return false;
     c->queued_ns = now > began + c->report.run_ns ? now - began - c->report.run_ns : 0;
-    if (abandoned > began + BRIEF_NS)
-        backlog->timeout_max = abandoned - began;
-    else if (backlog->timeout_max == 0 && script_app_is_builtin(c->report.procedure))
-        backlog->timeout_max = c->owner->node->config.redis.timeout_ms * MS;
+    if (script_app_is_builtin(c->report.procedure)) {
+        timeout = fair_guess_timeout(backlog, began, abandoned > began + BRIEF_NS ? abandoned : 0);
+        timeout = timeout != 0 ? timeout : c->owner->node->config.redis.timeout_ms * MS;
+    }
     if (abandoned != 0 ? c->queued_ns < BRIEF_NS
-                       : !fair_is_late(backlog, waiting, began, c->deadline, now))
+                       : !fair_is_late(backlog, waiting, began, c->deadline, timeout, now))
         return false;
     c->last.kind = PROCEDURE_LATE;
     return true;

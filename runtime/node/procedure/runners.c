@@ -50,7 +50,6 @@ static bool give_runner(struct procedure_runners *all, struct procedure_ticket *
 {
     struct fiber *fiber;
     assert(ticket->runner == NULL);
-    ticket->got_runner = env_now(all->workers->env);
     if (all->count - all->idle_count - all->paused >= running_max(all))
         return all->stopped;
     if (all->idle_count > 0) {
@@ -74,30 +73,17 @@ static struct procedure_ticket *first_of(struct fair_queue *line)
     return line->count > 0 ? container_of(fair_first(line), struct procedure_ticket, item) : NULL;
 }
 
-/* What nobody waits for is free. */
-static void charge(const struct procedure_runners *all, struct fair_queue *line,
-                   const struct procedure_ticket *ticket, uint64_t since)
-{
-    if (line->count > 0)
-        fair_charge(line, ticket->item.ns, env_now(all->workers->env) - since);
-}
-
-static void give_turn(const struct procedure_runners *all, struct procedure_ticket *ticket)
-{
-    ticket->turns->free--;
-    ticket->turns->last = ticket;
-    ticket->got_turn = env_now(all->workers->env);
-}
-
 static void serve_turns(struct procedure_runners *all, struct procedure_turns *turns)
 {
     struct procedure_ticket *next;
     while ((turns->free > 0 || all->stopped) && (next = first_of(&turns->line)) != NULL) {
         fair_pop(&turns->line);
-        if (all->stopped)
+        if (all->stopped) {
             next->turns = NULL;
-        else
-            give_turn(all, next);
+        } else {
+            turns->free--;
+            turns->last = next;
+        }
         next->granted(next);
     }
 }
@@ -140,7 +126,8 @@ bool procedure_take_turn(struct procedure_runners *all, struct procedure_turns *
         must(fair_push(&turns->line, &ticket->item));
         return false;
     }
-    give_turn(all, ticket);
+    turns->free--;
+    turns->last = ticket;
     return true;
 }
 
@@ -156,7 +143,6 @@ void procedure_return_runner(struct procedure_runners *all, struct procedure_tic
     if (ticket->runner == NULL)
         return;
     assert(!fiber_has_function(ticket->runner->fiber));
-    charge(all, &all->for_runner, ticket, ticket->got_runner);
     list_push_front(&all->idle, &ticket->runner->link);
     ticket->runner = NULL;
     all->idle_count++;
@@ -171,10 +157,7 @@ void procedure_return_turn(struct procedure_runners *all, struct procedure_ticke
     struct procedure_turns *turns = ticket->turns;
     if (turns == NULL)
         return;
-    if (!heap_linked(&ticket->item.place)) {
-        turns->free++;
-        charge(all, &turns->line, ticket, ticket->got_turn);
-    }
+    turns->free += !heap_linked(&ticket->item.place);
     turns->last = turns->last != ticket ? turns->last : NULL;
     fair_remove(&turns->line, &ticket->item);
     ticket->turns = NULL;

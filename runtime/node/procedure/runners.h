@@ -1,5 +1,5 @@
-/* What a call needs to run alone, and the lines of the calls that wait for it. Namespaces share both by the time
- * for which they hold them. Within a namespace, the oldest call is first.
+/* What a call needs to run alone, and the lines of the calls that wait for it. Namespaces alternate; within each,
+ * the oldest call is first.
  *
  *   a runner   a stack and a Lua state, so that the call can pause. It is held from the start of a run to its end
  *   a turn     to be large, or to reserve. A call has it until it has committed
@@ -25,7 +25,6 @@ struct procedure_turns {
 
 struct procedure_ticket {
     struct fair_item item;                            /* set by its owner */
-    uint64_t got_runner, got_turn;                    /* env_now() */
     void (*granted)(struct procedure_ticket *ticket); /* also if the node stops */
     struct procedure_runner *runner;                  /* NULL after `granted`: there is none */
     struct procedure_turns *turns; /* it has one of them, or is in their line; NULL: neither */

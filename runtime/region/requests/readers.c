@@ -41,7 +41,7 @@ static void start_batch(struct region_read_batch *b, uint64_t now)
         struct fair_line *line = fair_line_of(&all->waiting, j->item.ns);
         if (!j->had_turn)
             j->is_late = fair_is_late(&line->backlog, line->items.count, j->item.place.due,
-                                      j->deadline, now);
+                                      j->deadline, /* timeout_max */ UINT64_MAX, now);
         j->had_turn = true;
         *end = &j->work;
         end = &j->work.next;

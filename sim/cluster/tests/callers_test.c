@@ -1,11 +1,14 @@
 /* The callers inside a node: beside leaders that are slow, lost or cut off, and as load. */
 #include "sim_cluster/cluster.h"
 
+#include "base/container.h"
 #include "base/must.h"
 #include "base/pb.h"
 #include "base/test.h"
 #include "command.h"
+#include "fields/kvrpc.h"
 #include "fields/storepb.h"
+#include "net/ask.h"
 #include "net/rpc.h"
 #include "net/status.h"
 #include "node/sim_http.h"
@@ -79,16 +82,16 @@ static struct connection {
 
 static struct env_room give_room(void *user, size_t suggested)
 {
-    (void)user, (void)suggested;
-    return (struct env_room){ (uint8_t *)connection.reply + connection.len,
-                              sizeof connection.reply - 1 - connection.len };
+    struct connection *c = user;
+    (void)suggested;
+    return (struct env_room){ (uint8_t *)c->reply + c->len, sizeof c->reply - 1 - c->len };
 }
 
 static void was_read(void *user, size_t len, err_t rc)
 {
-    (void)user;
-    connection.len += len;
-    connection.has_ended = rc != ERR_OK || len == 0 || strchr(connection.reply, '\n') != NULL;
+    struct connection *c = user;
+    c->len += len;
+    c->has_ended = rc != ERR_OK || len == 0 || strchr(c->reply, '\n') != NULL;
 }
 
 static void closed(void *user)
@@ -105,21 +108,25 @@ static void written(struct env_write *write, err_t rc)
 static void connected(struct env_connect *connect, err_t rc, struct env_stream *stream)
 {
     static const struct env_stream_ops ops = { give_room, was_read, closed };
-    const struct bytes command = BYTES(connection.commands);
-    (void)connect;
+    struct connection *c = container_of(connect, struct connection, connect);
+    const struct bytes command = BYTES(c->commands);
     CHECK_EQ(rc, ERR_OK);
-    env_stream_start(connection.stream = stream, &ops, NULL);
-    env_stream_write(stream, &command, 1, &connection.write);
+    env_stream_start(c->stream = stream, &ops, c);
+    env_stream_write(stream, &command, 1, &c->write);
+}
+
+static void connect_redis(struct connection *c, unsigned node, const char *commands)
+{
+    *c = (struct connection){ .connect.done = connected,
+                              .write.done = written,
+                              .commands = commands };
+    must(env_connect(sim_cluster_client_env(cluster, 0),
+                     sim_cluster_node_config(cluster, node)->redis.address, &c->connect, NULL));
 }
 
 static void begin_redis(unsigned node, const char *commands)
 {
-    connection = (struct connection){ .connect.done = connected,
-                                      .write.done = written,
-                                      .commands = commands };
-    must(env_connect(sim_cluster_client_env(cluster, 0),
-                     sim_cluster_node_config(cluster, node)->redis.address, &connection.connect,
-                     NULL));
+    connect_redis(&connection, node, commands);
 }
 
 static void begin_incr(unsigned node)
@@ -545,6 +552,100 @@ TEST(call_over_regions_counts_the_rows_of_its_own_store)
     uint64_t before = load_of("c", other).reads;
     send_count(other, NULL);
     CHECK_EQ((load_of("c", other).reads - before) / 10, 5);
+    sim_cluster_free(cluster);
+}
+
+static void expect_doubt(struct net_ask *ask, err_t rc, struct bytes response)
+{
+    CHECK_EQ(rc, ERR_OK);
+    CHECK_EQ(net_status_of(response).code, ERR_UNDETERMINED);
+    ask->done = NULL;
+}
+
+TEST(restored_rows_that_a_node_has_passed_to_a_lost_leader_are_in_doubt)
+{
+    struct buf row = { 0 }, body = { 0 };
+    start("txn:30");
+    struct command put = { COMMAND_RAW_PUT, .namespace_id = 1, .key = BYTES("k"), .client_id = 1,
+                           .seq = 1 };
+    must(command_encode(&put, &row));
+    pb_append_head(&body, PB_BATCH_REQUEST_COMMANDS, pb_item_size(put.kind, row.len));
+    pb_append_item(&body, put.kind, buf_bytes(&row));
+    struct net_ask ask = { sim_cluster_address(cluster, other), NET_RESTORE_ROWS, buf_bytes(&body),
+                           20 * SECOND, .done = expect_doubt };
+    sim_world_stall_lane(sim_cluster_world(cluster, leader), ENV_LANE_APPLY, SECOND);
+    net_ask(sim_cluster_client_env(cluster, 0), &ask);
+    sim_cluster_run(cluster, 100 * MS);
+    sim_cluster_crash(cluster, leader, SIM_CRASH_KILL, SECOND);
+    while (ask.done != NULL)
+        sim_cluster_run(cluster, 100 * MS);
+    buf_free(&row);
+    buf_free(&body);
+    sim_cluster_free(cluster);
+}
+
+/* ---- Overload: for 20 s, three times as many calls as the leader can run ---- */
+
+enum { OFFERED = 600, RUN_MS = 100 };
+
+static void slow_down(void)
+{
+    struct txn_limits *limits = sim_cluster_txn_limits(cluster, leader);
+    limits->call.batch_calls = limits->call.worker_jobs = 1;
+    sim_world_set_lane_time(sim_cluster_world(cluster, leader), ENV_LANE_READ, RUN_MS * MS,
+                            RUN_MS * MS);
+}
+
+TEST(overload_of_redis_scripts_gets_tryagain_and_has_no_effect)
+{
+    static struct connection all[OFFERED];
+    unsigned done = 0;
+    start_redis();
+    slow_down();
+    for (unsigned i = 0; i < OFFERED; i++) {
+        connect_redis(&all[i], i % 2 == 0 ? leader : other,
+                      "EVAL \"return redis.call('INCR', KEYS[1])\" 1 c\r\n");
+        sim_cluster_run(cluster, RUN_MS * MS / 3);
+    }
+    sim_cluster_run(cluster, 2 * SECOND);
+    for (unsigned i = 0; i < OFFERED; i++) {
+        CHECK(all[i].reply[0] == ':' || strncmp(all[i].reply, "-TRYAGAIN", 9) == 0);
+        done += all[i].reply[0] == ':';
+        env_stream_close(all[i].stream);
+    }
+    CHECK(done > OFFERED / 4 && done < OFFERED / 2);
+    begin_incr(leader);
+    CHECK_EQ(strtoul(end_incr(5) + 1, NULL, 10), done + 2);
+    sim_cluster_free(cluster);
+}
+
+TEST(overload_of_http_calls_gets_503_and_has_no_effect)
+{
+    struct http_call *all[OFFERED];
+    unsigned status[OFFERED] = { 0 }, done = 0;
+    struct buf responses = { 0 };
+    start_with_count("return function(tx) return tx:add('c', 1) end");
+    slow_down();
+    for (unsigned i = 0; i < OFFERED * 11 / 10; i++) {
+        if (i < OFFERED) {
+            struct node_sim_http_request r = { "POST", "/v1/call/count", value_new(VALUE_MAP),
+                                               .body = BYTES("[]") };
+            value_set_text(r.arguments, "namespace", "tested");
+            value_set_text(r.arguments, "key", "c");
+            all[i] = node_sim_http_send(sim_cluster_node(cluster, i % 2 == 0 ? leader : other), &r);
+        }
+        sim_cluster_run(cluster, RUN_MS * MS / 3);
+        for (unsigned k = 0; k <= i && k < OFFERED; k++)
+            status[k] = status[k] != 0 ? status[k] : node_sim_http_poll(all[k], &responses);
+    }
+    for (unsigned i = 0; i < OFFERED; i++) {
+        CHECK_EQ(status[i], status[i] == 200 ? 200 : 503);
+        done += status[i] == 200;
+        node_sim_http_free(all[i]);
+    }
+    CHECK(done > OFFERED / 4 && done < OFFERED / 2);
+    CHECK_EQ(end_command(begin_count(leader)), (int)done + 2);
+    buf_free(&responses);
     sim_cluster_free(cluster);
 }
 
