@@ -437,7 +437,8 @@ static void conclude(struct procedure_queue *q)
         q->state = CONFIRMING;
         q->barrier = (struct region_barrier){ .region_id = q->id[0],
                                               .deadline = env_now(n->env) + HOLD_NS,
-                                              .done = confirmed };
+                                              .done = confirmed,
+                                              .ns = (uint32_t)q->id[1] };
         region_barrier(n->regions, &q->barrier);
     }
 }
@@ -687,7 +688,7 @@ void procedure_enqueue(struct procedure_call *c)
 
 /* ---- Waking waiters ---- */
 
-/* While a batch runs, the region changes only if its hold is broken; then all waiters wake anyway. */
+/* While a batch runs, its namespace changes here only if the hold is broken; then all waiters wake anyway. */
 static void changed(struct region_observer *o, uint64_t region, const struct txn_change *change)
 {
     struct node_procedures *p = container_of(o, struct node_procedures, observer);

@@ -60,7 +60,8 @@ void txn_commit_answer(struct txn_commit *c, const struct txn_result *result)
         return;
     }
     if (c->is_admitted && c->pause.count == 0) /* a wait for a lock is no sign of overload */
-        forecast_note(&c->txn->forecast, c->ahead, c->call.began, env_now(c->txn->node->env));
+        forecast_note(&c->txn->forecast, c->request.message->namespace_id, c->ahead, c->call.began,
+                      env_now(c->txn->node->env));
     if (rc == ERR_CONFLICT && number >= txn_lease_index(c->request.message))
         rc = ERR_LEASE_EXPIRED;
     PbTxnResponse *m = PB(TxnResponse, .status = PB_STATUS(rc, BYTES(text_of(rc))), .hlc = hlc);
@@ -242,8 +243,8 @@ static bool admit(struct txn_commit *c)
     struct node_txn *t = c->txn;
     uint32_t ns = c->request.message->namespace_id;
     c->ahead = pool_held(&t->admitted, ns);
-    c->is_admitted =
-        !forecast_is_late(&t->forecast, c->ahead, c->call.request->deadline, env_now(t->node->env));
+    c->is_admitted = !forecast_is_late(&t->forecast, ns, c->ahead, c->call.request->deadline,
+                                       env_now(t->node->env));
     pool_add(&t->admitted, ns, c->is_admitted);
     tally_add(region_tally(t->node->regions), ns, TALLY_REFUSALS, !c->is_admitted);
     return c->is_admitted;

@@ -60,6 +60,7 @@ void txn_precheck(struct node_txn *t, struct txn_precheck *c)
     assert(is_valid && c->step.kind == TXN_COMMIT && c->step.version != 0);
     c->barrier = (struct region_barrier){ .region_id = region_of(c, c->command->key),
                                           .deadline = c->deadline,
-                                          .done = read_rows };
+                                          .done = read_rows,
+                                          .ns = c->command->namespace_id };
     region_barrier(t->node->regions, &c->barrier);
 }

@@ -208,6 +208,7 @@ void txn_handle_stamp(void *self, const struct node_call *call)
         b->rc = err_set(&b->error, ERR_SERVER_IS_BUSY, "a store does not know of the history yet");
     } else if ((b->rc = find_region(a, &region)) == ERR_OK) {
         b->region_id = region.region;
+        b->ns = q->namespace_id;
         region_barrier(a->txn->node->regions, b);
         return;
     }

@@ -347,6 +347,7 @@ void watch_poll_region(struct watch_poll *p)
     p->region = region.region;
     s->barrier = (struct region_barrier){ .region_id = region.region,
                                           .deadline = p->call.request->deadline,
-                                          .done = barrier_done };
+                                          .done = barrier_done,
+                                          .ns = p->range.ns };
     region_barrier(p->owner->node->regions, &s->barrier);
 }

@@ -93,6 +93,19 @@ TEST(other_namespaces_pass_a_hold_and_leave_it_intact)
     cluster_free(c);
 }
 
+TEST(write_that_has_expired_behind_a_hold_is_not_done)
+{
+    struct cluster *c = cluster_new(1);
+    struct holder h;
+    struct put other = { .bytes = "\x10\x02\x1a\x01k" };
+    hold_now(c, &h);
+    put_propose(h.machine, &other, COMMAND_RAW_PUT, other.bytes + 5, /* timeout_ns */ 0);
+    wait_for(c, &other);
+    CHECK_EQ(other.write.rc, ERR_DEADLINE_EXCEEDED);
+    CHECK(region_hold_release(&h.hold));
+    cluster_free(c);
+}
+
 static bool hold_behind(struct holder *h, const struct holder *earlier)
 {
     *h = (struct holder){ .machine = earlier->machine, .hold.ns = 1 };

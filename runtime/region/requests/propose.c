@@ -38,7 +38,7 @@ static void uncount(struct region_store *rs, struct region_write *w, err_t rc)
     region_share_end(rs, w);
     if (rc == ERR_SERVER_IS_BUSY) {
         rs->stats.refused_busy++;
-        tally_add(&rs->tally, w->owner, TALLY_REFUSALS, 1);
+        tally_add(&rs->tally, w->ns, TALLY_REFUSALS, 1);
     }
 }
 
@@ -120,16 +120,16 @@ static void queue_expire(struct region *r, uint64_t now)
 
 static err_t write_route(struct region_store *rs, struct region_write *w, struct region **ret);
 static void enqueue(struct region *r, struct region_write *w);
-static void unpark(struct region *r, uint64_t window);
 
 static err_t hold_broken(struct err *e)
 {
     return err_set(e, ERR_EPOCH_NOT_MATCH, "the region has changed: nothing was done");
 }
 
+/* The system's rows have a bit of their own. */
 static uint64_t namespace_bit(uint32_t ns)
 {
-    return UINT64_C(1) << ns % 64;
+    return UINT64_C(1) << (ns > 0 && ns % 64 == 0 ? 1 : ns % 64);
 }
 
 static uint64_t other_entries(const struct region *r)
@@ -145,33 +145,35 @@ static bool hold_is_intact(const struct region_hold *h)
            other_entries(r) == h->other_entries && r->meta.version == h->write.version;
 }
 
-/* Moves writes ahead of the hold that is first in the queue. Those of one namespace keep their order. Returns false if
- * none may pass. */
-static bool let_pass(struct region *r, uint64_t now)
+/* Moves writes ahead of those that wait: for the commands of a hold, for compactions, or for room in their window. The
+ * writes of one namespace keep their order, except that urgent ones stay only behind its holds. */
+static void let_pass(struct region *r, uint64_t window, uint64_t now)
 {
-    struct list *first = r->writes.queue.next;
-    uint64_t blocked = 0;
+    struct list *first_waiting = NULL;
+    uint64_t blocked = 0, held = 0;
     list_for_each_safe(node, &r->writes.queue) {
-        const struct region_write *w = container_of(node, struct region_write, node);
-        if (w->count == 0 || w->not_before > now || (w->namespaces & blocked) != 0) {
+        struct region_write *w = container_of(node, struct region_write, node);
+        if ((w->namespaces & (w->is_urgent ? held : blocked)) != 0 || w->count == 0 ||
+            w->not_before > now || !region_share_enter(r, w, window)) {
+            first_waiting = first_waiting != NULL ? first_waiting : node;
             blocked |= w->namespaces;
-        } else {
+            held |= w->hold != NULL ? w->namespaces : 0;
+        } else if (first_waiting != NULL) {
             list_remove(node);
-            list_push_back(first, node);
+            list_push_back(first_waiting, node);
+        } else if (window == UINT64_MAX) {
+            return; /* nothing holds up the queue */
         }
     }
-    return r->writes.queue.next != first;
 }
 
 /* Returns true if the first write of the queue can be proposed. */
-static bool queue_is_ready(struct region *r, uint64_t now)
+static bool queue_is_ready(struct region *r, uint64_t window)
 {
     while (!list_empty(&r->writes.queue)) {
         struct region_write *w = container_of(r->writes.queue.next, struct region_write, node);
-        if (w->count == 0 && let_pass(r, now))
-            continue;
         if (w->hold == NULL || w->count == 0 || hold_is_intact(w->hold))
-            return w->count > 0;
+            return w->count > 0 && region_share_enter(r, w, window);
         list_remove(&w->node);
         write_end(r->rs, w, hold_broken(&w->error));
     }
@@ -216,10 +218,10 @@ static void grant_holds(struct region_store *rs)
 
 /* Called before queued writes are proposed. The region may have been split, fenced or merged since a write was queued.
  * Then the write moves to the region that has its keys now, or ends with an error. */
-static void route_again(struct region *r, struct list *writes)
+static void route_again(struct region *r)
 {
     struct region_store *rs = r->rs;
-    list_for_each_safe(node, writes) {
+    list_for_each_safe(node, &r->writes.queue) {
         struct region_write *w = container_of(node, struct region_write, node);
         struct region *owner = NULL;
         if (w->version == r->meta.version)
@@ -239,7 +241,7 @@ static void route_again(struct region *r, struct list *writes)
 /* Moves as many whole writes into `p` as fit into one entry, and, after the first, into `bytes_max`. Returns the size
  * of the entry, and in `*count` the number of its commands. */
 static size_t take_writes(struct region *r, struct region_proposal *p, uint64_t bytes_max,
-                          uint32_t *count)
+                          uint64_t window, uint32_t *count)
 {
     size_t bytes = STORAGE_ENTRY_HEADER;
     struct region_hold *hold = container_of(r->writes.queue.next, struct region_write, node)->hold;
@@ -247,7 +249,8 @@ static size_t take_writes(struct region *r, struct region_proposal *p, uint64_t 
     while (!list_empty(&r->writes.queue)) {
         struct region_write *w = container_of(r->writes.queue.next, struct region_write, node);
         if ((*count > 0 && (w->hold != NULL || bytes + w->cost > bytes_max)) ||
-            bytes + w->cost > r->rs->log_writer.entry_max || *count + w->count > COMMAND_COUNT_MAX)
+            bytes + w->cost > r->rs->log_writer.entry_max ||
+            *count + w->count > COMMAND_COUNT_MAX || !region_share_enter(r, w, window))
             break;
         w->first = *count;
         bytes += w->cost;
@@ -311,7 +314,7 @@ static uint64_t entry_share(const struct region_store *rs)
 
 /* Makes one entry of queued writes, and proposes it. If that is not possible now, the writes stay in the queue. If the
  * region refuses the entry, or there is no memory for it, the writes end with an error. */
-static void propose_entry(struct region *r, uint64_t now)
+static void propose_entry(struct region *r, uint64_t window, uint64_t now)
 {
     struct region_store *rs = r->rs;
     uint64_t hlc, bytes_max = region_flow_entry_bytes(r);
@@ -326,7 +329,7 @@ static void propose_entry(struct region *r, uint64_t now)
     struct region_proposal *p = proposal_new(rs);
     uint32_t count;
     uint64_t share = entry_share(rs);
-    size_t bytes = take_writes(r, p, bytes_max < share ? bytes_max : share, &count);
+    size_t bytes = take_writes(r, p, bytes_max < share ? bytes_max : share, window, &count);
     struct region_entry *entry = region_entry_new((uint32_t)bytes);
     if (entry == NULL) {
         proposal_end(r, p, ERR_RESOURCE_EXHAUSTED, "no memory for an entry: nothing was done");
@@ -342,7 +345,7 @@ static void propose_entry(struct region *r, uint64_t now)
         r->writes.entries++;
         list_for_each(node, &p->writes) {
             const struct region_write *w = container_of(node, struct region_write, node);
-            tally_add(&rs->tally, w->owner, TALLY_QUEUED_NS, now > w->began ? now - w->began : 0);
+            tally_add(&rs->tally, w->ns, TALLY_QUEUED_NS, now > w->began ? now - w->began : 0);
         }
         p->index = ent.index;
         p->term = ent.term;
@@ -378,13 +381,13 @@ void region_propose_turn(struct region_store *rs)
     list_for_each_safe(node, &rs->proposing) {
         struct region *r = container_of(node, struct region, proposing);
         region_prefetch(r);
-        route_again(r, &r->writes.queue);
-        route_again(r, &r->writes.parked);
-        unpark(r, region_share_window(r, now));
+        route_again(r);
+        uint64_t window = region_share_window(r, now);
+        let_pass(r, window, now);
         queue_expire(r, now);
-        if (r->role == RAFT_LEADER && queue_is_ready(r, now))
-            propose_entry(r, now);
-        if (list_empty(&r->writes.queue) && list_empty(&r->writes.parked))
+        if (r->role == RAFT_LEADER && queue_is_ready(r, window))
+            propose_entry(r, window, now);
+        if (list_empty(&r->writes.queue))
             list_remove(&r->proposing);
     }
 }
@@ -426,8 +429,8 @@ static void end_writes(struct region *r, struct region_proposal *p, uint32_t slo
         w->apply = apply;
         w->slot = slot;
         count_write(rs, w);
-        if (w->owner != 0 && w->hold == NULL)
-            forecast_note(&r->writes.forecast, w->ahead, w->began, rs->applier.batch.ended);
+        if (!w->is_urgent && w->hold == NULL)
+            forecast_note(&r->writes.forecast, w->ns, w->ahead, w->began, rs->applier.batch.ended);
         region_load_note_write(r, w);
         region_load_zones_add(&r->load.zones, w->zone, w->count);
     }
@@ -476,8 +479,6 @@ void region_propose_deposed(struct region *r)
             w->deadline = w->deadline < until ? w->deadline : until;
         }
     }
-    if (!region_awaits_leader(r))
-        unpark(r, /* window */ UINT64_MAX);
     while (!list_empty(&r->writes.queue) && !region_awaits_leader(r)) {
         struct region_write *w =
             container_of(list_pop_front(&r->writes.queue), struct region_write, node);
@@ -485,15 +486,18 @@ void region_propose_deposed(struct region *r)
     }
 }
 
-/* Refuses the writes that have waited half of their time for full links or windows. Otherwise, under overload, each
- * would be proposed just before its deadline, and the link would carry only writes that end as UNDETERMINED. */
-static void refuse_late_writes(struct region *r, struct list *writes, uint64_t now)
+/* Refuses the writes that have waited half of their time for full links. Otherwise, under overload, each write would
+ * be proposed just before its deadline, and the link would carry only writes that end as UNDETERMINED. */
+static void refuse_late_writes(struct region *r, uint64_t now)
 {
+    struct region_store *rs = r->rs;
+    if (list_empty(&r->writes.queue) || region_flow_entry_bytes(r) > 0)
+        return;
     struct list late; /* a list of its own, because `done` may change the queue */
     list_init(&late);
-    list_for_each_safe(node, writes) {
+    list_for_each_safe(node, &r->writes.queue) {
         struct region_write *w = container_of(node, struct region_write, node);
-        if (w->hold == NULL && now > w->began && now + (now - w->began) > w->deadline) {
+        if (w->hold == NULL && w->deadline > now && w->deadline - now < now - w->began) {
             list_remove(node);
             list_push_back(&late, node);
         }
@@ -502,20 +506,16 @@ static void refuse_late_writes(struct region *r, struct list *writes, uint64_t n
         struct region_write *w = container_of(list_pop_front(&late), struct region_write, node);
         /* The pause is too long for another attempt with the same deadline, which would be too late as well. */
         uint64_t waited_ms = (now - w->began) / MS;
-        err_t rc = refuse_for_links(w, waited_ms < UINT32_MAX ? (uint32_t)waited_ms : UINT32_MAX);
-        if (writes == &r->writes.parked)
-            err_set(&w->error, rc, REGION_TOO_MANY_WRITES);
-        write_end(r->rs, w, rc);
+        write_end(rs, w,
+                  refuse_for_links(w, waited_ms < UINT32_MAX ? (uint32_t)waited_ms : UINT32_MAX));
     }
 }
 
 void region_propose_expire(struct region *r, uint64_t now)
 {
     queue_expire(r, now);
-    if (!list_empty(&r->writes.queue) && region_flow_entry_bytes(r) == 0)
-        refuse_late_writes(r, &r->writes.queue, now);
-    refuse_late_writes(r, &r->writes.parked, now);
-    if (r->role != RAFT_LEADER && !(list_empty(&r->writes.queue) && list_empty(&r->writes.parked)))
+    refuse_late_writes(r, now);
+    if (r->role != RAFT_LEADER && !list_empty(&r->writes.queue))
         region_propose_deposed(r);
     list_for_each_safe(node, &r->writes.proposals) {
         struct region_proposal *p = container_of(node, struct region_proposal, node);
@@ -539,7 +539,6 @@ void region_propose_expire(struct region *r, uint64_t now)
 
 void region_propose_refuse(struct region *r, err_t rc, const char *why)
 {
-    unpark(r, /* window */ UINT64_MAX);
     while (!list_empty(&r->writes.queue)) {
         struct region_write *w =
             container_of(list_pop_front(&r->writes.queue), struct region_write, node);
@@ -641,7 +640,7 @@ static err_t check_limits(struct region *r, struct region_write *w)
     /* regions that wait for their links leave half of both limits to the others */
     if ((rs->stats.uncommitted - w->count > rs->config.uncommitted_max / 2 ||
          rs->stats.uncommitted_bytes - w->cost > rs->config.uncommitted_bytes_max / 2) &&
-        w->owner != 0 && !region_share_is_light(rs, w) && region_flow_entry_bytes(r) == 0)
+        !w->is_urgent && !region_share_is_light(rs, w) && region_flow_entry_bytes(r) == 0)
         return refuse_for_links(w, rs->config.busy_backoff_ms);
     if (rs->stats.disk_full && !is_accepted_when_full(w)) {
         rs->stats.refused_disk++;
@@ -654,61 +653,30 @@ static err_t check_limits(struct region *r, struct region_write *w)
     return region_throttle_admit(r, w);
 }
 
-/* No write waits for the turn of an earlier one (throttle.h). */
+/* No write waits for the turn of an earlier one (throttle.h). It passes those of other namespaces. */
 static void hasten_earlier_writes(struct region *r, const struct region_write *w)
 {
     for (struct list *at = w->node.prev; at != &r->writes.queue; at = at->prev) {
         struct region_write *earlier = container_of(at, struct region_write, node);
-        if (earlier->not_before <= w->not_before)
+        if (earlier->not_before <= w->not_before || (earlier->namespaces & w->namespaces) == 0)
             break;
         earlier->not_before = w->not_before;
     }
 }
 
-static void join_queue(struct region *r, struct region_write *w)
+static void enqueue(struct region *r, struct region_write *w)
 {
     struct list *next = &r->writes.queue;
-    for (; w->owner == 0 && w->hold == NULL && next->prev != &r->writes.queue; next = next->prev) {
+    for (; w->is_urgent && next->prev != &r->writes.queue; next = next->prev) {
         const struct region_write *earlier = container_of(next->prev, struct region_write, node);
-        if (earlier->owner == 0 || earlier->hold != NULL ||
+        if (earlier->is_urgent || earlier->hold != NULL ||
             earlier->cost <= REGION_SMALL_WRITE_BYTES)
             break;
     }
-    list_push_back(next, &w->node);
-    hasten_earlier_writes(r, w);
-}
-
-static void unpark(struct region *r, uint64_t window)
-{
-    uint32_t full = 0; /* the last namespace that had no room */
-    list_for_each_safe(node, &r->writes.parked) {
-        struct region_write *w = container_of(node, struct region_write, node);
-        if (w->owner != full && region_share_enter(r, w, window)) {
-            list_remove(node);
-            join_queue(r, w);
-        } else {
-            full = w->owner;
-        }
-    }
-}
-
-static bool must_park(struct region *r, struct region_write *w)
-{
-    const struct region_store *rs = r->rs;
-    return w->owner != 0 && w->hold == NULL &&
-           (!list_empty(&r->writes.parked) ||
-            (w->began < rs->shares.shared_until &&
-             !region_share_enter(r, w, /* the least window */ rs->config.limits.link_bytes)));
-}
-
-static void enqueue(struct region *r, struct region_write *w)
-{
     w->version = r->meta.version;
     r->ticks.last_request = r->rs->ticks;
-    if (must_park(r, w))
-        list_push_back(&r->writes.parked, &w->node);
-    else
-        join_queue(r, w);
+    list_push_back(next, &w->node);
+    hasten_earlier_writes(r, w);
     if (!list_linked(&r->proposing))
         list_push_back(&r->rs->proposing, &r->proposing);
     /* deadlines are checked only for regions in rs->awake */
@@ -729,7 +697,8 @@ static void write_begin(struct region_write *w, struct region_hold *hold)
     w->error.code = ERR_OK;
     w->error.msg[0] = 0;
     w->cost = 0;
-    w->not_before = w->window = w->owner = 0;
+    w->not_before = w->window = w->ns = 0;
+    w->is_urgent = false;
 }
 
 static void add_cost(struct region_write *w)

@@ -655,8 +655,8 @@ static void begin_barrier(struct region_store *rs, struct region_barrier *b, uin
     struct region *r = NULL;
     b->hint = (struct region_hint){ 0 };
     uint64_t now = env_now(rs->env);
-    err_t rc = check_store_can_read(rs, /* ns */ 0, reads_max, now, b->deadline, &b->backoff_ms,
-                                    &b->error);
+    err_t rc =
+        check_store_can_read(rs, b->ns, reads_max, now, b->deadline, &b->backoff_ms, &b->error);
     if (rc == ERR_OK) {
         r = region_find(rs, b->region_id);
         rc = r == NULL ? err_set(&b->error, ERR_REGION_NOT_FOUND, "region %llu is not here",
@@ -668,8 +668,7 @@ static void begin_barrier(struct region_store *rs, struct region_barrier *b, uin
         b->done(b);
         return;
     }
-    if (wait_for(r, &b->wait, /* ns */ 0, /* is_new_enough */ false, now, b->deadline,
-                 continue_barrier))
+    if (wait_for(r, &b->wait, b->ns, /* is_new_enough */ false, now, b->deadline, continue_barrier))
         barrier_end(b);
 }
 

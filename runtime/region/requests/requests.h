@@ -5,9 +5,6 @@
 #include "log/entries.h"
 #include "region/region.h"
 
-#define REGION_TOO_MANY_WRITES                                                                     \
-    "the namespace gets more writes than its store does in time: nothing was done; write less at a time"
-
 /* True for a command that belongs to region 1, whatever namespace it names. */
 static inline bool region_is_system_command(const struct command *c)
 {
@@ -23,7 +20,6 @@ struct region_proposal {
 };
 
 struct region_writes {
-    struct list parked;    /* struct region_write: not in the queue yet (share.h) */
     struct list queue;     /* struct region_write: not in an entry yet */
     struct list proposals; /* struct region_proposal, by term and index */
     /* index of the last administrative entry that this leader has proposed in its term; 0: none */

@@ -2,7 +2,7 @@
 
 #include "txn/step.h"
 
-#define SHARED_NS (5 * SECOND)   /* for which a namespace counts as a writer */
+#define SHARED_NS (500 * MS)     /* for which a namespace counts as a writer */
 enum { WINDOW_NS_PER_BYTE = 8 }; /* so distance alone does not slow a region below 125 MB/s */
 
 static bool ends_lock_or_renews_lease(const struct command *c)
@@ -12,7 +12,8 @@ static bool ends_lock_or_renews_lease(const struct command *c)
     bool touches = false;
     if (c->kind != COMMAND_TXN || !txn_step_decode(c->value, &step))
         return false;
-    while (step.kind == TXN_COMMIT && txn_take_op(&step.ops, &op)) {
+    while (step.kind == TXN_COMMIT && c->value.len <= REGION_SMALL_WRITE_BYTES &&
+           txn_take_op(&step.ops, &op)) {
         if (op.write != 0 && op.write != TXN_WRITE_TOUCH)
             return false;
         touches |= op.write != 0;
@@ -21,10 +22,25 @@ static bool ends_lock_or_renews_lease(const struct command *c)
            step.kind == TXN_RELEASE || step.kind == TXN_RESOLVE || step.kind == TXN_EXTEND;
 }
 
+/* False for a step of work that has begun, and for a batch: that is undetermined if only some of its regions refuse. */
+static bool is_whole_request(const struct region_write *w)
+{
+    struct txn_step step;
+    if (w->count > 1 || w->commands->kind != COMMAND_TXN)
+        return w->count == 1 && w->commands->kind <= COMMAND_CAS_DELETE;
+    return txn_step_decode(w->commands->value, &step) && step.kind <= TXN_COMMIT &&
+           step.number == 0;
+}
+
+static uint64_t owner_of(const struct region_write *w)
+{
+    return (uint64_t)w->is_urgent << 32 | w->ns;
+}
+
 static void count(struct region_store *rs, const struct region_write *w, int64_t sign)
 {
-    pool_add(&rs->shares.commands, w->owner, sign * w->count);
-    pool_add(&rs->shares.bytes, w->owner, sign * (int64_t)w->cost);
+    pool_add(&rs->shares.commands, owner_of(w), sign * w->count);
+    pool_add(&rs->shares.bytes, owner_of(w), sign * (int64_t)w->cost);
     rs->stats.uncommitted = rs->shares.commands.used;
     rs->stats.uncommitted_bytes = rs->shares.bytes.used;
 }
@@ -32,9 +48,9 @@ static void count(struct region_store *rs, const struct region_write *w, int64_t
 void region_share_begin(struct region_store *rs, struct region_write *w)
 {
     struct region_shares *s = &rs->shares;
-    uint32_t ns = region_is_system_command(w->commands) ? 0 : w->commands->namespace_id;
-    w->owner = w->when_full && ends_lock_or_renews_lease(w->commands) ? 0 : ns;
-    w->ahead = pool_held(&s->commands, w->owner);
+    uint32_t ns = w->ns = region_is_system_command(w->commands) ? 0 : w->commands->namespace_id;
+    w->is_urgent = ns == 0 || (w->when_full && ends_lock_or_renews_lease(w->commands));
+    w->ahead = pool_held(&s->commands, owner_of(w));
     count(rs, w, 1);
     if (ns == 0)
         return;
@@ -54,25 +70,27 @@ err_t region_share_check(struct region *r, struct region_write *w)
 {
     const struct region_shares *s = &r->rs->shares;
     const struct region_config *config = &r->rs->config;
-    bool by_count = !pool_has_room(&s->commands, w->owner, 0, config->uncommitted_max);
-    if (by_count || !pool_has_room(&s->bytes, w->owner, 0, config->uncommitted_bytes_max)) {
+    bool by_count = !pool_has_room(&s->commands, owner_of(w), 0, config->uncommitted_max);
+    if (by_count || !pool_has_room(&s->bytes, owner_of(w), 0, config->uncommitted_bytes_max)) {
         w->backoff_ms = config->busy_backoff_ms;
         return err_set(&w->error, ERR_SERVER_IS_BUSY, "%s is reached: try again in %u ms",
                        by_count ? "region.uncommitted_max" : "region.uncommitted_bytes_max",
                        w->backoff_ms);
     }
-    /* The calls of a hold have run already. A batch is undetermined if only some of its regions refuse it. */
-    if (w->owner == 0 || w->hold != NULL || w->count > 1 ||
-        !forecast_is_late(&r->writes.forecast, w->ahead, w->deadline, w->began))
+    if (w->is_urgent ||
+        !forecast_is_late(&r->writes.forecast, w->ns, w->ahead, w->deadline, w->began) ||
+        !is_whole_request(w))
         return ERR_OK;
     w->backoff_ms = config->busy_backoff_ms;
-    return err_set(&w->error, ERR_SERVER_IS_BUSY, REGION_TOO_MANY_WRITES);
+    return err_set(&w->error, ERR_SERVER_IS_BUSY,
+                   "the namespace gets more writes than its store does in time: nothing was done; "
+                   "write less at a time");
 }
 
 bool region_share_is_light(const struct region_store *rs, const struct region_write *w)
 {
     return w->began < rs->shares.shared_until &&
-           pool_held(&rs->shares.bytes, w->owner) <= REGION_SMALL_WRITE_BYTES;
+           pool_held(&rs->shares.bytes, owner_of(w)) <= REGION_SMALL_WRITE_BYTES;
 }
 
 uint64_t region_share_window(const struct region *r, uint64_t now)
@@ -92,7 +110,9 @@ uint64_t region_share_window(const struct region *r, uint64_t now)
 
 bool region_share_enter(struct region *r, struct region_write *w, uint64_t window)
 {
-    uint64_t id = r->serial << 32 | w->owner;
+    uint64_t id = r->serial << 32 | w->ns;
+    if (window == UINT64_MAX || w->window != 0 || w->is_urgent)
+        return true;
     if (pool_held(&r->rs->shares.windows, id) >= window)
         return false;
     w->window = id;

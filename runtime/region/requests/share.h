@@ -1,13 +1,13 @@
 /* How namespaces share the way of writes.
  *
- *   write --> pools --> parked --> queue of the region --> log --> links --> apply
- *                                  '---------------- a window ----------------'
+ *   write --> pools --> queue of the region --> log --> links --> apply
+ *                                               '------ a window -----'
  *
- * From the queue on, no write can pass another. So while several namespaces write to this store, each has only a window
- * of bytes there for each region. Its other writes are parked, in order. A namespace that is alone has no window.
+ * From the log on, no write can pass another. So while several namespaces write to this store, each has only a window
+ * of bytes there for each region. Its other writes wait in the queue. A namespace that is alone has no window.
  *
- * *Urgent* writes are the system's rows, renewals of leases, and steps that end locks. They count for namespace 0, so
- * they get the reserve of the pools. They are never parked, and they pass the large writes at the end of the queue. */
+ * *Urgent* writes are the system's rows, small renewals of leases, and steps that end locks. Those of each namespace
+ * have their own share of the pools, and no window. They pass large writes, but never a hold of their namespace. */
 #pragma once
 
 #include "base/pool.h"
@@ -23,7 +23,7 @@ struct region_shares {
     uint64_t last_write, shared_until; /* env_now() */
 };
 
-/* Counts a write whose `cost` and `began` are set, and sets its `owner`, until region_share_end(). */
+/* Counts a write whose `cost` and `began` are set, and sets `ns` and `is_urgent`. */
 void region_share_begin(struct region_store *rs, struct region_write *w);
 void region_share_end(struct region_store *rs, struct region_write *w);
 /* Returns ERR_SERVER_IS_BUSY if the counted write exceeds the share of its namespace, or would end too late. */
@@ -33,7 +33,7 @@ bool region_share_is_light(const struct region_store *rs, const struct region_wr
 
 /* Returns the bytes of a window in this region; UINT64_MAX: there are no windows now. */
 uint64_t region_share_window(const struct region *r, uint64_t now);
-/* Adds the write to its window. False: that is full. One write may exceed it. */
+/* Adds the write to its window, if it still needs a place. False: that is full. One write may exceed it. */
 bool region_share_enter(struct region *r, struct region_write *w, uint64_t window);
 /* Does nothing if the write is in no window. */
 void region_share_leave(struct region_store *rs, struct region_write *w);

@@ -21,6 +21,30 @@ static err_t put_in(struct flood *f, uint8_t ns)
     return p.write.rc;
 }
 
+/* A step on one key, which is accepted on a full disk. */
+static void step_start(struct machine *m, struct put *p, uint32_t ns, enum txn_step_kind kind)
+{
+    struct buf ops = { 0 }, body = { 0 };
+    struct err e = { 0 };
+    struct txn_op op = { .key = BYTES("a") };
+    if (kind == TXN_COMMIT)
+        op = (struct txn_op){ .key = op.key, .write = TXN_WRITE_TOUCH, .ttl_ms = 1000 };
+    txn_put_op(&ops, &op);
+    struct txn_step step = { kind, .retention_s = 60, .lock.attempt = kind == TXN_RELEASE,
+                             .ops = buf_bytes(&ops) };
+    *p = (struct put){ .command.namespace_id = ns };
+    CHECK_OK(command_make_txn(&p->command, &step, &body, &e), e);
+    CHECK(body.len <= sizeof p->bytes);
+    p->body = bytes_from(memcpy(p->bytes, body.data, body.len), body.len);
+    CHECK_OK(command_decode(COMMAND_TXN, p->body, &p->command, &e), e);
+    p->write =
+        (struct region_write){ &p->command,       &p->body,        1, env_now(m->env) + SECOND,
+                               .when_full = true, .done = put_done };
+    region_propose(m->regions, &p->write);
+    buf_free(&ops);
+    buf_free(&body);
+}
+
 static void begin(struct flood *f, bool is_shared)
 {
     *f = (struct flood){ .c = cluster_new(1) };
@@ -60,14 +84,15 @@ TEST(a_put_waits_for_one_window_of_another_namespace)
     end(&f);
     CHECK_EQ(count_results(&f, ERR_OK), BLOBS);
     for (unsigned i = 1; i < BLOBS; i++)
-        CHECK(f.puts[i].write.hlc > f.puts[i - 1].write.hlc);
+        CHECK(f.puts[i].write.hlc >= f.puts[i - 1].write.hlc);
 }
 
 TEST(a_namespace_alone_has_no_window_and_leaves_a_reserve)
 {
     struct flood f;
     begin(&f, /* is_shared */ false);
-    CHECK(list_empty(&region_find(f.m->regions, 1)->writes.parked));
+    run_for(f.c, MS);
+    CHECK_EQ(f.m->regions->shares.windows.used, 0);
     f.m->regions->config.uncommitted_max = BLOBS;
     CHECK_EQ(put_in(&f, 1), ERR_SERVER_IS_BUSY);
     CHECK_EQ(put_in(&f, 2), ERR_OK);
@@ -78,26 +103,40 @@ TEST(a_namespace_alone_has_no_window_and_leaves_a_reserve)
 TEST(a_step_that_ends_a_lock_passes_the_flood_of_its_own_namespace)
 {
     struct flood f;
-    struct buf ops = { 0 }, body = { 0 };
-    struct err e = { 0 };
-    struct put p = { .command.namespace_id = 1 };
+    struct put p;
     begin(&f, /* is_shared */ false);
     f.m->regions->config.uncommitted_max = BLOBS;
-    txn_put_op(&ops, &(struct txn_op){ .key = BYTES("a") });
-    struct txn_step step = { TXN_RELEASE, .retention_s = 60, .lock.attempt = 1,
-                             .ops = buf_bytes(&ops) };
-    CHECK_OK(command_make_txn(&p.command, &step, &body, &e), e);
-    p.body = buf_bytes(&body);
-    p.write = (struct region_write){ &p.command, &p.body,           1,
-                                     UINT64_MAX, .when_full = true, .done = put_done };
-    region_propose(f.m->regions, &p.write);
+    step_start(f.m, &p, 1, TXN_RELEASE);
     end(&f);
     CHECK(p.done && p.write.rc == ERR_OK && p.write.hlc <= f.puts[0].write.hlc);
-    buf_free(&ops);
-    buf_free(&body);
 }
 
-TEST(parked_writes_follow_a_split)
+TEST(a_flood_of_renewals_counts_for_its_namespace)
+{
+    static struct put renewals[BLOBS + 1], release;
+    struct cluster *c = cluster_new(1);
+    struct machine *m = leader(c);
+    put_many(m, 1);
+    m->regions->config.uncommitted_max = BLOBS;
+    for (unsigned i = 0; i <= BLOBS; i++)
+        step_start(m, &renewals[i], 1, TXN_COMMIT);
+    step_start(m, &release, 2, TXN_RELEASE);
+    wait_for(c, &release);
+    CHECK_EQ(release.write.rc, ERR_OK);
+    CHECK_EQ(tally_find(&m->regions->tally, 1)->totals[TALLY_REFUSALS], 1);
+    cluster_free(c);
+}
+
+TEST(one_write_of_another_namespace_slows_a_flood_only_briefly)
+{
+    struct flood f;
+    begin(&f, /* is_shared */ true);
+    run_for(f.c, 750 * MS);
+    CHECK_EQ(count_results(&f, ERR_OK), BLOBS);
+    end(&f);
+}
+
+TEST(waiting_writes_follow_a_split)
 {
     struct flood f;
     begin(&f, /* is_shared */ true);
@@ -108,10 +147,11 @@ TEST(parked_writes_follow_a_split)
     end(&f);
 }
 
-TEST(parked_writes_of_a_deposed_leader_are_not_in_doubt)
+TEST(waiting_writes_of_a_deposed_leader_are_not_in_doubt)
 {
     struct flood f;
     begin(&f, /* is_shared */ true);
+    f.m->regions->shares.shared_until = UINT64_MAX;
     f.m->isolated = true;
     end(&f);
     CHECK_EQ(count_results(&f, ERR_NOT_LEADER), BLOBS - 1);
@@ -120,7 +160,7 @@ TEST(parked_writes_of_a_deposed_leader_are_not_in_doubt)
 TEST(writes_that_would_be_late_are_refused_on_arrival)
 {
     enum { FIRST = 40, BURST = 200 };
-    static struct put puts[BURST];
+    static struct put puts[BURST], tick;
     struct cluster *c = cluster_new(1);
     struct machine *m = leader(c);
     put_many(m, 1);
@@ -131,7 +171,11 @@ TEST(writes_that_would_be_late_are_refused_on_arrival)
     for (unsigned i = 0; i < BURST; i++)
         put_start(m, &puts[i], "k", "v", i < BURST - 1 ? SECOND : 10 * SECOND);
     CHECK(puts[BURST - 2].done && puts[BURST - 2].write.rc == ERR_SERVER_IS_BUSY);
-    wait_for(c, &puts[BURST - 1]);
+    CHECK(!forecast_is_late(&region_find(m->regions, 1)->writes.forecast, /* ns */ 2, BURST,
+                            env_now(m->env) + SECOND, env_now(m->env)));
+    step_start(m, &tick, 1, TXN_TICK);
+    wait_for(c, &tick);
+    CHECK_EQ(tick.write.rc, ERR_OK);
     CHECK(puts[FIRST].write.rc == ERR_OK && puts[BURST - 1].write.rc == ERR_OK);
     cluster_free(c);
 }
