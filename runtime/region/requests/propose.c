@@ -790,7 +790,6 @@ void region_hold_propose(struct region_hold *h)
 {
     struct region_store *rs = h->region->rs;
     struct region_write *w = &h->write;
-    region_load_note_hold(h);
     add_cost(w);
     w->began = env_now(rs->env);
     region_share_begin(rs, w);
@@ -805,7 +804,6 @@ void region_hold_propose(struct region_hold *h)
 
 bool region_hold_release(struct region_hold *h)
 {
-    region_load_note_hold(h);
     list_remove(&h->write.node);
     return hold_is_intact(h);
 }
