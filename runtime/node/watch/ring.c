@@ -21,14 +21,15 @@ struct watch_record {
     uint8_t event[];
 };
 
-/* The changes of one namespace. */
+/* The changes of one namespace. Never empty. */
 struct queue {
+    uint32_t ns;
     struct watch_record **records; /* indexes are taken modulo `cap`, a power of two */
     uint64_t first, next;
     size_t cap, bytes;
     uint64_t last_position;
     uint64_t forgotten; /* the highest stamp that it has dropped */
-    struct heap_node largest, oldest;
+    struct heap_node largest;
     struct list changed;
 };
 
@@ -122,19 +123,27 @@ static void resize(struct queue *queue, size_t cap)
 static void reorder(struct watch_ring *ring, struct queue *queue)
 {
     heap_remove(&ring->largest, &queue->largest);
-    heap_remove(&ring->oldest, &queue->oldest);
-    if (queue->bytes == 0)
-        return;
     queue->largest.due = UINT64_MAX - queue->bytes;
-    queue->oldest.due = hlc_physical(record_at(queue, queue->first)->highest);
     must(heap_push(&ring->largest, &queue->largest));
-    must(heap_push(&ring->oldest, &queue->oldest));
+}
+
+static void remove_queue(struct watch_ring *ring, struct queue *queue)
+{
+    ring->forgotten = queue->forgotten > ring->forgotten ? queue->forgotten : ring->forgotten;
+    map_remove_u64(&ring->queues, queue->ns);
+    heap_remove(&ring->largest, &queue->largest);
+    list_remove(&queue->changed);
+    while (queue->first < queue->next)
+        free(record_at(queue, queue->first++));
+    free(queue->records);
+    free(queue);
 }
 
 static void drop_one(struct watch_ring *ring)
 {
-    struct queue *queue = container_of(ring->oldest.nodes[0], struct queue, oldest);
-    if (queue->oldest.due + OLD_MS > hlc_physical(ring->highest))
+    struct queue *queue = container_of(ring->changed.prev, struct queue, changed);
+    if (hlc_physical(record_at(queue, queue->first)->highest) + OLD_MS >
+        hlc_physical(ring->highest))
         queue = container_of(ring->largest.nodes[0], struct queue, largest);
     struct watch_record *oldest = record_at(queue, queue->first++);
     queue->forgotten = oldest->stamp > queue->forgotten ? oldest->stamp : queue->forgotten;
@@ -144,19 +153,15 @@ static void drop_one(struct watch_ring *ring)
     free(oldest);
     if (queue->next - queue->first < queue->cap / 4)
         resize(queue, queue->cap / 2);
-    reorder(ring, queue);
-}
-
-void watch_ring_init(struct watch_ring *ring)
-{
-    list_init(&ring->changed);
+    (queue->bytes > 0 ? reorder : remove_queue)(ring, queue);
 }
 
 void watch_ring_add(struct watch_ring *ring, const struct txn_change *change)
 {
     struct queue *queue = map_get_u64(&ring->queues, change->ns);
     if (queue == NULL) {
-        queue = must_calloc(1, sizeof *queue);
+        queue = must_malloc(sizeof *queue);
+        *queue = (struct queue){ change->ns, .forgotten = ring->forgotten };
         list_init(&queue->changed);
         must(map_put_u64(&ring->queues, change->ns, queue, NULL));
     }
@@ -177,15 +182,9 @@ void watch_ring_add(struct watch_ring *ring, const struct txn_change *change)
 
 void watch_ring_free(struct watch_ring *ring)
 {
+    while (!list_empty(&ring->changed))
+        remove_queue(ring, container_of(ring->changed.next, struct queue, changed));
     heap_free(&ring->largest);
-    heap_free(&ring->oldest);
-    map_for_each(entry, &ring->queues) {
-        struct queue *queue = entry->value;
-        while (queue->first < queue->next)
-            free(record_at(queue, queue->first++));
-        free(queue->records);
-        free(queue);
-    }
     map_free(&ring->queues);
 }
 
@@ -219,11 +218,11 @@ uint64_t watch_ring_read(const struct watch_ring *ring, const struct watch_query
     const struct queue *queue = map_get_u64(&ring->queues, q->range.ns);
     if (q->mark >= q->applied)
         return q->mark;
+    /* A dropped change of the range has raised both. */
+    if (q->mark < q->forgotten && q->mark < (queue != NULL ? queue->forgotten : ring->forgotten))
+        return 0;
     if (queue == NULL)
         return q->applied;
-    /* A dropped change of the range has raised both. */
-    if (q->mark < q->forgotten && q->mark < queue->forgotten)
-        return 0;
     for (uint64_t i = seek(queue, q->from, q->mark); i < queue->next; i++) {
         const struct watch_record *r = record_at(queue, i);
         if (r->stamp <= q->mark || !is_in(r, &q->range))

@@ -6,8 +6,8 @@
  * Each change is kept as an encoded WatchEvent, so all watchers share that work. Stamps grow for each key,
  * but not along the ring.
  *
- * A full ring drops the oldest change of the namespace that holds most. But changes that are older than a minute go
- * first, so that idle namespaces leave all room to a busy one. */
+ * A full ring drops the oldest change of the namespace that holds most. But in the namespace that has been idle longest,
+ * changes that are older than a minute go first, so that a busy one gets all the room. */
 #pragma once
 
 #include "base/heap.h"
@@ -16,17 +16,16 @@
 #include "txn/change.h"
 
 struct watch_ring {
-    struct map queues;           /* one for each namespace that has had a change */
-    struct heap largest, oldest; /* those that are not empty */
-    struct list changed;         /* all, by their last change, the latest first */
+    struct map queues; /* by namespace */
+    struct heap largest;
+    struct list changed; /* the same by their last change, the latest first; needs list_init() */
+    uint64_t forgotten;  /* the highest stamp of the queues that were removed */
     uint64_t next;
     size_t bytes, bytes_max;
     uint64_t highest; /* of all stamps so far */
     /* Called for each change that leaves the ring. */
     void (*dropped)(struct watch_ring *ring, uint32_t ns, struct bytes key, uint64_t stamp);
 };
-/* Call it with `bytes_max` and `dropped` set, and the other fields 0. */
-void watch_ring_init(struct watch_ring *ring);
 void watch_ring_add(struct watch_ring *ring, const struct txn_change *change);
 void watch_ring_free(struct watch_ring *ring);
 

@@ -27,7 +27,7 @@ static void begin(struct fixture *f, const char *changes, size_t bytes_max)
     *f = (struct fixture){ .ring = { .bytes_max = bytes_max, .dropped = dropped },
                            .q = {
                                .range.ns = NS, .applied = 9, .page_bytes = 1, .bytes_max = 999 } };
-    watch_ring_init(&f->ring);
+    list_init(&f->ring.changed);
     for (const char *c = changes; *c != 0; c += 2)
         watch_ring_add(&f->ring, &(struct txn_change){ .kind = TXN_CHANGE_PUT,
                                                        .ns = NS,
@@ -136,6 +136,9 @@ TEST(a_busy_namespace_displaces_only_old_changes_of_another)
     CHECK(!watch_recent_touch(&recent, &(struct watch_range){ NS, BYTES("a"), BYTES("b") }));
     free(recent.records);
     flood(&f, hlc_pack(61000, 0));
+    CHECK_EQ(f.ring.queues.count, 1);
+    check_page(&f, "", 0);
+    watch_ring_add(&f.ring, &(struct txn_change){ .ns = NS, .key = BYTES("c"), .stamp = 9 });
     check_page(&f, "", 0);
     watch_ring_free(&f.ring);
 }

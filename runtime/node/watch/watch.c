@@ -179,7 +179,7 @@ struct node_watches *node_watches_new(struct node *n, struct kv *kv, struct node
         .timer = { .fire = watch_wait_fired },
     };
     list_init(&w->waiting);
-    watch_ring_init(&w->ring);
+    list_init(&w->ring.changed);
     region_observe(n->regions, &w->observer);
     NODE_CALLS_ADD(&n->calls, methods, w);
     return w;
