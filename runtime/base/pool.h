@@ -27,11 +27,17 @@ static inline bool pool_allows(uint64_t held, uint64_t used, uint64_t limit)
     return used <= limit || held + POOL_RESERVE_DIVISOR * (used - limit) <= limit;
 }
 
-/* For connections: an administrator gets a few, even if others have used up the reserve. */
-static inline bool pool_allows_admin(uint64_t held, uint64_t used, uint64_t limit)
+static inline uint64_t pool_with_reserve(uint64_t limit)
 {
-    return held < used && held <= POOL_ADMIN_PLACES &&
-           used <= limit + limit / POOL_RESERVE_DIVISOR + POOL_ADMIN_PLACES;
+    return limit + limit / POOL_RESERVE_DIVISOR;
+}
+
+/* The rule for connections: an administrator gets a few, even if others have used up the reserve. */
+static inline bool pool_allows_user(uint64_t held, uint64_t used, uint64_t limit, bool is_admin)
+{
+    return pool_allows(held, used, limit) ||
+           (is_admin && held < used && held <= POOL_ADMIN_PLACES &&
+            used <= pool_with_reserve(limit) + POOL_ADMIN_PLACES);
 }
 
 /* True if `owner` may take `amount` more. */

@@ -156,8 +156,7 @@ struct config_descriptors config_divide_descriptors(const struct config *config,
     if (ret.connections > clients)
         ret.connections = (uint32_t)clients;
     /* Users need TLS. If nothing else is left for their reserve of connections, RocksDB gets fewer. */
-    clients = (uint64_t)ret.connections + ret.redis;
-    clients += clients / POOL_RESERVE_DIVISOR;
+    clients = pool_with_reserve((uint64_t)ret.connections + ret.redis);
     if (encrypts(config) && ret.engine + clients > rest && rest >= clients + LEAST)
         ret.engine = (uint32_t)(rest - clients);
     return ret;

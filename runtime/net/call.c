@@ -13,7 +13,6 @@
 
 #include "net/status.h"
 #include "net/trace.h"
-#include "owner.h"
 
 /* Returns what follows the trace id of a request (zone.h). */
 static struct bytes forwarded_zone(const struct net_frame *f)
@@ -110,8 +109,7 @@ static bool exceeds_memory_limit(const struct net_conn *c, const struct net_fram
     uint64_t others = c->unsent + c->expected; /* bytes of this connection's other responses */
     if (h->internal)
         return false;
-    return !pool_allows(c->bodies + f->body.len, s->stats.inflight_bytes + f->body.len,
-                        s->limits.inflight_bytes_max) ||
+    return s->stats.inflight_bytes + f->body.len > s->limits.inflight_bytes_max ||
            (c->store != 0 && !h->fans_out &&
             (!net_server_has_room(s, response) ||
              (others > 0 && others + response > s->limits.backlog_max)));
@@ -184,10 +182,8 @@ static bool refuse_early(struct net_conn *c, const struct net_frame *f, const st
                        "no client certificate was presented: log in with a password (flotilla "
                        "--user NAME), or get a certificate (flotilla cert user)",
                        0);
-    } else if (c->inflight >= s->limits.inflight_max && !h->internal &&
-               !pool_has_room(&c->by_owner, net_request_owner(f->method, f->body), 1,
-                              s->limits.inflight_max)) {
-        /* only a store's request gets here, because at this limit the server stops reading from a client */
+    } else if (c->inflight >= pool_with_reserve(s->limits.inflight_max) && !h->internal) {
+        /* Only a store's request gets here: a client is no longer read. The sender decides who gets the reserve. */
         respond_status(c, f->method, f->request_id, ERR_SERVER_IS_BUSY,
                        "too many requests of this store are unanswered; nothing was done",
                        NET_BUSY_BACKOFF_MS);
@@ -276,14 +272,9 @@ void net_call_start(struct net_conn *c, const struct net_frame *f, const struct 
     if (f->raw.len > 0)
         memcpy(call->raw, f->raw.data, f->raw.len);
     list_push_back(&c->calls, &call->link);
-    if (c->store != 0) {
-        call->owner = net_request_owner(f->method, f->body);
-        pool_add(&c->by_owner, call->owner, 1);
-    }
     c->inflight++;
     s->stats.inflight++;
     s->stats.inflight_bytes += f->body.len;
-    c->bodies += f->body.len;
     c->expected += call->expected;
     s->expected += call->expected;
     (f->method == NET_RELAY ? net_relay_handler.handle : h->handle)(h->user, call);
@@ -311,14 +302,11 @@ static void end_call(struct net_call *call)
     slab_unref(call->slab);
     free(call->origin);
     s->stats.inflight_bytes -= call->request.body.len;
-    c->bodies -= call->request.body.len;
     s->stats.inflight--;
     s->held -= call->held;
     s->expected -= call->expected;
     c->expected -= call->expected;
     c->inflight--;
-    if (c->store != 0)
-        pool_add(&c->by_owner, call->owner, -1);
     call_free(s, call);
     net_server_memory_freed(s);
     if (s->draining)
@@ -364,15 +352,21 @@ void net_call_expect_mean(struct net_call *call)
     expect_at_most(call, *call->mean);
 }
 
-bool net_call_park(struct net_call *call)
+void net_call_park(struct net_call *call)
 {
-    enum { OF_STORE_MAX = 512 }; /* half of the calls that a store sends at a time (peers.c) */
-    struct net_conn *c = call->conn;
-    struct net_server *s = c->server;
     move_to_small_slab(call);
     expect_at_most(call, 0);
-    return c->inflight <= s->limits.inflight_max / 2 &&
-           (c->store == 0 || c->inflight <= OF_STORE_MAX);
+}
+
+bool net_call_try_park(struct net_call *call, uint64_t held)
+{
+    enum { OF_STORE_MAX = 512 }; /* half of the calls that a store sends at a time (peers.c) */
+    const struct net_conn *c = call->conn;
+    uint32_t half = c->server->limits.inflight_max / 2;
+    net_call_park(call);
+    return c->store == 0
+               ? c->inflight <= half
+               : pool_allows(held, c->inflight, half < OF_STORE_MAX ? half : OF_STORE_MAX);
 }
 
 /* Updates the method's mean response size, a moving average. */
@@ -496,7 +490,7 @@ err_t net_call_log_in(struct net_call *call, const char *name, uint64_t login)
     if (c->inflight > 1 || c->session.method != 0) /* the login request itself is in flight */
         return ERR_FAILED_PRECONDITION;
     if (!net_server_take_place(c, name))
-        return ERR_RESOURCE_EXHAUSTED;
+        return ERR_UNAVAILABLE;
     struct env_peer *peer = &c->peer;
     (void)peer_of(c); /* fill c->peer first, or a later peer_of() would overwrite the name */
     snprintf(peer->name, sizeof peer->name, "%s", name);

@@ -88,13 +88,12 @@ struct net_conn {
     bool gateway;  /* the peer has a gateway's certificate: pushes are refused */
     uint64_t user; /* for whom it counts in server->places; 0: it has no place */
     uint32_t inflight;
-    struct pool by_owner;        /* the same requests by namespace, on the connection of a store */
-    struct list link;            /* server->conns */
-    struct list before_hello;    /* server->before_hello, while the state is NET_CONN_HELLO */
-    struct list among_strangers; /* server->strangers */
-    struct list wheel;           /* server->wheel */
-    struct list dirty;           /* server->dirty, while it has unwritten output */
-    struct list ready;           /* server->ready, when a pause has ended */
+    struct list link;               /* server->conns */
+    struct list before_hello;       /* server->before_hello, while the state is NET_CONN_HELLO */
+    struct list among_strangers;    /* server->strangers */
+    struct list wheel;              /* server->wheel */
+    struct list dirty;              /* server->dirty, while it has unwritten output */
+    struct list ready;              /* server->ready, when a pause has ended */
     struct list waiting_for_memory; /* server->waiting_for_memory, while its next request waits */
     size_t need;                    /* expected size of the response to the request that waits */
     struct list calls;              /* calls without a response */
@@ -107,7 +106,6 @@ struct net_conn {
     struct net_out *out, *out_last; /* output of this turn, as a list */
     size_t unsent;   /* response bytes that the kernel has not taken, with their padding (out.c) */
     size_t expected; /* expected response bytes of running calls */
-    size_t bodies;   /* bytes of their requests */
     /* Unsent bytes of the stream at the last check. While the number stays the same, the client does not read its
      * responses. Only updated while memory is short. */
     size_t checked_backlog;
@@ -141,7 +139,6 @@ struct net_call {
     struct net_request request;
     struct net_origin *origin; /* owned; NULL: the caller is that of the connection */
     uint64_t id;
-    uint32_t owner;         /* in conn->by_owner */
     uint32_t *mean;         /* net_response_sizes.mean of the method */
     size_t expected;        /* expected response size */
     size_t held;            /* the part of `expected` that is in memory: net_call_hold() */
@@ -177,7 +174,7 @@ struct net_server {
                        char *why, size_t size);
     void *authorize_user;
     bool (*has_no_rights)(void *user, struct net_caller *caller);
-    bool (*is_admin)(void *user, const char *name);
+    bool (*is_admin)(void *user, struct bytes name);
     err_t (*check_store)(void *user, const struct net_store_hello *hello, struct err *e);
     void *check_store_user;
     err_t (*push)(void *user, uint64_t store, uint64_t incarnation, uint16_t method,
@@ -239,8 +236,8 @@ void net_server_remove_conn(struct net_conn *c);
 /* Returns true if too many requests are running, or too many slabs are in use. This limits the memory that
  * inflight_bytes_max does not include. */
 bool net_server_is_crowded(const struct net_server *s);
-/* Counts the client for the user `name`. At connections_max it replaces the client that has been idle for the longest
- * time, or uses the reserve (base/pool.h). False: there is no room, and nothing has changed. */
+/* Counts the client for the user `name`. At connections_max it uses the reserve (base/pool.h), or replaces the
+ * client that has been idle for the longest time. False: there is no room, and nothing has changed. */
 bool net_server_take_place(struct net_conn *c, const char *name);
 void net_server_leave_place(struct net_conn *c);
 /* Checks again whether a client is a stranger, and updates server->strangers. If there are too many strangers, closes

@@ -18,7 +18,6 @@
 
 #include "env/marks.h"
 #include "net/status.h"
-#include "owner.h"
 
 static const uint64_t ms = 1000000;
 
@@ -578,7 +577,6 @@ void net_peers_start_call(struct net_peers *p, struct net_peers_store *s,
     if (call->urgent)
         s = for_urgent(s);
     call->relayed_to = e != NULL ? e->to : 0;
-    call->owner = net_request_owner(call->method, call->body);
     call->peers = p;
     call->store = NULL;
     call->frame = NULL;

@@ -158,6 +158,7 @@ struct net_peer_call {
     /* The value of env_now() at which the caller gives up; UINT64_MAX: never. The other store gets
      * the remaining time. */
     uint64_t deadline;
+    uint32_t owner; /* its namespace in calls_max and call_bytes_max; 0: the cluster needs it */
     /* For heartbeats: does not wait behind data, and is sent even if calls_max or call_bytes_max is reached, or the
      * store is silent. */
     bool urgent;
@@ -184,11 +185,9 @@ struct net_peer_call {
     struct net_peers_frame *frame; /* NULL: the kernel has accepted the whole request */
     uint64_t id;
     uint64_t relayed_to; /* the receiver, if the request has an envelope; else 0 */
-    uint32_t owner;      /* its namespace, for calls_max and call_bytes_max (base/pool.h) */
     err_t rc;
 };
-/* Starts a call. The caller sets method, body, trace, zone, deadline, urgent, impatient and done; other fields may be
- * uninitialised. */
+/* Starts a call. The private fields may be uninitialised. */
 void net_peers_call(struct net_peers *p, uint64_t store, struct net_peer_call *call);
 /* Cancels a running call: `done` will not be called. Returns true if the other store may have received the request. It
  * then gets a cancel frame, if there is still a connection. Must not be called from the call's own `done`. */

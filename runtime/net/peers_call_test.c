@@ -118,31 +118,33 @@ TEST(peers_cancel)
     finish();
 }
 
-/* The receiver's limit is 64. */
-static void check_room_for_another_namespace(uint32_t calls_max, size_t accepted)
+static void ask_for(uint32_t ns, struct ask *q)
 {
-    enum { CALLS = 100 };
+    *q =
+        (struct ask){ .call = { NET_CALL, .deadline = UINT64_MAX, .owner = ns, .done = ask_done } };
+    net_peers_call(a->peers, 2, &q->call);
+    run(second / 10);
+}
+
+TEST(peers_calls_of_one_namespace_leave_room_to_run_and_to_wait)
+{
+    enum { LIMIT = 64, CALLS = 100 }; /* the first is also the receiver's */
     static struct ask asks[CALLS];
     begin(79, /* nodes */ 2);
-    reopen_with_limits((struct net_peers_limits){ .calls_max = calls_max });
-    for (unsigned i = 1; i < CALLS; i++)
-        ask(&asks[i], a, 2, NET_CALL, BYTES("\x10\x07"), NO_DEADLINE);
-    run(second);
-    CHECK_EQ(b->held_count, accepted);
-    ask(&asks[0], a, 2, NET_CALL, BYTES("\x10\x08"), NO_DEADLINE);
-    run(second);
-    CHECK_EQ(b->held_count, accepted + 1);
+    reopen_with_limits((struct net_peers_limits){ .calls_max = LIMIT });
+    for (unsigned i = 1; i < CALLS; i++) {
+        ask_for(7, &asks[i]);
+        CHECK_EQ(net_call_try_park(b->held[0], /* held */ i), i <= LIMIT / 2);
+        CHECK_EQ(net_call_try_park(b->held[0], /* held */ 1), i < pool_with_reserve(LIMIT / 2));
+    }
+    CHECK_EQ(b->held_count, LIMIT);
+    ask_for(8, &asks[0]);
+    CHECK_EQ(b->held_count, LIMIT + 1);
     answer_held(b);
     run(second);
     for (unsigned i = 0; i < CALLS; i++)
         buf_free(&asks[i].body);
     finish();
-}
-
-TEST(peers_calls_of_one_namespace_leave_room_at_both_ends)
-{
-    check_room_for_another_namespace(/* calls_max */ 32, 32);
-    check_room_for_another_namespace(/* calls_max */ 1000, 64);
 }
 
 TEST(peers_calls_have_limits)

@@ -62,7 +62,7 @@ void net_relay_cancel_all(struct net_server *s)
 
 static void park(struct env_timer *timer)
 {
-    (void)net_call_park(container_of(timer, struct relayed, long_wait)->call);
+    net_call_park(container_of(timer, struct relayed, long_wait)->call);
 }
 
 static void pass_on(void *user, struct net_call *call)
@@ -92,6 +92,7 @@ static void pass_on(void *user, struct net_call *call)
                                         .trace = call->request.trace,
                                         .zone = call->request.zone,
                                         .deadline = call->request.deadline,
+                                        .owner = UINT32_MAX, /* the envelope names none */
                                         .urgent = (e.flags & NET_ENVELOPE_URGENT) != 0,
                                         .impatient = (e.flags & NET_ENVELOPE_IMPATIENT) != 0,
                                         .done = onward_done };

@@ -100,7 +100,7 @@ TEST(relay_carries_messages_and_measures_the_whole_way)
 
 TEST(relay_admits_a_request_by_the_limits_of_its_method)
 {
-    enum { ASKS = 70 }; /* more than inflight_max */
+    enum { ASKS = 80 }; /* more than inflight_max and its reserve */
     struct ask q[ASKS];
     begin_broken(1);
     sim_world_freeze(worlds[2], second / 2);

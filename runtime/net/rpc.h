@@ -78,15 +78,14 @@ struct net_request {
 
 struct net_limits {
     uint32_t frame_max; /* bytes of a frame after hello; before hello the limit is 4 KiB */
-    /* Number of clients. A further one replaces the client that has been idle for the longest time;
-     * if none is idle, only users with few connections get one (base/pool.h). Stores are not counted. */
+    /* Number of clients. Users with few get a reserve on top (base/pool.h). Otherwise a further client replaces an
+     * idle one of its user, or of a user who has more, or is refused. Stores are not counted. */
     uint32_t connections_max;
-    /* Running requests of one connection. Above this the server stops reading from a client, and
-     * answers a store with SERVER_IS_BUSY. */
+    /* Running requests of one connection. Above this the server stops reading from a client. A store
+     * gets a reserve on top (base/pool.h), and then SERVER_IS_BUSY. */
     uint32_t inflight_max;
     /* Memory for the requests and responses of all connections, in bytes.
-     * - If the bodies of the running requests alone fill it, a new request gets SERVER_IS_BUSY, unless its connection
-     *   has few of them (base/pool.h).
+     * - If the bodies of the running requests alone fill it, a new request gets SERVER_IS_BUSY.
      * - If these bodies plus the expected and unsent responses fill it, a client's new request waits, and a store's
      *   gets SERVER_IS_BUSY.
      * - A response that is larger than expected needs room too: net_call_hold(). */
@@ -137,7 +136,7 @@ struct net_server_config {
      * arrived. NULL: all have rights. */
     bool (*has_no_rights)(void *user, struct net_caller *caller);
     /* Called with `authorize_user`. NULL: no user is an administrator. */
-    bool (*is_admin)(void *user, const char *name);
+    bool (*is_admin)(void *user, struct bytes name);
     /* Checks a store that sends a hello. Any code but ERR_OK refuses the store, with the text of `e`. Of a peer with a
      * gateway certificate it gets only `directories`, and `store` is 0. NULL: all stores are accepted. */
     err_t (*check_store)(void *user, const struct net_store_hello *hello, struct err *e);
@@ -182,7 +181,7 @@ uint64_t net_call_connection(const struct net_call *call);
 /* Call it when the peer has proved that it is the user `name`. From now on its connection has the rights that it would
  * have with a certificate of this user. `name` must fit into env_peer.name; `login` becomes net_caller.login. An error
  * changes nothing. ERR_FAILED_PRECONDITION: the connection has a session or other running requests, which must not
- * change their user midway. ERR_RESOURCE_EXHAUSTED: the user has too many connections. */
+ * change their user midway. ERR_UNAVAILABLE, after which clients try again: the user has too many connections. */
 MUST_USE err_t net_call_log_in(struct net_call *call, const char *name, uint64_t login);
 /* Call it when the handler keeps state for the connection, such as a console's Lua state. From now on:
  * - the connection is closed after `idle_ms` without traffic, instead of limits.idle_ms;
@@ -195,9 +194,11 @@ void net_call_begin_session(struct net_call *call, uint32_t idle_ms);
  * connection is closed, the response is dropped. */
 void net_call_on_cancel(struct net_call *call, void (*cancelled)(void *user), void *user);
 /* Call it before a call waits for a long time. It gives back the memory that is reserved for the response, and
- * may move the body of the request. False: the call should not wait, because its connection needs
- * room for other requests. */
-bool net_call_park(struct net_call *call);
+ * may move the body of the request. */
+void net_call_park(struct net_call *call);
+/* The same for a call whose namespace has `held` such calls on this node. False: it should not wait, because its
+ * connection needs room for other requests. */
+bool net_call_try_park(struct net_call *call, uint64_t held);
 /* For a request whose response is far below its method's declared size: keeps only memory for the mean size. */
 void net_call_expect_mean(struct net_call *call);
 /* Counts `bytes` of a response, or of its beginning, that the handler has in memory now; replaces the number of an

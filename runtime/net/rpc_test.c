@@ -581,11 +581,6 @@ TEST(net_server_is_busy_above_inflight_bytes_max)
     CHECK_EQ(status_of(&frame).code, ERR_SERVER_IS_BUSY);
     CHECK(status_of(&frame).backoff_ms > 0);
     CHECK_EQ(f->held_count, 2);
-    struct peer other; /* gets the reserve */
-    peer_greet(&other, f);
-    peer_request(&other, LATER, 1, bytes_from(body, 2500));
-    WAIT(f->held_count == 3);
-    peer_end(&other);
     answer_held(f);
     WAIT(peer_frame(&p, &frame));
     WAIT(peer_frame(&p, &frame)); /* both responses were sent */

@@ -47,7 +47,6 @@ void net_server_remove_conn(struct net_conn *c)
     s->stats.connections--;
     if (list_empty(&s->conns))
         env_timer_stop(s->env, &s->tick);
-    pool_free(&c->by_owner);
     free(c->zone);
     free(c);
     if (s->closing && list_empty(&s->conns))
@@ -228,13 +227,15 @@ static void evict(struct net_conn *c)
                      "unanswered requests were not executed");
 }
 
-/* Closes an idle connection of `user` or a stranger; with `of_anybody` also of another user. False: there is none. */
-static bool evict_idle(struct net_server *s, uint64_t user, bool of_anybody)
+/* Closes an idle connection of `user`, of a user who has more than `held`, or with `of_stranger` of a stranger. False:
+ * there is none. */
+static bool evict_idle(struct net_server *s, uint64_t user, uint64_t held, bool of_stranger)
 {
     uint64_t now = env_now(s->env);
     list_for_each(node, &s->conns) {
         struct net_conn *c = container_of(node, struct net_conn, link);
-        if (is_idle(c, now) && (of_anybody || c->user == user || c->stranger)) {
+        if (is_idle(c, now) && (c->user == user || (c->stranger && of_stranger) ||
+                                pool_held(&s->places, c->user) > held)) {
             evict(c);
             return true;
         }
@@ -256,11 +257,13 @@ bool net_server_take_place(struct net_conn *c, const char *name)
     uint64_t held = pool_held(&s->places, user) + 1, used = s->places.used + (c->user == 0);
     if (c->user == user || c->state > NET_CONN_OPEN || c->store != 0)
         return true;
-    /* A client without a name is local, or is checked again at its login. */
+    /* A client without a name is local, or is checked again at its login. Until then it closes no user's connection. */
+    bool is_nameless = name[0] == '\0';
     bool is_admin =
-        name[0] == '\0' || (s->is_admin != NULL && s->is_admin(s->authorize_user, name));
-    if (used > limit && !evict_idle(s, user, pool_allows(held, used - 1, limit)) &&
-        !pool_allows(held, used, limit) && !(is_admin && pool_allows_admin(held, used, limit)))
+        is_nameless || (s->is_admin != NULL && s->is_admin(s->authorize_user, BYTES(name)));
+    if (!pool_allows_user(held, used, limit, is_admin) &&
+        !evict_idle(s, user, is_nameless ? UINT64_MAX : held - 1,
+                    pool_allows(held, used - 1, limit)))
         return false;
     net_server_leave_place(c);
     c->user = user;

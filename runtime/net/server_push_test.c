@@ -333,12 +333,12 @@ TEST(net_server_reads_pushes_above_inflight_max)
     struct peer p;
     struct net_frame frame;
     greet_as_store(&p, 9);
-    for (uint64_t id = 1; id <= 10; id++)
+    for (uint64_t id = 1; id <= 11; id++)
         peer_request(&p, LATER, id, BYTES("x"));
     push(&p, NET_RAFT, BYTES("heartbeat"));
     WAIT(f->pushes == 1);
-    CHECK_EQ(f->held_count, 8);
-    for (uint64_t id = 9; id <= 10; id++) {
+    CHECK_EQ(f->held_count, 9); /* with the reserve */
+    for (uint64_t id = 10; id <= 11; id++) {
         WAIT(peer_frame(&p, &frame));
         CHECK_EQ(frame.request_id, id);
         CHECK_EQ(status_of(&frame).code, ERR_SERVER_IS_BUSY);
@@ -350,7 +350,7 @@ TEST(net_server_reads_pushes_above_inflight_max)
     CHECK_EQ(frame.body.len, 1);
     /* when the held requests are answered, other methods are served again */
     answer_held(f);
-    for (uint64_t id = 1; id <= 8; id++)
+    for (uint64_t id = 1; id <= 9; id++)
         WAIT(peer_frame(&p, &frame));
     peer_request(&p, ECHO, 11, BYTES("x"));
     WAIT(peer_frame(&p, &frame));

@@ -579,7 +579,7 @@ TEST(net_server_counts_responses_that_are_larger_than_expected)
         CHECK_EQ(net_call_hold(f->held[i], BYTES_EACH), i < 4);
     run_seconds(1);
     CHECK_EQ(memory.used, 4 * BYTES_EACH);
-    CHECK(net_call_park(f->held[0]) && net_call_hold(f->held[4], BYTES_EACH));
+    CHECK(net_call_try_park(f->held[0], /* held */ 1) && net_call_hold(f->held[4], BYTES_EACH));
     answer_held(f);
     run_seconds(1);
     CHECK(memory.used == 0 && f->server->held == 0);
@@ -603,7 +603,7 @@ TEST(net_server_does_not_move_the_trace_and_zone_of_a_parked_call)
                                             .raw = BYTES("0123456789abcdef") });
     WAIT(f->held_count == 2);
     const struct net_request *now = &f->held[1]->request, before = *now;
-    CHECK(net_call_park(f->held[1]) && now->body.data != before.body.data);
+    CHECK(net_call_try_park(f->held[1], /* held */ 1) && now->body.data != before.body.data);
     CHECK(now->trace.data == before.trace.data && now->zone.data == before.zone.data);
     CHECK_BYTES(before.trace, BYTES("0123456789abcdef"));
     answer_held(f);
@@ -677,10 +677,10 @@ TEST(net_server_reads_clients_again_when_there_are_no_longer_too_many_requests)
     finish();
 }
 
-static bool is_root(void *user, const char *name)
+static bool is_root(void *user, struct bytes name)
 {
     (void)user;
-    return strcmp(name, "root") == 0;
+    return bytes_equal(name, BYTES("root"));
 }
 
 /* Opens busy connections of a user until a login is refused, and closes that one. Returns their number. */
@@ -691,11 +691,13 @@ static size_t connect_all(struct peer *peers, const char *name)
         peer_greet(&peers[at], f);
         peer_request(&peers[at], LATER, 2, BYTES("busy"));
         WAIT(f->held_count == at + 1);
-        if (net_call_log_in(f->held[at], name, /* login */ 7) == ERR_OK)
+        err_t rc = net_call_log_in(f->held[at], name, /* login */ 7);
+        if (rc == ERR_OK)
             continue;
+        CHECK_EQ(rc, ERR_UNAVAILABLE); /* clients give up after RESOURCE_EXHAUSTED */
         net_call_reply_bytes(f->held[--f->held_count], BYTES(""));
         peer_end(&peers[at]);
-        WAIT(stats_of(f).connections == at);
+        WAIT(net_server_connections_of(f->server, BYTES("")) == 0);
         return count;
     }
 }
@@ -715,6 +717,31 @@ TEST(net_server_keeps_connections_for_other_users_and_for_administrators)
         peer_end(&peers[i]);
     answer_held(f);
     WAIT(f->server->places.used == 0);
+    finish();
+}
+
+TEST(net_server_closes_no_idle_connection_for_a_user_who_has_more)
+{
+    static struct peer light, noisy[8], late[8];
+    struct net_limits limits = usual_limits();
+    limits.connections_max = 7;
+    begin(41, limits);
+    peer_greet(&light, f);
+    peer_request(&light, LATER, 2, BYTES("a login"));
+    WAIT(f->held_count == 1);
+    CHECK_EQ(net_call_log_in(f->held[0], "light", /* login */ 7), ERR_OK);
+    answer_held(f);
+    CHECK_EQ(connect_all(noisy, "noisy"), 6);
+    answer_held(f);
+    CHECK_EQ(net_server_connections_of(f->server, BYTES("light")), 1);
+    CHECK_EQ(connect_all(late, "late"), 4);
+    CHECK_EQ(net_server_connections_of(f->server, BYTES("noisy")), 3);
+    answer_held(f);
+    peer_end(&light);
+    for (size_t i = 0; i < 6; i++)
+        peer_end(&noisy[i]);
+    for (size_t i = 0; i < 4; i++)
+        peer_end(&late[i]);
     finish();
 }
 

@@ -33,7 +33,9 @@ void node_calls_add(struct node_calls *calls, const struct node_method *rows, si
 /* ---- The memory of writes -------------------------------------------------------------------- */
 
 enum {
-    SMALL_WRITE_BYTES = 8 << 10, /* is not counted: a renewal of a lease always passes */
+    SMALL_BODY_BYTES = 512, /* with SMALL_WRITE_BYTES: a renewal of a lease always passes */
+    SMALL_WRITE_BYTES = 8 << 10,
+    LIGHT_BYTES = 256 << 10, /* a namespace always gets this much */
     TXN_ITEM_BYTES = 1024,  /* a check or write: its message, its op, and the lists of an attempt */
     BATCH_ITEM_BYTES = 512, /* a command, its form for the namespace's mode, and its result */
     BACKOFF_MS = 50,
@@ -69,28 +71,29 @@ static uint64_t memory_of(enum node_need need, struct bytes body)
 static void count_charge(const struct node_call *c, int64_t sign)
 {
     struct node_calls *calls = c->served->calls;
-    pool_add(&calls->writes.held, c->charge.ns, sign * c->charge.bytes);
-    account_add(calls->writes.account, sign * c->charge.decoded); /* its server counts the body */
+    pool_add(&calls->writes.held, c->ns, sign * (int64_t)c->memory);
+    /* its server counts the body */
+    account_add(calls->writes.account, sign * (int64_t)(c->memory - c->request->body.len));
 }
 
-/* Returns false if there is no room. A quarter of the memory stays free for reads and small writes. No write counts
- * for more than half of the rest, and a namespace's first one may exceed the limit, so that none waits for ever. */
-static bool charge(struct node_call *c, uint64_t bytes)
+/* Returns false if there is no room. A quarter of the memory is for reads and small writes. No write needs more than half
+ * of the rest to be free, and a namespace's first one may exceed the limit, so that none waits for ever. */
+static bool charge(struct node_call *c)
 {
     struct node_calls *calls = c->served->calls;
-    const struct pool *held = &calls->writes.held;
-    struct bytes body = c->request->body;
-    uint64_t limit = calls->writes.account->limit / 4 * 3;
-    uint32_t ns = slow_namespace_of(c->served->method->need, body);
-    bytes = bytes < limit / 2 ? bytes : limit / 2;
-    if (!pool_has_room(held, ns, bytes, limit) && (held->used > limit || pool_held(held, ns) > 0)) {
+    const struct pool *pool = &calls->writes.held;
+    uint64_t bytes = memory_of(c->served->method->need, c->request->body);
+    if (bytes == 0 || calls->writes.account == NULL ||
+        (bytes <= SMALL_WRITE_BYTES && c->request->body.len <= SMALL_BODY_BYTES))
+        return true;
+    uint64_t limit = calls->writes.account->limit / 4 * 3, held = pool_held(pool, c->ns);
+    uint64_t needed = held == 0 ? 0 : bytes < limit / 2 ? bytes : limit / 2;
+    if (held + bytes > LIGHT_BYTES && !pool_has_room(pool, c->ns, needed, limit)) {
         if (calls->by_namespace != NULL)
-            tally_add(calls->by_namespace, ns, TALLY_REFUSALS, 1);
+            tally_add(calls->by_namespace, c->ns, TALLY_REFUSALS, 1);
         return false;
     }
-    c->charge.ns = ns;
-    c->charge.bytes = (uint32_t)bytes;
-    c->charge.decoded = bytes > body.len ? (uint32_t)(bytes - body.len) : 0;
+    c->memory = bytes;
     count_charge(c, 1);
     return true;
 }
@@ -100,12 +103,12 @@ void node_call_run(struct node_served *served, const struct net_request *request
                    void (*reply)(const struct node_call *call, struct buf *response))
 {
     struct node_call call = { served, request, net, reply, .began = env_now(served->calls->env) };
-    uint64_t bytes = memory_of(served->method->need, request->body);
-    if (bytes <= SMALL_WRITE_BYTES || served->calls->writes.account == NULL || charge(&call, bytes))
+    call.ns = slow_namespace_of(served->method->need, request->body);
+    if (charge(&call))
         served->method->handle(served->self, &call);
     else
         node_call_fail(&call, ERR_SERVER_IS_BUSY,
-                       "large writes use all the memory that this namespace gets on this node; "
+                       "writes use all the memory that this namespace gets on this node; "
                        "nothing was done: send fewer at a time, or raise memory_bytes",
                        BACKOFF_MS);
 }
@@ -292,7 +295,7 @@ void node_call_reply(const struct node_call *c, err_t rc, struct buf *body)
 {
     struct node_served *served = c->served;
     struct node_calls *calls = served->calls;
-    if (c->charge.bytes != 0)
+    if (c->memory != 0)
         count_charge(c, -1);
     if (served->method->is_long_poll && rc == ERR_OK && calls->authorize != NULL)
         rc = authorize_again(c, body);
@@ -303,11 +306,10 @@ void node_call_reply(const struct node_call *c, err_t rc, struct buf *body)
         hot_offer_request(calls->hot, served->method, c->request->body);
     if (calls->by_namespace != NULL && c->request->caller->store == 0 && rc != ERR_NOT_LEADER &&
         rc != ERR_CALL_ELSEWHERE)
-        node_calls_tally(calls, c->request->caller->peer,
-                         slow_namespace_of(served->method->need, c->request->body), 1);
+        node_calls_tally(calls, c->request->caller->peer, c->ns, 1);
     if (us > SLOW_MS * 1000 || is_failure(rc))
         report_slow_or_failed(c, rc, us);
-    if (served->method->audit == AUDIT_ALWAYS && calls->record != NULL)
+    if ((served->method->audit == AUDIT_ALWAYS || c->is_audited) && calls->record != NULL)
         calls->record(calls->self, c, buf_bytes(body));
     c->reply(c, body);
     buf_clear(body);

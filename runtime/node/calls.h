@@ -80,11 +80,11 @@ struct node_call {
     void (*reply)(const struct node_call *call, struct buf *response);
     uint64_t began;    /* env_now() when the handler was called */
     bool is_forwarded; /* another store serves it */
+    bool is_audited;   /* although its method is not */
     /* If set, a forward takes and sends this body instead: a call with its home and user. */
     struct buf *completed;
-    struct {
-        uint32_t ns, bytes, decoded; /* `decoded`: the part of `bytes` beyond the body */
-    } charge;                        /* in node_calls.writes, until the response */
+    uint32_t ns;     /* that the request names first; 0: none */
+    uint64_t memory; /* bytes in node_calls.writes, until the response */
 };
 
 /* Serves the methods in the array `rows`, which must be static. Their handlers get `self`. */

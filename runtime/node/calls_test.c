@@ -270,8 +270,9 @@ TEST(writes_count_as_decoded_and_leave_memory_for_other_namespaces)
     static const struct {
         uint32_t ns, writes;
         bool runs;
-    } cases[] = { { 2, 370, true }, { 2, 370, true }, { 2, 30, false }, { 2, 2, true },
-                  { 3, 30, true },  { 3, 30, true },  { 3, 370, false } };
+    } cases[] = { { 2, 370, true },  { 2, 370, true }, { 2, 30, false },  { 2, 2, true },
+                  { 3, 30, true },   { 3, 30, true },  { 3, 370, false }, { 4, 2000, true },
+                  { 5, 300, false }, { 5, 30, true } };
     enum { COUNT = sizeof cases / sizeof *cases };
     struct account memory = { .limit = 1 << 20 };
     struct node_calls calls = { .writes.account = &memory };
@@ -285,7 +286,7 @@ TEST(writes_count_as_decoded_and_leave_memory_for_other_namespaces)
         running[i] = begin(&calls, &nets[i]);
         CHECK_EQ(nets[i].reply.len == 0, cases[i].runs);
     }
-    CHECK(memory.used > memory.limit / 2 && memory.used < memory.limit);
+    CHECK(memory.used > (2 * 370 + 2000) * 1024);
     for (size_t i = 0; i < COUNT; i++) {
         if (cases[i].runs)
             node_call_fail(&running[i], ERR_CONFLICT, "", 0);

@@ -177,7 +177,7 @@ static void part_start(struct fan_out_part *p)
     }
     uint64_t until = s->at_most_once ? s->deadline : env_now(n->env) + LEADER_CALL_NS;
     p->call.done = call_ended;
-    leader_call_pass(n->peers, p->store, &p->call, &request,
+    leader_call_pass(n->peers, p->store, &p->call, &request, s->ends_locks ? 0 : s->ns,
                      until < s->deadline ? until : s->deadline);
     buf_free(&body);
 }

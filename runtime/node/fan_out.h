@@ -82,8 +82,9 @@ struct fan_out {
     bool local_only;
     /* The client sends a refused request again by itself, to another node. */
     bool client_retries;
-    uint32_t count; /* number of items */
-    bool stopped;   /* nothing is started or repeated. Set by the caller or by fan_out_stop() */
+    bool ends_locks; /* so its calls to other stores do not count for `ns` */
+    uint32_t count;  /* number of items */
+    bool stopped;    /* nothing is started or repeated. Set by the caller or by fan_out_stop() */
     /* of a part that has failed: see fan_out_explain() */
     char why[256];
     uint32_t backoff_ms;

@@ -18,11 +18,9 @@ static void peer_done(struct net_peer_call *peer, err_t rc, struct bytes respons
 {
     struct leader_call *call = container_of(peer, struct leader_call, peer);
     if (rc != ERR_OK) {
-        end_without_response(
-            call, rc,
-            rc == ERR_SERVER_IS_BUSY
-                ? "too many requests of the namespace wait for the leader of the region: send fewer at a time"
-                : "the leader of the region did not answer");
+        end_without_response(call, rc,
+                             rc == ERR_SERVER_IS_BUSY ? LEADER_CALL_TOO_MANY
+                                                      : "the leader of the region did not answer");
         return;
     }
     struct net_status status = net_status_of(response);
@@ -40,13 +38,14 @@ void leader_call_start(struct net_peers *peers, uint64_t store, struct leader_ca
 }
 
 void leader_call_pass(struct net_peers *peers, uint64_t store, struct leader_call *call,
-                      const struct net_request *request, uint64_t deadline)
+                      const struct net_request *request, uint32_t owner, uint64_t deadline)
 {
     call->peer = (struct net_peer_call){ .method = request->method,
                                          .body = request->body,
                                          .trace = request->trace,
                                          .zone = request->zone,
                                          .deadline = deadline,
+                                         .owner = owner,
                                          .impatient = true };
     leader_call_start(peers, store, call);
 }

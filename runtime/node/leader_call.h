@@ -15,6 +15,8 @@
 
 /* Time limit of a call that is repeated if it gets no response: the leader's store may hang. */
 #define LEADER_CALL_NS (3 * SECOND)
+#define LEADER_CALL_TOO_MANY                                                                       \
+    "too many requests of the namespace wait for the region's leader: send fewer at a time"
 
 struct leader_call {
     struct net_peer_call peer; /* the caller sets what net_peers_call() needs, except `done` */
@@ -27,7 +29,7 @@ struct leader_call {
 void leader_call_start(struct net_peers *peers, uint64_t store, struct leader_call *call);
 /* The same with the method, body, trace and zone of a request. The call also ends if the store becomes silent. */
 void leader_call_pass(struct net_peers *peers, uint64_t store, struct leader_call *call,
-                      const struct net_request *request, uint64_t deadline);
+                      const struct net_request *request, uint32_t owner, uint64_t deadline);
 /* Ends a running call, because the node stops or the result is no longer needed. Calls `done` at once: with
  * UNDETERMINED if the leader may have received the request, else with UNAVAILABLE. */
 void leader_call_cancel(struct leader_call *call);

@@ -149,7 +149,8 @@ static void ask_for_part(struct env_timer *timer)
     buf_clear(&d->request);
     PB_ENCODE(&d->request, PB(DownloadRequest, .download = d->id, .offset = d->response.len));
     struct net_request request = { NET_DOWNLOAD, .body = buf_bytes(&d->request) };
-    leader_call_pass(n->peers, s->store, &s->away, &request, s->request.deadline);
+    leader_call_pass(n->peers, s->store, &s->away, &request, s->away.peer.owner,
+                     s->request.deadline);
 }
 
 static bool may_ask_again(struct node_send *s, err_t rc, uint64_t now)
@@ -271,7 +272,9 @@ static void attempt(struct env_timer *timer)
     if (s->ops->find_store != NULL)
         env_timer_start(n->env, &s->timer, s->until > now + WATCH_NS ? s->until - now : WATCH_NS);
     s->away.done = came_back;
-    leader_call_pass(n->peers, s->store, &s->away, &s->request, s->request.deadline);
+    /* a watch names its namespace as a call does, and a command names none */
+    uint32_t ns = slow_namespace_of(NEEDS_CALL, s->request.body);
+    leader_call_pass(n->peers, s->store, &s->away, &s->request, ns, s->request.deadline);
 }
 
 static void begin(struct node *n, struct node_send *s)

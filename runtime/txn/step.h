@@ -74,6 +74,12 @@ enum txn_step_kind {
     TXN_REPLY = 13,
 };
 
+/* True for the steps that end locks, or keep them alive until then. Other requests wait for these. */
+static inline bool txn_step_ends_locks(enum txn_step_kind kind)
+{
+    return (kind >= TXN_DECIDE && kind <= TXN_RESOLVE) || kind == TXN_EXTEND;
+}
+
 /* The region keeps the result of such a step until its client has acknowledged it, or for `seconds`. If it has no room,
  * the step gets ERR_SERVER_IS_BUSY, which is not recorded, and does nothing. Cluster version 5. */
 struct txn_keep {

@@ -30,7 +30,7 @@ target_link_options(sim_cluster_drop_many_test PRIVATE -Wl,--wrap=region_propose
 target_link_options(sim_cluster_local_reads_test PRIVATE -Wl,--wrap=region_propose)
 target_link_options(sim_cluster_replies_test PRIVATE -Wl,--wrap=region_propose,--wrap=node_calls_ask)
 target_link_options(sim_cluster_downloads_test PRIVATE -Wl,--wrap=region_propose,--wrap=procedure_handle_download)
-target_link_options(sim_cluster_txn_outage_test PRIVATE -Wl,--wrap=region_propose)
+target_link_options(sim_cluster_txn_outage_test PRIVATE -Wl,--wrap=region_propose,--wrap=net_peers_call)
 target_link_options(sim_cluster_waiters_test PRIVATE -Wl,--wrap=region_propose)
 target_link_options(sim_cluster_calls_test PRIVATE -Wl,--wrap=region_propose,--wrap=storage_scan)
 target_link_options(sim_cluster_redis_calls_test PRIVATE -Wl,--wrap=region_propose,--wrap=script_app_call,--wrap=txn_reserve)

@@ -56,9 +56,11 @@ def test_redis_connections() -> None:
 
 def test_http_connections() -> None:
     links = []
-    for user in ['noisy'] * CONNECTIONS + ['light'] * 3:
+    for user in ['noisy'] * CONNECTIONS + ['light'] * 2 + ['root'] * 8:
         links.append(send(user, '/v1/keys?prefix='))
         assert b'"rows"' in links[-1].getresponse().read(), user
+        # an upload that stalls
+        links[-1].request('PUT', f'/v1/keys/k?namespace={user}', b'v', {'Content-Length': '2'})
 
 
 def test_watches() -> None:

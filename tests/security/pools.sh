@@ -13,6 +13,7 @@ node_new "$tmp" "storage = { ballast_bytes = 0, segment_bytes = '8MiB' }, watch 
 sed -i 's/http = {/& data_api = true, connections_max = 24, watches_max = 12,/' "$tmp/node.lua"
 node_start || die 'the node did not start'
 until_does "$f" namespace create redis --mode redis
+run 0 "$f" namespace create root --mode txn
 run 0 "$f" user create root
 for user in noisy light; do
     run 0 "$f" namespace create $user --mode txn

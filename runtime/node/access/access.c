@@ -423,9 +423,9 @@ bool node_access_has_no_rights(void *node, struct net_caller *caller)
     return m->users.count > 0 && caller->login == 0 && user_of(node, caller) == &no_rights;
 }
 
-bool node_access_is_admin(void *node, const char *name)
+bool node_access_is_admin(void *node, struct bytes name)
 {
-    const struct pd_user *user = pd_users_find(&metadata_of(node)->users, BYTES(name));
+    const struct pd_user *user = pd_users_find(&metadata_of(node)->users, name);
     return user != NULL && (user->rights & PD_RIGHT_ADMIN) != 0;
 }
 

@@ -38,7 +38,7 @@ err_t node_access_authorize(void *node, struct net_caller *caller, uint16_t meth
  * false if the caller's login has ended. That caller's next request closes the connection, so that the client
  * reconnects and logs in again. */
 bool node_access_has_no_rights(void *node, struct net_caller *caller);
-bool node_access_is_admin(void *node, const char *name); /* for net_server_config */
+bool node_access_is_admin(void *node, struct bytes name); /* for net_server_config */
 /* Finds the rights of a client, for a part that checks them itself. `*ret` is valid until the next turn; whoever may do
  * everything is an administrator. ERR_PERMISSION_DENIED: the client must log in; ERR_SERVER_IS_BUSY: the node does not
  * know the users yet. */

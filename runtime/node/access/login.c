@@ -361,7 +361,7 @@ static void log_in(struct login_call *c)
     err_t rc = net_call_log_in(c->call.net, name, c->login.password_id);
     if (rc != ERR_OK) {
         node_call_fail(&c->call, rc,
-                       rc == ERR_RESOURCE_EXHAUSTED
+                       rc == ERR_UNAVAILABLE
                            ? "the node has no room for more connections of this user: close some, "
                              "or raise limits.connections_max"
                            : "other requests of this connection are in progress: log in before "

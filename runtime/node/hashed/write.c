@@ -456,6 +456,7 @@ static void write_begin(struct node_hashed *h, struct region_write *w, bool has_
     op->fan_out = (struct fan_out){
         .ops = &write_ops,
         .node = h->node,
+        .ns = w->count > 0 ? w->commands->namespace_id : 0,
         .deadline = w->deadline < latest_deadline ? w->deadline : latest_deadline,
         .trace = w->trace,
         .zone = w->zone,

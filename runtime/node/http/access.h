@@ -40,6 +40,7 @@ struct http_caller {
     struct env_peer peer;
     bool has_password;       /* the request has a name and a password, which are in `login` */
     struct node_login login; /* checked with node_logins_check() */
+    bool is_admin;           /* known once its rights are checked */
 };
 
 /* Checks the password of a caller who has one, then calls caller->login.done. */

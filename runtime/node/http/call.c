@@ -242,12 +242,16 @@ void http_call_set_idempotency_key(struct http_call *call, const char *key)
     http_access_append_name(&call->caller, out);
 }
 
+static struct bytes user_of(const struct http_call *call)
+{
+    return call->caller.has_password ? call->caller.login.name : BYTES(call->caller.peer.name);
+}
+
 void http_call_take_place(struct http_call *call)
 {
-    const struct http_caller *caller = &call->caller;
-    struct bytes user = caller->has_password ? caller->login.name : BYTES(caller->peer.name);
     if ((call->endpoint == HTTP_ASSERTIONS || call->endpoint == HTTP_DATA) &&
-        call->refusal.code == 0 && !http_conn_take_place(http_conn_of(call->connection), user))
+        call->refusal.code == 0 &&
+        !http_conn_take_place(http_conn_of(call->connection), user_of(call), call->caller.is_admin))
         refuse(call, MHD_HTTP_SERVICE_UNAVAILABLE, ERR_UNAVAILABLE,
                "this node has too many connections; nothing was done: try again soon, or raise "
                "http.connections_max");
@@ -676,6 +680,7 @@ static void admit(struct http_call *call)
         call->http->node->parts->http_denied += code == MHD_HTTP_FORBIDDEN;
         hand_back(call, code, rc, e.msg);
     } else if (call->state == CHECKING) {
+        call->caller.is_admin = node_access_is_admin(call->http->node, user_of(call));
         call->data.ns = ns.id;
         call->data.is_txn_mode = ns.mode.kind == MODE_TXN;
         call->is_eventual = ns.mode.kind == MODE_EVENTUAL;

@@ -4,11 +4,10 @@
  *   the kernel's backlog --below open_max--> placeless --a request for data, with the right to it--> placed
  *
  * 1. Without a free place the request gets 503. Probes, metrics and the page need none, and open_max is above
- *    places_max, so they are served beside any number of clients.
+ *    places_max, so they are served beside any number of clients. Users with few places get a reserve (base/pool.h).
  * 2. A connection is evicted only if another needs its room, and it has been unused for seconds. It gets 503 too,
  *    in case a request is on its way. A client in a handshake cannot get that 503, and one with many connections may
  *    need long for them all. So after a TLS hello only http.idle_s limits the wait for the first request.
- *    A user who has fewer places need not wait for those seconds.
  * 3. While places are short, each connection ends after its response, so that all clients get a turn.
  * 4. While no tunnel is free, new connections stay in the backlog. libmicrohttpd would accept them, and they would have
  *    to be closed. So http_conns_accept() accepts in its place. */
@@ -148,9 +147,12 @@ void http_conn_refuse(struct http_conn *conn, const char *status, err_t rc, cons
     buf_free(&response);
 }
 
-/* Closes a connection, unless it was used in the last `kept_ns`, or its client is sending. */
-static bool evict(struct http_conn *conn, uint64_t kept_ns)
+/* Closes the first connection of a list, unless it was used in the last `kept_ns`, or its client is sending. */
+static bool evict_oldest(struct list *conns, uint64_t kept_ns)
 {
+    if (list_empty(conns))
+        return false;
+    struct http_conn *conn = container_of(conns->next, struct http_conn, link);
     uint8_t next;
     if (env_now(conn->http->env) - conn->used_at < kept_ns ||
         recv(conn->fd, &next, 1, MSG_PEEK | MSG_DONTWAIT) > 0)
@@ -164,42 +166,31 @@ static bool evict(struct http_conn *conn, uint64_t kept_ns)
     return true;
 }
 
-static bool evict_oldest(struct list *conns, uint64_t kept_ns)
-{
-    return !list_empty(conns) && evict(container_of(conns->next, struct http_conn, link), kept_ns);
-}
-
-/* Closes a connection between two requests, whose user has at least twice as many as `user` would. */
-static bool evict_for(struct http_conns *all, uint64_t user)
-{
-    uint64_t least = 2 * (pool_held(&all->places, user) + 1);
-    if (least > all->places.used)
-        return false;
-    list_for_each(node, &all->placed) {
-        struct http_conn *conn = container_of(node, struct http_conn, link);
-        if (conn->path.len == 0 && pool_held(&all->places, conn->user) >= least && evict(conn, 0))
-            return true;
-    }
-    return false;
-}
-
 void http_conns_make_room(struct http_conns *all)
 {
     while (all->open + 8 > all->open_max && evict_oldest(&all->placeless, PLACELESS_KEPT_NS))
         continue;
 }
 
-bool http_conn_take_place(struct http_conn *conn, struct bytes user)
+/* The reserve ends so far below open_max that some connections are left for probes, verbs and checks of rights. */
+static bool has_place_for(const struct http_conns *all, uint64_t user, bool is_admin)
+{
+    uint64_t held = pool_held(&all->places, user) + 1, used = all->places.used + 1;
+    return pool_allows_user(held, used, all->places_max, is_admin) &&
+           used + (is_admin ? 20 : 24) <= all->open_max;
+}
+
+bool http_conn_take_place(struct http_conn *conn, struct bytes user, bool is_admin)
 {
     struct http_conns *all = &conn->http->conns;
     if (conn->has_place)
         return true;
     conn->user = pool_owner(user);
-    if (all->places.used == all->places_max && !evict_oldest(&all->placed, PLACED_KEPT_NS) &&
-        !evict_for(all, conn->user)) {
-        all->crowded_until = env_now(conn->http->env) + SECOND;
-        return false;
-    }
+    while (!has_place_for(all, conn->user, is_admin))
+        if (!evict_oldest(&all->placed, PLACED_KEPT_NS)) {
+            all->crowded_until = env_now(conn->http->env) + SECOND;
+            return false;
+        }
     pool_add(&all->places, conn->user, 1);
     conn->has_place = true;
     http_conn_mark_used(conn);

@@ -128,7 +128,7 @@ bool http_conns_accept(struct node_http *h);
 /* Closes stalled connections if there are so many that hardly another one can be accepted. */
 void http_conns_make_room(struct http_conns *all);
 /* Returns false if the connection has no place, and gets none. */
-bool http_conn_take_place(struct http_conn *conn, struct bytes user);
+bool http_conn_take_place(struct http_conn *conn, struct bytes user, bool is_admin);
 /* Returns true if a connection should end after its response. */
 bool http_conn_is_last_response(const struct http_conn *conn);
 /* Writes a last response to the socket itself, and ends this direction of it. `status`: "413 Content Too Large", and

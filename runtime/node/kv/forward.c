@@ -70,7 +70,7 @@ static void send(struct forwarded *f)
     struct net_request request = *f->call.request;
     request.body = f->completed.len > 0 ? buf_bytes(&f->completed) : request.body;
     f->tries++;
-    leader_call_pass(f->owner->config.peers, f->to.leader_store, &f->leader, &request,
+    leader_call_pass(f->owner->config.peers, f->to.leader_store, &f->leader, &request, f->call.ns,
                      deadline_of(f));
 }
 
@@ -106,10 +106,7 @@ static void call_done(struct leader_call *call, const struct net_status *status,
         return;
     }
     if (!call->has_response && rc == ERR_SERVER_IS_BUSY && f->owner->config.gateway) {
-        node_call_fail(
-            &f->call, rc,
-            "too many requests of this namespace wait for the region's leader: nothing was done; send fewer at a time",
-            BUSY_BACKOFF_MS);
+        node_call_fail(&f->call, rc, LEADER_CALL_TOO_MANY, BUSY_BACKOFF_MS);
         forwarded_free(f);
         return;
     }

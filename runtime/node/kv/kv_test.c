@@ -556,6 +556,7 @@ TEST(kv_requests_without_a_region_are_forwarded_to_the_leader)
     CHECK_EQ(f->forwarded_to, 3);
     CHECK_EQ(f->forwarded->method, NET_RAW_GET);
     CHECK_EQ(f->forwarded->deadline, CALL_DEADLINE);
+    CHECK_EQ(f->forwarded->owner, 1);
     CHECK_BYTES(f->forwarded->body, bytes_from(get, sizeof get));
     f->forwarded->done(f->forwarded, ERR_OK, bytes_from(answer, sizeof answer));
     CHECK_EQ(f->call.replies, 1);

@@ -194,7 +194,8 @@ bool procedure_begin_wait(struct procedure_call *c, void (*wake)(struct env_time
         return false;
     }
     c->wait.timer.fire = wake;
-    bool has_room = c->request.net == NULL || net_call_park(c->request.net);
+    bool has_room =
+        c->request.net == NULL || net_call_try_park(c->request.net, pool_held(&p->waiters, c->ns));
     if (c->wait.began == 0) {
         pool_add(&p->waiters, c->ns, 1);
         c->wait.counts = procedure_stats_find(p->stats, c->ns, c->report.procedure);

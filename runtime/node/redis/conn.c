@@ -260,7 +260,7 @@ void redis_conn_accept(void *redis, struct env_stream *stream)
     list_push_back(&r->conns.all, &c->link);
     list_push_back(&r->conns.strangers, &c->stranger);
     env_stream_start(stream, &ops, c);
-    if (++r->stats.connections > r->conns.max + r->conns.max / POOL_RESERVE_DIVISOR + SPARE_CONNS) {
+    if (++r->stats.connections > pool_with_reserve(r->conns.max) + SPARE_CONNS) {
         r->stats.refused++;
         redis_conn_close(container_of(r->conns.strangers.next, struct redis_conn, stranger));
     }

@@ -644,8 +644,7 @@ static bool find_place(struct redis_conn *c, const struct pd_user *user)
     struct node_redis *r = c->owner;
     uint64_t held = c->account->conns, used = r->conns.members + 1, limit = r->conns.max;
     return used <= limit || (!is_outsider(c) && close_outsider(r)) ||
-           pool_allows(held, used, limit) ||
-           ((user->rights & PD_RIGHT_ADMIN) != 0 && pool_allows_admin(held, used, limit));
+           pool_allows_user(held, used, limit, (user->rights & PD_RIGHT_ADMIN) != 0);
 }
 
 /* Checks that the connection may send the command now. */

@@ -53,10 +53,9 @@ bool net_call_hold(struct net_call *call, size_t bytes)
     return true;
 }
 
-bool net_call_park(struct net_call *call)
+void net_call_park(struct net_call *call)
 {
     (void)call;
-    return true;
 }
 
 static uint64_t still_clock(struct env *env)

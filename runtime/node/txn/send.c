@@ -377,7 +377,8 @@ static void send_part(struct txn_send *s)
                                .ns = s->ns,
                                .count = s->count,
                                .deadline = s->deadline,
-                               .at_most_once = s->step.kind == TXN_LOCK };
+                               .at_most_once = s->step.kind == TXN_LOCK,
+                               .ends_locks = txn_step_ends_locks(s->step.kind) };
     if (s->count > 0)
         txn_fan_out(s->txn, &s->fan, s->origin);
     else

@@ -70,7 +70,8 @@ bool watch_may_wait(struct watch_poll *p)
     const struct node *n = p->owner->node;
     if (p->until <= env_now(n->env) || p->owner->stopped)
         return false;
-    if (n->state != NODE_SERVING || (p->call.net != NULL && !net_call_park(p->call.net))) {
+    if (n->state != NODE_SERVING ||
+        (p->call.net != NULL && !net_call_try_park(p->call.net, pool_held(p->pool, p->range.ns)))) {
         p->pause_ms = WATCH_PAUSE_MS;
         return false;
     }

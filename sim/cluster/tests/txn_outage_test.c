@@ -2,6 +2,7 @@
 #include "sim_cluster/cluster.h"
 
 #include "base/hlc.h"
+#include "net/peers.h"
 
 #include "testing/txn_fixture.inc"
 
@@ -203,6 +204,33 @@ TEST(key_does_not_expire_early_when_the_leader_with_a_fast_clock_takes_over)
     CHECK(ASK(NET_RAW_GET, RawGet, KEY("a"))->found);
     sim_cluster_run(cluster, (AHEAD_MS + 20) * MS);
     end_with("");
+}
+
+static uint32_t
+    owners[TXN_REPLY + 1]; /* of the last step of each kind that went to another store */
+
+void __real_net_peers_call(struct net_peers *p, uint64_t store, struct net_peer_call *call);
+void __wrap_net_peers_call(struct net_peers *p, uint64_t store, struct net_peer_call *call);
+void __wrap_net_peers_call(struct net_peers *p, uint64_t store, struct net_peer_call *call)
+{
+    struct command command;
+    struct txn_step step;
+    const PbTxnStepRequest *q =
+        call->method == NET_TXN_STEP ? PB_DECODE(TxnStepRequest, call->body, &arena, NULL) : NULL;
+    if (q != NULL && command_decode(COMMAND_TXN, from_pb(q->command), &command, NULL) == ERR_OK &&
+        txn_step_decode(command.value, &step))
+        owners[step.kind] = call->owner;
+    __real_net_peers_call(p, store, call);
+}
+
+TEST(only_steps_that_end_locks_are_outside_the_share_of_their_namespace)
+{
+    start();
+    memset(owners, 0xff, sizeof owners);
+    commit(TXN(WRITE(DELETE, "a"), WRITE(DELETE, "z")), ERR_OK);
+    end_with("");
+    CHECK_EQ(owners[TXN_LOCK], NS);
+    CHECK_EQ(owners[TXN_FINISH], 0);
 }
 
 TEST_MAIN()
