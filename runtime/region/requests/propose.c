@@ -323,7 +323,8 @@ static void propose_entry(struct region *r, uint64_t window, uint64_t now)
     bool is_early = container_of(r->writes.queue.next, struct region_write, node)->not_before > now;
     if (is_early || !region_clock_stamp(rs, &hlc)) {
         /* this timer causes another turn, which tries again */
-        env_timer_start(rs->env, &rs->clock.retry, is_early ? 5 * MS : MS);
+        env_timer_start(rs->env, &rs->clock.retry,
+                        is_early ? REGION_THROTTLE_SLOT_NS - now % REGION_THROTTLE_SLOT_NS : MS);
         return;
     }
     struct region_proposal *p = proposal_new(rs);

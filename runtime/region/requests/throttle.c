@@ -2,8 +2,6 @@
 
 #include <math.h>
 
-#include "base/duration.h"
-
 #define REPORT_NS   (3 * SECOND) /* for which the report of another store counts */
 #define WAIT_MAX_NS (250 * MS)
 /* A batch has a part in each of its regions, and is undetermined if only some are refused. So it waits for longer. */
@@ -59,8 +57,8 @@ err_t region_throttle_admit(struct region *r, struct region_write *w)
             w->backoff_ms);
     }
     uint64_t burst = BURST_NS * (ENGINE_DEBT_MAX - debt) / ENGINE_DEBT_MAX;
-    w->not_before = *turn + burst > now ? *turn : now - burst;
-    *turn = w->not_before +
-            (uint64_t)((double)w->cost / BYTES_PER_NS * exp2((double)debt / HALVING_DEBT));
+    uint64_t start = *turn + burst > now ? *turn : now - burst;
+    w->not_before = start - start % REGION_THROTTLE_SLOT_NS;
+    *turn = start + (uint64_t)((double)w->cost / BYTES_PER_NS * exp2((double)debt / HALVING_DEBT));
     return ERR_OK;
 }

@@ -10,7 +10,11 @@
  * far: one broken disk must not stop the cluster. */
 #pragma once
 
+#include "base/duration.h"
 #include "region/region.h"
+
+/* Delayed writes are proposed together at multiples of this time, so that they share a turn and a sync of the log. */
+#define REGION_THROTTLE_SLOT_NS (25 * MS)
 
 struct region;
 

@@ -78,10 +78,28 @@ TEST(writes_slow_down_and_are_then_refused_until_the_debt_is_paid)
     uint64_t began = env_now(m->env);
     for (unsigned i = 0; i < 11; i++)
         put_big(c, m, 50000);
-    CHECK(env_now(m->env) - began >= 499 * MS);
+    CHECK(env_now(m->env) - began >= 499 * MS - REGION_THROTTLE_SLOT_NS);
     CHECK_EQ(flood(c, set_debts(c, 96, 0, 0)), 50);
     CHECK_EQ(flood(c, set_debts(c, 100, 0, 0)), 0);
     CHECK_EQ(flood(c, set_debts(c, 0, 0, 0)), 100);
+    cluster_free(c);
+}
+
+TEST(delayed_writes_share_entries)
+{
+    static struct put puts[100];
+    struct buf bodies[100] = { 0 };
+    struct cluster *c = cluster_with_debts();
+    struct machine *m = set_debts(c, /* 1 MB/s */ 96, 0, 0);
+    uint64_t applied = region_find(m->regions, 1)->applied;
+    for (unsigned i = 0; i < 100; i++)
+        big_start(m, &puts[i], &bodies[i], 2000);
+    for (unsigned i = 0; i < 100; i++) {
+        wait_for(c, &puts[i]);
+        CHECK_EQ(puts[i].write.rc, ERR_OK);
+        buf_free(&bodies[i]);
+    }
+    CHECK(region_find(m->regions, 1)->applied - applied <= 12);
     cluster_free(c);
 }
 
