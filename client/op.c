@@ -268,6 +268,7 @@ void client_op_handle_response(struct flotilla *f, struct client_op *op,
                                const struct net_frame *frame)
 {
     if (op->delivered) {
+        client_window_adjust(op->conn, op, FLOTILLA_DEADLINE_EXCEEDED);
         list_remove(&op->link);
         client_op_free(op);
         return;

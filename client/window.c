@@ -6,14 +6,14 @@
  *   SERVER_IS_BUSY    one place less, so a server that keeps refusing gets about one retry for each success
  *   any other         one place more
  *
- * Requests that may wait on purpose take no place. The window is lifted soon after the last response, so those for a
- * region without a quorum cannot block it either. */
+ * A response does not count as slow if a later request has succeeded quickly: then the cause is its key or region.
+ * Requests that may wait on purpose take no place, and the window is lifted soon after the last response. */
 #include "client_int.h"
 
 #include "base/duration.h"
 #include "net/method.h"
 
-enum { WINDOW_LEAST = 16, BACKOFF_MS = 100, LIFTED_AFTER_MS = 500 };
+enum { WINDOW_LEAST = 16, BACKOFF_MS = 100, MARGIN_MAX_MS = 500, LIFTED_AFTER_MS = 2000 };
 
 bool client_window_counts(const struct client_op *op)
 {
@@ -28,12 +28,16 @@ void client_window_adjust(struct client_conn *c, const struct client_op *op, int
         return;
     if (c->window.until == 0)
         c->window.places = c->inflight_max;
-    if (code == FLOTILLA_SERVER_IS_BUSY)
-        c->window.places -= c->window.places > WINDOW_LEAST;
-    else if (code == FLOTILLA_OK && took > aim)
+    if (code == FLOTILLA_OK && took <= aim && op->sent > c->window.quick_sent)
+        c->window.quick_sent = op->sent;
+    if (took > aim && op->sent >= c->window.quick_sent)
         c->window.places = WINDOW_LEAST + op->ahead * aim / took;
+    else if (code == FLOTILLA_SERVER_IS_BUSY)
+        c->window.places -= c->window.places > WINDOW_LEAST;
     else
         c->window.places += c->window.places < c->inflight_max;
+    if (code == FLOTILLA_OK)
+        c->window.margin = 2 * took < MARGIN_MAX_MS * MS ? 2 * took : MARGIN_MAX_MS * MS;
     c->window.until = now + LIFTED_AFTER_MS * MS;
 }
 
@@ -41,9 +45,12 @@ bool client_window_refuses(struct client_conn *c, struct client_op *op, uint64_t
 {
     /* The library's own requests and parts of batches go on. So do those for which a refusal is not the result. */
     if (!c->window.was_full || op->began == 0 || op->method == NET_WATCH ||
-        op->call.wait_until != 0 || op->unanswered || net_once_is_in_doubt(&op->once) ||
-        !fair_is_late(&c->window.backlog, c->window.tickets - op->ticket, op->began, op->deadline,
-                      /* timeout_max */ UINT64_MAX, now))
+        op->call.wait_until != 0 || op->unanswered || net_once_is_in_doubt(&op->once))
+        return false;
+    bool has_time = now + c->window.margin < op->deadline || now + (now - op->began) < op->deadline;
+    if (!fair_is_late(&c->window.backlog, c->window.tickets - op->ticket, op->began, op->deadline,
+                      /* timeout_max */ UINT64_MAX, now) &&
+        has_time)
         return false;
     client_op_fail(c->f, op, FLOTILLA_SERVER_IS_BUSY, BACKOFF_MS,
                    "more requests wait for %s than it answers in time; nothing was done: send "

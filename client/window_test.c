@@ -14,8 +14,9 @@ struct model {
     struct client_host host;
     struct flotilla *db;
     uint64_t now, ids[INFLIGHT_MAX];
-    unsigned room;  /* for waiting puts; further ones get SERVER_IS_BUSY */
-    unsigned calls; /* are sent first, and never answered */
+    unsigned room;     /* for waiting puts; further ones get SERVER_IS_BUSY */
+    unsigned calls;    /* are sent first, and never answered */
+    unsigned stall_ms; /* before its first answer to a put */
     unsigned received, accepted, answered, results[256];
     struct buf out;
 };
@@ -130,7 +131,7 @@ static void offer(struct model *m, unsigned per_ms, unsigned ms, uint32_t timeou
     for (unsigned t = 0; t < ms || flotilla_pending(m->db) > m->calls; t++, m->now += MS) {
         for (unsigned i = 0; t < ms && i < per_ms; i++)
             CHECK_EQ(flotilla_submit(m->db, &put, count_result, m, &e), FLOTILLA_OK);
-        if (m->answered < m->accepted)
+        if (m->answered < m->accepted && t >= m->stall_ms)
             answer(m, NET_RAW_PUT, m->ids[m->answered++ % INFLIGHT_MAX], ERR_OK);
         flotilla_process(m->db);
     }
@@ -145,6 +146,13 @@ TEST(overload_is_refused_in_the_client_and_leaves_no_doubt)
     CHECK_EQ(m.results[FLOTILLA_UNDETERMINED], 0);
     CHECK(m.results[FLOTILLA_OK] >= 5000);
     CHECK_EQ(m.results[FLOTILLA_SERVER_IS_BUSY], 15000 - m.accepted);
+}
+
+TEST(an_overload_in_which_all_responses_are_too_late_recovers)
+{
+    struct model m = { .room = INFLIGHT_MAX, .stall_ms = TIMEOUT_MS };
+    offer(&m, 3, 8000, TIMEOUT_MS);
+    CHECK(m.results[FLOTILLA_OK] >= 4000);
 }
 
 TEST(retries_do_not_multiply_an_overload)

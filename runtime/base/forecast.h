@@ -24,11 +24,12 @@ static inline void forecast_note(struct forecast *f, uint32_t ns, uint64_t ahead
         *f = (struct forecast){ ahead, now - began, now, ns };
 }
 
-/* True if work is slow now, and a piece behind `ahead` others would need more than half of its time. */
+/* True if work is slow now, and a piece behind `ahead` others would need more than half of its time. The
+ * forecast outlasts a few rounds without a success, or it would end when the overload is worst. */
 static inline bool forecast_is_late(const struct forecast *f, uint32_t ns, uint64_t ahead,
                                     uint64_t deadline, uint64_t now)
 {
     return ns == f->ns && ahead >= FORECAST_FEW && deadline > now &&
-           f->took > (deadline - now) / 8 && now - f->ended < f->took &&
+           f->took > (deadline - now) / 8 && now - f->ended < 4 * f->took &&
            f->took / f->ahead * ahead > (deadline - now) / 2;
 }

@@ -626,12 +626,11 @@ TEST(overload_of_http_calls_gets_503_and_has_no_effect)
     struct buf responses = { 0 };
     start_with_count("return function(tx) return tx:add('c', 1) end");
     slow_down();
-    for (unsigned i = 0; i < OFFERED * 11 / 10; i++) {
+    for (unsigned i = 0; i < 2 * OFFERED; i++) {
         if (i < OFFERED) {
             struct node_sim_http_request r = { "POST", "/v1/call/count", value_new(VALUE_MAP),
                                                .body = BYTES("[]") };
             value_set_text(r.arguments, "namespace", "tested");
-            value_set_text(r.arguments, "key", "c");
             all[i] = node_sim_http_send(sim_cluster_node(cluster, i % 2 == 0 ? leader : other), &r);
         }
         sim_cluster_run(cluster, RUN_MS * MS / 3);

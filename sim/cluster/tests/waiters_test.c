@@ -215,15 +215,20 @@ static void count_outcome(struct net_ask *ask, err_t rc, struct bytes response)
 }
 
 /* Each caller closes its connection after a second. Returns when the last has ended. */
-static void offer(unsigned node, const PbCallRequest *q, unsigned count, uint64_t gap_ns)
+static void offer(unsigned node, const PbCallRequest *q, unsigned count, uint64_t gap_ns,
+                  uint32_t deadline_ms)
 {
     struct buf body = { 0 };
     struct net_ask *asks = must_calloc(count, sizeof *asks);
     pb_encode(&body, &q->base);
     outcomes = (struct outcomes){ 0 };
     for (unsigned i = 0; i < count; i++) {
-        asks[i] = (struct net_ask){ sim_cluster_address(cluster, node), NET_CALL, buf_bytes(&body),
-                                    SECOND, .done = count_outcome };
+        asks[i] = (struct net_ask){ sim_cluster_address(cluster, node),
+                                    NET_CALL,
+                                    buf_bytes(&body),
+                                    SECOND,
+                                    .deadline_ms = deadline_ms,
+                                    .done = count_outcome };
         net_ask(sim_cluster_client_env(cluster, 0), &asks[i]);
         sim_cluster_run(cluster, gap_ns);
     }
@@ -237,9 +242,9 @@ TEST(a_burst_is_served_and_an_overload_is_refused_without_effect)
 {
     start_with_app();
     unsigned leader = slow_down();
-    offer(leader, request("count", "n", 0), 60, MS);
+    offer(leader, request("count", "n", 0), 60, MS, 1000);
     CHECK_EQ(outcomes.ok, 60);
-    offer(leader, request("count", "o", 0), 1200, 4 * MS);
+    offer(leader, request("count", "o", 0), 1200, 4 * MS, 1000);
     unsigned done = number_at("o");
     CHECK(outcomes.ok > 350 && outcomes.refused > 600);
     CHECK(done >= outcomes.ok && done < outcomes.ok + 50);
@@ -253,7 +258,7 @@ TEST(an_overload_of_calls_over_regions_is_refused)
     unsigned leader = slow_down();
     for (int i = 0; i < 20; i++) /* by habit, later calls skip the batch */
         CHECK_RESULT(send_to(leader, request("pair", "n", 0)), "x-");
-    offer(leader, request("pair", "n", 0), 2400, 2 * MS);
+    offer(leader, request("pair", "n", 0), 2400, 2 * MS, 1000);
     CHECK(outcomes.ok > 400 && outcomes.given_up < 100);
     end_with("n=x ");
 }
@@ -261,10 +266,31 @@ TEST(an_overload_of_calls_over_regions_is_refused)
 TEST(queued_calls_of_closed_connections_do_not_run)
 {
     start_with_app();
-    offer(slow_down(), request("count", "n", 0), 300, MS / 10);
+    offer(slow_down(), request("count", "n", 0), 300, MS / 10, /* deadline_ms */ 0);
     CHECK(outcomes.given_up > 150);
     CHECK(number_at("n") < outcomes.ok + 10);
     end_with(content());
+}
+
+TEST(callers_that_leave_do_not_shorten_the_time_of_others)
+{
+    enum { PATIENT = 200 };
+    struct bytes *patient[PATIENT];
+    struct buf body = { 0 };
+    start_with_app();
+    unsigned leader = slow_down();
+    pb_encode(&body, &request("count", "o", 0)->base);
+    struct net_ask hasty = { sim_cluster_address(cluster, leader), NET_CALL, buf_bytes(&body),
+                             300 * MS, .done = count_outcome };
+    for (unsigned i = 0; i < PATIENT; i++) {
+        patient[i] = send_to(leader, request("count", "n", 0));
+        if (i == 50)
+            net_ask(sim_cluster_client_env(cluster, 0), &hasty);
+        sim_cluster_run(cluster, i < 50 ? 0 : 6 * MS);
+    }
+    CHECK_RESULT(patient[PATIENT - 1], "200");
+    buf_free(&body);
+    end_with("n=200 ");
 }
 
 /* A call without a home needs a runner and a worker to find it, and then a batch. */
