@@ -1,14 +1,12 @@
 -- Namespaces that keep delaying each other get regions of their own.
 local splits = require 'passes.splits'
 
-local DAY_MS = 24 * 3600 * 1000
-
 local function start_of(namespace) return string.char(0, 0, math.floor(namespace / 256), namespace % 256) end
 
 -- Runs the pass on one region, in which namespace 5 delays `victim`. Returns the key of its split, and its note.
-local function plan(victim, given, state)
+local function plan(victim, given)
   local region = setmetatable(given or {}, { __index = { start_key = '', end_key = keys.INF, contention = 0.06, contention_cause = 5,
-    contention_victim = victim, batched_min = 0, batched_max = 0, now = 0, cluster_version = 7, prefs = {} } })
+    contention_victim = victim, batched_min = 0, batched_max = 0, cluster_version = 7, prefs = {} } })
   local key, note
   local function none() return {} end
   local function regions(_, filter)
@@ -16,11 +14,11 @@ local function plan(victim, given, state)
     return function() return table.remove(list) end
   end
   splits.run({
-    view = { now = region.now, cluster_version = region.cluster_version, regions = regions },
+    view = { cluster_version = region.cluster_version, regions = regions },
     stores = { rules = { boundaries = none, list = none, at = function() return region end } },
     result = { max = 16, note = function(_, _, text) note = text end },
     split_once = function(_, _, at) key = at end,
-  }, {}, state or {})
+  }, {})
   return key, note
 end
 
@@ -42,14 +40,11 @@ describe('a region with contention', function()
     assert.equal(start_of(3), (plan(2, { batched_min = 3, batched_max = 7 })))
   end)
 
-  it('stays whole if batches write to both, also for a week after its leader has changed', function()
-    local state = {}
+  it('stays whole if batches write to both', function()
     for _, victim in ipairs { 3, 7 } do
-      local key, note = plan(victim, { batched_min = 3, batched_max = 7 }, state)
+      local key, note = plan(victim, { batched_min = 3, batched_max = 7 })
       assert.is_nil(key)
-      assert.matches('a split would divide batches', note)
+      assert.matches('a split might divide batches', note)
     end
-    assert.is_nil((plan(7, { now = 7 * DAY_MS }, state)))
-    assert.equal(start_of(6), (plan(7, { now = 8 * DAY_MS }, state)))
   end)
 end)

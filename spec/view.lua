@@ -78,7 +78,7 @@ local function matches(region, by_id, filter)
     and (filter.moving == nil or filter.moving == (region.from ~= nil or region.to ~= nil))
     and (filter.quorum == nil or filter.quorum == has_quorum(region, by_id))
     and (not filter.mixed or region.split_key ~= nil)
-    and (not filter.shared or (region.contention or 0) > 0 or (region.batched_max or 0) > 0)
+    and (not filter.shared or (region.contention or 0) > 0)
     and (not filter.silent or is_silent(region, by_id))
     and (not filter.crowded or is_crowded(region, by_id, filter.crowded, filter.lost))
 end

@@ -5,8 +5,7 @@
 -- makes the boundaries that rules ask for with `split_at`, and those between namespaces that keep delaying each other.
 -- merge.lua never removes a boundary between namespaces.
 --
--- Parameters: those of split.lua; a rule may set other limits for its scope.
--- State: `batched`, the ranges of namespaces that batches have written to.
+-- Parameters: those of split.lua; a rule may set other limits for its scope. No state.
 
 local redis_groups = require 'lib.redis_groups'
 local split = require 'split'
@@ -18,9 +17,6 @@ local REDIS_KEY_REGIONS = 8 -- a key of Redis, or a group, stays whole up to so 
 local CONTENTION_VERSION = 7 -- of the cluster
 local CONTENTION_MAX = 0.05 -- is exceeded by delays in four seconds in a row, or in more than three of every minute
 local SHARED_REGIONS_MAX = 256 -- that one plan looks at
-local BATCHED_MS = 7 * 24 * 3600 * 1000 -- so long the pass remembers batches, because a region's next leader knows none
-
----@alias kv.Batched table<string, { min: integer, max: integer, seen: number }>
 
 --- Splits regions at the keys that rules name with `split_at`.
 ---@param round kv.Round
@@ -41,31 +37,24 @@ end
 
 --- Returns the first key of a namespace between the two of a region's contention, as near to the cause as batches allow.
 ---@param region kv.Region
----@param batched kv.Batched
 ---@return string?
-local function boundary_between(region, batched)
+local function boundary_between(region)
   local victim, is_upwards = region.contention_victim, region.contention_victim > region.contention_cause
   local id = region.contention_cause + (is_upwards and 1 or 0)
-  repeat
-    local before = id
-    for _, range in pairs(batched) do
-      if range.min < id and id <= range.max then id = is_upwards and range.max + 1 or range.min end
-    end
-  until id == before
+  if region.batched_min < id and id <= region.batched_max then id = is_upwards and region.batched_max + 1 or region.batched_min end
   if (id <= victim) ~= is_upwards then return nil end
   return string.char(math.floor(id / 2 ^ 24), math.floor(id / 2 ^ 16) % 256, math.floor(id / 2 ^ 8) % 256, id % 256)
 end
 
 ---@param round kv.Round
 ---@param region kv.Region
----@param batched kv.Batched
-local function separate(round, region, batched)
+local function separate(round, region)
   if region.busy or region.straddles or round.stores.rules:at(region).prefs.split == false then return end
-  local key = boundary_between(region, batched)
+  local key = boundary_between(region)
   local reason = ('namespaces keep delaying each other; namespace %d waits for %d')
     :format(region.contention_victim, region.contention_cause)
   if not key then
-    round.result:note(region, reason .. ', but a split would divide batches')
+    round.result:note(region, reason .. ', but a split might divide batches: if none writes to both, use region split')
   elseif key > region.start_key and (region.end_key == keys.INF or key < region.end_key) then
     round:split_once(region, key, reason)
   end
@@ -73,16 +62,9 @@ end
 
 --- A region has one log, so small writes wait behind large ones. Separates the namespaces that suffer from this.
 ---@param round kv.Round
----@param batched kv.Batched
-local function split_between_namespaces(round, batched)
-  local now = round.view.now
-  for name, range in pairs(batched) do
-    if now - range.seen > BATCHED_MS then batched[name] = nil end
-  end
+local function split_between_namespaces(round)
   for region in round.view:regions { shared = true, moving = false, quorum = true, sampled = true, limit = SHARED_REGIONS_MAX } do
-    local min, max = region.batched_min, region.batched_max
-    if max > 0 then batched[min .. ' ' .. max] = { min = min, max = max, seen = now } end
-    if region.contention > CONTENTION_MAX then separate(round, region, batched) end
+    if region.contention > CONTENTION_MAX then separate(round, region) end
   end
 end
 
@@ -129,13 +111,9 @@ end
 
 ---@param round kv.Round
 ---@param params table
----@param state? { batched: kv.Batched? }  nil from a wrapper that does not pass it on
-function pass.run(round, params, state)
+function pass.run(round, params)
   split_at_boundaries(round)
-  if state and (round.view.cluster_version or 0) >= CONTENTION_VERSION then
-    state.batched = state.batched or {}
-    split_between_namespaces(round, state.batched)
-  end
+  if (round.view.cluster_version or 0) >= CONTENTION_VERSION then split_between_namespaces(round) end
   split_range(round, {}, params)
   for _, rule in ipairs(round.stores.rules:list()) do
     if rule.given.split then split_range(round, rule, rule.given.split --[[@as table]]) end

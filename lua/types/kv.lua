@@ -40,7 +40,7 @@ keys = {}
 ---@field contention number share of recent seconds in which a write has waited for another namespace, 0 to 1
 ---@field contention_cause integer id of the namespace for which it has waited, the last time
 ---@field contention_victim integer id of the namespace of that write
----@field batched_min integer lowest namespace id in the batches that have written to several namespaces; 0: none has
+---@field batched_min integer lowest id of the cluster's namespaces that batches may write to together; 0: none
 ---@field batched_max integer the highest
 ---@field request_zones table<string, number> zone -> its share of the leader's requests, 0 to 1; at most 8 zones
 ---@field reads number total reads that the leader's store has counted since its node started
@@ -114,7 +114,7 @@ keys = {}
 ---@field on? kv.U64|number only regions with a replica on this store
 ---@field hot? number only regions with at least this many operations per second
 ---@field larger? number only regions with more than this many bytes
----@field shared? boolean only regions with `contention` or `batched_max`
+---@field shared? boolean only regions with `contention`
 ---@field more_keys? number only regions with more than this many keys
 ---@field smaller? number only regions whose bytes were measured, and are at most this many
 ---@field moving? boolean true: only regions with a directive; false: only those without

@@ -173,6 +173,8 @@ static void handle_reports(struct pd *pd, uint64_t store, struct bytes heartbeat
                          ID(store), ID(report.region.id));
         if (rc == ERR_OK) {
             pd_drop_invalid_split_keys(pd, &report);
+            pd_batched_add(pd, report.region.contention.batched.min);
+            pd_batched_add(pd, report.region.contention.batched.max);
             handle_report(pd, &report, response);
         } else {
             logger_warn(pd->log, "a malformed region report was skipped",

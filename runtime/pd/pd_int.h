@@ -159,6 +159,10 @@ struct pd {
     struct pd_pause pause;
     struct pd_last_backup backup;
     struct pd_archive archive;
+    struct pd_batched {
+        struct id_range ids;
+        bool unsaved;
+    } batched;
     struct pd_tokens tokens;
     struct pd_revoked revoked;
     struct pd_redis_options redis;
@@ -246,6 +250,9 @@ void pd_schedule_save(struct pd *pd);
 void pd_stop_save(struct pd *pd, err_t rc);
 /* Ends all waits in a list of struct pd_wait with the result `rc`. */
 void pd_complete_waits(struct list *waits, err_t rc);
+
+/* batched.c */
+void pd_batched_add(struct pd *pd, uint32_t ns);
 
 /* version.c */
 /* Raises pd->version.next if the min_version of all stores allows it. */

@@ -166,8 +166,8 @@ static void put_report_fields(struct buf *out, const struct pd_report *report)
     pb_append_u64(out, PB_REGION_REPORT_CONTENTION, encode_rate(r->contention.share));
     pb_append_u64(out, PB_REGION_REPORT_CONTENTION_CAUSE, r->contention.cause);
     pb_append_u64(out, PB_REGION_REPORT_CONTENTION_VICTIM, r->contention.victim);
-    pb_append_u64(out, PB_REGION_REPORT_BATCHED_MIN, r->contention.batched_min);
-    pb_append_u64(out, PB_REGION_REPORT_BATCHED_MAX, r->contention.batched_max);
+    pb_append_u64(out, PB_REGION_REPORT_BATCHED_MIN, r->contention.batched.min);
+    pb_append_u64(out, PB_REGION_REPORT_BATCHED_MAX, r->contention.batched.max);
 }
 
 void pd_report_put(struct buf *out, uint32_t number, const struct pd_report *report)
@@ -273,10 +273,10 @@ static void read_number(const struct pb_field *f, struct pd_report *ret)
         r->contention.victim = (uint32_t)f->value;
         break;
     case PB_REGION_REPORT_BATCHED_MIN:
-        r->contention.batched_min = (uint32_t)f->value;
+        r->contention.batched.min = (uint32_t)f->value;
         break;
     case PB_REGION_REPORT_BATCHED_MAX:
-        r->contention.batched_max = (uint32_t)f->value;
+        r->contention.batched.max = (uint32_t)f->value;
         break;
     default:
         break;

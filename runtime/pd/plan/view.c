@@ -56,6 +56,7 @@ static void view_reported(const struct pd *pd, const struct pd_region *r, uint64
 {
     const struct pd_store_status *leader = pd_stores_find(&pd->stores, r->view.leader_store);
     *ret = pd_regions_view(r, now);
+    ret->contention.batched = pd->batched.ids;
     if (leader != NULL)
         ret->report_age_ms = (now - leader->last_heartbeat) / MS;
     pd_replicas_of_region(&pd->replicas, pd->config.repair.replicas, ret);

@@ -15,6 +15,7 @@
 #define PD_RECORDS(X)                                                                              \
     X(PD_RECORD_ID_BOUND, pd_ids_record)                                                           \
     X(PD_RECORD_VERSION, pd_version_record)                                                        \
+    X(PD_RECORD_BATCHED, pd_batched_record)                                                        \
     X(PD_RECORD_STORES, pd_store_record)                                                           \
     X(PD_RECORD_DIRECTIVES, pd_directives_record)                                                  \
     X(PD_RECORD_PAUSE, pd_pause_record)                                                            \

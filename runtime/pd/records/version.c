@@ -2,6 +2,7 @@
 
 #include "codec.h"
 #include "pd_int.h"
+#include "storage/store.h"
 
 #define ID(x) ((unsigned long long)(x))
 
@@ -12,6 +13,11 @@ static bool limits_version(const struct pd_store_status *s)
     return !s->store.gateway && s->store.desired_state != PD_STORE_REMOVED;
 }
 
+static void assume_batched(void *pd, const struct storage_namespace *ns)
+{
+    pd_batched_add(pd, ns->id);
+}
+
 void pd_version_update(struct pd *pd)
 {
     uint32_t lowest = UINT32_MAX;
@@ -20,8 +26,13 @@ void pd_version_update(struct pd *pd)
         if (limits_version(s) && s->min_version < lowest)
             lowest = s->min_version; /* 0 before its first heartbeat: the version cannot grow */
     }
-    if (lowest != UINT32_MAX && lowest > pd->version.next)
-        pd->version.next = lowest;
+    if (lowest == UINT32_MAX || lowest <= pd->version.next)
+        return;
+    /* Earlier stores have not reported their batches. A new cluster leaves the first version without being told to. */
+    bool is_upgrade = pd->version.next > PD_VERSION_FIRST || pd->version.required != 0;
+    if (is_upgrade && pd->version.next < PD_VERSION_TENANTS && pd->system.each_namespace != NULL)
+        pd->system.each_namespace(pd->system.self, assume_batched, pd);
+    pd->version.next = lowest;
 }
 
 err_t pd_version_admit(const struct pd *pd, uint64_t store, uint32_t version, struct err *e)

@@ -1,5 +1,6 @@
 /* The version of a cluster during an upgrade, and what the PD leader still knows after a recovery of region 1. */
 #include "pd/version.h"
+#include "storage/store.h"
 #include "testing/fixture.inc"
 
 /* While a store may go back to an earlier version, the cluster uses nothing that the earlier version cannot read. */
@@ -52,6 +53,47 @@ TEST(pd_version_grows_when_an_upgrade_is_finalized)
     fixture_start(r);
     CHECK_OK(pd_check_version(r->pd, 2, &e), e);
     fixture_free(r);
+}
+
+static void three_namespaces(void *self, void (*each)(void *, const struct storage_namespace *),
+                             void *user)
+{
+    (void)self;
+    for (uint32_t id = 1; id <= 3; id++)
+        each(user, &(struct storage_namespace){ .id = id });
+}
+
+/* The leader of region 1 reports `ids` for a while. Returns what the policy of the next PD leader sees. */
+static struct id_range batched_after_election(struct fixture *r, struct id_range ids)
+{
+    struct pd_view view;
+    struct err e = { 0 };
+    r->regions[0].view.contention.batched = ids;
+    fixture_run(r, 2 * SECOND);
+    fixture_stop(r);
+    r->regions[0].view.contention.batched = (struct id_range){ 0 };
+    fixture_start(r);
+    fixture_run(r, 2 * SECOND);
+    CHECK_OK(pd_get_view(r->pd, &view, &e), e);
+    return view.regions[0].contention.batched;
+}
+
+TEST(pd_remembers_batches_and_assumes_them_for_the_namespaces_of_earlier_versions)
+{
+    for (int is_upgrade = 0; is_upgrade <= 1; is_upgrade++) {
+        struct fixture *r = fixture_new(/* seed */ 3, /* stores */ 3);
+        fixture_stop(r);
+        r->each_namespace = three_namespaces;
+        r->min_version = is_upgrade ? PD_VERSION_TENANTS - 1 : STORAGE_VERSION;
+        fixture_start(r);
+        fixture_run(r, 2 * SECOND);
+        r->min_version = STORAGE_VERSION;
+        CHECK_EQ(batched_after_election(r, (struct id_range){ 0 }).max, is_upgrade ? 3 : 0);
+        CHECK_EQ(batched_after_election(r, (struct id_range){ 7, 9 }).max, 9);
+        struct id_range ids = batched_after_election(r, (struct id_range){ 5, 6 });
+        CHECK(ids.min == (is_upgrade ? 1 : 5) && ids.max == 9);
+        fixture_free(r);
+    }
 }
 
 /* The last restart of an upgrade often changes the PD leader, and the new one has not heard all stores yet. */

@@ -61,7 +61,9 @@ struct fixture {
     size_t store_count, region_count;
     struct prng prng;
     uint64_t (*recoveries)(void *self); /* as in struct pd_system */
-    unsigned lost_of_ten;               /* how many of ten responses are lost */
+    void (*each_namespace)(void *self, void (*each)(void *, const struct storage_namespace *),
+                           void *user);
+    unsigned lost_of_ten; /* how many of ten responses are lost */
     /* every store reports the following values in its struct pd_heartbeat */
     uint32_t version, min_version;
     uint64_t pending_writes;
@@ -320,6 +322,7 @@ static inline void fixture_start(struct fixture *f)
                                 .stamp = fixture_stamp,
                                 .observe = fixture_observe,
                                 .namespaces = fixture_namespaces,
+                                .each_namespace = f->each_namespace,
                                 .recoveries = f->recoveries,
                                 .self = f };
     f->leads = true;

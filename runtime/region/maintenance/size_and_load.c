@@ -32,7 +32,6 @@
 
 #include "base/container.h"
 #include "base/duration.h"
-#include "region/hold.h"
 #include "storage/rows.h"
 
 #define CHECK_NS    (15 * SECOND)
@@ -302,8 +301,6 @@ void region_load_split(struct region *r, struct region *right)
     divide(&load->cpu_ms_per_s, &right->load.cpu_ms_per_s, share);
     load->contention.share = 0;
     load->heavy.has_delayed = false;
-    if (region_meta_holds(&right->meta, load->contention.batched_max, BYTES("")))
-        right->load.contention = load->contention;
 }
 
 void region_load_merged(struct region *r, struct region *right)
@@ -363,43 +360,25 @@ void region_load_note_wait(struct region_load *load, uint32_t ns, uint64_t began
 {
     if (began >= load->heavy.ended || ns == load->heavy.ns || ns == 0 || load->heavy.ns == 0)
         return;
-    if (load->heavy.is_hold && ns % 64 != load->heavy.ns % 64) /* it has passed the hold */
-        return;
     load->heavy.has_delayed = true;
     load->contention.cause = load->heavy.ns;
     load->contention.victim = ns;
 }
 
-static void note_heavy_work(struct region *r, uint32_t ns, bool is_hold)
-{
-    r->load.heavy.ns = ns;
-    r->load.heavy.is_hold = is_hold;
-    r->load.heavy.ended = env_now(r->rs->env);
-}
-
-void region_load_note_hold(const struct region_hold *h)
-{
-    enum { LONG_MS = 2 };
-    if (env_now(h->region->rs->env) - h->granted_at >= LONG_MS * MS)
-        note_heavy_work(h->region, h->ns, /* is_hold */ true);
-}
-
 void region_load_note_write(struct region *r, const struct region_write *w)
 {
     enum { LARGE_BYTES = 64 << 10 };
-    struct contention *c = &r->load.contention;
-    uint32_t min = w->commands[0].namespace_id, max = min;
-    for (const struct command *each = w->commands + 1; each < w->commands + w->count; each++) {
-        min = each->namespace_id < min ? each->namespace_id : min;
-        max = each->namespace_id > max ? each->namespace_id : max;
+    uint32_t ns = w->commands[0].namespace_id;
+    for (uint32_t i = 1; i < w->count; i++)
+        if (w->commands[i].namespace_id != ns) {
+            contention_widen(&r->load.contention.batched, ns);
+            contention_widen(&r->load.contention.batched, w->commands[i].namespace_id);
+        }
+    region_load_note_wait(&r->load, ns, w->began);
+    if (w->cost >= LARGE_BYTES) {
+        r->load.heavy.ns = ns;
+        r->load.heavy.ended = env_now(r->rs->env);
     }
-    if (min < max) {
-        c->batched_min = c->batched_max == 0 || min < c->batched_min ? min : c->batched_min;
-        c->batched_max = max > c->batched_max ? max : c->batched_max;
-    }
-    region_load_note_wait(&r->load, min, w->began);
-    if (w->cost >= LARGE_BYTES)
-        note_heavy_work(r, min, /* is_hold */ false);
 }
 
 /* Returns true if the region had requests since its rates were updated last. */

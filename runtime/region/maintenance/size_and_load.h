@@ -25,10 +25,8 @@ struct region_load {
     struct {
         uint64_t ended; /* env_now() */
         uint32_t ns;
-        bool is_hold;
-        bool
-            has_delayed; /* such work has delayed another namespace since the rates were last updated */
-    } heavy;             /* the last long hold or large write */
+        bool has_delayed; /* another namespace, since the rates were last updated */
+    } heavy;              /* the last large write */
 };
 
 /* The measurement that is running. */
@@ -60,10 +58,8 @@ void region_load_zones_add(struct region_zones **zones, struct bytes name, uint6
 /* Multiplies all counts by `factor`, and removes zones with less than a thousandth of the requests. NULL is allowed. */
 void region_load_zones_decay(struct region_zones *zones, double factor);
 
-/* These measure the contention. Call them when a write or a hold that has waited since `began` has its turn; when a hold
- * has computed its commands; and when a write is applied. */
+/* These measure the contention: when a hold that has waited since `began` has its turn, and when a write is applied. */
 void region_load_note_wait(struct region_load *load, uint32_t ns, uint64_t began);
-void region_load_note_hold(const struct region_hold *h);
 void region_load_note_write(struct region *r, const struct region_write *w);
 
 /* every second: measures the next regions that need it */

@@ -182,33 +182,37 @@ TEST(hold_ends_at_its_deadline_and_is_refused_by_a_follower)
     cluster_free(c);
 }
 
-/* For some seconds, a put to namespace 1 follows a hold of `ns` that takes `took`. */
-static struct contention contention_beside(struct cluster *c, uint32_t ns, uint64_t took)
+/* For some seconds, a put to namespace 1 follows a put of `size` bytes to `ns`. */
+static struct contention contention_beside(struct cluster *c, uint32_t ns, size_t size)
 {
+    static const uint8_t value[100000];
+    struct buf encoded = { 0 };
+    struct command command;
+    pb_append_u64(&encoded, /* namespace_id */ 2, ns);
+    pb_append_bytes(&encoded, /* key */ 3, BYTES("k"));
+    pb_append_bytes(&encoded, /* value */ 4, bytes_from(value, size));
+    struct bytes body = buf_bytes(&encoded);
+    CHECK_EQ(command_decode(COMMAND_RAW_PUT, body, &command, NULL), ERR_OK);
     for (int i = 0; i < 5; i++) {
-        struct holder h = { { { .deadline = UINT64_MAX, .done = ended }, granted, .ns = ns },
-                            .machine = leader(c) };
-        struct put put;
-        region_hold(h.machine->regions, 1, &h.hold);
-        put_start(h.machine, &put, "k", "v", 10 * SECOND);
-        run_for(c, took);
-        CHECK(h.is_granted && region_hold_release(&h.hold));
+        struct put first = { .write = { &command, &body, 1, UINT64_MAX, .done = put_done } }, put;
+        region_propose(leader(c)->regions, &first.write);
+        put_start(leader(c), &put, "k", "v", 10 * SECOND);
         run_for(c, SECOND);
-        CHECK(put.done);
+        CHECK(first.done && put.done);
     }
+    buf_free(&encoded);
     return info_of(leader(c), 1).contention;
 }
 
-TEST(only_long_holds_that_stop_another_namespace_are_contention)
+TEST(only_large_writes_that_delay_another_namespace_are_contention)
 {
     struct cluster *c = cluster_new(1);
     leader(c);
     run_for(c, SECOND);
-    CHECK(contention_beside(c, 1, 50 * MS).share == 0);
-    CHECK(contention_beside(c, 2, 3 * MS).share == 0);
-    CHECK(contention_beside(c, 65, MS).share == 0);
-    struct contention found = contention_beside(c, 65, 50 * MS);
-    CHECK(found.share > 0.05 && found.cause == 65 && found.victim == 1 && found.batched_max == 0);
+    CHECK(contention_beside(c, 1, 100000).share == 0);
+    CHECK(contention_beside(c, 65, 100).share == 0);
+    struct contention found = contention_beside(c, 65, 100000);
+    CHECK(found.share > 0.05 && found.cause == 65 && found.victim == 1 && found.batched.max == 0);
     run_for(c, 60 * SECOND);
     CHECK(info_of(leader(c), 1).contention.share < 0.05);
     cluster_free(c);
@@ -225,7 +229,7 @@ TEST(region_reports_the_namespaces_that_a_batch_has_written_to)
     region_propose(leader(c)->regions, &batch.write);
     run_for(c, 600 * SECOND);
     struct contention found = info_of(leader(c), 1).contention;
-    CHECK(found.batched_min == 1 && found.batched_max == 3);
+    CHECK(found.batched.min == 1 && found.batched.max == 3);
     cluster_free(c);
 }
 

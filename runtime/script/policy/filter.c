@@ -83,9 +83,8 @@ static bool matches(const struct region_iterator *it, struct view *view,
         (it->more_keys >= 0 && (double)r->approx_keys <= it->more_keys) ||
         (it->smaller >= 0 && (!s->measured || (double)s->bytes > it->smaller)) ||
         (it->silent && !s->silent) || (it->mixed && !s->mixed) ||
-        (it->shared && r->contention.share == 0 && r->contention.batched_max == 0) ||
-        (it->misplaced && !s->misplaced) || (it->misled && !s->misled) ||
-        (it->on != 0 && pd_check_find_peer(r, it->on) == NULL))
+        (it->shared && r->contention.share == 0) || (it->misplaced && !s->misplaced) ||
+        (it->misled && !s->misled) || (it->on != 0 && pd_check_find_peer(r, it->on) == NULL))
         return false;
     return (!it->silent || is_silent(it, r, script_view_store_indexes(view, r))) &&
            (it->label_values == NULL || is_crowded(it, r, script_view_store_indexes(view, r)));

@@ -19,7 +19,7 @@
  *                    them is unhealthy
  *   per_urgency = n  with `unhealthy`: at most n regions that are equally urgent
  *   mixed = true     the region should be split, because its namespaces should have different numbers of replicas
- *   shared = true    its namespaces have delayed each other, or batches have written to several of them
+ *   shared = true    its namespaces have delayed each other
  *   misplaced = true a replica is on a store that a hard rule forbids
  *   misled = true    so is the leader
  *   start_key, end_key  the region has keys from the first of these encoded keys to just before the second
