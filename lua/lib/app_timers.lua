@@ -2,7 +2,6 @@
 --
 -- Lists and cancels the timers and jobs of an app. A namespace may have millions of timers, so each function does one page.
 
-local audited = require 'lib.audited'
 local db = require 'lib.db'
 
 local app_timers = {}
@@ -102,7 +101,6 @@ end
 function app_timers.cancel(filter, host)
   local timers, next_key = read_page(filter, host)
   local keys_of, count = {}, 0
-  host = audited(host, 'app.cancel', filter)
   for _, timer in ipairs(timers) do
     local keys = keys_of[timer.procedure] or {}
     if timer.every_s or timer.procedure:byte() ~= DOT then keys_of[timer.procedure], keys[#keys + 1] = keys, timer.key end
@@ -125,7 +123,6 @@ end
 ---@param host kv.Host
 ---@return { cancelled: integer }
 function app_timers.cancel_job(arguments, host)
-  host = audited(host, 'app.cancel', { namespace = arguments.namespace, job = arguments.name })
   return { cancelled = (call(host, arguments.namespace, '.cancel', '.job', { arguments.name })) }
 end
 

@@ -165,6 +165,11 @@ run 0 dev app truncate users -n shop --yes
 errs "--cancel --job 'truncate users'"
 errs '700 rows of users'
 until_says 'app.truncate namespace=shop table=users' anna audit list
+run 0 dev console --eval "use('shop'):call('.cancel', 'remind', { 'bill' })"
+until_says 'app.cancel namespace=shop procedure=remind first=bill' anna audit list
+dev call -n shop .tables truncate absent >/dev/null 2>&1
+until_says 'app.truncate namespace=shop table=absent' anna audit list
+[ "$(grep -c 'dev .*app.truncate namespace=shop table=\(users\|absent\)' <<<"$out")" -ge 2 ] || failed "the user is not named: $out"
 until_does dev app indexes -n shop
 
 case_of 'a push says if it changes more indexes than one call can'

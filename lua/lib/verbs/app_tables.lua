@@ -38,7 +38,6 @@ names all duplicates that have stopped a unique index. An index that was ready s
       { name = 'table', type = 'string', required = true, doc = 'a table that the app has, or had' },
     },
     run = function(arguments, host)
-      host = require 'lib.audited'(host, 'app.truncate', arguments)
       local job, refusal = require 'lib.db'(host, arguments.namespace):call('.tables', 'truncate', arguments.table)
       return { job = job, refusal = refusal and (refusal.reason or refusal.code) }
     end,

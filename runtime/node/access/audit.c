@@ -6,13 +6,16 @@
 #include "access.h"
 #include "base/container.h"
 #include "base/duration.h"
+#include "base/msgpack.h"
 #include "base/must.h"
 #include "base/pb.h"
+#include "decode/message.h"
 #include "dispatcher/dispatcher.h"
 #include "fields/adminpb.h"
 #include "net/status.h"
 #include "net/trace.h"
 #include "node_int.h"
+#include "proto/txnpb.h"
 
 /* After FAILED_MAX records of refused or failed commands, only one more is made in each period of this length. */
 #define FAILED_NS UINT64_C(300000000000)
@@ -227,19 +230,47 @@ void node_audit_command(struct node_audit *a, const char *name, const struct val
     buf_free(&what);
 }
 
+/* Returns the next string of a call's arguments, also from inside a list; empty: there is none. */
+static struct bytes take_string(struct bytes *in)
+{
+    for (struct msgpack_token t; msgpack_next(in, &t);)
+        if (t.kind == MSGPACK_STR || t.kind == MSGPACK_BIN)
+            return t.bytes;
+    return BYTES("");
+}
+
+/* Returns the command that a call of a built-in procedure stands for, and adds its arguments. Empty: none. */
+static struct bytes command_of_call(struct node *n, struct bytes body, struct value *arguments)
+{
+    struct arena arena = { 0 };
+    const PbCallRequest *q = must_have(PB_DECODE_REQUEST(CallRequest, body, &arena, NULL));
+    const struct storage_namespace *ns =
+        node_pd_client_namespace_by_id(n->pd_client, q->namespace_id);
+    struct bytes in = from_pb(q->arguments), first = take_string(&in), name = from_pb(q->procedure);
+    bool cancels = bytes_equal(name, BYTES(".cancel"));
+    bool truncates = bytes_equal(name, BYTES(".tables")) && bytes_equal(first, BYTES("truncate"));
+    value_set_text(arguments, "namespace", ns != NULL ? ns->name : "");
+    value_put_bytes(value_set(arguments, "procedure"), cancels ? first : BYTES(""));
+    value_put_bytes(value_set(arguments, cancels ? "first" : "table"), take_string(&in));
+    arena_free(&arena);
+    return BYTES(cancels ? "app.cancel" : truncates ? "app.truncate" : "");
+}
+
 void node_audit_request(struct node_audit *a, const struct node_method *method,
                         const struct net_request *request, err_t rc, const char *error)
 {
     char trace_text[NET_TRACE_TEXT];
     char who[NODE_WHO_MAX], sent_by[NODE_WHO_MAX + 8];
     struct value arguments = { 0 };
-    struct bytes body = request->body, verb = BYTES(method->audit_name);
+    struct bytes body = request->body;
     struct pb_field f;
     /* Builds the arguments that a command of a script would have, so that both get the same kind of record. */
     node_access_describe(request->caller->peer, who);
     snprintf(sent_by, sizeof sent_by, "admin:%s", who);
     value_put_map(&arguments);
     value_put_text(value_set(&arguments, "who"), sent_by);
+    struct bytes verb = method->need == NEEDS_CALL ? command_of_call(a->node, body, &arguments)
+                                                   : BYTES(method->audit_name);
     while (pb_next(&body, &f)) {
         if (f.type != PB_BYTES ||
             f.number > sizeof method->audit_fields / sizeof *method->audit_fields)
@@ -252,10 +283,15 @@ void node_audit_request(struct node_audit *a, const struct node_method *method,
     net_trace_print(request->trace, trace_text);
     value_put_text(value_set(&arguments, "trace"), trace_text);
     struct node_sender sender = node_access_sender(&arguments);
+    const struct env_peer *peer = request->caller->peer;
+    if (peer->has_credentials &&
+        peer->name[0] != '\0') /* the trusted sender of a verb: node_access_ask() */
+        sender = (struct node_sender){ .name = BYTES(peer->name), BYTES(peer->address) };
     struct buf what = { 0 };
     node_audit_print(verb, &arguments, &what);
-    record_command(a, sender.name, sender.address, buf_bytes(&what), rc, error,
-                   /* refused */ rc == ERR_PERMISSION_DENIED);
+    if (verb.len > 0 || method->need != NEEDS_CALL)
+        record_command(a, sender.name, sender.address, buf_bytes(&what), rc, error,
+                       /* refused */ rc == ERR_PERMISSION_DENIED);
     buf_free(&what);
     value_put_nil(&arguments);
 }
@@ -266,7 +302,8 @@ void node_audit_call(void *node, const struct node_call *call, struct bytes resp
     struct net_status status = net_status_of(response);
     char error[TEXT_MAX];
     /* NOT_LEADER gets no record here: the client repeats the request at the leader, which records it */
-    if (call->request->caller->store != 0 || status.code == ERR_NOT_LEADER)
+    if (call->request->caller->store != 0 || status.code == ERR_NOT_LEADER ||
+        status.code == ERR_CALL_ELSEWHERE)
         return;
     snprintf(error, sizeof error, "%.*s", (int)status.message.len,
              status.message.len > 0 ? (const char *)status.message.data : "");

@@ -161,8 +161,6 @@ static const struct {
     { "app.revision", "a" },
     { "app.history", "aoy" },
     { "app.timers", "a" },
-    { "app.cancel", "a" },
-    { "app.truncate", "a" },
     { "app.pause", "a" },
     { "app.export", "ab" },
     { "backup.status", "awrpoyub" },

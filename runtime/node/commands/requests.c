@@ -276,11 +276,6 @@ static err_t call_request(const struct value *arguments, struct buf *out, struct
     return rc;
 }
 
-static err_t audited_request(const struct value *arguments, struct buf *out, struct err *e)
-{
-    return call_request(value_get(arguments, NODE_AUDIT_FIELDS_ARG), out, e);
-}
-
 /* It is no argument of txn.call, because a store of an earlier release would ignore that, and commit a dry run. */
 static err_t trace_request(const struct value *arguments, struct buf *out, struct err *e)
 {
@@ -339,8 +334,6 @@ static const struct form {
     { "watch.poll", NET_WATCH, NODE_ANY_CONTENTS, MESSAGES(Watch) },
     { "txn.call", NET_CALL, NODE_ANY_CONTENTS, MESSAGES(Call), call_request, call_result },
     { "txn.trace", NET_CALL, NODE_ANY_CONTENTS, MESSAGES(Call), trace_request, call_result },
-    { "app.cancel", NET_CALL, NODE_ANY_CONTENTS, MESSAGES(Call), audited_request, call_result },
-    { "app.truncate", NET_CALL, NODE_ANY_CONTENTS, MESSAGES(Call), audited_request, call_result },
     { "kv.get", NET_RAW_GET, NODE_KEYS, MESSAGES(RawGet), get_request, raw_get_result },
     { "cas.get", NET_CAS_GET, NODE_KEYS, MESSAGES(CasGet), get_request, cas_get_result },
     { "kv.scan", NET_RAW_SCAN, NODE_KEYS, MESSAGES(RawScan), scan_request, scan_result },

@@ -109,8 +109,6 @@ COMMAND("app.rollback",       ON_PD,            start,    node_app_change,      
 COMMAND("app.history",        ON_PD,            answer,   node_cluster_app_history,     PUSH_OR_INSIGHT, NEVER, AGAIN)
 COMMAND("app.revision",       ON_PD,            answer,   node_cluster_app_revision,    PUSH,      NEVER,       AGAIN)
 COMMAND("app.timers",         ON_LEADER,        start,    node_command_timers,          PUSH,      NEVER,       AGAIN)
-COMMAND("app.cancel",         ON_LEADER,        start,    node_requests_send,           PUSH,      ALWAYS,      ONCE)
-COMMAND("app.truncate",       ON_LEADER,        start,    node_requests_send,           PUSH,      ALWAYS,      ONCE)
 COMMAND("app.pause",          ON_PD,            answer,   node_cluster_app_pause,       PUSH,      ALWAYS,      AGAIN)
 COMMAND("app.export",         ON_PD,            answer,   node_cluster_app_export,      BACKUP,    NEVER,       AGAIN)
 

@@ -388,6 +388,7 @@ void node_procedures_call(struct node_procedures *p, const struct node_call *cal
         return;
     }
     take_request(c, q);
+    c->request.is_audited = script_app_is_of_library(from_pb(q->procedure)) && !q->dry_run;
     if (call->net != NULL)
         net_call_on_cancel(call->net, procedure_abandon, c);
     if (q->is_repeat && procedure_offer_again(c))
