@@ -199,6 +199,7 @@ TEST(calls_remember_slow_requests_of_clients)
     const uint8_t trace[NET_TRACE_BYTES] = { 0x4b, 0xf9 };
     pb_append_u64(&client.body, 2, 1);            /* namespace id */
     pb_append_bytes(&client.body, 3, BYTES("k")); /* key */
+    client.peer = (struct env_peer){ .has_certificate = true, .name = "anna" };
     /* listed: only a request of a client that takes longer than SLOW_MS, and is no admin request */
     CHECK_EQ(answer_after(&calls, &client, SLOW_MS), 0);
     CHECK_EQ(answer_after(&calls, &store, 2 * SLOW_MS), 0);
@@ -206,6 +207,7 @@ TEST(calls_remember_slow_requests_of_clients)
     CHECK_EQ(answer_after(&calls, &client, 2 * SLOW_MS), 1);
     const struct slow_request *r = slow_get(&calls.slow, 0);
     CHECK_STR(r->method, "RawPut");
+    CHECK_STR(r->user, "anna");
     CHECK_BYTES(bytes_from(r->key, r->key_len), bytes_from("\0\0\0\1k", 5));
     CHECK(r->ms == 2 * SLOW_MS);
     CHECK(slow_get(&calls.slow, 1) == NULL);

@@ -40,7 +40,6 @@
 #include "init.h"
 #include "kv/backend.h"
 #include "kv/forward.h"
-#include "monitoring/top.h"
 #include "node/heat.h"
 #include "monitoring/metrics.h"
 #include "namespaces.h"
@@ -407,7 +406,7 @@ static void make_handlers(struct node *n)
     node_pd_service_open(n);
     p->pd_requests = node_pd_requests_new(n);
     p->heat = node_heat_new(n);
-    p->top = node_top_new(n);
+    n->calls.by_namespace = region_tally(n->regions);
     n->users = node_users_new(n);
     p->enroll = node_enroll_new(n);
     p->logins = node_logins_new(n);
@@ -827,7 +826,8 @@ static err_t close_all(struct node *n, bool clean)
     if (clean)
         node_heat_save(p->heat);
     node_heat_free(p->heat);
-    node_top_free(n);
+    value_put_nil(&p->top.reports);
+    tally_free(&n->calls.by_user);
     pool_free(&n->calls.writes.held);
     buf_free(&p->metrics_text);
     free(n->misuse);

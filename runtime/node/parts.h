@@ -2,6 +2,7 @@
  * node: monitoring/ and those above it (ARCHITECTURE.md). */
 #pragma once
 
+#include "dispatcher/dispatcher.h"
 #include "handover.h"
 #include "kv/backend.h"
 #include "monitoring/latency.h"
@@ -39,7 +40,11 @@ struct node_parts {
     struct node_console *console;
     struct node_http *http;
     struct node_redis *redis;
-    struct node_top *top;
+    struct {
+        struct node_cluster_request
+            request;          /* with a gateway's report; `done` is NULL between two */
+        struct value reports; /* on the PD leader: the last one of each gateway, by its id */
+    } top;
     struct node_heat *heat;         /* load by range of keys, for the web page */
     struct node_overview *overview; /* content of the web page; NULL without HTTP */
 

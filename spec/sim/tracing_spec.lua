@@ -231,12 +231,14 @@ describe('on a cluster', function()
     assert.is_nil(by_key['none/'])
     assert.near(calls, by_key.plain.writes_per_s, 0.5)
     assert.equal(1, #c:admin('top', { namespace = 'default' }).keys)
-    local busiest = c:admin('top', { by = 'namespace', namespace = 'default' }).namespaces
-    assert.same({ 1, 'default' }, { #busiest, busiest[1].namespace })
-    assert.near(6, busiest[1].requests_per_s, 2.5) -- 40 in 5 to 10 seconds
-    assert.is_true(busiest[1].write_bytes_per_s > 6 * busiest[1].requests_per_s)
     c:run(11)
     assert.same({ keys = {}, procedures = {}, missing = {} }, c:admin 'top')
+    c:load { keys = 10, rate = 50, seconds = 5, bytes = 100, background = true }
+    local busiest = c:admin('top', { by = 'namespace' }).namespaces
+    assert.same({ 1, 'default' }, { #busiest, busiest[1].namespace })
+    assert.near(50, busiest[1].requests_per_s, 15)
+    assert.is_true(busiest[1].write_bytes_per_s > 1000)
+    c:run(5)
   end)
 end)
 

@@ -15,7 +15,7 @@ node_start || die 'the node did not start'
 as() { "$f" --certs "$tmp/$1" "${@:2}"; }
 console() { as "$1" console --eval "db = use 'shop'; $2"; }
 address_of() { sed "s/.*$1 on \([0-9.:]*\).*/\1/" "$tmp/node/ready"; }
-page() { curl -sS --max-time 60 --cacert "$tmp/certs/ca.crt" --cert "$tmp/$1/user.crt" --key "$tmp/$1/user.key" "https://$http/api/verbs/top"; }
+page() { curl -sS --max-time 60 --cacert "$tmp/certs/ca.crt" --cert "$tmp/$1/user.crt" --key "$tmp/$1/user.key" "https://$http/${2:-api/verbs/top}"; }
 lacks() { [[ $out$err != *"$1"* ]] || failed "\"$command\" shows \"$1\": $out $err"; }
 # The sample has only the last seconds, so each look follows a call.
 after_call() { as anna call -n shop take apple >/dev/null && "$@"; }
@@ -109,21 +109,27 @@ run 0 after_call curl -sS --max-time 60 "http://$http/api/verbs/top"
 says PERMISSION_DENIED
 
 case_of 'top and the metrics say who causes the load'
-until_says $'shop\t' after_call as ops top --by namespace -o raw
-until_says $'anna\t' after_call as ops top --by user -o raw
-run 0 after_call as web top --by namespace
-is ''
-until_says $'web\t' after_call as web top --by user -o raw
-lacks anna
-until_says '"connections": 1' as web top --by user -o json
-"$f" --certs "$tmp/anna" watch -n shop stock/pear >/dev/null &
+timeout 300 "$f" --certs "$tmp/anna" watch -n shop stock/pear >/dev/null &
 watcher=$!
 until_says '"watches": 1' as ops top --by namespace -o json
+until_says $'anna\t' as ops top --by user -o raw
+run 0 as web top --by namespace
+is ''
+until_says '"connections": 1' as web top --by user -o json
+lacks anna
 kill $watcher
 run 2 as ops top --by user -n shop
 run 0 as ops metrics --prefix flotilla_user_run
 says anna
 run 0 as ops metrics --prefix flotilla_namespace_write
 says shop
+
+case_of 'the metrics name users only to operators'
+until_says 'flotilla_user_requests_total{user="anna"}' page ops metrics
+run 0 page web metrics
+says flotilla_namespace_requests_total
+lacks 'user="anna"'
+run 0 as web metrics --prefix flotilla_user_
+lacks anna
 
 finish

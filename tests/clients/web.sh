@@ -293,6 +293,22 @@ until_does has_no_timer_alert
 wait "$waiter" || failed 'the waiting call has failed'
 waiter=''
 
+case_of 'the busiest namespaces and users, and the user of a slow request, in a browser'
+timeout 300 "$f" watch -n shop never >/dev/null &
+waiter=$!
+until_says true browser_js 'return /^shop(\t[\d.]+[^\t]*){7}\t1$/m.test(document.querySelector("#top-namespaces tbody").innerText)'
+kill $waiter
+waiter=''
+# This cluster has no users, so one is added to the node's answers. tests/cluster/gateway_top.sh checks real ones.
+run 0 browser_js "const real = fetch; window.fetch = async (path, options) => {
+    const response = await real(path, options), answer = await response.json();
+    answer.users?.push({ user: 'anna', requests_per_s: 12, run_ms_per_s: 34, connections: 56 });
+    answer.slow?.forEach((request) => { request.user = 'anna' });
+    return Response.json(answer, { status: response.status })
+}; import('/top.js').then((top) => top.showTenants())"
+until_says 'anna\t12\t34\t56' text_of '#top-users tbody'
+until_says anna browser_js 'return document.querySelector("#slow tbody td:last-child").textContent'
+
 case_of 'light and dark'
 for scheme in light dark; do
     browser_media $scheme 1280

@@ -51,7 +51,7 @@ return {
 The rates are estimates from a sample of the last 10 seconds. You see the keys that you may read, and the procedures
 of which you may see flotilla app status. Without -n it shows all namespaces.
 
-With --by, the rates are counts of the last 5 to 10 seconds. Seeing other users needs the right operate or policy.
+With --by, it counts all requests for 2 seconds. Seeing other users needs the right operate or policy.
 ]],
       examples = { 'flotilla top', 'flotilla top -n shop --limit 30', 'flotilla top --by namespace' },
     },

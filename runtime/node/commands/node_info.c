@@ -1,5 +1,6 @@
 /* Information about this node as value trees, for scripts, the console and the command line. */
-#include "monitoring/metrics.h"
+#include "access/access.h"
+#include "monitoring/tenants.h"
 #include "node_int.h"
 #include "script_api.h"
 #include "cluster_commands.h"
@@ -52,6 +53,8 @@ struct value *node_info_metrics(struct node *n, const struct value *arguments)
     struct rows r = { value_new(VALUE_LIST),
                       value_get_bytes(arguments, "prefix", bytes_from("", 0)) };
     node_metrics(n, &(struct metrics_sink){ row_sample, row_histogram, &r });
+    if ((node_access_user_of(n, arguments)->rights & (PD_RIGHT_ADMIN | PD_RIGHT_OPERATE)) != 0)
+        node_tenants_metrics(n, TENANT_USER, &(struct metrics_sink){ row_sample, .user = &r });
     return r.list;
 }
 

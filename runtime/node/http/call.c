@@ -681,6 +681,9 @@ static void admit(struct http_call *call)
         hand_back(call, code, rc, e.msg);
     } else if (call->state == CHECKING) {
         call->caller.is_admin = node_access_is_admin(call->http->node, user_of(call));
+        call->may_see_users = call->endpoint == HTTP_METRICS &&
+                              http_access_check(call->http->node, &call->caller, HTTP_NEEDS_OPERATE,
+                                                "", &e) == ERR_OK;
         call->data.ns = ns.id;
         call->data.is_txn_mode = ns.mode.kind == MODE_TXN;
         call->is_eventual = ns.mode.kind == MODE_EVENTUAL;

@@ -172,10 +172,19 @@ static const char *why_forbidden(const struct node_http *h, struct MHD_Connectio
 
 /* ---- Metrics and health -------------------------------------------------------------------- */
 
+/* node_metrics_text() ends with the metrics that name users. */
+static struct bytes without_users(struct bytes metrics)
+{
+    const struct bytes first = BYTES("# HELP flotilla_user_requests_total");
+    const uint8_t *at =
+        metrics.len > 0 ? memmem(metrics.data, metrics.len, first.data, first.len) : NULL;
+    return at != NULL ? bytes_from(metrics.data, (size_t)(at - metrics.data)) : metrics;
+}
+
 /* Answers /metrics, /healthz or /readyz. All fail if the loop has published nothing for HTTP_STALE_NS: otherwise a node
  * whose loop hangs would still look healthy. /readyz also fails while the node is not ready. */
 static enum MHD_Result answer_monitor(struct node_http *h, struct MHD_Connection *c,
-                                      const char *path)
+                                      const char *path, bool may_see_users)
 {
     char text[640];
     enum MHD_Result ok;
@@ -193,7 +202,7 @@ static enum MHD_Result answer_monitor(struct node_http *h, struct MHD_Connection
         ok = answer(c, MHD_HTTP_SERVICE_UNAVAILABLE, plain_text, BYTES(text));
     } else if (strcmp(path, "/metrics") == 0) {
         ok = answer(c, MHD_HTTP_OK, "text/plain; version=0.0.4; charset=utf-8",
-                    buf_bytes(&h->metrics));
+                    may_see_users ? buf_bytes(&h->metrics) : without_users(buf_bytes(&h->metrics)));
     } else if (asks_ready && not_ready[0] != 0) {
         snprintf(text, sizeof text, "%s\n", not_ready);
         ok = answer(c, MHD_HTTP_SERVICE_UNAVAILABLE, plain_text, BYTES(text));
@@ -473,7 +482,7 @@ static enum MHD_Result begin_request(struct node_http *h, struct MHD_Connection 
     if (!reads && !(head.post && takes_post))
         return refuse_method(c, &head, takes_post ? "GET, HEAD, POST" : "GET, HEAD");
     if (head.endpoint == HTTP_HEALTH)
-        return answer_monitor(h, c, head.path);
+        return answer_monitor(h, c, head.path, head.is_local);
     const char *why = why_forbidden(h, c, &head);
     if (why != NULL) {
         char line[256];
@@ -481,7 +490,7 @@ static enum MHD_Result begin_request(struct node_http *h, struct MHD_Connection 
         return answer(c, MHD_HTTP_FORBIDDEN, plain_text, BYTES(line));
     }
     if (head.endpoint == HTTP_METRICS && !head.is_encrypted)
-        return answer_monitor(h, c, head.path);
+        return answer_monitor(h, c, head.path, head.is_local);
     return begin_call(c, &head, call);
 }
 
@@ -526,7 +535,7 @@ static enum MHD_Result handle_request(void *user, struct MHD_Connection *c, cons
     if (call->endpoint == HTTP_DATA)
         return call->state == ANSWERED ? answer_data(call) : handle_data(call);
     if (call->endpoint == HTTP_METRICS)
-        return answer_monitor(h, c, call->request.path);
+        return answer_monitor(h, c, call->request.path, call->may_see_users);
     if (call->endpoint == HTTP_VERB)
         return handle_verb(h, call);
     return call->endpoint == HTTP_ASSERTIONS ? handle_assertions(call) : handle_page(h, call);

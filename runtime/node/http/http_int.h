@@ -209,6 +209,7 @@ struct http_call {
 
     bool is_local, is_encrypted;
     bool is_eventual;       /* the namespace of a request for /v1; known after the check */
+    bool may_see_users;     /* in /metrics; known after the check */
     bool was_checked;       /* http_call_check() was called */
     struct env_timer retry; /* runs between two attempts */
     unsigned retries;

@@ -614,7 +614,6 @@ void node_metrics(struct node *n, const struct metrics_sink *s)
     add_txn(n, s);
     node_procedure_metrics(n, s);
     node_tenants_metrics(n, TENANT_NAMESPACE, s);
-    node_tenants_metrics(n, TENANT_USER, s);
     add_pd(n, s);
     add_scripts(n, s);
 }
@@ -702,4 +701,5 @@ void node_metrics_text(struct node *n, struct buf *ret)
 {
     struct text t = { .out = ret };
     node_metrics(n, &(struct metrics_sink){ text_sample, text_histogram, &t });
+    node_tenants_metrics(n, TENANT_USER, &(struct metrics_sink){ text_sample, .user = &t });
 }

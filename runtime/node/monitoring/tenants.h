@@ -6,6 +6,6 @@
 
 enum tenant_kind { TENANT_NAMESPACE, TENANT_USER };
 
-/* Sets `ret` to a list of the active tenants, the busiest first, each with its rates and what it holds. */
+/* Sets `ret` to a list of tenants, each with its name and its metrics. lua/lib/top.lua makes rates of two lists. */
 void node_tenants_describe(struct node *n, enum tenant_kind kind, struct value *ret);
 void node_tenants_metrics(struct node *n, enum tenant_kind kind, const struct metrics_sink *sink);

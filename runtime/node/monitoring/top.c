@@ -3,28 +3,19 @@
 #include <stdlib.h>
 
 #include "access/access.h"
-#include "base/container.h"
 #include "base/duration.h"
 #include "base/must.h"
 #include "cluster/pd_client.h"
 #include "dispatcher/dispatcher.h"
 #include "hot.h"
 #include "parts.h"
+#include "pd/version.h"
 #include "tenants.h"
 
 _Static_assert((int)HOT_KEY_BYTES >= PD_PREFIX_MAX, "a cut key has the rights of the whole one");
 
 enum { SAMPLES_MIN = 3 }; /* a key with fewer may have been picked by chance */
-enum { GATEWAYS_MAX = 256, REPORT_LASTS_S = 3 };
-
-struct node_top {
-    struct node_cluster_request request; /* with the report of this gateway */
-    bool is_sending;
-    struct report {
-        struct value lists; /* with the gateway's `id`; nil: the place is free */
-        uint64_t until;     /* env_now() */
-    } reports[GATEWAYS_MAX];
-};
+enum { GATEWAYS_MAX = 1024 };
 
 /* All items of one key, or all calls of one procedure. */
 struct sum {
@@ -154,36 +145,15 @@ static bool may_see_row(const struct viewer *v, const struct value *row)
            may_see(v, &(struct hot_item){ .ns = ns.id, key.len > 0 ? HOT_READ : HOT_CALL, key });
 }
 
-/* Copies what the viewer may see of the list `name`. */
-static void copy_rows(const struct viewer *v, const struct value *from, const char *name,
-                      struct value *to)
+/* Removes the rows that the viewer may not see from all lists of a node's report. */
+static void hide_rows(const struct viewer *v, struct value *report)
 {
-    const struct value *rows = value_get(from, name);
-    struct value *list = value_set_list(to, name);
-    for (size_t i = 0; rows != NULL && rows->kind == VALUE_LIST && i < rows->count; i++)
-        if (list->count < TOP_ROWS && may_see_row(v, &rows->items[i]))
-            value_put_copy(value_add(list), &rows->items[i]);
-}
-
-static void put_tenants_and_gateways(struct node *n, const struct viewer *v, struct value *ret)
-{
-    struct value own = { .kind = VALUE_MAP, .items = NULL };
-    node_tenants_describe(n, TENANT_NAMESPACE, value_set(&own, "namespaces"));
-    node_tenants_describe(n, TENANT_USER, value_set(&own, "users"));
-    copy_rows(v, &own, "namespaces", ret);
-    copy_rows(v, &own, "users", ret);
-    value_put_nil(&own);
-    struct value *gateways = value_set_list(ret, "gateways");
-    for (size_t i = 0; i < GATEWAYS_MAX && pd_is_leader(n->pd); i++) {
-        const struct value *lists = &n->parts->top->reports[i].lists;
-        if (lists->kind == VALUE_NIL)
-            continue;
-        struct value *gateway = value_add_map(gateways);
-        value_set_u64(gateway, "id", value_get_u64(lists, "id", 0));
-        copy_rows(v, lists, "keys", gateway);
-        copy_rows(v, lists, "namespaces", gateway);
-        copy_rows(v, lists, "users", gateway);
-    }
+    for (struct value *list = report->items; list < report->items + report->count; list++)
+        for (size_t i = list->kind == VALUE_LIST ? list->count : 0; i-- > 0;)
+            if (!may_see_row(v, &list->items[i])) {
+                value_put_nil(&list->items[i]);
+                list->items[i] = list->items[--list->count];
+            }
 }
 
 void node_top_describe(struct node *n, const struct value *arguments, struct value *ret)
@@ -204,65 +174,55 @@ void node_top_describe(struct node *n, const struct value *arguments, struct val
     }
     free(sums);
     value_put_map(ret);
+    value_set_u64(ret, "id", n->node_id);
+    value_set_number(ret, "at_s", (double)env_now(n->env) / SECOND);
+    node_tenants_describe(n, TENANT_NAMESPACE, value_set(ret, "namespaces"));
+    node_tenants_describe(n, TENANT_USER, value_set(ret, "users"));
+    hide_rows(&v, ret);
     *value_set(ret, "keys") = keys;
     *value_set(ret, "procedures") = procedures;
-    put_tenants_and_gateways(n, &v, ret);
+    struct value *gateways = value_set_list(ret, "gateways"), *reports = &n->parts->top.reports;
+    for (size_t i = 0; reports->kind == VALUE_MAP && i < reports->count; i++) {
+        value_put_copy(value_add(gateways), &reports->items[i]);
+        hide_rows(&v, &gateways->items[i]);
+    }
 }
 
 /* ---- Reports of gateways ---- */
 
-/* The command "gateway.top". The report replaces that gateway's last one, or else the oldest. */
+/* The command "gateway.top". A full table is emptied: the gateways that still run report again in a second. */
 NODE_CLUSTER_COMMAND(gateway_top)
 {
-    (void)ret, (void)durable, (void)e;
-    struct report *all = n->parts->top->reports, *place = all;
+    (void)ret, (void)durable;
+    struct value *reports = &n->parts->top.reports;
     uint64_t id = value_get_u64(arguments, "id", 0);
-    for (size_t i = 0; i < GATEWAYS_MAX && value_get_u64(&place->lists, "id", 0) != id; i++)
-        if (all[i].until < place->until || value_get_u64(&all[i].lists, "id", 0) == id)
-            place = &all[i];
-    value_put_copy(&place->lists, arguments);
-    place->until = env_now(n->env) + REPORT_LASTS_S * SECOND;
+    if (id == 0)
+        return err_set(e, ERR_INVALID_ARGUMENT, "the report lacks the id of its gateway");
+    if (reports->kind != VALUE_MAP || reports->count == GATEWAYS_MAX)
+        value_put_map(reports);
+    value_put_copy(value_set_bytes(reports, bytes_from(&id, sizeof id)), arguments);
     return ERR_OK;
 }
 
 static void report_sent(struct node_cluster_request *request)
 {
-    container_of(request, struct node_top, request)->is_sending = false;
     value_free(request->result);
+    request->done = NULL;
 }
 
 void node_top_tick(struct node *n)
 {
-    struct node_top *t = n->parts->top;
-    struct value lists = { 0 };
-    uint64_t now = env_now(n->env);
-    tally_tick(&n->calls.by_user, now);
-    for (struct report *r = t->reports; r < t->reports + GATEWAYS_MAX; r++)
-        if (r->lists.kind != VALUE_NIL && r->until < now)
-            value_put_nil(&r->lists);
-    if (!config_is_gateway(&n->config) || t->is_sending || n->state != NODE_SERVING)
+    struct node_cluster_request *request = &n->parts->top.request;
+    struct value report = { 0 };
+    tally_tick(n->calls.by_namespace);
+    tally_tick(&n->calls.by_user);
+    if (!pd_is_leader(n->pd))
+        value_put_nil(&n->parts->top.reports);
+    if (!config_is_gateway(&n->config) || request->done != NULL || n->state != NODE_SERVING ||
+        node_pd_client_version(n->pd_client) < PD_VERSION_TENANTS)
         return;
-    node_top_describe(n, /* with all rights */ NULL, &lists);
-    value_set_u64(&lists, "id", n->node_id);
-    t->is_sending = value_get(&lists, "namespaces")->count + value_get(&lists, "users")->count > 0;
-    if (t->is_sending)
-        node_cluster_run(n, "gateway.top", &lists, &t->request);
-    value_put_nil(&lists);
-}
-
-struct node_top *node_top_new(struct node *n)
-{
-    struct node_top *t = must_calloc(1, sizeof *t);
-    t->request.done = report_sent;
-    n->calls.by_namespace = region_tally(n->regions);
-    tally_init(&n->calls.by_user, n->calls.by_namespace->rows.seed, env_now(n->env));
-    return t;
-}
-
-void node_top_free(struct node *n)
-{
-    for (size_t i = 0; n->parts->top != NULL && i < GATEWAYS_MAX; i++)
-        value_put_nil(&n->parts->top->reports[i].lists);
-    tally_free(&n->calls.by_user);
-    free(n->parts->top);
+    node_top_describe(n, /* with all rights */ NULL, &report);
+    *request = (struct node_cluster_request){ .done = report_sent };
+    node_cluster_run(n, "gateway.top", &report, request);
+    value_put_nil(&report);
 }

@@ -9,9 +9,6 @@ struct node;
 
 enum { TOP_ROWS = 100 }; /* of each list of a node */
 
-struct node_top *node_top_new(struct node *n);
-void node_top_free(
-    struct node *n); /* after its requests have ended; allowed without node_top_new() */
 void node_top_tick(struct node *n); /* call it every second */
 
 /* Sets `ret` to the result of the request store.top, with only what the sender of that command may see. */

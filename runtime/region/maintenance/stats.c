@@ -172,7 +172,6 @@ static void update_size(struct region_store *rs)
 void region_stats_update(struct region_store *rs)
 {
     update_rates(rs);
-    tally_tick(&rs->tally, env_now(rs->env));
     update_sync_time(rs);
     update_size(rs);
 }

@@ -254,7 +254,7 @@ repeat(showPolicy, 2 * REFRESH_MS)
 repeat(showRules, 2 * REFRESH_MS)
 repeat(showProcedures, 2 * REFRESH_MS)
 repeat(showTop, 2 * REFRESH_MS)
-repeat(showTenants, 2 * REFRESH_MS)
+repeat(showTenants, 5 * REFRESH_MS) // it occupies a thread for verbs while it counts
 repeat(showWhy, 5 * REFRESH_MS)
 repeat(showThroughput, 5 * REFRESH_MS)
 repeat(showLatency, 5 * REFRESH_MS)
