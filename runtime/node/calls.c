@@ -76,8 +76,8 @@ static void count_charge(const struct node_call *c, int64_t sign)
     account_add(calls->writes.account, sign * (int64_t)(c->memory - c->request->body.len));
 }
 
-/* Returns false if there is no room. A quarter of the memory is for reads and small writes. No write needs more than half
- * of the rest to be free, and a namespace's first one may exceed the limit, so that none waits for ever. */
+/* Returns false if there is no room. A quarter of the memory is for reads and small writes. No write needs more than
+ * half of the rest to be free, and a namespace's first one may exceed the limit, so that none waits for ever. */
 static bool charge(struct node_call *c)
 {
     struct node_calls *calls = c->served->calls;

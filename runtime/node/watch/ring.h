@@ -6,8 +6,8 @@
  * Each change is kept as an encoded WatchEvent, so all watchers share that work. Stamps grow for each key,
  * but not along the ring.
  *
- * A full ring drops the oldest change of the namespace that holds most. But in the namespace that has been idle longest,
- * changes that are older than a minute go first, so that a busy one gets all the room. */
+ * A full ring drops the oldest change of the namespace that holds most. But in the namespace that has been idle
+ * longest, changes that are older than a minute go first, so that a busy one gets all the room. */
 #pragma once
 
 #include "base/heap.h"
