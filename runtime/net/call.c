@@ -87,7 +87,7 @@ static void respond_status(struct net_conn *c, uint16_t method, uint64_t id, err
     respond(c, method, id, &body);
 }
 
-size_t net_call_expected_size(const struct net_server *s, const struct net_handler *h)
+uint32_t net_call_expected_size(const struct net_server *s, const struct net_handler *h)
 {
     if (h == NULL || h == &net_relay_handler)
         return 0;

@@ -85,9 +85,9 @@ struct net_conn {
      * - it uses TLS, but has neither shown a certificate nor logged in; it may only call handlers `for_strangers`;
      * - the callback server->has_no_rights returns true for it. */
     bool stranger;
-    bool gateway;  /* the peer has a gateway's certificate: pushes are refused */
-    uint64_t user; /* for whom it counts in server->places; 0: it has no place */
+    bool gateway; /* the peer has a gateway's certificate: pushes are refused */
     uint32_t inflight;
+    uint64_t user;                  /* for whom it counts in server->places; 0: it has no place */
     struct list link;               /* server->conns */
     struct list before_hello;       /* server->before_hello, while the state is NET_CONN_HELLO */
     struct list among_strangers;    /* server->strangers */
@@ -95,7 +95,6 @@ struct net_conn {
     struct list dirty;              /* server->dirty, while it has unwritten output */
     struct list ready;              /* server->ready, when a pause has ended */
     struct list waiting_for_memory; /* server->waiting_for_memory, while its next request waits */
-    size_t need;                    /* expected size of the response to the request that waits */
     struct list calls;              /* calls without a response */
     /* Received bytes that are not handled yet: in[begin, end). NULL: none. */
     struct slab *in;
@@ -110,6 +109,7 @@ struct net_conn {
      * responses. Only updated while memory is short. */
     size_t checked_backlog;
     uint32_t stuck_ticks; /* in a row, at which `checked_backlog` was the same, and not 0 */
+    uint32_t need;        /* expected size of the response to the request that waits for memory */
     /* env_now() when the connection was accepted, at its last traffic in either direction, and at its last output */
     uint64_t opened, last_traffic, last_output;
     /* Times of env_now(); 0: does not apply.
@@ -303,7 +303,7 @@ void net_hello_refuse(struct net_conn *c, err_t rc, const char *message);
 struct net_caller *net_call_caller(struct net_conn *c);
 /* Returns the expected size of a response: the size that net_server_set_response_size() has declared, or else the mean
  * of the method's latest responses. */
-size_t net_call_expected_size(const struct net_server *s, const struct net_handler *h);
+uint32_t net_call_expected_size(const struct net_server *s, const struct net_handler *h);
 /* Passes a request to its handler, or refuses it. */
 void net_call_dispatch(struct net_conn *c, const struct net_frame *f);
 /* The same with the handler `h`, which may be NULL. Takes ownership of `origin`. */
