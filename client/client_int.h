@@ -198,6 +198,7 @@ struct client_name {
 struct client_window {
     uint64_t used, places; /* by unanswered requests; their limit */
     uint64_t until;        /* the end of that limit; 0: there is none */
+    uint64_t least;        /* latency since it has begun */
     uint64_t quick_sent;   /* the latest `sent` of a request that has succeeded quickly */
     uint64_t
         margin; /* time that a request needs to have left, if it has used up half in the queue */

@@ -2,7 +2,7 @@
  *
  *   queue --too late? SERVER_IS_BUSY--> in flight: at most `window`
  *
- *   a slow response   the window becomes what the server answers in an eighth of the request's time
+ *   a slow response   the window becomes what the server answers in its least latency plus an eighth of the timeout
  *   SERVER_IS_BUSY    one place less, so a server that keeps refusing gets about one retry for each success
  *   any other         one place more
  *
@@ -22,23 +22,27 @@ bool client_window_counts(const struct client_op *op)
 
 void client_window_adjust(struct client_conn *c, const struct client_op *op, int code)
 {
-    uint64_t now = c->silent_since, took = now - op->sent;
-    uint64_t aim = (op->deadline - op->began) / 8 + c->hello_ns;
+    struct client_window *w = &c->window;
+    uint64_t now = c->silent_since, took = now - op->sent, timeout = op->deadline - op->began;
     if (!client_window_counts(op))
         return;
-    if (c->window.until == 0)
-        c->window.places = c->inflight_max;
-    if (code == FLOTILLA_OK && took <= aim && op->sent > c->window.quick_sent)
-        c->window.quick_sent = op->sent;
-    if (took > aim && op->sent >= c->window.quick_sent)
-        c->window.places = WINDOW_LEAST + op->ahead * aim / took;
+    if (w->until == 0) {
+        w->places = c->inflight_max;
+        w->least = timeout / 4;
+    }
+    uint64_t aim = w->least + timeout / 8;
+    if (code == FLOTILLA_OK) {
+        w->least = took < w->least ? took : w->least;
+        w->margin = 2 * took < MARGIN_MAX_MS * MS ? 2 * took : MARGIN_MAX_MS * MS;
+        w->quick_sent = took <= aim && op->sent > w->quick_sent ? op->sent : w->quick_sent;
+    }
+    if (took > aim && op->sent >= w->quick_sent)
+        w->places = WINDOW_LEAST + op->ahead * aim / took;
     else if (code == FLOTILLA_SERVER_IS_BUSY)
-        c->window.places -= c->window.places > WINDOW_LEAST;
+        w->places -= w->places > WINDOW_LEAST;
     else
-        c->window.places += c->window.places < c->inflight_max;
-    if (code == FLOTILLA_OK)
-        c->window.margin = 2 * took < MARGIN_MAX_MS * MS ? 2 * took : MARGIN_MAX_MS * MS;
-    c->window.until = now + LIFTED_AFTER_MS * MS;
+        w->places += w->places < c->inflight_max;
+    w->until = now + LIFTED_AFTER_MS * MS;
 }
 
 bool client_window_refuses(struct client_conn *c, struct client_op *op, uint64_t now)

@@ -13,7 +13,8 @@ enum { INFLIGHT_MAX = 2048, TIMEOUT_MS = 1000 };
 struct model {
     struct client_host host;
     struct flotilla *db;
-    uint64_t now, ids[INFLIGHT_MAX];
+    uint64_t now, ids[INFLIGHT_MAX], arrived[INFLIGHT_MAX];
+    uint64_t latency;  /* of each put, at least */
     unsigned room;     /* for waiting puts; further ones get SERVER_IS_BUSY */
     unsigned calls;    /* are sent first, and never answered */
     unsigned stall_ms; /* before its first answer to a put */
@@ -54,6 +55,7 @@ static ssize_t take_frames(struct client_host *h, int socket, const struct iovec
         if (f.kind != NET_FRAME_REQUEST || f.method == NET_CALL)
             continue;
         m->received++;
+        m->arrived[m->accepted % INFLIGHT_MAX] = m->now;
         if (f.method != NET_RAW_PUT)
             answer(m, f.method, f.request_id, f.method == NET_HELLO ? ERR_OK : ERR_UNIMPLEMENTED);
         else if (m->accepted - m->answered < m->room)
@@ -131,7 +133,8 @@ static void offer(struct model *m, unsigned per_ms, unsigned ms, uint32_t timeou
     for (unsigned t = 0; t < ms || flotilla_pending(m->db) > m->calls; t++, m->now += MS) {
         for (unsigned i = 0; t < ms && i < per_ms; i++)
             CHECK_EQ(flotilla_submit(m->db, &put, count_result, m, &e), FLOTILLA_OK);
-        if (m->answered < m->accepted && t >= m->stall_ms)
+        if (m->answered < m->accepted && t >= m->stall_ms &&
+            m->now >= m->arrived[m->answered % INFLIGHT_MAX] + m->latency)
             answer(m, NET_RAW_PUT, m->ids[m->answered++ % INFLIGHT_MAX], ERR_OK);
         flotilla_process(m->db);
     }
@@ -153,6 +156,13 @@ TEST(an_overload_in_which_all_responses_are_too_late_recovers)
     struct model m = { .room = INFLIGHT_MAX, .stall_ms = TIMEOUT_MS };
     offer(&m, 3, 8000, TIMEOUT_MS);
     CHECK(m.results[FLOTILLA_OK] >= 4000);
+}
+
+TEST(latency_alone_is_no_overload)
+{
+    struct model m = { .room = INFLIGHT_MAX, .latency = 300 * MS };
+    offer(&m, 1, 5000, TIMEOUT_MS);
+    CHECK_EQ(m.results[FLOTILLA_OK], 5000);
 }
 
 TEST(retries_do_not_multiply_an_overload)
