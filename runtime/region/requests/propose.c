@@ -221,6 +221,7 @@ static void grant_holds(struct region_store *rs)
 static void route_again(struct region *r)
 {
     struct region_store *rs = r->rs;
+    r->writes.version = r->meta.version;
     list_for_each_safe(node, &r->writes.queue) {
         struct region_write *w = container_of(node, struct region_write, node);
         struct region *owner = NULL;
@@ -382,7 +383,8 @@ void region_propose_turn(struct region_store *rs)
     list_for_each_safe(node, &rs->proposing) {
         struct region *r = container_of(node, struct region, proposing);
         region_prefetch(r);
-        route_again(r);
+        if (r->writes.version != r->meta.version)
+            route_again(r);
         uint64_t window = region_share_window(r, now);
         let_pass(r, window, now);
         queue_expire(r, now);

@@ -25,6 +25,7 @@ struct region_writes {
     /* index of the last administrative entry that this leader has proposed in its term; 0: none */
     raft_index last_change;
     uint64_t entries; /* that were proposed from the queue */
+    uint64_t version; /* of the region when the routes of the queue were last checked */
     struct forecast forecast;
 };
 

@@ -18,8 +18,7 @@ static bool ends_lock_or_renews_lease(const struct command *c)
             return false;
         touches |= op.write != 0;
     }
-    return touches || step.kind == TXN_DECIDE || step.kind == TXN_FINISH ||
-           step.kind == TXN_RELEASE || step.kind == TXN_RESOLVE || step.kind == TXN_EXTEND;
+    return touches || txn_step_ends_locks(step.kind);
 }
 
 /* False for a step of work that has begun, and for a batch: that is undetermined if only some of its regions refuse. */
@@ -41,8 +40,8 @@ static void count(struct region_store *rs, const struct region_write *w, int64_t
 {
     pool_add(&rs->shares.commands, owner_of(w), sign * w->count);
     pool_add(&rs->shares.bytes, owner_of(w), sign * (int64_t)w->cost);
-    rs->stats.uncommitted = rs->shares.commands.used;
-    rs->stats.uncommitted_bytes = rs->shares.bytes.used;
+    rs->stats.uncommitted += (uint64_t)sign * w->count;
+    rs->stats.uncommitted_bytes += (uint64_t)sign * w->cost;
 }
 
 void region_share_begin(struct region_store *rs, struct region_write *w)
