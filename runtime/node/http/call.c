@@ -189,7 +189,6 @@ struct http_call *http_call_new_unconnected(struct node_http *h, const struct ht
     call->is_encrypted = head->is_encrypted;
     call->caller.peer = head->peer;
     list_init(&call->link);
-    list_init(&call->turn);
     h->call_count++;
     call->arguments = arguments;
     call->data.op = head->op;
@@ -417,19 +416,19 @@ static void resume(struct node_http *h, struct http_call *call)
     }
 }
 
-/* Gives the call's turn, if it has one, to the call that has waited longest. */
+/* Gives the call's turn, if it has one, to the oldest call of the next namespace. */
 static void end_turn(struct http_call *call)
 {
     struct node_http *h = call->http;
-    list_remove(&call->turn);
+    fair_remove(&h->loop.turns, &call->turn);
     if (!call->has_turn)
         return;
     call->has_turn = false;
-    if (list_empty(&h->loop.turns)) {
+    if (h->loop.turns.count == 0) {
         h->loop.running--;
         return;
     }
-    struct http_call *next = container_of(list_pop_front(&h->loop.turns), struct http_call, turn);
+    struct http_call *next = container_of(fair_pop(&h->loop.turns), struct http_call, turn);
     next->has_turn = true;
     env_timer_start(h->env, &next->retry, 0);
 }
@@ -622,13 +621,14 @@ static bool take_turn(struct http_call *call)
     struct node_http *h = call->http;
     if (call->has_turn || may_wait(call))
         return true;
-    if (list_linked(&call->turn)) {
+    if (heap_linked(&call->turn.place)) {
         hand_back(call, MHD_HTTP_SERVICE_UNAVAILABLE, ERR_SERVER_IS_BUSY,
                   "too many requests are running: try again soon");
         return false;
     }
     if (h->loop.running == TURNS_MAX) {
-        list_push_back(&h->loop.turns, &call->turn);
+        call->turn.ns = call->data.ns;
+        must(fair_push(&h->loop.turns, &call->turn));
         env_timer_start(h->env, &call->retry, DATA_TIMEOUT_NS / 2);
         return false;
     }
@@ -822,7 +822,6 @@ bool http_calls_are_running(struct node_http *h)
 void http_calls_init(struct node_http *h)
 {
     list_init(&h->queued);
-    list_init(&h->loop.turns);
     h->loop.numbers.random = env_random_u64(h->env);
     list_init(&h->suspended);
     h->shared = must_calloc(1, sizeof *h->shared);
@@ -832,6 +831,7 @@ void http_calls_init(struct node_http *h)
 void http_calls_stop(struct node_http *h)
 {
     h->shared->closed = true;
+    fair_free(&h->loop.turns);
     env_lock_enter(h->lock);
     h->closing = true;
     list_splice(&h->suspended, &h->queued);

@@ -9,6 +9,7 @@
 #include <sys/eventfd.h>
 
 #include "base/duration.h"
+#include "base/fair.h"
 #include "base/list.h"
 #include "base/pool.h"
 #include "config/config.h"
@@ -61,7 +62,7 @@ struct node_http {
     struct node_http_pages pages; /* does not change */
     struct {                      /* used only by the loop */
         unsigned running;         /* requests for /v1 that have a turn */
-        struct list turns;        /* calls that wait for one, the oldest first */
+        struct fair_queue turns;  /* calls that wait for one */
         struct net_once_ids numbers;
         uint64_t no_pointers_until; /* env_now(); steps.h */
         struct env_timer drain_timer;
@@ -213,7 +214,7 @@ struct http_call {
     bool was_checked;       /* http_call_check() was called */
     struct env_timer retry; /* runs between two attempts */
     unsigned retries;
-    struct list turn; /* in http->loop.turns */
+    struct fair_item turn; /* in http->loop.turns */
     bool has_turn;
     uint64_t retries_until; /* env_now() */
     struct http_caller caller;

@@ -619,6 +619,44 @@ TEST(overload_of_redis_scripts_gets_tryagain_and_has_no_effect)
     sim_cluster_free(cluster);
 }
 
+static struct http_call *begin_http_count(unsigned node)
+{
+    struct config *config = node_config(sim_cluster_node(cluster, node));
+    strcpy(config->http.address, "unused"); /* without one, it has room for only a few requests */
+    config->http.connections_max = OFFERED;
+    struct node_sim_http_request r = { "POST", "/v1/call/count", value_new(VALUE_MAP),
+                                       .body = BYTES("[]") };
+    value_set_text(r.arguments, "namespace", "tested");
+    value_set_text(r.arguments, "home", "c");
+    return node_sim_http_send(sim_cluster_node(cluster, node), &r);
+}
+
+TEST(http_request_passes_the_backlog_of_another_namespace)
+{
+    enum { GREEDY = 300 };
+    struct http_call *all[GREEDY + 1];
+    unsigned status[GREEDY + 1] = { 0 }, passed = 0;
+    struct buf responses = { 0 };
+    struct node_sim_http_request put = { "PUT", "/v1/keys/k", value_new(VALUE_MAP),
+                                         .body = BYTES("v") };
+    start_with_count("return function(tx) return tx:add('c', 1) end");
+    slow_down();
+    for (unsigned i = 0; status[GREEDY] == 0; i++) {
+        if (i <= GREEDY)
+            all[i] = i < GREEDY ? begin_http_count(leader)
+                                : node_sim_http_send(sim_cluster_node(cluster, leader), &put);
+        sim_cluster_run(cluster, MS);
+        for (unsigned k = 0; k <= i && k <= GREEDY; k++)
+            passed += status[k] == 0 && (status[k] = node_sim_http_poll(all[k], &responses)) != 0;
+    }
+    CHECK_EQ(status[GREEDY] / 100, 2);
+    CHECK(passed < 10);
+    sim_cluster_free(cluster);
+    for (unsigned i = 0; i <= GREEDY; i++)
+        node_sim_http_free(all[i]);
+    buf_free(&responses);
+}
+
 TEST(overload_of_http_calls_gets_503_and_has_no_effect)
 {
     struct http_call *all[OFFERED];
@@ -626,13 +664,9 @@ TEST(overload_of_http_calls_gets_503_and_has_no_effect)
     struct buf responses = { 0 };
     start_with_count("return function(tx) return tx:add('c', 1) end");
     slow_down();
-    for (unsigned i = 0; i < 2 * OFFERED; i++) {
-        if (i < OFFERED) {
-            struct node_sim_http_request r = { "POST", "/v1/call/count", value_new(VALUE_MAP),
-                                               .body = BYTES("[]") };
-            value_set_text(r.arguments, "namespace", "tested");
-            all[i] = node_sim_http_send(sim_cluster_node(cluster, i % 2 == 0 ? leader : other), &r);
-        }
+    for (unsigned i = 0; i < OFFERED * 11 / 10; i++) {
+        if (i < OFFERED)
+            all[i] = begin_http_count(i % 2 == 0 ? leader : other);
         sim_cluster_run(cluster, RUN_MS * MS / 3);
         for (unsigned k = 0; k <= i && k < OFFERED; k++)
             status[k] = status[k] != 0 ? status[k] : node_sim_http_poll(all[k], &responses);
