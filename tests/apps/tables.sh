@@ -165,7 +165,7 @@ run 0 dev app truncate users -n shop --yes
 errs "--cancel --job 'truncate users'"
 errs '700 rows of users'
 until_says 'app.truncate namespace=shop table=users' anna audit list
-run 0 dev console --eval "use('shop'):call('.cancel', 'remind', { 'bill' })"
+run 0 anna console --eval "use('shop'):call('.cancel', 'remind', { 'bill' })"
 until_says 'app.cancel namespace=shop procedure=remind first=bill' anna audit list
 dev call -n shop .tables truncate absent >/dev/null 2>&1
 until_says 'app.truncate namespace=shop table=absent' anna audit list

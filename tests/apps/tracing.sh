@@ -109,7 +109,7 @@ run 0 after_call curl -sS --max-time 60 "http://$http/api/verbs/top"
 says PERMISSION_DENIED
 
 case_of 'top and the metrics say who causes the load'
-timeout 300 "$f" --certs "$tmp/anna" watch -n shop stock/pear >/dev/null &
+timeout 300 "$f" --certs "$tmp/anna" watch -n shop stock/pear >/dev/null 2>&1 &
 watcher=$!
 until_says '"watches": 1' as ops top --by namespace -o json
 until_says $'anna\t' as ops top --by user -o raw

@@ -294,7 +294,7 @@ wait "$waiter" || failed 'the waiting call has failed'
 waiter=''
 
 case_of 'the busiest namespaces and users, and the user of a slow request, in a browser'
-timeout 300 "$f" watch -n shop never >/dev/null &
+timeout 300 "$f" watch -n shop never >/dev/null 2>&1 &
 waiter=$!
 until_says true browser_js 'return /^shop(\t[\d.]+[^\t]*){7}\t1$/m.test(document.querySelector("#top-namespaces tbody").innerText)'
 kill $waiter
