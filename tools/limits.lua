@@ -23,7 +23,7 @@ local SOURCES = {
   'runtime/script/merge.h', 'runtime/script/policy/sources.h', 'runtime/script/shard.c', 'runtime/script/shard.h',
   'runtime/storage/apply/command.h', 'runtime/storage/layout.h', 'runtime/storage/apply/namespaces.h', 'runtime/txn/draft.h',
   'runtime/txn/row.h', 'runtime/txn/step.h', 'runtime/txn/limits.h', 'runtime/storage/apply/results.h',
-  'runtime/storage/apply/sessions.h', 'runtime/storage/apply/sessions.c', 'client/client_int.h',
+  'runtime/storage/apply/sessions.h', 'runtime/storage/apply/sessions.c', 'client/client_int.h', 'runtime/base/tally.h',
 }
 
 local TEXT = [[
@@ -45,6 +45,7 @@ local TEXT = [[
 | limit | maximum |
 |---|---|
 | namespaces per cluster | {count NAMESPACES_MAX} at a time, and {count NAMESPACES_EVER_MAX} including all dropped ones. Before cluster version 7: {count NAMESPACES_EARLY_MAX} |
+| namespaces, and users, whose [load](../guides/overload.md) a node keeps counting | the {count TALLY_ROWS_KEPT} busiest |
 | length of a namespace name | {size LAYOUT_NAME_MAX} |
 | `--retention`, which also limits the [history](snapshots.md) | {days MODE_RETENTION_MAX_S} |
 | buckets times [slots](hash.md#slots) of a `hash` namespace | {count MODE_HASH_SLOTS_MAX} |
@@ -168,7 +169,7 @@ Before version 6, a reply is limited to {size SCRIPT_APP_REDIS_VALUES_MAX}.
 | limit | maximum | when exceeded |
 |---|---|---|
 | waiting [watches](watch.md) on a node; a watch counts once for each of its regions that the node leads | {option watch.polls_max} | `RESOURCE_EXHAUSTED` |
-| waiting watches on one connection | half of `limits.inflight_max`; 512 from a gateway to a store | the remaining watches poll every 200 ms |
+| waiting watches on one connection | half of `limits.inflight_max`; 512 from a gateway to a store, and up to 64 more for namespaces that have few | the remaining watches poll every 200 ms |
 
 ## HTTP
 
