@@ -22,7 +22,6 @@ struct region_hold {
 
     struct region *region;  /* the rest is private to region/ */
     struct list link;       /* until it is granted */
-    uint64_t granted_at;    /* env_now() */
     raft_index last;        /* must be applied before it is granted */
     uint64_t other_entries; /* in the log at that time: those that are not from the queue */
     raft_term term;

@@ -183,7 +183,6 @@ static bool queue_is_ready(struct region *r, uint64_t window)
 static void grant(struct region_hold *h)
 {
     region_load_note_wait(&h->region->load, h->ns, h->write.began);
-    h->granted_at = env_now(h->region->rs->env);
     h->granted(h);
 }
 
@@ -779,7 +778,7 @@ bool region_hold_behind(struct region_hold *h, const struct region_hold *earlier
     write_begin(&h->write, h);
     list_init(&h->link);
     h->write.count = 0;
-    h->granted_at = h->write.began = env_now(r->rs->env);
+    h->write.began = env_now(r->rs->env);
     h->region = r;
     h->bytes_max = earlier->bytes_max;
     h->last = earlier->last + 1;
