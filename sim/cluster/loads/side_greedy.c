@@ -196,6 +196,29 @@ static void act(struct side_load *load)
 
 /* ---- After the faults ---- */
 
+/* Namespaces compete only within a node, so this makes one node lead the regions of both, where it has replicas. */
+static unsigned gather_leaders(struct side_load *load)
+{
+    static const uint8_t keys[][5] = { { 0, 0, 0, GREEDY, 'b' },
+                                       { 0, 0, 0, GREEDY, 'z' },
+                                       { 0, 0, 0, LIGHT, 'b' },
+                                       { 0, 0, 0, LIGHT, 'z' } };
+    struct sim_cluster *c = load->cluster;
+    unsigned node = side_random_node(load), other;
+    struct region_info info;
+    (void)replicas_find_leader(c, bytes_from(keys[0], sizeof *keys), &node);
+    for (size_t i = 1; i < sizeof keys / sizeof *keys; i++) {
+        struct bytes key = bytes_from(keys[i], sizeof *keys);
+        if (!replicas_find_leader(c, key, &other) || other == node)
+            continue;
+        struct region_store *rs = node_regions(sim_cluster_node(c, other));
+        if (region_info_at(rs, key, &info) == ERR_OK &&
+            region_transfer(rs, info.id, node + 1, &(struct err){ 0 }) == ERR_OK)
+            sim_cluster_run(c, 500 * MS);
+    }
+    return node;
+}
+
 /* A leader may still move, so one of several tries must get the result. */
 static void expect(struct greedy *g, enum kind kind, unsigned volley, err_t expected)
 {
@@ -205,8 +228,11 @@ static void expect(struct greedy *g, enum kind kind, unsigned volley, err_t expe
     if (side_loads_error(g->load.all) != NULL)
         return;
     for (unsigned tries = 0; tries < TRIES; tries++, sim_cluster_run(c, SECOND)) {
-        unsigned node = side_random_node(&g->load);
-        (void)replicas_find_leader(c, bytes_from((uint8_t[]){ 0, 0, 0, GREEDY, 'a' }, 5), &node);
+        unsigned node = gather_leaders(&g->load);
+        /* with a habit, the calls wait for the workers all at once, not in their region's queue */
+        for (unsigned i = 0; kind == CALL && i < volley / 8; i++)
+            send(g, &g->slots[i], GREEDY, kind, node, /* deadline_ms */ 10000);
+        side_wait(&g->load);
         for (unsigned i = 0; i < volley; i++)
             send(g, &g->slots[i], GREEDY, kind, node, /* deadline_ms */ 10000);
         sim_cluster_run(c, kind == WAIT ? 1500 * MS : 10 * MS);
@@ -224,12 +250,12 @@ static void expect(struct greedy *g, enum kind kind, unsigned volley, err_t expe
 }
 
 /* Slow threads keep the pools full. */
-static void set_job_time(struct sim_cluster *c, uint64_t ns)
+static void set_job_time(struct sim_cluster *c, uint64_t read_ns, uint64_t log_ns)
 {
     for (unsigned i = 0; i < sim_cluster_config(c)->nodes; i++)
         if (sim_cluster_is_up(c, i)) {
-            sim_world_set_lane_time(sim_cluster_world(c, i), ENV_LANE_READ, ns, ns);
-            sim_world_set_lane_time(sim_cluster_world(c, i), ENV_LANE_LOG, ns, ns);
+            sim_world_set_lane_time(sim_cluster_world(c, i), ENV_LANE_READ, read_ns, read_ns);
+            sim_world_set_lane_time(sim_cluster_world(c, i), ENV_LANE_LOG, log_ns, log_ns);
         }
 }
 
@@ -240,6 +266,8 @@ static void finish(struct side_load *load)
     char light[16];
     snprintf(light, sizeof light, "side%u", LIGHT);
     push_app(load, light);
+    (void)replicas_split_at(c,
+                            bytes_from((uint8_t[]){ 0, 0, 0, GREEDY, 'm' }, 5)); /* after a merge */
     sim_cluster_give_time(c);
     for (unsigned i = 0; i < sim_cluster_config(c)->nodes && sim_cluster_is_up(c, i); i++) {
         struct config *config = node_config(sim_cluster_node(c, i));
@@ -248,10 +276,12 @@ static void finish(struct side_load *load)
             (uint32_t)prng_range(&load->prng, POOL_MIN, POOL_MAX);
         limits->call.batch_calls = limits->call.worker_jobs = 1; /* so calls end one by one */
     }
-    set_job_time(c, 20 * MS);
-    for (enum kind kind = 0; kind < KINDS; kind++)
+    for (enum kind kind = 0; kind < KINDS; kind++) {
+        /* a fast log answers the calls in the order in which they have run */
+        set_job_time(c, 20 * MS, kind == CALL ? MS / 50 : 20 * MS);
         expect(g, kind, VOLLEY, ERR_OK);
-    set_job_time(c, MS / 50);
+    }
+    set_job_time(c, MS / 50, MS / 50);
     for (size_t id = 0, seconds = 0; id < g->fates.len; id++) {
         while (g->fates.data[id] == ACKNOWLEDGED && seconds++ < 300)
             sim_cluster_run(c, SECOND);
