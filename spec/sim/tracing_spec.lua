@@ -186,6 +186,11 @@ describe('on a cluster', function()
         c:run(3)
       end
     end
+    local near, far = c:regions('a', 'app')[1], c:regions('z', 'app')[1]
+    if far.leader == near.leader + 3 then -- in one zone, the call would end in time
+      c:admin('region.transfer_leader', { id = far.id, store = 4 + far.leader % 3 })
+      c:run(3)
+    end
     app:call('add', 'a', 'z')
     c:distances 'a b 50ms\na c 50ms\nb c 50ms'
     local slow = c:ask('txn.trace', { namespace = 'app', procedure = 'wander', tokens = { { list = 0 } }, is_dry_run = false })
