@@ -263,6 +263,7 @@ static void finish(struct side_load *load)
 {
     struct greedy *g = container_of(load, struct greedy, load);
     struct sim_cluster *c = load->cluster;
+    const uint64_t fast = MS / 50, slow = 20 * MS;
     char light[16];
     snprintf(light, sizeof light, "side%u", LIGHT);
     push_app(load, light);
@@ -277,11 +278,11 @@ static void finish(struct side_load *load)
         limits->call.batch_calls = limits->call.worker_jobs = 1; /* so calls end one by one */
     }
     for (enum kind kind = 0; kind < KINDS; kind++) {
-        /* a fast log answers the calls in the order in which they have run */
-        set_job_time(c, 20 * MS, kind == CALL ? MS / 50 : 20 * MS);
+        /* Waits fill their pool only when they have run. A fast log answers calls in the order of their runs. */
+        set_job_time(c, kind == WAIT ? fast : slow, kind == WAIT || kind == CALL ? fast : slow);
         expect(g, kind, VOLLEY, ERR_OK);
     }
-    set_job_time(c, MS / 50, MS / 50);
+    set_job_time(c, fast, fast);
     for (size_t id = 0, seconds = 0; id < g->fates.len; id++) {
         while (g->fates.data[id] == ACKNOWLEDGED && seconds++ < 300)
             sim_cluster_run(c, SECOND);
