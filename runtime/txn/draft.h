@@ -171,7 +171,7 @@ struct bytes txn_draft_unique(struct txn_draft *d, char room[TXN_UNIQUE_ROOM]);
 
 /* ---- Space ---- */
 
-/* ERR_DISK_FULL: the disk is full, and the call adds more bytes than it removes. Call txn_draft_load_written() first. */
+/* ERR_DISK_FULL: the disk is full, and the call adds more bytes than it removes. Needs txn_draft_load_written(). */
 MUST_USE err_t txn_draft_check_space(const struct txn_draft *d, struct err *e);
 /* Says whether the next writes are the bookkeeping of a removal, such as the timer that deletes a list's elements.
  * Together they never count as growth. Returns the previous setting, which is false after an undo. */
