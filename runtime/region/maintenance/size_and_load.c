@@ -83,10 +83,12 @@ static bool is_measurement_old(const struct region *r)
     return env_now(r->rs->env) - r->load.measured_ns > CHECK_NS;
 }
 
-/* A load that is spread over many regions gives each a low rate. They must not be measured every few writes. */
+/* A load that is spread over many regions gives each a low rate. They must not be measured every few writes.
+ * A pause of a throttled load is not its end, so it must not cause all large regions to be read. */
 static bool is_quiet(const struct region *r)
 {
-    return r->load.writes_per_s < QUIET_MAX &&
+    bool is_throttled = r->load.writes_per_s > 0 && r->rs->stats.storage.engine.debt > 0;
+    return r->load.writes_per_s < QUIET_MAX && !(is_throttled && r->load.size.is_sampled) &&
            (!region_is_being_written(r) || is_measurement_old(r));
 }
 

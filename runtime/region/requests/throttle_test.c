@@ -103,6 +103,21 @@ TEST(delayed_writes_share_entries)
     cluster_free(c);
 }
 
+TEST(sampled_region_is_not_read_completely_until_the_debt_is_paid)
+{
+    struct cluster *c = cluster_with_debts();
+    struct machine *m = set_debts(c, 96, 0, 0);
+    struct storage_size *size = &region_find(m->regions, 1)->load.size;
+    put_big(c, m, 100);
+    size->is_sampled = true;
+    run_for(c, 5 * SECOND);
+    CHECK(size->is_sampled);
+    set_debts(c, 0, 0, 0);
+    run_for(c, 5 * SECOND);
+    CHECK(!size->is_sampled);
+    cluster_free(c);
+}
+
 TEST(followers_slow_writes_down_but_stop_them_only_if_a_majority_needs_them)
 {
     struct cluster *c = cluster_with_debts();
