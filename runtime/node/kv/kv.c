@@ -335,7 +335,7 @@ static const struct node_method methods[] = {
     NODE_METHOD(NET_HASHED_WRITES, "HashedWrites", kv_handle_batch, NEEDS_NODE, GATEWAY_ALLOWED,
                 REPEAT_UNSAFE, AUDIT_NEVER, VARIANT(.from_store = true)),
     NODE_METHOD(NET_RESTORE_ROWS, "RestoreRows", kv_handle_batch, NEEDS_ADMIN, GATEWAY_ALLOWED,
-                REPEAT_UNSAFE, AUDIT_REFUSALS, .audit_name = "restore", VARIANT(.restored = true)),
+                REPEAT_SAFE, AUDIT_REFUSALS, .audit_name = "restore", VARIANT(.restored = true)),
 };
 
 struct kv *kv_new(struct node_calls *calls, const struct kv_backend *backend,
