@@ -200,10 +200,9 @@ struct client_window {
     uint64_t until;        /* the end of that limit; 0: there is none */
     uint64_t least;        /* latency since it has begun */
     uint64_t quick_sent;   /* the latest `sent` of a request that has succeeded quickly */
-    uint64_t
-        margin; /* time that a request needs to have left, if it has used up half in the queue */
-    uint32_t tickets; /* requests that were queued so far */
-    bool was_full;    /* some stayed in the queue when the last ones were sent */
+    uint64_t margin;       /* time that a request needs to have left after a long wait */
+    uint32_t tickets;      /* requests that were queued so far */
+    bool was_full;         /* some stayed in the queue when the last ones were sent */
     struct fair_backlog backlog;
 };
 

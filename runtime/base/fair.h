@@ -60,7 +60,7 @@ static inline struct fair_line *fair_line_of(const struct fair_queue *q, uint32_
 }
 void fair_free(struct fair_queue *q);
 
-/* Ask once for each piece of work, when its turn has come. `waiting` counts the work behind it. True: refuse it, because
+/* Ask once for each piece of work, at its turn. `waiting` counts the work behind it. True: refuse it, because
  * - it has waited so long that it would hardly end before its deadline, or
  * - it has waited half a second, or a quarter of its time, in a line that is overloaded.
  *

@@ -1,5 +1,5 @@
-/* The threads that run procedures, each with its own Lua state for each app. A thread that becomes idle takes waiting jobs
- * of the namespace that has used the threads least. A further thread runs the node's large call.
+/* The threads that run procedures, each with its own Lua state for each app. A thread that becomes idle takes waiting
+ * jobs of the namespace that has used the threads least. A further thread runs the node's large call.
  *
  * States and drafts count in one account. While it is full, states are closed, and a call that needs much becomes
  * large. So it waits in line without holding memory, and then has its whole budget. */
