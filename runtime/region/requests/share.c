@@ -53,7 +53,11 @@ void region_share_begin(struct region_store *rs, struct region_write *w)
     count(rs, w, 1);
     if (ns == 0)
         return;
-    if (ns != s->last_writer && s->last_writer != 0)
+    /* A flood may send nothing new while it waits. */
+    if (w->began < s->shared_until && !w->is_urgent &&
+        s->bytes.used - pool_held(&s->bytes, ns) > rs->config.limits.link_bytes)
+        s->shared_until = w->began + SHARED_NS;
+    else if (ns != s->last_writer && s->last_writer != 0)
         s->shared_until = s->last_write + SHARED_NS;
     s->last_writer = ns;
     s->last_write = w->began;

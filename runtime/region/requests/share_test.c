@@ -127,6 +127,17 @@ TEST(a_flood_of_renewals_counts_for_its_namespace)
     cluster_free(c);
 }
 
+TEST(a_flood_that_only_waits_keeps_its_window_while_another_namespace_writes)
+{
+    struct flood f;
+    begin(&f, /* is_shared */ true);
+    for (unsigned before = 0; before < BLOBS; before = count_results(&f, ERR_OK)) {
+        CHECK_EQ(put_in(&f, 2), ERR_OK);
+        CHECK(count_results(&f, ERR_OK) <= before + 2);
+    }
+    end(&f);
+}
+
 TEST(one_write_of_another_namespace_slows_a_flood_only_briefly)
 {
     struct flood f;
