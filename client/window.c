@@ -23,7 +23,8 @@ bool client_window_counts(const struct client_op *op)
 void client_window_adjust(struct client_conn *c, const struct client_op *op, int code)
 {
     struct client_window *w = &c->window;
-    uint64_t now = c->silent_since, took = now - op->sent, timeout = op->deadline - op->began;
+    uint64_t now = c->silent_since, took = now - op->sent;
+    uint64_t timeout = op->deadline - (op->began != 0 ? op->began : op->sent);
     if (!client_window_counts(op))
         return;
     if (w->until == 0) {
@@ -52,9 +53,11 @@ bool client_window_refuses(struct client_conn *c, struct client_op *op, uint64_t
         op->call.wait_until != 0 || op->unanswered || net_once_is_in_doubt(&op->once))
         return false;
     bool has_time = now + c->window.margin < op->deadline || now + (now - op->began) < op->deadline;
-    if (!fair_is_late(&c->window.backlog, c->window.tickets - op->ticket, op->began, op->deadline,
-                      /* timeout_max */ UINT64_MAX, now) &&
-        has_time)
+    bool is_shed =
+        fair_is_late(&c->window.backlog, c->window.tickets - op->ticket, op->began, op->deadline,
+                     /* timeout_max */ UINT64_MAX, now) &&
+        now < c->window.backlog.shed_until;
+    if (has_time && !is_shed)
         return false;
     client_op_fail(c->f, op, FLOTILLA_SERVER_IS_BUSY, BACKOFF_MS,
                    "more requests wait for %s than it answers in time; nothing was done: send "

@@ -14,10 +14,11 @@ struct model {
     struct client_host host;
     struct flotilla *db;
     uint64_t now, ids[INFLIGHT_MAX], arrived[INFLIGHT_MAX];
-    uint64_t latency;  /* of each put, at least */
-    unsigned room;     /* for waiting puts; further ones get SERVER_IS_BUSY */
-    unsigned calls;    /* are sent first, and never answered */
-    unsigned stall_ms; /* before its first answer to a put */
+    uint64_t latency;      /* of each put, at least */
+    unsigned room;         /* for waiting puts; further ones get SERVER_IS_BUSY */
+    unsigned calls;        /* are sent first, and never answered */
+    unsigned stall_ms;     /* before its first answer to a put */
+    unsigned inflight_max; /* 0: INFLIGHT_MAX */
     unsigned received, accepted, answered, results[256];
     struct buf out;
 };
@@ -34,7 +35,8 @@ static void answer(struct model *m, uint16_t method, uint64_t id, err_t rc)
     if (method == NET_HELLO) {
         pb_append_u64(&body, PB_HELLO_RESPONSE_PROTOCOL, 1);
         pb_append_u64(&body, PB_HELLO_RESPONSE_FRAME_MAX, NET_FRAME_MAX);
-        pb_append_u64(&body, PB_HELLO_RESPONSE_INFLIGHT_MAX, INFLIGHT_MAX);
+        pb_append_u64(&body, PB_HELLO_RESPONSE_INFLIGHT_MAX,
+                      m->inflight_max != 0 ? m->inflight_max : INFLIGHT_MAX);
     }
     struct net_frame f = {
         .kind = NET_FRAME_RESPONSE, .method = method, .request_id = id, .body = buf_bytes(&body)
@@ -187,6 +189,23 @@ TEST(calls_that_wait_take_no_places)
     struct model m = { .room = INFLIGHT_MAX, .calls = 1000 };
     offer(&m, 3, 5000, TIMEOUT_MS);
     CHECK(m.results[FLOTILLA_OK] >= 5000);
+}
+
+TEST(a_burst_that_needs_most_of_its_timeout_is_served)
+{
+    struct model m = { .room = INFLIGHT_MAX, .inflight_max = 20 };
+    offer(&m, 900, 1, TIMEOUT_MS);
+    CHECK_EQ(m.results[FLOTILLA_OK], 900);
+}
+
+TEST(a_slow_part_of_a_batch_shrinks_the_window)
+{
+    struct client_conn c = { .inflight_max = INFLIGHT_MAX, .silent_since = 100 * SECOND };
+    struct client_op part = {
+        .keys = CLIENT_KEYS_MANY, .ahead = 100, .sent = 96 * SECOND, .deadline = 101 * SECOND
+    };
+    client_window_adjust(&c, &part, FLOTILLA_OK);
+    CHECK(c.window.places < 100);
 }
 
 TEST_MAIN()
