@@ -488,18 +488,20 @@ void region_propose_deposed(struct region *r)
     }
 }
 
-/* Refuses the writes that have waited half of their time for full links. Otherwise, under overload, each write would
- * be proposed just before its deadline, and the link would carry only writes that end as UNDETERMINED. */
+/* Refuses the writes that have waited half of their time for full links, or seven eighths for their window. Otherwise,
+ * under overload, each write would be proposed just before its deadline, and end as UNDETERMINED. */
 static void refuse_late_writes(struct region *r, uint64_t now)
 {
     struct region_store *rs = r->rs;
-    if (list_empty(&r->writes.queue) || region_flow_entry_bytes(r) > 0)
+    bool links_are_full = !list_empty(&r->writes.queue) && region_flow_entry_bytes(r) == 0;
+    if (!links_are_full && now >= rs->shares.shared_until)
         return;
     struct list late; /* a list of its own, because `done` may change the queue */
     list_init(&late);
     list_for_each_safe(node, &r->writes.queue) {
         struct region_write *w = container_of(node, struct region_write, node);
-        if (w->hold == NULL && w->deadline > now && w->deadline - now < now - w->began) {
+        if (w->hold == NULL && w->deadline > now &&
+            w->deadline - now < (now - w->began) / (links_are_full ? 1 : 7)) {
             list_remove(node);
             list_push_back(&late, node);
         }
@@ -508,8 +510,8 @@ static void refuse_late_writes(struct region *r, uint64_t now)
         struct region_write *w = container_of(list_pop_front(&late), struct region_write, node);
         /* The pause is too long for another attempt with the same deadline, which would be too late as well. */
         uint64_t waited_ms = (now - w->began) / MS;
-        write_end(rs, w,
-                  refuse_for_links(w, waited_ms < UINT32_MAX ? (uint32_t)waited_ms : UINT32_MAX));
+        err_t rc = refuse_for_links(w, waited_ms < UINT32_MAX ? (uint32_t)waited_ms : UINT32_MAX);
+        write_end(rs, w, links_are_full ? rc : region_share_refuse(w));
     }
 }
 
@@ -660,7 +662,9 @@ static void hasten_earlier_writes(struct region *r, const struct region_write *w
 {
     for (struct list *at = w->node.prev; at != &r->writes.queue; at = at->prev) {
         struct region_write *earlier = container_of(at, struct region_write, node);
-        if (earlier->not_before <= w->not_before || (earlier->namespaces & w->namespaces) == 0)
+        if ((earlier->namespaces & w->namespaces) == 0 && earlier->not_before != 0)
+            continue;
+        if (earlier->not_before <= w->not_before)
             break;
         earlier->not_before = w->not_before;
     }

@@ -85,6 +85,11 @@ err_t region_share_check(struct region *r, struct region_write *w)
         !is_whole_request(w))
         return ERR_OK;
     w->backoff_ms = config->busy_backoff_ms;
+    return region_share_refuse(w);
+}
+
+err_t region_share_refuse(struct region_write *w)
+{
     return err_set(&w->error, ERR_SERVER_IS_BUSY,
                    "the namespace gets more writes than its store does in time: nothing was done; "
                    "write less at a time");

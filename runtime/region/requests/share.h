@@ -28,6 +28,8 @@ void region_share_begin(struct region_store *rs, struct region_write *w);
 void region_share_end(struct region_store *rs, struct region_write *w);
 /* Returns ERR_SERVER_IS_BUSY if the counted write exceeds the share of its namespace, or would end too late. */
 MUST_USE err_t region_share_check(struct region *r, struct region_write *w);
+/* Sets the error of a write that would end too late, and returns ERR_SERVER_IS_BUSY. */
+err_t region_share_refuse(struct region_write *w);
 /* True if the store is shared, and the write's namespace has so little under way that it causes no overload. */
 bool region_share_is_light(const struct region_store *rs, const struct region_write *w);
 

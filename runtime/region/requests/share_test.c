@@ -191,4 +191,17 @@ TEST(writes_that_would_be_late_are_refused_on_arrival)
     cluster_free(c);
 }
 
+TEST(writes_that_wait_too_long_for_their_window_are_refused_and_not_in_doubt)
+{
+    struct flood f;
+    begin(&f, /* is_shared */ true);
+    f.m->regions->shares.shared_until = UINT64_MAX;
+    sim_world_set_lane_time(f.m->world, ENV_LANE_APPLY, 100 * MS, 100 * MS);
+    for (unsigned i = 0; i < BLOBS; i++)
+        f.puts[i].write.deadline = env_now(f.m->env) + 3 * SECOND;
+    end(&f);
+    CHECK(count_results(&f, ERR_SERVER_IS_BUSY) > 0);
+    CHECK_EQ(count_results(&f, ERR_OK) + count_results(&f, ERR_SERVER_IS_BUSY), BLOBS);
+}
+
 TEST_MAIN()

@@ -187,7 +187,9 @@ TEST(small_parts_of_a_batch_wait_where_single_writes_are_refused)
 static struct machine *leader_under_bulk_load(struct cluster *c)
 {
     struct machine *m = set_debts(c, /* 1 MB/s */ 96, 0, 0);
-    struct region_write w = { .count = 1, .cost = 3000000, .deadline = UINT64_MAX };
+    struct region_write w = {
+        .count = 1, .cost = 3000000, .began = env_now(m->env), .deadline = UINT64_MAX
+    };
     CHECK_EQ(region_throttle_admit(region_find(m->regions, 1), &w), ERR_OK);
     return m;
 }
@@ -196,9 +198,11 @@ TEST(small_calls_that_share_an_entry_do_not_wait_for_a_bulk_load)
 {
     struct cluster *c = cluster_with_debts();
     struct machine *m = leader_under_bulk_load(c);
-    struct region_hold h = {
-        .write = { .hold = &h, .count = 2, .cost = 200, .deadline = env_now(m->env) + 5 * SECOND }
-    };
+    struct region_hold h = { .write = { .hold = &h,
+                                        .count = 2,
+                                        .cost = 200,
+                                        .began = env_now(m->env),
+                                        .deadline = env_now(m->env) + 5 * SECOND } };
     CHECK_EQ(region_throttle_admit(region_find(m->regions, 1), &h.write), ERR_OK);
     CHECK(h.write.not_before <= env_now(m->env));
     cluster_free(c);
@@ -230,6 +234,25 @@ TEST(small_write_does_not_wait_for_the_turn_of_a_large_call_before_it)
     put_big(c, m, 100);
     CHECK(env_now(m->env) < began + SECOND / 2);
     buf_free(&body);
+    cluster_free(c);
+}
+
+TEST(small_write_does_not_wait_for_the_bulk_loads_of_two_namespaces)
+{
+    struct cluster *c = cluster_with_debts();
+    struct machine *m = leader_under_bulk_load(c);
+    struct put large[2];
+    struct buf bodies[2] = { 0 };
+    uint64_t began = env_now(m->env);
+    for (unsigned i = 0; i < 2; i++)
+        big_start(m, &large[i], &bodies[i], 100000);
+    large[1].write.namespaces <<= 1;
+    put_big(c, m, 100);
+    CHECK(env_now(m->env) < began + SECOND / 2);
+    for (unsigned i = 0; i < 2; i++) {
+        wait_for(c, &large[i]);
+        buf_free(&bodies[i]);
+    }
     cluster_free(c);
 }
 
