@@ -72,8 +72,10 @@ static void count_charge(const struct node_call *c, int64_t sign)
 {
     struct node_calls *calls = c->served->calls;
     pool_add(&calls->writes.held, c->ns, sign * (int64_t)c->memory);
-    /* its server counts the body */
-    account_add(calls->writes.account, sign * (int64_t)(c->memory - c->request->body.len));
+    uint64_t bodies = calls->writes.bodies += (uint64_t)sign * c->request->body.len;
+    uint64_t all = calls->writes.held.used, limit = calls->writes.account->limit / 4 * 3;
+    all = all < limit ? all : limit; /* one huge write must not stop all reads */
+    account_hold(calls->writes.account, &calls->writes.counted, all > bodies ? all - bodies : 0);
 }
 
 /* Returns false if there is no room. A quarter of the memory is for reads and small writes. No write needs more than

@@ -41,9 +41,10 @@ struct node_calls {
     uint8_t
         place[NODE_METHOD_NUMBERS]; /* by a method's number: 1 + its index in `served`; 0: none */
     struct {
-        struct account *account; /* of all requests; NULL: no limit */
-        struct pool held;        /* bytes by namespace */
-    } writes;                    /* the memory of large writes and calls */
+        struct account *account;  /* of all requests; NULL: no limit */
+        struct pool held;         /* bytes by namespace */
+        uint64_t bodies, counted; /* bytes of them in the account: added by servers; added here */
+    } writes;                     /* the memory of large writes and calls */
     struct slow_list slow;
     struct histogram procedures_us; /* the latency of their calls, without tx:wait() */
     struct tally *by_namespace;     /* NULL: requests are counted neither there nor by user */

@@ -288,7 +288,8 @@ TEST(writes_count_as_decoded_and_leave_memory_for_other_namespaces)
         running[i] = begin(&calls, &nets[i]);
         CHECK_EQ(nets[i].reply.len == 0, cases[i].runs);
     }
-    CHECK(memory.used > (2 * 370 + 2000) * 1024);
+    CHECK(calls.writes.held.used > (2 * 370 + 2000) * 1024);
+    CHECK(memory.used > memory.limit / 2 && memory.used <= memory.limit / 4 * 3);
     for (size_t i = 0; i < COUNT; i++) {
         if (cases[i].runs)
             node_call_fail(&running[i], ERR_CONFLICT, "", 0);
