@@ -257,12 +257,12 @@ bool net_server_take_place(struct net_conn *c, const char *name)
     uint64_t held = pool_held(&s->places, user) + 1, used = s->places.used + (c->user == 0);
     if (c->user == user || c->state > NET_CONN_OPEN || c->store != 0)
         return true;
-    /* A client without a name is local, or is checked again at its login. Until then it closes no user's connection. */
+    /* A client without a name is local, or is checked again at its login. Until then it evicts no light user. */
     bool is_nameless = name[0] == '\0';
     bool is_admin =
         is_nameless || (s->is_admin != NULL && s->is_admin(s->authorize_user, BYTES(name)));
     if (!pool_allows_user(held, used, limit, is_admin) &&
-        !evict_idle(s, user, is_nameless ? UINT64_MAX : held - 1,
+        !evict_idle(s, user, is_nameless ? held + POOL_ADMIN_PLACES : held - 1,
                     pool_allows(held, used - 1, limit)))
         return false;
     net_server_leave_place(c);

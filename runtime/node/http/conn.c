@@ -147,12 +147,9 @@ void http_conn_refuse(struct http_conn *conn, const char *status, err_t rc, cons
     buf_free(&response);
 }
 
-/* Closes the first connection of a list, unless it was used in the last `kept_ns`, or its client is sending. */
-static bool evict_oldest(struct list *conns, uint64_t kept_ns)
+/* Closes a connection, unless it was used in the last `kept_ns`, or its client is sending. */
+static bool evict(struct http_conn *conn, uint64_t kept_ns)
 {
-    if (list_empty(conns))
-        return false;
-    struct http_conn *conn = container_of(conns->next, struct http_conn, link);
     uint8_t next;
     if (env_now(conn->http->env) - conn->used_at < kept_ns ||
         recv(conn->fd, &next, 1, MSG_PEEK | MSG_DONTWAIT) > 0)
@@ -168,7 +165,8 @@ static bool evict_oldest(struct list *conns, uint64_t kept_ns)
 
 void http_conns_make_room(struct http_conns *all)
 {
-    while (all->open + 8 > all->open_max && evict_oldest(&all->placeless, PLACELESS_KEPT_NS))
+    while (all->open + 8 > all->open_max && !list_empty(&all->placeless) &&
+           evict(container_of(all->placeless.next, struct http_conn, link), PLACELESS_KEPT_NS))
         continue;
 }
 
@@ -180,17 +178,27 @@ static bool has_place_for(const struct http_conns *all, uint64_t user, bool is_a
            used + (is_admin ? 20 : 24) <= all->open_max;
 }
 
+/* Evicts the oldest connection of the users who have at least as many as `user`. */
+static bool evict_for(struct http_conns *all, uint64_t user)
+{
+    list_for_each(node, &all->placed) {
+        struct http_conn *conn = container_of(node, struct http_conn, link);
+        if (pool_held(&all->places, conn->user) >= pool_held(&all->places, user))
+            return evict(conn, PLACED_KEPT_NS);
+    }
+    return false;
+}
+
 bool http_conn_take_place(struct http_conn *conn, struct bytes user, bool is_admin)
 {
     struct http_conns *all = &conn->http->conns;
     if (conn->has_place)
         return true;
     conn->user = pool_owner(user);
-    while (!has_place_for(all, conn->user, is_admin))
-        if (!evict_oldest(&all->placed, PLACED_KEPT_NS)) {
-            all->crowded_until = env_now(conn->http->env) + SECOND;
-            return false;
-        }
+    if (!has_place_for(all, conn->user, is_admin) && !evict_for(all, conn->user)) {
+        all->crowded_until = env_now(conn->http->env) + SECOND;
+        return false;
+    }
     pool_add(&all->places, conn->user, 1);
     conn->has_place = true;
     http_conn_mark_used(conn);
