@@ -433,6 +433,7 @@ static void end_writes(struct region *r, struct region_proposal *p, uint32_t slo
         count_write(rs, w);
         if (!w->is_urgent && w->hold == NULL)
             forecast_note(&r->writes.forecast, w->ns, w->ahead, w->began, rs->applier.batch.ended);
+        region_share_applied(r, w);
         region_load_note_write(r, w);
         region_load_zones_add(&r->load.zones, w->zone, w->count);
     }

@@ -1,8 +1,10 @@
 #include "region_int.h"
 
+#include "base/container.h"
 #include "txn/step.h"
 
-#define SHARED_NS (500 * MS)     /* for which a namespace counts as a writer */
+#define SHARED_NS   (500 * MS)   /* for which a namespace counts as a writer */
+#define REST_MAX_NS (100 * MS)   /* longer work has mostly waited */
 enum { WINDOW_NS_PER_BYTE = 8 }; /* so distance alone does not slow a region below 125 MB/s */
 
 static bool ends_lock_or_renews_lease(const struct command *c)
@@ -101,6 +103,42 @@ bool region_share_is_light(const struct region_store *rs, const struct region_wr
            pool_held(&rs->shares.bytes, owner_of(w)) <= REGION_SMALL_WRITE_BYTES;
 }
 
+void region_share_end_rest(struct env_timer *rest)
+{
+    struct region_store *rs = container_of(rest, struct region_store, shares.rest);
+    env_timer_stop(rs->env, rest);
+    rs->shares.resting = 0;
+    rs->shares.rest_ended = env_now(rs->env);
+}
+
+/* `free_ns` of the work do not count. */
+static void begin_rest(struct region_store *rs, uint32_t ns, uint64_t began, uint64_t free_ns)
+{
+    struct region_shares *s = &rs->shares;
+    uint64_t now = env_now(rs->env),
+             since = (began > s->rest_ended ? began : s->rest_ended) + free_ns;
+    if (rs->closing || now <= since)
+        return;
+    if (s->resting != 0 && s->resting != ns)
+        region_share_end_rest(&s->rest);
+    s->resting = ns;
+    uint64_t pause = 2 * (now - since);
+    env_timer_start(rs->env, &s->rest, pause < REST_MAX_NS ? pause : REST_MAX_NS);
+}
+
+/* The commands of a hold are separate calls. */
+static bool is_bulk(const struct region_write *w)
+{
+    return w->cost > REGION_SMALL_WRITE_BYTES && w->hold == NULL && !w->is_urgent;
+}
+
+void region_share_applied(struct region *r, const struct region_write *w)
+{
+    uint64_t window = is_bulk(w) ? region_share_window(r, env_now(r->rs->env)) : UINT64_MAX;
+    if (w->window != 0 && pool_held(&r->rs->shares.windows, w->window) >= window)
+        begin_rest(r->rs, w->ns, w->began, /* the round trip */ window * WINDOW_NS_PER_BYTE);
+}
+
 uint64_t region_share_window(const struct region *r, uint64_t now)
 {
     const struct region_transport *t = &r->rs->config.transport;
@@ -121,7 +159,8 @@ bool region_share_enter(struct region *r, struct region_write *w, uint64_t windo
     uint64_t id = r->serial << 32 | w->ns;
     if (window == UINT64_MAX || w->window != 0 || w->is_urgent)
         return true;
-    if (pool_held(&r->rs->shares.windows, id) >= window)
+    if (pool_held(&r->rs->shares.windows, id) >= window ||
+        (w->ns == r->rs->shares.resting && is_bulk(w)))
         return false;
     w->window = id;
     pool_add(&r->rs->shares.windows, id, (int64_t)w->cost);

@@ -147,10 +147,26 @@ TEST(one_write_of_another_namespace_slows_a_flood_only_briefly)
     end(&f);
 }
 
+TEST(a_flood_rests_beside_another_writer)
+{
+    struct flood f;
+    unsigned ms = 0, idle_ms = 0;
+    begin(&f, /* is_shared */ true);
+    f.m->regions->shares.shared_until = UINT64_MAX;
+    for (; !f.puts[BLOBS - 1].done; ms++) {
+        run_for(f.c, MS);
+        idle_ms += f.m->regions->shares.windows.used == 0;
+    }
+    CHECK(idle_ms > ms / 2 && idle_ms < ms * 7 / 10);
+    end(&f);
+    CHECK_EQ(count_results(&f, ERR_OK), BLOBS);
+}
+
 TEST(waiting_writes_follow_a_split)
 {
     struct flood f;
     begin(&f, /* is_shared */ true);
+    f.m->regions->shares.shared_until = UINT64_MAX;
     split_at(f.c, 1, "k5", 20);
     wait_for(f.c, &f.puts[BLOBS - 1]);
     CHECK_EQ(f.puts[BLOBS - 1].write.rc, ERR_OK);
