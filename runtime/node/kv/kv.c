@@ -292,9 +292,10 @@ void kv_handle_get(void *user, const struct node_call *call)
         return;
     }
     struct region_read *q = &op->read;
-    q->context =
-        (struct region_context){ c.region_id,  c.conf_ver, c.epoch_version, c.peer_id,
-                                 c.client_hlc, c.stale_ms, c.read_at,       call->request->zone };
+    q->context = (struct region_context){ c.region_id,     c.conf_ver,
+                                          c.epoch_version, c.peer_id,
+                                          c.client_hlc,    c.stale_ms,
+                                          c.read_at,       .zone = call->request->zone };
     q->cas = m->cas;
     q->ns = c.namespace_id;
     q->key = c.key;

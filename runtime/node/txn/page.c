@@ -9,7 +9,7 @@
 #include "fields/txnpb.h"
 #include "proto/txnpb.h"
 
-enum { PAGE_BYTES = 16 << 10 };
+enum { PAGE_BYTES = 16 << 10, SHORT_SCAN_ROWS = 100 };
 
 struct page {
     struct node_txn *txn;
@@ -129,9 +129,10 @@ static err_t decode(struct page *p, struct err *e)
     uint32_t rows_max = config->region.scan_rows_max;
     r->one_key = q->end_case == FLOTILLA__TXN__TXN_READ_REQUEST__END__NOT_SET;
     r->snapshot = q->snapshot;
-    r->context =
-        (struct region_context){ c->region_id, c->conf_ver, c->version, c->peer_id,
-                                 c->hlc,       c->stale_ms, c->at,      p->call.request->zone };
+    r->context = (struct region_context){ c->region_id, c->conf_ver,
+                                          c->version,   c->peer_id,
+                                          c->hlc,       c->stale_ms,
+                                          c->at,        .zone = p->call.request->zone };
     r->args =
         (struct storage_scan){ .ns = q->namespace_id,
                                .start = from_pb(q->key),
@@ -140,6 +141,7 @@ static err_t decode(struct page *p, struct err *e)
                                .limit_bytes = config->region.scan_bytes_max,
                                .keys_only = q->keys_only,
                                .down = q->reverse && !r->one_key };
+    r->context.may_rest = !r->one_key && r->args.limit > SHORT_SCAN_ROWS;
     if (r->args.start.len > COMMAND_KEY_MAX || r->args.end.len > COMMAND_KEY_MAX)
         return err_set(e, ERR_TOO_LARGE, "a key is too long: at most %d bytes", COMMAND_KEY_MAX);
     if (r->one_key ? q->key.len == 0 : has_end && q->end_key.len == 0)

@@ -569,6 +569,8 @@ static void scan_done(struct env_job *job)
         rs->traffic.row_count += s->rows;
         rs->traffic.row_bytes += s->row_bytes;
     }
+    if (s->job.may_rest && s->row_bytes >= rs->config.limits.link_bytes)
+        region_share_rest(rs, s->args.ns, s->job.item.place.due, /* free_ns */ 0);
     s->done(s);
 }
 
@@ -584,6 +586,7 @@ static void scan_start(struct region_store *rs, struct region_scan *s)
     lane_begins(&s->wait);
     s->job = (struct region_read_job){ .work = { .run = scan_run, .done = scan_done },
                                        .item.ns = s->args.ns,
+                                       .may_rest = s->context.may_rest && s->args.ns != 0,
                                        .deadline = s->deadline };
     region_readers_work(&rs->lanes.scans, &s->job);
 }

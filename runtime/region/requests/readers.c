@@ -34,10 +34,16 @@ static void start_batch(struct region_read_batch *b, uint64_t now)
 {
     struct region_readers *all = b->reader->all;
     struct env_job **end = &b->first;
-    for (unsigned n = 0; all->waiting.count > 0 && n <= all->jobs / BATCHES && n < BATCH_JOBS_MAX;
-         n++) {
+    for (unsigned n = 0;
+         all->waiting.count > 0 && n <= all->jobs / BATCHES && n < BATCH_JOBS_MAX;) {
         struct region_read_job *j =
             container_of(fair_pop(&all->waiting), struct region_read_job, item);
+        if (j->may_rest && j->item.ns == all->resting_ns) {
+            j->work.next = all->resting;
+            all->resting = &j->work;
+            continue;
+        }
+        n++;
         struct fair_line *line = fair_line_of(&all->waiting, j->item.ns);
         if (!j->had_turn)
             j->is_late = fair_is_late(&line->backlog, line->items.count, j->item.place.due,
@@ -77,11 +83,8 @@ static void end_batch(struct env_job *job)
     }
 }
 
-void region_readers_work(struct region_readers *all, struct region_read_job *job)
+static void start_free_batch(struct region_readers *all, uint64_t now)
 {
-    uint64_t now = job->item.place.due = env_now(all->env);
-    must(fair_push(&all->waiting, &job->item));
-    all->jobs++;
     for (struct region_read_batch *b = all->batches; b < all->batches + BATCHES; b++) {
         if (b->first != NULL)
             continue;
@@ -90,6 +93,22 @@ void region_readers_work(struct region_readers *all, struct region_read_job *job
         start_batch(b, now);
         return;
     }
+}
+
+void region_readers_work(struct region_readers *all, struct region_read_job *job)
+{
+    job->item.place.due = env_now(all->env);
+    must(fair_push(&all->waiting, &job->item));
+    all->jobs++;
+    start_free_batch(all, job->item.place.due);
+}
+
+void region_readers_resume(struct region_readers *all)
+{
+    all->resting_ns = 0;
+    for (; all->resting != NULL; all->resting = all->resting->next)
+        must(fair_push(&all->waiting, &read_of(all->resting)->item));
+    start_free_batch(all, env_now(all->env));
 }
 
 bool region_readers_hang(const struct region_readers *all, uint64_t ns)

@@ -27,6 +27,8 @@ struct region_readers {
     struct env *env;
     struct tally *tally;
     struct fair_queue waiting;
+    uint32_t resting_ns; /* its jobs that may rest wait in `resting`; 0: none */
+    struct env_job *resting;
     unsigned jobs;           /* whose `done` was not called yet */
     uint64_t ended, busy_ns; /* jobs, and the time that the threads took for them */
     struct region_reader readers[REGION_READERS];
@@ -38,7 +40,9 @@ MUST_USE err_t region_readers_open(struct region_readers *all, struct env *env, 
                                    const char *name, struct err *e);
 /* Ends all jobs first; their `done` must add no new ones. */
 void region_readers_close(struct region_readers *all);
-/* Like env_work(). The caller sets `work`, `item.ns` and `deadline`, and zeroes the rest. */
+/* Like env_work(). The caller sets `work`, `item.ns`, `deadline` and `may_rest`, and zeroes the other fields. */
 void region_readers_work(struct region_readers *all, struct region_read_job *job);
+/* Ends a rest: the jobs get their places in the queue back. Call it before closing. */
+void region_readers_resume(struct region_readers *all);
 /* Returns true if a thread has had work for `ns`, and has ended none. */
 bool region_readers_hang(const struct region_readers *all, uint64_t ns);

@@ -109,19 +109,21 @@ void region_share_end_rest(struct env_timer *rest)
     env_timer_stop(rs->env, rest);
     rs->shares.resting = 0;
     rs->shares.rest_ended = env_now(rs->env);
+    region_readers_resume(&rs->lanes.scans);
 }
 
-/* `free_ns` of the work do not count. */
-static void begin_rest(struct region_store *rs, uint32_t ns, uint64_t began, uint64_t free_ns)
+void region_share_rest(struct region_store *rs, uint32_t ns, uint64_t began, uint64_t free_ns)
 {
     struct region_shares *s = &rs->shares;
     uint64_t now = env_now(rs->env),
              since = (began > s->rest_ended ? began : s->rest_ended) + free_ns;
-    if (rs->closing || now <= since)
+    bool other_wrote_last = s->last_writer != ns && s->last_writer != 0;
+    if (rs->closing || now <= since ||
+        now >= (other_wrote_last ? s->last_write + SHARED_NS : s->shared_until))
         return;
     if (s->resting != 0 && s->resting != ns)
         region_share_end_rest(&s->rest);
-    s->resting = ns;
+    s->resting = rs->lanes.scans.resting_ns = ns;
     uint64_t pause = 2 * (now - since);
     env_timer_start(rs->env, &s->rest, pause < REST_MAX_NS ? pause : REST_MAX_NS);
 }
@@ -136,7 +138,7 @@ void region_share_applied(struct region *r, const struct region_write *w)
 {
     uint64_t window = is_bulk(w) ? region_share_window(r, env_now(r->rs->env)) : UINT64_MAX;
     if (w->window != 0 && pool_held(&r->rs->shares.windows, w->window) >= window)
-        begin_rest(r->rs, w->ns, w->began, /* the round trip */ window * WINDOW_NS_PER_BYTE);
+        region_share_rest(r->rs, w->ns, w->began, /* the round trip */ window * WINDOW_NS_PER_BYTE);
 }
 
 uint64_t region_share_window(const struct region *r, uint64_t now)

@@ -6,8 +6,8 @@
  * From the log on, no write can pass another. So while several namespaces write to this store, each has only a window
  * of bytes there for each region. Its other writes wait in the queue. A namespace that is alone has no window.
  *
- * A bulk load also keeps the CPUs busy. So beside another writer it *rests* after a full
- * window, twice as long as it has worked. Only one namespace rests, so two bulk loads take turns.
+ * Bulk work (large writes and long scans) also keeps the CPUs busy. So beside another writer it *rests* after a full
+ * window or a large page, twice as long as it has worked. Only one namespace rests, so two bulk loads take turns.
  *
  * *Urgent* writes are the system's rows, small renewals of leases, and steps that end locks. Those of each namespace
  * have their own share of the pools, and no window. They pass large writes, but never a hold of their namespace. */
@@ -38,6 +38,8 @@ err_t region_share_refuse(struct region_write *w);
 /* True if the store is shared, and the write's namespace has so little under way that it causes no overload. */
 bool region_share_is_light(const struct region_store *rs, const struct region_write *w);
 
+/* Call it when bulk work has ended. `free_ns` of its time do not count. */
+void region_share_rest(struct region_store *rs, uint32_t ns, uint64_t began, uint64_t free_ns);
 void region_share_end_rest(struct env_timer *rest);
 void region_share_applied(struct region *r, const struct region_write *w);
 

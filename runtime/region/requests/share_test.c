@@ -162,6 +162,59 @@ TEST(a_flood_rests_beside_another_writer)
     CHECK_EQ(count_results(&f, ERR_OK), BLOBS);
 }
 
+struct dump {
+    struct region_scan scan;
+    struct region_store *rs;
+    unsigned pages;
+};
+
+static err_t skip_row(void *user, struct bytes key, uint64_t version, struct bytes value)
+{
+    (void)user, (void)key, (void)version, (void)value;
+    return ERR_OK;
+}
+
+static void scan_again(struct region_scan *s)
+{
+    struct dump *d = container_of(s, struct dump, scan);
+    buf_free(&s->next);
+    d->pages++;
+    if (s->rc == ERR_OK)
+        region_scan(d->rs, s);
+}
+
+/* Returns the pages that namespace 1 scans in 400 ms after a put in `writer`. */
+static unsigned count_pages(uint8_t writer, bool may_rest)
+{
+    struct flood f;
+    begin(&f, /* is_shared */ false);
+    run_for(f.c, 2 * SECOND);
+    sim_world_set_lane_time(f.m->world, ENV_LANE_READ, 10 * MS, 10 * MS);
+    CHECK_EQ(put_in(&f, writer), ERR_OK);
+    struct dump d = { .rs = f.m->regions,
+                      .scan = { .context.may_rest = may_rest,
+                                .args = { .ns = 1, .start = BYTES("k7"), .limit = 1 },
+                                .deadline = UINT64_MAX,
+                                .row = skip_row,
+                                .done = scan_again } };
+    region_scan(d.rs, &d.scan);
+    run_for(f.c, 400 * MS);
+    unsigned pages = d.pages;
+    while (d.pages == pages)
+        run_for(f.c, MS);
+    end(&f); /* just after a page, so during its rest */
+    CHECK_EQ(d.scan.rc, ERR_UNAVAILABLE);
+    return pages;
+}
+
+TEST(only_a_long_scan_beside_another_writer_rests)
+{
+    CHECK(count_pages(1, /* may_rest */ true) >= 38);
+    CHECK(count_pages(2, /* may_rest */ false) >= 38);
+    unsigned pages = count_pages(2, /* may_rest */ true);
+    CHECK(pages >= 12 && pages <= 15);
+}
+
 TEST(waiting_writes_follow_a_split)
 {
     struct flood f;
