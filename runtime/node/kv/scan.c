@@ -5,7 +5,7 @@
 #include "base/must.h"
 #include "fields/kvrpc.h"
 
-enum { PAGE_BYTES = 16 << 10, SHORT_SCAN_ROWS = 100 };
+enum { PAGE_BYTES = 16 << 10 };
 
 /* Appends a row to the response. Called on a thread of the READ lane, or on the loop thread. */
 static err_t scan_row(void *user, struct bytes key, uint64_t version, struct bytes value)
@@ -133,7 +133,7 @@ void kv_handle_scan(void *user, const struct node_call *call)
     s->user = op;
     s->trace = call->request->trace;
     s->context.zone = call->request->zone;
-    s->context.may_rest = s->args.limit > SHORT_SCAN_ROWS;
+    s->context.may_rest = s->args.limit > REGION_SHORT_SCAN_ROWS;
     s->deadline = call->request->deadline;
     s->done = scan_done;
     /* scan_row() appends the rows after this status; after an error the response is not used */

@@ -9,7 +9,7 @@
 #include "fields/txnpb.h"
 #include "proto/txnpb.h"
 
-enum { PAGE_BYTES = 16 << 10, SHORT_SCAN_ROWS = 100 };
+enum { PAGE_BYTES = 16 << 10 };
 
 struct page {
     struct node_txn *txn;
@@ -141,7 +141,7 @@ static err_t decode(struct page *p, struct err *e)
                                .limit_bytes = config->region.scan_bytes_max,
                                .keys_only = q->keys_only,
                                .down = q->reverse && !r->one_key };
-    r->context.may_rest = !r->one_key && r->args.limit > SHORT_SCAN_ROWS;
+    r->context.may_rest = !r->one_key && r->args.limit > REGION_SHORT_SCAN_ROWS;
     if (r->args.start.len > COMMAND_KEY_MAX || r->args.end.len > COMMAND_KEY_MAX)
         return err_set(e, ERR_TOO_LARGE, "a key is too long: at most %d bytes", COMMAND_KEY_MAX);
     if (r->one_key ? q->key.len == 0 : has_end && q->end_key.len == 0)
