@@ -9,7 +9,7 @@ add_layer(cli USES base import eventual txn assert backup recover env uv fields 
           date.c data/at.c data/expiry.c data/resume.c
           repository/mechanisms.c repository/repository.c repository/sealed.c repository/transfer.c repository/watchdog.c backup/backup_live.c backup/restore_pause.c
           backup/backup_fetch.c backup/backup_moment.c backup/restore_standby.c repository/changes.c
-  TESTS abbreviations_test.c backup/backup_create_test.c date_test.c text_test.c show_test.c data/input_test.c data/jsonl_test.c new_file_test.c progress_test.c run_test.c)
+  TESTS abbreviations_test.c backup/backup_create_test.c backup/restore_rows_test.c date_test.c text_test.c show_test.c data/input_test.c data/jsonl_test.c new_file_test.c progress_test.c run_test.c)
 target_include_directories(layer_cli PRIVATE ${CMAKE_CURRENT_SOURCE_DIR})
 embed_files(layer_cli cli_scripts ${CMAKE_CURRENT_SOURCE_DIR}/lua cli.lua commands.lua help.lua main.lua dispatch.lua run.lua preview.lua comparison.lua forecast.lua forecast_text.lua latencies.lua survival.lua history.lua policy_changes.lua app_changes.lua param_value.lua param_labels.lua
   app_tables.lua app_timers.lua redis_client.lua redis_import.lua redis_types.lua

@@ -94,6 +94,7 @@ struct restore {
     uint64_t last_number;
     uint64_t cluster_version; /* 0: at most 2 */
     uint64_t rows;            /* number of rows that are stored */
+    bool has_waited;          /* for a busy cluster, and has said so */
     int code;
     struct progress progress;
 };

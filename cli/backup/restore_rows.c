@@ -69,6 +69,12 @@ static void batch_done(void *user, int code, const char *message, struct flotill
     /* If the result is unknown, for example because a region's leader has changed, the batch is sent again. Rows that
      * are written twice change nothing. */
     bool again = code == FLOTILLA_UNDETERMINED && progress_now() - b->first_sent < WRITE_MS;
+    if (code == FLOTILLA_SERVER_IS_BUSY) { /* compactions may take minutes to catch up */
+        if (!r->has_waited)
+            cli_warn(r->cli, "waiting for the cluster, which is busy: %s", message);
+        again = r->has_waited = true;
+        b->first_sent = progress_now();
+    }
     if (again && may_continue(r)) {
         b->busy = b->again = true;
         return;
@@ -95,7 +101,7 @@ static void batch_done(void *user, int code, const char *message, struct flotill
     buf_clear(&b->body);
 }
 
-/* Waits up to 100 ms for responses. Then sends the batches with an unknown result again. */
+/* Waits up to 100 ms for responses. Then sends the batches again that were refused or have an unknown result. */
 static void wait_briefly(struct restore *r)
 {
     flotilla_wait(r->cli->db, 100);
