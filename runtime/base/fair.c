@@ -149,7 +149,9 @@ bool fair_is_late(struct fair_backlog *b, size_t waiting, uint64_t began, uint64
         b->shed_until = now + SECOND;
         return true;
     }
-    bool is_late = deadline - now < pace + quarter_up_to(now - began, FINISH_NS);
+    /* The work behind this piece waits for it, and its refusal may leave only with the result of the next. */
+    uint64_t two_turns = b->served >= SAMPLE_MIN / 2 ? 2 * busy / b->served : 0;
+    bool is_late = deadline - now < two_turns + quarter_up_to(now - began, FINISH_NS);
     b->served += !is_late;
     return is_late;
 }

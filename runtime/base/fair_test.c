@@ -150,4 +150,18 @@ TEST(an_overloaded_line_stays_busy_and_short)
     CHECK(l.ended < 31 * SECOND);
 }
 
+TEST(refusals_of_slow_work_may_wait_for_the_next_result)
+{
+    const uint64_t count = 20, gap = 100 * MS, took = 500 * MS, timeout = 4 * SECOND;
+    struct fair_backlog b = { 0 };
+    uint64_t now = 0;
+    for (uint64_t i = 0; i < count; i++) {
+        uint64_t deadline = i * gap + timeout;
+        CHECK(now + took < deadline);
+        if (!fair_is_late(&b, count - i - 1, i * gap, deadline, UINT64_MAX, now))
+            now += took;
+    }
+    CHECK(now >= timeout);
+}
+
 TEST_MAIN()
