@@ -45,6 +45,7 @@ enum { RETRIES_MAX = 150 }; /* then the call gets 503 */
 enum { VERBS_MAX = 8 };
 enum { TURNS_MAX = 256 };
 #define DATA_TIMEOUT_NS (10 * SECOND) /* for all attempts of such a request */
+#define TURN_WAIT_NS    (DATA_TIMEOUT_NS / 2)
 #define NO_POINTERS_NS  (10 * SECOND) /* after one was out of reach, so that few writes wait */
 enum { SMALL_REPLY_BYTES = 512 };     /* needs no reserved memory */
 enum { TRIAL_REPLY_BYTES = 64 << 10 };
@@ -429,7 +430,10 @@ static void end_turn(struct http_call *call)
         return;
     }
     struct http_call *next = container_of(fair_pop(&h->loop.turns), struct http_call, turn);
+    struct fair_line *line = fair_line_of(&h->loop.turns, next->turn.ns);
     next->has_turn = true;
+    next->is_late = fair_is_late(&line->backlog, line->items.count, next->turn.place.due,
+                                 /* deadline */ UINT64_MAX, TURN_WAIT_NS, env_now(h->env));
     env_timer_start(h->env, &next->retry, 0);
 }
 
@@ -619,17 +623,18 @@ static void data_answered(void *user, struct bytes response)
 static bool take_turn(struct http_call *call)
 {
     struct node_http *h = call->http;
-    if (call->has_turn || may_wait(call))
-        return true;
-    if (heap_linked(&call->turn.place)) {
+    if (call->is_late || heap_linked(&call->turn.place)) {
         hand_back(call, MHD_HTTP_SERVICE_UNAVAILABLE, ERR_SERVER_IS_BUSY,
                   "too many requests are running: try again soon");
         return false;
     }
+    if (call->has_turn || may_wait(call))
+        return true;
     if (h->loop.running == TURNS_MAX) {
+        call->turn.place.due = env_now(h->env);
         call->turn.ns = call->data.ns;
         must(fair_push(&h->loop.turns, &call->turn));
-        env_timer_start(h->env, &call->retry, DATA_TIMEOUT_NS / 2);
+        env_timer_start(h->env, &call->retry, TURN_WAIT_NS);
         return false;
     }
     h->loop.running++;

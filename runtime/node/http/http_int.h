@@ -216,6 +216,7 @@ struct http_call {
     unsigned retries;
     struct fair_item turn; /* in http->loop.turns */
     bool has_turn;
+    bool is_late;           /* by fair_is_late(), so it only passes its turn on */
     uint64_t retries_until; /* env_now() */
     struct http_caller caller;
     struct buf credentials; /* "NAME:PASSWORD", to which caller.login points */

@@ -260,6 +260,12 @@ static bool has_room(const struct procedure_batch *b)
                                memory_bytes < b->limits->call.batch_memory_bytes);
 }
 
+/* A run that has only found the call's home does not count. */
+static bool has_begun(const struct procedure_call *c)
+{
+    return c->report.runs > 0 && c->last.kind != PROCEDURE_WRONG_HOME;
+}
+
 void procedure_batch_run(struct procedure_batch *b, struct procedure_states *states)
 {
     struct heap *turns = b->waiters->turns;
@@ -287,7 +293,7 @@ void procedure_batch_run(struct procedure_batch *b, struct procedure_states *sta
                                 "the deadline passed before the call has run: nothing was done");
         } else if (!txn_span_has(&b->rows.range, c->home)) {
             procedure_set_error(c, ERR_EPOCH_NOT_MATCH, "the region was split");
-        } else if (c->report.runs > 0 ||
+        } else if (has_begun(c) ||
                    !procedure_is_late(c, &b->backlog, turns->count, began + ran_ns)) {
             uint64_t earlier_ns = c->report.run_ns;
             b->used.runs++;

@@ -610,6 +610,7 @@ TEST(overload_of_redis_scripts_gets_tryagain_and_has_no_effect)
     sim_cluster_run(cluster, 2 * SECOND);
     for (unsigned i = 0; i < OFFERED; i++) {
         CHECK(all[i].reply[0] == ':' || strncmp(all[i].reply, "-TRYAGAIN", 9) == 0);
+        CHECK(strstr(all[i].reply, ": nothing was done") == NULL); /* its start says that */
         done += all[i].reply[0] == ':';
         env_stream_close(all[i].stream);
     }
@@ -619,15 +620,16 @@ TEST(overload_of_redis_scripts_gets_tryagain_and_has_no_effect)
     sim_cluster_free(cluster);
 }
 
-static struct http_call *begin_http_count(unsigned node)
+static struct http_call *begin_http_count(unsigned node, const char *home)
 {
     struct config *config = node_config(sim_cluster_node(cluster, node));
     strcpy(config->http.address, "unused"); /* without one, it has room for only a few requests */
-    config->http.connections_max = OFFERED;
+    config->http.connections_max = 4 * OFFERED;
     struct node_sim_http_request r = { "POST", "/v1/call/count", value_new(VALUE_MAP),
                                        .body = BYTES("[]") };
     value_set_text(r.arguments, "namespace", "tested");
-    value_set_text(r.arguments, "home", "c");
+    if (home != NULL)
+        value_set_text(r.arguments, "home", home);
     return node_sim_http_send(sim_cluster_node(cluster, node), &r);
 }
 
@@ -643,7 +645,7 @@ TEST(http_request_passes_the_backlog_of_another_namespace)
     slow_down();
     for (unsigned i = 0; status[GREEDY] == 0; i++) {
         if (i <= GREEDY)
-            all[i] = i < GREEDY ? begin_http_count(leader)
+            all[i] = i < GREEDY ? begin_http_count(leader, "c")
                                 : node_sim_http_send(sim_cluster_node(cluster, leader), &put);
         sim_cluster_run(cluster, MS);
         for (unsigned k = 0; k <= i && k <= GREEDY; k++)
@@ -666,7 +668,7 @@ TEST(overload_of_http_calls_gets_503_and_has_no_effect)
     slow_down();
     for (unsigned i = 0; i < OFFERED * 11 / 10; i++) {
         if (i < OFFERED)
-            all[i] = begin_http_count(i % 2 == 0 ? leader : other);
+            all[i] = begin_http_count(i % 2 == 0 ? leader : other, "c");
         sim_cluster_run(cluster, RUN_MS * MS / 3);
         for (unsigned k = 0; k <= i && k < OFFERED; k++)
             status[k] = status[k] != 0 ? status[k] : node_sim_http_poll(all[k], &responses);
@@ -679,6 +681,56 @@ TEST(overload_of_http_calls_gets_503_and_has_no_effect)
     CHECK(done > OFFERED / 4 && done < OFFERED / 2);
     CHECK_EQ(end_command(begin_count(leader)), (int)done + 2);
     buf_free(&responses);
+    sim_cluster_free(cluster);
+}
+
+/* Returns how many calls were done. All have their response within `drain_ns` after the last has begun. */
+static unsigned offer_http(const char *home, unsigned count, uint64_t gap_ns, uint64_t drain_ns)
+{
+    struct http_call **all = must_calloc(count, sizeof(void *));
+    unsigned done = 0, ended = 0;
+    struct buf responses = { 0 };
+    for (unsigned i = 0; ended < count; i++) {
+        CHECK(i < count + drain_ns / gap_ns);
+        if (i < count)
+            all[i] = begin_http_count(leader, home);
+        sim_cluster_run(cluster, gap_ns);
+        for (unsigned k = 0; k < count; k++) {
+            unsigned status = all[k] != NULL ? node_sim_http_poll(all[k], &responses) : 0;
+            if (status == 0)
+                continue;
+            CHECK_EQ(status, status == 200 ? 200 : 503);
+            done += status == 200;
+            ended++;
+            node_sim_http_free(all[k]);
+            all[k] = NULL;
+        }
+    }
+    buf_free(&responses);
+    free(all);
+    return done;
+}
+
+TEST(overload_of_http_calls_without_a_home_is_refused_early)
+{
+    start_with_count("return function(tx) return tx:add('c', 1) end");
+    slow_down();
+    sim_cluster_txn_limits(cluster, leader)->call.worker_jobs = 64; /* homes are found quickly */
+    unsigned done = offer_http(NULL, OFFERED, RUN_MS * MS / 3, 2 * SECOND);
+    CHECK(done > OFFERED / 8);
+    CHECK_EQ(end_command(begin_count(leader)), (int)done + 2);
+    sim_cluster_free(cluster);
+}
+
+TEST(queue_of_http_requests_serves_a_burst_and_refuses_an_overload_early)
+{
+    start_with_count("return function(tx) return tx:add('c', 1) end");
+    slow_down();
+    sim_world_set_lane_time(sim_cluster_world(cluster, leader), ENV_LANE_READ, 10 * MS, 10 * MS);
+    CHECK_EQ(offer_http("c", OFFERED, 3 * MS, 10 * SECOND), OFFERED);
+    unsigned done = offer_http("c", 4 * OFFERED, 3 * MS, 5 * SECOND);
+    CHECK(done > OFFERED);
+    CHECK_EQ(end_command(begin_count(leader)), OFFERED + (int)done + 2);
     sim_cluster_free(cluster);
 }
 
