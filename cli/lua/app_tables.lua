@@ -200,6 +200,9 @@ function app_tables.truncate(given, name)
   if refusal then cli.fail(cli.NO, '%s was not emptied: %s', name, refusal) end
   cli.note(("started  a job, which Ctrl-C does not end; this does: flotilla app timers -n %s --cancel --job 'truncate %s'\n")
     :format(given.namespace, name))
+  for _, ns in ipairs(cli.ask 'namespace.list' or {}) do
+    if ns.name == given.namespace and ns.paused then cli.warn('the job waits until `flotilla app resume -n %s` ends the pause', ns.name) end
+  end
   local job = { count = 0 }
   repeat
     cli.sleep(POLL_MS, ('%d rows of %s are deleted'):format(job.count, name))

@@ -172,6 +172,14 @@ until_says 'app.truncate namespace=shop table=absent' anna audit list
 [ "$(grep -c 'dev .*app.truncate namespace=shop table=\(users\|absent\)' <<<"$out")" -ge 2 ] || failed "the user is not named: $out"
 until_does dev app indexes -n shop
 
+case_of 'a truncation says that it waits for the end of a pause'
+run 0 anna app pause -n shop
+dev app truncate users -n shop --yes 2>"$tmp/truncation" &
+truncation=$!
+until_says 'app resume -n shop' cat "$tmp/truncation"
+run 0 anna app resume -n shop
+run 0 wait "$truncation"
+
 case_of 'a push says if it changes more indexes than one call can'
 # declare_many FIRST_FIELD
 declare_many() {
