@@ -213,7 +213,8 @@ static void add_regions(const struct node *n, const struct metrics_sink *s)
     counter(s, "flotilla_refused_not_leader_total", "requests refused with NOT_LEADER",
             v->refused_leader);
     counter(s, "flotilla_undetermined_total", "writes whose outcome is not known", v->undetermined);
-    counter(s, "flotilla_refused_busy_total", "requests refused with SERVER_IS_BUSY",
+    counter(s, "flotilla_refused_busy_total",
+            "reads and writes that regions refused with SERVER_IS_BUSY, without queued calls",
             v->refused_busy);
     counter(s, "flotilla_refused_disk_full_total", "requests refused with DISK_FULL",
             v->refused_disk);
