@@ -49,6 +49,7 @@ enum {
 static const char FILES_BYTES[] = "rocksdb.live-sst-files-size";
 static const char FILES_VERSION[] = "rocksdb.current-super-version-number";
 static const char MEMTABLES_BYTES[] = "rocksdb.cur-size-all-mem-tables";
+static const char MEMTABLE_ROWS[] = "rocksdb.num-entries-active-mem-table";
 
 uint64_t engine_rocks_property(struct engine *engine, const char *name)
 {
@@ -261,7 +262,7 @@ static uint64_t live_bytes(struct family *f, const struct garbage_file *range, u
     };
     must(engine_rocks_scan(engine, &scan, &rows, NULL));
     /* checked only now, so that this holds for what the iterator sees */
-    f->needs_scan = family_property(engine, f->id, "rocksdb.num-entries-active-mem-table") > 0;
+    f->needs_scan = family_property(engine, f->id, MEMTABLE_ROWS) > 0;
     bool exact =
         !f->needs_scan && family_property(engine, f->id, "rocksdb.num-immutable-mem-table") == 0 &&
         family_property(engine, f->id, FILES_VERSION) == f->version &&
@@ -284,14 +285,18 @@ static bool may_have_range_tombstones(const struct family *f, const struct garba
            (file->deletions > 0 || file->entries == 0);
 }
 
-/* Returns an upper bound of what a compaction writes. Lowers it by a scan if that is likely to make it fit beside
+/* Returns an upper bound of what a compaction writes. Lowers it by a scan if that may make it fit beside
  * `others` bytes. */
 static uint64_t most_writes(struct family *f, const struct garbage_cost *cost, uint64_t others)
 {
     uint64_t lacks = lacking(f->engine, others + cost->most_writes);
     uint64_t likely = may_have_range_tombstones(f, &cost->own) ? 0 : cost->likely_writes;
     if (lacks == 0 || lacks + cost->most_hidden > cost->most_writes ||
-        lacks + likely > cost->most_writes || f->engine->space.scanned[f->id].calls > 0)
+        f->engine->space.scanned[f->id].calls > 0)
+        return cost->most_writes;
+    /* Rows of mixed sizes mislead the estimate. So one scan is tried against it, if that needs no flush. */
+    if (lacks + likely > cost->most_writes &&
+        (f->scanned_in_vain || family_property(f->engine, f->id, MEMTABLE_ROWS) > 0))
         return cost->most_writes;
     uint64_t live = live_bytes(f, &cost->all, cost->most_writes - lacks - cost->most_hidden);
     return live != UINT64_MAX ? live + cost->most_hidden : cost->most_writes;
@@ -615,7 +620,7 @@ static bool needs_flush(const struct family *f, unsigned calls)
     struct garbage_file memtable = {
         .level = GARBAGE_MEMTABLE,
         .bytes = family_property(f->engine, f->id, "rocksdb.cur-size-active-mem-table"),
-        .entries = family_property(f->engine, f->id, "rocksdb.num-entries-active-mem-table"),
+        .entries = family_property(f->engine, f->id, MEMTABLE_ROWS),
         .deletions = family_property(f->engine, f->id, "rocksdb.num-deletes-active-mem-table"),
     };
     unsigned *hiding_for = &f->engine->space.hiding_for[f->id];

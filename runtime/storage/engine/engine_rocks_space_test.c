@@ -379,6 +379,25 @@ static bool compacts_with(struct db *db, uint64_t bytes)
     return engine_rocks_property(db->engine, files) > before + 1; /* one is a change of options */
 }
 
+TEST(small_rows_make_room_only_if_they_replace_large_ones)
+{
+    enum { NEW_KEYS, WITH_MEMTABLE, AMONG_SMALL_ROWS };
+    for (unsigned how = NEW_KEYS; how <= AMONG_SMALL_ROWS; how++) {
+        struct db db = db_new();
+        write_keys(&db, 1000, how == AMONG_SMALL_ROWS ? 2000 : 1000, 1, /* len */ 8);
+        fill(&db, 4);
+        compact_fully(&db);
+        write_keys(&db, how == NEW_KEYS ? 63 : 0, 200, 1, /* len */ 8);
+        flush(&db);
+        write_keys(&db, 0, how == WITH_MEMTABLE, 1, /* len */ 8);
+        free_bytes = 3 * MIB + engine_rocks_unflushed_bytes(db.engine);
+        db.reclaim.disk_full = true;
+        run_seconds(&db, 8);
+        CHECK_EQ(file_bytes(&db) / LARGE, how == NEW_KEYS ? 64 : 0);
+        db_free(&db);
+    }
+}
+
 TEST(tombstones_of_small_or_absent_keys_make_no_room)
 {
     for (int small = 0; small <= 1; small++) {

@@ -151,7 +151,7 @@ static bool is_hidden(const struct garbage_tree *tree, const struct garbage_cost
 
 static uint64_t likely_writes(const struct garbage_tree *tree, const struct garbage_cost *c)
 {
-    uint64_t puts = 0;
+    uint64_t puts = 0, gone = c->own.deletions;
     double largest_row = 0;
     garbage_for_each(g, tree, &c->own) {
         if (g->level < c->own.level)
@@ -159,7 +159,13 @@ static uint64_t likely_writes(const struct garbage_tree *tree, const struct garb
         puts += g->entries - g->deletions;
         largest_row = row_bytes(g) > largest_row ? row_bytes(g) : largest_row;
     }
-    double rows_left = puts > c->own.deletions ? (double)(puts - c->own.deletions) : 0;
+    /* A delete of a versioned key is a small row: it hides a large one, and is none itself. */
+    garbage_for_each(g, tree, &c->own) {
+        double small = (double)(g->entries - g->deletions) - (double)g->bytes / largest_row;
+        if (g->level == c->own.level && small > 0)
+            gone += (uint64_t)(2 * small);
+    }
+    double rows_left = puts > gone ? (double)(puts - gone) : 0;
     return (uint64_t)lower(rows_left * largest_row, (double)c->all.bytes);
 }
 
