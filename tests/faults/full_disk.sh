@@ -129,5 +129,28 @@ is of-it
 run 1 "$f" kv get drop
 run 0 node_stop
 
+case_of 'a reserve that is smaller than the memtables'
+{ umount "$mount" && mount -t tmpfs -o size=100m tmpfs "$mount" && mkdir "$mount/data"; } || die 'could not mount a tmpfs'
+node_new "$tmp/node" "storage = { segment_bytes = '4MiB' }," || die 'init failed'
+node_start || die 'start failed'
+until_does "$f" namespace create jobs --mode txn
+until_does "$f" -n jobs kv put keep this
+truncate -s 500000 "$tmp/value"
+for ((i = 100, refused = 0; refused < 5; i++)); do
+    "$f" -n jobs kv put "mail/ready/$i" - <"$tmp/value" &>/dev/null && refused=0 && continue
+    refused=$((refused + 1))
+    sleep 0.5
+done
+is_half_free() { (($(free) > 50000000)); }
+run 1 is_half_free
+run 0 "$f" -n jobs kv get keep
+
+case_of 'deleted keys of a txn namespace make room'
+run 0 "$f" -n jobs kv delete --prefix mail/ready/
+eventually 0 "$f" store compact
+eventually 0 is_half_free
+eventually 0 "$f" -n jobs kv put more of-it
+run 0 node_stop
+
 echo "full_disk.sh: $checks checks, $failures failed"
 [ $failures -eq 0 ]

@@ -8,6 +8,7 @@
 
 #include "base/container.h"
 #include "base/duration.h"
+#include "disk_space.h"
 #include "storage/rows.h"
 
 /* Runs in the LOG lane every second: maintains the store, and measures the free disk space. maintenance_done() uses the
@@ -52,24 +53,48 @@ static void start_preallocation(struct region_store *rs)
     env_work(rs->lanes.bulk, &rs->preallocation.job);
 }
 
+static void set_disk_full(struct region_store *rs, bool full)
+{
+    if (full && !rs->stats.disk_full)
+        logger_warn(rs->log,
+                    "the disk is nearly full: writes are refused, deletes and reads served",
+                    logger_u64("available_bytes", rs->stats.disk_available),
+                    logger_u64("total_bytes", rs->stats.disk_total));
+    if (!full && rs->stats.disk_full)
+        logger_info(rs->log, "the disk has room again: writes are served",
+                    logger_u64("available_bytes", rs->stats.disk_available));
+    rs->stats.disk_full = full;
+}
+
+static uint64_t reserve_bytes(const struct region_store *rs)
+{
+    return rs->stats.disk_total / 100 * rs->config.disk_reserve_percent;
+}
+
+/* Returns true if a flush may leave less than half of the reserve. One that runs out of space stops the node.
+ * Memtables count twice, because the log takes whole segments in advance, and frees none before their flush.
+ * The memory engine has no levels, and reports all its rows as memtables. */
+static bool lacks_room_to_flush(const struct region_store *rs, const struct engine_stats *engine)
+{
+    return engine->levels > 0 && reserve_bytes(rs) > 0 &&
+           rs->stats.disk_available < 2 * engine->memtable_bytes + reserve_bytes(rs) / 2;
+}
+
+void region_disk_space_logged(struct region_store *rs, size_t bytes)
+{
+    uint64_t taken = 3 * bytes; /* once in the log, and twice as memtables */
+    rs->stats.disk_available -= taken < rs->stats.disk_available ? taken : rs->stats.disk_available;
+    if (lacks_room_to_flush(rs, &rs->stats.storage.engine))
+        set_disk_full(rs, true);
+}
+
 /* Updates the free disk space, and whether writes are refused because of it. */
 static void update_disk(struct region_store *rs)
 {
     rs->stats.disk_available = rs->maintenance.disk_available;
     rs->stats.disk_total = rs->maintenance.disk_total;
-    bool full = rs->maintenance.disk_total > 0 &&
-                rs->maintenance.disk_available <
-                    rs->maintenance.disk_total / 100 * rs->config.disk_reserve_percent;
-    full = full || rs->preallocation.no_room;
-    if (full && !rs->stats.disk_full)
-        logger_warn(rs->log,
-                    "the disk is nearly full: writes are refused, deletes and reads served",
-                    logger_u64("available_bytes", rs->maintenance.disk_available),
-                    logger_u64("total_bytes", rs->maintenance.disk_total));
-    if (!full && rs->stats.disk_full)
-        logger_info(rs->log, "the disk has room again: writes are served",
-                    logger_u64("available_bytes", rs->maintenance.disk_available));
-    rs->stats.disk_full = full;
+    set_disk_full(rs, rs->stats.disk_available < reserve_bytes(rs) || rs->preallocation.no_room ||
+                          lacks_room_to_flush(rs, &rs->maintenance.storage.engine));
 }
 
 /* Called every second, after maintenance_run(): updates the statistics, and does the periodic work of all regions. */
