@@ -524,7 +524,9 @@ static bool is_worth_compacting(const struct family *f, const struct garbage_fil
     if (may_have_range_tombstones(f, file))
         return true;
     uint64_t gain = garbage_gain(&f->tree, file);
-    return gain >= GAIN_MIN && gain * (f->request->disk_full ? COST_MAX_WHEN_FULL : COST_MAX) >=
+    /* a level 0 that is held collects many files, of which each hides little */
+    bool is_short = f->request->disk_full || f->engine->space.level0[f->id] == LEVEL0_HELD;
+    return gain >= GAIN_MIN && gain * (is_short ? COST_MAX_WHEN_FULL : COST_MAX) >=
                                    garbage_cost(&f->tree, file).all.bytes;
 }
 

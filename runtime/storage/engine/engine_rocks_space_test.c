@@ -398,6 +398,22 @@ TEST(small_rows_make_room_only_if_they_replace_large_ones)
     }
 }
 
+TEST(many_files_that_each_hide_little_are_compacted_while_level_0_is_held)
+{
+    struct db db = db_new();
+    fill(&db, 8);
+    free_bytes = 7 * MIB;
+    run_seconds(&db, 1);
+    for (unsigned i = 0; i < 16; i++) {
+        write_keys(&db, i, 128, 16, DELETE);
+        flush(&db);
+    }
+    CHECK(file_bytes(&db) > 8 * MIB);
+    run_seconds(&db, 5);
+    CHECK_EQ(file_bytes(&db), 0);
+    db_free(&db);
+}
+
 TEST(tombstones_of_small_or_absent_keys_make_no_room)
 {
     for (int small = 0; small <= 1; small++) {
