@@ -176,11 +176,14 @@ local function own_files(state, files)
 end
 
 --- Returns true if a backup shows a rollback that the standby has not followed. Its stamps are then no guide.
----@param state repository.StandbyState
+---@param s repository.Standby
 ---@param backup repository.Backup?
 ---@return boolean
-local function is_rolled_back(state, backup)
-  return backup ~= nil and backup.undone ~= nil and backup.name > state.backup and backup.undone[1] ~= tostring(state.undone)
+local function is_rolled_back(s, backup)
+  if not backup or backup.name <= s.state.backup then return false end
+  local loaded = catalog.last(s.repo.backups, function(its) return its.name == s.state.backup and its.stamp end)
+  if loaded and u64(backup.stamp) < u64(loaded.stamp) then return true end
+  return backup.undone ~= nil and backup.undone[1] ~= tostring(s.state.undone)
 end
 
 --- Returns the files from the standby's position on, without those of another history.
@@ -207,7 +210,7 @@ local function catch_up(s)
   end
   local backup, successor, replaced = history.last_of(s.repo.backups, s.state), history.replacement(s.repo.backups, s.state)
   if backup and replaced ~= s.state.replaced then save(s, { replaced = replaced or false }) end
-  if is_rolled_back(s.state, backup) then return 'the first cluster was rolled back' end
+  if is_rolled_back(s, backup) then return 'the first cluster was rolled back' end
   local files = list_files(s, backup, successor)
   local own = own_files(s.state, files)
   write_files(s, (archive.path_from(own, u64(s.state.done))))
@@ -230,7 +233,7 @@ local function later_backup(s, is_stuck)
     return its.forgotten and its.name > s.state.backup and u64(its.stamp) > done
   end)
   local is_later = backup and u64(backup.stamp) > done and (is_stuck or backup.time_ms > s.state.done_ms + LOOK_MS)
-    or is_rolled_back(s.state, backup)
+    or is_rolled_back(s, backup)
   return backup and backup.name > s.state.backup and (is_later or settings.lacking(replica_of(s).settings)) and backup or nil
 end
 
