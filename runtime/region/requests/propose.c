@@ -501,7 +501,8 @@ static void refuse_late_writes(struct region *r, uint64_t now)
     list_init(&late);
     list_for_each_safe(node, &r->writes.queue) {
         struct region_write *w = container_of(node, struct region_write, node);
-        if (w->hold == NULL && w->deadline > now &&
+        if (w->hold == NULL && w->deadline > now && now > w->began &&
+            (links_are_full || !w->is_urgent) &&
             w->deadline - now < (now - w->began) / (links_are_full ? 1 : 7)) {
             list_remove(node);
             list_push_back(&late, node);
