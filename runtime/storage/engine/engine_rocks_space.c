@@ -735,6 +735,8 @@ void engine_rocks_reclaim(struct engine *engine, struct engine_reclaim *r)
         r->full = moves_files ? ENGINE_FULL_RUNNING : ENGINE_FULL_NONE;
     }
     rocksdb_livefiles_destroy(all);
+    /* Writes may be refused only because the memtables need room, and then nothing else flushes them. */
+    flush = flush || (r->disk_full && engine_rocks_unflushed_bytes(engine) >= 4 << 20);
     if (flush && has_room(engine, /* beside the memtables */ 0, r))
         (void)!engine_rocks_request_flush(engine, NULL); /* the next call tries again */
 }
