@@ -36,6 +36,7 @@ local IS_LOADING = 'it has not loaded a backup yet, so it cannot be promoted'
 ---@field client string
 ---@field generation string
 ---@field backup string?  the name of the one that was loaded
+---@field stamp string?  of that backup
 ---@field marks string[]?  of its cluster
 ---@field recoveries number?  of that, as the files since say
 ---@field undone string?  the latest such chain of that backup
@@ -114,7 +115,7 @@ local function load(s, backup)
   data:clear_default()
   data:write(save(s), { streams = streams })
   s.progress.problem = nil
-  save(s, { phase = 'following', done = backup.stamp, begun = backup.stamp, done_ms = math.floor(backup.time_ms) })
+  save(s, { phase = 'following', stamp = backup.stamp, done = backup.stamp, begun = backup.stamp, done_ms = math.floor(backup.time_ms) })
   cli.warn 'the backup is loaded: the standby can be promoted, and follows the changes'
 end
 
@@ -176,14 +177,13 @@ local function own_files(state, files)
 end
 
 --- Returns true if a backup shows a rollback that the standby has not followed. Its stamps are then no guide.
----@param s repository.Standby
+---@param state repository.StandbyState
 ---@param backup repository.Backup?
 ---@return boolean
-local function is_rolled_back(s, backup)
-  if not backup or backup.name <= s.state.backup then return false end
-  local loaded = catalog.last(s.repo.backups, function(its) return its.name == s.state.backup and its.stamp end)
-  if loaded and u64(backup.stamp) < u64(loaded.stamp) then return true end
-  return backup.undone ~= nil and backup.undone[1] ~= tostring(s.state.undone)
+local function is_rolled_back(state, backup)
+  if not backup or backup.name <= state.backup then return false end
+  if state.stamp and u64(backup.stamp) < u64(state.stamp) then return true end
+  return backup.undone ~= nil and backup.undone[1] ~= tostring(state.undone)
 end
 
 --- Returns the files from the standby's position on, without those of another history.
@@ -210,7 +210,7 @@ local function catch_up(s)
   end
   local backup, successor, replaced = history.last_of(s.repo.backups, s.state), history.replacement(s.repo.backups, s.state)
   if backup and replaced ~= s.state.replaced then save(s, { replaced = replaced or false }) end
-  if is_rolled_back(s, backup) then return 'the first cluster was rolled back' end
+  if is_rolled_back(s.state, backup) then return 'the first cluster was rolled back' end
   local files = list_files(s, backup, successor)
   local own = own_files(s.state, files)
   write_files(s, (archive.path_from(own, u64(s.state.done))))
@@ -233,7 +233,7 @@ local function later_backup(s, is_stuck)
     return its.forgotten and its.name > s.state.backup and u64(its.stamp) > done
   end)
   local is_later = backup and u64(backup.stamp) > done and (is_stuck or backup.time_ms > s.state.done_ms + LOOK_MS)
-    or is_rolled_back(s, backup)
+    or is_rolled_back(s.state, backup)
   return backup and backup.name > s.state.backup and (is_later or settings.lacking(replica_of(s).settings)) and backup or nil
 end
 
