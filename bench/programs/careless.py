@@ -97,7 +97,7 @@ async def nobody(tenant: Tenant) -> None:
 async def procedures(tenant: Tenant) -> None:
     """64 callers of a slow procedure"""
     db = await tenant.connect()
-    await repeat(64, lambda _: db.call('slow', 'k'))
+    await repeat(64, lambda _: db.call('heavy', 'k'))
 
 
 async def scripts(tenant: Tenant) -> None:
@@ -154,7 +154,7 @@ async def connections(tenant: Tenant) -> None:
 async def retries(tenant: Tenant) -> None:
     """2,000 callers retry after 1 s"""
     clients = [await tenant.connect(timeout=1) for _ in range(4)]
-    await repeat(2000, lambda i: clients[i % 4].call('slow', 'k'))
+    await repeat(2000, lambda i: clients[i % 4].call('heavy', 'k'))
 
 
 async def crowd(tenant: Tenant) -> None:
