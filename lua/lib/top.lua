@@ -124,11 +124,12 @@ local function rates_between(by, first, second)
   return rows
 end
 
----@param arguments { namespace: string?, limit: integer, by: string }
+---@param arguments { namespace: string?, limit: integer, by: string? }
 ---@param host kv.Host
 ---@return table<string, table[]>
 local function busiest_tenants(arguments, host)
-  local by, list, firsts, rates = arguments.by, arguments.by .. 's', {}, {}
+  local by = assert(arguments.by)
+  local list, firsts, rates = by .. 's', {}, {}
   for _, answer in ipairs((ask_nodes(host, arguments.namespace))) do firsts[tostring(answer.id)] = answer end
   host.sleep(SAMPLE_MS)
   local answers, missing = ask_nodes(host, arguments.namespace)
