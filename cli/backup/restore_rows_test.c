@@ -1,6 +1,6 @@
 #include "restore_int.h"
 
-#include "../../client/testing/fake_server.inc"
+#include "fake_server.inc"
 #include "fields/kvrpc.h"
 
 /* The backoff is longer than a request's timeout, so the library gives up at once. */

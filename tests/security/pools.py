@@ -46,7 +46,7 @@ def ask(user: str, target: str) -> bytes:
 
 
 def watch_from_now(user: str) -> str:
-    return '/v1/watch?prefix=&mark=' + json.loads(ask(user, '/v1/watch?prefix='))['mark']
+    return '/v1/watch?prefix=&mark=' + str(json.loads(ask(user, '/v1/watch?prefix='))['mark'])
 
 
 def test_redis_connections() -> None:
