@@ -180,7 +180,7 @@ describe('the verbs for timers', function()
     assert.equal('app.cancel namespace=app procedure=.job first=j', c:admin('audit.list', { limit = 1 })[1].what)
     assert.equal(2, select(2, pages('app.cancel_timers', 'cancelled', {})))
     c:run(1)
-    assert.matches('^app.cancel namespace=app procedure=get ', c:admin('audit.list', { limit = 1 })[1].what)
+    assert.matches('^app.cancel namespace=app procedure=%a+ first=t/', c:admin('audit.list', { limit = 1 })[1].what)
     assert.same({}, pages('app.timers', 'timers', {}))
   end)
 
