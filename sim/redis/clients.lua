@@ -39,6 +39,7 @@ local STAGED = { RENAME = true, RENAMENX = true, COPY = true, HSET = true, HMSET
 ---@field send fun(slot: integer, bytes: string, patience_ms: number) closes the connection unless more is sent in that time
 ---@field close fun(slot: integer)
 ---@field clocks fun(): number, number, number the true time, and the lowest and the highest clock of a node; ms
+---@field paused_ms fun(sent: number): number for which a clock has recently stood still
 ---@field split fun(row: string)
 ---@field set_times fun(timeout_ms: integer, gather_ms: integer) for which the nodes repeat a command, and let it wait for others
 ---@field set_staleness fun(ms: integer): integer sets redis.stale_ms, and returns hlc.max_offset_ms
@@ -275,11 +276,11 @@ function clients:greet(c)
 end
 
 --- Returns the true time of the oldest state that a read after READONLY may show. Clocks may differ by `offset_ms`, and run
---- 5 % slow. For a quick read it is known what they have shown.
+--- 5 % slow, or stand still with their machine. For a quick read it is known what they have shown.
 ---@param read sim.Request
 ---@return number
 function clients:oldest_moment(read)
-  local oldest, at = read.sent - 1.05 * (self.stale_ms + self.offset_ms), #self.past
+  local oldest, at = read.sent - 1.05 * (self.stale_ms + self.offset_ms) - self.host.paused_ms(read.sent), #self.past
   while at > 1 and self.past[at].time > oldest and self.past[at].clock >= read.earliest - self.stale_ms do at = at - 1 end
   return math.min(math.max(oldest, self.past[at].time + 1e-6), read.sent)
 end

@@ -112,8 +112,7 @@ static uint64_t oldest_moment(const struct slot *s)
     enum { DRIFT_PERCENT = 5 };
     uint64_t offset_ms = sim_cluster_node_config(s->w->cluster, 0)->hlc.max_offset_ms, then = 0;
     uint64_t age_ns = (s->op.stale_ms + offset_ms) * MS * (100 + DRIFT_PERCENT) / 100;
-    if (s->called_ns < s->w->pauses.until)
-        age_ns += s->w->pauses.ns;
+    age_ns += workload_paused_ns(s->w, s->called_ns);
     if (s->op.stale_ms != 0 && s->called_ns > age_ns)
         memcpy(&then, s->w->past.data + (s->called_ns - age_ns) / PAST_STEP_NS * sizeof then,
                sizeof then);

@@ -183,6 +183,14 @@ static int l_clocks(lua_State *L)
     return 3;
 }
 
+static int l_paused_ms(lua_State *L)
+{
+    const struct workload *w = self(L)->lua.load.all->workload;
+    uint64_t sent_ns = (uint64_t)(lua_tonumber(L, 1) * MS);
+    lua_pushnumber(L, w != NULL ? (double)workload_paused_ns(w, sent_ns) / MS : 0);
+    return 1;
+}
+
 static int l_set_times(lua_State *L)
 {
     struct sim_cluster *c = self(L)->lua.load.cluster;
@@ -244,6 +252,7 @@ static void open_clients(struct redis *s)
                                      { "send", l_send },
                                      { "close", l_close },
                                      { "clocks", l_clocks },
+                                     { "paused_ms", l_paused_ms },
                                      { "set_times", l_set_times },
                                      { "set_staleness", l_set_staleness },
                                      { "set_step_rows", l_set_step_rows },

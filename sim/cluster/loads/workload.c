@@ -355,6 +355,11 @@ void workload_note_pause(struct workload *w, uint64_t ns)
     w->pauses.until = now + ns + STALE_MS_MAX * MS + SECOND;
 }
 
+uint64_t workload_paused_ns(const struct workload *w, uint64_t called_ns)
+{
+    return called_ns < w->pauses.until ? w->pauses.ns : 0;
+}
+
 void workload_request_newest(struct workload *w)
 {
     struct slot *s = take_extra_slot(w, 200 * MS);
