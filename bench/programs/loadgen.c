@@ -239,7 +239,7 @@ static int submit_call(struct caller *c, const char *key, struct flotilla_error 
     snprintf(arguments, sizeof arguments, "\x91\xb0%s", key);
     struct flotilla_op op = { .kind = FLOTILLA_OP_CALL,
                               .ns = c->load->ns,
-                              .procedure = "slow",
+                              .procedure = "heavy",
                               .key = FLOTILLA_TEXT(key),
                               .value = FLOTILLA_TEXT(arguments) };
     return flotilla_submit(c->db, &op, op_done, c, e);
@@ -653,7 +653,7 @@ static const char usage[] =
     "ycsb-a, -b and -c are 50, 95 and 100 % gets, else puts; ycsb-e is 95 % scans of 1 to 100 rows, else puts of new keys.\n"
     "Their keys are zipfian. txn checks and writes two keys. Watchers get every change, and --brief counts their events.\n"
     "--snapshot: all scans read one snapshot, of so long before the start; 0: a fresh one.\n"
-    "call runs the procedure `slow` of bench/tenant_app. With --fresh, txn checks nothing. --trace prints only a line for each\n"
+    "call runs the procedure `heavy` of bench/tenant_app. With --fresh, txn checks nothing. --trace prints only a line for each\n"
     "operation, which may fail: the ns of its planned start, its real start and its end, and its code.\n";
 
 /* Sets the share of each kind of operation. Returns false if `op` is unknown. */
