@@ -198,6 +198,26 @@ groups:
         annotations:
           summary: "The repository of the changes, or this standby, is {{ $value | humanizeDuration }} behind."
           help: "`flotilla backup status` shows the cause, if it is known. Check that the continuous backup or the standby's restore is running, and read its log: `journalctl -u flotilla-follow`, or `-u flotilla-standby`."
+      - alert: FlotillaBackupGap
+        expr: flotilla_pd_repository_gap > 0
+        labels: { severity: warning }
+        annotations:
+          summary: "The continuous backup in {{ $labels.repository }} has had a gap in the last day."
+          help: "No point in time in a gap can be restored. `flotilla backup status` shows its times, and exits with 0 once a backup has closed it. Find the cause with `journalctl -u flotilla-follow`."
+      - alert: FlotillaNamespaceUnprotected
+        expr: flotilla_pd_repository_unprotected > 0
+        for: 15m
+        labels: { severity: warning }
+        annotations:
+          summary: "The last backup in {{ $labels.repository }} lacks a namespace."
+          help: "The namespace was being restored during that backup. `flotilla backup status` names it. Continuous backup starts a new backup by itself: see why that has not finished with `journalctl -u flotilla-follow`."
+      - alert: FlotillaStandbyNotPromotable
+        expr: flotilla_pd_standby_not_promotable > 0
+        for: 1m
+        labels: { severity: warning }
+        annotations:
+          summary: "This standby cannot be promoted."
+          help: "`flotilla backup status` on the standby shows the cause. Check that its restore is running, and read its log: `journalctl -u flotilla-standby`."
       - alert: FlotillaTimerFails
         expr: flotilla_procedure_failing_timers{procedure!=".index_stopped"} > 0
         for: 1m

@@ -308,12 +308,29 @@ end
 ---@param add kv.AddAlert
 ---@param last table  the result of backup.status
 local function check_changes(add, last)
-  if (last.changes_alert_after_ms or 0) == 0 or last.changes_delay_ms <= last.changes_alert_after_ms then return end
-  local text = last.is_standby and 'This standby of %s is %s behind%s.' or 'The changes in %s are %s behind%s.'
-  local reason = last.changes_problem and ': ' .. last.changes_problem or ''
-  add('warning', text:format(last.changes_repository, duration(last.changes_delay_ms), reason),
-    last.is_standby and 'Read the logs of `flotilla restore --follow`, and of the follower of the first cluster.'
-      or 'The follower fails or does not run. Read its log, for example with journalctl -u flotilla-follow.', 'backup status')
+  local log = last.is_standby and 'Read the logs of `flotilla restore --follow`, and of the follower of the first cluster.'
+    or 'The follower fails or does not run. Read its log, for example with journalctl -u flotilla-follow.'
+  local released = { -- a PD leader of release 0.6 knows only one
+    repository = last.changes_repository, delay_ms = last.changes_delay_ms, alert_after_ms = last.changes_alert_after_ms,
+    problem = last.changes_problem,
+  }
+  for _, r in ipairs(last.repositories or { released }) do
+    if (r.alert_after_ms or 0) > 0 and r.delay_ms > r.alert_after_ms then
+      local text = last.is_standby and 'This standby of %s is %s behind%s.' or 'The changes in %s are %s behind%s.'
+      add('warning', text:format(r.repository, duration(r.delay_ms), r.problem and ': ' .. r.problem or ''), log, 'backup status')
+    end
+    if r.gap_from then
+      add('warning', ('%s has a gap from %s to %s.'):format(r.repository, r.gap_from, r.gap_to or 'now'),
+        'No point in time in a gap can be restored. The log of `flotilla backup follow` has the cause.', 'backup status')
+    end
+    if r.unprotected then
+      add('warning', ('The last backup in %s lacks a namespace: %s.'):format(r.repository, r.unprotected),
+        '`flotilla backup follow` makes a new backup. If this alert stays, read its log.', 'backup status')
+    end
+  end
+  if last.not_promotable then
+    add('warning', ('This standby cannot be promoted: %s.'):format(last.not_promotable), log, 'backup status')
+  end
 end
 
 --- Adds what a user's alerts have found, and the failures of those and of jobs.

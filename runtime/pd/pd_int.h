@@ -159,6 +159,7 @@ struct pd {
     struct pd_pause pause;
     struct pd_last_backup backup;
     struct pd_archive archive;
+    struct pd_repositories repositories;
     struct pd_batched {
         struct id_range ids;
         bool unsaved;

@@ -36,7 +36,8 @@ local NOTES = {
   flotilla_log_user_bytes_total = 'Divide `flotilla_log_bytes_total` by this to get the write amplification of the log.',
   flotilla_engine_history_bytes = 'This share of `flotilla_engine_bytes` includes [history](snapshots.md#limits-and-costs) that '
     .. 'has expired but is not removed yet.',
-  flotilla_pd_changes_delay_seconds = 'This is the lag of [continuous backup or a standby cluster](moments.md).',
+  flotilla_pd_changes_delay_seconds = 'This is the lag of [continuous backup or a standby cluster](moments.md). Of several '
+    .. 'repositories, it is that of the one furthest behind.',
   raft_commit_duration_ms = 'The quantiles are 0.5, 0.9 and 0.99, in milliseconds.',
 }
 

@@ -12,6 +12,13 @@ local progress = {
   { name = 'owner', type = 'string', doc = 'a new name for the record' },
   { name = 'replaces', type = 'string', doc = 'with owner: nothing is done unless that is its present name' },
   { name = 'state', type = 'string', doc = 'for the next owner' },
+  { name = 'id', type = 'string', doc = 'of the repository, which then has a record of its own, with the next five fields' },
+  { name = 'keep_after', type = 'u64', doc = 'the stores keep the changes above this timestamp' },
+  { name = 'stamp', type = 'u64', doc = 'the repository can be restored up to this timestamp' },
+  { name = 'gap_from_ms', type = 'integer', min = 0, max = MS_MAX, doc = 'the beginning of its last gap' },
+  { name = 'gap_to_ms', type = 'integer', min = 0, max = MS_MAX, doc = 'the end of that gap; 0: it is open' },
+  { name = 'unprotected', type = 'string', doc = 'the namespaces that its last backup lacks' },
+  { name = 'not_promotable', type = 'string', doc = 'why this standby cannot be promoted' },
 }
 
 ---@type kv.Verb[]
@@ -23,8 +30,21 @@ return {
       detail = [[
 `flotilla backup run` reports each backup that it has verified. All files that it needs were read since the time `checked`.
 Exits with 1 if there is none, if it is too old, or if it has a `problem`.
-`changes_time` is how far `flotilla backup follow` has got, or on a standby `flotilla restore --follow`. The command also exits
-with 1 if that is too far behind.
+`repositories` shows how far `flotilla backup follow` has got in each repository, or on a standby `flotilla restore --follow`.
+The fields `changes_...` repeat the one that is furthest behind. The command also exits with 1 if a repository is too far behind,
+has an open gap (`gap_from` without `gap_to`) or lacks a namespace (`unprotected`), and if a standby is `not_promotable`.
+A closed gap is shown for a day.
+]],
+    },
+  },
+  {
+    name = 'backup.retire', doc = 'Forgets a repository of continuous backup.',
+    args = { { name = 'repository', type = 'string', required = true, doc = 'its name or id, as backup.status shows it' } },
+    command = {
+      summary = 'stop keeping changes for a repository, and end its alerts', arguments = 'REPOSITORY',
+      detail = [[
+Stop its `flotilla backup follow` first, or that registers it again. The files in the repository stay, and can be restored.
+If you continue it later, it begins with a gap.
 ]],
     },
   },
@@ -50,6 +70,14 @@ with 1 if that is too far behind.
     name = 'backup.record_changes', request = 'backup.progress', command = false,
     doc = 'Replaces what the cluster knows of how far its changes have got.',
     args = progress,
+  },
+  {
+    name = 'backup.record_receipt', request = 'backup.receipt', command = false,
+    doc = 'Notes the timestamp of a new backup, so that a rollback behind it is noticed.',
+    args = {
+      { name = 'id', type = 'string', required = true, doc = 'of the repository' },
+      { name = 'stamp', type = 'u64', required = true, doc = 'of the backup' },
+    },
   },
   {
     name = 'backup.record_standby', request = 'standby.progress', command = false,

@@ -166,6 +166,8 @@ static const struct {
     { "backup.status", "awrpoyub" },
     { "backup.record", "ab" },
     { "backup.progress", "ab" },
+    { "backup.receipt", "ab" },
+    { "backup.retire", "ab" },
     { "standby.progress", "a" },
     { "backup.standby", "a" },
     { "store.procedures", "aoy" },

@@ -9,6 +9,7 @@
 #include "pd/archive.h"
 #include "pd/last_backup.h"
 #include "pd/paused.h"
+#include "pd/version.h"
 
 static void set_time(struct value *map, const char *name, uint64_t ms)
 {
@@ -46,6 +47,7 @@ static err_t describe_cluster(struct node *n, struct value *ret, struct err *e)
     value_set_text(ret, "owner", archive->owner);
     value_set_text(ret, "state", archive->state);
     value_set_number(ret, "reported_ms", (double)archive->reported_ms);
+    value_set_bool(ret, "can_register", pd_version(n->pd) >= PD_VERSION_REPOSITORIES);
     storage_namespaces(n->store, add_settings,
                        &(struct settings){ n->pd, value_set_list(ret, "namespaces") });
     err_t rc = pd_last_backup_marks(n->pd, &marks, e);
@@ -62,19 +64,65 @@ static err_t describe_cluster(struct node *n, struct value *ret, struct err *e)
     return rc;
 }
 
-static void describe_changes(struct node *n, struct value *ret)
+static void set_unless_empty(struct value *map, const char *name, const char *text)
 {
-    const struct pd_archive *a = pd_archive_get(n->pd);
+    if (text[0] != '\0')
+        value_set_text(map, name, text);
+}
+
+static void describe_repository(const struct pd *pd, const struct pd_archive *a, bool with_cluster,
+                                struct value *ret)
+{
+    value_set_text(ret, "repository", a->repository);
+    value_set_text(ret, "id", a->id);
+    set_time(ret, "time", a->time_ms);
+    value_set_number(ret, "delay_ms", (double)pd_archive_delay_ms(pd, a));
+    value_set_number(ret, "alert_after_ms", (double)a->alert_after_ms);
+    if (pd_archive_has_recent_gap(pd, a))
+        set_time(ret, "gap_from", a->gap_from_ms);
+    if (pd_archive_has_recent_gap(pd, a) && a->gap_to_ms != 0)
+        set_time(ret, "gap_to", a->gap_to_ms);
+    set_unless_empty(ret, "unprotected", a->unprotected);
+    set_unless_empty(ret, "problem", a->problem);
+    if (!with_cluster)
+        return;
+    value_set_number(ret, "time_ms", (double)a->time_ms);
+    value_set_number(ret, "reported_ms", (double)a->reported_ms);
+    value_set_number(ret, "gap_from_ms", (double)a->gap_from_ms);
+    value_set_number(ret, "gap_to_ms", (double)a->gap_to_ms);
+    value_set_u64(ret, "keep_after", a->keep_after);
+    value_set_u64(ret, "stamp", a->stamp);
+    value_set_u64(ret, "backup_stamp", a->backup_stamp);
+}
+
+static void describe_changes(struct node *n, bool with_cluster, struct value *ret)
+{
+    const struct pd_archive *a = pd_archive_slowest(n->pd);
     if (is_standby(n))
         value_set_bool(ret, "is_standby", true);
-    if (a->time_ms == 0)
-        return;
-    set_time(ret, "changes_time", a->time_ms);
-    value_set_number(ret, "changes_delay_ms", (double)pd_archive_delay_ms(n->pd));
-    value_set_number(ret, "changes_alert_after_ms", (double)a->alert_after_ms);
-    value_set_text(ret, "changes_repository", a->repository);
-    if (a->problem[0] != '\0')
-        value_set_text(ret, "changes_problem", a->problem);
+    if (a->time_ms != 0) {
+        set_time(ret, "changes_time", a->time_ms);
+        value_set_number(ret, "changes_delay_ms", (double)pd_archive_delay_ms(n->pd, a));
+        value_set_number(ret, "changes_alert_after_ms", (double)a->alert_after_ms);
+        value_set_text(ret, "changes_repository", a->repository);
+        set_unless_empty(ret, "changes_problem", a->problem);
+    }
+    struct value *list =
+        a->time_ms != 0 || with_cluster ? value_set_list(ret, "repositories") : NULL;
+    for (size_t i = 0; list != NULL && (a = pd_archive_at(n->pd, i)) != NULL; i++)
+        describe_repository(n->pd, a, with_cluster, value_add_map(list));
+    set_unless_empty(ret, "not_promotable", pd_archive_get(n->pd)->not_promotable);
+}
+
+/* A gap that is closed does not count, because nothing can be done about it. */
+static bool are_changes_safe(const struct pd *pd)
+{
+    const struct pd_archive *a;
+    for (size_t i = 0; (a = pd_archive_at(pd, i)) != NULL; i++)
+        if (pd_archive_is_overdue(pd, a) || (a->gap_from_ms != 0 && a->gap_to_ms == 0) ||
+            a->unprotected[0] != '\0' || a->not_promotable[0] != '\0')
+            return false;
+    return true;
 }
 
 NODE_CLUSTER_COMMAND(backup_status)
@@ -82,14 +130,12 @@ NODE_CLUSTER_COMMAND(backup_status)
     const struct pd_last_backup *b = pd_last_backup_get(n->pd);
     const char *problem = pd_last_backup_problem(n->pd);
     uint64_t age_ms = pd_last_backup_age_ms(n->pd);
-    uint64_t delay_max_ms = pd_archive_get(n->pd)->alert_after_ms;
+    bool with_cluster = value_get_bool(arguments, "with_cluster", false);
     bool is_good = b->time_ms != 0 && problem[0] == '\0' &&
                    (b->alert_after_ms == 0 || age_ms <= b->alert_after_ms);
     (void)durable;
     value_put_map(ret);
-    value_set_bool(ret, "ok",
-                   (is_good || is_standby(n)) &&
-                       (delay_max_ms == 0 || pd_archive_delay_ms(n->pd) <= delay_max_ms));
+    value_set_bool(ret, "ok", (is_good || is_standby(n)) && are_changes_safe(n->pd));
     if (b->time_ms != 0) {
         set_time(ret, "time", b->time_ms);
         value_set_number(ret, "age_ms", (double)age_ms);
@@ -99,10 +145,9 @@ NODE_CLUSTER_COMMAND(backup_status)
     }
     if (b->checked_ms != 0)
         set_time(ret, "checked", b->checked_ms);
-    if (problem[0] != '\0')
-        value_set_text(ret, "problem", problem);
-    describe_changes(n, ret);
-    return value_get_bool(arguments, "with_cluster", false) ? describe_cluster(n, ret, e) : ERR_OK;
+    set_unless_empty(ret, "problem", problem);
+    describe_changes(n, with_cluster, ret);
+    return with_cluster ? describe_cluster(n, ret, e) : ERR_OK;
 }
 
 static void take_text(const struct value *arguments, const char *name, char *to, size_t cap)
@@ -126,6 +171,18 @@ NODE_CLUSTER_COMMAND(backup_record)
     return rc == ERR_OK ? node_cluster_backup_status(n, arguments, ret, durable, e) : rc;
 }
 
+static void take_repository(const struct value *arguments, struct pd_archive *a)
+{
+    take_text(arguments, "id", a->id, sizeof a->id);
+    if (a->id[0] == '\0')
+        return;
+    take_text(arguments, "unprotected", a->unprotected, sizeof a->unprotected);
+    a->keep_after = value_get_u64(arguments, "keep_after", 0);
+    a->stamp = value_get_u64(arguments, "stamp", 0);
+    a->gap_from_ms = value_get_u64(arguments, "gap_from_ms", 0);
+    a->gap_to_ms = value_get_u64(arguments, "gap_to_ms", 0);
+}
+
 /* Only the owner replaces the record, or whoever names that owner: so of two processes one goes on. */
 static err_t record_progress(struct node *n, const struct value *arguments, bool of_standby,
                              struct value *ret, struct err *e)
@@ -137,6 +194,10 @@ static err_t record_progress(struct node *n, const struct value *arguments, bool
     take_text(arguments, "repository", a.repository, sizeof a.repository);
     take_text(arguments, "problem", a.problem, sizeof a.problem);
     take_text(arguments, "state", a.state, sizeof a.state);
+    if (of_standby)
+        take_text(arguments, "not_promotable", a.not_promotable, sizeof a.not_promotable);
+    else
+        take_repository(arguments, &a);
     if (of_standby != is_standby(n))
         return err_set(e, ERR_FAILED_PRECONDITION, "this cluster is %s standby",
                        is_standby(n) ? "a" : "no");
@@ -152,6 +213,28 @@ NODE_CLUSTER_COMMAND(backup_progress)
 {
     *durable = true;
     return record_progress(n, arguments, /* of_standby */ false, ret, e);
+}
+
+NODE_CLUSTER_COMMAND(backup_receipt)
+{
+    struct pd_archive a;
+    take_text(arguments, "id", a.id, sizeof a.id);
+    value_put_map(ret);
+    *durable = true;
+    return pd_archive_note_backup(n->pd, a.id, value_get_u64(arguments, "stamp", 0), e);
+}
+
+NODE_CLUSTER_COMMAND(backup_retire)
+{
+    struct pd_archive a;
+    if (is_standby(n))
+        return err_set(e, ERR_FAILED_PRECONDITION,
+                       "this cluster is a standby, and writes to no repository: check --endpoint");
+    take_text(arguments, "repository", a.repository, sizeof a.repository);
+    value_put_map(ret);
+    value_set_text(ret, "retired", a.repository);
+    *durable = true;
+    return pd_archive_retire(n->pd, a.repository, e);
 }
 
 /* It needs more rights, because the record of a standby decides which rows that has. */

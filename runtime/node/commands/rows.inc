@@ -116,6 +116,8 @@ COMMAND("app.export",         ON_PD,            answer,   node_cluster_app_expor
 COMMAND("backup.status",      ON_PD,            answer,   node_cluster_backup_status,   USER,      NEVER,       AGAIN)
 COMMAND("backup.record",      ON_PD,            answer,   node_cluster_backup_record,   BACKUP,    ALWAYS,      AGAIN)
 COMMAND("backup.progress",    ON_PD,            answer,   node_cluster_backup_progress, BACKUP,    NEVER,       AGAIN)
+COMMAND("backup.receipt",     ON_PD,            answer,   node_cluster_backup_receipt,  BACKUP,    NEVER,       AGAIN)
+COMMAND("backup.retire",      ON_PD,            answer,   node_cluster_backup_retire,   BACKUP,    ALWAYS,      AGAIN)
 COMMAND("standby.progress",   ON_PD,            answer,   node_cluster_standby_progress, ADMIN,    NEVER,       AGAIN)
 COMMAND("backup.standby",     ON_PD,            answer,   node_cluster_backup_standby,  ADMIN,     ALWAYS,      AGAIN)
 

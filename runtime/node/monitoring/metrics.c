@@ -290,6 +290,29 @@ static void add_storage(const struct node *n, const struct metrics_sink *s)
           storage_salvages(n->store, &cause));
 }
 
+static void add_repositories(const struct pd *pd, const struct metrics_sink *s)
+{
+    static const struct metric metrics[] = {
+        { "flotilla_pd_repository_delay_seconds", "age of the last restorable point in time",
+          METRIC_GAUGE },
+        { "flotilla_pd_repository_gap", "1 while a gap is open, and for a day after it",
+          METRIC_GAUGE },
+        { "flotilla_pd_repository_unprotected", "1 while its last backup lacks a namespace",
+          METRIC_GAUGE },
+    };
+    const struct pd_archive *a;
+    for (size_t m = 0; m < sizeof metrics / sizeof *metrics; m++)
+        for (size_t i = 0; (a = pd_archive_at(pd, i)) != NULL; i++) {
+            const double values[] = { (double)pd_archive_delay_ms(pd, a) / 1000,
+                                      pd_archive_has_recent_gap(pd, a), a->unprotected[0] != '\0' };
+            struct buf labels = { 0 };
+            metrics_add_label(&labels, "repository", BYTES(a->repository));
+            metrics_add_label(&labels, "id", BYTES(a->id));
+            s->sample(s->user, &metrics[m], (const char *)labels.data, values[m]);
+            buf_free(&labels);
+        }
+}
+
 static void add_pd(const struct node *n, const struct metrics_sink *s)
 {
     struct pd_tso_stats t;
@@ -340,9 +363,12 @@ static void add_pd(const struct node *n, const struct metrics_sink *s)
           (double)pd_last_backup_get(n->pd)->alert_after_ms / 1000);
     gauge(s, "flotilla_pd_changes_delay_seconds",
           "age of the last moment in the repository, or of a standby's own; 0: nobody follows",
-          (double)pd_archive_delay_ms(n->pd) / 1000);
+          (double)pd_archive_delay_ms(n->pd, pd_archive_slowest(n->pd)) / 1000);
     gauge(s, "flotilla_pd_changes_alert_after_seconds", "delay at which that is too old; 0: never",
-          (double)pd_archive_get(n->pd)->alert_after_ms / 1000);
+          (double)pd_archive_slowest(n->pd)->alert_after_ms / 1000);
+    gauge(s, "flotilla_pd_standby_not_promotable", "1 while this standby cannot be promoted",
+          pd_archive_get(n->pd)->not_promotable[0] != '\0');
+    add_repositories(n->pd, s);
     uint64_t pause_ms = pd_pause_left_ms(n->pd);
     gauge(s, "flotilla_pd_pause_seconds", "time left of a pause of the policies",
           (double)pause_ms / 1000);

@@ -21,6 +21,7 @@
     X(PD_RECORD_PAUSE, pd_pause_record)                                                            \
     X(PD_RECORD_LAST_BACKUP, pd_last_backup_record)                                                \
     X(PD_RECORD_ARCHIVE, pd_archive_record)                                                        \
+    X(PD_RECORD_REPOSITORIES, pd_repositories_record)                                              \
     X(PD_RECORD_DECISIONS, pd_decision_record)                                                     \
     X(PD_RECORD_TOKENS, pd_tokens_record)                                                          \
     X(PD_RECORD_PAUSED, pd_paused_record)                                                          \

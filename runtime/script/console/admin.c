@@ -131,6 +131,7 @@ static bool replaces_policy(struct bytes verb)
                                          "backup.record_last_good",
                                          "backup.read_last_good",
                                          "backup.record_changes",
+                                         "backup.record_receipt",
                                          "backup.record_standby",
                                          "backup.set_standby" };
     for (size_t i = 0; i < sizeof verbs / sizeof *verbs; i++)

@@ -33,7 +33,8 @@ function showAlerts(alerts) {
 
 function describeChanges(backup) {
   if (!backup?.changes_time) return backup?.is_standby ? 'standby' : 'not followed'
-  return `${backup.is_standby ? 'standby, ' : ''}${age(backup.changes_delay_ms)} behind`
+  const gap = backup.repositories?.some((r) => r.gap_from) ? ', with a gap' : ''
+  return `${backup.is_standby ? 'standby, ' : ''}${age(backup.changes_delay_ms)} behind${gap}`
 }
 
 function showTotals(cluster) {
