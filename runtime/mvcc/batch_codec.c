@@ -5,6 +5,7 @@
 
 enum {
     FORMAT = 1,
+    FORMAT_TRIMS_EARLY = 2,
     HEAD_SIZE = 1 + 8 + 8 + 4, /* format, start_ts, commit_ts, number of mutations */
     MUTATION_MIN = 1 + 4,      /* size of the smallest mutation, which removes the empty key */
 };
@@ -37,7 +38,7 @@ err_t mvcc_batch_encode(const struct mvcc_batch *batch, struct buf *out, struct 
     uint8_t *at = buf_reserve(out, HEAD_SIZE);
     err_t rc = at == NULL ? ERR_NOMEM : ERR_OK;
     if (rc == ERR_OK) {
-        put_u8(&at, FORMAT);
+        put_u8(&at, batch->trims_early ? FORMAT_TRIMS_EARLY : FORMAT);
         put_u64(&at, batch->start_ts);
         put_u64(&at, batch->commit_ts);
         put_u32(&at, (uint32_t)batch->count);
@@ -73,10 +74,12 @@ static bool take_head(struct bytes *in, struct mvcc_batch *ret)
 {
     uint8_t format;
     uint32_t count;
-    if (!take_u8(in, &format) || format != FORMAT || !take_u64(in, &ret->start_ts) ||
-        !take_u64(in, &ret->commit_ts) || !take_u32(in, &count) || count > in->len / MUTATION_MIN)
+    if (!take_u8(in, &format) || (format != FORMAT && format != FORMAT_TRIMS_EARLY) ||
+        !take_u64(in, &ret->start_ts) || !take_u64(in, &ret->commit_ts) || !take_u32(in, &count) ||
+        count > in->len / MUTATION_MIN)
         return false;
     ret->count = count;
+    ret->trims_early = format == FORMAT_TRIMS_EARLY;
     return true;
 }
 

@@ -26,6 +26,7 @@ struct mvcc_batch {
     uint64_t start_ts;
     /* The batch commits at this timestamp, or at last commit + 1 if that is higher. */
     uint64_t commit_ts;
+    bool trims_early; /* the store may delete old versions after minutes, not hours */
 };
 
 struct mvcc_range {
@@ -52,7 +53,7 @@ struct mvcc {
 
 /* Appends the batch to `out` as bytes for a log entry. All numbers are little-endian:
  *
- *   u8 format = 1 | u64 start_ts | u64 commit_ts | u32 count | count mutations
+ *   u8 format = 1, or 2 with trims_early | u64 start_ts | u64 commit_ts | u32 count | count mutations
  *   mutation: u8 remove | u32 key len | key | if it is a put: u32 value len | value */
 MUST_USE err_t mvcc_batch_encode(const struct mvcc_batch *batch, struct buf *out, struct err *e);
 /* Returns ERR_CORRUPTION if mvcc_batch_decode() would. Allocates no memory. */

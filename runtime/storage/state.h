@@ -133,7 +133,7 @@ const struct txn_change *storage_apply_changes(const struct storage_apply *apply
  * (STORAGE_LOCAL_TSO) until it applies its first COMMAND_TSO. Any thread. */
 uint64_t storage_tso_window(const struct storage *store);
 
-/* The system namespace as this store has applied it, with four hours of history. Any thread may read it. Its function
+/* The system namespace as this store has applied it, with its recent history. Any thread may read it. Its function
  * `apply` always fails, because only COMMAND_SYSTEM in the log of the system region changes it. The timestamp of a
  * commit is never below the stamp of its log entry. Empty on a store without the system region. Valid until the store
  * is closed. */

@@ -288,18 +288,20 @@ static void lock_rows(void *user, bool enter)
         env_lock_leave(dropping->system->lock);
 }
 
-/* Deletes history that is older than SYSTEM_KEPT. `commit_ts`: timestamp of the commit that is being applied;
- * `last_commit_ts`: that of the commit before. A trim visits every key, so only the first commit of each quarter of an
- * hour causes one. All replicas trim at the same log entry. */
+/* Deletes old history. `before`: the state before the commit at `commit_ts`. A trim visits every key, so only the first
+ * commit of each sixteenth of the kept time causes one, and an early trim needs many old versions. All replicas trim at
+ * the same log entry. */
 static err_t trim_history(struct system *system, struct engine_batch *batch,
-                          uint64_t last_commit_ts, uint64_t commit_ts)
+                          const struct mvcc_mem_stats *before, uint64_t commit_ts, bool trims_early)
 {
-    const uint64_t quarter_hour = SYSTEM_KEPT / 16;
+    bool is_worth_it = before->versions - before->keys >= before->keys / 8;
+    uint64_t kept = trims_early && is_worth_it ? SYSTEM_KEPT_LEAST : SYSTEM_KEPT,
+             period = kept / 16;
     struct dropping dropping = { .system = system, .batch = batch };
-    if (last_commit_ts / quarter_hour == commit_ts / quarter_hour || commit_ts <= SYSTEM_KEPT)
+    if (before->last_commit_ts / period == commit_ts / period || commit_ts <= kept)
         return ERR_OK;
-    /* the new floor is the commit that was the newest one SYSTEM_KEPT ago, so its state stays readable */
-    uint64_t floor = mvcc_mem_find_commit(system->mem, commit_ts - SYSTEM_KEPT);
+    /* the new floor is the commit that was the newest one `kept` ago, so its state stays readable */
+    uint64_t floor = mvcc_mem_find_commit(system->mem, commit_ts - kept);
     mvcc_mem_trim_each(system->mem, floor, drop_row, lock_rows, &dropping);
     return dropping.rc;
 }
@@ -354,7 +356,7 @@ err_t system_apply(struct system *system, struct engine_batch *batch, const stru
     for (size_t i = 0; i < changes.count && rc == ERR_OK; i++)
         rc = put_row(system, batch, &changes.mutations[i], commit_ts);
     if (rc == ERR_OK)
-        rc = trim_history(system, batch, before.last_commit_ts, commit_ts);
+        rc = trim_history(system, batch, &before, commit_ts, changes.trims_early);
     if (rc != ERR_OK)
         return err_set(e, rc, "no memory to apply a change of the system namespace");
     put_bounds(system, batch);

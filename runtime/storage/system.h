@@ -7,8 +7,8 @@
  *
  * 1. The result and the commit timestamp of a command depend only on the log and the rows, so they are equal on all
  *    replicas. The timestamp is above that of the commit before, and not below the stamp of the log entry.
- * 2. Memory and engine have the same versions of each row. An old version can be read for at least SYSTEM_KEPT after a
- *    commit has replaced it.
+ * 2. Memory and engine have the same versions of each row. An old version can be read for at least SYSTEM_KEPT_LEAST
+ *    after a commit has replaced it.
  * 3. A scan holds the lock while it copies a page of rows, but not while it calls the reader's function.
  *
  * Only the apply thread changes the namespace. That is the thread inside the store's critical section `applying`
@@ -19,8 +19,10 @@
 #include "storage/command.h"
 #include "storage/engine.h"
 
-/* Old versions are kept for at least four hours. The unit is that of timestamps: milliseconds << 16. */
-#define SYSTEM_KEPT ((uint64_t)4 * 3600 * 1000 << 16)
+/* Old versions are kept for four hours, or for five minutes if batches have `trims_early`. The unit is that of
+ * timestamps: milliseconds << 16. */
+#define SYSTEM_KEPT       ((uint64_t)4 * 3600 * 1000 << 16)
+#define SYSTEM_KEPT_LEAST ((uint64_t)5 * 60 * 1000 << 16)
 
 struct system;
 

@@ -25,6 +25,7 @@ struct entry {
     uint64_t hlc;
     struct outcome outcomes[CHANGES_MAX];
     unsigned count;
+    bool trims_early;
 };
 
 static void entry_begin(struct entry *entry, uint64_t hlc)
@@ -39,6 +40,7 @@ static void entry_add_change(struct entry *entry, const struct mvcc_mutation *mu
                              size_t count, uint64_t start_ts)
 {
     struct mvcc_batch batch = { .mutations = mutations, .count = count, .start_ts = start_ts };
+    batch.trims_early = entry->trims_early;
     struct buf body = { 0 };
     struct command command;
     struct err e = { 0 };
@@ -467,6 +469,28 @@ TEST(history_keeps_the_commit_that_was_the_newest_four_hours_ago)
     CHECK_EQ(rows, 1 + 3);
     for (raft_index i = 1; i <= 6; i++)
         buf_free(&entries[i].data);
+    fixture_free(&fixture);
+}
+
+/* Continuous backup rewrites one row every few seconds. */
+TEST(early_trims_keep_five_minutes_of_a_busy_row)
+{
+    enum { COMMITS = 30 };
+    struct fixture fixture = fixture_ready(9);
+    struct err e = { 0 };
+    struct entry entries[1 + COMMITS];
+    for (raft_index i = 1; i <= COMMITS; i++) {
+        entry_begin(&entries[i], 100 * HOUR + i * HOUR / 60);
+        entries[i].trims_early = true;
+        entry_put(&entries[i], "k", "v", last_commit(fixture.store));
+        CHECK_OK(log_and_apply(&fixture, entries, i, 1, STORE_RESULTS, &e), e);
+    }
+    for (raft_index i = 1; i <= COMMITS; i++) {
+        struct buf rows = rows_at(&fixture, entries[i].hlc);
+        CHECK_BYTES(buf_bytes(&rows), i + 5 < COMMITS ? BYTES("trimmed") : BYTES("6b=v "));
+        buf_free(&rows);
+        buf_free(&entries[i].data);
+    }
     fixture_free(&fixture);
 }
 

@@ -92,6 +92,7 @@ static void make_batch(struct storm *s, struct storm_system_write *w)
     uint64_t last_ts = rows->last_commit_ts(rows->self);
     struct mvcc_batch batch = { .mutations = mutations, .start_ts = last_ts };
     batch.commit_ts = region_hlc(w->machine->regions);
+    batch.trims_early = last_ts % 2 == 1;
     /* Sometimes commits up to an hour after the last batch, so that old versions of rows expire and are deleted. The
      * milliseconds of a stamp begin at bit 16. */
     if (storm_chance(s, 30 * PERCENT))

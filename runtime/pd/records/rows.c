@@ -110,7 +110,7 @@ err_t pd_rows_get(const struct mvcc *store, const char *kind, uint64_t id, struc
 {
     uint8_t key[PD_ROW_KEY_MAX];
     return store->get_at(store->self, bytes_from(key, make_key(kind, id, key)),
-                         store->last_commit_ts(store->self), ret, e);
+                         /* the newest state */ UINT64_MAX, ret, e);
 }
 
 err_t pd_rows_each(const struct mvcc *store, const char *kind,

@@ -337,6 +337,7 @@ static err_t make_batch(struct pd *pd, struct err *e)
         batch.mutations = rows.items;
         batch.count = rows.count;
         batch.commit_ts = batch.start_ts + 1;
+        batch.trims_early = pd->version.saved >= PD_VERSION_EARLY_TRIM;
         buf_clear(&pd->save.bytes);
         rc = mvcc_batch_encode(&batch, &pd->save.bytes, e);
     }

@@ -67,6 +67,7 @@ enum {
     PD_VERSION_DOWNLOADS = 6,    /* replies of Redis that are larger than a frame */
     PD_VERSION_ARCHIVE = 6,      /* the stamps of steps make each stamp a moment; standbys */
     PD_VERSION_REPOSITORIES = 7, /* a record for each repository of continuous backup */
+    PD_VERSION_EARLY_TRIM = 7,   /* batches of region 1 that keep less history */
     PD_VERSION_LATE_IDS = 7,     /* more than 10,000 namespaces, with the dropped ones */
     PD_VERSION_TENANTS = 7, /* stores report batches over namespaces, and gateways their load */
 };
