@@ -19,11 +19,16 @@ int fputs(const char *text, void *file), fclose(void *file);
 struct sockaddr_in { uint16_t family; uint8_t port[2], address[4], zero[8]; };
 int socket(int family, int type, int protocol), close(int fd);
 int bind(int fd, const struct sockaddr_in *address, unsigned size), getsockname(int fd, struct sockaddr_in *ret, unsigned *size);
+int fork(void), getppid(void), pipe2(int ends[2], int flags);
+void _exit(int code);
+long read(int fd, void *to, size_t size), write(int fd, const void *from, size_t size);
+struct pollfd { int fd; short events, revents; };
+int poll(struct pollfd *fds, unsigned long count, int ms);
 ]]
 
 local C = ffi.C
 local CLOCK_MONOTONIC, WNOHANG, FTW_PHYS, FTW_DEPTH, AF_INET, SOCK_STREAM, PATH_MAX = 1, 1, 1, 8, 2, 1, 4096
-local PR_SET_THP_DISABLE = 41
+local PR_SET_PDEATHSIG, PR_SET_THP_DISABLE, O_CLOEXEC, POLLIN, EINTR, PIPE_BYTES = 1, 41, 0x80000, 1, 4, 65536
 local EXIT_SIGNALS = 128 -- as in shells
 
 local posix = {
@@ -90,6 +95,71 @@ function posix.reap(pid)
   if ended <= 0 then return nil end
   local signal = bit.band(status[0], 0x7f)
   return ended, signal == 0 and bit.rshift(status[0], 8) or EXIT_SIGNALS + signal
+end
+
+---@class posix.Job
+---@field pid integer
+---@field fd integer?     the pipe for its result: the length, a space, the text. nil: the job has ended
+---@field parts string[]  of that, so far
+
+---@param fd integer
+---@param text string
+local function write_all(fd, text)
+  local at, bytes = 0, ffi.cast('const char *', text)
+  while at < #text do
+    local count = tonumber(C.write(fd, bytes + at, #text - at))
+    if count < 0 and ffi.errno() ~= EINTR then return end
+    at = at + math.max(count, 0)
+  end
+end
+
+--- Runs a function in a child process, which ends with this one. It must not use the cluster, and what it changes in Lua is lost.
+--- If no process can be started, the job fails.
+---@param f fun(): string?
+---@return posix.Job
+function posix.start_job(f)
+  local ends, parent = ffi.new 'int[2]', C.getpid()
+  if C.pipe2(ends, O_CLOEXEC) ~= 0 then return { pid = -1, parts = {} } end
+  local pid = C.fork()
+  if pid == 0 then
+    pcall(function()
+      C.prctl(PR_SET_PDEATHSIG, posix.SIGKILL, 0, 0, 0)
+      local text = C.getppid() == parent and (f() or '')
+      write_all(ends[1], #text .. ' ')
+      write_all(ends[1], text)
+    end)
+    C._exit(0)
+  end
+  C.close(ends[1])
+  return { pid = pid, fd = ends[0], parts = {} }
+end
+
+--- Ends a job, unless it has ended.
+---@param job posix.Job
+function posix.kill_job(job)
+  if not job.fd then return end
+  C.close(job.fd)
+  job.fd = nil
+  if job.pid < 0 or C.waitpid(job.pid, nil, WNOHANG) ~= 0 then return end -- posix.reap() may have freed its id
+  C.kill(job.pid, posix.SIGKILL)
+  repeat until C.waitpid(job.pid, nil, 0) >= 0 or ffi.errno() ~= EINTR
+end
+
+--- Returns true and the result if a job has ended.
+---@param job posix.Job
+---@param wait_ms number?  for that
+---@return boolean? has_ended
+---@return string? text  nil: its function has failed, or it was killed
+function posix.poll_job(job, wait_ms)
+  local buffer = ffi.new('char[?]', PIPE_BYTES)
+  while job.fd do
+    if C.poll(ffi.new('struct pollfd', job.fd, POLLIN), 1, wait_ms or 0) <= 0 then return nil end
+    local count = tonumber(C.read(job.fd, buffer, PIPE_BYTES))
+    if count > 0 then table.insert(job.parts, ffi.string(buffer, count)) else posix.kill_job(job) end
+  end
+  local all = table.concat(job.parts)
+  local length, at = all:match '^(%d+) ()'
+  return true, length and #all - at + 1 == tonumber(length) and all:sub(at) or nil
 end
 
 ---@param pid integer  negative: a process group
