@@ -8,7 +8,7 @@ local function load(name)
 end
 local archive, prune, stamps = load 'repository.archive', load 'repository.prune', load 'repository.stamps'
 
-local MS, HOUR = stamps.PER_MS, 3600000
+local MS, HOUR, DAY = stamps.PER_MS, 3600000, 86400000
 
 local function file_of(chain, from_ms, to_ms)
   local file = { chain = chain, folder = chain.id, from = from_ms * MS, to = to_ms * MS, from_ms = from_ms, to_ms = to_ms }
@@ -21,6 +21,42 @@ local function backup_at(ms, mark, problem)
     name = stamps.text(ms), number = 1, stamp = tostring(ms * MS), marks = { mark }, problem = problem, has_manifest = true, files = {},
     time_ms = ms, stored_ms = ms, earliest_ms = ms, latest_ms = ms, clocks = { ms, ms, ms },
   }
+end
+
+--- Returns a repository that counts its listings. repo.add() adds a file, which gets its folder and its whole name.
+local function model_repository()
+  local folders, place = {}, {}
+  local repo = { files = { changes = {} }, place = place, listings = 0, folder_listings = 0 }
+  function repo.add(file)
+    file.folder = stamps.text(file.to - file.to % (HOUR / 2 * MS)) .. '-' .. file.chain.id
+    file.name = ('%s-%s-%d-%d-9'):format(stamps.text(file.from), stamps.text(file.to), file.from_ms, file.to_ms)
+    folders[file.folder] = folders[file.folder] or {}
+    folders[file.folder][file.name] = file.problem and 8 or 9
+    return file
+  end
+  function repo.remove(file) folders[file.folder][file.name] = nil end
+  function repo.fill(chain, from_ms, to_ms, step_ms)
+    local files = {}
+    for ms = from_ms, to_ms - step_ms, step_ms do files[#files + 1] = repo.add(file_of(chain, ms, ms + step_ms)) end
+    return files
+  end
+  local function listing(folder)
+    local entries = {}
+    for name, bytes in pairs(folders[folder]) do entries[#entries + 1] = ('%s/%d/0/'):format(name, bytes) end
+    table.sort(entries)
+    repo.listings = repo.listings + 1
+    return table.concat(entries)
+  end
+  function place.within(_, path) return setmetatable({ path = path }, { __index = place }) end
+  function place.listing(self) return listing(self.path:match '/(.*)') end
+  function place.listings(_, names) return { [names[1]] = listing(names[1]) } end
+  function place.list_folders()
+    local names = {}
+    for name in pairs(folders) do names[#names + 1] = name end
+    repo.folder_listings = repo.folder_listings + 1
+    return names
+  end
+  return repo
 end
 
 describe('the stretches of a repository', function()
@@ -76,6 +112,27 @@ describe('the stretches of a repository', function()
     end
   end)
 
+  it('are the same for the outline as for all files, which is much shorter', function()
+    local function summary(backups, files)
+      local found = {}
+      for _, its in ipairs(archive.stretches(backups, files)) do
+        for ms = its.from_ms + 1, its.to_ms do found[ms] = true end
+        found[its.backups[1].name .. '-' .. its.to_ms] = its.cut_by ~= nil
+      end
+      return found
+    end
+    local file_count, span_count = 0, 0
+    for seed = 1, 150 do
+      math.randomseed(seed)
+      local repo, backups, files = model_repository(), random_repository()
+      for _, file in ipairs(files) do repo.add(file) end
+      local outline = archive.outline(repo, nil, math.random(100))
+      assert.same(summary(backups, archive.list(repo)), summary(backups, outline), 'seed ' .. seed)
+      file_count, span_count = file_count + #files, span_count + #outline
+    end
+    assert.is_true(span_count < file_count / 2)
+  end)
+
   it('do not mix two histories with the same stamps', function()
     local old, new = archive.new_chain('aa', 0, MS), archive.new_chain('aa', 0, 10 * MS)
     local before, after = backup_at(30, 'aa'), backup_at(12, 'aa')
@@ -107,22 +164,16 @@ end)
 describe('the reach of a chain', function()
   --- Returns a repository in which two followers have written five hours of the chain. Some files are missing.
   local function repository_with(chain)
-    local folders, names = {}, {}
+    local repo = model_repository()
     for _ = 1, 2 do
       local at = 0
       while at < 5 * HOUR do
         local file = file_of(chain, at, at + math.random(20) * 60000)
-        local folder = stamps.text(file.to - file.to % (HOUR / 2 * MS)) .. '-' .. chain.id
-        if not folders[folder] then names[#names + 1], folders[folder] = folder, {} end
-        if math.random(8) > 1 then table.insert(folders[folder], ('%s-%d-%d-9/9/0/'):format(file.name, at, file.to_ms)) end
+        if math.random(8) > 1 then repo.add(file) end
         at = file.to_ms
       end
     end
-    for _, entries in pairs(folders) do table.sort(entries) end
-    local function within(_, path)
-      return { list_folders = function() return names end, listing = function() return table.concat(folders[path:match '/(.*)']) end }
-    end
-    return { files = { changes = {} }, place = { within = within } }
+    return repo
   end
 
   it('is the same folder by folder as with all files at once', function()
@@ -139,26 +190,105 @@ describe('the reach of a chain', function()
     assert.is_true(holes > 10 and holes < 90)
   end)
 
-  it('is found, like the last file, without keeping the files of a folder', function()
-    local chain, file_named, entries = archive.new_chain('aa', 0, 0), archive.file_named, {}
-    for ms = 1, 10 do entries[ms] = ('%s-%d-%d-9/9/0/'):format(file_of(chain, ms - 1, ms).name, ms - 1, ms) end
-    local place = {
-      within = function(self) return self end,
-      list_folders = function() return { stamps.text(0) .. '-' .. chain.id } end,
-      listing = function() return table.concat(entries) end,
-    }
-    local repo, kept = { files = { changes = {} }, place = place }, setmetatable({}, { __mode = 'v' })
-    finally(function() archive.file_named = file_named end)
-    rawset(archive, 'file_named', function(...)
-      local file = file_named(...)
-      kept[file.to_ms] = file
-      if file.to_ms < 10 then return file end
-      collectgarbage()
-      assert.is_nil(kept[5])
-      return file
+  it('takes at most 52 listings after the first time, and still shows every missing file in turn', function()
+    local chain = archive.new_chain('aa', 0, 0)
+    for _, lost in ipairs { 2, 400, 700 } do
+      local repo = model_repository()
+      local files, calls = repo.fill(chain, 0, 5 * DAY, HOUR / 6), 0
+      assert.equal(5 * DAY * MS, (archive.reach(repo, chain, 0)))
+      repo.fill(chain, 5 * DAY, 5 * DAY + HOUR / 2, HOUR / 6)
+      assert.equal((5 * DAY + HOUR / 2) * MS, (archive.reach(repo, chain, 0)))
+      repo.remove(files[lost])
+      repeat
+        repo.listings, calls = 0, calls + 1
+        assert.is_true(calls <= 5)
+        local reach = archive.reach(repo, chain, 0)
+        assert.is_true(repo.listings <= 52)
+      until reach == files[lost].from
+    end
+  end)
+end)
+
+describe('an old repository', function()
+  local chain, repo = archive.new_chain('aa', 0, 0), nil
+  before_each(function() repo = model_repository() end)
+
+  it('is outlined from a backup to a day after the time, also if it has many chains', function()
+    for ms = 0, 14 * DAY - 1, 6 * HOUR do repo.fill(archive.new_chain('aa', 0, ms * MS), ms, ms + 6 * HOUR, HOUR / 6) end
+    local outline = archive.outline(repo, 2 * DAY * MS, 2 * DAY + HOUR + 1)
+    assert.is_true(repo.listings > 48 and repo.listings < 75)
+    assert.is_true(#outline <= repo.listings + 2)
+    local has_file = false
+    for _, span in ipairs(outline) do has_file = has_file or span.from_ms == 2 * DAY + HOUR and span.to_ms == span.from_ms + HOUR / 6 end
+    assert.is_true(has_file)
+  end)
+
+  it('shows a time again that a clock had jumped over, however long it stayed ahead', function()
+    repo.fill(chain, 0, HOUR, HOUR / 6)
+    repo.add(file_of(chain, HOUR, 9 * DAY))
+    repo.fill(chain, 9 * DAY, 12 * DAY, HOUR / 6)
+    local still = 12 * DAY * MS
+    repo.add { chain = chain, from = still, to = still + 1, from_ms = 12 * DAY, to_ms = 3 * DAY + HOUR }
+    repo.add { chain = chain, from = still + 1, to = still + 2, from_ms = 3 * DAY + HOUR, to_ms = 3 * DAY + 2 * HOUR }
+    local outline = archive.outline(repo, 0, 3 * DAY + HOUR + 1)
+    assert.same({ still + 2, 3 * DAY + HOUR }, { outline[#outline].to, outline[#outline].from_ms })
+  end)
+
+  it('has its last file found with one listing', function()
+    repo.fill(chain, 0, 14 * DAY, HOUR / 6)
+    assert.equal(14 * DAY, archive.last_file(repo, function() return true end).to_ms)
+    assert.equal(1, repo.listings)
+  end)
+
+  it('is visited in batches', function()
+    local count, most = #repo.fill(chain, 0, 6 * HOUR, 3000), 0
+    archive.in_batches(repo, archive.folders(repo), function(files) count, most = count - #files, math.max(most, #files) end)
+    assert.same({ 0, true }, { count, most < 6000 })
+  end)
+
+  describe('is polled', function()
+    --- Returns where a standby gets to, and the file beyond that.
+    local function poll(done)
+      local path, beyond = archive.path_from(archive.poll(repo, done), done)
+      return path[1] and path[#path].to or done, beyond
+    end
+
+    it('with one listing a time, and no file is late, also in a new folder', function()
+      local start_ms = 14 * DAY - 120000
+      local done = start_ms * MS
+      repo.fill(chain, 0, 14 * DAY - HOUR, HOUR / 2)
+      repo.add(file_of(chain, start_ms - 3000, start_ms))
+      for ms = start_ms + 1000, start_ms + 240000, 1000 do
+        if ms % 3000 == 0 then repo.add(file_of(chain, ms - 3000, ms)) end
+        done = poll(done)
+        assert.equal((ms - ms % 3000) * MS, done)
+      end
+      assert.is_true(repo.listings < 240 + 10 and repo.folder_listings < 10)
     end)
-    assert.equal(10 * MS, (archive.reach(repo, chain, 0)))
-    assert.equal(10, archive.last_file(repo, function() return true end).to_ms)
+
+    it('in all folders soon after the files have stopped, and before it shows a hole', function()
+      local other = archive.new_chain('aa', 0, MS)
+      repo.fill(chain, 0, 9000, 3000)
+      local done = poll((poll(0)))
+      repo.add(file_of(other, 9000, 12000))
+      repo.add(file_of(chain, 12000, 15000))
+      assert.same({ 15000 * MS }, { poll(done) })
+
+      repo = model_repository()
+      repo.fill(chain, 0, 9000, 3000)
+      done = poll(0)
+      repo.add(file_of(other, 9000, 12000))
+      for _ = 1, 8 do done = poll(done) end
+      assert.equal(12000 * MS, done)
+    end)
+
+    it('in batches by a standby that is far behind', function()
+      repo.fill(chain, 0, 6 * HOUR, 3000)
+      local files, has_more = archive.poll(repo, 0)
+      assert.is_true(has_more and #files < 6000)
+      files, has_more = archive.poll(repo, files[#files].to)
+      assert.same({ 6 * HOUR, false }, { files[#files].to_ms, has_more })
+    end)
   end)
 end)
 
@@ -181,7 +311,7 @@ describe('a time between two chains', function()
     modules['repository.native'].describe_process = function() return { now_ms = 9 * HOUR } end
     load('repository.options').at = function() return 6 * HOUR end
     function archive.folders() return { { chain = chain, first = 2 * HOUR * MS } } end
-    function archive.list() return {} end
+    function archive.outline() return {} end
     assert.error_matches(function() moments.find({ backups = backups, files = { changes = {} }, place = {} }, '-3h') end,
       'give %-%-at 1970%-01%-01T05:00:00Z or %-%-at 1970%-01%-01T07')
   end)
@@ -196,7 +326,7 @@ describe('the latest moment, while a new cluster makes its first backup,', funct
     for _, old_ms in ipairs { 19, 21 } do
       local repo = { backups = { backup_at(2, 'aa') }, foundings = { aa = true }, files = { changes = {} }, place = {} }
       function repo.streams_of(_, backup) error('it reads ' .. backup.marks[1]) end
-      function archive.list() return { file_of(old, 1, old_ms), file_of(new, 10, 20) } end
+      function archive.outline() return { file_of(old, 1, old_ms), file_of(new, 10, 20) } end
       assert.error_matches(function() moments.find(repo) end, 'cannot be restored')
       repo.founding = 'aa'
       assert.error_matches(function() moments.find(repo) end, 'it reads aa')
@@ -212,7 +342,7 @@ describe('a history that was ahead of its time, and was rolled back,', function(
     modules['repository.native'].describe_process = function() return { now_ms = HOUR } end
     load('repository.options').at = function(text) return tonumber(text) or 24 * HOUR - 1 end
     function repo.streams_of() error 'it reads the old history' end
-    function archive.list() return { file_of(chain, 1, 48 * HOUR) } end
+    function archive.outline() return { file_of(chain, 1, 48 * HOUR) } end
     assert.error_matches(function() moments.find(repo, tostring(30 * HOUR)) end, 'the old history')
     assert.is_nil(moments.find(repo, '1970-01-01'))
     assert.is_nil(moments.find(repo, '20'))
@@ -294,7 +424,7 @@ describe('retention', function()
   --- Returns the hours at which the deleted files end.
   local function expire(keep)
     local deleted = {}
-    function archive.list() return files end
+    function archive.in_batches(_, _, each) each(files) end
     function archive.remove(_, expired)
       for i, file in ipairs(expired) do deleted[i] = file.to_ms / HOUR end
     end

@@ -238,9 +238,10 @@ static err_t list_folder(struct call *c)
 static err_t remove_file(struct call *c)
 {
     WATCHDOG_FOR_BLOCK();
-    return remove(c->text[0]) == 0 || errno == ENOENT
-               ? transfer_sync_folder(c->text[0], &c->e)
-               : err_errno(&c->e, errno, "could not delete %s", c->text[0]);
+    if (remove(c->text[0]) != 0 && errno != ENOENT)
+        return err_errno(&c->e, errno, "could not delete %s", c->text[0]);
+    bool is_lazy = c->text[1] != NULL && c->in[1].boolean;
+    return is_lazy ? ERR_OK : transfer_sync_folder(c->text[0], &c->e);
 }
 
 static err_t put(struct call *c)

@@ -6,11 +6,15 @@
 --
 -- A *chain* is a time without a gap. Its files need no numbers and no lock: whoever has fetched a span has got the same rows, so any
 -- files that cover the stamps will do. The signature covers the path, so a listing says what a reading would confirm.
+--
+-- A month has almost a million files. So a command lists only the folders that it needs, and keeps either a batch of their files or
+-- their *outline*, in which a run of intact files is one span.
 
 local cli = require 'cli'
 local entries = require('repository.place').entries
 local history = require 'repository.history'
 local native = require 'repository.native'
+local parallel = require 'repository.parallel'
 local stamps = require 'repository.stamps'
 
 local archive = {}
@@ -18,9 +22,15 @@ local archive = {}
 local FORMAT, SIGNATURE_BYTES = 1, 64
 local TOP, MARKER = 'changes', 'changes.exist' -- a listing of S3 shows no folders
 local FOLDER, FILE = '^(%d+)%-((%x+)%-(%d+)%-(%d+))$', '^(%d+)%-(%d+)%-(%d+)%-(%d+)%-(%d+)$'
-local DOWNLOAD_BYTES, DOWNLOAD_FILES = 32 * 2 ^ 20, 500
 local FILE_BYTES_MAX = 2 ^ 30
+local EMPTY_BOX_BYTES = 57 -- of native.seal('')
 local FOLDER_STAMPS = 1800000 * stamps.PER_MS -- its files fit into one page of a listing in S3
+local LISTED_TOGETHER = 16  -- folders in S3
+local BATCH_FILES = 5000    -- in memory at a time, and the rest of their last folder
+local GROUP_BYTES, GROUP_FILES_MIN, GROUP_FILES_MAX = 8 * 2 ^ 20, 16, 1000 -- for one rclone process
+local RECHECKED_FOLDERS = 50 -- by one call of archive.reach(); a day has fewer
+local SET_BACK_MS = 86400000 -- see archive.outline()
+local POLL_MS, POLLS_LATE, POLLED_FILE_MS_MAX = 1000, 3, 30000 -- see archive.poll()
 
 ---@class repository.Chain
 ---@field id string
@@ -28,7 +38,12 @@ local FOLDER_STAMPS = 1800000 * stamps.PER_MS -- its files fit into one page of 
 ---@field recoveries number  of its cluster
 ---@field start any          its first stamp
 
----@class repository.ChangesFile: repository.Span
+---@class repository.Folder
+---@field name string
+---@field first any  the start of its half hour
+---@field chain repository.Chain
+
+---@class repository.ChangesFile: repository.Span  in an outline also a run of files, with the name of the first
 ---@field folder string
 ---@field name string
 ---@field chain repository.Chain
@@ -68,17 +83,20 @@ local function place_of(repo, folder) return repo.place:within(TOP .. '/' .. fol
 function archive.exists(repo) return repo.files[repo.place.is_s3 and MARKER or TOP] ~= nil end
 
 ---@param digits string?
----@return any stamp  nil: these are not the digits of one
-local function stamp_of(digits) return digits and #digits == 20 and digits < '18446744073709551616' and u64(digits) or nil end
+---@return boolean
+local function is_stamp(digits) return digits ~= nil and #digits == 20 and digits < '18446744073709551616' end
 
---- Returns the folders, oldest first.
+--- Returns the folders that may have files which end from `since` up to `up_to`, oldest first.
 ---@param repo repository.Contents
----@return { name: string, first: any, chain: repository.Chain }[]
-function archive.folders(repo)
+---@param since any  nil: from the first
+---@param up_to any  nil: to the last
+---@return repository.Folder[]
+function archive.folders(repo, since, up_to)
   local folders, chains = {}, {}
+  local lowest, highest = since and stamps.text(since - since % FOLDER_STAMPS) or '', up_to and stamps.text(up_to)
   for _, name in ipairs(archive.exists(repo) and repo.place:within(TOP):list_folders() or {}) do
     local first, id, mark, recoveries, start = name:match(FOLDER)
-    if stamp_of(first) and stamp_of(start) then
+    if is_stamp(first) and is_stamp(start) and first >= lowest and first <= (highest or first) then
       chains[id] = chains[id] or { id = id, mark = mark, recoveries = tonumber(recoveries), start = u64(start) }
       folders[#folders + 1] = { name = name, first = u64(first), chain = chains[id] }
     end
@@ -87,49 +105,177 @@ function archive.folders(repo)
   return folders
 end
 
+--- Iterates over folders and their listings.
+---@param repo repository.Contents
+---@param folders repository.Folder[]
+---@param is_wanted? fun(folder: repository.Folder): boolean  its answers may change during the loop
+---@return fun(): repository.Folder, repository.Listing
+local function listings(repo, folders, is_wanted)
+  local at, ahead = 0, {}
+  is_wanted = is_wanted or function() return true end
+  return function()
+    repeat at = at + 1 until not folders[at] or is_wanted(folders[at])
+    local folder = folders[at]
+    if folder and not ahead[folder.name] then
+      local names = {}
+      for i = at, #folders do
+        names[#names + 1] = is_wanted(folders[i]) and folders[i].name or nil
+        if #names == (repo.place.is_s3 and LISTED_TOGETHER or 1) then break end
+      end
+      ahead = repo.place:within(TOP):listings(names)
+    end
+    return folder, folder and ahead[folder.name]
+  end
+end
+
+--- Returns the five numbers in the name of a file, the stamps as digits; nil: it is no change file.
+---@param name string
+---@return string? from, string to, number from_ms, number to_ms, number bytes
+local function parse_name(name)
+  local from, to, from_ms, to_ms, bytes = name:match(FILE)
+  local is_valid = is_stamp(from) and is_stamp(to) and from < to and #from_ms + #to_ms <= 28 and tonumber(bytes) <= FILE_BYTES_MAX
+  if not is_valid then return nil, '', 0, 0, 0 end
+  return from, to, tonumber(from_ms) or 0, tonumber(to_ms) or 0, tonumber(bytes) or 0
+end
+
 ---@param folder { name: string, chain: repository.Chain }
 ---@param name string
 ---@return repository.ChangesFile?
 function archive.file_named(folder, name)
-  local from, to, from_ms, to_ms, bytes = name:match(FILE)
-  if not (stamp_of(from) and stamp_of(to)) or from >= to or #from_ms + #to_ms > 28 or tonumber(bytes) > FILE_BYTES_MAX then return nil end
-  return {
-    folder = folder.name, name = name, chain = folder.chain, from = u64(from), to = u64(to), from_ms = tonumber(from_ms),
-    to_ms = tonumber(to_ms), bytes = tonumber(bytes), stored_ms = 0, is_marked = false,
+  local from, to, from_ms, to_ms, bytes = parse_name(name)
+  return from and {
+    folder = folder.name, name = name, chain = folder.chain, from = u64(from), to = u64(to), from_ms = from_ms, to_ms = to_ms,
+    bytes = bytes, stored_ms = 0, is_marked = false,
   }
+end
+
+--- Returns the names of a folder's files that a reading has found to be corrupt.
+---@param repo repository.Contents
+---@param folder repository.Folder
+---@param listing repository.Listing
+---@return table<string, boolean>
+local function marks_in(repo, folder, listing)
+  local is_marked = {}
+  for name in entries(listing:find('.damaged/', 1, true) and listing or '') do is_marked[name:match '^([^.]*)%.damaged$' or ''] = true end
+  for name, is_corrupt in pairs((repo.unwritten_marks or {})[folder.name] or {}) do is_marked[name] = is_corrupt end
+  return is_marked
+end
+
+--- Returns the file for an entry of a listing.
+---@param folder repository.Folder
+---@param is_marked table<string, boolean>
+---@param name string
+---@param bytes string
+---@param ms string
+---@return repository.ChangesFile?
+local function listed_file(folder, is_marked, name, bytes, ms)
+  local file = archive.file_named(folder, name)
+  if not file then return nil end
+  file.stored_ms, file.is_marked = assert(tonumber(ms)), is_marked[name] or false
+  file.problem = tonumber(bytes) ~= file.bytes and 'has a wrong size' or file.is_marked and 'was changed' or nil
+  return file
 end
 
 --- Calls `each` for the files of a folder, by their first stamps.
 ---@param repo repository.Contents
----@param folder { name: string, chain: repository.Chain }
+---@param folder repository.Folder
+---@param listing repository.Listing
 ---@param each fun(file: repository.ChangesFile)
-local function visit(repo, folder, each)
-  local listing, is_marked = place_of(repo, folder.name):listing(), {}
-  for name in entries(listing) do is_marked[name:match '^([^.]*)%.damaged$' or ''] = true end
+local function visit(repo, folder, listing, each)
+  local is_marked = marks_in(repo, folder, listing)
   for name, bytes, ms in entries(listing) do
-    local file = archive.file_named(folder, name)
-    if file then
-      file.stored_ms, file.is_marked = assert(tonumber(ms)), is_marked[name] or false
-      file.problem = tonumber(bytes) ~= file.bytes and 'has a wrong size' or file.is_marked and 'was changed' or nil
-      each(file)
+    local file = listed_file(folder, is_marked, name, bytes, ms)
+    if file then each(file) end
+  end
+end
+
+--- Calls `each` with the files of some folders at a time, until it returns true.
+---@param repo repository.Contents
+---@param folders repository.Folder[]
+---@param each fun(files: repository.ChangesFile[]): any
+function archive.in_batches(repo, folders, each)
+  local files = {}
+  for folder, listing in listings(repo, folders) do
+    visit(repo, folder, listing, function(file) files[#files + 1] = file end)
+    if #files >= BATCH_FILES or folder == folders[#folders] then
+      if each(files) then return end
+      files = {}
     end
   end
 end
 
---- Returns the files that end from `since` up to `up_to`, and some others, by their first stamps.
----@param repo repository.Contents
----@param since any  nil: from the first
----@param up_to any  nil: to the last
+---@param files repository.ChangesFile[]
 ---@return repository.ChangesFile[]
-function archive.list(repo, since, up_to)
-  local files = {}
-  for _, folder in ipairs(archive.folders(repo)) do
-    if not (since and folder.first < since - since % FOLDER_STAMPS or up_to and folder.first > up_to) then
-      visit(repo, folder, function(file) files[#files + 1] = file end)
-    end
-  end
+local function by_first_stamps(files)
   table.sort(files, function(a, b) return a.name < b.name end)
   return files
+end
+
+--- Returns the files that end from `since` on, and some others, by their first stamps. They must be few.
+---@param repo repository.Contents
+---@param since any  nil: from the first
+---@return repository.ChangesFile[]
+function archive.list(repo, since)
+  local files = {}
+  for folder, listing in listings(repo, archive.folders(repo, since)) do
+    visit(repo, folder, listing, function(file) files[#files + 1] = file end)
+  end
+  return by_first_stamps(files)
+end
+
+---@param digits string  of a stamp
+---@param ms number
+---@return boolean
+local function is_on_time(digits, ms) return math.floor(tonumber(digits) / stamps.PER_MS) == ms end
+
+--- Returns the outline of a folder. A file joins a run only if its stamps tell its times, so the run has the same times.
+---@param repo repository.Contents
+---@param folder repository.Folder
+---@param listing repository.Listing
+---@param exact_ms number  the files that have this time stay as they are
+---@return repository.ChangesFile[]
+local function outline_of(repo, folder, listing, exact_ms)
+  local spans, is_marked, run_to = {}, marks_in(repo, folder, listing), nil -- run_to: the digits; nil: the last span is no run
+  local function end_run()
+    if run_to then spans[#spans].to = u64(run_to) end
+  end
+  for name, bytes, ms in entries(listing) do
+    local from, to, from_ms, to_ms, named_bytes = parse_name(name)
+    local may_join = from and tonumber(bytes) == named_bytes and not is_marked[name] and (exact_ms < from_ms or exact_ms > to_ms)
+      and is_on_time(from, from_ms) and is_on_time(to, to_ms)
+    if may_join and run_to and from <= run_to then
+      if to > run_to then run_to, spans[#spans].to_ms = to, to_ms end
+    elseif from then
+      end_run()
+      spans[#spans + 1], run_to = listed_file(folder, is_marked, name, bytes, ms), may_join and to or nil
+    end
+  end
+  end_run()
+  return spans
+end
+
+--- Returns the outline of the files from a stamp up to a time, and of some others, by their first stamps.
+---
+--- A clock that is set back makes a time occur again, in a later folder. So the listing goes on for a day after the time. If the clock
+--- has jumped over the time, it goes on for as long as that time is after the jump.
+---@param repo repository.Contents
+---@param since any    nil: from the first
+---@param ms number?  nil: to the last
+---@return repository.ChangesFile[]
+function archive.outline(repo, since, ms)
+  local spans, last_ms, others_ms = {}, {}, math.huge -- up to when the folders are listed: of each chain so far, and of the others
+  ms = ms or math.huge
+  local function is_wanted(folder) return stamps.ms_of(folder.first) <= (last_ms[folder.chain] or others_ms) end
+  for folder, listing in listings(repo, archive.folders(repo, since), is_wanted) do
+    local its_ms = last_ms[folder.chain] or math.huge
+    for _, span in ipairs(outline_of(repo, folder, listing, ms)) do
+      spans[#spans + 1] = span
+      if span.to_ms >= ms and its_ms == math.huge then its_ms = stamps.ms_of(span.to) + math.max(SET_BACK_MS, ms - span.from_ms) end
+      if span.to_ms < ms then its_ms = math.huge end -- the clock was set back to before the time
+    end
+    last_ms[folder.chain], others_ms = its_ms, math.min(others_ms, its_ms)
+  end
+  return by_first_stamps(spans)
 end
 
 --- Returns the intact file with the highest stamp among the wanted chains.
@@ -143,17 +289,17 @@ function archive.last_file(repo, is_wanted, limit)
     if not file.problem and file.to <= (limit or file.to) and (not last or file.to > last.to) then last = file end
   end
   for i = #folders, 1, -1 do
-    if is_wanted(folders[i].chain) then visit(repo, folders[i], consider) end
+    if is_wanted(folders[i].chain) then visit(repo, folders[i], place_of(repo, folders[i].name):listing(), consider) end
     if last and (i == 1 or folders[i - 1].first < folders[i].first) then return last end -- another chain may have the same half hour
   end
 end
 
---- Returns true if the cluster of a backup has files that archive.list() leaves out as too early for it.
+--- Returns true if the cluster of a backup has files in folders that are too early for it.
 ---@param repo repository.Contents
 ---@param backup repository.Backup
 ---@return boolean
 function archive.has_earlier(repo, backup)
-  for _, folder in ipairs(backup.marks and archive.folders(repo) or {}) do
+  for _, folder in ipairs(backup.marks and archive.folders(repo, nil, u64(backup.stamp)) or {}) do
     if folder.chain.mark == backup.marks[1] and folder.first + FOLDER_STAMPS <= u64(backup.stamp) then return true end
   end
   return false
@@ -206,21 +352,23 @@ function archive.put(repo, file)
   problem = problem or place:try_put(file.name, file.text)
   if problem then return problem end
   repo.files[place.is_s3 and MARKER or TOP] = { name = TOP, bytes = 0, ms = 0 }
-  local text, unread = place:read({ { name = file.name, bytes = #file.text } }, FILE_BYTES_MAX)
+  local text, unread = place:read_one(file.name, #file.text)
   return unread or text ~= file.text and repo.place.name .. ' does not return what was written' or nil
 end
 
 --- Divides files into groups of one folder each.
 ---@param files repository.ChangesFile[]
----@return repository.ChangesFile[][]
-local function groups_of(files)
-  local groups, group, bytes = {}, {}, 0
+---@param files_max integer  in a group
+---@param bytes_max number
+---@return { bytes: number, [integer]: repository.ChangesFile }[]
+local function groups_of(files, files_max, bytes_max)
+  local groups, group = {}, nil
   for _, file in ipairs(files) do
-    if not group[1] or group[1].folder ~= file.folder or #group == DOWNLOAD_FILES or bytes + file.bytes > DOWNLOAD_BYTES then
-      group, bytes = {}, 0
+    if not group or group[1].folder ~= file.folder or #group == files_max or group.bytes + file.bytes > bytes_max then
+      group = { bytes = 0 }
       groups[#groups + 1] = group
     end
-    group[#group + 1], bytes = file, bytes + file.bytes
+    group[#group + 1], group.bytes = file, group.bytes + file.bytes
   end
   return groups
 end
@@ -230,7 +378,7 @@ end
 ---@param files repository.ChangesFile[]  oldest first, so that the rest has no hole
 ---@return string? problem
 function archive.remove(repo, files)
-  for i, group in ipairs(groups_of(files)) do
+  for i, group in ipairs(groups_of(files, GROUP_FILES_MAX, math.huge)) do
     local place, names = place_of(repo, group[1].folder), {}
     for _, file in ipairs(group) do
       names[#names + 1] = file.name
@@ -247,20 +395,31 @@ end
 ---@param keys repository.Keys
 ---@param file repository.ChangesFile
 ---@param text string
----@return repository.Changes?  nil: the signature is wrong
-local function decode(keys, file, text)
-  local body = text:sub(SIGNATURE_BYTES + 1)
-  if #text ~= file.bytes or not native.is_signed(signed_text(file, body), keys.seed, text:sub(1, SIGNATURE_BYTES)) then return nil end
-  local format, next_ms, row_bytes, settings_bytes, at = body:match '^(%d+) (%d+) (%d+) (%d+)\n()'
+---@return boolean
+local function is_intact(keys, file, text)
+  return #text == file.bytes and native.is_signed(signed_text(file, text:sub(SIGNATURE_BYTES + 1)), keys.seed, text:sub(1, SIGNATURE_BYTES))
+end
+
+---@param file repository.ChangesFile
+---@param text string  intact
+---@return repository.Changes
+local function decode(file, text)
+  local format, next_ms, row_bytes, settings_bytes, at = text:match('^(%d+) (%d+) (%d+) (%d+)\n()', SIGNATURE_BYTES + 1)
   if tonumber(format or '') ~= FORMAT then
     cli.fail(native.FAILED, '%s has a later format: use a newer version of flotilla', archive.path_of(file))
   end
   local rows_at = at + tonumber(settings_bytes)
   return {
     next_ms = tonumber(next_ms), row_bytes = tonumber(row_bytes),
-    sealed_settings = body:sub(at, rows_at - 1), sealed_rows = body:sub(rows_at),
+    sealed_settings = text:sub(at, rows_at - 1), sealed_rows = text:sub(rows_at),
   }
 end
+
+--- Like native.unseal(). Most boxes are empty, and opening one takes longer than reading its file.
+---@param repo repository.Contents
+---@param box string  of a file with a good signature
+---@return string
+function archive.unseal(repo, box) return #box == EMPTY_BOX_BYTES and '' or native.unseal(box, assert(repo.keys.secret)) end
 
 --- Reads one file. Wrong bytes count as damage if a second reading confirms them. A request that fails ends the command.
 ---@param repo repository.Contents
@@ -269,10 +428,9 @@ end
 local function read_alone(repo, file)
   local place = place_of(repo, file.folder)
   for _ = 1, 2 do
-    local text, problem = place:persist(place.read, place, { file }, file.bytes)
+    local text, problem = place:persist(place.read_one, place, file.name, file.bytes)
     if problem then cli.fail(native.FAILED, '%s may be whole, but could not be read: %s', archive.path_of(file), problem) end
-    local changes = decode(repo.keys, file, text)
-    if changes then return changes end
+    if is_intact(repo.keys, file, text) then return decode(file, text) end
   end
 end
 
@@ -281,34 +439,58 @@ end
 ---@param file repository.ChangesFile
 ---@param is_whole boolean
 local function note_reading(repo, file, is_whole)
-  local place, mark = place_of(repo, file.folder), file.name .. '.damaged'
   file.problem = not is_whole and 'was changed' or nil
-  if is_whole and file.is_marked then place:try_remove { mark } end
-  if not is_whole and not file.is_marked then place:try_put(mark, '') end -- a repository may be read-only
+  if file.is_marked ~= is_whole then return end
+  local place, mark = place_of(repo, file.folder), file.name .. '.damaged'
+  local problem
+  if is_whole then problem = place:try_remove { mark } else problem = place:try_put(mark, '') end
   file.is_marked = not is_whole
+  if not problem then return end
+  repo.unwritten_marks = repo.unwritten_marks or {} -- a repository may be read-only
+  repo.unwritten_marks[file.folder] = repo.unwritten_marks[file.folder] or {}
+  repo.unwritten_marks[file.folder][file.name] = file.is_marked
 end
 
---- Reads files, many with each request, and calls `each` for them in order, until that returns true.
+--- Reads the files of a group together. Returns a character for each, + if it is intact, and then their bytes.
+---@param repo repository.Contents
+---@param group repository.ChangesFile[]
+---@return string
+local function download(repo, group)
+  local place, verdicts, at = place_of(repo, group[1].folder), {}, 1
+  local joined = group[2] and place:read(group, GROUP_BYTES) or place:read_one(group[1].name, group[1].bytes)
+  for i, file in ipairs(group) do
+    verdicts[i], at = is_intact(repo.keys, file, joined:sub(at, at + file.bytes - 1)) and '+' or '-', at + file.bytes
+  end
+  return table.concat(verdicts) .. joined
+end
+
+--- Reads files in parallel, and calls `each` for them in order, until that returns true.
 ---@param repo repository.Contents
 ---@param files repository.ChangesFile[]  with the right sizes
 ---@param each fun(file: repository.ChangesFile, changes: repository.Changes?): any  without `changes`, the file is damaged
+---@return boolean has_stopped
 function archive.read(repo, files, each)
-  for _, group in ipairs(groups_of(files)) do
-    local joined, at = group[2] and place_of(repo, group[1].folder):read(group, DOWNLOAD_BYTES) or '', 1
-    for _, file in ipairs(group) do
-      local changes = decode(repo.keys, file, joined:sub(at, at + file.bytes - 1)) or read_alone(repo, file)
+  local bytes = 0
+  for _, file in ipairs(files) do bytes = bytes + file.bytes end
+  local width = (#files > GROUP_FILES_MIN or bytes > GROUP_BYTES) and repo.place:parallel_reads() or 1
+  local groups = groups_of(files, math.min(math.max(math.ceil(#files / width), GROUP_FILES_MIN), GROUP_FILES_MAX), GROUP_BYTES)
+  local function fetch(group) return files[2] and download(repo, group) or '' end
+  return parallel.in_order(groups, { jobs = width, bytes = width * GROUP_BYTES }, fetch, function(group, text)
+    local at = #group + 1
+    for i, file in ipairs(group) do
+      local changes = text:sub(i, i) == '+' and decode(file, text:sub(at, at + file.bytes - 1)) or read_alone(repo, file)
       at = at + file.bytes
       note_reading(repo, file, changes ~= nil)
-      if each(file, changes) then return end
+      if each(file, changes) then return true end
     end
-  end
+  end)
 end
 
 -- ---- What can be restored ----
 
 ---@class repository.Stretch: repository.Span  every stamp in it can be restored; also `from`, which is that of a backup
 ---@field backups repository.Backup[]     the good ones in it
----@field files repository.ChangesFile[]  each has stamps that those before it lack
+---@field files repository.ChangesFile[]  of an outline; each has stamps that those before it lack
 ---@field cut_by string?                  the file that ends it, although its chain goes on
 ---@field is_replaced boolean?            another cluster ends it, although its chain goes on
 
@@ -345,20 +527,108 @@ function archive.path_from(files, stamp)
   return path, tip.beyond
 end
 
---- Returns where the path of a chain from a stamp ends, and the first file beyond it. Only one listing is in memory at a time.
+--- Like archive.read(), for the files of a stretch that lead from one stamp to another. Returns how far intact ones have led. That is
+--- too short if `each` has stopped it, if a file is corrupt, or if one was deleted since the outline was made.
+---@param repo repository.Contents
+---@param stretch repository.Stretch
+---@param from any
+---@param to any
+---@param each fun(file: repository.ChangesFile, changes: repository.Changes?): any
+---@return any stamp
+function archive.read_stretch(repo, stretch, from, to, each)
+  local folders, is_added, tip, reached = {}, {}, { stamp = from }, from
+  for _, span in ipairs(stretch.files) do
+    if span.to > from and span.from < to and not is_added[span.folder] then
+      folders[#folders + 1], is_added[span.folder] = { name = span.folder, chain = span.chain }, true
+    end
+  end
+  archive.in_batches(repo, folders, function(files)
+    local path = {}
+    for _, file in ipairs(files) do path[#path + 1] = tip.stamp < to and extend(tip, file) and file or nil end
+    return archive.read(repo, path, function(file, changes)
+      reached = changes and file.to or reached
+      return each(file, changes) or not changes
+    end)
+  end)
+  return reached
+end
+
+--- Returns where the path of a chain from a stamp ends, and the first file beyond it. If the path is longer than a day, later calls
+--- list its new folders, and the others in turns.
 ---@param repo repository.Contents
 ---@param chain repository.Chain
 ---@param stamp any
 ---@return any stamp
 ---@return repository.ChangesFile? beyond
 function archive.reach(repo, chain, stamp)
-  local tip = { stamp = stamp }
-  for _, folder in ipairs(archive.folders(repo)) do
-    if folder.chain.id == chain.id and folder.first + FOLDER_STAMPS > tip.stamp then
-      visit(repo, folder, function(file) extend(tip, file) end)
-    end
+  local folders, due, outlines, tip = {}, {}, {}, { stamp = stamp }
+  local last = repo.reached or { turn = 0, outlines = {} }
+  for _, folder in ipairs(archive.folders(repo, stamp)) do folders[#folders + 1] = folder.chain.id == chain.id and folder or nil end
+  local turns = math.ceil(#folders / RECHECKED_FOLDERS)
+  for i, folder in ipairs(folders) do
+    outlines[folder.name] = last.outlines[folder.name]
+    due[#due + 1] = (not outlines[folder.name] or math.floor((i - 1) / RECHECKED_FOLDERS) == last.turn % turns) and folder or nil
   end
+  for folder, listing in listings(repo, due) do outlines[folder.name] = outline_of(repo, folder, listing, math.huge) end
+  for _, folder in ipairs(folders) do
+    for _, span in ipairs(outlines[folder.name]) do extend(tip, span) end
+  end
+  if folders[1] then outlines[folders[#folders].name] = nil end -- it may get more files
+  repo.reached = turns > 1 and not tip.beyond and { turn = last.turn + 1, outlines = outlines } or nil
   return tip.stamp, tip.beyond
+end
+
+--- Returns the files of folders that end from `since` on, and the last earlier one of each folder.
+---@param repo repository.Contents
+---@param folders repository.Folder[]
+---@param since any
+---@return repository.ChangesFile[]  by their first stamps
+---@return boolean has_more          a chain has more than a batch
+local function files_since(repo, folders, since)
+  local files, counts, has_more, digits = {}, {}, false, stamps.text(since)
+  local function is_wanted(folder)
+    local is_full = (counts[folder.chain] or 0) >= BATCH_FILES
+    has_more = has_more or is_full
+    return not is_full
+  end
+  for folder, listing in listings(repo, folders, is_wanted) do
+    local is_marked, count, earlier = marks_in(repo, folder, listing), #files, nil
+    for name, bytes, ms in entries(listing) do
+      local from, to = parse_name(name)
+      earlier = from and to < digits and { name, bytes, ms } or earlier
+      files[#files + 1] = to >= digits and listed_file(folder, is_marked, name, bytes, ms) or nil
+    end
+    files[#files + 1] = earlier and listed_file(folder, is_marked, unpack(earlier))
+    counts[folder.chain] = (counts[folder.chain] or 0) + #files - count
+  end
+  return by_first_stamps(files), has_more
+end
+
+--- Returns the next files after a stamp, and an earlier one of each chain in its half hour, for a caller that asks about every second.
+---
+--- While one folder gets the files and they come on time, a call lists only that folder. So it may miss a new chain for some calls. But
+--- it lists all folders before it shows a hole.
+---@param repo repository.Contents
+---@param since any
+---@param is_exact boolean?  list all folders now
+---@return repository.ChangesFile[]  by their first stamps
+---@return boolean has_more          after it has got further with these files, the caller should ask again
+function archive.poll(repo, since, is_exact)
+  local last = not is_exact and repo.polled or {}
+  repo.polled = nil
+  local waited = since == last.since and last.waited + 1 or since == last.tip and 0
+  local is_quick = waited and waited <= last.file_ms / POLL_MS + POLLS_LATE
+    and since + math.ceil(1.5 * last.file_ms) * stamps.PER_MS < last.folder.first + FOLDER_STAMPS
+  local folders = is_quick and { last.folder } or archive.folders(repo, since)
+  local files, has_more = files_since(repo, folders, since)
+  local path, beyond = archive.path_from(files, since)
+  if beyond and is_quick then return archive.poll(repo, since, true) end
+  local newest = #folders == 1 and not beyond and files[#files]
+  repo.polled = newest and {
+    folder = folders[1], since = since, tip = path[1] and path[#path].to, waited = is_quick and waited or 0,
+    file_ms = math.max(math.min(newest.to_ms - newest.from_ms, POLLED_FILE_MS_MAX), 0),
+  } or nil
+  return files, has_more
 end
 
 --- Says why a path does not reach the file `beyond`.
@@ -408,7 +678,7 @@ end
 
 --- Returns the stretches, in the order of their first backups.
 ---@param backups repository.Backup[]
----@param files repository.ChangesFile[]  by their first stamps
+---@param files repository.ChangesFile[]  an outline
 ---@return repository.Stretch[]
 function archive.stretches(backups, files)
   local stretches, chains, files_of, successors = {}, {}, {}, history.successors(backups)

@@ -19,6 +19,9 @@ local place = require 'repository.place'
 ---@field backups repository.Backup[]                   oldest first
 ---@field founding string?                              of --cluster: `backups` has only those of that cluster
 ---@field foundings table<string, boolean>              of all backups
+---@field unwritten_marks table<string, table<string, boolean>>?  by folder and change file; this and the rest belong to archive.lua
+---@field reached table?
+---@field polled table?
 local contents = {}
 
 local READINGS_MAX = 3

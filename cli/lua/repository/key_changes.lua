@@ -53,8 +53,8 @@ end
 ---@param span { from: any, to: any }
 ---@return table[]
 local function find_in(search, all, changes, span)
-  local secret, found, named = assert(search.repo.keys.secret), {}, {}
-  local events = settings.decode(native.unseal(changes.sealed_settings, secret))
+  local found, named = {}, {}
+  local events = settings.decode(archive.unseal(search.repo, changes.sealed_settings))
   local function note_namespaces()
     for _, ns in ipairs(settings.namespaces(all)) do named[ns.id] = ns.name == search.namespace and ns or named[ns.id] end
   end
@@ -66,7 +66,7 @@ local function find_in(search, all, changes, span)
     if ns then note_namespaces() end
   end
   search.named, search.has_namespace = named, search.has_namespace or next(named) ~= nil
-  local rows = next(named) and native.unseal(changes.sealed_rows, secret) or ''
+  local rows = next(named) and archive.unseal(search.repo, changes.sealed_rows) or ''
   for _, ns in pairs(named) do
     for _, change in ipairs(native.find_changes(rows, query_of(search, ns))) do
       change.key = key_of(ns, assert(change.key))
@@ -107,15 +107,17 @@ end
 ---@param stretch repository.Stretch
 local function search_stretch(search, stretch)
   local base = catalog.last(stretch.backups, function(backup) return backup.time_ms <= search.since_ms end) or stretch.backups[1]
-  local all, from, files = settings.of_backup(native.read_head(search.repo:streams_of(base))), u64(base.stamp), {}
-  for _, file in ipairs(stretch.files) do files[#files + 1] = file.to > from and file.from_ms <= search.until_ms and file or nil end
+  local all, from = settings.of_backup(native.read_head(search.repo:streams_of(base))), u64(base.stamp)
+  local to = from
+  for _, span in ipairs(stretch.files) do to = span.from_ms <= search.until_ms and span.to or to end
   search.named, search.locked_ms = nil, {}
-  archive.read(search.repo, files, function(file, changes)
+  local reached = archive.read_stretch(search.repo, stretch, from, to, function(file, changes)
     if not changes then cli.fail(cli.NO, '%s was changed: run the command again for the other times', archive.path_of(file)) end
     show(search, file, find_in(search, all, assert(changes), { from = from, to = file.to }), from, stretch.to)
     from = file.to
     return search.left < 0
   end)
+  if reached < to and search.left >= 0 then cli.fail(cli.NO, 'change files were deleted during the search: run the command again') end
 end
 
 ---@param given repository.Given
@@ -137,7 +139,7 @@ return function(given)
   local search = parse(given)
   local repo, stretches = search.repo, {}
   local base = catalog.last(repo.backups, function(backup) return not backup.problem and backup.time_ms <= search.since_ms end)
-  for _, stretch in ipairs(archive.stretches(repo.backups, archive.list(repo, base and u64(base.stamp)))) do
+  for _, stretch in ipairs(archive.stretches(repo.backups, archive.outline(repo, base and u64(base.stamp), search.until_ms))) do
     if stretch.files[1] and stretch.to_ms >= search.since_ms and stretch.from_ms <= search.until_ms then
       table.insert(stretches, stretch)
     end

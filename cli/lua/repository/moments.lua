@@ -17,13 +17,13 @@ local stamps = require 'repository.stamps'
 
 local moments = {}
 
-local GROUP_BYTES, GROUP_FILES = 64 * 2 ^ 20, 500 -- a restore has the rows of a group in memory
+local GROUP_BYTES, GROUP_FILES = 64 * 2 ^ 20, 5000 -- a restore has the rows of a group in memory
 
 ---@class repository.Moment  for cli/backup/backup_moment.h
 ---@field streams table[]  of its backup
 ---@field from any         the stamp of that
 ---@field head table
----@field groups { folder: string, name: string }[][]  its files with rows, oldest first
+---@field groups string[]  the names of its files with rows, oldest first. A line with a slash at its end names the next ones' folder
 
 local function time(ms) return native.print_time(math.max(ms, 0)) end
 
@@ -32,7 +32,7 @@ local function time(ms) return native.print_time(math.max(ms, 0)) end
 --- Returns all stretches; nil: the repository has no changes.
 ---@param repo repository.Contents
 ---@return repository.Stretch[]?
-function moments.list(repo) return archive.exists(repo) and archive.stretches(repo.backups, archive.list(repo)) or nil end
+function moments.list(repo) return archive.exists(repo) and archive.stretches(repo.backups, archive.outline(repo)) or nil end
 
 --- Returns up to when the changes continue a backup; empty: none do.
 ---@param stretches repository.Stretch[]
@@ -67,19 +67,21 @@ end
 ---@return integer
 function moments.verify(repo)
   if not archive.exists(repo) then return 0 end
-  local files, readable, secret = archive.list(repo), {}, repo.keys.secret
-  for _, file in ipairs(files) do readable[#readable + 1] = file.problem ~= 'has a wrong size' and file or nil end
   local count, bytes = 0, 0
-  archive.read(repo, readable, function(file, changes)
-    if changes and secret then
-      settings.decode(native.unseal(changes.sealed_settings, secret))
-      native.find_changes(native.unseal(changes.sealed_rows, secret), { id = 0 })
-    end
-    count, bytes = count + 1, bytes + file.bytes
-    cli.progress(count, bytes)
+  archive.in_batches(repo, archive.folders(repo), function(files)
+    local readable = {}
+    for _, file in ipairs(files) do readable[#readable + 1] = file.problem ~= 'has a wrong size' and file or nil end
+    archive.read(repo, readable, function(file, changes)
+      if changes and repo.keys.secret then
+        settings.decode(archive.unseal(repo, changes.sealed_settings))
+        native.find_changes(archive.unseal(repo, changes.sealed_rows), { id = 0 })
+      end
+      count, bytes = count + 1, bytes + file.bytes
+      cli.progress(count, bytes)
+    end)
   end)
   cli.progress()
-  return moments.describe(archive.stretches(repo.backups, files))
+  return moments.describe(archive.stretches(repo.backups, archive.outline(repo)))
 end
 
 -- ---- Choosing ----
@@ -168,32 +170,32 @@ local function choose(repo, files, ms, wants_latest, is_date)
   return refuse(repo, stretches, math.min(last.to_ms, ms))
 end
 
---- Reads the files up to a stamp, and returns the moment; nil: one of them is damaged.
+--- Reads the files up to a stamp, and returns the moment; nil: one of them is damaged, or gone.
 ---@param repo repository.Contents
 ---@param stretch repository.Stretch
 ---@param stamp any
 ---@return repository.Moment?
 local function read_moment(repo, stretch, stamp)
   local base = assert(catalog.last(stretch.backups, function(backup) return u64(backup.stamp) <= stamp end))
-  local moment, files = { streams = repo:streams_of(base), from = u64(base.stamp), groups = {} }, {}
-  for _, file in ipairs(stretch.files) do files[#files + 1] = file.to > moment.from and file.from < stamp and file or nil end
-  local all, group, group_bytes, count, bytes = settings.of_backup(native.read_head(moment.streams)), nil, 0, 0, 0
-  archive.read(repo, files, function(file, changes)
-    if not changes then return true end
-    settings.apply(all, settings.decode(native.unseal(changes.sealed_settings, repo.keys.secret)), moment.from, stamp)
+  local moment = { streams = repo:streams_of(base), from = u64(base.stamp), groups = {} }
+  local all, group, ms, count, bytes = settings.of_backup(native.read_head(moment.streams)), { bytes = 0 }, stretch.from_ms, 0, 0
+  local function end_group()
+    moment.groups[#moment.groups + 1], group = group[1] and table.concat(group, '\n'), { bytes = 0 }
+  end
+  local reached = archive.read_stretch(repo, stretch, moment.from, stamp, function(file, changes)
+    if not changes then return end
+    settings.apply(all, settings.decode(archive.unseal(repo, changes.sealed_settings)), moment.from, stamp)
     if changes.row_bytes > 0 then
-      if not group or #group == GROUP_FILES or group_bytes + changes.row_bytes > GROUP_BYTES then
-        group, group_bytes = {}, 0
-        table.insert(moment.groups, group)
-      end
-      group[#group + 1], group_bytes = { folder = file.folder, name = file.name }, group_bytes + changes.row_bytes
+      if #group >= GROUP_FILES or group.bytes + changes.row_bytes > GROUP_BYTES then end_group() end
+      group[#group + 1] = file.folder ~= group.folder and file.folder .. '/' or nil
+      group[#group + 1], group.folder, group.bytes = file.name, file.folder, group.bytes + changes.row_bytes
     end
-    count, bytes = count + 1, bytes + file.bytes
+    ms, count, bytes = stamps.time_at(file, file.to < stamp and file.to or stamp), count + 1, bytes + file.bytes
     cli.progress(count, bytes)
   end)
   cli.progress()
-  if count < #files then return nil end
-  local ms = files[1] and stamps.time_at(files[#files], stamp) or stretch.from_ms
+  if reached < stamp then return nil end
+  end_group()
   cli.warn('reading the moment %s: the backup of %s, and %d file%s of changes', time(ms), time(base.time_ms), count,
     count == 1 and '' or 's')
   if settings.lacking(all) then
@@ -214,12 +216,12 @@ function moments.find(repo, at)
   ms = ms < math.huge and math.floor(ms) or ms
   local base = catalog.last(repo.backups, function(backup) return not backup.problem and backup.time_ms <= ms end)
   local last = catalog.last(repo.backups, function(backup) return backup.has_manifest and backup.time_ms <= ms end)
-  local files = archive.list(repo, base and u64(base.stamp))
   local is_future = ms > native.describe_process().now_ms
   if at and is_future and not options.is_date(at) then
     cli.warn('%s is in the future, so it means the latest moment. A time without a zone is UTC', at)
   end
   while true do -- a file that turns out to be damaged changes the stretches
+    local files = archive.outline(repo, base and u64(base.stamp), ms)
     local stretch, stamp = choose(repo, files, ms, is_future or options.is_date(at), options.is_date(at))
     if not stretch then return nil end
     local moment = read_moment(repo, stretch, stamp)
@@ -232,14 +234,17 @@ function moments.find(repo, at)
 end
 
 --- Returns the rows of a group of files.
----@param given { repository: string, key: string?, with: { folder: string, name: string }[] }
+---@param given { repository: string, key: string?, with: string }
 ---@return string
 function moments.read_group(given)
   local repo, files, rows = { place = place.open(given.repository), keys = key_files.read(given.key) }, {}, {}
-  for i, file in ipairs(given.with) do files[i] = archive.file_named({ name = file.folder }, file.name) end
+  local folder = {}
+  for name, slash in given.with:gmatch '([^\n/]+)(/?)' do
+    if slash == '' then table.insert(files, archive.file_named(folder, name)) else folder.name = name end
+  end
   archive.read(repo, files, function(file, changes)
     if not changes then cli.fail(cli.NO, '%s was changed', archive.path_of(file)) end
-    rows[#rows + 1] = native.unseal(assert(changes).sealed_rows, repo.keys.secret)
+    rows[#rows + 1] = archive.unseal(repo, assert(changes).sealed_rows)
   end)
   return table.concat(rows)
 end

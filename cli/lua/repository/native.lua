@@ -22,7 +22,7 @@ local cli = require 'cli'
 ---@field make_folders fun(path: string)                   up to the last slash
 ---@field write_secret fun(path: string, text: string)     never replaces a file
 ---@field list_folder fun(path: string): repository.Listing
----@field remove_file fun(path: string)                   or an empty folder
+---@field remove_file fun(path: string, is_lazy: boolean?)  or an empty folder. Lazy: durable with the next removal there
 ---@field put fun(path: string, text: string)
 ---@field rclone fun(input: string, ...: string): string
 ---@field write_stream fun(stream: table, bytes: string): repository.Stream  streams are described in sealed.h

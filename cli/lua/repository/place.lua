@@ -21,6 +21,8 @@ local place = {}
 
 local SMALL_BYTES = 4096 -- as in native.read_small()
 local ATTEMPTS = 3       -- rclone itself does not repeat a refused request
+local PARALLEL_READS = 8
+local LISTED_ALONE = 4   -- folders; for more, one rclone process is worth listing their parent again
 
 ---@param text string  a folder, or s3://BUCKET/PATH
 ---@return repository.Place
@@ -80,6 +82,19 @@ function place:listing()
   return listing or cli.fail(native.FAILED, '%s', problem) or ''
 end
 
+--- Returns the listings of folders in this one.
+---@param names string[]  letters, digits and hyphens
+---@return table<string, repository.Listing>
+function place:listings(names)
+  if self.is_s3 and #names > LISTED_ALONE then
+    local listings, problem = self:persist(rclone.list_each, self.prefix, names)
+    return listings or cli.fail(native.FAILED, 'could not list %s: %s', self.name, problem) or {}
+  end
+  local listings = {}
+  for _, name in ipairs(names) do listings[name] = self:within(name):listing() end
+  return listings
+end
+
 ---@param listing repository.Listing
 ---@return fun(): string, string, string  an iterator over NAME, BYTES and MS
 function place.entries(listing) return listing:gmatch '([^/]*)/([^/]*)/([^/]*)/' end
@@ -119,14 +134,15 @@ end
 --- Returns the contents of files, joined in any order.
 ---@param files { name: string, bytes: number }[]  at least one
 ---@param bytes_max number?  of each; default: they are small
+---@param ... string  options for rclone
 ---@return string
 ---@return string? problem  some of them are left out, or are not whole
-function place:read(files, bytes_max)
+function place:read(files, bytes_max, ...)
   local names, texts, bytes, problem = {}, {}, 0, nil
   bytes_max = bytes_max or SMALL_BYTES
   for i, file in ipairs(files) do names[i], bytes = file.name, bytes + math.min(file.bytes, bytes_max) end
   if self.is_s3 then
-    texts[1], problem = rclone.run(self.prefix, names, 'cat', '--head=' .. bytes_max)
+    texts[1], problem = rclone.run(self.prefix, names, 'cat', '--head=' .. bytes_max, ...)
   else
     for i, name in ipairs(names) do
       local text, its_problem = native.try('read_small', self.prefix .. name, math.min(files[i].bytes + 1, bytes_max))
@@ -135,6 +151,22 @@ function place:read(files, bytes_max)
   end
   local text = table.concat(texts)
   return text, problem or #text ~= bytes and 'the storage has not returned what it lists' or nil
+end
+
+--- The same for one file. In S3, that needs no listing of its folder, except to find an earlier version.
+---@param name string
+---@param bytes number
+---@return string
+---@return string? problem
+function place:read_one(name, bytes)
+  local needs_listing = not self.is_s3 or native.get_variable 'RCLONE_S3_VERSION_AT'
+  return self:read({ { name = name, bytes = bytes } }, bytes + 1, '--no-traverse=' .. tostring(not needs_listing))
+end
+
+--- Returns how many reads may run at a time. Each rclone process would apply the user's limits only to itself.
+---@return integer
+function place:parallel_reads()
+  return self.is_s3 and (native.get_variable 'RCLONE_BWLIMIT' or native.get_variable 'RCLONE_TPSLIMIT') and 1 or PARALLEL_READS
 end
 
 --- Writes a small file that does not exist yet.
@@ -160,8 +192,8 @@ end
 ---@return string? problem  then any of them may be left
 function place:try_remove(names)
   if self.is_s3 then return names[1] and select(2, self:persist(rclone.run, self.prefix, names, 'delete')) end
-  for _, name in ipairs(names) do
-    local _, problem = native.try('remove_file', self.prefix .. name)
+  for i, name in ipairs(names) do
+    local _, problem = native.try('remove_file', self.prefix .. name, --[[ is_lazy ]] i < #names)
     if problem then return problem end
   end
 end

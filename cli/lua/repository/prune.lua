@@ -75,25 +75,29 @@ local function explain(repo)
   end
 end
 
---- Returns the files of changes that end before every backup from the horizon on, oldest first.
+--- Calls `each` with batches of the change files that end before every backup from the horizon on, oldest first, until it returns true.
 ---@param repo repository.Contents
 ---@param backups repository.Backup[]
 ---@param keep repository.Retention
----@return repository.ChangesFile[]
-local function expired_changes(repo, backups, keep)
-  local first, expired = schedule.horizon(backups, keep), {}
+---@param each fun(expired: repository.ChangesFile[]): any
+local function visit_expired_changes(repo, backups, keep, each)
+  local first = schedule.horizon(backups, keep)
   local horizon = backups[first]
-  if not (horizon and horizon.stamp and archive.exists(repo)) then return expired end
+  if not (horizon and horizon.stamp and archive.exists(repo)) then return end
   local needed = {} -- the mark of a cluster -> the lowest stamp of its backups; the stamps of two clusters say nothing of each other
   for i = #backups, first, -1 do
     local mark, stamp = (backups[i].marks or {})[1], backups[i].stamp and u64(backups[i].stamp)
     if mark and not (needed[mark] and needed[mark] < stamp) then needed[mark] = stamp end
   end
-  for _, file in ipairs(archive.list(repo, nil, u64(horizon.stamp))) do
-    local is_old = file.to < u64(horizon.stamp) and file.stored_ms <= horizon.stored_ms and file.to_ms < horizon.earliest_ms
-    if is_old and not (needed[file.chain.mark] and file.to >= needed[file.chain.mark]) then expired[#expired + 1] = file end
-  end
-  return expired
+  local stamp = u64(horizon.stamp)
+  archive.in_batches(repo, archive.folders(repo, nil, stamp), function(files)
+    local expired = {}
+    for _, file in ipairs(files) do
+      local is_old = file.to < stamp and file.stored_ms <= horizon.stored_ms and file.to_ms < horizon.earliest_ms
+      if is_old and not (needed[file.chain.mark] and file.to >= needed[file.chain.mark]) then expired[#expired + 1] = file end
+    end
+    return expired[1] and each(expired)
+  end)
 end
 
 --- Deletes the expired backups, if all that the last good one needs can be read and is right.
@@ -133,9 +137,12 @@ function prune.expire(repo, held, keep)
   local problem, code = expire_backups(repo, held, keep)
   if problem or not archive.exists(repo) then return problem, code end
   repo:update(held.list())
-  local expired = expired_changes(repo, repo.backups, keep)
-  problem = archive.remove(repo, expired)
-  if expired[1] and not problem then cli.warn('deleted the changes up to %s', native.print_time(expired[#expired].to_ms)) end
+  local last
+  visit_expired_changes(repo, repo.backups, keep, function(expired)
+    problem, last = archive.remove(repo, expired), expired[#expired]
+    return problem
+  end)
+  if last and not problem then cli.warn('deleted the changes up to %s', native.print_time(last.to_ms)) end
   return problem and prune.describe_refusal(problem), native.FAILED
 end
 
@@ -158,8 +165,9 @@ function prune.preview(repo, keep)
   end
   local kept = {}
   for _, backup in ipairs(repo.backups) do kept[#kept + 1] = not is_named[backup.name .. '.manifest'] and backup or nil end
-  local changes = expired_changes(repo, kept, keep)
-  if changes[1] then cli.warn('would delete %d files of changes, up to %s', #changes, native.print_time(changes[#changes].to_ms)) end
+  local count, last = 0, nil
+  visit_expired_changes(repo, kept, keep, function(changes) count, last = count + #changes, changes[#changes] end)
+  if last then cli.warn('would delete %d files of changes, up to %s', count, native.print_time(last.to_ms)) end
   if expired[1] then cli.warn 'without --dry-run, these backups go only if the last good one can be read whole, and the clocks agree' end
 end
 

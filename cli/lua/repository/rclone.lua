@@ -66,20 +66,52 @@ function rclone.run(prefix, names, command, ...)
   return output or partial or '', problem
 end
 
+--- Turns what `lsf` has printed into listings.
+---@param output string
+---@param pattern string  divides a path into its folder and its name
+---@return table<string, repository.Listing>?  by folder
+---@return string? problem
+local function parse_listings(output, pattern)
+  local listings, midnights = {}, {}
+  for line in output:gmatch '[^\n]+' do
+    local day, hours, minutes, seconds, bytes, path = line:match '^(%S+) (%d+):(%d+):(%d+);(%d+);(.*)'
+    local folder, name = (path or ''):match(pattern)
+    if not name then return nil, ('rclone has printed "%s" in a listing'):format(line:sub(1, 100)) end
+    if midnights[day] == nil then midnights[day] = native.parse_time(day .. 'T00:00:00Z') or false end
+    local ms = midnights[day] and midnights[day] + ((hours * 60 + minutes) * 60 + seconds) * 1000 or 0
+    listings[folder] = listings[folder] or {}
+    table.insert(listings[folder], ('%s/%s/%.0f/'):format(name:gsub('/', '?'), bytes, ms))
+  end
+  for folder, files in pairs(listings) do
+    table.sort(files)
+    listings[folder] = table.concat(files)
+  end
+  return listings
+end
+
 ---@param prefix string
 ---@return repository.Listing?
 ---@return string? problem
 function rclone.list(prefix)
   local output, problem = rclone.run(prefix, {}, 'lsf', '--files-only', '--format=tsp', '--use-server-modtime')
   if problem then return nil, problem end
-  local files = {}
-  for line in output:gmatch '[^\n]+' do
-    local day, time, bytes, name = line:match '^(%S+) ([%d:]+);(%d+);(.*)'
-    if not name then return nil, ('rclone has printed "%s" in a listing'):format(line:sub(1, 100)) end
-    files[#files + 1] = ('%s/%s/%.0f/'):format(name:gsub('/', '?'), bytes, native.parse_time(day .. 'T' .. time .. 'Z') or 0)
-  end
-  table.sort(files)
-  return table.concat(files)
+  local listings, malformed = parse_listings(output, '^(/?)(.+)')
+  return listings and (listings[''] or ''), malformed
+end
+
+--- Lists folders in parallel, with one process. --fast-list would list all the others too.
+---@param prefix string
+---@param folders string[]
+---@return table<string, repository.Listing>?
+---@return string? problem
+function rclone.list_each(prefix, folders)
+  local output, problem = native.try('rclone', '/' .. table.concat(folders, '/*\n/') .. '/*', 'rclone', 'lsf', prefix, '-R',
+    '--max-depth=2', '--low-level-retries=3', '--files-only', '--format=tsp', '--use-server-modtime', '--fast-list=false',
+    '--include-from=-')
+  if problem then return nil, problem end
+  local listings, malformed = parse_listings(output, '^([^/]+)/(.+)')
+  for _, folder in ipairs(listings and folders or {}) do listings[folder] = listings[folder] or '' end
+  return listings, malformed
 end
 
 return rclone
