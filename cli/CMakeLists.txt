@@ -19,7 +19,10 @@ embed_files(layer_cli cli_scripts ${CMAKE_CURRENT_SOURCE_DIR}/lua cli.lua comman
   repository/clocks.lua repository/cluster.lua repository/prune.lua repository/rclone.lua repository/scrub.lua
   repository/archive.lua repository/feed.lua repository/follow.lua repository/key_changes.lua repository/moments.lua
   repository/history.lua repository/receipts.lua repository/parallel.lua
-  repository/progress.lua repository/replica.lua repository/settings.lua repository/stamps.lua repository/standby.lua
+  repository/progress.lua repository/settings.lua repository/stamps.lua repository/standby.lua
+  repository/standby/changes.lua repository/standby/default.lua repository/standby/home.lua repository/standby/journal.lua
+  repository/standby/promotion.lua repository/standby/reload.lua repository/standby/replica.lua repository/standby/room.lua
+  repository/standby/token.lua repository/standby/update.lua
   programs.lua client.lua posix.lua data/call.lua data/child.lua data/lease.lua data/lock.lua data/tso.lua data/txn.lua data/watch.lua
   assertions/author.lua assertions/chain.lua assertions/listing.lua assertions/read.lua assertions/records.lua assertions/search.lua
   assertions/verify.lua demo/cluster.lua demo/counter.lua demo/writers.lua demo/prompt.lua demo/tour.lua demo/traffic.lua

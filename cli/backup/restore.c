@@ -703,7 +703,8 @@ static int run_restore(struct cli *cli, int argc, char **argv)
 {
     const char *as = cli_given(cli, "as");
     if (cli_given(cli, "follow") != NULL || cli_given(cli, "promote") != NULL ||
-        cli_given(cli, "alert-after") != NULL || cli_given(cli, "as-is") != NULL)
+        cli_given(cli, "alert-after") != NULL || cli_given(cli, "as-is") != NULL ||
+        cli_given(cli, "stopped-at") != NULL)
         return repository_run(cli, "standby", argc, argv, NULL);
     if (as != NULL && !cli->namespace_given)
         return cli_usage(cli, "--as requires --namespace, the namespace to restore under the new "
@@ -742,6 +743,8 @@ static const struct cli_option options[] = {
     { "promote", 0, NULL, "let the standby serve, at its last whole moment" },
     { "as-is", 0, NULL, "with --promote: do without the repository, also for the users" },
     REPOSITORY_CLUSTER_OPTION,
+    { "stopped-at", 0, "TIME",
+      "with --promote: only with all writes up to this time of `backup stop-writes`" },
     { 0 },
 };
 

@@ -1,7 +1,7 @@
-/* Writes rows into a standby, for lua/repository/standby.lua in the folder above. Unlike those of a restore, they
+/* Writes rows into a standby, for lua/repository/standby/ in the folder above. Unlike those of a restore, they
  * replace what their keys have, and may delete it.
  *
- * A late request must then change nothing. So all are exactly-once writes of one client, with growing numbers. Once a
+ * A late request must then change nothing. So all are exactly-once writes of one client, whose numbers follow its token. Once a
  * region has a write, it refuses all that began before that call. */
 #include <stdlib.h>
 
@@ -52,6 +52,13 @@ static void remove_rows(struct restore *r, struct bytes rows)
                                                .key = row.key });
 }
 
+static void write_rows(struct restore *r, struct bytes rows)
+{
+    struct backup_row row;
+    while (may_continue(r) && backup_row_take(&rows, &row))
+        restore_take_row(r, &row);
+}
+
 static void remove_keys(struct restore *r, const struct value *keys)
 {
     for (size_t i = 0; keys != NULL && i < keys->count; i++)
@@ -82,6 +89,7 @@ int restore_write_standby(struct cli *cli, const struct value *order, struct val
     choose_targets(r, &head, value_get(order, "namespaces"));
     if (may_continue(r) && value_get(order, "streams") != NULL)
         write_backup(r, value_get(order, "streams"));
+    write_rows(r, value_get_bytes(order, "rows", BYTES("")));
     remove_keys(r, value_get(order, "keys"));
     remove_rows(r, value_get_bytes(order, "removed", BYTES("")));
     write_changes(r, value_get_bytes(order, "changes", BYTES("")), value_get_u64(order, "from", 0),

@@ -256,6 +256,12 @@ static size_t rows_max(const PbBackupReadRequest *r, const struct node_call *cal
     return r->bytes_max != 0 && r->bytes_max < max ? (size_t)r->bytes_max : max;
 }
 
+static bool has_namespace(const struct backup_region *r, uint32_t ns)
+{
+    return storage_key_compare(ns + 1, BYTES(""), buf_bytes(&r->start)) > 0 &&
+           (r->end_unbounded || storage_key_compare(ns, BYTES(""), buf_bytes(&r->end)) < 0);
+}
+
 static void read_begin(struct node_backups *b, const struct node_call *call,
                        const PbBackupReadRequest *asked)
 {
@@ -279,6 +285,11 @@ static void read_begin(struct node_backups *b, const struct node_call *call,
     if (asked->region >= cut->region_count) {
         node_call_fail(call, ERR_INVALID_ARGUMENT,
                        "the region index is out of range for this backup", 0);
+        return;
+    }
+    if (asked->namespace_id != 0 &&
+        !has_namespace(&cut->regions[asked->region], asked->namespace_id)) {
+        NODE_ANSWER(call, BackupReadResponse, .rows = to_pb(BYTES("")));
         return;
     }
     if (b->lane == NULL &&

@@ -133,6 +133,7 @@ static bool replaces_policy(struct bytes verb)
                                          "backup.record_changes",
                                          "backup.record_receipt",
                                          "backup.record_standby",
+                                         "backup.change_standby",
                                          "backup.set_standby" };
     for (size_t i = 0; i < sizeof verbs / sizeof *verbs; i++)
         if (bytes_equal(verb, BYTES(verbs[i])))

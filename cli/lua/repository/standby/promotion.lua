@@ -1,0 +1,173 @@
+-- flotilla restore --promote: ends the restore of a standby. That cannot be undone, so any doubt stops it before it begins.
+
+local catalog = require 'repository.catalog'
+local cli = require 'cli'
+local contents = require 'repository.contents'
+local history = require 'repository.history'
+local home = require 'repository.standby.home'
+local native = require 'repository.native'
+local options = require 'repository.options'
+local posix = require 'posix'
+local reload = require 'repository.standby.reload'
+local room = require 'repository.standby.room'
+local settings = require 'repository.settings'
+local stamps = require 'repository.stamps'
+local token = require 'repository.standby.token'
+local update = require 'repository.standby.update'
+
+local POLL_MS = 1000
+local WATCH_MS_MAX = 8000 -- for so long it looks for another file
+
+local function now_ms() return native.describe_process().now_ms end
+
+---@param s repository.Standby
+---@param stop_ms number?  of --stopped-at
+---@return boolean
+local function has_reached(s, stop_ms) return stop_ms ~= nil and u64(s.token.state.done) >= stamps.of_ms(stop_ms) end
+
+--- Looks for a while whether more files follow.
+---@param s repository.Standby
+---@param gap string?
+---@return string? gap
+local function watch(s, gap)
+  local state = s.token.state
+  local done, until_ms = state.done, posix.now() + math.min(2 * (state.next_ms or 0), WATCH_MS_MAX)
+  while state.done == done and posix.now() < until_ms do
+    cli.sleep(POLL_MS)
+    gap = update.catch_up(s, true)
+  end
+  if state.done ~= done then
+    cli.warn 'the first cluster is still adding changes, which this one will lack: stop the programs that use it'
+  elseif now_ms() - state.done_ms < (state.next_ms or 0) + POLL_MS then
+    cli.warn 'the first cluster was idle, and may still run: see that no program uses it'
+  end
+  return gap
+end
+
+--- Takes what the repository has beyond the standby.
+---@param s repository.Standby
+---@param stop_ms number?
+local function take_the_rest(s, stop_ms)
+  local state = s.token.state
+  local gap = state.phase == 'following' and update.catch_up(s, true) or nil
+  if token.obstacle_of(state) then
+    update.run(s)
+    gap = update.catch_up(s, true)
+  end
+  if not update.last_backup(s) then
+    cli.fail(cli.NO, '%s has no good backup of the first cluster: name the right repository, or give --as-is', s.repo.place.name)
+  end
+  if not has_reached(s, stop_ms) then gap = watch(s, gap) end
+  if gap then cli.warn('%s', gap) end
+  s.repo:refresh()
+  local needed, later = update.needed_backup(s, gap), update.later_backup(s)
+  if needed then
+    cli.fail(cli.NO, 'the standby is at %s, but the backup of %s has more. Let `flotilla restore --follow` load that first, or '
+      .. 'give --as-is to do without it', native.print_time(state.done_ms), native.print_time(needed.time_ms))
+  elseif later then -- --follow would go on waiting for the changes
+    cli.warn('the changes end at %s, and a backup has more. To do without it, press Ctrl-C and give --as-is',
+      native.print_time(state.done_ms))
+    reload.run(s, later)
+    update.catch_up(s, true)
+  end
+end
+
+--- Refuses to promote the standby of a cluster that another one has replaced, or may have.
+---@param repo repository.Contents
+---@param state repository.StandbyState
+local function check_not_replaced(repo, state)
+  local last = catalog.last(repo.backups, function(backup) return backup.has_manifest end)
+  if last and repo.unread[last.name] then
+    cli.fail(native.FAILED, '%s may be of another cluster, and %s. Run this again, or give --as-is', last.name, last.problem)
+  end
+  local _, replaced = history.replacement(repo.backups, state)
+  if not replaced then return end
+  cli.fail(cli.NO, '%s, and this standby has none of its writes. Restore the repository into an empty cluster, or give --cluster %s '
+    .. 'to promote the old data', replaced, assert(history.last_of(repo.backups, state)).marks[1])
+end
+
+--- Fails unless the standby has all that the operator expects.
+---@param s repository.Standby
+---@param given repository.Given
+---@param stop_ms number?
+local function check_complete(s, given, stop_ms)
+  local state, missing = s.token.state, s.replica:missing()
+  if token.obstacle_of(state) then
+    cli.fail(native.FAILED, 'the standby has no whole moment, and needs %s from the repository: leave out --as-is',
+      state.phase == 'loading' and 'a backup' or 'the rest')
+  elseif stop_ms and not has_reached(s, stop_ms) then
+    cli.fail(cli.NO, 'the standby is at %s, and the writes were stopped at %s. Let `flotilla backup stop-writes` succeed and run this '
+      .. 'again, or leave out --stopped-at to do without the last writes', native.print_time(state.done_ms), native.print_time(stop_ms))
+  elseif missing then
+    cli.fail(given['as-is'] and cli.OK or cli.NO, '"%s" was dropped in the standby%s', missing,
+      given['as-is'] and '' or '. Let `flotilla restore --follow` load it again, or give --as-is to do without it')
+  end
+  if stop_ms then cli.warn 'the standby has every write up to the stop' end
+end
+
+--- Completes the last point in time, and gives the namespaces their names.
+---@param s repository.Standby
+---@param given repository.Given
+---@param state repository.StandbyState?
+local function end_restore(s, given, state)
+  local stop_ms = given['stopped-at'] and options.at(given['stopped-at'], 'stopped-at')
+  if stop_ms == math.huge then cli.usage '--stopped-at must be the time that `flotilla backup stop-writes` has printed' end
+  if not given['as-is'] and not (state and state.phase == 'promoting') then
+    cli.warn('looking for the last changes in %s; if that is lost or hangs, give --as-is', given.repository)
+    s.repo = contents.open_to_read(given)
+    if state then check_not_replaced(s.repo, state) end
+  elseif state and state.replaced then
+    cli.warn('%s, and this standby has none of its writes', state.replaced)
+  end
+  update.open(s, true)
+  state = s.token.state
+  if state.phase ~= 'promoting' then
+    if s.repo then
+      take_the_rest(s, stop_ms)
+      check_not_replaced(s.repo, state)
+    end
+    check_complete(s, given, stop_ms)
+    s.token:commit { phase = 'promoting' }
+  end
+  local count, lacking = s.replica:give_names(), settings.lacking(s.replica.settings)
+  if lacking then cli.warn('"%s" is left out: it was being restored during the backup', lacking) end
+  settings.warn_of_doubts(s.replica.settings)
+  cli.warn('promoted at the moment %s, which is %.0f s old; %d namespace%s', native.print_time(state.done_ms),
+    math.max(now_ms() - state.done_ms, 0) / 1000, count, count == 1 and '' or 's')
+end
+
+--- Does the work of `restore --users`, which needs the repository.
+---@param users string
+local function import_users(users)
+  if cli.call('user.list')[1] then return cli.warn 'the cluster has users already, and gets no others' end
+  if users == '' or not cli.json(users)[1] then return cli.warn 'the standby has saved no users, so every client may do everything' end
+  local ok, failure = pcall(cli.call, 'user.import', { users = users })
+  if ok then return cli.warn 'the users of the first cluster are restored. From now on every node checks its clients' end
+  cli.warn('the cluster serves, but lacks the users. Mend the cause, for example create a missing namespace, and run this again. '
+    .. 'Without --as-is it discards them')
+  error(failure, 0)
+end
+
+---@param s repository.Standby
+---@param given repository.Given
+---@param status table  of progress.read()
+return function(s, given, status)
+  local state = token.state_of(status)
+  if not status.is_standby and not state then cli.fail(cli.NO, 'this cluster is no standby, or was promoted already: check --endpoint') end
+  local ok, failure = true, nil
+  if status.is_standby then ok, failure = pcall(end_restore, s, given, state) end
+  if failure == token.TAKEN_OVER then
+    cli.fail(cli.NO, 'another `flotilla restore` has taken over the standby: stop it, and run this again')
+  elseif not ok then
+    if room.problem_of(failure) then cli.warn('there is no room for the rest: %s. Make room, or give --as-is', room.problem_of(failure)) end
+    if s.token.state then
+      cli.warn('the promotion has not ended, and nothing follows the changes: run this again%s',
+        s.token.state.phase == 'promoting' and '' or ', or start --follow')
+    end
+    error(failure, 0)
+  end
+  home.finish(given['as-is'] and import_users or nil)
+  cli.call('backup.record_changes', { time_ms = 0 })
+  cli.warn('the cluster serves. %sIts backups need a repository of their own, or --new-cluster',
+    given['as-is'] and '' or 'If the first cluster had users, run the command with --users in place of --promote. ')
+end

@@ -1,0 +1,135 @@
+-- Loads a backup into a new generation, beside the one that the standby can be promoted with.
+--
+--   create its namespaces ---> write the backup ---> write changes until it is as far as the old one ---> switch (journal.lua)
+--
+-- Until the switch, only this process knows the new generation. Whoever takes over drops its namespaces.
+
+local changes = require 'repository.standby.changes'
+local cli = require 'cli'
+local default = require 'repository.standby.default'
+local journal = require 'repository.standby.journal'
+local native = require 'repository.native'
+local posix = require 'posix'
+local replica = require 'repository.standby.replica'
+local room = require 'repository.standby.room'
+local settings = require 'repository.settings'
+local token = require 'repository.standby.token'
+
+local reload = {}
+
+local MARKS_MAX = 16
+local FULL_MS, MORE_ROOM = 86400000, 1.1 -- after a load has filled the disks, the next one waits for so long, or for so much room
+
+---@class repository.Reload
+---@field at repository.Position
+---@field replica repository.Replica
+---@field free number         the room before it began
+---@field is_loaded boolean?  it has all rows of its backup
+
+---@param backup repository.Backup
+---@return repository.Position
+local function position_of(backup)
+  return {
+    backup = backup.name, stamp = backup.stamp, done = backup.stamp, begun = backup.stamp, done_ms = math.floor(backup.time_ms),
+    marks = backup.marks and { unpack(backup.marks, 1, math.min(#backup.marks, MARKS_MAX)) }, undone = backup.undone and backup.undone[1],
+  }
+end
+
+--- Drops a generation that was not switched to.
+---@param s repository.Standby
+function reload.discard(s)
+  s.reload, s.is_tidy = nil, false
+  s.replica:drop_others()
+  s.is_tidy = true
+end
+
+--- Begins a generation. If the old one cannot be promoted, that is dropped first, and "default" needs no staging.
+---@param s repository.Standby
+---@param backup repository.Backup
+---@param streams table[]
+---@return repository.Reload
+local function begin(s, backup, streams)
+  local at, is_beside = position_of(backup), not token.obstacle_of(s.token.state)
+  local new = replica.new(s.token, token.random_hex(8), settings.of_backup(native.read_head(streams)), is_beside)
+  if not is_beside then
+    s.token:commit { phase = 'loading', generation = '', backup = false, marks = at.marks }
+    s.replica = replica.new(s.token, '', {})
+  end
+  reload.discard(s)
+  room.check_namespaces(#new.targets - (is_beside and 0 or 1))
+  local free = room.check_disks(0)
+  if s.filled and posix.now() < s.filled.at + FULL_MS and free <= s.filled.free * MORE_ROOM then room.fail(s.filled.problem) end
+  cli.warn('loading the backup of %s%s', native.print_time(backup.time_ms), is_beside and ', beside the old data' or '')
+  native.check_rows(streams)
+  return { at = at, replica = new, free = free }
+end
+
+---@param s repository.Standby
+---@param new repository.Reload
+---@param piece repository.Piece
+local function write_piece(s, new, piece)
+  local before, after = changes.steps_of(new.at, piece)
+  token.merge(new.at, before)
+  if piece.events[1] then
+    new.replica = new.replica:after(piece, u64(new.at.done))
+    s.replica:drop_others(new.replica)
+    room.check_namespaces(#new.replica:uncreated())
+    new.replica:prepare(new.replica:uncreated())
+  end
+  s.token:commit(nil, math.huge)
+  s.token:write { namespaces = new.replica.targets, changes = table.concat(piece.rows), from = u64(new.at.done), to = piece.last.to }
+  token.merge(new.at, after)
+end
+
+--- Makes the new generation the standby's. Until that is finished, release 0.6 takes the state for that of a first load.
+---@param s repository.Standby
+---@param new repository.Reload
+local function switch(s, new)
+  local before, staging = { phase = 'loading', backup = false, generation = new.replica.generation }, nil
+  for name in ('stamp marks recoveries undone done done_ms begun next_ms'):gmatch '%S+' do before[name] = new.at[name] or false end
+  for _, ns in ipairs(new.replica.targets) do
+    if ns.id == replica.DEFAULT_ID and new.replica.is_staged then staging = ns.target end
+  end
+  room.check_disks(0, staging)
+  s.reload, s.is_tidy, s.filled = nil, false, nil
+  journal.run(s, before, { staging = staging, after = { phase = 'following', backup = new.at.backup } },
+    { changes = '', settings = new.replica.settings })
+  s.is_tidy = true
+end
+
+--- Loads a backup, or continues the last attempt at that, and switches to it. Returns why the old data is still the better one.
+---@param s repository.Standby
+---@param backup repository.Backup
+---@return string? problem
+function reload.run(s, backup)
+  local streams, old = s.repo:streams_of(backup), s.token.state
+  local continues = s.reload and s.reload.at.backup == backup.name and not s.reload.replica:missing()
+  local new = continues and s.reload or begin(s, backup, streams)
+  s.reload = new
+  room.check_disks(0)
+  if not new.is_loaded then
+    new.replica:prepare(new.replica.targets)
+    if not new.replica.is_staged then default.clear(s.token) end
+    s.token:commit(nil, math.huge)
+    s.token:write { namespaces = new.replica.targets, streams = streams }
+    new.is_loaded = true
+  end
+  local function is_behind() return u64(new.at.done) < u64(old.done) or u64(new.at.done) < u64(new.at.begun) end
+  if new.replica.is_staged and not changes.is_rolled_back(old, backup) and is_behind() then
+    local gap = changes.catch_up(s.repo, new.at, function(piece) write_piece(s, new, piece) end, true)
+    if is_behind() then return gap or 'the last backup and its changes end before the data that it has' end
+  end
+  switch(s, new)
+  cli.warn 'the backup is loaded: the standby can be promoted, and follows the changes'
+end
+
+--- Gives up a load for which there is no room.
+---@param s repository.Standby
+---@param problem string
+function reload.give_up(s, problem)
+  if not s.reload then return end
+  s.filled = { at = posix.now(), free = s.reload.free, problem = problem }
+  reload.discard(s)
+end
+
+return reload
