@@ -20,7 +20,8 @@ struct sockaddr_in { uint16_t family; uint8_t port[2], address[4], zero[8]; };
 int socket(int family, int type, int protocol), close(int fd);
 int bind(int fd, const struct sockaddr_in *address, unsigned size), getsockname(int fd, struct sockaddr_in *ret, unsigned *size);
 int fork(void), getppid(void), pipe2(int ends[2], int flags);
-void _exit(int code);
+int dup2(int from, int to);
+void _exit(int code), closefrom(int fd);
 long read(int fd, void *to, size_t size), write(int fd, const void *from, size_t size);
 struct pollfd { int fd; short events, revents; };
 int poll(struct pollfd *fds, unsigned long count, int ms);
@@ -29,6 +30,7 @@ int poll(struct pollfd *fds, unsigned long count, int ms);
 local C = ffi.C
 local CLOCK_MONOTONIC, WNOHANG, FTW_PHYS, FTW_DEPTH, AF_INET, SOCK_STREAM, PATH_MAX = 1, 1, 1, 8, 2, 1, 4096
 local PR_SET_PDEATHSIG, PR_SET_THP_DISABLE, O_CLOEXEC, POLLIN, EINTR, PIPE_BYTES = 1, 41, 0x80000, 1, 4, 65536
+local RESULT_FD = 3 -- of a job
 local EXIT_SIGNALS = 128 -- as in shells
 
 local posix = {
@@ -79,11 +81,12 @@ function posix.host_name()
   return ffi.string(name)
 end
 
+--- Returns a path with which a child process can run this program, also after an upgrade has replaced its file.
 ---@return string? path, string? problem
 function posix.own_program()
   local path = ffi.new('char[?]', PATH_MAX + 1)
   if C.readlink('/proc/self/exe', path, PATH_MAX) <= 0 then return nil, last_error() end
-  return ffi.string(path)
+  return ffi.string(path):find ' %(deleted%)$' and '/proc/self/exe' or ffi.string(path)
 end
 
 --- Waits for the end of a child. Without `pid`, returns any child that has ended.
@@ -107,7 +110,7 @@ end
 local function write_all(fd, text)
   local at, bytes = 0, ffi.cast('const char *', text)
   while at < #text do
-    local count = tonumber(C.write(fd, bytes + at, #text - at))
+    local count = tonumber(C.write(fd, bytes + at, #text - at)) or 0
     if count < 0 and ffi.errno() ~= EINTR then return end
     at = at + math.max(count, 0)
   end
@@ -124,9 +127,12 @@ function posix.start_job(f)
   if pid == 0 then
     pcall(function()
       C.prctl(PR_SET_PDEATHSIG, posix.SIGKILL, 0, 0, 0)
-      local text = C.getppid() == parent and (f() or '')
-      write_all(ends[1], #text .. ' ')
-      write_all(ends[1], text)
+      C.dup2(ends[1], RESULT_FD)
+      C.closefrom(RESULT_FD + 1) -- a connection that the parent closes must not stay open
+      assert(C.getppid() == parent)
+      local text = f() or ''
+      write_all(RESULT_FD, #text .. ' ')
+      write_all(RESULT_FD, text)
     end)
     C._exit(0)
   end
