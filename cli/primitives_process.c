@@ -179,6 +179,17 @@ PRIMITIVE(start_node)
     _exit(EXIT_CANNOT_RUN);
 }
 
+/* Forgets a Ctrl-C, and acts as if another one came after `ms`. Call catch_interrupts() first. */
+PRIMITIVE(interrupt_after)
+{
+    struct sigaction action;
+    sigaction(SIGINT, NULL, &action);
+    sigaction(SIGALRM, &action, NULL);
+    *r->interrupted = 0;
+    alarm((unsigned)(value_get_u64(in, "ms", 0) / 1000));
+    return CLI_OK;
+}
+
 /* From now on, children leave no zombies. */
 PRIMITIVE(let_kernel_reap)
 {
@@ -202,9 +213,15 @@ PRIMITIVE(run_words)
 }
 
 const struct primitive primitives_process[] = {
-    { "start_watchdog", start_watchdog }, { "start_lua_thread", start_lua_thread },
-    { "join_thread", join_thread },       { "end_command", end_command },
-    { "start_command", start_command },   { "next_signal", next_signal },
-    { "start_node", start_node },         { "let_kernel_reap", let_kernel_reap },
-    { "run_words", run_words },           { 0 },
+    { "start_watchdog", start_watchdog },
+    { "start_lua_thread", start_lua_thread },
+    { "join_thread", join_thread },
+    { "end_command", end_command },
+    { "start_command", start_command },
+    { "next_signal", next_signal },
+    { "start_node", start_node },
+    { "let_kernel_reap", let_kernel_reap },
+    { "run_words", run_words },
+    { "interrupt_after", interrupt_after },
+    { 0 },
 };

@@ -730,6 +730,12 @@ static void finish_sealed(struct backup *b)
     value_set_u64(b->result, "rows", backup_writer_row_count(b->writer));
     value_set_u64(b->result, "unconfirmed_regions", backup_fetch_confirmed(b->fetch).unconfirmed);
     value_set_bool(b->result, "is_incremental", b->head.since != 0);
+    struct value *lacks = value_set_list(b->result, "lacks");
+    for (size_t i = 0; i < b->begun->n_namespaces; i++) {
+        struct backup_namespace ns = backup_namespace_from(b->begun->namespaces[i]);
+        if (b->begun->namespaces[i]->restoring && mode_parse(ns.mode).kind != MODE_DROPPED)
+            value_put_number(value_add(lacks), ns.id);
+    }
     struct value *sums = value_set(b->result, "row_sums");
     value_put_text(sums, "");
     backup_sums_put(b->sums, &sums->bytes);

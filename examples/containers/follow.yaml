@@ -12,6 +12,7 @@ spec:
       labels: { app: flotilla-follow }
     spec:
       automountServiceAccountToken: false
+      terminationGracePeriodSeconds: 60 # after SIGTERM it saves the last changes, for up to 20 s
       securityContext: { runAsNonRoot: true, runAsUser: 7700, runAsGroup: 7700, fsGroup: 7700 }
       containers:
         - name: follow
@@ -23,7 +24,7 @@ spec:
             - { name: FLOTILLA_BACKUP_KEY, value: /run/flotilla/backup/backup.key }
           envFrom:
             - secretRef: { name: flotilla-s3 }
-          # It holds up to 512 MiB of files while the repository fails, and makes a backup after a gap.
+          # It holds a few change files of up to 64 MiB each, and makes a backup after a gap.
           resources:
             requests: { cpu: 500m, memory: 2Gi }
             limits: { memory: 2Gi }

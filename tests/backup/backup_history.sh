@@ -148,30 +148,36 @@ restores 'a b late returned'
 restores new --at "$late"
 run 1 grep missed "$tmp/follower"
 
-back_up_unrecorded() {
-    local name
-    name=$("$f" backup status -o json | jq -r .name)
-    run 0 "$f" backup run "$repo"
-    run 0 "$f" admin backup.record_last_good time_ms=1000 repository="$repo" name="$name"
-}
-
-case_of 'a run that was killed before its report is no sign of a rollback, if a later receipt is there'
-back_up_unrecorded
-saved
+case_of 'a run that was killed before its report is no sign of a rollback'
+stop follower
+name=$("$f" backup status -o json | jq -r .name)
 run 0 "$f" backup run "$repo"
-manifests=("$repo"/0*.manifest)
-run 1 grep forgotten "${manifests[-1]}"
+run 0 "$f" admin backup.record_last_good time_ms=1000 repository="$repo" name="$name"
+: >"$tmp/follower"
+start_follower --every 500ms
+until_says 'continuing after' cat "$tmp/follower"
+run 130 stop follower TERM
+run 0 cat "$tmp/follower" && says 'has all writes'
+run 1 grep missed "$tmp/follower"
 
+run 0 "$f" backup init "$tmp/other" --keys "$tmp/keys"
 for later in 0 1; do
-    case_of "a chain does not continue over a backup that the cluster has forgotten, with $later after it"
-    stop follower
-    : >"$tmp/follower"
-    back_up_unrecorded
+    case_of "a rollback undoes only a backup, with $later after it, and the last good one is in another repository"
+    stop follower TERM
+    run 0 "$f" backup run "$tmp/other"
+    run 0 cluster_stop
+    rm -r "$tmp/copy" && cp -a "$tmp/1" "$tmp/copy"
+    cluster_start 1 || die 'the node did not start'
+    until_does "$f" kv put undone 1
+    run 0 "$f" backup run "$repo"
+    put_back
     [ "$later" = 0 ] || run 0 "$f" backup run "$repo"
+    : >"$tmp/follower"
     start_follower --every 500ms
-    until_says 'cannot prove' cat "$tmp/follower"
+    until_says 'are missed' cat "$tmp/follower"
     until_says 'is verified' cat "$tmp/follower"
     saved
+    restores 'a b late returned'
 done
 [ "$failures" = 0 ] || tail -n 30 "$tmp/follower" "$tmp/standby"
 finish

@@ -34,6 +34,8 @@ local FORMAT = 1
 ---@field unconfirmed_regions integer?  whose rows no second replica has confirmed
 ---@field undone string[]?         the first stamps of chains whose last stamps a rollback has given out again, the latest first
 ---@field forgotten string?        the stamp of an earlier backup or change file that the cluster had no record of, as after a rollback
+---@field receipt string?          the id of the repository's record, in which the cluster has noted this backup (receipts.lua)
+---@field lacks integer[]?         the ids of the namespaces that were being restored, and so are left out; 0: too many to list
 
 ---@param list any[]
 ---@param convert function
@@ -67,11 +69,11 @@ local SCRUB = {
   function(w) return w[3] and { checked_ms = tonumber(w[1]), round_ms = tonumber(w[2]), done = tonumber(w[3]) } end,
 }
 local ORDER = 'name parent ms stamp id cluster rows data sums live_rows marks clocks part_bytes parts scrub holds unconfirmed_regions'
-  .. ' undone forgotten'
+  .. ' undone forgotten receipt lacks'
 local KINDS = {
   ms = NUMBER, rows = NUMBER, data = STREAM, sums = STREAM, live_rows = NUMBER, marks = TEXTS, clocks = NUMBERS, part_bytes = NUMBER,
   parts = DIGESTS, scrub = SCRUB, flotilla_repository = NUMBER, name = TEXT, parent = TEXT, stamp = TEXT, id = TEXT, cluster = TEXT,
-  holds = NUMBERS, unconfirmed_regions = NUMBER, undone = TEXTS, forgotten = TEXT,
+  holds = NUMBERS, unconfirmed_regions = NUMBER, undone = TEXTS, forgotten = TEXT, receipt = TEXT, lacks = NUMBERS,
 }
 
 --- The line has a newline on both sides, so that a damaged file does not spoil the one that is read after it.

@@ -1,6 +1,7 @@
--- What a follower or a standby tells its cluster about itself (runtime/pd/records/archive.h).
+-- The cluster's record of the last report (runtime/pd/records/archive.h), as `backup follow` replaces it.
 --
--- Each record has a new name, and replaces only the one that this process has read or written. So of two processes one goes on.
+-- Each record has a new name, and replaces only the one that this process has read or written. So no process loses the receipts
+-- of another.
 
 local cli = require 'cli'
 local hex = require 'repository.hex'
@@ -9,11 +10,9 @@ local options = require 'repository.options'
 
 ---@class repository.Progress
 ---@field fixed table      the fields that every record has
----@field verb string      replaces the record
 ---@field id string        begins the names of its records
 ---@field last string      the name of the record that the next one replaces
 ---@field problem string?  as last printed
----@field is_final boolean?  it will not advance again, so any delay raises the alert
 local progress = {}
 
 ---@param count integer
@@ -22,12 +21,10 @@ local function random_hex(count) return hex.encode(native.random_key():sub(1, co
 
 ---@param given repository.Given
 ---@param repository string
----@param is_standby boolean
 ---@return repository.Progress
-function progress.new(given, repository, is_standby)
+function progress.new(given, repository)
   local fixed = { repository = repository, alert_after_ms = options.duration(given, 'alert-after', '5m') }
-  local verb = is_standby and 'backup.record_standby' or 'backup.record_changes'
-  return setmetatable({ fixed = fixed, verb = verb, id = random_hex(4), last = '' }, { __index = progress })
+  return setmetatable({ fixed = fixed, id = random_hex(4), last = '' }, { __index = progress })
 end
 
 --- Returns the present record, with the status of the backups.
@@ -41,13 +38,14 @@ function progress:take_over(status) self.last = status.owner end
 --- Replaces the record, and returns a stamp from before; nil: it is not the one that this process has last seen.
 ---@param time_ms number
 ---@param state string
+---@param more table?  other fields
 ---@return any stamp
-function progress:replace(time_ms, state)
+function progress:replace(time_ms, state, more)
   local owner = self.id .. random_hex(4)
   local record = { time_ms = math.floor(time_ms), problem = self.problem, state = state, owner = owner, replaces = self.last }
   for name, value in pairs(self.fixed) do record[name] = value end
-  if self.is_final then record.alert_after_ms = 1 end
-  local result = cli.call(self.verb, record)
+  for name, value in pairs(more or {}) do record[name] = value end
+  local result = cli.call('backup.record_changes', record)
   if not result.is_owner then return nil end
   self.last = owner
   return u64(result.stamp)
@@ -57,19 +55,6 @@ end
 ---@param status table
 ---@return boolean
 function progress:owns(status) return status.owner:sub(1, #self.id) == self.id end
-
---- Like replace(), but returns nil only if another process has written the record.
----@param time_ms number
----@param state string
----@return any stamp
-function progress:record(time_ms, state)
-  local stamp = self:replace(time_ms, state)
-  if stamp then return stamp end
-  local status = progress.read()
-  if not self:owns(status) then return nil end
-  self:take_over(status) -- an earlier call has seemed to fail, but was done
-  return self:record(time_ms, state)
-end
 
 --- Sets the problem of the next records, and prints it if it is new.
 ---@param problem string?

@@ -6,7 +6,10 @@
 --   receipts REPORTED_MS START=TO START=TO ...      for each chain its first and last stamp, the latest receipt first
 --
 -- Release 0.6 leaves no receipts, and erases them. The time of its last report stands in for them.
+--
+-- From cluster version 7 on, `backup run` leaves a receipt too, in the record of its repository, before it writes the manifest.
 
+local identity = require 'repository.identity'
 local stamps = require 'repository.stamps'
 
 ---@class repository.Receipts
@@ -62,6 +65,16 @@ function receipts:add(chain, stamp)
   local index, to = self:find(chain), stamps.text(stamp)
   local before = index and table.remove(self.chains, index).to or ''
   table.insert(self.chains, 1, { start = stamps.text(chain.start), to = before > to and before or to })
+end
+
+--- Returns whether the cluster has the receipt of a backup. nil: there was none, or an operator has erased the record since.
+---@param backup repository.Backup
+---@param status table  of progress.read()
+---@return boolean?
+function receipts.cover_backup(backup, status)
+  local record = backup.receipt and identity.record_in(status, backup.receipt)
+  if not record or u64(record.backup_stamp) == u64(0) then return nil end
+  return u64(record.backup_stamp) >= u64(backup.stamp)
 end
 
 return receipts

@@ -8,6 +8,7 @@ local cli = require 'cli'
 local cluster = require 'repository.cluster'
 local contents = require 'repository.contents'
 local history = require 'repository.history'
+local identity = require 'repository.identity'
 local lock = require 'repository.lock'
 local manifest = require 'repository.manifest'
 local native = require 'repository.native'
@@ -21,7 +22,7 @@ local stamps = require 'repository.stamps'
 
 local run = {}
 
-local PART_DIGEST_BYTES, HOLDS_MAX, UNDONE_MAX = 16, 24, 8 -- a manifest is small
+local PART_DIGEST_BYTES, HOLDS_MAX, UNDONE_MAX, LACKS_MAX = 16, 24, 8, 16 -- a manifest is small
 
 ---@class repository.Run
 ---@field repo repository.Contents
@@ -118,6 +119,7 @@ local function upload(r, held)
     since = base and { id = base.id, stamp = base.stamp, sums = r.sums },
   })
   for field in ('ms created_ms rows live_rows unconfirmed_regions'):gmatch '%S+' do made[field] = tonumber(tostring(made[field])) end -- u64
+  made.lacks = (made.lacks or {})[1] and (#made.lacks > LACKS_MAX and { 0 } or made.lacks)
   made.name = name .. (made.data.restarts > 0 and made.data.restarts or '')
   held.unfinished = made.name
   return made
@@ -197,14 +199,23 @@ local function forgotten_stamp(r)
   local file = archive.exists(r.repo) and cli.quietly(archive.last_file, r.repo, function(chain)
     return archive.may_follow(chain, backup)
   end)
-  local status = file and file.to > u64(backup.stamp) and cli.quietly(progress.read)
-  if file and status and status.owner then
-    local kept = receipts.of(status)
-    if not kept:cover(file.chain, file) then return tostring(file.to) end
-    if kept:find(file.chain) then return nil end -- the receipt proves the backup too, even if its run was killed before the report
-  end
+  local status = cli.quietly(progress.read) or {}
+  local kept = file and file.to > u64(backup.stamp) and status.owner and receipts.of(status)
+  if file and kept and not kept:cover(file.chain, file) then return tostring(file.to) end
+  local is_remembered = receipts.cover_backup(backup, status)
+  if is_remembered ~= nil then return not is_remembered and backup.stamp or nil end
+  if file and kept and kept:find(file.chain) then return nil end -- it proves the backup too, even if its run was killed before the report
   local name = (r.cluster.last_good.name or '') == '' and '' or remembered(r)
   return name and name < backup.name and backup.stamp or nil
+end
+
+--- Returns the field `receipt` of a manifest. A receipt also stands for the earlier backups, so there is none after a rollback.
+---@param r repository.Run
+---@param made table
+---@return string?
+local function leave_receipt(r, made)
+  local id = (identity.listed(r.repo) or {}).id
+  return id and not made.forgotten and cli.ask('backup.record_receipt', { id = id, stamp = u64(made.stamp) }) and id or nil
 end
 
 --- Makes the backup, and returns it as the repository shows it.
@@ -215,12 +226,14 @@ local function make(r, held)
   local repo, began_ms = r.repo, now_ms()
   local recent = archive.exists(repo) and cli.quietly(archive.list, repo, stamps.of_ms(began_ms + (r.cluster.offset_ms or 0))) or {}
   local made, checksums = upload(r, held), repo.keys.checksums
+  made.forgotten = forgotten_stamp(r)
+  made.receipt = leave_receipt(r, made)
   read_back(repo, made)
   made.parent = made.is_incremental and r.base.name or nil
   made.scrub = made.parent and r.scrub or scrub.complete(began_ms)
   made.cluster, made.marks = r.cluster.cluster, r.cluster:marks_to_save()
   made.clocks = { r.cluster:moment(made.ms, made.created_ms), made.created_ms, made.created_ms + held.storage_offset_ms }
-  made.undone, made.forgotten = undone_chains(r, recent, made), forgotten_stamp(r)
+  made.undone = undone_chains(r, recent, made)
   hold_earlier(r, made)
   if checksums then
     made.sums = native.write_stream({

@@ -1,0 +1,61 @@
+-- The id by which a cluster knows a repository (runtime/pd/records/archive.h). It is in the name of an empty file, so it stays the
+-- same however the path is spelled, and when the repository is moved.
+--
+--   repository.id-NUMBER-ID     the highest number counts. A copy that is continued beside its original takes the next one
+
+local hex = require 'repository.hex'
+local native = require 'repository.native'
+
+local identity = {}
+
+local ID_BYTES = 6
+
+---@alias repository.Id { id: string, number: integer }
+
+---@param own repository.Id
+---@return string
+local function file_of(own) return ('repository.id-%04d-%s'):format(own.number, own.id) end
+
+--- Returns the id that the last listing has shown.
+---@param repo repository.Contents
+---@return repository.Id?
+function identity.listed(repo)
+  local last
+  for name in pairs(repo.files) do
+    local number, id = name:match '^repository%.id%-(%d%d%d%d)%-(%x+)$'
+    if id and #id == 2 * ID_BYTES and (not last or name > file_of(last)) then last = { id = id, number = tonumber(number) } end
+  end
+  return last
+end
+
+--- Returns the listed id, or else a first one. That comes from the location, so two processes that begin together agree on it.
+---@param repo repository.Contents
+---@param machine string  the name of this one
+---@return repository.Id
+function identity.of(repo, machine)
+  local host = repo.place.is_s3 and (native.get_variable 'RCLONE_S3_ENDPOINT' or '') or machine
+  return identity.listed(repo) or { id = hex.encode(native.hash(host .. ' ' .. repo.place.name):sub(1, ID_BYTES)), number = 1 }
+end
+
+---@param original repository.Id
+---@return repository.Id
+function identity.for_copy(original) return { id = hex.encode(native.random_key():sub(1, ID_BYTES)), number = original.number + 1 } end
+
+--- Writes the file, unless it is listed. After a failure, call it again later.
+---@param repo repository.Contents
+---@param own repository.Id
+function identity.save(repo, own)
+  if not repo.files[file_of(own)] and repo.manifests.repository then repo.place:try_put(file_of(own), '') end
+end
+
+--- Returns the record that a cluster has for an id.
+---@param status table  of progress.read()
+---@param id string?
+---@return table?
+function identity.record_in(status, id)
+  for _, record in ipairs(status.repositories or {}) do
+    if record.id == id then return record end
+  end
+end
+
+return identity
