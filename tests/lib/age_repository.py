@@ -1,9 +1,10 @@
-"""Gives a backup repository a past: days of change files up to now, and copies of its one backup among them.
+"""Gives a backup repository a past: days of change files up to now, and copies of its one backup.
 
     age_repository.py REPOSITORY BACKUP_KEY DAYS SECONDS_PER_FILE HOURS_PER_BACKUP
 
-Prints the time of the first backup, in milliseconds. The first file of each half hour sets the key "k" to the start of
-that half hour. The other files repeat that change, which costs a reader as much as a new one.
+Prints the time of the first backup, in milliseconds. The first file of each half hour sets the key
+"k" to the start of that half hour. The other files repeat that change, which costs a reader as much
+as a new one.
 """
 
 import ctypes
@@ -18,11 +19,15 @@ RAW_ROW, DEFAULT_NAMESPACE = 1, 1
 sodium, zstd = ctypes.CDLL("libsodium.so.23"), ctypes.CDLL("libzstd.so.1")
 
 
+def digest_of(text: bytes, key: bytes = b"") -> bytes:
+    return hashlib.blake2b(text, key=key, digest_size=32).digest()
+
+
 class Keys:
     def __init__(self, path: pathlib.Path) -> None:
         lines = dict(line.split() for line in path.read_text().splitlines() if line[0] != "#")
         self.recipient = bytes.fromhex(lines["recipient"])
-        seed = hashlib.blake2b(self.recipient, key=bytes.fromhex(lines["signing"]), digest_size=32).digest()
+        seed = digest_of(self.recipient, bytes.fromhex(lines["signing"]))
         self.secret = ctypes.create_string_buffer(64)
         sodium.crypto_sign_seed_keypair(ctypes.create_string_buffer(32), self.secret, seed)
 
@@ -33,10 +38,15 @@ class Keys:
 
     def seal(self, text: bytes) -> bytes:
         packed = ctypes.create_string_buffer(len(text) + 100)
-        size = zstd.ZSTD_compress(packed, ctypes.c_size_t(len(packed)), text, ctypes.c_size_t(len(text)), 1)
+        room, length = ctypes.c_size_t(len(packed)), ctypes.c_size_t(len(text))
+        size = zstd.ZSTD_compress(packed, room, text, length, 1)
         box = ctypes.create_string_buffer(size + 48)
         sodium.crypto_box_seal(box, packed, ctypes.c_uint64(size), self.recipient)
         return box.raw
+
+
+def stamp(ms: int) -> str:
+    return f"{ms * STAMPS_PER_MS:020}"
 
 
 def write(path: str, content: bytes, ms: int) -> None:
@@ -55,28 +65,32 @@ def copy_backup(repository: pathlib.Path, keys: Keys, times: range) -> str:
     for path in repository.glob(f"{manifest.stem}.*"):
         path.unlink()
     for number, ms in enumerate(times, 1):
-        name = f"{number:08}-{time.strftime('%Y%m%dT%H%M%SZ', time.gmtime(ms // 1000))}-{number:08x}"
-        fields.update(name=name, ms=str(ms), stamp=str(ms * STAMPS_PER_MS), clocks=f"{ms},{ms},{ms}")
+        name = time.strftime(f"{number:08}-%Y%m%dT%H%M%SZ-{number:08x}", time.gmtime(ms // 1000))
+        fields.update(name=name, ms=str(ms), stamp=str(int(stamp(ms))), clocks=f"{ms},{ms},{ms}")
         text = " ".join(f"{field}={value}" for field, value in fields.items())
         write(f"{repository}/{name}.data.0", data, ms)
-        write(f"{repository}/{name}.manifest", f"\n{keys.sign(text.encode()).hex()} {text}\n".encode(), ms)
+        line = f"\n{keys.sign(text.encode()).hex()} {text}\n"
+        write(f"{repository}/{name}.manifest", line.encode(), ms)
     return fields["marks"].split(",")[0]
 
 
 def add_changes(repository: pathlib.Path, keys: Keys, mark: str, ends: range) -> None:
-    chain, folder, body, digest = f"{mark}-0-{(ends[0] - ends.step) * STAMPS_PER_MS:020}", "", b"", b""
+    chain = f"{mark}-0-{stamp(ends[0] - ends.step)}"
+    folder, body, digest = "", b"", b""
     for to_ms in ends:
         first_ms, from_ms = to_ms - to_ms % FOLDER_MS, to_ms - ends.step
-        its_folder = f"changes/{first_ms * STAMPS_PER_MS:020}-{chain}"
+        its_folder = f"changes/{stamp(first_ms)}-{chain}"
         if its_folder != folder:
             folder, value, settings = its_folder, str(first_ms).encode(), keys.seal(b"")
             header = bytes([RAW_ROW, DEFAULT_NAMESPACE, len("k"), len(value), 0])
             row = (to_ms * STAMPS_PER_MS).to_bytes(8, "little") + header + b"k" + value
-            body = f"1 {ends.step} {len(row)} {len(settings)}\n".encode() + settings + keys.seal(row)
-            digest = hashlib.blake2b(body, digest_size=32).digest()
+            numbers = f"1 {ends.step} {len(row)} {len(settings)}\n"
+            body = numbers.encode() + settings + keys.seal(row)
+            digest = digest_of(body)
             (repository / folder).mkdir(parents=True)
-        path = f"{folder}/{from_ms * STAMPS_PER_MS:020}-{to_ms * STAMPS_PER_MS:020}-{from_ms}-{to_ms}-{64 + len(body)}"
-        write(f"{repository}/{path}", keys.sign(f"flotilla_changes {path} ".encode() + digest) + body, to_ms)
+        path = f"{folder}/{stamp(from_ms)}-{stamp(to_ms)}-{from_ms}-{to_ms}-{64 + len(body)}"
+        signature = keys.sign(f"flotilla_changes {path} ".encode() + digest)
+        write(f"{repository}/{path}", signature + body, to_ms)
     (repository / "changes.exist").touch()
 
 

@@ -2,9 +2,9 @@
 
     s3_mock.py PORT ROOT FOLDER
 
-FOLDER/requests gets a line for each request: LIST, HEAD, GET, PUT or DELETE, how many GETs are under way, and the
-path. Requests whose kind and path match the regular expression in FOLDER/refused fail. A GET takes at least as many
-seconds as FOLDER/delay says.
+FOLDER/requests gets a line for each request: LIST, HEAD, GET, PUT or DELETE, how many GETs are
+under way, and the path. Requests whose kind and path match the regular expression in FOLDER/refused
+fail. A GET takes at least as many seconds as FOLDER/delay says.
 """
 
 import contextlib
@@ -40,7 +40,8 @@ def listing(bucket: pathlib.Path, prefix: str, marker: str) -> bytes:
             parts.append(f"<Contents><Key>{key}</Key><LastModified>{stored}</LastModified>")
             parts.append(f"<Size>{about.st_size}</Size></Contents>")
     if len(keys) > PAGE_ENTRIES:
-        parts.append(f"<IsTruncated>true</IsTruncated><NextMarker>{keys[PAGE_ENTRIES - 1]}</NextMarker>")
+        parts.append("<IsTruncated>true</IsTruncated>")
+        parts.append(f"<NextMarker>{keys[PAGE_ENTRIES - 1]}</NextMarker>")
     return f"<ListBucketResult>{''.join(parts)}</ListBucketResult>".encode()
 
 
@@ -64,8 +65,10 @@ class Mock(http.server.BaseHTTPRequestHandler):
                     Last_Modified=email.utils.formatdate(path.stat().st_mtime, usegmt=True))
 
     def serve(self) -> None:
-        url, body = urllib.parse.urlsplit(self.path), self.rfile.read(int(self.headers.get("Content-Length", 0)))
-        name, query = urllib.parse.unquote(url.path).strip("/"), dict(urllib.parse.parse_qsl(url.query))
+        url = urllib.parse.urlsplit(self.path)
+        body = self.rfile.read(int(self.headers.get("Content-Length", 0)))
+        name = urllib.parse.unquote(url.path).strip("/")
+        query = dict(urllib.parse.parse_qsl(url.query))
         kind, path = "LIST" if "delimiter" in query else self.command, root / name
         target = f"{name}/{query.get('prefix', '')}" if kind == "LIST" else name
         with open(folder / "requests", "a") as log:

@@ -18,11 +18,10 @@ end
 
 --- Calls use(item, make(item)) for each item, until that returns true. `make` may run in a child process, and what it changes is lost
 --- then. If that process fails, `use` gets an empty text.
----@generic T: { bytes: number }
----@param items T[]
+---@param items { bytes: number }[]
 ---@param limits { jobs: integer, bytes: number }  of the items that are being made or wait; a larger item runs alone
----@param make fun(item: T): string
----@param use fun(item: T, text: string): any
+---@param make fun(item: any): string
+---@param use fun(item: any, text: string): any
 ---@return boolean has_stopped
 function parallel.in_order(items, limits, make, use)
   if limits.jobs == 1 or not items[2] then

@@ -110,8 +110,9 @@ function rclone.list_each(prefix, folders)
     '--include-from=-')
   if problem then return nil, problem end
   local listings, malformed = parse_listings(output, '^([^/]+)/(.+)')
-  for _, folder in ipairs(listings and folders or {}) do listings[folder] = listings[folder] or '' end
-  return listings, malformed
+  if not listings then return nil, malformed end
+  for _, folder in ipairs(folders) do listings[folder] = listings[folder] or '' end
+  return listings
 end
 
 return rclone
