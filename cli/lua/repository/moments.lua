@@ -39,10 +39,12 @@ function moments.list(repo) return archive.exists(repo) and archive.stretches(re
 ---@param backup repository.Backup
 ---@return string
 function moments.until_of(stretches, backup)
-  for _, stretch in ipairs(stretches) do
-    if stretch.files[1] and catalog.last(stretch.backups, function(its) return its == backup end) then return time(stretch.to_ms) end
+  local until_ms
+  for _, stretch in ipairs(stretches) do -- two processes may have begun a chain each
+    local continues = stretch.files[1] and catalog.last(stretch.backups, function(its) return its == backup end)
+    if continues then until_ms = math.max(until_ms or 0, stretch.to_ms) end
   end
-  return ''
+  return until_ms and time(until_ms) or ''
 end
 
 --- Prints the stretches, and returns how many are cut short by a file.
