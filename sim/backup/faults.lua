@@ -1,0 +1,137 @@
+-- The faults of clusters and repositories. Those of processes and of single requests are in process.lua.
+-- Each function begins a fault, sleeps while it lasts, and ends it.
+
+local values = require 'backup.values'
+
+local faults = {}
+
+---@type table<string, fun(pair: backup.Pair, world: backup.World)>
+local KINDS = {}
+
+---@param c backup.Cluster
+---@param stores backup.Store[]
+---@param meanwhile function?
+local function restart(c, stores, meanwhile)
+  c.world:log(c.name, 'stops %d of %d stores', #stores, #c.stores)
+  c:set_down(stores, true)
+  c.world:sleep(c.world:span(500, 30000))
+  if meanwhile then meanwhile() end
+  c:set_down(stores, false)
+  c.world:log(c.name, 'runs again')
+end
+
+function KINDS.restarts(pair) restart(pair.first, pair.first.stores) end
+
+KINDS['rolling restarts'] = function(pair)
+  for _, store in ipairs(pair.first.stores) do restart(pair.first, { store }) end
+end
+
+KINDS['restarts of the standby'] = function(pair) restart(pair.standby, pair.standby.stores) end
+
+--- Takes the cluster back to an earlier state. `edit` may change that.
+---@param c backup.Cluster
+---@param how string
+---@param edit fun(disk: table)
+local function go_back(c, how, edit)
+  local world = c.world
+  local copy, copied_ms = values.copy(c.disk), world.now
+  world:log(c.name, 'will go back to this time')
+  world:sleep(world:span(200, 60000))
+  restart(c, c.stores, function()
+    world:log(c.name, how)
+    edit(copy)
+    c:roll_back(copy, copied_ms)
+  end)
+end
+
+function KINDS.rollbacks(pair) go_back(pair.first, 'gets copies of its data directories back', function() end) end
+
+--- `flotilla recover` undoes the last writes, but region 1 keeps its records.
+function KINDS.recoveries(pair)
+  go_back(pair.first, 'is recovered', function(disk)
+    local now = pair.first.disk
+    disk.recoveries, disk.progress, disk.repositories, disk.last_good = now.recoveries + 1, now.progress, now.repositories, now.last_good
+  end)
+end
+
+function KINDS.outages(pair, world)
+  pair.storage.outage = world:pick { 'refused', 'hung' }
+  world:log(pair.storage.name, 'is down: requests are %s', pair.storage.outage)
+  world:sleep(world:span(2000, 300000))
+  pair.storage.outage = nil
+  world:log(pair.storage.name, 'is up')
+end
+
+KINDS['full standbys'] = function(pair, world)
+  pair.standby.next_room = pair.standby:row_count() + world:draw(0, 20)
+  world:log(pair.standby.name, 'has room for %d rows', pair.standby.next_room)
+  world:sleep(world:span(20000, 200000))
+  pair.standby.room, pair.standby.next_room = 1e6, nil
+  world:log(pair.standby.name, 'has room again')
+end
+
+function KINDS.signals(pair, world)
+  for _, p in ipairs(pair.running) do
+    if world:chance(0.5) then p:terminate() end
+  end
+end
+
+function KINDS.damages(pair, world)
+  local paths = pair.storage:change_files()
+  local path = paths[1] and paths[math.max(#paths + 1 - world:span(1, 50), 1)]
+  if not path then return end
+  local from_ms, to_ms = path:match '%-(%d+)%-(%d+)%-%d+$'
+  world:log(pair.storage.name, 'loses the changes up to %s', values.print_time(tonumber(to_ms) or 0))
+  table.insert(pair.damages, { from_ms = tonumber(from_ms), to_ms = world.now })
+  pair.storage:write(path, world:chance(0.5) and { text = 'cut short', ms = 0, time = '2026-01-05 00:00:00' } or nil)
+  world:sleep(30000)
+end
+
+KINDS['drops in the standby'] = function(pair, world)
+  local all = {}
+  for _, ns in values.pairs(pair.standby.disk.namespaces) do all[#all + 1] = ns.restoring and ns or nil end
+  local ns = world:pick(all)
+  if not ns then return end
+  world:log(pair.standby.name, 'has "%s" dropped by mistake', ns.name)
+  pair.standby:note_namespace(ns, 'dropped')
+  pair.reached_ms, pair.is_incomplete = nil, true
+  world:sleep(60000)
+end
+
+function KINDS.upgrades(pair, world)
+  if pair.first.version < 7 then world:log(pair.first.name, 'gets cluster version 7') end
+  pair.first.version = 7
+end
+
+local LOSES_DATA = { rollbacks = true, recoveries = true, damages = true, ['drops in the standby'] = true }
+local OF_STORES = { restarts = true, ['rolling restarts'] = true, rollbacks = true, recoveries = true }
+
+--- Begins a storm with some kinds of faults. Those that stop the first cluster's stores take turns.
+---@param pair backup.Pair
+---@param is_lossless any
+---@return function stop  begins no more faults, and returns when the last has ended
+function faults.begin(pair, is_lossless)
+  local world, is_over, lasting = pair.world, false, {}
+  world.hostility = world:pick { 0.02, 0.1, 0.3, 0.6 }
+  for name, fault in values.pairs(KINDS) do
+    local turn = OF_STORES[name] and 'stores' or name
+    if world:chance(not LOSES_DATA[name] and 0.4 or is_lossless and 0 or 0.15) then
+      world:spawn(function()
+        while world:sleep(world:span(3000, 200000)) or not is_over do
+          if not lasting[turn] then
+            lasting[turn] = true
+            world:count(name)
+            fault(pair, world)
+            lasting[turn] = nil
+          end
+        end
+      end)
+    end
+  end
+  return function()
+    is_over = true
+    world:wait(math.huge, function() return not next(lasting) end)
+  end
+end
+
+return faults

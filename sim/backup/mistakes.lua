@@ -1,0 +1,39 @@
+-- Mistakes that the checks must find. Each replaces a text in a module of cli/lua. The search for it begins with `seed`.
+
+---@type { name: string, module: string, old: string, new: string, shows_as: string, seed: integer }[]
+return {
+  {
+    name = 'a standby drops its data before it loads a backup', module = 'repository.standby.reload',
+    old = 'not token.obstacle_of(s.token.state)', new = 'false', shows_as = 'and now it cannot', seed = 1,
+  },
+  {
+    name = 'a later backup counts as a gap', module = 'repository.standby.update',
+    old = 'has_changes and ENDED_MS or LATER_MS', new = '0', shows_as = 'the standby loads the backup', seed = 1,
+  },
+  {
+    name = 'a journal entry is dropped half applied', module = 'repository.standby.journal',
+    old = 'if not entry then return end', new = 'do return entry and s.token:commit(token.merge({ journal = false }, entry.after)) end',
+    shows_as = 'a promotion gives', seed = 1,
+  },
+  {
+    name = 'the stores may drop what is only fetched', module = 'repository.follow',
+    old = 'add_span(f, span, content)\n  f.', new = 'add_span(f, span, content)\n  f.report.keep_after = span.to\n  f.',
+    shows_as = 'although no limit was reached', seed = 1,
+  },
+  {
+    name = 'a chain goes on without its receipt', module = 'repository.follow',
+    old = 'if not is_proven then', new = 'if false then', shows_as = 'is listed, and restores', seed = 1,
+  },
+  {
+    name = 'SIGTERM saves nothing', module = 'repository.follow',
+    old = 'cli.attempt(save_the_rest, f)', new = 'cli.OK', shows_as = 'after SIGTERM', seed = 1,
+  },
+  {
+    name = 'a switchover does not wait for pending writes', module = 'switchover',
+    old = 'store.pending > 0', new = 'false', shows_as = 'the switchover loses', seed = 1,
+  },
+  {
+    name = 'of two chains, the list shows the shorter one', module = 'repository.moments',
+    old = 'math.max(until_ms or 0, stretch.to_ms)', new = 'until_ms or stretch.to_ms', shows_as = 'listed', seed = 1,
+  },
+}
