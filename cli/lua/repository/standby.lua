@@ -50,7 +50,7 @@ end
 --- Reports a failure, unless another problem is shown.
 ---@param s repository.Standby
 local function note_failure(s)
-  if s.token.problem then return end
+  if s.token.problem or token.obstacle_of(s.token.state) then return end
   s.token.problem = HAS_FAILED
   s.token:take(false)
 end

@@ -289,6 +289,7 @@ static void begin_or_rename(struct region_barrier *barrier)
                                       .bodies = q->bodies,
                                       .count = q->count,
                                       .deadline = q->barrier.deadline,
+                                      .when_full = true, /* so a standby can still be promoted */
                                       .done = rename_ended };
     region_propose(q->node->regions, &q->write);
 }

@@ -8,6 +8,7 @@ local home = require 'repository.standby.home'
 local native = require 'repository.native'
 local options = require 'repository.options'
 local posix = require 'posix'
+local progress = require 'repository.progress'
 local reload = require 'repository.standby.reload'
 local room = require 'repository.standby.room'
 local settings = require 'repository.settings'
@@ -167,7 +168,8 @@ return function(s, given, status)
     error(failure, 0)
   end
   home.finish(given['as-is'] and import_users or nil)
-  cli.call('backup.record_changes', { time_ms = 0 })
+  status = progress.read() -- a process that was suspended must not erase the record of a later `backup follow`
+  if token.state_of(status) then cli.call('backup.record_changes', { time_ms = 0, owner = s.token.id, replaces = status.owner }) end
   cli.warn('the cluster serves. %sIts backups need a repository of their own, or --new-cluster',
     given['as-is'] and '' or 'If the first cluster had users, run the command with --users in place of --promote. ')
 end

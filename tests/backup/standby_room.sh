@@ -1,0 +1,68 @@
+#!/usr/bin/env bash
+# A standby whose disk has no room for a backup beside its data keeps that data, alerts, and goes on when there is room. Exits with 77
+# where the test cannot mount a file system.
+# shellcheck disable=SC2119 source=../setup.sh
+. "$(dirname "$0")/../setup.sh"
+repo=$tmp/repo disk=$tmp/second
+# shellcheck source=../lib/follow-lib.sh
+. tests/lib/follow-lib.sh
+# shellcheck source=../lib/standby-lib.sh
+. tests/lib/standby-lib.sh
+clean_up() { stop follower; stop standby; node_kill; ! mountpoint -q "$disk" || umount -l "$disk"; }
+mkdir "$disk"
+mount -t tmpfs -o size=400M tmpfs "$disk" 2>/dev/null || { echo 'SKIP: standby_room: could not mount a file system'; exit 77; }
+
+# leave_free MIB: the reserve is half of the disk
+leave_free() {
+    rm -f "$disk/filler"
+    fallocate -l $(($(df -B1 --output=avail "$disk" | tail -1) - ((200 + $1) << 20))) "$disk/filler"
+}
+generations() { in_standby namespace list -o raw | grep -o 'restoring-[a-z0-9-]*' | xargs; }
+grow() {
+    head -c 21000000 /dev/urandom | base64 -w 20000 | awk '{ printf "{\"key_text\":\"k%d\",\"value_text\":\"%s\"}\n", NR, $0 }' >"$tmp/rows"
+    run 0 "$f" kv load -n orders "$tmp/rows"
+}
+
+cluster_run "$tmp/first" 1 "storage = { ballast_bytes = 0, segment_bytes = '4MiB' },"
+until_does "$f" namespace create orders
+for name in default orders; do run 0 "$f" kv put -n $name old 1; done
+run 0 "$f" backup init "$repo" --keys "$tmp/keys"
+start_follower --every 500ms
+until_says 'is verified' cat "$tmp/follower"
+first=$FLOTILLA_ENDPOINT
+node_new "$disk" "storage = { ballast_bytes = 0, segment_bytes = '4MiB', disk_reserve_percent = 50 }," && node_start || exit 2
+second=$endpoint FLOTILLA_ENDPOINT=$first
+until_does in_standby store list
+start_standby
+until_does has_reached "$(now)" -e "$second"
+stop standby
+old=$(generations)
+generation=$(in_standby admin backup.read_last_good -o json | jq -r '.state | fromjson | .generation')
+
+case_of 'the load fills the disk, and is removed'
+lose_changes grow
+leave_free 12
+start_standby
+until_says 'loading the backup' cat "$tmp/standby"
+until_says 'no room for newer data' in_standby backup status
+run 1 in_standby backup status -o json
+run 0 jq -ne "$out | has(\"not_promotable\") | not"
+out=$(generations) && is "$old"
+run 0 state_is '.phase == "following" and .done == .begun'
+
+case_of 'with room it loads the backup'
+rm "$disk/filler"
+until_does state_is ".generation != \"$generation\""
+until_says 'is loaded' cat "$tmp/standby"
+until_does has_reached "$(now)" -e "$second"
+dump >"$tmp/loaded"
+
+case_of 'it takes no changes that may not fit, and is promoted on a full disk'
+leave_free -20
+until_does eval '! in_standby kv put -n flotilla-standby probe 1'
+run 0 "$f" kv put later 1
+until_says 'no room for newer data' in_standby backup status
+run 0 in_standby restore "$tmp/lost" --promote --as-is
+run 0 diff -q "$tmp/loaded" <(dump -e "$second")
+[ "$failures" = 0 ] || tail -n 30 "$tmp/standby"
+finish
