@@ -53,7 +53,7 @@ local ZERO = values.u64(0)
 ---@return backup.Cluster
 function cluster.new(world, name)
   local self = setmetatable({
-    world = world, name = name, mark = ('%012x'):format(world:draw(1, 2 ^ 30)), stores = {}, boots = 0, clock = ZERO, timeline = {},
+    world = world, name = name, mark = ('%012x'):format(world:draw(1, 2 ^ 30)), stores = {}, starts = 0, clock = ZERO, timeline = {},
     version = world:pick { 6, 7, 7, 7, 7 }, limit = world:pick { 40, 150, 1e6, 1e6 }, buffer = world:pick { 3, 40 }, room = 1e6,
     losses = {}, rollbacks = {}, lacks = {}, followed = 1, snapshots = {},
     disk = {
@@ -265,7 +265,7 @@ function cluster:set_down(stores, is_down)
   for _, store in ipairs(stores) do store.is_down, store.log = is_down or self.is_gone, nil end
   for _, store in ipairs(self.stores) do up = up + (store.is_down and 0 or 1) end
   self.outage = up <= #self.stores / 2 and 'refused' or nil
-  if self.outage then self.boots = self.boots + 1 else self.disk.applied = self:tick() end -- a new leader writes a log entry
+  if self.outage then self.starts = self.starts + 1 else self.disk.applied = self:tick() end -- a new leader writes a log entry
 end
 
 --- Puts a copy of the data directories back. The stores are down.

@@ -11,7 +11,7 @@ local values = require 'backup.values'
 
 ---@class backup.Server  a cluster or a repository
 ---@field outage 'refused'|'hung'|nil  the fate of all requests
----@field boots integer?               a restart ends the requests that are on their way
+---@field starts integer?              a restart ends the requests that are on their way
 ---@field on_step fun(step: string)?   called after each effect
 
 ---@class backup.Command
@@ -236,7 +236,7 @@ end
 ---@return string? fate
 ---@return any ...
 function process:step(server, step, limit_ms, effect)
-  local world, boots = self.world, server.boots
+  local world, starts = self.world, server.starts
   if self.is_probe then
     self:sleep(1)
     return nil, effect()
@@ -255,7 +255,7 @@ function process:step(server, step, limit_ms, effect)
   if fate == 'late' or fate == 'hung' and world:chance(0.5) then
     world:spawn(function()
       world:sleep(world:span(10, 20000))
-      if server.outage or server.boots ~= boots then return end
+      if server.outage or server.starts ~= starts then return end
       self:log('%s arrives', step)
       take_effect()
     end)
