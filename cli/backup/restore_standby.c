@@ -1,8 +1,8 @@
 /* Writes rows into a standby, for lua/repository/standby/ in the folder above. Unlike those of a restore, they
  * replace what their keys have, and may delete it.
  *
- * A late request must then change nothing. So all are exactly-once writes of one client, whose numbers follow its token. Once a
- * region has a write, it refuses all that began before that call. */
+ * A late request must then change nothing. So all are exactly-once writes of one client, whose numbers follow its
+ * token. Once a region has a write, it refuses all that began before that call. */
 #include <stdlib.h>
 
 #include "backup/change.h"

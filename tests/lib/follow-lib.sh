@@ -3,7 +3,7 @@
 # shellcheck shell=bash disable=SC2154,SC2034,SC2119
 unset "${!AWS_@}" "${!RCLONE_@}"
 export FLOTILLA_BACKUP_KEY=$tmp/keys/restore.key
-follower='' standby='' second=''
+follower='' standby='' second='' standby_options=(--follow)
 
 now() { date -u +%FT%T.%3NZ; }
 
@@ -14,7 +14,7 @@ start_follower() {
 }
 
 start_standby() {
-    "$f" -e "$second" restore "$repo" --follow >"$tmp/standby" 2>&1 &
+    "$f" -e "$second" restore "$repo" "${standby_options[@]}" >"$tmp/standby" 2>&1 &
     standby=$!
 }
 

@@ -2,18 +2,19 @@
 
     hold_request.py PORT NODE FLAG TEXT...
 
-It waits for requests with these texts, in their order. At the last one it creates the file FLAG, and passes nothing more on that
-connection until the file is removed.
+It waits for requests with these texts, in their order. At the last one it creates the file FLAG,
+and passes nothing more on that connection until the file is removed.
 """
 import asyncio
 import sys
+from asyncio import StreamReader, StreamWriter
 from pathlib import Path
 
 port, node, flag = int(sys.argv[1]), sys.argv[2], Path(sys.argv[3])
 awaited = [text.encode() for text in sys.argv[4:]]
 
 
-async def relay(source: asyncio.StreamReader, sink: asyncio.StreamWriter, has_requests: bool) -> None:
+async def relay(source: StreamReader, sink: StreamWriter, has_requests: bool) -> None:
     try:
         while data := await source.read(1 << 20):
             if has_requests and awaited and awaited[0] in data:
@@ -29,7 +30,7 @@ async def relay(source: asyncio.StreamReader, sink: asyncio.StreamWriter, has_re
     sink.close()
 
 
-async def connect(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
+async def connect(reader: StreamReader, writer: StreamWriter) -> None:
     node_reader, node_writer = await asyncio.open_connection('127.0.0.1', int(node.rsplit(':')[-1]))
     await asyncio.gather(relay(reader, node_writer, True), relay(node_reader, writer, False))
 

@@ -3,7 +3,7 @@
 # store is upgraded and finalized. The process that was taken over resumes afterwards.
 #
 #   tests/upgrade/gate-upgrade-standby.sh [RELEASED_PROGRAM]     default: builds release 0.6 from the project's history, once
-# shellcheck disable=SC2119
+# shellcheck disable=SC2119,SC2034
 released=${1:-}
 # shellcheck source=../setup.sh
 . "$(dirname "$0")/../setup.sh"
@@ -76,10 +76,7 @@ take_over "$released"
 run 1 grep 'loading the backup' "$tmp/said"
 
 case_of 'the release has begun a promotion'
-start_standby() {
-    "$released" -e "$second" restore "$repo" --promote --as-is >"$tmp/standby" 2>&1 &
-    standby=$!
-}
+standby_options=(--promote --as-is)
 start_standby_until promoting namespace.list
 run 0 "$current" -e "$second" restore "$tmp/lost" --promote --as-is
 run 0 diff <(dump) <(dump -e "$second")

@@ -97,7 +97,6 @@ local function apply(s, content)
   if entry.staging then replace_default(s.token, entry) end
   local is_lost = entry.staging and not replica.names()[entry.staging] -- somebody has dropped it, so a backup must be loaded again
   s.token:commit(is_lost and fields or token.merge(fields, entry.after))
-  if entry.staging then s.replica:drop_others() end
 end
 
 --- Takes the standby to its next state.

@@ -35,12 +35,19 @@ local function position_of(backup)
   }
 end
 
---- Drops a generation that was not switched to.
+--- Drops the namespaces of all generations but the present one, and one that is being loaded.
+---@param s repository.Standby
+function reload.tidy(s)
+  if s.reload and s.reload.replica.generation == s.token.state.generation then s.reload = nil end
+  s.replica:drop_others(s.reload and s.reload.replica)
+  s.is_tidy = true
+end
+
+--- Drops that one too.
 ---@param s repository.Standby
 function reload.discard(s)
   s.reload, s.is_tidy = nil, false
-  s.replica:drop_others()
-  s.is_tidy = true
+  reload.tidy(s)
 end
 
 --- Begins a generation. If the old one cannot be promoted, that is dropped first, and "default" needs no staging.
@@ -91,10 +98,10 @@ local function switch(s, new)
     if ns.id == replica.DEFAULT_ID and new.replica.is_staged then staging = ns.target end
   end
   room.check_disks(0, staging)
-  s.reload, s.is_tidy, s.filled = nil, false, nil
+  s.is_tidy, s.filled = false, nil
   journal.run(s, before, { staging = staging, after = { phase = 'following', backup = new.at.backup } },
     { changes = '', settings = new.replica.settings })
-  s.is_tidy = true
+  reload.tidy(s)
 end
 
 --- Loads a backup, or continues the last attempt at that, and switches to it. Returns why the old data is still the better one.
@@ -123,12 +130,11 @@ function reload.run(s, backup)
   cli.warn 'the backup is loaded: the standby can be promoted, and follows the changes'
 end
 
---- Gives up a load for which there is no room.
+--- Removes what was begun, and has no room.
 ---@param s repository.Standby
 ---@param problem string
 function reload.give_up(s, problem)
-  if not s.reload then return end
-  s.filled = { at = posix.now(), free = s.reload.free, problem = problem }
+  if s.reload then s.filled = { at = posix.now(), free = s.reload.free, problem = problem } end
   reload.discard(s)
 end
 

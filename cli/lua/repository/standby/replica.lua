@@ -32,7 +32,8 @@ local POLL_MS = 500
 ---@param is_staged boolean?
 ---@return repository.Replica
 function replica.new(token, generation, all, is_staged)
-  local self = { token = token, generation = generation, is_staged = is_staged, settings = {}, targets = settings.namespaces(all) }
+  local targets = settings.namespaces(all) --[[@as repository.Target[] ]]
+  local self = { token = token, generation = generation, is_staged = is_staged, settings = {}, targets = targets }
   for name, text in pairs(all) do self.settings[name] = not name:find '^created ' and text or nil end
   for _, ns in ipairs(self.targets) do
     local id = is_staged and ns.id == replica.DEFAULT_ID and 'staged' or ns.id

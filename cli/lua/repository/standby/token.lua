@@ -63,11 +63,12 @@ function token.basis_of(state) return ('%s %s %s %s'):format(state.phase, state.
 ---@param status table  of progress.read()
 ---@return repository.StandbyState?
 function token.state_of(status)
-  local state = status.state ~= '' and not receipts.are_in(status.state) and cli.json(status.state) or nil
-  for _, name in ipairs(state and { 'client', 'generation', 'granted_by' } or {}) do
+  if status.state == '' or receipts.are_in(status.state) then return nil end
+  local state = cli.json(status.state)
+  for _, name in ipairs { 'client', 'generation', 'granted_by' } do
     state[name] = state[name] and tostring(state[name]) -- cli.json() takes many digits for a u64
   end
-  if state and state.journal and state.journal.basis ~= token.basis_of(state) then state.journal = nil end
+  if state.journal and state.journal.basis ~= token.basis_of(state) then state.journal = nil end
   return state
 end
 
@@ -77,7 +78,7 @@ end
 function token.obstacle_of(state)
   local entry = state.journal
   if state.phase == 'loading' then return not entry and 'it has not loaded a backup yet' or nil end
-  return u64(entry and entry.to or state.done) < u64(state.begun) and 'it has only a part of its last changes' or nil
+  return u64(assert(entry and entry.to or state.done)) < u64(state.begun) and 'it has only a part of its last changes' or nil
 end
 
 --- Sets fields of a table, and returns it.

@@ -40,7 +40,7 @@ function update.open(s, promotes)
   s.home = home.open(s.token)
   s.replica = replica.new(s.token, s.token.state.generation, s.home.settings)
   journal.finish(s)
-  if not s.is_tidy then reload.discard(s) end
+  if not s.is_tidy then reload.tidy(s) end
 end
 
 --- Returns the generation with the settings of a piece. Its new namespaces are created now, so that a failure leaves the old state;
@@ -116,8 +116,8 @@ end
 ---@return repository.Backup?
 function update.later_backup(s)
   local state, backup = s.token.state, update.last_backup(s)
-  local is_later = backup and backup.name > state.backup and u64(backup.stamp) > u64(state.done)
-  return is_later and backup.time_ms > state.done_ms + LATER_MS and backup or nil
+  if not backup or backup.name <= state.backup or u64(backup.stamp) <= u64(state.done) then return nil end
+  return backup.time_ms > state.done_ms + LATER_MS and backup or nil
 end
 
 --- Does one round. Returns why the standby does not advance, or lacks something.
