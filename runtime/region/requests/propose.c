@@ -371,6 +371,31 @@ void region_store_mark_requests(struct region_store *rs, bool mark)
     rs->marks_requests = mark;
 }
 
+void region_store_set_gate(struct region_store *rs, struct region_gate gate)
+{
+    rs->gate = gate;
+}
+
+/* Ends the queued writes that the closed gate refuses. Returns true if there were any. */
+static bool refuse_at_gate(struct region *r)
+{
+    struct region_store *rs = r->rs;
+    struct list refused;
+    list_init(&refused);
+    list_for_each_safe(node, &r->writes.queue) {
+        if (rs->gate.check(rs->gate.user, container_of(node, struct region_write, node)) == ERR_OK)
+            continue;
+        list_remove(node);
+        list_push_back(&refused, node);
+    }
+    bool has_refused = !list_empty(&refused);
+    while (!list_empty(&refused)) {
+        struct region_write *w = container_of(list_pop_front(&refused), struct region_write, node);
+        write_end(rs, w, w->error.code);
+    }
+    return has_refused;
+}
+
 void region_propose_turn(struct region_store *rs)
 {
     if (rs->closing || rs->stats.store_failed || list_empty(&rs->proposing))
@@ -379,6 +404,7 @@ void region_propose_turn(struct region_store *rs)
     if (rs->paused || rs->log_writer.syncing)
         return;
     uint64_t now = env_now(rs->env);
+    bool is_closed = rs->gate.is_closed != NULL && rs->gate.is_closed(rs->gate.user);
     list_for_each_safe(node, &rs->proposing) {
         struct region *r = container_of(node, struct region, proposing);
         region_prefetch(r);
@@ -387,7 +413,10 @@ void region_propose_turn(struct region_store *rs)
         uint64_t window = region_share_window(r, now);
         let_pass(r, window, now);
         queue_expire(r, now);
-        if (r->role == RAFT_LEADER && queue_is_ready(r, window))
+        bool is_ready = r->role == RAFT_LEADER && queue_is_ready(r, window);
+        while (is_ready && is_closed && refuse_at_gate(r)) /* a `done` may queue further writes */
+            is_ready = queue_is_ready(r, window);
+        if (is_ready)
             propose_entry(r, window, now);
         if (list_empty(&r->writes.queue))
             list_remove(&r->proposing);

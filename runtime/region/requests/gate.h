@@ -1,0 +1,15 @@
+/* A gate between the queues of writes and the log. A higher layer decides which writes pass.
+ *
+ * The store asks just before it gives a write its stamp. So once the gate is closed, no write that it refuses
+ * gets a stamp, however long it has been queued: the store's clock is then an upper bound for all such writes. */
+#pragma once
+
+#include "region/region.h"
+
+struct region_gate {
+    bool (*is_closed)(void *user); /* called once for each turn that has writes */
+    /* Called only while the gate is closed. An error, with its text in w->error, ends the write. */
+    err_t (*check)(void *user, struct region_write *w);
+    void *user;
+};
+void region_store_set_gate(struct region_store *rs, struct region_gate gate);
