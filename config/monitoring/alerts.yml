@@ -123,6 +123,13 @@ groups:
         annotations:
           summary: "{{ $value }} placement rules cannot hold."
           help: "`flotilla policy rules` shows which rules cannot hold, and why. Start or add stores that satisfy them, or change the rules."
+      - alert: FlotillaWritesStopped
+        expr: max(flotilla_writes_stopped) > 0
+        for: 15m
+        labels: { severity: warning }
+        annotations:
+          summary: "Writes have been stopped for a switchover for 15 minutes."
+          help: "Promote the standby, and retire this cluster. Only if no standby was promoted, run `flotilla backup resume-writes`."
       - alert: FlotillaPoliciesPaused
         expr: max(max_over_time(flotilla_pd_pause_seconds[2m])) > 0
         for: 6h

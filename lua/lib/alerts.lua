@@ -86,6 +86,10 @@ local function check_node(add, node)
     add('warning', ('This node refuses the scripts in its lua_dir, and runs the %s ones: %s'):format(
       node.scripts_from == 'embedded' and 'embedded' or 'last good', node.scripts_refused), 'Correct them, and load them:', 'policy reload')
   end
+  if is_set(node.writes_stopped) then
+    add('warning', ('Writes are stopped for a switchover since %s.'):format(node.writes_stopped),
+      'Promote the standby, and retire this cluster. Only if no standby was promoted, undo the stop:', 'backup resume-writes')
+  end
   check_certificates(add, node)
   if node.called_by_other_cluster then
     add('error', 'Another cluster keeps calling this node. The log has its addresses.',

@@ -19,6 +19,7 @@
 #include "base/duration.h"
 #include "base/must.h"
 #include "buckets/sharding.h"
+#include "cluster/write_stop.h"
 #include "cluster/other_stores.h"
 #include "cluster/pd_client.h"
 #include "cluster/pd_service.h"
@@ -350,7 +351,11 @@ static err_t open_store(struct node *n, struct err *e)
     n->parts->oracle = pd_tso_open(n->env, n->log, n->store, n->regions, &tso);
     n->store_check = node_store_check_new(n);
     rc = node_eventual_open(n, &n->parts->eventual, e);
-    return rc == ERR_OK ? node_pd_client_open(n, &n->pd_client, e) : rc;
+    if (rc == ERR_OK)
+        rc = node_pd_client_open(n, &n->pd_client, e);
+    if (rc == ERR_OK)
+        node_write_stop_install(n);
+    return rc;
 }
 
 static const char *address_of(void *self, uint64_t store)

@@ -170,6 +170,10 @@ static const struct {
     { "backup.retire", "ab" },
     { "standby.progress", "a" },
     { "backup.standby", "a" },
+    { "writes.stop", "a" },
+    { "writes.resume", "a" },
+    { "writes.stopped", "awrpoyub" },
+    { "store.barrier", "a" },
     { "store.procedures", "aoy" },
 };
 

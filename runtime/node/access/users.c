@@ -20,6 +20,7 @@ struct node_users {
      * at a time. */
     struct pd_system system;
     struct pd_user_writer *writer;
+    unsigned changing; /* changes of users that the writer has */
 };
 
 struct change_op {
@@ -78,6 +79,7 @@ static void change_ended(struct pd_change *c)
     struct change_op *op = container_of(c, struct change_op, change);
     struct node *n = op->node;
     struct node_cluster_request *request = op->request;
+    n->users->changing -= c->kind != PD_CHANGE_NONE;
     if (c->rc == ERR_OK && c->kind == PD_CHANGE_REMOVE) {
         value_put_map(request->result);
         value_put_bytes(value_set(request->result, "removed"), c->name);
@@ -245,6 +247,8 @@ void node_users_change(struct node *n, const struct value *arguments,
         rc = pd_check_version(n->pd, PD_VERSION_BACKUP_RIGHT, &request->error);
     if (rc == ERR_OK && c->grant.kind != PD_GRANT_KEYS)
         rc = pd_check_version(n->pd, PD_VERSION_PROCEDURES, &request->error);
+    if (rc == ERR_OK && c->kind != PD_CHANGE_NONE)
+        rc = pd_paused_check_writes(n->pd, &request->error);
     if (rc != ERR_OK) {
         buf_free(&op->imported);
         free(op);
@@ -252,7 +256,13 @@ void node_users_change(struct node *n, const struct value *arguments,
         return;
     }
     fill_record(op, command, arguments);
+    n->users->changing += c->kind != PD_CHANGE_NONE;
     pd_users_change(n->users->writer, c);
+}
+
+bool node_users_are_changing(const struct node_users *u)
+{
+    return u->changing > 0;
 }
 
 /* ---- Reading ------------------------------------------------------------------------------ */

@@ -15,3 +15,5 @@ void node_users_free(struct node_users *u); /* call it after the regions have st
  * Only for the PD leader. `arguments` must live until request->done is called. */
 void node_users_change(struct node *n, const struct value *arguments,
                        struct node_cluster_request *request);
+/* Returns true while a change of a user is queued or being written. */
+bool node_users_are_changing(const struct node_users *u);

@@ -7,6 +7,7 @@
 #include "base/duration.h"
 #include "base/must.h"
 #include "base/pb.h"
+#include "cluster/write_stop.h"
 #include "fields/assertpb.h"
 #include "fields/kvrpc.h"
 #include "net/status.h"
@@ -104,12 +105,14 @@ static err_t read_request(struct append *op, struct bytes body, struct err *e)
 
 /* ---- The response ------------------------------------------------------------------------- */
 
-static const char *error_text(err_t rc)
+static const char *error_text(const struct node *n, err_t rc)
 {
     switch (rc) {
     case ERR_FAILED_PRECONDITION:
-        return "two regions have parts of the assertion's shard: merge them (flotilla region "
-               "merge)";
+        return node_write_stop_stamp(n) != 0
+                   ? PD_WRITES_ARE_STOPPED
+                   : "two regions have parts of the assertion's shard: merge them (flotilla region "
+                     "merge)";
     case ERR_UPGRADE_REQUIRED:
         return "the store that leads the assertion's shard is of an earlier version: upgrade it";
     case ERR_HLC_REFUSED:
@@ -129,11 +132,11 @@ static const char *error_text(err_t rc)
 
 /* Appends the AssertionResult of one record to the response. `scratch`: a buffer, passed in so that not every call
  * allocates one. */
-static void put_result(struct buf *out, struct slots slots, const struct append_item *item,
+static void put_result(struct buf *out, const struct fan_out *s, const struct append_item *item,
                        err_t rc, struct buf *scratch)
 {
     const char *text =
-        item->fault != ASSERTION_NONE ? assertion_fault_text(item->fault) : error_text(rc);
+        item->fault != ASSERTION_NONE ? assertion_fault_text(item->fault) : error_text(s->node, rc);
     buf_clear(scratch);
     node_put_status(scratch, PB_ASSERTION_RESULT_STATUS, rc,
                     rc == ERR_OK ? (struct bytes){ 0 } : BYTES(text), assertions_backoff_ms(rc));
@@ -141,7 +144,7 @@ static void put_result(struct buf *out, struct slots slots, const struct append_
         pb_append_bytes(scratch, PB_ASSERTION_RESULT_ID,
                         bytes_from(item->id.bytes, sizeof item->id.bytes));
     pb_append_u64(scratch, PB_ASSERTION_RESULT_HLC, item->stamp);
-    pb_append_u64(scratch, PB_ASSERTION_RESULT_SHARD, item->slot >> slots.bits);
+    pb_append_u64(scratch, PB_ASSERTION_RESULT_SHARD, item->slot >> s->slots.bits);
     pb_append_u64(scratch, PB_ASSERTION_RESULT_DUPLICATE, item->duplicate);
     pb_append_u64(scratch, PB_ASSERTION_RESULT_FAULT, item->fault);
     pb_append_item(out, PB_APPEND_ASSERTION_RESPONSE_RESULTS, buf_bytes(scratch));
@@ -176,10 +179,10 @@ static void send_response(struct fan_out *s)
     struct buf reply = { 0 }, scratch = { 0 };
     err_t rc = status_of(s);
     node_put_status(&reply, PB_APPEND_ASSERTION_RESPONSE_STATUS, rc,
-                    rc == ERR_OK ? (struct bytes){ 0 } : BYTES(error_text(rc)),
+                    rc == ERR_OK ? (struct bytes){ 0 } : BYTES(error_text(s->node, rc)),
                     assertions_backoff_ms(rc));
     for (uint32_t i = 0; i < s->count; i++)
-        put_result(&reply, s->slots, &op->items[i], result_of(s, i), &scratch);
+        put_result(&reply, s, &op->items[i], result_of(s, i), &scratch);
     node_call_reply(&op->base.call, rc, &reply);
     buf_free(&reply);
     buf_free(&scratch);

@@ -767,10 +767,9 @@ bool node_pd_client_is_dropped(const struct node_pd_client *a, uint32_t id)
     return ns != NULL && storage_namespace_is_dropped(ns);
 }
 
-bool node_pd_client_has_saved_drop(struct node_pd_client *a, uint32_t id)
+bool node_pd_client_has_saved(struct node_pd_client *a, bool is_cached)
 {
-    const struct storage_namespace *cached = pd_metadata_find_namespace(&a->metadata, id);
-    if (cached != NULL && storage_namespace_is_dropped(cached))
+    if (is_cached)
         return stores_file_is_saved(&a->stores_file, &a->metadata);
     node_pd_client_heartbeat_now(a);
     return false;

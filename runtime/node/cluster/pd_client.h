@@ -88,8 +88,8 @@ const struct storage_namespace *node_pd_client_namespace_by_id(const struct node
 bool node_pd_client_is_dropped(const struct node_pd_client *a, uint32_t id);
 /* Returns the kind of a namespace's mode, which may be MODE_DROPPED. MODE_STRONG if the namespace is not known here. */
 enum mode_kind node_pd_client_mode(const struct node_pd_client *a, uint32_t id);
-/* Returns true if the drop of the namespace is in the file STORES. Otherwise makes that happen soon. */
-bool node_pd_client_has_saved_drop(struct node_pd_client *a, uint32_t id);
+/* Returns true if a change is in the file STORES. Otherwise makes that happen soon. `is_cached`: the cache has it. */
+bool node_pd_client_has_saved(struct node_pd_client *a, bool is_cached);
 /* Calls `each` for every namespace in this store's rows, and then for every one in the cached cluster metadata. A
  * namespace that is in both comes twice. */
 void node_pd_client_namespaces(const struct node_pd_client *a,

@@ -4,6 +4,7 @@
 #include "base/duration.h"
 #include "base/hlc.h"
 #include "base/units.h"
+#include "cluster/write_stop.h"
 #include "cluster_commands.h"
 #include "node_int.h"
 #include "pd/archive.h"
@@ -147,6 +148,7 @@ NODE_CLUSTER_COMMAND(backup_status)
         set_time(ret, "checked", b->checked_ms);
     set_unless_empty(ret, "problem", problem);
     describe_changes(n, with_cluster, ret);
+    node_write_stop_describe(pd_paused_get(n->pd, PD_PAUSED_WRITES).still_at, ret);
     return with_cluster ? describe_cluster(n, ret, e) : ERR_OK;
 }
 

@@ -121,6 +121,12 @@ COMMAND("backup.retire",      ON_PD,            answer,   node_cluster_backup_re
 COMMAND("standby.progress",   ON_PD,            answer,   node_cluster_standby_progress, ADMIN,    NEVER,       AGAIN)
 COMMAND("backup.standby",     ON_PD,            answer,   node_cluster_backup_standby,  ADMIN,     ALWAYS,      AGAIN)
 
+/* a switchover */
+COMMAND("writes.stop",        ON_PD_UNTIL_FREE, answer,   node_cluster_stop_writes,     ADMIN,     ALWAYS,      AGAIN)
+COMMAND("writes.resume",      ON_PD,            answer,   node_cluster_resume_writes,   ADMIN,     ALWAYS,      AGAIN)
+COMMAND("writes.stopped",     ON_PD,            answer,   node_cluster_write_stop,      USER,      NEVER,       AGAIN)
+COMMAND("store.barrier",      ON_LEADER,        start,    node_store_barrier,           ADMIN,     NEVER,       AGAIN)
+
 /* Redis */
 COMMAND("redis.notify",       ON_PD,            answer,   node_cluster_notify,          OPERATE,   ALWAYS,      AGAIN)
 

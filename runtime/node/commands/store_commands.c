@@ -1,5 +1,6 @@
 #include "store_commands.h"
 
+#include "cluster/write_stop.h"
 #include "node/heat.h"
 #include "monitoring/procedures.h"
 #include "monitoring/top.h"
@@ -102,12 +103,31 @@ void node_store_confirm_drop(struct node *n, const struct value *arguments,
 {
     if (!is_for_this_store(n, arguments, request))
         return;
-    if (node_pd_client_has_saved_drop(n->pd_client,
-                                      (uint32_t)value_get_u64(arguments, "namespace_id", 0)))
+    const struct storage_namespace *ns =
+        pd_metadata_find_namespace(node_pd_client_metadata(n->pd_client),
+                                   (uint32_t)value_get_u64(arguments, "namespace_id", 0));
+    if (node_pd_client_has_saved(n->pd_client, ns != NULL && storage_namespace_is_dropped(ns)))
         answer(request, ERR_OK, value_new(VALUE_NIL));
     else
         answer(request, err_set(&request->error, ERR_SERVER_IS_BUSY, "the drop is not saved yet"),
                NULL);
+}
+
+/* A store that still acts as a former PD leader, without the stop, could take it from a store that restarts. */
+void node_store_barrier(struct node *n, const struct value *arguments,
+                        struct node_cluster_request *request)
+{
+    if (!is_for_this_store(n, arguments, request))
+        return;
+    uint64_t stop = node_write_stop_stamp(n);
+    bool is_outdated =
+        pd_is_leader(n->pd) && pd_paused_get(n->pd, PD_PAUSED_WRITES).still_at != stop;
+    bool is_saved = node_pd_client_has_saved(n->pd_client, stop != 0 && !is_outdated);
+    struct value *result = value_new(VALUE_MAP);
+    value_set_u64(result, "stop", is_saved ? stop : 0);
+    value_set_number(result, "pending", (double)n->hooks->pending_writes(n));
+    value_set_u64(result, "stamp", region_hlc_certain(n->regions));
+    answer(request, ERR_OK, result);
 }
 
 static void flags_saved(struct pd_wait *w)

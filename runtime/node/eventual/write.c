@@ -9,6 +9,7 @@
 #include "base/container.h"
 #include "base/must.h"
 #include "base/pb.h"
+#include "cluster/write_stop.h"
 #include "eventual_int.h"
 #include "fields/storepb.h"
 #include "node_int.h"
@@ -48,7 +49,7 @@ static err_t check_store(const struct node_eventual *v, struct err *e)
         return err_set(e, ERR_UNAVAILABLE, "the node is stopping: try another, or wait");
     if (s->clock_suspect)
         return err_set(e, ERR_UNAVAILABLE, "the clock of this machine is wrong: try another node");
-    return ERR_OK;
+    return node_write_stop_check(v->node, e);
 }
 
 /* Returns an error unless the command is a plain put or delete in an eventual namespace. */

@@ -454,8 +454,13 @@ static enum http_step answer_for_record(struct http_steps *s, const struct http_
         net_once_release(&s->hold, /* is_needed */ rc != ERR_OK);
         return HTTP_STEP_DONE;
     }
-    if (rc != ERR_OK && s->is_in_doubt)
+    bool is_stopped = rc == ERR_FAILED_PRECONDITION; /* no repeat will learn more (pd/paused.h) */
+    if ((rc != ERR_OK && s->is_in_doubt) || (is_stopped && s->record.is_shared))
         return end_in_doubt(s, rc, response);
+    if (is_stopped) {
+        set_buf(&s->response, response);
+        return HTTP_STEP_DONE;
+    }
     if (rc != ERR_OK)
         return refuse_unstored(s, response);
     if (s->state == STEP_LOOK)

@@ -13,6 +13,7 @@
 #include "tenants.h"
 #include "txn/txn.h"
 #include "pd/archive.h"
+#include "cluster/write_stop.h"
 #include "pd/last_backup.h"
 #include "pd/pause.h"
 #include "pd/tso.h"
@@ -285,6 +286,8 @@ static void add_storage(const struct node *n, const struct metrics_sink *s)
     gauge(s, "flotilla_disk_total_bytes", "size of the file system of data_dir",
           (double)r->disk_total);
     gauge(s, "flotilla_disk_full", "1 while writes answer DISK_FULL", r->disk_full);
+    gauge(s, "flotilla_writes_stopped", "1 while writes are stopped for a switchover",
+          n->pd_client != NULL && node_write_stop_stamp(n) != 0);
     const char *cause;
     gauge(s, "flotilla_disk_recent_damages", "how often files were damaged within the last day",
           storage_salvages(n->store, &cause));

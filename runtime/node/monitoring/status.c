@@ -3,6 +3,7 @@
 #include <stdio.h>
 #include <string.h>
 
+#include "cluster/write_stop.h"
 #include "parts.h"
 
 /* by enum node_state */
@@ -67,6 +68,8 @@ struct value *node_info_status(struct node *n, const struct value *arguments)
     if (value_get_bool(revision, "is_automatic", false))
         value_put_bytes(value_set(v, "policy_rolled_back"),
                         value_get_bytes(revision, "message", BYTES("")));
+    if (n->pd_client != NULL)
+        node_write_stop_describe(node_write_stop_stamp(n), v);
     return v;
 }
 

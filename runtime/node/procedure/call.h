@@ -192,7 +192,7 @@ struct procedure_stage {
     struct node_app app;
     struct script_app_revision revision; /* of `app` */
     struct err no_files;                 /* if it is set, only SCRIPT_APP_REDIS runs */
-    bool is_redis, are_timers_paused;
+    bool is_redis, are_timers_paused, are_writes_stopped;
     char event_classes[PD_REDIS_CLASSES_ROOM];
     const struct txn_span *region; /* the keys of the region of the calls' homes */
     struct procedure_libraries {   /* this store's replica of that region has them */

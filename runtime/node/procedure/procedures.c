@@ -223,7 +223,7 @@ static bool run_timer(void *self, uint32_t ns, struct bytes key)
     if (!pool_has_room(&p->running_timers, ns, 1, p->txn->limits->call.timers))
         return false;
     if (p->stopped || node_txn_check_namespace(p->txn, ns, &retention_s, NULL) != ERR_OK ||
-        pd_paused_find(&node_pd_client_metadata(p->node->pd_client)->paused, ns).is_paused)
+        pd_paused_in_effect(&node_pd_client_metadata(p->node->pd_client)->paused, ns).is_paused)
         return true;
     struct procedure_call *c = procedure_call_new(p);
     uint8_t *at = must_have(arena_alloc(&c->arena, sizeof ns + key.len));

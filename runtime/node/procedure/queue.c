@@ -260,7 +260,10 @@ static void come_to_nothing(struct procedure_queue *q, struct list *ran,
     for (struct procedure_call *c; (c = first_of(ran)) != NULL;) {
         const struct storage_result *r =
             is_applied && c->command != 0 ? region_write_result(w, c->command - 1) : NULL;
-        bool is_innocent = w->rc == ERR_UNDETERMINED && (c->command == 0 || c->wait.places != NULL);
+        /* A stop of writes has overtaken the batch: the next run refuses only the calls that write. */
+        bool is_innocent =
+            w->rc == ERR_FAILED_PRECONDITION ||
+            (w->rc == ERR_UNDETERMINED && (c->command == 0 || c->wait.places != NULL));
         if (r != NULL && r->is_repeat && !r->no_room) {
             procedure_answer_repeat(take_out(c), r->rc, buf_bytes(&r->value), w->hlc);
         } else if (r != NULL && r->rc == ERR_SERVER_IS_BUSY) {

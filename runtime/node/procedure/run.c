@@ -5,6 +5,7 @@
 #include "base/container.h"
 #include "base/duration.h"
 #include "base/must.h"
+#include "cluster/write_stop.h"
 #include "pd/version.h"
 #include "storage/apps.h"
 
@@ -91,7 +92,9 @@ err_t procedure_stage_open(struct node_procedures *p, uint32_t ns, bool needs_ti
                                       .ns = ns,
                                       .cluster_version = node_pd_client_version(n->pd_client) };
     ret->are_timers_paused =
-        pd_paused_find(&node_pd_client_metadata(n->pd_client)->paused, ns).is_paused;
+        pd_paused_in_effect(&node_pd_client_metadata(n->pd_client)->paused, ns).is_paused;
+    ret->are_writes_stopped = node_write_stop_stamp(n) != 0;
+    ret->limits.is_disk_full |= ret->are_writes_stopped; /* so reads of Redis write nothing */
     ret->records_duplicates = node_pd_client_version(n->pd_client) >= PD_VERSION_DUPLICATES;
     if (rc != ERR_OK)
         ret->no_files = *e;
@@ -216,6 +219,19 @@ static size_t reply_max_of(const struct procedure_call *c)
     return TXN_REPLY_MAX < max ? TXN_REPLY_MAX : max;
 }
 
+/* A region would refuse the whole batch, also the calls that only read. */
+static err_t check_writes(const struct procedure_stage *stage, const struct procedure_call *c,
+                          struct err *e)
+{
+    uint32_t count;
+    if (!stage->are_writes_stopped)
+        return txn_draft_check_space(stage->draft, e);
+    txn_draft_ops(stage->draft, &count);
+    return count == 0 || procedure_is_dry_run(c)
+               ? ERR_OK
+               : err_set(e, ERR_FAILED_PRECONDITION, PD_WRITES_ARE_STOPPED);
+}
+
 static uint64_t run_procedure(struct procedure_states *states, struct procedure_stage *stage,
                               struct procedure_call *c, struct bytes arguments)
 {
@@ -270,7 +286,7 @@ static uint64_t run_procedure(struct procedure_states *states, struct procedure_
         c->last.kind = PROCEDURE_SNAPSHOT;
     if (c->last.rc == ERR_OK && txn_draft_load_written(stage->draft, &e) != ERR_OK)
         procedure_set_error(c, e.code, e.msg);
-    if (c->last.rc == ERR_OK && txn_draft_check_space(stage->draft, &e) != ERR_OK)
+    if (c->last.rc == ERR_OK && check_writes(stage, c, &e) != ERR_OK)
         procedure_set_error(c, e.code, e.msg);
     c->report.is_known = call.is_known;
     if (c->last.rc != ERR_OK || procedure_is_dry_run(c))

@@ -342,7 +342,11 @@ static void call_done(struct redis_call *call, err_t rc, struct bytes result)
     } else if (rc != ERR_CALL_WAITS && c->call_count > 1) {
         c->call_max = 1; /* to find the command that has failed */
     } else if (rc != ERR_CALL_WAITS) {
-        fail_call(c, is_in_block(c) ? "EXECABORT Transaction discarded because of: " : "ERR ",
+        /* READONLY is what clients know from a master that has become a replica. */
+        fail_call(c,
+                  is_in_block(c) ? "EXECABORT Transaction discarded because of: "
+                  : bytes_equal(result, BYTES(PD_WRITES_ARE_STOPPED)) ? "READONLY "
+                                                                      : "ERR ",
                   result);
     }
     buf_clear(&call->send.body);

@@ -204,7 +204,7 @@ static void see_region(void *user, const struct region_info *region)
         if (!is_swept(ns) || storage_key_compare(ns->id + 1, BYTES(""), region->start) <= 0)
             continue;
         struct range *r = range_find(s, region->id, ns->id);
-        struct pd_paused_state pause = pd_paused_find(w->paused, ns->id);
+        struct pd_paused_state pause = pd_paused_in_effect(w->paused, ns->id);
         if (r != NULL &&
             (r->term != region->term || r->version != region->version ||
              r->pause.is_paused != pause.is_paused || r->pause.still_at != pause.still_at)) {

@@ -59,7 +59,7 @@ bool node_txn_is_redis(const struct node_txn *t, uint32_t id)
 
 uint64_t node_txn_still_at(const struct node_txn *t, uint32_t ns)
 {
-    return pd_paused_find(&node_pd_client_metadata(t->node->pd_client)->paused, ns).still_at;
+    return pd_paused_in_effect(&node_pd_client_metadata(t->node->pd_client)->paused, ns).still_at;
 }
 
 err_t txn_check_writable(const struct node_txn *t, uint32_t id, struct err *e)

@@ -16,6 +16,13 @@ struct pd_paused_state pd_paused_find(const struct pd_paused *all, uint32_t ns)
     return (struct pd_paused_state){ 0 };
 }
 
+struct pd_paused_state pd_paused_in_effect(const struct pd_paused *all, uint32_t ns)
+{
+    struct pd_paused_state own = pd_paused_find(all, ns),
+                           stop = pd_paused_find(all, PD_PAUSED_WRITES);
+    return stop.is_paused && own.still_at == 0 ? stop : own;
+}
+
 struct pd_paused_state pd_paused_get(const struct pd *pd, uint32_t ns)
 {
     return pd_paused_find(&pd->paused, ns);
@@ -28,6 +35,8 @@ err_t pd_paused_set(struct pd *pd, struct storage *store, uint32_t ns, struct pd
     struct buf entries = { 0 };
     uint8_t entry[ENTRY_BYTES];
     err_t rc = pd_check_version(pd, PD_VERSION_PAUSED, e);
+    if (rc == ERR_OK && ns != PD_PAUSED_WRITES)
+        rc = pd_paused_check_writes(pd, e);
     if (rc != ERR_OK)
         return rc;
     for (size_t at = 0; at < all->entries.len; at += ENTRY_BYTES) {
@@ -45,6 +54,28 @@ err_t pd_paused_set(struct pd *pd, struct storage *store, uint32_t ns, struct pd
     for (size_t i = 0; i < pd->stores.count && pd->config.wake != NULL; i++)
         pd->config.wake(pd->config.user, pd->stores.items[i]->store.id);
     return ERR_OK;
+}
+
+err_t pd_paused_stop_writes(struct pd *pd, struct storage *store, struct err *e)
+{
+    err_t rc = pd_check_version(pd, PD_VERSION_WRITE_STOP, e);
+    if (rc != ERR_OK || pd_paused_get(pd, PD_PAUSED_WRITES).is_paused)
+        return rc;
+    if (pd_paused_get(pd, PD_PAUSED_STANDBY).is_paused)
+        return err_set(e, ERR_FAILED_PRECONDITION,
+                       "this cluster is a standby: stop the writes of the one that it follows");
+    for (size_t i = 0; i < pd->apps.count; i++) /* its rows might be written after the stop */
+        if (pd->apps.items[i].next != NULL)
+            return err_set(e, ERR_SERVER_IS_BUSY, "an app is being saved: try again");
+    struct pd_paused_state stop = { true, pd->system.stamp(pd->system.self) };
+    return pd_paused_set(pd, store, PD_PAUSED_WRITES, stop, e);
+}
+
+err_t pd_paused_check_writes(const struct pd *pd, struct err *e)
+{
+    return pd_paused_get(pd, PD_PAUSED_WRITES).is_paused
+               ? err_set(e, ERR_FAILED_PRECONDITION, PD_WRITES_ARE_STOPPED)
+               : ERR_OK;
 }
 
 /* ---- The record ---- */

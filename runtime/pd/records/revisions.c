@@ -245,6 +245,8 @@ err_t pd_revisions_add(struct pd *pd, const struct value *draft, struct err *e)
 {
     uint32_t app = pd_revision_app(draft);
     err_t rc = check_base(pd, app, pd_revision_number(draft) - 1, e);
+    if (rc == ERR_OK && app != PD_POLICY)
+        rc = pd_paused_check_writes(pd, e);
     if (rc != ERR_OK)
         return rc;
     struct pd_history *s = pd_history_to_change(pd, app);

@@ -130,6 +130,7 @@ static bool replaces_policy(struct bytes verb)
                                          "app.import_pause",
                                          "backup.record_last_good",
                                          "backup.read_last_good",
+                                         "backup.read_barrier",
                                          "backup.record_changes",
                                          "backup.record_receipt",
                                          "backup.record_standby",

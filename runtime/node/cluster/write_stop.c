@@ -1,0 +1,97 @@
+#include "write_stop.h"
+
+#include "base/hlc.h"
+#include "base/units.h"
+#include "base/value.h"
+#include "node_int.h"
+#include "pd/version.h"
+#include "region/gate.h"
+#include "txn/step.h"
+
+uint64_t node_write_stop_stamp(const struct node *n)
+{
+    return pd_paused_find(&node_pd_client_metadata(n->pd_client)->paused, PD_PAUSED_WRITES)
+        .still_at;
+}
+
+void node_write_stop_describe(uint64_t stamp, struct value *status)
+{
+    char text[UNITS_TEXT_MAX];
+    units_print_time((int64_t)hlc_physical(stamp), text);
+    if (stamp != 0)
+        value_set_text(status, "writes_stopped", text);
+}
+
+/* The cache has a version as soon as it was read from the file STORES, or from a response. */
+static bool may_have_forgotten(const struct node *n)
+{
+    return node_pd_client_version(n->pd_client) == 0 && storage_starts(n->store)->count > 1 &&
+           node_pd_client_min_version(n->pd_client) >= PD_VERSION_WRITE_STOP;
+}
+
+err_t node_write_stop_check(const struct node *n, struct err *e)
+{
+    if (node_write_stop_stamp(n) != 0)
+        return err_set(e, ERR_FAILED_PRECONDITION, PD_WRITES_ARE_STOPPED);
+    if (may_have_forgotten(n))
+        return err_set(e, ERR_SERVER_IS_BUSY,
+                       "this store has started without its file STORES, and takes writes when it "
+                       "has reached the PD leader: nothing was done; try again soon");
+    return ERR_OK;
+}
+
+/* The delete of an overdue value is no change: a read logs it before it shows the key as absent. */
+static bool step_changes_keys(struct bytes encoded)
+{
+    struct txn_step step;
+    struct txn_op op;
+    if (!txn_step_decode(encoded, &step))
+        return true;
+    if (step.kind == TXN_DECIDE)
+        return step.outcome == ERR_OK;
+    while (step.kind != TXN_FINISH && txn_take_op(&step.ops, &op))
+        if (op.write != 0 && !(op.write == TXN_WRITE_DELETE && op.check == TXN_CHECK_ENDED))
+            return true;
+    return false;
+}
+
+static bool passes(const struct node *n, const struct command *c)
+{
+    switch (c->kind) {
+    case COMMAND_TSO:
+    case COMMAND_SYSTEM:
+    case COMMAND_EVENTUAL:
+    case COMMAND_APP:
+    case COMMAND_PURGE:
+    case COMMAND_CLEAR:
+        return true;
+    case COMMAND_TXN:
+        return !step_changes_keys(c->value);
+    case COMMAND_CAS: /* a leader has merged a pending write */
+        return node_pd_client_mode(n->pd_client, c->namespace_id) == MODE_EVENTUAL;
+    case COMMAND_RAW_DELETE:
+        return node_pd_client_is_dropped(n->pd_client, c->namespace_id);
+    case COMMAND_DROP: /* the second entry of a drop frees the name */
+        return c->deleted;
+    default:
+        return false;
+    }
+}
+
+static bool is_closed(void *node)
+{
+    return node_write_stop_check(node, NULL) != ERR_OK;
+}
+
+static err_t check_write(void *node, struct region_write *w)
+{
+    for (uint32_t i = 0; i < w->count; i++)
+        if (!passes(node, &w->commands[i]))
+            return node_write_stop_check(node, &w->error);
+    return ERR_OK;
+}
+
+void node_write_stop_install(struct node *n)
+{
+    region_store_set_gate(n->regions, (struct region_gate){ is_closed, check_write, n });
+}
