@@ -96,6 +96,12 @@ static bool has_greedy_tenant(const struct run_plan *plan)
                               : plan->seed % 31 / 3 == 9;
 }
 
+static bool has_switchovers(const struct run_plan *plan)
+{
+    return plan->load != NULL ? side_kind_named(plan->load) == SIDE_SWITCHOVER
+                              : plan->seed % 31 == 26;
+}
+
 /* Creates the side loads, and splits their namespaces into some regions. */
 static void add_side_loads(struct run *r, struct prng prng)
 {
@@ -107,6 +113,8 @@ static void add_side_loads(struct run *r, struct prng prng)
         side_loads_keep_only(r->side, side_kind_named(r->plan->load));
     if (has_greedy_tenant(r->plan))
         side_loads_add_greedy(r->side);
+    if (has_switchovers(r->plan))
+        side_loads_add_switchover(r->side);
     /* a rule may leave a region one voter; the policies publish their own table of rules */
     if (has_damage(r->plan) || has_scripts(r->plan))
         side_loads_leave_out(r->side, SIDE_RULES);
@@ -352,6 +360,7 @@ static void check_after_faults(struct run *r)
     wait_until_whole(r);
     if (!wait_until_undrained(r))
         fail(r, "after all faults ended, a store cannot be undrained");
+    side_loads_resume_writes(r->side);
     sim_cluster_run(r->cluster, r->plan->is_short ? settle_ns / 4 : settle_ns);
     workload_stop(r->load);
     if (!wait_until_idle(r))

@@ -271,7 +271,8 @@ static void take_row(struct sim_txn_clients *t, struct client *c, unsigned key, 
                          "request %zu does not show key %u as it was at the read stamp %" PRIu64,
                          c->request, key, t->stamp);
     }
-    if (!c->stale && key == c->from && shown.expires != 0 && shown.expires < c->reached)
+    if (!c->stale && key == c->from && shown.expires != 0 && shown.expires < c->reached &&
+        !tr->time_stops)
         tracker_fail(t->tracker, "request %zu shows key %u, which is overdue", c->request, key);
     if (!c->stale)
         tr->requests[c->request].seen[key] = is_shown ? state : SERIAL_ABSENT;

@@ -114,6 +114,7 @@ struct tracker {
     uint64_t disturbed_commits;
     struct unchecked unchecked; /* of the whole run */
     uint64_t now, disturbed;    /* logical times; `disturbed`: of the last tracker_disturb() */
+    bool time_stops;            /* at times: then calls have an old tx.now, and nothing expires */
     struct err error;           /* the first one */
 };
 

@@ -214,7 +214,7 @@ static void order_calls(struct tracker *tr, struct serial *serial)
         size_t request = (size_t)(calls[i] - tr->requests);
         if (i > 0 && compare_ids(&calls[i - 1], &calls[i]) == 0)
             tracker_fail(tr, "tx:unique() has given call %zu the id of another one", request);
-        if (i > 0 && calls[i - 1]->call.now > calls[i]->call.now)
+        if (i > 0 && calls[i - 1]->call.now > calls[i]->call.now && !tr->time_stops)
             tracker_fail(tr, "call %zu has a later id than another one, but an earlier tx.now",
                          request);
         for (unsigned key = 0, region = region_of(tr, calls[i]); key < TRACKER_KEYS; key++)

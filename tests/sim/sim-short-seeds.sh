@@ -10,5 +10,6 @@ simulate() { "${FLOTILLA:-build/release/bin/flotilla}" sim --short --jobs "${JOB
 simulate --seeds 8
 simulate --load tours --seeds 8
 simulate --load greedy --seeds 6
+simulate --load switchover --seeds 6
 simulate --storm --seeds 30
 exit $failed

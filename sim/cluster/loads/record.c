@@ -286,6 +286,13 @@ static void end_write(struct slot *s, const struct key_op *p, const struct key_r
                                                                              : WRITES_DONE;
     if (!writes_end(s->w->writes, p->number, outcome, has_stamp ? result->hlc : 0, why))
         report_error(s->w, s, why);
+    if (took_effect && result->hlc > s->w->newest_write)
+        s->w->newest_write = result->hlc;
+}
+
+uint64_t workload_newest_write(const struct workload *w)
+{
+    return w->newest_write;
 }
 
 /* Checks that a stale read has returned a state that is recent enough. Skips a damaged value (`found` is set, but

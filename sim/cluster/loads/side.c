@@ -17,12 +17,12 @@
 
 const char *side_kind_name(enum side_kind kind)
 {
-    static const char *const names[] = { "batches",      "eventual", "assertions", "drops",
-                                         "settings",     "users",    "rules",      "policy",
-                                         "transactions", "calls",    "watches",    "solo",
-                                         "edges",        "waits",    "apps",       "library",
-                                         "http",         "sweeps",   "backups",    "snapshots",
-                                         "redis",        "tours",    "changes",    "greedy" };
+    static const char *const names[] = {
+        "batches", "eventual",     "assertions", "drops",     "settings", "users",     "rules",
+        "policy",  "transactions", "calls",      "watches",   "solo",     "edges",     "waits",
+        "apps",    "library",      "http",       "sweeps",    "backups",  "snapshots", "redis",
+        "tours",   "changes",      "greedy",     "switchover"
+    };
     return names[kind];
 }
 
@@ -108,6 +108,8 @@ static void request_ended(struct net_ask *ask, err_t rc, struct bytes response)
     sim_cluster_trace(q.load->cluster, "side", "%s %zu: method 0x%04x at %s -> %s",
                       side_kind_name(q.load->kind), q.item, q.ask.method, q.ask.address,
                       err_name((err_t)status.code));
+    if (status.code == ERR_OK)
+        side_switchover_note_ok(q.load->all->loads[SIDE_SWITCHOVER], q.ask.method, q.sent_at);
     buf_free(&place->body);
     place->done = NULL;
     q.load->running--;
@@ -124,6 +126,7 @@ void side_send(struct side_load *load, unsigned node, uint16_t method, struct bu
         q++;
     unsigned client = (unsigned)prng_below(&load->prng, sim_cluster_config(load->cluster)->clients);
     *q = (struct side_request){ .load = load, .body = buf_take(body), .item = item, .done = done };
+    q->sent_at = sim_cluster_now(load->cluster);
     q->ask = (struct net_ask){ .address = sim_cluster_address(load->cluster, node),
                                .method = method,
                                .body = buf_bytes(&q->body),
@@ -285,6 +288,7 @@ static void record_change(void *user, const struct txn_change *change)
     if (change->ns == SIDE_NS_BANK)
         bank_apply(s->bank, change);
     side_greedy_apply(s->loads[SIDE_GREEDY], change);
+    side_switchover_apply(s->loads[SIDE_SWITCHOVER], change);
     if (change->stamp <= s->steps.stamp || change->ns > SIDE_NS_LAST)
         return;
     uint8_t *at = s->steps.key;
@@ -323,7 +327,7 @@ struct side_loads *side_loads_new(struct sim_cluster *c, uint64_t seed, enum sid
         &side_users,   &side_rules,    &side_policy,     &side_txn,     &side_calls,
         &side_watch,   &side_solo,     &side_edges,      &side_waits,   &side_apps,
         &side_library, &side_http,     &side_sweeps,     &side_backups, &side_snapshots,
-        &side_redis,   &side_tours,    &side_changes,    &side_greedy
+        &side_redis,   &side_tours,    &side_changes,    &side_greedy,  &side_switchover
     };
     struct side_loads *s = must_calloc(1, sizeof *s);
     struct prng prng;
@@ -344,7 +348,7 @@ struct side_loads *side_loads_new(struct sim_cluster *c, uint64_t seed, enum sid
     if (s->is_short)
         choose_loads(s, &prng);
     s->absent |= 1u << SIDE_TOURS; /* drops and backups must know all namespaces */
-    s->absent |= 1u << SIDE_GREEDY;
+    s->absent |= 1u << SIDE_GREEDY | 1u << SIDE_SWITCHOVER;
     s->history_s = prng_chance(&prng, 2, 3) ? (uint32_t)prng_range(&prng, 1, s->retention_s) : 0;
     s->merges = prng_chance(&prng, 1, 3);
     s->bank = bank_new();

@@ -24,6 +24,7 @@
  *   tours        libflotilla, with random options, gives exactly the results of a model        side_tours.c
  *   changes      a backup and the changes since give each later moment, also in a standby      side_changes.c
  *   greedy       a tenant that fills all pools stops no other; a refused write has no effect   side_greedy.c
+ *   switchover   after a stop of writes, nothing is acknowledged above the stores' barrier     side_switchover.c
  *
  * Each load pauses, sends some requests to random nodes, checks the responses, and pauses again. */
 #pragma once
@@ -70,7 +71,8 @@ enum side_kind {
     SIDE_REDIS,
     SIDE_TOURS,
     SIDE_CHANGES,
-    SIDE_GREEDY, /* only after side_loads_add_greedy() */
+    SIDE_GREEDY,     /* only after side_loads_add_greedy() */
+    SIDE_SWITCHOVER, /* only after side_loads_add_switchover() */
     SIDE_KINDS
 };
 const char *side_kind_name(enum side_kind kind);
@@ -89,7 +91,8 @@ struct side_loads *side_loads_new(struct sim_cluster *c, uint64_t seed, enum sid
 /* Call these before the first step. */
 void side_loads_keep_only(struct side_loads *s, enum side_kind kind);
 void side_loads_leave_out(struct side_loads *s, enum side_kind kind);
-void side_loads_add_greedy(struct side_loads *s); /* in place of SIDE_APPS */
+void side_loads_add_greedy(struct side_loads *s);     /* in place of SIDE_APPS */
+void side_loads_add_switchover(struct side_loads *s); /* with the loads that can bear it */
 /* Gives a node, before it starts, pools that this load can fill. */
 void side_greedy_limit(struct config *config, struct prng prng);
 /* Makes the disks of these nodes nearly full, and no others: a bit for each. Call it with 0 when the faults end. */
@@ -103,6 +106,8 @@ void side_loads_step(struct side_loads *s, struct workload *workload);
 struct bytes side_loads_before_fault(struct side_loads *s);
 /* Returns the tracker of SIDE_NS_TXN. */
 struct tracker *side_loads_tracker(struct side_loads *s);
+/* Ends a stop of writes. Call it when all faults have ended. It runs the cluster. */
+void side_loads_resume_writes(struct side_loads *s);
 /* Runs the final checks. Call it when all faults have ended, and no client writes. */
 void side_loads_finish(struct side_loads *s, struct workload *workload);
 /* Cuts some nodes from region 1, checks that they serve their keys, and ends the cut. Call it last. */

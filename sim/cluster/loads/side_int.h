@@ -22,7 +22,8 @@ struct side_request {
     struct net_ask ask;
     struct side_load *load;
     struct buf body;
-    size_t item; /* what the request is about; its meaning depends on the load */
+    uint64_t sent_at; /* true time */
+    size_t item;      /* what the request is about; its meaning depends on the load */
     /* `rc`: the code of the response's status; UNDETERMINED also if there is no response. NULL: the place is free. */
     void (*done)(struct side_load *load, size_t item, err_t rc, struct bytes response);
 };
@@ -53,7 +54,7 @@ struct side_ops {
 extern const struct side_ops side_batches, side_eventual, side_assertions, side_drops,
     side_settings, side_users, side_rules, side_policy, side_txn, side_calls, side_watch, side_solo,
     side_edges, side_waits, side_apps, side_library, side_http, side_sweeps, side_backups,
-    side_snapshots, side_redis, side_tours, side_changes, side_greedy;
+    side_snapshots, side_redis, side_tours, side_changes, side_greedy, side_switchover;
 
 struct side_load {
     const struct side_ops *ops;
@@ -127,6 +128,9 @@ struct sim_txn_host side_txn_host(struct side_load *load,
 void side_redis_apply(struct side_load *load, const struct txn_change *change);
 void side_greedy_apply(struct side_load *load,
                        const struct txn_change *change); /* in any namespace */
+void side_switchover_apply(struct side_load *load, const struct txn_change *change);
+/* Takes a request of any load that has got the status OK. */
+void side_switchover_note_ok(struct side_load *load, uint16_t method, uint64_t sent_at);
 /* Like side_split_key(), for SIDE_NS_REDIS. */
 struct bytes side_redis_split_key(struct prng *prng, uint8_t room[16]);
 /* True if `flotilla app push` ends with 0 after this result of app.history. */

@@ -47,6 +47,8 @@ void workload_request_get(struct workload *w, unsigned endpoint); /* a lineariza
 void workload_note_pause(struct workload *w, uint64_t ns);
 /* Returns by how much such pauses may make a stale read older than its limit. */
 uint64_t workload_paused_ns(const struct workload *w, uint64_t called_ns);
+/* Returns the highest stamp with which a write was acknowledged. */
+uint64_t workload_newest_write(const struct workload *w);
 /* Returns a logical time, for workload_check_backup(). */
 uint64_t workload_now(const struct workload *w);
 /* Checks the rows of a backup (backup/row.h) that was requested at the time `called`: they must have all writes that

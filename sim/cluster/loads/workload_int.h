@@ -67,6 +67,7 @@ struct workload {
     struct {
         uint64_t until, ns;
     } pauses;
+    uint64_t newest_write; /* workload_newest_write() */
     struct workload_counts counts;
     char error[300];
     /* the probe (workload_probe): its slot and progress */

@@ -1,0 +1,187 @@
+/* An administrator stops all writes as cli/lua/switchover.lua does, and resumes them, while other loads write.
+ *
+ *   WRITING --writes.stop--> ASKING: two rounds of store.barrier --> CONFIRMED --> RESUMING --writes.resume--> WRITING
+ *
+ * From a confirmed barrier until the request to resume:
+ * 1. No write was acknowledged with a stamp above the barrier, and no transaction or call commits above it.
+ * 2. No plain write that is sent then is acknowledged, and no store gets a pending eventual write.
+ * 3. Every running store has the stop, also just after a start, unless it has lost its file STORES. */
+#include "side_int.h"
+
+#include <inttypes.h>
+
+#include "command.h"
+#include "pd/metadata.h"
+#include "storage/store.h"
+
+struct switchover {
+    struct side_load load;
+    enum { WRITING, STOPPING, ASKING, CONFIRMED, RESUMING } state;
+    struct sim_command *command; /* NULL: none runs */
+    uint64_t until;              /* true time at which the state ends */
+    uint64_t stop, barrier;
+    unsigned answers;   /* good ones; the next is that of the node `answers % nodes` */
+    uint64_t committed; /* the highest stamp at which a transaction or call has committed */
+    uint64_t confirmed_at;
+    uint64_t opened[SIM_CLUSTER_NODES_MAX]; /* how often each node had started at its last answer */
+};
+
+static struct switchover *switchover_of(struct side_load *load)
+{
+    return container_of(load, struct switchover, load);
+}
+
+void side_loads_add_switchover(struct side_loads *s)
+{
+    /* The other loads expect that time does its work, or that no write gets FAILED_PRECONDITION. */
+    s->absent = ~(1u << SIDE_SWITCHOVER | 1u << SIDE_BATCHES | 1u << SIDE_EVENTUAL |
+                  1u << SIDE_ASSERTIONS | 1u << SIDE_TXN | 1u << SIDE_CALLS | 1u << SIDE_SWEEPS |
+                  1u << SIDE_BACKUPS | 1u << SIDE_CHANGES);
+    s->tracker.time_stops = true;
+    s->subjects = s->is_short ? 1u << SIDE_TXN | 1u << SIDE_EVENTUAL : 0;
+}
+
+/* ---- Checks ---- */
+
+/* FINISH may follow the barrier, but not the DECIDE that has chosen its version. */
+void side_switchover_apply(struct side_load *load, const struct txn_change *change)
+{
+    struct switchover *s = switchover_of(load);
+    bool is_write = change->kind == TXN_CHANGE_PUT || change->kind == TXN_CHANGE_DELETE;
+    uint64_t stamp = change->lock.commit != 0 ? change->stamp : is_write ? change->version : 0;
+    s->committed = stamp > s->committed ? stamp : s->committed;
+}
+
+void side_switchover_note_ok(struct side_load *load, uint16_t method, uint64_t sent_at)
+{
+    const struct switchover *s = switchover_of(load);
+    bool writes = method == NET_RAW_PUT || method == NET_RAW_DELETE || method == NET_CAS ||
+                  method == NET_CAS_DELETE || method == NET_BATCH;
+    if (writes && s->state == CONFIRMED && sent_at > s->confirmed_at)
+        side_fail(load, "method 0x%04x is acknowledged while writes are stopped", method);
+}
+
+static uint64_t starts_of(struct node *n)
+{
+    return storage_starts(node_storage(n))->count;
+}
+
+static void check(struct switchover *s)
+{
+    struct side_load *load = &s->load;
+    uint64_t acknowledged = workload_newest_write(load->all->workload);
+    if (acknowledged > s->barrier || s->committed > s->barrier)
+        side_fail(load,
+                  "the barrier is %" PRIu64 ", but a write is acknowledged at %" PRIu64
+                  ", or a transaction commits at %" PRIu64,
+                  s->barrier, acknowledged, s->committed);
+    for (unsigned i = 0; i < sim_cluster_config(load->cluster)->nodes; i++) {
+        struct node *n = sim_cluster_node(load->cluster, i);
+        if (n == NULL || node_metadata(n)->version == 0)
+            continue;
+        if (pd_paused_find(&node_metadata(n)->paused, PD_PAUSED_WRITES).still_at != s->stop)
+            side_fail(load, "n%u has forgotten the stop that it has confirmed", i + 1);
+        /* a restart makes writes of the journal pending again */
+        if (starts_of(n) == s->opened[i] && node_pending_writes(n) > 0)
+            side_fail(load, "n%u has pending writes after the barrier", i + 1);
+    }
+}
+
+/* ---- Commands ---- */
+
+static void start(struct switchover *s, const char *name, const char *argument, uint64_t value)
+{
+    struct value *arguments = value_new(VALUE_MAP);
+    if (argument != NULL)
+        value_set_u64(arguments, argument, value);
+    s->command = sim_command_start(s->load.cluster, side_random_node(&s->load), name, arguments);
+}
+
+static void enter(struct switchover *s, int state, uint64_t ns_max)
+{
+    s->state = state;
+    s->until = sim_cluster_now(s->load.cluster) + prng_range(&s->load.prng, ns_max / 8, ns_max);
+    sim_cluster_trace(s->load.cluster, "side", "switchover: state %d, barrier %" PRIu64, state,
+                      s->barrier);
+}
+
+static void take_answer(struct switchover *s, const struct value *answer)
+{
+    unsigned nodes = sim_cluster_config(s->load.cluster)->nodes, i = s->answers % nodes;
+    struct node *n = sim_cluster_node(s->load.cluster, i);
+    uint64_t stamp = value_get_u64(answer, "stamp", 0);
+    if (value_get_u64(answer, "stop", 0) != s->stop || value_get_number(answer, "pending", 1) > 0)
+        return;
+    s->barrier = s->answers >= nodes && stamp > s->barrier ? stamp : s->barrier;
+    s->opened[i] = n != NULL && node_pending_writes(n) == 0 ? starts_of(n) : 0;
+    if (++s->answers < 2 * nodes)
+        return;
+    s->confirmed_at = sim_cluster_now(s->load.cluster);
+    s->load.checked++;
+    enter(s, CONFIRMED, s->load.all->is_short ? 2 * SECOND : 15 * SECOND);
+}
+
+static void take_result(struct switchover *s, err_t rc, const struct value *result)
+{
+    if (s->state == STOPPING && rc == ERR_OK) {
+        s->stop = value_get_u64(result, "stop", 0);
+        s->barrier = s->answers = 0;
+        enter(s, ASKING, 20 * SECOND);
+    } else if (s->state == ASKING && rc == ERR_OK) {
+        take_answer(s, result);
+    } else if (s->state == RESUMING && rc == ERR_OK) {
+        enter(s, WRITING, s->load.all->is_short ? 2 * SECOND : 20 * SECOND);
+    } else if (s->state == RESUMING && rc == ERR_FAILED_PRECONDITION) {
+        s->state = STOPPING; /* a late request has stopped the writes again */
+    }
+}
+
+static void act(struct side_load *load)
+{
+    struct switchover *s = switchover_of(load);
+    if (s->state == CONFIRMED)
+        check(s);
+    if (s->command != NULL && !sim_command_has_ended(s->command))
+        return;
+    if (s->command != NULL)
+        take_result(s, s->command->rc, s->command->result);
+    sim_command_free(s->command);
+    s->command = NULL;
+    if (s->until == 0)
+        enter(s, WRITING, 2 * SECOND);
+    if (s->state == CONFIRMED)
+        check(s);
+    if (sim_cluster_now(load->cluster) >= s->until)
+        s->state = s->state == WRITING || s->state == STOPPING ? STOPPING : RESUMING;
+    if (s->state == STOPPING)
+        start(s, "writes.stop", /* argument */ NULL, 0);
+    else if (s->state == ASKING)
+        start(s, "store.barrier", "id", s->answers % sim_cluster_config(load->cluster)->nodes + 1);
+    else if (s->state == RESUMING)
+        start(s, "writes.resume", "stop", s->stop);
+}
+
+/* Without faults a barrier must be confirmed. This last stop also outlasts late requests of earlier ones. */
+void side_loads_resume_writes(struct side_loads *all)
+{
+    struct switchover *s = switchover_of(all->loads[SIDE_SWITCHOVER]);
+    struct sim_cluster *c = s->load.cluster;
+    uint64_t checked = s->load.checked, until = sim_cluster_now(c) + 180 * SECOND;
+    if (all->absent >> SIDE_SWITCHOVER & 1)
+        return;
+    while ((s->load.checked == checked || s->state != WRITING) && side_loads_error(all) == NULL) {
+        if (sim_cluster_now(c) > until)
+            side_fail(&s->load, "without faults, it stays in the state %d", s->state);
+        act(&s->load);
+        sim_cluster_run(c, 10 * MS);
+    }
+    sim_cluster_run(c, 3 * SECOND); /* until all nodes know */
+}
+
+static void free_switchover(struct side_load *load)
+{
+    sim_command_free(switchover_of(load)->command);
+}
+
+const struct side_ops side_switchover = { sizeof(struct switchover), .pause_ns = 10 * MS,
+                                          .act = act, .free = free_switchover };
