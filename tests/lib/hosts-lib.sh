@@ -120,7 +120,7 @@ type_on() {
     'systemctl enable --now flotilla' | 'systemctl start flotilla') host_start "$1" ;;
     'systemctl disable --now flotilla' | 'systemctl stop flotilla') host_stop "$1" ;;
     'systemctl reload flotilla') kill -HUP "${host_pids[$1]}" ;;
-    'systemctl enable --now flotilla-backup.timer') ;; # tests/packaging/service.sh has a real one
+    'systemctl '*' --now flotilla-backup.timer') ;; # tests/packaging/service.sh has a real one
     'systemctl enable --now flotilla-'*) unit_start "$1" "${words[3]}" ;;
     'systemctl disable --now flotilla-'*) unit_stop "$1 ${words[3]}" ;;
     'editor /etc/flotilla/'*.env) sed -n "\,^# ${words[1]},,/^\`/ { /^\`/!p }" docs/guides/backup.md >"$tmp/host$1${words[1]}" ;;
@@ -133,7 +133,7 @@ type_on() {
         target=${words[-1]//[^0-9]/} words=("${words[@]:1:${#words[@]}-2}")
         (cd "$tmp/host$1/root" && cp "${words[@]}" "$tmp/host$target/root/")
         ;;
-    'export '*) host_exports[$1]+=$2$'\n' ;;
+    'export '* | 'unset '*) host_exports[$1]+=$2$'\n' ;;
     'flotilla store '*' '[0-9]*) on "$1" bash -c "${host_exports[$1]:-}${2/ ${words[3]}/ ${host_stores[words[3]]}}" ;;
     *) on "$1" bash -c "${host_exports[$1]:-}${2/TOKEN/$token}" ;;
     esac
