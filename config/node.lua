@@ -231,9 +231,11 @@ return {
 
   -- The changes that `flotilla backup follow` reads.
   backup = {
-    -- Memory for the latest changes while somebody follows them, beyond memory_bytes; 0: a quarter of that.
-    -- A follower that is further behind leaves a gap.
+    -- Changes that no registered repository waits for are kept up to this size; 0: a quarter of memory_bytes.
     buffer_bytes = 0,
+    -- Disk space for changes that wait for a repository; 0: a tenth of the disk. A nearly full disk lowers the limit.
+    -- At the limit the oldest changes are dropped, which leaves a gap.
+    disk_bytes = 0,
   },
 
   -- The hybrid logical clock, which stamps every write.

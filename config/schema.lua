@@ -281,6 +281,8 @@ return {
 
   { name = 'backup', type = 'table', doc = 'The changes that `flotilla backup follow` reads.', options = {
     { name = 'buffer_bytes', type = 'size', default = 0, min = 0, max = '1TiB',
-      doc = 'Memory for the latest changes while somebody follows them, beyond memory_bytes; 0: a quarter of that.' },
+      doc = 'Changes that no registered repository waits for are kept up to this size; 0: a quarter of memory_bytes.' },
+    { name = 'disk_bytes', type = 'size', default = 0, min = 0, max = '64TiB',
+      doc = 'Disk space for changes that wait for a repository; 0: a tenth of the disk. A nearly full disk lowers the limit.' },
   } },
 }

@@ -225,6 +225,13 @@ groups:
         annotations:
           summary: "This standby cannot be promoted."
           help: "`flotilla backup status` on the standby shows the cause. Check that its restore is running, and read its log: `journalctl -u flotilla-standby`."
+      - alert: FlotillaChangesNearLimit
+        expr: flotilla_changes_waiting_bytes > flotilla_changes_limit_bytes / 2
+        for: 1m
+        labels: { severity: critical }
+        annotations:
+          summary: "{{ $labels.instance }} keeps {{ $value | humanize1024 }}B of changes for a repository, more than half of its limit."
+          help: "At the limit the store drops the oldest changes, which leaves a gap. `flotilla backup status` shows which repository is behind: repair its continuous backup, or retire it. To gain time, free disk space or raise `backup.disk_bytes`."
       - alert: FlotillaTimerFails
         expr: flotilla_procedure_failing_timers{procedure!=".index_stopped"} > 0
         for: 1m

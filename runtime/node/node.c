@@ -324,6 +324,9 @@ static err_t open_store(struct node *n, struct err *e)
     regions_config.without_leases = !config->region.lease_reads;
     regions_config.cache_bytes = config_divide_memory(config).entries;
     regions_config.disk_reserve_percent = config->storage.disk_reserve_percent;
+    regions_config.changes_buffer_bytes =
+        config->backup.buffer_bytes != 0 ? config->backup.buffer_bytes : config->memory_bytes / 4;
+    regions_config.changes_disk_bytes = config->backup.disk_bytes;
     regions_config.max_offset_ms = config->hlc.max_offset_ms;
     regions_config.hlc_window_ms = config->hlc.window_ms;
     regions_config.transport = node_stores_transport(n);

@@ -239,6 +239,7 @@ void pd_fill_response(struct pd *pd, uint64_t store, const struct pd_cursor *cur
                                     .hlc = pd->system.stamp(pd->system.self),
                                     .version = pd->version.saved,
                                     .require_version = pd_version_to_require(pd, store) };
+    response.keep_changes_after = pd_archive_keep_after(pd);
     response.policy_error = BYTES(pd->plan_error);
     pd_records_send(pd, cursor, &response.cursor, out);
     response.cursor.locations = is_void ? 0 : cursor->locations;

@@ -13,6 +13,7 @@ void pd_response_put(struct buf *out, const struct pd_response *r)
     PbFollowCursor cursor = pd_cursor_to_message(&r->cursor);
     PB_ENCODE(out, PB(StoreHeartbeatResponse, .term = r->term, .cursor = &cursor, .more = r->more,
                       .hlc = r->hlc, .version = r->version, .require_version = r->require_version,
+                      .keep_changes_after = r->keep_changes_after,
                       .policy_error = to_pb(r->policy_error)));
 }
 
@@ -23,6 +24,7 @@ static bool is_in_head(uint32_t number)
            number == PB_STORE_HEARTBEAT_RESPONSE_MORE ||
            number == PB_STORE_HEARTBEAT_RESPONSE_HLC ||
            number == PB_STORE_HEARTBEAT_RESPONSE_VERSION ||
+           number == PB_STORE_HEARTBEAT_RESPONSE_KEEP_CHANGES_AFTER ||
            number == PB_STORE_HEARTBEAT_RESPONSE_REQUIRE_VERSION;
 }
 
@@ -43,6 +45,7 @@ err_t pd_response_read(struct bytes in, struct pd_response *ret, struct err *e)
                                      .more = m->more,
                                      .version = m->version,
                                      .require_version = m->require_version,
+                                     .keep_changes_after = m->keep_changes_after,
                                      .policy_error = pd_codec_borrow(
                                          in, PB_STORE_HEARTBEAT_RESPONSE_POLICY_ERROR) };
     buf_free(&head);

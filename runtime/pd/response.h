@@ -23,6 +23,7 @@ struct pd_response {
     uint32_t version; /* of the cluster (version.h) */
     /* from now on, programs older than this version must not open the store's data directory; 0: no change */
     uint32_t require_version;
+    uint64_t keep_changes_after; /* pd_archive_keep_after() */
     struct bytes
         policy_error; /* borrowed: why the last plan has failed, in one line; empty: it has not */
 };

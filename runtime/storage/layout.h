@@ -19,6 +19,7 @@
  *                                                       5, snapshot stamp (state.h): hlc u64
  *                                                       6, size: bytes of the region layer
  *   raft_state   "holes"                            ->  the keys that damage has cost (holes.h)
+ *   tick         "c", "d"                           ->  the state of the change log (changes_int.h)
  *
  * Numbers are big-endian, so that bytes sort like numbers. `1 u8` or `2 u8` at the start of a value is the version of
  * its format. In a key of `system` and a user key in `history`, each byte 0 is written as 0 255.

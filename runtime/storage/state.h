@@ -79,9 +79,6 @@ MUST_USE err_t storage_apply_snapshot(struct storage_apply *apply, uint64_t regi
  * entry, as `flotilla recover` does. storage_apply_run() then copies the deduplication records of `from` to the new
  * region, as at a split. */
 void storage_apply_take_over(struct storage_apply *apply, uint64_t from);
-/* From now on storage_apply_run() appends the rows that it writes to `changes` (backup/change.h). NULL ends that. The
- * history and the deduplication records are left out, and so is COMMAND_CLEAR: the drop says as much. */
-void storage_apply_note_changes(struct storage_apply *apply, struct buf *changes);
 size_t storage_apply_bytes(const struct storage_apply *apply); /* the size of their payloads */
 
 /* True if the versioned keys and the deduplication records that the commands need are in memory, so that

@@ -116,7 +116,7 @@ static void check_heir(struct watched *w)
     struct bytes holes = model_get(w->model->rows, w->model->version - 1, ENGINE_RAFT_STATE,
                                    BYTES(LAYOUT_HOLES_KEY));
     invariants_region(w, heir->id)->inherited =
-        (struct inherited){ heir->version, from->apply.logged_since, from->apply.changes_since };
+        (struct inherited){ heir->version, from->apply.changes_since };
     for (size_t i = 0; i < sizeof by_region / sizeof *by_region && from->damage != NULL; i++) {
         uint8_t ids[2][APPLY_REGION_IDS];
         struct range_part hole, old = apply_part_of_region(by_region[i], from->meta.id, ids[0]),
@@ -156,6 +156,6 @@ void invariants_of_batches(void *watched, struct bytes keys, bool has_range)
         else
             check_bulk_write(w, &row);
     }
-    if (applies && has_keys && w->rs->change_log.has_batch)
+    if (applies && has_keys && w->store->changes.batch_id != 0)
         invariants_of_changes_in_batch(w, keys);
 }

@@ -1,4 +1,4 @@
-/* The change log (region/change_log.h) has what each batch wrote, and claims to be complete only where it is. */
+/* The change log (storage/changes.h) has what each batch wrote, and claims to be complete only where it is. */
 #include "invariants_int.h"
 
 #include "backup/change.h"
@@ -34,7 +34,7 @@ static void check_last_change(struct watched *w, const struct row *row)
 {
     struct backup_row now = row_as_of(w, NEWEST, row);
     struct backup_change change, last = { .row = row_as_of(w, w->model->version - 1, row) };
-    for (struct bytes rest = buf_bytes(&w->rs->change_log.batch);
+    for (struct bytes rest = buf_bytes(&w->store->changes.batch);
          backup_change_take(&rest, &change);)
         if (have_same_key(&change.row, &now) && !have_same_value(&change.row, &last.row))
             last = change; /* whether a row is repeated depends on where a replica's batches end */
@@ -58,45 +58,80 @@ void invariants_of_changes_in_batch(struct watched *w, struct bytes keys)
             check_last_change(w, &row);
 }
 
-static void note_span(void *is_complete, const struct region_changes_span *span)
+struct claim {
+    const struct backup_change *change;
+    bool is_made;
+};
+
+static void note_span(void *user, const struct region_changes_span *span)
 {
-    *(bool *)is_complete = span->state == REGION_CHANGES_WHOLE;
+    struct claim *claim = user;
+    claim->is_made |= span->state == REGION_CHANGES_WHOLE &&
+                      storage_range_has(&span->keys, claim->change->row.ns, claim->change->row.key);
 }
 
-/* Surveys one region, and leaves no trace: a survey opens missing links, and caches safe times. */
-static bool claims_to_have(struct region *r, uint64_t stamp)
+/* Surveys the region of the change, if the store has it, and the replicas that have left. Leaves no trace: a survey
+ * opens missing links, and caches safe times. */
+static bool claims_to_have(struct region_store *rs, const struct backup_change *change)
 {
-    struct region_store *rs = r->rs;
+    struct region *r = region_at(rs, change->row.ns, change->row.key);
     const struct region_ranges ranges = rs->ranges;
-    const struct region_safe safe = r->safe;
-    bool is_complete = false;
+    struct claim claim = { change, .is_made = false };
+    struct region_safe safe = { 0 };
     unsigned linked = 1;
-    for (size_t i = 0; i < rs->links.count; i++)
+    for (size_t i = 0; r != NULL && i < rs->links.count; i++)
         linked += region_meta_peer(&r->meta, rs->links.items[i]->store) != RAFT_NONE;
-    if (linked < r->meta.conf.n)
-        return false;
-    rs->ranges = (struct region_ranges){ &r->range, .count = 1 };
-    region_change_log_survey(rs, stamp - 1, stamp, note_span, &is_complete);
+    rs->ranges = (struct region_ranges){ 0 };
+    if (r != NULL && linked >= r->meta.conf.n) {
+        rs->ranges = (struct region_ranges){ &r->range, .count = 1 };
+        safe = r->safe;
+    }
+    region_change_log_survey(rs, change->stamp - 1, change->stamp, note_span, note_span, &claim);
+    if (rs->ranges.count > 0)
+        r->safe = safe;
     rs->ranges = ranges;
-    r->safe = safe;
-    return is_complete;
+    return claim.is_made;
+}
+
+/* Reads the disk directly, which takes no time and meets no fault. A damaged file may have had the change. */
+static bool block_has(struct watched *w, const struct changes_block *b,
+                      const struct backup_change *wanted)
+{
+    struct bytes in = buf_bytes(&b->records), skipped;
+    struct backup_change change;
+    struct buf file = { 0 };
+    bool has = false;
+    if (b->offset < w->store->changes.written) {
+        uint64_t at;
+        char *path = changes_path_at(&w->store->changes, b->offset, &at);
+        has = sim_disk_read_file(sim_world_disk(w->world), path, &file) != ERR_OK;
+        in = buf_bytes(&file);
+        has = has || !take_bytes(&in, at, &skipped) || in.len < b->end - b->offset;
+        in.len = b->end - b->offset;
+        free(path);
+    }
+    for (; !has && in.len > 0; w->changes_at++)
+        has = !changes_take_record(&in, b->end - in.len, &change) ||
+              (change.stamp == wanted->stamp && have_same_key(&change.row, &wanted->row));
+    w->changes_at += file.len / 1024;
+    buf_free(&file);
+    return has;
 }
 
 static bool has_change(struct watched *w, const struct backup_change *wanted)
 {
-    struct region_changes_cursor cursor = region_change_log_cursor(w->rs, wanted->stamp - 1);
-    struct backup_change change;
-    for (struct bytes some; region_change_log_read(w->rs, &cursor, &some);)
-        for (cursor.position += some.len; backup_change_take(&some, &change); w->changes_at++)
-            if (change.stamp == wanted->stamp && have_same_key(&change.row, &wanted->row))
-                return true;
+    const struct changes *c = &w->store->changes;
+    for (size_t i = 0; i < c->block_count; i++)
+        if (c->blocks[i].oldest <= wanted->stamp && wanted->stamp <= c->blocks[i].newest &&
+            block_has(w, &c->blocks[i], wanted))
+            return true;
     return false;
 }
 
 void invariants_of_changes(struct watched *w)
 {
     enum { CHANGES_PER_TURN = 2 };
-    if (w->rs->change_log.id == 0 || w->all->may_diverge ||
+    if (w->store->changes.id == 0 || w->all->may_diverge ||
         w->turns * CHANGES_PER_TURN < w->changes_at)
         return;
     w->changes_at = w->turns * CHANGES_PER_TURN;
@@ -105,9 +140,8 @@ void invariants_of_changes(struct watched *w)
         struct backup_change change;
         if (!backup_change_take(&sample, &change))
             continue;
-        struct region *r = region_at(w->rs, change.row.ns, change.row.key);
-        if (r != NULL && claims_to_have(r, change.stamp))
-            REQUIRE(w, r->meta.id, has_change(w, &change),
+        if (claims_to_have(w->rs, &change))
+            REQUIRE(w, 0, has_change(w, &change),
                     "a change log that claims to be complete has what any replica has applied");
     }
 }

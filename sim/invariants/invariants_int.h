@@ -53,7 +53,7 @@ struct seen_region {
     raft_index unsaved_index;
     /* from this version on, the region has keys whose changes are known only above these stamps */
     struct inherited {
-        uint64_t version, logged_since, changes_since;
+        uint64_t version, changes_since;
     } inherited;
 };
 

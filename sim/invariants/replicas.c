@@ -156,8 +156,7 @@ static void check_replica(struct watched *w, const struct region *r, bool is_tho
         *seen = (struct seen_replica){ .serial = r->serial, .version = r->meta.version };
     const struct inherited *least = &invariants_region(w, r->meta.id)->inherited;
     REQUIRE(w, r->meta.id,
-            r->meta.version != least->version || (r->apply.logged_since >= least->logged_since &&
-                                                  r->apply.changes_since >= least->changes_since),
+            r->meta.version != least->version || r->apply.changes_since >= least->changes_since,
             "a split or merge passes on that changes are missing");
     check_progress(w, r, seen);
     check_log(w, r);

@@ -64,6 +64,8 @@ static void draw_region(struct storm *s, struct region_config *ret)
     ret->max_offset_ms = 500;
     ret->disk_reserve_percent = (uint32_t)storm_random(s, 0, 5);
     ret->hlc_window_ms = (uint32_t)limits_random(&p, 125, 500);
+    ret->changes_buffer_bytes = limits_random(&p, 1 << 10, 256 << 10);
+    ret->changes_disk_bytes = limits_random(&p, 1 << 10, 16 << 20);
     ret->uncommitted_bytes_max = small ? storm_random_scaled(s, 64 << 10, 16 << 20) : 16 << 20;
     ret->uncommitted_max = small ? (uint32_t)storm_random_scaled(s, 10, 10000) : 10000;
     ret->reads_max = small ? (uint32_t)storm_random_scaled(s, 2, 1000) : 1000;

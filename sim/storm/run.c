@@ -84,14 +84,14 @@ static void check_safe_times(struct storm *s)
         storm_fail(s, "%s", e.msg);
 }
 
-/* In one run of three, stores keep change logs from some time after their start. sim/invariants reads them. */
+/* In one run of three, each store keeps its changes from some time on. sim/invariants reads them. */
 static void keep_changes(struct storm *s)
 {
     if (s->seed / 9 % 3 != 0 || !storm_chance(s, 5 * PERCENT))
         return;
     struct storm_machine *m = storm_machine_random(s);
     if (m != NULL)
-        region_change_log_keep(m->regions, storm_random_scaled(s, 1 << 10, 256 << 10));
+        region_change_log_keep(m->regions);
 }
 
 /* The phase with faults: clients send requests while regions change. Checks every 5 ms that the ranges of regions do

@@ -51,7 +51,7 @@ push() {
 files() { find "$repo/changes" -type f -name '*[0-9]' -printf '%f %p\n' | sort | cut -d ' ' -f 2; }
 backups() { "$f" backup list "$repo" -o json 2>/dev/null | jq length; }
 
-cluster_run "$tmp" 1 "storage = { ballast_bytes = 0, segment_bytes = '4MiB' }, backup = { buffer_bytes = '1MiB' },
+cluster_run "$tmp" 1 "storage = { ballast_bytes = 0, segment_bytes = '4MiB' }, backup = { disk_bytes = '1MiB' },
   redis = { address = '127.0.0.1:$redis_port', databases = { 'cache' } },"
 mkdir -p "$tmp/app/procedures"
 echo "return function(tx) tx:delete('order') end" >"$tmp/app/procedures/tidy.lua"

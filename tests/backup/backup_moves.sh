@@ -42,4 +42,16 @@ until_does has_reached "$(now)"
 run 0 "$f" restore "$repo" -n shop --as merged
 run 0 "$f" kv get -n merged m && is 2
 run 1 grep missed "$tmp/follower"
+
+case_of 'all replicas move while nobody reads the changes'
+stop follower
+for store in 1 2 3; do
+    for key in t "t$store"; do until_does "$f" kv put -n shop "$key" $store; done
+    until_does lacks t $store
+done
+FLOTILLA_ENDPOINT=$first start_follower --every 500ms
+until_does has_reached "$(now)"
+run 0 "$f" restore "$repo" -n shop --as moved
+run 0 "$f" kv scan -n moved --prefix t -o raw && is $'t\t3\nt1\t1\nt2\t2\nt3\t3'
+run 1 grep missed "$tmp/follower"
 finish

@@ -10,7 +10,7 @@ local SECTIONS = {
   { 'Corruption and consistency checks', 'replicas regions_compared oldest snapshots stray disk_recent' },
   { 'Write-ahead log, RocksDB and disk', 'log engine background disk' },
   { 'Placement driver', 'pd' },
-  { 'Backups', 'pd_backup pd_changes' },
+  { 'Backups', 'pd_backup pd_changes changes' },
   { 'Policies and scripts', 'policy script' },
   { 'Transactions and timestamps', 'txn tso' },
   { 'Stored procedures', 'procedure' },

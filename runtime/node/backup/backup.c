@@ -86,7 +86,8 @@ void node_backups_stop(struct node_backups *b)
     backup_read_continue(b);
     backup_cut_stop(b);
     env_lane_close(b->lane);
-    b->lane = NULL;
+    env_lane_close(b->changes_lane);
+    b->lane = b->changes_lane = NULL;
 }
 
 void node_backups_free(struct node_backups *b)

@@ -76,7 +76,8 @@ struct node_backups {
     struct list plans;               /* requests that wait for stores (changes_plan.c) */
     struct backup_cut *blocking_cut; /* the backup for which this store's writes wait; NULL: none */
     struct env_timer timer;
-    struct env_lane *lane; /* reads rows; NULL: not open */
+    struct env_lane *lane;         /* reads rows; NULL: not open */
+    struct env_lane *changes_lane; /* reads changes; NULL: not open */
     bool stopped;
 };
 

@@ -2,7 +2,7 @@
  *
  *   client --ChangesPlan--> any node --ChangesSurvey--> all stores: for which keys do they have all these changes?
  *          <--parts-------- it chooses one store for each key
- *          --ChangesRead--> the changes of a part, page by page, from its store (region/change_log.h)
+ *          --ChangesRead--> the changes of a part, page by page, from its store (storage/changes.h)
  *
  * Every replica applies the same rows, so any of them will do, and none has to lead or wake up. No request leaves any
  * state behind, except that the stores keep their changes for another hour. */

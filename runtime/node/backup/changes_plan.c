@@ -3,7 +3,9 @@
  *   store 1   [ whole ......... )[ lost )
  *   store 2          [ late )[ whole ....... )
  *   store 3                            [ whole ......
- *   parts     [ 1 ............. )[ 2 ....... )[ 3 ... */
+ *   parts     [ 1 ............. )[ 2 ....... )[ 3 ...
+ *
+ * If all replicas of a key have arrived between the two stamps, several stores each give the changes of some stamps. */
 #include "changes.h"
 
 #include <stdlib.h>
@@ -29,7 +31,6 @@ struct asked_store {
     bool is_calling;
     const PbChangesSurveyResponse *answer; /* NULL: none */
     size_t span;                           /* the first one that does not end before the next key */
-    PbChangesPart *part;                   /* NULL: nothing is read from it */
 };
 
 struct plan {
@@ -67,35 +68,101 @@ static const PbChangesSpan *span_at(struct asked_store *s, struct bytes key)
     return NULL;
 }
 
-static void add_to_part(struct plan *p, PbChangesPlanResponse *m, struct asked_store *s,
-                        struct bytes key, const PbChangesSpan *span)
+/* The changes of some stamps that are read from one store. */
+struct source {
+    struct asked_store *store;
+    const PbChangesSpan *span;
+    uint64_t from, to;
+};
+
+static void add_to_part(struct plan *p, PbChangesPlanResponse *m, const struct source *source,
+                        struct bytes key, struct bytes end)
 {
-    if (s->part == NULL) {
-        s->part =
-            PB_NEW(&p->arena, ChangesPart, .store = s->store, .from = p->from, .to = p->to,
-                   .log = s->answer->log, .position = s->answer->position, .end = s->answer->end);
-        s->part->bounds =
-            must_have(arena_zalloc(&p->arena, 2 * s->answer->n_spans, sizeof *s->part->bounds));
-        PB_ADD(&p->arena, m, parts, s->part);
+    const struct asked_store *s = source->store;
+    size_t i = 0;
+    while (i < m->n_parts && (m->parts[i]->store != s->store || m->parts[i]->from != source->from ||
+                              m->parts[i]->to != source->to))
+        i++;
+    if (i == m->n_parts) {
+        PbChangesPart *new = PB_NEW(&p->arena, ChangesPart, .store = s->store, .from = source->from,
+                                    .to = source->to, .log = s->answer->log,
+                                    .position = s->answer->position, .end = s->answer->end);
+        PB_ADD(&p->arena, m, parts, new);
+        for (; i > 0 && m->parts[i - 1]->from > new->from; i--) /* earlier changes come first */
+            m->parts[i] = m->parts[i - 1];
+        m->parts[i] = new;
     }
-    s->part->bounds[s->part->n_bounds++] = to_pb(key);
-    if (span->end_key.len > 0)
-        s->part->bounds[s->part->n_bounds++] = span->end_key;
-    m->recoveries = span->recoveries > m->recoveries ? span->recoveries : m->recoveries;
+    PB_ADD(&p->arena, m->parts[i], bounds, to_pb(key));
+    if (end.len > 0)
+        PB_ADD(&p->arena, m->parts[i], bounds, to_pb(end));
 }
 
-/* Says why no store has the changes of the key. They are lost only if no replica may still deliver them. */
-static void explain(struct plan *p, PbChangesPlanResponse *m, struct bytes key)
+/* Returns the store that has all changes of the key, and of the most keys after it. */
+static struct source find_whole(struct plan *p, struct bytes key)
 {
-    m->n_parts = 0;
-    m->state = REGION_CHANGES_LATE;
+    struct source best = { .from = p->from, .to = p->to };
     for (struct asked_store *s = p->stores; s < p->stores + p->count; s++) {
         const PbChangesSpan *span = span_at(s, key);
-        if (span != NULL && (m->region == 0 || span->state == REGION_CHANGES_LATE)) {
-            m->state = span->state;
-            m->region = span->region;
+        if (span != NULL && span->state == REGION_CHANGES_WHOLE &&
+            (best.span == NULL ||
+             (best.span->end_key.len > 0 && ends_after(span, from_pb(best.span->end_key))))) {
+            best.store = s;
+            best.span = span;
         }
     }
+    return best;
+}
+
+/* Returns the store that has the most changes of the key from `from` on. A late one is the last choice. */
+static struct source find_partial(struct plan *p, struct bytes key, uint64_t from)
+{
+    struct source best = { .from = from, .to = from };
+    for (struct asked_store *s = p->stores; s < p->stores + p->count; s++)
+        for (size_t i = 0; s->answer != NULL && i < s->answer->n_partial; i++) {
+            const PbChangesSpan *span = s->answer->partial[i];
+            bool is_whole = span->state == REGION_CHANGES_WHOLE;
+            if (span->since <= from && (is_whole ? span->until > best.to : best.span == NULL) &&
+                bytes_compare(from_pb(span->start_key), key) <= 0 && ends_after(span, key))
+                best = (struct source){ s, span, from, is_whole ? span->until : from };
+        }
+    return best;
+}
+
+static struct bytes earlier_end(struct bytes end, const PbChangesSpan *span)
+{
+    return end.len > 0 && ends_after(span, end) ? end : from_pb(span->end_key);
+}
+
+/* Adds parts for the keys from `*key` on, of which no store has all changes, and advances `*key`. Otherwise sets the
+ * state: the changes are lost only if no replica may still deliver them. */
+static void join_partial(struct plan *p, PbChangesPlanResponse *m, struct bytes *key)
+{
+    const PbChangesSpan *present = NULL;
+    struct bytes end = { 0 };
+    struct source source = { .to = p->from };
+    for (struct asked_store *s = p->stores; s < p->stores + p->count; s++) {
+        const PbChangesSpan *span = span_at(s, *key);
+        if (span == NULL)
+            continue;
+        present = present == NULL || span->state == REGION_CHANGES_LATE ? span : present;
+        m->recoveries = span->recoveries > m->recoveries ? span->recoveries : m->recoveries;
+        end = earlier_end(end, span);
+    }
+    do {
+        source = find_partial(p, *key, source.to);
+        end = source.span != NULL ? earlier_end(end, source.span) : end;
+    } while (source.from < source.to && source.to < p->to);
+    if (present == NULL || source.to < p->to || p->from >= p->to) {
+        m->state = present == NULL || source.span != NULL ? REGION_CHANGES_LATE : present->state;
+        m->region = present != NULL ? present->region : 0;
+        m->n_parts = 0;
+        return;
+    }
+    for (source.to = p->from; source.to < p->to;) {
+        source = find_partial(p, *key, source.to);
+        add_to_part(p, m, &source, *key, end);
+    }
+    *key = end;
 }
 
 static void choose_parts(struct plan *p, PbChangesPlanResponse *m)
@@ -103,24 +170,16 @@ static void choose_parts(struct plan *p, PbChangesPlanResponse *m)
     struct bytes key = BYTES("");
     m->state = REGION_CHANGES_WHOLE;
     do {
-        struct asked_store *chosen = NULL;
-        const PbChangesSpan *longest = NULL;
-        for (struct asked_store *s = p->stores; s < p->stores + p->count; s++) {
-            const PbChangesSpan *span = span_at(s, key);
-            if (span != NULL && span->state == REGION_CHANGES_WHOLE &&
-                (longest == NULL ||
-                 (longest->end_key.len > 0 && ends_after(span, from_pb(longest->end_key))))) {
-                chosen = s;
-                longest = span;
-            }
+        struct source whole = find_whole(p, key);
+        if (whole.span == NULL) {
+            join_partial(p, m, &key);
+            continue;
         }
-        if (chosen == NULL) {
-            explain(p, m, key);
-            return;
-        }
-        add_to_part(p, m, chosen, key, longest);
-        key = from_pb(longest->end_key);
-    } while (key.len > 0);
+        add_to_part(p, m, &whole, key, from_pb(whole.span->end_key));
+        if (whole.span->recoveries > m->recoveries)
+            m->recoveries = whole.span->recoveries;
+        key = from_pb(whole.span->end_key);
+    } while (m->state == REGION_CHANGES_WHOLE && key.len > 0);
 }
 
 static int compare_stamps(const void *left, const void *right)

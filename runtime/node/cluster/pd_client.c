@@ -15,6 +15,7 @@
 #include "node_int.h"
 #include "run_operators.h"
 #include "pd/version.h"
+#include "region/change_log.h"
 #include "region/confirm.h"
 #include "reports.h"
 #include "round_trips.h"
@@ -481,6 +482,8 @@ static void handle_response(struct node_pd_client *a, struct bytes in)
         metadata_changed(a);
     a->operators.cluster_version = answer.version;
     use_version(a);
+    if (!config_is_gateway(&a->node->config))
+        region_change_log_keep_after(a->node->regions, answer.keep_changes_after);
     a->send_again = a->send_again || answer.more;
     if (a->node->disk_hangs)
         return; /* the steps below need to write to the disk, or to send reports */

@@ -19,6 +19,7 @@
 #include "pd/tso.h"
 #include "script/periodic.h"
 #include "status.h"
+#include "storage/changes.h"
 #include "storage/damage.h"
 #include "storage/rows.h"
 #include "tls/tls.h"
@@ -288,6 +289,13 @@ static void add_storage(const struct node *n, const struct metrics_sink *s)
     gauge(s, "flotilla_disk_full", "1 while writes answer DISK_FULL", r->disk_full);
     gauge(s, "flotilla_writes_stopped", "1 while writes are stopped for a switchover",
           n->pd_client != NULL && node_write_stop_stamp(n) != 0);
+    struct storage_changes_stats changes = storage_changes_stats(n->store);
+    gauge(s, "flotilla_changes_waiting_bytes", "changes that this store keeps for a repository",
+          (double)changes.waiting_bytes);
+    gauge(s, "flotilla_changes_limit_bytes", "at this size the oldest waiting changes are dropped",
+          (double)changes.limit_bytes);
+    counter(s, "flotilla_changes_dropped_bytes_total",
+            "changes that were dropped before every repository had them", changes.dropped_bytes);
     const char *cause;
     gauge(s, "flotilla_disk_recent_damages", "how often files were damaged within the last day",
           storage_salvages(n->store, &cause));

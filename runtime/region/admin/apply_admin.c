@@ -343,6 +343,8 @@ static void split_applied(struct region_store *rs, struct region_admin *admin)
                 logger_u64("right", admin->right.id));
     /* if this store already has a later state of the right region, that state stays */
     if (region_right_is_superseded(rs, &admin->right)) {
+        struct storage_range keys = region_meta_keys(&admin->right);
+        region_change_log_leave(left, &keys);
         left->load.measured = false; /* its size is still that of both halves */
         return;
     }
@@ -356,7 +358,6 @@ static void split_applied(struct region_store *rs, struct region_admin *admin)
     right->ticks.last_request = left->ticks.last_request;
     right->apply.changes_since = left->apply.changes_since;
     right->apply.forgotten_hlc = left->apply.forgotten_hlc;
-    right->apply.logged_since = left->apply.logged_since;
     right->apply.merged_hlc = left->apply.merged_hlc;
     region_load_split(left, right);
     region_await_election(right, /* term */ 1);
@@ -374,8 +375,6 @@ static void merge_applied(struct region_store *rs, struct region_admin *admin)
     region_load_merged(left, right);
     if (left->apply.changes_since < right->apply.changes_since)
         left->apply.changes_since = right->apply.changes_since;
-    if (left->apply.logged_since < right->apply.logged_since)
-        left->apply.logged_since = right->apply.logged_since;
     if (left->apply.forgotten_hlc < right->apply.forgotten_hlc)
         left->apply.forgotten_hlc = right->apply.forgotten_hlc;
     left->apply.merged_hlc = admin->hlc;

@@ -86,6 +86,10 @@ void region_retire(struct region *r, void (*then)(struct region *r, void *user),
     struct region_store *rs = r->rs;
     assert(r->retired == NULL && then != NULL);
     region_forget_role(r);
+    if (!r->meta.ended) { /* else its left neighbour has the keys */
+        struct storage_range keys = region_meta_keys(&r->meta);
+        region_change_log_leave(r, &keys);
+    }
     region_unlist(r);
     r->retired = then;
     r->retired_user = user;

@@ -318,9 +318,7 @@ static void task_applied(struct region_store *rs, struct region_apply_task *t)
         if (r->role == RAFT_LEADER && entry->term == r->hs.term)
             r->led_term = entry->term;
         if (storage_apply_has_skipped(rs->applier.batch.apply, t->slot + i))
-            r->apply.changes_since = r->apply.logged_since = r->applied_hlc;
-        if (!rs->change_log.has_batch)
-            r->apply.logged_since = r->applied_hlc;
+            r->apply.changes_since = r->applied_hlc;
         region_changes_report(r, t->slot + i);
         region_propose_applied(r, entry, t->slot + i);
     }
@@ -344,20 +342,6 @@ static void log_misplaced_keys(struct region_store *rs, uint32_t count)
                  logger_u64("keys", count));
 }
 
-/* Returns the greatest stamp of the entries in the batch. */
-static uint64_t newest_stamp(const struct region_apply_batch *batch)
-{
-    uint64_t newest = 0;
-    list_for_each(node, &batch->tasks) {
-        const struct region_apply_task *t = container_of(node, struct region_apply_task, node);
-        for (uint32_t slot = t->slot; slot < t->slot + t->count; slot++) {
-            uint64_t hlc = storage_apply_hlc(batch->apply, slot);
-            newest = hlc > newest ? hlc : newest;
-        }
-    }
-    return newest;
-}
-
 /* Called on the loop thread when the engine has applied the batch, or after an error. */
 static void batch_applied(struct region_apply_batch *batch)
 {
@@ -365,8 +349,6 @@ static void batch_applied(struct region_apply_batch *batch)
     struct list tasks;
     histogram_add(&rs->stats.apply_us, (batch->ended - batch->began) / 1000);
     rs->stats.engine_batches++;
-    if (batch->rc == ERR_OK && rs->change_log.has_batch)
-        region_change_log_end_batch(rs, newest_stamp(batch));
     list_init(&tasks);
     list_splice(&tasks, &batch->tasks);
     if (batch->rc != ERR_OK)
@@ -386,6 +368,7 @@ static void batch_applied(struct region_apply_batch *batch)
     while (!list_empty(&tasks))
         task_recycle(rs, container_of(list_pop_front(&tasks), struct region_apply_task, node));
     rs->applier.running = false;
+    region_change_log_sync(rs);
     region_apply_drain(rs, ENGINE_BACKLOG_DUE);
     if (rs->snapshots.next.region != 0 || !list_empty(&rs->snapshots.outgoing))
         region_snapshot_retry(rs);
@@ -449,7 +432,6 @@ bool region_apply_pump(struct region_store *rs)
         return false;
     rs->applier.running = true;
     batch->error = (struct err){ 0 };
-    region_change_log_begin_batch(rs);
     batch->rc = fill_batch(rs, batch);
     if (batch->rc != ERR_OK) {
         err_set(&batch->error, batch->rc, "committed entries could not be applied: %s",

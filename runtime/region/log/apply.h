@@ -36,7 +36,6 @@ struct region_apply_state {
     /* number of the engine batch with the last administrative entry that has changed this region */
     uint64_t admin_batch;
     uint64_t changes_since, forgotten_hlc, merged_hlc; /* as in struct region_changes */
-    uint64_t logged_since; /* all its changes above this stamp went into the log (change_log.h) */
 };
 
 /* One batch of the engine: tasks of many regions. */

@@ -25,6 +25,7 @@ static void maintenance_run(struct env_job *job)
                       &rs->maintenance.disk_total, &ignored) != ERR_OK)
         rs->maintenance.disk_total = 0; /* unknown */
     storage_stats(rs->store, &rs->maintenance.storage);
+    rs->maintenance.measured_changes_bytes = storage_changes_stats(rs->store).disk_bytes;
 }
 
 static void preallocate_run(struct env_job *job)
@@ -71,13 +72,29 @@ static uint64_t reserve_bytes(const struct region_store *rs)
     return rs->stats.disk_total / 100 * rs->config.disk_reserve_percent;
 }
 
+/* The change log gives up its files before writes are refused. */
+static uint64_t bytes_for_writes(const struct region_store *rs)
+{
+    return rs->stats.disk_available + rs->maintenance.changes_bytes;
+}
+
+/* Returns the space that the change log may use. It leaves twice the reserve, and room for what writes may take before
+ * the next measurement. */
+static uint64_t room_for_changes(const struct region_store *rs)
+{
+    uint64_t needed = 2 * reserve_bytes(rs) + storage_working_bytes(rs->store);
+    if (rs->stats.disk_total == 0)
+        return rs->preallocation.no_room ? 0 : UINT64_MAX;
+    return bytes_for_writes(rs) > needed ? bytes_for_writes(rs) - needed : 0;
+}
+
 /* Returns true if a flush may leave less than half of the reserve. One that runs out of space stops the node.
  * Memtables count twice, because the log takes whole segments in advance, and frees none before their flush.
  * The memory engine has no levels, and reports all its rows as memtables. */
 static bool lacks_room_to_flush(const struct region_store *rs, const struct engine_stats *engine)
 {
     return engine->levels > 0 && reserve_bytes(rs) > 0 &&
-           rs->stats.disk_available < 2 * engine->memtable_bytes + reserve_bytes(rs) / 2;
+           bytes_for_writes(rs) < 2 * engine->memtable_bytes + reserve_bytes(rs) / 2;
 }
 
 void region_disk_space_logged(struct region_store *rs, size_t bytes)
@@ -93,7 +110,8 @@ static void update_disk(struct region_store *rs)
 {
     rs->stats.disk_available = rs->maintenance.disk_available;
     rs->stats.disk_total = rs->maintenance.disk_total;
-    set_disk_full(rs, rs->stats.disk_available < reserve_bytes(rs) || rs->preallocation.no_room ||
+    rs->maintenance.changes_bytes = rs->maintenance.measured_changes_bytes;
+    set_disk_full(rs, bytes_for_writes(rs) < reserve_bytes(rs) || rs->preallocation.no_room ||
                           lacks_room_to_flush(rs, &rs->maintenance.storage.engine));
 }
 
@@ -111,6 +129,7 @@ static void maintenance_done(struct env_job *job)
     region_stats_update(rs);
     if (rs->closing)
         return;
+    region_change_log_tick(rs, room_for_changes(rs));
     region_log_trim_tick(rs);
     region_heartbeat_find_stores(rs);
     region_offset_check(rs);

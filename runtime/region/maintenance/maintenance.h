@@ -18,7 +18,9 @@ struct region_maintenance {
     struct storage_stats storage;
     uint64_t durable_batch;              /* the last engine batch that is durable */
     uint64_t disk_available, disk_total; /* in bytes; a total of 0: not known */
+    uint64_t measured_changes_bytes;     /* of the files of the change log */
 
+    uint64_t changes_bytes;          /* the same, for the loop thread */
     uint64_t flushed_seen;           /* storage.flushed when idle.c last read it */
     uint64_t next_length_warning_ns; /* env_now() from which a long log is reported again */
     /* env_now() from which the next throttled write may go: a small one, a large one (throttle.h) */

@@ -2,6 +2,7 @@
 #include "offer.h"
 
 #include "base/codec.h"
+#include "storage/changes.h"
 
 void region_snapshot_offer_free(struct region_snapshot_offer *o)
 {
@@ -44,7 +45,10 @@ uint64_t region_offer_last_merge(const struct region_snapshot_offer *o)
 err_t region_offer_apply(const struct region_snapshot_offer *o, struct storage_apply *apply)
 {
     err_t rc = storage_apply_snapshot(apply, o->meta.id, o->index, o->term, o->hlc);
-    if (rc == ERR_OK)
-        rc = storage_apply_snapshot_hlc(apply, o->meta.id, region_offer_last_merge(o));
+    if (rc != ERR_OK)
+        return rc;
+    struct storage_range keys = region_meta_keys(&o->meta);
+    storage_apply_without_changes(apply, &keys);
+    rc = storage_apply_snapshot_hlc(apply, o->meta.id, region_offer_last_merge(o));
     return rc == ERR_OK ? storage_apply_meta(apply, o->meta.id, buf_bytes(&o->encoded_meta)) : rc;
 }

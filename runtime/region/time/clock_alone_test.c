@@ -354,7 +354,7 @@ TEST(store_without_regions_saves_no_stamp_for_a_continuous_backup)
     m->isolated = true;
     restart_with_clock(m, (int64_t)(3600 * SECOND));
     region_store_bind_stamps(m->regions, true);
-    region_change_log_keep(m->regions, /* bytes_max */ 1 << 20);
+    region_change_log_keep(m->regions);
     run_for(c, 10 * SECOND);
     m->isolated = false;
     restart_with_clock(m, 0);

@@ -88,7 +88,7 @@ struct apply {
     struct replaced_rows replaced;
     struct engine_batch *history; /* writes them ahead when they exceed HISTORY_BYTES_MAX */
     struct buf key, value, read;  /* reused: an encoded key, an encoded value, and what was read */
-    struct buf *changes;          /* storage_apply_note_changes(); NULL: none are noted */
+    struct buf *changes;          /* changes_begin_batch(); NULL: none are noted */
     uint64_t stamp;               /* of the entry that is being applied */
 };
 

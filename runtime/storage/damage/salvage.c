@@ -404,15 +404,16 @@ static err_t fill_engine(struct salvage *s, struct err *e)
 }
 
 /* Without a file of `tick`, old records of hidden ranges may be back. They must go before an open lets them hide rows.
- * The numbers of batches mean nothing after a start. */
+ * An old end of the change log would hide that changes are missing. The numbers of batches mean nothing after a start. */
 static err_t copy_hidden_ranges(struct salvage *s, struct err *e)
 {
     static const uint8_t bounds[] = { ENGINE_HIDDEN_MARK, ENGINE_HIDDEN_MARK + 1 };
     const struct range_part records = { ENGINE_TICK, bytes_from(bounds, 1),
                                         bytes_from(bounds + 1, 1) };
+    s->ops->del(s->batch, ENGINE_TICK, BYTES(CHANGES_STATE_KEY));
     err_t rc = salvage_span(s, &records, e);
     (void)holes_remove(&s->holes, &records);
-    return rc;
+    return rc == ERR_OK ? write_batch(s, /* bytes_min */ 0, e) : rc;
 }
 
 /* Reads on from where the last clone has ended. ERR_CORRUPTION: this one has another damaged file. */

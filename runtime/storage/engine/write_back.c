@@ -74,6 +74,8 @@ static void drain_frozen(struct write_back *w)
     assert(table->last > w->drained && table->last <= w->last);
     w->is_draining = true;
     env_lock_leave(w->lock);
+    if (w->before_drain != NULL)
+        w->before_drain(w->user);
     err_t rc = w->back->write(w->engine, table->rows, table->last, &e);
     env_lock_enter(w->lock);
     w->is_draining = false;

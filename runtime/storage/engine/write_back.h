@@ -28,7 +28,9 @@ struct write_back_table {
 struct write_back {
     const struct engine_back *back;
     struct engine *engine;
-    uint64_t bytes_max;    /* from which on a table is full */
+    uint64_t bytes_max;               /* from which on a table is full */
+    void (*before_drain)(void *user); /* may be NULL; set it before the first batch */
+    void *user;
     struct env_lock *lock; /* for the tree of `active`, and for changing the fields below */
     struct write_back_table *active, *frozen; /* NULL: empty */
     bool is_full, is_writing, is_draining;    /* the first two: of `active` */

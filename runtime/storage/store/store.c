@@ -203,8 +203,9 @@ static err_t check_refused(struct storage *store, struct err *e)
 static err_t create_locks(struct storage *store, struct err *e)
 {
     struct env_lock **const locks[] = { &store->log_stage.lock, &store->applying.lock,
-                                        &store->failure_lock, &store->saving_lock,
-                                        &store->wal_index_lock };
+                                        &store->failure_lock,   &store->saving_lock,
+                                        &store->wal_index_lock, &store->syncing.lock,
+                                        &store->changes.lock };
     err_t rc = ERR_OK;
     for (size_t i = 0; i < sizeof locks / sizeof locks[0] && rc == ERR_OK; i++)
         rc = env_lock_new(store->env, locks[i], e);
@@ -300,6 +301,9 @@ static err_t open_parts(struct storage *store, const struct err *damage, struct 
     if (rc == ERR_OK)
         apply_set_sessions_max(store->apply, store->config.sessions_max,
                                store->config.limits.sessions_in_memory);
+    store->min_version = store->ident.min_version;
+    if (rc == ERR_OK)
+        rc = changes_open(store, e);
     if (rc == ERR_OK)
         rc = store_recover(store, e);
     /* The store has opened with `accept_panic`. Remove PANIC, so that the next start does not need that option. */
@@ -320,6 +324,7 @@ static void store_free(struct storage *store)
     if (store->engine != NULL)
         store->config.engine->close(store->engine);
     guard_close(&store->guard);
+    changes_close(&store->changes);
     buf_free(&store->damage.salvaged);
     wal_close(store->wal);
     watermark_close(store->watermark);
@@ -330,6 +335,7 @@ static void store_free(struct storage *store)
         buf_free(&store->locals[kind]);
     env_lock_free(store->log_stage.lock);
     env_lock_free(store->applying.lock);
+    env_lock_free(store->syncing.lock);
     env_lock_free(store->failure_lock);
     env_lock_free(store->saving_lock);
     env_lock_free(store->wal_index_lock);

@@ -1,6 +1,6 @@
 /* A store: one directory with a write-ahead log, and an engine with the rows that applied entries have produced.
  *
- *   dir/LOCK IDENT WATERMARK STORES REGIONS   wal/   db/
+ *   dir/LOCK IDENT WATERMARK STORES REGIONS   wal/   db/   changes/ (changes.h)
  *       PANIC (after a failed write)   REFUSED (by its cluster)   DAMAGED SALVAGED (damage.h)
  *
  * A node writes in two steps, for all of its regions:

@@ -52,7 +52,9 @@ struct meta {
 struct snap {
     uint64_t region;
     struct layout_apply_state state;
-    uint64_t from; /* the region gets a copy of this region's deduplication records; 0: none */
+    uint64_t from;      /* the region gets a copy of this region's deduplication records; 0: none */
+    bool lacks_changes; /* of `keys`: storage_apply_without_changes() */
+    struct storage_range keys;
 };
 
 struct storage_apply {
@@ -68,6 +70,7 @@ struct storage_apply {
     struct snap *snaps;
     uint32_t snap_count, snap_cap;
     size_t bytes;            /* size of the entries' payloads */
+    uint64_t newest;         /* the greatest stamp in the engine batch */
     uint32_t decoded;        /* how many items are decoded */
     uint32_t versioned;      /* commands on versioned keys in the decoded items */
     uint32_t misplaced;      /* commands whose key is outside of their region's range */
@@ -76,7 +79,6 @@ struct storage_apply {
     bool any_values;         /* at least one result owns a value, which must be freed */
     bool has_steps;          /* a command of the decoded items is a COMMAND_TXN */
     struct txn_batch *steps; /* NULL until one was */
-    struct buf *changes;     /* storage_apply_note_changes() */
 };
 
 struct storage_apply *storage_apply_new(struct storage *store)
@@ -218,9 +220,11 @@ void storage_apply_take_over(struct storage_apply *apply, uint64_t from)
     apply->snaps[apply->snap_count - 1].from = from;
 }
 
-void storage_apply_note_changes(struct storage_apply *apply, struct buf *changes)
+void storage_apply_without_changes(struct storage_apply *apply, const struct storage_range *keys)
 {
-    apply->changes = changes;
+    assert(apply->snap_count > 0 && !apply->ran);
+    apply->snaps[apply->snap_count - 1].lacks_changes = true;
+    apply->snaps[apply->snap_count - 1].keys = *keys;
 }
 
 size_t storage_apply_bytes(const struct storage_apply *apply)
@@ -369,14 +373,23 @@ static err_t copy_or_merge_sessions(struct apply *apply, const struct item *item
                         : apply_split(apply, item->region, item->right, item->split_key, e);
 }
 
+/* `keys` NULL: all. */
+static void note_missing_changes(struct storage *store, const struct storage_range *keys,
+                                 uint64_t stamp)
+{
+    struct storage_changes_note note = { .keys.end_unbounded = true, .since = stamp };
+    note.keys = keys != NULL ? *keys : note.keys;
+    storage_changes_add_note(store, &note);
+}
+
 /* Applies one log entry: runs its commands, copies or merges deduplication records if the entry splits or merges
  * regions, and advances the applied index. */
 static err_t apply_item(struct storage *store, struct storage_apply *apply, struct item *item,
                         struct err *e)
 {
     err_t rc = ERR_OK;
-    store->apply->changes = apply->changes;
     store->apply->stamp = item->hlc;
+    apply->newest = item->hlc > apply->newest ? item->hlc : apply->newest;
     for (uint32_t done = 0, count; done < item->count && rc == ERR_OK; done += count) {
         struct command_with_result *request = &apply->commands[item->first + done];
         count = 1;
@@ -390,6 +403,8 @@ static err_t apply_item(struct storage *store, struct storage_apply *apply, stru
         for (uint32_t i = 0; i < count; i++)
             apply->any_values = apply->any_values || request[i].result.value.data != NULL;
     }
+    if (item->has_skipped)
+        note_missing_changes(store, item->has_range ? &item->range : NULL, item->hlc);
     if (apply->has_steps) {
         apply_note_steps(store->apply);
         txn_batch_changes(apply->steps, &item->changes_end);
@@ -419,6 +434,20 @@ static void report_changes(const struct storage_config *config, const struct txn
         config->applies_change(config->user, &changes[i]);
 }
 
+static void begin_batch(struct storage *store, struct storage_apply *apply)
+{
+    apply_begin(store->apply, apply->versioned, apply->fills,
+                apply->has_steps ? apply->steps : NULL);
+    store->apply->changes = changes_begin_batch(store);
+    apply->newest = 0;
+}
+
+static err_t commit_batch(struct storage *store, const struct storage_apply *apply, struct err *e)
+{
+    changes_end_batch(store, store->apply->batch, apply->newest);
+    return apply_commit(store->apply, e);
+}
+
 /* A small step can write large stored values again, so the size of the entries does not limit that of the engine batch.
  * Call this between entries. One entry writes each row of its region once at most. */
 static err_t commit_if_large(struct storage *store, struct storage_apply *apply, struct err *e)
@@ -428,9 +457,9 @@ static err_t commit_if_large(struct storage *store, struct storage_apply *apply,
     if (apply->meta_count - apply->size_count + apply->snap_count > 0)
         return ERR_OK; /* a crash must not part them from the entries */
     size_t conflict_bytes = store->apply->conflict_bytes; /* the results keep these values */
-    err_t rc = apply_commit(store->apply, e);
+    err_t rc = commit_batch(store, apply, e);
     if (rc == ERR_OK)
-        apply_begin(store->apply, apply->versioned, apply->fills, apply->steps);
+        begin_batch(store, apply);
     store->apply->conflict_bytes = conflict_bytes;
     return rc;
 }
@@ -438,8 +467,7 @@ static err_t commit_if_large(struct storage *store, struct storage_apply *apply,
 /* Applies the entries of `apply`. If it has apply states or metadata, all is in one engine batch. */
 static err_t apply_batch(struct storage *store, struct storage_apply *apply, struct err *e)
 {
-    apply_begin(store->apply, apply->versioned, apply->fills,
-                apply->has_steps ? apply->steps : NULL);
+    begin_batch(store, apply);
     err_t rc = ERR_OK;
     for (uint32_t i = 0; i < apply->count && rc == ERR_OK; i++) {
         rc = commit_if_large(store, apply, e);
@@ -448,6 +476,9 @@ static err_t apply_batch(struct storage *store, struct storage_apply *apply, str
     }
     for (uint32_t i = 0; i < apply->snap_count && rc == ERR_OK; i++) {
         const struct snap *snap = &apply->snaps[i];
+        apply->newest = snap->state.hlc > apply->newest ? snap->state.hlc : apply->newest;
+        if (snap->lacks_changes)
+            note_missing_changes(store, &snap->keys, snap->state.hlc);
         rc = apply_snapshot(store->apply, snap->region, &snap->state, e);
         if (rc == ERR_OK && snap->from != 0 &&
             !apply_share_holes(store->apply, snap->from, snap->region))
@@ -463,7 +494,7 @@ static err_t apply_batch(struct storage *store, struct storage_apply *apply, str
     }
     if (rc == ERR_OK && apply->has_steps)
         report_changes(&store->config, apply->steps);
-    return rc == ERR_OK ? apply_commit(store->apply, e) : rc;
+    return rc == ERR_OK ? commit_batch(store, apply, e) : rc;
 }
 
 err_t store_apply_for_recovery(struct storage *store, struct storage_apply *apply, struct err *e)

@@ -12,6 +12,7 @@
 #include "apply/apply.h"
 #include "base/logger.h"
 #include "apply/command_int.h"
+#include "changes/changes_int.h"
 #include "ident.h"
 #include "wal/wal_index.h"
 #include "apply/namespaces.h"
@@ -80,6 +81,8 @@ struct storage {
     struct namespaces *namespaces;
     struct system *system;
     struct stretches *stretches[STRETCHES_FAMILIES];
+    struct store_stage syncing; /* the files of `changes` */
+    struct changes changes;
 
     struct {
         struct engine_reclaim reclaim;

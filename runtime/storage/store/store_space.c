@@ -20,7 +20,7 @@ void storage_reclaim(struct storage *store, bool disk_full)
     store_retry_read(store);
     wal_set_disk_full(store->wal, disk_full);
     r->disk_full = disk_full;
-    r->lent_bytes = store_long_index_bytes(store);
+    r->lent_bytes = store_long_index_bytes(store) + storage_changes_stats(store).memory_bytes;
     r->holds = r->holds && store->doubt.is_on;
     store->ops->reclaim(store->engine, r);
     if (r->lacks_bytes > 0 && !lacked_room)
@@ -31,6 +31,13 @@ void storage_reclaim(struct storage *store, bool disk_full)
     atomic_store(&store->space.lacks_bytes, r->full_lacks_bytes);
     if (r->full == ENGINE_FULL_NONE)
         atomic_store(&store->space.ended, store->space.begun);
+}
+
+uint64_t storage_working_bytes(const struct storage *store)
+{
+    uint64_t memtables = store->config.engine_config.memtable_bytes;
+    return 2 * (store_wal_config(&store->config, NULL, 0).segment_bytes +
+                (memtables != 0 ? memtables : ENGINE_MEMTABLE_BYTES));
 }
 
 struct env_budget *storage_budget(struct storage *store)
