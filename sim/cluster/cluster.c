@@ -15,6 +15,7 @@
 #include "sim_invariants/invariants.h"
 #include "sim_storm/limits.h"
 #include "sim_storm/promise.h"
+#include "storage/changes.h"
 #include "storage/damage.h"
 #include "txn/change.h"
 #include "txn/limits.h"
@@ -273,6 +274,8 @@ static void free_crashed(struct machine *m)
     if (m->state != MACHINE_CRASHED)
         return;
     invariants_forget(m->cluster->config.invariants, m->world);
+    m->cluster->counts.losses_of_changes +=
+        sim_cluster_gives_up_changes(node_storage(m->node), /* ends */ true);
     node_abandon(m->node);
     sim_world_close(m->world);
     m->node = NULL;
@@ -303,6 +306,8 @@ static void handle_exit(struct machine *m)
     *(clean ? &c->counts.exits_clean : &c->counts.exits_failed) += 1;
     invariants_forget(m->cluster->config.invariants, m->world);
     m->inquires = !clean && storage_is_in_doubt(node_storage(m->node), NULL);
+    c->counts.losses_of_changes +=
+        sim_cluster_gives_up_changes(node_storage(m->node), /* ends */ true);
     node_close(m->node);
     sim_world_close(m->world);
     m->node = NULL;
@@ -573,6 +578,15 @@ void sim_cluster_replace_disk(struct sim_cluster *c, unsigned node)
     sim_disk_free(m->disk);
     m->disk = sim_disk_new(prng_u64(&c->prng));
     m->initialised = false;
+    c->counts.losses_of_changes++;
+}
+
+bool sim_cluster_gives_up_changes(struct storage *store, bool ends)
+{
+    struct storage_changes_stats stats = storage_changes_stats(store);
+    const char *cause;
+    return stats.dropped_bytes > 0 || (ends && stats.is_on && !stats.is_durable) ||
+           storage_has_holes(store) || storage_salvages(store, &cause) > 0;
 }
 
 void sim_cluster_save_disk(struct sim_cluster *c, unsigned node)
@@ -774,6 +788,7 @@ static void randomize_limits(struct machine *m)
     config->backup.buffer_bytes = limits_random(&p, 4 << 10, 16 << 20);
     m->day_limits.page_bytes = limits_random(&p, 64, 4096);
     m->sessions_in_memory = (uint32_t)limits_random(&p, 1, 256);
+    config->backup.disk_bytes = limits_random(&p, 16 << 10, 1 << 30);
 }
 
 void sim_cluster_give_time(struct sim_cluster *c)

@@ -6,13 +6,15 @@
  * 2. A random stamp between them is a moment: the other loads check it like a backup, and side_sweeps.c restores it.
  * 3. The steps of each attempt, and the reads of each transaction, are in the order of their stamps.
  * 4. A standby gets the rows of the last moment, although old requests arrive again, and serves none of them.
- * 5. After the faults the follower reaches the present. */
+ * 5. After the faults the follower reaches the present.
+ * 6. A registered repository gets no gap, also after a long absence, unless a store has reached a limit or lost data. */
 #include "side_int.h"
 
 #include <inttypes.h>
 #include <stdlib.h>
 
 #include "backup/change.h"
+#include "base/hlc.h"
 #include "base/late_slots.h"
 #include "base/map.h"
 #include "base/must.h"
@@ -29,7 +31,10 @@ enum { LOST_ROUNDS = 4, REQUEST_BYTES = 32 << 10 };
 struct changes {
     struct side_load load;
     bool has_chain;
-    bool is_last; /* the other loads have finished */
+    bool is_protected; /* all stores have known the repository, and had the changes above `reach` */
+    bool is_unregistered; /* like a process of release 0.6 */
+    uint64_t away_until;  /* true time */
+    bool is_last;         /* the other loads have finished */
     uint64_t start, reach;
     uint64_t present;   /* as in the last plan */
     uint64_t to;        /* of the span that is being read */
@@ -292,7 +297,54 @@ static void end_chain(struct changes *c)
     buf_free(&c->base.rows);
     buf_free(&c->next.rows);
     c->base.stamp = c->next.stamp = c->whole = 0;
-    c->has_chain = false;
+    c->has_chain = c->is_protected = false;
+}
+
+static struct storage *store_of(struct changes *c, unsigned node)
+{
+    return sim_cluster_is_up(c->load.cluster, node)
+               ? node_storage(sim_cluster_node(c->load.cluster, node))
+               : NULL;
+}
+
+static bool may_have_gap(struct changes *c)
+{
+    struct sim_cluster *cluster = c->load.cluster;
+    bool may = !c->is_protected || sim_cluster_counts(cluster)->losses_of_changes > 0;
+    for (unsigned i = 0; i < sim_cluster_config(cluster)->nodes; i++)
+        may = may || sim_disk_fault_count(sim_cluster_disk(cluster, i), SIM_FAULT_LIE) > 0 ||
+              (store_of(c, i) != NULL &&
+               sim_cluster_gives_up_changes(store_of(c, i), /* ends */ false));
+    return may;
+}
+
+static bool keeps_for_repository(struct changes *c, struct storage *store)
+{
+    struct buf notes = { 0 };
+    bool keeps = store != NULL && storage_changes_stats(store).saved <= c->reach &&
+                 storage_changes_notes(store, c->reach, &notes) <= c->reach && notes.len == 0;
+    buf_free(&notes);
+    return keeps;
+}
+
+static void report_progress(struct changes *c)
+{
+    struct sim_cluster *cluster = c->load.cluster;
+    unsigned leader, keeping = 0;
+    if (c->is_unregistered || side_find_pd(cluster, &leader) == NULL)
+        return;
+    struct value *arguments = value_new(VALUE_MAP);
+    value_set_text(arguments, "id", "1");
+    value_set_text(arguments, "repository", "sim");
+    value_set_number(arguments, "time_ms", (double)hlc_physical(c->reach));
+    value_set_u64(arguments, "keep_after", c->reach);
+    sim_command_free(sim_command_start(cluster, leader, "backup.record_changes", arguments));
+    for (unsigned i = 0; i < sim_cluster_config(cluster)->nodes; i++)
+        keeping += keeps_for_repository(c, store_of(c, i));
+    if (keeping == sim_cluster_config(cluster)->nodes && !c->is_protected) {
+        sim_cluster_trace(cluster, "changes", "no gap may follow %" PRIu64, c->reach);
+        c->is_protected = true;
+    }
 }
 
 static void was_read(struct side_load *load, size_t item, err_t rc, struct bytes response);
@@ -314,6 +366,7 @@ static void read_on(struct changes *c)
     c->whole = c->chain.len;
     c->reach = c->to;
     c->load.checked++;
+    report_progress(c);
     check_next_backup(c);
     if (c->base.stamp != 0 && from < c->reach && prng_chance(&c->load.prng, 1, 4))
         check_moment(c, from, c->reach);
@@ -345,13 +398,16 @@ static void planned(struct side_load *load, size_t item, err_t rc, struct bytes 
     c->plan = PB_DECODE(ChangesPlanResponse, response, &c->arena, NULL);
     c->present = c->plan->stamp;
     c->lost = c->plan->state == REGION_CHANGES_LOST ? c->lost + 1 : 0;
-    if (c->lost >= LOST_ROUNDS && c->has_chain)
+    if (c->lost >= LOST_ROUNDS && c->has_chain && may_have_gap(c)) {
+        sim_cluster_trace(load->cluster, "changes", "a gap follows %" PRIu64, c->reach);
         end_chain(c);
+    }
     if (c->plan->state != REGION_CHANGES_WHOLE)
         return;
     if (!c->has_chain) {
         c->has_chain = true;
         c->start = c->reach = c->to;
+        c->is_unregistered = sim_cluster_config(load->cluster)->seed % 7 == 6;
         if (!c->is_last) /* a backup would start other loads again */
             side_hurry(load->all->loads[SIDE_BACKUPS]);
     }
@@ -374,7 +430,14 @@ static void follow(struct side_load *load, size_t item)
 
 static void act(struct side_load *load)
 {
-    follow(load, 0);
+    struct changes *c = changes_of(load);
+    uint64_t now = sim_cluster_now(load->cluster);
+    if (now < c->away_until)
+        return;
+    if (c->is_protected && prng_chance(&load->prng, 1, 16))
+        c->away_until = now + prng_below(&load->prng, 60 * SECOND);
+    else
+        follow(load, 0);
 }
 
 /* ---- The standby --------------------------------------------------------------------------------------------- */
@@ -518,7 +581,8 @@ static void finish(struct side_load *load)
     for (uint64_t present = c->present; ok && c->reach < present;)
         ok = side_insist(load, follow, 0);
     if (!ok)
-        side_fail(load, "after all faults ended, the changes do not reach the present");
+        side_fail(load, "after all faults ended, the changes %s",
+                  c->lost > 0 ? "have a gap" : "do not reach the present");
     check_states(c);
     check_attempts(c);
     check_reads(c);
