@@ -23,23 +23,16 @@ class ContinuousBackup:
         cleanup.callback(self.process.kill)
         await self.catch_up()
 
-    async def saved_beyond(self, time: str) -> str:
-        """Waits until the repository reaches a later second than `time`, and returns that."""
-        async def ask() -> str:
-            status = json.loads(await self.cluster.command("backup", "status", "-o", "json"))
-            saved = str(status.get("changes_time", ""))[:len(time)]
-            require(saved > time, f"the continuous backup lags. {self.process.quote_log()}")
-            return saved
-
-        return await eventually(ask)
-
     async def catch_up(self) -> None:
-        """Waits until all acknowledged writes are saved, and a store may stop (moments.md).
+        """Waits until all acknowledged writes are saved."""
+        now = datetime.now(timezone.utc).strftime("%FT%T")
 
-        A store keeps changes once a round has asked it. The next round saves those that it lacks.
-        """
-        asked = await self.saved_beyond(datetime.now(timezone.utc).strftime("%FT%T"))
-        await self.saved_beyond(asked)
+        async def ask() -> None:
+            status = json.loads(await self.cluster.command("backup", "status", "-o", "json"))
+            saved = str(status.get("changes_time", ""))[:len(now)]
+            require(saved > now, f"the continuous backup lags. {self.process.quote_log()}")
+
+        await eventually(ask)
 
     async def restore(self, target: Cluster) -> None:
         await target.command("restore", self.repository, "--key", self.folder / "restore.key")

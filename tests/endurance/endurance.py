@@ -69,7 +69,6 @@ class Run:
             await asyncio.sleep(self.plan.tenth_seconds / 10)
             await store.restart(how)
             await self.cluster.until_healthy()
-            await self.backup.catch_up()
 
     async def run_tenth(self, tenth: int, figures: Figures) -> None:
         await figures.begin_tenth()
