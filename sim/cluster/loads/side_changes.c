@@ -338,7 +338,7 @@ static void report_progress(struct changes *c)
     value_set_text(arguments, "repository", "sim");
     value_set_number(arguments, "time_ms", (double)hlc_physical(c->reach));
     value_set_u64(arguments, "keep_after", c->reach);
-    sim_command_free(sim_command_start(cluster, leader, "backup.record_changes", arguments));
+    sim_command_free(sim_command_start(cluster, leader, "backup.progress", arguments));
     for (unsigned i = 0; i < sim_cluster_config(cluster)->nodes; i++)
         keeping += keeps_for_repository(c, store_of(c, i));
     if (keeping == sim_cluster_config(cluster)->nodes && !c->is_protected) {
