@@ -465,8 +465,7 @@ static void handle_response(struct node_pd_client *a, struct bytes in)
         }
     }
     a->pd_leader = a->target;
-    a->not_leader = 0;
-    a->redirects = 0;
+    a->not_leader = a->redirects = 0;
     a->answered_sent_at = a->sent_at;
     snprintf(a->policy_error, sizeof a->policy_error, "%.*s", (int)answer.policy_error.len,
              answer.policy_error.len > 0 ? (const char *)answer.policy_error.data : "");
@@ -482,8 +481,7 @@ static void handle_response(struct node_pd_client *a, struct bytes in)
         metadata_changed(a);
     a->operators.cluster_version = answer.version;
     use_version(a);
-    if (!config_is_gateway(&a->node->config))
-        region_change_log_keep_after(a->node->regions, answer.keep_changes_after);
+    region_change_log_keep_after(a->node->regions, answer.keep_changes_after);
     a->send_again = a->send_again || answer.more;
     if (a->node->disk_hangs)
         return; /* the steps below need to write to the disk, or to send reports */
