@@ -152,6 +152,7 @@ const struct cli_command cli_repository_commands[] = {
           "keep adding the changes of the cluster to a repository, for a restore to any second",
       .detail =
           "Runs until it is stopped, and continues where it was when it is started again. No write waits for it.\n"
+          "On SIGTERM or Ctrl-C it first saves the acknowledged writes, for up to 20 s.\n"
           "Changes build on a backup. So at first, and after it has missed any, it makes one. Keep the schedule of\n"
           "`flotilla backup run`: that shortens restores, and deletes expired changes.\n",
       .examples = "flotilla backup follow s3://vault/shop --key backup.key\n",

@@ -49,6 +49,15 @@ run 0 "$f" backup retire "$tmp/copy"
 run 0 shows "map(.repository) == [\"$repo\"]"
 until_does "$f" backup status
 
+case_of 'a copy and its original that start from the same file part ways'
+stop follower TERM
+cp -a "$repo" "$tmp/twin"
+start_other "$tmp/twin"
+f=$tmp/program start_follower --every 500ms
+until_does shows "map(.repository) | sort == [\"$repo\", \"$tmp/twin\"]"
+stop other
+run 0 "$f" backup retire "$tmp/twin"
+
 case_of 'a namespace that was restored during a backup gets a new one, also after the program was replaced'
 cp "$f" "$tmp/new" && mv "$tmp/new" "$tmp/program"
 run 1 bash -c "head -c -50 '$tmp/orders' | '$f' restore - -n orders --as again"
@@ -73,15 +82,30 @@ run 1 "$f" backup status
 run 0 has_metric flotilla_pd_repository_unprotected "$repo"
 run 0 "$f" cluster alerts && says 'lacks a namespace: later'
 stop follower
+# The next process reports before it has checked the backup, and must not take the alert back then.
+start_follower --every 500ms --alert-after 1h
+until_does shows '.[0].alert_after_ms == 3600000'
+run 1 "$f" backup status
+stop follower
 rm "$lock"
 start_follower --every 500ms
 until_does "$f" backup status
 run 0 shows 'all(.gap_from == null)'
 
+case_of 'a hole before the last backup is a closed gap, and needs no new backup'
+remove_a_late_file() {
+    until_does has_reached "$(date -u -d '2 seconds' +%FT%T)"
+    stop follower
+    rm "$(find "$repo/changes" -type f -name '*[0-9]' -printf '%f %p\n' | sort | tail -n 2 | head -n 1 | cut -d ' ' -f 2)"
+}
+remove_a_late_file
+run 0 "$f" backup run "$repo"
+start_follower --every 500ms
+until_does shows '.[0].gap_to > .[0].gap_from'
+run 1 grep 'backup is due' "$tmp/follower"
+
 case_of 'a gap fails the status while it is open'
-until_does has_reached "$(date -u -d '2 seconds' +%FT%T)"
-stop follower
-rm "$(find "$repo/changes" -type f -name '*[0-9]' -printf '%f %p\n' | sort | tail -n 2 | head -n 1 | cut -d ' ' -f 2)"
+remove_a_late_file
 touch "$lock"
 start_follower --every 500ms
 until_does shows '.[0] | .gap_from and .gap_to == null'
@@ -93,7 +117,7 @@ rm "$lock"
 run 0 "$f" backup run "$repo"
 start_follower --every 500ms
 until_does shows '.[0].gap_to > .[0].gap_from'
-stop follower
+stop follower TERM # it waits until its report is durable
 cluster_kill 1
 cluster_start 1 || die 'the node did not start'
 until_does "$f" backup status && says gap_to
@@ -106,5 +130,14 @@ run 0 "$f" admin backup.record_changes time_ms=0
 for id in a b c d e f g h; do run 0 report id=$id gap_from_ms=1000 gap_to_ms="$(date -d '25 hours ago' +%s)000"; done
 run 0 shows 'length == 8 and all(.gap_from == null)'
 run 1 timeout 60 "$f" backup follow "$repo" && errs 'backup retire'
+
+case_of 'a process of release 0.6 reports no id, and continues the record with its name'
+run 0 "$f" backup retire old
+run 0 "$f" admin backup.record_changes time_ms=1000 repository=old id=a keep_after=5 gap_from_ms=1000 owner=new-process
+run 0 report owner=released1 replaces=new-process
+run 0 shows 'length == 1 and .[0].id == "a" and .[0].time > "2000" and .[0].gap_from and .[0].gap_to == null'
+run 0 jq '.repositories[0].keep_after' <("$f" admin backup.read_last_good -o json) && is 5
+run 0 "$f" admin backup.record_changes time_ms="$(date -d '1 minute' +%s)000" repository=old owner=released2 replaces=released1
+run 0 shows '.[0].gap_to'
 [ "$failures" = 0 ] || tail -n 30 "$tmp/follower" "$tmp/other"
 finish

@@ -8,29 +8,45 @@ local stamps = require 'repository.stamps'
 
 local base = {}
 
-local CHECK_MS, RETRY_MS = 600000, 30000
+local CHECK_MS, RETRY_MS, DAY_MS = 600000, 30000, 86400000
 local NAMES_BYTES = 120 -- the cluster keeps no more
 
+--- Returns the good backups of the chain, oldest first.
 ---@param f repository.Follower
----@return repository.Backup?
-local function last_in_chain(f)
-  return (catalog.last(f.repo.backups, function(backup) return backup.name > f.begun_after and archive.may_follow(f.chain, backup) end))
+---@return repository.Backup[]
+local function in_chain(f)
+  local backups = {}
+  for _, backup in ipairs(f.repo.backups) do
+    backups[#backups + 1] = backup.name > f.begun_after and archive.may_follow(f.chain, backup) and backup or nil
+  end
+  return backups
 end
 
---- Returns the backup from which the files lead to the last upload. Reports a gap if there was one before.
+--- Returns the last backup if the files lead from it to the last upload. Reports the last gap that the files of a day have.
 ---@param f repository.Follower
 ---@return repository.Backup?
 local function find(f)
   f.repo:refresh()
-  local backup = last_in_chain(f)
-  if not backup then
+  local backups = in_chain(f)
+  local last = backups[#backups]
+  if not last then
     if f.base then f.report:open_gap(f.base.time_ms) end
     return nil
   end
-  local reach, beyond = archive.reach(f.repo, f.chain, u64(backup.stamp))
-  if not f.uploaded or reach >= f.uploaded.to then return backup end
-  cli.warn('%s. A backup will close the gap', beyond and archive.describe_hole(reach, beyond) or 'the last files of changes are gone')
-  f.report:open_gap(backup.time_ms + stamps.ms_of(reach) - backup.ms)
+  local backup = catalog.last(backups, function(its) return its.time_ms < f.fetched.ms - DAY_MS end) or backups[1]
+  while true do
+    local reach, beyond = archive.reach(f.repo, f.chain, u64(backup.stamp))
+    if not f.uploaded or reach >= f.uploaded.to then return last end
+    local from_ms = backup.time_ms + stamps.ms_of(reach) - backup.ms
+    if backup == last then
+      cli.warn('%s. A backup will close the gap', beyond and archive.describe_hole(reach, beyond) or 'the last files of changes are gone')
+      return f.report:open_gap(from_ms)
+    end
+    local _, index = catalog.last(backups, function(its) return its == backup or u64(its.stamp) <= reach end)
+    local has_expired = reach == u64(backup.stamp) -- a backup may outlast its changes
+    backup = backups[index + 1] or last
+    if backups[index + 1] and not has_expired then f.report:add_closed_gap(from_ms, backup.time_ms) end
+  end
 end
 
 --- Returns the names of the namespaces that serve, although a backup has left them out because they were being restored.
@@ -83,7 +99,7 @@ function base.keep(f)
   local may_close_gap = report:has_open_gap() and next(f.logs) -- else this may be the chain that has ended at the gap
   if f.base then
     local unprotected = cli.quietly(unprotected_by, f.base)
-    local has_news = last_in_chain(f) ~= f.base or unprotected ~= report.unprotected or may_close_gap
+    local has_news = table.remove(in_chain(f)) ~= f.base or unprotected ~= report.unprotected or may_close_gap
     if has_news then f.check_at = math.min(f.check_at, f.retry_at) end
   end
   if posix.now() < f.check_at then return end
@@ -91,6 +107,7 @@ function base.keep(f)
   f.retry_at = f.check_at
   local backup = find(f)
   f.base, report.unprotected = backup, backup and unprotected_by(backup)
+  report.stamp = backup and report.stamp
   if backup and may_close_gap then report:close_gap(backup) end
   if backup and not report.unprotected then
     f.check_at, f.retry_at = posix.now() + CHECK_MS, 0

@@ -48,6 +48,7 @@ local ROLLED_BACK = 'the cluster cannot prove that it still has those before, as
 ---@field report repository.Report
 ---@field uploads repository.Uploads
 ---@field is_stopping boolean?
+---@field missed_stamp any             another process has reported a file up to here, which the repository lacks
 ---
 ---@field chain repository.Chain?      nil: the next round begins one
 ---@field begun_after string           the name of a backup that is older than the chain, whatever its stamp is; or empty
@@ -177,15 +178,41 @@ local function continue_after(f, file)
   cli.warn('continuing after %s', native.print_time(file.to_ms))
 end
 
+--- Returns true if the repository has the file that some process has reported as its last.
+---@param f repository.Follower
+---@param stamp any
+---@return boolean
+local function has_file_up_to(f, stamp)
+  local file = archive.last_file(f.repo, function() return true end, stamp)
+  return file ~= nil and file.to == stamp
+end
+
 --- Returns the id of the repository. It is a copy if it lacks a file that was saved under its id and another name.
 ---@param f repository.Follower
 ---@return repository.Id
 local function choose_id(f)
-  local id = identity.of(f.repo, posix.host_name())
+  local id = identity.listed(f.repo) or identity.new(f.repo, posix.host_name())
   local record = identity.record_in(f.cluster.last_good, id.id)
-  if not record or record.repository == f.repo.place.name or u64(record.stamp) == u64(0) then return id end
-  local file = archive.last_file(f.repo, function() return true end, u64(record.stamp))
-  return file and file.to == u64(record.stamp) and id or identity.for_copy(id)
+  local is_copy = record and record.repository ~= f.repo.place.name and u64(record.stamp) ~= u64(0)
+    and not has_file_up_to(f, u64(record.stamp))
+  return is_copy and identity.new(f.repo, posix.host_name(), id) or id
+end
+
+--- Takes a new id if another process reports files under this one that are not here, and so has a copy of the repository. One such
+--- file may just be lost.
+---@param f repository.Follower
+local function part_from_copy(f)
+  local own, stamp = f.report, f.report.twin_stamp
+  if not stamp or stamp == f.missed_stamp then return end
+  local is_missing, is_second = cli.quietly(function() return not has_file_up_to(f, stamp) end), f.missed_stamp ~= nil
+  f.missed_stamp = is_missing and stamp or nil
+  if not is_missing then return end
+  if not is_second then
+    f.look_at = posix.now() + f.every_ms
+  else
+    own.id, own.twin_stamp, own.knows_twin, f.missed_stamp = identity.new(f.repo, posix.host_name(), own.id), nil, nil, nil
+    cli.warn('the other follower has a copy of this repository, so this one gets the id %s', own.id.id)
+  end
 end
 
 --- Continues after the last file of this cluster, if there is one.
@@ -199,9 +226,11 @@ local function resume(f, its_progress)
   local present, failure = feed.present()
   local last = last_own_file(f, present or cli.fail(cli.UNREACHABLE, '%s', assert(failure).text))
   local record = identity.record_in(status, f.report.id.id)
+  local reported = record and u64(record.stamp) ~= u64(0) and u64(record.stamp)
   if last then
     continue_after(f, last)
-  elseif record and u64(record.stamp) ~= u64(0) then
+    f.report.stamp = reported and reported <= last.to and reported or nil -- until the base is checked
+  elseif record and reported then
     f.report:open_gap(record.time_ms)
   end
 end
@@ -357,6 +386,7 @@ local function look_at_backups(f)
   if not cli.quietly(f.repo.refresh, f.repo) then return end
   f.cluster = f.cluster:is_stranger_to(f.repo.backups) and cluster.ask() or f.cluster
   check_owner(f)
+  part_from_copy(f)
   if f.report.status.can_register then identity.save(f.repo, f.report.id) end
   if f.chain and history.is_undone(f.chain, history.last_of(f.repo.backups, f.cluster)) then end_chain(f, ROLLED_BACK) end
 end
@@ -383,9 +413,7 @@ local function do_round(f, ms)
   if cli.attempt(base.keep, f) == cli.INTERRUPTED then error { code = cli.INTERRUPTED } end
   own.progress:note(f.uploads.problem or problem or not f.base and 'the changes can be restored once a backup is made'
     or own.unprotected and 'the last backup lacks a namespace that was restored, so it makes a new one' or nil)
-  if not f.base then
-    own.stamp = nil
-  elseif f.uploaded and f.uploaded.to >= u64(f.base.stamp) then
+  if f.base and f.uploaded and f.uploaded.to >= u64(f.base.stamp) then
     own.stamp, own.reach_ms = f.uploaded.to, f.uploaded.to_ms
   end
   tolerate_outage(function() own:send() end)
@@ -396,7 +424,7 @@ end
 ---@param f repository.Follower
 local function save_the_rest(f)
   local present
-  f.is_stopping = true
+  f.is_stopping, f.check_at = true, f.base and f.check_at or 0
   cli.primitive('interrupt_after', { ms = STOP_MS })
   repeat
     cli.sleep(OFFSET_MS)
@@ -423,7 +451,7 @@ return function(given)
   resume(f, its_progress)
   local code = cli.attempt(function() while true do do_round(f, f.every_ms) end end)
   if code == cli.INTERRUPTED then
-    local is_saved = cli.attempt(save_the_rest, f) == cli.OK and f.report.stamp and not f.report.unprotected
+    local is_saved = cli.attempt(save_the_rest, f) == cli.OK and f.base and not f.report.unprotected
     cli.warn(is_saved and 'stopped: the repository has all writes up to %s' or 'stopped, but the repository may lack writes after %s',
       native.print_time(f.report.reach_ms))
   end

@@ -28,18 +28,16 @@ function identity.listed(repo)
   return last
 end
 
---- Returns the listed id, or else a first one. That comes from the location, so two processes that begin together agree on it.
+--- Returns a new id. It comes from the location, so all processes there agree on it, also before its file is written.
 ---@param repo repository.Contents
 ---@param machine string  the name of this one
+---@param before repository.Id?  that of the original, if this is a copy
 ---@return repository.Id
-function identity.of(repo, machine)
+function identity.new(repo, machine, before)
   local host = repo.place.is_s3 and (native.get_variable 'RCLONE_S3_ENDPOINT' or '') or machine
-  return identity.listed(repo) or { id = hex.encode(native.hash(host .. ' ' .. repo.place.name):sub(1, ID_BYTES)), number = 1 }
+  local hash = native.hash(('%s%s %s'):format(before and before.id or '', host, repo.place.name))
+  return { id = hex.encode(hash:sub(1, ID_BYTES)), number = before and before.number + 1 or 1 }
 end
-
----@param original repository.Id
----@return repository.Id
-function identity.for_copy(original) return { id = hex.encode(native.random_key():sub(1, ID_BYTES)), number = original.number + 1 } end
 
 --- Writes the file, unless it is listed. After a failure, call it again later.
 ---@param repo repository.Contents

@@ -17,6 +17,7 @@ local receipts = require 'repository.receipts'
 ---@field gap { from_ms: number, to_ms: number? }?  until the cluster knows that it is closed
 ---@field unprotected string?  the namespaces that the last backup lacks
 ---@field knows_twin boolean?  it has warned of another process
+---@field twin_stamp any       the last `stamp` of another process, if this is the one of the two that would change its id
 local report = {}
 
 local TRIES = 5
@@ -40,7 +41,8 @@ end
 ---@return repository.Report
 function report.new(its_progress, id, status)
   local self = setmetatable({ progress = its_progress, id = id, status = status }, { __index = report })
-  self.reach_ms = (own_record(self, status) or {}).time_ms or native.describe_process().now_ms
+  local own = own_record(self, status) or {}
+  self.reach_ms, self.unprotected = own.time_ms or native.describe_process().now_ms, own.unprotected
   its_progress:take_over(status)
   return self
 end
@@ -48,13 +50,21 @@ end
 --- Notes that nothing after this time can be restored until a backup is made.
 ---@param from_ms number
 function report:open_gap(from_ms)
-  self.gap, self.stamp = { from_ms = self.gap and math.min(self.gap.from_ms, from_ms) or from_ms }, nil
+  self.gap, self.stamp = { from_ms = self:has_open_gap() and math.min(self.gap.from_ms, from_ms) or from_ms }, nil
 end
 
 --- A clock that was ahead may have put the beginning of the gap after its end.
 ---@param backup repository.Backup
 function report:close_gap(backup)
   self.gap = { from_ms = math.min(self.gap.from_ms, backup.time_ms), to_ms = backup.time_ms }
+end
+
+--- Notes an earlier gap, unless the cluster knows of a later one.
+---@param from_ms number
+---@param to_ms number
+function report:add_closed_gap(from_ms, to_ms)
+  local known_ms = self.gap and (self.gap.to_ms or math.huge) or (identity.record_in(self.status, self.id.id) or {}).gap_to_ms or 0
+  if math.floor(to_ms) > known_ms then self.gap = { from_ms = from_ms, to_ms = to_ms } end
 end
 
 ---@return boolean
@@ -70,6 +80,7 @@ local function learn(self, status)
   if is_twin then
     if not self.knows_twin then cli.warn 'another follower adds to this repository too, so it gets all changes twice' end
     self.knows_twin, self.reach_ms = true, math.max(self.reach_ms, own.time_ms)
+    if own.id == self.id.id and u64(own.stamp) ~= u64(0) and self.progress.id < status.owner then self.twin_stamp = u64(own.stamp) end
   end
   if not self.gap and own.gap_to_ms == 0 and own.gap_from_ms > 0 then self:open_gap(own.gap_from_ms) end
   self.status = status
