@@ -174,7 +174,7 @@ for later in 0 1; do
     [ "$later" = 0 ] || run 0 "$f" backup run "$repo"
     : >"$tmp/follower"
     start_follower --every 500ms
-    until_says 'are missed' cat "$tmp/follower"
+    until_says 'cannot prove' cat "$tmp/follower"
     until_says 'is verified' cat "$tmp/follower"
     saved
     restores 'a b late returned'
