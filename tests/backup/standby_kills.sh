@@ -73,6 +73,7 @@ dump >"$tmp/new"
 begin_with_copy
 start_standby_until restoring-default restoring-orders
 run 1 in_standby restore "$tmp/lost" --promote --as-is --stopped-at "$(now)" && errs 'writes were stopped at'
+run 2 in_standby restore "$tmp/lost" --promote --as-is --stopped-at=-5m
 promotes_to "$tmp/later"
 
 case_of 'just before the switch'
@@ -85,14 +86,20 @@ begin_with_copy
 start_standby_until is_cleared backup.record_standby
 promotes_to "$tmp/new"
 
-case_of 'after the load it follows again, and a planned promotion has every write'
+case_of 'a planned promotion does without no namespace'
+begin_with_copy
+run 0 in_standby namespace drop "$(in_standby namespace list -o raw | grep -o 'restoring-orders-[0-9a-f]*')" --yes
+run 1 in_standby restore "$tmp/lost" --promote --as-is --stopped-at 2020-01-01T00:00:00Z && errs 'lacks the namespace "orders"'
+
+case_of 'after the load it follows again, and a planned promotion notices later writes'
 begin_with_copy
 start_standby
 until_says 'is loaded' cat "$tmp/standby"
-run 0 "$f" kv put last 4
 stopped=$(now)
 until_does has_reached "$stopped"
-run 0 in_standby restore "$repo" --promote --stopped-at "$stopped" && errs 'every write up to the stop'
+run 0 "$f" kv put last 4
+until_does has_reached "$(now)"
+run 0 in_standby restore "$repo" --promote --stopped-at "$stopped" && errs 'every write up to the stop' && errs 'rows have changed after'
 run 0 diff <(dump) <(dump -e "$second")
 [ "$failures" = 0 ] || tail -n 30 "$tmp/follower" "$tmp/standby"
 finish

@@ -15,6 +15,7 @@ local PIECE_BYTES = 64 * 2 ^ 20
 ---@field events repository.Event[]
 ---@field last repository.ChangesFile
 ---@field next_ms number
+---@field changed string?  as in a position
 
 --- Returns how a position changes before the first row of a piece is written, and after the last.
 ---@param at repository.Position
@@ -24,7 +25,7 @@ local PIECE_BYTES = 64 * 2 ^ 20
 function changes.steps_of(at, piece)
   local last = piece.last
   return { begun = tostring(last.to > u64(at.begun) and last.to or at.begun), recoveries = last.chain.recoveries },
-    { done = tostring(last.to), done_ms = last.to_ms, next_ms = piece.next_ms }
+    { done = tostring(last.to), done_ms = last.to_ms, next_ms = piece.next_ms, changed = piece.changed }
 end
 
 --- Reads files, up to the first damaged one.
@@ -38,6 +39,7 @@ local function read_pieces(repo, files, write)
     table.insert(piece.rows, archive.unseal(repo, content.sealed_rows))
     for _, event in ipairs(settings.decode(archive.unseal(repo, content.sealed_settings))) do table.insert(piece.events, event) end
     piece.bytes, piece.last, piece.next_ms = piece.bytes + content.row_bytes, file, content.next_ms
+    if content.row_bytes > 0 then piece.changed = tostring(file.from) end
     if piece.bytes < PIECE_BYTES then return end
     write(piece)
     piece = { rows = {}, bytes = 0, events = {} }

@@ -3,11 +3,13 @@
 
 local cli = require 'cli'
 local native = require 'repository.native'
+local posix = require 'posix'
 local replica = require 'repository.standby.replica'
 
 local default = {}
 
 local ID = replica.DEFAULT_ID
+local KEEP_ALIVE_MS = 30000 -- a store forgets a backup after two minutes without a request
 
 --- Returns the regions that may have rows of a namespace, as region.list shows them.
 ---@param id integer
@@ -39,26 +41,42 @@ end
 ---@return repository.Target[]
 local function targets(from) return { { id = from, target = ID, name = 'default', mode = 'strong', ['function'] = '' } } end
 
+--- Calls `each` for the pages of a backup that may have rows of a namespace.
+---@param begun table  the response to BackupBegin
+---@param namespace integer
+---@param each fun(rows: string)
+local function read_pages(begun, namespace, each)
+  local kept_at = posix.now()
+  local function keep_alive()
+    if posix.now() < kept_at + KEEP_ALIVE_MS then return end
+    kept_at = posix.now()
+    for _, part in ipairs(begun.parts) do
+      if part.regions > 0 then native.try('request', 'BackupRead', { id = begun.id, store = part.store, region = 0, bytes_max = 1 }) end
+    end
+  end
+  for _, part in ipairs(begun.parts) do
+    for region = 0, part.regions - 1 do
+      local request = { id = begun.id, store = part.store, region = region, namespace_id = namespace }
+      repeat
+        keep_alive()
+        local page = native.request('BackupRead', request)
+        if page.rows ~= '' then each(page.rows) end
+        request.after = page.next
+      until page.next == ''
+    end
+  end
+end
+
 --- Writes all rows of a namespace into "default", or deletes them there.
 ---@param token repository.Token
 ---@param from integer
 ---@param as 'rows'|'removed'
 local function apply_rows(token, from, as)
   local begun = native.request('BackupBegin', { saves_apps = true })
-  for _, part in ipairs(begun.parts) do
-    for region = 0, part.regions - 1 do
-      local request = { id = begun.id, store = part.store, region = region, namespace_id = from }
-      repeat
-        local page = native.request('BackupRead', request)
-        if page.rows ~= '' then
-          token:commit(nil, #page.rows)
-          token:write { namespaces = targets(from), [as] = page.rows }
-        end
-        request.after = page.next
-      until page.next == ''
-    end
-  end
-  native.try('request', 'BackupEnd', { id = begun.id })
+  cli.finally(function() native.try('request', 'BackupEnd', { id = begun.id }) end, read_pages, begun, from, function(rows)
+    token:commit(nil, #rows)
+    token:write { namespaces = targets(from), [as] = rows }
+  end)
 end
 
 --- Deletes all rows. Before that each region gets a write, after which it refuses those of earlier tokens.

@@ -3,8 +3,8 @@
 --   store the entry in the home ---> commit ---> apply it ---> commit
 --   the old state is untouched       '-- whoever takes over applies it again --'
 --
--- An entry is a piece of changes, or the switch to a generation that was loaded beside the old one. Placement rules do not know whose
--- rows it has, so it is encrypted, with a key that the second commit forgets.
+-- An entry is a piece of changes, or the switch to a generation that was loaded beside the old one. It is stored in a sealed box, which
+-- is compressed, and opens only if all its parts are those of this entry.
 
 local cli = require 'cli'
 local default = require 'repository.standby.default'

@@ -26,6 +26,13 @@ local function now_ms() return native.describe_process().now_ms end
 ---@return boolean
 local function has_reached(s, stop_ms) return stop_ms ~= nil and u64(s.token.state.done) >= stamps.of_ms(stop_ms) end
 
+--- Returns true if the standby has reached the stop, and no later file has had rows. A stopped cluster may still remove tombstones
+--- and locks, so such rows do not prove that its writes were resumed.
+---@param s repository.Standby
+---@param stop_ms number?
+---@return boolean
+local function ends_at(s, stop_ms) return has_reached(s, stop_ms) and u64(s.token.state.changed or 0) < stamps.of_ms(assert(stop_ms)) end
+
 --- Looks for a while whether more files follow.
 ---@param s repository.Standby
 ---@param gap string?
@@ -58,7 +65,7 @@ local function take_the_rest(s, stop_ms)
   if not update.last_backup(s) then
     cli.fail(cli.NO, '%s has no good backup of the first cluster: name the right repository, or give --as-is', s.repo.place.name)
   end
-  if not has_reached(s, stop_ms) then gap = watch(s, gap) end
+  if not ends_at(s, stop_ms) then gap = watch(s, gap) end
   if gap then cli.warn('%s', gap) end
   s.repo:refresh()
   local needed, later = update.needed_backup(s, gap), update.later_backup(s)
@@ -93,17 +100,24 @@ end
 ---@param stop_ms number?
 local function check_complete(s, given, stop_ms)
   local state, missing = s.token.state, s.replica:missing()
+  local absent = missing or settings.lacking(s.replica.settings)
   if token.obstacle_of(state) then
     cli.fail(native.FAILED, 'the standby has no whole moment, and needs %s from the repository: leave out --as-is',
       state.phase == 'loading' and 'a backup' or 'the rest')
   elseif stop_ms and not has_reached(s, stop_ms) then
     cli.fail(cli.NO, 'the standby is at %s, and the writes were stopped at %s. Let `flotilla backup stop-writes` succeed and run this '
       .. 'again, or leave out --stopped-at to do without the last writes', native.print_time(state.done_ms), native.print_time(stop_ms))
+  elseif stop_ms and absent then
+    cli.fail(cli.NO, 'the standby lacks the namespace "%s". Let `flotilla restore --follow` load a backup that has it, or leave out '
+      .. '--stopped-at to do without it', absent)
   elseif missing then
     cli.fail(given['as-is'] and cli.OK or cli.NO, '"%s" was dropped in the standby%s', missing,
       given['as-is'] and '' or '. Let `flotilla restore --follow` load it again, or give --as-is to do without it')
   end
   if stop_ms then cli.warn 'the standby has every write up to the stop' end
+  if stop_ms and not ends_at(s, stop_ms) then
+    cli.warn 'rows have changed after that time too. If the first cluster has resumed its writes, this one may lack the last ones'
+  end
 end
 
 --- Completes the last point in time, and gives the namespaces their names.
@@ -111,8 +125,11 @@ end
 ---@param given repository.Given
 ---@param state repository.StandbyState?
 local function end_restore(s, given, state)
-  local stop_ms = given['stopped-at'] and options.at(given['stopped-at'], 'stopped-at')
-  if stop_ms == math.huge then cli.usage '--stopped-at must be the time that `flotilla backup stop-writes` has printed' end
+  local stop = given['stopped-at']
+  if stop and (stop == 'now' or stop:find '^%-' or options.is_date(stop)) then
+    cli.usage('--stopped-at must be the time that `flotilla backup stop-writes` has printed, not "%s"', stop)
+  end
+  local stop_ms = stop and options.at(stop, 'stopped-at')
   if not given['as-is'] and not (state and state.phase == 'promoting') then
     cli.warn('looking for the last changes in %s; if that is lost or hangs, give --as-is', given.repository)
     s.repo = contents.open_to_read(given)

@@ -59,6 +59,7 @@ local function begin(s, backup, streams)
   local at, is_beside = position_of(backup), not token.obstacle_of(s.token.state)
   local new = replica.new(s.token, token.random_hex(8), settings.of_backup(native.read_head(streams)), is_beside)
   if not is_beside then
+    native.check_rows(streams) -- the old one may still be mended
     s.token:commit { phase = 'loading', generation = '', backup = false, marks = at.marks }
     s.replica = replica.new(s.token, '', {})
   end
@@ -67,7 +68,7 @@ local function begin(s, backup, streams)
   local free = room.check_disks(0)
   if s.filled and posix.now() < s.filled.at + FULL_MS and free <= s.filled.free * MORE_ROOM then room.fail(s.filled.problem) end
   cli.warn('loading the backup of %s%s', native.print_time(backup.time_ms), is_beside and ', beside the old data' or '')
-  native.check_rows(streams)
+  if is_beside then native.check_rows(streams) end
   return { at = at, replica = new, free = free }
 end
 
@@ -93,7 +94,7 @@ end
 ---@param new repository.Reload
 local function switch(s, new)
   local before, staging = { phase = 'loading', backup = false, generation = new.replica.generation }, nil
-  for name in ('stamp marks recoveries undone done done_ms begun next_ms'):gmatch '%S+' do before[name] = new.at[name] or false end
+  for name in ('stamp marks recoveries undone done done_ms begun next_ms changed'):gmatch '%S+' do before[name] = new.at[name] or false end
   for _, ns in ipairs(new.replica.targets) do
     if ns.id == replica.DEFAULT_ID and new.replica.is_staged then staging = ns.target end
   end

@@ -25,6 +25,7 @@ local receipts = require 'repository.receipts'
 ---@field done_ms number?
 ---@field begun string?       and no later ones than this
 ---@field next_ms number?     as in the last file
+---@field changed string?     the first stamp of the last file that had rows
 
 ---@class repository.StandbyState: repository.Position  release 0.6 reads it too, and copies the last three fields without a look
 ---@field phase 'loading'|'following'|'promoting'
