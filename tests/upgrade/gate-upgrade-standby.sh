@@ -38,6 +38,23 @@ take_over() {
     resume_standby
 }
 
+# In a copy of the repository, the change files have a gap, and the backup after it is corrupt. The standby must keep its data.
+survives_a_corrupt_backup() {
+    local standby repo=$tmp/corrupt before
+    until_does has_reached "$(now)"
+    cp -a "$tmp/repo" "$repo"
+    find "$repo/changes" -type f -name '*[0-9]' | sort | head -n -1 | xargs rm
+    run 0 "$f" backup run "$repo" --full
+    printf xxxx | dd of="$(find "$repo" -name '*.data.0' | sort | tail -1)" bs=1 seek=100 conv=notrunc status=none
+    before=$(in_standby namespace list -o raw | grep orders)
+    "$current" -e "$second" restore "$repo" --follow >"$tmp/said" 2>&1 &
+    standby=$!
+    until_says 'its files were changed' cat "$tmp/said"
+    stop standby
+    run 0 in_standby namespace list -o raw && says "$before"
+    run 0 state_is '.phase == "following"'
+}
+
 cluster_run "$tmp/first" 1 "storage = { ballast_bytes = 0, segment_bytes = '4MiB' },"
 last=a
 for name in orders a; do until_does "$f" namespace create $name; done
@@ -60,6 +77,7 @@ until_does in_standby store list
 change b
 start_standby_until namespace.drop
 run 0 state_is '.done != .begun'
+survives_a_corrupt_backup
 take_over "$current"
 run 1 grep 'loading the backup' "$tmp/said"
 

@@ -18,12 +18,14 @@ local token = require 'repository.standby.token'
 local reload = {}
 
 local MARKS_MAX = 16
-local FULL_MS, MORE_ROOM = 86400000, 1.1 -- after a load has filled the disks, the next one waits for so long, or for so much room
+-- After a load has filled the disks, the next one waits for more room, or for a time that grows with each failure.
+local MORE_ROOM, WAIT_MS_MIN, WAIT_MS_MAX, BACKOFF = 1.1, 60000, 86400000, 4
 
 ---@class repository.Reload
 ---@field at repository.Position
 ---@field replica repository.Replica
 ---@field free number         the room before it began
+---@field began_at number     by posix.now()
 ---@field is_loaded boolean?  it has all rows of its backup
 
 ---@param backup repository.Backup
@@ -66,10 +68,10 @@ local function begin(s, backup, streams)
   reload.discard(s)
   room.check_namespaces(#new.targets - (is_beside and 0 or 1))
   local free = room.check_disks(0)
-  if s.filled and posix.now() < s.filled.at + FULL_MS and free <= s.filled.free * MORE_ROOM then room.fail(s.filled.problem) end
+  if s.filled and posix.now() < s.filled.at + s.filled.wait_ms and free <= s.filled.free * MORE_ROOM then room.fail(s.filled.problem) end
   cli.warn('loading the backup of %s%s', native.print_time(backup.time_ms), is_beside and ', beside the old data' or '')
   if is_beside then native.check_rows(streams) end
-  return { at = at, replica = new, free = free }
+  return { at = at, replica = new, free = free, began_at = posix.now() }
 end
 
 ---@param s repository.Standby
@@ -135,7 +137,11 @@ end
 ---@param s repository.Standby
 ---@param problem string
 function reload.give_up(s, problem)
-  if s.reload then s.filled = { at = posix.now(), free = s.reload.free, problem = problem } end
+  if s.reload then
+    local wait_ms = BACKOFF * math.max(posix.now() - s.reload.began_at, s.filled and s.filled.wait_ms or 0)
+    wait_ms = math.min(math.max(wait_ms, WAIT_MS_MIN), WAIT_MS_MAX)
+    s.filled = { at = posix.now(), wait_ms = wait_ms, free = s.reload.free, problem = problem }
+  end
   reload.discard(s)
 end
 

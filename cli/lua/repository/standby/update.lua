@@ -28,7 +28,7 @@ local DISK_BYTES_PER_BYTE = 4 -- of a piece: the journal and the rows, each in t
 ---@field replica repository.Replica  the generation that a promotion takes
 ---@field reload repository.Reload?   the next one
 ---@field is_tidy boolean?            the cluster has no namespaces of other generations
----@field filled { at: number, free: number, problem: string }?  the last load has filled the disks
+---@field filled { at: number, wait_ms: number, free: number, problem: string }?  the last load has filled the disks
 ---@field reason string?              for the load that has begun, as printed
 ---@field list_at number              posix.now() of the next listing of the backups
 
