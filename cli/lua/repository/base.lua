@@ -99,8 +99,8 @@ function base.keep(f)
   local may_close_gap = report:has_open_gap() and next(f.logs) -- else this may be the chain that has ended at the gap
   if f.base then
     local unprotected = cli.quietly(unprotected_by, f.base)
-    local has_news = table.remove(in_chain(f)) ~= f.base or unprotected ~= report.unprotected or may_close_gap
-    if has_news then f.check_at = math.min(f.check_at, f.retry_at) end
+    local is_outdated = table.remove(in_chain(f)) ~= f.base or unprotected ~= report.unprotected or may_close_gap
+    if is_outdated then f.check_at = math.min(f.check_at, f.retry_at) end
   end
   if posix.now() < f.check_at then return end
   f.check_at = posix.now() + RETRY_MS

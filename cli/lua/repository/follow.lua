@@ -68,7 +68,7 @@ local ROLLED_BACK = 'the cluster cannot prove that it still has those before, as
 ---@field filed_at number
 ---@field lost_at number?
 ---@field check_at number              of the base
----@field retry_at number              news about the base wait until then, because the last check has failed
+---@field retry_at number              no check of the base before then, because the last one has failed
 ---@field look_at number
 
 -- ---- Files ----
