@@ -21,7 +21,7 @@ local SILENT = 'the placement driver does not answer'
 
 ---@class switchover.Barrier
 ---@field stopped string  the time of the stop, as the status shows it
----@field ms number       no write has a stamp in this millisecond, or a later one
+---@field ms number       no write has a stamp from this time on; a full second, so that it is printed exactly
 ---@field remark string   about a store whose stamps are ahead; or empty
 
 --- Calls `find_obstacle` until it returns nil, and shows its results meanwhile. Fails at the deadline.
@@ -78,7 +78,8 @@ local function wait_for_stores(stop, deadline)
   local highest, lowest = stamps.ms_of(u64(stores[1].stamp)), stamps.ms_of(u64(stores[#stores].stamp))
   local remark = (' (the timestamps of store %s are %.0f s ahead)'):format(tostring(stores[1].id), (highest - lowest) / 1000)
   cli.warn('all stores have stopped, and none has pending writes')
-  return { stopped = cli.time(stamps.ms_of(stop)), ms = highest + 1, remark = highest - lowest > AHEAD_MS and remark or '' }
+  local next_second = (math.floor(highest / 1000) + 1) * 1000
+  return { stopped = cli.time(stamps.ms_of(stop)), ms = next_second, remark = highest - lowest > AHEAD_MS and remark or '' }
 end
 
 --- Returns the records of the repositories to wait for. Fails if there is none.
@@ -134,6 +135,7 @@ function switchover.stop(given)
   cli.warn('writes are stopped since %s', cli.time(stamps.ms_of(stop)))
   local barrier = wait_for_stores(stop, deadline)
   local names, time = wait_for_repositories(barrier, given.repository, deadline), cli.time(barrier.ms)
+  if u64(cli.call('backup.read_barrier').stop) ~= stop then cli.fail(cli.NO, RESUMED) end -- the status has only seconds
   cli.warn('every acknowledged write is saved. On the standby, run: flotilla restore REPOSITORY --promote --stopped-at %s', time)
   cli.show(cli.record('time repositories', { time = time, repositories = names }))
 end

@@ -12,6 +12,7 @@
 #include "drop/drop.h"
 #include "hashed/hashed.h"
 #include "node_int.h"
+#include "pd/paused.h"
 #include "pd/version.h"
 #include "proto/pdpb.h"
 #include "region/lost_majority.h"
@@ -193,7 +194,9 @@ static void create_end(struct node_namespaces *n, struct node_namespace_create *
         return;
     }
     c->wait.done = replicas_saved;
-    c->wait.rc = pd_set_replicas(n->node->pd, c->created.id, c->replicas, &(struct err){ 0 });
+    c->wait.rc = pd_paused_check_writes(n->node->pd, &(struct err){ 0 });
+    if (c->wait.rc == ERR_OK)
+        c->wait.rc = pd_set_replicas(n->node->pd, c->created.id, c->replicas, &(struct err){ 0 });
     if (c->wait.rc == ERR_OK)
         pd_wait(n->node->pd, &c->wait);
     else

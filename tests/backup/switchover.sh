@@ -79,8 +79,10 @@ has_all_writes() {
 
 # stop_writes: sets $stopped_at
 stop_writes() {
+    local began=$EPOCHSECONDS
     run 0 "$f" backup stop-writes -o json && errs 'every acknowledged write is saved'
     stopped_at=$(jq -r .time <<<"$out")
+    (($(date -d "$stopped_at" +%s) > began)) || failed "$stopped_at is before the last writes"
 }
 # promote: the standby $second becomes the primary cluster. Its repository gets nothing after the stop
 promote() {

@@ -10,6 +10,7 @@
 #include "node_int.h"
 #include "pd/align.h"
 #include "pd/check_proposal.h"
+#include "pd/paused.h"
 #include "pd/version.h"
 
 /* ---- Namespaces --------------------------------------------------------------------------- */
@@ -68,7 +69,9 @@ static err_t alter_namespace(struct node *n, const struct value *arguments, bool
     if (!(replicas >= 0 && replicas <= UINT32_MAX))
         return err_set(e, ERR_INVALID_ARGUMENT, "the number of replicas is missing");
     err_t rc = is_dry_run ? pd_check_replicas(n->pd, (uint32_t)replicas, e)
-                          : pd_set_replicas(n->pd, ns.id, (uint32_t)replicas, e);
+                          : pd_paused_check_writes(n->pd, e);
+    if (rc == ERR_OK && !is_dry_run)
+        rc = pd_set_replicas(n->pd, ns.id, (uint32_t)replicas, e);
     if (rc != ERR_OK)
         return rc;
     value_put_map(ret);

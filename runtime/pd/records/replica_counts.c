@@ -153,8 +153,6 @@ err_t pd_check_replicas(struct pd *pd, uint32_t replicas, struct err *e)
 err_t pd_set_replicas(struct pd *pd, uint32_t namespace_id, uint32_t replicas, struct err *e)
 {
     err_t rc = pd_check_replicas(pd, replicas, e);
-    if (rc == ERR_OK)
-        rc = pd_paused_check_writes(pd, e);
     if (rc != ERR_OK)
         return rc;
     pd_replicas_set(&pd->replicas, namespace_id, replicas);
