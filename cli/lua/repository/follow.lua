@@ -224,7 +224,8 @@ local function resume(f, its_progress)
   local status = f.cluster.last_good
   f.report = report.new(its_progress, choose_id(f), status)
   local present, failure = feed.present()
-  local last = last_own_file(f, present or cli.fail(cli.UNREACHABLE, '%s', assert(failure).text))
+  if not present then return cli.fail(cli.UNREACHABLE, '%s', assert(failure).text) end
+  local last = last_own_file(f, present)
   local record = identity.record_in(status, f.report.id.id)
   local reported = record and u64(record.stamp) ~= u64(0) and u64(record.stamp)
   if last then
