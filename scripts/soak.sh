@@ -9,6 +9,7 @@
 # The files are in build/soak (SOAK_DIR), in a folder for each program:
 #
 #   flotilla             a copy, because a seed means another run after a change of the code
+#   cli, sim             the same for the Lua that sim/backup runs
 #   runs                 a line for each run: verdict, CPU time in hundredths of a second, seed, options
 #   unchecked            the lines in which runs count what they could not check
 #   marks                a line for each run: how often each mark has fired
@@ -34,6 +35,8 @@ kinds=(
 )
 # A run of the last kind takes about this CPU time, in hundredths of a second. It waits until its share covers that.
 long_run=12000
+# sim/backup runs the Lua of the source tree, so it says nothing about another program.
+[ -n "${FLOTILLA:-}" ] || kinds=('2 backup' "${kinds[@]}")
 
 jobs=${JOBS:-$(nproc)}
 if [[ $# != 1 || ! $1 =~ ^([0-9]+\.?[0-9]*|\.[0-9]+)$ || ! $jobs =~ ^[1-9][0-9]*$ ]]; then
@@ -46,11 +49,13 @@ sum=$(sha256sum <"$program") || exit 2
 dir=${SOAK_DIR:-build/soak}/${sum:0:12}
 mkdir -p "$dir" && touch "$dir/runs" "$dir/unchecked" "$dir/marks" || exit 2
 cmp -s "$program" "$dir/flotilla" || install "$program" "$dir/flotilla" || exit 2
+[ -n "${FLOTILLA:-}" ] || cp -r --parents cli/lua sim/backup "$dir" || exit 2
 
 # run_seed OPTIONS: runs a fresh seed, and records it. Sets `used` to its CPU time.
 run_seed() {
     local seed=$((SRANDOM << 16 ^ SRANDOM)) log=$dir/running-$BASHPID command verdict began ticks
     read -ra command <<<"$dir/flotilla sim $1 --seed $seed"
+    [ "$1" != backup ] || command=(luajit "$dir/sim/backup/run.lua" --seed "$seed")
     echo "${command[*]}" >"$log"
     read_ticks && began=$ticks
     "${command[@]}" >>"$log" 2>&1

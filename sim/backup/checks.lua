@@ -37,6 +37,31 @@ local function probe(pair, given)
   return p
 end
 
+--- The first known gap without a loss (README.md): the cluster has no trace of a backup, and then restarts.
+---@param pair backup.Pair
+---@param name string  of a backup
+---@param ms number    its time
+local function allow_for_untraced(pair, name, ms)
+  local first, key = pair.first, pair.storage.name .. name
+  if first.is_known[key] or first.stopped_ms < ms then return end
+  if assert(pair.storage:read(pair.storage.prefix .. name .. '.manifest')):find ' receipt=' then return end
+  first.is_known[key] = true
+  table.insert(first.losses, { from_ms = ms, to_ms = ms })
+  pair.world:count 'allowed: untraced backups'
+end
+
+--- The second one: another process has begun a chain of its own in a range, too late for the backup of that.
+---@param pair backup.Pair
+---@param range backup.Range
+---@return boolean
+local function has_second_chain(pair, range)
+  for folder in pairs(pair.storage:folders_in(pair.storage.prefix .. 'changes/')) do
+    local ms = values.ms_of(folder:match '%d+$')
+    if folder:find(pair.first.mark, 1, true) and range.from_ms <= ms and ms < range.to_ms then return true end
+  end
+  return false
+end
+
 --- Returns the times of the first cluster that `backup list` shows as restorable.
 ---@param pair backup.Pair
 ---@return backup.Range[] ranges  ascending, and not touching
@@ -45,6 +70,7 @@ function checks.listed(pair)
   for _, row in ipairs(probe(pair, { action = 'list' }).result) do
     local from_ms = values.parse_time(row.time)
     if row.founding == pair.first.mark and row.state == 'ok' then
+      allow_for_untraced(pair, row.name, assert(from_ms))
       found[#found + 1] = { from_ms = from_ms, to_ms = values.parse_time(row['until'] or '') or from_ms }
     end
   end
@@ -121,18 +147,22 @@ end
 --- When all has caught up, each gap has a cause. The status shows a gap only after a loss, and each one that it can know of.
 ---@param pair backup.Pair
 function checks.gaps(pair)
-  local world, first, before, gap = pair.world, pair.first, nil, nil
+  local world, first, before, last_gap_ms = pair.world, pair.first, nil, 0
   for _, after in ipairs(pair.listed) do
-    if after.to_ms > after.from_ms then -- else it is a backup without changes
-      before, gap = after, before
-      world:check(not gap or has_any(gap.to_ms, after.from_ms, first.losses, pair.damages),
-        'there is a gap before %s, although no limit was reached and no data was lost', time(after.from_ms))
+    if before and after.to_ms > after.from_ms then -- else it is a backup without changes
+      local has_cause = has_any(before.to_ms, after.from_ms, first.losses, pair.damages)
+      world:check(has_cause or has_second_chain(pair, before),
+        'there is a gap from %s to %s, although no limit was reached and no data was lost', time(before.to_ms), time(after.from_ms))
+      world:count(has_cause and 'gaps' or 'allowed: second chains')
+      last_gap_ms = has_cause and before.to_ms or last_gap_ms
     end
+    before = after.to_ms > after.from_ms and after or before
   end
   local shown_ms = record_of(pair).gap_from_ms
   if not shown_ms or pair.damages[1] then return end
   world:check(shown_ms == 0 or first.losses[1], 'the status shows a gap, although there is none')
-  world:check(shown_ms > 0 or not gap or first.rollbacks[1], 'the status does not show the gap after %s', time(gap and gap.to_ms or 0))
+  world:check(shown_ms > 0 or last_gap_ms <= first.upgraded_ms or first.rollbacks[1],
+    'the status hides the gap after %s', time(last_gap_ms))
 end
 
 -- ---- The standby ----
@@ -181,8 +211,9 @@ end
 ---@param pair backup.Pair
 ---@param backup_ms number  the time of the backup that it begins to load
 function checks.load(pair, backup_ms)
-  if pair.reached_ms and pair.loaded_ms and backup_ms ~= pair.loaded_ms then
-    local since_ms, had_changes = math.min(pair.loaded_ms, pair.reached_ms), false
+  local reached_ms, loaded_ms = pair.reached_ms, pair.loaded_ms
+  if reached_ms and loaded_ms and backup_ms ~= loaded_ms then
+    local since_ms, had_changes = math.min(loaded_ms, reached_ms), false
     for _, range in ipairs(checks.listed(pair)) do
       had_changes = had_changes or range.from_ms <= since_ms and range.to_ms > range.from_ms
     end

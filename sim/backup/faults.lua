@@ -99,8 +99,9 @@ KINDS['drops in the standby'] = function(pair, world)
 end
 
 function KINDS.upgrades(pair, world)
-  if pair.first.version < 7 then world:log(pair.first.name, 'gets cluster version 7') end
-  pair.first.version = 7
+  if pair.first.version == 7 then return end
+  world:log(pair.first.name, 'gets cluster version 7')
+  pair.first.version, pair.first.upgraded_ms = 7, world.now
 end
 
 local LOSES_DATA = { rollbacks = true, recoveries = true, damages = true, ['drops in the standby'] = true }

@@ -4,11 +4,11 @@
 return {
   {
     name = 'a standby drops its data before it loads a backup', module = 'repository.standby.reload',
-    old = 'not token.obstacle_of(s.token.state)', new = 'false', shows_as = 'and now it cannot', seed = 1,
+    old = 'not token.obstacle_of(s.token.state)', new = 'false', shows_as = 'and now it cannot', seed = 2,
   },
   {
     name = 'a later backup counts as a gap', module = 'repository.standby.update',
-    old = 'has_changes and ENDED_MS or LATER_MS', new = '0', shows_as = 'the standby loads the backup', seed = 1,
+    old = 'has_changes and ENDED_MS or LATER_MS', new = '0', shows_as = 'the standby loads the backup', seed = 2,
   },
   {
     name = 'a journal entry is dropped half applied', module = 'repository.standby.journal',
@@ -16,8 +16,8 @@ return {
     shows_as = 'a promotion gives', seed = 1,
   },
   {
-    name = 'the stores may drop what is only fetched', module = 'repository.follow',
-    old = 'add_span(f, span, content)\n  f.', new = 'add_span(f, span, content)\n  f.report.keep_after = span.to\n  f.',
+    name = 'the stores may drop changes that are not saved', module = 'repository.report',
+    old = 'keep_after = self.keep_after or', new = 'keep_after = self.keep_after and self.keep_after + 2 ^ 36 or',
     shows_as = 'although no limit was reached', seed = 1,
   },
   {

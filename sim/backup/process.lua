@@ -42,7 +42,7 @@ local values = require 'backup.values'
 ---@field catches_signals boolean?
 ---@field is_interrupted boolean?
 ---@field is_waiting boolean?      a signal would wake it
-local process = { KILLED = 137, TERMINATED = 143 }
+local process = { KILLED = 137, TERMINATED = 143, load = loadfile }
 
 local FATES = { 'refused', 'lost', 'lost', 'late', 'hung' }
 
@@ -90,7 +90,7 @@ local function new_require(world)
   function globals.host.record(_, map) return map end
   function globals.require(name)
     if loaded[name] then return loaded[name] end
-    compiled[name] = compiled[name] or string.dump(assert(loadfile(path_of(name))))
+    compiled[name] = compiled[name] or string.dump(assert(process.load(path_of(name))))
     local module = setfenv(assert(loadstring(compiled[name])), globals)()
     for _, f in next, type(module) == 'table' and module or { module } do set_limits(f, world.limits, seen) end
     loaded[name] = module

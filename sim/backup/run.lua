@@ -85,7 +85,10 @@ local function plant_mistakes()
   return code
 end
 
-if given.lines then lines.record() end
+if given.lines then
+  process.load = lines.load
+  lines.record()
+end
 local code = given.mistakes and plant_mistakes() or run_seeds()
 if given.lines then lines.report() end
 os.exit(code)

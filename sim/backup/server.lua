@@ -6,7 +6,8 @@ local values = require 'backup.values'
 ---@type table<string, fun(c: backup.Cluster, arguments: table): any, string?>
 local server = {}
 
-local u64, ROW_BYTES = values.u64, 30
+local u64 = values.u64
+local ROW_BYTES, SNAPSHOT_MS = 30, 120000
 
 function server.status(c) return { cluster_id = '0011', cluster_version = c.version } end
 
@@ -27,7 +28,7 @@ server['backup.read_last_good'] = function(c)
 end
 
 server['backup.record_last_good'] = function(c, record)
-  c.disk.last_good = record
+  c.disk.last_good, c.is_known[record.repository .. record.name] = record, true
   return {}
 end
 
@@ -147,12 +148,15 @@ function server.ChangesPlan(c, request) return c:plan(request) end
 function server.ChangesRead(c, part) return c:read(part) end
 
 function server.BackupBegin(c)
-  table.insert(c.snapshots, values.copy(c.disk.namespaces))
+  table.insert(c.snapshots, { namespaces = values.copy(c.disk.namespaces), read_ms = c.world.now, starts = c.starts })
   return { id = #c.snapshots, parts = { { store = 1, regions = 1 } } }
 end
 
 function server.BackupRead(c, request)
-  local lines, ns = {}, c.snapshots[request.id][request.namespace_id]
+  local snapshot = c.snapshots[request.id]
+  if c.world.now > snapshot.read_ms + SNAPSHOT_MS or c.starts ~= snapshot.starts then return nil, 'the backup has ended' end
+  snapshot.read_ms = c.world.now
+  local lines, ns = {}, snapshot.namespaces[request.namespace_id]
   for key, value in values.pairs(ns and ns.rows or {}) do lines[#lines + 1] = ('0 %d %s %s\n'):format(ns.id, key, value) end
   return { rows = table.concat(lines), next = '' }
 end

@@ -32,7 +32,7 @@ local CATCH_UP_MS = 900000
 -- Constants of the program, and three values for each. A missing one is the shipped value.
 local LIMITS = {
   FILE_BYTES = { 100, 1000 }, QUEUE_BYTES = { 500, 5000 }, QUEUE_BYTES_BEFORE_7 = { 500, 5000 }, PIECE_BYTES = { 1, 300 },
-  PART_BYTES = { 50, 200 }, GROUP_FILES = { 2, 20 }, GROUP_FILES_MIN = { 2, 5 }, BATCH_FILES = { 5, 50 },
+  PART_BYTES = { 50, 200 }, GROUP_FILES = { 2, 20 }, GROUP_FILES_MIN = { 2, 5 }, BATCH_FILES = { 5, 50 }, POLL_MS = { 3000, 6000 },
   CHECK_MS = { 30000, 60000, 120000 }, FOLDER_STAMPS = { 15000 * 65536, 60000 * 65536, 120000 * 65536 },
 }
 
@@ -98,7 +98,8 @@ local function protect(world, first, repository, is_taken_over)
   users.begin(pair)
   for _ = 1, world:pick { 1, 1, 2 } do
     serve(pair, 'follow', first, {
-      action = 'follow', key = 'backup.key', every = world:pick { '1s', '3s', '3s', '10s' }, ['new-cluster'] = is_taken_over and '' or nil,
+      action = 'follow', key = 'backup.key', every = world:pick { '1s', '3s', '10s', '10s', '20s' },
+      ['new-cluster'] = is_taken_over and '' or nil,
     })
   end
   pair.views = { pair }
@@ -254,7 +255,7 @@ end
 ---@param pair backup.Pair
 local function retire(pair)
   local world, state = pair.world, pair.standby:state()
-  world:sleep(world:span(1000, 160000))
+  world:sleep(world:span(1000, 100000))
   world:check(pair.standby:state() == state and not pair.standby.disk.is_standby,
     'the promoted cluster had\n  %s\nand now, without a write, it has\n  %s', state, pair.standby:state())
   pair.is_over = true
