@@ -136,6 +136,8 @@ void storage_changes_set_policy(struct storage *store, const struct storage_chan
         c->needs_sync = true; /* for the directory */
     }
     c->policy = *policy;
+    if (c->has_failed || (c->had_no_room && changes_disk_limit(store) != 0))
+        c->needs_sync = true;
     trim(store);
     env_lock_leave(c->lock);
 }
@@ -154,7 +156,8 @@ struct storage_changes_stats storage_changes_stats(struct storage *store)
         .memory_bytes = c->end - c->written,
     };
     for (size_t i = 0; i < c->file_count; i++)
-        stats.disk_bytes += greater(c->files[i].end, c->files[i].offset) - c->files[i].offset;
+        if (!c->files[i].is_stuck && c->files[i].end > c->files[i].offset)
+            stats.disk_bytes += c->files[i].end - c->files[i].offset;
     env_lock_leave(c->lock);
     return stats;
 }
@@ -291,10 +294,11 @@ static void put_rows(struct storage *store, struct engine_batch *batch)
 {
     struct changes *c = &store->changes;
     bool had_rows = c->has_rows;
-    uint8_t state[3 * 8], *at = state;
+    uint8_t state[4 * 8], *at = state;
     put_u64(&at, c->end);
     put_u64(&at, c->newest);
     put_u64(&at, c->floor);
+    put_u64(&at, changes_start(c));
     c->has_rows = changes_want_directory(store);
     if (c->has_rows) {
         store->ops->put(batch, ENGINE_TICK, BYTES(CHANGES_STATE_KEY),
@@ -346,7 +350,7 @@ static uint64_t newest_applied(struct storage *store)
     return newest;
 }
 
-static err_t load_rows(struct storage *store, struct err *e)
+static err_t load_rows(struct storage *store, uint64_t *start, struct err *e)
 {
     struct changes *c = &store->changes;
     struct buf state = { 0 };
@@ -354,7 +358,8 @@ static err_t load_rows(struct storage *store, struct err *e)
                                ENGINE_READ_DISK, &state, e);
     struct bytes in = buf_bytes(&state);
     c->has_rows = rc == ERR_OK;
-    if (take_u64(&in, &c->end) && take_u64(&in, &c->newest) && take_u64(&in, &c->floor))
+    if (take_u64(&in, &c->end) && take_u64(&in, &c->newest) && take_u64(&in, &c->floor) &&
+        take_u64(&in, start))
         rc = store->ops->get(store->engine, ENGINE_TICK, BYTES(CHANGES_NOTES_KEY), ENGINE_READ_DISK,
                              &c->notes, e);
     else
@@ -374,12 +379,14 @@ err_t changes_open(struct storage *store, struct err *e)
     struct changes *c = &store->changes;
     struct write_back *tables = &((struct engine_front *)store->engine)->tables;
     c->path = store_path_join(store->path, "changes");
-    err_t rc = load_rows(store, e);
+    uint64_t start = 0;
+    err_t rc = load_rows(store, &start, e);
     if (rc == ERR_OK)
         rc = changes_load_files(store, e);
     if (rc != ERR_OK)
         return rc;
-    c->floor = greater(c->floor, c->block_count > 0 ? c->blocks[0].before : c->newest);
+    if (changes_start(c) > start)
+        c->floor = greater(c->floor, c->block_count > 0 ? c->blocks[0].before : c->newest);
     c->policy =
         (struct storage_changes_policy){ c->has_directory, .buffer_bytes = UINT64_MAX,
                                          .bytes_max = UINT64_MAX, .room_bytes = UINT64_MAX };

@@ -2,7 +2,7 @@
  *
  *   a record     length u32 | CRC-32C u32 | a change      the CRC begins with the low half of the record's offset
  *   a file       changes/OFFSET-BEFORE-PREVIOUS           records; the name has the fields of struct changes_file
- *   tick "c"     end u64 | newest u64 | floor u64         in every engine batch
+ *   tick "c"     end | newest | floor | start, each u64   in every engine batch
  *   tick "d"     for each note: since u64 | until u64 | length u16 | start key | length u16 | end key
  *
  * Numbers are little-endian, and hexadecimal in names. The directory exists while the store keeps changes. */
@@ -29,6 +29,7 @@ struct changes_file {
     uint64_t offset, before; /* of its first block */
     uint64_t previous;       /* `oldest` of the file before it; 0: not known */
     uint64_t end;            /* of the synced records */
+    bool is_stuck;           /* deleting it has failed */
 };
 
 struct changes {
@@ -42,11 +43,12 @@ struct changes {
     uint64_t dropped_bytes;
     struct buf notes; /* the oldest first */
     bool notes_are_saved, has_rows;
-    bool has_failed;                              /* the last sync */
+    bool has_failed, had_no_room;                 /* the last sync */
     struct changes_block *blocks, *blocks_memory; /* `blocks` advances when one is dropped */
     size_t block_count, block_cap;
     struct changes_unreadable {
-        uint64_t offset, since; /* of a block; env_now() of the first failure, or 0 */
+        uint64_t offset, since; /* of a block; env_now() of the first failure */
+        unsigned failures;
     } unreadable;
     struct changes_file *files; /* changing them needs `syncing` too */
     size_t file_count, file_cap;
@@ -88,7 +90,8 @@ bool changes_want_directory(const struct storage *store);
 
 /* ---- files.c ---- */
 
-/* Makes blocks of the files that lead up to c->end without a gap, and deletes the others. */
+/* Makes blocks of the files that lead up to c->end without a gap, and deletes the others. Fails only for lack of
+ * descriptors or memory. */
 MUST_USE err_t changes_load_files(struct storage *store, struct err *e);
 /* Returns the path of the file that has this offset, from malloc, and sets `*at` to its place there. Needs the lock. */
 char *changes_path_at(const struct changes *c, uint64_t offset, uint64_t *at);

@@ -1,6 +1,7 @@
 /* The change log has each change once and in order, or says that it does not. The key of a change is its number. */
 #include "storage/changes.h"
 
+#include "base/duration.h"
 #include "store/store_int.h"
 #include "testing/fixture.h"
 
@@ -218,6 +219,123 @@ TEST(a_failed_write_or_sync_fails_no_put_and_loses_nothing)
         check_kept(&f, 0, 200);
         fixture_free(&f);
     }
+}
+
+TEST(a_failed_sync_is_repeated_without_further_puts)
+{
+    for (unsigned is_stopped = 0; is_stopped <= 1; is_stopped++) {
+        struct fixture f = keeping(1, &waiting);
+        struct err e = { 0 };
+        put(&f, 0, 200);
+        storage_changes_sync(f.store);
+        for (unsigned nth = 1; nth <= 4; nth++)
+            sim_disk_plan_fault(f.disk, SIM_FAULT_SYNC, "/changes/", nth);
+        put(&f, 200, 201);
+        CHECK_OK(storage_make_durable(f.store, &e), e);
+        sim_disk_cancel_faults(f.disk);
+        CHECK(!storage_changes_stats(f.store).is_durable);
+        if (is_stopped) {
+            CHECK_EQ(storage_close(f.store), ERR_OK);
+            f.store = NULL;
+        } else {
+            storage_changes_set_policy(f.store, &waiting);
+            CHECK(storage_changes_need_sync(f.store));
+            storage_changes_sync(f.store);
+        }
+        restart(&f, SIM_CRASH_LOSE);
+        check_kept(&f, 0, 201);
+        fixture_free(&f);
+    }
+}
+
+TEST(a_sync_is_due_when_the_disk_has_room_again)
+{
+    struct storage_changes_policy policy = waiting;
+    policy.room_bytes = 0;
+    struct fixture f = keeping(1, &policy);
+    put(&f, 0, 1);
+    storage_changes_set_policy(f.store, &policy);
+    CHECK(!storage_changes_need_sync(f.store));
+    storage_changes_set_policy(f.store, &waiting);
+    CHECK(storage_changes_need_sync(f.store));
+    fixture_free(&f);
+}
+
+TEST(a_file_that_cannot_be_deleted_is_no_free_space_and_stops_nothing)
+{
+    struct storage_changes_policy policy = waiting;
+    policy.bytes_max = 256 << 10;
+    struct fixture f = keeping(1, &policy);
+    put(&f, 0, 400);
+    policy.saved = kept(&f).last_stamp;
+    uint64_t at;
+    char *path = changes_path_at(&f.store->changes, 0, &at);
+    storage_changes_set_policy(f.store, &policy);
+    for (unsigned nth = 1; nth <= 1000; nth++)
+        sim_disk_plan_fault(f.disk, SIM_FAULT_NAME, path, nth);
+    put(&f, 400, 450);
+    struct storage_changes_stats stats = storage_changes_stats(f.store);
+    CHECK(stats.is_durable && stats.disk_bytes < 2 * BUFFER_BYTES + (4 << 10));
+    CHECK_EQ(storage_make_durable(f.store, &(struct err){ 0 }), ERR_OK);
+    restart(&f, SIM_CRASH_KILL);
+    struct found found = kept(&f);
+    CHECK(found.count >= 45 && found.first + found.count == 450);
+    CHECK(f.store->changes.files[0].is_stuck);
+    sim_disk_cancel_faults(f.disk);
+    storage_changes_sync(f.store);
+    CHECK(f.store->changes.files[0].offset > 0);
+    free(path);
+    fixture_free(&f);
+}
+
+TEST(an_error_in_the_directory_drops_the_changes_but_fails_no_start)
+{
+    static const enum sim_fault faults[] = { SIM_FAULT_WRITE, SIM_FAULT_SYNC, SIM_FAULT_NAME };
+    for (unsigned i = 0; i < 2 * sizeof faults / sizeof *faults; i++) {
+        struct fixture f = keeping(i, &waiting);
+        struct err e = { 0 };
+        put(&f, 0, 100);
+        CHECK_OK(storage_make_durable(f.store, &e), e);
+        put(&f, 100, 110);
+        storage_changes_sync(f.store);
+        sim_disk_plan_fault(f.disk, faults[i / 2], "/changes", /* nth */ 1);
+        restart(&f, SIM_CRASH_LOSE);
+        CHECK_EQ(sim_disk_fault_count(f.disk, faults[i / 2]), 1);
+        check_kept(&f, 100, 110);
+        if (i % 2 == 1)
+            CHECK_OK(storage_make_durable(f.store, &e), e);
+        put(&f, 110, 120);
+        restart(&f, SIM_CRASH_SECTORS);
+        struct found found = kept(&f);
+        CHECK(found.first <= 100 && found.first + found.count == 120);
+        fixture_free(&f);
+    }
+}
+
+TEST(a_start_keeps_the_floor_if_nothing_was_dropped)
+{
+    struct fixture f = keeping(1, &waiting);
+    struct err e = { 0 };
+    f.store->changes.newest = 5; /* as after an entry without changes */
+    put(&f, 0, 1);
+    CHECK_OK(storage_make_durable(f.store, &e), e);
+    restart(&f, SIM_CRASH_LOSE);
+    CHECK_EQ(floor_of(&f), 0);
+    fixture_free(&f);
+}
+
+TEST(only_many_read_errors_for_a_long_time_drop_a_block)
+{
+    struct fixture f = keeping(1, &waiting);
+    struct found found;
+    unsigned failures = 0;
+    put(&f, 0, 200);
+    struct storage_changes_cursor cursor = storage_changes_cursor(f.store, 0, UINT64_MAX);
+    sim_disk_set_fault_rate(f.disk, SIM_FAULT_READ, 1000000);
+    for (; failures < 100 && read_all(&f, cursor, &found) == ERR_UNAVAILABLE; failures++)
+        sim_world_run_for(f.world, 100 * SECOND);
+    CHECK(failures > 2 && failures < 100 && floor_of(&f) > 0);
+    fixture_free(&f);
 }
 
 TEST(a_corrupt_file_raises_the_floor_and_a_wrong_position_does_not)

@@ -10,7 +10,8 @@
 #include "store/store_int.h"
 
 enum { FILES = 16 /* within a small limit */, FILE_BYTES_MAX = 32 << 20, REMOVALS_MAX = 2 };
-#define NAME_FORMAT "%016" PRIx64 "-%016" PRIx64 "-%016" PRIx64
+#define SKIPPED_BYTES (UINT64_C(1) << 40)
+#define NAME_FORMAT   "%016" PRIx64 "-%016" PRIx64 "-%016" PRIx64
 
 static char *path_of(const struct changes *c, const struct changes_file *f)
 {
@@ -42,29 +43,39 @@ static void close_file(struct changes *c)
 /* ---- Deleting ---- */
 
 /* Deletes the empty files, and the first few that end before `start`: a drain may be waiting. A crash may bring them
- * back, until the directory is synced. */
+ * back, until the directory is synced. Fails only if a file stays whose offsets may be used again. */
 static err_t remove_files(struct storage *store, uint64_t start, struct err *e)
 {
     struct changes *c = &store->changes;
+    err_t result = ERR_OK;
     for (size_t i = 0, few = REMOVALS_MAX; i < c->file_count;) {
         struct changes_file *f = &c->files[i];
         if (f->end > f->offset && (f->end > start || few == 0)) {
+            if (f->end <= start)
+                c->needs_sync = true;
             i++;
             continue;
         }
-        few -= few > 0;
         if (i == c->file_count - 1)
             close_file(c);
+        struct err why = { 0 };
         char *path = path_of(c, f);
-        err_t rc = env_remove(store->env, path, e);
+        err_t rc = env_remove(store->env, path, &why);
+        bool is_gone = rc == ERR_OK || rc == ERR_NOT_FOUND;
         free(path);
-        if (rc != ERR_OK && rc != ERR_NOT_FOUND)
-            return rc;
+        if (!is_gone && f->offset >= start)
+            result = err_set(e, rc, "%s", why.msg);
+        else if (!is_gone && !f->is_stuck)
+            logger_warn(store->log_to, "a file of old changes cannot be deleted", logger_err(&why));
         env_lock_enter(c->lock);
-        memmove(f, f + 1, (--c->file_count - i) * sizeof *f);
+        if (is_gone)
+            memmove(f, f + 1, (--c->file_count - i) * sizeof *f);
+        else
+            c->files[i++].is_stuck = true;
         env_lock_leave(c->lock);
+        few -= is_gone && few > 0;
     }
-    return ERR_OK;
+    return result;
 }
 
 static err_t set_directory(struct storage *store, bool is_wanted, struct err *e)
@@ -115,7 +126,7 @@ static err_t sync_file(struct storage *store, uint64_t end, struct err *e)
 static err_t begin_file(struct storage *store, const struct changes_block *first, struct err *e)
 {
     struct changes *c = &store->changes;
-    struct changes_file f = { first->offset, first->before, c->file_oldest, first->offset };
+    struct changes_file f = { first->offset, first->before, c->file_oldest, .end = first->offset };
     char *path = path_of(c, &f);
     close_file(c);
     add_file(c, f);
@@ -181,9 +192,7 @@ void storage_changes_sync(struct storage *store)
     c->needs_sync = false;
     env_lock_leave(c->lock);
     err_t rc = remove_files(store, start, &e);
-    if (rc == ERR_OK && c->file_count > 0 && c->files[0].end <= start)
-        c->needs_sync = true;
-    else if (rc == ERR_OK)
+    if (rc == ERR_OK && (wants_directory || !c->needs_sync)) /* else files are left to delete */
         rc = set_directory(store, wants_directory, &e);
     if (rc == ERR_OK && limit != 0)
         rc = write_blocks(store, written,
@@ -197,6 +206,7 @@ void storage_changes_sync(struct storage *store)
                     logger_err(&e));
     env_lock_enter(c->lock);
     c->has_failed = rc != ERR_OK;
+    c->had_no_room = limit == 0;
     env_lock_leave(c->lock);
     store_stage_leave(&store->syncing);
 }
@@ -218,23 +228,23 @@ static err_t note_file(void *changes, const char *name, bool is_dir)
     return ERR_OK;
 }
 
-/* Sets `end` of the last files that lead up to c->end. */
-static err_t find_ends(struct storage *store, struct err *e)
+/* Sets `end` of the last files that lead up to `*start`, and lowers that to where they begin. */
+static err_t find_ends(struct storage *store, uint64_t *start, struct err *e)
 {
     struct changes *c = &store->changes;
-    uint64_t end = c->end, size;
+    uint64_t size;
     for (size_t i = c->file_count; i-- > 0;) {
         struct changes_file *f = &c->files[i];
         bool is_dir;
-        if (f->offset >= end)
+        if (f->offset >= *start)
             continue;
         char *path = path_of(c, f);
         err_t rc = env_stat(store->env, path, &is_dir, &size, e);
         free(path);
-        if (rc != ERR_OK || size < end - f->offset)
+        if (rc != ERR_OK || size < *start - f->offset)
             return rc;
-        f->end = end;
-        end = f->offset;
+        f->end = *start;
+        *start = f->offset;
     }
     return ERR_OK;
 }
@@ -254,28 +264,47 @@ static err_t cut_off(struct storage *store, const struct changes_file *last, str
     return rc;
 }
 
+/* The files that were not cut off may have valid records beyond c->end, so the change log goes on far above them. */
+static void give_up_files(struct storage *store, uint64_t start, const struct err *cause)
+{
+    struct changes *c = &store->changes;
+    logger_error(store->log_to, "changes for backups were dropped: their files cannot be opened",
+                 logger_err(cause));
+    c->dropped_bytes = c->end - start;
+    c->sealed = c->written = c->end += SKIPPED_BYTES + env_random_u64(store->env) % SKIPPED_BYTES;
+    c->needs_sync = true;
+}
+
 err_t changes_load_files(struct storage *store, struct err *e)
 {
     struct changes *c = &store->changes;
-    err_t rc = env_dir_list(store->env, c->path, note_file, c, e);
+    struct err why = { 0 };
+    uint64_t start = c->end;
+    err_t rc = env_dir_list(store->env, c->path, note_file, c, &why);
     if (rc == ERR_NOT_FOUND)
         return ERR_OK;
     c->has_directory = true;
     if (rc == ERR_OK)
-        rc = find_ends(store, e);
+        rc = find_ends(store, &start, &why);
     if (rc == ERR_OK)
-        rc = remove_files(store, /* start */ 0, e);
+        rc = remove_files(store, start, &why);
     if (rc == ERR_OK)
-        rc = env_dir_sync(store->env, c->path, e);
-    if (rc == ERR_OK && c->file_count > 0)
-        rc = cut_off(store, &c->files[c->file_count - 1], e);
-    if (rc != ERR_OK)
-        return err_wrap(e, rc, "could not open the changes that wait for backups");
+        rc = env_dir_sync(store->env, c->path, &why);
+    if (rc == ERR_OK && start < c->end)
+        rc = cut_off(store, &c->files[c->file_count - 1], &why);
+    if (rc == ERR_RESOURCE_EXHAUSTED || rc == ERR_NOMEM)
+        return err_set(e, rc, "could not open the changes that wait for backups: %s", why.msg);
+    if (rc != ERR_OK) {
+        give_up_files(store, start, &why);
+        return ERR_OK;
+    }
     for (const struct changes_file *f = c->files; f != NULL && f < c->files + c->file_count; f++) {
         bool is_last = f->end == c->end;
-        changes_add_block(c, (struct changes_block){ f->offset, f->end, f->before,
-                                                     .newest = is_last ? c->newest : f[1].before,
-                                                     .oldest = is_last ? 0 : f[1].previous });
+        if (f->offset >= start)
+            changes_add_block(c,
+                              (struct changes_block){ f->offset, f->end, f->before,
+                                                      .newest = is_last ? c->newest : f[1].before,
+                                                      .oldest = is_last ? 0 : f[1].previous });
     }
     env_mark(store->env, ENV_MARK_CHANGES_LOADED);
     return ERR_OK;

@@ -4,7 +4,9 @@
 #include "base/must.h"
 #include "store/store_int.h"
 
-#define UNREADABLE_NS (60 * SECOND) /* a block whose reads fail for so long is dropped */
+/* A block is dropped if its reads fail for so long, and so often. */
+#define UNREADABLE_NS (60 * SECOND)
+enum { UNREADABLE_FAILURES = 8 };
 
 struct reader {
     struct storage *store;
@@ -111,12 +113,13 @@ static bool stays_unreadable(const struct reader *r, err_t rc)
     struct changes *c = &r->store->changes;
     uint64_t now = env_now(r->store->env);
     if (rc == ERR_OK && c->unreadable.offset == r->block)
-        c->unreadable.since = 0;
+        c->unreadable.failures = 0;
     if (rc == ERR_OK || rc == ERR_NOT_FOUND || rc == ERR_CORRUPTION || err_is_shortage(rc))
         return false;
-    if (c->unreadable.since == 0 || c->unreadable.offset != r->block)
-        c->unreadable = (struct changes_unreadable){ r->block, now };
-    return now - c->unreadable.since > UNREADABLE_NS;
+    if (c->unreadable.failures == 0 || c->unreadable.offset != r->block)
+        c->unreadable = (struct changes_unreadable){ r->block, .since = now };
+    return ++c->unreadable.failures >= UNREADABLE_FAILURES &&
+           now - c->unreadable.since > UNREADABLE_NS;
 }
 
 err_t storage_changes_read(struct storage *store, struct storage_changes_cursor *cursor,

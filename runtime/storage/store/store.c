@@ -402,6 +402,8 @@ static err_t try_open(struct env *env, const struct storage_config *config, stru
     else if (store->doubt.has_order && damage->code == ERR_OK) /* no further attempt follows */
         (void)!store_remove_mark(store, STORAGE_ORDER, NULL);
     store->doubt.has_order = false;
+    if (rc == ERR_DISK_FULL && store->changes.file_count > 0)
+        err_wrap(e, rc, "deleting changes/ frees space, but may leave a gap in continuous backup");
     if (rc != ERR_OK) {
         err_wrap(e, rc, "could not open store \"%s\"", store->path);
         store_free(store);
@@ -437,6 +439,7 @@ err_t storage_close(struct storage *store)
     store_erase_before_close(store);
     if (storage_health(store, NULL) == ERR_OK) {
         err_t rc = store->ops->flush(store->engine, &e);
+        storage_changes_sync(store); /* that of the last drain may have failed */
         /* A slow or full disk is not a failure: the log has all entries, and the next start applies
          * them again. */
         if (rc != ERR_OK && rc != ERR_DEADLINE_EXCEEDED && !err_is_shortage(rc))
