@@ -1,5 +1,6 @@
 /* Tests a region with a single replica. The storage is the real one. The machine is simulated, and a crash loses what
  * its disk had not synced. d54 is the number of a trap in docs/internals/traps.md. */
+#include "region/change_log.h"
 #include "region/meta.h"
 #include "region/region.h"
 #include "maintenance/size_and_load.h"
@@ -554,6 +555,48 @@ TEST(full_disk_is_noticed_while_the_bulk_lane_hangs)
     sim_disk_set_capacity(m->disk, (total - available) * 100 / 97); /* three per cent are free */
     sim_world_run_for(m->world, 3 * SECOND);
     CHECK(region_stats(m->regions)->disk_full);
+    machine_free(m);
+}
+
+TEST(writes_do_not_lower_the_measured_free_space)
+{
+    struct machine *m = machine_new(11);
+    sim_world_run_for(m->world, 3 * SECOND + 100 * MS);
+    uint64_t measured = region_stats(m->regions)->disk_available;
+    CHECK_EQ(put_now(m, COMMAND_RAW_PUT, "k", "v", 0).rc, ERR_OK);
+    CHECK_EQ(region_stats(m->regions)->disk_available, measured);
+    machine_free(m);
+}
+
+/* As under a quota: the disk reports free space, but no file can be created until the change log deletes one. */
+TEST(change_log_gives_up_its_files_when_an_allocation_fails)
+{
+    struct machine *m = machine_new(14);
+    region_store_stop(m->regions, /* clean */ true);
+    region_store_close(m->regions);
+    storage_close(m->store);
+    struct err e = { 0 };
+    struct storage_config c = store_config();
+    c.segment_bytes = 64 << 10;
+    CHECK_OK(storage_open(m->env, &c, &m->store, &e), e);
+    CHECK_OK(region_store_open(m->env, NULL, m->store, &m->config, &m->regions, &e), e);
+    region_change_log_keep(m->regions);
+    CHECK_EQ(put_now(m, COMMAND_RAW_PUT, "k", "v", 0).rc, ERR_OK);
+    sim_world_run_for(m->world, 3 * SECOND);
+    CHECK(storage_changes_stats(m->store).disk_bytes > 0);
+    sim_disk_set_fault_rate(m->disk, SIM_FAULT_INODE, 1000000);
+    sim_disk_spare(m->disk, "/db");
+    for (int i = 0; i < 5000 && storage_changes_stats(m->store).disk_bytes > 0; i++) {
+        CHECK_EQ(put_now(m, COMMAND_RAW_PUT, "k", "v", 0).rc, ERR_OK);
+        sim_world_run_for(m->world, 300 * MS);
+    }
+    sim_disk_set_fault_rate(m->disk, SIM_FAULT_INODE, 0);
+    sim_world_run_for(m->world, 3 * SECOND);
+    CHECK_EQ(put_now(m, COMMAND_RAW_PUT, "k", "v", 0).rc, ERR_OK);
+    CHECK(sim_disk_fault_count(m->disk, SIM_FAULT_INODE) > 0);
+    CHECK_EQ(storage_changes_stats(m->store).disk_bytes, 0);
+    sim_world_run_for(m->world, 700 * SECOND);
+    CHECK(storage_changes_stats(m->store).disk_bytes > 0);
     machine_free(m);
 }
 

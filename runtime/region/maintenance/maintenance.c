@@ -11,6 +11,9 @@
 #include "disk_space.h"
 #include "storage/rows.h"
 
+#define UNUSABLE_NS (600 * SECOND)
+enum { CHANGES_FILE_BYTES = 64 << 20 }; /* dropping so many changes deletes a file */
+
 /* Runs in the LOG lane every second: maintains the store, and measures the free disk space. maintenance_done() uses the
  * results. */
 static void maintenance_run(struct env_job *job)
@@ -43,6 +46,12 @@ static void preallocate_done(struct env_job *job)
     if (rs->preallocation.rc != ERR_OK && rs->preallocation.rc != ERR_DISK_FULL)
         region_fail(rs, rs->preallocation.rc, &rs->preallocation.error);
     rs->preallocation.no_room = rs->preallocation.rc == ERR_DISK_FULL;
+    if (!rs->preallocation.no_room)
+        return;
+    uint64_t changes = rs->maintenance.changes_bytes;
+    rs->preallocation.failed_at = env_now(rs->env);
+    rs->preallocation.unusable_bytes =
+        rs->stats.disk_available + (changes < CHANGES_FILE_BYTES ? changes : CHANGES_FILE_BYTES);
 }
 
 static void start_preallocation(struct region_store *rs)
@@ -75,14 +84,17 @@ static uint64_t reserve_bytes(const struct region_store *rs)
 /* The change log gives up its files before writes are refused. */
 static uint64_t bytes_for_writes(const struct region_store *rs)
 {
-    return rs->stats.disk_available + rs->maintenance.changes_bytes;
+    uint64_t bytes = rs->stats.disk_available + rs->maintenance.changes_bytes;
+    return bytes > rs->maintenance.taken_bytes ? bytes - rs->maintenance.taken_bytes : 0;
 }
 
 /* Returns the space that the change log may use. It leaves twice the reserve, and room for what writes may take before
- * the next measurement. */
+ * the next measurement. Free space that could not be allocated does not count for a while. */
 static uint64_t room_for_changes(const struct region_store *rs)
 {
     uint64_t needed = 2 * reserve_bytes(rs) + storage_working_bytes(rs->store);
+    if (env_now(rs->env) - rs->preallocation.failed_at < UNUSABLE_NS)
+        needed += rs->preallocation.unusable_bytes;
     if (rs->stats.disk_total == 0)
         return rs->preallocation.no_room ? 0 : UINT64_MAX;
     return bytes_for_writes(rs) > needed ? bytes_for_writes(rs) - needed : 0;
@@ -99,8 +111,7 @@ static bool lacks_room_to_flush(const struct region_store *rs, const struct engi
 
 void region_disk_space_logged(struct region_store *rs, size_t bytes)
 {
-    uint64_t taken = 3 * bytes; /* once in the log, and twice as memtables */
-    rs->stats.disk_available -= taken < rs->stats.disk_available ? taken : rs->stats.disk_available;
+    rs->maintenance.taken_bytes += 3 * bytes; /* once in the log, and twice as memtables */
     if (lacks_room_to_flush(rs, &rs->stats.storage.engine))
         set_disk_full(rs, true);
 }
@@ -111,7 +122,9 @@ static void update_disk(struct region_store *rs)
     rs->stats.disk_available = rs->maintenance.disk_available;
     rs->stats.disk_total = rs->maintenance.disk_total;
     rs->maintenance.changes_bytes = rs->maintenance.measured_changes_bytes;
-    set_disk_full(rs, bytes_for_writes(rs) < reserve_bytes(rs) || rs->preallocation.no_room ||
+    rs->maintenance.taken_bytes = 0;
+    set_disk_full(rs, bytes_for_writes(rs) < reserve_bytes(rs) ||
+                          (rs->preallocation.no_room && rs->maintenance.changes_bytes == 0) ||
                           lacks_room_to_flush(rs, &rs->maintenance.storage.engine));
 }
 

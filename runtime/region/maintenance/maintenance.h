@@ -21,6 +21,7 @@ struct region_maintenance {
     uint64_t measured_changes_bytes;     /* of the files of the change log */
 
     uint64_t changes_bytes;          /* the same, for the loop thread */
+    uint64_t taken_bytes;            /* that the writes since the measurement may need */
     uint64_t flushed_seen;           /* storage.flushed when idle.c last read it */
     uint64_t next_length_warning_ns; /* env_now() from which a long log is reported again */
     /* env_now() from which the next throttled write may go: a small one, a large one (throttle.h) */
@@ -42,6 +43,8 @@ struct region_preallocation {
     bool running;
     bool disk_full; /* when the job was queued */
     bool no_room;   /* the last job found no room for a segment */
+    /* Free space that the disk reported when a job last found no room, as under a quota; env_now() of that. */
+    uint64_t unusable_bytes, failed_at;
     err_t rc;
     struct err error;
 };
