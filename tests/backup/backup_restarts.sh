@@ -84,6 +84,22 @@ cluster_kill_all
 for i in 1 2 3; do cluster_start $i || die "store $i did not start"; done
 has_no_gap
 
+case_of 'the only store that has some changes is down for a while'
+stop follower
+chain_grow
+for i in 1 2; do
+    kill "${cluster_pids[$i]}" && wait "${cluster_pids[$i]}"
+    rm -r "$tmp/three/$i/changes"
+    cluster_start $i || die "store $i did not start"
+    chain_grow
+done
+kill "${cluster_pids[3]}" && wait "${cluster_pids[3]}"
+start_follower --every 500ms
+until_says 'no store has' cat "$tmp/follower"
+sleep 12 # without a store that is down, the chain would end meanwhile
+cluster_start 3 || die 'store 3 did not start'
+has_no_gap
+
 case_of 'a small disk gives up changes before it refuses a write'
 mkdir "$tmp/small"
 if mount -t tmpfs -o size=64m tmpfs "$tmp/small" 2>/dev/null; then

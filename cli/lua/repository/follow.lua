@@ -28,6 +28,7 @@ local FILE_BYTES = 64 * 2 ^ 20 -- of changes; a span with more is halved
 local QUEUE_BYTES, QUEUE_BYTES_BEFORE_7 = 32 * 2 ^ 20, 512 * 2 ^ 20 -- before that cluster version, the stores keep changes only in memory
 local SETTLE_MS, LATE_TRIES = 250, 8        -- until the replicas know that they have all up to the present
 local LOST_MS = 10000                       -- for so long another replica may still turn up with lost changes
+local SILENT_MS, RETURN_MS = 5000, 900000   -- a store without heartbeats may return with them, but no later than this
 local IDLE_MS, IDLE_FILE_MS = 60000, 30000  -- after so long without changes, files are that far apart
 local LOOK_ROUNDS = 10 -- it looks this often whether another cluster has taken the repository
 local AHEAD_MS = 15000 -- the last file may seem to be this far in the future
@@ -67,6 +68,7 @@ local ROLLED_BACK = 'the cluster cannot prove that it still has those before, as
 ---@field changed_at number            this and the next are of posix.now()
 ---@field filed_at number
 ---@field lost_at number?
+---@field missed_store_at number?
 ---@field check_at number              of the base
 ---@field retry_at number              no check of the base before then, because the last one has failed
 ---@field look_at number
@@ -344,6 +346,19 @@ local function fetch_span(f, present)
   f.uploads:advance(0)
 end
 
+--- Returns true if a store may be down just for a while, and have changes on its disk.
+---@param f repository.Follower
+---@return boolean
+local function may_store_return(f)
+  if not f.report.status.can_register or posix.now() - f.lost_at >= RETURN_MS then return false end
+  local stores = cli.ask 'store.list'
+  for _, store in ipairs(stores or {}) do
+    local has_data = store.state ~= 'removed' and store.state ~= 'gateway'
+    if has_data and store.last_heartbeat_ms > SILENT_MS and store.last_heartbeat_ms < RETURN_MS then return true end
+  end
+  return not stores
+end
+
 --- Handles changes that no store has. The stores drop what another process has saved, so the chain may go on after its files.
 ---@param f repository.Follower
 ---@param present repository.Point
@@ -354,7 +369,9 @@ local function handle_loss(f, present, why)
   f.lost_at = f.lost_at or posix.now()
   local found = not f.uploads:are_stuck() and cli.quietly(function() return f.repo:refresh() and { file = last_own_file(f, present) } end)
   if found and found.file and found.file.to > f.fetched.stamp then return continue_after(f, found.file) end
-  if (found or not f.report.knows_twin) and posix.now() - f.lost_at >= LOST_MS then end_chain(f, why) end
+  if may_store_return(f) then f.missed_store_at = posix.now() end
+  local waited_ms = posix.now() - math.max(f.lost_at, f.missed_store_at or 0)
+  if (found or not f.report.knows_twin) and waited_ms >= LOST_MS then end_chain(f, why) end
 end
 
 --- Fetches all up to the present.
