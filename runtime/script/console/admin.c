@@ -15,6 +15,7 @@
 struct script_verb {
     struct script_waiting_task run;
     struct script_sources *sources;
+    const char *module; /* with the function call() */
     struct buf verb, arguments_json, result;
     struct value *arguments; /* parsed by verb_run(): too slow for the loop thread */
     err_t rc;
@@ -50,14 +51,14 @@ void script_waiting_task_start(struct script_waiting_task *t, struct script_host
     watch_task(&t->task.deadline);
 }
 
-/* Runs require("admin").call(verb, arguments, host), and leaves the result in script_state.value. */
+/* Runs require(module).call(verb, arguments, host), and leaves the result in script_state.value. */
 static int call_verb(lua_State *L)
 {
     struct script_verb *work = lua_touserdata(L, 1);
     lua_settop(L, 0);
     script_api_open(L);
     lua_getglobal(L, "require");
-    lua_pushliteral(L, "admin");
+    lua_pushstring(L, work->module);
     lua_call(L, 1, 1);
     lua_getfield(L, -1, "call");
     lua_pushlstring(L, work->verb.len > 0 ? (const char *)work->verb.data : "", work->verb.len);
@@ -151,6 +152,7 @@ struct script_verb *script_verb_start(
     must_append(&work->verb, verb);
     must_append(&work->arguments_json, arguments_json);
     work->sources = replaces_policy(verb) ? NULL : script_sources_retain(host->active->sources);
+    work->module = replaces_policy(verb) ? "lib.shipped_call" : "admin";
     work->run.caller.waits_until = waits_until;
     work->run.caller.needs_place = true;
     snprintf(work->run.caller.who, sizeof work->run.caller.who, "admin:%s", who);
