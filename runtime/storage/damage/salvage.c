@@ -404,7 +404,7 @@ static err_t fill_engine(struct salvage *s, struct err *e)
 }
 
 /* Without a file of `tick`, old records of hidden ranges may be back. They must go before an open lets them hide rows.
- * An old end of the change log would hide that changes are missing. The numbers of batches mean nothing after a start. */
+ * An old end of the change log would hide that changes are missing. Batch numbers mean nothing after a start. */
 static err_t copy_hidden_ranges(struct salvage *s, struct err *e)
 {
     static const uint8_t bounds[] = { ENGINE_HIDDEN_MARK, ENGINE_HIDDEN_MARK + 1 };

@@ -7,7 +7,7 @@
  * 3. The steps of each attempt, and the reads of each transaction, are in the order of their stamps.
  * 4. A standby gets the rows of the last moment, although old requests arrive again, and serves none of them.
  * 5. After the faults the follower reaches the present.
- * 6. A registered repository gets no gap, also after a long absence, unless a store has reached a limit or lost data. */
+ * 6. A registered repository gets no gap, also after a long absence, unless a store has met a limit or lost data. */
 #include "side_int.h"
 
 #include <inttypes.h>
