@@ -1,4 +1,5 @@
--- How a standby copies the rows of "default" (cli/lua/repository/standby/default.lua), against stores that forget an unused backup.
+-- How a standby copies the rows of "default" from stores that forget an unused backup, and divides change files into pieces
+-- (cli/lua/repository/standby).
 local KEEP_MS, PAGE_MS, PAGES = 120000, 10000, 20
 
 --- Returns the module, and what the stores have seen.
@@ -39,5 +40,25 @@ describe('the copy of "default"', function()
     local default, stores = with_stores()
     assert.has_error(function() default.copy({ commit = function() end, write = function() error('full', 0) end }, 7) end, 'full')
     assert.equal(1, stores.ended)
+  end)
+end)
+
+describe('the pieces of change files', function()
+  it("end at the standby's clock, so that later files do not hold up earlier ones", function()
+    local files, ends, at = {}, {}, { done = 0, marks = { 'mark' } }
+    for i = 1, 4 do files[i] = { from = i - 1, to = i, chain = { mark = 'mark', start = 1 } } end
+    local function nothing() end
+    local archive = { poll = function() return files end, path_from = function(own) return own end, unseal = function() return '' end }
+    function archive.read(_, path, each)
+      for _, file in ipairs(path) do each(file, { row_bytes = 1 }) end
+    end
+    local modules = {
+      ['repository.archive'] = archive, ['repository.settings'] = { decode = function() return {} end },
+      ['repository.history'] = { last_of = nothing, replacement = nothing, may_continue = function() return true end },
+    }
+    local globals = setmetatable({ require = function(name) return modules[name] end, u64 = tonumber }, { __index = _G })
+    local changes = setfenv(assert(loadfile 'cli/lua/repository/standby/changes.lua'), globals)()
+    changes.catch_up({}, at, function(piece) ends[#ends + 1], at.done = piece.last.to, piece.last.to end, false, 2)
+    assert.same({ 2, 4 }, ends)
   end)
 end)

@@ -32,19 +32,23 @@ end
 ---@param repo repository.Contents
 ---@param files repository.ChangesFile[]
 ---@param write fun(piece: repository.Piece)
-local function read_pieces(repo, files, write)
+---@param present any?  a stamp. Files beyond it may have to wait, so they share no piece with earlier ones
+local function read_pieces(repo, files, write, present)
   local piece = { rows = {}, bytes = 0, events = {} }
+  local function flush()
+    if piece.last then write(piece) end
+    piece = { rows = {}, bytes = 0, events = {} }
+  end
   archive.read(repo, files, function(file, content)
     if not content then return true end
+    if present and piece.last and piece.last.to <= present and file.to > present then flush() end
     table.insert(piece.rows, archive.unseal(repo, content.sealed_rows))
     for _, event in ipairs(settings.decode(archive.unseal(repo, content.sealed_settings))) do table.insert(piece.events, event) end
     piece.bytes, piece.last, piece.next_ms = piece.bytes + content.row_bytes, file, content.next_ms
     if content.row_bytes > 0 then piece.changed = tostring(file.from) end
-    if piece.bytes < PIECE_BYTES then return end
-    write(piece)
-    piece = { rows = {}, bytes = 0, events = {} }
+    if piece.bytes >= PIECE_BYTES then flush() end
   end)
-  if piece.last then write(piece) end
+  flush()
 end
 
 --- Returns the files that may continue a position: those of its cluster, without a recovery between. They may be of any chain.
@@ -94,14 +98,15 @@ end
 ---@param at repository.Position
 ---@param write fun(piece: repository.Piece)  advances `at`
 ---@param is_exact boolean?  as for archive.poll()
+---@param present any?       the standby's clock
 ---@return string? gap
-function changes.catch_up(repo, at, write, is_exact)
+function changes.catch_up(repo, at, write, is_exact, present)
   if changes.is_rolled_back(at, history.last_of(repo.backups, at)) then return 'the first cluster was rolled back' end
   local before, files, has_more = u64(at.done), list_files(repo, at, is_exact)
   local own = own_files(at, files)
-  read_pieces(repo, (archive.path_from(own, before)), write)
+  read_pieces(repo, (archive.path_from(own, before)), write, present)
   local done = u64(at.done)
-  if has_more and done > before then return changes.catch_up(repo, at, write, is_exact) end
+  if has_more and done > before then return changes.catch_up(repo, at, write, is_exact, present) end
   local _, beyond = archive.path_from(own, done)
   if beyond and beyond.chain.start <= done then return archive.describe_hole(done, beyond) end
   for _, file in ipairs(files) do

@@ -21,6 +21,7 @@ local replica = { DEFAULT_ID = 1 }
 
 local NAME_BYTES = 45 -- of the final name in a temporary one, as in any restore: placement rules know them by it
 local POLL_MS = 500
+local HAS_STAMPS = { txn = true, redis = true, eventual = true, assertion = true } -- the rows of these modes
 
 ---@class repository.Target: repository.Namespace
 ---@field digits string?
@@ -88,6 +89,15 @@ function replica:existing()
   local names, list = replica.names(), {}
   for _, ns in ipairs(self.targets) do list[#list + 1] = names[ns.target] and ns or nil end
   return list
+end
+
+--- Returns true if rows may have stamps of the first cluster, which the standby compares with its own clock.
+---@return boolean
+function replica:has_stamps()
+  for _, ns in ipairs(self.targets) do
+    if HAS_STAMPS[ns.mode:match '^%a*'] then return true end
+  end
+  return false
 end
 
 --- Returns the namespaces that were not created yet.

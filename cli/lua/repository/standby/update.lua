@@ -12,6 +12,7 @@ local reload = require 'repository.standby.reload'
 local replica = require 'repository.standby.replica'
 local room = require 'repository.standby.room'
 local settings = require 'repository.settings'
+local stamps = require 'repository.stamps'
 local token = require 'repository.standby.token'
 
 local update = {}
@@ -19,6 +20,7 @@ local update = {}
 local LIST_MS = 10000       -- it looks this often at the backups
 local LATER_MS = 60000      -- a backup has much more than the standby if it is later by this much
 local ENDED_MS = 86400000   -- and if by this much, `backup follow` is taken to have ended for good
+local AHEAD_MS = 5000       -- rows whose stamps are less far ahead of the standby's clock are accepted at the next try
 local DISK_BYTES_PER_BYTE = 4 -- of a piece: the journal and the rows, each in the log and in the engine
 
 ---@class repository.Standby
@@ -58,11 +60,26 @@ local function prepare(s, piece)
   return new
 end
 
+--- Fails if the standby may refuse the rows of a piece because of their stamps. In the journal, they would prevent a promotion until
+--- its clock has reached them.
+---@param s repository.Standby
+---@param piece repository.Piece
+local function check_clock(s, piece)
+  local function is_ahead() return piece.last.to > s.token.stamp + AHEAD_MS * stamps.PER_MS end
+  if not is_ahead() or not s.replica:after(piece, u64(s.token.state.done)):has_stamps() then return end
+  s.token:commit() -- reads the clock
+  if not is_ahead() then return end
+  s.token:note("the next changes are ahead of the standby's clock: check the clocks of both clusters. --promote --as-is does without "
+    .. 'those changes', true)
+  error { code = cli.NO }
+end
+
 ---@param s repository.Standby
 ---@param piece repository.Piece
 local function write_piece(s, piece)
   local before, after = changes.steps_of(s.token.state, piece)
   if piece.bytes == 0 and not piece.events[1] then return s.token:commit(token.merge(before, after)) end
+  if piece.bytes > 0 then check_clock(s, piece) end
   room.check_disks(DISK_BYTES_PER_BYTE * piece.bytes)
   local all = piece.events[1] and prepare(s, piece).settings
   journal.run(s, before, { to = after.done, after = after }, { changes = table.concat(piece.rows), settings = all })
@@ -80,7 +97,7 @@ function update.catch_up(s, is_exact)
   end
   local _, replaced = history.replacement(s.repo.backups, state)
   if history.last_of(s.repo.backups, state) and replaced ~= state.replaced then s.token:commit { replaced = replaced or false } end
-  return changes.catch_up(s.repo, state, function(piece) write_piece(s, piece) end, is_exact)
+  return changes.catch_up(s.repo, state, function(piece) write_piece(s, piece) end, is_exact, s.token.stamp)
 end
 
 --- Returns the last good backup. One of another cluster must not replace the data of this one.
