@@ -8,7 +8,7 @@ return {
   },
   {
     name = 'a later backup counts as a gap', module = 'repository.standby.update',
-    old = 'has_changes and ENDED_MS or LATER_MS', new = '0', shows_as = 'the standby loads the backup', seed = 2,
+    old = 'has_changes and ENDED_MS or LATER_MS', new = '0', shows_as = 'the standby loads the backup', seed = 26,
   },
   {
     name = 'a journal entry is dropped half applied', module = 'repository.standby.journal',
@@ -18,22 +18,22 @@ return {
   {
     name = 'the stores may drop changes that are not saved', module = 'repository.report',
     old = 'keep_after = self.keep_after or', new = 'keep_after = self.keep_after and self.keep_after + 2 ^ 36 or',
-    shows_as = 'although no limit was reached', seed = 1,
+    shows_as = 'although no limit was reached', seed = 3,
   },
   {
     name = 'a chain goes on without its receipt', module = 'repository.follow',
-    old = 'if not is_proven then', new = 'if false then', shows_as = 'is listed, and restores', seed = 1,
+    old = 'if not is_proven then', new = 'if false then', shows_as = 'is listed, and restores', seed = 29,
   },
   {
     name = 'SIGTERM saves nothing', module = 'repository.follow',
-    old = 'cli.attempt(save_the_rest, f)', new = 'cli.OK', shows_as = 'after SIGTERM', seed = 1,
+    old = 'cli.attempt(save_the_rest, f)', new = 'cli.OK', shows_as = 'after SIGTERM', seed = 2,
   },
   {
     name = 'a switchover does not wait for pending writes', module = 'switchover',
-    old = 'store.pending > 0', new = 'false', shows_as = 'the switchover loses', seed = 1,
+    old = 'store.pending > 0', new = 'false', shows_as = 'the switchover loses', seed = 24,
   },
   {
     name = 'of two chains, the list shows the shorter one', module = 'repository.moments',
-    old = 'math.max(until_ms or 0, stretch.to_ms)', new = 'until_ms or stretch.to_ms', shows_as = 'listed', seed = 1,
+    old = 'math.max(until_ms or 0, stretch.to_ms)', new = 'until_ms or stretch.to_ms', shows_as = 'listed', seed = 11,
   },
 }
