@@ -37,20 +37,7 @@ local function probe(pair, given)
   return p
 end
 
---- The first known gap without a loss (README.md): the cluster has no trace of a backup, and then restarts.
----@param pair backup.Pair
----@param name string  of a backup
----@param ms number    its time
-local function allow_for_untraced(pair, name, ms)
-  local first, key = pair.first, pair.storage.name .. name
-  if first.is_known[key] or first.stopped_ms < ms then return end
-  if assert(pair.storage:read(pair.storage.prefix .. name .. '.manifest')):find ' receipt=' then return end
-  first.is_known[key] = true
-  table.insert(first.losses, { from_ms = ms, to_ms = ms })
-  pair.world:count 'allowed: untraced backups'
-end
-
---- The second one: another process has begun a chain of its own in a range, too late for the backup of that.
+--- The known gap without a loss (README.md): another process has begun its own chain in a range, too late for the backup of that.
 ---@param pair backup.Pair
 ---@param range backup.Range
 ---@return boolean
@@ -70,7 +57,6 @@ function checks.listed(pair)
   for _, row in ipairs(probe(pair, { action = 'list' }).result) do
     local from_ms = values.parse_time(row.time)
     if row.founding == pair.first.mark and row.state == 'ok' then
-      allow_for_untraced(pair, row.name, assert(from_ms))
       found[#found + 1] = { from_ms = from_ms, to_ms = values.parse_time(row['until'] or '') or from_ms }
     end
   end
@@ -154,13 +140,14 @@ function checks.gaps(pair)
       world:check(has_cause or has_second_chain(pair, before),
         'there is a gap from %s to %s, although no limit was reached and no data was lost', time(before.to_ms), time(after.from_ms))
       world:count(has_cause and 'gaps' or 'allowed: second chains')
-      last_gap_ms = has_cause and before.to_ms or last_gap_ms
+      last_gap_ms = (has_cause or world.now > after.from_ms + 3 * world.limits.CHECK_MS) and before.to_ms or last_gap_ms
     end
     before = after.to_ms > after.from_ms and after or before
   end
   local shown_ms = record_of(pair).gap_from_ms
   if not shown_ms or pair.damages[1] then return end
-  world:check(shown_ms == 0 or first.losses[1], 'the status shows a gap, although there is none')
+  world:check(shown_ms == 0 or first.losses[1] or has_second_chain(pair, { from_ms = pair.listed[1].from_ms, to_ms = math.huge }),
+    'the status shows a gap, although there is none')
   world:check(shown_ms > 0 or last_gap_ms <= first.upgraded_ms or first.rollbacks[1],
     'the status hides the gap after %s', time(last_gap_ms))
 end

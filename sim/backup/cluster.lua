@@ -39,8 +39,6 @@ local values = require 'backup.values'
 ---@field room number                               for so many rows
 ---@field next_room number?                         that, from the next report of the stores on
 ---@field on_load fun(backup_ms: number)?         called when a standby begins to write the rows of a backup
----@field is_known table<string, boolean>           the backups that were reported to it
----@field stopped_ms number                         when a store last stopped or started
 ---@field upgraded_ms number                        to cluster version 7
 ---@field snapshots table[]                         of BackupBegin
 ---@field timeline { ms: number, state: string }[]  what its clients could read from each time on
@@ -58,8 +56,7 @@ function cluster.new(world, name)
   local self = setmetatable({
     world = world, name = name, mark = ('%012x'):format(world:draw(1, 2 ^ 30)), stores = {}, starts = 0, clock = ZERO, timeline = {},
     version = world:pick { 6, 7, 7, 7, 7 }, limit = world:pick { 40, 150, 1e6, 1e6 }, buffer = world:pick { 3, 40 }, room = 1e6,
-    losses = {}, rollbacks = {}, lacks = {},
-    followed = 1, is_known = {}, stopped_ms = 0, upgraded_ms = 0, snapshots = {},
+    losses = {}, rollbacks = {}, lacks = {}, followed = 1, upgraded_ms = 0, snapshots = {},
     disk = {
       namespaces = { { id = 1, name = 'default', mode = 'strong', rows = {} } }, last_id = 1, changes = {}, applied = ZERO, dropped = ZERO,
       progress = { time_ms = 0, reported_ms = 0, owner = '', state = '' }, repositories = {}, last_good = {}, recoveries = 0,
@@ -266,7 +263,6 @@ end
 ---@param is_down boolean
 function cluster:set_down(stores, is_down)
   local up = 0
-  self.stopped_ms = self.world.now
   for _, store in ipairs(stores) do store.is_down, store.log = is_down or self.is_gone, nil end
   for _, store in ipairs(self.stores) do up = up + (store.is_down and 0 or 1) end
   self.outage = up <= #self.stores / 2 and 'refused' or nil

@@ -28,7 +28,7 @@ server['backup.read_last_good'] = function(c)
 end
 
 server['backup.record_last_good'] = function(c, record)
-  c.disk.last_good, c.is_known[record.repository .. record.name] = record, true
+  c.disk.last_good = record
   return {}
 end
 

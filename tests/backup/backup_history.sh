@@ -161,8 +161,13 @@ run 0 cat "$tmp/follower" && says 'has all writes'
 run 1 grep missed "$tmp/follower"
 
 run 0 "$f" backup init "$tmp/other" --keys "$tmp/keys"
-for later in 0 1; do
-    case_of "a rollback undoes only a backup, with $later after it, and the last good one is in another repository"
+for variant in '0 latest' '1 latest' '0 first' '1 first'; do
+    read -r later receipt <<<"$variant"
+    case_of "a rollback undoes only a backup and the $receipt receipt, with $later after it; the last good one is in another repository"
+    if [ "$receipt" = first ]; then
+        run 0 "$f" backup retire "$repo" # the process makes a new record
+        saved
+    fi
     stop follower TERM
     run 0 "$f" backup run "$tmp/other"
     run 0 cluster_stop
@@ -179,5 +184,11 @@ for later in 0 1; do
     saved
     restores 'a b late returned'
 done
+
+case_of 'the status shows a gap between two chains, also if no process has reported its beginning'
+stop follower TERM
+run 0 "$f" backup retire "$repo"
+start_follower --every 500ms
+until_says gap_to "$f" backup status
 [ "$failures" = 0 ] || tail -n 30 "$tmp/follower" "$tmp/standby"
 finish

@@ -11,11 +11,14 @@ if ! rclone=$(command -v rclone); then
     exit 0
 fi
 
-# This rclone works on a folder, and its uploads wait while the file `down` exists.
+# This rclone works on a folder, and its uploads wait while the file `down` exists. While `late` exists, the changes cannot be
+# listed after a backup's upload.
 mkdir -p "$tmp/bin" "$tmp/vault/shop"
 cat >"$tmp/bin/rclone" <<END
 #!/usr/bin/env bash
 while [[ -e $tmp/down && \$1 = rcat ]]; do touch "$tmp/waiting" && sleep 0.1; done
+[[ -e $tmp/late && \$1 = rcat && \$* = *.data* ]] && touch "$tmp/uploaded"
+while [[ -e $tmp/late && -e $tmp/uploaded && \$* = lsf*/changes* ]]; do touch "$tmp/waiting" && sleep 0.1; done
 [ "\$1" != lsf ] || mkdir -p "$tmp/\${2#:s3:}"
 exec $rclone "\${@/#:s3:/$tmp/}"
 END
@@ -66,6 +69,18 @@ cluster_start 1 || die 'the node did not start'
 until_does has_reached "$(now)"
 run 1 grep missed "$tmp/follower"
 stop follower
+
+case_of 'a backup gets no manifest if the cluster stops before it has the receipt'
+rm -f "$tmp/waiting" && touch "$tmp/late"
+"$f" backup run "$repo" >"$tmp/run" 2>&1 &
+late=$!
+until_does test -e "$tmp/waiting"
+cluster_kill 1
+rm "$tmp/late"
+run '4|5' wait $late
+run 0 test "$(find "$tmp/vault/shop" -name '0*.manifest' | wc -l)" = 1
+cluster_start 1 || die 'the node did not start'
+until_does "$f" kv get a
 
 case_of 'SIGTERM saves the last writes'
 start_follower --every 10m --alert-after 1h

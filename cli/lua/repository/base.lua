@@ -22,6 +22,20 @@ local function in_chain(f)
   return backups
 end
 
+--- Reports the gap between an earlier chain and the first backup of this one. Nobody has seen that begin if two processes have begun a
+--- chain each, and one has stopped. A process that still runs gets time to fill it.
+---@param f repository.Follower
+---@param first repository.Backup
+local function look_behind(f, first)
+  local is_too_early = f.report.knows_twin and first.time_ms > f.fetched.ms - CHECK_MS / 2
+  if is_too_early or stamps.ms_of(f.chain.start) < f.fetched.ms - DAY_MS then return end
+  local file = archive.last_file(f.repo, function(chain) return chain.mark == f.chain.mark and chain.start < f.chain.start end)
+  if not file or file.to >= u64(first.stamp) then return end
+  if catalog.last(f.repo.backups, function(its) return archive.may_follow(file.chain, its) and u64(its.stamp) <= file.to end) then
+    f.report:add_closed_gap(math.min(file.to_ms, first.time_ms), first.time_ms)
+  end
+end
+
 --- Returns the last backup if the files lead from it to the last upload. Reports the last gap that the files of a day have.
 ---@param f repository.Follower
 ---@return repository.Backup?
@@ -33,6 +47,7 @@ local function find(f)
     if f.base then f.report:open_gap(f.base.time_ms) end
     return nil
   end
+  look_behind(f, backups[1])
   local backup = catalog.last(backups, function(its) return its.time_ms < f.fetched.ms - DAY_MS end) or backups[1]
   while true do
     local reach, beyond = archive.reach(f.repo, f.chain, u64(backup.stamp))

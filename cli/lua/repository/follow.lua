@@ -291,6 +291,7 @@ local function is_forgotten(f, backup, kept, status)
   end
   local is_remembered = receipts.cover_backup(backup, status)
   if is_remembered ~= nil then return not is_remembered end
+  if backup.receipt then return status.name ~= backup.name and is_beyond(backup, backup.stamp) end
   return status.repository == f.repo.place.name and status.name < backup.name and not catalog.has_lock(backup, f.repo.files)
     and is_beyond(backup, backup.stamp)
 end

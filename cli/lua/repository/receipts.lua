@@ -67,7 +67,8 @@ function receipts:add(chain, stamp)
   table.insert(self.chains, 1, { start = stamps.text(chain.start), to = before > to and before or to })
 end
 
---- Returns whether the cluster has the receipt of a backup. nil: there was none, or an operator has erased the record since.
+--- Returns whether the cluster has the receipt of a backup. nil: there was none, or the record has none at all. Then an operator has
+--- erased it, or a rollback has undone the first receipt.
 ---@param backup repository.Backup
 ---@param status table  of progress.read()
 ---@return boolean?

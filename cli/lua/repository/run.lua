@@ -192,30 +192,34 @@ end
 
 --- Returns the field `forgotten` of a manifest. The cluster remembers only its last backup, so later nobody could tell.
 ---@param r repository.Run
+---@param id string?  of the repository, if the cluster may have a record for it
 ---@return string?
-local function forgotten_stamp(r)
+local function forgotten_stamp(r, id)
   local backup = history.last_of(r.repo.backups, r.cluster)
   if not backup then return nil end
   local file = archive.exists(r.repo) and cli.quietly(archive.last_file, r.repo, function(chain)
     return archive.may_follow(chain, backup)
   end)
-  local status = cli.quietly(progress.read) or {}
+  local status = id and progress.read() or cli.quietly(progress.read) or {}
   local kept = file and file.to > u64(backup.stamp) and status.owner and receipts.of(status)
   if file and kept and not kept:cover(file.chain, file) then return tostring(file.to) end
   local is_remembered = receipts.cover_backup(backup, status)
   if is_remembered ~= nil then return not is_remembered and backup.stamp or nil end
   if file and kept and kept:find(file.chain) then return nil end -- it proves the backup too, even if its run was killed before the report
+  if backup.receipt then return r.cluster.last_good.name ~= backup.name and backup.stamp or nil end
   local name = (r.cluster.last_good.name or '') == '' and '' or remembered(r)
   return name and name < backup.name and backup.stamp or nil
 end
 
 --- Returns the field `receipt` of a manifest. A receipt also stands for the earlier backups, so there is none after a rollback.
----@param r repository.Run
+--- Fails if the cluster does not answer: a backup of which it has no trace would make its next start look like a rollback.
+---@param id string?
 ---@param made table
 ---@return string?
-local function leave_receipt(r, made)
-  local id = (identity.listed(r.repo) or {}).id
-  return id and not made.forgotten and cli.ask('backup.record_receipt', { id = id, stamp = u64(made.stamp) }) and id or nil
+local function leave_receipt(id, made)
+  if made.forgotten or not (id and identity.record_in(progress.read(), id)) then return nil end
+  cli.call('backup.record_receipt', { id = id, stamp = u64(made.stamp) })
+  return id
 end
 
 --- Makes the backup, and returns it as the repository shows it.
@@ -226,8 +230,9 @@ local function make(r, held)
   local repo, began_ms = r.repo, now_ms()
   local recent = archive.exists(repo) and cli.quietly(archive.list, repo, stamps.of_ms(began_ms + (r.cluster.offset_ms or 0))) or {}
   local made, checksums = upload(r, held), repo.keys.checksums
-  made.forgotten = forgotten_stamp(r)
-  made.receipt = leave_receipt(r, made)
+  local id = r.cluster.last_good.can_register and (identity.listed(repo) or {}).id or nil
+  made.forgotten = forgotten_stamp(r, id)
+  made.receipt = leave_receipt(id, made)
   read_back(repo, made)
   made.parent = made.is_incremental and r.base.name or nil
   made.scrub = made.parent and r.scrub or scrub.complete(began_ms)
