@@ -227,8 +227,9 @@ static void put_row(struct fake *f, const char *kind, uint64_t id, const struct 
     else
         pd_rows_remove(&rows, kind, id);
     uint64_t now = f->rows.last_commit_ts(f->rows.self);
-    CHECK_OK(mvcc_mem_apply(f->mem, &(struct mvcc_batch){ rows.items, rows.count, now, now + 1 },
-                            NULL, &e),
+    CHECK_OK(mvcc_mem_apply(
+                 f->mem, &(struct mvcc_batch){ rows.items, rows.count, now, .commit_ts = now + 1 },
+                 NULL, &e),
              e);
     pd_rows_free(&rows);
 }
@@ -274,9 +275,10 @@ TEST(audit_log_keeps_a_limited_number_of_records_and_stays_valid)
         struct pd_audit_record r = { .what = bytes_from(text, i % sizeof text) };
         uint64_t now = f->rows.last_commit_ts(f->rows.self);
         CHECK_OK(pd_audit_append(&f->rows, &rows, &r, &e), e);
-        CHECK_OK(mvcc_mem_apply(f->mem,
-                                &(struct mvcc_batch){ rows.items, rows.count, now, now + 1 }, NULL,
-                                &e),
+        CHECK_OK(mvcc_mem_apply(
+                     f->mem,
+                     &(struct mvcc_batch){ rows.items, rows.count, now, .commit_ts = now + 1 },
+                     NULL, &e),
                  e);
         pd_rows_free(&rows);
     }
