@@ -14,6 +14,7 @@
 
 #include "backup/backup_chain.h"
 #include "backup/backup_moment.h"
+#include "backup/change.h"
 #include "base/digest.h"
 #include "base/hlc.h"
 #include "base/must.h"
@@ -342,6 +343,17 @@ static err_t divide_changes(struct call *c)
     return changes_divide(c->bytes[0], c->ret, &c->e);
 }
 
+static err_t largest_change(struct call *c)
+{
+    struct bytes in = c->bytes[0];
+    struct backup_change change;
+    size_t largest = 0;
+    for (size_t left = in.len; backup_change_take(&in, &change); left = in.len)
+        largest = left - in.len > largest ? left - in.len : largest;
+    value_put_number(c->ret, (double)largest);
+    return ERR_OK;
+}
+
 static err_t find_changes(struct call *c)
 {
     return changes_find(c->bytes[0], &c->in[1], c->ret, &c->e);
@@ -370,15 +382,18 @@ int repository_mechanism(struct cli *cli, const struct value *in, struct value *
         const char *name;
         err_t (*run)(struct call *c);
     } all[] = {
-        ROW(get_variable),  ROW(set_variable),  ROW(list_variables), ROW(describe_process),
-        ROW(is_running),    ROW(start_beating), ROW(stop_beating),   ROW(parse_time),
-        ROW(print_time),    ROW(parse_amount),  ROW(random_key),     ROW(hash),
-        ROW(recipient),     ROW(sign),          ROW(is_signed),      ROW(read_small),
-        ROW(make_folders),  ROW(write_secret),  ROW(list_folder),    ROW(remove_file),
-        ROW(put),           ROW(rclone),        ROW(write_stream),   ROW(read_stream),
-        ROW(digest_stream), ROW(check_rows),    ROW(create),         ROW(read_head),
-        ROW(request),       ROW(seal),          ROW(unseal),         ROW(divide_changes),
-        ROW(find_changes),  ROW(write_standby), ROW(to_json),
+        ROW(get_variable),     ROW(set_variable),   ROW(list_variables),
+        ROW(describe_process), ROW(is_running),     ROW(start_beating),
+        ROW(stop_beating),     ROW(parse_time),     ROW(print_time),
+        ROW(parse_amount),     ROW(random_key),     ROW(hash),
+        ROW(recipient),        ROW(sign),           ROW(is_signed),
+        ROW(read_small),       ROW(make_folders),   ROW(write_secret),
+        ROW(list_folder),      ROW(remove_file),    ROW(put),
+        ROW(rclone),           ROW(write_stream),   ROW(read_stream),
+        ROW(digest_stream),    ROW(check_rows),     ROW(create),
+        ROW(read_head),        ROW(request),        ROW(seal),
+        ROW(unseal),           ROW(divide_changes), ROW(largest_change),
+        ROW(find_changes),     ROW(write_standby),  ROW(to_json),
     };
     const struct value *arguments = value_get(in, "arguments");
     value_put_map(ret);

@@ -29,6 +29,18 @@ for name in default orders; do run 0 "$f" kv put -n $name old 1; done
 run 0 "$f" backup init "$repo" --keys "$tmp/keys"
 start_follower --every 500ms
 until_says 'is verified' cat "$tmp/follower"
+
+case_of 'a standby does not begin a row that is too large for its log, and can be promoted'
+segment_bytes=1MiB new_second_cluster small
+start_standby
+until_says 'is loaded' cat "$tmp/standby"
+run 0 "$f" kv load -n orders <(printf '{"key_text":"large","value_text":"%01048576d"}\n' 0)
+until_says 'raise storage.segment_bytes' in_standby backup status
+stop standby
+run 0 in_standby restore "$tmp/lost" --promote --as-is
+run 0 in_standby kv get -n orders old && is 1
+node_kill
+
 first=$FLOTILLA_ENDPOINT
 node_new "$disk" "storage = { ballast_bytes = 0, segment_bytes = '4MiB', disk_reserve_percent = 50 }," && node_start || exit 2
 second=$endpoint FLOTILLA_ENDPOINT=$first

@@ -29,7 +29,7 @@ stop() {
 new_second_cluster() {
     local first=$FLOTILLA_ENDPOINT
     node_kill
-    node_new "$tmp/$1" "storage = { ballast_bytes = 0, segment_bytes = '4MiB' }, ${2:-}" && node_start || exit 2
+    node_new "$tmp/$1" "storage = { ballast_bytes = 0, segment_bytes = '${segment_bytes:-4MiB}' }, ${2:-}" && node_start || exit 2
     second=$endpoint FLOTILLA_ENDPOINT=$first
     until_does "$f" -e "$second" store list
 }

@@ -34,6 +34,7 @@ local cli = require 'cli'
 ---@field request fun(method: string, request: table): table  messages of proto/backuppb.proto
 ---@field seal fun(text: string, recipient: string): string   compresses and encrypts
 ---@field unseal fun(box: string, secret: string): string
+---@field largest_change fun(changes: string): number  its bytes
 ---@field divide_changes fun(changes: string): { rows: string, settings: repository.SettingRow[] }
 ---@field find_changes fun(rows: string, query: table): { stamp: any, event: string, key: string?, bytes: integer }[]
 ---@field write_standby fun(order: repository.StandbyOrder): any  the last sequence number

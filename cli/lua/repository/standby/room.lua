@@ -2,12 +2,14 @@
 
 local cli = require 'cli'
 local default = require 'repository.standby.default'
+local native = require 'repository.native'
 
 local room = {}
 
 local NAMESPACES_MAX = 1000 -- as in runtime/storage/apply/namespaces.h
 local MARGIN_PERCENT = 1    -- of a disk, above the reserve at which writes get DISK_FULL
 local SILENT_MS = 10000     -- then a store's last report does not count
+local SEGMENT_BYTES_MIN, SEGMENT_OVERHEAD = 2 ^ 20, 4608 -- of storage.segment_bytes; a row must fit into the rest
 
 local NO_ROOM = {}
 
@@ -24,6 +26,15 @@ function room.check_namespaces(count)
   local present = count > 0 and #cli.call 'namespace.list' or 0
   if present + count <= NAMESPACES_MAX then return end
   room.fail(('it has %d namespaces, and would need %d more than a cluster can have'):format(present, present + count - NAMESPACES_MAX))
+end
+
+--- Fails if a row is too large for the standby's log.
+---@param changes string
+function room.check_rows(changes)
+  local needed = #changes + SEGMENT_OVERHEAD > SEGMENT_BYTES_MIN and native.largest_change(changes) + SEGMENT_OVERHEAD or 0
+  if needed > SEGMENT_BYTES_MIN and needed > cli.call('config.show').storage.segment_bytes then
+    room.fail 'a row is too large for its log: raise storage.segment_bytes on all its stores'
+  end
 end
 
 --- Fails unless each store that has replicas can take so many bytes. Returns how many more all of them together can take.

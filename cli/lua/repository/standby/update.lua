@@ -81,6 +81,7 @@ local function write_piece(s, piece)
   if piece.bytes == 0 and not piece.events[1] then return s.token:commit(token.merge(before, after)) end
   if piece.bytes > 0 then check_clock(s, piece) end
   room.check_disks(DISK_BYTES_PER_BYTE * piece.bytes)
+  for _, rows in ipairs(piece.rows) do room.check_rows(rows) end
   local all = piece.events[1] and prepare(s, piece).settings
   journal.run(s, before, { to = after.done, after = after }, { changes = table.concat(piece.rows), settings = all })
 end
