@@ -8,6 +8,7 @@ local stamps = require 'repository.stamps'
 local feed = {}
 
 local WHOLE, LOST = 1, 3 -- ChangesPlanResponse.state
+local OUTDATED = 'does not have these changes' -- a restart outdates a plan; only the next plan tells whether changes are lost
 
 ---@class repository.SettingRow  a change of region 1
 ---@field stamp any
@@ -168,6 +169,7 @@ function feed.fetch(plan, bytes_max)
   for _, part in ipairs(plan.parts) do
     while part.position < part['end'] do
       local page, problem = native.try('request', 'ChangesRead', part)
+      if problem and problem:find(OUTDATED) then return miss('late', 'store %s has restarted, or is at its limit', tostring(part.store)) end
       if problem then return miss('failed', 'store %s: %s', tostring(part.store), problem) end
       local divided = native.divide_changes(page.changes)
       for _, row in ipairs(divided.settings) do
