@@ -99,8 +99,12 @@ local function choose(all, name)
 end
 
 ---@param record table  of a repository that lacks writes
+---@param ahead_ms number  how far the last write's stamp is ahead of the clock
 ---@return string
-local function explain(record)
+local function explain(record, ahead_ms)
+  if ahead_ms > AHEAD_MS then
+    return ('their timestamps are %.0f s ahead of the clock, which must reach them first, so check the clocks'):format(ahead_ms / 1000)
+  end
   if record.id == '' then return 'its `backup follow` process is of an earlier release, so restart that with this one' end
   return record.problem or ('it has them up to %s, and `flotilla backup follow` must add the rest'):format(record.time)
 end
@@ -119,7 +123,8 @@ local function wait_for_repositories(barrier, name, deadline)
     for i, record in ipairs(choose(status.repositories or {}, name)) do
       names[i] = record.repository
       if u64(record.stamp) < stamps.of_ms(barrier.ms) then
-        obstacles[#obstacles + 1] = ('the repository %s lacks the last writes: %s'):format(record.repository, explain(record))
+        local why = explain(record, barrier.ms - status.now_ms)
+        obstacles[#obstacles + 1] = ('the repository %s lacks the last writes: %s'):format(record.repository, why)
       end
     end
     return obstacles[1] and table.concat(obstacles, '; ') .. barrier.remark

@@ -34,5 +34,11 @@ stop standby
 run 1 in_standby restore "$repo" --promote && errs 'check the clocks'
 run 0 in_standby restore "$tmp/lost" --promote --as-is
 run 0 in_standby kv get -n orders order/1 && is tea
+
+case_of 'a switchover names timestamps that have stayed in the future'
+run 0 cluster_stop
+cluster_start 1 || die 'the node did not start'
+until_does "$f" kv put -n orders order/1 milk
+run 1 "$f" backup stop-writes --wait 5s && errs 'ahead of the clock'
 [ "$failures" = 0 ] || tail -n 10 "$tmp/follower" "$tmp/standby"
 finish
