@@ -202,6 +202,10 @@ static void choose_marked(struct restore *r)
             r->marked = &r->targets[i];
 }
 
+static const char DROP_HINT[] =
+    ". If it was dropped, restore from a repository with --at and an earlier time, which "
+    "`flotilla backup changes --event drop` finds";
+
 /* Chooses what is restored: all namespaces, or the one that --namespace names. Also sets the ids of this restore. */
 static void choose_targets(struct restore *r)
 {
@@ -229,8 +233,9 @@ static void choose_targets(struct restore *r)
     snprintf(r->restore_id, sizeof r->restore_id, "%016" PRIx64, numbers[0]);
     r->client = numbers[1] | 1;
     if (r->target_count == 0)
-        r->code = cli_fail(r->cli, CLI_USAGE, "the backup has no namespace \"%s\"",
-                           r->cli->namespace_name);
+        r->code =
+            cli_fail(r->cli, CLI_USAGE, "the backup has no namespace \"%s\"%s",
+                     r->cli->namespace_name, cli_given(r->cli, "at") == NULL ? DROP_HINT : "");
 }
 
 #define ALL_WRITTEN "has all rows" /* the state in the mark when only the renaming is left */

@@ -70,6 +70,11 @@ until_does has_reached "$written"
 run 0 "$f" restore "$repo" -n again --as back
 run 0 "$f" kv get -n back new && is coffee
 
+case_of 'the restore of a dropped namespace points to --at'
+run 0 "$f" namespace drop back --yes
+until_does has_reached "$(now)"
+run 2 "$f" restore "$repo" -n back && errs 'with --at'
+
 case_of 'until then the status names the namespace'
 stop follower
 run 1 bash -c "head -c -50 '$tmp/orders' | '$f' restore - -n orders --as later"
