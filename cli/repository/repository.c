@@ -98,7 +98,7 @@ static const struct cli_option run_options[] = {
 };
 static const struct cli_option follow_options[] = {
     REPOSITORY_KEY_OPTION,
-    { "every", 0, "DURATION", "add a file of changes this often (default: 3s)" },
+    { "every", 0, "DURATION", "add a file of changes this often, 500ms to 10m (default: 3s)" },
     { "alert-after", 0, "DURATION",
       "the cluster alerts when the repository is this far behind; 0: never (default: 5m)" },
     { "new-cluster", 0, NULL, "go on although the last backup is of another cluster" },

@@ -88,7 +88,7 @@ local function check_node(add, node)
   end
   if is_set(node.writes_stopped) then
     add('warning', ('Writes are stopped for a switchover since %s.'):format(node.writes_stopped),
-      'Promote the standby, and retire this cluster. Only if no standby was promoted, undo the stop:', 'backup resume-writes')
+      'Promote the standby, and retire this cluster. Only if no standby was promoted, undo the stop:', 'help backup resume-writes')
   end
   check_certificates(add, node)
   if node.called_by_other_cluster then
@@ -337,6 +337,17 @@ local function check_changes(add, last)
   end
 end
 
+---@param add kv.AddAlert
+---@param stores kv.WaitingChanges[]
+local function check_waiting_changes(add, stores)
+  for _, s in ipairs(stores) do
+    add('error', ('Store %s keeps %s of changes for a repository, and its limit is %s.%s'):format(tostring(s.store), size(s.waiting_bytes),
+      size(s.limit_bytes), s.dropped_bytes > 0 and (' It has dropped %s since it started.'):format(size(s.dropped_bytes)) or ''),
+      'At the limit it drops the oldest changes, which leaves a gap. To gain time, free disk space or raise backup.disk_bytes. '
+      .. 'Repair the continuous backup that is behind, or retire its repository:', 'backup status')
+  end
+end
+
 --- Adds what a user's alerts have found, and the failures of those and of jobs.
 ---@param add kv.AddAlert
 ---@param files table[]  as in runtime/script/periodic.h
@@ -379,6 +390,7 @@ return function(_, facts, record)
     check_guards(add, (cluster.rules or {}).guards or {})
     check_backup(add, cluster.backup or {})
     check_changes(add, cluster.backup or {})
+    check_waiting_changes(add, cluster.stores_near_limit or {})
     check_own(add, cluster.periodic or {})
   end
   return alerts

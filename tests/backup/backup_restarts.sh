@@ -35,7 +35,7 @@ has_no_gap() {
     chain_grow
     end=$(chain_end)
     until_does has_reached "$(now)"
-    run 1 grep missed "$tmp/follower"
+    run 1 grep -E 'missed|does not have these changes' "$tmp/follower"
     run 0 "$f" backup list "$repo" -o json && run 0 jq length <(echo "$out") && is 1
     run 0 "$f" restore "$repo" -n chain --as "copy$((++copies))"
     run 0 chain_check "copy$copies" "$end"
@@ -63,15 +63,21 @@ load 5
 restart 1 KILL
 until_does exceeds changes_waiting_bytes 5000000
 run 0 metric changes_limit_bytes && is 8388608
+until_says 'its limit is 8.0 MiB' "$f" cluster alerts
+run 0 "$f" backup status && says stores_near_limit
 start_follower --every 500ms
 has_no_gap
 until_does eval '! exceeds changes_waiting_bytes 1000000'
+run 1 grep 'Store 1 keeps' <("$f" cluster alerts)
 
 case_of 'the limit leaves a gap, and fails no write'
 stop follower
 load 10
 until_does exceeds changes_dropped_bytes_total 0
 until_says 'changes were dropped' cat "$tmp/single/1.log"
+run 0 "$f" cluster alerts && says 'It has dropped'
+run 1 "$f" backup status && says dropped_bytes
+run 0 test "${out:0:3}" = 'ok '
 run 0 test "$(du -sb "$tmp/single/1/changes" | cut -f 1)" -lt 10000000
 start_follower --every 500ms
 until_says 'missed' cat "$tmp/follower"
