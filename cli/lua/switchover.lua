@@ -92,10 +92,12 @@ local function choose(all, name)
     names[i] = record.repository
     if not name or record.repository == name then chosen[#chosen + 1] = record end
   end
-  if chosen[1] then return chosen end
-  return cli.fail(cli.NO, 'writes are stopped, but %s. Run this command again then, or flotilla backup resume-writes',
-    all[1] and ('no changes are saved in %s: choose from %s'):format(name, table.concat(names, ', '))
-      or 'no repository saves the changes: start flotilla backup follow')
+  if not chosen[1] then
+    cli.fail(cli.NO, 'writes are stopped, but %s. Run this command again then, or flotilla backup resume-writes',
+      all[1] and ('no changes are saved in %s: choose from %s'):format(name, table.concat(names, ', '))
+        or 'no repository saves the changes: start flotilla backup follow')
+  end
+  return chosen
 end
 
 ---@param record table  of a repository that lacks writes
