@@ -130,7 +130,7 @@ local function refuse(words, has_node)
     cli.note(('flotilla %s: the command is incomplete\n%s'):format(noun, help.group(noun)))
     return cli.USAGE
   end
-  local meant = suggestion(noun, word) or word and commands.find(word) and word -- "backup restore" means "restore"
+  local meant = word and commands.find(word) and word or suggestion(noun, word) -- "backup restore" means "restore"
   local text = ('there is no command "%s"'):format(word and noun .. ' ' .. word or noun)
     .. (meant and ('; did you mean "%s"?'):format(meant) or '')
     .. (has_node and '' or '\nif it is a verb of your own: the node has not listed its verbs; flotilla admin VERB runs it, or says why not')
