@@ -200,8 +200,9 @@ local function forgotten_stamp(r, id)
   local file = archive.exists(r.repo) and cli.quietly(archive.last_file, r.repo, function(chain)
     return archive.may_follow(chain, backup)
   end)
-  local status = id and progress.read() or cli.quietly(progress.read) or {}
-  local kept = file and file.to > u64(backup.stamp) and status.owner and receipts.of(status)
+  local has_changes = file and file.to > u64(backup.stamp)
+  local status = id and progress.read() or (has_changes or backup.receipt) and cli.quietly(progress.read) or {}
+  local kept = has_changes and status.owner and receipts.of(status)
   if file and kept and not kept:cover(file.chain, file) then return tostring(file.to) end
   local is_remembered = receipts.cover_backup(backup, status)
   if is_remembered ~= nil then return not is_remembered and backup.stamp or nil end
