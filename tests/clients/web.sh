@@ -127,8 +127,10 @@ mkdir -p "$tmp/shop/procedures"
 echo 'return function() end' >"$tmp/shop/procedures/nothing.lua"
 until_does "$f" app push "$tmp/shop" -n shop
 run 0 "$f" call -n shop nothing
+run 0 "$f" admin backup.record_changes time_ms=1 id=ab repository=somewhere # a repository has metrics of its own
 all_metrics() { for i in 1 2 3; do http $i /metrics; done | tee "$tmp/metrics" | grep '^flotilla_procedure_calls'; }
 until_says '{namespace="shop",procedure="nothing",code="OK"} 1' all_metrics
+run 0 "$f" backup retire somewhere
 run 0 "$f" namespace drop shop --yes
 # Nodes export this metric only while a client's certificate is about to expire. So its name is taken from the source.
 grep -o 'flotilla_client_certificate_expiry_timestamp_seconds' runtime/node/monitoring/metrics.c | sed 's/$/ 0/' >>"$tmp/metrics"
