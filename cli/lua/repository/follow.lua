@@ -238,7 +238,8 @@ local function resume(f, its_progress)
   end
 end
 
---- Begins a chain at the present, if the stores keep all changes from there on.
+--- Begins a chain at the present, if the stores keep all changes from there on. A process that has started beside another one
+--- continues that one's chain instead: a new chain would let the stores drop the changes that the other still needs.
 ---@param f repository.Follower
 ---@param present repository.Point
 ---@return repository.Miss?
@@ -246,6 +247,12 @@ local function begin_chain(f, present)
   local plan, failure = feed.plan { from = present.stamp, to = present.stamp }
   if not plan then return failure end
   local chain = archive.new_chain(identify(f), plan.recoveries, present.stamp)
+  local is_second = not f.saved and identity.record_in(f.cluster.last_good, f.report.id.id)
+  local last = is_second and cli.quietly(function()
+    f.repo:refresh()
+    return last_own_file(f, present)
+  end)
+  if last then return continue_after(f, last) end
   f.report.keep_after = present.stamp
   if not f.report:send(function(kept) kept:add(chain, present.stamp) end) then return UNRECORDED end
   continue_at(f, chain, present)
