@@ -377,7 +377,7 @@ TEST(a_change_may_be_larger_than_a_block)
 TEST(notes_survive_a_restart)
 {
     struct fixture f = keeping(1, &waiting);
-    struct storage_changes_note note = { .keys = { BYTES("a"), BYTES("m") }, .since = 7 };
+    struct storage_changes_note note = { .keys = { BYTES("a"), .end = BYTES("m") }, .since = 7 };
     struct buf notes = { 0 };
     struct err e = { 0 };
     storage_changes_add_note(f.store, &note);
@@ -398,8 +398,9 @@ TEST(too_many_notes_raise_the_floor)
     uint8_t key[4000] = { 0 };
     for (key[0] = 1; key[0] < 100; key[0]++)
         storage_changes_add_note(
-            f.store, &(struct storage_changes_note){
-                         .keys = { bytes_from(key, sizeof key), BYTES("z") }, .since = key[0] });
+            f.store,
+            &(struct storage_changes_note){
+                .keys = { bytes_from(key, sizeof key), .end = BYTES("z") }, .since = key[0] });
     CHECK(floor_of(&f) > 50 && floor_of(&f) < 99);
     fixture_free(&f);
 }
