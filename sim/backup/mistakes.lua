@@ -4,11 +4,11 @@
 return {
   {
     name = 'a standby drops its data before it loads a backup', module = 'repository.standby.reload',
-    old = 'not token.obstacle_of(s.token.state)', new = 'false', shows_as = 'and now it cannot', seed = 2,
+    old = 'not token.obstacle_of(s.token.state)', new = 'false', shows_as = 'and now it cannot', seed = 3,
   },
   {
     name = 'a later backup counts as a gap', module = 'repository.standby.update',
-    old = 'has_changes and ENDED_MS or LATER_MS', new = '0', shows_as = 'the standby loads the backup', seed = 26,
+    old = 'has_changes and ENDED_MS or LATER_MS', new = '0', shows_as = 'the standby loads the backup', seed = 34,
   },
   {
     name = 'a journal entry is dropped half applied', module = 'repository.standby.journal',
@@ -18,11 +18,11 @@ return {
   {
     name = 'the stores may drop changes that are not saved', module = 'repository.report',
     old = 'keep_after = self.keep_after or', new = 'keep_after = self.keep_after and self.keep_after + 2 ^ 36 or',
-    shows_as = 'although no limit was reached', seed = 3,
+    shows_as = 'although no limit was reached', seed = 6,
   },
   {
     name = 'a chain goes on without its receipt', module = 'repository.follow',
-    old = 'if not is_proven then', new = 'if false then', shows_as = 'is listed, and restores', seed = 29,
+    old = 'if not is_proven then', new = 'if false then', shows_as = 'is listed, and restores', seed = 37,
   },
   {
     name = 'SIGTERM saves nothing', module = 'repository.follow',
@@ -30,7 +30,7 @@ return {
   },
   {
     name = 'a switchover does not wait for pending writes', module = 'switchover',
-    old = 'store.pending > 0', new = 'false', shows_as = 'the switchover loses', seed = 24,
+    old = 'store.pending > 0', new = 'false', shows_as = 'the switchover loses', seed = 258,
   },
   {
     name = 'of two chains, the list shows the shorter one', module = 'repository.moments',

@@ -52,6 +52,7 @@ local ROLLED_BACK = 'the cluster cannot prove that it still has those before, as
 ---@field missed_stamp any             another process has reported a file up to here, which the repository lacks
 ---
 ---@field chain repository.Chain?      nil: the next round begins one
+---@field ended repository.Chain?      the last one that it has given up
 ---@field begun_after string           the name of a backup that is older than the chain, whatever its stamp is; or empty
 ---@field fetched repository.Point     the changes up to here are in files, or in `unfiled`
 ---@field filed repository.Point       the end of the last file
@@ -238,8 +239,18 @@ local function resume(f, its_progress)
   end
 end
 
---- Begins a chain at the present, if the stores keep all changes from there on. A process that has started beside another one
---- continues that one's chain instead: a new chain would let the stores drop the changes that the other still needs.
+--- Returns the last file of a chain that another process has begun since this one has started, or has begun its own.
+---@param f repository.Follower
+---@param present repository.Point
+---@return repository.ChangesFile?
+local function file_of_newer_chain(f, present)
+  f.repo:refresh()
+  local last = last_own_file(f, present)
+  return last and (not f.ended or last.chain.start > f.ended.start) and last or nil
+end
+
+--- Begins a chain at the present, if the stores keep all changes from there on. If another process has just done that, continues
+--- its chain instead: a second one would let the stores drop the changes that the first still needs.
 ---@param f repository.Follower
 ---@param present repository.Point
 ---@return repository.Miss?
@@ -247,11 +258,7 @@ local function begin_chain(f, present)
   local plan, failure = feed.plan { from = present.stamp, to = present.stamp }
   if not plan then return failure end
   local chain = archive.new_chain(identify(f), plan.recoveries, present.stamp)
-  local is_second = not f.saved and identity.record_in(f.cluster.last_good, f.report.id.id)
-  local last = is_second and cli.quietly(function()
-    f.repo:refresh()
-    return last_own_file(f, present)
-  end)
+  local last = identity.record_in(f.cluster.last_good, f.report.id.id) and cli.quietly(file_of_newer_chain, f, present)
   if last then return continue_after(f, last) end
   f.report.keep_after = present.stamp
   if not f.report:send(function(kept) kept:add(chain, present.stamp) end) then return UNRECORDED end
@@ -265,6 +272,7 @@ end
 ---@param f repository.Follower
 ---@param why string
 local function end_chain(f, why)
+  f.ended = f.chain
   if f.unfiled.bytes > 0 then add_file(f) end
   cli.warn('the changes after %s are missed: %s. A backup will close the gap', native.print_time(f.filed.ms), why)
   if f.base or f.begun_after == '' and history.last_of(f.repo.backups, f.cluster) then f.report:open_gap(f.filed.ms) end
