@@ -152,6 +152,12 @@ describe('the stretches of a repository', function()
     assert.same({}, archive.stretches({ backup_at(2, 'aa'), rolled_back }, files))
   end)
 
+  it('reach as far as the longest of the files of two processes', function()
+    local chain = archive.new_chain('aa', 0, MS)
+    local files = { file_of(chain, 1, 20), file_of(chain, 2, 10) }
+    assert.equal(20 * MS, archive.stretches({ backup_at(15, 'aa') }, files)[1].to)
+  end)
+
   it('name the file that ends them', function()
     local chain = archive.new_chain('aa', 0, MS)
     local files = { file_of(chain, 1, 5), file_of(chain, 5, 9), file_of(chain, 12, 20) }

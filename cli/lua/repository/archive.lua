@@ -688,7 +688,9 @@ function archive.stretches(backups, files)
   end
   for _, chain in ipairs(chains) do
     local its_files, last = files_of[chain.id], nil
-    local its_backups = backups_in(chain, backups, its_files[#its_files].to)
+    local highest = its_files[1].to -- the files of two processes overlap
+    for _, file in ipairs(its_files) do highest = file.to > highest and file.to or highest end
+    local its_backups = backups_in(chain, backups, highest)
     for i, backup in ipairs(its_backups) do
       local stamp = u64(backup.stamp)
       local is_superseded = i < #its_backups or successors[backup] or history.is_undone(chain, backups[#backups])
