@@ -36,4 +36,12 @@ return {
     name = 'of two chains, the list shows the shorter one', module = 'repository.moments',
     old = 'math.max(until_ms or 0, stretch.to_ms)', new = 'until_ms or stretch.to_ms', shows_as = 'listed', seed = 11,
   },
+  {
+    name = 'a journal entry is applied again without new sequence numbers', module = 'repository.standby.journal',
+    old = 'entry.key)))\n  s.token:commit(nil, rows_in(content))', new = 'entry.key)))', shows_as = 'no commit has granted', seed = 1,
+  },
+  {
+    name = 'the barrier is rounded down', module = 'switchover',
+    old = 'math.floor(highest / 1000) + 1', new = 'math.floor(highest / 1000)', shows_as = 'before the last write', seed = 9,
+  },
 }

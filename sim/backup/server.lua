@@ -181,6 +181,8 @@ function server.RestoreRows(c, batch)
   local ns = c.disk.namespaces[batch.id]
   if not (ns and c.disk.is_standby and (ns.restoring or ns.id == c.DEFAULT_ID)) then return nil, 'the namespace is not of a standby' end
   if ns.number and batch.after < ns.number then return nil, 'a row was refused: SESSION_EXPIRED' end
+  local state = values.from_json(c.disk.progress.state)
+  c.world:check(not state.granted_by or batch.after + #batch.rows <= u64(state.token), 'rows have numbers that no commit has granted')
   local count = c:row_count()
   for _, row in ipairs(batch.rows) do
     count = count + (row.value and not ns.rows[row.key] and 1 or 0)

@@ -239,6 +239,7 @@ local function switch_over(pair)
     end
   end
   world:check(time, 'the writes cannot be stopped')
+  world:check(values.parse_time(time) > first.timeline[#first.timeline].ms, 'stop-writes prints a time before the last write')
   if world:chance(0.5) then lose_site(pair) end
   local is_promoted = promote(pair, { ['stopped-at'] = time, ['as-is'] = world:chance(0.3) and '' or nil })
   end_faults()
