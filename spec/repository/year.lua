@@ -156,6 +156,16 @@ local function find(w, at)
   return streams and streams[#streams].name
 end
 
+--- The time just after a backup must lead to it, or to a warning that names it.
+---@param w model.World
+---@param backup model.Backup
+local function check_time(w, backup)
+  local at = process.print_time(backup.ms + 1000)
+  local found = w.by_name[find(w, at)]
+  local is_named = table.concat(w.last.said):find(('but %s by its own time'):format(backup.name), 1, true)
+  assert(found == backup or found and (not found.is_timed or is_named), ('--at %s does not take %s'):format(at, backup.name))
+end
+
 --- Restores a backup that is left, by its name and by a time.
 ---@param w model.World
 local function check_restore(w)
@@ -167,9 +177,7 @@ local function check_restore(w)
   if next(w.offsets) or not backup.is_timed or not following or not following.is_timed or not promises.is_restorable(w, following) then
     return
   end
-  local at = process.print_time(backup.ms + 1000)
-  local found = w.by_name[find(w, at)]
-  assert(found == backup or found and not found.is_timed, ('--at %s does not take %s'):format(at, backup.name))
+  check_time(w, backup)
 end
 
 --- The cluster must not call a backup good that has been unrestorable for a week.
@@ -257,15 +265,31 @@ local function live(w)
   check_end(w)
 end
 
+--- All clocks are ten days ahead for four backups, which outvote the two that follow.
+---@param w model.World
+function year.outvote(w)
+  w.fault_rate, w.keep, w.released_until = 0, {}, 0
+  for i = 1, 9 do
+    w.now = w.now + (i == 9 and 20 or 1) * DAY
+    for _, machine in pairs(w.machines) do w.offsets[machine] = i >= 3 and i <= 6 and 10 * DAY or nil end
+    assert(back_up(w).code == 0, 'a run fails without a fault')
+  end
+  for _, i in ipairs { 1, 2, 7, 8, 9 } do
+    check_time(w, w.backups[i])
+    assert(i == 7 or i == 8 or not table.concat(w.last.said):find 'uncertain', 'a certain time is called uncertain')
+  end
+end
+
 --- Runs the year of a seed. Returns how often each thing has happened, and the first broken promise.
 ---@param seed integer
 ---@param compile fun(name: string): function  of year.compiler()
+---@param story fun(w: model.World)?  in place of the random year
 ---@return table<string, integer> counts
 ---@return string? failure
-function year.run(seed, compile)
+function year.run(seed, compile, story)
   local w = world.new(seed, compile)
   jit.off() -- each process loads its modules anew, so compiling them costs more than it saves
-  local ok, failure = pcall(live, w)
+  local ok, failure = pcall(story or live, w)
   jit.on()
   local said = w.last and w.last.said or {}
   return w.counts, not ok and ('seed %d, %s: %s\nthe last command has said:\n%s')

@@ -62,6 +62,9 @@ else
     if failure then print(failure) end
     failures = failures + (failure and 1 or 0)
   end
+  local _, failure = year.run(1, compile, year.outvote)
+  if failure then print(failure) end
+  failures = failures + (failure and 1 or 0)
   for what in MUST_HAPPEN:gmatch '[^,]+' do
     io.write(what, ' ', totals[what] or 'NEVER', '; ')
     failures = failures + (totals[what] and 0 or 1)

@@ -94,6 +94,22 @@ function clocks.date(backups, now_ms)
   end
 end
 
+--- Returns the backup whose own clocks put it last up to a time, if that is later than the one which the order gives. Clocks that
+--- go back were ahead before, or are behind now. Nothing proves which, so the majority of the anchors may be wrong.
+---@param backups repository.Backup[]
+---@param chosen repository.Backup
+---@param at_ms number
+---@return repository.Backup?
+---@return number ms  by its clocks
+function clocks.find_rival(backups, chosen, at_ms)
+  local rival, rival_ms = nil, chosen.time_ms
+  for _, backup in ipairs(backups) do
+    local ms = backup.data and backup ~= chosen and backup.earliest_ms ~= backup.latest_ms and likeliest(readings_of(backup))
+    if ms and ms > rival_ms and ms <= at_ms then rival, rival_ms = backup, ms end
+  end
+  return rival, rival_ms
+end
+
 --- Returns the index of the first backup after a *leap*, an unusually long pause. All clocks may have jumped ahead together, so
 --- a leap is believed only when the backups have gone on for as long, or for a week. nil: there is none in doubt.
 ---@param backups repository.Backup[]
