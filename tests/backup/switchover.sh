@@ -187,8 +187,20 @@ until_does write_redis again
 for endpoint in ${FLOTILLA_ENDPOINT//,/ }; do until_does "$f" -e "$endpoint" kv put -n carts again 1; done
 until_says 'flotilla_writes_stopped 0' http /metrics
 
-case_of 'a switchover under load'
+case_of 'the time of a stop is refused after the writes were resumed'
 start_follower --every 500ms
+stop_writes
+stale=$stopped_at
+run 0 "$f" backup resume-writes --not-promoted
+until_does has_reached "$(now)"
+stop standby
+run 1 "$f" -e "$second" restore "$repo" --promote --stopped-at "$stale" && errs 'has resumed its writes after that stop'
+run 1 "$f" -e "$second" restore "$repo" --promote --as-is --stopped-at "$stale" && errs 'give its new time'
+start_standby
+until_does write_redis resumed
+for endpoint in ${FLOTILLA_ENDPOINT//,/ }; do until_does "$f" -e "$endpoint" kv put -n carts again 2; done
+
+case_of 'a switchover under load'
 start_writers over
 stop_writes
 writers_are_refused

@@ -152,6 +152,7 @@ local function read_settings(rows)
       texts = known[change.row]
     end
     if not texts then return nil end
+    if kind == 'namespace_pauses' then texts['pauses:last'] = tostring(change.stamp) end
     for name, text in pairs(texts) do events[#events + 1] = { stamp = change.stamp, name = name, text = text } end
   end
   return events

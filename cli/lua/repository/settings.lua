@@ -4,6 +4,7 @@
 --   namespace:ID             JSON of a repository.Namespace
 --   app:ID                   JSON with its `files`; empty: it has none
 --   options:ID               JSON with `replicas`, and `still_ms` if it is paused
+--   pauses:last              the stamp of the last change of a pause. The stop of the writes is one, and forbids all others
 --   lacking:ID               the name of a namespace whose first rows are missing: it was being restored during the backup
 --   doubt:ID, doubt:ROW      what the follower could not read as it was then; empty: nothing
 

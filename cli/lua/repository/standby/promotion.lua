@@ -33,6 +33,15 @@ local function has_reached(s, stop_ms) return stop_ms ~= nil and u64(s.token.sta
 ---@return boolean
 local function ends_at(s, stop_ms) return has_reached(s, stop_ms) and u64(s.token.state.changed or 0) < stamps.of_ms(assert(stop_ms)) end
 
+--- Returns a time by which the first cluster had resumed its writes after the stop; nil: no change file shows that.
+---@param s repository.Standby
+---@param stop_ms number?
+---@return number? ms
+local function resumed_ms(s, stop_ms)
+  local stamp = u64(s.replica.settings['pauses:last'] or 0)
+  return stop_ms and stamp >= stamps.of_ms(stop_ms) and stamps.ms_of(stamp) or nil
+end
+
 --- Looks for a while whether more files follow.
 ---@param s repository.Standby
 ---@param gap string?
@@ -100,13 +109,16 @@ end
 ---@param stop_ms number?
 local function check_complete(s, given, stop_ms)
   local state, missing = s.token.state, s.replica:missing()
-  local absent = missing or settings.lacking(s.replica.settings)
+  local absent, resumed = missing or settings.lacking(s.replica.settings), resumed_ms(s, stop_ms)
   if token.obstacle_of(state) then
     cli.fail(native.FAILED, 'the standby has no whole moment, and needs %s from the repository: leave out --as-is',
       state.phase == 'loading' and 'a backup' or 'the rest')
   elseif stop_ms and not has_reached(s, stop_ms) then
     cli.fail(cli.NO, 'the standby is at %s, and the writes were stopped at %s. Let `flotilla backup stop-writes` succeed and run this '
       .. 'again, or leave out --stopped-at to do without the last writes', native.print_time(state.done_ms), native.print_time(stop_ms))
+  elseif resumed then
+    cli.fail(cli.NO, 'the first cluster has resumed its writes after that stop, by %s. Run `flotilla backup stop-writes` there again '
+      .. 'and give its new time, or leave out --stopped-at to do without the last writes', native.print_time(resumed))
   elseif stop_ms and absent then
     cli.fail(cli.NO, 'the standby lacks the namespace "%s". Let `flotilla restore --follow` load a backup that has it, or leave out '
       .. '--stopped-at to do without it', absent)
