@@ -2,6 +2,7 @@
 --
 -- The shipped alerts: what is wrong now, and which command helps. The web page runs the shipped file on its own thread, so that
 -- it also works while a user's scripts are broken or hang (runtime/node/web/alerts.c). There it cannot require other modules.
+-- All facts about the cluster come from the request cluster.overview, so the page and `flotilla cluster alerts` agree.
 
 local ENDPOINT_DEFAULT = '127.0.0.1:7700'
 local RULES_SHOWN = 5
@@ -338,7 +339,7 @@ local function check_changes(add, last)
 end
 
 ---@param add kv.AddAlert
----@param stores kv.WaitingChanges[]
+---@param stores { store: any, waiting_bytes: number, limit_bytes: number, dropped_bytes: number }[]
 local function check_waiting_changes(add, stores)
   for _, s in ipairs(stores) do
     add('error', ('Store %s keeps %s of changes for a repository, and its limit is %s.%s'):format(tostring(s.store), size(s.waiting_bytes),
@@ -390,7 +391,7 @@ return function(_, facts, record)
     check_guards(add, (cluster.rules or {}).guards or {})
     check_backup(add, cluster.backup or {})
     check_changes(add, cluster.backup or {})
-    check_waiting_changes(add, cluster.stores_near_limit or {})
+    check_waiting_changes(add, (cluster.backup or {}).stores_near_limit or {})
     check_own(add, cluster.periodic or {})
   end
   return alerts

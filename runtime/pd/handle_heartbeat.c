@@ -204,6 +204,11 @@ const struct pd_damage *pd_damage_of(const struct pd *pd, uint64_t store)
     return &pd_stores_find(&pd->stores, store)->damage;
 }
 
+const struct pd_waiting_changes *pd_waiting_changes_of(const struct pd *pd, uint64_t store)
+{
+    return &pd_stores_find(&pd->stores, store)->changes;
+}
+
 const struct pd_failing_timers *pd_failing_timers_of(const struct pd *pd, uint64_t store)
 {
     return &pd_stores_find(&pd->stores, store)->timers;

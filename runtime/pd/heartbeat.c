@@ -79,6 +79,9 @@ void pd_heartbeat_put(struct buf *out, const struct pd_heartbeat *b)
         .salvages = b->damage.salvages, .damage = to_pb(BYTES(b->damage.cause)),
         .damaged_regions = to_pb(BYTES(b->damage.regions)),
         .read_error = to_pb(BYTES(b->damage.read_error)),
+        .changes_waiting_bytes = b->changes.waiting_bytes,
+        .changes_limit_bytes = b->changes.limit_bytes,
+        .changes_dropped_bytes = b->changes.dropped_bytes,
         .release = to_pb(BYTES(b->program.release)), .commit = to_pb(BYTES(b->program.commit)));
     for (size_t i = 0; i < b->round_trips.count; i++) {
         const struct pd_round_trip *trip = &b->round_trips.items[i];
@@ -121,6 +124,8 @@ static err_t from_message(const PbStoreHeartbeatRequest *m, struct pd_heartbeat 
                               .cpu = (double)m->cpu / thousand,
                               .sync_ms = (double)m->sync_us / thousand,
                               .usage = { m->memory_bytes, (double)m->p99_us / thousand },
+                              .changes = { m->changes_waiting_bytes, m->changes_limit_bytes,
+                                           m->changes_dropped_bytes },
                               .rules_digest = m->rules_digest,
                               .policy_revision = m->policy_revision };
     if (b.version == 0) /* the first release does not report its version */

@@ -44,6 +44,13 @@ struct pd_damage {
 /* As pd_failing_timers_of(). */
 const struct pd_damage *pd_damage_of(const struct pd *pd, uint64_t store);
 
+/* The changes that a store keeps for the repositories, as in struct storage_changes_stats. */
+struct pd_waiting_changes {
+    uint64_t waiting_bytes, limit_bytes, dropped_bytes;
+};
+/* As pd_failing_timers_of(). */
+const struct pd_waiting_changes *pd_waiting_changes_of(const struct pd *pd, uint64_t store);
+
 struct pd_heartbeat {
     struct pd_store store;
     uint64_t capacity, available; /* bytes of its disk */
@@ -69,6 +76,7 @@ struct pd_heartbeat {
     uint64_t policy_revision; /* the number of the revision that they run (revisions.h) */
     struct pd_failing_timers timers;
     struct pd_damage damage;
+    struct pd_waiting_changes changes;
     struct pd_round_trips round_trips;
     struct pd_cursor cursor;
 };

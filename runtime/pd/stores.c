@@ -122,6 +122,7 @@ err_t pd_stores_handle_heartbeat(struct pd_stores *t, const struct pd_heartbeat 
     s->program = heartbeat->program;
     s->timers = heartbeat->timers;
     s->damage = heartbeat->damage;
+    s->changes = heartbeat->changes;
     s->round_trips = heartbeat->round_trips;
     s->pending_writes = heartbeat->pending_writes;
     s->uncertainty_ms = heartbeat->uncertainty_ms;

@@ -43,6 +43,7 @@ struct pd_store_status {
     struct pd_program program;
     struct pd_failing_timers timers;
     struct pd_damage damage;
+    struct pd_waiting_changes changes;
     struct pd_round_trips round_trips;
     double reads_per_s, writes_per_s, read_bytes_per_s, write_bytes_per_s, cpu, sync_ms;
     struct pd_usage usage;

@@ -65,17 +65,18 @@ until_does exceeds changes_waiting_bytes 5000000
 run 0 metric changes_limit_bytes && is 8388608
 until_says 'its limit is 8.0 MiB' "$f" cluster alerts
 run 0 "$f" backup status && says stores_near_limit
+until_says 'its limit is 8.0 MiB' curl -s "http://$(sed 's/.*http on //' "$tmp/single/1.ready")/api/cluster"
 start_follower --every 500ms
 has_no_gap
 until_does eval '! exceeds changes_waiting_bytes 1000000'
-run 1 grep 'Store 1 keeps' <("$f" cluster alerts)
+until_does eval "! '$f' cluster alerts | grep 'Store 1 keeps'"
 
 case_of 'the limit leaves a gap, and fails no write'
 stop follower
 load 10
 until_does exceeds changes_dropped_bytes_total 0
 until_says 'changes were dropped' cat "$tmp/single/1.log"
-run 0 "$f" cluster alerts && says 'It has dropped'
+until_says 'It has dropped' "$f" cluster alerts
 run 1 "$f" backup status && says dropped_bytes
 run 0 test "${out:0:3}" = 'ok '
 run 0 test "$(du -sb "$tmp/single/1/changes" | cut -f 1)" -lt 10000000

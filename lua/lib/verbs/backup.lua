@@ -3,8 +3,6 @@
 -- What the cluster knows of its last good backup, and of the changes since.
 
 local MS_MAX = 253402300799999 -- the end of the year 9999
-local STATUS_FIELDS = 'ok time age_ms alert_after_ms repository name checked problem changes_time changes_delay_ms '
-  .. 'changes_alert_after_ms changes_repository changes_problem repositories writes_stopped stores_near_limit'
 
 local progress = {
   { name = 'time_ms', type = 'integer', required = true, min = 0, max = MS_MAX, doc = 'the last moment, since 1970; 0: none' },
@@ -23,31 +21,12 @@ local progress = {
   { name = 'not_promotable', type = 'string', doc = 'why this standby cannot be promoted' },
 }
 
----@param arguments table
----@param host kv.Host
----@return table
-local function read_status(arguments, host)
-  local status = host.call('backup.status', arguments)
-  status.stores_near_limit = require 'lib.waiting_changes'(host, status)
-  for _, store in ipairs(status.stores_near_limit or {}) do status.ok = status.ok and store.dropped_bytes == 0 end
-  return status
-end
-
---- The command. A map with an added field has lost its order.
----@return integer exit_code
-local function show_status()
-  local cli = require 'cli'
-  local status = cli.call 'backup.status'
-  cli.show_answer('backup.status', status.stores_near_limit and cli.record(STATUS_FIELDS, status) or status)
-  return status.ok == false and cli.NO or cli.OK
-end
-
 ---@type kv.Verb[]
 return {
   {
-    name = 'backup.status', doc = 'The last good backup in a repository.', run = read_status,
+    name = 'backup.status', doc = 'The last good backup in a repository.',
     command = {
-      summary = 'show the last good backup that the cluster knows of', is_check = true, run = show_status,
+      summary = 'show the last good backup that the cluster knows of', is_check = true,
       detail = [[
 `flotilla backup run` reports each backup that it has verified. All files that it needs were read since the time `checked`.
 Exits with 1 if there is none, if it is too old, or if it has a `problem`.

@@ -23,7 +23,6 @@ end
 ---@return table[]
 local function alerts(_, host)
   local node, cluster = host.call 'status', host.call('cluster.overview', { for_alerts = true })
-  cluster.stores_near_limit = require 'lib.waiting_changes'(host, cluster.backup or {})
   return require 'lib.alerts'(1, function() return node, cluster, cluster.region_problems end, function(_, map) return map end)
 end
 
@@ -51,7 +50,7 @@ with another PD leader, and when a change of the scripts restarts the job.
       summary = 'show what is wrong now, and what helps', columns = 'severity text help command', columns_on_terminal = true,
       detail = [[
 The alerts of the web page, also those of alerts/ in the policy folder. Only the page and the metrics have the alerts about
-a node's certificates and callers. The page lacks the alert about changes near their limit.
+a node's certificates and callers.
 ]],
     },
   },

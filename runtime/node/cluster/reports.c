@@ -12,6 +12,7 @@
 #include "pd/check_proposal.h"
 #include "pd/damping.h"
 #include "pd/report.h"
+#include "storage/changes.h"
 #include "storage/damage.h"
 #include "tls/tls.h"
 
@@ -126,6 +127,9 @@ struct pd_heartbeat node_reports_store(const struct node *n)
     }
     n->hooks->failing_timers(n, &heartbeat.timers);
     describe_damage(n, &heartbeat.damage);
+    struct storage_changes_stats changes = storage_changes_stats(n->store);
+    heartbeat.changes = (struct pd_waiting_changes){ changes.waiting_bytes, changes.limit_bytes,
+                                                     changes.dropped_bytes };
     heartbeat.store.id = n->node_id;
     heartbeat.store.incarnation = storage_ident(n->store)->incarnation;
     heartbeat.store.gateway = config_is_gateway(&n->config);

@@ -126,6 +126,32 @@ static bool are_changes_safe(const struct pd *pd)
     return true;
 }
 
+/* Adds the running stores whose waiting changes take more than half of their limit. One that has dropped changes makes
+ * the status bad. */
+static void describe_stores_near_limit(struct node *n, struct value *ret)
+{
+    struct pd_view view;
+    struct value *list = NULL;
+    bool has_dropped = false;
+    if (is_standby(n) || pd_get_stores(n->pd, &view, NULL) != ERR_OK)
+        return;
+    for (const struct pd_store_view *s = view.stores; s < view.stores + view.store_count; s++) {
+        const struct pd_waiting_changes *c = pd_waiting_changes_of(n->pd, s->id);
+        if (c->waiting_bytes <= c->limit_bytes / 2 || strcmp(s->state, "down") == 0 ||
+            strcmp(s->state, "removed") == 0)
+            continue;
+        list = list != NULL ? list : value_set_list(ret, "stores_near_limit");
+        struct value *row = value_add_map(list);
+        value_set_u64(row, "store", s->id);
+        value_set_number(row, "waiting_bytes", (double)c->waiting_bytes);
+        value_set_number(row, "limit_bytes", (double)c->limit_bytes);
+        value_set_number(row, "dropped_bytes", (double)c->dropped_bytes);
+        has_dropped |= c->dropped_bytes > 0;
+    }
+    if (has_dropped)
+        value_set_bool(ret, "ok", false);
+}
+
 NODE_CLUSTER_COMMAND(backup_status)
 {
     const struct pd_last_backup *b = pd_last_backup_get(n->pd);
@@ -149,7 +175,10 @@ NODE_CLUSTER_COMMAND(backup_status)
     set_unless_empty(ret, "problem", problem);
     describe_changes(n, with_cluster, ret);
     node_write_stop_describe(pd_paused_get(n->pd, PD_PAUSED_WRITES).still_at, ret);
-    return with_cluster ? describe_cluster(n, ret, e) : ERR_OK;
+    if (with_cluster)
+        return describe_cluster(n, ret, e);
+    describe_stores_near_limit(n, ret);
+    return ERR_OK;
 }
 
 static void take_text(const struct value *arguments, const char *name, char *to, size_t cap)

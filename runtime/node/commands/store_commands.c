@@ -6,7 +6,6 @@
 #include "monitoring/top.h"
 #include "parts.h"
 #include "pd/flags.h"
-#include "storage/changes.h"
 #include "storage/rows.h"
 
 static void answer(struct node_cluster_request *request, err_t rc, struct value *result)
@@ -96,12 +95,6 @@ void node_store_top(struct node *n, const struct value *arguments,
         return;
     struct value *result = value_new(VALUE_NIL);
     node_top_describe(n, arguments, result);
-    struct storage_changes_stats stats = storage_changes_stats(n->store);
-    struct value *changes = value_set_map(result, "changes");
-    value_set_u64(changes, "store", n->node_id);
-    value_set_number(changes, "waiting_bytes", (double)stats.waiting_bytes);
-    value_set_number(changes, "limit_bytes", (double)stats.limit_bytes);
-    value_set_number(changes, "dropped_bytes", (double)stats.dropped_bytes);
     answer(request, ERR_OK, result);
 }
 
