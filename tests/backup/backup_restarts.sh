@@ -109,11 +109,20 @@ has_no_gap
 
 case_of 'a small disk gives up changes before it refuses a write'
 mkdir "$tmp/small"
-if mount -t tmpfs -o size=64m tmpfs "$tmp/small" 2>/dev/null; then
+if mount -t tmpfs -o size=200m tmpfs "$tmp/small" 2>/dev/null; then
+    # The load fits at any speed. Then another file leaves 12 MiB of the reserve of 20, which the changes can make up for.
+    fill() { fallocate -l $(($(df -B1 --output=avail "$tmp/small" | tail -1) - (12 << 20))) "$tmp/small/filler"; }
+    small=${small/ballast/disk_reserve_percent = 10, ballast}
     begin small 1 "backup = { buffer_bytes = '1MiB', disk_bytes = '1GiB' },"
     stop follower
-    for _ in {1..8}; do load 8; done
-    run 0 exceeds changes_dropped_bytes_total 0
+    load 24
+    until_does exceeds changes_waiting_bytes 24000000
+    run 0 metric changes_dropped_bytes_total && is 0
+    run 0 fill
+    until_does exceeds changes_dropped_bytes_total 0
+    until_does exceeds disk_available_bytes $((20 << 20))
+    chain_grow
     run 0 metric refused_disk_full_total && is 0
+    run 1 grep 'nearly full' "$tmp/small/1.log"
 fi
 finish
