@@ -569,7 +569,8 @@ TEST(writes_do_not_lower_the_measured_free_space)
 }
 
 /* As under a quota: the disk reports free space, but no file can be created until the change log deletes one. */
-TEST(change_log_gives_up_its_files_when_an_allocation_fails)
+/* Returns a store with small log segments and a file of changes, whose disk has no room for further files. */
+static struct machine *machine_with_changes_and_no_room(void)
 {
     struct machine *m = machine_new(14);
     region_store_stop(m->regions, /* clean */ true);
@@ -586,6 +587,31 @@ TEST(change_log_gives_up_its_files_when_an_allocation_fails)
     CHECK(storage_changes_stats(m->store).disk_bytes > 0);
     sim_disk_set_fault_rate(m->disk, SIM_FAULT_INODE, 1000000);
     sim_disk_spare(m->disk, "/db");
+    return m;
+}
+
+TEST(log_waits_for_the_space_of_changes_and_refuses_no_write)
+{
+    struct machine *m = machine_with_changes_and_no_room();
+    struct put p;
+    put_start(m, &p, "k", "v");
+    for (int step = 0, steps_after = 0; steps_after < 300 || !p.done; step++) {
+        if (p.done) {
+            CHECK_EQ(p.rc, ERR_OK);
+            put_start(m, &p, "k", "v");
+        }
+        sim_world_run_for(m->world, 10 * MS);
+        CHECK(step < 100000);
+        CHECK(!region_stats(m->regions)->disk_full);
+        if (storage_changes_stats(m->store).disk_bytes == 0 && steps_after++ == 0)
+            sim_disk_set_fault_rate(m->disk, SIM_FAULT_INODE, 0);
+    }
+    machine_free(m);
+}
+
+TEST(change_log_gives_up_its_files_when_an_allocation_fails)
+{
+    struct machine *m = machine_with_changes_and_no_room();
     for (int i = 0; i < 5000 && storage_changes_stats(m->store).disk_bytes > 0; i++) {
         CHECK_EQ(put_now(m, COMMAND_RAW_PUT, "k", "v", 0).rc, ERR_OK);
         sim_world_run_for(m->world, 300 * MS);

@@ -8,20 +8,21 @@ repo=$tmp/repo disk=$tmp/second
 . tests/lib/follow-lib.sh
 # shellcheck source=../lib/standby-lib.sh
 . tests/lib/standby-lib.sh
-clean_up() { stop follower; stop standby; node_kill; ! mountpoint -q "$disk" || umount -l "$disk"; }
+clean_up() { stop follower; stop standby; stop proxy; node_kill; ! mountpoint -q "$disk" || umount -l "$disk"; }
 mkdir "$disk"
 mount -t tmpfs -o size=400M tmpfs "$disk" 2>/dev/null || { echo 'SKIP: standby_room: could not mount a file system'; exit 77; }
 
-# leave_free MIB: the reserve is half of the disk
+# leave_free MIB: returns when the store has reported about that much. Its reserve is 200 MiB.
 leave_free() {
-    rm -f "$disk/filler"
-    fallocate -l $(($(df -B1 --output=avail "$disk" | tail -1) - ((200 + $1) << 20))) "$disk/filler"
+    local bytes=$(($(stat -c %s "$disk/filler") + $(df -B1 --output=avail "$disk" | tail -1) - ($1 << 20)))
+    run 0 truncate -s $bytes "$disk/filler"
+    run 0 fallocate -l $bytes "$disk/filler"
+    until_does reports_free "$1"
 }
+reports_free() { in_standby store list -o json | jq -e ".[0].available_bytes / 1048576 - $1 | fabs < 20"; }
 generations() { in_standby namespace list -o raw | grep -o 'restoring-[a-z0-9-]*' | xargs; }
-grow() {
-    head -c 21000000 /dev/urandom | base64 -w 20000 | awk '{ printf "{\"key_text\":\"k%d\",\"value_text\":\"%s\"}\n", NR, $0 }' >"$tmp/rows"
-    run 0 "$f" kv load -n orders "$tmp/rows"
-}
+go_on() { rm "$tmp/held"; kill -CONT "$standby"; }
+change() { for name in default orders; do run 0 "$f" kv put -n $name new 2; done; }
 
 cluster_run "$tmp/first" 1 "storage = { ballast_bytes = 0, segment_bytes = '4MiB' },"
 until_does "$f" namespace create orders
@@ -49,29 +50,38 @@ start_standby
 until_does has_reached "$(now)" -e "$second"
 stop standby
 old=$(generations)
-generation=$(in_standby admin backup.read_last_good -o json | jq -r '.state | fromjson | .generation')
+touch "$disk/filler"
+lose_changes change
 
-case_of 'the load fills the disk, and is removed'
-lose_changes grow
-leave_free 12
-start_standby
-until_says 'loading the backup' cat "$tmp/standby"
-until_says 'no room for newer data' in_standby backup status
-run 1 in_standby backup status -o json
-run 0 jq -ne "$out | has(\"not_promotable\") | not"
-out=$(generations) && is "$old"
-run 0 state_is '.phase == "following" and .done == .begun'
+# The store takes the rows of the first load, and refuses those of the second.
+for free in 170 50; do
+    case_of "a load that meets a disk with $free MiB free is removed"
+    start_standby_until policy.pending
+    leave_free $free
+    go_on
+    until_says 'no room for newer data' in_standby backup status
+    run 1 in_standby backup status -o json
+    run 0 jq -ne "$out | has(\"not_promotable\") | not"
+    out=$(generations) && is "$old"
+    run 0 state_is '.phase == "following" and .done == .begun'
+    stop standby
+    leave_free 300
+done
 
-case_of 'with room it loads the backup'
-rm "$disk/filler"
-until_does state_is ".generation != \"$generation\""
-until_says 'is loaded' cat "$tmp/standby"
+case_of 'a switch that meets a full disk alerts, and finishes within half of the reserve'
+start_standby_until restoring-default staging namespace.drop
+leave_free 50
+go_on
+until_says 'no room to finish' in_standby backup status
+run 1 in_standby backup status
+leave_free 170
+until_does state_is '.phase == "following" and .journal == null'
+leave_free 300
 until_does has_reached "$(now)" -e "$second"
 dump >"$tmp/loaded"
 
 case_of 'it takes no changes that may not fit, and is promoted on a full disk'
-leave_free -20
-until_does eval '! in_standby kv put -n flotilla-standby probe 1'
+leave_free 50
 run 0 "$f" kv put later 1
 until_says 'no room for newer data' in_standby backup status
 run 0 in_standby restore "$tmp/lost" --promote --as-is

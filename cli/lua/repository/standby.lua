@@ -24,6 +24,7 @@ local update = require 'repository.standby.update'
 
 local POLL_MS, RETRY_MS = 1000, 5000
 local HAS_FAILED = 'it has failed, and tries again: its log says why'
+local CANNOT_FINISH = 'there is no room to finish its last step: %s. Make room, because a promotion needs that step too'
 
 --- Does one round, and reports its problem.
 ---@param s repository.Standby
@@ -47,11 +48,12 @@ local function recover(s)
   advance(s)
 end
 
---- Reports a failure, unless another problem is shown.
+--- Reports a failure, unless another problem is shown. One that leaves a step unfinished on a full disk raises the alert.
 ---@param s repository.Standby
 local function note_failure(s)
-  if s.token.problem or token.obstacle_of(s.token.state) then return end
-  s.token.problem = HAS_FAILED
+  local no_room = s.token.state.journal and room.problem_of(select(2, pcall(room.check_disks, 0)))
+  if not no_room and (s.token.problem or token.obstacle_of(s.token.state)) then return end
+  s.token.problem, s.token.is_urgent = no_room and CANNOT_FINISH:format(no_room) or HAS_FAILED, no_room ~= nil
   s.token:take(false)
 end
 

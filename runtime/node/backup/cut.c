@@ -8,6 +8,7 @@
 #include "base/duration.h"
 #include "base/must.h"
 #include "cluster/other_stores.h"
+#include "cluster/standby.h"
 #include "decode/message.h"
 #include "eventual/eventual.h"
 #include "pd/revisions.h"
@@ -261,10 +262,13 @@ static const char *why_late(const struct backup_cut *cut)
 
 /* Returns true if the disk has become nearly full since the snapshot was taken. Then the backup must end: its snapshot
  * holds old versions of rows on the disk, and the store refuses writes until there is room. A backup that began with a
- * nearly full disk may go on: writes are refused, so few old versions pile up. */
+ * nearly full disk may go on: writes are refused, so few old versions pile up. So may that of a standby, which
+ * needs it to finish a switch, and then takes no further changes. */
 static bool has_filled_disk(struct backup_cut *cut)
 {
-    bool full = region_stats(cut->owner->node->regions)->disk_full;
+    struct node *n = cut->owner->node;
+    bool full = region_stats(n->regions)->disk_full &&
+                !node_is_standby_for(n->pd_client, PD_PAUSED_STANDBY);
     /* `had_room` stays true once the disk has had room while the rows are kept */
     cut->had_room = cut->state == CUT_RESUMED && (cut->had_room || !full);
     return cut->had_room && full;

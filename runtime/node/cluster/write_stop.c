@@ -6,6 +6,7 @@
 #include "node_int.h"
 #include "pd/version.h"
 #include "region/gate.h"
+#include "standby.h"
 #include "txn/step.h"
 
 uint64_t node_write_stop_stamp(const struct node *n)
@@ -91,7 +92,15 @@ static err_t check_write(void *node, struct region_write *w)
     return ERR_OK;
 }
 
+/* A standby begins no step in the reserve, but cannot be promoted until it has finished the last one. */
+static bool opens_reserve(void *node)
+{
+    const struct node *n = node;
+    return node_is_standby_for(n->pd_client, PD_PAUSED_STANDBY);
+}
+
 void node_write_stop_install(struct node *n)
 {
-    region_store_set_gate(n->regions, (struct region_gate){ is_closed, check_write, n });
+    region_store_set_gate(n->regions,
+                          (struct region_gate){ is_closed, check_write, opens_reserve, n });
 }

@@ -296,7 +296,7 @@ static void log_done(struct env_job *job)
     if (b->rc == ERR_DISK_FULL && !rs->stats.store_failed) {
         /* Nothing was written: try again when there is space. A store that stops does not wait for space, see
          * region_log_finish(). */
-        rs->preallocation.no_room = rs->stats.disk_full = true;
+        region_disk_space_exhausted(rs);
         if (!rs->closing)
             env_timer_start(rs->env, &rs->log_writer.retry, RETRY_NS);
         return;

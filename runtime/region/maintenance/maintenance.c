@@ -24,11 +24,12 @@ static void maintenance_run(struct env_job *job)
     if (rs->maintenance.rc == ERR_OK)
         rs->maintenance.rc = storage_durable_batch(rs->store, &rs->maintenance.durable_batch,
                                                    &rs->maintenance.error);
+    /* First, so that a file of changes that is deleted meanwhile counts in at least one figure. */
+    rs->maintenance.measured_changes_bytes = storage_changes_stats(rs->store).disk_bytes;
     if (env_disk_free(rs->env, rs->config.path, &rs->maintenance.disk_available,
                       &rs->maintenance.disk_total, &ignored) != ERR_OK)
         rs->maintenance.disk_total = 0; /* unknown */
     storage_stats(rs->store, &rs->maintenance.storage);
-    rs->maintenance.measured_changes_bytes = storage_changes_stats(rs->store).disk_bytes;
 }
 
 static void preallocate_run(struct env_job *job)
@@ -116,15 +117,31 @@ void region_disk_space_logged(struct region_store *rs, size_t bytes)
         set_disk_full(rs, true);
 }
 
+void region_disk_space_exhausted(struct region_store *rs)
+{
+    rs->preallocation.no_room = true;
+    if (rs->maintenance.changes_bytes == 0 && storage_changes_stats(rs->store).disk_bytes == 0)
+        set_disk_full(rs, true);
+}
+
+bool region_disk_space_has_half_reserve(const struct region_store *rs)
+{
+    return !rs->preallocation.no_room && bytes_for_writes(rs) >= reserve_bytes(rs) / 2 &&
+           !lacks_room_to_flush(rs, &rs->stats.storage.engine);
+}
+
 /* Updates the free disk space, and whether writes are refused because of it. */
 static void update_disk(struct region_store *rs)
 {
+    /* A segment may have failed for the space of changes, even if they are gone by now. */
+    bool had_changes =
+        rs->maintenance.changes_bytes != 0 || rs->maintenance.measured_changes_bytes != 0;
     rs->stats.disk_available = rs->maintenance.disk_available;
     rs->stats.disk_total = rs->maintenance.disk_total;
     rs->maintenance.changes_bytes = rs->maintenance.measured_changes_bytes;
     rs->maintenance.taken_bytes = 0;
     set_disk_full(rs, bytes_for_writes(rs) < reserve_bytes(rs) ||
-                          (rs->preallocation.no_room && rs->maintenance.changes_bytes == 0) ||
+                          (rs->preallocation.no_room && !had_changes) ||
                           lacks_room_to_flush(rs, &rs->maintenance.storage.engine));
 }
 

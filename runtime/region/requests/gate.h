@@ -10,6 +10,8 @@ struct region_gate {
     bool (*is_closed)(void *user); /* called once for each turn that has writes */
     /* Called only while the gate is closed. An error, with its text in w->error, ends the write. */
     err_t (*check)(void *user, struct region_write *w);
+    /* Called only while the disk is full. True: writes may use half of storage.disk_reserve_percent. */
+    bool (*opens_reserve)(void *user);
     void *user;
 };
 void region_store_set_gate(struct region_store *rs, struct region_gate gate);

@@ -100,6 +100,7 @@ local function switch(s, new)
   for _, ns in ipairs(new.replica.targets) do
     if ns.id == replica.DEFAULT_ID and new.replica.is_staged then staging = ns.target end
   end
+  if staging then room.await_reports() end -- the old data is at stake
   room.check_disks(0, staging)
   s.is_tidy, s.filled = false, nil
   journal.run(s, before, { staging = staging, after = { phase = 'following', backup = new.at.backup } },
