@@ -152,6 +152,16 @@ function checks.gaps(pair)
     'the status hides the gap after %s', time(last_gap_ms))
 end
 
+--- After SIGTERM the repository has all writes. Within a gap that would take a backup, so there the process only has to admit it.
+---@param pair backup.Pair
+---@param signal_ms number
+---@param said string  the last message of the process
+function checks.last_writes(pair, signal_ms, said)
+  local saved_ms = table.remove(checks.listed(pair)).to_ms
+  local admits_gap = said:find 'may lack writes' and has_any(saved_ms, math.huge, pair.first.losses)
+  pair.world:check(saved_ms >= signal_ms or admits_gap, 'backup follow has not saved the last writes after SIGTERM')
+end
+
 -- ---- The standby ----
 
 --- Promotes a copy of the standby without the repository, and returns its state; nil and why, if that is refused.

@@ -169,8 +169,8 @@ local function stop_following(pair)
   local began = world.now
   p:terminate()
   p:join()
-  local last = table.remove(checks.listed(pair))
-  world:check(last.to_ms >= began and world.now < began + 30000, 'backup follow has not saved the last writes in time after SIGTERM')
+  world:check(world.now < began + 30000, 'backup follow does not end in time after SIGTERM')
+  checks.last_writes(pair, began, p.said)
   world:count 'orderly stops'
 end
 
