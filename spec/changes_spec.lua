@@ -369,35 +369,56 @@ describe('a history that was ahead of its time, and was rolled back,', function(
   end)
 end)
 
+describe('the column `until`', function()
+  it('shows the longer of two chains that continue a backup', function()
+    local moments, backup = load 'repository.moments', backup_at(HOUR, 'aa')
+    local short, long = archive.new_chain('aa', 0, MS), archive.new_chain('aa', 0, 2 * MS)
+    local stretches = archive.stretches({ backup }, { file_of(short, 1, 2 * HOUR), file_of(long, 2, 3 * HOUR) })
+    assert.equal(print_time(3 * HOUR), moments.until_of(stretches, backup))
+  end)
+end)
+
 describe('receipts', function()
   local receipts = load 'repository.receipts'
   local chain, other = archive.new_chain('aa', 0, MS), archive.new_chain('aa', 0, 2 * MS)
+  local ID = '0123456789ab'
   local function stored(kept) return receipts.of { state = kept:encode(), owner = 'x', reported_ms = 9 * HOUR } end
 
   it('cover each chain up to its highest stamp, whatever other processes add', function()
     local kept = receipts.of { state = '', owner = '', reported_ms = 9 * HOUR }
     assert.is_false(kept:cover(chain, file_of(chain, HOUR, 2 * HOUR)))
-    kept:add(chain, 2 * HOUR * MS)
-    kept:add(chain, HOUR * MS)
-    kept:add(other, 5 * HOUR * MS)
+    kept:add(chain, 2 * HOUR * MS, ID)
+    kept:add(chain, HOUR * MS, ID)
+    kept:add(other, 5 * HOUR * MS, ID)
     assert.is_true(stored(kept):cover(chain, file_of(chain, HOUR, 2 * HOUR)))
     assert.is_false(stored(kept):cover(chain, file_of(chain, HOUR, 2 * HOUR + 1)))
   end)
 
   it('keep the last report of release 0.6 for the chains of all repositories', function()
     local kept = receipts.of { state = '', owner = 'x', reported_ms = HOUR }
-    kept:add(other, 5 * HOUR * MS)
+    kept:add(other, 5 * HOUR * MS, ID)
     assert.is_true(stored(kept):cover(chain, file_of(chain, HOUR, HOUR + 3000)))
     assert.is_false(stored(kept):cover(chain, file_of(chain, HOUR + 3000, HOUR + 6000)))
+  end)
+
+  it('name the last chain that was begun for each repository', function()
+    local kept = receipts.of { state = '', owner = '' }
+    kept:add(archive.new_chain('aa', 3, 5 * MS), HOUR * MS, ID)
+    kept:add(archive.new_chain('aa', 3, 9 * MS), HOUR * MS, 'ff')
+    kept:add(chain, HOUR * MS, ID)
+    local start, recoveries = stored(kept):last_begun(ID)
+    assert.equal(5 * MS, start)
+    assert.equal(3, recoveries)
+    assert.is_nil((select(2, stored(kept):last_begun 'ee')))
   end)
 
   it('fit into the record, and drop the chains that have ended', function()
     local kept = receipts.of { state = '', owner = '' }
     for i = 10, 200 do
-      kept:add(archive.new_chain('aa', 0, i * MS), HOUR * MS)
+      kept:add(archive.new_chain('aa', 0, i * MS), HOUR * MS, ID)
       kept = stored(kept)
       assert.equal(i > 10, kept:find(chain) ~= nil)
-      kept:add(chain, HOUR * MS)
+      kept:add(chain, HOUR * MS, ID)
     end
     assert.is_true(#kept:encode() < 2048)
   end)

@@ -37,18 +37,6 @@ local function probe(pair, given)
   return p
 end
 
---- The known gap without a loss (README.md): another process has begun its own chain in a range, too late for the backup of that.
----@param pair backup.Pair
----@param range backup.Range
----@return boolean
-local function has_second_chain(pair, range)
-  for folder in pairs(pair.storage:folders_in(pair.storage.prefix .. 'changes/')) do
-    local ms = values.ms_of(folder:match '%d+$')
-    if folder:find(pair.first.mark, 1, true) and range.from_ms <= ms and ms < range.to_ms then return true end
-  end
-  return false
-end
-
 --- Returns the times of the first cluster that `backup list` shows as restorable.
 ---@param pair backup.Pair
 ---@return backup.Range[] ranges  ascending, and not touching
@@ -136,18 +124,16 @@ function checks.gaps(pair)
   local world, first, before, last_gap_ms = pair.world, pair.first, nil, 0
   for _, after in ipairs(pair.listed) do
     if before and after.to_ms > after.from_ms then -- else it is a backup without changes
-      local has_cause = has_any(before.to_ms, after.from_ms, first.losses, pair.damages)
-      world:check(has_cause or has_second_chain(pair, before),
+      world:check(has_any(before.to_ms, after.from_ms, first.losses, pair.damages),
         'there is a gap from %s to %s, although no limit was reached and no data was lost', time(before.to_ms), time(after.from_ms))
-      world:count(has_cause and 'gaps' or 'allowed: second chains')
-      last_gap_ms = (has_cause or world.now > after.from_ms + 3 * world.limits.CHECK_MS) and before.to_ms or last_gap_ms
+      world:count 'gaps'
+      last_gap_ms = before.to_ms
     end
     before = after.to_ms > after.from_ms and after or before
   end
   local shown_ms = record_of(pair).gap_from_ms
   if not shown_ms or pair.damages[1] then return end
-  world:check(shown_ms == 0 or first.losses[1] or has_second_chain(pair, { from_ms = pair.listed[1].from_ms, to_ms = math.huge }),
-    'the status shows a gap, although there is none')
+  world:check(shown_ms == 0 or first.losses[1], 'the status shows a gap, although there is none')
   world:check(shown_ms > 0 or last_gap_ms <= first.upgraded_ms or first.rollbacks[1],
     'the status hides the gap after %s', time(last_gap_ms))
 end
@@ -210,11 +196,11 @@ end
 function checks.load(pair, backup_ms)
   local reached_ms, loaded_ms = pair.reached_ms, pair.loaded_ms
   if reached_ms and loaded_ms and backup_ms ~= loaded_ms then
-    local since_ms, had_changes = math.min(loaded_ms, reached_ms), false
+    local since_ms, followed_ms = math.min(loaded_ms, reached_ms), nil -- a backup within a gap shares the cause of that
     for _, range in ipairs(checks.listed(pair)) do
-      had_changes = had_changes or range.from_ms <= since_ms and range.to_ms > range.from_ms
+      followed_ms = range.from_ms <= since_ms and range.to_ms > range.from_ms and math.min(range.to_ms, since_ms) or followed_ms
     end
-    pair.world:check(not had_changes or has_any(since_ms, math.huge, pair.first.losses, pair.damages, pair.first.lacks),
+    pair.world:check(not followed_ms or has_any(followed_ms, math.huge, pair.first.losses, pair.damages, pair.first.lacks),
       'the standby loads the backup of %s, although no limit was reached and no data was lost', time(backup_ms))
     pair.world:count 'reloads'
   end

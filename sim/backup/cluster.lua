@@ -15,6 +15,7 @@ local values = require 'backup.values'
 
 ---@class backup.Store
 ---@field is_down boolean?
+---@field started_ms number
 ---@field log any    the id of its change log; nil: it keeps no changes
 ---@field since any  before cluster version 7, it has only the changes above this stamp
 ---@field stop any   of the writes, as it has saved it
@@ -62,7 +63,7 @@ function cluster.new(world, name)
       progress = { time_ms = 0, reported_ms = 0, owner = '', state = '' }, repositories = {}, last_good = {}, recoveries = 0,
     },
   }, { __index = cluster })
-  for i = 1, world:pick { 1, 3 } do self.stores[i] = { since = ZERO, pending = {} } end
+  for i = 1, world:pick { 1, 3 } do self.stores[i] = { since = ZERO, pending = {}, started_ms = 0 } end
   return self
 end
 
@@ -263,7 +264,7 @@ end
 ---@param is_down boolean
 function cluster:set_down(stores, is_down)
   local up = 0
-  for _, store in ipairs(stores) do store.is_down, store.log = is_down or self.is_gone, nil end
+  for _, store in ipairs(stores) do store.is_down, store.log, store.started_ms = is_down or self.is_gone, nil, self.world.now end
   for _, store in ipairs(self.stores) do up = up + (store.is_down and 0 or 1) end
   self.outage = up <= #self.stores / 2 and 'refused' or nil
   if self.outage then self.starts = self.starts + 1 else self.disk.applied = self:tick() end -- a new leader writes a log entry

@@ -1,6 +1,7 @@
 -- The faults of clusters and repositories. Those of processes and of single requests are in process.lua.
 -- Each function begins a fault, sleeps while it lasts, and ends it.
 
+local process = require 'backup.process'
 local values = require 'backup.values'
 
 local faults = {}
@@ -31,20 +32,47 @@ KINDS['restarts of the standby'] = function(pair) restart(pair.standby, pair.sta
 --- Takes the cluster back to an earlier state. `edit` may change that.
 ---@param c backup.Cluster
 ---@param how string
----@param edit fun(disk: table)
-local function go_back(c, how, edit)
+---@param edit fun(disk: table)?
+---@param before function?  runs between the copy and the stop
+local function go_back(c, how, edit, before)
   local world = c.world
   local copy, copied_ms = values.copy(c.disk), world.now
   world:log(c.name, 'will go back to this time')
   world:sleep(world:span(200, 60000))
+  if before then before() end
   restart(c, c.stores, function()
     world:log(c.name, how)
-    edit(copy)
+    if edit then edit(copy) end
     c:roll_back(copy, copied_ms)
   end)
 end
 
-function KINDS.rollbacks(pair) go_back(pair.first, 'gets copies of its data directories back', function() end) end
+function KINDS.rollbacks(pair) go_back(pair.first, 'gets copies of its data directories back') end
+
+--- While `backup follow` is down, a rollback undoes rows that a backup has read. The run stalls at a later step, and either it or
+--- `backup follow` goes on first.
+KINDS['rollbacks within a backup'] = function(pair, world)
+  local steps, is_over = nil, false
+  local function stall(step)
+    steps = step == 'BackupBegin' and world:draw(1, 14) or steps and steps - 1
+    if steps == 0 then world:wait(math.huge, function() return is_over end) end
+  end
+  pair.withheld = 'follow'
+  for _, p in ipairs(pair.running) do
+    if p.name == 'follow' then p:exit(process.KILLED) end
+  end
+  go_back(pair.first, 'gets copies of its data directories back', nil, function()
+    local given = { action = 'run', key = 'backup.key' }
+    local p = process.start(world, { name = 'run', cluster = pair.first, storage = pair.storage, given = given, before_step = stall })
+    table.insert(pair.running, p)
+    world:wait(math.huge, function() return steps == 0 or p.code end)
+  end)
+  is_over = world:chance(0.5)
+  world:sleep(5000)
+  pair.withheld = nil
+  world:sleep(world:span(2000, 60000))
+  is_over = true
+end
 
 --- `flotilla recover` undoes the last writes, but region 1 keeps its records.
 function KINDS.recoveries(pair)
@@ -104,8 +132,12 @@ function KINDS.upgrades(pair, world)
   pair.first.version, pair.first.upgraded_ms = 7, world.now
 end
 
-local LOSES_DATA = { rollbacks = true, recoveries = true, damages = true, ['drops in the standby'] = true }
-local OF_STORES = { restarts = true, ['rolling restarts'] = true, rollbacks = true, recoveries = true }
+local LOSES_DATA = {
+  rollbacks = true, ['rollbacks within a backup'] = true, recoveries = true, damages = true, ['drops in the standby'] = true,
+}
+local OF_STORES = {
+  restarts = true, ['rolling restarts'] = true, rollbacks = true, ['rollbacks within a backup'] = true, recoveries = true,
+}
 
 --- Begins a storm with some kinds of faults. Those that stop the first cluster's stores take turns.
 ---@param pair backup.Pair

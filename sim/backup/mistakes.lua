@@ -33,8 +33,16 @@ return {
     old = 'store.pending > 0', new = 'false', shows_as = 'the switchover loses', seed = 258,
   },
   {
-    name = 'of two chains, the list shows the shorter one', module = 'repository.moments',
-    old = 'math.max(until_ms or 0, stretch.to_ms)', new = 'until_ms or stretch.to_ms', shows_as = 'listed', seed = 11,
+    name = 'a second process begins its own chain', module = 'repository.follow',
+    old = 'local is_open = ', new = 'local is_open = false and ', shows_as = 'although no limit was reached', seed = 1,
+  },
+  {
+    name = 'a backup gets its manifest although the cluster has refused the receipt', module = 'repository.run',
+    old = "cli.fail(native.FAILED, 'no store", new = "return nil, ('", shows_as = 'is listed, and restores', seed = 1,
+  },
+  {
+    name = 'a chain goes on over a forgotten backup whose manifest is still to come', module = 'repository.follow',
+    old = 'if not stamp or stamp <', new = 'if true or stamp <', shows_as = 'is listed, and restores', seed = 1,
   },
   {
     name = 'a journal entry is applied again without new sequence numbers', module = 'repository.standby.journal',

@@ -21,6 +21,7 @@ local values = require 'backup.values'
 ---@field cluster backup.Cluster?
 ---@field storage backup.Storage
 ---@field variables table<string, string>?
+---@field before_step fun(step: string)?  may hold it up
 ---@field is_probe boolean?        it belongs to a check: it takes no time, meets no fault, and cannot write to the repository
 
 ---@class backup.Process: backup.Command
@@ -241,6 +242,7 @@ function process:step(server, step, limit_ms, effect)
     self:sleep(1)
     return nil, effect()
   end
+  if self.before_step then self.before_step(step) end
   self:meet_signal('before ' .. step)
   self:sleep(world:span(2, 60))
   local fate = server.outage or world:is_rare(self.name .. step, world.hostility) and world:pick(FATES) or nil

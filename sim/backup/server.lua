@@ -58,8 +58,10 @@ server['backup.record_standby'] = function(c, record) return record_progress(c, 
 server['backup.record_receipt'] = function(c, receipt)
   local record = c.disk.repositories[receipt.id]
   if not record then return nil, 'the cluster knows no such repository' end
-  if u64(receipt.stamp) > record.backup_stamp then record.backup_stamp = u64(receipt.stamp) end
-  return {}
+  local stamp, is_recorded = u64(receipt.stamp), false
+  for _, store in ipairs(c.stores) do is_recorded = is_recorded or not store.is_down and store.started_ms < values.ms_of(stamp) end
+  if is_recorded and stamp > record.backup_stamp then record.backup_stamp = stamp end
+  return { is_recorded = is_recorded }
 end
 
 server['backup.set_standby'] = function(c, arguments)

@@ -17,6 +17,7 @@ local values = require 'backup.values'
 ---@field standby backup.Cluster
 ---@field storage backup.Storage
 ---@field services table<string, boolean>  the kinds of processes that are restarted when they exit
+---@field withheld string?                 a kind that is not restarted for now
 ---@field running backup.Process[]
 ---@field listed backup.Range[]                the times that the last check has seen listed
 ---@field damages backup.Range[]               the times whose files were damaged
@@ -62,6 +63,7 @@ local function serve(pair, name, on, given)
       local p = start(pair, name, on, given)
       world:wait(math.huge, function() return p.code end)
       world:sleep(name == 'run' and world:span(30000, 600000) or world:span(500, 200000))
+      world:wait(math.huge, function() return pair.withheld ~= name end)
     end
   end)
 end

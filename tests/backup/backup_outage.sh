@@ -82,6 +82,19 @@ run 0 test "$(find "$tmp/vault/shop" -name '0*.manifest' | wc -l)" = 1
 cluster_start 1 || die 'the node did not start'
 until_does "$f" kv get a
 
+case_of 'nor if all stores have restarted by then, because that may have been a rollback'
+rm -f "$tmp/waiting" "$tmp/uploaded" && touch "$tmp/late"
+"$f" backup run "$repo" >"$tmp/run" 2>&1 &
+late=$!
+until_does test -e "$tmp/waiting"
+cluster_kill 1
+cluster_start 1 || die 'the node did not start'
+until_does "$f" kv get a
+rm "$tmp/late"
+run 3 wait $late
+run 0 cat "$tmp/run" && says 'no store has kept running'
+run 0 test "$(find "$tmp/vault/shop" -name '0*.manifest' | wc -l)" = 1
+
 case_of 'SIGTERM saves the last writes'
 start_follower --every 10m --alert-after 1h
 until_says '"changes_alert_after_ms": 3600000' "$f" backup status -o json

@@ -82,9 +82,7 @@ local function place_of(repo, folder) return repo.place:within(TOP .. '/' .. fol
 ---@return boolean
 function archive.exists(repo) return repo.files[repo.place.is_s3 and MARKER or TOP] ~= nil end
 
----@param digits string?
----@return boolean
-local function is_stamp(digits) return digits ~= nil and #digits == 20 and digits < '18446744073709551616' end
+local is_stamp = stamps.is_text
 
 --- Returns the folders that may have files which end from `since` up to `up_to`, oldest first.
 ---@param repo repository.Contents

@@ -22,8 +22,8 @@ local function in_chain(f)
   return backups
 end
 
---- Reports the gap between an earlier chain and the first backup of this one. Nobody has seen that begin if two processes have begun a
---- chain each, and one has stopped. A process that still runs gets time to fill it.
+--- Reports the gap between an earlier chain and the first backup of this one. The cluster may have lost its record of that, or a
+--- process of release 0.6 has left it. A process that still runs gets time to fill it.
 ---@param f repository.Follower
 ---@param first repository.Backup
 local function look_behind(f, first)

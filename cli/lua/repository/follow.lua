@@ -239,29 +239,50 @@ local function resume(f, its_progress)
   end
 end
 
---- Returns the last file of a chain that another process has begun since this one has started, or has begun its own.
+--- Continues a chain that was begun for the repository after the one that this process has given up.
 ---@param f repository.Follower
+---@param chain repository.Chain
 ---@param present repository.Point
----@return repository.ChangesFile?
-local function file_of_newer_chain(f, present)
-  f.repo:refresh()
-  local last = last_own_file(f, present)
-  return last and (not f.ended or last.chain.start > f.ended.start) and last or nil
+---@return repository.Miss?
+local function join_chain(f, chain, present)
+  local _, miss = feed.plan { from = chain.start, to = chain.start }
+  local found = cli.quietly(function()
+    return f.repo:refresh() and { file = archive.last_file(f.repo, function(its) return its.id == chain.id end) }
+  end)
+  if not found then return UNLISTED end
+  if found.file then return continue_after(f, found.file) end
+  if miss and miss.kind == 'lost' then
+    f.ended = chain
+    return nil
+  end
+  local ms = math.min(stamps.ms_of(chain.start), present.ms)
+  continue_at(f, chain, { stamp = chain.start, ms = ms })
+  f.saved = { to = chain.start, from_ms = ms }
+  cli.warn('following the changes from %s on', native.print_time(ms))
 end
 
---- Begins a chain at the present, if the stores keep all changes from there on. If another process has just done that, continues
---- its chain instead: a second one would let the stores drop the changes that the first still needs.
+--- Begins a chain at the present, if the stores keep all changes from there on. The receipts let only one process do that, and the others
+--- join it: a second chain would let the stores drop the changes that the first still needs.
 ---@param f repository.Follower
 ---@param present repository.Point
 ---@return repository.Miss?
 local function begin_chain(f, present)
   local plan, failure = feed.plan { from = present.stamp, to = present.stamp }
   if not plan then return failure end
-  local chain = archive.new_chain(identify(f), plan.recoveries, present.stamp)
-  local last = identity.record_in(f.cluster.last_good, f.report.id.id) and cli.quietly(file_of_newer_chain, f, present)
-  if last then return continue_after(f, last) end
-  f.report.keep_after = present.stamp
-  if not f.report:send(function(kept) kept:add(chain, present.stamp) end) then return UNRECORDED end
+  local chain, own, rival = archive.new_chain(identify(f), plan.recoveries, present.stamp), f.report, nil
+  local keep_after = own.keep_after
+  local is_recorded = own:send(function(kept)
+    local start, recoveries = kept:last_begun(own.id.id)
+    local is_open = recoveries == chain.recoveries and (not f.ended or start > f.ended.start)
+    rival = is_open and archive.new_chain(chain.mark, chain.recoveries, start) or nil
+    own.keep_after = not rival and present.stamp or keep_after
+    if not rival then kept:add(chain, present.stamp, own.id.id) end
+  end)
+  if not is_recorded then
+    own.keep_after = keep_after
+    return UNRECORDED
+  end
+  if rival then return join_chain(f, rival, present) end
   continue_at(f, chain, present)
   for _, part in ipairs(plan.parts) do f.logs[tostring(part.log)] = true end
   f.saved, f.begun_after = { to = present.stamp, from_ms = present.ms }, (history.last_of(f.repo.backups, f.cluster) or {}).name or ''
@@ -281,13 +302,14 @@ end
 
 --- Returns the last file and the last backup of the chain, which other processes may have added.
 ---@param f repository.Follower
----@return { file: repository.ChangesFile?, backup: repository.Backup? }
+---@return { file: repository.ChangesFile?, backup: repository.Backup?, announced: any }  `announced`: as of receipts.announced()
 local function last_in_repository(f)
   f.repo:refresh()
   local backup = history.last_of(f.repo.backups, f.cluster)
   return {
     file = archive.last_file(f.repo, function(chain) return chain.id == f.chain.id end),
     backup = backup and archive.may_follow(f.chain, backup) and backup or nil,
+    announced = receipts.announced(f.repo.files, f.chain.mark),
   }
 end
 
@@ -304,11 +326,24 @@ local function is_forgotten(f, backup, kept, status)
     local is_on_the_way = its.forgotten and archive.may_follow(f.chain, its) and u64(its.stamp) <= u64(backup.stamp)
     if is_on_the_way and is_beyond(its, its.stamp) and is_beyond(its, its.forgotten) then return true end
   end
+  local is_superseded = kept:last_begun(f.report.id.id) > u64(backup.stamp) -- then a later receipt does not stand for this backup
+  if is_superseded and is_beyond(backup, backup.stamp) then return true end
   local is_remembered = receipts.cover_backup(backup, status)
   if is_remembered ~= nil then return not is_remembered end
-  if backup.receipt then return status.name ~= backup.name and is_beyond(backup, backup.stamp) end
+  if backup.receipt then return is_beyond(backup, backup.stamp) end
   return status.repository == f.repo.place.name and status.name < backup.name and not catalog.has_lock(backup, f.repo.files)
     and is_beyond(backup, backup.stamp)
+end
+
+--- Returns true if the cluster has forgotten a backup whose manifest may still come.
+---@param f repository.Follower
+---@param stamp any?  of that backup
+---@param kept repository.Receipts
+---@param status table
+---@return boolean
+local function is_announced_in_vain(f, stamp, kept, status)
+  if not stamp or stamp < f.chain.start or kept:cover(f.chain, { to = stamp, from_ms = stamps.ms_of(stamp) }) then return false end
+  return not receipts.cover_backup({ stamp = stamp, receipt = f.report.id.id }, status)
 end
 
 --- Ends the chain unless the cluster still has all that was saved, and leaves a receipt for the span of a plan. A rollback
@@ -327,10 +362,11 @@ local function prove(f, plan, span)
   if must_look and not last and f.report.status.can_register then return UNLISTED end -- the stores keep the changes meanwhile
   last = last or {}
   local is_recorded = f.report:send(function(kept, status)
-    local has_backup = not last.backup or not is_forgotten(f, last.backup, kept, status)
+    local has_backup = not (last.backup and is_forgotten(f, last.backup, kept, status))
+      and not is_announced_in_vain(f, last.announced, kept, status)
     is_proven = has_backup and kept:cover(chain, f.saved) and kept:cover(chain, last.file or f.saved)
       or has_kept_running and not kept:find(chain) -- an operator has erased the record
-    if is_proven and span then kept:add(chain, span.to) end
+    if is_proven and span then kept:add(chain, span.to, f.report.id.id) end
   end)
   if not is_recorded then return UNRECORDED end
   if not is_proven then return end_chain(f, ROLLED_BACK) end

@@ -3,18 +3,22 @@
 --
 -- The receipts are the `state` of the progress record (progress.lua), which the processes of all repositories share:
 --
---   receipts REPORTED_MS START=TO START=TO ...      for each chain its first and last stamp, the latest receipt first
+--   receipts REPORTED_MS START=TO/RECOVERIES/ID ...     for each chain its first and last stamp, the latest receipt first
+--
+-- With the id of the repository, they also tell a second process which chain the first has begun.
 --
 -- Release 0.6 leaves no receipts, and erases them. The time of its last report stands in for them.
 --
--- From cluster version 7 on, `backup run` leaves a receipt too, in the record of its repository, before it writes the manifest.
+-- From cluster version 7 on, `backup run` leaves a receipt too, in the record of its repository. It then writes the empty file
+-- NAME.receipt-MARK-STAMP, checks that the cluster still has the receipt, and writes the manifest. So after a rollback either that check
+-- fails, or `backup follow` finds the file.
 
 local identity = require 'repository.identity'
 local stamps = require 'repository.stamps'
 
 ---@class repository.Receipts
 ---@field reported_ms number  0: release 0.6 has not reported
----@field chains { start: string, to: string }[]  as stamps.text() prints them
+---@field chains { start: string, to: string, recoveries: number, id: string }[]  the stamps as stamps.text() prints them
 local receipts = {}
 
 local CHAINS_MAX = 32 -- a state has up to 2 KiB
@@ -29,14 +33,19 @@ function receipts.are_in(state) return state:find '^receipts ' ~= nil end
 function receipts.of(status)
   local is_released = status.state == '' and status.owner ~= ''
   local self = { reported_ms = is_released and status.reported_ms or tonumber(status.state:match '^receipts (%d+)' or '0'), chains = {} }
-  for start, to in status.state:gmatch ' (%d+)=(%d+)' do table.insert(self.chains, { start = start, to = to }) end
+  for start, to, recoveries, id in status.state:gmatch ' (%d+)=(%d+)/(%d+)/(%x*)' do
+    table.insert(self.chains, { start = start, to = to, recoveries = tonumber(recoveries), id = id })
+  end
   return setmetatable(self, { __index = receipts })
 end
 
 ---@return string
 function receipts:encode()
   local words = { ('receipts %.0f'):format(self.reported_ms) }
-  for i = 1, math.min(#self.chains, CHAINS_MAX) do words[i + 1] = self.chains[i].start .. '=' .. self.chains[i].to end
+  for i = 1, math.min(#self.chains, CHAINS_MAX) do
+    local its = self.chains[i]
+    words[i + 1] = ('%s=%s/%d/%s'):format(its.start, its.to, its.recoveries, its.id)
+  end
   return table.concat(words, ' ')
 end
 
@@ -61,15 +70,47 @@ end
 
 ---@param chain repository.Chain
 ---@param stamp any
-function receipts:add(chain, stamp)
+---@param id string  of its repository
+function receipts:add(chain, stamp, id)
   local index, to = self:find(chain), stamps.text(stamp)
   local before = index and table.remove(self.chains, index).to or ''
-  table.insert(self.chains, 1, { start = stamps.text(chain.start), to = before > to and before or to })
+  to = before > to and before or to
+  table.insert(self.chains, 1, { start = stamps.text(chain.start), to = to, recoveries = chain.recoveries, id = id })
+end
+
+--- Returns the start of the last chain that was begun for a repository, or 0.
+---@param id string
+---@return any stamp
+---@return number? recoveries
+function receipts:last_begun(id)
+  local last = { start = '0' }
+  for _, its in ipairs(self.chains) do last = its.id == id and its.start > last.start and its or last end
+  return u64(last.start), last.recoveries
+end
+
+--- Returns the name of the file which says that a cluster has the receipt of a backup.
+---@param backup { name: string, stamp: any }
+---@param mark string  the first of the cluster
+---@return string
+function receipts.file_of(backup, mark) return ('%s.receipt-%s-%s'):format(backup.name, mark, stamps.text(u64(backup.stamp))) end
+
+--- Returns the highest stamp of a cluster's backups that have such a file, but no manifest yet.
+---@param files repository.Files
+---@param mark string
+---@return any?
+function receipts.announced(files, mark)
+  local highest
+  for file in pairs(files) do
+    local name, its_mark, digits = file:match '^([^.]*)%.receipt%-(%x+)%-(%d+)$'
+    local is_pending = its_mark == mark and stamps.is_text(digits) and not files[name .. '.manifest']
+    if is_pending and digits > (highest or '') then highest = digits end
+  end
+  return highest and u64(highest)
 end
 
 --- Returns whether the cluster has the receipt of a backup. nil: there was none, or the record has none at all. Then an operator has
 --- erased it, or a rollback has undone the first receipt.
----@param backup repository.Backup
+---@param backup { stamp: any, receipt: string? }
 ---@param status table  of progress.read()
 ---@return boolean?
 function receipts.cover_backup(backup, status)

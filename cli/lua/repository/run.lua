@@ -207,19 +207,30 @@ local function forgotten_stamp(r, id)
   local is_remembered = receipts.cover_backup(backup, status)
   if is_remembered ~= nil then return not is_remembered and backup.stamp or nil end
   if file and kept and kept:find(file.chain) then return nil end -- it proves the backup too, even if its run was killed before the report
-  if backup.receipt then return r.cluster.last_good.name ~= backup.name and backup.stamp or nil end
+  if backup.receipt then return backup.stamp end
   local name = (r.cluster.last_good.name or '') == '' and '' or remembered(r)
   return name and name < backup.name and backup.stamp or nil
 end
 
---- Returns the field `receipt` of a manifest. A receipt also stands for the earlier backups, so there is none after a rollback.
---- Fails if the cluster does not answer: a backup of which it has no trace would make its next start look like a rollback.
+--- Returns the field `receipt` of a manifest. A receipt also stands for the earlier backups, so after a rollback there is none until a
+--- new chain has begun. Fails if the cluster does not answer: a backup of which it has no trace would make its next start look like a
+--- rollback. Also fails if it may have been rolled back since the backup began.
+---@param r repository.Run
 ---@param id string?
 ---@param made table
 ---@return string?
-local function leave_receipt(id, made)
-  if made.forgotten or not (id and identity.record_in(progress.read(), id)) then return nil end
-  cli.call('backup.record_receipt', { id = id, stamp = u64(made.stamp) })
+local function leave_receipt(r, id, made)
+  local status = id and progress.read()
+  if not (id and status and identity.record_in(status, id)) then return nil end
+  if made.forgotten and receipts.of(status):last_begun(id) <= u64(made.forgotten) then return nil end
+  local age_ms = math.max(math.floor(now_ms() - made.created_ms), 0)
+  if not cli.call('backup.record_receipt', { id = id, stamp = u64(made.stamp), age_ms = age_ms }).is_recorded then
+    cli.fail(native.FAILED, 'no store has kept running since the backup began, so a rollback may have undone its rows: run it again')
+  end
+  r.repo.place:put(receipts.file_of(made, r.cluster.marks[1]), '')
+  if not receipts.cover_backup({ stamp = made.stamp, receipt = id }, progress.read()) then
+    cli.fail(native.FAILED, 'the cluster has lost its record of this backup, as after a rollback: run it again')
+  end
   return id
 end
 
@@ -233,7 +244,7 @@ local function make(r, held)
   local made, checksums = upload(r, held), repo.keys.checksums
   local id = r.cluster.last_good.can_register and (identity.listed(repo) or {}).id or nil
   made.forgotten = forgotten_stamp(r, id)
-  made.receipt = leave_receipt(id, made)
+  made.receipt = leave_receipt(r, id, made)
   read_back(repo, made)
   made.parent = made.is_incremental and r.base.name or nil
   made.scrub = made.parent and r.scrub or scrub.complete(began_ms)

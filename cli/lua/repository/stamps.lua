@@ -33,6 +33,11 @@ function stamps.of_ms(ms) return u64_of(math.floor(ms) * stamps.PER_MS) end
 ---@return string
 function stamps.text(stamp) return ('0'):rep(20 - #tostring(stamp)) .. tostring(stamp) end
 
+--- Returns true if stamps.text() may have printed these digits.
+---@param digits string?
+---@return boolean
+function stamps.is_text(digits) return digits ~= nil and #digits == 20 and digits < '18446744073709551616' end
+
 ---@param span repository.Span
 ---@return boolean
 local function keeps_pace(span) return math.abs(stamps.ms_of(span.to) - stamps.ms_of(span.from) - (span.to_ms - span.from_ms)) <= 1 end

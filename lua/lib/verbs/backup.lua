@@ -3,6 +3,7 @@
 -- What the cluster knows of its last good backup, and of the changes since.
 
 local MS_MAX = 253402300799999 -- the end of the year 9999
+local STAMPS_PER_MS = 65536
 
 local progress = {
   { name = 'time_ms', type = 'integer', required = true, min = 0, max = MS_MAX, doc = 'the last moment, since 1970; 0: none' },
@@ -20,6 +21,22 @@ local progress = {
   { name = 'unprotected', type = 'string', doc = 'the namespaces that its last backup lacks' },
   { name = 'not_promotable', type = 'string', doc = 'why this standby cannot be promoted' },
 }
+
+--- A rollback restarts all stores. So if one has run since a backup began, the cluster still has the rows of that.
+---@param backup { id: string, stamp: any, age_ms: number? }
+---@param host kv.Host
+---@return { is_recorded: boolean }
+local function record_receipt(backup, host)
+  local function number(n) return tonumber(tostring(n)) or 0 end
+  for _, store in ipairs((require 'lib.ask_stores'(host, 'store.top'))) do
+    local age_ms = math.max((number(store.stamp) - number(backup.stamp)) / STAMPS_PER_MS, backup.age_ms or 0)
+    if number(store.uptime_ms) >= age_ms then
+      host.call('backup.receipt', { id = backup.id, stamp = backup.stamp })
+      return { is_recorded = true }
+    end
+  end
+  return { is_recorded = false }
+end
 
 ---@type kv.Verb[]
 return {
@@ -75,11 +92,12 @@ repository, until `flotilla backup run` makes one in another.
     args = progress,
   },
   {
-    name = 'backup.record_receipt', request = 'backup.receipt', command = false,
+    name = 'backup.record_receipt', request = 'backup.receipt', run = record_receipt, command = false,
     doc = 'Notes the timestamp of a new backup, so that a rollback behind it is noticed.',
     args = {
       { name = 'id', type = 'string', required = true, doc = 'of the repository' },
       { name = 'stamp', type = 'u64', required = true, doc = 'of the backup' },
+      { name = 'age_ms', type = 'integer', min = 0, max = MS_MAX, doc = 'of the backup, in case the timestamps are in the future' },
     },
   },
   {

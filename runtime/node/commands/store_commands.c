@@ -1,5 +1,6 @@
 #include "store_commands.h"
 
+#include "base/duration.h"
 #include "cluster/write_stop.h"
 #include "node/heat.h"
 #include "monitoring/procedures.h"
@@ -95,6 +96,8 @@ void node_store_top(struct node *n, const struct value *arguments,
         return;
     struct value *result = value_new(VALUE_NIL);
     node_top_describe(n, arguments, result);
+    value_set_u64(result, "uptime_ms", (env_now(n->env) - n->opened) / MS);
+    value_set_u64(result, "stamp", region_hlc_certain(n->regions));
     answer(request, ERR_OK, result);
 }
 
