@@ -118,6 +118,17 @@ function checks.repository(pair)
   pair.listed = ranges
 end
 
+--- However many processes run, only a loss begins a second chain.
+---@param pair backup.Pair
+local function check_chains(pair)
+  local chains = {}
+  for folder in pairs(pair.storage:folders_in(pair.storage.prefix .. 'changes/')) do
+    if folder:find(pair.first.mark, 1, true) then chains[folder:match '%d+$'] = true end
+  end
+  pair.world:check(cluster.count(chains) <= 1 or pair.first.losses[1] or pair.damages[1],
+    'there is a second chain, although nothing was lost')
+end
+
 --- When all has caught up, each gap has a cause. The status shows a gap only after a loss, and each one that it can know of.
 ---@param pair backup.Pair
 function checks.gaps(pair)
@@ -131,6 +142,7 @@ function checks.gaps(pair)
     end
     before = after.to_ms > after.from_ms and after or before
   end
+  check_chains(pair)
   local shown_ms = record_of(pair).gap_from_ms
   if not shown_ms or pair.damages[1] then return end
   world:check(shown_ms == 0 or first.losses[1], 'the status shows a gap, although there is none')

@@ -148,7 +148,7 @@ function faults.begin(pair, is_lossless)
   world.hostility = world:pick { 0.02, 0.1, 0.3, 0.6 }
   for name, fault in values.pairs(KINDS) do
     local turn = OF_STORES[name] and 'stores' or name
-    if world:chance(not LOSES_DATA[name] and 0.4 or is_lossless and 0 or 0.15) then
+    if world:chance(not LOSES_DATA[name] and 0.4 or is_lossless and 0 or 0.15) or name == world.stress and not is_lossless then
       world:spawn(function()
         while world:sleep(world:span(3000, 200000)) or not is_over do
           if not lasting[turn] then

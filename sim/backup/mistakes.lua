@@ -1,6 +1,7 @@
 -- Mistakes that the checks must find. Each replaces a text in a module of cli/lua. The search for it begins with `seed`.
+-- `stress` makes a rare event common (world.lua).
 
----@type { name: string, module: string, old: string, new: string, shows_as: string, seed: integer }[]
+---@type { name: string, module: string, old: string, new: string, shows_as: string, seed: integer, stress: string? }[]
 return {
   {
     name = 'a standby drops its data before it loads a backup', module = 'repository.standby.reload',
@@ -22,7 +23,7 @@ return {
   },
   {
     name = 'a chain goes on without its receipt', module = 'repository.follow',
-    old = 'if not is_proven then', new = 'if false then', shows_as = 'is listed, and restores', seed = 37,
+    old = 'if not is_proven then', new = 'if false then', shows_as = 'is listed, and restores', seed = 1, stress = 'rollbacks',
   },
   {
     name = 'SIGTERM saves nothing', module = 'repository.follow',
@@ -30,19 +31,21 @@ return {
   },
   {
     name = 'a switchover does not wait for pending writes', module = 'switchover',
-    old = 'store.pending > 0', new = 'false', shows_as = 'the switchover loses', seed = 258,
+    old = 'store.pending > 0', new = 'false', shows_as = 'the switchover loses', seed = 1, stress = 'pending writes',
   },
   {
     name = 'a second process begins its own chain', module = 'repository.follow',
-    old = 'local is_open = ', new = 'local is_open = false and ', shows_as = 'although no limit was reached', seed = 1,
+    old = 'local is_open = ', new = 'local is_open = false and ', shows_as = 'a second chain', seed = 1,
   },
   {
     name = 'a backup gets its manifest although the cluster has refused the receipt', module = 'repository.run',
     old = "cli.fail(native.FAILED, 'no store", new = "return nil, ('", shows_as = 'is listed, and restores', seed = 1,
+    stress = 'rollbacks within a backup',
   },
   {
     name = 'a chain goes on over a forgotten backup whose manifest is still to come', module = 'repository.follow',
     old = 'if not stamp or stamp <', new = 'if true or stamp <', shows_as = 'is listed, and restores', seed = 1,
+    stress = 'rollbacks within a backup',
   },
   {
     name = 'a journal entry is applied again without new sequence numbers', module = 'repository.standby.journal',

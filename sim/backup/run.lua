@@ -41,12 +41,13 @@ while arg[1] do
 end
 
 ---@param seed integer
+---@param stress string?
 ---@return backup.World
 ---@return string? failure
-local function run(seed)
+local function run(seed, stress)
   local w = world.new(seed)
   values.forget_json()
-  w.shows_steps = given.steps
+  w.shows_steps, w.stress = given.steps, stress
   return w, w:run(story.tell)
 end
 
@@ -76,7 +77,7 @@ local function plant_mistakes()
     process.plant(mistake.module, mistake.old, mistake.new)
     while not failure:find(mistake.shows_as) and seed < mistake.seed + MISTAKE_SEEDS do
       seed = seed + 1
-      failure = select(2, run(seed)) or ''
+      failure = select(2, run(seed, mistake.stress)) or ''
     end
     local is_found = failure:find(mistake.shows_as)
     print(('%s: %s'):format(mistake.name, is_found and ('seed %d: %s'):format(seed, failure:match '[^\n]*') or 'NOT FOUND'))
