@@ -23,7 +23,7 @@ return {
   },
   {
     name = 'a chain goes on without its receipt', module = 'repository.follow',
-    old = 'if not is_proven then', new = 'if false then', shows_as = 'is listed, and restores', seed = 1, stress = 'rollbacks',
+    old = 'if not is_proven then', new = 'if false then', shows_as = 'is listed, and restores', seed = 8, stress = 'rollbacks',
   },
   {
     name = 'SIGTERM saves nothing', module = 'repository.follow',
@@ -31,7 +31,7 @@ return {
   },
   {
     name = 'a switchover does not wait for pending writes', module = 'switchover',
-    old = 'store.pending > 0', new = 'false', shows_as = 'the switchover loses', seed = 1, stress = 'pending writes',
+    old = 'store.pending > 0', new = 'false', shows_as = 'before the last write', seed = 3, stress = 'pending writes',
   },
   {
     name = 'a second process begins its own chain', module = 'repository.follow',
@@ -44,7 +44,7 @@ return {
   },
   {
     name = 'a chain goes on over a forgotten backup whose manifest is still to come', module = 'repository.follow',
-    old = 'if not stamp or stamp <', new = 'if true or stamp <', shows_as = 'is listed, and restores', seed = 1,
+    old = 'if not stamp or stamp <', new = 'if true or stamp <', shows_as = 'is listed, and restores', seed = 13,
     stress = 'rollbacks within a backup',
   },
   {

@@ -30,7 +30,8 @@ local function write(c, store)
   local world = c.world
   world:count 'writes'
   if world:chance(0.06) then return change_namespace(c, world:pick { 'carts', 'users', 'old' }) end
-  if world:chance(world.stress == 'pending writes' and 0.9 or 0.1) then return table.insert(store.pending, tostring(world.counts.writes)) end
+  local is_pending = world:chance(world.stress == 'pending writes' and 0.9 or 0.1)
+  if is_pending then return table.insert(store.pending, tostring(world.counts.writes)) end
   c:write { any_row(c), world:chance(0.5) and any_row(c) or nil }
 end
 
