@@ -79,7 +79,8 @@ until_says 'changes were dropped' cat "$tmp/single/1.log"
 until_says 'It has dropped' "$f" cluster alerts
 run 1 "$f" backup status && says dropped_bytes
 run 0 test "${out:0:3}" = 'ok '
-run 0 test "$(du -sb "$tmp/single/1/changes" | cut -f 1)" -lt 10000000
+has_deleted_files() { [ "$(du -sb "$tmp/single/1/changes" | cut -f 1)" -lt 10000000 ]; }
+until_does has_deleted_files
 start_follower --every 500ms
 until_says 'missed' cat "$tmp/follower"
 

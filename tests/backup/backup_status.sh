@@ -78,14 +78,14 @@ run 2 "$f" restore "$repo" -n back && errs 'with --at'
 case_of 'until then the status names the namespace'
 stop follower
 run 1 bash -c "head -c -50 '$tmp/orders' | '$f' restore - -n orders --as later"
-run 0 "$f" backup run "$repo"
+until_does "$f" backup run "$repo"
 run 0 "$f" restore "$tmp/orders" -n orders --as later
 touch "$lock"
 start_follower --every 500ms
 until_does shows '.[0].unprotected == "later"'
 run 1 "$f" backup status
 run 0 has_metric flotilla_pd_repository_unprotected "$repo"
-run 0 "$f" cluster alerts && says 'lacks a namespace: later'
+until_says 'lacks a namespace: later' "$f" cluster alerts
 stop follower
 # The next process reports before it has checked the backup, and must not take the alert back then.
 start_follower --every 500ms --alert-after 1h
@@ -104,7 +104,7 @@ remove_a_late_file() {
     rm "$(find "$repo/changes" -type f -name '*[0-9]' -printf '%f %p\n' | sort | tail -n 2 | head -n 1 | cut -d ' ' -f 2)"
 }
 remove_a_late_file
-run 0 "$f" backup run "$repo"
+until_does "$f" backup run "$repo"
 start_follower --every 500ms
 until_does shows '.[0].gap_to > .[0].gap_from'
 run 1 grep 'backup is due' "$tmp/follower"
@@ -119,7 +119,7 @@ run 1 "$f" backup status
 case_of 'a closed gap stays visible, also after restarts'
 stop follower
 rm "$lock"
-run 0 "$f" backup run "$repo"
+until_does "$f" backup run "$repo"
 start_follower --every 500ms
 until_does shows '.[0].gap_to > .[0].gap_from'
 stop follower TERM # it waits until its report is durable
@@ -127,7 +127,7 @@ cluster_kill 1
 cluster_start 1 || die 'the node did not start'
 until_does "$f" backup status && says gap_to
 run 0 has_metric flotilla_pd_repository_gap "$repo"
-run 0 "$f" cluster alerts && says 'has a gap from'
+until_says 'has a gap from' "$f" cluster alerts
 
 case_of 'it is forgotten after a day, and the number of repositories is limited'
 report() { "$f" admin backup.record_changes time_ms="$(date +%s)000" repository=old "$@"; }

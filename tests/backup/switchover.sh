@@ -116,9 +116,15 @@ run 0 "$f" call -n shop tick
 
 case_of 'without continuous backup writes stop, but nothing is confirmed'
 run 0 "$f" lease grant -n shop worker --ttl 1h
-run 0 "$f" kv put -n shop brief here --ttl 8s
-expires=$((SECONDS + 10))
-run 1 "$f" backup stop-writes && errs 'start flotilla backup follow'
+for _ in {1..5}; do # until the stop comes before the key expires
+    until_does "$f" kv put -n shop brief here
+    began=$SECONDS
+    run 0 "$f" kv put -n shop brief here --ttl 8s
+    expires=$((SECONDS + 10))
+    run 1 "$f" backup stop-writes && errs 'start flotilla backup follow'
+    ((SECONDS < began + 7)) && break
+    run 0 "$f" backup resume-writes --not-promoted
+done
 run 0 "$f" kv get -n shop ticks && ticks=$out
 run 0 "$f" status && says writes_stopped
 until_says 'flotilla_writes_stopped 1' http /metrics

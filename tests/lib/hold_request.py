@@ -3,7 +3,7 @@
     hold_request.py PORT NODE FLAG TEXT...
 
 It waits for requests with these texts, in their order. At the last one it creates the file FLAG,
-and passes nothing more on that connection until the file is removed.
+and passes no request on any connection until the file is removed.
 """
 import asyncio
 import sys
@@ -21,8 +21,8 @@ async def relay(source: StreamReader, sink: StreamWriter, has_requests: bool) ->
                 awaited.pop(0)
                 if not awaited:
                     flag.touch()
-                while flag.exists():
-                    await asyncio.sleep(0.1)
+            while has_requests and flag.exists():
+                await asyncio.sleep(0.1)
             sink.write(data)
             await sink.drain()
     except ConnectionError:
