@@ -91,6 +91,10 @@ begin_with_copy
 run 0 in_standby namespace drop "$(in_standby namespace list -o raw | grep -o 'restoring-orders-[0-9a-f]*')" --yes
 run 1 in_standby restore "$tmp/lost" --promote --as-is --stopped-at 2020-01-01T00:00:00Z && errs 'lacks the namespace "orders"'
 
+case_of 'a backup from after the stop proves nothing about it'
+begin_with_copy
+run 0 in_standby restore "$tmp/lost" --promote --as-is --stopped-at 2020-01-01T00:00:00Z && errs 'a backup from after that time'
+
 case_of 'after the load it follows again, and a planned promotion notices later writes'
 begin_with_copy
 start_standby

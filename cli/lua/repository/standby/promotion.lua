@@ -130,6 +130,9 @@ local function check_complete(s, given, stop_ms)
   if stop_ms and not ends_at(s, stop_ms) then
     cli.warn 'rows have changed after that time too. If the first cluster has resumed its writes, this one may lack the last ones'
   end
+  if stop_ms and u64(state.stamp or 0) >= stamps.of_ms(stop_ms) then
+    cli.warn 'the standby has loaded a backup from after that time, which does not show whether the writes were resumed before it'
+  end
 end
 
 --- Completes the last point in time, and gives the namespaces their names.
