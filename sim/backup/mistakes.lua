@@ -39,7 +39,7 @@ return {
   },
   {
     name = 'a backup gets its manifest although the cluster has refused the receipt', module = 'repository.run',
-    old = "cli.fail(native.FAILED, 'no store", new = "return nil, ('", shows_as = 'is listed, and restores', seed = 1,
+    old = "cli.fail(native.FAILED, 'no store", new = "return nil, ('", shows_as = 'is listed, and restores', seed = 24,
     stress = 'rollbacks within a backup',
   },
   {
@@ -53,6 +53,6 @@ return {
   },
   {
     name = 'the barrier is rounded down', module = 'switchover',
-    old = 'math.floor(highest / 1000) + 1', new = 'math.floor(highest / 1000)', shows_as = 'before the last write', seed = 9,
+    old = 'math.floor(highest / 1000) + 1', new = 'math.floor(highest / 1000)', shows_as = 'before the last write', seed = 25,
   },
 }
