@@ -28,6 +28,7 @@ kinds=(
     '1 --short --load apps --no-shrink'
     '1 --short --load greedy --no-shrink'
     '1 --short --load switchover --no-shrink'
+    '1 --short --load changes --no-shrink'
     '4 --storm'
     '2 --minutes 2 --no-shrink'
     '1 --minutes 2 --nodes 5 --joiners 2 --no-shrink'

@@ -3,6 +3,7 @@
 
 #include "base/codec.h"
 #include "base/duration.h"
+#include "pd/version.h"
 #include "sim_cluster/replicas.h"
 #include "sim_invariants/invariants.h"
 #include "sim_storm/limits.h"
@@ -102,6 +103,12 @@ static bool has_switchovers(const struct run_plan *plan)
                               : plan->seed % 31 == 26;
 }
 
+/* The load `changes` finalizes it. Until then the stores keep changes only in memory. */
+static bool has_upgrade(const struct run_plan *plan)
+{
+    return plan->load != NULL && side_kind_named(plan->load) == SIDE_CHANGES && plan->seed % 5 == 2;
+}
+
 /* Creates the side loads, and splits their namespaces into some regions. */
 static void add_side_loads(struct run *r, struct prng prng)
 {
@@ -183,6 +190,7 @@ static void set_up(struct run *r)
         .clients = CLIENTS,
         .random_limits = r->plan->seed % 4 != 0,
         .small_frames = small_frames,
+        .version = has_upgrade(r->plan) ? PD_VERSION_REPOSITORIES - 1 : 0,
         .redis = true,
         .scripts = has_scripts(r->plan),
         /* it would take the id of a joiner */

@@ -2,6 +2,7 @@
 #include "invariants_int.h"
 
 #include "backup/change.h"
+#include "txn/row.h"
 
 static bool have_same_key(const struct backup_row *a, const struct backup_row *b)
 {
@@ -49,10 +50,31 @@ static void check_last_change(struct watched *w, const struct row *row)
     backup_change_put(sample, &last);
 }
 
+static void note_decisions(struct invariants *all, struct bytes changes)
+{
+    struct backup_change change;
+    struct txn_row row;
+    while (backup_change_take(&changes, &change))
+        if (change.row.kind == BACKUP_VERSIONED && change.row.ns >= all->first_txn_ns &&
+            change.row.ns <= all->last_txn_ns &&
+            txn_row_decode(change.row.version, change.row.value, &row) && row.lock.commit != 0 &&
+            map_get_u64(&all->decided, row.lock.attempt) == NULL) {
+            must(map_put_u64(&all->decided, row.lock.attempt, all, NULL));
+            all->last_decision =
+                change.stamp > all->last_decision ? change.stamp : all->last_decision;
+        }
+}
+
+uint64_t invariants_last_decision(const struct invariants *all)
+{
+    return all != NULL ? all->last_decision : 0;
+}
+
 void invariants_of_changes_in_batch(struct watched *w, struct bytes keys)
 {
     enum { KEYS_MAX = 16 }; /* each costs a pass over the batch */
     struct row row;
+    note_decisions(w->all, buf_bytes(&w->store->changes.batch));
     for (unsigned count = 0; count < KEYS_MAX && chunk_take_row(&keys, &row); count++)
         if (row.family <= ENGINE_CAS && !invariants_in_hole(w, row.family, row.key))
             check_last_change(w, &row);

@@ -157,6 +157,7 @@ void invariants_free(struct invariants *all)
     map_for_each(entry, &all->splits)
         free(entry->value);
     map_free(&all->splits);
+    map_free(&all->decided);
     for (unsigned i = 0; i < SAMPLES; i++)
         buf_free(&all->samples[i]);
     buf_free(&all->unhidden);

@@ -18,3 +18,6 @@ void invariants_watch(struct invariants *all, struct sim_world *world, struct re
 void invariants_forget(struct invariants *all, const struct sim_world *world);
 /* From now on replicas may contradict each other, because the run plants a wrong row or gives up a majority. */
 void invariants_allow_divergence(struct invariants *all);
+
+/* Returns the highest stamp at which a DECIDE has committed, as far as a change log has it; 0: none. */
+uint64_t invariants_last_decision(const struct invariants *all);

@@ -27,6 +27,8 @@ struct invariants {
     struct map splits;           /* id of the right half -> struct split */
     struct buf samples[SAMPLES]; /* changes from any change log; each is about twice as old */
     uint64_t sampled;
+    struct map decided; /* the ids of attempts that have committed */
+    uint64_t last_decision;
     struct buf unhidden; /* hidden ranges whose records some store has lost (holes.h) */
 };
 

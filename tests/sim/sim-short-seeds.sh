@@ -11,5 +11,6 @@ simulate --seeds 8
 simulate --load tours --seeds 8
 simulate --load greedy --seeds 6
 simulate --load switchover --seeds 6
+simulate --load changes --seeds 3
 simulate --storm --seeds 30
 exit $failed

@@ -7,7 +7,8 @@
  * 3. The steps of each attempt, and the reads of each transaction, are in the order of their stamps.
  * 4. A standby gets the rows of the last moment, although old requests arrive again, and serves none of them.
  * 5. After the faults the follower reaches the present.
- * 6. A registered repository gets no gap, also after a long absence, unless a store has met a limit or lost data. */
+ * 6. A registered repository gets no gap, also after a long absence, unless a store has met a limit or lost data.
+ * 7. When all repositories are retired, the stores free the space of their changes. */
 #include "side_int.h"
 
 #include <inttypes.h>
@@ -26,7 +27,9 @@
 #include "storage/command.h"
 #include "txn/row.h"
 
+#define CHANGES_PATH "/store/changes"
 enum { LOST_ROUNDS = 4, REQUEST_BYTES = 32 << 10 };
+enum { OWN_REPOSITORY = 1, LAST_REPOSITORY = 3 };
 
 struct changes {
     struct side_load load;
@@ -34,6 +37,7 @@ struct changes {
     bool is_protected; /* all stores have known the repository, and had the changes above `reach` */
     bool is_unregistered; /* like a process of release 0.6 */
     uint64_t away_until;  /* true time */
+    bool has_damaged;     /* a file of a change log */
     bool is_last;         /* the other loads have finished */
     uint64_t start, reach;
     uint64_t present;   /* as in the last plan */
@@ -310,7 +314,8 @@ static struct storage *store_of(struct changes *c, unsigned node)
 static bool may_have_gap(struct changes *c)
 {
     struct sim_cluster *cluster = c->load.cluster;
-    bool may = !c->is_protected || sim_cluster_counts(cluster)->losses_of_changes > 0;
+    bool may =
+        !c->is_protected || c->has_damaged || sim_cluster_counts(cluster)->losses_of_changes > 0;
     for (unsigned i = 0; i < sim_cluster_config(cluster)->nodes; i++)
         may = may || sim_disk_fault_count(sim_cluster_disk(cluster, i), SIM_FAULT_LIE) > 0 ||
               (store_of(c, i) != NULL &&
@@ -327,18 +332,30 @@ static bool keeps_for_repository(struct changes *c, struct storage *store)
     return keeps;
 }
 
+/* Starts a command about a repository, and does not wait for it. False: there is no PD leader. */
+static bool tell_pd(struct changes *c, const char *command, unsigned repository,
+                    uint64_t keep_after)
+{
+    char id[16];
+    unsigned leader;
+    if (side_find_pd(c->load.cluster, &leader) == NULL)
+        return false;
+    struct value *arguments = value_new(VALUE_MAP);
+    snprintf(id, sizeof id, "%u", repository);
+    value_set_text(arguments, "id", id);
+    value_set_text(arguments, "repository", repository == OWN_REPOSITORY ? "sim" : id);
+    value_set_number(arguments, "time_ms", (double)hlc_physical(keep_after));
+    value_set_u64(arguments, "keep_after", keep_after);
+    sim_command_free(sim_command_start(c->load.cluster, leader, command, arguments));
+    return true;
+}
+
 static void report_progress(struct changes *c)
 {
     struct sim_cluster *cluster = c->load.cluster;
-    unsigned leader, keeping = 0;
-    if (c->is_unregistered || side_find_pd(cluster, &leader) == NULL)
+    unsigned keeping = 0;
+    if (c->is_unregistered || !tell_pd(c, "backup.progress", OWN_REPOSITORY, c->reach))
         return;
-    struct value *arguments = value_new(VALUE_MAP);
-    value_set_text(arguments, "id", "1");
-    value_set_text(arguments, "repository", "sim");
-    value_set_number(arguments, "time_ms", (double)hlc_physical(c->reach));
-    value_set_u64(arguments, "keep_after", c->reach);
-    sim_command_free(sim_command_start(cluster, leader, "backup.progress", arguments));
     for (unsigned i = 0; i < sim_cluster_config(cluster)->nodes; i++)
         keeping += keeps_for_repository(c, store_of(c, i));
     if (keeping == sim_cluster_config(cluster)->nodes && !c->is_protected) {
@@ -428,16 +445,88 @@ static void follow(struct side_load *load, size_t item)
     side_send(load, side_random_server(load), NET_CHANGES_PLAN, &body, item, planned);
 }
 
-static void act(struct side_load *load)
+/* ---- Only in runs with --load ---------------------------------------------------------------------------------- */
+
+/* Other repositories are faster or slower, and are retired. An upgrade is finalized. */
+static void administer(struct changes *c)
 {
-    struct changes *c = changes_of(load);
-    uint64_t now = sim_cluster_now(load->cluster);
-    if (now < c->away_until)
+    static const char *const commands[] = {
+        "backup.progress", "backup.progress", "backup.receipt",
+        "backup.retire",   "backup.status",   "cluster.finalize"
+    };
+    struct prng *p = &c->load.prng;
+    const char *command = commands[prng_below(p, sizeof commands / sizeof *commands)];
+    unsigned repository = (unsigned)prng_range(p, OWN_REPOSITORY + 1, LAST_REPOSITORY);
+    uint64_t keep_after = prng_chance(p, 1, 2) ? c->start : c->present + hlc_pack(60000, 0);
+    if (c->is_protected || strcmp(command, "backup.progress") != 0)
+        tell_pd(c, command, repository, keep_after);
+}
+
+struct victim {
+    struct prng *prng;
+    uint64_t count;
+    char path[96];
+};
+
+static err_t choose_file(void *victim, const char *name, bool is_dir)
+{
+    struct victim *v = victim;
+    if (!is_dir && prng_chance(v->prng, 1, ++v->count))
+        snprintf(v->path, sizeof v->path, CHANGES_PATH "/%s", name);
+    return ERR_OK;
+}
+
+static void damage_file(struct changes *c, unsigned node)
+{
+    struct sim_disk *disk = sim_cluster_disk(c->load.cluster, node);
+    struct env *env = sim_world_env(sim_cluster_world(c->load.cluster, node));
+    struct victim v = { .prng = &c->load.prng };
+    struct buf file = { 0 };
+    if (env_dir_list(env, CHANGES_PATH, choose_file, &v, NULL) == ERR_OK && v.count > 0 &&
+        sim_disk_read_file(disk, v.path, &file) == ERR_OK && file.len > 0) {
+        uint64_t at = prng_below(v.prng, file.len);
+        sim_cluster_trace(c->load.cluster, "changes", "n%u: %s is damaged", node + 1, v.path);
+        must(prng_chance(v.prng, 1, 3) ? sim_disk_remove_name(disk, v.path)
+                                       : sim_disk_flip_bit(disk, v.path, at, /* bit */ 0));
+        c->has_damaged = true;
+    }
+    buf_free(&file);
+}
+
+/* The nemesis rarely hits the few operations on a change log, or restarts a store soon after one has failed. */
+static void attack_files(struct changes *c)
+{
+    static const enum sim_fault faults[] = { SIM_FAULT_WRITE,     SIM_FAULT_FULL, SIM_FAULT_SYNC,
+                                             SIM_FAULT_NAME,      SIM_FAULT_READ, SIM_FAULT_FLIP,
+                                             SIM_FAULT_DESCRIPTOR };
+    struct sim_cluster *cluster = c->load.cluster;
+    struct prng *p = &c->load.prng;
+    unsigned node = side_random_node(&c->load);
+    enum sim_fault fault = faults[prng_below(p, sizeof faults / sizeof *faults)];
+    if (!sim_cluster_is_up(cluster, node))
         return;
-    if (c->is_protected && prng_chance(&load->prng, 1, 16))
-        c->away_until = now + prng_below(&load->prng, 60 * SECOND);
-    else
-        follow(load, 0);
+    sim_disk_plan_fault(sim_cluster_disk(cluster, node), fault, CHANGES_PATH, prng_range(p, 1, 4));
+    if (sim_cluster_config(cluster)->seed % 5 == 1)
+        damage_file(c, node);
+    if (prng_chance(p, 1, c->load.all->is_short ? 4 : 32))
+        sim_cluster_crash(cluster, node, prng_chance(p, 1, 2) ? SIM_CRASH_KILL : SIM_CRASH_RANDOM,
+                          200 * MS);
+}
+
+static void retire_all(struct changes *c)
+{
+    struct sim_cluster *cluster = c->load.cluster;
+    sim_cluster_run(cluster, 5 * SECOND); /* the stores learn of the last report */
+    for (unsigned repository = OWN_REPOSITORY; repository <= LAST_REPOSITORY; repository++)
+        tell_pd(c, "backup.retire", repository, 0);
+    sim_cluster_run(cluster, 75 * SECOND);
+    for (unsigned i = 0; i < sim_cluster_config(cluster)->nodes; i++) {
+        if (store_of(c, i) == NULL)
+            continue;
+        struct storage_changes_stats stats = storage_changes_stats(store_of(c, i));
+        if (stats.is_on || stats.disk_bytes + stats.memory_bytes > 0)
+            side_fail(&c->load, "n%u keeps changes, although all repositories are retired", i + 1);
+    }
 }
 
 /* ---- The standby --------------------------------------------------------------------------------------------- */
@@ -573,6 +662,23 @@ static void check_standby(struct changes *c)
 
 /* ---- The load ------------------------------------------------------------------------------------------------ */
 
+static void act(struct side_load *load)
+{
+    struct changes *c = changes_of(load);
+    uint64_t now = sim_cluster_now(load->cluster);
+    if (load->all->is_alone) {
+        administer(c);
+        if (prng_chance(&load->prng, 1, 2))
+            attack_files(c);
+    }
+    if (now < c->away_until)
+        return;
+    if (c->is_protected && prng_chance(&load->prng, 1, 16))
+        c->away_until = now + prng_below(&load->prng, 60 * SECOND);
+    else
+        follow(load, 0);
+}
+
 static void finish(struct side_load *load)
 {
     struct changes *c = changes_of(load);
@@ -588,6 +694,9 @@ static void finish(struct side_load *load)
     check_reads(c);
     if (ok && c->base.stamp != 0 && c->base.stamp < c->reach && prng_chance(&load->prng, 1, 2))
         check_standby(c);
+    if (ok && load->all->is_alone && c->is_protected && !c->is_unregistered &&
+        prng_chance(&load->prng, 1, 4))
+        retire_all(c);
 }
 
 static void free_changes(struct side_load *load)

@@ -3,15 +3,18 @@
  *   WRITING --writes.stop--> ASKING: two rounds of store.barrier --> CONFIRMED --> RESUMING --writes.resume--> WRITING
  *
  * From a confirmed barrier until the request to resume:
- * 1. No write was acknowledged with a stamp above the barrier, and no transaction or call commits above it.
+ * 1. No write was acknowledged with a stamp above the barrier. No transaction or call commits even above the stamps
+ *    with which the stores have first confirmed the stop, because the barrier may follow these at once.
  * 2. No plain write that is sent then is acknowledged, and no store gets a pending eventual write.
  * 3. Every running store has the stop, also just after a start, unless it has lost its file STORES. */
 #include "side_int.h"
 
 #include <inttypes.h>
+#include <limits.h>
 
 #include "command.h"
 #include "pd/metadata.h"
+#include "sim_invariants/invariants.h"
 #include "storage/store.h"
 
 struct switchover {
@@ -20,8 +23,14 @@ struct switchover {
     struct sim_command *command; /* NULL: none runs */
     uint64_t until;              /* true time at which the state ends */
     uint64_t stop, barrier;
-    unsigned answers;   /* good ones; the next is that of the node `answers % nodes` */
-    uint64_t committed; /* the highest stamp at which a transaction or call has committed */
+    uint64_t closed;    /* the highest stamp with which a store has first confirmed the stop */
+    unsigned confirmed; /* a bit for each of these stores */
+    unsigned asked;     /* the node whose answer is next */
+    unsigned rounds;    /* that have ended without an obstacle */
+    bool has_obstacle;  /* in this round */
+    bool is_last;       /* the faults have ended */
+    uint64_t version;   /* the highest that a transaction or call has written */
+    uint64_t locks;     /* how often a replica has applied a lock without a commit */
     uint64_t confirmed_at;
     uint64_t opened[SIM_CLUSTER_NODES_MAX]; /* how often each node had started at its last answer */
 };
@@ -43,13 +52,14 @@ void side_loads_add_switchover(struct side_loads *s)
 
 /* ---- Checks ---- */
 
-/* FINISH may follow the barrier, but not the DECIDE that has chosen its version. */
+/* FINISH may follow the barrier, but not the lock that has chosen its version. A DECIDE is not among these changes. */
 void side_switchover_apply(struct side_load *load, const struct txn_change *change)
 {
     struct switchover *s = switchover_of(load);
     bool is_write = change->kind == TXN_CHANGE_PUT || change->kind == TXN_CHANGE_DELETE;
-    uint64_t stamp = change->lock.commit != 0 ? change->stamp : is_write ? change->version : 0;
-    s->committed = stamp > s->committed ? stamp : s->committed;
+    s->locks += change->lock.attempt != 0 && change->lock.commit == 0;
+    if (is_write && change->version > s->version)
+        s->version = change->version;
 }
 
 void side_switchover_note_ok(struct side_load *load, uint16_t method, uint64_t sent_at)
@@ -70,11 +80,14 @@ static void check(struct switchover *s)
 {
     struct side_load *load = &s->load;
     uint64_t acknowledged = workload_newest_write(load->all->workload);
-    if (acknowledged > s->barrier || s->committed > s->barrier)
-        side_fail(load,
-                  "the barrier is %" PRIu64 ", but a write is acknowledged at %" PRIu64
-                  ", or a transaction commits at %" PRIu64,
-                  s->barrier, acknowledged, s->committed);
+    if (acknowledged > s->barrier)
+        side_fail(load, "the barrier is %" PRIu64 ", but a write is acknowledged at %" PRIu64,
+                  s->barrier, acknowledged);
+    uint64_t decided = invariants_last_decision(sim_cluster_config(load->cluster)->invariants);
+    uint64_t committed = decided > s->version ? decided : s->version;
+    if (committed > s->closed)
+        side_fail(load, "all stores had the stop at %" PRIu64 ", but a commit follows at %" PRIu64,
+                  s->closed, committed);
     for (unsigned i = 0; i < sim_cluster_config(load->cluster)->nodes; i++) {
         struct node *n = sim_cluster_node(load->cluster, i);
         if (n == NULL || node_metadata(n)->version == 0)
@@ -107,14 +120,21 @@ static void enter(struct switchover *s, int state, uint64_t ns_max)
 
 static void take_answer(struct switchover *s, const struct value *answer)
 {
-    unsigned nodes = sim_cluster_config(s->load.cluster)->nodes, i = s->answers % nodes;
+    unsigned i = s->asked;
     struct node *n = sim_cluster_node(s->load.cluster, i);
     uint64_t stamp = value_get_u64(answer, "stamp", 0);
-    if (value_get_u64(answer, "stop", 0) != s->stop || value_get_number(answer, "pending", 1) > 0)
-        return;
-    s->barrier = s->answers >= nodes && stamp > s->barrier ? stamp : s->barrier;
+    bool has_stop = value_get_u64(answer, "stop", 0) == s->stop;
+    if (has_stop && !(s->confirmed >> i & 1) && stamp > s->closed)
+        s->closed = stamp;
+    s->confirmed |= (unsigned)has_stop << i;
+    s->has_obstacle |= !has_stop || value_get_number(answer, "pending", 1) > 0;
+    s->barrier = i == 0 || stamp > s->barrier ? stamp : s->barrier;
     s->opened[i] = n != NULL && node_pending_writes(n) == 0 ? starts_of(n) : 0;
-    if (++s->answers < 2 * nodes)
+    if (++s->asked < sim_cluster_config(s->load.cluster)->nodes)
+        return;
+    s->rounds += !s->has_obstacle;
+    s->asked = s->has_obstacle = 0;
+    if (s->rounds < 2)
         return;
     s->confirmed_at = sim_cluster_now(s->load.cluster);
     s->load.checked++;
@@ -125,7 +145,7 @@ static void take_result(struct switchover *s, err_t rc, const struct value *resu
 {
     if (s->state == STOPPING && rc == ERR_OK) {
         s->stop = value_get_u64(result, "stop", 0);
-        s->barrier = s->answers = 0;
+        s->closed = s->confirmed = s->asked = s->rounds = s->has_obstacle = 0;
         enter(s, ASKING, 20 * SECOND);
     } else if (s->state == ASKING && rc == ERR_OK) {
         take_answer(s, result);
@@ -136,7 +156,7 @@ static void take_result(struct switchover *s, err_t rc, const struct value *resu
     }
 }
 
-static void act(struct side_load *load)
+static void step(struct side_load *load)
 {
     struct switchover *s = switchover_of(load);
     if (s->state == CONFIRMED)
@@ -156,9 +176,53 @@ static void act(struct side_load *load)
     if (s->state == STOPPING)
         start(s, "writes.stop", /* argument */ NULL, 0);
     else if (s->state == ASKING)
-        start(s, "store.barrier", "id", s->answers % sim_cluster_config(load->cluster)->nodes + 1);
+        start(s, "store.barrier", "id", s->asked + 1);
     else if (s->state == RESUMING)
         start(s, "writes.resume", "stop", s->stop);
+}
+
+/* Stops the writes just after a transaction has locked a key, and delays its other steps meanwhile. */
+static void overtake_transaction(struct switchover *s)
+{
+    struct sim_cluster *c = s->load.cluster;
+    uint64_t locks = s->locks, ns = prng_range(&s->load.prng, 20 * MS, 300 * MS);
+    unsigned pd = UINT_MAX;
+    for (unsigned i = 0; i < 4000 && s->locks == locks; i++) {
+        if (i % 100 == 0)
+            side_hurry(s->load.all->loads[i % 200 == 0 ? SIDE_TXN : SIDE_CALLS]);
+        sim_cluster_run(c, MS / 20);
+    }
+    (void)side_find_pd(c, &pd);
+    for (unsigned i = 0; i < sim_cluster_config(c)->nodes; i++)
+        if (i != pd && sim_cluster_is_up(c, i))
+            sim_world_stall_lane(sim_cluster_world(c, i), ENV_LANE_APPLY, ns);
+    for (unsigned i = 0; i < ns / MS && s->state != CONFIRMED; i++) {
+        step(&s->load);
+        sim_cluster_run(c, MS);
+    }
+}
+
+/* The store must take no write until it knows of the stop again. */
+static void lose_stores_file(struct side_load *load)
+{
+    unsigned node = side_random_node(load);
+    if (!sim_cluster_is_up(load->cluster, node))
+        return;
+    sim_cluster_trace(load->cluster, "side", "switchover: n%u loses its file STORES", node + 1);
+    sim_cluster_crash(load->cluster, node, SIM_CRASH_KILL, 200 * MS);
+    (void)!sim_disk_remove_name(sim_cluster_disk(load->cluster, node), "/store/STORES");
+}
+
+static void act(struct side_load *load)
+{
+    struct switchover *s = switchover_of(load);
+    if (s->state == CONFIRMED && !s->is_last &&
+        prng_chance(&load->prng, 1, load->all->is_short ? 64 : 1024))
+        lose_stores_file(load);
+    if (s->state == WRITING && sim_cluster_now(load->cluster) >= s->until && s->until != 0 &&
+        prng_chance(&load->prng, 3, 4))
+        overtake_transaction(s);
+    step(load);
 }
 
 /* Without faults a barrier must be confirmed. This last stop also outlasts late requests of earlier ones. */
@@ -169,6 +233,7 @@ void side_loads_resume_writes(struct side_loads *all)
     uint64_t checked = s->load.checked, until = sim_cluster_now(c) + 180 * SECOND;
     if (all->absent >> SIDE_SWITCHOVER & 1)
         return;
+    s->is_last = true;
     while ((s->load.checked == checked || s->state != WRITING) && side_loads_error(all) == NULL) {
         if (sim_cluster_now(c) > until)
             side_fail(&s->load, "without faults, it stays in the state %d", s->state);
