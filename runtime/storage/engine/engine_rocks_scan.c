@@ -145,6 +145,8 @@ static void seek(struct engine_iter *iter)
     const struct buf *key = iter->at == AT_SKIP ? &iter->skip : &iter->start;
     /* The setting is per thread, and another thread may have opened the scan. */
     engine_rocks_disable_perf_counters();
+    if (iter->at == AT_BOUND && !iter->is_bulk)
+        atomic_fetch_add_explicit(&iter->engine->scans[iter->family], 1, memory_order_relaxed);
     if (!iter->down) {
         rocksdb_iter_seek(iter->rows, (const char *)key->data, key->len);
     } else if (iter->at == AT_BOUND) {

@@ -29,12 +29,14 @@ enum {
     /* A compaction may read this many bytes to free one. 10 is also the ratio of the sizes of two levels. */
     COST_MAX = 10,
     COST_MAX_WHEN_FULL = 100,
-    /* A memtable that hides rows is flushed after this many calls, or at once when it has many tombstones: scans
-     * step over each of them. */
+    /* A memtable that hides rows is flushed after this many calls, or at once when it has many tombstones and
+     * scans may step over each of them. Small flushes are expensive in a large store: every few of them make RocksDB
+     * rewrite the level after level 0. */
     FLUSH_CALLS = 30,
     FLUSH_CALLS_WHEN_FULL = 3,
     FLUSH_TOMBSTONES = 10000,
-    STARTS_MAX = 16, /* compactions that one call requests for a family */
+    FLUSH_STEPS = 200000, /* tombstones times the scans of a call */
+    STARTS_MAX = 16,      /* compactions that one call requests for a family */
     ANY_COMPACTION_BYTES = 2 * GARBAGE_COMPACTION_BYTES, /* the inputs may exceed their limit */
     NEVER = 1000,                                        /* files in level 0 */
     SCAN_CALLS = 30,                                     /* see rocks_space.scanned */
@@ -628,7 +630,8 @@ static bool needs_flush(const struct family *f, unsigned calls)
     unsigned *hiding_for = &f->engine->space.hiding_for[f->id];
     bool hides = f->needs_scan || garbage_gain(&f->tree, &memtable) >= GAIN_MIN;
     *hiding_for = hides ? *hiding_for + calls : 0;
-    return f->has_marker || memtable.deletions >= FLUSH_TOMBSTONES ||
+    uint64_t steps = atomic_exchange(&f->engine->scans[f->id], 0) * memtable.deletions / calls;
+    return f->has_marker || (memtable.deletions >= FLUSH_TOMBSTONES && steps >= FLUSH_STEPS) ||
            *hiding_for >= (f->request->disk_full ? FLUSH_CALLS_WHEN_FULL : FLUSH_CALLS);
 }
 
@@ -719,6 +722,9 @@ void engine_rocks_reclaim(struct engine *engine, struct engine_reclaim *r)
     /* read before the list of files, so that the list has the files of the flush */
     bool flush = r->full == ENGINE_FULL_RUNNING && atomic_load(&engine->durable) < s->full.batch;
     bool moves_files = r->full == ENGINE_FULL_RUNNING && !flush;
+    if (s->flushes != engine->flushes)
+        memset(s->hiding_for, 0, sizeof s->hiding_for);
+    s->flushes = engine->flushes;
     update_scale(engine);
     struct survey surveyed = survey(engine);
     const rocksdb_livefiles_t *all = surveyed.files;

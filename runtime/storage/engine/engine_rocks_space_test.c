@@ -321,17 +321,36 @@ TEST(rows_that_a_snapshot_has_kept_in_the_last_level_are_freed_when_there_is_roo
     db_free(&db);
 }
 
-TEST(the_head_of_a_queue_is_found_in_a_bounded_number_of_steps)
+static void scan_all(struct db *db, unsigned times, bool in_background)
+{
+    struct engine_iter *iter;
+    struct bytes all = { 0 }, key, value;
+    for (unsigned i = 0; i < times; i++) {
+        CHECK_EQ(in_background
+                     ? engine_rocks.scan_at(db->engine, NULL, ENGINE_DEFAULT, all, all, &iter, NULL)
+                     : engine_rocks.scan(db->engine, ENGINE_DEFAULT, all, all, &iter, NULL),
+                 ERR_OK);
+        while (engine_rocks.iter_next(iter, &key, &value))
+            continue;
+        CHECK_EQ(engine_rocks.iter_error(iter, NULL), ERR_OK);
+        engine_rocks.iter_close(iter);
+    }
+}
+
+TEST(the_head_of_a_queue_is_found_in_a_bounded_number_of_steps_while_it_is_read)
 {
     enum { PER_SECOND = 3000 };
     struct db db = db_new();
     write_keys(&db, 0, PER_SECOND, 1, 16);
-    for (unsigned head = 0; head < 30 * PER_SECOND; head += PER_SECOND) {
+    for (unsigned head = 0; head < 38 * PER_SECOND; head += PER_SECOND) {
+        unsigned scans = head < 30 * PER_SECOND ? 20 : 0;
         write_keys(&db, head + PER_SECOND, head + 2 * PER_SECOND, 1, 16);
         write_keys(&db, head, head + PER_SECOND, 1, DELETE);
+        scan_all(&db, scans, /* in_background */ false);
         run_seconds(&db, 1);
-        CHECK(steps_to_first_row(&db) < 20000);
+        CHECK(scans == 0 || steps_to_first_row(&db) < 20000);
     }
+    CHECK(steps_to_first_row(&db) > 20000); /* tombstones alone cause no early flush */
     db_free(&db);
 }
 
@@ -464,22 +483,6 @@ TEST(rows_that_a_snapshot_or_a_later_flush_keeps_need_room)
     run_seconds(&db, 8);
     CHECK_EQ(file_bytes(&db), 0);
     db_free(&db);
-}
-
-static void scan_all(struct db *db, unsigned times, bool in_background)
-{
-    struct engine_iter *iter;
-    struct bytes all = { 0 }, key, value;
-    for (unsigned i = 0; i < times; i++) {
-        CHECK_EQ(in_background
-                     ? engine_rocks.scan_at(db->engine, NULL, ENGINE_DEFAULT, all, all, &iter, NULL)
-                     : engine_rocks.scan(db->engine, ENGINE_DEFAULT, all, all, &iter, NULL),
-                 ERR_OK);
-        while (engine_rocks.iter_next(iter, &key, &value))
-            continue;
-        CHECK_EQ(engine_rocks.iter_error(iter, NULL), ERR_OK);
-        engine_rocks.iter_close(iter);
-    }
 }
 
 TEST(rows_that_are_read_often_are_merged)
