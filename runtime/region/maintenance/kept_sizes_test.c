@@ -290,4 +290,25 @@ TEST(sampled_size_becomes_exact_when_the_writes_end)
     cluster_free(c);
 }
 
+TEST(large_store_reads_no_region_completely_when_its_writes_end)
+{
+    struct cluster *c = loaded_cluster(VALUE_BYTES);
+    struct region_load *load = &region_find(leader(c)->regions, 1)->load;
+    put_steps(c, 40, 50, VALUE_BYTES + 301);
+    put_steps(c, ROWS - 50, ROWS - 40, VALUE_BYTES + 301);
+    run_for(c, 60 * SECOND);
+    leader(c)->regions->config.limits.growth_bytes = VALUE_BYTES / 10;
+    load->measured = false;
+    run_for(c, 60 * SECOND);
+    CHECK(load->measured && load->size.is_sampled);
+    uint64_t measured = measured_ns(c);
+    put_steps(c, ROWS, ROWS + ROWS / 5, VALUE_BYTES);
+    run_for(c, 60 * SECOND);
+    CHECK_EQ(measured_ns(c), measured);
+    put_steps(c, ROWS + ROWS / 5, ROWS + ROWS / 3, VALUE_BYTES);
+    run_for(c, 60 * SECOND);
+    CHECK(measured_ns(c) > measured);
+    cluster_free(c);
+}
+
 TEST_MAIN()

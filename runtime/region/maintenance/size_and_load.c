@@ -20,9 +20,9 @@
  * A region is quiet if it has few writes, and either has had none for an election timeout, or CHECK_NS has passed.
  *
  * So steps that replace values by others of the same size cause none, and a region that is loaded quickly is measured
- * about four times in all. While a large region is being written, a measurement reads only a tenth of it, and takes the
- * rest from the indexes of the data files. The next one then waits for a growth of a quarter, not an eighth. The
- * region is read completely when it is quiet, and the writes have ended.
+ * about four times in all. A measurement of a large region reads only a tenth of it, and takes the rest from the
+ * indexes of the data files. The next one then waits for a quarter, not an eighth. Only a small store reads such a
+ * region completely, when it is quiet and the writes have ended.
  *
  * A store measures only the regions that it leads, one at a time, in a lane of its own. kept_sizes.c passes the result
  * on to the followers and to the next start. */
@@ -37,7 +37,8 @@
 #define CHECK_NS    (15 * SECOND)
 #define SHORTAGE_NS (10 * SECOND) /* without measurements after a shortage */
 enum { GROWTH_DIVISOR = 8 };
-enum { SAMPLED_MIN = 24 }; /* times limits.growth_bytes: a smaller region is read completely */
+enum { SAMPLED_MIN = 24 };   /* times limits.growth_bytes: a smaller region is read completely */
+enum { LARGE_STORE = 1024 }; /* times limits.growth_bytes */
 static const double RATE_MIN = 0.01;   /* requests per second; lower rates are treated as 0 */
 static const double QUIET_MAX = 10;    /* writes per second of a quiet region */
 static const double SHARE_MIN = 0.001; /* of a region's requests; a zone with less is forgotten */
@@ -83,28 +84,40 @@ static bool is_measurement_old(const struct region *r)
     return env_now(r->rs->env) - r->load.measured_ns > CHECK_NS;
 }
 
-/* A load that is spread over many regions gives each a low rate. They must not be measured every few writes.
- * A pause of a throttled load is not its end, so it must not cause all large regions to be read. */
+/* A load that is spread over many regions gives each a low rate. They must not be measured every few writes. */
 static bool is_quiet(const struct region *r)
 {
-    bool is_throttled = r->load.writes_per_s > 0 && r->rs->stats.storage.engine.debt > 0;
-    return r->load.writes_per_s < QUIET_MAX && !(is_throttled && r->load.size.is_sampled) &&
+    return r->load.writes_per_s < QUIET_MAX &&
            (!region_is_being_written(r) || is_measurement_old(r));
 }
 
+/* In a large store, each pause of a load would cause all rows to be read. Even a steady load leaves most of its
+ * regions without writes for seconds. */
+static bool is_sample_enough(const struct region *r)
+{
+    return region_is_being_written(r) ||
+           r->rs->stats.storage.engine.approximate_bytes / LARGE_STORE >=
+               r->rs->config.limits.growth_bytes;
+}
+
+static unsigned growth_divisor(const struct region_load *load)
+{
+    return load->size.is_sampled ? GROWTH_DIVISOR / 2 : GROWTH_DIVISOR;
+}
+
 /* Returns true if this store leads the region, and the region was not measured since its range changed, has grown or
- * shrunk much since the last measurement, is quiet after many writes, or has only a sample and no writes. */
+ * shrunk much since the last measurement, is quiet after many writes, or has a sample that is not enough. */
 static bool needs_measurement(const struct region *r)
 {
     const struct region_load *load = &r->load;
     bool has_other_size = (uint64_t)llabs(load->since.bytes) > part_of(r, 2) ||
                           estimated_growth(load) > part_of(r, 2);
-    bool had_many_writes = load->since.shifted > load->size.bytes / GROWTH_DIVISOR ||
-                           load->since.other_commands > load->size.keys / GROWTH_DIVISOR ||
-                           load->since.other_bytes > part_of(r, GROWTH_DIVISOR);
+    bool had_many_writes = load->since.shifted > load->size.bytes / growth_divisor(load) ||
+                           load->since.other_commands > load->size.keys / growth_divisor(load) ||
+                           load->since.other_bytes > part_of(r, growth_divisor(load));
     return r->role == RAFT_LEADER &&
            (!load->measured || has_other_size || (had_many_writes && is_quiet(r)) ||
-            (load->size.is_sampled && !region_is_being_written(r) && is_quiet(r)));
+            (load->size.is_sampled && !is_sample_enough(r) && is_quiet(r)));
 }
 
 /* Returns true if the estimated size or the middle of the region may be wrong: this store leads the region, the last
@@ -114,7 +127,7 @@ static bool size_may_be_wrong(const struct region *r)
     const struct region_load *load = &r->load;
     return r->role == RAFT_LEADER &&
            (load->since.shifted > load->size.bytes / 2 || load->since.other_bytes > part_of(r, 2) ||
-            estimated_growth(load) > part_of(r, load->size.is_sampled ? 4 : GROWTH_DIVISOR)) &&
+            estimated_growth(load) > part_of(r, growth_divisor(load))) &&
            is_measurement_old(r);
 }
 
@@ -204,7 +217,7 @@ static void start_measurement(struct region *r)
     m->region = r;
     m->version = r->meta.version;
     m->since = r->load.since;
-    if (region_is_being_written(r) &&
+    if (is_sample_enough(r) &&
         region_load_bytes(&r->load) / SAMPLED_MIN >= r->rs->config.limits.growth_bytes)
         m->expected = region_load_bytes(&r->load);
     m->end_unbounded = r->meta.end_unbounded;
