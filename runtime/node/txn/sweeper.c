@@ -86,6 +86,7 @@ struct node_sweeper {
     struct list waiting; /* ranges that may have work, in the order of their turns */
     struct list later;   /* these join them at the next tick */
     uint64_t looked_at;  /* env_now() */
+    uint64_t layout;     /* layout_of() when `ranges` were made; 0: they may be incomplete */
     uint64_t now;        /* the stamp at the last tick */
     unsigned busy, lease_reads;
     unsigned busy_behind; /* the part of `busy` that the slowdown limits */
@@ -195,8 +196,10 @@ static void see_region(void *user, const struct region_info *region)
 {
     struct walk *w = user;
     struct node_sweeper *s = w->sweeper;
-    if (!region_leads(s->node->regions, region->id, NULL))
+    if (!region_leads(s->node->regions, region->id, NULL)) {
+        s->layout = region->leads ? 0 : s->layout;
         return;
+    }
     for (size_t i = w->at; i < w->count; w->at = i++) {
         const struct storage_namespace *ns = &w->all[i];
         if (!region->end_unbounded && storage_key_compare(ns->id, BYTES(""), region->end) >= 0)
@@ -215,21 +218,42 @@ static void see_region(void *user, const struct region_info *region)
     }
 }
 
+/* Returns a hash of all that the ranges follow from. A walk over all regions is expensive in a large store. */
+static uint64_t layout_of(const struct node *n, const struct pd_metadata *m)
+{
+    const struct region_stats *s = region_stats(n->regions);
+    uint64_t counts[] = { s->elections, s->leaders, s->splits, s->merges };
+    uint64_t hash = map_hash_bytes(bytes_from(counts, sizeof counts), /* seed */ 0);
+    for (size_t i = 0; i < m->namespace_count; i++) {
+        struct pd_paused_state pause = pd_paused_in_effect(&m->paused, m->namespaces[i].id);
+        uint64_t state[] = { m->namespaces[i].id, pause.is_paused, pause.still_at };
+        if (is_swept(&m->namespaces[i]))
+            hash = map_hash_bytes(bytes_from(state, sizeof state), hash);
+    }
+    return hash | 1;
+}
+
 static void look_at_regions(struct node_sweeper *s)
 {
     struct node *n = s->node;
     const struct pd_metadata *m = node_pd_client_metadata(n->pd_client);
     struct walk walk = { s, m->namespaces, 0, m->namespace_count, &m->paused };
+    uint64_t layout = layout_of(n, m);
+    bool has_changed = layout != s->layout;
     s->looked_at = env_now(n->env);
+    s->layout = layout;
     while (walk.at < walk.count && !is_swept(&walk.all[walk.at]))
         walk.at++;
-    if (walk.at < walk.count &&
-        (s->lane != NULL ||
-         env_lane_open(n->env, ENV_LANE_READ, "node-sweep", &s->lane, NULL) == ERR_OK))
-        region_each(n->regions, see_region, &walk);
+    if (has_changed && walk.at < walk.count) {
+        if (s->lane != NULL ||
+            env_lane_open(n->env, ENV_LANE_READ, "node-sweep", &s->lane, NULL) == ERR_OK)
+            region_each(n->regions, see_region, &walk);
+        else
+            s->layout = 0;
+    }
     list_for_each_safe(node, &s->ranges) {
         struct range *r = container_of(node, struct range, link);
-        if (r->seen_at != s->looked_at)
+        if (has_changed && r->seen_at != s->looked_at)
             range_end(r);
         else
             wake_if_needed(r);

@@ -25,7 +25,9 @@ static struct {
     struct node_sweeper *sweeper;
     struct region_observer *observer;
     struct region_write *writes[REGIONS + 1]; /* that run, by region */
-    unsigned slowdown, resolves, turns;
+    struct region_stats stats;
+    bool is_leader_early; /* it has not applied an entry of its term */
+    unsigned slowdown, resolves, turns, walks;
     uint32_t stored, found; /* overdue keys of region 1 that only a scan finds */
     struct txn_limits limits;
     struct {
@@ -45,18 +47,26 @@ uint64_t __wrap_region_hlc(const struct region_store *rs)
 void __wrap_region_each(struct region_store *rs,
                         void (*each)(void *user, const struct region_info *info), void *user)
 {
+    t.walks++;
     for (uint32_t id = 1; id <= REGIONS; id++) {
         uint8_t start[4], end[4];
         store_u32_be(start, id);
         store_u32_be(end, id + 1);
-        each(user, &(struct region_info){
-                       .id = id, .start = bytes_from(start, 4), .end = bytes_from(end, 4) });
+        each(user, &(struct region_info){ .id = id,
+                                          .leads = true,
+                                          .start = bytes_from(start, 4),
+                                          .end = bytes_from(end, 4) });
     }
 }
 
 bool __wrap_region_leads(const struct region_store *rs, uint64_t id, raft_term *term)
 {
-    return true;
+    return !t.is_leader_early;
+}
+
+const struct region_stats *__wrap_region_stats(const struct region_store *rs)
+{
+    return &t.stats;
 }
 
 void __wrap_region_observe(struct region_store *rs, struct region_observer *o)
@@ -299,6 +309,25 @@ TEST(ranges_that_are_behind_take_turns_at_the_greatest_slowdown)
         CHECK_EQ(end_sweep(2 - turn % 2), 0);
         CHECK(end_sweep(1 + turn % 2) > 0);
     }
+    end();
+}
+
+TEST(regions_are_walked_only_after_a_change_and_until_their_leaders_are_ready)
+{
+    begin(/* slowdown */ 1);
+    sim_world_run_for(t.world, 60 * SECOND);
+    CHECK_EQ(t.walks, 1);
+    t.namespaces[0].restoring = true;
+    sim_world_run_for(t.world, 10 * SECOND);
+    CHECK_EQ(t.walks, 2);
+    t.stats.elections++;
+    t.is_leader_early = true;
+    sim_world_run_for(t.world, 10 * SECOND);
+    unsigned walks = t.walks;
+    CHECK(walks > 10);
+    t.is_leader_early = false;
+    sim_world_run_for(t.world, 10 * SECOND);
+    CHECK_EQ(t.walks, walks + 1);
     end();
 }
 

@@ -89,6 +89,8 @@ static void set_anchor(struct region_store *rs, uint64_t ms)
 /* Returns true if a region of this store has a replica on another store too. */
 static bool shares_regions(const struct region_store *rs)
 {
+    if (rs->links.count == 0 && !rs->links.members_changed)
+        return false; /* each other store of a region has a link */
     list_for_each(node, &rs->regions)
         if (!region_is_alone(container_of(node, struct region, node)))
             return true;
