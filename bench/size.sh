@@ -102,13 +102,19 @@ add_sessions() {
     print_store 1 $((one_rows * $1 / 20 + $(sessions_at "$1")))
 }
 
+# Writes a fifth of the sessions at either size. A fixed time would leave it to chance whether the large store compacts
+# its level 0, which is mostly the work of earlier steps.
 measure_transactions() {
-    local count
+    local count=0 more
     evict_files
     begin_step
-    # The first namespace that is created has the id 2. loadgen prints its errors, and counts only the successes.
-    count=$("$loadgen" --op txn --namespace 2 --no-fill --keys "$(sessions_at "$1")" --value $((ROW_BYTES - 16)) \
-        --callers 64 --warm 0 --seconds $((3 * each)) | awk '$1 == "all" { print $2 }') || status=1
+    while ((count < $(sessions_at "$1") / 10)); do
+        # The first namespace that is created has the id 2. loadgen prints its errors, and counts only the successes.
+        more=$("$loadgen" --op txn --namespace 2 --no-fill --keys "$(sessions_at "$1")" --value $((ROW_BYTES - 16)) \
+            --callers 64 --warm 0 --seconds "$each" | awk '$1 == "all" { print $2 }') || status=1
+        ((more > 0)) || die 'no transaction has succeeded'
+        count=$((count + more))
+    done
     end_step 'transactions of two rows' $((2 * count))
     cost[txn $1]="$step_us / $count"
 }
