@@ -145,6 +145,11 @@ static void finish_part(struct client_op *op, const struct client_reply *reply)
         finish_split_batch(split);
 }
 
+bool client_continues_batch(const struct client_op *op)
+{
+    return op->whole != NULL && op->whole->any_done;
+}
+
 /* ---- Splitting ---- */
 
 /* A command of the batch, and the region of its key. */

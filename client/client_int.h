@@ -562,6 +562,8 @@ void client_ask_tick(struct flotilla *f, uint64_t now);
  * later. False: the caller sends the whole batch, because all keys are in one region or no server can name their
  * regions now. */
 bool client_split(struct flotilla *f, struct client_op *op);
+/* Returns true if `op` is a part of a batch, and another part is done. */
+bool client_continues_batch(const struct client_op *op);
 /* Handles the response to an exactly-once batch that no earlier attempt can have done (not in doubt). If the sequence
  * numbers of some writes were refused as too old, sends these writes again with new numbers. Returns false if there are
  * no such writes, if they cannot be sent again, or if the response is malformed. (In a namespace of mode `hash`, a

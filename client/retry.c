@@ -17,6 +17,7 @@
  * operation's deadline, the refusal is the result. */
 #include "client_int.h"
 
+#include "base/duration.h"
 #include "fields/adminpb.h"
 #include "fields/kvrpc.h"
 #include "net/method.h"
@@ -175,6 +176,11 @@ bool client_retry(struct flotilla *f, struct client_op *op, const struct client_
         return true;
     }
     uint64_t due = now + pause_of(f, op, reply);
+    /* A part of a batch may pass as soon as another one is done, so its pauses must not use up its time. */
+    uint64_t halfway = now / 2 + op->deadline / 2;
+    if (op->whole != NULL && due > halfway && halfway > now + reply->backoff_ms * MS &&
+        reply->code == FLOTILLA_SERVER_IS_BUSY)
+        due = halfway;
     if (due >= op->deadline)
         return false;
     list_remove(&op->link);

@@ -90,7 +90,8 @@ static void put_context(const struct flotilla *f, struct client_op *op, struct c
     uint64_t seen = client_op_writes_keys(op) ? f->seen_stamp : 0,
              stale_ms = may_be_stale ? op->stale_ms : 0, at_stamp = may_be_stale ? op->read_at : 0;
     size_t size = pb_u64_size(PB_CONTEXT_HLC, seen) + pb_u64_size(PB_CONTEXT_STALE_MS, stale_ms) +
-                  pb_u64_size(PB_CONTEXT_AT, at_stamp);
+                  pb_u64_size(PB_CONTEXT_AT, at_stamp) +
+                  pb_u64_size(PB_CONTEXT_CONTINUES_BATCH, client_continues_batch(op));
     /* Only for a single write: a batch has its sequence numbers in the contexts of its commands. */
     bool exactly_once = op->once.seq != 0 && op->keys != CLIENT_KEYS_MANY;
     /* Sent as `answered`: tells the server that the client has the results of all writes with a lower number. */
@@ -126,6 +127,7 @@ static void put_context(const struct flotilla *f, struct client_op *op, struct c
     pb_put_u64(&at, PB_CONTEXT_HLC, seen);
     pb_put_u64(&at, PB_CONTEXT_STALE_MS, stale_ms);
     pb_put_u64(&at, PB_CONTEXT_AT, at_stamp);
+    pb_put_u64(&at, PB_CONTEXT_CONTINUES_BATCH, client_continues_batch(op));
     if (exactly_once) {
         pb_put_fixed64(&at, PB_CONTEXT_CLIENT_ID, op->once.client);
         pb_put_fixed64(&at, PB_CONTEXT_SEQ, op->once.seq);

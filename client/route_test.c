@@ -218,6 +218,22 @@ TEST(routing_batch_goes_to_each_region_and_keeps_its_order)
     fake_cluster_stop(t);
 }
 
+TEST(routing_batch_that_has_begun_is_finished_by_a_throttled_region)
+{
+    struct fake_cluster *t = fake_cluster_start(/* seed */ 1, FOLLOWER_REFUSES);
+    struct flotilla_error e;
+    fake_cluster_split(t, "1:k20");
+    struct flotilla *db = fake_cluster_connect(t);
+    struct flotilla_batch *b = flotilla_batch_new();
+    CHECK_EQ(flotilla_batch_put(b, 1, FLOTILLA_TEXT("k10"), FLOTILLA_TEXT("v")), FLOTILLA_OK);
+    CHECK_EQ(flotilla_batch_put(b, 1, FLOTILLA_TEXT("k30"), FLOTILLA_TEXT("v")), FLOTILLA_OK);
+    t->throttled = 2;
+    CHECK_EQ(flotilla_batch_commit(db, b, &e), FLOTILLA_OK);
+    flotilla_batch_free(b);
+    flotilla_close(db);
+    fake_cluster_stop(t);
+}
+
 TEST(routing_batch_done_in_part_returns_each_result)
 {
     struct fake_cluster *t = fake_cluster_start(/* seed */ 1, FOLLOWER_REFUSES);

@@ -37,9 +37,12 @@ struct fake_cluster {
     uint64_t next_id, next_version;
     struct prng prng;
     bool forwards, hides_hints; /* hides_hints: refusals name no leader and no regions */
-    bool redirects_routers; /* in spite of `forwards`, for requests that name a region, as real nodes do */
+    bool
+        redirects_routers; /* in spite of `forwards`, for requests that name a region, as real nodes do */
     bool region_requests_fail;
     uint64_t disk_full[2]; /* ids of regions for which requests fail with DISK_FULL; 0: none */
+    uint64_t
+        throttled; /* id of a region that does only the parts of batches that have begun; 0: none */
     /* Counters of requests and refusals. `misrouted` counts requests that name a region with its current epoch but have
      * a key outside that region. Such a request is a bug in the client. */
     unsigned region_requests, not_leader, epoch_not_match, misrouted, forwarded, batches;
@@ -205,6 +208,10 @@ static bool admit_or_refuse(struct received_request *a, char (*keys)[16], size_t
     }
     if (r->id == t->disk_full[0] || r->id == t->disk_full[1]) {
         fake_answer_status(a->s, a->f, ERR_DISK_FULL, "the disk is full", 0);
+        return false;
+    }
+    if (r->id == t->throttled && (a->context == NULL || !a->context->continues_batch)) {
+        fake_answer_status(a->s, a->f, ERR_SERVER_IS_BUSY, "compactions are behind", 1);
         return false;
     }
     if (r->leader == a->self)

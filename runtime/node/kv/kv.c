@@ -111,6 +111,8 @@ err_t kv_decode_context_without_seq(struct bytes in, struct region_context *ret,
                                   [PB_CONTEXT_AT] = &ret->at };
         if (f.number <= PB_CONTEXT_AT && f.type == PB_VARINT)
             *by_number[f.number] = f.value;
+        if (f.number == PB_CONTEXT_CONTINUES_BATCH && f.type == PB_VARINT)
+            ret->continues_batch = f.value != 0;
         if (f.number >= PB_CONTEXT_CLIENT_ID && f.number <= PB_CONTEXT_ANSWERED)
             return err_set(e, ERR_INVALID_ARGUMENT,
                            "client_id, seq and answered belong to single writes: a scan has none, "
@@ -237,6 +239,7 @@ void kv_handle_write(void *user, const struct node_call *call)
     op->write.bodies = &op->body;
     op->write.count = 1;
     op->write.when_full = false; /* a pooled operation still has data of its last request */
+    op->write.continues_batch = false;
     op->write.trace = call->request->trace;
     op->write.zone = call->request->zone;
     op->write.deadline = call->request->deadline;

@@ -120,6 +120,7 @@ void node_txn_write(void *self, struct region_write *w)
                                        .count = w->count,
                                        .deadline = w->deadline,
                                        .when_full = true,
+                                       .continues_batch = w->continues_batch,
                                        .zone = w->zone,
                                        .done = written };
     struct err *e = &p->region.error;

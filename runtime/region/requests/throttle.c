@@ -6,6 +6,7 @@
 #define WAIT_MAX_NS (250 * MS)
 /* A batch has a part in each of its regions, and is undetermined if only some are refused. So it waits for longer. */
 #define BULK_WAIT_MAX_NS (5 * SECOND)
+#define OVERDRAFT_NS     (30 * SECOND) /* of turns that the rests of batches may take in advance */
 #define BURST_NS         (20 * MS) /* of unused throughput that later writes may use, at the least debt */
 enum { HALVING_DEBT = 12, MINORITY_DEBT_MAX = 60 /* 8 MB/s */ };
 static const double BYTES_PER_NS = 0.256; /* at the least debt */
@@ -40,15 +41,17 @@ err_t region_throttle_admit(struct region *r, struct region_write *w)
         return ERR_OK;
     uint64_t now = w->began, debt = debt_of(r, now);
     /* the commands of a hold are separate calls, not a batch */
-    bool is_bulk = w->cost > REGION_SMALL_WRITE_BYTES || (w->count > 1 && w->hold == NULL);
+    bool is_bulk = w->cost > REGION_SMALL_WRITE_BYTES || (w->count > 1 && w->hold == NULL) ||
+                   w->continues_batch;
     uint64_t *turn = &rs->maintenance.next_write_ns[is_bulk];
     if (debt == 0)
         return ERR_OK;
     uint64_t wait = *turn > now ? *turn - now : 0;
     if (wait > 0 && debt < ENGINE_DEBT_MAX && region_share_is_light(rs, w))
         return ERR_OK;
-    if (debt >= ENGINE_DEBT_MAX || wait > (is_bulk ? BULK_WAIT_MAX_NS : WAIT_MAX_NS) ||
-        (wait > 0 && now + 2 * wait > w->deadline)) {
+    bool passes = w->continues_batch && wait <= OVERDRAFT_NS;
+    if (!passes && (debt >= ENGINE_DEBT_MAX || wait > (is_bulk ? BULK_WAIT_MAX_NS : WAIT_MAX_NS) ||
+                    (wait > 0 && now + 2 * wait > w->deadline))) {
         w->backoff_ms = WAIT_MAX_NS / MS / 2;
         return err_set(
             &w->error, ERR_SERVER_IS_BUSY,
@@ -58,7 +61,7 @@ err_t region_throttle_admit(struct region *r, struct region_write *w)
     }
     uint64_t burst = BURST_NS * (ENGINE_DEBT_MAX - debt) / ENGINE_DEBT_MAX;
     uint64_t start = *turn + burst > now ? *turn : now - burst;
-    w->not_before = start - start % REGION_THROTTLE_SLOT_NS;
+    w->not_before = passes ? 0 : start - start % REGION_THROTTLE_SLOT_NS;
     *turn = start + (uint64_t)((double)w->cost / BYTES_PER_NS * exp2((double)debt / HALVING_DEBT));
     return ERR_OK;
 }

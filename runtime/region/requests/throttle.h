@@ -6,6 +6,9 @@
  * So the debt grows until the throughput is what the compactions can sustain. A write that would wait too long for its
  * turn is refused too. Small and large writes each have this throughput, so a bulk load does not shut out the others.
  *
+ * The rest of a batch that is partly done does not wait: newer batches would take its turns until its deadline. Later
+ * writes wait for longer instead, so the throughput stays the same.
+ *
  * A region has the greatest debt of its voters' stores. But followers that no majority needs can only slow it down so
  * far: one broken disk must not stop the cluster. */
 #pragma once

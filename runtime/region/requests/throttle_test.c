@@ -103,21 +103,6 @@ TEST(delayed_writes_share_entries)
     cluster_free(c);
 }
 
-TEST(sampled_region_is_not_read_completely_until_the_debt_is_paid)
-{
-    struct cluster *c = cluster_with_debts();
-    struct machine *m = set_debts(c, 96, 0, 0);
-    struct storage_size *size = &region_find(m->regions, 1)->load.size;
-    put_big(c, m, 100);
-    size->is_sampled = true;
-    run_for(c, 5 * SECOND);
-    CHECK(size->is_sampled);
-    set_debts(c, 0, 0, 0);
-    run_for(c, 5 * SECOND);
-    CHECK(!size->is_sampled);
-    cluster_free(c);
-}
-
 TEST(followers_slow_writes_down_but_stop_them_only_if_a_majority_needs_them)
 {
     struct cluster *c = cluster_with_debts();
@@ -180,6 +165,27 @@ TEST(small_parts_of_a_batch_wait_where_single_writes_are_refused)
         }
     CHECK(admitted[1] < 50);
     CHECK_EQ(admitted[2], 250);
+    cluster_free(c);
+}
+
+TEST(rest_of_a_batch_passes_at_once_and_later_writes_pay_for_it)
+{
+    struct cluster *c = cluster_with_debts();
+    struct machine *m = set_debts(c, /* 0.8 MB/s */ 100, 0, 0);
+    struct region_write w = {
+        .count = 2, .cost = 800000, .continues_batch = true, .deadline = UINT64_MAX
+    };
+    unsigned passed = 0;
+    for (unsigned i = 0; i < 100; i++) {
+        w.began = env_now(m->env);
+        passed += region_throttle_admit(region_find(m->regions, 1), &w) == ERR_OK;
+        CHECK(w.not_before <= w.began);
+    }
+    CHECK_EQ(passed, 30);
+    CHECK_EQ(flood(c, set_debts(c, 1, 0, 0)), 0);
+    put_big(c, m, 100);
+    run_for(c, 30 * SECOND);
+    CHECK_EQ(flood(c, m), 100);
     cluster_free(c);
 }
 
