@@ -33,7 +33,7 @@ struct rocks_space {
     unsigned pause; /* calls until the files are examined again */
     /* calls since a memtable of the family began to hide rows in files; 0: it hides none */
     unsigned hiding_for[ENGINE_FAMILIES];
-    uint64_t flushes; /* engine.flushes at the last call: a flush ends `hiding_for` */
+    uint64_t flushes;              /* engine.flushes at the last call: a flush ends `hiding_for` */
     bool merging[ENGINE_FAMILIES]; /* merge_for_reads() waits for its flush */
     /* when RocksDB compacts a family's level 0: at ROCKS_LEVEL0_FILES files, at a single one, or at no number */
     _Atomic enum rocks_level0 { LEVEL0_NORMAL, LEVEL0_EAGER, LEVEL0_HELD } level0[ENGINE_FAMILIES];
