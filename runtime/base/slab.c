@@ -47,13 +47,28 @@ static void destroy(struct slab *slab)
     free(slab);
 }
 
-static void destroy_all(struct slab *slab)
+static size_t destroy_all(struct slab *slab)
 {
+    size_t bytes = 0;
     while (slab != NULL) {
         struct slab *next = slab->next;
+        bytes += slab->cap;
         destroy(slab);
         slab = next;
     }
+    return bytes;
+}
+
+size_t slab_pool_trim(struct slab_pool *pool)
+{
+    size_t bytes = 0;
+    for (uint32_t c = 0; c < SLAB_CLASSES; c++) {
+        bytes += destroy_all(pool->idle[c]);
+        bytes += destroy_all(atomic_exchange(&pool->returned[c], NULL));
+        pool->idle[c] = NULL;
+    }
+    atomic_fetch_sub(&pool->idle_bytes, bytes);
+    return bytes;
 }
 
 void slab_pool_free(struct slab_pool *pool)
@@ -62,10 +77,7 @@ void slab_pool_free(struct slab_pool *pool)
         return;
     /* no slab may be in use any more: a later slab_unref() would return it to the freed pool */
     assert(slab_pool_live(pool) == 0);
-    for (uint32_t c = 0; c < SLAB_CLASSES; c++) {
-        destroy_all(pool->idle[c]);
-        destroy_all(atomic_exchange(&pool->returned[c], NULL));
-    }
+    slab_pool_trim(pool);
     free(pool);
 }
 

@@ -25,6 +25,8 @@ enum { SLAB_MIN = 4096, SLAB_CLASSES = 7 };
 
 /* Creates a pool that keeps at most `idle_max` bytes of free slabs. NULL if out of memory. */
 struct slab_pool *slab_pool_new(size_t idle_max);
+/* Frees the slabs that have no references, and returns their total size. Only on the pool's thread. */
+size_t slab_pool_trim(struct slab_pool *pool);
 /* Frees the pool. No slab may have a reference any more. NULL is allowed. */
 void slab_pool_free(struct slab_pool *pool);
 /* Returns the total size of the slabs that have references. Any thread may call this. */

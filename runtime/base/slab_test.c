@@ -51,6 +51,21 @@ TEST(slab_pool_keeps_no_more_than_its_limit)
     slab_pool_free(pool);
 }
 
+TEST(trim_frees_only_free_slabs_and_makes_room_for_others)
+{
+    struct slab_pool *pool = slab_pool_new(2 * SLAB_MIN);
+    struct slab *held = slab_get(pool, 1);
+    for (int round = 0; round < 2; round++) {
+        struct slab *a = slab_get(pool, 1), *b = slab_get(pool, 1);
+        slab_unref(a), slab_unref(b);
+        slab_unref(slab_get(pool, 1)); /* now each of the two stacks has one */
+        CHECK_EQ(slab_pool_trim(pool), 2 * SLAB_MIN);
+    }
+    CHECK_EQ(slab_pool_live(pool), held->cap);
+    slab_unref(held);
+    slab_pool_free(pool);
+}
+
 struct shared_slabs {
     struct slab *slabs[64];
 };

@@ -195,6 +195,7 @@ struct net_server {
     struct env_timer tick;
     struct net_wheel wheel;
     struct slab_pool *slabs;
+    uint64_t trim_at;    /* env_now() at which the free slabs are released */
     struct slab *shared; /* for the next read of a connection without an incomplete frame */
     size_t shared_used;  /* bytes of `shared` that running requests may still use */
     struct list conns;   /* ordered by their last input, the oldest first */

@@ -11,7 +11,11 @@
 #include <assert.h>
 #include <stdlib.h>
 
+#include "base/duration.h"
+
 enum { SLABS_IDLE = 8 * 1024 * 1024 }; /* limit for the bytes of free slabs that the pool keeps */
+/* How long it keeps them. Otherwise it would hold the peak of each size class for ever. */
+#define SLABS_IDLE_NS (5 * SECOND)
 
 static void server_free(struct net_server *s)
 {
@@ -191,14 +195,18 @@ static void check_conn_timeouts(void *user, struct list *node)
         net_wheel_put(&s->wheel, node, due);
 }
 
-/* Timer callback, every NET_TICK_MS: closes connections after a timeout, or because memory is short, and ends
- * pauses that are no longer needed. */
+/* Timer callback, every NET_TICK_MS: closes connections after a timeout, or because memory is short, ends
+ * pauses that are no longer needed, and releases free slabs. */
 static void tick(struct env_timer *timer)
 {
     struct net_server *s = container_of(timer, struct net_server, tick);
     net_wheel_advance(&s->wheel, env_now(s->env), check_conn_timeouts, s);
     close_stuck_connection(s, env_now(s->env));
     resume_if_no_longer_crowded(s);
+    if (env_now(s->env) >= s->trim_at) {
+        slab_pool_trim(s->slabs);
+        s->trim_at = env_now(s->env) + SLABS_IDLE_NS;
+    }
     if (!list_empty(&s->conns))
         env_timer_start(s->env, &s->tick, s->wheel.tick_ns);
 }

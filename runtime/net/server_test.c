@@ -611,6 +611,23 @@ TEST(net_server_does_not_move_the_trace_and_zone_of_a_parked_call)
     finish();
 }
 
+TEST(net_server_releases_the_free_slabs_of_a_burst)
+{
+    static const uint8_t body[100000];
+    begin(36, usual_limits());
+    struct peer p;
+    struct net_frame frame;
+    peer_greet(&p, f);
+    for (uint64_t seconds = 0; seconds <= 6; seconds += 6) {
+        peer_request(&p, ECHO, 2 + seconds, bytes_from(body, sizeof body));
+        WAIT(peer_frame(&p, &frame));
+        run_seconds(seconds);
+        CHECK_EQ(slab_pool_trim(f->server->slabs) > 0, seconds == 0);
+    }
+    peer_end(&p);
+    finish();
+}
+
 /* A client sends a large filler frame after each small request, so that each running request keeps a whole slab (a read
  * buffer) alive. The server must limit the memory of these slabs, and still serve other clients. */
 TEST(net_server_limits_the_slabs_that_small_requests_keep)
