@@ -20,9 +20,12 @@ from workload import FULL_MINUTES, GROWING_TENTHS, Plan
 LEVELS, REGIONS, FLUSHES, CLIENTS = 4, 2000, 10000, 100000  # what a full run must reach
 TENTHS_MAX = 20  # a busy machine combines flushes, and may need more than ten to reach them
 
-# Caches and buffers are so small that they fill in the first half.
+# Caches and buffers are so small that they fill in the first half. The buffer of watches must also
+# turn over many times: until its namespaces have their final shares, the sizes of its records
+# shift, and fragment the heap. The block cache gets what the other pools leave, 15 MiB.
 OPTIONS = """
-    memory_bytes = '128MiB', backup = { buffer_bytes = '16MiB' }, watch = { polls_max = %d },
+    memory_bytes = '128MiB', backup = { buffer_bytes = '16MiB' },
+    watch = { buffer_bytes = '1MiB', polls_max = %d }, limits = { inflight_bytes_max = '40MiB' },
     storage = { memtable_bytes = '64KiB', segment_bytes = '2MiB', ballast_bytes = 0 },
     policy = {
         lua_dir = '%s', memory_bytes = '48MiB', session_memory_bytes = '16MiB',
